@@ -5,7 +5,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/protobuf/proto"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -277,20 +276,6 @@ func (c *call) append(records ...*audit.Record) (audit.Position, error) {
 	p, err := c.core.cfg.Audit.Append(records...)
 	c.recorded.end = p
 	return p, err
-}
-
-// Collect implements prometheus.Collector, together with Describe.
-func (c *Core) Collect(out chan<- prometheus.Metric) {
-	for _, m := range c.metrics {
-		m.Collect(out)
-	}
-}
-
-// Describe implements prometheus.Collector.
-func (c *Core) Describe(out chan<- *prometheus.Desc) {
-	for _, m := range c.metrics {
-		m.Describe(out)
-	}
 }
 
 // tellCounts writes how many anonymous requests were counted instead of logged. Successful ones

@@ -162,6 +162,7 @@ type Core struct {
 	ceremonies *ceremony.Store
 	backups    *backup.Store
 	sinks      *auditsink.Store
+	webhooks   *webhook.Store
 	gate       hold.Gate
 	cutoffs    *cutoff.Gate
 	approvals  *approval.Store
@@ -180,7 +181,6 @@ type Core struct {
 	parsed             state.Parsed
 	turns              *turnLines
 	durations          trail.Durations
-	metrics            []prometheus.Collector
 	waiting            member.Waiting
 	anonymous, fetches trail.Anonymous
 	slots              slots
@@ -204,19 +204,19 @@ func New(cfg Config) *Core {
 		ID: cfg.ID, Incarnation: cfg.Incarnation, Version: cfg.Version, CertificateTTL: cfg.CertificateTTL, AdoptFormat: cfg.AdoptFormat, Peers: cfg.Peers,
 	}
 	c.members = member.New(c.host, c.authority, about)
-	c.Restarts = member.NewRestarts(c.host, member.RestartConfig{Self: c.self(), Sealed: c.Sealed, Peers: cfg.Peers})
-	c.quotas = quota.New(c.host, c.tokens, cfg.ID, c.report)
-	c.readers = readers.New(c.host, c.mounts, c.tokens, cfg.Audit, readers.Cluster{Self: c.self(), Report: c.report, Ask: c.ask}, cfg.Full)
-	c.usage = usage.New(c.host, c.mounts, usage.Cluster{Self: c.self(), Report: c.report, Ask: c.ask})
+	c.Restarts = member.NewRestarts(c.host, member.RestartConfig{Sealed: c.Sealed, Peers: cfg.Peers})
+	c.quotas = quota.New(c.host, c.tokens, cfg.ID)
+	c.readers = readers.New(c.host, c.mounts, c.tokens, cfg.Audit, cfg.Full)
+	c.usage = usage.New(c.host, c.mounts)
 	c.backups = backup.New(c.host, cfg.ID, c.saveArchive)
 	hash := func(value []byte) []byte { return c.unsealer.Keys().Hash(value) }
 	c.cutoffs = cutoff.NewGate(c.tokens)
 	c.mfa = &mfa.Store{Mounts: c.mounts, Identities: c.identities, Tokens: c.tokens, Admit: c.cutoffs.AdmitLogin}
 	c.tokens.LeastTerm = c.cutoffs.LeastTerm
 	c.checkpoints = checkpoint.New(checkpoint.Parts{
-		Options: cfg.Checkpoints, Host: c.host, Log: cfg.Audit, Node: cfg.ID, Incarnation: cfg.Incarnation, Ask: c.ask, Report: c.report, LeastTerm: c.cutoffs.LeastTerm,
+		Options: cfg.Checkpoints, Host: c.host, Log: cfg.Audit, Node: cfg.ID, Incarnation: cfg.Incarnation, LeastTerm: c.cutoffs.LeastTerm,
 	})
-	searches := auditsearch.New(c.host, c.mounts, cfg.Audit, c.self(), c.ask)
+	searches := auditsearch.New(c.host, c.mounts, cfg.Audit)
 	c.sharing = sharing.New(c.mounts, c.identities, c.tokens, c.cutoffs)
 	c.mounts.Received, c.mounts.DirectoryLabels = c.sharing.Received, app.DirectoryLabels
 	c.wrapped = wrapping.New(hash, c.cutoffs.AdmitUnwrap)
@@ -234,56 +234,56 @@ func New(cfg Config) *Core {
 	c.mounts.Attest = keys.Attester
 	c.mounts.Tokens = idtoken.ForMount
 	c.seals = seals.New(seals.Parts{
-		Config: cfg.Seals, Host: c.host, Unsealer: c.unsealer, Consent: c.ceremonies.Consent("seal", "a request to add a seal"), Node: cfg.ID, Self: c.self(), Ask: c.ask,
+		Config: cfg.Seals, Host: c.host, Unsealer: c.unsealer, Consent: c.ceremonies.Consent("seal", "a request to add a seal"), Node: cfg.ID,
 	})
-	c.sinks = auditsink.New(auditsink.Parts{Config: cfg.Sinks, Host: c.host, Log: cfg.Audit, Self: c.self(), Version: cfg.Version, Ask: c.ask})
+	c.sinks = auditsink.New(auditsink.Parts{Config: cfg.Sinks, Host: c.host, Log: cfg.Audit, Version: cfg.Version})
 	info := sys.Config{ID: cfg.ID, Metrics: cfg.Metrics, Hash: hash, DRMode: c.Replication.Mode}
-	webhooks := webhook.New(c.host)
-	c.JoinRule = joinrule.New(joinrule.Parts{Host: c.host, Members: c.members, Ceremonies: c.ceremonies, Raise: webhooks.Raise, Review: cfg.ReviewPod})
+	c.webhooks = webhook.New(c.host)
+	c.JoinRule = joinrule.New(joinrule.Parts{Host: c.host, Members: c.members, Ceremonies: c.ceremonies, Review: cfg.ReviewPod})
 	c.members.JoinByRule = c.JoinRule.Join
-	enrollments := enrollment.New(c.host, c.authority, c.cutoffs, webhooks.Raise)
-	c.inventory = inventory.New(c.host, c.mounts, c.intents, &c.feed, webhooks.Raise)
-	rotations := rotation.New(c.host, c.mounts, c.inventory, c.intents, webhooks, c.readers)
+	enrollments := enrollment.New(c.host, c.authority, c.cutoffs)
+	c.inventory = inventory.New(c.host, c.mounts, c.intents, &c.feed)
+	rotations := rotation.New(c.host, c.mounts, c.inventory, c.intents, c.webhooks, c.readers)
 	c.approvals = approval.New(approval.Parts{
-		Mounts: c.mounts, Identities: c.identities, Tokens: c.tokens, Cutoffs: c.cutoffs, Webhooks: webhooks, Rotators: rotation.Webhooks, Hash: hash, Full: cfg.Full,
+		Host: c.host, Mounts: c.mounts, Identities: c.identities, Tokens: c.tokens, Cutoffs: c.cutoffs, Rotators: rotation.Webhooks, Hash: hash, Full: cfg.Full,
 	})
 	c.wrapped.Held = c.approvals.Wrapped
 	syncs := secretsync.New(secretsync.Parts{
-		Host: c.host, Mounts: c.mounts, Tokens: c.tokens, Cutoffs: c.cutoffs, Feed: &c.feed, Raise: webhooks.Raise, TokenFiles: cfg.TokenFiles,
+		Host: c.host, Mounts: c.mounts, Tokens: c.tokens, Cutoffs: c.cutoffs, Feed: &c.feed, TokenFiles: cfg.TokenFiles,
 	})
 	c.profile = profile.New(c.host, c.mounts, c.Replication)
 	found := findings.New(findings.Parts{
-		Host: c.host, Mounts: c.mounts, Identities: c.identities, Tokens: c.tokens, Inventory: c.inventory, Rotations: rotations, Webhooks: webhooks, LeastTerm: c.cutoffs.LeastTerm,
+		Host: c.host, Mounts: c.mounts, Identities: c.identities, Tokens: c.tokens, Inventory: c.inventory, Rotations: rotations, LeastTerm: c.cutoffs.LeastTerm,
 	})
 	orders := breakglass.New(breakglass.Parts{
 		Host: c.host, Log: cfg.Audit, Gate: c.cutoffs, Mounts: c.mounts, Policies: &c.access, Identities: c.identities, Tokens: c.tokens,
-		Readers: c.readers, Intents: c.intents, Rotations: rotations, Inventory: c.inventory, Webhooks: webhooks, Members: c.members, Authority: c.authority, Terms: terms,
+		Readers: c.readers, Intents: c.intents, Rotations: rotations, Inventory: c.inventory, Members: c.members, Authority: c.authority, Terms: terms,
 		Findings: found, Searches: searches, Backups: c.backups, JoinRule: c.JoinRule,
 	})
 	effect := &effective.Store{
 		Mounts: c.mounts, Policies: &c.access, Identities: c.identities, Tokens: c.tokens, Sharing: c.sharing, Readers: c.readers, Orders: c.cutoffs,
 	}
-	reviews := &review.Store{Host: c.host, Effective: effect, Raise: webhooks.Raise}
-	c.machines = &machine.Store{Host: c.host, Mounts: c.mounts, Tokens: c.tokens, Self: c.self(), Ask: c.ask}
+	reviews := &review.Store{Host: c.host, Effective: effect}
+	c.machines = &machine.Store{Host: c.host, Mounts: c.mounts, Tokens: c.tokens}
 	rollout := &checklist.Store{Host: c.host, Effective: effect, Machines: c.machines, Rotations: rotations, Sinks: c.sinks}
-	c.detections = &detect.Store{Host: c.host, Mounts: c.mounts, Webhooks: webhooks, Log: cfg.Audit, Node: cfg.ID, Report: c.report}
-	replays := &replay.Store{Host: c.host, Mounts: c.mounts, Policies: &c.access, Identities: c.identities, Tokens: c.tokens, Log: cfg.Audit, Self: c.self(), Ask: c.ask}
+	c.detections = &detect.Store{Host: c.host, Mounts: c.mounts, Log: cfg.Audit, Node: cfg.ID}
+	replays := &replay.Store{Host: c.host, Mounts: c.mounts, Policies: &c.access, Identities: c.identities, Tokens: c.tokens, Log: cfg.Audit}
 	packs := evidence.New(evidence.Parts{
 		Sources: collect.Sources{
 			Host: c.host, Mounts: c.mounts, Inventory: c.inventory, Identities: c.identities, Backups: c.backups, Effective: effect, Machines: c.machines,
-			Read: c.readAs, Log: cfg.Audit, Retention: cfg.AuditRetention, Self: c.self(), Ask: c.ask,
+			Read: c.readAs, Log: cfg.Audit, Retention: cfg.AuditRetention,
 		},
-		Checkpoints: c.checkpoints, Authority: c.authority, Raise: webhooks.Raise, Full: cfg.Full, Version: cfg.Version,
+		Checkpoints: c.checkpoints, Authority: c.authority, Full: cfg.Full, Version: cfg.Version,
 	})
 	c.domains = []domain.Domain{
 		sys.New(c.host, c.mounts, c.authority, info).Domain(),
 		c.mounts.Domain(), c.identities.Domain(), c.tokens.Domain(), c.authority.Domain(), c.namespaces.Domain(), c.members.Domain(), c.quotas.Domain(), c.readers.Domain(), cubbyhole.New(c.tokens).Domain(), c.wrapped.Domain(), password.Domain(), ceremony.ShareDomain(c.ceremonies.Shown), lockout.Domain(),
-		c.intents.Domain(), c.leases.Domain(), c.inventory.Domain(), rotations.Domain(), webhooks.Domain(), c.snapshots.Domain(), c.backups.Domain(), terms.Domain(), c.ceremonies.Domain(), hold.Domain(c.mounts, backup.Resume),
+		c.intents.Domain(), c.leases.Domain(), c.inventory.Domain(), rotations.Domain(), c.webhooks.Domain(), c.snapshots.Domain(), c.backups.Domain(), terms.Domain(), c.ceremonies.Domain(), hold.Domain(c.mounts, backup.Resume),
 		orders.Domain(), c.sharing.Domain(), c.Replication.Domain(), searches.Domain(), c.checkpoints.Domain(),
 		enrollments.Domain(), app.New(c.mounts, &c.access, c.tokens, enrollments, c.cutoffs).Domain(), c.profile.Domain(),
 		c.detections.Domain(), replays.Domain(),
 		effect.Domain(), reviews.Domain(), c.machines.Domain(), rollout.Domain(),
-		(&health.Reporter{Host: c.host, Members: c.members, Webhooks: webhooks, Self: c.self(), Version: cfg.Version, Ask: c.ask}).Domain(),
+		(&health.Reporter{Host: c.host, Members: c.members, Version: cfg.Version}).Domain(),
 		c.sinks.Domain(),
 		c.mfa.Domain(),
 		syncs.Domain(),
@@ -298,12 +298,10 @@ func New(cfg Config) *Core {
 		(&revocation.Store{Host: c.host, Mounts: c.mounts, Inventory: c.inventory}).Domain(),
 		policyhistory.Domain(), c.approvals.Domain(),
 		rights.New(c.mounts, &c.access, c.identities, c.tokens).Domain(),
-		{Records: engine.Declare(engine.RestoreNever, responsePrefix+"*"), Tidy: []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: surplusResponses}}},
+		{Metrics: c.durations, Records: engine.Declare(engine.RestoreNever, responsePrefix+"*"), Tidy: []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: surplusResponses}}},
 	}
 	c.inventory.Include(c.domains)
-	c.metrics = []prometheus.Collector{c.durations, c.approvals.Metric, reviews, rollout, enrollments, found, packs, c.sinks, c.seals, c.checkpoints, c.backups, c.intents, rotations, syncs, webhooks, orders, c.Replication}
 
-	c.metrics = append(c.metrics, c.AWSSessions.Requests)
 	c.mounts.BuiltIn = c.builtInMounts()
 	c.shapes = c.mounts.Encoders()
 	return c

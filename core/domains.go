@@ -3,6 +3,8 @@ package core
 import (
 	"strings"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/operate/tidy"
@@ -58,4 +60,22 @@ func (c *Core) Jobs() []cluster.Job {
 		jobs = append(jobs, d.Jobs...)
 	}
 	return c.Replication.Pausing(jobs)
+}
+
+// Collect implements prometheus.Collector.
+func (c *Core) Collect(out chan<- prometheus.Metric) {
+	for _, d := range c.domains {
+		if d.Metrics != nil {
+			d.Metrics.Collect(out)
+		}
+	}
+}
+
+// Describe implements prometheus.Collector.
+func (c *Core) Describe(out chan<- *prometheus.Desc) {
+	for _, d := range c.domains {
+		if d.Metrics != nil {
+			d.Metrics.Describe(out)
+		}
+	}
 }

@@ -14,9 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/approval"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/mount"
-	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/core/operate/unseal"
-	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -77,13 +75,10 @@ func (c *Core) pass(ctx context.Context, r *Request, k *unseal.Keys) (*peerv1.Fo
 	return w, answered, err
 }
 
-// self is the server id of this node.
-func (c *Core) self() string { return member.ServerID(c.cfg.ID, c.cfg.Incarnation) }
-
 // relay sends a request to the leader. Keys are nil for what a sealed node relays.
 func (c *Core) relay(ctx context.Context, r *Request, k *unseal.Keys) (*peerv1.ForwardResponse, error) {
 	leader := c.node.Leader()
-	if leader == "" || leader == c.self() {
+	if leader == "" || leader == c.host.Self() {
 		return nil, fault.New(fault.Unavailable, "the cluster has no leader; a quorum of its nodes must be running")
 	}
 	if r.Ops[0].Path != "sys/leader" { // that is answered by who leads no more
@@ -143,35 +138,6 @@ func (c *Core) send(ctx context.Context, server string, r *Request, k *unseal.Ke
 		err = fault.New(fault.Unknown, "the leader did not respond; the write may or may not have taken effect: check before you retry")
 	}
 	return w, err
-}
-
-// report tells the leader what a domain knows on this node, and returns the answer, nil without
-// one.
-func (c *Core) report(ctx context.Context, report proto.Message) proto.Message {
-	answer, _ := c.exchange(report, func(r *Request, k *unseal.Keys) (*peerv1.ForwardResponse, error) { return c.relay(ctx, r, k) })
-	return answer
-}
-
-// ask returns what a domain of any member answers to a message.
-func (c *Core) ask(ctx context.Context, server string, message proto.Message) (proto.Message, error) {
-	return c.exchange(message, func(r *Request, k *unseal.Keys) (*peerv1.ForwardResponse, error) { return c.send(ctx, server, r, k) })
-}
-
-func (c *Core) exchange(message proto.Message, send func(*Request, *unseal.Keys) (*peerv1.ForwardResponse, error)) (proto.Message, error) {
-	k, done, err := c.use()
-	if err != nil {
-		return nil, err
-	}
-	defer done()
-	w, err := send(&Request{ID: state.NewID(), Ops: []Op{{Verb: engine.Write, Path: "sys/reports", Input: message}}}, k)
-	if err != nil {
-		return nil, err
-	}
-	results, err := decodeResults(w, 1)
-	if err != nil {
-		return nil, err
-	}
-	return results[0].Output, results[0].Err
 }
 
 // Forwarded answers a request that another member has passed on to this node as the leader.

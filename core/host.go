@@ -1,15 +1,24 @@
 package core
 
 import (
+	"context"
 	"log/slog"
+	"time"
 
+	"google.golang.org/protobuf/proto"
+
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/domain"
+	"github.com/conclave-secrets/conclave/core/operate/member"
+	"github.com/conclave-secrets/conclave/core/operate/unseal"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
-// host is what core gives its domains of itself.
+// host implements domain.Host.
 type host struct{ core *Core }
 
 func (h host) Node() domain.Node          { return h.core.node }
@@ -23,3 +32,50 @@ func (h host) Use() (done func(), err error) {
 }
 
 func (h host) Note(what string, fields ...audit.Field) error { return h.core.note(what, fields...) }
+
+func (h host) Raise(tx *state.Tx, now time.Time, event string, data map[string]any) error {
+	return h.core.webhooks.Raise(tx, now, event, data)
+}
+
+func (h host) Self() string { return member.ServerID(h.core.cfg.ID, h.core.cfg.Incarnation) }
+
+func (h host) Ask(ctx context.Context, server string, message proto.Message) (proto.Message, error) {
+	if server != h.Self() {
+		return h.core.exchange(message, func(r *Request, k *unseal.Keys) (*peerv1.ForwardResponse, error) {
+			return h.core.send(ctx, server, r, k)
+		})
+	}
+	if response := domain.Answer(ctx, h.core.domains, message); response != nil {
+		return response, nil
+	}
+	if h.core.Sealed() {
+		return nil, state.ErrSealed
+	}
+	return nil, fault.New(fault.Internal, "no domain responds to a %T", message)
+}
+
+func (h host) Report(ctx context.Context, message proto.Message) proto.Message {
+	if h.core.node.IsLeader() {
+		return domain.Answer(ctx, h.core.domains, message)
+	}
+	response, _ := h.core.exchange(message, func(r *Request, k *unseal.Keys) (*peerv1.ForwardResponse, error) { return h.core.relay(ctx, r, k) })
+	return response
+}
+
+// exchange sends a domain's message to another node in the form of a forwarded request.
+func (c *Core) exchange(message proto.Message, send func(*Request, *unseal.Keys) (*peerv1.ForwardResponse, error)) (proto.Message, error) {
+	k, done, err := c.use()
+	if err != nil {
+		return nil, err
+	}
+	defer done()
+	w, err := send(&Request{ID: state.NewID(), Ops: []Op{{Verb: engine.Write, Path: "sys/reports", Input: message}}}, k)
+	if err != nil {
+		return nil, err
+	}
+	results, err := decodeResults(w, 1)
+	if err != nil {
+		return nil, err
+	}
+	return results[0].Output, results[0].Err
+}

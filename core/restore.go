@@ -85,7 +85,7 @@ func (c *Core) relayRestore(ctx context.Context, r *Request, in *snapshot.Reques
 		}
 		defer done()
 		relayed, op := *r, r.Ops[0]
-		op.Input = &peerv1.RelayedRestore{Server: c.self(), Upload: upload, Request: in.Message()}
+		op.Input = &peerv1.RelayedRestore{Server: c.host.Self(), Upload: upload, Request: in.Message()}
 		relayed.Ops = []Op{op}
 		w, o, err = c.pass(ctx, &relayed, k)
 	})
@@ -106,7 +106,7 @@ func (c *Core) relayRestore(ctx context.Context, r *Request, in *snapshot.Reques
 // restoreRelayed is the leader's side of relayRestore.
 func (c *Core) restoreRelayed(ctx context.Context, r *Request, in *peerv1.RelayedRestore) Result {
 	r.Ops[0].Input = new(conclavev1.Nothing)
-	file := snapshot.Fetch(in.Upload, func(m proto.Message) (proto.Message, error) { return c.ask(ctx, in.Server, m) })
+	file := snapshot.Fetch(in.Upload, func(m proto.Message) (proto.Message, error) { return c.host.Ask(ctx, in.Server, m) })
 	out, err := c.RestoreSnapshot(ctx, r, snapshot.NewRequest(in.Request, file))
 	if err != nil {
 		return Result{Err: err}

@@ -33,16 +33,13 @@ const unsealPath = "sys/unseal"
 func (c *Core) Run(ctx context.Context) error {
 	defer c.unsealer.Seal()
 	var others sync.WaitGroup
-	others.Go(func() { c.quotas.Run(ctx) })
-	others.Go(func() { c.readers.Run(ctx) })
-	others.Go(func() { c.usage.Run(ctx) })
 	others.Go(func() { tidy.Shred(ctx, c.host) })
 	others.Go(func() { c.openNamespaces(ctx) })
-	others.Go(func() { c.backups.Run(ctx) })
-	others.Go(func() { c.checkpoints.Run(ctx) })
-	others.Go(func() { c.sinks.Run(ctx) })
-	others.Go(func() { c.detections.Run(ctx) })
-	others.Go(func() { c.seals.Run(ctx) })
+	for _, d := range c.domains {
+		if d.Run != nil {
+			others.Go(func() { d.Run(ctx) })
+		}
+	}
 	defer others.Wait()
 	retry, tell := time.NewTimer(sleep.Rounded(250*time.Millisecond)), time.NewTicker(trail.TellEvery)
 	defer tell.Stop()
@@ -228,7 +225,7 @@ func (c *Core) unseal(ctx context.Context, r *Request) (out *conclavev1.UnsealRe
 		return nil, false, fault.New(fault.Invalid, "a key share is required")
 	case c.cluster() == "":
 		return nil, false, errNoState
-	case c.node.Leader() != c.self() && !r.forwarded: // a leader that does not serve takes shares
+	case c.node.Leader() != c.host.Self() && !r.forwarded: // a leader that does not serve takes shares
 		w, err := c.relay(ctx, r, nil)
 		if fault.Is(err, fault.Unavailable) {
 			err = errUnsealNeedsLeader

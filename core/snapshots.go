@@ -19,11 +19,7 @@ func (c *Core) SaveSnapshot(ctx context.Context, r *Request, w io.Writer) error 
 	if err := c.saveArchive(w); err != nil || needed == nil {
 		return err
 	}
-	if c.node.IsLeader() {
-		c.backups.Saved(ctx, needed)
-	} else {
-		c.report(ctx, needed)
-	}
+	c.host.Report(ctx, needed)
 	return nil
 }
 

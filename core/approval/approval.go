@@ -18,7 +18,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/iam/token"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
-	"github.com/conclave-secrets/conclave/core/webhook"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -36,11 +35,11 @@ const (
 
 // Parts are what a Store uses of other domains.
 type Parts struct {
+	Host       domain.Host
 	Mounts     *mount.Router
 	Identities *identity.Store
 	Tokens     *token.Store
 	Cutoffs    *cutoff.Gate
-	Webhooks   *webhook.Store
 	// Rotators returns the webhooks that the rotation policies of a namespace use.
 	Rotators func(*state.View) ([]string, error)
 	// Hash is keyed.
@@ -70,6 +69,7 @@ func New(parts Parts) *Store {
 // Domain is what the store does for core.
 func (s *Store) Domain() domain.Domain {
 	return domain.Domain{
+		Metrics: s.Metric,
 		Records: slices.Concat(
 			engine.Declare(engine.RestoreNever, requestsPrefix+"*"),
 			engine.Declare(engine.RestoreWithCluster, required.Prefix+"*", required.Fence, configPath),

@@ -93,7 +93,7 @@ func (e *entry) announce(call *engine.Call, event string, by *access.Caller) err
 		e.store.Metric.WithLabelValues(event).Inc()
 		return nil
 	})
-	return e.store.Webhooks.Raise(e.tx, e.now, "approval."+event, map[string]any{
+	return e.store.Host.Raise(e.tx, e.now, "approval."+event, map[string]any{
 		"id": r.Id, "operation": r.Operation, "path": r.Path, "requester": r.Requester.Name, "reason": r.Reason,
 		"approvers": describeFactors(r.Factors), "by": twoperson.Of(by).Name,
 	})

@@ -1,4 +1,5 @@
-// Package domain is the contract between core and the domains that it is made of.
+// Package domain is the contract between the request path and its domains: the packages in core,
+// lifecycle and govern that own routes, records or jobs.
 package domain
 
 import (
@@ -6,6 +7,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/conclave-secrets/conclave/audit"
@@ -17,7 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
-// Domain is a part of core that looks after records of its own. Each field may be empty.
+// Domain is everything that a package registers with core. Each field may be empty.
 type Domain struct {
 	// Mounts are built-in mounts of its own, by path.
 	Mounts map[string]*engine.Engine
@@ -31,15 +33,20 @@ type Domain struct {
 	Credentials *engine.Credentials
 	// Tidy finds the records that serve nothing any more. The leader removes them.
 	Tidy []Search
-	// Jobs are the leader's.
+	// Jobs run on the leader, for the length of its term.
 	Jobs []cluster.Job
+	// Run is background work for every node, sealed or not. It returns when ctx is canceled.
+	Run func(ctx context.Context)
+	// Metrics are exported by every node.
+	Metrics prometheus.Collector
 	// Keep forgets what was worked out from records of namespaces that are not open.
 	Keep func(open func(namespace string) bool)
-	// Answer is this node's to what a member reports or asks, nil if that is for another domain.
+	// Answer responds to a message of Host.Ask or Host.Report. It returns nil if the message is for
+	// another domain.
 	Answer func(ctx context.Context, report proto.Message) proto.Message
 }
 
-// Answer is this node's to a report or question of a member, nil if the message is none.
+// Answer returns the response of the domain that handles a message, or nil if none does.
 func Answer(ctx context.Context, domains []Domain, message proto.Message) proto.Message {
 	for _, d := range domains {
 		if d.Answer != nil {
@@ -59,7 +66,7 @@ type Search struct {
 	Find  func(v *state.View, now time.Time) []string
 }
 
-// Host is what domains have of the node that they run on.
+// Host gives a domain access to the node that it runs on.
 type Host interface {
 	// Node is this node's place in the cluster.
 	Node() Node
@@ -69,8 +76,19 @@ type Host interface {
 	View() (*state.View, error)
 	// Use keeps the keys until done is called.
 	Use() (done func(), err error)
-	// Note puts an event of the node's own on record.
+	// Note writes an event to this node's audit log.
 	Note(what string, fields ...audit.Field) error
+	// Raise adds a webhook event to a transaction. It is delivered after the commit. The data must
+	// match the catalog in internal/events, and must not contain a secret value.
+	Raise(tx *state.Tx, now time.Time, event string, data map[string]any) error
+	// Self returns the Raft server ID of this node.
+	Self() string
+	// Ask sends a message to Domain.Answer on a member, which may be this node. Domains call it
+	// through member.AskAll or member.Ask, which classify the error.
+	Ask(ctx context.Context, server string, message proto.Message) (proto.Message, error)
+	// Report sends a message to Domain.Answer on the leader, which may be this node. It returns nil
+	// if no response arrives. The caller must not hold the keys.
+	Report(ctx context.Context, message proto.Message) proto.Message
 }
 
 // Node is the part of cluster.Node that core and its domains use.

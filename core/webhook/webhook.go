@@ -56,6 +56,7 @@ var recordKinds = slices.Concat(
 // Domain has the routes of webhooks and the job that delivers events.
 func (s *Store) Domain() domain.Domain {
 	return domain.Domain{
+		Metrics: s,
 		Records: recordKinds,
 		Sys:     s.routes(),
 		Tidy:    []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: orphans}},

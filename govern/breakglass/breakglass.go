@@ -30,7 +30,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/operate/joinrule"
 	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/core/state"
-	"github.com/conclave-secrets/conclave/core/webhook"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/schema"
 	"github.com/conclave-secrets/conclave/govern/findings"
@@ -48,7 +47,6 @@ type Parts struct {
 	Tokens     *token.Store
 	Readers    *readers.Store
 	Intents    *intent.Store
-	Webhooks   *webhook.Store
 	Rotations  *rotation.Store
 	Inventory  *inventory.Store
 	Members    *member.Store
@@ -102,6 +100,7 @@ func (s *Store) Domain() domain.Domain {
 	claim := engine.Handle(engine.Write, "breakglass/access/+", "claim the token for approved emergency access", s.claimAccess).Freeing()
 	ask.RootNamespace, claim.RootNamespace = true, true
 	return domain.Domain{
+		Metrics: s,
 		Records: recordKinds,
 		Sys:     append(routes, ask, claim),
 		Tidy:    []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: orphans}},

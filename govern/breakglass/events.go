@@ -38,7 +38,7 @@ func (s *Store) Collect(out chan<- prometheus.Metric) { s.counter.Collect(out) }
 
 // raise buffers a timeline event for the webhooks of the root namespace.
 func (s *Store) raise(e *entry, x *conclavev1.OrderEvent) error {
-	return s.Webhooks.Raise(e.tx, x.Time.AsTime(), eventPrefix+eventName(x), map[string]any{
+	return s.Host.Raise(e.tx, x.Time.AsTime(), eventPrefix+eventName(x), map[string]any{
 		"incident": e.said.Incident, "order": e.said.Id, "summary": order.Summary(e.said), "detail": x.Detail, "drill": strconv.FormatBool(e.said.Drill),
 	})
 }

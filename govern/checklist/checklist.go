@@ -53,8 +53,9 @@ type result struct {
 // Domain has the route, and the job that keeps the metrics current.
 func (s *Store) Domain() domain.Domain {
 	return domain.Domain{
-		Sys:  domain.ForOperators(engine.Handle(engine.Read, "checklist", "show the rollout checklist", s.read).ByLeader()),
-		Jobs: []cluster.Job{{Name: "checklist", Run: s.run}},
+		Metrics: s,
+		Sys:     domain.ForOperators(engine.Handle(engine.Read, "checklist", "show the rollout checklist", s.read).ByLeader()),
+		Jobs:    []cluster.Job{{Name: "checklist", Run: s.run}},
 		Keep: func(open func(string) bool) {
 			if r := s.last.Load(); r != nil && slices.ContainsFunc(r.namespaces, func(id string) bool { return !open(id) }) {
 				s.last.Store(nil)

@@ -36,8 +36,8 @@ func (c *check) machines(s step) error {
 	for _, o := range r.Offenders {
 		s.in(o.Namespace).fail(o.Fix, "%s %s", o.Identity, o.Detail)
 	}
-	for _, node := range c.networks.Unreachable {
-		s.lack(nodeStatus, "the node %s did not respond", node)
+	for _, reply := range c.networks.Failed {
+		s.lack(nodeStatus, "the node %s was not checked: %s", reply.Node, reply.Failure)
 	}
 	for _, node := range c.networks.Full {
 		s.note("The node %s has reached its limit, and does not track the networks of further credentials.", node)

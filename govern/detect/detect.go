@@ -43,15 +43,12 @@ const (
 	perReport = 20
 )
 
-// Store detects and raises. Set all exported fields, and Run it.
+// Store detects and raises. Set all exported fields.
 type Store struct {
-	Host     domain.Host
-	Mounts   *mount.Router
-	Webhooks *webhook.Store
-	Log      *audit.Log
-	Node     string
-	// Report sends a message to the leader, and returns nil on failure.
-	Report func(ctx context.Context, message proto.Message) proto.Message
+	Host   domain.Host
+	Mounts *mount.Router
+	Log    *audit.Log
+	Node   string
 
 	mu sync.Mutex
 	// follower and rules are nil while the node is sealed. Then resume is where to go on.
@@ -62,7 +59,7 @@ type Store struct {
 
 // Domain is what the store does for core.
 func (s *Store) Domain() domain.Domain {
-	return domain.Domain{Records: engine.Declare(engine.RestoreNever, prefix+"*"), Answer: s.answer, Keep: func(open func(string) bool) {
+	return domain.Domain{Run: s.Run, Records: engine.Declare(engine.RestoreNever, prefix+"*"), Answer: s.answer, Keep: func(open func(string) bool) {
 		if !open("") {
 			s.forget()
 		}
@@ -199,11 +196,7 @@ func audiences(root *state.View, d *peerv1.Detection) []*state.View {
 func (s *Store) report(ctx context.Context, report *peerv1.DetectionReport) *peerv1.DetectionReceipt {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	send := s.Report
-	if s.Host.Node().IsLeader() {
-		send = s.answer
-	}
-	receipt, _ := send(ctx, report).(*peerv1.DetectionReceipt)
+	receipt, _ := s.Host.Report(ctx, report).(*peerv1.DetectionReceipt)
 	return receipt
 }
 
@@ -287,7 +280,7 @@ func (s *Store) raise(tx *state.Tx, d *peerv1.Detection) (first string, err erro
 		data[name] = value
 	}
 	for _, v := range views {
-		if err := s.Webhooks.Raise(tx.In(v), now, d.Type, data); err != nil {
+		if err := s.Host.Raise(tx.In(v), now, d.Type, data); err != nil {
 			return "", err
 		}
 	}

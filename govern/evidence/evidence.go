@@ -14,7 +14,6 @@ import (
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/auditlog/checkpoint"
-	"github.com/conclave-secrets/conclave/core/credential/inventory"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/journal"
 	"github.com/conclave-secrets/conclave/core/operate/authority"
@@ -31,7 +30,6 @@ type Parts struct {
 	collect.Sources
 	Checkpoints *checkpoint.Store
 	Authority   *authority.Store
-	Raise       inventory.Raise
 	// Full reports whether the disks have no room for more, and may be nil.
 	Full    func() bool
 	Version string
@@ -50,6 +48,7 @@ func New(p Parts) *Store { return &Store{Parts: p, turn: make(chan struct{}, 1)}
 // Domain has the routes, the records and the job of evidence.
 func (s *Store) Domain() domain.Domain {
 	return domain.Domain{
+		Metrics: s,
 		Records: engine.Declare(engine.RestoreWithCluster,
 			packs.Prefix+"*", partsPrefix+"*", fencePath, daysPrefix+"*", schedulesPrefix+"*", framework.Prefix+"*", journal.Prefix+"*"),
 		Sys: domain.ForOperators(append(framework.Routes(isScheduled),

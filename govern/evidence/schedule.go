@@ -118,7 +118,7 @@ func (s *Store) createScheduled(ctx context.Context, due *schedule) error {
 		status, now := current.Status, s.Host.Node().Now()
 		if failure != nil {
 			status.Failure, status.Next = fault.From(failure).Msg, timestamppb.New(now.Add(retryPause))
-			err = s.Raise(tx, now, "evidence.failed", map[string]any{"framework": status.Framework, "cause": status.Failure})
+			err = s.Host.Raise(tx, now, "evidence.failed", map[string]any{"framework": status.Framework, "cause": status.Failure})
 		} else {
 			status.Failure, status.Since, status.Next = "", r.Pack.Created, timestamppb.New(now.Add(intervalOf(status.Schedule)))
 			err = s.publish(tx, now, r)

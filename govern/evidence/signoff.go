@@ -62,5 +62,5 @@ func (s *Store) signOff(ctx context.Context, call *engine.Call, in *conclavev1.S
 		return nil, err
 	}
 	p.SignOff = &conclavev1.EvidenceSignOff{By: statement.By, Time: timestamppb.New(statement.Time), Comment: in.Comment, Statement: string(signed)}
-	return p, cmp.Or(save(tx, r), s.Raise(tx, call.Now, "evidence.signed_off", map[string]any{"pack": p.Id, "framework": p.Framework, "by": statement.By}))
+	return p, cmp.Or(save(tx, r), s.Host.Raise(tx, call.Now, "evidence.signed_off", map[string]any{"pack": p.Id, "framework": p.Framework, "by": statement.By}))
 }

@@ -87,7 +87,7 @@ func (s *Store) publish(tx *state.Tx, now time.Time, r *record) error {
 		}
 	}
 	event := map[string]any{"pack": r.Pack.Id, "framework": r.Pack.Framework, "by": r.Pack.Author, "unmet_items": strconv.Itoa(unmet)}
-	return cmp.Or(save(tx, r), s.Raise(tx, now, "evidence.created", event))
+	return cmp.Or(save(tx, r), s.Host.Raise(tx, now, "evidence.created", event))
 }
 
 func dropFile(tx *state.Tx, r *record) error {

@@ -24,7 +24,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/iam/token"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
-	"github.com/conclave-secrets/conclave/core/webhook"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/lifecycle/rotation"
 )
@@ -65,7 +64,6 @@ type Parts struct {
 	Tokens     *token.Store
 	Inventory  *inventory.Store
 	Rotations  *rotation.Store
-	Webhooks   *webhook.Store
 	// LeastTerm returns the oldest key term that no rekey has retired.
 	LeastTerm func(*state.View) (uint32, error)
 }
@@ -85,6 +83,7 @@ func New(p Parts) *Store { return &Store{Parts: p} }
 // Domain returns the routes, the job and the inventory entries.
 func (s *Store) Domain() domain.Domain {
 	return domain.Domain{
+		Metrics: s,
 		Records: slices.Concat(
 			engine.Declare(engine.RestoreWithCluster, keysPath, changedPath, sourcesPrefix+"*", reportsPrefix+"*", findingPrefix+"*"),
 			engine.Declare(engine.RestoreNever, quotaPrefix+"*"),
@@ -217,7 +216,7 @@ func (c *change) saveMoved(f *finding, moved bool) error {
 		}
 		f.Announced = now
 		c.note(audit.Field{Name: "finding", Value: f.id}, audit.Field{Name: "class", Value: f.Class}, audit.Field{Name: "state", Value: now})
-		if err := c.Webhooks.Raise(c.tx, c.now, event, map[string]any{"finding": f.id, "class": f.Class, "state": now}); err != nil {
+		if err := c.Host.Raise(c.tx, c.now, event, map[string]any{"finding": f.id, "class": f.Class, "state": now}); err != nil {
 			return err
 		}
 	}

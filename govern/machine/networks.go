@@ -12,7 +12,6 @@ import (
 	"fmt"
 	"maps"
 	"net/netip"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -46,9 +45,6 @@ type Store struct {
 	Host   domain.Host
 	Mounts *mount.Router
 	Tokens *token.Store
-	// Self is the server ID of this node, and Ask sends a message to a member.
-	Self string
-	Ask  func(ctx context.Context, server string, message proto.Message) (proto.Message, error)
 
 	mu   sync.RWMutex
 	seen map[credential]uses
@@ -176,40 +172,24 @@ func (s *Store) answer(_ context.Context, message proto.Message) (response proto
 
 // Seen is what the nodes have observed.
 type Seen struct {
-	// Unreachable are the nodes that did not respond, and Full those that track no further
-	// credentials.
-	Unreachable, Full []string
+	// Failed are the replies of the nodes that sent no observations.
+	Failed []member.Reply[*peerv1.Networks]
+	// Full are the nodes that track no further credentials.
+	Full []string
 
 	shared map[credential]uses
 }
 
 // Gather asks all nodes. The caller must not hold the keys.
 func (s *Store) Gather(ctx context.Context) *Seen {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
-	defer cancel()
-	servers := slices.Sorted(maps.Keys(member.All(s.Host.State())))
-	responses := make([]proto.Message, len(servers))
-	var asking sync.WaitGroup
-	for i, server := range servers {
-		asking.Go(func() {
-			if server == s.Self {
-				responses[i] = s.answer(ctx, new(peerv1.NetworksQuery))
-			} else {
-				responses[i], _ = s.Ask(ctx, server, new(peerv1.NetworksQuery)) // the result names the node
-			}
-		})
-	}
-	asking.Wait()
-
 	seen := &Seen{shared: map[credential]uses{}}
-	for i, response := range responses {
-		networks, ok := response.(*peerv1.Networks)
-		if !ok {
-			seen.Unreachable = append(seen.Unreachable, member.NodeID(servers[i]))
-		} else if networks.Full {
-			seen.Full = append(seen.Full, member.NodeID(servers[i]))
+	for _, reply := range member.AskAll[*peerv1.Networks](ctx, s.Host, queryTimeout, new(peerv1.NetworksQuery)) {
+		if reply.Failure != "" {
+			seen.Failed = append(seen.Failed, reply)
+		} else if reply.Response.Full {
+			seen.Full = append(seen.Full, reply.Node)
 		}
-		for _, u := range networks.GetUses() {
+		for _, u := range reply.Response.GetUses() {
 			if network, err := netip.ParsePrefix(u.Network); err == nil {
 				c := credential{u.Namespace, u.Record, u.Certificate}
 				seen.shared[c] = seen.shared[c].with(use{network, u.Last})

@@ -13,9 +13,9 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/access"
-	"github.com/conclave-secrets/conclave/core/auditlog/auditsearch"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/iam/sharing"
+	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
@@ -61,7 +61,7 @@ func (s *Store) read(ctx context.Context, q *peerv1.ReplayQuery) *peerv1.ReplayR
 	case err == errChanged:
 		return &peerv1.ReplayResult{Failure: err.Error()}
 	case fault.Is(err, fault.Sealed):
-		return &peerv1.ReplayResult{Failure: auditsearch.Failure(err)}
+		return &peerv1.ReplayResult{Failure: string(member.Sealed)}
 	case err != nil:
 		s.Host.Logger().Error("the audit log cannot be replayed", "cause", fault.Detail(err))
 		return &peerv1.ReplayResult{Failure: "it cannot replay its audit log; see its server log"}

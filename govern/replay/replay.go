@@ -7,6 +7,7 @@ package replay
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/base64"
@@ -52,9 +53,6 @@ type Store struct {
 	Identities *identity.Store
 	Tokens     *token.Store
 	Log        *audit.Log
-	// Self is the server ID of this node.
-	Self string
-	Ask  auditsearch.Ask
 
 	// reading lets one round at a time take a core of this node.
 	reading sync.Mutex
@@ -177,8 +175,6 @@ func continuationOf(p *peerv1.ReplayProgress) (string, error) {
 }
 
 func (s *Store) gather(ctx context.Context, q *peerv1.ReplayQuery, p *peerv1.ReplayProgress) {
-	ctx, cancel := context.WithTimeout(ctx, answerTime)
-	defer cancel()
 	members := member.All(s.Host.State())
 	results, sum := map[string]*peerv1.ReplayResult{}, newTally()
 	for server, r := range p.Members {
@@ -187,36 +183,21 @@ func (s *Store) gather(ctx context.Context, q *peerv1.ReplayQuery, p *peerv1.Rep
 		}
 	}
 	sum.add(p.Tally)
-	var asking sync.WaitGroup
-	var mu sync.Mutex
-	for server := range members {
+	replies := member.AskEach[*peerv1.ReplayResult](ctx, s.Host, answerTime, func(server string) proto.Message {
 		last, begun := p.Members[server]
 		if begun && last.GetRest() == 0 {
-			continue
+			return nil
 		}
 		own := proto.CloneOf(q)
 		own.Before = last.GetRest()
-		asking.Go(func() {
-			r := s.resultOf(ctx, server, own)
-			mu.Lock()
-			defer mu.Unlock()
-			sum.add(r.Tally)
-			r.Tally, results[server] = nil, r
-		})
+		return own
+	})
+	for _, reply := range replies {
+		r := cmp.Or(reply.Response, &peerv1.ReplayResult{Failure: string(reply.Failure)})
+		sum.add(r.Tally)
+		r.Tally, results[reply.Server] = nil, r
 	}
-	asking.Wait()
 	p.Members, p.Tally = results, sum.message()
-}
-
-func (s *Store) resultOf(ctx context.Context, server string, q *peerv1.ReplayQuery) *peerv1.ReplayResult {
-	if server == s.Self {
-		return s.read(ctx, q)
-	}
-	answer, err := s.Ask(ctx, server, q)
-	if r, ok := answer.(*peerv1.ReplayResult); ok {
-		return r
-	}
-	return &peerv1.ReplayResult{Failure: auditsearch.Failure(err)}
 }
 
 func coverageOf(p *peerv1.ReplayProgress) *conclavev1.ReplayCoverage {

@@ -14,7 +14,6 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/cluster"
-	"github.com/conclave-secrets/conclave/core/credential/inventory"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
@@ -47,7 +46,6 @@ const (
 type Store struct {
 	Host      domain.Host
 	Effective *effective.Store
-	Raise     inventory.Raise
 
 	// open and overdue are the leader's counts.
 	open, overdue atomic.Int64
@@ -60,6 +58,7 @@ func (s *Store) Domain() domain.Domain {
 	cancel := engine.Handle(engine.Delete, one, "cancel an access review", s.cancel)
 	start.Sudo, cancel.Sudo = true, true // the reviewers get to change roles and groups
 	return domain.Domain{
+		Metrics: s,
 		Records: engine.Declare(engine.RestoreWithCluster, prefix+"*", grantsPrefix+"*", fence),
 		Jobs:    []cluster.Job{{Name: "access-reviews", Run: s.run}},
 		Tidy:    []domain.Search{{Job: "retention", Every: time.Minute, Find: orphans}},
@@ -130,7 +129,7 @@ func (e *entry) describe() *conclavev1.AccessReview {
 
 func (s *Store) announce(e *entry, event string) error {
 	r := e.Review
-	return s.Raise(e.tx, e.now, event, map[string]any{
+	return s.Host.Raise(e.tx, e.now, event, map[string]any{
 		"review": r.Id, "owner": r.Owner, "reviewers": strings.Join(r.Reviewers, ","), "due": r.Due.AsTime().Format(time.RFC3339),
 	})
 }

@@ -6,14 +6,11 @@
 package enrollment
 
 import (
-	"time"
-
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/iam/cutoff"
 	"github.com/conclave-secrets/conclave/core/operate/authority"
-	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 )
 
@@ -22,16 +19,12 @@ type Store struct {
 	host      domain.Host
 	authority *authority.Store
 	orders    *cutoff.Gate
-	raise     Raise
 	metrics
 }
 
-// Raise buffers an event for webhooks.
-type Raise func(tx *state.Tx, now time.Time, event string, data map[string]any) error
-
 // New returns a store.
-func New(host domain.Host, a *authority.Store, orders *cutoff.Gate, raise Raise) *Store {
-	return &Store{host, a, orders, raise, newMetrics()}
+func New(host domain.Host, a *authority.Store, orders *cutoff.Gate) *Store {
+	return &Store{host, a, orders, newMetrics()}
 }
 
 // Domain returns the routes, records and job of enrollment.
@@ -49,6 +42,7 @@ func (s *Store) Domain() domain.Domain {
 		own[i].Open, own[i].RootNamespace = true, true
 	}
 	return domain.Domain{
+		Metrics: s,
 		Records: engine.Declare(engine.RestoreNever, TokensPrefix+"*", access.RenewalsPrefix+"*", fencesPrefix+"*", noticesPrefix+"*"),
 		Jobs:    []cluster.Job{{Name: "certificate-expiry", Run: s.announceExpiry}},
 		Sys: append(append(own, enroll), domain.ForOperators(

@@ -80,7 +80,7 @@ func (a *announcer) full() bool { return a.tx.Touched() > state.Piece }
 func (a *announcer) announce(phase, record string, notice *engine.Index, expires int64) error {
 	path := "sys/certificates/" + access.FirstSerial(record, nil)
 	a.events = append(a.events, [2]string{"secret/" + phase, path})
-	return a.raise(a.tx, a.now, "secret."+phase, map[string]any{
+	return a.host.Raise(a.tx, a.now, "secret."+phase, map[string]any{
 		"path": path, "owner": notice.Owner, "environment": notice.Environment, "time": time.Unix(expires, 0).UTC().Format(time.RFC3339),
 	})
 }

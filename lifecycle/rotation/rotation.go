@@ -51,6 +51,7 @@ var recordKinds = engine.Declare(engine.RestoreWithCluster, policiesPrefix+"*", 
 // Domain has the routes of rotation and the leader's jobs.
 func (s *Store) Domain() domain.Domain {
 	return domain.Domain{
+		Metrics: s,
 		Records: recordKinds,
 		Sys:     s.routes(),
 		Tidy:    []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: s.inventory.Orphans(statesPrefix)}},

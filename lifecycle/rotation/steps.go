@@ -116,7 +116,7 @@ func (t *turn) tell(name string, more map[string]any) error {
 		}
 	}
 	t.told = append(t.told, event{strings.ReplaceAll(name, ".", "/"), fields})
-	return t.webhooks.Raise(t.tx, t.now, name, data)
+	return t.host.Raise(t.tx, t.now, name, data)
 }
 
 // unplan takes back the next step.

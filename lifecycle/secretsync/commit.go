@@ -159,7 +159,7 @@ func (w *worker) record(ctx context.Context, t *task, v verdict) error {
 			return c.keep(t)
 		case t.State == copies.Drifted && t.stored.State != copies.Drifted:
 			data := map[string]any{"sync": c.Name, "path": t.path, "copy": t.Place(), "reason": t.Detail}
-			return cmp.Or(t.Save(c.tx), c.store.Raise(c.tx, c.now, "sync.drifted", data))
+			return cmp.Or(t.Save(c.tx), c.store.Host.Raise(c.tx, c.now, "sync.drifted", data))
 		}
 		return t.Save(c.tx)
 	})

@@ -15,7 +15,6 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core/copies"
-	"github.com/conclave-secrets/conclave/core/credential/inventory"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/iam/cutoff"
 	"github.com/conclave-secrets/conclave/core/iam/token"
@@ -36,7 +35,6 @@ type Parts struct {
 	Tokens  *token.Store
 	Cutoffs *cutoff.Gate
 	Feed    *state.Feed
-	Raise   inventory.Raise
 	// TokenFiles are those of the node's configuration, by name.
 	TokenFiles map[string]TokenFile
 }
@@ -59,6 +57,7 @@ func New(parts Parts) *Store { return &Store{Parts: parts} }
 func (s *Store) Domain() domain.Domain {
 	syncs := engine.Kind{Pattern: copies.SyncsPrefix + "*", Restore: engine.RestoreWithCluster, Promotion: engine.Replicated, Adapt: pauseRestored}
 	return domain.Domain{
+		Metrics:     s,
 		Records:     append(engine.Declare(engine.RestoreWithCluster, copies.Prefix+"*", namesPrefix+"*", takeOversPrefix+"*"), syncs),
 		Sys:         append(s.routes(), s.copyRoutes()...),
 		Credentials: s.credentials(),

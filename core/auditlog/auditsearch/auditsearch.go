@@ -42,23 +42,18 @@ func Permitted(ctx context.Context, now time.Time) bool {
 	return access.CallerOf(ctx).May(policy.Read|policy.Sudo, access.CalledBy(ctx).From+routePath, now)
 }
 
-// Ask brings a member a message and returns its answer.
-type Ask func(ctx context.Context, server string, message proto.Message) (proto.Message, error)
-
 // Store answers searches. Make it with New.
 type Store struct {
 	host   domain.Host
 	mounts *mount.Router
 	log    *audit.Log
-	self   string
-	ask    Ask
 	// turns bounds how many searches read the log of this node at once.
 	turns chan struct{}
 }
 
-// New returns the store of the node with the server id self.
-func New(host domain.Host, mounts *mount.Router, log *audit.Log, self string, ask Ask) *Store {
-	return &Store{host: host, mounts: mounts, log: log, self: self, ask: ask, turns: make(chan struct{}, 2)}
+// New returns a store that searches the given log.
+func New(host domain.Host, mounts *mount.Router, log *audit.Log) *Store {
+	return &Store{host: host, mounts: mounts, log: log, turns: make(chan struct{}, 2)}
 }
 
 // Domain is what the store does for core. The route takes sudo, so that a rule which lets somebody

@@ -2,10 +2,8 @@ package auditsearch
 
 import (
 	"context"
-	"maps"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -16,7 +14,6 @@ import (
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/iam/sharing"
 	"github.com/conclave-secrets/conclave/core/operate/member"
-	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 const (
@@ -32,53 +29,31 @@ type result struct {
 	*peerv1.AuditFound
 }
 
-// gather asks all members at once.
-func (s *Store) gather(ctx context.Context, queryFor func(node string) *peerv1.AuditQuery) []result {
-	ctx, cancel := context.WithTimeout(ctx, answerTime)
-	defer cancel()
-	servers := slices.Sorted(maps.Keys(member.All(s.host.State())))
-	all := make([]result, len(servers))
-	var asking sync.WaitGroup
-	for i, server := range servers {
-		node := member.NodeID(server)
-		asking.Go(func() { all[i] = result{node, s.foundBy(ctx, server, queryFor(node))} })
+// gather searches the logs of all members.
+func (s *Store) gather(ctx context.Context, queryFor func(node string) *peerv1.AuditQuery) (all []result) {
+	query := func(server string) proto.Message { return queryFor(member.NodeID(server)) }
+	for _, reply := range member.AskEach[*peerv1.AuditFound](ctx, s.host, answerTime, query) {
+		all = append(all, result{reply.Node, foundIn(reply, queryFor(reply.Node))})
 	}
-	asking.Wait()
 	return all
 }
 
-func (s *Store) foundBy(ctx context.Context, server string, q *peerv1.AuditQuery) *peerv1.AuditFound {
-	if server == s.self {
-		return s.read(ctx, q)
-	}
-	answer, err := s.ask(ctx, server, q)
-	found, ok := answer.(*peerv1.AuditFound)
+// foundIn returns a member's results. A member without an index runs 0.2.0, which ignores the newer
+// filters.
+func foundIn(reply member.Reply[*peerv1.AuditFound], q *peerv1.AuditQuery) *peerv1.AuditFound {
+	found := reply.Response
 	switch {
-	case !ok:
-		return &peerv1.AuditFound{Failure: Failure(err)}
+	case reply.Failure != "":
+		return &peerv1.AuditFound{Failure: string(reply.Failure)}
 	case found.Indexed || found.Failure != "":
 	case q.Below || q.RequestId != "" || len(q.Incidents) > 0 || q.Result != "" || q.Kind == kindEvent || q.From != nil:
-		return &peerv1.AuditFound{Failure: tooOld}
+		return &peerv1.AuditFound{Failure: string(member.TooOld)}
 	default:
 		for _, e := range found.Entries {
 			e.Namespace = q.Namespace
 		}
 	}
 	return found
-}
-
-const tooOld = "its version of Conclave does not support this request"
-
-// Failure says why a member has not answered. The text of the error is not passed on: it has
-// addresses, which are not for tenants.
-func Failure(err error) string {
-	switch {
-	case fault.Is(err, fault.Sealed):
-		return "it is sealed"
-	case fault.Is(err, fault.Invalid):
-		return tooOld
-	}
-	return "it did not respond"
 }
 
 // answer is that to another member.

@@ -8,13 +8,10 @@
 package auditsink
 
 import (
-	"context"
 	"slices"
 	"strings"
 	"sync"
 	"time"
-
-	"google.golang.org/protobuf/proto"
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/audit"
@@ -47,12 +44,9 @@ type Config struct {
 // Parts are what a Store is made of.
 type Parts struct {
 	Config
-	Host domain.Host
-	Log  *audit.Log
-	// Self is the Raft server ID of this node.
-	Self, Version string
-	// Ask sends a message to a member and returns its response.
-	Ask func(ctx context.Context, server string, message proto.Message) (proto.Message, error)
+	Host    domain.Host
+	Log     *audit.Log
+	Version string
 }
 
 // Store has the routes of sinks, and delivers this node's log while Run runs.
@@ -75,6 +69,8 @@ func New(p Parts) *Store {
 // Domain has the routes and records of sinks.
 func (s *Store) Domain() domain.Domain {
 	return domain.Domain{
+		Metrics: s,
+		Run:     s.Run,
 		Records: engine.Declare(engine.RestoreWithCluster, prefix+"*", fence),
 		Sys:     domain.ForOperators(slices.Concat(s.routes(), s.deviceRoutes())...),
 		Tidy:    []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: expired}},

@@ -182,7 +182,7 @@ func (s *Store) observe(d *delivery) {
 
 // alarms adds what is wrong with a delivery.
 func (s *Store) alarms(d *delivery, all map[string]string) {
-	node, p := member.NodeID(s.Self), d.progress()
+	node, p := member.NodeID(s.Host.Self()), d.progress()
 	switch {
 	case d.retired.Load():
 		return

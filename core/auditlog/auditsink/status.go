@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -52,7 +51,7 @@ func (s *Store) Progress() (all []*conclavev1.AuditSinkProgress) {
 func (s *Store) progressOf(d *delivery) *conclavev1.AuditSinkProgress {
 	p := d.progress()
 	out := &conclavev1.AuditSinkProgress{
-		Sink: d.name, Node: member.NodeID(s.Self), LagRecords: uint64(max(s.Log.SyncedTo(), p.Sent) - p.Sent), LagSeconds: uint64(lag(p) / time.Second),
+		Sink: d.name, Node: member.NodeID(s.Host.Self()), LagRecords: uint64(max(s.Log.SyncedTo(), p.Sent) - p.Sent), LagSeconds: uint64(lag(p) / time.Second),
 		Delivered: p.Delivered, Rejected: p.Rejected, Missing: p.Missing, Failure: failureOf(p),
 	}
 	if !p.LastDelivery.IsZero() {
@@ -101,27 +100,11 @@ func (s *Store) answer(ctx context.Context, message proto.Message) proto.Message
 
 // gather asks all members concurrently, and adds what they have to a list.
 func (s *Store) gather(ctx context.Context, out *conclavev1.AuditSinkList, q *peerv1.AuditSinkQuery, timeout time.Duration) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	servers := slices.Sorted(maps.Keys(member.All(s.Host.State())))
-	responses := make([]proto.Message, len(servers))
-	var asking sync.WaitGroup
-	for i, server := range servers {
-		asking.Go(func() {
-			if server == s.Self {
-				responses[i] = s.answer(ctx, q)
-			} else {
-				responses[i], _ = s.Ask(ctx, server, q) // The list names the node.
-			}
-		})
-	}
-	asking.Wait()
-	for i, response := range responses {
-		list, ok := response.(*conclavev1.AuditSinkList)
-		if !ok {
-			out.UnreachableNodes = append(out.UnreachableNodes, member.NodeID(servers[i]))
+	for _, reply := range member.AskAll[*conclavev1.AuditSinkList](ctx, s.Host, timeout, q) {
+		if reply.Failure != "" {
+			out.UnreachableNodes = append(out.UnreachableNodes, reply.Node)
 		}
-		for _, status := range list.GetSinks() {
+		for _, status := range reply.Response.GetSinks() {
 			known := slices.IndexFunc(out.Sinks, func(o *conclavev1.AuditSinkStatus) bool {
 				return o.Name == status.Name && o.InConfiguration == status.InConfiguration && (!o.InConfiguration || proto.Equal(o.Settings, status.Settings))
 			})
@@ -188,7 +171,7 @@ func (s *Store) test(ctx context.Context, call *engine.Call, _ *conclavev1.Nothi
 
 // testHere sends test events from this node, over a connection of their own.
 func (s *Store) testHere(ctx context.Context, name string) *conclavev1.AuditSinkList {
-	out, node := new(conclavev1.AuditSinkList), member.NodeID(s.Self)
+	out, node := new(conclavev1.AuditSinkList), member.NodeID(s.Host.Self())
 	add := func(sent, rejected int, err error) {
 		p := &conclavev1.AuditSinkProgress{Sink: name, Node: node, Failure: failureOf(sink.Progress{Failure: err})}
 		if err == nil {
@@ -227,7 +210,7 @@ func (s *Store) probe(ctx context.Context, settings *sink.Settings, scope sink.S
 }
 
 func (s *Store) source() sink.Source {
-	return sink.Source{Cluster: s.Log.Head().Cluster, Node: member.NodeID(s.Self), Version: s.Version}
+	return sink.Source{Cluster: s.Log.Head().Cluster, Node: member.NodeID(s.Host.Self()), Version: s.Version}
 }
 
 var (

@@ -52,14 +52,11 @@ type Parts struct {
 	// Node and Incarnation are this node's.
 	Node        string
 	Incarnation uint64
-	// Ask sends a message to a member, and Report to the leader. Report returns nil on failure.
-	Ask    func(ctx context.Context, server string, message proto.Message) (proto.Message, error)
-	Report func(ctx context.Context, message proto.Message) proto.Message
 	// LeastTerm returns the oldest key term that is not retired.
 	LeastTerm func(*state.View) (uint32, error)
 }
 
-// Store makes and keeps checkpoints. Make it with New, and Run it.
+// Store makes and keeps checkpoints. Make it with New.
 type Store struct {
 	Parts
 	// unconfirmed is the checkpoint in the file while the state is not known to include it.
@@ -85,8 +82,6 @@ func New(p Parts) *Store {
 	return s
 }
 
-func (s *Store) self() string { return member.ServerID(s.Node, s.Incarnation) }
-
 // Domain is what the store does for core.
 func (s *Store) Domain() domain.Domain {
 	public := []engine.Route{
@@ -97,6 +92,8 @@ func (s *Store) Domain() domain.Domain {
 		public[i].RootNamespace = true
 	}
 	return domain.Domain{
+		Metrics: s,
+		Run:     s.Run,
 		Sys:     append(public, domain.ForOperators(engine.Handle(engine.Write, "audit-checkpoint", "sign an audit checkpoint now", s.signNow))...),
 		Records: recordKinds,
 		Jobs:    []cluster.Job{{Name: "audit-checkpoints", Run: s.lead}},

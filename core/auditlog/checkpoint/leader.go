@@ -2,9 +2,6 @@ package checkpoint
 
 import (
 	"context"
-	"maps"
-	"slices"
-	"sync"
 	"time"
 
 	"golang.org/x/mod/sumdb/tlog"
@@ -79,8 +76,6 @@ func (s *Store) due(tx *state.Tx, d *draft) (bool, error) {
 
 // gather asks all members for their heads. A member that does not answer keeps its previous one.
 func (s *Store) gather(ctx context.Context) *draft {
-	ctx, cancel := context.WithTimeout(ctx, answerTime)
-	defer cancel()
 	now, query := s.Host.State(), new(peerv1.AuditHeadQuery)
 	previous, revision := newest(now)
 	if previous == nil {
@@ -89,16 +84,12 @@ func (s *Store) gather(ctx context.Context) *draft {
 		query.Previous = previous.Text()
 	}
 	members := member.All(now)
-	servers := slices.Sorted(maps.Keys(members))
-	answers := make([]*peerv1.AuditHeadAnswer, len(servers))
-	var asking sync.WaitGroup
-	for i, server := range servers {
-		asking.Go(func() { answers[i] = s.headOf(ctx, server, query) })
-	}
-	asking.Wait()
 	d := &draft{follows: revision, sequence: previous.Sequence + 1}
-	for i, a := range answers {
-		m := members[servers[i]]
+	for _, reply := range member.AskAll[*peerv1.AuditHeadAnswer](ctx, s.Host, answerTime, query) {
+		m, a := members[reply.Server], reply.Response
+		if m == nil { // it has just joined, and is in the next checkpoint
+			continue
+		}
 		if a.GetSize() > 0 && len(a.Root) == tlog.HashSize {
 			d.heads = append(d.heads, audit.Head{
 				Node: m.Id, Incarnation: m.Incarnation, Sequence: d.sequence, Size: a.Size, Root: tlog.Hash(a.Root), Last: a.Last, Broken: a.Broken,
@@ -109,15 +100,6 @@ func (s *Store) gather(ctx context.Context) *draft {
 		}
 	}
 	return d
-}
-
-func (s *Store) headOf(ctx context.Context, server string, query *peerv1.AuditHeadQuery) *peerv1.AuditHeadAnswer {
-	if server == s.self() {
-		return s.head(ctx, query)
-	}
-	answer, _ := s.Ask(ctx, server, query)
-	head, _ := answer.(*peerv1.AuditHeadAnswer)
-	return head
 }
 
 // sign buffers a draft as the newest checkpoint.

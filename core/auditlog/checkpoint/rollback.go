@@ -81,12 +81,7 @@ func (s *Store) checkRollback(ctx context.Context) {
 		s.Outside.noticed = true
 		s.notice(saved)
 	}
-	report := &peerv1.RollbackReport{Node: s.Node, Checkpoint: saved.Text()}
-	if s.Host.Node().IsLeader() {
-		s.hold(ctx, report)
-	} else {
-		s.Report(ctx, report)
-	}
+	s.Host.Report(ctx, &peerv1.RollbackReport{Node: s.Node, Checkpoint: saved.Text()})
 }
 
 // notice tells of a rollback, and keeps the checkpoint as evidence of what is lost.

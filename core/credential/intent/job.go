@@ -41,7 +41,7 @@ var recordKinds = engine.Declare(engine.RestoreNever, state.IntentsPrefix+"*")
 
 // Domain is what the store does for core.
 func (s *Store) Domain() domain.Domain {
-	return domain.Domain{Records: recordKinds, Jobs: []cluster.Job{{Name: "intents", Run: s.settleAll}}}
+	return domain.Domain{Metrics: s, Records: recordKinds, Jobs: []cluster.Job{{Name: "intents", Run: s.settleAll}}}
 }
 
 // Retry ends the backoff of all targets and changes. It has an effect only on the leader.

@@ -20,22 +20,18 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 )
 
-// Raise buffers an event for the webhooks of a transaction's namespace.
-type Raise func(tx *state.Tx, now time.Time, event string, data map[string]any) error
-
 // Store reads the inventory and keeps the marks. Make it with New.
 type Store struct {
 	host    domain.Host
 	mounts  *mount.Router
 	intents *intent.Store
 	feed    *state.Feed
-	raise   Raise
 	domains []*engine.Credentials
 }
 
 // New returns a store.
-func New(host domain.Host, mounts *mount.Router, intents *intent.Store, feed *state.Feed, raise Raise) *Store {
-	return &Store{host: host, mounts: mounts, intents: intents, feed: feed, raise: raise}
+func New(host domain.Host, mounts *mount.Router, intents *intent.Store, feed *state.Feed) *Store {
+	return &Store{host: host, mounts: mounts, intents: intents, feed: feed}
 }
 
 // Include adds the entries of core's domains. It comes before any request.

@@ -70,7 +70,7 @@ func (s *Store) Mark(tx *state.Tx, now time.Time, item *Item, incident, by strin
 	if err := state.Write(tx, item.markPath(), r, 0); err != nil || marked {
 		return err
 	}
-	return s.raise(tx, now, "secret.compromised", map[string]any{
+	return s.host.Raise(tx, now, "secret.compromised", map[string]any{
 		"path": item.Path, "owner": item.Owner, "environment": item.Environment, "incident": incident, "by": by,
 	})
 }

@@ -90,7 +90,7 @@ func (s *Store) dismiss(ctx context.Context, call *engine.Call, in *conclavev1.D
 	}
 	tx.Delete(item.markPath())
 	call.Audit("dismissal_reason", in.Reason)
-	return new(conclavev1.RotationEmpty), s.raise(tx, call.Now, "secret.dismissed", map[string]any{
+	return new(conclavev1.RotationEmpty), s.host.Raise(tx, call.Now, "secret.dismissed", map[string]any{
 		"path": item.Path, "owner": item.Owner, "environment": item.Environment, "incident": item.Compromised.Incident,
 		"reason": in.Reason, "by": access.CallerOf(ctx).Name,
 	})

@@ -8,12 +8,9 @@
 package readers
 
 import (
-	"context"
 	"strings"
 	"sync"
 	"time"
-
-	"google.golang.org/protobuf/proto"
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/audit"
@@ -77,23 +74,12 @@ func (r Reader) Caller() string {
 	return id
 }
 
-// Cluster is how a node reaches the other members.
-type Cluster struct {
-	// Self is the server ID of this node.
-	Self string
-	// Report sends the leader a message and returns the response, nil without one.
-	Report func(ctx context.Context, report proto.Message) proto.Message
-	// Ask sends a member a message and returns the response.
-	Ask func(ctx context.Context, server string, message proto.Message) (proto.Message, error)
-}
-
-// Store notes readers and keeps them. Make it with New, and Run it.
+// Store notes readers and keeps them. Make it with New.
 type Store struct {
 	host   domain.Host
 	mounts *mount.Router
 	tokens *token.Store
 	log    *audit.Log
-	peers  Cluster
 	full   func() bool
 	seen   memory
 	// writing makes the leader write one piece after the other.
@@ -104,8 +90,8 @@ type Store struct {
 
 // New returns the store of a node, which writes the audit log. Full reports whether the disks have
 // no room for more; nil means never.
-func New(host domain.Host, mounts *mount.Router, tokens *token.Store, log *audit.Log, peers Cluster, full func() bool) *Store {
-	s := &Store{host: host, mounts: mounts, tokens: tokens, log: log, peers: peers, full: full, handing: make(chan struct{}, 1)}
+func New(host domain.Host, mounts *mount.Router, tokens *token.Store, log *audit.Log, full func() bool) *Store {
+	s := &Store{host: host, mounts: mounts, tokens: tokens, log: log, full: full, handing: make(chan struct{}, 1)}
 	s.seen.crowded = make(chan struct{}, 1)
 	return s
 }
@@ -115,6 +101,7 @@ var recordKinds = engine.Declare(engine.RestoreNever, Prefix+"*", gapsPath)
 // Domain is what the store does for core.
 func (s *Store) Domain() domain.Domain {
 	return domain.Domain{
+		Run:     s.Run,
 		Records: recordKinds,
 		Sys:     s.routes(),
 		Tidy:    []domain.Search{{Job: "readers", Every: time.Minute, Find: orphans}},

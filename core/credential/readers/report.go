@@ -3,9 +3,7 @@ package readers
 import (
 	"cmp"
 	"context"
-	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -94,39 +92,18 @@ func (s *Store) HandOver(ctx context.Context) (complete bool) {
 // Flush has all members hand over now, and returns the IDs of the nodes that did not finish in
 // time. The caller must not hold the keys.
 func (s *Store) Flush(ctx context.Context) (behind []string) {
-	ctx, cancel := context.WithTimeout(ctx, flushTime)
-	defer cancel()
-	servers := slices.Sorted(maps.Keys(member.All(s.host.State())))
-	behind = make([]string, len(servers))
-	var asking sync.WaitGroup
-	for i, server := range servers {
-		asking.Go(func() {
-			if !s.flushed(ctx, server) {
-				behind[i] = member.NodeID(server)
-			}
-		})
+	for _, reply := range member.AskAll[*peerv1.ReadersReceipt](ctx, s.host, flushTime, new(peerv1.ReadersFlush)) {
+		if !reply.Response.GetStored() {
+			behind = append(behind, reply.Node)
+		}
 	}
-	asking.Wait()
-	return slices.DeleteFunc(behind, func(node string) bool { return node == "" })
-}
-
-func (s *Store) flushed(ctx context.Context, server string) bool {
-	if server == s.peers.Self {
-		return s.HandOver(ctx)
-	}
-	answer, _ := s.peers.Ask(ctx, server, new(peerv1.ReadersFlush))
-	receipt, _ := answer.(*peerv1.ReadersReceipt)
-	return receipt.GetStored()
+	return behind
 }
 
 func (s *Store) report(ctx context.Context, report *peerv1.ReadersReport) (stored bool) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	answer := s.answer
-	if !s.host.Node().IsLeader() {
-		answer = s.peers.Report
-	}
-	receipt, _ := answer(ctx, report).(*peerv1.ReadersReceipt)
+	receipt, _ := s.host.Report(ctx, report).(*peerv1.ReadersReceipt)
 	return receipt.GetStored()
 }
 

@@ -2,9 +2,7 @@ package usage
 
 import (
 	"context"
-	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -60,36 +58,18 @@ func (s *Store) send(ctx context.Context, report *peerv1.UsageReport) (stored bo
 	// A client that hangs up would leave the outcome unknown, and the sums would count twice.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), patience)
 	defer cancel()
-	answer := s.answer
-	if !s.host.Node().IsLeader() {
-		answer = s.peers.Report
-	}
-	receipt, _ := answer(ctx, report).(*peerv1.UsageReceipt)
+	receipt, _ := s.host.Report(ctx, report).(*peerv1.UsageReceipt)
 	return receipt.GetStored()
 }
 
 // ReportAll has every member report, and returns the IDs of the nodes that did not.
 func (s *Store) ReportAll(ctx context.Context) (missing []string) {
-	ctx, cancel := context.WithTimeout(ctx, flushTime)
-	defer cancel()
-	servers := slices.Sorted(maps.Keys(member.All(s.host.State())))
-	missing = make([]string, len(servers))
-	var asking sync.WaitGroup
-	for i, server := range servers {
-		asking.Go(func() {
-			var answer proto.Message
-			if server == s.peers.Self {
-				answer = s.answer(ctx, new(peerv1.UsageFlush))
-			} else {
-				answer, _ = s.peers.Ask(ctx, server, new(peerv1.UsageFlush))
-			}
-			if receipt, _ := answer.(*peerv1.UsageReceipt); !receipt.GetStored() {
-				missing[i] = member.NodeID(server)
-			}
-		})
+	for _, reply := range member.AskAll[*peerv1.UsageReceipt](ctx, s.host, flushTime, new(peerv1.UsageFlush)) {
+		if !reply.Response.GetStored() {
+			missing = append(missing, reply.Node)
+		}
 	}
-	asking.Wait()
-	return slices.DeleteFunc(missing, func(node string) bool { return node == "" })
+	return missing
 }
 
 func (s *Store) answer(ctx context.Context, message proto.Message) proto.Message {

@@ -5,12 +5,9 @@
 package usage
 
 import (
-	"context"
 	"maps"
 	"sync"
 	"time"
-
-	"google.golang.org/protobuf/proto"
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/access"
@@ -23,21 +20,10 @@ import (
 // reports. Further callers are counted without their names.
 const maxCallers = 32
 
-// Cluster is how a node reaches the other members.
-type Cluster struct {
-	// Self is the server ID of this node.
-	Self string
-	// Report sends the leader a message and returns the response, nil without one.
-	Report func(ctx context.Context, report proto.Message) proto.Message
-	// Ask sends a member a message and returns the response.
-	Ask func(ctx context.Context, server string, message proto.Message) (proto.Message, error)
-}
-
-// Store has the sums of a node. Make it with New, and Run it.
+// Store has the sums of a node. Make it with New.
 type Store struct {
 	host   domain.Host
 	mounts *mount.Router
-	peers  Cluster
 	// reporting holds a value while this node reports.
 	reporting chan struct{}
 	// storing makes the leader store one report after the other, because they conflict.
@@ -65,13 +51,13 @@ type tally struct {
 }
 
 // New returns an empty store.
-func New(host domain.Host, mounts *mount.Router, peers Cluster) *Store {
-	return &Store{host: host, mounts: mounts, peers: peers, reporting: make(chan struct{}, 1), tallies: map[version]*tally{}}
+func New(host domain.Host, mounts *mount.Router) *Store {
+	return &Store{host: host, mounts: mounts, reporting: make(chan struct{}, 1), tallies: map[version]*tally{}}
 }
 
 // Domain responds to other nodes, and drops the sums of sealed namespaces.
 func (s *Store) Domain() domain.Domain {
-	return domain.Domain{Answer: s.answer, Keep: func(open func(string) bool) {
+	return domain.Domain{Run: s.Run, Answer: s.answer, Keep: func(open func(string) bool) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		maps.DeleteFunc(s.tallies, func(v version, _ *tally) bool { return !open(v.namespace) })

@@ -57,6 +57,7 @@ func (s *Store) Domain() domain.Domain {
 	caller := engine.Handle(engine.Read, "aws-api/caller", "read the identity that GetCallerIdentity reports", describeCaller)
 	credentials.Open, caller.Open = true, true
 	return domain.Domain{
+		Metrics: s.Requests,
 		Records: engine.Declare(engine.RestoreWithCluster, configPath),
 		Keep:    s.logins.Keep,
 		Sys: []engine.Route{

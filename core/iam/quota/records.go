@@ -8,8 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/domain"
@@ -49,12 +47,11 @@ const (
 	byEntityOrAddress = "entity_then_ip"
 )
 
-// Store finds and changes quotas, and charges requests to them. Make it with New, and Run it.
+// Store finds and changes quotas, and charges requests to them. Make it with New.
 type Store struct {
 	host    domain.Host
 	tokens  *token.Store
 	node    string
-	ask     func(ctx context.Context, report proto.Message) proto.Message
 	quotas  state.Cache[state.Key, engine.Revision, *limits]
 	meter   Meter
 	pool    Pool
@@ -65,10 +62,9 @@ type Store struct {
 	CountLeases func(v *state.View, path string) uint64
 }
 
-// New returns the store of a node. Ask sends the leader a report. Without an answer the node goes
-// on by itself: it serves nothing for long then.
-func New(host domain.Host, tokens *token.Store, node string, ask func(ctx context.Context, report proto.Message) proto.Message) *Store {
-	return &Store{host: host, tokens: tokens, node: node, ask: ask}
+// New returns the store of a node.
+func New(host domain.Host, tokens *token.Store, node string) *Store {
+	return &Store{host: host, tokens: tokens, node: node}
 }
 
 // Forget drops who has called lately, as a sealed node does.
@@ -84,7 +80,7 @@ var recordKinds = slices.Concat(
 
 // Domain is what the store does for core.
 func (s *Store) Domain() domain.Domain {
-	return domain.Domain{Records: recordKinds, Sys: s.routes(), Keep: s.quotas.Keep, Answer: s.answer}
+	return domain.Domain{Run: s.Run, Records: recordKinds, Sys: s.routes(), Keep: s.quotas.Keep, Answer: s.answer}
 }
 
 // limits are the rate limits of a namespace, ready to be found by path.

@@ -43,27 +43,26 @@ func (s *Store) Run(ctx context.Context) {
 	}
 }
 
+// report returns nil if the leader does not respond. The node then continues with its own budgets.
 func (s *Store) report(ctx context.Context, report *peerv1.QuotaReport) *peerv1.QuotaReport {
-	if s.host.Node().IsLeader() {
-		done, err := s.host.Use() // a sealed node keeps nothing of its callers
-		if err != nil {
-			return nil
-		}
-		defer done()
-		return s.merge(report)
-	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	answer, _ := s.ask(ctx, report).(*peerv1.QuotaReport)
-	return answer
+	response, _ := s.host.Report(ctx, report).(*peerv1.QuotaReport)
+	return response
 }
 
-// answer is the leader's to the report of a member, nil to one of something else.
+// answer adds a member's report to the leader's budgets, and returns them.
 func (s *Store) answer(_ context.Context, message proto.Message) proto.Message {
-	if report, ok := message.(*peerv1.QuotaReport); ok {
-		return s.merge(report)
+	report, ok := message.(*peerv1.QuotaReport)
+	if !ok {
+		return nil
 	}
-	return nil
+	done, err := s.host.Use()
+	if err != nil { // a sealed node keeps no data about callers
+		return new(conclavev1.Nothing)
+	}
+	defer done()
+	return s.merge(report)
 }
 
 // merge adds a report to what the leader knows, and returns what is left for all nodes.

@@ -23,27 +23,19 @@ type trio struct {
 
 type host struct {
 	domain.Host
-	node node
+	trio *trio
 }
-
-func (h host) Node() domain.Node { return h.node }
 
 func (host) Use() (func(), error) { return func() {}, nil }
 
-type node struct {
-	domain.Node
-	trio  *trio
-	index int32
+func (h host) Report(ctx context.Context, report proto.Message) proto.Message {
+	return h.trio.stores[h.trio.leader.Load()].answer(ctx, report)
 }
-
-func (n node) IsLeader() bool { return n.trio.leader.Load() == n.index }
 
 func startTrio(t *testing.T) *trio {
 	c := new(trio)
 	for i := range c.stores {
-		c.stores[i] = New(host{node: node{trio: c, index: int32(i)}}, nil, fmt.Sprint(i), func(ctx context.Context, report proto.Message) proto.Message {
-			return c.stores[c.leader.Load()].answer(ctx, report)
-		})
+		c.stores[i] = New(host{trio: c}, nil, fmt.Sprint(i))
 	}
 	var running sync.WaitGroup
 	for i, s := range c.stores {

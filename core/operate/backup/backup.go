@@ -58,6 +58,8 @@ func (s *Store) Domain() domain.Domain {
 	read := engine.Handle(engine.Read, "snapshots/schedule", "read the snapshot schedule and its status", s.readSchedule)
 	read.Leader = true
 	return domain.Domain{
+		Metrics: s,
+		Run:     s.Run,
 		Records: recordKinds,
 		Answer:  s.answer,
 		Sys: domain.ForOperators(

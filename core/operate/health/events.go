@@ -4,7 +4,6 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -41,18 +40,19 @@ type observation struct {
 func (r *Reporter) announce(ctx context.Context, _ uint64) error {
 	absentSince := map[string]time.Time{}
 	for sleep.About(ctx, pollInterval) {
-		var members []*conclavev1.Member
-		var held bool
+		var held, subscribed bool
 		err := domain.Read(r.Host, func(root *state.View) error {
 			held = hold.Of(root) != nil
 			hooks, err := webhook.All(root.Begin(false))
-			if slices.ContainsFunc(hooks, func(w *webhook.Info) bool { return w.Subscribes("alarm.raised") || w.Subscribes("alarm.cleared") }) {
-				members = r.Members.List(root)
-			}
+			subscribed = slices.ContainsFunc(hooks, func(w *webhook.Info) bool { return w.Subscribes("alarm.raised") || w.Subscribes("alarm.cleared") })
 			return err
 		})
 		if err == nil && !held {
-			seen := r.observe(ctx, members)
+			var replies []statusReply
+			if subscribed {
+				replies = member.AskAll[*conclavev1.NodeStatus](ctx, r.Host, queryTimeout, new(peerv1.StatusQuery))
+			}
+			seen := observe(replies)
 			_, err = domain.Change(ctx, r.Host, func(tx *state.Tx) error { return r.compare(tx, seen, absentSince) })
 		}
 		if domain.IgnoreTransient(err) != nil && ctx.Err() == nil {
@@ -62,19 +62,13 @@ func (r *Reporter) announce(ctx context.Context, _ uint64) error {
 	return nil
 }
 
-func (r *Reporter) observe(ctx context.Context, members []*conclavev1.Member) observation {
-	statuses, errs := make([]*conclavev1.NodeStatus, len(members)), make([]error, len(members))
-	var queries sync.WaitGroup
-	for i, m := range members {
-		queries.Go(func() { statuses[i], errs[i] = r.query(ctx, member.ServerID(m.Id, m.Incarnation)) })
-	}
-	queries.Wait()
+func observe(replies []statusReply) observation {
 	seen := observation{map[string]*peerv1.AnnouncedAlarms_Alarm{}, map[string]bool{}}
-	for i, m := range members {
-		seen.silent[m.Id] = errs[i] != nil
-		for _, alarm := range statuses[i].Alarms {
+	for _, reply := range replies {
+		seen.silent[reply.Node] = failureOf(reply) != ""
+		for _, alarm := range reply.Response.GetAlarms() {
 			if seen.active[alarm.Id] == nil {
-				seen.active[alarm.Id] = &peerv1.AnnouncedAlarms_Alarm{Node: m.Id, Message: alarm.Message}
+				seen.active[alarm.Id] = &peerv1.AnnouncedAlarms_Alarm{Node: reply.Node, Message: alarm.Message}
 			}
 		}
 	}
@@ -113,7 +107,7 @@ func (r *Reporter) compare(tx *state.Tx, seen observation, absentSince map[strin
 			continue
 		}
 		if changes++; event != "" {
-			if err := r.Webhooks.Raise(tx, r.Host.Node().Now(), event, map[string]any{"alarm": id, "node": alarm.Node, "message": alarm.Message}); err != nil {
+			if err := r.Host.Raise(tx, r.Host.Node().Now(), event, map[string]any{"alarm": id, "node": alarm.Node, "message": alarm.Message}); err != nil {
 				return err
 			}
 		}

@@ -3,10 +3,10 @@
 package health
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -18,7 +18,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/iam/hold"
 	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/core/state"
-	"github.com/conclave-secrets/conclave/core/webhook"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/alarmid"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -36,13 +35,7 @@ var errOlderNode = fault.New(fault.Precondition, "a node runs an older version t
 type Reporter struct {
 	Host    domain.Host
 	Members *member.Store
-	// Webhooks receives the events for alarms.
-	Webhooks *webhook.Store
-	// Self is the Raft server ID of this node.
-	Self    string
 	Version string
-	// Ask sends a message to a member and returns its response.
-	Ask func(ctx context.Context, server string, message proto.Message) (proto.Message, error)
 }
 
 // Domain returns the routes, the responder for other nodes, and the job that raises events.
@@ -69,36 +62,26 @@ func Alarms(node domain.Node, root *state.View) (all []*conclavev1.Alarm) {
 	return all
 }
 
-func (r *Reporter) respond(ctx context.Context, message proto.Message) proto.Message {
+// respond returns the version, format, revision and alarms of this node.
+func (r *Reporter) respond(_ context.Context, message proto.Message) proto.Message {
 	if _, ok := message.(*peerv1.StatusQuery); !ok {
 		return nil
 	}
-	status, _ := r.query(ctx, r.Self) // a node that was just sealed has an empty status
-	return status
+	v, ok := state.From(r.Host.State())
+	if !ok {
+		return new(conclavev1.NodeStatus)
+	}
+	return &conclavev1.NodeStatus{Version: r.Version, Format: state.FormatOf(v), Revision: v.Revision().Index, Alarms: Alarms(r.Host.Node(), v)}
 }
 
-// query returns the version, format, revision and alarms of a node. The status is never nil.
-func (r *Reporter) query(ctx context.Context, server string) (*conclavev1.NodeStatus, error) {
-	if server == r.Self {
-		v, ok := state.From(r.Host.State())
-		if !ok {
-			return new(conclavev1.NodeStatus), state.ErrSealed
-		}
-		return &conclavev1.NodeStatus{Version: r.Version, Format: state.FormatOf(v), Revision: v.Revision().Index, Alarms: Alarms(r.Host.Node(), v)}, nil
+type statusReply = member.Reply[*conclavev1.NodeStatus]
+
+// failureOf also recognizes the empty status of a node that was sealed while it responded.
+func failureOf(reply statusReply) member.Failure {
+	if reply.Failure == "" && reply.Response.Format == 0 {
+		return member.Sealed
 	}
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
-	defer cancel()
-	response, err := r.Ask(ctx, server, new(peerv1.StatusQuery))
-	status, ok := response.(*conclavev1.NodeStatus)
-	switch {
-	case fault.Is(err, fault.Invalid), err == nil && !ok:
-		err = errOlderNode
-	case err == nil && status.Format == 0:
-		err = state.ErrSealed
-	case err == nil:
-		return status, nil
-	}
-	return new(conclavev1.NodeStatus), err
+	return reply.Failure
 }
 
 // readAlarms runs on any node, because a sealed leader cannot report that it is sealed.
@@ -106,21 +89,21 @@ func (r *Reporter) readAlarms(ctx context.Context, call *engine.Call, _ *conclav
 	own := Alarms(r.Host.Node(), state.Whole(call.Tx).View)
 	return engine.Ask(ctx, call, "alarms", func(ctx context.Context) (*conclavev1.AlarmList, error) {
 		out, leader := &conclavev1.AlarmList{Alarms: own}, r.Host.Node().Leader()
-		if leader == "" || leader == r.Self {
+		if leader == "" || leader == r.Host.Self() {
 			return out, nil
 		}
-		status, err := r.query(ctx, leader)
-		switch {
-		case fault.Is(err, fault.Precondition):
-			return nil, err
-		case fault.Is(err, fault.Sealed):
-			out.Alarms = append(out.Alarms, alarmid.SealedLeader(member.NodeID(leader), member.NodeID(r.Self)))
-		case err != nil:
+		reply := member.Ask[*conclavev1.NodeStatus](ctx, r.Host, queryTimeout, leader, new(peerv1.StatusQuery))
+		switch failureOf(reply) {
+		case member.TooOld:
+			return nil, errOlderNode
+		case member.Sealed:
+			out.Alarms = append(out.Alarms, alarmid.SealedLeader(member.NodeID(leader), member.NodeID(r.Host.Self())))
+		case member.Unreachable:
 			out.Alarms = append(out.Alarms, &conclavev1.Alarm{
 				Id: alarmid.LeaderUnreachable, Message: "cannot read the alarms of the leader " + member.NodeID(leader) + ", which is not responding",
 			})
 		}
-		for _, alarm := range status.Alarms {
+		for _, alarm := range reply.Response.GetAlarms() {
 			if !slices.ContainsFunc(own, func(a *conclavev1.Alarm) bool { return proto.Equal(a, alarm) }) {
 				out.Alarms = append(out.Alarms, alarm)
 			}
@@ -139,23 +122,21 @@ func (r *Reporter) checkUpgrade(ctx context.Context, call *engine.Call, _ *concl
 	members := r.Members.List(v)
 	return engine.Ask(ctx, call, "nodes", func(ctx context.Context) (*conclavev1.UpgradeCheck, error) {
 		check := &conclavev1.UpgradeCheck{Nodes: make([]*conclavev1.NodeStatus, len(members)), Threshold: uint32(params.Threshold)}
-		errs := make([]error, len(members))
-		var queries sync.WaitGroup
+		replies := member.AskAll[*conclavev1.NodeStatus](ctx, r.Host, queryTimeout, new(peerv1.StatusQuery))
 		for i, m := range members {
-			queries.Go(func() {
-				check.Nodes[i], errs[i] = r.query(ctx, member.ServerID(m.Id, m.Incarnation))
-				proto.Merge(check.Nodes[i], upgrade.Node(m))
-			})
-		}
-		queries.Wait()
-		for i, err := range errs {
-			switch {
-			case fault.Is(err, fault.Precondition):
-				return nil, err
-			case fault.Is(err, fault.Sealed):
+			reply := statusReply{Failure: member.Unreachable} // if it was just removed
+			if n := slices.IndexFunc(replies, func(r statusReply) bool { return r.Server == member.ServerID(m.Id, m.Incarnation) }); n >= 0 {
+				reply = replies[n]
+			}
+			check.Nodes[i] = cmp.Or(reply.Response, new(conclavev1.NodeStatus))
+			proto.Merge(check.Nodes[i], upgrade.Node(m))
+			switch failureOf(reply) {
+			case member.TooOld:
+				return nil, errOlderNode
+			case member.Sealed:
 				check.Nodes[i].State = "sealed"
-			case err != nil:
-				check.Problems = append(check.Problems, fmt.Sprintf("%s is not responding at %s", members[i].Id, members[i].PeerAddress))
+			case member.Unreachable:
+				check.Problems = append(check.Problems, fmt.Sprintf("%s is not responding at %s", m.Id, m.PeerAddress))
 			}
 		}
 		upgrade.Evaluate(check)

@@ -116,7 +116,7 @@ func (s *Store) raise(tx *state.Tx, now time.Time, event string, data map[string
 	if tx.View.Passive() != nil {
 		return nil
 	}
-	return s.Raise(tx, now, event, data)
+	return s.Host.Raise(tx, now, event, data)
 }
 
 func (s *Store) authenticate(ctx context.Context, call *engine.Call, rule *conclavev1.JoinRule, in *conclavev1.JoinRequest) (kubepod.Pod, error) {

@@ -36,7 +36,6 @@ type Parts struct {
 	Host       domain.Host
 	Members    *member.Store
 	Ceremonies *ceremony.Store
-	Raise      func(tx *state.Tx, now time.Time, event string, data map[string]any) error
 	// Review is nil on a node outside Kubernetes.
 	Review Review
 }

@@ -35,10 +35,8 @@ type Restarts struct {
 	boot string
 }
 
-// RestartConfig says which node this is.
+// RestartConfig connects Restarts to the seal and to the other nodes.
 type RestartConfig struct {
-	// Self is its server id.
-	Self   string
 	Sealed func() bool
 	Peers  RestartPeers
 }
@@ -78,7 +76,7 @@ func (s *Restarts) ask(ctx context.Context, in *peerv1.RestartRequest) error {
 	switch leader {
 	case "":
 		return fault.New(fault.Unavailable, "the cluster has no leader, so too many nodes are already down; start them first")
-	case s.cfg.Self:
+	case s.host.Self():
 		_, err := s.Answer(ctx, leader, in)
 		return err
 	}
@@ -176,7 +174,7 @@ func hindrance(servers []cluster.Server, server string) error {
 func (s *Restarts) End(ctx context.Context) error {
 	for {
 		_, grant := granted(s.host.State())
-		if grant.Server != s.cfg.Self || grant.Boot == s.boot {
+		if grant.Server != s.host.Self() || grant.Boot == s.boot {
 			return nil
 		}
 		if err := s.ask(ctx, &peerv1.RestartRequest{Boot: s.boot, Done: true}); err != nil {

@@ -19,6 +19,7 @@ import (
 
 // fakeHost is an unsealed cluster of one node, without a log on disk.
 type fakeHost struct {
+	domain.Host
 	*fsm.FSM
 	index uint64
 	// failAt is the index at which one proposal fails.
@@ -46,6 +47,7 @@ func check(t *testing.T, err error) {
 	}
 }
 
+func (h *fakeHost) State() *fsm.State               { return h.FSM.State() }
 func (h *fakeHost) Node() domain.Node               { return fakeNode{host: h} }
 func (*fakeHost) Logger() *slog.Logger              { return slog.New(slog.DiscardHandler) }
 func (*fakeHost) Use() (func(), error)              { return func() {}, nil }

@@ -83,6 +83,7 @@ func (s *Store) Domain() domain.Domain {
 	consent := engine.Handle(engine.Write, "dr/consent/update", "submit a key share to consent to a pairing or to disable the consent requirement", s.giveConsent)
 	agree.Anonymous, consent.Anonymous = true, true
 	return domain.Domain{
+		Metrics: s,
 		Records: recordKinds,
 		Sys: domain.ForOperators(
 			engine.Handle(engine.Read, "dr/status", "read the replication role and the follower's lag", s.status).ByLeader(),

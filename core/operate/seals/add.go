@@ -13,6 +13,7 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/operate/ceremony"
+	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/crypto/secret"
 	"github.com/conclave-secrets/conclave/engine"
@@ -105,16 +106,16 @@ type tested struct {
 // testEverywhere requires that a seal works on every unsealed node, with the same key.
 func (s *Store) testEverywhere(ctx context.Context, name string) (t tested, _ error) {
 	var problems []string
-	for _, r := range askAll[*peerv1.SealTestResult](ctx, s, &peerv1.SealTest{Name: name}) {
+	for _, r := range member.AskAll[*peerv1.SealTestResult](ctx, s.Host, checkTimeout, &peerv1.SealTest{Name: name}) {
 		switch {
-		case r.response == nil:
-			t.untested = append(t.untested, r.node)
-		case r.response.Problem != "":
-			problems = append(problems, r.node+": "+r.response.Problem)
+		case r.Failure != "":
+			t.untested = append(t.untested, r.Node)
+		case r.Response.Problem != "":
+			problems = append(problems, r.Node+": "+r.Response.Problem)
 		case t.kind == "":
-			t.kind, t.key = r.response.Type, r.response.Key
-		case t.kind != r.response.Type || t.key != r.response.Key:
-			problems = append(problems, fmt.Sprintf("%s: it selects %s, but other nodes select %s", r.node, describe(r.response.Type, r.response.Key), describe(t.kind, t.key)))
+			t.kind, t.key = r.Response.Type, r.Response.Key
+		case t.kind != r.Response.Type || t.key != r.Response.Key:
+			problems = append(problems, fmt.Sprintf("%s: it selects %s, but other nodes select %s", r.Node, describe(r.Response.Type, r.Response.Key), describe(t.kind, t.key)))
 		}
 	}
 	if len(problems) > 0 || t.kind == "" {

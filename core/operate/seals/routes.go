@@ -2,7 +2,6 @@ package seals
 
 import (
 	"context"
-	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -29,6 +28,8 @@ func (s *Store) Domain() domain.Domain {
 	consent := engine.Handle(engine.Write, "seals/consent/update", "submit a key share to consent to a seal", s.giveConsent)
 	consent.Anonymous = true
 	return domain.Domain{
+		Metrics: s,
+		Run:     s.Run,
 		Records: engine.DeclareLocal(recordPath),
 		Answer:  s.respond,
 		Sys: domain.ForOperators(
@@ -80,37 +81,12 @@ func (s *Store) checkNow(ctx context.Context) {
 	all.Wait()
 }
 
-// reply is the response of a member. It is nil if the member is sealed or unreachable.
-type reply[T proto.Message] struct {
-	node     string
-	voter    bool
-	response T
-}
+// queryTimeout is how long a member has to report what it knows, and checkTimeout how long if it
+// must use a seal first.
+const queryTimeout, checkTimeout = 2 * time.Second, requestPatience + 3*time.Second
 
-// askAll sends a message to all members concurrently, and returns their replies by name.
-func askAll[T proto.Message](ctx context.Context, s *Store, message proto.Message) []reply[T] {
-	limit := requestPatience + 3*time.Second
-	if query, ok := message.(*peerv1.SealsQuery); ok && !query.Check {
-		limit = 2 * time.Second
-	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	members, servers := slices.Sorted(maps.Keys(member.All(s.Host.State()))), s.Host.Node().Servers()
-	replies := make([]reply[T], len(members))
-	var all sync.WaitGroup
-	for i, server := range members {
-		replies[i].node = member.NodeID(server)
-		replies[i].voter = server == s.Self || slices.ContainsFunc(servers, func(v cluster.Server) bool { return v.ID == server && v.Voter })
-		all.Go(func() {
-			if server == s.Self {
-				replies[i].response, _ = s.respond(ctx, message).(T)
-			} else if response, err := s.Ask(ctx, server, message); err == nil {
-				replies[i].response, _ = response.(T)
-			}
-		})
-	}
-	all.Wait()
-	return replies
+func (s *Store) isVoter(server string) bool {
+	return server == s.Host.Self() || slices.ContainsFunc(s.Host.Node().Servers(), func(v cluster.Server) bool { return v.ID == server && v.Voter })
 }
 
 // reporter returns the handler that describes the seals, optionally after a check.
@@ -122,12 +98,16 @@ func (s *Store) reporter(check bool) func(context.Context, *engine.Call, *concla
 		if err != nil || len(r.Seals) == 0 {
 			return out, err
 		}
-		replies, err := engine.Ask(ctx, call, "nodes", func(ctx context.Context) ([]reply[*peerv1.SealsReport], error) {
-			return askAll[*peerv1.SealsReport](ctx, s, &peerv1.SealsQuery{Check: check}), nil
+		replies, err := engine.Ask(ctx, call, "nodes", func(ctx context.Context) ([]member.Reply[*peerv1.SealsReport], error) {
+			timeout := queryTimeout
+			if check {
+				timeout = checkTimeout
+			}
+			return member.AskAll[*peerv1.SealsReport](ctx, s.Host, timeout, &peerv1.SealsQuery{Check: check}), nil
 		})
 		out.WaitsForFollower = state.ServesInPair(tx.View.State()) || state.InColdWait(tx.View.State())
 		for _, a := range r.Seals {
-			described, usable := describeSeal(a, replies)
+			described, usable := s.describeSeal(a, replies)
 			if out.Seals = append(out.Seals, described); usable {
 				out.ColdStartSeals = append(out.ColdStartSeals, a.Name)
 			}
@@ -138,17 +118,17 @@ func (s *Store) reporter(check bool) func(context.Context, *engine.Call, *concla
 
 // describeSeal also reports whether the seal works on a voter. One is enough: it becomes the leader
 // and unseals the others.
-func describeSeal(a *peerv1.ApprovedSeal, replies []reply[*peerv1.SealsReport]) (out *conclavev1.AutoSeal, usable bool) {
+func (s *Store) describeSeal(a *peerv1.ApprovedSeal, replies []member.Reply[*peerv1.SealsReport]) (out *conclavev1.AutoSeal, usable bool) {
 	out = &conclavev1.AutoSeal{Name: a.Name, Type: a.Type, Key: a.Key, Added: timestamppb.New(time.Unix(a.Added, 0)), AddedBy: a.AddedBy}
 	for _, r := range replies {
-		h := &conclavev1.SealHealth{Seal: a.Name, Node: r.node, Problem: "the node is sealed or does not respond"}
-		if r.response != nil {
-			h.Problem = notChecked
+		h := &conclavev1.SealHealth{Seal: a.Name, Node: r.Node, Problem: notChecked}
+		if r.Failure != "" {
+			h.Problem = "the node was not checked: " + string(r.Failure)
 		}
-		if i := slices.IndexFunc(r.response.GetSeals(), func(h *conclavev1.SealHealth) bool { return h.Seal == a.Name }); i >= 0 {
-			h = r.response.Seals[i]
+		if i := slices.IndexFunc(r.Response.GetSeals(), func(h *conclavev1.SealHealth) bool { return h.Seal == a.Name }); i >= 0 {
+			h = r.Response.Seals[i]
 		}
-		out.Nodes, usable = append(out.Nodes, h), usable || h.Working && r.voter
+		out.Nodes, usable = append(out.Nodes, h), usable || h.Working && s.isVoter(r.Server)
 	}
 	return out, usable
 }

@@ -7,7 +7,6 @@
 package seals
 
 import (
-	"context"
 	"regexp"
 	"slices"
 	"strings"
@@ -46,10 +45,8 @@ type Parts struct {
 	Host     domain.Host
 	Unsealer *unseal.Unsealer
 	Consent  ceremony.Consent
-	// Node is this node's ID, and Self its Raft server ID.
-	Node, Self string
-	// Ask sends a message to a member and returns its response.
-	Ask func(ctx context.Context, server string, message proto.Message) (proto.Message, error)
+	// Node is this node's ID.
+	Node string
 }
 
 // Store has the seals of one node. Make it with New.

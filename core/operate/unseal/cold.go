@@ -63,7 +63,7 @@ func (u *Unsealer) RemovedIn(s *fsm.State) bool {
 
 // canHandOver reports whether this node is a leader that knows an unsealed voter.
 func (u *Unsealer) canHandOver() bool {
-	return slices.ContainsFunc(u.host.Node().Servers(), func(s cluster.Server) bool { return s.Voter && s.Ready && s.ID != u.self() })
+	return slices.ContainsFunc(u.host.Node().Servers(), func(s cluster.Server) bool { return s.Voter && s.Ready && s.ID != u.host.Self() })
 }
 
 // waitForFollower makes a paired primary passive before any node can use a seal, because its

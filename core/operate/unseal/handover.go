@@ -20,7 +20,7 @@ import (
 // bound to this member.
 func (u *Unsealer) RequestKeys(ctx context.Context) {
 	leader := u.host.Node().Leader()
-	if leader == "" || leader == u.self() || u.cluster() == "" || u.Ordered() || u.dismissed.Load() {
+	if leader == "" || leader == u.host.Self() || u.cluster() == "" || u.Ordered() || u.dismissed.Load() {
 		u.leaderSealed.Store(nil)
 		return
 	}
@@ -106,7 +106,7 @@ func (u *Unsealer) NextKey(server string, in *peerv1.NextKeyRequest) (*peerv1.Ne
 	if err != nil {
 		return nil, err
 	}
-	return k.Take(term, in, u.nextInfo(u.self()), func(root *secret.Bytes) {
+	return k.Take(term, in, u.nextInfo(u.host.Self()), func(root *secret.Bytes) {
 		ctx, stop := k.Until(context.Background())
 		defer stop()
 		u.cfg.BeforeRekey(ctx, root)
@@ -130,7 +130,7 @@ func (u *Unsealer) Offer(ctx context.Context, root *secret.Bytes) error {
 	}
 	var open []string
 	for _, s := range u.host.Node().Servers() {
-		if s.Ready && s.ID != u.self() {
+		if s.Ready && s.ID != u.host.Self() {
 			open = append(open, s.ID)
 		}
 	}

@@ -120,8 +120,6 @@ func (u *Unsealer) SealRequests() <-chan struct{} { return u.sealNow }
 
 func (u *Unsealer) cluster() string { return state.Cluster(u.cfg.FSM.State()) }
 
-func (u *Unsealer) self() string { return member.ServerID(u.cfg.ID, u.cfg.Incarnation) }
-
 func (u *Unsealer) openValue(path string) []byte {
 	r, _ := u.cfg.FSM.State().Get(fsm.Open(path))
 	return r.Value

@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
-	"github.com/conclave-secrets/conclave/core/auditlog/auditsearch"
 	"github.com/conclave-secrets/conclave/core/credential/inventory"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/state"
@@ -167,8 +166,8 @@ func (it *item) checkMachines() {
 		return
 	}
 	seen, _ := once(it, "networks", func() (*machine.Seen, error) { return it.Machines.Gather(it.ctx), nil })
-	for _, node := range seen.Unreachable {
-		it.unreachable(node, auditsearch.Failure(nil))
+	for _, reply := range seen.Failed {
+		it.unreachable(reply.Node, string(reply.Failure))
 	}
 	for _, node := range seen.Full {
 		it.gap("", "The node %s has reached its limit, and does not track the networks of all credentials.", node)

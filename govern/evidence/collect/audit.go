@@ -7,7 +7,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -15,7 +14,6 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/audit"
-	"github.com/conclave-secrets/conclave/core/auditlog/auditsearch"
 	"github.com/conclave-secrets/conclave/core/auditlog/auditsink"
 	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/core/policy"
@@ -44,10 +42,10 @@ func (s *Sources) Answer(ctx context.Context, message proto.Message) proto.Messa
 	}
 	out := &peerv1.EvidenceLogReport{Received: time.Now().UnixNano(), MaxAgeSeconds: uint64(s.Retention.MaxAge / time.Second)}
 	c, err := audit.ParseClusterCheckpoint([]byte(q.Checkpoint))
-	if err != nil || c.Head(member.NodeID(s.Self)) == nil {
+	if err != nil || c.Head(member.NodeID(s.Host.Self())) == nil {
 		return &peerv1.EvidenceLogReport{Failure: "the checkpoint does not include its log"}
 	}
-	v, err := s.Log.VerifyTo(ctx, c.Head(member.NodeID(s.Self)), verifiedRecords)
+	v, err := s.Log.VerifyTo(ctx, c.Head(member.NodeID(s.Host.Self())), verifiedRecords)
 	if err != nil {
 		s.Host.Logger().Warn("cannot verify the audit log for evidence", "cause", fault.Detail(err))
 		return &peerv1.EvidenceLogReport{Failure: "it could not verify its audit log; see its server log"}
@@ -79,39 +77,37 @@ type nodeLog struct {
 	skew time.Duration
 }
 
-func (r *Run) askLog(ctx context.Context, server string) nodeLog {
-	ctx, cancel := context.WithTimeout(ctx, verifyTime)
-	defer cancel()
-	node, q, asked := member.NodeID(server), &peerv1.EvidenceQuery{Checkpoint: r.Checkpoint.Text()}, time.Now()
-	var response proto.Message
-	var err error
-	switch {
-	case !r.isCurrent(node):
-	case server == r.Self:
-		response = r.Answer(ctx, q)
-	default:
-		response, err = r.Ask(ctx, server, q)
+// askLogs has each node that is in the checkpoint verify its log.
+func (r *Run) askLogs(ctx context.Context) (logs []nodeLog) {
+	query, asked := &peerv1.EvidenceQuery{Checkpoint: r.Checkpoint.Text()}, time.Now()
+	replies := member.AskEach[*peerv1.EvidenceLogReport](ctx, r.Host, verifyTime, func(server string) proto.Message {
+		if node := member.NodeID(server); !r.isCurrent(node) {
+			logs = append(logs, logOf(logReply{Node: node, Failure: member.Unreachable}, asked))
+			return nil
+		}
+		return query
+	})
+	for _, reply := range replies {
+		logs = append(logs, logOf(reply, asked))
 	}
-	report, ok := response.(*peerv1.EvidenceLogReport)
-	if !ok {
-		return nodeLog{EvidenceLogReport: &peerv1.EvidenceLogReport{Failure: auditsearch.Failure(err)}, node: node}
+	slices.SortFunc(logs, func(a, b nodeLog) int { return strings.Compare(a.node, b.node) })
+	return logs
+}
+
+type logReply = member.Reply[*peerv1.EvidenceLogReport]
+
+func logOf(reply logReply, asked time.Time) nodeLog {
+	if reply.Failure != "" {
+		return nodeLog{EvidenceLogReport: &peerv1.EvidenceLogReport{Failure: string(reply.Failure)}, node: reply.Node}
 	}
-	return nodeLog{report, node, max(asked.Sub(time.Unix(0, report.Received)), time.Until(time.Unix(0, report.Sent)), 0)}
+	report := reply.Response
+	return nodeLog{report, reply.Node, max(asked.Sub(time.Unix(0, report.Received)), time.Unix(0, report.Sent).Sub(reply.Received), 0)}
 }
 
 func (it *item) audit() {
 	t := it.table("logs", "Logs of the nodes", "node", "verified_records", "verified_since", "checkpoint", "kept_since", "retention", "clock_skew")
 	if it.permitted("", policy.Read, "sys/audit-checkpoint") {
-		logs, _ := once(it, "logs", func() ([]nodeLog, error) {
-			servers := it.servers()
-			logs := make([]nodeLog, len(servers))
-			var asking sync.WaitGroup
-			for i, server := range servers {
-				asking.Go(func() { logs[i] = it.askLog(it.ctx, server) })
-			}
-			asking.Wait()
-			return logs, nil
-		})
+		logs, _ := once(it, "logs", func() ([]nodeLog, error) { return it.askLogs(it.ctx), nil })
 		for _, l := range logs {
 			it.checkLog(l, t)
 		}
@@ -162,7 +158,7 @@ func (it *item) checkSinks() {
 	covered := map[string]bool{}
 	for _, node := range all.UnreachableNodes {
 		covered[node] = true // unknown
-		it.unreachable(node, auditsearch.Failure(nil))
+		it.unreachable(node, string(member.Unreachable))
 	}
 	for _, s := range all.Sinks {
 		filtered := len(s.Settings.Include)+len(s.Settings.Exclude) > 0

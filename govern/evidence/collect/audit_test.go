@@ -1,11 +1,8 @@
 package collect
 
 import (
-	"context"
 	"testing"
 	"time"
-
-	"google.golang.org/protobuf/proto"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
@@ -30,15 +27,12 @@ func TestLogOfAnotherNode(t *testing.T) {
 		"deleted by size": {&report{Truncated: true, Oldest: time.Now().Unix() - day}, 0, evidencepack.NotMet},
 		"unreadable":      {&report{Failure: "it cannot read"}, 0, evidencepack.NoEvidence},
 	} {
-		ask := func(context.Context, string, proto.Message) (proto.Message, error) {
-			now := time.Now().Add(c.ahead).UnixNano()
-			c.report.Received, c.report.Sent = now, now
-			return c.report, nil
-		}
-		run := &Run{Sources: &Sources{Ask: ask}, Now: time.Now(), Checkpoint: &audit.ClusterCheckpoint{Heads: []audit.Head{{Node: "n2", Size: 9}}}}
+		now := time.Now()
+		c.report.Received, c.report.Sent = now.Add(c.ahead).UnixNano(), now.Add(c.ahead).UnixNano()
+		run := &Run{Now: now, Checkpoint: &audit.ClusterCheckpoint{Heads: []audit.Head{{Node: "n2", Size: 9}}}}
 		it := run.newItem(t.Context(), auditItem)
 		it.want = &conclavev1.EvidenceThresholds{MinAuditRetentionSeconds: 365 * day, MaxClockSkewSeconds: 2}
-		it.checkLog(run.askLog(t.Context(), "n2.1"), it.table("logs", "Logs"))
+		it.checkLog(logOf(logReply{Node: "n2", Response: c.report, Received: now}, now), it.table("logs", "Logs"))
 		if it.Conclude(); it.Result != c.want {
 			t.Errorf("%s: %s, want %s; %v", name, it.Result, c.want, it.Violations)
 		}

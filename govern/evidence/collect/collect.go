@@ -40,12 +40,9 @@ type Sources struct {
 	Machines   *machine.Store
 	// Read sends a read or list request for a caller.
 	Read func(ctx context.Context, as *access.Caller, namespace string, verb engine.Verb, path string, in proto.Message) (proto.Message, error)
-	// Log and Retention are this node's, and Self is its server ID. Ask sends a message to a
-	// member.
+	// Log and Retention are this node's.
 	Log       *audit.Log
 	Retention audit.Retention
-	Self      string
-	Ask       func(ctx context.Context, server string, message proto.Message) (proto.Message, error)
 }
 
 // Run is one look at the cluster. It reads each fact once, and can evaluate several frameworks. Its
