@@ -98,7 +98,7 @@ func (c *call) answer(ctx context.Context, a *attempt, revision uint64) error {
 		c.core.durations.Took(string(op.Verb), err, response.Duration)
 		c.core.readers.Saw(a.tx, a.now, c.identity, c.request.Remote, &op.target, out)
 		if err == nil {
-			c.core.machines.Saw(c.identity, c.request.Remote, a.now)
+			c.core.features.Callers.Saw(c.identity, c.request.Remote, a.now)
 		}
 		if err == nil && len(op.uses) > 0 {
 			c.core.usage.Add(&op.target, c.identity, a.now, op.uses)

@@ -27,7 +27,6 @@ import (
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/span"
-	"github.com/conclave-secrets/conclave/lifecycle/profile"
 	"github.com/conclave-secrets/conclave/seal"
 )
 
@@ -48,11 +47,6 @@ type InitConfig struct {
 func CheckInit(in *conclavev1.InitRequest) error {
 	if err := seal.CheckShares(&in.Shares, &in.Threshold, in.Recipients); err != nil {
 		return err
-	}
-	if in.Profile != "" {
-		if err := profile.Check(in.Profile); err != nil {
-			return err
-		}
 	}
 	if _, err := x509.ParseCertificateRequest(in.CertificateRequest); err != nil {
 		return fault.Wrap(err, fault.Invalid, "cannot parse the first operator's certificate request")
@@ -156,7 +150,7 @@ func (c *Core) writeFirst(ctx context.Context, f InitConfig, out *conclavev1.Ini
 		return err
 	}
 	if out.Profile != "" {
-		if _, err := c.profile.Adopt(tx, now); err != nil {
+		if _, err := c.features.AdoptProfile(tx, now); err != nil {
 			return err
 		}
 	}

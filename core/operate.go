@@ -151,7 +151,7 @@ func (c *call) operate(ctx context.Context, a *attempt, op *Op) (proto.Message, 
 		return c.follow(a, target, call, op, out)
 	}
 	if err == nil && call.Login != nil {
-		c.core.machines.SawLogin(target, call)
+		c.core.features.Callers.SawLogin(target, call)
 		return c.login(a, op, call)
 	}
 	if err == nil && op.Verb == engine.Delete {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/server/features"
 )
 
 var rewrite = flag.Bool("rewrite", false, "write the list of routes anew")
@@ -20,7 +21,7 @@ var rewrite = flag.Bool("rewrite", false, "write the list of routes anew")
 func TestRoutesAreAsListed(t *testing.T) {
 	t.Parallel()
 	var lines []string
-	for mount, e := range core.New(core.Config{}).BuiltIn() {
+	for mount, e := range core.New(core.Config{Features: features.Config{}.Build}).BuiltIn() {
 		mount = strings.TrimSuffix(mount, "/") + "/"
 		for i, r := range e.Routes {
 			lines = append(lines, strings.TrimSpace(fmt.Sprint(r.Verb, " ", mount, r.Pattern, flags(&r))))

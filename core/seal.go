@@ -90,7 +90,9 @@ func (c *Core) newUnsealer() *unseal.Unsealer {
 		ID: c.cfg.ID, Incarnation: c.cfg.Incarnation, FSM: c.cfg.FSM, Feed: &c.feed, Peers: c.cfg.Peers, Members: c.members,
 		LeastTerm: c.cutoffs.LeastTerm, Watching: c.Replication.Watching, AuditPeer: c.auditPeer,
 		SharesConfirmed: c.ceremonies.Unsealed, ForgetShares: c.forgetShares, OnUnseal: c.identities.Prepare,
-		Admit: c.checkpoints.Admit, BeforeRekey: func(ctx context.Context, next *secret.Bytes) { c.seals.BeforeRekey(ctx, next) },
+		// These stores are built after the unsealer.
+		Admit:       func(s *fsm.State) error { return c.checkpoints.Admit(s) },
+		BeforeRekey: func(ctx context.Context, next *secret.Bytes) { c.seals.BeforeRekey(ctx, next) },
 		OnSeal: func() {
 			c.keep(func(string) bool { return false })
 			c.feed.Forget()

@@ -44,6 +44,7 @@ import (
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/fsync"
+	"github.com/conclave-secrets/conclave/server/features"
 	"github.com/conclave-secrets/conclave/transport/grpcapi"
 	"github.com/conclave-secrets/conclave/transport/mtls"
 	"github.com/conclave-secrets/conclave/transport/peer"
@@ -153,9 +154,10 @@ func newNode(cfg *Config, id *identity, metrics prometheus.Gatherer, logger *slo
 	n.core = core.New(core.Config{
 		ID: id.ID, Incarnation: id.Incarnation, APIAddress: cfg.reach(cfg.Listen.API), Version: Version,
 		FSM: n.state, Audit: n.audit, Engines: engines, Methods: methods, Peers: n.peers, Logger: logger, CertificateTTL: cfg.certificateTTL,
-		Checkpoints: checkpoints, AuditRetention: cfg.audit.retention, Sinks: cfg.sinks, Seals: cfg.sealsConfig(), ReviewPod: cfg.Kubernetes.review(), TokenFiles: cfg.syncTokenFiles(),
-		Scratch: snapshot.Scratch{Dir: cfg.DataDir, Free: func() int64 { free, _, _ := n.reserve.space(); return free }},
-		Full:    func() bool { return n.cluster.Full() }, Metrics: metrics, AdoptFormat: func(format uint32) error { return id.adopt(cfg.DataDir, format) },
+		Checkpoints: checkpoints, Sinks: cfg.sinks, Seals: cfg.sealsConfig(), ReviewPod: cfg.Kubernetes.review(),
+		Features: features.Config{TokenFiles: cfg.syncTokenFiles(), AuditRetention: cfg.audit.retention}.Build,
+		Scratch:  snapshot.Scratch{Dir: cfg.DataDir, Free: func() int64 { free, _, _ := n.reserve.space(); return free }},
+		Full:     func() bool { return n.cluster.Full() }, Metrics: metrics, AdoptFormat: func(format uint32) error { return id.adopt(cfg.DataDir, format) },
 	})
 	n.cluster, err = cluster.Open(cluster.Config{
 		ID: server, Dir: dir, FSM: n.state, Network: n.net, Roster: member.Roster, SetBack: state.SetBack,

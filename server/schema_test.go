@@ -14,11 +14,12 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/schema"
+	"github.com/conclave-secrets/conclave/server/features"
 )
 
 // allMounts returns core's mounts, and each secrets engine and auth method at its usual path.
 func allMounts() map[string]*engine.Engine {
-	all := maps.Collect(core.New(core.Config{}).BuiltIn())
+	all := maps.Collect(core.New(core.Config{Features: features.Config{}.Build}).BuiltIn())
 	for _, e := range engines {
 		all[cmp.Or(map[string]string{"kv": "secret"}[e.Type], e.Type)] = &e
 	}

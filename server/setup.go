@@ -30,6 +30,7 @@ import (
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/socket"
+	"github.com/conclave-secrets/conclave/lifecycle/profile"
 	"github.com/conclave-secrets/conclave/transport/status"
 )
 
@@ -83,6 +84,11 @@ func listen(path string) (net.Listener, error) {
 func (s *setup) Init(ctx context.Context, in *conclavev1.InitRequest) (*conclavev1.InitResponse, error) {
 	if err := core.CheckInit(in); err != nil {
 		return nil, err
+	}
+	if in.Profile != "" {
+		if err := profile.Check(in.Profile); err != nil {
+			return nil, err
+		}
 	}
 	if err := s.cfg.Kubernetes.checkInit(ctx); err != nil {
 		return nil, err

@@ -30,6 +30,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/events"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/lifecycle/secretsync"
+	"github.com/conclave-secrets/conclave/server/features"
 )
 
 // Stage is an initialized single-node cluster and a caller, by default its first operator. A copy
@@ -91,7 +92,8 @@ func New(t testing.TB, o Options) *Stage {
 	s.Core = core.New(core.Config{
 		ID: "n1", Incarnation: 1, FSM: s.Node.FSM, Audit: s.AuditLog, Peers: peers, Logger: slog.New(slog.NewTextHandler(serverLog{s}, nil)),
 		Engines: append([]engine.Engine{kv.Engine(), kv1.Engine()}, o.Engines...), Methods: o.Methods,
-		AdoptFormat: func(uint32) error { return nil }, Full: o.Full, Sinks: o.Sinks, Seals: o.Seals, TokenFiles: o.TokenFiles,
+		AdoptFormat: func(uint32) error { return nil }, Full: o.Full, Sinks: o.Sinks, Seals: o.Seals,
+		Features: features.Config{TokenFiles: o.TokenFiles}.Build,
 	})
 	s.Core.Join(node)
 	t.Cleanup(s.checkKinds)

@@ -17,8 +17,8 @@ import (
 var trialLines = []struct{ file, after, line string }{
 	{"server/node.go", "import (", `"` + module + `/engine/ledger"; "` + module + `/engine/loan"`},
 	{"server/node.go", "kv1.Engine(),", "ledger.Engine(), loan.Engine(),"},
-	{"core/core.go", "import (", `"` + module + `/core/bulk"`},
-	{"core/core.go", "c.domains = []domain.Domain{", "bulk.New(),"},
+	{"lifecycle/lifecycle.go", "import (", `"` + module + `/core/bulk"`},
+	{"lifecycle/lifecycle.go", "[]domain.Domain{", "bulk.New(),"},
 }
 
 const module = "github.com/conclave-secrets/conclave"

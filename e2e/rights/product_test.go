@@ -26,6 +26,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/kv"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/server/features"
 )
 
 // site is what clusters can share.
@@ -80,7 +81,8 @@ func (s *site) cluster() (*product, error) {
 		groups: map[string]named{}, methods: map[string]string{},
 	}
 	p.core = core.New(core.Config{
-		ID: "n1", Incarnation: 1, FSM: state, Audit: s.log, Logger: quiet,
+		Features: features.Config{}.Build,
+		ID:       "n1", Incarnation: 1, FSM: state, Audit: s.log, Logger: quiet,
 		Engines: []engine.Engine{kv.Engine()}, Methods: []engine.Engine{approle.Engine(), coretest.Directory("people", false)},
 	})
 	p.core.Join(p.node)

@@ -116,7 +116,7 @@ func (f *search) mismatch(in *space, m *mount.Mount, name string) (reason, detai
 		return whyNotSelected, ""
 	}
 	if f.scope.Kind != "" {
-		if kind, err := inventory.KindOf(in.View, m, name); err != nil {
+		if kind, err := mount.KindOf(in.View, m, name); err != nil {
 			return whyUnreadable, fault.From(err).Msg
 		} else if !f.scope.HasKind(kind) {
 			return whyNotSelected, ""
@@ -129,7 +129,7 @@ func (f *search) mismatchLabels(in *space, m *mount.Mount, name string) (reason,
 	if !f.scope.NamesLabels() {
 		return "", ""
 	}
-	labels, err := inventory.LabelsOf(in.View, m, name)
+	labels, err := mount.LabelsOf(in.View, m, name)
 	if err != nil {
 		return whyUnreadable, fault.From(err).Msg
 	}

@@ -13,7 +13,6 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/access"
-	"github.com/conclave-secrets/conclave/core/credential/inventory"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
@@ -172,7 +171,7 @@ func (s *rules) lookUp(namespace, path string) *secret {
 	if t.Route.Reveals != nil {
 		name = t.Route.Reveals.Record + t.Rest
 	}
-	labels, _ := inventory.LabelsOf(v, t.Mount, name) // a damaged record has the labels of its mount
+	labels, _ := mount.LabelsOf(v, t.Mount, name) // a damaged record has the labels of its mount
 	if !engine.SameLabel(labels.Sensitivity, "high") && !engine.SameLabel(labels.Sensitivity, "critical") {
 		return nil
 	}

@@ -63,9 +63,8 @@ func TestLostRecordsOutlastARestart(t *testing.T) {
 
 	follower := c.follower()
 	c.cluster.StopNode(follower)
-	for _, name := range []string{"siem", "machine-identities"} {
-		c.awaitStep(name, fmt.Sprintf("n%d did not respond", follower+1))
-	}
+	c.awaitStep("siem", fmt.Sprintf("n%d did not respond", follower+1))
+	c.awaitStep("machine-identities", fmt.Sprintf("n%d was not checked: it did not respond", follower+1))
 	c.restart(follower)
 	awaitLosses()
 	c.awaitStep("siem", fmt.Sprintf("n%d fails, lags or lacks records", follower+1))

@@ -4,7 +4,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/core/copies"
-	"github.com/conclave-secrets/conclave/core/credential/inventory"
+	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 )
@@ -37,7 +37,7 @@ func (s *Store) entry(call *engine.Call) (*engine.Entry, error) {
 	mountID, name, _ := strings.Cut(r.Key, "/")
 	if path := s.Mounts.PathOf(tx.View, mountID+"/"); path != "" {
 		e.Parent = "/" + path + "/" + name
-		e.Inherited, err = inventory.LabelsOf(tx.View, s.Mounts.ByPrefix(tx.View, mountID+"/"), name)
+		e.Inherited, err = mount.LabelsOf(tx.View, s.Mounts.ByPrefix(tx.View, mountID+"/"), name)
 	}
 	return e, err
 }

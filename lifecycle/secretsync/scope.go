@@ -9,7 +9,6 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/copies"
-	"github.com/conclave-secrets/conclave/core/credential/inventory"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
@@ -71,7 +70,7 @@ func (c *scope) environmentOf(name string) (environment string, exists bool, err
 	if x == nil || x.Gone || x.GoneAt != 0 && x.GoneAt <= c.now.Unix() || versioned && x.Version == 0 {
 		return "", false, nil
 	}
-	labels, err := inventory.LabelsOf(c.tx.View, c.mount, name)
+	labels, err := mount.LabelsOf(c.tx.View, c.mount, name)
 	return labels.Environment, true, err
 }
 

@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/kv"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/server/features"
 	"github.com/conclave-secrets/conclave/transport/vaulthttp"
 )
 
@@ -95,7 +96,10 @@ func newEdge(t testing.TB) *edge {
 	t.Cleanup(func() { _ = log.Close() })
 	f := fsm.New(fsm.Options{Logger: quiet})
 	n := &losing{Node: &coretest.Node{FSM: f, Clock: time.Now()}}
-	c := core.New(core.Config{ID: "n1", Incarnation: 1, FSM: f, Audit: log, Engines: []engine.Engine{kv.Engine(), lender(), responder()}, Logger: quiet, Peers: &n.peers})
+	c := core.New(core.Config{
+		ID: "n1", Incarnation: 1, FSM: f, Audit: log, Engines: []engine.Engine{kv.Engine(), lender(), responder()}, Logger: quiet, Peers: &n.peers,
+		Features: features.Config{}.Build,
+	})
 	n.peers.core = c
 	c.Join(n)
 	authority, err := ca.New("testcluster", time.Now())

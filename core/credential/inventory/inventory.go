@@ -7,7 +7,6 @@
 package inventory
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -205,33 +204,6 @@ func first(sources []source, tx *state.Tx, now time.Time, name string) (*Item, e
 		}
 	}
 	return nil, nil
-}
-
-// LabelsOf returns the labels of a name in a mount, including the inherited ones. It suits the
-// request path. A name that has no credential yet has the labels of the mount.
-func LabelsOf(v *state.View, m *mount.Mount, name string) (own engine.Labels, err error) {
-	if c := m.Engine.Credentials; c != nil && c.Labels != nil {
-		own, err = c.Labels(v.Begin(false).Below(m.Prefix), name)
-	}
-	return own.Or(m.Options.Inherited()), err
-}
-
-// KindOf returns the kind of the credential with a name in a mount, or of those that the name
-// issues under a lease. It is empty if there is none.
-func KindOf(v *state.View, m *mount.Mount, name string) (string, error) {
-	c := m.Engine.Credentials
-	if c == nil {
-		return "", nil
-	}
-	for _, describe := range []func(*engine.Call) (*engine.Entry, error){c.Get, c.Leased} {
-		if describe == nil {
-			continue
-		}
-		if e, err := describe(source{mount: m}.call(v.Begin(false), time.Time{}, name)); e != nil || err != nil {
-			return cmp.Or(e, new(engine.Entry)).Kind, err
-		}
-	}
-	return "", nil
 }
 
 // Kinds returns the kinds of credentials of all engines and domains, sorted.

@@ -8,7 +8,6 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/access"
-	"github.com/conclave-secrets/conclave/core/credential/inventory"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/state"
@@ -239,14 +238,14 @@ func (s *Scope) HasTarget(v *state.View, t mount.Target) bool {
 		}
 	}
 	if s.Kind != "" && !issuing {
-		if kind, err := inventory.KindOf(v, t.Mount, name); err == nil && !s.HasKind(kind) {
+		if kind, err := mount.KindOf(v, t.Mount, name); err == nil && !s.HasKind(kind) {
 			return false
 		}
 	}
 	if has := s.HasPlace(v, t.Mount.Prefix, name); !has || !s.NamesLabels() {
 		return has
 	}
-	labels, err := inventory.LabelsOf(v, t.Mount, name)
+	labels, err := mount.LabelsOf(v, t.Mount, name)
 	has, _ := s.HasLabels(labels)
 	return has || err != nil // with an error, nobody can tell that it is another
 }

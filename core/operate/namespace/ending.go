@@ -67,7 +67,7 @@ func (s *Store) drain(tx *state.Tx, name string, r *peerv1.NamespaceRecord, way 
 	case !open:
 		return nil, nil
 	}
-	out := &conclavev1.NamespaceEnd{State: way, NamespaceId: r.Id, Left: s.leases.Left(v)}
+	out := &conclavev1.NamespaceEnd{State: way, NamespaceId: r.Id, Left: s.Leases.Left(v)}
 	switch {
 	case out.Left == 0:
 		guardPromises(tx, v)
@@ -76,7 +76,7 @@ func (s *Store) drain(tx *state.Tx, name string, r *peerv1.NamespaceRecord, way 
 		guardPromises(tx, v)
 		mount.Revoke(tx.In(v), mount.All) // for when it is open again
 		var err error
-		out.Accounts, err = s.leases.Remaining(v)
+		out.Accounts, err = s.Leases.Remaining(v)
 		return out, err
 	case r.Ending == way:
 		return out, nil

@@ -29,11 +29,13 @@ import (
 
 // Store finds and changes namespaces. Make it with New.
 type Store struct {
+	// Leases must be set before any request.
+	Leases Leases
+
 	host       domain.Host
 	mounts     *mount.Router
 	authority  *authority.Store
 	ceremonies ceremonies
-	leases     Leases
 	archives   func(tx *state.Tx, created int64) ([]*conclavev1.BackupArchive, error)
 	unpark     Unpark
 }
@@ -44,8 +46,8 @@ type Unpark func(ctx context.Context, parent, id string, r *peerv1.NamespaceSeal
 
 // New returns a store. Archives lists those that have the keys of a namespace which was created at
 // a time.
-func New(host domain.Host, mounts *mount.Router, a *authority.Store, leases Leases, archives func(*state.Tx, int64) ([]*conclavev1.BackupArchive, error), unpark Unpark) *Store {
-	return &Store{host: host, mounts: mounts, authority: a, leases: leases, archives: archives, unpark: unpark}
+func New(host domain.Host, mounts *mount.Router, a *authority.Store, archives func(*state.Tx, int64) ([]*conclavev1.BackupArchive, error), unpark Unpark) *Store {
+	return &Store{host: host, mounts: mounts, authority: a, archives: archives, unpark: unpark}
 }
 
 const (
@@ -118,7 +120,7 @@ func (s *Store) readNamespace(_ context.Context, call *engine.Call, _ *conclavev
 	holders, err := state.Read(tx, state.SealsPrefix+record.Id, new(peerv1.NamespaceSealRecord))
 	out := describeNamespace(call.Path, record)
 	if v, open := tx.View.In(record.Id); open && out.Ending != nil {
-		out.Ending.Left = s.leases.Left(v)
+		out.Ending.Left = s.Leases.Left(v)
 	}
 	if err != nil || len(holders.Params) == 0 {
 		return out, err

@@ -1,0 +1,40 @@
+// Package lifecycle assembles the features that onboard applications and servers, and that find,
+// rotate and distribute their secrets. Each feature is a package below it.
+package lifecycle
+
+import (
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/domain"
+	"github.com/conclave-secrets/conclave/lifecycle/app"
+	"github.com/conclave-secrets/conclave/lifecycle/enrollment"
+	"github.com/conclave-secrets/conclave/lifecycle/profile"
+	"github.com/conclave-secrets/conclave/lifecycle/rotation"
+	"github.com/conclave-secrets/conclave/lifecycle/search"
+	"github.com/conclave-secrets/conclave/lifecycle/secretsync"
+)
+
+// Features are the domains of this group, and the stores that others use.
+type Features struct {
+	Domains   []domain.Domain
+	Profile   *profile.Store
+	Rotations *rotation.Store
+}
+
+// New builds the features. The token files are those that the node offers to syncs, by name.
+func New(s *core.Services, tokenFiles map[string]secretsync.TokenFile) Features {
+	s.Mounts.DirectoryLabels = app.DirectoryLabels
+	rotations := rotation.New(s.Host, s.Mounts, s.Inventory, s.Intents, s.Webhooks, s.Readers)
+	enrollments := enrollment.New(s.Host, s.Authority, s.Cutoffs)
+	profiles := profile.New(s.Host, s.Mounts, s.Replication)
+	syncs := secretsync.New(secretsync.Parts{
+		Host: s.Host, Mounts: s.Mounts, Tokens: s.Tokens, Cutoffs: s.Cutoffs, Feed: s.Feed, TokenFiles: tokenFiles,
+	})
+	return Features{Profile: profiles, Rotations: rotations, Domains: []domain.Domain{
+		rotations.Domain(),
+		enrollments.Domain(),
+		app.New(s.Mounts, s.Policies, s.Tokens, enrollments, s.Cutoffs).Domain(),
+		profiles.Domain(),
+		syncs.Domain(),
+		search.New(s.Host, s.Mounts, s.Inventory).Domain(),
+	}}
+}
