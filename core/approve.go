@@ -55,15 +55,15 @@ func (c *call) approve(ctx context.Context, a *attempt, op *Op, call *engine.Cal
 	case r.Approval.Mode == approval.Reject || r.standing || len(r.Ops) > 1:
 		return nil, false, need.Rejection(op.Verb, op.Path)
 	}
-	if !a.writes {
-		a.outcome = leaders
+	if !a.canCommit {
+		a.outcome = outcomeNeedsLeader
 		return nil, false, nil
 	}
 	sent, err := op.toPeer()
 	if err != nil {
 		return nil, false, err
 	}
-	a.follows = true
+	a.hasEffects = true
 	opened, err := c.core.approvals.Pass(&approval.Operation{
 		Options: r.Approval, Need: need, Tx: a.tx, Call: call, Caller: c.identity, Target: op.target, Sent: sent, Input: op.message(), WrapTTL: r.WrapTTL,
 		Preview: func(dry *engine.Call) (proto.Message, error) {

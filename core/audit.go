@@ -36,10 +36,11 @@ type recorded struct {
 	fetched, named bool
 	// counted says that a refusal is on record as one of many, see trail.Anonymous.
 	counted bool
-	// done says that the call has taken effect, or may have, whatever becomes of its records.
-	done    bool
-	records [2]audit.Record
-	end     audit.Position
+	// tookEffect is set if the request has or may have changed something, even if its records
+	// cannot be written.
+	tookEffect bool
+	records    [2]audit.Record
+	end        audit.Position
 }
 
 // noteAnonymous notes the outcome of a route for a caller without an identity.
@@ -59,9 +60,10 @@ var (
 		"the audit log cannot be written, so the response is withheld, but the change may have been applied: check before you retry; see the server log")
 )
 
-// announce writes the request records before a change is proposed: a request without a response has
-// an unknown outcome. The change may be that a refusal is counted.
-func (c *call) announce(ctx context.Context, refusal error) error {
+// auditRequest writes the request records before a change is proposed, so that a request without a
+// response record has an unknown outcome. A rejected request can also change something, such as a
+// count of failed logins.
+func (c *call) auditRequest(ctx context.Context, refusal error) error {
 	if c.recorded.requested {
 		return nil
 	}
@@ -70,18 +72,18 @@ func (c *call) announce(ctx context.Context, refusal error) error {
 	for i := range c.request.Ops {
 		r := c.record(&c.recorded.records[0], i)
 		r.Kind, r.Time, r.Decision = audit.Request, c.began, c.decision(refusal)
-		r.Fields = c.told(r.Fields[:0], i)
+		r.Fields = c.requestFields(r.Fields[:0], i)
 		var err error
 		if p, err = c.append(r); err != nil {
-			return c.written(err)
+			return c.auditError(err)
 		}
 	}
-	return c.written(c.core.cfg.Audit.Written(context.WithoutCancel(ctx), p))
+	return c.auditError(c.core.cfg.Audit.Written(context.WithoutCancel(ctx), p))
 }
 
-// answer writes the records that are still missing, and makes sure that those of what may be a
-// change, or of a credential that was issued, are on the disk.
-func (c *call) answer(ctx context.Context, a *attempt, revision uint64) error {
+// auditResponse writes the response records, and any request records that are still missing. It
+// syncs them if the request may have changed something or has issued a credential.
+func (c *call) auditResponse(ctx context.Context, a *attempt, revision uint64) error {
 	p, issued := audit.Position(0), false
 	for i := range c.request.Ops {
 		op := &c.request.Ops[i]
@@ -124,23 +126,23 @@ func (c *call) answer(ctx context.Context, a *attempt, revision uint64) error {
 		if c.recorded.requested {
 			both = both[1:]
 		}
-		if !c.recorded.requested || len(c.request.Ops) > 1 { // otherwise the record still has what announce found
-			request.Fields = c.told(request.Fields[:0], i)
+		if !c.recorded.requested || len(c.request.Ops) > 1 { // otherwise the record still has the fields from auditRequest
+			request.Fields = c.requestFields(request.Fields[:0], i)
 		}
 		if response.Input = request.Fields; len(response.Input) > 0 && response.Input[0].Name == "entity" {
 			response.Input = response.Input[1:]
 		}
 		var failed error
 		if p, failed = c.append(both...); failed != nil {
-			return c.written(failed)
+			return c.auditError(failed)
 		}
 	}
 	// The caller may be gone, but what happened is written all the same.
 	ctx = context.WithoutCancel(ctx)
-	if c.recorded.done || issued || c.request.writes() && (a.err == nil || fault.Is(a.err, fault.Unknown)) {
-		return c.written(c.core.cfg.Audit.Synced(ctx, p))
+	if c.recorded.tookEffect || issued || c.request.writes() && (a.err == nil || fault.Is(a.err, fault.Unknown)) {
+		return c.auditError(c.core.cfg.Audit.Synced(ctx, p))
 	}
-	return c.written(c.core.cfg.Audit.Written(ctx, p))
+	return c.auditError(c.core.cfg.Audit.Written(ctx, p))
 }
 
 // hash is how secret values stand in the records, nil while there are no keys.
@@ -151,9 +153,8 @@ func (c *call) hash() func([]byte) []byte {
 	return c.keys.Hash
 }
 
-// told is what a request record tells of the input, and of the caller's entity: that is the same
-// for all of their tokens.
-func (c *call) told(fields []audit.Field, i int) []audit.Field {
+// requestFields appends the input and the caller's entity to the fields of a request record.
+func (c *call) requestFields(fields []audit.Field, i int) []audit.Field {
 	if c.identity != nil && c.identity.Entity != nil {
 		fields = append(fields, audit.Field{Name: "entity", Value: c.identity.Entity.ID})
 	}
@@ -166,20 +167,20 @@ func (c *call) told(fields []audit.Field, i int) []audit.Field {
 	return trail.Fields(fields, c.request.Ops[i].message(), true, c.hash())
 }
 
-// written is what the caller hears when the records of the call could not be written.
-func (c *call) written(err error) error {
+// auditError converts an error of the audit log to the error for the caller.
+func (c *call) auditError(err error) error {
 	switch {
 	case err == nil:
 		return nil
-	case c.recorded.done:
+	case c.recorded.tookEffect:
 		return errUnsaid
 	}
 	return errAudit
 }
 
-// refuse records a request that failed as a whole and returns its error.
-func (c *call) refuse(ctx context.Context, err error) error {
-	if failed := c.answer(ctx, &attempt{err: err}, 0); failed != nil {
+// reject audits a request that failed as a whole, and returns the error for its caller.
+func (c *call) reject(ctx context.Context, err error) error {
+	if failed := c.auditResponse(ctx, &attempt{err: err}, 0); failed != nil {
 		return failed
 	}
 	return err

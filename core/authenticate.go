@@ -19,7 +19,7 @@ var (
 )
 
 func (c *call) authenticate(ctx context.Context, at *state.Chain, now time.Time) (id *access.Caller, from string, err error) {
-	c.shut = nil
+	c.namespaceErr = nil
 	if as := c.request.as; as != nil {
 		return as, strings.TrimPrefix(c.request.Namespace+"/", "/"), at.Closed
 	}
@@ -29,7 +29,7 @@ func (c *call) authenticate(ctx context.Context, at *state.Chain, now time.Time)
 		}
 		id, from, err = c.recognise(ctx, at, now)
 	} else if id, from, err = c.core.authenticate(at, c.request, now); err == nil {
-		if c.bond, err = c.core.bondOf(id, at.Views[0], c.request, now); err == nil {
+		if c.boundCertificate, err = c.core.bondOf(id, at.Views[0], c.request, now); err == nil {
 			err = c.core.gate.Admit(at.Views[0], id, c.request.Certificate)
 		}
 	}
@@ -40,10 +40,11 @@ func (c *call) authenticate(ctx context.Context, at *state.Chain, now time.Time)
 	return id, from, err
 }
 
-// attribute names the caller of a malformed request in its audit records. It uses this node's state
-// as it is, so that the rejection needs no quorum. The caller is not admitted by it: no quota is
-// charged for such a request, so its records remain limited like those of anonymous ones.
-func (c *call) attribute() {
+// identifyForAudit names the caller of a malformed request in its audit records. It uses this
+// node's state as it is, so that the rejection needs no quorum. The caller is not admitted by it:
+// no quota is charged for such a request, so its records remain limited like those of anonymous
+// ones.
+func (c *call) identifyForAudit() {
 	if id := c.core.localCaller(c.request); id != nil {
 		c.recorded.caller = id.Identity
 	}
@@ -56,7 +57,7 @@ func (c *Core) Authenticated(r *Request) bool { return r.authenticated || c.loca
 // localCaller authenticates a token or certificate by this node's state as it is. It returns nil if
 // that fails.
 func (c *Core) localCaller(r *Request) *access.Caller {
-	if r.stranger() || r.isInline() {
+	if r.lacksCredentials() || r.isInline() {
 		return nil
 	}
 	_, done, err := c.use()
@@ -90,7 +91,7 @@ func (c *Core) localCaller(r *Request) *access.Caller {
 func (c *call) refuseClosed(at *state.Chain, id *access.Caller, from string, err error, now time.Time) error {
 	switch {
 	case err == nil && (from == "" || id.ACL.Reaches(strings.TrimSuffix(from, "/"), now)):
-		c.shut = at.Closed
+		c.namespaceErr = at.Closed
 	case fault.Is(err, fault.Unauthenticated) && (at.Closed == state.ErrNamespaceSealed || at.Closed == state.ErrNamespaceOpening || at.Shut() && c.logsIn(at)):
 		return at.Closed
 	}

@@ -20,9 +20,9 @@ func (c *call) charge(a *attempt, at *state.Chain) error {
 	if !c.charged && !c.request.standing {
 		c.charged = true
 		bill := quota.Bill{At: at, Operations: len(c.request.Ops), Request: a, Caller: c.identity, Remote: c.request.Remote}
-		c.limited = c.core.quotas.Charge(&bill, c.began)
+		c.quotaErr = c.core.quotas.Charge(&bill, c.began)
 	}
-	return c.limited
+	return c.quotaErr
 }
 
 // Path implements quota.Request. That of a login has the one form of the user name, or each
@@ -72,17 +72,17 @@ func (a *attempt) Mends() bool {
 	return found && t.Route.Unmetered
 }
 
-// counts reports whether the token of a call has a limited number of uses. Then a read changes
-// something, too.
-func (c *call) counts() bool {
+// hasLimitedUses reports whether the caller's token has a limited number of uses. Even a read then
+// changes the state.
+func (c *call) hasLimitedUses() bool {
 	return c.identity != nil && c.identity.Token.GetUses() != 0 && c.request.as == nil
 }
 
-// spend takes what a call costs from a token with a limited number of uses: one for each operation.
-// The token ends with its last use. Because the call is guarded by the token's record, no two calls
-// anywhere spend the same use.
-func (c *call) spend(a *attempt) error {
-	if !c.counts() {
+// spendUses takes one use for each operation from a token with limited uses, and deletes the token
+// with its last use. The transaction is conditional on the token's record, so no use is spent
+// twice.
+func (c *call) spendUses(a *attempt) error {
+	if !c.hasLimitedUses() {
 		return nil
 	}
 	tx, path := c.identity.Home(a.tx), c.identity.Record
@@ -107,13 +107,13 @@ func (c *call) spend(a *attempt) error {
 // spendOnFailure makes a failed call cost as much as one that succeeds, or a token for one use
 // could be used to try things out.
 func (c *call) spendOnFailure(a *attempt) {
-	if a.commits || !c.counts() || c.asks(a.err) || inject.Off("failed-uses") {
+	if a.commitOnError || !c.hasLimitedUses() || c.notePending(a.err) || inject.Off("failed-uses") {
 		return
 	}
 	a.tx.Reset()
-	if err := c.spend(a); err != nil {
+	if err := c.spendUses(a); err != nil {
 		a.err = err
 		return
 	}
-	a.commits = true
+	a.commitOnError = true
 }

@@ -6,65 +6,61 @@ import (
 	"slices"
 	"time"
 
-	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/operate/replication"
-	"github.com/conclave-secrets/conclave/core/operate/unseal"
-	"github.com/conclave-secrets/conclave/core/stale"
 	"github.com/conclave-secrets/conclave/core/state"
-	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
-// Do answers a request with one result for each operation. Its error is for a request that failed
-// as a whole, as writes do and requests with one operation. When the leader has answered in this
-// node's place, leader is where clients reach it.
+// Do runs a request and returns one result for each operation. It returns an error instead if the
+// request failed as a whole, as writes and single operations do. If the request was forwarded,
+// leader is the API address of the node that served it.
 //
-// These are the steps of a call. Numbers beside the code name them.
+// Comments in this file refer to these steps:
 //
-//  1. A sealed node refuses.
-//  2. A write on a follower goes to the leader, unless its route is read-only.
-//  3. One immutable state is taken, which includes all that was acknowledged before.
-//  4. Who calls, and in which namespace?
-//  5. May they? Quotas are charged in any case.
-//  6. The request is put on record.
-//  7. The mount and its route compute the answer and what changes.
-//  8. What changes is committed, together with tokens and leases. Changes outside follow.
-//  9. The answer is put on record, and given.
+//  1. A sealed node rejects the request.
+//  2. A follower forwards a write to the leader, unless its route is read-only.
+//  3. The request gets one immutable state, which includes every acknowledged write.
+//  4. The namespace is resolved, and the caller is authenticated.
+//  5. Quotas are charged, even if authentication failed.
+//  6. Each operation is authorized, and its route computes the response and the changes.
+//  7. If there are changes, the request is written to the audit log.
+//  8. The changes are committed, with their tokens and leases. External changes follow.
+//  9. The response is written to the audit log, and returned.
 func (c *Core) Do(ctx context.Context, r *Request) (results []Result, leader string, err error) {
-	call, leading := &call{core: c, request: r, began: time.Now(), charged: r.charged}, c.node.Leader()
+	call, formerLeader := &call{core: c, request: r, began: time.Now(), charged: r.charged}, c.node.Leader()
 	defer func() {
 		if p := recover(); p != nil {
-			results, leader, err = nil, "", call.refuse(ctx, fault.Caught(p))
+			results, leader, err = nil, "", call.reject(ctx, fault.Caught(p))
 		}
 	}()
 	if err := r.check(); err != nil {
-		call.attribute()
-		return nil, "", call.refuse(ctx, err)
+		call.identifyForAudit()
+		return nil, "", call.reject(ctx, err)
 	}
 	r.readOnly = c.isReadOnly(r)
 	for {
 		switch call.run(ctx) {
-		case waits:
-			if err := call.resolve(ctx); err != nil {
-				return nil, "", call.refuse(ctx, err)
+		case outcomePending:
+			if err := call.resolvePending(ctx); err != nil {
+				return nil, "", call.reject(ctx, err)
 			}
-		case settles:
-			call.settle(ctx)
+		case outcomeHasEffects:
+			call.applyEffects(ctx)
 			return call.results, "", call.err
-		case decides:
-			if call.decide(ctx) {
+		case outcomeUndecided:
+			if call.awaitCommit(ctx) {
 				r.charged = call.charged
 				return c.Do(ctx, r)
 			}
 			return call.results, "", call.err
-		case replaced:
+		case outcomeRunHeld:
 			call.runHeld(ctx)
 			fallthrough
 		default:
-			if call.succeeded(ctx, leading) {
-				r.charged, r.LocalKey = call.charged, false // a step after the commit may have failed, so look for the answer
+			if call.shouldRetry(ctx, formerLeader) {
+				r.charged, r.LocalKey = call.charged, false // a step after the commit may have failed, so look for a stored response
 				return c.Do(ctx, r)
 			}
 			return call.results, call.leader, call.err
@@ -72,149 +68,57 @@ func (c *Core) Do(ctx context.Context, r *Request) (results []Result, leader str
 	}
 }
 
-// succeeded reports whether a call has had no effect because the leader handed over or was lost,
-// and another one leads now. Then the call is made again: clients need not notice.
-func (c *call) succeeded(ctx context.Context, former string) bool {
-	if !fault.Is(c.err, fault.Unavailable) || c.request.forwarded || c.request.unrecorded || c.stale.Refused() {
+// shouldRetry reports whether the request failed without effect because the leader changed. Do then
+// runs it again, so that the client does not notice the change.
+func (c *call) shouldRetry(ctx context.Context, formerLeader string) bool {
+	if !fault.Is(c.err, fault.Unavailable) || c.request.forwarded || c.request.responseInMemory || c.stale.Refused() {
 		return false
 	}
 	_, _, err := c.core.node.View(ctx)
-	return err == nil && c.core.node.Leader() != former
+	return err == nil && c.core.node.Leader() != formerLeader
 }
 
-// outcome says how a run of a call has ended.
-type outcome int
-
-const (
-	// answered calls have what their caller gets.
-	answered outcome = iota
-	// waits: it needs something first, and runs again, see pending.go.
-	waits
-	// leaders: a read turns out to change something, or to ask what the leader alone knows.
-	leaders
-	// leads: this node has become the leader that the call was to go to.
-	leads
-	// settles: what it changes is committed, and changes outside of the cluster follow before the
-	// answer.
-	settles
-	// decides: this node has lost its leadership, and waits for its log to show the outcome.
-	decides
-	// replaced: the request stands for one that was held for approval, which runs instead.
-	replaced
-)
-
-// run computes the request once, with the keys in use.
+// run makes one pass at the request, and holds the keys meanwhile.
 func (c *call) run(ctx context.Context) outcome {
-	k, done, err := c.core.use() // 1
+	k, done, err := c.core.use() // step 1
 	if err != nil {
-		return c.end(nil, c.refuse(ctx, err))
+		return c.complete(nil, c.reject(ctx, err))
 	}
 	defer done()
 	c.keys = k
 	if !c.request.writes() {
-		if o := c.read(ctx); o != leaders {
+		if o := c.read(ctx); o != outcomeNeedsLeader {
 			return o
 		}
 	}
 	if !c.core.node.IsLeader() {
-		if o := c.forward(ctx); o != leads { // 2
+		if o := c.forward(ctx); o != outcomeBecameLeader { // step 2
 			return o
 		}
 	}
 	return c.write(ctx)
 }
 
-// end keeps what the caller gets.
-func (c *call) end(results []Result, err error) outcome {
+// complete stores the response for Do to return.
+func (c *call) complete(results []Result, err error) outcome {
 	c.results, c.err = results, err
-	return answered
+	return outcomeDone
 }
 
-// call is a request on its way through core.
-type call struct {
-	core    *Core
-	keys    *unseal.Keys
-	request *Request
-	began   time.Time
-	// identity is set once the caller is known.
-	identity *access.Caller
-	// bond is the record of the certificate that the caller's token is bound to, see bondOf.
-	bond string
-	// shut is why the namespace of the request does not serve the caller.
-	shut     error
-	recorded recorded
-	stale    stale.Attempt
-	// answers are what was learned outside of the cluster of the caller (those of an operation are
-	// with it), and pending is what the call wants to know next.
-	answers engine.Answers
-	pending error
-	waited  int
-	// hides tells which records a watch passes over, because the caller sees no more of the secret
-	// than its name. Nil means none.
-	hides func(record string) bool
-	// charged says that quotas were asked, and limited is what they said.
-	charged bool
-	limited error
-	// results, or err, are what the caller gets, and leader is where clients reach who has answered
-	// in this node's place.
-	results []Result
-	leader  string
-	err     error
-	// committed is what changes outside of the cluster follow.
-	committed *committed
-	undecided *undecided
-	held      *Request
-}
-
-// attempt is one computation of a request on one state. Reads of a batch fail each for itself,
-// writes together.
-type attempt struct {
-	call  *call
-	index uint64 // of the state
-	tx    *state.Tx
-	// from is the way from the caller's namespace to that of the request, which lies depth below
-	// the root.
-	from    string
-	depth   int
-	now     time.Time
-	results []Result
-	err     error
-	// writes says that changes can be committed, and outcome what becomes of the call without that.
-	writes  bool
-	outcome outcome
-	// repeated says that the request was answered before, and that what it did may stand in the
-	// state.
-	repeated bool
-	// awaitsApproval says that the operation was stored instead of run.
-	awaitsApproval bool
-	// follows says that the answer has a lease or an approval, or waits for a change outside of the
-	// cluster.
-	follows bool
-	// unfinished is set if the response depends on that change.
-	unfinished *unfinished
-	// commits says that the transaction is committed even if the request fails: it counts a login
-	// or a use, or stores the answer.
-	commits bool
-	// certain says that a refusal is final: it is stored, the key is taken, or the route is for
-	// everybody, whose refusals are never stored.
-	certain bool
-	// unrecorded says that the answer is kept in memory instead of in the transaction.
-	unrecorded bool
-}
-
+// read serves a request that commits nothing, on any node.
 func (c *call) read(ctx context.Context) outcome {
 	var a *attempt
 	if c.request.MaxStale > 0 {
 		a = c.readStale(ctx)
 	}
 	if a == nil {
-		s, now, err := c.core.node.View(ctx) // 3
+		s, now, err := c.core.node.View(ctx) // step 3
 		if err != nil {
-			return c.end(nil, c.refuse(ctx, c.stale.Explain(err)))
+			return c.complete(nil, c.reject(ctx, c.stale.Explain(err)))
 		}
 		a = c.compute(ctx, s, now, false)
 	}
-	if a.outcome != answered {
+	if a.outcome != outcomeDone {
 		return a.outcome
 	}
 	if a.err == nil && len(a.results) == 1 {
@@ -223,60 +127,60 @@ func (c *call) read(ctx context.Context) outcome {
 	return c.finish(ctx, a, a.index)
 }
 
-// write computes the request on the newest state that this leader has applied, without asking
-// whether it still leads: the commit will tell. An answer that commits nothing is a read, though,
-// and is computed again behind the read index.
+// write computes the request on the leader's newest state and commits it, again after each
+// conflict. It does not verify the leadership first, because the commit does. A result that commits
+// nothing lacks that proof, so it is computed again after a verification.
 func (c *call) write(ctx context.Context) outcome {
 	var turn turn
 	defer turn.end()
-	for indexed := false; ; {
-		if indexed {
+	for leadershipVerified := false; ; {
+		if leadershipVerified {
 			if _, _, err := c.core.node.View(ctx); err != nil {
-				return c.end(nil, c.refuse(ctx, err))
+				return c.complete(nil, c.reject(ctx, err))
 			}
 		}
-		// In this order: the commit tells that no other term has begun since the state, and the
-		// time of its term is known before it.
-		s := c.core.cfg.FSM.State() // 3
+		// Read the state before the time. The commit proves that no term has begun since this
+		// state, and a term's time is set before its first state.
+		s := c.core.cfg.FSM.State() // step 3
 		now := c.core.node.Now()
 		a := c.compute(ctx, s, now, true)
-		if a.outcome == replaced {
-			return replaced
+		if a.outcome == outcomeRunHeld {
+			return outcomeRunHeld
 		}
-		if c.unanswered(a) {
-			return waits
+		if c.isPending(a) {
+			return outcomePending
 		}
-		if err := a.tx.Refused(); err != nil && (a.err == nil || a.commits) {
-			a.err, a.commits, a.certain = err, false, false
+		if err := a.tx.Refused(); err != nil && (a.err == nil || a.commitOnError) {
+			a.err, a.commitOnError, a.errIsFinal = err, false, false
 		}
-		if a.err != nil && !a.commits || !a.tx.Changed() {
-			if !indexed {
-				indexed = true
+		if a.err != nil && !a.commitOnError || !a.tx.Changed() {
+			if !leadershipVerified {
+				leadershipVerified = true
 				continue
 			}
-			a.err = c.refusal(a)
+			a.err = c.writeError(a)
 			return c.finish(ctx, a, s.Index())
 		}
-		claim, free := c.claim(a)
+		claim, free := c.claimEffects(a)
 		if !free {
-			return waits
+			return outcomePending
 		}
-		if err := c.announce(ctx, a.err); err != nil { // 6; that of a read is written with its answer
+		if err := c.auditRequest(ctx, a.err); err != nil { // step 7; a read is audited with its response
 			claim.Drop()
-			return c.end(nil, err)
+			return c.complete(nil, err)
 		}
-		if c.request.alone() && !a.unrecorded {
-			a.tx.Guard(c.answerPath()) // against the answer of a later attempt
+		if c.request.isOnlyAttempt() && !a.responseInMemory {
+			a.tx.Guard(c.storedResponsePath()) // a later attempt may store its response first
 		}
-		verdict, err := c.core.node.Propose(ctx, a.tx.Txn()) // 8
-		c.request.unrecorded = a.unrecorded && (err == nil && verdict.Committed() || fault.Is(err, fault.Unknown))
-		if c.awaitsOutcome(a, err) {
-			return decides
+		verdict, err := c.core.node.Propose(ctx, a.tx.Txn()) // step 8
+		c.request.responseInMemory = a.responseInMemory && (err == nil && verdict.Committed() || fault.Is(err, fault.Unknown))
+		if c.noteUndecided(a, err) {
+			return outcomeUndecided
 		}
 		if err == nil && verdict.Committed() && claim != nil {
 			claim.Committed(a.tx, verdict.Revision)
 			c.committed = &committed{a, claim, verdict.Revision}
-			return settles
+			return outcomeHasEffects
 		}
 		claim.Drop()
 		if err == nil && !verdict.Committed() {
@@ -288,20 +192,20 @@ func (c *call) write(ctx context.Context) outcome {
 			}
 		}
 		if err != nil {
-			a.err, a.certain = err, false
+			a.err, a.errIsFinal = err, false
 		}
 		turn.end() // the next writer need not wait for the records of this call
-		c.recorded.done = a.err == nil || fault.Is(a.err, fault.Unknown)
-		a.err = c.refusal(a)
+		c.recorded.tookEffect = a.err == nil || fault.Is(a.err, fault.Unknown)
+		a.err = c.writeError(a)
 		return c.finish(ctx, a, verdict.Revision)
 	}
 }
 
-// finish does what the request wants done after its commit, writes the audit records and gives the
-// answer.
+// finish runs the transaction's post-commit functions, audits the response and completes the
+// request.
 func (c *call) finish(ctx context.Context, a *attempt, revision uint64) outcome {
-	if c.unanswered(a) {
-		return waits
+	if c.isPending(a) {
+		return outcomePending
 	}
 	if a.err == nil {
 		a.err = a.tx.RunAfter(ctx)
@@ -309,23 +213,24 @@ func (c *call) finish(ctx context.Context, a *attempt, revision uint64) outcome 
 			a.results[0].Warnings = append(a.results[0].Warnings, warnings...)
 		}
 	}
-	if err := c.answer(ctx, a, revision); err != nil { // 9
-		return c.end(nil, err)
+	if err := c.auditResponse(ctx, a, revision); err != nil { // step 9
+		return c.complete(nil, err)
 	}
 	if a.err != nil {
-		return c.end(nil, a.err)
+		return c.complete(nil, a.err)
 	}
-	return c.end(a.results, nil)
+	return c.complete(a.results, nil)
 }
 
-// unanswered reports whether the computation waits for something outside of the cluster.
-func (c *call) unanswered(a *attempt) bool {
-	return c.asks(a.err) || slices.ContainsFunc(a.results, func(r Result) bool { return c.asks(r.Err) })
+// isPending reports whether the attempt needs a result that resolvePending must fetch first.
+func (c *call) isPending(a *attempt) bool {
+	return c.notePending(a.err) || slices.ContainsFunc(a.results, func(r Result) bool { return c.notePending(r.Err) })
 }
 
-// compute authenticates, authorises and runs every operation on one state.
-func (c *call) compute(ctx context.Context, s *fsm.State, now time.Time, writes bool) *attempt {
-	a := &attempt{call: c, index: s.Index(), now: now, results: make([]Result, len(c.request.Ops)), writes: writes}
+// compute authenticates the caller, and authorizes and runs every operation on one state. It
+// commits nothing.
+func (c *call) compute(ctx context.Context, s *fsm.State, now time.Time, canCommit bool) *attempt {
+	a := &attempt{call: c, index: s.Index(), now: now, results: make([]Result, len(c.request.Ops)), canCommit: canCommit}
 	v, err := c.core.servable(s)
 	if err != nil {
 		a.err = err
@@ -338,61 +243,61 @@ func (c *call) compute(ctx context.Context, s *fsm.State, now time.Time, writes 
 	}
 	first := &c.request.Ops[0]
 	first.Path = c.core.mounts.Canonical(at.View(), first.Path)
-	a.tx, a.depth = at.View().Begin(writes), len(at.Names)
+	a.tx, a.depth = at.View().Begin(canCommit), len(at.Names)
 	c.noteMounts(a.tx.View)
 	if a.err = c.core.node.Serving(); a.err != nil {
 		return a
 	}
-	if a.err = c.identify(ctx, a, at); a.err != nil { // 4
+	if a.err = c.identify(ctx, a, at); a.err != nil { // step 4
 		if fault.Is(a.err, fault.Unauthenticated) || fault.Is(a.err, fault.Denied) {
-			a.err = cmp.Or(c.charge(a, at), a.err) // who guesses, or is shut out, is slowed down as well
+			a.err = cmp.Or(c.charge(a, at), a.err) // rate limits also slow down guessing
 		}
 		return a
 	}
-	if a.outcome != answered {
+	if a.outcome != outcomeDone {
 		return a
 	}
 	if c.held, a.err = c.findHeld(a); a.err != nil {
 		return a
 	}
 	if c.held != nil {
-		a.outcome = replaced
+		a.outcome = outcomeRunHeld
 		return a
 	}
-	if a.writes && c.repeated(a) {
+	if a.canCommit && c.replayResponse(a) {
 		a.err = cmp.Or(c.charge(a, at), a.err)
 		return a
 	}
-	if c.counts() && !a.writes {
-		a.outcome = leaders
+	if c.hasLimitedUses() && !a.canCommit {
+		a.outcome = outcomeNeedsLeader
 		return a
 	}
-	if a.err = c.spend(a); a.err == nil {
-		if a.err = c.charge(a, at); a.err != nil { // 5, and for each operation in authorise
+	if a.err = c.spendUses(a); a.err == nil {
+		if a.err = c.charge(a, at); a.err != nil { // step 5
 			return a
 		}
-		if a.err = c.operateAll(ctx, a); a.err != nil { // 7
+		if a.err = c.operateAll(ctx, a); a.err != nil { // step 6
 			c.spendOnFailure(a)
 		}
-		a.err = cmp.Or(c.remember(a), a.err)
+		a.err = cmp.Or(c.storeForRetries(a), a.err)
 	}
 	return a
 }
 
-// identify finds out who calls, unless the one operation is for everybody, and makes a write depend
-// on the identity, the mounts and the seal being as they are.
+// identify authenticates the caller, unless the route is anonymous. It makes a write conditional on
+// the caller's identity, the mounts and the seal.
 func (c *call) identify(ctx context.Context, a *attempt, at *state.Chain) (err error) {
-	c.identity, c.bond, c.shut = nil, "", nil
+	c.identity, c.boundCertificate, c.namespaceErr = nil, "", nil
 	first := &c.request.Ops[0]
 	t, found := c.core.mounts.Resolve(a.tx.View, first.Verb, first.Path, first.fits)
 	if err := replication.Admit(a.tx.View, &t, found, len(c.request.Ops)); err != nil {
 		return err
 	}
-	if found && t.Route.Leader && !a.writes && !c.core.node.IsLeader() {
-		a.outcome = leaders
+	if found && t.Route.Leader && !a.canCommit && !c.core.node.IsLeader() {
+		a.outcome = outcomeNeedsLeader
 		return nil
 	}
-	if a.certain = found && (t.Route.Anonymous || t.Route.Open && c.request.stranger()); !a.certain {
+	if a.errIsFinal = found && (t.Route.Anonymous || t.Route.Open && c.request.lacksCredentials()); !a.errIsFinal {
 		if c.identity, a.from, err = c.authenticate(ctx, at, a.now); err != nil {
 			return err
 		}
@@ -400,15 +305,15 @@ func (c *call) identify(ctx context.Context, a *attempt, at *state.Chain) (err e
 	} else if err := c.core.gate.Open(at.Views[0], &t); err != nil {
 		return err
 	}
-	if a.writes {
+	if a.canCommit {
 		a.tx.Open(state.OpenSealed)
 		a.tx.Guard(mount.TablePath)
 		at.Guard(a.tx)
 		if c.identity != nil {
 			c.identity.Guard(c.identity.Home(a.tx))
 		}
-		if c.bond != "" {
-			a.tx.In(at.Views[0]).Guard(c.bond)
+		if c.boundCertificate != "" {
+			a.tx.In(at.Views[0]).Guard(c.boundCertificate)
 		}
 	}
 	return nil

@@ -23,7 +23,7 @@ func (c *Core) Encode(answer proto.Message) ([]byte, error) {
 
 // Reject audits a request that an edge could not authenticate, and returns the error to send.
 func (c *Core) Reject(ctx context.Context, r *Request, err error) error {
-	return (&call{core: c, request: r, began: time.Now()}).refuse(ctx, err)
+	return (&call{core: c, request: r, began: time.Now()}).reject(ctx, err)
 }
 
 // BuiltIn yields core's own mounts by path.

@@ -14,16 +14,17 @@ import (
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
-// follow buffers the lease and the intent that a route has asked for, beside its own changes.
-func (c *call) follow(a *attempt, t mount.Target, call *engine.Call, op *Op, out proto.Message) (proto.Message, error) {
+// recordEffects adds the lease and the external change that a route has requested to the route's
+// transaction.
+func (c *call) recordEffects(a *attempt, t mount.Target, call *engine.Call, op *Op, out proto.Message) (proto.Message, error) {
 	if len(c.request.Ops) > 1 { // one that fails would leave the others without an answer
 		return nil, fault.New(fault.Invalid, "a batch can contain only secrets; send %s as a separate request", op.Path)
 	}
-	if !a.writes {
-		a.outcome = leaders
+	if !a.canCommit {
+		a.outcome = outcomeNeedsLeader
 		return nil, nil
 	}
-	a.follows = true
+	a.hasEffects = true
 	lease, err := c.core.leases.Follow(a.tx, t.Mount, call, c.identity, c.request.Namespace, op.Path)
 	if call.Finish != nil {
 		a.unfinished = &unfinished{call.Finish, t, lease}
@@ -43,9 +44,10 @@ type committed struct {
 	revision uint64
 }
 
-// claim takes what a computation is about to change outside, so that nobody takes it for left
-// behind. It is nil when that is nothing, and not free while somebody else is busy with it.
-func (c *call) claim(a *attempt) (claim *intent.Claim, free bool) {
+// claimEffects reserves the attempt's external changes, so that the leader's job does not treat
+// them as abandoned. The claim is nil if there are none. Free is false while another request or the
+// job has them.
+func (c *call) claimEffects(a *attempt) (claim *intent.Claim, free bool) {
 	at := a.tx.Settles()
 	if len(at) == 0 {
 		return nil, true
@@ -56,9 +58,9 @@ func (c *call) claim(a *attempt) (claim *intent.Claim, free bool) {
 	return claim, claim != nil
 }
 
-// settle makes the changes outside of the cluster and answers. The keys are not in use meanwhile:
-// whoever seals the node does not wait for other systems.
-func (c *call) settle(ctx context.Context) {
+// applyEffects applies the external changes of a committed request, and completes the request. It
+// holds no keys meanwhile, so a slow target cannot delay sealing.
+func (c *call) applyEffects(ctx context.Context) {
 	last := c.committed
 	drop := sync.OnceFunc(last.claim.Drop)
 	defer drop()
@@ -69,7 +71,7 @@ func (c *call) settle(ctx context.Context) {
 		drop() // the response may wait for the next change of the same subject
 		last.err = c.finishResponse(ctx, last)
 	}
-	c.recorded.done = true
+	c.recorded.tookEffect = true
 	c.resume(ctx, last.attempt, last.revision)
 }
 

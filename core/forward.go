@@ -24,55 +24,55 @@ import (
 // an unknown outcome otherwise.
 func (c *call) forward(ctx context.Context) outcome {
 	if c.request.forwarded {
-		return c.end(nil, c.refuse(ctx, domain.ErrMoved))
+		return c.complete(nil, c.reject(ctx, domain.ErrMoved))
 	}
 	c.request.charged = c.charged // a read that turns out to be the leader's was computed here
 	defer c.borrowSlot()()
-	w, o, err := c.core.pass(ctx, c.request, c.keys)
+	w, o, err := c.core.relayOrAwaitLeader(ctx, c.request, c.keys)
 	switch {
-	case o == leads:
-		return leads
+	case o == outcomeBecameLeader:
+		return outcomeBecameLeader
 	case fault.Is(err, fault.Unknown):
-		return c.end(nil, c.unknown(ctx, err))
+		return c.complete(nil, c.unknown(ctx, err))
 	case err != nil:
-		return c.end(nil, c.refuse(ctx, err))
+		return c.complete(nil, c.reject(ctx, err))
 	}
 	for i, r := range w.Results[:min(len(w.Results), len(c.request.Ops))] {
 		c.request.Ops[i].Mount = r.MountType
 	}
 	c.leader = w.ApiAddress
 	if r := w.Results[0]; len(w.Results) == 1 && r.ErrorKind != "" {
-		return c.end(nil, decodeError(r))
+		return c.complete(nil, decodeError(r))
 	}
-	return c.end(decodeResults(w, len(c.request.Ops)))
+	return c.complete(decodeResults(w, len(c.request.Ops)))
 }
 
 func (c *call) unknown(ctx context.Context, err error) error {
-	c.recorded.done = true
+	c.recorded.tookEffect = true
 	r := c.record(&c.recorded.records[0], 0)
 	r.Kind, r.Time, r.ID = audit.RelayUnknown, time.Now(), c.request.ID
 	p, failed := c.core.cfg.Audit.Append(r)
 	if failed == nil {
 		failed = c.core.cfg.Audit.Written(context.WithoutCancel(ctx), p)
 	}
-	return cmp.Or(c.written(failed), err)
+	return cmp.Or(c.auditError(failed), err)
 }
 
-// pass relays a request. If the leader is gone, or does not serve yet, it has not seen the call:
-// that waits for a leader, as reads do.
-func (c *Core) pass(ctx context.Context, r *Request, k *unseal.Keys) (*peerv1.ForwardResponse, outcome, error) {
+// relayOrAwaitLeader sends a request to the leader. If no leader has received it, it waits for one
+// and tries once more.
+func (c *Core) relayOrAwaitLeader(ctx context.Context, r *Request, k *unseal.Keys) (*peerv1.ForwardResponse, outcome, error) {
 	w, err := c.relay(ctx, r, k)
 	if !fault.Is(err, fault.Unavailable) {
-		return w, answered, err
+		return w, outcomeDone, err
 	}
 	if _, _, failed := c.node.View(ctx); failed != nil {
-		return nil, answered, err
+		return nil, outcomeDone, err
 	}
 	if c.node.IsLeader() {
-		return nil, leads, nil
+		return nil, outcomeBecameLeader, nil
 	}
 	w, err = c.relay(ctx, r, k)
-	return w, answered, err
+	return w, outcomeDone, err
 }
 
 // relay sends a request to the leader. Keys are nil for what a sealed node relays.

@@ -15,9 +15,9 @@ import (
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
-// answerPath is where the answer lies. Who logs in is nobody yet, and needs it the most: a secret
-// id or a passcode may count only once.
-func (c *call) answerPath() string {
+// storedResponsePath returns the record of the response for retries. Anonymous callers have one
+// too, because a login may use a secret ID or a passcode only once.
+func (c *call) storedResponsePath() string {
 	id := "anonymous"
 	switch {
 	case c.identity == nil:
@@ -30,23 +30,23 @@ func (c *call) answerPath() string {
 	return responsePath(id, c.request.IdempotencyKey)
 }
 
-// repeated looks for the answer that an earlier request with the same key was given, and gives it
-// again.
-func (c *call) repeated(a *attempt) bool {
-	if c.request.IdempotencyKey == "" || c.request.alone() {
+// replayResponse fills the attempt with the stored response to an earlier request with the same
+// idempotency key. It reports whether that completes the attempt.
+func (c *call) replayResponse(a *attempt) bool {
+	if c.request.IdempotencyKey == "" || c.request.isOnlyAttempt() {
 		return false
 	}
 	stored, err := c.stored(a)
 	if a.err = err; err != nil || stored == nil {
 		return err != nil
 	}
-	a.repeated = true
+	a.replayed = true
 	for i := range c.request.Ops { // a right may have ended since, or the caller is another one whom an auth method knows by the same name
-		if _, _, a.err = c.authorise(a, &c.request.Ops[i]); a.err != nil {
+		if _, _, a.err = c.authorize(a, &c.request.Ops[i]); a.err != nil {
 			return true
 		}
 	}
-	if a.err = c.core.intents.Answered(a.tx, stored.Intents, c.answerPath()); a.err == nil {
+	if a.err = c.core.intents.Answered(a.tx, stored.Intents, c.storedResponsePath()); a.err == nil {
 		a.results, a.err = decryptResponse(c.request.IdempotencyKey, stored, len(c.request.Ops))
 	}
 	if a.err == nil && c.request.writes() {
@@ -57,9 +57,9 @@ func (c *call) repeated(a *attempt) bool {
 
 // stored returns the answer for the request's key, or nil.
 func (c *call) stored(a *attempt) (*peerv1.AnswerRecord, error) {
-	r, err := readAnswer(a, c.answerPath())
+	r, err := readAnswer(a, c.storedResponsePath())
 	if r != nil && !bytes.Equal(r.Request, c.digest()) {
-		a.certain = true
+		a.errIsFinal = true
 		return nil, fault.New(fault.Invalid, "the idempotency key belongs to another request; use a new key for each write")
 	}
 	if r != nil || err != nil || c.request.slot == "" {
@@ -89,13 +89,13 @@ func (c *call) overtakes() bool {
 	return c.request.Overtakes && c.request.IdempotencyKey != "" && c.request.writes()
 }
 
-// remember stores the answer in the transaction that it answers, if another attempt has to find it.
-func (c *call) remember(a *attempt) error {
+// storeForRetries adds the response to its own transaction, if a retry may have to find it.
+func (c *call) storeForRetries(a *attempt) error {
 	switch {
-	case c.request.IdempotencyKey == "" || a.outcome != answered || a.tx.View.IsNowhere() || a.err == nil && (a.tx.Awaits() || a.unfinished != nil):
+	case c.request.IdempotencyKey == "" || a.outcome != outcomeDone || a.tx.View.IsNowhere() || a.err == nil && (a.tx.Awaits() || a.unfinished != nil):
 		return nil
-	case a.err == nil && a.tx.Changed() && (c.request.writes() || a.follows):
-		if a.unrecorded = c.request.alone() && a.final(); a.unrecorded {
+	case a.err == nil && a.tx.Changed() && (c.request.writes() || a.hasEffects):
+		if a.responseInMemory = c.request.isOnlyAttempt() && a.final(); a.responseInMemory {
 			return nil
 		}
 		return c.store(a)
@@ -106,18 +106,18 @@ func (c *call) remember(a *attempt) error {
 		return err
 	}
 	if a.err != nil {
-		if !a.commits {
+		if !a.commitOnError {
 			a.tx.Reset()
 		}
 		a.results = slices.Repeat([]Result{{Err: a.err}}, len(a.results))
 	}
 	err := c.store(a)
-	a.commits, a.certain = a.commits || err == nil, err == nil
+	a.commitOnError, a.errIsFinal = a.commitOnError || err == nil, err == nil
 	return err
 }
 
 func (c *call) store(a *attempt) error {
-	path, digest := c.answerPath(), c.digest
+	path, digest := c.storedResponsePath(), c.digest
 	if c.request.slot != "" && a.final() {
 		path, digest = slotPath(c.request.slot), c.slotDigest
 	}
@@ -131,10 +131,11 @@ func (c *call) store(a *attempt) error {
 	return state.Write(a.tx, path, record, a.now.Add(responseTTL).Unix())
 }
 
-// refusal is the error of a write as its caller gets it. A refusal that is not stored is not final
-// while an earlier attempt may yet take effect, as when a cluster that is switching serves again.
-func (c *call) refusal(a *attempt) error {
-	if !c.overtakes() || a.repeated || a.certain || !fault.KindOf(a.err).Final() {
+// writeError returns the error of a write for its caller. A rejection that is not stored becomes an
+// unknown outcome while an earlier attempt may still take effect, as when a cluster serves again
+// after an aborted failover.
+func (c *call) writeError(a *attempt) error {
+	if !c.overtakes() || a.replayed || a.errIsFinal || !fault.KindOf(a.err).Final() {
 		return a.err
 	}
 	return fault.Wrap(a.err, fault.Unknown, "an earlier attempt at this write may or may not take effect: check before you retry (%v)", a.err)

@@ -42,6 +42,6 @@ func (a *attempt) countPasscode(err error) error {
 		return err
 	}
 	a.tx.Reset()
-	a.commits = true
+	a.commitOnError = true
 	return wrong.Count(a.tx)
 }

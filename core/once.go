@@ -22,10 +22,10 @@ import (
 const SettleWithin = 20 * time.Second
 
 // Repeatable reports whether the request may be made again after an unknown outcome.
-func (r *Request) Repeatable() bool { return r.IdempotencyKey != "" && !r.unrecorded }
+func (r *Request) Repeatable() bool { return r.IdempotencyKey != "" && !r.responseInMemory }
 
-// alone reports whether no other attempt at the request can have been made.
-func (r *Request) alone() bool { return r.LocalKey && r.IdempotencyKey != "" && !r.Overtakes }
+// isOnlyAttempt reports whether no other attempt at the request can have been made.
+func (r *Request) isOnlyAttempt() bool { return r.LocalKey && r.IdempotencyKey != "" && !r.Overtakes }
 
 // final reports whether the commit completes the request. Otherwise a later step may fail or refer
 // to the stored answer, which then needs a record of its own.
@@ -46,29 +46,31 @@ type lostEntry interface {
 
 var _ lostEntry = (*cluster.Undecided)(nil)
 
-// awaitsOutcome reports whether the outcome of a failed proposal has to come from the log.
-func (c *call) awaitsOutcome(a *attempt, err error) bool {
+// noteUndecided reports whether only the log can tell if a failed proposal was committed. If so, it
+// keeps the attempt for awaitCommit.
+func (c *call) noteUndecided(a *attempt, err error) bool {
 	entry, ok := errors.AsType[lostEntry](err)
-	if !ok || !a.unrecorded {
+	if !ok || !a.responseInMemory {
 		return false
 	}
 	a.err, c.undecided = err, &undecided{a, entry}
 	return true
 }
 
-// decide waits for the outcome of an undecided write, with no keys in use, and answers. It reports
-// whether the write certainly had no effect.
-func (c *call) decide(ctx context.Context) (discarded bool) {
+// awaitCommit waits, without the keys, until the log shows whether an undecided write was
+// committed, and completes the request. It reports whether the write was discarded and can run
+// again.
+func (c *call) awaitCommit(ctx context.Context) (discarded bool) {
 	wait, cancel := context.WithTimeout(ctx, SettleWithin)
 	defer cancel()
 	a := c.undecided.attempt
 	revision, committed, err := c.undecided.entry.Await(wait)
 	if discarded = err == nil && !committed; discarded {
-		a.err, c.request.unrecorded = domain.ErrMoved, false
+		a.err, c.request.responseInMemory = domain.ErrMoved, false
 	} else if committed {
 		a.err = nil
 	}
-	c.recorded.done = !discarded
+	c.recorded.tookEffect = !discarded
 	c.resume(ctx, a, revision)
 	return discarded && fault.Is(c.err, fault.Unavailable)
 }
@@ -107,7 +109,7 @@ func (s *slots) put(slot string) {
 func (c *call) borrowSlot() (release func()) {
 	r := c.request
 	v, ok := state.From(c.core.cfg.FSM.State())
-	if !r.alone() || !ok || state.FormatOf(v) < slotFormat {
+	if !r.isOnlyAttempt() || !ok || state.FormatOf(v) < slotFormat {
 		return func() {}
 	}
 	r.slot = c.core.slots.take()

@@ -30,8 +30,8 @@ const (
 var errAnswerFull = fault.New(fault.Exhausted, "this secret does not fit in the response: read fewer secrets per request")
 
 func (c *call) operateAll(ctx context.Context, a *attempt) error {
-	if c.shut != nil {
-		return c.shut
+	if c.namespaceErr != nil {
+		return c.namespaceErr
 	}
 	writes, left := c.request.writes(), maxAnswer
 	if c.request.forwarded {
@@ -45,7 +45,7 @@ func (c *call) operateAll(ctx context.Context, a *attempt) error {
 		out, err := c.operate(ctx, a, &c.request.Ops[i])
 		left -= proto.Size(out)
 		a.results[i] = Result{Output: out, Err: err, Warnings: c.request.Ops[i].warnings}
-		if a.outcome != answered {
+		if a.outcome != outcomeDone {
 			return nil
 		}
 		if err != nil && (writes || len(c.request.Ops) == 1) {
@@ -58,8 +58,8 @@ func (c *call) operateAll(ctx context.Context, a *attempt) error {
 	return nil
 }
 
-// authorise finds what answers an operation, and fails if the caller may not use it.
-func (c *call) authorise(a *attempt, op *Op) (t mount.Target, found bool, err error) {
+// authorize finds the route of an operation, and fails if the caller may not use it.
+func (c *call) authorize(a *attempt, op *Op) (t mount.Target, found bool, err error) {
 	t, found = c.core.mounts.Resolve(a.tx.View, op.Verb, op.Path, op.fits)
 	switch {
 	case found && (t.Route.Anonymous || t.Route.Open):
@@ -72,7 +72,7 @@ func (c *call) authorise(a *attempt, op *Op) (t mount.Target, found bool, err er
 
 func (c *call) operate(ctx context.Context, a *attempt, op *Op) (proto.Message, error) {
 	op.decoded, op.warnings, op.facts, op.uses, op.Mount, op.target = nil, nil, nil, nil, "", mount.Target{}
-	target, found, err := c.authorise(a, op)
+	target, found, err := c.authorize(a, op)
 	if err = c.stale.Admit(err, found && (target.Route.Leader || target.Route.Issues || target.Route.Fresh)); err != nil {
 		return nil, err
 	}
@@ -80,8 +80,8 @@ func (c *call) operate(ctx context.Context, a *attempt, op *Op) (proto.Message, 
 		return nil, c.core.mounts.NoRoute(a.tx.View, op.Verb, op.Path)
 	}
 	if c.request.readOnly && !target.Route.ReadOnly { // the mounts have changed since isReadOnly
-		if c.request.readOnly = false; !a.writes {
-			a.outcome = leaders
+		if c.request.readOnly = false; !a.canCommit {
+			a.outcome = outcomeNeedsLeader
 			return nil, nil
 		}
 	}
@@ -98,7 +98,7 @@ func (c *call) operate(ctx context.Context, a *attempt, op *Op) (proto.Message, 
 		if len(c.request.Ops) > 1 {
 			return nil, fault.New(fault.Invalid, "a batch can contain only secret operations; send %s as a separate request", op.Path)
 		}
-		called := access.Called{From: a.from, Path: op.Path, Token: c.request.Token, Depth: a.depth, Certificate: c.request.Certificate, Bond: c.bond}
+		called := access.Called{From: a.from, Path: op.Path, Token: c.request.Token, Depth: a.depth, Certificate: c.request.Certificate, Bond: c.boundCertificate}
 		if op.Alias != nil {
 			called.Alias = op.Alias.Path
 		}
@@ -136,8 +136,8 @@ func (c *call) operate(ctx context.Context, a *attempt, op *Op) (proto.Message, 
 		}
 	}
 	changes := (c.request.readOnly || target.Route.Initializes) && (a.tx.Changed() || call.Login != nil)
-	if (changes || err == nil && cutoff.NoteRead(a.tx, c.identity, target)) && !a.writes {
-		a.outcome = leaders
+	if (changes || err == nil && cutoff.NoteRead(a.tx, c.identity, target)) && !a.canCommit {
+		a.outcome = outcomeNeedsLeader
 		return nil, nil
 	}
 	follows := call.Lease != nil || call.Intent != nil
@@ -145,10 +145,10 @@ func (c *call) operate(ctx context.Context, a *attempt, op *Op) (proto.Message, 
 		err = quota.CheckSpace(c.core.cfg.Full, target.Route, call)
 	}
 	if err == nil && follows {
-		if call.VaultAPI && a.writes {
+		if call.VaultAPI && a.canCommit {
 			c.core.backups.Waive(a.tx, call)
 		}
-		return c.follow(a, target, call, op, out)
+		return c.recordEffects(a, target, call, op, out)
 	}
 	if err == nil && call.Login != nil {
 		c.core.features.Callers.SawLogin(target, call)
@@ -181,7 +181,7 @@ func (c *call) handle(ctx context.Context, a *attempt, t mount.Target, call *eng
 		}
 	case fault.Is(err, fault.Unauthenticated):
 		a.tx.Reset()
-		a.commits = true
+		a.commitOnError = true
 		l.Count()
 		if failed := l.Save(); failed != nil {
 			return nil, failed

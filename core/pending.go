@@ -13,10 +13,9 @@ import (
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
-// A call is computed on one state, and can find that it needs something first: an answer from
-// outside of the cluster, or a caller without a token who is not in the state yet. It has no
-// outcome then. What it needs is done while nothing is held, neither keys nor a place in a row of
-// writers, and it runs again.
+// An attempt can lack a prerequisite: a result from an external system, or the entity of a caller
+// who authenticates inline for the first time. The prerequisite is fetched while the request holds
+// neither the keys nor a turn among writers, and then the request runs again.
 
 // maxWaits bounds what one operation may need.
 const maxWaits = 8
@@ -27,8 +26,9 @@ type newCaller struct{ txn fsm.Txn }
 
 func (*newCaller) Error() string { return "the caller is not known yet" }
 
-// asks notes what a computation needs, if that is what its error says.
-func (c *call) asks(err error) bool {
+// notePending reports whether an error stands for a missing prerequisite. If so, it keeps the error
+// for resolvePending.
+func (c *call) notePending(err error) bool {
 	switch err.(type) {
 	case *engine.Pending, *newCaller, *intent.Pending:
 		c.pending = err
@@ -37,8 +37,8 @@ func (c *call) asks(err error) bool {
 	return false
 }
 
-// resolve does what the last computation needs.
-func (c *call) resolve(ctx context.Context) error {
+// resolvePending fetches or waits for the prerequisite that the last attempt lacked.
+func (c *call) resolvePending(ctx context.Context) error {
 	pending := c.pending
 	if c.pending, c.waited = nil, c.waited+1; c.waited > maxWaits*len(c.request.Ops) {
 		return fault.New(fault.Unavailable, "the request had to wait for too many other changes; try again")
@@ -71,8 +71,8 @@ func (c *call) register(ctx context.Context, i *newCaller) error {
 	defer done()
 	r := *c.request
 	r.register = true
-	w, o, err := c.core.pass(ctx, &r, k)
-	if o == leads {
+	w, o, err := c.core.relayOrAwaitLeader(ctx, &r, k)
+	if o == outcomeBecameLeader {
 		return nil // the call runs again, here
 	}
 	if err == nil && w.Results[0].ErrorKind != "" {
@@ -86,10 +86,10 @@ func (c *Core) registerCaller(ctx context.Context, r *Request) error {
 	call := &call{core: c, request: r, began: time.Now()}
 	for {
 		err := call.authenticateOnce(ctx)
-		if !call.asks(err) {
+		if !call.notePending(err) {
 			return err
 		}
-		if err := call.resolve(ctx); err != nil {
+		if err := call.resolvePending(ctx); err != nil {
 			return err
 		}
 	}
@@ -114,5 +114,5 @@ func (c *call) authenticateOnce(ctx context.Context) error {
 		return err
 	}
 	_, _, err = c.authenticate(ctx, at, now)
-	return cmp.Or(err, c.shut)
+	return cmp.Or(err, c.namespaceErr)
 }

@@ -110,7 +110,7 @@ func (c *call) createOrUpdate(a *attempt, t mount.Target, op *Op, q *policy.Ques
 		return nil
 	}
 	exists, err := t.Route.Exists(c.engineCall(a, t))
-	if a.repeated { // then it is there because of the call itself
+	if a.replayed { // then it is there because of the call itself
 		exists = updates
 	}
 	if err == nil && !exists {

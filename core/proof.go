@@ -19,7 +19,7 @@ func (c *Core) checkProof(ctx context.Context, message *peerv1.ForwardRequest) e
 	switch {
 	case err != nil || trust == keyring.Current:
 		return err
-	case trust == keyring.Retired: // a member catches up and sends the request again, see pass
+	case trust == keyring.Retired: // a member catches up and sends the request again
 		return fault.New(fault.Unavailable, "the node that forwarded the request has not applied the last rekey yet; try again")
 	}
 	return fault.New(fault.Denied, "the forwarded request has no proof that it comes from an unsealed member")

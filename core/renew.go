@@ -24,8 +24,8 @@ func (c *Core) auditPeer(ctx context.Context, k *unseal.Keys, server, path strin
 		request: &Request{ID: state.NewID(), Edge: "peer", Remote: id, Ops: []Op{{Verb: engine.Write, Path: path, Input: in}}},
 	}
 	err := do()
-	call.recorded.done = err == nil || fault.Is(err, fault.Unknown)
-	if failed := call.answer(ctx, &attempt{err: err, results: make([]Result, 1)}, 0); failed != nil {
+	call.recorded.tookEffect = err == nil || fault.Is(err, fault.Unknown)
+	if failed := call.auditResponse(ctx, &attempt{err: err, results: make([]Result, 1)}, 0); failed != nil {
 		return failed
 	}
 	return err

@@ -53,8 +53,8 @@ type Request struct {
 	LocalKey bool
 	// slot is where the leader stores the answer of a forwarded write with a local key.
 	slot string
-	// unrecorded says that a write may have been committed without its answer.
-	unrecorded bool
+	// responseInMemory is set if the write may have been committed without a stored response.
+	responseInMemory bool
 	// MaxStale is the greatest age that the caller of a read accepts. Do sets Age if the answer is
 	// stale; it is 0 for a linearizable one.
 	MaxStale, Age time.Duration
@@ -99,8 +99,8 @@ type Op struct {
 	Mount string
 }
 
-// stranger reports whether the caller shows nothing that could tell who it is.
-func (r *Request) stranger() bool {
+// lacksCredentials reports whether the request has nothing that could identify a caller.
+func (r *Request) lacksCredentials() bool {
 	return r.Token == "" && r.Certificate == nil && r.Method == "" && r.as == nil
 }
 

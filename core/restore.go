@@ -23,7 +23,7 @@ import (
 func (c *Core) RestoreSnapshot(ctx context.Context, r *Request, in *snapshot.Request) (*conclavev1.RestoreSnapshotResponse, error) {
 	r.Approval = approval.Options{} // an approver could not see the snapshot
 	if !in.Verify && !c.node.IsLeader() && !r.forwarded {
-		if out, o, err := c.relayRestore(ctx, r, in); o != leads {
+		if out, o, err := c.relayRestore(ctx, r, in); o != outcomeBecameLeader {
 			return out, err
 		}
 	}
@@ -87,20 +87,20 @@ func (c *Core) relayRestore(ctx context.Context, r *Request, in *snapshot.Reques
 		relayed, op := *r, r.Ops[0]
 		op.Input = &peerv1.RelayedRestore{Server: c.host.Self(), Upload: upload, Request: in.Message()}
 		relayed.Ops = []Op{op}
-		w, o, err = c.pass(ctx, &relayed, k)
+		w, o, err = c.relayOrAwaitLeader(ctx, &relayed, k)
 	})
 	switch here := (&call{core: c, request: r, began: began}); {
-	case o == leads:
-		return nil, leads, nil
+	case o == outcomeBecameLeader:
+		return nil, outcomeBecameLeader, nil
 	case fault.Is(err, fault.Unknown):
-		return nil, answered, here.unknown(ctx, err)
+		return nil, outcomeDone, here.unknown(ctx, err)
 	case err != nil:
-		return nil, answered, here.refuse(ctx, err)
+		return nil, outcomeDone, here.reject(ctx, err)
 	case w.Results[0].ErrorKind != "":
-		return nil, answered, decodeError(w.Results[0])
+		return nil, outcomeDone, decodeError(w.Results[0])
 	}
 	out = new(conclavev1.RestoreSnapshotResponse)
-	return out, answered, w.Results[0].Output.UnmarshalTo(out)
+	return out, outcomeDone, w.Results[0].Output.UnmarshalTo(out)
 }
 
 // restoreRelayed is the leader's side of relayRestore.

@@ -190,10 +190,10 @@ func (c *Core) Status(ctx context.Context, r *Request) (*conclavev1.StatusRespon
 		out.Seals, out.WaitingForFollower = c.seals.Health(), state.InColdWait(s)
 		out.Advice = backup.Advice(v)
 	}
-	if r.stranger() {
+	if r.lacksCredentials() {
 		return out, nil
 	}
-	return out, call.answer(ctx, &attempt{results: []Result{{Output: out}}}, s.Index())
+	return out, call.auditResponse(ctx, &attempt{results: []Result{{Output: out}}}, s.Index())
 }
 
 // errNoState is the answer of a node that has just started: it learns from the leader how far its
@@ -212,9 +212,9 @@ func (c *Core) Unseal(ctx context.Context, r *Request) (*conclavev1.UnsealRespon
 		return out, err // the leader has it in its audit log
 	}
 	call.recorded.idle = err == nil && !out.Sealed && out.Progress == 0 // anybody may tell an open cluster anything
-	call.recorded.done = err == nil || fault.Is(err, fault.Unknown)
+	call.recorded.tookEffect = err == nil || fault.Is(err, fault.Unknown)
 	a := &attempt{results: []Result{{Output: out, Err: err}}, err: err}
-	if failed := call.answer(ctx, a, 0); failed != nil {
+	if failed := call.auditResponse(ctx, a, 0); failed != nil {
 		return nil, failed
 	}
 	return out, err

@@ -17,12 +17,12 @@ func (c *call) readStale(ctx context.Context) *attempt {
 		return nil
 	}
 	a := c.compute(ctx, s, now, false)
-	age = c.stale.End(a.err, a.outcome != answered || a.tx != nil && a.tx.Changed())
-	if _, asks := a.err.(*engine.Pending); age == 0 && !asks && c.limited == nil {
+	age = c.stale.End(a.err, a.outcome != outcomeDone || a.tx != nil && a.tx.Changed())
+	if _, asks := a.err.(*engine.Pending); age == 0 && !asks && c.quotaErr == nil {
 		c.recorded.givers = nil
 		return nil
 	}
-	if !c.unanswered(a) {
+	if !c.isPending(a) {
 		c.request.Age = age
 	}
 	return a

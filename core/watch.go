@@ -56,7 +56,7 @@ const watchPause = 500 * time.Millisecond
 func (c *Core) Watch(ctx context.Context, w *Watch, send func(*Change) error) error {
 	call := &call{core: c, request: w.Request, began: time.Now()}
 	if err := w.Request.check(); err != nil {
-		return call.refuse(ctx, err)
+		return call.reject(ctx, err)
 	}
 	at, target, err := call.judge(ctx)
 	if err == nil && target.Rest == "" && !w.Prefix {
@@ -81,9 +81,9 @@ func (c *Core) Watch(ctx context.Context, w *Watch, send func(*Change) error) er
 		}
 	}
 	if err != nil {
-		return call.refuse(ctx, err)
+		return call.reject(ctx, err)
 	}
-	if err := call.answer(ctx, &attempt{results: make([]Result, 1)}, at.Index); err != nil {
+	if err := call.auditResponse(ctx, &attempt{results: make([]Result, 1)}, at.Index); err != nil {
 		return err
 	}
 	if err := send(&Change{Revision: at}); err != nil {
@@ -138,10 +138,10 @@ func (w *Watch) covers(t *mount.Target, record string) bool {
 func (c *call) judge(ctx context.Context) (at engine.Revision, t *mount.Target, err error) {
 	c.answers, c.waited = engine.Answers{}, 0 // those of the last time may be old
 	for {
-		if at, t, err = c.judgeOnce(ctx); !c.asks(err) {
+		if at, t, err = c.judgeOnce(ctx); !c.notePending(err) {
 			return at, t, err
 		}
-		if err = c.resolve(ctx); err != nil {
+		if err = c.resolvePending(ctx); err != nil {
 			return at, nil, err
 		}
 	}
@@ -169,7 +169,7 @@ func (c *call) judgeOnce(ctx context.Context) (at engine.Revision, t *mount.Targ
 	if c.identity, a.from, err = c.authenticate(ctx, in, now); err != nil {
 		return at, nil, err
 	}
-	if err := cmp.Or(c.charge(a, in), c.shut); err != nil {
+	if err := cmp.Or(c.charge(a, in), c.namespaceErr); err != nil {
 		return at, nil, err
 	}
 	if c.identity.Token.GetUses() > 0 {

@@ -1,0 +1,108 @@
+package core
+
+import (
+	"time"
+
+	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/operate/unseal"
+	"github.com/conclave-secrets/conclave/core/stale"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
+)
+
+// call is the state of one request on this node, across all its attempts.
+type call struct {
+	core    *Core
+	keys    *unseal.Keys
+	request *Request
+	began   time.Time
+	// identity is nil until the caller is authenticated, and on anonymous routes.
+	identity *access.Caller
+	// boundCertificate is the record of the certificate that the caller's token is bound to.
+	boundCertificate string
+	// namespaceErr is set if the request's namespace is closed to the caller.
+	namespaceErr error
+	recorded     recorded
+	stale        stale.Attempt
+	// answers are the results from external systems that authentication needed. Each operation has
+	// its own.
+	answers engine.Answers
+	// pending is the prerequisite that the last attempt lacked, and waited counts such attempts.
+	pending error
+	waited  int
+	// hides reports whether a watch must skip a record, because the caller may see only the
+	// secret's name. Nil hides nothing.
+	hides func(record string) bool
+	// charged is set once quotas were charged, and quotaErr if one was exceeded.
+	charged  bool
+	quotaErr error
+	// results, leader and err are what Do returns.
+	results []Result
+	leader  string
+	err     error
+
+	committed *committed // set with outcomeHasEffects
+	undecided *undecided // set with outcomeUndecided
+	held      *Request   // set with outcomeRunHeld
+}
+
+// attempt is one computation of a request on one state. The reads of a batch fail separately, and
+// its writes fail together.
+type attempt struct {
+	call  *call
+	index uint64 // the Raft index of the state
+	tx    *state.Tx
+	// from is the path from the caller's namespace to the request's namespace.
+	from string
+	// depth is the number of levels between the root namespace and the request's namespace.
+	depth   int
+	now     time.Time
+	results []Result
+	err     error
+	// canCommit is set on the leader's write path. Without it, an attempt that would change
+	// something stops with outcomeNeedsLeader.
+	canCommit bool
+	outcome   outcome
+	// replayed is set if the response is the stored one of an earlier request.
+	replayed bool
+	// awaitsApproval is set if the operation was stored instead of run.
+	awaitsApproval bool
+	// hasEffects is set if the request has a lease or an approval, or changes an external system.
+	hasEffects bool
+	// unfinished is set if the response depends on the result of an external change.
+	unfinished *unfinished
+	// commitOnError is set if the transaction must be committed although the request fails: it
+	// counts a login or a token use, or stores the response.
+	commitOnError bool
+	// errIsFinal is set if no earlier attempt can overturn a rejection: the rejection is stored,
+	// the idempotency key is taken, or the route is anonymous and so stores no rejections.
+	errIsFinal bool
+	// responseInMemory is set if the transaction does not store the response for retries.
+	responseInMemory bool
+}
+
+// outcome says what must happen after a pass at a request.
+type outcome int
+
+const (
+	// outcomeDone means that the request has its results or its error.
+	outcomeDone outcome = iota
+	// outcomePending means that the request lacks a prerequisite, and runs again once it has it.
+	// See pending.go.
+	outcomePending
+	// outcomeNeedsLeader means that a read turned out to change something, or to need what only the
+	// leader knows.
+	outcomeNeedsLeader
+	// outcomeBecameLeader means that this node became the leader while it tried to forward the
+	// request.
+	outcomeBecameLeader
+	// outcomeHasEffects means that the changes are committed, and external changes must be applied
+	// before the response.
+	outcomeHasEffects
+	// outcomeUndecided means that this node lost its leadership during the commit, and must wait
+	// for its log to show the result.
+	outcomeUndecided
+	// outcomeRunHeld means that the request refers to one that was held for approval, which runs
+	// instead.
+	outcomeRunHeld
+)
