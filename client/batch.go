@@ -47,7 +47,7 @@ func (k *KV) batchGet(ctx context.Context, paths []string) ([]Result, error) {
 			if i > 0 && Reason(e.GetReason()) == ErrExhausted {
 				return results[:i], nil
 			}
-			results[i].Err = &Error{Reason: Reason(e.GetReason()), Message: e.GetMessage()}
+			results[i].Err = fromAPI(e)
 			continue
 		}
 		results[i].Secret = newSecret(paths[i], result.GetSecret())

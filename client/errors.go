@@ -45,6 +45,8 @@ func (r Reason) Error() string { return string(r) }
 // Error is what every failed call returns.
 type Error struct {
 	Reason Reason
+// Code identifies the error within its Reason. Most errors have none.
+Code Code
 	// Message says what happened and what to do next. It holds no secret.
 	Message string
 	// RetryAfter is how long to wait before the same call may pass, when a quota is used up. Calls
@@ -53,6 +55,7 @@ type Error struct {
 	// Busy means that the deadline passed while an available node was processing the request.
 	Busy bool
 
+details *map[string]string // a pointer keeps Error comparable
 	cause    error
 	harmless bool // certainly without effect
 	down     bool // the node is sealed or cannot be reached
@@ -62,10 +65,9 @@ type Error struct {
 
 func (e *Error) Error() string { return e.Message }
 
-// Is makes errors.Is(err, ErrNotFound) and its like work.
+// Is reports whether the target is the error's Reason or Code.
 func (e *Error) Is(target error) bool {
-	reason, ok := target.(Reason)
-	return ok && reason == e.Reason
+	return target == e.Reason || e.Code != "" && target == e.Code
 }
 
 // Unwrap returns the error of the context when that ended the call.
@@ -102,7 +104,7 @@ func fromStatus(address string, err error) *Error {
 	s, _ := status.FromError(err)
 	for _, detail := range s.Details() {
 		if d, ok := detail.(*conclavev1.Error); ok {
-			e = &Error{Reason: Reason(d.GetReason()), Message: d.GetMessage(), RetryAfter: time.Duration(d.GetRetryAfterMs()) * time.Millisecond}
+			e = fromAPI(d)
 			e.harmless = d.GetNoEffect() || !e.passing() && e.Reason != ErrInternal
 			e.down = e.Reason == ErrSealed
 			return e
@@ -165,7 +167,7 @@ func ended(ctx context.Context, last *Error, unknown bool) *Error {
 	e := *last
 	e.cause = ctx.Err()
 	if unknown && last.Reason != ErrUnknown { // the cluster says itself what is unknown
-		e.Reason = ErrUnknown
+		e.Reason, e.Code, e.details = ErrUnknown, "", nil
 		e.Message = "the write may or may not have taken effect: check its result before you retry (" + last.Message + ")"
 	}
 	return &e

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/phrase"
 )
 
 // AnyKV is KV for programs that do not know whether a mount keeps versions. At a mount of version
@@ -86,7 +87,7 @@ func (a *anyVersion) refusal() error {
 // has neither their routes nor, as a rule, policies for their paths.
 func misses(err error) bool {
 	return errors.Is(err, ErrDenied) || errors.Is(err, ErrUnimplemented) ||
-		errors.Is(err, ErrNotFound) && strings.HasPrefix(err.Error(), "no mount takes")
+		errors.Is(err, ErrNotFound) && phrase.MayBeUnversionedMount(err.Error())
 }
 
 func (a *anyVersion) isVersion1(ctx context.Context) bool {

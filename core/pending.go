@@ -76,7 +76,7 @@ func (c *call) register(ctx context.Context, i *newCaller) error {
 		return nil // the call runs again, here
 	}
 	if err == nil && w.Results[0].ErrorKind != "" {
-		err = fault.New(fault.ParseKind(w.Results[0].ErrorKind), "%s", w.Results[0].ErrorMessage)
+		err = decodeError(w.Results[0])
 	}
 	return err
 }

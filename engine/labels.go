@@ -102,5 +102,6 @@ func (o *Options) CheckLabels(before *Labels, after Labels) error {
 	if missing == nil {
 		return nil
 	}
-	return fault.New(fault.Invalid, "this mount %s%s", phrase.LabelsMissing, strings.Join(missing, ", "))
+	return fault.New(fault.Invalid, "this mount %s%s", phrase.LabelsMissing, strings.Join(missing, ", ")).
+WithCode(fault.LabelsMissing, "labels", strings.Join(missing, ","))
 }

@@ -15,6 +15,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/phrase"
 )
 
 // sessionConn adds the session's token and the page's namespace to requests. Its errors are faults.
@@ -35,7 +36,7 @@ func (c sessionConn) Invoke(ctx context.Context, method string, in, out any, opt
 	}
 	err := c.ClientConnInterface.Invoke(ctx, method, in, out, options...)
 	if e := client.FromError(err); e != nil {
-		return fault.New(fault.ParseKind(string(e.Reason)), "%s", e.Message)
+		return &fault.Error{Kind: fault.ParseKind(string(e.Reason)), Msg: e.Message, Code: fault.Code(e.Code), Details: e.Details()}
 	}
 	return err
 }
@@ -108,6 +109,12 @@ func unlessMissing(err error) error {
 	return err
 }
 
+// denial is the result of a permission check. The zero value allows the request.
+type denial struct {
+why string
+needsApproval bool
+}
+
 // ask loads permissions such as "read sys/members". Pages check them first, because a denied
 // request would look like probing in the audit log.
 func (r *request) ask(checks ...string) error {
@@ -122,8 +129,11 @@ func (r *request) ask(checks ...string) error {
 			return err
 		}
 		r.frame.Caller = cmp.Or(out.Caller, "token")
-		for i, denial := range out.Denials {
-			r.denials[part[i]] = capitalize(denial)
+		for i, why := range out.Denials {
+if i == len(out.NeedsApproval) { // the server runs 0.3.0
+out.NeedsApproval = append(out.NeedsApproval, phrase.NeedsApproval(why))
+}
+r.denials[part[i]] = denial{capitalize(why), out.NeedsApproval[i]}
 		}
 	}
 	return nil
@@ -138,8 +148,8 @@ func (r *request) prefetch(checks ...string) { _ = r.ask(checks...) }
 func (r *request) denial(checks ...string) (why string) {
 	r.prefetch(checks...)
 	for _, check := range checks {
-		if !strings.Contains(r.denials[check], afterApproval) {
-			why = cmp.Or(why, r.denials[check])
+		if d := r.denials[check]; !d.needsApproval {
+			why = cmp.Or(why, d.why)
 		}
 	}
 	return why
@@ -148,7 +158,7 @@ func (r *request) denial(checks ...string) (why string) {
 // may reports whether a request would be allowed without an approval.
 func (r *request) may(check string) bool {
 	r.prefetch(check)
-	return r.denials[check] == ""
+	return r.denials[check].why == ""
 }
 
 // segment returns a query parameter that becomes one segment of an API path. A link must not be

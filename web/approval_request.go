@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"regexp"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -14,29 +13,22 @@ import (
 const (
 	approvalsPath  = "sys/approvals"
 	approvalReason = "approval_reason"
-	// afterApproval is in the denial of a request that only needs an approval.
-	afterApproval = "only after approval"
-)
-
-// The errors of a request that needs an approval, and of one that has asked for it.
-var (
-	needsApproval  = regexp.MustCompile(`^(.+ requires approval by .+); send it as a single request`)
-	awaitsApproval = regexp.MustCompile(`^the request ([\w.-]+) is waiting for approval`)
 )
 
 func requestLink(id string) string { return link("approvals/request", "id", id) }
 
 // offerApproval lets a form that was rejected for lack of an approval request one.
 func (r *request) offerApproval(f *view.Form, err error) (offered bool) {
-	if m := awaitsApproval.FindStringSubmatch(fault.From(err).Msg); m != nil {
-		return r.finish(nil, requestLink(m[1]), "Requested approval. You can run the request here after it is approved.") == nil
+	e := fault.From(err)
+if e.Code == fault.ApprovalPending {
+		return r.finish(nil, requestLink(e.Details["request_id"]), "Requested approval. You can run the request here after it is approved.") == nil
 	}
-	m := needsApproval.FindStringSubmatch(fault.From(err).Msg)
-	if m == nil {
-		return false
-	}
+if e.Code != fault.ApprovalRequired {
+return false
+}
+help := fmt.Sprintf("%s %s requires approval by %s.", capitalize(e.Details["verb"]), e.Details["path"], e.Details["approvers"])
 	f.Error, f.Buttons = "", []view.Submit{{Text: "Request approval", Do: r.action()}}
-	f.Fields = append(f.Fields, view.Field{Name: approvalReason, Label: "Reason for the approvers", Help: capitalize(m[1]) + ".", Required: true, Focus: true})
+	f.Fields = append(f.Fields, view.Field{Name: approvalReason, Label: "Reason for the approvers", Help: help, Required: true, Focus: true})
 	return true
 }
 

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"fmt"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -124,18 +123,14 @@ func numbered(text string) (all view.Listing) {
 	return all
 }
 
-var lineNumber = regexp.MustCompile(`\bline (\d+)`)
 
 // errorLines returns the lines around the one that an error names, or nil.
 func errorLines(text string, err error) view.Listing {
-	if !fault.Is(err, fault.Invalid) {
-		return nil
-	}
-	m, all := lineNumber.FindStringSubmatch(err.Error()), numbered(text)
-	if m == nil || len(all) == 0 {
-		return nil
-	}
-	n, _ := strconv.Atoi(m[1])
+e, all := fault.From(err), numbered(text)
+if e == nil || e.Code != fault.PolicyInvalid || len(all) == 0 {
+return nil
+}
+n, _ := strconv.Atoi(e.Details["line"])
 	i := min(max(n, 1), len(all)) - 1
 	all[i].Tone, all[i].Note = view.Bad, explain(err)
 	return all[max(i-2, 0):min(i+3, len(all))]

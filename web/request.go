@@ -34,7 +34,7 @@ type request struct {
 	session   session
 	namespace string
 	// These are loaded when they are first needed.
-	denials  map[string]string
+	denials  map[string]denial
 	listed   *mountList
 	reported *conclavev1.Findings
 
@@ -57,7 +57,7 @@ func baseOf(namespace string) string {
 func newRequest(c *console, w http.ResponseWriter, in *http.Request) *request {
 	r := &request{
 		console: c, w: w, in: in, ctx: in.Context(), status: http.StatusOK,
-		page: strings.TrimPrefix(in.URL.Path, root), query: in.URL.Query(), denials: map[string]string{"": ""},
+		page: strings.TrimPrefix(in.URL.Path, root), query: in.URL.Query(), denials: map[string]denial{"": {}},
 	}
 	if m := namespaced.FindStringSubmatch(r.page); m != nil {
 		r.namespace, r.page = strings.ReplaceAll(m[1], ".", "/"), r.page[len(m[0]):]

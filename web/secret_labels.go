@@ -9,7 +9,6 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/fault"
-	"github.com/conclave-secrets/conclave/internal/phrase"
 	"github.com/conclave-secrets/conclave/web/internal/view"
 )
 
@@ -32,7 +31,7 @@ func classNames() (all []string) {
 var errNoClass = errors.New("the class is missing")
 
 func withClassAdvice(err error) error {
-	if err == nil || !slices.Contains(phrase.MissingLabels(err.Error()), "class") {
+	if !slices.Contains(fault.MissingLabels(err), "class") {
 		return err
 	}
 	return fault.Wrap(errNoClass, fault.Invalid, "%s. Use password for a password, or variables for a set of names and values.", err)

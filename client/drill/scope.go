@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -192,7 +191,7 @@ func isRefusal(err error) bool {
 
 // refusesLogin wants the order itself to refuse: the secret id is revoked besides.
 func (s *scope) refusesLogin(ctx context.Context) error {
-	if _, err := s.loginAgain(ctx); !isRefusal(err) || !strings.Contains(err.Error(), s.drill.report.Order) {
+	if _, err := s.loginAgain(ctx); !errors.Is(err, client.ErrBreakGlassOrder) || client.FromError(err).Details()["order"] != s.drill.report.Order {
 		return cmp.Or(err, errors.New("a login succeeded"))
 	}
 	return nil

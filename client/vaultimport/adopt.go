@@ -56,7 +56,7 @@ func (i *importer) adopt(ctx context.Context, t thing) (outcome, error) {
 	}
 	theirs, err := t.route.Decode(encode(known))
 	if err != nil {
-		i.left(t.path, "%s", err)
+		i.rejected(t.path, err)
 		return behind, nil
 	}
 	var found json.RawMessage
@@ -81,7 +81,7 @@ func (i *importer) adopt(ctx context.Context, t thing) (outcome, error) {
 	maps.Copy(known, t.hidden)
 	if t.of != nil {
 		if err := refusal(ctx, t.of, engine.Options{}, t.within, encode(known)); err != nil {
-			i.left(t.path, "%s", err)
+			i.rejected(t.path, err)
 			return behind, nil
 		}
 	}
@@ -171,7 +171,7 @@ func (i *importer) known(t thing) (known object, ok bool) {
 		delete(known, name)
 	}
 	if err != nil {
-		i.left(t.path, "%s", err)
+		i.rejected(t.path, err)
 	}
 	return known, err == nil
 }

@@ -131,7 +131,7 @@ func (i *importer) copyItem(ctx context.Context, t thing) (copied bool, err erro
 	}
 	theirs, err := asStored(ctx, t, known)
 	if err != nil {
-		i.left(t.path, "%s", err)
+		i.rejected(t.path, err)
 		return false, nil
 	}
 	var found object

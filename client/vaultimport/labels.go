@@ -3,10 +3,7 @@ package vaultimport
 import (
 	"context"
 	"encoding/json"
-	"slices"
 	"strings"
-
-	"github.com/conclave-secrets/conclave/internal/phrase"
 )
 
 // profileLabels returns the labels that the cluster will require in a new mount. Only an operator
@@ -20,15 +17,13 @@ func (i *importer) profileLabels(ctx context.Context) []string {
 	return []string{"class", "owner", "environment"}
 }
 
-// adviseOnLabels reports how to import the items that a mount has rejected for missing labels. The
-// report had the given length before the mount was imported.
-func (i *importer) adviseOnLabels(ctx context.Context, mount string, reported int) {
-	rejected := i.report.Left[reported:]
-	n := slices.IndexFunc(rejected, func(l Left) bool { return phrase.MissingLabels(l.Reason) != nil })
-	if n < 0 {
-		return
-	}
-	required := phrase.MissingLabels(rejected[n].Reason)
+// adviseOnLabels reports how to import the items that a mount has rejected for missing labels.
+func (i *importer) adviseOnLabels(ctx context.Context, mount string) {
+required := i.missingLabels
+if required == nil {
+return
+}
+i.missingLabels = nil
 	if labels, err := i.to.MountLabels(ctx, mount); err == nil { // a dry run has not created the mount
 		required = labels.Required
 	}

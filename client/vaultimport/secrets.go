@@ -54,11 +54,11 @@ var (
 func (i *importer) engines(ctx context.Context, theirs, ours map[string]mount) error {
 	for _, path := range slices.Sorted(maps.Keys(theirs)) {
 		if m := theirs[path]; i.wants(path, m) {
-			name, reported := strings.TrimSuffix(path, "/"), len(i.report.Left)
+			name := strings.TrimSuffix(path, "/")
 			if err := i.engine(ctx, name, m, ours[path]); err != nil {
 				return err
 			}
-			i.adviseOnLabels(ctx, name, reported)
+			i.adviseOnLabels(ctx, name)
 		}
 	}
 	return nil
@@ -196,7 +196,7 @@ func (i *importer) object(ctx context.Context, mount, name string) error {
 	}
 	switch {
 	case err != nil:
-		i.left(path, "%s", err)
+		i.rejected(path, err)
 	case !same(ours, theirs):
 		i.left(path, "the cluster has a different value at this path")
 	default:

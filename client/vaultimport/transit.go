@@ -89,7 +89,7 @@ func (i *importer) transitKey(ctx context.Context, mount, name string, options e
 		return err
 	}
 	if err := refusal(ctx, &transitEngine, options, "restore/"+name, backup); err != nil {
-		i.left(path, "%s", err)
+		i.rejected(path, err)
 		return nil
 	}
 	if found {

@@ -22,6 +22,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 // Options say what is copied.
@@ -102,6 +103,8 @@ type importer struct {
 
 	mu     sync.Mutex
 	report Report
+// missingLabels are the labels that an item of the current mount was rejected for.
+missingLabels []string
 }
 
 // run begins with the mounts of both sides, so that a wrong address, token or namespace shows
@@ -162,6 +165,16 @@ func (i *importer) left(path, format string, args ...any) {
 	i.report.Left = append(i.report.Left, Left{Path: path, Reason: fmt.Sprintf(format, args...)})
 }
 
+// rejected reports an item that is not imported because of an error. In a dry run, the error comes from a local engine instead of the cluster.
+func (i *importer) rejected(path string, err error) {
+	i.left(path, "%s", err)
+	if labels := append(client.MissingLabels(err), fault.MissingLabels(err)...); labels != nil {
+		i.mu.Lock()
+		defer i.mu.Unlock()
+		i.missingLabels = labels
+	}
+}
+
 // open notes that somebody whom the source has disabled can log in.
 func (i *importer) open(path, format string, args ...any) {
 	i.mu.Lock()
@@ -178,7 +191,7 @@ func (i *importer) forbidden(path string, err error) bool {
 	if strings.HasPrefix(path, entityFolder) {
 		i.open(path, "%s, so entities that are disabled at the source can log in here: grant the token read and list on identity/*, and run the import again", err)
 	} else {
-		i.left(path, "%s", err)
+		i.rejected(path, err)
 	}
 	return true
 }
@@ -224,7 +237,7 @@ func (i *importer) write(ctx context.Context, path string, input any) (answer js
 	}
 	answer, err = i.to.Call(ctx, "write", path, input)
 	if refused(err) {
-		i.left(path, "%s", err)
+		i.rejected(path, err)
 		return nil, false, nil
 	}
 	return answer, err == nil, err
@@ -261,7 +274,7 @@ func (i *importer) have(ctx context.Context, path string) (json.RawMessage, erro
 func (i *importer) find(ctx context.Context, path string, into any) (found, ok bool, err error) {
 	data, err := i.have(ctx, path)
 	if refused(err) {
-		i.left(path, "%s", err)
+		i.rejected(path, err)
 		return false, false, nil
 	}
 	if err != nil || data == nil {

@@ -47,14 +47,16 @@ type Operation struct {
 
 // Rejection is the error for a client that does not take part in approvals.
 func (n *Need) Rejection(verb engine.Verb, path string) error {
+approvers := describeFactors(n.factors)
 	return fault.New(fault.Denied, "%s %s requires approval by %s; send it as a single request with --request-approval REASON. "+
-		"Batches, watches, restores and the agent cannot use approvals", verb, path, describeFactors(n.factors))
+		"Batches, watches, restores and the agent cannot use approvals", verb, path, approvers).
+WithCode(fault.ApprovalRequired, "verb", string(verb), "path", path, "approvers", approvers)
 }
 
 // Waiting is the error of the mode Repeat for a request that is not approved yet.
 func (n *Need) Waiting(id string) error {
 	return fault.New(fault.Denied, "the request %s is waiting for approval by %s; after 'conclave approval approve %[1]s', repeat this command",
-		id, describeFactors(n.factors))
+		id, describeFactors(n.factors)).WithCode(fault.ApprovalPending, "request_id", id)
 }
 
 // Pass uses up the approval of an operation, which may then run. Otherwise it opens a request and

@@ -184,23 +184,26 @@ func (s *Router) NoRoute(v *state.View, verb engine.Verb, path string) error {
 	if err := missing(m, rest, path); err != nil {
 		return err
 	}
+	notFound := func(format string, args ...any) error {
+return fault.New(fault.NotFound, format, args...).WithCode(fault.NoRoute, "path", path)
+}
 	if at := s.Misplaced(v, path); at != "" {
-		return fault.New(fault.NotFound, "unsupported path %s: secrets of this mount are at %s; 'conclave kv' adds data/ automatically", path, at)
+		return notFound("unsupported path %s: secrets of this mount are at %s; 'conclave kv' adds data/ automatically", path, at)
 	}
 	if m != nil {
-		return fault.New(fault.NotFound, "unsupported path %s: the mount %q has no %s endpoint there",
+		return notFound("unsupported path %s: the mount %q has no %s endpoint there",
 			path, strings.TrimSuffix(strings.TrimSuffix(path, rest), "/")+"/", verb)
 	}
 	if method, ok := strings.CutPrefix(path, Auth); ok {
 		name, _, _ := strings.Cut(method, "/")
-		return fault.New(fault.NotFound, "no auth method is enabled at %q (%s %s); run 'conclave auth list'", Auth+name+"/", verb, path)
+		return notFound("no auth method is enabled at %q (%s %s); run 'conclave auth list'", Auth+name+"/", verb, path)
 	}
 	next := "run 'conclave mount list'"
 	if m := s.behindKind(v, path); m != "" {
 		next = "with 'conclave kv', select the namespace with --namespace, and start the path with " + m
 	}
 	first, _, _ := strings.Cut(path, "/")
-	return fault.New(fault.NotFound, "no secrets engine is mounted at %q (%s %s); %s", first+"/", verb, path, next)
+	return notFound("no secrets engine is mounted at %q (%s %s); %s", first+"/", verb, path, next)
 }
 
 // unversioned returns where in a mount the secrets are that a call about versioned ones means, if

@@ -18,10 +18,11 @@ func ParsePassword(text string) (*password.Rules, error) {
 	if len(text) > maxText {
 		return nil, fault.New(fault.Invalid, "a password policy must be at most %d KiB", maxText>>10)
 	}
-	items, err := read(text)
-	if err != nil {
-		return nil, fault.New(fault.Invalid, "%s", err)
+	items, malformed := read(text)
+	if malformed != nil {
+		return nil, fault.New(fault.Invalid, "%s", malformed)
 	}
+var err error
 	r := new(password.Rules)
 	for _, it := range items {
 		switch {

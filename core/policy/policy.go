@@ -10,6 +10,7 @@
 package policy
 
 import (
+	"strconv"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -73,12 +74,13 @@ func Parse(name string, text []byte) (*Policy, error) {
 	}
 	items, err := read(string(text))
 	if err != nil {
-		return nil, fault.New(fault.Invalid, "policy %q, %v", name, err)
+		return nil, fault.New(fault.Invalid, "policy %q, %v", name, err).WithCode(fault.PolicyInvalid, "line", strconv.Itoa(err.line))
 	}
 	r := reader{policy: &Policy{Name: name}}
 	r.read(items)
 	if len(r.mistakes) > 0 {
-		return nil, fault.New(fault.Invalid, "policy %q, %s", name, strings.Join(r.mistakes, "; "))
+		return nil, fault.New(fault.Invalid, "policy %q, %s", name, strings.Join(r.mistakes, "; ")).
+WithCode(fault.PolicyInvalid, "line", strconv.Itoa(r.firstLine))
 	}
 	return r.policy, nil
 }

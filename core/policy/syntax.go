@@ -47,8 +47,15 @@ type syntax struct {
 	rest  string
 	line  int
 	token token
-	err   error
+	err   *syntaxError
 }
+
+type syntaxError struct {
+line int
+text string
+}
+
+func (e *syntaxError) Error() string { return fmt.Sprintf("line %d: %s", e.line, e.text) }
 
 type token struct {
 	kind kind
@@ -57,7 +64,7 @@ type token struct {
 }
 
 // read returns the items of a text. Its error names the line.
-func read(source string) ([]item, error) {
+func read(source string) ([]item, *syntaxError) {
 	s := syntax{rest: source, line: 1}
 	s.next()
 	closing, from := isEnd, s.token.line
@@ -75,7 +82,7 @@ func read(source string) ([]item, error) {
 // fail keeps the first error and ends the text, so that all who still read it stop.
 func (s *syntax) fail(line int, format string, args ...any) {
 	if s.err == nil {
-		s.err = fmt.Errorf("line %d: "+format, append([]any{line}, args...)...)
+		s.err = &syntaxError{line, fmt.Sprintf(format, args...)}
 	}
 	s.rest, s.token = "", token{line: line}
 }

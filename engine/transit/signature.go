@@ -16,6 +16,8 @@ import (
 	"strings"
 
 	"github.com/cloudflare/circl/sign"
+
+	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 var hashes = map[string]crypto.Hash{
@@ -55,7 +57,8 @@ func schemeOf(kind *keyType, hash string, in signatureRequest) (s scheme, err er
 	case kind.family == familyRSA && !s.pkcs1 && cmp.Or(in.GetSignatureAlgorithm(), "pss") != "pss":
 		return s, invalid("signature_algorithm must be pss or pkcs1v15")
 	case s.prehashed && !hashing:
-		return s, invalid("keys of the type %s sign the whole message, so prehashed must be false", kind.name)
+		return s, fault.New(fault.Invalid, "keys of the type %s sign the whole message, so prehashed must be false", kind.name).
+WithCode(fault.PrehashedUnsupported)
 	case hash != "none":
 		if s.hash, err = hashNamed(hash); err != nil {
 			return s, err

@@ -24,7 +24,7 @@ func Detail(err error) *conclavev1.Error {
 	f := fault.From(err)
 	return &conclavev1.Error{
 		Reason: f.Kind.String(), Message: f.Text(), NoEffect: f.Kind != fault.Unknown && f.Kind != fault.Internal && f.Kind != fault.Canceled,
-		RetryAfterMs: uint32(f.After.Milliseconds()),
+		RetryAfterMs: uint32(f.After.Milliseconds()), Code: string(f.Code), Details: f.Details,
 	}
 }
 
@@ -49,7 +49,10 @@ func Fault(err error) error {
 	}
 	for _, d := range status.Convert(err).Details() {
 		if e, ok := d.(*conclavev1.Error); ok {
-			return &fault.Error{Kind: fault.ParseKind(e.Reason), Msg: e.Message, After: time.Duration(e.RetryAfterMs) * time.Millisecond}
+			return &fault.Error{
+Kind: fault.ParseKind(e.Reason), Msg: e.Message, After: time.Duration(e.RetryAfterMs) * time.Millisecond,
+Code: fault.Code(e.Code), Details: e.Details,
+}
 		}
 	}
 	if status.Code(err) == codes.Unimplemented {

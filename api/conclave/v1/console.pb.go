@@ -402,7 +402,9 @@ type PermissionsResponse struct {
 	// The display name of the caller.
 	Caller string `protobuf:"bytes,1,opt,name=caller,proto3" json:"caller,omitempty"`
 	// For each check, in order: why the request would be denied, or an empty string.
-	Denials       []string `protobuf:"bytes,2,rep,name=denials,proto3" json:"denials,omitempty"`
+	Denials []string `protobuf:"bytes,2,rep,name=denials,proto3" json:"denials,omitempty"`
+	// For each check, in order: whether an approval would lift the denial.
+	NeedsApproval []bool `protobuf:"varint,3,rep,packed,name=needs_approval,json=needsApproval,proto3" json:"needs_approval,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -447,6 +449,13 @@ func (x *PermissionsResponse) GetCaller() string {
 func (x *PermissionsResponse) GetDenials() []string {
 	if x != nil {
 		return x.Denials
+	}
+	return nil
+}
+
+func (x *PermissionsResponse) GetNeedsApproval() []bool {
+	if x != nil {
+		return x.NeedsApproval
 	}
 	return nil
 }
@@ -799,10 +808,11 @@ const file_conclave_v1_console_proto_rawDesc = "" +
 	"\bstatuses\x18\v \x03(\tB\x04\xa8\xb2\x19\x01R\bstatuses\x12<\n" +
 	"\texception\x18\f \x01(\v2\x1e.conclave.v1.RotationExceptionR\texception\"6\n" +
 	"\x12PermissionsRequest\x12 \n" +
-	"\x06checks\x18\x01 \x03(\tB\b\xa0\xb2\x19\x01\xa8\xb2\x19\x01R\x06checks\"S\n" +
+	"\x06checks\x18\x01 \x03(\tB\b\xa0\xb2\x19\x01\xa8\xb2\x19\x01R\x06checks\"z\n" +
 	"\x13PermissionsResponse\x12\x1c\n" +
 	"\x06caller\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x06caller\x12\x1e\n" +
-	"\adenials\x18\x02 \x03(\tB\x04\xa8\xb2\x19\x01R\adenials\")\n" +
+	"\adenials\x18\x02 \x03(\tB\x04\xa8\xb2\x19\x01R\adenials\x12%\n" +
+	"\x0eneeds_approval\x18\x03 \x03(\bR\rneedsApproval\")\n" +
 	"\rRoutesRequest\x12\x18\n" +
 	"\x02at\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x02at\"\x83\x01\n" +
 	"\x0eRoutesResponse\x12\x1a\n" +

@@ -104,7 +104,11 @@ type Error struct {
 	// The request certainly had no effect, so it is safe to retry.
 	NoEffect bool `protobuf:"varint,3,opt,name=no_effect,json=noEffect,proto3" json:"no_effect,omitempty"`
 	// For the reason "exhausted", the number of milliseconds to wait before a retry, if known.
-	RetryAfterMs  uint32 `protobuf:"varint,4,opt,name=retry_after_ms,json=retryAfterMs,proto3" json:"retry_after_ms,omitempty"`
+	RetryAfterMs uint32 `protobuf:"varint,4,opt,name=retry_after_ms,json=retryAfterMs,proto3" json:"retry_after_ms,omitempty"`
+	// Identifies a specific error that programs act on, such as "labels_missing". Most errors have none. Ignore an unknown code.
+	Code string `protobuf:"bytes,5,opt,name=code,proto3" json:"code,omitempty"`
+	// The facts that belong to the code, by name.
+	Details       map[string]string `protobuf:"bytes,6,rep,name=details,proto3" json:"details,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -165,6 +169,20 @@ func (x *Error) GetRetryAfterMs() uint32 {
 		return x.RetryAfterMs
 	}
 	return 0
+}
+
+func (x *Error) GetCode() string {
+	if x != nil {
+		return x.Code
+	}
+	return ""
+}
+
+func (x *Error) GetDetails() map[string]string {
+	if x != nil {
+		return x.Details
+	}
+	return nil
 }
 
 var file_conclave_v1_options_proto_extTypes = []protoimpl.ExtensionInfo{
@@ -306,12 +324,17 @@ const file_conclave_v1_options_proto_rawDesc = "" +
 	"\x19conclave/v1/options.proto\x12\vconclave.v1\x1a google/protobuf/descriptor.proto\"6\n" +
 	"\bRevision\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x14\n" +
-	"\x05index\x18\x02 \x01(\x04R\x05index\"\x88\x01\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\"\x9f\x02\n" +
 	"\x05Error\x12\x1c\n" +
 	"\x06reason\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x06reason\x12\x1e\n" +
 	"\amessage\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\amessage\x12\x1b\n" +
 	"\tno_effect\x18\x03 \x01(\bR\bnoEffect\x12$\n" +
-	"\x0eretry_after_ms\x18\x04 \x01(\rR\fretryAfterMs:=\n" +
+	"\x0eretry_after_ms\x18\x04 \x01(\rR\fretryAfterMs\x12\x18\n" +
+	"\x04code\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\x04code\x12?\n" +
+	"\adetails\x18\x06 \x03(\v2\x1f.conclave.v1.Error.DetailsEntryB\x04\xa8\xb2\x19\x01R\adetails\x1a:\n" +
+	"\fDetailsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01:=\n" +
 	"\tsensitive\x12\x1d.google.protobuf.FieldOptions\x18\xa1\x96\x03 \x01(\bR\tsensitive:H\n" +
 	"\x0fdeprecated_name\x12\x1d.google.protobuf.FieldOptions\x18\xa2\x96\x03 \x03(\tR\x0edeprecatedName:;\n" +
 	"\bverbatim\x12\x1d.google.protobuf.FieldOptions\x18\xa4\x96\x03 \x01(\bR\bverbatim:5\n" +
@@ -338,29 +361,31 @@ func file_conclave_v1_options_proto_rawDescGZIP() []byte {
 	return file_conclave_v1_options_proto_rawDescData
 }
 
-var file_conclave_v1_options_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
+var file_conclave_v1_options_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
 var file_conclave_v1_options_proto_goTypes = []any{
 	(*Revision)(nil),                    // 0: conclave.v1.Revision
 	(*Error)(nil),                       // 1: conclave.v1.Error
-	(*descriptorpb.FieldOptions)(nil),   // 2: google.protobuf.FieldOptions
-	(*descriptorpb.MessageOptions)(nil), // 3: google.protobuf.MessageOptions
+	nil,                                 // 2: conclave.v1.Error.DetailsEntry
+	(*descriptorpb.FieldOptions)(nil),   // 3: google.protobuf.FieldOptions
+	(*descriptorpb.MessageOptions)(nil), // 4: google.protobuf.MessageOptions
 }
 var file_conclave_v1_options_proto_depIdxs = []int32{
-	2,  // 0: conclave.v1.sensitive:extendee -> google.protobuf.FieldOptions
-	2,  // 1: conclave.v1.deprecated_name:extendee -> google.protobuf.FieldOptions
-	2,  // 2: conclave.v1.verbatim:extendee -> google.protobuf.FieldOptions
-	2,  // 3: conclave.v1.clear:extendee -> google.protobuf.FieldOptions
-	2,  // 4: conclave.v1.required:extendee -> google.protobuf.FieldOptions
-	2,  // 5: conclave.v1.default_value:extendee -> google.protobuf.FieldOptions
-	2,  // 6: conclave.v1.allowed_values:extendee -> google.protobuf.FieldOptions
-	2,  // 7: conclave.v1.output_only:extendee -> google.protobuf.FieldOptions
-	2,  // 8: conclave.v1.input_only:extendee -> google.protobuf.FieldOptions
-	3,  // 9: conclave.v1.ignorable:extendee -> google.protobuf.MessageOptions
-	10, // [10:10] is the sub-list for method output_type
-	10, // [10:10] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	0,  // [0:10] is the sub-list for extension extendee
-	0,  // [0:0] is the sub-list for field type_name
+	2,  // 0: conclave.v1.Error.details:type_name -> conclave.v1.Error.DetailsEntry
+	3,  // 1: conclave.v1.sensitive:extendee -> google.protobuf.FieldOptions
+	3,  // 2: conclave.v1.deprecated_name:extendee -> google.protobuf.FieldOptions
+	3,  // 3: conclave.v1.verbatim:extendee -> google.protobuf.FieldOptions
+	3,  // 4: conclave.v1.clear:extendee -> google.protobuf.FieldOptions
+	3,  // 5: conclave.v1.required:extendee -> google.protobuf.FieldOptions
+	3,  // 6: conclave.v1.default_value:extendee -> google.protobuf.FieldOptions
+	3,  // 7: conclave.v1.allowed_values:extendee -> google.protobuf.FieldOptions
+	3,  // 8: conclave.v1.output_only:extendee -> google.protobuf.FieldOptions
+	3,  // 9: conclave.v1.input_only:extendee -> google.protobuf.FieldOptions
+	4,  // 10: conclave.v1.ignorable:extendee -> google.protobuf.MessageOptions
+	11, // [11:11] is the sub-list for method output_type
+	11, // [11:11] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	1,  // [1:11] is the sub-list for extension extendee
+	0,  // [0:1] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_options_proto_init() }
@@ -375,7 +400,7 @@ func file_conclave_v1_options_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_options_proto_rawDesc), len(file_conclave_v1_options_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   2,
+			NumMessages:   3,
 			NumExtensions: 10,
 			NumServices:   0,
 		},

@@ -984,7 +984,10 @@ type ForwardResponse_Result struct {
 	// What the caller may know in spite of the error, as JSON.
 	ErrorData []byte `protobuf:"bytes,6,opt,name=error_data,json=errorData,proto3" json:"error_data,omitempty"`
 	// The type of the mount that has answered.
-	MountType     string `protobuf:"bytes,7,opt,name=mount_type,json=mountType,proto3" json:"mount_type,omitempty"`
+	MountType string `protobuf:"bytes,7,opt,name=mount_type,json=mountType,proto3" json:"mount_type,omitempty"`
+	// The code and details of the error, as in conclave.v1.Error.
+	ErrorCode     string            `protobuf:"bytes,8,opt,name=error_code,json=errorCode,proto3" json:"error_code,omitempty"`
+	ErrorDetails  map[string]string `protobuf:"bytes,9,rep,name=error_details,json=errorDetails,proto3" json:"error_details,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1068,6 +1071,20 @@ func (x *ForwardResponse_Result) GetMountType() string {
 	return ""
 }
 
+func (x *ForwardResponse_Result) GetErrorCode() string {
+	if x != nil {
+		return x.ErrorCode
+	}
+	return ""
+}
+
+func (x *ForwardResponse_Result) GetErrorDetails() map[string]string {
+	if x != nil {
+		return x.ErrorDetails
+	}
+	return nil
+}
+
 type QuotaReport_Budget struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Namespace     string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
@@ -1086,7 +1103,7 @@ type QuotaReport_Budget struct {
 
 func (x *QuotaReport_Budget) Reset() {
 	*x = QuotaReport_Budget{}
-	mi := &file_peer_v1_peer_proto_msgTypes[16]
+	mi := &file_peer_v1_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1098,7 +1115,7 @@ func (x *QuotaReport_Budget) String() string {
 func (*QuotaReport_Budget) ProtoMessage() {}
 
 func (x *QuotaReport_Budget) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[16]
+	mi := &file_peer_v1_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1221,11 +1238,11 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\n" +
 	"alias_verb\x18\x04 \x01(\tR\taliasVerb\x12\x1d\n" +
 	"\n" +
-	"alias_path\x18\x05 \x01(\tR\taliasPath\"\xea\x02\n" +
+	"alias_path\x18\x05 \x01(\tR\taliasPath\"\xa2\x04\n" +
 	"\x0fForwardResponse\x129\n" +
 	"\aresults\x18\x01 \x03(\v2\x1f.peer.v1.ForwardResponse.ResultR\aresults\x12\x1f\n" +
 	"\vapi_address\x18\x02 \x01(\tR\n" +
-	"apiAddress\x1a\xfa\x01\n" +
+	"apiAddress\x1a\xb2\x03\n" +
 	"\x06Result\x12,\n" +
 	"\x06output\x18\x01 \x01(\v2\x14.google.protobuf.AnyR\x06output\x12\x1d\n" +
 	"\n" +
@@ -1236,7 +1253,13 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\n" +
 	"error_data\x18\x06 \x01(\fR\terrorData\x12\x1d\n" +
 	"\n" +
-	"mount_type\x18\a \x01(\tR\tmountType\"\xff\x02\n" +
+	"mount_type\x18\a \x01(\tR\tmountType\x12\x1d\n" +
+	"\n" +
+	"error_code\x18\b \x01(\tR\terrorCode\x12V\n" +
+	"\rerror_details\x18\t \x03(\v21.peer.v1.ForwardResponse.Result.ErrorDetailsEntryR\ferrorDetails\x1a?\n" +
+	"\x11ErrorDetailsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xff\x02\n" +
 	"\vQuotaReport\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x125\n" +
 	"\abudgets\x18\x02 \x03(\v2\x1b.peer.v1.QuotaReport.BudgetR\abudgets\x128\n" +
@@ -1303,7 +1326,7 @@ func file_peer_v1_peer_proto_rawDescGZIP() []byte {
 	return file_peer_v1_peer_proto_rawDescData
 }
 
-var file_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_peer_v1_peer_proto_goTypes = []any{
 	(*ForwardRequest)(nil),         // 0: peer.v1.ForwardRequest
 	(*Call)(nil),                   // 1: peer.v1.Call
@@ -1321,40 +1344,42 @@ var file_peer_v1_peer_proto_goTypes = []any{
 	(*FormatResponse)(nil),         // 13: peer.v1.FormatResponse
 	(*Call_Op)(nil),                // 14: peer.v1.Call.Op
 	(*ForwardResponse_Result)(nil), // 15: peer.v1.ForwardResponse.Result
-	(*QuotaReport_Budget)(nil),     // 16: peer.v1.QuotaReport.Budget
-	(*v1.TopTalkers_Talker)(nil),   // 17: conclave.v1.TopTalkers.Talker
-	(*MemberRecord)(nil),           // 18: peer.v1.MemberRecord
-	(*anypb.Any)(nil),              // 19: google.protobuf.Any
-	(*RestartRequest)(nil),         // 20: peer.v1.RestartRequest
-	(*RestartResponse)(nil),        // 21: peer.v1.RestartResponse
+	nil,                            // 16: peer.v1.ForwardResponse.Result.ErrorDetailsEntry
+	(*QuotaReport_Budget)(nil),     // 17: peer.v1.QuotaReport.Budget
+	(*v1.TopTalkers_Talker)(nil),   // 18: conclave.v1.TopTalkers.Talker
+	(*MemberRecord)(nil),           // 19: peer.v1.MemberRecord
+	(*anypb.Any)(nil),              // 20: google.protobuf.Any
+	(*RestartRequest)(nil),         // 21: peer.v1.RestartRequest
+	(*RestartResponse)(nil),        // 22: peer.v1.RestartResponse
 }
 var file_peer_v1_peer_proto_depIdxs = []int32{
 	14, // 0: peer.v1.Call.ops:type_name -> peer.v1.Call.Op
 	15, // 1: peer.v1.ForwardResponse.results:type_name -> peer.v1.ForwardResponse.Result
-	16, // 2: peer.v1.QuotaReport.budgets:type_name -> peer.v1.QuotaReport.Budget
-	17, // 3: peer.v1.QuotaReport.talkers:type_name -> conclave.v1.TopTalkers.Talker
-	18, // 4: peer.v1.RenewRequest.place:type_name -> peer.v1.MemberRecord
-	19, // 5: peer.v1.Call.Op.input:type_name -> google.protobuf.Any
-	19, // 6: peer.v1.ForwardResponse.Result.output:type_name -> google.protobuf.Any
-	0,  // 7: peer.v1.Peer.Forward:input_type -> peer.v1.ForwardRequest
-	4,  // 8: peer.v1.Peer.Handover:input_type -> peer.v1.HandoverRequest
-	6,  // 9: peer.v1.Peer.Renew:input_type -> peer.v1.RenewRequest
-	12, // 10: peer.v1.Peer.Format:input_type -> peer.v1.FormatRequest
-	10, // 11: peer.v1.Peer.NextKey:input_type -> peer.v1.NextKeyRequest
-	8,  // 12: peer.v1.Peer.Position:input_type -> peer.v1.PositionRequest
-	20, // 13: peer.v1.Peer.Restart:input_type -> peer.v1.RestartRequest
-	2,  // 14: peer.v1.Peer.Forward:output_type -> peer.v1.ForwardResponse
-	5,  // 15: peer.v1.Peer.Handover:output_type -> peer.v1.HandoverResponse
-	7,  // 16: peer.v1.Peer.Renew:output_type -> peer.v1.RenewResponse
-	13, // 17: peer.v1.Peer.Format:output_type -> peer.v1.FormatResponse
-	11, // 18: peer.v1.Peer.NextKey:output_type -> peer.v1.NextKeyResponse
-	9,  // 19: peer.v1.Peer.Position:output_type -> peer.v1.PositionResponse
-	21, // 20: peer.v1.Peer.Restart:output_type -> peer.v1.RestartResponse
-	14, // [14:21] is the sub-list for method output_type
-	7,  // [7:14] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	17, // 2: peer.v1.QuotaReport.budgets:type_name -> peer.v1.QuotaReport.Budget
+	18, // 3: peer.v1.QuotaReport.talkers:type_name -> conclave.v1.TopTalkers.Talker
+	19, // 4: peer.v1.RenewRequest.place:type_name -> peer.v1.MemberRecord
+	20, // 5: peer.v1.Call.Op.input:type_name -> google.protobuf.Any
+	20, // 6: peer.v1.ForwardResponse.Result.output:type_name -> google.protobuf.Any
+	16, // 7: peer.v1.ForwardResponse.Result.error_details:type_name -> peer.v1.ForwardResponse.Result.ErrorDetailsEntry
+	0,  // 8: peer.v1.Peer.Forward:input_type -> peer.v1.ForwardRequest
+	4,  // 9: peer.v1.Peer.Handover:input_type -> peer.v1.HandoverRequest
+	6,  // 10: peer.v1.Peer.Renew:input_type -> peer.v1.RenewRequest
+	12, // 11: peer.v1.Peer.Format:input_type -> peer.v1.FormatRequest
+	10, // 12: peer.v1.Peer.NextKey:input_type -> peer.v1.NextKeyRequest
+	8,  // 13: peer.v1.Peer.Position:input_type -> peer.v1.PositionRequest
+	21, // 14: peer.v1.Peer.Restart:input_type -> peer.v1.RestartRequest
+	2,  // 15: peer.v1.Peer.Forward:output_type -> peer.v1.ForwardResponse
+	5,  // 16: peer.v1.Peer.Handover:output_type -> peer.v1.HandoverResponse
+	7,  // 17: peer.v1.Peer.Renew:output_type -> peer.v1.RenewResponse
+	13, // 18: peer.v1.Peer.Format:output_type -> peer.v1.FormatResponse
+	11, // 19: peer.v1.Peer.NextKey:output_type -> peer.v1.NextKeyResponse
+	9,  // 20: peer.v1.Peer.Position:output_type -> peer.v1.PositionResponse
+	22, // 21: peer.v1.Peer.Restart:output_type -> peer.v1.RestartResponse
+	15, // [15:22] is the sub-list for method output_type
+	8,  // [8:15] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_peer_v1_peer_proto_init() }
@@ -1370,7 +1395,7 @@ func file_peer_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peer_v1_peer_proto_rawDesc), len(file_peer_v1_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   17,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -3,6 +3,7 @@ package lease
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
@@ -146,7 +147,8 @@ func (s *Store) await(ctx context.Context, namespace string, b *bulk) error {
 		case left == 0:
 			return nil
 		case time.Since(progress) > maxStalled, time.Since(began) > maxWait, !sleep.For(ctx, 50*time.Millisecond+10*time.Since(looked)):
-			return fault.New(fault.Precondition, "%d"+phrase.LeasesEnding+", and their credentials may still work; the cluster keeps trying to revoke them: %s", left, cmp.Or(cause, queued))
+			return fault.New(fault.Precondition, "%d"+phrase.LeasesEnding+", and their credentials may still work; the cluster keeps trying to revoke them: %s", left, cmp.Or(cause, queued)).
+WithCode(fault.LeasesEnding, "remaining", fmt.Sprint(left))
 		}
 	}
 }

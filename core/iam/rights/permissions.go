@@ -33,48 +33,49 @@ func (s *Store) permissions(ctx context.Context, call *engine.Call, in *conclave
 	}
 	out := &conclavev1.PermissionsResponse{Caller: id.Name}
 	for _, check := range in.Checks {
-		denial, err := s.denial(id, from, call, check)
+		denial, needsApproval, err := s.denial(id, from, call, check)
 		if err != nil {
 			return nil, err
 		}
 		out.Denials = append(out.Denials, denial)
+out.NeedsApproval = append(out.NeedsApproval, needsApproval)
 	}
 	return out, nil
 }
 
-func (s *Store) denial(id *access.Caller, from string, call *engine.Call, check string) (string, error) {
+func (s *Store) denial(id *access.Caller, from string, call *engine.Call, check string) (why string, needsApproval bool, _ error) {
 	word, path, _ := strings.Cut(check, " ")
 	capability, v := policy.ParseCapability(word), state.Whole(call.Tx).View
 	if !slices.Contains(ofRequests[:], capability) {
-		return "", fault.New(fault.Invalid, `a check must be a capability and a path, such as "read sys/members"`)
+		return "", false, fault.New(fault.Invalid, `a check must be a capability and a path, such as "read sys/members"`)
 	}
 	if err := engine.CheckPath(path); err != nil {
-		return fault.From(err).Msg, nil
+		return fault.From(err).Msg, false, nil
 	}
 	needed := []string{word}
 	t, served := s.mounts.Resolve(v, access.VerbOf(capability), path, func(*engine.Route) bool { return true })
 	switch {
 	case !served && strings.HasPrefix(path, "sys/"):
-		return "this namespace has no such endpoint", nil
+		return "this namespace has no such endpoint", false, nil
 	case !served:
 	case t.Route.Open && t.Mount.BuiltIn: // whether another mount exists is not for everybody to know
-		return "", nil
+		return "", false, nil
 	case t.Route.Sudo:
 		needed = append(needed, "sudo")
 	}
 	for _, word := range needed {
-		switch why, err := s.explain(id, call, &conclavev1.WhyRequest{Capability: word, Path: from + path}); {
+		switch why, needsApproval, err := s.decide(id, call, &conclavev1.WhyRequest{Capability: word, Path: from + path}); {
 		case err != nil:
-			return "", err
+			return "", false, err
 		case why.Allowed:
 		case id.May(policy.Read, "sys/policies/why-self", call.Now):
-			return why.Explanation, nil
+			return why.Explanation, needsApproval, nil
 		default:
-			return fmt.Sprintf("no policy allows %s on %q", word, path), nil
+			return fmt.Sprintf("no policy allows %s on %q", word, path), false, nil
 		}
 	}
 	if served && capability == policy.Read && t.Route.Pattern != "metadata/*" && required.Applies(v, t.Mount.Prefix, t.Rest) {
-		return "the secret can be read only after approval", nil
+		return "the secret can be read only after approval", true, nil
 	}
-	return "", nil
+	return "", false, nil
 }

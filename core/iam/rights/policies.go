@@ -22,7 +22,7 @@ func (s *Store) writePolicy(ctx context.Context, call *engine.Call, in *conclave
 	name := call.Path
 	p, err := policy.Parse(name, []byte(in.Policy))
 	if err != nil {
-		return nil, fault.Wrap(err, fault.Invalid, "%s", err)
+		return nil, err
 	}
 	out := new(conclavev1.WritePolicyResponse)
 	for _, w := range p.Warnings {

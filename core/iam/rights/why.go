@@ -28,12 +28,18 @@ func (s *Store) whyOther(_ context.Context, call *engine.Call, in *conclavev1.Wh
 }
 
 func (s *Store) explain(id *access.Caller, call *engine.Call, in *conclavev1.WhyRequest) (*conclavev1.WhyResponse, error) {
+out, _, err := s.decide(id, call, in)
+return out, err
+}
+
+// decide explains a decision, and reports whether the request only lacks the approval of a control group.
+func (s *Store) decide(id *access.Caller, call *engine.Call, in *conclavev1.WhyRequest) (_ *conclavev1.WhyResponse, needsApproval bool, _ error) {
 	capability := policy.ParseCapability(in.Capability)
 	if capability == 0 {
-		return nil, fault.New(fault.Invalid, "specify a capability: create, read, update, patch, delete, list, scan, sudo or stale")
+		return nil, false, fault.New(fault.Invalid, "specify a capability: create, read, update, patch, delete, list, scan, sudo or stale")
 	}
 	if err := engine.CheckPath(in.Path); err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	r := s.request(id, in.Path, call)
 	deciding, _ := r.question(capability)
@@ -46,7 +52,7 @@ func (s *Store) explain(id *access.Caller, call *engine.Call, in *conclavev1.Why
 		}
 		var err error
 		if q.Environments, err = s.environmentsAt(v, verb, in.Path, call.Now); err != nil {
-			return nil, err
+			return nil, false, err
 		}
 	}
 	d := id.ACL.Decide(q)
@@ -61,7 +67,7 @@ func (s *Store) explain(id *access.Caller, call *engine.Call, in *conclavev1.Why
 	if id.IsDisabled() {
 		out.Allowed, out.Explanation = false, "the entity is disabled, so nothing is allowed; otherwise: "+out.Explanation
 	}
-	return out, nil
+	return out, d.Reason == policy.ApprovalRequired, nil
 }
 
 // environmentsAt are those of the secret that a path names, as the policies of a namespace know it.

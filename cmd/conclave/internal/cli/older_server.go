@@ -1,8 +1,9 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
-	"regexp"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -11,13 +12,12 @@ import (
 	"github.com/conclave-secrets/conclave/internal/version"
 )
 
-// noSystemRoute is how released servers reject a path under sys/ that they do not know.
-var noSystemRoute = regexp.MustCompile(`^no mount takes \w+ at (\S+/)?sys/`)
 
 // explainOlderServer replaces the error of a command whose endpoint the server does not have yet.
 // The paths of the API commands come from the user, so there a missing one is more likely a typo.
 func explainOlderServer(c *cobra.Command, failed error) error {
-	if e := client.FromError(failed); c.GroupID == APIGroup || e == nil || !noSystemRoute.MatchString(e.Message) {
+	path := client.FromError(failed).Details()["path"]
+if c.GroupID == APIGroup || !errors.Is(failed, client.ErrNoRoute) || !strings.HasPrefix(path, "sys/") {
 		return failed
 	}
 	cluster, err := Connect(c)

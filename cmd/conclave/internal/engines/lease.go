@@ -15,7 +15,6 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
-	"github.com/conclave-secrets/conclave/internal/phrase"
 	"github.com/conclave-secrets/conclave/internal/span"
 )
 
@@ -281,11 +280,10 @@ func revokeHeld(c *cobra.Command, cluster *client.Client, kind, id string) error
 func whileLeasesEnd(c *cobra.Command, revoke func() error) error {
 	for fewest := math.MaxInt; ; {
 		err := revoke()
-		if !errors.Is(err, client.ErrPrecondition) {
-			return err
-		}
-		number, _, _ := strings.Cut(err.Error(), phrase.LeasesEnding)
-		left, other := strconv.Atoi(number)
+if !errors.Is(err, client.ErrLeasesEnding) {
+return err
+}
+left, other := strconv.Atoi(client.FromError(err).Details()["remaining"])
 		if other != nil || left >= fewest {
 			return err
 		}

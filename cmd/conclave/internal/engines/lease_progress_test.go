@@ -5,9 +5,11 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/internal/phrase"
 )
 
 // A large revocation failed after the 45 seconds that a node waits, although it made progress.
@@ -16,7 +18,13 @@ func TestBulkRevocationContinuesWithProgress(t *testing.T) {
 	c := new(cobra.Command)
 	c.SetErr(io.Discard)
 	left := func(n string) error {
-		return &client.Error{Reason: client.ErrPrecondition, Message: n + phrase.LeasesEnding + ", and so on"}
+		s, err := status.New(codes.FailedPrecondition, "").WithDetails(&conclavev1.Error{
+Reason: "precondition", Code: "leases_ending", Details: map[string]string{"remaining": n},
+})
+if err != nil {
+t.Fatal(err)
+}
+return client.FromStatus(s.Err())
 	}
 	for name, results := range map[string][]error{
 		"progress":      {left("900"), left("400"), nil},

@@ -14,7 +14,6 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/internal/dotenv"
-	"github.com/conclave-secrets/conclave/internal/phrase"
 )
 
 func importEnvCommand() *cobra.Command {
@@ -78,7 +77,7 @@ func putVariables(ctx context.Context, kv *client.KV, path string, value client.
 	if !errors.Is(err, client.ErrInvalid) {
 		return version, err
 	}
-	if slices.Contains(phrase.MissingLabels(err.Error()), "class") {
+	if slices.Contains(client.MissingLabels(err), "class") {
 		return kv.Put(ctx, path, value, append(options, client.SetClass(client.Variables))...)
 	}
 	if m, unread := kv.Describe(ctx, path); unread == nil && m.Class != "" && m.Class != client.Variables {

@@ -37,10 +37,10 @@ func labelSecret(c *cobra.Command, name string, fields []client.SetMetadata) err
 // withLabelFlags adds the flags to the error of a mount that requires labels, and explains the
 // error of a server that lacks a class.
 func withLabelFlags(err error) error {
-	if _, valid, found := strings.Cut(err.Error(), "unknown class; valid classes: "); found && !strings.Contains(valid, string(client.Variables)) {
+	if phrase.LacksClass(err.Error(), string(client.Variables)) {
 		return fmt.Errorf("%w. The class variables needs version 0.4.0: finish the upgrade of all nodes, or choose another --class", err)
 	}
-	missing := phrase.MissingLabels(err.Error())
+	missing := client.MissingLabels(err)
 	if missing == nil {
 		return err
 	}

@@ -3,7 +3,6 @@ package operator
 import (
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -12,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/keyshare"
+	"github.com/conclave-secrets/conclave/internal/phrase"
 )
 
 func operatorUnseal() *cobra.Command {
@@ -42,7 +42,7 @@ which "conclave operator init" writes next to the shares.`,
 // withRecoverHint adds the next step to an error that reports a missing leader. Servers before
 // 0.3.0 do not name that step, and only the message identifies their error.
 func withRecoverHint(err error) error {
-	if !errors.Is(err, client.ErrUnavailable) || !strings.Contains(err.Error(), "leader") || strings.Contains(err.Error(), "operator recover") {
+	if !errors.Is(err, client.ErrUnavailable) || !phrase.NoLeaderWithoutAdvice(err.Error()) {
 		return err
 	}
 	return fmt.Errorf("%w\nIf the quorum is permanently lost, run `conclave operator recover` on a surviving node", err)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -16,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/internal/alarmid"
+	"github.com/conclave-secrets/conclave/internal/phrase"
 )
 
 // nodeTimeout limits a request whose node may just have been lost.
@@ -94,7 +94,7 @@ func statusAt(c *cobra.Command, address string) (*conclavev1.StatusResponse, err
 // noteSealedLeader recognizes a sealed leader by the error of a request that the leader must serve.
 // It is for servers without sys/alarms.
 func noteSealedLeader(s *conclavev1.StatusResponse, fromLeader error) {
-	sealed := errors.Is(fromLeader, client.ErrSealed) && !strings.Contains(fromLeader.Error(), "namespace") // a sealed one has the same reason
+	sealed := errors.Is(fromLeader, client.ErrSealed) && !phrase.SealedNamespace(fromLeader.Error())
 	if sealed && !s.GetSealed() && s.GetLeaderId() != "" && !answeredByLeader(s) {
 		addAlarms(s, alarmid.SealedLeader(s.GetLeaderId(), s.GetNodeId()))
 	}

@@ -107,7 +107,7 @@ func (a *adoption) run(c *cobra.Command, args []string) error {
 	switch _, err := cluster.KV(mount).Put(c.Context(), path, value, options...); {
 	case errors.Is(err, client.ErrCheckAndSet):
 		return fmt.Errorf("%s already exists; choose another path", cli.Printable(name))
-	case errors.Is(err, client.ErrInvalid) && a.environment == "" && strings.Contains(err.Error(), "environment"):
+	case slices.Contains(client.MissingLabels(err), "environment"):
 		return fmt.Errorf("%w; specify it with --env", err)
 	case errors.Is(err, client.ErrInvalid):
 		return fmt.Errorf("cannot store the secret with the class %s: %w; add the missing fields, or choose another --class", class, err)

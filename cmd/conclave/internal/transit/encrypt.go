@@ -113,7 +113,7 @@ func (t *target) checkKey(context string) error {
 	switch {
 	case errors.Is(err, client.ErrDenied):
 		return nil
-	case errors.Is(err, client.ErrNotFound) && strings.Contains(err.Error(), "key not found"):
+	case errors.Is(err, client.ErrKeyNotFound):
 		return fmt.Errorf("the key %s does not exist; see 'conclave transit list' and 'conclave transit create'", t.shown())
 	case err == nil && context != "" && !k.Derived:
 		return fmt.Errorf("the key %s is not derived, so --key-context would have no effect; use --associated-data", t.shown())

@@ -51,7 +51,7 @@ func (s *signing) message(t *target, file string) ([]byte, []client.TransitOptio
 
 // explainSize rewords the rejection of a digest, which the user has not asked for.
 func explainSize(err error) error {
-	if errors.Is(err, client.ErrInvalid) && strings.Contains(err.Error(), "prehashed must be false") {
+	if errors.Is(err, client.ErrPrehashedUnsupported) {
 		return errors.New("the file has more than 3 MiB, the limit for Ed25519 and ML-DSA keys; sign a file of checksums, or use an ECDSA or RSA key")
 	}
 	return err
