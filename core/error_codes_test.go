@@ -12,7 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/phrase"
-	"github.com/conclave-secrets/conclave/transport/status"
+	grpcstatus "github.com/conclave-secrets/conclave/transport/status"
 )
 
 // forwarding makes the next write take the way from a follower to the leader.
@@ -24,13 +24,14 @@ func (s *stage) forwarding() {
 	}
 }
 
-// checkCode also compares the code with the one that the message stands for, because released clients depend on the message.
+// checkCode also compares the code with the one that the message stands for, because released
+// clients depend on the message.
 func checkCode(t *testing.T, err error, want string) {
 	t.Helper()
 	if err == nil {
 		t.Fatalf("no error, want %s", want)
 	}
-	sent := status.Detail(err)
+	sent := grpcstatus.Detail(err)
 	if got := fmt.Sprintf("%s %v", sent.Code, sent.Details); got != want {
 		t.Errorf("%v: got %q, want %q", err, got, want)
 	}

@@ -30,13 +30,18 @@ func IsPlanned(tx Tx, at time.Time, what string) (bool, error) {
 	return planned, err
 }
 
-// Planned yields what is due at a time, and since when, the first one first.
+// Planned yields the plans that are due, in the order of their planned times.
 func Planned(tx Tx, now time.Time) iter.Seq2[time.Time, string] {
 	return func(yield func(time.Time, string) bool) {
+		// A plan from before the time was set back sorts after newer plans that are due later.
+		horizon := now.Unix() + tx.Older(duePrefix)
 		for path := range tx.Scan(duePrefix, "") {
 			at, what, _ := strings.Cut(path[len(duePrefix):], "/")
 			seconds, err := strconv.ParseInt(at, 16, 64)
-			if err != nil || seconds-tx.Older(path) > now.Unix() || !yield(time.Unix(seconds, 0), what) {
+			if err != nil || seconds > horizon {
+				return
+			}
+			if seconds-tx.Older(path) <= now.Unix() && !yield(time.Unix(seconds, 0), what) {
 				return
 			}
 		}

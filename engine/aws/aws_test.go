@@ -55,3 +55,13 @@ func TestComparisonAfterARestore(t *testing.T) {
 		}
 	}
 }
+
+func TestScheduleAfterTheTimeIsSetBack(t *testing.T) {
+	t.Parallel()
+	server := iamtest.Unstarted()
+	server.Add("user", "/", "billing")
+	m := enginetest.New(aws.New(server.Network))
+	enginetest.Call[proto.Message](t, m, engine.Write, "config/root", &conclavev1.AWSEngineConfig{AccessKey: server.Admin.AccessKeyID, SecretKey: server.Admin.SecretAccessKey})
+	role := &conclavev1.AWSEngineStaticRole{Username: "billing", RotationPeriod: 3600}
+	enginetest.CheckSchedule(t, m, "static-roles/a", "static-roles/a", role, new(conclavev1.Nothing))
+}

@@ -26,12 +26,8 @@ const (
 	removeKeys = "remove-keys"
 )
 
-const (
-	// resumeAfter is when a step begins again if its intent is gone, as it is after a restore.
-	resumeAfter = time.Minute
-	// retryRejected is when a rotation that AWS rejected is tried again.
-	retryRejected = 10 * time.Minute
-)
+// resumeAfter is when a step begins again if its intent is gone, as it is after a restore.
+const resumeAfter = time.Minute
 
 var errRotating = fault.New(fault.Precondition, "a rotation of this key is in progress; if it does not finish, run 'conclave read sys/leases' for the cause")
 
@@ -44,6 +40,7 @@ type keys struct {
 // loadKeys returns an empty record if there is none.
 func loadKeys(tx engine.Tx, path string) (*keys, error) {
 	record, _, err := engine.Load(tx, path, new(peerv1.AWSEngineKeyRecord))
+	engine.CorrectTimes(tx, path, &record.Rotated, &record.Due)
 	return &keys{record, path}, err
 }
 
@@ -70,15 +67,7 @@ func (k *keys) delete(call *engine.Call) {
 }
 
 // plan replaces the time of the next call of dueKey. The zero time means none.
-func (k *keys) plan(call *engine.Call, at time.Time) {
-	if k.Due != 0 {
-		engine.Unplan(call.Tx, time.Unix(k.Due, 0), k.path)
-	}
-	if k.Due = 0; !at.IsZero() {
-		k.Due = at.Unix()
-		engine.Plan(call.Tx, at, k.path)
-	}
-}
+func (k *keys) plan(call *engine.Call, at time.Time) { engine.Reschedule(call.Tx, k.path, &k.Due, at) }
 
 // scheduled returns the time of a static role's next rotation, and otherwise the zero time.
 func (k *keys) scheduled() time.Time {
@@ -120,10 +109,7 @@ func dueKey(call *engine.Call) error {
 		return err
 	case k.Step != "":
 		return k.start(call, k.Step)
-	case k.Role == nil:
-		return nil
-	case k.Due-call.Tx.Older(k.path) > call.Now.Unix(): // the record is from a later snapshot than the plan
-		k.plan(call, time.Unix(k.Due, 0))
+	case k.Role == nil || !engine.ConfirmDue(call, k.Due):
 		return nil
 	default:
 		return k.begin(call, false)
@@ -184,7 +170,7 @@ func withdrawn(call *engine.Call, in *engine.Intent, certain bool) error {
 	k.Step, k.Failure = "", "the step "+in.Kind+" was rejected or canceled; rotate the key again to see the cause"
 	next := k.scheduled()
 	if k.Role != nil && !next.After(call.Now) {
-		next = call.Now.Add(retryRejected)
+		next = call.Now.Add(engine.RetryRejected)
 	}
 	k.plan(call, next)
 	return k.save(call)

@@ -395,3 +395,10 @@ func TestUnknownAccountsAreListed(t *testing.T) {
 func connectionID(m *enginetest.Mount) string {
 	return string(m.State.Records()[configPath+"db"].Value)
 }
+
+// The next rotation was postponed by as much as the time was set back.
+func TestScheduleAfterTheTimeIsSetBack(t *testing.T) {
+	t.Parallel()
+	m, _ := mounted(t)
+	enginetest.CheckSchedule(t, m, "static-roles/web", "static-roles/web", static, none)
+}

@@ -21,7 +21,11 @@ func markOverdue(tx engine.Tx, role string, r *peerv1.DatabaseStaticRecord) {
 // overdue describes the rejected rotation of a static role, or returns "".
 func overdue(tx engine.Tx, role string, r *peerv1.DatabaseStaticRecord) (string, error) {
 	mark, ok, err := tx.Get(overduePath + role)
-	if err != nil || !ok || string(mark.Value) != moment(r.Rotated) {
+	rotated := r.Rotated
+	if rotated != 0 { // in the cluster time of the mark
+		rotated += tx.Older(overduePath + role)
+	}
+	if err != nil || !ok || string(mark.Value) != moment(rotated) {
 		return "", err
 	}
 	return fmt.Sprintf("the database rejected the scheduled rotation of static role %s; run 'conclave database rotate %[1]s' to retry and see the cause", role), nil

@@ -24,6 +24,7 @@ func staticRole(tx engine.Tx, name string) (*peerv1.DatabaseStaticRecord, error)
 	if err != nil || !ok || r.Role == nil {
 		return nil, orNone(err, noStaticRole(name))
 	}
+	engine.CorrectTimes(tx, staticPath+name, &r.Rotated, &r.Next)
 	return r, nil
 }
 
@@ -178,16 +179,8 @@ func (t *target) hasAccounts(ctx context.Context, call *engine.Call, r *conclave
 
 // planStatic saves a static role with the time of its next rotation.
 func planStatic(call *engine.Call, r *peerv1.DatabaseStaticRecord, next time.Time) {
-	unplanStatic(call, r)
-	r.Next = next.Unix()
-	engine.Plan(call.Tx, next, call.Path)
+	engine.Reschedule(call.Tx, call.Path, &r.Next, next)
 	call.Tx.Put(staticPath+call.Path, &engine.Record{Value: encode(r)})
-}
-
-func unplanStatic(call *engine.Call, r *peerv1.DatabaseStaticRecord) {
-	if r.Next != 0 {
-		engine.Unplan(call.Tx, time.Unix(r.Next, 0), call.Path)
-	}
 }
 
 // rotate begins to change a password. Of two accounts it takes the one that nobody is told of now,
@@ -215,9 +208,6 @@ func rotate(ctx context.Context, call *engine.Call, t *target, r *peerv1.Databas
 	return nil
 }
 
-// retryRejected is when a scheduled rotation that was rejected is tried again, with a new password.
-const retryRejected = 10 * time.Minute
-
 // withdrawnStatic restores a static role to what it was before a rejected rotation.
 func withdrawnStatic(call *engine.Call, c *peerv1.DatabaseChange) error {
 	r, err := staticRole(call.Tx, c.StaticRole)
@@ -229,7 +219,7 @@ func withdrawnStatic(call *engine.Call, c *peerv1.DatabaseChange) error {
 	}
 	call.Path = c.StaticRole
 	if c.CreatesRole {
-		unplanStatic(call, r)
+		engine.Reschedule(call.Tx, call.Path, &r.Next, time.Time{})
 		call.Tx.Delete(staticPath + call.Path)
 		return nil
 	}
@@ -238,7 +228,7 @@ func withdrawnStatic(call *engine.Call, c *peerv1.DatabaseChange) error {
 	case c.FormerNext > call.Now.Unix(): // a manual rotation, which must not postpone the scheduled one
 		next = min(next, c.FormerNext)
 	case r.Role.RotationWindow == 0:
-		next = min(next, call.Now.Add(retryRejected).Unix())
+		next = min(next, call.Now.Add(engine.RetryRejected).Unix())
 	}
 	if c.FormerNext <= call.Now.Unix() {
 		markOverdue(call.Tx, c.StaticRole, r)
@@ -287,23 +277,21 @@ func (d *databases) rotateNow(ctx context.Context, call *engine.Call) error {
 	return rotate(ctx, call, t, r, p)
 }
 
-// due rotates a password whose time has come. If the last rotation was made only now, because the
-// database was away, or if this one comes too late, it is the turn of the next one.
+// due rotates a password on its schedule. It skips to the next turn if a delayed rotation has only
+// just finished, or if the rotation window has passed.
 func (d *databases) due(ctx context.Context, call *engine.Call) error {
 	r, err := staticRole(call.Tx, call.Path)
-	if err != nil {
+	if fault.Is(err, fault.NotFound) {
+		return nil
+	}
+	if err != nil || !engine.ConfirmDue(call, r.Next) {
 		return err
 	}
 	p, err := planOf(r.Role)
 	if err != nil {
 		return err
 	}
-	next := time.Unix(r.Next, 0)
-	switch {
-	case next.After(call.Now): // the role is of a later archive than the plan
-		planStatic(call, r, next)
-		return nil
-	case r.Rotated >= r.Next || p.missed(next, call.Now):
+	if r.Rotated >= r.Next || p.missed(time.Unix(r.Next, 0), call.Now) {
 		planStatic(call, r, p.next(call.Now))
 		return nil
 	}
@@ -371,7 +359,7 @@ func deleteStatic(_ context.Context, call *engine.Call, _ *conclavev1.DatabaseRe
 	if err != nil {
 		return nil, err
 	}
-	unplanStatic(call, r)
+	engine.Reschedule(call.Tx, call.Path, &r.Next, time.Time{})
 	call.Tx.Delete(staticPath + call.Path)
 	call.Tx.Delete(overduePath + call.Path)
 	return empty(), nil

@@ -52,7 +52,7 @@ func (m *Mount) attempt(in *engine.Intent, expires time.Time) (warnings []string
 		if err := apply(context.Background(), engine.Fence{Epoch: 1, Index: m.attempts.Add(1), Term: 1}); err != nil {
 			return nil, err
 		}
-		if err := m.settled(in, last == 1); err != nil {
+		if err := m.settled(in, call.Result, last == 1); err != nil {
 			return nil, err
 		}
 		if last == 0 {
@@ -62,10 +62,10 @@ func (m *Mount) attempt(in *engine.Intent, expires time.Time) (warnings []string
 	return warnings, nil
 }
 
-func (m *Mount) settled(in *engine.Intent, last bool) error {
+func (m *Mount) settled(in *engine.Intent, result []byte, last bool) error {
 	for m.Engine.Settled != nil {
 		tx := m.State.Begin()
-		if err := m.Engine.Settled(&engine.Call{Now: m.Now(), Options: m.Options, Tx: tx}, in, last); err != nil || m.State.Commit(tx) {
+		if err := m.Engine.Settled(&engine.Call{Now: m.Now(), Options: m.Options, Tx: tx, Result: result}, in, last); err != nil || m.State.Commit(tx) {
 			return err
 		}
 	}

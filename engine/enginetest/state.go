@@ -5,6 +5,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/tidwall/btree"
 
@@ -19,11 +20,14 @@ type State struct {
 	mu       sync.Mutex
 	records  btree.Map[string, stored]
 	revision uint64
+	// setBack is the total number of seconds by which the time was set back.
+	setBack int64
 }
 
 type stored struct {
 	*engine.Record
 	revision uint64
+	setBack  int64 // of the state when the record was written
 }
 
 // Records returns all records by path.
@@ -38,11 +42,22 @@ func (s *State) Records() map[string]*engine.Record {
 	return records
 }
 
+// SetBack makes the times in all existing records count as earlier, as when an operator sets the
+// cluster's time back. The test changes Mount.Now itself.
+func (s *State) SetBack(by time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.setBack += int64(by / time.Second)
+}
+
 // Begin opens a transaction on the newest state.
 func (s *State) Begin() *Tx {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return &Tx{records: s.records.Copy(), revision: s.revision, term: s.Term.Load(), Guards: map[string]uint64{}, Changes: map[string]*engine.Record{}}
+	return &Tx{
+		records: s.records.Copy(), revision: s.revision, term: s.Term.Load(), setBack: s.setBack,
+		Guards: map[string]uint64{}, Changes: map[string]*engine.Record{},
+	}
 }
 
 // Commit applies a transaction, or returns false when a record that it has read was changed
@@ -62,7 +77,7 @@ func (s *State) Commit(tx *Tx) bool {
 		if r == nil {
 			s.records.Delete(path)
 		} else {
-			s.records.Set(path, stored{r, s.revision})
+			s.records.Set(path, stored{r, s.revision, s.setBack})
 		}
 	}
 	return true
@@ -72,6 +87,7 @@ func (s *State) Commit(tx *Tx) bool {
 type Tx struct {
 	records        *btree.Map[string, stored]
 	revision, term uint64
+	setBack        int64
 	// Guards are the revisions of the records that were read, 0 for absent ones.
 	Guards map[string]uint64
 	// Changes are the records that were put; nil stands for a deletion.
@@ -102,7 +118,7 @@ func (t *Tx) Scan(prefix, after string) iter.Seq2[string, *engine.Index] {
 // Put buffers a record.
 func (t *Tx) Put(path string, r *engine.Record) {
 	t.Changes[path] = r
-	t.records.Set(path, stored{Record: r})
+	t.records.Set(path, stored{Record: r, setBack: t.setBack})
 }
 
 // Delete buffers a deletion.
@@ -114,8 +130,11 @@ func (t *Tx) Delete(path string) {
 // Term is State.Term.
 func (t *Tx) Term() uint64 { return t.term }
 
-// Older is 0: nobody has set the time back.
-func (t *Tx) Older(string) int64 { return 0 }
+// Older returns the seconds of State.SetBack since a record was written.
+func (t *Tx) Older(path string) int64 {
+	r, _ := t.records.Get(path)
+	return t.setBack - r.setBack
+}
 
 // Revision names the state that the transaction reads.
 func (t *Tx) Revision() engine.Revision { return engine.Revision{Epoch: 1, Index: t.revision} }

@@ -25,7 +25,9 @@ type target struct {
 }
 
 func loadAccount(tx engine.Tx, path string) (*peerv1.LDAPAccountRecord, bool, error) {
-	return engine.Load(tx, path, new(peerv1.LDAPAccountRecord))
+	r, exists, err := engine.Load(tx, path, new(peerv1.LDAPAccountRecord))
+	engine.CorrectTimes(tx, path, &r.Rotated, &r.Next)
+	return r, exists, err
 }
 
 func targetAt(call *engine.Call, path string) (*target, error) {

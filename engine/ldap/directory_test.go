@@ -70,7 +70,7 @@ var cases = map[string]func(*world){
 	"static role": staticRole, "schedule": scheduled, "compromised": compromised, "password rules": passwordRules, "root": rootRotation,
 	"dynamic account": dynamicAccount, "failed creation": failedCreation, "foreign entry": foreignEntry, "ineffective deletion": ineffectiveDeletion,
 	"repeated effects": repeatedEffects, "restore": restoredState, "moved account": movedAccount,
-	"renamed account": renamedAccount, "copied account": copiedAccount,
+	"renamed account": renamedAccount, "copied account": copiedAccount, "time set back": timeSetBack,
 }
 
 func run(t *testing.T, d *ldaptest.Directory, all ...map[string]func(*world)) {
@@ -168,6 +168,12 @@ func scheduled(w *world) {
 	w.Node.Clock = w.Node.Clock.Add(61 * time.Minute)
 	w.eventually("the role is rotated", func() bool { return w.Succeeds(read, "ldap/static-role/app", nil)["last_vault_rotation"] != "" })
 	w.expect("the new password works for a period", w.Accepts(w.dn, w.current()) && w.Succeeds(read, "ldap/static-cred/app", nil)["ttl"] == 3600.0)
+}
+
+func timeSetBack(w *world) {
+	m := enginetest.New(ldap.Engine())
+	enginetest.Call[proto.Message](w, m, write, "config", message(w, new(conclavev1.LDAPConfig), w.EngineConfig()))
+	enginetest.CheckSchedule(w, m, "static-role/app", "static-role/app", message(w, new(conclavev1.LDAPStaticRole), w.static()), new(conclavev1.Nothing))
 }
 
 func compromised(w *world) {

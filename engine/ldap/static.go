@@ -23,6 +23,7 @@ var staticRoles = engine.Collection[*peerv1.LDAPAccountRecord]{Pattern: staticPr
 
 func staticRole(call *engine.Call) (*peerv1.LDAPAccountRecord, error) {
 	r, err := staticRoles.Get(call.Tx, call.Path)
+	engine.CorrectTimes(call.Tx, staticPrefix+call.Path, &r.Rotated, &r.Next)
 	if err == nil && r.Role == nil {
 		err = fault.New(fault.Internal, "cannot use the stored static role: it is corrupt, or a newer version wrote it")
 	}
@@ -30,7 +31,7 @@ func staticRole(call *engine.Call) (*peerv1.LDAPAccountRecord, error) {
 }
 
 func writeStatic(ctx context.Context, call *engine.Call, in *conclavev1.LDAPStaticRole) (*conclavev1.Nothing, error) {
-	r, exists, err := staticRoles.Find(call.Tx, call.Path)
+	r, exists, err := loadAccount(call.Tx, staticPrefix+call.Path)
 	if err := cmp.Or(engine.CheckItemName(call.Path), err); err != nil {
 		return nil, err
 	}
@@ -127,28 +128,18 @@ func checkUnowned(tx engine.Tx, dn string) error {
 
 // schedule replaces the planned rotation of a static role. The caller stores the record.
 func schedule(tx engine.Tx, path string, r *peerv1.LDAPAccountRecord, next int64) {
-	name := strings.TrimPrefix(path, staticPrefix)
-	if r.Next != 0 {
-		engine.Unplan(tx, time.Unix(r.Next, 0), name)
-	}
-	if r.Next = next; next != 0 {
-		engine.Plan(tx, time.Unix(next, 0), name)
-	}
+	engine.Reschedule(tx, strings.TrimPrefix(path, staticPrefix), &r.Next, engine.UnixTime(next))
 }
 
 func due(ctx context.Context, call *engine.Call) error {
-	r, exists, err := staticRoles.Find(call.Tx, call.Path)
-	if err != nil || !exists {
+	path := staticPrefix + call.Path
+	r, exists, err := loadAccount(call.Tx, path)
+	if err != nil || !exists || !engine.ConfirmDue(call, r.Next) {
 		return err
 	}
-	path := staticPrefix + call.Path
-	if next := r.Next - call.Tx.Older(path); next > call.Now.Unix() { // the role is from a later snapshot than the plan
-		schedule(call.Tx, path, r, next)
-		return engine.Store(call.Tx, path, r)
-	}
 	// A success replaces this time, which is the retry after a rejection.
-	const retry = 600
-	schedule(call.Tx, path, r, call.Now.Unix()+int64(min(r.Role.GetRotationPeriod(), retry)))
+	retry := min(time.Duration(r.Role.GetRotationPeriod())*time.Second, engine.RetryRejected)
+	schedule(call.Tx, path, r, call.Now.Add(retry).Unix())
 	return beginRotation(ctx, call, path, r)
 }
 
