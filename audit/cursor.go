@@ -14,6 +14,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/fsync"
+	"github.com/conclave-secrets/conclave/internal/private"
 )
 
 // Cursor is how far a sink has delivered this node's log. It is a file in a directory beside the
@@ -96,19 +97,7 @@ func (l *Log) SaveCursor(id string, c Cursor) error {
 	if err := os.Mkdir(l.cursorDir(), 0o700); err == nil {
 		_ = fsync.Dir(filepath.Dir(l.dir)) // Without the directory, a sink starts at its creation again.
 	}
-	path := filepath.Join(l.cursorDir(), id+cursorExtension)
-	f, err := os.OpenFile(path+".new", os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(append(text, '\n'))
-	if err = errors.Join(err, f.Sync(), f.Close()); err == nil {
-		err = os.Rename(f.Name(), path)
-	}
-	if err == nil {
-		err = fsync.Dir(l.cursorDir())
-	}
-	if err != nil {
+	if err := private.Replace(filepath.Join(l.cursorDir(), id+cursorExtension), append(text, '\n')); err != nil {
 		return err
 	}
 	l.cursors.mu.Lock()

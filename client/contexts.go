@@ -119,7 +119,7 @@ func WriteContext(name string, config Config) (string, error) {
 	if err := private.MkdirAll(filepath.Dir(file)); err != nil {
 		return "", err
 	}
-	if err := replaceFile(file, append(text, '\n')); err != nil {
+	if err := private.Replace(file, append(text, '\n')); err != nil {
 		return file, err
 	}
 	if from := config.learning(); from != nil && from.file != file { // its addresses may be down already
@@ -154,21 +154,4 @@ func ListContexts() ([]string, error) {
 		names = append(names, strings.TrimSuffix(filepath.Base(f), ".json"))
 	}
 	return names, err
-}
-
-// replaceFile writes a file that only its owner may read, all of it or nothing.
-func replaceFile(name string, content []byte) error {
-	f, err := private.CreateTemp(filepath.Dir(name), ".new-")
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(content)
-	err = errors.Join(err, f.Sync(), f.Close())
-	if err == nil {
-		err = os.Rename(f.Name(), name)
-	}
-	if err != nil {
-		_ = os.Remove(f.Name())
-	}
-	return err
 }

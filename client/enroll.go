@@ -117,7 +117,7 @@ func checkWritable(name string) error {
 	}
 	trial := fmt.Sprintf("%s.trial-%d", file, os.Getpid())
 	if err = private.MkdirAll(filepath.Dir(file)); err == nil {
-		err = replaceFile(trial, make([]byte, 4096))
+		err = private.Replace(trial, make([]byte, 4096))
 	}
 	if err != nil {
 		return invalid("cannot write the context %s: %v", file, err)

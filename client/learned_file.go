@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"os"
 	"slices"
+
+	"github.com/conclave-secrets/conclave/internal/private"
 )
 
 // nodesSuffix follows the name of a context file in the name of the file with its learned nodes.
@@ -72,6 +74,6 @@ func (s *savedContext) saveNodes(learned []string) {
 		return
 	}
 	if text, err := json.MarshalIndent(nodesFile{Cluster: s.cluster, Addresses: s.addresses, Learned: learned}, "", "  "); err == nil {
-		_ = replaceFile(s.file+nodesSuffix, append(text, '\n'))
+		_ = private.Replace(s.file+nodesSuffix, append(text, '\n'))
 	}
 }

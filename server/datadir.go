@@ -15,7 +15,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/crypto/ca"
-	"github.com/conclave-secrets/conclave/internal/fsync"
+	"github.com/conclave-secrets/conclave/internal/private"
 )
 
 // identity is what a node knows of itself and its cluster before it has any state: DIR/node.json,
@@ -131,7 +131,7 @@ func (i *identity) save(dir string) error {
 	if err != nil {
 		return err
 	}
-	return writeFile(filepath.Join(dir, identityFile), b)
+	return private.Replace(filepath.Join(dir, identityFile), b)
 }
 
 // start notes that the node has a log from now on.
@@ -193,7 +193,7 @@ func (i *identity) logDir(data string) (dir string, err error) {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return "", err
 		}
-		return dir, writeFile(filepath.Join(dir, unconfirmed), nil)
+		return dir, private.Replace(filepath.Join(dir, unconfirmed), nil)
 	}
 	if _, err := os.Stat(filepath.Join(dir, "raft.db")); errors.Is(err, fs.ErrNotExist) {
 		return "", fmt.Errorf("the Raft log of this node is missing from %s, and starting without it could make the cluster lose data: "+
@@ -230,23 +230,6 @@ func setAudit(data, cluster string) error {
 		return nil
 	}
 	return err
-}
-
-// writeFile replaces a file so that after a crash either the old or the new one is there.
-func writeFile(path string, b []byte) error {
-	f, err := os.OpenFile(path+".new", os.O_CREATE|os.O_TRUNC|os.O_WRONLY|syscall.O_NOFOLLOW, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(b)
-	err = errors.Join(err, f.Sync(), f.Close())
-	if err == nil {
-		err = os.Rename(path+".new", path)
-	}
-	if err != nil {
-		return err
-	}
-	return fsync.Dir(filepath.Dir(path))
 }
 
 func (i *identity) started() bool {

@@ -29,6 +29,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/private"
 	"github.com/conclave-secrets/conclave/internal/socket"
 	"github.com/conclave-secrets/conclave/lifecycle/profile"
 	"github.com/conclave-secrets/conclave/transport/status"
@@ -270,7 +271,7 @@ func (s *setup) joiningKey(i *identity) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return request, writeFile(s.joiningFile(), []byte(i.Key))
+	return request, private.Replace(s.joiningFile(), []byte(i.Key))
 }
 
 // ask asks the members that the token names, one after the other, until one has answered.

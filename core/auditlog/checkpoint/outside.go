@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 
 	"github.com/conclave-secrets/conclave/audit"
-	"github.com/conclave-secrets/conclave/internal/fsync"
+	"github.com/conclave-secrets/conclave/internal/private"
 	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
@@ -51,23 +51,6 @@ func OpenOutside(path, cluster string, logger *slog.Logger) (*Outside, error) {
 	return o, err
 }
 
-// replace writes a file so that after a crash either the old or the new one is there.
-func replace(path, text string) error {
-	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+"-*")
-	if err != nil {
-		return err
-	}
-	defer os.Remove(f.Name())
-	_, err = f.WriteString(text)
-	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	if err := os.Rename(f.Name(), path); err != nil {
-		return err
-	}
-	return fsync.Dir(filepath.Dir(path))
-}
-
 // keepOutside writes the newest checkpoint to the file. The state is known to include the one that
 // was there.
 func (s *Store) keepOutside() {
@@ -79,7 +62,7 @@ func (s *Store) keepOutside() {
 	if c == nil {
 		return
 	}
-	if err := replace(s.Outside.path, c.Text()); err != nil {
+	if err := private.Replace(s.Outside.path, []byte(c.Text())); err != nil {
 		s.Host.Node().Alarm("audit-checkpoint-file", fmt.Sprintf("%s cannot write its checkpoint file %s, so a rollback may go undetected: %v", s.Node, s.Outside.path, cause(err)))
 		return
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/private"
 	"github.com/conclave-secrets/conclave/internal/span"
 )
 
@@ -89,7 +90,7 @@ func (s *Store) notice(saved *audit.ClusterCheckpoint) {
 	text, kept := rollbackOf(s.Node, saved), s.Outside.path+".lost-"+saved.Time.UTC().Format("20060102-150405")
 	s.Host.Node().Alarm("rollback", text)
 	s.Host.Logger().Error(text+"; it serves only operators until one runs 'conclave operator confirm'", "kept_in", kept)
-	if err := replace(kept, saved.Text()); err != nil {
+	if err := private.Replace(kept, []byte(saved.Text())); err != nil {
 		s.Host.Logger().Warn("cannot keep a copy of the checkpoint file", "cause", err)
 	}
 	_ = s.Host.Note("audit/rollback", audit.Field{Name: "sequence", Value: strconv.FormatUint(saved.Sequence, 10)}, // a log that fails ends the node

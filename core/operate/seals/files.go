@@ -119,31 +119,13 @@ func (s *Store) write(n fileName, f *seal.File) error {
 	if !s.isWanted(s.Host.State(), n) {
 		return errChanged
 	}
-	if err := replace(s.Dir, n.String(), data); err != nil {
+	if err = private.MkdirAll(s.Dir); err == nil {
+		err = errors.Join(private.Replace(s.path(n), data), fsync.Dir(filepath.Dir(s.Dir)))
+	}
+	if err != nil {
 		return fault.New(fault.Unavailable, "cannot write the seal file: %v", err)
 	}
 	return nil
-}
-
-func replace(dir, name string, data []byte) error {
-	if err := private.MkdirAll(dir); err != nil {
-		return err
-	}
-	temporary := filepath.Join(dir, "new")
-	_ = os.Remove(temporary) // left by a crash
-	f, err := private.Create(temporary)
-	if err != nil {
-		return err
-	}
-	defer os.Remove(temporary)
-	_, err = f.Write(data)
-	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	if err := os.Rename(temporary, filepath.Join(dir, name)); err != nil {
-		return err
-	}
-	return errors.Join(fsync.Dir(dir), fsync.Dir(filepath.Dir(dir)))
 }
 
 // remove durably removes the files that are obsolete in the current state.
