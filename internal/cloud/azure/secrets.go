@@ -131,12 +131,6 @@ func (v *Vault) SetSecret(ctx context.Context, name string, s Secret) (*Secret, 
 	return v.one(ctx, http.MethodPut, "/secrets/", name, "", Secret{Value: s.Value, ContentType: s.ContentType, Tags: s.Tags})
 }
 
-// DisableVersion makes a version unreadable. Key Vault cannot delete a single version.
-func (v *Vault) DisableVersion(ctx context.Context, name, version string) error {
-	_, err := v.one(ctx, http.MethodPatch, "/secrets/", name, "/"+url.PathEscape(version), map[string]Attributes{"attributes": {}})
-	return err
-}
-
 // DeleteSecret soft-deletes a secret with all its versions.
 func (v *Vault) DeleteSecret(ctx context.Context, name string) error {
 	_, err := v.one(ctx, http.MethodDelete, "/secrets/", name, "", nil)

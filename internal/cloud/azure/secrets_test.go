@@ -14,7 +14,8 @@ import (
 )
 
 func TestSecretLifecycle(t *testing.T) {
-	v, ctx := azuretest.Start(t).Vault(), t.Context()
+	s := azuretest.Start(t)
+	v, ctx := s.Vault(), t.Context()
 	expect := func(err error, code string) {
 		t.Helper()
 		if (err == nil) != (code == "") || err != nil && !azure.HasCode(err, code) {
@@ -41,10 +42,10 @@ func TestSecretLifecycle(t *testing.T) {
 	if err != nil || got.Value != " é\r\n" || got.Name() != "App-DB" {
 		t.Fatalf("got %+v, %v", got, err)
 	}
-	expect(v.DisableVersion(ctx, "app-db", got.Version()), "")
+	s.Set("app-db", "disabled", func(version *azure.Secret) { version.Attributes.Enabled = false })
 	_, err = v.Secret(ctx, "app-db")
 	expect(err, azure.SecretDisabled)
-	if versions, _, err := v.Versions(ctx, "app-db", ""); err != nil || len(versions) != 2 {
+	if versions, _, err := v.Versions(ctx, "app-db", ""); err != nil || len(versions) != 3 {
 		t.Fatalf("got %+v, %v", versions, err)
 	}
 }

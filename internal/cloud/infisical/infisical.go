@@ -39,32 +39,15 @@ func Token(token string) Source {
 	return func(context.Context) (string, error) { return token, nil }
 }
 
-// UniversalAuth logs in a machine identity with its client secret, and reuses the token.
-func UniversalAuth(transport http.RoundTripper, address, clientID, clientSecret string) Source {
-	return login(transport, address, "universal-auth", func(context.Context) (fields, error) {
-		return fields{"clientId": clientID, "clientSecret": clientSecret}, nil
-	})
-}
-
-// OIDCAuth logs in a machine identity with a federated token, and reuses the access token.
-func OIDCAuth(transport http.RoundTripper, address, identityID string, federated Source) Source {
-	return login(transport, address, "oidc-auth", func(ctx context.Context) (fields, error) {
-		jwt, err := federated(ctx)
-		return fields{"identityId": identityID, "jwt": jwt}, err
-	})
-}
-
 type fields = map[string]any
 
-func login(transport http.RoundTripper, address, method string, credentials func(context.Context) (fields, error)) Source {
+// UniversalAuth logs in a machine identity with its client secret, and reuses the token.
+func UniversalAuth(transport http.RoundTripper, address, clientID, clientSecret string) Source {
 	anonymous := &Client{Transport: transport, URL: address, Tokens: Token("")}
 	fetch := func(ctx context.Context) (string, error) {
-		in, err := credentials(ctx)
-		if err != nil {
-			return "", err
-		}
+		in := fields{"clientId": clientID, "clientSecret": clientSecret}
 		var out struct{ AccessToken string }
-		if err := anonymous.send(ctx, http.MethodPost, "/api/v1/auth/"+method+"/login", in, &out, maxResponse); err != nil {
+		if err := anonymous.send(ctx, http.MethodPost, "/api/v1/auth/universal-auth/login", in, &out, maxResponse); err != nil {
 			return "", fault.From(err) // an unknown identity must not look like a missing secret
 		}
 		if out.AccessToken == "" {

@@ -17,7 +17,6 @@ import (
 func TestSecretLifecycle(t *testing.T) {
 	s, ctx := infisicaltest.Start(t), t.Context()
 	c := s.Client()
-	c.Tokens = infisical.OIDCAuth(c.Transport, s.URL, infisicaltest.ClientID, infisical.Token(s.ClientSecret))
 	const folder, key = "/app/db", "a b?c#%"
 	metadata := []infisical.Metadata{{Key: "team", Value: "web"}}
 	if _, err := c.Create(ctx, folder, key, "one", metadata); !infisical.NotFound(err) {

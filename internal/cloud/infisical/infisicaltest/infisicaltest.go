@@ -57,7 +57,6 @@ func Start(t testing.TB) *Server {
 	s.ensure("/")
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /api/v1/auth/universal-auth/login", s.login("clientId", "clientSecret"))
-	mux.HandleFunc("POST /api/v1/auth/oidc-auth/login", s.login("identityId", "jwt"))
 	for _, api := range []struct{ secrets, folders, project string }{
 		{"/api/v4/secrets", "/api/v2/folders", "projectId"},
 		{"/api/v3/secrets/raw", "/api/v1/folders", "workspaceId"},
