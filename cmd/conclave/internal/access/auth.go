@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/mounttypes"
 )
 
 // AuthCommand returns "conclave auth".
@@ -22,14 +23,13 @@ method, run "conclave path-help auth/PATH".`
 	return c
 }
 
-var authTypes = []string{"approle", "aws", "cert", "jwt", "kubernetes", "ldap", "oidc", "userpass"}
 
 func authEnable() *cobra.Command {
 	var path, description string
 	c := &cobra.Command{
 		Use: "enable TYPE", Short: "Enable an auth method", Args: cli.Positional("TYPE"),
-		Long:      "Enable an auth method.\n\nTYPE is one of: " + strings.Join(authTypes, ", ") + ".",
-		ValidArgs: authTypes,
+		Long:      "Enable an auth method.\n\nTYPE is one of: " + strings.Join(mounttypes.Methods, ", ") + ".",
+		ValidArgs: mounttypes.Methods,
 		Example: `  conclave auth enable approle
   conclave auth enable userpass --path people --description "Employees"`,
 		RunE: func(c *cobra.Command, args []string) error {

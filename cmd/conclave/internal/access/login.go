@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/crypto/ca"
+	"github.com/conclave-secrets/conclave/internal/mounttypes"
 	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
@@ -49,7 +50,7 @@ cluster. Passing only --addr or --namespace keeps your credentials.`,
 	f.StringVar(&l.certificate, "cert", "", "client certificate `file`")
 	f.StringVar(&l.key, "key", "", "client key `file`")
 	f.StringVar(&l.namespace, "namespace", "", "namespace to save in the context")
-	f.StringVar(&l.method, "method", "", "auth method `type`: "+strings.Join(authTypes, ", "))
+	f.StringVar(&l.method, "method", "", "auth method `type`: "+strings.Join(mounttypes.Methods, ", "))
 	f.StringVar(&l.path, "path", "", "mount path under auth/ (default: the type)")
 	return cli.WithIdempotencyKey(cli.WithYes(c))
 }

@@ -26,6 +26,7 @@ type mountView struct {
 }
 
 func mountEnable() *cobra.Command {
+types, _ := otherEngines()
 	var m conclavev1.Mount
 	c := &cobra.Command{
 		Use:   "enable PATH",
@@ -48,24 +49,21 @@ the engine type as the argument, as in Vault, use "conclave secrets enable".`,
 			if _, err := cluster.Sys().EnableMount(c.Context(), &conclavev1.EnableMountRequest{Mount: &m}); err != nil {
 				return err
 			}
-			if !c.Flags().Changed("type") && slices.Contains(engineNames, m.Path) {
+			if !c.Flags().Changed("type") && slices.Contains(slices.Concat(types, moreEngineNames), m.Path) {
 				cli.Warn(c, fmt.Sprintf("%q is the mount path, and the engine is versioned kv. To enable an engine by its type, "+
 					"disable this mount and run `conclave secrets enable %[1]s`", m.Path))
 			}
 			return showEnabled(c, &m)
 		},
 	}
-	c.Flags().StringVar(&m.Type, "type", "kv", "secrets engine type: kv-v2 (or kv), kv-v1, aws, database, ldap, pki, ssh, totp or transit")
+	c.Flags().StringVar(&m.Type, "type", "kv", "secrets engine type: kv-v2 (or kv), kv-v1, "+strings.Join(types, ", "))
 	c.Flags().StringVar(&m.Description, "description", "", "human-readable description")
 	requireFlag(c, &m)
 	return c
 }
 
-// engineNames are types of secrets engines, in Conclave or Vault, that nobody means as the path of
-// a versioned KV mount.
-var engineNames = []string{
-	"aws", "azure", "consul", "database", "gcp", "kubernetes", "kv-v1", "ldap", "nomad", "pki", "rabbitmq", "ssh", "totp", "transit",
-}
+// moreEngineNames are the types of engines, in Conclave or Vault, that otherEngines does not return. Nobody means a type as the path of a versioned KV mount.
+var moreEngineNames = []string{"azure", "consul", "gcp", "kubernetes", "kv-v1", "nomad", "rabbitmq"}
 
 const requireUsage = "labels that every new secret must have: class, owner, environment, sensitivity"
 

@@ -2,12 +2,14 @@ package engines
 
 import (
 	"cmp"
+	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/mounttypes"
 )
 
 // SecretsCommand manages mounts with the arguments of "vault secrets".
@@ -42,21 +44,27 @@ func (s *mountSettings) leases(c *cobra.Command) map[string]any {
 	return config
 }
 
+// otherEngines returns the types of engines, and a line of help for each. It omits KV, whose versions each command names in its own way.
+func otherEngines() (types []string, help string) {
+	for _, e := range mounttypes.Engines {
+		if e.Type != "kv" && e.Type != "kv-v1" {
+			types, help = append(types, e.Type), help+fmt.Sprintf("\n  %-9s %s", e.Type, e.Summary)
+		}
+	}
+	return types, help
+}
+
 func secretsEnable() *cobra.Command {
+types, help := otherEngines()
 	var s mountSettings
 	var m conclavev1.Mount
 	c := &cobra.Command{
-		Use: "enable TYPE", Short: "Enable a secrets engine", Args: cli.Positional("TYPE"), ValidArgs: []string{"kv-v2", "kv", "aws", "database", "ldap", "pki", "ssh", "totp", "transit"},
+		Use: "enable TYPE", Short: "Enable a secrets engine", Args: cli.Positional("TYPE"), ValidArgs: append([]string{"kv-v2", "kv"}, types...),
 		Long: `Enable a secrets engine.
 
 TYPE is one of:
-  kv-v2      key/value secrets with versions and metadata
-  kv         key/value secrets; as in Vault, unversioned unless you pass --version 2
-  database   dynamic and static database credentials
-  pki        TLS certificates
-  ssh        SSH certificates and one-time passwords
-  totp       time-based one-time passwords
-  transit    encryption and signing keys`,
+  kv-v2     key/value secrets with versions and metadata
+  kv        key/value secrets; as in Vault, unversioned without --version 2` + help,
 		Example: `  conclave secrets enable kv-v2 --path team --require owner
   conclave secrets enable database --default-lease-ttl 1h`,
 		RunE: func(c *cobra.Command, args []string) error {

@@ -1,0 +1,5 @@
+package mounttypes
+
+var Engines []Engine
+
+var Methods []string
