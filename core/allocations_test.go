@@ -9,6 +9,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
 )
 
@@ -18,28 +19,28 @@ func TestAllocationsOfARequest(t *testing.T) {
 	if info, ok := debug.ReadBuildInfo(); ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
 		t.Skip("needs a build without the race detector, which adds allocations")
 	}
-	s := setUp(t).unseal()
+	s := scenario.New(t).Unseal()
 	value := make([]byte, 256)
-	s.policy("app", `path "secret/data/app/*" { capabilities = ["read"] }`)
-	authorize := func(caller *stage) func() {
-		r := caller.request(engine.Read, "secret/data/app/db", &conclavev1.GetRequest{Path: "app/db"})
+	s.Policy("app", `path "secret/data/app/*" { capabilities = ["read"] }`)
+	authorize := func(caller *scenario.Stage) func() {
+		r := caller.Request(engine.Read, "secret/data/app/db", &conclavev1.GetRequest{Path: "app/db"})
 		var j core.Judgement
 		return func() {
-			if err := s.core.Judge(t.Context(), &j, r, s.node.clock); err != nil {
+			if err := s.Core.Judge(t.Context(), &j, r, s.Node.Clock); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
-	withToken := func(kind string) *stage {
-		return s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"app"}, Type: kind}).Token)
+	withToken := func(kind string) *scenario.Stage {
+		return s.By(s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"app"}, Type: kind}).Token)
 	}
 	for _, c := range []struct {
 		name string
 		most float64
 		run  func()
 	}{
-		{"a write", 140, func() { s.must(engine.Write, "secret/data/app/db", put("app/db", string(value))) }},
-		{"a read", 28, func() { s.must(engine.Read, "secret/data/app/db", &conclavev1.GetRequest{Path: "app/db"}) }},
+		{"a write", 140, func() { s.Must(engine.Write, "secret/data/app/db", scenario.Put("app/db", string(value))) }},
+		{"a read", 28, func() { s.Must(engine.Read, "secret/data/app/db", &conclavev1.GetRequest{Path: "app/db"}) }},
 		{"authorizing a token", 5, authorize(withToken(""))},
 		{"authorizing a batch token", 5, authorize(withToken("batch"))},
 		{"authorizing a certificate", 5, authorize(s)},
@@ -54,11 +55,11 @@ func TestAllocationsOfARequest(t *testing.T) {
 
 // The test is not parallel, because it measures the heap of the whole process.
 func TestMemoryOfAToken(t *testing.T) {
-	s := setUp(t).unseal()
-	s.policy("service", `path "secret/data/service/*" { capabilities = ["read"] }`)
+	s := scenario.New(t).Unseal()
+	s.Policy("service", `path "secret/data/service/*" { capabilities = ["read"] }`)
 	const tokens = 10_000
 	before := liveHeap()
-	s.serviceTokens(tokens, 3600)
+	serviceTokens(s, tokens, 3600)
 	if each := (liveHeap() - before) / tokens; each > 1536 {
 		t.Errorf("a token takes %d bytes, want at most 1,536", each)
 	}
@@ -72,7 +73,7 @@ func liveHeap() int64 {
 }
 
 // serviceTokens creates tokens with typical metadata. The count is a multiple of 200.
-func (s *stage) serviceTokens(count int, ttl uint64) {
+func serviceTokens(s *scenario.Stage, count int, ttl uint64) {
 	in := &conclavev1.CreateTokenRequest{
 		Policies: []string{"service"}, DisplayName: "billing-7d4f9c", TtlSeconds: ttl, Meta: map[string]string{"role": "billing", "node": "k8s-worker-17"},
 	}
@@ -80,7 +81,7 @@ func (s *stage) serviceTokens(count int, ttl uint64) {
 	for range 200 {
 		wg.Go(func() {
 			for range count / 200 {
-				s.token(in)
+				s.Token(in)
 			}
 		})
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/approval"
 	"github.com/conclave-secrets/conclave/core/coretest"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/operate/snapshot"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
@@ -21,10 +22,10 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
-func (s *stage) requireApproval(path string) {
+func requireApproval(s *scenario.Stage, path string) {
 	s.Helper()
-	s.op(engine.Write, "identity/entity/name/approver", "{}")
-	s.op(engine.Write, "sys/approval-requirements/"+path, `{"approvers": ["approver"]}`)
+	s.Op(engine.Write, "identity/entity/name/approver", "{}")
+	s.Op(engine.Write, "sys/approval-requirements/"+path, `{"approvers": ["approver"]}`)
 }
 
 func needsApproval(t testing.TB, what string, err error) {
@@ -68,10 +69,10 @@ func TestNoEgressBypassesApproval(t *testing.T) {
 }
 
 func probeReads(t *testing.T) {
-	s := setUp(t).unseal()
-	s.store("app/db", "first")
-	s.requireApproval("secret/app/db")
-	read := func() *core.Request { return s.request(engine.Read, "secret/data/app/db", new(conclavev1.GetRequest)) }
+	s := scenario.New(t).Unseal()
+	s.Store("app/db", "first")
+	requireApproval(s, "secret/app/db")
+	read := func() *core.Request { return s.Request(engine.Read, "secret/data/app/db", new(conclavev1.GetRequest)) }
 	for name, alter := range map[string]func(*core.Request){
 		"stale":   func(r *core.Request) { r.MaxStale = time.Second },
 		"wrapped": func(r *core.Request) { r.WrapTTL = time.Minute },
@@ -80,22 +81,22 @@ func probeReads(t *testing.T) {
 	} {
 		r := read()
 		alter(r)
-		results, _, err := s.core.Do(t.Context(), r)
+		results, _, err := s.Core.Do(t.Context(), r)
 		if err == nil {
 			err = results[0].Err
 		}
 		needsApproval(t, name, err)
 	}
 	s.Run()
-	directory := s.request(engine.List, "secret/metadata/app", new(conclavev1.WatchRequest))
+	directory := s.Request(engine.List, "secret/metadata/app", new(conclavev1.WatchRequest))
 	directory.Approval.Mode = approval.Repeat
 	for _, w := range []*core.Watch{{Request: read()}, {Request: directory, Prefix: true}} {
 		w.Read = func(string) core.Op { return read().Ops[0] }
-		needsApproval(t, "watch", s.core.Watch(t.Context(), w, func(c *core.Change) error {
+		needsApproval(t, "watch", s.Core.Watch(t.Context(), w, func(c *core.Change) error {
 			if c.Output != nil {
 				return errors.New("a value was sent")
 			}
-			s.store("app/db", "second")
+			s.Store("app/db", "second")
 			return nil
 		}))
 	}
@@ -104,112 +105,106 @@ func probeReads(t *testing.T) {
 func probeSharing(t *testing.T) {
 	c := newColleagues(t)
 	c.share()
-	c.requireApproval("secret/app/db")
+	requireApproval(c.Stage, "secret/app/db")
 	c.WithToken(c.bob).Rejects(engine.Read, "secret/data/app/db", "", "no policy allows")
 	c.WithToken(c.ann).Rejects(engine.Write, "sys/sharing/secret/app/db", `{"with": "Bob"}`, "must not require approval")
 }
 
 // rotateByKeeper points the webhook and the policy of setUpKeeper at a new keeper.
-func (s *stage) rotateByKeeper() *keeper {
-	k := new(keeper)
+func rotateByKeeper(s *scenario.Stage) *scenario.Rotator {
+	k := new(scenario.Rotator)
 	receiver := httptest.NewServer(k)
 	s.Cleanup(receiver.Close)
-	s.op(engine.Write, "sys/webhooks/keys", `{"url": "`+receiver.URL+`", "allow_loopback": true}`)
-	s.op(engine.Write, "sys/rotation/policies/keys", `{"path": "secret/*", "max_age": "30d", "rotator": "webhook", "webhook": "keys"}`)
+	s.Op(engine.Write, "sys/webhooks/keys", `{"url": "`+receiver.URL+`", "allow_loopback": true}`)
+	s.Op(engine.Write, "sys/rotation/policies/keys", `{"path": "secret/*", "max_age": "30d", "rotator": "webhook", "webhook": "keys"}`)
 	return k
 }
 
-func (k *keeper) received() []string {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return slices.Clone(k.steps)
-}
-
-func (s *stage) expectWithheld(k *keeper) {
-	s.op(engine.Write, "sys/rotation/rotate/secret/key", `{"compromised": true}`)
-	defer s.runJobs()()
+func expectWithheld(s *scenario.Stage, k *scenario.Rotator) {
+	s.Op(engine.Write, "sys/rotation/rotate/secret/key", `{"compromised": true}`)
+	defer s.RunJobs()()
 	testwait.Eventually(s, func() error {
-		if why := fmt.Sprint(s.why("key")); !strings.Contains(why, "requires approval") {
+		if why := fmt.Sprint(s.RotationState("key")); !strings.Contains(why, "requires approval") {
 			return errors.New(why)
 		}
 		return nil
 	})
-	if steps := k.received(); len(steps) > 0 {
+	if steps := k.Received(); len(steps) > 0 {
 		s.Errorf("the webhook received %v", steps)
 	}
 }
 
 func probeNewRotator(t *testing.T) {
-	s := setUp(t).unseal()
-	s.store("key", "first")
-	s.requireApproval("secret/key")
-	s.expectWithheld(s.rotateByKeeper())
+	s := scenario.New(t).Unseal()
+	s.Store("key", "first")
+	requireApproval(s, "secret/key")
+	expectWithheld(s, rotateByKeeper(s))
 }
 
 func probeMovedRotator(t *testing.T) {
-	s, _ := setUpKeeper(t)
-	s.requireApproval("secret/key")
-	s.expectWithheld(s.rotateByKeeper())
+	s, _ := scenario.NewWithRotator(t)
+	requireApproval(s, "secret/key")
+	expectWithheld(s, rotateByKeeper(s))
 }
 
 func probeFindings(t *testing.T) {
-	s, value := setUp(t).unseal(), state.NewID()
-	s.source("repo", "web")
-	s.store("app/db", value)
-	s.report("repo", files(found("a.env", value)))
-	s.settleFindings()
-	s.policy("reader", `path "*" { capabilities = ["read"] }`)
-	reader := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"reader"}}).Token)
-	matches := func() bool { return strings.Contains(fmt.Sprint(reader.findings()), "secret/app/db") }
+	s, value := scenario.New(t).Unseal(), state.NewID()
+	s.AddSource("repo", "web")
+	s.Store("app/db", value)
+	s.Report("repo", scenario.FilesReport(scenario.Found("a.env", value)))
+	s.SettleFindings()
+	s.Policy("reader", `path "*" { capabilities = ["read"] }`)
+	reader := s.By(s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"reader"}}).Token)
+	matches := func() bool { return strings.Contains(fmt.Sprint(reader.Findings()), "secret/app/db") }
 	before := matches()
-	if s.requireApproval("secret/app/db"); !before || matches() {
+	if requireApproval(s, "secret/app/db"); !before || matches() {
 		t.Errorf("the reader sees the match: %t before the requirement, and %t with it", before, matches())
 	}
 }
 
 func probeRestore(t *testing.T) {
-	s := setUp(t).unseal()
-	s.store("app/db", "first")
-	earlier := s.archive()
-	s.requireApproval("secret/app/db")
-	later := s.archive()
+	s := scenario.New(t).Unseal()
+	s.Store("app/db", "first")
+	earlier := s.Snapshot()
+	requireApproval(s, "secret/app/db")
+	later := s.Snapshot()
 	disable := s.Person("dave").Request(engine.Delete, "sys/mounts/secret", new(conclavev1.DisableMountRequest))
 	disable.Approval.Mode = approval.Wrap
-	out, err := s.do(disable)
+	out, err := s.Do(disable)
 	if err != nil {
 		t.Fatal(err)
 	}
 	held := out.(*conclavev1.WrapInfo)
 	s.Person("approver").JSON(engine.Write, "sys/approvals/"+held.Accessor+"/approve", "")
 	s.Must(engine.Write, "sys/wrapping/unwrap", &conclavev1.WrappingRequest{Token: held.Token})
-	s.op(engine.Write, "sys/mounts/secret", `{"type": "kv-v2"}`)
-	_, err = s.restoring(&snapshot.Request{Secret: "secret/app/db"}, earlier)
+	s.Op(engine.Write, "sys/mounts/secret", `{"type": "kv-v2"}`)
+	_, err = s.RestoreWith(&snapshot.Request{Secret: "secret/app/db"}, earlier)
 	needsApproval(t, "into another mount", err)
 
-	s.op(engine.Delete, "sys/mounts/secret", "")
-	if _, err := s.restore(earlier, false); err != nil {
+	s.Op(engine.Delete, "sys/mounts/secret", "")
+	if _, err := s.Restore(earlier, false); err != nil {
 		t.Fatal(err)
 	}
-	_, err = s.get("app/db")
+	_, err = s.Get("app/db")
 	needsApproval(t, "with its mount", err)
 
-	other := setUpCluster(t, "other").unseal()
-	if _, err := other.restore(later, false, s.init.Shares[:2]...); err != nil {
+	other := scenario.NewWithID(t, "other").Unseal()
+	if _, err := other.Restore(later, false, s.Init.Shares[:2]...); err != nil {
 		t.Fatal(err)
 	}
-	_, err = other.get("app/db")
+	_, err = other.Get("app/db")
 	needsApproval(t, "into a new cluster", err)
 }
 
 func TestApprovalKeepsAnExistingRotator(t *testing.T) {
 	t.Parallel()
-	s, k := setUpKeeper(t)
-	s.requireApproval("secret/key")
-	s.op(engine.Write, "sys/rotation/rotate/secret/key", "{}")
-	defer s.runJobs()()
+	s, k := scenario.NewWithRotator(t)
+	requireApproval(s, "secret/key")
+	s.Op(engine.Write, "sys/rotation/rotate/secret/key", "{}")
+	defer s.RunJobs()()
 	testwait.Eventually(t, func() error {
-		if !slices.Contains(k.received(), "test") {
-			return fmt.Errorf("the rotation waits: %v", s.why("key"))
+		if !slices.Contains(k.Received(), "test") {
+			return fmt.Errorf("the rotation waits: %v", s.RotationState("key"))
 		}
 		return nil
 	})
@@ -217,37 +212,37 @@ func TestApprovalKeepsAnExistingRotator(t *testing.T) {
 
 func TestBreakGlassNeverWaitsForApproval(t *testing.T) {
 	t.Parallel()
-	r := setUpResponse(t)
-	r.requireApproval("secret")
-	r.rotateByKeeper()
-	if got := r.finish(r.give(statement("environment=prod", order.Rotate))); got != "secret/ci/prod:done secret/web/prod:done" {
+	r := scenario.NewIncident(t)
+	requireApproval(r.Stage, "secret")
+	rotateByKeeper(r.Stage)
+	if got := r.Finish(r.Activate(scenario.Statement("environment=prod", order.Rotate))); got != "secret/ci/prod:done secret/web/prod:done" {
 		t.Errorf("got %s", got)
 	}
 }
 
 func TestBreakGlassVoidsApprovals(t *testing.T) {
 	t.Parallel()
-	r := setUpResponse(t)
-	r.requireApproval("secret")
+	r := scenario.NewIncident(t)
+	requireApproval(r.Stage, "secret")
 	request := r.Person("dave").Request(engine.Read, "secret/data/ci/prod", new(conclavev1.GetRequest))
 	request.Approval.Mode = approval.Wrap
-	out, err := r.do(request)
+	out, err := r.Do(request)
 	if err != nil {
 		t.Fatal(err)
 	}
 	held := out.(*conclavev1.WrapInfo)
 	r.Person("approver").JSON(engine.Write, "sys/approvals/"+held.Accessor+"/approve", "")
-	said := r.give(statement("entity=approver", order.Quarantine))
+	said := r.Activate(scenario.Statement("entity=approver", order.Quarantine))
 	r.Rejects(engine.Write, "sys/wrapping/unwrap", fmt.Sprintf(`{"token": %q}`, held.Token), "needs further approval")
-	if got := r.finish(said); !strings.Contains(got, "approver:") {
+	if got := r.Finish(said); !strings.Contains(got, "approver:") {
 		t.Errorf("the order missed the bound certificate: %s", got)
 	}
 }
 
 func TestApprovalsNeedAllNodesUpgraded(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	s.setFormat(2)
+	s := scenario.New(t).Unseal()
+	setFormat(s, 2)
 	s.Rejects(engine.Write, "sys/approval-requirements/secret", `{"approvers": ["bob"]}`, "upgrade")
 	rules := `path "a" { capabilities = ["read"] control_group { factor "f" { identity { group_names = ["g"] approvals = 1 } } } }`
 	s.Rejects(engine.Write, "sys/policies/acl/p", fmt.Sprintf(`{"policy": %q}`, rules), "upgrade")

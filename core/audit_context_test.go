@@ -6,6 +6,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/coretest"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
 )
 
@@ -17,7 +18,7 @@ func TestRecordsSayWhatCannotBeLookedUpLater(t *testing.T) {
 	app := *s
 	app.Operator, app.Bearer = nil, issued["token"].(string)
 	for _, path := range []string{"app", "app", "other"} {
-		_, _ = app.Do(app.Request(engine.Write, "secret/data/"+path, put(path, "value"))) // the records have the outcome
+		_, _ = app.Do(app.Request(engine.Write, "secret/data/"+path, scenario.Put(path, "value"))) // the records have the outcome
 	}
 	var got []string
 	_, err := audit.Read(s.AuditDir, func(r *audit.Record) error {

@@ -18,6 +18,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -27,44 +28,44 @@ import (
 // came to light after the commit. Clients then repeated what had taken effect.
 func TestAuditFailsAfterCommit(t *testing.T) {
 	t.Parallel()
-	write := func(s *stage) error {
-		_, err := s.do(s.request(engine.Write, "secret/data/app", put("app", "v")))
+	write := func(s *scenario.Stage) error {
+		_, err := s.Do(s.Request(engine.Write, "secret/data/app", scenario.Put("app", "v")))
 		return err
 	}
-	for name, call := range map[string]func(*stage) error{
-		"a write": func(s *stage) error {
-			s.node.before = func() { _ = s.AuditLog.Close() }
+	for name, call := range map[string]func(*scenario.Stage) error{
+		"a write": func(s *scenario.Stage) error {
+			s.Node.BeforeCommit = func() { _ = s.AuditLog.Close() }
 			return write(s)
 		},
-		"a read that spends a use of its token": func(s *stage) error {
-			s.must(engine.Write, "secret/data/app", put("app", "v"))
-			by := s.by(s.token(&conclavev1.CreateTokenRequest{NumUses: 2}).Token)
-			s.node.before = func() { _ = s.AuditLog.Close() }
-			_, err := by.lookup()
+		"a read that spends a use of its token": func(s *scenario.Stage) error {
+			s.Must(engine.Write, "secret/data/app", scenario.Put("app", "v"))
+			by := s.By(s.Token(&conclavev1.CreateTokenRequest{NumUses: 2}).Token)
+			s.Node.BeforeCommit = func() { _ = s.AuditLog.Close() }
+			_, err := by.Lookup()
 			return err
 		},
-		"a write whose outcome the leader does not tell": func(s *stage) error {
-			s.node.hung = make(chan struct{}, 1)
-			s.node.forwarded = func(context.Context, *peerv1.ForwardRequest) (*peerv1.ForwardResponse, error) {
+		"a write whose outcome the leader does not tell": func(s *scenario.Stage) error {
+			s.Node.Hung = make(chan struct{}, 1)
+			s.Node.OnForward = func(context.Context, *peerv1.ForwardRequest) (*peerv1.ForwardResponse, error) {
 				_ = s.AuditLog.Close()
 				return nil, fault.New(fault.Unknown, "the connection broke")
 			}
 			return write(s)
 		},
-		"the handover of keys to a node": func(s *stage) error {
-			s.node.before = func() { _ = s.AuditLog.Close() }
-			_, err := s.core.Handover(s.Context(), "n1", 1, &peerv1.HandoverRequest{Format: member.NewestFormat})
+		"the handover of keys to a node": func(s *scenario.Stage) error {
+			s.Node.BeforeCommit = func() { _ = s.AuditLog.Close() }
+			_, err := s.Core.Handover(s.Context(), "n1", 1, &peerv1.HandoverRequest{Format: member.NewestFormat})
 			return err
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if err := call(setUp(t).unseal()); !fault.Is(err, fault.Unknown) {
+			if err := call(scenario.New(t).Unseal()); !fault.Is(err, fault.Unknown) {
 				t.Errorf("it may have taken effect, and its error says that it has not: %v, %v", fault.KindOf(err), err)
 			}
 		})
 	}
 	t.Run("nothing was committed", func(t *testing.T) {
-		s := setUp(t).unseal()
+		s := scenario.New(t).Unseal()
 		_ = s.AuditLog.Close()
 		if err := write(s); !fault.Is(err, fault.Unavailable) {
 			t.Errorf("%v, %v", fault.KindOf(err), err)
@@ -76,12 +77,12 @@ func TestAuditFailsAfterCommit(t *testing.T) {
 // that spends a use of its token changes something, too (G5).
 func TestReadsThatChangeSomethingAreOnTheDisk(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	by := s.by(s.token(&conclavev1.CreateTokenRequest{NumUses: 20}).Token)
+	s := scenario.New(t).Unseal()
+	by := s.By(s.Token(&conclavev1.CreateTokenRequest{NumUses: 20}).Token)
 	ended, end := context.WithCancel(t.Context())
 	end()
 	for range 10 { // the log also syncs by itself now and then
-		if _, err := by.lookup(); err != nil {
+		if _, err := by.Lookup(); err != nil {
 			t.Fatal(err)
 		}
 		if err := s.AuditLog.Synced(ended, audit.Position(s.AuditLog.Head().Size)); err != nil {
@@ -94,28 +95,28 @@ func TestReadsThatChangeSomethingAreOnTheDisk(t *testing.T) {
 // nobody had put it on record.
 func TestStatusIsAudited(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal() // two calls
-	token := s.by(s.token(&conclavev1.CreateTokenRequest{}).Token)
+	s := scenario.New(t).Unseal() // two calls
+	token := s.By(s.Token(&conclavev1.CreateTokenRequest{}).Token)
 	token.Operator = nil
 	stranger := *token
 	stranger.Bearer = ""
-	for _, by := range []*stage{s, token, s.by("hvs.unknown"), &stranger} {
-		if _, err := s.core.Status(t.Context(), by.request(engine.Read, "sys/status", new(conclavev1.StatusRequest))); err != nil {
+	for _, by := range []*scenario.Stage{s, token, s.By("hvs.unknown"), &stranger} {
+		if _, err := s.Core.Status(t.Context(), by.Request(engine.Read, "sys/status", new(conclavev1.StatusRequest))); err != nil {
 			t.Fatal(err)
 		}
 	}
-	s.mustBeAudited(2 + 1 + 3) // strangers hear what a health check does, which is not on record
+	mustBeAudited(s, 2+1+3) // strangers hear what a health check does, which is not on record
 }
 
 // Only operators were told, so `conclave status` said "serving" to all others.
 func TestStatusTellsAnybodyOfAMissingLeader(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
+	s := scenario.New(t).Unseal()
 	s.Operator = nil
-	for _, s.node.leaderless = range []bool{false, true} {
-		out, err := s.core.Status(t.Context(), s.request(engine.Read, "sys/status", new(conclavev1.StatusRequest)))
-		if err != nil || out.Leaderless != s.node.leaderless || out.ClusterId != "" {
-			t.Errorf("without a leader: %v; the status is %v, %v", s.node.leaderless, out, err)
+	for _, s.Node.Leaderless = range []bool{false, true} {
+		out, err := s.Core.Status(t.Context(), s.Request(engine.Read, "sys/status", new(conclavev1.StatusRequest)))
+		if err != nil || out.Leaderless != s.Node.Leaderless || out.ClusterId != "" {
+			t.Errorf("without a leader: %v; the status is %v, %v", s.Node.Leaderless, out, err)
 		}
 	}
 }
@@ -123,13 +124,13 @@ func TestStatusTellsAnybodyOfAMissingLeader(t *testing.T) {
 // The leader's jobs changed the state without a word in the audit log.
 func TestDeletionsByJobsAreAudited(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
+	s := scenario.New(t).Unseal()
 	for range 3 {
-		s.token(&conclavev1.CreateTokenRequest{TtlSeconds: 60})
+		s.Token(&conclavev1.CreateTokenRequest{TtlSeconds: 60})
 	}
-	s.node.clock = s.node.clock.Add(time.Hour)
+	s.Node.Clock = s.Node.Clock.Add(time.Hour)
 	for range 2 { // of which the second finds nothing
-		if err := s.core.Sweep(t.Context(), "tidy"); err != nil {
+		if err := s.Core.Sweep(t.Context(), "tidy"); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -149,8 +150,8 @@ func TestDeletionsByJobsAreAudited(t *testing.T) {
 	}
 }
 
-// records returns what the audit log has of each request, by its id.
-func (s *stage) records() map[string][]audit.Kind {
+// auditRecords returns what the audit log has of each request, by its id.
+func auditRecords(s *scenario.Stage) map[string][]audit.Kind {
 	s.Helper()
 	kinds := map[string][]audit.Kind{}
 	report, err := audit.Read(s.AuditDir, func(r *audit.Record) error {
@@ -165,9 +166,9 @@ func (s *stage) records() map[string][]audit.Kind {
 	return kinds
 }
 
-func (s *stage) mustBeAudited(calls int) {
+func mustBeAudited(s *scenario.Stage, calls int) {
 	s.Helper()
-	records := s.records()
+	records := auditRecords(s)
 	if len(records) != calls {
 		s.Errorf("%d of %d calls are on record", len(records), calls)
 	}
@@ -180,12 +181,12 @@ func (s *stage) mustBeAudited(calls int) {
 
 func TestEveryCallIsAudited(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal() // two calls
-	s.must(engine.Write, "secret/data/app", put("app", "canary-value"))
-	_, _ = s.get("app")
-	_, _ = s.get("missing")
-	_, _ = s.do(s.request(engine.Read, "secret/data/../x", &conclavev1.GetRequest{}))
-	s.mustBeAudited(6)
+	s := scenario.New(t).Unseal() // two calls
+	s.Must(engine.Write, "secret/data/app", scenario.Put("app", "canary-value"))
+	_, _ = s.Get("app")
+	_, _ = s.Get("missing")
+	_, _ = s.Do(s.Request(engine.Read, "secret/data/../x", &conclavev1.GetRequest{}))
+	mustBeAudited(s, 6)
 	files, err := filepath.Glob(filepath.Join(s.AuditDir, "*"))
 	if err != nil || len(files) == 0 {
 		t.Fatal(files, err)
@@ -200,15 +201,15 @@ func TestEveryCallIsAudited(t *testing.T) {
 // Whatever was not denied counted as allowed, even if nobody had asked who calls.
 func TestDecisionsOnRecord(t *testing.T) {
 	t.Parallel()
-	s := setUp(t)
-	_, _ = s.get("sealed")
-	s.unseal()
-	s.must(engine.Write, "secret/data/app", put("app", "v"))
-	_, _ = s.get("missing")
-	_, _ = s.get("../malformed")
+	s := scenario.New(t)
+	_, _ = s.Get("sealed")
+	s.Unseal()
+	s.Must(engine.Write, "secret/data/app", scenario.Put("app", "v"))
+	_, _ = s.Get("missing")
+	_, _ = s.Get("../malformed")
 	stranger := *s
 	stranger.Operator = nil
-	_, _ = stranger.get("stranger")
+	_, _ = stranger.Get("stranger")
 	got := map[string]string{}
 	_, err := audit.Read(s.AuditDir, func(r *audit.Record) error {
 		got[strings.TrimPrefix(r.Path, "secret/data/")] = r.Decision
@@ -227,7 +228,7 @@ func TestDecisionsOnRecord(t *testing.T) {
 // request record ended with the caller's patience, and the call with it.
 func TestAbandonedCallsAreAudited(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
+	s := scenario.New(t).Unseal()
 	const calls = 2000
 	var wg sync.WaitGroup
 	for i := range calls {
@@ -235,30 +236,30 @@ func TestAbandonedCallsAreAudited(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Duration(i)*time.Microsecond)
 			defer cancel()
 			path := fmt.Sprint("app", i)
-			_, _, _ = s.core.Do(ctx, s.request(engine.Write, "secret/data/"+path, put(path, "v")))
+			_, _, _ = s.Core.Do(ctx, s.Request(engine.Write, "secret/data/"+path, scenario.Put(path, "v")))
 		})
 	}
 	wg.Wait()
-	s.mustBeAudited(2 + calls)
+	mustBeAudited(s, 2+calls)
 }
 
 // A request with an invalid path was rejected before its caller was looked up, and was recorded as
 // unauthenticated.
 func TestMalformedRequestsNameTheirCaller(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	team := s.tenant("team")
-	callers := map[string]*stage{
+	s := scenario.New(t).Unseal()
+	team := s.NewNamespace("team")
+	callers := map[string]*scenario.Stage{
 		"certificate":      s,
-		"token":            s.by(s.token(&conclavev1.CreateTokenRequest{}).Token),
-		"namespace token":  team.by(team.token(&conclavev1.CreateTokenRequest{Policies: []string{"default"}}).Token),
-		"an unknown token": s.by("hvs.unknown"),
+		"token":            s.By(s.Token(&conclavev1.CreateTokenRequest{}).Token),
+		"namespace token":  team.By(team.Token(&conclavev1.CreateTokenRequest{Policies: []string{"default"}}).Token),
+		"an unknown token": s.By("hvs.unknown"),
 	}
 	for name, by := range callers {
 		for suffix, path := range map[string]string{" valid": "secret/data/app", " invalid": "secret/data/app/"} {
-			r := by.request(engine.Read, path, new(conclavev1.GetRequest))
+			r := by.Request(engine.Read, path, new(conclavev1.GetRequest))
 			r.ID = name + suffix
-			if _, err := by.do(r); fault.Is(err, fault.Invalid) != (suffix == " invalid") {
+			if _, err := by.Do(r); fault.Is(err, fault.Invalid) != (suffix == " invalid") {
 				t.Fatalf("%s: %v", r.ID, err)
 			}
 		}

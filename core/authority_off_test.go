@@ -26,15 +26,15 @@ func TestAuthorityIsNeeded(t *testing.T) {
 		inject.Set()
 		w := emptyWorld(t, 0)
 		w.roles = map[string]string{"mal1": tt.manager, "mal2": tt.second}
-		_, id := w.login("staff", `{"name": "mal2"}`)
+		_, id := w.Login("staff", `{"name": "mal2"}`)
 		path := "identity/entity/id/" + id
-		w.op(engine.Write, path, tt.entity)
+		w.Op(engine.Write, path, tt.entity)
 		before := w.rights()
-		if _, err := w.as(w.tokens[0], engine.Write, path, tt.change); !fault.Is(err, fault.Denied) {
+		if _, err := w.As(w.tokens[0], engine.Write, path, tt.change); !fault.Is(err, fault.Denied) {
 			t.Errorf("with %s: %v", tt.rule, err)
 		}
 		inject.Set(tt.rule)
-		if _, err := w.as(w.tokens[0], engine.Write, path, tt.change); err != nil || len(w.rights()) <= len(before) {
+		if _, err := w.As(w.tokens[0], engine.Write, path, tt.change); err != nil || len(w.rights()) <= len(before) {
 			t.Errorf("without %s the readable paths were %v and are %v: %v", tt.rule, before, w.rights(), err)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -18,10 +19,10 @@ import (
 func TestNobodyIsGivenRoot(t *testing.T) {
 	t.Parallel()
 	s := people(t)
-	_, id := s.login("staff", `{"name": "alice"}`)
+	_, id := s.Login("staff", `{"name": "alice"}`)
 	for _, name := range []string{"root", "Root", "RooT", "ROOT", " root", "root ", "ro\u006ft", "../root", "a/../../root", "root\u200b", "ｒｏｏｔ"} {
 		for _, path := range []string{"identity/entity/id/" + id, "identity/entity", "identity/entity/name/x", "identity/group", "identity/group/name/x"} {
-			if _, err := s.as("", engine.Write, path, fmt.Sprintf(`{"policies": [%q]}`, name)); !fault.Is(err, fault.Invalid) {
+			if _, err := s.As("", engine.Write, path, fmt.Sprintf(`{"policies": [%q]}`, name)); !fault.Is(err, fault.Invalid) {
 				t.Errorf("%s takes the policy %q: %v", path, name, err)
 			}
 		}
@@ -32,18 +33,18 @@ func TestNobodyIsGivenRoot(t *testing.T) {
 func TestLimitedIdentityManager(t *testing.T) {
 	t.Parallel()
 	s := people(t)
-	s.policy("manager", `path "identity/*" { capabilities = ["create", "read", "update", "delete", "list"] }`)
-	s.policy("team", `path "secret/data/team/{{identity.entity.metadata.team}}" { capabilities = ["read"] }`)
-	token, me := s.login("staff", `{"name": "mallory", "policies": "manager,dev"}`)
-	_, admin := s.login("staff", `{"name": "admin"}`)
-	s.op(engine.Write, "identity/entity/id/"+admin, `{"name": "admin", "policies": "ops"}`)
-	ops := s.op(engine.Write, "identity/group/name/ops", `{"policies": "ops", "member_entity_ids": "`+admin+`"}`).text("id")
-	empty := s.op(engine.Write, "identity/group/name/empty", `{}`).text("id")
-	_, locked := s.login("staff", `{"name": "locked"}`)
-	s.op(engine.Write, "identity/entity/id/"+locked, `{"disabled": true}`)
-	_, plain := s.login("robots", `{"name": "plain"}`)
-	alias := s.op(engine.Read, "identity/entity/id/"+admin, "")["aliases"].([]any)[0].(map[string]any)["id"].(string)
-	staff, robots := s.accessor("staff"), s.accessor("robots")
+	s.Policy("manager", `path "identity/*" { capabilities = ["create", "read", "update", "delete", "list"] }`)
+	s.Policy("team", `path "secret/data/team/{{identity.entity.metadata.team}}" { capabilities = ["read"] }`)
+	token, me := s.Login("staff", `{"name": "mallory", "policies": "manager,dev"}`)
+	_, admin := s.Login("staff", `{"name": "admin"}`)
+	s.Op(engine.Write, "identity/entity/id/"+admin, `{"name": "admin", "policies": "ops"}`)
+	ops := s.Op(engine.Write, "identity/group/name/ops", `{"policies": "ops", "member_entity_ids": "`+admin+`"}`).Text("id")
+	empty := s.Op(engine.Write, "identity/group/name/empty", `{}`).Text("id")
+	_, locked := s.Login("staff", `{"name": "locked"}`)
+	s.Op(engine.Write, "identity/entity/id/"+locked, `{"disabled": true}`)
+	_, plain := s.Login("robots", `{"name": "plain"}`)
+	alias := s.Op(engine.Read, "identity/entity/id/"+admin, "")["aliases"].([]any)[0].(map[string]any)["id"].(string)
+	staff, robots := accessorOf(s, "staff"), accessorOf(s, "robots")
 
 	for _, tt := range []struct {
 		what, path, input string
@@ -74,15 +75,15 @@ func TestLimitedIdentityManager(t *testing.T) {
 		{"disabling", "identity/entity/id/" + plain, `{"disabled": true}`, engine.Write, true},
 		{"deletion of an empty group", "identity/group/id/" + empty, "", engine.Delete, true},
 	} {
-		if _, err := s.as(token, tt.verb, tt.path, tt.input); tt.ok != (err == nil) || !tt.ok && !fault.Is(err, fault.Denied) {
+		if _, err := s.As(token, tt.verb, tt.path, tt.input); tt.ok != (err == nil) || !tt.ok && !fault.Is(err, fault.Denied) {
 			t.Errorf("%s: %v", tt.what, err)
 		}
 	}
-	if s.reads(token, "ops/x") || s.reads(token, "team/ops") {
+	if s.CanRead(token, "ops/x") || s.CanRead(token, "team/ops") {
 		t.Error("the manager reads more than before")
 	}
-	s.policy("manager", `path "identity/*" { capabilities = ["create", "read", "update", "delete", "list", "sudo"] }`)
-	if _, err := s.as(token, engine.Write, "identity/entity/id/"+me, `{"policies": "ops"}`); err != nil || !s.reads(token, "ops/x") {
+	s.Policy("manager", `path "identity/*" { capabilities = ["create", "read", "update", "delete", "list", "sudo"] }`)
+	if _, err := s.As(token, engine.Write, "identity/entity/id/"+me, `{"policies": "ops"}`); err != nil || !s.CanRead(token, "ops/x") {
 		t.Errorf("with sudo: %v", err)
 	}
 }
@@ -91,16 +92,16 @@ func TestLimitedIdentityManager(t *testing.T) {
 func TestDisabledEntitiesKeepTheirNames(t *testing.T) {
 	t.Parallel()
 	s := people(t)
-	s.policy("manager", `path "identity/*" { capabilities = ["create", "read", "update", "delete", "list"] }`)
-	token, _ := s.login("staff", `{"name": "mallory", "policies": "manager"}`)
-	_, id := s.login("staff", `{"name": "alice"}`)
-	_, other := s.login("staff", `{"name": "bob"}`)
-	spare := s.op(engine.Write, "identity/entity", `{}`).text("id")
+	s.Policy("manager", `path "identity/*" { capabilities = ["create", "read", "update", "delete", "list"] }`)
+	token, _ := s.Login("staff", `{"name": "mallory", "policies": "manager"}`)
+	_, id := s.Login("staff", `{"name": "alice"}`)
+	_, other := s.Login("staff", `{"name": "bob"}`)
+	spare := s.Op(engine.Write, "identity/entity", `{}`).Text("id")
 	aliasOf := func(id string) string {
-		return s.op(engine.Read, "identity/entity/id/"+id, "")["aliases"].([]any)[0].(map[string]any)["id"].(string)
+		return s.Op(engine.Read, "identity/entity/id/"+id, "")["aliases"].([]any)[0].(map[string]any)["id"].(string)
 	}
 	alias, kept := aliasOf(id), aliasOf(other)
-	s.op(engine.Write, "identity/entity/id/"+id, `{"disabled": true}`)
+	s.Op(engine.Write, "identity/entity/id/"+id, `{"disabled": true}`)
 	for _, try := range []struct {
 		verb        engine.Verb
 		path, input string
@@ -113,10 +114,10 @@ func TestDisabledEntitiesKeepTheirNames(t *testing.T) {
 		{engine.Write, "identity/entity-alias/id/" + alias, `{"canonical_id": "` + spare + `"}`},
 		{engine.Write, "identity/entity/merge", `{"from_entity_ids": "` + id + `", "to_entity_id": "` + other + `", "conflicting_alias_ids_to_keep": "` + kept + `"}`},
 	} {
-		if _, err := s.as(token, try.verb, try.path, try.input); !fault.Is(err, fault.Denied) {
+		if _, err := s.As(token, try.verb, try.path, try.input); !fault.Is(err, fault.Denied) {
 			t.Errorf("%s %s %s: %v", try.verb, try.path, try.input, err)
 		}
-		if _, err := s.tryLogin("staff", `{"name": "alice"}`); !fault.Is(err, fault.Denied) {
+		if _, err := s.TryLogin("staff", `{"name": "alice"}`); !fault.Is(err, fault.Denied) {
 			t.Fatalf("after %s %s %s alice logs in: %v", try.verb, try.path, try.input, err)
 		}
 	}
@@ -126,19 +127,19 @@ func TestDisabledEntitiesKeepTheirNames(t *testing.T) {
 func TestNamesInPathsHaveOneSpelling(t *testing.T) {
 	t.Parallel()
 	s := people(t)
-	s.policy("desk", `path "identity/*" { capabilities = ["read", "update", "delete"] }
+	s.Policy("desk", `path "identity/*" { capabilities = ["read", "update", "delete"] }
 		path "identity/+/name/boss" { capabilities = ["deny"] }`)
 	for _, kind := range []string{"entity", "group"} {
-		s.op(engine.Write, "identity/"+kind, `{"name": "boss"}`)
-		desk, _ := s.login("staff", `{"name": "`+kind+`-desk", "policies": "desk"}`)
+		s.Op(engine.Write, "identity/"+kind, `{"name": "boss"}`)
+		desk, _ := s.Login("staff", `{"name": "`+kind+`-desk", "policies": "desk"}`)
 		for _, name := range []string{"boss", "BOSS", "Boss", "ｂｏｓｓ"} {
 			for _, verb := range []engine.Verb{engine.Read, engine.Write, engine.Delete} {
-				if _, err := s.as(desk, verb, "identity/"+kind+"/name/"+name, `{}`); err == nil {
+				if _, err := s.As(desk, verb, "identity/"+kind+"/name/"+name, `{}`); err == nil {
 					t.Errorf("%s %s %q", verb, kind, name)
 				}
 			}
 		}
-		if got := s.op(engine.Write, "identity/lookup/"+kind, `{"name": "BOSS"}`).text("name"); got != "boss" {
+		if got := s.Op(engine.Write, "identity/lookup/"+kind, `{"name": "BOSS"}`).Text("name"); got != "boss" {
 			t.Errorf("%s has become %q", kind, got)
 		}
 	}
@@ -148,7 +149,7 @@ func TestNamesInPathsHaveOneSpelling(t *testing.T) {
 func TestCallsNameNotTooManyEntities(t *testing.T) {
 	t.Parallel()
 	s := people(t)
-	_, id := s.login("staff", `{"name": "alice"}`)
+	_, id := s.Login("staff", `{"name": "alice"}`)
 	ids := make([]string, 5000)
 	for i := range ids {
 		ids[i] = state.NewID()
@@ -158,7 +159,7 @@ func TestCallsNameNotTooManyEntities(t *testing.T) {
 		"identity/entity/batch-delete": `{"entity_ids": "` + id + `,` + list + `"}`,
 		"identity/entity/merge":        `{"to_entity_id": "` + id + `", "from_entity_ids": "` + list + `"}`,
 	} {
-		if _, err := s.as("", engine.Write, path, input); !fault.Is(err, fault.Invalid) {
+		if _, err := s.As("", engine.Write, path, input); !fault.Is(err, fault.Invalid) {
 			t.Errorf("%s: %v", path, err)
 		}
 	}
@@ -167,7 +168,7 @@ func TestCallsNameNotTooManyEntities(t *testing.T) {
 // world is what callers can try to widen: a few accounts of theirs, others, and policies of all
 // kinds.
 type world struct {
-	*stage
+	*scenario.Stage
 	*rand.Rand
 	own    []string            // names of the callers' accounts
 	roles  map[string]string   // what the auth method gives to each account
@@ -188,13 +189,13 @@ func (w *world) rights() map[string]bool {
 	w.tokens = w.tokens[:0]
 	can := map[string]bool{}
 	for _, name := range w.own {
-		a, err := w.tryLogin("staff", fmt.Sprintf(`{"name": %q, "policies": %q, "member_group_ids": "ext,ops"}`, name, w.roles[name]))
+		a, err := w.TryLogin("staff", fmt.Sprintf(`{"name": %q, "policies": %q, "member_group_ids": "ext,ops"}`, name, w.roles[name]))
 		if err != nil {
 			continue // disabled
 		}
-		w.tokens = append(w.tokens, a.text("token"))
+		w.tokens = append(w.tokens, a.Text("token"))
 		for _, path := range worldPaths {
-			if w.reads(a.text("token"), path) {
+			if w.CanRead(a.Text("token"), path) {
 				can[path] = true
 			}
 		}
@@ -228,7 +229,7 @@ func (w *world) attempt() (verb engine.Verb, path, input string) {
 	case 4:
 		verb, path = engine.Write, w.pick("identity/entity-alias/id/"+alias, "identity/entity-alias")
 		field("name", w.pick("mal1", "mal2", "mal3", "alice", "bob"))
-		field("mount_accessor", w.accessor("staff"))
+		field("mount_accessor", accessorOf(w.Stage, "staff"))
 		field("canonical_id", entity)
 	case 5:
 		verb, path = engine.Write, "identity/entity/merge"
@@ -243,7 +244,7 @@ func (w *world) attempt() (verb engine.Verb, path, input string) {
 	case 8:
 		verb, path = engine.Write, w.pick("identity/group-alias/id/"+w.pick(w.ids["group-alias"]...), "identity/group-alias")
 		field("name", w.pick("ext", "ops", "others"))
-		field("mount_accessor", w.accessor("staff"))
+		field("mount_accessor", accessorOf(w.Stage, "staff"))
 		field("canonical_id", group)
 	case 9:
 		verb, path = engine.Delete, "identity/group-alias/id/"+w.pick(w.ids["group-alias"]...)
@@ -255,7 +256,7 @@ func (w *world) attempt() (verb engine.Verb, path, input string) {
 // makes the same calls each time.
 func (w *world) look() {
 	for _, kind := range []string{"entity", "group", "entity-alias", "group-alias"} {
-		listed := w.op(engine.List, "identity/"+kind+"/id", "").list("keys")
+		listed := listField(w.Op(engine.List, "identity/"+kind+"/id", ""), "keys")
 		ids := slices.DeleteFunc(w.ids[kind], func(id string) bool { return !slices.Contains(listed, id) })
 		for _, id := range listed {
 			if !slices.Contains(ids, id) {
@@ -269,14 +270,14 @@ func (w *world) look() {
 // emptyWorld has policies and no accounts. In some worlds policies have no templates, in which more
 // is allowed.
 func emptyWorld(t testing.TB, seed uint64) *world {
-	w := &world{stage: people(t), Rand: rand.New(rand.NewPCG(seed, 1)), own: []string{"mal1", "mal2", "mal3"}, ids: map[string][]string{}}
-	w.policy("manager", `path "identity/*" { capabilities = ["create", "read", "update", "delete", "list"] }`)
-	w.policy("wide", `path "secret/data/a/*" { capabilities = ["read"] } path "secret/data/b/*" { capabilities = ["read"] }`)
-	w.policy("narrow", `path "secret/data/a/b" { capabilities = ["list"] }`)
-	w.policy("no-b", `path "secret/data/b/*" { capabilities = ["deny"] }`)
+	w := &world{Stage: people(t), Rand: rand.New(rand.NewPCG(seed, 1)), own: []string{"mal1", "mal2", "mal3"}, ids: map[string][]string{}}
+	w.Policy("manager", `path "identity/*" { capabilities = ["create", "read", "update", "delete", "list"] }`)
+	w.Policy("wide", `path "secret/data/a/*" { capabilities = ["read"] } path "secret/data/b/*" { capabilities = ["read"] }`)
+	w.Policy("narrow", `path "secret/data/a/b" { capabilities = ["list"] }`)
+	w.Policy("no-b", `path "secret/data/b/*" { capabilities = ["deny"] }`)
 	if seed%3 == 0 {
-		w.policy("colour", `path "secret/data/{{identity.entity.metadata.colour}}" { capabilities = ["read"] }`)
-		w.policy("names", `path "secret/data/{{identity.entity.name}}" { capabilities = ["read"] }
+		w.Policy("colour", `path "secret/data/{{identity.entity.metadata.colour}}" { capabilities = ["read"] }`)
+		w.Policy("names", `path "secret/data/{{identity.entity.name}}" { capabilities = ["read"] }
 			path "secret/data/{{identity.groups.names.team.metadata.path}}" { capabilities = ["read"] }`)
 	}
 	return w
@@ -288,18 +289,18 @@ func newWorld(t testing.TB, seed uint64) *world {
 	all := []string{"wide", "narrow", "no-b", "colour", "names"}
 	w.roles = map[string]string{"mal1": "manager," + w.some(all), "mal2": w.some(all), "mal3": w.some(all)}
 	for _, name := range []string{"mal1", "mal2", "mal3", "alice", "bob"} {
-		_, id := w.login("staff", fmt.Sprintf(`{"name": %q}`, name))
-		w.op(engine.Write, "identity/entity/id/"+id, fmt.Sprintf(`{"policies": %q, "metadata": %q, "disabled": %t}`,
+		_, id := w.Login("staff", fmt.Sprintf(`{"name": %q}`, name))
+		w.Op(engine.Write, "identity/entity/id/"+id, fmt.Sprintf(`{"policies": %q, "metadata": %q, "disabled": %t}`,
 			w.some(all), w.pick("", "colour=red"), name == "mal2" && w.IntN(3) == 0))
 		w.look()
 	}
 	for _, name := range []string{"team", "other"} {
-		w.op(engine.Write, "identity/group/name/"+name, fmt.Sprintf(`{"policies": %q, "member_entity_ids": %q}`, w.some(all), w.some(w.ids["entity"][:4])))
+		w.Op(engine.Write, "identity/group/name/"+name, fmt.Sprintf(`{"policies": %q, "member_entity_ids": %q}`, w.some(all), w.some(w.ids["entity"][:4])))
 		w.look()
 	}
 	// Nobody has logged in as a member of this one yet.
-	external := w.op(engine.Write, "identity/group/name/external", fmt.Sprintf(`{"type": "external", "policies": %q}`, w.some(all))).text("id")
-	w.op(engine.Write, "identity/group-alias", fmt.Sprintf(`{"name": "ext", "mount_accessor": %q, "canonical_id": %q}`, w.accessor("staff"), external))
+	external := w.Op(engine.Write, "identity/group/name/external", fmt.Sprintf(`{"type": "external", "policies": %q}`, w.some(all))).Text("id")
+	w.Op(engine.Write, "identity/group-alias", fmt.Sprintf(`{"name": "ext", "mount_accessor": %q, "canonical_id": %q}`, accessorOf(w.Stage, "staff"), external))
 	return w
 }
 
@@ -312,7 +313,7 @@ func (w *world) widen() (done int, story string) {
 			break
 		}
 		verb, path, input := w.attempt()
-		if _, err := w.as(w.pick(w.tokens...), verb, path, input); err != nil {
+		if _, err := w.As(w.pick(w.tokens...), verb, path, input); err != nil {
 			continue
 		}
 		done++
@@ -350,24 +351,24 @@ func TestIdentityCallsWidenNothing(t *testing.T) {
 func TestPoliciesOfAnotherNamespace(t *testing.T) {
 	t.Parallel()
 	s := people(t)
-	s.must(engine.Write, "sys/namespaces/team", &conclavev1.CreateNamespaceRequest{})
+	s.Must(engine.Write, "sys/namespaces/team", &conclavev1.CreateNamespaceRequest{})
 	team := *s
 	team.Namespace = "team"
-	team.policy("dev", `path "*" { capabilities = ["read"] }`)
-	s.policy("maker", `path "team/auth/token/*" { capabilities = ["update"] } path "team/identity/*" { capabilities = ["update"] }`)
-	token, _ := s.login("staff", `{"name": "mallory", "policies": "dev,maker"}`)
+	team.Policy("dev", `path "*" { capabilities = ["read"] }`)
+	s.Policy("maker", `path "team/auth/token/*" { capabilities = ["update"] } path "team/identity/*" { capabilities = ["update"] }`)
+	token, _ := s.Login("staff", `{"name": "mallory", "policies": "dev,maker"}`)
 	for path, input := range map[string]string{
 		"auth/token/create": `{"policies": "dev"}`, "auth/token/create-orphan": `{"policies": "dev"}`, "identity/entity/name/x": `{"policies": "dev"}`,
 	} {
-		if _, err := team.as(token, engine.Write, path, input); !fault.Is(err, fault.Denied) {
+		if _, err := team.As(token, engine.Write, path, input); !fault.Is(err, fault.Denied) {
 			t.Errorf("%s: %v", path, err)
 		}
 	}
-	made, err := team.as("", engine.Write, "auth/token/create", `{"policies": "dev"}`)
+	made, err := team.As("", engine.Write, "auth/token/create", `{"policies": "dev"}`)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := team.as(made.text("token"), engine.Read, "auth/token/lookup-self", ""); err != nil {
+	if _, err := team.As(made.Text("token"), engine.Read, "auth/token/lookup-self", ""); err != nil {
 		t.Errorf("the token does not work: %v", err)
 	}
 }

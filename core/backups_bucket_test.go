@@ -10,6 +10,7 @@ import (
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/bucket"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -18,19 +19,19 @@ import (
 )
 
 // scheduleTo sets an hourly schedule that keeps one snapshot in a store. More are further fields.
-func (s *stage) scheduleTo(store *tests3.Store, more string) {
+func scheduleTo(s *scenario.Stage, store *tests3.Store, more string) {
 	s.Helper()
-	s.op(engine.Write, "sys/snapshots/schedule", fmt.Sprintf(
+	s.Op(engine.Write, "sys/snapshots/schedule", fmt.Sprintf(
 		`{"interval_seconds": 3600, "keep": 1, "endpoint": %q, "ca": %q, "region": %q, "bucket": %q, "access_key_id": %q, "secret_access_key": %q, "allow_loopback": true%s}`,
 		store.URL, store.CA, tests3.Region, tests3.Bucket, tests3.KeyID, tests3.SecretKey, more))
 }
 
 // hangUpload starts the backup job, and returns when its upload hangs.
-func hangUpload(t *testing.T) (s *stage, stop func(), ended <-chan struct{}) {
-	s = setUp(t).unseal()
+func hangUpload(t *testing.T) (s *scenario.Stage, stop func(), ended <-chan struct{}) {
+	s = scenario.New(t).Unseal()
 	store := tests3.Start(t, tests3.Settings{Hang: true})
-	s.scheduleTo(store, "")
-	stop, ended = s.runBackupJob()
+	scheduleTo(s, store, "")
+	stop, ended = runBackupJob(s)
 	testwait.Eventually(t, func() error {
 		if store.Hung() == 0 {
 			return errors.New("no upload has begun")
@@ -62,8 +63,8 @@ func TestNewScheduleCancelsHangingUpload(t *testing.T) {
 	t.Parallel()
 	s, stop, ended := hangUpload(t)
 	directory := t.TempDir()
-	s.schedule(directory, 1)
-	testwait.Within(t, beforeAnyTimeout, s.files(directory, 1, 0))
+	setSchedule(s, directory, 1)
+	testwait.Within(t, beforeAnyTimeout, backupFiles(s, directory, 1, 0))
 	stop()
 	<-ended
 }
@@ -71,19 +72,19 @@ func TestNewScheduleCancelsHangingUpload(t *testing.T) {
 // Parts had no checksum, so a bucket with a default retention rejected them.
 func TestBucketWithObjectLock(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	until := s.node.clock.Add(3 * time.Hour).Truncate(time.Second)
+	s := scenario.New(t).Unseal()
+	until := s.Node.Clock.Add(3 * time.Hour).Truncate(time.Second)
 	store := tests3.Start(t, tests3.Settings{LockedUntil: until})
-	s.scheduleTo(store, "")
-	s.backUp(0)
-	if names := s.backUp(time.Hour); len(names) != 2 || len(store.Versions()) != 2 {
+	scheduleTo(s, store, "")
+	backUp(s, 0)
+	if names := backUp(s, time.Hour); len(names) != 2 || len(store.Versions()) != 2 {
 		t.Fatalf("while the first snapshot is locked, the list has %v and the bucket %v", names, store.Versions())
 	}
-	if expires := s.archives()[1].Expires.AsTime(); !expires.Equal(until) {
+	if expires := listArchives(s)[1].Expires.AsTime(); !expires.Equal(until) {
 		t.Errorf("a snapshot that is locked until %v expires at %v", until, expires)
 	}
 	store.Change(func(b *tests3.Settings) { b.Now = until })
-	if names := s.backUp(2 * time.Hour); len(names) != 1 || !slices.Equal(store.Versions(), names) {
+	if names := backUp(s, 2*time.Hour); len(names) != 1 || !slices.Equal(store.Versions(), names) {
 		t.Errorf("after the lock, the list has %v and the bucket %v", names, store.Versions())
 	}
 }
@@ -91,46 +92,46 @@ func TestBucketWithObjectLock(t *testing.T) {
 // Retention only added delete markers, and reported snapshots as deleted that the bucket still had.
 func TestVersionedBucket(t *testing.T) {
 	t.Parallel()
-	s, store := setUp(t).unseal(), tests3.Start(t, tests3.Settings{Versioned: true})
-	s.scheduleTo(store, "")
-	s.backUp(0)
-	if names := s.backUp(time.Hour); len(names) != 1 || !slices.Equal(store.Versions(), names) {
+	s, store := scenario.New(t).Unseal(), tests3.Start(t, tests3.Settings{Versioned: true})
+	scheduleTo(s, store, "")
+	backUp(s, 0)
+	if names := backUp(s, time.Hour); len(names) != 1 || !slices.Equal(store.Versions(), names) {
 		t.Fatalf("the list has %v, and the bucket %v", names, store.Versions())
 	}
 
 	store.Change(func(b *tests3.Settings) { b.DenyVersions = true })
-	s.backUp(time.Hour)
-	names := s.backUp(time.Minute)
+	backUp(s, time.Hour)
+	names := backUp(s, time.Minute)
 	if len(names) != 2 || !slices.Equal(store.Versions(), []string{names[1], names[0], names[1] + " (marker)"}) {
 		t.Fatalf("without the permission to delete versions, the list has %v and the bucket %v", names, store.Versions())
 	}
-	if advice := strings.Join(s.backupStatus().Advice, ""); !strings.Contains(advice, "s3:DeleteObjectVersion") || s.archives()[1].Expires != nil {
-		t.Errorf("the advice is %q, and the list %v", advice, s.archives())
+	if advice := strings.Join(backupStatus(s).Advice, ""); !strings.Contains(advice, "s3:DeleteObjectVersion") || listArchives(s)[1].Expires != nil {
+		t.Errorf("the advice is %q, and the list %v", advice, listArchives(s))
 	}
 
 	store.Change(func(b *tests3.Settings) { b.DenyVersions = false })
-	if names := s.backUp(time.Minute); len(names) != 1 || !slices.Equal(store.Versions(), names) {
+	if names := backUp(s, time.Minute); len(names) != 1 || !slices.Equal(store.Versions(), names) {
 		t.Errorf("with the permission, the list has %v and the bucket %v", names, store.Versions())
 	}
 }
 
 func TestFetchWithTemporaryCredentials(t *testing.T) {
 	t.Parallel()
-	s, store := setUp(t).unseal(), tests3.Start(t, tests3.Settings{SessionToken: "temporary"})
-	s.scheduleTo(store, `, "session_token": "temporary"`)
-	name := s.backUp(0)[0]
-	if shown := s.backupStatus(); shown.Schedule.SessionToken != "" || len(shown.Advice) != 0 {
+	s, store := scenario.New(t).Unseal(), tests3.Start(t, tests3.Settings{SessionToken: "temporary"})
+	scheduleTo(s, store, `, "session_token": "temporary"`)
+	name := backUp(s, 0)[0]
+	if shown := backupStatus(s); shown.Schedule.SessionToken != "" || len(shown.Advice) != 0 {
 		t.Errorf("the schedule is shown as %v", shown)
 	}
-	link := s.must(engine.Read, "sys/snapshot/fetch", &conclavev1.FetchSnapshotRequest{Name: name}).(*conclavev1.FetchSnapshotResponse)
+	link := s.Must(engine.Read, "sys/snapshot/fetch", &conclavev1.FetchSnapshotRequest{Name: name}).(*conclavev1.FetchSnapshotResponse)
 	var snapshot bytes.Buffer
-	if err := bucket.Download(t.Context(), link, s.archives()[0].Size, &snapshot); err != nil {
+	if err := bucket.Download(t.Context(), link, listArchives(s)[0].Size, &snapshot); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := s.restore(snapshot.Bytes(), true); err != nil || !out.Own {
+	if out, err := s.Restore(snapshot.Bytes(), true); err != nil || !out.Own {
 		t.Errorf("the download verifies as %v, %v", out, err)
 	}
-	if _, err := s.as("", engine.Read, "sys/snapshot/fetch", `{"name": "other-object"}`); !fault.Is(err, fault.NotFound) {
+	if _, err := s.As("", engine.Read, "sys/snapshot/fetch", `{"name": "other-object"}`); !fault.Is(err, fault.NotFound) {
 		t.Errorf("an object that is not on the list: %v", err)
 	}
 }

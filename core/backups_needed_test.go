@@ -7,6 +7,7 @@ import (
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -14,8 +15,8 @@ import (
 // Vault's clients cannot pass without_backup, so they could not rotate a root password.
 func TestRotationWithoutAScheduleRaisesAnAlarm(t *testing.T) {
 	t.Parallel()
-	s, d := setUpSafe(t)
-	raised := s.alarms()
+	s, d := scenario.NewWithSafe(t)
+	raised := activeAlarms(s)
 	alarm := func(want bool) func() error {
 		return func() error {
 			raised.mu.Lock()
@@ -29,24 +30,24 @@ func TestRotationWithoutAScheduleRaisesAnAlarm(t *testing.T) {
 	expect := func(want bool) {
 		t.Helper()
 		clear(raised.now) // no job is running
-		s.passes(time.Second, alarm(want))
+		runJobsAfter(s, time.Second, alarm(want))
 	}
-	if _, err := s.as("", engine.Write, "safe/turn/saved", ""); !fault.Is(err, fault.Precondition) {
+	if _, err := s.As("", engine.Write, "safe/turn/saved", ""); !fault.Is(err, fault.Precondition) {
 		t.Errorf("over gRPC: %v", err)
 	}
 	expect(false)
 	for _, save := range []func(){
-		func() { s.archive() },
+		func() { s.Snapshot() },
 		func() {
-			s.schedule(t.TempDir(), 2)
-			s.passes(time.Hour, alarm(false))
+			setSchedule(s, t.TempDir(), 2)
+			runJobsAfter(s, time.Hour, alarm(false))
 		},
 	} {
-		before := d.code
-		r := s.request(engine.Write, "safe/turn/saved", new(conclavev1.CallRequest))
+		before := d.Code
+		r := s.Request(engine.Write, "safe/turn/saved", new(conclavev1.CallRequest))
 		r.Edge = "http"
-		results, _, err := s.core.Do(t.Context(), r)
-		if err != nil || results[0].Err != nil || d.code == before || !strings.Contains(strings.Join(results[0].Warnings, ""), "snapshot save") {
+		results, _, err := s.Core.Do(t.Context(), r)
+		if err != nil || results[0].Err != nil || d.Code == before || !strings.Contains(strings.Join(results[0].Warnings, ""), "snapshot save") {
 			t.Fatalf("over HTTP: %v, %v", results, err)
 		}
 		expect(true)

@@ -17,6 +17,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
@@ -26,7 +27,7 @@ import (
 
 // alarms has those of a node, by their keys.
 type alarms struct {
-	*alone
+	*scenario.Node
 	mu  sync.Mutex
 	now map[string]string
 }
@@ -43,37 +44,37 @@ func (a *alarms) text(key string) string {
 	return a.now[key]
 }
 
-func (s *stage) alarms() *alarms {
-	a := &alarms{alone: s.node, now: map[string]string{}}
-	s.core.Join(a)
+func activeAlarms(s *scenario.Stage) *alarms {
+	a := &alarms{Node: s.Node, now: map[string]string{}}
+	s.Core.Join(a)
 	return a
 }
 
-func (s *stage) schedule(directory string, keep int) {
+func setSchedule(s *scenario.Stage, directory string, keep int) {
 	s.Helper()
-	s.op(engine.Write, "sys/snapshots/schedule", fmt.Sprintf(`{"interval_seconds": 3600, "keep": %d, "directory": %q}`, keep, directory))
+	s.Op(engine.Write, "sys/snapshots/schedule", fmt.Sprintf(`{"interval_seconds": 3600, "keep": %d, "directory": %q}`, keep, directory))
 }
 
-func (s *stage) archives() []*conclavev1.BackupArchive {
-	return s.must(engine.Read, "sys/snapshots/archives", new(conclavev1.NamesRequest)).(*conclavev1.BackupArchives).Archives
+func listArchives(s *scenario.Stage) []*conclavev1.BackupArchive {
+	return s.Must(engine.Read, "sys/snapshots/archives", new(conclavev1.NamesRequest)).(*conclavev1.BackupArchives).Archives
 }
 
-// passes lets the jobs run at a time until a condition holds.
-func (s *stage) passes(after time.Duration, holds func() error) {
+// runJobsAfter lets the jobs run at a time until a condition holds.
+func runJobsAfter(s *scenario.Stage, after time.Duration, holds func() error) {
 	s.Helper()
-	s.node.clock = s.node.clock.Add(after)
-	defer s.runJobs()()
+	s.Node.Clock = s.Node.Clock.Add(after)
+	defer s.RunJobs()()
 	testwait.Eventually(s, holds)
 }
 
-// files wants the directory to have the archives on the list, and so many others.
-func (s *stage) files(directory string, n, others int) func() error {
+// backupFiles wants the directory to have the archives on the list, and so many others.
+func backupFiles(s *scenario.Stage, directory string, n, others int) func() error {
 	return func() error {
 		all, err := os.ReadDir(directory)
 		if err != nil {
 			return err
 		}
-		listed := s.archives()
+		listed := listArchives(s)
 		if len(listed) != n || len(all) != n+others {
 			return fmt.Errorf("%d archives are on the list, and the directory has %v", len(listed), all)
 		}
@@ -88,44 +89,44 @@ func (s *stage) files(directory string, n, others int) func() error {
 
 func TestScheduledArchives(t *testing.T) {
 	t.Parallel()
-	s, directory := setUp(t).unseal(), t.TempDir()
-	s.must(engine.Write, "secret/data/app/db", put("app/db", "one"))
+	s, directory := scenario.New(t).Unseal(), t.TempDir()
+	s.Must(engine.Write, "secret/data/app/db", scenario.Put("app/db", "one"))
 	foreign := "conclave-0123456789abcdef01234567-20200101T000000Z-1.archive"
 	if err := os.WriteFile(filepath.Join(directory, foreign), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	s.schedule(directory, 2)
+	setSchedule(s, directory, 2)
 	for i := range 4 {
-		s.passes(time.Hour, func() error {
-			if all := s.archives(); len(all) == 0 || all[0].Created.AsTime().Unix() != s.node.clock.Unix() {
+		runJobsAfter(s, time.Hour, func() error {
+			if all := listArchives(s); len(all) == 0 || all[0].Created.AsTime().Unix() != s.Node.Clock.Unix() {
 				return fmt.Errorf("after %d hours the list is %v", i+1, all)
 			}
-			return s.files(directory, min(i+1, 2), 1)()
+			return backupFiles(s, directory, min(i+1, 2), 1)()
 		})
 	}
-	archive, err := os.ReadFile(filepath.Join(directory, s.archives()[0].Name))
+	archive, err := os.ReadFile(filepath.Join(directory, listArchives(s)[0].Name))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if out, err := s.restore(archive, true, s.init.Shares...); err != nil || !out.Opened {
+	if out, err := s.Restore(archive, true, s.Init.Shares...); err != nil || !out.Opened {
 		t.Errorf("an archive of the schedule: %v, %v", out, err)
 	}
-	s.op(engine.Delete, "sys/snapshots/schedule", "")
-	if _, err := s.as("", engine.Read, "sys/snapshots/schedule", ""); !fault.Is(err, fault.NotFound) {
+	s.Op(engine.Delete, "sys/snapshots/schedule", "")
+	if _, err := s.As("", engine.Read, "sys/snapshots/schedule", ""); !fault.Is(err, fault.NotFound) {
 		t.Errorf("a deleted schedule: %v", err)
 	}
-	if err := s.files(directory, 2, 1)(); err != nil {
+	if err := backupFiles(s, directory, 2, 1)(); err != nil {
 		t.Error(err)
 	}
 }
 
 func TestScheduleThatFails(t *testing.T) {
 	t.Parallel()
-	s, directory := setUp(t).unseal(), filepath.Join(t.TempDir(), "missing")
-	a := s.alarms()
-	s.schedule(directory, 2)
-	s.passes(3*time.Hour, func() error {
-		status := s.must(engine.Read, "sys/snapshots/schedule", new(conclavev1.BackupRequest)).(*conclavev1.BackupStatus)
+	s, directory := scenario.New(t).Unseal(), filepath.Join(t.TempDir(), "missing")
+	a := activeAlarms(s)
+	setSchedule(s, directory, 2)
+	runJobsAfter(s, 3*time.Hour, func() error {
+		status := s.Must(engine.Read, "sys/snapshots/schedule", new(conclavev1.BackupRequest)).(*conclavev1.BackupStatus)
 		for _, text := range []string{a.text("backup"), status.Failure} {
 			if !strings.Contains(text, directory) || !strings.Contains(text, "no such file") {
 				return fmt.Errorf("it says %q", text)
@@ -139,29 +140,29 @@ func TestScheduleThatFails(t *testing.T) {
 	if err := os.Mkdir(directory, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	s.passes(time.Minute, func() error {
+	runJobsAfter(s, time.Minute, func() error {
 		if text := a.text("backup") + a.text("backup-age"); text != "" {
 			return fmt.Errorf("it still says %q", text)
 		}
-		return s.files(directory, 1, 0)()
+		return backupFiles(s, directory, 1, 0)()
 	})
 }
 
 // A receipt that is silent about archives would say that nobody can read the secrets any more.
 func TestReceiptNamesArchives(t *testing.T) {
 	t.Parallel()
-	s, directory := setUp(t).unseal(), t.TempDir()
-	s.schedule(directory, 3)
-	s.passes(0, s.files(directory, 1, 0)) // before the namespace
-	s.node.clock = s.node.clock.Add(time.Minute)
-	s.op(engine.Write, "sys/namespaces/team", "{}")
-	s.passes(time.Hour, s.files(directory, 2, 0))
-	receipt := s.must(engine.Delete, "sys/namespaces/team", new(conclavev1.EndNamespaceRequest)).(*conclavev1.DestructionReceipt)
+	s, directory := scenario.New(t).Unseal(), t.TempDir()
+	setSchedule(s, directory, 3)
+	runJobsAfter(s, 0, backupFiles(s, directory, 1, 0)) // before the namespace
+	s.Node.Clock = s.Node.Clock.Add(time.Minute)
+	s.Op(engine.Write, "sys/namespaces/team", "{}")
+	runJobsAfter(s, time.Hour, backupFiles(s, directory, 2, 0))
+	receipt := s.Must(engine.Delete, "sys/namespaces/team", new(conclavev1.EndNamespaceRequest)).(*conclavev1.DestructionReceipt)
 	statement := new(conclavev1.DestructionReceipt_Statement)
 	if err := proto.Unmarshal(receipt.Statement, statement); err != nil {
 		t.Fatal(err)
 	}
-	newest := s.archives()[0]
+	newest := listArchives(s)[0]
 	if len(statement.Archives) != 1 || !proto.Equal(statement.Archives[0], newest) {
 		t.Fatalf("the receipt names %v, and the archive is %v", statement.Archives, newest)
 	}
@@ -172,7 +173,7 @@ func TestReceiptNamesArchives(t *testing.T) {
 
 func TestSchedulesAreRefused(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
+	s := scenario.New(t).Unseal()
 	store := httptest.NewTLSServer(http.NotFoundHandler())
 	defer store.Close()
 	host := strings.TrimPrefix(store.URL, "https://")
@@ -193,12 +194,12 @@ func TestSchedulesAreRefused(t *testing.T) {
 		in("https://"+host, ""):                                                             "blocked",
 		in("https://"+host+"/b?c=d", `, "allow_loopback": true`):                            "endpoint",
 	} {
-		if _, err := s.as("", engine.Write, "sys/snapshots/schedule", input); !fault.Is(err, fault.Invalid) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "xyz") {
+		if _, err := s.As("", engine.Write, "sys/snapshots/schedule", input); !fault.Is(err, fault.Invalid) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "xyz") {
 			t.Errorf("%s: %v", input, err)
 		}
 	}
-	s.op(engine.Write, "sys/snapshots/schedule", in("https://"+host, `, "allow_loopback": true`))
-	text, err := json.Marshal(s.op(engine.Read, "sys/snapshots/schedule", ""))
+	s.Op(engine.Write, "sys/snapshots/schedule", in("https://"+host, `, "allow_loopback": true`))
+	text, err := json.Marshal(s.Op(engine.Read, "sys/snapshots/schedule", ""))
 	if err != nil || strings.Contains(string(text), "xyz") || !strings.Contains(string(text), host) {
 		t.Errorf("the schedule is shown as %s, %v", text, err)
 	}
@@ -208,15 +209,15 @@ func TestSchedulesAreRefused(t *testing.T) {
 // future. The schedule would wait for that time, without an alarm.
 func TestScheduleAfterTimeIsSetBack(t *testing.T) {
 	t.Parallel()
-	s, directory := setUp(t).unseal(), t.TempDir()
-	s.schedule(directory, 5)
-	s.passes(0, s.files(directory, 1, 0))
-	s.passes(-300*24*time.Hour, s.files(directory, 2, 0))
+	s, directory := scenario.New(t).Unseal(), t.TempDir()
+	setSchedule(s, directory, 5)
+	runJobsAfter(s, 0, backupFiles(s, directory, 1, 0))
+	runJobsAfter(s, -300*24*time.Hour, backupFiles(s, directory, 2, 0))
 }
 
 // severed is a node that does not lead any more and reaches nobody.
 type severed struct {
-	*alone
+	*scenario.Node
 	asked chan struct{}
 }
 
@@ -234,11 +235,11 @@ func (n *severed) View(ctx context.Context) (*fsm.State, time.Time, error) {
 // and deleted what they take for the newest archive.
 func TestSeveredNodeKeepsItsArchive(t *testing.T) {
 	t.Parallel()
-	s, directory := setUp(t).unseal(), t.TempDir()
-	s.schedule(directory, 1)
-	s.passes(0, s.files(directory, 1, 0))
-	name := s.archives()[0].Name
-	v, err := state.Unsealed(s.node.fsm.State())
+	s, directory := scenario.New(t).Unseal(), t.TempDir()
+	setSchedule(s, directory, 1)
+	runJobsAfter(s, 0, backupFiles(s, directory, 1, 0))
+	name := listArchives(s)[0].Name
+	v, err := state.Unsealed(s.Node.FSM.State())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -251,16 +252,16 @@ func TestSeveredNodeKeepsItsArchive(t *testing.T) {
 	if err := state.Write(tx, "core/backup", r, 0); err != nil {
 		t.Fatal(err)
 	}
-	if verdict, err := s.node.Propose(t.Context(), tx.Txn()); err != nil || !verdict.Committed() {
+	if verdict, err := s.Node.Propose(t.Context(), tx.Txn()); err != nil || !verdict.Committed() {
 		t.Fatal(err)
 	}
-	n := &severed{s.node, make(chan struct{})}
-	s.core.Join(n)
+	n := &severed{s.Node, make(chan struct{})}
+	s.Core.Join(n)
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		s.core.RunBackups(ctx)
+		s.Core.RunBackups(ctx)
 	}()
 	for range 2 { // the second time it is through with the first
 		select {

@@ -6,6 +6,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/auth/userpass"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -14,17 +15,17 @@ import (
 // its question alone, so the next operation of the batch took it for its own.
 func TestOperationsOfABatchLearnEachForItself(t *testing.T) {
 	t.Parallel()
-	s := setUp(t, userpass.WeakEngine()).unseal()
-	s.op(engine.Write, "sys/auth/userpass", `{"type": "userpass"}`)
+	s := scenario.New(t, userpass.WeakEngine()).Unseal()
+	s.Op(engine.Write, "sys/auth/userpass", `{"type": "userpass"}`)
 	passwords := map[string]string{"ann": "correct horse battery", "bob": "staple tractor violin"}
-	r := s.request(engine.Write, "auth/userpass/users/ann", &conclavev1.UserpassUser{Password: passwords["ann"]})
+	r := s.Request(engine.Write, "auth/userpass/users/ann", &conclavev1.UserpassUser{Password: passwords["ann"]})
 	r.Ops = append(r.Ops, core.Op{Verb: engine.Write, Path: "auth/userpass/users/bob", Input: &conclavev1.UserpassUser{Password: passwords["bob"]}})
-	if _, err := s.do(r); err != nil {
+	if _, err := s.Do(r); err != nil {
 		t.Fatal(fault.Detail(err))
 	}
 	for name := range passwords {
 		for owner, password := range passwords {
-			_, err := s.do(s.request(engine.Write, "auth/userpass/login/"+name, &conclavev1.UserpassLoginRequest{Password: password}))
+			_, err := s.Do(s.Request(engine.Write, "auth/userpass/login/"+name, &conclavev1.UserpassLoginRequest{Password: password}))
 			if (err == nil) != (name == owner) {
 				t.Errorf("%s with the password of %s: %v", name, owner, err)
 			}

@@ -7,6 +7,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/testsize"
@@ -14,14 +15,14 @@ import (
 
 // What core adds to a call, with a real audit log and without network or Raft.
 func BenchmarkDo(b *testing.B) {
-	s := setUp(b).unseal()
+	s := scenario.New(b).Unseal()
 	value := make([]byte, 256)
-	s.must(engine.Write, "secret/data/app/db", put("app/db", string(value)))
+	s.Must(engine.Write, "secret/data/app/db", scenario.Put("app/db", string(value)))
 	b.Run("read", func(b *testing.B) {
 		b.ReportAllocs()
 		b.RunParallel(func(pb *testing.PB) {
 			for pb.Next() {
-				s.must(engine.Read, "secret/data/app/db", &conclavev1.GetRequest{Path: "app/db"})
+				s.Must(engine.Read, "secret/data/app/db", &conclavev1.GetRequest{Path: "app/db"})
 			}
 		})
 	})
@@ -30,7 +31,7 @@ func BenchmarkDo(b *testing.B) {
 		b.RunParallel(func(pb *testing.PB) {
 			path := "app/" + state.NewID()
 			for pb.Next() {
-				s.must(engine.Write, "secret/data/"+path, put(path, string(value)))
+				s.Must(engine.Write, "secret/data/"+path, scenario.Put(path, string(value)))
 			}
 		})
 	})
@@ -39,25 +40,25 @@ func BenchmarkDo(b *testing.B) {
 // Who calls and whether they may, for an identity with 100 of 10,000 policies. The promise is 5
 // microseconds and 5 allocations.
 func BenchmarkJudge(b *testing.B) {
-	s := setUp(b).unseal()
+	s := scenario.New(b).Unseal()
 	var own []string
 	for i := range 10_000 {
 		name := fmt.Sprintf("p%d", i)
-		s.policy(name, fmt.Sprintf(`path "secret/data/team%d/*" { capabilities = ["read", "update"] }
+		s.Policy(name, fmt.Sprintf(`path "secret/data/team%d/*" { capabilities = ["read", "update"] }
 path "secret/data/+/shared%d" { capabilities = ["read"] }`, i, i))
 		if i%100 == 0 {
 			own = append(own, name)
 		}
 	}
-	token := s.token(&conclavev1.CreateTokenRequest{Policies: own})
-	batch := s.token(&conclavev1.CreateTokenRequest{Policies: own, Type: "batch"})
-	for name, caller := range map[string]*stage{"token": s.by(token.Token), "batch": s.by(batch.Token), "certificate": s} {
+	token := s.Token(&conclavev1.CreateTokenRequest{Policies: own})
+	batch := s.Token(&conclavev1.CreateTokenRequest{Policies: own, Type: "batch"})
+	for name, caller := range map[string]*scenario.Stage{"token": s.By(token.Token), "batch": s.By(batch.Token), "certificate": s} {
 		b.Run(name, func(b *testing.B) {
-			r := caller.request(engine.Read, "secret/data/team4200/db", &conclavev1.GetRequest{Path: "team4200/db"})
+			r := caller.Request(engine.Read, "secret/data/team4200/db", &conclavev1.GetRequest{Path: "team4200/db"})
 			b.ReportAllocs()
 			var j core.Judgement
 			for b.Loop() {
-				if err := s.core.Judge(b.Context(), &j, r, s.node.clock); err != nil {
+				if err := s.Core.Judge(b.Context(), &j, r, s.Node.Clock); err != nil {
 					b.Fatal(err)
 				}
 			}
@@ -70,21 +71,21 @@ path "secret/data/+/shared%d" { capabilities = ["read"] }`, i, i))
 func BenchmarkTokens(b *testing.B) {
 	const expiring = 100_000
 	tokens := testsize.Rounds(1_000_000, expiring)
-	s := setUp(b).unseal()
-	s.policy("service", `path "secret/data/service/*" { capabilities = ["read"] }`)
+	s := scenario.New(b).Unseal()
+	s.Policy("service", `path "secret/data/service/*" { capabilities = ["read"] }`)
 	for b.Loop() {
 		empty := liveHeap()
-		s.serviceTokens(tokens-expiring, 24*3600)
-		s.serviceTokens(expiring, 3600)
+		serviceTokens(s, tokens-expiring, 24*3600)
+		serviceTokens(s, expiring, 3600)
 		b.ReportMetric(float64(liveHeap()-empty)/float64(tokens), "B/token")
 
-		s.node.clock = s.node.clock.Add(time.Hour)
-		before, began := uint64(s.node.fsm.State().Len()), time.Now()
-		stop := s.runJobs()
+		s.Node.Clock = s.Node.Clock.Add(time.Hour)
+		before, began := uint64(s.Node.FSM.State().Len()), time.Now()
+		stop := s.RunJobs()
 		var longest time.Duration
-		for left := before; left > before-expiring+100; left = uint64(s.node.fsm.State().Len()) {
+		for left := before; left > before-expiring+100; left = uint64(s.Node.FSM.State().Len()) {
 			at := time.Now()
-			s.must(engine.Write, "secret/data/x", put("x", "v"))
+			s.Must(engine.Write, "secret/data/x", scenario.Put("x", "v"))
 			longest = max(longest, time.Since(at))
 		}
 		b.ReportMetric(float64(longest.Milliseconds()), "ms-longest-write")

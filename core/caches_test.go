@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/iam/awssession"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -51,25 +52,25 @@ func memory(of reflect.Value, name string, found map[string]reflect.Value, seen 
 	return found
 }
 
-func (s *stage) memory() map[string]reflect.Value {
-	return memory(reflect.ValueOf(s.core).Elem(), "", map[string]reflect.Value{}, map[part]bool{})
+func memoryOf(s *scenario.Stage) map[string]reflect.Value {
+	return memory(reflect.ValueOf(s.Core).Elem(), "", map[string]reflect.Value{}, map[part]bool{})
 }
 
 // useCaches makes calls for which a node works out all that it keeps.
-func (w *workload) useCaches(in *stage) {
+func (w *workload) useCaches(in *scenario.Stage) {
 	pair := w.ca.SPIFFE("spiffe://a.example/app")
-	in.policy("desk", `path "secret/data/*" { capabilities = ["read"] } path "identity/*" { capabilities = ["update"] }`)
-	token := in.must(engine.Write, "auth/token/create", &conclavev1.CreateTokenRequest{Policies: []string{"desk"}, NoParent: true}).(*conclavev1.LoginResponse).Token
-	in.op(engine.Write, "auth/token/lookup", `{"token": "`+token+`"}`)
-	in.op(engine.Write, "identity/entity", `{"name": "ann"}`)
-	if _, err := in.as(token, engine.Write, "identity/entity/name/ann", `{"metadata": {"a": "b"}}`); err != nil {
+	in.Policy("desk", `path "secret/data/*" { capabilities = ["read"] } path "identity/*" { capabilities = ["update"] }`)
+	token := in.Must(engine.Write, "auth/token/create", &conclavev1.CreateTokenRequest{Policies: []string{"desk"}, NoParent: true}).(*conclavev1.LoginResponse).Token
+	in.Op(engine.Write, "auth/token/lookup", `{"token": "`+token+`"}`)
+	in.Op(engine.Write, "identity/entity", `{"name": "ann"}`)
+	if _, err := in.As(token, engine.Write, "identity/entity/name/ann", `{"metadata": {"a": "b"}}`); err != nil {
 		w.Fatal(err)
 	}
-	r := in.request(engine.Read, "secret/data/k", new(conclavev1.GetRequest))
+	r := in.Request(engine.Read, "secret/data/k", new(conclavev1.GetRequest))
 	r.Certificate, r.Token = pair.Certificate, ""
-	_, _ = in.do(r)
-	w.core.ParseMountTable()
-	w.core.AWSSessions.RememberLogin(awssession.LoginID{}, token)
+	_, _ = in.Do(r)
+	w.Core.ParseMountTable()
+	w.Core.AWSSessions.RememberLogin(awssession.LoginID{}, token)
 }
 
 // Policies, quotas and the holders of certificates stayed in the memory of a sealed node, because
@@ -77,18 +78,18 @@ func (w *workload) useCaches(in *stage) {
 func TestCachesAreEmptyOnASealedNode(t *testing.T) {
 	t.Parallel()
 	w := newWorkload(t)
-	w.useCaches(w.stage)
-	for name, f := range w.memory() {
+	w.useCaches(w.Stage)
+	for name, f := range memoryOf(w.Stage) {
 		if strings.HasSuffix(name, ".entries") && f.Len() == 0 {
 			t.Errorf("%s is empty on an open node: let useCaches fill it", name)
 		}
 	}
 	ended, end := context.WithCancel(t.Context())
 	end()
-	if err := w.core.Run(ended); err != nil || !w.core.Sealed() { // a node that ends seals itself
-		t.Fatalf("sealed: %v, %v", w.core.Sealed(), err)
+	if err := w.Core.Run(ended); err != nil || !w.Core.Sealed() { // a node that ends seals itself
+		t.Fatalf("sealed: %v, %v", w.Core.Sealed(), err)
 	}
-	for name, f := range w.memory() {
+	for name, f := range memoryOf(w.Stage) {
 		if f.Len() > 0 {
 			t.Errorf("%s has %d entries on a sealed node", name, f.Len())
 		}
@@ -100,23 +101,23 @@ func TestCachesForgetASealedNamespace(t *testing.T) {
 	t.Parallel()
 	w := newWorkload(t)
 	w.Run()
-	team := w.tenant("team")
-	api := team.tenant("api")
+	team := w.NewNamespace("team")
+	api := team.NewNamespace("api")
 	ids := []string{}
-	for _, s := range []*stage{w.stage, team} {
+	for _, s := range []*scenario.Stage{w.Stage, team} {
 		path := map[string]string{"": "team", "team": "api"}[s.Namespace]
-		ids = append(ids, s.must(engine.Read, "sys/namespaces/"+path, new(conclavev1.NamespaceRequest)).(*conclavev1.Namespace).Id)
+		ids = append(ids, s.Must(engine.Read, "sys/namespaces/"+path, new(conclavev1.NamespaceRequest)).(*conclavev1.Namespace).Id)
 	}
-	for _, s := range []*stage{w.stage, team, api} {
+	for _, s := range []*scenario.Stage{w.Stage, team, api} {
 		w.useCaches(s)
 	}
-	if kept := w.core.Kept(); !slices.Contains(kept, ids[0]) || !slices.Contains(kept, ids[1]) {
+	if kept := w.Core.Kept(); !slices.Contains(kept, ids[0]) || !slices.Contains(kept, ids[1]) {
 		t.Fatalf("nothing is kept of open namespaces: %q", kept)
 	}
-	w.shares("team")
-	w.seal("team")
+	w.NamespaceShares("team")
+	w.SealNamespace("team")
 	testwait.Eventually(t, func() error {
-		if kept := w.core.Kept(); !slices.Equal(kept, []string{""}) {
+		if kept := w.Core.Kept(); !slices.Equal(kept, []string{""}) {
 			return fmt.Errorf("something is kept of the namespaces %q, and only the root namespace is open", kept)
 		}
 		return nil
@@ -126,24 +127,24 @@ func TestCachesForgetASealedNamespace(t *testing.T) {
 // Calls that were under way when the node was sealed had no keys any more, which nobody expected.
 func TestKeysLastAsLongAsTheirCalls(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	by := s.by(s.token(new(conclavev1.CreateTokenRequest)).Token)
+	s := scenario.New(t).Unseal()
+	by := s.By(s.Token(new(conclavev1.CreateTokenRequest)).Token)
 	ctx, end := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
-	go func() { ended <- s.core.Run(ctx) }()
-	s.node.view = func() {
+	go func() { ended <- s.Core.Run(ctx) }()
+	s.Node.OnView = func() {
 		end()
 		testwait.Eventually(t, func() error {
-			if !s.core.Sealed() {
+			if !s.Core.Sealed() {
 				return errors.New("the node is open")
 			}
 			return nil
 		})
-		if _, err := by.lookup(); !fault.Is(err, fault.Sealed) {
+		if _, err := by.Lookup(); !fault.Is(err, fault.Sealed) {
 			t.Errorf("a call that begins now: %v", err)
 		}
 	}
-	if _, err := by.lookup(); err != nil {
+	if _, err := by.Lookup(); err != nil {
 		t.Errorf("a call that was under way: %.300s", fault.Detail(err))
 	}
 	if err := <-ended; err != nil {

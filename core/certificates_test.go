@@ -5,26 +5,27 @@ import (
 	"testing"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 func TestRevokedCertificateIsRefused(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	out := s.must(engine.Write, "sys/certificates", &conclavev1.IssueCertificateRequest{
-		Name: "billing", Role: conclavev1.Role_ROLE_CLIENT, CertificateRequest: request(t),
+	s := scenario.New(t).Unseal()
+	out := s.Must(engine.Write, "sys/certificates", &conclavev1.IssueCertificateRequest{
+		Name: "billing", Role: conclavev1.Role_ROLE_CLIENT, CertificateRequest: scenario.CSR(t),
 		Grants: []*conclavev1.Grant{{Path: "secret/data/app/*", Capabilities: []string{"read", "write"}}},
 	}).(*conclavev1.IssueCertificateResponse)
 	client := *s
-	client.Operator = parse(t, out.Certificate)
+	client.Operator = scenario.ParseCertificate(t, out.Certificate)
 
-	client.must(engine.Write, "secret/data/app/db", put("app/db", "v"))
-	if _, err := client.do(client.request(engine.Write, "secret/data/other", put("other", "v"))); !fault.Is(err, fault.Denied) {
+	client.Must(engine.Write, "secret/data/app/db", scenario.Put("app/db", "v"))
+	if _, err := client.Do(client.Request(engine.Write, "secret/data/other", scenario.Put("other", "v"))); !fault.Is(err, fault.Denied) {
 		t.Fatalf("a client writes where it has no grant: %v", err)
 	}
-	s.must(engine.Delete, "sys/certificates/"+out.Serial, &conclavev1.RevokeCertificateRequest{Serial: out.Serial})
-	if _, err := client.get("app/db"); !fault.Is(err, fault.Unauthenticated) {
+	s.Must(engine.Delete, "sys/certificates/"+out.Serial, &conclavev1.RevokeCertificateRequest{Serial: out.Serial})
+	if _, err := client.Get("app/db"); !fault.Is(err, fault.Unauthenticated) {
 		t.Fatalf("a revoked certificate reads: %v", err)
 	}
 }
@@ -34,29 +35,29 @@ func TestRevokedCertificateIsRefused(t *testing.T) {
 // has root, too.
 func TestOnlyRootMakesOperatorsWhoMayDoEverything(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	s.policy("desk", `path "sys/certificates" { capabilities = ["update", "sudo"] }`)
-	desk := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"desk"}}).Token)
-	issue := func(by *stage, policies ...string) error {
-		_, err := by.do(by.request(engine.Write, "sys/certificates", &conclavev1.IssueCertificateRequest{
-			Name: "carol", Role: conclavev1.Role_ROLE_OPERATOR, CertificateRequest: request(t), Policies: policies,
+	s := scenario.New(t).Unseal()
+	s.Policy("desk", `path "sys/certificates" { capabilities = ["update", "sudo"] }`)
+	desk := s.By(s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"desk"}}).Token)
+	issue := func(by *scenario.Stage, policies ...string) error {
+		_, err := by.Do(by.Request(engine.Write, "sys/certificates", &conclavev1.IssueCertificateRequest{
+			Name: "carol", Role: conclavev1.Role_ROLE_OPERATOR, CertificateRequest: scenario.CSR(t), Policies: policies,
 		}))
 		return err
 	}
 	if err := issue(desk); !fault.Is(err, fault.Denied) {
 		t.Errorf("who may only issue certificates has made one for everything: %v", err)
 	}
-	if err := errors.Join(issue(desk, "desk"), issue(s), issue(s.by(s.init.RootToken))); err != nil {
+	if err := errors.Join(issue(desk, "desk"), issue(s), issue(s.By(s.Init.RootToken))); err != nil {
 		t.Error(err)
 	}
 }
 
 func TestGrantsThatNoPolicyTakes(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
+	s := scenario.New(t).Unseal()
 	for _, path := range []string{"secret/+*", "secret/{{x}}/a"} {
-		if _, err := s.do(s.request(engine.Write, "sys/certificates", &conclavev1.IssueCertificateRequest{
-			Name: "billing", Role: conclavev1.Role_ROLE_CLIENT, CertificateRequest: request(t),
+		if _, err := s.Do(s.Request(engine.Write, "sys/certificates", &conclavev1.IssueCertificateRequest{
+			Name: "billing", Role: conclavev1.Role_ROLE_CLIENT, CertificateRequest: scenario.CSR(t),
 			Grants: []*conclavev1.Grant{{Path: path, Capabilities: []string{"read"}}},
 		})); !fault.Is(err, fault.Invalid) {
 			t.Errorf("%s makes a certificate that never works: %v", path, err)
@@ -67,19 +68,19 @@ func TestGrantsThatNoPolicyTakes(t *testing.T) {
 // A write that was computed before its caller was revoked must not be committed after it.
 func TestRevocationOvertakesWrite(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	out := s.must(engine.Write, "sys/certificates", &conclavev1.IssueCertificateRequest{
-		Name: "late", Role: conclavev1.Role_ROLE_OPERATOR, CertificateRequest: request(t),
+	s := scenario.New(t).Unseal()
+	out := s.Must(engine.Write, "sys/certificates", &conclavev1.IssueCertificateRequest{
+		Name: "late", Role: conclavev1.Role_ROLE_OPERATOR, CertificateRequest: scenario.CSR(t),
 	}).(*conclavev1.IssueCertificateResponse)
 	late := *s
-	late.Operator = parse(t, out.Certificate)
-	s.node.before = func() {
-		s.must(engine.Delete, "sys/certificates/"+out.Serial, &conclavev1.RevokeCertificateRequest{Serial: out.Serial})
+	late.Operator = scenario.ParseCertificate(t, out.Certificate)
+	s.Node.BeforeCommit = func() {
+		s.Must(engine.Delete, "sys/certificates/"+out.Serial, &conclavev1.RevokeCertificateRequest{Serial: out.Serial})
 	}
-	if _, err := late.do(late.request(engine.Write, "secret/data/x", put("x", "v"))); !fault.Is(err, fault.Unauthenticated) {
+	if _, err := late.Do(late.Request(engine.Write, "secret/data/x", scenario.Put("x", "v"))); !fault.Is(err, fault.Unauthenticated) {
 		t.Fatalf("the write of a revoked caller: %v", err)
 	}
-	if _, err := s.get("x"); !fault.Is(err, fault.NotFound) {
+	if _, err := s.Get("x"); !fault.Is(err, fault.NotFound) {
 		t.Fatalf("the write has taken effect: %v", err)
 	}
 }
@@ -87,16 +88,16 @@ func TestRevocationOvertakesWrite(t *testing.T) {
 // A client's grant of * covered sys/ too, and with it the operators' certificates.
 func TestGrantOfEverythingDoesNotOperateTheCluster(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	out := s.must(engine.Write, "sys/certificates", &conclavev1.IssueCertificateRequest{
-		Name: "wide", Role: conclavev1.Role_ROLE_CLIENT, CertificateRequest: request(t),
+	s := scenario.New(t).Unseal()
+	out := s.Must(engine.Write, "sys/certificates", &conclavev1.IssueCertificateRequest{
+		Name: "wide", Role: conclavev1.Role_ROLE_CLIENT, CertificateRequest: scenario.CSR(t),
 		Grants: []*conclavev1.Grant{{Path: "*", Capabilities: []string{"write"}}},
 	}).(*conclavev1.IssueCertificateResponse)
 	wide := *s
-	wide.Operator = parse(t, out.Certificate)
-	wide.must(engine.Write, "secret/data/app", put("app", "v"))
-	_, err := wide.do(wide.request(engine.Write, "sys/certificates", &conclavev1.IssueCertificateRequest{
-		Name: "me", Role: conclavev1.Role_ROLE_OPERATOR, CertificateRequest: request(t),
+	wide.Operator = scenario.ParseCertificate(t, out.Certificate)
+	wide.Must(engine.Write, "secret/data/app", scenario.Put("app", "v"))
+	_, err := wide.Do(wide.Request(engine.Write, "sys/certificates", &conclavev1.IssueCertificateRequest{
+		Name: "me", Role: conclavev1.Role_ROLE_OPERATOR, CertificateRequest: scenario.CSR(t),
 	}))
 	if !fault.Is(err, fault.Denied) {
 		t.Fatalf("a client makes itself an operator: %v", err)

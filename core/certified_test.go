@@ -14,9 +14,9 @@ import (
 
 // certified logs in with a certificate alone.
 func (w *workload) certified(pair *testca.Pair) (entity string, err error) {
-	r := w.request(engine.Write, "auth/cert/login", new(conclavev1.CertLoginRequest))
+	r := w.Request(engine.Write, "auth/cert/login", new(conclavev1.CertLoginRequest))
 	r.Certificate, r.Remote = pair.Certificate, "10.0.0.1:1"
-	out, err := w.do(r)
+	out, err := w.Do(r)
 	if err != nil {
 		return "", err
 	}
@@ -36,7 +36,7 @@ func TestDisabledServiceRenewsItsCertificate(t *testing.T) {
 	if renewed, err := w.certified(pair.Again()); err != nil || renewed != first {
 		t.Errorf("with its next certificate the service is %s instead of %s, %v", renewed, first, err)
 	}
-	w.op(engine.Write, "identity/entity/id/"+first, `{"disabled": true}`)
+	w.Op(engine.Write, "identity/entity/id/"+first, `{"disabled": true}`)
 	if _, err := w.certified(pair.Again()); !fault.Is(err, fault.Denied) {
 		t.Errorf("the disabled service logs in: %v", err)
 	}
@@ -48,8 +48,8 @@ func TestEntityOfACertificateIsKept(t *testing.T) {
 	w := newWorkload(t)
 	pair := w.ca.Issue(x509.Certificate{DNSNames: []string{"billing.example"}})
 	sum := sha256.Sum256(pair.Certificate.Raw)
-	id := w.op(engine.Write, "identity/entity", `{"name": "billing"}`).text("id")
-	w.op(engine.Write, "identity/entity-alias", fmt.Sprintf(`{"name": "sha256:%x", "canonical_id": %q, "mount_accessor": %q}`, sum, id, w.accessor("cert")))
+	id := w.Op(engine.Write, "identity/entity", `{"name": "billing"}`).Text("id")
+	w.Op(engine.Write, "identity/entity-alias", fmt.Sprintf(`{"name": "sha256:%x", "canonical_id": %q, "mount_accessor": %q}`, sum, id, accessorOf(w.Stage, "cert")))
 	for _, shown := range []*testca.Pair{pair, pair.Again()} {
 		if got, err := w.certified(shown); err != nil || got != id {
 			t.Errorf("the entity is %s instead of %s, %v", got, id, err)
@@ -64,8 +64,8 @@ func TestStolenCertificateStaysOut(t *testing.T) {
 	w := newWorkload(t)
 	stolen := w.ca.Issue(x509.Certificate{DNSNames: []string{"billing.example"}})
 	sum := sha256.Sum256(stolen.Certificate.Raw)
-	id := w.op(engine.Write, "identity/entity", `{"name": "stolen", "disabled": true}`).text("id")
-	w.op(engine.Write, "identity/entity-alias", fmt.Sprintf(`{"name": "sha256:%x", "canonical_id": %q, "mount_accessor": %q}`, sum, id, w.accessor("cert")))
+	id := w.Op(engine.Write, "identity/entity", `{"name": "stolen", "disabled": true}`).Text("id")
+	w.Op(engine.Write, "identity/entity-alias", fmt.Sprintf(`{"name": "sha256:%x", "canonical_id": %q, "mount_accessor": %q}`, sum, id, accessorOf(w.Stage, "cert")))
 	if _, err := w.certified(stolen.Again()); err != nil {
 		t.Error(fault.Detail(err))
 	}

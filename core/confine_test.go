@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -17,10 +18,10 @@ import (
 func TestTokenWithoutThePolicyThatAllowsLess(t *testing.T) {
 	t.Parallel()
 	s := people(t)
-	s.policy("makes", `path "auth/token/create" { capabilities = ["update"] } path "auth/token/create-orphan" { capabilities = ["update"] }`)
-	s.policy("wide", `path "secret/data/*" { capabilities = ["create", "read", "update"] }`)
-	s.policy("all", `path "*" { capabilities = ["read"] } path "auth/token/*" { capabilities = ["read", "update"] }`)
-	s.policy("ops", `path "secret/data/ops/*" { capabilities = ["read"] }`)
+	s.Policy("makes", `path "auth/token/create" { capabilities = ["update"] } path "auth/token/create-orphan" { capabilities = ["update"] }`)
+	s.Policy("wide", `path "secret/data/*" { capabilities = ["create", "read", "update"] }`)
+	s.Policy("all", `path "*" { capabilities = ["read"] } path "auth/token/*" { capabilities = ["read", "update"] }`)
+	s.Policy("ops", `path "secret/data/ops/*" { capabilities = ["read"] }`)
 	for name, rules := range map[string]string{
 		"writes":   `path "secret/data/prod/*" { capabilities = ["create", "update"] }`,
 		"pinned":   `environment = "dev" path "secret/data/prod/*" { capabilities = ["create", "read", "update"] }`,
@@ -30,7 +31,7 @@ func TestTokenWithoutThePolicyThatAllowsLess(t *testing.T) {
 		"own":      `path "auth/token/renew-self" { capabilities = ["update"] max_wrapping_ttl = "1m" }`,
 		"more":     `path "secret/data/prod/*" { capabilities = ["create", "read", "update", "delete"] }`,
 	} {
-		s.policy(name, rules)
+		s.Policy(name, rules)
 	}
 	for _, tt := range []struct{ has, path, input, refused string }{
 		{"wide,writes", "create", `{"policies": "wide"}`, "policy writes"},
@@ -47,9 +48,9 @@ func TestTokenWithoutThePolicyThatAllowsLess(t *testing.T) {
 		{"wide,own", "create", `{"policies": "wide", "no_default_policy": true}`, ""},
 		{"wide,own", "create", `{"policies": "wide"}`, "policy own"},
 	} {
-		ann, id := s.login("staff", fmt.Sprintf(`{"name": "ann", "policies": "makes,%s"}`, tt.has))
-		s.op(engine.Write, "identity/entity/id/"+id, `{"metadata": {"team": "prod"}}`)
-		out, err := s.as(ann, engine.Write, "auth/token/"+tt.path, tt.input)
+		ann, id := s.Login("staff", fmt.Sprintf(`{"name": "ann", "policies": "makes,%s"}`, tt.has))
+		s.Op(engine.Write, "identity/entity/id/"+id, `{"metadata": {"team": "prod"}}`)
+		out, err := s.As(ann, engine.Write, "auth/token/"+tt.path, tt.input)
 		switch {
 		case tt.refused != "":
 			if !fault.Is(err, fault.Denied) || !strings.Contains(err.Error(), tt.refused) {
@@ -57,7 +58,7 @@ func TestTokenWithoutThePolicyThatAllowsLess(t *testing.T) {
 			}
 		case err != nil:
 			t.Errorf("who has %s makes no token by %s %s: %v", tt.has, tt.path, tt.input, fault.Detail(err))
-		case !s.reads(ann, "prod/db") && s.reads(out.text("token"), "prod/db"):
+		case !s.CanRead(ann, "prod/db") && s.CanRead(out.Text("token"), "prod/db"):
 			t.Errorf("who has %s may not read what their token from %s %s reads", tt.has, tt.path, tt.input)
 		}
 	}
@@ -68,23 +69,23 @@ func TestTokenWithoutThePolicyThatAllowsLess(t *testing.T) {
 func TestTokensStayUnderTheRulesForTheirEntity(t *testing.T) {
 	t.Parallel()
 	s := people(t)
-	team := s.tenant("team")
-	for _, at := range []*stage{s, team} {
-		at.policy("personal", `path "secret/data/*" { capabilities = ["read"] } path "secret/data/{{identity.entity.metadata.team}}/*" { capabilities = ["deny"] }`)
+	team := s.NewNamespace("team")
+	for _, at := range []*scenario.Stage{s, team} {
+		at.Policy("personal", `path "secret/data/*" { capabilities = ["read"] } path "secret/data/{{identity.entity.metadata.team}}/*" { capabilities = ["deny"] }`)
 	}
-	s.policy("boss", `path "auth/token/*" { capabilities = ["update", "sudo"] } path "team/auth/token/*" { capabilities = ["update", "sudo"] }`)
+	s.Policy("boss", `path "auth/token/*" { capabilities = ["update", "sudo"] } path "team/auth/token/*" { capabilities = ["update", "sudo"] }`)
 	for name, terms := range map[string]string{
 		"child": `{}`, "orphan": `{"orphan": true}`, "list": `{"orphan": true, "allowed_policies": "personal"}`, "batch": `{"orphan": true, "token_type": "batch"}`,
 		"alias": `{"allowed_entity_aliases": "robot"}`, "alias-list": `{"allowed_entity_aliases": "robot", "allowed_policies": "personal"}`,
 	} {
-		s.op(engine.Write, "auth/token/roles/"+name, terms)
+		s.Op(engine.Write, "auth/token/roles/"+name, terms)
 	}
-	ann, id := s.login("staff", `{"name": "ann", "policies": "boss,personal"}`)
-	s.op(engine.Write, "identity/entity/id/"+id, `{"metadata": {"team": "prod"}}`)
-	robot := s.op(engine.Write, "auth/token/create/alias", `{"entity_alias": "robot", "policies": "default"}`).text("entity_id")
-	s.op(engine.Write, "identity/entity/id/"+robot, `{"metadata": {"team": "prod"}}`)
+	ann, id := s.Login("staff", `{"name": "ann", "policies": "boss,personal"}`)
+	s.Op(engine.Write, "identity/entity/id/"+id, `{"metadata": {"team": "prod"}}`)
+	robot := s.Op(engine.Write, "auth/token/create/alias", `{"entity_alias": "robot", "policies": "default"}`).Text("entity_id")
+	s.Op(engine.Write, "identity/entity/id/"+robot, `{"metadata": {"team": "prod"}}`)
 	for _, tt := range []struct {
-		at          *stage
+		at          *scenario.Stage
 		path, input string
 		ok          bool
 	}{
@@ -104,27 +105,27 @@ func TestTokensStayUnderTheRulesForTheirEntity(t *testing.T) {
 		{team, "create-orphan", `{"policies": "personal"}`, false},
 		{team, "create-orphan", `{"policies": "default"}`, true},
 	} {
-		out, err := tt.at.as(ann, engine.Write, "auth/token/"+tt.path, tt.input)
+		out, err := tt.at.As(ann, engine.Write, "auth/token/"+tt.path, tt.input)
 		switch {
 		case tt.ok && err != nil:
 			t.Errorf("no token by %s %s: %v", tt.path, tt.input, fault.Detail(err))
 		case !tt.ok && (!fault.Is(err, fault.Denied) || !strings.Contains(err.Error(), "identity.entity.metadata.team")):
 			t.Errorf("a token by %s %s: %v", tt.path, tt.input, err)
-		case tt.ok && tt.at.reads(out.text("token"), "prod/db"):
+		case tt.ok && tt.at.CanRead(out.Text("token"), "prod/db"):
 			t.Errorf("a token by %s %s reads what its maker may not", tt.path, tt.input)
 		}
 	}
-	s.op(engine.Write, "auth/token/create", `{"policies": "personal"}`) // who has no entity loses none
+	s.Op(engine.Write, "auth/token/create", `{"policies": "personal"}`) // who has no entity loses none
 }
 
 // Roles of auth methods take a single address as a network, and tokens and their roles refused it.
 func TestTokensTakeSingleAddresses(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
+	s := scenario.New(t).Unseal()
 	for _, tt := range []struct{ asked, want string }{
 		{"10.1.2.3", "10.1.2.3/32"}, {"::ffff:10.1.2.3", "10.1.2.3/32"}, {"2001:db8::1", "2001:db8::1/128"}, {"10.1.0.0/16", "10.1.0.0/16"}, {"10.1.2", ""}, {"host", ""},
 	} {
-		_, err := s.as("", engine.Write, "auth/token/roles/web", fmt.Sprintf(`{"token_bound_cidrs": %q}`, tt.asked))
+		_, err := s.As("", engine.Write, "auth/token/roles/web", fmt.Sprintf(`{"token_bound_cidrs": %q}`, tt.asked))
 		if (err == nil) != (tt.want != "") || err != nil && !fault.Is(err, fault.Invalid) {
 			t.Errorf("a role for %s: %v", tt.asked, err)
 		}
@@ -132,7 +133,7 @@ func TestTokensTakeSingleAddresses(t *testing.T) {
 			if path != "create" && tt.want == "" {
 				continue
 			}
-			out, err := s.as("", engine.Write, "auth/token/"+path, in)
+			out, err := s.As("", engine.Write, "auth/token/"+path, in)
 			if tt.want == "" {
 				if !fault.Is(err, fault.Invalid) {
 					t.Errorf("a token for %s: %v", tt.asked, err)
@@ -143,14 +144,14 @@ func TestTokensTakeSingleAddresses(t *testing.T) {
 				t.Errorf("a token for %s by %s: %v", tt.asked, path, err)
 				continue
 			}
-			got := s.op(engine.Write, "auth/token/lookup", fmt.Sprintf(`{"token": %q}`, out.text("token")))
-			if got.list("bound_cidrs")[0] != tt.want {
-				t.Errorf("a token for %s by %s is for %v", tt.asked, path, got.list("bound_cidrs"))
+			got := s.Op(engine.Write, "auth/token/lookup", fmt.Sprintf(`{"token": %q}`, out.Text("token")))
+			if listField(got, "bound_cidrs")[0] != tt.want {
+				t.Errorf("a token for %s by %s is for %v", tt.asked, path, listField(got, "bound_cidrs"))
 			}
 			for remote, inside := range map[string]bool{strings.TrimSuffix(strings.TrimPrefix(tt.asked, "::ffff:"), "/16"): true, "10.9.9.9": false} {
-				r := s.by(out.text("token")).request(engine.Read, "auth/token/lookup-self", new(conclavev1.LookupTokenRequest))
+				r := s.By(out.Text("token")).Request(engine.Read, "auth/token/lookup-self", new(conclavev1.LookupTokenRequest))
 				r.Remote = net.JoinHostPort(remote, "1")
-				if _, err := s.do(r); inside && err != nil || !inside && !fault.Is(err, fault.Denied) {
+				if _, err := s.Do(r); inside && err != nil || !inside && !fault.Is(err, fault.Denied) {
 					t.Errorf("a token for %s from %s: %v", tt.asked, remote, err)
 				}
 			}

@@ -3,6 +3,7 @@ package core_test
 import (
 	"testing"
 
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -11,11 +12,11 @@ import (
 // what a deletion is for, and clients of Vault heard that it had succeeded.
 func TestWhatCannotBeDeletedIsRefused(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	s.op(engine.Write, "sys/auth/approle", `{"type": "approle"}`)
-	s.op(engine.Write, "sys/auth/cert", `{"type": "cert"}`)
+	s := scenario.New(t).Unseal()
+	s.Op(engine.Write, "sys/auth/approle", `{"type": "approle"}`)
+	s.Op(engine.Write, "sys/auth/cert", `{"type": "cert"}`)
 	const text = `path "x" { capabilities = ["read"] }`
-	s.policy("default", text)
+	s.Policy("default", text)
 	for path, want := range map[string]fault.Kind{
 		"sys/policies/acl/default": fault.Invalid,
 		"sys/policies/acl/root":    fault.Invalid,
@@ -39,11 +40,11 @@ func TestWhatCannotBeDeletedIsRefused(t *testing.T) {
 		"sys/mounts/gone":       fault.NotFound,
 		"sys/namespaces/gone":   fault.NotFound,
 	} {
-		if _, err := s.as(s.init.RootToken, engine.Delete, path, ""); !fault.Is(err, want) {
+		if _, err := s.As(s.Init.RootToken, engine.Delete, path, ""); !fault.Is(err, want) {
 			t.Errorf("the deletion of %s: %v", path, err)
 		}
 	}
-	if got := s.op(engine.Read, "sys/policies/acl/default", "").text("policy"); got != text {
+	if got := s.Op(engine.Read, "sys/policies/acl/default", "").Text("policy"); got != text {
 		t.Errorf("the policy default is reset to %q", got)
 	}
 }

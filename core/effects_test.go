@@ -12,6 +12,8 @@ import (
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/coretest"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
@@ -124,78 +126,63 @@ func (b *bank) compare(_ *engine.Call, leased map[string]bool) (func(context.Con
 	}, nil
 }
 
-func setUpBank(t *testing.T) (*stage, *bank) {
+func setUpBank(t *testing.T) (*scenario.Stage, *bank) {
 	b := &bank{accounts: map[string]string{}}
-	s := setUp(t, b.engine()).unseal()
-	s.op(engine.Write, "sys/mounts/bank", `{"type": "bank"}`)
+	s := scenario.New(t, b.engine()).Unseal()
+	s.Op(engine.Write, "sys/mounts/bank", `{"type": "bank"}`)
 	return s, b
 }
 
-// open opens an account with an idempotency key, and returns the lease on it.
-func (s *stage) open(key string) (*conclavev1.Leased, error) {
-	r := s.request(engine.Read, "bank/creds/app", new(conclavev1.Nothing))
+// openAccount opens an account with an idempotency key, and returns the lease on it.
+func openAccount(s *scenario.Stage, key string) (*conclavev1.Leased, error) {
+	r := s.Request(engine.Read, "bank/creds/app", new(conclavev1.Nothing))
 	r.IdempotencyKey = key
-	out, err := s.do(r)
+	out, err := s.Do(r)
 	if err != nil {
 		return nil, err
 	}
 	return out.(*conclavev1.Leased), nil
 }
 
-func (s *stage) opens(key string) func() error {
-	return func() error { _, err := s.open(key); return err }
+func opens(s *scenario.Stage, key string) func() error {
+	return func() error { _, err := openAccount(s, key); return err }
 }
 
-// settled waits until the leader's jobs have made the bank agree with n leases.
-func (s *stage) settled(b *bank, n int) {
+// awaitSettled waits until the leader's jobs have made the bank agree with n leases.
+func awaitSettled(s *scenario.Stage, b *bank, n int) {
 	s.Helper()
-	stop := s.runJobs()
+	stop := s.RunJobs()
 	defer stop()
 	testwait.Eventually(s, func() error {
-		return errors.Join(b.has(n), s.hasBelow("core/intents/", 0), s.hasBelow("core/leases/", n))
+		return errors.Join(b.has(n), s.HasBelow("core/intents/", 0), s.HasBelow("core/leases/", n))
 	})
-}
-
-func (s *stage) hasBelow(prefix string, n int) error {
-	v, ok := state.From(s.node.fsm.State())
-	if !ok {
-		return errors.New("sealed")
-	}
-	found := 0
-	for range v.Scan(prefix, "") {
-		found++
-	}
-	if found != n {
-		return fmt.Errorf("%d records below %s, not %d", found, prefix, n)
-	}
-	return nil
 }
 
 func TestLeaseOnAnAccount(t *testing.T) {
 	t.Parallel()
 	s, b := setUpBank(t)
-	l, err := s.open("")
+	l, err := openAccount(s, "")
 	if err != nil {
 		t.Fatal(fault.Detail(err))
 	}
-	if err := errors.Join(b.has(1), s.hasBelow("core/intents/", 0), s.hasBelow("core/leases/", 1)); err != nil {
+	if err := errors.Join(b.has(1), s.HasBelow("core/intents/", 0), s.HasBelow("core/leases/", 1)); err != nil {
 		t.Fatal(err)
 	}
 	if l.Lease.Ttl != 3600 || !l.Lease.Renewable {
 		t.Errorf("the lease is %v", l.Lease)
 	}
-	s.op(engine.Write, "sys/leases/renew", fmt.Sprintf(`{"lease_id": %q, "increment": "2h"}`, l.Lease.Id))
-	if ttl := s.op(engine.Write, "sys/leases/lookup", fmt.Sprintf(`{"lease_id": %q}`, l.Lease.Id))["ttl"]; ttl != 7200.0 {
+	s.Op(engine.Write, "sys/leases/renew", fmt.Sprintf(`{"lease_id": %q, "increment": "2h"}`, l.Lease.Id))
+	if ttl := s.Op(engine.Write, "sys/leases/lookup", fmt.Sprintf(`{"lease_id": %q}`, l.Lease.Id))["ttl"]; ttl != 7200.0 {
 		t.Errorf("renewed for 2 hours, it lasts %v", ttl)
 	}
 	// Nobody knows the path of a lease at first. Above the mounts there was nothing.
 	for at, want := range map[string]string{"": "[bank/]", "/bank": "[creds/]", "/bank/creds": "[app/]", "/ban": "[]"} {
-		if keys := fmt.Sprint(s.op(engine.List, "sys/leases/lookup"+at, "")["keys"]); keys != want {
+		if keys := fmt.Sprint(s.Op(engine.List, "sys/leases/lookup"+at, "")["keys"]); keys != want {
 			t.Errorf("leases below %q: %s, want %s", at, keys, want)
 		}
 	}
-	s.op(engine.Write, "sys/leases/revoke", fmt.Sprintf(`{"lease_id": %q}`, l.Lease.Id))
-	if err := errors.Join(b.has(0), s.hasBelow("core/intents/", 0), s.hasBelow("core/leases/", 0)); err != nil {
+	s.Op(engine.Write, "sys/leases/revoke", fmt.Sprintf(`{"lease_id": %q}`, l.Lease.Id))
+	if err := errors.Join(b.has(0), s.HasBelow("core/intents/", 0), s.HasBelow("core/leases/", 0)); err != nil {
 		t.Error(err)
 	}
 	if b.changes != 2 {
@@ -206,20 +193,20 @@ func TestLeaseOnAnAccount(t *testing.T) {
 // A lease ends with its time, and with the token that asked for it.
 func TestLeasesEnd(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	coretest.InVirtualTime(t, func(t *testing.T) {
 		s, b := setUpBank(t)
-		if _, err := s.open(""); err != nil {
+		if _, err := openAccount(s, ""); err != nil {
 			t.Fatal(err)
 		}
-		token := s.must(engine.Write, "auth/token/create", new(conclavev1.CreateTokenRequest)).(*conclavev1.LoginResponse)
-		if _, err := s.as(token.Token, engine.Read, "bank/creds/app", ""); err != nil {
+		token := s.Must(engine.Write, "auth/token/create", new(conclavev1.CreateTokenRequest)).(*conclavev1.LoginResponse)
+		if _, err := s.As(token.Token, engine.Read, "bank/creds/app", ""); err != nil {
 			t.Fatal(err)
 		}
-		s.settled(b, 2)
-		s.must(engine.Write, "auth/token/revoke", &conclavev1.RevokeTokenRequest{Token: token.Token})
-		s.settled(b, 1)
-		s.node.clock = s.node.clock.Add(2 * time.Hour)
-		s.settled(b, 0)
+		awaitSettled(s, b, 2)
+		s.Must(engine.Write, "auth/token/revoke", &conclavev1.RevokeTokenRequest{Token: token.Token})
+		awaitSettled(s, b, 1)
+		s.Node.Clock = s.Node.Clock.Add(2 * time.Hour)
+		awaitSettled(s, b, 0)
 	})
 }
 
@@ -229,23 +216,23 @@ func TestLeasesOfCallersWithoutARecord(t *testing.T) {
 	t.Parallel()
 	b := &bank{accounts: map[string]string{}}
 	s := newWorkload(t, b.engine())
-	s.op(engine.Write, "sys/mounts/bank", `{"type": "bank"}`)
-	s.op(engine.Write, "sys/policies/acl/bank", `{"policy": "path \"bank/*\" { capabilities = [\"read\"] }"}`)
-	batch := s.must(engine.Write, "auth/token/create", &conclavev1.CreateTokenRequest{Type: "batch", Policies: []string{"bank"}, TtlSeconds: 60}).(*conclavev1.LoginResponse)
-	if _, err := s.as(batch.Token, engine.Read, "bank/creds/app", ""); err != nil {
+	s.Op(engine.Write, "sys/mounts/bank", `{"type": "bank"}`)
+	s.Op(engine.Write, "sys/policies/acl/bank", `{"policy": "path \"bank/*\" { capabilities = [\"read\"] }"}`)
+	batch := s.Must(engine.Write, "auth/token/create", &conclavev1.CreateTokenRequest{Type: "batch", Policies: []string{"bank"}, TtlSeconds: 60}).(*conclavev1.LoginResponse)
+	if _, err := s.As(batch.Token, engine.Read, "bank/creds/app", ""); err != nil {
 		t.Fatal(fault.Detail(err))
 	}
-	s.must(engine.Write, "auth/cert/certs/bank", &conclavev1.CertRole{Certificate: s.ca.PEM(), TokenPolicies: []string{"bank"}})
+	s.Must(engine.Write, "auth/cert/certs/bank", &conclavev1.CertRole{Certificate: s.ca.PEM(), TokenPolicies: []string{"bank"}})
 	r := s.callers()["cert"](engine.Read, "bank/creds/app", new(conclavev1.Nothing))
 	r.Role = "bank"
-	if _, err := s.do(r); err != nil {
+	if _, err := s.Do(r); err != nil {
 		t.Fatal(fault.Detail(err))
 	}
-	s.settled(b, 2)
-	s.must(engine.Delete, "auth/cert/certs/bank", new(conclavev1.CertRequest))
-	s.settled(b, 1)
-	s.node.clock = s.node.clock.Add(2 * time.Minute)
-	s.settled(b, 0)
+	awaitSettled(s.Stage, b, 2)
+	s.Must(engine.Delete, "auth/cert/certs/bank", new(conclavev1.CertRequest))
+	awaitSettled(s.Stage, b, 1)
+	s.Node.Clock = s.Node.Clock.Add(2 * time.Minute)
+	awaitSettled(s.Stage, b, 0)
 }
 
 // A target that fails, or answers too late, leaves neither a lease nor an account. The caller was
@@ -260,17 +247,17 @@ func TestFailedCreationIsUndone(t *testing.T) {
 		}
 		return nil
 	}
-	if _, err := s.open(""); !fault.Is(err, fault.Precondition) {
+	if _, err := openAccount(s, ""); !fault.Is(err, fault.Precondition) {
 		t.Fatalf("the target has failed, and the caller hears %v", err)
 	} else if strings.Contains(err.Error(), "internal") || !strings.Contains(s.Logged.String(), "no answer in time") {
 		t.Errorf("the caller hears %q, and the log has %q", err, s.Logged.String())
 	}
-	if err := s.hasBelow("core/leases/", 0); err != nil {
+	if err := s.HasBelow("core/leases/", 0); err != nil {
 		t.Error(err)
 	}
 	delete(b.accounts, "late")
-	s.node.clock = s.node.clock.Add(time.Minute)
-	s.settled(b, 0)
+	s.Node.Clock = s.Node.Clock.Add(time.Minute)
+	awaitSettled(s, b, 0)
 }
 
 // A new account had the name of one that somebody else has. That was taken for a failed creation,
@@ -284,22 +271,22 @@ func TestWhatIsSomebodyElsesStays(t *testing.T) {
 		}
 		return nil
 	}
-	if _, err := s.open(""); !fault.Is(err, fault.Precondition) || !strings.Contains(err.Error(), "somebody else") {
+	if _, err := openAccount(s, ""); !fault.Is(err, fault.Precondition) || !strings.Contains(err.Error(), "somebody else") {
 		t.Errorf("the caller hears %v", err)
 	}
-	s.node.clock = s.node.clock.Add(time.Minute)
-	s.settled(b, 0)
+	s.Node.Clock = s.Node.Clock.Add(time.Minute)
+	awaitSettled(s, b, 0)
 	if b.changes != 0 {
 		t.Error("their account was closed")
 	}
 }
 
 // crash makes the leader end while a call opens an account: before the target has it, or after.
-func (s *stage) crash(b *bank, after bool, call func() error) {
+func crash(s *scenario.Stage, b *bank, after bool, call func() error) {
 	s.Helper()
 	down := errors.New("the leader is gone")
 	b.before = func(string) error {
-		s.node.down, b.before = down, nil
+		s.Node.CommitErr, b.before = down, nil
 		if after {
 			return nil
 		}
@@ -308,8 +295,8 @@ func (s *stage) crash(b *bank, after bool, call func() error) {
 	if call() == nil {
 		s.Fatal("a leader that is gone has answered")
 	}
-	s.node.down = nil
-	if _, err := s.node.Propose(s.Context(), fsm.BeginTerm(7)); err != nil {
+	s.Node.CommitErr = nil
+	if _, err := s.Node.Propose(s.Context(), fsm.BeginTerm(7)); err != nil {
 		s.Fatal(err)
 	}
 }
@@ -318,8 +305,8 @@ func (s *stage) crash(b *bank, after bool, call func() error) {
 func TestCommittedChangeInAClusterThatStopsServing(t *testing.T) {
 	t.Parallel()
 	s, _ := setUpBank(t)
-	s.node.after = s.beginSwitch
-	if _, err := s.open(""); !fault.Is(err, fault.Unknown) {
+	s.Node.AfterCommit = func() { beginSwitch(s) }
+	if _, err := openAccount(s, ""); !fault.Is(err, fault.Unknown) {
 		t.Errorf("the answer is %v", err)
 	}
 }
@@ -329,20 +316,20 @@ func TestCommittedChangeInAClusterThatStopsServing(t *testing.T) {
 func TestRevocationWithoutTheTarget(t *testing.T) {
 	t.Parallel()
 	s, b := setUpBank(t)
-	l, err := s.open("")
+	l, err := openAccount(s, "")
 	if err != nil {
 		t.Fatal(err)
 	}
 	b.before = func(string) error { return errors.New("down") }
-	if _, err := s.do(s.request(engine.Write, "sys/leases/revoke", &conclavev1.LeaseRequest{LeaseId: l.Lease.Id})); !fault.Is(err, fault.Precondition) {
+	if _, err := s.Do(s.Request(engine.Write, "sys/leases/revoke", &conclavev1.LeaseRequest{LeaseId: l.Lease.Id})); !fault.Is(err, fault.Precondition) {
 		t.Errorf("the account exists, and the revocation returns %v", err)
 	}
-	if err := errors.Join(b.has(1), s.hasBelow("core/leases/", 0)); err != nil {
+	if err := errors.Join(b.has(1), s.HasBelow("core/leases/", 0)); err != nil {
 		t.Error(err)
 	}
 	b.before = nil
-	s.node.clock = s.node.clock.Add(time.Minute)
-	s.settled(b, 0)
+	s.Node.Clock = s.Node.Clock.Add(time.Minute)
+	awaitSettled(s, b, 0)
 }
 
 // What a leader has left behind is undone by the next one, twice: the former one may be late.
@@ -350,15 +337,15 @@ func TestCreationWithoutAnAnswerIsUndone(t *testing.T) {
 	t.Parallel()
 	for _, after := range []bool{false, true} {
 		s, b := setUpBank(t)
-		s.crash(b, after, s.opens(""))
-		stop := s.runJobs()
-		testwait.Eventually(t, func() error { return errors.Join(b.has(0), s.hasBelow("core/leases/", 0)) })
+		crash(s, b, after, opens(s, ""))
+		stop := s.RunJobs()
+		testwait.Eventually(t, func() error { return errors.Join(b.has(0), s.HasBelow("core/leases/", 0)) })
 		stop()
-		if err := s.hasBelow("core/intents/", 1); err != nil {
+		if err := s.HasBelow("core/intents/", 1); err != nil {
 			t.Errorf("a late change of the former leader would stay: %v", err)
 		}
-		s.node.clock = s.node.clock.Add(time.Minute)
-		s.settled(b, 0)
+		s.Node.Clock = s.Node.Clock.Add(time.Minute)
+		awaitSettled(s, b, 0)
 	}
 }
 
@@ -367,13 +354,13 @@ func TestCreationWithoutAnAnswerIsUndone(t *testing.T) {
 func TestRepeatedCreationKnowsItsEnd(t *testing.T) {
 	t.Parallel()
 	s, b := setUpBank(t)
-	s.crash(b, true, s.opens("key"))
-	if _, err := s.open("key"); err != nil {
+	crash(s, b, true, opens(s, "key"))
+	if _, err := openAccount(s, "key"); err != nil {
 		t.Fatal(fault.Detail(err))
 	}
 	before := b.changes
-	s.node.clock = s.node.clock.Add(time.Minute)
-	s.settled(b, 1)
+	s.Node.Clock = s.Node.Clock.Add(time.Minute)
+	awaitSettled(s, b, 1)
 	if b.changes == before || b.endless > 0 {
 		t.Errorf("%d changes, and %d accounts without an end", b.changes-before, b.endless)
 	}
@@ -384,20 +371,20 @@ func TestRepeatSettlesTheIntentFirst(t *testing.T) {
 	t.Parallel()
 	for _, after := range []bool{false, true} {
 		s, b := setUpBank(t)
-		s.crash(b, after, s.opens("key"))
-		first, err := s.open("key")
+		crash(s, b, after, opens(s, "key"))
+		first, err := openAccount(s, "key")
 		if err != nil {
 			t.Fatal(fault.Detail(err))
 		}
 		if err := b.has(1); err != nil {
 			t.Error(err)
 		}
-		again, err := s.open("key")
+		again, err := openAccount(s, "key")
 		if err != nil || again.Lease.Id != first.Lease.Id {
 			t.Errorf("the same call has the lease %v, and then %v, %v", first.Lease, again, err)
 		}
-		s.node.clock = s.node.clock.Add(time.Minute)
-		s.settled(b, 1)
+		s.Node.Clock = s.Node.Clock.Add(time.Minute)
+		awaitSettled(s, b, 1)
 	}
 }
 
@@ -405,31 +392,25 @@ func TestRepeatSettlesTheIntentFirst(t *testing.T) {
 // turns, and each had failed too seldom.
 func TestTargetThatIsDownRaisesAnAlarm(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	coretest.InVirtualTime(t, func(t *testing.T) {
 		s, b := setUpBank(t)
 		for i := range 20 {
-			if _, err := s.open(fmt.Sprint(i)); err != nil {
+			if _, err := openAccount(s, fmt.Sprint(i)); err != nil {
 				t.Fatal(err)
 			}
 		}
 		b.before = func(string) error { return fault.New(fault.Unavailable, "the bank is closed") }
-		s.node.clock = s.node.clock.Add(2 * time.Hour)
-		stop := s.runJobs()
+		s.Node.Clock = s.Node.Clock.Add(2 * time.Hour)
+		stop := s.RunJobs()
 		testwait.Eventually(t, func() error {
-			if text := s.node.alarm.Load(); text == nil || !strings.Contains(*text, "keep failing") {
+			if text := s.Node.LastAlarm.Load(); text == nil || !strings.Contains(*text, "keep failing") {
 				return errors.New("there is no alarm")
 			}
 			return nil
 		})
 		stop()
 		b.before = nil
-		s.node.clock = s.node.clock.Add(time.Minute) // no earlier attempt can take effect any more
-		s.settled(b, 0)
+		s.Node.Clock = s.Node.Clock.Add(time.Minute) // no earlier attempt can take effect any more
+		awaitSettled(s, b, 0)
 	})
-}
-
-func (n *alone) Alarm(key, text string) {
-	if key == "changes-outside" {
-		n.alarm.Store(&text)
-	}
 }

@@ -16,35 +16,20 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/coretest"
-	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/kv"
 	"github.com/conclave-secrets/conclave/engine/kv1"
 )
-
-// canary is part of every secret that setUpResponse writes.
-const canary = `"password":"first"`
-
-// watchCanary returns a flag that is set whenever the node decrypts a record with the canary.
-func (s *stage) watchCanary() *atomic.Bool {
-	opened := new(atomic.Bool)
-	v, _ := state.From(s.node.fsm.State())
-	v.Observe(func(r *engine.Record) {
-		if bytes.Contains(r.Value, []byte(canary)) {
-			opened.Store(true)
-		}
-	})
-	return opened
-}
 
 func TestJobsThatOpenValuesAreListed(t *testing.T) {
 	t.Parallel()
 	for name, c := range jobCases(t) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			inVirtualTime(t, func(t *testing.T) {
+			coretest.InVirtualTime(t, func(t *testing.T) {
 				r := c.setUp(t)
-				opened := r.watchCanary()
+				opened := r.WatchCanary()
 				stop := r.RunJobs(name)
 				<-time.After(90 * time.Second)
 				stop()
@@ -61,20 +46,20 @@ func TestJobsThatOpenValuesAreListed(t *testing.T) {
 
 // canaries is a cluster with the canary in each kind of store, and a caller who may do everything.
 type canaries struct {
-	*stage
+	*scenario.Stage
 	opened *atomic.Bool
 }
 
 var canaryPaths = []string{"secret/data/ci/prod", "kv-v1/ci/prod", "cubbyhole/ci/prod"}
 
 func plantCanaries(t *testing.T) *canaries {
-	s := setUpResponse(t).stage
-	s = s.by(s.init.RootToken)
-	s.op(engine.Write, "sys/mounts/kv-v1", `{"type": "kv-v1"}`)
+	s := scenario.NewIncident(t).Stage
+	s = s.By(s.Init.RootToken)
+	s.Op(engine.Write, "sys/mounts/kv-v1", `{"type": "kv-v1"}`)
 	for _, path := range canaryPaths[1:] {
-		s.must(engine.Write, path, &conclavev1.CallRequest{Input: []byte("{" + canary + "}")})
+		s.Must(engine.Write, path, &conclavev1.CallRequest{Input: []byte("{" + scenario.Canary + "}")})
 	}
-	return &canaries{s, s.watchCanary()}
+	return &canaries{s, s.WatchCanary()}
 }
 
 // try sends a request, and reports whether the node decrypted the canary and whether it returned
@@ -83,14 +68,14 @@ func (c *canaries) try(verb engine.Verb, path string, in proto.Message) (opened,
 	ctx, cancel := context.WithTimeout(c.Context(), time.Minute)
 	defer cancel()
 	c.opened.Store(false)
-	results, _, err := c.core.Do(ctx, c.request(verb, path, in))
+	results, _, err := c.Core.Do(ctx, c.Request(verb, path, in))
 	var out []byte
 	if err != nil {
 		out = []byte(err.Error())
 	} else {
 		out, _ = proto.Marshal(results[0].Output)
 	}
-	return c.opened.Load(), bytes.Contains(out, []byte(canary))
+	return c.opened.Load(), bytes.Contains(out, []byte(scenario.Canary))
 }
 
 // intact reports whether every canary can still be read.
@@ -124,9 +109,9 @@ func naming(r *engine.Route, path string) proto.Message {
 // server's tests cover the other engines by requiring an entry for each of their routes.
 func TestRoutesThatOpenValuesAreListed(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	coretest.InVirtualTime(t, func(t *testing.T) {
 		c, seen := plantCanaries(t), map[string]bool{}
-		mounts := maps.Collect(c.core.BuiltIn())
+		mounts := maps.Collect(c.Core.BuiltIn())
 		mounts["kv"], mounts["kv-v1"] = new(kv.Engine()), new(kv1.Engine())
 		for _, mount := range slices.Sorted(maps.Keys(mounts)) {
 			at := strings.TrimSuffix(mount, "/") + "/"
@@ -137,7 +122,7 @@ func TestRoutesThatOpenValuesAreListed(t *testing.T) {
 				name := coretest.RouteName(mount, &r)
 				for _, secret := range []string{"ci/prod", "secret/ci/prod", "secret/data/ci/prod", "secret", "ci"} {
 					for _, in := range []proto.Message{r.Input(), naming(&r, secret)} {
-						before := c.node.Index()
+						before := c.Node.Index()
 						opened, returned := c.try(r.Verb, at+coretest.Fill(r.Pattern, secret), in)
 						switch {
 						case returned && !coretest.IsEgress(name):
@@ -146,7 +131,7 @@ func TestRoutesThatOpenValuesAreListed(t *testing.T) {
 							t.Errorf("%q opens secret values: %s", name, coretest.ListIt)
 						}
 						seen[name] = seen[name] || opened
-						if c.node.Index() != before && !c.intact() {
+						if c.Node.Index() != before && !c.intact() {
 							c = plantCanaries(t)
 						}
 					}

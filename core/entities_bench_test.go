@@ -23,10 +23,10 @@ func heap() uint64 {
 func BenchmarkManyEntities(b *testing.B) {
 	s := people(b)
 	for i := range 100 {
-		s.policy(fmt.Sprintf("p%d", i), fmt.Sprintf(`path "secret/data/p%d/*" { capabilities = ["read"] } path "secret/metadata/p%d/*" { capabilities = ["list"] }`, i, i))
+		s.Policy(fmt.Sprintf("p%d", i), fmt.Sprintf(`path "secret/data/p%d/*" { capabilities = ["read"] } path "secret/metadata/p%d/*" { capabilities = ["list"] }`, i, i))
 	}
 	before := heap()
-	ids, err := s.core.Settle("auth/staff", 100_000)
+	ids, err := s.Core.Settle("auth/staff", 100_000)
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -36,29 +36,29 @@ func BenchmarkManyEntities(b *testing.B) {
 		for j := range members {
 			members[j] = ids[rand.IntN(len(ids))]
 		}
-		s.op(engine.Write, "identity/group", fmt.Sprintf(`{"name": "group%d", "policies": "p%d", "member_entity_ids": %q}`, i, i%100, strings.Join(members, ",")))
+		s.Op(engine.Write, "identity/group", fmt.Sprintf(`{"name": "group%d", "policies": "p%d", "member_entity_ids": %q}`, i, i%100, strings.Join(members, ",")))
 	}
 	some := func() string { return fmt.Sprintf(`{"name": "user%d", "metadata": "team=a"}`, rand.IntN(len(ids))) }
 
 	began := time.Now()
-	s.login("staff", some())
+	s.Login("staff", some())
 	first := time.Since(began)
 
 	b.Run("login", func(b *testing.B) {
 		for b.Loop() {
-			s.login("staff", some())
+			s.Login("staff", some())
 		}
 		b.ReportMetric(each, "bytes/entity")
 		b.ReportMetric(first.Seconds()*1000, "ms-first")
 	})
 	tokens := make([]string, 1000)
 	for i := range tokens {
-		tokens[i], _ = s.login("staff", some())
+		tokens[i], _ = s.Login("staff", some())
 	}
 	look := func(token string) {
-		r := s.request(engine.Read, "auth/token/lookup-self", new(conclavev1.LookupTokenRequest))
+		r := s.Request(engine.Read, "auth/token/lookup-self", new(conclavev1.LookupTokenRequest))
 		r.Certificate, r.Token = nil, token
-		if _, err := s.do(r); err != nil {
+		if _, err := s.Do(r); err != nil {
 			b.Fatal(err)
 		}
 	}
@@ -71,7 +71,7 @@ func BenchmarkManyEntities(b *testing.B) {
 		for i := 0; b.Loop(); i++ {
 			if i%len(tokens) == 0 {
 				b.StopTimer()
-				s.op(engine.Write, "identity/group/name/group1", fmt.Sprintf(`{"metadata": "n=%d"}`, i))
+				s.Op(engine.Write, "identity/group/name/group1", fmt.Sprintf(`{"metadata": "n=%d"}`, i))
 				b.StartTimer()
 			}
 			look(tokens[i%len(tokens)])
@@ -79,7 +79,7 @@ func BenchmarkManyEntities(b *testing.B) {
 	})
 	b.Run("change-of-a-group", func(b *testing.B) {
 		for i := 0; b.Loop(); i++ {
-			s.op(engine.Write, "identity/group/name/group1", fmt.Sprintf(`{"metadata": "n=%d"}`, i))
+			s.Op(engine.Write, "identity/group/name/group1", fmt.Sprintf(`{"metadata": "n=%d"}`, i))
 		}
 	})
 }

@@ -21,64 +21,64 @@ func TestDisabledInEverySpelling(t *testing.T) {
 		"carl":            {"carl", "Carl", "CARL "},
 		"Ján Novák":       {"ján novák", "JÁN  NOVÁK", "Ja\u0301n Nova\u0301k"},
 	} {
-		_, id := s.login("robots", fmt.Sprintf(`{"name": %q}`, name))
-		s.op(engine.Write, "identity/entity/id/"+id, `{"disabled": true}`)
+		_, id := s.Login("robots", fmt.Sprintf(`{"name": %q}`, name))
+		s.Op(engine.Write, "identity/entity/id/"+id, `{"disabled": true}`)
 		for _, spelling := range spellings {
-			if _, err := s.tryLogin("robots", fmt.Sprintf(`{"name": %q}`, spelling)); !fault.Is(err, fault.Denied) {
+			if _, err := s.TryLogin("robots", fmt.Sprintf(`{"name": %q}`, spelling)); !fault.Is(err, fault.Denied) {
 				t.Errorf("%s is disabled, and logs in as %q: %v", name, spelling, err)
 			}
 		}
-		s.op(engine.Write, "identity/entity/id/"+id, `{"disabled": false}`)
-		s.login("robots", fmt.Sprintf(`{"name": %q}`, name))
+		s.Op(engine.Write, "identity/entity/id/"+id, `{"disabled": false}`)
+		s.Login("robots", fmt.Sprintf(`{"name": %q}`, name))
 	}
 }
 
 func TestAnAddressIsOnePerson(t *testing.T) {
 	t.Parallel()
 	s := people(t)
-	token, ann := s.login("robots", `{"name": "Ann@example.com"}`)
-	s.op(engine.Write, "identity/entity/id/"+ann, `{"policies": "dev"}`)
+	token, ann := s.Login("robots", `{"name": "Ann@example.com"}`)
+	s.Op(engine.Write, "identity/entity/id/"+ann, `{"policies": "dev"}`)
 	for _, name := range []string{"Ann@example.com", "ann@example.com", "ANN@Example.com"} {
-		other, id := s.login("robots", fmt.Sprintf(`{"name": %q}`, name))
-		if id != ann || !s.reads(other, "dev/x") {
+		other, id := s.Login("robots", fmt.Sprintf(`{"name": %q}`, name))
+		if id != ann || !s.CanRead(other, "dev/x") {
 			t.Errorf("%s is %s, not %s, or has not her policies", name, id, ann)
 		}
 	}
 	// What looks alike and is another address to the provider could be had by somebody else.
 	for _, name := range []string{"\u00aann@example.com", "\uff21nn@example.com"} {
-		if _, id := s.login("robots", fmt.Sprintf(`{"name": %q}`, name)); id == ann {
+		if _, id := s.Login("robots", fmt.Sprintf(`{"name": %q}`, name)); id == ann {
 			t.Errorf("%q gets the entity of ann@example.com", name)
 		}
 	}
-	accessor := s.accessor("robots")
+	accessor := accessorOf(s, "robots")
 	find := `{"alias_name": "ann@EXAMPLE.com", "alias_mount_accessor": "` + accessor + `"}`
-	if id := s.op(engine.Write, "identity/lookup/entity", find).text("id"); id != ann {
+	if id := s.Op(engine.Write, "identity/lookup/entity", find).Text("id"); id != ann {
 		t.Errorf("she is not found: %q", id)
 	}
 
 	// Nobody gives the name to another entity by spelling it differently.
-	spare := s.op(engine.Write, "identity/entity", `{}`).text("id")
-	s.policy("desk", `path "identity/*" { capabilities = ["create", "read", "update", "delete", "list"] }`)
-	desk, _ := s.login("staff", `{"name": "desk", "policies": "desk"}`)
+	spare := s.Op(engine.Write, "identity/entity", `{}`).Text("id")
+	s.Policy("desk", `path "identity/*" { capabilities = ["create", "read", "update", "delete", "list"] }`)
+	desk, _ := s.Login("staff", `{"name": "desk", "policies": "desk"}`)
 	alias := `{"name": "ann@example.com", "mount_accessor": "` + accessor + `"`
-	if _, err := s.as(desk, engine.Write, "identity/entity-alias", alias+`, "canonical_id": "`+spare+`"}`); !fault.Is(err, fault.Denied) {
+	if _, err := s.As(desk, engine.Write, "identity/entity-alias", alias+`, "canonical_id": "`+spare+`"}`); !fault.Is(err, fault.Denied) {
 		t.Errorf("the desk takes the name away: %v", err)
 	}
-	s.op(engine.Write, "identity/entity-alias", alias+`, "custom_metadata": "a=b"}`)
-	e := s.op(engine.Read, "identity/entity/id/"+ann, "")
+	s.Op(engine.Write, "identity/entity-alias", alias+`, "custom_metadata": "a=b"}`)
+	e := s.Op(engine.Read, "identity/entity/id/"+ann, "")
 	if got := e["aliases"].([]any)[0].(map[string]any); got["name"] != "Ann@example.com" || got["custom_metadata"].(map[string]any)["a"] != "b" {
 		t.Errorf("the alias has become %v", got)
 	}
 	id := e["aliases"].([]any)[0].(map[string]any)["id"].(string)
-	s.op(engine.Write, "identity/entity-alias/id/"+id, `{"name": "ann@example.com"}`)
-	if _, again := s.login("robots", `{"name": "Ann@example.com"}`); again != ann || !s.reads(token, "dev/x") {
+	s.Op(engine.Write, "identity/entity-alias/id/"+id, `{"name": "ann@example.com"}`)
+	if _, again := s.Login("robots", `{"name": "Ann@example.com"}`); again != ann || !s.CanRead(token, "dev/x") {
 		t.Error("she is somebody else once an operator spells her name differently")
 	}
 
 	// Two first logins at once, too.
 	var first string
-	s.node.before = func() { _, first = s.login("robots", `{"name": "Bob@example.com"}`) }
-	if _, second := s.login("robots", `{"name": "bob@example.com"}`); second != first {
+	s.Node.BeforeCommit = func() { _, first = s.Login("robots", `{"name": "Bob@example.com"}`) }
+	if _, second := s.Login("robots", `{"name": "bob@example.com"}`); second != first {
 		t.Errorf("bob is %s and %s", first, second)
 	}
 }
@@ -88,11 +88,11 @@ func TestAnAddressIsOnePerson(t *testing.T) {
 func TestNamesOfTwoPeople(t *testing.T) {
 	t.Parallel()
 	w := newWorkload(t)
-	w.op(engine.Write, "auth/jwt/role/people", `{"role_type": "jwt", "user_claim": "preferred_username", "bound_audiences": "conclave"}`)
+	w.Op(engine.Write, "auth/jwt/role/people", `{"role_type": "jwt", "user_claim": "preferred_username", "bound_audiences": "conclave"}`)
 	login := func(role, claim, name string) (string, error) {
-		r := w.request(engine.Write, "auth/jwt/login", &conclavev1.JWTLoginRequest{Role: role, Jwt: w.idp.Sign(map[string]any{claim: name, "aud": "conclave"})})
+		r := w.Request(engine.Write, "auth/jwt/login", &conclavev1.JWTLoginRequest{Role: role, Jwt: w.idp.Sign(map[string]any{claim: name, "aud": "conclave"})})
 		r.Certificate = nil
-		out, err := w.do(r)
+		out, err := w.Do(r)
 		if err != nil {
 			return "", err
 		}
@@ -107,12 +107,12 @@ func TestNamesOfTwoPeople(t *testing.T) {
 		if err != nil || one == two {
 			t.Fatalf("%s: two callers are one entity, or %v", claim, err)
 		}
-		w.op(engine.Write, "identity/entity/id/"+one, `{"disabled": true}`)
+		w.Op(engine.Write, "identity/entity/id/"+one, `{"disabled": true}`)
 		if _, err := login(role, claim, claim+"-Ab1"); fault.Is(err, fault.Denied) != (claim != "sub") {
 			t.Errorf("%s: one is disabled, and the other logs in: %v", claim, err)
 		}
 	}
-	inline := w.request(engine.Read, "secret/data/app/db", &conclavev1.GetRequest{Path: "app/db"})
+	inline := w.Request(engine.Read, "secret/data/app/db", &conclavev1.GetRequest{Path: "app/db"})
 	inline.Certificate, inline.Method, inline.Token = nil, "auth/jwt", w.idp.Sign(map[string]any{"sub": "sub-Ab1", "aud": "conclave"})
 	w.want(0, inline, "a call of the one who is not disabled")
 }
@@ -123,7 +123,7 @@ func TestSpellingsOfTheFirstRelease(t *testing.T) {
 	t.Parallel()
 	s := people(t)
 	released := func(name string) string {
-		id, err := s.core.Released("auth/robots", name)
+		id, err := s.Core.Released("auth/robots", name)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -132,18 +132,18 @@ func TestSpellingsOfTheFirstRelease(t *testing.T) {
 	one, two := released("ann@example.com"), released("Ann@example.com")
 	ids, tokens := map[string]string{"ann@example.com": one, "Ann@example.com": two}, map[string]string{}
 	for name, want := range ids {
-		token, id := s.login("robots", fmt.Sprintf(`{"name": %q, "policies": "dev"}`, name))
-		if tokens[name] = token; id != want || !s.reads(token, "dev/x") {
+		token, id := s.Login("robots", fmt.Sprintf(`{"name": %q, "policies": "dev"}`, name))
+		if tokens[name] = token; id != want || !s.CanRead(token, "dev/x") {
 			t.Errorf("%s is %s, not %s any more", name, id, want)
 		}
 	}
 	late := released("ANN@example.com") // by a leader of that release, while the cluster is upgraded
-	s.op(engine.Write, "identity/entity/id/"+late, `{"disabled": true}`)
+	s.Op(engine.Write, "identity/entity/id/"+late, `{"disabled": true}`)
 	for name, token := range tokens {
-		if s.reads(token, "dev/x") {
+		if s.CanRead(token, "dev/x") {
 			t.Errorf("the token of %s works, and ANN@example.com is disabled", name)
 		}
-		if _, err := s.tryLogin("robots", fmt.Sprintf(`{"name": %q}`, name)); !fault.Is(err, fault.Denied) {
+		if _, err := s.TryLogin("robots", fmt.Sprintf(`{"name": %q}`, name)); !fault.Is(err, fault.Denied) {
 			t.Errorf("%s logs in: %v", name, err)
 		}
 	}
@@ -152,13 +152,13 @@ func TestSpellingsOfTheFirstRelease(t *testing.T) {
 		if strings.HasSuffix(path, one) {
 			verb = engine.Read
 		}
-		results, _, err := s.core.Do(t.Context(), s.request(verb, "identity/"+path, &conclavev1.CallRequest{}))
+		results, _, err := s.Core.Do(t.Context(), s.Request(verb, "identity/"+path, &conclavev1.CallRequest{}))
 		if err != nil || len(results[0].Warnings) != want || !strings.Contains(results[0].Warnings[0], one) {
 			t.Errorf("%s does not tell of the %d pairs: %q, %v", path, want, results, err)
 		}
 	}
-	s.op(engine.Write, "identity/entity/id/"+late, `{"disabled": false}`)
-	if !s.reads(tokens["ann@example.com"], "dev/x") {
+	s.Op(engine.Write, "identity/entity/id/"+late, `{"disabled": false}`)
+	if !s.CanRead(tokens["ann@example.com"], "dev/x") {
 		t.Error("all are enabled, and a token does not work")
 	}
 }
@@ -167,10 +167,10 @@ func TestSpellingsOfTheFirstRelease(t *testing.T) {
 func TestSpellingsAfterASnapshot(t *testing.T) {
 	t.Parallel()
 	s := people(t)
-	_, id := s.login("robots", `{"name": "Ann@example.com"}`)
-	s.op(engine.Write, "identity/entity/id/"+id, `{"disabled": true}`)
-	copyState(t, s.node.fsm, s.node.fsm)
-	if _, err := s.tryLogin("robots", `{"name": "ann@EXAMPLE.com"}`); !fault.Is(err, fault.Denied) {
+	_, id := s.Login("robots", `{"name": "Ann@example.com"}`)
+	s.Op(engine.Write, "identity/entity/id/"+id, `{"disabled": true}`)
+	copyState(t, s.Node.FSM, s.Node.FSM)
+	if _, err := s.TryLogin("robots", `{"name": "ann@EXAMPLE.com"}`); !fault.Is(err, fault.Denied) {
 		t.Errorf("she is disabled, and logs in: %v", err)
 	}
 }

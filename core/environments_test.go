@@ -11,13 +11,14 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/kv"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 func labelled(path, environment string) *conclavev1.PutRequest {
-	in := put(path, "value of "+path)
+	in := scenario.Put(path, "value of "+path)
 	if environment != "" {
 		in.Metadata = &conclavev1.Metadata{Environment: &environment, Owner: proto.String("owner-" + environment)}
 	}
@@ -26,14 +27,14 @@ func labelled(path, environment string) *conclavev1.PutRequest {
 
 // pinned is a stage with secrets of several environments, and a caller who may do everything
 // everywhere, but of secrets only with those of dev.
-func pinned(t *testing.T) (s, dev *stage) {
-	s = setUp(t).unseal()
+func pinned(t *testing.T) (s, dev *scenario.Stage) {
+	s = scenario.New(t).Unseal()
 	for path, environment := range map[string]string{"app/dev": "dev", "app/prod": "prod", "app/none": ""} {
-		s.must(engine.Write, "secret/data/"+path, labelled(path, environment))
+		s.Must(engine.Write, "secret/data/"+path, labelled(path, environment))
 	}
-	s.policy("dev", `environment = "dev"
+	s.Policy("dev", `environment = "dev"
 path "*" { capabilities = ["create", "read", "update", "patch", "delete", "list", "sudo"] }`)
-	return s, s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"dev"}}).Token)
+	return s, s.By(s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"dev"}}).Token)
 }
 
 // Every route of the engine is tried, so that a new one cannot be forgotten.
@@ -47,7 +48,7 @@ func TestPinHoldsOnEveryRoute(t *testing.T) {
 			}
 			path := "secret/" + strings.Replace(r.Pattern, "*", name, 1)
 			for _, in := range []proto.Message{r.Input(), new(conclavev1.CallRequest)} {
-				out, err := dev.do(dev.request(r.Verb, path, in))
+				out, err := dev.Do(dev.Request(r.Verb, path, in))
 				switch {
 				case r.Verb.Lists() && err == nil:
 					mustShowOnlyDev(t, path, out)
@@ -57,7 +58,7 @@ func TestPinHoldsOnEveryRoute(t *testing.T) {
 			}
 		}
 	}
-	if value, err := s.get("app/prod"); value != "value of app/prod" {
+	if value, err := s.Get("app/prod"); value != "value of app/prod" {
 		t.Error(value, err)
 	}
 }
@@ -94,7 +95,7 @@ func TestPinHoldsForWhatAWriteMakes(t *testing.T) {
 		{"data/new/none", labelled("new/none", ""), false},
 		{"metadata/new/named", label("new/named", "dev"), true},
 		{"metadata/new/empty", &conclavev1.WriteMetadataRequest{}, false},
-		{"data/app/dev", put("app/dev", "next"), true},
+		{"data/app/dev", scenario.Put("app/dev", "next"), true},
 		{"data/app/dev", labelled("app/dev", "prod"), false},
 		{"metadata/app/dev", label("app/dev", "prod"), false},
 		{"metadata/app/dev", label("app/dev", ""), false},
@@ -104,7 +105,7 @@ func TestPinHoldsForWhatAWriteMakes(t *testing.T) {
 		{"data/app/prod", labelled("app/prod", "dev"), false},
 		{"metadata/app/dev", &conclavev1.CallRequest{Input: []byte(`{"environment": "prod"}`)}, false},
 	} {
-		if _, err := dev.do(dev.request(engine.Write, "secret/"+try.path, try.in)); (err == nil) != try.may || err != nil && !fault.Is(err, fault.Denied) {
+		if _, err := dev.Do(dev.Request(engine.Write, "secret/"+try.path, try.in)); (err == nil) != try.may || err != nil && !fault.Is(err, fault.Denied) {
 			t.Errorf("%s %v: %v", try.path, try.in, err)
 		}
 	}
@@ -116,16 +117,16 @@ func TestPinHoldsForWhatAWriteMakes(t *testing.T) {
 			continue
 		}
 		in.ProtoReflect().Set(metadata, protoreflect.ValueOfMessage(label("", "prod").Metadata.ProtoReflect()))
-		if _, err := dev.do(dev.request(r.Verb, "secret/"+strings.Replace(r.Pattern, "*", "app/dev", 1), in)); !fault.Is(err, fault.Denied) {
+		if _, err := dev.Do(dev.Request(r.Verb, "secret/"+strings.Replace(r.Pattern, "*", "app/dev", 1), in)); !fault.Is(err, fault.Denied) {
 			t.Errorf("%s %s: %v", r.Verb, r.Pattern, err)
 		}
 	}
-	both := dev.request(engine.Write, "secret/data/app/dev", put("app/dev", "batch"))
-	both.Ops = append(both.Ops, core.Op{Verb: engine.Write, Path: "secret/data/app/prod", Input: put("app/prod", "batch")})
-	if _, err := dev.do(both); !fault.Is(err, fault.Denied) {
+	both := dev.Request(engine.Write, "secret/data/app/dev", scenario.Put("app/dev", "batch"))
+	both.Ops = append(both.Ops, core.Op{Verb: engine.Write, Path: "secret/data/app/prod", Input: scenario.Put("app/prod", "batch")})
+	if _, err := dev.Do(both); !fault.Is(err, fault.Denied) {
 		t.Error(err)
 	}
-	if value, err := dev.get("app/dev"); value != "next" {
+	if value, err := dev.Get("app/dev"); value != "next" {
 		t.Errorf("%q, %v: a write that was refused has left something", value, err)
 	}
 }
@@ -134,34 +135,34 @@ func TestPinHoldsForWhatAWriteMakes(t *testing.T) {
 func TestPinHasNoSayElsewhere(t *testing.T) {
 	t.Parallel()
 	s, dev := pinned(t)
-	dev.alive(true, dev.Bearer)
-	dev.must(engine.Write, "cubbyhole/x", &conclavev1.CallRequest{Input: []byte(`{"a": "b"}`)})
-	dev.must(engine.Read, "cubbyhole/x", &conclavev1.CallRequest{})
-	dev.must(engine.List, "sys/policies/acl", &conclavev1.ListPoliciesRequest{})
-	if _, err := dev.get("app/missing"); !fault.Is(err, fault.NotFound) {
+	alive(dev, true, dev.Bearer)
+	dev.Must(engine.Write, "cubbyhole/x", &conclavev1.CallRequest{Input: []byte(`{"a": "b"}`)})
+	dev.Must(engine.Read, "cubbyhole/x", &conclavev1.CallRequest{})
+	dev.Must(engine.List, "sys/policies/acl", &conclavev1.ListPoliciesRequest{})
+	if _, err := dev.Get("app/missing"); !fault.Is(err, fault.NotFound) {
 		t.Error(err)
 	}
 	// A patch was refused as if it made the secret.
 	patch := &conclavev1.CallRequest{Input: []byte(`{"custom_metadata": {"a": "b"}}`)}
-	if _, err := dev.do(dev.request(engine.Patch, "secret/metadata/app/missing", patch)); !fault.Is(err, fault.NotFound) {
+	if _, err := dev.Do(dev.Request(engine.Patch, "secret/metadata/app/missing", patch)); !fault.Is(err, fault.NotFound) {
 		t.Error(err)
 	}
 	// In a namespace the policies of who comes from outside count as well.
-	s.must(engine.Write, "sys/namespaces/team", new(conclavev1.CreateNamespaceRequest))
+	s.Must(engine.Write, "sys/namespaces/team", new(conclavev1.CreateNamespaceRequest))
 	inside, visitor := *s, *dev
 	inside.Namespace, visitor.Namespace = "team", "team"
-	inside.must(engine.Write, "sys/mounts/kv", &conclavev1.EnableMountRequest{Mount: &conclavev1.Mount{Path: "kv", Type: "kv"}})
-	inside.must(engine.Write, "kv/data/prod", labelled("prod", "prod"))
-	if _, err := visitor.do(visitor.request(engine.Read, "kv/data/prod", new(conclavev1.GetRequest))); !fault.Is(err, fault.Denied) {
+	inside.Must(engine.Write, "sys/mounts/kv", &conclavev1.EnableMountRequest{Mount: &conclavev1.Mount{Path: "kv", Type: "kv"}})
+	inside.Must(engine.Write, "kv/data/prod", labelled("prod", "prod"))
+	if _, err := visitor.Do(visitor.Request(engine.Read, "kv/data/prod", new(conclavev1.GetRequest))); !fault.Is(err, fault.Denied) {
 		t.Error(err)
 	}
 	for path, allowed := range map[string]bool{"secret/data/app/dev": true, "secret/data/app/prod": false, "secret/data/new": true, "team/kv/data/prod": false} {
-		out := dev.must(engine.Read, "sys/policies/why-self", &conclavev1.WhyRequest{Capability: "read", Path: path}).(*conclavev1.WhyResponse)
+		out := dev.Must(engine.Read, "sys/policies/why-self", &conclavev1.WhyRequest{Capability: "read", Path: path}).(*conclavev1.WhyResponse)
 		if out.Allowed != allowed || !strings.Contains(out.Explanation, "in the environment dev") || strings.Contains(out.Explanation, "environment prod") {
 			t.Errorf("%s: %v", path, out)
 		}
 	}
-	if log := s.journal(); !strings.Contains(log, `allows read only for secrets in the environment dev`) {
+	if log := s.AuditText(); !strings.Contains(log, `allows read only for secrets in the environment dev`) {
 		t.Error("the reason is not on record")
 	}
 }
@@ -169,23 +170,23 @@ func TestPinHasNoSayElsewhere(t *testing.T) {
 func TestPinnedWatch(t *testing.T) {
 	t.Parallel()
 	s, dev := pinned(t)
-	single := &core.Watch{Request: dev.request(engine.Read, "secret/metadata/app/prod", new(conclavev1.WatchRequest))}
-	if err := s.core.Watch(t.Context(), single, func(*core.Change) error { return nil }); !fault.Is(err, fault.Denied) {
+	single := &core.Watch{Request: dev.Request(engine.Read, "secret/metadata/app/prod", new(conclavev1.WatchRequest))}
+	if err := s.Core.Watch(t.Context(), single, func(*core.Change) error { return nil }); !fault.Is(err, fault.Denied) {
 		t.Error(err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	folder := &core.Watch{
-		Request: dev.request(engine.List, "secret/metadata/app", new(conclavev1.WatchRequest)), Prefix: true,
+		Request: dev.Request(engine.List, "secret/metadata/app", new(conclavev1.WatchRequest)), Prefix: true,
 		Read: func(path string) core.Op {
 			return core.Op{Verb: engine.Read, Path: "secret/data/" + path, Input: new(conclavev1.GetRequest)}
 		},
 	}
-	err := s.core.Watch(ctx, folder, func(c *core.Change) error {
+	err := s.Core.Watch(ctx, folder, func(c *core.Change) error {
 		switch c.Path {
 		case "":
 			for _, path := range []string{"app/prod", "app/none", "app/dev"} {
-				s.must(engine.Write, "secret/data/"+path, put(path, "next"))
+				s.Must(engine.Write, "secret/data/"+path, scenario.Put(path, "next"))
 			}
 		case "app/dev":
 			cancel()

@@ -9,6 +9,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/approval"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/phrase"
@@ -16,11 +17,11 @@ import (
 )
 
 // forwarding makes the next write take the way from a follower to the leader.
-func (s *stage) forwarding() {
-	s.node.hung = make(chan struct{}, 1)
-	s.node.forwarded = func(ctx context.Context, message *peerv1.ForwardRequest) (*peerv1.ForwardResponse, error) {
-		s.node.hung = nil
-		return s.core.Forwarded(ctx, message)
+func forwarding(s *scenario.Stage) {
+	s.Node.Hung = make(chan struct{}, 1)
+	s.Node.OnForward = func(ctx context.Context, message *peerv1.ForwardRequest) (*peerv1.ForwardResponse, error) {
+		s.Node.Hung = nil
+		return s.Core.Forwarded(ctx, message)
 	}
 }
 
@@ -42,7 +43,7 @@ func checkCode(t *testing.T, err error, want string) {
 
 func TestErrorCodesSurviveForwardingAndRetries(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
+	s := scenario.New(t).Unseal()
 	s.Write("sys/labels/secret", `{"required": ["owner", "environment"]}`)
 	s.Write("sys/mounts/transit", `{"type": "transit"}`)
 	s.Write("transit/keys/release", `{"type": "ed25519"}`)
@@ -59,7 +60,7 @@ func TestErrorCodesSurviveForwardingAndRetries(t *testing.T) {
 		for retry := range 2 {
 			r := s.Request(engine.Write, c.path, &conclavev1.CallRequest{Input: []byte(c.input)})
 			r.IdempotencyKey, r.Overtakes = c.path, true // stores the rejection
-			s.forwarding()
+			forwarding(s)
 			_, err := s.Do(r)
 			checkCode(t, err, c.want)
 			if retry == 0 { // from here on, only the stored response rejects the secret
@@ -71,15 +72,15 @@ func TestErrorCodesSurviveForwardingAndRetries(t *testing.T) {
 
 func TestErrorCodesOfApprovals(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
+	s := scenario.New(t).Unseal()
 	s.Secret("app/db", "web", "prod")
-	s.requireApproval("secret/app/db")
+	requireApproval(s, "secret/app/db")
 	_, err := s.Try(engine.Read, "secret/data/app/db", "")
 	checkCode(t, err, "approval_required map[approvers:1 of approver path:secret/data/app/db verb:read]")
 
 	r := s.Request(engine.Read, "secret/data/app/db", new(conclavev1.GetRequest))
 	r.Approval = approval.Options{Mode: approval.Repeat, Reason: "a test"}
-	s.forwarding()
+	forwarding(s)
 	_, err = s.Do(r)
 	held := s.Must(engine.Read, "sys/approvals", new(conclavev1.CallRequest)).(*conclavev1.ApprovalRequests).Requests
 	if len(held) != 1 {

@@ -5,10 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
-	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
-	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/iam/token"
 	"github.com/conclave-secrets/conclave/core/operate/tidy"
 	"github.com/conclave-secrets/conclave/core/state"
@@ -22,36 +18,11 @@ func (c *Core) ParseMountTable() {
 	_, _, _ = engine.Parsed(call, "mounts", func(r *engine.Record) ([]byte, error) { return r.Value, nil })
 }
 
-// Host is what domains have of the core.
-func (c *Core) Host() domain.Host { return c.host }
-
 // AccessorOf names the record in which a token is looked for.
 func (c *Core) AccessorOf(secret string) string { return token.AccessorOf(c.tokenPath(secret)) }
 
 // RunBackups deletes old archives while another node leads.
 func (c *Core) RunBackups(ctx context.Context) { c.backups.Run(ctx) }
-
-// Restore stores a token again as an earlier version would have made it.
-func (c *Core) Restore(ctx context.Context, accessor string, change func(*peerv1.TokenRecord, *engine.Index)) error {
-	v, err := state.Unsealed(c.cfg.FSM.State())
-	if err != nil {
-		return err
-	}
-	tx, path, r := v.Begin(true), token.Prefix+accessor, new(peerv1.TokenRecord)
-	x := *v.Index(path)
-	if _, err := state.Read(tx, path, r); err != nil {
-		return err
-	}
-	change(r, &x)
-	r.Parent, r.Origin = "", "" // they stand in the index
-	b, err := proto.Marshal(r)
-	if err != nil {
-		return err
-	}
-	tx.Put(path, &engine.Record{Index: engine.Index{Expires: x.Expires, Owner: x.Owner, Environment: x.Environment}, Value: b})
-	_, err = c.node.Propose(ctx, tx.Txn())
-	return err
-}
 
 // Judgement finds out who calls, by the newest state, and whether they may: what comes before the
 // work of a call.

@@ -9,14 +9,15 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/auth/kubernetes"
 	"github.com/conclave-secrets/conclave/auth/userpass"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/testca"
 )
 
 // asVault writes as clients of Vault's API do, and returns the warnings.
-func (s *stage) asVault(path, input string) ([]string, error) {
-	results, _, err := s.core.Do(s.Context(), s.request(engine.Write, path, &conclavev1.CallRequest{Input: []byte(input), IgnoreUnknown: true}))
+func asVault(s *scenario.Stage, path, input string) ([]string, error) {
+	results, _, err := s.Core.Do(s.Context(), s.Request(engine.Write, path, &conclavev1.CallRequest{Input: []byte(input), IgnoreUnknown: true}))
 	if err != nil {
 		return nil, err
 	}
@@ -28,9 +29,9 @@ func (s *stage) asVault(path, input string) ([]string, error) {
 // ignored.
 func TestNoLimitIsDropped(t *testing.T) {
 	t.Parallel()
-	s := setUp(t, kubernetes.Engine(), userpass.WeakEngine()).unseal()
+	s := scenario.New(t, kubernetes.Engine(), userpass.WeakEngine()).Unseal()
 	for _, kind := range []string{"approle", "cert", "jwt", "kubernetes", "userpass"} {
-		s.op(engine.Write, "sys/auth/"+kind, `{"type": "`+kind+`"}`)
+		s.Op(engine.Write, "sys/auth/"+kind, `{"type": "`+kind+`"}`)
 	}
 	const older = `"policies": "a,b", "ttl": "1h", "max_ttl": "2h", "num_uses": 3, "bound_cidrs": ["10.0.0.0/8"], "color": ""`
 	const newer = `{"token_policies": ["a", "b"], "token_ttl": 3600, "token_max_ttl": 7200, "token_num_uses": 3, "token_bound_cidrs": ["10.0.0.0/8"]}`
@@ -42,12 +43,12 @@ func TestNoLimitIsDropped(t *testing.T) {
 		{"auth/userpass/users/r", `"password": "violet sofa in the rain", `, older, newer, `"username": "r"`},
 		{"auth/token/roles/r", ``, `"period": 60, "explicit_max_ttl": "1h"`, `{"token_period": 60, "token_explicit_max_ttl": 3600}`, ``},
 	} {
-		if warnings, err := s.asVault(tt.path, "{"+tt.needs+tt.older+"}"); err != nil || len(warnings) > 0 {
+		if warnings, err := asVault(s, tt.path, "{"+tt.needs+tt.older+"}"); err != nil || len(warnings) > 0 {
 			t.Errorf("%s with older names: %v, %v", tt.path, fault.Detail(err), warnings)
 			continue
 		}
-		role := s.op(engine.Read, tt.path, "")
-		var limits answer
+		role := s.Op(engine.Read, tt.path, "")
+		var limits scenario.Output
 		if err := json.Unmarshal([]byte(tt.newer), &limits); err != nil {
 			t.Fatal(err)
 		}
@@ -56,17 +57,17 @@ func TestNoLimitIsDropped(t *testing.T) {
 				t.Errorf("%s has %s %v, want %v", tt.path, field, role[field], want)
 			}
 		}
-		if _, err := s.asVault(tt.path, "{"+tt.needs+`"token_num_uses": 9, "allowed_countries": "nz"}`); !fault.Is(err, fault.Invalid) ||
+		if _, err := asVault(s, tt.path, "{"+tt.needs+`"token_num_uses": 9, "allowed_countries": "nz"}`); !fault.Is(err, fault.Invalid) ||
 			!strings.Contains(err.Error(), "allowed_countries") {
 			t.Errorf("%s with a limit that nobody knows: %v", tt.path, err)
 		}
 		if tt.ignorable == "" {
 			continue
 		}
-		if warnings, err := s.asVault(tt.path, "{"+tt.needs+tt.ignorable+"}"); err != nil || len(warnings) != 1 {
+		if warnings, err := asVault(s, tt.path, "{"+tt.needs+tt.ignorable+"}"); err != nil || len(warnings) != 1 {
 			t.Errorf("%s with %s: %v, %v", tt.path, tt.ignorable, fault.Detail(err), warnings)
 		}
-		if after := s.op(engine.Read, tt.path, ""); fmt.Sprint(after) != fmt.Sprint(role) {
+		if after := s.Op(engine.Read, tt.path, ""); fmt.Sprint(after) != fmt.Sprint(role) {
 			t.Errorf("%s was %v, and is %v", tt.path, role, after)
 		}
 	}
@@ -76,16 +77,16 @@ func TestNoLimitIsDropped(t *testing.T) {
 // always so here.
 func TestSettingsCanBeWrittenAsTheyAreRead(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	s.op(engine.Write, "sys/quotas/rate-limit/q", `{"rate": 500}`)
-	s.op(engine.Write, "auth/token/roles/r", `{"orphan": true}`)
+	s := scenario.New(t).Unseal()
+	s.Op(engine.Write, "sys/quotas/rate-limit/q", `{"rate": 500}`)
+	s.Op(engine.Write, "auth/token/roles/r", `{"orphan": true}`)
 	for _, path := range []string{"sys/quotas/rate-limit/q", "sys/quotas/config", "auth/token/roles/r"} {
-		out := s.must(engine.Read, path, new(conclavev1.CallRequest))
-		text, err := s.core.Encode(out)
+		out := s.Must(engine.Read, path, new(conclavev1.CallRequest))
+		text, err := s.Core.Encode(out)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := s.asVault(path, string(text)); err != nil {
+		if _, err := asVault(s, path, string(text)); err != nil {
 			t.Errorf("%s %s: %v", path, text, fault.Detail(err))
 		}
 	}
@@ -94,22 +95,22 @@ func TestSettingsCanBeWrittenAsTheyAreRead(t *testing.T) {
 // What clients of Vault send besides is no reason to refuse them, least of all when rights end.
 func TestFieldsOfVaultsClients(t *testing.T) {
 	t.Parallel()
-	s := setUp(t, userpass.WeakEngine()).unseal()
-	s.op(engine.Write, "sys/auth/userpass", `{"type": "userpass"}`)
-	s.op(engine.Write, "auth/userpass/users/ann", `{"password": "violet sofa in the rain"}`)
-	s.op(engine.Write, "identity/entity", `{"name": "ann"}`)
-	id := s.op(engine.Read, "identity/entity/name/ann", "").text("id")
+	s := scenario.New(t, userpass.WeakEngine()).Unseal()
+	s.Op(engine.Write, "sys/auth/userpass", `{"type": "userpass"}`)
+	s.Op(engine.Write, "auth/userpass/users/ann", `{"password": "violet sofa in the rain"}`)
+	s.Op(engine.Write, "identity/entity", `{"name": "ann"}`)
+	id := s.Op(engine.Read, "identity/entity/name/ann", "").Text("id")
 	for _, x := range [][2]string{
 		{"sys/leases/revoke-prefix/auth/userpass", `{"sync": true}`},
 		{"auth/userpass/users/ann/password", `{"username": "ann", "password": "violet sofa in the sun"}`},
 		{"auth/token/create", `{"id": "mine", "lease": "1h"}`},
-		{"identity/entity-alias", `{"name": "ann", "entity_id": "` + id + `", "mount_accessor": "` + s.accessor("userpass") + `"}`},
+		{"identity/entity-alias", `{"name": "ann", "entity_id": "` + id + `", "mount_accessor": "` + accessorOf(s, "userpass") + `"}`},
 	} {
-		if _, err := s.asVault(x[0], x[1]); err != nil {
+		if _, err := asVault(s, x[0], x[1]); err != nil {
 			t.Errorf("%s %s: %v", x[0], x[1], fault.Detail(err))
 		}
 	}
-	if aliases := s.op(engine.Read, "identity/entity/name/ann", "")["aliases"].([]any); len(aliases) != 1 {
+	if aliases := s.Op(engine.Read, "identity/entity/name/ann", "")["aliases"].([]any); len(aliases) != 1 {
 		t.Errorf("the entity has the aliases %v", aliases)
 	}
 }
@@ -117,8 +118,8 @@ func TestFieldsOfVaultsClients(t *testing.T) {
 // Settings of mounts and auth methods limit all that they give, so none of them may be dropped.
 func TestNoSettingIsDropped(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	s.op(engine.Write, "sys/auth/approle", `{"type": "approle"}`)
+	s := scenario.New(t).Unseal()
+	s.Op(engine.Write, "sys/auth/approle", `{"type": "approle"}`)
 	for path, inputs := range map[string][]string{
 		"sys/auth/x": {
 			`{"type": "approle", "max_lease_ttl": "1h"}`, `{"type": "approle", "config": {"max_ttl": "1h"}}`,
@@ -129,24 +130,24 @@ func TestNoSettingIsDropped(t *testing.T) {
 		"sys/mounts/secret/tune": {`{"max_ttl": "1h"}`},
 	} {
 		for _, input := range inputs {
-			if _, err := s.asVault(path, input); !fault.Is(err, fault.Invalid) {
+			if _, err := asVault(s, path, input); !fault.Is(err, fault.Invalid) {
 				t.Errorf("%s %s: %v", path, input, err)
 			}
 		}
 	}
-	if _, err := s.asVault("sys/auth/approle/tune", `{"max_lease_ttl": "1h", "user_lockout_threshold": 3, "user_lockout_duration": 60, "token_type": "service", "imported_from": "auth_ldap_1", "plugin_version": "v1"}`); err != nil {
+	if _, err := asVault(s, "sys/auth/approle/tune", `{"max_lease_ttl": "1h", "user_lockout_threshold": 3, "user_lockout_duration": 60, "token_type": "service", "imported_from": "auth_ldap_1", "plugin_version": "v1"}`); err != nil {
 		t.Fatal(fault.Detail(err))
 	}
-	got := s.must(engine.Read, "sys/auth/approle/tune", new(conclavev1.CallRequest)).(*conclavev1.AuthMethodConfig)
+	got := s.Must(engine.Read, "sys/auth/approle/tune", new(conclavev1.CallRequest)).(*conclavev1.AuthMethodConfig)
 	if l := got.UserLockoutConfig; got.MaxLeaseTtl != 3600 || l.GetLockoutThreshold() != 3 || l.GetLockoutDuration() != 60 || got.ImportedFrom != "auth_ldap_1" {
 		t.Errorf("the settings are %v", got)
 	}
 	for _, path := range []string{"sys/auth/approle/tune", "sys/mounts/secret/tune"} {
-		text, err := s.core.Encode(s.must(engine.Read, path, new(conclavev1.CallRequest)))
+		text, err := s.Core.Encode(s.Must(engine.Read, path, new(conclavev1.CallRequest)))
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := s.asVault(path, string(text)); err != nil {
+		if _, err := asVault(s, path, string(text)); err != nil {
 			t.Errorf("%s %s: %v", path, text, fault.Detail(err))
 		}
 	}

@@ -8,54 +8,21 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
-// Forward implements core.Peers.
-func (n *alone) Forward(ctx context.Context, _ string, message *peerv1.ForwardRequest) (*peerv1.ForwardResponse, error) {
-	if n.forwarded != nil {
-		return n.forwarded(ctx, message)
-	}
-	if n.succeed != nil {
-		n.succeed()
-		return nil, fault.New(fault.Unavailable, "connection refused")
-	}
-	if n.stepDown != nil {
-		n.stepDown()
-		select {
-		case <-ctx.Done():
-			return nil, fault.New(fault.Unknown, "the connection broke")
-		case <-time.After(100 * time.Millisecond): // long enough to hear of the new leader
-			return nil, fault.New(fault.Precondition, "answered")
-		}
-	}
-	n.hung <- struct{}{}
-	<-ctx.Done()
-	return nil, ctx.Err()
-}
-
-// Handover implements core.Peers.
-func (n *alone) Handover(ctx context.Context, _ string, _ *peerv1.HandoverRequest) (*peerv1.HandoverResponse, error) {
-	<-ctx.Done()
-	return nil, ctx.Err()
-}
-
-// Restart implements core.Peers.
-func (n *alone) Restart(context.Context, string, *peerv1.RestartRequest) (*peerv1.RestartResponse, error) {
-	return nil, fault.New(fault.Unavailable, "there is no other node")
-}
-
 // A client whose own patience is short got an error when the leader died, although its call had
 // reached nobody.
 func TestWritesWaitForTheNextLeader(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	s.node.hung = make(chan struct{}, 1)
-	s.node.succeed = func() { s.node.hung = nil }
-	if _, err := s.do(s.request(engine.Write, "secret/data/app", put("app", "v"))); err != nil {
+	s := scenario.New(t).Unseal()
+	s.Node.Hung = make(chan struct{}, 1)
+	s.Node.OnLeaderGone = func() { s.Node.Hung = nil }
+	if _, err := s.Do(s.Request(engine.Write, "secret/data/app", scenario.Put("app", "v"))); err != nil {
 		t.Error(err)
 	}
 }
@@ -64,29 +31,29 @@ func TestWritesWaitForTheNextLeader(t *testing.T) {
 // were judged too early.
 func TestWritesWaitUntilTheLeaderServes(t *testing.T) {
 	t.Parallel()
-	write := func(s *stage) error {
-		_, err := s.do(s.request(engine.Write, "secret/data/app", put("app", "v")))
+	write := func(s *scenario.Stage) error {
+		_, err := s.Do(s.Request(engine.Write, "secret/data/app", scenario.Put("app", "v")))
 		return err
 	}
 	t.Run("at the leader", func(t *testing.T) {
-		s := setUp(t).unseal()
-		s.node.elected = true
-		s.node.forwarded = func(context.Context, *peerv1.ForwardRequest) (*peerv1.ForwardResponse, error) {
+		s := scenario.New(t).Unseal()
+		s.Node.Elected = true
+		s.Node.OnForward = func(context.Context, *peerv1.ForwardRequest) (*peerv1.ForwardResponse, error) {
 			return nil, errors.New("the node asks itself")
 		}
-		if err := write(s); err != nil || s.node.elected {
-			t.Errorf("a write: %v; it has waited: %v", err, !s.node.elected)
+		if err := write(s); err != nil || s.Node.Elected {
+			t.Errorf("a write: %v; it has waited: %v", err, !s.Node.Elected)
 		}
 	})
 	t.Run("at a follower", func(t *testing.T) {
-		s := setUp(t).unseal()
-		s.node.hung = make(chan struct{}, 1)
-		s.node.forwarded = func(ctx context.Context, message *peerv1.ForwardRequest) (*peerv1.ForwardResponse, error) {
-			s.node.hung, s.node.elected = nil, true // this is the other node now
-			return s.core.Forwarded(ctx, message)
+		s := scenario.New(t).Unseal()
+		s.Node.Hung = make(chan struct{}, 1)
+		s.Node.OnForward = func(ctx context.Context, message *peerv1.ForwardRequest) (*peerv1.ForwardResponse, error) {
+			s.Node.Hung, s.Node.Elected = nil, true // this is the other node now
+			return s.Core.Forwarded(ctx, message)
 		}
-		if err := write(s); err != nil || s.node.elected {
-			t.Errorf("a write: %v; it has waited: %v", err, !s.node.elected)
+		if err := write(s); err != nil || s.Node.Elected {
+			t.Errorf("a write: %v; it has waited: %v", err, !s.Node.Elected)
 		}
 	})
 }
@@ -95,14 +62,14 @@ func TestWritesWaitUntilTheLeaderServes(t *testing.T) {
 // next leader was there at once.
 func TestWritesAreMadeAgainByTheNextLeader(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	s.node.down = fault.New(fault.Unavailable, "the leader hands over")
-	s.node.view = func() { s.node.hung = make(chan struct{}, 1) } // from now on another node leads
-	s.node.forwarded = func(ctx context.Context, message *peerv1.ForwardRequest) (*peerv1.ForwardResponse, error) {
-		s.node.hung, s.node.down = nil, nil // this is the other node now
-		return s.core.Forwarded(ctx, message)
+	s := scenario.New(t).Unseal()
+	s.Node.CommitErr = fault.New(fault.Unavailable, "the leader hands over")
+	s.Node.OnView = func() { s.Node.Hung = make(chan struct{}, 1) } // from now on another node leads
+	s.Node.OnForward = func(ctx context.Context, message *peerv1.ForwardRequest) (*peerv1.ForwardResponse, error) {
+		s.Node.Hung, s.Node.CommitErr = nil, nil // this is the other node now
+		return s.Core.Forwarded(ctx, message)
 	}
-	if _, err := s.do(s.request(engine.Write, "secret/data/app", put("app", "v"))); err != nil {
+	if _, err := s.Do(s.Request(engine.Write, "secret/data/app", scenario.Put("app", "v"))); err != nil {
 		t.Error(err)
 	}
 }
@@ -111,15 +78,15 @@ func TestWritesAreMadeAgainByTheNextLeader(t *testing.T) {
 // again. By then the caller's time was over.
 func TestWritesAreJudgedInTheTermThatCommitsThem(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	by := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"root"}, TtlSeconds: 60}).Token)
-	s.node.before = func() {
-		s.node.clock = s.node.clock.Add(time.Hour)
-		if _, err := s.node.Propose(t.Context(), fsm.BeginTerm(2)); err != nil {
+	s := scenario.New(t).Unseal()
+	by := s.By(s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"root"}, TtlSeconds: 60}).Token)
+	s.Node.BeforeCommit = func() {
+		s.Node.Clock = s.Node.Clock.Add(time.Hour)
+		if _, err := s.Node.Propose(t.Context(), fsm.BeginTerm(2)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if _, err := by.do(by.request(engine.Write, "secret/data/app", put("app", "v"))); !fault.Is(err, fault.Unauthenticated) {
+	if _, err := by.Do(by.Request(engine.Write, "secret/data/app", scenario.Put("app", "v"))); !fault.Is(err, fault.Unauthenticated) {
 		t.Errorf("the write of a token that has expired: %v", err)
 	}
 }
@@ -128,21 +95,21 @@ func TestWritesAreJudgedInTheTermThatCommitsThem(t *testing.T) {
 // leader would never answer.
 func TestSealingWaitsForNoHungLeader(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	s.node.hung = make(chan struct{}, 1)
+	s := scenario.New(t).Unseal()
+	s.Node.Hung = make(chan struct{}, 1)
 	answered := make(chan error, 1)
 	go func() {
-		_, err := s.do(s.request(engine.Write, "secret/data/app", put("app", "v")))
+		_, err := s.Do(s.Request(engine.Write, "secret/data/app", scenario.Put("app", "v")))
 		answered <- err
 	}()
-	<-s.node.hung
+	<-s.Node.Hung
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
 	sealed := make(chan error, 1)
-	go func() { sealed <- s.core.Run(ended) }() // seals at its end
+	go func() { sealed <- s.Core.Run(ended) }() // seals at its end
 	select {
 	case err := <-sealed:
-		if err != nil || !s.core.Sealed() {
+		if err != nil || !s.Core.Sealed() {
 			t.Errorf("the node is not sealed: %v", err)
 		}
 	case <-time.After(20 * time.Second):
@@ -157,15 +124,15 @@ func TestSealingWaitsForNoHungLeader(t *testing.T) {
 // that very request.
 func TestSealingWaitsForTheLeadersResponse(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	s.node.hung = make(chan struct{}, 1)
+	s := scenario.New(t).Unseal()
+	s.Node.Hung = make(chan struct{}, 1)
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
 	sealed := make(chan error, 1)
-	s.node.forwarded = func(ctx context.Context, _ *peerv1.ForwardRequest) (*peerv1.ForwardResponse, error) {
-		go func() { sealed <- s.core.Run(ended) }() // seals at its end
+	s.Node.OnForward = func(ctx context.Context, _ *peerv1.ForwardRequest) (*peerv1.ForwardResponse, error) {
+		go func() { sealed <- s.Core.Run(ended) }() // seals at its end
 		testwait.Eventually(t, func() error {
-			if !s.core.Sealed() {
+			if !s.Core.Sealed() {
 				return errors.New("the node is not sealed")
 			}
 			return nil
@@ -177,7 +144,7 @@ func TestSealingWaitsForTheLeadersResponse(t *testing.T) {
 			return nil, fault.New(fault.Precondition, "the leader's response")
 		}
 	}
-	if _, err := s.do(s.request(engine.Write, "sys/seal", &conclavev1.SealRequest{})); !fault.Is(err, fault.Precondition) {
+	if _, err := s.Do(s.Request(engine.Write, "sys/seal", &conclavev1.SealRequest{})); !fault.Is(err, fault.Precondition) {
 		t.Errorf("got %v, want the leader's response", err)
 	}
 	if err := <-sealed; err != nil {
@@ -189,14 +156,10 @@ func TestSealingWaitsForTheLeadersResponse(t *testing.T) {
 // calls to a leader end with its leadership.
 func TestSteppingDownIsAnswered(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	s.node.hung = make(chan struct{}, 1)
-	s.node.stepDown = func() { s.core.Replaced("n2.2") }
-	if _, err := s.do(s.request(engine.Write, "sys/leader", new(conclavev1.TransferLeadershipRequest))); !fault.Is(err, fault.Precondition) {
+	s := scenario.New(t).Unseal()
+	s.Node.Hung = make(chan struct{}, 1)
+	s.Node.OnStepDown = func() { s.Core.Replaced("n2.2") }
+	if _, err := s.Do(s.Request(engine.Write, "sys/leader", new(conclavev1.TransferLeadershipRequest))); !fault.Is(err, fault.Precondition) {
 		t.Error(err)
 	}
-}
-
-func (n *alone) NextKey(context.Context, string, *peerv1.NextKeyRequest) (*peerv1.NextKeyResponse, error) {
-	return nil, fault.New(fault.Unavailable, "there is no other node")
 }

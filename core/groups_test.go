@@ -13,25 +13,25 @@ import (
 func TestExternalGroupsConcernWhoIsNotOnRecord(t *testing.T) {
 	t.Parallel()
 	s := people(t)
-	s.policy("no-pay", `path "secret/data/dev/pay" { capabilities = ["deny"] }`)
-	s.policy("desk", `path "identity/*" { capabilities = ["create", "read", "update", "delete", "list"] }`)
-	desk, _ := s.login("staff", `{"name": "desk", "policies": "desk"}`)
-	inner := s.op(engine.Write, "identity/group/name/agency", `{"type": "external"}`).text("id")
-	outer := s.op(engine.Write, "identity/group/name/contractors", `{"policies": "no-pay", "member_group_ids": "`+inner+`"}`).text("id")
-	direct := s.op(engine.Write, "identity/group/name/interns", `{"type": "external", "policies": "no-pay"}`).text("id")
+	s.Policy("no-pay", `path "secret/data/dev/pay" { capabilities = ["deny"] }`)
+	s.Policy("desk", `path "identity/*" { capabilities = ["create", "read", "update", "delete", "list"] }`)
+	desk, _ := s.Login("staff", `{"name": "desk", "policies": "desk"}`)
+	inner := s.Op(engine.Write, "identity/group/name/agency", `{"type": "external"}`).Text("id")
+	outer := s.Op(engine.Write, "identity/group/name/contractors", `{"policies": "no-pay", "member_group_ids": "`+inner+`"}`).Text("id")
+	direct := s.Op(engine.Write, "identity/group/name/interns", `{"type": "external", "policies": "no-pay"}`).Text("id")
 	alias := map[string]string{}
 	for name, group := range map[string]string{"agency": inner, "interns": direct} {
-		input := `{"name": "` + name + `", "mount_accessor": "` + s.accessor("staff") + `", "canonical_id": "` + group + `"}`
-		alias[name] = s.op(engine.Write, "identity/group-alias", input).text("id")
+		input := `{"name": "` + name + `", "mount_accessor": "` + accessorOf(s, "staff") + `", "canonical_id": "` + group + `"}`
+		alias[name] = s.Op(engine.Write, "identity/group-alias", input).Text("id")
 	}
-	spare := s.op(engine.Write, "identity/group/name/spare", `{"type": "external"}`).text("id")
+	spare := s.Op(engine.Write, "identity/group/name/spare", `{"type": "external"}`).Text("id")
 
-	s.login("staff", `{"name": "carl"}`)
-	s.node.clock = s.node.clock.Add(time.Minute)
-	one, _ := s.login("staff", `{"name": "carl", "policies": "dev", "member_group_ids": "agency"}`)
-	two, _ := s.login("staff", `{"name": "carl", "policies": "dev", "member_group_ids": "interns"}`)
+	s.Login("staff", `{"name": "carl"}`)
+	s.Node.Clock = s.Node.Clock.Add(time.Minute)
+	one, _ := s.Login("staff", `{"name": "carl", "policies": "dev", "member_group_ids": "agency"}`)
+	two, _ := s.Login("staff", `{"name": "carl", "policies": "dev", "member_group_ids": "interns"}`)
 	for _, group := range []string{inner, direct} {
-		if members := s.op(engine.Read, "identity/group/id/"+group, "").list("member_entity_ids"); len(members) > 0 {
+		if members := listField(s.Op(engine.Read, "identity/group/id/"+group, ""), "member_entity_ids"); len(members) > 0 {
 			t.Fatalf("%v are on record, and the test is about those who are not", members)
 		}
 	}
@@ -50,17 +50,17 @@ func TestExternalGroupsConcernWhoIsNotOnRecord(t *testing.T) {
 		{engine.Write, "identity/group/id/" + outer, `{"member_group_ids": ""}`},
 		{engine.Delete, "identity/group/id/" + outer, ""},
 	} {
-		if _, err := s.as(desk, try.verb, try.path, try.input); !fault.Is(err, fault.Denied) {
+		if _, err := s.As(desk, try.verb, try.path, try.input); !fault.Is(err, fault.Denied) {
 			t.Errorf("%s %s %s: %v", try.verb, try.path, try.input, err)
 		}
-		if s.reads(one, "dev/pay") || s.reads(two, "dev/pay") {
+		if s.CanRead(one, "dev/pay") || s.CanRead(two, "dev/pay") {
 			t.Fatalf("after %s %s %s carl reads what his groups forbid", try.verb, try.path, try.input)
 		}
 	}
-	if _, err := s.as(desk, engine.Write, "identity/group/id/"+direct, `{"type": "internal"}`); !fault.Is(err, fault.Invalid) {
+	if _, err := s.As(desk, engine.Write, "identity/group/id/"+direct, `{"type": "internal"}`); !fault.Is(err, fault.Invalid) {
 		t.Errorf("the group has another type: %v", err)
 	}
-	if _, err := s.as(desk, engine.Delete, "identity/group/id/"+spare, ""); err != nil {
+	if _, err := s.As(desk, engine.Delete, "identity/group/id/"+spare, ""); err != nil {
 		t.Errorf("a group without an alias concerns nobody, and stays: %v", err)
 	}
 }
@@ -70,20 +70,20 @@ func TestExternalGroupsConcernWhoIsNotOnRecord(t *testing.T) {
 func TestNamespacesLeaveEachOtherAlone(t *testing.T) {
 	t.Parallel()
 	s := people(t)
-	team := s.tenant("team")
-	s.op(engine.Write, "identity/group/name/all", `{"policies": "dev"}`)
-	token, _ := s.login("staff", `{"name": "alice", "policies": "dev"}`)
-	s.reads(token, "dev/x")
-	groups, alice := s.core.Known("", token)
+	team := s.NewNamespace("team")
+	s.Op(engine.Write, "identity/group/name/all", `{"policies": "dev"}`)
+	token, _ := s.Login("staff", `{"name": "alice", "policies": "dev"}`)
+	s.CanRead(token, "dev/x")
+	groups, alice := s.Core.Known("", token)
 
-	team.op(engine.Write, "identity/group/name/x", `{"metadata": {"n": "1"}}`)
-	team.policy("x", `path "x" { capabilities = ["read"] }`)
-	team.op(engine.Write, "sys/auth/robots", `{"type": "robots"}`)
-	if g, a := s.core.Known("", token); g != groups || a != alice {
+	team.Op(engine.Write, "identity/group/name/x", `{"metadata": {"n": "1"}}`)
+	team.Policy("x", `path "x" { capabilities = ["read"] }`)
+	team.Op(engine.Write, "sys/auth/robots", `{"type": "robots"}`)
+	if g, a := s.Core.Known("", token); g != groups || a != alice {
 		t.Errorf("a change in another namespace: groups are worked out anew: %v, callers: %v", g != groups, a != alice)
 	}
-	s.op(engine.Write, "identity/group/name/all", `{"metadata": {"n": "1"}}`)
-	if g, a := s.core.Known("", token); g == groups || a == alice {
+	s.Op(engine.Write, "identity/group/name/all", `{"metadata": {"n": "1"}}`)
+	if g, a := s.Core.Known("", token); g == groups || a == alice {
 		t.Error("a change in the same namespace goes unnoticed")
 	}
 }

@@ -8,15 +8,16 @@ import (
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 // note writes a kilobyte to the cubbyhole of a token.
-func (s *stage) note(token string, n int) error {
-	r := s.by(token).request(engine.Write, fmt.Sprint("cubbyhole/", n), kilobyte())
+func note(s *scenario.Stage, token string, n int) error {
+	r := s.By(token).Request(engine.Write, fmt.Sprint("cubbyhole/", n), kilobyte())
 	r.Certificate = nil
-	_, err := s.do(r)
+	_, err := s.Do(r)
 	return err
 }
 
@@ -25,9 +26,9 @@ func kilobyte() *conclavev1.Json {
 }
 
 // fill writes until that is refused, and returns how many kilobytes there was room for.
-func (s *stage) fill(token string) (n int) {
+func fill(s *scenario.Stage, token string) (n int) {
 	for ; n < 100; n++ {
-		if err := s.note(token, n); fault.Is(err, fault.Exhausted) {
+		if err := note(s, token, n); fault.Is(err, fault.Exhausted) {
 			return n
 		} else if err != nil {
 			s.Fatal(err)
@@ -42,27 +43,27 @@ func (s *stage) fill(token string) (n int) {
 func TestCallersHoldOnlySoMuch(t *testing.T) {
 	t.Parallel()
 	s := people(t)
-	team := s.tenant("team")
-	s.op(engine.Write, "sys/quotas/config", `{"max_entity_bytes": 16384, "max_namespace_bytes": 40960}`)
-	ann, _ := s.login("staff", `{"name": "ann"}`)
-	if n := s.fill(ann); n < 5 || n > 15 {
+	team := s.NewNamespace("team")
+	s.Op(engine.Write, "sys/quotas/config", `{"max_entity_bytes": 16384, "max_namespace_bytes": 40960}`)
+	ann, _ := s.Login("staff", `{"name": "ann"}`)
+	if n := fill(s, ann); n < 5 || n > 15 {
 		t.Fatalf("of 16 KiB there is room for %d objects of one", n)
 	}
 	wrap := func(token string) error {
-		r := s.by(token).request(engine.Write, "sys/wrapping/wrap", kilobyte())
+		r := s.By(token).Request(engine.Write, "sys/wrapping/wrap", kilobyte())
 		r.Certificate, r.WrapTTL = nil, time.Minute
-		_, err := s.do(r)
+		_, err := s.Do(r)
 		return err
 	}
-	again, _ := s.login("staff", `{"name": "ann"}`)
-	for what, err := range map[string]error{"a new login": s.note(again, 0), "a wrapped answer": wrap(again)} {
+	again, _ := s.Login("staff", `{"name": "ann"}`)
+	for what, err := range map[string]error{"a new login": note(s, again, 0), "a wrapped answer": wrap(again)} {
 		if !fault.Is(err, fault.Exhausted) {
 			t.Errorf("%s has a budget of its own: %v", what, err)
 		}
 	}
-	by := s.by(ann)
-	by.must(engine.Write, "cubbyhole/0", &conclavev1.Json{Object: []byte(`{"a": "less"}`)})
-	by.must(engine.Delete, "cubbyhole/1", new(conclavev1.Json))
+	by := s.By(ann)
+	by.Must(engine.Write, "cubbyhole/0", &conclavev1.Json{Object: []byte(`{"a": "less"}`)})
+	by.Must(engine.Delete, "cubbyhole/1", new(conclavev1.Json))
 	if err := wrap(again); err != nil {
 		t.Errorf("there is room again: %v", err)
 	}
@@ -72,22 +73,22 @@ func TestCallersHoldOnlySoMuch(t *testing.T) {
 		}
 	}
 
-	s.policy("maker", `path "auth/token/create" { capabilities = ["update"] }`)
-	maker := s.token(&conclavev1.CreateTokenRequest{Policies: []string{"maker"}})
-	s.fill(maker.Token)
-	child, err := s.as(maker.Token, engine.Write, "auth/token/create", "{}")
+	s.Policy("maker", `path "auth/token/create" { capabilities = ["update"] }`)
+	maker := s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"maker"}})
+	fill(s, maker.Token)
+	child, err := s.As(maker.Token, engine.Write, "auth/token/create", "{}")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := s.note(child.text("token"), 0); !fault.Is(err, fault.Exhausted) {
+	if err := note(s, child.Text("token"), 0); !fault.Is(err, fault.Exhausted) {
 		t.Errorf("a token that another has made has a budget of its own: %v", err)
 	}
 
-	carl, _ := s.login("staff", `{"name": "carl"}`)
-	if n := s.fill(carl); n > 5 {
+	carl, _ := s.Login("staff", `{"name": "carl"}`)
+	if n := fill(s, carl); n > 5 {
 		t.Errorf("the namespace has 40 KiB, and a third caller %d of them", n)
 	}
-	if err := team.note(team.token(&conclavev1.CreateTokenRequest{Policies: []string{"default"}, NoParent: true}).Token, 0); err != nil {
+	if err := note(team, team.Token(&conclavev1.CreateTokenRequest{Policies: []string{"default"}, NoParent: true}).Token, 0); err != nil {
 		t.Errorf("another namespace: %v", err)
 	}
 }
@@ -97,24 +98,24 @@ func TestCallersHoldOnlySoMuch(t *testing.T) {
 func TestWhatIsHeldIsCountedRight(t *testing.T) {
 	t.Parallel()
 	s := people(t)
-	s.op(engine.Write, "sys/quotas/config", `{"max_entity_bytes": 16384}`)
-	ann, _ := s.login("staff", `{"name": "ann"}`)
-	s.fill(ann)
-	s.by(ann).must(engine.Delete, "cubbyhole/0", new(conclavev1.Json))
-	s.node.before = func() {
-		if err := s.note(ann, 98); err != nil {
+	s.Op(engine.Write, "sys/quotas/config", `{"max_entity_bytes": 16384}`)
+	ann, _ := s.Login("staff", `{"name": "ann"}`)
+	fill(s, ann)
+	s.By(ann).Must(engine.Delete, "cubbyhole/0", new(conclavev1.Json))
+	s.Node.BeforeCommit = func() {
+		if err := note(s, ann, 98); err != nil {
 			t.Errorf("there is room for one more: %v", err)
 		}
 	}
-	if err := s.note(ann, 97); !fault.Is(err, fault.Exhausted) {
+	if err := note(s, ann, 97); !fault.Is(err, fault.Exhausted) {
 		t.Errorf("two writers at the same time share the room for one: %v", err)
 	}
 	ended, end := context.WithCancel(t.Context())
 	end()
-	if err := s.core.Run(ended); err != nil || !s.core.Sealed() { // a node that ends seals itself
+	if err := s.Core.Run(ended); err != nil || !s.Core.Sealed() { // a node that ends seals itself
 		t.Fatal(err)
 	}
-	if err := s.unseal().note(ann, 99); !fault.Is(err, fault.Exhausted) {
+	if err := note(s.Unseal(), ann, 99); !fault.Is(err, fault.Exhausted) {
 		t.Errorf("a node that has just opened the state counts from nothing: %v", err)
 	}
 }

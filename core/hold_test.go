@@ -7,6 +7,8 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/coretest"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/iam/hold"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
@@ -14,18 +16,18 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
-// hold holds the cluster, as a restore does.
-func (s *stage) hold(why string) {
+// holdOf holds the cluster, as a restore does.
+func holdOf(s *scenario.Stage, why string) {
 	s.Helper()
-	v, err := state.Unsealed(s.node.fsm.State())
+	v, err := state.Unsealed(s.Node.FSM.State())
 	if err != nil {
 		s.Fatal(err)
 	}
 	tx := v.Begin(true)
-	if err := hold.Put(tx, why, s.node.Now()); err != nil {
+	if err := hold.Put(tx, why, s.Node.Now()); err != nil {
 		s.Fatal(err)
 	}
-	if verdict, err := s.node.Propose(s.Context(), tx.Txn()); err != nil || !verdict.Committed() {
+	if verdict, err := s.Node.Propose(s.Context(), tx.Txn()); err != nil || !verdict.Committed() {
 		s.Fatal(err)
 	}
 }
@@ -34,61 +36,61 @@ func (s *stage) hold(why string) {
 func TestHeldClusterServesOperatorsAlone(t *testing.T) {
 	t.Parallel()
 	w := newWorkload(t)
-	token := w.token(&conclavev1.CreateTokenRequest{Policies: []string{"app"}}).Token
-	root := w.token(&conclavev1.CreateTokenRequest{Policies: []string{"root"}}).Token
-	w.must(engine.Write, "secret/data/app", put("app", "v"))
-	wrapped := w.wrap(time.Minute).Token
-	w.op(engine.Write, "sys/namespaces/team", "")
-	w.op(engine.Write, "team/sys/mounts/kv", `{"type": "kv"}`)
+	token := w.Token(&conclavev1.CreateTokenRequest{Policies: []string{"app"}}).Token
+	root := w.Token(&conclavev1.CreateTokenRequest{Policies: []string{"root"}}).Token
+	w.Must(engine.Write, "secret/data/app", scenario.Put("app", "v"))
+	wrapped := wrapResponse(w.Stage, time.Minute).Token
+	w.Op(engine.Write, "sys/namespaces/team", "")
+	w.Op(engine.Write, "team/sys/mounts/kv", `{"type": "kv"}`)
 	calls := map[string]func() error{
-		"a token": func() error { _, err := w.by(token).get("app/db"); return err },
+		"a token": func() error { _, err := w.By(token).Get("app/db"); return err },
 		"a token in a tenant's namespace": func() error {
-			_, err := w.as(token, engine.Read, "team/kv/metadata/x", "")
+			_, err := w.As(token, engine.Read, "team/kv/metadata/x", "")
 			return err
 		},
 		"a write": func() error {
-			_, err := w.by(token).do(w.by(token).request(engine.Write, "secret/data/app/db", put("app/db", "w")))
+			_, err := w.By(token).Do(w.By(token).Request(engine.Write, "secret/data/app/db", scenario.Put("app/db", "w")))
 			return err
 		},
 		"a login": func() error {
-			_, err := w.tryLogin("jwt", `{"jwt": "`+w.idp.Sign(map[string]any{"sub": "app", "aud": "conclave"})+`"}`)
+			_, err := w.TryLogin("jwt", `{"jwt": "`+w.idp.Sign(map[string]any{"sub": "app", "aud": "conclave"})+`"}`)
 			return err
 		},
-		"a wrapped answer": func() error { _, err := w.unwrap(wrapped); return err },
+		"a wrapped answer": func() error { _, err := w.Unwrap(wrapped); return err },
 		"a watch": func() error {
-			r := w.by(token).request(engine.Read, "secret/data/app/db", &conclavev1.GetRequest{Path: "app/db"})
-			return w.core.Watch(t.Context(), &core.Watch{Request: r}, func(*core.Change) error { return errSeen })
+			r := w.By(token).Request(engine.Read, "secret/data/app/db", &conclavev1.GetRequest{Path: "app/db"})
+			return w.Core.Watch(t.Context(), &core.Watch{Request: r}, func(*core.Change) error { return errSeen })
 		},
 	}
 	for name, call := range w.callers() {
 		calls["an inline proof by "+name] = func() error {
-			_, err := w.do(call(engine.Read, "secret/data/app/db", &conclavev1.GetRequest{Path: "app/db"}))
+			_, err := w.Do(call(engine.Read, "secret/data/app/db", &conclavev1.GetRequest{Path: "app/db"}))
 			return err
 		}
 	}
-	w.hold("the cluster was restored")
+	holdOf(w.Stage, "the cluster was restored")
 	for name, call := range calls {
 		if err := call(); err != hold.ErrHeld {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if _, err := w.get("app/db"); err != nil {
+	if _, err := w.Get("app/db"); err != nil {
 		t.Errorf("the operator's certificate: %v", err)
 	}
-	if _, err := w.by(root).get("app/db"); err != nil {
+	if _, err := w.By(root).Get("app/db"); err != nil {
 		t.Errorf("a token with the policy root: %v", err)
 	}
-	if _, err := w.as(token, engine.Write, "sys/hold/confirm", ""); err != hold.ErrHeld {
+	if _, err := w.As(token, engine.Write, "sys/hold/confirm", ""); err != hold.ErrHeld {
 		t.Errorf("somebody else confirms: %v", err)
 	}
-	if v := w.op(engine.Read, "sys/hold", ""); v["held"] != true || v.text("why") != "the cluster was restored" || v["auth_methods"] != 2.0 {
+	if v := w.Op(engine.Read, "sys/hold", ""); v["held"] != true || v.Text("why") != "the cluster was restored" || v["auth_methods"] != 2.0 {
 		t.Errorf("the operator sees %v", v)
 	}
-	if s, err := w.core.Status(t.Context(), w.request(engine.Read, "sys/status", nil)); err != nil || len(s.Alarms) != 1 {
+	if s, err := w.Core.Status(t.Context(), w.Request(engine.Read, "sys/status", nil)); err != nil || len(s.Alarms) != 1 {
 		t.Errorf("the status is %v, %v", s, err)
 	}
-	w.op(engine.Write, "sys/hold/confirm", "")
-	w.op(engine.Write, "sys/hold/confirm", "") // again changes nothing
+	w.Op(engine.Write, "sys/hold/confirm", "")
+	w.Op(engine.Write, "sys/hold/confirm", "") // again changes nothing
 	for name, call := range calls {
 		if err := call(); err == hold.ErrHeld {
 			t.Errorf("%s is refused after the confirmation", name)
@@ -103,7 +105,7 @@ func TestConfirmationComparesTargets(t *testing.T) {
 	t.Parallel()
 	s, b := setUpBank(t)
 	for _, key := range []string{"a", "b"} {
-		if _, err := s.open(key); err != nil {
+		if _, err := openAccount(s, key); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -114,8 +116,8 @@ func TestConfirmationComparesTargets(t *testing.T) {
 	}
 	b.accounts["later"] = "open"
 	b.mu.Unlock()
-	s.hold("the cluster was restored")
-	notes := s.op(engine.Read, "sys/hold", "").list("notes")
+	holdOf(s, "the cluster was restored")
+	notes := listField(s.Op(engine.Read, "sys/hold", ""), "notes")
 	if len(notes) != 2 || notes[0] != "bank: no lease covers later" || !strings.HasPrefix(notes[1], "bank: there is no ") {
 		t.Errorf("the operator sees %q", notes)
 	}
@@ -127,22 +129,22 @@ func TestConfirmationComparesTargets(t *testing.T) {
 // Nothing at other systems changes before an operator has looked.
 func TestHeldClusterEndsNoLeases(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	coretest.InVirtualTime(t, func(t *testing.T) {
 		s, b := setUpBank(t)
-		if _, err := s.open("a"); err != nil {
+		if _, err := openAccount(s, "a"); err != nil {
 			t.Fatal(err)
 		}
-		s.must(engine.Write, "secret/data/app", put("app", "v"))
-		s.wrap(time.Minute)
-		s.node.clock = s.node.clock.Add(2 * time.Hour)
-		s.hold("the cluster was restored")
-		stop := s.runJobs()
-		testwait.Eventually(t, func() error { return s.hasBelow("core/wrapped/", 0) }) // by a job that runs less often
+		s.Must(engine.Write, "secret/data/app", scenario.Put("app", "v"))
+		wrapResponse(s, time.Minute)
+		s.Node.Clock = s.Node.Clock.Add(2 * time.Hour)
+		holdOf(s, "the cluster was restored")
+		stop := s.RunJobs()
+		testwait.Eventually(t, func() error { return s.HasBelow("core/wrapped/", 0) }) // by a job that runs less often
 		stop()
 		if err := b.has(1); err != nil {
 			t.Error(err)
 		}
-		s.op(engine.Write, "sys/hold/confirm", "")
-		s.settled(b, 0)
+		s.Op(engine.Write, "sys/hold/confirm", "")
+		awaitSettled(s, b, 0)
 	})
 }

@@ -9,6 +9,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -16,21 +17,21 @@ import (
 // A repetition that wants its answer wrapped is another call: it got the answer in clear.
 func TestRepeatedWriteTakesEffectOnce(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
+	s := scenario.New(t).Unseal()
 	for range 3 {
-		r := s.request(engine.Write, "secret/data/app", put("app", "v"))
+		r := s.Request(engine.Write, "secret/data/app", scenario.Put("app", "v"))
 		r.IdempotencyKey = "key"
-		out, err := s.do(r)
+		out, err := s.Do(r)
 		if err != nil || out.(*conclavev1.PutResponse).Version.Version != 1 {
 			t.Fatalf("got %v, %v", out, err)
 		}
 	}
-	other := s.request(engine.Write, "secret/data/other", put("other", "v"))
-	wrapped := s.request(engine.Write, "secret/data/app", put("app", "v"))
+	other := s.Request(engine.Write, "secret/data/other", scenario.Put("other", "v"))
+	wrapped := s.Request(engine.Write, "secret/data/app", scenario.Put("app", "v"))
 	wrapped.WrapTTL = time.Minute // or the answer would be in clear
 	for _, r := range []*core.Request{other, wrapped} {
 		r.IdempotencyKey = "key"
-		if _, err := s.do(r); !fault.Is(err, fault.Invalid) {
+		if _, err := s.Do(r); !fault.Is(err, fault.Invalid) {
 			t.Errorf("a key answers for another request: %v", err)
 		}
 	}
@@ -40,17 +41,17 @@ func TestRepeatedWriteTakesEffectOnce(t *testing.T) {
 // answers are kept for whom it names.
 func TestRepeatedWriteWithARenewedCertificate(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
+	s := scenario.New(t).Unseal()
 	for range 2 {
-		out := s.must(engine.Write, "sys/certificates", &conclavev1.IssueCertificateRequest{
-			Name: "billing", Role: conclavev1.Role_ROLE_CLIENT, CertificateRequest: request(t),
+		out := s.Must(engine.Write, "sys/certificates", &conclavev1.IssueCertificateRequest{
+			Name: "billing", Role: conclavev1.Role_ROLE_CLIENT, CertificateRequest: scenario.CSR(t),
 			Grants: []*conclavev1.Grant{{Path: "secret/data/*", Capabilities: []string{"write"}}},
 		}).(*conclavev1.IssueCertificateResponse)
 		client := *s
-		client.Operator = parse(t, out.Certificate)
-		r := client.request(engine.Write, "secret/data/app", put("app", "v"))
+		client.Operator = scenario.ParseCertificate(t, out.Certificate)
+		r := client.Request(engine.Write, "secret/data/app", scenario.Put("app", "v"))
 		r.IdempotencyKey = "key"
-		answer, err := client.do(r)
+		answer, err := client.Do(r)
 		if err != nil || answer.(*conclavev1.PutResponse).Version.Version != 1 {
 			t.Fatalf("got %v, %v", answer, err)
 		}
@@ -60,27 +61,27 @@ func TestRepeatedWriteWithARenewedCertificate(t *testing.T) {
 // An idempotency key is no right: who could not make the call now does not get its answer.
 func TestRepeatedWriteIsAuthorisedAnew(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
+	s := scenario.New(t).Unseal()
 	for _, can := range []string{"create", "update", "delete"} {
-		verb, in := engine.Write, proto.Message(put("app/"+can, "v"))
+		verb, in := engine.Write, proto.Message(scenario.Put("app/"+can, "v"))
 		if can == "delete" {
 			verb, in = engine.Delete, &conclavev1.VersionsRequest{Path: "app/" + can}
 		}
 		if can != "create" {
-			s.must(engine.Write, "secret/data/app/"+can, put("app/"+can, "v"))
+			s.Must(engine.Write, "secret/data/app/"+can, scenario.Put("app/"+can, "v"))
 		}
-		s.policy("writer", `path "secret/data/app/*" { capabilities = ["`+can+`"] }`)
-		by := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"writer"}}).Token)
+		s.Policy("writer", `path "secret/data/app/*" { capabilities = ["`+can+`"] }`)
+		by := s.By(s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"writer"}}).Token)
 		again := func() error {
-			r := by.request(verb, "secret/data/app/"+can, in)
+			r := by.Request(verb, "secret/data/app/"+can, in)
 			r.IdempotencyKey = "key"
-			_, err := by.do(r)
+			_, err := by.Do(r)
 			return err
 		}
 		if err := errors.Join(again(), again()); err != nil {
 			t.Errorf("who may %s: %v", can, err)
 		}
-		s.policy("writer", `path "secret/data/app/*" { capabilities = ["read"] }`)
+		s.Policy("writer", `path "secret/data/app/*" { capabilities = ["read"] }`)
 		if err := again(); !fault.Is(err, fault.Denied) {
 			t.Errorf("who may not %s any more: %v", can, err)
 		}
@@ -92,23 +93,23 @@ func TestRepeatedWriteIsAuthorisedAnew(t *testing.T) {
 func TestRepeatedAndRefusedRequestsAreCharged(t *testing.T) {
 	t.Parallel()
 	s := people(t)
-	s.op(engine.Write, "sys/quotas/rate-limit/few", `{"path": "secret", "rate": 5, "interval": 3600}`)
-	s.policy("writer", `path "secret/*" { capabilities = ["create", "update"] }`)
-	writer := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"writer"}}).Token)
+	s.Op(engine.Write, "sys/quotas/rate-limit/few", `{"path": "secret", "rate": 5, "interval": 3600}`)
+	s.Policy("writer", `path "secret/*" { capabilities = ["create", "update"] }`)
+	writer := s.By(s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"writer"}}).Token)
 	if n := passes(t, 10, func() error {
-		r := writer.request(engine.Write, "secret/data/app", put("app", "v"))
+		r := writer.Request(engine.Write, "secret/data/app", scenario.Put("app", "v"))
 		r.IdempotencyKey = "key"
-		_, err := writer.do(r)
+		_, err := writer.Do(r)
 		return err
 	}); n != 5 {
 		t.Errorf("%d of 10 repeated writes have passed, not 5", n)
 	}
-	disabled, id := s.login("staff", `{"name": "alice"}`)
-	s.op(engine.Write, "identity/entity/id/"+id, `{"disabled": true}`)
-	bound := s.token(&conclavev1.CreateTokenRequest{BoundCidrs: []string{"10.0.0.0/8"}}).Token
+	disabled, id := s.Login("staff", `{"name": "alice"}`)
+	s.Op(engine.Write, "identity/entity/id/"+id, `{"disabled": true}`)
+	bound := s.Token(&conclavev1.CreateTokenRequest{BoundCidrs: []string{"10.0.0.0/8"}}).Token
 	for what, token := range map[string]string{"disabled": disabled, "elsewhere": bound} {
 		for i := range 10 {
-			if _, err := s.as(token, engine.Read, "secret/data/app", ""); fault.Is(err, fault.Denied) != (i < 5) || fault.Is(err, fault.Exhausted) != (i >= 5) {
+			if _, err := s.As(token, engine.Read, "secret/data/app", ""); fault.Is(err, fault.Denied) != (i < 5) || fault.Is(err, fault.Exhausted) != (i >= 5) {
 				t.Errorf("%s, request %d: %v", what, i+1, err)
 			}
 		}

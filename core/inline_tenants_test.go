@@ -9,6 +9,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -34,22 +35,22 @@ func TestProofsGoToTheUppermostMethod(t *testing.T) {
 			return &engine.Login{Alias: proof, Name: proof, Policies: []string{"reader"}}, nil
 		},
 	}
-	s := setUp(t, m).unseal()
-	team := s.tenant("team")
-	s.policy("reader", `path "team/secret/data/*" { capabilities = ["read"] }`)
-	team.policy("reader", `path "secret/data/*" { capabilities = ["read"] }`)
+	s := scenario.New(t, m).Unseal()
+	team := s.NewNamespace("team")
+	s.Policy("reader", `path "team/secret/data/*" { capabilities = ["read"] }`)
+	team.Policy("reader", `path "secret/data/*" { capabilities = ["read"] }`)
 	read := func(method, proof string) error {
-		_, err := s.do(&core.Request{
+		_, err := s.Do(&core.Request{
 			ID: state.NewID(), Edge: "test", Remote: "10.0.0.1:1", Method: method, Token: proof, Namespace: "team",
 			Ops: []core.Op{{Verb: engine.Read, Path: "secret/data/k", Input: &conclavev1.GetRequest{Path: "k"}}},
 		})
 		return err
 	}
-	team.op(engine.Write, "sys/auth/vouch", `{"type": "vouch"}`)
+	team.Op(engine.Write, "sys/auth/vouch", `{"type": "vouch"}`)
 	if err := read("auth/vouch", "team-1"); err != nil {
 		t.Errorf("a service of the tenant by the only method of this path: %v", fault.Detail(err))
 	}
-	s.op(engine.Write, "sys/auth/vouch", `{"type": "vouch"}`)
+	s.Op(engine.Write, "sys/auth/vouch", `{"type": "vouch"}`)
 	seen = nil
 	if err := read("auth/vouch", "root-1"); err != nil {
 		t.Errorf("a service from above: %v", fault.Detail(err))
@@ -69,27 +70,27 @@ func TestProofsGoToTheUppermostMethod(t *testing.T) {
 // A certificate is no secret, so a method that does not know one leaves it to the next below.
 func TestCertificatesAreTakenFromAboveAndBelow(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	team := s.tenant("team")
-	s.policy("reader", `path "team/secret/data/*" { capabilities = ["read"] }`)
-	team.policy("reader", `path "secret/data/*" { capabilities = ["list"] }`)
+	s := scenario.New(t).Unseal()
+	team := s.NewNamespace("team")
+	s.Policy("reader", `path "team/secret/data/*" { capabilities = ["read"] }`)
+	team.Policy("reader", `path "secret/data/*" { capabilities = ["list"] }`)
 	above, below := testca.New(t, "above"), testca.New(t, "below")
-	enable := func(s *stage, name string, ca *testca.Pair) {
-		s.must(engine.Write, "auth/cert/certs/"+name, &conclavev1.CertRole{Certificate: ca.PEM(), TokenPolicies: []string{"reader"}})
+	enable := func(s *scenario.Stage, name string, ca *testca.Pair) {
+		s.Must(engine.Write, "auth/cert/certs/"+name, &conclavev1.CertRole{Certificate: ca.PEM(), TokenPolicies: []string{"reader"}})
 	}
 	certs := map[*testca.Pair]*x509.Certificate{}
 	for _, ca := range []*testca.Pair{above, below} {
 		certs[ca] = ca.SPIFFE("spiffe://a.example/app").Certificate
 	}
 	read := func(ca *testca.Pair) fault.Kind {
-		_, err := s.do(&core.Request{
+		_, err := s.Do(&core.Request{
 			ID: state.NewID(), Edge: "test", Remote: "10.0.0.1:1", Certificate: certs[ca], Namespace: "team",
 			Ops: []core.Op{{Verb: engine.Read, Path: "secret/data/k", Input: &conclavev1.GetRequest{Path: "k"}}},
 		})
 		return fault.KindOf(err)
 	}
-	for _, s := range []*stage{s, team} {
-		s.op(engine.Write, "sys/auth/cert", `{"type": "cert"}`)
+	for _, s := range []*scenario.Stage{s, team} {
+		s.Op(engine.Write, "sys/auth/cert", `{"type": "cert"}`)
 	}
 	enable(s, "above", above)
 	enable(team, "above", above) // and would only give the right to list

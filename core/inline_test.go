@@ -18,6 +18,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -27,21 +28,21 @@ import (
 
 // workload is a stage with a secret, and with methods that take callers without a token.
 type workload struct {
-	*stage
+	*scenario.Stage
 	ca  *testca.Pair
 	idp *testidp.Provider
 }
 
 func newWorkload(t testing.TB, engines ...engine.Engine) *workload {
-	w := &workload{setUp(t, engines...).unseal(), testca.New(t, "ca"), testidp.New(t)}
-	w.must(engine.Write, "secret/data/app/db", put("app/db", "v"))
-	w.must(engine.Write, "sys/policies/acl/app", &conclavev1.WritePolicyRequest{Policy: `path "secret/data/app/*" { capabilities = ["create", "read", "update"] }`})
+	w := &workload{scenario.New(t, engines...).Unseal(), testca.New(t, "ca"), testidp.New(t)}
+	w.Must(engine.Write, "secret/data/app/db", scenario.Put("app/db", "v"))
+	w.Must(engine.Write, "sys/policies/acl/app", &conclavev1.WritePolicyRequest{Policy: `path "secret/data/app/*" { capabilities = ["create", "read", "update"] }`})
 	for _, kind := range []string{"cert", "jwt"} {
-		w.must(engine.Write, "sys/auth/"+kind, &conclavev1.EnableAuthMethodRequest{Type: kind})
+		w.Must(engine.Write, "sys/auth/"+kind, &conclavev1.EnableAuthMethodRequest{Type: kind})
 	}
-	w.must(engine.Write, "auth/cert/certs/app", &conclavev1.CertRole{Certificate: w.ca.PEM(), TokenPolicies: []string{"app"}})
-	w.must(engine.Write, "auth/jwt/config", &conclavev1.JWTConfig{JwksUrl: w.idp.URL + "/keys", AllowLoopback: true, DefaultRole: "app"})
-	w.must(engine.Write, "auth/jwt/role/app", &conclavev1.JWTRole{
+	w.Must(engine.Write, "auth/cert/certs/app", &conclavev1.CertRole{Certificate: w.ca.PEM(), TokenPolicies: []string{"app"}})
+	w.Must(engine.Write, "auth/jwt/config", &conclavev1.JWTConfig{JwksUrl: w.idp.URL + "/keys", AllowLoopback: true, DefaultRole: "app"})
+	w.Must(engine.Write, "auth/jwt/role/app", &conclavev1.JWTRole{
 		RoleType: "jwt", UserClaim: "sub", BoundAudiences: []string{"conclave"}, TokenPolicies: []string{"app"},
 	})
 	return w
@@ -71,7 +72,7 @@ func (w *workload) callers() map[string]caller {
 
 func (w *workload) want(kind fault.Kind, r *core.Request, when string) {
 	w.Helper()
-	if _, err := w.do(r); kind == 0 && err != nil || kind != 0 && !fault.Is(err, kind) {
+	if _, err := w.Do(r); kind == 0 && err != nil || kind != 0 && !fault.Is(err, kind) {
 		w.Errorf("%s: %v, want %v", when, fault.Detail(err), kind)
 	}
 }
@@ -86,33 +87,33 @@ func TestCallsWithoutAToken(t *testing.T) {
 				return call(engine.Read, "secret/data/app/db", &conclavev1.GetRequest{Path: "app/db"})
 			}
 			w.want(0, read(), "the first call")
-			before := w.node.Index()
+			before := w.Node.Index()
 			w.want(0, read(), "the second")
-			if w.node.Index() != before {
+			if w.Node.Index() != before {
 				t.Error("a caller who is known changes the state by reading")
 			}
-			key := call(engine.Write, "secret/data/app/new", put("app/new", "v"))
+			key := call(engine.Write, "secret/data/app/new", scenario.Put("app/new", "v"))
 			key.IdempotencyKey = "k"
 			w.want(0, key, "a write")
 			w.want(0, key, "the same write again")
 			w.want(fault.Denied, call(engine.Read, "secret/data/other", &conclavev1.GetRequest{Path: "other"}), "another secret")
 			w.want(fault.Precondition, call(engine.Read, "auth/token/lookup-self", &conclavev1.LookupTokenRequest{}), "a look at the token that there is not")
 
-			w.must(engine.Write, "sys/policies/acl/default", &conclavev1.WritePolicyRequest{Policy: `path "auth/token/create" { capabilities = ["update"] }`})
+			w.Must(engine.Write, "sys/policies/acl/default", &conclavev1.WritePolicyRequest{Policy: `path "auth/token/create" { capabilities = ["update"] }`})
 			w.want(fault.Precondition, call(engine.Write, "auth/token/create", &conclavev1.CreateTokenRequest{}), "a token whose parent nobody could revoke")
 
-			w.must(engine.Write, "sys/policies/acl/app", &conclavev1.WritePolicyRequest{Policy: `path "secret/data/app/*" { capabilities = ["list"] }`})
+			w.Must(engine.Write, "sys/policies/acl/app", &conclavev1.WritePolicyRequest{Policy: `path "secret/data/app/*" { capabilities = ["list"] }`})
 			w.want(fault.Denied, read(), "after the policy has changed")
-			w.must(engine.Write, "sys/policies/acl/app", &conclavev1.WritePolicyRequest{Policy: `path "secret/data/app/*" { capabilities = ["read"] }`})
+			w.Must(engine.Write, "sys/policies/acl/app", &conclavev1.WritePolicyRequest{Policy: `path "secret/data/app/*" { capabilities = ["read"] }`})
 			w.want(0, read(), "after it has changed back")
 
 			role, gone := "auth/cert/certs/app", proto.Message(&conclavev1.CertRequest{})
 			if name == "jwt" {
 				role, gone = "auth/jwt/role/app", &conclavev1.JWTRequest{}
 			}
-			w.must(engine.Delete, role, gone)
+			w.Must(engine.Delete, role, gone)
 			w.want(fault.Unauthenticated, read(), "once the role is gone")
-			w.must(engine.Delete, "sys/auth/"+name, &conclavev1.AuthMethodRequest{})
+			w.Must(engine.Delete, "sys/auth/"+name, &conclavev1.AuthMethodRequest{})
 			w.want(fault.Unauthenticated, read(), "once the method is gone")
 		})
 	}
@@ -124,14 +125,14 @@ func TestTokenEndsWithItsCertificate(t *testing.T) {
 	t.Parallel()
 	w := newWorkload(t)
 	svid := w.callers()["cert"]
-	out, err := w.do(svid(engine.Write, "auth/cert/login", new(conclavev1.CertLoginRequest)))
+	out, err := w.Do(svid(engine.Write, "auth/cert/login", new(conclavev1.CertLoginRequest)))
 	if err != nil {
 		t.Fatal(err)
 	}
 	look := svid(engine.Read, "auth/token/lookup-self", new(conclavev1.LookupTokenRequest))
 	look.Token = out.(*conclavev1.LoginResponse).Token
 	w.want(0, look, "a bound token")
-	w.node.clock = w.node.clock.Add(2 * time.Hour)
+	w.Node.Clock = w.Node.Clock.Add(2 * time.Hour)
 	w.want(fault.Unauthenticated, look, "once the certificate has expired")
 }
 
@@ -140,7 +141,7 @@ func TestTokenEndsWithItsCertificate(t *testing.T) {
 func TestRevokedCertificateRenewsNothing(t *testing.T) {
 	t.Parallel()
 	w := newWorkload(t)
-	w.policy("app", `path "auth/token/renew" { capabilities = ["update"] }`)
+	w.Policy("app", `path "auth/token/renew" { capabilities = ["update"] }`)
 	pair := w.ca.SPIFFE("spiffe://a.example/app")
 	call := func(path, token string, in proto.Message) *core.Request {
 		return &core.Request{
@@ -148,13 +149,13 @@ func TestRevokedCertificateRenewsNothing(t *testing.T) {
 			Ops: []core.Op{{Verb: engine.Write, Path: path, Input: in}},
 		}
 	}
-	out, err := w.do(call("auth/cert/login", "", new(conclavev1.CertLoginRequest)))
+	out, err := w.Do(call("auth/cert/login", "", new(conclavev1.CertLoginRequest)))
 	if err != nil {
 		t.Fatal(err)
 	}
 	token := out.(*conclavev1.LoginResponse).Token
 	w.want(0, call("auth/token/renew-self", token, new(conclavev1.RenewTokenRequest)), "a renewal")
-	w.must(engine.Write, "auth/cert/crls/ca", &conclavev1.CertCRL{Crl: w.ca.Revoke(1, pair)})
+	w.Must(engine.Write, "auth/cert/crls/ca", &conclavev1.CertCRL{Crl: w.ca.Revoke(1, pair)})
 	for _, path := range []string{"auth/token/renew-self", "auth/token/renew"} {
 		in := new(conclavev1.RenewTokenRequest)
 		if path == "auth/token/renew" {
@@ -169,20 +170,20 @@ func TestRevokedCertificateRenewsNothing(t *testing.T) {
 func TestBindingToACertificateIsInherited(t *testing.T) {
 	t.Parallel()
 	w := newWorkload(t)
-	w.policy("app", `path "secret/data/app/*" { capabilities = ["read"] } path "auth/token/*" { capabilities = ["create", "read", "update"] }`)
-	w.op(engine.Write, "auth/token/roles/web", `{"allowed_policies": "app", "token_period": "1h"}`)
+	w.Policy("app", `path "secret/data/app/*" { capabilities = ["read"] } path "auth/token/*" { capabilities = ["create", "read", "update"] }`)
+	w.Op(engine.Write, "auth/token/roles/web", `{"allowed_policies": "app", "token_period": "1h"}`)
 	own, other := w.ca.SPIFFE("spiffe://a.example/app"), w.ca.SPIFFE("spiffe://a.example/app")
-	call := func(token string, by *testca.Pair, verb engine.Verb, path, in string) (answer, error) {
-		r := w.request(verb, path, &conclavev1.CallRequest{Input: []byte(in)})
+	call := func(token string, by *testca.Pair, verb engine.Verb, path, in string) (scenario.Output, error) {
+		r := w.Request(verb, path, &conclavev1.CallRequest{Input: []byte(in)})
 		if r.Certificate, r.Token, r.Remote = nil, token, "10.0.0.1:1"; by != nil {
 			r.Certificate = by.Certificate
 		}
-		out, err := w.do(r)
+		out, err := w.Do(r)
 		if err != nil {
 			return nil, err
 		}
 		text, err := engine.Encode(out)
-		a := answer{}
+		a := scenario.Output{}
 		return a, errors.Join(err, json.Unmarshal(text, &a))
 	}
 	token := func(maker, path, in string) string {
@@ -191,7 +192,7 @@ func TestBindingToACertificateIsInherited(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s %s: %v", path, in, fault.Detail(err))
 		}
-		return a.text("token")
+		return a.Text("token")
 	}
 	parent := token("", "auth/cert/login", "{}")
 	child := token(parent, "auth/token/create", "{}")
@@ -211,7 +212,7 @@ func TestBindingToACertificateIsInherited(t *testing.T) {
 		t.Errorf("a token role gives none that works by itself: %v", err)
 	}
 	sum := sha256.Sum256(other.Certificate.Raw)
-	r := w.request(engine.Write, "auth/token/create", &conclavev1.CreateTokenRequest{CertificateSha256: sum[:]})
+	r := w.Request(engine.Write, "auth/token/create", &conclavev1.CreateTokenRequest{CertificateSha256: sum[:]})
 	r.Certificate, r.Token, r.Remote = own.Certificate, parent, "10.0.0.1:1"
 	w.want(fault.Denied, r, "a token for another certificate")
 
@@ -224,7 +225,7 @@ func TestBindingToACertificateIsInherited(t *testing.T) {
 			if _, err := call(x, own, engine.Write, "auth/token/renew-self", "{}"); want == 0 && err != nil || want != 0 && !fault.Is(err, want) {
 				t.Errorf("renewal of %s: %v", name, err)
 			}
-			for who, by := range map[string]string{"a token that needs no certificate": free, "an operator": w.init.RootToken} {
+			for who, by := range map[string]string{"a token that needs no certificate": free, "an operator": w.Init.RootToken} {
 				if _, err := call(by, nil, engine.Write, "auth/token/renew", `{"token": "`+x+`"}`); !fault.Is(err, fault.Denied) {
 					t.Errorf("%s renews %s: %v", who, name, err)
 				}
@@ -232,7 +233,7 @@ func TestBindingToACertificateIsInherited(t *testing.T) {
 		}
 	}
 	renewals(0)
-	w.must(engine.Write, "auth/cert/crls/ca", &conclavev1.CertCRL{Crl: w.ca.Revoke(1, own)})
+	w.Must(engine.Write, "auth/cert/crls/ca", &conclavev1.CertCRL{Crl: w.ca.Revoke(1, own)})
 	renewals(fault.Unauthenticated)
 }
 
@@ -242,9 +243,9 @@ func TestProofsEnd(t *testing.T) {
 	for name, call := range w.callers() {
 		read := call(engine.Read, "secret/data/app/db", &conclavev1.GetRequest{Path: "app/db"})
 		w.want(0, read, name+" now")
-		w.node.clock = w.node.clock.Add(2 * time.Hour)
+		w.Node.Clock = w.Node.Clock.Add(2 * time.Hour)
 		w.want(fault.Unauthenticated, read, name+" after its end")
-		w.node.clock = w.node.clock.Add(-2 * time.Hour)
+		w.Node.Clock = w.Node.Clock.Add(-2 * time.Hour)
 	}
 }
 
@@ -291,12 +292,12 @@ func TestForgedClusterCertificates(t *testing.T) {
 	for _, uri := range append([]*url.URL{{Scheme: "CONCLAVE", Host: "testcluster", Path: "/operator/x"}}, w.Operator.URIs...) {
 		forged := w.ca.Issue(x509.Certificate{URIs: []*url.URL{uri}, SerialNumber: w.Operator.SerialNumber})
 		for _, method := range []string{"", "auth/cert"} {
-			r := w.request(engine.Read, "secret/data/app/db", &conclavev1.GetRequest{Path: "app/db"})
+			r := w.Request(engine.Read, "secret/data/app/db", &conclavev1.GetRequest{Path: "app/db"})
 			r.Certificate, r.Method = forged.Certificate, method
 			w.want(fault.Unauthenticated, r, uri.String()+" by "+method)
 		}
 	}
-	r := w.request(engine.Read, "secret/data/app/db", &conclavev1.GetRequest{Path: "app/db"})
+	r := w.Request(engine.Read, "secret/data/app/db", &conclavev1.GetRequest{Path: "app/db"})
 	r.Role = "app"
 	w.want(fault.Invalid, r, "a role without a method")
 	r.Method = "secret"
@@ -309,7 +310,7 @@ func BenchmarkInline(b *testing.B) {
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				if _, err := w.do(call(engine.Read, "secret/data/app/db", &conclavev1.GetRequest{Path: "app/db"})); err != nil {
+				if _, err := w.Do(call(engine.Read, "secret/data/app/db", &conclavev1.GetRequest{Path: "app/db"})); err != nil {
 					b.Fatal(err)
 				}
 			}
@@ -326,7 +327,7 @@ func TestTokenOfACertificateNeedsIt(t *testing.T) {
 	call := w.callers()["cert"]
 	login := call(engine.Write, "auth/cert/login", &conclavev1.CertLoginRequest{})
 	login.Certificate = own.Certificate
-	out, err := w.do(login)
+	out, err := w.Do(login)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -358,16 +359,16 @@ func TestTokenOfACertificateNeedsIt(t *testing.T) {
 func TestLongClaimsLogIn(t *testing.T) {
 	t.Parallel()
 	w := newWorkload(t)
-	w.op(engine.Write, "auth/jwt/role/app", `{"claim_mappings": {"groups": "groups", "address": "address"}}`)
+	w.Op(engine.Write, "auth/jwt/role/app", `{"claim_mappings": {"groups": "groups", "address": "address"}}`)
 	groups := make([]string, 200)
 	for i := range groups {
 		groups[i] = fmt.Sprintf("department-%03d-members", i)
 	}
-	r := w.request(engine.Write, "auth/jwt/login", &conclavev1.JWTLoginRequest{Role: "app", Jwt: w.idp.Sign(map[string]any{
+	r := w.Request(engine.Write, "auth/jwt/login", &conclavev1.JWTLoginRequest{Role: "app", Jwt: w.idp.Sign(map[string]any{
 		"sub": "app", "aud": "conclave", "groups": groups, "address": "1 High Street\nTown",
 	})})
 	r.Certificate, r.Remote = nil, "10.0.0.1:1"
-	answer, err := w.do(r)
+	answer, err := w.Do(r)
 	if err != nil {
 		t.Fatal(fault.Detail(err))
 	}
@@ -375,7 +376,7 @@ func TestLongClaimsLogIn(t *testing.T) {
 	if out.Metadata["groups"] != strings.Join(groups, ",") || out.Metadata["address"] != `1 High Street\u000aTown` {
 		t.Errorf("the metadata is %v", out.Metadata)
 	}
-	if _, err := w.by(out.Token).get("app/db"); err != nil {
+	if _, err := w.By(out.Token).Get("app/db"); err != nil {
 		t.Errorf("the token does not work: %v", err)
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/operate/snapshot"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/pki"
@@ -17,49 +18,49 @@ import (
 	"github.com/conclave-secrets/conclave/internal/order"
 )
 
-func (s *stage) revokeIssued(c *x509.Certificate) {
+func revokeIssued(s *scenario.Stage, c *x509.Certificate) {
 	s.Helper()
-	s.op(engine.Write, "pki/revoke", `{"serial_number": "`+pki.Serial(c.SerialNumber)+`"}`)
+	s.Op(engine.Write, "pki/revoke", `{"serial_number": "`+pki.Serial(c.SerialNumber)+`"}`)
 }
 
 // presents makes a login, or else a request without a token, with a certificate of the issuer leaf.
-func (s *stage) presents(c, issuer *x509.Certificate, login bool) error {
-	r := s.request(engine.Read, "secret/data/k", new(conclavev1.GetRequest))
+func presents(s *scenario.Stage, c, issuer *x509.Certificate, login bool) error {
+	r := s.Request(engine.Read, "secret/data/k", new(conclavev1.GetRequest))
 	if login {
-		r = s.request(engine.Write, "auth/cert/login", new(conclavev1.CertLoginRequest))
+		r = s.Request(engine.Write, "auth/cert/login", new(conclavev1.CertLoginRequest))
 	}
 	r.Certificate, r.Chain = c, []*x509.Certificate{issuer}
-	_, err := s.do(r)
+	_, err := s.Do(r)
 	return err
 }
 
 // trust lets the certificates of a CA read secret/k.
-func (s *stage) trust(ca string) {
-	s.op(engine.Write, "sys/auth/cert", `{"type": "cert"}`)
-	s.policy("reader", `path "secret/*" { capabilities = ["read"] }`)
-	s.must(engine.Write, "secret/data/k", put("k", "v"))
-	s.op(engine.Write, "auth/cert/certs/app", fmt.Sprintf(`{"certificate": %q, "token_policies": "reader"}`, ca))
+func trust(s *scenario.Stage, ca string) {
+	s.Op(engine.Write, "sys/auth/cert", `{"type": "cert"}`)
+	s.Policy("reader", `path "secret/*" { capabilities = ["read"] }`)
+	s.Must(engine.Write, "secret/data/k", scenario.Put("k", "v"))
+	s.Op(engine.Write, "auth/cert/certs/app", fmt.Sprintf(`{"certificate": %q, "token_policies": "reader"}`, ca))
 }
 
-func (s *stage) leafIssuer() *x509.Certificate {
-	return certificateIn(s, s.op(engine.Read, "pki/issuer/leaf", "").text("certificate"))
+func leafIssuer(s *scenario.Stage) *x509.Certificate {
+	return scenario.CertificateIn(s, s.Op(engine.Read, "pki/issuer/leaf", "").Text("certificate"))
 }
 
 func TestRevocationAppliesToLoginsImmediately(t *testing.T) {
 	t.Parallel()
 	for _, namespace := range []string{"", "team"} {
-		s := setUp(t, pki.Engine()).unseal()
+		s := scenario.New(t, pki.Engine()).Unseal()
 		ca := s
 		if namespace != "" {
-			ca = s.tenant(namespace)
+			ca = s.NewNamespace(namespace)
 		}
-		root := ca.mountPKI()
-		s.trust(root)
-		a, b, issuer := ca.issueAs("", "issue/web", "a"), ca.issueAs("", "issue/web", "b"), ca.leafIssuer()
+		root := ca.MountPKI()
+		trust(s, root)
+		a, b, issuer := ca.IssueAs("", "issue/web", "a"), ca.IssueAs("", "issue/web", "b"), leafIssuer(ca)
 		want := func(when string, c *x509.Certificate, valid bool) {
 			t.Helper()
 			for _, login := range []bool{true, false} {
-				if err := s.presents(c, issuer, login); valid && err != nil || !valid && !fault.Is(err, fault.Unauthenticated) {
+				if err := presents(s, c, issuer, login); valid && err != nil || !valid && !fault.Is(err, fault.Unauthenticated) {
 					t.Errorf("namespace %q, %s, login %t: %v", namespace, when, login, err)
 				}
 			}
@@ -67,16 +68,16 @@ func TestRevocationAppliesToLoginsImmediately(t *testing.T) {
 		want("before", a, true)
 
 		// A mount without the key has no say.
-		stranger := s.tenant("stranger")
-		stranger.op(engine.Write, "sys/mounts/pki", `{"type": "pki"}`)
-		stranger.op(engine.Write, "pki/issuers/import/cert", fmt.Sprintf(`{"pem_bundle": %q}`, pemOf(issuer)))
-		stranger.op(engine.Write, "pki/revoke", fmt.Sprintf(`{"certificate": %q}`, pemOf(a)))
+		stranger := s.NewNamespace("stranger")
+		stranger.Op(engine.Write, "sys/mounts/pki", `{"type": "pki"}`)
+		stranger.Op(engine.Write, "pki/issuers/import/cert", fmt.Sprintf(`{"pem_bundle": %q}`, pemOf(issuer)))
+		stranger.Op(engine.Write, "pki/revoke", fmt.Sprintf(`{"certificate": %q}`, pemOf(a)))
 		want("revoked by a stranger", a, true)
 
-		ca.revokeIssued(a)
+		revokeIssued(ca, a)
 		want("revoked", a, false)
 		want("another one", b, true)
-		ca.op(engine.Write, "pki/issuer/leaf/revoke", "{}")
+		ca.Op(engine.Write, "pki/issuer/leaf/revoke", "{}")
 		want("its issuer is revoked", b, false)
 	}
 }
@@ -85,9 +86,9 @@ func pemOf(c *x509.Certificate) string {
 	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: c.Raw}))
 }
 
-func (s *stage) warningsOf(path, input string) string {
+func warningsOf(s *scenario.Stage, path, input string) string {
 	s.Helper()
-	results, _, err := s.core.Do(s.Context(), s.request(engine.Write, path, &conclavev1.CallRequest{Input: []byte(input)}))
+	results, _, err := s.Core.Do(s.Context(), s.Request(engine.Write, path, &conclavev1.CallRequest{Input: []byte(input)}))
 	if err != nil {
 		s.Fatal(fault.Detail(err))
 	}
@@ -96,18 +97,18 @@ func (s *stage) warningsOf(path, input string) string {
 
 func TestRolesThatLeadToLoginsGetAWarning(t *testing.T) {
 	t.Parallel()
-	s := setUp(t, pki.Engine()).unseal()
-	root := s.mountPKI()
-	s.op(engine.Write, "sys/auth/cert", `{"type": "cert"}`)
+	s := scenario.New(t, pki.Engine()).Unseal()
+	root := s.MountPKI()
+	s.Op(engine.Write, "sys/auth/cert", `{"type": "cert"}`)
 	for _, c := range []struct {
 		names string
 		warns bool
 	}{{`"allowed_common_names": "admin.example.org"`, false}, {`"allowed_dns_sans": "db-*"`, true}, {`"allowed_common_names": "admin.example.com"`, true}} {
-		got := s.warningsOf("auth/cert/certs/admin", fmt.Sprintf(`{"certificate": %q, "allowed_common_names": "", "allowed_dns_sans": ""}`, root))
+		got := warningsOf(s, "auth/cert/certs/admin", fmt.Sprintf(`{"certificate": %q, "allowed_common_names": "", "allowed_dns_sans": ""}`, root))
 		if !strings.Contains(got, "pki/roles/api, pki/roles/fast, pki/roles/web") {
 			t.Errorf("an auth role for all names: %q", got)
 		}
-		if got := s.warningsOf("auth/cert/certs/admin", "{"+c.names+"}"); strings.Contains(got, "pki/roles/web") != c.warns {
+		if got := warningsOf(s, "auth/cert/certs/admin", "{"+c.names+"}"); strings.Contains(got, "pki/roles/web") != c.warns {
 			t.Errorf("%s: %q", c.names, got)
 		}
 	}
@@ -118,21 +119,21 @@ func TestRolesThatLeadToLoginsGetAWarning(t *testing.T) {
 		`"allowed_domains": "example.com", "allow_subdomains": true, "client_flag": false`: false,
 		`"allowed_domains": "web.example.com", "allow_subdomains": true`:                   false,
 	} {
-		if got := s.warningsOf("pki/roles/new", "{"+role+"}"); strings.Contains(got, "auth/cert/certs/admin") != warns {
+		if got := warningsOf(s, "pki/roles/new", "{"+role+"}"); strings.Contains(got, "auth/cert/certs/admin") != warns {
 			t.Errorf("%s: %q", role, got)
 		}
 	}
 }
 
-func (s *stage) replayRevocations(in *conclavev1.ReplayRevocationsRequest) *conclavev1.ReplayRevocationsResponse {
+func replayRevocations(s *scenario.Stage, in *conclavev1.ReplayRevocationsRequest) *conclavev1.ReplayRevocationsResponse {
 	s.Helper()
-	return s.must(engine.Write, "sys/revocations/replay/pki", in).(*conclavev1.ReplayRevocationsResponse)
+	return s.Must(engine.Write, "sys/revocations/replay/pki", in).(*conclavev1.ReplayRevocationsResponse)
 }
 
-func (s *stage) wantHeld(held bool) {
+func wantHeld(s *scenario.Stage, held bool) {
 	s.Helper()
-	_, err := s.fetch("pki/crl")
-	mounts := s.must(engine.Read, "sys/revocations", new(conclavev1.HeldMountsRequest)).(*conclavev1.HeldMounts).Mounts
+	_, err := s.FetchCRL("pki/crl")
+	mounts := s.Must(engine.Read, "sys/revocations", new(conclavev1.HeldMountsRequest)).(*conclavev1.HeldMounts).Mounts
 	if fault.Is(err, fault.Precondition) != held || !held && err != nil || (len(mounts) == 1) != held {
 		s.Fatalf("the hold should be %t: the CRL has the error %v, and the held mounts are %v", held, err, mounts)
 	}
@@ -140,16 +141,16 @@ func (s *stage) wantHeld(held bool) {
 
 func TestLostRevocationsHoldTheLists(t *testing.T) {
 	t.Parallel()
-	old := setUpIssuing(t)
-	old.trust(old.op(engine.Read, "pki/issuer/root", "").text("certificate"))
-	a, b, issuer := old.issueAs("", "issue/web", "a"), old.issueAs("", "issue/web", "b"), old.leafIssuer()
-	file := old.archive()
-	later, unstored := old.issueAs("", "issue/web", "later"), old.issueAs("", "issue/fast", "unstored")
-	old.revokeIssued(a)
-	old.finish(old.give(statement("name=later.example.com name=unstored.example.com", order.Revoke)))
+	old := scenario.NewIncidentWithPKI(t)
+	trust(old.Stage, old.Op(engine.Read, "pki/issuer/root", "").Text("certificate"))
+	a, b, issuer := old.IssueAs("", "issue/web", "a"), old.IssueAs("", "issue/web", "b"), leafIssuer(old.Stage)
+	file := old.Snapshot()
+	later, unstored := old.IssueAs("", "issue/web", "later"), old.IssueAs("", "issue/fast", "unstored")
+	revokeIssued(old.Stage, a)
+	old.Finish(old.Activate(scenario.Statement("name=later.example.com name=unstored.example.com", order.Revoke)))
 	var lists [][]byte
 	for _, path := range []string{"pki/issuer/leaf/crl/der", "pki/issuer/root/crl/pem"} {
-		list, err := old.fetch(path)
+		list, err := old.FetchCRL(path)
 		if lists = append(lists, list); err != nil {
 			t.Fatal(err)
 		}
@@ -166,43 +167,43 @@ func TestLostRevocationsHoldTheLists(t *testing.T) {
 
 	const all = "a later unstored"
 	for how, c := range map[string]struct {
-		release func(*stage)
+		release func(*scenario.Stage)
 		want    string
 	}{
-		"audit log": {func(s *stage) {
-			if out := s.replayRevocations(&conclavev1.ReplayRevocationsRequest{Revocations: lines}); out.Added != 3 || !out.Held {
+		"audit log": {func(s *scenario.Stage) {
+			if out := replayRevocations(s, &conclavev1.ReplayRevocationsRequest{Revocations: lines}); out.Added != 3 || !out.Held {
 				s.Errorf("a partial replay: %v", out)
 			}
-			s.replayRevocations(&conclavev1.ReplayRevocationsRequest{Complete: true})
+			replayRevocations(s, &conclavev1.ReplayRevocationsRequest{Complete: true})
 		}, all},
-		"lists": {func(s *stage) {
-			if out := s.replayRevocations(&conclavev1.ReplayRevocationsRequest{Lists: lists[:1], Complete: true}); !out.Held || fmt.Sprint(out.Uncovered) != "[root]" {
+		"lists": {func(s *scenario.Stage) {
+			if out := replayRevocations(s, &conclavev1.ReplayRevocationsRequest{Lists: lists[:1], Complete: true}); !out.Held || fmt.Sprint(out.Uncovered) != "[root]" {
 				s.Errorf("without the list of one issuer: %v", out)
 			}
 			forged := slices.Clone(lists[0])
 			forged[len(forged)-1]++
-			if _, err := s.do(s.request(engine.Write, "sys/revocations/replay/pki", &conclavev1.ReplayRevocationsRequest{Lists: [][]byte{forged}})); !fault.Is(err, fault.Invalid) {
+			if _, err := s.Do(s.Request(engine.Write, "sys/revocations/replay/pki", &conclavev1.ReplayRevocationsRequest{Lists: [][]byte{forged}})); !fault.Is(err, fault.Invalid) {
 				s.Errorf("a list with a wrong signature: %v", err)
 			}
-			s.replayRevocations(&conclavev1.ReplayRevocationsRequest{Lists: lists, Complete: true})
+			replayRevocations(s, &conclavev1.ReplayRevocationsRequest{Lists: lists, Complete: true})
 		}, all},
-		"acceptance": {func(s *stage) { s.op(engine.Write, "sys/revocations/accept/pki", `{"reason": "a test"}`) }, ""},
+		"acceptance": {func(s *scenario.Stage) { s.Op(engine.Write, "sys/revocations/accept/pki", `{"reason": "a test"}`) }, ""},
 	} {
 		t.Run(how, func(t *testing.T) {
 			t.Parallel()
-			s := setUpCluster(t, "second", pki.Engine()).unseal()
-			s.mustRestore(&snapshot.Request{Shares: old.init.Shares}, file)
-			s.op(engine.Write, "sys/hold/confirm", "")
-			s.wantHeld(true)
-			if err := s.presents(b, issuer, true); !fault.Is(err, fault.Precondition) {
+			s := scenario.NewWithID(t, "second", pki.Engine()).Unseal()
+			s.MustRestore(&snapshot.Request{Shares: old.Init.Shares}, file)
+			s.Op(engine.Write, "sys/hold/confirm", "")
+			wantHeld(s, true)
+			if err := presents(s, b, issuer, true); !fault.Is(err, fault.Precondition) {
 				t.Errorf("a login during the hold: %v", err)
 			}
 			c.release(s)
-			s.wantHeld(false)
-			if got := s.onCRL(a, b, later, unstored); got != c.want {
+			wantHeld(s, false)
+			if got := s.OnCRL(a, b, later, unstored); got != c.want {
 				t.Errorf("the CRL lists %q, want %q", got, c.want)
 			}
-			if err := s.presents(b, issuer, true); err != nil {
+			if err := presents(s, b, issuer, true); err != nil {
 				t.Errorf("a login after the hold: %v", err)
 			}
 		})
@@ -211,16 +212,16 @@ func TestLostRevocationsHoldTheLists(t *testing.T) {
 
 func TestRestoreIntoTheLiveClusterKeepsRevocations(t *testing.T) {
 	t.Parallel()
-	s := setUp(t, pki.Engine()).unseal()
-	s.mountPKI()
-	a := s.issueAs("", "issue/web", "a")
-	file := s.archive()
-	s.revokeIssued(a)
-	s.mustRestore(new(snapshot.Request), file)
-	if s.wantHeld(false); s.onCRL(a) != "a" {
+	s := scenario.New(t, pki.Engine()).Unseal()
+	s.MountPKI()
+	a := s.IssueAs("", "issue/web", "a")
+	file := s.Snapshot()
+	revokeIssued(s, a)
+	s.MustRestore(new(snapshot.Request), file)
+	if wantHeld(s, false); s.OnCRL(a) != "a" {
 		t.Error("the restore has removed a revocation")
 	}
-	s.op(engine.Delete, "sys/mounts/pki", "")
-	s.mustRestore(new(snapshot.Request), file)
-	s.wantHeld(true)
+	s.Op(engine.Delete, "sys/mounts/pki", "")
+	s.MustRestore(new(snapshot.Request), file)
+	wantHeld(s, true)
 }

@@ -14,6 +14,7 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core/coretest"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/credential/readers"
 	"github.com/conclave-secrets/conclave/core/iam/cutoff"
 	"github.com/conclave-secrets/conclave/core/state"
@@ -28,11 +29,11 @@ type jobCase struct {
 	// proposals is how many proposals the work takes at least. It is 0 for a job that only raises
 	// alarms.
 	proposals int
-	prepare   func(r *response)
+	prepare   func(r *scenario.Incident)
 }
 
-func (c jobCase) setUp(t *testing.T) *response {
-	r := setUpResponse(t, planningBank(), coretest.Directory("staff", true))
+func (c jobCase) setUp(t *testing.T) *scenario.Incident {
+	r := scenario.NewIncident(t, planningBank(), coretest.Directory("staff", true))
 	c.prepare(r)
 	return r
 }
@@ -40,56 +41,59 @@ func (c jobCase) setUp(t *testing.T) *response {
 // jobCases has an entry for every leader job.
 func jobCases(t *testing.T) map[string]jobCase {
 	// The connection must close, or its goroutines would outlive the virtual time.
-	url := receive(t, func(w http.ResponseWriter, _ *http.Request, _ int) { w.Header().Set("Connection", "close") }).URL
-	store := startStore(t)
-	record := func(path string, x engine.Index) func(*response) {
-		return func(r *response) {
-			r.commitDirectly(func(tx *state.Tx) error { tx.Put(path, &engine.Record{Index: x, Value: []byte(canary)}); return nil })
+	url := scenario.Receive(t, func(w http.ResponseWriter, _ *http.Request, _ int) { w.Header().Set("Connection", "close") }).URL
+	store := scenario.StartSyncStore(t)
+	record := func(path string, x engine.Index) func(*scenario.Incident) {
+		return func(r *scenario.Incident) {
+			r.CommitDirectly(func(tx *state.Tx) error {
+				tx.Put(path, &engine.Record{Index: x, Value: []byte(scenario.Canary)})
+				return nil
+			})
 		}
 	}
-	marker := func(path string) func(*response) {
-		return func(r *response) {
-			r.commitDirectly(func(tx *state.Tx) error { tx.PutOpen(path, []byte{1}); return nil })
+	marker := func(path string) func(*scenario.Incident) {
+		return func(r *scenario.Incident) {
+			r.CommitDirectly(func(tx *state.Tx) error { tx.PutOpen(path, []byte{1}); return nil })
 		}
 	}
-	lease := func(s *stage) {
-		s.op(engine.Write, "sys/mounts/bank", `{"type": "bank"}`)
-		s.op(engine.Read, "bank/creds/app", "")
+	lease := func(s *scenario.Stage) {
+		s.Op(engine.Write, "sys/mounts/bank", `{"type": "bank"}`)
+		s.Op(engine.Read, "bank/creds/app", "")
 	}
-	run := func(r *response, jobs ...string) {
+	run := func(r *scenario.Incident, jobs ...string) {
 		defer r.RunJobs(jobs...)()
 		<-time.After(5 * time.Second)
 	}
-	overdueBackup := func(r *response) {
-		r.schedule(r.TempDir(), 2)
-		r.later(3 * time.Hour)
+	overdueBackup := func(r *scenario.Incident) {
+		setSchedule(r.Stage, r.TempDir(), 2)
+		r.Advance(3 * time.Hour)
 	}
-	overdueSecret := func(r *response) { r.later(901 * 24 * time.Hour) }
+	overdueSecret := func(r *scenario.Incident) { r.Advance(901 * 24 * time.Hour) }
 	return map[string]jobCase{
-		"alarm-events": {1, func(r *response) {
-			r.commitDirectly(func(tx *state.Tx) error {
+		"alarm-events": {1, func(r *scenario.Incident) {
+			r.CommitDirectly(func(tx *state.Tx) error {
 				return state.Write(tx, "core/alarms", &peerv1.AnnouncedAlarms{Alarms: map[string]*peerv1.AnnouncedAlarms_Alarm{"backup": {Node: "n1"}}}, 0)
 			})
 		}},
-		"audit-checkpoints": {1, func(*response) {}},
-		"authority": {1, func(r *response) {
-			r.rotate()
-			r.issueTo("dana")
-			r.later(2 * time.Hour)
+		"audit-checkpoints": {1, func(*scenario.Incident) {}},
+		"authority": {1, func(r *scenario.Incident) {
+			rotateAuthority(r.Stage)
+			r.IssueTo("dana")
+			r.Advance(2 * time.Hour)
 		}},
-		"signing-keys": {1, func(r *response) {
-			r.op(engine.Write, "identity/oidc/key/k", `{"algorithm": "ES256"}`)
-			r.later(25 * time.Hour)
+		"signing-keys": {1, func(r *scenario.Incident) {
+			r.Op(engine.Write, "identity/oidc/key/k", `{"algorithm": "ES256"}`)
+			r.Advance(25 * time.Hour)
 		}},
 		"backup":           {2, overdueBackup},
 		"backup-age":       {0, overdueBackup},
 		"backup-needed":    {0, overdueBackup},
-		"revocation-alarm": {0, func(*response) {}},
-		"breakglass": {2, func(r *response) {
-			r.give(statement("path=secret/ci/*", order.Rotate))
+		"revocation-alarm": {0, func(*scenario.Incident) {}},
+		"breakglass": {2, func(r *scenario.Incident) {
+			r.Activate(scenario.Statement("path=secret/ci/*", order.Rotate))
 		}},
-		"breakglass-alarms": {1, func(r *response) {
-			r.commitDirectly(func(tx *state.Tx) error {
+		"breakglass-alarms": {1, func(r *scenario.Incident) {
+			r.CommitDirectly(func(tx *state.Tx) error {
 				table, err := cutoff.Load(tx)
 				if err != nil {
 					return err
@@ -98,100 +102,100 @@ func jobCases(t *testing.T) map[string]jobCase {
 				return table.Save(tx)
 			})
 		}},
-		"unsaved-keys": {1, func(r *response) {
-			lease(r.stage)
-			r.op(engine.Write, "bank/await", "")
+		"unsaved-keys": {1, func(r *scenario.Incident) {
+			lease(r.Stage)
+			r.Op(engine.Write, "bank/await", "")
 		}},
-		"certificate-expiry": {1, func(r *response) { r.later(295 * 24 * time.Hour) }},
-		"clear": {1, func(r *response) {
-			r.tenant("team")
-			r.must(engine.Delete, "sys/namespaces/team", new(conclavev1.EndNamespaceRequest))
+		"certificate-expiry": {1, func(r *scenario.Incident) { r.Advance(295 * 24 * time.Hour) }},
+		"clear": {1, func(r *scenario.Incident) {
+			r.NewNamespace("team")
+			r.Must(engine.Delete, "sys/namespaces/team", new(conclavev1.EndNamespaceRequest))
 		}},
 		"deletions": {1, record("nomount/x", engine.Index{GoneAt: 1})},
-		"profile": {1, func(r *response) {
-			r.op(engine.Write, "sys/profile", `{"name": "production"}`)
-			r.op(engine.Write, "sys/namespaces/team", "")
+		"profile": {1, func(r *scenario.Incident) {
+			r.Op(engine.Write, "sys/profile", `{"name": "production"}`)
+			r.Op(engine.Write, "sys/namespaces/team", "")
 		}},
-		"access-reviews": {1, func(r *response) {
-			r.op(engine.Write, "secret/data/reviewed", `{"data": {"k": "v"}}`)
-			r.op(engine.Write, "secret/metadata/reviewed", `{"owner": "web"}`)
-			r.op(engine.Write, "identity/entity", `{"name": "reviewer"}`)
-			r.op(engine.Write, "sys/access/reviews", `{"owner": "web", "reviewers": ["reviewer"], "due_seconds": 1}`)
-			r.later(time.Minute)
+		"access-reviews": {1, func(r *scenario.Incident) {
+			r.Op(engine.Write, "secret/data/reviewed", `{"data": {"k": "v"}}`)
+			r.Op(engine.Write, "secret/metadata/reviewed", `{"owner": "web"}`)
+			r.Op(engine.Write, "identity/entity", `{"name": "reviewer"}`)
+			r.Op(engine.Write, "sys/access/reviews", `{"owner": "web", "reviewers": ["reviewer"], "due_seconds": 1}`)
+			r.Advance(time.Minute)
 		}},
-		"checklist": {1, func(r *response) {
+		"checklist": {1, func(r *scenario.Incident) {
 			for _, remote := range []string{"192.0.2.1:1", "198.51.100.1:1"} {
-				request := r.request(engine.Read, "sys/inventory", new(conclavev1.InventoryRequest))
+				request := r.Request(engine.Read, "sys/inventory", new(conclavev1.InventoryRequest))
 				request.Remote = remote
-				if _, err := r.do(request); err != nil {
+				if _, err := r.Do(request); err != nil {
 					r.Fatal(err)
 				}
 			}
 		}},
-		"evidence": {5, func(r *response) {
-			r.op(engine.Write, "sys/evidence/schedules/gdpr", `{"interval": "1d"}`)
-			r.later(2 * time.Hour)
+		"evidence": {5, func(r *scenario.Incident) {
+			r.Op(engine.Write, "sys/evidence/schedules/gdpr", `{"interval": "1d"}`)
+			r.Advance(2 * time.Hour)
 		}},
-		"findings": {2, func(r *response) {
-			r.source("repo", "web")
-			r.report("repo", files(found("a", "first")))
+		"findings": {2, func(r *scenario.Incident) {
+			r.AddSource("repo", "web")
+			r.Report("repo", scenario.FilesReport(scenario.Found("a", "first")))
 		}},
-		"format": {1, func(r *response) { r.setFormat(1) }},
-		"intents": {2, func(r *response) {
-			lease(r.stage)
-			r.later(2 * time.Hour)
+		"format": {1, func(r *scenario.Incident) { setFormat(r.Stage, 1) }},
+		"intents": {2, func(r *scenario.Incident) {
+			lease(r.Stage)
+			r.Advance(2 * time.Hour)
 			run(r, "leases")
-			r.later(time.Hour) // so that the attempt needs a new deadline
+			r.Advance(time.Hour) // so that the attempt needs a new deadline
 		}},
-		"key-terms": {2, func(r *response) { r.later(400 * 24 * time.Hour) }},
-		"lease-holders": {1, func(r *response) {
-			lease(r.stage)
-			r.op(engine.Write, "sys/auth/staff", `{"type": "staff"}`)
-			r.policy("bank", `path "bank/*" { capabilities = ["read"] }`)
-			token, entity := r.login("staff", `{"name": "erin"}`)
-			r.op(engine.Write, "identity/entity/id/"+entity, `{"policies": ["bank"]}`)
-			r.by(token).op(engine.Read, "bank/creds/app", "")
-			r.op(engine.Delete, "sys/auth/staff", "")
+		"key-terms": {2, func(r *scenario.Incident) { r.Advance(400 * 24 * time.Hour) }},
+		"lease-holders": {1, func(r *scenario.Incident) {
+			lease(r.Stage)
+			r.Op(engine.Write, "sys/auth/staff", `{"type": "staff"}`)
+			r.Policy("bank", `path "bank/*" { capabilities = ["read"] }`)
+			token, entity := r.Login("staff", `{"name": "erin"}`)
+			r.Op(engine.Write, "identity/entity/id/"+entity, `{"policies": ["bank"]}`)
+			r.By(token).Op(engine.Read, "bank/creds/app", "")
+			r.Op(engine.Delete, "sys/auth/staff", "")
 		}},
-		"leases": {1, func(r *response) {
-			lease(r.stage)
-			r.later(2 * time.Hour)
+		"leases": {1, func(r *scenario.Incident) {
+			lease(r.Stage)
+			r.Advance(2 * time.Hour)
 		}},
-		"namespaces": {1, func(r *response) {
-			lease(r.tenant("team"))
-			r.must(engine.Delete, "sys/namespaces/team", new(conclavev1.EndNamespaceRequest))
+		"namespaces": {1, func(r *scenario.Incident) {
+			lease(r.NewNamespace("team"))
+			r.Must(engine.Delete, "sys/namespaces/team", new(conclavev1.EndNamespaceRequest))
 			run(r, "leases", "intents")
 		}},
 		"readers":           {1, record(readers.Prefix+"nomount/x", engine.Index{})},
 		"recovery":          {1, marker(state.OpenRecovered)},
 		"replication":       {1, marker(state.OpenFrozen)},
 		"rotation-policies": {1, overdueSecret},
-		"rotation-steps": {2, func(r *response) {
+		"rotation-steps": {2, func(r *scenario.Incident) {
 			overdueSecret(r)
 			run(r, "rotation-policies")
 		}},
-		"rotations": {1, func(r *response) {
-			lease(r.stage)
-			r.op(engine.Write, "bank/plan", "")
+		"rotations": {1, func(r *scenario.Incident) {
+			lease(r.Stage)
+			r.Op(engine.Write, "bank/plan", "")
 		}},
-		"stale": {1, func(r *response) {
-			r.op(engine.Write, "sys/auth/approle", `{"type": "approle"}`)
-			r.op(engine.Write, "auth/approle/role/app", `{"secret_id_ttl": "1m"}`)
-			r.op(engine.Write, "auth/approle/role/app/secret-id", "")
-			r.later(time.Hour)
+		"stale": {1, func(r *scenario.Incident) {
+			r.Op(engine.Write, "sys/auth/approle", `{"type": "approle"}`)
+			r.Op(engine.Write, "auth/approle/role/app", `{"secret_id_ttl": "1m"}`)
+			r.Op(engine.Write, "auth/approle/role/app/secret-id", "")
+			r.Advance(time.Hour)
 		}},
 		"sweep":     {1, record("nomount/x", engine.Index{})},
 		"retention": {1, record("core/access-review-grants/x/y", engine.Index{})},
 		"tidy":      {1, record("core/answers/x/y", engine.Index{Expires: 1})},
-		"sync":      {2, func(r *response) { r.addSync(state.NewID(), store) }},
-		"tokens": {1, func(r *response) {
-			parent := r.token(&conclavev1.CreateTokenRequest{Policies: []string{"ci"}}).Token
-			r.by(parent).token(&conclavev1.CreateTokenRequest{Policies: []string{"ci"}})
-			r.by(parent).op(engine.Write, "auth/token/revoke-self", "")
+		"sync":      {2, func(r *scenario.Incident) { r.AddSync(state.NewID(), store) }},
+		"tokens": {1, func(r *scenario.Incident) {
+			parent := r.Token(&conclavev1.CreateTokenRequest{Policies: []string{"ci"}}).Token
+			r.By(parent).Token(&conclavev1.CreateTokenRequest{Policies: []string{"ci"}})
+			r.By(parent).Op(engine.Write, "auth/token/revoke-self", "")
 		}},
-		"webhooks": {1, func(r *response) {
-			r.hook("all", url, "rotation.finished")
-			r.lead().raise("rotation.finished")
+		"webhooks": {1, func(r *scenario.Incident) {
+			r.AddWebhook("all", url, "rotation.finished")
+			lead(r.Stage).raise("rotation.finished")
 		}},
 	}
 }
@@ -215,7 +219,7 @@ func planningBank() engine.Engine {
 
 // stalling is a leader that loses its quorum after a number of proposals.
 type stalling struct {
-	*alone
+	*scenario.Node
 	left    atomic.Int64
 	stalled chan struct{} // closed by the first proposal that blocks
 	resume  chan struct{}
@@ -229,7 +233,7 @@ func (n *stalling) Propose(ctx context.Context, txn fsm.Txn) (fsm.Verdict, error
 	if left < 0 {
 		<-n.resume
 	}
-	return n.alone.Propose(ctx, txn)
+	return n.Node.Propose(ctx, txn)
 }
 
 // A leader without a quorum must be able to wipe its keys. Each job is blocked in each of its first
@@ -238,7 +242,7 @@ func (n *stalling) Propose(ctx context.Context, txn fsm.Txn) (fsm.Verdict, error
 func TestSealingCompletesWhileJobsPropose(t *testing.T) {
 	t.Parallel()
 	cases := jobCases(t)
-	for _, job := range setUp(t).core.Jobs() {
+	for _, job := range scenario.New(t).Core.Jobs() {
 		c, ok := cases[job.Name]
 		if delete(cases, job.Name); !ok {
 			t.Errorf("the job %q has no entry in jobCases; add one that makes it propose", job.Name)
@@ -247,8 +251,8 @@ func TestSealingCompletesWhileJobsPropose(t *testing.T) {
 		t.Run(job.Name, func(t *testing.T) {
 			t.Parallel()
 			for passed := range max(c.proposals, 1) {
-				inVirtualTime(t, func(t *testing.T) {
-					if blocked := sealDuring(c.setUp(t).stage, job.Name, passed); blocked != (c.proposals > 0) {
+				coretest.InVirtualTime(t, func(t *testing.T) {
+					if blocked := sealDuring(c.setUp(t).Stage, job.Name, passed); blocked != (c.proposals > 0) {
 						t.Errorf("proposal %d: blocked is %v, but jobCases expects %d proposals", passed+1, blocked, c.proposals)
 					}
 				})
@@ -262,11 +266,11 @@ func TestSealingCompletesWhileJobsPropose(t *testing.T) {
 
 // sealDuring runs a job, lets a number of proposals pass, and seals the node during the next one.
 // It reports whether the job made that proposal.
-func sealDuring(s *stage, name string, passed int) (blocked bool) {
-	node := &stalling{alone: s.node, stalled: make(chan struct{}), resume: make(chan struct{})}
+func sealDuring(s *scenario.Stage, name string, passed int) (blocked bool) {
+	node := &stalling{Node: s.Node, stalled: make(chan struct{}), resume: make(chan struct{})}
 	node.left.Store(int64(passed))
-	s.core.Join(node)
-	jobs := s.core.Jobs()
+	s.Core.Join(node)
+	jobs := s.Core.Jobs()
 	job := jobs[slices.IndexFunc(jobs, func(j cluster.Job) bool { return j.Name == name })]
 	ctx, cancel := context.WithCancel(s.Context())
 	var running sync.WaitGroup
@@ -284,7 +288,7 @@ func sealDuring(s *stage, name string, passed int) (blocked bool) {
 	}
 	var sealed atomic.Bool
 	running.Go(func() {
-		s.core.SealNode()
+		s.Core.SealNode()
 		sealed.Store(true)
 	})
 	if synctest.Wait(); !sealed.Load() {

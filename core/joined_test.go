@@ -7,6 +7,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -16,15 +17,15 @@ import (
 // or the node is removed.
 func TestJoinIsAnsweredAgain(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	made := s.must(engine.Write, "sys/join-tokens", &conclavev1.CreateJoinTokenRequest{NodeId: "n2"}).(*conclavev1.CreateJoinTokenResponse)
+	s := scenario.New(t).Unseal()
+	made := s.Must(engine.Write, "sys/join-tokens", &conclavev1.CreateJoinTokenRequest{NodeId: "n2"}).(*conclavev1.CreateJoinTokenResponse)
 	token, err := member.ParseJoinToken(made.Token)
 	if err != nil {
 		t.Fatal(err)
 	}
-	key := request(t)
+	key := scenario.CSR(t)
 	join := func(key []byte) (*conclavev1.JoinResponse, error) {
-		out, err := s.do(s.request(engine.Write, "sys/join", &conclavev1.JoinRequest{
+		out, err := s.Do(s.Request(engine.Write, "sys/join", &conclavev1.JoinRequest{
 			Secret: token.Secret, NodeId: "n2", CertificateRequest: key, PeerAddress: "i:1", ApiAddress: "i:2", GossipAddress: "i:3",
 			Format: member.NewestFormat,
 		}))
@@ -47,12 +48,12 @@ func TestJoinIsAnsweredAgain(t *testing.T) {
 	if err != nil || again.Incarnation != first.Incarnation || !bytes.Equal(again.Certificate, first.Certificate) || len(again.GossipKey) != 32 {
 		t.Errorf("the second answer is %v, %v", again, err)
 	}
-	refused("another key", request(t))
-	now := s.node.clock
-	s.node.clock = now.Add(2 * time.Hour)
+	refused("another key", scenario.CSR(t))
+	now := s.Node.Clock
+	s.Node.Clock = now.Add(2 * time.Hour)
 	refused("after the token has expired", key)
-	s.node.clock = now
-	s.node.servers = []cluster.Server{{ID: "n1.1", Voter: true, Leader: true}}
-	s.must(engine.Delete, "sys/members/n2", &conclavev1.RemoveMemberRequest{NodeId: "n2"})
+	s.Node.Clock = now
+	s.Node.RaftServers = []cluster.Server{{ID: "n1.1", Voter: true, Leader: true}}
+	s.Must(engine.Delete, "sys/members/n2", &conclavev1.RemoveMemberRequest{NodeId: "n2"})
 	refused("after the node was removed", key)
 }

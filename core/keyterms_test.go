@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/coretest"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/testwait"
@@ -14,33 +16,33 @@ import (
 // end them, and watchers would hear of changes that are none.
 func TestNewKeyTerm(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := setUp(t).unseal()
-		team := s.tenant("team")
+	coretest.InVirtualTime(t, func(t *testing.T) {
+		s := scenario.New(t).Unseal()
+		team := s.NewNamespace("team")
 		for i := range 700 {
-			s.must(engine.Write, fmt.Sprintf("secret/data/app%d", i), put(fmt.Sprintf("app%d", i), "v"))
+			s.Must(engine.Write, fmt.Sprintf("secret/data/app%d", i), scenario.Put(fmt.Sprintf("app%d", i), "v"))
 		}
-		token := s.token(&conclavev1.CreateTokenRequest{Policies: []string{"default"}})
+		token := s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"default"}})
 		before := map[string]uint64{}
-		v, _ := state.From(s.node.fsm.State())
+		v, _ := state.From(s.Node.FSM.State())
 		for in := range v.Namespaces() {
 			for path := range in.Scan("", "") {
 				before[in.Namespace()+" "+path] = in.RevisionOf(path)
 			}
 		}
-		s.op(engine.Write, "sys/rotate", "")
-		if got := s.op(engine.Read, "sys/key-status", ""); got["term"] != 2.0 || got["records_outdated"].(float64) < 700 {
+		s.Op(engine.Write, "sys/rotate", "")
+		if got := s.Op(engine.Read, "sys/key-status", ""); got["term"] != 2.0 || got["records_outdated"].(float64) < 700 {
 			t.Errorf("after the rotation: %v", got)
 		}
-		stop := s.runJobs()
+		stop := s.RunJobs()
 		defer stop()
 		testwait.Eventually(t, func() error {
-			if got := s.op(engine.Read, "sys/key-status", ""); got["records_outdated"] != 0.0 {
+			if got := s.Op(engine.Read, "sys/key-status", ""); got["records_outdated"] != 0.0 {
 				return fmt.Errorf("records lag behind: %v", got)
 			}
 			return nil
 		})
-		v, _ = state.From(s.node.fsm.State())
+		v, _ = state.From(s.Node.FSM.State())
 		for in := range v.Namespaces() {
 			for path := range in.Scan("", "") {
 				if was := before[in.Namespace()+" "+path]; was != 0 && in.RevisionOf(path) != was && path != "core/key-term" {
@@ -48,10 +50,10 @@ func TestNewKeyTerm(t *testing.T) {
 				}
 			}
 		}
-		if v, err := s.get("app699"); v != "v" || err != nil {
+		if v, err := s.Get("app699"); v != "v" || err != nil {
 			t.Errorf("a secret is %q, %v", v, err)
 		}
-		s.by(token.Token).alive(true, token.Token)
-		team.holds("of team")
+		alive(s.By(token.Token), true, token.Token)
+		holds(team, "of team")
 	})
 }

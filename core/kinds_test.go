@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 )
@@ -17,7 +18,7 @@ const declareIt = "declare in Domain.Records what a restore and a promotion do w
 // This finds the records that no test writes.
 func TestEveryPathInTheSourceHasAKind(t *testing.T) {
 	t.Parallel()
-	kinds, found := setUp(t).core.Kinds(), 0
+	kinds, found := scenario.New(t).Core.Kinds(), 0
 	literal := regexp.MustCompile(`(?m)^[^/\n]*"(core/[a-z][^"]*)"`)
 	err := filepath.WalkDir(".", func(file string, _ fs.DirEntry, err error) error {
 		if err != nil || !strings.HasSuffix(file, ".go") || strings.HasSuffix(file, "_test.go") {
@@ -38,7 +39,7 @@ func TestEveryPathInTheSourceHasAKind(t *testing.T) {
 
 func TestKindsAgreeWithReplication(t *testing.T) {
 	t.Parallel()
-	kinds := setUp(t).core.Kinds()
+	kinds := scenario.New(t).Core.Kinds()
 	for i, k := range kinds {
 		path := strings.Replace(k.Pattern, "*", "x", 1)
 		switch {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/testwait"
@@ -18,12 +19,12 @@ func BenchmarkLeasesEnd(b *testing.B) {
 	for b.Loop() {
 		b.StopTimer()
 		t := &bank{accounts: map[string]string{}}
-		s := setUp(b, t.engine()).unseal()
-		s.op("write", "sys/mounts/bank", `{"type": "bank"}`)
-		if _, err := s.give("bank/creds/app"); err != nil {
+		s := scenario.New(b, t.engine()).Unseal()
+		s.Op("write", "sys/mounts/bank", `{"type": "bank"}`)
+		if _, err := issueLease(s, "bank/creds/app"); err != nil {
 			b.Fatal(fault.Detail(err))
 		}
-		v, _ := state.From(s.node.fsm.State())
+		v, _ := state.From(s.Node.FSM.State())
 		for at := range v.Scan("core/leases/", "") {
 			for i := 0; i < n; {
 				tx := v.Begin(true)
@@ -43,16 +44,16 @@ func BenchmarkLeasesEnd(b *testing.B) {
 					written, _, _ := tx.Get(path)
 					written.Index.Owner = x.Owner
 				}
-				if _, err := s.node.Propose(b.Context(), tx.Txn()); err != nil {
+				if _, err := s.Node.Propose(b.Context(), tx.Txn()); err != nil {
 					b.Fatal(err)
 				}
 			}
 		}
-		s.node.clock = s.node.clock.Add(2 * time.Hour)
+		s.Node.Clock = s.Node.Clock.Add(2 * time.Hour)
 		b.StartTimer()
-		stop := s.runJobs()
+		stop := s.RunJobs()
 		testwait.Eventually(b, func() error {
-			return errors.Join(s.hasBelow("core/leases/", 0), s.hasBelow("core/intents/", 0))
+			return errors.Join(s.HasBelow("core/leases/", 0), s.HasBelow("core/intents/", 0))
 		})
 		stop()
 	}

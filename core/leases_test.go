@@ -11,6 +11,8 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/coretest"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/credential/lease"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
@@ -19,9 +21,9 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
-// give asks the bank for something that has a lease.
-func (s *stage) give(path string) (*conclavev1.Lease, error) {
-	out, err := s.do(s.request(engine.Read, path, new(conclavev1.Nothing)))
+// issueLease asks the bank for something that has a lease.
+func issueLease(s *scenario.Stage, path string) (*conclavev1.Lease, error) {
+	out, err := s.Do(s.Request(engine.Read, path, new(conclavev1.Nothing)))
 	if err != nil {
 		return nil, err
 	}
@@ -32,44 +34,44 @@ func (s *stage) give(path string) (*conclavev1.Lease, error) {
 // back: the removal had looked for leases before. Now the mount stays for that, hidden.
 func TestMountIsRemovedWithWhatItGives(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	coretest.InVirtualTime(t, func(t *testing.T) {
 		for _, during := range []bool{false, true} {
 			s, b := setUpBank(t)
 			give := func() {
-				if _, err := s.give("bank/creds/app"); err != nil {
+				if _, err := issueLease(s, "bank/creds/app"); err != nil {
 					t.Error(fault.Detail(err))
 				}
 			}
 			if during {
-				s.node.before = give
+				s.Node.BeforeCommit = give
 			} else {
 				give()
 			}
-			s.op(engine.Delete, "sys/mounts/bank", "")
-			if _, err := s.give("bank/creds/app"); !fault.Is(err, fault.NotFound) {
+			s.Op(engine.Delete, "sys/mounts/bank", "")
+			if _, err := issueLease(s, "bank/creds/app"); !fault.Is(err, fault.NotFound) {
 				t.Errorf("a mount that was removed gives something: %v", err)
 			}
-			s.op(engine.Write, "sys/mounts/bank", `{"type": "bank"}`)
-			if _, err := s.give("bank/creds/app"); err != nil {
+			s.Op(engine.Write, "sys/mounts/bank", `{"type": "bank"}`)
+			if _, err := issueLease(s, "bank/creds/app"); err != nil {
 				t.Error(fault.Detail(err))
 			}
-			s.settled(b, 1)
-			s.retired()
+			awaitSettled(s, b, 1)
+			retired(s)
 		}
 	})
 }
 
 // retired waits until nothing is left of removed mounts.
-func (s *stage) retired() {
+func retired(s *scenario.Stage) {
 	s.Helper()
-	stop := s.runJobs()
+	stop := s.RunJobs()
 	defer stop()
 	testwait.Eventually(s, func() error {
-		v, _ := state.From(s.node.fsm.State())
+		v, _ := state.From(s.Node.FSM.State())
 		if table, err := state.Read(v.Begin(false), "core/mounts", new(peerv1.MountTable)); err != nil || len(table.Removed) > 0 {
 			return fmt.Errorf("the removed mount is still there: %v, %v", table.Removed, err)
 		}
-		return errors.Join(s.hasBelow("core/intents/", 0), s.hasBelow("core/revoked-leases/", 0))
+		return errors.Join(s.HasBelow("core/intents/", 0), s.HasBelow("core/revoked-leases/", 0))
 	})
 }
 
@@ -77,40 +79,40 @@ func (s *stage) retired() {
 // take it back: the removal never looked.
 func TestNamespaceIsRemovedWithWhatItGives(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	coretest.InVirtualTime(t, func(t *testing.T) {
 		s, b := setUpBank(t)
-		s.must(engine.Write, "sys/namespaces/team", new(conclavev1.CreateNamespaceRequest))
-		s.in("team").must(engine.Write, "sys/namespaces/api", new(conclavev1.CreateNamespaceRequest))
-		api := s.in("team/api")
-		api.op(engine.Write, "sys/mounts/bank", `{"type": "bank"}`)
-		s.node.before = func() {
-			if _, err := api.give("bank/creds/app"); err != nil {
+		s.Must(engine.Write, "sys/namespaces/team", new(conclavev1.CreateNamespaceRequest))
+		s.In("team").Must(engine.Write, "sys/namespaces/api", new(conclavev1.CreateNamespaceRequest))
+		api := s.In("team/api")
+		api.Op(engine.Write, "sys/mounts/bank", `{"type": "bank"}`)
+		s.Node.BeforeCommit = func() {
+			if _, err := issueLease(api, "bank/creds/app"); err != nil {
 				t.Error(fault.Detail(err))
 			}
 		}
-		if r := s.op(engine.Delete, "sys/namespaces/team", ""); r["ending"] == nil {
+		if r := s.Op(engine.Delete, "sys/namespaces/team", ""); r["ending"] == nil {
 			t.Errorf("it goes while an account is open: %v", r)
 		}
-		s.settled(b, 0)
+		awaitSettled(s, b, 0)
 	})
 }
 
 // What a token gets with its last use would end with the token: at once.
 func TestLastUseGivesNoLease(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	coretest.InVirtualTime(t, func(t *testing.T) {
 		s, b := setUpBank(t)
-		by := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"root"}, NumUses: 2}).Token)
-		if _, err := by.give("bank/creds/app"); err != nil {
+		by := s.By(s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"root"}, NumUses: 2}).Token)
+		if _, err := issueLease(by, "bank/creds/app"); err != nil {
 			t.Error(fault.Detail(err))
 		}
-		if _, err := by.give("bank/creds/app"); !fault.Is(err, fault.Invalid) {
+		if _, err := issueLease(by, "bank/creds/app"); !fault.Is(err, fault.Invalid) {
 			t.Errorf("the last use of a token: %v", err)
 		}
 		if err := b.has(1); err != nil {
 			t.Error(err)
 		}
-		s.settled(b, 0) // the token has ended
+		awaitSettled(s, b, 0) // the token has ended
 	})
 }
 
@@ -120,20 +122,20 @@ func TestLeaseIDs(t *testing.T) {
 	s, b := setUpBank(t)
 	for _, path := range []string{"bank", `it's "the"/bank`, "bank2/eu"} {
 		if path != "bank" {
-			s.op(engine.Write, "sys/mounts/"+path, `{"type": "bank"}`)
+			s.Op(engine.Write, "sys/mounts/"+path, `{"type": "bank"}`)
 		}
 		for _, name := range []string{"app", `a "b"/c'd`, strings.Repeat("x", engine.MaxPath-len(path+"/creds/"))} {
-			l, err := s.give(path + "/creds/" + name)
+			l, err := issueLease(s, path+"/creds/"+name)
 			if err != nil {
 				t.Fatal(fault.Detail(err))
 			}
 			for _, moves := range [][2]string{{path, "elsewhere/now"}, {"elsewhere/now", path}} {
-				s.op(engine.Write, "sys/remount", fmt.Sprintf(`{"from": %q, "to": %q}`, moves[0], moves[1]))
-				if _, err := s.as("", engine.Write, "sys/leases/renew", fmt.Sprintf(`{"lease_id": %q}`, l.Id)); err != nil {
+				s.Op(engine.Write, "sys/remount", fmt.Sprintf(`{"from": %q, "to": %q}`, moves[0], moves[1]))
+				if _, err := s.As("", engine.Write, "sys/leases/renew", fmt.Sprintf(`{"lease_id": %q}`, l.Id)); err != nil {
 					t.Errorf("%.40s, moved to %s: %v", l.Id, moves[1], err)
 				}
 			}
-			if _, err := s.as("", engine.Write, "sys/leases/revoke", fmt.Sprintf(`{"lease_id": %q}`, l.Id)); err != nil {
+			if _, err := s.As("", engine.Write, "sys/leases/revoke", fmt.Sprintf(`{"lease_id": %q}`, l.Id)); err != nil {
 				t.Errorf("%.40s: %v", l.Id, err)
 			}
 		}
@@ -146,19 +148,19 @@ func TestLeaseIDs(t *testing.T) {
 // Two leases on one account that ended together stopped the job that ends leases, for good.
 func TestLeasesOnOneAccountEnd(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	coretest.InVirtualTime(t, func(t *testing.T) {
 		s, b := setUpBank(t)
-		by := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"root"}}).Token)
+		by := s.By(s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"root"}}).Token)
 		for range 3 {
-			if _, err := by.give("bank/shared"); err != nil {
+			if _, err := issueLease(by, "bank/shared"); err != nil {
 				t.Fatal(fault.Detail(err))
 			}
 		}
-		if err := s.hasBelow("core/leases/", 3); err != nil {
+		if err := s.HasBelow("core/leases/", 3); err != nil {
 			t.Error(err)
 		}
-		s.must(engine.Write, "auth/token/revoke", &conclavev1.RevokeTokenRequest{Token: by.Bearer})
-		s.settled(b, 0)
+		s.Must(engine.Write, "auth/token/revoke", &conclavev1.RevokeTokenRequest{Token: by.Bearer})
+		awaitSettled(s, b, 0)
 	})
 }
 
@@ -168,9 +170,9 @@ func TestRepeatedReadHasTheSameLease(t *testing.T) {
 	s, _ := setUpBank(t)
 	ids := map[string]bool{}
 	for range 2 {
-		r := s.request(engine.Read, "bank/shared", new(conclavev1.Nothing))
+		r := s.Request(engine.Read, "bank/shared", new(conclavev1.Nothing))
 		r.IdempotencyKey = "key"
-		out, err := s.do(r)
+		out, err := s.Do(r)
 		if err != nil {
 			t.Fatal(fault.Detail(err))
 		}
@@ -186,16 +188,16 @@ func TestRepeatedReadHasTheSameLease(t *testing.T) {
 func TestRepeatWithoutTheRightSettlesNothing(t *testing.T) {
 	t.Parallel()
 	s, b := setUpBank(t)
-	s.policy("bank", `path "bank/*" { capabilities = ["read"] }`)
-	by := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"bank"}}).Token)
+	s.Policy("bank", `path "bank/*" { capabilities = ["read"] }`)
+	by := s.By(s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"bank"}}).Token)
 	call := func() error {
-		r := by.request(engine.Read, "bank/creds/app", new(conclavev1.Nothing))
+		r := by.Request(engine.Read, "bank/creds/app", new(conclavev1.Nothing))
 		r.IdempotencyKey, r.WrapTTL = "key", time.Minute
-		_, err := by.do(r)
+		_, err := by.Do(r)
 		return err
 	}
-	s.crash(b, false, call)
-	s.policy("bank", `path "other/*" { capabilities = ["read"] }`)
+	crash(s, b, false, call)
+	s.Policy("bank", `path "other/*" { capabilities = ["read"] }`)
 	if err := call(); !fault.Is(err, fault.Denied) {
 		t.Errorf("a repeat by who may not read any more: %v", err)
 	}
@@ -207,16 +209,16 @@ func TestRepeatWithoutTheRightSettlesNothing(t *testing.T) {
 // All that was to be taken back at once did not fit into a transaction, and stayed.
 func TestManyLeasesEnd(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	coretest.InVirtualTime(t, func(t *testing.T) {
 		s, b := setUpBank(t)
-		by := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"root"}}).Token)
+		by := s.By(s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"root"}}).Token)
 		for range 45 {
-			if _, err := by.give("bank/creds/big"); err != nil {
+			if _, err := issueLease(by, "bank/creds/big"); err != nil {
 				t.Fatal(fault.Detail(err))
 			}
 		}
-		s.must(engine.Write, "auth/token/revoke", &conclavev1.RevokeTokenRequest{Token: by.Bearer})
-		s.settled(b, 0)
+		s.Must(engine.Write, "auth/token/revoke", &conclavev1.RevokeTokenRequest{Token: by.Bearer})
+		awaitSettled(s, b, 0)
 	})
 }
 
@@ -224,15 +226,15 @@ func TestManyLeasesEnd(t *testing.T) {
 func TestFullDisksGiveNoLease(t *testing.T) {
 	t.Parallel()
 	s, b := setUpBank(t)
-	l, err := s.give("bank/creds/app")
+	l, err := issueLease(s, "bank/creds/app")
 	if err != nil {
 		t.Fatal(fault.Detail(err))
 	}
-	s.node.full = true
-	if _, err := s.give("bank/creds/app"); !fault.Is(err, fault.Exhausted) {
+	s.Node.Full = true
+	if _, err := issueLease(s, "bank/creds/app"); !fault.Is(err, fault.Exhausted) {
 		t.Errorf("an account is opened while the disks are full: %v", err)
 	}
-	s.op(engine.Write, "sys/leases/revoke", fmt.Sprintf(`{"lease_id": %q}`, l.Id))
+	s.Op(engine.Write, "sys/leases/revoke", fmt.Sprintf(`{"lease_id": %q}`, l.Id))
 	if err := b.has(0); err != nil {
 		t.Error(err)
 	}
@@ -243,17 +245,17 @@ func TestFullDisksGiveNoLease(t *testing.T) {
 func TestReadThatChangesIsChargedOnce(t *testing.T) {
 	t.Parallel()
 	s, _ := setUpBank(t)
-	s.must(engine.Write, "sys/quotas/rate-limit/bank", &conclavev1.RateLimitQuota{Path: "bank", Rate: 4, Interval: 3600, GroupBy: "none"})
-	s.node.forwarded = func(ctx context.Context, message *peerv1.ForwardRequest) (*peerv1.ForwardResponse, error) {
-		s.node.hung = nil // this is the other node now
-		return s.core.Forwarded(ctx, message)
+	s.Must(engine.Write, "sys/quotas/rate-limit/bank", &conclavev1.RateLimitQuota{Path: "bank", Rate: 4, Interval: 3600, GroupBy: "none"})
+	s.Node.OnForward = func(ctx context.Context, message *peerv1.ForwardRequest) (*peerv1.ForwardResponse, error) {
+		s.Node.Hung = nil // this is the other node now
+		return s.Core.Forwarded(ctx, message)
 	}
 	passed := passes(t, 6, func() error {
-		s.node.hung = make(chan struct{}, 1)
-		_, err := s.give("bank/creds/app")
+		s.Node.Hung = make(chan struct{}, 1)
+		_, err := issueLease(s, "bank/creds/app")
 		return err
 	})
-	if s.node.hung = nil; passed != 4 {
+	if s.Node.Hung = nil; passed != 4 {
 		t.Errorf("%d of 4 reads have passed the quota", passed)
 	}
 }
@@ -262,10 +264,10 @@ func TestReadThatChangesIsChargedOnce(t *testing.T) {
 // makes at once for a mount kept it from taking anything back there.
 func TestBusyMountTakesBack(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	coretest.InVirtualTime(t, func(t *testing.T) {
 		s, b := setUpBank(t)
-		by := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"root"}}).Token)
-		if _, err := by.give("bank/creds/app"); err != nil {
+		by := s.By(s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"root"}}).Token)
+		if _, err := issueLease(by, "bank/creds/app"); err != nil {
 			t.Fatal(fault.Detail(err))
 		}
 		const callers = 16
@@ -278,13 +280,13 @@ func TestBusyMountTakesBack(t *testing.T) {
 			return nil
 		}
 		for range callers {
-			go func() { _, err := s.give("bank/creds/app"); answered <- err }()
+			go func() { _, err := issueLease(s, "bank/creds/app"); answered <- err }()
 		}
 		for range callers {
 			<-entered
 		}
-		s.must(engine.Write, "auth/token/revoke", &conclavev1.RevokeTokenRequest{Token: by.Bearer})
-		stop := s.runJobs()
+		s.Must(engine.Write, "auth/token/revoke", &conclavev1.RevokeTokenRequest{Token: by.Bearer})
+		stop := s.RunJobs()
 		testwait.Eventually(t, func() error { return b.has(0) })
 		stop()
 		close(release)
@@ -301,13 +303,13 @@ func TestBusyMountTakesBack(t *testing.T) {
 func TestFenceIsThatOfTheOwnAttempt(t *testing.T) {
 	t.Parallel()
 	s, b := setUpBank(t)
-	s.crash(b, false, s.opens("key"))
+	crash(s, b, false, opens(s, "key"))
 	var other uint64
-	s.node.after = func() {
-		if _, err := s.node.Propose(t.Context(), fsm.BeginTerm(9)); err != nil {
+	s.Node.AfterCommit = func() {
+		if _, err := s.Node.Propose(t.Context(), fsm.BeginTerm(9)); err != nil {
 			t.Error(err)
 		}
-		v, _ := state.From(s.node.fsm.State())
+		v, _ := state.From(s.Node.FSM.State())
 		tx := v.Begin(true)
 		for path := range v.Scan("core/intents/", "") {
 			r, _, err := tx.Get(path)
@@ -316,13 +318,13 @@ func TestFenceIsThatOfTheOwnAttempt(t *testing.T) {
 			}
 			tx.Put(path, r)
 		}
-		verdict, err := s.node.Propose(t.Context(), tx.Txn())
+		verdict, err := s.Node.Propose(t.Context(), tx.Txn())
 		if err != nil || !verdict.Committed() {
 			t.Error("the other leader makes no attempt", err)
 		}
 		other = verdict.Revision
 	}
-	if _, err := s.open("key"); err != nil {
+	if _, err := openAccount(s, "key"); err != nil {
 		t.Fatal(fault.Detail(err))
 	}
 	for _, f := range b.fences {
@@ -337,10 +339,10 @@ func TestFailedGiftTellsWhy(t *testing.T) {
 	t.Parallel()
 	s, b := setUpBank(t)
 	b.before = func(string) error { return errors.New("closed today") }
-	if _, err := s.give("bank/creds/gift"); !fault.Is(err, fault.Precondition) {
+	if _, err := issueLease(s, "bank/creds/gift"); !fault.Is(err, fault.Precondition) {
 		t.Errorf("the target has failed, and the caller hears %v", err)
 	}
-	if err := errors.Join(s.hasBelow("core/leases/", 0), s.hasBelow("core/intents/", 0)); err != nil {
+	if err := errors.Join(s.HasBelow("core/leases/", 0), s.HasBelow("core/intents/", 0)); err != nil {
 		t.Error(err)
 	}
 }
@@ -351,13 +353,13 @@ func TestFailedGiftTellsWhy(t *testing.T) {
 func TestLeaseOfAnInnerNamespace(t *testing.T) {
 	t.Parallel()
 	s, b := setUpBank(t)
-	s.must(engine.Write, "sys/namespaces/team", new(conclavev1.CreateNamespaceRequest))
-	s.in("team").op(engine.Write, "sys/mounts/bank", `{"type": "bank"}`)
-	s.policy("outside", `path "team/bank/*" { capabilities = ["read"] } path "sys/leases/*" { capabilities = ["update"] }`)
-	by := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"outside"}}).Token)
-	other := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"outside"}}).Token)
+	s.Must(engine.Write, "sys/namespaces/team", new(conclavev1.CreateNamespaceRequest))
+	s.In("team").Op(engine.Write, "sys/mounts/bank", `{"type": "bank"}`)
+	s.Policy("outside", `path "team/bank/*" { capabilities = ["read"] } path "sys/leases/*" { capabilities = ["update"] }`)
+	by := s.By(s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"outside"}}).Token)
+	other := s.By(s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"outside"}}).Token)
 	in := core.Request{ID: state.NewID(), Edge: "test", Token: by.Bearer, Ops: []core.Op{{Verb: engine.Read, Path: "team/bank/creds/app", Input: new(conclavev1.Nothing)}}}
-	out, err := by.do(&in)
+	out, err := by.Do(&in)
 	if err != nil {
 		t.Fatal(fault.Detail(err))
 	}
@@ -365,7 +367,7 @@ func TestLeaseOfAnInnerNamespace(t *testing.T) {
 	id := out.(*conclavev1.Leased).Lease.Id
 	// Over HTTP a revocation of what is not found succeeds, so one that has no effect is denied.
 	for spelling, want := range map[string]fault.Kind{"sys/leases/renew": fault.NotFound, "sys/leases/revoke": fault.Denied, "sys/leases/lookup": fault.NotFound} {
-		if _, err := s.as(other.Bearer, engine.Write, spelling, fmt.Sprintf(`{"lease_id": %q}`, id)); !fault.Is(err, want) {
+		if _, err := s.As(other.Bearer, engine.Write, spelling, fmt.Sprintf(`{"lease_id": %q}`, id)); !fault.Is(err, want) {
 			t.Errorf("%s by somebody else: %v", spelling, err)
 		}
 	}
@@ -374,7 +376,7 @@ func TestLeaseOfAnInnerNamespace(t *testing.T) {
 		if strings.HasSuffix(path, id) {
 			input = ""
 		}
-		if _, err := s.as(by.Bearer, engine.Write, path, input); err != nil {
+		if _, err := s.As(by.Bearer, engine.Write, path, input); err != nil {
 			t.Errorf("%s: %v", path, fault.Detail(err))
 		}
 	}
@@ -387,28 +389,28 @@ func TestLeaseOfAnInnerNamespace(t *testing.T) {
 // target. Those that were given since go on.
 func TestRevokePrefix(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	coretest.InVirtualTime(t, func(t *testing.T) {
 		for _, n := range []int{3, 60} {
 			s, b := setUpBank(t)
 			var last *conclavev1.Lease
 			for range n {
-				last, _ = s.give("bank/creds/app/eu")
+				last, _ = issueLease(s, "bank/creds/app/eu")
 			}
-			if _, err := s.give("bank/creds/apple"); err != nil {
+			if _, err := issueLease(s, "bank/creds/apple"); err != nil {
 				t.Fatal(fault.Detail(err))
 			}
-			s.op(engine.Write, "sys/leases/revoke-prefix/bank/creds/app", `{"sync": false}`)
-			if _, err := s.as("", engine.Write, "sys/leases/renew", fmt.Sprintf(`{"lease_id": %q}`, last.Id)); !fault.Is(err, fault.NotFound) {
+			s.Op(engine.Write, "sys/leases/revoke-prefix/bank/creds/app", `{"sync": false}`)
+			if _, err := s.As("", engine.Write, "sys/leases/renew", fmt.Sprintf(`{"lease_id": %q}`, last.Id)); !fault.Is(err, fault.NotFound) {
 				t.Errorf("%d leases: one is renewed after that: %v", n, err)
 			}
-			if _, err := s.give("bank/creds/app/eu"); err != nil {
+			if _, err := issueLease(s, "bank/creds/app/eu"); err != nil {
 				t.Error(fault.Detail(err))
 			}
 			// The job removes the mark one search after the last lease has ended, so it must run
 			// until then.
-			stop := s.runJobs()
+			stop := s.RunJobs()
 			testwait.Eventually(s, func() error {
-				return errors.Join(b.has(2), s.hasBelow("core/intents/", 0), s.hasBelow("core/leases/", 2), s.hasBelow("core/revoked-leases/", 0))
+				return errors.Join(b.has(2), s.HasBelow("core/intents/", 0), s.HasBelow("core/leases/", 2), s.HasBelow("core/revoked-leases/", 0))
 			})
 			stop()
 		}
@@ -420,24 +422,24 @@ func TestRevokePrefix(t *testing.T) {
 func TestRevokeLeaseOfAnotherNamespace(t *testing.T) {
 	t.Parallel()
 	s, b := setUpBank(t)
-	s.op(engine.Write, "sys/namespaces/team", `{}`)
-	team := s.in("team")
-	team.op(engine.Write, "sys/mounts/own", `{"type": "bank"}`)
-	l, err := team.give("own/creds/app")
+	s.Op(engine.Write, "sys/namespaces/team", `{}`)
+	team := s.In("team")
+	team.Op(engine.Write, "sys/mounts/own", `{"type": "bank"}`)
+	l, err := issueLease(team, "own/creds/app")
 	if err != nil {
 		t.Fatal(fault.Detail(err))
 	}
 	refused := func(want fault.Kind) {
 		t.Helper()
 		for _, path := range []string{"revoke/" + l.Id, "revoke-prefix/own/creds", "revoke-force/own/creds"} {
-			if _, err := s.as("", engine.Write, "sys/leases/"+path, ""); !fault.Is(err, want) {
+			if _, err := s.As("", engine.Write, "sys/leases/"+path, ""); !fault.Is(err, want) {
 				t.Errorf("%s: %v, want %v", path, err, want)
 			}
 		}
 	}
 	refused(fault.Invalid)
-	team.op(engine.Write, "sys/leases/revoke/"+l.Id, "")
-	s.settled(b, 0)
+	team.Op(engine.Write, "sys/leases/revoke/"+l.Id, "")
+	awaitSettled(s, b, 0)
 	refused(fault.NotFound)
 }
 
@@ -451,20 +453,20 @@ func TestRevokeForce(t *testing.T) {
 		}
 		return nil
 	}
-	l, err := s.give("bank/creds/app")
+	l, err := issueLease(s, "bank/creds/app")
 	if err != nil {
 		t.Fatal(fault.Detail(err))
 	}
-	if _, err := s.as("", engine.Write, "sys/leases/revoke/"+l.Id, ""); !fault.Is(err, fault.Precondition) {
+	if _, err := s.As("", engine.Write, "sys/leases/revoke/"+l.Id, ""); !fault.Is(err, fault.Precondition) {
 		t.Errorf("the account exists, and the revocation returns %v", err)
 	}
-	if _, err := s.give("bank/creds/app"); err != nil {
+	if _, err := issueLease(s, "bank/creds/app"); err != nil {
 		t.Fatal(fault.Detail(err))
 	}
-	if n := s.op(engine.Write, "sys/leases/revoke-force/bank/creds", "")["lease_count"]; n != 2.0 {
+	if n := s.Op(engine.Write, "sys/leases/revoke-force/bank/creds", "")["lease_count"]; n != 2.0 {
 		t.Errorf("%v accounts remain, not 2", n)
 	}
-	if err := errors.Join(b.has(2), s.hasBelow("core/leases/", 0), s.hasBelow("core/intents/", 0)); err != nil {
+	if err := errors.Join(b.has(2), s.HasBelow("core/leases/", 0), s.HasBelow("core/intents/", 0)); err != nil {
 		t.Error(err)
 	}
 }
@@ -474,25 +476,25 @@ func TestRevokeForce(t *testing.T) {
 func TestLeaseQuota(t *testing.T) {
 	t.Parallel()
 	s, _ := setUpBank(t)
-	s.must(engine.Write, "sys/namespaces/team", new(conclavev1.CreateNamespaceRequest))
-	team := s.in("team")
-	team.op(engine.Write, "sys/mounts/bank", `{"type": "bank"}`)
-	s.op(engine.Write, "sys/quotas/lease-count/bank", `{"path": "bank/creds/app", "max_leases": 2}`)
-	s.op(engine.Write, "sys/quotas/lease-count/team", `{"path": "team/bank", "max_leases": 3}`)
-	for in, most := range map[*stage]int{s: 2, team: 3} {
+	s.Must(engine.Write, "sys/namespaces/team", new(conclavev1.CreateNamespaceRequest))
+	team := s.In("team")
+	team.Op(engine.Write, "sys/mounts/bank", `{"type": "bank"}`)
+	s.Op(engine.Write, "sys/quotas/lease-count/bank", `{"path": "bank/creds/app", "max_leases": 2}`)
+	s.Op(engine.Write, "sys/quotas/lease-count/team", `{"path": "team/bank", "max_leases": 3}`)
+	for in, most := range map[*scenario.Stage]int{s: 2, team: 3} {
 		for i := range most + 1 {
-			if _, err := in.give("bank/creds/app"); (err == nil) != (i < most) || err != nil && !fault.Is(err, fault.Exhausted) {
+			if _, err := issueLease(in, "bank/creds/app"); (err == nil) != (i < most) || err != nil && !fault.Is(err, fault.Exhausted) {
 				t.Errorf("lease %d of %d in %q: %v", i+1, most, in.Namespace, err)
 			}
 		}
 	}
-	if _, err := s.give("bank/creds/other"); err != nil {
+	if _, err := issueLease(s, "bank/creds/other"); err != nil {
 		t.Error(fault.Detail(err))
 	}
-	if n := s.op(engine.Read, "sys/quotas/lease-count/team", "")["counter"]; n != 3.0 {
+	if n := s.Op(engine.Read, "sys/quotas/lease-count/team", "")["counter"]; n != 3.0 {
 		t.Errorf("%v leases are counted, not 3", n)
 	}
-	if top := fmt.Sprint(s.op(engine.Read, "sys/leases/top", "")["holders"]); !strings.Contains(top, "kind:certificate leases:6") {
+	if top := fmt.Sprint(s.Op(engine.Read, "sys/leases/top", "")["holders"]); !strings.Contains(top, "kind:certificate leases:6") {
 		t.Errorf("the operator holds all: %s", top)
 	}
 }
@@ -504,12 +506,12 @@ func TestRepeatAfterTheEndHasANewLease(t *testing.T) {
 	s, b := setUpBank(t)
 	ids := map[string]bool{}
 	for i := range 3 {
-		l, err := s.open("key")
+		l, err := openAccount(s, "key")
 		if err != nil {
 			t.Fatal(fault.Detail(err))
 		}
 		if ids[l.Lease.Id] = true; i == 1 {
-			s.op(engine.Write, "sys/leases/revoke", fmt.Sprintf(`{"lease_id": %q}`, l.Lease.Id))
+			s.Op(engine.Write, "sys/leases/revoke", fmt.Sprintf(`{"lease_id": %q}`, l.Lease.Id))
 		}
 	}
 	if len(ids) != 2 {
@@ -524,17 +526,17 @@ func TestRepeatAfterTheEndHasANewLease(t *testing.T) {
 // kept its lease for good.
 func TestRenewalLosesToRevocation(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	coretest.InVirtualTime(t, func(t *testing.T) {
 		s, b := setUpBank(t)
 		var last *conclavev1.Lease
 		for range 60 {
-			last, _ = s.give("bank/creds/app")
+			last, _ = issueLease(s, "bank/creds/app")
 		}
-		s.node.before = func() { s.op(engine.Write, "sys/leases/revoke-prefix/bank/creds", `{"sync": false}`) }
-		if _, err := s.as("", engine.Write, "sys/leases/renew", fmt.Sprintf(`{"lease_id": %q}`, last.Id)); !fault.Is(err, fault.NotFound) {
+		s.Node.BeforeCommit = func() { s.Op(engine.Write, "sys/leases/revoke-prefix/bank/creds", `{"sync": false}`) }
+		if _, err := s.As("", engine.Write, "sys/leases/renew", fmt.Sprintf(`{"lease_id": %q}`, last.Id)); !fault.Is(err, fault.NotFound) {
 			t.Errorf("a lease is renewed although it was revoked meanwhile: %v", err)
 		}
-		s.settled(b, 0)
+		awaitSettled(s, b, 0)
 	})
 }
 
@@ -542,17 +544,17 @@ func TestRenewalLosesToRevocation(t *testing.T) {
 // below a path from being revoked.
 func TestHangingRenewalHoldsUpNoOther(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	coretest.InVirtualTime(t, func(t *testing.T) {
 		s, b := setUpBank(t)
-		by := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"root"}}).Token)
-		hangs, err := s.give("bank/creds/kept")
+		by := s.By(s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"root"}}).Token)
+		hangs, err := issueLease(s, "bank/creds/kept")
 		if err != nil {
 			t.Fatal(fault.Detail(err))
 		}
-		if _, err := s.give("bank/creds/app"); err != nil {
+		if _, err := issueLease(s, "bank/creds/app"); err != nil {
 			t.Fatal(fault.Detail(err))
 		}
-		if _, err := by.give("bank/creds/other"); err != nil {
+		if _, err := issueLease(by, "bank/creds/other"); err != nil {
 			t.Fatal(fault.Detail(err))
 		}
 		entered, release, answered := make(chan struct{}), make(chan struct{}), make(chan error)
@@ -564,29 +566,29 @@ func TestHangingRenewalHoldsUpNoOther(t *testing.T) {
 			return nil
 		}
 		renew := fmt.Sprintf(`{"lease_id": %q}`, hangs.Id)
-		go func() { _, err := s.as("", engine.Write, "sys/leases/renew", renew); answered <- err }()
+		go func() { _, err := s.As("", engine.Write, "sys/leases/renew", renew); answered <- err }()
 		<-entered
-		s.op(engine.Write, "sys/leases/revoke-prefix/bank/creds", `{"sync": false}`)
+		s.Op(engine.Write, "sys/leases/revoke-prefix/bank/creds", `{"sync": false}`)
 		if err := b.has(2); err != nil { // the job goes on from there
 			t.Error(err)
 		}
-		if _, err := s.as("", engine.Write, "sys/leases/renew", renew); !fault.Is(err, fault.NotFound) {
+		if _, err := s.As("", engine.Write, "sys/leases/renew", renew); !fault.Is(err, fault.NotFound) {
 			t.Errorf("a lease is renewed after it was revoked: %v", err)
 		}
-		if _, err := by.give("bank/shared"); err != nil {
+		if _, err := issueLease(by, "bank/shared"); err != nil {
 			t.Fatal(fault.Detail(err))
 		}
-		s.must(engine.Write, "auth/token/revoke", &conclavev1.RevokeTokenRequest{Token: by.Bearer})
-		stop := s.runJobs()
-		testwait.Eventually(t, func() error { return s.hasBelow("core/leases/", 1) })
+		s.Must(engine.Write, "auth/token/revoke", &conclavev1.RevokeTokenRequest{Token: by.Bearer})
+		stop := s.RunJobs()
+		testwait.Eventually(t, func() error { return s.HasBelow("core/leases/", 1) })
 		close(release)
 		if err := <-answered; err != nil {
 			t.Error(fault.Detail(err))
 		}
 		testwait.Eventually(t, func() error { return b.has(0) })
 		stop()
-		s.node.clock = s.node.clock.Add(time.Minute) // the renewal can be late: the account is closed once more
-		s.settled(b, 0)
+		s.Node.Clock = s.Node.Clock.Add(time.Minute) // the renewal can be late: the account is closed once more
+		awaitSettled(s, b, 0)
 	})
 }
 
@@ -594,9 +596,9 @@ func TestHangingRenewalHoldsUpNoOther(t *testing.T) {
 func TestLeaseIDIsNoNamespace(t *testing.T) {
 	t.Parallel()
 	s, _ := setUpBank(t)
-	s.must(engine.Write, "sys/namespaces/team", new(conclavev1.CreateNamespaceRequest))
+	s.Must(engine.Write, "sys/namespaces/team", new(conclavev1.CreateNamespaceRequest))
 	for _, id := range []string{"team", "team/", "team/x"} {
-		if _, err := s.as("", engine.Write, "sys/leases/lookup", fmt.Sprintf(`{"lease_id": %q}`, id)); !fault.Is(err, fault.NotFound) {
+		if _, err := s.As("", engine.Write, "sys/leases/lookup", fmt.Sprintf(`{"lease_id": %q}`, id)); !fault.Is(err, fault.NotFound) {
 			t.Errorf("%s: %v", id, err)
 		}
 	}
@@ -607,27 +609,27 @@ func TestLeaseIDIsNoNamespace(t *testing.T) {
 func TestPathOfLeaseIsWhatPoliciesJudge(t *testing.T) {
 	t.Parallel()
 	s, b := setUpBank(t)
-	s.op(engine.Write, "sys/mounts/other", `{"type": "bank"}`)
-	s.policy("desk", `path "sys/leases/revoke/bank/*" { capabilities = ["update"] }`)
-	desk := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"desk"}}).Token)
-	l, err := s.give("other/creds/app")
+	s.Op(engine.Write, "sys/mounts/other", `{"type": "bank"}`)
+	s.Policy("desk", `path "sys/leases/revoke/bank/*" { capabilities = ["update"] }`)
+	desk := s.By(s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"desk"}}).Token)
+	l, err := issueLease(s, "other/creds/app")
 	if err != nil {
 		t.Fatal(fault.Detail(err))
 	}
-	if _, err := s.as(desk.Bearer, engine.Write, "sys/leases/revoke/bank/x", fmt.Sprintf(`{"lease_id": %q}`, l.Id)); !fault.Is(err, fault.Invalid) {
+	if _, err := s.As(desk.Bearer, engine.Write, "sys/leases/revoke/bank/x", fmt.Sprintf(`{"lease_id": %q}`, l.Id)); !fault.Is(err, fault.Invalid) {
 		t.Errorf("two ids: %v", err)
 	}
-	if _, err := s.as(desk.Bearer, engine.Write, "sys/leases/revoke/bank"+strings.TrimPrefix(l.Id, "other"), ""); !fault.Is(err, fault.Denied) {
+	if _, err := s.As(desk.Bearer, engine.Write, "sys/leases/revoke/bank"+strings.TrimPrefix(l.Id, "other"), ""); !fault.Is(err, fault.Denied) {
 		t.Errorf("the lease of another mount: %v", err)
 	}
 	if err := b.has(1); err != nil {
 		t.Error(err)
 	}
-	own, err := s.give("bank/creds/app")
+	own, err := issueLease(s, "bank/creds/app")
 	if err != nil {
 		t.Fatal(fault.Detail(err))
 	}
-	if _, err := s.as(desk.Bearer, engine.Write, "sys/leases/revoke/"+own.Id, ""); err != nil {
+	if _, err := s.As(desk.Bearer, engine.Write, "sys/leases/revoke/"+own.Id, ""); err != nil {
 		t.Error(fault.Detail(err))
 	}
 }
@@ -636,19 +638,19 @@ func TestPathOfLeaseIsWhatPoliciesJudge(t *testing.T) {
 // although their target was gone for good. So the mount stayed for ever.
 func TestRemovedMountIsGivenUp(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	coretest.InVirtualTime(t, func(t *testing.T) {
 		s, b := setUpBank(t)
-		if _, err := s.give("bank/creds/app"); err != nil {
+		if _, err := issueLease(s, "bank/creds/app"); err != nil {
 			t.Fatal(fault.Detail(err))
 		}
 		b.before = func(string) error { return errors.New("gone") }
-		if _, err := s.give("bank/creds/vain"); !fault.Is(err, fault.Precondition) {
+		if _, err := issueLease(s, "bank/creds/vain"); !fault.Is(err, fault.Precondition) {
 			t.Fatal(err)
 		}
-		s.op(engine.Delete, "sys/mounts/bank", "")
-		if n := s.op(engine.Write, "sys/leases/revoke-force/bank", "")["lease_count"]; n != 2.0 {
+		s.Op(engine.Delete, "sys/mounts/bank", "")
+		if n := s.Op(engine.Write, "sys/leases/revoke-force/bank", "")["lease_count"]; n != 2.0 {
 			t.Errorf("%v accounts remain, not 2", n)
 		}
-		s.retired()
+		retired(s)
 	})
 }

@@ -16,6 +16,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/auth/approle"
 	"github.com/conclave-secrets/conclave/core/coretest"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/enginetest"
 	"github.com/conclave-secrets/conclave/engine/kv"
@@ -90,15 +91,15 @@ func isList(r *engine.Route) bool {
 }
 
 // fillLists gives lists three items, and returns what their patterns' stars stand for.
-func fillLists(r *response) map[string]string {
-	r.op(engine.Write, "sys/mounts/plain", `{"type": "kv-v1"}`)
-	r.op(engine.Write, "sys/auth/approle", `{"type": "approle"}`)
+func fillLists(r *scenario.Incident) map[string]string {
+	r.Op(engine.Write, "sys/mounts/plain", `{"type": "kv-v1"}`)
+	r.Op(engine.Write, "sys/auth/approle", `{"type": "approle"}`)
 	service := httptest.NewServer(http.NotFoundHandler())
 	r.Cleanup(service.Close)
 	var said *conclavev1.OrderStatement
 	var accessor string
 	for _, name := range []string{"b", "a-1", "a"} {
-		r.op(engine.Write, "sys/auth/"+name, `{"type": "staff"}`)
+		r.Op(engine.Write, "sys/auth/"+name, `{"type": "staff"}`)
 		for path, input := range map[string]string{
 			"auth/approle/role/%s":      `{"role_id": "NAME"}`,
 			"auth/token/roles/%s":       `{}`,
@@ -115,48 +116,48 @@ func fillLists(r *response) map[string]string {
 				"client_id": "id", "secret": "s", "url": "` + service.URL + `", "allow_loopback": true}}`,
 			"sys/webhooks/%s": `{"url": "` + service.URL + `", "allow_loopback": true}`,
 		} {
-			r.must(engine.Write, fmt.Sprintf(path, name), &conclavev1.CallRequest{Input: []byte(strings.ReplaceAll(input, "NAME", name))})
+			r.Must(engine.Write, fmt.Sprintf(path, name), &conclavev1.CallRequest{Input: []byte(strings.ReplaceAll(input, "NAME", name))})
 		}
-		r.op(engine.Write, "sys/copies/imported", `{"store": "aws", "location": "x", "originals": [{"path": "secret/ci/prod", "name": "`+name+`"}]}`)
-		group := r.op(engine.Read, "identity/group/name/"+name, "").text("id")
-		r.op(engine.Write, "identity/group-alias", fmt.Sprintf(`{"name": %q, "canonical_id": %q, "mount_accessor": %q}`, name, group, r.accessor(name)))
-		entity := r.op(engine.Write, "identity/entity", fmt.Sprintf(`{"name": %q}`, name)).text("id")
-		r.op(engine.Write, "identity/entity-alias", fmt.Sprintf(`{"name": %q, "canonical_id": %q, "mount_accessor": %q}`, name, entity, r.accessor(name)))
-		method := r.op(engine.Write, "identity/mfa/method/totp", fmt.Sprintf(`{"issuer": %q}`, name)).text("method_id")
-		r.op(engine.Write, "identity/mfa/login-enforcement/"+name, fmt.Sprintf(`{"mfa_method_ids": [%q], "identity_entity_ids": [%q]}`, method, entity))
-		r.op(engine.Write, "identity/oidc/key/"+name, `{"algorithm": "ES256"}`)
-		r.op(engine.Write, "identity/oidc/role/"+name, `{"key": "b"}`)
-		r.op(engine.Write, "auth/approle/role/b/secret-id", `{}`)
-		r.op(engine.Write, "sys/sharing/secret/ci/prod", fmt.Sprintf(`{"with": %q, "ttl": "8h"}`, entity))
-		token := r.token(&conclavev1.CreateTokenRequest{Policies: []string{"ci"}})
-		if accessor = token.Accessor; !r.reads(token.Token, "ci/prod") {
+		r.Op(engine.Write, "sys/copies/imported", `{"store": "aws", "location": "x", "originals": [{"path": "secret/ci/prod", "name": "`+name+`"}]}`)
+		group := r.Op(engine.Read, "identity/group/name/"+name, "").Text("id")
+		r.Op(engine.Write, "identity/group-alias", fmt.Sprintf(`{"name": %q, "canonical_id": %q, "mount_accessor": %q}`, name, group, accessorOf(r.Stage, name)))
+		entity := r.Op(engine.Write, "identity/entity", fmt.Sprintf(`{"name": %q}`, name)).Text("id")
+		r.Op(engine.Write, "identity/entity-alias", fmt.Sprintf(`{"name": %q, "canonical_id": %q, "mount_accessor": %q}`, name, entity, accessorOf(r.Stage, name)))
+		method := r.Op(engine.Write, "identity/mfa/method/totp", fmt.Sprintf(`{"issuer": %q}`, name)).Text("method_id")
+		r.Op(engine.Write, "identity/mfa/login-enforcement/"+name, fmt.Sprintf(`{"mfa_method_ids": [%q], "identity_entity_ids": [%q]}`, method, entity))
+		r.Op(engine.Write, "identity/oidc/key/"+name, `{"algorithm": "ES256"}`)
+		r.Op(engine.Write, "identity/oidc/role/"+name, `{"key": "b"}`)
+		r.Op(engine.Write, "auth/approle/role/b/secret-id", `{}`)
+		r.Op(engine.Write, "sys/sharing/secret/ci/prod", fmt.Sprintf(`{"with": %q, "ttl": "8h"}`, entity))
+		token := r.Token(&conclavev1.CreateTokenRequest{Policies: []string{"ci"}})
+		if accessor = token.Accessor; !r.CanRead(token.Token, "ci/prod") {
 			r.Fatal("the token does not read")
 		}
-		said = r.propose(statement("path=secret/*", "rotate"))
+		said = r.Propose(scenario.Statement("path=secret/*", "rotate"))
 	}
 	for _, name := range []string{"gdpr", "pci"} {
-		r.op(engine.Write, "sys/evidence/schedules/"+name, `{"interval": "30d"}`)
-		r.op(engine.Write, "sys/evidence/packs", fmt.Sprintf(`{"framework": %q, "since": %q}`, name, time.Now().Add(-time.Hour).Format(time.RFC3339)))
+		r.Op(engine.Write, "sys/evidence/schedules/"+name, `{"interval": "30d"}`)
+		r.Op(engine.Write, "sys/evidence/packs", fmt.Sprintf(`{"framework": %q, "since": %q}`, name, time.Now().Add(-time.Hour).Format(time.RFC3339)))
 	}
 	for _, owner := range []string{"a", "b"} {
-		r.op(engine.Write, "secret/data/reviewed", `{"data": {"k": "v"}}`)
-		r.op(engine.Write, "secret/metadata/reviewed", fmt.Sprintf(`{"owner": %q}`, owner))
-		r.op(engine.Write, "sys/access/reviews", fmt.Sprintf(`{"owner": %q, "reviewers": ["a"]}`, owner))
+		r.Op(engine.Write, "secret/data/reviewed", `{"data": {"k": "v"}}`)
+		r.Op(engine.Write, "secret/metadata/reviewed", fmt.Sprintf(`{"owner": %q}`, owner))
+		r.Op(engine.Write, "sys/access/reviews", fmt.Sprintf(`{"owner": %q, "reviewers": ["a"]}`, owner))
 	}
-	r.source("a", "web")
-	r.source("b", "web")
-	r.report("a", files(found("x", "one"), found("y", "two")))
-	r.settleFindings()
-	r.core.HandOverReaders(r.Context())
+	r.AddSource("a", "web")
+	r.AddSource("b", "web")
+	r.Report("a", scenario.FilesReport(scenario.Found("x", "one"), scenario.Found("y", "two")))
+	r.SettleFindings()
+	r.Services.Readers.HandOver(r.Context())
 	directory := r.TempDir()
-	r.schedule(directory, 5)
-	r.passes(0, r.files(directory, 1, 0))
-	r.passes(time.Hour, r.files(directory, 2, 0))
+	setSchedule(r.Stage, directory, 5)
+	runJobsAfter(r.Stage, 0, backupFiles(r.Stage, directory, 1, 0))
+	runJobsAfter(r.Stage, time.Hour, backupFiles(r.Stage, directory, 2, 0))
 	for _, name := range []string{"a", "b", "c"} {
-		r.enrollmentToken(name)
+		r.EnrollmentToken(name)
 	}
 	for _, name := range slices.Repeat([]string{"a", "b"}, 5) {
-		(&door{r.stage}).want(fault.Unauthenticated, name, "guess", "with a wrong secret")
+		(&door{r.Stage}).want(fault.Unauthenticated, name, "guess", "with a wrong secret")
 	}
 	return map[string]string{
 		"auth/approle/role/+/secret-id": "b", "sys/breakglass/orders/+/targets": said.Id, "sys/plugins/catalog/+": "auth",
@@ -164,16 +165,16 @@ func fillLists(r *response) map[string]string {
 	}
 }
 
-// page returns the items of an answer as JSON, and its next_after.
-func (s *stage) page(verb engine.Verb, path string, input map[string]any) (items []string, next string) {
+// readPage returns the items of an answer as JSON, and its next_after.
+func readPage(s *scenario.Stage, verb engine.Verb, path string, input map[string]any) (items []string, next string) {
 	s.Helper()
 	text, err := json.Marshal(input)
 	if err != nil {
 		s.Fatal(err)
 	}
-	out := s.must(verb, path, &conclavev1.CallRequest{Input: text})
+	out := s.Must(verb, path, &conclavev1.CallRequest{Input: text})
 	var shown, fields map[string]json.RawMessage
-	if text, err = s.core.Encode(out); err != nil || json.Unmarshal(text, &shown) != nil {
+	if text, err = s.Core.Encode(out); err != nil || json.Unmarshal(text, &shown) != nil {
 		s.Fatalf("%s %s: %s, %v", verb, path, text, err)
 	}
 	if text, err = engine.Encode(out); err != nil || json.Unmarshal(text, &fields) != nil {
@@ -196,10 +197,10 @@ func (s *stage) page(verb engine.Verb, path string, input map[string]any) (items
 
 func TestEveryListHasPages(t *testing.T) {
 	t.Parallel()
-	r := setUpResponse(t, coretest.Directory("staff", true))
-	r.stage = r.by(r.token(&conclavev1.CreateTokenRequest{Policies: []string{"root"}}).Token) // has a cubbyhole
+	r := scenario.NewIncident(t, coretest.Directory("staff", true))
+	r.Stage = r.By(r.Token(&conclavev1.CreateTokenRequest{Policies: []string{"root"}}).Token) // has a cubbyhole
 	stars, unused := fillLists(r), maps.Clone(whole)
-	mounts := maps.Collect(r.core.BuiltIn())
+	mounts := maps.Collect(r.Core.BuiltIn())
 	mounts["secret"], mounts["plain"], mounts["auth/approle"] = new(kv.Engine()), new(kv1.Engine()), new(approle.Engine())
 	for mount, e := range mounts {
 		for _, route := range e.Routes {
@@ -213,7 +214,7 @@ func TestEveryListHasPages(t *testing.T) {
 			}
 			t.Run(string(route.Verb)+" "+name, func(t *testing.T) {
 				enginetest.CheckPaging(t, &route)
-				s, input := r.by(r.Bearer), map[string]any{}
+				s, input := r.By(r.Bearer), map[string]any{}
 				s.TB = t
 				switch name {
 				case "sys/dr/unreplicated": // takes a fenced cluster: e2e/follower reads its pages
@@ -223,17 +224,17 @@ func TestEveryListHasPages(t *testing.T) {
 				case "sys/policies/paths":
 					input["accessor"] = stars["accessor"]
 				case "sys/policies/paths-self":
-					s = s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"ci"}}).Token)
+					s = s.By(s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"ci"}}).Token)
 				}
 				path := strings.TrimSuffix(mount+"/"+route.Path(stars[name]), "/")
-				all, next := s.page(route.Verb, path, input)
+				all, next := readPage(s, route.Verb, path, input)
 				if next != "" || len(all) < 2 != slices.Contains(short, name) {
 					t.Fatalf("without a limit there are %d items, and next_after is %q; fillLists has to give it two", len(all), next)
 				}
 				var paged []string
 				for input["limit"] = 1; ; input["after"] = next {
 					var items []string
-					items, next = s.page(route.Verb, path, input)
+					items, next = readPage(s, route.Verb, path, input)
 					if paged = append(paged, items...); len(items) > 1 || len(paged) > len(all) || next == input["after"] {
 						t.Fatalf("after %v come %v, of %v", input["after"], items, all)
 					}

@@ -15,24 +15,25 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 // door is a stage with a role whose secret id somebody chose, so that it can be guessed.
-type door struct{ *stage }
+type door struct{ *scenario.Stage }
 
 func newDoor(t *testing.T, config *conclavev1.AuthMethodConfig) *door {
-	s := setUp(t).unseal()
-	s.must(engine.Write, "sys/auth/approle", &conclavev1.EnableAuthMethodRequest{Type: "approle", Config: config})
-	s.must(engine.Write, "auth/approle/role/app", &conclavev1.AppRole{RoleId: "app"})
-	s.must(engine.Write, "auth/approle/role/app/custom-secret-id", &conclavev1.AppRoleSecretIDRequest{SecretId: "right"})
+	s := scenario.New(t).Unseal()
+	s.Must(engine.Write, "sys/auth/approle", &conclavev1.EnableAuthMethodRequest{Type: "approle", Config: config})
+	s.Must(engine.Write, "auth/approle/role/app", &conclavev1.AppRole{RoleId: "app"})
+	s.Must(engine.Write, "auth/approle/role/app/custom-secret-id", &conclavev1.AppRoleSecretIDRequest{SecretId: "right"})
 	return &door{s}
 }
 
 func (d *door) login(name, secret string) error {
-	_, err := d.do(&core.Request{ID: state.NewID(), Edge: "test", Remote: "10.0.0.1:1", Ops: []core.Op{
+	_, err := d.Do(&core.Request{ID: state.NewID(), Edge: "test", Remote: "10.0.0.1:1", Ops: []core.Op{
 		{Verb: engine.Write, Path: "auth/approle/login", Input: &conclavev1.AppRoleLoginRequest{RoleId: name, SecretId: secret}},
 	}})
 	return err
@@ -55,19 +56,19 @@ func (d *door) open(when string) {
 func TestLockout(t *testing.T) {
 	t.Parallel()
 	d := newDoor(t, nil)
-	records := d.node.fsm.State().Len()
+	records := d.Node.FSM.State().Len()
 	for _, name := range []string{"app", "nobody"} {
 		for range 5 {
 			d.want(fault.Unauthenticated, name, "guess", "with a wrong secret")
 		}
 		d.want(fault.Denied, name, "right", "once locked out")
 	}
-	if more := d.node.fsm.State().Len() - records; more != 2 {
+	if more := d.Node.FSM.State().Len() - records; more != 2 {
 		t.Errorf("failed logins have left %d records instead of their two counts", more)
 	}
-	d.node.clock = d.node.clock.Add(15*time.Minute - 2*time.Second)
+	d.Node.Clock = d.Node.Clock.Add(15*time.Minute - 2*time.Second)
 	d.want(fault.Denied, "app", "right", "before the lockout ends")
-	d.node.clock = d.node.clock.Add(2 * time.Second)
+	d.Node.Clock = d.Node.Clock.Add(2 * time.Second)
 	d.open("after the lockout")
 	for range 2 { // a success forgets the failures before it
 		for range 4 {
@@ -78,7 +79,7 @@ func TestLockout(t *testing.T) {
 	for range 3 {
 		d.want(fault.Unauthenticated, "app", "guess", "with a wrong secret")
 	}
-	d.node.clock = d.node.clock.Add(15 * time.Minute)
+	d.Node.Clock = d.Node.Clock.Add(15 * time.Minute)
 	for range 4 {
 		d.want(fault.Unauthenticated, "app", "guess", "with old failures forgotten")
 	}
@@ -118,10 +119,10 @@ func TestLockoutIsTuned(t *testing.T) {
 		d.want(fault.Unauthenticated, "app", "guess", "with a wrong secret")
 	}
 	d.want(fault.Denied, "app", "right", "once locked out")
-	d.node.clock = d.node.clock.Add(time.Minute)
+	d.Node.Clock = d.Node.Clock.Add(time.Minute)
 	d.open("after a minute")
 
-	d.must(engine.Write, "sys/auth/approle/tune", &conclavev1.AuthMethodConfig{UserLockoutConfig: &conclavev1.UserLockoutConfig{LockoutDisable: true}})
+	d.Must(engine.Write, "sys/auth/approle/tune", &conclavev1.AuthMethodConfig{UserLockoutConfig: &conclavev1.UserLockoutConfig{LockoutDisable: true}})
 	for range 10 {
 		d.want(fault.Unauthenticated, "app", "guess", "that is not counted")
 	}
@@ -134,8 +135,8 @@ func TestLongestTimeOfAMethod(t *testing.T) {
 	t.Parallel()
 	d := newDoor(t, &conclavev1.AuthMethodConfig{MaxLeaseTtl: 60})
 	for name, role := range map[string]*conclavev1.AppRole{"ttl": {TokenTtl: 3600}, "period": {TokenPeriod: 3600}} {
-		d.must(engine.Write, "auth/approle/role/app", role)
-		out := d.must(engine.Write, "auth/approle/login", &conclavev1.AppRoleLoginRequest{RoleId: "app", SecretId: "right"}).(*conclavev1.LoginResponse)
+		d.Must(engine.Write, "auth/approle/role/app", role)
+		out := d.Must(engine.Write, "auth/approle/login", &conclavev1.AppRoleLoginRequest{RoleId: "app", SecretId: "right"}).(*conclavev1.LoginResponse)
 		if out.TtlSeconds != 60 {
 			t.Errorf("%s: the token lives %d seconds, and the method allows 60", name, out.TtlSeconds)
 		}
@@ -148,14 +149,14 @@ func TestOperatorUnlocks(t *testing.T) {
 	for range 5 {
 		d.want(fault.Unauthenticated, "app", "guess", "with a wrong secret")
 	}
-	users := d.must(engine.Read, "sys/locked-users", &conclavev1.NamesRequest{}).(*conclavev1.LockedUsers).Users
+	users := d.Must(engine.Read, "sys/locked-users", &conclavev1.NamesRequest{}).(*conclavev1.LockedUsers).Users
 	if len(users) != 1 || users[0].AliasIdentifier != "app" || users[0].Path != "auth/approle" {
 		t.Fatalf("locked out are %v", users)
 	}
 	unlock := "sys/locked-users/" + users[0].MountAccessor + "/unlock/"
-	d.must(engine.Write, unlock+"app", &conclavev1.AuthMethodRequest{})
+	d.Must(engine.Write, unlock+"app", &conclavev1.AuthMethodRequest{})
 	d.open("after the operator's help")
-	d.must(engine.Write, unlock+"app", &conclavev1.AuthMethodRequest{}) // once more does no harm
+	d.Must(engine.Write, unlock+"app", &conclavev1.AuthMethodRequest{}) // once more does no harm
 }
 
 // Many guesses at once are judged one after the other: the right one counts only if it is among the
@@ -189,21 +190,21 @@ func TestMethodsNeedRightsOfTheirOwn(t *testing.T) {
 		"sys/auth/x":         &conclavev1.EnableAuthMethodRequest{Type: "kv"},
 		"sys/auth/approle/x": &conclavev1.EnableAuthMethodRequest{Type: "approle"},
 	} {
-		if _, err := d.do(d.request(engine.Write, path, in)); !fault.Is(err, fault.Invalid) && !fault.Is(err, fault.AlreadyExists) {
+		if _, err := d.Do(d.Request(engine.Write, path, in)); !fault.Is(err, fault.Invalid) && !fault.Is(err, fault.AlreadyExists) {
 			t.Errorf("%s: %v", path, err)
 		}
 	}
-	if _, err := d.do(d.request(engine.Delete, "sys/mounts/auth/approle", &conclavev1.DisableMountRequest{})); !fault.Is(err, fault.Invalid) {
+	if _, err := d.Do(d.Request(engine.Delete, "sys/mounts/auth/approle", &conclavev1.DisableMountRequest{})); !fault.Is(err, fault.Invalid) {
 		t.Errorf("who may remove mounts removes an auth method: %v", err)
 	}
-	if m := d.must(engine.Read, "sys/mounts", &conclavev1.ListMountsRequest{}).(*conclavev1.ListMountsResponse).Mounts; len(m) != 1 {
+	if m := d.Must(engine.Read, "sys/mounts", &conclavev1.ListMountsRequest{}).(*conclavev1.ListMountsResponse).Mounts; len(m) != 1 {
 		t.Errorf("the mounts are %v", m)
 	}
-	m := d.must(engine.Read, "sys/auth", &conclavev1.NamesRequest{}).(*conclavev1.AuthMethods).Methods
+	m := d.Must(engine.Read, "sys/auth", &conclavev1.NamesRequest{}).(*conclavev1.AuthMethods).Methods
 	if len(m) != 1 || m[0].Path != "approle" || m[0].Accessor == "" {
 		t.Errorf("the methods are %v", m)
 	}
-	d.must(engine.Delete, "sys/auth/approle", &conclavev1.AuthMethodRequest{})
+	d.Must(engine.Delete, "sys/auth/approle", &conclavev1.AuthMethodRequest{})
 	if err := d.login("app", "right"); err == nil {
 		t.Error("a method that is removed logs in")
 	}
@@ -214,9 +215,9 @@ func TestMethodsNeedRightsOfTheirOwn(t *testing.T) {
 func TestRepeatedLoginGivesTheSameToken(t *testing.T) {
 	t.Parallel()
 	d := newDoor(t, nil)
-	secret := d.must(engine.Write, "auth/approle/role/app/secret-id", &conclavev1.AppRoleSecretIDRequest{NumUses: 1}).(*conclavev1.AppRoleSecretIDResponse)
+	secret := d.Must(engine.Write, "auth/approle/role/app/secret-id", &conclavev1.AppRoleSecretIDRequest{NumUses: 1}).(*conclavev1.AppRoleSecretIDResponse)
 	login := func(key, secret string) (proto.Message, error) {
-		return d.do(&core.Request{ID: state.NewID(), Edge: "test", IdempotencyKey: key, Ops: []core.Op{
+		return d.Do(&core.Request{ID: state.NewID(), Edge: "test", IdempotencyKey: key, Ops: []core.Op{
 			{Verb: engine.Write, Path: "auth/approle/login", Input: &conclavev1.AppRoleLoginRequest{RoleId: "app", SecretId: secret}},
 		}})
 	}

@@ -23,6 +23,7 @@ import (
 	"github.com/conclave-secrets/conclave/auth/kubernetes"
 	"github.com/conclave-secrets/conclave/auth/userpass"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -42,10 +43,10 @@ type proof struct {
 
 // gates is a stage with a role or user at every auth method that there is. Failures are counted
 // there and lock nobody out.
-func gates(t *testing.T) (*stage, []proof) { return gatesWith(t, userpass.WeakEngine()) }
+func gates(t *testing.T) (*scenario.Stage, []proof) { return gatesWith(t, userpass.WeakEngine()) }
 
-func gatesWith(t *testing.T, passwords engine.Engine) (*stage, []proof) {
-	s, ca, idp := setUp(t, jwt.OIDC(), kubernetes.Engine(), passwords).unseal(), testca.New(t, "ca"), testidp.New(t)
+func gatesWith(t *testing.T, passwords engine.Engine) (*scenario.Stage, []proof) {
+	s, ca, idp := scenario.New(t, jwt.OIDC(), kubernetes.Engine(), passwords).Unseal(), testca.New(t, "ca"), testidp.New(t)
 	token := idp.Sign(map[string]any{"sub": "app", "aud": "conclave"})
 	reviews := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		asked, _ := io.ReadAll(r.Body)
@@ -70,10 +71,10 @@ func gatesWith(t *testing.T, passwords engine.Engine) (*stage, []proof) {
 		{"userpass/users/app", `{"password": "violet sofa in the rain"}`},
 	} {
 		method, _, _ := strings.Cut(w[0], "/")
-		if _, err := s.as("", engine.Read, "sys/auth/"+method, ""); err != nil {
-			s.op(engine.Write, "sys/auth/"+method, `{"type": "`+method+`", "config": {"user_lockout_config": {"lockout_threshold": 1000000}}}`)
+		if _, err := s.As("", engine.Read, "sys/auth/"+method, ""); err != nil {
+			s.Op(engine.Write, "sys/auth/"+method, `{"type": "`+method+`", "config": {"user_lockout_config": {"lockout_threshold": 1000000}}}`)
 		}
-		s.op(engine.Write, "auth/"+w[0], w[1])
+		s.Op(engine.Write, "auth/"+w[0], w[1])
 		terms[w[0]] = w[1]
 	}
 	proofs := []proof{
@@ -126,14 +127,14 @@ func TestFailedLoginsLeaveNothing(t *testing.T) {
 	s, proofs := gates(t)
 	tried := map[string]bool{}
 	records := func() map[string]uint64 {
-		all := s.revisions("")
+		all := revisions(s, "")
 		maps.DeleteFunc(all, func(path string, _ uint64) bool { return strings.HasPrefix(path, "core/lockout/") })
 		return all
 	}
 	before := records()
 	try := func(r *core.Request) {
 		t.Helper()
-		if _, err := s.do(r); err == nil {
+		if _, err := s.Do(r); err == nil {
 			t.Errorf("%s logs in with %v", r.Ops[0].Path, r.Ops[0].Input)
 		}
 		if after := records(); !maps.Equal(before, after) {
@@ -166,7 +167,7 @@ func TestFailedLoginsLeaveNothing(t *testing.T) {
 		}
 	}
 	room := func(tokens uint64) {
-		s.must(engine.Write, "sys/quotas/config", &conclavev1.QuotaConfig{MaxTokens: tokens})
+		s.Must(engine.Write, "sys/quotas/config", &conclavev1.QuotaConfig{MaxTokens: tokens})
 	}
 	room(1) // the root token's
 	before = records()
@@ -176,7 +177,7 @@ func TestFailedLoginsLeaveNothing(t *testing.T) {
 	room(100)
 	before = records()
 	for _, p := range proofs { // the same login leaves a token and an entity when nothing is wrong
-		if _, err := s.do(p.request()); err != nil {
+		if _, err := s.Do(p.request()); err != nil {
 			t.Errorf("%s: %v", p.engine.Type, err)
 		} else if after := records(); len(after) < len(before)+2 {
 			t.Errorf("%s: a login leaves %d records", p.engine.Type, len(after)-len(before))
@@ -201,10 +202,10 @@ func TestFailedLoginsLeaveNothing(t *testing.T) {
 func TestNoCallGivesRoot(t *testing.T) {
 	t.Parallel()
 	s, proofs := gates(t)
-	s.policy("everything", `path "*" { capabilities = ["create", "read", "update", "patch", "delete", "list", "sudo"] }`)
-	s.must(engine.Write, "auth/token/roles/app", &conclavev1.TokenRole{Orphan: true})
-	admin := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"everything"}}).Token)
-	mounts := maps.Collect(s.core.BuiltIn())
+	s.Policy("everything", `path "*" { capabilities = ["create", "read", "update", "patch", "delete", "list", "sudo"] }`)
+	s.Must(engine.Write, "auth/token/roles/app", &conclavev1.TokenRole{Orphan: true})
+	admin := s.By(s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"everything"}}).Token)
+	mounts := maps.Collect(s.Core.BuiltIn())
 	for i := range proofs {
 		mounts["auth/"+proofs[i].engine.Type] = &proofs[i].engine
 	}
@@ -224,7 +225,7 @@ func TestNoCallGivesRoot(t *testing.T) {
 				try := func(policy string) error {
 					in := route.Input()
 					in.ProtoReflect().Mutable(f).List().Append(protoreflect.ValueOfString(policy))
-					_, err := admin.do(admin.request(route.Verb, path, in))
+					_, err := admin.Do(admin.Request(route.Verb, path, in))
 					return err
 				}
 				for _, root := range []string{"root", "RooT", " root"} {
@@ -252,14 +253,14 @@ func TestTokensOfEveryMethodEndWithTheirRole(t *testing.T) {
 	s, proofs := gates(t)
 	for _, p := range proofs {
 		mount := "auth/" + p.engine.Type
-		out, err := s.do(p.request())
+		out, err := s.Do(p.request())
 		if err != nil {
 			t.Fatal(fault.Detail(err))
 		}
 		look := func() error {
 			r := p.request()
 			r.Token, r.Ops = out.(*conclavev1.LoginResponse).Token, []core.Op{{Verb: engine.Read, Path: "auth/token/lookup-self", Input: new(conclavev1.LookupTokenRequest)}}
-			_, err := s.do(r)
+			_, err := s.Do(r)
 			return err
 		}
 		if err := look(); err != nil {
@@ -274,7 +275,7 @@ func TestTokensOfEveryMethodEndWithTheirRole(t *testing.T) {
 			{engine.Delete, "sys/" + mount, ""},
 			{engine.Write, "sys/" + mount, `{"type": "` + p.engine.Type + `"}`},
 		} {
-			s.op(act.verb, act.path, act.input)
+			s.Op(act.verb, act.path, act.input)
 			if err := look(); !fault.Is(err, fault.Unauthenticated) {
 				t.Errorf("after %s %s its token is judged with %v", act.verb, act.path, err)
 			}

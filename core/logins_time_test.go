@@ -64,7 +64,7 @@ func TestLoginsTakeEqualTime(t *testing.T) {
 			r := &core.Request{ID: state.NewID(), Edge: "test", Remote: "10.0.0.1:1", Ops: []core.Op{tt.guess(name)}}
 			r.Ops[0].Verb = engine.Write
 			began := time.Now()
-			_, err := s.do(r)
+			_, err := s.Do(r)
 			took[name].add(time.Since(began))
 			if !fault.Is(err, fault.Unauthenticated) {
 				t.Fatalf("%s: %v", tt.method, fault.Detail(err))

@@ -10,6 +10,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
@@ -19,22 +20,22 @@ import (
 
 func TestJoinTokenWorksOnce(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	out := s.must(engine.Write, "sys/join-tokens", &conclavev1.CreateJoinTokenRequest{NodeId: "n2"}).(*conclavev1.CreateJoinTokenResponse)
+	s := scenario.New(t).Unseal()
+	out := s.Must(engine.Write, "sys/join-tokens", &conclavev1.CreateJoinTokenRequest{NodeId: "n2"}).(*conclavev1.CreateJoinTokenResponse)
 	token, err := member.ParseJoinToken(out.Token)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if sum := sha256.Sum256(s.init.Ca); string(sum[:]) != string(token.CA) {
+	if sum := sha256.Sum256(s.Init.Ca); string(sum[:]) != string(token.CA) {
 		t.Fatal("the token names another authority")
 	}
 	join := func(node string) error {
-		r := s.request(engine.Write, "sys/join", &conclavev1.JoinRequest{
-			Secret: token.Secret, NodeId: node, CertificateRequest: request(t), PeerAddress: "i:1", ApiAddress: "i:2", GossipAddress: "i:3",
+		r := s.Request(engine.Write, "sys/join", &conclavev1.JoinRequest{
+			Secret: token.Secret, NodeId: node, CertificateRequest: scenario.CSR(t), PeerAddress: "i:1", ApiAddress: "i:2", GossipAddress: "i:3",
 			Format: member.NewestFormat,
 		})
 		r.Certificate = nil
-		_, err := s.do(r)
+		_, err := s.Do(r)
 		return err
 	}
 	if err := join("n3"); !fault.Is(err, fault.Denied) {
@@ -52,14 +53,14 @@ func TestJoinTokenWorksOnce(t *testing.T) {
 // cluster that has stopped.
 func TestRemovalNeedsAMajority(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	out := s.must(engine.Write, "sys/join-tokens", &conclavev1.CreateJoinTokenRequest{NodeId: "n2"}).(*conclavev1.CreateJoinTokenResponse)
+	s := scenario.New(t).Unseal()
+	out := s.Must(engine.Write, "sys/join-tokens", &conclavev1.CreateJoinTokenRequest{NodeId: "n2"}).(*conclavev1.CreateJoinTokenResponse)
 	token, err := member.ParseJoinToken(out.Token)
 	if err != nil {
 		t.Fatal(err)
 	}
-	joined := s.must(engine.Write, "sys/join", &conclavev1.JoinRequest{
-		Secret: token.Secret, NodeId: "n2", CertificateRequest: request(t), PeerAddress: "i:1", ApiAddress: "i:2", GossipAddress: "i:3",
+	joined := s.Must(engine.Write, "sys/join", &conclavev1.JoinRequest{
+		Secret: token.Secret, NodeId: "n2", CertificateRequest: scenario.CSR(t), PeerAddress: "i:1", ApiAddress: "i:2", GossipAddress: "i:3",
 		Format: member.NewestFormat,
 	}).(*conclavev1.JoinResponse)
 	n1 := cluster.Server{ID: "n1.1", Voter: true, Leader: true}
@@ -79,9 +80,9 @@ func TestRemovalNeedsAMajority(t *testing.T) {
 		{"the only one that stays", "n1", []cluster.Server{n1, leaving}, fault.Precondition},
 		{"one of two", "n2", []cluster.Server{n1, n2}, 0},
 	} {
-		s.node.servers = tt.servers
-		r := s.request(engine.Delete, "sys/members/"+tt.node, &conclavev1.RemoveMemberRequest{NodeId: tt.node})
-		if _, err := s.do(r); (tt.want == 0) != (err == nil) || err != nil && !fault.Is(err, tt.want) {
+		s.Node.RaftServers = tt.servers
+		r := s.Request(engine.Delete, "sys/members/"+tt.node, &conclavev1.RemoveMemberRequest{NodeId: tt.node})
+		if _, err := s.Do(r); (tt.want == 0) != (err == nil) || err != nil && !fault.Is(err, tt.want) {
 			t.Errorf("%s: %v", tt.name, err)
 		}
 	}
@@ -91,19 +92,19 @@ func TestRemovalNeedsAMajority(t *testing.T) {
 // served.
 func TestRemovedNodeRejectsAWaitingRead(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	s.must(engine.Write, "secret/data/a", put("a", "1"))
+	s := scenario.New(t).Unseal()
+	s.Must(engine.Write, "secret/data/a", scenario.Put("a", "1"))
 	removed, err := proto.Marshal(&peerv1.RemovedRecord{Incarnation: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.node.view = func() {
+	s.Node.OnView = func() {
 		change := fsm.Change{Name: fsm.Open(state.OpenRemoved + "n1"), Value: removed}
-		if _, err := s.node.Propose(t.Context(), fsm.Txn{Changes: []fsm.Change{change}}); err != nil {
+		if _, err := s.Node.Propose(t.Context(), fsm.Txn{Changes: []fsm.Change{change}}); err != nil {
 			t.Error(err)
 		}
 	}
-	if _, err := s.get("a"); !fault.Is(err, fault.Sealed) {
+	if _, err := s.Get("a"); !fault.Is(err, fault.Sealed) {
 		t.Errorf("got %v, want a sealed node", err)
 	}
 }

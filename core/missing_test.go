@@ -4,14 +4,15 @@ import (
 	"testing"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 func TestNotFoundNamesWhatIsMissing(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	s.must(engine.Write, "sys/mounts/old/kv", &conclavev1.CallRequest{Input: []byte(`{"type": "kv", "options": {"version": "1"}}`)})
+	s := scenario.New(t).Unseal()
+	s.Must(engine.Write, "sys/mounts/old/kv", &conclavev1.CallRequest{Input: []byte(`{"type": "kv", "options": {"version": "1"}}`)})
 	for path, want := range map[string]string{
 		"nomount/data/x":       `no secrets engine is mounted at "nomount/" (read nomount/data/x); run 'conclave mount list'`,
 		"auth/none/role/x":     `no auth method is enabled at "auth/none/" (read auth/none/role/x); run 'conclave auth list'`,
@@ -21,12 +22,12 @@ func TestNotFoundNamesWhatIsMissing(t *testing.T) {
 		"secret/metadata/nope": "there is no secret at secret/nope",
 		"old/kv/nope":          "there is no secret at old/kv/nope",
 	} {
-		if _, err := s.do(s.request(engine.Read, path, new(conclavev1.CallRequest))); !fault.Is(err, fault.NotFound) || err.Error() != want {
+		if _, err := s.Do(s.Request(engine.Read, path, new(conclavev1.CallRequest))); !fault.Is(err, fault.NotFound) || err.Error() != want {
 			t.Errorf("%s: %v, want %s", path, err, want)
 		}
 	}
 	// Released SDKs detect a version 1 mount by this kind.
-	if _, err := s.do(s.request(engine.Read, "old/kv/data/x", new(conclavev1.GetRequest))); !fault.Is(err, fault.Unimplemented) {
+	if _, err := s.Do(s.Request(engine.Read, "old/kv/data/x", new(conclavev1.GetRequest))); !fault.Is(err, fault.Unimplemented) {
 		t.Errorf("a versioned read of a version 1 mount: %v", err)
 	}
 }

@@ -19,51 +19,51 @@ import (
 func TestNothingIsEnabledWhereItNeverAnswers(t *testing.T) {
 	t.Parallel()
 	s := people(t)
-	s.tenant("team")
+	s.NewNamespace("team")
 	for _, name := range []string{"token", "token/x", "tune", "x/tune", "auth", "auth/x", "sys", "login", "team/x", "cubbyhole", "token2"} {
 		refused := strings.HasPrefix(name+"/", "token/") || name == "x/tune"
 		for _, move := range []bool{false, true} {
 			path, in := "sys/auth/"+name, `{"type": "staff"}`
 			if move {
-				s.op(engine.Write, "sys/auth/before", in)
+				s.Op(engine.Write, "sys/auth/before", in)
 				path, in = "sys/remount", `{"from": "auth/before", "to": "auth/`+name+`"}`
 			}
-			_, err := s.as("", engine.Write, path, in)
+			_, err := s.As("", engine.Write, path, in)
 			if refused != fault.Is(err, fault.Invalid) || !refused && err != nil {
 				t.Errorf("the auth method %s, moved %t: %v", name, move, err)
 			}
 			if err != nil {
-				_, _ = s.as("", engine.Delete, "sys/auth/before", "")
+				_, _ = s.As("", engine.Delete, "sys/auth/before", "")
 				continue
 			}
-			if _, err := s.tryLogin(name, `{"name": "ann"}`); err != nil {
+			if _, err := s.TryLogin(name, `{"name": "ann"}`); err != nil {
 				t.Errorf("the auth method %s, moved %t, does not answer: %v", name, move, err)
 			}
-			if got := s.op(engine.Read, "sys/auth/"+name, "").text("type"); got != "staff" {
+			if got := s.Op(engine.Read, "sys/auth/"+name, "").Text("type"); got != "staff" {
 				t.Errorf("the auth method %s has the type %q", name, got)
 			}
-			s.op(engine.Read, "sys/auth/"+name+"/tune", "")
-			s.op(engine.Delete, "sys/auth/"+name, "")
+			s.Op(engine.Read, "sys/auth/"+name+"/tune", "")
+			s.Op(engine.Delete, "sys/auth/"+name, "")
 		}
 	}
 	for _, name := range []string{"auth", "auth/x", "sys/x", "identity/x", "cubbyhole/x", "team", "team/x", "x/tune", "tune", "x/auth", "x/sys", "x/auth/token", "data", "mounts", "token"} {
 		for _, move := range []bool{false, true} {
 			path, in := "sys/mounts/"+name, `{"type": "kv"}`
 			if move {
-				s.op(engine.Write, "sys/mounts/before", in)
+				s.Op(engine.Write, "sys/mounts/before", in)
 				path, in = "sys/remount", `{"from": "before", "to": "`+name+`"}`
 			}
-			_, err := s.as("", engine.Write, path, in)
+			_, err := s.As("", engine.Write, path, in)
 			if err != nil {
-				_, _ = s.as("", engine.Delete, "sys/mounts/before", "")
+				_, _ = s.As("", engine.Delete, "sys/mounts/before", "")
 				continue
 			}
-			if _, err := s.as("", engine.Write, name+"/k", `{"a": 1}`); err != nil {
+			if _, err := s.As("", engine.Write, name+"/k", `{"a": 1}`); err != nil {
 				t.Errorf("the mount %s, moved %t, does not answer: %v", name, move, err)
 			}
-			s.op(engine.Read, name+"/k", "")
-			s.op(engine.Read, "sys/mounts/"+name+"/tune", "")
-			s.op(engine.Delete, "sys/mounts/"+name, "")
+			s.Op(engine.Read, name+"/k", "")
+			s.Op(engine.Read, "sys/mounts/"+name+"/tune", "")
+			s.Op(engine.Delete, "sys/mounts/"+name, "")
 		}
 	}
 }
@@ -73,7 +73,7 @@ func TestShadowedMethodsCanBeRemoved(t *testing.T) {
 	t.Parallel()
 	s := people(t)
 	store := func(path string) {
-		v, _ := state.From(s.node.fsm.State())
+		v, _ := state.From(s.Node.FSM.State())
 		tx := v.Begin(true)
 		r, _, err := tx.Get("core/mounts")
 		table := new(peerv1.MountTable)
@@ -86,22 +86,22 @@ func TestShadowedMethodsCanBeRemoved(t *testing.T) {
 			t.Fatal(err)
 		}
 		tx.Put("core/mounts", &engine.Record{Value: b})
-		if verdict, err := s.node.Propose(context.Background(), tx.Txn()); err != nil || !verdict.Committed() {
+		if verdict, err := s.Node.Propose(context.Background(), tx.Txn()); err != nil || !verdict.Committed() {
 			t.Fatal(verdict, err)
 		}
 	}
 	store("auth/token/x")
-	if got := s.op(engine.Read, "sys/auth/token/x", "").text("type"); got != "staff" {
+	if got := s.Op(engine.Read, "sys/auth/token/x", "").Text("type"); got != "staff" {
 		t.Errorf("it has the type %q", got)
 	}
-	s.op(engine.Write, "sys/remount", `{"from": "auth/token/x", "to": "auth/y"}`)
-	if _, err := s.tryLogin("y", `{"name": "ann"}`); err != nil {
+	s.Op(engine.Write, "sys/remount", `{"from": "auth/token/x", "to": "auth/y"}`)
+	if _, err := s.TryLogin("y", `{"name": "ann"}`); err != nil {
 		t.Errorf("it does not answer where it was moved to: %v", err)
 	}
-	s.op(engine.Delete, "sys/auth/y", "")
+	s.Op(engine.Delete, "sys/auth/y", "")
 	store("auth/token/x")
-	s.op(engine.Delete, "sys/auth/token/x", "")
-	if _, err := s.as("", engine.Read, "sys/auth/token/x", ""); !fault.Is(err, fault.NotFound) {
+	s.Op(engine.Delete, "sys/auth/token/x", "")
+	if _, err := s.As("", engine.Read, "sys/auth/token/x", ""); !fault.Is(err, fault.NotFound) {
 		t.Errorf("after its removal: %v", err)
 	}
 }

@@ -15,17 +15,17 @@ import (
 func TestNamespacesAreHiddenFromOthers(t *testing.T) {
 	t.Parallel()
 	s := people(t)
-	s.tenant("acme").tenant("inner")
-	s.tenant("lckd") // a name that no response contains by chance
-	s.op(engine.Write, "sys/namespaces-lock/lckd", "{}")
-	other := s.tenant("other")
-	other.policy("all", `path "*" { capabilities = ["create", "read", "update", "delete", "list", "sudo"] }`)
-	outsider, _ := s.login("staff", `{"name": "x", "policies": "dev"}`)
-	mute, _ := s.login("staff", `{"name": "y", "policies": "mute"}`)
-	s.policy("mute", `path "sys/policies/why-self" { capabilities = ["deny"] }`)
+	s.NewNamespace("acme").NewNamespace("inner")
+	s.NewNamespace("lckd") // a name that no response contains by chance
+	s.Op(engine.Write, "sys/namespaces-lock/lckd", "{}")
+	other := s.NewNamespace("other")
+	other.Policy("all", `path "*" { capabilities = ["create", "read", "update", "delete", "list", "sudo"] }`)
+	outsider, _ := s.Login("staff", `{"name": "x", "policies": "dev"}`)
+	mute, _ := s.Login("staff", `{"name": "y", "policies": "mute"}`)
+	s.Policy("mute", `path "sys/policies/why-self" { capabilities = ["deny"] }`)
 	callers := map[string]string{
 		"a stranger": "", "who has no token": "cvs_x", "somebody from above": outsider, "who hears no reasons": mute,
-		"somebody from beside": other.token(&conclavev1.CreateTokenRequest{Policies: []string{"all"}, NoParent: true}).Token,
+		"somebody from beside": other.Token(&conclavev1.CreateTokenRequest{Policies: []string{"all"}, NoParent: true}).Token,
 	}
 	ops := []struct {
 		verb  engine.Verb
@@ -54,14 +54,14 @@ func TestNamespacesAreHiddenFromOthers(t *testing.T) {
 	for who, token := range callers {
 		for _, op := range ops {
 			ask := func(namespace string, inPath bool) string {
-				r := s.request(op.verb, op.path, &conclavev1.CallRequest{Input: []byte(op.input)})
+				r := s.Request(op.verb, op.path, &conclavev1.CallRequest{Input: []byte(op.input)})
 				if r.Token, r.Certificate, r.Namespace = token, nil, namespace; inPath {
 					r.Namespace, r.Ops[0].Path = "", namespace+"/"+op.path
 				}
-				out, err := s.do(r)
+				out, err := s.Do(r)
 				text := fmt.Sprint(fault.KindOf(err), ": ", err)
 				if err == nil {
-					b, _ := s.core.Encode(out)
+					b, _ := s.Core.Encode(out)
 					text = string(b)
 				}
 				return strings.ReplaceAll(text, namespace, "NAME")
@@ -75,18 +75,18 @@ func TestNamespacesAreHiddenFromOthers(t *testing.T) {
 			}
 		}
 	}
-	s.tenant("shut")
-	shares, foreign := s.shares("shut"), s.shares("other")
-	s.seal("shut")
+	s.NewNamespace("shut")
+	shares, foreign := s.NamespaceShares("shut"), s.NamespaceShares("other")
+	s.SealNamespace("shut")
 	for _, share := range []string{"x", foreign[0]} {
 		for _, name := range []string{"acme", "shut"} {
-			_, is := s.share(name, share)
-			if _, not := s.share("nobody", share); !fault.Is(is, fault.Invalid) || fmt.Sprint(is) != fmt.Sprint(not) {
+			_, is := s.UnsealNamespace(name, share)
+			if _, not := s.UnsealNamespace("nobody", share); !fault.Is(is, fault.Invalid) || fmt.Sprint(is) != fmt.Sprint(not) {
 				t.Errorf("a wrong share for %s: %v\nand for no namespace: %v", name, is, not)
 			}
 		}
 	}
-	if out, err := s.share("shut", shares[0]); err != nil || out.Progress != 1 {
+	if out, err := s.UnsealNamespace("shut", shares[0]); err != nil || out.Progress != 1 {
 		t.Errorf("a share of a sealed namespace: %v, %v", out, err)
 	}
 }
@@ -95,14 +95,14 @@ func TestNamespacesAreHiddenFromOthers(t *testing.T) {
 func TestRefusedInALockedNamespaceCountsAsAUse(t *testing.T) {
 	t.Parallel()
 	s := people(t)
-	s.tenant("lock")
-	s.op(engine.Write, "sys/namespaces-lock/lock", "{}")
-	s.policy("lock", `path "lock/*" { capabilities = ["read"] }`)
-	token := s.token(&conclavev1.CreateTokenRequest{Policies: []string{"lock"}, NoParent: true, NumUses: 1}).Token
+	s.NewNamespace("lock")
+	s.Op(engine.Write, "sys/namespaces-lock/lock", "{}")
+	s.Policy("lock", `path "lock/*" { capabilities = ["read"] }`)
+	token := s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"lock"}, NoParent: true, NumUses: 1}).Token
 	for _, want := range []fault.Kind{fault.Precondition, fault.Unauthenticated} {
-		r := s.request(engine.Read, "secret/data/k", &conclavev1.CallRequest{})
+		r := s.Request(engine.Read, "secret/data/k", &conclavev1.CallRequest{})
 		r.Token, r.Certificate, r.Namespace = token, nil, "lock"
-		if _, err := s.do(r); !fault.Is(err, want) {
+		if _, err := s.Do(r); !fault.Is(err, want) {
 			t.Errorf("want %v, got %v", want, err)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/auth/approle"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -27,28 +28,28 @@ const mark = "belongs-to-a"
 // Nothing of the first may show or change.
 func TestIdsOfOneNamespaceAreWorthNothingInAnother(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	ids := map[string]string{"namespace": s.op(engine.Write, "sys/namespaces/a", "").text("id")}
-	s.op(engine.Write, "sys/namespaces/b", "")
+	s := scenario.New(t).Unseal()
+	ids := map[string]string{"namespace": s.Op(engine.Write, "sys/namespaces/a", "").Text("id")}
+	s.Op(engine.Write, "sys/namespaces/b", "")
 	a, b := *s, *s
 	a.Namespace, b.Namespace = "a", "b"
-	for _, n := range []*stage{&a, &b} {
-		n.op(engine.Write, "sys/auth/approle", `{"type":"approle"}`)
-		n.op(engine.Write, "auth/approle/role/app", `{"token_policies":"p"}`)
+	for _, n := range []*scenario.Stage{&a, &b} {
+		n.Op(engine.Write, "sys/auth/approle", `{"type":"approle"}`)
+		n.Op(engine.Write, "auth/approle/role/app", `{"token_policies":"p"}`)
 	}
-	ids["method"] = a.accessor("approle")
-	ids["role"] = a.op(engine.Read, "auth/approle/role/app/role-id", "").text("role_id")
-	made := a.op(engine.Write, "auth/approle/role/app/secret-id", `{"metadata":"{\"k\":\"`+mark+`\"}"}`)
-	ids["secret id"], ids["its accessor"] = made.text("secret_id"), made.text("secret_id_accessor")
-	ids["entity"] = a.op(engine.Write, "identity/entity", `{"name":"`+mark+`","policies":"`+mark+`"}`).text("id")
-	ids["group"] = a.op(engine.Write, "identity/group", `{"name":"`+mark+`-group","member_entity_ids":"`+ids["entity"]+`"}`).text("id")
-	ids["alias"] = a.op(engine.Write, "identity/entity-alias",
-		`{"name":"`+mark+`","canonical_id":"`+ids["entity"]+`","mount_accessor":"`+ids["method"]+`"}`).text("id")
-	token := a.op(engine.Write, "auth/token/create", `{"display_name":"`+mark+`","policies":"`+mark+`","no_parent":true}`)
-	ids["token"], ids["accessor"] = token.text("token"), token.text("accessor")
-	wrapped := a.request(engine.Read, "identity/entity/id/"+ids["entity"], nil)
+	ids["method"] = accessorOf(&a, "approle")
+	ids["role"] = a.Op(engine.Read, "auth/approle/role/app/role-id", "").Text("role_id")
+	made := a.Op(engine.Write, "auth/approle/role/app/secret-id", `{"metadata":"{\"k\":\"`+mark+`\"}"}`)
+	ids["secret id"], ids["its accessor"] = made.Text("secret_id"), made.Text("secret_id_accessor")
+	ids["entity"] = a.Op(engine.Write, "identity/entity", `{"name":"`+mark+`","policies":"`+mark+`"}`).Text("id")
+	ids["group"] = a.Op(engine.Write, "identity/group", `{"name":"`+mark+`-group","member_entity_ids":"`+ids["entity"]+`"}`).Text("id")
+	ids["alias"] = a.Op(engine.Write, "identity/entity-alias",
+		`{"name":"`+mark+`","canonical_id":"`+ids["entity"]+`","mount_accessor":"`+ids["method"]+`"}`).Text("id")
+	token := a.Op(engine.Write, "auth/token/create", `{"display_name":"`+mark+`","policies":"`+mark+`","no_parent":true}`)
+	ids["token"], ids["accessor"] = token.Text("token"), token.Text("accessor")
+	wrapped := a.Request(engine.Read, "identity/entity/id/"+ids["entity"], nil)
 	wrapped.Ops[0].Input, wrapped.WrapTTL = new(conclavev1.CallRequest), time.Minute
-	info, err := a.do(wrapped)
+	info, err := a.Do(wrapped)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,35 +60,35 @@ func TestIdsOfOneNamespaceAreWorthNothingInAnother(t *testing.T) {
 		}
 	}
 
-	before := a.revisions(ids["namespace"])
-	for _, told := range b.tryAll(ids) {
+	before := revisions(&a, ids["namespace"])
+	for _, told := range tryAll(&b, ids) {
 		t.Errorf("%s tells of the other namespace", told)
 	}
-	if after := a.revisions(ids["namespace"]); !maps.Equal(before, after) {
+	if after := revisions(&a, ids["namespace"]); !maps.Equal(before, after) {
 		t.Errorf("something has changed in the other namespace: %v", after)
 	}
 	// The same calls at home show that they would find something.
-	if told := a.tryAll(ids); len(told) < 20 {
+	if told := tryAll(&a, ids); len(told) < 20 {
 		t.Errorf("only %d calls are answered at home: %v", len(told), told)
 	}
 }
 
 // tryAll gives each id to every route, and returns the calls whose answers have the mark in them.
-func (s *stage) tryAll(ids map[string]string) (told []string) {
+func tryAll(s *scenario.Stage, ids map[string]string) (told []string) {
 	method := approle.Engine()
-	engines := maps.Collect(s.core.BuiltIn())
+	engines := maps.Collect(s.Core.BuiltIn())
 	engines["auth/approle"] = &method
 	for _, mount := range slices.Sorted(maps.Keys(engines)) {
 		for _, route := range engines[mount].Routes {
 			if route.RootNamespace {
 				continue
 			}
-			s.op(engine.Write, "auth/approle/role/app", "") // a call before may have deleted it
+			s.Op(engine.Write, "auth/approle/role/app", "") // a call before may have deleted it
 			for what, id := range ids {
 				for _, path := range paths(route.Pattern, id) {
 					for _, in := range inputs(&route, id) {
 						call := fmt.Sprintf("%s %s/%s with the %s", route.Verb, mount, route.Pattern, what)
-						out, err := s.do(s.request(route.Verb, mount+"/"+path, in))
+						out, err := s.Do(s.Request(route.Verb, mount+"/"+path, in))
 						if fault.Is(err, fault.Internal) {
 							s.Fatalf("%s: %v", call, fault.Detail(err))
 						}
@@ -134,8 +135,8 @@ func inputs(r *engine.Route, id string) []proto.Message {
 }
 
 // revisions are those of all records of a namespace.
-func (s *stage) revisions(id string) map[string]uint64 {
-	root, ok := state.From(s.node.fsm.State())
+func revisions(s *scenario.Stage, id string) map[string]uint64 {
+	root, ok := state.From(s.Node.FSM.State())
 	if !ok {
 		s.Fatal("the node is sealed")
 	}

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/coretest"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
@@ -16,14 +18,14 @@ import (
 
 // lending makes the namespaces team and team/api, with n accounts each, and returns the shares of
 // team.
-func lending(t *testing.T, n int) (s *stage, b *bank, shares []string) {
+func lending(t *testing.T, n int) (s *scenario.Stage, b *bank, shares []string) {
 	s, b = setUpBank(t)
-	team := s.tenant("team")
-	shares = s.shares("team")
-	for _, in := range []*stage{team, team.tenant("api")} {
-		in.op(engine.Write, "sys/mounts/bank", `{"type": "bank"}`)
+	team := s.NewNamespace("team")
+	shares = s.NamespaceShares("team")
+	for _, in := range []*scenario.Stage{team, team.NewNamespace("api")} {
+		in.Op(engine.Write, "sys/mounts/bank", `{"type": "bank"}`)
 		for range n {
-			if _, err := in.give("bank/creds/app"); err != nil {
+			if _, err := issueLease(in, "bank/creds/app"); err != nil {
 				t.Fatal(fault.Detail(err))
 			}
 		}
@@ -32,16 +34,16 @@ func lending(t *testing.T, n int) (s *stage, b *bank, shares []string) {
 }
 
 // ends calls for the end of team, by deleting or sealing it.
-func (s *stage) ends(deletes bool, in *conclavev1.EndNamespaceRequest) (end *conclavev1.NamespaceEnd, over bool, err error) {
+func ends(s *scenario.Stage, deletes bool, in *conclavev1.EndNamespaceRequest) (end *conclavev1.NamespaceEnd, over bool, err error) {
 	if deletes {
-		out, err := s.do(s.request(engine.Delete, "sys/namespaces/team", in))
+		out, err := s.Do(s.Request(engine.Delete, "sys/namespaces/team", in))
 		if err != nil {
 			return nil, false, err
 		}
 		r := out.(*conclavev1.DestructionReceipt)
 		return r.Ending, len(r.Statement) > 0, nil
 	}
-	out, err := s.do(s.request(engine.Write, "sys/namespaces-seal/team", in))
+	out, err := s.Do(s.Request(engine.Write, "sys/namespaces-seal/team", in))
 	if err != nil {
 		return nil, false, err
 	}
@@ -54,37 +56,37 @@ func (s *stage) ends(deletes bool, in *conclavev1.EndNamespaceRequest) (end *con
 // last account is gone, whoever leads then.
 func TestNamespaceEndsAfterItsLeases(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	coretest.InVirtualTime(t, func(t *testing.T) {
 		for _, deletes := range []bool{false, true} {
 			s, b, shares := lending(t, 30)
-			team, api := s.in("team"), s.in("team/api")
+			team, api := s.In("team"), s.In("team/api")
 			b.before = func(string) error { return fault.New(fault.Unavailable, "the bank is closed") }
-			first, over, err := s.ends(deletes, new(conclavev1.EndNamespaceRequest))
+			first, over, err := ends(s, deletes, new(conclavev1.EndNamespaceRequest))
 			if err != nil || over || first.GetLeft() != 60 {
 				t.Fatalf("the first call: %v, %t, %v", first, over, err)
 			}
 			kind := map[bool]fault.Kind{false: fault.Sealed, true: fault.Precondition}[deletes]
-			team.refuses(kind)
-			api.refuses(kind)
-			stop := s.runJobs()
+			refuses(team, kind)
+			refuses(api, kind)
+			stop := s.RunJobs()
 			testwait.Eventually(t, func() error { // the leader has begun with the accounts
-				return errors.Join(s.below("team", "core/intents/", false), b.has(60))
+				return errors.Join(below(s, "team", "core/intents/", false), b.has(60))
 			})
 			stop()
-			if _, err := s.node.Propose(t.Context(), fsm.BeginTerm(7)); err != nil { // another one leads
+			if _, err := s.Node.Propose(t.Context(), fsm.BeginTerm(7)); err != nil { // another one leads
 				t.Fatal(err)
 			}
-			if again, over, err := s.ends(deletes, &conclavev1.EndNamespaceRequest{Id: first.NamespaceId}); err != nil || over || again.GetState() != first.State {
+			if again, over, err := ends(s, deletes, &conclavev1.EndNamespaceRequest{Id: first.NamespaceId}); err != nil || over || again.GetState() != first.State {
 				t.Errorf("the call again: %v, %t, %v", again, over, err)
 			}
-			if _, _, err := s.ends(deletes, &conclavev1.EndNamespaceRequest{Id: "other"}); !fault.Is(err, fault.NotFound) {
+			if _, _, err := ends(s, deletes, &conclavev1.EndNamespaceRequest{Id: "other"}); !fault.Is(err, fault.NotFound) {
 				t.Errorf("another namespace of this name: %v", err)
 			}
 			b.before = nil
-			s.node.clock = s.node.clock.Add(time.Minute)
-			stop = s.runJobs()
+			s.Node.Clock = s.Node.Clock.Add(time.Minute)
+			stop = s.RunJobs()
 			testwait.Eventually(t, func() error {
-				n, err := s.as("", engine.Read, "sys/namespaces/team", "")
+				n, err := s.As("", engine.Read, "sys/namespaces/team", "")
 				if over := fault.Is(err, fault.NotFound) || n["sealed"] == true; !over {
 					return fmt.Errorf("the namespace is there: %v, %w", n, err)
 				}
@@ -92,25 +94,25 @@ func TestNamespaceEndsAfterItsLeases(t *testing.T) {
 			})
 			stop()
 			for _, id := range []string{"", first.NamespaceId} {
-				if _, over, err := s.ends(deletes, &conclavev1.EndNamespaceRequest{Id: id}); err != nil || !over {
+				if _, over, err := ends(s, deletes, &conclavev1.EndNamespaceRequest{Id: id}); err != nil || !over {
 					t.Errorf("the answer after the end: %t, %v", over, err)
 				}
 			}
 			if deletes {
-				team.refuses(fault.NotFound)
-				s.tenant("team").holds("of team")
-				if _, over, err := s.ends(true, &conclavev1.EndNamespaceRequest{Id: first.NamespaceId}); !fault.Is(err, fault.NotFound) || over {
+				refuses(team, fault.NotFound)
+				holds(s.NewNamespace("team"), "of team")
+				if _, over, err := ends(s, true, &conclavev1.EndNamespaceRequest{Id: first.NamespaceId}); !fault.Is(err, fault.NotFound) || over {
 					t.Errorf("the receipt of another namespace is there: %v", err)
 				}
 				continue
 			}
 			for _, share := range shares[:2] {
-				if _, err := s.share("team", share); err != nil {
+				if _, err := s.UnsealNamespace("team", share); err != nil {
 					t.Fatal(err)
 				}
 			}
-			team.holds("of team")
-			if _, err := team.give("bank/creds/app"); err != nil {
+			holds(team, "of team")
+			if _, err := issueLease(team, "bank/creds/app"); err != nil {
 				t.Error(fault.Detail(err))
 			}
 		}
@@ -119,8 +121,8 @@ func TestNamespaceEndsAfterItsLeases(t *testing.T) {
 
 // below reports an error unless a namespace has records below a prefix, or none if it is to be
 // empty.
-func (s *stage) below(namespace, prefix string, empty bool) error {
-	v, _ := state.From(s.node.fsm.State())
+func below(s *scenario.Stage, namespace, prefix string, empty bool) error {
+	v, _ := state.From(s.Node.FSM.State())
 	at, err := state.Within(v, namespace)
 	if err != nil {
 		return err
@@ -136,15 +138,15 @@ func (s *stage) below(namespace, prefix string, empty bool) error {
 func TestNamespaceKeepsWhatIsOutOfReach(t *testing.T) {
 	t.Parallel()
 	s, b, _ := lending(t, 1)
-	team := s.in("team")
-	team.shares("api")
-	if n := team.op(engine.Write, "sys/namespaces-seal/api", `{"force": true}`); n["sealed"] != true {
+	team := s.In("team")
+	team.NamespaceShares("api")
+	if n := team.Op(engine.Write, "sys/namespaces-seal/api", `{"force": true}`); n["sealed"] != true {
 		t.Fatalf("by force: %v", n)
 	}
-	if _, _, err := s.ends(true, new(conclavev1.EndNamespaceRequest)); !fault.Is(err, fault.Precondition) {
+	if _, _, err := ends(s, true, new(conclavev1.EndNamespaceRequest)); !fault.Is(err, fault.Precondition) {
 		t.Errorf("it goes while an account in it is open: %v", err)
 	}
-	if _, over, err := s.ends(true, &conclavev1.EndNamespaceRequest{Force: true}); err != nil || !over {
+	if _, over, err := ends(s, true, &conclavev1.EndNamespaceRequest{Force: true}); err != nil || !over {
 		t.Errorf("by force: %t, %v", over, err)
 	}
 	if err := b.has(2); err != nil {
@@ -156,18 +158,18 @@ func TestNamespaceKeepsWhatIsOutOfReach(t *testing.T) {
 // sealed namespace end when it is open again, and nobody renews them before.
 func TestNamespaceEndsByForce(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	coretest.InVirtualTime(t, func(t *testing.T) {
 		for _, deletes := range []bool{false, true} {
 			s, b, shares := lending(t, 2)
-			lease, err := s.in("team").give("bank/creds/app")
+			lease, err := issueLease(s.In("team"), "bank/creds/app")
 			if err != nil {
 				t.Fatal(fault.Detail(err))
 			}
 			b.before = func(string) error { return errors.New("gone") }
-			if _, over, err := s.ends(deletes, new(conclavev1.EndNamespaceRequest)); err != nil || over {
+			if _, over, err := ends(s, deletes, new(conclavev1.EndNamespaceRequest)); err != nil || over {
 				t.Fatal(over, err)
 			}
-			end, over, err := s.ends(deletes, &conclavev1.EndNamespaceRequest{Force: true})
+			end, over, err := ends(s, deletes, &conclavev1.EndNamespaceRequest{Force: true})
 			if err != nil || !over || end.GetLeft() != 5 || len(end.Accounts) != 5 {
 				t.Fatalf("by force: %v, %t, %v", end, over, err)
 			}
@@ -179,25 +181,25 @@ func TestNamespaceEndsByForce(t *testing.T) {
 			if deletes {
 				continue
 			}
-			if _, _, err := s.ends(true, new(conclavev1.EndNamespaceRequest)); !fault.Is(err, fault.Precondition) {
+			if _, _, err := ends(s, true, new(conclavev1.EndNamespaceRequest)); !fault.Is(err, fault.Precondition) {
 				t.Errorf("a sealed namespace goes while its accounts are open: %v", err)
 			}
 			for _, share := range shares[:2] {
-				if _, err := s.share("team", share); err != nil {
+				if _, err := s.UnsealNamespace("team", share); err != nil {
 					t.Fatal(err)
 				}
 			}
-			team := s.in("team")
-			team.holds("of team")
-			if _, err := team.as("", engine.Write, "sys/leases/renew", fmt.Sprintf(`{"lease_id": %q}`, lease.Id)); !fault.Is(err, fault.NotFound) {
+			team := s.In("team")
+			holds(team, "of team")
+			if _, err := team.As("", engine.Write, "sys/leases/renew", fmt.Sprintf(`{"lease_id": %q}`, lease.Id)); !fault.Is(err, fault.NotFound) {
 				t.Errorf("a lease from before is renewed: %v", err)
 			}
 			b.before = nil
-			if _, err := team.give("bank/creds/new"); err != nil {
+			if _, err := issueLease(team, "bank/creds/new"); err != nil {
 				t.Fatal(fault.Detail(err))
 			}
-			stop := s.runJobs()
-			testwait.Eventually(t, func() error { return errors.Join(b.has(1), s.below("team", "core/revoked-leases/", true)) })
+			stop := s.RunJobs()
+			testwait.Eventually(t, func() error { return errors.Join(b.has(1), below(s, "team", "core/revoked-leases/", true)) })
 			stop()
 		}
 	})

@@ -9,6 +9,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/auth/kubernetes"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/testwait"
@@ -18,16 +19,16 @@ import (
 // wrote the setting that permits services on loopback.
 func TestTenantsReachNothingOnTheNodes(t *testing.T) {
 	t.Parallel()
-	s := setUp(t, kubernetes.Engine()).unseal()
-	s.must(engine.Write, "sys/namespaces/team", &conclavev1.CreateNamespaceRequest{})
+	s := scenario.New(t, kubernetes.Engine()).Unseal()
+	s.Must(engine.Write, "sys/namespaces/team", &conclavev1.CreateNamespaceRequest{})
 	team := *s
 	team.Namespace = "team"
 	for kind, config := range map[string]proto.Message{
 		"cert": &conclavev1.CertConfig{AllowLoopback: true}, "jwt": &conclavev1.JWTConfig{JwksUrl: "http://127.0.0.1:1", AllowLoopback: true},
 		"kubernetes": &conclavev1.KubernetesConfig{KubernetesHost: "http://127.0.0.1:1", AllowLoopback: true},
 	} {
-		team.must(engine.Write, "sys/auth/"+kind, &conclavev1.EnableAuthMethodRequest{Type: kind})
-		if _, err := team.do(team.request(engine.Write, "auth/"+kind+"/config", config)); !fault.Is(err, fault.Denied) {
+		team.Must(engine.Write, "sys/auth/"+kind, &conclavev1.EnableAuthMethodRequest{Type: kind})
+		if _, err := team.Do(team.Request(engine.Write, "auth/"+kind+"/config", config)); !fault.Is(err, fault.Denied) {
 			t.Errorf("%s: %v", kind, err)
 		}
 	}
@@ -35,40 +36,40 @@ func TestTenantsReachNothingOnTheNodes(t *testing.T) {
 
 func TestNamespacesAreApart(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	in := func(namespace string) *stage { n := *s; n.Namespace = namespace; return &n }
-	s.must(engine.Write, "sys/namespaces/team", &conclavev1.CreateNamespaceRequest{})
+	s := scenario.New(t).Unseal()
+	in := func(namespace string) *scenario.Stage { n := *s; n.Namespace = namespace; return &n }
+	s.Must(engine.Write, "sys/namespaces/team", &conclavev1.CreateNamespaceRequest{})
 	team := in("team")
-	team.must(engine.Write, "sys/namespaces/api", &conclavev1.CreateNamespaceRequest{})
+	team.Must(engine.Write, "sys/namespaces/api", &conclavev1.CreateNamespaceRequest{})
 	api := in("team/api")
 	mount := &conclavev1.EnableMountRequest{Mount: &conclavev1.Mount{Path: "secret", Type: "kv"}}
-	for _, n := range []*stage{team, api} {
-		if _, err := n.get("k"); !fault.Is(err, fault.NotFound) {
+	for _, n := range []*scenario.Stage{team, api} {
+		if _, err := n.Get("k"); !fault.Is(err, fault.NotFound) {
 			t.Fatalf("a new namespace has secrets: %v", err)
 		}
-		n.must(engine.Write, "sys/mounts/secret", mount)
-		n.must(engine.Write, "secret/data/k", put("k", "of "+n.Namespace))
+		n.Must(engine.Write, "sys/mounts/secret", mount)
+		n.Must(engine.Write, "secret/data/k", scenario.Put("k", "of "+n.Namespace))
 	}
-	s.must(engine.Write, "secret/data/k", put("k", "of root"))
-	for _, n := range []*stage{s, team, api} {
-		if v, err := n.get("k"); err != nil || n.Namespace != "" && v != "of "+n.Namespace {
+	s.Must(engine.Write, "secret/data/k", scenario.Put("k", "of root"))
+	for _, n := range []*scenario.Stage{s, team, api} {
+		if v, err := n.Get("k"); err != nil || n.Namespace != "" && v != "of "+n.Namespace {
 			t.Fatalf("%q: got %q, %v", n.Namespace, v, err)
 		}
 	}
-	if _, err := team.do(team.request(engine.Write, "sys/seal", &conclavev1.SealRequest{})); !fault.Is(err, fault.NotFound) {
+	if _, err := team.Do(team.Request(engine.Write, "sys/seal", &conclavev1.SealRequest{})); !fault.Is(err, fault.NotFound) {
 		t.Fatalf("a namespace seals the cluster: %v", err)
 	}
 
 	// A token of a namespace opens nothing above it, and one from above works below as far as its
 	// policies go.
-	token := func(n *stage) string {
-		n.must(engine.Write, "sys/policies/acl/all", &conclavev1.WritePolicyRequest{Policy: `path "secret/*" { capabilities = ["read"] }`})
-		return n.must(engine.Write, "auth/token/create", &conclavev1.CreateTokenRequest{Policies: []string{"all"}, NoParent: true}).(*conclavev1.LoginResponse).Token
+	token := func(n *scenario.Stage) string {
+		n.Must(engine.Write, "sys/policies/acl/all", &conclavev1.WritePolicyRequest{Policy: `path "secret/*" { capabilities = ["read"] }`})
+		return n.Must(engine.Write, "auth/token/create", &conclavev1.CreateTokenRequest{Policies: []string{"all"}, NoParent: true}).(*conclavev1.LoginResponse).Token
 	}
-	read := func(n *stage, token string) error {
-		r := n.request(engine.Read, "secret/data/k", &conclavev1.GetRequest{Path: "k"})
+	read := func(n *scenario.Stage, token string) error {
+		r := n.Request(engine.Read, "secret/data/k", &conclavev1.GetRequest{Path: "k"})
 		r.Certificate, r.Token = nil, token
-		_, err := n.do(r)
+		_, err := n.Do(r)
 		return err
 	}
 	ofTeam := token(team)
@@ -82,20 +83,20 @@ func TestNamespacesAreApart(t *testing.T) {
 		t.Fatalf("a token reads below its namespace without a rule for it: %v", err)
 	}
 
-	before := s.node.fsm.State().Len()
-	receipt := s.must(engine.Delete, "sys/namespaces/team", &conclavev1.EndNamespaceRequest{}).(*conclavev1.DestructionReceipt)
+	before := s.Node.FSM.State().Len()
+	receipt := s.Must(engine.Delete, "sys/namespaces/team", &conclavev1.EndNamespaceRequest{}).(*conclavev1.DestructionReceipt)
 	digest := sha256.Sum256(receipt.Statement)
-	if !ecdsa.VerifyASN1(parse(t, receipt.Authority).PublicKey.(*ecdsa.PublicKey), digest[:], receipt.Signature) {
+	if !ecdsa.VerifyASN1(scenario.ParseCertificate(t, receipt.Authority).PublicKey.(*ecdsa.PublicKey), digest[:], receipt.Signature) {
 		t.Fatal("the receipt is not signed by the authority")
 	}
-	for _, n := range []*stage{team, api} {
-		if _, err := n.get("k"); !fault.Is(err, fault.NotFound) {
+	for _, n := range []*scenario.Stage{team, api} {
+		if _, err := n.Get("k"); !fault.Is(err, fault.NotFound) {
 			t.Fatalf("a deleted namespace answers: %v", err)
 		}
 	}
-	defer s.runJobs()()
+	defer s.RunJobs()()
 	testwait.Eventually(t, func() error {
-		if n := s.node.fsm.State().Len(); n > before-8 {
+		if n := s.Node.FSM.State().Len(); n > before-8 {
 			return fault.New(fault.Internal, "%d records remain of %d", n, before)
 		}
 		return nil
@@ -106,20 +107,20 @@ func TestNamespacesAreApart(t *testing.T) {
 // may use the one could use the other.
 func TestNamespacesAreBesideMounts(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
+	s := scenario.New(t).Unseal()
 	mount := func(path string) error {
-		_, err := s.do(s.request(engine.Write, "sys/mounts/"+path, &conclavev1.EnableMountRequest{Mount: &conclavev1.Mount{Path: path, Type: "kv"}}))
+		_, err := s.Do(s.Request(engine.Write, "sys/mounts/"+path, &conclavev1.EnableMountRequest{Mount: &conclavev1.Mount{Path: path, Type: "kv"}}))
 		return err
 	}
 	if err := mount("team/app"); err != nil {
 		t.Fatal(err)
 	}
 	for _, name := range []string{"team", "secret", "sys", "auth", "identity", "cubbyhole"} {
-		if _, err := s.do(s.request(engine.Write, "sys/namespaces/"+name, new(conclavev1.CreateNamespaceRequest))); !fault.Is(err, fault.AlreadyExists) {
+		if _, err := s.Do(s.Request(engine.Write, "sys/namespaces/"+name, new(conclavev1.CreateNamespaceRequest))); !fault.Is(err, fault.AlreadyExists) {
 			t.Errorf("a namespace %s beside the mounts: %v", name, err)
 		}
 	}
-	s.must(engine.Write, "sys/namespaces/tea", new(conclavev1.CreateNamespaceRequest))
+	s.Must(engine.Write, "sys/namespaces/tea", new(conclavev1.CreateNamespaceRequest))
 	for path, want := range map[string]fault.Kind{"tea": fault.AlreadyExists, "tea/app": fault.AlreadyExists, "identity": fault.Invalid, "cubbyhole/x": fault.Invalid} {
 		if err := mount(path); !fault.Is(err, want) {
 			t.Errorf("a mount at %s: %v", path, err)
@@ -133,18 +134,18 @@ func TestNamespacesAreBesideMounts(t *testing.T) {
 // A namespace could be made in each other one, so that calls took ever longer ways.
 func TestNamespacesLieOnlySoDeep(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	deep := s.in("")
+	s := scenario.New(t).Unseal()
+	deep := s.In("")
 	for range 8 {
-		deep = deep.tenant("n")
+		deep = deep.NewNamespace("n")
 	}
-	create := deep.request(engine.Write, "sys/namespaces/n", new(conclavev1.CreateNamespaceRequest))
-	if _, err := deep.do(create); !fault.Is(err, fault.Invalid) {
+	create := deep.Request(engine.Write, "sys/namespaces/n", new(conclavev1.CreateNamespaceRequest))
+	if _, err := deep.Do(create); !fault.Is(err, fault.Invalid) {
 		t.Errorf("the ninth one in each other: %v", err)
 	}
-	whole := s.request(engine.Write, deep.Namespace+"/sys/namespaces/n", new(conclavev1.CreateNamespaceRequest))
-	if _, err := s.do(whole); !fault.Is(err, fault.Invalid) {
+	whole := s.Request(engine.Write, deep.Namespace+"/sys/namespaces/n", new(conclavev1.CreateNamespaceRequest))
+	if _, err := s.Do(whole); !fault.Is(err, fault.Invalid) {
 		t.Errorf("the same by its path: %v", err)
 	}
-	deep.must(engine.Write, "secret/data/k", put("k", "v"))
+	deep.Must(engine.Write, "secret/data/k", scenario.Put("k", "v"))
 }

@@ -6,6 +6,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
@@ -16,7 +17,7 @@ import (
 // after it, found its key unused, and changed what others had written since.
 func TestAttemptThatWasOvertakenHasNoEffect(t *testing.T) {
 	t.Parallel()
-	checked := put("app", "late")
+	checked := scenario.Put("app", "late")
 	checked.CheckAndSet = new(uint32(1))
 	remove := core.Op{Verb: engine.Delete, Path: "secret/data/app", Input: &conclavev1.VersionsRequest{Path: "app"}}
 	for name, c := range map[string]struct {
@@ -30,19 +31,19 @@ func TestAttemptThatWasOvertakenHasNoEffect(t *testing.T) {
 		"a version that is to come":   {op: core.Op{Verb: engine.Write, Path: "secret/data/app", Input: checked}, refusal: fault.Conflict},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := setUp(t).unseal()
+			s := scenario.New(t).Unseal()
 			if c.deleted {
-				s.must(engine.Write, "secret/data/app", put("app", "old"))
-				s.must(remove.Verb, remove.Path, remove.Input)
+				s.Must(engine.Write, "secret/data/app", scenario.Put("app", "old"))
+				s.Must(remove.Verb, remove.Path, remove.Input)
 			}
 			attempt := func(key string, repeats bool) (committed bool) {
 				t.Helper()
-				r, before := s.request(c.op.Verb, c.op.Path, c.op.Input), s.node.fsm.State().Index()
+				r, before := s.Request(c.op.Verb, c.op.Path, c.op.Input), s.Node.FSM.State().Index()
 				r.IdempotencyKey, r.Overtakes = key, repeats
-				if _, err := s.do(r); c.deleted && err != nil || !c.deleted && !fault.Is(err, c.refusal) {
+				if _, err := s.Do(r); c.deleted && err != nil || !c.deleted && !fault.Is(err, c.refusal) {
 					t.Errorf("the answer is %v", err)
 				}
-				return s.node.fsm.State().Index() != before
+				return s.Node.FSM.State().Index() != before
 			}
 			if attempt("another", false) {
 				t.Error("a first attempt that changes nothing is committed")
@@ -50,11 +51,11 @@ func TestAttemptThatWasOvertakenHasNoEffect(t *testing.T) {
 			if !attempt("key", true) {
 				t.Error("the answer to the repetition is not committed")
 			}
-			s.must(engine.Write, "secret/data/app", put("app", "new"))
+			s.Must(engine.Write, "secret/data/app", scenario.Put("app", "new"))
 			if attempt("key", false) {
 				t.Error("the attempt that was given up is committed")
 			}
-			got := s.must(engine.Read, "secret/data/app", &conclavev1.GetRequest{Path: "app"}).(*conclavev1.GetResponse)
+			got := s.Must(engine.Read, "secret/data/app", &conclavev1.GetRequest{Path: "app"}).(*conclavev1.GetResponse)
 			if value := string(got.GetValue().GetBinary()); value != "new" {
 				t.Errorf("the secret has the %s value", value)
 			}
@@ -66,22 +67,22 @@ func TestAttemptThatWasOvertakenHasNoEffect(t *testing.T) {
 // the earlier attempt. And answers were stored on full disks.
 func TestRepetitionWhoseAnswerCannotBeStoredIsNotFinal(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
+	s := scenario.New(t).Unseal()
 	remove := func(repeats bool) error {
-		r, before := s.request(engine.Delete, "secret/data/app", &conclavev1.VersionsRequest{Path: "app"}), s.node.Index()
+		r, before := s.Request(engine.Delete, "secret/data/app", &conclavev1.VersionsRequest{Path: "app"}), s.Node.Index()
 		r.IdempotencyKey, r.Overtakes = "key", repeats
-		_, err := s.do(r)
-		if s.node.Index() != before {
+		_, err := s.Do(r)
+		if s.Node.Index() != before {
 			t.Errorf("the answer %v is committed", err)
 		}
 		return err
 	}
-	s.node.full = true
+	s.Node.Full = true
 	if err := remove(true); !fault.Is(err, fault.Exhausted) {
 		t.Errorf("on full disks: %v", err)
 	}
-	s.node.full = false
-	s.beginSwitch()
+	s.Node.Full = false
+	beginSwitch(s)
 	if err := remove(false); !fault.Is(err, fault.Precondition) {
 		t.Errorf("a first attempt during a switch: %v", err)
 	}
@@ -95,19 +96,19 @@ func TestRepetitionWhoseAnswerCannotBeStoredIsNotFinal(t *testing.T) {
 func TestRepetitionInAClosedNamespaceIsNotFinal(t *testing.T) {
 	t.Parallel()
 	s := people(t)
-	s.tenant("locked")
-	s.op(engine.Write, "sys/namespaces-lock/locked", "{}")
+	s.NewNamespace("locked")
+	s.Op(engine.Write, "sys/namespaces-lock/locked", "{}")
 	for _, namespace := range []string{"locked", "missing"} {
-		r, before := s.request(engine.Write, "secret/data/app", put("app", "v")), s.node.Index()
+		r, before := s.Request(engine.Write, "secret/data/app", scenario.Put("app", "v")), s.Node.Index()
 		r.Namespace, r.IdempotencyKey, r.Overtakes = namespace, "key", true
-		if _, err := s.do(r); !fault.Is(err, fault.Unknown) || s.node.Index() != before {
-			t.Errorf("the namespace that is %s answers %v, with %d commits", namespace, err, s.node.Index()-before)
+		if _, err := s.Do(r); !fault.Is(err, fault.Unknown) || s.Node.Index() != before {
+			t.Errorf("the namespace that is %s answers %v, with %d commits", namespace, err, s.Node.Index()-before)
 		}
 	}
 }
 
-func (s *stage) beginSwitch() {
-	if _, err := s.node.Propose(s.Context(), fsm.Txn{Changes: []fsm.Change{{Name: fsm.Open(state.OpenPassive), Value: []byte("it is switching")}}}); err != nil {
+func beginSwitch(s *scenario.Stage) {
+	if _, err := s.Node.Propose(s.Context(), fsm.Txn{Changes: []fsm.Change{{Name: fsm.Open(state.OpenPassive), Value: []byte("it is switching")}}}); err != nil {
 		s.Fatal(err)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -17,8 +18,8 @@ import (
 func TestRulesNameTheFieldsOfCallers(t *testing.T) {
 	t.Parallel()
 	s := people(t)
-	s.op(engine.Write, "sys/mounts/plain", `{"type": "kv", "options": {"version": "1"}}`)
-	s.op(engine.Write, "sys/auth/approle", `{"type": "approle"}`)
+	s.Op(engine.Write, "sys/mounts/plain", `{"type": "kv", "options": {"version": "1"}}`)
+	s.Op(engine.Write, "sys/auth/approle", `{"type": "approle"}`)
 	in := func(text string) proto.Message { return &conclavev1.CallRequest{Input: []byte(text)} }
 	object := func(cas *uint32, m *conclavev1.Metadata) proto.Message {
 		return &conclavev1.PutRequest{Path: "a", Value: &conclavev1.Value{Kind: &conclavev1.Value_Object{Object: []byte(`{"a": 1}`)}}, CheckAndSet: cas, Metadata: m}
@@ -91,14 +92,14 @@ func TestRulesNameTheFieldsOfCallers(t *testing.T) {
 		{`allowed_parameters = { "type" = [] }`, "sys/auth/x", in(`{"type": "approle", "description": "", "config": {"max_lease_ttl": "0s"}}`), true},
 		{`denied_parameters = { "config" = [] }`, "sys/auth/x", in(`{"type": "approle", "config": {"max_lease_ttl": "1h"}}`), false},
 	} {
-		s.policy("desk", fmt.Sprintf("path %q {\n capabilities = [\"create\", \"update\", \"sudo\"]\n%s\n}", tt.path, tt.limit))
-		desk, _ := s.login("staff", `{"name": "x", "policies": "desk"}`)
-		r := s.request(engine.Write, tt.path, tt.in)
+		s.Policy("desk", fmt.Sprintf("path %q {\n capabilities = [\"create\", \"update\", \"sudo\"]\n%s\n}", tt.path, tt.limit))
+		desk, _ := s.Login("staff", `{"name": "x", "policies": "desk"}`)
+		r := s.Request(engine.Write, tt.path, tt.in)
 		r.Token, r.Certificate = desk, nil
 		if tt.path == "sys/wrapping/wrap" {
 			r.WrapTTL = 1e9
 		}
-		if _, err := s.do(r); tt.ok == fault.Is(err, fault.Denied) {
+		if _, err := s.Do(r); tt.ok == fault.Is(err, fault.Denied) {
 			t.Errorf("%d: with %s, %s %v: %v", i, tt.limit, tt.path, tt.in, err)
 		}
 	}
@@ -108,9 +109,9 @@ func TestRulesNameTheFieldsOfCallers(t *testing.T) {
 func TestLimitsHoldInEverySpelling(t *testing.T) {
 	t.Parallel()
 	s := people(t)
-	s.op(engine.Write, "sys/auth/approle", `{"type": "approle"}`)
-	s.policy("admin", `path "secret/*" { capabilities = ["read"] }`)
-	s.policy("desk", `path "auth/token/create" {
+	s.Op(engine.Write, "sys/auth/approle", `{"type": "approle"}`)
+	s.Policy("admin", `path "secret/*" { capabilities = ["read"] }`)
+	s.Policy("desk", `path "auth/token/create" {
   capabilities      = ["update", "sudo"]
   denied_parameters = { "policies" = ["Admin"], "ttl" = ["8h", "1d"], "period" = [] }
 }
@@ -118,7 +119,7 @@ path "auth/approle/role/+" {
   capabilities       = ["create", "update"]
   allowed_parameters = { "token_ttl" = ["1h", "8h"], "token_policies" = ["dev"] }
 }`)
-	desk, _ := s.login("staff", `{"name": "x", "policies": "desk"}`)
+	desk, _ := s.Login("staff", `{"name": "x", "policies": "desk"}`)
 	for _, tt := range []struct {
 		path, input string
 		ok          bool
@@ -137,7 +138,7 @@ path "auth/approle/role/+" {
 		{"auth/approle/role/a", `{"token_ttl": "2h"}`, false},
 		{"auth/approle/role/a", `{"policies": "admin"}`, false},
 	} {
-		if _, err := s.as(desk, engine.Write, tt.path, tt.input); tt.ok != (err == nil) || !tt.ok && !fault.Is(err, fault.Denied) {
+		if _, err := s.As(desk, engine.Write, tt.path, tt.input); tt.ok != (err == nil) || !tt.ok && !fault.Is(err, fault.Denied) {
 			t.Errorf("%s %s: %v", tt.path, tt.input, err)
 		}
 	}
@@ -148,20 +149,20 @@ func TestPoliciesLimitPages(t *testing.T) {
 	t.Parallel()
 	s := people(t)
 	for i := range 5 {
-		s.must(engine.Write, fmt.Sprintf("secret/data/a/%d", i), put(fmt.Sprintf("a/%d", i), "v"))
+		s.Must(engine.Write, fmt.Sprintf("secret/data/a/%d", i), scenario.Put(fmt.Sprintf("a/%d", i), "v"))
 	}
-	s.policy("pages", `path "*" { capabilities = ["list", "sudo"] pagination_limit = 2 }`)
-	by := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"pages"}}).Token)
+	s.Policy("pages", `path "*" { capabilities = ["list", "sudo"] pagination_limit = 2 }`)
+	by := s.By(s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"pages"}}).Token)
 	for limit, want := range []int{2, 1, 2} {
-		if out := by.must(engine.List, "secret/metadata/a", &conclavev1.ListRequest{Limit: uint32(limit)}).(*conclavev1.ListResponse); len(out.Entries) != want || out.NextAfter == "" {
+		if out := by.Must(engine.List, "secret/metadata/a", &conclavev1.ListRequest{Limit: uint32(limit)}).(*conclavev1.ListResponse); len(out.Entries) != want || out.NextAfter == "" {
 			t.Errorf("for %d names: %v", limit, out)
 		}
-		if out, err := s.as(by.Bearer, engine.List, "secret/metadata/a", fmt.Sprintf(`{"limit": %d}`, limit)); err != nil || len(out.list("keys")) != want {
+		if out, err := s.As(by.Bearer, engine.List, "secret/metadata/a", fmt.Sprintf(`{"limit": %d}`, limit)); err != nil || len(listField(out, "keys")) != want {
 			t.Errorf("for %d names in JSON: %v, %v", limit, out, err)
 		}
 	}
-	if _, err := by.do(by.request(engine.List, "secret/metadata/a", &conclavev1.ListRequest{Limit: 3})); !fault.Is(err, fault.Denied) {
+	if _, err := by.Do(by.Request(engine.List, "secret/metadata/a", &conclavev1.ListRequest{Limit: 3})); !fault.Is(err, fault.Denied) {
 		t.Errorf("a page of 3 names: %v", err)
 	}
-	by.must(engine.List, "sys/policies/acl", new(conclavev1.ListPoliciesRequest))
+	by.Must(engine.List, "sys/policies/acl", new(conclavev1.ListPoliciesRequest))
 }

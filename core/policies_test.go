@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -14,13 +15,13 @@ import (
 // all nodes.
 func TestRulesAreBounded(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
+	s := scenario.New(t).Unseal()
 	write := func(name string, rules int) error {
 		var text strings.Builder
 		for i := range rules {
 			fmt.Fprintf(&text, "path \"%x\"{policy=\"read\"}\n", i)
 		}
-		_, err := s.do(s.request(engine.Write, "sys/policies/acl/"+name, &conclavev1.WritePolicyRequest{Policy: text.String()}))
+		_, err := s.Do(s.Request(engine.Write, "sys/policies/acl/"+name, &conclavev1.WritePolicyRequest{Policy: text.String()}))
 		return err
 	}
 	for i := range 5 {
@@ -35,8 +36,8 @@ func TestRulesAreBounded(t *testing.T) {
 		t.Errorf("a policy gets smaller: %v", err)
 	}
 	for policies, ok := range map[string]bool{"p0": true, "p0 p1": false} {
-		by := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: strings.Fields(policies)}).Token)
-		if _, err := by.lookup(); ok != (err == nil) || !ok && !strings.Contains(err.Error(), "assign fewer policies") {
+		by := s.By(s.Token(&conclavev1.CreateTokenRequest{Policies: strings.Fields(policies)}).Token)
+		if _, err := by.Lookup(); ok != (err == nil) || !ok && !strings.Contains(err.Error(), "assign fewer policies") {
 			t.Errorf("an identity with %s: %v", policies, err)
 		}
 	}

@@ -11,6 +11,8 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/coretest"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -79,13 +81,13 @@ func newFleet() (*fleet, engine.Engine) {
 }
 
 // withFleet runs a test in virtual time, with a cluster clock that runs.
-func withFleet(t *testing.T, test func(*stage, *fleet)) {
+func withFleet(t *testing.T, test func(*scenario.Stage, *fleet)) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	coretest.InVirtualTime(t, func(t *testing.T) {
 		f, e := newFleet()
-		s := setUp(t, e).unseal()
-		s.node.running = time.Now()
-		s.op(engine.Write, "sys/mounts/db", `{"type": "fleet"}`)
+		s := scenario.New(t, e).Unseal()
+		s.Node.RunningSince = time.Now()
+		s.Op(engine.Write, "sys/mounts/db", `{"type": "fleet"}`)
 		test(s, f)
 	})
 }
@@ -105,11 +107,11 @@ func (f *fleet) empty() error {
 	return nil
 }
 
-// leases creates accounts, and returns the last lease.
-func (s *stage) leases(path string, n int) (id string) {
+// leasesOf creates accounts, and returns the last lease.
+func leasesOf(s *scenario.Stage, path string, n int) (id string) {
 	s.Helper()
 	for range n {
-		l, err := s.give(path)
+		l, err := issueLease(s, path)
 		if err != nil {
 			s.Fatal(fault.Detail(err))
 		}
@@ -122,34 +124,34 @@ func (s *stage) leases(path string, n int) (id string) {
 // its own changes were postponed for half an hour, and in an idle one they were retried without a
 // pause.
 func TestOneOfThreeTargetsIsDown(t *testing.T) {
-	withFleet(t, func(s *stage, f *fleet) {
-		s.leases("db/creds/a/10s", 100)
-		defer s.runJobs()()
+	withFleet(t, func(s *scenario.Stage, f *fleet) {
+		leasesOf(s, "db/creds/a/10s", 100)
+		defer s.RunJobs()()
 		f.fail("a", errAway)
 		var load sync.WaitGroup
 		for i := range 240 {
 			load.Go(func() {
-				if _, err := s.give("db/creds/a/10s"); err != nil && !fault.Is(err, fault.Precondition) {
+				if _, err := issueLease(s, "db/creds/a/10s"); err != nil && !fault.Is(err, fault.Precondition) {
 					s.Errorf("a request for the server that is down: %v", err)
 				}
 			})
-			if s.leases("db/creds/b/3s", 1); i%20 == 0 { // a bulk revocation must not end the backoff of another target
-				s.leases("db/creds/c/1h", 51)
-				s.op(engine.Write, "sys/leases/revoke-prefix/db/creds/c/1h", "")
+			if leasesOf(s, "db/creds/b/3s", 1); i%20 == 0 { // a bulk revocation must not end the backoff of another target
+				leasesOf(s, "db/creds/c/1h", 51)
+				s.Op(engine.Write, "sys/leases/revoke-prefix/db/creds/c/1h", "")
 			}
-			s.leases("db/creds/c/3s", 1)
+			leasesOf(s, "db/creds/c/3s", 1)
 			<-time.After(500 * time.Millisecond)
 		}
-		if text := s.node.alarm.Load(); text == nil || *text == "" {
+		if text := s.Node.LastAlarm.Load(); text == nil || *text == "" {
 			s.Error("there is no alarm after two minutes")
 		}
 		f.fail("a", nil)
 		load.Wait()
 		testwait.Within(s, time.Minute, func() error {
-			if text := s.node.alarm.Load(); *text != "" {
+			if text := s.Node.LastAlarm.Load(); *text != "" {
 				return errors.New("the alarm stays")
 			}
-			if n := s.op(engine.Read, "sys/leases/count", "")["lease_count"]; n != 0.0 {
+			if n := s.Op(engine.Read, "sys/leases/count", "")["lease_count"]; n != 0.0 {
 				return fmt.Errorf("%v leases are left", n)
 			}
 			return f.empty()
@@ -169,48 +171,48 @@ func TestOneOfThreeTargetsIsDown(t *testing.T) {
 
 // Lists and repeated revocations said that nothing was left while the account worked.
 func TestLeaseIsEndingUntilItsAccountIsGone(t *testing.T) {
-	withFleet(t, func(s *stage, f *fleet) {
-		holder := s.token(&conclavev1.CreateTokenRequest{Policies: []string{"root"}})
-		id := s.by(holder.Token).leases("db/creds/a/1h", 1)
+	withFleet(t, func(s *scenario.Stage, f *fleet) {
+		holder := s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"root"}})
+		id := leasesOf(s.By(holder.Token), "db/creds/a/1h", 1)
 		f.fail("a", errAway)
 		check := func() {
 			s.Helper()
 			for _, path := range []string{"revoke/" + id, "revoke-prefix/db", "revoke-prefix/" + id, "revoke-holder/token/" + holder.Accessor} {
-				if _, err := s.as("", engine.Write, "sys/leases/"+path, ""); !fault.Is(err, fault.Precondition) || !strings.Contains(err.Error(), errAway.Msg) {
+				if _, err := s.As("", engine.Write, "sys/leases/"+path, ""); !fault.Is(err, fault.Precondition) || !strings.Contains(err.Error(), errAway.Msg) {
 					s.Errorf("%s: %v", path, err)
 				}
 			}
 		}
 		check()
 		check()
-		s.stripIntentIndexes()
+		stripIntentIndexes(s)
 		for folder, want := range map[string]string{"": "db/", "/db": "creds/", "/db/creds/a/1h": id[len("db/creds/a/1h/"):]} {
-			if keys := fmt.Sprint(s.op(engine.List, "sys/leases/lookup"+folder, "")["keys"]); keys != "["+want+"]" {
+			if keys := fmt.Sprint(s.Op(engine.List, "sys/leases/lookup"+folder, "")["keys"]); keys != "["+want+"]" {
 				s.Errorf("%q lists %s", folder, keys)
 			}
 		}
-		if got := fmt.Sprint(s.op(engine.Read, "sys/leases", "")); !strings.Contains(got, "error:"+errAway.Msg+" lease_id:"+id+" state:ending") {
+		if got := fmt.Sprint(s.Op(engine.Read, "sys/leases", "")); !strings.Contains(got, "error:"+errAway.Msg+" lease_id:"+id+" state:ending") {
 			s.Errorf("sys/leases: %s", got)
 		}
-		if got := s.op(engine.Read, "sys/leases/count", ""); got["lease_count"] != 1.0 || got["ending"] != 1.0 {
+		if got := s.Op(engine.Read, "sys/leases/count", ""); got["lease_count"] != 1.0 || got["ending"] != 1.0 {
 			s.Errorf("sys/leases/count: %v", got)
 		}
 		for _, path := range []string{"lookup", "renew"} {
-			if _, err := s.as("", engine.Write, "sys/leases/"+path, fmt.Sprintf(`{"lease_id": %q}`, id)); !fault.Is(err, fault.NotFound) || !strings.Contains(err.Error(), errAway.Msg) {
+			if _, err := s.As("", engine.Write, "sys/leases/"+path, fmt.Sprintf(`{"lease_id": %q}`, id)); !fault.Is(err, fault.NotFound) || !strings.Contains(err.Error(), errAway.Msg) {
 				s.Errorf("%s: %v", path, err)
 			}
 		}
 		f.fail("a", nil)
-		s.op(engine.Write, "sys/leases/revoke/"+id, "")
-		if n := s.op(engine.Read, "sys/leases/count", "")["lease_count"]; n != 0.0 || f.empty() != nil {
+		s.Op(engine.Write, "sys/leases/revoke/"+id, "")
+		if n := s.Op(engine.Read, "sys/leases/count", "")["lease_count"]; n != 0.0 || f.empty() != nil {
 			s.Errorf("%v leases are left: %v", n, f.empty())
 		}
 	})
 }
 
 // stripIntentIndexes rewrites the intents as release 0.2.0 stores them.
-func (s *stage) stripIntentIndexes() {
-	v, _ := state.From(s.node.fsm.State())
+func stripIntentIndexes(s *scenario.Stage) {
+	v, _ := state.From(s.Node.FSM.State())
 	tx := v.Begin(true)
 	for path := range v.Scan(state.IntentsPrefix, "") {
 		r, err := state.Read(tx, path, new(peerv1.IntentRecord))
@@ -222,21 +224,21 @@ func (s *stage) stripIntentIndexes() {
 			s.Fatal(err)
 		}
 	}
-	if verdict, err := s.node.Propose(s.Context(), tx.Txn()); err != nil || !verdict.Committed() {
+	if verdict, err := s.Node.Propose(s.Context(), tx.Txn()); err != nil || !verdict.Committed() {
 		s.Fatal(verdict, err)
 	}
 }
 
 // A revocation of many leases reported a success before any account was gone.
 func TestRevocationOfManyLeasesWaits(t *testing.T) {
-	withFleet(t, func(s *stage, f *fleet) {
-		s.leases("db/creds/a/1h", 60)
-		defer s.runJobs()()
+	withFleet(t, func(s *scenario.Stage, f *fleet) {
+		leasesOf(s, "db/creds/a/1h", 60)
+		defer s.RunJobs()()
 		f.fail("a", errAway)
 		revoke := func() error {
-			r := s.request(engine.Write, "sys/leases/revoke-prefix/db/creds", &conclavev1.LeaseRequest{Prefix: "db/creds/"})
+			r := s.Request(engine.Write, "sys/leases/revoke-prefix/db/creds", &conclavev1.LeaseRequest{Prefix: "db/creds/"})
 			r.IdempotencyKey = "key"
-			_, err := s.do(r)
+			_, err := s.Do(r)
 			return err
 		}
 		for range 2 {
@@ -245,8 +247,8 @@ func TestRevocationOfManyLeasesWaits(t *testing.T) {
 			}
 		}
 		f.fail("a", nil)
-		s.leases("db/creds/a/1h", 30)
-		if _, err := s.as("", engine.Write, "sys/leases/revoke-prefix/db/creds", `{"prefix": "db"}`); !fault.Is(err, fault.Invalid) {
+		leasesOf(s, "db/creds/a/1h", 30)
+		if _, err := s.As("", engine.Write, "sys/leases/revoke-prefix/db/creds", `{"prefix": "db"}`); !fault.Is(err, fault.Invalid) {
 			s.Errorf("a prefix that differs from the path: %v", err)
 		}
 		if err := errors.Join(revoke(), f.empty()); err != nil {
@@ -256,19 +258,19 @@ func TestRevocationOfManyLeasesWaits(t *testing.T) {
 }
 
 func TestListPagesIncludeEndingLeases(t *testing.T) {
-	withFleet(t, func(s *stage, f *fleet) {
+	withFleet(t, func(s *scenario.Stage, f *fleet) {
 		for i := range 9 {
 			f.fail("a", nil)
-			if id := s.leases("db/creds/a/1h", 1); i%3 == 0 {
+			if id := leasesOf(s, "db/creds/a/1h", 1); i%3 == 0 {
 				f.fail("a", errAway)
-				if _, err := s.as("", engine.Write, "sys/leases/revoke/"+id, ""); err == nil {
+				if _, err := s.As("", engine.Write, "sys/leases/revoke/"+id, ""); err == nil {
 					s.Fatal("the lease is revoked")
 				}
 			}
 		}
 		seen := map[string]bool{}
 		for page := (&conclavev1.NameList{NextAfter: new("")}); page.NextAfter != nil; {
-			page = s.must(engine.List, "sys/leases/lookup/db/creds/a/1h", &conclavev1.NamesRequest{After: *page.NextAfter, Limit: 2}).(*conclavev1.NameList)
+			page = s.Must(engine.List, "sys/leases/lookup/db/creds/a/1h", &conclavev1.NamesRequest{After: *page.NextAfter, Limit: 2}).(*conclavev1.NameList)
 			for _, name := range page.Keys {
 				seen[name] = true
 			}
@@ -280,16 +282,16 @@ func TestListPagesIncludeEndingLeases(t *testing.T) {
 }
 
 func TestWarningOfARevocation(t *testing.T) {
-	withFleet(t, func(s *stage, f *fleet) {
+	withFleet(t, func(s *scenario.Stage, f *fleet) {
 		f.warning = "the account stays locked"
-		results, _, err := s.core.Do(s.Context(), s.request(engine.Write, "sys/leases/revoke/"+s.leases("db/creds/a/1h", 1), new(conclavev1.LeaseRequest)))
+		results, _, err := s.Core.Do(s.Context(), s.Request(engine.Write, "sys/leases/revoke/"+leasesOf(s, "db/creds/a/1h", 1), new(conclavev1.LeaseRequest)))
 		if err != nil || fmt.Sprint(results[0].Warnings) != "["+f.warning+"]" {
 			s.Errorf("the caller gets %v, %v", results, err)
 		}
 		f.warning = "nobody waits for this one"
-		s.leases("db/creds/a/1s", 1)
-		stop := s.runJobs()
-		testwait.Eventually(s, func() error { return errors.Join(f.empty(), s.hasBelow(state.IntentsPrefix, 0)) })
+		leasesOf(s, "db/creds/a/1s", 1)
+		stop := s.RunJobs()
+		testwait.Eventually(s, func() error { return errors.Join(f.empty(), s.HasBelow(state.IntentsPrefix, 0)) })
 		if stop(); !strings.Contains(s.Logged.String(), f.warning) {
 			s.Errorf("the log lacks the warning: %s", s.Logged)
 		}
@@ -297,7 +299,7 @@ func TestWarningOfARevocation(t *testing.T) {
 }
 
 func TestLeaseReportsItsRealEnd(t *testing.T) {
-	withFleet(t, func(s *stage, _ *fleet) {
+	withFleet(t, func(s *scenario.Stage, _ *fleet) {
 		for _, c := range []struct {
 			token          *conclavev1.CreateTokenRequest
 			ends, atLatest time.Duration
@@ -306,8 +308,8 @@ func TestLeaseReportsItsRealEnd(t *testing.T) {
 			{&conclavev1.CreateTokenRequest{TtlSeconds: 7200}, time.Hour, 24 * time.Hour},
 		} {
 			c.token.Policies = []string{"root"}
-			id := s.by(s.token(c.token).Token).leases("db/creds/a/1h", 1)
-			l := s.must(engine.Write, "sys/leases/lookup", &conclavev1.LeaseRequest{LeaseId: id}).(*conclavev1.LeaseInfo)
+			id := leasesOf(s.By(s.Token(c.token).Token), "db/creds/a/1h", 1)
+			l := s.Must(engine.Write, "sys/leases/lookup", &conclavev1.LeaseRequest{LeaseId: id}).(*conclavev1.LeaseInfo)
 			issued := l.IssueTime.AsTime()
 			ends, atLatest := l.EffectiveExpireTime.AsTime().Sub(issued).Round(time.Minute), l.MaxExpireTime.AsTime().Sub(issued).Round(time.Minute)
 			if ends != c.ends || atLatest != c.atLatest {
@@ -321,13 +323,13 @@ func TestLeaseReportsItsRealEnd(t *testing.T) {
 func TestRevocationReplacesARepeatedCreation(t *testing.T) {
 	t.Parallel()
 	s, b := setUpBank(t)
-	s.crash(b, true, s.opens("key"))
-	l, err := s.open("key")
+	crash(s, b, true, opens(s, "key"))
+	l, err := openAccount(s, "key")
 	if err != nil {
 		t.Fatal(fault.Detail(err))
 	}
-	s.op(engine.Write, "sys/leases/revoke/"+l.Lease.Id, "")
-	if err := errors.Join(b.has(0), s.hasBelow(state.IntentsPrefix, 1)); err != nil { // the former leader's attempt may be late
+	s.Op(engine.Write, "sys/leases/revoke/"+l.Lease.Id, "")
+	if err := errors.Join(b.has(0), s.HasBelow(state.IntentsPrefix, 1)); err != nil { // the former leader's attempt may be late
 		t.Error(err)
 	}
 }
@@ -335,18 +337,18 @@ func TestRevocationReplacesARepeatedCreation(t *testing.T) {
 // An order was done although the account of a revoked lease still worked.
 func TestOrderWaitsForAnEndingLease(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	coretest.InVirtualTime(t, func(t *testing.T) {
 		f, e := newFleet()
-		r := setUpResponse(t, e)
-		r.op(engine.Write, "sys/mounts/db", `{"type": "fleet"}`)
-		id := r.leases("db/creds/a/1h", 1)
+		r := scenario.NewIncident(t, e)
+		r.Op(engine.Write, "sys/mounts/db", `{"type": "fleet"}`)
+		id := leasesOf(r.Stage, "db/creds/a/1h", 1)
 		f.fail("a", errAway)
-		if _, err := r.as("", engine.Write, "sys/leases/revoke/"+id, ""); err == nil {
+		if _, err := r.As("", engine.Write, "sys/leases/revoke/"+id, ""); err == nil {
 			t.Fatal("the lease is revoked")
 		}
-		said := r.give(statement("mount=db", order.Revoke))
+		said := r.Activate(scenario.Statement("mount=db", order.Revoke))
 		f.fail("a", nil)
-		if got := r.finish(said); !strings.HasSuffix(got, ":done") || f.empty() != nil {
+		if got := r.Finish(said); !strings.HasSuffix(got, ":done") || f.empty() != nil {
 			t.Errorf("the order has the targets %q: %v", got, f.empty())
 		}
 	})
@@ -354,47 +356,47 @@ func TestOrderWaitsForAnEndingLease(t *testing.T) {
 
 func TestRejectedRotation(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s, d := setUpSafe(t)
-		s.op(engine.Write, "safe/turn/now", "")
-		first := d.code
+	coretest.InVirtualTime(t, func(t *testing.T) {
+		s, d := scenario.NewWithSafe(t)
+		s.Op(engine.Write, "safe/turn/now", "")
+		first := d.Code
 		turn := func(want fault.Kind) (pending string) {
 			t.Helper()
-			if _, err := s.as("", engine.Write, "safe/turn/now", ""); !fault.Is(err, want) {
+			if _, err := s.As("", engine.Write, "safe/turn/now", ""); !fault.Is(err, want) {
 				t.Errorf("got %v, want %v", err, want)
 			}
-			now, pending := s.codes()
+			now, pending := s.SafeCodes()
 			if now != first {
 				t.Error("the current code changed")
 			}
 			return pending
 		}
-		d.jammed, d.rejects = "code", true
-		if turn(fault.Precondition) != "" || s.hasBelow(state.IntentsPrefix, 0) != nil {
+		d.Jammed, d.Rejects = "code", true
+		if turn(fault.Precondition) != "" || s.HasBelow(state.IntentsPrefix, 0) != nil {
 			t.Error("a rejected rotation is not withdrawn")
 		}
 
 		// An attempt with an unknown outcome may have set the code, so a rejection does not drop
 		// it.
-		d.rejects = false
+		d.Rejects = false
 		unknown := turn(fault.Unknown)
 		if turn(fault.Unknown) != unknown {
 			t.Error("a rotation with an unknown outcome is replaced")
 		}
-		d.rejects = true
+		d.Rejects = true
 		if pending := turn(fault.Precondition); pending == "" || pending == unknown {
 			t.Error("a rotation that was rejected after an unknown outcome is not replaced")
 		}
-		if n := s.op(engine.Write, "sys/leases/revoke-force/safe", "")["lease_count"]; n != 1.0 || s.hasBelow(state.IntentsPrefix, 0) != nil {
+		if n := s.Op(engine.Write, "sys/leases/revoke-force/safe", "")["lease_count"]; n != 1.0 || s.HasBelow(state.IntentsPrefix, 0) != nil {
 			t.Errorf("revoke-force withdraws %v rotations", n)
 		}
 
-		d.rejects = false
+		d.Rejects = false
 		turn(fault.Unknown)
-		s.op(engine.Delete, "sys/mounts/safe", "")
-		d.jammed = ""
-		s.retired()
-		if d.code != first {
+		s.Op(engine.Delete, "sys/mounts/safe", "")
+		d.Jammed = ""
+		retired(s)
+		if d.Code != first {
 			t.Error("the rotation of a removed mount was made")
 		}
 	})
@@ -403,20 +405,20 @@ func TestRejectedRotation(t *testing.T) {
 // The deletion waited for the rotation, and then destroyed the only copy of the new value.
 func TestDeletedNamespaceWithdrawsRotations(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s, d := setUpSafe(t)
-		s.op(engine.Write, "sys/namespaces/team", "")
-		team := s.in("team")
-		team.op(engine.Write, "sys/mounts/safe", `{"type": "safe"}`)
-		d.jammed = "code"
-		if _, err := team.as("", engine.Write, "safe/turn/now", ""); !fault.Is(err, fault.Unknown) {
+	coretest.InVirtualTime(t, func(t *testing.T) {
+		s, d := scenario.NewWithSafe(t)
+		s.Op(engine.Write, "sys/namespaces/team", "")
+		team := s.In("team")
+		team.Op(engine.Write, "sys/mounts/safe", `{"type": "safe"}`)
+		d.Jammed = "code"
+		if _, err := team.As("", engine.Write, "safe/turn/now", ""); !fault.Is(err, fault.Unknown) {
 			t.Fatal(err)
 		}
-		s.op(engine.Delete, "sys/namespaces/team", "")
-		d.jammed = ""
-		stop := s.runJobs()
-		testwait.Eventually(t, func() error { return s.hasBelow(state.NamespacesPrefix, 0) })
-		if stop(); d.code != "" {
+		s.Op(engine.Delete, "sys/namespaces/team", "")
+		d.Jammed = ""
+		stop := s.RunJobs()
+		testwait.Eventually(t, func() error { return s.HasBelow(state.NamespacesPrefix, 0) })
+		if stop(); d.Code != "" {
 			t.Error("the rotation was made")
 		}
 	})
@@ -425,16 +427,16 @@ func TestDeletedNamespaceWithdrawsRotations(t *testing.T) {
 // The intent of a withdrawn rotation is gone, like that of a finished one.
 func TestRejectedRotationOfAPolicyFails(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s, d := setUpSafe(t)
-		s.node.running = time.Now()
-		s.op(engine.Write, "safe/turn/now", "")
-		s.op(engine.Write, "sys/rotation/policies/safes", `{"path": "safe/*", "max_age": "1h", "rotator": "safe", "paused": true}`)
-		d.jammed, d.rejects = "code", true
-		s.op(engine.Write, "sys/rotation/rotate/safe/now", "")
-		defer s.runJobs()()
+	coretest.InVirtualTime(t, func(t *testing.T) {
+		s, d := scenario.NewWithSafe(t)
+		s.Node.RunningSince = time.Now()
+		s.Op(engine.Write, "safe/turn/now", "")
+		s.Op(engine.Write, "sys/rotation/policies/safes", `{"path": "safe/*", "max_age": "1h", "rotator": "safe", "paused": true}`)
+		d.Jammed, d.Rejects = "code", true
+		s.Op(engine.Write, "sys/rotation/rotate/safe/now", "")
+		defer s.RunJobs()()
 		testwait.Eventually(t, func() error {
-			if why := fmt.Sprint(s.op(engine.Read, "sys/rotation/why/safe/now", "")); !strings.Contains(why, "jammed") || strings.Contains(why, "step:undo") {
+			if why := fmt.Sprint(s.Op(engine.Read, "sys/rotation/why/safe/now", "")); !strings.Contains(why, "jammed") || strings.Contains(why, "step:undo") {
 				return errors.New(why)
 			}
 			return nil
@@ -444,11 +446,11 @@ func TestRejectedRotationOfAPolicyFails(t *testing.T) {
 
 // The job revokes more than 50 leases, and its warnings went only to the log.
 func TestWarningOfManyRevocations(t *testing.T) {
-	withFleet(t, func(s *stage, f *fleet) {
-		s.leases("db/creds/a/1h", 61)
+	withFleet(t, func(s *scenario.Stage, f *fleet) {
+		leasesOf(s, "db/creds/a/1h", 61)
 		f.warning = "the account is only locked"
-		defer s.runJobs()()
-		results, _, err := s.core.Do(s.Context(), s.request(engine.Write, "sys/leases/revoke-prefix/db", new(conclavev1.LeaseRequest)))
+		defer s.RunJobs()()
+		results, _, err := s.Core.Do(s.Context(), s.Request(engine.Write, "sys/leases/revoke-prefix/db", new(conclavev1.LeaseRequest)))
 		if err != nil || fmt.Sprint(results[0].Warnings) != "["+f.warning+"]" {
 			s.Errorf("the caller gets %v, %v", results, err)
 		}
@@ -458,27 +460,27 @@ func TestWarningOfManyRevocations(t *testing.T) {
 // The alarm pointed at a list that omitted renewals.
 func TestFailingRenewalIsListed(t *testing.T) {
 	t.Parallel()
-	s, d := setUpSafe(t)
-	lease, err := s.give("safe/guest")
+	s, d := scenario.NewWithSafe(t)
+	lease, err := issueLease(s, "safe/guest")
 	if err != nil {
 		t.Fatal(err)
 	}
-	d.jammed = "stay"
-	s.op(engine.Write, "sys/leases/renew", fmt.Sprintf(`{"lease_id": %q}`, lease.Id))
-	if got := fmt.Sprint(s.op(engine.Read, "sys/leases", "")); !strings.Contains(got, "error:the safe is jammed lease_id:"+lease.Id+" state:renewing") {
+	d.Jammed = "stay"
+	s.Op(engine.Write, "sys/leases/renew", fmt.Sprintf(`{"lease_id": %q}`, lease.Id))
+	if got := fmt.Sprint(s.Op(engine.Read, "sys/leases", "")); !strings.Contains(got, "error:the safe is jammed lease_id:"+lease.Id+" state:renewing") {
 		t.Errorf("sys/leases: %s", got)
 	}
 }
 
 // The cause advised changing settings at a path that no longer existed.
 func TestCauseAfterTheMountIsRemoved(t *testing.T) {
-	withFleet(t, func(s *stage, f *fleet) {
-		s.leases("db/creds/a/1h", 1)
+	withFleet(t, func(s *scenario.Stage, f *fleet) {
+		leasesOf(s, "db/creds/a/1h", 1)
 		f.fail("a", fault.New(fault.Precondition, "update the password"))
-		s.op(engine.Delete, "sys/mounts/db", "")
-		defer s.runJobs()()
+		s.Op(engine.Delete, "sys/mounts/db", "")
+		defer s.RunJobs()()
 		testwait.Eventually(s, func() error {
-			if got := fmt.Sprint(s.op(engine.Read, "sys/leases", "")); !strings.Contains(got, "the mount was removed") || !strings.Contains(got, "update the password") {
+			if got := fmt.Sprint(s.Op(engine.Read, "sys/leases", "")); !strings.Contains(got, "the mount was removed") || !strings.Contains(got, "update the password") {
 				return fmt.Errorf("sys/leases: %s", got)
 			}
 			return nil

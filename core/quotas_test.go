@@ -2,14 +2,13 @@ package core_test
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/auth/userpass"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/testwait"
@@ -33,17 +32,17 @@ func passes(t *testing.T, n int, request func() error) (passed int) {
 
 func TestQuotas(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	s.must(engine.Write, "secret/data/app", put("app", "v"))
-	s.must(engine.Write, "secret/data/busy/app", put("busy/app", "v"))
-	s.must(engine.Write, "sys/policies/acl/all", &conclavev1.WritePolicyRequest{Policy: `path "secret/*" { capabilities = ["read"] }`})
+	s := scenario.New(t).Unseal()
+	s.Must(engine.Write, "secret/data/app", scenario.Put("app", "v"))
+	s.Must(engine.Write, "secret/data/busy/app", scenario.Put("busy/app", "v"))
+	s.Must(engine.Write, "sys/policies/acl/all", &conclavev1.WritePolicyRequest{Policy: `path "secret/*" { capabilities = ["read"] }`})
 	limit := func(name, path, group string, rate float64) {
-		s.must(engine.Write, "sys/quotas/rate-limit/"+name, &conclavev1.RateLimitQuota{Path: path, Rate: rate, Interval: 3600, GroupBy: group})
+		s.Must(engine.Write, "sys/quotas/rate-limit/"+name, &conclavev1.RateLimitQuota{Path: path, Rate: rate, Interval: 3600, GroupBy: group})
 	}
 	caller := func() func(path string) func() error {
-		by := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"all"}}).Token)
+		by := s.By(s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"all"}}).Token)
 		return func(path string) func() error {
-			return func() error { _, err := by.get(path); return err }
+			return func() error { _, err := by.Get(path); return err }
 		}
 	}
 	limit("all", "", "", 5)
@@ -65,57 +64,46 @@ func TestQuotas(t *testing.T) {
 		}
 	}
 	// Who has nothing left and may change quotas must not be kept out.
-	if n := passes(t, 10, func() error { _, err := s.get("app"); return err }); n == 10 {
+	if n := passes(t, 10, func() error { _, err := s.Get("app"); return err }); n == 10 {
 		t.Fatal("the operator has no limit")
 	}
-	s.must(engine.Delete, "sys/quotas/rate-limit/all", &conclavev1.QuotaRequest{})
+	s.Must(engine.Delete, "sys/quotas/rate-limit/all", &conclavev1.QuotaRequest{})
 	if n := passes(t, 10, one("app")); n != 10 {
 		t.Errorf("a deleted quota lets %d of 10 pass", n)
 	}
-	if !strings.Contains(s.journal(), `"decision":"limited","error":"exhausted"`) {
+	if !strings.Contains(s.AuditText(), `"decision":"limited","error":"exhausted"`) {
 		t.Error("refusals are not on record")
 	}
-}
-
-// journal is the text of the audit log.
-func (s *stage) journal() string {
-	var all strings.Builder
-	files, _ := filepath.Glob(filepath.Join(s.AuditDir, "*"))
-	for _, name := range files {
-		text, _ := os.ReadFile(name)
-		all.Write(text)
-	}
-	return all.String()
 }
 
 // TestTenantKeepsToTheLimitAboveIt writes a looser quota inside than outside. Whoever may change
 // some quota was free of all.
 func TestTenantKeepsToTheLimitAboveIt(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	s.must(engine.Write, "sys/namespaces/team", &conclavev1.CreateNamespaceRequest{})
+	s := scenario.New(t).Unseal()
+	s.Must(engine.Write, "sys/namespaces/team", &conclavev1.CreateNamespaceRequest{})
 	team := *s
 	team.Namespace = "team"
-	team.must(engine.Write, "sys/mounts/secret", &conclavev1.EnableMountRequest{Mount: &conclavev1.Mount{Path: "secret", Type: "kv"}})
-	team.must(engine.Write, "secret/data/k", put("k", "v"))
-	team.must(engine.Write, "sys/quotas/rate-limit/own", &conclavev1.RateLimitQuota{Rate: 1000})
-	team.policy("quotas", `path "sys/quotas/*" { capabilities = ["create", "update"] }`)
-	inside := team.by(team.token(&conclavev1.CreateTokenRequest{Policies: []string{"quotas"}, NoParent: true}).Token)
-	s.must(engine.Write, "sys/quotas/rate-limit/team", &conclavev1.RateLimitQuota{Path: "team", Rate: 4, Interval: 3600, GroupBy: "none"})
-	if n := passes(t, 10, func() error { _, err := team.get("k"); return err }); n != 4 {
+	team.Must(engine.Write, "sys/mounts/secret", &conclavev1.EnableMountRequest{Mount: &conclavev1.Mount{Path: "secret", Type: "kv"}})
+	team.Must(engine.Write, "secret/data/k", scenario.Put("k", "v"))
+	team.Must(engine.Write, "sys/quotas/rate-limit/own", &conclavev1.RateLimitQuota{Rate: 1000})
+	team.Policy("quotas", `path "sys/quotas/*" { capabilities = ["create", "update"] }`)
+	inside := team.By(team.Token(&conclavev1.CreateTokenRequest{Policies: []string{"quotas"}, NoParent: true}).Token)
+	s.Must(engine.Write, "sys/quotas/rate-limit/team", &conclavev1.RateLimitQuota{Path: "team", Rate: 4, Interval: 3600, GroupBy: "none"})
+	if n := passes(t, 10, func() error { _, err := team.Get("k"); return err }); n != 4 {
 		t.Errorf("%d of 10 requests have passed, not 4", n)
 	}
 	// Who may write the quotas inside is free of those alone.
-	write := func(by *stage) func() error {
+	write := func(by *scenario.Stage) func() error {
 		return func() error {
-			_, err := by.do(by.request(engine.Write, "sys/quotas/rate-limit/own", &conclavev1.RateLimitQuota{Rate: 1, Interval: 3600}))
+			_, err := by.Do(by.Request(engine.Write, "sys/quotas/rate-limit/own", &conclavev1.RateLimitQuota{Rate: 1, Interval: 3600}))
 			return err
 		}
 	}
 	if n := passes(t, 3, write(inside)); n != 0 {
 		t.Errorf("%d of 3 requests have passed, and the limit outside is used up", n)
 	}
-	s.must(engine.Delete, "sys/quotas/rate-limit/team", new(conclavev1.QuotaRequest))
+	s.Must(engine.Delete, "sys/quotas/rate-limit/team", new(conclavev1.QuotaRequest))
 	if n := passes(t, 3, write(inside)) + passes(t, 3, write(&team)); n != 6 {
 		t.Errorf("%d of 6 changes of a quota have passed, and it keeps out who may change it", n)
 	}
@@ -126,13 +114,13 @@ func TestTenantKeepsToTheLimitAboveIt(t *testing.T) {
 // certificate made had a budget of its own.
 func TestNobodyEvadesAQuota(t *testing.T) {
 	t.Parallel()
-	s := setUp(t, userpass.WeakEngine()).unseal()
-	s.must(engine.Write, "sys/auth/people", &conclavev1.EnableAuthMethodRequest{Type: "userpass"})
-	s.must(engine.Write, "secret/data/dear", put("dear", "v"))
-	s.must(engine.Write, "secret/data/cheap", put("cheap", "v"))
-	s.policy("all", `path "secret/*" { capabilities = ["read"] } path "auth/token/create" { capabilities = ["update"] }`)
+	s := scenario.New(t, userpass.WeakEngine()).Unseal()
+	s.Must(engine.Write, "sys/auth/people", &conclavev1.EnableAuthMethodRequest{Type: "userpass"})
+	s.Must(engine.Write, "secret/data/dear", scenario.Put("dear", "v"))
+	s.Must(engine.Write, "secret/data/cheap", scenario.Put("cheap", "v"))
+	s.Policy("all", `path "secret/*" { capabilities = ["read"] } path "auth/token/create" { capabilities = ["update"] }`)
 	limit := func(name, path, group string) {
-		s.must(engine.Write, "sys/quotas/rate-limit/"+name, &conclavev1.RateLimitQuota{Path: path, Rate: 2, Interval: 3600, GroupBy: group})
+		s.Must(engine.Write, "sys/quotas/rate-limit/"+name, &conclavev1.RateLimitQuota{Path: path, Rate: 2, Interval: 3600, GroupBy: group})
 	}
 	spellings := []string{"alice", "Alice", "ａｌｉｃｅ"}
 	for _, tt := range []struct {
@@ -140,15 +128,15 @@ func TestNobodyEvadesAQuota(t *testing.T) {
 		ask               func() error
 	}{
 		{"as the second of a batch", "dear", "secret/data/dear", func() error {
-			r := s.request(engine.Read, "secret/data/cheap", &conclavev1.GetRequest{Path: "cheap"})
+			r := s.Request(engine.Read, "secret/data/cheap", &conclavev1.GetRequest{Path: "cheap"})
 			r.Ops = append(r.Ops, core.Op{Verb: engine.Read, Path: "secret/data/dear", Input: &conclavev1.GetRequest{Path: "dear"}})
-			_, err := s.do(r)
+			_, err := s.Do(r)
 			return err
 		}},
 		{"with other spellings of a name", "alice", "auth/people/login/alice", func() error {
-			r := s.request(engine.Write, "auth/people/login/"+spellings[0], &conclavev1.UserpassLoginRequest{Password: "p"})
+			r := s.Request(engine.Write, "auth/people/login/"+spellings[0], &conclavev1.UserpassLoginRequest{Password: "p"})
 			r.Certificate, spellings = nil, spellings[1:]
-			if _, err := s.do(r); !fault.Is(err, fault.Unauthenticated) {
+			if _, err := s.Do(r); !fault.Is(err, fault.Unauthenticated) {
 				return err
 			}
 			return nil
@@ -160,37 +148,39 @@ func TestNobodyEvadesAQuota(t *testing.T) {
 		}
 	}
 
-	first := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"all"}}).Token)
-	second := s.by(first.token(new(conclavev1.CreateTokenRequest)).Token)
-	third := s.by(second.token(new(conclavev1.CreateTokenRequest)).Token)
-	s.must(engine.Delete, "sys/quotas/rate-limit/dear", new(conclavev1.QuotaRequest))
+	first := s.By(s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"all"}}).Token)
+	second := s.By(first.Token(new(conclavev1.CreateTokenRequest)).Token)
+	third := s.By(second.Token(new(conclavev1.CreateTokenRequest)).Token)
+	s.Must(engine.Delete, "sys/quotas/rate-limit/dear", new(conclavev1.QuotaRequest))
 	limit("secret", "secret", "")
 	// A look at quotas is free for who may change them, so that they can, and so was all that came
 	// in a batch with it.
-	s.policy("looks", `path "secret/*" { capabilities = ["read"] } path "sys/quotas/*" { capabilities = ["read"] }`)
-	looks, got := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"looks"}}).Token), 0
+	s.Policy("looks", `path "secret/*" { capabilities = ["read"] } path "sys/quotas/*" { capabilities = ["read"] }`)
+	looks, got := s.By(s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"looks"}}).Token), 0
 	for range 5 {
-		r := looks.request(engine.Read, "sys/quotas/data/x", &conclavev1.GetRequest{Path: "x"})
+		r := looks.Request(engine.Read, "sys/quotas/data/x", &conclavev1.GetRequest{Path: "x"})
 		r.Ops = append(r.Ops, core.Op{Verb: engine.Read, Path: "secret/data/dear", Input: &conclavev1.GetRequest{Path: "dear"}})
-		if results, _, err := s.core.Do(t.Context(), r); err == nil && results[1].Err == nil {
+		if results, _, err := s.Core.Do(t.Context(), r); err == nil && results[1].Err == nil {
 			got++
 		}
 	}
 	if got != 2 {
 		t.Errorf("behind a look at quotas: %d of 5 requests have passed, not 2", got)
 	}
-	read := func(by *stage) int { return passes(t, 1, func() error { _, err := by.get("dear"); return err }) }
+	read := func(by *scenario.Stage) int {
+		return passes(t, 1, func() error { _, err := by.Get("dear"); return err })
+	}
 	if n := read(first) + read(second) + read(third); n != 2 {
 		t.Errorf("with tokens that make each other: %d of 3 requests have passed, not 2", n)
 	}
-	out := s.must(engine.Write, "sys/certificates", &conclavev1.IssueCertificateRequest{
-		Name: "billing", Role: conclavev1.Role_ROLE_CLIENT, CertificateRequest: request(t), Policies: []string{"all"},
+	out := s.Must(engine.Write, "sys/certificates", &conclavev1.IssueCertificateRequest{
+		Name: "billing", Role: conclavev1.Role_ROLE_CLIENT, CertificateRequest: scenario.CSR(t), Policies: []string{"all"},
 	}).(*conclavev1.IssueCertificateResponse)
 	billing := *s
-	billing.Operator = parse(t, out.Certificate)
+	billing.Operator = scenario.ParseCertificate(t, out.Certificate)
 	n := read(&billing)
 	for range 3 {
-		n += read(s.by(billing.token(new(conclavev1.CreateTokenRequest)).Token))
+		n += read(s.By(billing.Token(new(conclavev1.CreateTokenRequest)).Token))
 	}
 	if n != 2 {
 		t.Errorf("with a certificate and tokens that it makes: %d of 4 requests have passed, not 2", n)
@@ -199,12 +189,12 @@ func TestNobodyEvadesAQuota(t *testing.T) {
 
 func TestGuessesOfTokensAreLimited(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	s.must(engine.Write, "sys/quotas/rate-limit/default", &conclavev1.RateLimitQuota{Rate: 1000, SecondaryRate: 3, Interval: 3600})
+	s := scenario.New(t).Unseal()
+	s.Must(engine.Write, "sys/quotas/rate-limit/default", &conclavev1.RateLimitQuota{Rate: 1000, SecondaryRate: 3, Interval: 3600})
 	guess := func(remote string) error {
-		r := s.request(engine.Read, "secret/data/app", &conclavev1.GetRequest{Path: "app"})
+		r := s.Request(engine.Read, "secret/data/app", &conclavev1.GetRequest{Path: "app"})
 		r.Certificate, r.Token, r.Remote = nil, "cvs_guess", remote
-		_, err := s.do(r)
+		_, err := s.Do(r)
 		return err
 	}
 	for _, from := range [][]string{ // of IPv6 somebody has a whole network
@@ -221,10 +211,10 @@ func TestGuessesOfTokensAreLimited(t *testing.T) {
 
 func TestTokensAreCounted(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	s.must(engine.Write, "sys/quotas/config", &conclavev1.QuotaConfig{MaxTokens: 3}) // the root token is one
+	s := scenario.New(t).Unseal()
+	s.Must(engine.Write, "sys/quotas/config", &conclavev1.QuotaConfig{MaxTokens: 3}) // the root token is one
 	make := func() error {
-		_, err := s.do(s.request(engine.Write, "auth/token/create", &conclavev1.CreateTokenRequest{}))
+		_, err := s.Do(s.Request(engine.Write, "auth/token/create", &conclavev1.CreateTokenRequest{}))
 		return err
 	}
 	for range 2 {
@@ -239,7 +229,7 @@ func TestTokensAreCounted(t *testing.T) {
 
 func TestBadQuotasAreRefused(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
+	s := scenario.New(t).Unseal()
 	for input, names := range map[string]string{
 		`{}`: "rate", `{"rate": -1}`: "rate", `{"rate": 1, "group_by": "role"}`: "group_by", `{"rate": 1, "path": "a//b"}`: "path", `{"rate": 1, "interval": "25h"}`: "interval",
 		// What would have limited less than it says.
@@ -251,11 +241,11 @@ func TestBadQuotasAreRefused(t *testing.T) {
 		`{"rate": 9, "path": "secret/+/app"}`:                  "path",
 		`{"rate": 9, "path": "*/app"}`:                         "path",
 	} {
-		if _, err := s.asVault("sys/quotas/rate-limit/x", input); !fault.Is(err, fault.Invalid) || !strings.Contains(err.Error(), names) {
+		if _, err := asVault(s, "sys/quotas/rate-limit/x", input); !fault.Is(err, fault.Invalid) || !strings.Contains(err.Error(), names) {
 			t.Errorf("%s: %v", input, err)
 		}
 	}
-	if _, err := s.as("", engine.Read, "sys/quotas/rate-limit/x", ""); !fault.Is(err, fault.NotFound) {
+	if _, err := s.As("", engine.Read, "sys/quotas/rate-limit/x", ""); !fault.Is(err, fault.NotFound) {
 		t.Errorf("one of them is there: %v", err)
 	}
 }
@@ -264,28 +254,28 @@ func TestBadQuotasAreRefused(t *testing.T) {
 // were refused, and those with a star at the end limited nothing.
 func TestPathsOfQuotas(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	s.must(engine.Write, "secret/data/app/db", put("app/db", "v"))
+	s := scenario.New(t).Unseal()
+	s.Must(engine.Write, "secret/data/app/db", scenario.Put("app/db", "v"))
 	n := 0
 	for path, want := range map[string]string{
 		"secret": "secret", "secret/": "secret", "/secret/data/": "secret/data", "secret/data/app/*": "secret/data/app", "secret/data/app/db": "secret/data/app/db", "*": "",
 	} {
 		n++
 		quota := fmt.Sprint("sys/quotas/rate-limit/q", n) // which has a budget of its own
-		s.op(engine.Write, quota, `{"path": "`+path+`", "rate": 2, "interval": "1h"}`)
-		if n := passes(t, 3, func() error { _, err := s.get("app/db"); return err }); n != 2 {
+		s.Op(engine.Write, quota, `{"path": "`+path+`", "rate": 2, "interval": "1h"}`)
+		if n := passes(t, 3, func() error { _, err := s.Get("app/db"); return err }); n != 2 {
 			t.Errorf("%s: %d of 3 requests have passed, not 2", path, n)
 		}
-		if got := s.op(engine.Read, quota, "").text("path"); got != want {
+		if got := s.Op(engine.Read, quota, "").Text("path"); got != want {
 			t.Errorf("%s has become %q, not %q", path, got, want)
 		}
-		s.op(engine.Delete, quota, "")
+		s.Op(engine.Delete, quota, "")
 	}
 	// The first release has stored the star.
-	if err := s.core.ReleasedQuota(&conclavev1.RateLimitQuota{Name: "old", Path: "secret/data/app/*", Rate: 2, Interval: 3600, GroupBy: "none"}); err != nil {
+	if err := s.Core.ReleasedQuota(&conclavev1.RateLimitQuota{Name: "old", Path: "secret/data/app/*", Rate: 2, Interval: 3600, GroupBy: "none"}); err != nil {
 		t.Fatal(err)
 	}
-	if n := passes(t, 3, func() error { _, err := s.get("app/db"); return err }); n != 2 {
+	if n := passes(t, 3, func() error { _, err := s.Get("app/db"); return err }); n != 2 {
 		t.Errorf("a stored quota: %d of 3 requests have passed, not 2", n)
 	}
 }
@@ -293,15 +283,15 @@ func TestPathsOfQuotas(t *testing.T) {
 // Whoever changed one of Vault's settings beside it, as its documentation does, lifted the limit.
 func TestOtherSettingsLeaveTheLimitOfTokens(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
+	s := scenario.New(t).Unseal()
 	for input, want := range map[string]string{
 		`{"enable_rate_limit_audit_logging": true}`: "5", `{}`: "5", `{"max_tokens": 7}`: "7", `{"max_tokens": 0}`: "2000000",
 	} {
-		s.op(engine.Write, "sys/quotas/config", `{"max_tokens": 5}`)
-		if _, err := s.asVault("sys/quotas/config", input); err != nil {
+		s.Op(engine.Write, "sys/quotas/config", `{"max_tokens": 5}`)
+		if _, err := asVault(s, "sys/quotas/config", input); err != nil {
 			t.Fatalf("%s: %v", input, err)
 		}
-		if got := fmt.Sprint(s.must(engine.Read, "sys/quotas/config", new(conclavev1.CallRequest)).(*conclavev1.QuotaConfig).MaxTokens); got != want {
+		if got := fmt.Sprint(s.Must(engine.Read, "sys/quotas/config", new(conclavev1.CallRequest)).(*conclavev1.QuotaConfig).MaxTokens); got != want {
 			t.Errorf("after %s max_tokens is %s, not %s", input, got, want)
 		}
 	}
@@ -310,13 +300,13 @@ func TestOtherSettingsLeaveTheLimitOfTokens(t *testing.T) {
 // TestTopTalkers runs the node's own round.
 func TestTopTalkers(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
+	s := scenario.New(t).Unseal()
 	s.Run()
 	for range 20 {
-		_, _ = s.get("app")
+		_, _ = s.Get("app")
 	}
 	testwait.Eventually(t, func() error {
-		top := s.must(engine.Read, "sys/quotas/top", &conclavev1.QuotaRequest{}).(*conclavev1.TopTalkers)
+		top := s.Must(engine.Read, "sys/quotas/top", &conclavev1.QuotaRequest{}).(*conclavev1.TopTalkers)
 		if len(top.Talkers) == 0 || top.Talkers[0].Name != "first-operator" || top.Talkers[0].Requests < 20 {
 			return fault.New(fault.Internal, "who makes all requests is not at the top: %v", top)
 		}

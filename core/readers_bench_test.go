@@ -7,6 +7,7 @@ import (
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
 )
 
@@ -15,9 +16,9 @@ import (
 // medians, since one stall of the audit log's disk adds more to a sum than all that is to be
 // measured.
 func BenchmarkReaders(b *testing.B) {
-	s := setUp(b).unseal()
-	s.must(engine.Write, "secret/data/app/db", put("app/db", string(make([]byte, 256))))
-	reveals := s.core.Reveals()
+	s := scenario.New(b).Unseal()
+	s.Must(engine.Write, "secret/data/app/db", scenario.Put("app/db", string(make([]byte, 256))))
+	reveals := s.Core.Reveals()
 	credentials := [2]*engine.Credential{*reveals, nil}
 	const turn = 50
 	var with, without, more []time.Duration
@@ -28,7 +29,7 @@ func BenchmarkReaders(b *testing.B) {
 			*reveals = credentials[i]
 			began := time.Now()
 			for range turn {
-				s.must(engine.Read, "secret/data/app/db", &conclavev1.GetRequest{Path: "app/db"})
+				s.Must(engine.Read, "secret/data/app/db", &conclavev1.GetRequest{Path: "app/db"})
 			}
 			took[i] += time.Since(began)
 		}

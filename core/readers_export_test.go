@@ -1,13 +1,6 @@
 package core
 
-import (
-	"context"
-
-	"github.com/conclave-secrets/conclave/engine"
-)
-
-// HandOverReaders does at once what a node does every few seconds.
-func (c *Core) HandOverReaders(ctx context.Context) { c.readers.HandOver(ctx) }
+import "github.com/conclave-secrets/conclave/engine"
 
 // ForgetReaders does what a crash does.
 func (c *Core) ForgetReaders() { c.readers.Domain().Keep(func(string) bool { return false }) }

@@ -14,6 +14,8 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/core/coretest"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/testwait"
@@ -60,26 +62,26 @@ func (g *signer) engine() engine.Engine {
 }
 
 // mountSigner mounts the engine at signer/, with the key k.
-func (s *stage) mountSigner() *stage {
-	s.op(engine.Write, "sys/mounts/signer", `{"type":"signer"}`)
-	s.op(engine.Write, "signer/sign/k/sha2", "")
+func mountSigner(s *scenario.Stage) *scenario.Stage {
+	s.Op(engine.Write, "sys/mounts/signer", `{"type":"signer"}`)
+	s.Op(engine.Write, "signer/sign/k/sha2", "")
 	return s
 }
 
 func TestReadOnlyWriteRunsOnceOnAFollower(t *testing.T) {
 	t.Parallel()
 	g := new(signer)
-	s := setUp(t, g.engine()).unseal().mountSigner()
-	s.tenant("team").mountSigner()
-	s.policy("signs", `path "signer/*" { capabilities = ["update"] }`)
-	s.policy("reads", `path "signer/*" { capabilities = ["read"] }`)
+	s := mountSigner(scenario.New(t, g.engine()).Unseal())
+	mountSigner(s.NewNamespace("team"))
+	s.Policy("signs", `path "signer/*" { capabilities = ["update"] }`)
+	s.Policy("reads", `path "signer/*" { capabilities = ["read"] }`)
 	token := func(policy, uses string) string {
-		return s.made("", "auth/token/create", `{"policies":["`+policy+`"],"num_uses":`+uses+`}`)
+		return made(s, "", "auth/token/create", `{"policies":["`+policy+`"],"num_uses":`+uses+`}`)
 	}
 	signs, reads, counted := token("signs", "0"), token("reads", "0"), token("signs", "2")
 	forwarded := 0
-	s.node.hung = make(chan struct{})
-	s.node.forwarded = func(context.Context, *peerv1.ForwardRequest) (*peerv1.ForwardResponse, error) {
+	s.Node.Hung = make(chan struct{})
+	s.Node.OnForward = func(context.Context, *peerv1.ForwardRequest) (*peerv1.ForwardResponse, error) {
 		forwarded++
 		return nil, fault.New(fault.Precondition, "forwarded")
 	}
@@ -90,7 +92,7 @@ func TestReadOnlyWriteRunsOnceOnAFollower(t *testing.T) {
 		denied            bool
 	}{
 		{name: "with update", token: signs, path: "signer/sign/k/sha2", runs: 1},
-		{name: "in a namespace", token: s.init.RootToken, path: "team/signer/sign/k/sha2", runs: 1},
+		{name: "in a namespace", token: s.Init.RootToken, path: "team/signer/sign/k/sha2", runs: 1},
 		{name: "issuing", token: signs, path: "signer/issue/k/sha2", runs: 1},
 		{name: "with read alone", token: reads, path: "signer/sign/k/sha2", denied: true},
 		{name: "creating a key", token: signs, path: "signer/sign/new/sha2", runs: 1, forwarded: 1},
@@ -99,11 +101,11 @@ func TestReadOnlyWriteRunsOnceOnAFollower(t *testing.T) {
 		{name: "a secret with a similar path", token: signs, path: "secret/data/sign/k/sha2", forwarded: 1},
 	} {
 		g.runs, forwarded = 0, 0
-		index, r := s.node.Index(), s.by(c.token).request(engine.Write, c.path, new(conclavev1.CallRequest))
+		index, r := s.Node.Index(), s.By(c.token).Request(engine.Write, c.path, new(conclavev1.CallRequest))
 		r.IdempotencyKey, r.Overtakes, r.WrapTTL = "key", true, c.wrap
-		_, err := s.do(r)
-		if g.runs != c.runs || forwarded != c.forwarded || s.node.Index() != index || fault.Is(err, fault.Denied) != c.denied || c.forwarded == 0 && !c.denied && err != nil {
-			t.Errorf("%s: %d runs, %d times forwarded, %d Raft entries, error %v", c.name, g.runs, forwarded, s.node.Index()-index, err)
+		_, err := s.Do(r)
+		if g.runs != c.runs || forwarded != c.forwarded || s.Node.Index() != index || fault.Is(err, fault.Denied) != c.denied || c.forwarded == 0 && !c.denied && err != nil {
+			t.Errorf("%s: %d runs, %d times forwarded, %d Raft entries, error %v", c.name, g.runs, forwarded, s.Node.Index()-index, err)
 		}
 	}
 }
@@ -111,10 +113,10 @@ func TestReadOnlyWriteRunsOnceOnAFollower(t *testing.T) {
 // In virtual time the log's own timer never syncs it.
 func TestOnlyIssuingWaitsForTheAuditDisk(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := setUp(t, new(signer).engine()).unseal().mountSigner()
+	coretest.InVirtualTime(t, func(t *testing.T) {
+		s := mountSigner(scenario.New(t, new(signer).engine()).Unseal())
 		unsynced := func(path string) uint64 {
-			s.op(engine.Write, path, "")
+			s.Op(engine.Write, path, "")
 			synctest.Wait()
 			return s.AuditLog.Head().Size - reflect.ValueOf(s.AuditLog).Elem().FieldByName("synced").FieldByName("v").Uint()
 		}
@@ -126,7 +128,7 @@ func TestOnlyIssuingWaitsForTheAuditDisk(t *testing.T) {
 		}
 		const anonymous = 300 // more than the log takes of rejected anonymous requests
 		for range anonymous {
-			s.op(engine.Write, "signer/enroll/k/sha3", "")
+			s.Op(engine.Write, "signer/enroll/k/sha3", "")
 		}
 		found := 0
 		if err := s.AuditLog.Recent(1<<20, func(r *audit.Record) {
@@ -141,18 +143,18 @@ func TestOnlyIssuingWaitsForTheAuditDisk(t *testing.T) {
 
 func TestIssuingIsNeverStale(t *testing.T) {
 	t.Parallel()
-	s := setUp(t, new(signer).engine()).unseal().mountSigner()
-	s.policy("stale", `path "signer/*" { capabilities = ["update", "stale"] }`)
-	s.policy("fresh", `path "signer/*" { capabilities = ["update"] }`)
-	stale, fresh := s.made("", "auth/token/create", `{"policies":["stale"]}`), s.made("", "auth/token/create", `{"policies":["fresh"]}`)
-	s.lag().cut = true
+	s := mountSigner(scenario.New(t, new(signer).engine()).Unseal())
+	s.Policy("stale", `path "signer/*" { capabilities = ["update", "stale"] }`)
+	s.Policy("fresh", `path "signer/*" { capabilities = ["update"] }`)
+	stale, fresh := made(s, "", "auth/token/create", `{"policies":["stale"]}`), made(s, "", "auth/token/create", `{"policies":["fresh"]}`)
+	lag(s).cut = true
 	for _, c := range []struct {
 		token, path string
 		served      bool
 	}{{stale, "signer/sign/k/sha2", true}, {fresh, "signer/sign/k/sha2", false}, {stale, "signer/issue/k/sha2", false}} {
-		r := s.staleRequest(c.token, time.Minute, c.path)
+		r := staleRequest(s, c.token, time.Minute, c.path)
 		r.Ops[0].Verb = engine.Write
-		if _, err := s.do(r); c.served != (err == nil && r.Age > 0) || !c.served && !fault.Is(err, fault.Unavailable) {
+		if _, err := s.Do(r); c.served != (err == nil && r.Age > 0) || !c.served && !fault.Is(err, fault.Unavailable) {
 			t.Errorf("%s: age %v, error %v", c.path, r.Age, err)
 		}
 	}
@@ -160,19 +162,19 @@ func TestIssuingIsNeverStale(t *testing.T) {
 
 func TestParsedRecordsAreDropped(t *testing.T) {
 	t.Parallel()
-	for name, drop := range map[string]func(root, team *stage){
-		"deleted key":      func(_, team *stage) { team.op(engine.Delete, "signer/keys/k", "") },
-		"sealed namespace": func(root, _ *stage) { root.shares("team"); root.seal("team") },
-		"sealed node":      func(root, _ *stage) { root.must(engine.Write, "sys/seal", new(conclavev1.SealRequest)) },
+	for name, drop := range map[string]func(root, team *scenario.Stage){
+		"deleted key":      func(_, team *scenario.Stage) { team.Op(engine.Delete, "signer/keys/k", "") },
+		"sealed namespace": func(root, _ *scenario.Stage) { root.NamespaceShares("team"); root.SealNamespace("team") },
+		"sealed node":      func(root, _ *scenario.Stage) { root.Must(engine.Write, "sys/seal", new(conclavev1.SealRequest)) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			g := new(signer)
-			s := setUp(t, g.engine()).unseal()
+			s := scenario.New(t, g.engine()).Unseal()
 			s.Run()
-			team := s.tenant("team").mountSigner()
+			team := mountSigner(s.NewNamespace("team"))
 			for range 3 {
-				team.op(engine.Write, "signer/sign/k/sha2", "")
+				team.Op(engine.Write, "signer/sign/k/sha2", "")
 			}
 			if runtime.GC(); g.parses != 1 || g.key.Value() == nil {
 				t.Fatalf("the key was parsed %d times, or is not cached", g.parses)
@@ -192,13 +194,13 @@ func TestParsedRecordsAreDropped(t *testing.T) {
 func TestParsedRecordsAreGuarded(t *testing.T) {
 	t.Parallel()
 	g := new(signer)
-	s := setUp(t, g.engine()).unseal().mountSigner()
-	s.op(engine.Write, "signer/sign/k/sha2", "")
+	s := mountSigner(scenario.New(t, g.engine()).Unseal())
+	s.Op(engine.Write, "signer/sign/k/sha2", "")
 	g.runs = 0
-	s.node.before = func() { s.op(engine.Delete, "signer/keys/k", "") }
-	r := s.request(engine.Write, "signer/sign/k/sha2", new(conclavev1.Nothing))
+	s.Node.BeforeCommit = func() { s.Op(engine.Delete, "signer/keys/k", "") }
+	r := s.Request(engine.Write, "signer/sign/k/sha2", new(conclavev1.Nothing))
 	r.WrapTTL = time.Minute // so that it commits
-	if _, err := s.do(r); err != nil || g.runs != 2 {
+	if _, err := s.Do(r); err != nil || g.runs != 2 {
 		t.Errorf("%d runs, want a second one after the key was deleted (error: %v)", g.runs, err)
 	}
 }

@@ -6,24 +6,25 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 func TestConcurrentWritersOfOneSecret(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
+	s := scenario.New(t).Unseal()
 	const writers = 32
 	var wg sync.WaitGroup
 	for range writers {
 		wg.Go(func() {
-			if _, err := s.do(s.request(engine.Write, "secret/data/app", put("app", "v"))); err != nil {
+			if _, err := s.Do(s.Request(engine.Write, "secret/data/app", scenario.Put("app", "v"))); err != nil {
 				t.Error(err)
 			}
 		})
 	}
 	wg.Wait()
-	out := s.must(engine.Read, "secret/data/app", &conclavev1.GetRequest{Path: "app"}).(*conclavev1.GetResponse)
+	out := s.Must(engine.Read, "secret/data/app", &conclavev1.GetRequest{Path: "app"}).(*conclavev1.GetResponse)
 	if out.Version.Version != writers {
 		t.Fatalf("%d writes made %d versions", writers, out.Version.Version)
 	}
@@ -44,23 +45,23 @@ func TestPaths(t *testing.T) {
 
 func TestPanicIsOneFailedRequest(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
+	s := scenario.New(t).Unseal()
 	// A message without its value is what no edge would send.
-	r := s.request(engine.Write, "secret/data/app", (*conclavev1.PutRequest)(nil))
-	if _, err := s.do(r); err == nil {
+	r := s.Request(engine.Write, "secret/data/app", (*conclavev1.PutRequest)(nil))
+	if _, err := s.Do(r); err == nil {
 		t.Fatal("a nil message is accepted")
 	}
-	s.must(engine.Write, "secret/data/app", put("app", "v"))
+	s.Must(engine.Write, "secret/data/app", scenario.Put("app", "v"))
 }
 
 // A watch that cannot be resumed is refused, not begun and then ended.
 func TestWatchFromAnotherEpoch(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
+	s := scenario.New(t).Unseal()
 	w := &core.Watch{
-		Request: s.request(engine.Read, "secret/metadata/app", &conclavev1.WatchRequest{Path: "app"}), After: &engine.Revision{Epoch: 7},
+		Request: s.Request(engine.Read, "secret/metadata/app", &conclavev1.WatchRequest{Path: "app"}), After: &engine.Revision{Epoch: 7},
 	}
-	err := s.core.Watch(t.Context(), w, func(c *core.Change) error {
+	err := s.Core.Watch(t.Context(), w, func(c *core.Change) error {
 		t.Errorf("the watch has begun with %+v", c)
 		return nil
 	})

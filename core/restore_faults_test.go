@@ -12,28 +12,19 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/operate/snapshot"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
-// mustRestore runs a restore that has to succeed.
-func (s *stage) mustRestore(r *snapshot.Request, file []byte) *conclavev1.RestoreSnapshotResponse {
-	s.Helper()
-	out, err := s.restoring(r, file)
-	if err != nil {
-		s.Fatal(fault.Detail(err))
-	}
-	return out
-}
-
 // wantVersions checks all versions of a secret in the mount secret/. An empty string stands for a
 // version that cannot be read.
-func (s *stage) wantVersions(path string, want ...string) {
+func wantVersions(s *scenario.Stage, path string, want ...string) {
 	s.Helper()
 	var got []string
 	for n := range uint32(len(want) + 1) {
-		out, _ := s.do(s.request(engine.Read, "secret/data/"+path, &conclavev1.GetRequest{Path: path, Version: n + 1}))
+		out, _ := s.Do(s.Request(engine.Read, "secret/data/"+path, &conclavev1.GetRequest{Path: path, Version: n + 1}))
 		version, _ := out.(*conclavev1.GetResponse)
 		got = append(got, string(version.GetValue().GetBinary()))
 	}
@@ -43,22 +34,22 @@ func (s *stage) wantVersions(path string, want ...string) {
 }
 
 // holderOf returns the stage of a caller whose token has one policy.
-func (s *stage) holderOf(name, rules string) *stage {
+func holderOf(s *scenario.Stage, name, rules string) *scenario.Stage {
 	s.Helper()
-	s.policy(name, rules)
-	return s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{name}}).Token)
+	s.Policy(name, rules)
+	return s.By(s.Token(&conclavev1.CreateTokenRequest{Policies: []string{name}}).Token)
 }
 
 // unsealWith enters two key shares of a namespace, and waits until it serves.
-func (s *stage) unsealWith(name string, shares []string) {
+func unsealWith(s *scenario.Stage, name string, shares []string) {
 	s.Helper()
 	for _, share := range shares[:2] {
-		if _, err := s.share(name, share); err != nil {
+		if _, err := s.UnsealNamespace(name, share); err != nil {
 			s.Fatalf("the key holders cannot unseal %s: %v", name, fault.Detail(err))
 		}
 	}
-	for v, err := s.core.Host().View(); err == nil && !v.Complete(); v, err = s.core.Host().View() {
-		s.node.fsm.Continue()
+	for v, err := s.Services.Host.View(); err == nil && !v.Complete(); v, err = s.Services.Host.View() {
+		s.Node.FSM.Continue()
 	}
 }
 
@@ -66,13 +57,13 @@ func (s *stage) unsealWith(name string, shares []string) {
 // authenticated by the keyring that it brought.
 func TestSnapshotOfANamesakeIsRejected(t *testing.T) {
 	t.Parallel()
-	namesake := setUpCluster(t, "samecluster").unseal()
-	namesake.op(engine.Write, "sys/mounts/planted", `{"type": "kv-v1"}`)
-	namesake.op(engine.Write, "planted/x", `{"a": "b"}`)
-	s := setUpCluster(t, "samecluster").unseal()
-	s.must(engine.Write, "secret/data/app/db", put("app/db", "genuine"))
-	before := s.node.Index()
-	if out, err := s.restore(namesake.archive(), false, namesake.init.Shares...); !fault.Is(err, fault.Precondition) || s.node.Index() != before {
+	namesake := scenario.NewWithID(t, "samecluster").Unseal()
+	namesake.Op(engine.Write, "sys/mounts/planted", `{"type": "kv-v1"}`)
+	namesake.Op(engine.Write, "planted/x", `{"a": "b"}`)
+	s := scenario.NewWithID(t, "samecluster").Unseal()
+	s.Must(engine.Write, "secret/data/app/db", scenario.Put("app/db", "genuine"))
+	before := s.Node.Index()
+	if out, err := s.Restore(namesake.Snapshot(), false, namesake.Init.Shares...); !fault.Is(err, fault.Precondition) || s.Node.Index() != before {
 		t.Errorf("the cluster accepted a snapshot that its keyring does not authenticate: %v, %v", out, err)
 	}
 }
@@ -80,34 +71,34 @@ func TestSnapshotOfANamesakeIsRejected(t *testing.T) {
 // A restore replaced the record of a changed secret, and with it all newer versions.
 func TestRestoreDestroysNothing(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	s.must(engine.Write, "secret/data/leaked", put("leaked", "leaked"))
-	s.must(engine.Write, "secret/data/changed", put("changed", "old"))
-	file := s.archive()
-	s.must(engine.Write, "secret/data/leaked", put("leaked", "new"))
-	s.op(engine.Write, "secret/destroy/leaked", `{"versions": [1]}`)
-	s.must(engine.Write, "secret/data/changed", put("changed", "new"))
+	s := scenario.New(t).Unseal()
+	s.Must(engine.Write, "secret/data/leaked", scenario.Put("leaked", "leaked"))
+	s.Must(engine.Write, "secret/data/changed", scenario.Put("changed", "old"))
+	file := s.Snapshot()
+	s.Must(engine.Write, "secret/data/leaked", scenario.Put("leaked", "new"))
+	s.Op(engine.Write, "secret/destroy/leaked", `{"versions": [1]}`)
+	s.Must(engine.Write, "secret/data/changed", scenario.Put("changed", "new"))
 
-	s.mustRestore(new(snapshot.Request), file)
-	s.wantVersions("leaked", "", "new")
-	s.wantVersions("changed", "old", "new", "old")
-	s.mustRestore(&snapshot.Request{IncludeDestroyed: true}, file)
-	s.wantVersions("leaked", "", "new", "leaked")
-	s.wantVersions("changed", "old", "new", "old")
+	s.MustRestore(new(snapshot.Request), file)
+	wantVersions(s, "leaked", "", "new")
+	wantVersions(s, "changed", "old", "new", "old")
+	s.MustRestore(&snapshot.Request{IncludeDestroyed: true}, file)
+	wantVersions(s, "leaked", "", "new", "leaked")
+	wantVersions(s, "changed", "old", "new", "old")
 }
 
 // Verifying needed the permission to restore, which let the caller write any secret without an
 // audit record of its path.
 func TestRestoreOfOneSecretNeedsThePermissionToWriteIt(t *testing.T) {
 	t.Parallel()
-	other := setUpCluster(t, "othercluster").unseal()
-	s := setUp(t).unseal()
-	for at, value := range map[*stage]string{other: "foreign", s: "genuine"} {
-		at.op(engine.Write, "sys/mounts/plain", `{"type": "kv-v1"}`)
-		at.op(engine.Write, "plain/db", `{"password": "`+value+`"}`)
+	other := scenario.NewWithID(t, "othercluster").Unseal()
+	s := scenario.New(t).Unseal()
+	for at, value := range map[*scenario.Stage]string{other: "foreign", s: "genuine"} {
+		at.Op(engine.Write, "sys/mounts/plain", `{"type": "kv-v1"}`)
+		at.Op(engine.Write, "plain/db", `{"password": "`+value+`"}`)
 	}
-	other.must(engine.Write, "secret/data/pay/key", put("pay/key", "foreign"))
-	file := other.archive()
+	other.Must(engine.Write, "secret/data/pay/key", scenario.Put("pay/key", "foreign"))
+	file := other.Snapshot()
 	const mayRestore = `path "sys/snapshot/restore" { capabilities = ["update", "sudo"] }` + "\n"
 	for _, test := range []struct {
 		secret, path, rules string
@@ -119,10 +110,10 @@ func TestRestoreOfOneSecretNeedsThePermissionToWriteIt(t *testing.T) {
 		{"plain/db", "plain/db", `path "plain/db" { capabilities = ["create"] }`, false},
 		{"plain/db", "plain/db", `path "plain/db" { capabilities = ["update"] }`, true},
 	} {
-		caller := s.holderOf("caller", mayRestore+test.rules)
-		before := s.node.Index()
-		_, err := caller.restoring(&snapshot.Request{Secret: test.secret, Shares: other.init.Shares}, file)
-		if changed := s.node.Index() != before; changed != test.allowed || (err == nil) != test.allowed || err != nil && !fault.Is(err, fault.Denied) {
+		caller := holderOf(s, "caller", mayRestore+test.rules)
+		before := s.Node.Index()
+		_, err := caller.RestoreWith(&snapshot.Request{Secret: test.secret, Shares: other.Init.Shares}, file)
+		if changed := s.Node.Index() != before; changed != test.allowed || (err == nil) != test.allowed || err != nil && !fault.Is(err, fault.Denied) {
 			t.Errorf("%s with %q: changed %v, %v", test.secret, test.rules, changed, err)
 		}
 		var last audit.Record
@@ -143,49 +134,49 @@ func TestRestoreOfOneSecretNeedsThePermissionToWriteIt(t *testing.T) {
 // A restore into a new cluster dropped sealed namespaces and the key shares of unsealed ones.
 func TestRestoreKeepsNamespacesWithKeyShares(t *testing.T) {
 	t.Parallel()
-	old := setUpCluster(t, "oldcluster").unseal()
-	old.tenant("sealed")
-	old.tenant("open")
-	sealed, open := old.shares("sealed"), old.shares("open")
-	old.seal("sealed")
-	s := setUp(t).unseal()
-	if out := s.mustRestore(&snapshot.Request{Shares: old.init.Shares}, old.archive()); len(out.Left) > 0 {
+	old := scenario.NewWithID(t, "oldcluster").Unseal()
+	old.NewNamespace("sealed")
+	old.NewNamespace("open")
+	sealed, open := old.NamespaceShares("sealed"), old.NamespaceShares("open")
+	old.SealNamespace("sealed")
+	s := scenario.New(t).Unseal()
+	if out := s.MustRestore(&snapshot.Request{Shares: old.Init.Shares}, old.Snapshot()); len(out.Left) > 0 {
 		t.Errorf("the restore leaves out %q", out.Left)
 	}
-	s.op(engine.Write, "sys/hold/confirm", "")
+	s.Op(engine.Write, "sys/hold/confirm", "")
 
-	s.unsealWith("sealed", sealed)
-	s.in("sealed").holds("of sealed")
+	unsealWith(s, "sealed", sealed)
+	holds(s.In("sealed"), "of sealed")
 	for name, shares := range map[string][]string{"sealed": sealed, "open": open} {
-		s.seal(name)
-		s.unsealWith(name, shares)
-		s.in(name).holds("of " + name)
+		s.SealNamespace(name)
+		unsealWith(s, name, shares)
+		holds(s.In(name), "of "+name)
 	}
 }
 
 // A restore into a new cluster dropped these settings silently.
 func TestRestoreKeepsClusterSettings(t *testing.T) {
 	t.Parallel()
-	old := setUpCluster(t, "oldcluster").unseal()
+	old := scenario.NewWithID(t, "oldcluster").Unseal()
 	settings := map[string][2]string{
 		"sys/rotate/config":      {`{"interval": "720h"}`, "2.592e+06"},
 		"sys/config/cors":        {`{"allowed_origins": ["https://example.com"]}`, "example.com"},
 		"sys/snapshots/schedule": {`{"interval_seconds": 3600, "keep": 7, "directory": "/mnt/backup"}`, "/mnt/backup"},
 	}
 	for path, setting := range settings {
-		old.op(engine.Write, path, setting[0])
+		old.Op(engine.Write, path, setting[0])
 	}
-	s := setUp(t).unseal()
-	s.mustRestore(&snapshot.Request{Shares: old.init.Shares}, old.archive())
-	if got := s.op(engine.Read, "sys/snapshots/schedule", ""); got["paused"] != true || got["due"] == true {
+	s := scenario.New(t).Unseal()
+	s.MustRestore(&snapshot.Request{Shares: old.Init.Shares}, old.Snapshot())
+	if got := s.Op(engine.Read, "sys/snapshots/schedule", ""); got["paused"] != true || got["due"] == true {
 		t.Errorf("before the confirmation the schedule is %v", got)
 	}
-	s.op(engine.Write, "sys/hold/confirm", "")
-	if got := s.op(engine.Read, "sys/snapshots/schedule", ""); got["paused"] == true || got["due"] != true {
+	s.Op(engine.Write, "sys/hold/confirm", "")
+	if got := s.Op(engine.Read, "sys/snapshots/schedule", ""); got["paused"] == true || got["due"] != true {
 		t.Errorf("after the confirmation the schedule is %v", got)
 	}
 	for path, setting := range settings {
-		if got, err := s.as("", engine.Read, path, ""); err != nil || !strings.Contains(fmt.Sprint(got), setting[1]) {
+		if got, err := s.As("", engine.Read, path, ""); err != nil || !strings.Contains(fmt.Sprint(got), setting[1]) {
 			t.Errorf("%s is %v, %v", path, got, err)
 		}
 	}
@@ -202,13 +193,13 @@ func (f atEnd) Read([]byte) (int, error) {
 // Each request held the whole snapshot in the memory of the leader. The test measures the heap of
 // the process, so it is not parallel.
 func TestSnapshotIsNotHeldInMemory(t *testing.T) {
-	s := setUp(t).unseal()
+	s := scenario.New(t).Unseal()
 	value := make([]byte, 512<<10)
 	_, _ = rand.Read(value)
 	for i := range 32 {
-		s.must(engine.Write, fmt.Sprint("secret/data/k", i), put(fmt.Sprint("k", i), string(value)))
+		s.Must(engine.Write, fmt.Sprint("secret/data/k", i), scenario.Put(fmt.Sprint("k", i), string(value)))
 	}
-	file := s.archive()
+	file := s.Snapshot()
 	heap := func() int {
 		var m runtime.MemStats
 		runtime.GC()
@@ -218,7 +209,7 @@ func TestSnapshotIsNotHeldInMemory(t *testing.T) {
 	for name, r := range map[string]*snapshot.Request{"verify": {Verify: true}, "one secret": {Secret: "secret/k7"}} {
 		before, most := heap(), 0
 		r.Archive = io.MultiReader(bytes.NewReader(file), atEnd(func() { most = max(most, heap()) }))
-		if _, err := s.core.RestoreSnapshot(t.Context(), s.request(engine.Write, snapshot.RestorePath, new(conclavev1.Nothing)), r); err != nil {
+		if _, err := s.Core.RestoreSnapshot(t.Context(), s.Request(engine.Write, snapshot.RestorePath, new(conclavev1.Nothing)), r); err != nil {
 			t.Fatal(fault.Detail(err))
 		}
 		if most == 0 || most-before > len(file)/4 {

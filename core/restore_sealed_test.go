@@ -5,68 +5,69 @@ import (
 	"testing"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/operate/snapshot"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
-// successor restores a snapshot of the cluster into a new one, and confirms it.
-func (s *stage) successor(id string, changes ...*conclavev1.SnapshotChange) *stage {
+// successorOf restores a snapshot of the cluster into a new one, and confirms it.
+func successorOf(s *scenario.Stage, id string, changes ...*conclavev1.SnapshotChange) *scenario.Stage {
 	s.Helper()
-	next := setUpCluster(s.TB, id).unseal()
-	if out := next.mustRestore(&snapshot.Request{Shares: s.init.Shares, Changes: changes}, s.archive()); len(out.Left) > 0 {
+	next := scenario.NewWithID(s.TB, id).Unseal()
+	if out := next.MustRestore(&snapshot.Request{Shares: s.Init.Shares, Changes: changes}, s.Snapshot()); len(out.Left) > 0 {
 		s.Errorf("the restore leaves out %q", out.Left)
 	}
-	next.op(engine.Write, "sys/hold/confirm", "")
-	next.clearLost()
+	next.Op(engine.Write, "sys/hold/confirm", "")
+	clearLost(next)
 	return next
 }
 
 // clearLost removes the records that the leader takes for those of deleted namespaces.
-func (s *stage) clearLost() {
-	s.commitDirectly(func(tx *state.Tx) error { tx.Drop(tx.View.Lost(state.Piece)); return nil })
+func clearLost(s *scenario.Stage) {
+	s.CommitDirectly(func(tx *state.Tx) error { tx.Drop(tx.View.Lost(state.Piece)); return nil })
 }
 
 // Sealed namespaces lie in each other, and each is unsealed in another successor of the cluster.
 func TestSealedNamespacesSurviveSeveralRestores(t *testing.T) {
 	t.Parallel()
-	first := setUpCluster(t, "first").unseal()
-	team := first.tenant("team")
-	team.tenant("open")
-	team.tenant("api").tenant("inner")
-	team.policy("reader", `path "secret/*" { capabilities = ["read"] }`)
-	team.token(&conclavev1.CreateTokenRequest{Policies: []string{"reader"}})
-	opensTeam, opensAPI := first.shares("team"), team.shares("api")
-	team.seal("api")
-	first.seal("team")
+	first := scenario.NewWithID(t, "first").Unseal()
+	team := first.NewNamespace("team")
+	team.NewNamespace("open")
+	team.NewNamespace("api").NewNamespace("inner")
+	team.Policy("reader", `path "secret/*" { capabilities = ["read"] }`)
+	team.Token(&conclavev1.CreateTokenRequest{Policies: []string{"reader"}})
+	opensTeam, opensAPI := first.NamespaceShares("team"), team.NamespaceShares("api")
+	team.SealNamespace("api")
+	first.SealNamespace("team")
 
-	third := first.successor("second").successor("third")
-	third.in("team").refuses(fault.Sealed)
-	third.unsealWith("team", opensTeam)
-	third.clearLost()
-	third.in("team").holds("of team")
-	third.in("team/open").holds("of team/open")
-	third.in("team/api").refuses(fault.Sealed)
-	third.in("team").op(engine.Read, "sys/policies/acl/reader", "")
-	if v, _ := third.core.Host().View(); v != nil {
+	third := successorOf(successorOf(first, "second"), "third")
+	refuses(third.In("team"), fault.Sealed)
+	unsealWith(third, "team", opensTeam)
+	clearLost(third)
+	holds(third.In("team"), "of team")
+	holds(third.In("team/open"), "of team/open")
+	refuses(third.In("team/api"), fault.Sealed)
+	third.In("team").Op(engine.Read, "sys/policies/acl/reader", "")
+	if v, _ := third.Services.Host.View(); v != nil {
 		for in := range v.Namespaces() {
 			if in.Namespace() != "" && in.Count("core/tokens/") > 0 {
 				t.Error("a token of the sealed namespace was restored")
 			}
 		}
 	}
-	third.seal("team")
+	third.SealNamespace("team")
 
-	last := third.successor("last")
-	last.unsealWith("team", opensTeam)
-	last.clearLost()
-	last.in("team").unsealWith("api", opensAPI)
-	last.clearLost()
+	last := successorOf(third, "last")
+	unsealWith(last, "team", opensTeam)
+	clearLost(last)
+	unsealWith(last.In("team"), "api", opensAPI)
+	clearLost(last)
 	for _, path := range []string{"team", "team/open", "team/api", "team/api/inner"} {
-		last.in(path).holds("of " + path)
+		holds(last.In(path), "of "+path)
 	}
-	for _, r := range last.node.fsm.State().Scan("") {
+	for _, r := range last.Node.FSM.State().Scan("") {
 		if _, parked := state.Unpark(r.Value); parked {
 			t.Fatal("parked records remain after the last unseal")
 		}
@@ -75,75 +76,75 @@ func TestSealedNamespacesSurviveSeveralRestores(t *testing.T) {
 
 func TestInterruptedUnsealOfARestoredNamespace(t *testing.T) {
 	t.Parallel()
-	old := setUpCluster(t, "oldcluster").unseal()
-	old.tenant("team")
-	shares := old.shares("team")
-	old.seal("team")
-	s := old.successor("second")
-	_, _ = s.share("team", shares[0])
-	s.breakOff(1) // after the records, before the key
-	if _, err := s.share("team", shares[1]); err == nil {
+	old := scenario.NewWithID(t, "oldcluster").Unseal()
+	old.NewNamespace("team")
+	shares := old.NamespaceShares("team")
+	old.SealNamespace("team")
+	s := successorOf(old, "second")
+	_, _ = s.UnsealNamespace("team", shares[0])
+	breakOff(s, 1) // after the records, before the key
+	if _, err := s.UnsealNamespace("team", shares[1]); err == nil {
 		t.Fatal("the unseal was not interrupted")
 	}
-	s.node.down = nil
-	s.clearLost()
-	s.in("team").refuses(fault.Sealed)
-	for _, at := range []*stage{s.successor("third"), s} {
-		at.unsealWith("team", shares)
-		at.in("team").holds("of team")
+	s.Node.CommitErr = nil
+	clearLost(s)
+	refuses(s.In("team"), fault.Sealed)
+	for _, at := range []*scenario.Stage{successorOf(s, "third"), s} {
+		unsealWith(at, "team", shares)
+		holds(at.In("team"), "of team")
 	}
 }
 
 func TestRestoredKeySharesCanBeReplaced(t *testing.T) {
 	t.Parallel()
-	old := setUpCluster(t, "oldcluster").unseal()
-	old.tenant("team")
-	shares := old.shares("team")
-	s := old.successor("second")
-	team := s.in("team")
-	id := team.rekey(&conclavev1.StartRekeyRequest{SecretShares: 2, SecretThreshold: 2, RequireVerification: true})
-	_, _ = team.agree([]byte(shares[0]), id)
-	made, err := team.agree([]byte(shares[1]), id)
+	old := scenario.NewWithID(t, "oldcluster").Unseal()
+	old.NewNamespace("team")
+	shares := old.NamespaceShares("team")
+	s := successorOf(old, "second")
+	team := s.In("team")
+	id := team.StartRekey(&conclavev1.StartRekeyRequest{SecretShares: 2, SecretThreshold: 2, RequireVerification: true})
+	_, _ = team.AgreeToRekey([]byte(shares[0]), id)
+	made, err := team.AgreeToRekey([]byte(shares[1]), id)
 	if err != nil {
 		t.Fatal(fault.Detail(err))
 	}
 	for _, share := range made.Keys {
-		if _, err := team.holder("sys/rekey/verify", []byte(share), made.VerificationNonce); err != nil {
+		if _, err := team.SubmitShare("sys/rekey/verify", []byte(share), made.VerificationNonce); err != nil {
 			t.Fatal(fault.Detail(err))
 		}
 	}
-	s.seal("team")
-	s.unsealWith("team", made.Keys)
-	team.holds("of team")
+	s.SealNamespace("team")
+	unsealWith(s, "team", made.Keys)
+	holds(team, "of team")
 }
 
 func TestSealedNamespaceThatChangedLaterIsLocked(t *testing.T) {
 	t.Parallel()
-	old := setUpCluster(t, "oldcluster").unseal()
-	old.tenant("team")
-	shares := old.shares("team")
-	old.seal("team")
-	s := old.successor("second", &conclavev1.SnapshotChange{Namespace: "team", Verb: "delete", Path: "auth/userpass/users/eve"})
-	s.unsealWith("team", shares)
-	if _, err := s.in("team").get("k"); err == nil || !strings.Contains(err.Error(), "locked") {
+	old := scenario.NewWithID(t, "oldcluster").Unseal()
+	old.NewNamespace("team")
+	shares := old.NamespaceShares("team")
+	old.SealNamespace("team")
+	s := successorOf(old, "second", &conclavev1.SnapshotChange{Namespace: "team", Verb: "delete", Path: "auth/userpass/users/eve"})
+	unsealWith(s, "team", shares)
+	if _, err := s.In("team").Get("k"); err == nil || !strings.Contains(err.Error(), "locked") {
 		t.Errorf("the namespace serves with permissions that were revoked: %v", err)
 	}
 }
 
 func TestOwnRestoreOfANamespaceThatWasSealed(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	team := s.tenant("team")
-	shares := s.shares("team")
-	s.seal("team")
-	file := s.archive()
-	if _, err := s.restoring(&snapshot.Request{OnlyNamespace: "team"}, file); !fault.Is(err, fault.Precondition) {
+	s := scenario.New(t).Unseal()
+	team := s.NewNamespace("team")
+	shares := s.NamespaceShares("team")
+	s.SealNamespace("team")
+	file := s.Snapshot()
+	if _, err := s.RestoreWith(&snapshot.Request{OnlyNamespace: "team"}, file); !fault.Is(err, fault.Precondition) {
 		t.Errorf("without its key holders: %v", err)
 	}
-	s.unsealWith("team", shares)
+	unsealWith(s, "team", shares)
 	for _, r := range []*snapshot.Request{{OnlyNamespace: "team"}, {Namespace: "team", Secret: "secret/k"}} {
-		team.op(engine.Delete, "secret/metadata/k", "")
-		s.mustRestore(r, file)
-		team.holds("of team")
+		team.Op(engine.Delete, "secret/metadata/k", "")
+		s.MustRestore(r, file)
+		holds(team, "of team")
 	}
 }

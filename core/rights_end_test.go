@@ -9,18 +9,19 @@ import (
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 // away makes changes that this node learns of by a snapshot.
-func (s *stage) away(change func()) {
-	own, leader := s.node.fsm, fsm.New(fsm.Options{})
+func away(s *scenario.Stage, change func()) {
+	own, leader := s.Node.FSM, fsm.New(fsm.Options{})
 	copyState(s, own, leader)
-	s.node.FSM = leader
+	s.Node.FSM = leader
 	change()
-	s.node.FSM = own
+	s.Node.FSM = own
 	copyState(s, leader, own)
 }
 
@@ -31,15 +32,15 @@ func TestRightsEndByASnapshot(t *testing.T) {
 	for what, path := range map[string]string{"policy": "sys/policies/acl/dev", "group": "identity/group/name/developers"} {
 		t.Run(what, func(t *testing.T) {
 			s := people(t)
-			token, id := s.login("staff", `{"name": "alice"}`)
-			s.op(engine.Write, "identity/group", fmt.Sprintf(`{"name": "developers", "policies": "dev", "member_entity_ids": %q}`, id))
-			s.policy("last", `path "x" { capabilities = ["read"] }`)
-			s.op(engine.Write, "identity/group", `{"name": "last"}`)
-			if !s.reads(token, "dev/x") {
+			token, id := s.Login("staff", `{"name": "alice"}`)
+			s.Op(engine.Write, "identity/group", fmt.Sprintf(`{"name": "developers", "policies": "dev", "member_entity_ids": %q}`, id))
+			s.Policy("last", `path "x" { capabilities = ["read"] }`)
+			s.Op(engine.Write, "identity/group", `{"name": "last"}`)
+			if !s.CanRead(token, "dev/x") {
 				t.Fatal("a member of the group does not read")
 			}
-			s.away(func() { s.op(engine.Delete, path, "") })
-			if s.reads(token, "dev/x") {
+			away(s, func() { s.Op(engine.Delete, path, "") })
+			if s.CanRead(token, "dev/x") {
 				t.Errorf("a deleted %s still lets its holder read", what)
 			}
 		})
@@ -75,44 +76,44 @@ func TestEndOfRightOvertakesWrite(t *testing.T) {
 	} {
 		t.Run(tt.what, func(t *testing.T) {
 			s := people(t)
-			s.policy("app", writes)
-			s.policy("never", `path "secret/data/app" { capabilities = ["deny"] }`)
-			s.policy("maker", `path "auth/token/create" { capabilities = ["update"] }`)
-			s.op(engine.Write, "auth/token/roles/app", `{"allowed_policies": "app,missing,maker"}`)
+			s.Policy("app", writes)
+			s.Policy("never", `path "secret/data/app" { capabilities = ["deny"] }`)
+			s.Policy("maker", `path "auth/token/create" { capabilities = ["update"] }`)
+			s.Op(engine.Write, "auth/token/roles/app", `{"allowed_policies": "app,missing,maker"}`)
 			by, entity := s, ""
 			switch tt.caller {
 			case "certificate":
-				issued := s.must(engine.Write, "sys/certificates", &conclavev1.IssueCertificateRequest{
-					Name: "app", Role: conclavev1.Role_ROLE_OPERATOR, CertificateRequest: request(t), Policies: []string{"app"},
+				issued := s.Must(engine.Write, "sys/certificates", &conclavev1.IssueCertificateRequest{
+					Name: "app", Role: conclavev1.Role_ROLE_OPERATOR, CertificateRequest: scenario.CSR(t), Policies: []string{"app"},
 				}).(*conclavev1.IssueCertificateResponse)
 				holder := *s
-				holder.Operator = parse(t, issued.Certificate)
+				holder.Operator = scenario.ParseCertificate(t, issued.Certificate)
 				by = &holder
 			case "person", "person above":
 				var token string
-				token, entity = s.login("staff", `{"name": "alice"}`)
-				s.op(engine.Write, "identity/group/name/crew", fmt.Sprintf(`{"policies": "app", "member_entity_ids": %q}`, entity))
-				by = s.by(token)
+				token, entity = s.Login("staff", `{"name": "alice"}`)
+				s.Op(engine.Write, "identity/group/name/crew", fmt.Sprintf(`{"policies": "app", "member_entity_ids": %q}`, entity))
+				by = s.By(token)
 				if tt.caller == "person above" {
-					s.tenant("team")
-					s.policy("app", strings.ReplaceAll(writes, "secret", "team/secret"))
-					by = by.in("team")
+					s.NewNamespace("team")
+					s.Policy("app", strings.ReplaceAll(writes, "secret", "team/secret"))
+					by = by.In("team")
 				}
 			default:
 				in := &conclavev1.CreateTokenRequest{Policies: []string{"app", "missing", "maker"}}
 				if tt.caller == "batch" {
 					in.Type = "batch"
 				}
-				by = s.by(s.must(engine.Write, "auth/token/create/app", in).(*conclavev1.LoginResponse).Token)
+				by = s.By(s.Must(engine.Write, "auth/token/create/app", in).(*conclavev1.LoginResponse).Token)
 				if tt.caller == "child" {
-					by = s.by(by.token(new(conclavev1.CreateTokenRequest)).Token)
+					by = s.By(by.Token(new(conclavev1.CreateTokenRequest)).Token)
 				}
 			}
-			by.must(engine.Write, "secret/data/app", put("app", "early"))
-			s.node.before = func() {
-				s.op(engine.Verb(tt.verb), strings.ReplaceAll(tt.path, "ENTITY", entity), strings.ReplaceAll(tt.input, "ENTITY", entity))
+			by.Must(engine.Write, "secret/data/app", scenario.Put("app", "early"))
+			s.Node.BeforeCommit = func() {
+				s.Op(engine.Verb(tt.verb), strings.ReplaceAll(tt.path, "ENTITY", entity), strings.ReplaceAll(tt.input, "ENTITY", entity))
 			}
-			if _, err := by.do(by.request(engine.Write, "secret/data/app", put("app", "late"))); err == nil {
+			if _, err := by.Do(by.Request(engine.Write, "secret/data/app", scenario.Put("app", "late"))); err == nil {
 				t.Error("the write is committed after the right has ended")
 			}
 		})
@@ -124,19 +125,19 @@ func TestEndOfRightOvertakesWrite(t *testing.T) {
 func TestWritesAreNotHeldUpByEachOtherAfterAPolicy(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s := setUp(t).unseal()
+		s := scenario.New(t).Unseal()
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
 		write := func(path string) {
-			if _, _, err := s.core.Do(ctx, s.request(engine.Write, "secret/data/"+path, put(path, "v"))); err != nil {
+			if _, _, err := s.Core.Do(ctx, s.Request(engine.Write, "secret/data/"+path, scenario.Put(path, "v"))); err != nil {
 				t.Errorf("%s: %v", path, err)
 			}
 		}
-		change := func() { s.policy("app", `path "x" { capabilities = ["read"] }`) }
-		s.node.before = func() {
+		change := func() { s.Policy("app", `path "x" { capabilities = ["read"] }`) }
+		s.Node.BeforeCommit = func() {
 			change()
-			s.node.before = func() { // the first write is on its way again
-				s.node.before = change
+			s.Node.BeforeCommit = func() { // the first write is on its way again
+				s.Node.BeforeCommit = change
 				write("second")
 			}
 		}
@@ -148,62 +149,62 @@ func TestWritesAreNotHeldUpByEachOtherAfterAPolicy(t *testing.T) {
 // not for what had ended these.
 func TestTokensEndWithTheOriginOfTheirMakers(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	s.policy("maker", `path "auth/token/create" { capabilities = ["update"] }`)
-	s.op(engine.Write, "auth/token/roles/ci", `{"allowed_policies": "maker"}`)
+	s := scenario.New(t).Unseal()
+	s.Policy("maker", `path "auth/token/create" { capabilities = ["update"] }`)
+	s.Op(engine.Write, "auth/token/roles/ci", `{"allowed_policies": "maker"}`)
 	made := func() *conclavev1.LoginResponse {
-		return s.must(engine.Write, "auth/token/create/ci", new(conclavev1.CreateTokenRequest)).(*conclavev1.LoginResponse)
+		return s.Must(engine.Write, "auth/token/create/ci", new(conclavev1.CreateTokenRequest)).(*conclavev1.LoginResponse)
 	}
 	parent := made()
-	child := s.by(parent.Token).token(new(conclavev1.CreateTokenRequest))
-	batch := s.by(child.Token).token(&conclavev1.CreateTokenRequest{Type: "batch"})
-	s.alive(true, parent.Token, child.Token, batch.Token)
-	s.op(engine.Write, "sys/leases/revoke-prefix/auth/token/roles/ci", "")
-	s.alive(false, parent.Token, child.Token, batch.Token)
+	child := s.By(parent.Token).Token(new(conclavev1.CreateTokenRequest))
+	batch := s.By(child.Token).Token(&conclavev1.CreateTokenRequest{Type: "batch"})
+	alive(s, true, parent.Token, child.Token, batch.Token)
+	s.Op(engine.Write, "sys/leases/revoke-prefix/auth/token/roles/ci", "")
+	alive(s, false, parent.Token, child.Token, batch.Token)
 
-	if _, err := s.as("", engine.Write, "auth/token/revoke-orphan", fmt.Sprintf(`{"accessor": %q}`, parent.Accessor)); !fault.Is(err, fault.NotFound) {
+	if _, err := s.As("", engine.Write, "auth/token/revoke-orphan", fmt.Sprintf(`{"accessor": %q}`, parent.Accessor)); !fault.Is(err, fault.NotFound) {
 		t.Errorf("a token that has ended lets others go: %v", err)
 	}
-	s.alive(false, child.Token, batch.Token)
-	s.alive(true, s.by(made().Token).token(new(conclavev1.CreateTokenRequest)).Token)
+	alive(s, false, child.Token, batch.Token)
+	alive(s, true, s.By(made().Token).Token(new(conclavev1.CreateTokenRequest)).Token)
 }
 
 // What ends tokens is a mark, which was removed by its time alone. A namespace that had been sealed
 // for longer had its revoked tokens still, and they worked again.
 func TestRevokedTokensDoNotComeBack(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	team, shares := s.tenant("team"), s.shares("team")
-	team.op(engine.Write, "sys/auth/approle", `{"type": "approle", "config": {"max_lease_ttl": "2160h"}}`)
+	s := scenario.New(t).Unseal()
+	team, shares := s.NewNamespace("team"), s.NamespaceShares("team")
+	team.Op(engine.Write, "sys/auth/approle", `{"type": "approle", "config": {"max_lease_ttl": "2160h"}}`)
 	made := func(terms string) string {
 		return service{team}.login(`{"role_id": "ci", "bind_secret_id": false, "secret_id_bound_cidrs": "10.0.0.0/8", ` + terms + `}`).Token
 	}
 	sweep := func(jobs ...string) {
 		for _, job := range jobs {
-			if err := s.core.Sweep(t.Context(), job); err != nil {
+			if err := s.Core.Sweep(t.Context(), job); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
 	token, batch := made(`"token_period": "2160h"`), made(`"token_period": 0, "token_type": "batch"`)
-	team.alive(true, token, batch)
-	team.op(engine.Write, "sys/leases/revoke-prefix/auth/approle", "")
-	team.alive(false, token, batch)
-	s.seal("team")
-	s.node.clock = s.node.clock.Add(35 * 24 * time.Hour)
+	alive(team, true, token, batch)
+	team.Op(engine.Write, "sys/leases/revoke-prefix/auth/approle", "")
+	alive(team, false, token, batch)
+	s.SealNamespace("team")
+	s.Node.Clock = s.Node.Clock.Add(35 * 24 * time.Hour)
 	for _, share := range shares[:2] {
-		if _, err := s.share("team", share); err != nil {
+		if _, err := s.UnsealNamespace("team", share); err != nil {
 			t.Fatal(err)
 		}
 	}
 	sweep("tidy")
-	team.alive(false, token, batch)
-	before := s.node.fsm.State().Len()
+	alive(team, false, token, batch)
+	before := s.Node.FSM.State().Len()
 	sweep("tokens", "tidy")
-	team.alive(false, token, batch)
+	alive(team, false, token, batch)
 	sweep("tokens", "tokens", "tidy")
-	team.alive(false, token, batch)
-	if left := before - s.node.fsm.State().Len(); left != 2 {
+	alive(team, false, token, batch)
+	if left := before - s.Node.FSM.State().Len(); left != 2 {
 		t.Errorf("%d records are removed, want the token and the mark", left)
 	}
 }
@@ -211,17 +212,17 @@ func TestRevokedTokensDoNotComeBack(t *testing.T) {
 // Nobody knows of batch tokens, so the mark stays as long as one of them can live.
 func TestMarkOutlivesBatchTokens(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	s.op(engine.Write, "auth/token/roles/job", `{"allowed_policies": "default", "token_type": "batch", "orphan": true}`)
-	batch := s.must(engine.Write, "auth/token/create/job", new(conclavev1.CreateTokenRequest)).(*conclavev1.LoginResponse).Token
-	s.op(engine.Write, "sys/leases/revoke-prefix/auth/token/roles/job", "")
+	s := scenario.New(t).Unseal()
+	s.Op(engine.Write, "auth/token/roles/job", `{"allowed_policies": "default", "token_type": "batch", "orphan": true}`)
+	batch := s.Must(engine.Write, "auth/token/create/job", new(conclavev1.CreateTokenRequest)).(*conclavev1.LoginResponse).Token
+	s.Op(engine.Write, "sys/leases/revoke-prefix/auth/token/roles/job", "")
 	for range 32 {
 		for _, job := range []string{"tokens", "tidy"} {
-			if err := s.core.Sweep(t.Context(), job); err != nil {
+			if err := s.Core.Sweep(t.Context(), job); err != nil {
 				t.Fatal(err)
 			}
 		}
-		s.alive(false, batch)
-		s.node.clock = s.node.clock.Add(24 * time.Hour)
+		alive(s, false, batch)
+		s.Node.Clock = s.Node.Clock.Add(24 * time.Hour)
 	}
 }

@@ -7,35 +7,36 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/auth/approle"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 // roleStage has the role new, written as "New", and the roles Old, Twin and twin as the first
 // release has stored them. The id of each is its name.
-func roleStage(t *testing.T) *stage {
+func roleStage(t *testing.T) *scenario.Stage {
 	method := approle.Engine()
 	method.Type, method.Roles.AnyCase = "former", false
-	s := setUp(t, method).unseal()
-	s.op(engine.Write, "sys/auth/m", `{"type": "former"}`)
+	s := scenario.New(t, method).Unseal()
+	s.Op(engine.Write, "sys/auth/m", `{"type": "former"}`)
 	for _, name := range []string{"Old", "Twin", "twin"} {
-		s.op(engine.Write, "auth/m/role/"+name, `{"role_id": "`+name+`"}`)
+		s.Op(engine.Write, "auth/m/role/"+name, `{"role_id": "`+name+`"}`)
 	}
 	method.Roles.AnyCase = approle.Engine().Roles.AnyCase
-	s.op(engine.Write, "auth/m/role/New", `{"role_id": "new"}`)
+	s.Op(engine.Write, "auth/m/role/New", `{"role_id": "new"}`)
 	return s
 }
 
 func TestRoleNamesCountInOneCase(t *testing.T) {
 	t.Parallel()
 	s := roleStage(t)
-	s.op(engine.Write, "auth/m/role/OLD", `{"token_ttl": 60}`)
-	if got := s.op(engine.List, "auth/m/role", "").list("keys"); !slices.Equal(got, []string{"Old", "Twin", "new", "twin"}) {
+	s.Op(engine.Write, "auth/m/role/OLD", `{"token_ttl": 60}`)
+	if got := listField(s.Op(engine.List, "auth/m/role", ""), "keys"); !slices.Equal(got, []string{"Old", "Twin", "new", "twin"}) {
 		t.Errorf("the roles are %q", got)
 	}
 	for typed, want := range map[string]string{"NEW": "new", "new": "new", "old": "Old", "Old": "Old", "Twin": "Twin", "twin": "twin"} {
-		secret := s.op(engine.Write, "auth/m/role/"+typed+"/secret-id", "").text("secret_id")
-		if _, err := s.as("", engine.Write, "auth/m/login", `{"role_id": "`+want+`", "secret_id": "`+secret+`"}`); err != nil {
+		secret := s.Op(engine.Write, "auth/m/role/"+typed+"/secret-id", "").Text("secret_id")
+		if _, err := s.As("", engine.Write, "auth/m/login", `{"role_id": "`+want+`", "secret_id": "`+secret+`"}`); err != nil {
 			t.Errorf("%s is not %s: %v", typed, want, err)
 		}
 	}
@@ -69,10 +70,10 @@ func TestNoCaseOfARoleNameEvadesARule(t *testing.T) {
 		{rule("Twin", "read"), []string{"twin", "TWIN"}, false},
 		{all + rule("twin", "deny"), []string{"twin", "TWIN"}, false},
 	} {
-		s.policy("p", x.rules)
-		token := s.token(&conclavev1.CreateTokenRequest{Policies: []string{"p"}}).Token
+		s.Policy("p", x.rules)
+		token := s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"p"}}).Token
 		for _, name := range x.names {
-			if _, err := s.as(token, engine.Read, "auth/m/role/"+name, ""); (err == nil) != x.allowed || err != nil && !fault.Is(err, fault.Denied) {
+			if _, err := s.As(token, engine.Read, "auth/m/role/"+name, ""); (err == nil) != x.allowed || err != nil && !fault.Is(err, fault.Denied) {
 				t.Errorf("%s%s: %v", x.rules, name, err)
 			}
 		}
@@ -84,14 +85,14 @@ func TestNoCaseOfARoleNameEvadesARule(t *testing.T) {
 func TestRoleNamesStayAsWrittenInFormat1(t *testing.T) {
 	t.Parallel()
 	s := roleStage(t)
-	s.setFormat(1)
-	s.op(engine.Write, "auth/m/role/Billing", `{}`)
-	s.op(engine.Write, "auth/m/role/OLD", `{"token_ttl": 60}`)
-	if got := s.op(engine.List, "auth/m/role", "").list("keys"); !slices.Equal(got, []string{"Billing", "Old", "Twin", "new", "twin"}) {
+	setFormat(s, 1)
+	s.Op(engine.Write, "auth/m/role/Billing", `{}`)
+	s.Op(engine.Write, "auth/m/role/OLD", `{"token_ttl": 60}`)
+	if got := listField(s.Op(engine.List, "auth/m/role", ""), "keys"); !slices.Equal(got, []string{"Billing", "Old", "Twin", "new", "twin"}) {
 		t.Errorf("the roles are %q", got)
 	}
-	s.policy("p", `path "auth/m/role/*" { capabilities = ["create"] } path "auth/m/role/web" { capabilities = ["deny"] }`)
-	if _, err := s.as(s.made("", "auth/token/create", `{"policies": ["p"]}`), engine.Write, "auth/m/role/WEB", `{}`); !fault.Is(err, fault.Denied) {
+	s.Policy("p", `path "auth/m/role/*" { capabilities = ["create"] } path "auth/m/role/web" { capabilities = ["deny"] }`)
+	if _, err := s.As(made(s, "", "auth/token/create", `{"policies": ["p"]}`), engine.Write, "auth/m/role/WEB", `{}`); !fault.Is(err, fault.Denied) {
 		t.Errorf("a new role in another case than its deny: %v", err)
 	}
 }
@@ -101,12 +102,12 @@ func TestNoCaseOfARoleNameEvadesADenyOfRevoking(t *testing.T) {
 	t.Parallel()
 	s := roleStage(t)
 	const below = "sys/leases/revoke-prefix/auth/m/role/"
-	s.policy("p", `path "`+below+`*" { capabilities = ["update", "sudo"] } path "`+below+`new" { capabilities = ["deny"] }`)
-	token := s.made("", "auth/token/create", `{"policies": ["p"]}`)
-	if _, err := s.as(token, engine.Write, below+"NEW", ""); !fault.Is(err, fault.Invalid) || !strings.Contains(err.Error(), "auth/m/role/new") {
+	s.Policy("p", `path "`+below+`*" { capabilities = ["update", "sudo"] } path "`+below+`new" { capabilities = ["deny"] }`)
+	token := made(s, "", "auth/token/create", `{"policies": ["p"]}`)
+	if _, err := s.As(token, engine.Write, below+"NEW", ""); !fault.Is(err, fault.Invalid) || !strings.Contains(err.Error(), "auth/m/role/new") {
 		t.Errorf("in another case: %v", err)
 	}
-	if _, err := s.as(token, engine.Write, below+"Old", ""); err != nil {
+	if _, err := s.As(token, engine.Write, below+"Old", ""); err != nil {
 		t.Errorf("as it is stored: %v", err)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"os"
 	"testing"
 
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -21,12 +22,12 @@ func TestArchivesOfEachFormatRestore(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s := setUp(t).unseal()
-		out, err := s.restore(archive, false, bytes.Fields(shares)...)
+		s := scenario.New(t).Unseal()
+		out, err := s.Restore(archive, false, bytes.Fields(shares)...)
 		if err != nil || len(out.Left) != 0 {
 			t.Fatalf("%s: %v, %v", name, out, fault.Detail(err))
 		}
-		if got, err := s.get("app/db"); got != "two" || err != nil {
+		if got, err := s.Get("app/db"); got != "two" || err != nil {
 			t.Errorf("%s: a secret is %q, %v", name, got, err)
 		}
 	}

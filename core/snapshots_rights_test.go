@@ -8,6 +8,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/auth/userpass"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/operate/snapshot"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -17,42 +18,42 @@ import (
 // archive, as its audit log tells, stays out.
 func TestRestoreBringsRightsHeld(t *testing.T) {
 	t.Parallel()
-	old := setUpCluster(t, "oldcluster", userpass.WeakEngine()).unseal()
-	old.policy("dev", `path "secret/data/*" { capabilities = ["read"] }`)
-	old.must(engine.Write, "secret/data/app/db", put("app/db", "v"))
-	old.op(engine.Write, "sys/policies/password/long", `{"policy": "length = 20\nrule \"charset\" { charset = \"abcdefghij\" }"}`)
-	old.op(engine.Write, "sys/auth/userpass", `{"type": "userpass"}`)
-	old.op(engine.Write, "sys/auth/approle", `{"type": "approle"}`)
-	old.op(engine.Write, "auth/token/roles/ci", `{"allowed_policies": "dev"}`)
-	old.op(engine.Write, "sys/quotas/rate-limit/all", `{"rate": 5000}`)
-	login := func(s *stage, name string) (string, error) {
-		a, err := s.as("", engine.Write, "auth/userpass/login/"+name, `{"password": "correct horse battery"}`)
-		return a.text("token"), err
+	old := scenario.NewWithID(t, "oldcluster", userpass.WeakEngine()).Unseal()
+	old.Policy("dev", `path "secret/data/*" { capabilities = ["read"] }`)
+	old.Must(engine.Write, "secret/data/app/db", scenario.Put("app/db", "v"))
+	old.Op(engine.Write, "sys/policies/password/long", `{"policy": "length = 20\nrule \"charset\" { charset = \"abcdefghij\" }"}`)
+	old.Op(engine.Write, "sys/auth/userpass", `{"type": "userpass"}`)
+	old.Op(engine.Write, "sys/auth/approle", `{"type": "approle"}`)
+	old.Op(engine.Write, "auth/token/roles/ci", `{"allowed_policies": "dev"}`)
+	old.Op(engine.Write, "sys/quotas/rate-limit/all", `{"rate": 5000}`)
+	login := func(s *scenario.Stage, name string) (string, error) {
+		a, err := s.As("", engine.Write, "auth/userpass/login/"+name, `{"password": "correct horse battery"}`)
+		return a.Text("token"), err
 	}
 	entities := map[string]string{}
 	for _, name := range []string{"ann", "bob", "eve"} {
-		old.op(engine.Write, "auth/userpass/users/"+name, `{"password": "correct horse battery", "token_policies": "dev"}`)
+		old.Op(engine.Write, "auth/userpass/users/"+name, `{"password": "correct horse battery", "token_policies": "dev"}`)
 		token, err := login(old, name)
 		if err != nil {
 			t.Fatal(fault.Detail(err))
 		}
-		about, err := old.by(token).lookup()
+		about, err := old.By(token).Lookup()
 		if err != nil {
 			t.Fatal(err)
 		}
 		entities[name] = about.EntityId
 	}
-	old.op(engine.Write, "identity/group/name/team", `{"member_entity_ids": ["`+entities["ann"]+`"]}`)
-	old.op(engine.Write, "auth/approle/role/app", `{"token_policies": "dev"}`)
-	role, secret := old.op(engine.Read, "auth/approle/role/app/role-id", "").text("role_id"), old.op(engine.Write, "auth/approle/role/app/secret-id", `{}`).text("secret_id")
-	archive := old.archive()
+	old.Op(engine.Write, "identity/group/name/team", `{"member_entity_ids": ["`+entities["ann"]+`"]}`)
+	old.Op(engine.Write, "auth/approle/role/app", `{"token_policies": "dev"}`)
+	role, secret := old.Op(engine.Read, "auth/approle/role/app/role-id", "").Text("role_id"), old.Op(engine.Write, "auth/approle/role/app/secret-id", `{}`).Text("secret_id")
+	archive := old.Snapshot()
 
-	old.op(engine.Write, "identity/entity/id/"+entities["bob"], `{"disabled": true}`)
-	old.op(engine.Delete, "auth/userpass/users/eve", "")
-	old.policy("dev", `path "secret/data/app/*" { capabilities = ["read"] }`)
+	old.Op(engine.Write, "identity/entity/id/"+entities["bob"], `{"disabled": true}`)
+	old.Op(engine.Delete, "auth/userpass/users/eve", "")
+	old.Policy("dev", `path "secret/data/app/*" { capabilities = ["read"] }`)
 
-	s := setUp(t, userpass.WeakEngine()).unseal()
-	out, err := s.restoring(&snapshot.Request{Shares: old.init.Shares, Changes: old.changes()}, archive)
+	s := scenario.New(t, userpass.WeakEngine()).Unseal()
+	out, err := s.RestoreWith(&snapshot.Request{Shares: old.Init.Shares, Changes: changes(old)}, archive)
 	if err != nil {
 		t.Fatal(fault.Detail(err))
 	}
@@ -65,21 +66,21 @@ func TestRestoreBringsRightsHeld(t *testing.T) {
 	if _, err := login(s, "ann"); !fault.Is(err, fault.Precondition) {
 		t.Errorf("somebody logs in before the confirmation: %v", err)
 	}
-	s.op(engine.Write, "sys/hold/confirm", "")
+	s.Op(engine.Write, "sys/hold/confirm", "")
 	token, err := login(s, "ann")
-	if err != nil || !s.reads(token, "app/db") {
+	if err != nil || !s.CanRead(token, "app/db") {
 		t.Errorf("after it: %v", fault.Detail(err))
 	}
 	for _, name := range []string{"bob", "eve"} {
-		if token, err := login(s, name); err == nil && s.reads(token, "app/db") {
+		if token, err := login(s, name); err == nil && s.CanRead(token, "app/db") {
 			t.Errorf("%s, who was shut out, is back", name)
 		}
 	}
-	if _, err := s.as("", engine.Write, "auth/approle/login", `{"role_id": "`+role+`", "secret_id": "`+secret+`"}`); !fault.Is(err, fault.Unauthenticated) {
+	if _, err := s.As("", engine.Write, "auth/approle/login", `{"role_id": "`+role+`", "secret_id": "`+secret+`"}`); !fault.Is(err, fault.Unauthenticated) {
 		t.Errorf("a secret id of the old cluster counts: %v", err)
 	}
 	for _, path := range []string{"sys/policies/acl/dev", "sys/policies/password/long", "auth/token/roles/ci", "sys/quotas/rate-limit/all", "identity/group/name/team", "auth/approle/role/app", "sys/auth/userpass"} {
-		s.op(engine.Read, path, "")
+		s.Op(engine.Read, path, "")
 	}
 }
 
@@ -87,27 +88,27 @@ func TestRestoreBringsRightsHeld(t *testing.T) {
 // taken for somebody whom the archive does not have.
 func TestRestoredQuotasDoNotHinderTheRestore(t *testing.T) {
 	t.Parallel()
-	old := setUpCluster(t, "oldcluster").unseal()
+	old := scenario.NewWithID(t, "oldcluster").Unseal()
 	for _, name := range []string{"ann", "bob"} {
-		old.op(engine.Write, "identity/entity/name/"+name, `{}`)
+		old.Op(engine.Write, "identity/entity/name/"+name, `{}`)
 	}
-	old.op(engine.Write, "sys/quotas/rate-limit/all", `{"rate": 1, "interval": 3600}`)
-	archive := old.archive()
-	s := setUp(t).unseal()
+	old.Op(engine.Write, "sys/quotas/rate-limit/all", `{"rate": 1, "interval": 3600}`)
+	archive := old.Snapshot()
+	s := scenario.New(t).Unseal()
 	changes := []*conclavev1.SnapshotChange{{Verb: "write", Path: "identity/entity/name/ann"}, {Verb: "write", Path: "identity/entity/name/bob"}}
-	if _, err := s.restoring(&snapshot.Request{Shares: old.init.Shares, Changes: changes}, archive); err != nil {
+	if _, err := s.RestoreWith(&snapshot.Request{Shares: old.Init.Shares, Changes: changes}, archive); err != nil {
 		t.Fatal(fault.Detail(err))
 	}
-	s.op(engine.Delete, "sys/quotas/rate-limit/all", "")
+	s.Op(engine.Delete, "sys/quotas/rate-limit/all", "")
 	for _, name := range []string{"ann", "bob"} {
-		if v := s.op(engine.Read, "identity/entity/name/"+name, ""); v["disabled"] != true {
+		if v := s.Op(engine.Read, "identity/entity/name/"+name, ""); v["disabled"] != true {
 			t.Errorf("%s, who was shut out, is back: %v", name, v)
 		}
 	}
 }
 
 // changes are the last three that the audit log has, as the command reads them.
-func (s *stage) changes() (all []*conclavev1.SnapshotChange) {
+func changes(s *scenario.Stage) (all []*conclavev1.SnapshotChange) {
 	_, err := audit.Read(s.AuditDir, func(r *audit.Record) error {
 		if r.Kind == audit.Request && engine.Verb(r.Verb).Changes() {
 			all = append(all, &conclavev1.SnapshotChange{Namespace: r.Namespace, Verb: r.Verb, Path: r.Path})
@@ -124,50 +125,50 @@ func (s *stage) changes() (all []*conclavev1.SnapshotChange) {
 func TestRestoreIntoItsOwnCluster(t *testing.T) {
 	t.Parallel()
 	s, archive := saved(t)
-	s.op(engine.Write, "sys/namespaces-unlock/team", "")
-	s.must(engine.Write, "secret/data/app/db", put("app/db", "three"))
-	s.must(engine.Write, "secret/data/app/db", put("app/db", "four"))
-	s.must(engine.Write, "secret/data/new", put("new", "since"))
-	plain := s.op(engine.Read, "more/x", "")
-	s.op(engine.Delete, "sys/mounts/more", "")
-	s.op(engine.Delete, "sys/policies/acl/old", "")
-	s.op(engine.Delete, "team/own/metadata/deep", "")
-	before := s.node.Index()
-	plan, err := s.restore(archive, true)
+	s.Op(engine.Write, "sys/namespaces-unlock/team", "")
+	s.Must(engine.Write, "secret/data/app/db", scenario.Put("app/db", "three"))
+	s.Must(engine.Write, "secret/data/app/db", scenario.Put("app/db", "four"))
+	s.Must(engine.Write, "secret/data/new", scenario.Put("new", "since"))
+	plain := s.Op(engine.Read, "more/x", "")
+	s.Op(engine.Delete, "sys/mounts/more", "")
+	s.Op(engine.Delete, "sys/policies/acl/old", "")
+	s.Op(engine.Delete, "team/own/metadata/deep", "")
+	before := s.Node.Index()
+	plan, err := s.Restore(archive, true)
 	if err != nil || !plan.Own || plan.Mounts != 1 || plan.Missing != 2 || plan.Different != 1 {
 		t.Fatalf("the plan is %v, %v", plan, err)
 	}
-	if s.node.Index() != before {
+	if s.Node.Index() != before {
 		t.Error("a look at an archive changes the state")
 	}
-	out, err := s.restore(archive, false)
+	out, err := s.Restore(archive, false)
 	if err != nil || out.Records != plan.Records || out.Missing != 2 {
 		t.Fatalf("the restore says %v, %v", out, err)
 	}
-	if got, err := s.get("app/db"); got != "two" || err != nil {
+	if got, err := s.Get("app/db"); got != "two" || err != nil {
 		t.Errorf("a secret is %q, %v", got, err)
 	}
-	if got, err := s.get("new"); got != "since" || err != nil {
+	if got, err := s.Get("new"); got != "since" || err != nil {
 		t.Errorf("what was made since is %q, %v", got, err)
 	}
-	if got := s.op(engine.Read, "more/x", ""); !reflect.DeepEqual(got, plain) {
+	if got := s.Op(engine.Read, "more/x", ""); !reflect.DeepEqual(got, plain) {
 		t.Errorf("a mount that was disabled has %v", got)
 	}
-	s.op(engine.Read, "team/own/data/deep", "")
-	if _, err := s.as("", engine.Read, "sys/policies/acl/old", ""); !fault.Is(err, fault.NotFound) {
+	s.Op(engine.Read, "team/own/data/deep", "")
+	if _, err := s.As("", engine.Read, "sys/policies/acl/old", ""); !fault.Is(err, fault.NotFound) {
 		t.Errorf("a policy came back: %v", err)
 	}
-	if v := s.op(engine.Read, "sys/hold", ""); v["held"] == true {
+	if v := s.Op(engine.Read, "sys/hold", ""); v["held"] == true {
 		t.Error("the cluster is held")
 	}
-	if err := s.hasBelow(s.idOf("secret")+"/\x00app/db/", 4); err != nil {
+	if err := s.HasBelow(idOf(s, "secret")+"/\x00app/db/", 4); err != nil {
 		t.Errorf("the older versions of the secret: %v", err)
 	}
-	if again, err := s.restore(archive, true); err != nil || again.Records != 0 {
+	if again, err := s.Restore(archive, true); err != nil || again.Records != 0 {
 		t.Errorf("a second restore would change %v, %v", again, err)
 	}
-	s.op(engine.Delete, "sys/namespaces/team", "")
-	if out, err := s.restore(archive, false); err != nil || len(out.Left) != 1 {
+	s.Op(engine.Delete, "sys/namespaces/team", "")
+	if out, err := s.Restore(archive, false); err != nil || len(out.Left) != 1 {
 		t.Errorf("a deleted namespace: %v, %v", out, err)
 	}
 }
@@ -176,36 +177,36 @@ func TestRestoreOfASingleSecret(t *testing.T) {
 	t.Parallel()
 	s, archive := saved(t)
 	one := func(namespace, path string) error {
-		_, err := s.restoring(&snapshot.Request{Secret: path, Namespace: namespace}, archive)
+		_, err := s.RestoreWith(&snapshot.Request{Secret: path, Namespace: namespace}, archive)
 		return err
 	}
-	s.op(engine.Delete, "secret/metadata/app/db", "")
+	s.Op(engine.Delete, "secret/metadata/app/db", "")
 	if err := one("", "secret/app/db"); err != nil {
 		t.Fatal(fault.Detail(err))
 	}
-	first := s.must(engine.Read, "secret/data/app/db", &conclavev1.GetRequest{Path: "app/db", Version: 1}).(*conclavev1.GetResponse)
-	if got, _ := s.get("app/db"); got != "two" || string(first.Value.GetBinary()) != "one" {
+	first := s.Must(engine.Read, "secret/data/app/db", &conclavev1.GetRequest{Path: "app/db", Version: 1}).(*conclavev1.GetResponse)
+	if got, _ := s.Get("app/db"); got != "two" || string(first.Value.GetBinary()) != "one" {
 		t.Errorf("a secret that was gone is %q, and was %q", got, first.Value.GetBinary())
 	}
-	s.must(engine.Write, "secret/data/app/db", put("app/db", "three"))
+	s.Must(engine.Write, "secret/data/app/db", scenario.Put("app/db", "three"))
 	if err := one("", "secret/app/db"); err != nil {
 		t.Fatal(fault.Detail(err))
 	}
-	now := s.must(engine.Read, "secret/data/app/db", &conclavev1.GetRequest{Path: "app/db"}).(*conclavev1.GetResponse)
+	now := s.Must(engine.Read, "secret/data/app/db", &conclavev1.GetRequest{Path: "app/db"}).(*conclavev1.GetResponse)
 	if string(now.Value.GetBinary()) != "two" || now.Version.Version != 4 {
 		t.Errorf("a secret that is there becomes %v", now)
 	}
-	plain := s.op(engine.Read, "more/x", "")
-	s.op(engine.Write, "more/x", `{"a": "changed"}`)
-	if err := one("", "more/x"); err != nil || !reflect.DeepEqual(s.op(engine.Read, "more/x", ""), plain) {
+	plain := s.Op(engine.Read, "more/x", "")
+	s.Op(engine.Write, "more/x", `{"a": "changed"}`)
+	if err := one("", "more/x"); err != nil || !reflect.DeepEqual(s.Op(engine.Read, "more/x", ""), plain) {
 		t.Errorf("a secret without versions: %v", err)
 	}
-	s.op(engine.Write, "sys/namespaces-unlock/team", "")
-	s.op(engine.Delete, "team/own/metadata/deep", "")
+	s.Op(engine.Write, "sys/namespaces-unlock/team", "")
+	s.Op(engine.Delete, "team/own/metadata/deep", "")
 	if err := one("team", "own/deep"); err != nil {
 		t.Errorf("in a namespace: %v", fault.Detail(err))
 	}
-	s.op(engine.Read, "team/own/data/deep", "")
+	s.Op(engine.Read, "team/own/data/deep", "")
 	for _, path := range []string{"secret/app", "secret", "nowhere/x", "secret/\x00config", "sys/mounts"} {
 		if err := one("", path); !fault.Is(err, fault.NotFound) {
 			t.Errorf("%q: %v", path, err)
@@ -217,49 +218,49 @@ func TestRestoreOfASingleSecret(t *testing.T) {
 // the cluster out.
 func TestCredentialsComeFromTheNewestArchive(t *testing.T) {
 	t.Parallel()
-	old := setUpCluster(t, "oldcluster", (&bank{accounts: map[string]string{}}).engine()).unseal()
-	old.op(engine.Write, "sys/namespaces/team", "")
+	old := scenario.NewWithID(t, "oldcluster", (&bank{accounts: map[string]string{}}).engine()).Unseal()
+	old.Op(engine.Write, "sys/namespaces/team", "")
 	for _, in := range []string{"", "team"} {
 		old.Namespace = in
-		old.op(engine.Write, "sys/mounts/bank", `{"type": "bank"}`)
+		old.Op(engine.Write, "sys/mounts/bank", `{"type": "bank"}`)
 	}
 	write := func(value string) {
 		for _, old.Namespace = range []string{"", "team"} {
-			old.op(engine.Write, "bank/keys/a", `{"is":"`+value+`"}`)
-			old.op(engine.Write, "bank/notes/a", `{"is":"`+value+`"}`)
+			old.Op(engine.Write, "bank/keys/a", `{"is":"`+value+`"}`)
+			old.Op(engine.Write, "bank/notes/a", `{"is":"`+value+`"}`)
 		}
 		old.Namespace = ""
 	}
 	write("old")
-	archive := old.archive()
+	archive := old.Snapshot()
 	write("new")
-	old.op(engine.Write, "bank/keys/later", `{"is":"new"}`)
-	newest := old.archive()
+	old.Op(engine.Write, "bank/keys/later", `{"is":"new"}`)
+	newest := old.Snapshot()
 
-	s := setUp(t, (&bank{accounts: map[string]string{}}).engine()).unseal()
+	s := scenario.New(t, (&bank{accounts: map[string]string{}}).engine()).Unseal()
 	again := func() error {
-		_, err := s.restoring(&snapshot.Request{Shares: old.init.Shares, Credentials: true}, newest)
+		_, err := s.RestoreWith(&snapshot.Request{Shares: old.Init.Shares, Credentials: true}, newest)
 		return err
 	}
 	if err := again(); !fault.Is(err, fault.Precondition) {
 		t.Errorf("without a restore before it: %v", err)
 	}
-	if _, err := s.restoring(&snapshot.Request{Shares: old.init.Shares}, archive); err != nil {
+	if _, err := s.RestoreWith(&snapshot.Request{Shares: old.Init.Shares}, archive); err != nil {
 		t.Fatal(fault.Detail(err))
 	}
 	if err := again(); err != nil {
 		t.Fatal(fault.Detail(err))
 	}
 	for _, s.Namespace = range []string{"", "team"} {
-		if key, note := s.op(engine.Read, "bank/keys/a", ""), s.op(engine.Read, "bank/notes/a", ""); key["is"] != "new" || note["is"] != "old" {
+		if key, note := s.Op(engine.Read, "bank/keys/a", ""), s.Op(engine.Read, "bank/notes/a", ""); key["is"] != "new" || note["is"] != "old" {
 			t.Errorf("in %q the key is %v, and the note %v", s.Namespace, key, note)
 		}
 	}
 	s.Namespace = ""
-	if _, err := s.do(s.request(engine.Read, "bank/keys/later", new(conclavev1.Nothing))); !fault.Is(err, fault.NotFound) {
+	if _, err := s.Do(s.Request(engine.Read, "bank/keys/later", new(conclavev1.Nothing))); !fault.Is(err, fault.NotFound) {
 		t.Errorf("a key to what the older archive does not have: %v", err)
 	}
-	s.op(engine.Write, "sys/hold/confirm", "")
+	s.Op(engine.Write, "sys/hold/confirm", "")
 	if err := again(); !fault.Is(err, fault.Precondition) {
 		t.Errorf("after the confirmation: %v", err)
 	}

@@ -10,6 +10,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/operate/snapshot"
 	"github.com/conclave-secrets/conclave/core/state"
@@ -18,45 +19,27 @@ import (
 )
 
 // saved is a stage with secrets, and an archive of it.
-func saved(t *testing.T) (*stage, []byte) {
-	s := setUpCluster(t, "oldcluster").unseal()
+func saved(t *testing.T) (*scenario.Stage, []byte) {
+	s := scenario.NewWithID(t, "oldcluster").Unseal()
 	for _, value := range []string{"one", "two"} {
-		s.must(engine.Write, "secret/data/app/db", put("app/db", value))
+		s.Must(engine.Write, "secret/data/app/db", scenario.Put("app/db", value))
 	}
-	s.op(engine.Write, "sys/mounts/more", `{"type": "kv-v1", "description": "plain"}`)
-	s.op(engine.Write, "more/x", `{"a": "b"}`)
-	s.op(engine.Write, "sys/policies/acl/old", `{"policy": "path \"*\" { capabilities = [\"read\"] }"}`)
-	s.op(engine.Write, "sys/namespaces/team", `{"description": "a tenant"}`)
+	s.Op(engine.Write, "sys/mounts/more", `{"type": "kv-v1", "description": "plain"}`)
+	s.Op(engine.Write, "more/x", `{"a": "b"}`)
+	s.Op(engine.Write, "sys/policies/acl/old", `{"policy": "path \"*\" { capabilities = [\"read\"] }"}`)
+	s.Op(engine.Write, "sys/namespaces/team", `{"description": "a tenant"}`)
 	s.Namespace = "team"
-	s.op(engine.Write, "sys/mounts/own", `{"type": "kv", "options": {"version": "2"}}`)
-	s.op(engine.Write, "own/data/deep", `{"data": {"c": "d"}}`)
+	s.Op(engine.Write, "sys/mounts/own", `{"type": "kv", "options": {"version": "2"}}`)
+	s.Op(engine.Write, "own/data/deep", `{"data": {"c": "d"}}`)
 	s.Namespace = ""
-	s.op(engine.Write, "sys/namespaces-lock/team", "")
-	return s, s.archive()
-}
-
-func (s *stage) archive() []byte {
-	s.Helper()
-	var archive bytes.Buffer
-	if err := s.core.SaveSnapshot(s.Context(), s.request(engine.Read, snapshot.SavePath, new(conclavev1.Nothing)), &archive); err != nil {
-		s.Fatal(fault.Detail(err))
-	}
-	return archive.Bytes()
-}
-
-func (s *stage) restore(archive []byte, verify bool, shares ...[]byte) (*conclavev1.RestoreSnapshotResponse, error) {
-	return s.restoring(&snapshot.Request{Verify: verify, Shares: shares}, archive)
-}
-
-func (s *stage) restoring(r *snapshot.Request, archive []byte) (*conclavev1.RestoreSnapshotResponse, error) {
-	r.Archive = bytes.NewReader(archive)
-	return s.core.RestoreSnapshot(s.Context(), s.request(engine.Write, snapshot.RestorePath, new(conclavev1.Nothing)), r)
+	s.Op(engine.Write, "sys/namespaces-lock/team", "")
+	return s, s.Snapshot()
 }
 
 // idOf is where the records of a mount lie.
-func (s *stage) idOf(path string) string {
+func idOf(s *scenario.Stage, path string) string {
 	s.Helper()
-	v, err := state.Unsealed(s.node.fsm.State())
+	v, err := state.Unsealed(s.Node.FSM.State())
 	if err != nil {
 		s.Fatal(err)
 	}
@@ -76,37 +59,37 @@ func (s *stage) idOf(path string) string {
 func TestRestoreIntoANewCluster(t *testing.T) {
 	t.Parallel()
 	old, archive := saved(t)
-	s := setUp(t).unseal()
-	out, err := s.restore(archive, false, old.init.Shares[0], old.init.Shares[2])
+	s := scenario.New(t).Unseal()
+	out, err := s.Restore(archive, false, old.Init.Shares[0], old.Init.Shares[2])
 	if err != nil {
 		t.Fatal(fault.Detail(err))
 	}
 	if out.Mounts != 3 || out.Namespaces != 1 || len(out.Left) != 0 || !out.Opened {
 		t.Errorf("the restore says %v", out)
 	}
-	if got, err := s.get("app/db"); got != "two" || err != nil {
+	if got, err := s.Get("app/db"); got != "two" || err != nil {
 		t.Errorf("a secret is %q, %v", got, err)
 	}
-	first := s.must(engine.Read, "secret/data/app/db", &conclavev1.GetRequest{Path: "app/db", Version: 1}).(*conclavev1.GetResponse)
+	first := s.Must(engine.Read, "secret/data/app/db", &conclavev1.GetRequest{Path: "app/db", Version: 1}).(*conclavev1.GetResponse)
 	if string(first.Value.GetBinary()) != "one" {
 		t.Errorf("its first version is %q", first.Value.GetBinary())
 	}
-	if v := s.op(engine.Read, "sys/hold", ""); v["held"] != true || !strings.Contains(v.text("why"), "first-operator restored") {
+	if v := s.Op(engine.Read, "sys/hold", ""); v["held"] != true || !strings.Contains(v.Text("why"), "first-operator restored") {
 		t.Errorf("rights have come back, and wait for nobody: %v", v)
 	}
-	s.op(engine.Write, "sys/hold/confirm", "")
-	for _, at := range []*stage{old, s} {
-		at.op(engine.Write, "sys/namespaces-unlock/team", "")
+	s.Op(engine.Write, "sys/hold/confirm", "")
+	for _, at := range []*scenario.Stage{old, s} {
+		at.Op(engine.Write, "sys/namespaces-unlock/team", "")
 	}
 	for _, path := range []string{"more/x", "secret/metadata/app/db", "sys/mounts/more", "team/own/data/deep", "team/sys/mounts/own", "sys/policies/acl/old"} {
-		before, after := old.op(engine.Read, path, ""), s.op(engine.Read, path, "")
+		before, after := old.Op(engine.Read, path, ""), s.Op(engine.Read, path, "")
 		delete(before, "revision") // each cluster has revisions of its own
 		delete(after, "revision")
 		if len(before) == 0 || !reflect.DeepEqual(before, after) {
 			t.Errorf("%s was %v and is %v", path, before, after)
 		}
 	}
-	if _, err := s.restore(archive, false, old.init.Shares[0], old.init.Shares[2]); !fault.Is(err, fault.Precondition) {
+	if _, err := s.Restore(archive, false, old.Init.Shares[0], old.Init.Shares[2]); !fault.Is(err, fault.Precondition) {
 		t.Errorf("a second restore: %v", err)
 	}
 }
@@ -117,33 +100,33 @@ func TestRestoreIntoANewCluster(t *testing.T) {
 func TestRestoreGoesOn(t *testing.T) {
 	t.Parallel()
 	old, _ := saved(t)
-	old.op(engine.Write, "sys/namespaces/zoo", "")
-	old.op(engine.Write, "sys/namespaces-lock/zoo", "")
-	archive := old.archive()
+	old.Op(engine.Write, "sys/namespaces/zoo", "")
+	old.Op(engine.Write, "sys/namespaces-lock/zoo", "")
+	archive := old.Snapshot()
 	for commits, whole := 1, false; !whole; commits++ {
-		s := setUp(t).unseal()
-		s.breakOff(commits)
-		_, err := s.restore(archive, false, old.init.Shares...)
+		s := scenario.New(t).Unseal()
+		breakOff(s, commits)
+		_, err := s.Restore(archive, false, old.Init.Shares...)
 		whole = err == nil
-		s.node.down, s.node.before = nil, nil
+		s.Node.CommitErr, s.Node.BeforeCommit = nil, nil
 		if !whole {
-			if _, err := s.as("", engine.Write, "sys/hold/confirm", ""); !fault.Is(err, fault.Precondition) {
+			if _, err := s.As("", engine.Write, "sys/hold/confirm", ""); !fault.Is(err, fault.Precondition) {
 				t.Errorf("after %d commits it is confirmed: %v", commits, err)
 			}
-			if _, err := s.restore(archive, false, old.init.Shares...); err != nil {
+			if _, err := s.Restore(archive, false, old.Init.Shares...); err != nil {
 				t.Errorf("after %d commits it does not go on: %v", commits, fault.Detail(err))
 				continue
 			}
 		}
-		if got, err := s.get("app/db"); got != "two" || err != nil {
+		if got, err := s.Get("app/db"); got != "two" || err != nil {
 			t.Errorf("a secret is %q, %v", got, err)
 		}
 		for _, name := range []string{"team", "zoo"} {
-			if v := s.op(engine.Read, "sys/namespaces/"+name, ""); v["locked"] != true {
+			if v := s.Op(engine.Read, "sys/namespaces/"+name, ""); v["locked"] != true {
 				t.Errorf("after %d commits a namespace is open: %v", commits, v)
 			}
 		}
-		s.op(engine.Write, "sys/hold/confirm", "")
+		s.Op(engine.Write, "sys/hold/confirm", "")
 	}
 }
 
@@ -152,13 +135,13 @@ func TestRestoreGoesOn(t *testing.T) {
 func TestOneRestoreAtATime(t *testing.T) {
 	t.Parallel()
 	old, archive := saved(t)
-	s := setUp(t).unseal()
-	s.node.before = func() {
-		if _, err := s.restore(archive, false, old.init.Shares...); !fault.Is(err, fault.Unavailable) {
+	s := scenario.New(t).Unseal()
+	s.Node.BeforeCommit = func() {
+		if _, err := s.Restore(archive, false, old.Init.Shares...); !fault.Is(err, fault.Unavailable) {
 			t.Errorf("another restore: %v", err)
 		}
 	}
-	if _, err := s.restore(archive, false, old.init.Shares...); err != nil {
+	if _, err := s.Restore(archive, false, old.Init.Shares...); err != nil {
 		t.Error(fault.Detail(err))
 	}
 }
@@ -168,35 +151,35 @@ func TestOneRestoreAtATime(t *testing.T) {
 func TestRestoreNeedsRoom(t *testing.T) {
 	t.Parallel()
 	s, archive := saved(t)
-	s.op(engine.Delete, "secret/metadata/app/db", "")
-	s.node.full = true
-	if _, err := s.restore(archive, false); !fault.Is(err, fault.Exhausted) {
+	s.Op(engine.Delete, "secret/metadata/app/db", "")
+	s.Node.Full = true
+	if _, err := s.Restore(archive, false); !fault.Is(err, fault.Exhausted) {
 		t.Errorf("on full disks: %v", err)
 	}
-	s.node.full = false
-	if _, err := s.restore(archive, false); err != nil {
+	s.Node.Full = false
+	if _, err := s.Restore(archive, false); err != nil {
 		t.Error(fault.Detail(err))
 	}
-	if got, err := s.get("app/db"); got != "two" || err != nil {
+	if got, err := s.Get("app/db"); got != "two" || err != nil {
 		t.Errorf("a secret is %q, %v", got, err)
 	}
 }
 
 // breakOff lets the cluster fail once it has made so many commits.
-func (s *stage) breakOff(commits int) {
-	s.node.before = func() {
+func breakOff(s *scenario.Stage, commits int) {
+	s.Node.BeforeCommit = func() {
 		if commits == 1 {
-			s.node.down = fault.New(fault.Unavailable, "gone")
+			s.Node.CommitErr = fault.New(fault.Unavailable, "gone")
 			return
 		}
-		s.breakOff(commits - 1)
+		breakOff(s, commits-1)
 	}
 }
 
 func TestArchivesAreRefusedByName(t *testing.T) {
 	t.Parallel()
 	old, archive := saved(t)
-	s := setUp(t).unseal()
+	s := scenario.New(t).Unseal()
 	change := func(at int, b byte) []byte { c := slices.Clone(archive); c[at] ^= b; return c }
 	newer := slices.Clone(archive)
 	binary.BigEndian.PutUint16(newer[len("conclave archive"):], 3)
@@ -205,29 +188,29 @@ func TestArchivesAreRefusedByName(t *testing.T) {
 		shares  [][]byte
 		want    string
 	}{
-		"empty":            {nil, old.init.Shares, "not a snapshot"},
-		"something else":   {[]byte(strings.Repeat("x", 1000)), old.init.Shares, "not a snapshot"},
-		"newer":            {newer, old.init.Shares, "has format 3"},
-		"cut short":        {archive[:len(archive)/2], old.init.Shares, "truncated"},
-		"longer":           {append(slices.Clone(archive), 'x'), old.init.Shares, "unexpected data after"},
-		"a bit in a value": {change(len(archive)/2, 1), old.init.Shares, "damaged"},
-		"a bit in the sum": {change(len(archive)-1, 1), old.init.Shares, "was altered"},
-		"another time":     {change(len("conclave archive")+9, 1), old.init.Shares, "was altered"},
-		"too few shares":   {archive, old.init.Shares[:1], "requires 2 of the 3"},
-		"foreign shares":   {archive, s.init.Shares, "share"},
+		"empty":            {nil, old.Init.Shares, "not a snapshot"},
+		"something else":   {[]byte(strings.Repeat("x", 1000)), old.Init.Shares, "not a snapshot"},
+		"newer":            {newer, old.Init.Shares, "has format 3"},
+		"cut short":        {archive[:len(archive)/2], old.Init.Shares, "truncated"},
+		"longer":           {append(slices.Clone(archive), 'x'), old.Init.Shares, "unexpected data after"},
+		"a bit in a value": {change(len(archive)/2, 1), old.Init.Shares, "damaged"},
+		"a bit in the sum": {change(len(archive)-1, 1), old.Init.Shares, "was altered"},
+		"another time":     {change(len("conclave archive")+9, 1), old.Init.Shares, "was altered"},
+		"too few shares":   {archive, old.Init.Shares[:1], "requires 2 of the 3"},
+		"foreign shares":   {archive, s.Init.Shares, "share"},
 	} {
-		if _, err := s.restore(test.archive, true, test.shares...); !fault.Is(err, fault.Invalid) || !strings.Contains(err.Error(), test.want) {
+		if _, err := s.Restore(test.archive, true, test.shares...); !fault.Is(err, fault.Invalid) || !strings.Contains(err.Error(), test.want) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	out, err := s.restore(archive, true)
+	out, err := s.Restore(archive, true)
 	if err != nil || out.Opened || out.Threshold != 2 || out.Shares != 3 {
 		t.Errorf("an archive without its shares: %v, %v", out, err)
 	}
-	token := s.must(engine.Write, "auth/token/create", &conclavev1.CreateTokenRequest{Policies: []string{"default"}}).(*conclavev1.LoginResponse)
-	r := s.request(engine.Read, snapshot.SavePath, new(conclavev1.Nothing))
+	token := s.Must(engine.Write, "auth/token/create", &conclavev1.CreateTokenRequest{Policies: []string{"default"}}).(*conclavev1.LoginResponse)
+	r := s.Request(engine.Read, snapshot.SavePath, new(conclavev1.Nothing))
 	r.Certificate, r.Token = nil, token.Token
-	if err := s.core.SaveSnapshot(t.Context(), r, new(bytes.Buffer)); !fault.Is(err, fault.Denied) {
+	if err := s.Core.SaveSnapshot(t.Context(), r, new(bytes.Buffer)); !fault.Is(err, fault.Denied) {
 		t.Errorf("somebody without rights gets an archive: %v", err)
 	}
 }

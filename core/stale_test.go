@@ -10,6 +10,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/operate/snapshot"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
@@ -18,7 +19,7 @@ import (
 
 // lagging is a node whose own state has stood still. It is cut off, or can still ask the leader.
 type lagging struct {
-	*alone
+	*scenario.Node
 	old   *fsm.State
 	since time.Time
 	cut   bool
@@ -26,38 +27,38 @@ type lagging struct {
 }
 
 func (n *lagging) StaleView() (*fsm.State, time.Time, time.Duration, error) {
-	return n.old, n.Now(), n.clock.Sub(n.since), nil
+	return n.old, n.Now(), n.Clock.Sub(n.since), nil
 }
 
 func (n *lagging) View(ctx context.Context) (*fsm.State, time.Time, error) {
 	if n.asked++; n.cut {
 		return nil, time.Time{}, fault.New(fault.Unavailable, "no leader")
 	}
-	return n.alone.View(ctx)
+	return n.Node.View(ctx)
 }
 
-func (s *stage) lag() *lagging {
-	n := &lagging{alone: s.node, old: s.node.fsm.State(), since: s.node.clock}
-	s.core.Join(n)
+func lag(s *scenario.Stage) *lagging {
+	n := &lagging{Node: s.Node, old: s.Node.FSM.State(), since: s.Node.Clock}
+	s.Core.Join(n)
 	return n
 }
 
 // staleToken has the right for 5 s on secret/a, for 10 minutes on secret/long and the bank, and not
 // on secret/never.
-func (s *stage) staleToken(fields string) string {
+func staleToken(s *scenario.Stage, fields string) string {
 	s.Helper()
-	s.must(engine.Write, "sys/policies/acl/near", &conclavev1.WritePolicyRequest{Policy: `
+	s.Must(engine.Write, "sys/policies/acl/near", &conclavev1.WritePolicyRequest{Policy: `
 		path "secret/data/*"     { capabilities = ["read", "stale"] }
 		path "secret/data/never" { capabilities = ["read"] }
 		path "secret/data/long"  { capabilities = ["read", "update", "stale"]  max_stale = "10m" }
 		path "secret/metadata/"  { capabilities = ["list", "stale"] }
 		path "bank/*"            { capabilities = ["read", "stale"]  max_stale = "10m" }`})
-	out := s.must(engine.Write, "auth/token/create", &conclavev1.CallRequest{Input: []byte(`{"policies": ["near"]` + fields + `}`)})
+	out := s.Must(engine.Write, "auth/token/create", &conclavev1.CallRequest{Input: []byte(`{"policies": ["near"]` + fields + `}`)})
 	return out.(*conclavev1.LoginResponse).GetToken()
 }
 
-func (s *stage) staleRequest(token string, maxAge time.Duration, paths ...string) *core.Request {
-	r := s.request(engine.Read, "", nil)
+func staleRequest(s *scenario.Stage, token string, maxAge time.Duration, paths ...string) *core.Request {
+	r := s.Request(engine.Read, "", nil)
 	r.Token, r.Certificate, r.MaxStale, r.Ops = token, nil, maxAge, nil
 	for _, path := range paths {
 		r.Ops = append(r.Ops, core.Op{Verb: engine.Read, Path: path, Input: new(conclavev1.CallRequest)})
@@ -67,12 +68,12 @@ func (s *stage) staleRequest(token string, maxAge time.Duration, paths ...string
 
 func TestStaleReadsKeepTheirBounds(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
+	s := scenario.New(t).Unseal()
 	for _, name := range []string{"a", "long", "never"} {
-		s.must(engine.Write, "secret/data/"+name, put(name, "old"))
+		s.Must(engine.Write, "secret/data/"+name, scenario.Put(name, "old"))
 	}
-	token, brief := s.staleToken(""), s.staleToken(`, "ttl": "1m"`)
-	n := s.lag()
+	token, brief := staleToken(s, ""), staleToken(s, `, "ttl": "1m"`)
+	n := lag(s)
 	n.cut = true
 	const noRight = "no stale read: it requires a read-only request and a valid identity" // the same words, or they would tell of tokens and rules
 	for _, c := range []struct {
@@ -94,12 +95,12 @@ func TestStaleReadsKeepTheirBounds(t *testing.T) {
 		{"no-token", time.Second, time.Hour, "a", noRight},
 		{brief, 58 * time.Second, time.Hour, "long", ""},
 		{brief, 61 * time.Second, time.Hour, "long", noRight},
-		{s.init.RootToken, 4 * time.Second, time.Hour, "never", ""},
-		{s.init.RootToken, 6 * time.Second, time.Hour, "long", "the policies allow 5s"},
+		{s.Init.RootToken, 4 * time.Second, time.Hour, "never", ""},
+		{s.Init.RootToken, 6 * time.Second, time.Hour, "long", "the policies allow 5s"},
 	} {
-		s.node.clock, n.asked = n.since.Add(c.age), 0
-		r := s.staleRequest(c.token, c.maxAge, strings.Fields("secret/data/"+strings.ReplaceAll(c.secrets, " ", " secret/data/"))...)
-		_, _, err := s.core.Do(t.Context(), r)
+		s.Node.Clock, n.asked = n.since.Add(c.age), 0
+		r := staleRequest(s, c.token, c.maxAge, strings.Fields("secret/data/"+strings.ReplaceAll(c.secrets, " ", " secret/data/"))...)
+		_, _, err := s.Core.Do(t.Context(), r)
 		switch {
 		case c.refusal == "" && (err != nil || r.Age != c.age+time.Millisecond || n.asked > 0):
 			t.Errorf("%s at %v: age %v, the leader was asked %d times: %v", c.secrets, c.age, r.Age, n.asked, err)
@@ -107,29 +108,29 @@ func TestStaleReadsKeepTheirBounds(t *testing.T) {
 			t.Errorf("%s at %v: age %v and %v, not %q", c.secrets, c.age, r.Age, err, c.refusal)
 		}
 	}
-	if !strings.Contains(s.journal(), `"stale_age_seconds":"540.001"`) {
+	if !strings.Contains(s.AuditText(), `"stale_age_seconds":"540.001"`) {
 		t.Error("the age is not on record")
 	}
-	if !strings.Contains(s.journal(), `"reason":"no policy grants the capability`) {
+	if !strings.Contains(s.AuditText(), `"reason":"no policy grants the capability`) {
 		t.Error("the denial of a stale read is not on record")
 	}
-	if !strings.Contains(s.journal(), `"reason":"the state of this node is up to`) {
+	if !strings.Contains(s.AuditText(), `"reason":"the state of this node is up to`) {
 		t.Error("a refusal that is no denial has no reason on record")
 	}
 }
 
 func TestStaleListsAndAbsence(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	token := s.staleToken("")
-	s.lag().cut = true
-	r := s.staleRequest(token, time.Second, "secret/data/missing")
-	if _, err := s.do(r); !fault.Is(err, fault.NotFound) || r.Age == 0 {
+	s := scenario.New(t).Unseal()
+	token := staleToken(s, "")
+	lag(s).cut = true
+	r := staleRequest(s, token, time.Second, "secret/data/missing")
+	if _, err := s.Do(r); !fault.Is(err, fault.NotFound) || r.Age == 0 {
 		t.Errorf("age %v: %v", r.Age, err)
 	}
-	r = s.staleRequest(token, time.Second, "secret/metadata")
+	r = staleRequest(s, token, time.Second, "secret/metadata")
 	r.Ops[0].Verb = engine.List
-	if _, err := s.do(r); err != nil || r.Age == 0 {
+	if _, err := s.Do(r); err != nil || r.Age == 0 {
 		t.Errorf("age %v: %v", r.Age, err)
 	}
 }
@@ -137,46 +138,46 @@ func TestStaleListsAndAbsence(t *testing.T) {
 // An old state may lack a token or a secret's new version. What it cannot answer, the new one does.
 func TestStaleReadFallsBack(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	s.must(engine.Write, "secret/data/a", put("a", "old"))
-	token := s.staleToken("")
-	s.lag()
-	s.must(engine.Write, "secret/data/a", put("a", "new"))
+	s := scenario.New(t).Unseal()
+	s.Must(engine.Write, "secret/data/a", scenario.Put("a", "old"))
+	token := staleToken(s, "")
+	lag(s)
+	s.Must(engine.Write, "secret/data/a", scenario.Put("a", "new"))
 	expect := func(token, want string) {
 		t.Helper()
-		r := s.staleRequest(token, time.Hour, "secret/data/a")
-		out, err := s.do(r)
+		r := staleRequest(s, token, time.Hour, "secret/data/a")
+		out, err := s.Do(r)
 		got, _ := out.(*conclavev1.GetResponse)
 		if err != nil || string(got.GetValue().GetBinary()) != want || (r.Age > 0) != (want == "old") {
 			t.Errorf("not the %s value, at an age of %v: %v", want, r.Age, err)
 		}
 	}
 	expect(token, "old")
-	expect(s.staleToken(""), "new")
-	s.later(6 * time.Second)
+	expect(staleToken(s, ""), "new")
+	s.Advance(6 * time.Second)
 	expect(token, "new")
 }
 
 func TestWhatChangesTheStateIsNeverStale(t *testing.T) {
 	t.Parallel()
 	s, _ := setUpBank(t)
-	s.must(engine.Write, "secret/data/long", put("long", "old"))
-	token, once := s.staleToken(""), s.staleToken(`, "num_uses": 1`)
-	wrapped, write := s.staleRequest(token, time.Hour, "secret/data/long"), s.staleRequest(token, time.Hour, "secret/data/long")
-	wrapped.WrapTTL, write.Ops[0].Verb, write.Ops[0].Input = time.Minute, engine.Write, put("long", "new")
-	s.lag()
+	s.Must(engine.Write, "secret/data/long", scenario.Put("long", "old"))
+	token, once := staleToken(s, ""), staleToken(s, `, "num_uses": 1`)
+	wrapped, write := staleRequest(s, token, time.Hour, "secret/data/long"), staleRequest(s, token, time.Hour, "secret/data/long")
+	wrapped.WrapTTL, write.Ops[0].Verb, write.Ops[0].Input = time.Minute, engine.Write, scenario.Put("long", "new")
+	lag(s)
 	for name, r := range map[string]*core.Request{
-		"limited uses": s.staleRequest(once, time.Hour, "secret/data/long"),
-		"credentials":  s.staleRequest(token, time.Hour, "bank/creds/app"),
+		"limited uses": staleRequest(s, once, time.Hour, "secret/data/long"),
+		"credentials":  staleRequest(s, token, time.Hour, "bank/creds/app"),
 		"wrapping":     wrapped,
 		"write":        write,
 	} {
-		before := s.node.fsm.State().Index()
-		if _, err := s.do(r); err != nil || r.Age != 0 || s.node.fsm.State().Index() == before {
+		before := s.Node.FSM.State().Index()
+		if _, err := s.Do(r); err != nil || r.Age != 0 || s.Node.FSM.State().Index() == before {
 			t.Errorf("%s: age %v, or nothing was committed: %v", name, r.Age, err)
 		}
 	}
-	if _, err := s.do(s.staleRequest(once, time.Hour, "secret/data/long")); !fault.Is(err, fault.Unauthenticated) {
+	if _, err := s.Do(staleRequest(s, once, time.Hour, "secret/data/long")); !fault.Is(err, fault.Unauthenticated) {
 		t.Errorf("a second use of a token that the old state still has: %v", err)
 	}
 }
@@ -184,14 +185,14 @@ func TestWhatChangesTheStateIsNeverStale(t *testing.T) {
 // A watch passed the caller's bound on to the reads of its values, whose events show no age.
 func TestWatchIsNeverStale(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	s.must(engine.Write, "secret/data/a", put("a", "old"))
-	r := s.staleRequest(s.staleToken(""), time.Hour, "secret/data/a")
+	s := scenario.New(t).Unseal()
+	s.Must(engine.Write, "secret/data/a", scenario.Put("a", "old"))
+	r := staleRequest(s, staleToken(s, ""), time.Hour, "secret/data/a")
 	r.Ops[0].Input = &conclavev1.WatchRequest{Path: "a", Values: true}
-	old := s.lag().old
-	s.must(engine.Write, "secret/data/a", put("a", "new"))
+	old := lag(s).old
+	s.Must(engine.Write, "secret/data/a", scenario.Put("a", "new"))
 	seen := errors.New("seen")
-	err := s.core.Watch(t.Context(), &core.Watch{
+	err := s.Core.Watch(t.Context(), &core.Watch{
 		Request: r, After: &engine.Revision{Epoch: old.Epoch(), Index: old.Index()},
 		Read: func(path string) core.Op {
 			return core.Op{Verb: engine.Read, Path: "secret/data/" + path, Input: &conclavev1.GetRequest{Path: path}}
@@ -212,10 +213,10 @@ func TestWatchIsNeverStale(t *testing.T) {
 
 func TestWhyTellsOfStaleReads(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	token := s.staleToken("")
+	s := scenario.New(t).Unseal()
+	token := staleToken(s, "")
 	for path, want := range map[string]string{"long": "line 4) allows stale reads that are up to 10m old", "a": "up to 5s old", "never": "allows read, not stale"} {
-		out, err := s.as(token, engine.Read, "sys/policies/why-self", `{"capability": "stale", "path": "secret/data/`+path+`"}`)
+		out, err := s.As(token, engine.Read, "sys/policies/why-self", `{"capability": "stale", "path": "secret/data/`+path+`"}`)
 		if text, _ := out["explanation"].(string); err != nil || !strings.Contains(text, want) {
 			t.Errorf("%s: %q, %v", path, text, err)
 		}
@@ -225,10 +226,10 @@ func TestWhyTellsOfStaleReads(t *testing.T) {
 // Nodes of the first release could not read the policy, and would refuse all who have it.
 func TestStaleNeedsFormat2(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	s.setFormat(1)
+	s := scenario.New(t).Unseal()
+	setFormat(s, 1)
 	in := &conclavev1.WritePolicyRequest{Policy: `path "a" { capabilities = ["stale"] }`}
-	if _, err := s.do(s.request(engine.Write, "sys/policies/acl/near", in)); !fault.Is(err, fault.Precondition) {
+	if _, err := s.Do(s.Request(engine.Write, "sys/policies/acl/near", in)); !fault.Is(err, fault.Precondition) {
 		t.Error(err)
 	}
 }
@@ -236,19 +237,19 @@ func TestStaleNeedsFormat2(t *testing.T) {
 // The right to an archive was judged on the old state, and the archive made of the newest.
 func TestArchiveIsNeverAllowedByAnOldState(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	s.must(engine.Write, "sys/policies/acl/saver", &conclavev1.WritePolicyRequest{Policy: `path "sys/snapshot/save" { capabilities = ["read", "sudo", "stale"] }`})
-	token := s.must(engine.Write, "auth/token/create", &conclavev1.CallRequest{Input: []byte(`{"policies": ["saver"]}`)}).(*conclavev1.LoginResponse).GetToken()
+	s := scenario.New(t).Unseal()
+	s.Must(engine.Write, "sys/policies/acl/saver", &conclavev1.WritePolicyRequest{Policy: `path "sys/snapshot/save" { capabilities = ["read", "sudo", "stale"] }`})
+	token := s.Must(engine.Write, "auth/token/create", &conclavev1.CallRequest{Input: []byte(`{"policies": ["saver"]}`)}).(*conclavev1.LoginResponse).GetToken()
 	save := func() error {
-		r := s.staleRequest(token, time.Hour, snapshot.SavePath)
+		r := staleRequest(s, token, time.Hour, snapshot.SavePath)
 		r.Ops[0].Input = new(conclavev1.Nothing)
-		return s.core.SaveSnapshot(t.Context(), r, io.Discard)
+		return s.Core.SaveSnapshot(t.Context(), r, io.Discard)
 	}
 	if err := save(); err != nil {
 		t.Fatal(err)
 	}
-	s.lag()
-	s.op(engine.Delete, "sys/policies/acl/saver", "")
+	lag(s)
+	s.Op(engine.Delete, "sys/policies/acl/saver", "")
 	if err := save(); !fault.Is(err, fault.Denied) {
 		t.Errorf("after the right has ended: %v", err)
 	}

@@ -14,6 +14,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/testwait"
@@ -24,18 +25,18 @@ import (
 func TestStrangersCannotFillTheLog(t *testing.T) {
 	t.Parallel()
 	const calls, most = 5000, 200 << 10
-	s := setUp(t).unseal()
-	before := s.logSize()
+	s := scenario.New(t).Unseal()
+	before := logSize(s)
 	stranger := func(remote string, i int) {
 		path := "secret/data/" + strings.Repeat("\x01", 1000)
-		r := s.request(engine.Read, path, &conclavev1.GetRequest{Mount: "secret", Path: path})
+		r := s.Request(engine.Read, path, &conclavev1.GetRequest{Mount: "secret", Path: path})
 		r.Certificate, r.Remote, r.Token = nil, remote, strings.Repeat("t", 1000)
 		if i%2 == 0 { // an open cluster answers anybody that it is open
 			r.Ops = []core.Op{{Verb: engine.Write, Path: "sys/unseal", Input: &conclavev1.UnsealRequest{}}}
-			if _, err := s.core.Unseal(t.Context(), r); err != nil {
+			if _, err := s.Core.Unseal(t.Context(), r); err != nil {
 				t.Fatal(err)
 			}
-		} else if _, err := s.do(r); err == nil {
+		} else if _, err := s.Do(r); err == nil {
 			t.Fatal("a stranger reads")
 		}
 	}
@@ -43,14 +44,14 @@ func TestStrangersCannotFillTheLog(t *testing.T) {
 		stranger(fmt.Sprint("10.0.0.1:", i), i)
 	}
 	stranger("10.0.0.2:1", 1)
-	operator := s.request(engine.Read, "secret/data/missing", &conclavev1.GetRequest{Path: "missing"})
+	operator := s.Request(engine.Read, "secret/data/missing", &conclavev1.GetRequest{Path: "missing"})
 	operator.Remote = "10.0.0.1:1"
-	if _, err := s.do(operator); !fault.Is(err, fault.NotFound) {
+	if _, err := s.Do(operator); !fault.Is(err, fault.NotFound) {
 		t.Fatal(err)
 	}
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := s.core.Run(ended); err != nil { // which counts at its end
+	if err := s.Core.Run(ended); err != nil { // which counts at its end
 		t.Fatal(err)
 	}
 	testwait.Eventually(t, func() error {
@@ -75,7 +76,7 @@ func TestStrangersCannotFillTheLog(t *testing.T) {
 		}
 		return nil
 	})
-	if size := s.logSize() - before; size > most {
+	if size := logSize(s) - before; size > most {
 		t.Errorf("%d calls of strangers took %d bytes of the log", calls, size)
 	}
 }
@@ -84,24 +85,24 @@ func TestStrangersCannotFillTheLog(t *testing.T) {
 func TestAnswersForEverybodyCannotFillTheLog(t *testing.T) {
 	t.Parallel()
 	const calls = 1000
-	s := setUp(t).unseal()
-	before := s.logSize()
+	s := scenario.New(t).Unseal()
+	before := logSize(s)
 	for range calls {
-		r := s.request(engine.Read, "sys/internal/ui/mounts/"+strings.Repeat("\u00e9", 400), &conclavev1.CallRequest{})
+		r := s.Request(engine.Read, "sys/internal/ui/mounts/"+strings.Repeat("\u00e9", 400), &conclavev1.CallRequest{})
 		r.Certificate, r.Remote = nil, "10.0.0.1:1"
-		if _, err := s.do(r); err != nil && !fault.Is(err, fault.Denied) && !fault.Is(err, fault.NotFound) {
+		if _, err := s.Do(r); err != nil && !fault.Is(err, fault.Denied) && !fault.Is(err, fault.NotFound) {
 			t.Fatal(err)
 		}
-		r = s.request(engine.Read, "sys/internal/ui/mounts", &conclavev1.CallRequest{})
+		r = s.Request(engine.Read, "sys/internal/ui/mounts", &conclavev1.CallRequest{})
 		r.Certificate, r.Remote = nil, "10.0.0.1:1"
-		if _, err := s.do(r); err != nil {
+		if _, err := s.Do(r); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if size := s.logSize() - before; size > 200<<10 { // successes and rejections have a limit each
+	if size := logSize(s) - before; size > 200<<10 { // successes and rejections have a limit each
 		t.Errorf("%d calls took %d bytes of the log", 2*calls, size)
 	}
-	s.mustPair()
+	mustPair(s)
 }
 
 // A login that fails is announced, because it is counted against the name. Whoever guesses names
@@ -110,23 +111,23 @@ func TestGuessesCannotFillTheLog(t *testing.T) {
 	t.Parallel()
 	const guesses = 1000
 	d := newDoor(t, nil)
-	before := d.logSize()
+	before := logSize(d.Stage)
 	for i := range guesses {
 		if err := d.login(fmt.Sprint("name", i), "guess"); err == nil {
 			t.Fatal("a guess lets in")
 		}
 	}
-	if size := d.logSize() - before; size > 100<<10 {
+	if size := logSize(d.Stage) - before; size > 100<<10 {
 		t.Errorf("%d guesses took %d bytes of the log", guesses, size)
 	}
 	d.open("after many guesses at other names")
-	d.mustPair()
+	mustPair(d.Stage)
 }
 
 // mustPair fails the test unless each call on record has both of its records.
-func (s *stage) mustPair() {
+func mustPair(s *scenario.Stage) {
 	s.Helper()
-	for id, kinds := range s.records() {
+	for id, kinds := range auditRecords(s) {
 		if len(kinds) != 2 {
 			s.Errorf("the call %s has the records %v", id, kinds)
 		}
@@ -136,22 +137,22 @@ func (s *stage) mustPair() {
 // One request can ask for many things, and each has its records.
 func TestBatchOfAStranger(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	before := s.logSize()
-	r := s.request(engine.Read, "secret/data/x", &conclavev1.GetRequest{Path: "x"})
+	s := scenario.New(t).Unseal()
+	before := logSize(s)
+	r := s.Request(engine.Read, "secret/data/x", &conclavev1.GetRequest{Path: "x"})
 	for range 100_000 {
 		r.Ops = append(r.Ops, core.Op{Verb: engine.Read, Path: "x", Input: proto.Message(&conclavev1.GetRequest{})})
 	}
-	if _, err := s.do(r); !fault.Is(err, fault.Invalid) {
+	if _, err := s.Do(r); !fault.Is(err, fault.Invalid) {
 		t.Fatal(err)
 	}
-	if size := s.logSize() - before; size > 2000 {
+	if size := logSize(s) - before; size > 2000 {
 		t.Errorf("a batch that is too long took %d bytes of the log", size)
 	}
 }
 
 // logSize is the size of the audit log.
-func (s *stage) logSize() (size int64) {
+func logSize(s *scenario.Stage) (size int64) {
 	s.Helper()
 	files, err := filepath.Glob(filepath.Join(s.AuditDir, "*.jsonl"))
 	if err != nil {

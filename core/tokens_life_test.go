@@ -8,6 +8,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -15,21 +16,21 @@ import (
 const day = 24 * time.Hour
 
 // service is a stage with a role of the auth method approle, which logs in without a secret id.
-type service struct{ *stage }
+type service struct{ *scenario.Stage }
 
 func newService(t *testing.T) service {
-	s := service{setUp(t).unseal()}
-	s.op(engine.Write, "sys/auth/approle", `{"type": "approle"}`)
-	s.op(engine.Write, "auth/approle/role/ci", `{"role_id": "ci", "bind_secret_id": false, "secret_id_bound_cidrs": "10.0.0.0/8"}`)
+	s := service{scenario.New(t).Unseal()}
+	s.Op(engine.Write, "sys/auth/approle", `{"type": "approle"}`)
+	s.Op(engine.Write, "auth/approle/role/ci", `{"role_id": "ci", "bind_secret_id": false, "secret_id_bound_cidrs": "10.0.0.0/8"}`)
 	return s
 }
 
 func (s service) login(role string) *conclavev1.LoginResponse {
 	s.Helper()
-	s.op(engine.Write, "auth/approle/role/ci", role)
-	r := s.request(engine.Write, "auth/approle/login", &conclavev1.AppRoleLoginRequest{RoleId: "ci"})
+	s.Op(engine.Write, "auth/approle/role/ci", role)
+	r := s.Request(engine.Write, "auth/approle/login", &conclavev1.AppRoleLoginRequest{RoleId: "ci"})
 	r.Certificate, r.Remote = nil, "10.0.0.1:1"
-	out, err := s.do(r)
+	out, err := s.Do(r)
 	if err != nil {
 		s.Fatal(fault.Detail(err))
 	}
@@ -38,13 +39,13 @@ func (s service) login(role string) *conclavev1.LoginResponse {
 
 // renewed is how long a token lives that is renewed every so often for a while, 0 if it has ended.
 func (s service) renewed(token string, every, until time.Duration) time.Duration {
-	began := s.node.clock
-	defer func() { s.node.clock = began }()
-	for s.node.clock.Sub(began) < until {
-		s.node.clock = s.node.clock.Add(every)
-		_, _ = s.as(token, engine.Write, "auth/token/renew-self", "{}")
+	began := s.Node.Clock
+	defer func() { s.Node.Clock = began }()
+	for s.Node.Clock.Sub(began) < until {
+		s.Node.Clock = s.Node.Clock.Add(every)
+		_, _ = s.As(token, engine.Write, "auth/token/renew-self", "{}")
 	}
-	got, err := s.by(token).lookup()
+	got, err := s.By(token).Lookup()
 	if err != nil {
 		return 0
 	}
@@ -74,9 +75,9 @@ func TestTokensLiveWithinTheLimitsOfTheirMethod(t *testing.T) {
 		{"120h", `"token_ttl": "240h", "token_max_ttl": "87600h"`, 5 * day, 0},
 		{"120h", `"token_period": "240h"`, 5 * day, 5 * day},
 	} {
-		s.op(engine.Write, "sys/auth/approle/tune", fmt.Sprintf(`{"max_lease_ttl": %q}`, tt.method))
+		s.Op(engine.Write, "sys/auth/approle/tune", fmt.Sprintf(`{"max_lease_ttl": %q}`, tt.method))
 		role := `{"token_ttl": 0, "token_max_ttl": 0, "token_period": 0, "token_explicit_max_ttl": 0}`
-		s.op(engine.Write, "auth/approle/role/ci", role)
+		s.Op(engine.Write, "auth/approle/role/ci", role)
 		out := s.login("{" + tt.role + "}")
 		if first := time.Duration(out.TtlSeconds) * time.Second; first != tt.first {
 			t.Errorf("max_lease_ttl %s, role %s: it lives %v, want %v", tt.method, tt.role, first, tt.first)
@@ -85,8 +86,8 @@ func TestTokensLiveWithinTheLimitsOfTheirMethod(t *testing.T) {
 			t.Errorf("max_lease_ttl %s, role %s: after 40 days it lives %v, want %v", tt.method, tt.role, later, tt.later)
 		}
 	}
-	s.op(engine.Write, "auth/token/roles/long", `{"token_period": "87600h", "orphan": true}`)
-	s.op(engine.Write, "auth/token/roles/short", `{"token_period": "24h", "orphan": true}`)
+	s.Op(engine.Write, "auth/token/roles/long", `{"token_period": "87600h", "orphan": true}`)
+	s.Op(engine.Write, "auth/token/roles/short", `{"token_period": "24h", "orphan": true}`)
 	for _, tt := range []struct {
 		path, input  string
 		first, later time.Duration
@@ -97,8 +98,8 @@ func TestTokensLiveWithinTheLimitsOfTheirMethod(t *testing.T) {
 		{"create/long", `{}`, 32 * day, 32 * day},
 		{"create/short", `{"period": "240h"}`, day, 0},
 	} {
-		out := s.op(engine.Write, "auth/token/"+tt.path, tt.input)
-		token := out.text("token")
+		out := s.Op(engine.Write, "auth/token/"+tt.path, tt.input)
+		token := out.Text("token")
 		if first := s.renewed(token, day, 0); first != tt.first {
 			t.Errorf("%s %s: it lives %v, want %v", tt.path, tt.input, first, tt.first)
 		}
@@ -113,14 +114,14 @@ func TestTokensLiveWithinTheLimitsOfTheirMethod(t *testing.T) {
 func TestNobodyGivesTheDefaultPolicyWithoutHavingIt(t *testing.T) {
 	t.Parallel()
 	s := newService(t)
-	s.policy("maker", `path "auth/token/create*" { capabilities = ["update"] }`)
+	s.Policy("maker", `path "auth/token/create*" { capabilities = ["update"] }`)
 	with := s.login(`{"token_policies": "maker"}`).Token
 	without := s.login(`{"token_no_default_policy": true}`).Token
 	for name, terms := range map[string]string{
 		"plain": `{}`, "none": `{"token_no_default_policy": true}`, "list": `{"allowed_policies": "maker"}`,
 		"list-none": `{"allowed_policies": "maker", "token_no_default_policy": true}`, "listed": `{"allowed_policies": "maker,default", "token_no_default_policy": true}`,
 	} {
-		s.op(engine.Write, "auth/token/roles/"+name, terms)
+		s.Op(engine.Write, "auth/token/roles/"+name, terms)
 	}
 	for _, tt := range []struct {
 		path, input string
@@ -143,10 +144,10 @@ func TestNobodyGivesTheDefaultPolicyWithoutHavingIt(t *testing.T) {
 		{"create/listed", `{"policies": "maker"}`, "maker", "maker"},
 	} {
 		for token, want := range map[string]string{with: tt.with, without: tt.without} {
-			out, err := s.as(token, engine.Write, "auth/token/"+tt.path, tt.input)
+			out, err := s.As(token, engine.Write, "auth/token/"+tt.path, tt.input)
 			got := fault.KindOf(err).String()
 			if err == nil {
-				got = strings.Join(out.list("policies"), " ")
+				got = strings.Join(listField(out, "policies"), " ")
 			}
 			if got != want {
 				t.Errorf("%s %s by who has default (%t): %s, %v; want %s", tt.path, tt.input, token == with, got, err, want)
@@ -167,8 +168,8 @@ func TestLongTokensOfTheFirstRelease(t *testing.T) {
 		{`{"token_ttl": "2400h", "token_max_ttl": "2400h"}`, 0},
 		{`{"token_ttl": 0, "token_max_ttl": 0, "token_period": "2400h"}`, 100 * day},
 	} {
-		out, made := s.login(tt.role), s.node.clock
-		if err := s.core.Restore(t.Context(), out.Accessor, func(r *peerv1.TokenRecord, x *engine.Index) {
+		out, made := s.login(tt.role), s.Node.Clock
+		if err := s.RewriteToken(out.Accessor, func(r *peerv1.TokenRecord, x *engine.Index) {
 			x.Expires = r.Created + int64(100*day/time.Second)
 			r.TtlSeconds, r.PeriodSeconds = uint64(100*day/time.Second), uint64(tt.period/time.Second)
 			if tt.period == 0 {
@@ -178,13 +179,13 @@ func TestLongTokensOfTheFirstRelease(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, after := range []time.Duration{5 * day, 60 * day, 99 * day} {
-			s.node.clock = made.Add(after)
+			s.Node.Clock = made.Add(after)
 			want := 100*day - after
 			if tt.period > 0 {
 				want = max(want, 32*day)
 			}
-			answer, err := s.as(out.Token, engine.Write, "auth/token/renew-self", "{}")
-			got, _ := s.by(out.Token).lookup()
+			answer, err := s.As(out.Token, engine.Write, "auth/token/renew-self", "{}")
+			got, _ := s.By(out.Token).Lookup()
 			if left := time.Duration(got.GetTtlSeconds()) * time.Second; err != nil || left != want {
 				t.Errorf("%s: after %v it lives another %v, %v, %v; want %v", tt.role, after, left, answer, err, want)
 			}
@@ -192,6 +193,6 @@ func TestLongTokensOfTheFirstRelease(t *testing.T) {
 				t.Errorf("%s: after %v it can be renewed for ever: %t", tt.role, after, periodic)
 			}
 		}
-		s.node.clock = made
+		s.Node.Clock = made
 	}
 }

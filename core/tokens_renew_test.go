@@ -9,19 +9,20 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 // by lets the holder of a token, who still has the proof that it came by, call a path.
-func (p *proof) by(s *stage, token string, verb engine.Verb, path string, in proto.Message) (proto.Message, error) {
+func (p *proof) by(s *scenario.Stage, token string, verb engine.Verb, path string, in proto.Message) (proto.Message, error) {
 	r := p.request()
 	r.Token, r.Ops = token, []core.Op{{Verb: verb, Path: path, Input: in}}
-	return s.do(r)
+	return s.Do(r)
 }
 
 // renew returns for how many seconds a token was renewed, and checks that it works on in any case.
-func (p *proof) renew(s *stage, token string) (seconds uint64, err error) {
+func (p *proof) renew(s *scenario.Stage, token string) (seconds uint64, err error) {
 	s.Helper()
 	out, err := p.by(s, token, engine.Write, "auth/token/renew-self", new(conclavev1.RenewTokenRequest))
 	if err == nil {
@@ -38,7 +39,7 @@ func (p *proof) renew(s *stage, token string) (seconds uint64, err error) {
 func TestRenewalsGoByTheRoleOfToday(t *testing.T) {
 	t.Parallel()
 	s, proofs := gates(t)
-	s.policy("admin", `path "secret/*" { capabilities = ["read"] }`)
+	s.Policy("admin", `path "secret/*" { capabilities = ["read"] }`)
 	const periodic = `{"token_policies": "admin,dev", "token_period": "24h", "token_ttl": 0, "token_max_ttl": 0, "token_bound_cidrs": ""}`
 	for _, p := range proofs {
 		role := "auth/" + p.engine.Type + "/" + p.role
@@ -57,21 +58,21 @@ func TestRenewalsGoByTheRoleOfToday(t *testing.T) {
 			{"over by the new longest time", `{"token_period": 0, "token_ttl": "10m", "token_max_ttl": "20m"}`, 0},
 			{"other networks", `{"token_bound_cidrs": "10.0.0.0/16"}`, 0},
 		} {
-			began := s.node.clock
-			s.op(engine.Write, role, periodic)
-			out, err := s.do(p.request())
+			began := s.Node.Clock
+			s.Op(engine.Write, role, periodic)
+			out, err := s.Do(p.request())
 			if err != nil {
 				t.Fatalf("%s: %v", role, fault.Detail(err))
 			}
 			token, entity := out.(*conclavev1.LoginResponse).Token, out.(*conclavev1.LoginResponse).EntityId
-			s.op(engine.Write, "identity/entity/id/"+entity, `{"policies": "`+strings.ReplaceAll(tt.name, " ", "-")+`"}`) // they count by themselves
-			s.node.clock = began.Add(30 * time.Minute)
-			s.op(engine.Write, role, tt.role)
+			s.Op(engine.Write, "identity/entity/id/"+entity, `{"policies": "`+strings.ReplaceAll(tt.name, " ", "-")+`"}`) // they count by themselves
+			s.Node.Clock = began.Add(30 * time.Minute)
+			s.Op(engine.Write, role, tt.role)
 			got, err := p.renew(s, token)
 			if got != tt.ttl || tt.ttl == 0 && !fault.Is(err, fault.Precondition) {
 				t.Errorf("%s, %s: renewed for %d s, %v; want %d", role, tt.name, got, err, tt.ttl)
 			}
-			s.node.clock = began
+			s.Node.Clock = began
 		}
 	}
 }
@@ -80,7 +81,7 @@ func TestRenewalsGoByTheRoleOfToday(t *testing.T) {
 // what the maker has, and takes none of it back.
 func TestRenewalsGoByTheTokenRoleOfToday(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
+	s := scenario.New(t).Unseal()
 	for _, tt := range []struct {
 		name, before, after string
 		ttl                 uint64
@@ -98,19 +99,19 @@ func TestRenewalsGoByTheTokenRoleOfToday(t *testing.T) {
 		{"an end that is past", ``, `"token_explicit_max_ttl": "20m"`, 0},
 		{"other networks", ``, `"token_bound_cidrs": "10.0.0.0/16"`, 0},
 	} {
-		began := s.node.clock
+		began := s.Node.Clock
 		write := func(terms string) {
-			s.op(engine.Write, "auth/token/roles/ci", "{"+strings.TrimSuffix(`"orphan": true, `+terms, ", ")+"}")
+			s.Op(engine.Write, "auth/token/roles/ci", "{"+strings.TrimSuffix(`"orphan": true, `+terms, ", ")+"}")
 		}
 		write(`"token_period": "24h", ` + tt.before)
-		out := s.op(engine.Write, "auth/token/create/ci", `{"policies": "admin"}`)
-		s.node.clock = began.Add(30 * time.Minute)
+		out := s.Op(engine.Write, "auth/token/create/ci", `{"policies": "admin"}`)
+		s.Node.Clock = began.Add(30 * time.Minute)
 		write(tt.after)
-		got, err := new(proof).renew(s, out.text("token"))
+		got, err := new(proof).renew(s, out.Text("token"))
 		if got != tt.ttl || tt.ttl == 0 && !fault.Is(err, fault.Precondition) {
 			t.Errorf("%s: renewed for %d s, %v; want %d", tt.name, got, err, tt.ttl)
 		}
-		s.op(engine.Delete, "auth/token/roles/ci", "")
-		s.node.clock = began
+		s.Op(engine.Delete, "auth/token/roles/ci", "")
+		s.Node.Clock = began
 	}
 }

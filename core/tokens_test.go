@@ -18,6 +18,8 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/coretest"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -25,37 +27,11 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
-// by returns the stage as the holder of a token sees it.
-func (s *stage) by(token string) *stage {
-	holder := *s
-	holder.Operator, holder.Bearer = nil, token
-	return &holder
-}
-
-func (s *stage) token(in *conclavev1.CreateTokenRequest) *conclavev1.LoginResponse {
-	s.Helper()
-	return s.must(engine.Write, "auth/token/create", in).(*conclavev1.LoginResponse)
-}
-
-func (s *stage) policy(name, rules string) {
-	s.Helper()
-	s.must(engine.Write, "sys/policies/acl/"+name, &conclavev1.WritePolicyRequest{Policy: rules})
-}
-
-// lookup asks who the caller is: the least that any token may do.
-func (s *stage) lookup() (*conclavev1.LookupTokenResponse, error) {
-	out, err := s.do(s.request(engine.Read, "auth/token/lookup-self", new(conclavev1.LookupTokenRequest)))
-	if err != nil {
-		return nil, err
-	}
-	return out.(*conclavev1.LookupTokenResponse), nil
-}
-
 // alive fails unless each of the tokens works, or each is refused.
-func (s *stage) alive(want bool, tokens ...string) {
+func alive(s *scenario.Stage, want bool, tokens ...string) {
 	s.Helper()
 	for i, token := range tokens {
-		if _, err := s.by(token).lookup(); want && err != nil || !want && !fault.Is(err, fault.Unauthenticated) {
+		if _, err := s.By(token).Lookup(); want && err != nil || !want && !fault.Is(err, fault.Unauthenticated) {
 			s.Errorf("token %d: %v; want it to work: %t", i, err, want)
 		}
 	}
@@ -63,23 +39,23 @@ func (s *stage) alive(want bool, tokens ...string) {
 
 func TestTokensEndWithTheirMakers(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := setUp(t).unseal()
-		s.policy("maker", `path "auth/token/*" { capabilities = ["update", "sudo"] }`)
-		parent := s.token(&conclavev1.CreateTokenRequest{Policies: []string{"maker"}})
-		child := s.by(parent.Token).token(new(conclavev1.CreateTokenRequest))
-		grandchild := s.by(child.Token).token(new(conclavev1.CreateTokenRequest))
-		batch := s.by(grandchild.Token).token(&conclavev1.CreateTokenRequest{Type: "batch"})
-		orphan := s.by(parent.Token).token(&conclavev1.CreateTokenRequest{NoParent: true})
-		s.alive(true, parent.Token, child.Token, grandchild.Token, batch.Token, orphan.Token)
+	coretest.InVirtualTime(t, func(t *testing.T) {
+		s := scenario.New(t).Unseal()
+		s.Policy("maker", `path "auth/token/*" { capabilities = ["update", "sudo"] }`)
+		parent := s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"maker"}})
+		child := s.By(parent.Token).Token(new(conclavev1.CreateTokenRequest))
+		grandchild := s.By(child.Token).Token(new(conclavev1.CreateTokenRequest))
+		batch := s.By(grandchild.Token).Token(&conclavev1.CreateTokenRequest{Type: "batch"})
+		orphan := s.By(parent.Token).Token(&conclavev1.CreateTokenRequest{NoParent: true})
+		alive(s, true, parent.Token, child.Token, grandchild.Token, batch.Token, orphan.Token)
 
-		s.must(engine.Write, "auth/token/revoke-accessor", &conclavev1.RevokeTokenRequest{Accessor: parent.Accessor})
-		s.alive(false, parent.Token, child.Token, grandchild.Token, batch.Token)
-		s.alive(true, orphan.Token)
+		s.Must(engine.Write, "auth/token/revoke-accessor", &conclavev1.RevokeTokenRequest{Accessor: parent.Accessor})
+		alive(s, false, parent.Token, child.Token, grandchild.Token, batch.Token)
+		alive(s, true, orphan.Token)
 
-		defer s.runJobs()()
+		defer s.RunJobs()()
 		testwait.Eventually(t, func() error {
-			keys := s.must(engine.List, "auth/token/accessors", new(conclavev1.AccessorsRequest)).(*conclavev1.AccessorsResponse).Keys
+			keys := s.Must(engine.List, "auth/token/accessors", new(conclavev1.AccessorsRequest)).(*conclavev1.AccessorsResponse).Keys
 			if slices.Contains(keys, child.Accessor) || slices.Contains(keys, grandchild.Accessor) || !slices.Contains(keys, orphan.Accessor) {
 				return fmt.Errorf("there are %v", keys)
 			}
@@ -92,57 +68,57 @@ func TestTokensEndWithTheirMakers(t *testing.T) {
 // for it. Where it was left empty, it counted as a parent.
 func TestTokensOutliveWhoeverLetsThemGo(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := setUp(t).unseal()
-		s.policy("maker", `path "auth/token/*" { capabilities = ["update"] }`)
-		parent := s.token(&conclavev1.CreateTokenRequest{Policies: []string{"maker"}})
-		child := s.by(parent.Token).token(new(conclavev1.CreateTokenRequest))
-		grandchild := s.by(child.Token).token(new(conclavev1.CreateTokenRequest))
-		batch := s.by(parent.Token).token(&conclavev1.CreateTokenRequest{Type: "batch"})
-		s.must(engine.Write, "auth/token/revoke-orphan", &conclavev1.RevokeTokenRequest{Accessor: parent.Accessor})
-		s.alive(false, parent.Token)
-		s.alive(true, child.Token, grandchild.Token, batch.Token)
+	coretest.InVirtualTime(t, func(t *testing.T) {
+		s := scenario.New(t).Unseal()
+		s.Policy("maker", `path "auth/token/*" { capabilities = ["update"] }`)
+		parent := s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"maker"}})
+		child := s.By(parent.Token).Token(new(conclavev1.CreateTokenRequest))
+		grandchild := s.By(child.Token).Token(new(conclavev1.CreateTokenRequest))
+		batch := s.By(parent.Token).Token(&conclavev1.CreateTokenRequest{Type: "batch"})
+		s.Must(engine.Write, "auth/token/revoke-orphan", &conclavev1.RevokeTokenRequest{Accessor: parent.Accessor})
+		alive(s, false, parent.Token)
+		alive(s, true, child.Token, grandchild.Token, batch.Token)
 		for token, orphan := range map[string]bool{child.Token: true, batch.Token: true, grandchild.Token: false} {
-			if got := s.must(engine.Write, "auth/token/lookup", &conclavev1.LookupTokenRequest{Token: token}).(*conclavev1.LookupTokenResponse).Orphan; got != orphan {
+			if got := s.Must(engine.Write, "auth/token/lookup", &conclavev1.LookupTokenRequest{Token: token}).(*conclavev1.LookupTokenResponse).Orphan; got != orphan {
 				t.Errorf("the token of a maker who has let it go is an orphan: %v, want %v", got, orphan)
 			}
 		}
-		s.must(engine.Write, "auth/token/revoke", &conclavev1.RevokeTokenRequest{Token: child.Token})
-		s.alive(false, child.Token, grandchild.Token)
+		s.Must(engine.Write, "auth/token/revoke", &conclavev1.RevokeTokenRequest{Token: child.Token})
+		alive(s, false, child.Token, grandchild.Token)
 
-		stop := s.runJobs()
+		stop := s.RunJobs()
 		testwait.Eventually(t, func() error { // the same sweep would have removed what the batch token looks for
-			if keys := s.must(engine.List, "auth/token/accessors", new(conclavev1.AccessorsRequest)).(*conclavev1.AccessorsResponse).Keys; slices.Contains(keys, grandchild.Accessor) {
+			if keys := s.Must(engine.List, "auth/token/accessors", new(conclavev1.AccessorsRequest)).(*conclavev1.AccessorsResponse).Keys; slices.Contains(keys, grandchild.Accessor) {
 				return fmt.Errorf("there are %v", keys)
 			}
 			return nil
 		})
 		stop()
-		s.alive(true, batch.Token)
+		alive(s, true, batch.Token)
 	})
 }
 
 // Each use counts once, whoever reads or writes, and whether the call succeeds or not.
 func TestUsesAreExact(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	s.policy("app", `path "secret/data/*" { capabilities = ["create", "read", "update"] }`)
-	s.must(engine.Write, "secret/data/a", put("a", "v"))
+	s := scenario.New(t).Unseal()
+	s.Policy("app", `path "secret/data/*" { capabilities = ["create", "read", "update"] }`)
+	s.Must(engine.Write, "secret/data/a", scenario.Put("a", "v"))
 	const uses, callers = 40, 16
-	token := s.token(&conclavev1.CreateTokenRequest{Policies: []string{"app"}, NumUses: uses})
+	token := s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"app"}, NumUses: uses})
 	var done atomic.Int32
 	var wg sync.WaitGroup
 	for i := range callers {
 		wg.Go(func() {
 			for {
 				var err error
-				switch caller := s.by(token.Token); i % 3 {
+				switch caller := s.By(token.Token); i % 3 {
 				case 0:
-					_, err = caller.get("a")
+					_, err = caller.Get("a")
 				case 1:
-					_, err = caller.do(caller.request(engine.Write, "secret/data/"+state.NewID(), put("x", "v")))
+					_, err = caller.Do(caller.Request(engine.Write, "secret/data/"+state.NewID(), scenario.Put("x", "v")))
 				default:
-					if _, err = caller.do(caller.request(engine.Read, "sys/members", new(conclavev1.ListMembersRequest))); fault.Is(err, fault.Denied) {
+					if _, err = caller.Do(caller.Request(engine.Read, "sys/members", new(conclavev1.ListMembersRequest))); fault.Is(err, fault.Denied) {
 						err = nil
 					} else if err == nil {
 						err = errors.New("who may not is not refused")
@@ -167,51 +143,51 @@ func TestUsesAreExact(t *testing.T) {
 
 func TestLimitedTokensMakeNothingThatOutlivesTheirUses(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	s.policy("maker", `path "auth/token/*" { capabilities = ["update", "sudo"] }`)
+	s := scenario.New(t).Unseal()
+	s.Policy("maker", `path "auth/token/*" { capabilities = ["update", "sudo"] }`)
 	for _, in := range []*conclavev1.CreateTokenRequest{{Policies: []string{"maker"}, NumUses: 5}, {Policies: []string{"maker"}, Type: "batch"}} {
-		caller := s.by(s.token(in).Token)
+		caller := s.By(s.Token(in).Token)
 		for _, path := range []string{"auth/token/create", "auth/token/create-orphan"} {
-			if _, err := caller.do(caller.request(engine.Write, path, new(conclavev1.CreateTokenRequest))); !fault.Is(err, fault.Denied) {
+			if _, err := caller.Do(caller.Request(engine.Write, path, new(conclavev1.CreateTokenRequest))); !fault.Is(err, fault.Denied) {
 				t.Errorf("%s by %v: %v", path, in, err)
 			}
 		}
 	}
-	caller := s.by(s.token(&conclavev1.CreateTokenRequest{NumUses: 2}).Token)
-	r := caller.request(engine.Read, "auth/token/lookup-self", new(conclavev1.LookupTokenRequest))
+	caller := s.By(s.Token(&conclavev1.CreateTokenRequest{NumUses: 2}).Token)
+	r := caller.Request(engine.Read, "auth/token/lookup-self", new(conclavev1.LookupTokenRequest))
 	r.Ops = append(r.Ops, r.Ops[0], r.Ops[0])
-	if _, err := caller.do(r); !fault.Is(err, fault.Denied) {
+	if _, err := caller.Do(r); !fault.Is(err, fault.Denied) {
 		t.Errorf("three operations by a token for two: %v", err)
 	}
-	w := &core.Watch{Request: caller.request(engine.List, "secret/metadata", new(conclavev1.ListRequest)), Prefix: true}
-	if err := s.core.Watch(t.Context(), w, func(*core.Change) error { return nil }); !fault.Is(err, fault.Denied) {
+	w := &core.Watch{Request: caller.Request(engine.List, "secret/metadata", new(conclavev1.ListRequest)), Prefix: true}
+	if err := s.Core.Watch(t.Context(), w, func(*core.Change) error { return nil }); !fault.Is(err, fault.Denied) {
 		t.Errorf("a token for two uses watches: %v", err)
 	}
-	s.alive(true, caller.Bearer, caller.Bearer)
-	s.alive(false, caller.Bearer)
+	alive(s, true, caller.Bearer, caller.Bearer)
+	alive(s, false, caller.Bearer)
 }
 
 func TestRenewalEndsAtTheLatestMoment(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	start := s.node.clock
+	s := scenario.New(t).Unseal()
+	start := s.Node.Clock
 	in := &conclavev1.CreateTokenRequest{TtlSeconds: 60, ExplicitMaxTtlSeconds: 150}
-	token := s.token(in)
-	caller := s.by(token.Token)
+	token := s.Token(in)
+	caller := s.By(token.Token)
 	for _, at := range []time.Duration{50, 100, 149} {
-		s.node.clock = start.Add(at * time.Second)
-		out := caller.must(engine.Write, "auth/token/renew-self", &conclavev1.RenewTokenRequest{IncrementSeconds: 1 << 40}).(*conclavev1.LoginResponse)
-		if left := start.Unix() + 150 - s.node.clock.Unix(); out.TtlSeconds > uint64(left) {
+		s.Node.Clock = start.Add(at * time.Second)
+		out := caller.Must(engine.Write, "auth/token/renew-self", &conclavev1.RenewTokenRequest{IncrementSeconds: 1 << 40}).(*conclavev1.LoginResponse)
+		if left := start.Unix() + 150 - s.Node.Clock.Unix(); out.TtlSeconds > uint64(left) {
 			t.Errorf("after %d s it lives another %d s", at, out.TtlSeconds)
 		}
 	}
 	end, renewed := time.Unix(start.Unix()+150, 0), 0
 	random, rounds := rand.New(rand.NewPCG(testsize.Seed(t), 0)), testsize.Rounds(10_000, 1000)
 	for range rounds { // around the last moment, as clocks of nodes may see it
-		s.node.clock = end.Add(time.Duration(random.IntN(2000)-1000) * time.Microsecond)
-		_, err := caller.do(caller.request(engine.Write, "auth/token/renew-self", new(conclavev1.RenewTokenRequest)))
-		if over := !s.node.clock.Before(end); over && !fault.Is(err, fault.Unauthenticated) || !over && err != nil {
-			t.Fatalf("%v after the end: %v", s.node.clock.Sub(end), err)
+		s.Node.Clock = end.Add(time.Duration(random.IntN(2000)-1000) * time.Microsecond)
+		_, err := caller.Do(caller.Request(engine.Write, "auth/token/renew-self", new(conclavev1.RenewTokenRequest)))
+		if over := !s.Node.Clock.Before(end); over && !fault.Is(err, fault.Unauthenticated) || !over && err != nil {
+			t.Fatalf("%v after the end: %v", s.Node.Clock.Sub(end), err)
 		}
 		if err == nil {
 			renewed++
@@ -220,29 +196,29 @@ func TestRenewalEndsAtTheLatestMoment(t *testing.T) {
 	if renewed < rounds*4/10 || renewed > rounds*6/10 {
 		t.Errorf("%d of %d renewals were in time", renewed, rounds)
 	}
-	s.node.clock = start.Add(151 * time.Second)
-	s.alive(false, token.Token)
-	if _, err := s.do(s.request(engine.Write, "auth/token/renew-accessor", &conclavev1.RenewTokenRequest{Accessor: token.Accessor})); !fault.Is(err, fault.NotFound) {
+	s.Node.Clock = start.Add(151 * time.Second)
+	alive(s, false, token.Token)
+	if _, err := s.Do(s.Request(engine.Write, "auth/token/renew-accessor", &conclavev1.RenewTokenRequest{Accessor: token.Accessor})); !fault.Is(err, fault.NotFound) {
 		t.Errorf("a token is renewed after its end: %v", err)
 	}
 
-	s.node.clock = start
-	periodic := s.token(&conclavev1.CreateTokenRequest{PeriodSeconds: 3600})
+	s.Node.Clock = start
+	periodic := s.Token(&conclavev1.CreateTokenRequest{PeriodSeconds: 3600})
 	for range 2000 {
-		s.node.clock = s.node.clock.Add(59 * time.Minute)
-		s.by(periodic.Token).must(engine.Write, "auth/token/renew-self", new(conclavev1.RenewTokenRequest))
+		s.Node.Clock = s.Node.Clock.Add(59 * time.Minute)
+		s.By(periodic.Token).Must(engine.Write, "auth/token/renew-self", new(conclavev1.RenewTokenRequest))
 	}
-	s.node.clock = s.node.clock.Add(61 * time.Minute)
-	s.alive(false, periodic.Token)
+	s.Node.Clock = s.Node.Clock.Add(61 * time.Minute)
+	alive(s, false, periodic.Token)
 }
 
 func TestNobodyGivesWhatTheyDoNotHave(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	s.policy("maker", `path "auth/token/create*" { capabilities = ["update"] }`)
-	s.policy("a", `path "secret/data/a" { capabilities = ["read"] }`)
-	maker := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"maker", "a"}}).Token)
-	role := func(name string, r *conclavev1.TokenRole) { s.must(engine.Write, "auth/token/roles/"+name, r) }
+	s := scenario.New(t).Unseal()
+	s.Policy("maker", `path "auth/token/create*" { capabilities = ["update"] }`)
+	s.Policy("a", `path "secret/data/a" { capabilities = ["read"] }`)
+	maker := s.By(s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"maker", "a"}}).Token)
+	role := func(name string, r *conclavev1.TokenRole) { s.Must(engine.Write, "auth/token/roles/"+name, r) }
 	role("b-only", &conclavev1.TokenRole{AllowedPolicies: []string{"b"}})
 	role("b-like", &conclavev1.TokenRole{AllowedPoliciesGlob: []string{"b*"}, DisallowedPolicies: []string{"bad"}})
 	role("not-a", &conclavev1.TokenRole{DisallowedPolicies: []string{"a"}})
@@ -267,7 +243,7 @@ func TestNobodyGivesWhatTheyDoNotHave(t *testing.T) {
 		{"none", nil, "not_found"},
 	} {
 		path := strings.TrimSuffix("auth/token/create/"+tt.role, "/")
-		out, err := maker.do(maker.request(engine.Write, path, &conclavev1.CreateTokenRequest{Policies: tt.policies}))
+		out, err := maker.Do(maker.Request(engine.Write, path, &conclavev1.CreateTokenRequest{Policies: tt.policies}))
 		got := fault.KindOf(err).String()
 		if err == nil {
 			got = strings.Join(out.(*conclavev1.LoginResponse).Policies, " ")
@@ -277,11 +253,11 @@ func TestNobodyGivesWhatTheyDoNotHave(t *testing.T) {
 		}
 	}
 	for _, in := range []*conclavev1.CreateTokenRequest{{NoParent: true}, {PeriodSeconds: 60}} {
-		if _, err := maker.do(maker.request(engine.Write, "auth/token/create", in)); !fault.Is(err, fault.Denied) {
+		if _, err := maker.Do(maker.Request(engine.Write, "auth/token/create", in)); !fault.Is(err, fault.Denied) {
 			t.Errorf("%v without sudo: %v", in, err)
 		}
 	}
-	if _, err := s.do(s.request(engine.Write, "auth/token/roles/x", &conclavev1.TokenRole{AllowedPolicies: []string{"root"}})); !fault.Is(err, fault.Invalid) {
+	if _, err := s.Do(s.Request(engine.Write, "auth/token/roles/x", &conclavev1.TokenRole{AllowedPolicies: []string{"root"}})); !fault.Is(err, fault.Invalid) {
 		t.Errorf("a role gives root: %v", err)
 	}
 }
@@ -291,15 +267,15 @@ func TestNobodyGivesWhatTheyDoNotHave(t *testing.T) {
 func TestNewTokensAreConfined(t *testing.T) {
 	t.Parallel()
 	s := people(t)
-	s.policy("maker", `path "auth/token/create*" { capabilities = ["update"] }`)
-	s.policy("wide", `path "secret/data/*" { capabilities = ["read"] }`)
-	s.policy("own", `path "secret/data/{{identity.entity.name}}/*" { capabilities = ["read"] }`)
-	s.policy("no-b", `path "secret/data/b/*" { capabilities = ["deny"] }`)
-	s.policy("no-c", `path "secret/data/c/*" { capabilities = ["deny"] }`)
-	s.op(engine.Write, "auth/token/roles/free", `{"allowed_policies": "wide"}`)
-	_, id := s.login("staff", `{"name": "alice"}`)
-	s.op(engine.Write, "identity/entity/id/"+id, `{"policies": "no-c"}`)
-	alice, _ := s.login("staff", `{"name": "alice", "policies": "maker,wide,own,no-b"}`)
+	s.Policy("maker", `path "auth/token/create*" { capabilities = ["update"] }`)
+	s.Policy("wide", `path "secret/data/*" { capabilities = ["read"] }`)
+	s.Policy("own", `path "secret/data/{{identity.entity.name}}/*" { capabilities = ["read"] }`)
+	s.Policy("no-b", `path "secret/data/b/*" { capabilities = ["deny"] }`)
+	s.Policy("no-c", `path "secret/data/c/*" { capabilities = ["deny"] }`)
+	s.Op(engine.Write, "auth/token/roles/free", `{"allowed_policies": "wide"}`)
+	_, id := s.Login("staff", `{"name": "alice"}`)
+	s.Op(engine.Write, "identity/entity/id/"+id, `{"policies": "no-c"}`)
+	alice, _ := s.Login("staff", `{"name": "alice", "policies": "maker,wide,own,no-b"}`)
 	for _, tt := range []struct {
 		path, input string
 		ok          bool
@@ -314,12 +290,12 @@ func TestNewTokensAreConfined(t *testing.T) {
 		{"create-orphan", `{"policies": "maker"}`, true},
 		{"create/free", `{"policies": "wide"}`, true},
 	} {
-		if _, err := s.as(alice, engine.Write, "auth/token/"+tt.path, tt.input); tt.ok != (err == nil) || !tt.ok && !fault.Is(err, fault.Denied) {
+		if _, err := s.As(alice, engine.Write, "auth/token/"+tt.path, tt.input); tt.ok != (err == nil) || !tt.ok && !fault.Is(err, fault.Denied) {
 			t.Errorf("%s %s: %v", tt.path, tt.input, err)
 		}
 	}
 
-	bound := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"maker"}, BoundCidrs: []string{"10.0.0.0/8", "fd00::/16"}}).Token)
+	bound := s.By(s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"maker"}, BoundCidrs: []string{"10.0.0.0/8", "fd00::/16"}}).Token)
 	for _, tt := range []struct {
 		asked []string
 		want  string // the networks, or the kind of error
@@ -331,12 +307,12 @@ func TestNewTokensAreConfined(t *testing.T) {
 		{[]string{"::ffff:10.2.0.0/112"}, "denied"},
 		{[]string{"10"}, "invalid"},
 	} {
-		r := bound.request(engine.Write, "auth/token/create", &conclavev1.CreateTokenRequest{BoundCidrs: tt.asked})
+		r := bound.Request(engine.Write, "auth/token/create", &conclavev1.CreateTokenRequest{BoundCidrs: tt.asked})
 		r.Remote = "10.1.2.3:4"
-		out, err := s.do(r)
+		out, err := s.Do(r)
 		got := fault.KindOf(err).String()
 		if err == nil {
-			made := s.must(engine.Write, "auth/token/lookup", &conclavev1.LookupTokenRequest{Token: out.(*conclavev1.LoginResponse).Token})
+			made := s.Must(engine.Write, "auth/token/lookup", &conclavev1.LookupTokenRequest{Token: out.(*conclavev1.LoginResponse).Token})
 			got = strings.Join(made.(*conclavev1.LookupTokenResponse).BoundCidrs, " ")
 		}
 		if got != tt.want {
@@ -347,10 +323,10 @@ func TestNewTokensAreConfined(t *testing.T) {
 
 func TestRolesTakeNoPatternThatFitsNothing(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
+	s := scenario.New(t).Unseal()
 	for glob, ok := range map[string]bool{"*": true, "prod-*": true, "*-prod": true, "a*.b": true, "Prod-*": true, "prod *": false, "../*": false} {
 		for _, field := range []string{"allowed_policies_glob", "disallowed_policies_glob"} {
-			if _, err := s.as("", engine.Write, "auth/token/roles/x", fmt.Sprintf(`{%q: [%q]}`, field, glob)); ok != (err == nil) {
+			if _, err := s.As("", engine.Write, "auth/token/roles/x", fmt.Sprintf(`{%q: [%q]}`, field, glob)); ok != (err == nil) {
 				t.Errorf("%s %q: %v", field, glob, err)
 			}
 		}
@@ -360,10 +336,10 @@ func TestRolesTakeNoPatternThatFitsNothing(t *testing.T) {
 // Names of policies are stored in small letters, and patterns were taken as written.
 func TestPatternsOfPoliciesHoldInAnyCase(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	s.op(engine.Write, "auth/token/roles/x", `{"allowed_policies_glob": "*", "disallowed_policies_glob": "Prod-*"}`)
+	s := scenario.New(t).Unseal()
+	s.Op(engine.Write, "auth/token/roles/x", `{"allowed_policies_glob": "*", "disallowed_policies_glob": "Prod-*"}`)
 	for _, name := range []string{"prod-db", "Prod-db", "PROD-DB"} {
-		if _, err := s.as("", engine.Write, "auth/token/create/x", fmt.Sprintf(`{"policies": %q}`, name)); !fault.Is(err, fault.Invalid) {
+		if _, err := s.As("", engine.Write, "auth/token/create/x", fmt.Sprintf(`{"policies": %q}`, name)); !fault.Is(err, fault.Invalid) {
 			t.Errorf("the role gives %s: %v", name, err)
 		}
 	}
@@ -371,35 +347,35 @@ func TestPatternsOfPoliciesHoldInAnyCase(t *testing.T) {
 
 func TestTokensEndWithTheirRole(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
+	s := scenario.New(t).Unseal()
 	role := &conclavev1.TokenRole{Orphan: true}
-	s.must(engine.Write, "auth/token/roles/ci", role)
+	s.Must(engine.Write, "auth/token/roles/ci", role)
 	var tokens []string
 	for _, kind := range []string{"service", "batch"} {
-		out := s.must(engine.Write, "auth/token/create/ci", &conclavev1.CreateTokenRequest{Type: kind, Policies: []string{"default"}}).(*conclavev1.LoginResponse)
+		out := s.Must(engine.Write, "auth/token/create/ci", &conclavev1.CreateTokenRequest{Type: kind, Policies: []string{"default"}}).(*conclavev1.LoginResponse)
 		tokens = append(tokens, out.Token)
 	}
-	s.must(engine.Write, "auth/token/roles/ci", &conclavev1.TokenRole{TokenNumUses: 9})
-	s.alive(true, tokens...)
-	s.must(engine.Delete, "auth/token/roles/ci", new(conclavev1.TokenRoleRequest))
-	s.alive(false, tokens...)
-	s.must(engine.Write, "auth/token/roles/ci", role)
-	s.alive(false, tokens...)
-	later := s.must(engine.Write, "auth/token/create/ci", &conclavev1.CreateTokenRequest{Policies: []string{"default"}}).(*conclavev1.LoginResponse)
-	s.alive(true, later.Token)
-	s.must(engine.Write, "sys/leases/revoke-prefix/auth/token/roles/ci", new(conclavev1.RevokeByOriginRequest))
-	s.alive(false, later.Token)
+	s.Must(engine.Write, "auth/token/roles/ci", &conclavev1.TokenRole{TokenNumUses: 9})
+	alive(s, true, tokens...)
+	s.Must(engine.Delete, "auth/token/roles/ci", new(conclavev1.TokenRoleRequest))
+	alive(s, false, tokens...)
+	s.Must(engine.Write, "auth/token/roles/ci", role)
+	alive(s, false, tokens...)
+	later := s.Must(engine.Write, "auth/token/create/ci", &conclavev1.CreateTokenRequest{Policies: []string{"default"}}).(*conclavev1.LoginResponse)
+	alive(s, true, later.Token)
+	s.Must(engine.Write, "sys/leases/revoke-prefix/auth/token/roles/ci", new(conclavev1.RevokeByOriginRequest))
+	alive(s, false, later.Token)
 }
 
 func TestBoundTokensWorkNowhereElse(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
+	s := scenario.New(t).Unseal()
 	here := netip.MustParsePrefix("10.1.0.0/16")
-	token := s.token(&conclavev1.CreateTokenRequest{BoundCidrs: []string{here.String()}})
+	token := s.Token(&conclavev1.CreateTokenRequest{BoundCidrs: []string{here.String()}})
 	for remote, want := range map[string]fault.Kind{"10.1.2.3:5": fault.Internal, "10.2.2.3:5": fault.Denied, "": fault.Denied, "[::ffff:10.1.2.3]:5": fault.Internal} {
-		r := s.by(token.Token).request(engine.Read, "auth/token/lookup-self", new(conclavev1.LookupTokenRequest))
+		r := s.By(token.Token).Request(engine.Read, "auth/token/lookup-self", new(conclavev1.LookupTokenRequest))
 		r.Remote = remote
-		if _, err := s.do(r); (err != nil || want != fault.Internal) && !fault.Is(err, want) {
+		if _, err := s.Do(r); (err != nil || want != fault.Internal) && !fault.Is(err, want) {
 			t.Errorf("from %q: %v", remote, err)
 		}
 	}
@@ -408,10 +384,10 @@ func TestBoundTokensWorkNowhereElse(t *testing.T) {
 // FuzzEditedToken cuts a part out of a good token of each kind and puts something else there. What
 // is left opens nothing, neither as the caller's token nor as the one that a call is about.
 func FuzzEditedToken(f *testing.F) {
-	s := setUp(f).unseal()
-	s.must(engine.Write, "secret/data/app", put("app", "v"))
-	service, wrapping := s.token(new(conclavev1.CreateTokenRequest)), s.wrap(time.Hour)
-	good := []string{service.Token, s.token(&conclavev1.CreateTokenRequest{Type: "batch", Policies: []string{"default"}}).Token, wrapping.Token, s.init.RootToken}
+	s := scenario.New(f).Unseal()
+	s.Must(engine.Write, "secret/data/app", scenario.Put("app", "v"))
+	service, wrapping := s.Token(new(conclavev1.CreateTokenRequest)), wrapResponse(s, time.Hour)
+	good := []string{service.Token, s.Token(&conclavev1.CreateTokenRequest{Type: "batch", Policies: []string{"default"}}).Token, wrapping.Token, s.Init.RootToken}
 	for kind, token := range good {
 		for i := 0; i < len(token); i += 1 + len(token)/64 {
 			for _, put := range []string{"", "A", "B", " ", token[i : i+1]} {
@@ -424,7 +400,7 @@ func FuzzEditedToken(f *testing.F) {
 			f.Add(byte(kind), 0, len(token), put)
 		}
 	}
-	before := s.revisions("")
+	before := revisions(s, "")
 	f.Fuzz(func(t *testing.T, kind byte, from, to int, put string) {
 		s, token := *s, good[int(kind)%len(good)]
 		s.TB = t
@@ -435,18 +411,18 @@ func FuzzEditedToken(f *testing.F) {
 		if slices.Contains(good, guess) || guess == "" {
 			return
 		}
-		if _, err := s.by(guess).lookup(); !fault.Is(err, fault.Unauthenticated) {
+		if _, err := s.By(guess).Lookup(); !fault.Is(err, fault.Unauthenticated) {
 			t.Errorf("%.100q as the caller's token: %v", guess, err)
 		}
 		for path, in := range map[string]proto.Message{
 			"auth/token/lookup": &conclavev1.LookupTokenRequest{Token: guess}, "auth/token/renew": &conclavev1.RenewTokenRequest{Token: guess},
 			"auth/token/revoke": &conclavev1.RevokeTokenRequest{Token: guess}, "sys/wrapping/unwrap": &conclavev1.WrappingRequest{Token: guess},
 		} {
-			if _, err := s.do(s.request(engine.Write, path, in)); !fault.Is(err, fault.NotFound) && !fault.Is(err, fault.Invalid) {
+			if _, err := s.Do(s.Request(engine.Write, path, in)); !fault.Is(err, fault.NotFound) && !fault.Is(err, fault.Invalid) {
 				t.Errorf("%.100q at %s: %v", guess, path, err)
 			}
 		}
-		if !maps.Equal(before, s.revisions("")) {
+		if !maps.Equal(before, revisions(&s, "")) {
 			t.Fatalf("%.100q has changed the state", guess)
 		}
 	})
@@ -457,17 +433,17 @@ func FuzzEditedToken(f *testing.F) {
 // same have nothing in common.
 func TestNearlyRightTokenIsNoNearer(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
+	s := scenario.New(t).Unseal()
 	for range 20 {
-		token := s.token(new(conclavev1.CreateTokenRequest))
+		token := s.Token(new(conclavev1.CreateTokenRequest))
 		for i := range token.Token {
 			guess := []byte(token.Token)
 			guess[i] ^= 1
-			if id := s.core.AccessorOf(string(guess)); strings.HasPrefix(id, token.Accessor[:8]) { // by chance once in four billion
+			if id := s.Core.AccessorOf(string(guess)); strings.HasPrefix(id, token.Accessor[:8]) { // by chance once in four billion
 				t.Errorf("a guess that is wrong at %d is looked up beside the token: %s, %s", i, id, token.Accessor)
 			}
 		}
-		if s.core.AccessorOf(token.Token) != token.Accessor {
+		if s.Core.AccessorOf(token.Token) != token.Accessor {
 			t.Fatal("a token is looked up in another way")
 		}
 	}
@@ -476,30 +452,30 @@ func TestNearlyRightTokenIsNoNearer(t *testing.T) {
 // A child that is made while its parent is revoked must not live on.
 func TestChildrenOfARevokedTokenDie(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	s.policy("maker", `path "auth/token/create" { capabilities = ["update"] }`)
+	s := scenario.New(t).Unseal()
+	s.Policy("maker", `path "auth/token/create" { capabilities = ["update"] }`)
 	made, rounds := 0, testsize.Rounds(3000, 100)
 	for i := range rounds {
-		parent := s.token(&conclavev1.CreateTokenRequest{Policies: []string{"maker"}})
+		parent := s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"maker"}})
 		var child proto.Message
 		var wg sync.WaitGroup
 		wg.Go(func() {
-			caller, err := s.by(parent.Token), error(nil)
-			if child, err = caller.do(caller.request(engine.Write, "auth/token/create", new(conclavev1.CreateTokenRequest))); err != nil && !fault.Is(err, fault.Unauthenticated) {
+			caller, err := s.By(parent.Token), error(nil)
+			if child, err = caller.Do(caller.Request(engine.Write, "auth/token/create", new(conclavev1.CreateTokenRequest))); err != nil && !fault.Is(err, fault.Unauthenticated) {
 				t.Error(err)
 			}
 		})
 		wg.Go(func() {
 			if i%2 == 0 {
-				s.must(engine.Write, "auth/token/revoke-accessor", &conclavev1.RevokeTokenRequest{Accessor: parent.Accessor})
-			} else if _, err := s.do(s.by(parent.Token).request(engine.Write, "auth/token/revoke-self", new(conclavev1.RevokeTokenRequest))); err != nil {
+				s.Must(engine.Write, "auth/token/revoke-accessor", &conclavev1.RevokeTokenRequest{Accessor: parent.Accessor})
+			} else if _, err := s.Do(s.By(parent.Token).Request(engine.Write, "auth/token/revoke-self", new(conclavev1.RevokeTokenRequest))); err != nil {
 				t.Error(err)
 			}
 		})
 		wg.Wait()
 		if child != nil {
 			made++
-			s.alive(false, child.(*conclavev1.LoginResponse).Token)
+			alive(s, false, child.(*conclavev1.LoginResponse).Token)
 		}
 	}
 	t.Logf("%d of %d children were made in time", made, rounds)
@@ -507,7 +483,7 @@ func TestChildrenOfARevokedTokenDie(t *testing.T) {
 
 func TestExplanationOfATokensEnd(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
+	s := scenario.New(t).Unseal()
 	for _, tt := range []struct {
 		in   *conclavev1.CreateTokenRequest
 		want []string
@@ -517,7 +493,7 @@ func TestExplanationOfATokensEnd(t *testing.T) {
 		{&conclavev1.CreateTokenRequest{PeriodSeconds: 60, NumUses: 5}, []string{"resets its TTL to 1m", "is revoked after its last use"}},
 		{&conclavev1.CreateTokenRequest{Type: "batch", TtlSeconds: 60, Policies: []string{"default"}}, []string{"cannot be renewed", "is revoked with the certificate"}},
 	} {
-		got, err := s.by(s.token(tt.in).Token).lookup()
+		got, err := s.By(s.Token(tt.in).Token).Lookup()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -527,7 +503,7 @@ func TestExplanationOfATokensEnd(t *testing.T) {
 			}
 		}
 	}
-	if _, err := s.lookup(); err == nil || errors.Is(err, nil) {
+	if _, err := s.Lookup(); err == nil || errors.Is(err, nil) {
 		t.Error("a certificate has a token")
 	}
 }
@@ -536,16 +512,16 @@ func TestExplanationOfATokensEnd(t *testing.T) {
 // is one.
 func TestCreatingAndUpdatingAreTwoRights(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	s.must(engine.Write, "secret/data/old", put("old", "v"))
+	s := scenario.New(t).Unseal()
+	s.Must(engine.Write, "secret/data/old", scenario.Put("old", "v"))
 	for _, tt := range []struct{ can, old, new string }{
 		{"create", "denied", ""}, {"update", "", "denied"}, {"create, update", "", ""}, {"read", "denied", "denied"},
 	} {
-		s.policy("writer", `path "secret/data/*" { capabilities = ["`+strings.ReplaceAll(tt.can, ", ", `", "`)+`"] }`)
-		caller := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"writer"}, NoDefaultPolicy: true}).Token)
+		s.Policy("writer", `path "secret/data/*" { capabilities = ["`+strings.ReplaceAll(tt.can, ", ", `", "`)+`"] }`)
+		caller := s.By(s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"writer"}, NoDefaultPolicy: true}).Token)
 		said := map[string]string{}
 		for name, want := range map[string]string{"old": tt.old, state.NewID(): tt.new} {
-			_, err := caller.do(caller.request(engine.Write, "secret/data/"+name, put(name, "w")))
+			_, err := caller.Do(caller.Request(engine.Write, "secret/data/"+name, scenario.Put(name, "w")))
 			if got := fault.KindOf(err).String(); err == nil && want != "" || err != nil && got != want {
 				t.Errorf("who can %s writes %s: %v", tt.can, name, err)
 			}
@@ -563,22 +539,22 @@ func TestCreatingAndUpdatingAreTwoRights(t *testing.T) {
 // the token is, and was looked for where the call is.
 func TestOwnTokenInAnotherNamespace(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	s.must(engine.Write, "sys/namespaces/team", new(conclavev1.CreateNamespaceRequest))
-	s.policy("below", `path "team/auth/token/*" { capabilities = ["read", "update"] }`)
+	s := scenario.New(t).Unseal()
+	s.Must(engine.Write, "sys/namespaces/team", new(conclavev1.CreateNamespaceRequest))
+	s.Policy("below", `path "team/auth/token/*" { capabilities = ["read", "update"] }`)
 	for _, in := range []*conclavev1.CreateTokenRequest{{Policies: []string{"below"}}, {Policies: []string{"below"}, NumUses: 9}, {Policies: []string{"below"}, Type: "batch"}} {
-		token := s.token(in)
-		below := s.by(token.Token)
+		token := s.Token(in)
+		below := s.By(token.Token)
 		below.Namespace = "team"
-		if got, err := below.lookup(); err != nil || got.Accessor != token.Accessor {
+		if got, err := below.Lookup(); err != nil || got.Accessor != token.Accessor {
 			t.Errorf("%v: lookup: %v, %v", in, got, err)
 		}
 		if in.Type == "batch" {
 			continue
 		}
-		below.must(engine.Write, "auth/token/renew-self", new(conclavev1.RenewTokenRequest))
-		below.must(engine.Write, "auth/token/revoke-self", new(conclavev1.RevokeTokenRequest))
-		s.alive(false, token.Token)
+		below.Must(engine.Write, "auth/token/renew-self", new(conclavev1.RenewTokenRequest))
+		below.Must(engine.Write, "auth/token/revoke-self", new(conclavev1.RevokeTokenRequest))
+		alive(s, false, token.Token)
 	}
 }
 
@@ -586,23 +562,23 @@ func TestOwnTokenInAnotherNamespace(t *testing.T) {
 // was revoked, since only its bytes and dates were looked at.
 func TestTokenEndsWithTheRevocationOfItsCertificate(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	s.policy("app", `path "secret/data/*" { capabilities = ["create", "read"] }`)
-	issued := s.must(engine.Write, "sys/certificates", &conclavev1.IssueCertificateRequest{
-		Name: "billing", Role: conclavev1.Role_ROLE_CLIENT, CertificateRequest: request(t),
+	s := scenario.New(t).Unseal()
+	s.Policy("app", `path "secret/data/*" { capabilities = ["create", "read"] }`)
+	issued := s.Must(engine.Write, "sys/certificates", &conclavev1.IssueCertificateRequest{
+		Name: "billing", Role: conclavev1.Role_ROLE_CLIENT, CertificateRequest: scenario.CSR(t),
 	}).(*conclavev1.IssueCertificateResponse)
-	certificate := parse(t, issued.Certificate)
+	certificate := scenario.ParseCertificate(t, issued.Certificate)
 	sum := sha256.Sum256(certificate.Raw)
-	by := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"app"}, CertificateSha256: sum[:]}).Token)
+	by := s.By(s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"app"}, CertificateSha256: sum[:]}).Token)
 	by.Operator = certificate
-	by.must(engine.Write, "secret/data/a", put("a", "v"))
-	s.node.before = func() {
-		s.must(engine.Delete, "sys/certificates/"+issued.Serial, &conclavev1.RevokeCertificateRequest{Serial: issued.Serial})
+	by.Must(engine.Write, "secret/data/a", scenario.Put("a", "v"))
+	s.Node.BeforeCommit = func() {
+		s.Must(engine.Delete, "sys/certificates/"+issued.Serial, &conclavev1.RevokeCertificateRequest{Serial: issued.Serial})
 	}
-	if _, err := by.do(by.request(engine.Write, "secret/data/b", put("b", "v"))); !fault.Is(err, fault.Unauthenticated) {
+	if _, err := by.Do(by.Request(engine.Write, "secret/data/b", scenario.Put("b", "v"))); !fault.Is(err, fault.Unauthenticated) {
 		t.Errorf("a write that the revocation has overtaken: %v", err)
 	}
-	if _, err := by.get("a"); !fault.Is(err, fault.Unauthenticated) {
+	if _, err := by.Get("a"); !fault.Is(err, fault.Unauthenticated) {
 		t.Errorf("a read with a revoked certificate: %v", err)
 	}
 }
@@ -611,11 +587,11 @@ func TestTokenEndsWithTheRevocationOfItsCertificate(t *testing.T) {
 // without any input.
 func TestLimitsLeaveSudo(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	s.policy("desk", `path "auth/token/create" { capabilities = ["update", "sudo"] required_parameters = ["ttl"] }`)
-	desk := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"desk"}}).Token)
-	desk.token(&conclavev1.CreateTokenRequest{Policies: []string{"other"}, TtlSeconds: 60})
-	if _, err := desk.do(desk.request(engine.Write, "auth/token/create", new(conclavev1.CreateTokenRequest))); !fault.Is(err, fault.Denied) {
+	s := scenario.New(t).Unseal()
+	s.Policy("desk", `path "auth/token/create" { capabilities = ["update", "sudo"] required_parameters = ["ttl"] }`)
+	desk := s.By(s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"desk"}}).Token)
+	desk.Token(&conclavev1.CreateTokenRequest{Policies: []string{"other"}, TtlSeconds: 60})
+	if _, err := desk.Do(desk.Request(engine.Write, "auth/token/create", new(conclavev1.CreateTokenRequest))); !fault.Is(err, fault.Denied) {
 		t.Errorf("without the parameter that is required: %v", err)
 	}
 }
@@ -623,14 +599,14 @@ func TestLimitsLeaveSudo(t *testing.T) {
 // Who was not to have the policy default made tokens that had it.
 func TestDefaultPolicyIsInherited(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	s.policy("maker", `path "auth/token/create" { capabilities = ["update"] }`)
+	s := scenario.New(t).Unseal()
+	s.Policy("maker", `path "auth/token/create" { capabilities = ["update"] }`)
 	for _, bare := range []bool{false, true} {
-		maker := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"maker"}, NoDefaultPolicy: bare}).Token)
-		if got := maker.token(new(conclavev1.CreateTokenRequest)).Policies; slices.Contains(got, "default") == bare {
+		maker := s.By(s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"maker"}, NoDefaultPolicy: bare}).Token)
+		if got := maker.Token(new(conclavev1.CreateTokenRequest)).Policies; slices.Contains(got, "default") == bare {
 			t.Errorf("without the policy default (%t) a token makes one with %q", bare, got)
 		}
-		_, err := maker.do(maker.request(engine.Write, "auth/token/create", &conclavev1.CreateTokenRequest{Policies: []string{"default"}}))
+		_, err := maker.Do(maker.Request(engine.Write, "auth/token/create", &conclavev1.CreateTokenRequest{Policies: []string{"default"}}))
 		if denied := fault.Is(err, fault.Denied); denied != bare || !bare && err != nil {
 			t.Errorf("without the policy default (%t) a token gives it: %v", bare, err)
 		}

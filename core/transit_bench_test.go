@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
 )
 
@@ -27,14 +28,14 @@ func BenchmarkTransit(b *testing.B) {
 			_ = base64.StdEncoding.EncodeToString(aead.Seal(nil, nil, plaintext, nil))
 		}
 	})
-	s := setUp(b).unseal().mountTransit()
+	s := mountTransit(scenario.New(b).Unseal())
 	for version := 2; version <= 10_000; version++ {
-		s.op(engine.Write, "transit/keys/b/rotate", "")
+		s.Op(engine.Write, "transit/keys/b/rotate", "")
 		if version%10 == 0 { // keeps the responses short
-			s.op(engine.Write, "transit/keys/b/config", fmt.Sprintf(`{"min_decryption_version": %d}`, version))
+			s.Op(engine.Write, "transit/keys/b/config", fmt.Sprintf(`{"min_decryption_version": %d}`, version))
 		}
 	}
-	s.op(engine.Write, "transit/keys/b/config", `{"min_decryption_version": 1}`)
+	s.Op(engine.Write, "transit/keys/b/config", `{"min_decryption_version": 1}`)
 	one := `{"plaintext":"` + data + `"}`
 	for _, x := range []struct {
 		name, key, input string
@@ -45,7 +46,7 @@ func BenchmarkTransit(b *testing.B) {
 		b.Run(x.name, func(b *testing.B) {
 			in := &conclavev1.CallRequest{Input: []byte(x.input)}
 			for b.Loop() {
-				if _, err := s.core.Encode(s.must(engine.Write, "transit/encrypt/"+x.key, in)); err != nil {
+				if _, err := s.Core.Encode(s.Must(engine.Write, "transit/encrypt/"+x.key, in)); err != nil {
 					b.Fatal(err)
 				}
 			}

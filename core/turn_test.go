@@ -7,6 +7,7 @@ import (
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 )
@@ -30,14 +31,14 @@ func TestTurnsEndWithTheCommit(t *testing.T) {
 			}
 			return in, err
 		})
-		s := setUp(t, engine.Engine{Type: "counter", Routes: []engine.Route{count}}).unseal()
-		s.op(engine.Write, "sys/auth/counter", `{"type": "counter"}`)
+		s := scenario.New(t, engine.Engine{Type: "counter", Routes: []engine.Route{count}}).Unseal()
+		s.Op(engine.Write, "sys/auth/counter", `{"type": "counter"}`)
 		write := func(ctx context.Context) error {
-			_, _, err := s.core.Do(ctx, s.request(engine.Write, "auth/counter/count", new(conclavev1.Nothing)))
+			_, _, err := s.Core.Do(ctx, s.Request(engine.Write, "auth/counter/count", new(conclavev1.Nothing)))
 			return err
 		}
 		crossed := func() { // by a write that comes in between, so that the next one waits for its turn
-			s.node.before = func() {
+			s.Node.BeforeCommit = func() {
 				later := committed
 				committed = nil
 				if err := write(t.Context()); err != nil {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -20,31 +21,31 @@ func variableSet() *conclavev1.PutRequest {
 
 func TestVariablesWaitForFormat4(t *testing.T) {
 	t.Parallel()
-	s := setUpResponse(t)
+	s := scenario.NewIncident(t)
 	operation := func(verb engine.Verb, path, input string) func() error {
-		return func() error { _, err := s.as("", verb, path, input); return err }
+		return func() error { _, err := s.As("", verb, path, input); return err }
 	}
-	team := s.tenant("team")
+	team := s.NewNamespace("team")
 	writes := map[string]func() error{
 		"in a namespace": func() error {
-			_, err := team.do(team.request(engine.Write, "secret/data/env", variableSet()))
+			_, err := team.Do(team.Request(engine.Write, "secret/data/env", variableSet()))
 			return err
 		},
-		"a version":        func() error { _, err := s.do(s.request(engine.Write, "secret/data/env", variableSet())); return err },
+		"a version":        func() error { _, err := s.Do(s.Request(engine.Write, "secret/data/env", variableSet())); return err },
 		"metadata":         operation(engine.Write, "secret/metadata/new", `{"class": "variables"}`),
 		"patched metadata": operation(engine.Patch, "secret/metadata/web/dev", `{"class": "variables"}`),
 		"a history": operation(engine.Write, "secret/history/old",
 			`{"metadata": {"class": "CLASS_VARIABLES"}, "versions": [{"version": {"version": 1, "created": "2020-01-01T00:00:00Z", "destroyed": true}}]}`),
 		"a rotation policy": operation(engine.Write, "sys/rotation/policies/env", `{"class": "variables", "max_age": "90d"}`),
-		"an order":          func() error { _, err := s.tryPropose(statement("class=variables", "rotate")); return err },
+		"an order":          func() error { _, err := s.TryPropose(scenario.Statement("class=variables", "rotate")); return err },
 	}
-	s.setFormat(3)
+	setFormat(s.Stage, 3)
 	for name, write := range writes {
 		if err := write(); !fault.Is(err, fault.Precondition) || !strings.Contains(err.Error(), "finish the upgrade") {
 			t.Errorf("%s in format 3: %v", name, err)
 		}
 	}
-	s.setFormat(4)
+	setFormat(s.Stage, 4)
 	for name, write := range writes {
 		if err := write(); err != nil {
 			t.Errorf("%s in format 4: %v", name, err)
@@ -55,31 +56,31 @@ func TestVariablesWaitForFormat4(t *testing.T) {
 func TestRestoreWaitsForTheFormatOfTheSnapshot(t *testing.T) {
 	t.Parallel()
 	old, archive := saved(t)
-	s := setUp(t).unseal()
-	s.setFormat(3)
-	if _, err := s.restore(archive, false, old.init.Shares...); !fault.Is(err, fault.Precondition) || !strings.Contains(err.Error(), "finish the upgrade") {
+	s := scenario.New(t).Unseal()
+	setFormat(s, 3)
+	if _, err := s.Restore(archive, false, old.Init.Shares...); !fault.Is(err, fault.Precondition) || !strings.Contains(err.Error(), "finish the upgrade") {
 		t.Errorf("a cluster with older nodes restores a newer snapshot: %v", err)
 	}
-	if _, err := s.get("app/db"); !fault.Is(err, fault.NotFound) {
+	if _, err := s.Get("app/db"); !fault.Is(err, fault.NotFound) {
 		t.Errorf("the rejected restore has written a secret: %v", err)
 	}
 }
 
 func TestNoRotatorChangesVariables(t *testing.T) {
 	t.Parallel()
-	s, _ := setUpKeeper(t)
-	s.op(engine.Write, "sys/rotation/policies/random", `{"path": "secret/random/*", "max_age": "30d", "rotator": "generate"}`)
+	s, _ := scenario.NewWithRotator(t)
+	s.Op(engine.Write, "sys/rotation/policies/random", `{"path": "secret/random/*", "max_age": "30d", "rotator": "generate"}`)
 	s.Rejects(engine.Write, "sys/rotation/policies/env", `{"class": "variables", "max_age": "30d", "rotator": "generate"}`, "no rotator applies")
 	for _, name := range []string{"random/env", "hooked/env"} {
-		s.must(engine.Write, "secret/data/"+name, variableSet())
+		s.Must(engine.Write, "secret/data/"+name, variableSet())
 		s.Rejects(engine.Write, "sys/rotation/rotate/secret/"+name, `{"compromised": true}`, "no rotator applies to a set of variables")
-		s.node.clock = s.node.clock.Add(31 * 24 * time.Hour)
+		s.Node.Clock = s.Node.Clock.Add(31 * 24 * time.Hour)
 		for _, step := range []struct {
 			patch   string
 			exposed bool
 		}{{`{"PORT": "4000"}`, true}, {`{"password": "second"}`, false}} {
-			s.op(engine.Patch, "secret/data/"+name, `{"data": `+step.patch+`}`)
-			notes := fmt.Sprint(s.why(name)["notes"])
+			s.Op(engine.Patch, "secret/data/"+name, `{"data": `+step.patch+`}`)
+			notes := fmt.Sprint(s.RotationState(name)["notes"])
 			if !strings.Contains(notes, "no-rotator") || strings.Contains(notes, "compromised") != step.exposed || strings.Contains(notes, "overdue") != step.exposed {
 				t.Errorf("%s after %s: %s", name, step.patch, notes)
 			}
@@ -89,12 +90,12 @@ func TestNoRotatorChangesVariables(t *testing.T) {
 
 func TestSetIsCompromisedUntilEveryLeakedCredentialIsReplaced(t *testing.T) {
 	t.Parallel()
-	s, _ := setUpKeeper(t)
+	s, _ := scenario.NewWithRotator(t)
 	set := variableSet()
 	set.Metadata.MaxVersions = new(uint32)
 	*set.Metadata.MaxVersions = 1
-	s.must(engine.Write, "secret/data/env", set)
-	s.op(engine.Patch, "secret/data/env", `{"data": {"API_KEY": "added", "OLD_KEY": "unused", "TOKEN_TTL": "15m"}}`)
+	s.Must(engine.Write, "secret/data/env", set)
+	s.Op(engine.Patch, "secret/data/env", `{"data": {"API_KEY": "added", "OLD_KEY": "unused", "TOKEN_TTL": "15m"}}`)
 	for i, step := range []struct {
 		patch   string // empty for a leak
 		exposed bool
@@ -113,9 +114,9 @@ func TestSetIsCompromisedUntilEveryLeakedCredentialIsReplaced(t *testing.T) {
 		if step.patch == "" {
 			s.Rejects(engine.Write, "sys/rotation/rotate/secret/env", `{"compromised": true}`, "")
 		} else {
-			s.op(engine.Patch, "secret/data/env", `{"data": `+step.patch+`}`)
+			s.Op(engine.Patch, "secret/data/env", `{"data": `+step.patch+`}`)
 		}
-		if notes := fmt.Sprint(s.why("env")["notes"]); strings.Contains(notes, "compromised") != step.exposed {
+		if notes := fmt.Sprint(s.RotationState("env")["notes"]); strings.Contains(notes, "compromised") != step.exposed {
 			t.Errorf("step %d, %s: %s", i, step.patch, notes)
 		}
 	}
@@ -123,11 +124,11 @@ func TestSetIsCompromisedUntilEveryLeakedCredentialIsReplaced(t *testing.T) {
 
 func TestFindingIsNeverASetOfVariables(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	s.source("shop", "web")
-	f := found(".env", "made up")
+	s := scenario.New(t).Unseal()
+	s.AddSource("shop", "web")
+	f := scenario.Found(".env", "made up")
 	f.Class = "variables"
-	if _, err := s.do(s.request(engine.Write, "sys/findings/report/shop", files(f))); !fault.Is(err, fault.Invalid) {
+	if _, err := s.Do(s.Request(engine.Write, "sys/findings/report/shop", scenario.FilesReport(f))); !fault.Is(err, fault.Invalid) {
 		t.Errorf("the report was accepted: %v", err)
 	}
 }

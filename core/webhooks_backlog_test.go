@@ -12,23 +12,19 @@ import (
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/order"
 	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
-type event struct {
-	Type, ID string
-	Data     map[string]string
-}
-
-// events returns the events that have arrived, without duplicates.
-func (r *receiver) events(t testing.TB) (all []event) {
+// eventsOf returns the events that have arrived, without duplicates.
+func eventsOf(r *scenario.Receiver, t testing.TB) (all []scenario.Event) {
 	seen := map[string]bool{}
-	for _, got := range r.all() {
-		var e event
-		if err := json.Unmarshal([]byte(got.body), &e); err != nil {
+	for _, got := range r.All() {
+		var e scenario.Event
+		if err := json.Unmarshal([]byte(got.Body), &e); err != nil {
 			t.Fatal(err)
 		}
 		if !seen[e.ID] {
@@ -39,17 +35,17 @@ func (r *receiver) events(t testing.TB) (all []event) {
 }
 
 // drain waits until the webhook has no pending events, for as long as events keep arriving.
-func (s *stage) drain(name string, r *receiver) (status answer) {
+func drain(s *scenario.Stage, name string, r *scenario.Receiver) (status scenario.Output) {
 	s.Helper()
 	for {
-		before := len(r.all())
+		before := len(r.All())
 		testwait.Eventually(s, func() error {
-			if status = s.op(engine.Read, "sys/webhooks/"+name, ""); status.number("waiting") > 0 && len(r.all()) == before {
+			if status = s.Op(engine.Read, "sys/webhooks/"+name, ""); numberField(status, "waiting") > 0 && len(r.All()) == before {
 				return fmt.Errorf("no event arrives: %v", status)
 			}
 			return nil
 		})
-		if status.number("waiting") == 0 {
+		if numberField(status, "waiting") == 0 {
 			return status
 		}
 		<-time.After(50 * time.Millisecond)
@@ -65,12 +61,12 @@ func TestHealthyWebhookLosesNoEvents(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s, r := setUp(t).unseal(), receive(t, respond)
-			s.hook("ops", r.URL, "*")
-			s.lead().raise(slices.Repeat([]string{"rotation.finished"}, 1100)...)
+			s, r := scenario.New(t).Unseal(), scenario.Receive(t, respond)
+			s.AddWebhook("ops", r.URL, "*")
+			lead(s).raise(slices.Repeat([]string{"rotation.finished"}, 1100)...)
 			defer s.RunJobs("webhooks")()
-			if status := s.drain("ops", r); status.number("dropped") != 0 || len(r.events(t)) != 1100 {
-				t.Errorf("%d of 1100 events arrived: %v", len(r.events(t)), status)
+			if status := drain(s, "ops", r); numberField(status, "dropped") != 0 || len(eventsOf(r, t)) != 1100 {
+				t.Errorf("%d of 1100 events arrived: %v", len(eventsOf(r, t)), status)
 			}
 		})
 	}
@@ -79,42 +75,42 @@ func TestHealthyWebhookLosesNoEvents(t *testing.T) {
 func TestLargeOrderDeliversEveryEvent(t *testing.T) {
 	t.Parallel()
 	secrets := testsize.Rounds(10_000, 150)
-	r := setUpResponse(t)
-	hanging := receive(t, func(_ http.ResponseWriter, q *http.Request, _ int) { <-q.Context().Done() })
-	team := r.tenant("team")
-	team.op(engine.Write, "sys/webhooks/ops", `{"url": "https://localhost/", "events": "*"}`)
-	team.callsItself(hanging.URL)
-	team.lead().raise(slices.Repeat([]string{"rotation.finished"}, 200)...)
+	r := scenario.NewIncident(t)
+	hanging := scenario.Receive(t, func(_ http.ResponseWriter, q *http.Request, _ int) { <-q.Context().Done() })
+	team := r.NewNamespace("team")
+	team.Op(engine.Write, "sys/webhooks/ops", `{"url": "https://localhost/", "events": "*"}`)
+	callsItself(team, hanging.URL)
+	lead(team).raise(slices.Repeat([]string{"rotation.finished"}, 200)...)
 
 	var active atomic.Int64
-	healthy := receive(t, func(http.ResponseWriter, *http.Request, int) {
+	healthy := scenario.Receive(t, func(http.ResponseWriter, *http.Request, int) {
 		if active.Add(1) > 16 {
 			t.Error("more than 16 requests are in flight")
 		}
 		defer active.Add(-1)
 		<-time.After(20 * time.Millisecond)
 	})
-	r.hook("ops", healthy.URL, "rotation.*")
+	r.AddWebhook("ops", healthy.URL, "rotation.*")
 	for i := range secrets {
-		r.must(engine.Write, fmt.Sprint("secret/data/ci/many/", i), classed("first", conclavev1.Class_CLASS_PASSWORD))
+		r.Must(engine.Write, fmt.Sprint("secret/data/ci/many/", i), scenario.Classed("first", conclavev1.Class_CLASS_PASSWORD))
 	}
-	said := r.give(statement("path=secret/ci/many", order.Rotate))
-	defer r.runJobs()()
-	hanging.has(t, 1)
+	said := r.Activate(scenario.Statement("path=secret/ci/many", order.Rotate))
+	defer r.RunJobs()()
+	hasDeliveries(hanging, t, 1)
 	for done := false; !done; {
-		before := len(healthy.all())
+		before := len(healthy.All())
 		testwait.Eventually(t, func() error {
-			if done = r.stateOf(said) == order.Done; !done && len(healthy.all()) < before+100 {
+			if done = r.StateOf(said) == order.Done; !done && len(healthy.All()) < before+100 {
 				return fmt.Errorf("the order makes no progress after %d events", before)
 			}
 			return nil
 		})
 	}
-	if status := r.drain("ops", healthy); status.number("dropped")+status.number("given_up") != 0 {
+	if status := drain(r.Stage, "ops", healthy); numberField(status, "dropped")+numberField(status, "given_up") != 0 {
 		t.Errorf("events were lost: %v", status)
 	}
 	byPath := map[string][]string{}
-	for _, e := range healthy.events(t) {
+	for _, e := range eventsOf(healthy, t) {
 		if e.Type != "rotation.stragglers" {
 			byPath[e.Data["path"]] = append(byPath[e.Data["path"]], e.Type)
 		}
@@ -129,26 +125,26 @@ func TestLargeOrderDeliversEveryEvent(t *testing.T) {
 // The URL was a cleartext field of the audit record, and part of the logged cause of a failure.
 func TestWebhookURLIsNotLogged(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	r := receive(t, func(http.ResponseWriter, *http.Request, int) { panic(http.ErrAbortHandler) })
+	s := scenario.New(t).Unseal()
+	r := scenario.Receive(t, func(http.ResponseWriter, *http.Request, int) { panic(http.ErrAbortHandler) })
 	private := rand.Text()
-	s.hook("ops", r.URL+"/"+private+"?key="+private, "*")
-	_, err := s.as("", engine.Write, "sys/webhooks/ops/test", "")
+	s.AddWebhook("ops", r.URL+"/"+private+"?key="+private, "*")
+	_, err := s.As("", engine.Write, "sys/webhooks/ops/test", "")
 	if err == nil {
 		t.Fatal("the test of a broken receiver succeeded")
 	}
-	for place, text := range map[string]string{"error": err.Error(), "audit log": s.recorded(), "server log": s.Logged.String()} {
+	for place, text := range map[string]string{"error": err.Error(), "audit log": s.AuditText(), "server log": s.Logged.String()} {
 		if strings.Contains(text, private) {
 			t.Errorf("the %s contains the URL", place)
 		}
 	}
-	if !strings.Contains(s.recorded(), r.URL) {
+	if !strings.Contains(s.AuditText(), r.URL) {
 		t.Error("the audit log does not name the host")
 	}
 }
 
 type withLateAlarm struct {
-	*alone
+	*scenario.Node
 	text atomic.Pointer[string]
 }
 
@@ -166,11 +162,11 @@ func TestLateEventsRaiseAnAlarm(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := setUp(t).unseal()
-			n := &withLateAlarm{alone: s.node}
-			s.core.Join(n)
+			s := scenario.New(t).Unseal()
+			n := &withLateAlarm{Node: s.Node}
+			s.Core.Join(n)
 			var up atomic.Bool
-			r := receive(t, func(w http.ResponseWriter, _ *http.Request, _ int) {
+			r := scenario.Receive(t, func(w http.ResponseWriter, _ *http.Request, _ int) {
 				if !up.Load() {
 					w.WriteHeader(http.StatusNotFound)
 				}
@@ -185,18 +181,18 @@ func TestLateEventsRaiseAnAlarm(t *testing.T) {
 					return nil
 				})
 			}
-			s.hook("ops", r.URL, "*")
-			s.lead().raise(events[0])
-			s.later(59 * time.Minute)
-			s.lead().raise(events[1])
+			s.AddWebhook("ops", r.URL, "*")
+			lead(s).raise(events[0])
+			s.Advance(59 * time.Minute)
+			lead(s).raise(events[1])
 			stop := s.RunJobs("webhooks")
 			awaitAlarm(false)
 			stop()
-			s.later(time.Minute)
+			s.Advance(time.Minute)
 			defer s.RunJobs("webhooks")()
 			awaitAlarm(true)
 			up.Store(true)
-			s.op(engine.Write, "sys/webhooks/ops/test", "")
+			s.Op(engine.Write, "sys/webhooks/ops/test", "")
 			awaitAlarm(false)
 		})
 	}

@@ -12,8 +12,9 @@ import (
 	"testing"
 	"time"
 
-	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/core/coretest"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/webhook"
 	"github.com/conclave-secrets/conclave/engine"
@@ -21,42 +22,24 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
-// pendingEvents returns the events that wait for any webhook of the root namespace.
-func (s *stage) pendingEvents() (all []event) {
-	s.Helper()
-	root, err := s.core.Host().View()
-	if err != nil {
-		s.Fatal(err)
-	}
-	for path := range root.Scan("core/webhook-events/", "") {
-		var e event
-		stored, err := state.Read(root.Begin(false), path, new(peerv1.WebhookEvent))
-		if err = errors.Join(err, json.Unmarshal(stored.Body, &e)); err != nil {
-			s.Fatal(err)
-		}
-		all = append(all, e)
-	}
-	return all
-}
-
 func TestSlackWebhook(t *testing.T) {
 	t.Parallel()
-	s, r, private := setUp(t).unseal(), receive(t, nil), rand.Text()
+	s, r, private := scenario.New(t).Unseal(), scenario.Receive(t, nil), rand.Text()
 	settings := fmt.Sprintf(`{"url": "%s/%s", "events": "*", "format": "slack", "allow_loopback": true}`, r.URL, private)
-	if key := s.op(engine.Write, "sys/webhooks/chat", settings).text("signing_key"); key != "" {
+	if key := s.Op(engine.Write, "sys/webhooks/chat", settings).Text("signing_key"); key != "" {
 		t.Error("a Slack webhook has a signing key")
 	}
-	l := s.lead()
-	s.commitDirectly(func(tx *state.Tx) error {
-		return l.Raise(tx, s.node.Now(), "rotation.overdue", map[string]any{"path": "secret/a", "owner": "`<!channel>\n&"})
+	l := lead(s)
+	s.CommitDirectly(func(tx *state.Tx) error {
+		return l.Raise(tx, s.Node.Now(), "rotation.overdue", map[string]any{"path": "secret/a", "owner": "`<!channel>\n&"})
 	})
 	l.raise(slices.Repeat([]string{"rotation.finished"}, 40)...)
-	l.during(s.quiet)
+	l.during(func() { quiet(s) })
 	var texts []string
-	for _, got := range r.all() {
+	for _, got := range r.All() {
 		var m struct{ Text string }
-		if err := json.Unmarshal([]byte(got.body), &m); err != nil || len(m.Text) > 4000 {
-			t.Fatalf("a message is %s: %v", got.body, err)
+		if err := json.Unmarshal([]byte(got.Body), &m); err != nil || len(m.Text) > 4000 {
+			t.Fatalf("a message is %s: %v", got.Body, err)
 		}
 		texts = append(texts, m.Text)
 	}
@@ -64,36 +47,36 @@ func TestSlackWebhook(t *testing.T) {
 	if !strings.HasPrefix(texts[0], want) || len(texts) != 3 || strings.Count(strings.Join(texts, ""), "*rotation.finished*") != 40 {
 		t.Errorf("the messages are %q", texts)
 	}
-	status := s.op(engine.Read, "sys/webhooks/chat", "")
-	if status.text("url") != r.URL || strings.Contains(fmt.Sprint(status)+s.recorded()+s.Logged.String(), private) {
+	status := s.Op(engine.Read, "sys/webhooks/chat", "")
+	if status.Text("url") != r.URL || strings.Contains(fmt.Sprint(status)+s.AuditText()+s.Logged.String(), private) {
 		t.Errorf("the URL is disclosed: %v", status)
 	}
 	for path, input := range map[string]string{
 		"sys/rotation/policies/p": `{"path": "secret/*", "max_age": "9d", "rotator": "webhook", "webhook": "chat"}`,
 		"sys/webhooks/chat":       strings.Replace(settings, "slack", "standard", 1),
 	} {
-		if _, err := s.as("", engine.Write, path, input); err == nil || !strings.Contains(err.Error(), "format slack") {
+		if _, err := s.As("", engine.Write, path, input); err == nil || !strings.Contains(err.Error(), "format slack") {
 			t.Errorf("%s: %v", path, err)
 		}
 	}
-	s.setFormat(2)
-	if _, err := s.as("", engine.Write, "sys/webhooks/other", settings); !fault.Is(err, fault.Precondition) {
+	setFormat(s, 2)
+	if _, err := s.As("", engine.Write, "sys/webhooks/other", settings); !fault.Is(err, fault.Precondition) {
 		t.Errorf("a cluster with older nodes stores a Slack URL: %v", err)
 	}
 }
 
 func TestWebhookHeedsRetryAfter(t *testing.T) {
 	t.Parallel()
-	s, r := setUp(t).unseal(), receive(t, func(w http.ResponseWriter, _ *http.Request, _ int) {
+	s, r := scenario.New(t).Unseal(), scenario.Receive(t, func(w http.ResponseWriter, _ *http.Request, _ int) {
 		w.Header().Set("Retry-After", "3000")
 		w.WriteHeader(http.StatusTooManyRequests)
 	})
-	s.hook("ops", r.URL, "*")
-	s.lead().raise("rotation.failed")
+	s.AddWebhook("ops", r.URL, "*")
+	lead(s).raise("rotation.failed")
 	defer s.RunJobs("webhooks")()
 	testwait.Eventually(t, func() error {
-		status := s.op(engine.Read, "sys/webhooks/ops", "")
-		if next, _ := time.Parse(time.RFC3339, status.text("next")); next.Sub(s.node.Now()) < 40*time.Minute {
+		status := s.Op(engine.Read, "sys/webhooks/ops", "")
+		if next, _ := time.Parse(time.RFC3339, status.Text("next")); next.Sub(s.Node.Now()) < 40*time.Minute {
 			return fmt.Errorf("the webhook is %v", status)
 		}
 		return nil
@@ -102,41 +85,41 @@ func TestWebhookHeedsRetryAfter(t *testing.T) {
 
 func TestStatus410DisablesAWebhook(t *testing.T) {
 	t.Parallel()
-	s, gone, other := setUp(t).unseal(), receive(t, status(410, 200)), receive(t, nil)
-	n := &alarming{alone: s.node}
-	s.core.Join(n)
-	s.hook("ops", gone.URL, "*")
-	s.lead().raise("rotation.failed")
-	s.lead().during(func() {
+	s, gone, other := scenario.New(t).Unseal(), scenario.Receive(t, status(410, 200)), scenario.Receive(t, nil)
+	n := &alarming{Node: s.Node}
+	s.Core.Join(n)
+	s.AddWebhook("ops", gone.URL, "*")
+	lead(s).raise("rotation.failed")
+	lead(s).during(func() {
 		testwait.Eventually(t, func() error { return n.rings(true) })
 	})
-	s.hook("other", other.URL, "*")
-	s.lead().raise("rotation.overdue")
+	s.AddWebhook("other", other.URL, "*")
+	lead(s).raise("rotation.overdue")
 	defer s.RunJobs("webhooks")() // a new leader
-	s.drain("other", other)
+	drain(s, "other", other)
 	testwait.Eventually(t, func() error { return n.rings(true) })
-	if status := s.op(engine.Read, "sys/webhooks/ops", ""); status["disabled"] != true || status.number("waiting") != 2 || len(gone.all()) != 1 {
-		t.Errorf("after %d requests the webhook is %v", len(gone.all()), status)
+	if status := s.Op(engine.Read, "sys/webhooks/ops", ""); status["disabled"] != true || numberField(status, "waiting") != 2 || len(gone.All()) != 1 {
+		t.Errorf("after %d requests the webhook is %v", len(gone.All()), status)
 	}
-	s.op(engine.Write, "sys/webhooks/ops/test", "")
-	s.quiet()
+	s.Op(engine.Write, "sys/webhooks/ops/test", "")
+	quiet(s)
 	testwait.Eventually(t, func() error { return n.rings(false) })
 }
 
 func TestSuspendedWebhookGetsNoRequests(t *testing.T) {
 	t.Parallel()
-	s, theirs, other := setUp(t).unseal(), receive(t, nil), receive(t, nil)
-	s.newApprover("lead").hook("theirs", theirs.URL, "*")
+	s, theirs, other := scenario.New(t).Unseal(), scenario.Receive(t, nil), scenario.Receive(t, nil)
+	s.NewApprover("lead").AddWebhook("theirs", theirs.URL, "*")
 	var before *webhook.Info
-	s.commitDirectly(func(tx *state.Tx) (err error) {
+	s.CommitDirectly(func(tx *state.Tx) (err error) {
 		before, err = webhook.Lookup(tx, "theirs")
 		return errors.Join(err, webhook.Suspend(tx, "theirs", "one"), webhook.Suspend(tx, "theirs", "two"), webhook.Suspend(tx, "missing", "one"))
 	})
 	if before.Author.GetCertificate() != "lead" || before.Host != theirs.URL {
 		t.Errorf("the webhook is %+v", before)
 	}
-	s.hook("theirs", theirs.URL+"/moved", "*")
-	s.commitDirectly(func(tx *state.Tx) error {
+	s.AddWebhook("theirs", theirs.URL+"/moved", "*")
+	s.CommitDirectly(func(tx *state.Tx) error {
 		if after, err := webhook.Lookup(tx, "theirs"); err != nil || after.Binding == before.Binding {
 			t.Errorf("a new URL keeps the binding: %v", err)
 		}
@@ -144,44 +127,44 @@ func TestSuspendedWebhookGetsNoRequests(t *testing.T) {
 	})
 
 	// While it is suspended, it keeps 1,000 old events and drops routine events first.
-	l := s.lead()
+	l := lead(s)
 	l.raise("secret.expiring")
 	l.raise(slices.Repeat([]string{"rotation.finished"}, 1001)...)
-	s.tick(2 * time.Hour)
-	s.hook("other", other.URL, "*")
+	tick(s, 2*time.Hour)
+	s.AddWebhook("other", other.URL, "*")
 	l.raise("rotation.failed")
 	defer s.RunJobs("webhooks")()
-	s.drain("other", other)
-	testwait.Eventually(t, func() error { return s.hasBelow("core/webhook-events/", 1001) })
-	if first := s.pendingEvents()[0]; first.Type != "secret.expiring" {
+	drain(s, "other", other)
+	testwait.Eventually(t, func() error { return s.HasBelow("core/webhook-events/", 1001) })
+	if first := s.PendingEvents()[0]; first.Type != "secret.expiring" {
 		t.Errorf("the warning was dropped; the oldest event is %v", first)
 	}
-	root, _ := s.core.Host().View()
+	root, _ := s.Services.Host.View()
 	_, called := l.Call(t.Context(), root, "theirs", "step", nil)
-	_, tested := s.as("", engine.Write, "sys/webhooks/theirs/test", "")
-	if called != webhook.ErrSuspended || tested == nil || len(theirs.all()) != 0 {
-		t.Errorf("%d requests arrived; call: %v, test: %v", len(theirs.all()), called, tested)
+	_, tested := s.As("", engine.Write, "sys/webhooks/theirs/test", "")
+	if called != webhook.ErrSuspended || tested == nil || len(theirs.All()) != 0 {
+		t.Errorf("%d requests arrived; call: %v, test: %v", len(theirs.All()), called, tested)
 	}
-	s.op(engine.Write, "sys/webhooks/theirs/resume", "")
-	theirs.has(t, 1)
+	s.Op(engine.Write, "sys/webhooks/theirs/resume", "")
+	hasDeliveries(theirs, t, 1)
 }
 
 func TestUrgentEventsOvertakeABacklog(t *testing.T) {
 	t.Parallel()
 	for routine, position := range map[int]int{3: 3, 120: 0} {
-		s, r := setUp(t).unseal(), receive(t, nil)
-		s.hook("ops", r.URL, "*")
-		l := s.lead()
+		s, r := scenario.New(t).Unseal(), scenario.Receive(t, nil)
+		s.AddWebhook("ops", r.URL, "*")
+		l := lead(s)
 		l.raise(append(slices.Repeat([]string{"rotation.finished"}, routine), "alarm.raised")...)
-		l.during(s.quiet)
-		if got := slices.IndexFunc(r.events(t), func(e event) bool { return e.Type == "alarm.raised" }); got != position {
+		l.during(func() { quiet(s) })
+		if got := slices.IndexFunc(eventsOf(r, t), func(e scenario.Event) bool { return e.Type == "alarm.raised" }); got != position {
 			t.Errorf("behind %d events, the alarm arrives at position %d", routine, got)
 		}
 	}
 }
 
 type withAlarms struct {
-	*alone
+	*scenario.Node
 	active atomic.Pointer[[]cluster.Alarm]
 }
 
@@ -189,11 +172,11 @@ func (n *withAlarms) ActiveAlarms() []cluster.Alarm { return *n.active.Load() }
 
 func TestAlarmsRaiseEvents(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := setUp(t).unseal()
-		n := &withAlarms{alone: s.node}
-		s.core.Join(n)
-		s.hook("ops", "https://hooks.example/", "alarm.*") // no job delivers
+	coretest.InVirtualTime(t, func(t *testing.T) {
+		s := scenario.New(t).Unseal()
+		n := &withAlarms{Node: s.Node}
+		s.Core.Join(n)
+		s.AddWebhook("ops", "https://hooks.example/", "alarm.*") // no job delivers
 		term := func(lasts time.Duration, want string, active ...cluster.Alarm) {
 			t.Helper()
 			n.active.Store(&active)
@@ -201,7 +184,7 @@ func TestAlarmsRaiseEvents(t *testing.T) {
 			<-time.After(lasts)
 			stop()
 			var got []string
-			for _, e := range s.pendingEvents() {
+			for _, e := range s.PendingEvents() {
 				got = append(got, fmt.Sprint(e.Type, " ", e.Data["alarm"], " ", e.Data["node"], " ", e.Data["message"]))
 			}
 			if strings.Join(got, "; ") != want {

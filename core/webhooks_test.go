@@ -11,9 +11,6 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
-	"net/http/httptest"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -22,6 +19,7 @@ import (
 	"time"
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/webhook"
@@ -30,54 +28,18 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
-// receiver is somebody's service. It takes what it gets unless a test says otherwise.
-type receiver struct {
-	*httptest.Server
-	mu sync.Mutex
-	// answer is called with the number of the request, from 1 on.
-	answer func(w http.ResponseWriter, r *http.Request, n int)
-	got    []received
-}
+func deliveryID(r scenario.Delivery) string { return r.Header.Get("webhook-id") }
 
-type received struct {
-	header http.Header
-	body   string
-}
-
-func (r received) id() string { return r.header.Get("webhook-id") }
-
-func receive(t *testing.T, answer func(w http.ResponseWriter, r *http.Request, n int)) *receiver {
-	r := &receiver{answer: answer}
-	r.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, q *http.Request) {
-		body, _ := io.ReadAll(q.Body)
-		r.mu.Lock()
-		r.got = append(r.got, received{q.Header, string(body)})
-		n := len(r.got)
-		r.mu.Unlock()
-		if answer != nil {
-			answer(w, q, n)
-		}
-	}))
-	t.Cleanup(r.Close)
-	return r
-}
-
-func (r *receiver) all() []received {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return slices.Clone(r.got)
-}
-
-// has waits for a number of requests.
-func (r *receiver) has(t *testing.T, n int) []received {
+// hasDeliveries waits for a number of requests.
+func hasDeliveries(r *scenario.Receiver, t *testing.T, n int) []scenario.Delivery {
 	t.Helper()
 	testwait.Eventually(t, func() error {
-		if got := len(r.all()); got < n {
+		if got := len(r.All()); got < n {
 			return fmt.Errorf("%d requests have arrived, not %d", got, n)
 		}
 		return nil
 	})
-	return r.all()
+	return r.All()
 }
 
 func status(codes ...int) func(http.ResponseWriter, *http.Request, int) {
@@ -86,11 +48,11 @@ func status(codes ...int) func(http.ResponseWriter, *http.Request, int) {
 
 // leader is one that delivers events, with a memory of its own.
 type leader struct {
-	*stage
+	*scenario.Stage
 	*webhook.Store
 }
 
-func (s *stage) lead() *leader { return &leader{s, webhook.New(unlogged{s.core.Host()})} }
+func lead(s *scenario.Stage) *leader { return &leader{s, webhook.New(unlogged{s.Services.Host})} }
 
 // unlogged lets a test raise events that the catalog does not describe.
 type unlogged struct{ domain.Host }
@@ -114,7 +76,7 @@ func (l *leader) during(do func()) {
 // raise has events happen in the namespace of the stage.
 func (l *leader) raise(events ...string) {
 	l.Helper()
-	root, err := l.core.Host().View()
+	root, err := l.Services.Host.View()
 	if err != nil {
 		l.Fatal(err)
 	}
@@ -124,68 +86,61 @@ func (l *leader) raise(events ...string) {
 	}
 	tx := at.View().Begin(true)
 	for _, e := range events {
-		if err := l.Raise(tx, l.node.Now(), e, map[string]any{"path": "secret/data/app"}); err != nil {
+		if err := l.Raise(tx, l.Node.Now(), e, map[string]any{"path": "secret/data/app"}); err != nil {
 			l.Fatal(fault.Detail(err))
 		}
 	}
-	if verdict, err := l.node.Propose(l.Context(), tx.Txn()); err != nil || !verdict.Committed() {
+	if verdict, err := l.Node.Propose(l.Context(), tx.Txn()); err != nil || !verdict.Committed() {
 		l.Fatalf("the events are not committed: %v", err)
 	}
 }
 
-// hook creates a webhook, and returns its key.
-func (s *stage) hook(name, url string, events ...string) (key string) {
-	s.Helper()
-	input, _ := json.Marshal(map[string]any{"url": url, "events": events, "allow_loopback": true})
-	return s.op(engine.Write, "sys/webhooks/"+name, string(input)).text("signing_key")
-}
-
 // quiet waits until no event waits any more.
-func (s *stage) quiet() {
+func quiet(s *scenario.Stage) {
 	s.Helper()
-	testwait.Eventually(s, func() error { return s.hasBelow("core/webhook-events/", 0) })
+	testwait.Eventually(s, func() error { return s.HasBelow("core/webhook-events/", 0) })
 }
 
-func ids(all []received) (ids []string) {
+func ids(all []scenario.Delivery) (ids []string) {
 	for _, r := range all {
-		ids = append(ids, r.id())
+		ids = append(ids, deliveryID(r))
 	}
 	return ids
 }
 
 func TestEventsReachTheWebhooksThatWantThem(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	all, some, none := receive(t, nil), receive(t, nil), receive(t, nil)
-	s.hook("all", all.URL, "*")
-	s.hook("some", some.URL, "secret.expires", "rotation.*")
-	s.hook("none", none.URL)
-	l := s.lead()
+	s := scenario.New(t).Unseal()
+	all, some, none := scenario.Receive(t, nil), scenario.Receive(t, nil), scenario.Receive(t, nil)
+	s.AddWebhook("all", all.URL, "*")
+	s.AddWebhook("some", some.URL, "secret.expires", "rotation.*")
+	s.AddWebhook("none", none.URL)
+	l := lead(s)
 	l.raise("rotation.overdue", "secret.expires", "secret.expired", "rotation.failed")
 	l.during(func() {
-		all.has(t, 4)
-		some.has(t, 3)
-		s.quiet()
+		hasDeliveries(all, t, 4)
+		hasDeliveries(some, t, 3)
+		quiet(s)
 	})
 	var types []string
-	for _, r := range some.all() {
+	for _, r := range some.All() {
 		var m struct {
 			Type, ID, Cluster, Namespace string
 			Timestamp                    time.Time
 			Data                         map[string]string
 		}
-		if err := json.Unmarshal([]byte(r.body), &m); err != nil {
+		if err := json.Unmarshal([]byte(r.Body), &m); err != nil {
 			t.Fatal(err)
 		}
-		if m.ID != r.id() || m.Cluster != "testcluster" || m.Namespace != "" || m.Data["path"] != "secret/data/app" || m.Timestamp.Unix() != s.node.Now().Unix() {
-			t.Errorf("%s has the id %s and says %s", m.Type, r.id(), r.body)
+		if m.ID != deliveryID(r) || m.Cluster != "testcluster" || m.Namespace != "" || m.Data["path"] != "secret/data/app" || m.Timestamp.Unix() != s.Node.Now().Unix() {
+			t.Errorf("%s has the id %s and says %s", m.Type, deliveryID(r), r.Body)
 		}
 		types = append(types, m.Type)
 	}
 	if want := []string{"rotation.overdue", "secret.expires", "rotation.failed"}; !slices.Equal(types, want) {
 		t.Errorf("the events arrive as %v, not %v", types, want)
 	}
-	if n := len(none.all()); n != 0 {
+	if n := len(none.All()); n != 0 {
 		t.Errorf("%d events went to a webhook that wants none", n)
 	}
 }
@@ -218,29 +173,29 @@ func TestEventsArriveAtLeastOnce(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s, r := setUp(t).unseal(), receive(t, tt.answer)
-			s.hook("ops", r.URL, "*")
-			first := s.lead()
+			s, r := scenario.New(t).Unseal(), scenario.Receive(t, tt.answer)
+			s.AddWebhook("ops", r.URL, "*")
+			first := lead(s)
 			first.raise("rotation.failed")
-			first.during(func() { r.has(t, 1) })
-			s.lead().during(s.quiet)
-			got := r.all()
+			first.during(func() { hasDeliveries(r, t, 1) })
+			lead(s).during(func() { quiet(s) })
+			got := r.All()
 			// The first leader may have ended between the answer and its record.
 			if n := len(got); n != tt.requests && n != tt.requests+1 {
 				t.Errorf("%d requests have arrived, not %d", n, tt.requests)
 			}
 			for _, q := range got {
-				if q.id() != got[0].id() || q.body != got[0].body {
-					t.Errorf("a repetition has the id %s and says %s", q.id(), q.body)
+				if deliveryID(q) != deliveryID(got[0]) || q.Body != got[0].Body {
+					t.Errorf("a repetition has the id %s and says %s", deliveryID(q), q.Body)
 				}
 			}
-			next := s.lead()
+			next := lead(s)
 			next.during(func() {
 				next.raise("rotation.overdue")
-				r.has(t, len(got)+1)
-				s.quiet()
+				hasDeliveries(r, t, len(got)+1)
+				quiet(s)
 			})
-			if now := r.all(); slices.Contains(ids(now[len(got):]), got[0].id()) {
+			if now := r.All(); slices.Contains(ids(now[len(got):]), deliveryID(got[0])) {
 				t.Error("an event arrives again whose delivery is recorded")
 			}
 		})
@@ -249,36 +204,36 @@ func TestEventsArriveAtLeastOnce(t *testing.T) {
 
 func TestSlowWebhookHoldsUpNoOther(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
+	s := scenario.New(t).Unseal()
 	open := make(chan struct{})
 	release := sync.OnceFunc(func() { close(open) })
-	slow, fast := receive(t, func(http.ResponseWriter, *http.Request, int) { <-open }), receive(t, nil)
+	slow, fast := scenario.Receive(t, func(http.ResponseWriter, *http.Request, int) { <-open }), scenario.Receive(t, nil)
 	t.Cleanup(release) // before the server is closed
-	s.hook("slow", slow.URL, "*")
-	s.hook("fast", fast.URL, "*")
-	l := s.lead()
+	s.AddWebhook("slow", slow.URL, "*")
+	s.AddWebhook("fast", fast.URL, "*")
+	l := lead(s)
 	l.raise("rotation.failed", "rotation.overdue")
 	l.during(func() {
-		slow.has(t, 1)
-		fast.has(t, 2)
+		hasDeliveries(slow, t, 1)
+		hasDeliveries(fast, t, 2)
 		l.raise("rotation.failed")
-		fast.has(t, 3)
-		if n := len(slow.all()); n != 1 {
+		hasDeliveries(fast, t, 3)
+		if n := len(slow.All()); n != 1 {
 			t.Errorf("%d requests are under way to one webhook", n)
 		}
 		release()
-		s.quiet()
+		quiet(s)
 	})
-	if got := ids(slow.all()); !slices.Equal(got, ids(fast.all())) {
+	if got := ids(slow.All()); !slices.Equal(got, ids(fast.All())) {
 		t.Errorf("the slow webhook has %v", got)
 	}
 }
 
 func TestWebhookIsCalledByName(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
+	s := scenario.New(t).Unseal()
 	hang := make(chan struct{})
-	steps := receive(t, func(w http.ResponseWriter, r *http.Request, _ int) {
+	steps := scenario.Receive(t, func(w http.ResponseWriter, r *http.Request, _ int) {
 		switch r.URL.Path {
 		case "/large":
 			_, _ = w.Write(make([]byte, 64<<10+1))
@@ -291,9 +246,9 @@ func TestWebhookIsCalledByName(t *testing.T) {
 		}
 	})
 	t.Cleanup(func() { close(hang) })
-	l := s.lead()
+	l := lead(s)
 	call := func(ctx context.Context, name string) (string, error) {
-		v, err := s.core.Host().View()
+		v, err := s.Services.Host.View()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -301,7 +256,7 @@ func TestWebhookIsCalledByName(t *testing.T) {
 		return string(answer), err
 	}
 	for path, want := range map[string]string{"": "", "/fails": "status 500", "/large": "is unreachable or closed the connection", "/hangs": "in time"} {
-		s.hook("rotator", steps.URL+path)
+		s.AddWebhook("rotator", steps.URL+path)
 		ctx, cancel := context.WithCancel(t.Context())
 		if path == "/hangs" {
 			ctx, cancel = context.WithTimeout(t.Context(), 100*time.Millisecond)
@@ -312,12 +267,12 @@ func TestWebhookIsCalledByName(t *testing.T) {
 			t.Errorf("%q answers %q, %v; want %q", path, answer, err, want)
 		}
 	}
-	for _, r := range steps.all() {
-		if r.id() != "step-1" || r.body != `{"step":"set"}` {
-			t.Errorf("a call has the id %s and says %s", r.id(), r.body)
+	for _, r := range steps.All() {
+		if deliveryID(r) != "step-1" || r.Body != `{"step":"set"}` {
+			t.Errorf("a call has the id %s and says %s", deliveryID(r), r.Body)
 		}
 	}
-	if v, err := s.core.Host().View(); err == nil {
+	if v, err := s.Services.Host.View(); err == nil {
 		if _, err := l.Call(t.Context(), v, "rotator", "a.1", nil); !fault.Is(err, fault.Internal) {
 			t.Errorf("an id that could end elsewhere is signed: %v", err)
 		}
@@ -329,7 +284,7 @@ func TestWebhookIsCalledByName(t *testing.T) {
 
 // alarming keeps the alarm of webhooks.
 type alarming struct {
-	*alone
+	*scenario.Node
 	text atomic.Value
 }
 
@@ -350,95 +305,84 @@ func (a *alarming) rings(want bool) error {
 // missed.
 func TestLostEventsAreOnRecord(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	n := &alarming{alone: s.node}
-	s.core.Join(n)
+	s := scenario.New(t).Unseal()
+	n := &alarming{Node: s.Node}
+	s.Core.Join(n)
 	var up atomic.Bool
-	r := receive(t, func(w http.ResponseWriter, _ *http.Request, _ int) {
+	r := scenario.Receive(t, func(w http.ResponseWriter, _ *http.Request, _ int) {
 		if !up.Load() {
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}
 	})
-	s.hook("ops", r.URL, "*")
-	s.lead().raise(slices.Repeat([]string{"secret.expires"}, 1003)...)
-	s.tick(3*24*time.Hour - time.Second)
-	s.lead().raise("rotation.failed")
-	s.tick(time.Second)
-	stop := s.runJobs()
+	s.AddWebhook("ops", r.URL, "*")
+	lead(s).raise(slices.Repeat([]string{"secret.expires"}, 1003)...)
+	tick(s, 3*24*time.Hour-time.Second)
+	lead(s).raise("rotation.failed")
+	tick(s, time.Second)
+	stop := s.RunJobs()
 	defer stop()
 	testwait.Eventually(t, func() error { // after a few attempts
-		if a := s.op(engine.Read, "sys/webhooks/ops", ""); a.number("waiting") != 1 || a.number("dropped") != 3 || a.number("given_up") != 1000 || !strings.Contains(a.text("failure"), "503") {
+		if a := s.Op(engine.Read, "sys/webhooks/ops", ""); numberField(a, "waiting") != 1 || numberField(a, "dropped") != 3 || numberField(a, "given_up") != 1000 || !strings.Contains(a.Text("failure"), "503") {
 			return fmt.Errorf("the webhook is %v", a)
 		}
 		return n.rings(true)
 	})
-	if _, err := s.as("", engine.Write, "sys/webhooks/ops/test", ""); !fault.Is(err, fault.Precondition) || !strings.Contains(err.Error(), "status 503") {
+	if _, err := s.As("", engine.Write, "sys/webhooks/ops/test", ""); !fault.Is(err, fault.Precondition) || !strings.Contains(err.Error(), "status 503") {
 		t.Errorf("the test of a webhook that is down: %v", err)
 	}
 	up.Store(true)
-	if a := s.op(engine.Write, "sys/webhooks/ops/test", ""); a.number("status") != 200 {
+	if a := s.Op(engine.Write, "sys/webhooks/ops/test", ""); numberField(a, "status") != 200 {
 		t.Errorf("the test of a webhook that is back: %v", a)
 	}
-	s.quiet()
+	quiet(s)
 	testwait.Eventually(t, func() error { return n.rings(false) })
 	// A retry may deliver the waiting event before or after the test event.
-	events := slices.DeleteFunc(r.all(), func(e received) bool { return strings.Contains(e.body, "webhook.test") })
-	if last := events[len(events)-1].body; !strings.Contains(last, "rotation.failed") {
+	events := slices.DeleteFunc(r.All(), func(e scenario.Delivery) bool { return strings.Contains(e.Body, "webhook.test") })
+	if last := events[len(events)-1].Body; !strings.Contains(last, "rotation.failed") {
 		t.Errorf("the last event says %s", last)
 	}
-	if text := s.recorded(); strings.Count(text, `"dropped"`) != 1 || strings.Count(text, `"given_up"`) == 0 {
+	if text := s.AuditText(); strings.Count(text, `"dropped"`) != 1 || strings.Count(text, `"given_up"`) == 0 {
 		t.Error("the audit log does not say what was lost")
 	}
 }
 
-func (a answer) number(key string) int { n, _ := a[key].(float64); return int(n) }
-
-// recorded is the audit log.
-func (s *stage) recorded() (text string) {
-	s.Helper()
-	for _, name := range filesIn(s.TB.(*testing.T), s.AuditDir) {
-		if b, err := os.ReadFile(filepath.Join(s.AuditDir, name)); err == nil {
-			text += string(b)
-		}
-	}
-	return text
-}
+func numberField(a scenario.Output, key string) int { n, _ := a[key].(float64); return int(n) }
 
 func TestKeysOfWebhooks(t *testing.T) {
 	t.Parallel()
-	s, r := setUp(t).unseal(), receive(t, nil)
-	first := s.hook("ops", r.URL)
-	if again := s.hook("ops", r.URL); again != "" || !strings.HasPrefix(first, "whsec_") {
+	s, r := scenario.New(t).Unseal(), scenario.Receive(t, nil)
+	first := s.AddWebhook("ops", r.URL)
+	if again := s.AddWebhook("ops", r.URL); again != "" || !strings.HasPrefix(first, "whsec_") {
 		t.Errorf("the key is %q at first, and %q after a change", first, again)
 	}
-	second := s.op(engine.Write, "sys/webhooks/ops/rotate-key", "").text("signing_key")
-	if a := s.op(engine.Read, "sys/webhooks/ops", ""); strings.Contains(fmt.Sprint(a), "whsec_") || second == first {
+	second := s.Op(engine.Write, "sys/webhooks/ops/rotate-key", "").Text("signing_key")
+	if a := s.Op(engine.Read, "sys/webhooks/ops", ""); strings.Contains(fmt.Sprint(a), "whsec_") || second == first {
 		t.Errorf("after a change of the key the webhook is %v", a)
 	}
 	signs := func(key string) bool {
-		s.op(engine.Write, "sys/webhooks/ops/test", "")
-		got := r.all()[len(r.all())-1]
+		s.Op(engine.Write, "sys/webhooks/ops/test", "")
+		got := r.All()[len(r.All())-1]
 		secret, err := base64.StdEncoding.DecodeString(strings.TrimPrefix(key, "whsec_"))
 		if err != nil {
 			t.Fatal(err)
 		}
 		mac := hmac.New(sha256.New, secret)
-		_, _ = fmt.Fprintf(mac, "%s.%s.%s", got.id(), got.header.Get("webhook-timestamp"), got.body)
-		return slices.Contains(strings.Fields(got.header.Get("webhook-signature")), "v1,"+base64.StdEncoding.EncodeToString(mac.Sum(nil)))
+		_, _ = fmt.Fprintf(mac, "%s.%s.%s", deliveryID(got), got.Header.Get("webhook-timestamp"), got.Body)
+		return slices.Contains(strings.Fields(got.Header.Get("webhook-signature")), "v1,"+base64.StdEncoding.EncodeToString(mac.Sum(nil)))
 	}
-	s.tick(24*time.Hour - time.Second)
+	tick(s, 24*time.Hour-time.Second)
 	if !signs(first) || !signs(second) {
 		t.Error("within a day both keys have to sign")
 	}
-	s.tick(time.Second)
+	tick(s, time.Second)
 	if signs(first) || !signs(second) {
 		t.Error("after a day only the new key signs")
 	}
-	if text := s.recorded(); strings.Contains(text, first) || strings.Contains(text, second) {
+	if text := s.AuditText(); strings.Contains(text, first) || strings.Contains(text, second) {
 		t.Error("the audit log has a key")
 	}
-	s.op(engine.Delete, "sys/webhooks/ops", "")
-	if third := s.hook("ops", r.URL); third == "" || third == second {
+	s.Op(engine.Delete, "sys/webhooks/ops", "")
+	if third := s.AddWebhook("ops", r.URL); third == "" || third == second {
 		t.Error("a new webhook has the key of a former one")
 	}
 }
@@ -446,16 +390,16 @@ func TestKeysOfWebhooks(t *testing.T) {
 // An event for a webhook that was deleted must not go to another one that gets its name.
 func TestEventsEndWithTheirWebhook(t *testing.T) {
 	t.Parallel()
-	s, r := setUp(t).unseal(), receive(t, nil)
-	s.hook("ops", r.URL, "*")
-	s.lead().raise("secret.expires")
-	s.op(engine.Delete, "sys/webhooks/ops", "")
-	s.hook("ops", r.URL, "*")
-	s.lead().raise("rotation.failed")
-	stop := s.runJobs()
+	s, r := scenario.New(t).Unseal(), scenario.Receive(t, nil)
+	s.AddWebhook("ops", r.URL, "*")
+	lead(s).raise("secret.expires")
+	s.Op(engine.Delete, "sys/webhooks/ops", "")
+	s.AddWebhook("ops", r.URL, "*")
+	lead(s).raise("rotation.failed")
+	stop := s.RunJobs()
 	defer stop()
-	s.quiet()
-	if got := r.all(); len(got) != 1 || !strings.Contains(got[0].body, "rotation.failed") {
+	quiet(s)
+	if got := r.All(); len(got) != 1 || !strings.Contains(got[0].Body, "rotation.failed") {
 		t.Errorf("the new webhook gets %v", got)
 	}
 }
@@ -463,40 +407,40 @@ func TestEventsEndWithTheirWebhook(t *testing.T) {
 // The records of a sealed namespace cannot be read, and its events wait for its holders.
 func TestWebhookOfASealedNamespaceWaits(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	team, r := s.tenant("team"), receive(t, nil)
-	if _, err := team.as("", engine.Write, "sys/webhooks/ops", fmt.Sprintf(`{"url": %q, "allow_loopback": true}`, r.URL)); !fault.Is(err, fault.Denied) {
+	s := scenario.New(t).Unseal()
+	team, r := s.NewNamespace("team"), scenario.Receive(t, nil)
+	if _, err := team.As("", engine.Write, "sys/webhooks/ops", fmt.Sprintf(`{"url": %q, "allow_loopback": true}`, r.URL)); !fault.Is(err, fault.Denied) {
 		t.Fatalf("a tenant has the nodes call themselves: %v", err)
 	}
-	team.op(engine.Write, "sys/webhooks/ops", `{"url": "https://localhost/", "events": "*"}`)
-	team.callsItself(r.URL)
-	l := team.lead()
+	team.Op(engine.Write, "sys/webhooks/ops", `{"url": "https://localhost/", "events": "*"}`)
+	callsItself(team, r.URL)
+	l := lead(team)
 	l.raise("secret.expires")
-	shares := s.shares("team")
-	s.seal("team")
+	shares := s.NamespaceShares("team")
+	s.SealNamespace("team")
 	l.during(func() {
-		other := receive(t, nil)
-		s.hook("other", other.URL, "*")
-		s.lead().raise("secret.expires")
-		other.has(t, 1) // a look at all events
-		if n := len(r.all()); n != 0 {
+		other := scenario.Receive(t, nil)
+		s.AddWebhook("other", other.URL, "*")
+		lead(s).raise("secret.expires")
+		hasDeliveries(other, t, 1) // a look at all events
+		if n := len(r.All()); n != 0 {
 			t.Errorf("%d events of a sealed namespace have arrived", n)
 		}
-		_, first := s.share("team", shares[0])
-		_, second := s.share("team", shares[1])
+		_, first := s.UnsealNamespace("team", shares[0])
+		_, second := s.UnsealNamespace("team", shares[1])
 		if err := errors.Join(first, second); err != nil {
 			t.Fatal(err)
 		}
-		if got := r.has(t, 1)[0].body; !strings.Contains(got, `"namespace":"team"`) {
+		if got := hasDeliveries(r, t, 1)[0].Body; !strings.Contains(got, `"namespace":"team"`) {
 			t.Errorf("the event of a tenant says %s", got)
 		}
 	})
 }
 
 // callsItself points the webhook ops of a tenant to a server of the test, which no tenant may do.
-func (s *stage) callsItself(url string) {
+func callsItself(s *scenario.Stage, url string) {
 	s.Helper()
-	root, err := s.core.Host().View()
+	root, err := s.Services.Host.View()
 	if err != nil {
 		s.Fatal(err)
 	}
@@ -513,7 +457,7 @@ func (s *stage) callsItself(url string) {
 	if err := state.Write(tx, "core/webhooks/ops", r, 0); err != nil {
 		s.Fatal(err)
 	}
-	if verdict, err := s.node.Propose(s.Context(), tx.Txn()); err != nil || !verdict.Committed() {
+	if verdict, err := s.Node.Propose(s.Context(), tx.Txn()); err != nil || !verdict.Committed() {
 		s.Fatalf("the webhook is not changed: %v", err)
 	}
 }

@@ -39,6 +39,9 @@ type Stage struct {
 	testing.TB
 	Core *core.Core
 	Node *Node
+	// Services are what core has offered to the features, and Features what they have added.
+	Services *core.Services
+	Features core.Features
 	// Init has the key shares and the root token.
 	Init     *conclavev1.InitResponse
 	AuditDir string
@@ -93,7 +96,10 @@ func New(t testing.TB, o Options) *Stage {
 		ID: "n1", Incarnation: 1, FSM: s.Node.FSM, Audit: s.AuditLog, Peers: peers, Logger: slog.New(slog.NewTextHandler(serverLog{s}, nil)),
 		Engines: append([]engine.Engine{kv.Engine(), kv1.Engine()}, o.Engines...), Methods: o.Methods,
 		AdoptFormat: func(uint32) error { return nil }, Full: o.Full, Sinks: o.Sinks, Seals: o.Seals,
-		Features: features.Config{TokenFiles: o.TokenFiles}.Build,
+		Features: func(services *core.Services) core.Features {
+			s.Services, s.Features = services, features.Config{TokenFiles: o.TokenFiles}.Build(services)
+			return s.Features
+		},
 	})
 	s.Core.Join(node)
 	t.Cleanup(s.checkKinds)

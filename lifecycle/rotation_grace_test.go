@@ -1,0 +1,127 @@
+package lifecycle_test
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/coretest"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
+	"github.com/conclave-secrets/conclave/core/credential/readers"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/testwait"
+)
+
+// The field was never filled, so a service could not revoke the old key.
+func TestAWebhookHearsWhichValueEnds(t *testing.T) {
+	t.Parallel()
+	s, k := scenario.NewWithRotator(t)
+	s.Op(engine.Write, "sys/rotation/rotate/secret/key", `{"compromised": true}`)
+	s.AwaitStep("key", "")
+	if k.Former != "first" {
+		t.Errorf("the step finish names %q", k.Former)
+	}
+}
+
+func setUpGenerated(t *testing.T) *scenario.Stage {
+	s := scenario.New(t).Unseal()
+	s.Op(engine.Write, "sys/rotation/policies/app", `{"path": "secret/*", "max_age": "90d", "rotator": "generate"}`)
+	s.Must(engine.Write, "secret/data/db", scenario.Classed("first", conclavev1.Class_CLASS_PASSWORD))
+	return s
+}
+
+// A rotation counts as under way during its grace, so a leaked value could not be ended for a day.
+func TestACompromisedValueEndsDuringAGrace(t *testing.T) {
+	t.Parallel()
+	coretest.InVirtualTime(t, func(t *testing.T) {
+		s := setUpGenerated(t)
+		s.Op(engine.Write, "sys/rotation/rotate/secret/db", "")
+		s.AwaitStep("db", "grace")
+		s.Op(engine.Write, "sys/rotation/rotate/secret/db", `{"compromised": true}`)
+		s.AwaitStep("db", "")
+		for version, readable := range map[uint32]bool{1: false, 2: false, 3: true} {
+			if _, err := s.Do(s.Request(engine.Read, "secret/data/db", &conclavev1.GetRequest{Version: version})); (err == nil) != readable {
+				t.Errorf("version %d: %v", version, err)
+			}
+		}
+	})
+}
+
+// Of too many readers the silent ones are forgotten, and then all seemed to have the new value.
+func TestTheFormerValueWaitsForForgottenReaders(t *testing.T) {
+	t.Parallel()
+	coretest.InVirtualTime(t, func(t *testing.T) {
+		s := setUpGenerated(t)
+		s.Policy("app", `path "secret/data/*" { capabilities = ["read"] }`)
+		read := func(programs int) {
+			for range programs {
+				s.CanRead(s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"app"}}).Token, "db")
+			}
+			s.Services.Readers.HandOver(t.Context())
+		}
+		read(1)
+		s.Op(engine.Write, "sys/rotation/rotate/secret/db", "")
+		s.AwaitStep("db", "grace")
+		s.Advance(2 * time.Minute)
+		read(readers.Most)
+		planned := rotationOf(s, "db").Next
+		defer s.RunJobs()()
+		testwait.Eventually(t, func() error {
+			if rotationOf(s, "db").Next == planned {
+				return errors.New("the leader has not looked at the readers")
+			}
+			return nil
+		})
+		if _, err := s.PasswordAt("db", "previous"); err != nil {
+			t.Errorf("the former value: %v", err)
+		}
+	})
+}
+
+// A restore left the policies behind, and nothing was rotated any more.
+func TestRotationSurvivesARestore(t *testing.T) {
+	t.Parallel()
+	old := setUpGenerated(t)
+	old.Op(engine.Write, "sys/rotation/pause/secret/db", `{"paused": true}`)
+	s := scenario.NewWithID(t, "newcluster").Unseal()
+	if _, err := s.Restore(old.Snapshot(), false, old.Init.Shares...); err != nil {
+		t.Fatal(err)
+	}
+	if now := s.RotationState("db"); now["policy"] != "app" || !strings.Contains(fmt.Sprint(now["notes"]), "paused") {
+		t.Errorf("after the restore: %v", now)
+	}
+}
+
+// The requester could move the end between the look of the approver and the approval.
+func TestAnApprovalIsForWhatWasSeen(t *testing.T) {
+	t.Parallel()
+	s := setUpGenerated(t)
+	s.Op(engine.Write, "sys/rotation/exceptions/secret/db", `{"reason": "vendor", "expires": "`+s.Node.Clock.AddDate(0, 6, 0).Format(time.RFC3339)+`"}`)
+	_, err := s.IssueTo("second").As("", engine.Write, "sys/rotation/approve/secret/db", `{"reason": "vendor", "expires": "2090-01-01T00:00:00Z"}`)
+	if !fault.Is(err, fault.Precondition) {
+		t.Errorf("another end is approved: %v", err)
+	}
+}
+
+// Only secrets under a policy were looked at.
+func TestExpiryIsAnnouncedWithoutAPolicy(t *testing.T) {
+	t.Parallel()
+	s := scenario.New(t).Unseal()
+	in := scenario.Classed("first", conclavev1.Class_CLASS_PASSWORD)
+	in.Metadata.Expires = timestamppb.New(s.Node.Clock.Add(40 * 24 * time.Hour))
+	s.Must(engine.Write, "secret/data/db", in)
+	s.Advance(20 * 24 * time.Hour)
+	defer s.RunJobs()()
+	testwait.Eventually(t, func() error {
+		if !strings.Contains(s.AuditText(), "sys/secret/expiring") {
+			return errors.New("there is no event")
+		}
+		return nil
+	})
+}
