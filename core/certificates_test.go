@@ -18,7 +18,7 @@ func TestRevokedCertificateIsRefused(t *testing.T) {
 		Grants: []*conclavev1.Grant{{Path: "secret/data/app/*", Capabilities: []string{"read", "write"}}},
 	}).(*conclavev1.IssueCertificateResponse)
 	client := *s
-	client.Operator = scenario.ParseCertificate(t, out.Certificate)
+	client.Operator = scenario.Certificate(t, out.Certificate)
 
 	client.Must(engine.Write, "secret/data/app/db", scenario.Put("app/db", "v"))
 	if _, err := client.Do(client.Request(engine.Write, "secret/data/other", scenario.Put("other", "v"))); !fault.Is(err, fault.Denied) {
@@ -73,7 +73,7 @@ func TestRevocationOvertakesWrite(t *testing.T) {
 		Name: "late", Role: conclavev1.Role_ROLE_OPERATOR, CertificateRequest: scenario.CSR(t),
 	}).(*conclavev1.IssueCertificateResponse)
 	late := *s
-	late.Operator = scenario.ParseCertificate(t, out.Certificate)
+	late.Operator = scenario.Certificate(t, out.Certificate)
 	s.Node.BeforeCommit = func() {
 		s.Must(engine.Delete, "sys/certificates/"+out.Serial, &conclavev1.RevokeCertificateRequest{Serial: out.Serial})
 	}
@@ -94,7 +94,7 @@ func TestGrantOfEverythingDoesNotOperateTheCluster(t *testing.T) {
 		Grants: []*conclavev1.Grant{{Path: "*", Capabilities: []string{"write"}}},
 	}).(*conclavev1.IssueCertificateResponse)
 	wide := *s
-	wide.Operator = scenario.ParseCertificate(t, out.Certificate)
+	wide.Operator = scenario.Certificate(t, out.Certificate)
 	wide.Must(engine.Write, "secret/data/app", scenario.Put("app", "v"))
 	_, err := wide.Do(wide.Request(engine.Write, "sys/certificates", &conclavev1.IssueCertificateRequest{
 		Name: "me", Role: conclavev1.Role_ROLE_OPERATOR, CertificateRequest: scenario.CSR(t),

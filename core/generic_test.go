@@ -25,7 +25,7 @@ func TestOnlyThePathCounts(t *testing.T) {
 	s.Op(engine.Delete, "sys/certificates/"+mine.(*conclavev1.IssueCertificateResponse).Serial, `{"serial": "`+serial+`"}`)
 	s.Must(engine.Write, "theirs/data/x", scenario.Put("x", "v"))
 	other := *s
-	other.Operator = scenario.ParseCertificate(t, theirs.(*conclavev1.IssueCertificateResponse).Certificate)
+	other.Operator = scenario.Certificate(t, theirs.(*conclavev1.IssueCertificateResponse).Certificate)
 	other.Must(engine.Read, "theirs/data/x", new(conclavev1.GetRequest))
 	if _, err := s.As("", engine.Read, "mine/data/x", ""); !fault.Is(err, fault.NotFound) {
 		t.Errorf("the mount of the path is still there: %v", err)

@@ -48,7 +48,7 @@ func TestRepeatedWriteWithARenewedCertificate(t *testing.T) {
 			Grants: []*conclavev1.Grant{{Path: "secret/data/*", Capabilities: []string{"write"}}},
 		}).(*conclavev1.IssueCertificateResponse)
 		client := *s
-		client.Operator = scenario.ParseCertificate(t, out.Certificate)
+		client.Operator = scenario.Certificate(t, out.Certificate)
 		r := client.Request(engine.Write, "secret/data/app", scenario.Put("app", "v"))
 		r.IdempotencyKey = "key"
 		answer, err := client.Do(r)

@@ -1,12 +1,14 @@
 package core_test
 
 import (
+	"bytes"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
+	"testing/fstest"
 
 	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/state"
@@ -15,25 +17,49 @@ import (
 
 const declareIt = "declare in Domain.Records what a restore and a promotion do with it"
 
-// This finds the records that no test writes.
-func TestEveryPathInTheSourceHasAKind(t *testing.T) {
-	t.Parallel()
-	kinds, found := scenario.New(t).Core.Kinds(), 0
-	literal := regexp.MustCompile(`(?m)^[^/\n]*"(core/[a-z][^"]*)"`)
-	err := filepath.WalkDir(".", func(file string, _ fs.DirEntry, err error) error {
-		if err != nil || !strings.HasSuffix(file, ".go") || strings.HasSuffix(file, "_test.go") {
+var recordLiteral = regexp.MustCompile(`(?m)^[^/\n]*"(core/[a-z][^"]*)"`)
+
+// recordsIn maps each record path in the product's source to a file that names it.
+func recordsIn(t *testing.T, source fs.FS) map[string]string {
+	found := map[string]string{}
+	err := fs.WalkDir(source, ".", func(file string, d fs.DirEntry, err error) error {
+		if err == nil && d.IsDir() && slices.Contains([]string{".git", "bin", "dist", "e2e", "node_modules", "testdata"}, d.Name()) {
+			return fs.SkipDir
+		}
+		if err != nil || !strings.HasSuffix(file, ".go") || strings.HasSuffix(file, "_test.go") || strings.HasSuffix(file, ".pb.go") {
 			return err
 		}
-		text, err := os.ReadFile(file)
-		for _, m := range literal.FindAllSubmatch(text, -1) {
-			if found++; kinds.Of(string(m[1])) == nil {
-				t.Errorf("%s names %q, which has no kind: %s", file, m[1], declareIt)
-			}
+		text, err := fs.ReadFile(source, file)
+		if !bytes.Contains(text, []byte(`"core/`)) {
+			return err
+		}
+		for _, m := range recordLiteral.FindAllSubmatch(text, -1) {
+			found[string(m[1])] = file
 		}
 		return err
 	})
-	if err != nil || found == 0 {
-		t.Fatalf("found %d paths: %v", found, err)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return found
+}
+
+// This finds the records that no test writes.
+func TestEveryPathInTheSourceHasAKind(t *testing.T) {
+	t.Parallel()
+	kinds, reached := scenario.New(t).Core.Kinds(), map[string]bool{}
+	for path, file := range recordsIn(t, os.DirFS("..")) {
+		if kinds.Of(path) == nil {
+			t.Errorf("%s names %q, which has no kind: %s", file, path, declareIt)
+		}
+		top, _, _ := strings.Cut(file, "/")
+		reached[top] = true
+	}
+	for _, top := range []string{"core", "lifecycle", "govern"} {
+		planted := recordsIn(t, fstest.MapFS{top + "/feature/planted.go": {Data: []byte(`const prefix = "core/planted/"`)}})
+		if !reached[top] || planted["core/planted/"] == "" || kinds.Of("core/planted/") != nil {
+			t.Errorf("the test would not notice an undeclared record in %s", top)
+		}
 	}
 }
 

@@ -86,7 +86,7 @@ func TestNamespacesAreApart(t *testing.T) {
 	before := s.Node.FSM.State().Len()
 	receipt := s.Must(engine.Delete, "sys/namespaces/team", &conclavev1.EndNamespaceRequest{}).(*conclavev1.DestructionReceipt)
 	digest := sha256.Sum256(receipt.Statement)
-	if !ecdsa.VerifyASN1(scenario.ParseCertificate(t, receipt.Authority).PublicKey.(*ecdsa.PublicKey), digest[:], receipt.Signature) {
+	if !ecdsa.VerifyASN1(scenario.Certificate(t, receipt.Authority).PublicKey.(*ecdsa.PublicKey), digest[:], receipt.Signature) {
 		t.Fatal("the receipt is not signed by the authority")
 	}
 	for _, n := range []*scenario.Stage{team, api} {

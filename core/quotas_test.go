@@ -177,7 +177,7 @@ func TestNobodyEvadesAQuota(t *testing.T) {
 		Name: "billing", Role: conclavev1.Role_ROLE_CLIENT, CertificateRequest: scenario.CSR(t), Policies: []string{"all"},
 	}).(*conclavev1.IssueCertificateResponse)
 	billing := *s
-	billing.Operator = scenario.ParseCertificate(t, out.Certificate)
+	billing.Operator = scenario.Certificate(t, out.Certificate)
 	n := read(&billing)
 	for range 3 {
 		n += read(s.By(billing.Token(new(conclavev1.CreateTokenRequest)).Token))

@@ -87,7 +87,7 @@ func TestEndOfRightOvertakesWrite(t *testing.T) {
 					Name: "app", Role: conclavev1.Role_ROLE_OPERATOR, CertificateRequest: scenario.CSR(t), Policies: []string{"app"},
 				}).(*conclavev1.IssueCertificateResponse)
 				holder := *s
-				holder.Operator = scenario.ParseCertificate(t, issued.Certificate)
+				holder.Operator = scenario.Certificate(t, issued.Certificate)
 				by = &holder
 			case "person", "person above":
 				var token string

@@ -113,7 +113,7 @@ func TestShareEndsWithTheCertificateOfABoundToken(t *testing.T) {
 			sum := sha256.Sum256(issued.Certificate)
 			r := c.Request(engine.Write, "sys/sharing/secret/app/db", &conclavev1.ShareSecretRequest{With: "bob", TtlSeconds: 24 * 3600})
 			r.Token = c.Token(&conclavev1.CreateTokenRequest{Policies: []string{"giver"}, CertificateSha256: sum[:]}).Token
-			r.Certificate = scenario.ParseCertificate(t, issued.Certificate)
+			r.Certificate = scenario.Certificate(t, issued.Certificate)
 			out, err := c.Do(r)
 			if err != nil || !c.CanRead(c.bob, "app/db") {
 				t.Fatalf("it is not shared: %v", err)
@@ -163,7 +163,7 @@ func TestShareWithCertificateOnUnversionedMount(t *testing.T) {
 	}).(*conclavev1.IssueCertificateResponse)
 	read := func() error {
 		r := s.Request(engine.Read, "old/db", new(conclavev1.CallRequest))
-		r.Certificate = scenario.ParseCertificate(t, issued.Certificate)
+		r.Certificate = scenario.Certificate(t, issued.Certificate)
 		_, err := s.Do(r)
 		return err
 	}

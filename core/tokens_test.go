@@ -567,7 +567,7 @@ func TestTokenEndsWithTheRevocationOfItsCertificate(t *testing.T) {
 	issued := s.Must(engine.Write, "sys/certificates", &conclavev1.IssueCertificateRequest{
 		Name: "billing", Role: conclavev1.Role_ROLE_CLIENT, CertificateRequest: scenario.CSR(t),
 	}).(*conclavev1.IssueCertificateResponse)
-	certificate := scenario.ParseCertificate(t, issued.Certificate)
+	certificate := scenario.Certificate(t, issued.Certificate)
 	sum := sha256.Sum256(certificate.Raw)
 	by := s.By(s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"app"}, CertificateSha256: sum[:]}).Token)
 	by.Operator = certificate

@@ -116,7 +116,7 @@ func (s *acmeSite) account(token, name string) (*client.Client, *x509.Certificat
 	s.check(err)
 	chain, _, err := c.CreateOrderCert(s.Context(), o.FinalizeURL, csr, false)
 	s.check(err)
-	return c, scenario.ParseCertificate(s, chain[0])
+	return c, scenario.Certificate(s, chain[0])
 }
 
 func (s *acmeSite) order(c *client.Client) error {

@@ -51,7 +51,7 @@ func enrolledBy(s *scenario.Stage, out any) *scenario.Stage {
 	if block == nil {
 		return nil
 	}
-	return presenting(s, scenario.ParseCertificate(s, block.Bytes))
+	return presenting(s, scenario.Certificate(s, block.Bytes))
 }
 
 func enrolled(s *scenario.Stage, name string) *scenario.Stage {

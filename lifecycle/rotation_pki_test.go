@@ -81,7 +81,7 @@ func TestPKIRotatorRenewsStoredCertificates(t *testing.T) {
 			t.Fatalf("%s: %d certificates, port %q, %v", name, len(pair.Certificate), f["port"], err)
 		}
 		between := x509.NewCertPool()
-		between.AddCert(scenario.ParseCertificate(t, pair.Certificate[1]))
+		between.AddCert(scenario.Certificate(t, pair.Certificate[1]))
 		for _, host := range []string{"shop.example.com", "www.example.com", "10.0.0.1"} {
 			if _, err := pair.Leaf.Verify(x509.VerifyOptions{DNSName: host, Roots: roots, Intermediates: between, CurrentTime: time.Now().Add(80 * 24 * time.Hour)}); err != nil {
 				t.Errorf("%s: %v", name, err)

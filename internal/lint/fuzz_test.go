@@ -54,9 +54,11 @@ var notFuzzed = map[string]string{
 
 // Every decoder of bytes from outside has a fuzz target in its package, which `make soak T=fuzz`
 // runs.
-func TestDecodersAreFuzzed(t *testing.T) {
+func TestDecodersAreFuzzed(t *testing.T) { checkFuzzTargets(repository(t)) }
+
+func checkFuzzTargets(t tree) {
 	decoders, fuzzed := map[string]string{}, map[string]bool{}
-	files(t, func(path string, file *ast.File, _ *token.FileSet) {
+	t.files(func(path string, file *ast.File, _ *token.FileSet) {
 		dir := filepath.Dir(path)
 		if strings.HasPrefix(dir, "cmd") || strings.HasPrefix(dir, "e2e") {
 			return

@@ -104,7 +104,7 @@ func TestVocabularyOfTheManual(t *testing.T) {
 
 func TestVocabularyOfMessages(t *testing.T) {
 	t.Parallel()
-	files(t, func(path string, file *ast.File, set *token.FileSet) {
+	repository(t).files(func(path string, file *ast.File, set *token.FileSet) {
 		if strings.HasSuffix(path, "_test.go") {
 			return
 		}

@@ -85,7 +85,7 @@ func (s *Stage) IssueTo(name string) *Stage {
 		Name: name, Role: conclavev1.Role_ROLE_OPERATOR, CertificateRequest: CSR(s),
 	}).(*conclavev1.IssueCertificateResponse)
 	other := *s
-	other.Operator = ParseCertificate(s, out.Certificate)
+	other.Operator = Certificate(s, out.Certificate)
 	return &other
 }
 
@@ -103,8 +103,8 @@ func CSR(t testing.TB) []byte {
 	return r
 }
 
-// ParseCertificate parses a certificate in DER.
-func ParseCertificate(t testing.TB, der []byte) *x509.Certificate {
+// Certificate parses a certificate in DER.
+func Certificate(t testing.TB, der []byte) *x509.Certificate {
 	c, err := x509.ParseCertificate(der)
 	if err != nil {
 		t.Fatal(err)

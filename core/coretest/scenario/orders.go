@@ -41,7 +41,7 @@ func (s *Stage) NewApprover(name string) *Approver {
 	}
 	out := s.Must(engine.Write, "sys/certificates", &conclavev1.IssueCertificateRequest{Name: name, Role: conclavev1.Role_ROLE_OPERATOR, CertificateRequest: request, TtlSeconds: 300 * 86400})
 	own := s.By("")
-	own.Operator = ParseCertificate(s, out.(*conclavev1.IssueCertificateResponse).Certificate)
+	own.Operator = Certificate(s, out.(*conclavev1.IssueCertificateResponse).Certificate)
 	return &Approver{own, key}
 }
 

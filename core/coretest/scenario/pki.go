@@ -49,7 +49,7 @@ func CertificateIn(t testing.TB, text string) *x509.Certificate {
 	if block == nil {
 		t.Fatalf("no certificate in %q", text)
 	}
-	return ParseCertificate(t, block.Bytes)
+	return Certificate(t, block.Bytes)
 }
 
 // IssueAs returns the certificate of NAME.example.com.
