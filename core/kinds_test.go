@@ -17,11 +17,9 @@ import (
 
 const declareIt = "declare in Domain.Records what a restore and a promotion do with it"
 
-var recordLiteral = regexp.MustCompile(`(?m)^[^/\n]*"(core/[a-z][^"]*)"`)
-
-// recordsIn maps each record path in the product's source to a file that names it.
-func recordsIn(t *testing.T, source fs.FS) map[string]string {
-	found := map[string]string{}
+// literalsIn maps each string literal in the product's source that has a prefix to a file with it.
+func literalsIn(t *testing.T, source fs.FS, prefix string) map[string]string {
+	found, literal := map[string]string{}, regexp.MustCompile(`(?m)^[^/\n]*"(`+prefix+`[a-z][^"]*)"`)
 	err := fs.WalkDir(source, ".", func(file string, d fs.DirEntry, err error) error {
 		if err == nil && d.IsDir() && slices.Contains([]string{".git", "bin", "dist", "e2e", "node_modules", "testdata"}, d.Name()) {
 			return fs.SkipDir
@@ -30,10 +28,10 @@ func recordsIn(t *testing.T, source fs.FS) map[string]string {
 			return err
 		}
 		text, err := fs.ReadFile(source, file)
-		if !bytes.Contains(text, []byte(`"core/`)) {
+		if !bytes.Contains(text, []byte(`"`+prefix)) {
 			return err
 		}
-		for _, m := range recordLiteral.FindAllSubmatch(text, -1) {
+		for _, m := range literal.FindAllSubmatch(text, -1) {
 			found[string(m[1])] = file
 		}
 		return err
@@ -48,7 +46,7 @@ func recordsIn(t *testing.T, source fs.FS) map[string]string {
 func TestEveryPathInTheSourceHasAKind(t *testing.T) {
 	t.Parallel()
 	kinds, reached := scenario.New(t).Core.Kinds(), map[string]bool{}
-	for path, file := range recordsIn(t, os.DirFS("..")) {
+	for path, file := range literalsIn(t, os.DirFS(".."), "core/") {
 		if kinds.Of(path) == nil {
 			t.Errorf("%s names %q, which has no kind: %s", file, path, declareIt)
 		}
@@ -56,7 +54,7 @@ func TestEveryPathInTheSourceHasAKind(t *testing.T) {
 		reached[top] = true
 	}
 	for _, top := range []string{"core", "lifecycle", "govern"} {
-		planted := recordsIn(t, fstest.MapFS{top + "/feature/planted.go": {Data: []byte(`const prefix = "core/planted/"`)}})
+		planted := literalsIn(t, fstest.MapFS{top + "/feature/planted.go": {Data: []byte(`const prefix = "core/planted/"`)}}, "core/")
 		if !reached[top] || planted["core/planted/"] == "" || kinds.Of("core/planted/") != nil {
 			t.Errorf("the test would not notice an undeclared record in %s", top)
 		}

@@ -2,6 +2,7 @@ package govern_test
 
 import (
 	"testing"
+	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/auth/userpass"
@@ -136,4 +137,29 @@ func TestANamespaceIsSealedDuringAnOrder(t *testing.T) {
 	if got := r.Finish(said); got != "x:done" {
 		t.Error(got)
 	}
+}
+
+// A set has the generation of its oldest credential, so replacing that one raises the generation
+// although a newer leaked credential remains.
+func TestOrderWaitsForEveryCredentialOfASet(t *testing.T) {
+	t.Parallel()
+	coretest.InVirtualTime(t, func(t *testing.T) {
+		r := scenario.NewIncident(t)
+		r.Must(engine.Write, "secret/data/ci/env", scenario.Classed("first", conclavev1.Class_CLASS_VARIABLES))
+		r.Op(engine.Patch, "secret/data/ci/env", `{"data": {"API_KEY": "added"}}`)
+		said := r.Activate(scenario.Statement("path=secret/ci/env", order.Rotate))
+		r.Finish(said)
+		for _, step := range []struct{ patch, want string }{
+			{`{"PORT": "4000"}`, "manual"},
+			{`{"password": "second"}`, "manual"},
+			{`{"API_KEY": "replaced"}`, "done"},
+		} {
+			r.Advance(time.Minute)
+			r.Op(engine.Patch, "secret/data/ci/env", `{"data": `+step.patch+`}`)
+			resume(r, said)
+			if got := r.Finish(said); got != "secret/ci/env:"+step.want {
+				t.Errorf("after %s: %s", step.patch, got)
+			}
+		}
+	})
 }
