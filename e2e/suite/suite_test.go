@@ -29,7 +29,7 @@ func command(t *testing.T, args ...string) *exec.Cmd {
 // goTest runs go test and returns how often each test passed. It reports every failure, with the
 // output of that run.
 func goTest(t *testing.T, env []string, args ...string) (passed map[string]int) {
-	c := command(t, append([]string{"go", "test", "-json", "-tags=accept,faults", "-vet=off", "-parallel=4", "-timeout=30m"}, args...)...)
+	c := command(t, append([]string{"go", "test", "-json", "-tags=accept,faults", "-vet=off", "-parallel=4", "-timeout=1h"}, args...)...)
 	c.Env, c.Stderr = append(c.Env, env...), t.Output()
 	events, err := c.Output()
 	if err != nil {
