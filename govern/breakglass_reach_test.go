@@ -156,8 +156,7 @@ func TestOrderWaitsForEveryCredentialOfASet(t *testing.T) {
 		} {
 			r.Advance(time.Minute)
 			r.Op(engine.Patch, "secret/data/ci/env", `{"data": `+step.patch+`}`)
-			resume(r, said)
-			if got := r.Finish(said); got != "secret/ci/env:"+step.want {
+			if got := resume(r, said); got != "secret/ci/env:"+step.want {
 				t.Errorf("after %s: %s", step.patch, got)
 			}
 		}

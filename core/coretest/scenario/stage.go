@@ -60,7 +60,7 @@ func NewWithID(t testing.TB, id string, methods ...engine.Engine) *Stage {
 
 // Unseal unseals the cluster and returns s.
 func (s *Stage) Unseal() *Stage {
-	s.Unseal()
+	s.Stage.Unseal()
 	return s
 }
 
