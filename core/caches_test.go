@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -20,7 +21,9 @@ import (
 // keeps are the fields of core that hold something on a sealed node as well: what it is made of,
 // and what is counted for quotas and for unauthenticated callers. The window of changes for a
 // follower cluster has only what the disk has too.
-var keeps = []string{"cfg", "domains", "inventory.domains", "metrics", "mounts.Kinds", "mounts.Engines", "mounts.Methods", "mounts.BuiltIn", "mounts.readOnly", "shapes", "quotas.meter", "quotas.pool", "anonymous", "Replication.changes", "AWSSessions.mounts"}
+var keeps = []string{"cfg", "domains", "inventory.domains", "features.Domains", "mounts.Kinds", "mounts.Engines", "mounts.Methods", "mounts.BuiltIn", "mounts.readOnly", "shapes", "quotas.meter", "quotas.pool", "anonymous", "Replication.changes", "AWSSessions.mounts"}
+
+var domainPackage = regexp.MustCompile(`/(core|lifecycle|govern)/`)
 
 type part struct {
 	at uintptr
@@ -37,13 +40,16 @@ func memory(of reflect.Value, name string, found map[string]reflect.Value, seen 
 	seen[this] = true
 	for i := range of.NumField() {
 		f, at := of.Field(i), name+of.Type().Field(i).Name
+		if name == "features." && f.Kind() == reflect.Interface {
+			f = f.Elem()
+		}
 		switch {
 		case slices.Contains(keeps, at):
 		case strings.HasPrefix(f.Type().Name(), "Cache["):
 			found[at+".entries"] = reflect.ValueOf(make([]struct{}, f.FieldByName("size").Int()))
 		case f.Kind() == reflect.Struct:
 			memory(f, at+".", found, seen)
-		case f.Kind() == reflect.Pointer && !f.IsNil() && strings.Contains(f.Type().Elem().PkgPath(), "/core/") && f.Elem().Kind() == reflect.Struct:
+		case f.Kind() == reflect.Pointer && !f.IsNil() && domainPackage.MatchString(f.Type().Elem().PkgPath()) && f.Elem().Kind() == reflect.Struct:
 			memory(f.Elem(), at+".", found, seen)
 		case f.Kind() == reflect.Map, f.Kind() == reflect.Slice:
 			found[at] = f
@@ -79,6 +85,9 @@ func TestCachesAreEmptyOnASealedNode(t *testing.T) {
 	t.Parallel()
 	w := newWorkload(t)
 	w.useCaches(w.Stage)
+	if _, ok := memoryOf(w.Stage)["features.Callers.seen"]; !ok {
+		t.Error("the test does not reach the feature that observes callers")
+	}
 	for name, f := range memoryOf(w.Stage) {
 		if strings.HasSuffix(name, ".entries") && f.Len() == 0 {
 			t.Errorf("%s is empty on an open node: let useCaches fill it", name)
