@@ -52,7 +52,7 @@ func goTest(t *testing.T, env []string, args ...string) (passed map[string]int) 
 			passed[e.Test]++
 			delete(output, id)
 		case "skip":
-			t.Logf("%s %s was skipped", e.Package, e.Test)
+			t.Logf("%s %s was skipped:\n%s", e.Package, e.Test, output[id])
 			delete(output, id)
 		case "fail", "build-fail":
 			t.Errorf("%s %s failed:\n%s", e.Package, e.Test, output[id])
