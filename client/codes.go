@@ -26,11 +26,13 @@ const (
 	ErrApprovalPending = Code(fault.ApprovalPending)
 	// ErrApprovalRequired means that verb on path needs the consent of approvers. See WithApproval.
 	ErrApprovalRequired = Code(fault.ApprovalRequired)
-	// ErrBreakGlassOrder means that the break-glass order with the ID order denies the request or has revoked the token.
+	// ErrBreakGlassOrder means that the break-glass order with the ID order denies the request or
+	// has revoked the token.
 	ErrBreakGlassOrder = Code(fault.BreakGlassOrder)
 	// ErrKeyNotFound means that a transit key does not exist.
 	ErrKeyNotFound = Code(fault.KeyNotFound)
-	// ErrLabelsMissing means that the mount requires labels, a comma-separated list. See MissingLabels.
+	// ErrLabelsMissing means that the mount requires labels, a comma-separated list. See
+	// MissingLabels.
 	ErrLabelsMissing = Code(fault.LabelsMissing)
 	// ErrLeasesEnding means that a bulk revocation continues, with remaining leases left.
 	ErrLeasesEnding = Code(fault.LeasesEnding)
@@ -44,7 +46,8 @@ const (
 
 func (c Code) Error() string { return string(c) }
 
-// Details returns the facts that belong to the error's Code, by name. It returns nil for a nil error.
+// Details returns the facts that belong to the error's Code, by name. It returns nil for a nil
+// error.
 func (e *Error) Details() map[string]string {
 	if e == nil || e.details == nil {
 		return nil
@@ -52,7 +55,8 @@ func (e *Error) Details() map[string]string {
 	return maps.Clone(*e.details)
 }
 
-// MissingLabels returns the labels that an error with the code ErrLabelsMissing asks for, and nil for any other error.
+// MissingLabels returns the labels that an error with the code ErrLabelsMissing asks for, and nil
+// for any other error.
 func MissingLabels(err error) []string {
 	if !errors.Is(err, ErrLabelsMissing) {
 		return nil

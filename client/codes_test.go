@@ -13,7 +13,7 @@ func TestErrorsMatchTheirCode(t *testing.T) {
 	t.Parallel()
 	for server, sent := range map[string]*conclavev1.Error{
 		"current": {Reason: "invalid", Message: "reworded", Code: "labels_missing", Details: map[string]string{"labels": "class,owner"}},
-		"0.3.0": {Reason: "invalid", Message: "this mount requires metadata that is missing: class, owner"},
+		"0.3.0":   {Reason: "invalid", Message: "this mount requires metadata that is missing: class, owner"},
 	} {
 		err := fmt.Errorf("wrapped: %w", fromAPI(sent))
 		if !errors.Is(err, ErrInvalid) || errors.Is(err, ErrNoRoute) || !slices.Equal(MissingLabels(err), []string{"class", "owner"}) {

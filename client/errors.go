@@ -45,8 +45,8 @@ func (r Reason) Error() string { return string(r) }
 // Error is what every failed call returns.
 type Error struct {
 	Reason Reason
-// Code identifies the error within its Reason. Most errors have none.
-Code Code
+	// Code identifies the error within its Reason. Most errors have none.
+	Code Code
 	// Message says what happened and what to do next. It holds no secret.
 	Message string
 	// RetryAfter is how long to wait before the same call may pass, when a quota is used up. Calls
@@ -55,7 +55,7 @@ Code Code
 	// Busy means that the deadline passed while an available node was processing the request.
 	Busy bool
 
-details *map[string]string // a pointer keeps Error comparable
+	details  *map[string]string // a pointer keeps Error comparable
 	cause    error
 	harmless bool // certainly without effect
 	down     bool // the node is sealed or cannot be reached

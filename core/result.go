@@ -64,7 +64,7 @@ func encodeResults(results []Result) *peerv1.ForwardResponse {
 		if r.Err != nil {
 			e := fault.From(r.Err)
 			w.ErrorKind, w.ErrorMessage, w.RetryAfterMs, w.ErrorData = e.Kind.String(), e.Msg, uint32(e.After.Milliseconds()), e.Data
-w.ErrorCode, w.ErrorDetails = string(e.Code), e.Details
+			w.ErrorCode, w.ErrorDetails = string(e.Code), e.Details
 		} else if r.Output != nil {
 			w.Output, _ = anypb.New(r.Output)
 		}
@@ -99,6 +99,6 @@ func decodeResults(w *peerv1.ForwardResponse, want int) ([]Result, error) {
 func decodeError(r *peerv1.ForwardResponse_Result) error {
 	return &fault.Error{
 		Kind: fault.ParseKind(r.ErrorKind), Msg: r.ErrorMessage, After: time.Duration(r.RetryAfterMs) * time.Millisecond, Data: r.ErrorData,
-Code: fault.Code(r.ErrorCode), Details: r.ErrorDetails,
+		Code: fault.Code(r.ErrorCode), Details: r.ErrorDetails,
 	}
 }

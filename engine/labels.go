@@ -103,5 +103,5 @@ func (o *Options) CheckLabels(before *Labels, after Labels) error {
 		return nil
 	}
 	return fault.New(fault.Invalid, "this mount %s%s", phrase.LabelsMissing, strings.Join(missing, ", ")).
-WithCode(fault.LabelsMissing, "labels", strings.Join(missing, ","))
+		WithCode(fault.LabelsMissing, "labels", strings.Join(missing, ","))
 }

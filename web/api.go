@@ -111,8 +111,8 @@ func unlessMissing(err error) error {
 
 // denial is the result of a permission check. The zero value allows the request.
 type denial struct {
-why string
-needsApproval bool
+	why           string
+	needsApproval bool
 }
 
 // ask loads permissions such as "read sys/members". Pages check them first, because a denied
@@ -130,10 +130,10 @@ func (r *request) ask(checks ...string) error {
 		}
 		r.frame.Caller = cmp.Or(out.Caller, "token")
 		for i, why := range out.Denials {
-if i == len(out.NeedsApproval) { // the server runs 0.3.0
-out.NeedsApproval = append(out.NeedsApproval, phrase.NeedsApproval(why))
-}
-r.denials[part[i]] = denial{capitalize(why), out.NeedsApproval[i]}
+			if i == len(out.NeedsApproval) { // the server runs 0.3.0
+				out.NeedsApproval = append(out.NeedsApproval, phrase.NeedsApproval(why))
+			}
+			r.denials[part[i]] = denial{capitalize(why), out.NeedsApproval[i]}
 		}
 	}
 	return nil

@@ -20,13 +20,13 @@ func requestLink(id string) string { return link("approvals/request", "id", id) 
 // offerApproval lets a form that was rejected for lack of an approval request one.
 func (r *request) offerApproval(f *view.Form, err error) (offered bool) {
 	e := fault.From(err)
-if e.Code == fault.ApprovalPending {
+	if e.Code == fault.ApprovalPending {
 		return r.finish(nil, requestLink(e.Details["request_id"]), "Requested approval. You can run the request here after it is approved.") == nil
 	}
-if e.Code != fault.ApprovalRequired {
-return false
-}
-help := fmt.Sprintf("%s %s requires approval by %s.", capitalize(e.Details["verb"]), e.Details["path"], e.Details["approvers"])
+	if e.Code != fault.ApprovalRequired {
+		return false
+	}
+	help := fmt.Sprintf("%s %s requires approval by %s.", capitalize(e.Details["verb"]), e.Details["path"], e.Details["approvers"])
 	f.Error, f.Buttons = "", []view.Submit{{Text: "Request approval", Do: r.action()}}
 	f.Fields = append(f.Fields, view.Field{Name: approvalReason, Label: "Reason for the approvers", Help: help, Required: true, Focus: true})
 	return true

@@ -123,14 +123,13 @@ func numbered(text string) (all view.Listing) {
 	return all
 }
 
-
 // errorLines returns the lines around the one that an error names, or nil.
 func errorLines(text string, err error) view.Listing {
-e, all := fault.From(err), numbered(text)
-if e == nil || e.Code != fault.PolicyInvalid || len(all) == 0 {
-return nil
-}
-n, _ := strconv.Atoi(e.Details["line"])
+	e, all := fault.From(err), numbered(text)
+	if e == nil || e.Code != fault.PolicyInvalid || len(all) == 0 {
+		return nil
+	}
+	n, _ := strconv.Atoi(e.Details["line"])
 	i := min(max(n, 1), len(all)) - 1
 	all[i].Tone, all[i].Note = view.Bad, explain(err)
 	return all[max(i-2, 0):min(i+3, len(all))]

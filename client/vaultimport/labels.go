@@ -19,11 +19,11 @@ func (i *importer) profileLabels(ctx context.Context) []string {
 
 // adviseOnLabels reports how to import the items that a mount has rejected for missing labels.
 func (i *importer) adviseOnLabels(ctx context.Context, mount string) {
-required := i.missingLabels
-if required == nil {
-return
-}
-i.missingLabels = nil
+	required := i.missingLabels
+	if required == nil {
+		return
+	}
+	i.missingLabels = nil
 	if labels, err := i.to.MountLabels(ctx, mount); err == nil { // a dry run has not created the mount
 		required = labels.Required
 	}

@@ -103,8 +103,8 @@ type importer struct {
 
 	mu     sync.Mutex
 	report Report
-// missingLabels are the labels that an item of the current mount was rejected for.
-missingLabels []string
+	// missingLabels are the labels that an item of the current mount was rejected for.
+	missingLabels []string
 }
 
 // run begins with the mounts of both sides, so that a wrong address, token or namespace shows
@@ -165,7 +165,8 @@ func (i *importer) left(path, format string, args ...any) {
 	i.report.Left = append(i.report.Left, Left{Path: path, Reason: fmt.Sprintf(format, args...)})
 }
 
-// rejected reports an item that is not imported because of an error. In a dry run, the error comes from a local engine instead of the cluster.
+// rejected reports an item that is not imported because of an error. In a dry run, the error comes
+// from a local engine instead of the cluster.
 func (i *importer) rejected(path string, err error) {
 	i.left(path, "%s", err)
 	if labels := append(client.MissingLabels(err), fault.MissingLabels(err)...); labels != nil {

@@ -47,10 +47,10 @@ type Operation struct {
 
 // Rejection is the error for a client that does not take part in approvals.
 func (n *Need) Rejection(verb engine.Verb, path string) error {
-approvers := describeFactors(n.factors)
+	approvers := describeFactors(n.factors)
 	return fault.New(fault.Denied, "%s %s requires approval by %s; send it as a single request with --request-approval REASON. "+
 		"Batches, watches, restores and the agent cannot use approvals", verb, path, approvers).
-WithCode(fault.ApprovalRequired, "verb", string(verb), "path", path, "approvers", approvers)
+		WithCode(fault.ApprovalRequired, "verb", string(verb), "path", path, "approvers", approvers)
 }
 
 // Waiting is the error of the mode Repeat for a request that is not approved yet.

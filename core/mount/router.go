@@ -185,8 +185,8 @@ func (s *Router) NoRoute(v *state.View, verb engine.Verb, path string) error {
 		return err
 	}
 	notFound := func(format string, args ...any) error {
-return fault.New(fault.NotFound, format, args...).WithCode(fault.NoRoute, "path", path)
-}
+		return fault.New(fault.NotFound, format, args...).WithCode(fault.NoRoute, "path", path)
+	}
 	if at := s.Misplaced(v, path); at != "" {
 		return notFound("unsupported path %s: secrets of this mount are at %s; 'conclave kv' adds data/ automatically", path, at)
 	}

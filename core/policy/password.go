@@ -22,7 +22,7 @@ func ParsePassword(text string) (*password.Rules, error) {
 	if malformed != nil {
 		return nil, fault.New(fault.Invalid, "%s", malformed)
 	}
-var err error
+	var err error
 	r := new(password.Rules)
 	for _, it := range items {
 		switch {

@@ -80,7 +80,7 @@ func Parse(name string, text []byte) (*Policy, error) {
 	r.read(items)
 	if len(r.mistakes) > 0 {
 		return nil, fault.New(fault.Invalid, "policy %q, %s", name, strings.Join(r.mistakes, "; ")).
-WithCode(fault.PolicyInvalid, "line", strconv.Itoa(r.firstLine))
+			WithCode(fault.PolicyInvalid, "line", strconv.Itoa(r.firstLine))
 	}
 	return r.policy, nil
 }

@@ -17,15 +17,15 @@ import (
 type reader struct {
 	policy   *Policy
 	mistakes []string
-// firstLine is the line of the first mistake.
-firstLine int
+	// firstLine is the line of the first mistake.
+	firstLine int
 }
 
 // maxMistakes is how many mistakes are told at once.
 const maxMistakes = 10
 
 func (r *reader) mistake(line int, format string, args ...any) {
-r.firstLine = cmp.Or(r.firstLine, line)
+	r.firstLine = cmp.Or(r.firstLine, line)
 	switch n := len(r.mistakes); {
 	case n < maxMistakes:
 		r.mistakes = append(r.mistakes, fmt.Sprintf("line %d: "+format, append([]any{line}, args...)...))

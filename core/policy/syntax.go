@@ -51,8 +51,8 @@ type syntax struct {
 }
 
 type syntaxError struct {
-line int
-text string
+	line int
+	text string
 }
 
 func (e *syntaxError) Error() string { return fmt.Sprintf("line %d: %s", e.line, e.text) }

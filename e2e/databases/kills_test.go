@@ -21,8 +21,8 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
-// strike is what happens to the leader at a step of a change. The steps of core/credential/intent are marks in
-// the code; those of the database are packets between the two.
+// strike is what happens to the leader at a step of a change. The steps of core/credential/intent
+// are marks in the code; those of the database are packets between the two.
 type strike struct{ change, step, how string }
 
 func (s strike) String() string {

@@ -65,7 +65,7 @@ func encrypt(ctx context.Context, call *engine.Call, in *conclavev1.TransitEncry
 }
 
 var errAwaitsDestruction = fault.New(fault.NotFound, "encryption key not found: it was deleted; write to keys/NAME/undelete, or create a new key at keys/NAME").
-WithCode(fault.KeyNotFound)
+	WithCode(fault.KeyNotFound)
 
 // upsert returns the key that an encryption creates. It is stored only if the request succeeds.
 func upsert(ctx context.Context, call *engine.Call, in *conclavev1.TransitEncryptRequest) (*key, *peerv1.TransitVersionRecord, error) {

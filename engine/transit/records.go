@@ -69,7 +69,7 @@ func loadKey(call *engine.Call, name string) (*key, error) {
 
 // errNoKey begins with Vault's words, which clients match.
 var errNoKey = fault.New(fault.NotFound, "encryption key not found; create it at keys/NAME, or look for it at deleted/").
-WithCode(fault.KeyNotFound)
+	WithCode(fault.KeyNotFound)
 
 // usableKey is loadKey for requests that use the key material.
 func usableKey(call *engine.Call, name string) (*key, error) {

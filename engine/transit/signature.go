@@ -58,7 +58,7 @@ func schemeOf(kind *keyType, hash string, in signatureRequest) (s scheme, err er
 		return s, invalid("signature_algorithm must be pss or pkcs1v15")
 	case s.prehashed && !hashing:
 		return s, fault.New(fault.Invalid, "keys of the type %s sign the whole message, so prehashed must be false", kind.name).
-WithCode(fault.PrehashedUnsupported)
+			WithCode(fault.PrehashedUnsupported)
 	case hash != "none":
 		if s.hash, err = hashNamed(hash); err != nil {
 			return s, err

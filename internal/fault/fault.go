@@ -74,9 +74,9 @@ type Error struct {
 	Kind Kind
 	Msg  string
 	Err  error
-// Code and Details are set by WithCode. Wrap does not pass them on, because it states a new error.
-Code Code
-Details map[string]string
+	// Code and Details are set by WithCode. Wrap does not pass them on, because it states a new error.
+	Code    Code
+	Details map[string]string
 	// After is how long to wait before the same call may pass, if that is known.
 	After time.Duration
 	// Data is what the caller may know all the same, as a JSON object for edges that speak JSON,

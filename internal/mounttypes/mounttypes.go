@@ -1,4 +1,5 @@
-// Package mounttypes lists the server's secrets engines and auth methods, for the help and completion of commands that must not import them.
+// Package mounttypes lists the server's secrets engines and auth methods, for the help and
+// completion of commands that must not import them.
 package mounttypes
 
 // Engine is a type of secrets engine.

@@ -1,4 +1,5 @@
-// Package phrase recognizes the errors and alarms of released servers by their text. Errors have codes since 0.4.0, and alarms have IDs since 0.3.0. No other package parses a server's messages.
+// Package phrase recognizes the errors and alarms of released servers by their text. Errors have
+// codes since 0.4.0, and alarms have IDs since 0.3.0. No other package parses a server's messages.
 //
 // Released clients look for the same words, so servers must keep sending them.
 package phrase
@@ -24,13 +25,14 @@ const (
 
 // fallback is the message that stands for a code. Its named groups are the details.
 type fallback struct {
-	kind fault.Kind
-	code fault.Code
+	kind    fault.Kind
+	code    fault.Code
 	message *regexp.Regexp
 }
 
 var fallbacks = sync.OnceValue(func() []fallback {
-	// A pattern matches only at the start, so that a path or name in another error cannot imitate it.
+	// A pattern matches only at the start, so that a path or name in another error cannot imitate
+	// it.
 	starts := func(pattern string) *regexp.Regexp { return regexp.MustCompile(`^(?:permission denied: )?` + pattern) }
 	return []fallback{
 		{fault.Denied, fault.ApprovalPending, starts(`the request (?P<request_id>[\w.-]+) is waiting for approval`)},
@@ -49,7 +51,8 @@ var fallbacks = sync.OnceValue(func() []fallback {
 	}
 })
 
-// CodeOf returns the code and details that a current server would send with an error. The code is empty if there is none.
+// CodeOf returns the code and details that a current server would send with an error. The code is
+// empty if there is none.
 func CodeOf(kind fault.Kind, message string) (fault.Code, map[string]string) {
 	for _, f := range fallbacks() {
 		if f.kind != kind {
@@ -76,16 +79,19 @@ func NeedsApproval(denial string) bool { return strings.Contains(denial, "only a
 
 // The following errors need no code, because only older servers make a client act on them.
 
-// LacksClass reports whether an error lists the server's classes, and the given one is not among them.
+// LacksClass reports whether an error lists the server's classes, and the given one is not among
+// them.
 func LacksClass(message, class string) bool {
 	_, valid, found := strings.Cut(message, "unknown class; valid classes: ")
 	return found && !strings.Contains(valid, class)
 }
 
-// MayBeUnversionedMount reports whether a not_found error may come from a KV version 1 mount. Since 0.3.0, such a mount responds with unimplemented.
+// MayBeUnversionedMount reports whether a not_found error may come from a KV version 1 mount. Since
+// 0.3.0, such a mount responds with unimplemented.
 func MayBeUnversionedMount(message string) bool { return strings.HasPrefix(message, "no mount takes") }
 
-// NoLeaderWithoutAdvice reports whether an unavailable error is that of a server before 0.3.0 without a leader, which does not name the next step.
+// NoLeaderWithoutAdvice reports whether an unavailable error is that of a server before 0.3.0
+// without a leader, which does not name the next step.
 func NoLeaderWithoutAdvice(message string) bool {
 	return strings.Contains(message, "leader") && !strings.Contains(message, "operator recover")
 }

@@ -10,7 +10,7 @@ import (
 func TestCodesOfReleasedMessages(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		kind fault.Kind
+		kind          fault.Kind
 		message, want string
 	}{
 		{fault.NotFound, "no mount takes read at sys/search; 'conclave mount list' shows the mounts", "no_route map[path:sys/search]"},

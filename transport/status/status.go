@@ -50,9 +50,9 @@ func Fault(err error) error {
 	for _, d := range status.Convert(err).Details() {
 		if e, ok := d.(*conclavev1.Error); ok {
 			return &fault.Error{
-Kind: fault.ParseKind(e.Reason), Msg: e.Message, After: time.Duration(e.RetryAfterMs) * time.Millisecond,
-Code: fault.Code(e.Code), Details: e.Details,
-}
+				Kind: fault.ParseKind(e.Reason), Msg: e.Message, After: time.Duration(e.RetryAfterMs) * time.Millisecond,
+				Code: fault.Code(e.Code), Details: e.Details,
+			}
 		}
 	}
 	if status.Code(err) == codes.Unimplemented {

@@ -148,7 +148,7 @@ func (s *Store) await(ctx context.Context, namespace string, b *bulk) error {
 			return nil
 		case time.Since(progress) > maxStalled, time.Since(began) > maxWait, !sleep.For(ctx, 50*time.Millisecond+10*time.Since(looked)):
 			return fault.New(fault.Precondition, "%d"+phrase.LeasesEnding+", and their credentials may still work; the cluster keeps trying to revoke them: %s", left, cmp.Or(cause, queued)).
-WithCode(fault.LeasesEnding, "remaining", fmt.Sprint(left))
+				WithCode(fault.LeasesEnding, "remaining", fmt.Sprint(left))
 		}
 	}
 }

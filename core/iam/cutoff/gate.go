@@ -211,7 +211,7 @@ func (j *judgement) verdict() error {
 	for i, cut := range t.Cutoffs {
 		if j.isRevoked(cut, t.scopes[i]) {
 			return fault.Wrap(reason(cut), fault.Unauthenticated, "the token was revoked by the break-glass order %s; log in again", cut.Order).
-WithCode(fault.BreakGlassOrder, "order", cut.Order)
+				WithCode(fault.BreakGlassOrder, "order", cut.Order)
 		}
 		if len(cut.Actions) > 0 && j.refuses(cut, t.scopes[i]) && !j.rescues(cut) {
 			return refusal(cut)
@@ -226,7 +226,7 @@ func reason(c *peerv1.Cutoff) error {
 
 func refusal(c *peerv1.Cutoff) error {
 	return fault.Wrap(reason(c), fault.Denied, "permission denied by the break-glass order %s; contact the operators handling the incident", c.Order).
-WithCode(fault.BreakGlassOrder, "order", c.Order)
+		WithCode(fault.BreakGlassOrder, "order", c.Order)
 }
 
 // selected reports whether the scope has any of the callers. With marked, the entities that the

@@ -38,7 +38,7 @@ func (s *Store) permissions(ctx context.Context, call *engine.Call, in *conclave
 			return nil, err
 		}
 		out.Denials = append(out.Denials, denial)
-out.NeedsApproval = append(out.NeedsApproval, needsApproval)
+		out.NeedsApproval = append(out.NeedsApproval, needsApproval)
 	}
 	return out, nil
 }

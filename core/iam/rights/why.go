@@ -28,11 +28,12 @@ func (s *Store) whyOther(_ context.Context, call *engine.Call, in *conclavev1.Wh
 }
 
 func (s *Store) explain(id *access.Caller, call *engine.Call, in *conclavev1.WhyRequest) (*conclavev1.WhyResponse, error) {
-out, _, err := s.decide(id, call, in)
-return out, err
+	out, _, err := s.decide(id, call, in)
+	return out, err
 }
 
-// decide explains a decision, and reports whether the request only lacks the approval of a control group.
+// decide explains a decision, and reports whether the request only lacks the approval of a control
+// group.
 func (s *Store) decide(id *access.Caller, call *engine.Call, in *conclavev1.WhyRequest) (_ *conclavev1.WhyResponse, needsApproval bool, _ error) {
 	capability := policy.ParseCapability(in.Capability)
 	if capability == 0 {

@@ -1,7 +1,8 @@
 // Package destination is the contract between a sync and the stores that receive its copies. Each
 // store has a package below this one, which destinationtest checks.
 //
-// A destination only translates. What may be overwritten or deleted is decided in lifecycle/secretsync.
+// A destination only translates. What may be overwritten or deleted is decided in
+// lifecycle/secretsync.
 package destination
 
 import (

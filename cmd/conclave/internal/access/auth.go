@@ -23,7 +23,6 @@ method, run "conclave path-help auth/PATH".`
 	return c
 }
 
-
 func authEnable() *cobra.Command {
 	var path, description string
 	c := &cobra.Command{

@@ -12,12 +12,11 @@ import (
 	"github.com/conclave-secrets/conclave/internal/version"
 )
 
-
 // explainOlderServer replaces the error of a command whose endpoint the server does not have yet.
 // The paths of the API commands come from the user, so there a missing one is more likely a typo.
 func explainOlderServer(c *cobra.Command, failed error) error {
 	path := client.FromError(failed).Details()["path"]
-if c.GroupID == APIGroup || !errors.Is(failed, client.ErrNoRoute) || !strings.HasPrefix(path, "sys/") {
+	if c.GroupID == APIGroup || !errors.Is(failed, client.ErrNoRoute) || !strings.HasPrefix(path, "sys/") {
 		return failed
 	}
 	cluster, err := Connect(c)

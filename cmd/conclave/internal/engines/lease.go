@@ -280,10 +280,10 @@ func revokeHeld(c *cobra.Command, cluster *client.Client, kind, id string) error
 func whileLeasesEnd(c *cobra.Command, revoke func() error) error {
 	for fewest := math.MaxInt; ; {
 		err := revoke()
-if !errors.Is(err, client.ErrLeasesEnding) {
-return err
-}
-left, other := strconv.Atoi(client.FromError(err).Details()["remaining"])
+		if !errors.Is(err, client.ErrLeasesEnding) {
+			return err
+		}
+		left, other := strconv.Atoi(client.FromError(err).Details()["remaining"])
 		if other != nil || left >= fewest {
 			return err
 		}

@@ -19,12 +19,12 @@ func TestBulkRevocationContinuesWithProgress(t *testing.T) {
 	c.SetErr(io.Discard)
 	left := func(n string) error {
 		s, err := status.New(codes.FailedPrecondition, "").WithDetails(&conclavev1.Error{
-Reason: "precondition", Code: "leases_ending", Details: map[string]string{"remaining": n},
-})
-if err != nil {
-t.Fatal(err)
-}
-return client.FromStatus(s.Err())
+			Reason: "precondition", Code: "leases_ending", Details: map[string]string{"remaining": n},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return client.FromStatus(s.Err())
 	}
 	for name, results := range map[string][]error{
 		"progress":      {left("900"), left("400"), nil},

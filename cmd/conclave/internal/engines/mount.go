@@ -26,7 +26,7 @@ type mountView struct {
 }
 
 func mountEnable() *cobra.Command {
-types, _ := otherEngines()
+	types, _ := otherEngines()
 	var m conclavev1.Mount
 	c := &cobra.Command{
 		Use:   "enable PATH",
@@ -62,7 +62,8 @@ the engine type as the argument, as in Vault, use "conclave secrets enable".`,
 	return c
 }
 
-// moreEngineNames are the types of engines, in Conclave or Vault, that otherEngines does not return. Nobody means a type as the path of a versioned KV mount.
+// moreEngineNames are the types of engines, in Conclave or Vault, that otherEngines does not
+// return. Nobody means a type as the path of a versioned KV mount.
 var moreEngineNames = []string{"azure", "consul", "gcp", "kubernetes", "kv-v1", "nomad", "rabbitmq"}
 
 const requireUsage = "labels that every new secret must have: class, owner, environment, sensitivity"

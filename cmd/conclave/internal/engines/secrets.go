@@ -44,7 +44,8 @@ func (s *mountSettings) leases(c *cobra.Command) map[string]any {
 	return config
 }
 
-// otherEngines returns the types of engines, and a line of help for each. It omits KV, whose versions each command names in its own way.
+// otherEngines returns the types of engines, and a line of help for each. It omits KV, whose
+// versions each command names in its own way.
 func otherEngines() (types []string, help string) {
 	for _, e := range mounttypes.Engines {
 		if e.Type != "kv" && e.Type != "kv-v1" {
@@ -55,7 +56,7 @@ func otherEngines() (types []string, help string) {
 }
 
 func secretsEnable() *cobra.Command {
-types, help := otherEngines()
+	types, help := otherEngines()
 	var s mountSettings
 	var m conclavev1.Mount
 	c := &cobra.Command{
