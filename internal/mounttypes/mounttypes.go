@@ -3,4 +3,8 @@
 package mounttypes
 
 // Engine is a type of secrets engine.
-type Engine struct{ Type, Summary string }
+type Engine struct {
+	Type, Summary string
+	// Labeled is set if its credentials have labels of their own, which a mount can require.
+	Labeled bool
+}

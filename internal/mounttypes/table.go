@@ -4,15 +4,15 @@ package mounttypes
 
 // Engines are the secrets engines.
 var Engines = []Engine{
-	{"kv", "versioned secrets with typed metadata"},
-	{"kv-v1", "unversioned key-value secrets"},
-	{"aws", "short-lived AWS credentials and access key rotation"},
-	{"database", "dynamic database credentials and password rotation"},
-	{"ldap", "dynamic accounts and password rotation for OpenLDAP and Active Directory"},
-	{"pki", "issues and revokes X.509 certificates"},
-	{"ssh", "signs SSH certificates and generates one-time passwords"},
-	{"totp", "generates and validates time-based one-time passwords"},
-	{"transit", "encrypts and signs data with keys that stay in the cluster"},
+	{"kv", "versioned secrets with typed metadata", true},
+	{"kv-v1", "unversioned key-value secrets", false},
+	{"aws", "short-lived AWS credentials and access key rotation", true},
+	{"database", "dynamic database credentials and password rotation", true},
+	{"ldap", "dynamic accounts and password rotation for OpenLDAP and Active Directory", true},
+	{"pki", "issues and revokes X.509 certificates", true},
+	{"ssh", "signs SSH certificates and generates one-time passwords", true},
+	{"totp", "generates and validates time-based one-time passwords", false},
+	{"transit", "encrypts and signs data with keys that stay in the cluster", true},
 }
 
 // Methods are the types of auth methods.

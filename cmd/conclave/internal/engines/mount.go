@@ -11,6 +11,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/mounttypes"
 )
 
 // MountCommand returns "conclave mount".
@@ -53,7 +54,7 @@ the engine type as the argument, as in Vault, use "conclave secrets enable".`,
 				cli.Warn(c, fmt.Sprintf("%q is the mount path, and the engine is versioned kv. To enable an engine by its type, "+
 					"disable this mount and run `conclave secrets enable %[1]s`", m.Path))
 			}
-			return showEnabled(c, &m)
+			return showEnabled(c, cluster, &m)
 		},
 	}
 	c.Flags().StringVar(&m.Type, "type", "kv", "secrets engine type: kv-v2 (or kv), kv-v1, "+strings.Join(types, ", "))
@@ -72,9 +73,18 @@ func requireFlag(c *cobra.Command, m *conclavev1.Mount) {
 	c.Flags().StringSliceVar(&m.RequiredMetadata, "require", nil, requireUsage)
 }
 
-func showEnabled(c *cobra.Command, m *conclavev1.Mount) error {
-	return cli.Show(c, mountView{m.Path, m.Type, m.Description, m.RequiredMetadata},
-		cli.Linef("Enabled the %s secrets engine at %s/.%s", cli.Printable(engineName(m.Type)), cli.Printable(m.Path), firstWrite(m)))
+func showEnabled(c *cobra.Command, cluster *client.Client, m *conclavev1.Mount) error {
+	unlabeled := slices.ContainsFunc(mounttypes.Engines, func(e mounttypes.Engine) bool { return e.Type == m.Type && !e.Labeled })
+	if unlabeled && len(m.RequiredMetadata) > 0 {
+		cli.Warn(c, "--require has no effect, because the secrets of a "+m.Type+" mount have no labels of their own")
+	}
+	view := mountView{m.Path, m.Type, m.Description, m.RequiredMetadata}
+	if m.Type == "kv" { // the production profile requires more labels
+		if labels, err := cluster.MountLabels(c.Context(), m.Path); err == nil {
+			m.RequiredMetadata = labels.Required
+		}
+	}
+	return cli.Show(c, view, cli.Linef("Enabled the %s secrets engine at %s/.%s", cli.Printable(engineName(m.Type)), cli.Printable(m.Path), firstWrite(m)))
 }
 
 // engineName is a mount's type in text output. The API's "kv" is versioned, unlike Vault's.
@@ -85,13 +95,19 @@ func engineName(mountType string) string {
 	return mountType
 }
 
-// firstWrite tells how a new mount gets its first secret. Other engines than kv make theirs.
+// firstWrite suggests a command that stores the first secret in a KV mount.
 func firstWrite(m *conclavev1.Mount) string {
-	write, ok := map[string]string{"kv": "kv put", "kv-v1": "write"}[m.Type]
-	if !ok {
-		return ""
+	switch m.Type {
+	case "kv-v1":
+		return fmt.Sprintf(" Try `conclave write %s/first key`.", cli.Printable(m.Path))
+	case "kv":
+		field := "key"
+		if slices.Contains(m.RequiredMetadata, "class") {
+			field = "password"
+		}
+		return fmt.Sprintf(" Try `conclave kv put %s/first %s%s`.", cli.Printable(m.Path), field, required(m.RequiredMetadata))
 	}
-	return fmt.Sprintf(" Try `conclave %s %s/first key%s`.", write, cli.Printable(m.Path), required(m.RequiredMetadata))
+	return ""
 }
 
 // required are the flags that writes to a mount need.

@@ -90,7 +90,7 @@ TYPE is one of:
 				return err
 			}
 			m.Description = s.description
-			return showEnabled(c, &m)
+			return showEnabled(c, cluster, &m)
 		},
 	}
 	s.register(c, "`version` of the kv engine: 1 or 2 (default 1)")

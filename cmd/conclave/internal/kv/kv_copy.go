@@ -71,6 +71,9 @@ func copyCommand(name, alias, short string, moves bool) *cobra.Command {
 				if written.Number > 0 { // nobody may take an old value for the current one
 					err = errors.Join(err, target.Delete(c.Context(), to, written.Number), errors.New("remove the partial copy with `conclave kv metadata delete` before you retry"))
 				}
+				if errors.Is(err, client.ErrLabelsMissing) {
+					err = fmt.Errorf("%w; set them on the source with `conclave kv metadata put %s`, and retry", err, cli.Printable(args[0]))
+				}
 				return fmt.Errorf("failed to copy %s: %w", cli.Printable(args[0]), err)
 			}
 			if moves {

@@ -38,7 +38,7 @@ func labelSecret(c *cobra.Command, name string, fields []client.SetMetadata) err
 // error of a server that lacks a class.
 func withLabelFlags(err error) error {
 	if phrase.LacksClass(err.Error(), string(client.Variables)) {
-		return fmt.Errorf("%w. The class variables needs version 0.4.0: finish the upgrade of all nodes, or choose another --class", err)
+		return fmt.Errorf("%w. The class variables needs version 0.4.0: finish the upgrade of all nodes, or use a mount that requires no class", err)
 	}
 	missing := client.MissingLabels(err)
 	if missing == nil {

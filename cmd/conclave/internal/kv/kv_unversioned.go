@@ -60,6 +60,9 @@ func copyUnversioned(c *cobra.Command, from, to *chosen, moves bool) error {
 	case errors.Is(err, client.ErrCheckAndSet):
 		err = errTaken
 	}
+	if errors.Is(err, client.ErrLabelsMissing) {
+		return fmt.Errorf("%w; the source has no labels, so set them on the destination with `conclave kv metadata put %s`, and retry", err, cli.Printable(to.name))
+	}
 	if err == nil && moves {
 		if err = unchanged(c, from.kv, s); err == nil {
 			err = from.kv.Purge(c.Context(), from.path)
