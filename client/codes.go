@@ -26,8 +26,7 @@ const (
 	ErrApprovalPending = Code(fault.ApprovalPending)
 	// ErrApprovalRequired means that verb on path needs the consent of approvers. See WithApproval.
 	ErrApprovalRequired = Code(fault.ApprovalRequired)
-	// ErrBreakGlassOrder means that the break-glass order with the ID order denies the request or
-	// has revoked the token.
+	// ErrBreakGlassOrder means that the break-glass order with the ID order denies the request.
 	ErrBreakGlassOrder = Code(fault.BreakGlassOrder)
 	// ErrKeyNotFound means that a transit key does not exist.
 	ErrKeyNotFound = Code(fault.KeyNotFound)

@@ -110,8 +110,8 @@ func probeSharing(t *testing.T) {
 	c.WithToken(c.ann).Rejects(engine.Write, "sys/sharing/secret/app/db", `{"with": "Bob"}`, "must not require approval")
 }
 
-// rotateByKeeper points the webhook and the policy of setUpKeeper at a new keeper.
-func rotateByKeeper(s *scenario.Stage) *scenario.Rotator {
+// useNewRotator points the webhook and the policy of NewWithRotator at a new rotator.
+func useNewRotator(s *scenario.Stage) *scenario.Rotator {
 	k := new(scenario.Rotator)
 	receiver := httptest.NewServer(k)
 	s.Cleanup(receiver.Close)
@@ -138,13 +138,13 @@ func probeNewRotator(t *testing.T) {
 	s := scenario.New(t).Unseal()
 	s.Store("key", "first")
 	requireApproval(s, "secret/key")
-	expectWithheld(s, rotateByKeeper(s))
+	expectWithheld(s, useNewRotator(s))
 }
 
 func probeMovedRotator(t *testing.T) {
 	s, _ := scenario.NewWithRotator(t)
 	requireApproval(s, "secret/key")
-	expectWithheld(s, rotateByKeeper(s))
+	expectWithheld(s, useNewRotator(s))
 }
 
 func probeFindings(t *testing.T) {
@@ -214,7 +214,7 @@ func TestBreakGlassNeverWaitsForApproval(t *testing.T) {
 	t.Parallel()
 	r := scenario.NewIncident(t)
 	requireApproval(r.Stage, "secret")
-	rotateByKeeper(r.Stage)
+	useNewRotator(r.Stage)
 	if got := r.Finish(r.Activate(scenario.Statement("environment=prod", order.Rotate))); got != "secret/ci/prod:done secret/web/prod:done" {
 		t.Errorf("got %s", got)
 	}

@@ -24,13 +24,13 @@ func (c *call) authenticate(ctx context.Context, at *state.Chain, now time.Time)
 		return as, strings.TrimPrefix(c.request.Namespace+"/", "/"), at.Closed
 	}
 	if c.request.isInline() {
-		if c.core.gate.Held(at.Views[0]) {
+		if c.core.restoreHold.Held(at.Views[0]) {
 			return nil, "", hold.ErrHeld
 		}
 		id, from, err = c.recognise(ctx, at, now)
 	} else if id, from, err = c.core.authenticate(at, c.request, now); err == nil {
 		if c.boundCertificate, err = c.core.bondOf(id, at.Views[0], c.request, now); err == nil {
-			err = c.core.gate.Admit(at.Views[0], id, c.request.Certificate)
+			err = c.core.restoreHold.Admit(at.Views[0], id, c.request.Certificate)
 		}
 	}
 	if at.Closed != nil {

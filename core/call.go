@@ -10,7 +10,8 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 )
 
-// call is the state of one request on this node, across all its attempts.
+// call is the state of one run of Do. A retry, by the client or after a change of the leader, is a
+// new call.
 type call struct {
 	core    *Core
 	keys    *unseal.Keys
@@ -22,10 +23,10 @@ type call struct {
 	boundCertificate string
 	// namespaceErr is set if the request's namespace is closed to the caller.
 	namespaceErr error
-	recorded     recorded
+	recorded     recorded // the audit records
 	stale        stale.Attempt
-	// answers are the results from external systems that authentication needed. Each operation has
-	// its own.
+	// answers are the results from external systems that authentication needed. Those for routes
+	// are in Op.answers.
 	answers engine.Answers
 	// pending is the prerequisite that the last attempt lacked, and waited counts such attempts.
 	pending error
@@ -74,14 +75,15 @@ type attempt struct {
 	// commitOnError is set if the transaction must be committed although the request fails: it
 	// counts a login or a token use, or stores the response.
 	commitOnError bool
-	// errIsFinal is set if no earlier attempt can overturn a rejection: the rejection is stored,
-	// the idempotency key is taken, or the route is anonymous and so stores no rejections.
+	// errIsFinal is set if a retried write can be rejected although its first send may still be
+	// under way; see writeError. That is so if the rejection is stored, if the idempotency key
+	// belongs to another request, or if the route is anonymous.
 	errIsFinal bool
 	// responseInMemory is set if the transaction does not store the response for retries.
 	responseInMemory bool
 }
 
-// outcome says what must happen after a pass at a request.
+// outcome says what must happen after call.run.
 type outcome int
 
 const (

@@ -114,39 +114,39 @@ type Core struct {
 	// AWSSessions authenticates clients of the AWS Secrets Manager API.
 	AWSSessions *awssession.Store
 
-	cfg        Config
-	node       domain.Node
-	host       domain.Host
-	mounts     *mount.Router
-	access     access.Policies
-	identities *identity.Store
-	tokens     *token.Store
-	mfa        *mfa.Store
-	authority  *authority.Store
-	members    *member.Store
-	quotas     *quota.Store
-	readers    *readers.Store
-	usage      *usage.Store
-	namespaces *namespace.Store
-	wrapped    *wrapping.Store
-	intents    *intent.Store
-	leases     *lease.Store
-	inventory  *inventory.Store
-	snapshots  *snapshot.Store
-	ceremonies *ceremony.Store
-	backups    *backup.Store
-	sinks      *auditsink.Store
-	webhooks   *webhook.Store
-	gate       hold.Gate
-	cutoffs    *cutoff.Gate
-	approvals  *approval.Store
-	sharing    *sharing.Store
-	terms      *ceremony.Terms
-	searches   *auditsearch.Store
-	features   Features
-	domains    []domain.Domain
-	shapes     map[protoreflect.FullName]func(proto.Message) ([]byte, error)
-	feed       state.Feed
+	cfg         Config
+	node        domain.Node
+	host        domain.Host
+	mounts      *mount.Router
+	access      access.Policies
+	identities  *identity.Store
+	tokens      *token.Store
+	mfa         *mfa.Store
+	authority   *authority.Store
+	members     *member.Store
+	quotas      *quota.Store
+	readers     *readers.Store
+	usage       *usage.Store
+	namespaces  *namespace.Store
+	wrapped     *wrapping.Store
+	intents     *intent.Store
+	leases      *lease.Store
+	inventory   *inventory.Store
+	snapshots   *snapshot.Store
+	ceremonies  *ceremony.Store
+	backups     *backup.Store
+	sinks       *auditsink.Store
+	webhooks    *webhook.Store
+	restoreHold hold.Gate
+	cutoffs     *cutoff.Gate
+	approvals   *approval.Store
+	sharing     *sharing.Store
+	terms       *ceremony.Terms
+	searches    *auditsearch.Store
+	features    Features
+	domains     []domain.Domain
+	shapes      map[protoreflect.FullName]func(proto.Message) ([]byte, error)
+	feed        state.Feed
 
 	unsealer    *unseal.Unsealer
 	seals       *seals.Store

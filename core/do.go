@@ -20,7 +20,7 @@ import (
 // Comments in this file refer to these steps:
 //
 //  1. A sealed node rejects the request.
-//  2. A follower forwards a write to the leader, unless its route is read-only.
+//  2. A write is forwarded to the leader, unless its route is read-only.
 //  3. The request gets one immutable state, which includes every acknowledged write.
 //  4. The namespace is resolved, and the caller is authenticated.
 //  5. Quotas are charged, even if authentication failed.
@@ -50,7 +50,7 @@ func (c *Core) Do(ctx context.Context, r *Request) (results []Result, leader str
 			call.applyEffects(ctx)
 			return call.results, "", call.err
 		case outcomeUndecided:
-			if call.awaitCommit(ctx) {
+			if discarded := call.awaitCommit(ctx); discarded {
 				r.charged = call.charged
 				return c.Do(ctx, r)
 			}
@@ -78,7 +78,8 @@ func (c *call) shouldRetry(ctx context.Context, formerLeader string) bool {
 	return err == nil && c.core.node.Leader() != formerLeader
 }
 
-// run makes one pass at the request, and holds the keys meanwhile.
+// run serves or forwards the request while it holds the keys. It returns early for any wait that
+// must not delay sealing.
 func (c *call) run(ctx context.Context) outcome {
 	k, done, err := c.core.use() // step 1
 	if err != nil {
@@ -131,7 +132,7 @@ func (c *call) read(ctx context.Context) outcome {
 // conflict. It does not verify the leadership first, because the commit does. A result that commits
 // nothing lacks that proof, so it is computed again after a verification.
 func (c *call) write(ctx context.Context) outcome {
-	var turn turn
+	var turn turn // after a conflict, the writers of a record take turns
 	defer turn.end()
 	for leadershipVerified := false; ; {
 		if leadershipVerified {
@@ -169,8 +170,8 @@ func (c *call) write(ctx context.Context) outcome {
 			claim.Drop()
 			return c.complete(nil, err)
 		}
-		if c.request.isOnlyAttempt() && !a.responseInMemory {
-			a.tx.Guard(c.storedResponsePath()) // a later attempt may store its response first
+		if c.request.isFirstSend() && !a.responseInMemory {
+			a.tx.Guard(c.storedResponsePath()) // a retry may store its response first
 		}
 		verdict, err := c.core.node.Propose(ctx, a.tx.Txn()) // step 8
 		c.request.responseInMemory = a.responseInMemory && (err == nil && verdict.Committed() || fault.Is(err, fault.Unknown))
@@ -222,7 +223,8 @@ func (c *call) finish(ctx context.Context, a *attempt, revision uint64) outcome 
 	return c.complete(a.results, nil)
 }
 
-// isPending reports whether the attempt needs a result that resolvePending must fetch first.
+// isPending reports whether the attempt needs a result that resolvePending must fetch first, and
+// keeps that prerequisite.
 func (c *call) isPending(a *attempt) bool {
 	return c.notePending(a.err) || slices.ContainsFunc(a.results, func(r Result) bool { return c.notePending(r.Err) })
 }
@@ -236,7 +238,7 @@ func (c *call) compute(ctx context.Context, s *fsm.State, now time.Time, canComm
 		a.err = err
 		return a
 	}
-	at, err := c.core.placeOf(v, c.request)
+	at, err := c.core.placeOf(v, c.request) // the namespace and its ancestors
 	if err != nil {
 		a.err = err
 		return a
@@ -297,16 +299,18 @@ func (c *call) identify(ctx context.Context, a *attempt, at *state.Chain) (err e
 		a.outcome = outcomeNeedsLeader
 		return nil
 	}
-	if a.errIsFinal = found && (t.Route.Anonymous || t.Route.Open && c.request.lacksCredentials()); !a.errIsFinal {
+	anonymous := found && (t.Route.Anonymous || t.Route.Open && c.request.lacksCredentials())
+	a.errIsFinal = anonymous
+	if !anonymous {
 		if c.identity, a.from, err = c.authenticate(ctx, at, a.now); err != nil {
 			return err
 		}
 		c.recorded.from = a.from
-	} else if err := c.core.gate.Open(at.Views[0], &t); err != nil {
+	} else if err := c.core.restoreHold.Open(at.Views[0], &t); err != nil { // after a restore, most anonymous routes are closed too
 		return err
 	}
 	if a.canCommit {
-		a.tx.Open(state.OpenSealed)
+		a.tx.Open(state.OpenSealed) // reading this unencrypted record guards it
 		a.tx.Guard(mount.TablePath)
 		at.Guard(a.tx)
 		if c.identity != nil {

@@ -8,6 +8,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/approval"
 	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
@@ -92,5 +93,17 @@ func TestErrorCodesOfApprovals(t *testing.T) {
 	out := s.Must(engine.Read, "sys/internal/ui/permissions", checks).(*conclavev1.PermissionsResponse)
 	if !slices.Equal(out.NeedsApproval, []bool{true, false}) || !phrase.NeedsApproval(out.Denials[0]) {
 		t.Errorf("the permissions are %v", out)
+	}
+}
+
+func TestErrorCodesOfMissingMounts(t *testing.T) {
+	t.Parallel()
+	s := scenario.New(t).Unseal()
+	_, unsupported := s.Try(engine.Read, "gcp/config", "")
+	watch := &core.Watch{Request: s.Request(engine.Read, "nowhere/data/app", new(conclavev1.WatchRequest))}
+	for _, err := range []error{unsupported, s.Core.Watch(t.Context(), watch, nil)} {
+		if err == nil || fault.From(err).Code != fault.NoRoute {
+			t.Errorf("%v has no code", err)
+		}
 	}
 }

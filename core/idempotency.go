@@ -33,7 +33,7 @@ func (c *call) storedResponsePath() string {
 // replayResponse fills the attempt with the stored response to an earlier request with the same
 // idempotency key. It reports whether that completes the attempt.
 func (c *call) replayResponse(a *attempt) bool {
-	if c.request.IdempotencyKey == "" || c.request.isOnlyAttempt() {
+	if c.request.IdempotencyKey == "" || c.request.isFirstSend() {
 		return false
 	}
 	stored, err := c.stored(a)
@@ -95,7 +95,7 @@ func (c *call) storeForRetries(a *attempt) error {
 	case c.request.IdempotencyKey == "" || a.outcome != outcomeDone || a.tx.View.IsNowhere() || a.err == nil && (a.tx.Awaits() || a.unfinished != nil):
 		return nil
 	case a.err == nil && a.tx.Changed() && (c.request.writes() || a.hasEffects):
-		if a.responseInMemory = c.request.isOnlyAttempt() && a.final(); a.responseInMemory {
+		if a.responseInMemory = c.request.isFirstSend() && a.final(); a.responseInMemory {
 			return nil
 		}
 		return c.store(a)

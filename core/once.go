@@ -24,8 +24,9 @@ const SettleWithin = 20 * time.Second
 // Repeatable reports whether the request may be made again after an unknown outcome.
 func (r *Request) Repeatable() bool { return r.IdempotencyKey != "" && !r.responseInMemory }
 
-// isOnlyAttempt reports whether no other attempt at the request can have been made.
-func (r *Request) isOnlyAttempt() bool { return r.LocalKey && r.IdempotencyKey != "" && !r.Overtakes }
+// isFirstSend reports whether the request is certainly no retry: this node has chosen its
+// idempotency key, and has not sent it before.
+func (r *Request) isFirstSend() bool { return r.LocalKey && r.IdempotencyKey != "" && !r.Overtakes }
 
 // final reports whether the commit completes the request. Otherwise a later step may fail or refer
 // to the stored answer, which then needs a record of its own.
@@ -109,7 +110,7 @@ func (s *slots) put(slot string) {
 func (c *call) borrowSlot() (release func()) {
 	r := c.request
 	v, ok := state.From(c.core.cfg.FSM.State())
-	if !r.isOnlyAttempt() || !ok || state.FormatOf(v) < slotFormat {
+	if !r.isFirstSend() || !ok || state.FormatOf(v) < slotFormat {
 		return func() {}
 	}
 	r.slot = c.core.slots.take()

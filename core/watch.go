@@ -185,7 +185,7 @@ func (c *call) judgeOnce(ctx context.Context) (at engine.Revision, t *mount.Targ
 		return at, nil, err
 	}
 	if !found {
-		return at, nil, fault.New(fault.NotFound, "there is no such mount; see 'conclave mount list'")
+		return at, nil, fault.New(fault.NotFound, "there is no such mount; see 'conclave mount list'").WithCode(fault.NoRoute, "path", op.Path)
 	}
 	if err := checkWatchable(in.View(), t, op); err != nil {
 		return at, nil, err

@@ -22,7 +22,8 @@ func CorrectTimes(tx Tx, record string, times ...*int64) {
 }
 
 // Reschedule moves the plan for what from the Unix time in next to another time, and updates next.
-// The zero time means no plan. The caller stores the record.
+// The zero time means no plan. The caller stores the record. A plan from before the time was set
+// back is stored under its uncorrected time, so it remains until ConfirmDue discards it.
 func Reschedule(tx Tx, what string, next *int64, at time.Time) {
 	if *next != 0 {
 		Unplan(tx, time.Unix(*next, 0), what)

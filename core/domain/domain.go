@@ -39,7 +39,7 @@ type Domain struct {
 	Run func(ctx context.Context)
 	// Metrics are exported by every node.
 	Metrics prometheus.Collector
-	// Keep forgets what was worked out from records of namespaces that are not open.
+	// Keep limits the cached data to the namespaces that are open. It is called after a seal.
 	Keep func(open func(namespace string) bool)
 	// Answer responds to a message of Host.Ask or Host.Report. It returns nil if the message is for
 	// another domain.

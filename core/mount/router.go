@@ -182,7 +182,7 @@ func (s *Router) NoRoute(v *state.View, verb engine.Verb, path string) error {
 		}
 	}
 	if err := missing(m, rest, path); err != nil {
-		return err
+		return fault.From(err).WithCode(fault.NoRoute, "path", path)
 	}
 	notFound := func(format string, args ...any) error {
 		return fault.New(fault.NotFound, format, args...).WithCode(fault.NoRoute, "path", path)

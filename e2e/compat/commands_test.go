@@ -87,6 +87,19 @@ func TestFirstReleaseAndTodaysCommands(t *testing.T) {
 	}
 }
 
+// A route that exists only in the root namespace is no reason to upgrade the server.
+func TestCommandsInANamespaceOfTheRelease(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Nodes: 1, Build: releases[len(releases)-1].build()})
+	env := append(c.Environment(), "PATH="+filepath.Dir(harness.Binary(t, harness.Build{}))+":"+os.Getenv("PATH"))
+	if out, err := shell(t, c.Dir, env, "conclave namespace create team"); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	if out, err := shell(t, c.Dir, env, "! conclave --namespace team checklist"); err != nil || !strings.Contains(out, "sys/checklist") {
+		t.Errorf("%v; want the server's error in:\n%s", err, out)
+	}
+}
+
 func hasEachCommand(t *testing.T, r release, lines []string) {
 	for _, c := range harness.Commands(t, harness.Binary(t, r.build())) {
 		used := func(line string) bool { return strings.Contains(line, "conclave "+c) }

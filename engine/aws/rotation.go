@@ -40,7 +40,9 @@ type keys struct {
 // loadKeys returns an empty record if there is none.
 func loadKeys(tx engine.Tx, path string) (*keys, error) {
 	record, _, err := engine.Load(tx, path, new(peerv1.AWSEngineKeyRecord))
-	engine.CorrectTimes(tx, path, &record.Rotated, &record.Due)
+	if record.Role != nil {
+		engine.CorrectTimes(tx, path, &record.Rotated, &record.Due)
+	}
 	return &keys{record, path}, err
 }
 

@@ -26,7 +26,9 @@ type target struct {
 
 func loadAccount(tx engine.Tx, path string) (*peerv1.LDAPAccountRecord, bool, error) {
 	r, exists, err := engine.Load(tx, path, new(peerv1.LDAPAccountRecord))
-	engine.CorrectTimes(tx, path, &r.Rotated, &r.Next)
+	if r.Role != nil {
+		engine.CorrectTimes(tx, path, &r.Rotated, &r.Next)
+	}
 	return r, exists, err
 }
 

@@ -1,5 +1,5 @@
 // Package phrase recognizes the errors and alarms of released servers by their text. Errors have
-// codes since 0.4.0, and alarms have IDs since 0.3.0. No other package parses a server's messages.
+// codes since 0.4.0, and alarms have IDs since 0.3.0.
 //
 // Released clients look for the same words, so servers must keep sending them.
 package phrase

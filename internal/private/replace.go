@@ -1,6 +1,7 @@
 package private
 
 import (
+	"cmp"
 	"errors"
 	"os"
 	"path/filepath"
@@ -26,11 +27,12 @@ func Replace(name string, data []byte) error {
 		return err
 	}
 	_, err = f.Write(data)
-	if err = errors.Join(err, f.Sync(), f.Close()); err == nil {
+	if err = cmp.Or(err, f.Sync(), f.Close()); err == nil {
 		err = os.Rename(f.Name(), name)
 	}
 	if err != nil {
-		return errors.Join(err, os.Remove(f.Name()))
+		_ = os.Remove(f.Name()) // otherwise a later call does
+		return err
 	}
 	return syncDir(dir)
 }
@@ -50,7 +52,7 @@ func removeAbandoned(dir, prefix string) {
 }
 
 // syncDir does nothing where directories cannot be synced: on Windows, and on some network file
-// systems that hold home directories.
+// systems.
 func syncDir(dir string) error {
 	if runtime.GOOS == "windows" {
 		return nil

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -47,8 +48,9 @@ func TestReplaceLeavesNoTemporaryFiles(t *testing.T) {
 	if err := errors.Join(Replace(filepath.Join(dir, "key"), nil), MkdirAll(filepath.Join(dir, "directory"))); err != nil {
 		t.Fatal(err)
 	}
-	if Replace(filepath.Join(dir, "directory"), nil) == nil {
-		t.Error("a directory was replaced")
+	// Alarms show the unwrapped error, because a random name would make each alarm a new one.
+	if err := errors.Unwrap(Replace(filepath.Join(dir, "directory"), nil)); err == nil || strings.Contains(err.Error(), dir) {
+		t.Errorf("replacing a directory fails with the cause %v", err)
 	}
 	left, _ := fs.Glob(os.DirFS(dir), "*")
 	if want := []string{".key.new-RUNNING", "directory", "key", "other"}; !slices.Equal(left, want) {

@@ -19,6 +19,9 @@ func explainOlderServer(c *cobra.Command, failed error) error {
 	if c.GroupID == APIGroup || !errors.Is(failed, client.ErrNoRoute) || !strings.HasPrefix(path, "sys/") {
 		return failed
 	}
+	if config, err := Config(c); err != nil || config.Namespace != "" { // the endpoint may exist only in the root namespace
+		return failed
+	}
 	cluster, err := Connect(c)
 	if err != nil {
 		return failed
