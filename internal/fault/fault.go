@@ -74,7 +74,8 @@ type Error struct {
 	Kind Kind
 	Msg  string
 	Err  error
-	// Code and Details are set by WithCode. Wrap does not pass them on, because it states a new error.
+	// Code and Details are set by WithCode. Wrap does not pass them on, because it states a new
+	// error.
 	Code    Code
 	Details map[string]string
 	// After is how long to wait before the same call may pass, if that is known.
