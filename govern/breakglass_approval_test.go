@@ -41,10 +41,10 @@ func TestApprovalsThatDoNotCount(t *testing.T) {
 		"twice, by a renewed certificate": {func(r *scenario.Incident, s said) error { return r.Carol.NewApprover("carol").Sign(s.Id, s) }, "already"},
 		"by a namesake":                   {func(r *scenario.Incident, s said) error { return r.Carol.NewApprover("bob").Sign(s.Id, s) }, "does not belong to an approver"},
 		"by a token": {func(r *scenario.Incident, s said) error {
-			return (&scenario.Approver{r.Bob.By(r.NamedToken("root", "root").Token), r.Bob.Key}).Sign(s.Id, s)
+			return (&scenario.Approver{Stage: r.Bob.By(r.NamedToken("root", "root").Token), Key: r.Bob.Key}).Sign(s.Id, s)
 		}, "requires an operator certificate"},
 		"by another key": {func(r *scenario.Incident, s said) error {
-			return (&scenario.Approver{r.Bob.Stage, r.Carol.Key}).Sign(s.Id, s)
+			return (&scenario.Approver{Stage: r.Bob.Stage, Key: r.Carol.Key}).Sign(s.Id, s)
 		}, "signature"},
 		"for another order": {func(r *scenario.Incident, s said) error {
 			return r.Bob.Sign(s.Id, r.Propose(scenario.Statement("owner=web", order.Rotate)))

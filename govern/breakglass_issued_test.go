@@ -115,7 +115,7 @@ func TestUnstoredCertificatesAreResidual(t *testing.T) {
 	s := scenario.NewWithID(t, "second", pki.Engine()).Unseal()
 	s.MustRestore(&snapshot.Request{Shares: old.Init.Shares}, old.Snapshot())
 	s.Op(engine.Write, "sys/hold/confirm", "")
-	r := &scenario.Incident{s, s.NewApprover("alice"), s.NewApprover("bob"), nil}
+	r := &scenario.Incident{Stage: s, Alice: s.NewApprover("alice"), Bob: s.NewApprover("bob")}
 	s.Op(engine.Write, "sys/breakglass/settings", `{"approvers": [{"name": "alice"}, {"name": "bob"}], "threshold": 2}`)
 	if got := scenario.DescribeTargets(r.PlanOf("role=pki/roles/web", order.Revoke).Targets, true); got != "" {
 		t.Errorf("a role that stores its certificates has the targets %s", got)
