@@ -171,7 +171,7 @@ func (m *versionedMount) withoutVersions(ctx context.Context, name string, their
 		return err
 	}
 	if err := refusal(ctx, &versioned, m.options, "metadata/"+name, input); err != nil {
-		m.left(m.mount+"/metadata/"+name, "%s", err)
+		m.rejected(m.mount+"/metadata/"+name, err)
 		return nil
 	}
 	_, err = m.make(ctx, "secrets", m.mount+"/metadata/"+name, json.RawMessage(input))
@@ -193,7 +193,7 @@ func (m *versionedMount) versions(ctx context.Context, name string, theirs *hist
 			o.RequiredMetadata = nil
 		}
 		if err := refusal(ctx, &versioned, o, "history/"+name, text); err != nil {
-			m.left(m.mount+"/metadata/"+name, "%s", err)
+			m.rejected(m.mount+"/metadata/"+name, err)
 			return false, nil
 		}
 		_, ok, err = m.write(ctx, m.mount+"/history/"+name, json.RawMessage(text))
