@@ -57,6 +57,9 @@ type Credentials struct {
 	// Held returns the stored values of the credential in Call.Path, the current one first, so that
 	// core can compare findings with them. It returns none for a name that is not a credential.
 	Held func(call *Call) ([]Held, error)
+	// Fields returns the fields of the newest value of the credential in Call.Path, even if that
+	// value is deleted. A compromised mark stores their digests.
+	Fields func(call *Call) ([]Field, error)
 	// Issued is set by engines that issue certificates.
 	Issued *Issuance
 	// Drill is required.
@@ -70,6 +73,16 @@ type Held struct {
 	Version uint32
 	Current bool
 }
+
+// Field is a top-level field of a stored value. Raw bytes are one field without a name.
+type Field struct {
+	Name string
+	// Secret are the values in the field that could grant access, and Public are the others.
+	Secret, Public [][]byte
+}
+
+// FieldsFormat is the storage format that tracks age and compromise for each field.
+const FieldsFormat = 4
 
 // NoCredentials declares that an engine neither stores nor issues anything that grants access.
 func NoCredentials(why string) *Credentials { return &Credentials{None: why} }
@@ -104,6 +117,10 @@ type Entry struct {
 	// Made is when the secret part last changed; the zero time means that nobody knows. Writing
 	// the same value again, or another field, changes neither Made nor Generation.
 	Made time.Time
+	// Oldest is when the oldest secret field last changed, and is never after Made. Core sets it to
+	// Made for engines that leave it zero. Reports use it. Rotators must use Made, because they do
+	// not replace every field.
+	Oldest time.Time
 	// Staged says that clients could read the value from Made on, before it got its Generation.
 	Staged bool
 	// Starts and Expires are the validity of the value, as far as it is known. In a mount, Expires

@@ -1,6 +1,7 @@
 package kv_test
 
 import (
+	"fmt"
 	"iter"
 	"strings"
 	"testing"
@@ -64,4 +65,21 @@ func BenchmarkPut(b *testing.B) { bench(b, engine.Write, putRequest()) }
 
 func BenchmarkPatch(b *testing.B) {
 	bench(b, engine.Patch, &conclavev1.PatchRequest{MergePatch: []byte(`{"username":"other"}`)})
+}
+
+// BenchmarkChangeField replaces one field in each write.
+func BenchmarkChangeField(b *testing.B) {
+	for _, others := range []int{0, 18} {
+		b.Run(fmt.Sprint(others+2, " fields"), func(b *testing.B) {
+			call, doc := &engine.Call{Path: "app/db", Now: time.Now(), Tx: plainTx{}}, `{"username":"app",`
+			for i := range others {
+				doc += fmt.Sprintf(`"setting_%d":"%020[1]d",`, i)
+			}
+			b.ReportAllocs()
+			for i := 0; b.Loop(); i++ {
+				call.Now = call.Now.Add(time.Second)
+				handle(b, engine.Write, "data/*", call, &conclavev1.PutRequest{Value: object(fmt.Sprintf(`%s"password":"%0223d"}`, doc, i))})
+			}
+		})
+	}
 }

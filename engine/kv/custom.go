@@ -8,6 +8,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/kv/class"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -71,4 +72,19 @@ func decodeCustom(b []byte) (*conclavev1.CustomMetadata, error) {
 		m.Fields[name], b = text, b[n+k:]
 	}
 	return m, nil
+}
+
+// publicFields reads one key without building the map, because every write needs it.
+func (s *secret) publicFields() class.Public {
+	for b := s.custom; len(b) > 0; {
+		name, n := protowire.ConsumeBytes(b)
+		text, k := protowire.ConsumeBytes(b[max(n, 0):])
+		if n < 0 || k < 0 { // decodeCustom reports the damage
+			break
+		}
+		if b = b[n+k:]; string(name) == class.PublicKey {
+			return class.Public(text)
+		}
+	}
+	return ""
 }

@@ -22,6 +22,8 @@ type edit struct {
 	versions []version
 	config   *conclavev1.KvConfig
 	isNew    bool
+	// checked says that the newest value is known to be a valid object.
+	checked bool
 	// maker is that of the version that is added. Made is when its value was, if that was earlier.
 	maker maker
 	made  int64
@@ -72,6 +74,7 @@ func (e *edit) save() {
 		if !engine.FormatBelow(e.call.Tx, 3) {
 			e.origins = encodeOrigins(e.versions, e.index.Version)
 		}
+		e.olderFields = encodeFieldHistory(e.versions)
 		e.index.Gone = e.newest.kind == none || e.newest.gone(e.call.Now)
 		e.index.GoneAt = 0
 		if e.newest.planned {
@@ -110,6 +113,9 @@ func (e *edit) follow(v version, value []byte) (err error) {
 	if v.origin, err = e.originOf(v, value); err != nil {
 		return err
 	}
+	if err := e.trackFields(&v, value); err != nil {
+		return err
+	}
 	e.noteDestroyed(e.kept() - 1)
 	if last := len(e.versions) - 1; last >= 0 && e.versions[last].kind != none {
 		if e.kept() > 1 {
@@ -119,7 +125,7 @@ func (e *edit) follow(v version, value []byte) (err error) {
 		}
 	}
 	e.index.Version++
-	e.value = value
+	e.value, e.checked = value, false
 	e.versions = append(e.versions, v)
 	e.prune()
 	return nil
@@ -139,11 +145,11 @@ func (e *edit) drop(i int) {
 	switch {
 	case v.kind == none:
 	case i == len(e.versions)-1:
-		e.value = nil
+		e.value, e.checked, e.fieldAges = nil, false, nil
 	default:
 		e.call.Tx.Delete(versionPath(e.call.Path, e.number(i)))
 	}
-	v.kind, v.print = none, 0
+	v.kind, v.print, v.sum = none, 0, 0
 }
 
 func (e *edit) number(i int) uint32 { return e.index.Version - uint32(len(e.versions)-1-i) }

@@ -2,6 +2,7 @@ package kv
 
 import (
 	"errors"
+	"slices"
 	"strconv"
 	"time"
 
@@ -13,7 +14,7 @@ import (
 func credentials() *engine.Credentials {
 	return &engine.Credentials{
 		Kinds: []string{engine.KindSecret},
-		Scan:  engine.NamesBelow(""), Get: inventoryEntry, Held: held, Labels: labelsOf,
+		Scan:  engine.NamesBelow(""), Get: inventoryEntry, Held: held, Fields: secretFields, Labels: labelsOf,
 		Grants: grants,
 		Describes: func(name string) engine.Permission {
 			return engine.Permission{Verb: engine.Read, Path: "metadata/" + name}
@@ -51,9 +52,14 @@ func inventoryEntry(call *engine.Call) (*engine.Entry, error) {
 	if err != nil {
 		return nil, err
 	}
+	oldest, err := e.oldest(value)
+	if err != nil {
+		return nil, err
+	}
 	out := &engine.Entry{
 		Kind: engine.KindSecret, Labels: e.index.Labels(), Made: time.UnixMilli(newest.made), Expires: engine.UnixTime(e.index.Expires),
 		Generation: uint64(newest.generation), Identity: strconv.AppendInt(nil, e.created, 10), Version: e.index.Version, Deleted: e.index.Gone,
+		Oldest: time.UnixMilli(oldest),
 		Staged:       newest.by&drafted != 0,
 		NotGenerable: class.NotGenerable(c, value),
 		Foreign:      newest.by&generated == 0 && (c == conclavev1.Class_CLASS_API_KEY || c == conclavev1.Class_CLASS_TOKEN),
@@ -65,4 +71,18 @@ func inventoryEntry(call *engine.Call) (*engine.Entry, error) {
 		out.Starts = out.Made
 	}
 	return out, nil
+}
+
+func secretFields(call *engine.Call) ([]engine.Field, error) {
+	e, err := open(call)
+	if err != nil {
+		return nil, err
+	}
+	for i, v := range slices.Backward(e.versions) { // destroying a version replaces nothing
+		if v.kind != none {
+			value, err := e.valueAt(i)
+			return class.SecretFields(e.class(), value, e.publicFields()), err
+		}
+	}
+	return nil, nil
 }

@@ -72,15 +72,15 @@ func (e *edit) class() conclavev1.Class { return conclavev1.Class(e.index.Class)
 // valueAt returns the value of a version that is not destroyed, even if it is deleted. A damaged
 // object counts as bytes, so that it can be replaced.
 func (e *edit) valueAt(i int) (class.Value, error) {
-	data := e.value
-	if i < len(e.versions)-1 {
-		r, ok, err := e.call.Tx.Get(versionPath(e.call.Path, e.number(i)))
-		if err != nil || !ok {
-			return class.Value{}, err
-		}
-		data = r.Value
+	if i == len(e.versions)-1 {
+		e.checked = e.versions[i].kind == object && (e.checked || jsonobject.Check(e.value) == nil)
+		return class.Value{Object: e.checked, Data: e.value}, nil
 	}
-	return class.Value{Object: e.versions[i].kind == object && jsonobject.Check(data) == nil, Data: data}, nil
+	r, ok, err := e.call.Tx.Get(versionPath(e.call.Path, e.number(i)))
+	if err != nil || !ok {
+		return class.Value{}, err
+	}
+	return class.Value{Object: e.versions[i].kind == object && jsonobject.Check(r.Value) == nil, Data: r.Value}, nil
 }
 
 // trace derives the origins of a record that has none, from the newest versions that repeat the

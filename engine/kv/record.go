@@ -1,6 +1,7 @@
 package kv
 
 import (
+	"cmp"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -23,6 +24,7 @@ import (
 //	15 origins                         since format 3; see encodeOrigins
 //	16 staging  17 purge time          since format 3; a peerv1.KvStaging, and see deletion.go
 //	18 credentials                     since format 4, in a set of variables; see variables.go
+//	19 field ages  20 field history    since format 4; see ages.go
 type secret struct {
 	created, updated int64
 	settings
@@ -34,6 +36,8 @@ type secret struct {
 	staging       []byte
 	purgeAt       int64
 	credentials   []byte
+	fieldAges []byte
+	olderFields []byte
 	custom        []byte
 	value         []byte
 }
@@ -53,8 +57,9 @@ type version struct {
 	planned bool
 	// writer is the name of who has written it, if that is known.
 	writer string
-	// origin is set only by secret.versions.
+	// origin and fieldHistory are set only by secret.versions.
 	origin
+	fieldHistory
 }
 
 func (v version) gone(now time.Time) bool {
@@ -83,7 +88,7 @@ func (v *version) setState(state uint64) bool {
 var errDamaged = fault.New(fault.Internal, "cannot decode the stored secret: it was written by a newer version or is damaged; restore it from a snapshot or purge it")
 
 func (s *secret) encode() []byte {
-	b := make([]byte, 0, len(s.value)+len(s.older)+len(s.custom)+len(s.newest.writer)+len(s.olderWriters)+len(s.origins)+len(s.staging)+len(s.credentials)+114)
+	b := make([]byte, 0, len(s.value)+len(s.older)+len(s.custom)+len(s.newest.writer)+len(s.olderWriters)+len(s.origins)+len(s.staging)+len(s.credentials)+len(s.fieldAges)+len(s.olderFields)+124)
 	for i, v := range [...]uint64{
 		uint64(s.created), uint64(s.updated), uint64(s.maxVersions), s.deleteAfter, protowire.EncodeBool(s.casRequired),
 		protowire.EncodeBool(s.derivedExpiry), uint64(s.newest.created), uint64(s.newest.deleted), s.newest.state(),
@@ -124,6 +129,14 @@ func (s *secret) encode() []byte {
 	if len(s.credentials) > 0 {
 		b = protowire.AppendTag(b, 18, protowire.BytesType)
 		b = protowire.AppendBytes(b, s.credentials)
+	}
+	if len(s.fieldAges) > 0 {
+		b = protowire.AppendTag(b, 19, protowire.BytesType)
+		b = protowire.AppendBytes(b, s.fieldAges)
+	}
+	if len(s.olderFields) > 0 {
+		b = protowire.AppendTag(b, 20, protowire.BytesType)
+		b = protowire.AppendBytes(b, s.olderFields)
 	}
 	if s.newest.kind != none {
 		b = protowire.AppendTag(b, 11, protowire.BytesType)
@@ -176,6 +189,10 @@ func (s *secret) setBytes(number protowire.Number, v []byte) bool {
 		s.staging = v
 	case 18:
 		s.credentials = v
+	case 19:
+		s.fieldAges = v
+	case 20:
+		s.olderFields = v
 	default:
 		return false
 	}
@@ -250,7 +267,7 @@ func (s *secret) versions(newest uint32) ([]version, error) {
 		return nil, errDamaged
 	}
 	versions = append(versions, s.newest)
-	return versions, decodeOrigins(s.origins, versions, newest)
+	return versions, cmp.Or(decodeOrigins(s.origins, versions, newest), decodeFieldHistory(s.olderFields, versions))
 }
 
 func encodeHistory(versions []version) []byte {

@@ -10,10 +10,10 @@ import (
 
 func TestRecordKeepsEverything(t *testing.T) {
 	t.Parallel()
-	older := []version{{binary, 1, 0, false, "", origin{}}, {none, 2, 3, false, "ada", origin{}}, {object, 4, 5000, true, "", origin{}}}
+	older := []version{{binary, 1, 0, false, "", origin{}, fieldHistory{}}, {none, 2, 3, false, "ada", origin{}, fieldHistory{}}, {object, 4, 5000, true, "", origin{}, fieldHistory{}}}
 	s := secret{
 		created: 1, updated: 2, settings: settings{maxVersions: 3, deleteAfter: 4, casRequired: true}, derivedExpiry: true,
-		newest: version{object, 6, 7000, true, "ben", origin{}}, older: encodeHistory(older), olderWriters: encodeWriters(older), value: []byte(`{}`),
+		newest: version{object, 6, 7000, true, "ben", origin{}, fieldHistory{}}, older: encodeHistory(older), olderWriters: encodeWriters(older), value: []byte(`{}`),
 	}
 	var got secret
 	if err := got.decode(s.encode()); err != nil || !reflect.DeepEqual(got, s) {
@@ -51,7 +51,7 @@ func TestWritersAreStoredSinceFormat2(t *testing.T) {
 
 // FuzzRecord decodes anything without a panic, and keeps what it understood.
 func FuzzRecord(f *testing.F) {
-	s := secret{created: 1, newest: version{binary, 6, 7000, true, "ada", origin{}}, older: encodeHistory([]version{{object, 4, 5, false, "", origin{}}}), value: []byte("x")}
+	s := secret{created: 1, newest: version{binary, 6, 7000, true, "ada", origin{}, fieldHistory{}}, older: encodeHistory([]version{{object, 4, 5, false, "", origin{}, fieldHistory{}}}), value: []byte("x")}
 	f.Add(s.encode())
 	f.Add([]byte{})
 	f.Add([]byte{0x52, 3, 1, 2, 3})

@@ -4,7 +4,9 @@ import (
 	"path"
 	"strings"
 
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/kv/class"
 	"github.com/conclave-secrets/conclave/internal/object"
 )
 
@@ -26,6 +28,13 @@ func credentials() *engine.Credentials {
 				return nil, err
 			}
 			return []engine.Held{{Data: r.Value, Current: true}}, nil
+		},
+		Fields: func(call *engine.Call) ([]engine.Field, error) {
+			r, ok, err := call.Tx.Get(call.Path)
+			if err != nil || !ok {
+				return nil, err
+			}
+			return class.SecretFields(conclavev1.Class_CLASS_UNSPECIFIED, class.Value{Object: object.Check(r.Value) == nil, Data: r.Value}, ""), nil
 		},
 		Grants: func(_ engine.Tx, name string) (engine.Grants, error) {
 			return engine.Grants{Change: engine.Permissions(engine.Delete, name)}, nil

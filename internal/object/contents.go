@@ -12,6 +12,11 @@ import (
 // remarks are the fields that describe a secret and are no part of it.
 var remarks = [][]byte{[]byte("comment"), []byte("comments"), []byte("description"), []byte("note"), []byte("notes")}
 
+// IsRemark reports whether a field only describes a secret.
+func IsRemark(name []byte) bool {
+	return slices.ContainsFunc(remarks, func(r []byte) bool { return bytes.EqualFold(r, name) })
+}
+
 // Contents yields the names and values of a checked object, without its remarks. Strings have
 // neither quotes nor escapes.
 func Contents(doc []byte) iter.Seq2[[]byte, []byte] {
@@ -22,7 +27,7 @@ func Contents(doc []byte) iter.Seq2[[]byte, []byte] {
 			if !isText {
 				value = f.Value
 			}
-			if !slices.ContainsFunc(remarks, func(r []byte) bool { return bytes.EqualFold(r, name) }) && !yield(name, value) {
+			if !IsRemark(name) && !yield(name, value) {
 				return
 			}
 		}

@@ -14,9 +14,12 @@ type Field struct {
 }
 
 // Name returns the name without quotes and escapes.
-func (f Field) Name() string {
+func (f Field) Name() string { return string(f.NameBytes()) }
+
+// NameBytes is Name without a copy.
+func (f Field) NameBytes() []byte {
 	name, _ := Text(f.name)
-	return string(name)
+	return name
 }
 
 // Fields yields the fields of an object in their order. Check or json.Valid must have accepted it.

@@ -103,7 +103,9 @@ type BreakGlassReadiness struct {
 	// The approvers who have no valid certificate or are locked out by an order.
 	Unable []string `protobuf:"bytes,2,rep,name=unable,proto3" json:"unable,omitempty"`
 	// The time of the last successful drill.
-	LastDrill     *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=last_drill,json=lastDrill,proto3" json:"last_drill,omitempty"`
+	LastDrill *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=last_drill,json=lastDrill,proto3" json:"last_drill,omitempty"`
+	// The number of different people who can approve. Certificates of one entity count once.
+	People        *uint32 `protobuf:"varint,4,opt,name=people,proto3,oneof" json:"people,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -157,6 +159,13 @@ func (x *BreakGlassReadiness) GetLastDrill() *timestamppb.Timestamp {
 		return x.LastDrill
 	}
 	return nil
+}
+
+func (x *BreakGlassReadiness) GetPeople() uint32 {
+	if x != nil && x.People != nil {
+		return *x.People
+	}
+	return 0
 }
 
 // OrderStatement is the immutable text that approvers sign.
@@ -361,7 +370,10 @@ type OrderApproval struct {
 	// The approver's network address. The cluster sets it.
 	Address string `protobuf:"bytes,4,opt,name=address,proto3" json:"address,omitempty"`
 	// The time of the approval. The cluster sets it.
-	Time          *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=time,proto3" json:"time,omitempty"`
+	Time *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=time,proto3" json:"time,omitempty"`
+	// The entity that the certificate is bound to. Without one, the approver is not verified to be a different person.
+	// The cluster sets it.
+	EntityId      string `protobuf:"bytes,6,opt,name=entity_id,json=entityId,proto3" json:"entity_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -429,6 +441,13 @@ func (x *OrderApproval) GetTime() *timestamppb.Timestamp {
 		return x.Time
 	}
 	return nil
+}
+
+func (x *OrderApproval) GetEntityId() string {
+	if x != nil {
+		return x.EntityId
+	}
+	return ""
 }
 
 // OrderTarget is an object that an order affects.
@@ -2134,12 +2153,14 @@ const file_conclave_v1_breakglass_proto_rawDesc = "" +
 	"\x06serial\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x06serial\x1aF\n" +
 	"\x04Rule\x12 \n" +
 	"\bselector\x18\x01 \x03(\tB\x04\xa8\xb2\x19\x01R\bselector\x12\x1c\n" +
-	"\tthreshold\x18\x02 \x01(\rR\tthreshold\"\xab\x01\n" +
+	"\tthreshold\x18\x02 \x01(\rR\tthreshold\"\xd3\x01\n" +
 	"\x13BreakGlassReadiness\x12;\n" +
 	"\bsettings\x18\x01 \x01(\v2\x1f.conclave.v1.BreakGlassSettingsR\bsettings\x12\x1c\n" +
 	"\x06unable\x18\x02 \x03(\tB\x04\xa8\xb2\x19\x01R\x06unable\x129\n" +
 	"\n" +
-	"last_drill\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\tlastDrill\"\xcf\x04\n" +
+	"last_drill\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\tlastDrill\x12\x1b\n" +
+	"\x06people\x18\x04 \x01(\rH\x00R\x06people\x88\x01\x01B\t\n" +
+	"\a_people\"\xcf\x04\n" +
 	"\x0eOrderStatement\x12\x14\n" +
 	"\x02id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12\x1e\n" +
 	"\acluster\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\acluster\x12 \n" +
@@ -2159,13 +2180,14 @@ const file_conclave_v1_breakglass_proto_rawDesc = "" +
 	"ttlSeconds\x12 \n" +
 	"\bpolicies\x18\x0f \x03(\tB\x04\xa8\xb2\x19\x01R\bpolicies\x12 \n" +
 	"\bproposer\x18\x10 \x01(\tB\x04\xa8\xb2\x19\x01R\bproposer\x12+\n" +
-	"\x11rehearse_approval\x18\x11 \x01(\bR\x10rehearseApproval\"\xc5\x01\n" +
+	"\x11rehearse_approval\x18\x11 \x01(\bR\x10rehearseApproval\"\xe8\x01\n" +
 	"\rOrderApproval\x12\"\n" +
 	"\tsignature\x18\x01 \x01(\fB\x04\xa8\xb2\x19\x01R\tsignature\x12\x18\n" +
 	"\x04name\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12&\n" +
 	"\vcertificate\x18\x03 \x01(\fB\x04\xa8\xb2\x19\x01R\vcertificate\x12\x1e\n" +
 	"\aaddress\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\aaddress\x12.\n" +
-	"\x04time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\x8e\x02\n" +
+	"\x04time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12!\n" +
+	"\tentity_id\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\bentityId\"\x8e\x02\n" +
 	"\vOrderTarget\x12\x18\n" +
 	"\x04kind\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04kind\x12\"\n" +
 	"\tnamespace\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\tnamespace\x12\x14\n" +
@@ -2392,6 +2414,7 @@ func file_conclave_v1_breakglass_proto_init() {
 		return
 	}
 	file_conclave_v1_options_proto_init()
+	file_conclave_v1_breakglass_proto_msgTypes[1].OneofWrappers = []any{}
 	file_conclave_v1_breakglass_proto_msgTypes[10].OneofWrappers = []any{}
 	file_conclave_v1_breakglass_proto_msgTypes[12].OneofWrappers = []any{}
 	type x struct{}

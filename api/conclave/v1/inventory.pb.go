@@ -276,7 +276,8 @@ type InventoryEntry struct {
 	Sensitivity string `protobuf:"bytes,6,opt,name=sensitivity,proto3" json:"sensitivity,omitempty"`
 	// The names of the labels that come from a role, a connection or the mount.
 	Inherited []string `protobuf:"bytes,7,rep,name=inherited,proto3" json:"inherited,omitempty"`
-	// The time at which the secret part last changed. Absent if it is unknown.
+	// The time at which the secret part last changed, or the oldest secret field if that is earlier. Absent
+	// if it is unknown.
 	Changed *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=changed,proto3" json:"changed,omitempty"`
 	// The time at which the credential expires.
 	Expires *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=expires,proto3" json:"expires,omitempty"`
@@ -517,7 +518,9 @@ func (x *CompromiseMark) GetTime() *timestamppb.Timestamp {
 type DismissRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Why the value is no longer a risk.
-	Reason        string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
+	Reason string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Dismisses only the value of this field of a KV secret. The mark stays while other leaked values remain.
+	Field         string `protobuf:"bytes,2,opt,name=field,proto3" json:"field,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -555,6 +558,13 @@ func (*DismissRequest) Descriptor() ([]byte, []int) {
 func (x *DismissRequest) GetReason() string {
 	if x != nil {
 		return x.Reason
+	}
+	return ""
+}
+
+func (x *DismissRequest) GetField() string {
+	if x != nil {
+		return x.Field
 	}
 	return ""
 }
@@ -722,9 +732,10 @@ const file_conclave_v1_inventory_proto_rawDesc = "" +
 	"\x0eCompromiseMark\x12 \n" +
 	"\bincident\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\bincident\x12\x14\n" +
 	"\x02by\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x02by\x12.\n" +
-	"\x04time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"2\n" +
+	"\x04time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"N\n" +
 	"\x0eDismissRequest\x12 \n" +
-	"\x06reason\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x06reason\"\xd8\x02\n" +
+	"\x06reason\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x06reason\x12\x1a\n" +
+	"\x05field\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x05field\"\xd8\x02\n" +
 	"\vMountLabels\x12\x1a\n" +
 	"\x05owner\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05owner\x12&\n" +
 	"\venvironment\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\venvironment\x12&\n" +

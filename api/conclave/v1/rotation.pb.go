@@ -643,7 +643,9 @@ type RotationState struct {
 	// The time until which the target accepts the previous value or the tokens issued for it, if the rotator reported one.
 	AcceptedUntil *timestamppb.Timestamp `protobuf:"bytes,24,opt,name=accepted_until,json=acceptedUntil,proto3" json:"accepted_until,omitempty"`
 	// What the engine could not verify in the last rotation.
-	Warning       string `protobuf:"bytes,25,opt,name=warning,proto3" json:"warning,omitempty"`
+	Warning string `protobuf:"bytes,25,opt,name=warning,proto3" json:"warning,omitempty"`
+	// The time at which the oldest secret field of a KV secret last changed. Absent unless that is before rotated.
+	Oldest        *timestamppb.Timestamp `protobuf:"bytes,26,opt,name=oldest,proto3" json:"oldest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -851,6 +853,13 @@ func (x *RotationState) GetWarning() string {
 		return x.Warning
 	}
 	return ""
+}
+
+func (x *RotationState) GetOldest() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Oldest
+	}
+	return nil
 }
 
 // RotationImpact describes which clients a rotation affects and what happens to the previous value.
@@ -1480,7 +1489,7 @@ const file_conclave_v1_rotation_proto_rawDesc = "" +
 	"\x12RotationExceptions\x12>\n" +
 	"\n" +
 	"exceptions\x18\x01 \x03(\v2\x1e.conclave.v1.RotationExceptionR\n" +
-	"exceptions\"\x9f\b\n" +
+	"exceptions\"\xd3\b\n" +
 	"\rRotationState\x12\x18\n" +
 	"\x04path\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x1a\n" +
 	"\x05class\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x05class\x12\x1a\n" +
@@ -1509,7 +1518,8 @@ const file_conclave_v1_rotation_proto_rawDesc = "" +
 	"\x05pause\x18\x16 \x01(\v2\x1a.conclave.v1.RotationPauseR\x05pause\x12 \n" +
 	"\bcanceled\x18\x17 \x01(\tB\x04\xa8\xb2\x19\x01R\bcanceled\x12A\n" +
 	"\x0eaccepted_until\x18\x18 \x01(\v2\x1a.google.protobuf.TimestampR\racceptedUntil\x12\x1e\n" +
-	"\awarning\x18\x19 \x01(\tB\x04\xa8\xb2\x19\x01R\awarning\"\x97\x01\n" +
+	"\awarning\x18\x19 \x01(\tB\x04\xa8\xb2\x19\x01R\awarning\x122\n" +
+	"\x06oldest\x18\x1a \x01(\v2\x1a.google.protobuf.TimestampR\x06oldest\"\x97\x01\n" +
 	"\x0eRotationImpact\x120\n" +
 	"\x05state\x18\x01 \x01(\v2\x1a.conclave.v1.RotationStateR\x05state\x125\n" +
 	"\areaders\x18\x02 \x03(\v2\x1b.conclave.v1.Readers.ReaderR\areaders\x12\x1c\n" +
@@ -1600,24 +1610,25 @@ var file_conclave_v1_rotation_proto_depIdxs = []int32{
 	18, // 10: conclave.v1.RotationState.compromised:type_name -> conclave.v1.CompromiseMark
 	4,  // 11: conclave.v1.RotationState.pause:type_name -> conclave.v1.RotationPause
 	17, // 12: conclave.v1.RotationState.accepted_until:type_name -> google.protobuf.Timestamp
-	7,  // 13: conclave.v1.RotationImpact.state:type_name -> conclave.v1.RotationState
-	19, // 14: conclave.v1.RotationImpact.readers:type_name -> conclave.v1.Readers.Reader
-	17, // 15: conclave.v1.RotationReport.time:type_name -> google.protobuf.Timestamp
-	7,  // 16: conclave.v1.RotationReport.secrets:type_name -> conclave.v1.RotationState
-	7,  // 17: conclave.v1.RotationWhy.state:type_name -> conclave.v1.RotationState
-	14, // 18: conclave.v1.RotationWhy.policies:type_name -> conclave.v1.RotationWhy.Candidate
-	16, // 19: conclave.v1.RotationPreview.applies:type_name -> conclave.v1.RotationPreview.Group
-	16, // 20: conclave.v1.RotationPreview.rotates:type_name -> conclave.v1.RotationPreview.Group
-	16, // 21: conclave.v1.RotationPreview.takes:type_name -> conclave.v1.RotationPreview.Group
-	16, // 22: conclave.v1.RotationPreview.skips:type_name -> conclave.v1.RotationPreview.Group
-	16, // 23: conclave.v1.RotationPreview.weakens:type_name -> conclave.v1.RotationPreview.Group
-	0,  // 24: conclave.v1.RotationWhy.Candidate.policy:type_name -> conclave.v1.RotationPolicy
-	15, // 25: conclave.v1.RotationPreview.Group.secrets:type_name -> conclave.v1.RotationPreview.Secret
-	26, // [26:26] is the sub-list for method output_type
-	26, // [26:26] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	17, // 13: conclave.v1.RotationState.oldest:type_name -> google.protobuf.Timestamp
+	7,  // 14: conclave.v1.RotationImpact.state:type_name -> conclave.v1.RotationState
+	19, // 15: conclave.v1.RotationImpact.readers:type_name -> conclave.v1.Readers.Reader
+	17, // 16: conclave.v1.RotationReport.time:type_name -> google.protobuf.Timestamp
+	7,  // 17: conclave.v1.RotationReport.secrets:type_name -> conclave.v1.RotationState
+	7,  // 18: conclave.v1.RotationWhy.state:type_name -> conclave.v1.RotationState
+	14, // 19: conclave.v1.RotationWhy.policies:type_name -> conclave.v1.RotationWhy.Candidate
+	16, // 20: conclave.v1.RotationPreview.applies:type_name -> conclave.v1.RotationPreview.Group
+	16, // 21: conclave.v1.RotationPreview.rotates:type_name -> conclave.v1.RotationPreview.Group
+	16, // 22: conclave.v1.RotationPreview.takes:type_name -> conclave.v1.RotationPreview.Group
+	16, // 23: conclave.v1.RotationPreview.skips:type_name -> conclave.v1.RotationPreview.Group
+	16, // 24: conclave.v1.RotationPreview.weakens:type_name -> conclave.v1.RotationPreview.Group
+	0,  // 25: conclave.v1.RotationWhy.Candidate.policy:type_name -> conclave.v1.RotationPolicy
+	15, // 26: conclave.v1.RotationPreview.Group.secrets:type_name -> conclave.v1.RotationPreview.Secret
+	27, // [27:27] is the sub-list for method output_type
+	27, // [27:27] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_rotation_proto_init() }

@@ -288,10 +288,12 @@ type FindingRecord struct {
 	// The finding was live when the acceptance was approved.
 	AcceptedLive bool `protobuf:"varint,20,opt,name=accepted_live,json=acceptedLive,proto3" json:"accepted_live,omitempty"`
 	// Who first reported the finding, and who approved its acceptance, in the form of requester.
-	Reporter      string `protobuf:"bytes,21,opt,name=reporter,proto3" json:"reporter,omitempty"`
-	Approver      string `protobuf:"bytes,22,opt,name=approver,proto3" json:"approver,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Reporter string `protobuf:"bytes,21,opt,name=reporter,proto3" json:"reporter,omitempty"`
+	Approver string `protobuf:"bytes,22,opt,name=approver,proto3" json:"approver,omitempty"`
+	// The details of requester. Release 0.3.0 neither sets nor clears it.
+	RequesterActor *v1.Actor `protobuf:"bytes,23,opt,name=requester_actor,json=requesterActor,proto3" json:"requester_actor,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *FindingRecord) Reset() {
@@ -478,6 +480,13 @@ func (x *FindingRecord) GetApprover() string {
 	return ""
 }
 
+func (x *FindingRecord) GetRequesterActor() *v1.Actor {
+	if x != nil {
+		return x.RequesterActor
+	}
+	return nil
+}
+
 // FindingQuota counts the findings that an identity or a source reported. It expires after a day.
 type FindingQuota struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -614,7 +623,7 @@ var File_peer_v1_findings_proto protoreflect.FileDescriptor
 
 const file_peer_v1_findings_proto_rawDesc = "" +
 	"\n" +
-	"\x16peer/v1/findings.proto\x12\apeer.v1\x1a\x1aconclave/v1/findings.proto\"@\n" +
+	"\x16peer/v1/findings.proto\x12\apeer.v1\x1a\x1aconclave/v1/approval.proto\x1a\x1aconclave/v1/findings.proto\"@\n" +
 	"\vFindingKeys\x12\x12\n" +
 	"\x04keys\x18\x01 \x03(\fR\x04keys\x12\x1d\n" +
 	"\n" +
@@ -636,7 +645,7 @@ const file_peer_v1_findings_proto_rawDesc = "" +
 	"\x02by\x18\x06 \x01(\tR\x02by\x12\x1a\n" +
 	"\breporter\x18\a \x01(\tR\breporter\x12\x1d\n" +
 	"\n" +
-	"by_service\x18\b \x01(\bR\tbyService\"\xe4\x06\n" +
+	"by_service\x18\b \x01(\bR\tbyService\"\xa1\a\n" +
 	"\rFindingRecord\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x1b\n" +
 	"\tsource_id\x18\x02 \x01(\tR\bsourceId\x12\x12\n" +
@@ -663,7 +672,8 @@ const file_peer_v1_findings_proto_rawDesc = "" +
 	"\trequester\x18\x13 \x01(\tR\trequester\x12#\n" +
 	"\raccepted_live\x18\x14 \x01(\bR\facceptedLive\x12\x1a\n" +
 	"\breporter\x18\x15 \x01(\tR\breporter\x12\x1a\n" +
-	"\bapprover\x18\x16 \x01(\tR\bapprover\x1a\x97\x01\n" +
+	"\bapprover\x18\x16 \x01(\tR\bapprover\x12;\n" +
+	"\x0frequester_actor\x18\x17 \x01(\v2\x12.conclave.v1.ActorR\x0erequesterActor\x1a\x97\x01\n" +
 	"\x05Match\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05field\x18\x02 \x01(\tR\x05field\x12\x18\n" +
@@ -700,18 +710,20 @@ var file_peer_v1_findings_proto_goTypes = []any{
 	(*v1.FindingReport)(nil),     // 7: conclave.v1.FindingReport
 	(*v1.FindingPlace)(nil),      // 8: conclave.v1.FindingPlace
 	(*v1.FindingAcceptance)(nil), // 9: conclave.v1.FindingAcceptance
+	(*v1.Actor)(nil),             // 10: conclave.v1.Actor
 }
 var file_peer_v1_findings_proto_depIdxs = []int32{
-	6, // 0: peer.v1.FindingSourceRecord.source:type_name -> conclave.v1.FindingSource
-	7, // 1: peer.v1.FindingReportRecord.report:type_name -> conclave.v1.FindingReport
-	8, // 2: peer.v1.FindingRecord.place:type_name -> conclave.v1.FindingPlace
-	5, // 3: peer.v1.FindingRecord.matches:type_name -> peer.v1.FindingRecord.Match
-	9, // 4: peer.v1.FindingRecord.acceptance:type_name -> conclave.v1.FindingAcceptance
-	5, // [5:5] is the sub-list for method output_type
-	5, // [5:5] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	6,  // 0: peer.v1.FindingSourceRecord.source:type_name -> conclave.v1.FindingSource
+	7,  // 1: peer.v1.FindingReportRecord.report:type_name -> conclave.v1.FindingReport
+	8,  // 2: peer.v1.FindingRecord.place:type_name -> conclave.v1.FindingPlace
+	5,  // 3: peer.v1.FindingRecord.matches:type_name -> peer.v1.FindingRecord.Match
+	9,  // 4: peer.v1.FindingRecord.acceptance:type_name -> conclave.v1.FindingAcceptance
+	10, // 5: peer.v1.FindingRecord.requester_actor:type_name -> conclave.v1.Actor
+	6,  // [6:6] is the sub-list for method output_type
+	6,  // [6:6] is the sub-list for method input_type
+	6,  // [6:6] is the sub-list for extension type_name
+	6,  // [6:6] is the sub-list for extension extendee
+	0,  // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_peer_v1_findings_proto_init() }

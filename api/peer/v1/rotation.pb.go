@@ -376,7 +376,12 @@ type CompromiseRecord struct {
 	// See engine.Entry.Identity.
 	Identity []byte `protobuf:"bytes,3,opt,name=identity,proto3" json:"identity,omitempty"`
 	// The type of the mount when the mark was set.
-	Engine        string `protobuf:"bytes,4,opt,name=engine,proto3" json:"engine,omitempty"`
+	Engine string `protobuf:"bytes,4,opt,name=engine,proto3" json:"engine,omitempty"`
+	// Since format 4, for KV secrets: a random key, and the truncated HMAC-SHA-256 of each leaked value.
+	Key     []byte   `protobuf:"bytes,5,opt,name=key,proto3" json:"key,omitempty"`
+	Digests [][]byte `protobuf:"bytes,6,rep,name=digests,proto3" json:"digests,omitempty"`
+	// The secret had more values than a mark can store, so the mark lasts until it is dismissed.
+	Overflow      bool `protobuf:"varint,7,opt,name=overflow,proto3" json:"overflow,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -439,6 +444,27 @@ func (x *CompromiseRecord) GetEngine() string {
 	return ""
 }
 
+func (x *CompromiseRecord) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *CompromiseRecord) GetDigests() [][]byte {
+	if x != nil {
+		return x.Digests
+	}
+	return nil
+}
+
+func (x *CompromiseRecord) GetOverflow() bool {
+	if x != nil {
+		return x.Overflow
+	}
+	return false
+}
+
 var File_peer_v1_rotation_proto protoreflect.FileDescriptor
 
 const file_peer_v1_rotation_proto_rawDesc = "" +
@@ -477,14 +503,17 @@ const file_peer_v1_rotation_proto_rawDesc = "" +
 	"\rRotationTerms\x12'\n" +
 	"\x06author\x18\x01 \x01(\v2\x0f.peer.v1.AuthorR\x06author\x12\x18\n" +
 	"\abinding\x18\x02 \x01(\tR\abinding\x12!\n" +
-	"\fsuspended_by\x18\x03 \x03(\tR\vsuspendedBy\"\x97\x01\n" +
+	"\fsuspended_by\x18\x03 \x03(\tR\vsuspendedBy\"\xdf\x01\n" +
 	"\x10CompromiseRecord\x12/\n" +
 	"\x04mark\x18\x01 \x01(\v2\x1b.conclave.v1.CompromiseMarkR\x04mark\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x02 \x01(\x04R\n" +
 	"generation\x12\x1a\n" +
 	"\bidentity\x18\x03 \x01(\fR\bidentity\x12\x16\n" +
-	"\x06engine\x18\x04 \x01(\tR\x06engineB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
+	"\x06engine\x18\x04 \x01(\tR\x06engine\x12\x10\n" +
+	"\x03key\x18\x05 \x01(\fR\x03key\x12\x18\n" +
+	"\adigests\x18\x06 \x03(\fR\adigests\x12\x1a\n" +
+	"\boverflow\x18\a \x01(\bR\boverflowB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
 
 var (
 	file_peer_v1_rotation_proto_rawDescOnce sync.Once

@@ -28,6 +28,7 @@ import (
 //	   enrolled certificates and their renewals; answers of forwarded writes in reusable slots
 //	   the origins of KV versions; label settings of mounts; strict rotation policies
 //	4  the class variables, in KV secrets, rotation policies and break-glass orders
+//	   the ages of KV fields, and their digests in compromised marks
 const NewestFormat = 4
 
 // CheckFormat refuses a node that would misread what is stored here. Versions of format 1 do not

@@ -25,11 +25,11 @@ func Generate(c conclavev1.Class, present Value, password func() (string, error)
 	return present.rewrite(func(v Value) (Value, error) {
 		switch c {
 		case conclavev1.Class_CLASS_ENCRYPTION_KEY:
-			return v.replace(func() (string, error) { return newKey(present) }, secretFields[c]...)
+			return v.replace(func() (string, error) { return newKey(present) }, partFields[c]...)
 		case conclavev1.Class_CLASS_SSH_KEY:
 			return newSSH(v)
 		}
-		return v.replace(password, secretFields[c]...)
+		return v.replace(password, partFields[c]...)
 	})
 }
 

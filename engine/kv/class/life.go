@@ -16,7 +16,7 @@ func Starts(c conclavev1.Class, v Value, expires int64) int64 {
 			}
 		}
 	case conclavev1.Class_CLASS_TOKEN:
-		word, _ := v.word(secretFields[c]...)
+		word, _ := v.word(partFields[c]...)
 		return max(jwtTime(word, "iat"), jwtTime(word, "nbf"))
 	case conclavev1.Class_CLASS_SSH_KEY:
 		line, _ := v.word("public_key")

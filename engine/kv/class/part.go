@@ -12,7 +12,7 @@ import (
 // The secret part of a value is what grants access: the field of its class, the credentials among
 // a set of variables, or else all fields but the remarks. A secret is as old as its secret part.
 
-var secretFields = map[conclavev1.Class][]string{
+var partFields = map[conclavev1.Class][]string{
 	conclavev1.Class_CLASS_PASSWORD:       {"password"},
 	conclavev1.Class_CLASS_API_KEY:        {"api_key", "key"},
 	conclavev1.Class_CLASS_TOKEN:          {"token", "access_token"},
@@ -33,7 +33,7 @@ func part(c conclavev1.Class, v Value) []byte {
 			return found[i].Bytes
 		}
 	}
-	word, ok := v.word(secretFields[c]...)
+	word, ok := v.word(partFields[c]...)
 	if !ok {
 		return nil
 	}

@@ -41,12 +41,14 @@ func Warning(c conclavev1.Class, v Value) string {
 	return "A certificate has an unusual key or encoding and was parsed as plain ASN.1. Its expiry is known, but some programs will reject it"
 }
 
+var pemFields = []string{"certificate", "chain", "private_key"}
+
 func pemOf(v Value) ([]*pem.Block, error) {
 	v = v.plain()
 	data := v.Data
 	if v.Object {
 		data = nil
-		for _, name := range []string{"certificate", "chain", "private_key"} {
+		for _, name := range pemFields {
 			text, ok := v.text(name)
 			if !ok && (name == "certificate" || v.has(name)) {
 				return nil, errCert

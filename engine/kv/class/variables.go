@@ -40,7 +40,7 @@ var (
 	// A setting is empty, a boolean, a short number, a duration, or a URL without a user or query.
 	settingValue = regexp.MustCompile(`(?i)^(|null|true|false|[0-9]{1,5}|([0-9]{1,5}(ms|[smhdwy])){1,3}|[a-z][a-z0-9+.:-]*://[^@?;\s]*)$`)
 	// Exactly one group matches, and it is the password.
-	passwordInValue = regexp.MustCompile(`(?i)://[^/@:\s]*:([^\s/?]+|[^@\s]+)@|(?:password|pwd)=(?:'([^']+)'|"([^"]+)"|([^;&\s]+))`)
+	passwordInValue = regexp.MustCompile(`(?i)://[^/@:\s]*:([^\s/?]+|[^@\s]+)@|(?:password|pwd)=(?:'([^']+)'|"([^"]+)"|([^;&\s]+))|^[^\s:@/]+:(.+)@(?:tcp|unix)\(`)
 )
 
 // Digest identifies the value of a variable. Store it only in encrypted records.
@@ -53,22 +53,54 @@ func digestOf(text []byte) Digest {
 
 // passwordsIn returns the passwords of a connection string, so that a new host does not pass for a
 // new password.
-func passwordsIn(text []byte) (found []Digest) {
+func passwordsIn(text []byte) (found [][]byte) {
+	if !mayHavePassword(text) {
+		return nil
+	}
 	for _, groups := range passwordInValue.FindAllSubmatch(text, 4) {
 		password := bytes.Join(groups[1:], nil)
 		if decoded, err := url.PathUnescape(string(password)); err == nil && bytes.Contains(text, []byte("://")) {
 			password = []byte(decoded)
 		}
+		found = append(found, password)
+	}
+	return found
+}
+
+// mayHavePassword keeps most writes from running passwordInValue, which is slow.
+func mayHavePassword(text []byte) bool {
+	if bytes.IndexByte(text, '@') >= 0 && bytes.IndexByte(text, ':') >= 0 {
+		return true
+	}
+	for {
+		i := bytes.IndexByte(text, '=')
+		if i < 0 {
+			return false
+		}
+		if end := text[max(i-3, 0):i]; bytes.EqualFold(end, []byte("pwd")) || bytes.EqualFold(end, []byte("ord")) {
+			return true
+		}
+		text = text[i+1:]
+	}
+}
+
+func passwordDigests(text []byte) (found []Digest) {
+	for _, password := range passwordsIn(text) {
 		found = append(found, digestOf(password))
 	}
 	return found
+}
+
+func (m Member) isSetting() bool {
+	text := m.Text()
+	return (settingValue.Match(text) || settingName.Match(m.name)) && embeddedIn(text) == nil
 }
 
 // Credentials returns the values of a set that look like credentials, and all of its values. If no
 // value looks like a credential, every value that is not an obvious setting is treated as one.
 func Credentials(v Value) (credentials, all []Digest) {
 	if !v.Object { // a version from before the secret had this class
-		all = append(passwordsIn(v.Data), digestOf(bytes.TrimSpace(v.Data)))
+		all = append(passwordDigests(v.Data), digestOf(bytes.TrimSpace(v.Data)))
 		return all, all
 	}
 	var unknown []Digest
@@ -78,7 +110,7 @@ func Credentials(v Value) (credentials, all []Digest) {
 			text = f.Value
 		}
 		text = bytes.TrimSpace(text)
-		whole, passwords := digestOf(text), passwordsIn(text)
+		whole, passwords := digestOf(text), passwordDigests(text)
 		all = append(append(all, whole), passwords...)
 		switch {
 		case len(passwords) > 0:

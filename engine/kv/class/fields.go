@@ -1,0 +1,154 @@
+package class
+
+import (
+	"bytes"
+	"slices"
+	"strings"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/cloud/content"
+	"github.com/conclave-secrets/conclave/internal/object"
+)
+
+// PublicKey is the custom metadata key whose value is a secret's Public.
+const PublicKey = "public_fields"
+
+// Public declares the fields of a secret that grant no access: names or globs, separated by commas.
+type Public string
+
+func (p Public) has(name []byte) bool {
+	if p == "" || len(name) == 0 {
+		return false
+	}
+	for pattern := range strings.SplitSeq(string(p), ",") {
+		if engine.Glob(strings.TrimSpace(pattern), string(name)) {
+			return true
+		}
+	}
+	return false
+}
+
+// publicFields accompany a credential, and grant no access.
+var publicFields = []string{"user", "username", "host", "port", "database", "dbname", "client_id", "public_key", "certificate", "chain"}
+
+func isPublic(name []byte) bool {
+	return slices.ContainsFunc(publicFields, func(p string) bool { return len(p) == len(name) && bytes.EqualFold([]byte(p), name) })
+}
+
+// SecretFields returns the fields of a value in order, and says which of their values could grant
+// access. Ages, compromised marks and break-glass orders all use this definition. See ADR 120.
+func SecretFields(c conclavev1.Class, v Value, public Public) []engine.Field {
+	members := v.AppendMembers(nil)
+	fields := make([]engine.Field, len(members))
+	for i, m := range members {
+		f := &fields[i]
+		f.Name = string(m.name)
+		declared := public.has(m.name) && !m.IsPart(c) || c == conclavev1.Class_CLASS_VARIABLES && m.isSetting()
+		m.Walk(public, func(value []byte, secret bool) {
+			if secret && !declared {
+				f.Secret = append(f.Secret, value)
+			} else {
+				f.Public = append(f.Public, value)
+			}
+		})
+	}
+	return fields
+}
+
+// Member is a field that has not been examined yet, so that a write can skip unchanged fields.
+type Member struct {
+	name []byte
+	// data is JSON, unless it is the whole of a value that is not an object.
+	data []byte
+	raw  bool
+}
+
+// AppendMembers appends the top-level fields of a value, in the order of SecretFields.
+func (v Value) AppendMembers(list []Member) []Member {
+	if !v.Object {
+		return append(list, Member{data: v.Data, raw: true})
+	}
+	for f := range object.Fields(v.Data) {
+		list = append(list, Member{name: f.NameBytes(), data: f.Value})
+	}
+	return list
+}
+
+// Equal reports whether two fields have the same name and the same bytes.
+func (m Member) Equal(other Member) bool {
+	return m.raw == other.raw && bytes.Equal(m.name, other.name) && bytes.Equal(m.data, other.data)
+}
+
+// IsPart reports whether a class looks for its secret part in the field.
+func (m Member) IsPart(c conclavev1.Class) bool {
+	names := partFields[c]
+	if c == conclavev1.Class_CLASS_TLS_CERT {
+		names = pemFields
+	}
+	return IsSingle(c) && (m.raw || string(m.name) == content.Field || slices.Contains(names, string(m.name)))
+}
+
+// IsNeverSecret reports whether the field is public under any class and declaration.
+func (m Member) IsNeverSecret() bool {
+	if !isPublic(m.name) && !object.IsRemark(m.name) {
+		return false
+	}
+	found := false
+	m.Walk("", func(_ []byte, secret bool) { found = found || secret })
+	return !found
+}
+
+// Text returns the value without quotes, escapes and surrounding whitespace.
+func (m Member) Text() []byte {
+	if !m.raw {
+		if text, ok := object.Text(m.data); ok {
+			return bytes.TrimSpace(text)
+		}
+	}
+	return bytes.TrimSpace(m.data)
+}
+
+// Walk visits the strings and numbers in a field, at any depth. It applies the declaration only to
+// nested fields.
+func (m Member) Walk(public Public, visit func(value []byte, secret bool)) {
+	m.walk(public, object.IsRemark(m.name), visit)
+}
+
+func (m Member) walk(public Public, declared bool, visit func(value []byte, secret bool)) {
+	switch {
+	case !m.raw && m.data[0] == '{':
+		for f := range object.Fields(m.data) {
+			name := f.NameBytes()
+			Member{name: name, data: f.Value}.walk(public, declared || public.has(name) || object.IsRemark(name), visit)
+		}
+	case !m.raw && m.data[0] == '[':
+		for item := range object.Items(m.data) {
+			Member{name: m.name, data: item}.walk(public, declared, visit)
+		}
+	default:
+		text := m.Text()
+		embedded := embeddedIn(text)
+		for _, value := range embedded {
+			visit(value, !declared)
+		}
+		switch string(text) {
+		case "", "null", "true", "false":
+		default:
+			visit(text, !declared && embedded == nil && !isPublic(m.name))
+		}
+	}
+}
+
+// embeddedIn returns the private key in PEM text, or the passwords of a connection string, so that
+// a new certificate or host does not pass for a new credential.
+func embeddedIn(text []byte) [][]byte {
+	if _, rest, ok := bytes.Cut(text, []byte("PRIVATE KEY-----")); ok {
+		key, _, _ := bytes.Cut(rest, []byte("-----END"))
+		return [][]byte{bytes.TrimSpace(key)}
+	}
+	if len(text) > maxConnectionString {
+		return nil
+	}
+	return passwordsIn(text)
+}
