@@ -97,3 +97,13 @@ func (k *KV) SetGenerated(ctx context.Context, path string, fields any, metadata
 type generated struct{}
 
 func (generated) put(r *conclavev1.PutRequest) { r.Generated = true }
+
+// DismissField removes the value of one field from the compromised mark of a KV secret. The mark
+// stays until the secret has changed and no other leaked value remains.
+func (c *Client) DismissField(ctx context.Context, path, field, reason string) error {
+	if field == "" { // the server would dismiss the whole mark
+		return fmt.Errorf("%w: specify the name of the field", ErrInvalid)
+	}
+	_, err := exchange(ctx, c, "write", "sys/inventory/dismiss/"+path, &conclavev1.DismissRequest{Reason: reason, Field: field}, new(conclavev1.RotationEmpty))
+	return err
+}

@@ -1,6 +1,7 @@
 package govern_test
 
 import (
+	"encoding/binary"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/coretest"
 	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/order"
 )
@@ -76,11 +78,16 @@ func TestCopyOfAnUnchangedFieldIsNotDone(t *testing.T) {
 }
 
 // An order reported a plain "done" while a second credential in the secret kept its leaked value.
+// Marks have no digests before format 4.
 func TestOrderNamesSecretsWithOtherFields(t *testing.T) {
 	t.Parallel()
 	store := scenario.StartSyncStore(t)
 	coretest.InVirtualTime(t, func(t *testing.T) {
 		r := scenario.NewIncident(t)
+		format := fsm.Change{Name: fsm.Open("format"), Value: binary.BigEndian.AppendUint64(nil, 3)}
+		if _, err := r.Node.Propose(t.Context(), fsm.Txn{Changes: []fsm.Change{format}}); err != nil {
+			t.Fatal(err)
+		}
 		in := scenario.Classed("", conclavev1.Class_CLASS_PASSWORD)
 		in.Value.Kind = &conclavev1.Value_Object{Object: []byte(`{"password":"first","pin":"leaked"}`)}
 		r.Must(engine.Write, "secret/data/ci/prod", in)

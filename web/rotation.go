@@ -91,7 +91,7 @@ func (r *request) rotationPoliciesCard() view.Block {
 }
 
 func rotationFacts(s *conclavev1.RotationState) view.Facts {
-	return view.Facts{}.With("Status", each(s.Notes, badge)).With("Policy", s.Policy).With("Last changed", view.Time(s.Rotated)).
+	return view.Facts{}.With("Status", each(s.Notes, badge)).With("Policy", s.Policy).With("Last changed", view.Time(cmp.Or(s.Oldest, s.Rotated))).
 		With("Due", view.Time(s.Due)).With("Next automatic rotation", view.Time(s.Planned)).With("Expires", view.Time(s.Expires)).
 		With("Step", s.Step).With("Old value valid until", view.Date(s.FormerUntil)).With("Failure", s.Failure).
 		With("Obstacle", s.Obstacle).With("Warning", s.Warning).With("Paused because", s.Pause.GetReason()).With("Exception", s.Exception.GetReason())

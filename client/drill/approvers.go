@@ -28,6 +28,9 @@ func (d *drill) checkApprovers(ctx context.Context) error {
 		return nil
 	}
 	able := len(r.Settings.Approvers) - len(r.Unable)
+	if r.People != nil { // servers up to 0.3.0 count certificates
+		able = int(*r.People)
+	}
 	needed := r.Settings.Threshold
 	for _, rule := range r.Settings.Rules {
 		needed = max(needed, rule.Threshold)

@@ -41,7 +41,7 @@ func (s *Store) watch(ctx context.Context, _ uint64) error {
 	for pause := time.Duration(0); sleep.About(ctx, pause); {
 		began := time.Now()
 		err := domain.Read(s.Host, func(root *state.View) error {
-			all, err := alarms(root.Begin(false), s.Host.Node().Now())
+			all, err := s.alarms(root.Begin(false), s.Host.Node().Now())
 			raise(all)
 			return err
 		})
@@ -71,7 +71,7 @@ func (s *Store) prune(tx *state.Tx) error {
 }
 
 // alarms returns their texts by a key of each.
-func alarms(tx *state.Tx, now time.Time) (map[string]string, error) {
+func (s *Store) alarms(tx *state.Tx, now time.Time) (map[string]string, error) {
 	all := map[string]string{}
 	table, err := cutoff.Load(tx)
 	if err != nil || table.Settings == nil {
@@ -91,8 +91,12 @@ func alarms(tx *state.Tx, now time.Time) (map[string]string, error) {
 			all[id] = fmt.Sprintf("incident %s: %s; see 'conclave breakglass status %s'", e.said.Incident, why, id)
 		}
 	}
-	if table.Able(tx.View, now) < table.Highest() {
-		all["approvers"] = "too few break-glass approvers are available (unavailable: " + strings.Join(table.Unable(tx.View, now), ", ") + "): replace them with 'conclave breakglass setup'"
+	approvers, err := table.Approvers(s.Tokens, tx.View, now)
+	if err != nil {
+		return all, err
+	}
+	if approvers.People < table.Highest() {
+		all["approvers"] = "too few break-glass approvers are available (" + approvers.Missing() + "): replace them with 'conclave breakglass setup'"
 	}
 	if now.Sub(time.Unix(table.Forced, 0)) < day {
 		all["forced"] = "the approvers of break-glass orders were replaced without approval in the last 24 hours: check them with 'conclave breakglass setup'"

@@ -15,6 +15,7 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/iam/cutoff"
+	"github.com/conclave-secrets/conclave/core/iam/twoperson"
 	"github.com/conclave-secrets/conclave/core/operate/authority"
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/engine"
@@ -39,7 +40,7 @@ func (s *Store) approve(ctx context.Context, call *engine.Call, in *conclavev1.O
 	if err != nil {
 		return nil, err
 	}
-	if err := e.addApproval(table, access.CallerOf(ctx), call, in.Signature); err != nil {
+	if err := s.addApproval(e, table, access.CallerOf(ctx), call, in.Signature); err != nil {
 		return nil, err
 	}
 	if e.Activated != 0 || !e.said.Emergency && needsApprovers(e.said) && len(e.Order.Approvals) < int(table.Settings.Threshold) {
@@ -85,14 +86,17 @@ func (s *Store) awaitStaged(ctx context.Context, id string) bool {
 	return false
 }
 
-func (e *entry) addApproval(table *cutoff.Table, by *access.Caller, call *engine.Call, signature []byte) error {
+func (s *Store) addApproval(e *entry, table *cutoff.Table, by *access.Caller, call *engine.Call, signature []byte) error {
 	if !access.IsCertificate(by.Record) || len(call.Certificates) == 0 {
 		return e.refuse("approving an order requires an operator certificate, not a token")
 	}
 	certificate, pending := call.Certificates[0], e.Order.State == order.Pending
 	if pending {
-		e.dropVoid(table)
+		if err := s.dropVoid(e, table); err != nil {
+			return err
+		}
 	}
+	earlier := s.approvalBy(e, e.Order.Approvals, by)
 	switch {
 	case needsApprovers(e.said) && !table.IsApprover(access.FirstSerial(by.Record, e.tx.View.Index(by.Record))):
 		return e.refuse("this certificate does not belong to an approver; see 'conclave breakglass setup'")
@@ -100,12 +104,17 @@ func (e *entry) addApproval(table *cutoff.Table, by *access.Caller, call *engine
 		return e.refuse("the order has expired; propose it again")
 	case !pending && !e.unreviewed(table):
 		return e.refuse("the order is %s and accepts no more approvals", e.Order.State)
-	case slices.ContainsFunc(e.Order.Approvals, func(a *conclavev1.OrderApproval) bool { return a.Name == by.Name }):
+	case earlier != nil && earlier.Name != by.Name:
+		return e.refuse("%s has already approved the order, and has your entity or one of your names; another person is required", earlier.Name)
+	case earlier != nil:
 		return e.refuse("%s has already approved the order; another approver is required", by.Name)
 	case !order.Signed(e.said, certificate, signature):
 		return e.refuse("the signature does not match this order's selector, actions and bound")
 	}
 	a := &conclavev1.OrderApproval{Name: by.Name, Signature: signature, Certificate: certificate.Raw, Time: timestamppb.New(e.now)}
+	if by.Entity != nil {
+		a.EntityId = by.Entity.ID
+	}
 	if call.Remote.IsValid() {
 		a.Address = call.Remote.String()
 	}
@@ -119,21 +128,52 @@ func (e *entry) unreviewed(table *cutoff.Table) bool {
 	return e.said.Emergency && e.Activated != 0 && len(e.Order.Approvals) < int(min(e.Order.Required, table.Highest()))
 }
 
-// dropVoid takes back the approvals of those who could not give them any more.
-func (e *entry) dropVoid(table *cutoff.Table) {
-	unable := table.Unable(e.tx.View, e.now)
-	e.Order.Approvals = slices.DeleteFunc(e.Order.Approvals, func(a *conclavev1.OrderApproval) bool {
-		if c, err := x509.ParseCertificate(a.Certificate); err == nil {
-			sum := sha256.Sum256(c.Raw)
-			record := authority.CertificatePath(ca.Serial(c), sum[:])
-			e.tx.Guard(record)
-			if x := e.tx.View.Index(record); access.Lives(x, e.now) && table.IsApprover(access.FirstSerial(record, x)) && !slices.Contains(unable, a.Name) {
-				return false
-			}
+// signerOf returns the holder of an approval's certificate, or nil if that is no longer usable.
+func (s *Store) signerOf(e *entry, a *conclavev1.OrderApproval) *access.Caller {
+	c, err := x509.ParseCertificate(a.Certificate)
+	if err != nil {
+		return nil
+	}
+	sum := sha256.Sum256(c.Raw)
+	record := authority.CertificatePath(ca.Serial(c), sum[:])
+	e.tx.Guard(record)
+	signer, err := s.Tokens.Caller(e.tx.View, record)
+	if err != nil || signer == nil || !signer.Stands(e.tx.View, e.now) {
+		return nil
+	}
+	return signer
+}
+
+// approvalBy returns the approval that a person gave with any certificate, or nil.
+func (s *Store) approvalBy(e *entry, approvals []*conclavev1.OrderApproval, person *access.Caller) *conclavev1.OrderApproval {
+	for _, a := range approvals {
+		signer := s.signerOf(e, a)
+		if a.Name == person.Name || twoperson.CheckDistinct(twoperson.Named(a.Name, a.EntityId), person) != nil || signer != nil && twoperson.Same(signer, person) {
+			return a
 		}
-		e.event("approval-void", "%s is revoked, disabled or no longer an approver", a.Name)
-		return true
-	})
+	}
+	return nil
+}
+
+// dropVoid removes the approvals that would be rejected now.
+func (s *Store) dropVoid(e *entry, table *cutoff.Table) error {
+	approvers, err := table.Approvers(s.Tokens, e.tx.View, e.now)
+	if err != nil {
+		return err
+	}
+	var valid []*conclavev1.OrderApproval
+	for _, a := range e.Order.Approvals {
+		switch signer := s.signerOf(e, a); {
+		case signer == nil || !table.IsApprover(cutoff.WhoIs(e.tx.View, signer).Serial) || slices.Contains(approvers.Unable, a.Name):
+			e.event("approval-void", "%s is revoked, disabled or no longer an approver", a.Name)
+		case s.approvalBy(e, valid, signer) != nil:
+			e.event("approval-void", "%s is the same person as an earlier approver", a.Name)
+		default:
+			valid = append(valid, a)
+		}
+	}
+	e.Order.Approvals = valid
+	return nil
 }
 
 // activate buffers the one entry by which an order takes effect.

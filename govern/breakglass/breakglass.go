@@ -77,7 +77,7 @@ var recordKinds = engine.Declare(engine.RestoreNever, cutoff.TablePath, cutoff.M
 // Domain has the routes and the leader's jobs.
 func (s *Store) Domain() domain.Domain {
 	routes := domain.ForOperators(
-		engine.Handle(engine.Read, "breakglass/settings", "read the break-glass approvers", readiness),
+		engine.Handle(engine.Read, "breakglass/settings", "read the break-glass approvers", s.readiness),
 		engine.Handle(engine.Write, "breakglass/settings", "set the approvers when too few are available to approve the change", s.writeSettings).Accepts(schema.Requiring("approvers", "threshold")),
 		engine.Handle(engine.Read, "breakglass/plan", "preview the targets of an order", s.plan),
 		engine.Handle(engine.Write, "breakglass/orders", "propose an order", s.propose).Accepts(schema.Requiring("incident", "reason", "actions")),

@@ -89,7 +89,7 @@ func (s *Store) followCopy(e *entry, tx *state.Tx, t *target) (status, detail st
 		return order.Manual, "no sync updates it: delete it in its store, and run 'conclave sync forget " + r.ID + "'", nil
 	case status == copies.Pending:
 		return order.Waiting, detail, nil
-	case item != nil && item.Compromised != nil:
+	case item != nil && item.Compromised != nil && !isFieldReplaced(item, r.Field):
 		return awaitSecret(e, tx.View, r.Key)
 	case status == copies.Current && !inventory.IsMarked(tx.View, r.Key):
 		return order.Skipped, "its secret is no longer marked as compromised", nil

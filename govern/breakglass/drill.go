@@ -85,7 +85,11 @@ func (s *Store) reportOn(tx *state.Tx, now time.Time, r *conclavev1.DrillReport)
 	if err != nil {
 		return err
 	}
-	r.Passed = r.Passed && e.Order.State == order.Done && !table.Stranded(tx.View, now) // or no real order could be given
+	approvers, err := table.Approvers(s.Tokens, tx.View, now)
+	if err != nil {
+		return err
+	}
+	r.Passed = r.Passed && e.Order.State == order.Done && !approvers.Stranded() // or no real order could be given
 	r.Selector, r.Counts, r.Timeline = e.said.Selector, e.Order.Counts, slices.Clone(e.Order.Timeline)
 	if e.event(reported, "passed: %t", r.Passed); r.Passed {
 		err = state.Write(tx, drillPath, r, 0)

@@ -3,51 +3,45 @@ package breakglass
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/credential/inventory"
 	"github.com/conclave-secrets/conclave/core/state"
-	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/object"
 )
 
-// A KV secret is replaced as soon as one field changes, so reports name the secrets that have more.
-// They do not name the fields, because reading field names requires a permission on the secret.
+// An order rotates a KV secret once, which may leave other leaked fields. Reports do not name the
+// fields, because reading field names requires a permission on the secret.
 
 const otherFields = "; not covered: other fields of the secret may have kept their values"
 
-// publicFields accompany a credential, and grant no access.
-var publicFields = []string{"user", "username", "host", "port", "database", "dbname", "client_id", "public_key", "certificate", "chain"}
-
-// hasOtherFields reports whether more than one field of a KV secret could be a credential.
+// hasOtherFields reports whether a KV secret could have more than one credential.
 func hasOtherFields(v *state.View, now time.Time, item *inventory.Item) bool {
-	if item == nil || item.Kind != engine.KindSecret || item.Deleted {
-		return false
-	}
-	m := item.Mount
-	value, err := inventory.ValueOf(m, &engine.Call{Path: item.Name, Now: now, Options: m.Options, Tx: v.Begin(false).Below(m.Prefix)})
-	if err != nil || object.Check(value.GetObject()) != nil {
-		return false
-	}
-	count := 0
-	for name := range object.Contents(value.GetObject()) {
-		if !slices.Contains(publicFields, strings.ToLower(string(name))) {
-			count++
-		}
-	}
-	return count > 1
+	n, err := item.CountSecrets(v.Begin(false), now)
+	return !item.Deleted && (n > 1 || err != nil)
 }
 
-// fieldsCaveat ends the detail of a replaced secret or copy. It is empty if nothing is left out.
+// fieldsCaveat ends the detail of a replaced secret or copy whose mark has no digests.
 func fieldsCaveat(v *state.View, now time.Time, item *inventory.Item) string {
-	if !hasOtherFields(v, now, item) {
+	if item == nil || item.MarksFields || !hasOtherFields(v, now, item) {
 		return ""
 	}
 	return otherFields
 }
 
+// remainingFields is the detail of a secret that is partly replaced.
+func remainingFields(item *inventory.Item) string {
+	if len(item.Leaked) == 0 {
+		return "it has too many values to track: replace all credentials, and run 'conclave inventory dismiss'"
+	}
+	return fmt.Sprintf("fields that still have a leaked value: %d; replace them, or run 'conclave inventory dismiss --field' for those that are not credentials", len(item.Leaked))
+}
+
 func fieldsWarning(paths []string) string {
-	return fmt.Sprintf("Secrets with other fields that the order does not cover: %d (%s). Each is done when one field is replaced. "+
-		"Replace any other credentials in them manually, or they stay exposed, also in copies.", len(paths), shortList(paths))
+	return fmt.Sprintf("Secrets with other fields that a rotation does not cover: %d (%s). "+
+		"Replace every credential in them, or it stays exposed, also in copies.", len(paths), shortList(paths))
+}
+
+// isFieldReplaced reports whether only other fields keep the mark of a secret.
+func isFieldReplaced(item *inventory.Item, field string) bool {
+	return field != "" && item.PartlyReplaced && len(item.Leaked) > 0 && !slices.Contains(item.Leaked, field)
 }

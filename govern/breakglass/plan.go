@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
-	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/iam/cutoff"
 	"github.com/conclave-secrets/conclave/core/policy"
@@ -85,7 +84,7 @@ func (s *Store) plan(ctx context.Context, call *engine.Call, in *conclavev1.Plan
 	if out.Required, err = f.required(ctx); err != nil {
 		return nil, err
 	}
-	if err := checkApprovers(f.table, root, call.Now, &peerv1.Cutoff{Scope: f.scope.Scope, Actions: actions}, out.Required); err != nil {
+	if err := f.checkApprovers(f.table, root, call.Now, actions, out.Required); err != nil {
 		out.Obstacle = fault.From(err).Msg
 	}
 	return out, nil

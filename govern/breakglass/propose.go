@@ -158,7 +158,11 @@ func (s *Store) assess(ctx context.Context, call *engine.Call, e *entry, table *
 	}
 	if e.Scope == nil {
 		if e.Order.Required = table.Highest(); e.has(order.Configure) { // or a lost key could not be replaced
-			e.Order.Required = table.Attainable(e.tx.View, e.now)
+			approvers, err := table.Approvers(s.Tokens, e.tx.View, e.now)
+			if err != nil {
+				return nil, err
+			}
+			e.Order.Required = approvers.Attainable()
 		}
 		return nil, nil
 	}
@@ -205,9 +209,13 @@ func (e *entry) checkScope(table *cutoff.Table, found *search) error {
 	}
 	required := e.Order.Required
 	if e.said.Emergency { // it is for the day when too few can act, and must only leave no fewer
-		required = min(required, table.Able(e.tx.View, e.now))
+		approvers, err := table.Approvers(found.Tokens, e.tx.View, e.now)
+		if err != nil {
+			return err
+		}
+		required = min(required, approvers.People)
 	}
-	return checkApprovers(table, e.tx.View, e.now, &peerv1.Cutoff{Scope: e.Scope, Actions: e.said.Actions}, required)
+	return found.checkApprovers(table, e.tx.View, e.now, e.said.Actions, required)
 }
 
 func (s *Store) withdraw(ctx context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.Order, error) {

@@ -21,7 +21,7 @@ const (
 )
 
 // rotate is hit for a secret. The compromised mark decides whether its value was replaced: the mark
-// ends only when the secret part changes.
+// ends only when the secret part has changed, and no field has a leaked value.
 func (s *Store) rotate(e *entry, tx *state.Tx, t *target) (status, detail string, err error) {
 	rotates := e.has(order.Rotate) || e.has(order.Access)
 	switch {
@@ -65,7 +65,15 @@ func (s *Store) rotate(e *entry, tx *state.Tx, t *target) (status, detail string
 	case item.Deleted:
 		return order.Manual, deletedSecret, nil
 	}
-	return s.beginRotation(e, tx, t, item)
+	if item.PartlyReplaced && t.Begun { // only an unsuccessful rotation is repeated
+		if r, err := rotation.StatusOf(tx.View, item.Key); err != nil || r.Failure+r.Canceled == "" {
+			return order.Manual, "rotated; " + remainingFields(item), err
+		}
+	}
+	if status, detail, err = s.beginRotation(e, tx, t, item); status == order.Manual && item.PartlyReplaced {
+		detail = remainingFields(item)
+	}
+	return status, detail, err
 }
 
 func (s *Store) beginRotation(e *entry, tx *state.Tx, t *target, item *inventory.Item) (status, detail string, err error) {
@@ -126,12 +134,16 @@ func (s *Store) follow(e *entry, tx *state.Tx, t *target, item *inventory.Item, 
 		return s.finishManual(e, tx, t, item)
 	case r.Step != "" && (r.Failure == "" || e.age() < day): // the rotation itself never gives up
 		return order.Waiting, r.Failure, nil
+	case r.Canceled != "" && r.Step == "" && r.Revoking && item.PartlyReplaced: // accepting a residual target would hide the fields
+		return order.Manual, "the rotation was canceled before it revoked the previous value; " + remainingFields(item), nil
 	case r.Canceled != "" && r.Step == "" && r.Revoking:
 		return order.Residual, "the previous value or its sessions may still work, because the rotation was canceled: " + r.Canceled, nil
 	case r.Canceled != "" && r.Step == "":
 		return order.Failed, "the rotation was canceled: " + r.Canceled, nil
 	case r.Failure != "":
 		return order.Failed, r.Failure, nil
+	case item.PartlyReplaced:
+		return order.Manual, "rotated; " + remainingFields(item), nil
 	case item.Compromised != nil:
 		return order.Failed, "the rotation ended, but the value is still the compromised one", nil
 	case r.AcceptedUntil.After(e.now):

@@ -25,14 +25,18 @@ const (
 
 var errNoApprovers = fault.New(fault.Precondition, "no break-glass approvers are configured; set them with 'conclave breakglass setup'")
 
-func readiness(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.BreakGlassReadiness, error) {
+func (s *Store) readiness(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.BreakGlassReadiness, error) {
 	tx := state.Whole(call.Tx)
 	table, err := cutoff.Load(tx)
 	if err != nil {
 		return nil, err
 	}
+	approvers, err := table.Approvers(s.Tokens, tx.View, call.Now)
+	if err != nil {
+		return nil, err
+	}
 	last, err := state.Read(tx, drillPath, new(conclavev1.DrillReport))
-	return &conclavev1.BreakGlassReadiness{Settings: table.Settings, Unable: table.Unable(tx.View, call.Now), LastDrill: last.Time}, err
+	return &conclavev1.BreakGlassReadiness{Settings: table.Settings, Unable: approvers.Unable, People: &approvers.People, LastDrill: last.Time}, err
 }
 
 // writeSettings is for the first approvers, and for when too few are left. Otherwise it takes an
@@ -43,7 +47,11 @@ func (s *Store) writeSettings(_ context.Context, call *engine.Call, in *conclave
 	if err != nil {
 		return nil, err
 	}
-	if !table.Stranded(tx.View, call.Now) {
+	approvers, err := table.Approvers(s.Tokens, tx.View, call.Now)
+	if err != nil {
+		return nil, err
+	}
+	if !approvers.Stranded() {
 		return nil, fault.New(fault.AlreadyExists, "the current approvers must approve new settings: propose an order with the action configure")
 	}
 	if table.Settings == nil {
@@ -82,8 +90,14 @@ func (s *Store) checkSettings(root *state.View, now time.Time, table *cutoff.Tab
 	if err := s.bind(root, now, table, out.Approvers); err != nil {
 		return nil, err
 	}
-	if unable := table.Under(out).Unable(root, now); len(unable) > 0 {
-		return nil, invalid("an order blocks %s; choose other approvers, or undo the order first", strings.Join(unable, ", "))
+	next := table.Under(out)
+	switch approvers, err := next.Approvers(s.Tokens, root, now); {
+	case err != nil:
+		return nil, err
+	case len(approvers.Unable) > 0:
+		return nil, invalid("an order blocks %s, or their entity is disabled or deleted; choose other approvers, or undo the order first", strings.Join(approvers.Unable, ", "))
+	case approvers.People < next.Highest():
+		return nil, invalid("%d different people must approve, but %s; add approvers, or lower the threshold", next.Highest(), approvers.Missing())
 	}
 	return out, nil
 }
@@ -130,15 +144,21 @@ func (s *Store) bind(root *state.View, now time.Time, table *cutoff.Table, appro
 	return nil
 }
 
-// checkApprovers refuses an order after which too few approvers could act.
-func checkApprovers(table *cutoff.Table, root *state.View, now time.Time, c *peerv1.Cutoff, required uint32) error {
+// checkApprovers rejects an order after which too few people could approve.
+func (f *search) checkApprovers(table *cutoff.Table, root *state.View, now time.Time, actions []string, required uint32) error {
 	if table.Settings == nil {
 		return errNoApprovers
 	}
-	unable := table.With(c).Unable(root, now)
-	if left := len(table.Settings.Approvers) - len(unable); left < int(required) {
-		return fault.New(fault.Precondition, "%d approvers are required, but this order would leave only %d (unavailable: %s); narrow the order, or choose other approvers with 'conclave breakglass setup'",
-			required, left, strings.Join(unable, ", "))
+	var entities []string
+	for _, t := range f.targets {
+		if t.Shown.Kind == kindEntity {
+			entities = append(entities, t.Shown.Id)
+		}
 	}
-	return nil
+	left, err := table.ApproversAfter(f.Tokens, root, now, &peerv1.Cutoff{Scope: f.scope.Scope, Actions: actions}, entities)
+	if err != nil || left.People >= required {
+		return err
+	}
+	return fault.New(fault.Precondition, "%d approvers are required, but this order would leave only %d (%s); narrow the order, or choose other approvers with 'conclave breakglass setup'",
+		required, left.People, left.Missing())
 }

@@ -90,12 +90,18 @@ func (c *check) drill(s step) error {
 	if err != nil {
 		return err
 	}
+	approvers, err := table.Approvers(c.Effective.Tokens, c.root, c.Now)
+	if err != nil {
+		return err
+	}
 	last, err := breakglass.LastPassedDrill(c.root)
 	every := min(cmp.Or(time.Duration(table.Settings.GetDrillIntervalSeconds())*time.Second, usualDrillInterval), maxDrillInterval)
 	s.note("The drill interval is %s.", span.String(every))
 	switch {
-	case table.Settings == nil || table.Stranded(c.root, c.Now):
+	case table.Settings == nil:
 		s.fail("conclave breakglass setup --approvers NAMES --threshold 2", "break-glass orders have too few approvers")
+	case approvers.Stranded():
+		s.fail("conclave breakglass setup --approvers NAMES --threshold 2", "break-glass orders have too few approvers (%s)", approvers.Missing())
 	case c.Now.Sub(last) > every:
 		s.fail("conclave breakglass drill", "no drill has passed in the last %s", span.String(every))
 	default:

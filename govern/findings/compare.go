@@ -212,7 +212,7 @@ func (c *change) matchAt(keys chain, f *finding, key string, earlier *match) (m 
 // rotate marks a credential as compromised, and starts its rotation if it has a rotator.
 func (c *change) rotate(f *finding, key string) error {
 	item, err := c.Inventory.FindKey(c.tx, c.now, key)
-	if err != nil || item == nil || item.Compromised != nil {
+	if err != nil || item == nil || item.Compromised != nil && !item.PartlyReplaced {
 		return err
 	}
 	if err := c.Inventory.Mark(c.tx, c.now, item, "finding-"+f.id, "findings"); err != nil {

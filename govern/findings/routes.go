@@ -11,8 +11,8 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
-	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/credential/inventory"
+	"github.com/conclave-secrets/conclave/core/iam/twoperson"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/schema"
@@ -139,12 +139,19 @@ func (s *Store) edit(ctx context.Context, call *engine.Call, do func(w *viewer, 
 	return cmp.Or(f.Acceptance, new(conclavev1.FindingAcceptance)), c.save(f)
 }
 
-// personOf identifies who requests or approves. Tokens without an entity could all be one person's.
-func personOf(c *access.Caller) (string, error) {
-	if c.Entity == nil && !access.IsCertificate(c.Record) {
-		return "", fault.New(fault.Precondition, "accepting a finding requires two identified people: log in as yourself, or use your own certificate")
+const accepting = "accepting a finding"
+
+// requester ignores a stored actor that a node of release 0.3.0 has left from an earlier request.
+func (f *finding) requester() *conclavev1.Actor {
+	kind, id, _ := strings.Cut(f.Requester, " ")
+	named := twoperson.Named(id, "")
+	if kind == "entity" {
+		named = twoperson.Named(f.Acceptance.RequestedBy, id)
 	}
-	return identityOf(c), nil
+	if slices.Index(f.RequesterActor.GetIdentities(), named.Identities[0]) == 0 {
+		return f.RequesterActor
+	}
+	return named
 }
 
 func (s *Store) accept(ctx context.Context, call *engine.Call, in *conclavev1.FindingAcceptance) (*conclavev1.FindingAcceptance, error) {
@@ -154,10 +161,10 @@ func (s *Store) accept(ctx context.Context, call *engine.Call, in *conclavev1.Fi
 	if in.Expires.CheckValid() != nil || !in.Expires.AsTime().After(call.Now) {
 		return nil, fault.New(fault.Invalid, "an acceptance requires an expiration time in the future")
 	}
-	return s.edit(ctx, call, func(w *viewer, f *finding) (err error) {
+	return s.edit(ctx, call, func(w *viewer, f *finding) error {
 		f.Acceptance, f.AcceptedLive = &conclavev1.FindingAcceptance{Reason: in.Reason, Expires: in.Expires, RequestedBy: w.caller.Name}, false
-		f.Requester, err = personOf(w.caller)
-		return err
+		f.Requester, f.RequesterActor = identityOf(w.caller), twoperson.Of(w.caller)
+		return twoperson.CheckIdentified(w.caller, accepting)
 	})
 }
 
@@ -167,7 +174,7 @@ var errNoAcceptance = fault.New(fault.NotFound, "nobody has requested to accept 
 // change both until then.
 func (s *Store) approve(ctx context.Context, call *engine.Call, seen *conclavev1.FindingAcceptance) (*conclavev1.FindingAcceptance, error) {
 	return s.edit(ctx, call, func(w *viewer, f *finding) error {
-		approver, err := personOf(w.caller)
+		err := twoperson.CheckIdentified(w.caller, accepting)
 		switch a := f.Acceptance; {
 		case !w.sudo:
 			return errSudo
@@ -179,8 +186,9 @@ func (s *Store) approve(ctx context.Context, call *engine.Call, seen *conclavev1
 			return fault.New(fault.Precondition, "the acceptance has expired; request a new one")
 		case seen.Reason != "" && seen.Reason != a.Reason, seen.Expires != nil && !proto.Equal(seen.Expires, a.Expires):
 			return fault.New(fault.Precondition, "the reason or expiration has changed; review it again with 'conclave findings show %s'", f.id)
-		case approver == f.Requester || w.caller.Entity != nil && slices.Contains(w.caller.Entity.Merged, strings.TrimPrefix(f.Requester, "entity ")):
-			return fault.New(fault.Denied, "permission denied: the requester cannot approve their own request")
+		}
+		if err := twoperson.CheckIndependent(f.requester(), w.caller); err != nil {
+			return err
 		}
 		f.Approver = identityOf(w.caller)
 		f.Acceptance.ApprovedBy, f.AcceptedLive = w.caller.Name, slices.ContainsFunc(f.Matches, isLive)
@@ -193,7 +201,7 @@ func (s *Store) unaccept(ctx context.Context, call *engine.Call, in *conclavev1.
 		if f.Acceptance == nil {
 			return errNoAcceptance
 		}
-		f.Acceptance, f.Requester, f.AcceptedLive = nil, "", false
+		f.Acceptance, f.Requester, f.RequesterActor, f.AcceptedLive = nil, "", nil, false
 		return nil
 	})
 	return in, err

@@ -50,7 +50,8 @@ var rotation = []Type{
 		Field{Name: "until", Meaning: "When the grace period ends, in RFC 3339 format."},
 	)},
 	{Name: "secret.compromised", Meaning: "A credential was marked as compromised. The mark stays until its value changes.", Fields: aboutSecret(incident, caller)},
-	{Name: "secret.dismissed", Meaning: "A caller removed the compromised mark of a credential whose value has not changed.", Fields: aboutSecret(incident, reason, caller)},
+	{Name: "secret.dismissed", Meaning: "A caller removed the compromised mark of a credential whose value has not changed.", Fields: aboutSecret(incident, reason, caller,
+		Field{Name: "field", Meaning: "The dismissed field, if the rest of the mark stays.", Optional: true})},
 	{Name: "secret.expired", Meaning: "A secret reached its expiration time.", Fields: aboutSecret(optional(policy), expiryTime)},
 	{Name: "secret.expiring", Meaning: "A secret expires soon. Sent at each alert time, even for a secret without a rotation policy.", Fields: aboutSecret(optional(policy), expiryTime)},
 }

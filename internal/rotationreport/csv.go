@@ -1,6 +1,7 @@
 package rotationreport
 
 import (
+	"cmp"
 	"encoding/csv"
 	"io"
 	"regexp"
@@ -28,7 +29,7 @@ func CSV(w io.Writer, r *conclavev1.RotationReport) error {
 		x := s.GetException()
 		rows = append(rows, []string{
 			cell(s.GetPath()), cell(s.GetClass()), cell(s.GetOwner()), cell(s.GetEnvironment()), cell(strings.Join(s.GetNotes(), ", ")),
-			stamp(s.GetRotated()), stamp(s.GetDue()), stamp(s.GetExpires()), stamp(s.GetLastRead()), cell(s.GetPolicy()),
+			stamp(cmp.Or(s.GetOldest(), s.GetRotated())), stamp(s.GetDue()), stamp(s.GetExpires()), stamp(s.GetLastRead()), cell(s.GetPolicy()),
 			cell(x.GetReason()), stamp(x.GetExpires()), cell(x.GetRequestedBy()), cell(x.GetApprovedBy()), cell(s.GetFailure()),
 			cell(s.GetSensitivity()), cell(s.GetKind()), cell(s.GetCompromised().GetIncident()), cell(s.GetObstacle()), cell(s.GetWeakened()),
 		})

@@ -61,7 +61,7 @@ func Assessor(v *state.View, now time.Time) (func(*inventory.Item) (Assessment, 
 
 // reportedDue is the earlier of the times that the policy and the engine's own schedule set.
 func (x *secret) reportedDue() time.Time {
-	switch due := x.due(); {
+	switch due := x.deadline(); {
 	case !x.Scheduled.IsZero() && (due.IsZero() || x.Scheduled.Before(due)):
 		return x.Scheduled
 	case x.Made.IsZero() && !due.IsZero(): // not a day in 1970

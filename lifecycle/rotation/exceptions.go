@@ -35,17 +35,13 @@ func (t *turn) announce(event string, data map[string]any) error {
 	return t.keep()
 }
 
-// personOf names who asks for an exception or approves one, so that nobody does both. Tokens
-// without an entity could all be of one person.
+// personOf names the requester or approver of an exception.
 func personOf(ctx context.Context) (string, error) {
 	c := access.CallerOf(ctx)
-	switch {
-	case c.Entity != nil:
+	if c.Entity != nil {
 		return c.Name + " (" + c.Entity.ID + ")", nil
-	case access.IsCertificate(c.Record):
-		return c.Name, nil
 	}
-	return "", fault.New(fault.Precondition, "an exception requires two identified people: log in as yourself, or use your own certificate")
+	return c.Name, twoperson.CheckIdentified(c, "an exception")
 }
 
 func (s *Store) except(ctx context.Context, call *engine.Call, in *conclavev1.RotationException) (*conclavev1.RotationException, error) {
@@ -94,12 +90,13 @@ func (s *Store) approve(ctx context.Context, call *engine.Call, seen *conclavev1
 		return nil, fault.New(fault.Precondition, "the exception has expired; request a new one")
 	case seen.Reason != "" && seen.Reason != e.Reason, seen.Expires != nil && !proto.Equal(seen.Expires, e.Expires):
 		return nil, fault.New(fault.Precondition, "the reason or expiration of the exception has changed; review it again with 'conclave rotation why %s'", x.Path)
-	case samePerson(e.RequestedBy, by):
-		return nil, fault.New(fault.Denied, "permission denied: the requester cannot approve their own exception")
+	case twoperson.CheckDistinct(x.requester(), access.CallerOf(ctx)) != nil:
+		return nil, fault.New(fault.Denied, "permission denied: the requester cannot approve their own exception; ask a person with another entity and name")
 	}
-	// Without a bound certificate on either side, the rule of earlier releases applies.
+	// Without a bound certificate on either side, operators may have no entities, and one of them
+	// has usually issued the certificates of the others.
 	if caller := access.CallerOf(ctx); x.r.ExceptionBound || twoperson.IsBound(caller) {
-		if err := twoperson.Check(x.r.ExceptionRequester, caller); err != nil {
+		if err := twoperson.Check(x.requester(), caller); err != nil {
 			return nil, err
 		}
 	}
@@ -107,10 +104,16 @@ func (s *Store) approve(ctx context.Context, call *engine.Call, seen *conclavev1
 	return x.r.Exception, (&turn{Store: s, secret: x}).announce("rotation.exception_approved", exceptionData(x.r.Exception))
 }
 
-// samePerson compares what personOf returns: an entity is the same whatever it is called.
-func samePerson(a, b string) bool {
-	id := func(s string) string { return s[strings.LastIndexByte(s, '(')+1:] }
-	return a == b || strings.HasSuffix(a, ")") && strings.HasSuffix(b, ")") && id(a) == id(b)
+// requester reverses personOf for an exception of release 0.2.0, which stored no actor.
+func (x *secret) requester() *conclavev1.Actor {
+	if x.r.ExceptionRequester != nil {
+		return x.r.ExceptionRequester
+	}
+	by := x.r.Exception.RequestedBy
+	if i := strings.LastIndex(by, " ("); i >= 0 && strings.HasSuffix(by, ")") {
+		return twoperson.Named(by[:i], by[i+2:len(by)-1])
+	}
+	return twoperson.Named(by, "")
 }
 
 func (s *Store) endException(ctx context.Context, call *engine.Call, _ *conclavev1.RotationRequest) (*conclavev1.RotationEmpty, error) {

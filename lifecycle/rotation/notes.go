@@ -67,8 +67,8 @@ func (x *secret) obstacle() string {
 }
 
 func (x *secret) isOverdue() bool {
-	due := x.due()
-	if x.isAutomatic() {
+	due := x.deadline()
+	if x.isAutomatic() && due.Equal(x.due()) {
 		due = due.Add(lateness)
 	}
 	return !x.due().IsZero() && !x.now.Before(due) && !x.isExempt()
@@ -96,7 +96,7 @@ func (x *secret) notes() (all []string) {
 			all = append(all, note)
 		}
 	}
-	due := x.due()
+	due := x.deadline()
 	_, nearExpiry := x.reached(x.Expires, x.expiryAlerts())
 	_, nearDue := x.reached(due, x.dueAlerts())
 	add(compromised, x.Compromised != nil || x.r.Id != "" && x.r.Compromised)
@@ -118,7 +118,7 @@ func (x *secret) notes() (all []string) {
 
 // isManual reports whether nothing will rotate the secret by a time unless somebody acts.
 func (x *secret) isManual(by time.Time) bool {
-	return !x.isAutomatic() && (x.Scheduled.IsZero() || x.Scheduled.After(by))
+	return by.Before(x.due()) || !x.isAutomatic() && (x.Scheduled.IsZero() || x.Scheduled.After(by))
 }
 
 // warning is an event about a secret that people have to know of.
@@ -155,7 +155,7 @@ func (x *secret) warnings() (all []warning) {
 	if !x.Expires.IsZero() {
 		approach("secret.expiring", "secret.expired", x.Expires, x.expiryAlerts())
 	}
-	switch due := x.due(); {
+	switch due := x.deadline(); {
 	case due.IsZero() || x.isExempt():
 	case x.isOverdue():
 		add("rotation.overdue", due, 0)
@@ -171,8 +171,8 @@ func (x *secret) warnings() (all []warning) {
 // quietUntil is the next moment at which time alone can change the notes, the warnings or the
 // rotation of a secret, in Unix seconds.
 func (x *secret) quietUntil() int64 {
-	due := x.due()
-	moments := []time.Time{due, due.Add(lateness), x.Expires, time.Unix(x.r.Next, 0), x.r.Exception.GetExpires().AsTime(), x.r.Pause.GetUntil().AsTime()}
+	due := x.deadline()
+	moments := []time.Time{x.due(), due, due.Add(lateness), x.Expires, time.Unix(x.r.Next, 0), x.r.Exception.GetExpires().AsTime(), x.r.Pause.GetUntil().AsTime()}
 	for _, before := range x.dueAlerts() {
 		moments = append(moments, due.Add(-before))
 	}
@@ -180,7 +180,7 @@ func (x *secret) quietUntil() int64 {
 		moments = append(moments, x.Expires.Add(-before))
 	}
 	if x.rule != nil && x.rule.schedule != nil && !due.IsZero() {
-		moments = append(moments, x.rule.schedule.Last(x.rule.schedule.Next(x.now), due))
+		moments = append(moments, x.rule.schedule.Last(x.rule.schedule.Next(x.now), x.due()))
 	}
 	until := int64(math.MaxInt64)
 	for _, at := range moments {
@@ -200,6 +200,9 @@ func (s *Store) describe(x *secret) (*conclavev1.RotationState, error) {
 		Due: stamp(x.reportedDue()), Planned: stamp(x.planned()), Notes: x.notes(), Exception: x.r.Exception, Pause: x.pause(),
 		Failure: x.failure(), Warning: x.Warning, Obstacle: x.obstacle(), Weakened: x.rules.weakening(x.Item, x.rule),
 		Step: x.r.Step, FormerUntil: stamp(engine.UnixTime(x.r.Until)), Canceled: x.r.Canceled,
+	}
+	if x.Oldest.Before(x.Made) {
+		out.Oldest = stamp(x.Oldest)
 	}
 	if x.rule != nil {
 		out.Policy = x.rule.Name

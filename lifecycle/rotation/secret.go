@@ -95,6 +95,19 @@ func (x *secret) due() time.Time {
 	return x.rule.due(&x.Entry)
 }
 
+// deadline is due for the oldest field. Reports and warnings use it. Rotators must not, or they
+// would endlessly rotate a secret whose other field is old.
+func (x *secret) deadline() time.Time {
+	due := x.due()
+	if due.IsZero() || x.rule.MaxAgeSeconds == 0 || !x.Oldest.Before(x.Made) {
+		return due
+	}
+	if at := x.Oldest.Add(seconds(x.rule.MaxAgeSeconds)); at.Before(due) {
+		return at
+	}
+	return due
+}
+
 // planned is when the next rotation begins automatically, by the policy or by the engine's own
 // schedule. It is the zero time for never.
 func (x *secret) planned() (at time.Time) {

@@ -38,12 +38,12 @@ func (s *Store) Standings(v *state.View, now time.Time, visit func(Standing)) er
 		if err != nil {
 			return err
 		}
-		standing, due := Standing{Item: item, Overdue: x.isOverdue(), Exempt: x.isExempt()}, x.due()
+		standing, due := Standing{Item: item, Overdue: x.isOverdue(), Exempt: x.isExempt()}, x.deadline()
 		if due.IsZero() || !x.Scheduled.IsZero() && x.Scheduled.Before(due) {
 			due = x.Scheduled
 		}
 		if !due.IsZero() {
-			standing.MaxAge = max(due.Sub(cmp.Or(x.Made, now)), time.Second)
+			standing.MaxAge = max(due.Sub(cmp.Or(x.Oldest, now)), time.Second)
 			standing.Overdue = standing.Overdue || now.After(due.Add(lateness))
 		}
 		switch notes := x.notes(); {

@@ -163,7 +163,7 @@ func newRow(item *inventory.Item, a rotation.Assessment, shared map[labels]*labe
 	}
 	r := &row{
 		path: item.Path, labels: shared[l], names: item.Names, exception: a.Exception,
-		changed: seconds(item.Made), due: seconds(a.Due), expires: seconds(item.Expires), validUntil: a.ValidUntil,
+		changed: seconds(item.Oldest), due: seconds(a.Due), expires: seconds(item.Expires), validUntil: a.ValidUntil,
 		text: strings.ToLower(strings.Join(append([]string{item.Path, l.class, l.owner, l.environment}, item.Names...), "\n")),
 	}
 	r.signature = signatureOf(r.text)

@@ -31,6 +31,12 @@ type Approver struct {
 // NewApprover issues an operator certificate.
 func (s *Stage) NewApprover(name string) *Approver {
 	s.Helper()
+	return s.BoundApprover(name, "")
+}
+
+// BoundApprover issues an operator certificate that is bound to an existing entity.
+func (s *Stage) BoundApprover(name, entity string) *Approver {
+	s.Helper()
 	key, err := ca.NewKey()
 	if err != nil {
 		s.Fatal(err)
@@ -39,7 +45,9 @@ func (s *Stage) NewApprover(name string) *Approver {
 	if err != nil {
 		s.Fatal(err)
 	}
-	out := s.Must(engine.Write, "sys/certificates", &conclavev1.IssueCertificateRequest{Name: name, Role: conclavev1.Role_ROLE_OPERATOR, CertificateRequest: request, TtlSeconds: 300 * 86400})
+	out := s.Must(engine.Write, "sys/certificates", &conclavev1.IssueCertificateRequest{
+		Name: name, Entity: entity, Role: conclavev1.Role_ROLE_OPERATOR, CertificateRequest: request, TtlSeconds: 300 * 86400,
+	})
 	own := s.By("")
 	own.Operator = Certificate(s, out.(*conclavev1.IssueCertificateResponse).Certificate)
 	return &Approver{own, key}

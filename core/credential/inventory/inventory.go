@@ -73,6 +73,13 @@ type Item struct {
 	Own, Exact engine.Labels
 	// Compromised is nil unless the present value is marked.
 	Compromised *conclavev1.CompromiseMark
+	// Leaked names the fields that still have a marked value. Responses must not show the names,
+	// because reading them requires a permission on the secret.
+	Leaked []string
+	// PartlyReplaced says that the secret part has changed, and only other fields keep the mark.
+	PartlyReplaced bool
+	// MarksFields says that the last mark has digests. Marks from before format 4 have none.
+	MarksFields bool
 
 	source source
 }
@@ -169,7 +176,10 @@ func (src source) get(tx *state.Tx, now time.Time, name string) (item *Item, err
 	if e.Record != "" {
 		item.Key = src.prefix() + e.Record
 	}
-	return item, item.loadMark(tx)
+	if item.Oldest.IsZero() {
+		item.Oldest = item.Made
+	}
+	return item, item.loadMark(tx, now)
 }
 
 // Find returns the credential at a path, or nil if there is none.

@@ -24,12 +24,22 @@ func (item *Item) engineType() string {
 	return item.Mount.Engine.Type
 }
 
-func (item *Item) loadMark(tx *state.Tx) error {
+func (item *Item) loadMark(tx *state.Tx, now time.Time) error {
 	r, err := state.Read(tx, item.markPath(), new(peerv1.CompromiseRecord))
-	if err == nil && r.Mark != nil && item.isCoveredBy(r) {
-		item.Compromised = r.Mark
+	if err != nil || r.Mark == nil {
+		return err
 	}
-	return err
+	if item.MarksFields = len(r.Key) > 0; item.MarksFields {
+		fields, err := item.fields(tx, now)
+		if err != nil {
+			return err
+		}
+		item.Leaked = leakedFields(r, fields)
+	}
+	if covered := item.isCoveredBy(r); covered || len(item.Leaked) > 0 || r.Overflow {
+		item.Compromised, item.PartlyReplaced = r.Mark, !covered
+	}
+	return nil
 }
 
 func (item *Item) isCoveredBy(r *peerv1.CompromiseRecord) bool {
@@ -59,14 +69,17 @@ func (s *Store) Mark(tx *state.Tx, now time.Time, item *Item, incident, by strin
 	if err != nil {
 		return err
 	}
-	marked := item.Compromised != nil
+	if err := item.addDigests(tx, now, r, before); err != nil {
+		return err
+	}
+	marked := item.Compromised != nil && !item.PartlyReplaced
 	if marked { // after a rollback, later values stay covered
 		r.Generation = max(r.Generation, before.Generation)
 		if incident == "" {
 			r.Mark = item.Compromised
 		}
 	}
-	item.Compromised = r.Mark
+	item.Compromised, item.PartlyReplaced = r.Mark, false
 	if err := state.Write(tx, item.markPath(), r, 0); err != nil || marked {
 		return err
 	}

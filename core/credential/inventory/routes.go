@@ -61,7 +61,7 @@ func (s *Store) list(ctx context.Context, call *engine.Call, in *conclavev1.Inve
 func describe(l Listed) *conclavev1.InventoryEntry {
 	e := &conclavev1.InventoryEntry{
 		Path: l.FullPath(), Kind: l.Kind, Class: l.Values()[0], Owner: l.Owner, Environment: l.Environment, Sensitivity: l.Sensitivity,
-		Inherited: l.Missing(l.Own), Changed: Stamp(l.Made), Expires: Stamp(l.Expires), Generation: l.Generation, Holder: l.Holder,
+		Inherited: l.Missing(l.Own), Changed: Stamp(l.Oldest), Expires: Stamp(l.Expires), Generation: l.Generation, Holder: l.Holder,
 		Abilities: l.Can.Names(), Deleted: l.Deleted, Compromised: l.Compromised, Names: l.Names, Revoked: l.Revoked,
 	}
 	if l.Parent != "" {
@@ -88,12 +88,21 @@ func (s *Store) dismiss(ctx context.Context, call *engine.Call, in *conclavev1.D
 	if err != nil || item == nil || item.Compromised == nil {
 		return nil, cmp.Or(err, error(fault.New(fault.NotFound, "no credential at this path is marked as compromised; see 'conclave inventory --compromised'")))
 	}
-	tx.Delete(item.markPath())
-	call.Audit("dismissal_reason", in.Reason)
-	return new(conclavev1.RotationEmpty), s.host.Raise(tx, call.Now, "secret.dismissed", map[string]any{
+	event := map[string]any{
 		"path": item.Path, "owner": item.Owner, "environment": item.Environment, "incident": item.Compromised.Incident,
 		"reason": in.Reason, "by": access.CallerOf(ctx).Name,
-	})
+	}
+	if in.Field == "" {
+		tx.Delete(item.markPath())
+	} else {
+		if err := item.dismissField(tx, call.Now, in.Field); err != nil {
+			return nil, err
+		}
+		call.Audit("dismissed_field", in.Field)
+		event["field"] = in.Field
+	}
+	call.Audit("dismissal_reason", in.Reason)
+	return new(conclavev1.RotationEmpty), s.host.Raise(tx, call.Now, "secret.dismissed", event)
 }
 
 // CheckReason rejects a reason that is empty or no single line.

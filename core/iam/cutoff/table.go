@@ -2,13 +2,11 @@ package cutoff
 
 import (
 	"slices"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
-	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/internal/order"
@@ -70,31 +68,6 @@ func refusesAll(s *Scope, actions []string) bool {
 		slices.Contains(actions, order.Quarantine) && !s.NamesSecrets()
 }
 
-// Unable names the approvers who have no valid certificate, or whom an order shuts out.
-func (t *Table) Unable(root *state.View, now time.Time) (names []string) {
-	valid := map[string][]string{}
-	for record, x := range root.Scan(access.CertificatesPrefix, "") {
-		if first := access.FirstSerial(record, x); access.Lives(x, now) && t.IsApprover(first) {
-			valid[first] = append(valid[first], access.FirstSerial(record, nil))
-		}
-	}
-	for _, a := range t.Settings.GetApprovers() {
-		if !slices.ContainsFunc(valid[a.Serial], func(id string) bool { return !t.shutsOut(root, &Who{ID: id, Certificate: a.Name, Serial: a.Serial}) }) {
-			names = append(names, a.Name)
-		}
-	}
-	return names
-}
-
-func (t *Table) shutsOut(root *state.View, w *Who) bool {
-	for i, s := range t.scopes {
-		if refusesAll(s, t.Cutoffs[i].Actions) && t.Selects(root, s, w) {
-			return true
-		}
-	}
-	return false
-}
-
 // With returns the table as it would be with one more order.
 func (t *Table) With(c *peerv1.Cutoff) *Table {
 	r := proto.CloneOf(t.CutoffTable)
@@ -116,19 +89,4 @@ func (t *Table) Highest() uint32 {
 		n = max(n, r.Threshold)
 	}
 	return n
-}
-
-// Able is how many approvers can act.
-func (t *Table) Able(root *state.View, now time.Time) uint32 {
-	return uint32(len(t.Settings.GetApprovers()) - len(t.Unable(root, now)))
-}
-
-// Attainable is Highest as far as so many can act, and at least the threshold.
-func (t *Table) Attainable(root *state.View, now time.Time) uint32 {
-	return max(min(t.Highest(), t.Able(root, now)), t.Settings.GetThreshold())
-}
-
-// Stranded reports whether too few approvers can act to give any order.
-func (t *Table) Stranded(root *state.View, now time.Time) bool {
-	return t.Settings == nil || t.Able(root, now) < t.Settings.Threshold
 }

@@ -1,5 +1,5 @@
-// Package twoperson decides whether a caller is a second person. Approvals, access reviews,
-// sign-offs and rotation exceptions all use this rule. See ADR 90.
+// Package twoperson decides whether a caller is a second person. Every approving route uses
+// CheckDistinct, the stricter CheckIndependent, or Check, which is the strictest. See ADR 90.
 package twoperson
 
 import (
@@ -25,8 +25,8 @@ const (
 	creatorPrefix = "creator:"
 )
 
-// Of describes the author of something that a second person must approve.
-func Of(c *access.Caller) *conclavev1.Actor {
+// holder describes a caller without the creators of its credential.
+func holder(c *access.Caller) *conclavev1.Actor {
 	a := &conclavev1.Actor{Name: cmp.Or(c.Name, c.Kind), Identities: []string{c.Self()}}
 	if c.Entity != nil {
 		a.EntityId = c.Entity.ID
@@ -39,6 +39,20 @@ func Of(c *access.Caller) *conclavev1.Actor {
 		}
 		a.Identities = append(a.Identities, namesOf(c.Entity)...)
 	}
+	return a
+}
+
+// Named describes an author of whom only a certificate name or an entity ID was stored.
+func Named(name, entityID string) *conclavev1.Actor {
+	if entityID == "" {
+		return &conclavev1.Actor{Name: name, Identities: []string{certificatePrefix + name}}
+	}
+	return &conclavev1.Actor{Name: name, EntityId: entityID, Identities: []string{access.EntityIdentity + entityID}}
+}
+
+// Of describes the author of something that a second person must approve.
+func Of(c *access.Caller) *conclavev1.Actor {
+	a := holder(c)
 	for _, creator := range c.Creators {
 		// An unbound certificate that has set up all people does not exclude its namesake.
 		if c.Entity == nil || strings.HasPrefix(creator, access.EntityIdentity) {
@@ -106,11 +120,41 @@ func Check(author *conclavev1.Actor, c *access.Caller) error {
 	if err := CheckPerson(c); err != nil {
 		return err
 	}
+	return CheckIndependent(author, c)
+}
+
+// CheckIdentified rejects a token without an entity, because one person can have any number of
+// them.
+func CheckIdentified(c *access.Caller, operation string) error {
+	if c.Entity == nil && !access.IsCertificate(c.Record) {
+		return fault.New(fault.Precondition, "%s requires two identified people: log in as yourself, or use your own certificate", operation)
+	}
+	return nil
+}
+
+// Same reports whether two callers have the same entity, or share a name.
+func Same(a, b *access.Caller) bool {
+	return CheckDistinct(holder(a), b) != nil || CheckDistinct(holder(b), a) != nil
+}
+
+// CheckDistinct rejects a caller with the author's entity or name.
+func CheckDistinct(author *conclavev1.Actor, c *access.Caller) error {
 	switch {
 	case slices.ContainsFunc(author.GetIdentities(), func(id string) bool { return has(c, id) }):
 		return denied("the requester cannot approve their own request; ask another person")
 	case slices.ContainsFunc(author.GetIdentities(), func(id string) bool { return isNamesake(c, id) }):
 		return denied("the requester has your name or alias, and nobody can approve their own request; ask another person")
+	}
+	return nil
+}
+
+// CheckIndependent is CheckDistinct, and also rejects a caller if either created the other's
+// credential.
+func CheckIndependent(author *conclavev1.Actor, c *access.Caller) error {
+	if err := CheckDistinct(author, c); err != nil {
+		return err
+	}
+	switch {
 	case slices.ContainsFunc(author.GetIdentities(), func(id string) bool { return slices.Contains(c.Creators, id) }):
 		return denied("a credential that the requester created cannot approve; " +
 			"ask another approver, or get your certificate, password or alias from another administrator")
@@ -130,6 +174,9 @@ func isCreator(person *access.Caller, identity string) bool {
 func isNamesake(person *access.Caller, identity string) bool {
 	if name, unbound := strings.CutPrefix(identity, certificatePrefix); unbound {
 		return strings.EqualFold(name, person.Name) || isNamesake(person, nameIdentity(name))
+	}
+	if person.Entity == nil {
+		return identity == nameIdentity(person.Name)
 	}
 	return slices.Contains(namesOf(person.Entity), identity)
 }

@@ -32,7 +32,7 @@ func (it *item) inventory() {
 	found := it.table("findings", "Secrets found outside the cluster", "namespace", "finding", "state", "class", "source", "place", "first_seen")
 	for _, namespace := range it.namespaces() {
 		for _, c := range it.credentials(namespace) {
-			stored.Add(namespace, c.Path, c.Kind, c.Values()[0], c.Owner, c.Environment, c.Sensitivity, evidencepack.Stamp(c.Made), evidencepack.Stamp(c.Expires))
+			stored.Add(namespace, c.Path, c.Kind, c.Values()[0], c.Owner, c.Environment, c.Sensitivity, evidencepack.Stamp(c.Oldest), evidencepack.Stamp(c.Expires))
 			it.checkLabels(namespace, c)
 		}
 		it.listCopies(namespace, outside)

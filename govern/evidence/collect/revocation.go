@@ -47,7 +47,9 @@ func (it *item) revocation() {
 		}
 		var approvers []string
 		for _, a := range o.Approvals {
-			approvers = append(approvers, a.Name)
+			if approvers = append(approvers, a.Name); a.EntityId == "" {
+				approvers[len(approvers)-1] += " (unverified: no entity)"
+			}
 		}
 		for _, e := range o.Timeline {
 			timeline.Add(s.Id, stamp(e.Time), e.Event, e.Detail)

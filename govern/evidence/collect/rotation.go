@@ -1,6 +1,7 @@
 package collect
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -28,7 +29,7 @@ func (it *item) rotation() {
 			if isIssued(s.Kind) || s.Kind == engine.KindIssuer {
 				continue
 			}
-			t.Add(namespace, s.Path, s.Kind, s.Policy, stamp(s.Rotated), it.ageInDays(timeOf(s.Rotated)), stamp(s.Due), fmt.Sprint(s.Generation), list(s.Notes))
+			t.Add(namespace, s.Path, s.Kind, s.Policy, stamp(cmp.Or(s.Oldest, s.Rotated)), it.ageInDays(timeOf(cmp.Or(s.Oldest, s.Rotated))), stamp(s.Due), fmt.Sprint(s.Generation), list(s.Notes))
 			it.checkRotation(namespace, s)
 		}
 	}
@@ -55,7 +56,7 @@ func (it *item) checkRotation(namespace string, s *conclavev1.RotationState) {
 	}
 	const explain, cover = "rotation why ", "rotation policy NAME max_age=90d path="
 	rotate := "rotation now "
-	if s.Kind == engine.KindSecret && s.Planned == nil { // no rotator replaces it
+	if s.Kind == engine.KindSecret && (s.Planned == nil || s.Oldest != nil) { // no rotator replaces it
 		rotate = "kv edit "
 	}
 	e, limit := rotationException(s), it.maxAge(s.Class, s.Kind)
@@ -74,7 +75,7 @@ func (it *item) checkRotation(namespace string, s *conclavev1.RotationState) {
 		it.gap(namespace, "The age of %s is unknown.", s.Path)
 	case s.Due == nil:
 		report("The policy "+s.Policy+" never makes it due.", cover, e)
-	case it.olderThan(timeOf(s.Rotated), limit):
+	case it.olderThan(timeOf(cmp.Or(s.Oldest, s.Rotated)), limit):
 		report("It is older than "+duration(limit)+".", rotate, e)
 	}
 }

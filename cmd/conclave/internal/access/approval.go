@@ -64,6 +64,20 @@ func approvalShow() *cobra.Command {
 	}
 }
 
+// actorText shows a caller's own identity and its creators. The other identities are merged
+// entities and digests of names.
+func actorText(a *conclavev1.Actor) string {
+	var shown []string
+	for i, identity := range a.GetIdentities() {
+		if creator, ok := strings.CutPrefix(identity, "creator:"); ok {
+			shown = append(shown, "created by "+creator)
+		} else if i == 0 {
+			shown = append(shown, identity)
+		}
+	}
+	return a.GetName() + " (" + strings.Join(shown, ", ") + ")"
+}
+
 func approvalText(r *conclavev1.ApprovalRequest) cli.Sections {
 	fields := cli.NewTable("FIELD", "VALUE")
 	fields.Add("state", r.State)
@@ -71,7 +85,7 @@ func approvalText(r *conclavev1.ApprovalRequest) cli.Sections {
 	if r.Version != 0 {
 		fields.Add("version", fmt.Sprint(r.Version))
 	}
-	fields.Add("requester", r.Requester.GetName()+" ("+strings.Join(r.Requester.GetIdentities(), ", created by ")+")")
+	fields.Add("requester", actorText(r.Requester))
 	fields.Add("reason", r.Reason)
 	fields.Add("expires", cli.FormatTime(r.Expires.AsTime()))
 	for _, f := range r.Factors {

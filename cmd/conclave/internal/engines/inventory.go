@@ -98,12 +98,16 @@ func inventoryTable(all *conclavev1.Inventory) cli.Table {
 }
 
 func inventoryDismiss() *cobra.Command {
-	var reason string
+	var reason, field string
 	c := &cobra.Command{
 		Use: "dismiss PATH", Short: "Remove the compromised mark of a credential", Args: cli.Positional("PATH"),
 		Long: `Remove the compromised mark of a credential whose value has not changed, such as
-after a false alarm. A new value clears the mark automatically.`,
-		Example: "  conclave inventory dismiss secret/app/db --reason 'the paste was a test value'",
+after a false alarm. A new value clears the mark automatically.
+
+A KV secret stays marked while any field has a leaked value. Use --field for a
+field that is not a credential.`,
+		Example: `  conclave inventory dismiss secret/app/db --reason 'the paste was a test value'
+  conclave inventory dismiss secret/app/db --field region --reason 'not secret'`,
 		RunE: func(c *cobra.Command, args []string) error {
 			if reason == "" {
 				return cli.Usagef("dismissing a mark requires --reason")
@@ -112,6 +116,14 @@ after a false alarm. A new value clears the mark automatically.`,
 			if err != nil {
 				return err
 			}
+			if c.Flags().Changed("field") {
+				if err := cluster.DismissField(c.Context(), cli.TrimSlash(args[0]), field, reason); err != nil {
+					return err
+				}
+				return cli.Show(c, map[string]string{"dismissed": args[0], "field": field}, cli.Linef(
+					"Dismissed the field %s of %s. Check whether the secret is still marked: %s",
+					cli.Printable(field), cli.Printable(args[0]), cli.CommandLine(c, "inventory --compromised")))
+			}
 			if err := cluster.Dismiss(c.Context(), cli.TrimSlash(args[0]), reason); err != nil {
 				return err
 			}
@@ -119,5 +131,6 @@ after a false alarm. A new value clears the mark automatically.`,
 		},
 	}
 	c.Flags().StringVar(&reason, "reason", "", "why the value is no longer a risk")
+	c.Flags().StringVar(&field, "field", "", "dismiss only the value of this field")
 	return c
 }

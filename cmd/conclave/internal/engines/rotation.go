@@ -59,6 +59,7 @@ type rotationState struct {
 	Canceled      string          `json:"canceled,omitempty"`
 	AcceptedUntil *time.Time      `json:"accepted_until,omitempty"`
 	Warning       string          `json:"warning,omitempty"`
+	Oldest        *time.Time      `json:"oldest,omitempty"`
 }
 
 type compromiseMark struct {
@@ -115,6 +116,7 @@ func (s *rotationState) facts() cli.Facts {
 		{"Path", s.Path},
 		{"Policy", s.Policy},
 		{"Rotated", moment(s.Rotated)},
+		{"Oldest field", moment(s.Oldest)},
 		{"Last read", moment(s.LastRead)},
 		{"Due", moment(s.Due)},
 		{"Next rotation", moment(s.Planned)},
@@ -253,7 +255,11 @@ func rotationNow() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return cli.Show(c, state, cli.Sections{cli.Linef("Rotated %s.", cli.Printable(args[0])), state.facts()})
+			text := cli.Sections{cli.Linef("Rotated %s.", cli.Printable(args[0])), state.facts()}
+			if state.Compromised != nil {
+				text = append(text, cli.Line("The secret is still marked as compromised. Replace its other credentials, or use `conclave inventory dismiss --field`."))
+			}
+			return cli.Show(c, state, text)
 		},
 	}
 	c.Flags().BoolVar(&input.Compromised, "compromised", false, "the value has leaked; mark it, and invalidate it without a grace period")

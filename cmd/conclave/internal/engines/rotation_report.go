@@ -2,6 +2,7 @@ package engines
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -130,7 +131,7 @@ func showReport(c *cobra.Command, r *conclavev1.RotationReport) error {
 	t := cli.NewTable("PATH", "POLICY", "ROTATED", "DUE", "EXPIRES", "NOTES", "SENSITIVITY")
 	for _, s := range rotationreport.WorstFirst(r.Secrets) {
 		v := of[s.Path]
-		t.Add(v.Path, v.Policy, moment(v.Rotated), moment(v.Due), moment(v.Expires), strings.Join(v.Notes, ", "), v.Sensitivity)
+		t.Add(v.Path, v.Policy, moment(cmp.Or(v.Oldest, v.Rotated)), moment(v.Due), moment(v.Expires), strings.Join(v.Notes, ", "), v.Sensitivity)
 	}
 	return cli.Show(c, views, t)
 }

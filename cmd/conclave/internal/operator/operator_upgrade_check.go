@@ -20,6 +20,7 @@ type upgradeView struct {
 	Ready    bool          `json:"ready"`
 	Nodes    []upgradeNode `json:"nodes"`
 	Problems []string      `json:"problems,omitempty"`
+	Warnings []string      `json:"warnings,omitempty"`
 	// threshold is how many key shares unseal a node that no other one can.
 	threshold uint32
 }
@@ -55,6 +56,7 @@ It exits with code 2 if the cluster is not ready.`,
 				}
 			}
 			v := upgradeViewOf(check)
+			v.Warnings = approverWarnings(c.Context(), cluster)
 			if err := cli.Show(c, v, v.text()); err != nil || v.Ready {
 				return err
 			}
@@ -102,6 +104,9 @@ func (v *upgradeView) text() cli.Sections {
 	text := cli.Sections{t}
 	if slices.ContainsFunc(v.Nodes, func(n upgradeNode) bool { return strings.HasPrefix(n.Version, "0.1.0") }) {
 		text = append(text, cli.Line("Releases 0.1.0 and 0.2.0 both report their version as 0.1.0 or 0.1.0-dev."))
+	}
+	for _, warning := range v.Warnings {
+		text = append(text, cli.Line("Warning: "+warning))
 	}
 	if !v.Ready {
 		return append(text, cli.Line("Not ready for an upgrade:\n  "+strings.Join(v.Problems, "\n  ")))
