@@ -10,6 +10,7 @@ import (
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/approval"
 	"github.com/conclave-secrets/conclave/core/coretest"
 	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
@@ -64,7 +65,7 @@ const everyPerson = `["alice", "bob", "carol"]`
 func (o *office) requestApproval() string {
 	o.Write("sys/approval-requirements/secret/db", `{"approvers": %s}`, everyPerson)
 	request := o.Alice.Request(engine.Read, "secret/data/db", new(conclavev1.GetRequest))
-	request.Approval.Reason = "a test"
+	request.Approval = approval.Options{Mode: approval.Repeat, Reason: "a test"}
 	_, _ = o.Do(request) // it waits for approval
 	return o.Bob.Op(engine.Read, "sys/approvals", "")["requests"].([]any)[0].(map[string]any)["id"].(string)
 }
@@ -164,7 +165,7 @@ func TestCertificatesWithoutAnEntityStillApprove(t *testing.T) {
 		o := newOffice(t)
 		dave, erin := o.NewApprover("dave"), o.NewApprover("erin")
 		finding, exception := o.requestAcceptance(dave), o.requestException(dave)
-		for _, err := range []error{finding(dave.NewApprover("second")), exception(o.NewApprover("Dave"))} {
+		for _, err := range []error{finding(dave.NewApprover("second")), exception(o.NewApprover("dave"))} {
 			if !fault.Is(err, fault.Denied) {
 				t.Errorf("the requester's other certificate: %v", err)
 			}

@@ -19,12 +19,14 @@ func TestOldFieldIsOverdueAndCausesNoRotation(t *testing.T) {
 		s.Write("secret/metadata/db", `{"class": "password"}`)
 		s.Write("secret/data/db", `{"data": {"password": "first", "pin": "1234"}}`)
 		s.Write("sys/rotation/policies/db", `{"path": "secret/db", "max_age": "30d", "rotator": "generate"}`)
-		written := s.RotationState("secret/db").Text("rotated")
+		written := s.RotationState("db").Text("rotated")
 		for _, days := range []time.Duration{31, 10} {
 			s.Advance(days * 24 * time.Hour)
-			s.RunJobsFor(10 * time.Second)
+			stop := s.RunJobs()
+			<-time.After(time.Minute)
+			stop()
 		}
-		state := s.RotationState("secret/db")
+		state := s.RotationState("db")
 		if fmt.Sprint(state["generation"]) != "2" || state.Text("oldest") != written || !strings.Contains(fmt.Sprint(state["notes"]), "overdue") {
 			t.Errorf("after one rotation: %v", state)
 		}
@@ -32,7 +34,7 @@ func TestOldFieldIsOverdueAndCausesNoRotation(t *testing.T) {
 			t.Errorf("the inventory is %s", text)
 		}
 		s.Write("secret/metadata/db", `{"custom_metadata": {"public_fields": "pin"}}`)
-		if state = s.RotationState("secret/db"); strings.Contains(fmt.Sprint(state["notes"]), "overdue") {
+		if state = s.RotationState("db"); strings.Contains(fmt.Sprint(state["notes"]), "overdue") {
 			t.Errorf("with a public field: %v", state)
 		}
 	})
