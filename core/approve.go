@@ -43,9 +43,9 @@ func (c *call) noteControls(op *Op, own, decided policy.Question) {
 
 // approve lets an operation proceed if it needs no approval, or uses one up. Otherwise it returns
 // the response.
-func (c *call) approve(ctx context.Context, a *attempt, op *Op, call *engine.Call) (out proto.Message, proceed bool, err error) {
+func (c *call) approve(ctx context.Context, a *attempt, op *Op, call *engine.Call, d approval.Decision) (out proto.Message, proceed bool, err error) {
 	r := c.request
-	need, err := c.core.approvals.Needs(a.tx, c.identity, op.target, op.message(), op.controls)
+	need, err := c.core.approvals.Needs(a.tx, c.identity, op.target, d, op.controls)
 	switch {
 	case err != nil:
 		return nil, false, err
@@ -65,7 +65,7 @@ func (c *call) approve(ctx context.Context, a *attempt, op *Op, call *engine.Cal
 	}
 	a.hasEffects = true
 	opened, err := c.core.approvals.Pass(&approval.Operation{
-		Options: r.Approval, Need: need, Tx: a.tx, Call: call, Caller: c.identity, Target: op.target, Sent: sent, Input: op.message(), WrapTTL: r.WrapTTL,
+		Options: r.Approval, Need: need, Subjects: d.Subjects, Tx: a.tx, Call: call, Caller: c.identity, Target: op.target, Sent: sent, Input: op.message(), WrapTTL: r.WrapTTL,
 		Preview: func(dry *engine.Call) (proto.Message, error) {
 			return c.handle(ctx, a, op.target, dry, proto.Clone(op.message()))
 		},
@@ -142,7 +142,7 @@ func (c *Core) authenticateRequester(at *state.Chain, r *Request, now time.Time)
 
 // checkWatchable rejects the watch of something that requires approval.
 func checkWatchable(v *state.View, t *mount.Target, op *Op) error {
-	if len(op.controls) > 0 || required.Applies(v, t.Mount.Prefix, t.Rest) {
+	if len(op.controls) > 0 || guard.ReadNeedsApproval(v, t.Mount, t.Rest) {
 		return fault.New(fault.Denied, "%s requires approval, so it cannot be watched; read it with --request-approval REASON", op.Path)
 	}
 	return nil

@@ -67,7 +67,7 @@ func New(cfg Config) *Core {
 	c.approvals.Rotators = c.features.Rotators
 
 	c.inventory.Include(c.domains)
-	c.mounts.BuiltIn = c.builtInMounts()
+	c.mounts.Register(c.builtInMounts())
 	c.shapes = c.mounts.Encoders()
 	return c
 }
@@ -87,9 +87,10 @@ func (c *Core) buildIAM() {
 	c.identities = identity.New(c.mounts, &c.access)
 	c.tokens = token.New(c.mounts, &c.access, c.identities, c.tokenPath, quota.CheckTokenCount)
 	c.cutoffs = cutoff.NewGate(c.tokens)
+	c.guard = &guard.Guard{Mounts: c.mounts, Orders: c.cutoffs}
 	c.quotas = quota.New(c.host, c.tokens, c.cfg.ID)
 	c.mfa = &mfa.Store{Mounts: c.mounts, Identities: c.identities, Tokens: c.tokens, Admit: c.cutoffs.AdmitLogin}
-	c.sharing = sharing.New(c.mounts, c.identities, c.tokens, c.cutoffs)
+	c.sharing = sharing.New(c.mounts, c.identities, c.tokens, c.guard)
 	c.wrapped = wrapping.New(c.hash, c.cutoffs.AdmitUnwrap)
 	c.AWSSessions = awssession.New(c.host, c.mounts)
 	c.tokens.LeastTerm = c.cutoffs.LeastTerm
@@ -133,7 +134,7 @@ func (c *Core) buildOperate() {
 	c.backups = backup.New(c.host, cfg.ID, c.saveArchive)
 	c.snapshots = snapshot.New(snapshot.Parts{
 		Host: c.host, Mounts: c.mounts, WriteState: cfg.FSM.Save, Kinds: c.Kinds, Ring: c.ring,
-		LeastTerm: c.cutoffs.LeastTerm, Full: cfg.Full, Scratch: cfg.Scratch,
+		LeastTerm: c.cutoffs.LeastTerm, Full: cfg.Full, Scratch: cfg.Scratch, Guard: c.guard,
 	})
 	c.namespaces = namespace.New(c.host, c.mounts, c.authority, c.backups.Holding, c.snapshots.Unpark)
 	c.terms = ceremony.NewTerms(c.host, c.authority, func() ceremony.Ring { return c.unsealer.Keys() })

@@ -92,6 +92,11 @@ func (c *call) auditResponse(ctx context.Context, a *attempt, revision uint64) e
 		if err == nil {
 			out, err = a.results[i].Output, a.results[i].Err
 		}
+		if err == nil {
+			if failed := c.auditImplied(a, i); failed != nil {
+				return failed
+			}
+		}
 		issued = issued || err == nil && op.target.Route != nil && op.target.Route.Issues
 		request, response := c.record(&c.recorded.records[0], i), c.record(&c.recorded.records[1], i)
 		request.Kind, request.Time, request.Decision = audit.Request, c.began, c.decision(err)
@@ -157,6 +162,9 @@ func (c *call) hash() func([]byte) []byte {
 func (c *call) requestFields(fields []audit.Field, i int) []audit.Field {
 	if c.identity != nil && c.identity.Entity != nil {
 		fields = append(fields, audit.Field{Name: "entity", Value: c.identity.Entity.ID})
+	}
+	if op := &c.request.Ops[i]; op.access != "" && op.Verb.Changes() && (op.access != impact.Neutral || op.target.Mount == nil || !op.target.Mount.Secrets()) {
+		fields = append(fields, audit.Field{Name: "access", Value: string(op.access)})
 	}
 	if giver := c.recorded.givers[&c.request.Ops[i]]; giver != "" {
 		fields = append(fields, audit.Field{Name: sharing.GiverField, Value: giver})

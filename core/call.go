@@ -66,6 +66,8 @@ type attempt struct {
 	outcome   outcome
 	// replayed is set if the response is the stored one of an earlier request.
 	replayed bool
+	// subjects is room for those of the current operation.
+	subjects [1]mount.Subject
 	// awaitsApproval is set if the operation was stored instead of run.
 	awaitsApproval bool
 	// hasEffects is set if the request has a lease or an approval, or changes an external system.

@@ -139,6 +139,7 @@ type Core struct {
 	webhooks    *webhook.Store
 	restoreHold hold.Gate
 	cutoffs     *cutoff.Gate
+	guard       *guard.Guard
 	approvals   *approval.Store
 	sharing     *sharing.Store
 	terms       *ceremony.Terms

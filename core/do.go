@@ -151,8 +151,10 @@ func (c *call) write(ctx context.Context) outcome {
 		if c.isPending(a) {
 			return outcomePending
 		}
-		if err := a.tx.Refused(); err != nil && (a.err == nil || a.commitOnError) {
-			a.err, a.commitOnError, a.errIsFinal = err, false, false
+		if a.err == nil || a.commitOnError {
+			if err := cmp.Or(a.tx.Refused(), c.core.guard.Verify(a.tx)); err != nil {
+				a.err, a.commitOnError, a.errIsFinal = err, false, false
+			}
 		}
 		if a.err != nil && !a.commitOnError || !a.tx.Changed() {
 			if !leadershipVerified {

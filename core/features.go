@@ -69,6 +69,7 @@ type Services struct {
 	Webhooks *webhook.Store
 
 	Cutoffs    *cutoff.Gate
+	Guard      *guard.Guard
 	Identities *identity.Store
 	Sharing    *sharing.Store
 	Tokens     *token.Store
@@ -93,7 +94,7 @@ func (c *Core) services() *Services {
 	return &Services{
 		Host: c.host, NodeID: c.cfg.ID, Version: c.cfg.Version, Audit: c.cfg.Audit, Full: c.cfg.Full, ReadAs: c.readAs,
 		Feed: &c.feed, Mounts: c.mounts, Policies: &c.access, Webhooks: c.webhooks,
-		Cutoffs: c.cutoffs, Identities: c.identities, Sharing: c.sharing, Tokens: c.tokens,
+		Cutoffs: c.cutoffs, Guard: c.guard, Identities: c.identities, Sharing: c.sharing, Tokens: c.tokens,
 		Authority: c.authority, Backups: c.backups, JoinRule: c.JoinRule, Members: c.members,
 		Replication: c.Replication, Terms: c.terms,
 		Checkpoints: c.checkpoints, Searches: c.searches, Sinks: c.sinks,

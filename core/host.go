@@ -31,6 +31,15 @@ func (h host) Use() (done func(), err error) {
 	return done, err
 }
 
+// Verify logs its error, because a job may only retry.
+func (h host) Verify(tx *state.Tx) error {
+	err := h.core.guard.Verify(tx)
+	if err != nil {
+		h.Logger().Error("a job failed", "cause", fault.Detail(err))
+	}
+	return err
+}
+
 func (h host) Note(what string, fields ...audit.Field) error { return h.core.note(what, fields...) }
 
 func (h host) Raise(tx *state.Tx, now time.Time, event string, data map[string]any) error {

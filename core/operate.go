@@ -72,6 +72,7 @@ func (c *call) authorize(a *attempt, op *Op) (t mount.Target, found bool, err er
 
 func (c *call) operate(ctx context.Context, a *attempt, op *Op) (proto.Message, error) {
 	op.decoded, op.warnings, op.facts, op.uses, op.Mount, op.target = nil, nil, nil, nil, "", mount.Target{}
+	op.access, op.implied = "", nil
 	target, found, err := c.authorize(a, op)
 	if err = c.stale.Admit(err, found && (target.Route.Leader || target.Route.Issues || target.Route.Fresh)); err != nil {
 		return nil, err
@@ -110,8 +111,16 @@ func (c *call) operate(ctx context.Context, a *attempt, op *Op) (proto.Message, 
 	call := c.engineCall(a, target)
 	call.Answers, call.Identity = &op.answers, a
 	defer func() { op.warnings, op.facts, op.uses = append(op.warnings, call.Warnings...), call.Facts, call.Uses }()
-	if out, proceed, err := c.approve(ctx, a, op, call); !proceed {
+	d, err := c.decide(a, op, call)
+	if err != nil {
+		return nil, err
+	}
+	if out, proceed, err := c.approve(ctx, a, op, call, d); !proceed {
+		op.access, op.implied = impact.Neutral, nil // nothing was done
 		return out, err
+	}
+	if a.canCommit {
+		guard.Allow(a.tx, d.Subjects)
 	}
 	if c.request.instead != nil {
 		return new(conclavev1.Nothing), c.request.instead(a.tx)
@@ -136,13 +145,13 @@ func (c *call) operate(ctx context.Context, a *attempt, op *Op) (proto.Message, 
 		}
 	}
 	changes := (c.request.readOnly || target.Route.Initializes) && (a.tx.Changed() || call.Login != nil)
-	if (changes || err == nil && cutoff.NoteRead(a.tx, c.identity, target)) && !a.canCommit {
+	if (changes || err == nil && cutoff.NoteRead(a.tx, c.identity, d.Subjects)) && !a.canCommit {
 		a.outcome = outcomeNeedsLeader
 		return nil, nil
 	}
 	follows := call.Lease != nil || call.Intent != nil
 	if err == nil && (a.tx.Changed() || follows) {
-		err = quota.CheckSpace(c.core.cfg.Full, target.Route, call)
+		err = quota.CheckSpace(c.core.cfg.Full, call, op.access)
 	}
 	if err == nil && follows {
 		if call.VaultAPI && a.canCommit {

@@ -77,9 +77,15 @@ func (c *call) permit(a *attempt, t mount.Target, found bool, op *Op) error {
 	if found && op.Alias != nil {
 		q = c.core.mounts.Deciding(a.tx.View, c.identity.ACL, t, a.from, op.Alias, q)
 	}
+	other := t.StandsFor(q.Path)
+	if other != "" {
+		q = c.identity.ACL.Stricter(q, other)
+	}
 	d := c.identity.ACL.Decide(&q)
 	if d.Allowed {
-		c.noteControls(op, own, q)
+		controlled := q
+		controlled.Path = cmp.Or(other, q.Path)
+		c.noteControls(op, own, controlled)
 		c.stale.Permit(c.identity.ACL, &q)
 		if pages {
 			op.names(t.Route, d.Limit)
@@ -123,6 +129,9 @@ func (c *call) createOrUpdate(a *attempt, t mount.Target, op *Op, q *policy.Ques
 func (c *call) allows(a *attempt, t mount.Target, op *Op, q policy.Question) bool {
 	if op.Alias != nil {
 		q = c.core.mounts.Deciding(a.tx.View, c.identity.ACL, t, a.from, op.Alias, q)
+	}
+	if other := t.StandsFor(q.Path); other != "" {
+		q = c.identity.ACL.Stricter(q, other)
 	}
 	return c.identity.ACL.Decide(&q).Allowed
 }

@@ -93,6 +93,9 @@ type Op struct {
 	// controls are the control groups that apply to the question controlled.
 	controls   []*policy.Factor
 	controlled *policy.Question
+	// access is the effect on access, and implied are the requests that the route carries out.
+	access  impact.Access
+	implied []implied
 	// about is what audit records say of the operation, also if it is denied.
 	about trail.Operation
 	// Mount is set by Do: the type of the mount that has taken the call, "" if none has.

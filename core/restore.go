@@ -27,8 +27,9 @@ func (c *Core) RestoreSnapshot(ctx context.Context, r *Request, in *snapshot.Req
 			return out, err
 		}
 	}
+	caller, unidentified := c.identify(ctx, r) // first, because the permit can use up the token
 	results, err := c.permitRestore(ctx, r, in)
-	if err != nil {
+	if err = cmp.Or(err, unidentified); err != nil {
 		return nil, err
 	}
 	if !in.Verify && !c.node.IsLeader() {
@@ -44,7 +45,7 @@ func (c *Core) RestoreSnapshot(ctx context.Context, r *Request, in *snapshot.Req
 	ctx, stop := k.Until(ctx)
 	defer stop()
 	done()
-	in.By = results[0].Output.(*conclavev1.SnapshotPermit).Name
+	in.By, in.Caller, in.Remote = results[0].Output.(*conclavev1.SnapshotPermit).Name, caller, r.Remote
 	in.Do = func(ctx context.Context, namespace string, verb engine.Verb, path string, input proto.Message, instead func(*state.Tx) error) error {
 		as := *r
 		as.ID, as.IdempotencyKey, as.Namespace, as.standing = state.NewID(), "", strings.Trim(r.Namespace+"/"+namespace, "/"), true
@@ -54,6 +55,30 @@ func (c *Core) RestoreSnapshot(ctx context.Context, r *Request, in *snapshot.Req
 		return err
 	}
 	return c.snapshots.Restore(ctx, in)
+}
+
+// identify authenticates the caller of a request in the root namespace, without auditing or
+// charging it.
+func (c *Core) identify(ctx context.Context, r *Request) (*access.Caller, error) {
+	call := &call{core: c, request: r, began: time.Now()}
+	for {
+		if _, _, err := c.node.View(ctx); err != nil {
+			return nil, err
+		}
+		err := domain.Read(c.host, func(root *state.View) error {
+			at, err := state.Within(root, "")
+			if err == nil {
+				call.identity, _, err = call.authenticate(ctx, at, c.node.Now())
+			}
+			return err
+		})
+		if !call.notePending(err) {
+			return call.identity, err
+		}
+		if err := call.resolvePending(ctx); err != nil {
+			return nil, err
+		}
+	}
 }
 
 // permitRestore authorizes a request. The permission to restore includes that to verify.

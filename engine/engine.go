@@ -144,6 +144,8 @@ type Route struct {
 	// Params names the wildcards of the pattern, in order. See Handle and Call.Param.
 	Params  []string
 	Summary string
+	// Impact is required.
+	Impact Impact
 	// ReadOnly marks a write that usually changes nothing, such as an encryption. It needs the
 	// capability of a write, but is served like a read: once, by any node, without a Raft entry or
 	// an fsync. If it changes something after all, it runs again on the leader. Its response is not
@@ -191,8 +193,8 @@ type Route struct {
 	// are pinned to environments allow no routes of engines without it but lists, of which they
 	// show what fits.
 	Environments func(call *Call, input proto.Message) ([]string, error)
-	// Frees routes go on when the disk is full, as deletions and logins do: they free space, end
-	// somebody's rights or let them last.
+	// Frees routes can use the disk reserve, as deletions, logins and withdrawals of access can.
+	// They free space, or keep someone's access working.
 	Frees bool
 	// Leader routes read what the leader alone knows.
 	Leader bool

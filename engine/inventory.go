@@ -31,19 +31,12 @@ type Credentials struct {
 	// Changes returns the path in the mount that gives a credential a new value. A caller who may
 	// write there may also rotate the credential, or declare it compromised.
 	Changes func(name string) string
-	// Subject returns the credential that a request uses, or "" for none. Rest is Call.Path.
-	// Engines without a route that Reveals set it, so that a break-glass order can block single
-	// credentials.
-	Subject func(route *Route, rest string) string
-	// Exports returns the paths in the mount whose read can expose a credential, for the same
-	// engines.
-	Exports func(name string) []string
 	// RolePrefix begins the records of roles that issue credentials, which are not in the
 	// inventory. Engines with Leased must set it.
 	RolePrefix string
-	// Grants returns what gives access to a credential or role, in addition to Changes and the
-	// route that Reveals.
-	Grants func(tx Tx, name string) (Grants, error)
+	// Grants corrects what Engine.Grants derives from the routes, where names have aliases or
+	// access depends on a credential's settings.
+	Grants func(tx Tx, name string, derived Grants) (Grants, error)
 	// Act buffers an action of Entry.Can, other than Rotate, for the credential in Call.Path. It
 	// may set Call.Intent. The effect of that intent must not use Reject: it is retried until it
 	// succeeds.
@@ -185,6 +178,8 @@ type Permission struct {
 	Verb Verb
 	Path string
 	Sudo bool
+	// StandsFor is the path that Impact.StandsFor names, or empty.
+	StandsFor string
 }
 
 // Drill says how a break-glass drill creates a canary credential in a temporary mount, or why it

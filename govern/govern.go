@@ -28,7 +28,7 @@ type Features struct {
 // New builds the features. The retention is that of this node's audit log, for evidence packs.
 func New(s *core.Services, rotations *rotation.Store, retention audit.Retention) Features {
 	leaks := findings.New(findings.Parts{
-		Host: s.Host, Mounts: s.Mounts, Identities: s.Identities, Tokens: s.Tokens, Inventory: s.Inventory,
+		Guard: s.Guard, Host: s.Host, Mounts: s.Mounts, Identities: s.Identities, Tokens: s.Tokens, Inventory: s.Inventory,
 		Rotations: rotations, LeastTerm: s.Cutoffs.LeastTerm,
 	})
 	orders := breakglass.New(breakglass.Parts{
@@ -39,7 +39,7 @@ func New(s *core.Services, rotations *rotation.Store, retention audit.Retention)
 	})
 	grants := &effective.Store{
 		Mounts: s.Mounts, Policies: s.Policies, Identities: s.Identities, Tokens: s.Tokens, Sharing: s.Sharing,
-		Readers: s.Readers, Orders: s.Cutoffs,
+		Readers: s.Readers, Guard: s.Guard,
 	}
 	machines := &machine.Store{Host: s.Host, Mounts: s.Mounts, Tokens: s.Tokens}
 	replays := &replay.Store{Host: s.Host, Mounts: s.Mounts, Policies: s.Policies, Identities: s.Identities, Tokens: s.Tokens, Log: s.Audit}

@@ -27,14 +27,15 @@ func New(s *core.Services, tokenFiles map[string]secretsync.TokenFile) Features 
 	enrollments := enrollment.New(s.Host, s.Authority, s.Cutoffs)
 	profiles := profile.New(s.Host, s.Mounts, s.Replication)
 	syncs := secretsync.New(secretsync.Parts{
-		Host: s.Host, Mounts: s.Mounts, Tokens: s.Tokens, Cutoffs: s.Cutoffs, Feed: s.Feed, TokenFiles: tokenFiles,
+		Host: s.Host, Mounts: s.Mounts, Tokens: s.Tokens, Guard: s.Guard, Feed: s.Feed, TokenFiles: tokenFiles,
 	})
 	return Features{Profile: profiles, Rotations: rotations, Domains: []domain.Domain{
 		rotations.Domain(),
 		enrollments.Domain(),
-		app.New(s.Mounts, s.Policies, s.Tokens, enrollments, s.Cutoffs).Domain(),
+		app.New(s.Mounts, s.Policies, s.Tokens, enrollments).Domain(),
 		profiles.Domain(),
 		syncs.Domain(),
+		(&move.Store{Services: s}).Domain(),
 		search.New(s.Host, s.Mounts, s.Inventory).Domain(),
 	}}
 }

@@ -24,7 +24,8 @@ import (
 
 // Engine returns the method.
 func Engine() engine.Engine {
-	login := engine.Handle(engine.Write, "login", "log in with a role ID and a secret ID", login).LoggingIn()
+	login := engine.Handle(engine.Write, "login", "log in with a role ID and a secret ID", login).LoggingIn().Affecting(impact.Probe).
+		Disclosing("Compares a role ID and secret ID at login. Requires no token.")
 	login.Anonymous, login.Account = true, account
 	role := engine.Handle(engine.Write, "role/+", "create or update a role", writeRole)
 	role.Exists = roles.Exists
@@ -37,25 +38,30 @@ func Engine() engine.Engine {
 			Alias: aliasOf, Credentials: []string{"/secret-id", "/custom-secret-id", "/bind-secret-id"},
 		},
 		Terms: auth.TermsOf(termsIn),
-		Routes: append(propertyRoutes(), []engine.Route{
+		Routes: engine.Administering(impact.Either, append(propertyRoutes(), []engine.Route{
 			login,
 			roles.Routes().List,
 			engine.Handle(engine.Read, "role/+", "read a role", readRole).Shaped(engine.Changed(roleForm, roleSchema)),
 			role,
-			engine.Handle(engine.Delete, "role/+", "delete a role and its secret IDs", deleteRole),
-			engine.Handle(engine.Read, "role/+/role-id", "read the role ID", readRoleID),
+			engine.Handle(engine.Delete, "role/+", "delete a role and its secret IDs", deleteRole).WithAccess(impact.Withdraws),
+			engine.Handle(engine.Read, "role/+/role-id", "read the role ID", readRoleID).Affecting(impact.Reveal).
+				Disclosing("Returns an AppRole role ID."),
 			engine.Handle(engine.Write, "role/+/role-id", "update the role ID", writeRoleID).Accepts(schema.Just("role_id")),
-			engine.Handle(engine.Write, "role/+/secret-id", "generate a secret ID", makeSecretID).Accepts(schema.Omitting("secret_id")),
-			engine.Handle(engine.Write, "role/+/custom-secret-id", "register a custom secret ID", storeSecretID).Accepts(customSecretIDInput),
+			engine.Handle(engine.Write, "role/+/secret-id", "generate a secret ID", makeSecretID).Accepts(schema.Omitting("secret_id")).WithAccess(impact.Grants),
+			engine.Handle(engine.Write, "role/+/custom-secret-id", "register a custom secret ID", storeSecretID).Accepts(customSecretIDInput).WithAccess(impact.Grants),
 			engine.Handle(engine.List, "role/+/secret-id", "list secret ID accessors", listSecretIDs),
-			engine.Handle(engine.Write, "tidy/secret-id", "do nothing: expired entries are removed automatically", tidy),
-			engine.Handle(engine.Write, "role/+/secret-id/lookup", "look up a secret ID", lookup(bySecretID)).Shaped(engine.Changed(secretIDForm, secretIDSchema)).Accepts(schema.Just("secret_id")).InVault(engine.Vault{Missing: engine.Empty}),
-			engine.Handle(engine.Write, "role/+/secret-id/destroy", "destroy a secret ID", destroy(bySecretID)).Accepts(schema.Just("secret_id")).Freeing().
-				InVault(repeatable("role/*/secret-id/destroy")),
-			engine.Handle(engine.Write, "role/+/secret-id-accessor/lookup", "look up a secret ID by its accessor", lookup(byAccessor)).Accepts(schema.Just("secret_id_accessor")),
-			engine.Handle(engine.Write, "role/+/secret-id-accessor/destroy", "destroy a secret ID by its accessor", destroy(byAccessor)).Accepts(schema.Just("secret_id_accessor")).Freeing().
-				InVault(repeatable("role/*/secret-id-accessor/destroy")),
-		}...),
+			engine.Handle(engine.Write, "tidy/secret-id", "do nothing: expired entries are removed automatically", tidy).WithAccess(impact.Neutral),
+			engine.Handle(engine.Write, "role/+/secret-id/lookup", "look up a secret ID", lookup(bySecretID)).Shaped(engine.Changed(secretIDForm, secretIDSchema)).Accepts(schema.Just("secret_id")).InVault(engine.Vault{Missing: engine.Empty}).
+				Affecting(impact.Probe).
+				Disclosing("Compares a secret ID with those of a role."),
+			engine.Handle(engine.Write, "role/+/secret-id/destroy", "destroy a secret ID", destroy(bySecretID)).Accepts(schema.Just("secret_id")).
+				InVault(repeatable("role/*/secret-id/destroy")).Affecting(impact.Probe).WithAccess(impact.Withdraws).
+				Disclosing("Compares a secret ID with those of a role."),
+			engine.Handle(engine.Write, "role/+/secret-id-accessor/lookup", "look up a secret ID by its accessor", lookup(byAccessor)).Accepts(schema.Just("secret_id_accessor")).
+				WithAccess(impact.Neutral),
+			engine.Handle(engine.Write, "role/+/secret-id-accessor/destroy", "destroy a secret ID by its accessor", destroy(byAccessor)).Accepts(schema.Just("secret_id_accessor")).
+				InVault(repeatable("role/*/secret-id-accessor/destroy")).WithAccess(impact.Withdraws),
+		}...)...),
 	}
 }
 

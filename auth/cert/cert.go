@@ -61,7 +61,7 @@ func Engine() engine.Engine {
 	return engine.Engine{
 		Type: "cert", Summary: "authenticates clients, such as SPIFFE workloads, with TLS certificates",
 		Records: engine.Declare(engine.RestoreWithCluster, configPath, rolePrefix+"*", crlPrefix+"*", editionPath),
-		Routes: []engine.Route{
+		Routes: engine.Administering(impact.Either,
 			login,
 			engine.Handle(engine.Read, "config", "read the configuration", readConfig),
 			engine.Handle(engine.Write, "config", "update the configuration", writeConfig),
@@ -72,8 +72,8 @@ func Engine() engine.Engine {
 			stored.List,
 			engine.Handle(engine.Read, "crls/*", "read a CRL", readCRL).Shaped(engine.Changed(serialsForm, crlSchema)),
 			crl,
-			stored.Delete,
-		},
+			stored.Delete.WithAccess(impact.Grants),
+		),
 		Recognise: func(ctx context.Context, call *engine.Call, role, proof string) (*engine.Login, error) {
 			if proof != "" {
 				return nil, fault.New(fault.Invalid, "this auth method accepts only the TLS client certificate; do not send a token")

@@ -46,18 +46,20 @@ func named(kind string) engine.Engine {
 	return engine.Engine{
 		Type: kind, Summary: "authenticates clients with a JWT from an identity provider, and users with OpenID Connect",
 		Records: engine.Declare(engine.RestoreWithCluster, configPath, rolePrefix+"*", stateKeyPath),
-		Routes: []engine.Route{
+		Routes: engine.Administering(impact.Either,
 			anonymous(engine.Handle(engine.Write, "login", "log in with a JWT", m.login).LoggingIn()),
 			anonymous(engine.Handle(engine.Write, "oidc/auth_url", "start an OIDC login", m.authURL)),
 			// It makes a token, although browsers and clients ask for it by GET.
 			callback.InVault(engine.Vault{Also: []engine.Spelling{{Verb: engine.Read, Pattern: "oidc/callback"}}}),
 			engine.Handle(engine.Read, "config", "read the identity provider configuration", m.readConfig).Shaped(engine.Changed(configForm, configSchema)),
-			engine.Handle(engine.Write, "config", "configure the identity provider", m.writeConfig).Accepts(schema.OneOf("jwks_url", "oidc_discovery_url", "jwt_validation_pubkeys")),
+			engine.Handle(engine.Write, "config", "configure the identity provider", m.writeConfig).Accepts(schema.OneOf("jwks_url", "oidc_discovery_url", "jwt_validation_pubkeys")).
+				Affecting(impact.Send).WithAccess(impact.Either).
+				Disclosing("Sends the client secret to the configured identity provider."),
 			role.List,
 			role.Read.Shaped(engine.Changed(roleForm, roleSchema)),
 			role.Write,
 			role.Delete,
-		},
+		),
 		Recognise: m.recognise,
 		Roles:     &engine.Roles{Prefix: rolePrefix, Metadata: "role", Detach: auth.DetachOf(termsIn)},
 		Terms:     auth.TermsOf(termsIn),

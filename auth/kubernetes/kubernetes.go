@@ -35,12 +35,13 @@ func Engine() engine.Engine {
 	return engine.Engine{
 		Type: "kubernetes", Summary: "authenticates pods with their service account tokens",
 		Records: engine.Declare(engine.RestoreWithCluster, configPath, rolePrefix+"*"),
-		Routes: []engine.Route{
+		Routes: engine.Administering(impact.Either,
 			login,
 			engine.Handle(engine.Read, "config", "read the Kubernetes API configuration", readConfig).Shaped(engine.Changed(configForm, configSchema)),
-			engine.Handle(engine.Write, "config", "configure the Kubernetes API", writeConfig),
+			engine.Handle(engine.Write, "config", "configure the Kubernetes API", writeConfig).Affecting(impact.Send).WithAccess(impact.Either).
+				Disclosing("Sends the reviewer token to the configured Kubernetes API."),
 			role.List, role.Read.Shaped(auth.Shape), role.Write, role.Delete,
-		},
+		),
 		Recognise: recognise,
 		Roles:     &engine.Roles{Prefix: rolePrefix, Metadata: "role", Detach: auth.DetachOf(termsIn)},
 		Terms:     auth.TermsOf(termsIn),

@@ -40,7 +40,8 @@ func Engine() engine.Engine {
 	account.List.Summary, account.Delete.Summary = "list the users who have logged in", "revoke the tokens of a user"
 	routes := []engine.Route{
 		logIn,
-		engine.Handle(engine.Write, configPath, "configure the directory and the tokens", writeConfig),
+		engine.Handle(engine.Write, configPath, "configure the directory and the tokens", writeConfig).Affecting(impact.Send).WithAccess(impact.Either).
+			Disclosing("Sends the search account's and the users' passwords to the configured directory."),
 		engine.Handle(engine.Read, configPath, "read the configuration", readConfig).Shaped(engine.Changed(configForm, schema.Unchanged)),
 		group.List, user.List, account.List,
 	}
@@ -48,7 +49,7 @@ func Engine() engine.Engine {
 		routes = append(routes, r.InVault(engine.Vault{Fold: true}))
 	}
 	return engine.Engine{
-		Type: "ldap", Summary: "authenticates users against OpenLDAP or Active Directory", Routes: routes, DirectoryNames: true,
+		Type: "ldap", Summary: "authenticates users against OpenLDAP or Active Directory", Routes: engine.Administering(impact.Either, routes...), DirectoryNames: true,
 		Roles: &engine.Roles{
 			Prefix: accountsPrefix, Metadata: "username", Mappings: []string{configPath, "groups/", "users/"},
 			Alias: func(_ engine.Tx, account string) (string, error) { return account[len(accountsPrefix):], nil },

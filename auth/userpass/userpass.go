@@ -55,10 +55,13 @@ func newEngine(h *hasher) engine.Engine {
 		},
 		Terms:   auth.TermsOf(termsIn),
 		Records: engine.Declare(engine.RestoreWithCluster, configPath, userPrefix+"*"),
-		Routes: []engine.Route{
-			personal(engine.Handle(engine.Write, "login/+", "log in with a password", m.login).LoggingIn()),
-			personal(engine.Handle(engine.Write, "password/+", "change the caller's password", m.changeOwn)),
-			personal(engine.Handle(engine.Write, "totp/+", "set up the caller's second factor", m.enrol)),
+		Routes: engine.Administering(impact.Either,
+			personal(engine.Handle(engine.Write, "login/+", "log in with a password", m.login).LoggingIn()).Affecting(impact.Probe).
+				Disclosing("Compares a password and one-time code at login. Requires no token."),
+			personal(engine.Handle(engine.Write, "password/+", "change the caller's password", m.changeOwn)).Affecting(impact.Probe).
+				Disclosing("Compares a password and one-time code before a password change."),
+			personal(engine.Handle(engine.Write, "totp/+", "set up the caller's second factor", m.enrol)).Affecting(impact.Probe).
+				Disclosing("Returns the secret and the recovery codes of a new second factor. Requires the user's password."),
 			stored.List,
 			engine.Handle(engine.Read, "users/+", "read a user", readUser).Shaped(engine.Changed(userForm, schema.Unchanged)).InVault(fold),
 			user,
@@ -68,7 +71,7 @@ func newEngine(h *hasher) engine.Engine {
 			engine.Handle(engine.Delete, "users/+/totp", "remove a user's second factor", removeFactor).InVault(fold),
 			engine.Handle(engine.Read, "config", "read the password rules", readConfig),
 			engine.Handle(engine.Write, "config", "update the password rules", writeConfig),
-		},
+		),
 	}
 }
 

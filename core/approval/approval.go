@@ -74,7 +74,7 @@ func (s *Store) Domain() domain.Domain {
 			engine.Declare(engine.RestoreNever, requestsPrefix+"*"),
 			engine.Declare(engine.RestoreWithCluster, required.Prefix+"*", required.Fence, configPath),
 		),
-		Sys: slices.Concat(s.requestRoutes(), s.requirementRoutes(), s.controlGroupRoutes()),
+		Sys: engine.Administering(impact.Neutral, slices.Concat(s.requestRoutes(), s.requirementRoutes(), s.controlGroupRoutes())...),
 	}
 }
 

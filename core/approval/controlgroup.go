@@ -13,7 +13,7 @@ import (
 func (s *Store) controlGroupRoutes() []engine.Route {
 	missing := engine.Vault{Missing: engine.BadRequest}
 	return []engine.Route{
-		forParticipants(engine.Write, "control-group/authorize", "approve a request by its accessor", s.authorize).InVault(missing),
+		forParticipants(engine.Write, "control-group/authorize", "approve a request by its accessor", s.authorize).InVault(missing).Freeing().WithAccess(impact.Grants),
 		forParticipants(engine.Write, "control-group/request", "read the status of an approval request by its accessor", s.check).InVault(missing),
 		engine.Handle(engine.Read, "config/control-group", "read the maximum TTL of approval requests", readConfig),
 		engine.Handle(engine.Write, "config/control-group", "set the maximum TTL of approval requests", writeConfig),

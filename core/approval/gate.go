@@ -26,17 +26,21 @@ const (
 	maxAll, maxAllBytes = 2000, 64 << 20
 	// maxInput leaves room for both forms of an input in one transaction.
 	maxInput = 3 << 20
+	// maxReserved is the largest request that can use the disk reserve, so that reads stay
+	// possible.
+	maxReserved = 8 << 10
 )
 
 // Operation is an authorized operation that needs approval.
 type Operation struct {
 	Options
 	// Need is nil if an approved request no longer needs approval.
-	Need   *Need
-	Tx     *state.Tx
-	Call   *engine.Call
-	Caller *access.Caller
-	Target mount.Target
+	Need     *Need
+	Tx       *state.Tx
+	Call     *engine.Call
+	Caller   *access.Caller
+	Target   mount.Target
+	Subjects []mount.Subject
 	// Sent is the operation as the client sent it, and Input its decoded input.
 	Sent    *peerv1.Call_Op
 	Input   proto.Message
@@ -138,7 +142,7 @@ func (s *Store) open(op *Operation, about *subject) (*conclavev1.WrapInfo, error
 		Operation: op.Sent, WrapTtlSeconds: uint64(op.WrapTTL / time.Second), Target: about.digest,
 		Requester: remember(op.Caller), TokenHash: hash, Timeline: timelineOf(op.Tx),
 	}
-	if err := cmp.Or(quota.CheckRoom(s.Full), e.checkLimits()); err != nil {
+	if err := e.checkLimits(); err != nil {
 		return nil, err
 	}
 	op.Call.Audit("approval_id", id)
@@ -167,6 +171,8 @@ func (e *entry) checkLimits() error {
 		return fault.New(fault.Exhausted, limited, "a caller", maxOwn, maxOwnBytes>>20)
 	case all > maxAll || allBytes > maxAllBytes:
 		return fault.New(fault.Exhausted, limited, "a namespace", maxAll, maxAllBytes>>20)
+	case size > maxReserved:
+		return quota.CheckRoom(e.store.Full)
 	}
 	return nil
 }

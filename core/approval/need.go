@@ -57,9 +57,15 @@ func describeFactors(factors []*conclavev1.ApprovalFactor) string {
 	return strings.Join(all, " and ")
 }
 
+// Decision is what guard.Decide has found for an operation that no order denies.
+type Decision struct {
+	Subjects     []mount.Subject
+	Requirements []string
+}
+
 // Needs returns the approval that an authorized operation needs, or nil. Controls are the factors
 // of the caller's policies.
-func (s *Store) Needs(tx *state.Tx, caller *access.Caller, t mount.Target, input proto.Message, controls []*policy.Factor) (need *Need, err error) {
+func (s *Store) Needs(tx *state.Tx, caller *access.Caller, t mount.Target, d Decision, controls []*policy.Factor) (need *Need, err error) {
 	for _, control := range controls {
 		f, err := s.resolve(caller.Home(tx).View, control)
 		if err != nil {
@@ -67,20 +73,18 @@ func (s *Store) Needs(tx *state.Tx, caller *access.Caller, t mount.Target, input
 		}
 		need = need.add(f, control.TTL)
 	}
-	records := s.requirementsOf(tx, caller, t)
-	vacated, mountPath := s.vacated(tx.View, t, input)
-	if vacated != nil {
-		tx.Guard(required.Fence)
-		records = required.InMount(tx.View, vacated.Prefix)
+	mountPath := ""
+	if len(d.Requirements) > 0 && t.Mount.BuiltIn && len(d.Subjects) == 1 && d.Subjects[0].Tree {
+		mountPath = s.Mounts.PathOf(tx.View, d.Subjects[0].Mount.Prefix)
 	}
-	for _, record := range records {
+	for _, record := range append(d.Requirements, editedRequirement(caller, t, d.Subjects)...) {
 		r, err := state.Read(tx, record, new(peerv1.ApprovalRequirementRecord))
 		if err != nil {
 			return nil, err
 		}
-		if r.Factor != nil {
-			r.Factor.Name = cmp.Or(mountPath, r.Factor.Name) // equal requirements of a mount become one factor
-			need = need.add(r.Factor, time.Duration(r.TtlSeconds)*time.Second)
+		for _, f := range factorsOf(r) {
+			f.Name = cmp.Or(mountPath, f.Name) // equal requirements of a mount become one factor
+			need = need.add(f, time.Duration(r.TtlSeconds)*time.Second)
 		}
 	}
 	return need, nil
@@ -109,58 +113,18 @@ func (s *Store) resolve(v *state.View, control *policy.Factor) (*conclavev1.Appr
 	return f, nil
 }
 
-// requirementsOf returns the records of the requirements that apply to an operation.
-func (s *Store) requirementsOf(tx *state.Tx, caller *access.Caller, t mount.Target) []string {
-	if t.Mount.BuiltIn && t.Route.Pattern == requirementPattern && t.Route.Verb.Changes() {
-		// The key holders can lift a requirement whose approvers are gone.
-		if m, name := s.Mounts.Of(tx.View, t.Rest); m != nil && caller.Token.GetPath() != token.GeneratedRoot {
-			return []string{required.Record(m.Prefix, name)}
-		}
-	}
-	if !t.Mount.Secrets() || !exposes(t) {
+// editedRequirement returns the requirement that an operation changes or lifts, which needs its own
+// approval. The key holders can lift one whose approvers are gone.
+func editedRequirement(caller *access.Caller, t mount.Target, subjects []mount.Subject) []string {
+	if !t.Mount.BuiltIn || t.Route.Pattern != requirementPattern || len(subjects) == 0 || caller.Token.GetPath() == token.GeneratedRoot {
 		return nil
 	}
-	if tx.Guard(required.Fence); tx.View.RevisionOf(required.Fence) == 0 {
+	return []string{required.Record(subjects[0].Mount.Prefix, subjects[0].Name)}
+}
+
+func factorsOf(r *peerv1.ApprovalRequirementRecord) []*conclavev1.ApprovalFactor {
+	if r.Factor == nil {
 		return nil
 	}
-	return covering(tx.View, t)
-}
-
-// IsRequired reports whether a requirement applies to an operation in a secrets engine.
-func IsRequired(v *state.View, t mount.Target) bool {
-	return t.Mount.Secrets() && exposes(t) && len(covering(v, t)) > 0
-}
-
-func covering(v *state.View, t mount.Target) []string {
-	if t.Route.Verb.Changes() && strings.HasPrefix(t.Route.Pattern, "config") { // it can redirect every password of the mount
-		return required.InMount(v, t.Mount.Prefix)
-	}
-	return required.Covering(v, t.Mount.Prefix, credentialOf(t))
-}
-
-// isKV reports whether a mount only stores values under the names that callers choose.
-func isKV(m *mount.Mount) bool { return m.Engine.Type == "kv" || m.Engine.Type == "kv-v1" }
-
-// exposes reports whether a requirement covers a route. Outside of KV, settings can redirect or
-// export a credential too, so a route is covered unless it is known to be harmless.
-func exposes(t mount.Target) bool {
-	r := t.Route
-	if isKV(t.Mount) {
-		return r.Verb == engine.Read && r.Pattern != "metadata/*" && r.Pattern != "config"
-	}
-	return !r.Anonymous && !r.Verb.Lists() && !strings.HasPrefix(r.Pattern, "revoke")
-}
-
-// credentialOf returns the inventory name of the stored credential that an operation reads or
-// reconfigures, or "".
-func credentialOf(t mount.Target) string {
-	switch reading := t.Mount.Engine.Revealing(); {
-	case isKV(t.Mount):
-		return t.Rest
-	case reading == nil:
-		return ""
-	case t.Route.Pattern == reading.Pattern, t.Route.Verb.Changes() && strings.HasPrefix(t.Route.Pattern, reading.Reveals.Record):
-		return reading.Reveals.Record + t.Rest
-	}
-	return ""
+	return append([]*conclavev1.ApprovalFactor{r.Factor}, r.Carried...)
 }

@@ -27,8 +27,10 @@ const (
 )
 
 func (s *Store) requirementRoutes() []engine.Route {
-	write := engine.Handle(engine.Write, requirementPattern, "require approval for a secret, a directory or a mount", s.require)
-	lift := engine.Handle(engine.Delete, requirementPattern, "lift a requirement, with its own approval", s.lift)
+	write := engine.Handle(engine.Write, requirementPattern, "require approval for a secret, a directory or a mount", s.require).
+		Affecting(impact.Relabel, "{path}").WithAccess(impact.Either)
+	lift := engine.Handle(engine.Delete, requirementPattern, "lift a requirement, with its own approval", s.lift).
+		Affecting(impact.Relabel, "{path}").WithAccess(impact.Grants)
 	write.Sudo, lift.Sudo = true, true
 	return []engine.Route{
 		engine.Handle(engine.Read, "approval-requirements", "list what requires approval", s.listRequirements),
@@ -98,7 +100,13 @@ func (s *Store) require(_ context.Context, call *engine.Call, in *conclavev1.App
 	if err != nil {
 		return nil, err
 	}
-	r.TtlSeconds = uint64(ttl / time.Second)
+	r.TtlSeconds, r.Carried = uint64(ttl/time.Second), nil
+	if in.Protect != nil {
+		r.Protect = *in.Protect
+	}
+	if r.Protect && state.FormatOf(tx.View) < required.ProtectFormat {
+		return nil, fault.New(fault.Precondition, "some nodes run a version that does not enforce protect; upgrade all nodes first")
+	}
 	tx.Put(required.Fence, new(engine.Record))
 	return describeRequirement(call.Path, r), state.Write(tx, record, r, 0)
 }
@@ -139,10 +147,17 @@ func (s *Store) allowRotators(call *engine.Call, r *peerv1.ApprovalRequirementRe
 }
 
 func describeRequirement(path string, r *peerv1.ApprovalRequirementRecord) *conclavev1.ApprovalRequirement {
-	return &conclavev1.ApprovalRequirement{
+	out := &conclavev1.ApprovalRequirement{
 		Path: path, Approvers: twoperson.Names(r.Factor.Approvers), Approvals: r.Factor.Approvals, TtlSeconds: r.TtlSeconds,
 		RotatorWebhooks: slices.Sorted(maps.Keys(r.Rotators)),
 	}
+	if r.Protect {
+		out.Protect = new(true)
+	}
+	if len(r.Carried) > 0 {
+		out.AlsoNeeds = new(describeFactors(r.Carried))
+	}
+	return out
 }
 
 // existing returns the record of the requirement that a request names.

@@ -26,11 +26,13 @@ const RunPattern = "approvals/+/run"
 func (s *Store) requestRoutes() []engine.Route {
 	return []engine.Route{
 		forParticipants(engine.Read, "approvals", "list the caller's approval requests, and those that the caller can approve", s.list),
-		forParticipants(engine.Read, "approvals/{id}", "read an approval request with its input", s.read),
+		forParticipants(engine.Read, "approvals/{id}", "read an approval request with its input", s.read).Affecting(impact.Reveal).
+			Disclosing("Returns the input of a request that waits for approval, such as a new secret. Requires being the requester or one of the approvers."),
 		forParticipants(engine.Delete, "approvals/{id}", "cancel an approval request", s.cancel),
-		forParticipants(engine.Write, "approvals/{id}/approve", "approve a request", s.approve),
+		forParticipants(engine.Write, "approvals/{id}/approve", "approve a request", s.approve).Freeing().WithAccess(impact.Grants),
 		forParticipants(engine.Write, "approvals/{id}/deny", "deny a request", s.deny).Freeing(),
-		forParticipants(engine.Write, "approvals/{id}/run", "run the caller's approved request, and return its response", runOther),
+		forParticipants(engine.Write, "approvals/{id}/run", "run the caller's approved request, and return its response", runOther).Affecting(impact.Reveal).
+			Disclosing("Returns the response of an approved request. Requires being the requester, with the capabilities of that request."),
 	}
 }
 

@@ -28,18 +28,17 @@ type subject struct {
 func (s *Store) subjectOf(op *Operation) (*subject, error) {
 	about, shown, h := new(subject), fieldsOf(op.Input.ProtoReflect()), sha256.New()
 	_, _ = fmt.Fprintln(h, op.Target.Mount.Prefix, op.Target.Mount.Engine.Type, op.Target.Route.Pattern)
-	if isKV(op.Target.Mount) { // these only repeat the path
+	if op.Target.Mount.IsKV() { // these only repeat the path
 		delete(shown, "mount")
 		delete(shown, "path")
-	}
-	if m, _ := s.vacated(op.Tx.View, op.Target, op.Input); m != nil {
-		_, _ = fmt.Fprintln(h, m.Prefix)
 	}
 	var err error
 	if op.Target.Route.Pattern == requirementPattern {
 		err = s.pinRequirement(h, op, shown)
 	} else if op.Target.Route.Verb == engine.Read && op.Target.Mount.Secrets() {
 		about.version, err = pinValue(h, op)
+	} else if op.Target.Mount.BuiltIn {
+		about.version, err = pinSubjects(h, op)
 	}
 	if err != nil {
 		return nil, err
@@ -62,21 +61,38 @@ func pinValue(h io.Writer, op *Operation) (version uint32, err error) {
 		_, err = fmt.Fprintln(h, version, made)
 		return version, err
 	}
-	credentials := t.Mount.Engine.Credentials
-	if credentials == nil || credentials.Get == nil {
-		return 0, nil
-	}
-	if call.Path = credentialOf(t); credentials.Subject != nil {
-		call.Path = credentials.Subject(t.Route, t.Rest)
-	}
-	if call.Path == "" {
-		return 0, nil
-	}
-	e, err := credentials.Get(&call)
-	if err == nil && e != nil {
-		_, err = fmt.Fprintln(h, e.Version, e.Generation, e.Identity)
-	}
+	_, err = pinCredential(h, op, op.Subjects[0])
 	return 0, err
+}
+
+// pinSubjects identifies the mounts that an operation reaches, and the value that it reveals.
+func pinSubjects(h io.Writer, op *Operation) (version uint32, err error) {
+	for _, s := range op.Subjects {
+		if s.Mount == nil {
+			continue
+		}
+		if _, _ = fmt.Fprintln(h, s.Mount.Prefix); s.Action.Has(impact.Reveal) {
+			if version, err = pinCredential(h, op, s); err != nil {
+				return 0, err
+			}
+		}
+	}
+	return version, nil
+}
+
+func pinCredential(h io.Writer, op *Operation, s mount.Subject) (version uint32, err error) {
+	credentials := s.Mount.Engine.Credentials
+	if credentials == nil || credentials.Get == nil || s.Name == "" {
+		return 0, nil
+	}
+	call := s.Mount.Call(s.View.Begin(false), op.Call.Now)
+	call.Path = s.Name
+	e, err := credentials.Get(call)
+	if err != nil || e == nil {
+		return 0, err
+	}
+	_, err = fmt.Fprintln(h, e.Version, e.Generation, e.Identity)
+	return e.Version, err
 }
 
 // pinRequirement identifies what the names in a change of a requirement stand for now, and shows

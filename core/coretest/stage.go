@@ -116,11 +116,12 @@ func New(t testing.TB, o Options) *Stage {
 	return s
 }
 
-// serverLog keeps the server log, and fails the test if an event does not match the catalog.
+// serverLog keeps the server log, and fails the test if an event does not match the catalog, or
+// a write is undeclared.
 type serverLog struct{ s *Stage }
 
 func (l serverLog) Write(line []byte) (int, error) {
-	if bytes.Contains(line, []byte(events.Undocumented)) {
+	if bytes.Contains(line, []byte(events.Undocumented)) || bytes.Contains(line, []byte(guard.Undeclared)) {
 		l.s.Errorf("%s", line)
 	}
 	return l.s.Logged.Write(line)

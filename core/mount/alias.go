@@ -40,3 +40,12 @@ func (s *Router) Deciding(v *state.View, acl *policy.ACL, t Target, from string,
 	}
 	return acl.Deciding(own, requested, withoutSudo)
 }
+
+// StandsFor returns the path whose rules also apply to a request for the target at a path, or "".
+// See engine.Impact.StandsFor.
+func (t Target) StandsFor(path string) string {
+	if t.Route == nil || t.Route.Impact.StandsFor == "" {
+		return ""
+	}
+	return strings.TrimSuffix(path, t.Route.Path(t.Rest)) + t.Route.Impact.StandsFor + t.Rest
+}

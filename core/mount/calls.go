@@ -22,7 +22,8 @@ import (
 const tuneExample = `{"default_lease_ttl": "1h", "max_lease_ttl": "24h", "description": "shop"}`
 
 func (s *Router) routes() []engine.Route {
-	move := engine.Handle(engine.Write, "remount", "move a mount or auth method to another path", s.moveMount)
+	move := engine.Handle(engine.Write, "remount", "move a mount or auth method to another path", s.moveMount).
+		AffectingFound(impact.Relocate, movedMount).WithAccess(impact.Either)
 	move.Sudo, move.Vault.Beside = true, true
 	all := engine.Handle(engine.Read, "internal/ui/mounts", "list the mounts that the caller may use", s.listVisible).Returns(visibleSchema)
 	one := engine.Handle(engine.Read, "internal/ui/mounts/*", "read the mount that contains a path", s.readVisible).Returns(mountSchema)
@@ -32,12 +33,15 @@ func (s *Router) routes() []engine.Route {
 		// The settings of auth methods are here, too, for who may not make methods: without the
 		// capability sudo, as with Vault.
 		engine.Handle(engine.Read, "mounts/auth/*/tune", "read the settings of an auth method", s.readMethodConfig).Shaped(engine.Shape{Encode: encodeMethodConfig, Response: methodConfigSchema}).InVault(engine.Vault{Beside: true}),
-		engine.Handle(engine.Write, "mounts/auth/*/tune", "update the settings of an auth method", s.tuneMethod).Shaped(engine.Shape{Decode: decodeMethodConfig, Input: methodConfigInput, Example: tuneExample}),
+		engine.Handle(engine.Write, "mounts/auth/*/tune", "update the settings of an auth method", s.tuneMethod).Shaped(engine.Shape{Decode: decodeMethodConfig, Input: methodConfigInput, Example: tuneExample}).
+			WithAccess(impact.Either),
 		engine.Handle(engine.Read, "mounts/*/tune", "read the settings of a mount", s.readMountConfig).Shaped(engine.Shape{Encode: encodeTuned, Response: tunedSchema}).InVault(engine.Vault{Beside: true}),
-		engine.Handle(engine.Write, "mounts/*/tune", "update the settings of a mount", s.tuneMount).Shaped(engine.Shape{Decode: decodeTune, Input: tuneInput, Fields: tuneFields, Example: tuneExample}),
+		engine.Handle(engine.Write, "mounts/*/tune", "update the settings of a mount", s.tuneMount).Shaped(engine.Shape{Decode: decodeTune, Input: tuneInput, Fields: tuneFields, Example: tuneExample}).
+			Affecting(impact.Relabel, "{path}"),
 		engine.Handle(engine.Read, "mounts/*", "read a mount", s.readMount).Shaped(engine.Shape{Encode: encodeMount, Response: mountSchema}).InVault(engine.Vault{Beside: true}),
 		engine.Handle(engine.Write, "mounts/*", "enable a secrets engine at a path", s.enableMount).Shaped(engine.Shape{Decode: decodeEnable, Input: enableInput, Fields: enableFields, Example: `{"type": "kv", "options": {"version": "2"}}`}),
-		engine.Handle(engine.Delete, "mounts/*", "disable a secrets engine and delete its data", s.disableMount).Accepts(schema.Omitting("path")),
+		engine.Handle(engine.Delete, "mounts/*", "disable a secrets engine and delete its data", s.disableMount).Accepts(schema.Omitting("path")).
+			AffectingPath(engine.Subject{Action: impact.Destroy | impact.Relocate, Tree: true}),
 		move,
 		engine.Handle(engine.Read, "remount/status/*", "read the status of a mount move", s.readMove).Returns(moveSchema),
 		all, one,
@@ -282,6 +286,11 @@ func (s *Router) configure(m *conclavev1.Mount, change *conclavev1.MountConfig) 
 		return fault.New(fault.Invalid, "the mount settings must be at most 8 KiB")
 	}
 	return engine.CheckLine("a description", m.Description, 512)
+}
+
+func movedMount(_ *engine.Call, input proto.Message) ([]engine.Subject, error) {
+	from := strings.Trim(input.(*conclavev1.MoveMountRequest).From, "/")
+	return []engine.Subject{{Action: impact.Relocate, Path: from, Tree: from != ""}}, nil
 }
 
 // moveMount changes the path of a mount and nothing else: its records lie below its id. Policies

@@ -18,7 +18,8 @@ const maxAllowed = 200
 func (s *Router) labelRoutes() []engine.Route {
 	return []engine.Route{
 		engine.Handle(engine.Read, "labels/{mount...}", "read the label settings of a mount", readLabels),
-		engine.Handle(engine.Write, "labels/{mount...}", "update the inherited, required and allowed labels of a mount", s.writeLabels),
+		engine.Handle(engine.Write, "labels/{mount...}", "update the inherited, required and allowed labels of a mount", s.writeLabels).
+			AffectingPath(engine.Subject{Action: impact.Relabel, Tree: true}),
 	}
 }
 

@@ -17,10 +17,12 @@ import (
 func (s *Router) methodRoutes() []engine.Route {
 	routes := []engine.Route{
 		engine.Handle(engine.Read, "auth/*/tune", "read the settings of an auth method", s.readMethodConfig).Shaped(engine.Shape{Encode: encodeMethodConfig, Response: methodConfigSchema}).InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "mounts/auth/*/tune", WithoutSudo: true}}, Beside: true}),
-		engine.Handle(engine.Write, "auth/*/tune", "update the settings of an auth method", s.tuneMethod).Shaped(engine.Shape{Decode: decodeMethodConfig, Input: methodConfigInput, Example: tuneExample}).InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "mounts/auth/*/tune", WithoutSudo: true}}}),
+		engine.Handle(engine.Write, "auth/*/tune", "update the settings of an auth method", s.tuneMethod).Shaped(engine.Shape{Decode: decodeMethodConfig, Input: methodConfigInput, Example: tuneExample}).InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "mounts/auth/*/tune", WithoutSudo: true}}}).
+			WithAccess(impact.Either),
 		engine.Handle(engine.Read, "auth/*", "read an auth method", s.readMethod).Shaped(engine.Shape{Encode: encodeMethod, Response: methodSchema}).InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "mounts/auth/*", WithoutSudo: true}}, Beside: true}),
-		engine.Handle(engine.Write, "auth/*", "enable an auth method at a path", s.enableMethod).Shaped(engine.Shape{Decode: decodeEnableMethod, Input: enableMethodInput, Fields: enableFields, Example: `{"type": "userpass"}`}),
-		engine.Handle(engine.Delete, "auth/*", "disable an auth method and delete its data", s.disableMethod),
+		engine.Handle(engine.Write, "auth/*", "enable an auth method at a path", s.enableMethod).Shaped(engine.Shape{Decode: decodeEnableMethod, Input: enableMethodInput, Fields: enableFields, Example: `{"type": "userpass"}`}).
+			WithAccess(impact.Either).Assigning(engine.Assignment{Sudo: true}),
+		engine.Handle(engine.Delete, "auth/*", "disable an auth method and delete its data", s.disableMethod).WithAccess(impact.Either),
 	}
 	for i := range routes {
 		routes[i].Sudo = true

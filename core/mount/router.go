@@ -61,7 +61,7 @@ var recordKinds = slices.Concat(
 func (s *Router) Domain() domain.Domain {
 	return domain.Domain{
 		Records: recordKinds,
-		Sys:     slices.Concat(s.routes(), s.methodRoutes(), s.labelRoutes()),
+		Sys:     engine.Administering(impact.Neutral, slices.Concat(s.routes(), s.methodRoutes(), s.labelRoutes())...),
 		Tidy:    []domain.Search{{Job: "sweep", Every: 2 * time.Second, Find: s.orphans}, {Job: "stale", Every: 10 * time.Second, Find: s.garbage}},
 		Keep:    s.tables.Keep,
 	}

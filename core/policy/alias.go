@@ -52,3 +52,20 @@ func (p *place) matches(q *Question) bool {
 	found, _ := alone.find(q, 0)
 	return found != nil
 }
+
+// Stricter returns the question that decides a request which has the effect of one to another path.
+// The other path decides if it is denied, or if a rule for it overrides one that matches both
+// paths. It never allows what the request's own path does not.
+func (a *ACL) Stricter(own Question, otherPath string) Question {
+	if a.all || !a.Decide(&own).Possible() {
+		return own
+	}
+	other := own
+	other.Path = otherPath
+	ownRule, _ := a.find(&own, 0)
+	otherRule, allows := a.find(&other, 0)
+	if (allows&Deny != 0 || otherRule != ownRule && ownRule.matches(&other)) && !a.Decide(&other).Allowed {
+		return other
+	}
+	return own
+}

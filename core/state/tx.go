@@ -32,6 +32,9 @@ type buffer struct {
 	awaits bool
 	// warnings come from the function of Await.
 	warnings []string
+	// allowed and exempt are for guard.Verify.
+	allowed []Allowance
+	exempt  bool
 }
 
 // Begin starts a transaction. Without guards it can only read, which is cheaper.

@@ -30,9 +30,10 @@ func (s *Store) routes() []engine.Route {
 	all := []engine.Route{
 		engine.Handle(engine.List, "webhooks", "list webhooks", s.list),
 		engine.Handle(engine.Read, "webhooks/+", "read a webhook and its delivery status", s.show).ByLeader(),
-		engine.Handle(engine.Write, "webhooks/+", "create or update a webhook", s.write),
+		engine.Handle(engine.Write, "webhooks/+", "create or update a webhook", s.write).Affecting(impact.Send).WithAccess(impact.Either).
+			Disclosing("Sets the URL that receives the values for a rotator webhook. No capability on the secrets is needed."),
 		engine.Handle(engine.Delete, "webhooks/+", "delete a webhook and its queued events", s.delete),
-		engine.Handle(engine.Write, "webhooks/+/test", "send a test event to a webhook", s.test),
+		engine.Handle(engine.Write, "webhooks/+/test", "send a test event to a webhook", s.test).WithAccess(impact.Neutral),
 		engine.Handle(engine.Write, "webhooks/+/rotate-key", "rotate a webhook's signing key", s.rotateKey),
 		engine.Handle(engine.Write, "webhooks/+/resume", "resume a webhook that a break-glass order suspended", s.resume),
 	}

@@ -58,7 +58,7 @@ func (s *Store) Domain() domain.Domain {
 	return domain.Domain{
 		Metrics: s,
 		Records: recordKinds,
-		Sys:     s.routes(),
+		Sys:     engine.Administering(impact.Either, s.routes()...),
 		Tidy:    []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: orphans}},
 		Jobs:    []cluster.Job{{Name: "webhooks", Run: s.run}},
 	}

@@ -49,7 +49,8 @@ func New(network awsaccount.Network) engine.Engine {
 	b := &backend{network}
 	return engine.Engine{
 		Type: "aws", Summary: "short-lived AWS credentials and access key rotation",
-		Routes: slices.Concat(b.configRoutes(), roles.Routes().All(), b.issueRoutes(), b.staticRoutes()),
+		Routes: slices.Concat(b.configRoutes(), engine.Settings(impact.Either, roles.Routes().All(), roles.Pattern, "creds/{name}", "sts/{name}"),
+			b.issueRoutes(), b.staticRoutes()),
 		Effects: map[string]engine.Effect{
 			createUser: b.leaseEffect((*leased).createUser), deleteUser: b.deleteUser,
 			denySession: b.denySession, tidyDenials: b.leaseEffect((*leased).tidyDenials),

@@ -19,11 +19,13 @@ import (
 
 func (b *backend) configRoutes() []engine.Route {
 	return []engine.Route{
-		engine.Handle(engine.Write, rootPath, "configure the credentials that the engine uses", writeRoot),
-		engine.Handle(engine.Read, rootPath, "read the configuration", readRoot).Shaped(awsaccount.WithoutSecret),
-		engine.Handle(engine.Write, "config/rotate-root", "rotate the access key that the engine uses", b.rotateRoot),
-		engine.Handle(engine.Write, leasePath, "set the lease TTLs of IAM users", writeLease),
-		engine.Handle(engine.Read, leasePath, "read the lease TTLs of IAM users", readLease),
+		engine.Handle(engine.Write, rootPath, "configure the credentials that the engine uses", writeRoot).AffectingMount(impact.Configure, rootPath).
+			Disclosing("Sends signed requests or a federation token to the configured AWS endpoints."),
+		engine.Handle(engine.Read, rootPath, "read the configuration", readRoot).Shaped(awsaccount.WithoutSecret).Affecting(impact.Describe, rootPath),
+		engine.Handle(engine.Write, "config/rotate-root", "rotate the access key that the engine uses", b.rotateRoot).
+			AffectingMount(impact.Configure|impact.Change, rootPath),
+		engine.Handle(engine.Write, leasePath, "set the lease TTLs of IAM users", writeLease).AffectingMount(impact.Configure),
+		engine.Handle(engine.Read, leasePath, "read the lease TTLs of IAM users", readLease).Affecting(impact.Describe),
 	}
 }
 

@@ -38,8 +38,7 @@ func (b *backend) inventory() *engine.Credentials {
 	}
 }
 
-func grants(_ engine.Tx, name string) (engine.Grants, error) {
-	g := engine.Grants{Change: engine.WriteOrDelete(name)}
+func grants(_ engine.Tx, name string, g engine.Grants) (engine.Grants, error) {
 	if role, ok := strings.CutPrefix(name, rolePrefix); ok {
 		paths := []string{"creds/" + role, "sts/" + role}
 		g.Read = append(engine.Permissions(engine.Read, paths...), engine.Permissions(engine.Write, paths...)...)

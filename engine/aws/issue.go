@@ -24,7 +24,8 @@ type (
 func (b *backend) issueRoutes() (routes []engine.Route) {
 	for _, pattern := range []string{"creds/{name}", "sts/{name}"} {
 		for _, verb := range []engine.Verb{engine.Read, engine.Write} {
-			route := engine.Handle(verb, pattern, "generate AWS credentials", b.issue)
+			route := engine.Handle(verb, pattern, "generate AWS credentials", b.issue).Affecting(impact.Reveal, "creds/{name}", "sts/{name}").
+				Disclosing("Returns new AWS credentials.")
 			routes = append(routes, route.ByLeader().InVault(engine.Vault{Missing: engine.BadRequest}))
 		}
 	}

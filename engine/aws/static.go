@@ -21,16 +21,17 @@ type staticRole = conclavev1.AWSEngineStaticRole
 
 func (b *backend) staticRoutes() []engine.Route {
 	names := &engine.Collection[*peerv1.AWSEngineKeyRecord]{Pattern: staticPrefix + "{name}", Kind: "static role"}
-	write := engine.Handle(engine.Write, names.Pattern, "create or update a static role", b.writeStatic)
+	write := engine.Handle(engine.Write, names.Pattern, "create or update a static role", b.writeStatic).Affecting(impact.Configure|impact.Change, names.Pattern)
 	write.Exists = names.Exists
 	return []engine.Route{
 		write,
-		engine.Handle(engine.Read, names.Pattern, "read a static role", readStatic),
-		engine.Handle(engine.Delete, names.Pattern, "delete a static role and its access keys", deleteStatic),
-		names.Routes().List,
+		engine.Handle(engine.Read, names.Pattern, "read a static role", readStatic).Affecting(impact.Describe, names.Pattern),
+		engine.Handle(engine.Delete, names.Pattern, "delete a static role and its access keys", deleteStatic).Affecting(impact.Configure|impact.Destroy, names.Pattern),
+		names.Routes().List.Affecting(impact.Describe),
 		engine.Handle(engine.Read, "static-creds/{name}", "read the access key of a static role", staticCredentials).
-			Revealing(engine.Credential{Record: staticPrefix, About: staticPrefix}),
-		engine.Handle(engine.Write, "rotate-role/{name}", "rotate the access key of a static role now", rotateStatic),
+			Revealing(engine.Credential{Record: staticPrefix, About: staticPrefix}).Affecting(impact.Reveal, names.Pattern).
+			Disclosing("Returns the access key of a static AWS role."),
+		engine.Handle(engine.Write, "rotate-role/{name}", "rotate the access key of a static role now", rotateStatic).Affecting(impact.Change, names.Pattern),
 	}
 }
 

@@ -67,35 +67,45 @@ func newEngine(drivers []*driver.Driver) engine.Engine {
 var unknownRole = engine.Vault{Missing: engine.BadRequest}
 
 func (d *databases) routes() []engine.Route {
-	config := engine.Handle(engine.Write, configPath+"+", "configure a database connection", d.writeConfig).Accepts(configInput)
+	const oneConnection, oneStatic, oneRole, accounts = configPath + "{name}", staticPath + "{name}", rolePath + "{name}", credsPath + "{name}"
+	config := engine.Handle(engine.Write, configPath+"+", "configure a database connection", d.writeConfig).Accepts(configInput).
+		AffectingMount(impact.Configure, oneConnection).
+		Disclosing("Sends the passwords of a connection and its accounts to the configured database.")
 	config.Exists = connections.Exists
 	checked := roles
 	checked.Validate = d.checkRole
 	role := engine.RoutesWith[*conclavev1.DatabaseRequest, *conclavev1.DatabaseEmpty](&checked)
 	role.Write.Summary, role.Read.Summary = "create or update a role for dynamic credentials", "show a role"
 	role.Delete.Summary = "delete a role; its credentials stay valid until their leases expire"
-	static := engine.Handle(engine.Write, staticPath+"+", "create or update a static role", d.writeStatic).Accepts(staticInput)
+	static := engine.Handle(engine.Write, staticPath+"+", "create or update a static role", d.writeStatic).Accepts(staticInput).
+		Affecting(impact.Configure|impact.Change, oneStatic)
 	static.Exists = staticRoles.Exists
 	return []engine.Route{
 		config,
-		engine.Handle(engine.Read, configPath+"+", "show a connection", readConfig).Shaped(engine.Changed(configForm, configSchema)),
-		engine.Handle(engine.Delete, configPath+"+", "delete a connection; its leases can still be revoked", deleteConfig).Freeing(),
-		connections.Routes().List,
-		engine.Handle(engine.Write, "reset/+", "close and reopen a connection", d.reset),
-		engine.Handle(engine.Read, "health/+", "check a connection and list accounts without a lease", d.health).ByLeader(),
-		engine.Handle(engine.Write, "rotate-root/+", "rotate the password of a connection", d.rotateRoot),
-		role.Write,
-		role.Read.Shaped(engine.Changed(roleForm, schema.Unchanged)),
-		role.Delete.Freeing(),
-		role.List,
-		engine.Handle(engine.Read, "creds/+", "generate dynamic credentials", d.credentials).Shaped(engine.Changed(credentialsForm, schema.Unchanged)).InVault(unknownRole),
+		engine.Handle(engine.Read, configPath+"+", "show a connection", readConfig).Shaped(engine.Changed(configForm, configSchema)).
+			Affecting(impact.Describe, oneConnection),
+		engine.Handle(engine.Delete, configPath+"+", "delete a connection; its leases can still be revoked", deleteConfig).Freeing().
+			AffectingMount(impact.Configure|impact.Destroy, oneConnection),
+		connections.Routes().List.Affecting(impact.Describe),
+		engine.Handle(engine.Write, "reset/+", "close and reopen a connection", d.reset).Affecting(impact.Use),
+		engine.Handle(engine.Read, "health/+", "check a connection and list accounts without a lease", d.health).ByLeader().Affecting(impact.Use),
+		engine.Handle(engine.Write, "rotate-root/+", "rotate the password of a connection", d.rotateRoot).Affecting(impact.Change, oneConnection),
+		role.Write.Affecting(impact.Configure, oneRole, accounts).WithAccess(impact.Either),
+		role.Read.Shaped(engine.Changed(roleForm, schema.Unchanged)).Affecting(impact.Describe, oneRole),
+		role.Delete.Affecting(impact.Configure, oneRole, accounts).WithAccess(impact.Withdraws),
+		role.List.Affecting(impact.Describe),
+		engine.Handle(engine.Read, "creds/+", "generate dynamic credentials", d.credentials).Shaped(engine.Changed(credentialsForm, schema.Unchanged)).InVault(unknownRole).
+			Affecting(impact.Reveal, accounts).
+			Disclosing("Returns new database credentials."),
 		static,
-		engine.Handle(engine.Read, staticPath+"+", "show a static role", readStatic).Shaped(engine.Changed(staticForm, schema.Omitting("skip_import_rotation"))),
-		engine.Handle(engine.Delete, staticPath+"+", "delete a static role", deleteStatic).Freeing(),
-		staticRoles.Routes().List,
+		engine.Handle(engine.Read, staticPath+"+", "show a static role", readStatic).Shaped(engine.Changed(staticForm, schema.Omitting("skip_import_rotation"))).
+			Affecting(impact.Describe, oneStatic),
+		engine.Handle(engine.Delete, staticPath+"+", "delete a static role", deleteStatic).Freeing().Affecting(impact.Configure|impact.Destroy, oneStatic),
+		staticRoles.Routes().List.Affecting(impact.Describe),
 		engine.Handle(engine.Read, "static-creds/+", "read the credentials of a static role", staticCredentials).Shaped(engine.Changed(withoutEmpty, schema.Unchanged)).
-			InVault(unknownRole).Revealing(engine.Credential{Record: staticPath, About: staticPath}),
-		engine.Handle(engine.Write, "rotate-role/+", "rotate the password of a static role now", d.rotateStatic),
+			InVault(unknownRole).Revealing(engine.Credential{Record: staticPath, About: staticPath}).Affecting(impact.Reveal, oneStatic).
+			Disclosing("Returns the password of a static database role."),
+		engine.Handle(engine.Write, "rotate-role/+", "rotate the password of a static role now", d.rotateStatic).Affecting(impact.Change, oneStatic),
 	}
 }
 

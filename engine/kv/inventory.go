@@ -15,7 +15,6 @@ func credentials() *engine.Credentials {
 	return &engine.Credentials{
 		Kinds: []string{engine.KindSecret},
 		Scan:  engine.NamesBelow(""), Get: inventoryEntry, Held: held, Fields: secretFields, Labels: labelsOf,
-		Grants: grants,
 		Describes: func(name string) engine.Permission {
 			return engine.Permission{Verb: engine.Read, Path: "metadata/" + name}
 		},

@@ -31,7 +31,10 @@ const (
 	MaxDescription = 1024
 )
 
-// Engine returns the engine for mounts of type "kv".
+const egress = "Returns a KV v2 secret, also in a batch or a watch. A share replaces the capability."
+
+// Engine returns the engine for mounts of type "kv". Writes of metadata and of the configuration
+// count as destructive, because they can limit the versions that are kept.
 func Engine() engine.Engine {
 	e := engine.Engine{
 		Type:        "kv",
@@ -42,28 +45,36 @@ func Engine() engine.Engine {
 		Restorer:    restorer(),
 		Tidy:        overdue,
 		Routes: []engine.Route{
-			engine.Handle(engine.Read, "data/*", "read a version", get).Shaped(getShape).Revealing(engine.Credential{About: "metadata/", Version: versionIn}),
-			engine.Handle(engine.Write, "data/*", "write a new version", put).Shaped(putShape),
-			engine.Handle(engine.Patch, "data/*", "patch the latest version", patch).Shaped(patchShape),
-			engine.Handle(engine.Delete, "data/*", "soft-delete versions", remove).Shaped(newestShape),
-			engine.Handle(engine.Write, "delete/*", "soft-delete versions", remove).Shaped(versionsShape).Freeing(),
-			engine.Handle(engine.Write, "undelete/*", "undelete versions", restore).Shaped(versionsShape),
-			engine.Handle(engine.Write, "destroy/*", "permanently destroy versions", destroy).Shaped(versionsShape).Freeing(),
-			engine.Handle(engine.Write, "history/*", "import a secret with its version history", takeOver).Accepts(historyInput),
-			engine.Handle(engine.Read, "subkeys/*", "read the names of fields without their values", subkeys).Returns(subkeysSchema),
-			engine.Handle(engine.Read, "metadata/*", "read a secret's metadata and versions", readMetadata).Shaped(describeShape),
-			engine.Handle(engine.Write, "metadata/*", "update metadata and settings", writeMetadata).Shaped(engine.Shape{Decode: decodeMetadata(false), Input: settingsSchema, Example: metadataExample}),
+			engine.Handle(engine.Read, "data/*", "read a version", get).Shaped(getShape).Revealing(engine.Credential{About: "metadata/", Version: versionIn}).
+				Affecting(impact.Reveal, "{path}").Disclosing(egress),
+			engine.Handle(engine.Write, "data/*", "write a new version", put).Shaped(putShape).Affecting(impact.Change, "{path}"),
+			engine.Handle(engine.Patch, "data/*", "patch the latest version", patch).Shaped(patchShape).Affecting(impact.Change, "{path}"),
+			engine.Handle(engine.Delete, "data/*", "soft-delete versions", remove).Shaped(newestShape).Affecting(impact.Change, "{path}"),
+			engine.Handle(engine.Write, "delete/*", "soft-delete versions", remove).Shaped(versionsShape).Freeing().Affecting(impact.Change, "{path}"),
+			engine.Handle(engine.Write, "undelete/*", "undelete versions", restore).Shaped(versionsShape).Affecting(impact.Change, "{path}"),
+			engine.Handle(engine.Write, "destroy/*", "permanently destroy versions", destroy).Shaped(versionsShape).Freeing().Affecting(impact.Destroy, "{path}"),
+			engine.Handle(engine.Write, "history/*", "import a secret with its version history", takeOver).Accepts(historyInput).
+				Affecting(impact.Change|impact.Destroy, "{path}").StandingFor("data/"),
+			engine.Handle(engine.Read, "subkeys/*", "read the names of fields without their values", subkeys).Returns(subkeysSchema).Affecting(impact.Probe, "{path}").
+				Disclosing("Returns the field names of a KV v2 secret."),
+			engine.Handle(engine.Read, "metadata/*", "read a secret's metadata and versions", readMetadata).Shaped(describeShape).Affecting(impact.Describe, "{path}"),
+			engine.Handle(engine.Write, "metadata/*", "update metadata and settings", writeMetadata).Shaped(engine.Shape{Decode: decodeMetadata(false), Input: settingsSchema, Example: metadataExample}).
+				Affecting(impact.Relabel|impact.Destroy, "{path}"),
 			engine.Handle(engine.Patch, "metadata/*", "update the metadata and settings of an existing secret", patchMetadata).
-				Shaped(engine.Shape{Decode: decodeMetadata(true), Input: settingsSchema, Example: metadataExample}),
-			engine.Handle(engine.Delete, "metadata/*", "remove a secret with all its versions", purge),
-			engine.Handle(engine.List, "metadata/*", "list names", listNames),
-			engine.Handle(engine.List, "metadata/*", "list names with metadata, page by page", list),
-			engine.Handle(engine.Scan, "metadata/*", "list names recursively", scanNames),
-			engine.Handle(engine.List, "detailed-metadata/*", "list secrets with metadata and versions", listDetailed).Returns(detailedSchema),
-			engine.Handle(engine.Scan, "detailed-metadata/*", "list secrets recursively with metadata and versions", scanDetailed).Returns(detailedSchema),
-			engine.Handle(engine.List, "search/*", "find secrets by path and metadata", search).Accepts(schema.Omitting("mount", "prefix")),
-			engine.Handle(engine.Read, "config", "read the mount-wide configuration", readConfig).Shaped(configShape),
-			engine.Handle(engine.Write, "config", "update the mount-wide configuration", writeConfig).Accepts(deleteAfter),
+				Shaped(engine.Shape{Decode: decodeMetadata(true), Input: settingsSchema, Example: metadataExample}).
+				Affecting(impact.Relabel|impact.Destroy, "{path}"),
+			engine.Handle(engine.Delete, "metadata/*", "remove a secret with all its versions", purge).Affecting(impact.Destroy, "{path}"),
+			engine.Handle(engine.List, "metadata/*", "list names", listNames).Affecting(impact.Describe, "{path}"),
+			engine.Handle(engine.List, "metadata/*", "list names with metadata, page by page", list).Affecting(impact.Describe, "{path}"),
+			engine.Handle(engine.Scan, "metadata/*", "list names recursively", scanNames).Affecting(impact.Describe, "{path}"),
+			engine.Handle(engine.List, "detailed-metadata/*", "list secrets with metadata and versions", listDetailed).Returns(detailedSchema).
+				Affecting(impact.Describe, "{path}"),
+			engine.Handle(engine.Scan, "detailed-metadata/*", "list secrets recursively with metadata and versions", scanDetailed).Returns(detailedSchema).
+				Affecting(impact.Describe, "{path}"),
+			engine.Handle(engine.List, "search/*", "find secrets by path and metadata", search).Accepts(schema.Omitting("mount", "prefix")).
+				Affecting(impact.Describe, "{path}"),
+			engine.Handle(engine.Read, "config", "read the mount-wide configuration", readConfig).Shaped(configShape).Affecting(impact.Describe),
+			engine.Handle(engine.Write, "config", "update the mount-wide configuration", writeConfig).Accepts(deleteAfter).AffectingMount(impact.Destroy),
 		},
 	}
 	e.Routes = append(e.Routes, stagedRoutes()...)

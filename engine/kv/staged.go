@@ -35,14 +35,14 @@ var (
 func stagedRoutes() []engine.Route {
 	return []engine.Route{
 		engine.Handle(engine.Read, "data/*", "read a version by ID or staging label", getStaged).
-			Revealing(engine.Credential{About: "metadata/", Version: stagedVersionIn}),
-		engine.Handle(engine.Write, "data/*", "write a version with staging labels", putStaged),
-		engine.Handle(engine.Write, "data/*", "move a staging label", moveLabel),
-		engine.Handle(engine.Read, "metadata/*", "read tags and staging labels", describeStaged),
-		engine.Handle(engine.Write, "metadata/*", "update the description and tags", tagStaged),
-		engine.Handle(engine.Delete, "metadata/*", "schedule the permanent deletion of a secret", scheduleDeletion),
-		engine.Handle(engine.Write, "undelete/*", "cancel the deletion of a secret", cancelDeletion),
-		engine.Handle(engine.Scan, "detailed-metadata/*", "list secrets with tags and staging labels", listStaged),
+			Revealing(engine.Credential{About: "metadata/", Version: stagedVersionIn}).Affecting(impact.Reveal, "{path}").Disclosing(egress),
+		engine.Handle(engine.Write, "data/*", "write a version with staging labels", putStaged).Affecting(impact.Change, "{path}"),
+		engine.Handle(engine.Write, "data/*", "move a staging label", moveLabel).Affecting(impact.Change, "{path}"),
+		engine.Handle(engine.Read, "metadata/*", "read tags and staging labels", describeStaged).Affecting(impact.Describe, "{path}"),
+		engine.Handle(engine.Write, "metadata/*", "update the description and tags", tagStaged).Affecting(impact.Relabel, "{path}"),
+		engine.Handle(engine.Delete, "metadata/*", "schedule the permanent deletion of a secret", scheduleDeletion).Affecting(impact.Destroy, "{path}"),
+		engine.Handle(engine.Write, "undelete/*", "cancel the deletion of a secret", cancelDeletion).Affecting(impact.Change, "{path}"),
+		engine.Handle(engine.Scan, "detailed-metadata/*", "list secrets with tags and staging labels", listStaged).Affecting(impact.Describe, "{path}"),
 	}
 }
 

@@ -36,9 +36,6 @@ func credentials() *engine.Credentials {
 			}
 			return class.SecretFields(conclavev1.Class_CLASS_UNSPECIFIED, class.Value{Object: object.Check(r.Value) == nil, Data: r.Value}, ""), nil
 		},
-		Grants: func(_ engine.Tx, name string) (engine.Grants, error) {
-			return engine.Grants{Change: engine.Permissions(engine.Delete, name)}, nil
-		},
 		Describes: func(name string) engine.Permission {
 			directory, _ := path.Split(name)
 			return engine.Permission{Verb: engine.List, Path: strings.TrimSuffix(directory, "/")}

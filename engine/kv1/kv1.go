@@ -21,7 +21,8 @@ const usualTTL = 32 * 24 * time.Hour
 
 // Engine returns the engine for mounts of type "kv-v1".
 func Engine() engine.Engine {
-	write := engine.Handle(engine.Write, "*", "write an object", put).Accepts(schema.Is(schema.Data("", "The keys and values of the secret.")))
+	write := engine.Handle(engine.Write, "*", "write an object", put).Accepts(schema.Is(schema.Data("", "The keys and values of the secret."))).
+		Affecting(impact.Change|impact.Destroy, "{path}")
 	write.Exists = func(call *engine.Call) (bool, error) {
 		_, ok, err := call.Tx.Get(call.Path)
 		return ok, err
@@ -35,11 +36,12 @@ func Engine() engine.Engine {
 		Routes: []engine.Route{
 			engine.Handle(engine.Read, "*", "read an object", get).Shaped(engine.Shape{Encode: func(m proto.Message) ([]byte, error) {
 				return m.(*conclavev1.Kv1Object).Object, nil
-			}}).Returns(schema.Is(schema.Data("", "The keys and values of the secret."))).Revealing(engine.Credential{}),
+			}}).Returns(schema.Is(schema.Data("", "The keys and values of the secret."))).Revealing(engine.Credential{}).Affecting(impact.Reveal, "{path}").
+				Disclosing("Returns a KV v1 secret. A share replaces the capability."),
 			write,
-			engine.Handle(engine.Delete, "*", "delete an object", remove).Freeing(),
-			engine.Handle(engine.List, "*", "list names", list),
-			engine.Handle(engine.Scan, "*", "list names recursively", scan),
+			engine.Handle(engine.Delete, "*", "delete an object", remove).Freeing().Affecting(impact.Destroy, "{path}"),
+			engine.Handle(engine.List, "*", "list names", list).Affecting(impact.Describe, "{path}"),
+			engine.Handle(engine.Scan, "*", "list names recursively", scan).Affecting(impact.Describe, "{path}"),
 		},
 	}
 }

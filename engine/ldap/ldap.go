@@ -55,26 +55,34 @@ func Engine() engine.Engine {
 
 func routes() []engine.Route {
 	unknownRole := engine.Vault{Missing: engine.BadRequest}
-	config := engine.Handle(engine.Write, configPath, "configure the directory", writeConfig)
+	config := engine.Handle(engine.Write, configPath, "configure the directory", writeConfig).AffectingMount(impact.Configure, configPath).
+		Disclosing("Sends the passwords of the LDAP engine and its accounts to the configured directory.")
 	config.Exists = func(call *engine.Call) (bool, error) {
 		_, ok, err := call.Tx.Get(configPath)
 		return ok, err
 	}
-	static := engine.Handle(engine.Write, staticRoles.Pattern, "create or update a static role", writeStatic)
+	static := engine.Handle(engine.Write, staticRoles.Pattern, "create or update a static role", writeStatic).
+		Affecting(impact.Configure|impact.Change, staticRoles.Pattern)
 	static.Exists = staticRoles.Exists
-	return append(roles.Routes().All(),
-		engine.Handle(engine.Read, credsPrefix+"{name}", "create a dynamic account", credentials).InVault(unknownRole),
+	return append(engine.Settings(impact.Either, roles.Routes().All(), roles.Pattern, credsPrefix+"{name}"),
+		engine.Handle(engine.Read, credsPrefix+"{name}", "create a dynamic account", credentials).InVault(unknownRole).Affecting(impact.Reveal, credsPrefix+"{name}").
+			Disclosing("Returns a new directory account."),
 		config,
-		engine.Handle(engine.Read, configPath, "read the configuration", readConfig).Shaped(engine.Changed(configForm, schema.Unchanged)),
-		engine.Handle(engine.Delete, configPath, "delete the configuration; leases can still be revoked", deleteConfig),
-		engine.Handle(engine.Write, "rotate-root", "rotate the password of binddn", rotateRoot),
+		engine.Handle(engine.Read, configPath, "read the configuration", readConfig).Shaped(engine.Changed(configForm, schema.Unchanged)).
+			Affecting(impact.Describe, configPath),
+		engine.Handle(engine.Delete, configPath, "delete the configuration; leases can still be revoked", deleteConfig).
+			AffectingMount(impact.Configure|impact.Destroy, configPath),
+		engine.Handle(engine.Write, "rotate-root", "rotate the password of binddn", rotateRoot).Affecting(impact.Change, configPath),
 		static,
-		engine.Handle(engine.Read, staticRoles.Pattern, "read a static role", readStatic),
-		engine.Handle(engine.Delete, staticRoles.Pattern, "delete a static role; its account keeps the password", deleteStatic),
-		staticRoles.Routes().List,
+		engine.Handle(engine.Read, staticRoles.Pattern, "read a static role", readStatic).Affecting(impact.Describe, staticRoles.Pattern),
+		engine.Handle(engine.Delete, staticRoles.Pattern, "delete a static role; its account keeps the password", deleteStatic).
+			Affecting(impact.Configure|impact.Destroy, staticRoles.Pattern),
+		staticRoles.Routes().List.Affecting(impact.Describe),
 		engine.Handle(engine.Read, "static-cred/{name}", "read the credentials of a static role", staticCredentials).
-			InVault(unknownRole).Revealing(engine.Credential{Record: staticPrefix, About: staticPrefix}),
-		engine.Handle(engine.Write, "rotate-role/{name}", "rotate the password of a static role now", rotateStatic).InVault(unknownRole),
+			InVault(unknownRole).Revealing(engine.Credential{Record: staticPrefix, About: staticPrefix}).Affecting(impact.Reveal, staticRoles.Pattern).
+			Disclosing("Returns the password of a static LDAP role."),
+		engine.Handle(engine.Write, "rotate-role/{name}", "rotate the password of a static role now", rotateStatic).InVault(unknownRole).
+			Affecting(impact.Change, staticRoles.Pattern),
 	)
 }
 

@@ -21,13 +21,20 @@ import (
 
 type caRequest = conclavev1.PKICARequest
 
+const exportedKey = "Returns the key of a CA that the same request generates, if the path ends in `exported`. A stored key is never returned."
+
 func caRoutes() (routes []engine.Route) {
 	ofSigning := []string{"csr", "issuer_ref", "use_csr_values", "skid", "enforce_leaf_not_after_behavior"}
 	ofCertificate := slices.Concat(ofSigning, []string{
 		"ttl", "not_after", "issuer_name", "max_path_length", "permitted_dns_domains", "excluded_dns_domains", "permitted_ip_ranges", "excluded_ip_ranges",
 		"permitted_email_addresses", "excluded_email_addresses", "permitted_uri_domains", "excluded_uri_domains",
 	})
-	add := func(r engine.Route) { routes = append(routes, signing(r.Issuing().InVault(missingIsInvalid))) }
+	add := func(r engine.Route) {
+		if slices.Contains(r.Params, "exported") {
+			r = r.Disclosing(exportedKey)
+		}
+		routes = append(routes, signing(r.Issuing().InVault(missingIsInvalid).Affecting(impact.Use|impact.Configure)))
+	}
 	addCSR := func(pattern, summary string) {
 		add(ignoring(engine.Handle(engine.Write, pattern, summary, generateCSR), "sign the CSR", ofCertificate...))
 	}

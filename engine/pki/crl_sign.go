@@ -28,7 +28,7 @@ func signCRLRoutes() []engine.Route {
 			func(_ context.Context, call *engine.Call, in *crlRequest) (*conclavev1.PKICRL, error) {
 				return signCRL(call, in, fill)
 			},
-		).AsReadOnly().Issuing().InVault(missingIsInvalid), rejected...))
+		).AsReadOnly().Issuing().InVault(missingIsInvalid).Affecting(impact.Use), rejected...))
 	}
 	return []engine.Route{
 		route("/resign-crls", "combine CRLs of an issuer", combineCRLs, "revoked_certs", "extensions"),

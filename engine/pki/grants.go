@@ -8,7 +8,7 @@ import (
 )
 
 // grants counts every role as a use of every issuer, because a role can follow the default issuer.
-func grants(tx engine.Tx, name string) (g engine.Grants, err error) {
+func grants(tx engine.Tx, name string, _ engine.Grants) (g engine.Grants, err error) {
 	const each = engine.AnySegment
 	switch prefix, rest, _ := strings.Cut(name, "/"); prefix + "/" {
 	case rolePrefix:

@@ -24,10 +24,11 @@ func issuerRoutes() []engine.Route {
 	return []engine.Route{
 		anonymous(engine.Handle(engine.List, "issuers", "list issuers", listIssuers)),
 		engine.Handle(engine.Read, issuerPattern, "read an issuer", readIssuer),
-		engine.Handle(engine.Write, issuerPattern, "replace the settings of an issuer", updateIssuer),
-		engine.Handle(engine.Patch, issuerPattern, "change some settings of an issuer", updateIssuer),
-		engine.Handle(engine.Delete, issuerPattern, "delete an issuer, but not its key", deleteIssuer).InVault(missingIsEmpty),
-		sudo(engine.Handle(engine.Delete, "root", "delete all issuers and keys", deleteAll)),
+		engine.Handle(engine.Write, issuerPattern, "replace the settings of an issuer", updateIssuer).AffectingMount(impact.Configure | impact.Relabel),
+		engine.Handle(engine.Patch, issuerPattern, "change some settings of an issuer", updateIssuer).AffectingMount(impact.Configure | impact.Relabel),
+		engine.Handle(engine.Delete, issuerPattern, "delete an issuer, but not its key", deleteIssuer).InVault(missingIsEmpty).
+			AffectingMount(impact.Destroy).WithAccess(impact.Withdraws),
+		sudo(engine.Handle(engine.Delete, "root", "delete all issuers and keys", deleteAll).AffectingMount(impact.Destroy).WithAccess(impact.Withdraws)),
 		engine.Handle(engine.Read, "config/issuers", "read which issuer is the default", readDefaultIssuer),
 		engine.Handle(engine.Write, "config/issuers", "select the default issuer", setDefaultIssuer).InVault(missingIsInvalid),
 		engine.Handle(engine.Write, "root/replace", `select the default issuer, by default the one named "next"`, setDefaultIssuer).InVault(missingIsInvalid),

@@ -14,7 +14,8 @@ func keyRoutes() []engine.Route {
 	const pattern = keyPrefix + "{key_ref}"
 	return []engine.Route{
 		engine.Handle(engine.List, "keys", "list keys", listKeys),
-		signing(engine.Handle(engine.Write, "keys/generate/{exported}", "generate a key; the path ends in internal or exported", generateKey).Issuing()),
+		signing(engine.Handle(engine.Write, "keys/generate/{exported}", "generate a key; the path ends in internal or exported", generateKey).Issuing().
+			Disclosing(exportedKey)),
 		engine.Handle(engine.Read, pattern, "describe a key", readKey),
 		engine.Handle(engine.Write, pattern, "rename a key", renameKey).Accepts(schema.Omitting("key_type", "key_bits")),
 		engine.Handle(engine.Delete, pattern, "delete a key that no issuer uses", deleteKey).InVault(missingIsEmpty),

@@ -26,7 +26,13 @@ func leafRoutes() (routes []engine.Route) {
 	for _, prefix := range []string{"", issuerPattern + "/"} {
 		add := func(pattern, summary string, handle func(context.Context, *engine.Call, *leafRequest) (*certBundle, error), rejected ...string) {
 			r := engine.Handle(engine.Write, prefix+pattern, summary, handle).AsReadOnly().Issuing().InVault(missingIsInvalid).
-				Shaped(engine.Shape{Encode: encodeBundle, Response: schema.Unchanged})
+				Shaped(engine.Shape{Encode: encodeBundle, Response: schema.Unchanged}).Affecting(impact.Use)
+			if slices.Contains(r.Params, "role") {
+				r = r.Affecting(impact.Use, rolePrefix+"{role}")
+			}
+			if strings.HasPrefix(pattern, "issue/") {
+				r = r.Disclosing("Returns the private key of a certificate that the same request generates.")
+			}
 			routes = append(routes, signing(without(r, rejected...)))
 		}
 		add("issue/{role}", "generate a key and a certificate", issueLeaf, slices.Concat(fromRole, []string{"csr"})...)

@@ -61,7 +61,7 @@ func ocspRoutes() []engine.Route {
 			}
 			return answerOCSP(call, request)
 		})
-	return []engine.Route{post.AsReadOnly().AsPublic(), get.AsPublic()}
+	return []engine.Route{post.AsReadOnly().AsPublic().Affecting(impact.Use), get.AsPublic().Affecting(impact.Use)}
 }
 
 func ocspFailure(httpStatus uint32, status int64) *conclavev1.RawResponse {

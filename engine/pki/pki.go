@@ -50,8 +50,9 @@ func Engine() engine.Engine {
 		Settled:     revokeLeased,
 		Due:         due,
 		Routes: slices.Concat(
-			roleRoutes(), leafRoutes(), caRoutes(), importRoutes(), issuerRoutes(), keyRoutes(), configRoutes(),
-			fetchRoutes(), revokeRoutes(), crlRoutes(), signCRLRoutes(), ocspRoutes(), tidyRoutes(),
+			engine.Settings(impact.Either, roleRoutes(), roles.Pattern), leafRoutes(), caRoutes(),
+			engine.Settings(impact.Neutral, slices.Concat(importRoutes(), issuerRoutes(), keyRoutes(), configRoutes(), fetchRoutes())),
+			revokeRoutes(), engine.Settings(impact.Neutral, crlRoutes()), signCRLRoutes(), ocspRoutes(), engine.Settings(impact.Neutral, tidyRoutes()),
 		),
 	}
 }

@@ -160,9 +160,12 @@ func RevokeIssuer(call *engine.Call, i *Issuer, reason int) error {
 
 func revokeRoutes() []engine.Route {
 	return []engine.Route{
-		without(engine.Handle(engine.Write, "revoke", "revoke a certificate", revokeCertificate).Freeing().InVault(missingIsInvalid), "private_key"),
-		engine.Handle(engine.Write, "revoke-with-key", "revoke a certificate whose private key the caller has", revokeCertificate).Freeing().InVault(missingIsInvalid),
-		without(engine.Handle(engine.Write, issuerPattern+"/revoke", "revoke an issuer", revokeIssuer).Freeing().InVault(missingIsInvalid),
+		without(engine.Handle(engine.Write, "revoke", "revoke a certificate", revokeCertificate).InVault(missingIsInvalid).
+			Affecting(impact.Change).WithAccess(impact.Withdraws), "private_key"),
+		engine.Handle(engine.Write, "revoke-with-key", "revoke a certificate whose private key the caller has", revokeCertificate).InVault(missingIsInvalid).
+			Affecting(impact.Change).WithAccess(impact.Withdraws),
+		without(engine.Handle(engine.Write, issuerPattern+"/revoke", "revoke an issuer", revokeIssuer).InVault(missingIsInvalid).
+			Affecting(impact.Configure).WithAccess(impact.Withdraws),
 			"serial_number", "certificate", "private_key"),
 	}
 }

@@ -7,7 +7,7 @@ import (
 )
 
 // grants counts every role as a use of every issuer, because a role can follow the default issuer.
-func grants(_ engine.Tx, name string) (g engine.Grants, err error) {
+func grants(_ engine.Tx, name string, _ engine.Grants) (g engine.Grants, err error) {
 	switch prefix, role, _ := strings.Cut(name, "/"); prefix + "/" {
 	case rolePrefix:
 		g.Use = engine.Permissions(engine.Write, "sign/"+role, "issue/"+role, credsPrefix+role)

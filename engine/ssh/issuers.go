@@ -32,13 +32,14 @@ func issuerRoutes() []engine.Route {
 	return []engine.Route{
 		random(engine.Handle(engine.Write, "config/ca", "generate or import the default issuer", configureCA)),
 		engine.Handle(engine.Read, "config/ca", "read the public key of the default issuer", readCA).InVault(badRequest),
-		engine.Handle(engine.Delete, "config/ca", "delete the default issuer", deleteIssuer),
+		engine.Handle(engine.Delete, "config/ca", "delete the default issuer", deleteIssuer).AffectingMount(impact.Destroy).WithAccess(impact.Withdraws),
 		random(engine.Handle(engine.Write, "issuers/import", "generate or import an issuer", addIssuer)),
 		random(engine.Handle(engine.Write, "issuers/import/{issuer_name}", "generate or import an issuer with a name", addIssuer)),
 		engine.Handle(engine.List, "issuers", "list issuers", listIssuers),
 		engine.Handle(engine.Read, one, "read an issuer", readIssuer),
-		engine.Handle(engine.Delete, one, "delete an issuer", deleteIssuer),
-		engine.Handle(engine.Write, one+"/revoke", "revoke an issuer with all of its certificates", revokeIssuer).Freeing(),
+		engine.Handle(engine.Delete, one, "delete an issuer", deleteIssuer).AffectingMount(impact.Destroy).WithAccess(impact.Withdraws),
+		engine.Handle(engine.Write, one+"/revoke", "revoke an issuer with all of its certificates", revokeIssuer).
+			Affecting(impact.Configure).WithAccess(impact.Withdraws),
 		engine.Handle(engine.Read, "config/issuers", "read which issuer is the default", readDefault),
 		engine.Handle(engine.Write, "config/issuers", "select the default issuer", writeDefault),
 		engine.HandleRaw(engine.Read, "public_key", "read the public key of the default issuer", engine.Raw{}, readPublicKey).AsPublic(),

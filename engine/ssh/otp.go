@@ -25,12 +25,14 @@ const (
 )
 
 func otpRoutes() []engine.Route {
-	verifying := engine.Handle(engine.Write, "verify", "use a one-time password", verify).InVault(badRequest).Freeing()
+	verifying := engine.Handle(engine.Write, "verify", "use a one-time password", verify).InVault(badRequest).Freeing().Affecting(impact.Probe).
+		Disclosing("Compares a one-time password for SSH with those that are unused. Requires no token.")
 	verifying.Anonymous = true
 	return []engine.Route{
-		engine.Handle(engine.Write, credsPrefix+"{role}", "generate a one-time password", generateOTP).Issuing().InVault(badRequest),
+		engine.Handle(engine.Write, credsPrefix+"{role}", "generate a one-time password", generateOTP).Issuing().InVault(badRequest).Affecting(impact.Use, roles.Pattern).
+			Disclosing("Returns a new one-time password for SSH."),
 		verifying,
-		engine.Handle(engine.Write, "lookup", "find the roles with one-time passwords for a host", lookup).AsReadOnly(),
+		engine.Handle(engine.Write, "lookup", "find the roles with one-time passwords for a host", lookup).AsReadOnly().Affecting(impact.Describe),
 		engine.Handle(engine.Write, zeroAddressPath, "set the roles that apply to all hosts", writeZeroAddress),
 		engine.Handle(engine.Read, zeroAddressPath, "read the roles that apply to all hosts", readZeroAddress),
 		engine.Handle(engine.Delete, zeroAddressPath, "let no role apply to all hosts", func(_ context.Context, call *engine.Call, _ *nothing) (*nothing, error) {

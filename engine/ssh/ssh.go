@@ -44,7 +44,12 @@ func Engine() engine.Engine {
 		Credentials: credentials(),
 		Effects:     map[string]engine.Effect{endOTP: noEffect},
 		Settled:     deleteOTP,
-		Routes:      slices.Concat(roleRoutes(), issuerRoutes(), certificateRoutes(), otpRoutes()),
+		Routes: slices.Concat(
+			engine.Settings(impact.Either, roleRoutes(), roles.Pattern),
+			engine.Settings(impact.Either, issuerRoutes()),
+			certificateRoutes(),
+			engine.Settings(impact.Either, otpRoutes()),
+		),
 	}
 }
 
@@ -53,16 +58,21 @@ var badRequest = engine.Vault{Missing: engine.BadRequest}
 
 func certificateRoutes() []engine.Route {
 	return []engine.Route{
-		random(engine.Handle(engine.Write, "sign/{role}", "sign a public key", sign)).Shaped(signedKey).AsReadOnly().Issuing().InVault(badRequest),
-		random(engine.Handle(engine.Write, "issue/{role}", "generate a key and sign it", issue)).Shaped(signedKey).AsReadOnly().Issuing().InVault(badRequest),
-		engine.Handle(engine.Read, certPrefix+"{serial}", "read a stored certificate", readCertificate),
-		engine.Handle(engine.List, "certs", "list the stored certificates", listCertificates),
-		engine.Handle(engine.Write, "revoke", "revoke certificates", revoke).Freeing().Accepts(schema.OneOf("serial_number", "certificate", "holder")),
-		engine.HandleRaw(engine.Read, "krl", "read the key revocation list", conditional, readKRL).AsPublic(),
+		random(engine.Handle(engine.Write, "sign/{role}", "sign a public key", sign)).Shaped(signedKey).AsReadOnly().Issuing().InVault(badRequest).Freeing().
+			Affecting(impact.Use, roles.Pattern).
+			Disclosing("Signs an SSH certificate with the key of an issuer."),
+		random(engine.Handle(engine.Write, "issue/{role}", "generate a key and sign it", issue)).Shaped(signedKey).AsReadOnly().Issuing().InVault(badRequest).Freeing().
+			Affecting(impact.Use, roles.Pattern).
+			Disclosing("Returns a new SSH key with its certificate."),
+		engine.Handle(engine.Read, certPrefix+"{serial}", "read a stored certificate", readCertificate).Affecting(impact.Describe),
+		engine.Handle(engine.List, "certs", "list the stored certificates", listCertificates).Affecting(impact.Describe),
+		engine.Handle(engine.Write, "revoke", "revoke certificates", revoke).Accepts(schema.OneOf("serial_number", "certificate", "holder")).
+			Affecting(impact.Change).WithAccess(impact.Withdraws),
+		engine.HandleRaw(engine.Read, "krl", "read the key revocation list", conditional, readKRL).AsPublic().Affecting(impact.Describe),
 		engine.Handle(engine.Delete, "tidy/dynamic-keys", "do nothing: there are no dynamic keys",
 			func(context.Context, *engine.Call, *conclavev1.Nothing) (*conclavev1.SSHTidyResponse, error) {
 				return &conclavev1.SSHTidyResponse{Message: "Removed 0 of 0 host keys."}, nil
-			}),
+			}).Affecting(impact.None),
 	}
 }
 

@@ -32,9 +32,6 @@ func credentials() *engine.Credentials {
 			}
 			return []engine.Held{{Data: []byte(k.Key), Current: true}}, nil
 		},
-		Grants: func(_ engine.Tx, name string) (engine.Grants, error) {
-			return engine.Grants{Change: engine.Permissions(engine.Delete, name)}, nil
-		},
 		Describes: func(name string) engine.Permission { return engine.Permission{Verb: engine.Read, Path: name} },
 		Changes:   func(name string) string { return name },
 		Drill:     engine.Drill{Write: keyPrefix + "canary", Body: `{"key": "` + engine.DrillSecret + `"}`, Read: "code/canary"},

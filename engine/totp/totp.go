@@ -40,12 +40,15 @@ func Engine() engine.Engine {
 		Credentials: credentials(),
 		Routes: []engine.Route{
 			engine.Handle(engine.Write, keys.Pattern, "generate or import a key", writeKey).Issuing().
-				Accepts(schema.OneOf("key", "url", "generate")),
-			engine.Handle(engine.Read, keys.Pattern, "read the settings of a key", readKey),
-			stored.Delete, stored.List,
+				Accepts(schema.OneOf("key", "url", "generate")).Affecting(impact.Configure|impact.Destroy, keys.Pattern).
+				Disclosing("Returns the secret of a TOTP key that the same request generates."),
+			engine.Handle(engine.Read, keys.Pattern, "read the settings of a key", readKey).Affecting(impact.Describe, keys.Pattern),
+			stored.Delete.Affecting(impact.Configure|impact.Destroy, keys.Pattern), stored.List.Affecting(impact.Describe),
 			engine.Handle(engine.Read, "code/{name}", "generate the current code", generateCode).InVault(unknownKey).
-				Issuing().Revealing(engine.Credential{Record: keyPrefix, About: keyPrefix}),
-			engine.Handle(engine.Write, "code/{name}", "validate a code, once", validate).InVault(unknownKey).Freeing(),
+				Issuing().Revealing(engine.Credential{Record: keyPrefix, About: keyPrefix}).Affecting(impact.Reveal, keys.Pattern).
+				Disclosing("Returns the current code of a TOTP key."),
+			engine.Handle(engine.Write, "code/{name}", "validate a code, once", validate).InVault(unknownKey).Freeing().Affecting(impact.Probe, keys.Pattern).
+				Disclosing("Compares a code with those of a TOTP key. Wrong codes lock the key."),
 		},
 	}
 }

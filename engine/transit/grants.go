@@ -7,32 +7,21 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 )
 
-func grants(tx engine.Tx, record string) (g engine.Grants, err error) {
+// grants counts only the exports that the key allows, and not that of its public part.
+func grants(tx engine.Tx, record string, g engine.Grants) (engine.Grants, error) {
 	k, err := inventoried(&engine.Call{Path: record, Tx: tx})
 	if k == nil {
-		return g, err
+		return engine.Grants{}, err
+	}
+	if g.Read = nil; !k.Exportable {
+		return g, nil
 	}
 	name := strings.TrimPrefix(record, keyPrefix)
-	withSuffix := func(verb engine.Verb, endpoint string) []engine.Permission {
-		return engine.Permissions(verb, endpoint+"/"+name, endpoint+"/"+name+"/"+engine.AnySegment)
+	for _, endpoint := range []string{"export/encryption-key/", "export/signing-key/", "export/hmac-key/", "byok-export/" + engine.AnySegment + "/"} {
+		g.Read = append(g.Read, engine.Permissions(engine.Read, endpoint+name, endpoint+name+"/"+engine.AnySegment)...)
 	}
-	if k.Exportable {
-		for _, endpoint := range []string{"export/encryption-key", "export/signing-key", "export/hmac-key", "byok-export/" + engine.AnySegment} {
-			g.Read = append(g.Read, withSuffix(engine.Read, endpoint)...)
-		}
-		if k.AllowPlaintextBackup {
-			g.Read = append(g.Read, engine.Permission{Verb: engine.Read, Path: "backup/" + name})
-		}
+	if k.AllowPlaintextBackup {
+		g.Read = append(g.Read, engine.Permission{Verb: engine.Read, Path: "backup/" + name})
 	}
-	g.Use = slices.Concat(
-		engine.Permissions(engine.Write, "encrypt/"+name, "decrypt/"+name, "rewrap/"+name, record+"/csr"),
-		engine.Permissions(engine.Write, "datakey/plaintext/"+name, "datakey/wrapped/"+name),
-		withSuffix(engine.Write, "sign"), withSuffix(engine.Write, "hmac"),
-	)
-	g.Change = append(
-		engine.Permissions(engine.Write, record+"/config", record+"/trim", record+"/import_version", "restore/"+name),
-		engine.Permission{Verb: engine.Delete, Path: record},
-	)
-	g.Relabel = engine.Permissions(engine.Write, record+"/config")
 	return g, nil
 }

@@ -29,15 +29,7 @@ func credentials() *engine.Credentials {
 		Grants:    grants,
 		Describes: func(name string) engine.Permission { return engine.Permission{Verb: engine.Read, Path: name} },
 		Changes:   func(name string) string { return name + "/rotate" },
-		Subject:   subject,
-		Exports: func(name string) (paths []string) {
-			name = strings.TrimPrefix(name, keyPrefix)
-			for _, kind := range []string{"encryption-key", "signing-key", "hmac-key"} {
-				paths = append(paths, "export/"+kind+"/"+name, "export/"+kind+"/"+name+"/latest")
-			}
-			return append(paths, "backup/"+name, "byok-export/"+name+"/"+name) // the last stands for any destination
-		},
-		Drill: engine.Drill{Write: keyPrefix + "canary", Body: `{"exportable": true}`, Read: "export/encryption-key/canary/latest"},
+		Drill:     engine.Drill{Write: keyPrefix + "canary", Body: `{"exportable": true}`, Read: "export/encryption-key/canary/latest"},
 	}
 }
 
@@ -110,32 +102,13 @@ func held(call *engine.Call) (values []engine.Held, err error) {
 	return values, nil
 }
 
-// subjectParam returns the path parameter that names the key of a route, or "".
-func subjectParam(route *engine.Route) string {
-	switch {
-	case slices.Contains(route.Params, "name"):
-		return "name"
-	case slices.Contains(route.Params, "destination"):
-		return "source"
-	}
-	return ""
-}
-
-func subject(route *engine.Route, rest string) string {
-	param := subjectParam(route)
-	if param == "" {
-		return ""
-	}
-	return keyPrefix + (&engine.Call{Route: route, Path: rest}).Param(param)
-}
-
 // environments returns the environment that the key of a request has, and the one that the request
 // gives it.
 func environments(call *engine.Call, input proto.Message) (all []string, err error) {
 	if call.Route == nil {
 		return []string{""}, nil
 	}
-	k, err := findKey(call, call.Param(subjectParam(call.Route)))
+	k, err := findKey(call, strings.TrimPrefix(call.Route.Name(call.Route.Impact.Names[0], call.Path), keyPrefix))
 	if k != nil {
 		all = append(all, k.Environment)
 	}

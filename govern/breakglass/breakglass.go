@@ -78,31 +78,35 @@ var recordKinds = engine.Declare(engine.RestoreNever, cutoff.TablePath, cutoff.M
 func (s *Store) Domain() domain.Domain {
 	routes := domain.ForOperators(
 		engine.Handle(engine.Read, "breakglass/settings", "read the break-glass approvers", s.readiness),
-		engine.Handle(engine.Write, "breakglass/settings", "set the approvers when too few are available to approve the change", s.writeSettings).Accepts(schema.Requiring("approvers", "threshold")),
-		engine.Handle(engine.Read, "breakglass/plan", "preview the targets of an order", s.plan),
-		engine.Handle(engine.Write, "breakglass/orders", "propose an order", s.propose).Accepts(schema.Requiring("incident", "reason", "actions")),
+		engine.Handle(engine.Write, "breakglass/settings", "set the approvers when too few are available to approve the change", s.writeSettings).Accepts(schema.Requiring("approvers", "threshold")).
+			WithAccess(impact.Either),
+		engine.Handle(engine.Read, "breakglass/plan", "preview the targets of an order", s.plan).Affecting(impact.Describe),
+		engine.Handle(engine.Write, "breakglass/orders", "propose an order", s.propose).Accepts(schema.Requiring("incident", "reason", "actions")).
+			Affecting(impact.Describe),
 		engine.Handle(engine.Read, "breakglass/orders", "list orders", listOrders),
 		engine.Handle(engine.Read, "breakglass/orders/+", "read an order with its timeline", readOrder),
 		engine.Handle(engine.Delete, "breakglass/orders/+", "withdraw an order that is not approved yet", s.withdraw),
-		engine.Handle(engine.Write, "breakglass/orders/+/approve", "approve an order with a signature", s.approve).Accepts(schema.Just("signature")),
+		engine.Handle(engine.Write, "breakglass/orders/+/approve", "approve an order with a signature", s.approve).Accepts(schema.Just("signature")).
+			Affecting(impact.Describe).WithAccess(impact.Withdraws),
 		engine.Handle(engine.Write, "breakglass/orders/+/resume", "retry the unfinished steps of an order", s.resume),
 		engine.Handle(engine.Write, "breakglass/orders/+/accept", "accept the residual targets of an order", s.accept),
 		engine.Handle(engine.Read, "breakglass/orders/+/targets", "list the targets of an order", listTargets),
 		engine.Handle(engine.Read, "breakglass/orders/+/audit", "read this node's audit records for an order", s.audited),
 		engine.Handle(engine.Read, "breakglass/drills/last", "read the report of the last drill that passed", lastDrill),
-		engine.Handle(engine.Read, "breakglass/drills", "list the kinds of credentials in use and their drill steps", s.drillSteps),
+		engine.Handle(engine.Read, "breakglass/drills", "list the kinds of credentials in use and their drill steps", s.drillSteps).Affecting(impact.Describe),
 		engine.Handle(engine.Write, "breakglass/drills", "sign the report of a drill", s.signReport).Accepts(schema.Requiring("checks")),
 	)
 	for i := range routes {
 		routes[i].Frees, routes[i].Unmetered = routes[i].Verb == engine.Write, true // an intruder may have used up both
 	}
-	ask := engine.Handle(engine.Write, "breakglass/access", "request emergency access", s.askAccess).Accepts(schema.Requiring("incident", "reason", "actions", "role"))
-	claim := engine.Handle(engine.Write, "breakglass/access/+", "claim the token for approved emergency access", s.claimAccess).Freeing()
+	ask := engine.Handle(engine.Write, "breakglass/access", "request emergency access", s.askAccess).Accepts(schema.Requiring("incident", "reason", "actions", "role")).
+		WithAccess(impact.Grants)
+	claim := engine.Handle(engine.Write, "breakglass/access/+", "claim the token for approved emergency access", s.claimAccess).Freeing().WithAccess(impact.Grants)
 	ask.RootNamespace, claim.RootNamespace = true, true
 	return domain.Domain{
 		Metrics: s,
 		Records: recordKinds,
-		Sys:     append(routes, ask, claim),
+		Sys:     engine.Administering(impact.Neutral, append(routes, ask, claim)...),
 		Tidy:    []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: orphans}},
 		Jobs:    []cluster.Job{{Name: "breakglass", Run: s.run}, {Name: "breakglass-alarms", Run: s.watch}},
 		Keep: func(open func(namespace string) bool) {

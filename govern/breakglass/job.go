@@ -93,6 +93,7 @@ func (s *Store) look(id string, do func(*entry) error) error {
 // change commits what do changes of an order, unless a call has moved that to another step.
 func (s *Store) change(ctx context.Context, seen *entry, point string, do func(*entry) error) (committed bool, err error) {
 	committed, err = domain.Change(ctx, s.Host, func(tx *state.Tx) error {
+		guard.Orders.Exempt(tx)
 		e, err := load(tx, s.Host.Node().Now(), seen.said.Id)
 		if err != nil || e.Step != seen.Step {
 			return err

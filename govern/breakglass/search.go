@@ -267,7 +267,7 @@ func (f *search) findWrapped(in *space) error {
 			return err
 		}
 		whatever := hit && (f.has(order.Revoke, order.Disable) || !f.scope.NamesSecrets())
-		if t := f.Mounts.Watched(in.View, engine.Read, r.Path); whatever || t != nil && f.scope.HasTarget(in.View, *t) {
+		if t := f.Mounts.Watched(in.View, engine.Read, r.Path); whatever || t != nil && f.scope.HasAny(t.AppendSubjects(nil, in.View)) {
 			f.add(in, kindWrapped, record, r.Accessor, r.Path)
 		}
 	}

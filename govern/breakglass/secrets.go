@@ -203,6 +203,7 @@ type right struct {
 // reach tells which of many ACLs allow reading a secret. It asks only those that allow anything in
 // its folder.
 type reach struct {
+	view    *state.View
 	now     time.Time
 	folders map[string][]right
 }
@@ -214,7 +215,7 @@ func newReach(acls map[*policy.ACL]*space, in *space, now time.Time) *reach {
 			all = append(all, right{acl, strings.TrimPrefix(in.path[len(home.path):]+"/", "/")})
 		}
 	}
-	return &reach{now, map[string][]right{".": all}}
+	return &reach{in.View, now, map[string][]right{".": all}}
 }
 
 func (r *reach) in(folder string) []right {
@@ -233,7 +234,7 @@ func (r *reach) in(folder string) []right {
 // allowing yields the ACLs that allow reading a secret of the mount at a path.
 func (r *reach) allowing(at string, m *mount.Mount, name string, index *engine.Index) iter.Seq[*policy.ACL] {
 	return func(yield func(*policy.ACL) bool) {
-		for _, inside := range revealingPaths(m.Engine, name) {
+		for _, inside := range revealingPaths(r.view, m, name) {
 			whole := at + "/" + inside
 			for _, x := range r.in(path.Dir(whole)) {
 				if x.acl.Capabilities(x.from+whole, r.now, index.Environment)&policy.Read != 0 && !yield(x.acl) {
@@ -246,15 +247,12 @@ func (r *reach) allowing(at string, m *mount.Mount, name string, index *engine.I
 
 // revealingPaths returns where a credential can be read. Some have no such path, such as the
 // password of a connection.
-func revealingPaths(e *engine.Engine, name string) []string {
-	if e.Credentials != nil && e.Credentials.Exports != nil {
-		return e.Credentials.Exports(name)
+func revealingPaths(v *state.View, m *mount.Mount, name string) (paths []string) {
+	g, _ := m.Engine.Grants(v.Begin(false).Below(m.Prefix), name) // the plan reports records that cannot be read
+	for _, p := range g.Read {
+		paths = append(paths, strings.ReplaceAll(p.Path, engine.AnySegment, "latest"))
 	}
-	route := e.Revealing()
-	if route == nil || !strings.HasPrefix(name, route.Reveals.Record) {
-		return nil
-	}
-	return []string{strings.TrimRight(route.Pattern, "*+") + name[len(route.Reveals.Record):]}
+	return paths
 }
 
 func (r *reach) allows(at string, m *mount.Mount, name string, index *engine.Index) bool {

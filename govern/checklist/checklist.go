@@ -54,8 +54,9 @@ type result struct {
 func (s *Store) Domain() domain.Domain {
 	return domain.Domain{
 		Metrics: s,
-		Sys:     domain.ForOperators(engine.Handle(engine.Read, "checklist", "show the rollout checklist", s.read).ByLeader()),
-		Jobs:    []cluster.Job{{Name: "checklist", Run: s.run}},
+		Sys: engine.Administering(impact.Neutral, domain.ForOperators(engine.Handle(engine.Read, "checklist", "show the rollout checklist", s.read).ByLeader().
+			Affecting(impact.Describe))...),
+		Jobs: []cluster.Job{{Name: "checklist", Run: s.run}},
 		Keep: func(open func(string) bool) {
 			if r := s.last.Load(); r != nil && slices.ContainsFunc(r.namespaces, func(id string) bool { return !open(id) }) {
 				s.last.Store(nil)

@@ -26,36 +26,11 @@ type power struct {
 	sudo bool
 	// field must be allowed with an arbitrary value, if it is set.
 	field string
+	// deletes says that the request is a delete instead.
+	deletes bool
 }
 
 const each = engine.AnySegment
-
-// administration are the writes that can assign any policy, besides those of auth roles.
-var administration = []power{
-	{"sys/policies/acl/" + each, false, "policy"},
-	{"sys/policies/acl/" + each + "/" + each, false, "policy"},
-	{"sys/policy/" + each, false, "policy"},
-	{"sys/auth/" + each, true, ""},
-	{"auth/token/create", true, "policies"},
-	{tokenRoles + each, false, "allowed_policies"},
-	{"identity/entity", true, "policies"},
-	{"identity/entity/id/" + each, true, "policies"},
-	{"identity/entity/name/" + each, true, "policies"},
-	{"identity/entity/merge", true, ""},
-	{"identity/entity-alias", true, ""},
-	{"identity/entity-alias/id/" + each, true, ""},
-	{"identity/group", true, ""},
-	{"identity/group/id/" + each, true, ""},
-	{"identity/group/name/" + each, true, ""},
-	{"identity/group-alias", true, ""},
-	{"identity/group-alias/id/" + each, true, ""},
-}
-
-// clusterAdministration exists only in the root namespace.
-var clusterAdministration = []power{
-	{"sys/certificates", true, "policies"},
-	{"sys/enrollment/tokens", true, "policies"},
-}
 
 // escalator finds the escalations within a namespace.
 type escalator struct {
@@ -67,12 +42,13 @@ type escalator struct {
 
 func (g *Graph) addEscalations(in *Space) error {
 	e := &escalator{g, in, map[*Principal]bool{}}
-	for _, w := range in.administration() {
+	for _, w := range in.administration(g.store.Mounts) {
 		for found := range e.wielders(w) {
 			e.administers[found.by] = true
 			in.administrators = append(in.administrators, escalation{found.by, "can grant access with " + found.how})
 		}
 	}
+	e.addDisposers()
 	for _, path := range slices.Sorted(maps.Keys(in.roles)) {
 		for _, w := range e.credentialsOf(path) {
 			for found := range e.wielders(w) {
@@ -88,11 +64,25 @@ func (g *Graph) addEscalations(in *Space) error {
 	return nil
 }
 
-func (in *Space) administration() []power {
-	all := slices.Clone(administration)
-	if in.Namespace() == "" {
-		all = append(all, clusterAdministration...)
+// administration returns the writes that can assign any policy.
+func (in *Space) administration(mounts *mount.Router) (all []power) {
+	for at, r := range in.builtInRoutes(mounts) {
+		a := r.Impact.Assigns
+		if a == nil {
+			continue
+		}
+		names := []string{each, each + "/" + each}
+		if a.Unnamed || len(r.Params) == 0 {
+			names = []string{""}
+		}
+		for _, name := range names {
+			for _, path := range pathsOf(r, name) {
+				all = append(all, power{path: at + "/" + path, sudo: a.Sudo, field: a.Field})
+			}
+		}
 	}
+	// A report names the first power of each caller, so the most direct ones come first.
+	slices.SortStableFunc(all, func(a, b power) int { return strings.Compare(b.field, a.field) })
 	for path, m := range in.sortedMounts {
 		if !m.Method || !declaresRoles(m) {
 			continue
@@ -156,6 +146,9 @@ func (e *escalator) wielders(w power) iter.Seq[escalation] {
 func (w power) allowedBy(acl *policy.ACL, path string, now time.Time) bool {
 	q := &policy.Question{Path: path, Now: now, Approvable: true}
 	capabilities := []policy.Capability{policy.Update}
+	if w.deletes {
+		capabilities[0] = policy.Delete
+	}
 	if w.field != "" {
 		capabilities = append(capabilities, policy.Create, policy.Patch)
 		q.Parameters = func() []engine.Parameter {

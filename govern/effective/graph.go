@@ -33,7 +33,7 @@ type Store struct {
 	Tokens     *token.Store
 	Sharing    *sharing.Store
 	Readers    *readers.Store
-	Orders     *cutoff.Gate
+	Guard      *guard.Guard
 }
 
 // Graph is the access within a namespace and all below it, in one state. Its paths are relative to
@@ -65,7 +65,9 @@ type Space struct {
 	roles map[string][]*Principal
 	// administrators can assign any policy here.
 	administrators []escalation
-	shares         map[string][]sharing.Share // by secret
+	// disposers can move or delete a mount, or under the key nil, delete the namespace.
+	disposers map[*mount.Mount][]disposer
+	shares    map[string][]sharing.Share // by secret
 }
 
 // Name is the path of the namespace in the graph.

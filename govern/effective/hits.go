@@ -52,6 +52,9 @@ func (g *Graph) direct(s *Secret, ways []way) (all []hit) {
 	for _, w := range ways {             // relabeling comes last
 		for holders, path := range s.in.candidates(w.path) {
 			acl, q := holders[0].Caller.ACL, g.question(s, w, path)
+			if w.standsFor != "" {
+				*q = acl.Stricter(*q, w.other(path))
+			}
 			d := acl.Decide(q)
 			if d.Reason == policy.OtherEnvironment {
 				elsewhere[acl] |= w.access &^ relabel
@@ -82,7 +85,7 @@ func conditionOf(d policy.Decision) string {
 }
 
 func (s *Secret) needsApproval() bool {
-	return s.mount != nil && required.Applies(s.in.View, s.mount.Prefix, s.name)
+	return s.mount != nil && guard.ReadNeedsApproval(s.in.View, s.mount, s.name)
 }
 
 // isRequired reports whether the requirement of a secret or mount covers a request.
@@ -91,11 +94,15 @@ func (g *Graph) isRequired(s *Secret, w way) bool {
 		return false
 	}
 	t, ok := g.store.Mounts.Resolve(s.in.View, access.VerbOf(w.capability), w.path, func(*engine.Route) bool { return true })
-	return ok && approval.IsRequired(s.in.View, t)
+	return ok && len(guard.Requirements(s.in.View, t.AppendSubjects(nil, s.in.View))) > 0
 }
 
 func (g *Graph) approvalOf(s *Secret, w way, acl *policy.ACL, q *policy.Question) string {
-	if len(acl.Controls(q)) > 0 || g.isRequired(s, w) {
+	other := *q
+	if w.standsFor != "" {
+		other.Path = w.other(q.Path)
+	}
+	if len(acl.Controls(q))+len(acl.Controls(&other)) > 0 || g.isRequired(s, w) {
 		return "with approval"
 	}
 	return ""
@@ -154,6 +161,11 @@ func withIndirect(s *Secret, ways []way, all []hit) []hit {
 	for in := s.in; in != nil; in = in.parent {
 		for _, e := range in.administrators {
 			gain(e, possible)
+		}
+	}
+	for in := s.in; in != nil && s.mount != nil; in = in.parent {
+		for _, x := range slices.Concat(in.disposers[s.mount], in.disposers[nil]) {
+			gain(x.escalation, possible&x.access)
 		}
 	}
 	for i := 0; i < len(all); i++ {

@@ -17,14 +17,14 @@ import (
 func (s *Store) Domain() domain.Domain {
 	return domain.Domain{
 		Records: engine.Declare(engine.RestoreWithCluster, exceptionsPrefix+"*"),
-		Sys: []engine.Route{
-			engine.Handle(engine.Read, "access/who/*", "list who has access to a secret", s.readWho),
-			engine.Handle(engine.Read, "access/what", "list the secrets that an identity has access to", s.readWhat),
-			engine.Handle(engine.Read, "access/crossings", "list the identities that reach across environments", s.readCrossings),
-			engine.Handle(engine.Write, "access/exceptions", "request that an identity may reach across environments", s.requestException),
+		Sys: engine.Administering(impact.Neutral,
+			engine.Handle(engine.Read, "access/who/*", "list who has access to a secret", s.readWho).Affecting(impact.Describe),
+			engine.Handle(engine.Read, "access/what", "list the secrets that an identity has access to", s.readWhat).Affecting(impact.Describe),
+			engine.Handle(engine.Read, "access/crossings", "list the identities that reach across environments", s.readCrossings).Affecting(impact.Describe),
+			engine.Handle(engine.Write, "access/exceptions", "request that an identity may reach across environments", s.requestException).Affecting(impact.Describe),
 			engine.Handle(engine.Write, "access/exceptions/{id}/approve", "approve an access exception", approveException),
 			engine.Handle(engine.Delete, "access/exceptions/{id}", "delete an access exception", deleteException),
-		},
+		),
 	}
 }
 

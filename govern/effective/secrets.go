@@ -71,7 +71,12 @@ type way struct {
 	access     kinds
 	capability policy.Capability
 	path       string
+	// standsFor is engine.Permission.StandsFor, relative like path.
+	standsFor string
 }
+
+// other returns standsFor as seen from the namespace in which the way has the given path.
+func (w way) other(path string) string { return strings.TrimSuffix(path, w.path) + w.standsFor }
 
 // ways returns none for an entry of the inventory that holds nothing secret, such as an issued
 // certificate.
@@ -79,38 +84,29 @@ func (s *Secret) ways() (all []way, err error) {
 	if s.mount == nil {
 		path := s.Local()
 		return []way{
-			{read, policy.Read, path},
-			{change, policy.Create, path},
-			{change, policy.Update, path},
-			{change, policy.Patch, path},
-			{change, policy.Delete, path},
+			{read, policy.Read, path, ""},
+			{change, policy.Create, path, ""},
+			{change, policy.Update, path, ""},
+			{change, policy.Patch, path, ""},
+			{change, policy.Delete, path, ""},
 		}, nil
 	}
 	g, err := s.grants()
 	base := strings.TrimSuffix(s.Local(), s.name)
 	for i, permissions := range [...][]engine.Permission{g.Read, g.Use, g.Change, g.Relabel} {
 		for _, p := range permissions {
-			all = append(all, way{1 << i, access.CapabilityOf(p.Verb), base + p.Path})
+			w := way{access: 1 << i, capability: access.CapabilityOf(p.Verb), path: base + p.Path}
+			if p.StandsFor != "" {
+				w.standsFor = base + p.StandsFor
+			}
+			all = append(all, w)
 		}
 	}
 	return all, err
 }
 
-func (s *Secret) grants() (g engine.Grants, err error) {
-	c := s.mount.Engine.Credentials
-	if c.Grants != nil {
-		g, err = c.Grants(s.in.Begin(false).Below(s.mount.Prefix), s.name)
-	}
-	if s.isRole() {
-		return g, err
-	}
-	if r := s.mount.Engine.Revealing(); r != nil && strings.HasPrefix(s.name, r.Reveals.Record) {
-		g.Read = append(g.Read, engine.Permission{Verb: r.Verb, Path: r.Path(s.name[len(r.Reveals.Record):])})
-	}
-	if c.Changes != nil {
-		g.Change = append(g.Change, engine.Permission{Verb: engine.Write, Path: c.Changes(s.name)})
-	}
-	return g, err
+func (s *Secret) grants() (engine.Grants, error) {
+	return s.mount.Engine.Grants(s.in.Begin(false).Below(s.mount.Prefix), s.name)
 }
 
 func (s *Secret) isRole() bool {
@@ -226,6 +222,7 @@ func (s *Secret) appendClass(key []byte, ways []way) []byte {
 		key = append(append(key, text...), 0)
 	}
 	key = strconv.AppendBool(key, s.needsApproval())
+	key = strconv.AppendBool(key, guard.Requirements(s.in.View, []mount.Subject{{View: s.in.View, Mount: s.mount, Name: s.name, Action: impact.Change}}) != nil)
 	if s.common || s.in.shares[s.Local()] != nil {
 		key = append(key, s.name...)
 	}

@@ -55,7 +55,7 @@ func (g *Graph) obstacle(s *Secret, ways []way, h *hit) string {
 	w := ways[slices.IndexFunc(ways, func(w way) bool { return w.access&h.access != 0 })]
 	call := cutoff.Call{View: s.in.View, Now: g.Now, Caller: h.who.Caller, Verb: access.VerbOf(w.capability)}
 	call.Target, _ = g.store.Mounts.Resolve(s.in.View, call.Verb, w.path, func(*engine.Route) bool { return true })
-	if g.store.Orders.Admit(call) != nil {
+	if _, denied := g.store.Guard.Decide(call); denied != nil {
 		return "blocked by a break-glass order"
 	}
 	return ""

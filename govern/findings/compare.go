@@ -215,6 +215,7 @@ func (c *change) rotate(f *finding, key string) error {
 	if err != nil || item == nil || item.Compromised != nil && !item.PartlyReplaced {
 		return err
 	}
+	guard.Findings.Exempt(c.tx)
 	if err := c.Inventory.Mark(c.tx, c.now, item, "finding-"+f.id, "findings"); err != nil {
 		return err
 	}

@@ -58,6 +58,7 @@ const retention = 30 * 24 * time.Hour
 
 // Parts are the domains that a Store uses.
 type Parts struct {
+	Guard      *guard.Guard
 	Host       domain.Host
 	Mounts     *mount.Router
 	Identities *identity.Store
@@ -88,7 +89,7 @@ func (s *Store) Domain() domain.Domain {
 			engine.Declare(engine.RestoreWithCluster, keysPath, changedPath, sourcesPrefix+"*", reportsPrefix+"*", findingPrefix+"*"),
 			engine.Declare(engine.RestoreNever, quotaPrefix+"*"),
 		),
-		Sys:  s.routes(),
+		Sys:  engine.Administering(impact.Neutral, s.routes()...),
 		Jobs: []cluster.Job{{Name: "findings", Run: s.run}},
 		Credentials: &engine.Credentials{
 			Kinds: []string{"finding"},

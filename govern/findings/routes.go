@@ -31,7 +31,9 @@ func (s *Store) routes() []engine.Route {
 		privileged[i].Sudo = true
 	}
 	return append(privileged,
-		engine.Handle(engine.Write, "findings/report/+", "report the findings of a scan", report),
+		engine.Handle(engine.Write, "findings/report/+", "report the findings of a scan", report).Affecting(impact.Probe).
+			Disclosing("Compares the digests of reported findings with stored values and tokens. "+
+				"The reporter gets no result. A match is shown only to callers who may read that secret or have `sudo` on `sys/findings`, and to their webhooks."),
 		engine.Handle(engine.Read, "findings", "list findings", s.list),
 		engine.Handle(engine.Read, entryPrefix+"{id}", "read a finding", s.show),
 		engine.Handle(engine.Write, "findings/accept/{id}", "request the acceptance of a finding", s.accept).Accepts(schema.Requiring("reason", "expires")),

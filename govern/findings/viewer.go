@@ -50,7 +50,11 @@ func (w *viewer) seesPlaces(source *peerv1.FindingSourceRecord) bool {
 // mayRead reports whether the caller's policies allow reading the value of a credential.
 func (w *viewer) mayRead(key string) bool {
 	m, path, name := w.locate(w.view, key)
-	if m == nil || required.Applies(w.view, m.Prefix, name) {
+	if m == nil {
+		return false
+	}
+	needs, denied := w.Guard.Decide(cutoff.Call{View: w.view, Now: w.now, Caller: w.caller, Verb: engine.Read, Subjects: guard.Reading(w.view, m, name)})
+	if denied != nil || len(needs) > 0 {
 		return false
 	}
 	for i := range m.Engine.Routes {

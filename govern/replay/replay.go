@@ -60,10 +60,10 @@ type Store struct {
 
 // Domain is what the store does for core.
 func (s *Store) Domain() domain.Domain {
-	return domain.Domain{Answer: s.answer, Sys: []engine.Route{
+	return domain.Domain{Answer: s.answer, Sys: engine.Administering(impact.Neutral,
 		engine.Handle(engine.Write, "policies/what-if/*", "replay the audit log against a proposed policy", s.whatIf).AsReadOnly(),
 		engine.Handle(engine.Read, "policies/unused/*", "list the permissions of a policy that nobody has used", s.unused),
-	}}
+	)}
 }
 
 func (s *Store) whatIf(ctx context.Context, call *engine.Call, in *conclavev1.WhatIfRequest) (*conclavev1.WhatIfResponse, error) {

@@ -54,7 +54,7 @@ type Store struct {
 // Domain has the routes, the records and the reminders.
 func (s *Store) Domain() domain.Domain {
 	const one = "access/reviews/{id}"
-	start := engine.Handle(engine.Write, "access/reviews", "start an access review", s.start)
+	start := engine.Handle(engine.Write, "access/reviews", "start an access review", s.start).Affecting(impact.Describe)
 	cancel := engine.Handle(engine.Delete, one, "cancel an access review", s.cancel)
 	start.Sudo, cancel.Sudo = true, true // the reviewers get to change roles and groups
 	return domain.Domain{
@@ -62,13 +62,14 @@ func (s *Store) Domain() domain.Domain {
 		Records: engine.Declare(engine.RestoreWithCluster, prefix+"*", grantsPrefix+"*", fence),
 		Jobs:    []cluster.Job{{Name: "access-reviews", Run: s.run}},
 		Tidy:    []domain.Search{{Job: "retention", Every: time.Minute, Find: orphans}},
-		Sys: []engine.Route{
+		Sys: engine.Administering(impact.Neutral,
 			start, cancel,
 			engine.Handle(engine.Read, "access/reviews", "list access reviews", list),
 			engine.Handle(engine.Read, one, "read an access review with its grants", read),
 			engine.Handle(engine.Write, one+"/decide", "keep or remove grants of an access review", decide),
-			engine.Handle(engine.Write, one+"/sign-off", "sign off an access review and apply its removals", s.signOff),
-		},
+			engine.Handle(engine.Write, one+"/sign-off", "sign off an access review and apply its removals", s.signOff).
+				Affecting(impact.Describe).WithAccess(impact.Withdraws),
+		),
 	}
 }
 

@@ -40,12 +40,11 @@ type Store struct {
 	policies    *access.Policies
 	tokens      *token.Store
 	enrollments *enrollment.Store
-	orders      *cutoff.Gate
 }
 
 // New returns a store.
-func New(mounts *mount.Router, policies *access.Policies, tokens *token.Store, enrollments *enrollment.Store, orders *cutoff.Gate) *Store {
-	return &Store{mounts, policies, tokens, enrollments, orders}
+func New(mounts *mount.Router, policies *access.Policies, tokens *token.Store, enrollments *enrollment.Store) *Store {
+	return &Store{mounts, policies, tokens, enrollments}
 }
 
 // Domain returns the routes and records of apps.
@@ -53,20 +52,23 @@ func (s *Store) Domain() domain.Domain {
 	const one = "apps/{owner}/{name}/{environment}"
 	all := engine.Handle(engine.Read, "apps", "list the apps that the caller can read", list)
 	all.Open = true
-	write := engine.Handle(engine.Write, one, "create or update an app with its directory, policy and role", s.write)
+	write := engine.Handle(engine.Write, one, "create or update an app with its directory, policy and role", s.write).
+		Affecting(impact.Reveal).WithAccess(impact.Either).
+		Disclosing("Returns the AppRole role ID of an app.")
 	write.Exists = func(call *engine.Call) (bool, error) {
 		_, ok, err := state.Whole(call.Tx).Get(prefix + call.Path)
 		return ok, err
 	}
 	return domain.Domain{
 		Records: engine.Declare(engine.RestoreWithCluster, prefix+"*", fencePath),
-		Sys: []engine.Route{
+		Sys: engine.Administering(impact.Either,
 			all, write,
-			engine.Handle(engine.Read, one, "read an app and the configuration for its service", s.read),
-			engine.Handle(engine.Delete, one, "remove an app and revoke its credentials; its secrets are kept", s.remove),
-			engine.Handle(engine.Write, one+"/credential", "issue an enrollment token or a SecretID for an app", s.credential).Issuing(),
+			engine.Handle(engine.Read, one, "read an app and the configuration for its service", s.read).Affecting(impact.Reveal).
+				Disclosing("Returns the AppRole role ID of an app."),
+			engine.Handle(engine.Delete, one, "remove an app and revoke its credentials; its secrets are kept", s.remove).WithAccess(impact.Withdraws),
+			engine.Handle(engine.Write, one+"/credential", "issue an enrollment token or a SecretID for an app", s.credential).Issuing().WithAccess(impact.Grants),
 			engine.Handle(engine.Write, one+"/check", "check an app, and explain why a credential does not match it", s.check).AsReadOnly(),
-		},
+		),
 	}
 }
 

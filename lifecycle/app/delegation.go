@@ -81,8 +81,8 @@ func (r *request) permit(a *conclavev1.App) error {
 	if err := r.permitDirectory(a); err != nil || r.isAdministrator(a) {
 		return err
 	}
-	by, remote := access.CallerOf(r.ctx), netip.AddrPortFrom(r.call.Remote, 0).String()
-	if err := r.orders.AdmitDelegation(cutoff.Call{View: r.tx.View, Now: r.call.Now, Caller: by, Remote: remote}); err != nil {
+	by := access.CallerOf(r.ctx)
+	if err := cutoff.AdmitDelegation(by); err != nil {
 		return err
 	}
 	for _, name := range a.Policies {

@@ -35,8 +35,9 @@ func (s *Store) Domain() domain.Domain {
 	// These need no policy, so that no edit of a policy can lock a server out a month later.
 	own := []engine.Route{
 		engine.Handle(engine.Read, "enrollment/self", "read the caller's enrolled certificate, and whether its renewal is due", s.readSelf),
-		engine.Handle(engine.Write, "enrollment/renew", "renew the caller's enrolled certificate", s.renew).Issuing().Freeing(),
-		engine.Handle(engine.Write, "enrollment/revoke-self", "revoke the caller's enrolled certificate and its renewals", revokeSelf).Freeing(),
+		engine.Handle(engine.Write, "enrollment/renew", "renew the caller's enrolled certificate", s.renew).Issuing().Freeing().WithAccess(impact.Neutral),
+		engine.Handle(engine.Write, "enrollment/revoke-self", "revoke the caller's enrolled certificate and its renewals", revokeSelf).
+			WithAccess(impact.Withdraws),
 	}
 	for i := range own {
 		own[i].Open, own[i].RootNamespace = true, true
@@ -45,10 +46,11 @@ func (s *Store) Domain() domain.Domain {
 		Metrics: s,
 		Records: engine.Declare(engine.RestoreNever, TokensPrefix+"*", access.RenewalsPrefix+"*", fencesPrefix+"*", noticesPrefix+"*"),
 		Jobs:    []cluster.Job{{Name: "certificate-expiry", Run: s.announceExpiry}},
-		Sys: append(append(own, enroll), domain.ForOperators(
-			engine.Handle(engine.Write, "enrollment/tokens", "create a one-time enrollment token", s.createToken).Issuing(),
+		Sys: engine.Administering(impact.Grants, append(append(own, enroll), domain.ForOperators(
+			engine.Handle(engine.Write, "enrollment/tokens", "create a one-time enrollment token", s.createToken).Issuing().
+				Assigning(engine.Assignment{Field: "policies", Sudo: true}),
 			engine.Handle(engine.Read, "enrollment/tokens", "list unused enrollment tokens", listTokens),
-			engine.Handle(engine.Delete, "enrollment/tokens/{id}", "revoke an unused enrollment token", revokeToken),
-		)...),
+			engine.Handle(engine.Delete, "enrollment/tokens/{id}", "revoke an unused enrollment token", revokeToken).WithAccess(impact.Withdraws),
+		)...)...),
 	}
 }

@@ -57,10 +57,10 @@ func New(host domain.Host, mounts *mount.Router, r *replication.Store) *Store {
 func (s *Store) Domain() domain.Domain {
 	return domain.Domain{
 		Records: engine.Declare(engine.RestoreWithCluster, mount.ProfilePath),
-		Sys: domain.ForOperators(
+		Sys: engine.Administering(impact.Neutral, domain.ForOperators(
 			engine.Handle(engine.Read, "profile", "compare the cluster with the production profile", s.read),
 			engine.Handle(engine.Write, "profile", "adopt the production profile", s.write),
-		),
+		)...),
 		Jobs: []cluster.Job{{Name: "profile", Run: s.coverNamespaces}},
 	}
 }
@@ -193,6 +193,7 @@ func (a *application) applyToMounts() error {
 	if !changed {
 		return nil
 	}
+	guard.Profile.Exempt(a.tx)
 	return state.Write(a.tx, mount.TablePath, table, 0)
 }
 

@@ -70,3 +70,12 @@ func (x *secret) reportedDue() time.Time {
 		return due
 	}
 }
+
+// PolicyOf returns the name of the policy that applies to a credential, or "".
+func PolicyOf(v *state.View, item *inventory.Item) (string, error) {
+	all, err := loadRules(v.Begin(false))
+	if r := all.of(item); r != nil {
+		return r.Name, err
+	}
+	return "", err
+}

@@ -128,7 +128,10 @@ func (s *Store) commit(ctx context.Context, do func(*state.Tx, *engine.Answers) 
 	}()
 	answers := new(engine.Answers)
 	for range 10 {
-		committed, err = s.intents.Commit(ctx, func(tx *state.Tx) error { return do(tx, answers) })
+		committed, err = s.intents.Commit(ctx, func(tx *state.Tx) error {
+			guard.Rotation.Exempt(tx)
+			return do(tx, answers)
+		})
 		pending, asks := err.(*engine.Pending)
 		if !asks {
 			break

@@ -88,7 +88,7 @@ func (t *turn) issue() (*conclavev1.Value, error) {
 	if err != nil {
 		return nil, err
 	}
-	if required.Applies(t.tx.View, m.Prefix, "") && !t.r.Emergency {
+	if guard.ReadNeedsApproval(t.tx.View, m, "") && !t.r.Emergency {
 		return nil, fault.New(fault.Precondition, "%s requires approval, so it cannot renew certificates automatically; use a role of another mount", t.r.Policy.GetRole())
 	}
 	earlier, err := t.values().Certificate(t.call(), 0)

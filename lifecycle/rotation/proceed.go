@@ -202,6 +202,7 @@ func (s *Store) step(ctx context.Context, p plan, slot *queue.Turn) error {
 // rotation goes on then.
 func (s *Store) drop(ctx context.Context, p plan) error {
 	_, err := domain.ChangeIn(ctx, s.host, p.namespace, func(tx *state.Tx) error {
+		guard.Rotation.Exempt(tx)
 		name := p.mount + p.name
 		tx.Guard(name)
 		tx.Guard(mount.TablePath)

@@ -53,7 +53,7 @@ func (s *Store) Domain() domain.Domain {
 	return domain.Domain{
 		Metrics: s,
 		Records: recordKinds,
-		Sys:     s.routes(),
+		Sys:     engine.Administering(impact.Neutral, s.routes()...),
 		Tidy:    []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: s.inventory.Orphans(statesPrefix)}},
 		Jobs: []cluster.Job{
 			{Name: "rotations", Run: s.run},

@@ -20,25 +20,32 @@ import (
 
 func (s *Store) routes() []engine.Route {
 	// A policy changes secrets that its author may not write, and gives them to a webhook.
-	write := engine.Handle(engine.Write, "rotation/policies/+", "write a rotation policy", s.writePolicy).Accepts(schema.OneOf("max_age_seconds", "renew_before_seconds"))
-	remove := engine.Handle(engine.Delete, "rotation/policies/+", "delete a rotation policy", deletePolicy)
-	approve := engine.Handle(engine.Write, "rotation/approve/*", "approve a rotation exception for a secret", s.approve)
-	preview := engine.Handle(engine.Write, "rotation/policies/+/preview", "show what writing a rotation policy would change", s.preview).AsReadOnly()
+	write := engine.Handle(engine.Write, "rotation/policies/+", "write a rotation policy", s.writePolicy).Accepts(schema.OneOf("max_age_seconds", "renew_before_seconds")).
+		AffectingFound(impact.Relabel|impact.Change|impact.Send, selectedByPolicy).
+		Disclosing("Sends the current, new and previous values of matching secrets to a rotator webhook. " +
+			"No capability on the secrets is needed. If the policy selects by labels, a caller who can change labels below its path decides which secrets match.")
+	remove := engine.Handle(engine.Delete, "rotation/policies/+", "delete a rotation policy", deletePolicy).
+		AffectingFound(impact.Relabel, selectedByPolicy)
+	approve := engine.Handle(engine.Write, "rotation/approve/*", "approve a rotation exception for a secret", s.approve).Affecting(impact.Relabel, "{path}")
+	preview := engine.Handle(engine.Write, "rotation/policies/+/preview", "show what writing a rotation policy would change", s.preview).AsReadOnly().
+		Affecting(impact.Describe)
 	write.Sudo, remove.Sudo, approve.Sudo, preview.Sudo = true, true, true, true
 	return []engine.Route{
 		preview, write, remove, approve,
 		engine.Handle(engine.Read, "rotation/policies/+", "read a rotation policy", readPolicy),
 		engine.Handle(engine.List, "rotation/policies", "list rotation policies", listPolicies),
-		engine.Handle(engine.Read, "rotation/report", "report the age and next rotation of secrets", s.report),
+		engine.Handle(engine.Read, "rotation/report", "report the age and next rotation of secrets", s.report).Affecting(impact.Describe),
 		// Whoever may read what describes a secret may know these of it, and whoever may write it
 		// may do the others.
-		engine.Handle(engine.Read, "rotation/why/*", "explain which rotation policy applies to a secret", s.why),
-		engine.Handle(engine.Read, "rotation/impact/*", "show which clients a rotation affects", s.impact),
-		engine.Handle(engine.Write, "rotation/rotate/*", "rotate a secret now", s.rotate),
-		engine.Handle(engine.Write, "rotation/cancel/*", "cancel the rotation of a secret that is in progress", s.cancel),
-		engine.Handle(engine.Write, "rotation/pause/*", "pause or resume the rotation of a secret", s.setPause),
-		engine.Handle(engine.Write, "rotation/exceptions/*", "request a rotation exception for a secret", s.except).Accepts(schema.Requiring("reason", "expires")),
-		engine.Handle(engine.Delete, "rotation/exceptions/*", "remove the rotation exception of a secret", s.endException),
+		engine.Handle(engine.Read, "rotation/why/*", "explain which rotation policy applies to a secret", s.why).Affecting(impact.Describe),
+		engine.Handle(engine.Read, "rotation/impact/*", "show which clients a rotation affects", s.impact).Affecting(impact.Describe),
+		engine.Handle(engine.Write, "rotation/rotate/*", "rotate a secret now", s.rotate).
+			AffectingFound(impact.Change, rotated),
+		engine.Handle(engine.Write, "rotation/cancel/*", "cancel the rotation of a secret that is in progress", s.cancel).Affecting(impact.Change, "{path}"),
+		engine.Handle(engine.Write, "rotation/pause/*", "pause or resume the rotation of a secret", s.setPause).Affecting(impact.Relabel, "{path}"),
+		engine.Handle(engine.Write, "rotation/exceptions/*", "request a rotation exception for a secret", s.except).Accepts(schema.Requiring("reason", "expires")).
+			Affecting(impact.Relabel, "{path}"),
+		engine.Handle(engine.Delete, "rotation/exceptions/*", "remove the rotation exception of a secret", s.endException).Affecting(impact.Relabel, "{path}"),
 	}
 }
 

@@ -82,6 +82,7 @@ func (s *Store) open(tx *state.Tx, at place) (*turn, error) {
 func (s *Store) change(ctx context.Context, at place, do func(*turn) error) error {
 	var t *turn
 	committed, err := domain.ChangeIn(ctx, s.host, at.namespace, func(tx *state.Tx) (err error) {
+		guard.Rotation.Exempt(tx)
 		if t, err = s.open(tx, at); t == nil {
 			return err
 		}

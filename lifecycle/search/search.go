@@ -46,7 +46,7 @@ func New(host domain.Host, mounts *mount.Router, entries *inventory.Store) *Stor
 func (s *Store) Domain() domain.Domain {
 	route := engine.Handle(engine.Read, "search", "search the credentials of all mounts", s.search)
 	route.Open = true
-	return domain.Domain{Sys: []engine.Route{route}, Keep: func(open func(string) bool) {
+	return domain.Domain{Sys: []engine.Route{route.Affecting(impact.Describe)}, Keep: func(open func(string) bool) {
 		s.forget(func(key state.Key) bool { return !open(key.Namespace) })
 	}}
 }

@@ -30,7 +30,7 @@ func (s *Store) adoptCaller(ctx context.Context, call *engine.Call, y Sync) erro
 	if y.Login = nil; caller.Entity != nil && caller.Token.GetLogin() != nil && len(caller.Parents) == 0 {
 		y.Login = caller.Token
 	}
-	return s.Cutoffs.AdmitDelegation(cutoff.Call{View: state.Whole(call.Tx).View, Now: call.Now, Caller: caller})
+	return cutoff.AdmitDelegation(caller)
 }
 
 // authors returns the callers who must all be allowed a request, or none if the author is gone.
@@ -95,7 +95,7 @@ const (
 
 // withheld says why the sync may not send a secret, or is empty.
 func (c *scope) withheld(name string) (why string, err error) {
-	if required.Applies(c.tx.View, c.Mount, name) {
+	if guard.ReadNeedsApproval(c.tx.View, c.mount, name) {
 		return whyApproval, nil
 	}
 	route := c.mount.Engine.Revealing()
@@ -113,7 +113,7 @@ func (c *scope) withheld(name string) (why string, err error) {
 	}
 	// Approvers are exempt from orders, but the readers of their copies are not.
 	for _, caller := range []*access.Caller{c.authors[0], nil} {
-		if c.store.Cutoffs.Admit(cutoff.Call{View: c.tx.View, Now: c.now, Caller: caller, Verb: engine.Read, Target: target}) != nil {
+		if _, denied := c.store.Guard.Decide(cutoff.Call{View: c.tx.View, Now: c.now, Caller: caller, Verb: engine.Read, Target: target}); denied != nil {
 			return whyOrder, nil
 		}
 	}

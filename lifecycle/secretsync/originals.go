@@ -21,11 +21,11 @@ const (
 )
 
 func (s *Store) copyRoutes() []engine.Route {
-	forget := engine.Handle(engine.Delete, "copies/+", "forget a copy that was deleted in its store", forgetCopy)
+	forget := engine.Handle(engine.Delete, "copies/+", "forget a copy that was deleted in its store", forgetCopy).WithAccess(impact.Neutral)
 	forget.Sudo = true
 	return []engine.Route{
 		engine.Handle(engine.Read, "copies", "list the copies of secrets in other stores", listCopies),
-		engine.Handle(engine.Write, "copies/imported", "record the originals of imported secrets", s.recordOriginals),
+		engine.Handle(engine.Write, "copies/imported", "record the originals of imported secrets", s.recordOriginals).WithAccess(impact.Neutral),
 		forget,
 	}
 }

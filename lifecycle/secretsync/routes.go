@@ -14,12 +14,14 @@ func (s *Store) routes() []engine.Route {
 	all := []engine.Route{
 		engine.Handle(engine.List, "sync", "list syncs", list),
 		engine.Handle(engine.Read, "sync/+", "read a sync and the state of its copies", s.status),
-		engine.Handle(engine.Write, "sync/+", "create a sync, or replace its credentials and author", s.write),
-		engine.Handle(engine.Delete, "sync/+", "start to remove a sync", remove),
-		engine.Handle(engine.Write, "sync/+/plan", "preview what a sync would change", s.plan),
-		engine.Handle(engine.Write, "sync/+/pause", "pause a sync", pause),
+		engine.Handle(engine.Write, "sync/+", "create a sync, or replace its credentials and author", s.write).Affecting(impact.Send).WithAccess(impact.Either).
+			Disclosing("Copies KV secrets to AWS Secrets Manager, Azure Key Vault or Infisical. The caller must also be able to read each secret whenever it is sent."),
+		engine.Handle(engine.Delete, "sync/+", "start to remove a sync", remove).WithAccess(impact.Withdraws),
+		engine.Handle(engine.Write, "sync/+/plan", "preview what a sync would change", s.plan).Affecting(impact.Probe).
+			Disclosing("Compares the secrets that the caller may read with their copies in a store."),
+		engine.Handle(engine.Write, "sync/+/pause", "pause a sync", pause).WithAccess(impact.Withdraws),
 		engine.Handle(engine.Write, "sync/+/resume", "resume a paused sync", resume),
-		engine.Handle(engine.Write, "sync/+/check", "start to check the copies of a sync for drift", check),
+		engine.Handle(engine.Write, "sync/+/check", "start to check the copies of a sync for drift", check).WithAccess(impact.Neutral),
 	}
 	for i := range all {
 		all[i].Sudo = true

@@ -128,3 +128,8 @@ func (c *scope) notCovered(found *survey) (sentences []string) {
 	}
 	return sentences
 }
+
+// Selects reports whether a secret has the path and the environment of the sync.
+func (y Sync) Selects(item *inventory.Item) bool {
+	return y.Mount == item.Mount.Prefix && y.covers(item.Name) && strings.EqualFold(item.Environment, y.Settings.Environment)
+}

@@ -30,11 +30,11 @@ const format = 3
 
 // Parts are what a Store uses.
 type Parts struct {
-	Host    domain.Host
-	Mounts  *mount.Router
-	Tokens  *token.Store
-	Cutoffs *cutoff.Gate
-	Feed    *state.Feed
+	Host   domain.Host
+	Mounts *mount.Router
+	Tokens *token.Store
+	Guard  *guard.Guard
+	Feed   *state.Feed
 	// TokenFiles are those of the node's configuration, by name.
 	TokenFiles map[string]TokenFile
 }
@@ -59,7 +59,7 @@ func (s *Store) Domain() domain.Domain {
 	return domain.Domain{
 		Metrics:     s,
 		Records:     append(engine.Declare(engine.RestoreWithCluster, copies.Prefix+"*", namesPrefix+"*", takeOversPrefix+"*"), syncs),
-		Sys:         append(s.routes(), s.copyRoutes()...),
+		Sys:         engine.Administering(impact.Either, append(s.routes(), s.copyRoutes()...)...),
 		Credentials: s.credentials(),
 		Tidy:        []domain.Search{{Job: "readers", Every: time.Minute, Find: copies.Orphans}},
 		Jobs:        []cluster.Job{{Name: "sync", Run: s.run}},

@@ -580,8 +580,13 @@ type ApprovalRequirement struct {
 	// The rotator webhooks that may receive the values, at their present addresses. If it is omitted, a new requirement
 	// allows the webhooks of the existing rotation policies, and an existing requirement keeps its list.
 	RotatorWebhooks []string `protobuf:"bytes,5,rep,name=rotator_webhooks,json=rotatorWebhooks,proto3" json:"rotator_webhooks,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Whether overwriting, deleting and destroying need approval too. If it is omitted, an existing requirement keeps its
+	// setting.
+	Protect *bool `protobuf:"varint,6,opt,name=protect,proto3,oneof" json:"protect,omitempty"`
+	// Further approvals that the secret needed before it was moved or copied here. Writing the requirement removes them.
+	AlsoNeeds     *string `protobuf:"bytes,7,opt,name=also_needs,json=alsoNeeds,proto3,oneof" json:"also_needs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ApprovalRequirement) Reset() {
@@ -647,6 +652,20 @@ func (x *ApprovalRequirement) GetRotatorWebhooks() []string {
 		return x.RotatorWebhooks
 	}
 	return nil
+}
+
+func (x *ApprovalRequirement) GetProtect() bool {
+	if x != nil && x.Protect != nil {
+		return *x.Protect
+	}
+	return false
+}
+
+func (x *ApprovalRequirement) GetAlsoNeeds() string {
+	if x != nil && x.AlsoNeeds != nil {
+		return *x.AlsoNeeds
+	}
+	return ""
 }
 
 type ApprovalRequirements struct {
@@ -1056,14 +1075,20 @@ const file_conclave_v1_approval_proto_rawDesc = "" +
 	"\x10ApprovalRequests\x128\n" +
 	"\brequests\x18\x01 \x03(\v2\x1c.conclave.v1.ApprovalRequestR\brequests\"7\n" +
 	"\x15DecideApprovalRequest\x12\x1e\n" +
-	"\acomment\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\acomment\"\xdd\x01\n" +
+	"\acomment\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\acomment\"\xc5\x02\n" +
 	"\x13ApprovalRequirement\x12\x1c\n" +
 	"\x04path\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01Ȳ\x19\x01R\x04path\x12&\n" +
 	"\tapprovers\x18\x02 \x03(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\tapprovers\x12#\n" +
 	"\tapprovals\x18\x03 \x01(\rB\x05\xba\xb2\x19\x011R\tapprovals\x12*\n" +
 	"\vttl_seconds\x18\x04 \x01(\x04B\t\xba\xb2\x19\x0586400R\n" +
 	"ttlSeconds\x12/\n" +
-	"\x10rotator_webhooks\x18\x05 \x03(\tB\x04\xa8\xb2\x19\x01R\x0frotatorWebhooks\"\\\n" +
+	"\x10rotator_webhooks\x18\x05 \x03(\tB\x04\xa8\xb2\x19\x01R\x0frotatorWebhooks\x12\x1d\n" +
+	"\aprotect\x18\x06 \x01(\bH\x00R\aprotect\x88\x01\x01\x12,\n" +
+	"\n" +
+	"also_needs\x18\a \x01(\tB\b\xa8\xb2\x19\x01Ȳ\x19\x01H\x01R\talsoNeeds\x88\x01\x01B\n" +
+	"\n" +
+	"\b_protectB\r\n" +
+	"\v_also_needs\"\\\n" +
 	"\x14ApprovalRequirements\x12D\n" +
 	"\frequirements\x18\x01 \x03(\v2 .conclave.v1.ApprovalRequirementR\frequirements\";\n" +
 	"\x13ControlGroupRequest\x12$\n" +
@@ -1142,6 +1167,7 @@ func file_conclave_v1_approval_proto_init() {
 		return
 	}
 	file_conclave_v1_options_proto_init()
+	file_conclave_v1_approval_proto_msgTypes[7].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -280,7 +280,11 @@ type ApprovalRequirementRecord struct {
 	Factor     *v1.ApprovalFactor     `protobuf:"bytes,1,opt,name=factor,proto3" json:"factor,omitempty"`
 	TtlSeconds uint64                 `protobuf:"varint,2,opt,name=ttl_seconds,json=ttlSeconds,proto3" json:"ttl_seconds,omitempty"`
 	// The bindings of the webhooks that may receive the values, by name.
-	Rotators      map[string]string `protobuf:"bytes,3,rep,name=rotators,proto3" json:"rotators,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Rotators map[string]string `protobuf:"bytes,3,rep,name=rotators,proto3" json:"rotators,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Since format 4.
+	Protect bool `protobuf:"varint,4,opt,name=protect,proto3" json:"protect,omitempty"`
+	// Since format 4: the other factors of a secret that was moved here from below several requirements.
+	Carried       []*v1.ApprovalFactor `protobuf:"bytes,5,rep,name=carried,proto3" json:"carried,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -336,6 +340,20 @@ func (x *ApprovalRequirementRecord) GetRotators() map[string]string {
 	return nil
 }
 
+func (x *ApprovalRequirementRecord) GetProtect() bool {
+	if x != nil {
+		return x.Protect
+	}
+	return false
+}
+
+func (x *ApprovalRequirementRecord) GetCarried() []*v1.ApprovalFactor {
+	if x != nil {
+		return x.Carried
+	}
+	return nil
+}
+
 var File_peer_v1_approval_proto protoreflect.FileDescriptor
 
 const file_peer_v1_approval_proto_rawDesc = "" +
@@ -361,12 +379,14 @@ const file_peer_v1_approval_proto_rawDesc = "" +
 	"\x04term\x18\a \x01(\rR\x04term\"z\n" +
 	"\fApprovalVote\x129\n" +
 	"\bdecision\x18\x01 \x01(\v2\x1d.conclave.v1.ApprovalDecisionR\bdecision\x12/\n" +
-	"\x06caller\x18\x02 \x01(\v2\x17.peer.v1.ApprovalCallerR\x06caller\"\xfc\x01\n" +
+	"\x06caller\x18\x02 \x01(\v2\x17.peer.v1.ApprovalCallerR\x06caller\"\xcd\x02\n" +
 	"\x19ApprovalRequirementRecord\x123\n" +
 	"\x06factor\x18\x01 \x01(\v2\x1b.conclave.v1.ApprovalFactorR\x06factor\x12\x1f\n" +
 	"\vttl_seconds\x18\x02 \x01(\x04R\n" +
 	"ttlSeconds\x12L\n" +
-	"\brotators\x18\x03 \x03(\v20.peer.v1.ApprovalRequirementRecord.RotatorsEntryR\brotators\x1a;\n" +
+	"\brotators\x18\x03 \x03(\v20.peer.v1.ApprovalRequirementRecord.RotatorsEntryR\brotators\x12\x18\n" +
+	"\aprotect\x18\x04 \x01(\bR\aprotect\x125\n" +
+	"\acarried\x18\x05 \x03(\v2\x1b.conclave.v1.ApprovalFactorR\acarried\x1a;\n" +
 	"\rRotatorsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
@@ -397,20 +417,21 @@ var file_peer_v1_approval_proto_goTypes = []any{
 	(*v1.ApprovalFactor)(nil),         // 9: conclave.v1.ApprovalFactor
 }
 var file_peer_v1_approval_proto_depIdxs = []int32{
-	5, // 0: peer.v1.ApprovalRecord.request:type_name -> conclave.v1.ApprovalRequest
-	6, // 1: peer.v1.ApprovalRecord.operation:type_name -> peer.v1.Call.Op
-	1, // 2: peer.v1.ApprovalRecord.requester:type_name -> peer.v1.ApprovalCaller
-	2, // 3: peer.v1.ApprovalRecord.votes:type_name -> peer.v1.ApprovalVote
-	7, // 4: peer.v1.ApprovalCaller.token:type_name -> peer.v1.TokenRecord
-	8, // 5: peer.v1.ApprovalVote.decision:type_name -> conclave.v1.ApprovalDecision
-	1, // 6: peer.v1.ApprovalVote.caller:type_name -> peer.v1.ApprovalCaller
-	9, // 7: peer.v1.ApprovalRequirementRecord.factor:type_name -> conclave.v1.ApprovalFactor
-	4, // 8: peer.v1.ApprovalRequirementRecord.rotators:type_name -> peer.v1.ApprovalRequirementRecord.RotatorsEntry
-	9, // [9:9] is the sub-list for method output_type
-	9, // [9:9] is the sub-list for method input_type
-	9, // [9:9] is the sub-list for extension type_name
-	9, // [9:9] is the sub-list for extension extendee
-	0, // [0:9] is the sub-list for field type_name
+	5,  // 0: peer.v1.ApprovalRecord.request:type_name -> conclave.v1.ApprovalRequest
+	6,  // 1: peer.v1.ApprovalRecord.operation:type_name -> peer.v1.Call.Op
+	1,  // 2: peer.v1.ApprovalRecord.requester:type_name -> peer.v1.ApprovalCaller
+	2,  // 3: peer.v1.ApprovalRecord.votes:type_name -> peer.v1.ApprovalVote
+	7,  // 4: peer.v1.ApprovalCaller.token:type_name -> peer.v1.TokenRecord
+	8,  // 5: peer.v1.ApprovalVote.decision:type_name -> conclave.v1.ApprovalDecision
+	1,  // 6: peer.v1.ApprovalVote.caller:type_name -> peer.v1.ApprovalCaller
+	9,  // 7: peer.v1.ApprovalRequirementRecord.factor:type_name -> conclave.v1.ApprovalFactor
+	4,  // 8: peer.v1.ApprovalRequirementRecord.rotators:type_name -> peer.v1.ApprovalRequirementRecord.RotatorsEntry
+	9,  // 9: peer.v1.ApprovalRequirementRecord.carried:type_name -> conclave.v1.ApprovalFactor
+	10, // [10:10] is the sub-list for method output_type
+	10, // [10:10] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_peer_v1_approval_proto_init() }

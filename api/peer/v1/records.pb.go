@@ -1271,7 +1271,9 @@ type NamespaceRecord struct {
 	// "sealing" or "deleting" while its leases end. Then the record expires, so that the leader finds it.
 	Ending string `protobuf:"bytes,7,opt,name=ending,proto3" json:"ending,omitempty"`
 	// How many leases it had when it was sealed without waiting for them.
-	Leases        uint64 `protobuf:"varint,8,opt,name=leases,proto3" json:"leases,omitempty"`
+	Leases uint64 `protobuf:"varint,8,opt,name=leases,proto3" json:"leases,omitempty"`
+	// Since format 4: whether it or a descendant had a protected secret when it was last sealed.
+	HasProtected  bool `protobuf:"varint,9,opt,name=has_protected,json=hasProtected,proto3" json:"has_protected,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1360,6 +1362,13 @@ func (x *NamespaceRecord) GetLeases() uint64 {
 		return x.Leases
 	}
 	return 0
+}
+
+func (x *NamespaceRecord) GetHasProtected() bool {
+	if x != nil {
+		return x.HasProtected
+	}
+	return false
 }
 
 // NamespaceSealRecord lies in the namespace above, under the id, once the namespace has shares.
@@ -1999,7 +2008,7 @@ const file_peer_v1_records_proto_rawDesc = "" +
 	"\x03end\x18\b \x01(\v2\x0f.peer.v1.IntentR\x03end\x12\x14\n" +
 	"\x05renew\x18\t \x01(\tR\x05renew\x12\x16\n" +
 	"\x06answer\x18\n" +
-	" \x01(\tR\x06answer\"\xd7\x02\n" +
+	" \x01(\tR\x06answer\"\xfc\x02\n" +
 	"\x0fNamespaceRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\acreated\x18\x02 \x01(\x03R\acreated\x12 \n" +
@@ -2008,7 +2017,8 @@ const file_peer_v1_records_proto_rawDesc = "" +
 	"\x06sealed\x18\x05 \x01(\bR\x06sealed\x12U\n" +
 	"\x0fcustom_metadata\x18\x06 \x03(\v2,.peer.v1.NamespaceRecord.CustomMetadataEntryR\x0ecustomMetadata\x12\x16\n" +
 	"\x06ending\x18\a \x01(\tR\x06ending\x12\x16\n" +
-	"\x06leases\x18\b \x01(\x04R\x06leases\x1aA\n" +
+	"\x06leases\x18\b \x01(\x04R\x06leases\x12#\n" +
+	"\rhas_protected\x18\t \x01(\bR\fhasProtected\x1aA\n" +
 	"\x13CustomMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xfe\x02\n" +

@@ -1,5 +1,5 @@
-// Package required tells which secrets require approval themselves. Code that sends values out of
-// the cluster without a request must ask here first.
+// Package required tells which secrets require approval themselves. Package guard decides
+// which requests that concerns.
 package required
 
 import (
@@ -16,6 +16,9 @@ const (
 	Prefix = "core/approvals/required/"
 	// Fence changes with each requirement. It is absent in a namespace that never had one.
 	Fence = "core/approvals/fence"
+	// ProtectFormat is the storage format with requirements that protect, or were carried by a
+	// move.
+	ProtectFormat = 4
 )
 
 // Record returns where the requirement for a name is stored. An empty name means the mount.
@@ -41,18 +44,23 @@ func Covering(v *state.View, mountPrefix, name string) []string {
 	return slices.DeleteFunc(Candidates(mountPrefix, name), func(record string) bool { return v.RevisionOf(record) == 0 })
 }
 
-// InMount returns the records of a mount's own requirement and of all requirements inside it.
-func InMount(v *state.View, mountPrefix string) []string {
-	records := Covering(v, mountPrefix, "")
-	for record := range v.Scan(Prefix+mountPrefix, "") {
+// Below returns the records of the requirements inside a directory or mount.
+func Below(v *state.View, mountPrefix, directory string) (records []string) {
+	for record := range v.Scan(Record(mountPrefix, directory)+"/", "") {
 		records = append(records, record)
 	}
 	return records
 }
 
-// Applies reports whether the credential with a name in the inventory requires approval.
-func Applies(v *state.View, mountPrefix, name string) bool {
-	return len(Covering(v, mountPrefix, name)) > 0
+// InMount returns the records of a mount's own requirement and of all requirements inside it.
+func InMount(v *state.View, mountPrefix string) []string {
+	return append(Covering(v, mountPrefix, ""), Below(v, mountPrefix, "")...)
+}
+
+// Protects reports whether a requirement also covers changes, or cannot be read.
+func Protects(v *state.View, record string) bool {
+	r, err := state.Read(v.Begin(false), record, new(peerv1.ApprovalRequirementRecord))
+	return err != nil || r.Protect
 }
 
 // AllowsRotator reports whether a rotator webhook may receive the values of a secret.

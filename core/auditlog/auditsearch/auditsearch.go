@@ -61,7 +61,7 @@ func New(host domain.Host, mounts *mount.Router, log *audit.Log) *Store {
 func (s *Store) Domain() domain.Domain {
 	search := engine.Handle(engine.Read, "audit-search/*", "search the audit logs of all nodes", s.search)
 	search.Sudo = true
-	return domain.Domain{Sys: []engine.Route{search}, Answer: s.answer}
+	return domain.Domain{Sys: engine.Administering(impact.Neutral, search), Answer: s.answer}
 }
 
 func (s *Store) search(ctx context.Context, call *engine.Call, in *conclavev1.AuditSearchRequest) (*conclavev1.AuditSearchResponse, error) {

@@ -72,7 +72,7 @@ func (s *Store) Domain() domain.Domain {
 		Metrics: s,
 		Run:     s.Run,
 		Records: engine.Declare(engine.RestoreWithCluster, prefix+"*", fence),
-		Sys:     domain.ForOperators(slices.Concat(s.routes(), s.deviceRoutes())...),
+		Sys:     engine.Administering(impact.Either, domain.ForOperators(slices.Concat(s.routes(), s.deviceRoutes())...)...),
 		Tidy:    []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: expired}},
 		Answer:  s.answer,
 	}

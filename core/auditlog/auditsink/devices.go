@@ -21,7 +21,9 @@ import (
 func (s *Store) deviceRoutes() []engine.Route {
 	return []engine.Route{
 		engine.Handle(engine.Read, "audit", "list audit devices", s.listDevices).Returns(devicesSchema).InVault(engine.Vault{Beside: true}),
-		engine.Handle(engine.Write, "audit/*", "enable an audit device, which is a sink with Vault's format", s.enableDevice),
+		engine.Handle(engine.Write, "audit/*", "enable an audit device, which is a sink with Vault's format", s.enableDevice).
+			Affecting(impact.Send).WithAccess(impact.Either).
+			Disclosing("Sends the audit log, with its keyed hashes, and the sink's own credentials to a receiver."),
 		engine.Handle(engine.Delete, "audit/*", "disable an audit device", s.disableDevice).InVault(engine.Vault{Missing: engine.Empty}),
 	}
 }

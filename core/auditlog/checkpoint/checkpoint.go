@@ -94,7 +94,7 @@ func (s *Store) Domain() domain.Domain {
 	return domain.Domain{
 		Metrics: s,
 		Run:     s.Run,
-		Sys:     append(public, domain.ForOperators(engine.Handle(engine.Write, "audit-checkpoint", "sign an audit checkpoint now", s.signNow))...),
+		Sys:     engine.Administering(impact.Neutral, append(public, domain.ForOperators(engine.Handle(engine.Write, "audit-checkpoint", "sign an audit checkpoint now", s.signNow))...)...),
 		Records: recordKinds,
 		Jobs:    []cluster.Job{{Name: "audit-checkpoints", Run: s.lead}},
 		Answer:  s.answer,

@@ -124,7 +124,7 @@ func (s *Stage) HasBelow(prefix string, n int) error {
 // CommitDirectly commits a transaction without a request.
 func (s *Stage) CommitDirectly(do func(*state.Tx) error) {
 	s.Helper()
-	if _, err := domain.Change(s.Context(), s.Services.Host, do); err != nil {
+	if _, err := domain.Change(s.Context(), s.Services.Host, func(tx *state.Tx) error { tx.AllowAll(); return do(tx) }); err != nil {
 		s.Fatal(fault.Detail(err))
 	}
 }

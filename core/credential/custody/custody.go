@@ -211,6 +211,7 @@ func (s *Store) release(ctx context.Context, held []waiter) error {
 		return nil
 	}
 	_, err := domain.Change(ctx, s.Host, func(root *state.Tx) error {
+		guard.Bookkeeping.Exempt(root)
 		for _, w := range held {
 			v, open := root.View.In(w.namespace)
 			record := w.mount.Prefix + engine.AwaitPrefix + w.what

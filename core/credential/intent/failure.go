@@ -133,6 +133,7 @@ func (s *Store) withdraw(ctx context.Context, at state.Key, revision uint64, why
 // Withdraw buffers the removal of a rotation that is not made. Certain says that the target does
 // not have the new value.
 func (s *Store) Withdraw(tx *state.Tx, now time.Time, path string, r *peerv1.IntentRecord, why string, certain bool) error {
+	guard.ExternalChanges.Exempt(tx)
 	Remove(tx, path, r)
 	if m := s.mounts.ByPrefix(tx.View, mountOf(path)); m != nil && m.Engine.Withdrawn != nil {
 		call := &engine.Call{Now: now, Options: m.Options, Tx: tx.Below(m.Prefix)}

@@ -233,6 +233,7 @@ func (s *Store) settled(tx *state.Tx, now time.Time, mountPrefix string, in *pee
 	if m == nil || m.Engine.Settled == nil {
 		return nil
 	}
+	guard.ExternalChanges.Exempt(tx)
 	call := &engine.Call{Now: now, Options: m.Options, Tx: tx.Below(m.Prefix), Result: result}
 	if err := m.Engine.Settled(call, fromPeer(in), last); err != nil {
 		return err

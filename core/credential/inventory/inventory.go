@@ -46,7 +46,7 @@ func (s *Store) Include(domains []domain.Domain) {
 func (s *Store) Domain() domain.Domain {
 	return domain.Domain{
 		Records: engine.Declare(engine.RestoreWithCluster, state.CompromisedPrefix+"*"),
-		Sys:     s.routes(),
+		Sys:     engine.Administering(impact.Neutral, s.routes()...),
 		Tidy:    []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: s.Orphans(state.CompromisedPrefix)}},
 	}
 }

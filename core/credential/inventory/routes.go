@@ -17,9 +17,9 @@ import (
 )
 
 func (s *Store) routes() []engine.Route {
-	dismiss := engine.Handle(engine.Write, "inventory/dismiss/*", "remove the compromised mark of a credential", s.dismiss)
+	dismiss := engine.Handle(engine.Write, "inventory/dismiss/*", "remove the compromised mark of a credential", s.dismiss).Affecting(impact.Relabel, "{path}")
 	dismiss.Sudo = true
-	return []engine.Route{engine.Handle(engine.Read, "inventory", "list the credentials of all mounts", s.list), dismiss}
+	return []engine.Route{engine.Handle(engine.Read, "inventory", "list the credentials of all mounts", s.list).Affecting(impact.Describe), dismiss}
 }
 
 func (s *Store) list(ctx context.Context, call *engine.Call, in *conclavev1.InventoryRequest) (_ *conclavev1.Inventory, err error) {

@@ -40,7 +40,7 @@ var recordKinds = engine.Declare(engine.RestoreNever, state.LeasesPrefix+"*", st
 
 // Domain is what the store does for core.
 func (s *Store) Domain() domain.Domain {
-	return domain.Domain{Records: recordKinds, Sys: s.routes(), Jobs: []cluster.Job{{Name: "leases", Run: s.endDue}, {Name: "lease-holders", Run: s.endStirred}}}
+	return domain.Domain{Records: recordKinds, Sys: engine.Administering(impact.Neutral, s.routes()...), Jobs: []cluster.Job{{Name: "leases", Run: s.endDue}, {Name: "lease-holders", Run: s.endStirred}}}
 }
 
 // endDue ends the leases that have expired, that were revoked with others, or whose holder's record

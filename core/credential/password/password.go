@@ -25,7 +25,7 @@ var recordKinds = engine.Declare(engine.RestoreWithCluster, passwordsPrefix+"*")
 
 // Domain has the routes of password policies.
 func Domain() domain.Domain {
-	return domain.Domain{Records: recordKinds, Sys: []engine.Route{
+	return domain.Domain{Records: recordKinds, Sys: engine.Administering(impact.Either,
 		engine.Handle(engine.List, "policies/password", "list password policies", listPasswordPolicies),
 		engine.Handle(engine.Read, "policies/password/+/generate", "generate a password from a password policy", generatePassword),
 		engine.Handle(engine.Read, "policies/password/+", "read a password policy", readPasswordPolicy),
@@ -36,7 +36,7 @@ func Domain() domain.Domain {
 			},
 		}).Accepts(schema.Unchanged),
 		engine.Handle(engine.Delete, "policies/password/+", "delete a password policy", deletePasswordPolicy),
-	}}
+	)}
 }
 
 func listPasswordPolicies(_ context.Context, call *engine.Call, in *conclavev1.NamesRequest) (*conclavev1.NameList, error) {

@@ -103,7 +103,7 @@ func (s *Store) Domain() domain.Domain {
 	return domain.Domain{
 		Run:     s.Run,
 		Records: recordKinds,
-		Sys:     s.routes(),
+		Sys:     engine.Administering(impact.Neutral, s.routes()...),
 		Tidy:    []domain.Search{{Job: "readers", Every: time.Minute, Find: orphans}},
 		Keep:    s.seen.keep,
 		Answer:  s.answer,

@@ -52,7 +52,10 @@ func setBack(by int64, times ...*int64) {
 
 // store writes the readers of a secret. The record expires with its last reader.
 func store(tx *state.Tx, secret string, r *peerv1.ReadersRecord, now time.Time) error {
-	newest := versionOf(tx.View, secret)
+	return storeFor(tx, secret, r, versionOf(tx.View, secret), now)
+}
+
+func storeFor(tx *state.Tx, secret string, r *peerv1.ReadersRecord, newest int64, now time.Time) error {
 	if expire(r, newest, now); len(r.Readers) == 0 {
 		return nil
 	}

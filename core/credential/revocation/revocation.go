@@ -36,13 +36,13 @@ type Store struct {
 func (s *Store) Domain() domain.Domain {
 	routes := []engine.Route{
 		engine.Handle(engine.Read, "revocations", "list the mounts that may have lost revocations", s.list),
-		engine.Handle(engine.Write, "revocations/replay/*", "replay the revocations that a mount has lost", s.replay).Freeing(),
-		engine.Handle(engine.Write, "revocations/accept/*", "publish a mount's revocation lists without a replay", s.accept).Freeing(),
+		engine.Handle(engine.Write, "revocations/replay/*", "replay the revocations that a mount has lost", s.replay).WithAccess(impact.Withdraws),
+		engine.Handle(engine.Write, "revocations/accept/*", "publish a mount's revocation lists without a replay", s.accept).Freeing().WithAccess(impact.Grants),
 	}
 	for i := range routes {
 		routes[i].Sudo = true
 	}
-	return domain.Domain{Sys: routes, Jobs: []cluster.Job{{Name: "revocation-alarm", Run: s.watch}}}
+	return domain.Domain{Sys: engine.Administering(impact.Neutral, routes...), Jobs: []cluster.Job{{Name: "revocation-alarm", Run: s.watch}}}
 }
 
 // heldIn returns the paths of the held mounts in a namespace.
@@ -97,6 +97,7 @@ func (s *Store) mountOf(call *engine.Call) (*mount.Mount, *engine.Call, error) {
 	}
 	inside := m.Call(tx, call.Now)
 	inside.Cache = call.Cache
+	guard.Revocation.Exempt(tx)
 	return m, inside, nil
 }
 

@@ -60,9 +60,9 @@ func (s *Store) Domain() domain.Domain {
 		Metrics: s.Requests,
 		Records: engine.Declare(engine.RestoreWithCluster, configPath),
 		Keep:    s.logins.Keep,
-		Sys: []engine.Route{
+		Sys: engine.Administering(impact.Either,
 			engine.Handle(engine.Read, "aws-api/config", "read the settings of the AWS Secrets Manager API", s.readConfig), enable, disable, credentials, caller,
-		},
+		),
 	}
 }
 

@@ -31,10 +31,11 @@ func (s *Store) cubbyholeEngine() *engine.Engine {
 	return &engine.Engine{
 		Type: "cubbyhole", Summary: "private storage for each token, deleted when the token expires or is revoked",
 		Routes: []engine.Route{
-			engine.Handle(engine.Read, "*", "read an object", readCubby).Accepts(none).Returns(data),
-			engine.Handle(engine.Write, "*", "write an object", s.writeCubby).Accepts(data).Returns(none),
-			engine.Handle(engine.Delete, "*", "delete an object", deleteCubby).Accepts(none).Returns(none),
-			engine.Handle(engine.List, "*", "list objects", listCubby),
+			engine.Handle(engine.Read, "*", "read an object", readCubby).Accepts(none).Returns(data).Affecting(impact.Reveal).
+				Disclosing("Returns an object from the token's own cubbyhole."),
+			engine.Handle(engine.Write, "*", "write an object", s.writeCubby).Accepts(data).Returns(none).Affecting(impact.Change),
+			engine.Handle(engine.Delete, "*", "delete an object", deleteCubby).Accepts(none).Returns(none).Affecting(impact.Destroy),
+			engine.Handle(engine.List, "*", "list objects", listCubby).Affecting(impact.Describe),
 		},
 	}
 }

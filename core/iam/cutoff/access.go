@@ -31,17 +31,21 @@ func accessOf(c *access.Caller) string {
 // NoteRead buffers that a caller with emergency access reads a secret for the first time, and
 // reports whether it has done so. The read is then committed before it is answered: the record of
 // readers may lose some, and these secrets have to be rotated.
-func NoteRead(tx *state.Tx, c *access.Caller, t mount.Target) bool {
+func NoteRead(tx *state.Tx, c *access.Caller, subjects []mount.Subject) (noted bool) {
 	id := accessOf(c)
-	if id == "" || t.Route.Reveals == nil {
+	if id == "" {
 		return false
 	}
-	root, path := tx.Root(), ReadsPrefix+id+"/~"+t.Namespace+"/"+t.Mount.Prefix+t.Route.Reveals.Record+t.Rest
-	if root.RevisionOf(path) != 0 {
-		return false
+	for _, s := range subjects {
+		if !s.Action.Has(impact.Reveal) || s.Mount == nil || s.View.RevisionOf(s.Mount.Prefix+s.Name) == 0 { // leases end with the token
+			continue
+		}
+		if root, path := tx.Root(), ReadsPrefix+id+"/~"+s.View.Namespace()+"/"+s.Mount.Prefix+s.Name; root.RevisionOf(path) == 0 {
+			tx.In(root).Put(path, new(engine.Record))
+			noted = true
+		}
 	}
-	tx.In(root).Put(path, new(engine.Record))
-	return true
+	return noted
 }
 
 // Reads yields the secrets that were read by the emergency access of an order.

@@ -80,6 +80,10 @@ type Call struct {
 	Verb   engine.Verb
 	// Target is empty if nothing answers the path.
 	Target mount.Target
+	// Subjects are what the call affects. Nil means those that the target declares for any input.
+	Subjects []mount.Subject
+	// Access is empty while the input is unknown.
+	Access impact.Access
 	// Changed says that a read-only route has turned out to change something.
 	Changed bool
 }
@@ -169,6 +173,9 @@ type judgement struct {
 
 func (g *Gate) judgementOf(t *Table, c Call) (*judgement, error) {
 	root, _ := c.View.In("")
+	if c.Subjects == nil {
+		c.Subjects = c.Target.AppendSubjects(nil, c.View)
+	}
 	j := &judgement{Call: c, table: t, root: root, chain: []Who{WhoIs(root, c.Caller)}}
 	// Nobody knows where approvers will call from, so an order for a network could lock out all.
 	if at, err := netip.ParseAddrPort(c.Remote); err == nil && !t.IsApprover(j.chain[0].Serial) {
@@ -255,18 +262,23 @@ func (j *judgement) isRevoked(c *peerv1.Cutoff, s *Scope) bool {
 func (j *judgement) refuses(c *peerv1.Cutoff, s *Scope) bool {
 	has := func(action string) bool { return slices.Contains(c.Actions, action) }
 	switch {
-	case j.names(c, s) && (refusesAll(s, c.Actions) || has(order.Quarantine) && s.HasTarget(j.View, j.Target)):
+	case j.names(c, s) && (refusesAll(s, c.Actions) || has(order.Quarantine) && (j.Access.CanGrant() || s.HasAny(j.Subjects))):
 		return true
 	case j.table.IsApprover(j.chain[0].Serial) || accessOf(j.Caller) != "": // they respond
 		return false
-	case s.Covers(j.View) && (has(order.Lock) || has(order.ReadOnly) && j.changes()):
+	case j.reaches(s) && (has(order.Lock) || has(order.ReadOnly) && j.changes()):
 		return true
 	case s.NamesCallers():
 		return false
 	case s.NamesSecrets():
-		return (has(order.Quarantine) || has(order.Disable)) && s.HasTarget(j.View, j.Target)
+		return (has(order.Quarantine) || has(order.Disable)) && s.HasAny(j.Subjects)
 	}
-	return refusesAll(s, c.Actions) && j.selected(c, s, j.chain, false) || s.Covers(j.View) && (has(order.Quarantine) || has(order.Disable))
+	return refusesAll(s, c.Actions) && j.selected(c, s, j.chain, false) || j.reaches(s) && (has(order.Quarantine) || has(order.Disable))
+}
+
+// reaches reports whether the call is in a namespace of the scope, or deletes or seals one.
+func (j *judgement) reaches(s *Scope) bool {
+	return s.Covers(j.View) || slices.ContainsFunc(j.Subjects, func(x mount.Subject) bool { return s.namesAny(x.Namespaces) })
 }
 
 // rescues reports whether the key holders have let somebody operate the cluster since the order.

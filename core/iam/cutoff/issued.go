@@ -62,20 +62,15 @@ func (s *Scope) MayHaveIssued(v *state.View, m *mount.Mount) bool {
 		(s.HasKind(m.Authority().Kind) || s.HasKind(engine.KindIssuer))
 }
 
-// hasIssuing is HasTarget for a mount that issues certificates. The terms serial, name and issuer
-// select existing certificates, and so no request.
-func (s *Scope) hasIssuing(t mount.Target) (name string, has bool) {
-	name = t.Rest
-	if slices.Contains(t.Route.Params, "role") {
-		role := (&engine.Call{Route: t.Route, Path: t.Rest}).Param("role")
-		if name = "roles/" + role; s.IssuingRole != "" && !s.HasIssuingRole(t.Mount.Prefix, role) {
-			return name, false
-		}
-	} else if s.IssuingRole != "" {
-		return name, false
+// hasIssuing judges a subject in a mount that issues certificates. The terms serial, name and
+// issuer select existing certificates, and so no request.
+func (s *Scope) hasIssuing(x *mount.Subject, name string) bool {
+	role, isRole := strings.CutPrefix(name, x.Mount.Engine.Credentials.RolePrefix)
+	if s.IssuingRole != "" && (!isRole || !s.HasIssuingRole(x.Mount.Prefix, role)) {
+		return false
 	}
 	narrow := s.IssuingRole != "" || s.Kind != ""
-	issues := t.Route.Issues || t.Route.Anonymous // ACME
-	return name, len(s.Issuers) == 0 && s.Serial == "" && s.Name == "" && (!narrow || issues) &&
-		(s.HasKind(t.Mount.Authority().Kind) || s.HasKind(engine.KindIssuer))
+	concerned := x.Route == nil || x.Route.Issues || x.Route.Anonymous || x.Action.Has(impact.Destroy) // ACME is anonymous
+	return len(s.Issuers) == 0 && s.Serial == "" && s.Name == "" && (!narrow || concerned) &&
+		(s.HasKind(x.Mount.Authority().Kind) || s.HasKind(engine.KindIssuer))
 }

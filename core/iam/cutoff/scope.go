@@ -212,44 +212,6 @@ func (s *Scope) HasLabels(labels engine.Labels) (has bool, missing []string) {
 	return missing == nil, missing
 }
 
-// HasTarget reports whether the terms about secrets hold for what a call is about.
-func (s *Scope) HasTarget(v *state.View, t mount.Target) bool {
-	if t.Mount == nil || !t.Mount.Secrets() {
-		return false
-	}
-	name, issuing := t.Rest, t.Mount.Authority() != nil
-	switch c := t.Mount.Engine.Credentials; {
-	case issuing:
-		var has bool
-		if name, has = s.hasIssuing(t); !has {
-			return false
-		}
-	case s.NamesIssued():
-		return false
-	case c != nil && c.Subject != nil:
-		name = c.Subject(t.Route, t.Rest)
-	case t.Route.Reveals != nil:
-		name = t.Route.Reveals.Record + t.Rest
-	case t.Mount.Engine.Effects != nil: // people know leases and settings by their whole path
-		name = strings.TrimRight(t.Route.Pattern, "*+") + t.Rest
-	default: // every route of such an engine is about the credential that its path names
-		if route := t.Mount.Engine.Revealing(); route != nil {
-			name = route.Reveals.Record + t.Rest
-		}
-	}
-	if s.Kind != "" && !issuing {
-		if kind, err := mount.KindOf(v, t.Mount, name); err == nil && !s.HasKind(kind) {
-			return false
-		}
-	}
-	if has := s.HasPlace(v, t.Mount.Prefix, name); !has || !s.NamesLabels() {
-		return has
-	}
-	labels, err := mount.LabelsOf(v, t.Mount, name)
-	has, _ := s.HasLabels(labels)
-	return has || err != nil // with an error, nobody can tell that it is another
-}
-
 // Under reports whether a path is a folder or lies in it. The empty folder has everything.
 func Under(path, folder string) bool {
 	rest, ok := strings.CutPrefix(path, strings.TrimSuffix(folder, "/"))

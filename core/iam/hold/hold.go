@@ -168,10 +168,10 @@ func Domain(mounts *mount.Router, resume func(*state.Tx, time.Time) error) domai
 		return new(conclavev1.Nothing), resume(tx, call.Now)
 	}
 	c := &comparison{mounts}
-	return domain.Domain{Records: recordKinds, Sys: domain.ForOperators(
-		engine.Handle(engine.Read, "hold", "read whether access is restricted to operators, and what needs review", c.read),
+	return domain.Domain{Records: recordKinds, Sys: engine.Administering(impact.Grants, domain.ForOperators(
+		engine.Handle(engine.Read, "hold", "read whether access is restricted to operators, and what needs review", c.read).Affecting(impact.Use),
 		engine.Handle(engine.Write, "hold/confirm", "confirm a restore and resume serving all clients", release),
-	)}
+	)...)}
 }
 
 func (c *comparison) read(ctx context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.HoldResponse, error) {

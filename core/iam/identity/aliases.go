@@ -18,10 +18,10 @@ import (
 
 func (s *Store) aliasRoutes() []engine.Route {
 	return []engine.Route{
-		engine.Handle(engine.Write, "entity-alias", "create an entity alias", s.writeAlias),
+		engine.Handle(engine.Write, "entity-alias", "create an entity alias", s.writeAlias).Assigning(engine.Assignment{Sudo: true}),
 		engine.Handle(engine.List, "entity-alias/id", "list aliases", s.listAliases),
 		engine.Handle(engine.Read, "entity-alias/id/*", "read an alias", s.readAlias).Shaped(aliasShape),
-		engine.Handle(engine.Write, "entity-alias/id/*", "update an alias", s.writeAliasByID),
+		engine.Handle(engine.Write, "entity-alias/id/*", "update an alias", s.writeAliasByID).Assigning(engine.Assignment{Sudo: true}),
 		engine.Handle(engine.Delete, "entity-alias/id/*", "delete an alias", s.deleteAlias),
 	}
 }

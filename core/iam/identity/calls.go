@@ -22,23 +22,27 @@ import (
 // engine answers below "identity/", at Vault's paths.
 func (s *Store) engine() *engine.Engine {
 	entities := []engine.Route{
-		engine.Handle(engine.Write, "entity", "create or update an entity", s.writeEntity),
-		engine.Handle(engine.Write, "entity/merge", "merge entities", s.mergeEntities),
+		engine.Handle(engine.Write, "entity", "create or update an entity", s.writeEntity).Narrowed(entityAccess).
+			Assigning(engine.Assignment{Field: "policies", Sudo: true}),
+		engine.Handle(engine.Write, "entity/merge", "merge entities", s.mergeEntities).Assigning(engine.Assignment{Sudo: true}),
 		engine.Handle(engine.Write, "entity/batch-delete", "delete entities and their aliases", s.deleteEntities).Freeing().InVault(engine.Vault{Missing: engine.Empty}),
 		engine.Handle(engine.List, "entity/id", "list entities by ID", s.listEntities).Shaped(identitiesShape),
 		engine.Handle(engine.Read, "entity/id/*", "read an entity", s.readEntity),
-		engine.Handle(engine.Write, "entity/id/*", "update an entity", s.writeEntityByID),
+		engine.Handle(engine.Write, "entity/id/*", "update an entity", s.writeEntityByID).Narrowed(entityAccess).
+			Assigning(engine.Assignment{Field: "policies", Sudo: true}),
 		engine.Handle(engine.Delete, "entity/id/*", "delete an entity and its aliases", s.deleteEntity),
 		engine.Handle(engine.List, "entity/name", "list entities by name", s.listEntityNames),
 		engine.Handle(engine.Read, "entity/name/*", "read an entity", s.readEntityByName),
-		engine.Handle(engine.Write, "entity/name/*", "create or update an entity", s.writeEntityByName),
+		engine.Handle(engine.Write, "entity/name/*", "create or update an entity", s.writeEntityByName).Narrowed(entityAccess).
+			Assigning(engine.Assignment{Field: "policies", Sudo: true}),
 		engine.Handle(engine.Delete, "entity/name/*", "delete an entity and its aliases", s.deleteEntityByName),
-		engine.Handle(engine.Write, "lookup/entity", "look up an entity by name, ID or alias", s.lookupEntity).Accepts(schema.OneOf("name", "id", "alias_id", "alias_name")).InVault(engine.Vault{Missing: engine.Empty}),
+		engine.Handle(engine.Write, "lookup/entity", "look up an entity by name, ID or alias", s.lookupEntity).Accepts(schema.OneOf("name", "id", "alias_id", "alias_name")).InVault(engine.Vault{Missing: engine.Empty}).
+			WithAccess(impact.Neutral),
 		engine.Handle(engine.Read, "lookup/self", "read the caller's entity", s.lookupOwnEntity).InVault(engine.Vault{Missing: engine.Empty}),
 	}
 	return &engine.Engine{
 		Type: "identity", Summary: "manages entities, aliases and groups across auth methods",
-		Routes: slices.Concat(entities, s.aliasRoutes(), s.groupRoutes()),
+		Routes: engine.Administering(impact.Either, slices.Concat(entities, s.aliasRoutes(), s.groupRoutes())...),
 	}
 }
 
@@ -82,6 +86,16 @@ func (s *Store) writeEntityByName(ctx context.Context, call *engine.Call, in *co
 		return nil, fault.New(fault.Invalid, "the path sets the entity name; to rename the entity, write to identity/entity/id/ID")
 	}
 	return s.changeEntity(ctx, call, in, "", call.Path)
+}
+
+// entityAccess recognizes a request that does nothing but disable an entity.
+func entityAccess(call *engine.Call, input proto.Message) impact.Access {
+	in := input.(*conclavev1.WriteEntityRequest)
+	renames := in.Name != "" && (in.Id != "" || call.Path != "" && call.Path != in.Name)
+	if in.Disabled && !renames && len(in.Policies)+len(in.Metadata) == 0 && !slices.Contains(in.Given, "policies") && !slices.Contains(in.Given, "metadata") {
+		return impact.Withdraws
+	}
+	return impact.Either
 }
 
 // changeEntity changes an entity that is found by its id or name. A name that is new makes an

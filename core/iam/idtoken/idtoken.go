@@ -45,12 +45,13 @@ func (s *Store) Domain() domain.Domain {
 		engine.Handle(engine.Write, configPath, "set the issuer of identity tokens", writeConfig),
 		engine.Handle(engine.Read, configPath, "read the issuer of identity tokens", readConfig),
 		engine.Handle(engine.Read, "oidc/token/{name}", "generate an identity token for the caller", issue).
-			Issuing().InVault(engine.Vault{Missing: engine.BadRequest}),
+			Issuing().InVault(engine.Vault{Missing: engine.BadRequest}).Affecting(impact.Use).
+			Disclosing("Signs an identity token for the caller."),
 		engine.Handle(engine.Write, "oidc/introspect", "verify an identity token", s.introspect).
 			AsReadOnly().InVault(engine.Vault{Beside: true}),
 	}, keyRoutes(), roles.Routes().All(), entities.routes(), federation.routes())
 	return domain.Domain{
-		Mounts:      map[string]*engine.Engine{"identity": {Routes: routes}},
+		Mounts:      map[string]*engine.Engine{"identity": {Routes: engine.Administering(impact.Either, routes...)}},
 		Records:     engine.Declare(engine.RestoreWithCluster, corePrefix+"oidc/*"),
 		Credentials: credentials(),
 		Jobs:        []cluster.Job{{Name: jobName, Run: s.rotateDue}},

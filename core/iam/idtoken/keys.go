@@ -38,12 +38,12 @@ func keyRoutes() []engine.Route {
 	return []engine.Route{
 		write,
 		engine.Handle(engine.Read, keyPrefix+"{name}", "read the settings of a signing key", readKey),
-		engine.Handle(engine.Delete, keyPrefix+"{name}", "delete a signing key", deleteKey),
+		engine.Handle(engine.Delete, keyPrefix+"{name}", "delete a signing key", deleteKey).WithAccess(impact.Withdraws),
 		engine.Handle(engine.List, "oidc/key", "list signing keys", listKeys),
-		engine.Handle(engine.Write, keyPrefix+"{name}/rotate", "rotate a signing key", rotateKey),
+		engine.Handle(engine.Write, keyPrefix+"{name}/rotate", "rotate a signing key", rotateKey).WithAccess(impact.Withdraws),
 		engine.Handle(engine.Write, federationKey, "update the federation key", writeKey),
 		engine.Handle(engine.Read, federationKey, "read the settings of the federation key", readKey),
-		engine.Handle(engine.Write, federationKey+"/rotate", "rotate the federation key", rotateKey),
+		engine.Handle(engine.Write, federationKey+"/rotate", "rotate the federation key", rotateKey).WithAccess(impact.Withdraws),
 	}
 }
 

@@ -248,10 +248,10 @@ var recordKinds = engine.Declare(engine.RestoreNever, prefix+"*")
 
 // Domain has the routes of locked names.
 func Domain() domain.Domain {
-	return domain.Domain{Records: recordKinds, Sys: []engine.Route{
+	return domain.Domain{Records: recordKinds, Sys: engine.Administering(impact.Grants,
 		engine.Handle(engine.Read, "locked-users", "list the names that are locked out after failed logins", listLockedUsers).Shaped(engine.Shape{Encode: encodeLockedUsers, Response: lockedUsersSchema}),
 		engine.Handle(engine.Write, "locked-users/*", "unlock a name, at locked-users/ACCESSOR/unlock/NAME", unlockUser),
-	}}
+	)}
 }
 
 // Rule returns after how many failed logins an auth method locks a name, and for how long. Both are

@@ -18,12 +18,15 @@ import (
 
 // enrollmentRoutes must come before methodRoutes, whose patterns match the same paths.
 func (s *Store) enrollmentRoutes() []engine.Route {
-	self := engine.Handle(engine.Write, "mfa/method/totp/self-enroll", "generate a TOTP secret during a login", s.selfEnroll)
+	self := engine.Handle(engine.Write, "mfa/method/totp/self-enroll", "generate a TOTP secret during a login", s.selfEnroll).
+		Disclosing("Returns the secret of a new MFA enrollment.")
 	self.Anonymous = true
 	missing := engine.Vault{Missing: engine.BadRequest}
 	return []engine.Route{
-		engine.Handle(engine.Write, "mfa/method/totp/generate", "generate a TOTP secret for the caller's entity", s.generateOwn).InVault(missing),
-		engine.Handle(engine.Write, "mfa/method/totp/admin-generate", "generate a TOTP secret for an entity", s.generate).InVault(missing),
+		engine.Handle(engine.Write, "mfa/method/totp/generate", "generate a TOTP secret for the caller's entity", s.generateOwn).InVault(missing).
+			Disclosing("Returns the secret of a new MFA enrollment."),
+		engine.Handle(engine.Write, "mfa/method/totp/admin-generate", "generate a TOTP secret for an entity", s.generate).InVault(missing).
+			Disclosing("Returns the secret of a new MFA enrollment."),
 		engine.Handle(engine.Write, "mfa/method/totp/admin-destroy", "delete the TOTP secret of an entity", s.destroy).Freeing().InVault(missing),
 		self,
 	}

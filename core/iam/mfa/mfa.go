@@ -43,11 +43,13 @@ type Store struct {
 
 // Domain returns the routes and records. It must come after the domain that owns "identity/".
 func (s *Store) Domain() domain.Domain {
-	validate := engine.Handle(engine.Write, "mfa/validate", "complete a login with MFA passcodes", s.validate).Shaped(validateShape).LoggingIn()
+	validate := engine.Handle(engine.Write, "mfa/validate", "complete a login with MFA passcodes", s.validate).Shaped(validateShape).LoggingIn().
+		Affecting(impact.Probe).
+		Disclosing("Compares a passcode with those of an MFA enrollment. Requires the request ID of a login.")
 	validate.Anonymous = true
 	return domain.Domain{
-		Mounts: map[string]*engine.Engine{"identity": {Routes: slices.Concat(s.enrollmentRoutes(), methodRoutes(), s.enforcementRoutes())}},
-		Sys:    []engine.Route{validate},
+		Mounts: map[string]*engine.Engine{"identity": {Routes: engine.Administering(impact.Either, slices.Concat(s.enrollmentRoutes(), methodRoutes(), s.enforcementRoutes())...)}},
+		Sys:    engine.Administering(impact.Neutral, validate),
 		Records: slices.Concat(
 			engine.Declare(engine.RestoreWithCluster, settingsPath, enrollmentsPrefix+"*"),
 			engine.Declare(engine.RestoreNever, pendingPrefix+"*"),

@@ -24,7 +24,7 @@ import (
 func Domain() domain.Domain {
 	return domain.Domain{
 		Records: engine.Declare(engine.RestoreWithCluster, prefix+"*"),
-		Sys:     []engine.Route{engine.Handle(engine.Read, "policies/history/*", "list the versions of a policy, or read one with its changes", read)},
+		Sys:     engine.Administering(impact.Neutral, engine.Handle(engine.Read, "policies/history/*", "list the versions of a policy, or read one with its changes", read)),
 		Tidy:    []domain.Search{{Job: "retention", Every: time.Minute, Find: outdated}},
 	}
 }

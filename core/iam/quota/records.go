@@ -80,7 +80,7 @@ var recordKinds = slices.Concat(
 
 // Domain is what the store does for core.
 func (s *Store) Domain() domain.Domain {
-	return domain.Domain{Run: s.Run, Records: recordKinds, Sys: s.routes(), Keep: s.quotas.Keep, Answer: s.answer}
+	return domain.Domain{Run: s.Run, Records: recordKinds, Sys: engine.Administering(impact.Either, s.routes()...), Keep: s.quotas.Keep, Answer: s.answer}
 }
 
 // limits are the rate limits of a namespace, ready to be found by path.

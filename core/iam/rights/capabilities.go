@@ -43,15 +43,19 @@ var recordKinds = slices.Concat(
 
 // Domain has the routes of policies and of questions about rights.
 func (s *Store) Domain() domain.Domain {
-	return domain.Domain{Records: recordKinds, Sys: []engine.Route{
-		engine.Handle(engine.Write, "capabilities-self", "list the caller's capabilities on paths", s.capabilitiesOfCaller).Accepts(capabilitiesInput()).Returns(capabilitiesSchema).InVault(engine.Vault{Beside: true}),
-		engine.Handle(engine.Write, "capabilities", "list a token's capabilities on paths", s.capabilitiesOfOther).Accepts(capabilitiesInput("token")).Returns(capabilitiesSchema).InVault(engine.Vault{Beside: true}),
-		engine.Handle(engine.Write, "capabilities-accessor", "list a token's capabilities on paths, by accessor", s.capabilitiesOfOther).Accepts(capabilitiesInput("accessor")).Returns(capabilitiesSchema).InVault(engine.Vault{Beside: true}),
+	return domain.Domain{Records: recordKinds, Sys: engine.Administering(impact.Either,
+		engine.Handle(engine.Write, "capabilities-self", "list the caller's capabilities on paths", s.capabilitiesOfCaller).Accepts(capabilitiesInput()).Returns(capabilitiesSchema).InVault(engine.Vault{Beside: true}).
+			WithAccess(impact.Neutral),
+		engine.Handle(engine.Write, "capabilities", "list a token's capabilities on paths", s.capabilitiesOfOther).Accepts(capabilitiesInput("token")).Returns(capabilitiesSchema).InVault(engine.Vault{Beside: true}).
+			WithAccess(impact.Neutral),
+		engine.Handle(engine.Write, "capabilities-accessor", "list a token's capabilities on paths, by accessor", s.capabilitiesOfOther).Accepts(capabilitiesInput("accessor")).Returns(capabilitiesSchema).InVault(engine.Vault{Beside: true}).
+			WithAccess(impact.Neutral),
 		s.permissionsRoute(),
 		engine.Handle(engine.Read, "internal/ui/resultant-acl", "list the paths that the caller may use, for user interfaces", s.resultantACL).Returns(resultantSchema),
 		engine.Handle(engine.List, "policies/acl", "list policies", s.listPolicies).Shaped(listPoliciesShape).InVault(engine.Vault{Also: listedBefore}),
 		engine.Handle(engine.Read, "policies/acl/*", "read a policy", s.readPolicy).Shaped(engine.Shape{Fields: engine.Without("name")}).Accepts(schema.Omitting("name")).InVault(engine.Vault{Also: before, Fold: true}),
-		engine.Handle(engine.Write, "policies/acl/*", "write a policy", s.writePolicy).Shaped(writePolicyShape).InVault(engine.Vault{Also: before, Fold: true}),
+		engine.Handle(engine.Write, "policies/acl/*", "write a policy", s.writePolicy).Shaped(writePolicyShape).InVault(engine.Vault{Also: before, Fold: true}).
+			Assigning(engine.Assignment{Field: "policy"}),
 		engine.Handle(engine.Patch, "policies/acl/*", "update an existing policy", s.patchPolicy).Shaped(writePolicyShape).InVault(engine.Vault{Also: before, Fold: true}),
 		engine.Handle(engine.Delete, "policies/acl/*", "delete a policy", s.deletePolicy).Accepts(schema.Omitting("name")).InVault(engine.Vault{Also: before, Fold: true}),
 		engine.Handle(engine.List, "policies/detailed/acl", "list policies with their rules", s.listPolicyTexts).Returns(policyTextsSchema),
@@ -59,7 +63,7 @@ func (s *Store) Domain() domain.Domain {
 		engine.Handle(engine.Read, "policies/why", "explain another identity's permissions", s.whyOther),
 		engine.Handle(engine.Read, "policies/paths-self", "list the paths that the caller may use", s.pathsOfCaller).Accepts(schema.Omitting("accessor", "entity_id")),
 		engine.Handle(engine.Read, "policies/paths", "list the paths that another identity may use", s.pathsOfOther),
-	}}
+	)}
 }
 
 func (s *Store) capabilitiesOfCaller(ctx context.Context, call *engine.Call, in *conclavev1.CapabilitiesRequest) (*conclavev1.Json, error) {

@@ -74,7 +74,10 @@ func (s *Store) denial(id *access.Caller, from string, call *engine.Call, check 
 			return fmt.Sprintf("no policy allows %s on %q", word, path), false, nil
 		}
 	}
-	if served && capability == policy.Read && t.Route.Pattern != "metadata/*" && required.Applies(v, t.Mount.Prefix, t.Rest) {
+	if len(guard.Requirements(v, t.AppendSubjects(nil, v))) > 0 {
+		if capability != policy.Read {
+			return "the request needs approval", true, nil
+		}
 		return "the secret can be read only after approval", true, nil
 	}
 	return "", false, nil

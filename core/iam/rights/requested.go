@@ -61,6 +61,9 @@ func (r requested) question(c policy.Capability) (q policy.Question, served bool
 	if role, anyCase := r.mounts.RoleName(r.view, path); anyCase {
 		q.Path = r.id.ACL.Spelling(q, strings.Count(r.from+role.Before, "/"), role.Taken)
 	}
+	if other := t.StandsFor(q.Path); other != "" {
+q = r.id.ACL.Stricter(q, other)
+}
 	if e.Alias == nil {
 		return q, true
 	}

@@ -35,12 +35,12 @@ type Store struct {
 	mounts     *mount.Router
 	identities *identity.Store
 	tokens     *token.Store
-	cutoffs    *cutoff.Gate
+	guard      *guard.Guard
 }
 
 // New returns a store.
-func New(mounts *mount.Router, identities *identity.Store, tokens *token.Store, cutoffs *cutoff.Gate) *Store {
-	return &Store{mounts: mounts, identities: identities, tokens: tokens, cutoffs: cutoffs}
+func New(mounts *mount.Router, identities *identity.Store, tokens *token.Store, g *guard.Guard) *Store {
+	return &Store{mounts: mounts, identities: identities, tokens: tokens, guard: g}
 }
 
 // Giver returns who lets the caller make a call that their own policies do not allow, nil if nobody
@@ -64,7 +64,7 @@ func (s *Store) Giver(c cutoff.Call, q policy.Question, own policy.Reason) (*acc
 		limits := &access.Caller{Entity: giver.Entity, Maker: giver.Maker, Bound: giver.Bound}
 		asGiver := c
 		asGiver.Caller = giver
-		if limits.Accepts(c.Remote, nil, c.Now) != nil || s.cutoffs.Admit(asGiver) != nil {
+		if _, denied := s.guard.Decide(asGiver); denied != nil || limits.Accepts(c.Remote, nil, c.Now) != nil {
 			continue
 		}
 		if allowed, err := mayRead(c.View, giver, share.From, c.Target, q); err != nil || allowed {
@@ -110,13 +110,9 @@ func isShareable(r *engine.Route) bool {
 	return r != nil && r.Verb == engine.Read && r.Reveals != nil && strings.HasSuffix(r.Pattern, "*")
 }
 
-func requiresApproval(v *state.View, t mount.Target) bool {
-	return required.Applies(v, t.Mount.Prefix, t.Route.Reveals.Record+t.Rest)
-}
-
 // mayRead asks the giver's policies about a read. From is the way to it from their namespace.
 func mayRead(v *state.View, giver *access.Caller, from string, t mount.Target, q policy.Question) (allowed bool, err error) {
-	if requiresApproval(v, t) {
+	if guard.ReadNeedsApproval(v, t.Mount, t.Rest) {
 		return false, nil
 	}
 	if q.Path, q.Environments = from+q.Path, nil; giver.ACL.Pinned(&q) {

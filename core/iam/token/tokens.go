@@ -73,25 +73,31 @@ const (
 // engine is the auth method token, which looks after all tokens.
 func (s *Store) engine() *engine.Engine {
 	routes := []engine.Route{
-		engine.Handle(engine.Write, "create/*", "create a token, optionally from a token role", s.createToken).Shaped(loginShape).InVault(engine.Vault{Missing: engine.BadRequest}),
-		engine.Handle(engine.Write, "create-orphan", "create an orphan token", s.createOrphan).Accepts(schema.Omitting("role")),
+		engine.Handle(engine.Write, "create/*", "create a token, optionally from a token role", s.createToken).Shaped(loginShape).InVault(engine.Vault{Missing: engine.BadRequest}).
+			WithAccess(impact.Grants).Narrowed(creationAccess).Assigning(engine.Assignment{Field: "policies", Sudo: true, Unnamed: true}),
+		engine.Handle(engine.Write, "create-orphan", "create an orphan token", s.createOrphan).Accepts(schema.Omitting("role")).WithAccess(impact.Grants),
 		engine.Handle(engine.Read, "lookup-self", "look up the caller's token", s.lookupSelf).Shaped(tokenShape).Accepts(schema.Omitting("token", "accessor")).InVault(engine.Vault{Also: []engine.Spelling{{Verb: engine.Write, Pattern: "lookup-self"}, {Pattern: "lookup"}}}),
 		engine.Handle(engine.Write, "lookup", "look up a token", s.lookupToken).Accepts(by("token", "accessor")).InVault(engine.Vault{Missing: engine.Forbidden}),
 		engine.Handle(engine.Write, "lookup-accessor", "look up a token by its accessor", s.lookupToken).Accepts(by("accessor", "token")).InVault(engine.Vault{Missing: engine.BadRequest}),
 		engine.Handle(engine.Write, "renew-self", "renew the caller's token", s.renewSelf).Accepts(schema.Omitting("token", "accessor")).Freeing(),
 		engine.Handle(engine.Write, "renew", "renew a token", s.renewToken).Accepts(by("token", "accessor")).Freeing().InVault(engine.Vault{Missing: engine.BadRequest}),
 		engine.Handle(engine.Write, "renew-accessor", "renew a token by its accessor", s.renewToken).Accepts(by("accessor", "token")).Freeing().InVault(engine.Vault{Missing: engine.BadRequest}),
-		engine.Handle(engine.Write, "revoke-self", "revoke the caller's token", s.revokeSelf).Accepts(schema.Omitting("token", "accessor")).Freeing(),
-		engine.Handle(engine.Write, "revoke", "revoke a token and its children", s.revokeToken).Accepts(by("token", "accessor")).Freeing().InVault(engine.Vault{Missing: engine.Empty}),
-		engine.Handle(engine.Write, "revoke-accessor", "revoke a token and its children by its accessor", s.revokeToken).Accepts(by("accessor", "token")).Freeing().InVault(engine.Vault{Missing: engine.Empty}),
+		engine.Handle(engine.Write, "revoke-self", "revoke the caller's token", s.revokeSelf).Accepts(schema.Omitting("token", "accessor")).
+			WithAccess(impact.Withdraws),
+		engine.Handle(engine.Write, "revoke", "revoke a token and its children", s.revokeToken).Accepts(by("token", "accessor")).InVault(engine.Vault{Missing: engine.Empty}).
+			WithAccess(impact.Withdraws),
+		engine.Handle(engine.Write, "revoke-accessor", "revoke a token and its children by its accessor", s.revokeToken).Accepts(by("accessor", "token")).InVault(engine.Vault{Missing: engine.Empty}).
+			WithAccess(impact.Withdraws),
 		engine.Handle(engine.Write, "revoke-orphan", "revoke a token and orphan its children", s.revokeOrphan).
-			Shaped(engine.Shape{Fields: engine.Without("orphan")}).Accepts(schema.Just("token")).Freeing().InVault(engine.Vault{Missing: engine.BadRequest}),
+			Shaped(engine.Shape{Fields: engine.Without("orphan")}).Accepts(schema.Just("token")).Freeing().InVault(engine.Vault{Missing: engine.BadRequest}).
+			WithAccess(impact.Either),
 		engine.Handle(engine.List, "accessors", "list the accessors of all tokens", s.listAccessors).Shaped(pageShape),
 		engine.Handle(engine.Write, "tidy", "do nothing: expired entries are removed automatically", tidyTokens),
 		engine.Handle(engine.List, "roles", "list token roles", s.listTokenRoles),
 		engine.Handle(engine.Read, "roles/*", "read a token role", s.readTokenRole).Shaped(tokenRoleShape),
-		engine.Handle(engine.Write, "roles/*", "write a token role", s.writeTokenRole).Accepts(schema.Omitting("name")),
-		engine.Handle(engine.Delete, "roles/*", "delete a token role and revoke its tokens", s.deleteTokenRole),
+		engine.Handle(engine.Write, "roles/*", "write a token role", s.writeTokenRole).Accepts(schema.Omitting("name")).WithAccess(impact.Either).
+			Assigning(engine.Assignment{Field: "allowed_policies"}),
+		engine.Handle(engine.Delete, "roles/*", "delete a token role and revoke its tokens", s.deleteTokenRole).WithAccess(impact.Withdraws),
 	}
 	for i := range routes {
 		routes[i].Sudo = routes[i].Pattern == "accessors" || routes[i].Pattern == "revoke-orphan"
@@ -99,7 +105,7 @@ func (s *Store) engine() *engine.Engine {
 			routes[i].Exists = roleExists
 		}
 	}
-	return &engine.Engine{Type: "token", Summary: "creates, renews and revokes tokens", Routes: routes}
+	return &engine.Engine{Type: "token", Summary: "creates, renews and revokes tokens", Routes: engine.Administering(impact.Neutral, routes...)}
 }
 
 // Generate returns a token: a prefix by which scanners know it, 192 random bits, and a checksum
@@ -120,6 +126,19 @@ func IsWhole(token string) bool {
 
 // AccessorOf names a token by its record.
 func AccessorOf(path string) string { return strings.TrimPrefix(path, Prefix) }
+
+// creationAccess is neutral for a child token, because orders against its parent apply to it.
+func creationAccess(call *engine.Call, input proto.Message) impact.Access {
+	orphan := input.(*conclavev1.CreateTokenRequest).NoParent
+	if call.Path != "" {
+		role, _ := Role(state.Whole(call.Tx), call.Path) // the route reports an error
+		orphan = orphan || role.GetOrphan()
+	}
+	if orphan {
+		return impact.Grants
+	}
+	return impact.Neutral
+}
 
 func (s *Store) createOrphan(ctx context.Context, call *engine.Call, in *conclavev1.CreateTokenRequest) (*conclavev1.LoginResponse, error) {
 	return s.makeToken(ctx, call, in, &conclavev1.TokenRole{Orphan: true}, created)
@@ -429,12 +448,12 @@ var recordKinds = slices.Concat(
 // Domain is what the store does for core.
 func (s *Store) Domain() domain.Domain {
 	revoke := engine.Handle(engine.Write, "leases/revoke-prefix/auth/*", "revoke all tokens issued by an auth method or one of its roles", s.revokePrefix)
-	revoke.Sudo, revoke.Frees = true, true
+	revoke.Sudo = true
 	revoke.Vault = engine.Vault{Also: []engine.Spelling{{Pattern: "revoke-prefix/auth/*"}}, Missing: engine.Empty}
 	return domain.Domain{
 		Records: recordKinds,
 		Mounts:  map[string]*engine.Engine{mount.Tokens: s.engine()},
-		Sys:     []engine.Route{revoke},
+		Sys:     engine.Administering(impact.Withdraws, revoke),
 		Tidy:    []domain.Search{{Job: "tokens", Every: 2 * time.Second, Find: s.dead}, {Job: "tokens", Every: time.Minute, Find: unchosen}},
 		Keep: func(open func(namespace string) bool) {
 			s.callers.Keep(open)

@@ -112,9 +112,11 @@ func NoteMaker(r *engine.Record, by *access.Caller) {
 // wrappingRoutes are for whoever has a wrapping token: it is all the proof that they need.
 func (s *Store) wrappingRoutes() []engine.Route {
 	routes := []engine.Route{
-		engine.Handle(engine.Write, "wrapping/unwrap", "unwrap a wrapped response", s.unwrap).Freeing(),
+		engine.Handle(engine.Write, "wrapping/unwrap", "unwrap a wrapped response", s.unwrap).Freeing().Affecting(impact.Reveal).
+			Disclosing("Returns a wrapped response. Requires the wrapping token."),
 		engine.Handle(engine.Write, "wrapping/lookup", "look up a wrapping token without unwrapping it", s.lookupWrapped).Returns(lookupSchema).InVault(engine.Vault{Also: []engine.Spelling{{Verb: engine.Read, Pattern: "wrapping/lookup"}}}),
-		engine.Handle(engine.Write, "wrapping/rewrap", "move a wrapped response to a new wrapping token", s.rewrap),
+		engine.Handle(engine.Write, "wrapping/rewrap", "move a wrapped response to a new wrapping token", s.rewrap).Affecting(impact.Send).
+			Disclosing("Moves a wrapped response to a new wrapping token. Requires the wrapping token."),
 	}
 	for i := range routes {
 		routes[i].Anonymous, routes[i].Vault.Missing, routes[i].Vault.Bearer = true, engine.BadRequest, true
@@ -198,5 +200,5 @@ var recordKinds = engine.Declare(engine.RestoreNever, state.WrappedPrefix+"*")
 
 // Domain has the routes that open wrapped answers.
 func (s *Store) Domain() domain.Domain {
-	return domain.Domain{Records: recordKinds, Sys: s.wrappingRoutes()}
+	return domain.Domain{Records: recordKinds, Sys: engine.Administering(impact.Neutral, s.wrappingRoutes()...)}
 }

@@ -62,14 +62,16 @@ func (s *Store) Domain() domain.Domain {
 		Run:     s.Run,
 		Records: recordKinds,
 		Answer:  s.answer,
-		Sys: domain.ForOperators(
+		Sys: engine.Administering(impact.Neutral, domain.ForOperators(
 			read,
-			engine.Handle(engine.Write, "snapshots/schedule", "set the snapshot schedule", s.writeSchedule).Accepts(scheduleInput),
+			engine.Handle(engine.Write, "snapshots/schedule", "set the snapshot schedule", s.writeSchedule).Accepts(scheduleInput).Affecting(impact.Send).
+				Disclosing("Writes encrypted snapshots to a directory, or to a bucket with requests that the stored access key signs."),
 			engine.Handle(engine.Delete, "snapshots/schedule", "delete the snapshot schedule and keep existing snapshots", s.deleteSchedule),
 			engine.Handle(engine.Read, "snapshots/archives", "list scheduled snapshots", s.listArchives),
 			engine.Handle(engine.Write, "snapshots/prune", "apply the current retention to snapshots of previous schedules", s.prune),
-			engine.Handle(engine.Read, "snapshot/fetch", "get a URL to download a snapshot from the bucket", presign),
-		),
+			engine.Handle(engine.Read, "snapshot/fetch", "get a URL to download a snapshot from the bucket", presign).Affecting(impact.Send).
+				Disclosing("Returns a download URL for a snapshot in the bucket."),
+		)...),
 		Jobs: []cluster.Job{{Name: "backup", Run: s.follow}, {Name: "backup-age", Run: s.watchAge}, {Name: neededAlarm, Run: s.watchNeeded}},
 	}
 }

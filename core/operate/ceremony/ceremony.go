@@ -103,7 +103,7 @@ func (s *Store) Domain() domain.Domain {
 		r.Sudo, r.Leader, r.Vault = !r.Anonymous, r.Verb == engine.Read, beside
 		r.RootNamespace = strings.HasPrefix(r.Pattern, "generate-root/")
 	}
-	return domain.Domain{Records: recordKinds, Sys: routes}
+	return domain.Domain{Records: recordKinds, Sys: engine.Administering(impact.Either, routes...)}
 }
 
 // Forget forgets all shares: this node does not lead any more, or is sealed.

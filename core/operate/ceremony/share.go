@@ -26,7 +26,7 @@ var shareCheckKinds = engine.DeclareLocal(shareChecksPath)
 func ShareDomain(shown func(tx *state.Tx, number int) error) domain.Domain {
 	verify := engine.Handle(engine.Write, "share/verify", "check whether a key share is still valid", verifier{shown}.verify)
 	verify.Anonymous, verify.RootNamespace = true, true
-	return domain.Domain{Records: shareCheckKinds, Sys: []engine.Route{verify}}
+	return domain.Domain{Records: shareCheckKinds, Sys: engine.Administering(impact.Neutral, verify)}
 }
 
 type verifier struct {

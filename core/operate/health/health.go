@@ -44,10 +44,10 @@ func (r *Reporter) Domain() domain.Domain {
 		Answer:  r.respond,
 		Records: engine.Declare(engine.RestoreNever, announcedPath),
 		Jobs:    []cluster.Job{{Name: "alarm-events", Run: r.announce}},
-		Sys: domain.ForOperators(
+		Sys: engine.Administering(impact.Neutral, domain.ForOperators(
 			engine.Handle(engine.Read, "alarms", "read the alarms of this node and the leader", r.readAlarms),
 			engine.Handle(engine.Read, "upgrade-check", "check whether the cluster is ready for an upgrade", r.checkUpgrade).ByLeader(),
-		),
+		)...),
 	}
 }
 

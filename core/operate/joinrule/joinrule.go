@@ -57,7 +57,7 @@ func (s *Store) Domain() domain.Domain {
 	share.Anonymous = true
 	return domain.Domain{
 		Records: engine.DeclareLocal(rulePath, nodesPrefix+"*"),
-		Sys: domain.ForOperators(
+		Sys: engine.Administering(impact.Either, domain.ForOperators(
 			engine.Handle(engine.Read, "join-rule", "read the rule by which pods join the cluster", read),
 			engine.Handle(engine.Delete, "join-rule", "delete the join rule", s.delete).Freeing(),
 			engine.Handle(engine.Write, "join-rule/attempt", "propose a join rule to the key holders", s.propose),
@@ -65,7 +65,7 @@ func (s *Store) Domain() domain.Domain {
 			engine.Handle(engine.Delete, "join-rule/attempt", "withdraw a proposed join rule", s.cancel),
 			engine.Handle(engine.Write, "join-rule/admit/+", "let a removed node join by the rule again", admit),
 			share,
-		),
+		)...),
 	}
 }
 

@@ -25,7 +25,7 @@ func (s *Store) raftRoutes() []engine.Route {
 		engine.Handle(engine.Read, "storage/raft/configuration", "list the nodes and their voter status", s.raftConfiguration).Returns(raftSchema),
 		engine.Handle(engine.Read, "storage/raft/autopilot/state", "read node health and failure tolerance", s.autopilotState).Returns(autopilotStateSchema),
 		engine.Handle(engine.Read, "storage/raft/autopilot/configuration", "read the node health thresholds", s.autopilotConfiguration).Returns(autopilotConfigurationSchema),
-		engine.Handle(engine.Write, "storage/raft/remove-peer", "remove a node", s.removePeer),
+		engine.Handle(engine.Write, "storage/raft/remove-peer", "remove a node", s.removePeer).WithAccess(impact.Withdraws),
 	}
 	for i := range routes {
 		reads := routes[i].Verb == engine.Read
@@ -157,16 +157,16 @@ func (s *Store) Domain() domain.Domain {
 	join.Anonymous = true
 	return domain.Domain{
 		Records: recordKinds,
-		Sys: append(s.raftRoutes(), domain.ForOperators(
+		Sys: engine.Administering(impact.Either, append(s.raftRoutes(), domain.ForOperators(
 			join,
 			engine.Handle(engine.Read, "members", "list the nodes", s.listMembers).ByLeader(),
 			engine.Handle(engine.Write, "members/*", "change a node's role to replica or voter", s.setRole).Freeing(),
-			engine.Handle(engine.Delete, "members/*", "remove a node", s.removeMember).Accepts(schema.Omitting("node_id")),
+			engine.Handle(engine.Delete, "members/*", "remove a node", s.removeMember).Accepts(schema.Omitting("node_id")).WithAccess(impact.Withdraws),
 			engine.Handle(engine.Read, "leader-preference", "read the leader's preferred datacenter", readPreference),
-			engine.Handle(engine.Write, "leader-preference", "set the leader's preferred datacenter", s.setPreference).Freeing(),
-			engine.Handle(engine.Delete, "leader-preference", "clear the leader's preferred datacenter", clearPreference).Freeing(),
-			engine.Handle(engine.Write, "join-tokens", "create a join token", s.createJoinToken),
-		)...),
+			engine.Handle(engine.Write, "leader-preference", "set the leader's preferred datacenter", s.setPreference).Freeing().WithAccess(impact.Neutral),
+			engine.Handle(engine.Delete, "leader-preference", "clear the leader's preferred datacenter", clearPreference).Freeing().WithAccess(impact.Neutral),
+			engine.Handle(engine.Write, "join-tokens", "create a join token", s.createJoinToken).WithAccess(impact.Grants),
+		)...)...),
 		Jobs: []cluster.Job{{Name: "format", Run: s.raiseFormat}, {Name: "recovery", Run: s.endRecovery}},
 	}
 }

@@ -107,41 +107,6 @@ func outOfReach(above *state.View, r *peerv1.NamespaceRecord) (n uint64, err err
 	return n, nil
 }
 
-// checkUnprotected rejects the deletion of a namespace if it or a descendant has an approval
-// requirement. The deletion itself cannot be approved, because the approvers have no access to the
-// parent namespace. The requirements of a sealed namespace are unreadable.
-func (s *Store) checkUnprotected(tx *state.Tx, path, id string) error {
-	v, open := tx.View.In(id)
-	switch {
-	case tx.View.Opening(id):
-		return state.ErrNamespaceOpening
-	case !open:
-		return nil
-	}
-	tx.In(v).Guard(required.Fence)
-	table, err := s.mounts.Table(v)
-	if err != nil {
-		return err
-	}
-	for _, m := range table.ByPath {
-		if len(required.InMount(v, m.Prefix)) > 0 {
-			return fault.New(fault.Precondition, "the namespace %s has secrets that require approval; "+
-				"run 'conclave approval requirements' there, and disable their mounts or lift the requirements first", path)
-		}
-	}
-	for record := range v.Scan(state.NamespacesPrefix, "") {
-		name := strings.TrimPrefix(record, state.NamespacesPrefix)
-		child, err := namespaceOf(v.Begin(false), name)
-		if err != nil {
-			return err
-		}
-		if err := s.checkUnprotected(tx, path+"/"+name, child.Id); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // guardPromises makes the commit depend on nothing being given meanwhile in a namespace and those
 // in it.
 func guardPromises(tx *state.Tx, v *state.View) {
@@ -185,6 +150,7 @@ func (s *Store) finishOne(ctx context.Context, above, name string) error {
 			return err
 		}
 		id, way = record.Id, record.Ending
+		guard.Closing.Exempt(tx)
 		if left, err := s.drain(tx, name, record, way, false); err != nil || left != nil {
 			return err
 		}

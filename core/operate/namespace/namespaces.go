@@ -167,7 +167,7 @@ func setLocked(call *engine.Call, locked bool) (*conclavev1.Namespace, error) {
 
 // deleteNamespace destroys the keys of a namespace, and with them all that it holds and all
 // namespaces in it. The receipt says so, signed by the cluster's authority.
-func (s *Store) deleteNamespace(_ context.Context, call *engine.Call, in *conclavev1.EndNamespaceRequest) (*conclavev1.DestructionReceipt, error) {
+func (s *Store) deleteNamespace(ctx context.Context, call *engine.Call, in *conclavev1.EndNamespaceRequest) (*conclavev1.DestructionReceipt, error) {
 	tx := state.Whole(call.Tx)
 	record, err := meant(tx, call.Path, in)
 	if fault.Is(err, fault.NotFound) {
@@ -181,7 +181,7 @@ func (s *Store) deleteNamespace(_ context.Context, call *engine.Call, in *concla
 	if err != nil {
 		return nil, err
 	}
-	if err := s.checkUnprotected(tx, call.Path, record.Id); err != nil {
+	if err := s.checkUnprotected(tx, access.CallerOf(ctx), call.Path, record); err != nil {
 		return nil, err
 	}
 	if n, err := outOfReach(tx.View, record); err != nil || n > 0 && !in.Force {
@@ -238,14 +238,19 @@ var recordKinds = slices.Concat(
 func (s *Store) Domain() domain.Domain {
 	reached := engine.Handle(engine.Read, "internal/ui/namespaces", "list the namespaces that the caller may use", s.listReached)
 	reached.Open = true
-	return domain.Domain{Records: recordKinds, Jobs: []cluster.Job{{Name: "namespaces", Run: s.finish}}, Sys: append(s.namespaceSealRoutes(),
+	return domain.Domain{Records: recordKinds, Jobs: []cluster.Job{{Name: "namespaces", Run: s.finish}}, Sys: engine.Administering(impact.Either, append(s.namespaceSealRoutes(),
 		reached,
 		engine.Handle(engine.List, "namespaces", "list child namespaces", s.listNamespaces).Shaped(engine.Shape{Encode: encodeNamespaces, Response: namespacesSchema}),
 		engine.Handle(engine.Read, "namespaces/*", "read a namespace", s.readNamespace).InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "namespaces/*/seal-status", Form: sealStatus, Response: sealStatusSchema}}}),
-		engine.Handle(engine.Write, "namespaces/*", "create a namespace", s.createNamespace).Shaped(engine.Shape{Encode: encodeNamespace, Response: namespaceSchema}),
-		engine.Handle(engine.Patch, "namespaces/*", "update a namespace's metadata", s.patchNamespace),
-		engine.Handle(engine.Delete, "namespaces/*", "delete a namespace and destroy its keys", s.deleteNamespace).InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "namespaces/*/delete-sealed"}}}),
-		engine.Handle(engine.Write, "namespaces-lock/*", "lock a namespace", s.lockNamespace).Freeing(),
-		engine.Handle(engine.Write, "namespaces-unlock/*", "unlock a namespace", s.unlockNamespace),
-	)}
+		engine.Handle(engine.Write, "namespaces/*", "create a namespace", s.createNamespace).Shaped(engine.Shape{Encode: encodeNamespace, Response: namespaceSchema}).
+			WithAccess(impact.Neutral),
+		engine.Handle(engine.Patch, "namespaces/*", "update a namespace's metadata", s.patchNamespace).
+			AffectingPath(engine.Subject{Action: impact.Relabel, Namespace: true}),
+		engine.Handle(engine.Delete, "namespaces/*", "delete a namespace and destroy its keys", s.deleteNamespace).InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "namespaces/*/delete-sealed"}}}).
+			AffectingPath(engine.Subject{Action: impact.Destroy, Namespace: true, Tree: true}).WithAccess(impact.Withdraws),
+		engine.Handle(engine.Write, "namespaces-lock/*", "lock a namespace", s.lockNamespace).
+			AffectingPath(engine.Subject{Action: impact.Relabel, Namespace: true}).WithAccess(impact.Withdraws),
+		engine.Handle(engine.Write, "namespaces-unlock/*", "unlock a namespace", s.unlockNamespace).
+			AffectingPath(engine.Subject{Action: impact.Relabel, Namespace: true}).WithAccess(impact.Grants),
+	)...)}
 }

@@ -24,13 +24,16 @@ import (
 // keys of the namespaces in it are among its records, so they need no care of their own.
 
 func (s *Store) namespaceSealRoutes() []engine.Route {
-	share := engine.Handle(engine.Write, "namespaces-shares/*", "generate or confirm the key shares of a namespace", s.shareNamespace)
-	closes := engine.Handle(engine.Write, "namespaces-seal/*", "seal a namespace", s.sealNamespace).Freeing().InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "namespaces/*/seal"}}})
+	share := engine.Handle(engine.Write, "namespaces-shares/*", "generate or confirm the key shares of a namespace", s.shareNamespace).
+		AffectingPath(engine.Subject{Action: impact.Relabel, Namespace: true}).WithAccess(impact.Either)
+	closes := engine.Handle(engine.Write, "namespaces-seal/*", "seal a namespace", s.sealNamespace).InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "namespaces/*/seal"}}}).
+		AffectingPath(engine.Subject{Action: impact.Relocate, Namespace: true, Tree: true}).WithAccess(impact.Withdraws)
 	share.Sudo, closes.Sudo = true, true
 	// Holders may have an identity in the sealed namespace alone. Their shares are all the proof
 	// that they need.
 	opens := engine.Handle(engine.Write, "namespaces-unseal/*", "submit a key share to unseal a namespace", s.unsealNamespace).Shaped(engine.Shape{Decode: decodeShare, Input: shareSchema}).
-		InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "namespaces/*/unseal", Form: sealStatus, Response: sealStatusSchema}}})
+		InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "namespaces/*/unseal", Form: sealStatus, Response: sealStatusSchema}}}).
+		AffectingPath(engine.Subject{Action: impact.Relabel, Namespace: true})
 	opens.Anonymous = true
 	return []engine.Route{share, closes, opens}
 }
@@ -167,6 +170,11 @@ func (s *Store) close(tx *state.Tx, name string, record *peerv1.NamespaceRecord)
 	if !known {
 		return fault.New(fault.Unavailable, "the namespace or a child namespace was just unsealed and is still loading; try again in a moment")
 	}
+	var found protection
+	if err := s.findProtection(tx, name, record, &found); err != nil {
+		return err
+	}
+	record.HasProtected = found.protected != "" || found.sealed != ""
 	key := secret.Copy(own.Value)
 	defer key.Wipe()
 	if holders.Secret, err = seal.HandOver(key, holders.PublicKey, sealInfo(s.shareScope(record.Id))); err != nil {

@@ -85,23 +85,24 @@ func (s *Store) Domain() domain.Domain {
 	return domain.Domain{
 		Metrics: s,
 		Records: recordKinds,
-		Sys: domain.ForOperators(
+		Sys: engine.Administering(impact.Either, domain.ForOperators(
 			engine.Handle(engine.Read, "dr/status", "read the replication role and the follower's lag", s.status).ByLeader(),
-			engine.Handle(engine.Write, "dr/token", "create a pairing token for a follower cluster", s.createToken),
+			engine.Handle(engine.Write, "dr/token", "create a pairing token for a follower cluster", s.createToken).Affecting(impact.Send).WithAccess(impact.Grants).
+				Disclosing("Pairs a follower cluster, which receives the replicated records and the keyring. Also requires key shares if the cluster requires consent for pairing."),
 			engine.Handle(engine.Write, "dr/follow", "follow the primary that issued a pairing token", s.follow),
 			engine.Handle(engine.Write, "dr/config", "limit the replication rate, or require consent for pairing", s.configure),
 			engine.Handle(engine.Write, "dr/consent/attempt", "ask the key holders to allow pairing without their consent", s.askToDisable),
 			engine.Handle(engine.Read, "dr/consent/attempt", "read the progress of a consent request", s.consentStatus).ByLeader(),
 			engine.Handle(engine.Delete, "dr/consent/attempt", "cancel a request for consent, and its pairing token", s.cancelConsent),
 			consent,
-			engine.Handle(engine.Delete, "dr/partner", "revoke the pairing", s.unpair).Freeing(),
+			engine.Handle(engine.Delete, "dr/partner", "revoke the pairing", s.unpair).WithAccess(impact.Withdraws),
 			engine.Handle(engine.Write, "dr/promote/attempt", "start a promotion", s.startPromotion),
 			engine.Handle(engine.Read, "dr/promote/attempt", "read the progress of a promotion", s.promotionStatus).ByLeader(),
 			engine.Handle(engine.Delete, "dr/promote/attempt", "cancel a promotion", s.cancelPromotion),
 			agree,
 			engine.Handle(engine.Write, "dr/resume", "let a primary serve after a cold start without waiting for its follower", s.resume),
 			engine.Handle(engine.Read, "dr/unreplicated", "list a fenced cluster's unreplicated changes", s.unreplicated).ByLeader(),
-		),
+		)...),
 		Jobs: []cluster.Job{{Name: jobName, Run: s.run}},
 	}
 }

@@ -62,6 +62,18 @@ func (m *merger) enter(ctx context.Context, n *namespace) error {
 		return nil // it is on the way to the requested one
 	}
 	m.found = true
+	now, err := m.at(n.path)
+	if err != nil {
+		return err
+	}
+	switch _, err := m.judge(now.Begin(false)); {
+	case err == nil:
+	case strings.TrimSuffix(n.path, "/") == m.request.OnlyNamespace:
+		return err
+	default:
+		m.leave(strings.TrimSuffix(n.path, "/"), fault.From(err).Msg)
+		return nil
+	}
 	return m.remount(ctx, n)
 }
 
@@ -108,6 +120,11 @@ func (m *merger) record(ctx context.Context, n *namespace, t *target, e *entry) 
 	switch m.ruleFor(t, e) {
 	case engine.RestoreSecret:
 		action, reason := m.decide(t.view.Begin(false), t, path, &e.record)
+		if action != "" && action != actionSkip {
+			if err := m.admit(t.view.Begin(false), t, path, &e.record); err != nil {
+				action, reason = actionSkip, fault.From(err).Msg
+			}
+		}
 		if m.count(t.path+path, action, reason); action == "" || action == actionSkip || m.request.Verify {
 			return nil
 		}
@@ -117,18 +134,18 @@ func (m *merger) record(ctx context.Context, n *namespace, t *target, e *entry) 
 			return nil
 		}
 		m.out.Records++
-		return m.putUnless(ctx, t, path, path, e.keep())
+		return m.putUnless(ctx, t, path, path, e.keep(), func(tx *state.Tx) error { guard.Recovery.Exempt(tx); return nil })
 	}
 	return nil
 }
 
 // putUnless queues a record, which is written unless the mount has the record at another path.
-func (m *merger) putUnless(ctx context.Context, t *target, other, path string, r *engine.Record) error {
+func (m *merger) putUnless(ctx context.Context, t *target, other, path string, r *engine.Record, admit func(*state.Tx) error) error {
 	return m.batch.add(ctx, t.namespace, len(path)+len(r.Value), func(tx *state.Tx) error {
 		if !t.has(tx, other) {
 			tx.Put(t.prefix+path, r)
 		}
-		return nil
+		return admit(tx)
 	})
 }
 
@@ -225,6 +242,9 @@ func (m *merger) restoreSecret(ctx context.Context, n *namespace, t *target, pat
 		return err
 	}
 	return m.batch.add(ctx, t.namespace, size, func(tx *state.Tx) error {
+		if err := m.admit(tx, t, path, saved); err != nil {
+			return err
+		}
 		switch action, _ := m.decide(tx, t, path, saved); {
 		case action == "", action == actionSkip:
 		case t.has(tx, path):
@@ -246,7 +266,7 @@ func (m *merger) restoreParts(ctx context.Context, n *namespace, t *target, path
 	for _, part := range parts {
 		r, err := n.get(t.savedPrefix + part)
 		if k := t.engine.Records.Of(part); err == nil && r != nil && k != nil && k.Restore == engine.RestoreWithSecret {
-			err = m.putUnless(ctx, t, path, part, r)
+			err = m.putUnless(ctx, t, path, part, r, func(tx *state.Tx) error { return m.admit(tx, t, path, saved) })
 		}
 		if err != nil {
 			return err

@@ -63,6 +63,7 @@ func (m *merger) remount(ctx context.Context, n *namespace) error {
 		if t.view, t.since = now, now.PositionOf(remountMark(t.prefix)); added[id] && m.request.Verify {
 			t.since = math.MaxUint64
 		}
+		t.live = cmp.Or(m.Mounts.ByPrefix(now, t.prefix), t.saved)
 		if t.since != 0 {
 			m.out.Mounts++
 			m.remounted = append(m.remounted, t)
@@ -86,7 +87,7 @@ func (m *merger) dropLeftovers(ctx context.Context, t *target) error {
 			continue
 		}
 		err := m.batch.add(ctx, t.namespace, len(path), func(tx *state.Tx) error {
-			if !t.has(tx, path) {
+			if guard.Recovery.Exempt(tx); !t.has(tx, path) {
 				tx.Delete(whole)
 			}
 			return nil
@@ -109,6 +110,7 @@ func (m *merger) planMounts(tx *state.Tx, n *namespace, saved []*peerv1.MountTab
 	added = map[string]bool{}
 	for _, e := range saved {
 		t := &target{engine: m.engineOf(n, e), path: n.path + e.Mount.Path + "/", savedPrefix: e.Id + "/", prefix: e.Id + "/", namespace: n.id}
+		t.saved = m.Mounts.Saved(tx.View, e)
 		same := func(x *peerv1.MountTable_Entry) bool { return x.Id == e.Id }
 		why := ""
 		switch i := slices.IndexFunc(table.Entries, same); {
@@ -150,6 +152,10 @@ func (m *merger) planPresent(tx *state.Tx, n *namespace, t *target, present *pee
 	case m.request.MissingOnly || !t.engine.Reads(present.Mount.Type):
 		return "the mount has the type " + present.Mount.Type + " now; upgrade it to " + t.engine.Type + " and restore again"
 	default:
+		upgraded := mount.Subject{View: tx.View, Mount: m.Mounts.Saved(tx.View, present), Action: impact.Relabel}
+		if _, err := m.judge(tx, upgraded); err != nil {
+			return fault.From(err).Msg
+		}
 		present.Mount.Type = t.engine.Type
 		t.engine.Upgrade.Note(m.call(tx, t, ""))
 		if note := "the mount " + t.path + " is upgraded to the type " + t.engine.Type + ", which it has in the snapshot"; !slices.Contains(m.out.Notes, note) {

@@ -24,7 +24,7 @@ func (b *restoration) reapply(ctx context.Context, c *conclavev1.SnapshotChange)
 		return c.Path + " restricted something after the snapshot (" + c.Restriction + "), but no such mount is restored: check whether the mount was moved", nil
 	}
 	for answers := new(engine.Answers); ; {
-		err = b.change(ctx, func(tx *state.Tx) (err error) {
+		err = b.changeExempt(ctx, func(tx *state.Tx) (err error) {
 			in, open := tx.View.In(v.Namespace())
 			if !open {
 				return errClosed

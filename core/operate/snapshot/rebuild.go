@@ -64,7 +64,7 @@ func (b *restoration) rebuild(ctx context.Context, file *snapfile.Summary, root 
 	if err := b.since(ctx); err != nil {
 		return err
 	}
-	return b.change(ctx, func(tx *state.Tx) error {
+	return b.changeExempt(ctx, func(tx *state.Tx) error {
 		for _, l := range r.locks {
 			if err := lock(tx, l[0], l[1]); err != nil {
 				return err
@@ -77,7 +77,7 @@ func (b *restoration) rebuild(ctx context.Context, file *snapfile.Summary, root 
 
 // begin holds an empty cluster. It rejects one that has data, unless that is of the same snapshot.
 func (s *Store) begin(ctx context.Context, sum []byte, why string) error {
-	return s.change(ctx, func(tx *state.Tx) error {
+	return s.changeExempt(ctx, func(tx *state.Tx) error {
 		mark, there, err := tx.Get(hold.Restoring)
 		switch {
 		case err != nil:

@@ -24,6 +24,9 @@ type Request struct {
 
 	// By names the caller.
 	By string
+	// Caller and Remote are what break-glass orders judge.
+	Caller *access.Caller
+	Remote string
 	// Do makes a request as the caller. If instead is not nil, the request is authorized and
 	// audited as usual, and instead runs in place of its route.
 	Do func(ctx context.Context, namespace string, verb engine.Verb, path string, input proto.Message, instead func(*state.Tx) error) error

@@ -66,7 +66,9 @@ func (s *Store) Restore(ctx context.Context, r *Request) (*conclavev1.RestoreSna
 			return nil, fault.New(fault.Unavailable, "another restore is in progress; try again after it")
 		}
 		defer s.restoring.Unlock()
-		b.batch.commit = s.change
+		if b.batch.commit = s.change; !b.out.Own {
+			b.batch.commit = s.changeExempt
+		}
 	}
 	b.out.Opened, b.out.Records = true, 0
 	from := &source{records, ring, file.Origin()}

@@ -152,7 +152,7 @@ func (s *Store) Unpark(ctx context.Context, parent, id string, restored *peerv1.
 	}
 	b := &restoration{Store: s, request: new(Request), out: new(conclavev1.RestoreSnapshotResponse)}
 	b.batch.commit = func(ctx context.Context, do func(*state.Tx) error) error {
-		return s.change(ctx, func(tx *state.Tx) error {
+		return s.changeExempt(ctx, func(tx *state.Tx) error {
 			if err := stillParked(tx, parent, id); err != nil {
 				return err
 			}

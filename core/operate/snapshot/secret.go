@@ -38,6 +38,9 @@ func (b *restoration) oneSecret(ctx context.Context, root *namespace) error {
 		return err
 	}
 	m, before := b.merger(), t.view.Begin(false)
+	if err := m.admit(before, t, path, saved); err != nil {
+		return err
+	}
 	action, reason := m.decide(before, t, path, saved)
 	if m.count(t.path+path, action, reason); r.Verify {
 		return nil
@@ -139,5 +142,8 @@ func (b *restoration) targetOf(n *namespace, saved *peerv1.MountTable_Entry, pat
 	if k := m.Engine.Records.Of(path); k == nil || k.Restore != engine.RestoreSecret {
 		return nil, fault.New(fault.Precondition, "%s is not a stored secret, and is restored only with its mount", b.request.Secret)
 	}
-	return &target{engine: m.Engine, path: n.path + saved.Mount.Path + "/", savedPrefix: saved.Id + "/", prefix: m.Prefix, namespace: now.Namespace(), view: now}, nil
+	return &target{
+		engine: m.Engine, path: n.path + saved.Mount.Path + "/", savedPrefix: saved.Id + "/", prefix: m.Prefix, namespace: now.Namespace(), view: now,
+		saved: b.Mounts.Saved(now, saved), live: m,
+	}, nil
 }

@@ -49,9 +49,12 @@ func (b *restoration) since(ctx context.Context) error {
 // It tells nothing if the snapshot has nothing of it.
 func (b *restoration) undo(ctx context.Context, c *conclavev1.SnapshotChange) (note string, err error) {
 	kind, rest, _ := strings.Cut(c.Path, "/")
+	route := b.routeOf(c)
 	switch {
 	case c.Restriction != "":
 		return b.reapply(ctx, c)
+	case route != nil && route.Impact.Access == impact.Neutral && !route.Anonymous:
+		return "", nil
 	case kind == "identity" && strings.HasPrefix(rest, "entity"):
 		return b.disable(ctx, c, strings.Split(rest, "/"))
 	case kind == "identity" && strings.HasPrefix(rest, "group"):
@@ -64,10 +67,22 @@ func (b *restoration) undo(ctx context.Context, c *conclavev1.SnapshotChange) (n
 		return b.remove(ctx, c)
 	case strings.HasPrefix(c.Path, "sys/auth/") && engine.Verb(c.Verb) == engine.Delete:
 		return b.try(ctx, c, c.Path, "was disabled after the snapshot and is disabled again")
-	case kind == "sys" && rest != "":
-		return c.Path + " " + restoredAsSaved, nil
+	case route == nil && kind != "sys", route != nil && !route.Impact.Access.CanWithdraw():
+		return "", nil
+	case route == nil, route.RootNamespace, route.Impact.Access == impact.Withdraws && route.Verb != engine.Delete:
+		return c.Path + " was used after the snapshot: check whether it withdrew access that is valid again", nil
 	}
-	return "", nil
+	return c.Path + " " + restoredAsSaved, nil
+}
+
+// routeOf returns the route of a change, or nil if the restored cluster has none.
+func (b *restoration) routeOf(c *conclavev1.SnapshotChange) *engine.Route {
+	v, err := b.at(c.Namespace)
+	if err != nil {
+		return nil
+	}
+	t, _ := b.Mounts.Resolve(v, engine.Verb(c.Verb), c.Path, func(*engine.Route) bool { return true })
+	return t.Route
 }
 
 // disable disables the entities that a change is about.

@@ -44,6 +44,7 @@ var inVault = []engine.Spelling{{Pattern: "storage/raft/snapshot", WithoutSudo: 
 type Parts struct {
 	Host   domain.Host
 	Mounts *mount.Router
+	Guard  *guard.Guard
 	// WriteState writes a state of this node.
 	WriteState func(io.Writer, *fsm.State) error
 	// Kinds returns the declarations of all domains.
@@ -76,9 +77,13 @@ func (s *Store) Domain() domain.Domain {
 		return &conclavev1.SnapshotPermit{Name: access.CallerOf(ctx).Name}, nil
 	}
 	return domain.Domain{Answer: s.answer, Sys: domain.ForOperators(
-		engine.Handle(engine.Read, "snapshot/save", "save a snapshot", permit).InVault(engine.Vault{Also: inVault[:1]}),
-		engine.Handle(engine.Write, "snapshot/verify", "verify a snapshot", permit),
-		engine.Handle(engine.Write, "snapshot/restore", "restore from a snapshot", permit).InVault(engine.Vault{Also: inVault}),
+		engine.Handle(engine.Read, "snapshot/save", "save a snapshot", permit).InVault(engine.Vault{Also: inVault[:1]}).Affecting(impact.Send).
+			Disclosing("Returns an encrypted snapshot. "+
+				"As in Vault, `read` on `sys/storage/raft/snapshot` also suffices, without `sudo`. Decrypting a snapshot elsewhere requires key shares."),
+		engine.Handle(engine.Write, "snapshot/verify", "verify a snapshot", permit).Affecting(impact.Probe).
+			Disclosing("Compares a snapshot with the live secrets."),
+		engine.Handle(engine.Write, "snapshot/restore", "restore from a snapshot", permit).InVault(engine.Vault{Also: inVault}).Affecting(impact.Probe|impact.Change).
+			Disclosing("Compares a snapshot with the live secrets, and restores the differences."),
 	)}
 }
 

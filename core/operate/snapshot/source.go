@@ -49,6 +49,9 @@ type target struct {
 	path string
 	// savedPrefix and prefix begin its records in the source and in the cluster.
 	savedPrefix, prefix string
+	// saved is the mount as the snapshot has it, and live as the cluster does. Only a restore of
+	// secrets into existing namespaces sets them.
+	saved, live *mount.Mount
 	// namespace is the ID of its namespace in the cluster, and view that namespace before the
 	// restore wrote any secret.
 	namespace string

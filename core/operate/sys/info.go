@@ -55,7 +55,9 @@ func (s *Store) aboutRoutes() []engine.Route {
 		engine.Handle(engine.Read, "host-info", "read this node's host information", s.hostInfo).Returns(hostInfoSchema),
 		engine.Handle(engine.List, "version-history", "list the Vault API versions that the cluster has reported", s.versionHistory).Returns(versionHistorySchema),
 		engine.Handle(engine.Read, "config/state/sanitized", "read this node's sanitized configuration", s.sanitizedConfig).Returns(sanitizedSchema),
-		engine.Handle(engine.Write, "audit-hash/*", "hash a value as the audit log does", s.auditHash).Returns(auditHashSchema).InVault(engine.Vault{Beside: true}),
+		engine.Handle(engine.Write, "audit-hash/*", "hash a value as the audit log does", s.auditHash).Returns(auditHashSchema).InVault(engine.Vault{Beside: true}).
+			Affecting(impact.Probe).
+			Disclosing("Hashes a guess for comparison with the values in the audit log. Useful only with access to the audit log."),
 		engine.Handle(engine.Read, "plugins/catalog", "list the built-in secrets engines and auth methods", s.listKinds).Returns(catalogSchema),
 		engine.Handle(engine.Write, "plugins/reload/backend", "do nothing, because plugins are built in", reloadNothing).Accepts(reloadSchema),
 		engine.Handle(engine.List, "plugins/catalog/+", "list the built-in plugins of one type", s.listKindsOf),
@@ -203,5 +205,5 @@ func (s *Store) Domain() domain.Domain {
 		engine.Handle(engine.Write, "leader", "transfer leadership", s.transfer).Freeing().InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "step-down"}}}),
 		engine.Handle(engine.Write, "time", "set cluster time back to the node clocks", s.setTimeBack).Returns(timeSchema).Freeing(),
 	)
-	return domain.Domain{Records: recordKinds, Sys: slices.Concat(cluster, corsRoutes(), s.toolRoutes(), s.aboutRoutes())}
+	return domain.Domain{Records: recordKinds, Sys: engine.Administering(impact.Neutral, slices.Concat(cluster, corsRoutes(), s.toolRoutes(), s.aboutRoutes())...)}
 }

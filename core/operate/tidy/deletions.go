@@ -55,6 +55,7 @@ func noteDeleted(ctx context.Context, host domain.Host, namespace string, paths 
 			return state.ErrSealed
 		}
 		tx, now := tx.In(v), host.Node().Now()
+		guard.Expiration.Exempt(tx)
 		for size := 0; noted < min(len(paths), state.Piece) && size < maxNoted; noted++ {
 			path := paths[noted]
 			r, ok, err := tx.Get(path)

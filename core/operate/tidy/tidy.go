@@ -115,6 +115,7 @@ func Remove(ctx context.Context, host domain.Host, job string, found *state.View
 			return nil
 		}
 		tx = tx.In(v)
+		guard.Expiration.Exempt(tx)
 		for _, path := range paths {
 			if v.RevisionOf(path) == found.RevisionOf(path) {
 				tx.Guard(path)

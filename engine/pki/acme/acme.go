@@ -53,11 +53,14 @@ func (s *server) extend(e engine.Engine) engine.Engine {
 	issuance.Requesters, issuance.EndRequester = requesters, endRequester
 	credentials.Issued, e.Credentials = &issuance, &credentials
 	// The first route that matches takes a request, so those for operators precede the wildcards.
-	e.Routes = slices.Concat(e.Routes, configRoutes(), bindingRoutes(), managementRoutes())
+	e.Routes = slices.Concat(e.Routes, engine.Settings(impact.Either, slices.Concat(configRoutes(), bindingRoutes(), managementRoutes())))
 	raw := engine.Raw{ResponseHeaders: []string{"Link", "Location", "Replay-Nonce", "Retry-After"}, Error: coreProblem}
 	for _, prefix := range prefixes {
-		get := engine.HandleRaw(engine.Read, prefix+"{resource...}", "get the ACME directory, a nonce or renewal information", raw, s.handle((*exchange).get))
-		post := engine.HandleRaw(engine.Write, prefix+"{resource...}", "send a signed ACME request", raw, s.handle((*exchange).post))
+		get := engine.HandleRaw(engine.Read, prefix+"{resource...}", "get the ACME directory, a nonce or renewal information", raw, s.handle((*exchange).get)).
+			Affecting(impact.Use, roleIn(prefix)...)
+		post := engine.HandleRaw(engine.Write, prefix+"{resource...}", "send a signed ACME request", raw, s.handle((*exchange).post)).
+			Affecting(impact.Use|impact.Probe, roleIn(prefix)...).
+			Disclosing("Verifies a MAC with an EAB key when an ACME account registers. Requires no token.")
 		get.Anonymous, post.Anonymous, post.Nondeterministic = true, true, true
 		e.Routes = append(e.Routes, get, post)
 	}
@@ -158,4 +161,12 @@ func timestamp(seconds int64) string {
 		return ""
 	}
 	return time.Unix(seconds, 0).UTC().Format(time.RFC3339)
+}
+
+// roleIn returns the subject of the routes below one of the prefixes.
+func roleIn(prefix string) []string {
+	if strings.Contains(prefix, "{role}") {
+		return []string{"roles/{role}"}
+	}
+	return nil
 }

@@ -20,7 +20,9 @@ func bindingRoutes() []engine.Route {
 		engine.Handle(engine.Delete, "eab/{key_id}", "delete an unused ACME EAB key", deleteBinding),
 	}
 	for _, prefix := range prefixes {
-		routes = append(routes, engine.Handle(engine.Write, prefix+"new-eab", "create an EAB key that registers one ACME account", newBinding).Issuing())
+		routes = append(routes, engine.Handle(engine.Write, prefix+"new-eab", "create an EAB key that registers one ACME account", newBinding).Issuing().
+			Affecting(impact.Use, roleIn(prefix)...).
+			Disclosing("Returns an ACME EAB key that the same request generates."))
 	}
 	return routes
 }

@@ -16,17 +16,27 @@ const requirementsPath = "sys/approval-requirements"
 
 func approvalRequire() *cobra.Command {
 	var ttl cli.Duration
+	var protect bool
 	in := new(conclavev1.ApprovalRequirement)
 	c := &cobra.Command{
 		Use: "require PATH", Short: "Require approval for a secret, a directory or a mount", Args: cli.Positional("PATH"), ValidArgsFunction: cli.CompletePath,
 		Long: `Require approval for a secret, a directory or a mount, whichever policy grants
 access. Such a secret cannot be shared, watched, synced or delivered by the
-agent. Changing or lifting the requirement needs the same approval.`,
+agent. Changing or lifting the requirement needs the same approval.
+
+With --protect, overwriting, deleting and destroying need approval too.`,
 		Example: `  conclave approval require secret/prod/root --approver group:security
   conclave approval require root-ca --approver bob,carol,dave --approvals 2`,
 		RunE: func(c *cobra.Command, args []string) error {
 			path := cli.TrimSlash(args[0])
-			if err := cli.Confirm(c, "Every read of %s will need approval, and so will undoing this.", cli.Printable(path)); err != nil {
+			what := "read"
+if protect {
+what = "read, change and deletion"
+}
+if c.Flags().Changed("protect") {
+in.Protect = &protect
+}
+			if err := cli.Confirm(c, "Every %s of %s will need approval, and so will undoing this.", what, cli.Printable(path)); err != nil {
 				return err
 			}
 			in.TtlSeconds = ttl.Seconds()
@@ -34,13 +44,18 @@ agent. Changing or lifting the requirement needs the same approval.`,
 			if err != nil {
 				return err
 			}
-			return cli.ShowMessage(c, r, printableLines(fmt.Sprintf("%s requires approval by %d of %s.", r.Path, r.Approvals, strings.Join(r.Approvers, ", "))))
+			text := fmt.Sprintf("%s requires approval by %d of %s.", r.Path, r.Approvals, strings.Join(r.Approvers, ", "))
+if r.GetProtect() {
+text += " So do changes and deletions."
+}
+			return cli.ShowMessage(c, r, printableLines(text))
 		},
 	}
 	c.Flags().StringSliceVar(&in.Approvers, "approver", nil, "`names` of the entities that can approve, or group:NAME")
 	c.Flags().Uint32Var(&in.Approvals, "approvals", 1, "`number` of people who must approve")
 	c.Flags().Var(&ttl, "ttl", "time to approve and run a request, at most 30d (default 1d)")
 	c.Flags().StringSliceVar(&in.RotatorWebhooks, "rotator-webhook", nil, "`names` of the rotator webhooks that may receive the values")
+	c.Flags().BoolVar(&protect, "protect", false, "also require approval for changes and deletions; --protect=false ends that")
 	cli.Must(c.MarkFlagRequired("approver"))
 	return cli.WithYes(c)
 }
@@ -70,10 +85,17 @@ func approvalRequirements() *cobra.Command {
 			if len(all.Requirements) == 0 {
 				return cli.ShowMessage(c, all, cli.Line("No requirements found. Policies can still have control groups."))
 			}
-			text := cli.NewTable("PATH", "APPROVALS", "APPROVERS", "TTL", "ROTATOR WEBHOOKS")
+			text := cli.NewTable("PATH", "APPROVALS", "APPROVERS", "TTL", "ROTATOR WEBHOOKS", "PROTECTED")
 			for _, r := range all.Requirements {
 				ttl := span.String(time.Duration(r.TtlSeconds) * time.Second)
-				text.Add(r.Path, fmt.Sprint(r.Approvals), strings.Join(r.Approvers, ", "), ttl, strings.Join(r.RotatorWebhooks, ", "))
+approvers, protected := strings.Join(r.Approvers, ", "), ""
+if r.AlsoNeeds != nil {
+approvers += "; and " + r.GetAlsoNeeds()
+}
+if r.GetProtect() {
+protected = "yes"
+}
+				text.Add(r.Path, fmt.Sprint(r.Approvals), approvers, ttl, strings.Join(r.RotatorWebhooks, ", "), protected)
 			}
 			return cli.ShowMessage(c, all, text)
 		},

@@ -1,19 +1,12 @@
 package kv
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
-
-	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
-	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 )
-
-var errTaken = errors.New("a secret already exists at the destination, possibly a deleted one; remove it with `conclave kv metadata delete`")
 
 func kvCopy() *cobra.Command {
 	return copyCommand("copy", "cp", "Copy a secret and its metadata", false)
@@ -23,124 +16,177 @@ func kvMove() *cobra.Command {
 	return cli.WithYes(copyCommand("move", "mv", "Move a secret; on a versioned mount, the source can be undeleted", true))
 }
 
+// mover moves or copies secrets.
+type mover struct {
+	c *cobra.Command
+	// verb is "move" or "copy".
+	verb           string
+	moves, history bool
+}
+
 func copyCommand(name, alias, short string, moves bool) *cobra.Command {
-	var history bool
-	c := &cobra.Command{
+	var recursive bool
+	m := &mover{verb: name, moves: moves}
+	m.c = &cobra.Command{
 		Use: name + " FROM TO", Aliases: []string{alias}, Short: short, Args: cli.Positional("FROM", "TO"), ValidArgsFunction: cli.CompletePath,
-		Example: fmt.Sprintf("  conclave kv %s secret/app/db secret/shop/db\n  conclave kv %[1]s secret/app/db secret/shop/db --all-versions", name),
-		RunE: func(c *cobra.Command, args []string) error {
-			source, from, err := secretAt(c, args[0])
-			if err != nil {
-				return err
+		Long: short + `.
+
+The secret keeps its age, its approval requirements and its known readers.
+Policies, shares and syncs name paths, and do not follow it.`,
+		Example: fmt.Sprintf(`  conclave kv %s secret/app/db secret/shop/db
+  conclave kv %[1]s secret/app/db secret/shop/db --all-versions
+  conclave kv %[1]s secret/app secret/shop --recursive`, name),
+		RunE: func(_ *cobra.Command, args []string) error {
+			if recursive {
+				return m.directory(cli.TrimSlash(args[0]), cli.TrimSlash(args[1]))
 			}
-			target, to, err := secretAt(c, args[1])
-			if err != nil {
-				return err
-			}
-			entry := inventoryEntry(c, args[0])
-			if entry.GetCompromised() != nil {
-				return fmt.Errorf("%s is marked as compromised, and a copy would lose the mark; replace the value first, or remove the mark with `conclave inventory dismiss`", cli.Printable(args[0]))
-			}
-			there := &chosen{kv: target, name: args[1], path: to}
-			known, err := source.Describe(c.Context(), from)
-			if errors.Is(err, client.ErrUnversioned) {
-				return copyUnversioned(c, &chosen{kv: source, name: args[0], path: from}, there, moves)
-			}
-			if err != nil {
-				return err
-			}
-			values, readable, err := versionsOf(c.Context(), source, known, history)
-			if err != nil {
-				return err
-			}
-			if _, err := target.Describe(c.Context(), to); err == nil { // metadata alone would pass the check-and-set
-				return errTaken
-			}
-			var written client.Version
-			switch {
-			case !target.Unversioned():
-				written, err = writeCopy(c.Context(), target, to, known.Metadata, values, ageOf(c, entry))
-			case history:
-				return cli.Usagef("the mount of %s is not versioned; omit --all-versions", cli.Printable(args[1]))
-			default:
-				if err = createUnversioned(c, there, values[0]); err == nil && len(metadataFacts(known.Metadata).String()) > 0 {
-					cli.Warn(c, "metadata was not copied, because the destination mount does not support it")
-				}
-			}
-			if err != nil {
-				if written.Number > 0 { // nobody may take an old value for the current one
-					err = errors.Join(err, target.Delete(c.Context(), to, written.Number), errors.New("remove the partial copy with `conclave kv metadata delete` before you retry"))
-				}
-				if errors.Is(err, client.ErrLabelsMissing) {
-					err = fmt.Errorf("%w; set them on the source with `conclave kv metadata put %s`, and retry", err, cli.Printable(args[0]))
-				}
-				return fmt.Errorf("failed to copy %s: %w", cli.Printable(args[0]), err)
-			}
-			if moves {
-				if err := source.DeleteVersions(c.Context(), from, readable); err != nil {
-					return fmt.Errorf("the secret was copied, but %s was not deleted: %w", cli.Printable(args[0]), err)
-				}
-				if now, err := source.Describe(c.Context(), from); err == nil && now.Current != known.Current {
-					return fmt.Errorf("moved version %d, but version %d was written concurrently and remains at %s", known.Current, now.Current, cli.Printable(args[0]))
-				}
-			}
-			return showVersion(c, args[1], written, nil)
+			return m.secret(args)
 		},
 	}
-	c.Flags().BoolVar(&history, "all-versions", false, "include all readable versions, renumbered from 1 (default: only the latest)")
-	return c
+	m.c.Flags().BoolVar(&m.history, "all-versions", false, "include all readable versions, renumbered from 1 (default: only the latest)")
+	m.c.Flags().BoolVarP(&recursive, "recursive", "r", false, name+" all secrets below the directory FROM")
+	return m.c
 }
 
-// versionsOf fails if the newest version is deleted: an older value must not become the current
-// one.
-func versionsOf(ctx context.Context, kv *client.KV, known *client.Description, history bool) (values []client.Value, readable []uint32, err error) {
-	for _, v := range known.Versions {
-		if v.Number != known.Current && !v.Gone() {
-			readable = append(readable, v.Number)
+var errOlderNodes = errors.New("some nodes run a version before 0.4.0; upgrade them, or name each secret")
+
+func (m *mover) secret(args []string) error {
+	c := m.c
+	source, from, err := secretAt(c, args[0])
+	if err != nil {
+		return err
+	}
+	target, to, err := secretAt(c, args[1])
+	if err != nil {
+		return err
+	}
+	switch _, err := source.Describe(c.Context(), from); {
+	case err != nil && !errors.Is(err, client.ErrUnversioned):
+		return err
+	case err != nil && m.moves:
+		if err := cli.Confirm(c, "This permanently deletes %s after copying it, because its mount is not versioned.", cli.Printable(args[0])); err != nil {
+			return err
+		}
+	case err == nil && m.history:
+		if _, err := target.Describe(c.Context(), to); errors.Is(err, client.ErrUnversioned) {
+			return cli.Usagef("the mount of %s is not versioned; omit --all-versions", cli.Printable(args[1]))
 		}
 	}
-	slices.Sort(readable)
-	readable = append(readable, known.Current)
-	for _, n := range readable {
-		if history || n == known.Current {
-			s, err := kv.GetVersion(ctx, known.Path, n)
-			if err != nil {
-				return nil, nil, err
+	version, err := m.onServer(args[0], args[1], source.Unversioned())
+	if errors.Is(err, errOlderNodes) {
+		return copyInClient(c, args, m.history, m.moves)
+	}
+	if err != nil {
+		return err
+	}
+	return showVersion(c, args[1], version, nil)
+}
+
+func (m *mover) withMount(path string) string {
+	mount, rest := cli.SplitPath(m.c, path)
+	return cli.TrimSlash(mount) + "/" + rest
+}
+
+func (m *mover) onServer(from, to string, unversioned bool) (client.Version, error) {
+	cluster, err := cli.Connect(m.c)
+	if err != nil {
+		return client.Version{}, err
+	}
+	moved, err := cluster.MoveSecret(m.c.Context(), &conclavev1.MoveSecretRequest{From: m.withMount(from), To: m.withMount(to), Copy: !m.moves, AllVersions: m.history})
+	switch {
+	case m.lacksRoute(cluster, err):
+		return moved.Version, errOlderNodes
+	case errors.Is(err, client.ErrAlreadyExists):
+		err = errors.New(client.FromError(err).Message) // with the exit code of earlier releases
+	case errors.Is(err, client.ErrLabelsMissing) && unversioned:
+		err = fmt.Errorf("%w; the source has no labels, so set them on the destination with `conclave kv metadata put %s`, and retry", err, cli.Printable(to))
+	case errors.Is(err, client.ErrLabelsMissing):
+		err = fmt.Errorf("%w; set them on the source with `conclave kv metadata put %s`, and retry", err, cli.Printable(from))
+	}
+	if err != nil {
+		return moved.Version, fmt.Errorf("failed to %s %s: %w", m.verb, cli.Printable(from), err)
+	}
+	if moved.RequirementsCopied {
+		cli.Warn(m.c, cli.Printable(to+" requires the same approval as "+from))
+	}
+	for _, what := range moved.LeftBehind {
+		cli.Warn(m.c, cli.Printable(what+" does not apply to "+to))
+	}
+	for _, note := range moved.Notes {
+		cli.Warn(m.c, cli.Printable(note))
+	}
+	return moved.Version, nil
+}
+
+// lacksRoute reports whether an error means that the cluster cannot move secrets. An older node
+// denies the unknown path to most callers, and then also denies an empty request.
+func (m *mover) lacksRoute(cluster *client.Client, err error) bool {
+	if errors.Is(err, client.ErrDenied) && client.FromError(err).Code == "" {
+		_, err = cluster.MoveSecret(m.c.Context(), new(conclavev1.MoveSecretRequest))
+		return errors.Is(err, client.ErrDenied)
+	}
+	return errors.Is(err, client.ErrNoRoute) || errors.Is(err, client.ErrUnimplemented)
+}
+
+// directory continues after a failure. A moved secret is deleted at its source, so a second run
+// takes only the rest.
+func (m *mover) directory(from, to string) error {
+	source, folder, err := folderAt(m.c, from)
+	if err != nil {
+		return err
+	}
+	if strings.HasPrefix(to+"/", from+"/") {
+		return cli.Usagef("cannot %s a directory into itself", m.verb)
+	}
+	var names []string
+	result := struct {
+		Written []written `json:"written"`
+		Skipped int       `json:"skipped"`
+		Failed  int       `json:"failed"`
+	}{Written: []written{}}
+	for e, err := range source.ListAll(m.c.Context(), folder) {
+		switch {
+		case err != nil:
+			return err
+		case e.Deleted || e.Version == 0 && !source.Unversioned():
+			result.Skipped++
+		default:
+			names = append(names, e.Name)
+		}
+	}
+	if len(names)+result.Skipped == 0 {
+		return fmt.Errorf("there are no secrets below %s; for a single secret, omit --recursive", cli.Printable(from))
+	}
+	if err := m.confirmDirectory(from, len(names), source.Unversioned()); err != nil {
+		return err
+	}
+	var first error
+	for _, name := range names {
+		switch version, err := m.onServer(from+"/"+name, to+"/"+name, source.Unversioned()); {
+		case err == nil:
+			result.Written = append(result.Written, written{to + "/" + name, version})
+		case errors.Is(err, errOlderNodes), errors.Is(err, client.ErrUnavailable), m.c.Context().Err() != nil:
+			return fmt.Errorf("stopped after %d of %d secrets: %w", len(result.Written), len(names), err)
+		default:
+			if result.Failed++; first != nil {
+				cli.Warn(m.c, cli.Printable(err.Error()))
 			}
-			values = append(values, s.Value())
+			first = cmp.Or(first, err)
 		}
 	}
-	return values, readable, nil
+	text := fmt.Sprintf("Wrote %d of %d secrets to %s.", len(result.Written), len(names), cli.Printable(to))
+	if result.Skipped > 0 {
+		text += fmt.Sprintf(" Skipped %d without a current value.", result.Skipped)
+	}
+	return cmp.Or(cli.Show(m.c, result, cli.Line(text)), first)
 }
 
-// ageOf returns when the value of a secret last changed, so that a copy does not look rotated.
-func ageOf(c *cobra.Command, entry *conclavev1.InventoryEntry) client.ChangedAt {
-	if entry == nil {
-		cli.Warn(c, "the copy counts as a new value for rotation, because you cannot read the age of the source at sys/inventory")
-		return client.ChangedAt{}
+func (m *mover) confirmDirectory(from string, n int, unversioned bool) error {
+	switch {
+	case !m.moves || n == 0:
+		return nil
+	case unversioned:
+		return cli.Confirm(m.c, "This permanently deletes all secrets below %s (%d) after copying them, because the mount is not versioned.", cli.Printable(from), n)
 	}
-	return client.ChangedAt(entry.Changed.AsTime())
-}
-
-func writeCopy(ctx context.Context, kv *client.KV, path string, m client.Metadata, values []client.Value, changed client.ChangedAt) (written client.Version, err error) {
-	for _, value := range values {
-		next, err := kv.Put(ctx, path, value, client.CheckAndSet(written.Number), changed,
-			client.SetClass(m.Class), client.SetOwner(m.Owner), client.SetEnvironment(m.Environment), client.SetSensitivity(m.Sensitivity), client.SetDescription(m.Description),
-			client.SetCustom(m.Custom), client.SetMaxVersions(m.MaxVersions), client.SetDeleteVersionAfter(m.DeleteVersionAfter), client.SetCASRequired(m.CASRequired))
-		if errors.Is(err, client.ErrCheckAndSet) {
-			err = errTaken
-		}
-		if err != nil {
-			return written, err
-		}
-		written = next
-	}
-	if m.Expires.IsZero() {
-		return written, nil
-	}
-	now, err := kv.Describe(ctx, path)
-	if err == nil && now.Expires.IsZero() { // the value does not state it itself
-		err = kv.SetMetadata(ctx, path, client.SetExpires(m.Expires))
-	}
-	return written, err
+	return cli.Confirm(m.c, "This moves all secrets below %s (%d). Programs that read the old paths will fail.", cli.Printable(from), n)
 }

@@ -48,11 +48,6 @@ func copyUnversioned(c *cobra.Command, from, to *chosen, moves bool) error {
 	if err != nil {
 		return err
 	}
-	if moves {
-		if err := cli.Confirm(c, "This permanently deletes %s after copying it, because its mount is not versioned.", cli.Printable(from.name)); err != nil {
-			return err
-		}
-	}
 	version, err := to.kv.Put(c.Context(), to.path, s.Value(), client.CheckAndSet(0))
 	switch {
 	case errors.Is(err, client.ErrUnversioned):

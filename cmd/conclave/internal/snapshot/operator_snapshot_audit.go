@@ -13,13 +13,22 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 )
 
-// about begin the paths that decide who may do what.
-var about = []string{
-	"identity/entity", "identity/group", "auth/", "sys/auth/", "sys/policies/", "sys/policy/", "sys/mounts/auth/", "sys/namespaces", "sys/quotas/",
-	"identity/mfa/", "identity/oidc/config", "identity/oidc/key/", "identity/oidc/plugins/key", "identity/oidc/role/",
+// mayChangeAccess selects the requests that the server classifies by their routes. Records before
+// 0.4.0 lack the field access. No lease is restored, so their many revocations do not matter.
+func mayChangeAccess(r *audit.Record) bool {
+	first, _, _ := strings.Cut(r.Path, "/")
+	switch i := slices.IndexFunc(r.Fields, func(f audit.Field) bool { return f.Name == "access" }); {
+	case first == "auth" || first == "identity":
+		return true
+	case strings.HasPrefix(r.Path, "sys/leases/"):
+		return false
+	case i >= 0:
+		return r.Fields[i].Value != "neutral"
+	}
+	return first == "sys"
 }
 
-// naming are the fields of their inputs that say whom they are about.
+// naming are the input fields that say whom a change is about.
 var naming = []string{"id", "name", "canonical_id", "entity_id", "to_entity_id"}
 
 // readChanges finds in audit logs what was changed among the rights since a time. A log may lack
@@ -82,8 +91,7 @@ func restrictionsOf(r *audit.Record) (found []*conclavev1.SnapshotChange) {
 
 // changeOf is what a record tells of a change of rights, nil if it tells of none.
 func changeOf(r *audit.Record) *conclavev1.SnapshotChange {
-	if r.Kind != audit.Request || r.Decision != "allowed" || !slices.Contains([]string{"write", "patch", "delete"}, r.Verb) ||
-		!slices.ContainsFunc(about, func(prefix string) bool { return strings.HasPrefix(r.Path, prefix) }) {
+	if r.Kind != audit.Request || r.Decision != "allowed" || !slices.Contains([]string{"write", "patch", "delete"}, r.Verb) || !mayChangeAccess(r) {
 		return nil
 	}
 	change := &conclavev1.SnapshotChange{Namespace: r.Namespace, Verb: r.Verb, Path: r.Path}

@@ -20,12 +20,12 @@ import (
 
 // New returns the domain.
 func New() domain.Domain {
-	return domain.Domain{Sys: []engine.Route{
+	return domain.Domain{Sys: engine.Administering(impact.Neutral,
 		engine.Handle(engine.Write, "bulk", "make leases", write),
 		engine.Handle(engine.Write, "bulk/copies/*", "copy a token or certificate 1,000 times", copies),
 		engine.Handle(engine.Read, "bulk/revisions", "list records with their revisions", revisions),
 		engine.Handle(engine.Write, "bulk/collect", "collect the leader's garbage, and say how many bytes are left", collect),
-	}}
+	)}
 }
 
 // write makes leases on the things from First on, which expire at a time in Unix seconds.

@@ -1,0 +1,81 @@
+package core
+
+import (
+	"strconv"
+	"strings"
+	"time"
+)
+
+// decide finds what an authorized operation affects, and returns its denial or what must be
+// approved.
+func (c *call) decide(a *attempt, op *Op, call *engine.Call) (d approval.Decision, err error) {
+	effects, err := c.core.guard.EffectsOf(a.subjects[:0], a.tx.View, op.target, call, op.message())
+	if err != nil {
+		return d, err
+	}
+	op.access, d.Subjects = effects.Access, effects.Subjects
+	if err := c.permitImplied(a, op, effects.Implied); err != nil {
+		return d, err
+	}
+	if len(d.Subjects) > 0 {
+		a.tx.Guard(required.Fence)
+	}
+	judged := c.judged(a, op.target, op)
+	judged.Subjects, judged.Access = d.Subjects, op.access
+	d.Requirements, err = c.core.guard.Decide(judged)
+	return d, err
+}
+
+// implied is an authorized engine.ImpliedRequest.
+type implied struct {
+	*Op
+	output proto.Message
+}
+
+// permitImplied authorizes each request as if the caller had sent it. The operation inherits their
+// control groups.
+func (c *call) permitImplied(a *attempt, op *Op, requests []engine.ImpliedRequest) error {
+	if len(requests) == 0 {
+		return nil
+	}
+	if err := approval.CheckNotDenied(c.identity, a.from+op.Path, a.now); err != nil {
+		return err
+	}
+	op.controls = c.identity.ACL.Controls(&policy.Question{Path: a.from + op.Path, Capability: policy.Update, Now: a.now})
+	for _, r := range requests {
+		one := &Op{Verb: r.Verb, Path: r.Path, Input: r.Input}
+		var found bool
+		if one.target, found = c.core.mounts.Resolve(a.tx.View, one.Verb, one.Path, one.fits); found {
+			_, rest := c.core.mounts.Of(a.tx.View, one.Path)
+			one.about.Mount, one.about.MountType = strings.TrimSuffix(one.Path, rest), one.target.Mount.Engine.Type
+		}
+		if err := c.permit(a, one.target, found, one); err != nil {
+			return err
+		}
+		op.controls, op.implied = append(op.controls, one.controls...), append(op.implied, implied{one, r.Output})
+	}
+	return nil
+}
+
+// auditImplied records the implied requests of a successful operation under their own paths, where
+// searches and SIEM rules expect them.
+func (c *call) auditImplied(a *attempt, i int) error {
+	op := &c.request.Ops[i]
+	for n, one := range op.implied {
+		c.core.readers.Saw(a.tx, a.now, c.identity, c.request.Remote, &one.target, one.output)
+		request := c.record(new(audit.Record), i)
+		request.ID, request.Verb, request.Path = request.ID+"/"+strconv.Itoa(n), string(one.Verb), one.Path
+		request.Kind, request.Time, request.Decision = audit.Request, c.began, "allowed"
+		one.about.Describe(request)
+		response := *request
+		response.Kind, response.Time = audit.Response, time.Now()
+		if c.identity.Entity != nil {
+			request.Fields = append(request.Fields, audit.Field{Name: "entity", Value: c.identity.Entity.ID})
+		}
+		request.Fields = append(request.Fields, audit.Field{Name: "implied_by", Value: op.Path})
+		if _, err := c.append(request, &response); err != nil {
+			return c.auditError(err)
+		}
+	}
+	return nil
+}

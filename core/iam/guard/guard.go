@@ -1,0 +1,77 @@
+// Package guard makes one decision for each secret that a request or job affects, from break-glass
+// orders and approval requirements, and rejects the writes that no decision covers. See ADR 115.
+package guard
+
+import (
+	"slices"
+)
+
+// Guard decides and verifies.
+type Guard struct {
+	Mounts *mount.Router
+	Orders *cutoff.Gate
+}
+
+// Decide returns the denial of a call by an order, or the records of the requirements whose
+// approvals it needs. It has no side effects. The caller's policies are not its concern.
+func (g *Guard) Decide(c cutoff.Call) (requirements []string, err error) {
+	if c.Subjects == nil {
+		c.Subjects = c.Target.AppendSubjects(nil, c.View)
+	}
+	return Requirements(c.View, c.Subjects), g.admit(c)
+}
+
+func (g *Guard) admit(c cutoff.Call) error {
+	if inject.Off("indirect-orders") {
+		c.Subjects = nil
+	}
+	if inject.Off("granting-routes") {
+		c.Access = impact.Neutral
+	}
+	return g.Orders.Admit(c)
+}
+
+// Requirements is the part of Decide that is the same for every caller. It ignores subjects in
+// other namespaces, whose approvers could not see the request.
+func Requirements(v *state.View, subjects []mount.Subject) (records []string) {
+	if len(subjects) == 0 || v.RevisionOf(required.Fence) == 0 {
+		return nil
+	}
+	for i := range subjects {
+		s := &subjects[i]
+		if s.Mount == nil || s.View.Namespace() != v.Namespace() || neverWaits(s.Route) {
+			continue
+		}
+		candidates := required.Covering(v, s.Mount.Prefix, s.Name)
+		if s.Tree {
+			candidates = append(candidates, required.Below(v, s.Mount.Prefix, s.Name)...)
+		}
+		records = append(records, slices.DeleteFunc(candidates, func(record string) bool { return !applies(record, s) })...)
+	}
+	return records
+}
+
+// neverWaits reports whether a route is public, a list or a revocation.
+func neverWaits(r *engine.Route) bool {
+	return r != nil && (r.Anonymous || r.Verb.Lists() || r.Impact.Action == impact.Change && r.Impact.Access == impact.Withdraws)
+}
+
+func applies(record string, s *mount.Subject) bool {
+	switch {
+	case s.Action.Has(impact.Probe | impact.Use | impact.Reveal | impact.Configure | impact.Relocate):
+		return true
+	case s.Route != nil && !s.Mount.IsKV() && record == required.Record(s.Mount.Prefix, ""):
+		return true
+	}
+	return s.Action.Has(impact.Change|impact.Destroy) && required.Protects(s.View, record)
+}
+
+// Reading returns the subjects of a read of one credential.
+func Reading(v *state.View, m *mount.Mount, name string) []mount.Subject {
+	return []mount.Subject{{View: v, Mount: m, Name: name, Action: impact.Reveal}}
+}
+
+// ReadNeedsApproval reports whether a requirement covers the value of a credential.
+func ReadNeedsApproval(v *state.View, m *mount.Mount, name string) bool {
+	return len(Requirements(v, Reading(v, m, name))) > 0
+}

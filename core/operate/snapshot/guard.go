@@ -1,0 +1,37 @@
+package snapshot
+
+// judge decides on subjects in the namespace of a transaction, and lets it write them. Every
+// transaction decides again, because an order can begin during a restore.
+func (b *restoration) judge(tx *state.Tx, subjects ...mount.Subject) (needsApproval bool, err error) {
+	c := cutoff.Call{View: tx.View, Now: b.Host.Node().Now(), Caller: b.request.Caller, Remote: b.request.Remote, Verb: engine.Write, Subjects: subjects}
+	if b.request.OnlyVerifies() {
+		return false, nil
+	}
+	requirements, err := b.Guard.Decide(c)
+	if err == nil {
+		tx.Guard(required.Fence)
+		guard.Allow(tx, subjects)
+	}
+	return len(requirements) > 0, err
+}
+
+// admit judges a secret both as the snapshot has it and at its destination, which can differ in
+// mount and labels.
+func (b *restoration) admit(tx *state.Tx, t *target, path string, saved *engine.Record) error {
+	needsApproval, err := b.judge(tx,
+		mount.Subject{View: tx.View, Mount: t.saved, Name: path, Action: impact.Send, Saved: new(saved.Index.Labels())},
+		mount.Subject{View: tx.View, Mount: t.live, Name: path, Action: impact.Change},
+	)
+	if err == nil && needsApproval && t.has(tx, path) {
+		return fault.New(fault.Denied, "changing the secret requires approval, which a restore cannot get; turn that off with 'conclave approval require --protect=false'")
+	}
+	return err
+}
+
+// changeExempt is change for records that replace nothing.
+func (s *Store) changeExempt(ctx context.Context, do func(*state.Tx) error) error {
+	return s.change(ctx, func(tx *state.Tx) error {
+		guard.Recovery.Exempt(tx)
+		return do(tx)
+	})
+}

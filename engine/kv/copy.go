@@ -1,0 +1,31 @@
+package kv
+
+import (
+)
+
+// CopyAges gives the versions of a copy the ages of their originals, so that a move does not look
+// like a rotation. Numbers are the versions of the source in the order in which they were copied,
+// the newest one last. It returns how many of them the copy keeps.
+func CopyAges(from, to *engine.Call, numbers []uint32) (kept int, err error) {
+	source, err := traced(from)
+	if err != nil {
+		return 0, err
+	}
+	e, err := begin(to)
+	if err != nil {
+		return 0, err
+	}
+	for i, n := range numbers[len(numbers)-len(e.versions):] {
+		at, err := find(source.versions, source.index.Version, n)
+		if err != nil {
+			return 0, err
+		}
+		v, original := &e.versions[i], source.versions[at]
+		v.made, v.by, v.fieldHistory = original.made, original.by, original.fieldHistory
+	}
+	if e.fieldAges = source.fieldAges; e.index.Expires == 0 { // the value does not state it itself
+		e.index.Expires = source.index.Expires
+	}
+	e.save()
+	return len(e.versions), nil
+}

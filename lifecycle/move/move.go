@@ -1,0 +1,123 @@
+// Package move moves and copies KV secrets on the server, with their ages, approval requirements and
+// readers. See ADR 115.
+package move
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/core/approval"
+	"github.com/conclave-secrets/conclave/core/credential/inventory"
+	"github.com/conclave-secrets/conclave/core/credential/readers"
+	"github.com/conclave-secrets/conclave/lifecycle/rotation"
+)
+
+// Store moves secrets.
+type Store struct{ *core.Services }
+
+// Domain has the route. It is open, because the caller needs the permissions of the requests that a
+// move implies instead.
+func (s *Store) Domain() domain.Domain {
+	route := engine.Handle(engine.Write, "move", "move or copy a KV secret with its age, approval requirements and readers", s.move).
+		AffectingFound(impact.Reveal|impact.Change|impact.Relocate, s.subjects).
+		Disclosing("Copies a KV secret to another path. Requires reading the source and its metadata, and creating the destination.")
+	route.Open = true
+	return domain.Domain{Sys: []engine.Route{route}}
+}
+
+func (s *Store) subjects(call *engine.Call, input proto.Message) ([]engine.Subject, error) {
+	in := input.(*conclavev1.MoveSecretRequest)
+	if err := check(state.Whole(call.Tx).View, in); err != nil {
+		return nil, err
+	}
+	p, _ := s.plan(context.Background(), call, in) // only an authorized caller learns what is wrong
+	source := engine.Subject{Action: impact.Reveal, Path: in.From, Implies: p.reads}
+	if !in.Copy {
+		source.Action, source.Implies = impact.Reveal|impact.Change|impact.Relocate, append(p.reads, p.deletion())
+	}
+	return []engine.Subject{source, {Action: impact.Change, Path: in.To, Implies: p.creation()}}, nil
+}
+
+func check(v *state.View, in *conclavev1.MoveSecretRequest) error {
+	switch {
+	case state.FormatOf(v) < required.ProtectFormat:
+		return fault.New(fault.Unimplemented, "the server moves secrets only after all nodes are upgraded; until then, use 'conclave kv move'")
+	case in.From == "" || in.To == "":
+		return fault.New(fault.Invalid, "specify from and to, each as MOUNT/PATH")
+	}
+	return cmp.Or(engine.CheckPath(in.From), engine.CheckPath(in.To))
+}
+
+func (s *Store) move(ctx context.Context, call *engine.Call, in *conclavev1.MoveSecretRequest) (*conclavev1.MoveSecretResponse, error) {
+	tx := state.Whole(call.Tx)
+	p, err := s.plan(ctx, call, in)
+	if err != nil {
+		return nil, err
+	}
+	source, err := s.Inventory.Find(tx, call.Now, in.From)
+	switch {
+	case err != nil:
+		return nil, err
+	case source.Compromised != nil:
+		return nil, fault.New(fault.Precondition, "%s is marked as compromised, and a copy would lose the mark; "+
+			"replace the value first, or remove the mark with 'conclave inventory dismiss'", in.From)
+	}
+	if err := p.checkDestination(tx); err != nil {
+		return nil, err
+	}
+	out := new(conclavev1.MoveSecretResponse)
+	if out.RequirementsCopied, err = approval.Carry(tx, p.from.Subject, p.to.Subject, in.To); err != nil {
+		return nil, err
+	}
+	behind, err := engine.Ask(ctx, call, "readers", func(ctx context.Context) ([]string, error) { return s.Readers.Flush(ctx), nil })
+	if err != nil {
+		return nil, err
+	}
+	if len(behind) > 0 {
+		out.Notes = append(out.Notes, "the new path may lack the latest readers on "+strings.Join(behind, ", "))
+	}
+	if err := p.write(ctx, tx, out); err != nil {
+		return nil, err
+	}
+	copied, err := s.Inventory.Find(tx, call.Now, in.To)
+	if err != nil {
+		return nil, err
+	}
+	if err := cmp.Or(inventory.CarryMark(tx, source, copied), readers.Carry(tx, call.Now, source.Key, copied.Key, p.copied, !in.Copy)); err != nil || in.Copy {
+		return out, err
+	}
+	if out.LeftBehind, err = s.leftBehind(tx.View, call.Now, source, copied); err != nil {
+		return nil, err
+	}
+	_, err = p.run(ctx, tx, p.deletion())
+	return out, err
+}
+
+// leftBehind names the shares, syncs and rotation policy that do not follow a secret.
+func (s *Store) leftBehind(v *state.View, now time.Time, source, moved *inventory.Item) (all []string, err error) {
+	shares, err := s.Sharing.Active(v, now)
+	if err != nil {
+		return nil, err
+	}
+	for _, share := range shares {
+		if share.Secret == source.Path {
+			all = append(all, fmt.Sprintf("a share by %s until %s", share.Giver, span.Date(share.Expires)))
+		}
+	}
+	syncs, err := secretsync.All(v)
+	if err != nil {
+		return nil, err
+	}
+	for _, y := range syncs {
+		if y.Selects(source) && !y.Selects(moved) {
+			all = append(all, "the sync "+y.Name)
+		}
+	}
+	before, err := rotation.PolicyOf(v, source)
+	after, failure := rotation.PolicyOf(v, moved)
+	if before != "" && before != after {
+		all = append(all, "the rotation policy "+before)
+	}
+	return all, cmp.Or(err, failure)
+}
