@@ -1,7 +1,6 @@
 package auth
 
 import (
-	"net/netip"
 	"slices"
 
 	"github.com/conclave-secrets/conclave/engine"
@@ -28,13 +27,11 @@ func Networks(cidrs []string) (networks []string) {
 	return networks
 }
 
-// Reaches reports whether an address belongs to one of the networks. Without networks every address
-// does.
-func Reaches(cidrs []string, from netip.Addr) bool {
-	return len(cidrs) == 0 || slices.ContainsFunc(cidrs, func(s string) bool {
-		p, err := engine.Network(s)
-		return err == nil && p.Contains(from)
-	})
+// Reaches reports whether a request comes from one of the networks. An empty list allows every
+// address.
+func Reaches(call *engine.Call, cidrs []string) bool {
+	call.NoteNetworks(cidrs)
+	return len(cidrs) == 0 || engine.InNetworks(cidrs, call.Remote)
 }
 
 // Narrower reports whether each of the networks lies in one of the wide ones. Without wide ones it

@@ -3,6 +3,7 @@ package core
 import (
 	"time"
 
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/operate/unseal"
 	"github.com/conclave-secrets/conclave/core/stale"
@@ -68,6 +69,13 @@ type attempt struct {
 	replayed bool
 	// subjects is room for those of the current operation.
 	subjects [1]mount.Subject
+	// keyTaken is set if a caller with another proof has used the idempotency key first.
+	keyTaken bool
+	// networks are the CIDR restrictions that a login has passed, as in AnswerRecord.
+	networks []string
+	// spent is the stored response if the request has used up its token. The attempt can only
+	// replay it.
+	spent *peerv1.AnswerRecord
 	// awaitsApproval is set if the operation was stored instead of run.
 	awaitsApproval bool
 	// hasEffects is set if the request has a lease or an approval, or changes an external system.

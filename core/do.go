@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/conclave-secrets/conclave/core/iam/token"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/operate/replication"
 	"github.com/conclave-secrets/conclave/core/state"
@@ -173,7 +174,7 @@ func (c *call) write(ctx context.Context) outcome {
 			return c.complete(nil, err)
 		}
 		if c.request.isFirstSend() && !a.responseInMemory {
-			a.tx.Guard(c.storedResponsePath()) // a retry may store its response first
+			a.tx.Guard(c.storedResponsePath(a)) // a retry may store its response first
 		}
 		verdict, err := c.core.node.Propose(ctx, a.tx.Txn()) // step 8
 		c.request.responseInMemory = a.responseInMemory && (err == nil && verdict.Committed() || fault.Is(err, fault.Unknown))
@@ -261,8 +262,10 @@ func (c *call) compute(ctx context.Context, s *fsm.State, now time.Time, canComm
 	if a.outcome != outcomeDone {
 		return a
 	}
-	if c.held, a.err = c.findHeld(a); a.err != nil {
-		return a
+	if a.spent == nil {
+		if c.held, a.err = c.findHeld(a); a.err != nil {
+			return a
+		}
 	}
 	if c.held != nil {
 		a.outcome = outcomeRunHeld
@@ -304,7 +307,10 @@ func (c *call) identify(ctx context.Context, a *attempt, at *state.Chain) (err e
 	anonymous := found && (t.Route.Anonymous || t.Route.Open && c.request.lacksCredentials())
 	a.errIsFinal = anonymous
 	if !anonymous {
-		if c.identity, a.from, err = c.authenticate(ctx, at, a.now); err != nil {
+		if c.identity, a.from, err = c.authenticate(ctx, at, a.now); err == token.ErrUnknown {
+			c.identity, a.from, err = c.authenticateSpent(a, at)
+		}
+		if err != nil {
 			return err
 		}
 		c.recorded.from = a.from

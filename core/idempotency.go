@@ -11,13 +11,14 @@ import (
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/iam/quota"
+	"github.com/conclave-secrets/conclave/core/iam/token"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 // storedResponsePath returns the record of the response for retries. Anonymous callers have one
 // too, because a login may use a secret ID or a passcode only once.
-func (c *call) storedResponsePath() string {
+func (c *call) storedResponsePath(a *attempt) string {
 	id := "anonymous"
 	switch {
 	case c.identity == nil:
@@ -26,6 +27,9 @@ func (c *call) storedResponsePath() string {
 		id = hex.EncodeToString(holder[:16])
 	default:
 		id = c.identity.ID
+	}
+	if a.keyTaken { // the result is longer than any key that a client can choose
+		return responsePath(id, c.request.IdempotencyKey+hex.EncodeToString(c.proof()))
 	}
 	return responsePath(id, c.request.IdempotencyKey)
 }
@@ -46,7 +50,7 @@ func (c *call) replayResponse(a *attempt) bool {
 			return true
 		}
 	}
-	if a.err = c.core.intents.Answered(a.tx, stored.Intents, c.storedResponsePath()); a.err == nil {
+	if a.err = c.core.intents.Answered(a.tx, stored.Intents, c.storedResponsePath(a)); a.err == nil {
 		a.results, a.err = decryptResponse(c.request.IdempotencyKey, stored, len(c.request.Ops))
 	}
 	if a.err == nil && c.request.writes() {
@@ -57,7 +61,10 @@ func (c *call) replayResponse(a *attempt) bool {
 
 // stored returns the answer for the request's key, or nil.
 func (c *call) stored(a *attempt) (*peerv1.AnswerRecord, error) {
-	r, err := readAnswer(a, c.storedResponsePath())
+	if a.spent != nil {
+		return a.spent, nil
+	}
+	r, err := c.ownResponse(a)
 	if r != nil && !bytes.Equal(r.Request, c.digest()) {
 		a.errIsFinal = true
 		return nil, fault.New(fault.Invalid, "the idempotency key belongs to another request; use a new key for each write")
@@ -117,13 +124,19 @@ func (c *call) storeForRetries(a *attempt) error {
 }
 
 func (c *call) store(a *attempt) error {
-	path, digest := c.storedResponsePath(), c.digest
+	path, digest := c.storedResponsePath(a), c.digest
 	if c.request.slot != "" && a.final() {
 		path, digest = slotPath(c.request.slot), c.slotDigest
 	}
 	record, err := encryptResponse(c.request.IdempotencyKey, digest(), a.results)
 	if err != nil {
 		return err
+	}
+	if c.request.slot == "" || !a.final() { // no client knows the key of a slot
+		record.Proof, record.Networks = c.proof(), a.networks
+	}
+	if c.hasLimitedUses() && int(c.identity.Token.Uses) == len(c.request.Ops) {
+		record.SpentToken = token.Spent(c.identity.Home(a.tx).View, c.identity)
 	}
 	if record.Intents, err = c.core.intents.Answer(a.tx, path); err != nil {
 		return err

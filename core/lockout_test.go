@@ -228,7 +228,7 @@ func TestRepeatedLoginGivesTheSameToken(t *testing.T) {
 	if again, err := login("key", secret.SecretId); err != nil || !proto.Equal(first, again) {
 		t.Errorf("the repeated login: %v", err)
 	}
-	if _, err := login("key", "guess"); !fault.Is(err, fault.Invalid) {
+	if _, err := login("key", "guess"); !fault.Is(err, fault.Unauthenticated) {
 		t.Errorf("the key alone logs in: %v", err)
 	}
 	if _, err := login("other", secret.SecretId); !fault.Is(err, fault.Unauthenticated) {

@@ -1,11 +1,15 @@
 package core
 
 import (
+	"slices"
+	"strings"
+
 	"google.golang.org/protobuf/proto"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/iam/mfa"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 // login responds to a caller whom an auth method has authenticated: with a token, or with the
@@ -33,6 +37,23 @@ func (c *call) login(a *attempt, op *Op, call *engine.Call) (proto.Message, erro
 		return &conclavev1.LoginResponse{MfaRequirement: required, Type: "service"}, nil
 	}
 	return c.core.tokens.Login(a.tx, m, call, record)
+}
+
+var _ engine.LoginGate = (*attempt)(nil)
+
+// VerifyMFA implements engine.LoginGate.
+func (a *attempt) VerifyMFA(call *engine.Call, user *engine.Login, passcodes string) error {
+	r := a.call.request
+	if len(r.Ops) > 1 {
+		return fault.New(fault.Invalid, "a batch cannot change an account; send a separate request")
+	}
+	given := slices.Concat(r.MFA, strings.Split(passcodes, ","))
+	return a.countPasscode(a.call.core.mfa.VerifyEnrolled(call, r.Ops[0].target.Mount, user, given))
+}
+
+// NoteNetworks implements engine.LoginGate.
+func (a *attempt) NoteNetworks(cidrs []string) {
+	a.networks = append(a.networks, strings.Join(cidrs, ","))
 }
 
 // countPasscode makes a request with a wrong passcode commit that failure, and nothing else.

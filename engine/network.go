@@ -2,6 +2,7 @@ package engine
 
 import (
 	"net/netip"
+	"slices"
 
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -23,4 +24,12 @@ func CheckLoopback(call *Call, allowed bool) error {
 		return fault.New(fault.Denied, "allow_loopback is allowed only in the root namespace: other namespaces cannot reach services on the nodes")
 	}
 	return nil
+}
+
+// InNetworks reports whether an address belongs to one of the networks.
+func InNetworks(cidrs []string, address netip.Addr) bool {
+	return slices.ContainsFunc(cidrs, func(s string) bool {
+		p, err := Network(s)
+		return err == nil && p.Contains(address)
+	})
 }

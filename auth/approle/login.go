@@ -38,7 +38,7 @@ func login(_ context.Context, call *engine.Call, in *conclavev1.AppRoleLoginRequ
 		return nil, err
 	}
 	terms := role.Role
-	if terms == nil || terms.RoleId != in.RoleId || !auth.Reaches(terms.SecretIdBoundCidrs, call.Remote) || !auth.Reaches(terms.TokenBoundCidrs, call.Remote) {
+	if terms == nil || terms.RoleId != in.RoleId || !auth.Reaches(call, terms.SecretIdBoundCidrs) || !auth.Reaches(call, terms.TokenBoundCidrs) {
 		return nil, errLogin
 	}
 	l := auth.Grant(terms)
@@ -46,7 +46,7 @@ func login(_ context.Context, call *engine.Call, in *conclavev1.AppRoleLoginRequ
 	l.CaseSensitive = true
 	if terms.BindSecretId {
 		// The role's networks may have changed since the secret id was made.
-		if !found || over(secret.Expires, call.Now) || !auth.Reaches(secret.Cidrs, call.Remote) || !auth.Narrower(secret.TokenCidrs, terms.TokenBoundCidrs) {
+		if !found || over(secret.Expires, call.Now) || !auth.Reaches(call, secret.Cidrs) || !auth.Narrower(secret.TokenCidrs, terms.TokenBoundCidrs) {
 			return nil, errLogin
 		}
 		maps.Copy(l.Metadata, secret.Metadata)

@@ -44,7 +44,7 @@ func lookUp(ctx context.Context, call *engine.Call) (config, *person, error) {
 	switch {
 	case err != nil:
 		return c, nil, err
-	case len(call.Path) > maxName || len(engine.NameKey(call.Path)) > maxName || !auth.Reaches(c.TokenBoundCidrs, call.Remote):
+	case len(call.Path) > maxName || len(engine.NameKey(call.Path)) > maxName || !auth.Reaches(call, c.TokenBoundCidrs):
 		return c, nil, errLogin
 	case !c.canSearch():
 		return c, nil, nil

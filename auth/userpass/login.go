@@ -31,7 +31,7 @@ func (m *method) prove(ctx context.Context, call *engine.Call, password string) 
 	if err != nil {
 		return "", nil, err
 	}
-	if !right || !known || u.User == nil || !auth.Reaches(u.User.TokenBoundCidrs, call.Remote) {
+	if !right || !known || u.User == nil || !auth.Reaches(call, u.User.TokenBoundCidrs) {
 		return "", nil, errLogin
 	}
 	return name, u, nil
@@ -77,11 +77,15 @@ func (m *method) login(ctx context.Context, call *engine.Call, in *conclavev1.Us
 			return nil, err
 		}
 	}
+	call.Login = loginOf(name, u)
+	return new(conclavev1.UserpassEmpty), nil
+}
+
+func loginOf(name string, u *peerv1.UserRecord) *engine.Login {
 	l := auth.Grant(u.User)
 	l.Role, l.Alias, l.Name, l.Metadata = userPrefix+name, name, name, map[string]string{"username": name}
 	l.Creators = u.Creators
-	call.Login = l
-	return new(conclavev1.UserpassEmpty), nil
+	return l
 }
 
 // changeOwn judges the new password first, or it would tell whether the old one is right.
@@ -91,6 +95,9 @@ func (m *method) changeOwn(ctx context.Context, call *engine.Call, in *conclavev
 	}
 	name, u, err := m.proveAll(ctx, call, in.Password, in.Passcode)
 	if err != nil {
+		return nil, err
+	}
+	if err := call.VerifyMFA(loginOf(name, u), in.MfaPasscode); err != nil {
 		return nil, err
 	}
 	if u.Password, err = m.hash(ctx, call, normal(in.NewPassword)); err != nil {

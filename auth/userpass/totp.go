@@ -73,6 +73,9 @@ func (m *method) enrol(ctx context.Context, call *engine.Call, in *conclavev1.Us
 	if err != nil {
 		return nil, err
 	}
+	if err := call.VerifyMFA(loginOf(name, u), in.MfaPasscode); err != nil {
+		return nil, err
+	}
 	f, err := engine.Ask(ctx, call, "second factor", newFactor)
 	if err != nil {
 		return nil, err

@@ -170,24 +170,24 @@ func TestReadOfALostLeaderGivesOneLease(t *testing.T) {
 }
 
 // What cannot be found out has a status that clients do not repeat: because no leader follows, or
-// because the token was for one use, and the refusal of the second attempt says nothing of the
+// because the token revoked itself, and the refusal of the second attempt says nothing of the
 // first.
 func TestUnknownOutcomeIsNotRepeated(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		e := newEdge(t)
-		_, a := e.write(time.Minute, "auth/token/create", `{"num_uses":1}`)
+		_, a := e.write(time.Minute, "auth/token/create", `{}`)
 		e.node.peers.away = true
 		for _, c := range []struct {
-			token string
-			wait  time.Duration
-			after error
+			token, path, body string
+			wait              time.Duration
+			after             error
 		}{
-			{at(a, "auth.client_token"), time.Minute, nil},
-			{e.token, 200 * time.Millisecond, fault.New(fault.Unavailable, "there is no leader")},
+			{at(a, "auth.client_token"), "auth/token/revoke-self", "", time.Minute, nil},
+			{e.token, "secret/data/app", `{"data":{"a":"b"}}`, 200 * time.Millisecond, fault.New(fault.Unavailable, "there is no leader")},
 		} {
 			e.token, e.node.lost, e.node.after = c.token, true, c.after
-			status, a := e.write(c.wait, "secret/data/app", `{"data":{"a":"b"}}`)
+			status, a := e.write(c.wait, c.path, c.body)
 			if status != http.StatusConflict || !strings.Contains(at(a, "errors.0"), "check before you retry it") {
 				t.Errorf("a write without a known outcome answers %d %v", status, a)
 			}

@@ -522,7 +522,10 @@ type UserpassChangeRequest struct {
 	// The TOTP code or a recovery code, if the user has a second factor.
 	Passcode string `protobuf:"bytes,2,opt,name=passcode,proto3" json:"passcode,omitempty"`
 	// The new password.
-	NewPassword   string `protobuf:"bytes,3,opt,name=new_password,json=newPassword,proto3" json:"new_password,omitempty"`
+	NewPassword string `protobuf:"bytes,3,opt,name=new_password,json=newPassword,proto3" json:"new_password,omitempty"`
+	// The login MFA passcode, if a login enforcement applies and the user has enrolled. For several methods, use
+	// METHOD:PASSCODE, separated by commas.
+	MfaPasscode   string `protobuf:"bytes,4,opt,name=mfa_passcode,json=mfaPasscode,proto3" json:"mfa_passcode,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -578,6 +581,13 @@ func (x *UserpassChangeRequest) GetNewPassword() string {
 	return ""
 }
 
+func (x *UserpassChangeRequest) GetMfaPasscode() string {
+	if x != nil {
+		return x.MfaPasscode
+	}
+	return ""
+}
+
 // UserpassTOTPRequest enrolls a second factor in two requests. The first returns a secret for the authenticator app.
 // The second confirms it with new_passcode.
 type UserpassTOTPRequest struct {
@@ -587,7 +597,10 @@ type UserpassTOTPRequest struct {
 	// A code of the current second factor, if the user has one.
 	Passcode string `protobuf:"bytes,2,opt,name=passcode,proto3" json:"passcode,omitempty"`
 	// A code generated from the new secret, which completes the enrollment. Omit it to get a new secret.
-	NewPasscode   string `protobuf:"bytes,3,opt,name=new_passcode,json=newPasscode,proto3" json:"new_passcode,omitempty"`
+	NewPasscode string `protobuf:"bytes,3,opt,name=new_passcode,json=newPasscode,proto3" json:"new_passcode,omitempty"`
+	// The login MFA passcode, if a login enforcement applies and the user has enrolled. For several methods, use
+	// METHOD:PASSCODE, separated by commas.
+	MfaPasscode   string `protobuf:"bytes,4,opt,name=mfa_passcode,json=mfaPasscode,proto3" json:"mfa_passcode,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -639,6 +652,13 @@ func (x *UserpassTOTPRequest) GetPasscode() string {
 func (x *UserpassTOTPRequest) GetNewPasscode() string {
 	if x != nil {
 		return x.NewPasscode
+	}
+	return ""
+}
+
+func (x *UserpassTOTPRequest) GetMfaPasscode() string {
+	if x != nil {
+		return x.MfaPasscode
 	}
 	return ""
 }
@@ -754,15 +774,17 @@ const file_conclave_v1_auth_userpass_proto_rawDesc = "" +
 	"\rpassword_hash\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\fpasswordHash\"^\n" +
 	"\x14UserpassLoginRequest\x12$\n" +
 	"\bpassword\x18\x01 \x01(\tB\b\x88\xb2\x19\x01\xb0\xb2\x19\x01R\bpassword\x12 \n" +
-	"\bpasscode\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\bpasscode\"\x8c\x01\n" +
+	"\bpasscode\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\bpasscode\"\xb5\x01\n" +
 	"\x15UserpassChangeRequest\x12$\n" +
 	"\bpassword\x18\x01 \x01(\tB\b\x88\xb2\x19\x01\xb0\xb2\x19\x01R\bpassword\x12 \n" +
 	"\bpasscode\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\bpasscode\x12+\n" +
-	"\fnew_password\x18\x03 \x01(\tB\b\x88\xb2\x19\x01\xb0\xb2\x19\x01R\vnewPassword\"\x86\x01\n" +
+	"\fnew_password\x18\x03 \x01(\tB\b\x88\xb2\x19\x01\xb0\xb2\x19\x01R\vnewPassword\x12'\n" +
+	"\fmfa_passcode\x18\x04 \x01(\tB\x04\x88\xb2\x19\x01R\vmfaPasscode\"\xaf\x01\n" +
 	"\x13UserpassTOTPRequest\x12$\n" +
 	"\bpassword\x18\x01 \x01(\tB\b\x88\xb2\x19\x01\xb0\xb2\x19\x01R\bpassword\x12 \n" +
 	"\bpasscode\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\bpasscode\x12'\n" +
-	"\fnew_passcode\x18\x03 \x01(\tB\x04\x88\xb2\x19\x01R\vnewPasscode\"\x93\x01\n" +
+	"\fnew_passcode\x18\x03 \x01(\tB\x04\x88\xb2\x19\x01R\vnewPasscode\x12'\n" +
+	"\fmfa_passcode\x18\x04 \x01(\tB\x04\x88\xb2\x19\x01R\vmfaPasscode\"\x93\x01\n" +
 	"\x14UserpassTOTPResponse\x12\x16\n" +
 	"\x03url\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x03url\x12\x1c\n" +
 	"\x06secret\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\x06secret\x12+\n" +

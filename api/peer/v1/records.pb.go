@@ -841,7 +841,13 @@ type AnswerRecord struct {
 	// A ForwardResponse, sealed with the idempotency key, which only the client knows: it may hold a token.
 	Answer []byte `protobuf:"bytes,2,opt,name=answer,proto3" json:"answer,omitempty"`
 	// The records of the intents that have to be settled before the answer is true.
-	Intents       []string `protobuf:"bytes,3,rep,name=intents,proto3" json:"intents,omitempty"`
+	Intents []string `protobuf:"bytes,3,rep,name=intents,proto3" json:"intents,omitempty"`
+	// A digest of the caller's proof. It is empty for tokens, and in records of version 0.3.0 and earlier.
+	Proof []byte `protobuf:"bytes,4,opt,name=proof,proto3" json:"proof,omitempty"`
+	// The CIDR restrictions that a login has passed, each as a comma-separated list.
+	Networks []string `protobuf:"bytes,5,rep,name=networks,proto3" json:"networks,omitempty"`
+	// The caller's token, if the request took its last use.
+	SpentToken    *SpentToken `protobuf:"bytes,6,opt,name=spent_token,json=spentToken,proto3" json:"spent_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -897,6 +903,113 @@ func (x *AnswerRecord) GetIntents() []string {
 	return nil
 }
 
+func (x *AnswerRecord) GetProof() []byte {
+	if x != nil {
+		return x.Proof
+	}
+	return nil
+}
+
+func (x *AnswerRecord) GetNetworks() []string {
+	if x != nil {
+		return x.Networks
+	}
+	return nil
+}
+
+func (x *AnswerRecord) GetSpentToken() *SpentToken {
+	if x != nil {
+		return x.SpentToken
+	}
+	return nil
+}
+
+// SpentToken is the record and the index of a token that was deleted with its last use.
+type SpentToken struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Token *TokenRecord           `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	// The ID of the token's namespace, and the path of its record there.
+	Namespace     string `protobuf:"bytes,2,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	Record        string `protobuf:"bytes,3,opt,name=record,proto3" json:"record,omitempty"`
+	Parent        string `protobuf:"bytes,4,opt,name=parent,proto3" json:"parent,omitempty"`
+	Origin        string `protobuf:"bytes,5,opt,name=origin,proto3" json:"origin,omitempty"`
+	Expires       int64  `protobuf:"varint,6,opt,name=expires,proto3" json:"expires,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SpentToken) Reset() {
+	*x = SpentToken{}
+	mi := &file_peer_v1_records_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SpentToken) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SpentToken) ProtoMessage() {}
+
+func (x *SpentToken) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_v1_records_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SpentToken.ProtoReflect.Descriptor instead.
+func (*SpentToken) Descriptor() ([]byte, []int) {
+	return file_peer_v1_records_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *SpentToken) GetToken() *TokenRecord {
+	if x != nil {
+		return x.Token
+	}
+	return nil
+}
+
+func (x *SpentToken) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *SpentToken) GetRecord() string {
+	if x != nil {
+		return x.Record
+	}
+	return ""
+}
+
+func (x *SpentToken) GetParent() string {
+	if x != nil {
+		return x.Parent
+	}
+	return ""
+}
+
+func (x *SpentToken) GetOrigin() string {
+	if x != nil {
+		return x.Origin
+	}
+	return ""
+}
+
+func (x *SpentToken) GetExpires() int64 {
+	if x != nil {
+		return x.Expires
+	}
+	return 0
+}
+
 // Intent is a change outside of the cluster.
 type Intent struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -909,7 +1022,7 @@ type Intent struct {
 
 func (x *Intent) Reset() {
 	*x = Intent{}
-	mi := &file_peer_v1_records_proto_msgTypes[11]
+	mi := &file_peer_v1_records_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -921,7 +1034,7 @@ func (x *Intent) String() string {
 func (*Intent) ProtoMessage() {}
 
 func (x *Intent) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_records_proto_msgTypes[11]
+	mi := &file_peer_v1_records_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -934,7 +1047,7 @@ func (x *Intent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Intent.ProtoReflect.Descriptor instead.
 func (*Intent) Descriptor() ([]byte, []int) {
-	return file_peer_v1_records_proto_rawDescGZIP(), []int{11}
+	return file_peer_v1_records_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Intent) GetKind() string {
@@ -997,7 +1110,7 @@ type IntentRecord struct {
 
 func (x *IntentRecord) Reset() {
 	*x = IntentRecord{}
-	mi := &file_peer_v1_records_proto_msgTypes[12]
+	mi := &file_peer_v1_records_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1009,7 +1122,7 @@ func (x *IntentRecord) String() string {
 func (*IntentRecord) ProtoMessage() {}
 
 func (x *IntentRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_records_proto_msgTypes[12]
+	mi := &file_peer_v1_records_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1022,7 +1135,7 @@ func (x *IntentRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IntentRecord.ProtoReflect.Descriptor instead.
 func (*IntentRecord) Descriptor() ([]byte, []int) {
-	return file_peer_v1_records_proto_rawDescGZIP(), []int{12}
+	return file_peer_v1_records_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *IntentRecord) GetIntent() *Intent {
@@ -1161,7 +1274,7 @@ type LeaseRecord struct {
 
 func (x *LeaseRecord) Reset() {
 	*x = LeaseRecord{}
-	mi := &file_peer_v1_records_proto_msgTypes[13]
+	mi := &file_peer_v1_records_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1173,7 +1286,7 @@ func (x *LeaseRecord) String() string {
 func (*LeaseRecord) ProtoMessage() {}
 
 func (x *LeaseRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_records_proto_msgTypes[13]
+	mi := &file_peer_v1_records_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1186,7 +1299,7 @@ func (x *LeaseRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseRecord.ProtoReflect.Descriptor instead.
 func (*LeaseRecord) Descriptor() ([]byte, []int) {
-	return file_peer_v1_records_proto_rawDescGZIP(), []int{13}
+	return file_peer_v1_records_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *LeaseRecord) GetPath() string {
@@ -1280,7 +1393,7 @@ type NamespaceRecord struct {
 
 func (x *NamespaceRecord) Reset() {
 	*x = NamespaceRecord{}
-	mi := &file_peer_v1_records_proto_msgTypes[14]
+	mi := &file_peer_v1_records_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1292,7 +1405,7 @@ func (x *NamespaceRecord) String() string {
 func (*NamespaceRecord) ProtoMessage() {}
 
 func (x *NamespaceRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_records_proto_msgTypes[14]
+	mi := &file_peer_v1_records_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1305,7 +1418,7 @@ func (x *NamespaceRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespaceRecord.ProtoReflect.Descriptor instead.
 func (*NamespaceRecord) Descriptor() ([]byte, []int) {
-	return file_peer_v1_records_proto_rawDescGZIP(), []int{14}
+	return file_peer_v1_records_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *NamespaceRecord) GetId() string {
@@ -1394,7 +1507,7 @@ type NamespaceSealRecord struct {
 
 func (x *NamespaceSealRecord) Reset() {
 	*x = NamespaceSealRecord{}
-	mi := &file_peer_v1_records_proto_msgTypes[15]
+	mi := &file_peer_v1_records_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1406,7 +1519,7 @@ func (x *NamespaceSealRecord) String() string {
 func (*NamespaceSealRecord) ProtoMessage() {}
 
 func (x *NamespaceSealRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_records_proto_msgTypes[15]
+	mi := &file_peer_v1_records_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1419,7 +1532,7 @@ func (x *NamespaceSealRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespaceSealRecord.ProtoReflect.Descriptor instead.
 func (*NamespaceSealRecord) Descriptor() ([]byte, []int) {
-	return file_peer_v1_records_proto_rawDescGZIP(), []int{15}
+	return file_peer_v1_records_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *NamespaceSealRecord) GetParams() []byte {
@@ -1486,7 +1599,7 @@ type UnconfirmedRekey struct {
 
 func (x *UnconfirmedRekey) Reset() {
 	*x = UnconfirmedRekey{}
-	mi := &file_peer_v1_records_proto_msgTypes[16]
+	mi := &file_peer_v1_records_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1498,7 +1611,7 @@ func (x *UnconfirmedRekey) String() string {
 func (*UnconfirmedRekey) ProtoMessage() {}
 
 func (x *UnconfirmedRekey) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_records_proto_msgTypes[16]
+	mi := &file_peer_v1_records_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1511,7 +1624,7 @@ func (x *UnconfirmedRekey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnconfirmedRekey.ProtoReflect.Descriptor instead.
 func (*UnconfirmedRekey) Descriptor() ([]byte, []int) {
-	return file_peer_v1_records_proto_rawDescGZIP(), []int{16}
+	return file_peer_v1_records_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *UnconfirmedRekey) GetGeneration() uint32 {
@@ -1549,7 +1662,7 @@ type WrappedRecord struct {
 
 func (x *WrappedRecord) Reset() {
 	*x = WrappedRecord{}
-	mi := &file_peer_v1_records_proto_msgTypes[17]
+	mi := &file_peer_v1_records_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1561,7 +1674,7 @@ func (x *WrappedRecord) String() string {
 func (*WrappedRecord) ProtoMessage() {}
 
 func (x *WrappedRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_records_proto_msgTypes[17]
+	mi := &file_peer_v1_records_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1574,7 +1687,7 @@ func (x *WrappedRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WrappedRecord.ProtoReflect.Descriptor instead.
 func (*WrappedRecord) Descriptor() ([]byte, []int) {
-	return file_peer_v1_records_proto_rawDescGZIP(), []int{17}
+	return file_peer_v1_records_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *WrappedRecord) GetAnswer() *anypb.Any {
@@ -1626,7 +1739,7 @@ type QuotaTable struct {
 
 func (x *QuotaTable) Reset() {
 	*x = QuotaTable{}
-	mi := &file_peer_v1_records_proto_msgTypes[18]
+	mi := &file_peer_v1_records_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1638,7 +1751,7 @@ func (x *QuotaTable) String() string {
 func (*QuotaTable) ProtoMessage() {}
 
 func (x *QuotaTable) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_records_proto_msgTypes[18]
+	mi := &file_peer_v1_records_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1651,7 +1764,7 @@ func (x *QuotaTable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaTable.ProtoReflect.Descriptor instead.
 func (*QuotaTable) Descriptor() ([]byte, []int) {
-	return file_peer_v1_records_proto_rawDescGZIP(), []int{18}
+	return file_peer_v1_records_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *QuotaTable) GetRateLimits() []*v1.RateLimitQuota {
@@ -1697,7 +1810,7 @@ type MountTable_Entry struct {
 
 func (x *MountTable_Entry) Reset() {
 	*x = MountTable_Entry{}
-	mi := &file_peer_v1_records_proto_msgTypes[19]
+	mi := &file_peer_v1_records_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1709,7 +1822,7 @@ func (x *MountTable_Entry) String() string {
 func (*MountTable_Entry) ProtoMessage() {}
 
 func (x *MountTable_Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_records_proto_msgTypes[19]
+	mi := &file_peer_v1_records_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1765,7 +1878,7 @@ type LockoutRecord_Name struct {
 
 func (x *LockoutRecord_Name) Reset() {
 	*x = LockoutRecord_Name{}
-	mi := &file_peer_v1_records_proto_msgTypes[21]
+	mi := &file_peer_v1_records_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1777,7 +1890,7 @@ func (x *LockoutRecord_Name) String() string {
 func (*LockoutRecord_Name) ProtoMessage() {}
 
 func (x *LockoutRecord_Name) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_records_proto_msgTypes[21]
+	mi := &file_peer_v1_records_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1827,7 +1940,7 @@ type NamespaceSealRecord_Restored struct {
 
 func (x *NamespaceSealRecord_Restored) Reset() {
 	*x = NamespaceSealRecord_Restored{}
-	mi := &file_peer_v1_records_proto_msgTypes[24]
+	mi := &file_peer_v1_records_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1839,7 +1952,7 @@ func (x *NamespaceSealRecord_Restored) String() string {
 func (*NamespaceSealRecord_Restored) ProtoMessage() {}
 
 func (x *NamespaceSealRecord_Restored) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_records_proto_msgTypes[24]
+	mi := &file_peer_v1_records_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1852,7 +1965,7 @@ func (x *NamespaceSealRecord_Restored) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespaceSealRecord_Restored.ProtoReflect.Descriptor instead.
 func (*NamespaceSealRecord_Restored) Descriptor() ([]byte, []int) {
-	return file_peer_v1_records_proto_rawDescGZIP(), []int{15, 0}
+	return file_peer_v1_records_proto_rawDescGZIP(), []int{16, 0}
 }
 
 func (x *NamespaceSealRecord_Restored) GetOrigin() string {
@@ -1970,11 +2083,23 @@ const file_peer_v1_records_proto_rawDesc = "" +
 	"\x0eHandoverRecord\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12\x1d\n" +
 	"\n" +
-	"unix_milli\x18\x02 \x01(\x03R\tunixMilli\"Z\n" +
+	"unix_milli\x18\x02 \x01(\x03R\tunixMilli\"\xc2\x01\n" +
 	"\fAnswerRecord\x12\x18\n" +
 	"\arequest\x18\x01 \x01(\fR\arequest\x12\x16\n" +
 	"\x06answer\x18\x02 \x01(\fR\x06answer\x12\x18\n" +
-	"\aintents\x18\x03 \x03(\tR\aintents\"J\n" +
+	"\aintents\x18\x03 \x03(\tR\aintents\x12\x14\n" +
+	"\x05proof\x18\x04 \x01(\fR\x05proof\x12\x1a\n" +
+	"\bnetworks\x18\x05 \x03(\tR\bnetworks\x124\n" +
+	"\vspent_token\x18\x06 \x01(\v2\x13.peer.v1.SpentTokenR\n" +
+	"spentToken\"\xb8\x01\n" +
+	"\n" +
+	"SpentToken\x12*\n" +
+	"\x05token\x18\x01 \x01(\v2\x14.peer.v1.TokenRecordR\x05token\x12\x1c\n" +
+	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12\x16\n" +
+	"\x06record\x18\x03 \x01(\tR\x06record\x12\x16\n" +
+	"\x06parent\x18\x04 \x01(\tR\x06parent\x12\x16\n" +
+	"\x06origin\x18\x05 \x01(\tR\x06origin\x12\x18\n" +
+	"\aexpires\x18\x06 \x01(\x03R\aexpires\"J\n" +
 	"\x06Intent\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x12\n" +
@@ -2071,7 +2196,7 @@ func file_peer_v1_records_proto_rawDescGZIP() []byte {
 	return file_peer_v1_records_proto_rawDescData
 }
 
-var file_peer_v1_records_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_peer_v1_records_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_peer_v1_records_proto_goTypes = []any{
 	(*MemberRecord)(nil),                 // 0: peer.v1.MemberRecord
 	(*FormerAuthorities)(nil),            // 1: peer.v1.FormerAuthorities
@@ -2084,56 +2209,59 @@ var file_peer_v1_records_proto_goTypes = []any{
 	(*ShareChecks)(nil),                  // 8: peer.v1.ShareChecks
 	(*HandoverRecord)(nil),               // 9: peer.v1.HandoverRecord
 	(*AnswerRecord)(nil),                 // 10: peer.v1.AnswerRecord
-	(*Intent)(nil),                       // 11: peer.v1.Intent
-	(*IntentRecord)(nil),                 // 12: peer.v1.IntentRecord
-	(*LeaseRecord)(nil),                  // 13: peer.v1.LeaseRecord
-	(*NamespaceRecord)(nil),              // 14: peer.v1.NamespaceRecord
-	(*NamespaceSealRecord)(nil),          // 15: peer.v1.NamespaceSealRecord
-	(*UnconfirmedRekey)(nil),             // 16: peer.v1.UnconfirmedRekey
-	(*WrappedRecord)(nil),                // 17: peer.v1.WrappedRecord
-	(*QuotaTable)(nil),                   // 18: peer.v1.QuotaTable
-	(*MountTable_Entry)(nil),             // 19: peer.v1.MountTable.Entry
-	nil,                                  // 20: peer.v1.TokenRecord.MetadataEntry
-	(*LockoutRecord_Name)(nil),           // 21: peer.v1.LockoutRecord.Name
-	nil,                                  // 22: peer.v1.ShareChecks.CheckedEntry
-	nil,                                  // 23: peer.v1.NamespaceRecord.CustomMetadataEntry
-	(*NamespaceSealRecord_Restored)(nil), // 24: peer.v1.NamespaceSealRecord.Restored
-	nil,                                  // 25: peer.v1.QuotaTable.WrittenPathsEntry
-	(*v1.FormerAuthority)(nil),           // 26: conclave.v1.FormerAuthority
-	(*LoginRecord)(nil),                  // 27: peer.v1.LoginRecord
-	(*anypb.Any)(nil),                    // 28: google.protobuf.Any
-	(*v1.RateLimitQuota)(nil),            // 29: conclave.v1.RateLimitQuota
-	(*v1.QuotaConfig)(nil),               // 30: conclave.v1.QuotaConfig
-	(*v1.LeaseCountQuota)(nil),           // 31: conclave.v1.LeaseCountQuota
-	(*v1.Mount)(nil),                     // 32: conclave.v1.Mount
-	(*v1.AuthMethodConfig)(nil),          // 33: conclave.v1.AuthMethodConfig
+	(*SpentToken)(nil),                   // 11: peer.v1.SpentToken
+	(*Intent)(nil),                       // 12: peer.v1.Intent
+	(*IntentRecord)(nil),                 // 13: peer.v1.IntentRecord
+	(*LeaseRecord)(nil),                  // 14: peer.v1.LeaseRecord
+	(*NamespaceRecord)(nil),              // 15: peer.v1.NamespaceRecord
+	(*NamespaceSealRecord)(nil),          // 16: peer.v1.NamespaceSealRecord
+	(*UnconfirmedRekey)(nil),             // 17: peer.v1.UnconfirmedRekey
+	(*WrappedRecord)(nil),                // 18: peer.v1.WrappedRecord
+	(*QuotaTable)(nil),                   // 19: peer.v1.QuotaTable
+	(*MountTable_Entry)(nil),             // 20: peer.v1.MountTable.Entry
+	nil,                                  // 21: peer.v1.TokenRecord.MetadataEntry
+	(*LockoutRecord_Name)(nil),           // 22: peer.v1.LockoutRecord.Name
+	nil,                                  // 23: peer.v1.ShareChecks.CheckedEntry
+	nil,                                  // 24: peer.v1.NamespaceRecord.CustomMetadataEntry
+	(*NamespaceSealRecord_Restored)(nil), // 25: peer.v1.NamespaceSealRecord.Restored
+	nil,                                  // 26: peer.v1.QuotaTable.WrittenPathsEntry
+	(*v1.FormerAuthority)(nil),           // 27: conclave.v1.FormerAuthority
+	(*LoginRecord)(nil),                  // 28: peer.v1.LoginRecord
+	(*anypb.Any)(nil),                    // 29: google.protobuf.Any
+	(*v1.RateLimitQuota)(nil),            // 30: conclave.v1.RateLimitQuota
+	(*v1.QuotaConfig)(nil),               // 31: conclave.v1.QuotaConfig
+	(*v1.LeaseCountQuota)(nil),           // 32: conclave.v1.LeaseCountQuota
+	(*v1.Mount)(nil),                     // 33: conclave.v1.Mount
+	(*v1.AuthMethodConfig)(nil),          // 34: conclave.v1.AuthMethodConfig
 }
 var file_peer_v1_records_proto_depIdxs = []int32{
-	26, // 0: peer.v1.FormerAuthorities.authorities:type_name -> conclave.v1.FormerAuthority
-	19, // 1: peer.v1.MountTable.entries:type_name -> peer.v1.MountTable.Entry
-	19, // 2: peer.v1.MountTable.removed:type_name -> peer.v1.MountTable.Entry
-	20, // 3: peer.v1.TokenRecord.metadata:type_name -> peer.v1.TokenRecord.MetadataEntry
-	27, // 4: peer.v1.TokenRecord.login:type_name -> peer.v1.LoginRecord
-	21, // 5: peer.v1.LockoutRecord.names:type_name -> peer.v1.LockoutRecord.Name
-	22, // 6: peer.v1.ShareChecks.checked:type_name -> peer.v1.ShareChecks.CheckedEntry
-	11, // 7: peer.v1.IntentRecord.intent:type_name -> peer.v1.Intent
-	11, // 8: peer.v1.LeaseRecord.end:type_name -> peer.v1.Intent
-	23, // 9: peer.v1.NamespaceRecord.custom_metadata:type_name -> peer.v1.NamespaceRecord.CustomMetadataEntry
-	15, // 10: peer.v1.NamespaceSealRecord.unconfirmed:type_name -> peer.v1.NamespaceSealRecord
-	16, // 11: peer.v1.NamespaceSealRecord.rekey:type_name -> peer.v1.UnconfirmedRekey
-	24, // 12: peer.v1.NamespaceSealRecord.restored:type_name -> peer.v1.NamespaceSealRecord.Restored
-	28, // 13: peer.v1.WrappedRecord.answer:type_name -> google.protobuf.Any
-	29, // 14: peer.v1.QuotaTable.rate_limits:type_name -> conclave.v1.RateLimitQuota
-	30, // 15: peer.v1.QuotaTable.config:type_name -> conclave.v1.QuotaConfig
-	31, // 16: peer.v1.QuotaTable.lease_counts:type_name -> conclave.v1.LeaseCountQuota
-	25, // 17: peer.v1.QuotaTable.written_paths:type_name -> peer.v1.QuotaTable.WrittenPathsEntry
-	32, // 18: peer.v1.MountTable.Entry.mount:type_name -> conclave.v1.Mount
-	33, // 19: peer.v1.MountTable.Entry.config:type_name -> conclave.v1.AuthMethodConfig
-	20, // [20:20] is the sub-list for method output_type
-	20, // [20:20] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	27, // 0: peer.v1.FormerAuthorities.authorities:type_name -> conclave.v1.FormerAuthority
+	20, // 1: peer.v1.MountTable.entries:type_name -> peer.v1.MountTable.Entry
+	20, // 2: peer.v1.MountTable.removed:type_name -> peer.v1.MountTable.Entry
+	21, // 3: peer.v1.TokenRecord.metadata:type_name -> peer.v1.TokenRecord.MetadataEntry
+	28, // 4: peer.v1.TokenRecord.login:type_name -> peer.v1.LoginRecord
+	22, // 5: peer.v1.LockoutRecord.names:type_name -> peer.v1.LockoutRecord.Name
+	23, // 6: peer.v1.ShareChecks.checked:type_name -> peer.v1.ShareChecks.CheckedEntry
+	11, // 7: peer.v1.AnswerRecord.spent_token:type_name -> peer.v1.SpentToken
+	5,  // 8: peer.v1.SpentToken.token:type_name -> peer.v1.TokenRecord
+	12, // 9: peer.v1.IntentRecord.intent:type_name -> peer.v1.Intent
+	12, // 10: peer.v1.LeaseRecord.end:type_name -> peer.v1.Intent
+	24, // 11: peer.v1.NamespaceRecord.custom_metadata:type_name -> peer.v1.NamespaceRecord.CustomMetadataEntry
+	16, // 12: peer.v1.NamespaceSealRecord.unconfirmed:type_name -> peer.v1.NamespaceSealRecord
+	17, // 13: peer.v1.NamespaceSealRecord.rekey:type_name -> peer.v1.UnconfirmedRekey
+	25, // 14: peer.v1.NamespaceSealRecord.restored:type_name -> peer.v1.NamespaceSealRecord.Restored
+	29, // 15: peer.v1.WrappedRecord.answer:type_name -> google.protobuf.Any
+	30, // 16: peer.v1.QuotaTable.rate_limits:type_name -> conclave.v1.RateLimitQuota
+	31, // 17: peer.v1.QuotaTable.config:type_name -> conclave.v1.QuotaConfig
+	32, // 18: peer.v1.QuotaTable.lease_counts:type_name -> conclave.v1.LeaseCountQuota
+	26, // 19: peer.v1.QuotaTable.written_paths:type_name -> peer.v1.QuotaTable.WrittenPathsEntry
+	33, // 20: peer.v1.MountTable.Entry.mount:type_name -> conclave.v1.Mount
+	34, // 21: peer.v1.MountTable.Entry.config:type_name -> conclave.v1.AuthMethodConfig
+	22, // [22:22] is the sub-list for method output_type
+	22, // [22:22] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_peer_v1_records_proto_init() }
@@ -2148,7 +2276,7 @@ func file_peer_v1_records_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peer_v1_records_proto_rawDesc), len(file_peer_v1_records_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   26,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
