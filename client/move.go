@@ -2,6 +2,8 @@ package client
 
 import (
 	"context"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 )
 
 // Moved describes a secret at its new path.

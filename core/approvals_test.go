@@ -35,7 +35,7 @@ func needsApproval(t testing.TB, what string, err error) {
 	}
 }
 
-// approvalProbes try to get a secret that requires approval through a row of coretest.Egresses.
+// approvalProbes try to get a secret that requires approval through a route with an egress.
 var approvalProbes = map[string]func(*testing.T){
 	"read kv/data/*":                probeReads,
 	"write sys/sharing/*":           probeSharing,
@@ -45,25 +45,26 @@ var approvalProbes = map[string]func(*testing.T){
 	"write sys/snapshot/restore":    probeRestore,
 }
 
-// unprobed has the other rows below sys/, by reason. SECURITY.md names those that approvals cannot
-// bind.
+// unprobed has the other such routes below sys/, by reason. SECURITY.md names those that approvals
+// cannot bind.
 var unprobed = map[string][]string{
 	"core/approval tests it":                 {"write sys/wrapping/unwrap", "write sys/wrapping/rewrap", "read sys/approvals/+", "write sys/approvals/+/run"},
-	"lifecycle/secretsync tests it":          {"write sys/sync/+"},
+	"lifecycle tests it":                     {"write sys/sync/+", "write sys/sync/+/plan", "write sys/move"},
 	"only key holders can decrypt it":        {"read sys/snapshot/save", "write sys/snapshots/schedule", "read sys/snapshot/fetch"},
 	"a follower has the keys, like a node":   {"write sys/dr/token"},
-	"it returns only counts or keyed hashes": {"write sys/snapshot/verify", "write sys/audit-hash/*", "write sys/audit-sinks/+"},
-	"it opens nothing in a secrets engine":   {"read sys/apps/+/+/+", "write sys/mfa/validate"},
+	"it returns only counts or keyed hashes": {"write sys/snapshot/verify", "write sys/audit-hash/*", "write sys/audit-sinks/+", "write sys/audit/*"},
+	"it opens nothing in a secrets engine":   {"read sys/apps/+/+/+", "write sys/apps/+/+/+", "write sys/mfa/validate"},
 }
 
 func TestNoEgressBypassesApproval(t *testing.T) {
 	t.Parallel()
 	explained := slices.Concat(slices.Collect(maps.Values(unprobed))...)
-	for _, e := range coretest.Egresses {
-		if probe := approvalProbes[e.Route]; probe != nil {
-			t.Run(e.Route, probe)
-		} else if strings.Contains(e.Route, " sys/") && !slices.Contains(explained, e.Route) {
-			t.Errorf("%q must respect required.Applies: add it to approvalProbes, or to unprobed with the reason", e.Route)
+	for name, probe := range approvalProbes {
+		t.Run(name, probe)
+	}
+	for _, r := range scenario.New(t).Services.Mounts.BuiltIn["sys"].Engine.Routes {
+		if name := coretest.RouteName("sys", &r); r.Impact.Egress != "" && approvalProbes[name] == nil && !slices.Contains(explained, name) {
+			t.Errorf("%q must respect requirements: add it to approvalProbes, or to unprobed with the reason", name)
 		}
 	}
 }

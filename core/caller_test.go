@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/auth/userpass"
 	"github.com/conclave-secrets/conclave/core/coretest"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/internal/randpass"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
@@ -25,7 +26,7 @@ func TestEnginesKnowTheCaller(t *testing.T) {
 		return in, nil
 	})
 	s := coretest.New(t, coretest.Options{
-		Engines: []engine.Engine{{Type: "x", Routes: []engine.Route{who}}}, Methods: []engine.Engine{userpass.WeakEngine()},
+		Engines: []engine.Engine{{Type: "x", Routes: engine.Settings(impact.Neutral, []engine.Route{who})}}, Methods: []engine.Engine{userpass.WeakEngine()},
 	}).Unseal()
 	s.JSON(engine.Write, "sys/mounts/x", `{"type":"x"}`)
 	s.JSON(engine.Write, "sys/auth/userpass", `{"type":"userpass"}`)
@@ -56,7 +57,7 @@ func TestAnonymousRequestsAreAuditedAsWhatTheyAre(t *testing.T) {
 		}
 		return new(conclavev1.RawResponse), nil
 	}).AsPublic()
-	s := coretest.New(t, coretest.Options{Engines: []engine.Engine{{Type: "x", Routes: []engine.Route{route}}}}).Unseal()
+	s := coretest.New(t, coretest.Options{Engines: []engine.Engine{{Type: "x", Routes: engine.Settings(impact.Neutral, []engine.Route{route})}}}).Unseal()
 	s.JSON(engine.Write, "sys/mounts/x", `{"type":"x"}`)
 	s.Operator = nil
 	for _, what := range []string{"crl", "rejected", "named"} {

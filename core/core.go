@@ -33,6 +33,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/iam/awssession"
 	"github.com/conclave-secrets/conclave/core/iam/cutoff"
+	"github.com/conclave-secrets/conclave/core/iam/guard"
 	"github.com/conclave-secrets/conclave/core/iam/hold"
 	"github.com/conclave-secrets/conclave/core/iam/identity"
 	"github.com/conclave-secrets/conclave/core/iam/mfa"
@@ -56,6 +57,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/webhook"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/admission"
 )
 
 // Config says what a Core is made of.
@@ -113,6 +115,8 @@ type Core struct {
 	Restarts *member.Restarts
 	// AWSSessions authenticates clients of the AWS Secrets Manager API.
 	AWSSessions *awssession.Store
+	// Budget limits the memory of the large requests of all APIs.
+	Budget admission.Budget
 
 	cfg         Config
 	node        domain.Node

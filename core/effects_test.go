@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/testwait"
@@ -102,7 +103,7 @@ func (b *bank) engine() engine.Engine {
 		}
 	}
 	return engine.Engine{
-		Type: "bank", Routes: slices.Concat([]engine.Route{open, share}, keep("keys/"), keep("notes/")), Effects: map[string]engine.Effect{"open": b.effect("open"), "close": b.effect("close")}, Compare: b.compare,
+		Type: "bank", Routes: engine.Settings(impact.Neutral, slices.Concat([]engine.Route{open, share}, keep("keys/"), keep("notes/"))), Effects: map[string]engine.Effect{"open": b.effect("open"), "close": b.effect("close")}, Compare: b.compare,
 		Records: append(engine.Declare(engine.RestoreCredential, "keys/*"), engine.Declare(engine.RestoreWithMount, "notes/*")...),
 	}
 }

@@ -15,11 +15,18 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/approval/required"
 	"github.com/conclave-secrets/conclave/core/coretest"
 	"github.com/conclave-secrets/conclave/core/coretest/scenario"
+	"github.com/conclave-secrets/conclave/core/domain"
+	"github.com/conclave-secrets/conclave/core/iam/guard"
+	"github.com/conclave-secrets/conclave/core/mount"
+	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/engine/kv"
 	"github.com/conclave-secrets/conclave/engine/kv1"
+	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 func TestJobsThatOpenValuesAreListed(t *testing.T) {
@@ -33,8 +40,8 @@ func TestJobsThatOpenValuesAreListed(t *testing.T) {
 				stop := r.RunJobs(name)
 				<-time.After(90 * time.Second)
 				stop()
-				if opened.Load() && !coretest.IsListed("job "+name) {
-					t.Errorf("the job opens secret values: %s", coretest.ListIt)
+				if opened.Load() && !isExempt(name) {
+					t.Errorf("the job opens secret values: decide with guard.Value, or add it to an exemption in core/iam/guard")
 				}
 				if !opened.Load() && name == "rotation-steps" {
 					t.Error("the test does not notice that a rotation opens the secret")
@@ -42,6 +49,13 @@ func TestJobsThatOpenValuesAreListed(t *testing.T) {
 			})
 		})
 	}
+}
+
+// isExempt includes the sync, which decides for each value, and the jobs that copy the encrypted
+// state.
+func isExempt(job string) bool {
+	return slices.Contains([]string{"sync", "backup", "replication"}, job) ||
+		slices.ContainsFunc(guard.Exemptions, func(e *guard.Exemption) bool { return slices.Contains(e.Jobs, job) })
 }
 
 // canaries is a cluster with the canary in each kind of store, and a caller who may do everything.
@@ -105,8 +119,7 @@ func naming(r *engine.Route, path string) proto.Message {
 	return in
 }
 
-// Every built-in route and every KV route is aimed at a secret, by its path and by its input. The
-// server's tests cover the other engines by requiring an entry for each of their routes.
+// Every built-in route and every KV route is aimed at a secret, by its path and by its input.
 func TestRoutesThatOpenValuesAreListed(t *testing.T) {
 	t.Parallel()
 	coretest.InVirtualTime(t, func(t *testing.T) {
@@ -124,11 +137,8 @@ func TestRoutesThatOpenValuesAreListed(t *testing.T) {
 					for _, in := range []proto.Message{r.Input(), naming(&r, secret)} {
 						before := c.Node.Index()
 						opened, returned := c.try(r.Verb, at+coretest.Fill(r.Pattern, secret), in)
-						switch {
-						case returned && !coretest.IsEgress(name):
-							t.Errorf("%q returns a secret value: add it to Egresses in core/coretest/egress.go", name)
-						case opened && !seen[name] && !coretest.IsListed(name):
-							t.Errorf("%q opens secret values: %s", name, coretest.ListIt)
+						if problem := undeclared(&r, opened, returned); problem != "" {
+							t.Errorf("%q %s", name, problem)
 						}
 						seen[name] = seen[name] || opened
 						if c.Node.Index() != before && !c.intact() {
@@ -144,4 +154,88 @@ func TestRoutesThatOpenValuesAreListed(t *testing.T) {
 			}
 		}
 	})
+}
+
+func undeclared(r *engine.Route, opened, returned bool) string {
+	switch {
+	case returned && !r.Impact.Action.Has(impact.Reveal):
+		return "returns a secret value, but does not declare impact.Reveal"
+	case opened && r.Impact.Action == impact.None:
+		return "opens secret values, but declares impact.None"
+	}
+	return ""
+}
+
+// plant adds a route below sys/.
+func (c *canaries) plant(r engine.Route) {
+	sys := c.Services.Mounts.BuiltIn["sys"].Engine
+	sys.Routes = append(sys.Routes, r)
+}
+
+func TestUndeclaredDisclosureIsFound(t *testing.T) {
+	t.Parallel()
+	c := plantCanaries(t)
+	r := engine.Handle(engine.Read, "planted/*", "", func(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.Json, error) {
+		tx := state.Whole(call.Tx)
+		m, name := c.Services.Mounts.Of(tx.View, call.Path)
+		stored, _, err := tx.Get(m.Prefix + name)
+		return &conclavev1.Json{Object: stored.Value}, err
+	}).Affecting(impact.Describe)
+	c.plant(r)
+	if opened, returned := c.try(r.Verb, "sys/planted/secret/ci/prod", r.Input()); undeclared(&r, opened, returned) == "" {
+		t.Error("the canary test does not notice a route that returns a value")
+	}
+}
+
+func TestUndeclaredWritesFail(t *testing.T) {
+	t.Parallel()
+	c := plantCanaries(t)
+	c.NewNamespace("team")
+	c.ExpectUndeclared()
+	root, _ := c.Services.Host.View()
+	m, _ := c.Services.Mounts.Of(root, "secret")
+	var record string
+	route := func(pattern string) engine.Route {
+		return engine.Handle(engine.Write, pattern, "", func(_ context.Context, call *engine.Call, in *conclavev1.Nothing) (*conclavev1.Nothing, error) {
+			state.Whole(call.Tx).Delete(record)
+			return in, nil
+		})
+	}
+	c.plant(route("nothing").Affecting(impact.None))
+	c.plant(route("describes").Affecting(impact.Describe, "secret/ci/prod"))
+	c.plant(route("another").Affecting(impact.Destroy, "secret/ci/dev"))
+	c.plant(route("declared").Affecting(impact.Destroy, "secret/ci/prod"))
+	key := m.Prefix + "ci/prod"
+	for _, record = range []string{mount.TablePath, state.NamespacesPrefix + "team", state.RotationsPrefix + key, state.CompromisedPrefix + key, required.Prefix + key, key} {
+		before := c.Node.Index()
+		for _, path := range []string{"sys/nothing", "sys/describes", "sys/another"} {
+			c.Rejects(engine.Write, path, "{}", guard.Undeclared)
+		}
+		_, err := domain.Change(t.Context(), c.Services.Host, func(tx *state.Tx) error { tx.Delete(record); return nil })
+		if !fault.Is(err, fault.Internal) || c.Node.Index() != before {
+			t.Errorf("%s was written without a decision: %v", record, err)
+		}
+	}
+	if c.Op(engine.Write, "sys/declared", "{}"); c.intact() {
+		t.Error("the declared write did nothing")
+	}
+}
+
+func TestUndeclaredRouteCannotBeRegistered(t *testing.T) {
+	t.Parallel()
+	r := engine.Handle(engine.Read, "keys/{name}", "", func(_ context.Context, _ *engine.Call, in *conclavev1.Nothing) (*conclavev1.Nothing, error) {
+		return in, nil
+	})
+	for name, r := range map[string]engine.Route{
+		"nothing": r, "no action": r.WithAccess(impact.Grants), "no egress": r.Affecting(impact.Reveal), "wrong parameter": r.Affecting(impact.Use, "keys/{id}"),
+	} {
+		t.Run(name, func(t *testing.T) {
+			defer func() {
+				if recover() == nil {
+					t.Error("the route was registered")
+				}
+			}()
+			mount.NewRouter([]engine.Engine{{Type: "x", Routes: []engine.Route{r}}}, nil).Register(nil)
+		})
+	}
 }

@@ -7,15 +7,18 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoregistry"
 	"google.golang.org/protobuf/types/known/anypb"
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/approval"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/operate/unseal"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/admission"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -146,6 +149,13 @@ func (c *Core) Forwarded(ctx context.Context, message *peerv1.ForwardRequest) (*
 	if err := proto.Unmarshal(message.Call, wire); err != nil || len(wire.Ops) == 0 {
 		return nil, fault.Wrap(err, fault.Invalid, "cannot decode a forwarded request")
 	}
+	if len(message.Call) > admission.Small {
+		leave, err := c.enterBudget(ctx, wire)
+		if err != nil {
+			return c.respond([]Result{{Err: err}}), nil
+		}
+		defer leave()
+	}
 	r, err := fromPeer(wire)
 	if err != nil {
 		return nil, err
@@ -180,6 +190,25 @@ func (c *Core) Forwarded(ctx context.Context, message *peerv1.ForwardRequest) (*
 		out.Results[i].MountType = r.Ops[i].Mount
 	}
 	return out, nil
+}
+
+// enterBudget waits for the memory to decode a client's request. Without it, the leader would
+// decode as much as all other nodes together.
+func (c *Core) enterBudget(ctx context.Context, wire *peerv1.Call) (leave func(), err error) {
+	var total admission.Cost
+	for _, op := range wire.Ops {
+		t, err := protoregistry.GlobalTypes.FindMessageByURL(op.Input.GetTypeUrl())
+		if err != nil || wire.Remote == "" || op.Input.MessageIs((*peerv1.RelayedRestore)(nil)) {
+			continue // an unknown type, a node's own request, or a part of a stream
+		}
+		cost, err := admission.MessageCost(op.Input.Value, t.Descriptor())
+		if err != nil {
+			return nil, err
+		}
+		total.Bytes += cost.Bytes
+		total.Values += cost.Values
+	}
+	return c.Budget.Enter(ctx, access.Origin(wire.Remote), total)
 }
 
 func (c *Core) respond(results []Result) *peerv1.ForwardResponse {

@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
@@ -223,9 +224,9 @@ func issuer(rejects string) engine.Engine {
 	}
 	return engine.Engine{
 		Type: "issuer", Records: engine.Declare(engine.RestoreWithMount, "key"),
-		Routes: []engine.Route{engine.Handle(engine.Write, "key", "x", func(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.Nothing, error) {
+		Routes: engine.Settings(impact.Neutral, []engine.Route{engine.Handle(engine.Write, "key", "x", func(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.Nothing, error) {
 			return new(conclavev1.Nothing), note(call, "new")
-		})},
+		})}),
 		Effects: map[string]engine.Effect{"step": func(call *engine.Call, data []byte) (func(context.Context, engine.Fence) error, error) {
 			return func(context.Context, engine.Fence) error {
 				if call.Result = data; string(data) == rejects {

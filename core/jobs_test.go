@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/iam/cutoff"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/order"
@@ -206,11 +207,11 @@ func planningBank() engine.Engine {
 	e.Routes = append(e.Routes, engine.Handle(engine.Write, "plan", "plan a task", func(_ context.Context, call *engine.Call, in *conclavev1.Nothing) (*conclavev1.Nothing, error) {
 		engine.Plan(call.Tx, call.Now.Add(-time.Second), "task")
 		return in, nil
-	}))
+	}).Affecting(impact.Change))
 	e.Routes = append(e.Routes, engine.Handle(engine.Write, "await", "wait for a backup", func(_ context.Context, call *engine.Call, in *conclavev1.Nothing) (*conclavev1.Nothing, error) {
 		engine.AwaitBackup(call.Tx, "key", false)
 		return in, nil
-	}))
+	}).Affecting(impact.Change))
 	e.Records = append(e.Records, engine.Declare(engine.RestoreWithMount, engine.AwaitPattern)...)
 	e.BackedUp = func(*engine.Call) error { return nil }
 	e.Due = func(context.Context, *engine.Call) error { return nil }

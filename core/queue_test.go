@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/order"
 	"github.com/conclave-secrets/conclave/internal/testwait"
@@ -71,7 +72,7 @@ func newFleet() (*fleet, engine.Engine) {
 		return new(conclavev1.Nothing), err
 	}
 	return f, engine.Engine{
-		Type: "fleet", Routes: []engine.Route{engine.Handle(engine.Read, "creds/*", "create an account", create)},
+		Type: "fleet", Routes: engine.Settings(impact.Neutral, []engine.Route{engine.Handle(engine.Read, "creds/*", "create an account", create)}),
 		Effects: map[string]engine.Effect{"create": f.effect(false), "drop": f.effect(true)},
 		Target: func(in *engine.Intent) engine.Target {
 			server, _, _ := strings.Cut(in.Subject, "/")

@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/coretest"
 	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
@@ -49,7 +50,7 @@ func (g *signer) engine() engine.Engine {
 	anonymous.Anonymous = true
 	return engine.Engine{
 		Type: "signer", Summary: "x", Effects: map[string]engine.Effect{}, Records: engine.Declare(engine.RestoreWithMount, "keys/*"),
-		Routes: []engine.Route{
+		Routes: engine.Settings(impact.Neutral, []engine.Route{
 			engine.Handle(engine.Write, "sign/{key}/{algorithm}", "x", sign).AsReadOnly(),
 			engine.Handle(engine.Write, "issue/{key}/{algorithm}", "x", sign).AsReadOnly().Issuing(),
 			anonymous,
@@ -57,7 +58,7 @@ func (g *signer) engine() engine.Engine {
 				call.Tx.Delete("keys/" + call.Path)
 				return in, nil
 			}),
-		},
+		}),
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/trail"
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -119,15 +120,16 @@ func (r *Request) writes() bool {
 	return false
 }
 
-const maxOps = 256
+// MaxOps is the number of operations that a batch can have.
+const MaxOps = 256
 
 func (r *Request) check() error {
 	switch {
 	case len(r.Ops) == 0:
 		return fault.New(fault.Invalid, "the batch is empty")
-	case len(r.Ops) > maxOps:
+	case len(r.Ops) > MaxOps:
 		r.Ops = r.Ops[:1] // on record, or a small request would make a long record
-		return fault.New(fault.Invalid, "a batch can have at most %d operations", maxOps)
+		return fault.New(fault.Invalid, "a batch can have at most %d operations", MaxOps)
 	case r.Namespace != "" && engine.CheckPlainPath(r.Namespace) != nil:
 		return fault.New(fault.Invalid, "a namespace must be a path like team/api, without a leading or trailing slash")
 	case r.Method != "" && engine.CheckPlainPath(r.Method) != nil, len(r.Role) > 128:
@@ -178,6 +180,9 @@ func (op *Op) decode(r *engine.Route) (proto.Message, error) {
 	text, _, ok := op.asJSON()
 	if !ok || op.decoded != nil {
 		return op.message(), nil
+	}
+	if err := r.CheckLimits(text); err != nil {
+		return nil, err
 	}
 	if in, ok := op.Input.(*conclavev1.CallRequest); ok && in.IgnoreUnknown {
 		known, ignored, err := r.Known(text)

@@ -61,6 +61,7 @@ func TestRoutesAreAsListed(t *testing.T) {
 }
 
 func flags(r *engine.Route) (s string) {
+	s = ": " + r.Impact.Action.String() + ", " + string(r.Impact.Access)
 	for _, f := range []struct {
 		name string
 		on   bool

@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/impact"
 )
 
 // Writers of one record take turns once they have got in each other's way. A turn lasted until the
@@ -31,7 +32,7 @@ func TestTurnsEndWithTheCommit(t *testing.T) {
 			}
 			return in, err
 		})
-		s := scenario.New(t, engine.Engine{Type: "counter", Routes: []engine.Route{count}}).Unseal()
+		s := scenario.New(t, engine.Engine{Type: "counter", Routes: engine.Settings(impact.Neutral, []engine.Route{count})}).Unseal()
 		s.Op(engine.Write, "sys/auth/counter", `{"type": "counter"}`)
 		write := func(ctx context.Context) error {
 			_, _, err := s.Core.Do(ctx, s.Request(engine.Write, "auth/counter/count", new(conclavev1.Nothing)))

@@ -10,6 +10,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/enginetest"
+	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -21,7 +22,7 @@ func servers(validated *int) (*engine.Collection[*conclavev1.DatabaseConfig], en
 			return nil
 		},
 	}
-	return c, engine.Engine{Type: "x", Summary: "x", Routes: c.Routes().All(), Records: engine.Declare(engine.RestoreWithMount, "servers/*")}
+	return c, engine.Engine{Type: "x", Summary: "x", Routes: engine.Settings(impact.Neutral, c.Routes().All()), Records: engine.Declare(engine.RestoreWithMount, "servers/*")}
 }
 
 func TestCollectionConforms(t *testing.T) {

@@ -88,6 +88,10 @@ func add(fields map[string]json.RawMessage, name string, value json.RawMessage) 
 // Fill sets the fields of a message as Decode does. It is for routes that decode their input
 // themselves.
 func Fill(in proto.Message, given map[string]json.RawMessage) error {
+	return fill(in, given, new(expansion))
+}
+
+func fill(in proto.Message, given map[string]json.RawMessage, total *expansion) error {
 	seen, set := map[protoreflect.Name]bool{}, map[protoreflect.Name]bool{}
 	for _, name := range slices.Sorted(maps.Keys(given)) {
 		f := fieldOf(in, name)
@@ -102,7 +106,7 @@ func Fill(in proto.Message, given map[string]json.RawMessage) error {
 			continue
 		}
 		set[f.Name()] = true
-		if err := setField(in, f, given[name]); err != nil {
+		if err := setField(in, f, given[name], total); err != nil {
 			return err
 		}
 	}
@@ -110,15 +114,18 @@ func Fill(in proto.Message, given map[string]json.RawMessage) error {
 	return nil
 }
 
-func setField(in proto.Message, f protoreflect.FieldDescriptor, value json.RawMessage) error {
+func setField(in proto.Message, f protoreflect.FieldDescriptor, value json.RawMessage, total *expansion) error {
 	if isOurs(f) {
 		inner, err := Pairs(string(f.Name()), value)
 		if err != nil || inner == nil {
 			return err
 		}
-		return Fill(in.ProtoReflect().Mutable(f).Message().Interface(), inner)
+		return fill(in.ProtoReflect().Mutable(f).Message().Interface(), inner, total)
 	}
 	value, err := strict(f, value)
+	if err == nil {
+		err = total.add(value)
+	}
 	if err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/enginetest"
+	"github.com/conclave-secrets/conclave/engine/impact"
 )
 
 // accounts stands for a system outside of the cluster.
@@ -42,7 +43,8 @@ func setAccount(open bool) engine.Effect {
 func ExampleLease() {
 	m := enginetest.New(engine.Engine{
 		Type: "bank", Summary: "opens accounts at a bank",
-		Routes:  []engine.Route{engine.Handle(engine.Read, "creds/*", "open an account", openAccount)},
+		Routes: []engine.Route{engine.Handle(engine.Read, "creds/*", "open an account", openAccount).Affecting(impact.Reveal, "creds/{path}").
+			Disclosing("Returns a new account.")},
 		Effects: map[string]engine.Effect{"open": setAccount(true), "close": setAccount(false)},
 	})
 	_, lease, err := m.Lease(engine.Read, "creds/app", new(conclavev1.Nothing))

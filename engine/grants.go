@@ -1,7 +1,10 @@
 package engine
 
 import (
+	"slices"
 	"strings"
+
+	"github.com/conclave-secrets/conclave/engine/impact"
 )
 
 // AnySegment stands for any one segment in a path of Grants, such as a version.

@@ -47,12 +47,12 @@ type Credentials struct {
 	Values *Values
 	// Authority is required with Issued.
 	Authority *Authority
-	// Held returns the stored values of the credential in Call.Path, the current one first, so that
-	// core can compare findings with them. It returns none for a name that is not a credential.
-	Held func(call *Call) ([]Held, error)
-	// Fields returns the fields of the newest value of the credential in Call.Path, even if that
-	// value is deleted. A compromised mark stores their digests.
-	Fields func(call *Call) ([]Field, error)
+	// OpenHeld returns the stored values of the credential in Call.Path, the current one first, or
+	// none for a name that is not a credential. Only package guard may call the Open functions.
+	OpenHeld func(call *Call) ([]Held, error)
+	// OpenFields returns the fields of the newest value of the credential in Call.Path, even if
+	// that value is deleted. A compromised mark stores their digests.
+	OpenFields func(call *Call) ([]Field, error)
 	// Issued is set by engines that issue certificates.
 	Issued *Issuance
 	// Drill is required.

@@ -11,6 +11,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/object"
 )
 
 // The loose forms that Vault takes for a value. A command line has only text, and templates and
@@ -117,19 +118,21 @@ var embedded = regexp.MustCompile(`(?s)^[\[{]\s*".*[\]}]$`)
 
 // unwrap returns the JSON that a text holds, if that begins with one of the given brackets, and
 // otherwise the value. Broken JSON is refused: split at its commas it would be stored as something
-// else.
+// else. So is a value that is too large to split.
 func unwrap(name string, value json.RawMessage, brackets string) (json.RawMessage, error) {
 	text, _ := plainText(value)
 	switch text = strings.TrimSpace(text); {
 	case value[0] != '"' || text == "":
+		return value, object.Measure(value).Within(batchLimits)
 	case json.Valid([]byte(text)):
 		if strings.ContainsRune(brackets, rune(text[0])) {
-			return json.RawMessage(text), nil
+			value = json.RawMessage(text)
+			return value, object.Measure(value).Within(batchLimits)
 		}
 	case embedded.MatchString(text):
 		return nil, fault.New(fault.Invalid, "the value of %s is not valid JSON; look for a trailing comma or a missing quote", name)
 	}
-	return value, nil
+	return value, object.Size{Items: strings.Count(text, ",") + 1}.Within(batchLimits)
 }
 
 // itemsOf returns the items of a list. Words lose the spaces around them.

@@ -43,12 +43,12 @@ var ErrNotYet = errors.New("the rotation step is waiting")
 // Values replace the value of the secret that Call.Path names. Its readers find the new value as
 // the pending one until it is promoted, and the one before as the previous one.
 type Values struct {
-	// Value returns the value of a version, the current one for 0.
-	Value func(call *Call, version uint32) (*conclavev1.Value, error)
-	// Hidden is Value for a version that End has hidden.
-	Hidden func(call *Call, version uint32) (*conclavev1.Value, error)
-	// Pending returns the pending value, nil when there is none.
-	Pending func(call *Call) (*conclavev1.Value, error)
+	// OpenValue returns the value of a version, the current one for 0.
+	OpenValue func(call *Call, version uint32) (*conclavev1.Value, error)
+	// OpenHidden is OpenValue for a version that End has hidden.
+	OpenHidden func(call *Call, version uint32) (*conclavev1.Value, error)
+	// OpenPending returns the pending value, nil when there is none.
+	OpenPending func(call *Call) (*conclavev1.Value, error)
 	// Generate returns a new random value in the form of the current one.
 	Generate func(call *Call, password func() (string, error)) (*conclavev1.Value, error)
 	// Certificate returns the leaf certificate of a version, the current one for 0. It rejects a

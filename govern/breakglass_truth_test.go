@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/database"
+	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/order"
 )
@@ -433,7 +434,7 @@ func TestReadOnlyLockAllowsWritesThatChangeNothing(t *testing.T) {
 			return new(conclavev1.Nothing), nil
 		}).AsReadOnly()
 	}
-	tool := engine.Engine{Type: "tool", Routes: []engine.Route{route("computes"), route("changes"), route("issues").Issuing()}}
+	tool := engine.Engine{Type: "tool", Routes: engine.Settings(impact.Neutral, []engine.Route{route("computes"), route("changes"), route("issues").Issuing()})}
 	s := coretest.New(t, coretest.Options{Engines: []engine.Engine{tool}}).Unseal()
 	r := &scenario.Incident{Stage: &scenario.Stage{Stage: *s, Node: &scenario.Node{Node: s.Node}}}
 	r.Alice, r.Bob = r.NewApprover("alice"), r.NewApprover("bob")

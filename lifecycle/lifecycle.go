@@ -7,6 +7,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/lifecycle/app"
 	"github.com/conclave-secrets/conclave/lifecycle/enrollment"
+	"github.com/conclave-secrets/conclave/lifecycle/move"
 	"github.com/conclave-secrets/conclave/lifecycle/profile"
 	"github.com/conclave-secrets/conclave/lifecycle/rotation"
 	"github.com/conclave-secrets/conclave/lifecycle/search"

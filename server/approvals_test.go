@@ -33,15 +33,15 @@ func TestEgressRequestsNeedApproval(t *testing.T) {
 		s.JSON(engine.Write, "sys/mounts/"+e.Type, fmt.Sprintf(`{"type": %q}`, kind))
 	}
 	controlled := s.Person("alice", "all")
-	for _, e := range coretest.Egresses {
-		if verb, pattern, _ := strings.Cut(e.Route, " "); e.Needs != "" {
-			controlled.Rejects(engine.Verb(verb), coretest.Fill(pattern, "x"), "{}", "requires approval")
+	for _, e := range egresses(s) {
+		if e.needs() != nil {
+			controlled.Rejects(e.Verb, e.path(), "{}", "requires approval")
 		}
 	}
 	for _, e := range server.Engines {
 		s.JSON(engine.Write, "sys/approval-requirements/"+e.Type, `{"approvers": ["group:security"]}`)
 		for _, r := range e.Routes {
-			if name := coretest.RouteName(e.Type, &r); coretest.IsEgress(name) && !r.Anonymous {
+			if name := coretest.RouteName(e.Type, &r); r.Impact.Egress != "" && !r.Anonymous {
 				_, err := s.Do(s.Request(r.Verb, e.Type+"/"+coretest.Fill(r.Pattern, "x"), r.Input()))
 				if err == nil || !strings.Contains(err.Error(), "requires approval") {
 					t.Errorf("%s: got %v", name, err)

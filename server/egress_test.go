@@ -8,39 +8,57 @@ import (
 	"testing"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/coretest"
+	"github.com/conclave-secrets/conclave/core/iam/guard"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/server"
 )
 
-// Any route of a secrets engine can open the engine's values, so each needs a decision.
-func TestEngineRoutesAreListedForEgress(t *testing.T) {
-	t.Parallel()
-	routes := map[string]bool{}
-	for _, e := range server.Engines {
-		for _, r := range e.Routes {
-			name := coretest.RouteName(e.Type, &r)
-			if routes[name] = true; !coretest.IsListed(name) {
-				t.Errorf("%q is not listed: %s", name, coretest.ListIt)
+// egress is a route that declares how it discloses values.
+type egress struct {
+	*engine.Route
+	mount string
+}
+
+func egresses(s *coretest.Stage) (all []egress) {
+	add := func(mount string, e *engine.Engine) {
+		for i := range e.Routes {
+			if e.Routes[i].Impact.Egress != "" {
+				all = append(all, egress{&e.Routes[i], mount})
 			}
 		}
 	}
+	for _, e := range server.Engines {
+		add(e.Type, &e)
+	}
+	for _, path := range slices.Sorted(maps.Keys(s.Services.Mounts.BuiltIn)) {
+		add(path, s.Services.Mounts.BuiltIn[path].Engine)
+	}
 	for _, e := range server.Methods {
-		for _, r := range e.Routes {
-			routes[coretest.RouteName("auth/"+e.Type, &r)] = true
-		}
+		add("auth/"+e.Type, &e)
 	}
-	listed := slices.Concat(slices.Collect(maps.Values(coretest.NoEgress))...)
-	for _, e := range coretest.Egresses {
-		listed = append(append(listed, e.Route), e.Via...)
+	return all
+}
+
+func (e egress) name() string { return coretest.RouteName(e.mount, e.Route) }
+
+func (e egress) path() string { return e.mount + "/" + coretest.Fill(e.Pattern, "x") }
+
+// needs returns the capabilities of a request, while nothing exists at its path.
+func (e egress) needs() []string {
+	all := access.CapabilityOf(e.Verb).Words()
+	switch {
+	case e.Anonymous || e.Open:
+		return nil
+	case e.Exists != nil:
+		all = []string{"create"}
 	}
-	for _, name := range listed {
-		builtIn := strings.HasPrefix(name, "job ") || strings.Contains(name, " sys/") || strings.Contains(name, " cubbyhole/") || strings.Contains(name, " identity/")
-		if !builtIn && !routes[name] {
-			t.Errorf("%q is listed, but there is no such route", name)
-		}
+	if e.Sudo {
+		all = append(all, "sudo")
 	}
+	return all
 }
 
 // Each listed capability is necessary, and together they are sufficient. The input is malformed, so
@@ -60,21 +78,20 @@ func TestEgressNeedsTheListedCapabilities(t *testing.T) {
 		s.Must(engine.Write, "sys/policies/acl/test", &conclavev1.WritePolicyRequest{Policy: rules})
 		return s.Must(engine.Write, "auth/token/create", &conclavev1.CreateTokenRequest{Policies: []string{"test"}, NoDefaultPolicy: true}).(*conclavev1.LoginResponse).Token
 	}
-	for _, e := range coretest.Egresses {
-		verb, pattern, _ := strings.Cut(e.Route, " ")
-		path, needs := coretest.Fill(pattern, "x"), strings.Fields(e.Needs)
+	for _, e := range egresses(s) {
+		path, needs := e.path(), e.needs()
 		expect := func(token string, want fault.Kind, with string) {
 			caller := *s
 			caller.Operator, caller.Bearer = nil, token
-			if _, err := s.Do(caller.Request(engine.Verb(verb), path, &conclavev1.CallRequest{Input: []byte("[")})); !fault.Is(err, want) {
-				t.Errorf("%s %s: got %v, want %v", e.Route, with, err, want)
+			if _, err := s.Do(caller.Request(e.Verb, path, &conclavev1.CallRequest{Input: []byte("[")})); !fault.Is(err, want) {
+				t.Errorf("%s %s: got %v, want %v", e.name(), with, err, want)
 			}
 		}
 		if len(needs) == 0 {
 			expect("", fault.Invalid, "without a token")
 			continue
 		}
-		expect(token(path, needs), fault.Invalid, "with "+e.Needs)
+		expect(token(path, needs), fault.Invalid, "with all of them")
 		for _, missing := range needs {
 			others := slices.DeleteFunc(slices.Clone(all), func(c string) bool { return c == missing })
 			expect(token(path, others), fault.Denied, "without "+missing)
@@ -87,33 +104,39 @@ func TestEgressReference(t *testing.T) {
 	code := func(words []string) string { return "`" + strings.Join(words, "`, `") + "`" }
 	var page strings.Builder
 	page.WriteString(egressIntroduction)
-	for _, e := range coretest.Egresses {
-		needs := "None"
-		if e.Needs != "" {
-			needs = strings.Replace(code(strings.Fields(e.Needs)), "`create`", "`create`, or `update` if it exists", 1)
+	type row struct{ effect, needs string }
+	var rows []row
+	requests := map[row][]string{}
+	for _, e := range egresses(coretest.New(t, coretest.Options{})) {
+		r := row{e.Impact.Egress, "None"}
+		if needs := e.needs(); needs != nil {
+			r.needs = strings.Replace(code(needs), "`create`", "`create`, or `update` if it exists", 1)
 		}
-		var via []string
-		for _, name := range e.Via {
-			if job, ok := strings.CutPrefix(name, "job "); ok {
-				via = append(via, "the job `"+job+"`")
-			} else {
-				via = append(via, "`"+name+"`")
-			}
+		if requests[r] == nil {
+			rows = append(rows, r)
 		}
-		fmt.Fprintf(&page, "| %s | `%s` | %s | %s | %s |\n", e.What, e.Route, needs, e.Note, strings.Join(via, ", "))
+		requests[r] = append(requests[r], e.name())
+	}
+	for _, r := range rows {
+		fmt.Fprintf(&page, "| %s | %s | %s |\n", r.effect, code(slices.Compact(requests[r])), r.needs)
+	}
+	page.WriteString("\n## Exempt work\n\nThis work opens or changes secrets regardless of orders and requirements. A sync is not exempt: it acts as its author.\n\n")
+	page.WriteString("| Work | Reason |\n|---|---|\n")
+	for _, e := range guard.Exemptions {
+		fmt.Fprintf(&page, "| %s | %s |\n", e.Name, e.Why)
 	}
 	checkPage(t, "secret-egress.md", page.String())
 }
 
 const egressIntroduction = `# Secret egress
 
-<!-- Generated from core/coretest/egress.go by: go test ./server -run Reference -rewrite -->
+<!-- Generated from the routes' declarations by: go test ./server -run Reference -rewrite -->
 
 This page lists the ways in which a stored secret or credential leaves the cluster, or is compared with input from a caller. Use it to review [policies](../access/policies.md): a capability in this table gives access to values, even if its path is not that of a secret.
 
 ## Authorization
 
-Every request in the table passes the same authorization step. That step evaluates [break-glass orders](../govern/break-glass.md) first, and then the caller's policies and [shares](../secrets/sharing.md).
+Every request in the table passes the same authorization step. Policies and [shares](../secrets/sharing.md) judge the requested path. Break-glass orders and approval requirements judge every secret that the request affects; see [Guards](../govern/guards.md).
 
 - A request that needs [approval](../govern/approvals.md) is authorized when it is sent, and again when it runs.
 - A watch authorizes each value that it sends as a separate read.
@@ -123,8 +146,8 @@ Every request in the table passes the same authorization step. That step evaluat
 
 ## Requests and capabilities
 
-A path starts with the type of the secrets engine or auth method. In a policy, use the mount path instead. The last column lists the jobs and other requests that use the same stored value. Each of those requests is authorized for its own path.
+A path starts with the type of the secrets engine or auth method. In a policy, use the mount path instead.
 
-| Effect | Request | Capabilities | Notes | Also used by |
-|---|---|---|---|---|
+| Effect | Requests | Capabilities |
+|---|---|---|
 `

@@ -9,6 +9,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	jsonobject "github.com/conclave-secrets/conclave/internal/object"
 	"github.com/conclave-secrets/conclave/web/internal/view"
 )
 
@@ -141,8 +142,12 @@ func controlFor(f *conclavev1.RouteField, stored json.RawMessage) view.Field {
 func (r *request) inputOf(route *conclavev1.RouteDescription, stored changes) (fields, error) {
 	in := fields{}
 	if route.FreeInput {
+		body := []byte(r.text(bodyField))
+		if err := jsonobject.Measure(body).Within(jsonobject.Size{Depth: jsonobject.MaxDepth, Fields: jsonobject.MaxFields, Items: len(body)}); err != nil {
+			return nil, err
+		}
 		var object changes
-		if json.Unmarshal([]byte(r.text(bodyField)), &object) != nil {
+		if json.Unmarshal(body, &object) != nil {
 			return nil, fault.New(fault.Invalid, `enter a JSON object, such as {"name": "value"}`)
 		}
 		for name, value := range object {

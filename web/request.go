@@ -69,8 +69,15 @@ func newRequest(c *console, w http.ResponseWriter, in *http.Request) *request {
 
 func (r *request) parseForm(limit int64) error {
 	r.in.Body = http.MaxBytesReader(r.w, r.in.Body, limit)
-	if r.in.ParseForm() != nil {
-		return fault.New(fault.Invalid, "the form is malformed or larger than %s", humanize.IBytes(uint64(limit)))
+	var err error
+	if r.in.ContentLength <= limit {
+		err = r.in.ParseForm() // net/url counts the fields before it parses them
+	}
+	switch {
+	case fault.Is(err, fault.Exhausted):
+		return err
+	case err != nil, r.in.ContentLength > limit:
+		return fault.New(fault.Invalid, "the form is malformed or larger than %s, or has more than 10000 fields", humanize.IBytes(uint64(limit)))
 	}
 	for _, values := range r.in.Form {
 		if slices.ContainsFunc(values, func(value string) bool { return !utf8.ValidString(value) }) {

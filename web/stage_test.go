@@ -19,6 +19,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/coretest"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/transport/grpcapi"
 	"github.com/conclave-secrets/conclave/web"
 )
@@ -51,7 +52,7 @@ func TestNewEngineGetsListsAndForms(t *testing.T) {
 		return &conclavev1.Password{Password: password}, nil
 	})
 	s := coretest.New(t, coretest.Options{Engines: []engine.Engine{{
-		Type: "widget", Summary: "makes widgets", Routes: append(widgets.Routes().All(), issue),
+		Type: "widget", Summary: "makes widgets", Routes: engine.Settings(impact.Neutral, append(widgets.Routes().All(), issue)),
 		Records: engine.Declare(engine.RestoreNever, "widgets/*"), Credentials: engine.NoCredentials("it is a test"),
 	}}}).Unseal()
 	v := visitStage(t, s)

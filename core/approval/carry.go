@@ -1,8 +1,16 @@
 package approval
 
 import (
+	"cmp"
 	"maps"
 	"slices"
+
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/approval/required"
+	"github.com/conclave-secrets/conclave/core/mount"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 // Carry gives the new path of a secret all requirements that cover its old one, and reports whether

@@ -5,6 +5,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/impact"
 )
 
 // Directory is an auth method that believes what it is told: name is the caller, and
@@ -17,5 +18,5 @@ func Directory(kind string, userNames bool) engine.Engine {
 			return new(conclavev1.IdentityEmpty), nil
 		})
 	login.Anonymous = true
-	return engine.Engine{Type: kind, Summary: "believes everything", Routes: []engine.Route{login}, UserNames: userNames}
+	return engine.Engine{Type: kind, Summary: "believes everything", Routes: engine.Administering(impact.Neutral, login), UserNames: userNames}
 }

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -20,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/auditlog/auditsink"
 	"github.com/conclave-secrets/conclave/core/domain"
+	"github.com/conclave-secrets/conclave/core/iam/guard"
 	"github.com/conclave-secrets/conclave/core/operate/seals"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/crypto/ca"
@@ -37,8 +39,9 @@ import (
 // with other credentials or another namespace is another caller of the same cluster.
 type Stage struct {
 	testing.TB
-	Core *core.Core
-	Node *Node
+	undeclared *atomic.Bool
+	Core       *core.Core
+	Node       *Node
 	// Services are what core has offered to the features, and Features what they have added.
 	Services *core.Services
 	Features core.Features
@@ -79,7 +82,7 @@ type Options struct {
 // that every stored record of a domain has a declared kind.
 func New(t testing.TB, o Options) *Stage {
 	t.Helper()
-	s := &Stage{TB: t, AuditDir: t.TempDir(), Logged: new(bytes.Buffer)}
+	s := &Stage{TB: t, undeclared: new(atomic.Bool), AuditDir: t.TempDir(), Logged: new(bytes.Buffer)}
 	var err error
 	if s.AuditLog, err = audit.Open(audit.Options{Dir: s.AuditDir, Node: "n1"}); err != nil {
 		t.Fatal(err)
@@ -116,12 +119,15 @@ func New(t testing.TB, o Options) *Stage {
 	return s
 }
 
+// ExpectUndeclared lets a test attempt undeclared writes.
+func (s *Stage) ExpectUndeclared() { s.undeclared.Store(true) }
+
 // serverLog keeps the server log, and fails the test if an event does not match the catalog, or
 // a write is undeclared.
 type serverLog struct{ s *Stage }
 
 func (l serverLog) Write(line []byte) (int, error) {
-	if bytes.Contains(line, []byte(events.Undocumented)) || bytes.Contains(line, []byte(guard.Undeclared)) {
+	if bytes.Contains(line, []byte(events.Undocumented)) || bytes.Contains(line, []byte(guard.Undeclared)) && !l.s.undeclared.Load() {
 		l.s.Errorf("%s", line)
 	}
 	return l.s.Logged.Write(line)

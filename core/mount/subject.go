@@ -4,6 +4,11 @@ import (
 	"iter"
 	"slices"
 	"strings"
+
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/impact"
 )
 
 // Subject is a credential, directory, mount or namespace that a request affects.

@@ -3,6 +3,8 @@ package state
 import (
 	"iter"
 	"strings"
+
+	"github.com/conclave-secrets/conclave/engine"
 )
 
 // Allowance is a subject that a transaction may write. Package guard decides and verifies that.

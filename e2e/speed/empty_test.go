@@ -26,6 +26,7 @@ import (
 	"github.com/conclave-secrets/conclave/client/clienttest"
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/admission"
 	"github.com/conclave-secrets/conclave/internal/testca"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 	"github.com/conclave-secrets/conclave/transport/grpcapi"
@@ -173,7 +174,7 @@ func serveGRPC(s emptyServer, certificate tls.Certificate) error {
 	if err != nil {
 		return err
 	}
-	g := grpcapi.NewServer(mtls.New(roots[0], certificate), slog.New(slog.DiscardHandler))
+	g := grpcapi.NewServer(mtls.New(roots[0], certificate), new(admission.Budget), slog.New(slog.DiscardHandler))
 	conclavev1.RegisterKVServer(g, emptyKV{answer: &conclavev1.GetResponse{
 		Value: &conclavev1.Value{Kind: &conclavev1.Value_Binary{Binary: make([]byte, valueSize)}}, Version: &conclavev1.Version{Version: 1},
 	}})

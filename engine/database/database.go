@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/database/mysql"
 	"github.com/conclave-secrets/conclave/engine/database/postgresql"
 	"github.com/conclave-secrets/conclave/engine/database/redis"
+	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/engine/schema"
 )
 

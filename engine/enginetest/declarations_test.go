@@ -8,6 +8,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/impact"
 )
 
 func TestRunChecksTheRouteContract(t *testing.T) {
@@ -65,7 +66,7 @@ func TestRunChecksTheRouteContract(t *testing.T) {
 		})}, "deleted before it expires"},
 		"tail without a star": {[]engine.Route{raw("a", engine.Raw{Tail: true}, new(conclavev1.RawResponse))}, "final star"},
 	} {
-		r, e := &recorder{TB: t}, engine.Engine{Type: "x", Summary: "x", Records: engine.Declare(engine.RestoreWithMount, "x"), Routes: c.routes}
+		r, e := &recorder{TB: t}, engine.Engine{Type: "x", Summary: "x", Records: engine.Declare(engine.RestoreWithMount, "x"), Routes: engine.Settings(impact.Neutral, c.routes)}
 		checkRoutes(r, &e)
 		newSuite(e).random(r, 100)
 		if got := strings.Join(r.failures, "\n"); (c.want == "") != (got == "") || !strings.Contains(got, c.want) {

@@ -12,6 +12,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -30,7 +31,7 @@ func (r *recorder) Helper()      {}
 type handler = func(context.Context, *engine.Call, *conclavev1.PutRequest) (*conclavev1.PutResponse, error)
 
 func engineOf(verb engine.Verb, h handler) engine.Engine {
-	return engine.Engine{Type: "x", Summary: "x", Records: engine.Declare(engine.RestoreWithMount, "x"), Routes: []engine.Route{engine.Handle(verb, "a/*", "x", h)}}
+	return engine.Engine{Type: "x", Summary: "x", Records: engine.Declare(engine.RestoreWithMount, "x"), Routes: engine.Settings(impact.Neutral, []engine.Route{engine.Handle(verb, "a/*", "x", h)})}
 }
 
 func value(in *conclavev1.PutRequest) string {
@@ -125,7 +126,7 @@ func TestRunFindsBadRoutes(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			r := &recorder{TB: t}
-			checkRoutes(r, &engine.Engine{Type: "x", Summary: "x", Routes: tt.routes})
+			checkRoutes(r, &engine.Engine{Type: "x", Summary: "x", Routes: engine.Settings(impact.Neutral, tt.routes)})
 			if got := strings.Join(r.failures, "\n"); (tt.want == "") != (got == "") || !strings.Contains(got, tt.want) {
 				t.Errorf("got %q, want a failure about %q", got, tt.want)
 			}

@@ -1,6 +1,10 @@
 package kv
 
 import (
+	"cmp"
+
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/kv/class"
 )
 
 // CopyAges gives the versions of a copy the ages of their originals, so that a move does not look
@@ -26,6 +30,24 @@ func CopyAges(from, to *engine.Call, numbers []uint32) (kept int, err error) {
 	if e.fieldAges = source.fieldAges; e.index.Expires == 0 { // the value does not state it itself
 		e.index.Expires = source.index.Expires
 	}
+	if err := e.copyCredentials(source); err != nil {
+		return 0, err
+	}
 	e.save()
 	return len(e.versions), nil
+}
+
+// copyCredentials gives the credentials of a set of variables their ages in the source.
+func (e *edit) copyCredentials(source *edit) error {
+	known, err := decodeCredentials(source.credentials)
+	own, failure := decodeCredentials(e.credentials)
+	generations := make(map[class.Digest]uint32, len(own))
+	for _, c := range own {
+		generations[c.digest] = c.generation
+	}
+	for i, c := range known {
+		known[i].generation = max(generations[c.digest], 1)
+	}
+	e.credentials = encodeCredentials(known)
+	return cmp.Or(err, failure)
 }

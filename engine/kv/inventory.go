@@ -14,13 +14,13 @@ import (
 func credentials() *engine.Credentials {
 	return &engine.Credentials{
 		Kinds: []string{engine.KindSecret},
-		Scan:  engine.NamesBelow(""), Get: inventoryEntry, Held: held, Fields: secretFields, Labels: labelsOf,
+		Scan:  engine.NamesBelow(""), Get: inventoryEntry, OpenHeld: held, OpenFields: secretFields, Labels: labelsOf,
 		Describes: func(name string) engine.Permission {
 			return engine.Permission{Verb: engine.Read, Path: "metadata/" + name}
 		},
 		Changes: func(name string) string { return "data/" + name },
 		Values: &engine.Values{
-			Value: versionValue, Hidden: hiddenValue, Pending: pending, Generate: generate, Propose: propose, Promote: promote, End: endVersion,
+			OpenValue: versionValue, OpenHidden: hiddenValue, OpenPending: pending, Generate: generate, Propose: propose, Promote: promote, End: endVersion,
 			Certificate: certificateOf, WithKeyPair: withKeyPair,
 		},
 		Drill: engine.Drill{Write: "data/canary", Body: `{"data": {"password": "` + engine.DrillSecret + `"}}`, Read: "data/canary"},
@@ -58,7 +58,7 @@ func inventoryEntry(call *engine.Call) (*engine.Entry, error) {
 	out := &engine.Entry{
 		Kind: engine.KindSecret, Labels: e.index.Labels(), Made: time.UnixMilli(newest.made), Expires: engine.UnixTime(e.index.Expires),
 		Generation: uint64(newest.generation), Identity: strconv.AppendInt(nil, e.created, 10), Version: e.index.Version, Deleted: e.index.Gone,
-		Oldest: time.UnixMilli(oldest),
+		Oldest:       time.UnixMilli(oldest),
 		Staged:       newest.by&drafted != 0,
 		NotGenerable: class.NotGenerable(c, value),
 		Foreign:      newest.by&generated == 0 && (c == conclavev1.Class_CLASS_API_KEY || c == conclavev1.Class_CLASS_TOKEN),

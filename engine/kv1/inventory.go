@@ -22,14 +22,14 @@ func credentials() *engine.Credentials {
 			}
 			return &engine.Entry{Kind: engine.KindSecret, Identity: object.Digest(r.Value)}, nil
 		},
-		Held: func(call *engine.Call) ([]engine.Held, error) {
+		OpenHeld: func(call *engine.Call) ([]engine.Held, error) {
 			r, ok, err := call.Tx.Get(call.Path)
 			if err != nil || !ok {
 				return nil, err
 			}
 			return []engine.Held{{Data: r.Value, Current: true}}, nil
 		},
-		Fields: func(call *engine.Call) ([]engine.Field, error) {
+		OpenFields: func(call *engine.Call) ([]engine.Field, error) {
 			r, ok, err := call.Tx.Get(call.Path)
 			if err != nil || !ok {
 				return nil, err

@@ -1,7 +1,6 @@
 package transit
 
 import (
-	"slices"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/engine"

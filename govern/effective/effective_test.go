@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/auth/ldap"
 	"github.com/conclave-secrets/conclave/core/coretest"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/engine/pki"
 	"github.com/conclave-secrets/conclave/engine/transit"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -31,7 +32,7 @@ func provider() engine.Engine {
 		func(_ context.Context, call *engine.Call, in *conclavev1.Nothing) (*conclavev1.Nothing, error) {
 			call.Tx.Put("role/any", new(engine.Record))
 			return in, nil
-		}))
+		}).Affecting(impact.None))
 	return e
 }
 

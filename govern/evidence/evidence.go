@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/operate/authority"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/govern/evidence/collect"
 	"github.com/conclave-secrets/conclave/govern/evidence/framework"
 	"github.com/conclave-secrets/conclave/govern/evidence/packs"

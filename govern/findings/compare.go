@@ -10,6 +10,7 @@ import (
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/core/iam/guard"
 	"github.com/conclave-secrets/conclave/core/iam/token"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
@@ -34,7 +35,7 @@ type stored struct {
 func isToken(key string) bool { return strings.HasPrefix(key, token.Prefix) }
 
 func holdsValues(m *mount.Mount) bool {
-	return m != nil && m.Secrets() && m.Engine.Credentials != nil && m.Engine.Credentials.Held != nil
+	return m != nil && m.Secrets() && m.Engine.Credentials != nil && guard.Findings.Readers(m.Engine.Credentials).Held != nil
 }
 
 // locate returns the mount and the name of a credential's record. The mount is nil if it was
@@ -60,7 +61,7 @@ func (s *Store) valuesOf(tx *state.Tx, now time.Time, keys chain, key string) (a
 	if !holdsValues(m) {
 		return nil, nil
 	}
-	held, err := m.Engine.Credentials.Held(&engine.Call{Path: name, Now: now, Options: m.Options, Tx: tx.Below(m.Prefix)})
+	held, err := guard.Findings.Readers(m.Engine.Credentials).Held(&engine.Call{Path: name, Now: now, Options: m.Options, Tx: tx.Below(m.Prefix)})
 	for _, h := range held {
 		for _, p := range fingerprint.Parts(h.Data) {
 			all = append(all, stored{keys.of(p.Value), p.Field, h.Version, h.Current, isUnguessable(p)})

@@ -58,7 +58,7 @@ func next(doc []byte, pos int) (value []byte, end int) {
 	for depth := 0; ; {
 		switch doc[end] {
 		case '"':
-			end = skipText(doc, end)
+			end = closingQuote(doc, end) + 1
 		case '{', '[':
 			depth++
 			end++
@@ -79,19 +79,6 @@ func next(doc []byte, pos int) (value []byte, end int) {
 // delimits reports whether b ends a number or a word.
 func delimits(b byte) bool {
 	return b == ',' || b == '}' || b == ']' || b == ' ' || b == '\n' || b == '\r' || b == '\t'
-}
-
-func skipText(doc []byte, pos int) int {
-	for {
-		pos += 1 + bytes.IndexByte(doc[pos+1:], '"')
-		escapes := 0
-		for doc[pos-1-escapes] == '\\' {
-			escapes++
-		}
-		if escapes%2 == 0 {
-			return pos + 1
-		}
-	}
 }
 
 // Items yields the items of an array in a document that was checked.

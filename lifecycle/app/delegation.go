@@ -2,7 +2,6 @@ package app
 
 import (
 	"bytes"
-	"net/netip"
 	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"

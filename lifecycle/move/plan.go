@@ -2,7 +2,16 @@ package move
 
 import (
 	"context"
+	"errors"
 	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/mount"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 // place is the source or the destination of a move. Its Mount is nil unless it is in a KV mount.
@@ -33,7 +42,8 @@ type plan struct {
 	reads    []engine.ImpliedRequest
 	// metadata is nil for an unversioned source.
 	metadata *conclavev1.Metadata
-	// readable are the versions of the source that a move deletes. Those that are copied have values.
+	// readable are the versions of the source that a move deletes. Those that are copied have
+	// values.
 	readable, copied []uint32
 	values           []*conclavev1.Value
 }

@@ -2,11 +2,21 @@ package move
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
 
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/domain"
+	"github.com/conclave-secrets/conclave/core/iam/guard"
+	"github.com/conclave-secrets/conclave/core/iam/quota"
+	"github.com/conclave-secrets/conclave/core/mount"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/engine/kv"
+	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 // pieceBytes is how much of a history one transaction takes, besides the newest values.

@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/credential/intent"
 	"github.com/conclave-secrets/conclave/core/credential/password"
 	"github.com/conclave-secrets/conclave/core/domain"
+	"github.com/conclave-secrets/conclave/core/iam/guard"
 	"github.com/conclave-secrets/conclave/core/iam/hold"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"

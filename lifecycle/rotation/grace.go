@@ -26,7 +26,7 @@ func (t *turn) nextExpiry() int64 {
 func (t *turn) behind() (all []readers.Reader, complete bool, err error) {
 	oldest := uint32(0)
 	if t.r.Former > 1 {
-		if _, err := t.values().Value(t.call(), t.r.Former-1); isRefusal(err) {
+		if _, err := t.stored().Value(t.call(), t.r.Former-1); isRefusal(err) {
 			oldest = t.r.Former
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/credential/inventory"
 	"github.com/conclave-secrets/conclave/core/credential/password"
+	"github.com/conclave-secrets/conclave/core/iam/guard"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -70,6 +71,8 @@ func (x *secret) call() *engine.Call {
 
 // values is nil unless the engine only stores the secret.
 func (x *secret) values() *engine.Values { return x.Mount.Engine.Credentials.Values }
+
+func (x *secret) stored() guard.Readers { return guard.Rotation.Readers(x.Mount.Engine.Credentials) }
 
 // hasSteps reports whether the engine rotates the secret itself.
 func (x *secret) hasSteps() bool { return x.Can&engine.Rotate != 0 }

@@ -2,6 +2,13 @@ package rotation
 
 import (
 	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/impact"
 )
 
 // selectedByPolicy returns the secrets that a policy selects before and after a request. A policy

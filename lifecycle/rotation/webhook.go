@@ -76,7 +76,7 @@ func (t *turn) offer() error {
 
 // ask writes the request for the service.
 func (t *turn) ask(o *order) error {
-	values, call := t.values(), t.call()
+	values, call := t.stored(), t.call()
 	current, err := values.Value(call, 0)
 	if err != nil && !t.Deleted {
 		return err

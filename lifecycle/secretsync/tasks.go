@@ -16,7 +16,6 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/copies"
-	"github.com/conclave-secrets/conclave/core/credential/inventory"
 	"github.com/conclave-secrets/conclave/internal/cloud/content"
 	"github.com/conclave-secrets/conclave/internal/object"
 )
@@ -72,7 +71,7 @@ func (c *scope) tasks(name string) ([]*task, error) {
 	if why, err := c.withheld(name); err != nil || why != "" {
 		return decided(own, verdict{copies.Blocked, why}), err
 	}
-	value, err := inventory.ValueOf(c.mount, c.call(name))
+	value, err := c.store.Guard.Value(c.tx, c.now, c.authors[0], c.mount, name)
 	if err != nil {
 		return nil, err
 	}

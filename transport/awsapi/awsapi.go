@@ -31,6 +31,8 @@ const (
 	maxBody = 512 << 10
 )
 
+var limits = object.Size{Depth: object.MaxDepth, Fields: object.MaxFields, Items: 10_000}
+
 var errTooLarge = fault.New(fault.Invalid, "a request is limited to %d bytes", maxBody)
 
 // Serves reports whether a request is for this API.
@@ -122,7 +124,8 @@ func reject(err error) handler {
 func handle[In, Out any](action func(*call, context.Context, In) (Out, error)) handler {
 	return func(c *call, ctx context.Context) (any, error) {
 		var in In
-		if err := object.Check(c.body); err != nil { // the decoder would replace invalid characters
+		// The decoder would replace invalid characters.
+		if err := cmp.Or(object.Check(c.body), object.Measure(c.body).Within(limits)); err != nil {
 			return nil, &exception{http.StatusBadRequest, "SerializationException", err.Error()}
 		}
 		decoder := json.NewDecoder(bytes.NewReader(c.body))

@@ -25,6 +25,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/stale"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/admission"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 	"github.com/conclave-secrets/conclave/transport/limit"
@@ -63,7 +64,7 @@ type Server struct {
 
 // Run serves until ctx ends. Calls in progress get a moment to finish.
 func (s *Server) Run(ctx context.Context, l net.Listener) error {
-	g := NewServer(s.Identity, s.Logger)
+	g := NewServer(s.Identity, &s.Core.Budget, s.Logger)
 	status.Register(g, conclavev1.KV_ServiceDesc, &kv{Server: s, watchers: limit.Places{Each: maxWatches, All: maxConnections}})
 	status.Register(g, conclavev1.Sys_ServiceDesc, &sys{s})
 	status.Register(g, conclavev1.Auth_ServiceDesc, &auth{s})
@@ -90,7 +91,7 @@ func (s *Server) Run(ctx context.Context, l net.Listener) error {
 }
 
 // NewServer returns a server with the limits of the edge and no services.
-func NewServer(identity *mtls.Identity, logger *slog.Logger) *grpc.Server {
+func NewServer(identity *mtls.Identity, budget *admission.Budget, logger *slog.Logger) *grpc.Server {
 	return grpc.NewServer(append(status.Options(logger),
 		grpc.Creds(credentials.NewTLS(identity.API("h2"))),
 		grpc.MaxRecvMsgSize(maxMessage), grpc.MaxHeaderListSize(maxHeader), grpc.MaxConcurrentStreams(maxStreams),
@@ -99,9 +100,10 @@ func NewServer(identity *mtls.Identity, logger *slog.Logger) *grpc.Server {
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: time.Minute, Timeout: 20 * time.Second}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
 		grpc.InTapHandle((&unfinished{own: identity.Own, receipts: map[string][]*receipt{}}).admit),
-		grpc.ChainUnaryInterceptor(patient),
+		grpc.ForceServerCodecV2(deferringCodec{status.Codec()}),
+		grpc.ChainUnaryInterceptor(patient, withinBudget(budget)),
 		grpc.ChainStreamInterceptor(func(srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) error {
-			return next(srv, arrival{s})
+			return next(srv, limitedStream{arrival{s}})
 		}),
 	)...)
 }

@@ -104,8 +104,8 @@ func (s *kv) Search(ctx context.Context, in *conclavev1.SearchRequest) (*conclav
 }
 
 func (s *kv) BatchGet(ctx context.Context, in *conclavev1.BatchGetRequest) (*conclavev1.BatchGetResponse, error) {
-	ops := make([]core.Op, len(in.Reads))
-	for i, r := range in.Reads {
+	ops := make([]core.Op, min(len(in.Reads), core.MaxOps+1)) // enough for core to reject
+	for i, r := range in.Reads[:len(ops)] {
 		ops[i] = get(r)
 	}
 	results, err := s.do(ctx, ops...)
@@ -128,9 +128,9 @@ func (s *kv) BatchGet(ctx context.Context, in *conclavev1.BatchGetRequest) (*con
 }
 
 func (s *kv) BatchWrite(ctx context.Context, in *conclavev1.BatchWriteRequest) (*conclavev1.BatchWriteResponse, error) {
-	ops := make([]core.Op, len(in.Writes))
+	ops := make([]core.Op, min(len(in.Writes), core.MaxOps+1)) // enough for core to reject
 	paths := map[string]bool{}
-	for i, w := range in.Writes {
+	for i, w := range in.Writes[:len(ops)] {
 		switch k := w.GetKind().(type) {
 		case *conclavev1.BatchWriteRequest_Write_Put:
 			ops[i] = put(k.Put)

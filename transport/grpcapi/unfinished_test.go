@@ -16,6 +16,7 @@ import (
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/conclave-secrets/conclave/crypto/ca"
+	"github.com/conclave-secrets/conclave/internal/admission"
 	"github.com/conclave-secrets/conclave/transport/grpcapi"
 	"github.com/conclave-secrets/conclave/transport/mtls"
 )
@@ -60,7 +61,7 @@ func serve(t testing.TB) *edge {
 	}
 	e := &edge{t, l.Addr().String(), authority}
 	identity := mtls.New(root, e.certificate(ca.Subject{Cluster: "test", Role: ca.Node, Name: "n1", Incarnation: 1}))
-	s := grpcapi.NewServer(identity, slog.New(slog.DiscardHandler))
+	s := grpcapi.NewServer(identity, new(admission.Budget), slog.New(slog.DiscardHandler))
 	healthv1.RegisterHealthServer(s, health.NewServer())
 	done := make(chan error)
 	go func() { done <- s.Serve(l) }()

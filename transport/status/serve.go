@@ -26,7 +26,7 @@ func Options(logger *slog.Logger) []grpc.ServerOption {
 			defer func() { err = Of(caught(recover(), err, logger, info.FullMethod)) }()
 			return next(srv, stream{s})
 		}),
-		grpc.ForceServerCodecV2(codec{encoding.GetCodecV2("proto")}),
+		grpc.ForceServerCodecV2(Codec()),
 	}
 }
 
@@ -51,6 +51,12 @@ func Register(s *grpc.Server, d grpc.ServiceDesc, service any) {
 	s.RegisterService(&d, service)
 }
 
+// Codec returns the codec that Options installs.
+func Codec() encoding.CodecV2 { return codec{encoding.GetCodecV2("proto")} }
+
+// ErrMalformed is the error for a request that cannot be decoded.
+var ErrMalformed = fault.New(fault.Invalid, "cannot decode the request: it is malformed, or contains a string that is not valid UTF-8")
+
 // codec lets pass what does not decode, with a mark. gRPC itself would blame the server for it; so
 // the caller hears what is wrong.
 type codec struct{ encoding.CodecV2 }
@@ -69,7 +75,7 @@ func (c codec) Unmarshal(data mem.BufferSlice, in any) error {
 
 func check(in any, err error) error {
 	if err == nil && string(in.(proto.Message).ProtoReflect().GetUnknown()) == broken {
-		return fault.New(fault.Invalid, "cannot decode the request: it is malformed, or contains a string that is not valid UTF-8")
+		return ErrMalformed
 	}
 	return err
 }

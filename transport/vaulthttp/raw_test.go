@@ -16,6 +16,7 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -62,11 +63,11 @@ func responder() engine.Engine {
 		return out, nil
 	}
 	batch := engine.Handle(engine.Write, "batch", "x", func(_ context.Context, _ *engine.Call, in *conclavev1.Json) (*conclavev1.Json, error) { return in, nil })
-	return engine.Engine{Type: "responder", Routes: []engine.Route{
+	return engine.Engine{Type: "responder", Routes: engine.Settings(impact.Neutral, []engine.Route{
 		engine.HandleRaw(engine.Read, "ocsp/*", "x", raw, echo), engine.HandleRaw(engine.Write, "ocsp/*", "x", raw, echo),
 		engine.HandleRaw(engine.Read, "public/*", "x", raw, echo).AsPublic(), engine.HandleRaw(engine.Write, "public/*", "x", raw, echo).AsPublic(),
 		batch.InVault(engine.Vault{Status: func(proto.Message) int { return http.StatusBadRequest }}),
-	}}
+	})}
 }
 
 func TestRawExchangesThroughAFollower(t *testing.T) {

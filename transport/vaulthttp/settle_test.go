@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/coretest"
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/engine/kv"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -76,7 +77,7 @@ func lender() engine.Engine {
 		call.Lease = &engine.Lease{TTL: time.Hour, Renewable: true}
 		return &conclavev1.Json{Object: []byte(`{"title":"a"}`)}, nil
 	})
-	return engine.Engine{Type: "lender", Routes: []engine.Route{read}}
+	return engine.Engine{Type: "lender", Routes: engine.Settings(impact.Neutral, []engine.Route{read})}
 }
 
 // edge is an HTTP edge over such a node.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/internal/admission"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -130,8 +131,26 @@ var past = time.Unix(1, 0)
 
 var errTooLarge = fault.New(fault.Invalid, "a request is limited to %d bytes", maxBody)
 
-// receive reads a body of at most limit bytes.
+// receive reads a body of at most limit bytes, and then waits for the memory to decode it.
 func (x *exchange) receive(limit int64, tooLarge error) ([]byte, error) {
+	body, err := x.readBody(limit, tooLarge)
+	if err == nil && len(body) > admission.Small {
+		x.leave, err = x.Core.Budget.Enter(x.r.Context(), access.Origin(x.remote), admission.TextCost(body))
+	}
+	if err != nil {
+		return nil, err
+	}
+	return body, nil
+}
+
+// leaveBudget must be called before any write that can wait for the client.
+func (x *exchange) leaveBudget() {
+	if x.leave != nil {
+		x.leave()
+	}
+}
+
+func (x *exchange) readBody(limit int64, tooLarge error) ([]byte, error) {
 	if x.r.ContentLength > limit {
 		return nil, tooLarge
 	}
@@ -143,7 +162,8 @@ func (x *exchange) receive(limit int64, tooLarge error) ([]byte, error) {
 	case tooLong:
 		return nil, tooLarge
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return nil, fault.Wrap(err, fault.Exhausted, "timed out reading the request body; send the request again")
+		return nil, fault.Wrap(err, fault.Exhausted,
+			"timed out reading the request body; the limits are 1 minute, and %d MiB of incomplete requests per node; send the request again", maxTransit>>20)
 	case err != nil:
 		return nil, fault.Wrap(err, fault.Invalid, "the request body is incomplete")
 	}
@@ -157,6 +177,7 @@ const buffered = 2048
 // send writes the body of an answer. Over HTTP/2 it returns when the client has room for it,
 // because nobody could end it afterwards.
 func (x *exchange) send(text []byte) {
+	x.leaveBudget()
 	if len(text) <= buffered && x.r.ProtoMajor == 1 {
 		_, _ = x.w.Write(text) // the client is gone
 		return

@@ -120,6 +120,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer done()
+	defer x.leaveBudget()
 	ctx, cancel := context.WithTimeout(r.Context(), maxTime)
 	defer cancel()
 	x.answer(ctx)
@@ -135,6 +136,8 @@ type exchange struct {
 	remote string
 	// endpoint is what answers, and tells how Vault's API shows it.
 	endpoint mount.Endpoint
+	// leave is set if the request has entered the budget for large requests.
+	leave func()
 }
 
 func (x *exchange) answer(ctx context.Context) {

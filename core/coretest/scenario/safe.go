@@ -9,6 +9,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -41,7 +42,7 @@ func (d *Safe) Engine() engine.Engine {
 	nothing := new(conclavev1.Nothing)
 	return engine.Engine{
 		Type: "safe",
-		Routes: []engine.Route{
+		Routes: engine.Settings(impact.Neutral, []engine.Route{
 			engine.Handle(engine.Write, "turn/*", "change the code", func(ctx context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.Nothing, error) {
 				return nothing, d.rotate(ctx, call, call.Path == "saved")
 			}),
@@ -61,7 +62,7 @@ func (d *Safe) Engine() engine.Engine {
 				call.Lease = &engine.Lease{TTL: time.Hour, Renewable: true, End: engine.Intent{Kind: "leave", Subject: "guest", Data: []byte("guest")}, Renew: "stay"}
 				return nothing, nil
 			}),
-		},
+		}),
 		Effects: map[string]engine.Effect{
 			"enter": d.do("enter", func(call *engine.Call, who string) { d.Guests[who] = call.Expires }),
 			"stay":  d.do("stay", func(call *engine.Call, who string) { d.Guests[who] = call.Expires }),

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/iam/guard"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -29,10 +30,11 @@ func digestOf(r *peerv1.CompromiseRecord, value []byte) string {
 
 // fields returns nothing for a credential that is not a KV secret.
 func (item *Item) fields(tx *state.Tx, now time.Time) ([]engine.Field, error) {
-	if item.Leased || item.source.Fields == nil {
+	read := guard.Bookkeeping.Readers(item.source.Credentials).Fields
+	if item.Leased || read == nil {
 		return nil, nil
 	}
-	return item.source.Fields(item.source.call(tx, now, item.Name))
+	return read(item.source.call(tx, now, item.Name))
 }
 
 // CountSecrets returns how many values in a KV secret could grant access.

@@ -88,6 +88,17 @@ func (s *Store) Mark(tx *state.Tx, now time.Time, item *Item, incident, by strin
 	})
 }
 
+// CarryMark gives the copy of a secret the digests of the source's former compromised values, so
+// that a rollback of the copy is compromised again.
+func CarryMark(tx *state.Tx, source, copied *Item) error {
+	r, err := state.Read(tx, source.markPath(), new(peerv1.CompromiseRecord))
+	if err != nil || len(r.Digests) == 0 {
+		return err
+	}
+	r.Engine, r.Identity, r.Generation = copied.engineType(), nil, 0
+	return state.Write(tx, copied.markPath(), r, 0)
+}
+
 // IsMarked reports whether a credential has a mark, which may be for a former value. It opens no
 // record.
 func IsMarked(v *state.View, key string) bool { return v.RevisionOf(state.CompromisedPrefix+key) != 0 }

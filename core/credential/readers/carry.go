@@ -3,6 +3,8 @@ package readers
 import (
 	"slices"
 	"time"
+
+	"github.com/conclave-secrets/conclave/core/state"
 )
 
 // Carry gives the copy of a secret the readers of its source, because they know the value. From and

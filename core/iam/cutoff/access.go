@@ -2,12 +2,14 @@ package cutoff
 
 import (
 	"iter"
+	"slices"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/impact"
 )
 
 const (
@@ -33,19 +35,21 @@ func accessOf(c *access.Caller) string {
 // readers may lose some, and these secrets have to be rotated.
 func NoteRead(tx *state.Tx, c *access.Caller, subjects []mount.Subject) (noted bool) {
 	id := accessOf(c)
-	if id == "" {
+	if id == "" || !slices.ContainsFunc(subjects, revealsStored) {
 		return false
 	}
-	for _, s := range subjects {
-		if !s.Action.Has(impact.Reveal) || s.Mount == nil || s.View.RevisionOf(s.Mount.Prefix+s.Name) == 0 { // leases end with the token
-			continue
-		}
+	for _, s := range subjects { // the destination of a move has the value too
 		if root, path := tx.Root(), ReadsPrefix+id+"/~"+s.View.Namespace()+"/"+s.Mount.Prefix+s.Name; root.RevisionOf(path) == 0 {
 			tx.In(root).Put(path, new(engine.Record))
 			noted = true
 		}
 	}
 	return noted
+}
+
+// revealsStored is false for leased credentials, which end with the token.
+func revealsStored(s mount.Subject) bool {
+	return s.Action.Has(impact.Reveal) && s.View.RevisionOf(s.Mount.Prefix+s.Name) != 0
 }
 
 // Reads yields the secrets that were read by the emergency access of an order.

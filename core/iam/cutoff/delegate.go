@@ -1,10 +1,8 @@
 package cutoff
 
 import (
-	"slices"
-
+	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/internal/fault"
-	"github.com/conclave-secrets/conclave/internal/order"
 )
 
 var errNoDelegation = fault.New(fault.Denied, "permission denied: an emergency access token cannot pass its access on")

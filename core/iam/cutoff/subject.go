@@ -3,6 +3,9 @@ package cutoff
 import (
 	"slices"
 	"strings"
+
+	"github.com/conclave-secrets/conclave/core/mount"
+	"github.com/conclave-secrets/conclave/engine"
 )
 
 // HasAny reports whether the terms about secrets hold for any of the subjects. They hold for a

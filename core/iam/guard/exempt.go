@@ -1,5 +1,7 @@
 package guard
 
+import "github.com/conclave-secrets/conclave/core/state"
+
 // Exemption is work that opens or changes secrets without a decision for each of them.
 type Exemption struct {
 	// Name and Why are printed in the manual.
@@ -26,7 +28,7 @@ var (
 	}
 	Bookkeeping = &Exemption{
 		Name: "Bookkeeping", Jobs: []string{"unsaved-keys", "checklist", "evidence"},
-		Why: "Reports, counts of key uses, and notes that a backup holds a key disclose and destroy nothing.",
+		Why: "Reports, the digests in compromised marks, counts of key uses, and notes that a backup holds a key disclose and destroy nothing.",
 	}
 	Findings = &Exemption{Name: "Findings", Jobs: []string{"findings"}, Why: "A leak of a guarded secret must be recognized, marked and rotated too."}
 	Orders   = &Exemption{Name: "Break-glass orders", Jobs: []string{"breakglass"}, Why: "Their approvers have decided."}

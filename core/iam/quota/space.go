@@ -1,7 +1,10 @@
 package quota
 
 import (
+	"slices"
+
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 

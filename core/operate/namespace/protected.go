@@ -1,8 +1,16 @@
 package namespace
 
 import (
+	"cmp"
 	"slices"
 	"strings"
+
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/approval/required"
+	"github.com/conclave-secrets/conclave/core/iam/token"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 // protection names the first namespace of a tree with each kind of approval requirement.

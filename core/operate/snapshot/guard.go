@@ -1,5 +1,18 @@
 package snapshot
 
+import (
+	"context"
+
+	"github.com/conclave-secrets/conclave/core/approval/required"
+	"github.com/conclave-secrets/conclave/core/iam/cutoff"
+	"github.com/conclave-secrets/conclave/core/iam/guard"
+	"github.com/conclave-secrets/conclave/core/mount"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/impact"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
 // judge decides on subjects in the namespace of a transaction, and lets it write them. Every
 // transaction decides again, because an order can begin during a restore.
 func (b *restoration) judge(tx *state.Tx, subjects ...mount.Subject) (needsApproval bool, err error) {

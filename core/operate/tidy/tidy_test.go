@@ -9,6 +9,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/coretest"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
@@ -18,7 +19,7 @@ func TestRecordsWithADeletionTimeAreDeleted(t *testing.T) {
 	type nothing = conclavev1.Nothing
 	const batch = 1000
 	batches, left := testsize.Rounds(100, 2), 0
-	s := coretest.New(t, coretest.Options{Engines: []engine.Engine{{Type: "x", Routes: []engine.Route{
+	s := coretest.New(t, coretest.Options{Engines: []engine.Engine{{Type: "x", Routes: engine.Settings(impact.Neutral, []engine.Route{
 		engine.Handle(engine.Write, "fill/{batch}", "x", func(_ context.Context, call *engine.Call, in *nothing) (*nothing, error) {
 			for i := range batch {
 				call.Tx.Put(fmt.Sprint(call.Path, "/", i), &engine.Record{Index: engine.Index{Gone: i%2 == 0}.DeletedAt(call.Now), Value: make([]byte, 700)})
@@ -34,7 +35,7 @@ func TestRecordsWithADeletionTimeAreDeleted(t *testing.T) {
 			}
 			return in, nil
 		}),
-	}}}}).Unseal()
+	})}}}).Unseal()
 	s.JSON(engine.Write, "sys/mounts/x", `{"type":"x"}`)
 	for i := range batches {
 		s.Must(engine.Write, fmt.Sprint("x/fill/", i), new(nothing))

@@ -12,6 +12,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -25,12 +26,12 @@ func Engine() engine.Engine {
 	return engine.Engine{
 		Type: "ledger", Summary: "opens accounts in a ledger",
 		Records: append(engine.Declare(engine.RestoreWithMount, "config", engine.DuePattern), engine.Declare(engine.RestoreCredential, "static/*")...),
-		Routes: []engine.Route{
+		Routes: engine.Settings(impact.Neutral, []engine.Route{
 			engine.Handle(engine.Write, "config", "name the URL of the ledger", configure),
-			engine.Handle(engine.Read, "creds/*", "open an account for a while", open),
+			engine.Handle(engine.Read, "creds/*", "open an account for a while", open).Affecting(impact.Use),
 			engine.Handle(engine.Read, "static/*", "show the password of a standing account", read),
 			engine.Handle(engine.Write, "rotate/*", "give a standing account another password", rotate),
-		},
+		}),
 		Effects: map[string]engine.Effect{"set": change(http.MethodPut), "close": change(http.MethodDelete)},
 	}
 }

@@ -12,6 +12,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -23,10 +24,10 @@ func Engine() engine.Engine {
 	return engine.Engine{
 		Type: "loan", Summary: "lends things",
 		Records: engine.Declare(engine.RestoreWithMount, "config"),
-		Routes: []engine.Route{
+		Routes: engine.Settings(impact.Neutral, []engine.Route{
 			engine.Handle(engine.Write, "config", "name the URL of the target", configure),
 			engine.Handle(engine.Read, "for/*", "lend a thing for a number of seconds", lend),
-		},
+		}),
 		Effects: map[string]engine.Effect{"return": giveBack},
 	}
 }
