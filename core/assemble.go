@@ -47,14 +47,16 @@ import (
 	"github.com/conclave-secrets/conclave/core/webhook"
 	"github.com/conclave-secrets/conclave/crypto/secret"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/redact"
 )
 
 // New returns a sealed core. It builds the groups of domains from the lowest to the highest, and
 // then the features.
 func New(cfg Config) *Core {
+	cfg.Logger = redact.Logger(cfg.Logger)
 	c := &Core{cfg: cfg, durations: trail.NewDurations(), turns: newTurnLines()}
 	c.host = host{c}
-	c.mounts = mount.NewRouter(cfg.Engines, cfg.Methods)
+	c.mounts = mount.NewRouter(cfg.Engines, trail.AuditRoles(cfg.Methods))
 	c.addDomains(c.mounts.Domain(), c.requestDomain())
 	c.buildIAM()
 	c.buildApprovalsAndWebhooks()

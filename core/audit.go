@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/trail"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/redact"
 )
 
 // recorded keeps the audit records of one call (G5): a request and a response record for each
@@ -159,7 +160,7 @@ func (c *call) requestFields(fields []audit.Field, i int) []audit.Field {
 		fields = append(fields, audit.Field{Name: "entity", Value: c.identity.Entity.ID})
 	}
 	if giver := c.recorded.givers[&c.request.Ops[i]]; giver != "" {
-		fields = append(fields, audit.Field{Name: sharing.GiverField, Value: giver})
+		fields = append(fields, audit.Field{Name: sharing.GiverField, Value: redact.Text(giver)})
 	}
 	if len(c.request.Ops[i].controls) > 0 {
 		fields = append(fields, audit.Field{Name: "control_group", Value: "true"})
@@ -204,10 +205,7 @@ func (c *call) record(r *audit.Record, i int) *audit.Record {
 	op := &c.request.Ops[i]
 	*r = audit.Record{
 		ID: c.request.ID, Edge: c.request.Edge, Remote: c.request.Remote, Namespace: c.request.Namespace,
-		Verb: string(op.Verb), Path: op.Path, Fields: r.Fields,
-	}
-	if len(r.Path) > engine.MaxPath {
-		r.Path = r.Path[:engine.MaxPath]
+		Verb: string(op.Verb), Path: trail.BoundedPath(op.Path), Fields: r.Fields,
 	}
 	if len(c.request.Ops) > 1 {
 		r.ID += "/" + strconv.Itoa(i)
@@ -218,7 +216,7 @@ func (c *call) record(r *audit.Record, i int) *audit.Record {
 	}
 	op.about.Describe(r)
 	if r.WrapTTL = c.request.WrapTTL; op.Alias != nil {
-		r.Requested = op.Alias.Path[:min(len(op.Alias.Path), engine.MaxPath)]
+		r.Requested = trail.BoundedPath(op.Alias.Path)
 		if op.Alias.Verb != op.Verb {
 			r.RequestedVerb = string(op.Alias.Verb)
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/operate/unseal"
+	"github.com/conclave-secrets/conclave/core/trail"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -51,7 +52,7 @@ func (c *call) unknown(ctx context.Context, err error) error {
 	c.recorded.tookEffect = true
 	r := c.record(&c.recorded.records[0], 0)
 	r.Kind, r.Time, r.ID = audit.RelayUnknown, time.Now(), c.request.ID
-	p, failed := c.core.cfg.Audit.Append(r)
+	p, failed := c.core.cfg.Audit.Append(trail.Redact(r))
 	if failed == nil {
 		failed = c.core.cfg.Audit.Written(context.WithoutCancel(ctx), p)
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/core/operate/seals"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/core/trail"
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/crypto/keyring"
 	"github.com/conclave-secrets/conclave/engine"
@@ -188,7 +189,7 @@ func (f InitConfig) writeConfigured(tx *state.Tx, now time.Time) (applied []stri
 
 // note writes an audit event of the node's own.
 func (c *Core) note(what string, fields ...audit.Field) error {
-	p, err := c.cfg.Audit.Append(&audit.Record{Kind: audit.Event, Time: time.Now(), ID: state.NewID(), Path: "sys/" + what, Decision: "allowed", Fields: fields})
+	p, err := c.cfg.Audit.Append(trail.Redact(&audit.Record{Kind: audit.Event, Time: time.Now(), ID: state.NewID(), Path: "sys/" + what, Decision: "allowed", Fields: fields}))
 	if err == nil {
 		err = c.cfg.Audit.Synced(context.Background(), p) // what has happened is on record, also at the end of a term
 	}

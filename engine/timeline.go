@@ -22,5 +22,5 @@ const FactRestriction = "restriction"
 
 // Restrict says that the request takes something away, such as the use of a key. After a restore
 // from an older snapshot, core finds the text in the audit log and passes it to Engine.Reapply. The
-// limits of Call.Audit apply.
-func (c *Call) Restrict(what string) { c.Audit(FactRestriction, what) }
+// limits of Call.Audit do not apply, so the route must bound the text.
+func (c *Call) Restrict(what string) { c.Facts = append(c.Facts, Fact{FactRestriction, what}) }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/redact"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 	"github.com/conclave-secrets/conclave/internal/version"
 )
@@ -22,7 +23,7 @@ var Version = version.String()
 // Run runs a node until ctx ends. A node that belongs to no cluster waits for an operator on its
 // setup socket first.
 func Run(ctx context.Context, cfg *Config, logger *slog.Logger) error {
-	logger = logger.With("node", cfg.NodeID)
+	logger = redact.Logger(logger).With("node", cfg.NodeID)
 	release, err := openDir(cfg.DataDir)
 	if err != nil {
 		return err

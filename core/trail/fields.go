@@ -4,8 +4,8 @@ package trail
 
 import (
 	"errors"
+	"slices"
 	"strconv"
-	"strings"
 	"sync"
 
 	"google.golang.org/protobuf/proto"
@@ -14,6 +14,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/redact"
 )
 
 // field is a field of a message that audit records tell of. It is worked out once a message type,
@@ -22,6 +23,7 @@ type field struct {
 	name      string
 	path      []protoreflect.FieldDescriptor
 	sensitive bool
+	list      bool
 }
 
 // fieldsOf holds []field by the name of the message.
@@ -38,26 +40,44 @@ func Fields(fields []audit.Field, m proto.Message, clear bool, hash func([]byte)
 		return fields
 	}
 	message := m.ProtoReflect()
-	for _, f := range describe(message.Descriptor()) {
+	all := describe(message.Descriptor())
+	for _, f := range all {
 		if !clear && !f.sensitive {
 			continue
 		}
 		v, ok := follow(message, f.path)
 		switch {
+		case f.list && (ok || isGiven(m, f)):
+			fields = appendList(fields, f.name, v.List())
 		case !ok:
-		case !f.sensitive:
-			fields = append(fields, audit.Field{Name: f.name, Value: show(v)})
+		case !f.sensitive && !repeatsSecret(message, all, v):
+			fields = appendScalar(fields, f.name, v)
 		case hash == nil:
 			fields = append(fields, audit.Field{Name: f.name, Value: "hidden"})
 		default:
-			b, isBytes := v.Interface().([]byte)
-			if !isBytes {
-				b = []byte(v.String())
-			}
-			fields = append(fields, audit.Field{Name: f.name, Hash: hash(b)})
+			fields = append(fields, audit.Field{Name: f.name, Hash: hash(bytesOf(v))})
 		}
 	}
 	return fields
+}
+
+func bytesOf(v protoreflect.Value) []byte {
+	if b, isBytes := v.Interface().([]byte); isBytes {
+		return b
+	}
+	return []byte(v.String())
+}
+
+// repeatsSecret reports whether a string equals a sensitive field of the same message.
+func repeatsSecret(m protoreflect.Message, all []field, v protoreflect.Value) bool {
+	text, _ := v.Interface().(string)
+	return text != "" && slices.ContainsFunc(all, func(f field) bool {
+		if !f.sensitive {
+			return false
+		}
+		secret, ok := follow(m, f.path)
+		return ok && string(bytesOf(secret)) == text
+	})
 }
 
 func follow(m protoreflect.Message, path []protoreflect.FieldDescriptor) (protoreflect.Value, bool) {
@@ -71,22 +91,25 @@ func follow(m protoreflect.Message, path []protoreflect.FieldDescriptor) (protor
 	return m.Get(last), m.Has(last)
 }
 
+func appendScalar(fields []audit.Field, name string, v protoreflect.Value) []audit.Field {
+	text := show(v)
+	short, truncated := redact.Truncate(text, maxField)
+	if fields = append(fields, audit.Field{Name: name, Value: short}); truncated {
+		fields = append(fields, audit.Field{Name: name + "_bytes", Value: strconv.Itoa(len(text))})
+	}
+	return fields
+}
+
 func show(v protoreflect.Value) string {
-	var s string
 	switch x := v.Interface().(type) {
 	case string:
-		s = x
+		return x
 	case bool:
 		return strconv.FormatBool(x)
 	case protoreflect.EnumNumber:
 		return strconv.Itoa(int(x))
-	default:
-		s = v.String()
 	}
-	if len(s) > maxField {
-		s = s[:maxField] + "..."
-	}
-	return s
+	return v.String()
 }
 
 func describe(d protoreflect.MessageDescriptor) []field {
@@ -104,6 +127,8 @@ func walk(found []field, path []protoreflect.FieldDescriptor, d protoreflect.Mes
 		at := append(path[:len(path):len(path)], f)
 		sensitive := proto.GetExtension(f.Options(), conclavev1.E_Sensitive).(bool)
 		switch {
+		case !sensitive && isAccessList(f):
+			found = append(found, field{name: string(f.Name()), path: at, list: true})
 		case f.IsList() || f.IsMap() || f.Name() == "mount" || f.Name() == "path" || f.Name() == "ignore_unknown" || len(at) > 4:
 		case f.Kind() == protoreflect.MessageKind:
 			if f.Message().ParentFile().Package() == d.ParentFile().Package() {
@@ -128,8 +153,6 @@ func ReasonOf(err error) string {
 	if why, ok := errors.AsType[Reason](err); ok {
 		text = string(why)
 	}
-	if len(text) > 2*maxField {
-		text = strings.ToValidUTF8(text[:2*maxField], "") + "..."
-	}
+	text, _ = redact.Truncate(text, 2*maxField)
 	return text
 }

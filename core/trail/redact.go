@@ -1,47 +1,66 @@
 package trail
 
 import (
-	"crypto/sha256"
-	"encoding/hex"
-	"maps"
-	"regexp"
-	"strings"
+	"slices"
 
 	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/redact"
 )
 
-var (
-	ownToken    = regexp.MustCompile(`(?:cv[sbp]|cjt)_[\w-]{30,}`)
-	urlPassword = regexp.MustCompile(`(://[^/:@\s]*:)[^/\s]+@`)
-)
-
-// Redact removes the credentials that a caller has put where none belongs: a token in the path or
-// in a cleartext field, and the password of a URL.
-func Redact(r *audit.Record) {
-	r.Path, r.Namespace, r.Requested = redact(r.Path), redact(r.Namespace), redact(r.Requested)
-	for _, fields := range [...][]audit.Field{r.Fields, r.Input} {
-		for i := range fields {
-			fields[i].Value = redact(fields[i].Value)
+// Redact removes the credentials that a caller has put where none belongs, and returns the record.
+// Input is left out, because it repeats fields that Fields has already redacted.
+func Redact(r *audit.Record) *audit.Record {
+	for _, text := range [...]*string{&r.Verb, &r.Path, &r.Requested, &r.Namespace, &r.CallerNamespace, &r.Mount, &r.Identity.Name} {
+		if *text != "" {
+			*text = redact.Text(*text)
 		}
 	}
-	for key, value := range r.Metadata {
-		if clean := redact(value); clean != value {
-			r.Metadata = maps.Clone(r.Metadata) // it is the token's
-			r.Metadata[key] = clean
+	for i := range r.Fields {
+		if f := &r.Fields[i]; hasCredential(f.Value) {
+			f.Value = redact.Text(f.Value)
 		}
 	}
+	r.Policies, r.IdentityPolicies = redactList(r.Policies), redactList(r.IdentityPolicies)
+	if len(r.Metadata) > 0 {
+		r.Metadata = redactMap(r.Metadata)
+	}
+	return r
 }
 
-func redact(text string) string {
-	if strings.Contains(text, "cv") || strings.Contains(text, "cjt_") {
-		// A digest keeps paths distinct, so that a name that looks like a token hides no access.
-		text = ownToken.ReplaceAllStringFunc(text, func(token string) string {
-			sum := sha256.Sum256([]byte(token))
-			return token[:4] + "sha256:" + hex.EncodeToString(sum[:8])
-		})
+func hasCredential(text string) bool { return redact.Text(text) != text }
+
+// redactList and redactMap copy what they change, because it belongs to the caller's token.
+func redactList(list []string) []string {
+	if !slices.ContainsFunc(list, hasCredential) {
+		return list
 	}
-	if strings.Contains(text, "://") {
-		text = urlPassword.ReplaceAllString(text, "${1}hidden@")
+	clean := make([]string, len(list))
+	for i, item := range list {
+		clean[i] = redact.Text(item)
 	}
-	return text
+	return clean
+}
+
+func redactMap(m map[string]string) map[string]string {
+	found := false
+	for key, value := range m {
+		found = found || hasCredential(key) || hasCredential(value)
+	}
+	if !found {
+		return m
+	}
+	clean := make(map[string]string, len(m))
+	for key, value := range m {
+		clean[redact.Text(key)] = redact.Text(value)
+	}
+	return clean
+}
+
+// BoundedPath shortens the path of a request that is rejected for its length.
+func BoundedPath(path string) string {
+	if len(path) > engine.MaxPath {
+		path, _ = redact.Truncate(path, engine.MaxPath)
+	}
+	return path[:min(len(path), engine.MaxPath)]
 }

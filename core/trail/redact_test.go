@@ -8,7 +8,9 @@ import (
 	"testing"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/coretest"
+	"github.com/conclave-secrets/conclave/core/trail"
 	"github.com/conclave-secrets/conclave/engine"
 )
 
@@ -40,5 +42,16 @@ func TestMisplacedCredentialsAreNotLogged(t *testing.T) {
 		if strings.Contains(log.String(), text) != want {
 			t.Errorf("the log contains %.6s...: %t, want %t", text, !want, want)
 		}
+	}
+}
+
+// BenchmarkRedact measures the two records of a KV request. Compare it with core.BenchmarkDo.
+func BenchmarkRedact(b *testing.B) {
+	r := &audit.Record{
+		Verb: "read", Path: "secret/data/app/db", Mount: "secret/", Identity: audit.Identity{Name: "billing"},
+		Policies: []string{"billing", "default"}, Fields: []audit.Field{{Name: "object", Hash: []byte{1}}},
+	}
+	for b.Loop() {
+		trail.Redact(trail.Redact(r))
 	}
 }

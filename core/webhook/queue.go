@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/events"
+	"github.com/conclave-secrets/conclave/internal/redact"
 )
 
 // A pending event is a record at
@@ -44,10 +45,14 @@ func (s *Store) encode(in *state.View, now time.Time, id, kind string, data map[
 	if err != nil {
 		return nil, err
 	}
-	if data == nil {
-		data = map[string]any{}
+	clean := make(map[string]any, len(data))
+	for name, value := range data {
+		if text, ok := value.(string); ok { // the catalog allows only strings
+			value = redact.Text(text)
+		}
+		clean[name] = value
 	}
-	return json.Marshal(message{kind, now.UTC().Truncate(time.Second), id, state.Cluster(s.host.State()), in.Revision().Epoch, path, data})
+	return json.Marshal(message{kind, now.UTC().Truncate(time.Second), id, state.Cluster(s.host.State()), in.Revision().Epoch, redact.Text(path), clean})
 }
 
 // Raise buffers an event for each subscribed webhook in the namespace of tx. It is delivered after

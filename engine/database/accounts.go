@@ -60,6 +60,7 @@ func (d *databases) credentials(ctx context.Context, call *engine.Call, _ *concl
 		return nil, err
 	}
 	recordOrigin(call.Tx, t, out.Username)
+	call.Audit("username", out.Username)
 	return out, nil
 }
 

@@ -57,6 +57,16 @@ func TestConformance(t *testing.T) {
 	)
 }
 
+// The audit log had only the lease, which the database's own log does not know.
+func TestAccountNameIsAudited(t *testing.T) {
+	t.Parallel()
+	m, _ := mounted(t)
+	r := m.Try(engine.Read, "creds/app", none)
+	if r.Err != nil || !slices.Contains(r.Facts, engine.Fact{Name: "username", Value: r.Out.(*conclavev1.DatabaseCredentials).Username}) {
+		t.Errorf("the facts are %v: %v", r.Facts, r.Err)
+	}
+}
+
 func TestAccountLivesAsLongAsItsLease(t *testing.T) {
 	t.Parallel()
 	m, f := mounted(t)

@@ -8,6 +8,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/redact"
 )
 
 // Vault's clients compare what they read with what they wrote, so settings read back over HTTP as
@@ -20,6 +21,7 @@ func readConfig(_ context.Context, call *engine.Call, _ *conclavev1.DatabaseRequ
 	}
 	out := proto.CloneOf(c.Config)
 	out.PrivateKey, out.TlsCertificateKey, out.VerifyConnection = "", "", nil
+	out.TlsCertificate, out.TlsCa = redact.PEMKeys(out.TlsCertificate), redact.PEMKeys(out.TlsCa) // a combined PEM file is accepted
 	if call.VaultAPI {
 		out.VerifyConnection = new(c.Config.VerifyConnection == nil || *c.Config.VerifyConnection)
 	}

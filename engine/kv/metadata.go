@@ -39,6 +39,7 @@ func (e *edit) writeMetadata(in *conclavev1.WriteMetadataRequest) (*conclavev1.W
 		}
 	}
 	e.noteDestroyed(e.kept())
+	e.call.AuditList(factDestroyed, e.storedNumbers(0, len(e.versions)-e.kept()))
 	e.prune()
 	e.save()
 	return &conclavev1.WriteMetadataResponse{}, nil

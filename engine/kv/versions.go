@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"strconv"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
@@ -40,11 +41,27 @@ func restore(_ context.Context, call *engine.Call, in *conclavev1.VersionsReques
 }
 
 func destroy(_ context.Context, call *engine.Call, in *conclavev1.VersionsRequest) (*conclavev1.VersionsResponse, error) {
-	return alter(call, in, func(e *edit, i int) (bool, error) {
-		had := e.versions[i].kind != none
+	var destroyed []string
+	out, err := alter(call, in, func(e *edit, i int) (bool, error) {
+		had := e.storedNumbers(i, i+1)
+		destroyed = append(destroyed, had...)
 		e.drop(i)
-		return had, nil
+		return len(had) > 0, nil
 	})
+	call.AuditList(factDestroyed, destroyed)
+	return out, err
+}
+
+const factDestroyed = "destroyed_versions"
+
+// storedNumbers returns the numbers of the versions in a range of indexes that still have a value.
+func (e *edit) storedNumbers(from, to int) (numbers []string) {
+	for i := from; i < to; i++ {
+		if e.versions[i].kind != none {
+			numbers = append(numbers, strconv.FormatUint(uint64(e.number(i)), 10))
+		}
+	}
+	return numbers
 }
 
 // alter changes each version that a request names. Nothing is written when change reports each time
@@ -86,6 +103,7 @@ func purge(_ context.Context, call *engine.Call, _ *conclavev1.PurgeRequest) (*c
 	if err != nil {
 		return nil, err
 	}
+	call.AuditList(factDestroyed, e.storedNumbers(0, len(e.versions)))
 	for i := range e.versions {
 		e.drop(i)
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/core/trail"
 	"github.com/conclave-secrets/conclave/core/webhook"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -207,7 +208,7 @@ func (s *Store) settle(ctx context.Context, all []*peerv1.Detection, receipt *pe
 		if d.Type == "" || d.Type == firstRead && receipt != nil && receipt.First[i] != d.Data["request_id"] {
 			continue // another node has seen an earlier read
 		}
-		if end, err = s.Log.Append(eventOf(d)); err != nil {
+		if end, err = s.Log.Append(trail.Redact(eventOf(d))); err != nil {
 			return err
 		}
 	}

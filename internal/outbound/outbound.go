@@ -312,7 +312,7 @@ func (t Terms) control(secure bool) func(network, address string, _ syscall.RawC
 		if err != nil {
 			return err
 		}
-		if !t.permits(to.Addr(), secure) {
+		if !t.permits(to.Addr(), secure) || inject.Off("connections") {
 			return errPlace
 		}
 		return nil

@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/audit/sink"
 	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/core/trail"
 	"github.com/conclave-secrets/conclave/internal/span"
 )
 
@@ -145,7 +146,7 @@ func (s *Store) note(what, name string, fields ...string) audit.Position {
 			r.Fields = append(r.Fields, audit.Field{Name: fields[i], Value: fields[i+1]})
 		}
 	}
-	p, err := s.Log.Append(r)
+	p, err := s.Log.Append(trail.Redact(r))
 	if err != nil {
 		s.Host.Logger().Error("cannot write an event about an audit sink", "event", what, "cause", err)
 		return s.Log.SyncedTo()

@@ -122,6 +122,7 @@ func (s *Store) changeEntity(ctx context.Context, call *engine.Call, in *conclav
 	if err := s.access.Permit(ctx, tx, call.Now, entityChange(before, after)); err != nil {
 		return nil, err
 	}
+	auditEntity(call, id, before, after)
 	out := &conclavev1.WriteEntityResponse{Id: id, Name: after.Name, Aliases: s.describeAliases(tx.View, id, after)}
 	return out, putEntity(tx, call.Now.Unix(), id, after)
 }
@@ -305,6 +306,9 @@ func (s *Store) dropEntities(ctx context.Context, call *engine.Call, ids ...stri
 			if err := s.access.Permit(ctx, tx, call.Now, access.Change{Takes: e.AllPolicies(), Speaks: []string{"identity."}, Enables: e.Disabled}); err != nil {
 				return nil, err
 			}
+		}
+		if len(ids) == 1 {
+			auditEntity(call, e.ID, e.EntityRecord, nil)
 		}
 		tx.Delete(EntitiesPrefix + e.ID)
 		tx.Delete(entityNamesPrefix + nameKey(e.Name))

@@ -102,6 +102,7 @@ func (s *Store) changeGroup(ctx context.Context, call *engine.Call, in *conclave
 		return nil, err
 	}
 	after.Updated = call.Now.Unix()
+	auditGroup(call, after.id, before.GroupRecord, after.GroupRecord)
 	return &conclavev1.WriteGroupResponse{Id: after.id, Name: after.Name}, state.Write(tx, groupsPrefix+after.id, after.GroupRecord, 0)
 }
 
@@ -250,6 +251,7 @@ func (s *Store) dropGroup(ctx context.Context, call *engine.Call, find func(*Tab
 			return nil, err
 		}
 	}
+	auditGroup(call, g.id, g.GroupRecord, nil)
 	tx.Delete(groupsPrefix + g.id)
 	for _, parent := range table.parents[g.id] {
 		rest := proto.CloneOf(parent.GroupRecord)

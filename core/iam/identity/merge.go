@@ -66,6 +66,7 @@ func (s *Store) mergeEntities(ctx context.Context, call *engine.Call, in *concla
 	if err := s.access.Permit(ctx, tx, call.Now, change); err != nil {
 		return nil, err
 	}
+	auditEntity(call, to.ID, to.EntityRecord, one)
 	return new(conclavev1.IdentityEmpty), putEntity(tx, call.Now.Unix(), to.ID, one)
 }
 

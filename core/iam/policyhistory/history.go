@@ -82,6 +82,9 @@ func Record(ctx context.Context, call *engine.Call, name, text string) error {
 	trim(tx, stored, len(text))
 	author := twoperson.Of(access.CallerOf(ctx))
 	call.Audit("policy_version", fmt.Sprint(last.Version+1))
+	if text != "" {
+		call.AuditText("policy_text", text)
+	}
 	return put(tx, name, &conclavev1.PolicyVersion{
 		Version: last.Version + 1, Time: timestamppb.New(call.Now), Author: author.Name, EntityId: author.EntityId, Policy: text, Deleted: text == "",
 	})

@@ -1,0 +1,35 @@
+package identity
+
+import (
+	"cmp"
+	"encoding/hex"
+	"slices"
+
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/engine"
+)
+
+// auditEntity and auditGroup record both the ID and the name, because a request has only one of
+// them. After is nil for a deletion.
+func auditEntity(call *engine.Call, id string, before, after *peerv1.EntityRecord) {
+	call.Audit("target_entity_id", id)
+	call.Audit("target_entity_name", cmp.Or(after, before).Name)
+	call.AuditChange("policies", before.Policies, after.GetPolicies())
+}
+
+func auditGroup(call *engine.Call, id string, before, after *peerv1.GroupRecord) {
+	call.Audit("group_id", id)
+	call.Audit("group_name", cmp.Or(after, before).Name)
+	call.AuditChange("policies", before.Policies, after.GetPolicies())
+	call.AuditChange("member_groups", before.Groups, after.GetGroups())
+	if !slices.Equal(before.Entities, after.GetEntities()) {
+		call.AuditChange("members", storedMembers(before), storedMembers(after))
+	}
+}
+
+func storedMembers(g *peerv1.GroupRecord) (ids []string) {
+	for raw := range slices.Chunk(g.GetEntities(), rawSize) {
+		ids = append(ids, hex.EncodeToString(raw))
+	}
+	return ids
+}

@@ -1,0 +1,103 @@
+// Package redact removes recognizable credentials from text that is about to be logged or sent in
+// an event: private keys, Conclave's own tokens and the passwords of URLs.
+package redact
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"regexp"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/internal/inject"
+)
+
+const (
+	// minCredential is the length of the shortest token. Keys are longer.
+	minCredential = 34
+	// lookahead bounds the work of Truncate for a long text.
+	lookahead = 16 << 10
+)
+
+var (
+	ownToken = regexp.MustCompile(`(cv[sbpa]_|cjt_|cv-enroll\.|conclave-g\d+-s\d+-)[\w-]{30,}|(whsec_)[\w+/=]{30,}`)
+	// Cleaning a path leaves one slash after the scheme. A password with an unescaped slash is
+	// recognized unless it starts like a port.
+	userPassword  = regexp.MustCompile(`(://?[^/:\s\[]*:)([^/\s]+|\d*[^\d/\s",][^\s",@]*)@`)
+	queryPassword = regexp.MustCompile(`(?i)([?&;](?:\w*password|pwd)=)([^&;\s"]+)`)
+)
+
+// Text returns the text without credentials. Redacting the result again does not change it.
+func Text(text string) string {
+	if len(text) < minCredential && strings.IndexByte(text, ':') < 0 || inject.Off("redaction") {
+		return text
+	}
+	return passwords(tokens(privateKeys(text)))
+}
+
+// Truncate redacts a text and then shortens it to limit bytes and "...". In the opposite order, a
+// credential could lose the part by which it is recognized.
+func Truncate(text string, limit int) (short string, truncated bool) {
+	window := text[:min(len(text), limit+lookahead)]
+	if short = Text(window); len(short) <= limit && len(window) == len(text) {
+		return short, false
+	}
+	return strings.ToValidUTF8(short[:min(len(short), limit)], "") + "...", true
+}
+
+// Join redacts items and joins as many as fit in limit bytes. The space in the separator keeps
+// several items from looking like one URL, which would hide the items in between.
+func Join(items []string, limit int) (list string, truncated bool) {
+	var b strings.Builder
+	for i, item := range items {
+		if i > 0 {
+			b.WriteString(", ")
+		}
+		item, long := Truncate(item, limit)
+		if long || b.Len()+len(item) > limit {
+			return b.String() + "...", true
+		}
+		b.WriteString(item)
+	}
+	return b.String(), false
+}
+
+// digest keeps paths distinct, so that a name that looks like a credential hides no access.
+func digest(credential string) string {
+	sum := sha256.Sum256([]byte(credential))
+	return "sha256:" + hex.EncodeToString(sum[:8])
+}
+
+func containsAny(text string, parts ...string) bool {
+	for _, part := range parts {
+		if strings.Contains(text, part) {
+			return true
+		}
+	}
+	return false
+}
+
+func tokens(text string) string {
+	if !containsAny(text, "cv", "cjt_", "whsec_", "conclave-g") {
+		return text
+	}
+	return ownToken.ReplaceAllStringFunc(text, func(token string) string {
+		return ownToken.ReplaceAllString(token, "$1$2") + digest(token)
+	})
+}
+
+func passwords(text string) string {
+	if !strings.Contains(text, ":/") {
+		return text
+	}
+	for _, pattern := range [...]*regexp.Regexp{userPassword, queryPassword} {
+		text = pattern.ReplaceAllStringFunc(text, func(match string) string {
+			parts := pattern.FindStringSubmatch(match)
+			before, password := parts[1], parts[2]
+			if password == "{{password}}" { // the placeholder of a database connection
+				return match
+			}
+			return before + "hidden" + match[len(before)+len(password):]
+		})
+	}
+	return text
+}
