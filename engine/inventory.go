@@ -137,6 +137,8 @@ type Entry struct {
 	// Version is the newest version, 0 without versions. Deleted says that it cannot be read.
 	Version uint32
 	Deleted bool
+	// EarlierReadable is set with Deleted if an earlier version can still be read.
+	EarlierReadable bool
 	// Parent is the name of the role, issuer or original that the credential derives from.
 	Parent string
 	// Holder is who uses the credential, if the engine knows.
@@ -229,3 +231,6 @@ func UnixTime(seconds int64) time.Time {
 	}
 	return time.Unix(seconds, 0)
 }
+
+// FullyDeleted reports whether no version can be read. Reports may omit only such credentials.
+func (e *Entry) FullyDeleted() bool { return e.Deleted && !e.EarlierReadable }

@@ -57,7 +57,7 @@ func New(s *core.Services, rotations *rotation.Store, retention audit.Retention)
 		grants.Domain(),
 		(&review.Store{Host: s.Host, Effective: grants}).Domain(),
 		machines.Domain(),
-		(&checklist.Store{Host: s.Host, Effective: grants, Machines: machines, Rotations: rotations, Sinks: s.Sinks}).Domain(),
+		(&checklist.Store{Host: s.Host, Inventory: s.Inventory, Effective: grants, Machines: machines, Rotations: rotations, Sinks: s.Sinks}).Domain(),
 		packs.Domain(),
 		leaks.Domain(),
 	}}

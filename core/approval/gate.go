@@ -118,7 +118,7 @@ func (e *entry) use(op *Operation, about *subject) error {
 		op.Call.Audit("approved_by", d.Name+" ("+d.EntityId+")")
 	}
 	e.Request.State, e.Request.Input, e.index.Expires = used, "", e.now.Add(keptUsed).Unix()
-	return cmp.Or(e.save(), e.announce(op.Call, used, op.Caller))
+	return cmp.Or(e.save(), e.announce(op.Call, used, op.Caller), e.journal(used, op.Caller))
 }
 
 func (s *Store) open(op *Operation, about *subject) (*conclavev1.WrapInfo, error) {

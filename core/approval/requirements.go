@@ -100,7 +100,7 @@ func (s *Store) require(_ context.Context, call *engine.Call, in *conclavev1.App
 	}
 	r.TtlSeconds = uint64(ttl / time.Second)
 	tx.Put(required.Fence, new(engine.Record))
-	return describeRequirement(call.Path, r), state.Write(tx, record, r, 0)
+	return describeRequirement(call.Path, r), cmp.Or(state.Write(tx, record, r, 0), journalRequirement(call, "set", r.Factor))
 }
 
 func checkRoom(v *state.View) error {
@@ -169,14 +169,14 @@ func (s *Store) readRequirement(_ context.Context, call *engine.Call, _ *conclav
 }
 
 func (s *Store) lift(_ context.Context, call *engine.Call, in *conclavev1.Nothing) (*conclavev1.Nothing, error) {
-	record, _, err := s.existing(call)
+	record, r, err := s.existing(call)
 	if err != nil {
 		return nil, err
 	}
 	tx := state.Whole(call.Tx)
 	tx.Delete(record)
 	tx.Put(required.Fence, new(engine.Record))
-	return in, nil
+	return in, journalRequirement(call, "lifted", r.Factor)
 }
 
 func (s *Store) listRequirements(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.ApprovalRequirements, error) {

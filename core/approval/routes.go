@@ -193,7 +193,11 @@ func (s *Store) decide(ctx context.Context, call *engine.Call, id string, d *con
 	if err == nil && r.State != before.State && r.State != pending {
 		err = e.announce(call, r.State, c)
 	}
-	return r, cmp.Or(err, e.save())
+	decision := approved
+	if d.Denied {
+		decision = denied
+	}
+	return r, cmp.Or(err, e.save(), e.journal(decision, c))
 }
 
 // addVote replaces an earlier vote of the same entity.

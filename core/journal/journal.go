@@ -8,6 +8,7 @@ import (
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/internal/redact"
 )
 
 // Prefix has the entries of a namespace, by kind and time.
@@ -21,11 +22,15 @@ const maxEntries = 10_000
 
 // The kinds of entries.
 const (
-	LoosenedPolicy   = "loosened-policy"
-	RemovedSource    = "removed-source"
-	ChangedSink      = "changed-sink"
-	DeletedNamespace = "deleted-namespace"
-	Rehearsal        = "rehearsal"
+	LoosenedPolicy     = "loosened-policy"
+	RemovedSource      = "removed-source"
+	ChangedSink        = "changed-sink"
+	DeletedNamespace   = "deleted-namespace"
+	Rehearsal          = "rehearsal"
+	Approval           = "approval"
+	ChangedRequirement = "changed-requirement"
+	WeakenedMFA        = "weakened-mfa"
+	DismissedMark      = "dismissed-mark"
 )
 
 // Entry is one change.
@@ -33,7 +38,7 @@ type Entry = peerv1.EvidenceEntry
 
 // Add buffers an entry in the namespace of a transaction.
 func Add(tx *state.Tx, now time.Time, kind string, e *Entry) error {
-	e.Time = now.Unix()
+	e.Time, e.Detail = now.Unix(), redact.Text(e.Detail)
 	if oldest := oldestIfFull(tx.View, kind); oldest != "" {
 		tx.Delete(oldest)
 	}

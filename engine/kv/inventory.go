@@ -59,10 +59,16 @@ func inventoryEntry(call *engine.Call) (*engine.Entry, error) {
 	out := &engine.Entry{
 		Kind: engine.KindSecret, Labels: e.index.Labels(), Made: time.UnixMilli(newest.made), Expires: engine.UnixTime(e.index.Expires),
 		Generation: uint64(newest.generation), Identity: strconv.AppendInt(nil, e.created, 10), Version: e.index.Version, Deleted: e.index.Gone,
-		Oldest: time.UnixMilli(oldest),
+		Oldest:       time.UnixMilli(oldest),
 		Staged:       newest.by&drafted != 0,
 		NotGenerable: class.NotGenerable(c, value),
 		Foreign:      newest.by&generated == 0 && (c == conclavev1.Class_CLASS_API_KEY || c == conclavev1.Class_CLASS_TOKEN),
+	}
+	for _, v := range slices.Backward(e.versions) {
+		if out.Deleted && v.kind != none && !v.gone(call.Now) {
+			out.EarlierReadable, out.Oldest = true, time.UnixMilli(min(oldest, v.made)) // a deleted value replaces nothing
+			break
+		}
 	}
 	if e.derivedExpiry {
 		out.Starts = engine.UnixTime(class.Starts(c, value, e.index.Expires))

@@ -14,6 +14,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core/auditlog/auditsink"
+	"github.com/conclave-secrets/conclave/core/credential/inventory"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
@@ -36,6 +37,7 @@ const (
 type Store struct {
 	Host      domain.Host
 	Effective *effective.Store
+	Inventory *inventory.Store
 	Machines  *machine.Store
 	Rotations *rotation.Store
 	Sinks     *auditsink.Store
@@ -110,7 +112,7 @@ func (s *Store) compute(root *state.View, now time.Time, nodes observed) (*concl
 	if err != nil {
 		return nil, err
 	}
-	c := &check{s, g, nodes, root, slices.DeleteFunc(slices.Clone(all), func(x *effective.Secret) bool { return x.Deleted })}
+	c := &check{s, g, nodes, root, s.readable(g, all)}
 	r := &result{Checklist: &conclavev1.Checklist{Time: timestamppb.New(now)}, secrets: len(all)}
 	for _, d := range definitions {
 		out, err := d.evaluate(c)
@@ -149,4 +151,19 @@ func (s *Store) refresh(ctx context.Context) error {
 		return err
 	})
 	return cmp.Or(err, s.Machines.Remember(ctx, nodes.networks))
+}
+
+// readable returns the secrets that have a version that can be read. A damaged secret may have one.
+func (s *Store) readable(g *effective.Graph, all []*effective.Secret) []*effective.Secret {
+	views := map[string]*state.View{}
+	for _, in := range g.Spaces {
+		views[in.Name()] = in.View
+	}
+	return slices.DeleteFunc(slices.Clone(all), func(x *effective.Secret) bool {
+		if !x.Deleted {
+			return false
+		}
+		item, err := s.Inventory.Find(views[x.Namespace()].Begin(false), g.Now, x.Local())
+		return err == nil && (item == nil || !item.EarlierReadable)
+	})
 }

@@ -62,7 +62,7 @@ func readInto[M proto.Message](a actor, at string, m M) M {
 
 func inDays(days int) string { return evidencepack.Stamp(time.Now().AddDate(0, 0, days)) }
 
-// company is a cluster of three nodes that passes every check.
+// company is a cluster of three nodes without a violation.
 type company struct {
 	actor
 	cluster           *devcluster.Cluster
@@ -156,7 +156,11 @@ func (c *company) addSecrets() {
 	c.mount("transit")
 	c.write("transit/keys/orders", `{"auto_rotate_period": "365d"}`)
 	c.write("sys/auth/userpass", `{"type": "userpass"}`)
-	c.write("auth/userpass/users/dana", `{"password": %q, "totp_required": true}`, c.newPassword())
+	c.write("auth/userpass/users/dana", `{"password": %q}`, c.newPassword())
+	dana := c.write("identity/entity", `{"name": "dana"}`)["id"]
+	c.write("identity/entity-alias", `{"name": "dana", "canonical_id": %q, "mount_accessor": %q}`, dana, c.call("read", "sys/auth/userpass", `{}`)["accessor"])
+	c.write("identity/mfa/login-enforcement/dana", `{"mfa_method_ids": [%q], "identity_entity_ids": [%q]}`,
+		c.write("identity/mfa/method/totp", `{"issuer": "staff"}`)["method_id"], dana)
 	c.write("sys/namespaces/closed-early", `{}`)
 	c.call("delete", "sys/namespaces/closed-early", `{}`)
 }

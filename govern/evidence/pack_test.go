@@ -54,6 +54,14 @@ func (p *pack) violations() (all []string) {
 	return all
 }
 
+func (p *pack) gaps() []string {
+	all := p.item("changes").Gaps
+	for _, it := range p.Items {
+		all = append(all, p.item(it.Item).Gaps...)
+	}
+	return all
+}
+
 // with returns the items that have one of the results.
 func (p *pack) with(results ...string) (names []string) {
 	for _, it := range p.Items {

@@ -20,12 +20,15 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
-// The steps share one cluster, which first passes every check.
+// unverifiable has no evidence, because operators authenticate with certificates.
+var unverifiable = []string{"authentication"}
+
+// The steps share one cluster, which first has no violation.
 func TestPackNamesPlantedViolations(t *testing.T) {
 	testsize.Heavy(t)
 	t.Parallel()
 	c := newCompany(t)
-	clean := c.awaitPack(c.actor, nil, nil)
+	clean := c.awaitPack(c.actor, nil, unverifiable)
 	if accepted := clean.with(evidencepack.Accepted); !slices.Equal(accepted, []string{"separation"}) {
 		t.Errorf("accepted: %q, want only the separation, for the operators", accepted)
 	}
@@ -41,6 +44,9 @@ func TestPackNamesPlantedViolations(t *testing.T) {
 		if !strings.Contains(clean.file(name), want) {
 			t.Errorf("%s lacks %q:\n%s", name, want, clean.file(name))
 		}
+	}
+	if history := clean.file("items/rotation/history.csv"); strings.Contains(history, "secret/") {
+		t.Errorf("the drill counts as a rotation:\n%s", history)
 	}
 	c.checkPermissions()
 	c.checkNodeDown()
@@ -75,14 +81,19 @@ func TestPackNamesPlantedViolations(t *testing.T) {
 func (c *company) checkPermissions() {
 	rules := regexp.MustCompile(`(?m)^path .*\n`).FindAllString(string(must(os.ReadFile("../../docs/reference/evidence-items.md"))), -1)
 	auditor, _ := c.holderOf("auditor", strings.Join(rules, ""))
-	c.awaitPack(auditor, nil, nil)
+	gaps := c.awaitPack(auditor, nil, unverifiable).gaps()
+	for _, gap := range gaps {
+		if !strings.Contains(gap, "with a key alone") {
+			c.Errorf("the policy in the manual leaves a gap: %s", gap)
+		}
+	}
 	for i, rule := range rules {
 		if strings.Contains(rule, "sys/evidence") || testsize.Short() && !strings.Contains(rule, "secret/metadata") {
 			continue
 		}
 		c.write("sys/policies/acl/auditor", `{"policy": %q}`, strings.Join(slices.Concat(rules[:i], rules[i+1:]), ""))
 		p := c.packBy(auditor, "all")
-		if len(p.with(evidencepack.NoEvidence)) == 0 || len(p.violations()) > 0 {
+		if slices.Equal(p.gaps(), gaps) || len(p.violations()) > 0 {
 			c.Errorf("without %s%s", rule, p)
 		}
 		if strings.Contains(rule, "secret/metadata") && strings.Contains(p.file("items/inventory.json")+p.file("items/rotation.json"), "secret/app/test") {
@@ -101,7 +112,7 @@ func (c *company) checkNodeDown() {
 		c.Errorf("the report lacks %q", want)
 	}
 	c.restart(follower)
-	c.awaitPack(c.actor, nil, nil)
+	c.awaitPack(c.actor, nil, unverifiable)
 }
 
 func (c *company) plantInSecrets() []string {

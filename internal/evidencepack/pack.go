@@ -61,8 +61,10 @@ type Item struct {
 	Name  string `json:"name"`
 	Title string `json:"title"`
 	// Checks says what the result means.
-	Checks   string    `json:"checks"`
-	Controls []Control `json:"controls,omitempty"`
+	Checks string `json:"checks"`
+	// Criteria are the sentences of Checks, each with its own result.
+	Criteria []Criterion `json:"criteria,omitempty"`
+	Controls []Control   `json:"controls,omitempty"`
 	// Result is that at the end of the period.
 	Result     string      `json:"result,omitempty"`
 	Violations []Violation `json:"violations"`
@@ -73,6 +75,14 @@ type Item struct {
 	// Days has every day of the period, the oldest first.
 	Days   []Day    `json:"days,omitempty"`
 	Tables []*Table `json:"tables"`
+}
+
+// Criterion is the outcome of one check.
+type Criterion struct {
+	Text   string `json:"text"`
+	Result string `json:"result"`
+	// Examined is the number of objects that the check has evaluated.
+	Examined int `json:"examined"`
 }
 
 // Control is a control of a framework that an item supports.

@@ -41,7 +41,7 @@ func PolicyVersion(v *state.View) (version [2]uint64) {
 func Assessor(v *state.View, now time.Time) (func(*inventory.Item) (Assessment, error), error) {
 	all, err := loadRules(v.Begin(false))
 	return func(item *inventory.Item) (Assessment, error) {
-		if item.Deleted && item.Compromised == nil { // the report omits it
+		if item.FullyDeleted() && item.Compromised == nil { // the report omits it
 			return Assessment{Statuses: []string{deleted}, ValidUntil: math.MaxInt64}, nil
 		}
 		x, err := newSecret(v.Begin(false), now, item, all)
@@ -51,6 +51,9 @@ func Assessor(v *state.View, now time.Time) (func(*inventory.Item) (Assessment, 
 		a := Assessment{Statuses: x.notes(), Due: x.reportedDue(), Exception: x.r.Exception, ValidUntil: x.quietUntil()}
 		if e := a.Exception; e != nil && e.ApprovedBy == "" && e.Expires.AsTime().After(now) {
 			a.Statuses = append(a.Statuses, exceptionRequested)
+		}
+		if item.EarlierReadable {
+			a.Statuses = append(a.Statuses, deleted)
 		}
 		if x.r.Step == inGrace {
 			a.Statuses = append(a.Statuses, inGrace)

@@ -228,7 +228,7 @@ func (e *examiner) examine(sh *shelf, name string) error {
 	return domain.Read(e.host, func(*state.View) error {
 		tx := e.in.Begin(false)
 		item, err := e.inventory.Find(tx, e.now, e.path+"/"+name)
-		if err != nil || item == nil || item.Deleted && item.Compromised == nil {
+		if err != nil || item == nil || item.FullyDeleted() && item.Compromised == nil {
 			return err
 		}
 		x, err := newSecret(tx, e.now, item, e.rules)

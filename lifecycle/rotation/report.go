@@ -16,8 +16,8 @@ import (
 // stored selects what policies apply to.
 var stored = inventory.Query{NoLeases: true, NoDomains: true}
 
-// report has the secrets that the caller may know of. A deleted secret is listed only while it is
-// compromised.
+// report has the secrets that the caller may know of. A secret without a readable version is
+// listed only while it is compromised.
 func (s *Store) report(ctx context.Context, call *engine.Call, in *conclavev1.RotationReportRequest) (*conclavev1.RotationReport, error) {
 	v, q := state.Whole(call.Tx).View, stored
 	q.After, q.Viewer = in.After, inventory.ViewerOf(ctx, call.Now)
@@ -33,7 +33,7 @@ func (s *Store) report(ctx context.Context, call *engine.Call, in *conclavev1.Ro
 	}
 	out := &conclavev1.RotationReport{Time: timestamppb.New(call.Now), Cluster: state.Cluster(s.host.State()), Caller: access.CallerOf(ctx).Name}
 	for l, err := range s.inventory.ListIn(scope.Spaces, call.Now, q) {
-		if l.Deleted && l.Compromised == nil {
+		if l.FullyDeleted() && l.Compromised == nil {
 			continue
 		}
 		if n := len(out.Secrets); in.Limit > 0 && n == int(in.Limit) {

@@ -59,7 +59,7 @@ func (s *Store) named(ctx context.Context, call *engine.Call, changes bool) (*se
 	if !allowed {
 		return nil, fault.New(fault.Denied, "permission denied: no policy allows %s on %q", capability, path)
 	}
-	if err == nil && x.Deleted && x.r.Id == "" && x.Compromised == nil {
+	if err == nil && x.FullyDeleted() && x.r.Id == "" && x.Compromised == nil {
 		err = errNoSecret
 	}
 	return x, err

@@ -31,7 +31,7 @@ func (s *Store) Standings(v *state.View, now time.Time, visit func(Standing)) er
 		if err != nil {
 			return err
 		}
-		if item.Deleted || item.SelfRenewing {
+		if item.FullyDeleted() || item.SelfRenewing {
 			continue
 		}
 		x, err := newSecret(tx, now, item, all)

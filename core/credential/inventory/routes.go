@@ -11,6 +11,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/journal"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -102,6 +103,13 @@ func (s *Store) dismiss(ctx context.Context, call *engine.Call, in *conclavev1.D
 		event["field"] = in.Field
 	}
 	call.Audit("dismissal_reason", in.Reason)
+	detail := "dismissed the compromised mark"
+	if in.Field != "" {
+		detail += " of one field"
+	}
+	if err := journal.Add(tx, call.Now, journal.DismissedMark, &journal.Entry{Object: item.Path, By: call.Caller, Detail: detail + ": " + in.Reason}); err != nil {
+		return nil, err
+	}
 	return new(conclavev1.RotationEmpty), s.host.Raise(tx, call.Now, "secret.dismissed", event)
 }
 

@@ -8,11 +8,14 @@ import (
 	"github.com/google/uuid"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/iam/identity"
+	"github.com/conclave-secrets/conclave/core/journal"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/redact"
 )
 
 var errNoEnforcement = fault.New(fault.NotFound, "there is no such login enforcement; see 'conclave list identity/mfa/login-enforcement'")
@@ -28,14 +31,28 @@ func (s *Store) enforcementRoutes() []engine.Route {
 	}
 }
 
-// Enforcements names the enforcements that apply when an entity logs in with an auth method.
-// Without an entity, it names those that apply to every login with the method.
-func Enforcements(tx *state.Tx, m *mount.Mount, e *identity.Entity) (names []string, err error) {
+// Coverage describes the enforcements that apply to a login.
+type Coverage struct {
+	Names []string
+	// SelfEnrolls says that the first factor suffices to enroll for all of them.
+	SelfEnrolls bool
+}
+
+// CoverageOf describes the login of an entity with an auth method. Without an entity, it describes
+// a user's first login.
+func CoverageOf(tx *state.Tx, m *mount.Mount, e *identity.Entity) (Coverage, error) {
 	all, err := loadSettings(tx)
-	for _, enforcement := range all.applying(m, e) {
-		names = append(names, enforcement.Name)
+	c := challenge{settings: all, tx: tx, entity: e, required: all.applying(m, e)}
+	mayEnroll := c.mayEnroll
+	if e == nil {
+		mayEnroll = func(method string) bool { return all.Methods[method].GetEnableSelfEnrollment() }
 	}
-	return names, err
+	out := Coverage{SelfEnrolls: len(c.required) > 0}
+	for _, enforcement := range c.required {
+		out.Names = append(out.Names, enforcement.Name)
+		out.SelfEnrolls = out.SelfEnrolls && slices.ContainsFunc(enforcement.MfaMethodIds, mayEnroll)
+	}
+	return out, err
 }
 
 func (s settings) applying(m *mount.Mount, e *identity.Entity) (found []*conclavev1.MFAEnforcement) {
@@ -72,7 +89,7 @@ func (s *Store) writeEnforcement(_ context.Context, call *engine.Call, in *concl
 		return nil, err
 	}
 	e := cmp.Or(all.Enforcements[call.Path], &conclavev1.MFAEnforcement{Id: uuid.NewString()})
-	id := e.Id
+	id, before := e.Id, targetsOf(e)
 	engine.Update(e, in)
 	e.Id, e.Name, e.NamespaceId, e.NamespacePath = id, call.Path, "", ""
 	switch {
@@ -80,6 +97,12 @@ func (s *Store) writeEnforcement(_ context.Context, call *engine.Call, in *concl
 		return nil, fault.New(fault.Invalid, "mfa_method_ids is required; see 'conclave list identity/mfa/method/totp'")
 	case len(e.AuthMethodAccessors)+len(e.AuthMethodTypes)+len(e.IdentityEntityIds)+len(e.IdentityGroupIds) == 0:
 		return nil, fault.New(fault.Invalid, "specify auth_method_accessors, auth_method_types, identity_entity_ids or identity_group_ids")
+	}
+	if removed := access.Difference(before, targetsOf(e)); len(removed) > 0 {
+		list, _ := redact.Join(removed, maxJournaled)
+		if err := journalEnforcement(call, "removed from the MFA enforcement: "+list); err != nil {
+			return nil, err
+		}
 	}
 	all.Enforcements = with(all.Enforcements, e.Name, e)
 	return new(conclavev1.Nothing), all.save(tx)
@@ -129,5 +152,18 @@ func deleteEnforcement(_ context.Context, call *engine.Call, _ *conclavev1.Nothi
 		return nil, errNoEnforcement
 	}
 	delete(all.Enforcements, call.Path)
-	return new(conclavev1.Nothing), all.save(tx)
+	return new(conclavev1.Nothing), cmp.Or(all.save(tx), journalEnforcement(call, "deleted the MFA enforcement"))
+}
+
+func targetsOf(e *conclavev1.MFAEnforcement) []string {
+	return access.Sorted(slices.Concat(e.AuthMethodAccessors, e.AuthMethodTypes, e.IdentityEntityIds, e.IdentityGroupIds))
+}
+
+// maxJournaled bounds the bytes of a list in a journal entry.
+const maxJournaled = 1024
+
+func journalEnforcement(call *engine.Call, detail string) error {
+	return journal.Add(state.Whole(call.Tx), call.Now, journal.WeakenedMFA, &journal.Entry{
+		Object: "identity/mfa/login-enforcement/" + call.Path, By: call.Caller, Detail: detail,
+	})
 }

@@ -13,25 +13,26 @@ import (
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/govern/effective"
-	"github.com/conclave-secrets/conclave/govern/machine"
 	"github.com/conclave-secrets/conclave/govern/review"
 	"github.com/conclave-secrets/conclave/internal/evidencepack"
 )
 
-var accessItem = definition{
-	"access", "Access and reviews", (*item).access,
-	"The access to each owner's secrets was reviewed and signed off recently, and no review is overdue.",
-}
+var accessItem = definition{"access", "Access and reviews", (*item).access, []criterion{
+	{
+		text:  "The access to each owner's secrets was reviewed and signed off recently, and no review is overdue.",
+		check: (*item).checkReviews,
+	},
+}}
 
 // analyze returns a fact from the effective access in all namespaces. The author needs an
 // endpoint's permission in each of them.
-func analyze[T any](it *item, endpoint string, compute func(*effective.Graph) (T, error)) (fact T) {
+func analyze[T any](it *item, name, endpoint string, compute func(*effective.Graph) (T, error)) (fact T) {
 	for _, namespace := range it.namespaces() {
 		if !it.permitted(namespace, policy.Read, endpoint) {
 			return fact
 		}
 	}
-	fact, err := viewOnce(it, it.Name+" "+endpoint, "", func(root *state.View) (none T, err error) {
+	fact, err := viewOnce(it, name, "", func(root *state.View) (none T, err error) {
 		g, err := it.Effective.Graph(root, it.Now)
 		if err != nil {
 			return none, err
@@ -50,8 +51,7 @@ type grants struct {
 }
 
 func (it *item) access() {
-	it.checkReviews()
-	all := analyze(it, "sys/access/what", func(g *effective.Graph) (grants, error) {
+	all := analyze(it, "grants", "sys/access/what", func(g *effective.Graph) (grants, error) {
 		assignments, err := g.Assignments("")
 		return grants{g.Principals, assignments, g.NotCovered}, err
 	})
@@ -74,16 +74,16 @@ func (it *item) access() {
 // owner is an owner label in a namespace, in lowercase.
 type owner struct{ namespace, name string }
 
-func (it *item) checkReviews() {
+func (it *item) checkReviews() int {
 	t := it.table("reviews", "Access reviews", "namespace", "review", "owner", "state", "started", "signed_off", "signed_off_by", "kept", "removed")
 	reviewed, owned := map[owner]bool{}, 0
 	for _, namespace := range it.namespaces() { // parents come first
 		if !it.permitted(namespace, policy.Read, "sys/access/reviews") {
-			return
+			return 0
 		}
 		all, err := viewOnce(it, "reviews", namespace, func(v *state.View) ([]*conclavev1.AccessReview, error) { return review.All(v, it.Now) })
 		if it.failed(namespace, "the access reviews", err) {
-			return
+			return 0
 		}
 		for _, r := range all {
 			t.Add(namespace, r.Id, r.Owner, r.State, stamp(r.Started), stamp(r.SignedOff), r.SignedOffBy, fmt.Sprint(r.Kept), fmt.Sprint(r.Removed))
@@ -99,6 +99,7 @@ func (it *item) checkReviews() {
 	if owned+len(it.Gaps) == 0 {
 		it.gap("", "The cluster stores no credentials.")
 	}
+	return owned
 }
 
 // checkOwners returns the number of owners in a namespace.
@@ -145,7 +146,7 @@ func (it *item) listKeyUsers(keys []evidencepack.Key) {
 	if len(paths) == 0 {
 		return
 	}
-	rows := analyze(it, "sys/access/what", func(g *effective.Graph) (rows [][]string, err error) {
+	rows := analyze(it, "key users", "sys/access/what", func(g *effective.Graph) (rows [][]string, err error) {
 		for _, at := range paths {
 			who, err := g.Who(at)
 			if err := cmp.Or(err, it.ctx.Err()); err != nil {
@@ -158,28 +159,4 @@ func (it *item) listKeyUsers(keys []evidencepack.Key) {
 		return rows, nil
 	})
 	t.Rows = append(t.Rows, rows...)
-}
-
-// checkMachines finds root tokens, and credentials that never expire or are shared.
-func (it *item) checkMachines() {
-	if !it.permitted("", policy.Read|policy.Sudo, "sys/checklist") {
-		return
-	}
-	seen, _ := once(it, "networks", func() (*machine.Seen, error) { return it.Machines.Gather(it.ctx), nil })
-	for _, reply := range seen.Failed {
-		it.unreachable(reply.Node, string(reply.Failure))
-	}
-	for _, node := range seen.Full {
-		it.gap("", "The node %s has reached its limit, and does not track the networks of all credentials.", node)
-	}
-	offenders := analyze(it, "sys/access/what", func(g *effective.Graph) ([]machine.Offender, error) {
-		r, err := it.Machines.Check(g, seen)
-		if err != nil {
-			return nil, err
-		}
-		return r.Offenders, nil
-	})
-	for _, o := range offenders {
-		it.violation(o.Namespace, o.Identity, "It "+o.Detail+".", strings.TrimPrefix(o.Fix, "conclave "))
-	}
 }

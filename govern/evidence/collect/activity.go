@@ -51,6 +51,15 @@ func entitiesOf(v *state.View) (all []entity, err error) {
 	return all, nil
 }
 
+func (it *item) checkEntities() int {
+	t := it.table("entities", "Entities", "namespace", "entity", "created", "disabled", "known_activity")
+	searchUntil := time.Now().Add(activitySearchTime)
+	for _, namespace := range it.namespaces() {
+		it.checkActivity(namespace, t, searchUntil)
+	}
+	return len(t.Rows)
+}
+
 // checkActivity finds inactive entities. The cluster stores no time of the last login, so it looks
 // at their tokens, and then at the audit logs.
 func (it *item) checkActivity(namespace string, t *evidencepack.Table, searchUntil time.Time) {

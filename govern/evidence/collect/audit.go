@@ -21,11 +21,16 @@ import (
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
-var auditItem = definition{
-	"audit", "Audit log", (*item).audit,
-	"The log of every node matches a signed checkpoint and is kept long enough, and the clocks agree. " +
-		"Every node delivers its whole log to a network sink, and no sink fails or lags.",
-}
+var auditItem = definition{"audit", "Audit log", (*item).audit, []criterion{
+	{
+		text:  "The log of every node matches a signed checkpoint, is kept long enough, and uses a clock that agrees with the leader's.",
+		check: (*item).checkLogs,
+	},
+	{
+		text:  "Every node delivers its whole log to a network sink, and no sink fails or lags.",
+		check: (*item).checkSinks,
+	},
+}}
 
 const (
 	// verifiedRecords is about how many records a node verifies, and verifyTime how long it may
@@ -104,7 +109,7 @@ func logOf(reply logReply, asked time.Time) nodeLog {
 	return nodeLog{report, reply.Node, max(asked.Sub(time.Unix(0, report.Received)), time.Unix(0, report.Sent).Sub(reply.Received), 0)}
 }
 
-func (it *item) audit() {
+func (it *item) checkLogs() int {
 	t := it.table("logs", "Logs of the nodes", "node", "verified_records", "verified_since", "checkpoint", "kept_since", "retention", "clock_skew")
 	if it.permitted("", policy.Read, "sys/audit-checkpoint") {
 		logs, _ := once(it, "logs", func() ([]nodeLog, error) { return it.askLogs(it.ctx), nil })
@@ -112,7 +117,10 @@ func (it *item) audit() {
 			it.checkLog(l, t)
 		}
 	}
-	it.checkSinks()
+	return len(t.Rows)
+}
+
+func (it *item) audit() {
 	it.notCovered("Records before the verified range, and the logs of removed nodes. Verify them with 'conclave audit verify' and the checkpoints in this pack.",
 		"Retention and review in the SIEM, and whether the leader's clock is correct.",
 		"Whether a sink's receiver is on another machine, and whether lost records were sent again before their alarm was acknowledged.")
@@ -148,12 +156,12 @@ func (it *item) checkLog(l nodeLog, t *evidencepack.Table) {
 	}
 }
 
-func (it *item) checkSinks() {
+func (it *item) checkSinks() int {
 	const at = "sys/audit-sinks"
 	t := it.table("sinks", "Delivery", "sink", "type", "address", "filtered", "node", "records_behind", "last_delivery")
 	all := read[*conclavev1.AuditSinkList](it, "", at, nil)
 	if all == nil {
-		return
+		return 0
 	}
 	covered := map[string]bool{}
 	for _, node := range all.UnreachableNodes {
@@ -185,6 +193,7 @@ func (it *item) checkSinks() {
 	if len(without) > 0 {
 		it.violation("", at, "No unfiltered network sink receives the log of "+list(without)+".", "audit sink add NAME TYPE ADDRESS")
 	}
+	return len(all.Sinks)
 }
 
 func leavesMachine(s *conclavev1.AuditSink) bool {

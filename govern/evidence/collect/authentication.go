@@ -5,44 +5,44 @@ import (
 	"fmt"
 	"path"
 	"slices"
-	"time"
+	"strings"
 
-	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
-	"github.com/conclave-secrets/conclave/core/iam/identity"
 	"github.com/conclave-secrets/conclave/core/iam/lockout"
-	"github.com/conclave-secrets/conclave/core/iam/mfa"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/evidencepack"
+	"github.com/conclave-secrets/conclave/govern/effective"
+	"github.com/conclave-secrets/conclave/govern/machine"
 	"github.com/conclave-secrets/conclave/internal/span"
 )
 
-var authenticationItem = definition{
-	"authentication", "Authentication", (*item).authentication,
-	"People log in with a second factor, and password guessing causes a lockout. No enabled entity is inactive, " +
-		"and no credential is a root token, never expires or is shared.",
-}
+var authenticationItem = definition{"authentication", "Authentication", (*item).authentication, []criterion{
+	{
+		text:  "People log in with a second factor.",
+		check: (*item).checkSecondFactors,
+	},
+	{
+		text:  "Password guessing causes a lockout.",
+		check: (*item).checkLockouts, metIfNone: true,
+	},
+	{
+		text:  "No enabled entity is inactive.",
+		check: (*item).checkEntities, metIfNone: true,
+	},
+	{
+		text:  "There is no root token, no manually created token that can be renewed forever, and no shared service credential.",
+		check: (*item).checkMachines, metIfNone: true,
+	},
+	{
+		text:  "Every AppRole SecretID expires.",
+		check: (*item).checkSecretIDs, metIfNone: true,
+	},
+}}
 
 func (it *item) authentication() {
-	methods := it.table("methods", "Auth methods", "namespace", "path", "type", "lockout_after", "lockout_for", "second_factor")
-	users := it.table("users", "Users with a password", "namespace", "user", "second_factor")
-	entities := it.table("entities", "Entities", "namespace", "entity", "created", "disabled", "known_activity")
-	searchUntil := time.Now().Add(activitySearchTime)
-	for _, namespace := range it.namespaces() {
-		if it.permitted(namespace, policy.Read, "sys/auth") {
-			for at, m := range it.mounts(namespace) {
-				if m.Method {
-					it.checkMethod(method{m, namespace, at}, methods, users)
-				}
-			}
-		}
-		it.checkActivity(namespace, entities, searchUntil)
-	}
-	it.checkMachines()
-	it.notCovered("How people protect the keys of their client certificates, and the inactivity of users who have never logged in.",
-		"Batch tokens, and credentials that are shared within one network.")
+	it.notCovered("People who use a token or an auth method for services, and the inactivity of users who have never logged in.",
+		"Batch tokens, periodic tokens from logins, AppRole roles without a SecretID, and credentials that are shared within one network.")
 }
 
 // method is an auth method and its place.
@@ -55,36 +55,37 @@ func (m method) has(match func(engine.Route) bool) bool {
 	return slices.ContainsFunc(m.Engine.Routes, match)
 }
 
-func (it *item) checkMethod(m method, methods, users *evidencepack.Table) {
-	// A password is what people log in with and can be guessed.
-	if !m.has(func(r engine.Route) bool { return r.People && (r.Account != nil || r.FindAccount != nil) }) {
-		factor := it.enforcedFactor(m, "")
-		if factor == "" && m.has(func(r engine.Route) bool { return r.People }) {
-			factor = "left to the identity provider"
-			it.notCovered("Whether the identity provider of " + path.Join(m.namespace, m.path) + " requires a second factor.")
-		}
-		methods.Add(m.namespace, m.path, m.Engine.Type, "", "", factor)
-		return
-	}
-	failures, lasts := lockout.Rule(m.Mount)
-	it.checkLockout(m, failures, lasts)
-	factor := it.enforcedFactor(m, "")
-	switch {
-	case m.Engine.Type == "userpass":
-		factor = cmp.Or(factor, "by user")
-		it.checkUsers(m, users)
-	case factor == "": // any user of the directory can log in
-		it.violation(m.namespace, m.path+"/login", "No login enforcement requires a second factor of all its users.",
-			"write identity/mfa/login-enforcement/NAME mfa_method_ids=ID auth_method_accessors="+m.Accessor)
-	}
-	after := "never"
-	if failures > 0 {
-		after = count(int(failures), "failure")
-	}
-	methods.Add(m.namespace, m.path, m.Engine.Type, after, duration(uint64(lasts.Seconds())), cmp.Or(factor, "none"))
+// hasPasswords reports whether people log in with something that can be guessed.
+func (m method) hasPasswords() bool {
+	return m.has(func(r engine.Route) bool { return r.People && (r.Account != nil || r.FindAccount != nil) })
 }
 
-func (it *item) checkLockout(m method, failures uint32, lasts time.Duration) {
+func (it *item) methods() (all []method) {
+	for _, namespace := range it.namespaces() {
+		if !it.permitted(namespace, policy.Read, "sys/auth") {
+			continue
+		}
+		for at, m := range it.mounts(namespace) {
+			if m.Method {
+				all = append(all, method{m, namespace, at})
+			}
+		}
+	}
+	return all
+}
+
+func (it *item) checkLockouts() (examined int) {
+	for _, m := range it.methods() {
+		if m.hasPasswords() {
+			it.checkLockout(m)
+			examined++
+		}
+	}
+	return examined
+}
+
+func (it *item) checkLockout(m method) {
+	failures, lasts := lockout.Rule(m.Mount)
 	most, least := it.want.MaxLoginAttempts, it.want.MinLockoutSeconds
 	fix := fmt.Sprintf(`write %s user_lockout_config='{"lockout_disable":false,"lockout_threshold":%d,"lockout_duration":%d}'`,
 		quote("sys/"+m.path+"/tune"), min(most, cmp.Or(failures, most)), max(least, uint64(lasts.Seconds())))
@@ -98,50 +99,53 @@ func (it *item) checkLockout(m method, failures uint32, lasts time.Duration) {
 	}
 }
 
-func (it *item) checkUsers(m method, t *evidencepack.Table) {
-	for name, u := range readEach[*conclavev1.UserpassUser](it, m.namespace, m.path+"/users") {
-		object, factor := m.path+"/users/"+name, it.enforcedFactor(m, name)
-		switch {
-		case u.TotpEnabled:
-			factor = "TOTP"
-		case u.TotpRequired:
-			factor = "TOTP, to be set up before the next login"
-		case factor == "":
-			it.violation(m.namespace, object, "The user can log in without a second factor.", "write "+quote(object)+" totp_required=true")
-		}
-		t.Add(m.namespace, object, cmp.Or(factor, "none"))
+// checkMachines finds root tokens, and credentials that never expire or are shared.
+func (it *item) checkMachines() int {
+	if !it.permitted("", policy.Read|policy.Sudo, "sys/checklist") {
+		return 0
 	}
+	seen, _ := once(it, "networks", func() (*machine.Seen, error) { return it.Machines.Gather(it.ctx), nil })
+	for _, reply := range seen.Failed {
+		it.unreachable(reply.Node, string(reply.Failure))
+	}
+	for _, node := range seen.Full {
+		it.gap("", "The node %s has reached its limit, and does not track the networks of all credentials.", node)
+	}
+	report := analyze(it, "machines", "sys/access/what", func(g *effective.Graph) (*machine.Report, error) { return it.Machines.Check(g, seen) })
+	if report == nil {
+		return 0
+	}
+	for _, o := range report.Offenders {
+		it.violation(o.Namespace, o.Identity, "It "+o.Detail+".", strings.TrimPrefix(o.Fix, "conclave "))
+	}
+	return report.Total
 }
 
-// enforcedFactor names the login enforcements that apply to a user, or to all users if that is
-// empty.
-func (it *item) enforcedFactor(m method, user string) string {
-	var names []string
-	err := it.view(m.namespace, func(v *state.View) error {
-		tx := v.Begin(false)
-		e, err := it.entityOf(tx, m, user)
-		if err == nil {
-			names, err = mfa.Enforcements(tx, m.Mount, e)
+func (it *item) checkSecretIDs() (examined int) {
+	for _, m := range it.methods() {
+		roles := m.Engine.Roles
+		if roles == nil || roles.Proofs == nil || !it.permitted(m.namespace, policy.Read, "sys/access/what") {
+			continue
 		}
-		return err
-	})
-	if it.failed(m.namespace, "the login enforcements", err) {
-		return "unknown"
+		it.failed(m.namespace, "the SecretIDs of "+m.path, it.view(m.namespace, func(v *state.View) error {
+			tx := v.Begin(false).Below(m.Prefix)
+			for role := range tx.Scan(roles.Prefix, "") {
+				records, err := roles.Proofs(tx, role)
+				if err != nil {
+					return err
+				}
+				examined += len(records)
+				it.reportPermanent(m, role, slices.DeleteFunc(records, func(record string) bool { return v.Index(m.Prefix+record).Expires != 0 }))
+			}
+			return nil
+		}))
 	}
-	if len(names) == 0 {
-		return ""
-	}
-	return "login MFA: " + list(names)
+	return examined
 }
 
-// entityOf returns nil for a user without an entity.
-func (it *item) entityOf(tx *state.Tx, m method, user string) (*identity.Entity, error) {
-	if user == "" {
-		return nil, nil
+func (it *item) reportPermanent(m method, role string, records []string) {
+	if object := m.path + "/" + role; len(records) > 0 {
+		it.violation(m.namespace, object, "It has "+count(len(records), "SecretID")+" without an expiration. Set secret_id_ttl, issue replacements, and destroy each old one.",
+			"write "+quote(object+"/secret-id-accessor/destroy")+" secret_id_accessor="+path.Base(records[0]))
 	}
-	id, err := identity.ByAlias(tx, m.Mount, user)
-	if id == "" {
-		return nil, err
-	}
-	return it.Identities.Find(tx, id)
 }

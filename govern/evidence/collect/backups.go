@@ -9,18 +9,26 @@ import (
 	"github.com/conclave-secrets/conclave/core/journal"
 )
 
-var backupsItem = definition{
-	"backups", "Backups", (*item).backups,
-	"Snapshots are scheduled often enough, the schedule works, and a restore was rehearsed recently.",
-}
+var backupsItem = definition{"backups", "Backups", (*item).backups, []criterion{
+	{
+		text:  "Snapshots are scheduled often enough, and the schedule works.",
+		check: (*item).checkSchedule,
+	},
+	{
+		text:  "A restore was rehearsed recently.",
+		check: (*item).checkRehearsals,
+	},
+}}
 
-func (it *item) backups() {
-	it.checkSchedule()
+func (it *item) listSnapshots() {
 	t := it.table("snapshots", "Snapshots that are kept", "name", "created", "bytes", "location", "node", "expires")
 	for _, a := range read[*conclavev1.BackupArchives](it, "", "sys/snapshots/archives", nil).GetArchives() {
 		t.Add(a.Name, stamp(a.Created), fmt.Sprint(a.Size), a.Location, a.Node, stamp(a.Expires))
 	}
-	t = it.table("rehearsals", "Restore rehearsals, as their operators reported them", "time", "operator", "snapshot", "result")
+}
+
+func (it *item) checkRehearsals() int {
+	t := it.table("rehearsals", "Restore rehearsals, as their operators reported them", "time", "operator", "snapshot", "result")
 	var last time.Time
 	for _, e := range it.journal("", journal.Rehearsal, time.Time{}) {
 		t.Add(unixStamp(e.Time), e.By, e.Object, e.Detail)
@@ -29,10 +37,15 @@ func (it *item) backups() {
 	if limit := it.want.RehearsalIntervalSeconds; it.olderThan(last, limit) {
 		it.violation("", "restore rehearsal", "No rehearsal was recorded within "+duration(limit)+".", "operator snapshot rehearse --record")
 	}
+	return len(t.Rows)
+}
+
+func (it *item) backups() {
 	it.notCovered("Snapshots that were saved manually, and whether the listed ones are still at their location.")
 }
 
-func (it *item) checkSchedule() {
+func (it *item) checkSchedule() int {
+	defer it.listSnapshots()
 	const at = "sys/snapshots/schedule"
 	limit := it.want.BackupIntervalSeconds
 	set, show := "operator snapshot schedule set --every "+duration(limit)+" --dir DIRECTORY", "operator snapshot schedule show"
@@ -41,7 +54,7 @@ func (it *item) checkSchedule() {
 		it.violation("", at, "No snapshots are scheduled.", set)
 	}
 	if s == nil {
-		return
+		return 0
 	}
 	every := s.Schedule.IntervalSeconds
 	it.table("schedule", "Schedule", "interval", "keep", "newest", "weaknesses").
@@ -54,4 +67,5 @@ func (it *item) checkSchedule() {
 	case it.olderThan(timeOf(s.Newest.GetCreated()), 2*every):
 		it.violation("", at, "No snapshot has succeeded within two intervals.", show)
 	}
+	return 1
 }

@@ -17,15 +17,11 @@ import (
 	"github.com/conclave-secrets/conclave/internal/span"
 )
 
-var changesItem = definition{
-	"changes", "Changes during the period", (*item).changes,
-	"Changes that can weaken a control. They affect no result, and are listed for the reviewer, even if they were undone later.",
-}
-
-// Changes lists the loosened policies, removed sources and changed sinks of the period.
+// Changes lists the approvals of the period, and what has weakened a control.
 func (r *Run) Changes(ctx context.Context) *evidencepack.Item {
-	it := r.newItem(ctx, changesItem)
-	it.run(changesItem)
+	it := r.newItem(ctx, definition{name: "changes", title: "Changes during the period"})
+	it.Checks = "Approvals, and changes that can weaken a control. They affect no result, and are listed for the reviewer, even if they were undone later."
+	it.run((*item).changes)
 	return it.Item
 }
 
@@ -52,11 +48,13 @@ func (it *item) changes() {
 		}
 	}
 	it.listConfiguredSinks(sinks)
+	it.listProtections()
 	for _, t := range it.Tables {
 		slices.SortStableFunc(t.Rows, func(a, b []string) int { return strings.Compare(a[0], b[0]) })
 	}
 	it.notCovered("Attaching a policy to an identity, changes in namespaces that were deleted, changes that a restore has lost, and changes under an earlier version.",
-		"ACL policies that were deleted more than two years ago.")
+		"ACL policies that were deleted more than two years ago.",
+		"Resets of a user's second factor, and approval requests without a decision. The audit log has them.")
 }
 
 func (it *item) listLoosenedACLs(namespace string, t *evidencepack.Table) {
@@ -122,5 +120,27 @@ func (it *item) listConfiguredSinks(t *evidencepack.Table) {
 	}
 	if !cutOff.IsZero() {
 		it.gap("", "Changes of sinks in configuration files before %s were not searched.", span.Date(cutOff))
+	}
+}
+
+func (it *item) listProtections() {
+	changed := it.table("protections", "Changed and lifted protections", "time", "namespace", "object", "by", "detail")
+	decisions := it.table("approvals", "Approval decisions and their use", "time", "namespace", "path", "by", "detail")
+	inForce := it.table("requirements", "Approval requirements at the end of the period", "namespace", "path", "approvals", "approvers")
+	for _, namespace := range it.namespaces() {
+		for _, r := range read[*conclavev1.ApprovalRequirements](it, namespace, "sys/approval-requirements", nil).GetRequirements() {
+			inForce.Add(namespace, r.Path, fmt.Sprint(r.Approvals), list(r.Approvers))
+		}
+		if !it.permitted(namespace, policy.Read|policy.Sudo, "sys/audit-search") { // which shows the same requests
+			continue
+		}
+		for _, kind := range []string{journal.ChangedRequirement, journal.WeakenedMFA, journal.DismissedMark} {
+			for _, e := range it.journal(namespace, kind, it.Since) {
+				addEntry(changed, namespace, e)
+			}
+		}
+		for _, e := range it.journal(namespace, journal.Approval, it.Since) {
+			addEntry(decisions, namespace, e)
+		}
 	}
 }

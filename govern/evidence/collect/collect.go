@@ -66,8 +66,9 @@ func (r *Run) Interrupted() bool { return r.interrupted.Load() }
 // definition is an evidence item.
 type definition struct {
 	name, title string
-	evaluate    func(*item)
-	checks      string
+	// describe runs after the criteria. It adds the item's limits, and tables that no check needs.
+	describe func(*item)
+	criteria []criterion
 }
 
 // definitions are in the order of the report.
@@ -101,7 +102,10 @@ func (r *Run) Evaluate(ctx context.Context, f *conclavev1.EvidenceFramework) *ev
 		}
 		it.pack, it.want, p.Items = p, f.Thresholds, append(p.Items, it.Item)
 		running.Go(func() {
-			it.run(d)
+			for _, c := range d.criteria {
+				it.evaluate(c)
+			}
+			it.run(d.describe)
 			it.Conclude()
 		})
 	}
@@ -122,17 +126,17 @@ type item struct {
 
 func (r *Run) newItem(ctx context.Context, d definition) *item {
 	return &item{Run: r, ctx: ctx, noted: map[string]bool{}, Item: &evidencepack.Item{
-		Name: d.name, Title: d.title, Checks: d.checks, Violations: []evidencepack.Violation{}, Gaps: []string{}, Limits: []string{},
+		Name: d.name, Title: d.title, Violations: []evidencepack.Violation{}, Gaps: []string{}, Limits: []string{},
 	}}
 }
 
-func (it *item) run(d definition) {
+func (it *item) run(step func(*item)) {
 	defer func() { // the daily job would otherwise stop one leader after the other
 		if p := recover(); p != nil {
 			it.failed("", "this item", fault.Caught(p))
 		}
 	}()
-	d.evaluate(it)
+	step(it)
 }
 
 func (it *item) table(name, title string, columns ...string) *evidencepack.Table {

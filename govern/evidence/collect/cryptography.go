@@ -18,11 +18,16 @@ import (
 	"github.com/conclave-secrets/conclave/internal/evidencepack"
 )
 
-var cryptographyItem = definition{
-	evidencepack.CryptographyItem, "Cryptographic inventory", (*item).cryptography,
-	"Every key and valid certificate is as strong as the framework requires, and no issuer has expired or is compromised. " +
-		"No key can be exported in plaintext, if the framework forbids that.",
-}
+var cryptographyItem = definition{evidencepack.CryptographyItem, "Cryptographic inventory", (*item).cryptography, []criterion{
+	{
+		text:  "No stored key, issuer or valid certificate is weaker than the framework requires, or exportable if it forbids that, and no issuer is expired or compromised.",
+		check: (*item).checkKeys, metIfNone: true,
+	},
+	{
+		text:  "The cluster's own keys are as strong as the framework requires.",
+		check: (*item).checkClusterKeys,
+	},
+}}
 
 const (
 	inKeyring = "encrypted by the keyring"
@@ -30,11 +35,11 @@ const (
 	clusterKind = "cluster"
 )
 
-func (it *item) cryptography() {
+func (it *item) checkKeys() int {
 	t := it.table("keys", "Keys and certificates", "namespace", "path", "kind", "algorithm", "size", "strength", "quantum_vulnerable",
 		"age_in_days", "expires", "storage", "exportable", "owner", "created", "subject", "signature")
 	t.Unprinted = 4
-	keys, opaque := it.clusterKeys(), 0
+	keys, opaque, examined := it.clusterKeys(), 0, 0
 	for _, namespace := range it.namespaces() {
 		for _, c := range it.credentials(namespace) {
 			switch {
@@ -46,6 +51,7 @@ func (it *item) cryptography() {
 				k := keyOf(namespace, c)
 				keys = append(keys, k)
 				it.checkKey(k, c)
+				examined++
 			}
 		}
 	}
@@ -55,10 +61,32 @@ func (it *item) cryptography() {
 			evidencepack.Stamp(k.Expires), k.Storage, yesNo(k.Exportable), k.Owner, evidencepack.Stamp(k.Created), k.Subject, k.Signature)
 	}
 	it.pack.Keys = keys
-	it.listKeyUsers(keys)
 	if opaque > 0 {
 		it.notCovered("The keys or certificates in " + count(opaque, "KV secret") + ", because evidence never parses a stored value.")
 	}
+	return examined
+}
+
+// checkClusterKeys leaves out seals, whose algorithms are inside a KMS or HSM.
+func (it *item) checkClusterKeys() (examined int) {
+	for _, k := range it.clusterKeys() {
+		a := k.Algorithm
+		if a.Strength == 0 {
+			continue
+		}
+		if examined++; a.Strength < int(it.want.MinSecurityBits) {
+			it.Violations = append(it.Violations, evidencepack.Violation{Object: k.Path, Problem: it.tooWeak(a), Fix: "None: the algorithm is fixed."})
+		}
+	}
+	return examined
+}
+
+func (it *item) tooWeak(a evidencepack.Algorithm) string {
+	return fmt.Sprintf("%s has a strength of %d bits, and %d are required.", a.Name, a.Strength, it.want.MinSecurityBits)
+}
+
+func (it *item) cryptography() {
+	it.listKeyUsers(it.pack.Keys)
 	it.notCovered("Earlier versions of a key, PKI keys without an issuer, certificates that are not stored, and the keys of TOTP, auth methods and identity tokens.",
 		"The algorithms inside a KMS or HSM, the certificates of nodes and clients, and the cipher suites that connections negotiate.")
 }
@@ -91,7 +119,7 @@ func (it *item) checkKey(k evidencepack.Key, c *inventory.Item) {
 	case a.Strength == 0:
 		it.gap(k.Namespace, "The algorithm of %s is unknown.", k.Path)
 	case a.Strength < int(it.want.MinSecurityBits):
-		problem = fmt.Sprintf("%s has a strength of %d bits, and %d are required.", a.Name, a.Strength, it.want.MinSecurityBits)
+		problem = it.tooWeak(a)
 	case strings.Contains(k.Signature, "SHA1"), strings.Contains(k.Signature, "MD5"), k.Signature == "ssh-rsa":
 		problem = "It is signed with " + k.Signature + ", whose hash function is broken."
 	case k.Exportable && it.want.RejectExportableKeys:

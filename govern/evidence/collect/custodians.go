@@ -17,10 +17,20 @@ import (
 	"github.com/conclave-secrets/conclave/seal"
 )
 
-var custodiansItem = definition{
-	"custodians", "Key custodians", (*item).custodians,
-	"The root key needs as many key shares as the framework requires. Each custodian has verified their share recently, and every seal works on every node.",
-}
+var custodiansItem = definition{"custodians", "Key custodians", (*item).custodians, []criterion{
+	{
+		text:  "The root key needs as many key shares as the framework requires.",
+		check: (*item).checkThreshold,
+	},
+	{
+		text:  "Each custodian has verified their share recently.",
+		check: (*item).checkShares,
+	},
+	{
+		text:  "Every seal works on every node.",
+		check: (*item).checkSeals, metIfNone: true,
+	},
+}}
 
 // shares describes the cluster's key shares, which anyone can learn from its status.
 func (it *item) shares() (p seal.Params, known bool) {
@@ -36,15 +46,13 @@ func (it *item) seals() []*conclavev1.AutoSeal {
 	return read[*conclavev1.AutoSeals](it, "", "sys/seals", nil).GetSeals()
 }
 
-func (it *item) custodians() {
+func (it *item) listKeyHolders() {
 	ways := it.table("root-key", "What can decrypt the data", "kind", "name", "detail", "added", "added_by")
 	if p, known := it.shares(); known {
 		ways.Add("key shares", fmt.Sprintf("generation %d", p.Generation), fmt.Sprintf("%d of %d", p.Threshold, p.Shares), "", "")
-		it.checkShares(p)
 	}
 	for _, s := range it.seals() {
 		ways.Add("seal", s.Name, s.Type+" "+s.Key, stamp(s.Added), s.AddedBy)
-		it.checkSeal(s)
 	}
 	if status, _ := readOptional[*conclavev1.JoinRuleStatus](it, "sys/join-rule"); status != nil {
 		r := status.Rule
@@ -56,15 +64,31 @@ func (it *item) custodians() {
 	for _, server := range it.servers() {
 		ways.Add("node", member.NodeID(server), "has the root key in memory while unsealed", "", "")
 	}
+}
+
+func (it *item) custodians() {
 	it.listCeremonies()
 	it.notCovered("Who holds each share, and their written acknowledgments. A share is submitted without a login, so most requests show only an address.",
 		"The key shares of namespaces and of a follower cluster.")
 }
 
-func (it *item) checkShares(p seal.Params) {
+func (it *item) checkThreshold() int {
+	it.listKeyHolders()
+	p, known := it.shares()
+	if !known {
+		return 0
+	}
 	if least := int(it.want.MinShareThreshold); p.Threshold < least {
 		it.violation("", "key shares", fmt.Sprintf("The threshold is %d, and %d is required.", p.Threshold, least),
 			fmt.Sprintf("operator rekey start --shares %d --threshold %d", max(p.Shares, 2*least-1), least))
+	}
+	return 1
+}
+
+func (it *item) checkShares() int {
+	p, known := it.shares()
+	if !known {
+		return 0
 	}
 	verified := map[int]time.Time{}
 	err := it.view("", func(v *state.View) error {
@@ -74,7 +98,7 @@ func (it *item) checkShares(p seal.Params) {
 		return nil
 	})
 	if it.failed("", "the verifications of shares", err) {
-		return
+		return 0
 	}
 	t, limit := it.table("shares", "Key shares", "share", "last_verified"), it.want.ShareCheckIntervalSeconds
 	for number := 1; number <= p.Shares; number++ {
@@ -83,12 +107,23 @@ func (it *item) checkShares(p seal.Params) {
 			it.violation("", fmt.Sprintf("key share %d", number), "Its custodian has not verified it within "+duration(limit)+".", "operator share verify")
 		}
 	}
+	return p.Shares
+}
+
+func (it *item) checkSeals() int {
+	all := it.seals()
+	for _, s := range all {
+		it.checkSeal(s)
+	}
+	return len(all)
 }
 
 func (it *item) checkSeal(s *conclavev1.AutoSeal) {
 	var failing []string
 	for _, n := range s.Nodes {
-		if !n.Working && it.isCurrent(n.Node) { // a node that is down leaves a gap in the ceremonies
+		if !it.isCurrent(n.Node) {
+			it.unreachable(n.Node, string(member.Unreachable))
+		} else if !n.Working {
 			failing = append(failing, n.Node)
 		}
 	}

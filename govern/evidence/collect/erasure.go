@@ -18,10 +18,12 @@ import (
 	"github.com/conclave-secrets/conclave/internal/order"
 )
 
-var erasureItem = definition{
-	"erasure", "Erasure", (*item).erasure,
-	"No scheduled snapshot still has a destroyed transit key or the keys of a deleted namespace.",
-}
+var erasureItem = definition{"erasure", "Erasure", (*item).erasure, []criterion{
+	{
+		text:  "No scheduled snapshot still has a destroyed transit key or the keys of a deleted namespace.",
+		check: (*item).checkReceipts,
+	},
+}}
 
 // drillNamespace matches the temporary namespaces of break-glass drills, which held only canaries.
 var drillNamespace = regexp.MustCompile(`^` + order.DrillPrefix + `[0-9a-f]{12}(-control)?$`)
@@ -36,13 +38,16 @@ type erasures struct {
 }
 
 func (it *item) erasure() {
+	it.notCovered("Snapshots that were saved manually or by a follower cluster, copies of disks, and keys that were exported.",
+		"Receipts that were deleted, also with their mount, and namespaces that an earlier version deleted.")
+}
+
+func (it *item) checkReceipts() int {
 	e := &erasures{item: it, kept: map[string]*conclavev1.BackupArchive{}, pair: read[*conclavev1.ReplicationStatus](it, "", "sys/dr/status", nil)}
 	e.receipts = it.table("receipts", "Signed destruction receipts", "namespace", "object", "destroyed", "snapshots_left", "exportable_or_imported", "receipt")
 	e.receipts.Unprinted = 1
-	it.notCovered("Snapshots that were saved manually or by a follower cluster, copies of disks, and keys that were exported.",
-		"Receipts that were deleted, also with their mount, and namespaces that an earlier version deleted.")
 	if !it.permitted("", policy.Read|policy.Sudo, "sys/snapshots/archives") || it.failed("", "the snapshots", it.view("", e.findSnapshots)) {
-		return
+		return 0
 	}
 	for _, namespace := range it.namespaces() {
 		for at, m := range it.mounts(namespace) {
@@ -64,6 +69,7 @@ func (it *item) erasure() {
 	if len(e.receipts.Rows)+len(it.Gaps) == 0 {
 		it.gap("", "No key has been destroyed.")
 	}
+	return len(e.receipts.Rows)
 }
 
 func (e *erasures) findSnapshots(root *state.View) error {

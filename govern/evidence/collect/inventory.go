@@ -19,35 +19,58 @@ import (
 	"github.com/conclave-secrets/conclave/internal/evidencepack"
 )
 
-var inventoryItem = definition{
-	"inventory", "Inventory", (*item).inventory,
-	"Every stored credential has an owner and an environment, and every versioned secret a class. " +
-		"Each registered source was scanned recently, and has no unresolved finding.",
-}
+var inventoryItem = definition{"inventory", "Inventory", (*item).inventory, []criterion{
+	{
+		text:  "Every stored credential has an owner and an environment, and every versioned secret a class.",
+		check: (*item).checkAllLabels,
+	},
+	{
+		text:  "Each registered source was scanned recently.",
+		check: (*item).checkAllSources,
+	},
+	{
+		text:  "No finding is unresolved.",
+		check: (*item).checkAllFindings, metIfNone: true,
+	},
+}}
 
-func (it *item) inventory() {
+func (it *item) checkAllLabels() int {
 	stored := it.table("credentials", "Credentials", "namespace", "path", "kind", "class", "owner", "environment", "sensitivity", "changed", "expires")
 	outside := it.table("copies", "Copies in other stores, readable outside and not audited here", "namespace", "path", "store", "location", "name", "sync", "state")
-	sources := it.table("sources", "Scanned sources", "namespace", "source", "owner", "last_scan", "by", "last_complete_scan")
-	found := it.table("findings", "Secrets found outside the cluster", "namespace", "finding", "state", "class", "source", "place", "first_seen")
 	for _, namespace := range it.namespaces() {
 		for _, c := range it.credentials(namespace) {
 			stored.Add(namespace, c.Path, c.Kind, c.Values()[0], c.Owner, c.Environment, c.Sensitivity, evidencepack.Stamp(c.Oldest), evidencepack.Stamp(c.Expires))
 			it.checkLabels(namespace, c)
 		}
 		it.listCopies(namespace, outside)
-		it.checkSources(namespace, sources)
-		it.checkFindings(namespace, found)
 	}
-	if complete := len(it.Gaps) == 0; complete {
-		if len(stored.Rows) == 0 {
-			it.gap("", "The cluster stores no credentials.")
-		}
-		if len(sources.Rows) == 0 {
-			it.gap("", "No source is registered, so secrets outside the cluster are unknown; see 'conclave findings source create'.")
-		}
+	if len(stored.Rows)+len(it.Gaps) == 0 {
+		it.gap("", "The cluster stores no credentials.")
 	}
-	it.notCovered("Leases, tokens, deleted secrets, cubbyholes and the credentials of auth methods.", "Repositories, hosts and images that are not registered as sources.",
+	return len(stored.Rows)
+}
+
+func (it *item) checkAllSources() int {
+	t := it.table("sources", "Scanned sources", "namespace", "source", "owner", "last_scan", "by", "last_complete_scan")
+	for _, namespace := range it.namespaces() {
+		it.checkSources(namespace, t)
+	}
+	if len(t.Rows)+len(it.Gaps) == 0 {
+		it.gap("", "No source is registered, so secrets outside the cluster are unknown; see 'conclave findings source create'.")
+	}
+	return len(t.Rows)
+}
+
+func (it *item) checkAllFindings() int {
+	t := it.table("findings", "Secrets found outside the cluster", "namespace", "finding", "state", "class", "source", "place", "first_seen")
+	for _, namespace := range it.namespaces() {
+		it.checkFindings(namespace, t)
+	}
+	return len(t.Rows)
+}
+
+func (it *item) inventory() {
+	it.notCovered("Leases, tokens, secrets without a readable version, cubbyholes and the credentials of auth methods.", "Repositories, hosts and images that are not registered as sources.",
 		"Whether the issuer of an outdated finding still accepts its value.")
 }
 
@@ -88,7 +111,7 @@ func (it *item) listCredentials(v *state.View, namespace string, l *listing) err
 			return cmp.Or(err, it.ctx.Err())
 		}
 		switch visible, _, _ := viewer.Sees(c); {
-		case c.Deleted && c.Compromised == nil:
+		case c.FullyDeleted() && c.Compromised == nil:
 		case !visible:
 			l.hidden[strings.TrimSuffix(c.Path, c.Name)]++
 		case err != nil:

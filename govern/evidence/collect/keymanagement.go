@@ -10,10 +10,20 @@ import (
 	"github.com/conclave-secrets/conclave/internal/evidencepack"
 )
 
-var keyManagementItem = definition{
-	evidencepack.PolicyItem, "Key management policy", (*item).keyManagement,
-	"The keyring rotates automatically. No rotation policy is paused or allows a greater age than the framework, and no password policy allows a shorter password.",
-}
+var keyManagementItem = definition{evidencepack.PolicyItem, "Key management policy", (*item).keyManagement, []criterion{
+	{
+		text:  "The keyring rotates automatically, and often enough.",
+		check: (*item).checkKeyring,
+	},
+	{
+		text:  "No rotation policy is paused or allows a greater age than the framework.",
+		check: (*item).checkAllRotationPolicies, metIfNone: true,
+	},
+	{
+		text:  "No password policy allows a shorter password than the framework.",
+		check: (*item).checkAllPasswordPolicies, metIfNone: true,
+	},
+}}
 
 func (it *item) keyManagement() {
 	it.section("Generation",
@@ -31,12 +41,6 @@ func (it *item) keyManagement() {
 	it.section("Protection against substitution",
 		"Encryption binds each stored record to its name, so a record that was altered or swapped does not decrypt.",
 		"A request that changes a key needs a permission, and is recorded in the audit log.")
-	rotation := it.table("rotation-policies", "Rotation policies", "namespace", "policy", "selects", "maximum_age", "renew_before", "schedule", "rotator", "password_policy")
-	passwords := it.table("password-policies", "Password policies", "namespace", "policy", "length", "character_sets")
-	for _, namespace := range it.namespaces() {
-		it.checkRotationPolicies(namespace, rotation)
-		it.checkPasswordPolicies(namespace, passwords)
-	}
 	it.notCovered("Organizational procedures: appointing custodians, approving this policy, and guidance for customers who share keys.")
 }
 
@@ -63,21 +67,28 @@ func (it *item) describeCustody() {
 	it.section("Split knowledge and dual control", all...)
 }
 
-func (it *item) describeCryptoperiods() {
-	const at = "sys/rotate/config"
+const keyringSettings = "sys/rotate/config"
+
+func (it *item) checkKeyring() int {
 	limit := it.want.MaxKeyAgeSeconds
-	fix := fmt.Sprintf("write %s enabled=true interval=%d", at, limit)
-	var all []string
-	switch c := read[*conclavev1.RotateSettings](it, "", at, nil); {
+	fix := fmt.Sprintf("write %s enabled=true interval=%d", keyringSettings, limit)
+	switch c := read[*conclavev1.RotateSettings](it, "", keyringSettings, nil); {
 	case c == nil:
+		return 0
 	case !c.GetEnabled():
-		all = append(all, "The keyring is rotated only manually.")
-		it.violation("", at, "Automatic rotation of the keyring is disabled.", fix)
-	default:
+		it.violation("", keyringSettings, "Automatic rotation of the keyring is disabled.", fix)
+	case c.GetInterval() > limit:
+		it.violation("", keyringSettings, fmt.Sprintf("The keyring is rotated after %s, and the limit is %s.", duration(c.GetInterval()), duration(limit)), fix)
+	}
+	return 1
+}
+
+func (it *item) describeCryptoperiods() {
+	var all []string
+	if c := read[*conclavev1.RotateSettings](it, "", keyringSettings, nil); c.GetEnabled() {
 		all = append(all, fmt.Sprintf("The keyring is rotated after %s or %d writes. Stored records are then re-encrypted.", duration(c.GetInterval()), c.GetMaxOperations()))
-		if c.GetInterval() > limit {
-			it.violation("", at, fmt.Sprintf("The keyring is rotated after %s, and the limit is %s.", duration(c.GetInterval()), duration(limit)), fix)
-		}
+	} else if c != nil {
+		all = append(all, "The keyring is rotated only manually.")
 	}
 	if term, known := it.keyTerm(); known {
 		all = append(all, fmt.Sprintf("The current key term is number %d, in use since %s.", term.Term, date(term.Installed)))
@@ -89,7 +100,8 @@ func (it *item) describeRetirement() {
 	all := []string{"Destroying a transit key or deleting a namespace produces a signed receipt, which names the snapshots that still have the key."}
 	if r := it.readiness(); r.GetSettings() != nil {
 		all = append(all, fmt.Sprintf("After a compromise, a break-glass order revokes and rotates credentials. It needs %d of these approvers: %s.",
-			r.Settings.Threshold, list(approversOf(r))))
+			r.Settings.Threshold, list(approversOf(r))),
+			"With --emergency, one approver activates an order alone. That raises an alarm for at least 24 hours, and until enough other approvers have signed.")
 	} else if r != nil {
 		all = append(all, "No approvers are configured for emergency revocation.")
 	}
@@ -104,6 +116,14 @@ func selectorOf(p *conclavev1.RotationPolicy) string {
 		}
 	}
 	return cmp.Or(list(terms), "everything")
+}
+
+func (it *item) checkAllRotationPolicies() int {
+	t := it.table("rotation-policies", "Rotation policies", "namespace", "policy", "selects", "maximum_age", "renew_before", "schedule", "rotator", "password_policy")
+	for _, namespace := range it.namespaces() {
+		it.checkRotationPolicies(namespace, t)
+	}
+	return len(t.Rows)
 }
 
 func (it *item) checkRotationPolicies(namespace string, t *evidencepack.Table) {
@@ -122,6 +142,14 @@ func (it *item) checkRotationPolicies(namespace string, t *evidencepack.Table) {
 			it.violation(namespace, object, "It is paused or suspended, and rotates nothing.", fix+" paused=false")
 		}
 	}
+}
+
+func (it *item) checkAllPasswordPolicies() int {
+	t := it.table("password-policies", "Password policies", "namespace", "policy", "length", "character_sets")
+	for _, namespace := range it.namespaces() {
+		it.checkPasswordPolicies(namespace, t)
+	}
+	return len(t.Rows)
 }
 
 func (it *item) checkPasswordPolicies(namespace string, t *evidencepack.Table) {

@@ -10,10 +10,23 @@ import (
 	"github.com/conclave-secrets/conclave/internal/order"
 )
 
-var revocationItem = definition{
-	"revocation", "Emergency revocation", (*item).revocation,
-	"Enough approvers can sign a break-glass order, a drill has passed recently, and no order is unfinished after a day.",
-}
+var revocationItem = definition{"revocation", "Emergency revocation", (*item).revocation, []criterion{
+	{
+		text:  "Enough approvers can sign a break-glass order.",
+		check: (*item).checkApprovers,
+	},
+	{
+		text:  "A drill has passed recently.",
+		check: (*item).checkDrill,
+	},
+	{
+		text:  "No order is unfinished after a day. For the orders of the period, that includes manual and failed targets.",
+		check: (*item).checkOrders, metIfNone: true,
+	},
+}}
+
+// incomplete replaces the state done while an order has manual or failed targets.
+const incomplete = "incomplete"
 
 // orderTime is how many seconds an order may take.
 const orderTime = 24 * 60 * 60
@@ -29,16 +42,18 @@ func approversOf(r *conclavev1.BreakGlassReadiness) (names []string) {
 	return names
 }
 
-func (it *item) revocation() {
-	if r := it.readiness(); r != nil {
-		it.checkReadiness(r)
-	}
-	t := it.table("orders", "Drills and orders", "order", "kind", "incident", "actions", "selector", "state", "approved_by", "proposed", "seconds_to_finish")
+func (it *item) checkOrders() int {
+	t := it.table("orders", "Drills and orders", "order", "kind", "incident", "actions", "selector", "state", "approved_by", "proposed", "seconds_to_finish", "open_targets")
 	timeline := it.table("timelines", "Timelines", "order", "time", "event", "detail")
 	for _, o := range read[*conclavev1.Orders](it, "", "sys/breakglass/orders", nil).GetOrders() {
 		s, proposed := o.Statement, timeOf(o.Timeline[0].Time)
-		unfinished := o.State == order.Running || o.State == order.Residual
-		if !unfinished && timeOf(o.Timeline[len(o.Timeline)-1].Time).Before(it.Since) {
+		state, open := o.State, order.Count(o.Counts, order.Manual, order.Failed)
+		if state == order.Done && open > 0 && !s.Drill {
+			state = incomplete
+		}
+		unfinished := state == order.Running || state == order.Residual || state == incomplete
+		// The cluster never learns of some manual steps, so an incomplete order affects only its period.
+		if (!unfinished || state == incomplete) && timeOf(o.Timeline[len(o.Timeline)-1].Time).Before(it.Since) {
 			continue
 		}
 		kind, took := "order", ""
@@ -53,31 +68,48 @@ func (it *item) revocation() {
 		}
 		for _, e := range o.Timeline {
 			timeline.Add(s.Id, stamp(e.Time), e.Event, e.Detail)
-			if e.Event == order.Done {
+			if e.Event == order.Done && !unfinished {
 				took = fmt.Sprintf("%.1f", timeOf(e.Time).Sub(proposed).Seconds())
 			}
 		}
-		t.Add(s.Id, kind, s.Incident, list(s.Actions), list(s.Selector), o.State, list(approvers), evidencepack.Stamp(proposed), took)
+		t.Add(s.Id, kind, s.Incident, list(s.Actions), list(s.Selector), state, list(approvers), evidencepack.Stamp(proposed), took, fmt.Sprint(open))
 		if unfinished && !s.Drill && it.olderThan(proposed, orderTime) {
-			it.violation("", "order "+s.Id, fmt.Sprintf("The order for %s of %s is still %s.", s.Incident, date(proposed), o.State), "breakglass status "+s.Id)
+			it.violation("", "order "+s.Id, fmt.Sprintf("The order for %s of %s is still %s.", s.Incident, date(proposed), state), "breakglass status "+s.Id)
 		}
 	}
+	return len(t.Rows)
+}
+
+func (it *item) revocation() {
 	it.notCovered("Orders from before a restore into a new cluster, and orders that the cluster no longer keeps. The audit log has them.")
 }
 
-func (it *item) checkReadiness(r *conclavev1.BreakGlassReadiness) {
+func (it *item) checkApprovers() int {
+	r := it.readiness()
+	if r == nil {
+		return 0
+	}
 	approvers, required := approversOf(r), int(r.Settings.GetThreshold())
 	it.table("readiness", "Readiness", "approvers", "required", "unavailable", "last_passed_drill").
 		Add(list(approvers), strconv.Itoa(required), list(r.Unable), stamp(r.LastDrill))
 	const settings, setup = "sys/breakglass/settings", "breakglass setup --approvers NAMES --threshold N"
-	switch able := len(approvers) - len(r.Unable); {
+	switch able := int(r.GetPeople()); {
 	case r.Settings == nil:
 		it.violation("", settings, "No approvers are configured.", setup)
 	case able < required:
 		it.violation("", settings, fmt.Sprintf("An order needs %d approvers, but only %d can sign.", required, able), setup)
 	}
+	return len(approvers)
+}
+
+func (it *item) checkDrill() int {
+	r := it.readiness()
+	if r == nil {
+		return 0
+	}
 	limit := it.want.DrillIntervalSeconds
 	if limit = min(limit, cmp.Or(r.Settings.GetDrillIntervalSeconds(), limit)); it.olderThan(timeOf(r.LastDrill), limit) {
 		it.violation("", "sys/breakglass/drills", "No drill has passed within "+duration(limit)+".", "breakglass drill")
 	}
+	return 1
 }

@@ -11,10 +11,12 @@ import (
 	"github.com/conclave-secrets/conclave/internal/evidencepack"
 )
 
-var acceptedRisksItem = definition{
-	"accepted-risks", "Accepted risks", (*item).acceptedRisks,
-	"Every exception in force has a reason, an approver and an end date within the framework's limit.",
-}
+var acceptedRisksItem = definition{"accepted-risks", "Accepted risks", (*item).acceptedRisks, []criterion{
+	{
+		text:  "Every exception in force has a reason, an approver and an end date within the framework's limit.",
+		check: (*item).checkExceptions, metIfNone: true,
+	},
+}}
 
 // exception is an accepted risk that is in force.
 type exception struct {
@@ -49,11 +51,14 @@ func findingException(f *conclavev1.Finding) *exception {
 	return exceptionOf(f.Acceptance, f.State == "accepted")
 }
 
-func (it *item) acceptedRisks() {
+func (it *item) checkExceptions() int {
 	t := it.table("exceptions", "Exceptions in force", "namespace", "kind", "object", "reason", "requested_by", "approved_by", "expires")
 	for _, namespace := range it.namespaces() {
 		check := func(kind, object, fix string, e *exception) {
 			t.Add(namespace, kind, object, e.reason, e.requester, e.approver, evidencepack.Stamp(e.expires))
+			if e.reason == "" || e.approver == "" {
+				it.violation(namespace, object, "Its exception lacks a reason or an approver.", fix)
+			}
 			if limit := it.want.MaxExceptionSeconds; e.expires.Sub(it.Now) > seconds(limit) {
 				it.violation(namespace, object, fmt.Sprintf("Its exception lasts until %s, more than %s from now.", date(e.expires), duration(limit)), fix)
 			}
@@ -72,5 +77,9 @@ func (it *item) acceptedRisks() {
 			check("environments", e.Identity, "delete sys/access/exceptions/"+e.Id, exceptionOf(e, true))
 		}
 	}
+	return len(t.Rows)
+}
+
+func (it *item) acceptedRisks() {
 	it.notCovered("Exceptions that ended during the period. The days on which they applied have the result accepted.")
 }

@@ -5,16 +5,20 @@ import (
 	"fmt"
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/journal"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/span"
 )
 
-var rotationItem = definition{
-	"rotation", "Rotation", (*item).rotation,
-	"Every stored secret and key has a rotation policy or schedule. None is compromised, expired, overdue or older than the framework allows, " +
-		"and no rotation has failed.",
-}
+var rotationItem = definition{"rotation", "Rotation", (*item).rotation, []criterion{
+	{
+		text:  "Every stored secret and key is rotated on time: it has a policy or schedule, and is not compromised, expired, overdue, too old or failing to rotate.",
+		check: (*item).checkAges,
+	},
+}}
 
 // rotationStates returns the rotation report of a namespace.
 func (it *item) rotationStates(namespace string) []*conclavev1.RotationState {
@@ -22,7 +26,7 @@ func (it *item) rotationStates(namespace string) []*conclavev1.RotationState {
 	return read[*conclavev1.RotationReport](it, namespace, "sys/rotation/report", nil).GetSecrets()
 }
 
-func (it *item) rotation() {
+func (it *item) checkAges() int {
 	t := it.table("ages", "Age against policy", "namespace", "path", "kind", "policy", "last_changed", "age_in_days", "due", "generation", "notes")
 	for _, namespace := range it.namespaces() {
 		for _, s := range it.rotationStates(namespace) {
@@ -36,9 +40,13 @@ func (it *item) rotation() {
 	if len(t.Rows)+len(it.Gaps) == 0 {
 		it.gap("", "The cluster stores nothing to rotate.")
 	}
+	return len(t.Rows)
+}
+
+func (it *item) rotation() {
 	it.listRotations()
 	it.notCovered("Leases and issued certificates, which expire instead. Issuers are in the cryptographic inventory.",
-		"The list of rotations has those by a rotator. Manual changes and an engine's own schedule show only in the age and generation.")
+		"The list of rotations has those by a rotator, except in drills. Manual changes and an engine's own schedule show only in the age and generation.")
 }
 
 // maxAge is the framework's limit for a class of secrets or a kind of credentials.
@@ -87,10 +95,25 @@ const lateness = 60 * 60
 func (it *item) listRotations() {
 	t := it.table("history", "Rotations during the period", "time", "namespace", "path", "node")
 	entries, cutOff := it.search("sys/rotation/finished", &conclavev1.AuditSearchRequest{Kind: "event", AllNamespaces: true})
+	drills := it.finishedDrills()
 	for _, e := range entries {
+		if !drills[e.Details["namespace_id"]] && !drillNamespace.MatchString(e.Namespace) {
 		t.Add(stamp(e.Time), e.Namespace, e.Details["path"], e.Node)
+}
 	}
 	if !cutOff.IsZero() {
 		it.notCovered("The list of rotations begins at " + span.Date(cutOff) + "; the audit log has the earlier ones.")
 	}
+}
+
+// finishedDrills returns the IDs of their deleted namespaces, which audit events no longer name.
+func (it *item) finishedDrills() map[string]bool {
+	ids := map[string]bool{}
+	for _, e := range it.journal("", journal.DeletedNamespace, it.Since) {
+		s := new(conclavev1.DestructionReceipt_Statement)
+		if drillNamespace.MatchString(e.Object) && !it.failed("", "a receipt", proto.Unmarshal(e.Receipt.GetStatement(), s)) {
+			ids[s.NamespaceId] = true
+		}
+	}
+	return ids
 }

@@ -13,12 +13,14 @@ import (
 	"github.com/conclave-secrets/conclave/govern/effective"
 )
 
-var separationItem = definition{
-	"separation", "Separation of environments", (*item).separation,
-	"No identity reaches the secrets of more than one environment, or of another environment than its own.",
-}
+var separationItem = definition{"separation", "Separation of environments", (*item).separation, []criterion{
+	{
+		text:  "No identity reaches the secrets of more than one environment, or of another environment than its own.",
+		check: (*item).checkCrossings,
+	},
+}}
 
-func (it *item) separation() {
+func (it *item) checkCrossings() int {
 	t, environments := it.table("environments", "Environments", "namespace", "environment", "credentials"), map[string]bool{}
 	for _, namespace := range it.namespaces() {
 		counts := it.countBy(namespace, "environment", func(c *inventory.Item) string { return c.Environment })
@@ -31,10 +33,14 @@ func (it *item) separation() {
 		it.gap("", "The cluster has credentials of %s, so it cannot show a separation.", count(len(environments), "environment"))
 	}
 	t = it.table("crossings", "Identities that reach across environments", "namespace", "identity", "environments", "administrator", "examples")
-	for _, c := range analyze(it, "sys/access/crossings", (*effective.Graph).Crossings) {
+	for _, c := range analyze(it, "crossings", "sys/access/crossings", (*effective.Graph).Crossings) {
 		t.Add(c.Namespace, c.Identity, list(c.Environments), yesNo(c.Administrator), strings.Join(c.Examples, "; "))
 		it.risk(c.Namespace, c.Identity, "It reaches "+list(c.Environments)+".", "access what "+quote(c.Identity), exceptionOf(c.Exception, c.Exception != nil))
 	}
+	return len(environments)
+}
+
+func (it *item) separation() {
 	it.notCovered("Whether the labels are correct, and access to copies in other stores.")
 }
 

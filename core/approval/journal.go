@@ -1,0 +1,28 @@
+package approval
+
+import (
+	"fmt"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/iam/twoperson"
+	"github.com/conclave-secrets/conclave/core/journal"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
+)
+
+// journal keeps a decision or a use for evidence packs, because the request itself expires.
+func (e *entry) journal(event string, by *access.Caller) error {
+	r := e.Request
+	return journal.Add(e.tx, e.now, journal.Approval, &journal.Entry{
+		Object: r.Path, By: twoperson.Of(by).Name,
+		Detail: fmt.Sprintf("%s the request %s of %s to %s, with the reason %q", event, r.Id, r.Requester.Name, r.Operation, r.Reason),
+	})
+}
+
+// journalRequirement notes that the requirement in the request's path was set or lifted.
+func journalRequirement(call *engine.Call, event string, f *conclavev1.ApprovalFactor) error {
+	return journal.Add(state.Whole(call.Tx), call.Now, journal.ChangedRequirement, &journal.Entry{
+		Object: call.Path, By: call.Caller, Detail: event + " the approval requirement: " + describeFactors([]*conclavev1.ApprovalFactor{f}),
+	})
+}
