@@ -35,7 +35,7 @@ type canary struct{ text, secret string }
 // sweep sends canaries to a cluster.
 type sweep struct {
 	*coretest.Stage
-	canaries []canary
+	canaries       []canary
 	sent, accepted int
 }
 
@@ -163,6 +163,8 @@ func (s *sweep) send(r *core.Request) {
 	ctx, cancel := context.WithTimeout(s.Context(), time.Second) // no job runs that a route may wait for
 	defer cancel()
 	s.sent++
+	r.Edge = "sweep"
+	r.Remote = fmt.Sprintf("127.0.0.%d:1", 1+s.sent%200) // malformed requests of one address are only counted above a limit
 	results, _, err := s.Core.Do(ctx, r)
 	if err != nil {
 		return
@@ -174,18 +176,18 @@ func (s *sweep) send(r *core.Request) {
 }
 
 // sendEverywhere puts canaries in the path and in each field of a route, one place at a time.
-func (s *sweep) sendEverywhere(pattern string, r *engine.Route, canaries func() []canary) {
+func (s *sweep) sendEverywhere(pattern string, r *engine.Route, next func() string) {
 	if len(r.Params) > 0 {
-		for _, c := range canaries() {
-			s.send(s.Request(r.Verb, coretest.Fill(pattern, c.text), plausibleInput(r)))
+		text := next()
+		wellFormed := strings.NewReplacer("//", "/", "\n", " ").Replace(strings.TrimSpace(text))
+		for _, name := range slices.Compact([]string{text, wellFormed}) {
+			s.send(s.Request(r.Verb, coretest.Fill(pattern, name), plausibleInput(r)))
 		}
 	}
 	for _, path := range textFields(nil, r.Input().ProtoReflect().Descriptor()) {
-		for _, c := range canaries() {
-			in := plausibleInput(r)
-			setText(in.ProtoReflect(), path, c.text)
-			s.send(s.Request(r.Verb, coretest.Fill(pattern, "x"), in))
-		}
+		in := plausibleInput(r)
+		setText(in.ProtoReflect(), path, next())
+		s.send(s.Request(r.Verb, coretest.Fill(pattern, "x"), in))
 	}
 }
 
@@ -207,7 +209,7 @@ func (s *sweep) sendToEachOutput() {
 // leaks returns the lines with a canary in any letter case, by output.
 func (s *sweep) leaks() map[string][]string {
 	outputs := map[string][]string{"audit log": auditLines(s.Stage), "server log": strings.Split(s.Logged.String(), "\n")}
-	if records := len(outputs["audit log"]); records < 2*s.sent {
+	if records := strings.Count(strings.Join(outputs["audit log"], ""), `"edge":"sweep"`); records < 2*s.sent {
 		s.Errorf("%d requests have only %d audit records", s.sent, records)
 	}
 	for _, e := range (&scenario.Stage{Stage: *s.Stage}).PendingEvents() {
@@ -225,19 +227,24 @@ func (s *sweep) leaks() map[string][]string {
 	return found
 }
 
-// A short run sends one of the canaries to each place, and a full run all of them.
+// Each round sends one of the four canaries to each place, so a full run sends all of them.
 func TestNoRouteLogsAMisplacedCredential(t *testing.T) {
-	s, turn := newSweep(t), testsize.Seed(t)
-	canaries := func() []canary {
-		if turn++; testsize.Short() {
-			return s.canaries[turn%uint64(len(s.canaries)):][:1]
-		}
-		return s.canaries
+	seed := testsize.Seed(t)
+	for round := range uint64(testsize.Rounds(4, 1)) {
+		t.Run(fmt.Sprint(round), func(t *testing.T) { sweepRoutes(t, seed+round) })
+	}
+}
+
+func sweepRoutes(t *testing.T, turn uint64) {
+	s := newSweep(t)
+	next := func() string {
+		turn++
+		return s.canaries[turn%uint64(len(s.canaries))].text
 	}
 	s.sendToEachOutput()
 	routes := s.routes()
 	for _, name := range slices.Backward(slices.Sorted(maps.Keys(routes))) { // writes first, deletions last
-		s.sendEverywhere(strings.Fields(name)[1], routes[name], canaries)
+		s.sendEverywhere(strings.Fields(name)[1], routes[name], next)
 		if _, err := s.Send(engine.Read, "sys/webhooks/all", struct{}{}); err != nil {
 			t.Fatalf("the cluster is unusable after %s: %v", name, err)
 		}
