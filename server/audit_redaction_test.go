@@ -197,6 +197,8 @@ func (s *sweep) sendToEachOutput() {
 		r := s.Request(engine.Verb(c.text), "secret/data/x", new(conclavev1.CallRequest))
 		r.Namespace = c.text
 		s.send(r)
+		// This route used to copy a segment of its path to a field, without the scheme of the URL.
+		s.send(s.Request(engine.Write, "sys/tools/random/"+strings.ReplaceAll(c.text, "//", "/"), new(conclavev1.RandomRequest)))
 		s.Rejects(engine.Write, "sys/rotation/rotate/secret/x", `{"compromised": true}`, "marked as compromised")
 		s.Succeeds(engine.Write, "sys/inventory/dismiss/secret/x", map[string]string{"reason": strings.Join(strings.Fields(c.text), " ")})
 		s.Services.Host.Logger().Warn("a job failed", "cause", errors.New(c.text))

@@ -34,19 +34,20 @@ func (s *Store) toolRoutes() []engine.Route {
 }
 
 func makeRandom(_ context.Context, call *engine.Call, in *conclavev1.RandomRequest) (*conclavev1.Json, error) {
-	n := uint64(in.Bytes)
+	n, source := uint64(in.Bytes), in.Source
 	for part := range strings.SplitSeq(call.Path, "/") {
 		if given, err := strconv.ParseUint(part, 10, 32); err == nil {
 			n = given
 		} else if part != "" {
-			in.Source = part
+			source = part
 		}
 	}
-	switch in.Source {
+	switch source {
 	case "", "platform", "seal", "all":
 	default:
 		return nil, fault.New(fault.Invalid, "the source must be platform, seal or all")
 	}
+	in.Source = source // for the audit record, which must not get an arbitrary part of the path
 	if n == 0 {
 		n = 32
 	}
