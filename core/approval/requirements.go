@@ -109,7 +109,7 @@ func (s *Store) require(_ context.Context, call *engine.Call, in *conclavev1.App
 		return nil, fault.New(fault.Precondition, "some nodes run a version that does not enforce protect; upgrade all nodes first")
 	}
 	tx.Put(required.Fence, new(engine.Record))
-	return describeRequirement(call.Path, r), state.Write(tx, record, r, 0)
+	return describeRequirement(call.Path, r), cmp.Or(state.Write(tx, record, r, 0), journalRequirement(call, "set", r.Factor))
 }
 
 func checkRoom(v *state.View) error {
@@ -185,14 +185,14 @@ func (s *Store) readRequirement(_ context.Context, call *engine.Call, _ *conclav
 }
 
 func (s *Store) lift(_ context.Context, call *engine.Call, in *conclavev1.Nothing) (*conclavev1.Nothing, error) {
-	record, _, err := s.existing(call)
+	record, r, err := s.existing(call)
 	if err != nil {
 		return nil, err
 	}
 	tx := state.Whole(call.Tx)
 	tx.Delete(record)
 	tx.Put(required.Fence, new(engine.Record))
-	return in, nil
+	return in, journalRequirement(call, "lifted", r.Factor)
 }
 
 func (s *Store) listRequirements(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.ApprovalRequirements, error) {
