@@ -136,8 +136,11 @@ func (c *call) auditResponse(ctx context.Context, a *attempt, revision uint64) e
 		if !c.recorded.requested || len(c.request.Ops) > 1 { // otherwise the record still has the fields from auditRequest
 			request.Fields = c.requestFields(request.Fields[:0], i)
 		}
-		if response.Input = request.Fields; len(response.Input) > 0 && response.Input[0].Name == "entity" {
-			response.Input = response.Input[1:]
+		response.Input = request.Fields
+		for _, name := range [...]string{"entity", "access"} {
+			if len(response.Input) > 0 && response.Input[0].Name == name {
+				response.Input = response.Input[1:]
+			}
 		}
 		var failed error
 		if p, failed = c.append(both...); failed != nil {

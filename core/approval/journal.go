@@ -3,7 +3,7 @@ package approval
 import (
 	"fmt"
 
-	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/iam/twoperson"
 	"github.com/conclave-secrets/conclave/core/journal"
@@ -21,8 +21,12 @@ func (e *entry) journal(event string, by *access.Caller) error {
 }
 
 // journalRequirement notes that the requirement in the request's path was set or lifted.
-func journalRequirement(call *engine.Call, event string, f *conclavev1.ApprovalFactor) error {
+func journalRequirement(call *engine.Call, event string, r *peerv1.ApprovalRequirementRecord) error {
+	scope := ", without protection against changes"
+	if r.Protect {
+		scope = ", with protection against changes"
+	}
 	return journal.Add(state.Whole(call.Tx), call.Now, journal.ChangedRequirement, &journal.Entry{
-		Object: call.Path, By: call.Caller, Detail: event + " the approval requirement: " + describeFactors([]*conclavev1.ApprovalFactor{f}),
+		Object: call.Path, By: call.Caller, Detail: event + " the approval requirement: " + describeFactors(factorsOf(r)) + scope,
 	})
 }

@@ -109,7 +109,7 @@ func (s *Store) require(_ context.Context, call *engine.Call, in *conclavev1.App
 		return nil, fault.New(fault.Precondition, "some nodes run a version that does not enforce protect; upgrade all nodes first")
 	}
 	tx.Put(required.Fence, new(engine.Record))
-	return describeRequirement(call.Path, r), cmp.Or(state.Write(tx, record, r, 0), journalRequirement(call, "set", r.Factor))
+	return describeRequirement(call.Path, r), cmp.Or(state.Write(tx, record, r, 0), journalRequirement(call, "set", r))
 }
 
 func checkRoom(v *state.View) error {
@@ -192,7 +192,7 @@ func (s *Store) lift(_ context.Context, call *engine.Call, in *conclavev1.Nothin
 	tx := state.Whole(call.Tx)
 	tx.Delete(record)
 	tx.Put(required.Fence, new(engine.Record))
-	return in, journalRequirement(call, "lifted", r.Factor)
+	return in, journalRequirement(call, "lifted", r)
 }
 
 func (s *Store) listRequirements(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.ApprovalRequirements, error) {

@@ -126,10 +126,10 @@ func (it *item) listConfiguredSinks(t *evidencepack.Table) {
 func (it *item) listProtections() {
 	changed := it.table("protections", "Changed and lifted protections", "time", "namespace", "object", "by", "detail")
 	decisions := it.table("approvals", "Approval decisions and their use", "time", "namespace", "path", "by", "detail")
-	inForce := it.table("requirements", "Approval requirements at the end of the period", "namespace", "path", "approvals", "approvers")
+	inForce := it.table("requirements", "Approval requirements at the end of the period", "namespace", "path", "approvals", "approvers", "also_needs", "protected")
 	for _, namespace := range it.namespaces() {
 		for _, r := range read[*conclavev1.ApprovalRequirements](it, namespace, "sys/approval-requirements", nil).GetRequirements() {
-			inForce.Add(namespace, r.Path, fmt.Sprint(r.Approvals), list(r.Approvers))
+			inForce.Add(namespace, r.Path, fmt.Sprint(r.Approvals), list(r.Approvers), r.GetAlsoNeeds(), fmt.Sprint(r.GetProtect()))
 		}
 		if !it.permitted(namespace, policy.Read|policy.Sudo, "sys/audit-search") { // which shows the same requests
 			continue
