@@ -249,10 +249,7 @@ func (w *world) harm() string {
 	for _, d := range w.webhook.All()[w.delivered:] {
 		w.note(d.Body)
 	}
-	if w.Core.Sealed() {
-		return ""
-	}
-	if root, _ := w.Services.Host.View(); root.Count("core/sync") > 0 {
+	if root, sealed := w.Services.Host.View(); sealed == nil && root.Count("core/sync") > 0 {
 		w.note(w.store.Password(w.fields["sync"]))
 	}
 	var all []string

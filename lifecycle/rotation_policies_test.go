@@ -26,6 +26,7 @@ func TestReleasedWebhookPoliciesAndExceptionsKeepWorking(t *testing.T) {
 	s.Op(engine.Write, "sys/rotation/pause/secret/exempt", `{"paused": true}`) // creates its record
 	exception := &conclavev1.RotationException{Reason: "vendor", RequestedBy: "a", ApprovedBy: "b", Expires: timestamppb.New(s.Node.Clock.AddDate(10, 0, 0))}
 	_, err := domain.Change(t.Context(), s.Services.Host, func(tx *state.Tx) error {
+		tx.AllowAll()
 		for path := range tx.View.Scan(state.RotationsPrefix, "") {
 			if err := state.Write(tx, path, &peerv1.RotationRecord{Exception: exception}, 0); err != nil {
 				return err

@@ -25,9 +25,13 @@ const (
 	whyNotSelected   = order.NotSelected
 )
 
+// guardFormat is the format in which all nodes apply orders to every affected secret.
+const guardFormat = 4
+
 // explanations are in the order in which a plan lists them.
 var explanations = []struct{ reason, text string }{
-	{whyOlderNodes, "Nodes with an older version do not suspend webhooks, disable the entities of selected tokens, or apply inherited labels. Finish the upgrade."},
+	{whyOlderNodes, "Nodes with an older version do not block rotations, restores, changes of mounts, or grants by quarantined callers. " +
+		"Before 0.3.0, they also do not suspend webhooks, disable the entities of selected tokens, or apply inherited labels. Finish the upgrade."},
 	{whySealed, "Nothing in a sealed namespace is revoked or rotated. Propose the order again after it is unsealed."},
 	{whyNotCovered, "The credentials of these mounts are unknown."},
 	{whyUnreadable, "These records are damaged. Check them manually."},
