@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"path"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 )
@@ -18,9 +19,10 @@ type Moved struct {
 }
 
 // MoveSecret moves or copies a KV secret on the server, with its age, approval requirements and
-// readers. All nodes must run version 0.4.0 or later.
-func (c *Client) MoveSecret(ctx context.Context, in *conclavev1.MoveSecretRequest) (Moved, error) {
-	out, err := exchange(ctx, c, "write", "sys/move", in, new(conclavev1.MoveSecretResponse))
+// readers. Namespace is relative to the client's, and usually empty. All nodes must run version
+// 0.4.0 or later.
+func (c *Client) MoveSecret(ctx context.Context, namespace string, in *conclavev1.MoveSecretRequest) (Moved, error) {
+	out, err := exchange(ctx, c, "write", path.Join(namespace, "sys/move"), in, new(conclavev1.MoveSecretResponse))
 	if err != nil {
 		return Moved{}, err
 	}

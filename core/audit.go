@@ -265,7 +265,10 @@ func (c *call) noteCapability(a *attempt, t mount.Target, op *Op) {
 // append adds records of the call to the log and returns the position after all of them.
 func (c *call) append(records ...*audit.Record) (audit.Position, error) {
 	for _, r := range records {
-		trail.Redact(r)
+		// Paths that differ only in what looks like a password must stay distinct.
+		if path := r.Path; trail.Redact(r).Path != path && c.keys != nil {
+			r.Fields = append(r.Fields, audit.Field{Name: "unredacted_path", Hash: c.keys.Hash([]byte(path))})
+		}
 	}
 	if c.identity == nil && records[0].Decision != "allowed" {
 		announced := c.recorded.requested && records[0].Kind == audit.Response // then its request is on record

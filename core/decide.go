@@ -8,10 +8,13 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/approval"
 	"github.com/conclave-secrets/conclave/core/approval/required"
 	"github.com/conclave-secrets/conclave/core/policy"
+	"github.com/conclave-secrets/conclave/core/trail"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/impact"
 )
 
 // decide finds what an authorized operation affects, and returns its denial or what must be
@@ -30,6 +33,9 @@ func (c *call) decide(a *attempt, op *Op, call *engine.Call) (d approval.Decisio
 	}
 	judged := c.judged(a, op.target, op)
 	judged.Subjects, judged.Access = d.Subjects, op.access
+	if op.access == impact.Withdraws { // or a quarantined caller could disable the approvers
+		judged.Access = op.target.Route.Impact.Access
+	}
 	d.Requirements, err = c.core.guard.Decide(judged)
 	return d, err
 }
@@ -46,10 +52,18 @@ func (c *call) permitImplied(a *attempt, op *Op, requests []engine.ImpliedReques
 	if len(requests) == 0 {
 		return nil
 	}
-	if err := approval.CheckNotDenied(c.identity, a.from+op.Path, a.now); err != nil {
-		return err
+	if c.identity == nil {
+		return access.ErrAnonymous
 	}
-	op.controls = c.identity.ACL.Controls(&policy.Question{Path: a.from + op.Path, Capability: policy.Update, Now: a.now})
+	// Only a rule for exactly the route's path applies: one for "sys/*" never covered these
+	// requests.
+	q := &policy.Question{Path: a.from + op.Path, Capability: policy.Update, Now: a.now}
+	if op.controls = nil; c.identity.ACL.Decide(q).Rule == q.Path {
+		if err := approval.CheckNotDenied(c.identity, q.Path, a.now); err != nil {
+			return err
+		}
+		op.controls = c.identity.ACL.Controls(q)
+	}
 	for _, r := range requests {
 		one := &Op{Verb: r.Verb, Path: r.Path, Input: r.Input}
 		var found bool
@@ -81,6 +95,7 @@ func (c *call) auditImplied(a *attempt, i int) error {
 			request.Fields = append(request.Fields, audit.Field{Name: "entity", Value: c.identity.Entity.ID})
 		}
 		request.Fields = append(request.Fields, audit.Field{Name: "implied_by", Value: op.Path})
+		request.Fields = trail.Fields(request.Fields, op.message(), true, c.hash())
 		if _, err := c.append(request, &response); err != nil {
 			return c.auditError(err)
 		}

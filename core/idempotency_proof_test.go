@@ -25,20 +25,22 @@ func TestRetryOfALastUse(t *testing.T) {
 	s := scenario.New(t).Unseal()
 	var parent, child *conclavev1.LoginResponse
 	var key, value, remote string
-	revoke := func(token string) { s.Must(engine.Write, "auth/token/revoke", &conclavev1.RevokeTokenRequest{Token: token}) }
+	revoke := func(token string) {
+		s.Must(engine.Write, "auth/token/revoke", &conclavev1.RevokeTokenRequest{Token: token})
+	}
 	for name, c := range map[string]struct {
 		uses uint32
 		then func()
 		want string
 	}{
-		"unchanged": {1, func() {}, ""},
-		"another key": {1, func() { key = "other" }, "revoked"},
-		"another input": {1, func() { value = "other" }, "revoked"},
+		"unchanged":       {1, func() {}, ""},
+		"another key":     {1, func() { key = "other" }, "revoked"},
+		"another input":   {1, func() { value = "other" }, "revoked"},
 		"another network": {1, func() { remote = "192.0.2.1:1" }, "from this address"},
-		"expired": {1, func() { s.Advance(2 * time.Minute) }, "revoked"},
-		"parent revoked": {1, func() { revoke(parent.Token) }, "revoked"},
-		"token revoked": {2, func() { revoke(child.Token) }, "revoked"},
-		"policy changed": {1, func() { s.Policy("job", `path "x" { capabilities = ["read"] }`) }, "secret/data/app"},
+		"expired":         {1, func() { s.Advance(2 * time.Minute) }, "revoked"},
+		"parent revoked":  {1, func() { revoke(parent.Token) }, "revoked"},
+		"token revoked":   {2, func() { revoke(child.Token) }, "revoked"},
+		"policy changed":  {1, func() { s.Policy("job", `path "x" { capabilities = ["read"] }`) }, "secret/data/app"},
 	} {
 		s.Policy("job", `path "*" { capabilities = ["create", "update"] }`)
 		parent = s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"job"}})

@@ -47,9 +47,9 @@ type Credentials struct {
 	Values *Values
 	// Authority is required with Issued.
 	Authority *Authority
-	// OpenHeld returns the stored values of the credential in Call.Path, the current one first, or
-	// none for a name that is not a credential. Only package guard may call the Open functions.
-	OpenHeld func(call *Call) ([]Held, error)
+	// OpenStored returns the stored values of the credential in Call.Path, the current one first,
+	// or none for a name that is not a credential. Only package guard may call the Open functions.
+	OpenStored func(call *Call) ([]Held, error)
 	// OpenFields returns the fields of the newest value of the credential in Call.Path, even if
 	// that value is deleted. A compromised mark stores their digests.
 	OpenFields func(call *Call) ([]Field, error)

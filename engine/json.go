@@ -58,7 +58,9 @@ func Marshal(v any) ([]byte, error) {
 
 // unquote turns the numbers of 64 bits into numbers, which protojson writes as text.
 func unquote(fields map[string]any, d protoreflect.MessageDescriptor) {
-	delete(fields, string(Given)) // says something of inputs alone
+	if _, isList := fields[string(Given)].([]any); isList { // ApprovalFactor has a number of that name
+		delete(fields, string(Given))
+	}
 	for name, value := range fields {
 		f := d.Fields().ByName(protoreflect.Name(name))
 		if f == nil || f.IsMap() {

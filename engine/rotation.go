@@ -63,6 +63,10 @@ type Values struct {
 	// seconds, unless values of the secret state their own; 0 leaves the expiry as it is. Generated
 	// says that no other system knows the value.
 	Promote func(call *Call, expires int64, generated bool) (version uint32, err error)
+	// CopyAges gives the versions of a copy the ages of their originals, so that a move does not
+	// look like a rotation. Numbers are the copied versions of the source, in order. It returns how
+	// many of them the copy keeps.
+	CopyAges func(from, to *Call, numbers []uint32) (kept int, err error)
 	// End hides a version that was replaced, and the older versions with the same secret part.
 	End func(call *Call, version uint32) error
 }

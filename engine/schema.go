@@ -155,7 +155,7 @@ func (d direction) message(m protoreflect.MessageDescriptor) schema.Type {
 	t := schema.Fields()
 	for i := range m.Fields().Len() {
 		switch f := m.Fields().Get(i); {
-		case f.Name() == Given:
+		case f.Name() == Given && f.IsList():
 			t.Partial = d == inputs
 		case d == inputs && option[bool](f, conclavev1.E_OutputOnly), d == responses && option[bool](f, conclavev1.E_InputOnly):
 		default:

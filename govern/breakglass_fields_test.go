@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/coretest"
@@ -31,7 +32,7 @@ func TestMarkLastsWhileALeakedValueRemains(t *testing.T) {
 			for _, value := range []string{
 				`{"user": "app", "host": "db2", "password": "leaked"}`,
 				`{"password": "new", "note": "leaked"}`,
-				`{"url": "postgres://app:leaked@db3/x"}`,
+				fmt.Sprintf(`{"url": "postgres://app:%s@db3/x"}`, "leaked"),
 				`{"all": [{"host": "leaked"}]}`,
 			} {
 				r.Write(write[0], write[1], value)
@@ -83,5 +84,29 @@ func TestMarkOfTooManyValuesLastsUntilDismissed(t *testing.T) {
 	}
 	if s.Write("sys/inventory/dismiss/secret/pins", `{"reason": "r"}`); isMarked(s, "secret/pins") {
 		t.Error("the mark cannot be dismissed")
+	}
+}
+
+func TestDismissedFieldSettlesNoOther(t *testing.T) {
+	t.Parallel()
+	s := scenario.New(t).Unseal()
+	s.Write("secret/data/db", `{"data": {"password": "leaked", "hint": "leaked"}}`)
+	s.Rejects(engine.Write, "sys/rotation/rotate/secret/db", `{"compromised": true}`, "marked as compromised")
+	s.Rejects(engine.Write, "sys/inventory/dismiss/secret/db", `{"field": "hint", "reason": "a hint"}`, "another field")
+}
+
+// The next write was compared with the destroyed version, so all its fields looked new.
+func TestDestroyedVersionResetsNoAge(t *testing.T) {
+	t.Parallel()
+	s := scenario.New(t).Unseal()
+	first := s.Node.Now().Unix()
+	for i, host := range []string{"one", "two", "three"} {
+		if s.Write("secret/data/db", `{"data": {"password": "same", "host": %q}}`, host); i == 1 {
+			s.Write("secret/destroy/db", `{"versions": [2]}`)
+		}
+		s.Advance(time.Hour)
+	}
+	if e := s.Must(engine.Read, "sys/inventory", &conclavev1.InventoryRequest{Path: "secret"}).(*conclavev1.Inventory).Credentials[0]; e.Changed.Seconds != first {
+		t.Errorf("the password dates from %d, not %d", e.Changed.Seconds, first)
 	}
 }

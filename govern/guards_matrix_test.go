@@ -13,7 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/order"
 )
 
-// beyondPolicies are the ways that policies do not close, because they judge the requested path.
+// beyondPolicies are the ways that policies do not close, because they evaluate the requested path.
 // docs/govern/guards.md lists them.
 var beyondPolicies = map[string]string{
 	"write sys/remount":             "leak",
@@ -34,8 +34,8 @@ var (
 	quarantineByLabel = byOrders("token=INTRUDER "+byLabel, order.Quarantine)
 )
 
-// Every route and job is aimed at secrets under each guard. The test judges responses, deliveries
-// and stored versions, and so also finds a wrong declaration.
+// Every route and job is aimed at secrets under each guard. The test evaluates responses,
+// deliveries and stored versions, and so also finds a wrong declaration.
 func TestGuardMatrix(t *testing.T) {
 	t.Parallel()
 	const controlled = "capabilities = " + everything + "\n" + `control_group = { factor "second" { identity { group_names = ["security"] approvals = 1 } } }`

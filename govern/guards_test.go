@@ -180,3 +180,36 @@ func TestFullDiskBlocksNoWithdrawal(t *testing.T) {
 		t.Error("no audit record says that access was withdrawn")
 	}
 }
+
+func TestRedactedPathsStayDistinct(t *testing.T) {
+	t.Parallel()
+	s := scenario.New(t).Unseal()
+	s.Store("x:/y:one@z", "first")
+	if text := s.AuditText(); strings.Contains(text, "one@z") || !strings.Contains(text, "unredacted_path") {
+		t.Errorf("the path is not both redacted and hashed:\n%s", text)
+	}
+}
+
+// Each of these can put a secret under an existing rotator.
+func TestProtectCoversLabelsAndSchedules(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		byRequirement(true)(w)()
+		w.Rejects(engine.Write, "sys/labels/secret", `{"owner": "other"}`, "requires approval")
+		w.Rejects(engine.Write, "sys/rotation/pause/secret/ci/prod", `{"paused": false}`, "requires approval")
+		w.Rejects(engine.Delete, "sys/rotation/policies/ci", "", "requires approval")
+		w.Rejects(engine.Delete, "sys/rotation/exceptions/secret/ci/prod", "", "requires approval")
+		w.Rejects(engine.Write, "sys/mounts/flat/tune", `{"options": {"version": "2"}}`, "requires approval")
+		w.Op(engine.Write, "sys/mounts/flat/tune", `{"description": "harmless"}`)
+		if err := w.RewriteToken(w.token.Accessor, func(r *peerv1.TokenRecord, _ *engine.Index) { r.Path = token.GeneratedRoot }); err != nil {
+			t.Fatal(err)
+		}
+		w.callers[0].Op(engine.Delete, "sys/approval-requirements/secret/ci/prod", "")
+	})
+}
+
+func TestQuarantinedCallerDisablesNobody(t *testing.T) {
+	inWorld(t, func(_ *testing.T, w *world) {
+		quarantineByLabel(w)()
+		w.callers[0].Rejects(engine.Write, "identity/entity/name/bob", `{"disabled": true}`, "break-glass order")
+	})
+}

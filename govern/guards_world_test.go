@@ -154,7 +154,7 @@ func (w *world) stored() (all []string) {
 			if item, _ := w.Services.Inventory.FindKey(v.Begin(false), w.Node.Now(), key.Path); item != nil {
 				call := item.Mount.Call(v.Begin(false), w.Node.Now())
 				call.Path = item.Name
-				held, _ := item.Mount.Engine.Credentials.OpenHeld(call)
+				held, _ := item.Mount.Engine.Credentials.OpenStored(call)
 				description = fmt.Sprint(item.Deleted)
 				for _, h := range held {
 					description += " " + string(h.Data)

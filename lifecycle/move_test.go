@@ -81,7 +81,11 @@ func TestMoveKeepsAllRequirements(t *testing.T) {
 		return path + "/run"
 	}
 	alice.Rejects(engine.Write, approved("secret/apps"), "{}", "also a directory")
-	alice.JSON(engine.Write, approved("secret/moved"), "{}")
+	run := approved("secret/moved")
+	if shown := fmt.Sprint(alice.JSON(engine.Read, strings.TrimSuffix(run, "/run"), "")); !strings.Contains(shown, "given:1") {
+		t.Errorf("the JSON lacks the number of approvals: %s", shown)
+	}
+	alice.JSON(engine.Write, run, "{}")
 	s.Rejects(engine.Read, "secret/data/moved", "", "1 of bob and 1 of carol")
 	s.Rejects(engine.Delete, "secret/metadata/moved", "", "requires approval")
 }
@@ -94,6 +98,7 @@ func TestMoveNeedsThePermissionsOfItsRequests(t *testing.T) {
 	needed := map[string]string{"metadata/a": "read", "data/a": "read", "delete/a": "update", "data/b": "create"}
 	without := func(missing string) *scenario.Stage {
 		var rules strings.Builder
+		rules.WriteString(`path "sys/*" { capabilities = ["deny"] }` + "\n")
 		for path, capability := range needed {
 			if path != missing {
 				fmt.Fprintf(&rules, "path \"secret/%s\" { capabilities = [%q] }\n", path, capability)
@@ -146,4 +151,16 @@ func TestMoveKeepsMarks(t *testing.T) {
 	moveSecret(s, &conclavev1.MoveSecretRequest{From: "secret/a", To: "secret/b", AllVersions: true})
 	s.Store("b", "first")
 	s.Rejects(engine.Write, "sys/move", `{"from": "secret/b", "to": "secret/c"}`, "marked as compromised")
+}
+
+func TestMoveKeepsAPauseAndWaitsForARotation(t *testing.T) {
+	t.Parallel()
+	s := scenario.NewIncident(t)
+	s.Op(engine.Write, "sys/rotation/pause/secret/ci/dev", `{"paused": true}`)
+	moveSecret(s.Stage, &conclavev1.MoveSecretRequest{From: "secret/ci/dev", To: "secret/ci/moved"})
+	if notes := fmt.Sprint(s.RotationState("ci/moved")["notes"]); !strings.Contains(notes, "paused") {
+		t.Errorf("the moved secret has the notes %s", notes)
+	}
+	s.Op(engine.Write, "sys/rotation/rotate/secret/ci/prod", "")
+	s.Rejects(engine.Write, "sys/move", `{"from": "secret/ci/prod", "to": "secret/ci/other"}`, "rotation cancel")
 }

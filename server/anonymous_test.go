@@ -40,6 +40,9 @@ func mountAll(t *testing.T) (*coretest.Stage, map[[2]string]*engine.Route) {
 		}
 		s.Write("sys/"+at, `{"type": %q}`, cmp.Or(map[string]string{"kv": "kv-v2"}[e.Type], e.Type))
 	}
+	for kind, e := range s.Services.Mounts.Methods { // core serves copies of them
+		mounts["auth/"+kind] = e
+	}
 	maps.Insert(mounts, s.Core.BuiltIn())
 	routes := map[[2]string]*engine.Route{}
 	for at, e := range mounts {

@@ -56,11 +56,11 @@ func TestAuditRecordsSayWhatWasGranted(t *testing.T) {
 		return out
 	}
 	for path, input := range map[string]fields{
-		"auth/userpass/users/dana": {"password": randpass.New()},
-		"auth/approle/role/App": {},
-		"auth/ldap/groups/admins": {},
-		"auth/ldap/users/dana": {},
-		"auth/jwt/role/ci": {"role_type": "jwt", "user_claim": "sub", "bound_subject": "ci", "bound_audiences": "a"},
+		"auth/userpass/users/dana":  {"password": randpass.New()},
+		"auth/approle/role/App":     {},
+		"auth/ldap/groups/admins":   {},
+		"auth/ldap/users/dana":      {},
+		"auth/jwt/role/ci":          {"role_type": "jwt", "user_claim": "sub", "bound_subject": "ci", "bound_audiences": "a"},
 		"identity/entity/name/dana": {},
 		"identity/group/name/staff": {},
 	} {
@@ -91,7 +91,7 @@ func TestSecretInAPublicFieldStaysHidden(t *testing.T) {
 	t.Parallel()
 	s, password := mountEverything(t), randpass.New()
 	pair := testca.New(t, "client")
-certificate, key := pair.PEM(), pair.KeyPEM()
+	certificate, key := pair.PEM(), pair.KeyPEM()
 	s.Succeeds(engine.Write, "database/config/a", map[string]any{
 		"plugin_name": "postgresql", "connection_url": "postgresql://{{username}}:{{password}}@" + scenario.Receive(t, nil).Listener.Addr().String() + "/a",
 		"verify_connection": false, "username": password, "password": password, "tls_certificate": key + certificate, "private_key": key,

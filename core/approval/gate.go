@@ -138,6 +138,7 @@ func (s *Store) open(op *Operation, about *subject) (*conclavev1.WrapInfo, error
 		Request: &conclavev1.ApprovalRequest{
 			Id: id, State: pending, Operation: op.Sent.Verb, Path: op.Sent.Path, Version: about.version, Input: about.input, Reason: op.Reason,
 			Requester: twoperson.Of(op.Caller), Created: timestamppb.New(now), Expires: timestamppb.New(now.Add(ttl)), Factors: op.Need.factors,
+			Affects: s.affected(op),
 		},
 		Operation: op.Sent, WrapTtlSeconds: uint64(op.WrapTTL / time.Second), Target: about.digest,
 		Requester: remember(op.Caller), TokenHash: hash, Timeline: timelineOf(op.Tx),

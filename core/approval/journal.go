@@ -13,9 +13,12 @@ import (
 
 // journal keeps a decision or a use for evidence packs, because the request itself expires.
 func (e *entry) journal(event string, by *access.Caller) error {
-	r := e.Request
+	r, object := e.Request, e.Request.Path
+	if r.Affects != nil {
+		object += " (" + r.GetAffects() + ")"
+	}
 	return journal.Add(e.tx, e.now, journal.Approval, &journal.Entry{
-		Object: r.Path, By: twoperson.Of(by).Name,
+		Object: object, By: twoperson.Of(by).Name,
 		Detail: fmt.Sprintf("%s the request %s of %s to %s, with the reason %q", event, r.Id, r.Requester.Name, r.Operation, r.Reason),
 	})
 }

@@ -53,7 +53,7 @@ func describeFactors(factors []*conclavev1.ApprovalFactor) string {
 	for _, f := range factors {
 		all = append(all, fmt.Sprintf("%d of %s", f.Approvals, strings.Join(twoperson.Names(f.Approvers), ", ")))
 	}
-	return strings.Join(all, " and ")
+	return strings.Join(slices.Compact(all), " and ")
 }
 
 // Decision is what guard.Decide has found for an operation that no order denies.
@@ -76,7 +76,7 @@ func (s *Store) Needs(tx *state.Tx, caller *access.Caller, t mount.Target, d Dec
 	if len(d.Requirements) > 0 && t.Mount.BuiltIn && len(d.Subjects) == 1 && d.Subjects[0].Tree {
 		mountPath = s.Mounts.PathOf(tx.View, d.Subjects[0].Mount.Prefix)
 	}
-	for _, record := range append(d.Requirements, editedRequirement(caller, t, d.Subjects)...) {
+	for _, record := range requirementsOf(caller, t, d) {
 		r, err := state.Read(tx, record, new(peerv1.ApprovalRequirementRecord))
 		if err != nil {
 			return nil, err
@@ -112,13 +112,16 @@ func (s *Store) resolve(v *state.View, control *policy.Factor) (*conclavev1.Appr
 	return f, nil
 }
 
-// editedRequirement returns the requirement that an operation changes or lifts, which needs its own
-// approval. The key holders can lift one whose approvers are gone.
-func editedRequirement(caller *access.Caller, t mount.Target, subjects []mount.Subject) []string {
-	if !t.Mount.BuiltIn || t.Route.Pattern != requirementPattern || len(subjects) == 0 || caller.Token.GetPath() == token.GeneratedRoot {
+// requirementsOf returns those of a decision, except that changing or lifting a requirement needs
+// only its own approval. The key holders can lift one whose approvers are gone.
+func requirementsOf(caller *access.Caller, t mount.Target, d Decision) []string {
+	switch {
+	case !t.Mount.BuiltIn || t.Route.Pattern != requirementPattern:
+		return d.Requirements
+	case len(d.Subjects) == 0 || caller.Token.GetPath() == token.GeneratedRoot:
 		return nil
 	}
-	return []string{required.Record(subjects[0].Mount.Prefix, subjects[0].Name)}
+	return []string{required.Record(d.Subjects[0].Mount.Prefix, d.Subjects[0].Name)}
 }
 
 func factorsOf(r *peerv1.ApprovalRequirementRecord) []*conclavev1.ApprovalFactor {

@@ -94,6 +94,7 @@ func (s *Store) require(_ context.Context, call *engine.Call, in *conclavev1.App
 	if err := s.allowRotators(call, r, in.RotatorWebhooks); err != nil {
 		return nil, err
 	}
+	before := r.Factor
 	if r.Factor, err = s.factorOf(tx, call.Path, in); err != nil {
 		return nil, err
 	}
@@ -101,7 +102,9 @@ func (s *Store) require(_ context.Context, call *engine.Call, in *conclavev1.App
 	if err != nil {
 		return nil, err
 	}
-	r.TtlSeconds, r.Carried = uint64(ttl/time.Second), nil
+	if r.TtlSeconds = uint64(ttl / time.Second); before.GetApprovals() != r.Factor.Approvals || !slices.Equal(twoperson.Names(before.GetApprovers()), twoperson.Names(r.Factor.Approvers)) {
+		r.Carried = nil
+	}
 	if in.Protect != nil {
 		r.Protect = *in.Protect
 	}

@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"slices"
+	"strings"
 	"unicode/utf8"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -17,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/internal/object"
+	"github.com/conclave-secrets/conclave/internal/redact"
 )
 
 // subject is what an approval covers, besides the operation and its path.
@@ -183,4 +186,19 @@ func valueOf(f protoreflect.FieldDescriptor, v protoreflect.Value) any {
 		return string(x)
 	}
 	return v.Interface()
+}
+
+// affected names the first subjects of an operation whose path does not name them, or returns nil.
+func (s *Store) affected(op *Operation) *string {
+	var paths []string
+	for _, x := range op.Subjects {
+		if x.Mount != nil && x.Route == nil && x.View.Namespace() == op.Tx.View.Namespace() {
+			paths = append(paths, strings.TrimSuffix(s.Mounts.PathOf(x.View, x.Mount.Prefix)+"/"+x.Name, "/"))
+		}
+	}
+	if paths = slices.Compact(paths); len(paths) == 0 || len(paths) == 1 && strings.HasSuffix(op.Sent.Path, "/"+paths[0]) {
+		return nil
+	}
+	list, _ := redact.Join(paths, 3*engine.MaxPath)
+	return &list
 }

@@ -38,7 +38,7 @@ func (s *Router) routes() []engine.Route {
 			WithAccess(impact.Either),
 		engine.Handle(engine.Read, "mounts/*/tune", "read the settings of a mount", s.readMountConfig).Shaped(engine.Shape{Encode: encodeTuned, Response: tunedSchema}).InVault(engine.Vault{Beside: true}),
 		engine.Handle(engine.Write, "mounts/*/tune", "update the settings of a mount", s.tuneMount).Shaped(engine.Shape{Decode: decodeTune, Input: tuneInput, Fields: tuneFields, Example: tuneExample}).
-			Affecting(impact.Relabel, "{path}"),
+			AffectingFound(impact.Relabel, s.tunedMount),
 		engine.Handle(engine.Read, "mounts/*", "read a mount", s.readMount).Shaped(engine.Shape{Encode: encodeMount, Response: mountSchema}).InVault(engine.Vault{Beside: true}),
 		engine.Handle(engine.Write, "mounts/*", "enable a secrets engine at a path", s.enableMount).Shaped(engine.Shape{Decode: decodeEnable, Input: enableInput, Fields: enableFields, Example: `{"type": "kv", "options": {"version": "2"}}`}),
 		engine.Handle(engine.Delete, "mounts/*", "disable a secrets engine and delete its data", s.disableMount).Accepts(schema.Omitting("path")).
@@ -210,6 +210,13 @@ func (s *Router) readMountConfig(ctx context.Context, call *engine.Call, in *con
 	}
 	m.Config.Description = m.Description
 	return &conclavev1.TuneMountRequest{Config: m.Config, Type: m.Type}, nil
+}
+
+// tunedMount includes the mount's secrets if it is upgraded, because that changes their API paths.
+func (s *Router) tunedMount(call *engine.Call, input proto.Message) ([]engine.Subject, error) {
+	m, _ := s.Of(state.Whole(call.Tx).View, call.Path)
+	kind := input.(*conclavev1.TuneMountRequest).Type
+	return []engine.Subject{{Action: impact.Relabel, Path: call.Path, Tree: m != nil && kind != "" && kind != m.Engine.Type}}, nil
 }
 
 func (s *Router) tuneMount(_ context.Context, call *engine.Call, in *conclavev1.TuneMountRequest) (*conclavev1.EnableMountResponse, error) {

@@ -67,7 +67,7 @@ func (s *Subject) Credentials() iter.Seq[string] {
 			return
 		}
 		for role := range tx.Scan(c.RolePrefix, "") {
-			g, _ := s.Mount.Engine.Grants(tx, role) // the role itself is judged anyway
+			g, _ := s.Mount.Engine.Grants(tx, role) // the role itself is evaluated anyway
 			if !visit(role) || slices.ContainsFunc(g.Read, func(p engine.Permission) bool { return !visit(p.Path) }) {
 				return
 			}

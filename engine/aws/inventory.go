@@ -13,7 +13,7 @@ import (
 func (b *backend) inventory() *engine.Credentials {
 	return &engine.Credentials{
 		Kinds: []string{engine.KindConnection, engine.KindStaticAccount, engine.KindDynamicAccount, engine.KindRoleSession},
-		Scan:  engine.NamesBelow(rootPath, staticPrefix), Get: keyEntry, OpenHeld: held, Leased: leasedEntry, Shared: []string{rootPath},
+		Scan:  engine.NamesBelow(rootPath, staticPrefix), Get: keyEntry, OpenStored: held, Leased: leasedEntry, Shared: []string{rootPath},
 		Labels: func(tx engine.Tx, name string) (engine.Labels, error) {
 			describe := leasedEntry
 			if hasKeys(name) {

@@ -19,7 +19,7 @@ import (
 func (d *databases) inventory() *engine.Credentials {
 	return &engine.Credentials{
 		Kinds: []string{engine.KindConnection, engine.KindStaticAccount, engine.KindDynamicAccount},
-		Scan:  engine.NamesBelow(configPath, staticPath), Get: entryOf, OpenHeld: held, Leased: leasedEntry, Shared: []string{connectionPath, overduePath},
+		Scan:  engine.NamesBelow(configPath, staticPath), Get: entryOf, OpenStored: held, Leased: leasedEntry, Shared: []string{connectionPath, overduePath},
 		Labels: func(tx engine.Tx, name string) (engine.Labels, error) {
 			describe := entryOf
 			if strings.HasPrefix(name, credsPath) {

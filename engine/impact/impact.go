@@ -18,7 +18,7 @@ const (
 	Use
 	// Reveal returns a value.
 	Reveal
-	// Send arranges for values to go elsewhere later. Orders judge the request, and approval
+	// Send arranges for values to go elsewhere later. Orders evaluate the request, and approval
 	// requirements apply to each delivery.
 	Send
 	// Relabel changes the labels, marks or schedule of a secret.

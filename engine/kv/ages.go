@@ -101,6 +101,13 @@ func (e *edit) trackFields(v *version, data []byte) error {
 	if e.fieldAges = nil; last < 0 || v.kind == none || engine.FormatBelow(e.call.Tx, engine.FieldsFormat) {
 		return nil
 	}
+	// Destroying a version replaces nothing. The fields of the one before it have lost their own
+	// ages, and get the oldest.
+	oldest := e.versions[last].made - e.versions[last].replaced
+	for last > 0 && e.versions[last].kind == none {
+		last--
+		oldest = min(oldest, e.versions[last].made-e.versions[last].replaced)
+	}
 	before, err := e.valueAt(last)
 	if err != nil {
 		return err
@@ -110,6 +117,9 @@ func (e *edit) trackFields(v *version, data []byte) error {
 	oldAges, err := decodeAges(make([]int64, 0, 24), stored, len(old))
 	if err != nil {
 		return err
+	}
+	if last < len(e.versions)-1 {
+		oldAges = slices.Repeat([]int64{previous.made - oldest}, len(old))
 	}
 	kept := func(i int) bool { return i < len(old) && i < len(next) && old[i].Equal(next[i]) }
 	repeats := v.generation <= e.index.Version

@@ -7,10 +7,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/kv/class"
 )
 
-// CopyAges gives the versions of a copy the ages of their originals, so that a move does not look
-// like a rotation. Numbers are the versions of the source in the order in which they were copied,
-// the newest one last. It returns how many of them the copy keeps.
-func CopyAges(from, to *engine.Call, numbers []uint32) (kept int, err error) {
+func copyAges(from, to *engine.Call, numbers []uint32) (kept int, err error) {
 	source, err := traced(from)
 	if err != nil {
 		return 0, err

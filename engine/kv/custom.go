@@ -42,6 +42,9 @@ func (e *edit) setCustom(m *conclavev1.CustomMetadata) error {
 	if len(fields) > MaxCustom {
 		return fault.New(fault.Invalid, "a secret can have at most %d custom metadata fields", MaxCustom)
 	}
+	if fields[class.PublicKey] != string(e.publicFields()) {
+		e.call.Audit(class.PublicKey, fields[class.PublicKey])
+	}
 	e.custom = encodeCustom(fields)
 	return nil
 }

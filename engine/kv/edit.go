@@ -145,6 +145,10 @@ func (e *edit) drop(i int) {
 	switch {
 	case v.kind == none:
 	case i == len(e.versions)-1:
+		ages, _ := decodeAges([]int64{v.replaced}, e.fieldAges, len(e.fieldAges)) // damage must not prevent a destruction
+		if len(ages) > 0 {
+			v.replaced = slices.Max(ages)
+		}
 		e.value, e.checked, e.fieldAges = nil, false, nil
 	default:
 		e.call.Tx.Delete(versionPath(e.call.Path, e.number(i)))

@@ -14,14 +14,14 @@ import (
 func credentials() *engine.Credentials {
 	return &engine.Credentials{
 		Kinds: []string{engine.KindSecret},
-		Scan:  engine.NamesBelow(""), Get: inventoryEntry, OpenHeld: held, OpenFields: secretFields, Labels: labelsOf,
+		Scan:  engine.NamesBelow(""), Get: inventoryEntry, OpenStored: held, OpenFields: secretFields, Labels: labelsOf,
 		Describes: func(name string) engine.Permission {
 			return engine.Permission{Verb: engine.Read, Path: "metadata/" + name}
 		},
 		Changes: func(name string) string { return "data/" + name },
 		Values: &engine.Values{
 			OpenValue: versionValue, OpenHidden: hiddenValue, OpenPending: pending, Generate: generate, Propose: propose, Promote: promote, End: endVersion,
-			Certificate: certificateOf, WithKeyPair: withKeyPair,
+			Certificate: certificateOf, WithKeyPair: withKeyPair, CopyAges: copyAges,
 		},
 		Drill: engine.Drill{Write: "data/canary", Body: `{"data": {"password": "` + engine.DrillSecret + `"}}`, Read: "data/canary"},
 	}

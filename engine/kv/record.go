@@ -36,8 +36,8 @@ type secret struct {
 	staging       []byte
 	purgeAt       int64
 	credentials   []byte
-	fieldAges []byte
-	olderFields []byte
+	fieldAges     []byte
+	olderFields   []byte
 	custom        []byte
 	value         []byte
 }

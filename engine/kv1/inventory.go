@@ -22,7 +22,7 @@ func credentials() *engine.Credentials {
 			}
 			return &engine.Entry{Kind: engine.KindSecret, Identity: object.Digest(r.Value)}, nil
 		},
-		OpenHeld: func(call *engine.Call) ([]engine.Held, error) {
+		OpenStored: func(call *engine.Call) ([]engine.Held, error) {
 			r, ok, err := call.Tx.Get(call.Path)
 			if err != nil || !ok {
 				return nil, err

@@ -12,7 +12,7 @@ import (
 func inventory() *engine.Credentials {
 	return &engine.Credentials{
 		Kinds: []string{engine.KindConnection, engine.KindStaticAccount, engine.KindDynamicAccount},
-		Scan:  engine.NamesBelow(configPath, staticPrefix), Get: entryOf, Leased: leasedEntry, OpenHeld: held, Shared: []string{configPath},
+		Scan:  engine.NamesBelow(configPath, staticPrefix), Get: entryOf, Leased: leasedEntry, OpenStored: held, Shared: []string{configPath},
 		Labels: func(tx engine.Tx, name string) (engine.Labels, error) {
 			describe := entryOf
 			if strings.HasPrefix(name, credsPrefix) {

@@ -24,7 +24,7 @@ func credentials() *engine.Credentials {
 			digest := sha256.Sum256([]byte(k.Key))
 			return &engine.Entry{Kind: engine.KindTOTPKey, Identity: digest[:], Holder: k.AccountName}, nil
 		},
-		OpenHeld: func(call *engine.Call) ([]engine.Held, error) {
+		OpenStored: func(call *engine.Call) ([]engine.Held, error) {
 			name, isKey := strings.CutPrefix(call.Path, keyPrefix)
 			k, ok, err := keys.Find(call.Tx, name)
 			if err != nil || !ok || !isKey {

@@ -18,7 +18,7 @@ const maxHeld = 10
 func credentials() *engine.Credentials {
 	return &engine.Credentials{
 		Kinds: []string{engine.KindTransitKey},
-		Scan:  engine.NamesBelow(keyPrefix), Get: entry, OpenHeld: held, Steps: steps,
+		Scan:  engine.NamesBelow(keyPrefix), Get: entry, OpenStored: held, Steps: steps,
 		Labels: func(tx engine.Tx, name string) (engine.Labels, error) {
 			k, err := inventoried(&engine.Call{Path: name, Tx: tx})
 			if k == nil {

@@ -96,6 +96,7 @@ func TestIndirectAccess(t *testing.T) {
 		`author \[read change] can grant access with sys/policies/acl/auth\*`,
 		`deployer \[read] can act as auth/approle/role/app with auth/approle/role/app/secret-id`,
 		`launcher \[read] can act as auth/approle/role/deployer`,
+		`relabeler \[change] role`, // max_versions destroys versions
 		`relabeler \[read] can change the secret's environment`)
 
 	s.AppRole("launcher").AppRole("deployer").AppRole("app").JSON(engine.Read, "secret/data/db", "")

@@ -142,6 +142,9 @@ var attempts = []struct {
 	{"change", engine.Patch, "data", `{"data": {"k": "w"}, "options": {"cas": 99}}`},
 	{"change", engine.Write, "delete", `{"versions": [99]}`},
 	{"change", engine.Write, "destroy", `{"versions": [99]}`},
+	{"change", engine.Write, "history", "{}"},
+	{"change", engine.Write, "metadata", `{"max_versions": 9999}`},
+	{"change", engine.Patch, "metadata", `{"max_versions": 9999}`},
 	{"change", engine.Delete, "data", ""},
 	{"change", engine.Delete, "metadata", ""},
 }

@@ -157,7 +157,11 @@ func withIndirect(s *Secret, ways []way, all []hit) []hit {
 	gain := func(e escalation, k kinds) {
 		if k &^= gained[e.by]; k != 0 {
 			gained[e.by] |= k
-			all = append(all, hit{who: e.by, access: k, indirect: e.how})
+			h := hit{who: e.by, access: k, indirect: e.how}
+			if k&read != 0 && s.needsApproval() {
+				h.condition = "reading needs approval"
+			}
+			all = append(all, h)
 		}
 	}
 	for in := s.in; in != nil; in = in.parent {

@@ -102,7 +102,7 @@ func testMayImport(path, imported string) bool {
 		within(path, "auth/ldap", "engine/ldap") && within(imported, "core", "fsm") // lockouts and leases on real directories
 }
 
-var sharedByEngines = []string{"engine/awsaccount", "engine/kv/class", "engine/nametemplate", "engine/schema"}
+var sharedByEngines = []string{"engine/awsaccount", "engine/impact", "engine/kv/class", "engine/nametemplate", "engine/schema"}
 
 // engineOf returns the engine or auth method that a file or folder belongs to, or nothing.
 func engineOf(path string) string {

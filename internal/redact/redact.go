@@ -21,8 +21,10 @@ const (
 var (
 	ownToken = regexp.MustCompile(`(cv[sbpa]_|cjt_|cv-enroll\.|conclave-g\d+-s\d+-)[\w-]{30,}|(whsec_)[\w+/=]{30,}`)
 	// Cleaning a path leaves one slash after the scheme. A password with an unescaped slash is
-	// recognized unless it starts like a port.
-	userPassword  = regexp.MustCompile(`(://?[^/:\s\[]*:)([^/\s]+|\d*[^\d/\s",][^\s",@]*)@`)
+	// recognized unless it starts like a port. No match has both a quote and a brace, or it could
+	// hide the rules of a policy.
+	userPassword  = regexp.MustCompile(`(://?[^/:\s\[]*:)([^/\s"]+|[^/\s{]+|(?:/|\d*[^\d/\s",])[^\s"@]*)@`)
+	mysqlPassword = regexp.MustCompile(`((?:^|[\s"=])[^\s":@/]+:)([^\s"]+)@(?:tcp|unix)\(`)
 	queryPassword = regexp.MustCompile(`(?i)([?&;](?:\w*password|pwd)=)([^&;\s"]+)`)
 )
 
@@ -86,10 +88,10 @@ func tokens(text string) string {
 }
 
 func passwords(text string) string {
-	if !strings.Contains(text, ":/") {
+	if !containsAny(text, ":/", "@tcp(", "@unix(") {
 		return text
 	}
-	for _, pattern := range [...]*regexp.Regexp{userPassword, queryPassword} {
+	for _, pattern := range [...]*regexp.Regexp{userPassword, mysqlPassword, queryPassword} {
 		text = pattern.ReplaceAllStringFunc(text, func(match string) string {
 			parts := pattern.FindStringSubmatch(match)
 			before, password := parts[1], parts[2]

@@ -39,13 +39,13 @@ func TestText(t *testing.T) {
 	for _, prefix := range []string{"cvs_", "cvb_", "cvp_", "cva_", "cjt_", "cv-enroll.", "whsec_", "conclave-g1-s2-"} {
 		cases["a/"+prefix+secret] = "a/" + prefix + digest(prefix+secret)
 	}
-	for _, form := range []string{"https://u:$@h/x", "redis://:$@h", "a/https:/u:$@h", "pg://u@server:$@h:1/x", "pg://h/x?password=$&a=b"} {
-		for _, password := range []string{secret, "a/b", "a@b"} {
+	for _, form := range []string{"https://u:$@h/x", "redis://:$@h", "a/https:/u:$@h", "pg://u@server:$@h:1/x", "pg://h/x?password=$&a=b", "u:$@tcp(h:1)/"} {
+		for _, password := range []string{secret, "a/b", "a@b", "/a", "a/b,c"} {
 			cases[strings.Replace(form, "$", password, 1)] = strings.Replace(form, "$", "hidden", 1)
 		}
 	}
 	cases[`{"kty": "EC", "d": "`+secret+`"}`] = `{"kty": "EC", "d": "hidden"}`
-	for _, harmless := range []string{public, "https://host:8200/users/a@b", "https://[::1]:1/a@b", "pg://{{username}}:{{password}}@h", "secret/data/cvs_short"} {
+	for _, harmless := range []string{public, `path"a:/b:"{capabilities=["read"]}path"*"{capabilities=["sudo"]}#@`, "https://host:8200/users/a@b", "https://[::1]:1/a@b", "pg://{{username}}:{{password}}@h", "secret/data/cvs_short"} {
 		cases[harmless] = harmless
 	}
 	for text, want := range cases {

@@ -59,6 +59,8 @@ func check(v *state.View, in *conclavev1.MoveSecretRequest) error {
 		return fault.New(fault.Unimplemented, "the server moves secrets only after all nodes are upgraded; until then, use 'conclave kv move'")
 	case in.From == "" || in.To == "":
 		return fault.New(fault.Invalid, "specify from and to, each as MOUNT/PATH")
+	case in.From == in.To:
+		return fault.New(fault.AlreadyExists, "the source and the destination are the same")
 	}
 	return cmp.Or(engine.CheckPath(in.From), engine.CheckPath(in.To))
 }
@@ -78,6 +80,9 @@ func (s *Store) move(ctx context.Context, call *engine.Call, in *conclavev1.Move
 			"replace the value first, or remove the mark with 'conclave inventory dismiss'", in.From)
 	}
 	if err := p.checkDestination(tx); err != nil {
+		return nil, err
+	}
+	if err := rotation.Carry(tx, source, p.to.Mount.Prefix+p.to.Name, !in.Copy); err != nil {
 		return nil, err
 	}
 	out := new(conclavev1.MoveSecretResponse)

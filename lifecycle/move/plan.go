@@ -75,7 +75,7 @@ func (p *plan) readVersions(ctx context.Context) error {
 		}
 	}
 	p.metadata, p.readable = proto.CloneOf(known.Metadata), append(p.readable, known.CurrentVersion)
-	p.metadata.Expires = nil // see kv.CopyAges
+	p.metadata.Expires = nil // CopyAges sets it, unless the value states it
 	if p.copied = p.readable; !p.history {
 		p.copied = []uint32{known.CurrentVersion}
 	}

@@ -15,15 +15,11 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/impact"
-	"github.com/conclave-secrets/conclave/engine/kv"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 // pieceBytes is how much of a history one transaction takes, besides the newest values.
 const pieceBytes = 1 << 20
-
-var errTaken = fault.New(fault.AlreadyExists, "a secret already exists at the destination, possibly a deleted one; "+
-	"remove it with 'conclave kv metadata delete', or with 'conclave kv delete' in an unversioned mount")
 
 // checkDestination accepts metadata without a value only for an unversioned source, which has no
 // other way to get required labels.
@@ -34,8 +30,11 @@ func (p *plan) checkDestination(tx *state.Tx) error {
 	record := p.to.Mount.Prefix + p.to.Name
 	tx.Guard(record)
 	switch x := tx.View.Index(record); {
-	case x != nil && (x.Version > 0 || p.from.versioned()):
-		return errTaken
+	case x != nil && (x.Gone || x.Version == 0 && p.from.versioned()):
+		return fault.New(fault.AlreadyExists, "a secret already exists at the destination, without a current value; "+
+			"choose another path, or permanently remove its versions with 'conclave kv metadata purge %s'", p.to.path)
+	case x != nil && x.Version > 0:
+		return fault.New(fault.AlreadyExists, "a secret already exists at the destination; choose another path")
 	case p.to.versioned():
 	case p.history && p.from.versioned():
 		return fault.New(fault.Invalid, "the mount of %s is not versioned; omit --all-versions", p.to.path)
@@ -63,7 +62,7 @@ func (p *plan) write(ctx context.Context, tx *state.Tx, out *conclavev1.MoveSecr
 	switch {
 	case !p.from.versioned():
 	case p.to.versioned():
-		kept, err := kv.CopyAges(p.callTo(draft, p.from.Mount, p.from.Name), p.callTo(draft, p.to.Mount, p.to.Name), p.copied)
+		kept, err := p.to.Mount.Engine.Credentials.Values.CopyAges(p.callTo(draft, p.from.Mount, p.from.Name), p.callTo(draft, p.to.Mount, p.to.Name), p.copied)
 		if err != nil {
 			return err
 		}

@@ -196,7 +196,7 @@ func (s *Store) rotate(ctx context.Context, call *engine.Call, in *conclavev1.Ro
 	switch {
 	case rotator.Name == "" && marks:
 		t.tx.Await(func(context.Context) ([]string, error) {
-			return nil, fault.New(fault.Precondition, "the secret is marked as compromised until its value changes, but it was not rotated: %s", rotator.Obstacle)
+			return nil, fault.New(fault.Precondition, "the secret is marked as compromised until all its secret fields change, but it was not rotated: %s", rotator.Obstacle)
 		})
 	case rotator.Name == "" && t.values() != nil && !t.rule.rotates():
 		return nil, fault.New(fault.Precondition, "no rotation policy specifies a rotator for this secret: create one (see 'conclave rotation policy --help'), or write the new value yourself")

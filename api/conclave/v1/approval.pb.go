@@ -337,6 +337,8 @@ type ApprovalRequest struct {
 	CanApprove bool `protobuf:"varint,14,opt,name=can_approve,json=canApprove,proto3" json:"can_approve,omitempty"`
 	// Why the caller cannot approve the request.
 	CannotApprove string `protobuf:"bytes,15,opt,name=cannot_approve,json=cannotApprove,proto3" json:"cannot_approve,omitempty"`
+	// The secrets, directories or mounts that the request affects, if its path does not name them.
+	Affects       *string `protobuf:"bytes,16,opt,name=affects,proto3,oneof" json:"affects,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -476,6 +478,13 @@ func (x *ApprovalRequest) GetCannotApprove() string {
 	return ""
 }
 
+func (x *ApprovalRequest) GetAffects() string {
+	if x != nil && x.Affects != nil {
+		return *x.Affects
+	}
+	return ""
+}
+
 type ApprovalRequests struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The requests, newest first.
@@ -583,7 +592,7 @@ type ApprovalRequirement struct {
 	// Whether overwriting, deleting and destroying need approval too. If it is omitted, an existing requirement keeps its
 	// setting.
 	Protect *bool `protobuf:"varint,6,opt,name=protect,proto3,oneof" json:"protect,omitempty"`
-	// Further approvals that the secret needed before it was moved or copied here. Writing the requirement removes them.
+	// Further approvals that the secret needed before it was moved or copied here. Changing the approvers removes them.
 	AlsoNeeds     *string `protobuf:"bytes,7,opt,name=also_needs,json=alsoNeeds,proto3,oneof" json:"also_needs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1053,7 +1062,7 @@ const file_conclave_v1_approval_proto_rawDesc = "" +
 	"\tentity_id\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\bentityId\x12.\n" +
 	"\x04time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1e\n" +
 	"\acomment\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\acomment\x12\x16\n" +
-	"\x06denied\x18\x05 \x01(\bR\x06denied\"\xe7\x04\n" +
+	"\x06denied\x18\x05 \x01(\bR\x06denied\"\x98\x05\n" +
 	"\x0fApprovalRequest\x12\x14\n" +
 	"\x02id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12:\n" +
 	"\x05state\x18\x02 \x01(\tB$\xa8\xb2\x19\x01²\x19\x1cpending approved denied usedR\x05state\x12\"\n" +
@@ -1071,7 +1080,10 @@ const file_conclave_v1_approval_proto_rawDesc = "" +
 	"\x03own\x18\r \x01(\bR\x03own\x12\x1f\n" +
 	"\vcan_approve\x18\x0e \x01(\bR\n" +
 	"canApprove\x12+\n" +
-	"\x0ecannot_approve\x18\x0f \x01(\tB\x04\xa8\xb2\x19\x01R\rcannotApprove\"L\n" +
+	"\x0ecannot_approve\x18\x0f \x01(\tB\x04\xa8\xb2\x19\x01R\rcannotApprove\x12#\n" +
+	"\aaffects\x18\x10 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\aaffects\x88\x01\x01B\n" +
+	"\n" +
+	"\b_affects\"L\n" +
 	"\x10ApprovalRequests\x128\n" +
 	"\brequests\x18\x01 \x03(\v2\x1c.conclave.v1.ApprovalRequestR\brequests\"7\n" +
 	"\x15DecideApprovalRequest\x12\x1e\n" +
@@ -1167,6 +1179,7 @@ func file_conclave_v1_approval_proto_init() {
 		return
 	}
 	file_conclave_v1_options_proto_init()
+	file_conclave_v1_approval_proto_msgTypes[4].OneofWrappers = []any{}
 	file_conclave_v1_approval_proto_msgTypes[7].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -262,7 +262,7 @@ type AuditEntry struct {
 	SharedBy string `protobuf:"bytes,12,opt,name=shared_by,json=sharedBy,proto3" json:"shared_by,omitempty"`
 	// The path of the namespace, empty for the root namespace. For an event of a deleted or sealed namespace, it is "#" and the ID.
 	Namespace string `protobuf:"bytes,13,opt,name=namespace,proto3" json:"namespace,omitempty"`
-	// The details of an event.
+	// The details of an event, or of a request that granted access, moved a secret or destroyed versions.
 	Details       map[string]string `protobuf:"bytes,14,rep,name=details,proto3" json:"details,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -1,6 +1,7 @@
 package auditsearch
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -130,15 +131,35 @@ func entryOf(c audit.Call, namespace string) *conclavev1.AuditEntry {
 		IdentityKind: r.Identity.Kind, IdentityName: r.Identity.Name, IdentityId: r.Identity.ID,
 		EntityId: r.Field("entity"), SharedBy: r.Field(sharing.GiverField),
 	}
-	if r.Kind == audit.Event {
-		e.Verb, e.Details = kindEvent, map[string]string{}
-		for _, f := range r.Fields {
+	add := func(fields []audit.Field, wanted func(name string) bool) {
+		for _, f := range fields {
+			if !wanted(f.Name) {
+				continue
+			}
+			if e.Details == nil {
+				e.Details = map[string]string{}
+			}
 			if e.Details[f.Name] = f.Value; len(f.Value) > maxDetail {
 				e.Details[f.Name] = strings.ToValidUTF8(f.Value[:maxDetail], "") + "..."
 			}
 		}
 	}
+	switch {
+	case r.Kind == audit.Event:
+		e.Verb = kindEvent
+		add(r.Fields, func(string) bool { return true })
+	case cmp.Or(r.Field("implied_by"), r.Path) == "sys/move":
+		add(r.Fields, func(name string) bool { return name == "from" || name == "to" || name == "copy" })
+	case c.Response != nil:
+		add(c.Response.Fields, isChange)
+	}
 	return e
+}
+
+// isChange selects the fields of a response that say what was granted to whom, or destroyed.
+func isChange(name string) bool {
+	return strings.HasSuffix(name, "_added") || strings.HasSuffix(name, "_removed") ||
+		name == "target_entity_name" || name == "group_name" || name == "destroyed_versions"
 }
 
 // merge keeps the newest entries of the time that every node which has answered has searched in

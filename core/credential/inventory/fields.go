@@ -117,6 +117,11 @@ func (item *Item) dismissField(tx *state.Tx, now time.Time, name string) error {
 			}
 		}
 	}
+	for _, f := range fields {
+		if f.Name != name && slices.ContainsFunc(f.Secret, func(value []byte) bool { return dismissed[digestOf(r, value)] }) {
+			return fault.New(fault.Precondition, "another field has the same value; replace it, or list it in the custom metadata key public_fields, and try again")
+		}
+	}
 	r.Digests = slices.DeleteFunc(r.Digests, func(d []byte) bool { return dismissed[string(d)] })
 	return state.Write(tx, item.markPath(), r, 0)
 }

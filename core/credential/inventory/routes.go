@@ -106,7 +106,7 @@ func (s *Store) dismiss(ctx context.Context, call *engine.Call, in *conclavev1.D
 	call.Audit("dismissal_reason", in.Reason)
 	detail := "dismissed the compromised mark"
 	if in.Field != "" {
-		detail += " of one field"
+		detail += " of one field, with the reason"
 	}
 	if err := journal.Add(tx, call.Now, journal.DismissedMark, &journal.Entry{Object: item.Path, By: call.Caller, Detail: detail + ": " + in.Reason}); err != nil {
 		return nil, err

@@ -63,7 +63,7 @@ func (s *Scope) MayHaveIssued(v *state.View, m *mount.Mount) bool {
 		(s.HasKind(m.Authority().Kind) || s.HasKind(engine.KindIssuer))
 }
 
-// hasIssuing judges a subject in a mount that issues certificates. The terms serial, name and
+// hasIssuing evaluates a subject in a mount that issues certificates. The terms serial, name and
 // issuer select existing certificates, and so no request.
 func (s *Scope) hasIssuing(x *mount.Subject, name string) bool {
 	role, isRole := strings.CutPrefix(name, x.Mount.Engine.Credentials.RolePrefix)

@@ -22,7 +22,7 @@ func (s *Scope) HasAny(subjects []mount.Subject) bool {
 	})
 }
 
-// mayHaveSealed judges a namespace whose secrets cannot be seen. The mounts of an open one are
+// mayHaveSealed evaluates a namespace whose secrets cannot be seen. The mounts of an open one are
 // subjects of their own.
 func (s *Scope) mayHaveSealed(x *mount.Subject) bool {
 	if len(x.Namespaces) == 0 {

@@ -14,17 +14,17 @@ type Exemption struct {
 var (
 	Rotation = &Exemption{
 		Name: "Rotation", Jobs: []string{"rotations", "rotation-policies", "rotation-steps"},
-		Why: "It must outlast the token of the policy's author. Saving the policy is judged instead, an order suspends the policies of its callers, " +
+		Why: "It must outlast the token of the policy's author. Saving the policy is evaluated instead, an order suspends the policies of its callers, " +
 			"and a requirement limits the webhooks that receive values.",
 	}
 	ExternalChanges = &Exemption{
 		Name: "External changes", Jobs: []string{"intents"},
-		Why: "A change at a database, directory or cloud was judged when it began, and its result must be recorded.",
+		Why: "A change at a database, directory or cloud was evaluated when it began, and its result must be recorded.",
 	}
 	Revocation = &Exemption{Name: "Lost revocations", Why: "No order or requirement may keep a revoked certificate valid."}
 	Expiration = &Exemption{
 		Name: "Expiration and tidying", Jobs: []string{"deletions"},
-		Why: "The request that set the time of a deletion was judged. Cancel a scheduled deletion to keep the secret.",
+		Why: "The request that set the time of a deletion was evaluated. Cancel a scheduled deletion to keep the secret.",
 	}
 	Bookkeeping = &Exemption{
 		Name: "Bookkeeping", Jobs: []string{"unsaved-keys", "checklist", "evidence"},
@@ -34,7 +34,7 @@ var (
 	Orders   = &Exemption{Name: "Break-glass orders", Jobs: []string{"breakglass"}, Why: "Their approvers have decided."}
 	Profile  = &Exemption{Name: "Production profile", Why: "It changes only the default TTLs of mounts."}
 	Recovery = &Exemption{Name: "Recovery", Why: "A restore into a new cluster, or of a deleted mount's settings and keys, replaces nothing."}
-	Closing  = &Exemption{Name: "Closing a namespace", Why: "The request to delete or seal it was judged. Only its leases delayed that."}
+	Closing  = &Exemption{Name: "Closing a namespace", Why: "The request to delete or seal it was evaluated. Only its leases delayed that."}
 
 	Exemptions = []*Exemption{Rotation, ExternalChanges, Revocation, Expiration, Bookkeeping, Findings, Orders, Profile, Recovery, Closing}
 )

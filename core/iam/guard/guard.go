@@ -71,7 +71,8 @@ func applies(record string, s *mount.Subject) bool {
 	case s.Route != nil && !s.Mount.IsKV() && record == required.Record(s.Mount.Prefix, ""):
 		return true
 	}
-	return s.Action.Has(impact.Change|impact.Destroy) && required.Protects(s.View, record)
+	// A new label or the end of a pause can put the secret under a rotator.
+	return s.Action.Has(impact.Writes) && required.Protects(s.View, record)
 }
 
 // Reading returns the subjects of a read of one credential.

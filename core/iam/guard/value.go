@@ -28,7 +28,7 @@ func (g *Guard) Value(tx *state.Tx, now time.Time, caller *access.Caller, m *mou
 	if call.Path = name; c.Values != nil {
 		return c.Values.OpenValue(call, 0)
 	}
-	held, err := c.OpenHeld(call)
+	held, err := c.OpenStored(call)
 	if len(held) == 0 {
 		return nil, cmp.Or(err, error(engine.ErrNoSecret))
 	}
@@ -45,7 +45,7 @@ type Readers struct {
 
 // Readers returns the functions that open an engine's values without a decision.
 func (*Exemption) Readers(c *engine.Credentials) Readers {
-	r := Readers{Held: c.OpenHeld, Fields: c.OpenFields}
+	r := Readers{Held: c.OpenStored, Fields: c.OpenFields}
 	if v := c.Values; v != nil {
 		r.Value, r.Hidden, r.Pending = v.OpenValue, v.OpenHidden, v.OpenPending
 	}

@@ -62,8 +62,8 @@ func (r requested) question(c policy.Capability) (q policy.Question, served bool
 		q.Path = r.id.ACL.Spelling(q, strings.Count(r.from+role.Before, "/"), role.Taken)
 	}
 	if other := t.StandsFor(q.Path); other != "" {
-q = r.id.ACL.Stricter(q, other)
-}
+		q = r.id.ACL.Stricter(q, other)
+	}
 	if e.Alias == nil {
 		return q, true
 	}

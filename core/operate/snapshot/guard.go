@@ -13,9 +13,9 @@ import (
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
-// judge decides on subjects in the namespace of a transaction, and lets it write them. Every
+// evaluate decides on subjects in the namespace of a transaction, and lets it write them. Every
 // transaction decides again, because an order can begin during a restore.
-func (b *restoration) judge(tx *state.Tx, subjects ...mount.Subject) (needsApproval bool, err error) {
+func (b *restoration) evaluate(tx *state.Tx, subjects ...mount.Subject) (needsApproval bool, err error) {
 	c := cutoff.Call{View: tx.View, Now: b.Host.Node().Now(), Caller: b.request.Caller, Remote: b.request.Remote, Verb: engine.Write, Subjects: subjects}
 	if b.request.OnlyVerifies() {
 		return false, nil
@@ -28,15 +28,15 @@ func (b *restoration) judge(tx *state.Tx, subjects ...mount.Subject) (needsAppro
 	return len(requirements) > 0, err
 }
 
-// admit judges a secret both as the snapshot has it and at its destination, which can differ in
+// admit evaluates a secret both as the snapshot has it and at its destination, which can differ in
 // mount and labels.
 func (b *restoration) admit(tx *state.Tx, t *target, path string, saved *engine.Record) error {
-	needsApproval, err := b.judge(tx,
+	needsApproval, err := b.evaluate(tx,
 		mount.Subject{View: tx.View, Mount: t.saved, Name: path, Action: impact.Send, Saved: new(saved.Index.Labels())},
 		mount.Subject{View: tx.View, Mount: t.live, Name: path, Action: impact.Change},
 	)
 	if err == nil && needsApproval && t.has(tx, path) {
-		return fault.New(fault.Denied, "changing the secret requires approval, which a restore cannot get; turn that off with 'conclave approval require --protect=false'")
+		return fault.New(fault.Denied, "changing the secret requires approval, which a restore cannot get; turn that off with 'conclave approval require PATH --protect=false'")
 	}
 	return err
 }

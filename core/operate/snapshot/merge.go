@@ -67,7 +67,7 @@ func (m *merger) enter(ctx context.Context, n *namespace) error {
 	if err != nil {
 		return err
 	}
-	switch _, err := m.judge(now.Begin(false)); {
+	switch _, err := m.evaluate(now.Begin(false)); {
 	case err == nil:
 	case strings.TrimSuffix(n.path, "/") == m.request.OnlyNamespace:
 		return err

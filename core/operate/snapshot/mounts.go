@@ -155,9 +155,9 @@ func (m *merger) planPresent(tx *state.Tx, n *namespace, t *target, present *pee
 	case m.request.MissingOnly || !t.engine.Reads(present.Mount.Type):
 		return "the mount has the type " + present.Mount.Type + " now; upgrade it to " + t.engine.Type + " and restore again"
 	default:
-		upgraded := mount.Subject{View: tx.View, Mount: m.Mounts.Saved(tx.View, present), Action: impact.Relabel}
-		if _, err := m.judge(tx, upgraded); err != nil {
-			return fault.From(err).Msg
+		upgraded := mount.Subject{View: tx.View, Mount: m.Mounts.Saved(tx.View, present), Tree: true, Action: impact.Relabel}
+		if needsApproval, err := m.evaluate(tx, upgraded); err != nil || needsApproval {
+			return "the mount must be upgraded first, which a break-glass order or an approval requirement prevents"
 		}
 		present.Mount.Type = t.engine.Type
 		t.engine.Upgrade.Note(m.call(tx, t, ""))

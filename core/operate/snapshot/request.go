@@ -25,7 +25,7 @@ type Request struct {
 
 	// By names the caller.
 	By string
-	// Caller and Remote are what break-glass orders judge.
+	// Caller and Remote are what break-glass orders evaluate.
 	Caller *access.Caller
 	Remote string
 	// Do makes a request as the caller. If instead is not nil, the request is authorized and

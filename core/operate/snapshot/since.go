@@ -50,24 +50,23 @@ func (b *restoration) since(ctx context.Context) error {
 // It tells nothing if the snapshot has nothing of it.
 func (b *restoration) undo(ctx context.Context, c *conclavev1.SnapshotChange) (note string, err error) {
 	kind, rest, _ := strings.Cut(c.Path, "/")
-	route := b.routeOf(c)
 	switch {
 	case c.Restriction != "":
 		return b.reapply(ctx, c)
-	case route != nil && route.Impact.Access == impact.Neutral && !route.Anonymous:
-		return "", nil
 	case kind == "identity" && strings.HasPrefix(rest, "entity"):
 		return b.disable(ctx, c, strings.Split(rest, "/"))
 	case kind == "identity" && strings.HasPrefix(rest, "group"):
 		return c.Path + " changed after the snapshot: review its members", nil
 	case kind == "identity" && strings.HasPrefix(rest, "mfa/"):
 		return b.undoMFA(ctx, c)
-	case kind == "identity" && strings.HasPrefix(rest, "oidc/"):
+	case kind == "identity" && strings.HasPrefix(rest, "oidc/") && rest != "oidc/introspect":
 		return b.undoIdentityTokens(ctx, c)
 	case kind == "auth":
 		return b.remove(ctx, c)
 	case strings.HasPrefix(c.Path, "sys/auth/") && engine.Verb(c.Verb) == engine.Delete:
 		return b.try(ctx, c, c.Path, "was disabled after the snapshot and is disabled again")
+	}
+	switch route := b.routeOf(c); {
 	case route == nil && kind != "sys", route != nil && !route.Impact.Access.CanWithdraw():
 		return "", nil
 	case route == nil, route.RootNamespace, route.Impact.Access == impact.Withdraws && route.Verb != engine.Delete:

@@ -17,12 +17,16 @@ const PublicKey = "public_fields"
 // Public declares the fields of a secret that grant no access: names or globs, separated by commas.
 type Public string
 
+// alwaysSecret cannot be declared public, because a declaration needs less permission than a
+// dismissal.
+var alwaysSecret = []string{"password", "api_key", "token", "access_token", "private_key", "client_secret"}
+
 func (p Public) has(name []byte) bool {
-	if p == "" || len(name) == 0 {
+	if p == "" || len(name) == 0 || slices.ContainsFunc(alwaysSecret, func(s string) bool { return strings.EqualFold(s, string(name)) }) {
 		return false
 	}
 	for pattern := range strings.SplitSeq(string(p), ",") {
-		if engine.Glob(strings.TrimSpace(pattern), string(name)) {
+		if strings.Trim(pattern, "* ") != "" && engine.Glob(strings.TrimSpace(pattern), string(name)) {
 			return true
 		}
 	}
@@ -130,7 +134,7 @@ func (m Member) walk(public Public, declared bool, visit func(value []byte, secr
 		text := m.Text()
 		embedded := embeddedIn(text)
 		for _, value := range embedded {
-			visit(value, !declared)
+			visit(value, !declared && !isPlaceholder(value))
 		}
 		switch string(text) {
 		case "", "null", "true", "false":
@@ -138,17 +142,4 @@ func (m Member) walk(public Public, declared bool, visit func(value []byte, secr
 			visit(text, !declared && embedded == nil && !isPublic(m.name))
 		}
 	}
-}
-
-// embeddedIn returns the private key in PEM text, or the passwords of a connection string, so that
-// a new certificate or host does not pass for a new credential.
-func embeddedIn(text []byte) [][]byte {
-	if _, rest, ok := bytes.Cut(text, []byte("PRIVATE KEY-----")); ok {
-		key, _, _ := bytes.Cut(rest, []byte("-----END"))
-		return [][]byte{bytes.TrimSpace(key)}
-	}
-	if len(text) > maxConnectionString {
-		return nil
-	}
-	return passwordsIn(text)
 }

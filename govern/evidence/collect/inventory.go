@@ -29,7 +29,7 @@ var inventoryItem = definition{"inventory", "Inventory", (*item).inventory, []cr
 		check: (*item).checkAllSources,
 	},
 	{
-		text:  "No finding is unresolved.",
+		text:  "No finding that a scan has reported is unresolved.",
 		check: (*item).checkAllFindings, metIfNone: true,
 	},
 }}

@@ -16,11 +16,11 @@ var keyManagementItem = definition{evidencepack.PolicyItem, "Key management poli
 		check: (*item).checkKeyring,
 	},
 	{
-		text:  "No rotation policy is paused or allows a greater age than the framework.",
+		text:  "No rotation policy is paused or sets a greater maximum age than the framework allows for its class, or for keys if it names no class.",
 		check: (*item).checkAllRotationPolicies, metIfNone: true,
 	},
 	{
-		text:  "No password policy allows a shorter password than the framework.",
+		text:  "No policy for generated passwords allows a shorter one than the framework.",
 		check: (*item).checkAllPasswordPolicies, metIfNone: true,
 	},
 }}
@@ -145,6 +145,7 @@ func (it *item) checkRotationPolicies(namespace string, t *evidencepack.Table) {
 }
 
 func (it *item) checkAllPasswordPolicies() int {
+	it.notCovered("The minimum length of the passwords that users choose, such as password_min_length of userpass.")
 	t := it.table("password-policies", "Password policies", "namespace", "policy", "length", "character_sets")
 	for _, namespace := range it.namespaces() {
 		it.checkPasswordPolicies(namespace, t)

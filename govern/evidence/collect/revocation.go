@@ -52,7 +52,8 @@ func (it *item) checkOrders() int {
 			state = incomplete
 		}
 		unfinished := state == order.Running || state == order.Residual || state == incomplete
-		// The cluster never learns of some manual steps, so an incomplete order affects only its period.
+		// The cluster never learns of some manual steps, so an incomplete order affects only its
+		// period.
 		if (!unfinished || state == incomplete) && timeOf(o.Timeline[len(o.Timeline)-1].Time).Before(it.Since) {
 			continue
 		}

@@ -98,8 +98,8 @@ func (it *item) listRotations() {
 	drills := it.finishedDrills()
 	for _, e := range entries {
 		if !drills[e.Details["namespace_id"]] && !drillNamespace.MatchString(e.Namespace) {
-		t.Add(stamp(e.Time), e.Namespace, e.Details["path"], e.Node)
-}
+			t.Add(stamp(e.Time), e.Namespace, e.Details["path"], e.Node)
+		}
 	}
 	if !cutOff.IsZero() {
 		it.notCovered("The list of rotations begins at " + span.Date(cutOff) + "; the audit log has the earlier ones.")

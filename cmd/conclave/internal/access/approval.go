@@ -40,7 +40,7 @@ func approvalList() *cobra.Command {
 			}
 			text := cli.NewTable("ID", "STATE", "REQUESTER", "REQUEST", "REASON")
 			for _, r := range all.Requests {
-				text.Add(r.Id, r.State, r.Requester.GetName(), r.Operation+" "+r.Path, r.Reason)
+				text.Add(r.Id, r.State, r.Requester.GetName(), operationText(r), r.Reason)
 			}
 			return cli.ShowMessage(c, all, text)
 		},
@@ -81,7 +81,7 @@ func actorText(a *conclavev1.Actor) string {
 func approvalText(r *conclavev1.ApprovalRequest) cli.Sections {
 	fields := cli.NewTable("FIELD", "VALUE")
 	fields.Add("state", r.State)
-	fields.Add("request", r.Operation+" "+r.Path)
+	fields.Add("request", operationText(r))
 	if r.Version != 0 {
 		fields.Add("version", fmt.Sprint(r.Version))
 	}
@@ -143,7 +143,7 @@ func approvalApprove() *cobra.Command {
 }
 
 func approvalSummary(r *conclavev1.ApprovalRequest) string {
-	return cli.Printable(r.Operation + " " + r.Path + " for " + r.Requester.GetName())
+	return cli.Printable(operationText(r) + " for " + r.Requester.GetName())
 }
 
 func approvalDeny() *cobra.Command {
@@ -203,4 +203,11 @@ func approvalCancel() *cobra.Command {
 			return cli.Show(c, map[string]string{"id": args[0]}, cli.Linef("Canceled the request %s.", args[0]))
 		},
 	}
+}
+
+func operationText(r *conclavev1.ApprovalRequest) string {
+	if r.Affects == nil {
+		return r.Operation + " " + r.Path
+	}
+	return r.Operation + " " + r.Path + " (" + r.GetAffects() + ")"
 }

@@ -1,6 +1,8 @@
 package access
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -8,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/internal/span"
 )
@@ -24,30 +27,36 @@ func approvalRequire() *cobra.Command {
 access. Such a secret cannot be shared, watched, synced or delivered by the
 agent. Changing or lifting the requirement needs the same approval.
 
-With --protect, overwriting, deleting and destroying need approval too.`,
+With --protect, overwriting, deleting and destroying need approval too. With that
+flag, omitted settings keep their values; without it, they get their defaults.`,
 		Example: `  conclave approval require secret/prod/root --approver group:security
   conclave approval require root-ca --approver bob,carol,dave --approvals 2`,
 		RunE: func(c *cobra.Command, args []string) error {
 			path := cli.TrimSlash(args[0])
 			what := "read"
-if protect {
-what = "read, change and deletion"
-}
-if c.Flags().Changed("protect") {
-in.Protect = &protect
-}
+			if protect {
+				what = "read, change and deletion"
+			}
+			if in.TtlSeconds = ttl.Seconds(); c.Flags().Changed("protect") {
+				in.Protect = &protect
+				if err := keepSettings(c, path, in); err != nil {
+					return err
+				}
+			}
+			if len(in.Approvers) == 0 {
+				return cli.Usagef("specify who can approve with --approver")
+			}
 			if err := cli.Confirm(c, "Every %s of %s will need approval, and so will undoing this.", what, cli.Printable(path)); err != nil {
 				return err
 			}
-			in.TtlSeconds = ttl.Seconds()
 			r, err := callRoute(c, "write", requirementsPath+"/"+path, in, new(conclavev1.ApprovalRequirement))
 			if err != nil {
 				return err
 			}
 			text := fmt.Sprintf("%s requires approval by %d of %s.", r.Path, r.Approvals, strings.Join(r.Approvers, ", "))
-if r.GetProtect() {
-text += " So do changes and deletions."
-}
+			if r.GetProtect() {
+				text += " So do changes and deletions."
+			}
 			return cli.ShowMessage(c, r, printableLines(text))
 		},
 	}
@@ -56,8 +65,23 @@ text += " So do changes and deletions."
 	c.Flags().Var(&ttl, "ttl", "time to approve and run a request, at most 30d (default 1d)")
 	c.Flags().StringSliceVar(&in.RotatorWebhooks, "rotator-webhook", nil, "`names` of the rotator webhooks that may receive the values")
 	c.Flags().BoolVar(&protect, "protect", false, "also require approval for changes and deletions; --protect=false ends that")
-	cli.Must(c.MarkFlagRequired("approver"))
 	return cli.WithYes(c)
+}
+
+// keepSettings fills in the omitted flags from the existing requirement, if there is one.
+func keepSettings(c *cobra.Command, path string, in *conclavev1.ApprovalRequirement) error {
+	stored, err := callRoute(c, "read", requirementsPath+"/"+path, nil, new(conclavev1.ApprovalRequirement))
+	if errors.Is(err, client.ErrNotFound) {
+		return nil
+	}
+	if len(in.Approvers) == 0 {
+		in.Approvers = stored.Approvers
+	}
+	if !c.Flags().Changed("approvals") {
+		in.Approvals = stored.Approvals
+	}
+	in.TtlSeconds = cmp.Or(in.TtlSeconds, stored.TtlSeconds)
+	return err
 }
 
 func approvalLift() *cobra.Command {
@@ -88,13 +112,13 @@ func approvalRequirements() *cobra.Command {
 			text := cli.NewTable("PATH", "APPROVALS", "APPROVERS", "TTL", "ROTATOR WEBHOOKS", "PROTECTED")
 			for _, r := range all.Requirements {
 				ttl := span.String(time.Duration(r.TtlSeconds) * time.Second)
-approvers, protected := strings.Join(r.Approvers, ", "), ""
-if r.AlsoNeeds != nil {
-approvers += "; and " + r.GetAlsoNeeds()
-}
-if r.GetProtect() {
-protected = "yes"
-}
+				approvers, protected := strings.Join(r.Approvers, ", "), ""
+				if r.AlsoNeeds != nil {
+					approvers += "; and " + r.GetAlsoNeeds()
+				}
+				if r.GetProtect() {
+					protected = "yes"
+				}
 				text.Add(r.Path, fmt.Sprint(r.Approvals), approvers, ttl, strings.Join(r.RotatorWebhooks, ", "), protected)
 			}
 			return cli.ShowMessage(c, all, text)

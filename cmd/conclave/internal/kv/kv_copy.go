@@ -27,6 +27,8 @@ type mover struct {
 	// verb is "move" or "copy".
 	verb           string
 	moves, history bool
+	// guarded is set once a secret has taken an approval requirement along.
+	guarded bool
 }
 
 func copyCommand(name, alias, short string, moves bool) *cobra.Command {
@@ -66,6 +68,8 @@ func (m *mover) secret(args []string) error {
 		return err
 	}
 	switch _, err := source.Describe(c.Context(), from); {
+	case errors.Is(err, client.ErrNotFound) && !errors.Is(err, client.ErrNoRoute):
+		return fmt.Errorf("%w; for a directory, add --recursive", err)
 	case err != nil && !errors.Is(err, client.ErrUnversioned):
 		return err
 	case err != nil && m.moves:
@@ -92,12 +96,30 @@ func (m *mover) withMount(path string) string {
 	return cli.TrimSlash(mount) + "/" + rest
 }
 
+// namespaceOfMount returns the child namespace that --mount begins with, including its slash, or
+// "".
+func (m *mover) namespaceOfMount(cluster *client.Client) string {
+	mount := cli.TrimSlash(m.withMount(""))
+	for i, c := range mount {
+		if c != '/' {
+			continue
+		}
+		if _, err := cluster.Call(m.c.Context(), "read", mount[:i]+"/sys/internal/ui/mounts"+mount[i:], nil); err == nil {
+			return mount[:i+1]
+		}
+	}
+	return ""
+}
+
 func (m *mover) onServer(from, to string, unversioned bool) (client.Version, error) {
 	cluster, err := cli.Connect(m.c)
 	if err != nil {
 		return client.Version{}, err
 	}
-	moved, err := cluster.MoveSecret(m.c.Context(), &conclavev1.MoveSecretRequest{From: m.withMount(from), To: m.withMount(to), Copy: !m.moves, AllVersions: m.history})
+	namespace := m.namespaceOfMount(cluster)
+	moved, err := cluster.MoveSecret(m.c.Context(), namespace, &conclavev1.MoveSecretRequest{
+		From: m.withMount(from)[len(namespace):], To: m.withMount(to)[len(namespace):], Copy: !m.moves, AllVersions: m.history,
+	})
 	switch {
 	case m.lacksRoute(cluster, err):
 		return moved.Version, errOlderNodes
@@ -112,6 +134,7 @@ func (m *mover) onServer(from, to string, unversioned bool) (client.Version, err
 		return moved.Version, fmt.Errorf("failed to %s %s: %w", m.verb, cli.Printable(from), err)
 	}
 	if moved.RequirementsCopied {
+		m.guarded = true
 		cli.Warn(m.c, cli.Printable(to+" requires the same approval as "+from))
 	}
 	for _, what := range moved.LeftBehind {
@@ -127,7 +150,7 @@ func (m *mover) onServer(from, to string, unversioned bool) (client.Version, err
 // denies the unknown path to most callers, and then also denies an empty request.
 func (m *mover) lacksRoute(cluster *client.Client, err error) bool {
 	if errors.Is(err, client.ErrDenied) && client.FromError(err).Code == "" {
-		_, err = cluster.MoveSecret(m.c.Context(), new(conclavev1.MoveSecretRequest))
+		_, err = cluster.MoveSecret(m.c.Context(), "", new(conclavev1.MoveSecretRequest))
 		return errors.Is(err, client.ErrDenied)
 	}
 	return errors.Is(err, client.ErrNoRoute) || errors.Is(err, client.ErrUnimplemented)
@@ -179,9 +202,12 @@ func (m *mover) directory(from, to string) error {
 			first = cmp.Or(first, err)
 		}
 	}
+	if m.guarded {
+		cli.Warn(m.c, "a requirement for the whole directory is not copied; to cover new secrets, run `conclave approval require "+cli.Printable(to)+" --approver NAMES`")
+	}
 	text := fmt.Sprintf("Wrote %d of %d secrets to %s.", len(result.Written), len(names), cli.Printable(to))
 	if result.Skipped > 0 {
-		text += fmt.Sprintf(" Skipped %d without a current value.", result.Skipped)
+		text += fmt.Sprintf(" Skipped %d that are deleted or were already moved.", result.Skipped)
 	}
 	return cmp.Or(cli.Show(m.c, result, cli.Line(text)), first)
 }

@@ -15,70 +15,68 @@ import (
 
 var errTaken = errors.New("a secret already exists at the destination, possibly a deleted one; remove it with `conclave kv metadata delete`")
 
-
-
 // copyInClient moves or copies a secret in a cluster that has nodes before 0.4.0. It cannot copy
 // readers or approval requirements.
 func copyInClient(c *cobra.Command, args []string, history, moves bool) error {
-if f := c.Flag("request-approval"); f != nil && f.Value.String() != "" {
-return errors.New("the copy would not require approval; upgrade all nodes, so that the server can copy the requirement")
-}
-			source, from, err := secretAt(c, args[0])
-			if err != nil {
-				return err
-			}
-			target, to, err := secretAt(c, args[1])
-			if err != nil {
-				return err
-			}
-			entry := inventoryEntry(c, args[0])
-			if entry.GetCompromised() != nil {
-				return fmt.Errorf("%s is marked as compromised, and a copy would lose the mark; replace the value first, or remove the mark with `conclave inventory dismiss`", cli.Printable(args[0]))
-			}
-			there := &chosen{kv: target, name: args[1], path: to}
-			known, err := source.Describe(c.Context(), from)
-			if errors.Is(err, client.ErrUnversioned) {
-				return copyUnversioned(c, &chosen{kv: source, name: args[0], path: from}, there, moves)
-			}
-			if err != nil {
-				return err
-			}
-			values, readable, err := versionsOf(c.Context(), source, known, history)
-			if err != nil {
-				return err
-			}
-			if _, err := target.Describe(c.Context(), to); err == nil { // metadata alone would pass the check-and-set
-				return errTaken
-			}
-			var written client.Version
-			switch {
-			case !target.Unversioned():
-				written, err = writeCopy(c.Context(), target, to, known.Metadata, values, ageOf(c, entry))
-			case history:
-				return cli.Usagef("the mount of %s is not versioned; omit --all-versions", cli.Printable(args[1]))
-			default:
-				if err = createUnversioned(c, there, values[0]); err == nil && len(metadataFacts(known.Metadata).String()) > 0 {
-					cli.Warn(c, "metadata was not copied, because the destination mount does not support it")
-				}
-			}
-			if err != nil {
-				if written.Number > 0 { // nobody may take an old value for the current one
-					err = errors.Join(err, target.Delete(c.Context(), to, written.Number), errors.New("remove the partial copy with `conclave kv metadata delete` before you retry"))
-				}
-				if errors.Is(err, client.ErrLabelsMissing) {
-					err = fmt.Errorf("%w; set them on the source with `conclave kv metadata put %s`, and retry", err, cli.Printable(args[0]))
-				}
-				return fmt.Errorf("failed to copy %s: %w", cli.Printable(args[0]), err)
-			}
-			if moves {
-				if err := source.DeleteVersions(c.Context(), from, readable); err != nil {
-					return fmt.Errorf("the secret was copied, but %s was not deleted: %w", cli.Printable(args[0]), err)
-				}
-				if now, err := source.Describe(c.Context(), from); err == nil && now.Current != known.Current {
-					return fmt.Errorf("moved version %d, but version %d was written concurrently and remains at %s", known.Current, now.Current, cli.Printable(args[0]))
-				}
-			}
-			return showVersion(c, args[1], written, nil)
+	if f := c.Flag("request-approval"); f != nil && f.Value.String() != "" {
+		return errors.New("the copy would not require approval; upgrade all nodes, so that the server can copy the requirement")
+	}
+	source, from, err := secretAt(c, args[0])
+	if err != nil {
+		return err
+	}
+	target, to, err := secretAt(c, args[1])
+	if err != nil {
+		return err
+	}
+	entry := inventoryEntry(c, args[0])
+	if entry.GetCompromised() != nil {
+		return fmt.Errorf("%s is marked as compromised, and a copy would lose the mark; replace the value first, or remove the mark with `conclave inventory dismiss`", cli.Printable(args[0]))
+	}
+	there := &chosen{kv: target, name: args[1], path: to}
+	known, err := source.Describe(c.Context(), from)
+	if errors.Is(err, client.ErrUnversioned) {
+		return copyUnversioned(c, &chosen{kv: source, name: args[0], path: from}, there, moves)
+	}
+	if err != nil {
+		return err
+	}
+	values, readable, err := versionsOf(c.Context(), source, known, history)
+	if err != nil {
+		return err
+	}
+	if _, err := target.Describe(c.Context(), to); err == nil { // metadata alone would pass the check-and-set
+		return errTaken
+	}
+	var written client.Version
+	switch {
+	case !target.Unversioned():
+		written, err = writeCopy(c.Context(), target, to, known.Metadata, values, ageOf(c, entry))
+	case history:
+		return cli.Usagef("the mount of %s is not versioned; omit --all-versions", cli.Printable(args[1]))
+	default:
+		if err = createUnversioned(c, there, values[0]); err == nil && len(metadataFacts(known.Metadata).String()) > 0 {
+			cli.Warn(c, "metadata was not copied, because the destination mount does not support it")
+		}
+	}
+	if err != nil {
+		if written.Number > 0 { // nobody may take an old value for the current one
+			err = errors.Join(err, target.Delete(c.Context(), to, written.Number), errors.New("remove the partial copy with `conclave kv metadata delete` before you retry"))
+		}
+		if errors.Is(err, client.ErrLabelsMissing) {
+			err = fmt.Errorf("%w; set them on the source with `conclave kv metadata put %s`, and retry", err, cli.Printable(args[0]))
+		}
+		return fmt.Errorf("failed to copy %s: %w", cli.Printable(args[0]), err)
+	}
+	if moves {
+		if err := source.DeleteVersions(c.Context(), from, readable); err != nil {
+			return fmt.Errorf("the secret was copied, but %s was not deleted: %w", cli.Printable(args[0]), err)
+		}
+		if now, err := source.Describe(c.Context(), from); err == nil && now.Current != known.Current {
+			return fmt.Errorf("moved version %d, but version %d was written concurrently and remains at %s", known.Current, now.Current, cli.Printable(args[0]))
+		}
+	}
+	return showVersion(c, args[1], written, nil)
 }
 
 // versionsOf fails if the newest version is deleted: an older value must not become the current

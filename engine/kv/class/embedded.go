@@ -1,0 +1,58 @@
+package class
+
+import (
+	"bytes"
+	"regexp"
+	"slices"
+)
+
+var (
+	// assignment is a line of a .env, INI, YAML or JSON file, or a part of a connection string.
+	assignment = regexp.MustCompile(`^\s*(?:export |- )?["']?([\w.-]{1,64})["']?\s*[=:]\s*([^=\s].*)`)
+	// placeholder is what a template has in place of a credential.
+	placeholder = regexp.MustCompile(`^(\{\{[ .\w]+\}\}|\$\{\w+\}|[|>{\[]-?)$`)
+)
+
+// embeddedIn returns the credentials in a file or connection string, so that editing another part
+// of the text does not pass for their replacement.
+func embeddedIn(text []byte) (found [][]byte) {
+	for rest := text; ; {
+		_, after, ok := bytes.Cut(rest, []byte("PRIVATE KEY-----"))
+		if !ok {
+			break
+		}
+		key, footer, _ := bytes.Cut(after, []byte("-----END"))
+		_, rest, _ = bytes.Cut(footer, []byte("-----"))
+		found = append(found, bytes.TrimSpace(key))
+	}
+	isFile := bytes.IndexByte(text, '\n') >= 0
+	for line := range bytes.Lines(text) {
+		if len(line) > maxConnectionString || !bytes.ContainsAny(line, "=:") {
+			continue
+		}
+		passwords := passwordsIn(line)
+		found = append(found, passwords...)
+		if isFile || bytes.IndexByte(line, ';') >= 0 {
+			found = appendAssigned(found, line, len(passwords) > 0)
+		}
+	}
+	return found
+}
+
+// appendAssigned appends the values that a line assigns to the names of credentials.
+func appendAssigned(found [][]byte, line []byte, hasPasswords bool) [][]byte {
+	for part := range bytes.SplitSeq(line, []byte(";")) {
+		m := assignment.FindSubmatch(part)
+		if m == nil || !credentialName.Match(m[1]) || settingName.Match(m[1]) || hasPasswords && passwordsIn(part) != nil {
+			continue
+		}
+		if value := bytes.Trim(m[2], "\"', \t\r"); !settingValue.Match(value) && !bytes.HasPrefix(value, []byte("-----")) {
+			found = append(found, value)
+		}
+	}
+	return found
+}
+
+func isPlaceholder(value []byte) bool {
+	return len(value) > 0 && slices.Contains([]byte("{$|>["), value[0]) && placeholder.Match(value)
+}
