@@ -141,3 +141,15 @@ func TestCredentialsOfFormat2WaitForIt(t *testing.T) {
 		s.Op(engine.Write, path, input)
 	}
 }
+
+func TestProtectionAndMovesWaitForFormat4(t *testing.T) {
+	t.Parallel()
+	s := scenario.NewIncident(t)
+	s.Person("dana")
+	setFormat(s.Stage, 3)
+	s.Rejects(engine.Write, "sys/approval-requirements/secret/ci", `{"approvers": ["dana"], "protect": true}`, "upgrade all nodes")
+	s.Rejects(engine.Write, "sys/move", `{"from": "secret/ci/dev", "to": "secret/ci/moved"}`, "all nodes are upgraded")
+	if s.LeftOut("path=secret/ci/dev", "older-nodes", "disable") == "" {
+		t.Error("the plan does not mention the older nodes")
+	}
+}

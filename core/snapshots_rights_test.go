@@ -265,3 +265,24 @@ func TestCredentialsComeFromTheNewestArchive(t *testing.T) {
 		t.Errorf("after the confirmation: %v", err)
 	}
 }
+
+// The command knew only a fixed list of paths.
+func TestRestoreNamesDeclaredWithdrawals(t *testing.T) {
+	t.Parallel()
+	old := scenario.NewWithID(t, "oldcluster").Unseal()
+	named := map[string]bool{
+		"delete sys/apps/a/b/c": true, "delete sys/audit-sinks/siem": true, "write sys/approval-requirements/secret/a": true, "write sys/unknown": true,
+		"write sys/capabilities-self": false, "write sys/join-tokens": false, "write secret/data/b": false,
+	}
+	r := &snapshot.Request{Shares: old.Init.Shares}
+	for request := range named {
+		verb, path, _ := strings.Cut(request, " ")
+		r.Changes = append(r.Changes, &conclavev1.SnapshotChange{Verb: verb, Path: path})
+	}
+	notes := strings.Join(scenario.New(t).Unseal().MustRestore(r, old.Snapshot()).Notes, "\n")
+	for _, c := range r.Changes {
+		if strings.Contains(notes, c.Path) != named[c.Verb+" "+c.Path] {
+			t.Errorf("%s %s is classified wrongly:\n%s", c.Verb, c.Path, notes)
+		}
+	}
+}

@@ -29,6 +29,7 @@ import (
 //	   the origins of KV versions; label settings of mounts; strict rotation policies
 //	4  the class variables, in KV secrets, rotation policies and break-glass orders
 //	   the ages of KV fields, and their digests in compromised marks
+//	   requirements that protect or were carried by a move; the protection of sealed namespaces
 const NewestFormat = 4
 
 // CheckFormat refuses a node that would misread what is stored here. Versions of format 1 do not
