@@ -61,7 +61,6 @@ func TestRoutesAreAsListed(t *testing.T) {
 }
 
 func flags(r *engine.Route) (s string) {
-	s = ": " + r.Impact.Action.String() + ", " + string(r.Impact.Access)
 	for _, f := range []struct {
 		name string
 		on   bool
@@ -94,7 +93,7 @@ func flags(r *engine.Route) (s string) {
 			s += ", " + f.name
 		}
 	}
-	return s
+	return s + ", " + r.Impact.Action.String() + ", " + string(r.Impact.Access)
 }
 
 // overlap reports whether one path may fit both routes.

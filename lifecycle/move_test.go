@@ -157,10 +157,14 @@ func TestMoveKeepsAPauseAndWaitsForARotation(t *testing.T) {
 	t.Parallel()
 	s := scenario.NewIncident(t)
 	s.Op(engine.Write, "sys/rotation/pause/secret/ci/dev", `{"paused": true}`)
-	moveSecret(s.Stage, &conclavev1.MoveSecretRequest{From: "secret/ci/dev", To: "secret/ci/moved"})
+	s.Write("sys/rotation/exceptions/secret/ci/dev", `{"reason": "a vendor", "expires": %q}`, s.Node.Now().Add(time.Hour).Format(time.RFC3339))
+	out := moveSecret(s.Stage, &conclavev1.MoveSecretRequest{From: "secret/ci/dev", To: "secret/ci/moved"})
+	if fmt.Sprint(out.LeftBehind) != "[the rotation exception]" || s.RotationState("ci/moved")["exception"] != nil {
+		t.Errorf("the exception must stay behind, and be named: %v", out)
+	}
 	if notes := fmt.Sprint(s.RotationState("ci/moved")["notes"]); !strings.Contains(notes, "paused") {
 		t.Errorf("the moved secret has the notes %s", notes)
 	}
 	s.Op(engine.Write, "sys/rotation/rotate/secret/ci/prod", "")
-	s.Rejects(engine.Write, "sys/move", `{"from": "secret/ci/prod", "to": "secret/ci/other"}`, "rotation cancel")
+	s.Rejects(engine.Write, "sys/move", `{"from": "secret/ci/prod", "to": "secret/ci/other"}`, "wait until it has finished")
 }

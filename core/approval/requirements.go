@@ -102,7 +102,7 @@ func (s *Store) require(_ context.Context, call *engine.Call, in *conclavev1.App
 	if err != nil {
 		return nil, err
 	}
-	if r.TtlSeconds = uint64(ttl / time.Second); before.GetApprovals() != r.Factor.Approvals || !slices.Equal(twoperson.Names(before.GetApprovers()), twoperson.Names(r.Factor.Approvers)) {
+	if r.TtlSeconds = uint64(ttl / time.Second); !sameApprovers(before, r.Factor) {
 		r.Carried = nil
 	}
 	if in.Protect != nil {
@@ -113,6 +113,10 @@ func (s *Store) require(_ context.Context, call *engine.Call, in *conclavev1.App
 	}
 	tx.Put(required.Fence, new(engine.Record))
 	return describeRequirement(call.Path, r), cmp.Or(state.Write(tx, record, r, 0), journalRequirement(call, "set", r))
+}
+
+func sameApprovers(a, b *conclavev1.ApprovalFactor) bool {
+	return a.GetApprovals() == b.Approvals && slices.Equal(access.Sorted(twoperson.Names(a.GetApprovers())), access.Sorted(twoperson.Names(b.Approvers)))
 }
 
 func checkRoom(v *state.View) error {

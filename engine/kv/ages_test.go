@@ -29,6 +29,8 @@ func TestSecretIsAsOldAsItsOldestField(t *testing.T) {
 		"declared":       {0, "zone, app_*", []string{`{"k":"a","zone":"z","app_id":7,"tls":true}`, `{"k":"b","zone":"z","app_id":7,"tls":true}`}, "12", true},
 		"host in a URL":  {0, "", []string{"redis://:a@one", "redis://:a@two", "app:a@tcp(two)/db", "host=two password=a", "redis://:b@two"}, "11115", false},
 		"file":           {0, "", []string{"DB_PASSWORD=a\nPAY_KEY=p\nHOST=h", "DB_PASSWORD=b\nPAY_KEY=p\nHOST=h", "DB_PASSWORD=b\nPAY_KEY=q\nHOST=h"}, "111", true},
+		"comment":        {0, "", []string{"token: a # x\nssl_key: /etc/a.key", "token: a # y\nssl_key: /etc/a.key", "token: b # y\nssl_key: /etc/a.key"}, "113", false},
+		"unrecognized":   {0, "", []string{`{"f":"token: ${T}\npassword: |\n  a","host":"1"}`, `{"f":"token: ${T}\npassword: |\n  a","host":"2"}`}, "11", true},
 		"account key":    {0, "", []string{"AccountKey=a;Endpoint=one", "AccountKey=a;Endpoint=two", "AccountKey=b;Endpoint=two"}, "113", false},
 		"template":       {0, "", []string{`{"url":"pg://u:{{password}}@h","password":"a"}`, `{"url":"pg://u:{{password}}@h","password":"b"}`}, "12", true},
 		"all declared":   {0, "*, password", []string{`{"password":"a","k":"b","host":"1"}`, `{"password":"a","k":"c","host":"2"}`, `{"password":"d","k":"c","host":"3"}`}, "112", true},

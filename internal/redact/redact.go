@@ -21,11 +21,12 @@ const (
 var (
 	ownToken = regexp.MustCompile(`(cv[sbpa]_|cjt_|cv-enroll\.|conclave-g\d+-s\d+-)[\w-]{30,}|(whsec_)[\w+/=]{30,}`)
 	// Cleaning a path leaves one slash after the scheme. A password with an unescaped slash is
-	// recognized unless it starts like a port. No match has both a quote and a brace, or it could
-	// hide the rules of a policy.
-	userPassword  = regexp.MustCompile(`(://?[^/:\s\[]*:)([^/\s"]+|[^/\s{]+|(?:/|\d*[^\d/\s",])[^\s"@]*)@`)
-	mysqlPassword = regexp.MustCompile(`((?:^|[\s"=])[^\s":@/]+:)([^\s"]+)@(?:tcp|unix)\(`)
-	queryPassword = regexp.MustCompile(`(?i)([?&;](?:\w*password|pwd)=)([^&;\s"]+)`)
+	// recognized unless it starts like a port.
+	userPassword = regexp.MustCompile(`(://?[^/:\s\[]*:)([^/\s]+|(?:/|\d*[^\d/\s",])[^\s"@]*)@`)
+	// In a policy, a match must not reach past a string, or it could hide rules.
+	quotedPassword = regexp.MustCompile(`(://?[^/:\s\[]*:)([^/\s"]+|(?:/|\d*[^\d/\s",])[^\s"@]*)@`)
+	mysqlPassword  = regexp.MustCompile(`((?:^|[\s"=])[^\s":@/]+:)([^\s"]+)@(?:tcp|unix)\(`)
+	queryPassword  = regexp.MustCompile(`(?i)([?&;](?:\w*password|pwd)=)([^&;\s"]+)`)
 )
 
 // Text returns the text without credentials. Redacting the result again does not change it.
@@ -91,7 +92,11 @@ func passwords(text string) string {
 	if !containsAny(text, ":/", "@tcp(", "@unix(") {
 		return text
 	}
-	for _, pattern := range [...]*regexp.Regexp{userPassword, mysqlPassword, queryPassword} {
+	inURL := userPassword
+	if strings.Contains(text, "capabilities") {
+		inURL = quotedPassword
+	}
+	for _, pattern := range [...]*regexp.Regexp{inURL, mysqlPassword, queryPassword} {
 		text = pattern.ReplaceAllStringFunc(text, func(match string) string {
 			parts := pattern.FindStringSubmatch(match)
 			before, password := parts[1], parts[2]

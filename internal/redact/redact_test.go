@@ -44,6 +44,7 @@ func TestText(t *testing.T) {
 			cases[strings.Replace(form, "$", password, 1)] = strings.Replace(form, "$", "hidden", 1)
 		}
 	}
+	cases[`pg://u:`+secret+`"b{c@h`] = "pg://u:hidden@h"
 	cases[`{"kty": "EC", "d": "`+secret+`"}`] = `{"kty": "EC", "d": "hidden"}`
 	for _, harmless := range []string{public, `path"a:/b:"{capabilities=["read"]}path"*"{capabilities=["sudo"]}#@`, "https://host:8200/users/a@b", "https://[::1]:1/a@b", "pg://{{username}}:{{password}}@h", "secret/data/cvs_short"} {
 		cases[harmless] = harmless

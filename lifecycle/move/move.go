@@ -82,10 +82,12 @@ func (s *Store) move(ctx context.Context, call *engine.Call, in *conclavev1.Move
 	if err := p.checkDestination(tx); err != nil {
 		return nil, err
 	}
-	if err := rotation.Carry(tx, source, p.to.Mount.Prefix+p.to.Name, !in.Copy); err != nil {
-		return nil, err
-	}
 	out := new(conclavev1.MoveSecretResponse)
+	if !in.Copy {
+		if out.LeftBehind, err = rotation.Move(tx, call.Now, source, p.to.Mount.Prefix+p.to.Name); err != nil {
+			return nil, err
+		}
+	}
 	if out.RequirementsCopied, err = approval.Carry(tx, p.from.Subject, p.to.Subject, in.To); err != nil {
 		return nil, err
 	}
@@ -106,9 +108,11 @@ func (s *Store) move(ctx context.Context, call *engine.Call, in *conclavev1.Move
 	if err := cmp.Or(inventory.CarryMark(tx, source, copied), readers.Carry(tx, call.Now, source.Key, copied.Key, p.copied, !in.Copy)); err != nil || in.Copy {
 		return out, err
 	}
-	if out.LeftBehind, err = s.leftBehind(tx.View, call.Now, source, copied); err != nil {
+	left, err := s.leftBehind(tx.View, call.Now, source, copied)
+	if err != nil {
 		return nil, err
 	}
+	out.LeftBehind = append(out.LeftBehind, left...)
 	_, err = p.run(ctx, tx, p.deletion())
 	return out, err
 }

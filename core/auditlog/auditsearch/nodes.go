@@ -150,7 +150,7 @@ func entryOf(c audit.Call, namespace string) *conclavev1.AuditEntry {
 		add(r.Fields, func(string) bool { return true })
 	case cmp.Or(r.Field("implied_by"), r.Path) == "sys/move":
 		add(r.Fields, func(name string) bool { return name == "from" || name == "to" || name == "copy" })
-	case c.Response != nil:
+	case c.Response != nil && c.Response.Error == "":
 		add(c.Response.Fields, isChange)
 	}
 	return e

@@ -3,14 +3,15 @@ package class
 import (
 	"bytes"
 	"regexp"
-	"slices"
 )
 
 var (
 	// assignment is a line of a .env, INI, YAML or JSON file, or a part of a connection string.
-	assignment = regexp.MustCompile(`^\s*(?:export |- )?["']?([\w.-]{1,64})["']?\s*[=:]\s*([^=\s].*)`)
+	assignment = regexp.MustCompile(`^\s*(?:export |- )?["']?([\w.-]{1,64})["']?\s*[=:]\s*("(?:[^"\\]|\\.)*"|'[^']*'|[^=\s]\S*)`)
+	// notCredential is a file's path, the start of a PEM block or nested value, or an empty one.
+	notCredential = regexp.MustCompile(`^(\.{0,2}/[\w/.-]+\.\w+|-----.*|[|>{\[][-\]}]?)$`)
 	// placeholder is what a template has in place of a credential.
-	placeholder = regexp.MustCompile(`^(\{\{[ .\w]+\}\}|\$\{\w+\}|[|>{\[]-?)$`)
+	placeholder = regexp.MustCompile(`^(\{\{[ .\w]+\}\}|\$\{\w+\})$`)
 )
 
 // embeddedIn returns the credentials in a file or connection string, so that editing another part
@@ -43,10 +44,10 @@ func embeddedIn(text []byte) (found [][]byte) {
 func appendAssigned(found [][]byte, line []byte, hasPasswords bool) [][]byte {
 	for part := range bytes.SplitSeq(line, []byte(";")) {
 		m := assignment.FindSubmatch(part)
-		if m == nil || !credentialName.Match(m[1]) || settingName.Match(m[1]) || hasPasswords && passwordsIn(part) != nil {
+		if m == nil || !credentialName.Match(m[1]) || settingName.Match(m[1]) || isPublic(m[1]) || hasPasswords && passwordsIn(part) != nil {
 			continue
 		}
-		if value := bytes.Trim(m[2], "\"', \t\r"); !settingValue.Match(value) && !bytes.HasPrefix(value, []byte("-----")) {
+		if value := bytes.Trim(m[2], "\"', \t\r"); !settingValue.Match(value) && !notCredential.Match(value) {
 			found = append(found, value)
 		}
 	}
@@ -54,5 +55,5 @@ func appendAssigned(found [][]byte, line []byte, hasPasswords bool) [][]byte {
 }
 
 func isPlaceholder(value []byte) bool {
-	return len(value) > 0 && slices.Contains([]byte("{$|>["), value[0]) && placeholder.Match(value)
+	return len(value) > 0 && (value[0] == '{' || value[0] == '$') && placeholder.Match(value)
 }

@@ -132,14 +132,17 @@ func (m Member) walk(public Public, declared bool, visit func(value []byte, secr
 		}
 	default:
 		text := m.Text()
-		embedded := embeddedIn(text)
+		all := embeddedIn(text)
+		// Without a recognized credential, the whole text is secret, unless it is a URL template.
+		embedded := slices.DeleteFunc(all, isPlaceholder)
+		known := len(embedded) > 0 || len(all) > 0 && !bytes.ContainsAny(text, "\n;")
 		for _, value := range embedded {
-			visit(value, !declared && !isPlaceholder(value))
+			visit(value, !declared)
 		}
 		switch string(text) {
 		case "", "null", "true", "false":
 		default:
-			visit(text, !declared && embedded == nil && !isPublic(m.name))
+			visit(text, !declared && !known && !isPublic(m.name))
 		}
 	}
 }
