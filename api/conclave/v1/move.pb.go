@@ -182,8 +182,8 @@ const file_conclave_v1_move_proto_rawDesc = "" +
 	"\x13requirements_copied\x18\x02 \x01(\bR\x12requirementsCopied\x12%\n" +
 	"\vleft_behind\x18\x03 \x03(\tB\x04\xa8\xb2\x19\x01R\n" +
 	"leftBehind\x12\x1a\n" +
-	"\x05notes\x18\x04 \x03(\tB\x04\xa8\xb2\x19\x01R\x05notesBl\n" +
-	"\x1cio.github.conclavesecrets.v1B\tMoveProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\x05notes\x18\x04 \x03(\tB\x04\xa8\xb2\x19\x01R\x05notesBz\n" +
+	"\x1cio.github.conclavesecrets.v1B\tMoveProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
 	file_conclave_v1_move_proto_rawDescOnce sync.Once
