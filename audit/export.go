@@ -44,7 +44,7 @@ func (e *evidence) readExport(x *export, path string) error {
 			return fault.Wrap(err, fault.Invalid, "cannot read %s: %v", path, err)
 		}
 		number++
-		line = bytes.TrimSpace(bytes.TrimPrefix(line, []byte("\xef\xbb\xbf")))
+		line = trimExported(line)
 		p, ok := parsePlace(line)
 		if !ok {
 			x.skipped += min(len(line), 1)

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -115,4 +116,16 @@ func (n *Node) recover(r recovery) error {
 	}
 	r.done <- err
 	return nil
+}
+
+// LastEntry returns the newest entry of the log whose time matches. That is the time at which its
+// leader appended it. The index is 0 if there is none, for example after a compaction.
+func (n *Node) LastEntry(matches func(time.Time) bool) (index uint64, appended time.Time) {
+	index, err := n.store.LastIndex()
+	for entry := new(raft.Log); err == nil && index > 0; index-- {
+		if err = n.store.GetLog(index, entry); err == nil && entry.AppendedAt.Unix() > 0 && matches(entry.AppendedAt) {
+			return index, entry.AppendedAt
+		}
+	}
+	return 0, time.Time{}
 }

@@ -38,6 +38,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/operate/ceremony"
 	"github.com/conclave-secrets/conclave/core/operate/health"
 	"github.com/conclave-secrets/conclave/core/operate/joinrule"
+	"github.com/conclave-secrets/conclave/core/operate/lostwrites"
 	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/core/operate/namespace"
 	"github.com/conclave-secrets/conclave/core/operate/replication"
@@ -105,7 +106,7 @@ func (c *Core) buildIAM() {
 		cubbyhole.New(c.tokens).Domain(),
 		c.wrapped.Domain(),
 		lockout.Domain(),
-		hold.Domain(c.mounts, backup.Resume),
+		hold.Domain(c.mounts, backup.Resume, lostwrites.Describe),
 		c.sharing.Domain(),
 		c.mfa.Domain(),
 		c.AWSSessions.Domain(),
@@ -160,6 +161,7 @@ func (c *Core) buildOperate() {
 		c.members.Domain(),
 		ceremony.ShareDomain(c.ceremonies.Shown),
 		c.snapshots.Domain(),
+		lostwrites.Domain(c.host, c.mounts, c.senderFor),
 		c.backups.Domain(),
 		c.terms.Domain(),
 		c.ceremonies.Domain(),

@@ -20,6 +20,12 @@ import (
 // decide finds what an authorized operation affects, and returns its denial or what must be
 // approved.
 func (c *call) decide(a *attempt, op *Op, call *engine.Call) (d approval.Decision, err error) {
+	if op.target.Route.Open {
+		call.Permit = func(r engine.ImpliedRequest) error {
+			_, err := c.permitOne(a, r)
+			return err
+		}
+	}
 	effects, err := c.core.guard.EffectsOf(a.subjects[:0], a.tx.View, op.target, call, op.message())
 	if err != nil {
 		return d, err
@@ -65,18 +71,26 @@ func (c *call) permitImplied(a *attempt, op *Op, requests []engine.ImpliedReques
 		op.controls = c.identity.ACL.Controls(q)
 	}
 	for _, r := range requests {
-		one := &Op{Verb: r.Verb, Path: r.Path, Input: r.Input}
-		var found bool
-		if one.target, found = c.core.mounts.Resolve(a.tx.View, one.Verb, one.Path, one.fits); found {
-			_, rest := c.core.mounts.Of(a.tx.View, one.Path)
-			one.about.Mount, one.about.MountType = strings.TrimSuffix(one.Path, rest), one.target.Mount.Engine.Type
-		}
-		if err := c.permit(a, one.target, found, one); err != nil {
+		one, err := c.permitOne(a, r)
+		if err != nil {
 			return err
 		}
 		op.controls, op.implied = append(op.controls, one.controls...), append(op.implied, implied{one, r.Output})
 	}
 	return nil
+}
+
+func (c *call) permitOne(a *attempt, r engine.ImpliedRequest) (*Op, error) {
+	if c.identity == nil {
+		return nil, access.ErrAnonymous
+	}
+	one := &Op{Verb: r.Verb, Path: r.Path, Input: r.Input}
+	var found bool
+	if one.target, found = c.core.mounts.Resolve(a.tx.View, one.Verb, one.Path, one.fits); found {
+		_, rest := c.core.mounts.Of(a.tx.View, one.Path)
+		one.about.Mount, one.about.MountType = strings.TrimSuffix(one.Path, rest), one.target.Mount.Engine.Type
+	}
+	return one, c.permit(a, one.target, found, one)
 }
 
 // auditImplied records the implied requests of a successful operation under their own paths, where

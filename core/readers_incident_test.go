@@ -148,7 +148,7 @@ func TestPlansSayWhenReadersAreIncomplete(t *testing.T) {
 		t.Errorf("since the reader was dropped: %q", got)
 	}
 
-	r.CommitDirectly(func(tx *state.Tx) error { tx.Promote(11); return nil })
+	r.CommitDirectly(func(tx *state.Tx) error { tx.Promote(11); tx.BeginEpoch(11); return nil })
 	if got := r.LeftOut("token="+first.Accessor, "incomplete-readers", order.Rotate); !strings.Contains(got, "failover") {
 		t.Errorf("after a promotion: %q", got)
 	}

@@ -3,6 +3,7 @@ package core
 import (
 	"cmp"
 	"context"
+	"net/netip"
 	"strings"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/approval"
 	"github.com/conclave-secrets/conclave/core/domain"
+	"github.com/conclave-secrets/conclave/core/operate/lostwrites"
 	"github.com/conclave-secrets/conclave/core/operate/snapshot"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/crypto/keyring"
@@ -48,15 +50,32 @@ func (c *Core) RestoreSnapshot(ctx context.Context, r *Request, in *snapshot.Req
 	defer stop()
 	done()
 	in.By, in.Caller, in.Remote = results[0].Output.(*conclavev1.SnapshotPermit).Name, caller, r.Remote
-	in.Do = func(ctx context.Context, namespace string, verb engine.Verb, path string, input proto.Message, instead func(*state.Tx) error) error {
+	in.Do = c.sender(r)
+	return c.snapshots.Restore(ctx, in)
+}
+
+// sender returns a function that sends further requests with the credentials of r.
+func (c *Core) sender(r *Request) lostwrites.Sender {
+	return func(ctx context.Context, namespace string, verb engine.Verb, path string, input proto.Message, instead func(*state.Tx) error) (proto.Message, error) {
 		as := *r
 		as.ID, as.IdempotencyKey, as.Namespace, as.standing = state.NewID(), "", strings.Trim(r.Namespace+"/"+namespace, "/"), true
 		as.Ops, as.WrapTTL = []Op{{Verb: verb, Path: path, Input: input}}, 0
 		as.instead, as.forwarded = instead, r.forwarded || instead != nil // another node would run the route
-		_, _, err := c.Do(ctx, &as)
-		return err
+		results, _, err := c.Do(ctx, &as)
+		if err != nil {
+			return nil, err
+		}
+		return results[0].Output, nil
 	}
-	return c.snapshots.Restore(ctx, in)
+}
+
+// senderFor is sender for the caller of a built-in route.
+func (c *Core) senderFor(called access.Called, remote netip.Addr) lostwrites.Sender {
+	r := &Request{Edge: "replay", Token: called.Token, Certificate: called.Certificate}
+	if remote.IsValid() {
+		r.Remote = netip.AddrPortFrom(remote, 0).String()
+	}
+	return c.sender(r)
 }
 
 // identify authenticates the caller of a request in the root namespace, without auditing or

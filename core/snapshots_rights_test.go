@@ -58,7 +58,7 @@ func TestRestoreBringsRightsHeld(t *testing.T) {
 		t.Fatal(fault.Detail(err))
 	}
 	notes := strings.Join(out.Notes, "\n")
-	for _, want := range []string{"entity " + entities["bob"], "auth/userpass/users/eve changed after the snapshot and is not restored", "sys/policies/acl/dev changed after the snapshot"} {
+	for _, want := range []string{entities["bob"], "repeated: delete auth/userpass/users/eve", "sys/policies/acl/dev was lost"} {
 		if !strings.Contains(notes, want) {
 			t.Errorf("the notes lack %q:\n%s", want, notes)
 		}
@@ -271,7 +271,7 @@ func TestRestoreNamesDeclaredWithdrawals(t *testing.T) {
 	t.Parallel()
 	old := scenario.NewWithID(t, "oldcluster").Unseal()
 	named := map[string]bool{
-		"delete sys/apps/a/b/c": true, "delete sys/audit-sinks/siem": true, "write sys/approval-requirements/secret/a": true, "write sys/unknown": true,
+		"write identity/entity/merge": true, "delete sys/audit-sinks/siem": true, "write sys/approval-requirements/secret/a": true, "write sys/unknown": true,
 		"write sys/capabilities-self": false, "write sys/join-tokens": false, "write secret/data/b": false,
 	}
 	r := &snapshot.Request{Shares: old.Init.Shares}

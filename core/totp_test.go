@@ -44,7 +44,7 @@ func TestTOTPAfterRestoreOrPromotion(t *testing.T) {
 			return s.In("team")
 		},
 		"promotion": func(s *scenario.Stage) *scenario.Stage {
-			s.CommitDirectly(func(tx *state.Tx) error { tx.Promote(11); return nil })
+			s.CommitDirectly(func(tx *state.Tx) error { tx.Promote(11); tx.BeginEpoch(11); return nil })
 			return s.In("team")
 		},
 	} {

@@ -113,8 +113,9 @@ type Engine struct {
 	BackedUp func(call *Call) error
 	// Used stores the sums of Call.Count for one version of a subject, which may be gone by now.
 	Used func(call *Call, uses []Use) error
-	// Reapply repeats the restriction in Call.Path after a restore, see Call.Restrict. It returns a
-	// note for the operator who confirms the restore, or "" if there was nothing to do.
+	// Reapply repeats the restriction in Call.Path after lost writes, see Call.Restrict. It returns
+	// a note for the operator, or "" if there was nothing to do. An auth method also gets the path
+	// of each lost write that is about no role, because older audit logs lack its restrictions.
 	Reapply func(ctx context.Context, call *Call) (note string, err error)
 	// Credentials supplies the inventory. Every secrets engine sets it, if only to NoCredentials.
 	Credentials *Credentials
@@ -384,6 +385,9 @@ type Call struct {
 	Warnings []string
 	// Facts are added by Audit.
 	Facts []Fact
+	// Permit authorizes an implied request before the route carries it out. Only open routes have
+	// it.
+	Permit func(ImpliedRequest) error
 	// Uses are added by Count. Meter is set in the routes of engines with Engine.Used.
 	Uses  []Use
 	Meter Meter

@@ -27,6 +27,10 @@ type Impact struct {
 	Subjects func(call *Call, input proto.Message) ([]Subject, error)
 	// Narrow replaces Access for one request.
 	Narrow func(call *Call, input proto.Message) impact.Access
+	// Repeats says that the request is sent again if the cluster has lost it, with the parameters
+	// in RepeatsWith. See Route.Withdrawing.
+	Repeats     bool
+	RepeatsWith []string
 	// StandsFor begins the path of another route with the same verb and effect, such as "data/". A
 	// deny, a control group or a more specific rule for that path applies to this route too.
 	StandsFor string
@@ -103,6 +107,14 @@ func (r Route) AffectingPath(s Subject) Route {
 func (r Route) WithAccess(access impact.Access) Route {
 	r.Impact.Access = access
 	return r
+}
+
+// Withdrawing declares a withdrawal that is repeated after lost writes. The path and the named
+// string parameters must identify what is withdrawn, and an earlier state must not give them
+// another meaning. Otherwise see Call.RepeatAs.
+func (r Route) Withdrawing(parameters ...string) Route {
+	r.Impact.Repeats, r.Impact.RepeatsWith = true, parameters
+	return r.WithAccess(impact.Withdraws)
 }
 
 // Narrowed sets Impact.Narrow.

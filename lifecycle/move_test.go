@@ -1,8 +1,10 @@
 package lifecycle_test
 
 import (
+	"bytes"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -160,11 +162,39 @@ func TestMoveKeepsAPauseAndWaitsForARotation(t *testing.T) {
 	s.Write("sys/rotation/exceptions/secret/ci/dev", `{"reason": "a vendor", "expires": %q}`, s.Node.Now().Add(time.Hour).Format(time.RFC3339))
 	out := moveSecret(s.Stage, &conclavev1.MoveSecretRequest{From: "secret/ci/dev", To: "secret/ci/moved"})
 	if fmt.Sprint(out.LeftBehind) != "[the rotation exception]" || s.RotationState("ci/moved")["exception"] != nil {
-		t.Errorf("the exception must stay behind, and be named: %v", out)
+		t.Errorf("the exception must remain at the source, and be named: %v", out)
 	}
 	if notes := fmt.Sprint(s.RotationState("ci/moved")["notes"]); !strings.Contains(notes, "paused") {
 		t.Errorf("the moved secret has the notes %s", notes)
 	}
 	s.Op(engine.Write, "sys/rotation/rotate/secret/ci/prod", "")
 	s.Rejects(engine.Write, "sys/move", `{"from": "secret/ci/prod", "to": "secret/ci/other"}`, "wait until it has finished")
+}
+
+// The route is open, and read a whole history before it knew the caller.
+func TestMoveDecryptsNothingForUnauthorizedCallers(t *testing.T) {
+	t.Parallel()
+	s := scenario.NewIncident(t)
+	s.Write("secret/data/a", `{"data": {"k": "the-canary"}}`)
+	var opened atomic.Int32
+	v, err := s.Services.Host.View()
+	if err != nil {
+		t.Fatal(err)
+	}
+	v.Observe(func(r *engine.Record) {
+		if bytes.Contains(r.Value, []byte("the-canary")) {
+			opened.Add(1)
+		}
+	})
+	in := &conclavev1.MoveSecretRequest{From: "secret/a", To: "secret/b", AllVersions: true}
+	for _, token := range []string{"", s.NamedToken("nobody", "default").Token} {
+		r := s.Request(engine.Write, "sys/move", in)
+		r.Token, r.Certificate = token, nil
+		if _, err := s.Do(r); err == nil || opened.Load() != 0 {
+			t.Errorf("the secret was decrypted %d times: %v", opened.Load(), err)
+		}
+	}
+	if moveSecret(s.Stage, in); opened.Load() == 0 {
+		t.Error("the observer does not see the secret")
+	}
 }

@@ -65,6 +65,7 @@ func (s *auditSettings) segmentBytes() int64 {
 
 // checkpointOptions reads the checkpoint file, if the node has one.
 func (n *node) checkpointOptions() (o checkpoint.Options, err error) {
+	o.LastEntryBefore = func(t time.Time) (uint64, time.Time) { return n.cluster.LastEntry(t.After) }
 	if o.Interval = n.cfg.audit.interval; n.cfg.audit.checkpointFile != "" {
 		o.Outside, err = checkpoint.OpenOutside(n.cfg.audit.checkpointFile, n.identity.Cluster, n.logger)
 	}

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core"
@@ -19,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/sleep"
+	"github.com/conclave-secrets/conclave/internal/withdrawal"
 	"github.com/conclave-secrets/conclave/seal"
 )
 
@@ -141,12 +144,16 @@ func (l *local) Recover(ctx context.Context, in *conclavev1.RecoverRequest) (*co
 	if err != nil {
 		return nil, err
 	}
-	held, err := hold.Recovered("quorum was lost, and "+n.identity.ID+" was recovered as a single-node cluster", time.Now())
+	lost := &conclavev1.LostWrites{Cause: withdrawal.Recovery, Cluster: state.Cluster(whole), Nodes: member.NodeIDs(whole)}
+	if index, at := n.cluster.LastEntry(func(time.Time) bool { return true }); index != 0 {
+		lost.Revision, lost.Since = index, timestamppb.New(at)
+	}
+	timeline, err := hold.BeginTimeline(whole, hold.Loss{LostWrites: lost, Hold: "quorum was lost, and " + n.identity.ID + " was recovered as a single-node cluster"}, time.Now())
 	if err != nil {
 		return nil, err
 	}
 	n.logger.Warn("recovering without the other nodes", "removed", removed)
-	if err := n.cluster.Recover(ctx, end, fsm.Txn{Changes: append(changes, held)}); err != nil {
+	if err := n.cluster.Recover(ctx, end, fsm.Txn{Changes: append(changes, timeline.Changes...)}); err != nil {
 		return nil, err
 	}
 	// From here on the node is the cluster, also if this fails and the operator unseals it by hand.

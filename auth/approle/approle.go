@@ -53,7 +53,7 @@ func Engine() engine.Engine {
 			engine.Handle(engine.List, "role/+/secret-id", "list secret ID accessors", listSecretIDs),
 			engine.Handle(engine.Write, "tidy/secret-id", "do nothing: expired entries are removed automatically", tidy).WithAccess(impact.Neutral),
 			engine.Handle(engine.Write, "role/+/secret-id/lookup", "look up a secret ID", lookup(bySecretID)).Shaped(engine.Changed(secretIDForm, secretIDSchema)).Accepts(schema.Just("secret_id")).InVault(engine.Vault{Missing: engine.Empty}).
-				Affecting(impact.Probe).
+				Affecting(impact.Probe).WithAccess(impact.Neutral).
 				Disclosing("Compares a secret ID with those of a role."),
 			engine.Handle(engine.Write, "role/+/secret-id/destroy", "destroy a secret ID", destroy(bySecretID)).Accepts(schema.Just("secret_id")).
 				InVault(repeatable("role/*/secret-id/destroy")).Affecting(impact.Probe).WithAccess(impact.Withdraws).
@@ -61,7 +61,7 @@ func Engine() engine.Engine {
 			engine.Handle(engine.Write, "role/+/secret-id-accessor/lookup", "look up a secret ID by its accessor", lookup(byAccessor)).Accepts(schema.Just("secret_id_accessor")).
 				WithAccess(impact.Neutral),
 			engine.Handle(engine.Write, "role/+/secret-id-accessor/destroy", "destroy a secret ID by its accessor", destroy(byAccessor)).Accepts(schema.Just("secret_id_accessor")).
-				InVault(repeatable("role/*/secret-id-accessor/destroy")).WithAccess(impact.Withdraws),
+				InVault(repeatable("role/*/secret-id-accessor/destroy")).Withdrawing("secret_id_accessor"),
 		}...)...),
 	}
 }

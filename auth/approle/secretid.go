@@ -190,6 +190,7 @@ func destroy(by way) func(context.Context, *engine.Call, *conclavev1.AppRoleSecr
 			return nil, err
 		}
 		remove(call.Tx, edition, path, s)
+		call.RepeatAs(engine.Write, rolePrefix+call.Path+"/secret-id-accessor/destroy", "secret_id_accessor", s.Accessor)
 		return new(conclavev1.AppRoleEmpty), nil
 	}
 }

@@ -61,7 +61,8 @@ func Engine() engine.Engine {
 	crl.Exists = crls.Exists
 	return engine.Engine{
 		Type: "cert", Summary: "authenticates clients, such as SPIFFE workloads, with TLS certificates",
-		Records: engine.Declare(engine.RestoreWithCluster, configPath, rolePrefix+"*", crlPrefix+"*", editionPath),
+		Records: engine.Declare(engine.RestoreWithCluster, configPath, rolePrefix+"*", crlPrefix+"*", outdatedPrefix+"*", editionPath),
+		Reapply: reapply,
 		Routes: engine.Administering(impact.Either,
 			login,
 			engine.Handle(engine.Read, "config", "read the configuration", readConfig),

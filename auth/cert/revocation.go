@@ -24,6 +24,7 @@ type list struct {
 	serials map[string]bool
 	// headerOnly says that the entries were not stored, and have to be fetched.
 	headerOnly bool
+	version1   bool
 	// url is where the authority publishes newer ones. The rest is of what this node has found
 	// there, and belongs to the mutex of method.
 	url            string
@@ -52,11 +53,11 @@ func parseList(text []byte) (*list, error) {
 	if len(text) > maxList {
 		return nil, errNoList
 	}
-	crl, err := x509.ParseRevocationList(text)
+	crl, version1, err := parseCRL(text)
 	if err != nil {
 		return nil, errNoList
 	}
-	l := &list{RevocationList: crl, headerOnly: block != nil && block.Type == headerType, serials: make(map[string]bool, len(crl.RevokedCertificateEntries))}
+	l := &list{RevocationList: crl, version1: version1, headerOnly: block != nil && block.Type == headerType, serials: make(map[string]bool, len(crl.RevokedCertificateEntries))}
 	for _, e := range crl.RevokedCertificateEntries {
 		if e.ReasonCode != 8 { // removeFromCRL: taken back
 			l.serials[string(e.SerialNumber.Bytes())] = true
@@ -109,6 +110,9 @@ func (m *method) revoked(ctx context.Context, call *engine.Call, lists []*list, 
 			issuer = chain[i+1]
 		} else if i > 0 {
 			break // the authority itself is trusted by the role
+		}
+		if err := checkCurrent(call.Tx, c); err != nil {
+			return true, err
 		}
 		for _, l := range lists {
 			if !bytes.Equal(l.RawIssuer, c.RawIssuer) {
@@ -168,6 +172,9 @@ func (l *list) follows(before *list, issuer *x509.Certificate) bool {
 	if l.CheckSignatureFrom(issuer) != nil {
 		return false
 	}
+	if l.version1 && l.ThisUpdate.Before(before.ThisUpdate) { // it has no number
+		return false
+	}
 	return l.Number == nil || before.Number == nil || l.Number.Cmp(before.Number) >= 0 || !before.headerOnly && before.CheckSignatureFrom(issuer) != nil
 }
 
@@ -203,7 +210,7 @@ func storedLists(tx engine.Tx) (lists []*list, err error) {
 	return lists, nil
 }
 
-var crls = engine.Collection[*conclavev1.CertCRL]{Pattern: crlPrefix + "*", Kind: "CRL", Changed: newEdition}
+var crls = engine.Collection[*conclavev1.CertCRL]{Pattern: crlPrefix + "*", Kind: "CRL", Changed: changedCRL}
 
 func readCRL(_ context.Context, call *engine.Call, _ *conclavev1.CertRequest) (*conclavev1.CertCRLResponse, error) {
 	record, err := crls.Get(call.Tx, call.Path)
@@ -263,7 +270,7 @@ func writeCRL(ctx context.Context, call *engine.Call, in *conclavev1.CertCRL) (*
 	if err := checkList(call, []byte(record.Crl)); err != nil {
 		return nil, err
 	}
-	if err := newEdition(ctx, call); err != nil {
+	if err := changedCRL(ctx, call); err != nil {
 		return nil, err
 	}
 	return new(conclavev1.CertEmpty), engine.Store(call.Tx, crlPrefix+call.Path, record)
@@ -283,9 +290,12 @@ func checkList(call *engine.Call, text []byte) error {
 		return fault.New(fault.Invalid, "a CRL of more than %d KiB cannot be stored; publish it, and specify its url", maxStored>>10)
 	case l.headerOnly && engine.FormatBelow(call.Tx, 3): // an earlier version would read the header as an empty list
 		return fault.New(fault.Precondition, "some nodes run an older version that would ignore a CRL of more than %d KiB; upgrade all nodes first", maxStored>>10)
+	case l.version1 && engine.FormatBelow(call.Tx, 4):
+		return fault.New(fault.Precondition, "some nodes run an older version that cannot read a version 1 CRL; upgrade all nodes, or set crlnumber in OpenSSL's configuration")
 	case l.headerOnly:
 		call.Warn("The CRL is too large to store. After a node starts, it rejects this CA's certificates until it has fetched the CRL")
 	}
+	call.Restrict(crlPrefix + call.Path + " " + issuerDigest(l.RawIssuer))
 	if covered := l.coverage(); covered != "" {
 		call.Warn("This CRL covers only %s (issuing distribution point). Add the CA's other CRLs, or their revocations do not apply", covered)
 	}

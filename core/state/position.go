@@ -49,7 +49,10 @@ func (p promotions) position(revision uint64) uint64 {
 // PromotedIn returns the epoch of the last promotion before a position, 0 if there was none.
 func PromotedIn(position uint64) uint64 { return position >> indexBits }
 
-// Promote begins an epoch in which this cluster serves as the primary.
+// RevisionAt returns the revision of a position in the cluster that has written it.
+func RevisionAt(position uint64) uint64 { return position & (1<<indexBits - 1) }
+
+// Promote records that this cluster is the primary from the epoch on that the transaction begins.
 func (t *Tx) Promote(epoch uint64) {
 	p := promotionsOf(t.View.state)
 	b := slices.Clone(p.Value)
@@ -58,6 +61,10 @@ func (t *Tx) Promote(epoch uint64) {
 	}
 	t.Open(openPromotions)
 	t.PutOpen(openPromotions, binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, 0), epoch))
+}
+
+// BeginEpoch sets the epoch. If writes were lost, hold.BeginTimeline does that instead.
+func (t *Tx) BeginEpoch(epoch uint64) {
 	t.PutOpen(OpenEpoch, binary.BigEndian.AppendUint64(nil, epoch))
 }
 

@@ -47,26 +47,26 @@ func reapply(ctx context.Context, call *engine.Call) (note string, err error) {
 	k = k.edit()
 	if restriction == restrictDisabled && !k.Disabled {
 		k.Disabled = true
-		return keyPrefix + k.Name + " was disabled or deleted after the snapshot and is disabled", k.save(call.Tx)
+		return keyPrefix + k.Name + " was disabled or deleted by a lost write and is disabled", k.save(call.Tx)
 	}
 	minimum, _ := strconv.ParseUint(strings.TrimPrefix(restriction, restrictMinimum), 10, 31)
 	if uint32(minimum) <= k.MinDecryption {
 		return "", nil
 	}
-	note = fmt.Sprintf("%s%s has min_decryption_version %d again, as set after the snapshot", keyPrefix, k.Name, minimum)
+	note = fmt.Sprintf("%s%s has min_decryption_version %d again, as a lost write set it", keyPrefix, k.Name, minimum)
 	switch {
 	case uint32(minimum) <= k.Latest:
 	case uint32(minimum) <= k.Newest:
 		k.activate(call)
 	case !k.rotatable():
 		k.Disabled = true
-		return keyPrefix + k.Name + " is disabled: all of its restored versions were retired after the snapshot", k.save(call.Tx)
+		return keyPrefix + k.Name + " is disabled: a lost write retired all of its versions", k.save(call.Tx)
 	default: // every restored version is retired, so the key needs a new one
 		k.Newest = uint32(minimum)
 		if err := k.rotate(ctx, call, true); err != nil {
 			return "", err
 		}
-		note += fmt.Sprintf("; the snapshot has no later version, so version %d was created", k.Latest)
+		note += fmt.Sprintf("; later versions are lost, so version %d was created", k.Latest)
 	}
 	if k.MinDecryption = uint32(minimum); k.MinEncryption != 0 {
 		k.MinEncryption = max(k.MinEncryption, k.MinDecryption)
@@ -82,5 +82,5 @@ func disableDeleted(tx engine.Tx, id string) (note string, err error) {
 		return "", err
 	}
 	k.Disabled = true
-	return deletedPrefix + id + " was restricted after the snapshot, and is disabled if you undelete it", k.saveAt(tx, deletedPrefix+id)
+	return deletedPrefix + id + " was restricted by a lost write, and is disabled if you undelete it", k.saveAt(tx, deletedPrefix+id)
 }

@@ -1,6 +1,7 @@
 package breakglass
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -94,7 +95,7 @@ func (s *Store) collect(ctx context.Context, seen *entry) (bool, error) {
 		return true
 	})
 	if err == nil {
-		err = s.recordTargets(seen, all)
+		err = cmp.Or(s.recordTargets(seen, all), s.recordWithdrawals(seen, all))
 	}
 	if err != nil {
 		return false, err

@@ -13,7 +13,6 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/iam/cutoff"
-	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/order"
@@ -132,9 +131,6 @@ func (s *Store) readUnstored(ctx context.Context, q *peerv1.AuditQuery) (all []*
 
 // logBreak says why complete logs of the present nodes may lack records that a query selects.
 func (s *Store) logBreak(ctx context.Context, q *peerv1.AuditQuery) string {
-	if member.RemovedSince(s.Host.State(), q.Since.AsTime()) {
-		return "a node was removed, and its audit log was not searched"
-	}
 	for why, other := range map[string]*peerv1.AuditQuery{
 		"the cluster was restored, recovered or promoted, and lacks the audit logs of its former nodes": {Paths: logBreaks, Kind: "event"},
 		"a mount was moved, and the audit logs have its former path":                                    {Namespace: q.Namespace, Paths: []string{"sys/remount"}, Result: "ok"},

@@ -76,7 +76,7 @@ func (s *Store) whatIf(ctx context.Context, call *engine.Call, in *conclavev1.Wh
 	if err != nil {
 		return nil, err
 	}
-	out := &conclavev1.WhatIfResponse{Denied: p.Tally.Denied, Allowed: p.Tally.Allowed, Coverage: coverageOf(p)}
+	out := &conclavev1.WhatIfResponse{Denied: p.Tally.Denied, Allowed: p.Tally.Allowed, Coverage: coverageOf(call, p)}
 	out.Continuation, err = continuationOf(p)
 	return out, err
 }
@@ -102,7 +102,7 @@ func (s *Store) unused(ctx context.Context, call *engine.Call, in *conclavev1.Un
 	if err != nil {
 		return nil, err
 	}
-	out := &conclavev1.UnusedPermissionsResponse{Coverage: coverageOf(p)}
+	out := &conclavev1.UnusedPermissionsResponse{Coverage: coverageOf(call, p)}
 	for i, r := range stored[0].Rules {
 		unused := r.Capabilities
 		if used := policy.Capability(p.Tally.Used[uint32(i)]); used != 0 {
@@ -201,7 +201,7 @@ func (s *Store) gather(ctx context.Context, q *peerv1.ReplayQuery, p *peerv1.Rep
 	p.Members, p.Tally = results, sum.message()
 }
 
-func coverageOf(p *peerv1.ReplayProgress) *conclavev1.ReplayCoverage {
+func coverageOf(call *engine.Call, p *peerv1.ReplayProgress) *conclavev1.ReplayCoverage {
 	c := &conclavev1.ReplayCoverage{Since: p.Since, Until: p.Until, Replayed: p.Tally.Replayed, UnknownReasons: p.Tally.Unknown}
 	for _, n := range p.Tally.Unknown {
 		c.Unknown += n
@@ -215,6 +215,13 @@ func coverageOf(p *peerv1.ReplayProgress) *conclavev1.ReplayCoverage {
 		if c.Nodes = append(c.Nodes, node); r.GetBegins() != nil {
 			c.Gaps = append(c.Gaps, &conclavev1.ReplayGap{Node: node, Reason: "its older audit log files were deleted or moved", Before: r.Begins})
 		}
+	}
+	former, err := auditsearch.Unreadable(state.Whole(call.Tx).View, p.Since.AsTime())
+	if err != nil {
+		former = append(former, &conclavev1.AuditGap{Node: "unknown", Reason: fault.From(err).Msg})
+	}
+	for _, g := range former {
+		c.Gaps = append(c.Gaps, &conclavev1.ReplayGap{Node: g.Node, Reason: g.Reason, Before: g.Before})
 	}
 	return c
 }

@@ -65,7 +65,7 @@ func (s *Store) Domain() domain.Domain {
 			all, write,
 			engine.Handle(engine.Read, one, "read an app and the configuration for its service", s.read).Affecting(impact.Reveal).
 				Disclosing("Returns the AppRole role ID of an app."),
-			engine.Handle(engine.Delete, one, "remove an app and revoke its credentials; its secrets are kept", s.remove).WithAccess(impact.Withdraws),
+			engine.Handle(engine.Delete, one, "remove an app and revoke its credentials; its secrets are kept", s.remove).Withdrawing(),
 			engine.Handle(engine.Write, one+"/credential", "issue an enrollment token or a SecretID for an app", s.credential).Issuing().WithAccess(impact.Grants),
 			engine.Handle(engine.Write, one+"/check", "check an app, and explain why a credential does not match it", s.check).AsReadOnly(),
 		),

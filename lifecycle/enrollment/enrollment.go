@@ -51,7 +51,7 @@ func (s *Store) Domain() domain.Domain {
 			engine.Handle(engine.Write, "enrollment/tokens", "create a one-time enrollment token", s.createToken).Issuing().
 				Assigning(engine.Assignment{Field: "policies", Sudo: true}),
 			engine.Handle(engine.Read, "enrollment/tokens", "list unused enrollment tokens", listTokens),
-			engine.Handle(engine.Delete, "enrollment/tokens/{id}", "revoke an unused enrollment token", revokeToken).WithAccess(impact.Withdraws),
+			engine.Handle(engine.Delete, "enrollment/tokens/{id}", "revoke an unused enrollment token", revokeToken).Withdrawing(),
 		)...)...),
 	}
 }

@@ -91,7 +91,10 @@ func (p *plan) readVersions(ctx context.Context) error {
 
 func (p *plan) read(ctx context.Context, path string, input proto.Message) (_ proto.Message, err error) {
 	r := engine.ImpliedRequest{Verb: engine.Read, Path: path, Input: input}
-	if r.Output, err = p.run(ctx, state.Whole(p.call.Tx), r); errors.Is(err, engine.ErrNoSecret) {
+	if err = p.call.Permit(r); err == nil {
+		r.Output, err = p.run(ctx, state.Whole(p.call.Tx), r)
+	}
+	if errors.Is(err, engine.ErrNoSecret) {
 		err = fault.New(fault.NotFound, "there is no secret at %s", p.from.path)
 	}
 	p.reads = append(p.reads, r)

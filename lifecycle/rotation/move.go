@@ -9,9 +9,9 @@ import (
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
-// Move gives a secret the pause that it had before it moved to the given key, and names what stays
-// behind. An exception stays, because it was approved for one path. Move fails during a rotation,
-// whose target may already have a value that the move omits.
+// Move gives a secret the pause that it had before it moved to the given key, and names what does
+// not move. An exception does not, because it was approved for one path. Move fails during a
+// rotation, whose target may already have a value that the move omits.
 func Move(tx *state.Tx, now time.Time, source *inventory.Item, key string) (left []string, err error) {
 	x, err := newSecret(tx, now, source, nil)
 	if err != nil {

@@ -20,7 +20,7 @@ func (s *Store) routes() []engine.Route {
 		engine.Handle(engine.Delete, "sync/+", "start to remove a sync", remove).WithAccess(impact.Withdraws),
 		engine.Handle(engine.Write, "sync/+/plan", "preview what a sync would change", s.plan).Affecting(impact.Probe).
 			Disclosing("Compares the secrets that the caller may read with their copies in a store."),
-		engine.Handle(engine.Write, "sync/+/pause", "pause a sync", pause).WithAccess(impact.Withdraws),
+		engine.Handle(engine.Write, "sync/+/pause", "pause a sync", pause).Withdrawing(),
 		engine.Handle(engine.Write, "sync/+/resume", "resume a paused sync", resume),
 		engine.Handle(engine.Write, "sync/+/check", "start to check the copies of a sync for drift", check).WithAccess(impact.Neutral),
 	}

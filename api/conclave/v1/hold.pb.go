@@ -149,11 +149,239 @@ func (x *HoldResponse) GetChangesOutside() uint64 {
 	return 0
 }
 
+// LostWrites describes the latest event in which the cluster lost acknowledged writes.
+type LostWrites struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// "restore", "rollback", "recovery" or "promotion". It is empty if no writes were lost.
+	Cause string `protobuf:"bytes,1,opt,name=cause,proto3" json:"cause,omitempty"`
+	// The ID of the cluster that acknowledged the writes.
+	Cluster string `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	// The nodes of that cluster, if they are known.
+	Nodes []string `protobuf:"bytes,3,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	// The time up to which no write is lost. It is unset if it is unknown.
+	Since *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`
+	// That cluster's revision at that time, or 0 if it is unknown.
+	Revision uint64 `protobuf:"varint,5,opt,name=revision,proto3" json:"revision,omitempty"`
+	// The time at which this cluster continued without the writes.
+	Until *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=until,proto3" json:"until,omitempty"`
+	// After a rollback, the time of the lost checkpoint that revealed it.
+	Checkpoint *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`
+	// The periods in which withdrawals of access are unknown.
+	Unknown []string `protobuf:"bytes,8,rep,name=unknown,proto3" json:"unknown,omitempty"`
+	// The withdrawals that were repeated, and those that need review.
+	Notes         []string `protobuf:"bytes,9,rep,name=notes,proto3" json:"notes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LostWrites) Reset() {
+	*x = LostWrites{}
+	mi := &file_conclave_v1_hold_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LostWrites) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LostWrites) ProtoMessage() {}
+
+func (x *LostWrites) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_hold_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LostWrites.ProtoReflect.Descriptor instead.
+func (*LostWrites) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_hold_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *LostWrites) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
+func (x *LostWrites) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
+func (x *LostWrites) GetNodes() []string {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+func (x *LostWrites) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+func (x *LostWrites) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *LostWrites) GetUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Until
+	}
+	return nil
+}
+
+func (x *LostWrites) GetCheckpoint() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Checkpoint
+	}
+	return nil
+}
+
+func (x *LostWrites) GetUnknown() []string {
+	if x != nil {
+		return x.Unknown
+	}
+	return nil
+}
+
+func (x *LostWrites) GetNotes() []string {
+	if x != nil {
+		return x.Notes
+	}
+	return nil
+}
+
+// ReplayLostWritesRequest has lost writes from audit logs.
+type ReplayLostWritesRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// At most 200 writes.
+	Changes []*SnapshotChange `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
+	// The logs whose writes have all been sent, including this request.
+	Logs          []*ReplayedLog `protobuf:"bytes,2,rep,name=logs,proto3" json:"logs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplayLostWritesRequest) Reset() {
+	*x = ReplayLostWritesRequest{}
+	mi := &file_conclave_v1_hold_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplayLostWritesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplayLostWritesRequest) ProtoMessage() {}
+
+func (x *ReplayLostWritesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_hold_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplayLostWritesRequest.ProtoReflect.Descriptor instead.
+func (*ReplayLostWritesRequest) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_hold_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ReplayLostWritesRequest) GetChanges() []*SnapshotChange {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+func (x *ReplayLostWritesRequest) GetLogs() []*ReplayedLog {
+	if x != nil {
+		return x.Logs
+	}
+	return nil
+}
+
+// ReplayLostWritesResponse says what a replay has done.
+type ReplayLostWritesResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The withdrawals that were repeated, and those that need review.
+	Notes []string `protobuf:"bytes,1,rep,name=notes,proto3" json:"notes,omitempty"`
+	// The number of withdrawals that could not be repeated. Another replay tries them again.
+	Failed        uint32 `protobuf:"varint,2,opt,name=failed,proto3" json:"failed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplayLostWritesResponse) Reset() {
+	*x = ReplayLostWritesResponse{}
+	mi := &file_conclave_v1_hold_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplayLostWritesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplayLostWritesResponse) ProtoMessage() {}
+
+func (x *ReplayLostWritesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_hold_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplayLostWritesResponse.ProtoReflect.Descriptor instead.
+func (*ReplayLostWritesResponse) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_hold_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ReplayLostWritesResponse) GetNotes() []string {
+	if x != nil {
+		return x.Notes
+	}
+	return nil
+}
+
+func (x *ReplayLostWritesResponse) GetFailed() uint32 {
+	if x != nil {
+		return x.Failed
+	}
+	return 0
+}
+
 var File_conclave_v1_hold_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_hold_proto_rawDesc = "" +
 	"\n" +
-	"\x16conclave/v1/hold.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xbc\x02\n" +
+	"\x16conclave/v1/hold.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1aconclave/v1/snapshot.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xbc\x02\n" +
 	"\fHoldResponse\x12\x12\n" +
 	"\x04held\x18\x01 \x01(\bR\x04held\x12\x16\n" +
 	"\x03why\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x03why\x120\n" +
@@ -165,7 +393,26 @@ const file_conclave_v1_hold_proto_rawDesc = "" +
 	"\x06tokens\x18\b \x01(\x04R\x06tokens\x12\x16\n" +
 	"\x06leases\x18\t \x01(\x04R\x06leases\x12'\n" +
 	"\x0fchanges_outside\x18\n" +
-	" \x01(\x04R\x0echangesOutsideBz\n" +
+	" \x01(\x04R\x0echangesOutside\"\xdc\x02\n" +
+	"\n" +
+	"LostWrites\x12\x1a\n" +
+	"\x05cause\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05cause\x12\x1e\n" +
+	"\acluster\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\acluster\x12\x1a\n" +
+	"\x05nodes\x18\x03 \x03(\tB\x04\xa8\xb2\x19\x01R\x05nodes\x120\n" +
+	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x1a\n" +
+	"\brevision\x18\x05 \x01(\x04R\brevision\x120\n" +
+	"\x05until\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12:\n" +
+	"\n" +
+	"checkpoint\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"checkpoint\x12\x1e\n" +
+	"\aunknown\x18\b \x03(\tB\x04\xa8\xb2\x19\x01R\aunknown\x12\x1a\n" +
+	"\x05notes\x18\t \x03(\tB\x04\xa8\xb2\x19\x01R\x05notes\"~\n" +
+	"\x17ReplayLostWritesRequest\x125\n" +
+	"\achanges\x18\x01 \x03(\v2\x1b.conclave.v1.SnapshotChangeR\achanges\x12,\n" +
+	"\x04logs\x18\x02 \x03(\v2\x18.conclave.v1.ReplayedLogR\x04logs\"N\n" +
+	"\x18ReplayLostWritesResponse\x12\x1a\n" +
+	"\x05notes\x18\x01 \x03(\tB\x04\xa8\xb2\x19\x01R\x05notes\x12\x16\n" +
+	"\x06failed\x18\x02 \x01(\rR\x06failedBz\n" +
 	"\x1cio.github.conclavesecrets.v1B\tHoldProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
@@ -180,18 +427,28 @@ func file_conclave_v1_hold_proto_rawDescGZIP() []byte {
 	return file_conclave_v1_hold_proto_rawDescData
 }
 
-var file_conclave_v1_hold_proto_msgTypes = make([]protoimpl.MessageInfo, 1)
+var file_conclave_v1_hold_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
 var file_conclave_v1_hold_proto_goTypes = []any{
-	(*HoldResponse)(nil),          // 0: conclave.v1.HoldResponse
-	(*timestamppb.Timestamp)(nil), // 1: google.protobuf.Timestamp
+	(*HoldResponse)(nil),             // 0: conclave.v1.HoldResponse
+	(*LostWrites)(nil),               // 1: conclave.v1.LostWrites
+	(*ReplayLostWritesRequest)(nil),  // 2: conclave.v1.ReplayLostWritesRequest
+	(*ReplayLostWritesResponse)(nil), // 3: conclave.v1.ReplayLostWritesResponse
+	(*timestamppb.Timestamp)(nil),    // 4: google.protobuf.Timestamp
+	(*SnapshotChange)(nil),           // 5: conclave.v1.SnapshotChange
+	(*ReplayedLog)(nil),              // 6: conclave.v1.ReplayedLog
 }
 var file_conclave_v1_hold_proto_depIdxs = []int32{
-	1, // 0: conclave.v1.HoldResponse.since:type_name -> google.protobuf.Timestamp
-	1, // [1:1] is the sub-list for method output_type
-	1, // [1:1] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	4, // 0: conclave.v1.HoldResponse.since:type_name -> google.protobuf.Timestamp
+	4, // 1: conclave.v1.LostWrites.since:type_name -> google.protobuf.Timestamp
+	4, // 2: conclave.v1.LostWrites.until:type_name -> google.protobuf.Timestamp
+	4, // 3: conclave.v1.LostWrites.checkpoint:type_name -> google.protobuf.Timestamp
+	5, // 4: conclave.v1.ReplayLostWritesRequest.changes:type_name -> conclave.v1.SnapshotChange
+	6, // 5: conclave.v1.ReplayLostWritesRequest.logs:type_name -> conclave.v1.ReplayedLog
+	6, // [6:6] is the sub-list for method output_type
+	6, // [6:6] is the sub-list for method input_type
+	6, // [6:6] is the sub-list for extension type_name
+	6, // [6:6] is the sub-list for extension extendee
+	0, // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_hold_proto_init() }
@@ -200,6 +457,7 @@ func file_conclave_v1_hold_proto_init() {
 		return
 	}
 	file_conclave_v1_options_proto_init()
+	file_conclave_v1_snapshot_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
@@ -207,7 +465,7 @@ func file_conclave_v1_hold_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_hold_proto_rawDesc), len(file_conclave_v1_hold_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   1,
+			NumMessages:   4,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -33,7 +33,9 @@ type SnapshotChange struct {
 	// The names and IDs in the input of the request.
 	Named []string `protobuf:"bytes,4,rep,name=named,proto3" json:"named,omitempty"`
 	// What the request took away in a secrets engine, from the fact "restriction" of its audit record.
-	Restriction   string `protobuf:"bytes,20,opt,name=restriction,proto3" json:"restriction,omitempty"`
+	Restriction string `protobuf:"bytes,20,opt,name=restriction,proto3" json:"restriction,omitempty"`
+	// The nonsecret parameters of the request, or the details of an event.
+	Fields        map[string]string `protobuf:"bytes,21,rep,name=fields,proto3" json:"fields,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -101,6 +103,13 @@ func (x *SnapshotChange) GetRestriction() string {
 		return x.Restriction
 	}
 	return ""
+}
+
+func (x *SnapshotChange) GetFields() map[string]string {
+	if x != nil {
+		return x.Fields
+	}
+	return nil
 }
 
 // SnapshotPermit identifies the caller who is authorized to save or restore a snapshot.
@@ -213,23 +222,95 @@ func (x *SnapshotSecret) GetReason() string {
 	return ""
 }
 
+// ReplayedLog describes an audit log from which lost writes were read.
+type ReplayedLog struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The node that wrote the log.
+	Node string `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	// The time of its last record, in Unix seconds. It is 0 if other logs only mention the node.
+	Ends int64 `protobuf:"varint,2,opt,name=ends,proto3" json:"ends,omitempty"`
+	// Why the log can lack earlier writes of the lost period.
+	Gap           string `protobuf:"bytes,3,opt,name=gap,proto3" json:"gap,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplayedLog) Reset() {
+	*x = ReplayedLog{}
+	mi := &file_conclave_v1_snapshot_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplayedLog) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplayedLog) ProtoMessage() {}
+
+func (x *ReplayedLog) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_snapshot_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplayedLog.ProtoReflect.Descriptor instead.
+func (*ReplayedLog) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_snapshot_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ReplayedLog) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *ReplayedLog) GetEnds() int64 {
+	if x != nil {
+		return x.Ends
+	}
+	return 0
+}
+
+func (x *ReplayedLog) GetGap() string {
+	if x != nil {
+		return x.Gap
+	}
+	return ""
+}
+
 var File_conclave_v1_snapshot_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_snapshot_proto_rawDesc = "" +
 	"\n" +
-	"\x1aconclave/v1/snapshot.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\"\xac\x01\n" +
+	"\x1aconclave/v1/snapshot.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\"\xae\x02\n" +
 	"\x0eSnapshotChange\x12\"\n" +
 	"\tnamespace\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\tnamespace\x12\x18\n" +
 	"\x04verb\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04verb\x12\x18\n" +
 	"\x04path\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x1a\n" +
 	"\x05named\x18\x04 \x03(\tB\x04\xa8\xb2\x19\x01R\x05named\x12&\n" +
-	"\vrestriction\x18\x14 \x01(\tB\x04\xa8\xb2\x19\x01R\vrestriction\"*\n" +
+	"\vrestriction\x18\x14 \x01(\tB\x04\xa8\xb2\x19\x01R\vrestriction\x12E\n" +
+	"\x06fields\x18\x15 \x03(\v2'.conclave.v1.SnapshotChange.FieldsEntryB\x04\xa8\xb2\x19\x01R\x06fields\x1a9\n" +
+	"\vFieldsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"*\n" +
 	"\x0eSnapshotPermit\x12\x18\n" +
 	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\"f\n" +
 	"\x0eSnapshotSecret\x12\x18\n" +
 	"\x04path\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x1c\n" +
 	"\x06action\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x06action\x12\x1c\n" +
-	"\x06reason\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x06reasonB~\n" +
+	"\x06reason\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x06reason\"S\n" +
+	"\vReplayedLog\x12\x18\n" +
+	"\x04node\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04node\x12\x12\n" +
+	"\x04ends\x18\x02 \x01(\x03R\x04ends\x12\x16\n" +
+	"\x03gap\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x03gapB~\n" +
 	"\x1cio.github.conclavesecrets.v1B\rSnapshotProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
@@ -244,18 +325,21 @@ func file_conclave_v1_snapshot_proto_rawDescGZIP() []byte {
 	return file_conclave_v1_snapshot_proto_rawDescData
 }
 
-var file_conclave_v1_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
+var file_conclave_v1_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_conclave_v1_snapshot_proto_goTypes = []any{
 	(*SnapshotChange)(nil), // 0: conclave.v1.SnapshotChange
 	(*SnapshotPermit)(nil), // 1: conclave.v1.SnapshotPermit
 	(*SnapshotSecret)(nil), // 2: conclave.v1.SnapshotSecret
+	(*ReplayedLog)(nil),    // 3: conclave.v1.ReplayedLog
+	nil,                    // 4: conclave.v1.SnapshotChange.FieldsEntry
 }
 var file_conclave_v1_snapshot_proto_depIdxs = []int32{
-	0, // [0:0] is the sub-list for method output_type
-	0, // [0:0] is the sub-list for method input_type
-	0, // [0:0] is the sub-list for extension type_name
-	0, // [0:0] is the sub-list for extension extendee
-	0, // [0:0] is the sub-list for field type_name
+	4, // 0: conclave.v1.SnapshotChange.fields:type_name -> conclave.v1.SnapshotChange.FieldsEntry
+	1, // [1:1] is the sub-list for method output_type
+	1, // [1:1] is the sub-list for method input_type
+	1, // [1:1] is the sub-list for extension type_name
+	1, // [1:1] is the sub-list for extension extendee
+	0, // [0:1] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_snapshot_proto_init() }
@@ -271,7 +355,7 @@ func file_conclave_v1_snapshot_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_snapshot_proto_rawDesc), len(file_conclave_v1_snapshot_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   3,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1071,8 +1071,10 @@ type RestoreSnapshotRequest struct {
 	IncludeDestroyed bool `protobuf:"varint,12,opt,name=include_destroyed,json=includeDestroyed,proto3" json:"include_destroyed,omitempty"`
 	// Restores a snapshot that is authenticated by retired keys. See RestoreSnapshotResponse.retired_keys.
 	AllowRetiredKeys bool `protobuf:"varint,13,opt,name=allow_retired_keys,json=allowRetiredKeys,proto3" json:"allow_retired_keys,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The audit logs from which the changes were read.
+	Logs          []*ReplayedLog `protobuf:"bytes,14,rep,name=logs,proto3" json:"logs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RestoreSnapshotRequest) Reset() {
@@ -1194,6 +1196,13 @@ func (x *RestoreSnapshotRequest) GetAllowRetiredKeys() bool {
 		return x.AllowRetiredKeys
 	}
 	return false
+}
+
+func (x *RestoreSnapshotRequest) GetLogs() []*ReplayedLog {
+	if x != nil {
+		return x.Logs
+	}
+	return nil
 }
 
 type RestoreSnapshotResponse struct {
@@ -4357,7 +4366,7 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\fSealResponse\"\x15\n" +
 	"\x13SaveSnapshotRequest\"0\n" +
 	"\x14SaveSnapshotResponse\x12\x18\n" +
-	"\x04data\x18\x01 \x01(\fB\x04\xa8\xb2\x19\x01R\x04data\"\xe4\x03\n" +
+	"\x04data\x18\x01 \x01(\fB\x04\xa8\xb2\x19\x01R\x04data\"\x92\x04\n" +
 	"\x16RestoreSnapshotRequest\x12\x18\n" +
 	"\x04data\x18\x01 \x01(\fB\x04\xa8\xb2\x19\x01R\x04data\x12\x1c\n" +
 	"\x06shares\x18\x02 \x03(\fB\x04\x88\xb2\x19\x01R\x06shares\x12\x16\n" +
@@ -4372,7 +4381,8 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	" \x01(\tB\x04\xa8\xb2\x19\x01R\x05mount\x12+\n" +
 	"\x0eonly_namespace\x18\v \x01(\tB\x04\xa8\xb2\x19\x01R\ronlyNamespace\x12+\n" +
 	"\x11include_destroyed\x18\f \x01(\bR\x10includeDestroyed\x12,\n" +
-	"\x12allow_retired_keys\x18\r \x01(\bR\x10allowRetiredKeys\"\xf1\x04\n" +
+	"\x12allow_retired_keys\x18\r \x01(\bR\x10allowRetiredKeys\x12,\n" +
+	"\x04logs\x18\x0e \x03(\v2\x18.conclave.v1.ReplayedLogR\x04logs\"\xf1\x04\n" +
 	"\x17RestoreSnapshotResponse\x12#\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\tclusterId\x12.\n" +
@@ -4736,9 +4746,10 @@ var file_conclave_v1_sys_proto_goTypes = []any{
 	(*SealHealth)(nil),                 // 62: conclave.v1.SealHealth
 	(*timestamppb.Timestamp)(nil),      // 63: google.protobuf.Timestamp
 	(*SnapshotChange)(nil),             // 64: conclave.v1.SnapshotChange
-	(*SnapshotSecret)(nil),             // 65: conclave.v1.SnapshotSecret
-	(*CertificateRenewal)(nil),         // 66: conclave.v1.CertificateRenewal
-	(*MountLabels)(nil),                // 67: conclave.v1.MountLabels
+	(*ReplayedLog)(nil),                // 65: conclave.v1.ReplayedLog
+	(*SnapshotSecret)(nil),             // 66: conclave.v1.SnapshotSecret
+	(*CertificateRenewal)(nil),         // 67: conclave.v1.CertificateRenewal
+	(*MountLabels)(nil),                // 68: conclave.v1.MountLabels
 }
 var file_conclave_v1_sys_proto_depIdxs = []int32{
 	60, // 0: conclave.v1.StatusResponse.revision:type_name -> conclave.v1.Revision
@@ -4751,71 +4762,72 @@ var file_conclave_v1_sys_proto_depIdxs = []int32{
 	5,  // 7: conclave.v1.UpgradeCheck.nodes:type_name -> conclave.v1.NodeStatus
 	63, // 8: conclave.v1.ShareCheck.time:type_name -> google.protobuf.Timestamp
 	64, // 9: conclave.v1.RestoreSnapshotRequest.changes:type_name -> conclave.v1.SnapshotChange
-	63, // 10: conclave.v1.RestoreSnapshotResponse.made:type_name -> google.protobuf.Timestamp
-	65, // 11: conclave.v1.RestoreSnapshotResponse.secrets:type_name -> conclave.v1.SnapshotSecret
-	18, // 12: conclave.v1.ListMembersResponse.members:type_name -> conclave.v1.Member
-	19, // 13: conclave.v1.ListMembersResponse.sites:type_name -> conclave.v1.Site
-	63, // 14: conclave.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
-	18, // 15: conclave.v1.JoinResponse.members:type_name -> conclave.v1.Member
-	28, // 16: conclave.v1.JoinResponse.former:type_name -> conclave.v1.FormerAuthority
-	63, // 17: conclave.v1.FormerAuthority.ends:type_name -> google.protobuf.Timestamp
-	0,  // 18: conclave.v1.IssueCertificateRequest.role:type_name -> conclave.v1.Role
-	34, // 19: conclave.v1.IssueCertificateRequest.grants:type_name -> conclave.v1.Grant
-	63, // 20: conclave.v1.IssueCertificateResponse.expires:type_name -> google.protobuf.Timestamp
-	0,  // 21: conclave.v1.Certificate.role:type_name -> conclave.v1.Role
-	63, // 22: conclave.v1.Certificate.issued:type_name -> google.protobuf.Timestamp
-	63, // 23: conclave.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
-	34, // 24: conclave.v1.Certificate.grants:type_name -> conclave.v1.Grant
-	66, // 25: conclave.v1.Certificate.renewals:type_name -> conclave.v1.CertificateRenewal
-	37, // 26: conclave.v1.ListCertificatesResponse.certificates:type_name -> conclave.v1.Certificate
-	43, // 27: conclave.v1.Mount.config:type_name -> conclave.v1.MountConfig
-	67, // 28: conclave.v1.Mount.labels:type_name -> conclave.v1.MountLabels
-	43, // 29: conclave.v1.TuneMountRequest.config:type_name -> conclave.v1.MountConfig
-	42, // 30: conclave.v1.EnableMountRequest.mount:type_name -> conclave.v1.Mount
-	42, // 31: conclave.v1.ListMountsResponse.mounts:type_name -> conclave.v1.Mount
-	1,  // 32: conclave.v1.Sys.Status:input_type -> conclave.v1.StatusRequest
-	10, // 33: conclave.v1.Sys.Unseal:input_type -> conclave.v1.UnsealRequest
-	12, // 34: conclave.v1.Sys.Seal:input_type -> conclave.v1.SealRequest
-	14, // 35: conclave.v1.Sys.SaveSnapshot:input_type -> conclave.v1.SaveSnapshotRequest
-	16, // 36: conclave.v1.Sys.RestoreSnapshot:input_type -> conclave.v1.RestoreSnapshotRequest
-	21, // 37: conclave.v1.Sys.ListMembers:input_type -> conclave.v1.ListMembersRequest
-	24, // 38: conclave.v1.Sys.CreateJoinToken:input_type -> conclave.v1.CreateJoinTokenRequest
-	26, // 39: conclave.v1.Sys.Join:input_type -> conclave.v1.JoinRequest
-	30, // 40: conclave.v1.Sys.RemoveMember:input_type -> conclave.v1.RemoveMemberRequest
-	32, // 41: conclave.v1.Sys.TransferLeadership:input_type -> conclave.v1.TransferLeadershipRequest
-	35, // 42: conclave.v1.Sys.IssueCertificate:input_type -> conclave.v1.IssueCertificateRequest
-	38, // 43: conclave.v1.Sys.ListCertificates:input_type -> conclave.v1.ListCertificatesRequest
-	40, // 44: conclave.v1.Sys.RevokeCertificate:input_type -> conclave.v1.RevokeCertificateRequest
-	48, // 45: conclave.v1.Sys.EnableMount:input_type -> conclave.v1.EnableMountRequest
-	50, // 46: conclave.v1.Sys.DisableMount:input_type -> conclave.v1.DisableMountRequest
-	52, // 47: conclave.v1.Sys.ListMounts:input_type -> conclave.v1.ListMountsRequest
-	54, // 48: conclave.v1.Setup.Init:input_type -> conclave.v1.InitRequest
-	56, // 49: conclave.v1.Setup.ConfirmInit:input_type -> conclave.v1.ConfirmInitRequest
-	58, // 50: conclave.v1.Setup.UseJoinToken:input_type -> conclave.v1.UseJoinTokenRequest
-	2,  // 51: conclave.v1.Sys.Status:output_type -> conclave.v1.StatusResponse
-	11, // 52: conclave.v1.Sys.Unseal:output_type -> conclave.v1.UnsealResponse
-	13, // 53: conclave.v1.Sys.Seal:output_type -> conclave.v1.SealResponse
-	15, // 54: conclave.v1.Sys.SaveSnapshot:output_type -> conclave.v1.SaveSnapshotResponse
-	17, // 55: conclave.v1.Sys.RestoreSnapshot:output_type -> conclave.v1.RestoreSnapshotResponse
-	22, // 56: conclave.v1.Sys.ListMembers:output_type -> conclave.v1.ListMembersResponse
-	25, // 57: conclave.v1.Sys.CreateJoinToken:output_type -> conclave.v1.CreateJoinTokenResponse
-	27, // 58: conclave.v1.Sys.Join:output_type -> conclave.v1.JoinResponse
-	31, // 59: conclave.v1.Sys.RemoveMember:output_type -> conclave.v1.RemoveMemberResponse
-	33, // 60: conclave.v1.Sys.TransferLeadership:output_type -> conclave.v1.TransferLeadershipResponse
-	36, // 61: conclave.v1.Sys.IssueCertificate:output_type -> conclave.v1.IssueCertificateResponse
-	39, // 62: conclave.v1.Sys.ListCertificates:output_type -> conclave.v1.ListCertificatesResponse
-	41, // 63: conclave.v1.Sys.RevokeCertificate:output_type -> conclave.v1.RevokeCertificateResponse
-	49, // 64: conclave.v1.Sys.EnableMount:output_type -> conclave.v1.EnableMountResponse
-	51, // 65: conclave.v1.Sys.DisableMount:output_type -> conclave.v1.DisableMountResponse
-	53, // 66: conclave.v1.Sys.ListMounts:output_type -> conclave.v1.ListMountsResponse
-	55, // 67: conclave.v1.Setup.Init:output_type -> conclave.v1.InitResponse
-	57, // 68: conclave.v1.Setup.ConfirmInit:output_type -> conclave.v1.ConfirmInitResponse
-	59, // 69: conclave.v1.Setup.UseJoinToken:output_type -> conclave.v1.UseJoinTokenResponse
-	51, // [51:70] is the sub-list for method output_type
-	32, // [32:51] is the sub-list for method input_type
-	32, // [32:32] is the sub-list for extension type_name
-	32, // [32:32] is the sub-list for extension extendee
-	0,  // [0:32] is the sub-list for field type_name
+	65, // 10: conclave.v1.RestoreSnapshotRequest.logs:type_name -> conclave.v1.ReplayedLog
+	63, // 11: conclave.v1.RestoreSnapshotResponse.made:type_name -> google.protobuf.Timestamp
+	66, // 12: conclave.v1.RestoreSnapshotResponse.secrets:type_name -> conclave.v1.SnapshotSecret
+	18, // 13: conclave.v1.ListMembersResponse.members:type_name -> conclave.v1.Member
+	19, // 14: conclave.v1.ListMembersResponse.sites:type_name -> conclave.v1.Site
+	63, // 15: conclave.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
+	18, // 16: conclave.v1.JoinResponse.members:type_name -> conclave.v1.Member
+	28, // 17: conclave.v1.JoinResponse.former:type_name -> conclave.v1.FormerAuthority
+	63, // 18: conclave.v1.FormerAuthority.ends:type_name -> google.protobuf.Timestamp
+	0,  // 19: conclave.v1.IssueCertificateRequest.role:type_name -> conclave.v1.Role
+	34, // 20: conclave.v1.IssueCertificateRequest.grants:type_name -> conclave.v1.Grant
+	63, // 21: conclave.v1.IssueCertificateResponse.expires:type_name -> google.protobuf.Timestamp
+	0,  // 22: conclave.v1.Certificate.role:type_name -> conclave.v1.Role
+	63, // 23: conclave.v1.Certificate.issued:type_name -> google.protobuf.Timestamp
+	63, // 24: conclave.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
+	34, // 25: conclave.v1.Certificate.grants:type_name -> conclave.v1.Grant
+	67, // 26: conclave.v1.Certificate.renewals:type_name -> conclave.v1.CertificateRenewal
+	37, // 27: conclave.v1.ListCertificatesResponse.certificates:type_name -> conclave.v1.Certificate
+	43, // 28: conclave.v1.Mount.config:type_name -> conclave.v1.MountConfig
+	68, // 29: conclave.v1.Mount.labels:type_name -> conclave.v1.MountLabels
+	43, // 30: conclave.v1.TuneMountRequest.config:type_name -> conclave.v1.MountConfig
+	42, // 31: conclave.v1.EnableMountRequest.mount:type_name -> conclave.v1.Mount
+	42, // 32: conclave.v1.ListMountsResponse.mounts:type_name -> conclave.v1.Mount
+	1,  // 33: conclave.v1.Sys.Status:input_type -> conclave.v1.StatusRequest
+	10, // 34: conclave.v1.Sys.Unseal:input_type -> conclave.v1.UnsealRequest
+	12, // 35: conclave.v1.Sys.Seal:input_type -> conclave.v1.SealRequest
+	14, // 36: conclave.v1.Sys.SaveSnapshot:input_type -> conclave.v1.SaveSnapshotRequest
+	16, // 37: conclave.v1.Sys.RestoreSnapshot:input_type -> conclave.v1.RestoreSnapshotRequest
+	21, // 38: conclave.v1.Sys.ListMembers:input_type -> conclave.v1.ListMembersRequest
+	24, // 39: conclave.v1.Sys.CreateJoinToken:input_type -> conclave.v1.CreateJoinTokenRequest
+	26, // 40: conclave.v1.Sys.Join:input_type -> conclave.v1.JoinRequest
+	30, // 41: conclave.v1.Sys.RemoveMember:input_type -> conclave.v1.RemoveMemberRequest
+	32, // 42: conclave.v1.Sys.TransferLeadership:input_type -> conclave.v1.TransferLeadershipRequest
+	35, // 43: conclave.v1.Sys.IssueCertificate:input_type -> conclave.v1.IssueCertificateRequest
+	38, // 44: conclave.v1.Sys.ListCertificates:input_type -> conclave.v1.ListCertificatesRequest
+	40, // 45: conclave.v1.Sys.RevokeCertificate:input_type -> conclave.v1.RevokeCertificateRequest
+	48, // 46: conclave.v1.Sys.EnableMount:input_type -> conclave.v1.EnableMountRequest
+	50, // 47: conclave.v1.Sys.DisableMount:input_type -> conclave.v1.DisableMountRequest
+	52, // 48: conclave.v1.Sys.ListMounts:input_type -> conclave.v1.ListMountsRequest
+	54, // 49: conclave.v1.Setup.Init:input_type -> conclave.v1.InitRequest
+	56, // 50: conclave.v1.Setup.ConfirmInit:input_type -> conclave.v1.ConfirmInitRequest
+	58, // 51: conclave.v1.Setup.UseJoinToken:input_type -> conclave.v1.UseJoinTokenRequest
+	2,  // 52: conclave.v1.Sys.Status:output_type -> conclave.v1.StatusResponse
+	11, // 53: conclave.v1.Sys.Unseal:output_type -> conclave.v1.UnsealResponse
+	13, // 54: conclave.v1.Sys.Seal:output_type -> conclave.v1.SealResponse
+	15, // 55: conclave.v1.Sys.SaveSnapshot:output_type -> conclave.v1.SaveSnapshotResponse
+	17, // 56: conclave.v1.Sys.RestoreSnapshot:output_type -> conclave.v1.RestoreSnapshotResponse
+	22, // 57: conclave.v1.Sys.ListMembers:output_type -> conclave.v1.ListMembersResponse
+	25, // 58: conclave.v1.Sys.CreateJoinToken:output_type -> conclave.v1.CreateJoinTokenResponse
+	27, // 59: conclave.v1.Sys.Join:output_type -> conclave.v1.JoinResponse
+	31, // 60: conclave.v1.Sys.RemoveMember:output_type -> conclave.v1.RemoveMemberResponse
+	33, // 61: conclave.v1.Sys.TransferLeadership:output_type -> conclave.v1.TransferLeadershipResponse
+	36, // 62: conclave.v1.Sys.IssueCertificate:output_type -> conclave.v1.IssueCertificateResponse
+	39, // 63: conclave.v1.Sys.ListCertificates:output_type -> conclave.v1.ListCertificatesResponse
+	41, // 64: conclave.v1.Sys.RevokeCertificate:output_type -> conclave.v1.RevokeCertificateResponse
+	49, // 65: conclave.v1.Sys.EnableMount:output_type -> conclave.v1.EnableMountResponse
+	51, // 66: conclave.v1.Sys.DisableMount:output_type -> conclave.v1.DisableMountResponse
+	53, // 67: conclave.v1.Sys.ListMounts:output_type -> conclave.v1.ListMountsResponse
+	55, // 68: conclave.v1.Setup.Init:output_type -> conclave.v1.InitResponse
+	57, // 69: conclave.v1.Setup.ConfirmInit:output_type -> conclave.v1.ConfirmInitResponse
+	59, // 70: conclave.v1.Setup.UseJoinToken:output_type -> conclave.v1.UseJoinTokenResponse
+	52, // [52:71] is the sub-list for method output_type
+	33, // [33:52] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_sys_proto_init() }

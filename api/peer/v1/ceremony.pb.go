@@ -164,9 +164,11 @@ type CeremonyRecord struct {
 	// Of a promotion: it does not wait for the primary.
 	Force bool `protobuf:"varint,9,opt,name=force,proto3" json:"force,omitempty"`
 	// Of a seal that is to be added.
-	Seal          string `protobuf:"bytes,20,opt,name=seal,proto3" json:"seal,omitempty"`
-	SealType      string `protobuf:"bytes,21,opt,name=seal_type,json=sealType,proto3" json:"seal_type,omitempty"`
-	SealKey       string `protobuf:"bytes,22,opt,name=seal_key,json=sealKey,proto3" json:"seal_key,omitempty"`
+	Seal     string `protobuf:"bytes,20,opt,name=seal,proto3" json:"seal,omitempty"`
+	SealType string `protobuf:"bytes,21,opt,name=seal_type,json=sealType,proto3" json:"seal_type,omitempty"`
+	SealKey  string `protobuf:"bytes,22,opt,name=seal_key,json=sealKey,proto3" json:"seal_key,omitempty"`
+	// A forced promotion holds the cluster.
+	Hold          bool `protobuf:"varint,23,opt,name=hold,proto3" json:"hold,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -285,6 +287,13 @@ func (x *CeremonyRecord) GetSealKey() string {
 	return ""
 }
 
+func (x *CeremonyRecord) GetHold() bool {
+	if x != nil {
+		return x.Hold
+	}
+	return false
+}
+
 var File_peer_v1_ceremony_proto protoreflect.FileDescriptor
 
 const file_peer_v1_ceremony_proto_rawDesc = "" +
@@ -297,7 +306,7 @@ const file_peer_v1_ceremony_proto_rawDesc = "" +
 	"\x0fKeyTermSettings\x12\x10\n" +
 	"\x03off\x18\x01 \x01(\bR\x03off\x12\x18\n" +
 	"\aseconds\x18\x02 \x01(\x04R\aseconds\x12\x16\n" +
-	"\x06writes\x18\x03 \x01(\x04R\x06writes\"\xba\x02\n" +
+	"\x06writes\x18\x03 \x01(\x04R\x06writes\"\xce\x02\n" +
 	"\x0eCeremonyRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\astarter\x18\x02 \x01(\tR\astarter\x12\x16\n" +
@@ -312,7 +321,8 @@ const file_peer_v1_ceremony_proto_rawDesc = "" +
 	"\x05force\x18\t \x01(\bR\x05force\x12\x12\n" +
 	"\x04seal\x18\x14 \x01(\tR\x04seal\x12\x1b\n" +
 	"\tseal_type\x18\x15 \x01(\tR\bsealType\x12\x19\n" +
-	"\bseal_key\x18\x16 \x01(\tR\asealKeyB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
+	"\bseal_key\x18\x16 \x01(\tR\asealKey\x12\x12\n" +
+	"\x04hold\x18\x17 \x01(\bR\x04holdB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
 
 var (
 	file_peer_v1_ceremony_proto_rawDescOnce sync.Once

@@ -114,6 +114,8 @@ type PairRecord struct {
 	// What the key holders have agreed to.
 	Promote bool `protobuf:"varint,17,opt,name=promote,proto3" json:"promote,omitempty"`
 	Force   bool `protobuf:"varint,18,opt,name=force,proto3" json:"force,omitempty"`
+	// The forced promotion holds the cluster.
+	Hold bool `protobuf:"varint,60,opt,name=hold,proto3" json:"hold,omitempty"`
 	// How many changes have gone into the inbox since it was last empty.
 	Waiting uint64      `protobuf:"varint,19,opt,name=waiting,proto3" json:"waiting,omitempty"`
 	Cursor  *PullCursor `protobuf:"bytes,20,opt,name=cursor,proto3" json:"cursor,omitempty"`
@@ -304,6 +306,13 @@ func (x *PairRecord) GetPromote() bool {
 func (x *PairRecord) GetForce() bool {
 	if x != nil {
 		return x.Force
+	}
+	return false
+}
+
+func (x *PairRecord) GetHold() bool {
+	if x != nil {
+		return x.Hold
 	}
 	return false
 }
@@ -1475,7 +1484,7 @@ var File_peer_v1_replication_proto protoreflect.FileDescriptor
 
 const file_peer_v1_replication_proto_rawDesc = "" +
 	"\n" +
-	"\x19peer/v1/replication.proto\x12\apeer.v1\"\xbe\t\n" +
+	"\x19peer/v1/replication.proto\x12\apeer.v1\"\xd2\t\n" +
 	"\n" +
 	"PairRecord\x12%\n" +
 	"\x04role\x18\x01 \x01(\x0e2\x11.peer.v1.PairRoleR\x04role\x12\x1a\n" +
@@ -1498,7 +1507,8 @@ const file_peer_v1_replication_proto_rawDesc = "" +
 	"\aplanned\x18\x0f \x01(\bR\aplanned\x12\x16\n" +
 	"\x06untold\x18\x10 \x01(\bR\x06untold\x12\x18\n" +
 	"\apromote\x18\x11 \x01(\bR\apromote\x12\x14\n" +
-	"\x05force\x18\x12 \x01(\bR\x05force\x12\x18\n" +
+	"\x05force\x18\x12 \x01(\bR\x05force\x12\x12\n" +
+	"\x04hold\x18< \x01(\bR\x04hold\x12\x18\n" +
 	"\awaiting\x18\x13 \x01(\x04R\awaiting\x12+\n" +
 	"\x06cursor\x18\x14 \x01(\v2\x13.peer.v1.PullCursorR\x06cursor\x12-\n" +
 	"\barriving\x18\x15 \x01(\v2\x11.peer.v1.PullMarkR\barriving\x12\x14\n" +

@@ -18,11 +18,13 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/iam/identity"
 	"github.com/conclave-secrets/conclave/core/iam/sharing"
 	"github.com/conclave-secrets/conclave/core/mount"
+	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
@@ -62,7 +64,11 @@ func New(host domain.Host, mounts *mount.Router, log *audit.Log) *Store {
 func (s *Store) Domain() domain.Domain {
 	search := engine.Handle(engine.Read, "audit-search/*", "search the audit logs of all nodes", s.search)
 	search.Sudo = true
-	return domain.Domain{Sys: engine.Administering(impact.Neutral, search), Answer: s.answer}
+	return domain.Domain{
+		Sys: engine.Administering(impact.Neutral, search), Answer: s.answer,
+		Records: engine.Declare(engine.RestoreWithCluster, logsPrefix+"*"),
+		Jobs:    []cluster.Job{{Name: "audit-logs", Run: s.keepRegister}},
+	}
 }
 
 func (s *Store) search(ctx context.Context, call *engine.Call, in *conclavev1.AuditSearchRequest) (*conclavev1.AuditSearchResponse, error) {
@@ -104,7 +110,16 @@ func (s *Store) search(ctx context.Context, call *engine.Call, in *conclavev1.Au
 // Search returns what all members find for a query. It authorizes nothing, and the caller should
 // hold no keys.
 func (s *Store) Search(ctx context.Context, q *peerv1.AuditQuery) *conclavev1.AuditSearchResponse {
-	return merge(s.gather(ctx, func(string) *peerv1.AuditQuery { return q }), int(q.Limit))
+	out := merge(s.gather(ctx, func(string) *peerv1.AuditQuery { return q }), int(q.Limit))
+	err := domain.Read(s.host, func(root *state.View) error {
+		gaps, err := Unreadable(root, q.Since.AsTime())
+		out.Gaps = append(out.Gaps, gaps...)
+		return err
+	})
+	if err != nil {
+		out.Gaps = append(out.Gaps, &conclavev1.AuditGap{Node: member.NodeID(s.host.Self()), Reason: "it cannot list the audit logs of former nodes: " + fault.From(err).Msg})
+	}
+	return out
 }
 
 // withOrders adds to an incident the IDs of its orders, by which requests name them.

@@ -43,6 +43,9 @@ type Options struct {
 	Interval time.Duration
 	// Outside keeps the newest checkpoint outside the data directory; nil means nowhere.
 	Outside *Outside
+	// LastEntryBefore finds where the Raft log was cut by a rollback. It returns 0 or is nil if
+	// that is unknown.
+	LastEntryBefore func(time.Time) (index uint64, appended time.Time)
 }
 
 // Parts are what a Store is made of.
@@ -121,6 +124,14 @@ func newest(s *fsm.State) (*audit.ClusterCheckpoint, uint64) {
 	}
 	c, _ := audit.ParseClusterCheckpoint(r.Value) // the leader has written it
 	return c, r.Revision
+}
+
+// Heads returns the logs that the newest checkpoint covers.
+func Heads(s *fsm.State) []audit.Head {
+	if c, _ := newest(s); c != nil {
+		return c.Heads
+	}
+	return nil
 }
 
 func readNewest(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.AuditCheckpoint, error) {

@@ -8,15 +8,20 @@ import (
 	"strconv"
 	"time"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/iam/hold"
+	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/private"
 	"github.com/conclave-secrets/conclave/internal/span"
+	"github.com/conclave-secrets/conclave/internal/withdrawal"
 )
 
 // openRollbacks has, by node, the hash of the lost checkpoint for which the cluster was last held.
@@ -103,23 +108,44 @@ func (s *Store) hold(ctx context.Context, report *peerv1.RollbackReport) {
 	if err != nil {
 		return
 	}
-	why := rollbackOf(report.Node, saved)
-	_, err = domain.Change(ctx, s.Host, func(tx *state.Tx) error {
-		if done, _ := tx.Open(openRollbacks + report.Node); bytes.Equal(done, digest(report.Checkpoint)) {
-			return nil
-		}
-		tx.PutOpen(openRollbacks+report.Node, digest(report.Checkpoint))
-		return hold.PutOpen(tx, why, time.Now())
-	})
-	// A sealed leader holds the cluster in advance, so that no job acts on the old state at the
-	// unseal.
-	if _, held := s.Host.State().Get(fsm.Open(state.OpenHeld)); err == state.ErrSealed && !held {
-		var change fsm.Change
-		if change, err = hold.Recovered(why, time.Now()); err == nil {
-			err = domain.SwapOpen(ctx, s.Host, state.OpenHeld, 0, change.Value)
-		}
+	now, why, sum := s.Host.State(), rollbackOf(report.Node, saved), digest(report.Checkpoint)
+	if done, _ := now.Get(fsm.Open(openRollbacks + report.Node)); bytes.Equal(done.Value, sum) {
+		return
+	}
+	if err = s.beginTimeline(ctx, now, saved, why); err == nil {
+		_, err = domain.Change(ctx, s.Host, func(tx *state.Tx) error {
+			if done, _ := tx.Open(openRollbacks + report.Node); bytes.Equal(done, sum) {
+				return nil
+			}
+			tx.PutOpen(openRollbacks+report.Node, sum)
+			return hold.PutOpen(tx, why, time.Now())
+		})
 	}
 	if err := domain.IgnoreTransient(err); err != nil {
 		s.Host.Logger().Warn("cannot restrict the cluster to operators yet", "cause", fault.Detail(err))
 	}
+}
+
+// beginTimeline also works on a sealed leader, so that no job acts on the old state at the unseal.
+// It does nothing if a recorded loss explains the checkpoint: each node reports the same rollback.
+func (s *Store) beginTimeline(ctx context.Context, now *fsm.State, saved *audit.ClusterCheckpoint, why string) error {
+	last, _ := newest(now)
+	if l := hold.LastLoss(now); l != nil && withdrawal.InOwnCluster(l) && (l.Checkpoint.AsTime().Equal(saved.Time) || saved.Time.Before(l.Until.AsTime()) && l.Until.AsTime().Before(time.Now())) {
+		return nil
+	}
+	lost := &conclavev1.LostWrites{Cause: withdrawal.Rollback, Cluster: state.Cluster(now), Nodes: member.NodeIDs(now), Checkpoint: timestamppb.New(saved.Time)}
+	if last != nil && last.Time.Before(saved.Time) {
+		lost.Revision, lost.Since = last.Revision, timestamppb.New(last.Time)
+	}
+	if s.LastEntryBefore != nil && saved.Time.Before(time.Now()) { // otherwise new entries would look like old ones
+		if index, at := s.LastEntryBefore(saved.Time); index != 0 {
+			lost.Revision, lost.Since = index, timestamppb.New(at)
+		}
+	}
+	txn, err := hold.BeginTimeline(now, hold.Loss{LostWrites: lost, Hold: why}, time.Now())
+	if err != nil {
+		return err
+	}
+	txn.Changes = append(txn.Changes, now.EndComputed())
+	return domain.CommitOpen(ctx, s.Host, txn)
 }

@@ -33,8 +33,9 @@ var (
 	Findings = &Exemption{Name: "Findings", Jobs: []string{"findings"}, Why: "A leak of a guarded secret must be recognized, marked and rotated too."}
 	Orders   = &Exemption{Name: "Break-glass orders", Jobs: []string{"breakglass"}, Why: "Their approvers have decided."}
 	Profile  = &Exemption{Name: "Production profile", Why: "It changes only the default TTLs of mounts."}
-	Recovery = &Exemption{Name: "Recovery", Why: "A restore into a new cluster, or of a deleted mount's settings and keys, replaces nothing."}
-	Closing  = &Exemption{Name: "Closing a namespace", Why: "The request to delete or seal it was evaluated. Only its leases delayed that."}
+	Recovery = &Exemption{Name: "Recovery", Why: "A restore into a new cluster, or of a deleted mount's settings and keys, replaces nothing. " +
+		"After lost writes, an operator's replay can disable a transit key or retire its versions, which is reversible."}
+	Closing = &Exemption{Name: "Closing a namespace", Why: "The request to delete or seal it was evaluated. Only its leases delayed that."}
 
 	Exemptions = []*Exemption{Rotation, ExternalChanges, Revocation, Expiration, Bookkeeping, Findings, Orders, Profile, Recovery, Closing}
 )

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
@@ -19,7 +20,10 @@ import (
 const patience = 10 * time.Second
 
 // comparison finds how other systems differ from a state that was set back.
-type comparison struct{ mounts *mount.Router }
+type comparison struct {
+	mounts *mount.Router
+	lost   func(*state.Tx) (*conclavev1.LostWrites, error)
+}
 
 // target is a mount that makes changes at other systems.
 type target struct {

@@ -28,7 +28,6 @@ import (
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/impact"
-	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -57,13 +56,6 @@ func Put(tx *state.Tx, why string, now time.Time, notes ...string) error {
 	return state.Write(root, path, &peerv1.HoldRecord{Why: why, Since: now.Unix(), Notes: notes}, 0)
 }
 
-// Recovered returns the change that holds the cluster after the recovery of a lost majority. It is
-// made while the node is sealed.
-func Recovered(why string, now time.Time) (fsm.Change, error) {
-	b, err := proto.Marshal(&peerv1.HoldRecord{Why: why, Since: now.Unix()})
-	return fsm.Change{Name: fsm.Open(state.OpenHeld), Value: b}, err
-}
-
 // PutOpen is Put for a cluster that may be a follower, which cannot write replicated records. The
 // reason of an earlier hold in the open area is kept.
 func PutOpen(tx *state.Tx, why string, now time.Time) error {
@@ -71,8 +63,8 @@ func PutOpen(tx *state.Tx, why string, now time.Time) error {
 	if _, already := tx.Open(state.OpenHeld); already {
 		return nil
 	}
-	change, err := Recovered(why, now)
-	tx.PutOpen(state.OpenHeld, change.Value)
+	record, err := proto.Marshal(&peerv1.HoldRecord{Why: why, Since: now.Unix()})
+	tx.PutOpen(state.OpenHeld, record)
 	return err
 }
 
@@ -160,7 +152,7 @@ var recordKinds = engine.Declare(engine.RestoreNever, path, confirmedPath, Resto
 
 // Domain has the routes by which operators look and confirm. Resume starts what a restore has
 // paused, in the transaction that confirms.
-func Domain(mounts *mount.Router, resume func(*state.Tx, time.Time) error) domain.Domain {
+func Domain(mounts *mount.Router, resume func(*state.Tx, time.Time) error, lost func(*state.Tx) (*conclavev1.LostWrites, error)) domain.Domain {
 	release := func(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.Nothing, error) {
 		tx := state.Whole(call.Tx)
 		if err := confirm(tx); err != nil {
@@ -168,7 +160,7 @@ func Domain(mounts *mount.Router, resume func(*state.Tx, time.Time) error) domai
 		}
 		return new(conclavev1.Nothing), resume(tx, call.Now)
 	}
-	c := &comparison{mounts}
+	c := &comparison{mounts, lost}
 	return domain.Domain{Records: recordKinds, Sys: engine.Administering(impact.Grants, domain.ForOperators(
 		engine.Handle(engine.Read, "hold", "read whether access is restricted to operators, and what needs review", c.read).Affecting(impact.Use),
 		engine.Handle(engine.Write, "hold/confirm", "confirm a restore and resume serving all clients", release),
@@ -199,8 +191,12 @@ func (c *comparison) read(ctx context.Context, call *engine.Call, _ *conclavev1.
 			}
 		}
 	}
+	lost, err := c.lost(v.Begin(false))
+	if err != nil {
+		return nil, err
+	}
 	differences, err := c.targets(ctx, call, v)
-	out.Notes = append(slices.Clip(out.Notes), differences...)
+	out.Notes = slices.Concat(lost.Unknown, out.Notes, lost.Notes, differences)
 	return out, err
 }
 

@@ -7,6 +7,7 @@ import (
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/withdrawal"
 )
 
 // auditEntity and auditGroup record both the ID and the name, because a request has only one of
@@ -15,6 +16,24 @@ func auditEntity(call *engine.Call, id string, before, after *peerv1.EntityRecor
 	call.Audit("target_entity_id", id)
 	call.Audit("target_entity_name", cmp.Or(after, before).Name)
 	call.AuditChange("policies", before.Policies, after.GetPolicies())
+	if after.GetDisabled() && !before.Disabled {
+		for _, line := range Disabling(id, after) {
+			call.Facts = append(call.Facts, engine.Fact{Name: withdrawal.Field, Value: line})
+		}
+	}
+}
+
+// Disabling returns the requests that disable an entity again after lost writes. They name its
+// aliases, because an earlier state may lack the entity.
+func Disabling(id string, e *peerv1.EntityRecord) (lines []string) {
+	verb, path := string(engine.Write), "/identity/entity/id/"+id
+	for _, a := range e.Aliases {
+		lines = append(lines, withdrawal.Line(verb, path, "disabled", "true", "alias_mount_accessor", a.Accessor, "alias_name", a.Name))
+	}
+	if lines == nil {
+		lines = []string{withdrawal.Line(verb, path, "disabled", "true")}
+	}
+	return lines
 }
 
 func auditGroup(call *engine.Call, id string, before, after *peerv1.GroupRecord) {

@@ -165,6 +165,9 @@ func (s *Store) revokeToken(ctx context.Context, call *engine.Call, in *conclave
 	path, _, err := s.Find(tx, in.Token, in.Accessor)
 	if wrapping := wrappingRecord(call, in.Accessor); wrapping != "" && fault.Is(err, fault.NotFound) {
 		path, err = wrapping, nil
+		call.RepeatAs(engine.Write, "revoke", "accessor", in.Accessor) // a replay cannot find it, and names this route
+	} else if err == nil {
+		call.RepeatAs(engine.Write, "revoke-accessor", "accessor", AccessorOf(path))
 	}
 	if fault.Is(err, fault.NotFound) && s.isElsewhere(tx.View, access.CallerOf(ctx), in.Token, in.Accessor) {
 		return nil, errElsewhere
@@ -187,6 +190,7 @@ func (s *Store) revokeOrphan(_ context.Context, call *engine.Call, in *conclavev
 	if id, err := s.Caller(tx.View, path); err != nil || id == nil || !id.Stands(tx.View, call.Now) {
 		return nil, fault.Wrap(err, fault.NotFound, "%s", errNone)
 	}
+	call.RepeatAs(engine.Write, "revoke-orphan", "accessor", AccessorOf(path))
 	tx.Put(path, &engine.Record{Index: engine.Index{Gone: true, GoneAt: call.Now.Add(MaxTTL).Unix()}})
 	return new(conclavev1.RevokeTokenResponse), nil
 }

@@ -88,8 +88,8 @@ func (s *Store) engine() *engine.Engine {
 		engine.Handle(engine.Write, "revoke", "revoke a token and its children", s.revokeToken).Accepts(by("token", "accessor")).InVault(engine.Vault{Missing: engine.Empty}).
 			WithAccess(impact.Withdraws),
 		engine.Handle(engine.Write, "revoke-accessor", "revoke a token and its children by its accessor", s.revokeToken).Accepts(by("accessor", "token")).InVault(engine.Vault{Missing: engine.Empty}).
-			WithAccess(impact.Withdraws),
-		engine.Handle(engine.Write, "revoke-orphan", "revoke a token and orphan its children", s.revokeOrphan).
+			Withdrawing("accessor"),
+		engine.Handle(engine.Write, "revoke-orphan", "revoke a token and orphan its children", s.revokeOrphan).Withdrawing("accessor").
 			Shaped(engine.Shape{Fields: engine.Without("orphan")}).Accepts(schema.Just("token")).Freeing().InVault(engine.Vault{Missing: engine.BadRequest}).
 			WithAccess(impact.Either),
 		engine.Handle(engine.List, "accessors", "list the accessors of all tokens", s.listAccessors).Shaped(pageShape),
@@ -454,7 +454,7 @@ func (s *Store) Domain() domain.Domain {
 	return domain.Domain{
 		Records: recordKinds,
 		Mounts:  map[string]*engine.Engine{mount.Tokens: s.engine()},
-		Sys:     engine.Administering(impact.Withdraws, revoke),
+		Sys:     engine.Administering(impact.Withdraws, revoke.Withdrawing()),
 		Tidy:    []domain.Search{{Job: "tokens", Every: 2 * time.Second, Find: s.dead}, {Job: "tokens", Every: time.Minute, Find: unchosen}},
 		Keep: func(open func(namespace string) bool) {
 			s.callers.Keep(open)

@@ -52,7 +52,7 @@ func (s *Store) Domain() domain.Domain {
 			engine.Handle(engine.Write, "certificates", "issue a certificate", s.issueCertificate).WithAccess(impact.Grants).
 				Assigning(engine.Assignment{Field: "policies", Sudo: true}),
 			engine.Handle(engine.Read, "certificates", "list certificates", s.listCertificates),
-			engine.Handle(engine.Delete, "certificates/*", "revoke a certificate", s.revokeCertificate).Accepts(schema.Omitting("serial")).WithAccess(impact.Withdraws),
+			engine.Handle(engine.Delete, "certificates/*", "revoke a certificate", s.revokeCertificate).Accepts(schema.Omitting("serial")).Withdrawing(),
 			engine.Handle(engine.Read, "ca", "show the trusted CAs and the certificates still signed by the previous CA", s.readAuthority).Returns(authoritySchema),
 			engine.Handle(engine.Write, "ca/rotate", "rotate the CA; the previous CA remains trusted temporarily", s.rotateAuthority).Returns(rotatedSchema),
 			engine.Handle(engine.Write, "ca/finish", "stop trusting the previous CA", s.finishAuthority).Returns(finishedSchema),

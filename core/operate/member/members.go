@@ -13,6 +13,7 @@ import (
 	"encoding/json"
 	"errors"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -304,14 +305,13 @@ func (s *Store) dismiss(tx *state.Tx, m *peerv1.MemberRecord) error {
 	return nil
 }
 
-// RemovedSince reports whether a member was removed at or after a time.
-func RemovedSince(s *fsm.State, since time.Time) bool {
-	for _, stored := range s.Scan(fsm.Open(state.OpenRemoved)) {
-		if r := new(peerv1.RemovedRecord); proto.Unmarshal(stored.Value, r) == nil && r.Time >= since.Unix() {
-			return true
-		}
+// NodeIDs returns the sorted IDs of the members.
+func NodeIDs(s *fsm.State) (ids []string) {
+	for _, m := range All(s) {
+		ids = append(ids, m.Id)
 	}
-	return false
+	slices.Sort(ids)
+	return ids
 }
 
 // survives refuses to remove a member, or its vote, if the other voters could not go on without it.

@@ -2,7 +2,6 @@ package member
 
 import (
 	"context"
-	"encoding/binary"
 	"slices"
 	"strings"
 	"time"
@@ -18,9 +17,8 @@ import (
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
-// Alone returns the changes by which a node goes on without the others: they are removed for good,
-// and whoever has seen what is lost with them learns from the epoch that this is another history.
-// The state must result from the node's whole log, or the epoch could go back.
+// Alone returns the changes that permanently remove all other members. The state must result from
+// the node's whole log.
 func Alone(s *fsm.State, self string) (changes []fsm.Change, removed []string, err error) {
 	put := func(path string, value []byte) {
 		changes = append(changes, fsm.Change{Name: fsm.Open(path), Value: value})
@@ -44,7 +42,6 @@ func Alone(s *fsm.State, self string) (changes []fsm.Change, removed []string, e
 		removed = append(removed, m.Id)
 	}
 	slices.Sort(removed)
-	put(state.OpenEpoch, binary.BigEndian.AppendUint64(nil, s.Epoch()+1))
 	put(state.OpenSealed, nil)
 	put(state.OpenRecovered, []byte(self))
 	return changes, removed, nil

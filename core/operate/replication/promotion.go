@@ -1,15 +1,18 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/iam/hold"
 	"github.com/conclave-secrets/conclave/core/operate/ceremony"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/withdrawal"
 )
 
 // mayPromote refuses a promotion that cannot be done.
@@ -41,7 +44,13 @@ func (s *Store) startPromotion(ctx context.Context, call *engine.Call, in *concl
 	if err := mayPromote(r, in.Force, call.Now); err != nil {
 		return nil, err
 	}
-	if err := s.promotion.Begin(ctx, call, &peerv1.CeremonyRecord{Force: in.Force}); err != nil {
+	switch {
+	case in.Hold && !in.Force:
+		return nil, fault.New(fault.Invalid, "--hold requires --force, because a planned failover loses no writes")
+	case in.Hold && engine.FormatBelow(call.Tx, 4):
+		return nil, fault.New(fault.Precondition, "a node of an older version would ignore --hold; upgrade all nodes, or promote without it")
+	}
+	if err := s.promotion.Begin(ctx, call, &peerv1.CeremonyRecord{Force: in.Force, Hold: in.Hold}); err != nil {
 		return nil, err
 	}
 	return s.promotionStatus(ctx, call, nil)
@@ -58,7 +67,7 @@ func (s *Store) promotionStatus(_ context.Context, call *engine.Call, _ *conclav
 
 func describePromotion(p ceremony.Progress, r *peerv1.PairRecord) *conclavev1.PromotionStatus {
 	return &conclavev1.PromotionStatus{
-		Nonce: p.GetId(), Started: p.GetId() != "", Starter: p.GetStarter(), Force: p.GetForce(),
+		Nonce: p.GetId(), Started: p.GetId() != "", Starter: p.GetStarter(), Force: p.GetForce(), Hold: p.GetHold(),
 		Progress: p.Given, Required: p.Required, Complete: p.Agreed, CurrentAsOf: timestampOf(r.CurrentAsOf),
 	}
 }
@@ -82,7 +91,7 @@ func (s *Store) agree(ctx context.Context, call *engine.Call, in *conclavev1.Cer
 	if p, err = s.promotion.Agree(ctx, call, in); err != nil || !p.Agreed {
 		return describePromotion(p, r), err
 	}
-	r.Promote, r.Force = true, p.Force
+	r.Promote, r.Force, r.Hold = true, p.Force, p.Hold
 	tx.After(s.wake)
 	return describePromotion(p, r), save(tx, r)
 }
@@ -103,4 +112,18 @@ func (s *Store) cancelPromotion(_ context.Context, call *engine.Call, _ *conclav
 	}
 	tx.After(s.wake)
 	return new(conclavev1.Nothing), save(tx, r)
+}
+
+// lossOf describes what a forced promotion loses.
+func lossOf(r *peerv1.PairRecord) hold.Loss {
+	l := hold.Loss{LostWrites: &conclavev1.LostWrites{Cause: withdrawal.Promotion, Cluster: cmp.Or(r.CopyOf, r.Partner), Since: timestampOf(r.CurrentAsOf)}}
+	if r.Role == switching {
+		l.Cluster = r.Partner
+	} else if l.Since != nil {
+		l.Revision = state.RevisionAt(r.Position)
+	}
+	if r.Hold {
+		l.Hold = "the cluster was promoted without its primary"
+	}
+	return l
 }

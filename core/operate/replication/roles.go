@@ -7,6 +7,7 @@ import (
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/iam/hold"
 	"github.com/conclave-secrets/conclave/core/operate/ceremony"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/fsm"
@@ -113,6 +114,7 @@ func (s *Store) promote(ctx context.Context) error {
 		if !promotable(r) {
 			return nil
 		}
+		loss := lossOf(r)
 		// Beyond any epoch that the former primary has had, or reaches by recovering on its own.
 		epoch := max(tx.View.Revision().Epoch, r.Promoted, r.PartnerEpoch) + epochStep
 		if r.Role == switching { // its follower may have been promoted, and loses against this
@@ -127,7 +129,10 @@ func (s *Store) promote(ctx context.Context) error {
 			r.NextKeys, r.KeysSum = nil, nil
 		}
 		tx.Promote(epoch)
-		if r.Planned && r.PartnerUnbrokenSince != 0 {
+		if loss.Epoch = epoch; !r.Planned {
+			return hold.BeginTimelineIn(tx, loss, time.Now())
+		}
+		if tx.BeginEpoch(epoch); r.PartnerUnbrokenSince != 0 {
 			tx.ContinueHistory(epoch, r.PartnerUnbrokenSince)
 		}
 		return nil

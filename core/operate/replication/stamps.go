@@ -7,9 +7,11 @@ import (
 	"slices"
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/iam/hold"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/withdrawal"
 )
 
 // A stamp is a random value that a leader commits before it sends anything to a follower. A log
@@ -138,9 +140,15 @@ func (s *Store) checkHistory(now *fsm.State, in *peerv1.PullRequest) error {
 
 // foreign reports whether a cursor is known to be of a history that the state does not continue.
 func foreign(s *fsm.State, c *peerv1.PullCursor) bool {
-	if c.GetEpoch() != s.Epoch() {
+	if !sharesLog(s, c) {
 		return c.GetEpoch() > s.Epoch()
 	}
 	known := stampAt(s, c.GetIndex())
 	return c.GetIndex() > s.Index() || known != nil && c.GetStamp() != nil && !bytes.Equal(known, c.Stamp)
+}
+
+// sharesLog reports whether a cursor must lie on the state's log. A detected rollback begins an
+// epoch, but does not give up the follower's newer copy.
+func sharesLog(s *fsm.State, c *peerv1.PullCursor) bool {
+	return c.GetEpoch() == s.Epoch() || c.GetEpoch() != 0 && c.Epoch < s.Epoch() && hold.LastLoss(s).GetCause() == withdrawal.Rollback
 }

@@ -6,9 +6,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/iam/cutoff"
 	"github.com/conclave-secrets/conclave/core/iam/hold"
@@ -19,6 +22,7 @@ import (
 	"github.com/conclave-secrets/conclave/crypto/secret"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/withdrawal"
 )
 
 // rebuilder copies namespaces into a cluster that does not have them. They keep their IDs.
@@ -44,7 +48,7 @@ func (b *restoration) rebuilder() *rebuilder {
 func (b *restoration) rebuild(ctx context.Context, file *snapfile.Summary, root *namespace) error {
 	why := fmt.Sprintf("%s restored the snapshot of %s from the cluster %s", b.request.By, file.Made.UTC().Format("2006-01-02 15:04 UTC"), file.Cluster)
 	if !b.request.Verify {
-		if err := b.begin(ctx, file.Sum, why); err != nil {
+		if err := b.begin(ctx, file, why); err != nil {
 			return err
 		}
 	}
@@ -61,6 +65,7 @@ func (b *restoration) rebuild(ctx context.Context, file *snapfile.Summary, root 
 	if err := b.batch.flush(ctx); err != nil || b.request.Verify {
 		return err
 	}
+	notes := b.out.Notes // the replay stores its own
 	if err := b.since(ctx); err != nil {
 		return err
 	}
@@ -71,18 +76,18 @@ func (b *restoration) rebuild(ctx context.Context, file *snapfile.Summary, root 
 			}
 		}
 		tx.Delete(hold.Restoring)
-		return hold.Put(tx, why, b.Host.Node().Now(), b.out.Notes...)
+		return hold.Put(tx, why, b.Host.Node().Now(), notes...)
 	})
 }
 
 // begin holds an empty cluster. It rejects one that has data, unless that is of the same snapshot.
-func (s *Store) begin(ctx context.Context, sum []byte, why string) error {
+func (s *Store) begin(ctx context.Context, file *snapfile.Summary, why string) error {
 	return s.changeExempt(ctx, func(tx *state.Tx) error {
 		mark, there, err := tx.Get(hold.Restoring)
 		switch {
 		case err != nil:
 			return err
-		case there && slices.Equal(mark.Value, sum):
+		case there && slices.Equal(mark.Value, file.Sum):
 			return nil
 		case there:
 			return fault.New(fault.Precondition, "the restore of another snapshot was interrupted; finish that restore, or start over with a new cluster")
@@ -90,7 +95,11 @@ func (s *Store) begin(ctx context.Context, sum []byte, why string) error {
 		if what := s.Holds(tx.View); what != "" {
 			return fault.New(fault.Precondition, "this cluster already has %s, and the snapshot is from another cluster; restore it into a new cluster (see 'conclave operator init')", what)
 		}
-		tx.Put(hold.Restoring, &engine.Record{Value: sum})
+		tx.Put(hold.Restoring, &engine.Record{Value: file.Sum})
+		lost := &conclavev1.LostWrites{Cause: withdrawal.Restore, Cluster: file.Cluster, Nodes: file.Nodes, Since: timestamppb.New(file.Made)}
+		if err := hold.BeginTimelineIn(tx, hold.Loss{LostWrites: lost}, time.Now()); err != nil {
+			return err
+		}
 		return hold.Put(tx, why, s.Host.Node().Now(), "the restore was interrupted: run it again, or start over with a new cluster")
 	})
 }

@@ -1,14 +1,11 @@
 package snapshot
 
 import (
-	"context"
 	"io"
-
-	"google.golang.org/protobuf/proto"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/access"
-	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/core/operate/lostwrites"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -19,6 +16,7 @@ type Request struct {
 	Archive io.Reader
 	Shares  [][]byte
 	Changes []*conclavev1.SnapshotChange
+	Logs    []*conclavev1.ReplayedLog
 
 	Secret, Namespace, Mount, OnlyNamespace                                       string
 	Verify, Preview, Credentials, MissingOnly, IncludeDestroyed, AllowRetiredKeys bool
@@ -28,15 +26,13 @@ type Request struct {
 	// Caller and Remote are what break-glass orders evaluate.
 	Caller *access.Caller
 	Remote string
-	// Do makes a request as the caller. If instead is not nil, the request is authorized and
-	// audited as usual, and instead runs in place of its route.
-	Do func(ctx context.Context, namespace string, verb engine.Verb, path string, input proto.Message, instead func(*state.Tx) error) error
+	Do     lostwrites.Sender
 }
 
 // NewRequest returns the request of a message, whose data it ignores. The message may be nil.
 func NewRequest(m *conclavev1.RestoreSnapshotRequest, file io.Reader) *Request {
 	return &Request{
-		Archive: file, Shares: m.GetShares(), Changes: m.GetChanges(),
+		Archive: file, Shares: m.GetShares(), Changes: m.GetChanges(), Logs: m.GetLogs(),
 		Secret: m.GetSecret(), Namespace: m.GetNamespace(), Mount: m.GetMount(), OnlyNamespace: m.GetOnlyNamespace(),
 		Verify: m.GetVerify(), Preview: m.GetPreview(), Credentials: m.GetCredentials(),
 		MissingOnly: m.GetMissingOnly(), IncludeDestroyed: m.GetIncludeDestroyed(), AllowRetiredKeys: m.GetAllowRetiredKeys(),
@@ -46,7 +42,7 @@ func NewRequest(m *conclavev1.RestoreSnapshotRequest, file io.Reader) *Request {
 // Message is the inverse of NewRequest.
 func (r *Request) Message() *conclavev1.RestoreSnapshotRequest {
 	return &conclavev1.RestoreSnapshotRequest{
-		Shares: r.Shares, Changes: r.Changes,
+		Shares: r.Shares, Changes: r.Changes, Logs: r.Logs,
 		Secret: r.Secret, Namespace: r.Namespace, Mount: r.Mount, OnlyNamespace: r.OnlyNamespace,
 		Verify: r.Verify, Preview: r.Preview, Credentials: r.Credentials,
 		MissingOnly: r.MissingOnly, IncludeDestroyed: r.IncludeDestroyed, AllowRetiredKeys: r.AllowRetiredKeys,

@@ -50,7 +50,7 @@ func (b *restoration) oneSecret(ctx context.Context, root *namespace) error {
 		return err
 	}
 	b.batch.commit = func(ctx context.Context, do func(*state.Tx) error) error {
-		return r.Do(ctx, r.Namespace, engine.Write, entry.Mount.Path+"/"+route, input, func(tx *state.Tx) error {
+		_, err := r.Do(ctx, r.Namespace, engine.Write, entry.Mount.Path+"/"+route, input, func(tx *state.Tx) error {
 			switch {
 			case action == actionSkip:
 				return fault.New(fault.Precondition, "%s cannot be restored: %s", r.Secret, reason)
@@ -59,6 +59,7 @@ func (b *restoration) oneSecret(ctx context.Context, root *namespace) error {
 			}
 			return do(tx)
 		})
+		return err
 	}
 	if err := m.restoreSecret(ctx, n, t, path, saved); err != nil {
 		return err

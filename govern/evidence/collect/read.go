@@ -199,7 +199,7 @@ func (it *item) searchPage(at string, q *conclavev1.AuditSearchRequest) *conclav
 		if g.Before == nil {
 			it.unreachable(g.Node, g.Reason)
 		} else {
-			it.gap("", "The audit log of the node %s has no records before %s.", g.Node, date(timeOf(g.Before)))
+			it.gap("", "The audit records of the node %s before %s are incomplete: %s.", g.Node, date(timeOf(g.Before)), g.Reason)
 		}
 	}
 	if n := found.GetNamespacesLeftOut(); n > 0 && q.AllNamespaces {

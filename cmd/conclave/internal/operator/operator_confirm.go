@@ -28,7 +28,7 @@ type holdView struct {
 func (v *holdView) text() string {
 	text := []string{fmt.Sprintf("%s (%s). Since then, the cluster has served only operators.", v.Why, cli.FormatTime(v.Since))}
 	for _, note := range v.Notes {
-		text = append(text, "- "+note)
+		text = append(text, "- "+cli.Printable(note))
 	}
 	return strings.Join(append(text, fmt.Sprintf(
 		"Confirming enables policies (%d), entities (%d), auth methods (%d) and tokens (%d), and resumes service for all clients.", v.Policies, v.Entities, v.AuthMethods, v.Tokens),
@@ -63,6 +63,11 @@ changed.`,
 			}
 			if err := cli.Confirm(c, "%s", v.text()); err != nil {
 				return err
+			}
+			if yes, _ := c.Flags().GetBool("yes"); yes {
+				for _, note := range v.Notes {
+					c.PrintErrln("Note: " + cli.Printable(note))
+				}
 			}
 			if _, err := cluster.Call(c.Context(), "write", "sys/hold/confirm", nil); err != nil {
 				return err

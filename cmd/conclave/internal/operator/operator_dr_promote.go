@@ -29,11 +29,14 @@ func (v ceremonyView) promotionFacts(c *cobra.Command) fmt.Stringer {
 	} else if v.Force {
 		kind = "forced: this cluster serves its former data, and all writes at the other cluster are lost"
 	}
+	if v.Hold {
+		kind += "; only operators are served until one confirms"
+	}
 	return cli.Facts{{"ID", v.ID}, {"Started by", v.Starter}, {"Promotion", kind}, {"State", fmt.Sprintf("%d of %d key shares provided", v.Progress, v.Required)}}
 }
 
 func promoteStart() *cobra.Command {
-	var force bool
+	var force, hold bool
 	c := &cobra.Command{
 		Use: "start", Short: "Start a promotion of the follower", Args: cli.Positional(),
 		Long: `Start a promotion of the follower. The follower's key holders then approve it
@@ -50,7 +53,11 @@ data that it has, and the former primary is fenced when the clusters reconnect.
 			if err != nil {
 				return err
 			}
-			v, err := callCeremony(c, cluster, "write", promotionPath, map[string]bool{"force": force})
+			input := map[string]bool{"force": force}
+			if hold { // older servers reject the field
+				input["hold"] = true
+			}
+			v, err := callCeremony(c, cluster, "write", promotionPath, input)
 			if err != nil {
 				return err
 			}
@@ -63,6 +70,7 @@ data that it has, and the former primary is fenced when the clusters reconnect.
 		},
 	}
 	c.Flags().BoolVar(&force, "force", false, "promote without the primary; unreplicated writes are lost")
+	c.Flags().BoolVar(&hold, "hold", false, "with --force, serve only operators until one runs \"conclave operator confirm\"")
 	return c
 }
 
@@ -110,7 +118,7 @@ become the primary.`,
 			if err != nil || !v.Complete {
 				return err
 			}
-			return awaitPromotion(c)
+			return awaitPromotion(c, v)
 		},
 	}
 	g.needed = func(v ceremonyView) (string, fmt.Stringer) { return v.ID, v.promotionFacts(c) }
@@ -119,7 +127,7 @@ become the primary.`,
 }
 
 // awaitPromotion waits as long as --timeout says. The promotion goes on without the command.
-func awaitPromotion(c *cobra.Command) error {
+func awaitPromotion(c *cobra.Command, approved ceremonyView) error {
 	cluster, err := cli.Connect(c)
 	if err != nil {
 		return err
@@ -134,6 +142,9 @@ func awaitPromotion(c *cobra.Command) error {
 		case err != nil:
 			return err
 		case v.Role == "primary":
+			if approved.Force {
+				warnOfLoss(c, cluster, approved.Hold)
+			}
 			return cli.Show(c, v, cli.Linef("The cluster is now the primary, in epoch %d. Point your clients to it.", v.Epoch))
 		case v.Promotion == "":
 			return fmt.Errorf("the promotion was canceled; see '%s'", cli.CommandLine(c, "operator dr status"))
@@ -184,5 +195,16 @@ func warnOfSuccessor(c *cobra.Command, cluster *client.Client) {
 	if v, err := readDR(c.Context(), cluster); err == nil && v.Connected && (v.Role == "fenced" || v.Kept) {
 		cli.Warn(c, fmt.Sprintf("the new primary is running. This promotion will fence it and lose its writes. To keep it, run '%s'",
 			cli.CommandLine(c, "operator dr promote cancel")))
+	}
+}
+
+// warnOfLoss names the period that a forced promotion has lost.
+func warnOfLoss(c *cobra.Command, cluster *client.Client, held bool) {
+	loss, _ := cluster.LostWrites(c.Context()) // an older server has no such route
+	for _, period := range loss.GetUnknown() {
+		cli.Warn(c, period)
+	}
+	if held {
+		cli.Warn(c, "only operators are served until you run '"+cli.CommandLine(c, "operator confirm")+"'")
 	}
 }

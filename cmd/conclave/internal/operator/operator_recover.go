@@ -72,6 +72,7 @@ removed, and new nodes can join. The cluster serves only operators until you run
 			}
 			return cli.Show(c, out, cli.Sections{
 				cli.Linef("Recovered the cluster with %s as its only member. Permanently removed: %s.", plan.GetNodeId(), strings.Join(out.GetRemoved(), ", ")),
+				cli.Line("Writes that only the removed nodes had are lost, including revocations. `conclave operator lost-writes status` shows the period."),
 				cli.Line("Review the cluster and resume service with `conclave operator confirm`. Then add nodes with `conclave operator join-token NODE`."),
 			})
 		},

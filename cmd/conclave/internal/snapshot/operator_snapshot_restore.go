@@ -76,7 +76,7 @@ snapshot.`,
 			case dryRun || plan.GetRecords() == 0 && plan.GetMounts() == 0:
 				return cli.Show(c, ResponseView(plan), previewOf(plan, len(plan.GetSecrets())))
 			}
-			if request.Changes, err = readChanges(c, logs, plan.GetMade().AsTime()); err != nil {
+			if err := addLostWrites(request, logs, plan.GetMade()); err != nil {
 				return err
 			}
 			return restoreOwn(c, args[0], request, plan)
@@ -141,7 +141,7 @@ func restoreNew(c *cobra.Command, path string, request *conclavev1.RestoreSnapsh
 	if request.Credentials && len(logs) > 0 {
 		return cli.Usagef("omit --audit: --credentials does not change permissions")
 	}
-	if request.Changes, err = readChanges(c, logs, known.GetMade().AsTime()); err != nil {
+	if err := addLostWrites(request, logs, known.GetMade()); err != nil {
 		return err
 	}
 	out, err := SendWithShares(c, path, known.GetThreshold(), request)

@@ -18,9 +18,9 @@ func RevocationsCommand() *cobra.Command {
 	c := cli.Group("revocations", "Recover certificate revocations after a restore or failover", revocationsList(), revocationsReplay(), revocationsAccept())
 	c.Long = `Recover certificate revocations after a restore or failover.
 
-A restore, a forced promotion or a quorum recovery can lose revocations. PKI and
-SSH mounts then publish no CRL or KRL, and OCSP does not respond with "good",
-until you replay the revocations or accept their loss.`
+A restore, a rollback, a forced promotion or a quorum recovery can lose
+revocations. PKI and SSH mounts then publish no CRL or KRL, and OCSP does not
+respond with "good", until you replay the revocations or accept their loss.`
 	return c
 }
 

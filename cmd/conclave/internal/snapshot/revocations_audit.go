@@ -1,8 +1,10 @@
 package snapshot
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"path"
 	"slices"
 	"strconv"
@@ -11,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
@@ -21,7 +24,9 @@ import (
 type logged struct {
 	// byMount has the lines of the field "revoked", by the namespace and path of each mount that
 	// the logs mention.
-	byMount        map[string][]string
+	byMount map[string][]string
+	// namespaces has the namespace of each of those mounts.
+	namespaces     map[string]string
 	oldest, newest time.Time
 	damaged        bool
 	// begins has the time of the first record of each node, or the zero time if its log has no
@@ -41,29 +46,32 @@ func (l *logged) completeSince() (since time.Time) {
 }
 
 func readRevocations(c *cobra.Command, logs []string) (*logged, error) {
-	l := &logged{byMount: map[string][]string{}, begins: map[string]time.Time{}}
+	l := &logged{byMount: map[string][]string{}, namespaces: map[string]string{}, begins: map[string]time.Time{}}
 	defer cli.Spinner.Stop()
 	for _, log := range logs {
 		cli.Spinner.Start("Reading " + log)
-		var begin time.Time
-		report, err := audit.Read(log, func(r *audit.Record) error {
-			if l.add(r); begin.IsZero() {
-				begin = r.Time
+		begins := map[string]time.Time{}
+		reports, err := audit.ReadAny(log, func(_, node string, r *audit.Record) error {
+			if l.add(r); begins[node].IsZero() || r.Time.Before(begins[node]) {
+				begins[node] = r.Time
 			}
 			return nil
 		})
 		if err != nil {
 			return nil, err
 		}
-		switch other, seen := l.begins[report.Node]; {
-		case report.First == 0:
-			l.begins[report.Node] = time.Time{}
-		case !begin.IsZero() && (!seen || begin.Before(other)):
-			l.begins[report.Node] = begin
-		}
-		if report.Bad != nil {
-			l.damaged = true
-			cli.Warn(c, fmt.Sprintf("the audit log %s is damaged, and may have further revocations: %s", log, report.Bad.Reason))
+		for _, report := range reports {
+			begin := begins[report.Node]
+			switch other, seen := l.begins[report.Node]; {
+			case report.First == 0:
+				l.begins[report.Node] = time.Time{}
+			case !begin.IsZero() && (!seen || begin.Before(other)):
+				l.begins[report.Node] = begin
+			}
+			if report.Bad != nil {
+				l.damaged = true
+				cli.Warn(c, fmt.Sprintf("the audit log %s is damaged, and may have further revocations: %s", log, report.Bad.Reason))
+			}
 		}
 	}
 	return l, nil
@@ -76,11 +84,11 @@ func (l *logged) add(r *audit.Record) {
 	if r.Time.After(l.newest) {
 		l.newest = r.Time
 	}
-	mount := path.Join(r.Namespace, r.Mount)
+	mount, namespace := path.Join(r.Namespace, r.Mount), r.Namespace
 	replayedIn, isReplay := strings.CutPrefix(r.Path, "sys/revocations/replay/")
 	switch {
 	case r.Kind == audit.Event && r.Path == "sys/revocations/revoked":
-		mount = path.Join(r.Field("namespace"), r.Field("path"))
+		mount, namespace = path.Join(r.Field("namespace"), r.Field("path")), r.Field("namespace")
 	case r.Kind != audit.Response || r.Mount == "" || r.Error != "" && r.Error != "unknown":
 		return
 	case isReplay:
@@ -92,7 +100,7 @@ func (l *logged) add(r *audit.Record) {
 			lines = append(lines, slices.DeleteFunc(strings.Split(f.Value, "\n"), isMoot)...)
 		}
 	}
-	l.byMount[mount] = lines
+	l.byMount[mount], l.namespaces[mount] = lines, namespace
 }
 
 // isMoot reports whether a line is no revocation, or that of a certificate that expired over a day
@@ -106,62 +114,83 @@ func isMoot(line string) bool {
 	return expires != 0 && time.Since(time.Unix(expires, 0)) > 24*time.Hour
 }
 
-// replayAfterRestore replays the revocations of the logs in each mount that needs it, and says what
-// is left to do. The restore itself has succeeded, so a failure is part of the text.
-func replayAfterRestore(c *cobra.Command, logs []string, saved time.Time) (all cli.Sections) {
-	failed := func(err error) cli.Sections {
+// replayAfterRestore reports a failure as part of the text, because the restore has succeeded.
+func replayAfterRestore(c *cobra.Command, logs []string, saved time.Time) cli.Sections {
+	all, err := replayRevocations(c, logs, saved, true)
+	if err != nil {
 		return append(all, cli.Linef("Certificate revocations were not replayed: %s. See `conclave operator revocations list`.", cli.Printable(err.Error())))
 	}
+	return all
+}
+
+// replayRevocations replays the revocations of the logs in each mount, and says what is left to do.
+// Mounts publish again only if the logs are complete.
+func replayRevocations(c *cobra.Command, logs []string, since time.Time, complete bool) (all cli.Sections, err error) {
 	config, err := cli.Config(c)
 	if err != nil {
-		return failed(err)
+		return nil, err
 	}
 	config.Namespace = "" // as for the restore
 	cluster, err := client.New(config)
 	if err != nil {
-		return failed(err)
+		return nil, err
 	}
 	defer func() { _ = cluster.Close() }()
 	held, err := cluster.HeldMounts(c.Context())
-	if errors.Is(err, client.ErrNotFound) || err != nil && len(logs) == 0 || err == nil && len(held.Mounts) == 0 { // older servers have no such route
-		return nil
-	}
-	if err != nil {
-		return failed(err)
-	}
-	if len(logs) == 0 {
-		return cli.Sections{cli.Linef("Mounts that publish no CRL or KRL until you run `conclave operator revocations replay` or `accept`: %d.", len(held.Mounts))}
+	switch {
+	case errors.Is(err, client.ErrNotFound), len(logs) == 0 && len(held.GetMounts()) == 0: // older servers have no such route
+		return nil, nil
+	case err != nil:
+		return nil, err
+	case len(logs) == 0:
+		return cli.Sections{cli.Linef("Mounts that publish no CRL or KRL until you run `conclave operator revocations replay` or `accept`: %d.", len(held.Mounts))}, nil
 	}
 	found, err := readRevocations(c, logs)
 	if err != nil {
-		return failed(err)
+		return nil, err
 	}
-	// A revocation under a path that no restored mount has may belong to one that was moved since.
-	stray := len(found.byMount)
-	for _, lines := range found.byMount {
-		if len(lines) == 0 {
-			stray--
-		}
+	all, stray := found.replayPublishing(c.Context(), cluster, held)
+	if len(stray) > 0 {
+		all = append(all, cli.Linef("The logs have revocations in %s that the cluster lacks or has under another path (%s). Check them before you accept.",
+			cli.Plural(len(stray), "mount"), cli.Printable(strings.Join(stray, ", "))))
 	}
-	for _, m := range held.Mounts {
-		if len(found.byMount[path.Join(m.Namespace, m.Path)]) > 0 {
-			stray--
-		}
-	}
-	if stray > 0 {
-		all = append(all, cli.Linef("The logs have revocations in %s that the snapshot lacks or has under another path. Check them before you accept.", cli.Plural(stray, "mount")))
-	}
-	late := found.completeSince().After(saved)
+	late := found.completeSince().After(since)
 	if late {
-		all = append(all, cli.Linef("A log begins at %s, after the snapshot was saved, and may lack revocations. Replay its older files before you accept.", cli.FormatTime(found.completeSince())))
+		all = append(all, cli.Linef("A log begins at %s, within the lost period, and may lack revocations. Replay its older files before you accept.", cli.FormatTime(found.completeSince())))
 	}
+	complete = complete && !found.damaged && !late && len(stray) == 0
 	for _, m := range held.Mounts {
 		at := path.Join(m.Namespace, m.Path)
-		out, err := cluster.ReplayRevocations(c.Context(), m.Path, &client.Replay{Namespace: m.Child, Revocations: found.byMount[at], Complete: !found.damaged && !late && stray == 0})
+		out, err := cluster.ReplayRevocations(c.Context(), m.Path, &client.Replay{Namespace: m.Child, Revocations: found.byMount[at], Complete: complete})
 		if err != nil {
-			return failed(err)
+			return all, err
 		}
 		all = append(all, replayed(at, out))
 	}
-	return all
+	if !complete && len(held.Mounts) > 0 {
+		all = append(all, cli.Line("To publish without the missing records, run `conclave operator revocations accept MOUNT --reason TEXT`."))
+	}
+	return all, nil
+}
+
+// replayPublishing replays in the mounts whose loss an operator has accepted before the logs were
+// found. It returns the paths that reject that, which may belong to mounts that were moved.
+func (l *logged) replayPublishing(ctx context.Context, cluster *client.Client, held *conclavev1.HeldMounts) (all cli.Sections, stray []string) {
+	others := maps.Clone(l.byMount)
+	for _, m := range held.Mounts {
+		delete(others, path.Join(m.Namespace, m.Path))
+	}
+	for _, at := range slices.Sorted(maps.Keys(others)) {
+		if len(others[at]) == 0 {
+			continue
+		}
+		namespace := l.namespaces[at]
+		out, err := cluster.ReplayRevocations(ctx, strings.TrimPrefix(at, namespace+"/"), &client.Replay{Namespace: namespace, Revocations: others[at]})
+		if err != nil {
+			stray = append(stray, at+": "+err.Error())
+		} else {
+			all = append(all, replayed(at, out))
+		}
+	}
+	return all, stray
 }

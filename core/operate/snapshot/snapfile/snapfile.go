@@ -69,6 +69,8 @@ func Write(w io.Writer, s *fsm.State, save func(io.Writer, *fsm.State) error, no
 type Summary struct {
 	Made    time.Time
 	Cluster string
+	// Nodes are the IDs of its members.
+	Nodes   []string
 	Params  seal.Params
 	Records uint64
 	// Format is the storage format of the records.
@@ -112,6 +114,8 @@ func scanPlain(r io.Reader, visit func(fsm.Name, []byte) error) (*Summary, error
 			failed = visit(name, r.Value)
 		case path == state.OpenCluster:
 			s.Cluster = string(r.Value)
+		case open && strings.HasPrefix(path, state.OpenMembers):
+			s.Nodes = append(s.Nodes, strings.Clone(path[len(state.OpenMembers):]))
 		case path == state.OpenFormat:
 			s.Format = state.FormatIn(r.Value)
 		case path == state.OpenParams:

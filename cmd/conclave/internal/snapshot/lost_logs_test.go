@@ -5,9 +5,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/auth/aws"
@@ -18,20 +17,16 @@ import (
 
 // restoreAfter saves a snapshot, makes changes, and restores it into s with the audit log.
 func restoreAfter(s, old *coretest.Stage, change func()) (notes string) {
-	changes := func() []*conclavev1.SnapshotChange {
-		all, err := readChanges(new(cobra.Command), []string{old.AuditDir}, time.Time{})
-		if err != nil {
-			s.Fatal(err)
-		}
-		return all
-	}
 	var saved bytes.Buffer
 	if err := old.Core.SaveSnapshot(s.Context(), old.Request(engine.Read, coresnapshot.SavePath, new(conclavev1.Nothing)), &saved); err != nil {
 		s.Fatal(err)
 	}
-	before := len(changes())
+	before, logged := timestamppb.Now(), new(conclavev1.RestoreSnapshotRequest)
 	change()
-	request := &coresnapshot.Request{Archive: bytes.NewReader(saved.Bytes()), Shares: old.Init.Shares, Changes: changes()[before:]}
+	if err := addLostWrites(logged, []string{old.AuditDir}, before); err != nil {
+		s.Fatal(err)
+	}
+	request := &coresnapshot.Request{Archive: bytes.NewReader(saved.Bytes()), Shares: old.Init.Shares, Changes: logged.Changes}
 	out, err := s.Core.RestoreSnapshot(s.Context(), s.Request(engine.Write, coresnapshot.RestorePath, new(conclavev1.Nothing)), request)
 	if err != nil {
 		s.Fatal(err)
@@ -76,8 +71,8 @@ func TestRestoreKeepsSecondFactorsAndSigningKeysRevoked(t *testing.T) {
 		t.Error("the destroyed second factor can be used again")
 	}
 	for _, want := range []string{
-		"plugins/key was rotated", "login-enforcement/all changed", "role/deleted changed after the snapshot and is not restored",
-		"config/client changed after the snapshot and is restored", "config/sts/123456789012 changed after the snapshot and is not restored",
+		"plugins/key was rotated", "login-enforcement/all was lost", "repeated: delete identity/oidc/role/deleted",
+		"config/client was lost", "repeated: delete auth/aws/config/sts/123456789012",
 	} {
 		if !strings.Contains(notes, want) {
 			t.Errorf("the notes lack %q:\n%s", want, notes)

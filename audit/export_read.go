@@ -1,0 +1,74 @@
+package audit
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/sha256"
+	"maps"
+	"slices"
+	"strings"
+
+	"golang.org/x/mod/sumdb/tlog"
+)
+
+// ReadAny is Read for a log, or for a file with the records of a sink in the native format. Such an
+// export can have several nodes, in any order and with repetitions. ReadAny passes each record
+// once, and returns a report for each node. It checks no signatures.
+//
+// The cluster is empty for an export.
+func ReadAny(path string, each func(cluster, node string, r *Record) error) ([]Report, error) {
+	files, whole, err := filesOf(path)
+	if err != nil {
+		return nil, err
+	}
+	if _, named := segmentFirst(strings.TrimSuffix(path, compressedSuffix)); !whole && !named {
+		return readRecords(path, each)
+	}
+	h, _ := headerOf(files[0]) // the report says what is wrong with it
+	report, err := Read(path, func(r *Record) error { return each(h.Cluster, h.Node, r) })
+	return []Report{report}, err
+}
+
+func readRecords(path string, each func(cluster, node string, r *Record) error) (reports []Report, _ error) {
+	x := &export{nodes: map[string]*exportedNode{}}
+	if err := (&evidence{texts: map[[sha256.Size]byte]*seen{}}).readExport(x, path); err != nil {
+		return nil, err
+	}
+	for _, node := range slices.Sorted(maps.Keys(x.nodes)) {
+		all := x.nodes[node].strands(node)
+		r := Report{Node: node, Exported: true, Bad: x.nodes[node].altered}
+		for i, s := range all { // after a rollback, they overlap
+			if i == 0 {
+				r.First = s.first()
+			} else if s.first() > r.Next {
+				r.Bad = cmp.Or(r.Bad, &Finding{Record: r.Next, Upto: s.first() - 1, Reason: "missing from the export"})
+			}
+			r.Next = max(r.Next, s.next())
+		}
+		reports = append(reports, r)
+	}
+	passed := map[link]bool{}
+	for line, err := range linesOf(path) {
+		if err != nil {
+			return nil, err
+		}
+		line = trimExported(line)
+		p, ok := parsePlace(line)
+		if !ok || isHeader(line) || passed[p.sum] || linkTo(tlog.RecordHash(p.leaf)) != p.sum {
+			continue
+		}
+		passed[p.sum] = true
+		r, err := Parse(line)
+		if err == nil {
+			err = each("", p.node, r)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return reports, nil
+}
+
+func trimExported(line []byte) []byte {
+	return bytes.TrimSpace(bytes.TrimPrefix(line, []byte("\xef\xbb\xbf")))
+}

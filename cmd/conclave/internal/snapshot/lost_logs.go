@@ -1,0 +1,237 @@
+package snapshot
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/span"
+	"github.com/conclave-secrets/conclave/internal/withdrawal"
+)
+
+// lostWrites is what audit logs show of the period that a cluster has lost.
+type lostWrites struct {
+	loss *conclavev1.LostWrites
+	// changes are by withdrawal.Key, and open has the records whose counterpart has not been read.
+	changes map[string]*lostChange
+	open    map[[2]string]*audit.Record
+	// undone are the orders that were lifted.
+	undone map[string]bool
+	logs   map[string]*nodeLog
+}
+
+type lostChange struct {
+	*conclavev1.SnapshotChange
+	time time.Time
+	// orders are those that made the change, with "" for a request.
+	orders []string
+}
+
+type nodeLog struct {
+	oldest, newest time.Time
+	reports        []audit.Report
+	// hasCheckpoint says that the log has the checkpoint whose loss revealed a rollback.
+	hasCheckpoint bool
+}
+
+// clockMargin allows for the clocks of different nodes where revisions decide.
+const clockMargin = time.Minute
+
+// readLost reads audit logs or exports. Of a damaged log, it uses what can be read.
+func readLost(paths []string, loss *conclavev1.LostWrites) (*lostWrites, error) {
+	l := &lostWrites{
+		loss: loss, changes: map[string]*lostChange{}, open: map[[2]string]*audit.Record{},
+		undone: map[string]bool{}, logs: map[string]*nodeLog{},
+	}
+	for _, node := range loss.Nodes {
+		l.log(node)
+	}
+	defer cli.Spinner.Stop()
+	for _, path := range paths {
+		cli.Spinner.Start("Reading " + path)
+		reports, err := audit.ReadAny(path, l.add)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", path, err)
+		}
+		for _, r := range reports {
+			log := l.log(cmp.Or(r.Node, "unknown"))
+			log.reports = append(log.reports, r)
+		}
+	}
+	for _, r := range l.open {
+		l.addAlone(r)
+	}
+	return l, nil
+}
+
+func (l *lostWrites) log(node string) *nodeLog {
+	if l.logs[node] == nil {
+		l.logs[node] = new(nodeLog)
+	}
+	return l.logs[node]
+}
+
+func (l *lostWrites) add(cluster, node string, r *audit.Record) error {
+	// A snapshot can be of the follower, and the log of its primary.
+	if cluster != "" && cluster != l.loss.Cluster && l.loss.Cause != withdrawal.Restore {
+		return fmt.Errorf("this is an audit log of the cluster %s; pass those of %s, which accepted the lost writes", cli.Printable(cluster), l.loss.Cluster)
+	}
+	// Only the other cluster's writes are lost after Until, and an export does not tell them apart.
+	own := withdrawal.InOwnCluster(l.loss)
+	later := l.loss.Until != nil && r.Time.After(l.loss.Until.AsTime()) && (own || cluster != l.loss.Cluster)
+	if later && !own {
+		return nil
+	}
+	log := l.log(node)
+	if log.oldest.IsZero() || r.Time.Before(log.oldest) {
+		log.oldest = r.Time
+	}
+	if r.Time.After(log.newest) {
+		log.newest = r.Time
+	}
+	switch since := l.loss.Since.AsTime(); {
+	case later || r.Time.Before(since.Add(-clockMargin)):
+	case r.Kind == audit.Event && r.Path == audit.CheckpointPath:
+		l.addCheckpoint(log, r)
+	case r.Kind == audit.Event && r.Path == withdrawal.OrderUndone:
+		l.undone[r.Field("order")] = true
+	case r.Kind == audit.Event && !r.Time.Before(since):
+		l.keep(changesOfEvent(r), r.Time, r.Field("order"))
+	case (r.Kind == audit.Request || r.Kind == audit.Response) && slices.Contains([]string{"write", "patch", "delete"}, r.Verb):
+		l.pair([2]string{node, r.ID}, r)
+	}
+	return nil
+}
+
+// addCheckpoint learns which other logs exist.
+func (l *lostWrites) addCheckpoint(log *nodeLog, r *audit.Record) {
+	c, err := audit.ParseClusterCheckpoint([]byte(r.Field("checkpoint")))
+	if err != nil {
+		return
+	}
+	log.hasCheckpoint = log.hasCheckpoint || c.Time.Equal(l.loss.Checkpoint.AsTime())
+	for _, h := range c.Heads {
+		l.log(h.Node)
+	}
+}
+
+func (l *lostWrites) pair(key [2]string, r *audit.Record) {
+	other := l.open[key]
+	delete(l.open, key)
+	switch {
+	case other == nil:
+		l.open[key] = r
+	case other.Kind == r.Kind: // of two attempts
+		l.addAlone(other)
+		l.open[key] = r
+	case r.Kind == audit.Response:
+		l.addRequest(other, r)
+	default:
+		l.addRequest(r, other)
+	}
+}
+
+// addAlone assumes that a request without a response took effect.
+func (l *lostWrites) addAlone(r *audit.Record) {
+	if r.Kind == audit.Request {
+		l.addRequest(r, &audit.Record{Time: r.Time})
+		return
+	}
+	request := *r
+	request.Fields = r.Input
+	l.addRequest(&request, r)
+}
+
+func (l *lostWrites) addRequest(request, response *audit.Record) {
+	since := l.loss.Since.AsTime()
+	lost := !response.Time.Before(since)
+	// A later request is lost despite its revision: the surviving log can end with entries that
+	// another leader had replaced.
+	if revision, _ := strconv.ParseUint(response.Revision, 10, 64); revision != 0 && l.loss.Revision != 0 {
+		lost = revision > l.loss.Revision || request.Time.After(since) && l.loss.Cause != withdrawal.Promotion || request.Time.After(since.Add(clockMargin))
+	}
+	if !lost || !tookEffect(response) {
+		return
+	}
+	l.keep(changesOf(request, response), request.Time, "")
+}
+
+func (l *lostWrites) keep(changes []*conclavev1.SnapshotChange, at time.Time, order string) {
+	for _, c := range changes {
+		if l.loss.Cause == withdrawal.Restore && notRestored.MatchString(c.Path) {
+			continue
+		}
+		key := withdrawal.Key(c)
+		if l.changes[key] == nil {
+			l.changes[key] = &lostChange{SnapshotChange: c, time: at}
+		}
+		if known := l.changes[key]; !slices.Contains(known.orders, order) {
+			known.orders = append(known.orders, order)
+		}
+	}
+}
+
+// Changes returns the changes in their original order.
+func (l *lostWrites) Changes() (all []*conclavev1.SnapshotChange) {
+	for _, c := range slices.SortedFunc(maps.Values(l.changes), func(a, b *lostChange) int { return a.time.Compare(b.time) }) {
+		lifted := c.Fields["disabled"] != "" && !slices.ContainsFunc(c.orders, func(order string) bool { return !l.undone[order] })
+		if !lifted {
+			all = append(all, c.SnapshotChange)
+		}
+	}
+	return all
+}
+
+// Logs describes the logs that were read, and those that they mention. Complete says that none is
+// known to lack a write.
+func (l *lostWrites) Logs() (all []*conclavev1.ReplayedLog, complete bool) {
+	complete = true
+	for _, node := range slices.Sorted(maps.Keys(l.logs)) {
+		log := &conclavev1.ReplayedLog{Node: node, Ends: max(l.logs[node].newest.Unix(), 0), Gap: l.gapOf(l.logs[node])}
+		all, complete = append(all, log), complete && log.Ends != 0 && log.Gap == ""
+	}
+	return all, complete
+}
+
+func (l *lostWrites) gapOf(log *nodeLog) string {
+	slices.SortFunc(log.reports, func(a, b audit.Report) int { return cmp.Compare(a.First, b.First) })
+	next := uint64(0)
+	for i, r := range log.reports {
+		switch {
+		case r.Bad != nil:
+			return fmt.Sprintf("is damaged at record %d (%s)", r.Bad.Record, r.Bad.Reason)
+		case i == 0 && r.First > 0 && log.oldest.After(l.loss.Since.AsTime()):
+			return "begins only at " + span.Date(log.oldest)
+		case i > 0 && r.First > next:
+			return fmt.Sprintf("lacks the records %d to %d", next, r.First-1)
+		}
+		next = max(next, r.Next)
+	}
+	if l.loss.Checkpoint != nil && !log.hasCheckpoint {
+		return "lacks the lost checkpoint, and was probably rolled back too"
+	}
+	return ""
+}
+
+// addLostWrites adds to a restore what the audit logs show after its snapshot.
+func addLostWrites(request *conclavev1.RestoreSnapshotRequest, paths []string, saved *timestamppb.Timestamp) error {
+	lost, err := readLost(paths, &conclavev1.LostWrites{Cause: withdrawal.Restore, Since: saved})
+	if err != nil {
+		return err
+	}
+	request.Changes = lost.Changes()
+	request.Logs, _ = lost.Logs()
+	if len(paths) > 0 && !slices.ContainsFunc(request.Logs, func(l *conclavev1.ReplayedLog) bool { return l.Ends >= saved.GetSeconds() }) {
+		return errors.New("the audit logs end before the snapshot was saved; pass the logs of all nodes of the old cluster")
+	}
+	return nil
+}

@@ -1,0 +1,129 @@
+package snapshot
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+)
+
+// LostWritesCommand returns "conclave operator lost-writes".
+func LostWritesCommand() *cobra.Command {
+	c := cli.Group("lost-writes", "Keep access revoked after the cluster has lost writes", lostWritesStatus(), lostWritesReplay())
+	c.Long = `Keep access revoked after the cluster has lost writes.
+
+A restore, a rollback of the disks, a quorum recovery and a forced promotion can
+lose acknowledged writes. Access that they revoked is then valid again.`
+	return c
+}
+
+func lostWritesStatus() *cobra.Command {
+	return &cobra.Command{
+		Use: "status", Short: "Show which period was lost, and what needs review", Args: cli.Positional(),
+		Example: "  conclave operator lost-writes status",
+		RunE: func(c *cobra.Command, _ []string) error {
+			cluster, err := cli.Connect(c)
+			if err != nil {
+				return err
+			}
+			return showLoss(c, cluster, nil)
+		},
+	}
+}
+
+func showLoss(c *cobra.Command, cluster *client.Client, more cli.Sections) error {
+	loss, err := cluster.LostWrites(c.Context())
+	if err != nil {
+		return err
+	}
+	lines := []string{"The cluster has recorded no lost writes."}
+	if loss.Cause != "" {
+		lines[0] = fmt.Sprintf("Since the %s at %s:", loss.Cause, cli.FormatTime(loss.Until.AsTime()))
+	}
+	for _, note := range slices.Concat(loss.Unknown, loss.Notes) {
+		lines = append(lines, "- "+cli.Printable(note))
+	}
+	return cli.ShowMessage(c, loss, append(cli.Sections{cli.Line(strings.Join(lines, "\n"))}, more...))
+}
+
+func lostWritesReplay() *cobra.Command {
+	var paths []string
+	var since cli.Past
+	c := cli.WithYes(&cobra.Command{
+		Use: "replay", Short: "Repeat lost withdrawals of access from audit logs", Args: cli.Positional(),
+		Long: `Repeat lost withdrawals of access from audit logs.
+
+Revocations, removed apps and disabled users are repeated with your permissions.
+Roles and users that a lost write changed are deleted, and such entities are
+disabled. Other withdrawals, such as changes to policies, are listed for you to
+repeat. You can run the command again with further logs.`,
+		Example: `  conclave operator lost-writes replay --audit /mnt/n1/audit --audit /mnt/n2/audit
+  conclave operator lost-writes replay --audit siem-export.jsonl`,
+		RunE: func(c *cobra.Command, _ []string) error {
+			if len(paths) == 0 {
+				return cli.Usagef("specify --audit for each node that served in the lost period")
+			}
+			cluster, err := cli.Connect(c)
+			if err != nil {
+				return err
+			}
+			loss, err := cluster.LostWrites(c.Context())
+			switch {
+			case err != nil:
+				return err
+			case loss.Cause == "":
+				return errors.New("the cluster has recorded no restore, rollback, quorum recovery or forced promotion, so there is nothing to replay")
+			case !c.Flags().Changed("since") && loss.Since == nil:
+				return cli.Usagef("the cluster does not know when the lost period began; specify --since")
+			case !c.Flags().Changed("since"):
+			case loss.Since != nil && time.Time(since).After(loss.Since.AsTime()):
+				return cli.Usagef("--since would skip lost writes: the lost period began at %s", cli.FormatTime(loss.Since.AsTime()))
+			default:
+				loss.Since, loss.Revision = timestamppb.New(time.Time(since)), 0
+			}
+			return replayLoss(c, cluster, loss, paths)
+		},
+	})
+	c.Flags().StringArrayVar(&paths, "audit", nil, "`directory` or file with an audit log, or an export of a native sink; repeat for each node")
+	c.Flags().Var(&since, "since", "start of the lost period, if the cluster does not know it: a duration such as 2d, a date or an RFC 3339 time")
+	return c
+}
+
+func replayLoss(c *cobra.Command, cluster *client.Client, loss *conclavev1.LostWrites, paths []string) error {
+	lost, err := readLost(paths, loss)
+	if err != nil {
+		return err
+	}
+	changes := lost.Changes()
+	logs, complete := lost.Logs()
+	question := fmt.Sprintf("The logs have %s since %s that can withdraw access.", cli.Plural(len(changes), "lost write"), cli.FormatTime(loss.Since.AsTime()))
+	for _, change := range changes[:min(len(changes), pathsAsked)] {
+		question += "\n  " + cli.Printable(change.Verb+" "+path.Join(change.Namespace, change.Path))
+	}
+	if more := len(changes) - pathsAsked; more > 0 {
+		question += fmt.Sprintf("\n  and %d more", more)
+	}
+	if err := cli.Confirm(c, "%s\nThe replay repeats revocations, deletes changed roles and users, and disables changed entities.", question); err != nil {
+		return err
+	}
+	cli.Spinner.Start("replaying")
+	out, err := cluster.ReplayLostWrites(c.Context(), changes, logs)
+	if err != nil {
+		return fmt.Errorf("the replay is incomplete, and continues if you run it again: %w", err)
+	}
+	revocations, failure := replayRevocations(c, paths, loss.Since.AsTime(), complete)
+	if err := cmp.Or(showLoss(c, cluster, revocations), failure); err != nil || out.Failed == 0 {
+		return err
+	}
+	return fmt.Errorf("%s could not be repeated; fix the cause and run the replay again", cli.Plural(out.Failed, "withdrawal"))
+}

@@ -1,0 +1,121 @@
+package lostwrites
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"time"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/iam/hold"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/span"
+	"github.com/conclave-secrets/conclave/internal/withdrawal"
+)
+
+// prefix has a directory for each loss. In it, logsPrefix has a conclavev1.ReplayedLog for each
+// node. The other two have the note for each change, by the digest of the change.
+const (
+	prefix       = "core/lost-writes/"
+	logsPrefix   = "logs/"
+	donePrefix   = "done/"
+	failedPrefix = "failed/"
+)
+
+func directoryOf(s *fsm.State) string {
+	return prefix + strconv.FormatInt(hold.LastLoss(s).GetUntil().AsTime().UnixNano(), 10) + "/"
+}
+
+func digestOf(c *conclavev1.SnapshotChange) string {
+	sum := sha256.Sum256([]byte(withdrawal.Key(c)))
+	return hex.EncodeToString(sum[:16])
+}
+
+// superseded finds the records of losses before the latest. Those of the partner cluster's loss
+// stay if they are newer, for the failback.
+func superseded(v *state.View, _ time.Time) (found []string) {
+	for path := range v.Scan(prefix, "") {
+		if path >= directoryOf(v.State()) {
+			break
+		}
+		found = append(found, path)
+	}
+	return found
+}
+
+// Describe returns the latest loss with the results of all replays. The transaction is in the root
+// namespace.
+func Describe(tx *state.Tx) (*conclavev1.LostWrites, error) {
+	l, directory := hold.LastLoss(tx.View.State()), directoryOf(tx.View.State())
+	if l == nil {
+		return new(conclavev1.LostWrites), nil
+	}
+	logs := map[string]*conclavev1.ReplayedLog{}
+	for path := range tx.View.Scan(directory+logsPrefix, "") {
+		log, err := state.Read(tx, path, new(conclavev1.ReplayedLog))
+		if err != nil {
+			return nil, err
+		}
+		logs[log.Node] = log
+	}
+	l.Unknown = append(unknown(l, logs), l.Unknown...)
+	for _, kind := range []string{failedPrefix, donePrefix} {
+		counts := map[string]int{}
+		for path := range tx.View.Scan(directory+kind, "") {
+			r, _, err := tx.Get(path)
+			if err != nil {
+				return nil, err
+			}
+			counts[string(r.Value)]++
+		}
+		for _, note := range slices.Sorted(maps.Keys(counts)) {
+			if counts[note] > 1 {
+				note += fmt.Sprintf(" (%d times)", counts[note])
+			}
+			l.Notes = append(l.Notes, note)
+		}
+	}
+	return l, nil
+}
+
+// unknown says for which periods no log shows what was withdrawn.
+func unknown(l *conclavev1.LostWrites, logs map[string]*conclavev1.ReplayedLog) []string {
+	lost := "the writes " + hold.Period(l) + " are lost"
+	if len(logs) == 0 {
+		return []string{lost + ", and access that they revoked is valid again: revoke it, or run 'conclave operator lost-writes replay --audit DIR' with the audit logs of that period"}
+	}
+	all := []string{lost + "; a replay repeats or names only withdrawals of access"}
+	for _, node := range access.Sorted(slices.AppendSeq(slices.Clone(l.Nodes), maps.Keys(logs))) {
+		switch log := logs[node]; {
+		case log.GetEnds() == 0:
+			all = append(all, "the audit log of "+node+" was not replayed, so its withdrawals in that period are unknown")
+		case log.Gap != "":
+			all = append(all, "the audit log of "+node+" "+log.Gap+", so some of its withdrawals can be unknown")
+		case log.Ends < l.Until.Seconds || !withdrawal.InOwnCluster(l):
+			all = append(all, "the audit log of "+node+" ends at "+span.Date(time.Unix(log.Ends, 0))+": if the node served after that, those withdrawals are unknown")
+		}
+	}
+	return all
+}
+
+// saveLogs keeps the best that is known of each node's log.
+func saveLogs(tx *state.Tx, logs []*conclavev1.ReplayedLog) error {
+	for _, log := range logs {
+		path := directoryOf(tx.View.State()) + logsPrefix + log.Node
+		known, err := state.Read(tx, path, new(conclavev1.ReplayedLog))
+		if err != nil {
+			return err
+		}
+		if known.Ends == 0 || log.Ends != 0 && log.Gap == "" && (known.Gap != "" || log.Ends > known.Ends) {
+			if err := state.Write(tx, path, log, 0); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
