@@ -168,7 +168,7 @@ func loseWithdrawals(t *testing.T, cause string, way way) {
 	for _, r := range routes {
 		mention := r.object
 		if !strings.Contains(r.path(), mention) {
-			mention = regexp.QuoteMeta(strings.TrimSuffix(r.path(), "key/rotate")) + `(key was rotated|[ "])`
+			mention = `[ "]` + regexp.QuoteMeta(strings.TrimSuffix(r.path(), "key/rotate")) + `(key was rotated|[ "])`
 		}
 		notRestored := cause == "restore" && strings.HasPrefix(r.path(), "sys/leases/")
 		if regexp.MustCompile(mention).MatchString(said) != (r.access == "withdraws" || r.access == "either") && !notRestored {
@@ -186,6 +186,9 @@ func loseWithdrawals(t *testing.T, cause string, way way) {
 	w.write("transit/keys/rotated/rotate", nil)
 	if strings.Contains(w.write("transit/encrypt/rotated", fields{"plaintext": "eA=="})["ciphertext"].(string), ":v2:") {
 		t.Error("a lost key version's number is used again")
+	}
+	for _, repair := range w.repairs {
+		repair()
 	}
 	w.write("transit/keys/key/config", fields{"disabled": false})
 	if replay(logs...); uses["write transit/keys/+/config, disabling"]() != nil {

@@ -12,8 +12,10 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"os"
 	"path"
 	"path/filepath"
+	"regexp"
 	"strings"
 
 	"google.golang.org/protobuf/encoding/protojson"
@@ -76,17 +78,22 @@ func certificateBy(route string, names ...string) withdrawal {
 	}
 }
 
-// crlOf revokes a certificate before or after the history is saved, and writes the CRL after it.
+// crlOf revokes a certificate by a CRL, of which an earlier version can exist.
 func crlOf(before bool) withdrawal {
 	return func(w *world) (_, _ func() error) {
 		name := w.name()
 		issuer := testca.New(w.T, name)
 		leaf := issuer.Issue(x509.Certificate{Subject: pkix.Name{CommonName: name}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}})
 		w.write("auth/cert/certs/"+name, fields{"certificate": issuer.PEM(), "allowed_common_names": name})
+		login := w.request(caller{certificate: leaf.PEM(), key: leaf.KeyPEM()}, "write", "auth/cert/login", nil)
+		w.repairs = append(w.repairs, func() {
+			w.write("auth/cert/crls/"+name, fields{"crl": issuer.Revoke(3)})
+			check(w.T, login())
+		})
 		if before {
 			w.write("auth/cert/crls/"+name, fields{"crl": issuer.Revoke(1)})
 		}
-		return w.request(caller{certificate: leaf.PEM(), key: leaf.KeyPEM()}, "write", "auth/cert/login", nil), w.operator("write", "auth/cert/crls/"+name, fields{"crl": issuer.Revoke(2, leaf)})
+		return login, w.operator("write", "auth/cert/crls/"+name, fields{"crl": issuer.Revoke(2, leaf)})
 	}
 }
 
@@ -141,7 +148,7 @@ var withdrawals = map[string]withdrawal{
 		secret, login := w.secretID(role)
 		out, err := w.as(caller{}, "write", "auth/approle/login", fields{"role_id": w.do("read", "auth/approle/role/"+role+"/role-id", nil)["role_id"], "secret_id": secret["secret_id"]})
 		check(w.T, err)
-		who := caller{token: out["token"].(string)}
+		who := caller{token: out["client_token"].(string)}
 		_, exists := w.lease(who)
 		return func() error {
 			if err := login(); err != nil && w.reads(who)() != nil && exists() != nil {
@@ -159,15 +166,18 @@ var withdrawals = map[string]withdrawal{
 		return w.reads(who), w.operator("delete", "sys/certificates/"+serial, nil)
 	},
 	"write sys/enrollment/revoke-self": func(w *world) (_, _ func() error) {
-		dir := filepath.Join(w.TempDir(), "identity")
-		w.cluster.Run(w.write("sys/enrollment/tokens", fields{"name": w.name(), "policies": []string{"reader"}})["token"].(string), "enroll", "--dir", dir)
-		who, _ := w.identityIn(dir)
+		file := filepath.Join(w.TempDir(), "identity.json")
+		w.cluster.Run(w.write("sys/enrollment/tokens", fields{"name": w.name(), "policies": []string{"reader"}})["token"].(string), "enroll", "--context", file)
+		var saved struct{ Certificate, Key string }
+		text, err := os.ReadFile(file)
+		check(w.T, errors.Join(err, json.Unmarshal(text, &saved)))
+		who := caller{certificate: saved.Certificate, key: saved.Key}
 		return w.reads(who), w.request(who, "write", "sys/enrollment/revoke-self", nil)
 	},
 	"delete sys/enrollment/tokens/+": func(w *world) (_, _ func() error) {
 		id := w.write("sys/enrollment/tokens", fields{"name": w.name(), "policies": []string{"reader"}})["id"].(string)
 		return func() error {
-			if !strings.Contains(fmt.Sprint(w.do("list", "sys/enrollment/tokens", nil)), id) {
+			if !strings.Contains(fmt.Sprint(w.do("read", "sys/enrollment/tokens", nil)), id) {
 				return errors.New("it is not listed")
 			}
 			return nil
@@ -187,9 +197,9 @@ var withdrawals = map[string]withdrawal{
 	"write sys/sync/+/pause": func(w *world) (_, _ func() error) {
 		settings, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(destinationtest.AWS(w.T).Settings)
 		check(w.T, err)
-		w.write("sys/sync/out", fields{"path": "secret/plain", "prefix": "out/", "destination": json.RawMessage(settings)})
+		w.write("sys/sync/out", fields{"path": "secret/synced", "environment": "prod", "prefix": "out/", "destination": json.RawMessage(settings)})
 		return func() error {
-			if strings.Contains(fmt.Sprint(w.do("read", "sys/sync/out", nil)), "state:paused") {
+			if regexp.MustCompile("state:(paused|restored)").MatchString(fmt.Sprint(w.do("read", "sys/sync/out", nil))) {
 				return errors.New("it is paused")
 			}
 			return nil

@@ -6,10 +6,13 @@ import (
 	"crypto/rand"
 	"crypto/tls"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -29,6 +32,8 @@ type world struct {
 	cluster *harness.Cluster
 	redis   *dbtest.Server
 	names   int
+	// repairs check that the advice of a note works.
+	repairs []func()
 }
 
 func check(t *testing.T, err error) {
@@ -96,7 +101,7 @@ func (w *world) reads(who caller) func() error {
 
 func (w *world) token(path string) (who caller, accessor any) {
 	out := w.write(path, fields{"policies": []string{"reader"}, "no_parent": true})
-	return caller{token: out["token"].(string)}, out["accessor"]
+	return caller{token: out["client_token"].(string)}, out["accessor"]
 }
 
 // user returns the name of a new user, and a login.
@@ -123,16 +128,15 @@ func (w *world) appRole() string {
 func (w *world) lease(holder caller) (id string, exists func() error) {
 	role := w.name()
 	w.write("database/roles/"+role, fields{"db_name": "cache", "creation_statements": `["+@read"]`})
-	out, err := w.as(holder, "read", "database/creds/"+role, nil)
-	check(w.T, err)
-	id = out["lease_id"].(string)
+	check(w.T, w.request(holder, "read", "database/creds/"+role, nil)())
+	id = fmt.Sprint("database/creds/", role, "/", w.do("list", "sys/leases/lookup/database/creds/"+role, nil)["keys"].([]any)[0])
 	return id, w.operator("write", "sys/leases/renew", fields{"lease_id": id})
 }
 
 func (w *world) identityIn(dir string) (who caller, serial string) {
 	var text []byte
 	files, _ := filepath.Glob(filepath.Join(dir, "client.*"))
-	for _, file := range append(files, filepath.Join(dir, "identity.pem")) {
+	for _, file := range files {
 		part, _ := os.ReadFile(file)
 		text = append(text, part...)
 	}
@@ -147,15 +151,18 @@ func (w *world) certificate(name string, flags ...string) (dir string) {
 	return dir
 }
 
+var approvers = []string{"alice", "bob"}
+
+func (w *world) contextOf(name string) string { return filepath.Join(w.cluster.Dir, name+".json") }
+
 // order puts a break-glass order in force.
 func (w *world) order(incident, actions string, selector ...string) error {
 	for i, args := range [][]string{append([]string{"order", "--do", actions, "--incident", incident, "--reason", "test"}, selector...), {"approve", incident}} {
-		dir := filepath.Join(w.cluster.Dir, "certificates", []string{"alice", "bob"}[i])
-		w.cluster.Run("", slices.Concat([]string{"breakglass"}, args, []string{"--yes", "--cert", dir + "/client.crt", "--key", dir + "/client.key"})...)
+		w.cluster.Run("", slices.Concat([]string{"breakglass"}, args, []string{"--yes", "--context", w.contextOf(approvers[i])})...)
 	}
 	testwait.Within(w.T, time.Minute, func() error {
-		if state := w.do("read", "sys/breakglass/orders/"+incident, nil)["state"]; state != "done" {
-			return fmt.Errorf("the order is %v", state)
+		if status := w.cluster.Run("", "breakglass", "status", incident, "-o", "json"); !regexp.MustCompile(`"state":\s*"(done|residual)"`).MatchString(status) {
+			return errors.New(status)
 		}
 		return nil
 	})
@@ -175,7 +182,10 @@ path "database/creds/*" { capabilities = ["read"] }`})
 	w.write("database/config/cache", fields{"plugin_name": "redis", "host": w.redis.Host, "port": w.redis.Port, "username": w.redis.User, "password": w.redis.Password, "allowed_roles": "*"})
 	w.write("pki/root/generate/internal", fields{"common_name": "CA", "key_type": "ec"})
 	w.write("pki/roles/any", fields{"allow_any_name": true, "key_type": "ec", "ttl": "1h"})
-	w.certificate("alice", "--operator")
-	w.certificate("bob", "--operator")
+	for _, name := range approvers {
+		dir := w.certificate(name, "--operator")
+		w.cluster.Run("", "login", "--context", w.contextOf(name), "--addr", strings.Join(w.cluster.Config().Addresses, ","),
+			"--ca", dir+"/ca.crt", "--cert", dir+"/client.crt", "--key", dir+"/client.key")
+	}
 	w.cluster.Run("", "breakglass", "setup", "--approvers", "alice,bob", "--threshold", "2")
 }
