@@ -138,7 +138,7 @@ func TestSealedNamespaceIsNotSwept(t *testing.T) {
 	t.Parallel()
 	coretest.InVirtualTime(t, func(t *testing.T) {
 		s := scenario.New(t).Unseal()
-		empty := s.Node.FSM.State().Len() + 4 // with the fence, the order to forget keys, and two receipts for evidence
+		empty := s.Node.FSM.State().Len() + 5 // with the fence, the order to forget keys, the register of audit logs, and two receipts for evidence
 		team := s.NewNamespace("team")
 		api, old := team.NewNamespace("api"), team.NewNamespace("old")
 		inner := api.NewNamespace("inner")

@@ -114,7 +114,7 @@ func TestTransitAfterARestore(t *testing.T) {
 	}
 	s.MustRestore(new(snapshot.Request), file)
 	next := scenario.NewWithID(t, "second").Unseal()
-	if notes := next.MustRestore(&snapshot.Request{Shares: s.Init.Shares, Changes: changes}, file).Notes; len(notes) != 2 {
+	if notes := next.MustRestore(&snapshot.Request{Shares: s.Init.Shares, Changes: changes}, file).Notes; len(notes) != 3 {
 		t.Errorf("the notes are %q", notes)
 	}
 	barred := func(at *scenario.Stage) {

@@ -121,7 +121,7 @@ func TestUnstoredCertificatesAreResidual(t *testing.T) {
 		t.Errorf("a role that stores its certificates has the targets %s", got)
 	}
 	said := r.Activate(scenario.Statement("name=a.example.com", order.Revoke))
-	r.AwaitTarget(said, order.Residual, order.Residual, "former nodes")
+	r.AwaitTarget(said, order.Residual, order.Residual, "before a restore")
 	s.Node.Clock = s.Node.Clock.Add(time.Hour + time.Second)
 	r.AwaitTarget(said, order.Done, order.Done, "expired")
 }

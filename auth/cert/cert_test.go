@@ -417,7 +417,10 @@ func FuzzOCSP(f *testing.F) {
 func FuzzList(f *testing.F) {
 	ca := testca.New(f, "ca")
 	f.Add([]byte(ca.Revoke(1, ca)))
-	f.Fuzz(func(_ *testing.T, b []byte) { _, _ = parseList(b) })
+	f.Fuzz(func(_ *testing.T, b []byte) {
+		_, _ = parseList(b)
+		_, _, _ = parseCRL(b)
+	})
 }
 
 func FuzzExtension(f *testing.F) {

@@ -9,6 +9,7 @@ package conclavev1
 import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
@@ -227,8 +228,8 @@ type ReplayedLog struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The node that wrote the log.
 	Node string `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
-	// The time of its last record, in Unix seconds. It is 0 if other logs only mention the node.
-	Ends int64 `protobuf:"varint,2,opt,name=ends,proto3" json:"ends,omitempty"`
+	// The time of its last record. It is unset if other logs only mention the node.
+	Ends *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=ends,proto3" json:"ends,omitempty"`
 	// Why the log can lack earlier writes of the lost period.
 	Gap           string `protobuf:"bytes,3,opt,name=gap,proto3" json:"gap,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -272,11 +273,11 @@ func (x *ReplayedLog) GetNode() string {
 	return ""
 }
 
-func (x *ReplayedLog) GetEnds() int64 {
+func (x *ReplayedLog) GetEnds() *timestamppb.Timestamp {
 	if x != nil {
 		return x.Ends
 	}
-	return 0
+	return nil
 }
 
 func (x *ReplayedLog) GetGap() string {
@@ -290,7 +291,7 @@ var File_conclave_v1_snapshot_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_snapshot_proto_rawDesc = "" +
 	"\n" +
-	"\x1aconclave/v1/snapshot.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\"\xae\x02\n" +
+	"\x1aconclave/v1/snapshot.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xae\x02\n" +
 	"\x0eSnapshotChange\x12\"\n" +
 	"\tnamespace\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\tnamespace\x12\x18\n" +
 	"\x04verb\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04verb\x12\x18\n" +
@@ -306,10 +307,10 @@ const file_conclave_v1_snapshot_proto_rawDesc = "" +
 	"\x0eSnapshotSecret\x12\x18\n" +
 	"\x04path\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x1c\n" +
 	"\x06action\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x06action\x12\x1c\n" +
-	"\x06reason\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x06reason\"S\n" +
+	"\x06reason\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x06reason\"o\n" +
 	"\vReplayedLog\x12\x18\n" +
-	"\x04node\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04node\x12\x12\n" +
-	"\x04ends\x18\x02 \x01(\x03R\x04ends\x12\x16\n" +
+	"\x04node\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04node\x12.\n" +
+	"\x04ends\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04ends\x12\x16\n" +
 	"\x03gap\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x03gapB~\n" +
 	"\x1cio.github.conclavesecrets.v1B\rSnapshotProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
@@ -327,19 +328,21 @@ func file_conclave_v1_snapshot_proto_rawDescGZIP() []byte {
 
 var file_conclave_v1_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_conclave_v1_snapshot_proto_goTypes = []any{
-	(*SnapshotChange)(nil), // 0: conclave.v1.SnapshotChange
-	(*SnapshotPermit)(nil), // 1: conclave.v1.SnapshotPermit
-	(*SnapshotSecret)(nil), // 2: conclave.v1.SnapshotSecret
-	(*ReplayedLog)(nil),    // 3: conclave.v1.ReplayedLog
-	nil,                    // 4: conclave.v1.SnapshotChange.FieldsEntry
+	(*SnapshotChange)(nil),        // 0: conclave.v1.SnapshotChange
+	(*SnapshotPermit)(nil),        // 1: conclave.v1.SnapshotPermit
+	(*SnapshotSecret)(nil),        // 2: conclave.v1.SnapshotSecret
+	(*ReplayedLog)(nil),           // 3: conclave.v1.ReplayedLog
+	nil,                           // 4: conclave.v1.SnapshotChange.FieldsEntry
+	(*timestamppb.Timestamp)(nil), // 5: google.protobuf.Timestamp
 }
 var file_conclave_v1_snapshot_proto_depIdxs = []int32{
 	4, // 0: conclave.v1.SnapshotChange.fields:type_name -> conclave.v1.SnapshotChange.FieldsEntry
-	1, // [1:1] is the sub-list for method output_type
-	1, // [1:1] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	5, // 1: conclave.v1.ReplayedLog.ends:type_name -> google.protobuf.Timestamp
+	2, // [2:2] is the sub-list for method output_type
+	2, // [2:2] is the sub-list for method input_type
+	2, // [2:2] is the sub-list for extension type_name
+	2, // [2:2] is the sub-list for extension extendee
+	0, // [0:2] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_snapshot_proto_init() }

@@ -73,6 +73,7 @@ func Describe(tx *state.Tx) (*conclavev1.LostWrites, error) {
 			}
 			counts[string(r.Value)]++
 		}
+		delete(counts, "")
 		for _, note := range slices.Sorted(maps.Keys(counts)) {
 			if counts[note] > 1 {
 				note += fmt.Sprintf(" (%d times)", counts[note])
@@ -92,12 +93,12 @@ func unknown(l *conclavev1.LostWrites, logs map[string]*conclavev1.ReplayedLog) 
 	all := []string{lost + "; a replay repeats or names only withdrawals of access"}
 	for _, node := range access.Sorted(slices.AppendSeq(slices.Clone(l.Nodes), maps.Keys(logs))) {
 		switch log := logs[node]; {
-		case log.GetEnds() == 0:
+		case log.GetEnds() == nil:
 			all = append(all, "the audit log of "+node+" was not replayed, so its withdrawals in that period are unknown")
 		case log.Gap != "":
 			all = append(all, "the audit log of "+node+" "+log.Gap+", so some of its withdrawals can be unknown")
-		case log.Ends < l.Until.Seconds || !withdrawal.InOwnCluster(l):
-			all = append(all, "the audit log of "+node+" ends at "+span.Date(time.Unix(log.Ends, 0))+": if the node served after that, those withdrawals are unknown")
+		case log.Ends.Seconds < l.Until.Seconds || !withdrawal.InOwnCluster(l):
+			all = append(all, "the audit log of "+node+" ends at "+span.Date(log.Ends.AsTime())+": if the node served after that, those withdrawals are unknown")
 		}
 	}
 	return all
@@ -111,7 +112,7 @@ func saveLogs(tx *state.Tx, logs []*conclavev1.ReplayedLog) error {
 		if err != nil {
 			return err
 		}
-		if known.Ends == 0 || log.Ends != 0 && log.Gap == "" && (known.Gap != "" || log.Ends > known.Ends) {
+		if known.Ends == nil || log.Ends != nil && log.Gap == "" && (known.Gap != "" || log.Ends.Seconds > known.Ends.Seconds) {
 			if err := state.Write(tx, path, log, 0); err != nil {
 				return err
 			}

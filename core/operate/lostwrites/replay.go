@@ -75,7 +75,7 @@ func (r *Replay) handle(ctx context.Context, c *conclavev1.SnapshotChange, out *
 		if tx.View.RevisionOf(failed) != 0 {
 			tx.Delete(failed)
 		}
-		if note != "" {
+		if note != "" || c.Fields["accessor"] == "" { // unlike a token, a missing role can be created again
 			tx.Put(record, &engine.Record{Value: []byte(note)})
 		}
 		return nil

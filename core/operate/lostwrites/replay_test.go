@@ -54,7 +54,7 @@ func TestReplayNamesWhatItLacksAndContinues(t *testing.T) {
 	s.Write("sys/namespaces/team", `{}`)
 	s.Write("team/auth/token/roles/ci", `{}`)
 	s.Write("sys/namespaces-lock/team", `{}`)
-	const replay = `{"changes": [{"namespace": "team", "verb": "delete", "path": "auth/token/roles/ci"}], "logs": [{"node": "n1", "ends": 1}]}`
+	const replay = `{"changes": [{"namespace": "team", "verb": "delete", "path": "auth/token/roles/ci"}], "logs": [{"node": "n1", "ends": "2020-01-01T00:00:00Z"}]}`
 	status := func() string { return fmt.Sprint(s.Op(engine.Read, "sys/lost-writes", "")) }
 	s.Write("sys/lost-writes/replay", replay)
 	for _, want := range []string{"NOT be repeated", "n1 ends at", "n2 was not replayed"} {
@@ -80,4 +80,14 @@ func TestForgedLogGrantsNothing(t *testing.T) {
 	if s.Op(engine.Read, "identity/entity/name/eve", "")["disabled"] != true {
 		t.Error("the entity is enabled")
 	}
+}
+
+func TestSecondReplayKeepsARecreatedRole(t *testing.T) {
+	t.Parallel()
+	s := afterLoss(t)
+	const replay = `{"changes": [{"verb": "write", "path": "auth/token/roles/ci"}]}`
+	s.Write("sys/lost-writes/replay", replay)
+	s.Write("auth/token/roles/ci", `{}`)
+	s.Write("sys/lost-writes/replay", replay)
+	s.Op(engine.Read, "auth/token/roles/ci", "")
 }

@@ -117,6 +117,8 @@ func loseWithdrawals(t *testing.T, cause string, way way) {
 	}
 	w.cluster.Run("", "app", "create", "kept", "--owner", "sales", "--env", "prod", "--identity", "approle")
 	w.write("transit/keys/rotated", nil)
+	blocked, blockedLogin := w.user()
+	check(t, errors.Join(blockedLogin(), w.order("INC-0", "disable", "alias="+blocked)))
 	bystander, login := w.user() // the last write that survives
 	save()
 
@@ -181,6 +183,9 @@ func loseWithdrawals(t *testing.T, cause string, way way) {
 		if uses[name]() == nil {
 			t.Errorf("%s is undone", name)
 		}
+	}
+	if blockedLogin() == nil {
+		t.Error("a user logs in whom an earlier order has disabled")
 	}
 	check(t, errors.Join(login(), w.command("app", "show", "kept")()))
 	w.write("transit/keys/rotated/rotate", nil)

@@ -199,7 +199,7 @@ var withdrawals = map[string]withdrawal{
 		check(w.T, err)
 		w.write("sys/sync/out", fields{"path": "secret/synced", "environment": "prod", "prefix": "out/", "destination": json.RawMessage(settings)})
 		return func() error {
-			if regexp.MustCompile("state:(paused|restored)").MatchString(fmt.Sprint(w.do("read", "sys/sync/out", nil))) {
+			if regexp.MustCompile("state:(paused|stopped)").MatchString(fmt.Sprint(w.do("read", "sys/sync/out", nil))) {
 				return errors.New("it is paused")
 			}
 			return nil

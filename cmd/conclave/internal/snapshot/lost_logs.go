@@ -99,11 +99,14 @@ func (l *lostWrites) add(cluster, node string, r *audit.Record) error {
 		log.newest = r.Time
 	}
 	switch since := l.loss.Since.AsTime(); {
-	case later || r.Time.Before(since.Add(-clockMargin)):
-	case r.Kind == audit.Event && r.Path == audit.CheckpointPath:
-		l.addCheckpoint(log, r)
+	case later:
 	case r.Kind == audit.Event && r.Path == withdrawal.OrderUndone:
 		l.undone[r.Field("order")] = true
+	case r.Kind == audit.Event && r.Path == withdrawal.OrderWithdrew && l.loss.Cause == withdrawal.Restore: // it loses earlier orders too
+		l.keep(changesOfEvent(r), r.Time, r.Field("order"))
+	case r.Time.Before(since.Add(-clockMargin)):
+	case r.Kind == audit.Event && r.Path == audit.CheckpointPath:
+		l.addCheckpoint(log, r)
 	case r.Kind == audit.Event && !r.Time.Before(since):
 		l.keep(changesOfEvent(r), r.Time, r.Field("order"))
 	case (r.Kind == audit.Request || r.Kind == audit.Response) && slices.Contains([]string{"write", "patch", "delete"}, r.Verb):
@@ -196,8 +199,11 @@ func (l *lostWrites) Changes() (all []*conclavev1.SnapshotChange) {
 func (l *lostWrites) Logs() (all []*conclavev1.ReplayedLog, complete bool) {
 	complete = true
 	for _, node := range slices.Sorted(maps.Keys(l.logs)) {
-		log := &conclavev1.ReplayedLog{Node: node, Ends: max(l.logs[node].newest.Unix(), 0), Gap: l.gapOf(l.logs[node])}
-		all, complete = append(all, log), complete && log.Ends != 0 && log.Gap == ""
+		log := &conclavev1.ReplayedLog{Node: node, Gap: l.gapOf(l.logs[node])}
+		if newest := l.logs[node].newest; !newest.IsZero() {
+			log.Ends = timestamppb.New(newest)
+		}
+		all, complete = append(all, log), complete && log.Ends != nil && log.Gap == ""
 	}
 	return all, complete
 }
@@ -230,7 +236,7 @@ func addLostWrites(request *conclavev1.RestoreSnapshotRequest, paths []string, s
 	}
 	request.Changes = lost.Changes()
 	request.Logs, _ = lost.Logs()
-	if len(paths) > 0 && !slices.ContainsFunc(request.Logs, func(l *conclavev1.ReplayedLog) bool { return l.Ends >= saved.GetSeconds() }) {
+	if len(paths) > 0 && !slices.ContainsFunc(request.Logs, func(l *conclavev1.ReplayedLog) bool { return l.Ends.GetSeconds() >= saved.GetSeconds() }) {
 		return errors.New("the audit logs end before the snapshot was saved; pass the logs of all nodes of the old cluster")
 	}
 	return nil
