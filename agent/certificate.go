@@ -148,12 +148,18 @@ func (f *follower) outlast(ctx context.Context, c *issued, status string, every 
 		text, err := f.cluster.Call(call, "read", status, nil)
 		cancel()
 		var state struct {
-			Revoked        bool
-			RevocationTime int64 `json:"revocation_time"`
+			Revoked         bool
+			RevocationTime  int64 `json:"revocation_time"`
+			Status          string
+			ChainExpiration int64 `json:"chain_expiration"`
 		}
-		if json.Unmarshal(text, &state) == nil && (state.Revoked || state.RevocationTime > 0) {
+		if json.Unmarshal(text, &state) == nil && (state.Revoked || state.RevocationTime > 0 || state.Status == "revoked") {
 			f.deadline = time.Now()
 			return "was revoked"
+		}
+		if end := time.Unix(state.ChainExpiration, 0); state.ChainExpiration > 0 && time.Until(end) < max(end.Sub(now)/3, every) {
+			f.deadline = end
+			return "has a chain that expires at " + end.UTC().Format(time.DateTime+" UTC")
 		}
 		if errors.Is(err, client.ErrDenied) || errors.Is(err, client.ErrNotFound) {
 			status = ""

@@ -75,7 +75,7 @@ func (f *follower) fetchAfter(ctx context.Context, last document) (next document
 	case err != nil:
 		return next, err
 	case json.Unmarshal(text, &next) != nil || next.Status == nil:
-		return next, errors.New("the path has no CA or revocation list: use one such as ssh/public_keys, ssh/krl, pki/ca_chain or pki/crl/pem")
+		return next, errors.New("the path has no CA or revocation list: use one such as ssh/public_keys, ssh/krl, pki/trust/roots or pki/trust/crls")
 	case *next.Status == http.StatusNotModified && input != nil:
 		return last, nil
 	case *next.Status != 0 && *next.Status != http.StatusOK:

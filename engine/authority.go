@@ -48,6 +48,9 @@ type X509Authority struct {
 	Renew func(ctx context.Context, call *Call, role string, earlier *x509.Certificate, holder Holder) (*KeyPair, error)
 	// Satisfying returns the roles that can issue a certificate which a rule accepts.
 	Satisfying func(call *Call, rule *TrustRule) ([]string, error)
+	// Dependents counts the valid, stored certificates in the namespace that need a CA certificate,
+	// which has the given name in the inventory.
+	Dependents func(call *Call, name string) (int, error)
 }
 
 // KeyPair is a certificate with its chain and private key, in PEM.

@@ -447,6 +447,8 @@ type Options struct {
 	Labels *conclavev1.MountLabels
 	// Trust is nil outside of core.
 	Trust Trust
+	// Siblings is nil outside of core, and for engines without an X509Authority.
+	Siblings Siblings
 	// Tokens is nil outside of core.
 	Tokens Tokens
 	// RevocationHold is for Call.RevocationHold, and may be nil.

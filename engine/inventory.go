@@ -117,7 +117,7 @@ type Entry struct {
 	// Staged says that clients could read the value from Made on, before it got its Generation.
 	Staged bool
 	// Starts and Expires are the validity of the value, as far as it is known. In a mount, Expires
-	// is also the Index.Expires of the record.
+	// is also the Index.Expires of the record, unless a certificate's chain expires earlier.
 	Starts, Expires time.Time
 	// Generation increases when the secret part changes. A value that returns has its former
 	// generation again. Generations are comparable only while Identity stays the same, which tells

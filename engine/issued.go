@@ -58,6 +58,8 @@ type Issued struct {
 	Expires time.Time
 	// Truncated says that Names, read from the audit log, are incomplete.
 	Truncated bool
+	// CA says that it can sign certificates.
+	CA bool
 }
 
 // AuditIssued adds a new certificate to the audit record, where an order can find it even if it is

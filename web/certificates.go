@@ -174,11 +174,16 @@ func certificatePage(r *request) (*view.Page, error) {
 	}
 	facts := view.Facts{}.With("Names", each(names, view.Tag)).With("Issuer", c.Issuer.CommonName).With("Serial number", view.Mono(serial)).
 		With("Key", c.PublicKeyAlgorithm).With("Valid from", span.Date(c.NotBefore)).With("Valid until", span.Date(c.NotAfter))
+	if end := stored.ChainExpiration; end != nil {
+		facts = facts.With("Chain valid until", span.Date(time.Unix(*end, 0)))
+	}
 	state, columns := "valid", view.Columns{}
 	switch {
 	case stored.RevocationTime != 0:
 		state, facts = "revoked", facts.With("Revoked", span.Date(time.Unix(stored.RevocationTime, 0)))
-	case time.Now().After(c.NotAfter):
+	case stored.GetStatus() == "revoked":
+		state, facts = "revoked", facts.With("Revoked", "A CA in its chain is revoked.")
+	case stored.GetStatus() == "expired":
 		state = "expired"
 	default:
 		if r.isExpiring(directory, serial) {

@@ -33,6 +33,7 @@ type Router struct {
 	// Received reports whether the secret at a path was shared with a caller.
 	Received func(v *state.View, caller *access.Caller, path string, now time.Time) bool
 	tables   state.Cache[state.Key, engine.Revision, *Table]
+	shared   state.Cache[string, sharedStamp, *sharedValue]
 	// readOnly has the first segments of the patterns of read-only writes.
 	readOnly map[string]bool
 	indexed  sync.Once
@@ -64,7 +65,10 @@ func (s *Router) Domain() domain.Domain {
 		Records: recordKinds,
 		Sys:     engine.Administering(impact.Neutral, slices.Concat(s.routes(), s.methodRoutes(), s.labelRoutes())...),
 		Tidy:    []domain.Search{{Job: "sweep", Every: 2 * time.Second, Find: s.orphans}, {Job: "stale", Every: 10 * time.Second, Find: s.garbage}},
-		Keep:    s.tables.Keep,
+		Keep: func(open func(string) bool) {
+			s.tables.Keep(open)
+			s.shared.Keep(open)
+		},
 	}
 }
 
@@ -324,6 +328,9 @@ func (s *Router) mounted(v *state.View, e *peerv1.MountTable_Entry) *Mount {
 	}
 	if m.Options.Trust = (trust{s}); m.Authority() != nil {
 		m.Options.RevocationHold = m.revocationHold
+	}
+	if x509Of(m) != nil {
+		m.Options.Siblings = siblings{s, m.Prefix}
 	}
 	if m.Options.Restored = e.Restored; s.Attest != nil {
 		m.Options.Attest = s.Attest(e.Mount.Path)

@@ -344,6 +344,9 @@ func (d *Deriver) mark(h *home, path string, revision uint64) {
 			d.marks.set(h.id, i, revision)
 		}
 	}
+	if _, inside, _ := strings.Cut(path, "/"); inside == engine.IssuerCatalog || strings.HasPrefix(inside, engine.IssuerPrefix) {
+		d.marks.set(h.id, Issuers, revision)
+	}
 }
 
 func isOpen(name fsm.Name) bool { return strings.HasPrefix(string(name), string(fsm.Open(""))) }

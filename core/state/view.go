@@ -61,11 +61,13 @@ const (
 	Ended
 	// Spellings changes when an alias is made or removed that has others in another spelling.
 	Spellings
+	// Issuers changes with the records that engine.Siblings names, in any mount.
+	Issuers
 )
 
 // Marks are the revisions of the last change below each marked prefix of a namespace. What led to a
 // snapshot, or to the state at unsealing, counts as a change at its revision.
-type Marks [Spellings + 1]uint64
+type Marks [Issuers + 1]uint64
 
 type item struct {
 	name     fsm.Name

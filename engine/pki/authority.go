@@ -16,7 +16,7 @@ import (
 // authority serves orders, the replay of lost revocations, auth methods and the pki rotator.
 var authority = &engine.Authority{
 	Kind: engine.KindCertificate, IssuerIDs: issuerIDs, Replay: replayRevocation, ParseLists: parsePublished, Republish: RenewCRLs,
-	X509: &engine.X509Authority{Status: certificateStatus, Revoke: revokeSigned, Renew: renewKeyPair, Satisfying: satisfyingRoles},
+	X509: &engine.X509Authority{Status: certificateStatus, Revoke: revokeSigned, Renew: renewKeyPair, Satisfying: satisfyingRoles, Dependents: countDependents},
 }
 
 var drill = engine.Drill{List: "crl", Issue: []engine.DrillRequest{
@@ -26,18 +26,14 @@ var drill = engine.Drill{List: "crl", Issue: []engine.DrillRequest{
 }}
 
 func issuerIDs(call *engine.Call, ref string) ([]string, error) {
-	c, err := readCatalog(call)
-	if err != nil {
-		return nil, err
-	}
-	named, err := c.issuer(ref)
+	h, named, err := loadNode(call, ref)
 	if err != nil {
 		return nil, err
 	}
 	ids := []string{named.Id}
-	for _, e := range c.Issuers {
-		if e != named && e.CaId == named.CaId {
-			ids = append(ids, e.Id)
+	for _, n := range h.self.nodes {
+		if named.ofCA(n) {
+			ids = appendNew(ids, n.Id)
 		}
 	}
 	return ids, nil
@@ -93,24 +89,22 @@ func parsePublished(call *engine.Call, files [][]byte) (*engine.PublishedLists, 
 			if err != nil {
 				return nil, invalid("list %d is not a CRL in DER or PEM format", n+1)
 			}
-			i := slices.IndexFunc(issuers, func(i *Issuer) bool {
-				return bytes.Equal(i.Cert.RawSubject, list.RawIssuer) && i.Cert.CheckSignature(list.SignatureAlgorithm, list.RawTBSRevocationList, list.Signature) == nil
-			})
-			if i < 0 {
+			i := signerOfCRL(issuers, list)
+			if i == nil {
 				return nil, invalid("no issuer of this mount has signed list %d", n+1)
 			}
-			if covered[issuers[i].CA] = true; out.Generated.IsZero() || list.ThisUpdate.Before(out.Generated) {
+			if covered[i.identity] = true; out.Generated.IsZero() || list.ThisUpdate.Before(out.Generated) {
 				out.Generated = list.ThisUpdate
 			}
 			for _, e := range list.RevokedCertificateEntries {
 				// A CRL has no expirations, so an entry that was lost stays listed permanently.
-				out.Revocations = append(out.Revocations, engine.Revocation{Issuer: issuers[i].CA, Serial: Serial(e.SerialNumber), Reason: e.ReasonCode})
+				out.Revocations = append(out.Revocations, engine.Revocation{Issuer: i.CA, Serial: Serial(e.SerialNumber), Reason: e.ReasonCode})
 			}
 		}
 	}
 	for _, i := range issuers {
-		if i.can(usageCRL) && !covered[i.CA] && i.Cert.NotAfter.After(call.Now) {
-			covered[i.CA], out.Uncovered = true, append(out.Uncovered, i.label())
+		if i.can(usageCRL) && !covered[i.identity] && i.Cert.NotAfter.After(call.Now) {
+			covered[i.identity], out.Uncovered = true, append(out.Uncovered, i.label())
 		}
 	}
 	return out, nil
@@ -137,7 +131,7 @@ func certificateStatus(call *engine.Call, c *x509.Certificate) (signed, revoked 
 	if i == nil {
 		return false, false, err
 	}
-	_, revoked, err = LookupRevocation(call.Tx, i.CA, Serial(c.SerialNumber))
+	_, revoked, err = findRevocation(call, i.CA, Serial(c.SerialNumber))
 	return true, revoked, err
 }
 
@@ -146,6 +140,7 @@ func revokeSigned(call *engine.Call, c *x509.Certificate) (bool, error) {
 	if i == nil || c.IsCA {
 		return false, err
 	}
+	noteCompromised(call, c, reasonKeyCompromise)
 	_, err = addRevocation(call, Revocation{CA: i.CA, Serial: Serial(c.SerialNumber), NotAfter: c.NotAfter, Reason: reasonKeyCompromise})
 	return true, err
 }

@@ -203,13 +203,17 @@ func generateRoot(ctx context.Context, call *engine.Call, in *caRequest) (*concl
 
 // addRoot signs a template with its own key, and adds it as an issuer.
 func (c catalog) addRoot(call *engine.Call, t *x509.Certificate, key crypto.Signer, name string) (*Issued, error) {
-	var err error
-	if t.RawSubject, err = asn1.Marshal(t.Subject.ToRDNSequence()); err != nil {
-		return nil, fault.Wrap(err, fault.Invalid, "the subject has a value that X.509 cannot encode")
+	err := keepIdentity(call, t, key.Public())
+	if err != nil {
+		return nil, err
+	}
+	if t.RawSubject == nil {
+		if t.RawSubject, err = asn1.Marshal(t.Subject.ToRDNSequence()); err != nil {
+			return nil, fault.Wrap(err, fault.Invalid, "the subject has a value that X.509 cannot encode")
+		}
 	}
 	t.RawSubjectPublicKeyInfo, _ = x509.MarshalPKIXPublicKey(key.Public()) // the key was stored, so it encodes
 	self := &Issuer{PKIIssuerRecord: &conclavev1.PKIIssuerRecord{Id: newID(call), Name: name}, Cert: t, CA: CAID(t)}
-	t.SubjectKeyId = subjectKeyID(key.Public())
 	issued, err := (&draft{template: t, issuer: self, issuerKey: key}).sign(call, key.Public())
 	if err != nil {
 		return nil, err

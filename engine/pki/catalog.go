@@ -54,7 +54,7 @@ func (c catalog) save(call *engine.Call) error {
 	if err := engine.Store(call.Tx, catalogPath, c.PKICatalog); err != nil {
 		return err
 	}
-	return RenewCRLs(call)
+	return cmp.Or(RenewCRLs(call), notifyRelated(call))
 }
 
 func find(entries []*entry, match func(*entry) bool) *entry {
@@ -160,6 +160,12 @@ func (c catalog) offerDefault(e *entry) {
 
 // removeIssuer keeps the CA's revocations, which apply again if it is imported again.
 func (c catalog) removeIssuer(call *engine.Call, e *entry) {
+	if i, err := loadIssuer(call, e.Id); err == nil { // editCatalog has read it
+		if c.DeletedCas == nil {
+			c.DeletedCas = map[string]string{}
+		}
+		c.DeletedCas[i.CA] = i.identity
+	}
 	c.Issuers = slices.DeleteFunc(c.Issuers, func(o *entry) bool { return o == e })
 	if c.DefaultIssuer == e.Id {
 		c.DefaultIssuer = ""

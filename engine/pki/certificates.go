@@ -79,6 +79,9 @@ func fetchRoutes() []engine.Route {
 				case err != nil:
 					return nil, err
 				}
+				if pattern == vaultDocuments[rootsDocument] {
+					noteReader(call, rootsDocument, defaultOnly)
+				}
 				return render(i), nil
 			}).AsPublic()
 	}
@@ -154,14 +157,21 @@ func readCertificate(_ context.Context, call *engine.Call, _ *conclavev1.Nothing
 		if err != nil {
 			return nil, err
 		}
-		return &conclavev1.PKICertificate{Certificate: strings.TrimSpace(string(list.pem()))}, nil
+		return &conclavev1.PKICertificate{Certificate: strings.TrimSpace(string(list.pem))}, nil
 	}
 	c, err := findCertificate(call.Tx, call.Path)
 	if err != nil {
 		return nil, err
 	}
 	out := &conclavev1.PKICertificate{Certificate: toPEM(certificateBlock, c.Certificate), IssuerId: &c.IssuerId, AuthorityKeyId: new(colonHex(c.cert.AuthorityKeyId))}
-	r, revoked, err := LookupRevocation(call.Tx, c.CaId, c.serial)
+	s, err := StatusOf(call, c.CaId, c.cert)
+	if err != nil {
+		return nil, err
+	}
+	if out.Status = &s.State; s.State != StateRevoked && s.Expires.Before(c.cert.NotAfter) {
+		out.ChainExpiration = new(s.Expires.Unix())
+	}
+	r, revoked, err := findRevocation(call, c.CaId, c.serial)
 	if revoked {
 		out.RevocationTime, out.RevocationTimeRfc3339 = r.At.Unix(), rfc3339(r.At)
 	}

@@ -67,8 +67,8 @@ func before(a, b bool) int {
 	return 1
 }
 
-// chainOf returns the issuer, its parents, their parents, and so on. It omits revoked parents that
-// have a valid equivalent.
+// chainOf returns the issuer, its parents, their parents, and so on. It omits revoked and retired
+// parents that have a valid equivalent.
 func chainOf(i *Issuer, all []*Issuer, parents map[*Issuer]string) []*Issuer {
 	chain := []*Issuer{i}
 	if manual := i.Settings.GetManualChain(); len(manual) > 0 {
@@ -80,7 +80,7 @@ func chainOf(i *Issuer, all []*Issuer, parents map[*Issuer]string) []*Issuer {
 		return chain
 	}
 	replaced := func(o *Issuer) bool {
-		return o.RevokedAt != 0 && slices.ContainsFunc(all, func(e *Issuer) bool { return e.CA == o.CA && e.RevokedAt == 0 })
+		return (o.RevokedAt != 0 || o.Retired) && slices.ContainsFunc(all, func(e *Issuer) bool { return e.CA == o.CA && e.RevokedAt == 0 && !e.Retired })
 	}
 	for n := 0; n < len(chain); n++ {
 		for _, o := range all {
@@ -90,41 +90,4 @@ func chainOf(i *Issuer, all []*Issuer, parents map[*Issuer]string) []*Issuer {
 		}
 	}
 	return chain
-}
-
-// revokedAbove returns a revoked issuer if every path from i toward a root leads through one. A
-// reissued or cross-signed certificate of the revoked CA is another path.
-func revokedAbove(call *engine.Call, i *Issuer) (revoked *Issuer, err error) {
-	if i.ParentCaId == i.CA {
-		return nil, nil
-	}
-	c, err := readCatalog(call)
-	if err != nil {
-		return nil, err
-	}
-	parents := []string{i.ParentCaId}
-	for n := 0; n < len(parents); n++ {
-		known := false
-		for _, e := range c.Issuers {
-			if e.CaId != parents[n] {
-				continue
-			}
-			known = true
-			switch o, err := loadIssuer(call, e.Id); {
-			case err != nil:
-				return nil, err
-			case o.RevokedAt != 0:
-				revoked = o
-			case !o.Cert.NotAfter.After(call.Now): // no client accepts this path
-			case o.ParentCaId == o.CA:
-				return nil, nil
-			default:
-				parents = appendNew(parents, o.ParentCaId)
-			}
-		}
-		if !known { // the path leaves the mount
-			return nil, nil
-		}
-	}
-	return revoked, nil
 }

@@ -2,11 +2,11 @@ package pki
 
 import (
 	"context"
-	"crypto/sha256"
 	"encoding/asn1"
-	"encoding/hex"
 	"encoding/pem"
 	"iter"
+	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -67,44 +67,105 @@ func startPeriod(call *engine.Call) error {
 }
 
 // signerFor returns the first issuer of a CA that has a usage, or nil.
-func signerFor(call *engine.Call, ca, usage string) (*Issuer, error) {
-	c, err := readCatalog(call)
-	for _, e := range c.Issuers {
-		if e.CaId == ca {
-			if i, err := loadIssuer(call, e.Id); err != nil || i.can(usage) {
+func signerFor(call *engine.Call, caID, usage string) (*Issuer, error) {
+	h, err := loadHierarchy(call)
+	if err != nil {
+		return nil, err
+	}
+	for _, n := range h.byCA[h.self.identities[caID]] {
+		if n.in == h.self {
+			if i, err := loadIssuer(call, n.Id); err != nil || i.can(usage) {
 				return i, err
 			}
 		}
 	}
-	return nil, err
+	return nil, nil
 }
 
 // crl is a signed list, which requests share.
 type crl struct {
-	der  []byte
-	etag string
-	pem  func() []byte
+	der, pem []byte
+	etag     string
 }
 
-// deltaCRL is a type of its own, because the cache keeps one value of each type.
-type deltaCRL struct{ *crl }
+func newCRL(der []byte) *crl {
+	return &crl{der: der, pem: pem.EncodeToMemory(&pem.Block{Type: crlBlock, Bytes: der}), etag: etagOf(der)}
+}
+
+// crlCache has the CRLs of a CA for one revision of the signer's head.
+type crlCache struct {
+	sync.Mutex
+	// sources identify the revisions of the CA's other revocations.
+	sources []any
+	lists   map[crlKind]*crl
+}
+
+type crlKind struct {
+	form  string
+	delta bool
+}
+
+// headRevision is allocated once for each revision of a head, so its address identifies that.
+type headRevision byte
 
 func currentCRL(call *engine.Call, ref string, delta bool) (*crl, error) {
-	issuer, err := LoadIssuer(call, ref)
+	h, n, err := loadNode(call, ref)
 	if err != nil {
 		return nil, err
 	}
+	signer := h.crlSigner(n)
+	if signer == nil || signer.in != h.self {
+		return nil, fault.New(fault.NotFound, "the issuer %s has no CRL in this mount: it lacks its key or the usage %s", n.label(), usageCRL)
+	}
+	return h.signedCRL(signer, n, delta)
+}
+
+// signedCRL returns the CRL of a CA with the name and key identifier of one of its certificates.
+func (h hierarchy) signedCRL(signer, of *node, delta bool) (*crl, error) {
+	call := h.callTo(signer.in)
 	if err := call.RevocationHold(); err != nil {
 		return nil, err
 	}
-	if !delta {
-		return engine.Derived(call, headPrefix+issuer.CA, func() (*crl, error) { return buildCRL(call, issuer, false) })
+	sources := []any{h.importedCRL(of.identity)}
+	for _, m := range h.holders(signer.in, of.identity) {
+		for _, id := range m.caIDs[of.identity] {
+			head, _, err := engine.Parsed(h.callTo(m), headPrefix+id, func(*engine.Record) (*headRevision, error) { return new(headRevision), nil })
+			if err != nil {
+				return nil, err
+			}
+			if m != signer.in || id != signer.CA {
+				sources = append(sources, head)
+			}
+		}
 	}
-	d, err := engine.Derived(call, headPrefix+issuer.CA, func() (deltaCRL, error) {
-		list, err := buildCRL(call, issuer, true)
-		return deltaCRL{list}, err
-	})
-	return d.crl, err
+	cache, err := engine.Derived(call, headPrefix+signer.CA, func() (*crlCache, error) { return new(crlCache), nil })
+	if err != nil {
+		return nil, err
+	}
+	cache.Lock()
+	defer cache.Unlock()
+	if !slices.Equal(cache.sources, sources) {
+		cache.sources, cache.lists = sources, map[crlKind]*crl{}
+	}
+	kind := crlKind{of.form(), delta}
+	if cache.lists[kind] == nil {
+		cache.lists[kind], err = h.buildCRL(signer, of, delta)
+	}
+	return cache.lists[kind], err
+}
+
+// entries returns what hierarchy.revocation finds for a CA, in the order of the serial numbers.
+func (h hierarchy) entries(signer *node, p *conclavev1.PKICRLPeriod) (all []Revocation) {
+	for _, m := range h.holders(signer.in, signer.identity) {
+		for _, id := range m.caIDs[signer.identity] {
+			all = slices.AppendSeq(all, listed(h.callTo(m).Tx, id, p))
+		}
+	}
+	if list := h.importedCRL(signer.identity); list != nil {
+		all = slices.AppendSeq(all, maps.Values(list.entries))
+	}
+	slices.SortStableFunc(all, func(a, b Revocation) int { return strings.Compare(a.Serial, b.Serial) })
+	return slices.CompactFunc(all, func(a, b Revocation) bool { return a.Serial == b.Serial })
 }
 
 // listed yields the entries of a CA's CRL in a period, or those of all CAs for "".
@@ -122,14 +183,8 @@ func listed(tx engine.Tx, ca string, p *conclavev1.PKICRLPeriod) iter.Seq[Revoca
 
 // buildCRL depends on the state alone, not on the time or the node. A delta CRL repeats all
 // entries, so it is valid for every complete CRL of the period.
-func buildCRL(call *engine.Call, of *Issuer, delta bool) (*crl, error) {
-	issuer, err := signerFor(call, of.CA, usageCRL)
-	if err != nil {
-		return nil, err
-	}
-	if issuer == nil {
-		return nil, fault.New(fault.NotFound, "the issuer %s has no CRL in this mount: it lacks its key or the usage %s", of.label(), usageCRL)
-	}
+func (h hierarchy) buildCRL(issuer, of *node, delta bool) (*crl, error) {
+	call := h.callTo(issuer.in)
 	key, err := issuer.signer(call, usageCRL)
 	if err != nil {
 		return nil, err
@@ -145,7 +200,7 @@ func buildCRL(call *engine.Call, of *Issuer, delta bool) (*crl, error) {
 	var entries cryptobyte.Builder
 	base, started := p.Number<<countBits, time.Unix(p.Started, 0)
 	number, updated := base, started
-	for r := range listed(call.Tx, issuer.CA, p) {
+	for _, r := range h.entries(issuer, p) {
 		if config.Disable {
 			break
 		}
@@ -163,7 +218,7 @@ func buildCRL(call *engine.Call, of *Issuer, delta bool) (*crl, error) {
 	tbs.AddASN1(der.SEQUENCE, func(b *cryptobyte.Builder) {
 		b.AddASN1Int64(1) // version 2
 		a.marshal(b)
-		b.AddBytes(issuer.Cert.RawSubject)
+		b.AddBytes(of.Cert.RawSubject)
 		addTime(b, updated.Add(-backdate))
 		addTime(b, later(started.Add(life), updated.Add(life/2)))
 		if len(encoded) > 0 {
@@ -171,7 +226,7 @@ func buildCRL(call *engine.Call, of *Issuer, delta bool) (*crl, error) {
 		}
 		b.AddASN1(explicit(0), func(b *cryptobyte.Builder) {
 			b.AddASN1(der.SEQUENCE, func(b *cryptobyte.Builder) {
-				if id := issuer.Cert.SubjectKeyId; len(id) > 0 {
+				if id := of.Cert.SubjectKeyId; len(id) > 0 {
 					addExtension(b, oidAuthorityKeyID, false, func(b *cryptobyte.Builder) {
 						b.AddASN1(der.SEQUENCE, func(b *cryptobyte.Builder) { addString(b, der.Tag(0).ContextSpecific(), string(id)) })
 					})
@@ -184,11 +239,10 @@ func buildCRL(call *engine.Call, of *Issuer, delta bool) (*crl, error) {
 		})
 	})
 	signed, err := a.sign(key, &tbs)
-	sum := sha256.Sum256(signed)
-	return &crl{
-		der: signed, etag: `"` + hex.EncodeToString(sum[:16]) + `"`,
-		pem: sync.OnceValue(func() []byte { return pem.EncodeToMemory(&pem.Block{Type: crlBlock, Bytes: signed}) }),
-	}, err
+	if err != nil {
+		return nil, err
+	}
+	return newCRL(signed), nil
 }
 
 func later(a, b time.Time) time.Time {
@@ -247,7 +301,7 @@ func crlRoutes() (routes []engine.Route) {
 					if err != nil {
 						return nil, err
 					}
-					return &conclavev1.PKICRL{Crl: string(list.pem())}, nil
+					return &conclavev1.PKICRL{Crl: string(list.pem)}, nil
 				})),
 			engine.Handle(engine.Write, kind.rotate, "renew all CRLs now",
 				func(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.PKICRLRotation, error) {
@@ -259,21 +313,17 @@ func crlRoutes() (routes []engine.Route) {
 }
 
 func downloadCRL(pattern, summary string, delta, asPEM bool) engine.Route {
-	raw := engine.Raw{RequestHeaders: []string{"If-None-Match"}, ResponseHeaders: []string{"Etag"}}
-	return engine.HandleRaw(engine.Read, pattern, summary, raw, func(_ context.Context, call *engine.Call, in *conclavev1.RawRequest) (*conclavev1.RawResponse, error) {
+	return engine.HandleRaw(engine.Read, pattern, summary, withETag, func(_ context.Context, call *engine.Call, in *conclavev1.RawRequest) (*conclavev1.RawResponse, error) {
 		list, err := currentCRL(call, call.Path, delta)
 		if err != nil {
 			return nil, err
 		}
-		out := &conclavev1.RawResponse{ContentType: "application/pkix-crl", Body: list.der, Headers: []*conclavev1.RawHeader{{Name: "Etag", Value: list.etag}}}
-		for _, h := range in.Headers {
-			if strings.Contains(h.Value, list.etag) {
-				return &conclavev1.RawResponse{Status: 304, Headers: out.Headers}, nil
-			}
+		if pattern == vaultDocuments[crlsDocument] {
+			noteReader(call, crlsDocument, defaultOnly)
 		}
 		if asPEM {
-			out.ContentType, out.Body = "application/x-pem-file", list.pem()
+			return conditional(in, list.etag, typePEM, func() []byte { return list.pem }), nil
 		}
-		return out, nil
+		return conditional(in, list.etag, "application/pkix-crl", func() []byte { return list.der }), nil
 	}).AsPublic()
 }

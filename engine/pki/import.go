@@ -21,7 +21,7 @@ func importRoutes() []engine.Route {
 	return []engine.Route{
 		bundle("config/ca", "import CA certificates and keys", true),
 		bundle("issuers/import/bundle", "import CA certificates and keys", true),
-		bundle("issuers/import/cert", "import CA certificates", false),
+		bundle("issuers/import/cert", "import CA certificates and CRLs", false),
 		without(engine.Handle(engine.Write, "intermediate/set-signed", "import the signed certificate of an intermediate",
 			func(ctx context.Context, call *engine.Call, in *conclavev1.PKIImportRequest) (*conclavev1.PKIImportResult, error) {
 				return importBundle(ctx, call, "certificate", in.Certificate, false)
@@ -33,6 +33,7 @@ func importRoutes() []engine.Route {
 type bundle struct {
 	certs []*x509.Certificate
 	keys  []crypto.Signer
+	crls  [][]byte
 }
 
 func parseBundle(field, text string) (b bundle, err error) {
@@ -57,7 +58,9 @@ func parseBundle(field, text string) (b bundle, err error) {
 				return b, err
 			}
 			b.keys = append(b.keys, key)
-		case block.Type != "EC PARAMETERS" && block.Type != crlBlock: // OpenSSL writes these beside keys and certificates
+		case block.Type == crlBlock:
+			b.crls = append(b.crls, block.Bytes)
+		case block.Type != "EC PARAMETERS": // OpenSSL writes these beside keys
 			return b, invalid("PEM block %d of %s is neither a certificate nor a supported private key", n+1, field)
 		}
 	}
@@ -76,7 +79,7 @@ func importBundle(ctx context.Context, call *engine.Call, field, text string, wi
 		return nil, err
 	case len(b.keys) > 0 && !withKeys:
 		return nil, invalid("%s contains a private key; import it at issuers/import/bundle", field)
-	case len(b.keys)+len(b.certs) == 0:
+	case len(b.keys)+len(b.certs)+len(b.crls) == 0:
 		return nil, invalid("%s contains neither a certificate nor a private key", field)
 	}
 	for n, cert := range b.certs {
@@ -112,13 +115,24 @@ func importBundle(ctx context.Context, call *engine.Call, field, text string, wi
 	}
 	switch {
 	case len(signers) == 1:
-		c.offerDefault(signers[0])
+		old, err := c.predecessor(call, out.Mapping[signers[0].Id])
+		if err != nil {
+			return nil, err
+		}
+		if old != nil { // only the rotation's switch makes it the default
+			signers[0].Name = c.nextName(old.Name)
+		} else {
+			c.offerDefault(signers[0])
+		}
 	case len(signers) > 1:
 		call.Warn("several imported issuers have keys, so the default issuer is unchanged; select it at config/issuers")
 	case len(out.ImportedIssuers) > 0 && len(out.ExistingIssuers) == 0 && field == "certificate":
 		call.Warn("no key of this mount matches the certificate, so the new issuer cannot sign")
 	}
-	return out, c.save(call)
+	if err := c.save(call); err != nil {
+		return nil, err
+	}
+	return out, importCRLs(call, b)
 }
 
 // note adds an ID to one of two lists, once.
@@ -155,6 +169,9 @@ func importKey(ctx context.Context, call *engine.Call, in *conclavev1.PKIImportR
 	e, existed, err := c.addKey(call, b.keys[0], in.KeyName)
 	if err != nil {
 		return nil, err
+	}
+	if len(b.crls) > 0 {
+		call.Warn("the CRLs in pem_bundle were not imported; write them to issuers/import/cert")
 	}
 	if existed {
 		call.Warn("this mount already has the key; its name is unchanged")

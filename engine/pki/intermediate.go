@@ -72,6 +72,9 @@ func signIntermediate(_ context.Context, call *engine.Call, in *caRequest) (*cer
 	if t.NotAfter, err = caNotAfter(call, in); err != nil {
 		return nil, err
 	}
+	if err := keepIdentity(call, t, csr.PublicKey); err != nil {
+		return nil, err
+	}
 	d, err := draftIntermediate(call, in.IssuerRef, t, n)
 	if err != nil {
 		return nil, err

@@ -1,6 +1,7 @@
 package pki
 
 import (
+	"cmp"
 	"crypto/x509"
 	"iter"
 	"strings"
@@ -16,7 +17,7 @@ func credentials() *engine.Credentials {
 		Labels: labelsAt,
 		Scan:   engine.NamesBelow(certPrefix, issuerPrefix),
 		Get:    inventoryEntry,
-		Shared: []string{rolePrefix},
+		Shared: []string{rolePrefix, catalogPath},
 		Grants: grants, RolePrefix: rolePrefix,
 		Describes: func(name string) engine.Permission {
 			if strings.HasPrefix(name, certPrefix) { // anyone can read a certificate whose serial they know
@@ -74,8 +75,12 @@ func inventoryEntry(call *engine.Call) (*engine.Entry, error) {
 	if err != nil || !ok {
 		return nil, err
 	}
+	s, err := StatusOf(call, c.CaId, c.cert)
+	if err != nil || s.State == StateRevoked {
+		return nil, err
+	}
 	e := &engine.Entry{
-		Kind: engine.KindCertificate, SelfRenewing: true, Made: c.cert.NotBefore, Starts: c.cert.NotBefore, Expires: c.cert.NotAfter,
+		Kind: engine.KindCertificate, SelfRenewing: true, Made: c.cert.NotBefore, Starts: c.cert.NotBefore, Expires: s.Expires,
 		Identity: []byte(serial), Parent: issuerPrefix + c.IssuerId, Holder: engine.DecodeHolder(c.Holder).Name, Can: engine.Revoke, Names: listNames(c.cert),
 		KeyInfo: keyInfo(c.cert, true),
 	}
@@ -87,7 +92,8 @@ func inventoryEntry(call *engine.Call) (*engine.Entry, error) {
 	return e, nil
 }
 
-// liveCertificate returns a stored certificate, unless it is revoked or is listed as an issuer.
+// liveCertificate returns a stored certificate, unless it is itself revoked or is an issuer. Orders
+// need those below a revoked CA too, because many servers check only the CRL of the leaf.
 func liveCertificate(call *engine.Call, serial string) (storedCertificate, bool, error) {
 	c, err := findCertificate(call.Tx, serial)
 	if fault.Is(err, fault.NotFound) || fault.Is(err, fault.Invalid) || err == nil && c.serial != serial {
@@ -101,7 +107,7 @@ func liveCertificate(call *engine.Call, serial string) (storedCertificate, bool,
 			return c, false, err
 		}
 	}
-	_, revoked, err := LookupRevocation(call.Tx, c.CaId, serial)
+	_, revoked, err := findRevocation(call, c.CaId, serial)
 	return c, !revoked, err
 }
 
@@ -111,14 +117,22 @@ func issuerEntry(call *engine.Call) (*engine.Entry, error) {
 	if err != nil || !ok || i.RevokedAt != 0 {
 		return nil, err
 	}
-	e := &engine.Entry{
-		Kind: engine.KindIssuer, SelfRenewing: true, Made: i.Cert.NotBefore, Starts: i.Cert.NotBefore, Expires: i.Cert.NotAfter,
-		Identity: []byte(Serial(i.Cert.SerialNumber)), Can: engine.Revoke, Names: []string{i.Cert.Subject.CommonName},
-		KeyInfo: keyInfo(i.Cert, i.KeyId == ""),
+	h, err := loadHierarchy(call)
+	if err != nil {
+		return nil, err
 	}
-	c, err := readCatalog(call)
-	if parent := find(c.Issuers, func(e *entry) bool { return e.CaId == i.ParentCaId && e.CaId != i.CA }); parent != nil {
-		e.Parent = issuerPrefix + parent.Id
+	n := h.node(i)
+	s, err := h.issuerStatus(n)
+	e := &engine.Entry{
+		Kind: engine.KindIssuer, SelfRenewing: true, Made: i.Cert.NotBefore, Starts: i.Cert.NotBefore, Expires: cmp.Or(s.Expires, i.Cert.NotAfter),
+		Identity: []byte(Serial(i.Cert.SerialNumber)), Can: engine.Revoke, Names: []string{i.Cert.Subject.CommonName},
+		KeyInfo: keyInfo(i.Cert, i.KeyId == ""), Revoked: s.State == StateRevoked,
+	}
+	if !n.isLast() {
+		parent := n.parents()[0]
+		if e.Parent = issuerPrefix + parent.Id; parent.in != h.self {
+			e.Parent = "/" + parent.in.Path + "/" + e.Parent
+		}
 	}
 	return e, err
 }
@@ -149,7 +163,7 @@ func validCertificates(call *engine.Call) iter.Seq2[*engine.Issued, error] {
 			issuer, _ := issuers.issuer(c.IssuerId) // it can be deleted
 			if !yield(&engine.Issued{
 				Name: path, Serial: c.serial, Role: c.Role, Issuer: c.IssuerId, IssuerName: issuer.GetName(),
-				Names: listNames(c.cert), Holder: engine.DecodeHolder(c.Holder), Expires: c.cert.NotAfter,
+				Names: listNames(c.cert), Holder: engine.DecodeHolder(c.Holder), Expires: c.cert.NotAfter, CA: c.cert.IsCA,
 			}, nil) {
 				return
 			}
@@ -190,7 +204,7 @@ func isIssuedRevoked(call *engine.Call, c *engine.Issued) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	_, revoked, err := LookupRevocation(call.Tx, r.CA, r.Serial)
+	_, revoked, err := findRevocation(call, r.CA, r.Serial)
 	return revoked, err
 }
 

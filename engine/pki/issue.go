@@ -55,6 +55,8 @@ type draft struct {
 	issuerKey crypto.Signer
 	role      string
 	unstored  bool
+	// chainEnd is when the last chain of the issuer expires.
+	chainEnd time.Time
 	// named says that a leaf has a common name or a SAN.
 	named bool
 }
@@ -68,12 +70,15 @@ func newDraft(call *engine.Call, issuer *Issuer, t *x509.Certificate) (*draft, e
 	if !issuer.Cert.NotAfter.After(call.Now) {
 		return nil, invalid("the issuer %s expired at %s; select another issuer", issuer.label(), rfc3339(issuer.Cert.NotAfter))
 	}
-	if above, err := revokedAbove(call, issuer); err != nil {
+	h, err := loadHierarchy(call)
+	if err != nil {
 		return nil, err
-	} else if above != nil {
-		return nil, invalid("the issuer %s is below the revoked issuer %s; select another issuer", issuer.label(), above.label())
 	}
-	return &draft{template: t, issuer: issuer, issuerKey: key}, addURLs(call, t, issuer)
+	chain, err := h.checkChain(h.node(issuer))
+	if err != nil {
+		return nil, err
+	}
+	return &draft{template: t, issuer: issuer, issuerKey: key, chainEnd: chain.Expires}, addURLs(call, t, issuer)
 }
 
 func (r *Role) draft(call *engine.Call, req Request) (*draft, error) {
@@ -150,6 +155,9 @@ func (d *draft) limitToIssuer(call *engine.Call, behavior string) error {
 	default:
 		return invalid("cannot satisfy request, as TTL would result in notAfter of %s that is beyond the expiration of the CA certificate at %s",
 			rfc3339(t.NotAfter), rfc3339(end))
+	}
+	if d.template.NotAfter.After(d.chainEnd) && d.issuer.Cert.NotAfter.After(d.chainEnd) {
+		call.Warn("the certificate outlives the chain of its issuer, which expires at %s", rfc3339(d.chainEnd))
 	}
 	return nil
 }

@@ -28,7 +28,10 @@ type Issuer struct {
 	*conclavev1.PKIIssuerRecord
 	Cert *x509.Certificate
 	// CA is the CAID of the certificate.
-	CA string
+	CA               string
+	identity, serial string
+	// imported is nil without the field Crl.
+	imported *importedList
 	// ChainPEM starts with the issuer's own certificate. The items have no final newline.
 	ChainPEM []string
 	chain    []*x509.Certificate
@@ -36,15 +39,14 @@ type Issuer struct {
 	path []*x509.Certificate
 }
 
-// CAID identifies a CA by its subject and public key, which renewed, reissued and cross-signed
-// certificates have in common.
+// CAID names a CA in stored records and audit logs. To compare CAs, use identityOf.
 func CAID(cert *x509.Certificate) string {
 	sum := sha256.Sum256(slices.Concat(cert.RawSubject, cert.RawSubjectPublicKeyInfo))
 	return hex.EncodeToString(sum[:16])
 }
 
-func parseIssuer(r *engine.Record) (*Issuer, error) {
-	i := &Issuer{PKIIssuerRecord: new(conclavev1.PKIIssuerRecord)}
+func parseIssuer(r *engine.Record) (i *Issuer, err error) {
+	i = &Issuer{PKIIssuerRecord: new(conclavev1.PKIIssuerRecord)}
 	if err := proto.Unmarshal(r.Value, i.PKIIssuerRecord); err != nil {
 		return nil, corrupt(err)
 	}
@@ -61,7 +63,10 @@ func parseIssuer(r *engine.Record) (*Issuer, error) {
 			i.path = append(i.path, cert)
 		}
 	}
-	return i, nil
+	if i.identity, i.serial = identityOf(i.Cert), Serial(i.Cert.SerialNumber); i.Crl != nil {
+		i.imported, err = loadImported(i.Crl)
+	}
+	return i, err
 }
 
 func loadIssuer(call *engine.Call, id string) (*Issuer, error) {
@@ -111,19 +116,30 @@ func IssuerOf(call *engine.Call, cert *x509.Certificate) (*Issuer, error) {
 	return signerOf(all, cert), err
 }
 
-func signerOf(issuers []*Issuer, cert *x509.Certificate) *Issuer {
+// signerOf prefers the exact encoding of the name, whose CAID older nodes look up.
+func signerOf(issuers []*Issuer, cert *x509.Certificate) (found *Issuer) {
 	for _, i := range issuers {
-		if mayHaveSigned(i.Cert, cert) && i.Cert.CheckSignature(cert.SignatureAlgorithm, cert.RawTBSCertificate, cert.Signature) == nil {
-			return i
+		if !hasSigned(i.Cert, cert) {
+			continue
+		}
+		if found = i; bytes.Equal(i.Cert.RawSubject, cert.RawIssuer) {
+			break
 		}
 	}
-	return nil
+	return found
+}
+
+func hasSigned(parent, child *x509.Certificate) bool {
+	return mayHaveSigned(parent, child) && parent.CheckSignature(child.SignatureAlgorithm, child.RawTBSCertificate, child.Signature) == nil
 }
 
 // mayHaveSigned compares names and key identifiers, which is much cheaper than a signature.
 func mayHaveSigned(parent, child *x509.Certificate) bool {
-	return bytes.Equal(parent.RawSubject, child.RawIssuer) &&
-		(len(parent.SubjectKeyId) == 0 || len(child.AuthorityKeyId) == 0 || bytes.Equal(parent.SubjectKeyId, child.AuthorityKeyId))
+	return sameKeyID(parent, child) && sameName(parent.RawSubject, child.RawIssuer)
+}
+
+func sameKeyID(parent, child *x509.Certificate) bool {
+	return len(parent.SubjectKeyId) == 0 || len(child.AuthorityKeyId) == 0 || bytes.Equal(parent.SubjectKeyId, child.AuthorityKeyId)
 }
 
 func selfIssued(cert *x509.Certificate) bool { return mayHaveSigned(cert, cert) }
@@ -133,6 +149,17 @@ func (i *Issuer) edit() *conclavev1.PKIIssuerRecord { return proto.CloneOf(i.PKI
 
 func storeIssuer(tx engine.Tx, record *conclavev1.PKIIssuerRecord, cert *x509.Certificate) error {
 	return engine.StoreUntil(tx, issuerPrefix+record.Id, record, cert.NotAfter.Unix())
+}
+
+// changeIssuer must be followed by catalog.save.
+func changeIssuer(call *engine.Call, id string, change func(*conclavev1.PKIIssuerRecord)) error {
+	i, err := loadIssuer(call, id)
+	if err != nil {
+		return err
+	}
+	record := i.edit()
+	change(record)
+	return storeIssuer(call.Tx, record, i.Cert)
 }
 
 // has reports whether a certificate is the issuer's, or was before a renewal.
@@ -157,7 +184,7 @@ func possibleUsages(cert *x509.Certificate) []string {
 
 // can reports whether the issuer has a usage and the key for it.
 func (i *Issuer) can(usage string) bool {
-	return i.KeyId != "" && slices.Contains(i.Settings.GetUsage(), usage) && (usage != usageIssue || i.RevokedAt == 0)
+	return i.KeyId != "" && slices.Contains(i.Settings.GetUsage(), usage) && (usage != usageIssue || i.RevokedAt == 0 && !i.Retired)
 }
 
 func (i *Issuer) signer(call *engine.Call, usage string) (crypto.Signer, error) {
@@ -168,6 +195,8 @@ func (i *Issuer) signer(call *engine.Call, usage string) (crypto.Signer, error) 
 		return nil, invalid("the issuer %s cannot sign, because this mount does not have its key", i.label())
 	case i.RevokedAt != 0 && usage == usageIssue:
 		return nil, invalid("the issuer %s is revoked; select another issuer", i.label())
+	case i.Retired && usage == usageIssue:
+		return nil, invalid("the issuer %s is retired; select another issuer", i.label())
 	}
 	return nil, invalid("the issuer %s does not have the usage %s", i.label(), usage)
 }

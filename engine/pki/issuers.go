@@ -76,7 +76,7 @@ func describeIssuer(call *engine.Call, ref string) (*conclavev1.PKIIssuer, error
 		return nil, err
 	}
 	s, chain := i.Settings, i.terminatedChain()
-	usage := slices.DeleteFunc(slices.Clone(s.GetUsage()), func(u string) bool { return u == usageIssue && i.RevokedAt != 0 })
+	usage := slices.DeleteFunc(slices.Clone(s.GetUsage()), func(u string) bool { return u == usageIssue && (i.RevokedAt != 0 || i.Retired) })
 	out := &conclavev1.PKIIssuer{
 		IssuerId: i.Id, IssuerName: i.Name, KeyId: i.KeyId, Certificate: chain[0], CaChain: chain, ManualChain: s.GetManualChain(),
 		LeafNotAfterBehavior: cmp.Or(s.GetLeafNotAfterBehavior(), "err"), RevocationSignatureAlgorithm: i.revocationAlgorithm().name,
@@ -191,6 +191,7 @@ func deleteIssuer(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (
 		call.Warn("the deleted issuer was the default; select another at config/issuers")
 	}
 	warnOfRoles(call, e.Id, e.Name)
+	warnOfDependents(call, e)
 	c.removeIssuer(call, e)
 	return new(conclavev1.Nothing), c.save(call)
 }
@@ -200,6 +201,7 @@ func deleteAll(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*co
 	if err != nil {
 		return nil, err
 	}
+	warnOfDependents(call, c.Issuers...)
 	for _, e := range slices.Clone(c.Issuers) {
 		c.removeIssuer(call, e)
 	}

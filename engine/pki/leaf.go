@@ -137,10 +137,8 @@ func issueLeaf(ctx context.Context, call *engine.Call, in *leafRequest) (*certBu
 
 func (r *Role) keySpec(in *leafRequest) (keySpec, error) {
 	switch {
-	case r.KeyType == keyAny && in.KeyType == "":
-		return keySpec{}, invalid(`the role's key_type is "any"; specify key_type, or send a CSR to sign/%s`, r.Name)
 	case r.KeyType == keyAny:
-		return newKeySpec(in.KeyType, in.KeyBits)
+		return newKeySpec(cmp.Or(in.KeyType, keyEC), in.KeyBits)
 	case cmp.Or(in.KeyType, r.KeyType) != r.KeyType, cmp.Or(in.KeyBits, r.KeyBits) != r.KeyBits:
 		return keySpec{}, invalid("the role sets key_type and key_bits; omit them")
 	}
@@ -152,7 +150,13 @@ func parseSignRequest(call *engine.Call, in *leafRequest) (req Request, csr *x50
 	if req, err = parseLeafRequest(call, in); err != nil {
 		return req, nil, err
 	}
-	csr, err = ParseCSR([]byte(in.Csr))
+	if csr, err = ParseCSR([]byte(in.Csr)); err != nil {
+		return req, nil, err
+	}
+	compromised, err := IsCompromised(call.Tx, csr)
+	if compromised {
+		call.Warn("%s", CompromisedKey)
+	}
 	return req, csr, err
 }
 

@@ -57,7 +57,7 @@ func isTrusted(call *engine.Call, rule *engine.TrustRule) (bool, error) {
 	return slices.ContainsFunc(issuers, func(i *Issuer) bool {
 		return i.can(usageIssue) && slices.ContainsFunc(rule.CAs, func(ca *x509.Certificate) bool {
 			return slices.ContainsFunc(i.chain, func(c *x509.Certificate) bool {
-				return CAID(c) == CAID(ca) || mayHaveSigned(ca, c) && c.CheckSignatureFrom(ca) == nil
+				return identityOf(c) == identityOf(ca) || mayHaveSigned(ca, c) && c.CheckSignatureFrom(ca) == nil
 			})
 		})
 	}), err

@@ -2,6 +2,7 @@ package pki
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto"
 	"encoding/asn1"
@@ -158,11 +159,11 @@ type ocspStatus struct {
 	nextUpdate     time.Time
 }
 
-func statusOf(call *engine.Call, issuer *Issuer, serial string, life time.Duration) (s ocspStatus, err error) {
+func ocspStatusOf(call *engine.Call, issuer *Issuer, serial string, life time.Duration) (s ocspStatus, err error) {
 	if life > 0 {
 		s.nextUpdate = call.Now.Add(life)
 	}
-	if s.revocation, s.revoked, err = LookupRevocation(call.Tx, issuer.CA, serial); err != nil || s.revoked {
+	if s.revocation, s.revoked, err = findRevocation(call, issuer.CA, serial); err != nil || s.revoked {
 		return s, err
 	}
 	record, stored, err := call.Tx.Get(certPrefix + serial)
@@ -179,7 +180,10 @@ func statusOf(call *engine.Call, issuer *Issuer, serial string, life time.Durati
 		s.nextUpdate = end
 	}
 	cert, _, err := LoadCertificate(call.Tx, serial)
-	s.known = cert.CaId == issuer.CA
+	h, failed := loadHierarchy(call)
+	if err = cmp.Or(err, failed); err == nil {
+		s.known = h.self.identities[cert.CaId] == issuer.identity
+	}
 	return s, err
 }
 
@@ -227,7 +231,7 @@ func answerOCSP(call *engine.Call, body []byte) (*conclavev1.RawResponse, error)
 	}
 	statuses := make([]ocspStatus, len(request.queries))
 	for n, id := range request.queries {
-		if statuses[n], err = statusOf(call, issuer, Serial(id.serial), duration(config.OcspExpiry)); err != nil {
+		if statuses[n], err = ocspStatusOf(call, issuer, Serial(id.serial), duration(config.OcspExpiry)); err != nil {
 			return nil, err
 		}
 		if !statuses[n].revoked && call.RevocationHold() != nil {

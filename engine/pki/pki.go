@@ -21,16 +21,18 @@ import (
 
 const (
 	rolePrefix   = "roles/"
-	issuerPrefix = "issuer/"
+	issuerPrefix = engine.IssuerPrefix
 	keyPrefix    = "key/"
 	certPrefix   = "cert/"
 
-	catalogPath   = engine.Private + "catalog"
-	schedulePath  = engine.Private + "schedule"
-	tidyPath      = engine.Private + "tidy"
-	periodPath    = engine.Private + "crl-period"
-	headPrefix    = engine.Private + "crl/"
-	revokedPrefix = engine.Private + "revoked/"
+	catalogPath       = engine.IssuerCatalog
+	schedulePath      = engine.Private + "schedule"
+	tidyPath          = engine.Private + "tidy"
+	periodPath        = engine.Private + "crl-period"
+	headPrefix        = engine.Private + "crl/"
+	revokedPrefix     = engine.Private + "revoked/"
+	readersPrefix     = engine.Private + "readers/"
+	compromisedPrefix = engine.Private + "compromised/"
 )
 
 const (
@@ -45,14 +47,16 @@ func Engine() engine.Engine {
 		Type: "pki", Summary: "issues and revokes X.509 certificates",
 		Records: engine.Declare(engine.RestoreWithMount,
 			rolePrefix+"*", issuerPrefix+"*", keyPrefix+"*", certPrefix+"*", "config/*",
-			catalogPath, schedulePath, tidyPath, periodPath, headPrefix+"*", revokedPrefix+"*", engine.DuePattern, engine.AlarmPattern),
+			catalogPath, schedulePath, tidyPath, periodPath, headPrefix+"*", revokedPrefix+"*", readersPrefix+"*", compromisedPrefix+"*",
+			engine.DuePattern, engine.AlarmPattern),
 		Credentials: credentials(),
 		Effects:     map[string]engine.Effect{leaseEnd: noEffect},
 		Settled:     revokeLeased,
 		Due:         due,
+		Used:        storeReaders,
 		Routes: slices.Concat(
 			engine.Settings(impact.Either, roleRoutes(), roles.Pattern), leafRoutes(), caRoutes(),
-			engine.Settings(impact.Neutral, slices.Concat(importRoutes(), issuerRoutes(), keyRoutes(), configRoutes(), fetchRoutes())),
+			engine.Settings(impact.Neutral, slices.Concat(importRoutes(), issuerRoutes(), keyRoutes(), configRoutes(), fetchRoutes(), documentRoutes())), rotationRoutes(),
 			revokeRoutes(), engine.Settings(impact.Neutral, crlRoutes()), signCRLRoutes(), ocspRoutes(), engine.Settings(impact.Neutral, tidyRoutes()),
 		),
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -20,18 +21,26 @@ const (
 // renewIssuers renews the intermediates that are in use, and raises an alarm for other issuers that
 // are about to expire. An issuer that was replaced is not in use, and so expires.
 func (m *maintenance) renewIssuers() error {
+	h, err := loadHierarchy(m.call)
+	if err != nil {
+		return err
+	}
+	if changed, err := m.adoptChanges(h); err != nil || changed {
+		m.isDue(m.call.Now.Add(time.Second))
+		return err
+	}
 	issuers, err := Issuers(m.call)
 	if err != nil {
 		return err
 	}
-	needs := m.needs(issuers)
+	needs, alarmed := m.needs(issuers), map[string]bool{}
 	for _, i := range issuers {
 		need, used := needs[i.Id]
 		if !used || i.RevokedAt != 0 {
 			continue
 		}
 		life, end := i.lifetime(), i.Cert.NotAfter
-		why := "replace it"
+		why := "replace it with 'conclave pki rotate'"
 		if parent := renewingParent(issuers, i); parent != nil {
 			// Half of the lifetime, or earlier if the longest TTL would not fit, but not
 			// continuously.
@@ -49,30 +58,39 @@ func (m *maintenance) renewIssuers() error {
 				return err
 			}
 		}
-		if need > 0 && m.isDue(end.Add(-need-min(life/10, maxNotice))) {
+		if need > 0 && m.isDue(end.Add(-need-i.notice())) {
+			alarmed[i.Id] = true
 			m.alarm("the issuer %s expires at %s, and its roles issue for up to %s; %s", i.label(), rfc3339(end), need.Truncate(time.Second), why)
 		}
 	}
-	return nil
+	return m.checkHierarchy(h, alarmed)
 }
 
-// needs returns the issuers that are in use, each with the longest TTL that it must fit.
-func (m *maintenance) needs(issuers []*Issuer) map[string]time.Duration {
-	needs := map[string]time.Duration{}
+// inUse returns the default issuer and those of roles, each with the longest TTL that it must fit.
+func (m *maintenance) inUse() map[string]time.Duration {
+	used := map[string]time.Duration{}
 	use := func(ref string, ttl time.Duration) {
-		i, err := LoadIssuer(m.call, ref)
-		if err != nil {
-			return
-		}
-		for _, o := range issuers {
-			if slices.ContainsFunc(i.path, o.Cert.Equal) {
-				needs[o.Id] = max(needs[o.Id], ttl)
-			}
+		if i, err := LoadIssuer(m.call, ref); err == nil {
+			used[i.Id] = max(used[i.Id], ttl)
 		}
 	}
 	use(defaultRef, 0)
 	for _, r := range allRoles(m.call) {
 		use(r.IssuerRef, min(max(r.usualTTL(m.call), seconds(r.MaxTtl)), seconds(engine.Century)))
+	}
+	return used
+}
+
+// needs is inUse with the issuers above those.
+func (m *maintenance) needs(issuers []*Issuer) map[string]time.Duration {
+	needs, inUse := map[string]time.Duration{}, m.inUse()
+	for _, i := range issuers {
+		ttl, used := inUse[i.Id]
+		for _, o := range issuers {
+			if used && slices.ContainsFunc(i.path, o.Cert.Equal) {
+				needs[o.Id] = max(needs[o.Id], ttl)
+			}
+		}
 	}
 	return needs
 }
@@ -138,4 +156,29 @@ func (m *maintenance) renew(i, parent *Issuer) error {
 		return err
 	}
 	return c.save(call)
+}
+
+// adoptChanges stores in the mount's issuers that another mount has revoked or retired them. The
+// change then reaches ca_chain and older nodes, and outlasts the other mount.
+func (m *maintenance) adoptChanges(h hierarchy) (changed bool, err error) {
+	for _, n := range h.self.nodes {
+		at, err := h.revokedAt(n)
+		if err != nil {
+			return false, err
+		}
+		if retired := h.isRetired(n); retired != n.Retired || at != 0 && n.RevokedAt == 0 {
+			changed = true
+			if err := changeIssuer(m.call, n.Id, func(r *conclavev1.PKIIssuerRecord) { r.RevokedAt, r.Retired = at, retired }); err != nil {
+				return false, err
+			}
+		}
+	}
+	if !changed {
+		return false, nil
+	}
+	c, err := editCatalog(m.call)
+	if err != nil {
+		return false, err
+	}
+	return true, c.save(m.call)
 }

@@ -49,7 +49,7 @@ func revocationOf(ca, serial string, x *engine.Index) Revocation {
 	return Revocation{CA: ca, Serial: serial, NotAfter: engine.UnixTime(x.Expires), At: time.Unix(unix, 0), Reason: code}
 }
 
-// LookupRevocation reports whether a CA has revoked a serial number.
+// LookupRevocation reads one stored revocation. StatusOf tells whether a certificate is valid.
 func LookupRevocation(tx engine.Tx, ca, serial string) (Revocation, bool, error) {
 	r, ok, err := tx.Get(revokedPath(ca, serial))
 	if err != nil || !ok {
@@ -103,8 +103,26 @@ func storeRevocation(call *engine.Call, r *Revocation) error {
 	stored, ok, err := call.Tx.Get(certPrefix + r.Serial)
 	if ok { // the inventory reads an entry again when its record is written
 		call.Tx.Put(certPrefix+r.Serial, stored)
+		if c, err := findCertificate(call.Tx, r.Serial); err == nil && c.CaId == r.CA { // a damaged one is still revoked
+			noteCompromised(call, c.cert, r.Reason)
+		}
 	}
-	return err
+	return cmp.Or(err, announceRevocation(call, r.Serial))
+}
+
+// announceRevocation plans the maintenance of other mounts that may have a revoked certificate as
+// an issuer.
+func announceRevocation(call *engine.Call, serial string) error {
+	h, err := loadHierarchy(call)
+	if h.graph == nil { // a damaged issuer must not prevent a revocation
+		return err
+	}
+	for _, n := range h.bySerial[serial] {
+		if n.in != h.self {
+			n.in.Plan(call, dueMaintain)
+		}
+	}
+	return nil
 }
 
 // issuerWithSerial returns the issuer whose certificate a CA has signed with a serial number, or
@@ -151,9 +169,7 @@ func RevokeIssuer(call *engine.Call, i *Issuer, reason int) error {
 	if err != nil {
 		return err
 	}
-	record := i.edit()
-	record.RevokedAt = call.Now.Unix()
-	if err := storeIssuer(call.Tx, record, i.Cert); err != nil {
+	if err := changeIssuer(call, i.Id, func(r *conclavev1.PKIIssuerRecord) { r.RevokedAt = call.Now.Unix() }); err != nil {
 		return err
 	}
 	return c.save(call)
@@ -231,6 +247,7 @@ func revokeCertificate(ctx context.Context, call *engine.Call, in *conclavev1.PK
 	if r, err = addRevocation(call, r); err != nil {
 		return nil, err
 	}
+	noteCompromised(call, cert, reason)
 	return &conclavev1.PKIRevocation{RevocationTime: r.At.Unix(), RevocationTimeRfc3339: rfc3339(r.At), State: "revoked"}, warnIfUnlisted(call, ca)
 }
 
@@ -273,12 +290,13 @@ func revokeIssuer(_ context.Context, call *engine.Call, in *conclavev1.PKIRevoke
 	if current, err := LoadIssuer(call, defaultRef); err == nil && current.Id == i.Id {
 		call.Warn("the revoked issuer is the default; select another at config/issuers")
 	}
-	all, err := Issuers(call)
+	h, err := loadHierarchy(call)
 	if err != nil {
 		return nil, err
 	}
-	for _, o := range all {
-		if above, _ := revokedAbove(call, o); above != nil && above.CA == i.CA && o.can(usageIssue) {
+	isRevoked := func(n *node) bool { return i.has(n.Cert) }
+	for _, o := range h.self.nodes {
+		if s, _ := h.caStatus(o, isRevoked); s.State == StateRevoked && isRevoked(s.cause) && !isRevoked(o) && o.can(usageIssue) {
 			call.Warn("the issuer %s is below the revoked issuer, so it also stops issuing", o.label())
 		}
 	}

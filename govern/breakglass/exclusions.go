@@ -19,6 +19,7 @@ const (
 	whyUnknownAuthor = "unknown-author"
 	whyStillSending  = "still-sending"
 	whyCopy          = "copied"
+	whyCA            = "ca-certificate"
 	whyNoLabel       = "missing-label"
 	whyNoAction      = order.NoAction
 	whyNoAccess      = order.NoAccess
@@ -40,6 +41,7 @@ var explanations = []struct{ reason, text string }{
 	{whyUnknownAuthor, "An earlier version did not record who wrote these webhooks and rotation policies, so they are not suspended. Review them."},
 	{whyStillSending, "These rotation policies continue to send values to their webhooks. To stop one, pause or delete it."},
 	{whyCopy, "These copies stay readable in other stores. Only rotating or deleting their secrets reaches them."},
+	{whyCA, "These CA certificates match, but revoking one invalidates every certificate below it. Check who has their keys. To revoke one, select it with serial= or path=."},
 	{whyNoLabel, "These credentials lack a label that the selector uses. Label them or their mount, or select them by path."},
 	{whyNoAction, "None of the order's actions applies to these credentials."},
 	{whyNoAccess, "The selected callers do not hold these credentials, cannot read them, and are not known to have read them."},

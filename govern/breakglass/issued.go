@@ -2,6 +2,7 @@ package breakglass
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -111,7 +112,7 @@ func (s *issuedSearch) findIssuers() error {
 func (s *issuedSearch) addIssuer(item *inventory.Item) {
 	s.issuers[strings.TrimPrefix(item.Name, issuerPrefix)] = true
 	s.selected[s.in.Key(s.m.Prefix+item.Name)] = true
-	s.add(s.in, kindIssuer, s.m.Prefix+item.Name, item.Path, strings.Join(item.Names, ", "))
+	s.add(s.in, kindIssuer, s.m.Prefix+item.Name, item.Path, strings.Join(item.Names, ", ")).Shown.Detail = s.dependents(item.Name)
 }
 
 // mismatchIssued returns why the terms about secrets do not hold for a certificate.
@@ -146,8 +147,13 @@ func (s *issuedSearch) sort(c *engine.Issued) error {
 	}
 	name := cmp.Or(c.Name, unstoredPrefix+c.Serial)
 	switch {
+	case reason == "" && c.CA && !s.selectsCA(c):
+		s.omit(whyCA, s.in, kindIssuer, s.at+"/"+name, shortList(c.Names)+": "+s.dependents(name))
 	case reason == "":
 		t := s.add(s.in, kindIssued, s.m.Prefix+name, s.at+"/"+name, shortList(c.Names))
+		if c.CA {
+			t.Shown.Kind, t.Shown.Detail = kindIssuer, s.dependents(name)
+		}
 		t.Serial, t.Issuer, t.Expires = c.Serial, c.Issuer, c.Expires.Unix()
 		s.scope.NoteMatches(c, s.matchedTerms)
 		if account := s.spared[c.Holder.ID]; account != "" {
@@ -157,6 +163,24 @@ func (s *issuedSearch) sort(c *engine.Issued) error {
 		s.omit(reason, s.in, kindIssued, s.at+"/"+name, detail)
 	}
 	return nil
+}
+
+// selectsCA reports whether the selector names a CA certificate itself, or the issuer above it.
+func (s *issuedSearch) selectsCA(c *engine.Issued) bool {
+	return s.forRule || s.issuers[c.Issuer] || s.scope.Serial != "" || s.scope.NamesPlace(s.m.Prefix+c.Name)
+}
+
+// dependents describes what the revocation of a CA certificate invalidates.
+func (s *issuedSearch) dependents(name string) string {
+	a := s.m.Authority().X509
+	if a == nil || s.forRule {
+		return ""
+	}
+	n, err := a.Dependents(s.m.Call(s.in.Begin(false), s.now), name)
+	if err != nil {
+		return "the certificates below this CA cannot be counted: " + fault.From(err).Msg
+	}
+	return fmt.Sprintf("stored certificates in the namespace that depend on this CA: %d", n)
 }
 
 func shortList(names []string) string {
@@ -201,7 +225,7 @@ func (s *Store) revokeIssued(e *entry, tx *state.Tx, t *target) (status, detail 
 	}
 	switch {
 	case t.Shown.Status == order.Waiting:
-	case t.Shown.Kind == kindIssuer:
+	case strings.HasPrefix(name, issuerPrefix):
 		item, err := s.Inventory.Find(tx, e.now, s.Mounts.PathOf(tx.View, prefix)+"/"+name)
 		switch {
 		case err != nil:

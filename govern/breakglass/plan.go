@@ -233,7 +233,7 @@ func (f *search) required(ctx context.Context) (uint32, error) {
 			n = rule.Threshold
 			continue
 		}
-		guarded, err := f.search(ctx, f.root, inquiry{scope: scope, actions: usualActions})
+		guarded, err := f.search(ctx, f.root, inquiry{scope: scope, actions: usualActions, forRule: true})
 		if err != nil {
 			return 0, err
 		}

@@ -83,7 +83,8 @@ type search struct {
 	// byID has the spaces by the IDs of their namespaces.
 	byID map[string]*space
 	// listed is how many items each exclusion names.
-	listed int
+	listed  int
+	forRule bool
 
 	targets  []*target
 	excluded map[string]*excluded
@@ -135,6 +136,8 @@ type inquiry struct {
 	scope   *peerv1.Scope
 	actions []string
 	listed  int
+	// forRule says that the scope is that of an approval rule, which also covers CA certificates.
+	forRule bool
 	// behind are the nodes that have not reported their latest readers.
 	behind []string
 	// unstored is nil if the audit logs were not searched.
@@ -156,7 +159,7 @@ var usualActions = []string{order.Revoke, order.Disable, order.Rotate}
 // newSearch returns a search that knows the namespaces, and the readers that the scope selects.
 func (s *Store) newSearch(root *state.View, q inquiry) (f *search, err error) {
 	f = &search{
-		Store: s, root: root, now: s.Host.Node().Now(), scope: cutoff.NewScope(proto.CloneOf(q.scope)), actions: q.actions, listed: q.listed,
+		Store: s, root: root, now: s.Host.Node().Now(), scope: cutoff.NewScope(proto.CloneOf(q.scope)), actions: q.actions, listed: q.listed, forRule: q.forRule,
 		byID: map[string]*space{}, excluded: map[string]*excluded{}, selected: map[state.Key]bool{}, ids: map[string]bool{},
 		rights: map[*policy.ACL]*space{}, entities: map[string]*access.Entity{}, read: map[state.Key]bool{}, doubts: map[state.Key]string{},
 		gaps: map[string]bool{}, taken: map[string]bool{}, outlets: map[state.Key]bool{}, recipients: map[state.Key]uint32{},

@@ -565,7 +565,7 @@ func (x *OrderTarget) GetResidualUntil() *timestamppb.Timestamp {
 // OrderExclusion is a group of things that an order leaves out for the same reason.
 type OrderExclusion struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The reason: missing-label, not-selected, no-access, no-action, unreadable, sealed-namespace, not-covered, no-entity,
+	// The reason: missing-label, ca-certificate, not-selected, no-access, no-action, unreadable, sealed-namespace, not-covered, no-entity,
 	// unknown-author, incomplete-readers, older-nodes, copied or still-sending.
 	Reason string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
 	// An explanation of the reason.

@@ -563,7 +563,7 @@ type PKIIssueRequest struct {
 	IssuerRef string `protobuf:"bytes,15,opt,name=issuer_ref,json=issuerRef,proto3" json:"issuer_ref,omitempty"`
 	// Omit self-signed certificates from ca_chain.
 	RemoveRootsFromChain bool `protobuf:"varint,16,opt,name=remove_roots_from_chain,json=removeRootsFromChain,proto3" json:"remove_roots_from_chain,omitempty"`
-	// The type of the new key, if the role's key_type is any.
+	// The type of the new key, if the role's key_type is any. The default is ec.
 	KeyType string `protobuf:"bytes,17,opt,name=key_type,json=keyType,proto3" json:"key_type,omitempty"`
 	// The size of the new key, if the role's key_type is any.
 	KeyBits int64 `protobuf:"varint,18,opt,name=key_bits,json=keyBits,proto3" json:"key_bits,omitempty"`
@@ -1091,7 +1091,7 @@ type PKICARequest struct {
 	IssuerRef string `protobuf:"bytes,39,opt,name=issuer_ref,json=issuerRef,proto3" json:"issuer_ref,omitempty"`
 	// Take the subject and the SANs from the CSR.
 	UseCsrValues bool `protobuf:"varint,40,opt,name=use_csr_values,json=useCsrValues,proto3" json:"use_csr_values,omitempty"`
-	// The subject key identifier in hexadecimal. By default, it is derived from the key.
+	// The subject key identifier in hexadecimal. By default, a known key keeps its identifier.
 	Skid string `protobuf:"bytes,41,opt,name=skid,proto3" json:"skid,omitempty"`
 	// Apply the issuer's leaf_not_after_behavior. By default, an intermediate can outlive its issuer.
 	EnforceLeafNotAfterBehavior bool `protobuf:"varint,42,opt,name=enforce_leaf_not_after_behavior,json=enforceLeafNotAfterBehavior,proto3" json:"enforce_leaf_not_after_behavior,omitempty"`
@@ -1712,8 +1712,12 @@ type PKICertificate struct {
 	RevocationTime int64 `protobuf:"varint,5,opt,name=revocation_time,json=revocationTime,proto3" json:"revocation_time,omitempty"`
 	// The same time in RFC 3339 format, or empty.
 	RevocationTimeRfc3339 string `protobuf:"bytes,6,opt,name=revocation_time_rfc3339,json=revocationTimeRfc3339,proto3" json:"revocation_time_rfc3339,omitempty"`
-	unknownFields         protoimpl.UnknownFields
-	sizeCache             protoimpl.SizeCache
+	// The status of a stored certificate, including the revocation or expiration of the CAs above it.
+	Status *string `protobuf:"bytes,7,opt,name=status,proto3,oneof" json:"status,omitempty"`
+	// When its last chain expires, in Unix time, if that is before the certificate itself expires.
+	ChainExpiration *int64 `protobuf:"varint,8,opt,name=chain_expiration,json=chainExpiration,proto3,oneof" json:"chain_expiration,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *PKICertificate) Reset() {
@@ -1786,6 +1790,20 @@ func (x *PKICertificate) GetRevocationTimeRfc3339() string {
 		return x.RevocationTimeRfc3339
 	}
 	return ""
+}
+
+func (x *PKICertificate) GetStatus() string {
+	if x != nil && x.Status != nil {
+		return *x.Status
+	}
+	return ""
+}
+
+func (x *PKICertificate) GetChainExpiration() int64 {
+	if x != nil && x.ChainExpiration != nil {
+		return *x.ChainExpiration
+	}
+	return 0
 }
 
 var File_conclave_v1_pki_proto protoreflect.FileDescriptor
@@ -2003,18 +2021,22 @@ const file_conclave_v1_pki_proto_rawDesc = "" +
 	"\rPKIRevocation\x12'\n" +
 	"\x0frevocation_time\x18\x01 \x01(\x03R\x0erevocationTime\x12<\n" +
 	"\x17revocation_time_rfc3339\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x15revocationTimeRfc3339\x12-\n" +
-	"\x05state\x18\x03 \x01(\tB\x17\xa8\xb2\x19\x01²\x19\x0frevoked expiredR\x05state\"\xd2\x02\n" +
+	"\x05state\x18\x03 \x01(\tB\x17\xa8\xb2\x19\x01²\x19\x0frevoked expiredR\x05state\"\xde\x03\n" +
 	"\x0ePKICertificate\x12&\n" +
 	"\vcertificate\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\vcertificate\x12$\n" +
 	"\bca_chain\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\acaChain\x88\x01\x01\x12&\n" +
 	"\tissuer_id\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01H\x01R\bissuerId\x88\x01\x01\x123\n" +
 	"\x10authority_key_id\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01H\x02R\x0eauthorityKeyId\x88\x01\x01\x12'\n" +
 	"\x0frevocation_time\x18\x05 \x01(\x03R\x0erevocationTime\x12<\n" +
-	"\x17revocation_time_rfc3339\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\x15revocationTimeRfc3339B\v\n" +
+	"\x17revocation_time_rfc3339\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\x15revocationTimeRfc3339\x12:\n" +
+	"\x06status\x18\a \x01(\tB\x1d\xa8\xb2\x19\x01²\x19\x15valid revoked expiredH\x03R\x06status\x88\x01\x01\x12.\n" +
+	"\x10chain_expiration\x18\b \x01(\x03H\x04R\x0fchainExpiration\x88\x01\x01B\v\n" +
 	"\t_ca_chainB\f\n" +
 	"\n" +
 	"_issuer_idB\x13\n" +
-	"\x11_authority_key_idBy\n" +
+	"\x11_authority_key_idB\t\n" +
+	"\a_statusB\x13\n" +
+	"\x11_chain_expirationBy\n" +
 	"\x1cio.github.conclavesecrets.v1B\bPkiProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (

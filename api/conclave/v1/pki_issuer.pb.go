@@ -576,10 +576,384 @@ func (x *PKIIssuerInfo) GetSerialNumber() string {
 	return ""
 }
 
+// PKIRotationStart starts the rotation of an issuer.
+type PKIRotationStart struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The common name of the new issuer. By default, it is the old one with a generation, such as G2.
+	CommonName    string `protobuf:"bytes,1,opt,name=common_name,json=commonName,proto3" json:"common_name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PKIRotationStart) Reset() {
+	*x = PKIRotationStart{}
+	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PKIRotationStart) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PKIRotationStart) ProtoMessage() {}
+
+func (x *PKIRotationStart) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PKIRotationStart.ProtoReflect.Descriptor instead.
+func (*PKIRotationStart) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_pki_issuer_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *PKIRotationStart) GetCommonName() string {
+	if x != nil {
+		return x.CommonName
+	}
+	return ""
+}
+
+// PKIRotationStep takes a rotation to its next stage.
+type PKIRotationStep struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Continue despite the obstacles.
+	Force         bool `protobuf:"varint,1,opt,name=force,proto3" json:"force,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PKIRotationStep) Reset() {
+	*x = PKIRotationStep{}
+	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PKIRotationStep) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PKIRotationStep) ProtoMessage() {}
+
+func (x *PKIRotationStep) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PKIRotationStep.ProtoReflect.Descriptor instead.
+func (*PKIRotationStep) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_pki_issuer_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *PKIRotationStep) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
+}
+
+// PKIRotation describes the replacement of an issuer, at issuer/REF/rotation.
+type PKIRotation struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The current stage.
+	Stage string `protobuf:"bytes,1,opt,name=stage,proto3" json:"stage,omitempty"`
+	// The name or ID of the old issuer.
+	Issuer string `protobuf:"bytes,2,opt,name=issuer,proto3" json:"issuer,omitempty"`
+	// The name or ID of the new issuer, once it has a certificate.
+	Successor string `protobuf:"bytes,3,opt,name=successor,proto3" json:"successor,omitempty"`
+	// The CSR of a new intermediate in PEM, in the stage signing.
+	Csr string `protobuf:"bytes,4,opt,name=csr,proto3" json:"csr,omitempty"`
+	// The path of the issuer that should sign the CSR, or empty if no mount of the namespace can.
+	Signer string `protobuf:"bytes,5,opt,name=signer,proto3" json:"signer,omitempty"`
+	// The lifetime to sign the CSR with.
+	TtlSeconds uint64 `protobuf:"varint,6,opt,name=ttl_seconds,json=ttlSeconds,proto3" json:"ttl_seconds,omitempty"`
+	// The max_path_length to sign the CSR with.
+	MaxPathLength int64 `protobuf:"varint,7,opt,name=max_path_length,json=maxPathLength,proto3" json:"max_path_length,omitempty"`
+	// Why the next stage could cause an outage.
+	Obstacles []string `protobuf:"bytes,8,rep,name=obstacles,proto3" json:"obstacles,omitempty"`
+	// The number of known pairs of client address and trust document.
+	Readers uint32 `protobuf:"varint,9,opt,name=readers,proto3" json:"readers,omitempty"`
+	// Up to 100 of those that lack the current document.
+	OutdatedReaders []*PKIReader `protobuf:"bytes,10,rep,name=outdated_readers,json=outdatedReaders,proto3" json:"outdated_readers,omitempty"`
+	// The number of valid, stored certificates that have no chain without the old issuer.
+	Dependents uint32 `protobuf:"varint,11,opt,name=dependents,proto3" json:"dependents,omitempty"`
+	// Up to 100 of those in this mount, the last to expire first.
+	DependentCertificates []*PKIDependent `protobuf:"bytes,12,rep,name=dependent_certificates,json=dependentCertificates,proto3" json:"dependent_certificates,omitempty"`
+	// What this report cannot know.
+	NotCovered    []string `protobuf:"bytes,13,rep,name=not_covered,json=notCovered,proto3" json:"not_covered,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PKIRotation) Reset() {
+	*x = PKIRotation{}
+	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PKIRotation) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PKIRotation) ProtoMessage() {}
+
+func (x *PKIRotation) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PKIRotation.ProtoReflect.Descriptor instead.
+func (*PKIRotation) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_pki_issuer_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *PKIRotation) GetStage() string {
+	if x != nil {
+		return x.Stage
+	}
+	return ""
+}
+
+func (x *PKIRotation) GetIssuer() string {
+	if x != nil {
+		return x.Issuer
+	}
+	return ""
+}
+
+func (x *PKIRotation) GetSuccessor() string {
+	if x != nil {
+		return x.Successor
+	}
+	return ""
+}
+
+func (x *PKIRotation) GetCsr() string {
+	if x != nil {
+		return x.Csr
+	}
+	return ""
+}
+
+func (x *PKIRotation) GetSigner() string {
+	if x != nil {
+		return x.Signer
+	}
+	return ""
+}
+
+func (x *PKIRotation) GetTtlSeconds() uint64 {
+	if x != nil {
+		return x.TtlSeconds
+	}
+	return 0
+}
+
+func (x *PKIRotation) GetMaxPathLength() int64 {
+	if x != nil {
+		return x.MaxPathLength
+	}
+	return 0
+}
+
+func (x *PKIRotation) GetObstacles() []string {
+	if x != nil {
+		return x.Obstacles
+	}
+	return nil
+}
+
+func (x *PKIRotation) GetReaders() uint32 {
+	if x != nil {
+		return x.Readers
+	}
+	return 0
+}
+
+func (x *PKIRotation) GetOutdatedReaders() []*PKIReader {
+	if x != nil {
+		return x.OutdatedReaders
+	}
+	return nil
+}
+
+func (x *PKIRotation) GetDependents() uint32 {
+	if x != nil {
+		return x.Dependents
+	}
+	return 0
+}
+
+func (x *PKIRotation) GetDependentCertificates() []*PKIDependent {
+	if x != nil {
+		return x.DependentCertificates
+	}
+	return nil
+}
+
+func (x *PKIRotation) GetNotCovered() []string {
+	if x != nil {
+		return x.NotCovered
+	}
+	return nil
+}
+
+// PKIReader is a client that has downloaded trusted CAs or CRLs.
+type PKIReader struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The IP address.
+	Address string `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"`
+	// The path that it has read.
+	Path string `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
+	// When it last did, in Unix time. The time can be up to six hours early.
+	LastRead      int64 `protobuf:"varint,3,opt,name=last_read,json=lastRead,proto3" json:"last_read,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PKIReader) Reset() {
+	*x = PKIReader{}
+	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PKIReader) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PKIReader) ProtoMessage() {}
+
+func (x *PKIReader) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PKIReader.ProtoReflect.Descriptor instead.
+func (*PKIReader) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_pki_issuer_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *PKIReader) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *PKIReader) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *PKIReader) GetLastRead() int64 {
+	if x != nil {
+		return x.LastRead
+	}
+	return 0
+}
+
+// PKIDependent is a certificate that depends on an issuer.
+type PKIDependent struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The serial number.
+	SerialNumber string `protobuf:"bytes,1,opt,name=serial_number,json=serialNumber,proto3" json:"serial_number,omitempty"`
+	// The common name and the alternative names.
+	Names []string `protobuf:"bytes,2,rep,name=names,proto3" json:"names,omitempty"`
+	// The effective expiration, in Unix time.
+	Expiration    int64 `protobuf:"varint,3,opt,name=expiration,proto3" json:"expiration,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PKIDependent) Reset() {
+	*x = PKIDependent{}
+	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PKIDependent) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PKIDependent) ProtoMessage() {}
+
+func (x *PKIDependent) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PKIDependent.ProtoReflect.Descriptor instead.
+func (*PKIDependent) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_pki_issuer_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *PKIDependent) GetSerialNumber() string {
+	if x != nil {
+		return x.SerialNumber
+	}
+	return ""
+}
+
+func (x *PKIDependent) GetNames() []string {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
+func (x *PKIDependent) GetExpiration() int64 {
+	if x != nil {
+		return x.Expiration
+	}
+	return 0
+}
+
 // PKIImportRequest imports CA certificates and keys.
 type PKIImportRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Certificates and unencrypted private keys, in PEM.
+	// Certificates, their CRLs and unencrypted private keys, in PEM.
 	PemBundle string `protobuf:"bytes,1,opt,name=pem_bundle,json=pemBundle,proto3" json:"pem_bundle,omitempty"`
 	// The signed certificate of an intermediate, optionally with its chain, in PEM.
 	Certificate string `protobuf:"bytes,2,opt,name=certificate,proto3" json:"certificate,omitempty"`
@@ -591,7 +965,7 @@ type PKIImportRequest struct {
 
 func (x *PKIImportRequest) Reset() {
 	*x = PKIImportRequest{}
-	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[5]
+	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -603,7 +977,7 @@ func (x *PKIImportRequest) String() string {
 func (*PKIImportRequest) ProtoMessage() {}
 
 func (x *PKIImportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[5]
+	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -616,7 +990,7 @@ func (x *PKIImportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PKIImportRequest.ProtoReflect.Descriptor instead.
 func (*PKIImportRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_pki_issuer_proto_rawDescGZIP(), []int{5}
+	return file_conclave_v1_pki_issuer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PKIImportRequest) GetPemBundle() string {
@@ -659,7 +1033,7 @@ type PKIImportResult struct {
 
 func (x *PKIImportResult) Reset() {
 	*x = PKIImportResult{}
-	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[6]
+	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -671,7 +1045,7 @@ func (x *PKIImportResult) String() string {
 func (*PKIImportResult) ProtoMessage() {}
 
 func (x *PKIImportResult) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[6]
+	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -684,7 +1058,7 @@ func (x *PKIImportResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PKIImportResult.ProtoReflect.Descriptor instead.
 func (*PKIImportResult) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_pki_issuer_proto_rawDescGZIP(), []int{6}
+	return file_conclave_v1_pki_issuer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *PKIImportResult) GetImportedIssuers() []string {
@@ -737,7 +1111,7 @@ type PKIKeyRequest struct {
 
 func (x *PKIKeyRequest) Reset() {
 	*x = PKIKeyRequest{}
-	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[7]
+	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -749,7 +1123,7 @@ func (x *PKIKeyRequest) String() string {
 func (*PKIKeyRequest) ProtoMessage() {}
 
 func (x *PKIKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[7]
+	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -762,7 +1136,7 @@ func (x *PKIKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PKIKeyRequest.ProtoReflect.Descriptor instead.
 func (*PKIKeyRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_pki_issuer_proto_rawDescGZIP(), []int{7}
+	return file_conclave_v1_pki_issuer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *PKIKeyRequest) GetKeyType() string {
@@ -805,7 +1179,7 @@ type PKIKey struct {
 
 func (x *PKIKey) Reset() {
 	*x = PKIKey{}
-	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[8]
+	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -817,7 +1191,7 @@ func (x *PKIKey) String() string {
 func (*PKIKey) ProtoMessage() {}
 
 func (x *PKIKey) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[8]
+	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -830,7 +1204,7 @@ func (x *PKIKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PKIKey.ProtoReflect.Descriptor instead.
 func (*PKIKey) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_pki_issuer_proto_rawDescGZIP(), []int{8}
+	return file_conclave_v1_pki_issuer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *PKIKey) GetKeyId() string {
@@ -883,7 +1257,7 @@ type PKIKeyList struct {
 
 func (x *PKIKeyList) Reset() {
 	*x = PKIKeyList{}
-	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[9]
+	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -895,7 +1269,7 @@ func (x *PKIKeyList) String() string {
 func (*PKIKeyList) ProtoMessage() {}
 
 func (x *PKIKeyList) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[9]
+	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -908,7 +1282,7 @@ func (x *PKIKeyList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PKIKeyList.ProtoReflect.Descriptor instead.
 func (*PKIKeyList) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_pki_issuer_proto_rawDescGZIP(), []int{9}
+	return file_conclave_v1_pki_issuer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *PKIKeyList) GetKeys() []string {
@@ -945,7 +1319,7 @@ type PKIKeyInfo struct {
 
 func (x *PKIKeyInfo) Reset() {
 	*x = PKIKeyInfo{}
-	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[10]
+	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -957,7 +1331,7 @@ func (x *PKIKeyInfo) String() string {
 func (*PKIKeyInfo) ProtoMessage() {}
 
 func (x *PKIKeyInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[10]
+	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -970,7 +1344,7 @@ func (x *PKIKeyInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PKIKeyInfo.ProtoReflect.Descriptor instead.
 func (*PKIKeyInfo) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_pki_issuer_proto_rawDescGZIP(), []int{10}
+	return file_conclave_v1_pki_issuer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *PKIKeyInfo) GetKeyName() string {
@@ -1000,7 +1374,7 @@ type PKIDefault struct {
 
 func (x *PKIDefault) Reset() {
 	*x = PKIDefault{}
-	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[11]
+	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1012,7 +1386,7 @@ func (x *PKIDefault) String() string {
 func (*PKIDefault) ProtoMessage() {}
 
 func (x *PKIDefault) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[11]
+	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1025,7 +1399,7 @@ func (x *PKIDefault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PKIDefault.ProtoReflect.Descriptor instead.
 func (*PKIDefault) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_pki_issuer_proto_rawDescGZIP(), []int{11}
+	return file_conclave_v1_pki_issuer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *PKIDefault) GetDefault() string {
@@ -1063,7 +1437,7 @@ type PKIURLConfig struct {
 
 func (x *PKIURLConfig) Reset() {
 	*x = PKIURLConfig{}
-	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[12]
+	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1075,7 +1449,7 @@ func (x *PKIURLConfig) String() string {
 func (*PKIURLConfig) ProtoMessage() {}
 
 func (x *PKIURLConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[12]
+	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1088,7 +1462,7 @@ func (x *PKIURLConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PKIURLConfig.ProtoReflect.Descriptor instead.
 func (*PKIURLConfig) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_pki_issuer_proto_rawDescGZIP(), []int{12}
+	return file_conclave_v1_pki_issuer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *PKIURLConfig) GetGiven() []string {
@@ -1148,7 +1522,7 @@ type PKIClusterConfig struct {
 
 func (x *PKIClusterConfig) Reset() {
 	*x = PKIClusterConfig{}
-	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[13]
+	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1160,7 +1534,7 @@ func (x *PKIClusterConfig) String() string {
 func (*PKIClusterConfig) ProtoMessage() {}
 
 func (x *PKIClusterConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[13]
+	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1173,7 +1547,7 @@ func (x *PKIClusterConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PKIClusterConfig.ProtoReflect.Descriptor instead.
 func (*PKIClusterConfig) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_pki_issuer_proto_rawDescGZIP(), []int{13}
+	return file_conclave_v1_pki_issuer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *PKIClusterConfig) GetGiven() []string {
@@ -1232,7 +1606,7 @@ type PKICRLConfig struct {
 
 func (x *PKICRLConfig) Reset() {
 	*x = PKICRLConfig{}
-	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[14]
+	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1244,7 +1618,7 @@ func (x *PKICRLConfig) String() string {
 func (*PKICRLConfig) ProtoMessage() {}
 
 func (x *PKICRLConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[14]
+	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1257,7 +1631,7 @@ func (x *PKICRLConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PKICRLConfig.ProtoReflect.Descriptor instead.
 func (*PKICRLConfig) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_pki_issuer_proto_rawDescGZIP(), []int{14}
+	return file_conclave_v1_pki_issuer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *PKICRLConfig) GetGiven() []string {
@@ -1362,7 +1736,7 @@ type PKICRL struct {
 
 func (x *PKICRL) Reset() {
 	*x = PKICRL{}
-	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[15]
+	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1374,7 +1748,7 @@ func (x *PKICRL) String() string {
 func (*PKICRL) ProtoMessage() {}
 
 func (x *PKICRL) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[15]
+	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1387,7 +1761,7 @@ func (x *PKICRL) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PKICRL.ProtoReflect.Descriptor instead.
 func (*PKICRL) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_pki_issuer_proto_rawDescGZIP(), []int{15}
+	return file_conclave_v1_pki_issuer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *PKICRL) GetCrl() string {
@@ -1408,7 +1782,7 @@ type PKICRLRotation struct {
 
 func (x *PKICRLRotation) Reset() {
 	*x = PKICRLRotation{}
-	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[16]
+	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1420,7 +1794,7 @@ func (x *PKICRLRotation) String() string {
 func (*PKICRLRotation) ProtoMessage() {}
 
 func (x *PKICRLRotation) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[16]
+	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1433,7 +1807,7 @@ func (x *PKICRLRotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PKICRLRotation.ProtoReflect.Descriptor instead.
 func (*PKICRLRotation) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_pki_issuer_proto_rawDescGZIP(), []int{16}
+	return file_conclave_v1_pki_issuer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *PKICRLRotation) GetSuccess() bool {
@@ -1466,7 +1840,7 @@ type PKISignCRLRequest struct {
 
 func (x *PKISignCRLRequest) Reset() {
 	*x = PKISignCRLRequest{}
-	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[17]
+	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1478,7 +1852,7 @@ func (x *PKISignCRLRequest) String() string {
 func (*PKISignCRLRequest) ProtoMessage() {}
 
 func (x *PKISignCRLRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[17]
+	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1491,7 +1865,7 @@ func (x *PKISignCRLRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PKISignCRLRequest.ProtoReflect.Descriptor instead.
 func (*PKISignCRLRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_pki_issuer_proto_rawDescGZIP(), []int{17}
+	return file_conclave_v1_pki_issuer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *PKISignCRLRequest) GetCrlNumber() int64 {
@@ -1558,7 +1932,7 @@ type PKIRevokedCertificate struct {
 
 func (x *PKIRevokedCertificate) Reset() {
 	*x = PKIRevokedCertificate{}
-	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[18]
+	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1570,7 +1944,7 @@ func (x *PKIRevokedCertificate) String() string {
 func (*PKIRevokedCertificate) ProtoMessage() {}
 
 func (x *PKIRevokedCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[18]
+	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1583,7 +1957,7 @@ func (x *PKIRevokedCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PKIRevokedCertificate.ProtoReflect.Descriptor instead.
 func (*PKIRevokedCertificate) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_pki_issuer_proto_rawDescGZIP(), []int{18}
+	return file_conclave_v1_pki_issuer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *PKIRevokedCertificate) GetSerialNumber() string {
@@ -1622,7 +1996,7 @@ type PKIExtension struct {
 
 func (x *PKIExtension) Reset() {
 	*x = PKIExtension{}
-	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[19]
+	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1634,7 +2008,7 @@ func (x *PKIExtension) String() string {
 func (*PKIExtension) ProtoMessage() {}
 
 func (x *PKIExtension) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[19]
+	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1647,7 +2021,7 @@ func (x *PKIExtension) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PKIExtension.ProtoReflect.Descriptor instead.
 func (*PKIExtension) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_pki_issuer_proto_rawDescGZIP(), []int{19}
+	return file_conclave_v1_pki_issuer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *PKIExtension) GetId() string {
@@ -1724,7 +2098,7 @@ type PKITidyConfig struct {
 
 func (x *PKITidyConfig) Reset() {
 	*x = PKITidyConfig{}
-	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[20]
+	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1736,7 +2110,7 @@ func (x *PKITidyConfig) String() string {
 func (*PKITidyConfig) ProtoMessage() {}
 
 func (x *PKITidyConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[20]
+	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1749,7 +2123,7 @@ func (x *PKITidyConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PKITidyConfig.ProtoReflect.Descriptor instead.
 func (*PKITidyConfig) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_pki_issuer_proto_rawDescGZIP(), []int{20}
+	return file_conclave_v1_pki_issuer_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *PKITidyConfig) GetGiven() []string {
@@ -1941,7 +2315,7 @@ type PKITidyStatus struct {
 
 func (x *PKITidyStatus) Reset() {
 	*x = PKITidyStatus{}
-	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[21]
+	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1953,7 +2327,7 @@ func (x *PKITidyStatus) String() string {
 func (*PKITidyStatus) ProtoMessage() {}
 
 func (x *PKITidyStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[21]
+	mi := &file_conclave_v1_pki_issuer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1966,7 +2340,7 @@ func (x *PKITidyStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PKITidyStatus.ProtoReflect.Descriptor instead.
 func (*PKITidyStatus) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_pki_issuer_proto_rawDescGZIP(), []int{21}
+	return file_conclave_v1_pki_issuer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *PKITidyStatus) GetState() string {
@@ -2129,7 +2503,41 @@ const file_conclave_v1_pki_issuer_proto_rawDesc = "" +
 	"\n" +
 	"is_default\x18\x02 \x01(\bR\tisDefault\x12\x1b\n" +
 	"\x06key_id\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x05keyId\x12)\n" +
-	"\rserial_number\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\fserialNumber\"\x88\x01\n" +
+	"\rserial_number\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\fserialNumber\"9\n" +
+	"\x10PKIRotationStart\x12%\n" +
+	"\vcommon_name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\n" +
+	"commonName\"'\n" +
+	"\x0fPKIRotationStep\x12\x14\n" +
+	"\x05force\x18\x01 \x01(\bR\x05force\"\xb2\x04\n" +
+	"\vPKIRotation\x12H\n" +
+	"\x05stage\x18\x01 \x01(\tB2\xa8\xb2\x19\x01²\x19*none signing distributing switched retiredR\x05stage\x12\x1c\n" +
+	"\x06issuer\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x06issuer\x12\"\n" +
+	"\tsuccessor\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\tsuccessor\x12\x16\n" +
+	"\x03csr\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\x03csr\x12\x1c\n" +
+	"\x06signer\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\x06signer\x12\x1f\n" +
+	"\vttl_seconds\x18\x06 \x01(\x04R\n" +
+	"ttlSeconds\x12&\n" +
+	"\x0fmax_path_length\x18\a \x01(\x03R\rmaxPathLength\x12\"\n" +
+	"\tobstacles\x18\b \x03(\tB\x04\xa8\xb2\x19\x01R\tobstacles\x12\x18\n" +
+	"\areaders\x18\t \x01(\rR\areaders\x12A\n" +
+	"\x10outdated_readers\x18\n" +
+	" \x03(\v2\x16.conclave.v1.PKIReaderR\x0foutdatedReaders\x12\x1e\n" +
+	"\n" +
+	"dependents\x18\v \x01(\rR\n" +
+	"dependents\x12P\n" +
+	"\x16dependent_certificates\x18\f \x03(\v2\x19.conclave.v1.PKIDependentR\x15dependentCertificates\x12%\n" +
+	"\vnot_covered\x18\r \x03(\tB\x04\xa8\xb2\x19\x01R\n" +
+	"notCovered\"b\n" +
+	"\tPKIReader\x12\x1e\n" +
+	"\aaddress\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\aaddress\x12\x18\n" +
+	"\x04path\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x1b\n" +
+	"\tlast_read\x18\x03 \x01(\x03R\blastRead\"u\n" +
+	"\fPKIDependent\x12)\n" +
+	"\rserial_number\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\fserialNumber\x12\x1a\n" +
+	"\x05names\x18\x02 \x03(\tB\x04\xa8\xb2\x19\x01R\x05names\x12\x1e\n" +
+	"\n" +
+	"expiration\x18\x03 \x01(\x03R\n" +
+	"expiration\"\x88\x01\n" +
 	"\x10PKIImportRequest\x12'\n" +
 	"\n" +
 	"pem_bundle\x18\x01 \x01(\tB\b\x88\xb2\x19\x01в\x19\x01R\tpemBundle\x12*\n" +
@@ -2293,48 +2701,55 @@ func file_conclave_v1_pki_issuer_proto_rawDescGZIP() []byte {
 	return file_conclave_v1_pki_issuer_proto_rawDescData
 }
 
-var file_conclave_v1_pki_issuer_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_conclave_v1_pki_issuer_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_conclave_v1_pki_issuer_proto_goTypes = []any{
 	(*PKIIssuerSettings)(nil),     // 0: conclave.v1.PKIIssuerSettings
 	(*PKIIssuer)(nil),             // 1: conclave.v1.PKIIssuer
 	(*PKIPublicIssuer)(nil),       // 2: conclave.v1.PKIPublicIssuer
 	(*PKIIssuerList)(nil),         // 3: conclave.v1.PKIIssuerList
 	(*PKIIssuerInfo)(nil),         // 4: conclave.v1.PKIIssuerInfo
-	(*PKIImportRequest)(nil),      // 5: conclave.v1.PKIImportRequest
-	(*PKIImportResult)(nil),       // 6: conclave.v1.PKIImportResult
-	(*PKIKeyRequest)(nil),         // 7: conclave.v1.PKIKeyRequest
-	(*PKIKey)(nil),                // 8: conclave.v1.PKIKey
-	(*PKIKeyList)(nil),            // 9: conclave.v1.PKIKeyList
-	(*PKIKeyInfo)(nil),            // 10: conclave.v1.PKIKeyInfo
-	(*PKIDefault)(nil),            // 11: conclave.v1.PKIDefault
-	(*PKIURLConfig)(nil),          // 12: conclave.v1.PKIURLConfig
-	(*PKIClusterConfig)(nil),      // 13: conclave.v1.PKIClusterConfig
-	(*PKICRLConfig)(nil),          // 14: conclave.v1.PKICRLConfig
-	(*PKICRL)(nil),                // 15: conclave.v1.PKICRL
-	(*PKICRLRotation)(nil),        // 16: conclave.v1.PKICRLRotation
-	(*PKISignCRLRequest)(nil),     // 17: conclave.v1.PKISignCRLRequest
-	(*PKIRevokedCertificate)(nil), // 18: conclave.v1.PKIRevokedCertificate
-	(*PKIExtension)(nil),          // 19: conclave.v1.PKIExtension
-	(*PKITidyConfig)(nil),         // 20: conclave.v1.PKITidyConfig
-	(*PKITidyStatus)(nil),         // 21: conclave.v1.PKITidyStatus
-	nil,                           // 22: conclave.v1.PKIIssuerList.KeyInfoEntry
-	nil,                           // 23: conclave.v1.PKIImportResult.MappingEntry
-	nil,                           // 24: conclave.v1.PKIKeyList.KeyInfoEntry
+	(*PKIRotationStart)(nil),      // 5: conclave.v1.PKIRotationStart
+	(*PKIRotationStep)(nil),       // 6: conclave.v1.PKIRotationStep
+	(*PKIRotation)(nil),           // 7: conclave.v1.PKIRotation
+	(*PKIReader)(nil),             // 8: conclave.v1.PKIReader
+	(*PKIDependent)(nil),          // 9: conclave.v1.PKIDependent
+	(*PKIImportRequest)(nil),      // 10: conclave.v1.PKIImportRequest
+	(*PKIImportResult)(nil),       // 11: conclave.v1.PKIImportResult
+	(*PKIKeyRequest)(nil),         // 12: conclave.v1.PKIKeyRequest
+	(*PKIKey)(nil),                // 13: conclave.v1.PKIKey
+	(*PKIKeyList)(nil),            // 14: conclave.v1.PKIKeyList
+	(*PKIKeyInfo)(nil),            // 15: conclave.v1.PKIKeyInfo
+	(*PKIDefault)(nil),            // 16: conclave.v1.PKIDefault
+	(*PKIURLConfig)(nil),          // 17: conclave.v1.PKIURLConfig
+	(*PKIClusterConfig)(nil),      // 18: conclave.v1.PKIClusterConfig
+	(*PKICRLConfig)(nil),          // 19: conclave.v1.PKICRLConfig
+	(*PKICRL)(nil),                // 20: conclave.v1.PKICRL
+	(*PKICRLRotation)(nil),        // 21: conclave.v1.PKICRLRotation
+	(*PKISignCRLRequest)(nil),     // 22: conclave.v1.PKISignCRLRequest
+	(*PKIRevokedCertificate)(nil), // 23: conclave.v1.PKIRevokedCertificate
+	(*PKIExtension)(nil),          // 24: conclave.v1.PKIExtension
+	(*PKITidyConfig)(nil),         // 25: conclave.v1.PKITidyConfig
+	(*PKITidyStatus)(nil),         // 26: conclave.v1.PKITidyStatus
+	nil,                           // 27: conclave.v1.PKIIssuerList.KeyInfoEntry
+	nil,                           // 28: conclave.v1.PKIImportResult.MappingEntry
+	nil,                           // 29: conclave.v1.PKIKeyList.KeyInfoEntry
 }
 var file_conclave_v1_pki_issuer_proto_depIdxs = []int32{
-	22, // 0: conclave.v1.PKIIssuerList.key_info:type_name -> conclave.v1.PKIIssuerList.KeyInfoEntry
-	23, // 1: conclave.v1.PKIImportResult.mapping:type_name -> conclave.v1.PKIImportResult.MappingEntry
-	24, // 2: conclave.v1.PKIKeyList.key_info:type_name -> conclave.v1.PKIKeyList.KeyInfoEntry
-	18, // 3: conclave.v1.PKISignCRLRequest.revoked_certs:type_name -> conclave.v1.PKIRevokedCertificate
-	19, // 4: conclave.v1.PKISignCRLRequest.extensions:type_name -> conclave.v1.PKIExtension
-	19, // 5: conclave.v1.PKIRevokedCertificate.extensions:type_name -> conclave.v1.PKIExtension
-	4,  // 6: conclave.v1.PKIIssuerList.KeyInfoEntry.value:type_name -> conclave.v1.PKIIssuerInfo
-	10, // 7: conclave.v1.PKIKeyList.KeyInfoEntry.value:type_name -> conclave.v1.PKIKeyInfo
-	8,  // [8:8] is the sub-list for method output_type
-	8,  // [8:8] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	27, // 0: conclave.v1.PKIIssuerList.key_info:type_name -> conclave.v1.PKIIssuerList.KeyInfoEntry
+	8,  // 1: conclave.v1.PKIRotation.outdated_readers:type_name -> conclave.v1.PKIReader
+	9,  // 2: conclave.v1.PKIRotation.dependent_certificates:type_name -> conclave.v1.PKIDependent
+	28, // 3: conclave.v1.PKIImportResult.mapping:type_name -> conclave.v1.PKIImportResult.MappingEntry
+	29, // 4: conclave.v1.PKIKeyList.key_info:type_name -> conclave.v1.PKIKeyList.KeyInfoEntry
+	23, // 5: conclave.v1.PKISignCRLRequest.revoked_certs:type_name -> conclave.v1.PKIRevokedCertificate
+	24, // 6: conclave.v1.PKISignCRLRequest.extensions:type_name -> conclave.v1.PKIExtension
+	24, // 7: conclave.v1.PKIRevokedCertificate.extensions:type_name -> conclave.v1.PKIExtension
+	4,  // 8: conclave.v1.PKIIssuerList.KeyInfoEntry.value:type_name -> conclave.v1.PKIIssuerInfo
+	15, // 9: conclave.v1.PKIKeyList.KeyInfoEntry.value:type_name -> conclave.v1.PKIKeyInfo
+	10, // [10:10] is the sub-list for method output_type
+	10, // [10:10] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_pki_issuer_proto_init() }
@@ -2346,11 +2761,11 @@ func file_conclave_v1_pki_issuer_proto_init() {
 	file_conclave_v1_pki_issuer_proto_msgTypes[0].OneofWrappers = []any{}
 	file_conclave_v1_pki_issuer_proto_msgTypes[1].OneofWrappers = []any{}
 	file_conclave_v1_pki_issuer_proto_msgTypes[3].OneofWrappers = []any{}
-	file_conclave_v1_pki_issuer_proto_msgTypes[8].OneofWrappers = []any{}
-	file_conclave_v1_pki_issuer_proto_msgTypes[9].OneofWrappers = []any{}
-	file_conclave_v1_pki_issuer_proto_msgTypes[11].OneofWrappers = []any{}
-	file_conclave_v1_pki_issuer_proto_msgTypes[17].OneofWrappers = []any{}
-	file_conclave_v1_pki_issuer_proto_msgTypes[21].OneofWrappers = []any{}
+	file_conclave_v1_pki_issuer_proto_msgTypes[13].OneofWrappers = []any{}
+	file_conclave_v1_pki_issuer_proto_msgTypes[14].OneofWrappers = []any{}
+	file_conclave_v1_pki_issuer_proto_msgTypes[16].OneofWrappers = []any{}
+	file_conclave_v1_pki_issuer_proto_msgTypes[22].OneofWrappers = []any{}
+	file_conclave_v1_pki_issuer_proto_msgTypes[26].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
@@ -2358,7 +2773,7 @@ func file_conclave_v1_pki_issuer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_pki_issuer_proto_rawDesc), len(file_conclave_v1_pki_issuer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   25,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

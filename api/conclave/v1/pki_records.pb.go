@@ -38,8 +38,10 @@ type PKICatalog struct {
 	UnstoredRoles []string `protobuf:"bytes,6,rep,name=unstored_roles,json=unstoredRoles,proto3" json:"unstored_roles,omitempty"`
 	// The longest lifetime that those roles allowed.
 	UnstoredMaxTtlSeconds uint64 `protobuf:"varint,7,opt,name=unstored_max_ttl_seconds,json=unstoredMaxTtlSeconds,proto3" json:"unstored_max_ttl_seconds,omitempty"`
-	unknownFields         protoimpl.UnknownFields
-	sizeCache             protoimpl.SizeCache
+	// The identities of deleted issuers, by the CA ID under which their revocations are stored.
+	DeletedCas    map[string]string `protobuf:"bytes,8,rep,name=deleted_cas,json=deletedCas,proto3" json:"deleted_cas,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PKICatalog) Reset() {
@@ -119,6 +121,13 @@ func (x *PKICatalog) GetUnstoredMaxTtlSeconds() uint64 {
 		return x.UnstoredMaxTtlSeconds
 	}
 	return 0
+}
+
+func (x *PKICatalog) GetDeletedCas() map[string]string {
+	if x != nil {
+		return x.DeletedCas
+	}
+	return nil
 }
 
 // PKICatalogEntry is an issuer or a key in the catalog.
@@ -226,8 +235,18 @@ type PKIIssuerRecord struct {
 	RevokedAt int64 `protobuf:"varint,9,opt,name=revoked_at,json=revokedAt,proto3" json:"revoked_at,omitempty"`
 	// The lifetime that renewals restore, once its parent has shortened one.
 	LifetimeSeconds uint64 `protobuf:"varint,10,opt,name=lifetime_seconds,json=lifetimeSeconds,proto3" json:"lifetime_seconds,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The newest imported CRL of an issuer without a key, in DER.
+	Crl []byte `protobuf:"bytes,11,opt,name=crl,proto3" json:"crl,omitempty"`
+	// The ID of the key that replaces the issuer's, once a rotation has started.
+	NextKeyId string `protobuf:"bytes,12,opt,name=next_key_id,json=nextKeyId,proto3" json:"next_key_id,omitempty"`
+	// The CSR for that key in DER, unless the issuer is a root.
+	NextCsr []byte `protobuf:"bytes,13,opt,name=next_csr,json=nextCsr,proto3" json:"next_csr,omitempty"`
+	// When the rotation switched to the new issuer in Unix time, or 0.
+	SwitchedAt int64 `protobuf:"varint,14,opt,name=switched_at,json=switchedAt,proto3" json:"switched_at,omitempty"`
+	// The issuer adds nothing to the roots to trust and the chains to serve.
+	Retired       bool `protobuf:"varint,15,opt,name=retired,proto3" json:"retired,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PKIIssuerRecord) Reset() {
@@ -330,6 +349,96 @@ func (x *PKIIssuerRecord) GetLifetimeSeconds() uint64 {
 	return 0
 }
 
+func (x *PKIIssuerRecord) GetCrl() []byte {
+	if x != nil {
+		return x.Crl
+	}
+	return nil
+}
+
+func (x *PKIIssuerRecord) GetNextKeyId() string {
+	if x != nil {
+		return x.NextKeyId
+	}
+	return ""
+}
+
+func (x *PKIIssuerRecord) GetNextCsr() []byte {
+	if x != nil {
+		return x.NextCsr
+	}
+	return nil
+}
+
+func (x *PKIIssuerRecord) GetSwitchedAt() int64 {
+	if x != nil {
+		return x.SwitchedAt
+	}
+	return 0
+}
+
+func (x *PKIIssuerRecord) GetRetired() bool {
+	if x != nil {
+		return x.Retired
+	}
+	return false
+}
+
+// PKIReadersRecord has the recent readers of a trust document.
+type PKIReadersRecord struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The time of the last read in Unix time, by the address and the document's version, separated by a space.
+	Reads map[string]int64 `protobuf:"bytes,1,rep,name=reads,proto3" json:"reads,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// When a reader was last dropped for lack of room, in Unix time.
+	Overflowed    int64 `protobuf:"varint,2,opt,name=overflowed,proto3" json:"overflowed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PKIReadersRecord) Reset() {
+	*x = PKIReadersRecord{}
+	mi := &file_conclave_v1_pki_records_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PKIReadersRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PKIReadersRecord) ProtoMessage() {}
+
+func (x *PKIReadersRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_pki_records_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PKIReadersRecord.ProtoReflect.Descriptor instead.
+func (*PKIReadersRecord) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_pki_records_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *PKIReadersRecord) GetReads() map[string]int64 {
+	if x != nil {
+		return x.Reads
+	}
+	return nil
+}
+
+func (x *PKIReadersRecord) GetOverflowed() int64 {
+	if x != nil {
+		return x.Overflowed
+	}
+	return 0
+}
+
 // PKIKeyRecord is a stored key.
 type PKIKeyRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -341,7 +450,7 @@ type PKIKeyRecord struct {
 
 func (x *PKIKeyRecord) Reset() {
 	*x = PKIKeyRecord{}
-	mi := &file_conclave_v1_pki_records_proto_msgTypes[3]
+	mi := &file_conclave_v1_pki_records_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -353,7 +462,7 @@ func (x *PKIKeyRecord) String() string {
 func (*PKIKeyRecord) ProtoMessage() {}
 
 func (x *PKIKeyRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_pki_records_proto_msgTypes[3]
+	mi := &file_conclave_v1_pki_records_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -366,7 +475,7 @@ func (x *PKIKeyRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PKIKeyRecord.ProtoReflect.Descriptor instead.
 func (*PKIKeyRecord) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_pki_records_proto_rawDescGZIP(), []int{3}
+	return file_conclave_v1_pki_records_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *PKIKeyRecord) GetPrivateKey() []byte {
@@ -395,7 +504,7 @@ type PKICertificateRecord struct {
 
 func (x *PKICertificateRecord) Reset() {
 	*x = PKICertificateRecord{}
-	mi := &file_conclave_v1_pki_records_proto_msgTypes[4]
+	mi := &file_conclave_v1_pki_records_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -407,7 +516,7 @@ func (x *PKICertificateRecord) String() string {
 func (*PKICertificateRecord) ProtoMessage() {}
 
 func (x *PKICertificateRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_pki_records_proto_msgTypes[4]
+	mi := &file_conclave_v1_pki_records_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -420,7 +529,7 @@ func (x *PKICertificateRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PKICertificateRecord.ProtoReflect.Descriptor instead.
 func (*PKICertificateRecord) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_pki_records_proto_rawDescGZIP(), []int{4}
+	return file_conclave_v1_pki_records_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *PKICertificateRecord) GetCertificate() []byte {
@@ -469,7 +578,7 @@ type PKISchedule struct {
 
 func (x *PKISchedule) Reset() {
 	*x = PKISchedule{}
-	mi := &file_conclave_v1_pki_records_proto_msgTypes[5]
+	mi := &file_conclave_v1_pki_records_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -481,7 +590,7 @@ func (x *PKISchedule) String() string {
 func (*PKISchedule) ProtoMessage() {}
 
 func (x *PKISchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_pki_records_proto_msgTypes[5]
+	mi := &file_conclave_v1_pki_records_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -494,7 +603,7 @@ func (x *PKISchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PKISchedule.ProtoReflect.Descriptor instead.
 func (*PKISchedule) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_pki_records_proto_rawDescGZIP(), []int{5}
+	return file_conclave_v1_pki_records_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *PKISchedule) GetNext() int64 {
@@ -517,7 +626,7 @@ type PKICRLPeriod struct {
 
 func (x *PKICRLPeriod) Reset() {
 	*x = PKICRLPeriod{}
-	mi := &file_conclave_v1_pki_records_proto_msgTypes[6]
+	mi := &file_conclave_v1_pki_records_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -529,7 +638,7 @@ func (x *PKICRLPeriod) String() string {
 func (*PKICRLPeriod) ProtoMessage() {}
 
 func (x *PKICRLPeriod) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_pki_records_proto_msgTypes[6]
+	mi := &file_conclave_v1_pki_records_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -542,7 +651,7 @@ func (x *PKICRLPeriod) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PKICRLPeriod.ProtoReflect.Descriptor instead.
 func (*PKICRLPeriod) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_pki_records_proto_rawDescGZIP(), []int{6}
+	return file_conclave_v1_pki_records_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *PKICRLPeriod) GetNumber() int64 {
@@ -576,7 +685,7 @@ type PKITidyRecord struct {
 
 func (x *PKITidyRecord) Reset() {
 	*x = PKITidyRecord{}
-	mi := &file_conclave_v1_pki_records_proto_msgTypes[7]
+	mi := &file_conclave_v1_pki_records_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -588,7 +697,7 @@ func (x *PKITidyRecord) String() string {
 func (*PKITidyRecord) ProtoMessage() {}
 
 func (x *PKITidyRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_pki_records_proto_msgTypes[7]
+	mi := &file_conclave_v1_pki_records_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -601,7 +710,7 @@ func (x *PKITidyRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PKITidyRecord.ProtoReflect.Descriptor instead.
 func (*PKITidyRecord) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_pki_records_proto_rawDescGZIP(), []int{7}
+	return file_conclave_v1_pki_records_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *PKITidyRecord) GetStatus() *PKITidyStatus {
@@ -636,7 +745,7 @@ var File_conclave_v1_pki_records_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_pki_records_proto_rawDesc = "" +
 	"\n" +
-	"\x1dconclave/v1/pki_records.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1cconclave/v1/pki_issuer.proto\"\xf3\x02\n" +
+	"\x1dconclave/v1/pki_records.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1cconclave/v1/pki_issuer.proto\"\x82\x04\n" +
 	"\n" +
 	"PKICatalog\x126\n" +
 	"\aissuers\x18\x01 \x03(\v2\x1c.conclave.v1.PKICatalogEntryR\aissuers\x120\n" +
@@ -646,13 +755,18 @@ const file_conclave_v1_pki_records_proto_rawDesc = "" +
 	"defaultKey\x12A\n" +
 	"\x1ddefault_follows_latest_issuer\x18\x05 \x01(\bR\x1adefaultFollowsLatestIssuer\x12+\n" +
 	"\x0eunstored_roles\x18\x06 \x03(\tB\x04\xa8\xb2\x19\x01R\runstoredRoles\x127\n" +
-	"\x18unstored_max_ttl_seconds\x18\a \x01(\x04R\x15unstoredMaxTtlSeconds\"\xa4\x01\n" +
+	"\x18unstored_max_ttl_seconds\x18\a \x01(\x04R\x15unstoredMaxTtlSeconds\x12N\n" +
+	"\vdeleted_cas\x18\b \x03(\v2'.conclave.v1.PKICatalog.DeletedCasEntryB\x04\xa8\xb2\x19\x01R\n" +
+	"deletedCas\x1a=\n" +
+	"\x0fDeletedCasEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa4\x01\n" +
 	"\x0fPKICatalogEntry\x12\x14\n" +
 	"\x02id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12\x18\n" +
 	"\x04name\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12&\n" +
 	"\vfingerprint\x18\x03 \x01(\fB\x04\xa8\xb2\x19\x01R\vfingerprint\x12\x19\n" +
 	"\x05ca_id\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\x04caId\x12\x1e\n" +
-	"\aserials\x18\x05 \x03(\tB\x04\xa8\xb2\x19\x01R\aserials\"\xf2\x02\n" +
+	"\aserials\x18\x05 \x03(\tB\x04\xa8\xb2\x19\x01R\aserials\"\x8c\x04\n" +
 	"\x0fPKIIssuerRecord\x12\x14\n" +
 	"\x02id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12\x18\n" +
 	"\x04name\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12\x1b\n" +
@@ -666,7 +780,22 @@ const file_conclave_v1_pki_records_proto_rawDesc = "" +
 	"\n" +
 	"revoked_at\x18\t \x01(\x03R\trevokedAt\x12)\n" +
 	"\x10lifetime_seconds\x18\n" +
-	" \x01(\x04R\x0flifetimeSeconds\"5\n" +
+	" \x01(\x04R\x0flifetimeSeconds\x12\x16\n" +
+	"\x03crl\x18\v \x01(\fB\x04\xa8\xb2\x19\x01R\x03crl\x12$\n" +
+	"\vnext_key_id\x18\f \x01(\tB\x04\xa8\xb2\x19\x01R\tnextKeyId\x12\x1f\n" +
+	"\bnext_csr\x18\r \x01(\fB\x04\xa8\xb2\x19\x01R\anextCsr\x12\x1f\n" +
+	"\vswitched_at\x18\x0e \x01(\x03R\n" +
+	"switchedAt\x12\x18\n" +
+	"\aretired\x18\x0f \x01(\bR\aretired\"\xb2\x01\n" +
+	"\x10PKIReadersRecord\x12D\n" +
+	"\x05reads\x18\x01 \x03(\v2(.conclave.v1.PKIReadersRecord.ReadsEntryB\x04\xa8\xb2\x19\x01R\x05reads\x12\x1e\n" +
+	"\n" +
+	"overflowed\x18\x02 \x01(\x03R\n" +
+	"overflowed\x1a8\n" +
+	"\n" +
+	"ReadsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"5\n" +
 	"\fPKIKeyRecord\x12%\n" +
 	"\vprivate_key\x18\x01 \x01(\fB\x04\x88\xb2\x19\x01R\n" +
 	"privateKey\"\xb4\x01\n" +
@@ -700,29 +829,34 @@ func file_conclave_v1_pki_records_proto_rawDescGZIP() []byte {
 	return file_conclave_v1_pki_records_proto_rawDescData
 }
 
-var file_conclave_v1_pki_records_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_conclave_v1_pki_records_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_conclave_v1_pki_records_proto_goTypes = []any{
 	(*PKICatalog)(nil),           // 0: conclave.v1.PKICatalog
 	(*PKICatalogEntry)(nil),      // 1: conclave.v1.PKICatalogEntry
 	(*PKIIssuerRecord)(nil),      // 2: conclave.v1.PKIIssuerRecord
-	(*PKIKeyRecord)(nil),         // 3: conclave.v1.PKIKeyRecord
-	(*PKICertificateRecord)(nil), // 4: conclave.v1.PKICertificateRecord
-	(*PKISchedule)(nil),          // 5: conclave.v1.PKISchedule
-	(*PKICRLPeriod)(nil),         // 6: conclave.v1.PKICRLPeriod
-	(*PKITidyRecord)(nil),        // 7: conclave.v1.PKITidyRecord
-	(*PKIIssuerSettings)(nil),    // 8: conclave.v1.PKIIssuerSettings
-	(*PKITidyStatus)(nil),        // 9: conclave.v1.PKITidyStatus
+	(*PKIReadersRecord)(nil),     // 3: conclave.v1.PKIReadersRecord
+	(*PKIKeyRecord)(nil),         // 4: conclave.v1.PKIKeyRecord
+	(*PKICertificateRecord)(nil), // 5: conclave.v1.PKICertificateRecord
+	(*PKISchedule)(nil),          // 6: conclave.v1.PKISchedule
+	(*PKICRLPeriod)(nil),         // 7: conclave.v1.PKICRLPeriod
+	(*PKITidyRecord)(nil),        // 8: conclave.v1.PKITidyRecord
+	nil,                          // 9: conclave.v1.PKICatalog.DeletedCasEntry
+	nil,                          // 10: conclave.v1.PKIReadersRecord.ReadsEntry
+	(*PKIIssuerSettings)(nil),    // 11: conclave.v1.PKIIssuerSettings
+	(*PKITidyStatus)(nil),        // 12: conclave.v1.PKITidyStatus
 }
 var file_conclave_v1_pki_records_proto_depIdxs = []int32{
-	1, // 0: conclave.v1.PKICatalog.issuers:type_name -> conclave.v1.PKICatalogEntry
-	1, // 1: conclave.v1.PKICatalog.keys:type_name -> conclave.v1.PKICatalogEntry
-	8, // 2: conclave.v1.PKIIssuerRecord.settings:type_name -> conclave.v1.PKIIssuerSettings
-	9, // 3: conclave.v1.PKITidyRecord.status:type_name -> conclave.v1.PKITidyStatus
-	4, // [4:4] is the sub-list for method output_type
-	4, // [4:4] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	1,  // 0: conclave.v1.PKICatalog.issuers:type_name -> conclave.v1.PKICatalogEntry
+	1,  // 1: conclave.v1.PKICatalog.keys:type_name -> conclave.v1.PKICatalogEntry
+	9,  // 2: conclave.v1.PKICatalog.deleted_cas:type_name -> conclave.v1.PKICatalog.DeletedCasEntry
+	11, // 3: conclave.v1.PKIIssuerRecord.settings:type_name -> conclave.v1.PKIIssuerSettings
+	10, // 4: conclave.v1.PKIReadersRecord.reads:type_name -> conclave.v1.PKIReadersRecord.ReadsEntry
+	12, // 5: conclave.v1.PKITidyRecord.status:type_name -> conclave.v1.PKITidyStatus
+	6,  // [6:6] is the sub-list for method output_type
+	6,  // [6:6] is the sub-list for method input_type
+	6,  // [6:6] is the sub-list for extension type_name
+	6,  // [6:6] is the sub-list for extension extendee
+	0,  // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_pki_records_proto_init() }
@@ -739,7 +873,7 @@ func file_conclave_v1_pki_records_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_pki_records_proto_rawDesc), len(file_conclave_v1_pki_records_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   8,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -2,6 +2,7 @@ package inventory
 
 import (
 	"iter"
+	"maps"
 	"slices"
 	"strings"
 
@@ -37,6 +38,11 @@ func (f *Follower) Advance(root *state.View) {
 	for _, e := range events {
 		id, name, _ := strings.Cut(strings.TrimPrefix(strings.TrimPrefix(e.Path, state.RotationsPrefix), state.CompromisedPrefix), "/")
 		key := state.Key{Namespace: e.Namespace, Path: id + "/"}
+		if name == engine.IssuerCatalog { // a chain can cross mounts
+			maps.DeleteFunc(f.followed, func(k state.Key, c *changes) bool {
+				return k.Namespace == e.Namespace && slices.Contains(c.shared, name)
+			})
+		}
 		switch c := f.followed[key]; {
 		case c == nil:
 		case slices.ContainsFunc(c.shared, func(prefix string) bool { return strings.HasPrefix(name, prefix) }):

@@ -20,6 +20,9 @@ import (
 // reports. Further callers are counted without their names.
 const maxCallers = 32
 
+// maxOperations bounds those pairs if operations are client addresses. Further ones become "".
+const maxOperations = 2000
+
 // Store has the sums of a node. Make it with New.
 type Store struct {
 	host   domain.Host
@@ -82,6 +85,9 @@ func (s *Store) Add(target *mount.Target, who *access.Caller, now time.Time, use
 		}
 		if _, known := t.callers[c]; !known && len(t.callers) >= maxCallers {
 			c.name, c.id = "", ""
+		}
+		if _, known := t.callers[c]; !known && len(t.callers) >= maxOperations {
+			c.operation = ""
 		}
 		t.total += u.Count
 		t.callers[c] = sum{t.callers[c].count + u.Count, now.Unix()}

@@ -2,6 +2,7 @@ package acme
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/x509"
 	"math/big"
 	"net/http"
@@ -132,7 +133,7 @@ func parseCertificateID(id string) (authorityKeyID []byte, serial *big.Int, err 
 }
 
 // renewalInfo suggests a renewal after two thirds of the lifetime, and immediately if the
-// certificate or its issuer is revoked.
+// certificate has no valid chain.
 func (x *exchange) renewalInfo(id string) (*response, error) {
 	authorityKeyID, serial, err := parseCertificateID(id)
 	if err != nil {
@@ -145,13 +146,14 @@ func (x *exchange) renewalInfo(id string) (*response, error) {
 	if !bytes.Equal(c.AuthorityKeyId, authorityKeyID) {
 		return nil, errNoCertificate
 	}
-	issuer, err := pki.LoadIssuer(x.call, c.record.IssuerId)
-	if fault.Is(err, fault.Internal) {
+	status, err := pki.StatusOf(x.call, c.record.CaId, c.Certificate)
+	if err != nil {
 		return nil, err
 	}
-	lifetime := c.NotAfter.Sub(c.NotBefore)
-	start, end := c.NotAfter.Add(-lifetime/3), c.NotAfter.Add(-lifetime/6)
-	if c.revoked || err == nil && issuer.RevokedAt != 0 {
+	expires := cmp.Or(status.Expires, c.NotAfter)
+	lifetime := expires.Sub(c.NotBefore)
+	start, end := expires.Add(-lifetime/3), expires.Add(-lifetime/6)
+	if status.State != pki.StateValid {
 		start, end = x.call.Now.Add(-2*time.Hour), x.call.Now.Add(-time.Hour) // in the past for a client with a slow clock too
 	}
 	out := jsonResponse(http.StatusOK, map[string]any{"suggestedWindow": map[string]string{"start": timestamp(start.Unix()), "end": timestamp(end.Unix())}})

@@ -94,7 +94,7 @@ func (d *directory) chooseIssuer(call *engine.Call) (err error) {
 		return err
 	}
 	for _, ref := range d.config.AllowedIssuers {
-		if allowed, err := pki.LoadIssuer(call, ref); fault.Is(err, fault.Internal) || err == nil && allowed.Id == d.issuer.Id {
+		if allowed, err := pki.LoadIssuer(call, ref); fault.Is(err, fault.Internal) || err == nil && (allowed.Id == d.issuer.Id || pki.Replaces(call, d.issuer, allowed)) {
 			return err
 		}
 	}

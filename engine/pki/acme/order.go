@@ -1,6 +1,7 @@
 package acme
 
 import (
+	"cmp"
 	"crypto/x509"
 	"encoding/pem"
 	"fmt"
@@ -213,6 +214,11 @@ func (x *exchange) finalize(o *order) (*response, error) {
 	case x.key.equal(csr.PublicKey):
 		return nil, badCSR("the certificate must not have the key of the account")
 	}
+	if compromised, err := pki.IsCompromised(x.call.Tx, csr); err != nil {
+		return nil, err
+	} else if compromised {
+		return nil, badCSR(pki.CompromisedKey)
+	}
 	names := namesOf(ordered)
 	if csr.Subject.CommonName != "" || x.role.GetRequireCn() {
 		if i := slices.IndexFunc(requested, func(id identifier) bool { return id.Type == typeDNS && len(id.Value) <= maxCommonName }); i >= 0 {
@@ -227,9 +233,11 @@ func (x *exchange) finalize(o *order) (*response, error) {
 	if err != nil {
 		return nil, asProblem(err, http.StatusBadRequest, "badCSR")
 	}
-	o.Chain = string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: issued.DER}))
-	for _, ca := range issued.Issuer.ChainPEM {
-		o.Chain += strings.TrimSpace(ca) + "\n"
+	chain, err := pki.ServedChain(x.call, issued.Issuer.Id)
+	if err != nil {
+		return nil, err
 	}
+	// certbot rejects a chain of one certificate, so a root that issues directly is included.
+	o.Chain = string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: issued.DER})) + cmp.Or(string(chain), issued.Issuer.ChainPEM[0]+"\n")
 	return x.orderResponse(http.StatusOK, o), x.storeOrder(o)
 }

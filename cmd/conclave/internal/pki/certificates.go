@@ -31,7 +31,7 @@ address, an IP address or a URI. The first DNS name or email address is also the
 common name.
 
 The directory gets tls.crt with the intermediates, tls.key, and ca.crt with the
-root. Existing files are replaced. With --csr, no key is generated or written.
+roots. Existing files are replaced. With --csr, no key is generated or written.
 
 To renew a certificate automatically, use "conclave run" or "conclave agent".`,
 		Example: `  conclave pki issue www.example.internal api.example.internal --out /etc/web/tls
@@ -108,7 +108,12 @@ func (m *mount) issue(path string, in fields, dir string, names []string) error 
 		c, err := parseCertificate(text)
 		return err == nil && isRoot(c)
 	})
-	if err := files.Replace(joinPEM(append([]string{b.Certificate}, intermediates...)...), joinPEM(b.Chain[len(b.Chain)-1]), joinPEM(b.PrivateKey)); err != nil {
+	roots, err := m.roots(b.Chain, false)
+	if err != nil { // the key cannot be read again
+		roots = b.Chain[len(b.Chain)-1:]
+		cli.Warn(m.Command, "ca.crt has only the end of the chain, because the roots cannot be read: "+err.Error())
+	}
+	if err := files.Replace(joinPEM(append([]string{b.Certificate}, intermediates...)...), joinPEM(roots...), joinPEM(b.PrivateKey)); err != nil {
 		return err
 	}
 	issued := slices.Concat(leaf.DNSNames, leaf.EmailAddresses)
@@ -131,7 +136,8 @@ func listCommand() *cobra.Command {
 		Use: "list", Short: "List certificates and issuers by expiration", Args: cli.Positional(),
 		Long: `List certificates and issuers by expiration. The list covers all PKI mounts,
 unless you specify --mount. It also has the KV secrets of the class tls-cert. It
-lacks revoked certificates, and those of roles with no_store.`,
+lacks revoked certificates, those below a revoked CA, and those of roles with
+no_store. A certificate expires with its last valid chain.`,
 		Example: "  conclave pki list --expiring 30d\n  conclave pki list --name '*.example.internal' --all",
 		RunE: withMount(func(m *mount, _ []string) error {
 			if m.Flags().Changed("mount") {
@@ -154,6 +160,8 @@ lacks revoked certificates, and those of roles with no_store.`,
 				switch {
 				case e.Deleted:
 					return "deleted"
+				case e.Revoked:
+					return "revoked"
 				case e.Expires != nil && !e.Expires.AsTime().After(found.Time.AsTime()):
 					return "expired"
 				}

@@ -3,7 +3,11 @@ package pki
 
 import (
 	"cmp"
+	"crypto/x509"
 	"encoding/json"
+	"encoding/pem"
+	"errors"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -15,7 +19,7 @@ import (
 
 // Command returns "conclave pki".
 func Command() *cobra.Command {
-	c := cli.Group("pki", "Set up a CA, and issue, list and revoke TLS certificates", setupCommand(), issueCommand(), listCommand(), revokeCommand(), caCommand(), acmeCommand())
+	c := cli.Group("pki", "Set up and rotate a CA, and issue, list and revoke TLS certificates", setupCommand(), issueCommand(), listCommand(), revokeCommand(), caCommand(), rotateCommand(), acmeCommand())
 	c.PersistentFlags().String("mount", "pki", "`path` of the PKI mount")
 	return c
 }
@@ -77,11 +81,45 @@ func joinPEM(blocks ...string) []byte {
 	return []byte(b.String())
 }
 
+// roots returns the mount's roots to trust, or only those in a chain. It falls back to the end of
+// the chain if the mount does not know the root, or if the server has no trust/roots yet.
+func (m *mount) roots(chain []string, onlyOfChain bool) (roots []string, err error) {
+	last := chain[len(chain)-1:]
+	top, err := parseCertificate(last[0])
+	if err != nil {
+		return nil, err
+	}
+	var document struct{ Body []byte }
+	switch err := m.call("read", "trust/roots", nil, &document); {
+	case errors.Is(err, client.ErrNotFound), errors.Is(err, client.ErrDenied), errors.Is(err, client.ErrPrecondition) && !isRoot(top):
+		return last, nil
+	case err != nil:
+		return nil, err
+	}
+	for block, rest := pem.Decode(document.Body); block != nil; block, rest = pem.Decode(rest) {
+		root, err := x509.ParseCertificate(block.Bytes)
+		if err != nil {
+			return nil, err
+		}
+		if !onlyOfChain || slices.ContainsFunc(chain, func(text string) bool {
+			c, err := parseCertificate(text)
+			return err == nil && (c.Equal(root) || c.CheckSignatureFrom(root) == nil)
+		}) {
+			roots = append(roots, string(pem.EncodeToMemory(block)))
+		}
+	}
+	if len(roots) == 0 {
+		cli.Warn(m.Command, "the issuer has no root that the mount publishes at trust/roots; its chain can be revoked, retired or expired")
+		return last, nil
+	}
+	return roots, nil
+}
+
 func caCommand() *cobra.Command {
 	var issuer string
 	var chain bool
 	c := &cobra.Command{
-		Use: "ca", Short: "Print the root CA certificate for trust stores", Args: cli.Positional(),
+		Use: "ca", Short: "Print the root CA certificates for trust stores", Args: cli.Positional(),
 		Example: "  conclave pki ca > root.crt\n  conclave pki ca --chain --issuer intermediate",
 		RunE: withMount(func(m *mount, _ []string) error {
 			var out bundle
@@ -92,7 +130,11 @@ func caCommand() *cobra.Command {
 				out.Chain = []string{out.Certificate}
 			}
 			if !chain {
-				out.Chain = out.Chain[len(out.Chain)-1:]
+				roots, err := m.roots(out.Chain, issuer != "")
+				if err != nil {
+					return err
+				}
+				out.Chain = roots
 			}
 			if c, err := parseCertificate(out.Chain[len(out.Chain)-1]); err == nil && !isRoot(c) {
 				cli.Warn(m.Command, "the mount does not have the root CA certificate, so the chain ends with an intermediate")
@@ -101,7 +143,7 @@ func caCommand() *cobra.Command {
 			return cli.Show(m.Command, fields{"certificates": text}, pemText(text))
 		}),
 	}
-	c.Flags().StringVar(&issuer, "issuer", "", "`name` or ID of the issuer (default: the mount's default issuer)")
+	c.Flags().StringVar(&issuer, "issuer", "", "`name` or ID of the issuer (default: all issuers, or the default one with --chain)")
 	c.Flags().BoolVar(&chain, "chain", false, "print the issuer and its whole chain")
 	return c
 }

@@ -164,9 +164,14 @@ func (s *setup) build(offline *offlineRoot) (rootPEM string, err error) {
 	if err := s.call("write", "config/issuers", fields{"default": "intermediate"}, nil); err != nil {
 		return "", err
 	}
+	// Servers without rotations cannot generate a key for a role that accepts any type.
+	keyType := "any"
+	if s.call("read", "issuer/intermediate/rotation", nil, nil) != nil {
+		keyType = "ec"
+	}
 	return root.Certificate, s.call("write", "roles/"+s.role, fields{
 		"allowed_domains": []string{s.domain}, "allow_bare_domains": true, "allow_subdomains": true, "allow_wildcard_certificates": false,
-		"allow_localhost": false, "allow_ip_sans": false, "key_type": "ec", "ttl": leafTTL.String(), "max_ttl": leafTTL.String(),
+		"allow_localhost": false, "allow_ip_sans": false, "require_cn": false, "key_type": keyType, "ttl": leafTTL.String(), "max_ttl": leafTTL.String(),
 	}, nil)
 }
 

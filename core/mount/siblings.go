@@ -1,0 +1,58 @@
+package mount
+
+import (
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
+)
+
+// siblings implements engine.Siblings for the mount with a prefix.
+type siblings struct {
+	*Router
+	prefix string
+}
+
+type sharedStamp struct{ epoch, table, issuers uint64 }
+
+type sharedValue struct {
+	once  sync.Once
+	value any
+}
+
+func (s siblings) Self() string { return s.prefix }
+
+func (s siblings) Shared(call *engine.Call, build func([]engine.Sibling) any) (any, error) {
+	v := state.Whole(call.Tx).View
+	table, err := s.Table(v)
+	if err != nil {
+		return nil, err
+	}
+	at := sharedStamp{v.Revision().Epoch, v.RevisionOf(TablePath), v.Marks()[state.Issuers]}
+	shared, ok := s.shared.Get(v.Namespace(), at)
+	if !ok {
+		shared = new(sharedValue)
+		s.shared.Put(v.Namespace(), at, shared)
+	}
+	shared.once.Do(func() { shared.value = build(siblingsIn(table)) })
+	return shared.value, nil
+}
+
+func siblingsIn(table *Table) (all []engine.Sibling) {
+	for _, path := range slices.Sorted(maps.Keys(table.ByPath)) {
+		m := table.ByPath[path]
+		if x509Of(m) == nil {
+			continue
+		}
+		all = append(all, engine.Sibling{
+			ID: m.Prefix, Path: path,
+			Read: func(call *engine.Call) *engine.Call { return inner(call, m, state.Whole(call.Tx).View.Begin(false)) },
+			Plan: func(call *engine.Call, what string) {
+				engine.Plan(state.Whole(call.Tx).Below(m.Prefix), call.Now, what)
+			},
+		})
+	}
+	return all
+}
