@@ -128,8 +128,9 @@ func (s *shop) tlsCertificates(t *testing.T) {
 
 func (s *shop) revokedCertificates(t *testing.T) {
 	s.mountPKI(t, "revoked-tls")
+	s.mountPKI(t, "revoked-ca")
 	s.mountSSH(t, "revoked-ssh")
-	for mount, input := range map[string]map[string]string{"revoked-tls": {"common_name": "a.example"}, "revoked-ssh": {"key_type": "ed25519"}} {
+	for mount, input := range map[string]map[string]string{"revoked-ca": {"common_name": "a.example"}, "revoked-tls": {"common_name": "a.example"}, "revoked-ssh": {"key_type": "ed25519"}} {
 		response, err := s.operator.Call(t.Context(), "write", mount+"/issue/r", input)
 		if err != nil {
 			t.Fatal(err)
@@ -138,7 +139,11 @@ func (s *shop) revokedCertificates(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.write(t, mount+"/revoke", map[string]string{"serial_number": c.serial})
+		if mount == "revoked-ca" {
+			s.write(t, mount+"/issuer/default/revoke", map[string]string{})
+		} else {
+			s.write(t, mount+"/revoke", map[string]string{"serial_number": c.serial})
+		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		f := &follower{feed: &feed{cluster: s.operator}}
 		if why := f.outlast(ctx, c, mount+"/cert/"+c.serial, time.Millisecond); why != "was revoked" {

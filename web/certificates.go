@@ -57,6 +57,7 @@ func (r *request) fillIssuers(c *view.Card) error {
 	for _, issuer := range found.Credentials {
 		children[issuer.Parent] = append(children[issuer.Parent], issuer)
 	}
+	err = cmp.Or(err, r.markRevoked(found.Credentials))
 	var tree func([]*conclavev1.FoundCredential) view.Items
 	tree = func(issuers []*conclavev1.FoundCredential) (items view.Items) {
 		for _, issuer := range issuers {
@@ -80,6 +81,26 @@ func (r *request) fillIssuers(c *view.Card) error {
 		c.Add(items).Actions = view.Cell{view.Button("All", searchFor("kind:issuer")).If(found.Total > pageSize)}
 	}
 	return err
+}
+
+// markRevoked adds a status to the issuers below a revoked CA, which only the inventory has.
+func (r *request) markRevoked(issuers []*conclavev1.FoundCredential) error {
+	asked, revoked := map[string]bool{}, map[string]bool{}
+	for _, issuer := range issuers {
+		if directory := path.Dir(issuer.Path); issuer.Parent != "" && !asked[directory] && r.may("read sys/inventory") {
+			found, err := read[conclavev1.Inventory](r, "sys/inventory", fields{"path": directory})
+			if asked[directory] = true; err != nil {
+				return err
+			}
+			for _, e := range found.Credentials {
+				revoked[e.Path] = e.Revoked
+			}
+		}
+		if revoked[issuer.Path] {
+			issuer.Statuses = []string{"revoked"}
+		}
+	}
+	return nil
 }
 
 // roleField offers the roles that the person can list and use, and otherwise takes a path.

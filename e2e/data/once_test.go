@@ -157,7 +157,7 @@ const again = `auth disable, auth enable, auth list, breakglass accept, breakgla
 	inventory dismiss, mount labels, operator profile adopt, operator profile show, policy unused, policy what-if, rotation cancel,
 	operator join-rule admit, operator join-rule cancel, operator join-rule delete, operator join-rule set, operator join-rule share,
 	operator join-rule show, operator join-rule status,
-	operator revocations accept, operator revocations list, operator revocations replay, pki ca, pki list, pki revoke,
+	operator revocations accept, operator revocations list, operator revocations replay, pki ca, pki list, pki revoke, pki rotate,
 	scan adopt, scan import, scan install-hook, webhook resume`
 
 // desk is where an operator works.

@@ -245,3 +245,26 @@ func TestRevocationAndRenewalInformation(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 }
+
+// The chain had the new root before its cross-signed certificate, where OpenSSL stops.
+func TestChainAfterARootRotation(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	f.write("issuer/default", `{"issuer_name":"old"}`)
+	f.write("config/acme", `{"allowed_issuers":["old"]}`)
+	f.write("issuer/old/rotation", `{}`)
+	f.write("issuer/old/rotation/switch", `{}`)
+	chain := f.user(web).obtain(dns01, newKey(), "a.example.test")
+	if len(chain) != 2 || chain[1].CheckSignatureFrom(chain[1]) == nil || chain[0].CheckSignatureFrom(chain[1]) != nil {
+		t.Errorf("got %d certificates, want the leaf and the cross-signed root", len(chain))
+	}
+}
+
+func TestACompromisedKeyIsNotCertifiedAgain(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	u, key := f.user(web), newKey()
+	f.expect("revoke", u.RevokeCert(t.Context(), nil, u.obtain(dns01, key, "a.example.test")[0].Raw, client.CRLReasonKeyCompromise), "")
+	_, err := u.finalize(must(u.authorize(dns01, u.publish, "a.example.test")), requestFor("a.example.test"), key)
+	f.expect("the same key", err, "badCSR")
+}

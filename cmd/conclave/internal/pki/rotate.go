@@ -143,7 +143,7 @@ func (r *rotation) create() error {
 	if err := parent.call("write", "sign-intermediate", in, &signed); err != nil {
 		return fmt.Errorf("%w; repeat the command, or use --csr-out to have someone else sign the CSR", err)
 	}
-	return r.call("write", "intermediate/set-signed", fields{"certificate": string(joinPEM(append([]string{signed.Certificate}, signed.Chain...)...))}, nil)
+	return r.call("write", "issuers/import/cert", fields{"pem_bundle": string(joinPEM(append([]string{signed.Certificate}, signed.Chain...)...))}, nil)
 }
 
 func (r *rotation) importSigned() error {
