@@ -21,6 +21,6 @@ type Sibling struct {
 	// Read returns a call to the mount in the state of another call. Its reads are not guarded, and
 	// its writes are discarded.
 	Read func(*Call) *Call
-	// Plan has core call the mount's Engine.Due after another call commits.
+	// Plan has core call the mount's Engine.Due after another call commits. Only Due may use it.
 	Plan func(call *Call, what string)
 }

@@ -3,16 +3,19 @@ package govern_test
 import (
 	"crypto/x509"
 	"fmt"
+	"math/big"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/pki"
 	"github.com/conclave-secrets/conclave/internal/order"
+	"github.com/conclave-secrets/conclave/internal/testca"
 )
 
 // cas builds CAs in several mounts.
@@ -109,7 +112,18 @@ func TestOrdersSpareCACertificates(t *testing.T) {
 	}
 	c.Finish(c.Activate(scenario.Statement("token="+ada.Accessor, order.Revoke)))
 	c.expect(leaf, "valid")
-	if got := c.Finish(c.Activate(scenario.Statement("serial="+intermediate.Text("serial_number"), order.Revoke))); !strings.Contains(got, "issuer:done") {
+	c.Activate(&conclavev1.OrderStatement{Actions: []string{order.Configure}, Settings: &conclavev1.BreakGlassSettings{
+		Approvers: []*conclavev1.BreakGlassSettings_Approver{{Name: "alice"}, {Name: "bob"}, {Name: "carol"}}, Threshold: 2,
+		Rules: []*conclavev1.BreakGlassSettings_Rule{{Threshold: 3, Selector: []string{"mount=root"}}},
+	}})
+	said := c.Propose(scenario.Statement("serial="+intermediate.Text("serial_number"), order.Revoke))
+	if plan := c.PlanOf(said.Selector[0], order.Revoke); plan.Required != 3 {
+		t.Fatalf("the rule for the mount does not cover its CA certificate: %d approvals", plan.Required)
+	}
+	for _, a := range []*scenario.Approver{c.Alice, c.Bob, c.Carol} {
+		a.Approve(said)
+	}
+	if got := c.Finish(said); !strings.Contains(got, "issuer:done") {
 		t.Errorf("the targets are %s", got)
 	}
 	c.expect(leaf, "revoked")
@@ -167,5 +181,19 @@ func TestMountsWithOneKeyShareRevocations(t *testing.T) {
 	c.expect(leaf, "revoked")
 	if list, err := x509.ParseRevocationList([]byte(c.document("root/crl"))); err != nil || len(list.RevokedCertificateEntries) != 1 {
 		t.Errorf("the CRL of the first mount lacks the revocation: %v", err)
+	}
+}
+
+func TestTheLargestImportedCRLFitsATransaction(t *testing.T) {
+	t.Parallel()
+	c, root := newCAs(t), testca.New(t, "Root")
+	var revoked []*testca.Pair
+	for n := range int64(1000) {
+		revoked = append(revoked, &testca.Pair{Certificate: &x509.Certificate{SerialNumber: big.NewInt(n + 1)}})
+	}
+	c.mount("pki")
+	c.add("pki", root.PEM()+root.KeyPEM()+root.Revoke(1, revoked...))
+	if list, err := x509.ParseRevocationList([]byte(c.document("pki/crl"))); err != nil || len(list.RevokedCertificateEntries) != len(revoked) {
+		t.Errorf("the CRL lacks revocations: %v", err)
 	}
 }

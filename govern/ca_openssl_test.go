@@ -55,7 +55,7 @@ func (c cas) randomHierarchy(r *rand.Rand) (all []*modelCA, certificates []*mode
 		case nil:
 			out = c.write(by.certificates[0].issuer+"/issue/web", `{"common_name": "leaf", "ttl": "%dh"}`, ttl+2)
 		case by:
-			out = c.write(of.mount+"/root/generate/existing", `{"common_name": "CA %d", "key_ref": "k%[1]d", "ttl": "%dh"}`, n, ttl)
+			out = c.write(of.mount+"/issuers/generate/root/existing", `{"common_name": "CA %d", "key_ref": "k%[1]d", "ttl": "%dh"}`, n, ttl)
 			signed.issuer = of.mount + "/issuer/" + out.Text("issuer_id")
 		default:
 			out = c.write(by.certificates[0].issuer+"/sign-intermediate", `{"csr": %q, "ttl": "%dh"}`, of.csr, ttl)

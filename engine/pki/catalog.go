@@ -54,7 +54,8 @@ func (c catalog) save(call *engine.Call) error {
 	if err := engine.Store(call.Tx, catalogPath, c.PKICatalog); err != nil {
 		return err
 	}
-	return cmp.Or(RenewCRLs(call), notifyRelated(call))
+	planNotice(call)
+	return RenewCRLs(call)
 }
 
 func find(entries []*entry, match func(*entry) bool) *entry {

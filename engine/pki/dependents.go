@@ -114,19 +114,13 @@ func countDependents(call *engine.Call, name string) (int, error) {
 	return d.count, err
 }
 
-// warnOfDependents precedes the deletion of issuers. It warns of the CAs that lose their CRL.
-func warnOfDependents(call *engine.Call, deleted ...*entry) {
-	h, err := loadHierarchy(call)
-	if err != nil {
-		return // the deletion reports it
+// warnOfDependents precedes the deletion of an issuer. It warns if a CA in use loses its CRL.
+func warnOfDependents(call *engine.Call, id string) {
+	h, deleted, err := loadNode(call, id) // editCatalog has read the issuers
+	if err != nil || deleted.KeyId == "" || slices.ContainsFunc(h.self.nodes, func(n *node) bool { return n != deleted && n.ofCA(deleted) }) {
+		return
 	}
-	lost := map[string]bool{}
-	for _, n := range h.self.signers() {
-		if others, seen := lost[n.identity]; others || !seen {
-			lost[n.identity] = slices.ContainsFunc(deleted, func(e *entry) bool { return e.Id == n.Id })
-		}
-	}
-	switch d, err := h.dependentsOf(func(n *node) bool { return lost[n.identity] }, call.Now); {
+	switch d, err := h.dependentsOf(deleted.ofCA, call.Now); {
 	case err != nil:
 		call.Warn("valid certificates may depend on the deleted CA: %s", fault.From(err).Msg)
 	case d.count+len(d.issuers) > 0:

@@ -229,28 +229,3 @@ func (h hierarchy) label(n *node) string {
 	}
 	return n.in.Path + "/" + issuerPrefix + n.label()
 }
-
-// notifyRelated plans the maintenance of the mounts above and below this one, whose alarms and
-// copies of issuers can depend on a change here.
-func notifyRelated(call *engine.Call) error {
-	if call.Options.Siblings == nil {
-		return nil
-	}
-	h, err := loadHierarchy(call)
-	if err != nil {
-		return err
-	}
-	own := lineage(h.self.nodes, anyNode)
-	for _, m := range h.below(func(n *node) bool { return h.self.caIDs[n.identity] != nil }) {
-		own = append(own, m.nodes[0])
-	}
-	for _, n := range own[:min(len(own), maxNotified)] {
-		if n.in != h.self {
-			n.in.Plan(call, dueMaintain)
-		}
-	}
-	return nil
-}
-
-// maxNotified keeps a transaction small. Other mounts notice a change at their daily maintenance.
-const maxNotified = 1000

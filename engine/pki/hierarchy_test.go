@@ -7,6 +7,7 @@ import (
 	"crypto/x509/pkix"
 	"encoding/asn1"
 	"fmt"
+	"math/big"
 	"net/netip"
 	"slices"
 	"strings"
@@ -26,7 +27,7 @@ func outsideRoot(of *testca.Pair, name string, keyID byte) *testca.Pair {
 	root, t := *of, *of.Certificate
 	value := asn1.RawValue{Tag: asn1.TagUTF8String, Bytes: []byte(name)}
 	t.RawSubject = must(asn1.Marshal(pkix.RDNSequence{{{Type: asn1.ObjectIdentifier{2, 5, 4, 3}, Value: value}}}))
-	t.SerialNumber, t.SubjectKeyId, t.NotAfter = nil, []byte{keyID}, time.Now().AddDate(1, 0, 0)
+	t.SerialNumber, t.SubjectKeyId, t.NotAfter = big.NewInt(int64(keyID)), []byte{keyID}, time.Now().AddDate(1, 0, 0)
 	root.Certificate = must(x509.ParseCertificate(must(x509.CreateCertificate(nil, &t, &t, of.Key.Public(), of.Key))))
 	return &root
 }
@@ -111,7 +112,6 @@ func TestWarningsOfDeletedIssuersAndCompromisedKeys(t *testing.T) {
 	m, csr := newCA(t), newCSR(&x509.CertificateRequest{Subject: pkix.Name{CommonName: "a.example.com"}})
 	b, _ := m.issue("sign/web", fields{"csr": csr})
 	m.warns(engine.Delete, "issuer/root", new(conclavev1.Nothing), "valid certificates (1)")
-	m.warns(engine.Delete, "root", new(conclavev1.Nothing), "valid certificates (1)")
 	m.write("revoke", fields{"serial_number": b.SerialNumber, "reason": "key_compromise"})
 	m.warns(engine.Write, "sign/web", &conclavev1.PKIIssueRequest{Csr: csr}, "generate a new key")
 }

@@ -191,7 +191,7 @@ func deleteIssuer(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (
 		call.Warn("the deleted issuer was the default; select another at config/issuers")
 	}
 	warnOfRoles(call, e.Id, e.Name)
-	warnOfDependents(call, e)
+	warnOfDependents(call, e.Id)
 	c.removeIssuer(call, e)
 	return new(conclavev1.Nothing), c.save(call)
 }
@@ -201,7 +201,6 @@ func deleteAll(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*co
 	if err != nil {
 		return nil, err
 	}
-	warnOfDependents(call, c.Issuers...)
 	for _, e := range slices.Clone(c.Issuers) {
 		c.removeIssuer(call, e)
 	}

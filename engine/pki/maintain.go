@@ -13,11 +13,15 @@ import (
 const (
 	dueMaintain = "maintain"
 	dueTidy     = "tidy"
+	dueNotify   = "notify"
 )
 
 func due(_ context.Context, call *engine.Call) error {
-	if call.Path == dueTidy {
+	switch call.Path {
+	case dueTidy:
 		return continueTidy(call)
+	case dueNotify:
+		return notifyRelated(call)
 	}
 	return maintain(call)
 }

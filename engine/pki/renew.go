@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -156,29 +155,4 @@ func (m *maintenance) renew(i, parent *Issuer) error {
 		return err
 	}
 	return c.save(call)
-}
-
-// adoptChanges stores in the mount's issuers that another mount has revoked or retired them. The
-// change then reaches ca_chain and older nodes, and outlasts the other mount.
-func (m *maintenance) adoptChanges(h hierarchy) (changed bool, err error) {
-	for _, n := range h.self.nodes {
-		at, err := h.revokedAt(n)
-		if err != nil {
-			return false, err
-		}
-		if retired := h.isRetired(n); retired != n.Retired || at != 0 && n.RevokedAt == 0 {
-			changed = true
-			if err := changeIssuer(m.call, n.Id, func(r *conclavev1.PKIIssuerRecord) { r.RevokedAt, r.Retired = at, retired }); err != nil {
-				return false, err
-			}
-		}
-	}
-	if !changed {
-		return false, nil
-	}
-	c, err := editCatalog(m.call)
-	if err != nil {
-		return false, err
-	}
-	return true, c.save(m.call)
 }

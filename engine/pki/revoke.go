@@ -110,21 +110,6 @@ func storeRevocation(call *engine.Call, r *Revocation) error {
 	return cmp.Or(err, announceRevocation(call, r.Serial))
 }
 
-// announceRevocation plans the maintenance of other mounts that may have a revoked certificate as
-// an issuer.
-func announceRevocation(call *engine.Call, serial string) error {
-	h, err := loadHierarchy(call)
-	if h.graph == nil { // a damaged issuer must not prevent a revocation
-		return err
-	}
-	for _, n := range h.bySerial[serial] {
-		if n.in != h.self {
-			n.in.Plan(call, dueMaintain)
-		}
-	}
-	return nil
-}
-
 // issuerWithSerial returns the issuer whose certificate a CA has signed with a serial number, or
 // nil.
 func issuerWithSerial(call *engine.Call, ca, serial string) (*Issuer, error) {
