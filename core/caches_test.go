@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/iam/awssession"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/pki"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
@@ -75,6 +76,7 @@ func (w *workload) useCaches(in *scenario.Stage) {
 	r := in.Request(engine.Read, "secret/data/k", new(conclavev1.GetRequest))
 	r.Certificate, r.Token = pair.Certificate, ""
 	_, _ = in.Do(r)
+	in.MountPKI()
 	w.Core.ParseMountTable()
 	w.Core.AWSSessions.RememberLogin(awssession.LoginID{}, token)
 }
@@ -83,7 +85,7 @@ func (w *workload) useCaches(in *scenario.Stage) {
 // each cache had to be named where it is emptied. A new one fails here until that is done.
 func TestCachesAreEmptyOnASealedNode(t *testing.T) {
 	t.Parallel()
-	w := newWorkload(t)
+	w := newWorkload(t, pki.Engine())
 	w.useCaches(w.Stage)
 	if _, ok := memoryOf(w.Stage)["features.Callers.seen"]; !ok {
 		t.Error("the test does not reach the feature that observes callers")
@@ -108,7 +110,7 @@ func TestCachesAreEmptyOnASealedNode(t *testing.T) {
 // What was worked out from a sealed namespace goes, and what belongs to others stays.
 func TestCachesForgetASealedNamespace(t *testing.T) {
 	t.Parallel()
-	w := newWorkload(t)
+	w := newWorkload(t, pki.Engine())
 	w.Run()
 	team := w.NewNamespace("team")
 	api := team.NewNamespace("api")

@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"encoding/pem"
 	"fmt"
+	"net/netip"
 	"os"
 	"os/exec"
 	"regexp"
@@ -111,7 +112,7 @@ func (s *rotatingSite) enableACME() {
 	if _, err := exec.LookPath("certbot"); err != nil {
 		s.Skip("needs certbot (Debian package certbot)")
 	}
-	resolver := dnstest.Start(s.T, dnstest.Zone{TXT: func(string) []string {
+	resolver := dnstest.Start(s.T, dnstest.Zone{Address: func(string) netip.Addr { return netip.MustParseAddr(s.host()) }, TXT: func(string) []string {
 		text, _ := os.ReadFile(s.path("txt")) // the challenge fails without it
 		return strings.Fields(string(text))
 	}})
