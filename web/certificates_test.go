@@ -16,10 +16,10 @@ func TestCertificatesBelowARevokedCA(t *testing.T) {
 	s.MountPKI()
 	s.IssueAs("", "issue/web", "shop")
 	v := visitStage(t, &s.Stage)
-	before := v.get("certificates").hides("revoked")
+	before := v.get("certificates").hides("Revoked")
 	s.Op(engine.Write, "pki/issuer/root/revoke", "")
 	before.follow("shop.example.com").shows("A CA in its chain is revoked")
-	if after := v.get("certificates").hides("shop.example.com"); !strings.Contains(after.source, ">revoked<") {
+	if after := v.get("certificates").hides("shop.example.com"); !strings.Contains(after.source, ">Revoked<") {
 		t.Error("the intermediate is not shown as revoked")
 	}
 }
