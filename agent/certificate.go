@@ -123,6 +123,9 @@ func (f *follower) issue(ctx context.Context, mountType, mount string) error {
 	return nil
 }
 
+// retryFuture is how soon a certificate that is not valid yet is replaced.
+const retryFuture = 10 * time.Minute
+
 // renewalAfter returns how long to use a certificate that has just arrived: about two thirds of the
 // time that it has left. A wrong clock causes neither a flood of requests nor an expiry.
 func renewalAfter(now, notBefore, notAfter time.Time) time.Duration {
@@ -138,6 +141,9 @@ func renewalAfter(now, notBefore, notAfter time.Time) time.Duration {
 func (f *follower) outlast(ctx context.Context, c *issued, status string, every time.Duration) (why string) {
 	now := time.Now()
 	due := now.Add(renewalAfter(now, c.notBefore, c.notAfter))
+	if c.notBefore.After(now.Add(retryFuture)) { // the cluster's clock may be ahead
+		due = now.Add(min(due.Sub(now), retryFuture))
+	}
 	// Timers stop while a machine is suspended, so the wall clock counts too.
 	left := func() time.Duration { return min(time.Until(due), time.Until(due.Round(0))) }
 	for sleep.For(ctx, min(left(), spread(every))) && left() > 0 {

@@ -32,6 +32,9 @@ type Retention struct {
 	Needed func() Position
 	// DeleteUndelivered lets MaxBytes, but not MaxAge, delete needed files.
 	DeleteUndelivered bool
+	// Now returns a time that has certainly come, or zero if none is known. MaxAge uses it if it is
+	// before this machine's time. Nil means that the machine's clock is trusted.
+	Now func() time.Time
 }
 
 // ErrUndelivered says that a log exceeds Retention.MaxBytes, because its oldest file is needed.
@@ -46,7 +49,7 @@ func (l *Log) Tidy(ctx context.Context, r Retention) error {
 		}
 	}
 	// Files that are due by age are not worth compressing, and the size counts after compression.
-	byAge := l.prune(ctx, Retention{MaxAge: r.MaxAge, Needed: r.Needed})
+	byAge := l.prune(ctx, Retention{MaxAge: r.MaxAge, Needed: r.Needed, Now: r.Now})
 	return errors.Join(byAge, l.finishClosed(ctx, r.Compress), l.prune(ctx, r), l.removeOrphanedIndexes())
 }
 
@@ -58,7 +61,7 @@ func (l *Log) closeIfOld(ctx context.Context) error {
 	}
 	newest := files[len(files)-1]
 	first, _ := segmentFirst(newest)
-	if began := begins(newest); began.IsZero() || time.Since(began) < maxSegmentAge {
+	if began := begins(newest); began.IsZero() || time.Since(began).Abs() < maxSegmentAge {
 		return nil
 	}
 	l.mu.Lock()
@@ -115,11 +118,10 @@ func (l *Log) prune(ctx context.Context, r Retention) (blocked error) {
 		sizes[i] = storedSize(path)
 		total += sizes[i]
 	}
-	due, undelivered := 0, false
+	due, undelivered, expired := 0, false, r.expired(files)
 	for ; due < len(files)-1; due++ {
 		end, _ := segmentFirst(files[due+1])
-		closed := begins(files[due+1])
-		old := r.MaxAge > 0 && !closed.IsZero() && time.Since(closed) > r.MaxAge
+		old := due < expired
 		large := r.MaxBytes > 0 && total > r.MaxBytes
 		needed := r.Needed != nil && uint64(r.Needed()) < end
 		if needed && large && !r.DeleteUndelivered {
@@ -134,6 +136,31 @@ func (l *Log) prune(ctx context.Context, r Retention) (blocked error) {
 		return blocked
 	}
 	return errors.Join(blocked, l.deleteBefore(ctx, files[:due+1], undelivered))
+}
+
+// expired counts the oldest files that are beyond MaxAge. A file ends when the next one begins. A
+// beginning in the future, or before that of an earlier file, is from a wrong clock and is ignored.
+func (r Retention) expired(files []string) (n int) {
+	if r.MaxAge == 0 {
+		return 0
+	}
+	wall := time.Now()
+	now, latest := wall, time.Time{}
+	if r.Now != nil {
+		if verified := r.Now(); verified.Before(now) {
+			now = verified
+		}
+	}
+	for i, path := range files {
+		switch began := begins(path); {
+		case began.IsZero(), began.After(wall), began.Before(latest):
+		case now.Sub(began) <= r.MaxAge:
+			return n
+		default:
+			n, latest = i, began
+		}
+	}
+	return n
 }
 
 // deleteBefore deletes all files but the last. The event that tells Verify why they are missing is

@@ -149,3 +149,29 @@ func TestSearchReadsFilesInEveryForm(t *testing.T) {
 	writeLines(t, files[0]+compressedSuffix, []string{string(must(zstd.NewWriter(nil))(t).EncodeAll(must(io.ReadAll(in))(t), nil))})
 	count("compressed by another program")
 }
+
+// One node that started 40 days ahead deleted files that were a minute old.
+func TestRetentionWithWrongClocks(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		l, began := open(t, Options{Dir: filepath.Join(t.TempDir(), "audit")}), time.Now()
+		add(t, l, 0, 1)
+		for range 2 {
+			if err := l.Close(); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(40 * maxSegmentAge)
+			l = open(t, Options{Dir: l.dir})
+			for _, verified := range []time.Time{{}, began} {
+				tidy(t, l, Retention{MaxAge: time.Hour, Now: func() time.Time { return verified }})
+			}
+		}
+		if got, _ := ids(t, l.dir); len(got) != 1 {
+			t.Errorf("by unverified time, the log has %v", got)
+		}
+		tidy(t, l, Retention{MaxAge: time.Hour, Now: time.Now})
+		if got, _ := ids(t, l.dir); len(got) != 0 {
+			t.Errorf("by verified time, the log has %v", got)
+		}
+	})
+}

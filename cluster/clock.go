@@ -23,6 +23,8 @@ const (
 	patient = 3 * time.Second
 	// credible is how far a node may be behind the time of the others without having noticed.
 	credible = time.Minute
+	// farBehind is how far a restart of all nodes can take the time back from the verified time.
+	farBehind = 30 * time.Minute
 )
 
 // clock is the time of the cluster: what this machine has counted since start, plus an offset that
@@ -173,7 +175,7 @@ func (t *leadership) keepTime(members []member) {
 	if t.timed {
 		n.clock.steer(counted, agreed)
 	} else {
-		t.timed = n.clock.begin(latest, counted, agreed)
+		t.timed = n.clock.begin(latest, n.notFarBehind(middle)+n.setBack(), agreed)
 	}
 	if agreed {
 		n.middle.Store(int64(middle))
@@ -182,6 +184,22 @@ func (t *leadership) keepTime(members []member) {
 	}
 	t.checkClocks(members, middle)
 }
+
+// notFarBehind replaces the median of the clocks with the verified time if it is far behind that.
+// Expired credentials would otherwise be valid again, and new records would seem old later.
+func (n *Node) notFarBehind(middle time.Duration) time.Duration {
+	if n.cfg.Verified == nil {
+		return middle
+	}
+	verified := n.cfg.Verified(n.cfg.FSM.State())
+	if floor := n.clock.ahead(verified.UnixNano(), time.Now()); !verified.IsZero() && floor-middle > farBehind {
+		return floor
+	}
+	return middle
+}
+
+// KnowsTime reports whether Now is cluster time, and not only this node's clock.
+func (n *Node) KnowsTime() bool { return n.clock.unix() != 0 }
 
 // clocks returns the clocks of the voters that have answered, and the latest time of the cluster
 // that any of them knows.

@@ -37,6 +37,9 @@ type Config struct {
 	// SetBack tells how far operators have set the time back, as the state says. Default: not at
 	// all.
 	SetBack func(*fsm.State) time.Duration
+	// Verified returns a time that has certainly come, or zero. After a restart of all nodes with
+	// clocks that are far behind it, cluster time continues there.
+	Verified func(*fsm.State) time.Time
 	// Ready reports whether this node is unsealed. A leader that is not hands over to one that is.
 	// Default: always.
 	Ready func() bool

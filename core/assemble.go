@@ -36,6 +36,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/operate/authority"
 	"github.com/conclave-secrets/conclave/core/operate/backup"
 	"github.com/conclave-secrets/conclave/core/operate/ceremony"
+	"github.com/conclave-secrets/conclave/core/operate/clock"
 	"github.com/conclave-secrets/conclave/core/operate/health"
 	"github.com/conclave-secrets/conclave/core/operate/joinrule"
 	"github.com/conclave-secrets/conclave/core/operate/lostwrites"
@@ -156,6 +157,7 @@ func (c *Core) buildOperate() {
 	info := sys.Config{ID: cfg.ID, Metrics: cfg.Metrics, Hash: c.hash, DRMode: c.Replication.Mode}
 	c.addDomains(
 		sys.New(c.host, c.mounts, c.authority, info).Domain(),
+		clock.Domain(c.host),
 		c.authority.Domain(),
 		c.namespaces.Domain(),
 		c.members.Domain(),

@@ -55,6 +55,9 @@ type Engine struct {
 	// Tidy names records that serve nothing any more, such as one whose time is over. Core removes
 	// them in the background, and nothing may depend on when.
 	Tidy func(tx Tx, now time.Time) iter.Seq[string]
+	// Redate renews what a wrong clock has dated in the future. Core calls it in each leader's term
+	// and after the time went back, until it changes nothing.
+	Redate func(call *Call) error
 	// Records declares what a restore and a promotion do with each kind of record.
 	Records Kinds
 	// Restorer is set by engines that declare records as RestoreSecret.

@@ -24,8 +24,8 @@ type Tx interface {
 	// Revision is the state that Tx reads.
 	Revision() Revision
 	// Older is by how many seconds the times in a record's value count as earlier, since the time
-	// of the cluster was set back after them. For a path without a record, it is the total of all
-	// such corrections.
+	// of the cluster was set back after them. For a path without a record, it is an upper bound
+	// for all records.
 	Older(path string) int64
 }
 

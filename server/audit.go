@@ -12,6 +12,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/auditlog/checkpoint"
+	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 	"github.com/conclave-secrets/conclave/internal/span"
 )
@@ -76,6 +77,12 @@ func (n *node) checkpointOptions() (o checkpoint.Options, err error) {
 func (n *node) tidyAudit(ctx context.Context) error {
 	retention := n.cfg.audit.retention
 	retention.Needed = n.audit.Needed
+	retention.Now = func() time.Time {
+		if !n.cluster.KnowsTime() {
+			return time.Time{}
+		}
+		return state.ClockOf(n.state.State()).Verified(n.cluster.Now())
+	}
 	for sleep.About(ctx, tidyEvery) {
 		alarm := ""
 		if err := n.audit.Tidy(ctx, retention); err != nil && ctx.Err() == nil {

@@ -160,7 +160,7 @@ func newNode(cfg *Config, id *identity, metrics prometheus.Gatherer, logger *slo
 		Full:     func() bool { return n.cluster.Full() }, Metrics: metrics, AdoptFormat: func(format uint32) error { return id.adopt(cfg.DataDir, format) },
 	})
 	n.cluster, err = cluster.Open(cluster.Config{
-		ID: server, Dir: dir, FSM: n.state, Network: n.net, Roster: member.Roster, SetBack: state.SetBack,
+		ID: server, Dir: dir, FSM: n.state, Network: n.net, Roster: member.Roster, SetBack: state.SetBack, Verified: state.LastVerified,
 		Ready: func() bool { return !n.core.Sealed() }, Stay: n.core.Ordered, Jobs: n.core.Jobs(), Logger: logger, Fatal: fatal,
 		MakeRoom: n.reserve.release, Full: n.reserve.full.Load, Timing: cluster.Timing{Election: cfg.electionTimeout},
 		Distant: n.distant, CatchUpRate: cfg.CatchUpMbps * 1e6 / 8,

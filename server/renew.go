@@ -1,12 +1,14 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"time"
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/operate/authority"
 	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/internal/backoff"
@@ -14,20 +16,31 @@ import (
 )
 
 // renew replaces the node's certificate when two thirds of its life are over, and at once when it
-// lacks a name that was configured since, the cluster has a new authority, or the node has moved.
+// is not valid yet or lacks a name that was configured since, the cluster has a new authority, or
+// the node has moved.
 func (n *node) renew(ctx context.Context) error {
+	// If this node's clock is behind, no renewal makes the certificate valid by it.
+	var renewedInVain time.Time
 	renewals{
 		due: func() time.Time {
 			leaf := n.tls.Certificate().Leaf
 			if !n.current.Load() || n.moved() || !ca.Covers(leaf, n.cfg.Names) || leaf.CheckSignatureFrom(n.identity.authorities().Current) != nil {
 				return time.Time{}
 			}
-			return leaf.NotAfter.Add(-leaf.NotAfter.Sub(leaf.NotBefore) / 3)
+			now := n.cluster.Now()
+			if leaf.NotBefore.After(now) || leaf.NotBefore.After(time.Now()) && time.Since(renewedInVain) > time.Minute {
+				return time.Time{}
+			}
+			life := min(leaf.NotAfter.Sub(leaf.NotBefore), 2*cmp.Or(n.cfg.certificateTTL, authority.NodeCertificateTTL)) // it can be backdated far
+			return time.Now().Add(leaf.NotAfter.Sub(now) - life/3)
 		},
 		sooner:   n.succeeded,
 		possible: n.ready,
 		renew: func() error {
 			err := n.renewNow(ctx)
+			if err == nil && n.tls.Certificate().Leaf.NotBefore.After(time.Now()) {
+				renewedInVain = time.Now()
+			}
 			if err != nil && ctx.Err() == nil {
 				n.logger.Warn("the node certificate has not been renewed yet", "expires", n.tls.Certificate().Leaf.NotAfter, "reason", fault.Detail(err))
 			}
@@ -55,7 +68,7 @@ func (r renewals) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-r.sooner:
-		case <-time.After(max(pauses.After(failures+1), min(time.Until(r.due()), time.Minute))): // a machine may sleep, and its timers with it
+		case <-time.After(max(pauses.After(failures+1), min(time.Until(r.due()), 5*time.Second))): // clocks can jump
 		}
 		if time.Now().Before(r.due()) || !r.possible() || r.renew() == nil {
 			failures = 0

@@ -15,7 +15,8 @@ import (
 // has 8 bytes, big endian.
 //
 // What was written before has its times by the time of that moment. They count as earlier by as
-// much, so that nothing lives longer by an order, and nothing comes back to life.
+// much, so that nothing lives longer by an order, and nothing comes back to life. From format 4,
+// negative orders exempt what was written before an unconfirmed gap; see Clock.undo.
 const openTime = "time"
 
 // OpenCopiedTime holds the orders that count for the records of a primary, with positions in place
@@ -76,17 +77,31 @@ func SetBack(s *fsm.State) (sum time.Duration) {
 // SetBack sets the time of the cluster back by whole seconds. Writes that were judged by the time
 // before do not commit after it.
 func (t *Tx) SetBack(by time.Duration) {
+	c, seconds := ClockOf(t.View.state), int64(by/time.Second)
+	orders, undone := c.undo(seconds, t.View.Revision().Index)
+	if undone > 0 { // the sum of all orders moves the clock, and no record is as old as revision 1
+		orders = append(orders, setBack{1, undone})
+	}
+	if !c.Seen.IsZero() {
+		c.Seen = c.Seen.Add(-by)
+		t.putClock(c)
+	}
+	t.addOrders(append(orders, setBack{0, seconds}))
+}
+
+func (t *Tx) addOrders(orders []setBack) {
 	t.Open(openTime)
-	t.PutOpen(openTime, encodeOrders(append(ownOrders(t.View.state), setBack{0, int64(by / time.Second)})))
+	t.PutOpen(openTime, encodeOrders(append(ownOrders(t.View.state), orders...)))
 	t.EndComputed()
 }
 
-// Older is by how many seconds the times count as earlier that were written at a position.
+// Older is by how many seconds the times count as earlier that were written at a position. For
+// position 0, it is an upper bound for all records.
 func (v *View) Older(position uint64) int64 { return olderBy(v.orders, position) }
 
 func olderBy(orders []setBack, position uint64) (seconds int64) {
 	for _, o := range orders {
-		if position <= o.at {
+		if position <= o.at && (position > 0 || o.seconds > 0) {
 			seconds += o.seconds
 		}
 	}

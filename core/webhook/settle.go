@@ -114,7 +114,7 @@ func (s *Store) trim(ctx context.Context, to state.Key) {
 func olderThan(tx *state.Tx, to state.Key, r *peerv1.WebhookRecord, now time.Time, age time.Duration) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		for at := range eventsIn(tx.View, to, r) {
-			if old := ageOf(tx, at, now) >= age; old && !yield(at) || !old && !isUrgent(at) {
+			if old := ageOf(tx, at, state.VerifiedSince(tx.View, at, now)) >= age; old && !yield(at) || !old && !isUrgent(at) {
 				return
 			}
 		}

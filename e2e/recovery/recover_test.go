@@ -124,12 +124,12 @@ func restartInAYear(t *testing.T, w *world) {
 // goAhead sets all clocks ahead until the cluster believes them, and then right.
 func goAhead(t *testing.T, w *world) {
 	for _, n := range w.Nodes {
-		n.SetClock(time.Hour)
+		n.SetClock(20 * time.Minute) // the cluster undoes a larger gap automatically
 	}
 	eventually(t, func() error {
 		var token struct{ Expires time.Time }
 		err := json.Unmarshal([]byte(w.run("conclave operator join-token n4 -o json")), &token)
-		if err == nil && time.Until(token.Expires) < 90*time.Minute {
+		if err == nil && time.Until(token.Expires) < 70*time.Minute {
 			err = errors.New("the time of the cluster is still right")
 		}
 		return err

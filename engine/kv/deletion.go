@@ -99,6 +99,9 @@ func overdue(tx engine.Tx, now time.Time) iter.Seq[string] {
 			if err != nil || at > now.UnixMilli() {
 				return
 			}
+			if at > engine.VerifiedSince(tx, marker, now).UnixMilli() {
+				continue
+			}
 			for _, record := range purgeStep(&engine.Call{Path: path, Tx: tx, Now: now}, at) {
 				if !yield(record) {
 					return

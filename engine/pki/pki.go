@@ -53,6 +53,7 @@ func Engine() engine.Engine {
 		Effects:     map[string]engine.Effect{leaseEnd: noEffect},
 		Settled:     revokeLeased,
 		Due:         due,
+		Redate:      redate,
 		Used:        storeReaders,
 		Routes: slices.Concat(
 			engine.Settings(impact.Either, roleRoutes(), roles.Pattern), leafRoutes(), caRoutes(),

@@ -43,7 +43,7 @@ func (m *maintenance) renewIssuers() error {
 		if parent := renewingParent(issuers, i); parent != nil {
 			// Half of the lifetime, or earlier if the longest TTL would not fit, but not
 			// continuously.
-			if !m.isDue(end.Add(-min(max(life/2, need+life/10), life*9/10))) {
+			if !i.renewedInFuture(m.call.Now) && !m.isDue(end.Add(-min(max(life/2, need+life/10), life*9/10))) {
 				if need < life*9/10 {
 					continue
 				}
@@ -128,7 +128,7 @@ func (m *maintenance) renew(i, parent *Issuer) error {
 	if end := parent.Cert.NotAfter; t.NotAfter.After(end) {
 		t.NotAfter = end
 	}
-	if !t.NotAfter.After(i.Cert.NotAfter) {
+	if !t.NotAfter.After(i.Cert.NotAfter) && !i.renewedInFuture(call.Now) {
 		return invalid("its parent %s expires too", parent.label())
 	}
 	issued, err := d.sign(call, i.Cert.PublicKey)
@@ -147,7 +147,7 @@ func (m *maintenance) renew(i, parent *Issuer) error {
 	record.Certificate, record.Previous, record.LifetimeSeconds = issued.DER, nil, uint64(i.lifetime()/time.Second)
 	e.Serials = []string{issued.Serial}
 	for _, b := range append([][]byte{i.Certificate}, i.Previous...) {
-		if old, err := x509.ParseCertificate(b); err == nil && old.NotAfter.After(call.Now) {
+		if old, err := x509.ParseCertificate(b); err == nil && old.NotAfter.After(engine.VerifiedTime(call.Tx, call.Now)) {
 			record.Previous, e.Serials = append(record.Previous, b), append(e.Serials, Serial(old.SerialNumber))
 		}
 	}

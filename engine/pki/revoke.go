@@ -225,7 +225,7 @@ func revokeCertificate(ctx context.Context, call *engine.Call, in *conclavev1.PK
 	if issuer, err := issuerWithSerial(call, ca, r.Serial); err != nil || issuer != nil { // that takes another permission
 		return nil, cmp.Or(err, invalid("the certificate is an issuer of this mount; revoke it at issuer/REF/revoke"))
 	}
-	if _, revoked, err := LookupRevocation(call.Tx, ca, r.Serial); err == nil && !revoked && call.Now.After(cert.NotAfter) {
+	if _, revoked, err := LookupRevocation(call.Tx, ca, r.Serial); err == nil && !revoked && engine.VerifiedTime(call.Tx, call.Now).After(cert.NotAfter) {
 		call.Warn("the certificate has expired, so it is not added to the CRL")
 		return &conclavev1.PKIRevocation{State: "expired"}, nil
 	}
@@ -298,7 +298,7 @@ func noEffect(*engine.Call, []byte) (func(context.Context, engine.Fence) error, 
 
 func revokeLeased(call *engine.Call, in *engine.Intent, _ bool) error {
 	r, ok, err := call.Tx.Get(certPrefix + in.Subject)
-	if err != nil || !ok || r.Index.Expires <= call.Now.Unix() {
+	if err != nil || !ok || r.Index.Expires <= engine.VerifiedTime(call.Tx, call.Now).Unix() {
 		return err
 	}
 	_, err = RevokeSerial(call, in.Subject, 0)

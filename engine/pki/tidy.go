@@ -155,7 +155,7 @@ func removeExpiredIssuers(call *engine.Call, buffer time.Duration) error {
 		if err != nil {
 			return err
 		}
-		if e.Id != c.DefaultIssuer && i.Cert.NotAfter.Add(buffer).Before(call.Now) {
+		if e.Id != c.DefaultIssuer && i.Cert.NotAfter.Add(buffer).Before(engine.VerifiedTime(call.Tx, call.Now)) {
 			c.removeIssuer(call, e)
 		}
 	}
@@ -188,7 +188,7 @@ func tidyStep(call *engine.Call, r *conclavev1.PKITidyRecord) error {
 		if !kind.wanted {
 			continue
 		}
-		limit := call.Now.Add(-kind.buffer).Unix()
+		limit := engine.VerifiedTime(call.Tx, call.Now).Add(-kind.buffer).Unix()
 		for path, x := range call.Tx.Scan(kind.prefix, r.Cursor) {
 			if x.Expires == 0 || x.Expires >= limit {
 				continue

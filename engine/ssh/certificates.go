@@ -48,7 +48,7 @@ func unexpired(call *engine.Call, holder, after string) iter.Seq2[string, time.T
 	return func(yield func(string, time.Time) bool) {
 		for serial, x := range engine.Below(call.Tx, "cert", after) {
 			matches := holder == "" || slices.Contains(strings.Split(x.Description, "\n"), holder)
-			if matches && x.Expires > call.Now.Unix() && !yield(serial, time.Unix(x.Expires, 0)) {
+			if matches && x.Expires > engine.VerifiedTime(call.Tx, call.Now).Unix() && !yield(serial, time.Unix(x.Expires, 0)) {
 				return
 			}
 		}

@@ -83,6 +83,9 @@ func destroyDeleted(call *engine.Call, task string) error {
 		}
 		return k.planDestruction(call, k.wait(config))
 	}
+	if record := deletedPrefix + id; !k.Destroying && engine.VerifiedSince(call.Tx, record, call.Now).Unix() < k.DestroyAt-call.Tx.Older(record) {
+		return engine.ErrPostponed
+	}
 	switch done, err := k.destroyThrough(call, math.MaxUint32); {
 	case err != nil:
 		return err

@@ -62,7 +62,7 @@ func (s *Store) prune(tx *state.Tx) error {
 	}
 	n := len(table.Cutoffs)
 	table.Cutoffs = slices.DeleteFunc(table.Cutoffs, func(c *peerv1.Cutoff) bool {
-		return len(c.Actions) == 0 && !c.Leftovers && c.BatchUntil <= s.Host.Node().Now().Unix() || c.Scope.Canary != "" && isDeleted(tx.View, c.Scope.Namespace)
+		return len(c.Actions) == 0 && !c.Leftovers && c.BatchUntil <= state.VerifiedTime(tx.View, s.Host.Node().Now()).Unix() || c.Scope.Canary != "" && isDeleted(tx.View, c.Scope.Namespace)
 	})
 	if len(table.Cutoffs) == n {
 		return nil

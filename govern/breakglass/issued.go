@@ -62,7 +62,7 @@ func (f *search) findIssued(in *space) error {
 		if err := s.findIssuers(); err != nil {
 			return err
 		}
-		for c, err := range issuanceOf(m).Valid(m.Call(in.Begin(false), f.now)) {
+		for c, err := range issuanceOf(m).Valid(m.Call(in.Begin(false), state.VerifiedTime(in.View, f.now))) {
 			if err != nil {
 				f.omit(whyUnreadable, in, kindIssued, at, fault.From(err).Msg)
 			} else if err := s.sort(c); err != nil {
@@ -240,7 +240,7 @@ func (s *Store) revokeIssued(e *entry, tx *state.Tx, t *target) (status, detail 
 		if len(call.Warnings) > 0 { // no list has it
 			return order.Manual, "it issues no more certificates, but " + call.Warnings[0], nil
 		}
-	case t.Expires > 0 && t.Expires <= e.now.Unix():
+	case t.Expires > 0 && t.Expires <= state.VerifiedTime(tx.View, e.now).Unix():
 		return order.Done, "expired", nil
 	default:
 		c := &engine.Issued{Serial: t.Serial, Issuer: t.Issuer, Expires: time.Unix(t.Expires, 0)}

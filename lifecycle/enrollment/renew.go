@@ -126,7 +126,7 @@ func describe(tx *state.Tx, now time.Time, record *conclavev1.Certificate, der [
 	return &conclavev1.EnrolledCertificate{
 		Certificate: string(ca.EncodeCertificates(der)), Name: record.Name, Id: record.Serial, Serial: ca.Serial(cert), Policies: record.Policies,
 		Expires:           timestamppb.New(cert.NotAfter),
-		RenewalDue:        extensible && cert.NotAfter.Sub(now) < ttl/2 || cert.CheckSignatureFrom(issuer) != nil,
+		RenewalDue:        extensible && cert.NotAfter.Sub(now) < ttl/2 || cert.NotBefore.After(now) || cert.CheckSignatureFrom(issuer) != nil,
 		CheckAfterSeconds: uint64(min(checkInterval, ttl/20) / time.Second),
 	}, nil
 }

@@ -51,7 +51,9 @@ func (s *Store) run(ctx context.Context, _ uint64) error {
 	defer s.disconnect()
 	defer s.host.Node().Alarm(mountsAlarm, "")
 	failed, alarm := map[string]time.Time{}, ""
+	dates := dateCheck{Store: s, checked: map[string]bool{}}
 	for sleep.About(ctx, time.Second) {
+		dates.run(ctx, failed)
 		if text := s.mountAlarms(); text != alarm {
 			alarm = text
 			s.host.Node().Alarm(mountsAlarm, text)
@@ -65,6 +67,8 @@ func (s *Store) run(ctx context.Context, _ uint64) error {
 			committed, err := s.commit(ctx, func(tx *state.Tx, answers *engine.Answers) error { return s.performDue(ctx, tx, &t, answers) })
 			if _, busy := err.(*intent.Pending); busy { // its last change is not settled yet
 				failed[t.key()] = time.Now().Add(intent.Patience)
+			} else if err == engine.ErrPostponed {
+				failed[t.key()] = time.Now().Add(retry)
 			} else if err != nil {
 				failed[t.key()] = time.Now().Add(retry)
 				s.host.Logger().Warn("a scheduled rotation failed", "again_in", retry.String(), "cause", fault.Detail(err))

@@ -158,7 +158,7 @@ func (f *follower) settings(ctx context.Context, in *state.View) (all rules, mou
 // settingsOf changes with the policies of a namespace, and when the time is set back.
 func settingsOf(in *state.View, all rules) string {
 	var b strings.Builder
-	fmt.Fprintln(&b, state.SetBack(in.State()))
+	fmt.Fprintln(&b, state.SetBack(in.State()), in.Older(0))
 	for _, r := range all {
 		fmt.Fprintln(&b, in.RevisionOf(policiesPrefix+r.Name), r.suspended)
 	}

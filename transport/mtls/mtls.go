@@ -162,8 +162,8 @@ func (i *Identity) Peer(protocols []string, check Check) *tls.Config {
 }
 
 // Member returns which member the other end of a connection is. A certificate that has merely
-// expired still counts between members, and so does one of an authority that has ended, if the
-// cluster knows the key: who was off for long must find the others again.
+// expired, or is not valid yet, still counts between members, and so does one of an authority that
+// has ended, if the cluster knows the key: who was off for long must find the others again.
 func (i *Identity) Member(s tls.ConnectionState) (ca.Subject, error) {
 	if len(s.PeerCertificates) == 0 {
 		return ca.Subject{}, fault.New(fault.Unauthenticated, "the peer port accepts only cluster members")
@@ -179,6 +179,8 @@ func (i *Identity) Member(s tls.ConnectionState) (ca.Subject, error) {
 	at := time.Now()
 	if at.After(leaf.NotAfter) {
 		at = leaf.NotAfter
+	} else if at.Before(leaf.NotBefore) {
+		at = leaf.NotBefore
 	}
 	node, next, err := trust.Verify(s.PeerCertificates, at)
 	verified := err == nil

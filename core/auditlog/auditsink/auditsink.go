@@ -111,7 +111,7 @@ func current(all []version, name string) (version, bool) {
 // record is opened.
 func expired(v *state.View, now time.Time) (found []string) {
 	for path, x := range v.Scan(prefix, "") {
-		if at, err := time.Parse(time.RFC3339, x.Description); err == nil && now.Sub(at) > retention {
+		if at, err := time.Parse(time.RFC3339, x.Description); err == nil && state.VerifiedTime(v, now).Sub(at) > retention {
 			found = append(found, path)
 		}
 	}

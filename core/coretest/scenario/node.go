@@ -123,7 +123,11 @@ func (n *Node) Now() time.Time {
 	return now
 }
 
-func (n *Node) Ahead() time.Duration { return n.AheadBy - state.SetBack(n.FSM.State()) }
+func (n *Node) Ahead() time.Duration {
+	n.Mu.Lock()
+	defer n.Mu.Unlock()
+	return n.AheadBy - state.SetBack(n.FSM.State())
+}
 
 func (n *Node) IsLeader() bool { return n.Hung == nil && !n.Elected }
 

@@ -153,7 +153,7 @@ func outdated(v *state.View, now time.Time) (found []string) {
 	}
 	for _, stored := range deleted {
 		last, err := state.Read(v.Begin(false), stored[len(stored)-1], new(conclavev1.PolicyVersion))
-		if err == nil && now.Sub(last.Time.AsTime()) > keptDeleted {
+		if err == nil && state.VerifiedTime(v, now).Sub(last.Time.AsTime()) > keptDeleted {
 			found = append(found, stored...)
 		}
 	}

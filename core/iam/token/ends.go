@@ -200,10 +200,11 @@ func (s *Store) revokeOrphan(_ context.Context, call *engine.Call, in *conclavev
 // them.
 func (s *Store) dead(v *state.View, now time.Time) (found []string) {
 	var released []string
+	verified := state.VerifiedTime(v, now).Unix()
 	origins, needed := map[string]fate{}, map[string]bool{}
 	for path, x := range v.Scan(Prefix, "") {
 		switch {
-		case x.Gone && x.GoneAt > now.Unix():
+		case x.Gone && x.GoneAt > verified:
 		case x.Gone:
 			released = append(released, path)
 		case s.endedRecord(v, path, x.Environment, origins):
@@ -216,7 +217,7 @@ func (s *Store) dead(v *state.View, now time.Time) (found []string) {
 		}
 	}
 	for path, x := range v.Scan(EndedPrefix, "") {
-		if whole, _, _ := strings.Cut(path, suffixSign); x.Expires <= now.Unix() && !needed[whole] {
+		if whole, _, _ := strings.Cut(path, suffixSign); x.Expires <= verified && !needed[whole] {
 			found = append(found, path)
 		}
 	}

@@ -406,7 +406,7 @@ func (s *Store) endIsDue() (bool, error) {
 	case err != nil || counts == nil:
 		s.host.Node().Alarm(endAlarm, "")
 		return false, err
-	case now.Before(counts.Ends.AsTime()):
+	case state.VerifiedSince(v, KeyPath, now).Before(counts.Ends.AsTime()):
 		return false, s.warnOfEnd(v, now, counts.Ends.AsTime())
 	case !s.operated(v, now):
 		return false, fault.New(fault.Precondition, "the previous CA is due to be retired, "+

@@ -6,9 +6,11 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"time"
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/internal/bucket"
 )
 
@@ -27,7 +29,7 @@ func (s *Store) clear(ctx context.Context) error {
 	if err != nil || r == nil {
 		return err
 	}
-	all := surplus(r, s.host.Node().Now())
+	all := surplus(r, s.verifiedTime())
 	if !idle { // an unfinished one is being saved
 		all = slices.DeleteFunc(all, func(a *peerv1.BackupRecord_Archive) bool { return a.Size == 0 })
 	}
@@ -99,7 +101,7 @@ func (s *Store) Run(ctx context.Context) {
 		if r == nil {
 			return nil
 		}
-		return slices.DeleteFunc(surplus(r, s.host.Node().Now()), func(a *peerv1.BackupRecord_Archive) bool { return a.Node != s.node || inBucket(a.Location) })
+		return slices.DeleteFunc(surplus(r, s.verifiedTime()), func(a *peerv1.BackupRecord_Archive) bool { return a.Node != s.node || inBucket(a.Location) })
 	}
 	for pause(ctx) {
 		if s.host.Node().IsLeader() {
@@ -118,4 +120,8 @@ func (s *Store) Run(ctx context.Context) {
 			_, _, _ = s.remove(ctx, r, a)
 		}
 	}
+}
+
+func (s *Store) verifiedTime() time.Time {
+	return state.ClockOf(s.host.State()).Verified(s.host.Node().Now())
 }

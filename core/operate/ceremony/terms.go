@@ -219,7 +219,7 @@ func (s *Terms) beginIfDue(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if off, age, most := limits(r); !exposed && (off || now.Sub(began) < age && writes < most) {
+		if off, age, most := limits(r); !exposed && (off || now.Sub(began).Abs() < age && writes < most) {
 			return nil
 		}
 		term = s.ring().Term() + 1

@@ -96,7 +96,7 @@ func unknown(l *conclavev1.LostWrites, logs map[string]*conclavev1.ReplayedLog) 
 		case log.GetEnds() == nil:
 			all = append(all, "the audit log of "+node+" was not replayed, so its withdrawals in that period are unknown")
 		case log.Gap != "":
-			all = append(all, "the audit log of "+node+" "+log.Gap+", so some of its withdrawals can be unknown")
+			all = append(all, "the audit log of "+node+" "+log.Gap+", so some of its withdrawals can be unknown: replay another copy, or revoke that access again")
 		case log.Ends.Seconds < l.Until.Seconds || !withdrawal.InOwnCluster(l):
 			all = append(all, "the audit log of "+node+" ends at "+span.Date(log.Ends.AsTime())+": if the node served after that, those withdrawals are unknown")
 		}
@@ -112,7 +112,8 @@ func saveLogs(tx *state.Tx, logs []*conclavev1.ReplayedLog) error {
 		if err != nil {
 			return err
 		}
-		if known.Ends == nil || log.Ends != nil && log.Gap == "" && (known.Gap != "" || log.Ends.Seconds > known.Ends.Seconds) {
+		// A short, intact copy says nothing about the damage in a longer one.
+		if longer := log.Ends.GetSeconds() - known.Ends.GetSeconds(); known.Ends == nil || longer > 0 || longer == 0 && log.Gap == "" {
 			if err := state.Write(tx, path, log, 0); err != nil {
 				return err
 			}

@@ -4,6 +4,7 @@ package member
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
@@ -426,7 +427,9 @@ func (s *Store) renew(tx *state.Tx, now time.Time, id string, incarnation uint64
 		}
 		changed = Move(m, in.Place)
 	}
-	der, err := authority.IssueNode(a, m, in.CertificateRequest, now, s.cfg.CertificateTTL)
+	// Clients must be able to connect, whether cluster time or the node clocks are right.
+	ahead := max(s.host.Node().Ahead().Truncate(time.Minute), 0)
+	der, err := authority.IssueNode(a, m, in.CertificateRequest, now.Add(-ahead), cmp.Or(s.cfg.CertificateTTL, authority.NodeCertificateTTL)+ahead)
 	if err != nil {
 		return nil, err
 	}

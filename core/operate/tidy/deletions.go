@@ -40,7 +40,9 @@ func noteDeletions(ctx context.Context, host domain.Host, full func() bool) erro
 	return nil
 }
 
-func deletedByTime(v *state.View, now time.Time) []string { return slices.Collect(v.Going(now)) }
+func deletedByTime(v *state.View, now time.Time) []string {
+	return slices.DeleteFunc(slices.Collect(v.Going(now)), func(path string) bool { return !isDue(v.Index(path), state.VerifiedSince(v, path, now)) })
+}
 
 func isDue(x *engine.Index, now time.Time) bool {
 	return x.GoneAt != 0 && x.GoneAt <= now.Unix() && !x.Gone && !x.Purge

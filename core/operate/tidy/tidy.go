@@ -185,10 +185,23 @@ func unreadable(ctx context.Context, host domain.Host) error {
 // what these cover has to end with them, and their packages remove them. It also finds
 // the records of mounts that have a deletion time.
 func expired(v *state.View, now time.Time) (found []string) {
+	verified := state.VerifiedTime(v, now)
 	for path := range v.Expired("core/", now) {
-		if !strings.HasPrefix(path, token.EndedPrefix) {
+		due := verified.Equal(now) || isShortLived(path) || v.Index(path).Expires <= verified.Unix()
+		if due && !strings.HasPrefix(path, token.EndedPrefix) {
 			found = append(found, path)
 		}
 	}
-	return slices.AppendSeq(found, v.Purgeable(now))
+	return slices.AppendSeq(found, v.Purgeable(verified))
+}
+
+// shortLived are the records that expire by unverified time too. Nobody can revoke a token that
+// seems expired, so it must not return when the clocks are corrected.
+var shortLived = []string{
+	token.Prefix, "core/answers/", "core/approvals/requests/", "core/ceremonies/", "core/enrollment-tokens/", "core/held/",
+	"core/joined/", "core/joins/", "core/lockout/", "core/mfa/pending/", "core/spellings/", "core/wrapped/",
+}
+
+func isShortLived(path string) bool {
+	return slices.ContainsFunc(shortLived, func(prefix string) bool { return strings.HasPrefix(path, prefix) })
 }

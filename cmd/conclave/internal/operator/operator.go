@@ -20,7 +20,7 @@ import (
 func Command(diagnose *cobra.Command) *cobra.Command {
 	return cli.Group("operator", "Initialize and operate a cluster",
 		operatorInit(), operatorUnseal(), operatorStatus(), diagnose, operatorMembers(), operatorJoinToken(), operatorJoin(), joinRuleCommand(), operatorSetupRelay(),
-		operatorRemove(), operatorRole(), operatorTransfer(), operatorPrefer(), operatorRestartGrant(), operatorUpgradeCheck(), operatorSetTimeBack(), operatorSeal(), sealsCommand(), operatorRecover(), operatorConfirm(), shareCommand(), rekeyCommand(), rootTokenCommand(), operatorRotate(), snapshot.Command(), snapshot.LostWritesCommand(), snapshot.RevocationsCommand(), drCommand(), certCommand(), caCommand(), profileCommand())
+		operatorRemove(), operatorRole(), operatorTransfer(), operatorPrefer(), operatorRestartGrant(), operatorUpgradeCheck(), operatorSetTimeBack(), operatorConfirmTime(), operatorSeal(), sealsCommand(), operatorRecover(), operatorConfirm(), shareCommand(), rekeyCommand(), rootTokenCommand(), operatorRotate(), snapshot.Command(), snapshot.LostWritesCommand(), snapshot.RevocationsCommand(), drCommand(), certCommand(), caCommand(), profileCommand())
 }
 
 type memberView struct {

@@ -225,6 +225,9 @@ func (l *lostWrites) gapOf(log *nodeLog) string {
 	if l.loss.Checkpoint != nil && !log.hasCheckpoint {
 		return "lacks the lost checkpoint, and was probably rolled back too"
 	}
+	if !log.newest.IsZero() && log.newest.Before(l.loss.Since.AsTime().Add(-clockMargin)) { // an old copy, or an idle node
+		return "ends at " + span.Date(log.newest) + ", before the lost writes"
+	}
 	return ""
 }
 
