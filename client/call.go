@@ -110,8 +110,8 @@ type trace struct {
 	peer   peer.Peer // has no address if nothing was sent
 }
 
-// Invoke makes a call, as often as it takes.
-func (n *nodes) Invoke(ctx context.Context, method string, in, out any, options ...grpc.CallOption) error {
+// invoke makes a call in one cluster, as often as it takes. With a pair, it stops after a failover.
+func (n *nodes) invoke(ctx context.Context, follow *pair, method string, in, out any, options ...grpc.CallOption) error {
 	limited := false
 	if limit := n.config.RequestTimeout; limit > 0 {
 		_, bounded := ctx.Deadline()
@@ -136,7 +136,7 @@ func (n *nodes) Invoke(ctx context.Context, method string, in, out any, options 
 		ctx, listing = askForNodes(ctx), new(metadata.MD)
 		options = append(options[:len(options):len(options)], grpc.Header(listing))
 	}
-	r := retry{nodes: n, way: w, login: w == login || isLogin(in), limited: limited}
+	r := retry{nodes: n, follow: follow, way: w, login: w == login || isLogin(in), limited: limited}
 	for {
 		if t != nil {
 			*t = trace{}

@@ -19,6 +19,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"sync"
 
 	"google.golang.org/grpc"
@@ -81,5 +82,9 @@ func (c *Client) Close() error {
 	c.session.mu.Lock()
 	defer c.session.mu.Unlock()
 	c.session.stop()
-	return c.nodes.close()
+	err := c.nodes.close()
+	for _, other := range c.nodes.pair.connections() {
+		err = errors.Join(err, other.close())
+	}
+	return err
 }

@@ -37,6 +37,8 @@ const (
 	ErrLeasesEnding = Code(fault.LeasesEnding)
 	// ErrNoRoute means that no mount or endpoint serves path.
 	ErrNoRoute = Code(fault.NoRoute)
+	// ErrNotPrimary means that the cluster is a follower, is fenced or is handing over.
+	ErrNotPrimary = Code(fault.NotPrimary)
 	// ErrPolicyInvalid means that an ACL policy has an error, the first one in line.
 	ErrPolicyInvalid = Code(fault.PolicyInvalid)
 	// ErrPrehashedUnsupported means that a transit key signs only whole messages.

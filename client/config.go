@@ -19,7 +19,8 @@ type Config struct {
 	// nodes that DNS lists there.
 	//
 	// A client of a saved context also learns the cluster's other nodes, and uses them while none
-	// of these addresses works. Assigning to Addresses turns that off.
+	// of these addresses works. It also follows a failover to the follower cluster. Assigning to
+	// Addresses turns both off.
 	Addresses []string `json:"addresses"`
 	// InOrder prefers the first address, for lists that begin with the nearest node. Otherwise each
 	// client prefers a random one of the nearest, so that many clients spread over them.

@@ -138,7 +138,8 @@ func RemoveContext(name string) error {
 	if err := os.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	_ = os.Remove(file + nodesSuffix) // it has no credentials
+	_ = os.Remove(file + nodesSuffix) // these have no credentials
+	_ = os.Remove(file + pairSuffix)
 	return nil
 }
 

@@ -39,7 +39,12 @@ func (n *nodes) credential() string {
 // rejects it. Requests in progress are repeated under the new identity, so a write among them can
 // take effect twice.
 func (c *Client) RefreshCertificate() {
-	n := c.nodes
+	for _, n := range append(c.nodes.pair.connections(), c.nodes) {
+		n.refreshCertificate()
+	}
+}
+
+func (n *nodes) refreshCertificate() {
 	n.mu.Lock()
 	all := slices.Concat(n.list, n.extra)
 	n.mu.Unlock()

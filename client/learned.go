@@ -34,9 +34,9 @@ const (
 // learned is the state of a client that learns nodes. Its methods do nothing on nil.
 type learned struct {
 	nodes      *nodes
-	saved      *savedContext
-	ask        atomic.Int64 // when a request asks next, in the unit of nodes.due
-	refresh    atomic.Int64 // when a watch sends a request of its own; 0 until a list has arrived
+	saved      *savedContext // nil for the other cluster of a pair
+	ask        atomic.Int64  // when a request asks next, in the unit of nodes.due
+	refresh    atomic.Int64  // when a watch sends a request of its own; 0 until a list has arrived
 	unanswered atomic.Int64
 	reported   sync.Once
 
@@ -65,6 +65,7 @@ func askForNodes(ctx context.Context) context.Context {
 // take replaces the learned nodes with those in the response to a request that asked for them.
 func (l *learned) take(header metadata.MD) {
 	n := l.nodes
+	n.pair.take(n, header)
 	if len(header[nodesHeader]) == 0 {
 		if l.unanswered.Add(1)%maxUnanswered == 0 {
 			l.ask.Store(n.after(askEvery))
@@ -113,7 +114,7 @@ func (l *learned) dial() {
 		return
 	}
 	n := l.nodes
-	addresses := slices.Concat(l.addresses, l.saved.nodes()) // another process may know more
+	addresses := slices.Concat(l.addresses, l.saved.nodes(), n.pair.addressesOf(n)) // another process may know more
 	slices.Sort(addresses)
 	for _, address := range slices.Compact(addresses) {
 		if !n.lists(address) && n.spawn(func() { l.add(address) }) {

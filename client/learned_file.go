@@ -5,13 +5,18 @@ import (
 	"os"
 	"slices"
 
+	"github.com/conclave-secrets/conclave/internal/failover"
 	"github.com/conclave-secrets/conclave/internal/private"
+	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
 // nodesSuffix follows the name of a context file in the name of the file with its learned nodes.
 // Learning never writes the context itself, so it cannot undo a concurrent login, logout or
 // renewal.
 const nodesSuffix = ".nodes"
+
+// pairSuffix names the file with a failover.Pair in the same way.
+const pairSuffix = ".pair"
 
 // savedContext identifies the context file that a config was read from, and the cluster in it.
 type savedContext struct {
@@ -54,6 +59,9 @@ func (s *savedContext) is(cluster string, addresses []string) bool {
 
 // nodes returns the saved nodes. A missing or damaged file has none.
 func (s *savedContext) nodes() []string {
+	if s == nil {
+		return nil
+	}
 	var f nodesFile
 	text, err := os.ReadFile(s.file + nodesSuffix)
 	if err != nil || json.Unmarshal(text, &f) != nil || !s.is(f.Cluster, f.Addresses) {
@@ -64,16 +72,36 @@ func (s *savedContext) nodes() []string {
 
 // saveNodes need not succeed: the client remembers the nodes, and the next one learns them again.
 func (s *savedContext) saveNodes(learned []string) {
-	if slices.Equal(learned, s.nodes()) {
-		return
+	if s != nil && !slices.Equal(learned, s.nodes()) {
+		s.save(nodesSuffix, nodesFile{Cluster: s.cluster, Addresses: s.addresses, Learned: learned})
 	}
+}
+
+// pair returns the saved pair, unless the context has been replaced with one of another cluster.
+func (s *savedContext) pair(home string) failover.Pair {
+	var p failover.Pair
+	text, err := textfile.Read(s.file + pairSuffix)
+	if err != nil || json.Unmarshal(text, &p) != nil || p.Home != home || p.Primary == nil || !s.isPrivate(pairSuffix) {
+		return failover.Pair{Home: home}
+	}
+	return p
+}
+
+// isPrivate reports whether a file beside the context is this user's. A file that names a CA
+// decides who gets the credentials, and the context may be in a shared directory.
+func (s *savedContext) isPrivate(suffix string) bool {
+	info, err := os.Lstat(s.file + suffix)
+	return err == nil && info.Mode().IsRegular() && isOwn(info)
+}
+
+func (s *savedContext) save(suffix string, content any) {
 	if info, err := os.Stat(s.file); err != nil || !info.Mode().IsRegular() || !isOwn(info) {
 		return // root must not leave a file that the context's owner cannot read
 	}
 	if kept, err := readContextFile(s.file); err != nil || !s.is(kept.Cluster, kept.Addresses) {
 		return
 	}
-	if text, err := json.MarshalIndent(nodesFile{Cluster: s.cluster, Addresses: s.addresses, Learned: learned}, "", "  "); err == nil {
-		_ = private.Replace(s.file+nodesSuffix, append(text, '\n'))
+	if text, err := json.MarshalIndent(content, "", "  "); err == nil {
+		_ = private.Replace(s.file+suffix, append(text, '\n'))
 	}
 }

@@ -24,8 +24,9 @@ import (
 type nodes struct {
 	config  *Config
 	trust   atomic.Pointer[ca.Trust]
-	headers []string // key, value, ... of every call
-	token   atomic.Pointer[string]
+	headers []string                // key, value, ... of every call
+	token   *atomic.Pointer[string] // shared by the clusters of a pair
+	pair    *pair                   // set if learned is
 
 	learned *learned // nil unless the addresses are those of a saved context
 
@@ -56,7 +57,7 @@ const (
 )
 
 func newNodes(config *Config) (*nodes, error) {
-	n := &nodes{config: config, start: time.Now()}
+	n := &nodes{config: config, start: time.Now(), token: new(atomic.Pointer[string])}
 	n.ctx, n.end = context.WithCancel(context.Background())
 	n.learned = newLearned(n)
 	var problems []error
@@ -93,6 +94,9 @@ func newNodes(config *Config) (*nodes, error) {
 	}
 	if err := errors.Join(problems...); err != nil {
 		return nil, errors.Join(err, n.close())
+	}
+	if n.learned != nil {
+		n.pair = newPair(n)
 	}
 	if n.names == nil && (config.InOrder || len(n.list) == 1) {
 		n.settle(n.list[0])

@@ -28,6 +28,7 @@ const (
 // call before its first failure.
 type retry struct {
 	nodes    *nodes
+	follow   *pair // nil unless the request follows a failover
 	way      way
 	login    bool // a failed attempt leaves nothing behind that the caller must know about
 	limited  bool // the context's only deadline is that of RequestTimeout
@@ -105,10 +106,11 @@ func (r *retry) judge(ctx context.Context, at *node, e *Error, sent bool) error 
 	}
 	e = r.withSealed(e)
 	r.last = e
+	r.follow.doubt()
 	switch {
 	case r.nodes.closed.Load():
 		return ended(ctx, errClosed, r.unknown)
-	case ctx.Err() != nil, !e.passing(), uncertain && r.way == once, r.outOfTime(ctx), r.nodes.config.FailFast && r.down >= count:
+	case ctx.Err() != nil, !e.passing(), r.follow.left(r.nodes), uncertain && r.way == once, r.outOfTime(ctx), r.nodes.config.FailFast && r.down >= count:
 		return ended(ctx, e, r.unknown)
 	case !at.extra && r.failures%count == 0 && !pause(ctx, r.rounds()-1):
 		return ended(ctx, e, r.unknown)

@@ -25,6 +25,17 @@ type stream struct {
 
 // NewStream opens a stream at one node. It is not opened again by itself: KV.Watch does that.
 func (n *nodes) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, options ...grpc.CallOption) (grpc.ClientStream, error) {
+	if n.pair == nil || !followsFailover(method, nil) {
+		return n.newStream(ctx, desc, method, options...)
+	}
+	at, err := n.pair.primary()
+	if err != nil {
+		return nil, err
+	}
+	return at.newStream(ctx, desc, method, options...)
+}
+
+func (n *nodes) newStream(ctx context.Context, desc *grpc.StreamDesc, method string, options ...grpc.CallOption) (grpc.ClientStream, error) {
 	if err := n.prepare(ctx); err != nil {
 		return nil, err
 	}
@@ -67,6 +78,9 @@ func (s *stream) RecvMsg(m any) error {
 		}
 		s.nodes.learned.served(s.node)
 	}
+	if s.asks && s.nodes.pair.left(s.nodes) {
+		return s.fail(&Error{Reason: ErrUnavailable, Message: "another cluster has become the primary"})
+	}
 	s.nodes.learned.keepFresh()
 	return nil
 }
@@ -83,9 +97,13 @@ func (s *stream) fail(err error) error {
 	if s.ctx.Err() != nil {
 		return ended(s.ctx, e, false)
 	}
+	if s.asks && e.Code == ErrNotPrimary && s.nodes.pair.known.Load().Standby != nil {
+		e.Reason = ErrUnavailable // the watch continues at the next primary
+	}
 	switch {
 	case e.passing():
 		s.nodes.leave(s.node)
+		s.nodes.pair.doubt()
 	case e.Reason == ErrUnauthenticated:
 		e.renewed = s.nodes.renewedSince(&s.node.link, s.shown) || s.nodes.replaced(s.token)
 	}

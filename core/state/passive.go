@@ -47,7 +47,7 @@ func among(prefixes []string, path string) bool {
 // Passive returns why the cluster does not serve, nil if it does.
 func (v *View) Passive() error {
 	if r, passive := v.state.Get(passiveName); passive {
-		return fault.New(fault.Precondition, "%s", r.Value)
+		return fault.New(fault.Precondition, "%s", r.Value).WithCode(fault.NotPrimary)
 	}
 	return nil
 }

@@ -239,3 +239,9 @@ func Lineage(serial string) string {
 	}
 	return serial[:lineageDigits]
 }
+
+// ClusterOf returns the ID of the cluster that a CA certificate belongs to, or "".
+func ClusterOf(authority *x509.Certificate) string {
+	cluster, _ := authorityCluster(authority)
+	return cluster
+}

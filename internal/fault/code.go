@@ -19,6 +19,7 @@ const (
 	LabelsMissing        Code = "labels_missing" // labels
 	LeasesEnding         Code = "leases_ending"  // remaining
 	NoRoute              Code = "no_route"       // path
+	NotPrimary           Code = "not_primary"
 	PolicyInvalid        Code = "policy_invalid" // line
 	PrehashedUnsupported Code = "prehashed_unsupported"
 )

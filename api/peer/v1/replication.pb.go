@@ -150,8 +150,10 @@ type PairRecord struct {
 	Pairings []*Pairing `protobuf:"bytes,35,rep,name=pairings,proto3" json:"pairings,omitempty"`
 	// PairStanding.unbroken_since of the partner.
 	PartnerUnbrokenSince uint64 `protobuf:"varint,36,opt,name=partner_unbroken_since,json=partnerUnbrokenSince,proto3" json:"partner_unbroken_since,omitempty"`
-	unknownFields        protoimpl.UnknownFields
-	sizeCache            protoimpl.SizeCache
+	// PairStanding.ca of the partner.
+	PartnerCa     []byte `protobuf:"bytes,61,opt,name=partner_ca,json=partnerCa,proto3" json:"partner_ca,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PairRecord) Reset() {
@@ -443,6 +445,13 @@ func (x *PairRecord) GetPartnerUnbrokenSince() uint64 {
 	return 0
 }
 
+func (x *PairRecord) GetPartnerCa() []byte {
+	if x != nil {
+		return x.PartnerCa
+	}
+	return nil
+}
+
 // Pairing says that a cluster became the follower of this one.
 type Pairing struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -676,6 +685,8 @@ type PairStanding struct {
 	ExposedTerm uint32 `protobuf:"varint,20,opt,name=exposed_term,json=exposedTerm,proto3" json:"exposed_term,omitempty"`
 	// The epoch since which the cluster has lost no acknowledged write.
 	UnbrokenSince uint64 `protobuf:"varint,21,opt,name=unbroken_since,json=unbrokenSince,proto3" json:"unbroken_since,omitempty"`
+	// The certificate of the cluster CA in DER, which the partner passes on to its clients.
+	Ca            []byte `protobuf:"bytes,22,opt,name=ca,proto3" json:"ca,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -799,6 +810,13 @@ func (x *PairStanding) GetUnbrokenSince() uint64 {
 		return x.UnbrokenSince
 	}
 	return 0
+}
+
+func (x *PairStanding) GetCa() []byte {
+	if x != nil {
+		return x.Ca
+	}
+	return nil
 }
 
 type LinkRequest struct {
@@ -1484,7 +1502,7 @@ var File_peer_v1_replication_proto protoreflect.FileDescriptor
 
 const file_peer_v1_replication_proto_rawDesc = "" +
 	"\n" +
-	"\x19peer/v1/replication.proto\x12\apeer.v1\"\xd2\t\n" +
+	"\x19peer/v1/replication.proto\x12\apeer.v1\"\xf1\t\n" +
 	"\n" +
 	"PairRecord\x12%\n" +
 	"\x04role\x18\x01 \x01(\x0e2\x11.peer.v1.PairRoleR\x04role\x12\x1a\n" +
@@ -1527,7 +1545,9 @@ const file_peer_v1_replication_proto_rawDesc = "" +
 	"\x0fdisable_consent\x18! \x01(\tR\x0edisableConsent\x12#\n" +
 	"\rtoken_creator\x18\" \x01(\tR\ftokenCreator\x12,\n" +
 	"\bpairings\x18# \x03(\v2\x10.peer.v1.PairingR\bpairings\x124\n" +
-	"\x16partner_unbroken_since\x18$ \x01(\x04R\x14partnerUnbrokenSince\"\\\n" +
+	"\x16partner_unbroken_since\x18$ \x01(\x04R\x14partnerUnbrokenSince\x12\x1d\n" +
+	"\n" +
+	"partner_ca\x18= \x01(\fR\tpartnerCa\"\\\n" +
 	"\aPairing\x12\x12\n" +
 	"\x04time\x18\x01 \x01(\x03R\x04time\x12\x18\n" +
 	"\apartner\x18\x02 \x01(\tR\apartner\x12#\n" +
@@ -1544,7 +1564,7 @@ const file_peer_v1_replication_proto_rawDesc = "" +
 	"\x05shred\x18\x02 \x01(\x04R\x05shred\x12\x1f\n" +
 	"\vstopped_for\x18\x03 \x01(\x04R\n" +
 	"stoppedFor\x12\x13\n" +
-	"\x05as_of\x18\x04 \x01(\x03R\x04asOf\"\x8c\x03\n" +
+	"\x05as_of\x18\x04 \x01(\x03R\x04asOf\"\x9c\x03\n" +
 	"\fPairStanding\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12%\n" +
 	"\x04role\x18\x02 \x01(\x0e2\x11.peer.v1.PairRoleR\x04role\x12\x1a\n" +
@@ -1559,7 +1579,8 @@ const file_peer_v1_replication_proto_rawDesc = "" +
 	" \x01(\bR\aplanned\x12\x1a\n" +
 	"\x06lag_ms\x18\v \x01(\x04H\x00R\x05lagMs\x88\x01\x01\x12!\n" +
 	"\fexposed_term\x18\x14 \x01(\rR\vexposedTerm\x12%\n" +
-	"\x0eunbroken_since\x18\x15 \x01(\x04R\runbrokenSinceB\t\n" +
+	"\x0eunbroken_since\x18\x15 \x01(\x04R\runbrokenSince\x12\x0e\n" +
+	"\x02ca\x18\x16 \x01(\fR\x02caB\t\n" +
 	"\a_lag_ms\"\xd1\x01\n" +
 	"\vLinkRequest\x121\n" +
 	"\bstanding\x18\x01 \x01(\v2\x15.peer.v1.PairStandingR\bstanding\x12\x16\n" +

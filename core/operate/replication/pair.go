@@ -144,7 +144,7 @@ func (s *Store) accept(ctx context.Context, key ed25519.PublicKey, in *peerv1.Li
 			return err
 		}
 		r.Role, r.TokenSum, r.TokenExpires, r.Switches, r.CurrentAsOf, r.PartnerEpoch = primary, nil, 0, 0, 0, in.Standing.Epoch
-		r.Partner, r.PartnerKey, r.PartnerAddresses, r.PartnerApi = in.Standing.Cluster, key, in.Standing.Addresses, in.Standing.Api
+		r.Partner, r.PartnerKey, r.PartnerAddresses, r.PartnerApi, r.PartnerCa = in.Standing.Cluster, key, in.Standing.Addresses, in.Standing.Api, in.Standing.Ca
 		creator, r.TokenCreator = r.TokenCreator, ""
 		r.Pairings = append(r.Pairings[max(0, len(r.Pairings)+1-maxPairings):], &peerv1.Pairing{
 			Time: s.host.Node().Now().Unix(), Partner: r.Partner, TokenCreator: creator,
@@ -256,7 +256,7 @@ func (s *Store) pair(ctx context.Context, call *engine.Call, r *peerv1.PairRecor
 		r.CurrentAsOf = 0
 	}
 	r.Key, r.TokenSum, r.TokenExpires, r.Promoted, r.PartnerEpoch = p.key, nil, 0, p.theirs.GetPromoted(), p.theirs.GetEpoch()
-	r.Partner, r.PartnerKey, r.PartnerAddresses, r.PartnerApi = p.theirs.GetCluster(), t.Key, t.Addresses, p.theirs.GetApi()
+	r.Partner, r.PartnerKey, r.PartnerAddresses, r.PartnerApi, r.PartnerCa = p.theirs.GetCluster(), t.Key, t.Addresses, p.theirs.GetApi(), p.theirs.GetCa()
 	return nil
 }
 
@@ -287,7 +287,7 @@ func forgetPartner(tx *state.Tx, r *peerv1.PairRecord) {
 		ceremony.NoteUnpaired(tx)
 	}
 	r.Key, r.Untold = nil, false
-	r.Partner, r.PartnerKey, r.PartnerAddresses, r.PartnerApi = "", nil, nil, nil
+	r.Partner, r.PartnerKey, r.PartnerAddresses, r.PartnerApi, r.PartnerCa = "", nil, nil, nil, nil
 }
 
 func (s *Store) configure(_ context.Context, call *engine.Call, in *conclavev1.ReplicationSettings) (*conclavev1.Nothing, error) {

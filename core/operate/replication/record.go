@@ -179,6 +179,7 @@ func (s *Store) standing(v *state.View, r *peerv1.PairRecord) *peerv1.PairStandi
 		Position: r.Position, Switches: r.Switches, Planned: r.Planned, ExposedTerm: ceremony.Exposed(v),
 		UnbrokenSince: state.UnbrokenSince(v),
 	}
+	out.Ca, _ = v.Open(state.OpenCA)
 	for _, m := range member.All(v.State()) {
 		out.Addresses, out.Api = append(out.Addresses, m.PeerAddress), append(out.Api, m.ApiAddress)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/operate/ceremony"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/failover"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -40,7 +41,7 @@ func (s *Store) meet(ctx context.Context, key ed25519.PublicKey, theirs *peerv1.
 		if err := checkStanding(theirs); err != nil {
 			return err
 		}
-		r.PartnerAddresses, r.PartnerApi = theirs.Addresses, theirs.Api
+		r.PartnerAddresses, r.PartnerApi, r.PartnerCa = theirs.Addresses, theirs.Api, theirs.Ca
 		r.PartnerEpoch = max(r.PartnerEpoch, theirs.Epoch)
 		r.PartnerUnbrokenSince = theirs.UnbrokenSince
 		served := serves(r.Role)
@@ -70,6 +71,9 @@ func hasCopied(theirs *peerv1.PairStanding, v *state.View) bool {
 func checkStanding(theirs *peerv1.PairStanding) error {
 	if len(theirs.GetAddresses()) == 0 || checkAddresses(theirs.Addresses) != nil || checkAddresses(theirs.Api) != nil {
 		return fault.New(fault.Invalid, "the other cluster sent no addresses, too many, or one that is not HOST:PORT")
+	}
+	if len(theirs.Ca) > failover.MaxCA {
+		return fault.New(fault.Invalid, "the other cluster sent a CA certificate that is too large")
 	}
 	return nil
 }

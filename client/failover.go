@@ -1,0 +1,228 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"maps"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/crypto/ca"
+	"github.com/conclave-secrets/conclave/internal/failover"
+	"github.com/conclave-secrets/conclave/internal/sleep"
+)
+
+const (
+	// standbyGap is the least time between two background checks of the standby cluster.
+	standbyGap = time.Second
+	// handoverWait is how long a request waits for a promotion after the primary stopped serving.
+	handoverWait = 10 * time.Second
+)
+
+// ownPaths operate one cluster. They always go to the configured cluster, so that an operator never
+// seals, promotes or restores another one than the context names.
+var ownPaths = regexp.MustCompile(`^/*sys/(alarms|audit(-[a-z]+)?|breakglass|ca|certificates|checklist|dr|evidence|expirations|generate-root|ha-status|health|hold|host-info|init|` +
+	`join(-[a-z]+)?|key-status|leader(-preference)?|lost-writes|members|metrics|profile|rekey|replication|rotate|seal(s|-status)?|share|snapshots?|status|step-down|storage|` +
+	`time|unseal|upgrade-check|version-history)(/|$)`)
+
+func followsFailover(method string, in any) bool {
+	if r, generic := in.(*conclavev1.CallRequest); generic {
+		return !ownPaths.MatchString(r.GetPath())
+	}
+	return !strings.Contains(method, ".Sys/") || strings.Contains(method, "Mount")
+}
+
+// pair sends the requests of a saved context to the primary of its pair of clusters. See ADR 124.
+type pair struct {
+	home  *nodes
+	saved *savedContext
+	known atomic.Pointer[failover.Pair]
+	// check is when the standby may be checked in the background next, in the unit of nodes.due.
+	check    atomic.Int64
+	reported sync.Once
+
+	mu sync.Mutex
+	// others are the connections to the other clusters, by ID.
+	others map[string]*nodes
+}
+
+func newPair(home *nodes) *pair {
+	p := &pair{home: home, saved: home.learned.saved, others: map[string]*nodes{}}
+	known := p.saved.pair(home.clusterID())
+	p.known.Store(&known)
+	return p
+}
+
+func (n *nodes) clusterID() string {
+	return cmp.Or(n.config.Cluster, ca.ClusterOf(n.trust.Load().Authorities()[0]))
+}
+
+// Invoke sends a request, and repeats it at the new primary after a failover.
+func (n *nodes) Invoke(ctx context.Context, method string, in, out any, options ...grpc.CallOption) error {
+	p := n.pair
+	if p == nil || p.known.Load().Primary == nil || !followsFailover(method, in) {
+		return n.invoke(ctx, nil, method, in, out, options...)
+	}
+	if ctx.Value(keyOf{}) == nil && ways[method] != read { // the follower has the responses too
+		ctx = WithIdempotencyKey(ctx, rand.Text())
+	}
+	for {
+		at, err := p.primary()
+		if err != nil {
+			return err
+		}
+		if err = at.invoke(ctx, p, method, in, out, options...); err == nil || !p.failedOver(ctx, at, err) {
+			return err
+		}
+	}
+}
+
+func (p *pair) primary() (*nodes, error) {
+	at, err := p.connect(p.known.Load().Primary)
+	if report := p.home.config.OnFallback; err == nil && at != p.home && report != nil {
+		p.reported.Do(func() { report(at.config.Addresses[0]) })
+	}
+	return at, err
+}
+
+func (p *pair) connect(c *failover.Cluster) (*nodes, error) {
+	if c == nil || c.ID == p.known.Load().Home {
+		return p.home, nil
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.home.closed.Load() {
+		return nil, errClosed
+	}
+	if n := p.others[c.ID]; n != nil {
+		return n, nil
+	}
+	config := *p.home.config
+	config.Cluster, config.Addresses, config.CA = c.ID, c.Addresses, ca.EncodeCertificates(c.CA)
+	config.Context, config.saved, config.OnFallback, config.InOrder = "", nil, nil, false
+	n, err := newNodes(&config)
+	if err != nil {
+		return nil, err
+	}
+	n.pair, n.token, n.learned = p, p.home.token, &learned{nodes: n, dialEnded: make(chan struct{})}
+	p.others[c.ID] = n
+	return n, nil
+}
+
+// connections returns those to the other clusters.
+func (p *pair) connections() []*nodes {
+	if p == nil {
+		return nil
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Collect(maps.Values(p.others))
+}
+
+// addressesOf returns the nodes of a cluster of the pair, as the primary last reported them.
+func (p *pair) addressesOf(n *nodes) []string {
+	known := p.known.Load()
+	for _, c := range []*failover.Cluster{known.Primary, known.Standby} {
+		if c != nil && c.ID == n.clusterID() {
+			return c.Addresses
+		}
+	}
+	return nil
+}
+
+// take learns from the header of a response.
+func (p *pair) take(from *nodes, header metadata.MD) {
+	var report failover.Report
+	if sent := header[failover.Header]; len(sent) == 0 || json.Unmarshal([]byte(sent[0]), &report) != nil {
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	known := *p.known.Load()
+	saved := p.saved.pair(known.Home)
+	if saved.Epoch > known.Epoch { // another process has seen a failover
+		known = saved
+	}
+	known = known.After(from.clusterID(), report)
+	if p.known.Store(&known); !reflect.DeepEqual(known, saved) {
+		p.saved.save(pairSuffix, known)
+	}
+}
+
+// left reports whether another cluster has become the primary.
+func (p *pair) left(at *nodes) bool {
+	if p == nil {
+		return false
+	}
+	primary := p.known.Load().Primary
+	return primary != nil && primary.ID != at.clusterID()
+}
+
+// failedOver reports whether a request that failed without effect belongs at another cluster.
+func (p *pair) failedOver(ctx context.Context, at *nodes, err error) bool {
+	stopped := errors.Is(err, ErrNotPrimary)
+	if !stopped && !errors.Is(err, ErrUnavailable) && !errors.Is(err, ErrSealed) {
+		return false
+	}
+	for began := time.Now(); !p.left(at) && p.known.Load().Standby != nil; {
+		p.checkStandby(ctx)
+		if p.left(at) || !stopped || time.Since(began) > handoverWait || !sleep.For(ctx, standbyGap/4) {
+			break
+		}
+	}
+	return p.left(at)
+}
+
+// doubt checks the standby in the background, so that an unreachable one delays no retry.
+func (p *pair) doubt() {
+	if p == nil || p.known.Load().Standby == nil {
+		return
+	}
+	n := p.home
+	if due := p.check.Load(); n.after(0) >= due && p.check.CompareAndSwap(due, n.after(standbyGap)) {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		n.spawn(func() { p.checkStandby(n.ctx) })
+	}
+}
+
+// checkStandby asks all its nodes, because a sealed or isolated one reports nothing. The request
+// has no token.
+func (p *pair) checkStandby(ctx context.Context) {
+	standby := p.known.Load().Standby
+	if standby == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(askForNodes(ctx), patience)
+	defer cancel()
+	n, err := p.connect(standby)
+	if err != nil || n.prepare(ctx) != nil {
+		return
+	}
+	n.mu.Lock()
+	n.learned.dial()
+	n.mu.Unlock()
+	var checks sync.WaitGroup
+	for _, m := range n.all() {
+		checks.Go(func() {
+			var header metadata.MD
+			_, _ = conclavev1.NewSysClient(m.conn).Status(ctx, new(conclavev1.StatusRequest), grpc.Header(&header))
+			if p.take(n, header); !p.left(n) {
+				cancel()
+			}
+		})
+	}
+	checks.Wait()
+}

@@ -1,0 +1,23 @@
+package replication
+
+import (
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/internal/failover"
+)
+
+// ForClients returns what clients need to follow a failover, or nil on a sealed node.
+func (s *Store) ForClients() (report *failover.Report) {
+	_ = s.read(func(v *state.View, r *peerv1.PairRecord) error {
+		mine := s.standing(v, r)
+		report = &failover.Report{
+			Epoch: mine.Epoch, Serving: v.Passive() == nil,
+			Self: &failover.Cluster{ID: mine.Cluster, Addresses: mine.Api, CA: mine.Ca},
+		}
+		if len(r.PartnerKey) > 0 && len(r.PartnerCa) > 0 {
+			report.Partner = &failover.Cluster{ID: r.Partner, Addresses: r.PartnerApi, CA: r.PartnerCa}
+		}
+		return nil
+	})
+	return report
+}

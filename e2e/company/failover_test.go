@@ -1,0 +1,88 @@
+//go:build accept && linux
+
+package company
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/e2e/harness/company"
+	"github.com/conclave-secrets/conclave/internal/testwait"
+)
+
+// An enrolled server knew only its first cluster, so a failover cut it off.
+func TestAgentFollowsFailoverAndFailback(t *testing.T) {
+	t.Parallel()
+	const secret = company.Prod + "/config"
+	c := company.Start(t)
+	east, west := c.Cluster, harness.Start(t, harness.Options{Nodes: 1})
+	c.Lead.Run("import", "env", c.Lead.WriteFile(".env", "STEP=none\n"), secret)
+	token := east.Run("", "operator", "dr", "token")
+	east.Run(sharesOf(east), "operator", "dr", "consent", "share")
+	west.Run(token, "operator", "dr", "follow")
+	awaitCopy(t, west)
+
+	files := filepath.Join(t.TempDir(), "files")
+	agent := c.Server.Start("agent", "--config", c.Server.WriteFile("agent.hcl",
+		fmt.Sprintf("directory = %q\nallow_disk = true\nfile \"step\" {\npath = %q\nfield = \"STEP\"\n}\n", files, secret)))
+	deliver := func(step string) {
+		t.Helper()
+		c.Lead.Input(step).Run("kv", "patch", secret, "STEP=-") // the lead's context follows too
+		testwait.Eventually(t, func() error {
+			if got, err := os.ReadFile(filepath.Join(files, "step")); string(got) != step {
+				return fmt.Errorf("the file has %q, want %q (%v):\n%s", got, step, err, agent.Output())
+			}
+			return nil
+		})
+	}
+	deliver("paired")
+	promote(west)
+	deliver("failover")
+	awaitCopy(t, east)
+	promote(east)
+	deliver("failback")
+
+	awaitCopy(t, west)
+	for _, n := range east.Nodes {
+		n.Kill()
+	}
+	promote(west, "--force")
+	deliver("forced")
+
+	// Nothing fences the former primary now, and it serves old data.
+	west.Nodes[0].Kill()
+	for _, n := range east.Nodes {
+		n.Start()
+	}
+	east.Unseal()
+	east.AwaitReady()
+	if got := c.Server.With("CONCLAVE_ADDR="+east.Nodes[0].API()).Run("kv", "get", secret, "--field", "STEP"); !strings.Contains(got, "failback") {
+		t.Errorf("the former primary has %q", got)
+	}
+	if got, err := c.Server.Try("kv", "get", secret, "--field", "STEP", "--timeout", "3s"); err == nil {
+		t.Errorf("the server returned to the older epoch, and read %q", got)
+	}
+}
+
+func sharesOf(c *harness.Cluster) string { return strings.Join(c.Shares[:3], "\n") + "\n" }
+
+func promote(c *harness.Cluster, flags ...string) {
+	c.Run("", append([]string{"operator", "dr", "promote", "start"}, flags...)...)
+	c.Run(sharesOf(c), "operator", "dr", "promote", "share")
+}
+
+func awaitCopy(t *testing.T, follower *harness.Cluster) {
+	t.Helper()
+	testwait.Eventually(t, func() error {
+		out, err := follower.Try("", "operator", "dr", "status")
+		if err == nil && !strings.Contains(out, "has all writes") {
+			err = errors.New(out)
+		}
+		return err
+	})
+}
