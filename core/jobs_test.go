@@ -78,6 +78,7 @@ func jobCases(t *testing.T) map[string]jobCase {
 		}},
 		"audit-checkpoints": {1, func(*scenario.Incident) {}},
 		"clock":             {1, func(*scenario.Incident) {}},
+		"expirations":       {0, func(*scenario.Incident) {}},
 		"audit-logs":        {1, func(*scenario.Incident) {}},
 		"authority": {1, func(r *scenario.Incident) {
 			rotateAuthority(r.Stage)

@@ -1,7 +1,6 @@
 package core_test
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -53,13 +52,13 @@ func checkHistory(s *scenario.Stage, want bool) {
 func TestGapPostponesPurgesUntilConfirmed(t *testing.T) {
 	t.Parallel()
 	withGap(t, func(t *testing.T, s *scenario.Stage, pass func(time.Duration)) {
-		if alarms := fmt.Sprint(s.Node.ActiveAlarms()); !strings.Contains(alarms, "skipped 25d") {
+		if alarms := s.Node.AlarmText("time-gap"); !strings.Contains(alarms, "skipped 25d") {
 			t.Errorf("alarms: %s", alarms)
 		}
 		s.Op(engine.Write, "sys/time/confirm", "")
 		pass(0)
 		checkHistory(s, false)
-		if alarms := fmt.Sprint(s.Node.ActiveAlarms()); strings.Contains(alarms, "skipped") {
+		if alarms := s.Node.AlarmText("time-gap"); strings.Contains(alarms, "skipped") {
 			t.Errorf("alarms: %s", alarms)
 		}
 	})

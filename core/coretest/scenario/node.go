@@ -32,6 +32,7 @@ type Node struct {
 	// LastAlarm is the latest text of the alarm "changes-outside", which is empty once it is
 	// cleared.
 	LastAlarm atomic.Pointer[string]
+	alarms    sync.Map
 
 	// OnView is called once, when the next state is requested.
 	OnView func()
@@ -143,7 +144,15 @@ func (n *Node) Leader() string {
 	return "n1.1"
 }
 
+// AlarmText returns the text of an alarm, or "" if it is not raised.
+func (n *Node) AlarmText(key string) string {
+	stored, _ := n.alarms.Load(key)
+	text, _ := stored.(string)
+	return text
+}
+
 func (n *Node) Alarm(key, text string) {
+	n.alarms.Store(key, text)
 	if key == "changes-outside" {
 		n.LastAlarm.Store(&text)
 	}

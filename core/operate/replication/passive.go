@@ -28,7 +28,7 @@ func operates(r *engine.Route) bool {
 }
 
 // ownJobs look after the cluster itself, and go on while it is passive.
-var ownJobs = []string{jobName, "audit-checkpoints", "authority", "backup", "backup-age", "clock", "format", "recovery"}
+var ownJobs = []string{jobName, "audit-checkpoints", "authority", "backup", "backup-age", "clock", "expirations", "format", "recovery"}
 
 // Pausing returns jobs that rest while the cluster is passive.
 func (s *Store) Pausing(jobs []cluster.Job) []cluster.Job {
