@@ -24,6 +24,9 @@ type Holder struct {
 	Entity, EntityName string
 	// Alias is the name that an auth method or the cluster's CA has verified, if there is one.
 	Alias string
+	// Source is the prefix of a token's display name in Vault, such as "userpass". It is not
+	// stored.
+	Source string
 	// Origin is the record of the auth role or user.
 	Origin string
 	// FirstSerial identifies a client certificate of the cluster across its renewals.

@@ -140,6 +140,10 @@ type Entry struct {
 	// Names are those in a certificate. Revoked says that it is on a revocation list.
 	Names   []string
 	Revoked bool
+	// RevocationUnknown says that a revocation may have been lost; see Call.RevocationHold.
+	RevocationUnknown bool
+	// Deterministic says that applications compare the results of a key, which a rotation changes.
+	Deterministic bool
 	// KeyInfo is set for keys, issuers and certificates.
 	KeyInfo KeyInfo
 	// Scheduled is when the engine will rotate the credential without a policy, if ever.

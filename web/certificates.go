@@ -207,7 +207,9 @@ func certificatePage(r *request) (*view.Page, error) {
 	case stored.GetStatus() == "expired":
 		state = "expired"
 	default:
-		if r.isExpiring(directory, serial) {
+		if stored.GetStatus() == "unknown" {
+			state, facts = "unknown", facts.With("Revoked", "Unknown, because revocations may have been lost.")
+		} else if r.isExpiring(directory, serial) {
 			state = "expiring"
 		}
 		columns.Side = []view.Block{r.revocationCard(mount, serial)}

@@ -51,7 +51,11 @@ func replayRevocation(call *engine.Call, r engine.Revocation) (added bool, err e
 	if err != nil {
 		return false, err
 	}
-	if !slices.ContainsFunc(all, func(i *Issuer) bool { return i.CA == r.Issuer || i.ParentCaId == r.Issuer }) {
+	c, err := readCatalog(call)
+	if err != nil {
+		return false, err
+	}
+	if c.DeletedSigners[r.Issuer] == nil && !slices.ContainsFunc(all, func(i *Issuer) bool { return i.CA == r.Issuer || i.ParentCaId == r.Issuer }) {
 		return false, fault.New(fault.NotFound, "the mount does not have the issuer")
 	}
 	if !slices.Contains(slices.Collect(maps.Values(reasons)), r.Reason) {
@@ -110,13 +114,15 @@ func parsePublished(call *engine.Call, files [][]byte) (*engine.PublishedLists, 
 	return out, nil
 }
 
-// ownSigner returns nil unless the mount has the key that has signed a certificate.
-func ownSigner(call *engine.Call, c *x509.Certificate) (*Issuer, error) {
-	i, err := IssuerOf(call, c)
-	if i == nil || i.KeyId == "" {
-		return nil, err
+// ownSigner returns a CAID if the mount has or had the key that has signed a certificate.
+func ownSigner(call *engine.Call, c *x509.Certificate) (string, error) {
+	switch i, err := IssuerOf(call, c); {
+	case err != nil:
+		return "", err
+	case i != nil && i.KeyId != "":
+		return i.CA, nil
 	}
-	return i, err
+	return deletedSigner(call, c)
 }
 
 func certificateStatus(call *engine.Call, c *x509.Certificate) (signed, revoked bool, err error) {
@@ -127,21 +133,21 @@ func certificateStatus(call *engine.Call, c *x509.Certificate) (signed, revoked 
 	if slices.ContainsFunc(issuers, func(i *Issuer) bool { return i.KeyId != "" && i.RevokedAt != 0 && i.has(c) }) { // also if its parent is elsewhere
 		return true, true, nil
 	}
-	i, err := ownSigner(call, c)
-	if i == nil {
+	ca, err := ownSigner(call, c)
+	if ca == "" {
 		return false, false, err
 	}
-	_, revoked, err = findRevocation(call, i.CA, Serial(c.SerialNumber))
+	_, revoked, err = findRevocation(call, ca, Serial(c.SerialNumber))
 	return true, revoked, err
 }
 
 func revokeSigned(call *engine.Call, c *x509.Certificate) (bool, error) {
-	i, err := ownSigner(call, c)
-	if i == nil || c.IsCA {
+	ca, err := ownSigner(call, c)
+	if ca == "" || c.IsCA {
 		return false, err
 	}
 	noteCompromised(call, c, reasonKeyCompromise)
-	_, err = addRevocation(call, Revocation{CA: i.CA, Serial: Serial(c.SerialNumber), NotAfter: c.NotAfter, Reason: reasonKeyCompromise})
+	_, err = addRevocation(call, Revocation{CA: ca, Serial: Serial(c.SerialNumber), NotAfter: c.NotAfter, Reason: reasonKeyCompromise})
 	return true, err
 }
 

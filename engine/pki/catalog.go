@@ -165,7 +165,9 @@ func (c catalog) removeIssuer(call *engine.Call, e *entry) {
 		if c.DeletedCas == nil {
 			c.DeletedCas = map[string]string{}
 		}
-		c.DeletedCas[i.CA] = i.identity
+		if c.DeletedCas[i.CA] = i.identity; i.KeyId != "" {
+			c.rememberSigner(i, call.Now)
+		}
 	}
 	c.Issuers = slices.DeleteFunc(c.Issuers, func(o *entry) bool { return o == e })
 	if c.DefaultIssuer == e.Id {

@@ -84,6 +84,9 @@ func inventoryEntry(call *engine.Call) (*engine.Entry, error) {
 		Identity: []byte(serial), Parent: issuerPrefix + c.IssuerId, Holder: engine.DecodeHolder(c.Holder).Name, Can: engine.Revoke, Names: listNames(c.cert),
 		KeyInfo: keyInfo(c.cert, true),
 	}
+	if e.RevocationUnknown, err = mayLackRevocations(call, c.CaId); err != nil {
+		return nil, err
+	}
 	if c.Role != "" {
 		role, _, err := roles.Find(call.Tx, c.Role)
 		e.Parent, e.Inherited = rolePrefix+c.Role, roleLabels(role)
@@ -127,6 +130,9 @@ func issuerEntry(call *engine.Call) (*engine.Entry, error) {
 		Kind: engine.KindIssuer, SelfRenewing: true, Made: i.Cert.NotBefore, Starts: i.Cert.NotBefore, Expires: cmp.Or(s.Expires, i.Cert.NotAfter),
 		Identity: []byte(Serial(i.Cert.SerialNumber)), Can: engine.Revoke, Names: []string{i.Cert.Subject.CommonName},
 		KeyInfo: keyInfo(i.Cert, i.KeyId == ""), Revoked: s.State == StateRevoked,
+	}
+	if err == nil && !e.Revoked {
+		e.RevocationUnknown, err = mayLackRevocations(call, i.CA)
 	}
 	if !n.isLast() {
 		parent := n.parents()[0]

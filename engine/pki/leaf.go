@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/engine/schema"
+	"github.com/conclave-secrets/conclave/internal/span"
 )
 
 type (
@@ -269,8 +270,17 @@ func (r *Role) respond(call *engine.Call, issued *Issued, in *leafRequest) *cert
 	if r.GenerateLease {
 		ttl := issued.NotAfter.Sub(call.Now).Truncate(time.Second) + time.Second
 		call.Lease = &engine.Lease{TTL: ttl, MaxTTL: ttl, End: engine.Intent{Kind: leaseEnd, Subject: issued.Serial}}
+		warnOfShortLease(call, issued.NotAfter.Sub(call.Now))
 	}
 	return issued.bundle(in.Format, in.RemoveRootsFromChain)
+}
+
+// warnOfShortLease takes the lifetime of a certificate that has a lease.
+func warnOfShortLease(call *engine.Call, lifetime time.Duration) {
+	if _, limit := call.Options.TTLs(); lifetime > limit {
+		call.Warn("the lease revokes the certificate before it expires, after the mount's maximum TTL of %s; raise max_lease_ttl, or set generate_lease=false in the role",
+			span.String(limit))
+	}
 }
 
 func (c *Issued) bundle(format string, withoutRoots bool) *certBundle {

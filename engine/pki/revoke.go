@@ -197,10 +197,17 @@ func certificateToRevoke(call *engine.Call, in *conclavev1.PKIRevokeRequest) (*x
 		return nil, "", err
 	}
 	issuer, err := IssuerOf(call, cert)
-	if err != nil || issuer == nil {
+	if err != nil {
+		return nil, "", err
+	}
+	if issuer != nil {
+		return cert, issuer.CA, nil
+	}
+	ca, err := deletedSigner(call, cert)
+	if ca == "" {
 		return nil, "", cmp.Or(err, invalid("no issuer of this mount has signed the certificate"))
 	}
-	return cert, issuer.CA, nil
+	return cert, ca, nil
 }
 
 func revokeCertificate(ctx context.Context, call *engine.Call, in *conclavev1.PKIRevokeRequest) (*conclavev1.PKIRevocation, error) {

@@ -145,9 +145,9 @@ func writeRole(_ context.Context, call *engine.Call, in *conclavev1.PKIRole) (*c
 	fillDefaults(r.PKIRole)
 	var before *engine.Labels
 	if exists {
-		before = new(roleLabels(previous).Or(call.Options.Inherited()))
+		before = new(checkedLabels(call, previous))
 	}
-	if err := cmp.Or(r.normalize(call), r.checkNameRules(), call.Options.CheckLabels(before, roleLabels(r.PKIRole).Or(call.Options.Inherited()))); err != nil {
+	if err := cmp.Or(r.normalize(call), r.checkNameRules(), call.Options.CheckLabels(before, checkedLabels(call, r.PKIRole))); err != nil {
 		return nil, err
 	}
 	c, err := editCatalog(call)
@@ -156,6 +156,9 @@ func writeRole(_ context.Context, call *engine.Call, in *conclavev1.PKIRole) (*c
 	}
 	if _, err := c.issuer(r.IssuerRef); err != nil {
 		call.Warn("the role cannot issue yet: its issuer %s does not exist", r.IssuerRef)
+	}
+	if r.GenerateLease {
+		warnOfShortLease(call, r.maxTTL(call))
 	}
 	if r.NoStore { // issuing writes nothing, so this is the only chance to note it
 		c.UnstoredRoles = appendNew(c.UnstoredRoles, r.Name)
@@ -279,4 +282,11 @@ func (r *Role) usualTTL(call *engine.Call) time.Duration {
 	}
 	usual, _ := call.Options.TTLs()
 	return min(cmp.Or(seconds(r.Ttl), usual), r.maxTTL(call))
+}
+
+// checkedLabels are those that the mount's rules apply to. A role cannot set its class.
+func checkedLabels(call *engine.Call, r *conclavev1.PKIRole) engine.Labels {
+	l := roleLabels(r).Or(call.Options.Inherited())
+	l.Class = conclavev1.Class_CLASS_TLS_CERT
+	return l
 }

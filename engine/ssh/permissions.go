@@ -1,6 +1,7 @@
 package ssh
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"maps"
@@ -167,6 +168,8 @@ func (r role) extensions(call *engine.Call, requested map[string]string) (map[st
 	for _, name := range slices.Sorted(maps.Keys(r.DefaultExtensions)) {
 		if value, ok := call.Render(r.DefaultExtensions[name], nil); ok {
 			extensions[name] = value
+		} else if r.GetDefaultExtensionsRequired() {
+			return nil, invalid("the template of the extension %s has no valid value for this caller; add the value to the caller's entity, or use another role", name)
 		} else {
 			call.Warn("The extension %s is omitted, because its template has no valid value for this caller", name)
 		}
@@ -189,12 +192,17 @@ func (r role) checkKey(key ssh.PublicKey) error {
 	return invalid("the role's allowed_user_key_lengths does not allow this type or size of key (%s)", key.Type())
 }
 
-func expandKeyID(format, caller, role, keyHash string) string {
-	return strings.NewReplacer("{{token_display_name}}", caller, "{{role_name}}", role, "{{public_key_hash}}", keyHash).Replace(format)
+const sourceVariable = "{{token_source}}"
+
+func expandKeyID(format string, caller engine.Holder, role, keyHash string) string {
+	return strings.NewReplacer(
+		sourceVariable, cmp.Or(caller.Source, caller.Kind), "{{token_display_name}}", caller.Name, "{{role_name}}", role, "{{public_key_hash}}", keyHash,
+	).Replace(format)
 }
 
-// keyID returns what sshd logs for a login. The default is Vault's, which log parsers expect.
-func (r role) keyID(caller, requested string, key ssh.PublicKey) (string, error) {
+// keyID returns what sshd logs for a login. The default is Vault's without the auth method, as
+// released.
+func (r role) keyID(caller engine.Holder, requested string, key ssh.PublicKey) (string, error) {
 	if requested != "" && !r.AllowUserKeyIds {
 		return "", invalid("setting key_id is not allowed by role")
 	}
@@ -202,7 +210,7 @@ func (r role) keyID(caller, requested string, key ssh.PublicKey) (string, error)
 	if id == "" {
 		sum := sha256.Sum256(key.Marshal())
 		hash := hex.EncodeToString(sum[:])
-		if id = "vault-" + caller + "-" + hash; r.KeyIdFormat != "" {
+		if id = "vault-" + caller.Name + "-" + hash; r.KeyIdFormat != "" {
 			id = expandKeyID(r.KeyIdFormat, caller, r.name, hash)
 		}
 	}

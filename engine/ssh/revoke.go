@@ -109,6 +109,23 @@ func revokeKey(call *engine.Call, issuerID string, key []byte) error {
 type target struct {
 	serial  uint64
 	expires time.Time
+	// host is set if the request has sent a host certificate.
+	host bool
+}
+
+const hostWarning = "clients accept a revoked host certificate unless RevokedHostKeys in their ssh_config names a current copy of the mount's krl"
+
+// mayBeHost goes by the mount's roles if the certificate is not stored.
+func mayBeHost(tx engine.Tx, serial uint64) bool {
+	if s, _ := loadCertificate(tx, formatSerial(serial)); s != nil { // a damaged one is still revoked
+		return s.cert.CertType == ssh.HostCert
+	}
+	for path := range tx.Scan(unstoredPrefix, "") {
+		if r, _, _ := roles.Find(tx, path[len(unstoredPrefix):]); r.GetAllowHostCertificates() {
+			return true
+		}
+	}
+	return false
 }
 
 func revoke(_ context.Context, call *engine.Call, in *conclavev1.SSHRevokeRequest) (out *conclavev1.SSHRevocation, err error) {
@@ -136,6 +153,9 @@ func revoke(_ context.Context, call *engine.Call, in *conclavev1.SSHRevokeReques
 		default:
 			out.AlreadyRevoked++
 		}
+	}
+	if slices.ContainsFunc(targets, func(t target) bool { return t.host || in.Certificate == "" && mayBeHost(call.Tx, t.serial) }) {
+		call.Warn("SSH %s", hostWarning)
 	}
 	if call.RevocationHold() != nil {
 		call.Warn("Hosts do not get this revocation yet, because the revocation list is on hold after a restore or a forced promotion")
@@ -192,9 +212,9 @@ func byCertificate(call *engine.Call, text string) ([]target, error) {
 	case cert.Serial == 0:
 		return nil, invalid("a certificate with the serial number 0 cannot be listed; revoke its issuer")
 	case cert.ValidBefore > uint64(call.Now.Unix())+engine.Century:
-		return []target{{serial: cert.Serial}}, nil
+		return []target{{serial: cert.Serial, host: cert.CertType == ssh.HostCert}}, nil
 	}
-	return []target{{cert.Serial, time.Unix(max(int64(cert.ValidBefore), call.Now.Unix()), 0)}}, nil
+	return []target{{cert.Serial, time.Unix(max(int64(cert.ValidBefore), call.Now.Unix()), 0), cert.CertType == ssh.HostCert}}, nil
 }
 
 // byHolder counts in out what it does not return.
@@ -208,7 +228,7 @@ func byHolder(call *engine.Call, holder string, out *conclavev1.SSHRevocation) (
 		case len(targets) == maxRevocations:
 			out.Remaining++
 		default:
-			targets = append(targets, target{serial, expires})
+			targets = append(targets, target{serial: serial, expires: expires})
 		}
 	}
 	names, _, err := unstoredRoles(call)

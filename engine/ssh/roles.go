@@ -112,8 +112,11 @@ func certificateRole(call *engine.Call, in *conclavev1.SSHRole) (*conclavev1.SSH
 		return nil, invalid("cidr_list and exclude_cidr_list do not restrict certificates; remove them, and set source-address in default_critical_options to restrict clients")
 	case !slices.Contains([]string{"default", ssh.KeyAlgoRSA, ssh.KeyAlgoRSASHA256, ssh.KeyAlgoRSASHA512}, r.AlgorithmSigner):
 		return nil, invalid("algorithm_signer must be default, rsa-sha2-256, rsa-sha2-512 or ssh-rsa")
-	case strings.Contains(expandKeyID(r.KeyIdFormat, "", "", ""), "{{"):
-		return nil, invalid("key_id_format can contain only {{token_display_name}}, {{role_name}} and {{public_key_hash}}")
+	case strings.Contains(expandKeyID(r.KeyIdFormat, engine.Holder{}, "", ""), "{{"):
+		return nil, invalid("key_id_format can contain only {{token_display_name}}, {{token_source}}, {{role_name}} and {{public_key_hash}}")
+	case (r.GetDefaultExtensionsRequired() || strings.Contains(r.KeyIdFormat, sourceVariable)) && engine.FormatBelow(call.Tx, 4):
+		return nil, fault.New(fault.Precondition,
+			"default_extensions_required and {{token_source}} require that all nodes are upgraded; run 'conclave operator members' to list their versions")
 	}
 	if r.IssuerRef != defaultRef {
 		if _, _, err := findIssuer(call.Tx, r.IssuerRef); fault.Is(err, fault.NotFound) {

@@ -113,7 +113,7 @@ func (r role) sign(call *engine.Call, cert *ssh.Certificate, keyID string) (_ *c
 		return nil, err
 	}
 	holder := call.Holder()
-	if cert.KeyId, err = r.keyID(holder.Name, keyID, cert.Key); err != nil {
+	if cert.KeyId, err = r.keyID(holder, keyID, cert.Key); err != nil {
 		return nil, err
 	}
 	c, err := sharedCatalog(call)

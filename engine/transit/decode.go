@@ -38,8 +38,25 @@ func operationShape(plain engine.Route) engine.Shape {
 			}
 			return in, decodeObject(&plain, in, text)
 		},
-		Fields: engine.Without(inPath...), Input: schema.Omitting(inPath...),
+		Fields: parameters(inPath), Input: schema.Omitting(inPath...),
 		Encode: encodeResponse, Response: responseSchema,
+	}
+}
+
+// parameters shows policies the deprecated field algorithm as hash_algorithm, so that a rule for
+// either name limits both.
+func parameters(inPath []string) func(proto.Message) map[string]any {
+	return func(in proto.Message) map[string]any {
+		fields := engine.Without(inPath...)(in)
+		if _, signs := in.(signatureRequest); signs && fields["algorithm"] != nil {
+			values := []any{fields["algorithm"]}
+			if current := fields["hash_algorithm"]; current != nil {
+				values = append(values, current)
+			}
+			fields["hash_algorithm"] = values
+			delete(fields, "algorithm")
+		}
+		return fields
 	}
 }
 

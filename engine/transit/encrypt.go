@@ -134,6 +134,9 @@ func decrypt(ctx context.Context, call *engine.Call, in *conclavev1.TransitDecry
 	if err != nil {
 		return nil, err
 	}
+	if in.KeyVersion != 0 {
+		call.Warn("key_version is ignored, because the ciphertext names its version")
+	}
 	single := &item{Ciphertext: in.Ciphertext, Context: in.Context, AssociatedData: in.AssociatedData}
 	if err := cmp.Or(checkPadding(in.PaddingScheme), j.failAs(in.PartialFailureResponseCode), j.checkSize(single, in.BatchInput, j.key.kind.asymmetric())); err != nil {
 		return nil, err

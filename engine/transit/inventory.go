@@ -49,7 +49,7 @@ func entry(call *engine.Call) (*engine.Entry, error) {
 	}
 	e := &engine.Entry{
 		Kind: engine.KindTransitKey, Labels: k.labels(), Made: engine.UnixTime(k.Rotated), Generation: uint64(k.Latest), Identity: []byte(k.Id),
-		Version: k.Latest, Scheduled: engine.UnixTime(k.NextRotation),
+		Version: k.Latest, Scheduled: engine.UnixTime(k.NextRotation), Deterministic: k.Convergent || k.kind.family == familyHMAC,
 		KeyInfo: engine.KeyInfo{Algorithm: k.algorithm(), Imported: k.Imported || k.Restored, Exportable: k.Exportable},
 	}
 	if k.rotatable() {

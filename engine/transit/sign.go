@@ -21,13 +21,22 @@ func algorithm(call *engine.Call, field string) string {
 	return cmp.Or(optionalParam(call, "urlalgorithm"), field)
 }
 
+// differsFromVault reports whether the deprecated field algorithm changes a signature.
+func (j *job) differsFromVault(deprecated, current string) bool {
+	hashing := j.key.kind.family == familyECDSA || j.key.kind.family == familyRSA
+	return hashing && deprecated != "" && algorithm(j.call, deprecated) != algorithm(j.call, cmp.Or(current, "sha2-256"))
+}
+
 func signData(ctx context.Context, call *engine.Call, in *conclavev1.TransitSignRequest) (*conclavev1.TransitResponse, error) {
 	j, err := begin(call, "signing", (*keyType).signs)
 	if err != nil {
 		return nil, err
 	}
 	single := &item{Input: in.Input, Context: in.Context, SignatureContext: in.SignatureContext}
-	s, err := schemeOf(j.key.kind, algorithm(call, in.HashAlgorithm), in)
+	if j.differsFromVault(in.Algorithm, in.HashAlgorithm) {
+		call.Warn("The deprecated field algorithm has selected the hash function, although Vault ignores it; use hash_algorithm, or omit both for sha2-256")
+	}
+	s, err := schemeOf(j.key.kind, algorithm(call, cmp.Or(in.Algorithm, in.HashAlgorithm)), in)
 	if err = cmp.Or(err, j.checkSize(single, in.BatchInput, true)); err != nil {
 		return nil, err
 	}
@@ -100,7 +109,22 @@ func (j *job) signatureVerifier(in *conclavev1.TransitVerifyRequest) (verifier, 
 	if !j.key.kind.signs() {
 		return nil, invalid("key type %s does not support signatures", j.key.kind.name)
 	}
-	s, err := schemeOf(j.key.kind, algorithm(j.call, in.HashAlgorithm), in)
+	ours, err := j.verifierWith(cmp.Or(in.Algorithm, in.HashAlgorithm), in)
+	if err != nil || !j.differsFromVault(in.Algorithm, in.HashAlgorithm) {
+		return ours, err
+	}
+	j.call.Warn("Vault ignores the deprecated field algorithm, so signatures that were made with or without it are valid; use hash_algorithm")
+	vaults, err := j.verifierWith(in.HashAlgorithm, in)
+	return func(x *item) (uint32, bool, error) {
+		if number, valid, _ := vaults(x); valid { // a digest can fit only one of the two
+			return number, true, nil
+		}
+		return ours(x)
+	}, err
+}
+
+func (j *job) verifierWith(hash string, in *conclavev1.TransitVerifyRequest) (verifier, error) {
+	s, err := schemeOf(j.key.kind, algorithm(j.call, hash), in)
 	return func(x *item) (uint32, bool, error) {
 		digest, derivation, err := j.message(&s, x)
 		if err != nil {
@@ -116,7 +140,7 @@ func (j *job) signatureVerifier(in *conclavev1.TransitVerifyRequest) (verifier, 
 }
 
 func (j *job) hmacVerifier(in *conclavev1.TransitVerifyRequest) (verifier, error) {
-	hash, err := hashNamed(algorithm(j.call, in.HashAlgorithm))
+	hash, err := hashNamed(algorithm(j.call, cmp.Or(in.Algorithm, in.HashAlgorithm)))
 	return func(x *item) (uint32, bool, error) {
 		number, m, given, err := j.reading("hmac", x.Hmac, base64.StdEncoding)
 		if err != nil {

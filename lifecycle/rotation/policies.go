@@ -161,7 +161,11 @@ func (s *Store) writePolicy(ctx context.Context, call *engine.Call, in *conclave
 	if err := noteLoosening(call, p.Name, p); err != nil {
 		return nil, err
 	}
-	if err := writeTerms(tx, p.Name, &peerv1.RotationTerms{Author: cutoff.AuthorOf(ctx, call), Binding: binding}); err != nil {
+	spares, err := sparesDeterministic(call, p)
+	if err != nil {
+		return nil, err
+	}
+	if err := writeTerms(tx, p.Name, &peerv1.RotationTerms{Author: cutoff.AuthorOf(ctx, call), Binding: binding, SparesDeterministic: spares}); err != nil {
 		return nil, err
 	}
 	return new(conclavev1.RotationEmpty), state.Write(tx, policiesPrefix+p.Name, p, 0)

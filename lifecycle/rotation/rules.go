@@ -30,6 +30,7 @@ const (
 	byGenerate = "generate"
 	byWebhook  = "webhook"
 	byPKI      = "pki"
+	byTransit  = "transit"
 )
 
 // usualAlerts are the warnings of a policy that names none, in seconds before the time that they
@@ -44,6 +45,8 @@ type rule struct {
 	// released says that a release up to 0.2.0 stored the policy. It then selects by exact labels,
 	// so that an upgrade rotates nothing new.
 	released bool
+	// sparesDeterministic is that of its RotationTerms.
+	sparesDeterministic bool
 	// binding is that of its webhook, and suspended says why it may rotate nothing.
 	binding, suspended string
 	// folder is what the paths begin with if the policy is for all below it.
@@ -297,6 +300,8 @@ func (r *rule) obstacle(item *inventory.Item) string {
 		return "the policy " + r.Name + " is suspended: " + r.suspended
 	case own && r.Rotator != item.Mount.Engine.Type:
 		return "the secrets engine rotates this credential: its policy must use the " + item.Mount.Engine.Type + " rotator"
+	case item.Deterministic && r.sparesDeterministic && r.below:
+		return "a rotation changes the results of an HMAC or convergent key: to rotate it automatically, write a policy with path=" + item.Path
 	case own, r.Rotator == byWebhook:
 		return ""
 	case r.GetRole() != "" && item.Class != conclavev1.Class_CLASS_TLS_CERT:

@@ -56,6 +56,11 @@ func (r *rule) loadTerms(tx *state.Tx) error {
 	if r.released = x == nil || x.Version == 0; x != nil && x.Gone {
 		r.suspended = suspendedByOrder
 	}
+	if r.Rotator == byTransit {
+		terms, err := termsOf(tx, r.Name)
+		r.sparesDeterministic = terms.GetSparesDeterministic()
+		return err
+	}
 	if r.Rotator != byWebhook {
 		return nil
 	}

@@ -296,9 +296,11 @@ type InventoryEntry struct {
 	// The subject names or principals of a certificate.
 	Names []string `protobuf:"bytes,16,rep,name=names,proto3" json:"names,omitempty"`
 	// Whether the certificate or issuer is revoked.
-	Revoked       bool `protobuf:"varint,17,opt,name=revoked,proto3" json:"revoked,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Revoked bool `protobuf:"varint,17,opt,name=revoked,proto3" json:"revoked,omitempty"`
+	// True while a revocation of the certificate, or of a CA above it, may have been lost. Absent otherwise.
+	RevocationUnknown *bool `protobuf:"varint,18,opt,name=revocation_unknown,json=revocationUnknown,proto3,oneof" json:"revocation_unknown,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *InventoryEntry) Reset() {
@@ -446,6 +448,13 @@ func (x *InventoryEntry) GetNames() []string {
 func (x *InventoryEntry) GetRevoked() bool {
 	if x != nil {
 		return x.Revoked
+	}
+	return false
+}
+
+func (x *InventoryEntry) GetRevocationUnknown() bool {
+	if x != nil && x.RevocationUnknown != nil {
+		return *x.RevocationUnknown
 	}
 	return false
 }
@@ -707,7 +716,7 @@ const file_conclave_v1_inventory_proto_rawDesc = "" +
 	"notCovered\x12(\n" +
 	"\n" +
 	"next_after\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\tnextAfter\x88\x01\x01B\r\n" +
-	"\v_next_after\"\xeb\x04\n" +
+	"\v_next_after\"\xb6\x05\n" +
 	"\x0eInventoryEntry\x12\x18\n" +
 	"\x04path\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x18\n" +
 	"\x04kind\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04kind\x12\x1a\n" +
@@ -728,7 +737,9 @@ const file_conclave_v1_inventory_proto_rawDesc = "" +
 	"\adeleted\x18\x0e \x01(\bR\adeleted\x12=\n" +
 	"\vcompromised\x18\x0f \x01(\v2\x1b.conclave.v1.CompromiseMarkR\vcompromised\x12\x1a\n" +
 	"\x05names\x18\x10 \x03(\tB\x04\xa8\xb2\x19\x01R\x05names\x12\x18\n" +
-	"\arevoked\x18\x11 \x01(\bR\arevoked\"x\n" +
+	"\arevoked\x18\x11 \x01(\bR\arevoked\x122\n" +
+	"\x12revocation_unknown\x18\x12 \x01(\bH\x00R\x11revocationUnknown\x88\x01\x01B\x15\n" +
+	"\x13_revocation_unknown\"x\n" +
 	"\x0eCompromiseMark\x12 \n" +
 	"\bincident\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\bincident\x12\x14\n" +
 	"\x02by\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x02by\x12.\n" +
@@ -790,6 +801,7 @@ func file_conclave_v1_inventory_proto_init() {
 	}
 	file_conclave_v1_options_proto_init()
 	file_conclave_v1_inventory_proto_msgTypes[1].OneofWrappers = []any{}
+	file_conclave_v1_inventory_proto_msgTypes[2].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

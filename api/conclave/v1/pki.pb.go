@@ -1712,7 +1712,8 @@ type PKICertificate struct {
 	RevocationTime int64 `protobuf:"varint,5,opt,name=revocation_time,json=revocationTime,proto3" json:"revocation_time,omitempty"`
 	// The same time in RFC 3339 format, or empty.
 	RevocationTimeRfc3339 string `protobuf:"bytes,6,opt,name=revocation_time_rfc3339,json=revocationTimeRfc3339,proto3" json:"revocation_time_rfc3339,omitempty"`
-	// The status of a stored certificate, including the revocation or expiration of the CAs above it.
+	// The status of a stored certificate, including the revocation or expiration of the CAs above it. It is unknown
+	// while revocations may have been lost.
 	Status *string `protobuf:"bytes,7,opt,name=status,proto3,oneof" json:"status,omitempty"`
 	// When its last chain expires, in Unix time, if that is before the certificate itself expires.
 	ChainExpiration *int64 `protobuf:"varint,8,opt,name=chain_expiration,json=chainExpiration,proto3,oneof" json:"chain_expiration,omitempty"`
@@ -2021,15 +2022,15 @@ const file_conclave_v1_pki_proto_rawDesc = "" +
 	"\rPKIRevocation\x12'\n" +
 	"\x0frevocation_time\x18\x01 \x01(\x03R\x0erevocationTime\x12<\n" +
 	"\x17revocation_time_rfc3339\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x15revocationTimeRfc3339\x12-\n" +
-	"\x05state\x18\x03 \x01(\tB\x17\xa8\xb2\x19\x01²\x19\x0frevoked expiredR\x05state\"\xde\x03\n" +
+	"\x05state\x18\x03 \x01(\tB\x17\xa8\xb2\x19\x01²\x19\x0frevoked expiredR\x05state\"\xe6\x03\n" +
 	"\x0ePKICertificate\x12&\n" +
 	"\vcertificate\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\vcertificate\x12$\n" +
 	"\bca_chain\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\acaChain\x88\x01\x01\x12&\n" +
 	"\tissuer_id\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01H\x01R\bissuerId\x88\x01\x01\x123\n" +
 	"\x10authority_key_id\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01H\x02R\x0eauthorityKeyId\x88\x01\x01\x12'\n" +
 	"\x0frevocation_time\x18\x05 \x01(\x03R\x0erevocationTime\x12<\n" +
-	"\x17revocation_time_rfc3339\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\x15revocationTimeRfc3339\x12:\n" +
-	"\x06status\x18\a \x01(\tB\x1d\xa8\xb2\x19\x01²\x19\x15valid revoked expiredH\x03R\x06status\x88\x01\x01\x12.\n" +
+	"\x17revocation_time_rfc3339\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\x15revocationTimeRfc3339\x12B\n" +
+	"\x06status\x18\a \x01(\tB%\xa8\xb2\x19\x01²\x19\x1dvalid revoked expired unknownH\x03R\x06status\x88\x01\x01\x12.\n" +
 	"\x10chain_expiration\x18\b \x01(\x03H\x04R\x0fchainExpiration\x88\x01\x01B\v\n" +
 	"\t_ca_chainB\f\n" +
 	"\n" +

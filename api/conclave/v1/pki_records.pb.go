@@ -39,9 +39,11 @@ type PKICatalog struct {
 	// The longest lifetime that those roles allowed.
 	UnstoredMaxTtlSeconds uint64 `protobuf:"varint,7,opt,name=unstored_max_ttl_seconds,json=unstoredMaxTtlSeconds,proto3" json:"unstored_max_ttl_seconds,omitempty"`
 	// The identities of deleted issuers, by the CA ID under which their revocations are stored.
-	DeletedCas    map[string]string `protobuf:"bytes,8,rep,name=deleted_cas,json=deletedCas,proto3" json:"deleted_cas,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	DeletedCas map[string]string `protobuf:"bytes,8,rep,name=deleted_cas,json=deletedCas,proto3" json:"deleted_cas,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The certificates of deleted issuers whose keys the mount had, by CA ID, at least until they expire.
+	DeletedSigners map[string][]byte `protobuf:"bytes,9,rep,name=deleted_signers,json=deletedSigners,proto3" json:"deleted_signers,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *PKICatalog) Reset() {
@@ -126,6 +128,13 @@ func (x *PKICatalog) GetUnstoredMaxTtlSeconds() uint64 {
 func (x *PKICatalog) GetDeletedCas() map[string]string {
 	if x != nil {
 		return x.DeletedCas
+	}
+	return nil
+}
+
+func (x *PKICatalog) GetDeletedSigners() map[string][]byte {
+	if x != nil {
+		return x.DeletedSigners
 	}
 	return nil
 }
@@ -745,7 +754,7 @@ var File_conclave_v1_pki_records_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_pki_records_proto_rawDesc = "" +
 	"\n" +
-	"\x1dconclave/v1/pki_records.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1cconclave/v1/pki_issuer.proto\"\x82\x04\n" +
+	"\x1dconclave/v1/pki_records.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1cconclave/v1/pki_issuer.proto\"\xa1\x05\n" +
 	"\n" +
 	"PKICatalog\x126\n" +
 	"\aissuers\x18\x01 \x03(\v2\x1c.conclave.v1.PKICatalogEntryR\aissuers\x120\n" +
@@ -757,10 +766,14 @@ const file_conclave_v1_pki_records_proto_rawDesc = "" +
 	"\x0eunstored_roles\x18\x06 \x03(\tB\x04\xa8\xb2\x19\x01R\runstoredRoles\x127\n" +
 	"\x18unstored_max_ttl_seconds\x18\a \x01(\x04R\x15unstoredMaxTtlSeconds\x12N\n" +
 	"\vdeleted_cas\x18\b \x03(\v2'.conclave.v1.PKICatalog.DeletedCasEntryB\x04\xa8\xb2\x19\x01R\n" +
-	"deletedCas\x1a=\n" +
+	"deletedCas\x12Z\n" +
+	"\x0fdeleted_signers\x18\t \x03(\v2+.conclave.v1.PKICatalog.DeletedSignersEntryB\x04\xa8\xb2\x19\x01R\x0edeletedSigners\x1a=\n" +
 	"\x0fDeletedCasEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa4\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aA\n" +
+	"\x13DeletedSignersEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"\xa4\x01\n" +
 	"\x0fPKICatalogEntry\x12\x14\n" +
 	"\x02id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12\x18\n" +
 	"\x04name\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12&\n" +
@@ -829,7 +842,7 @@ func file_conclave_v1_pki_records_proto_rawDescGZIP() []byte {
 	return file_conclave_v1_pki_records_proto_rawDescData
 }
 
-var file_conclave_v1_pki_records_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_conclave_v1_pki_records_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_conclave_v1_pki_records_proto_goTypes = []any{
 	(*PKICatalog)(nil),           // 0: conclave.v1.PKICatalog
 	(*PKICatalogEntry)(nil),      // 1: conclave.v1.PKICatalogEntry
@@ -841,22 +854,24 @@ var file_conclave_v1_pki_records_proto_goTypes = []any{
 	(*PKICRLPeriod)(nil),         // 7: conclave.v1.PKICRLPeriod
 	(*PKITidyRecord)(nil),        // 8: conclave.v1.PKITidyRecord
 	nil,                          // 9: conclave.v1.PKICatalog.DeletedCasEntry
-	nil,                          // 10: conclave.v1.PKIReadersRecord.ReadsEntry
-	(*PKIIssuerSettings)(nil),    // 11: conclave.v1.PKIIssuerSettings
-	(*PKITidyStatus)(nil),        // 12: conclave.v1.PKITidyStatus
+	nil,                          // 10: conclave.v1.PKICatalog.DeletedSignersEntry
+	nil,                          // 11: conclave.v1.PKIReadersRecord.ReadsEntry
+	(*PKIIssuerSettings)(nil),    // 12: conclave.v1.PKIIssuerSettings
+	(*PKITidyStatus)(nil),        // 13: conclave.v1.PKITidyStatus
 }
 var file_conclave_v1_pki_records_proto_depIdxs = []int32{
 	1,  // 0: conclave.v1.PKICatalog.issuers:type_name -> conclave.v1.PKICatalogEntry
 	1,  // 1: conclave.v1.PKICatalog.keys:type_name -> conclave.v1.PKICatalogEntry
 	9,  // 2: conclave.v1.PKICatalog.deleted_cas:type_name -> conclave.v1.PKICatalog.DeletedCasEntry
-	11, // 3: conclave.v1.PKIIssuerRecord.settings:type_name -> conclave.v1.PKIIssuerSettings
-	10, // 4: conclave.v1.PKIReadersRecord.reads:type_name -> conclave.v1.PKIReadersRecord.ReadsEntry
-	12, // 5: conclave.v1.PKITidyRecord.status:type_name -> conclave.v1.PKITidyStatus
-	6,  // [6:6] is the sub-list for method output_type
-	6,  // [6:6] is the sub-list for method input_type
-	6,  // [6:6] is the sub-list for extension type_name
-	6,  // [6:6] is the sub-list for extension extendee
-	0,  // [0:6] is the sub-list for field type_name
+	10, // 3: conclave.v1.PKICatalog.deleted_signers:type_name -> conclave.v1.PKICatalog.DeletedSignersEntry
+	12, // 4: conclave.v1.PKIIssuerRecord.settings:type_name -> conclave.v1.PKIIssuerSettings
+	11, // 5: conclave.v1.PKIReadersRecord.reads:type_name -> conclave.v1.PKIReadersRecord.ReadsEntry
+	13, // 6: conclave.v1.PKITidyRecord.status:type_name -> conclave.v1.PKITidyStatus
+	7,  // [7:7] is the sub-list for method output_type
+	7,  // [7:7] is the sub-list for method input_type
+	7,  // [7:7] is the sub-list for extension type_name
+	7,  // [7:7] is the sub-list for extension extendee
+	0,  // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_pki_records_proto_init() }
@@ -873,7 +888,7 @@ func file_conclave_v1_pki_records_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_pki_records_proto_rawDesc), len(file_conclave_v1_pki_records_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -312,6 +312,8 @@ type TransitDecryptRequest struct {
 	PartialFailureResponseCode uint32 `protobuf:"varint,7,opt,name=partial_failure_response_code,json=partialFailureResponseCode,proto3" json:"partial_failure_response_code,omitempty"`
 	// The padding for RSA keys.
 	PaddingScheme string `protobuf:"bytes,8,opt,name=padding_scheme,json=paddingScheme,proto3" json:"padding_scheme,omitempty"`
+	// Ignored, because the ciphertext names its version.
+	KeyVersion    uint32 `protobuf:"varint,9,opt,name=key_version,json=keyVersion,proto3" json:"key_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -400,6 +402,13 @@ func (x *TransitDecryptRequest) GetPaddingScheme() string {
 		return x.PaddingScheme
 	}
 	return ""
+}
+
+func (x *TransitDecryptRequest) GetKeyVersion() uint32 {
+	if x != nil {
+		return x.KeyVersion
+	}
+	return 0
 }
 
 // TransitRewrapRequest re-encrypts a ciphertext without revealing its plaintext, at rewrap/NAME.
@@ -656,8 +665,10 @@ type TransitSignRequest struct {
 	SaltLength string `protobuf:"bytes,11,opt,name=salt_length,json=saltLength,proto3" json:"salt_length,omitempty"`
 	// The context string of an ML-DSA signature, at most 255 bytes.
 	SignatureContext []byte `protobuf:"bytes,12,opt,name=signature_context,json=signatureContext,proto3" json:"signature_context,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// An older name of hash_algorithm, which takes precedence. Vault ignores it.
+	Algorithm     string `protobuf:"bytes,13,opt,name=algorithm,proto3" json:"algorithm,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TransitSignRequest) Reset() {
@@ -774,6 +785,13 @@ func (x *TransitSignRequest) GetSignatureContext() []byte {
 	return nil
 }
 
+func (x *TransitSignRequest) GetAlgorithm() string {
+	if x != nil {
+		return x.Algorithm
+	}
+	return ""
+}
+
 // TransitVerifyRequest verifies a signature or an HMAC, at verify/NAME.
 type TransitVerifyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -803,8 +821,10 @@ type TransitVerifyRequest struct {
 	SaltLength string `protobuf:"bytes,12,opt,name=salt_length,json=saltLength,proto3" json:"salt_length,omitempty"`
 	// The context string of an ML-DSA signature, at most 255 bytes.
 	SignatureContext []byte `protobuf:"bytes,13,opt,name=signature_context,json=signatureContext,proto3" json:"signature_context,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// An older name of hash_algorithm. Vault ignores it for signatures, so a signature is valid with or without it.
+	Algorithm     string `protobuf:"bytes,14,opt,name=algorithm,proto3" json:"algorithm,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TransitVerifyRequest) Reset() {
@@ -926,6 +946,13 @@ func (x *TransitVerifyRequest) GetSignatureContext() []byte {
 		return x.SignatureContext
 	}
 	return nil
+}
+
+func (x *TransitVerifyRequest) GetAlgorithm() string {
+	if x != nil {
+		return x.Algorithm
+	}
+	return ""
 }
 
 // TransitHMACRequest computes an HMAC, at hmac/NAME.
@@ -1452,7 +1479,7 @@ const file_conclave_v1_transit_proto_rawDesc = "" +
 	" \x01(\tB\x14\xa8\xb2\x19\x01\xba\xb2\x19\faes256-gcm96R\x04type\x123\n" +
 	"\x15convergent_encryption\x18\v \x01(\bR\x14convergentEncryptionB\f\n" +
 	"\n" +
-	"_plaintext\"\x86\x03\n" +
+	"_plaintext\"\xa7\x03\n" +
 	"\x15TransitDecryptRequest\x12\x1a\n" +
 	"\x05mount\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05mount\x12\x18\n" +
 	"\x04name\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12$\n" +
@@ -1464,7 +1491,9 @@ const file_conclave_v1_transit_proto_rawDesc = "" +
 	"\vbatch_input\x18\x06 \x03(\v2\x18.conclave.v1.TransitItemR\n" +
 	"batchInput\x12J\n" +
 	"\x1dpartial_failure_response_code\x18\a \x01(\rB\a\xba\xb2\x19\x03400R\x1apartialFailureResponseCode\x12;\n" +
-	"\x0epadding_scheme\x18\b \x01(\tB\x14\xa8\xb2\x19\x01\xba\xb2\x19\x04oaep²\x19\x04oaepR\rpaddingScheme\"\xb5\x03\n" +
+	"\x0epadding_scheme\x18\b \x01(\tB\x14\xa8\xb2\x19\x01\xba\xb2\x19\x04oaep²\x19\x04oaepR\rpaddingScheme\x12\x1f\n" +
+	"\vkey_version\x18\t \x01(\rR\n" +
+	"keyVersion\"\xb5\x03\n" +
 	"\x14TransitRewrapRequest\x12\x1a\n" +
 	"\x05mount\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05mount\x12\x18\n" +
 	"\x04name\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12$\n" +
@@ -1488,7 +1517,7 @@ const file_conclave_v1_transit_proto_rawDesc = "" +
 	"\x0fassociated_data\x18\x06 \x01(\fB\x04\x88\xb2\x19\x01R\x0eassociatedData\x12\x1f\n" +
 	"\vkey_version\x18\a \x01(\rR\n" +
 	"keyVersion\x12;\n" +
-	"\x0epadding_scheme\x18\b \x01(\tB\x14\xa8\xb2\x19\x01\xba\xb2\x19\x04oaep²\x19\x04oaepR\rpaddingScheme\"\xa8\x05\n" +
+	"\x0epadding_scheme\x18\b \x01(\tB\x14\xa8\xb2\x19\x01\xba\xb2\x19\x04oaep²\x19\x04oaepR\rpaddingScheme\"\xcc\x05\n" +
 	"\x12TransitSignRequest\x12\x1a\n" +
 	"\x05mount\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05mount\x12\x18\n" +
 	"\x04name\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12\x1f\n" +
@@ -1505,8 +1534,9 @@ const file_conclave_v1_transit_proto_rawDesc = "" +
 	" \x01(\tB\x18\xa8\xb2\x19\x01\xba\xb2\x19\x04asn1²\x19\basn1 jwsR\x13marshalingAlgorithm\x12-\n" +
 	"\vsalt_length\x18\v \x01(\tB\f\xa8\xb2\x19\x01\xba\xb2\x19\x04autoR\n" +
 	"saltLength\x121\n" +
-	"\x11signature_context\x18\f \x01(\fB\x04\x88\xb2\x19\x01R\x10signatureContextB\b\n" +
-	"\x06_input\"\xc7\x05\n" +
+	"\x11signature_context\x18\f \x01(\fB\x04\x88\xb2\x19\x01R\x10signatureContext\x12\"\n" +
+	"\talgorithm\x18\r \x01(\tB\x04\xa8\xb2\x19\x01R\talgorithmB\b\n" +
+	"\x06_input\"\xeb\x05\n" +
 	"\x14TransitVerifyRequest\x12\x1a\n" +
 	"\x05mount\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05mount\x12\x18\n" +
 	"\x04name\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12\x1f\n" +
@@ -1523,7 +1553,8 @@ const file_conclave_v1_transit_proto_rawDesc = "" +
 	"\x14marshaling_algorithm\x18\v \x01(\tB\x18\xa8\xb2\x19\x01\xba\xb2\x19\x04asn1²\x19\basn1 jwsR\x13marshalingAlgorithm\x12-\n" +
 	"\vsalt_length\x18\f \x01(\tB\f\xa8\xb2\x19\x01\xba\xb2\x19\x04autoR\n" +
 	"saltLength\x121\n" +
-	"\x11signature_context\x18\r \x01(\fB\x04\x88\xb2\x19\x01R\x10signatureContextB\b\n" +
+	"\x11signature_context\x18\r \x01(\fB\x04\x88\xb2\x19\x01R\x10signatureContext\x12\"\n" +
+	"\talgorithm\x18\x0e \x01(\tB\x04\xa8\xb2\x19\x01R\talgorithmB\b\n" +
 	"\x06_input\"\xd1\x02\n" +
 	"\x12TransitHMACRequest\x12\x1a\n" +
 	"\x05mount\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05mount\x12\x18\n" +

@@ -312,9 +312,11 @@ type RotationTerms struct {
 	// The digest of the webhook's ID and address.
 	Binding string `protobuf:"bytes,2,opt,name=binding,proto3" json:"binding,omitempty"`
 	// The IDs of the break-glass orders that have suspended the policy.
-	SuspendedBy   []string `protobuf:"bytes,3,rep,name=suspended_by,json=suspendedBy,proto3" json:"suspended_by,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	SuspendedBy []string `protobuf:"bytes,3,rep,name=suspended_by,json=suspendedBy,proto3" json:"suspended_by,omitempty"`
+	// The policy rotates a deterministic key only if it names its exact path. Policies of 0.3.0 lack this.
+	SparesDeterministic bool `protobuf:"varint,4,opt,name=spares_deterministic,json=sparesDeterministic,proto3" json:"spares_deterministic,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *RotationTerms) Reset() {
@@ -366,6 +368,13 @@ func (x *RotationTerms) GetSuspendedBy() []string {
 		return x.SuspendedBy
 	}
 	return nil
+}
+
+func (x *RotationTerms) GetSparesDeterministic() bool {
+	if x != nil {
+		return x.SparesDeterministic
+	}
+	return false
 }
 
 // CompromiseRecord marks the values of a credential up to a generation.
@@ -499,11 +508,12 @@ const file_peer_v1_rotation_proto_rawDesc = "" +
 	"\bcanceled\x18\x16 \x01(\tR\bcanceled\x120\n" +
 	"\x05pause\x18\x17 \x01(\v2\x1a.conclave.v1.RotationPauseR\x05pause\x12\x1a\n" +
 	"\bpromoted\x18\x18 \x01(\bR\bpromoted\x12\x1c\n" +
-	"\trequested\x18( \x01(\bR\trequested\"u\n" +
+	"\trequested\x18( \x01(\bR\trequested\"\xa8\x01\n" +
 	"\rRotationTerms\x12'\n" +
 	"\x06author\x18\x01 \x01(\v2\x0f.peer.v1.AuthorR\x06author\x12\x18\n" +
 	"\abinding\x18\x02 \x01(\tR\abinding\x12!\n" +
-	"\fsuspended_by\x18\x03 \x03(\tR\vsuspendedBy\"\xdf\x01\n" +
+	"\fsuspended_by\x18\x03 \x03(\tR\vsuspendedBy\x121\n" +
+	"\x14spares_deterministic\x18\x04 \x01(\bR\x13sparesDeterministic\"\xdf\x01\n" +
 	"\x10CompromiseRecord\x12/\n" +
 	"\x04mark\x18\x01 \x01(\v2\x1b.conclave.v1.CompromiseMarkR\x04mark\x12\x1e\n" +
 	"\n" +

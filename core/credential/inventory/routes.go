@@ -66,6 +66,9 @@ func describe(l Listed) *conclavev1.InventoryEntry {
 		Inherited: l.Missing(l.Own), Changed: Stamp(l.Oldest), Expires: Stamp(l.Expires), Generation: l.Generation, Holder: l.Holder,
 		Abilities: l.Can.Names(), Deleted: l.Deleted, Compromised: l.Compromised, Names: l.Names, Revoked: l.Revoked,
 	}
+	if l.RevocationUnknown {
+		e.RevocationUnknown = new(true)
+	}
 	if l.Parent != "" {
 		e.Parent = l.In.Prefix + l.ParentPath()
 	}

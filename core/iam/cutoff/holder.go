@@ -3,6 +3,7 @@ package cutoff
 import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/iam/token"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -15,7 +16,7 @@ func HolderOf(root *state.View, c *access.Caller) engine.Holder {
 	}
 	w := WhoIs(root, c)
 	h := engine.Holder{
-		Kind: c.Kind, Name: c.Name, ID: c.ID, Namespace: c.Namespace, Alias: w.Certificate,
+		Kind: c.Kind, Name: c.Name, ID: c.ID, Namespace: c.Namespace, Alias: w.Certificate, Source: token.SourceOf(c.Token.GetPath()),
 		Origin: w.Origin, FirstSerial: w.Serial, Parents: c.Parents, TokenAddress: w.Created,
 	}
 	if c.Entity == nil {

@@ -124,15 +124,22 @@ func tokenFormOf(r *conclavev1.LookupTokenResponse) *tokenForm {
 
 // shownName begins with where the token comes from, as in "userpass-alice".
 func shownName(r *conclavev1.LookupTokenResponse) string {
-	from := "token"
-	if r.Path != createPath {
-		mount, _, login := strings.Cut(strings.TrimPrefix(r.Path, mount.Auth), "/login")
-		if !login {
-			return r.DisplayName
-		}
-		from = strings.ReplaceAll(mount, "/", "-")
+	from := SourceOf(r.Path)
+	if from == "" {
+		return r.DisplayName
 	}
 	return strings.TrimSuffix(from+"-"+r.DisplayName, "-")
+}
+
+// SourceOf names the auth method of the path that created a token, and is empty for root tokens.
+func SourceOf(path string) string {
+	if path == createPath {
+		return "token"
+	}
+	if method, _, login := strings.Cut(strings.TrimPrefix(path, mount.Auth), "/login"); login {
+		return strings.ReplaceAll(method, "/", "-")
+	}
+	return ""
 }
 
 func timeText(t *timestamppb.Timestamp) *string {

@@ -164,6 +164,8 @@ no_store. A certificate expires with its last valid chain.`,
 					return "revoked"
 				case e.Expires != nil && !e.Expires.AsTime().After(found.Time.AsTime()):
 					return "expired"
+				case e.GetRevocationUnknown():
+					return "unknown"
 				}
 				return "valid"
 			}
@@ -174,6 +176,9 @@ no_store. A certificate expires with its last valid chain.`,
 			t := cli.NewTable("PATH", "KIND", "NAMES", "HOLDER", "EXPIRES", "STATE")
 			for _, e := range found.Credentials {
 				t.Add(e.Path, e.Kind, strings.Join(e.Names, ", "), e.Holder, cli.FormatTime(e.Expires.AsTime()), stateOf(e))
+			}
+			if slices.ContainsFunc(found.Credentials, (*conclavev1.InventoryEntry).GetRevocationUnknown) {
+				cli.Warn(m.Command, "certificates in the state unknown may be revoked, because revocations may have been lost; see 'conclave operator revocations'")
 			}
 			for _, line := range found.NotCovered[:max(len(found.NotCovered)-1, 0)] { // the last line is about tokens
 				cli.Warn(m.Command, line)

@@ -29,6 +29,7 @@ type setup struct {
 	*mount
 	domain, role, url string
 	export            rootExport
+	labels            cli.MountLabels
 }
 
 func setupCommand() *cobra.Command {
@@ -52,9 +53,10 @@ asks which you want.`,
 			if err := s.check(); err != nil {
 				return err
 			}
-			return s.run()
+			return s.labels.Explain(s.run())
 		}),
 	})
+	s.labels.AddFlags(c)
 	f := c.Flags()
 	f.StringVar(&s.role, "role", defaultRole, "`name` of the role")
 	f.StringVar(&s.url, "url", "", "base `URL` of the cluster, which certificates name for their CRL and OCSP")
@@ -125,6 +127,9 @@ func (s *setup) name(kind string) string {
 }
 
 func (s *setup) build(offline *offlineRoot) (rootPEM string, err error) {
+	if err := s.labels.Apply(s.Context(), s.cluster, s.path); err != nil {
+		return "", err
+	}
 	var root, signed bundle
 	if offline != nil {
 		root.Certificate = offline.pem

@@ -40,10 +40,13 @@ type setup struct {
 	Kept        []string `json:"kept"`
 	AgentConfig string   `json:"agent_config"`
 	SSHDConfig  string   `json:"sshd_config"`
+
+	labels cli.MountLabels
 }
 
 func setupCommand() *cobra.Command {
 	var mount string
+	var labels cli.MountLabels
 	c := &cobra.Command{
 		Use: "setup", Short: "Create an SSH CA and a role for personal logins", Args: cli.Positional(),
 		Long: `Create an SSH CA and a role for personal logins.
@@ -61,7 +64,8 @@ prints the configuration for hosts. It keeps everything that already exists.`,
 				return err
 			}
 			s := newSetup(mount)
-			if err := s.apply(c.Context(), cluster); err != nil {
+			s.labels = labels
+			if err := labels.Explain(s.apply(c.Context(), cluster)); err != nil {
 				if len(s.Created) > 0 {
 					return fmt.Errorf("created %s, and then failed; run the command again to continue: %w", strings.Join(s.Created, ", "), err)
 				}
@@ -70,6 +74,7 @@ prints the configuration for hosts. It keeps everything that already exists.`,
 			return cli.Show(c, s, s)
 		},
 	}
+	labels.AddFlags(c)
 	c.Flags().StringVar(&mount, "mount", defaultMount, "`path` of the SSH secrets engine")
 	return c
 }
@@ -110,6 +115,9 @@ func (s *setup) apply(ctx context.Context, cluster *client.Client) error {
 		return err
 	}
 	s.note(at < 0, "the mount "+s.Mount)
+	if err := s.labels.Apply(ctx, cluster, s.Mount); err != nil {
+		return err
+	}
 
 	// ensure returns the response of the read, or of the write if nothing is there yet.
 	ensure := func(what, path string, input any) (json.RawMessage, error) {
