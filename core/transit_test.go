@@ -2,6 +2,7 @@ package core_test
 
 import (
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -15,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/coretest"
 	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/operate/snapshot"
+	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/order"
@@ -205,4 +207,35 @@ func TestTransitOnTheRequestPath(t *testing.T) {
 	if log := s.AuditText(); !strings.Contains(log, `"key_versions":"encrypt:1"`) || strings.Contains(log, base64.StdEncoding.EncodeToString([]byte("text"))) {
 		t.Error("the audit log lacks the key version, or has a plaintext")
 	}
+}
+
+// Every key has the class encryption-key, so a policy for it changed the HMACs of existing data.
+func TestPoliciesSpareDeterministicKeys(t *testing.T) {
+	t.Parallel()
+	coretest.InVirtualTime(t, func(t *testing.T) {
+		s := mountTransit(scenario.New(t).Unseal())
+		for _, name := range []string{"hmac", "named", "legacy"} {
+			s.Op(engine.Write, "transit/keys/"+name, `{"type": "hmac", "key_size": 32, "owner": "`+name+`"}`)
+		}
+		s.Op(engine.Write, "transit/keys/convergent", `{"derived": true, "convergent_encryption": true}`)
+		s.CommitDirectly(func(tx *state.Tx) error { // as 0.3.0 has stored it
+			return state.Write(tx, "core/rotation-policies/legacy", &conclavev1.RotationPolicy{Name: "legacy", Owner: "legacy", Rotator: "transit"}, 0)
+		})
+		for _, p := range [][3]string{{"keys", "", "skips"}, {"keys", "", "skips"}, {"legacy", "", "also rotates"}, {"named", "transit/keys/named", ""}} {
+			got := warningsOf(s, "sys/rotation/policies/"+p[0], `{"path": "`+p[1]+`", "class": "encryption-key", "max_age": "90d", "rotator": "transit"}`)
+			if !strings.Contains(got, p[2]) {
+				t.Errorf("the warning for %s is %q", p[0], got)
+			}
+		}
+		setSchedule(s, filepath.Join(t.TempDir(), "missing"), 5)
+		s.Advance(91 * 24 * time.Hour)
+		defer s.RunJobs("rotation-policies", "rotation-steps")()
+		for _, name := range []string{"a", "named", "legacy"} {
+			testwait.Within(t, 10*time.Minute, keyVersions(s, name, "1 2"))
+		}
+		<-time.After(5 * time.Minute)
+		if err := errors.Join(keyVersions(s, "hmac", "1 0")(), keyVersions(s, "convergent", "1 0")()); err != nil {
+			t.Error(err)
+		}
+	})
 }

@@ -60,6 +60,8 @@ type Issued struct {
 	Truncated bool
 	// CA says that it can sign certificates.
 	CA bool
+	// Caveat is set by Issuance.Revoke if clients ignore the revocation by default.
+	Caveat string
 }
 
 // AuditIssued adds a new certificate to the audit record, where an order can find it even if it is

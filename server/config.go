@@ -57,7 +57,8 @@ type Config struct {
 	// `conclave operator role` to change the role. Default: `false`.
 	Replica bool `hcl:"replica,optional"`
 	// UI serves the [web console](../get-started/console.md) at `/ui/` on the HTTP port. Browsers
-	// must use the `advertise` address, one of `names`, or localhost. Default: `false`.
+	// must use the `advertise` address, one of `names` or `listen.tls_names`, or localhost.
+	// Default: `false`.
 	UI bool `hcl:"ui,optional"`
 	// CertificateTTL is the validity period of node certificates, at least `30s`. A node renews its
 	// certificate when a third of the period is left. Default: `"720h"`.
@@ -99,6 +100,15 @@ type Listen struct {
 	// HTTPCertificate requires a client certificate issued by the cluster on the HTTP port. Clients
 	// still need a token or a login. Default: `false`.
 	HTTPCertificate bool `hcl:"http_certificate,optional"`
+	// TLSCertFile is the absolute path of [your own certificate](../operate/own-certificate.md) for
+	// the HTTP port, with its intermediates. It is reloaded when it changes. Default: none.
+	TLSCertFile string `hcl:"tls_cert_file,optional"`
+	// TLSKeyFile is the absolute path of the private key for `tls_cert_file`. Default: the same
+	// file.
+	TLSKeyFile string `hcl:"tls_key_file,optional"`
+	// TLSNames are the hostnames for which `tls_cert_file` is served. Other names and IP addresses
+	// get the node certificate. Default: the hostnames in `names`.
+	TLSNames []string `hcl:"tls_names,optional"`
 	// API is the address of the gRPC API, which the CLI and the Go SDK use. Default: `":8210"`.
 	API string `hcl:"api,optional"`
 	// Peer is the address for Raft and other traffic between nodes. Default: `":8211"`.
@@ -251,6 +261,7 @@ func (c *Config) Check() error {
 			add(`listen.public must be an address with a port, such as ":8280"`)
 		}
 	}
+	c.checkTLSSettings(add)
 	var wrong []error
 	c.proxies, wrong = c.Listen.Proxy.check()
 	problems = append(problems, wrong...)

@@ -2,6 +2,7 @@ package server
 
 import (
 	"net/http"
+	"slices"
 
 	"github.com/conclave-secrets/conclave/transport/grpcapi"
 	"github.com/conclave-secrets/conclave/web"
@@ -13,5 +14,5 @@ func (n *node) console() http.Handler {
 		return nil
 	}
 	api := &grpcapi.Server{Core: n.core, Logger: n.logger}
-	return web.ForNode(api.ConsoleConn, n.core, append([]string{n.cfg.Advertise, "localhost", "127.0.0.1", "::1"}, n.cfg.Names...))
+	return web.ForNode(api.ConsoleConn, n.core, slices.Concat([]string{n.cfg.Advertise, "localhost", "127.0.0.1", "::1"}, n.cfg.Names, n.cfg.Listen.TLSNames))
 }

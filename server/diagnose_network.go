@@ -28,6 +28,7 @@ const dialPatience = 5 * time.Second
 const noCluster = "the node belongs to no cluster yet, or its identity is unreadable"
 
 func (d *diagnosis) checkTLS(_ context.Context, f *findings) {
+	defer d.checkOwnCertificate(f)
 	if d.identity == nil {
 		f.add(Skipped, noCluster)
 		return

@@ -47,6 +47,7 @@ import (
 	"github.com/conclave-secrets/conclave/server/features"
 	"github.com/conclave-secrets/conclave/transport/grpcapi"
 	"github.com/conclave-secrets/conclave/transport/mtls"
+	"github.com/conclave-secrets/conclave/transport/owncert"
 	"github.com/conclave-secrets/conclave/transport/peer"
 	"github.com/conclave-secrets/conclave/transport/raftnet"
 	"github.com/conclave-secrets/conclave/transport/vaulthttp"
@@ -81,6 +82,8 @@ var methods = []engine.Engine{
 type node struct {
 	// public is the plain HTTP port, or nil.
 	public net.Listener
+	// ownCert is the operator's certificate for the HTTP port, or nil.
+	ownCert *owncert.Source
 
 	cfg      *Config
 	logger   *slog.Logger
@@ -107,7 +110,7 @@ type node struct {
 }
 
 func newNode(cfg *Config, id *identity, metrics prometheus.Gatherer, logger *slog.Logger, fatal func(error)) (n *node, err error) {
-	n = &node{cfg: cfg, identity: id, logger: logger, succeeded: make(chan struct{}, 1)}
+	n = &node{cfg: cfg, identity: id, logger: logger, ownCert: cfg.ownCertificate(), succeeded: make(chan struct{}, 1)}
 	certificate, err := id.tls()
 	if err != nil {
 		return nil, err
@@ -269,6 +272,10 @@ func (n *node) run(ctx context.Context, api, web net.Listener, settle func(conte
 // serve answers clients until ctx ends.
 func (n *node) serve(ctx context.Context, api, web net.Listener) error {
 	edges, ctx := errgroup.WithContext(ctx)
+	if n.ownCert != nil {
+		_ = n.reloadOwnCertificate() // before the first handshake; the watcher reports a failure
+		edges.Go(func() error { return n.watchOwnCertificate(ctx) })
+	}
 	edges.Go(func() error {
 		return (&grpcapi.Server{
 			Core: n.core, Identity: n.tls, Ready: n.ready, Confirm: n.confirm, Nodes: n.apiAddresses, Logger: n.logger,
@@ -277,7 +284,7 @@ func (n *node) serve(ctx context.Context, api, web net.Listener) error {
 	edges.Go(func() error {
 		return (&vaulthttp.Server{
 			Core: n.core, Identity: n.tls, Ready: n.ready, Logger: n.logger, Certified: n.cfg.Listen.HTTPCertificate,
-			ForwardedFor: n.cfg.proxies.forwardedFor, Console: n.console(),
+			ForwardedFor: n.cfg.proxies.forwardedFor, Console: n.console(), Own: n.ownCert, Discovery: n.discovery,
 		}).Run(ctx, n.cfg.proxies.listen("http", web, n.logger))
 	})
 	if n.public != nil {

@@ -51,10 +51,13 @@ func (p *Proxy) check() (checked proxies, problems []error) {
 	return checked, problems
 }
 
-// Warnings lists settings that are valid but unsafe.
+// Warnings lists settings that are valid, but unsafe or without effect.
 func (c *Config) Warnings() (warnings []string) {
+	if s := c.ownCertificate(); s != nil && len(s.Names) == 0 {
+		warnings = append(warnings, noTLSNames)
+	}
 	if c.Listen == nil || c.Listen.Proxy == nil {
-		return nil
+		return warnings
 	}
 	check := func(name string, list []string) {
 		for _, text := range list {

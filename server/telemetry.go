@@ -89,7 +89,7 @@ var (
 	freeingMetric = prometheus.NewDesc("conclave_raft_log_freelist_bytes", "Size of the Raft log's freelist, which each write stores again.", nil, nil)
 	diskMetric    = prometheus.NewDesc("conclave_disk_free_bytes", "Free space on the disk of the data directory.", nil, nil)
 	sizeMetric    = prometheus.NewDesc("conclave_disk_size_bytes", "Size of the disk of the data directory.", nil, nil)
-	expiryMetric  = prometheus.NewDesc("conclave_certificate_expiry_timestamp_seconds", "Expiration time of the node certificate (of=node) or the cluster CA (of=authority), in Unix seconds.",
+	expiryMetric  = prometheus.NewDesc("conclave_certificate_expiry_timestamp_seconds", "Expiration time of the node certificate (of=node), the cluster CA (of=authority) or tls_cert_file (of=http), in Unix seconds.",
 		[]string{"of"}, nil)
 	failingMetric = prometheus.NewDesc("conclave_failing_targets", "Number of databases for which the node's last attempt failed.", []string{"engine"}, nil)
 	clockMetric   = prometheus.NewDesc("conclave_clock_offset_seconds", "How far the node's clock is ahead of the cluster time.", nil, nil)
@@ -131,6 +131,9 @@ func (m *metrics) Collect(out chan<- prometheus.Metric) {
 	}
 	gauge(expiryMetric, float64(n.tls.Certificate().Leaf.NotAfter.Unix()), "node")
 	gauge(expiryMetric, float64(n.identity.authorities().Current.NotAfter.Unix()), "authority")
+	if expires := n.ownCert.Expires(); !expires.IsZero() {
+		gauge(expiryMetric, float64(expires.Unix()), "http")
+	}
 	gauge(clockMetric, time.Since(n.cluster.Now()).Seconds())
 	if n.cluster.IsLeader() {
 		n.collectMembers(gauge)

@@ -35,6 +35,7 @@ func certificatesPage(r *request) (*view.Page, error) {
 	found, err := r.findPage("kind:certificate,ssh-certificate "+query, "expires")
 	t := view.NewTable("Name", "Role", "Owner", "Expires", "Status").
 		Or("No certificates", "Issued certificates appear here, unless they are revoked or their role does not store them.", r.command("pki setup example.internal"))
+	err = cmp.Or(err, r.markUnknown(found.Credentials))
 	for _, c := range found.Credentials {
 		status := statusOf(c.Statuses)
 		t.Add(nameOf(c), view.Muted(c.Parent), c.Owner, view.Time(c.Expires), append(status, badge("valid").If(status.IsEmpty())))
@@ -98,6 +99,25 @@ func (r *request) markRevoked(issuers []*conclavev1.FoundCredential) error {
 		}
 		if revoked[issuer.Path] {
 			issuer.Statuses = []string{"revoked"}
+		}
+	}
+	return nil
+}
+
+// markUnknown adds a status to the certificates of mounts that may have lost revocations.
+func (r *request) markUnknown(certificates []*conclavev1.FoundCredential) error {
+	held := map[string]bool{}
+	for _, c := range certificates {
+		directory := path.Dir(c.Path)
+		if _, asked := held[directory]; !asked && r.may("read sys/inventory") {
+			found, err := read[conclavev1.Inventory](r, "sys/inventory", fields{"path": directory, "limit": 1})
+			if err != nil {
+				return err
+			}
+			held[directory] = slices.ContainsFunc(found.Credentials, (*conclavev1.InventoryEntry).GetRevocationUnknown)
+		}
+		if held[directory] {
+			c.Statuses = append(c.Statuses, "unknown")
 		}
 	}
 	return nil

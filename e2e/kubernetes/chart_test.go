@@ -3,6 +3,7 @@
 package kubernetes
 
 import (
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/kube"
+	"github.com/conclave-secrets/conclave/internal/testca"
 	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/version"
 )
@@ -190,4 +192,20 @@ func TestComposeFile(t *testing.T) {
 			"/" + node + "/environment/CONCLAVE_NODE_ID": node, "/" + node + "/volumes/0/source": node, "/" + node + "/ports/0/host_ip": "127.0.0.1",
 		})
 	}
+}
+
+func TestChartWithOwnCertificate(t *testing.T) {
+	t.Parallel()
+	m := render(t, "--set", "tls.secretName=web,tls.names={vault.example.com}")
+	m.expect(t, map[string]string{pod + "volumes/2/secret/secretName": "web", container + "volumeMounts/3/name": m[pod+"volumes/2/name"]})
+	dir, leaf := t.TempDir(), testca.New(t, "Root").Issue(x509.Certificate{DNSNames: []string{"vault.example.com"}})
+	check(t, os.WriteFile(dir+"/tls.crt", []byte(leaf.PEM()), 0o600))
+	check(t, os.WriteFile(dir+"/tls.key", []byte(leaf.KeyPEM()), 0o600))
+	const config = "ConfigMap/vault/prod-conclave/data/conclave.hcl"
+	m[config] = strings.ReplaceAll(m[config], m[container+"volumeMounts/3/mountPath"], dir)
+	m.checkConfig(t, dir+"/tls.key", `["vault.example.com"]`)
+	if out, err := template(t, "--set", "tls.secretName=web"); err == nil || !strings.Contains(out, "tls.names") {
+		t.Errorf("a Secret without names: %v", err)
+	}
+	render(t, "--set", "tls=null") // as with --reuse-values of an earlier release
 }

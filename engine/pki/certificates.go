@@ -172,7 +172,7 @@ func readCertificate(_ context.Context, call *engine.Call, _ *conclavev1.Nothing
 		return nil, err
 	} else if unknown && s.State == StateValid {
 		s.State = stateUnknown
-		call.Warn("the certificate may be revoked, because revocations may have been lost; see 'conclave operator revocations'")
+		call.Warn("the certificate may be revoked, because revocations may have been lost; see 'conclave operator revocations list'")
 	}
 	if out.Status = &s.State; s.State != StateRevoked && s.Expires.Before(c.cert.NotAfter) {
 		out.ChainExpiration = new(s.Expires.Unix())

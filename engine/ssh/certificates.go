@@ -107,7 +107,7 @@ func readCertificate(_ context.Context, call *engine.Call, _ *nothing) (*conclav
 		return nil, fault.New(fault.NotFound, "no stored certificate has this serial number: it has expired, or its role has no_store")
 	}
 	if !s.revoked && call.RevocationHold() != nil {
-		call.Warn("The certificate may be revoked, because the mount may have lost revocations; see 'conclave operator revocations'")
+		call.Warn("The certificate may be revoked, because the mount may have lost revocations; see 'conclave operator revocations list'")
 	}
 	out := s.describe()
 	out.SignedKey = new(string(ssh.MarshalAuthorizedKey(s.cert)))

@@ -34,7 +34,11 @@ func credentials() *engine.Credentials {
 func entryOf(call *engine.Call) (*engine.Entry, error) {
 	switch prefix, name, _ := strings.Cut(call.Path, "/"); prefix + "/" {
 	case certPrefix:
-		return certificateEntry(call.Tx, name)
+		e, err := certificateEntry(call.Tx, name)
+		if e != nil && !e.Revoked {
+			e.RevocationUnknown = call.RevocationHold() != nil
+		}
+		return e, err
 	case issuerPrefix:
 		return issuerEntry(call.Tx, name)
 	}
@@ -142,9 +146,13 @@ func revokeIssued(call *engine.Call, c *engine.Issued) error {
 		return revokeKey(call, c.Issuer, key)
 	}
 	serial, err := parseSerial(c.Serial)
-	if err == nil {
-		_, err = revokeSerial(call, serial, c.Expires)
+	if err != nil {
+		return err
 	}
+	if mayBeHost(call.Tx, serial) {
+		c.Caveat = hostWarning
+	}
+	_, err = revokeSerial(call, serial, c.Expires)
 	return err
 }
 

@@ -255,12 +255,14 @@ func (s *Store) revokeIssued(e *entry, tx *state.Tx, t *target) (status, detail 
 			return "", "", err
 		case len(call.Warnings) > 0:
 			return order.Manual, "revoked, but " + call.Warnings[0], nil
+		case c.Caveat != "":
+			detail = "; " + c.Caveat
 		}
 	}
 	if m.Held(tx) {
 		return order.Waiting, listHeld, nil
 	}
-	return order.Done, "revoked", nil
+	return order.Done, "revoked" + detail, nil
 }
 
 func isRejection(err error) bool {

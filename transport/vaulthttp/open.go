@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/discovery"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -24,6 +25,7 @@ var open = map[string]opened{
 	"/v1/sys/leader":      {[]string{"GET"}, "report which node is the leader", leader},
 	"/v1/sys/init":        {[]string{"GET", "PUT", "POST"}, "report that the cluster is initialized", initialized},
 	"/v1/sys/unseal":      {[]string{"PUT", "POST"}, `submit a key share, as in {"key": "..."}`, unseal},
+	discovery.Path:        {[]string{"GET"}, "return the gRPC addresses and the cluster CA", discover},
 }
 
 type opened struct {
@@ -173,4 +175,11 @@ func unseal(ctx context.Context, x *exchange) (int, any, error) {
 		s.Progress = 0
 	}
 	return http.StatusOK, s, nil
+}
+
+func discover(_ context.Context, x *exchange) (int, any, error) {
+	if x.Discovery == nil {
+		return 0, nil, fault.New(fault.NotFound, "this server has no gRPC API")
+	}
+	return http.StatusOK, x.Discovery(), nil
 }

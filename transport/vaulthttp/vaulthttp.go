@@ -8,6 +8,7 @@
 package vaulthttp
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -22,10 +23,12 @@ import (
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/operate/snapshot"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/internal/discovery"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/transport/awsapi"
 	"github.com/conclave-secrets/conclave/transport/limit"
 	"github.com/conclave-secrets/conclave/transport/mtls"
+	"github.com/conclave-secrets/conclave/transport/owncert"
 	"github.com/conclave-secrets/conclave/transport/proxy"
 )
 
@@ -54,6 +57,10 @@ type Server struct {
 	ForwardedFor proxy.ForwardedFor
 	// Console serves /ui/. It is nil if the console is off.
 	Console http.Handler
+	// Own replaces the certificate of Identity for its hostnames. It may be nil.
+	Own *owncert.Source
+	// Discovery describes the gRPC API. It may be nil.
+	Discovery func() discovery.Document
 
 	// public is set by RunPublic.
 	public bool
@@ -70,7 +77,13 @@ func (s *Server) Run(ctx context.Context, l net.Listener) error {
 	if s.Certified {
 		settings = s.Identity.Certified
 	}
-	return s.run(ctx, mtls.WithTLS12(settings("h2", "http/1.1")), func(h *http.Server) error {
+	config := mtls.WithTLS12(settings("h2", "http/1.1"))
+	if s.Own != nil {
+		config.GetCertificate = func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+			return cmp.Or(s.Own.For(hello.ServerName), s.Identity.Certificate()), nil
+		}
+	}
+	return s.run(ctx, config, func(h *http.Server) error {
 		return h.ServeTLS(limit.Listen(l, maxFromOne, maxConnections, s.ForwardedFor.Trusted.Has), "", "")
 	})
 }

@@ -25,6 +25,12 @@ maxReplicas: 5
 clusterDomain: cluster.local
 # More hostnames and IP addresses for the node certificates, such as that of a load balancer.
 names: []
+# Your own certificate for the HTTP port. Nodes reload it when the Secret changes.
+tls:
+  # A Secret with the entries tls.crt and tls.key.
+  secretName: ""
+  # The hostnames for which it is served. Other names get the node certificate.
+  names: []
 # The datacenter label of the nodes.
 datacenter: ""
 # Appended to the configuration file of each node.

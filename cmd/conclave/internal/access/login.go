@@ -33,8 +33,13 @@ If the login requires MFA, the command prompts for a passcode, or takes it from
 the field mfa_passcode.
 
 Settings that you omit are unchanged, and a new context starts with the current
-cluster. Passing only --addr or --namespace keeps your credentials.`,
-		Example: `  conclave login --addr n1.example,n2.example --ca ca.crt --cert alice.crt --key alice.key
+cluster. Passing only --addr or --namespace keeps your credentials.
+
+If --addr is a URL, the command fetches the addresses and the cluster CA from
+it, and you log in again. The system's trust store verifies the URL, unless you
+pass --ca.`,
+		Example: `  conclave login --addr https://vault.example.com:8200 --method oidc
+  conclave login --addr n1.example,n2.example --ca ca.crt --cert alice.crt --key alice.key
   conclave login --context staging --addr s1.example --ca staging.crt    # prompts for a token
   conclave login --context emergency < root-token                        # same cluster, different identity
   conclave login --addr n2.example                                       # same identity, new address
@@ -45,7 +50,7 @@ cluster. Passing only --addr or --namespace keeps your credentials.`,
 		RunE: func(c *cobra.Command, args []string) error { return l.run(c, args) },
 	}
 	f := c.Flags()
-	f.StringSliceVar(&l.addresses, "addr", nil, "node addresses, as `host:port`")
+	f.StringSliceVar(&l.addresses, "addr", nil, "node addresses, as `host:port`, or the https URL of the cluster")
 	f.StringVar(&l.ca, "ca", "", "CA certificate `file` of the cluster")
 	f.StringVar(&l.certificate, "cert", "", "client certificate `file`")
 	f.StringVar(&l.key, "key", "", "client key `file`")
@@ -69,7 +74,7 @@ func (l *login) run(c *cobra.Command, args []string) error {
 		return cli.Usagef("--cert and --key must be used together")
 	}
 	name := cli.ContextName(c)
-	config, err := l.config(name)
+	config, err := l.config(c, name)
 	if err != nil {
 		return err
 	}
@@ -157,13 +162,14 @@ func (l *login) keeps(config client.Config) bool {
 
 // config is the context as it was, or else the cluster in use, with what the flags change. A new CA
 // starts from nothing: it is another cluster, which must not see the identity of this one.
-func (l *login) config(name string) (client.Config, error) {
+func (l *login) config(c *cobra.Command, name string) (client.Config, error) {
 	config, err := client.ReadContext(name)
 	if err != nil {
 		config, _ = client.FromEnvironment() // the flags may hold all that is needed
 		config.Certificate, config.Key, config.Token, config.Identity, config.TokenSource = nil, nil, "", nil, nil
 	}
-	if l.ca != "" {
+	previous := config
+	if l.ca != "" || l.byURL() {
 		config = client.Config{}
 	}
 	if len(l.addresses) > 0 {
@@ -182,8 +188,16 @@ func (l *login) config(name string) (client.Config, error) {
 		}
 		*content = text
 	}
+	if l.byURL() {
+		if err := discover(c, &config); err != nil {
+			return config, err
+		}
+		if l.namespace == "" && bytes.Equal(config.CA, previous.CA) {
+			config.Namespace = previous.Namespace
+		}
+	}
 	if len(config.Addresses) == 0 || len(config.CA) == 0 {
-		return config, cli.Usagef("a new context requires --addr and --ca")
+		return config, cli.Usagef("a new context requires --addr and --ca, or --addr with the https URL of the cluster")
 	}
 	return config, nil
 }

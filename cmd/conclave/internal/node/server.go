@@ -38,6 +38,9 @@ standard error, one JSON object per line.`,
 			if errors.Is(err, fs.ErrNotExist) {
 				return fmt.Errorf("the configuration file %s does not exist; create it, or specify another with --config", file)
 			}
+			if err == nil && check {
+				err = cfg.CheckTLSFiles()
+			}
 			if err != nil {
 				return fmt.Errorf("%s is not a valid configuration:\n%w", file, err)
 			}

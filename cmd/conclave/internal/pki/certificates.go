@@ -178,7 +178,7 @@ no_store. A certificate expires with its last valid chain.`,
 				t.Add(e.Path, e.Kind, strings.Join(e.Names, ", "), e.Holder, cli.FormatTime(e.Expires.AsTime()), stateOf(e))
 			}
 			if slices.ContainsFunc(found.Credentials, (*conclavev1.InventoryEntry).GetRevocationUnknown) {
-				cli.Warn(m.Command, "certificates in the state unknown may be revoked, because revocations may have been lost; see 'conclave operator revocations'")
+				cli.Warn(m.Command, "certificates in the state unknown may be revoked, because revocations may have been lost; see 'conclave operator revocations list'")
 			}
 			for _, line := range found.NotCovered[:max(len(found.NotCovered)-1, 0)] { // the last line is about tokens
 				cli.Warn(m.Command, line)

@@ -13,6 +13,15 @@ zone       = env("POD_ZONE", "")
 
 listen {
   telemetry = ":8213"
+  {{- if ne (empty (.Values.tls).secretName) (empty (.Values.tls).names) }}
+  {{- fail "tls.secretName and tls.names must be set together" }}
+  {{- end }}
+  {{- if (.Values.tls).secretName }}
+
+  tls_cert_file = "/var/run/secrets/conclave-tls/tls.crt"
+  tls_key_file  = "/var/run/secrets/conclave-tls/tls.key"
+  tls_names     = {{ toJson .Values.tls.names }}
+  {{- end }}
 }
 
 kubernetes {

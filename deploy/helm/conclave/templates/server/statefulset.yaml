@@ -90,6 +90,9 @@ spec:
             {{- if .Values.seal.keySecret }}
             - {name: seal, mountPath: /var/run/secrets/conclave-seal, readOnly: true}
             {{- end }}
+            {{- if (.Values.tls).secretName }}
+            - {name: http-certificate, mountPath: /var/run/secrets/conclave-tls, readOnly: true}
+            {{- end }}
             {{- if .Values.backup.enabled }}
             - {name: backups, mountPath: /var/backups/conclave}
             {{- end }}
@@ -106,6 +109,11 @@ spec:
         {{- with .Values.seal.keySecret }}
         # Without the Secret, the pod must still start, so that key shares can unseal it.
         - name: seal
+          secret: {secretName: {{ quote . }}, defaultMode: 288, optional: true} # 0440
+        {{- end }}
+        {{- with (.Values.tls).secretName }}
+        # The Secret is optional, because this cluster can be the one that issues it.
+        - name: http-certificate
           secret: {secretName: {{ quote . }}, defaultMode: 288, optional: true} # 0440
         {{- end }}
         {{- if .Values.backup.enabled }}
