@@ -5,6 +5,7 @@ package clocks
 
 import (
 	"crypto/rand"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"os"
@@ -75,7 +76,7 @@ func letJobsRun() { <-time.After(15 * time.Second) }
 
 func start(t *testing.T) *world {
 	key := filepath.Join(t.TempDir(), "seal.key")
-	if err := os.WriteFile(key, []byte((rand.Text() + rand.Text())[:32]), 0o600); err != nil {
+	if err := os.WriteFile(key, fmt.Appendf(nil, "%x", sha256.Sum256([]byte(rand.Text()))), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	w := &world{t: t, Cluster: harness.New(t, harness.Options{Build: harness.Build{Instrumented: true}, Configure: func(n *harness.Node) {
