@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -100,7 +101,10 @@ func newCompany(t *testing.T) *company {
 // try runs a script as a person who has only the company's root.
 func (c *company) try(url, script string) (string, error) {
 	x := exec.CommandContext(c.Context(), "bash", "-ec", script)
-	x.Dir, x.Env = c.dir, append(c.cluster.Environment(), "HOME="+c.TempDir(), "SSL_CERT_FILE="+c.dir+"/trust.pem", "SSL_CERT_DIR="+c.TempDir(),
+	inherited := slices.DeleteFunc(c.cluster.Environment(), func(v string) bool { // curl prefers these
+		return strings.HasPrefix(v, "SSL_CERT_DIR=") || strings.HasPrefix(v, "CURL_CA_BUNDLE=")
+	})
+	x.Dir, x.Env = c.dir, append(inherited, "HOME="+c.TempDir(), "SSL_CERT_FILE="+c.dir+"/trust.pem",
 		"VAULT_ADDR="+url, "VAULT="+harness.VaultProgram(c), "no_proxy=*")
 	out, err := x.CombinedOutput()
 	return string(out), err

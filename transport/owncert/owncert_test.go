@@ -128,6 +128,8 @@ func FuzzFiles(f *testing.F) {
 	f.Add([]byte(leaf.KeyPEM() + root.PEM() + leaf.PEM()))
 	f.Add(leaf.Certificate.Raw)
 	f.Fuzz(func(t *testing.T, file []byte) {
+		_, _ = parseBlocks(file)
+		_, _ = parseDER(file)
 		all, _ := parseCertificates(file)
 		if key, err := parseKey(file); err == nil {
 			if p, err := newPair(all, key); err == nil && !belongTogether(key, p.Leaf.PublicKey) {

@@ -23,7 +23,7 @@ var pemBlock = lazyregexp.New(`(?s)-----BEGIN ([A-Z0-9 ]+)-----(.*?)-----END [A-
 
 var (
 	errEncrypted = errors.New("the private key has a passphrase; remove it with 'openssl pkey'")
-	errPKCS7     = errors.New("it is a PKCS #7 file; convert it with 'openssl pkcs7 -print_certs'")
+	errPKCS7     = errors.New("it is a PKCS #7 file; convert it with 'openssl pkcs7 -print_certs', adding '-inform der' if it is binary")
 )
 
 func parseBlocks(file []byte) (blocks []pem.Block, err error) {

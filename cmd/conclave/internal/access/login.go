@@ -178,7 +178,7 @@ func (l *login) config(c *cobra.Command, name string) (client.Config, error) {
 	if l.namespace != "" {
 		config.Namespace = l.namespace
 	}
-	for file, content := range map[string]*client.PEM{l.ca: &config.CA, l.certificate: &config.Certificate, l.key: &config.Key} {
+	for content, file := range map[*client.PEM]string{&config.CA: l.ca, &config.Certificate: l.certificate, &config.Key: l.key} {
 		if file == "" {
 			continue
 		}
