@@ -166,7 +166,7 @@ func (c catalog) removeIssuer(call *engine.Call, e *entry) {
 			c.DeletedCas = map[string]string{}
 		}
 		if c.DeletedCas[i.CA] = i.identity; i.KeyId != "" {
-			c.rememberSigner(i, call.Now)
+			c.rememberSigner(i, engine.VerifiedTime(call.Tx, call.Now))
 		}
 	}
 	c.Issuers = slices.DeleteFunc(c.Issuers, func(o *entry) bool { return o == e })
