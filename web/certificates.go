@@ -36,9 +36,10 @@ func certificatesPage(r *request) (*view.Page, error) {
 	t := view.NewTable("Name", "Role", "Owner", "Expires", "Status").
 		Or("No certificates", "Issued certificates appear here, unless they are revoked or their role does not store them.", r.command("pki setup example.internal"))
 	err = cmp.Or(err, r.markUnknown(found.Credentials))
+	checked := r.may("read sys/inventory") // only it tells whether revocations may be lost
 	for _, c := range found.Credentials {
 		status := statusOf(c.Statuses)
-		t.Add(nameOf(c), view.Muted(c.Parent), c.Owner, view.Time(c.Expires), append(status, badge("valid").If(status.IsEmpty())))
+		t.Add(nameOf(c), view.Muted(c.Parent), c.Owner, view.Time(c.Expires), append(status, badge("valid").If(checked && status.IsEmpty())))
 	}
 	t.Summary = plural(found.Total, "certificate")
 	page := &view.Page{Title: "Certificates", Lead: "What expires when.", Actions: view.Cell{view.Button("Issue certificate", "certificates/issue").Primary().If(len(mounts) > 0)}}

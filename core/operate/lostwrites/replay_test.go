@@ -91,3 +91,18 @@ func TestSecondReplayKeepsARecreatedRole(t *testing.T) {
 	s.Write("sys/lost-writes/replay", replay)
 	s.Op(engine.Read, "auth/token/roles/ci", "")
 }
+
+// A short, intact copy of a log hid the damage in a longer one.
+func TestDamageOfTheLongerLogStays(t *testing.T) {
+	t.Parallel()
+	const short, long = `{"node": "n1", "ends": "2020-01-01T00:00:00Z"}`, `{"node": "n1", "ends": "2020-02-01T00:00:00Z", "gap": "is damaged"}`
+	for _, logs := range [][]string{{short, long}, {long, short}} {
+		s := afterLoss(t)
+		for _, log := range logs {
+			s.Write("sys/lost-writes/replay", `{"logs": [`+log+`]}`)
+		}
+		if status := fmt.Sprint(s.Op(engine.Read, "sys/lost-writes", "")); !strings.Contains(status, "n1 is damaged") {
+			t.Errorf("after %v: %s", logs, status)
+		}
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -76,6 +77,18 @@ func TestRestoreKeepsSecondFactorsAndSigningKeysRevoked(t *testing.T) {
 	} {
 		if !strings.Contains(notes, want) {
 			t.Errorf("the notes lack %q:\n%s", want, notes)
+		}
+	}
+}
+
+// An old copy of a log counted as complete, so mounts published CRLs without the lost revocations.
+func TestLogThatEndsBeforeTheLossIsIncomplete(t *testing.T) {
+	t.Parallel()
+	since := timestamppb.Now()
+	for _, ends := range []time.Duration{-time.Hour, time.Hour} {
+		l := &lostWrites{loss: &conclavev1.LostWrites{Since: since}, logs: map[string]*nodeLog{"n1": {newest: since.AsTime().Add(ends)}}}
+		if logs, complete := l.Logs(); complete != (ends > 0) {
+			t.Errorf("complete is %t for %v", complete, logs)
 		}
 	}
 }
