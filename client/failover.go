@@ -83,18 +83,23 @@ func (n *nodes) Invoke(ctx context.Context, method string, in, out any, options 
 		if err != nil {
 			return err
 		}
-		if err = at.invoke(ctx, p, method, in, out, options...); err == nil || !p.failedOver(ctx, at, err) {
+		if err = at.invoke(ctx, p, method, in, out, options...); err == nil {
+			p.served(at)
+			return nil
+		}
+		if !p.failedOver(ctx, at, err) {
 			return err
 		}
 	}
 }
 
-func (p *pair) primary() (*nodes, error) {
-	at, err := p.connect(p.known.Load().Primary)
-	if report := p.home.config.OnFallback; err == nil && at != p.home && report != nil {
+func (p *pair) primary() (*nodes, error) { return p.connect(p.known.Load().Primary) }
+
+// served is called when a cluster has served a request.
+func (p *pair) served(at *nodes) {
+	if report := p.home.config.OnFallback; at != p.home && report != nil {
 		p.reported.Do(func() { report(at.config.Addresses[0]) })
 	}
-	return at, err
 }
 
 func (p *pair) connect(c *failover.Cluster) (*nodes, error) {

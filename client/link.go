@@ -120,6 +120,13 @@ func (n *nodes) verify(state tls.ConnectionState) error {
 		}
 		now = end
 	}
+	if start := state.PeerCertificates[0].NotBefore; now.Before(start) {
+		if !n.config.Expired {
+			return errors.New("its certificate is not valid until " + start.UTC().Format(time.DateTime+" UTC") +
+				": check the clocks; if the cluster's clocks were ahead and it is sealed, run `conclave operator unseal --expired`")
+		}
+		now = start
+	}
 	trust := n.trust.Load()
 	subject, next, err := trust.Verify(state.PeerCertificates, now)
 	if err != nil {

@@ -108,7 +108,7 @@ type Listen struct {
 	TLSKeyFile string `hcl:"tls_key_file,optional"`
 	// TLSNames are the hostnames for which `tls_cert_file` is served. Other names and IP addresses
 	// get the node certificate. Default: the hostnames in `names`.
-	TLSNames []string `hcl:"tls_names,optional"`
+	TLSNames *[]string `hcl:"tls_names,optional"` // a pointer keeps Listen comparable, as released
 	// API is the address of the gRPC API, which the CLI and the Go SDK use. Default: `":8210"`.
 	API string `hcl:"api,optional"`
 	// Peer is the address for Raft and other traffic between nodes. Default: `":8211"`.

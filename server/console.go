@@ -14,5 +14,5 @@ func (n *node) console() http.Handler {
 		return nil
 	}
 	api := &grpcapi.Server{Core: n.core, Logger: n.logger}
-	return web.ForNode(api.ConsoleConn, n.core, slices.Concat([]string{n.cfg.Advertise, "localhost", "127.0.0.1", "::1"}, n.cfg.Names, n.cfg.Listen.TLSNames))
+	return web.ForNode(api.ConsoleConn, n.core, slices.Concat([]string{n.cfg.Advertise, "localhost", "127.0.0.1", "::1"}, n.cfg.Names, n.cfg.Listen.tlsNames()))
 }

@@ -25,19 +25,21 @@ const (
 	noTLSNames = "listen.tls_cert_file is never served, because neither names nor listen.tls_names has a hostname; add the one that clients use"
 )
 
+func (l *Listen) tlsNames() []string { return *cmp.Or(l.TLSNames, new([]string)) }
+
 func isAddress(name string) bool { return net.ParseIP(name) != nil }
 
 // checkTLSSettings does not read the files, which must not keep a node from starting.
 func (c *Config) checkTLSSettings(add func(format string, args ...any)) {
 	switch l := c.Listen; {
-	case l.TLSCertFile == "" && (l.TLSKeyFile != "" || len(l.TLSNames) > 0):
+	case l.TLSCertFile == "" && (l.TLSKeyFile != "" || len(l.tlsNames()) > 0):
 		add("listen.tls_key_file and listen.tls_names require listen.tls_cert_file")
 	case l.TLSCertFile != "" && (!filepath.IsAbs(l.TLSCertFile) || l.TLSKeyFile != "" && !filepath.IsAbs(l.TLSKeyFile)):
 		add("listen.tls_cert_file and listen.tls_key_file must be absolute paths")
 	}
-	if slices.ContainsFunc(c.Listen.TLSNames, isAddress) {
+	if slices.ContainsFunc(c.Listen.tlsNames(), isAddress) {
 		add("listen.tls_names must be hostnames; clients that connect to an IP address get the node certificate")
-	} else if err := ca.CheckHosts(c.Listen.TLSNames); err != nil {
+	} else if err := ca.CheckHosts(c.Listen.tlsNames()); err != nil {
 		add("listen.tls_names: %w", err)
 	}
 }
@@ -48,7 +50,7 @@ func (c *Config) ownCertificate() *owncert.Source {
 	if l == nil || l.TLSCertFile == "" {
 		return nil
 	}
-	s, names := &owncert.Source{CertFile: l.TLSCertFile, KeyFile: cmp.Or(l.TLSKeyFile, l.TLSCertFile)}, l.TLSNames
+	s, names := &owncert.Source{CertFile: l.TLSCertFile, KeyFile: cmp.Or(l.TLSKeyFile, l.TLSCertFile)}, l.tlsNames()
 	if len(names) == 0 {
 		names = c.Names
 	}

@@ -87,7 +87,7 @@ Restart the node to apply a change; only ` + "`seal`" + ` blocks take effect wit
 // describeSettings writes the table of a block, and then those of the blocks in it.
 func describeSettings(t *testing.T, page *strings.Builder, path string, block reflect.Value, comments map[string]string) {
 	t.Helper()
-	typeNames := map[string]string{"string": "string", "bool": "boolean", "int": "number", "[]string": "list of strings"}
+	typeNames := map[string]string{"string": "string", "bool": "boolean", "int": "number", "[]string": "list of strings", "*[]string": "list of strings"}
 	title := "Top-level settings"
 	if path != "" {
 		title = "The `" + path[1:] + "` block"

@@ -153,10 +153,11 @@ func (n *node) isRoot() bool { return len(n.parents()) == 1 && n.parents()[0] ==
 // isLast reports whether a chain ends at the issuer.
 func (n *node) isLast() bool { return n.isRoot() || len(n.parents()) == 0 }
 
-// successor returns the issuer that a rotation has created to replace this one, or nil.
+// successor returns the issuer that a rotation has created to replace this one, or nil. The
+// cross-signed certificate of a root's successor does not replace it.
 func (n *node) successor() *node {
 	for _, o := range n.in.nodes {
-		if n.NextKeyId != "" && o.KeyId == n.NextKeyId && o.RevokedAt == 0 {
+		if n.NextKeyId != "" && o.KeyId == n.NextKeyId && o.RevokedAt == 0 && (o.isRoot() || !n.isRoot()) {
 			return o
 		}
 	}

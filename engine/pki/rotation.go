@@ -76,6 +76,8 @@ func (r rotation) stage() string {
 	switch {
 	case r.old.Retired:
 		return stageRetired
+	case r.successorRevoked():
+		return stageNone
 	case r.old.SwitchedAt != 0:
 		return stageSwitched
 	case r.next != nil:
@@ -84,6 +86,13 @@ func (r rotation) stage() string {
 		return stageSigning
 	}
 	return stageNone
+}
+
+// successorRevoked reports whether the rotation must start again. The key of a revoked successor
+// may be compromised, so it is never certified again.
+func (r rotation) successorRevoked() bool {
+	return r.next == nil && r.old.NextKeyId != "" &&
+		slices.ContainsFunc(r.self.nodes, func(n *node) bool { return n.KeyId == r.old.NextKeyId && n.RevokedAt != 0 })
 }
 
 // Replaces reports whether rotations have switched from an issuer to another.
@@ -179,7 +188,7 @@ func startRotation(ctx context.Context, call *engine.Call, in *conclavev1.PKIRot
 	if err != nil {
 		return nil, err
 	}
-	if err := changeIssuer(call, r.old.Id, func(old *conclavev1.PKIIssuerRecord) { old.NextKeyId, old.NextCsr = k.Id, csr }); err != nil {
+	if err := changeIssuer(call, r.old.Id, func(old *conclavev1.PKIIssuerRecord) { old.NextKeyId, old.NextCsr, old.SwitchedAt = k.Id, csr, 0 }); err != nil {
 		return nil, err
 	}
 	return new(conclavev1.Nothing), c.save(call)
@@ -236,6 +245,8 @@ func switchRotation(ctx context.Context, call *engine.Call, in *conclavev1.PKIRo
 		return new(conclavev1.Nothing), nil
 	case r.next == nil:
 		return nil, fault.New(fault.Precondition, "the issuer %s has no successor yet; create it with 'conclave pki rotate'", r.old.label())
+	case r.next.Retired:
+		return nil, fault.New(fault.Precondition, "the successor %s is retired too; select a current issuer at config/issuers", r.next.label())
 	}
 	if _, err := r.checkChain(r.next); err != nil {
 		return nil, err

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/x509"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 	"time"
@@ -127,8 +128,8 @@ func (p rotationReport) checkSuccessor() error {
 		p.obstacle("the issuer %s has no CRL; write one to issuers/import/cert", p.label(after[at]))
 	}
 	old, next := p.old.Cert, p.next.Cert
-	if hasConstraints(old) && !hasConstraints(next) || len(old.ExtKeyUsage) > 0 && len(next.ExtKeyUsage) == 0 || len(old.Policies) > 0 && len(next.Policies) == 0 {
-		p.obstacle("the successor lacks the name constraints, extended key usages or policies of the old issuer; cancel the rotation, and sign the next CSR with them")
+	if hasConstraints(old) && !hasConstraints(next) || allowsMore(old, next) || len(old.ExtKeyUsage) > 0 && len(next.ExtKeyUsage) == 0 || len(old.Policies) > 0 && len(next.Policies) == 0 {
+		p.obstacle("the successor lacks the name constraints, path length, extended key usages or policies of the old issuer; cancel the rotation, and sign the next CSR with them")
 	}
 	urls := urlsOf(p.old.Settings)
 	if len(allURLs(urls)) == 0 {
@@ -142,6 +143,31 @@ func (p rotationReport) checkSuccessor() error {
 		}
 	}
 	return err
+}
+
+// allowsMore reports whether a successor drops or changes a constraint.
+func allowsMore(old, next *x509.Certificate) bool {
+	adds := func(known, all []string) bool {
+		return slices.ContainsFunc(all, func(name string) bool { return !slices.Contains(known, name) })
+	}
+	ranges := func(all []*net.IPNet) (texts []string) {
+		for _, r := range all {
+			texts = append(texts, r.String())
+		}
+		return texts
+	}
+	constraints := func(c *x509.Certificate) (permitted, excluded [][]string) {
+		return [][]string{c.PermittedDNSDomains, c.PermittedEmailAddresses, c.PermittedURIDomains, ranges(c.PermittedIPRanges)},
+			[][]string{c.ExcludedDNSDomains, c.ExcludedEmailAddresses, c.ExcludedURIDomains, ranges(c.ExcludedIPRanges)}
+	}
+	permitted, excluded := constraints(old)
+	permits, excludes := constraints(next)
+	for i := range permitted {
+		if len(permitted[i]) > 0 && (len(permits[i]) == 0 || adds(permitted[i], permits[i])) || adds(excludes[i], excluded[i]) {
+			return true
+		}
+	}
+	return old.MaxPathLen >= 0 && (next.MaxPathLen < 0 || next.MaxPathLen > old.MaxPathLen)
 }
 
 // checkLogins finds the roles of auth methods that trust the old CA and not the new one.

@@ -22,8 +22,8 @@ import (
 var pemBlock = lazyregexp.New(`(?s)-----BEGIN ([A-Z0-9 ]+)-----(.*?)-----END [A-Z0-9 ]+-----`)
 
 var (
-	errEncrypted = errors.New("the private key has a passphrase; remove it with 'openssl pkey'")
-	errPKCS7     = errors.New("it is a PKCS #7 file; convert it with 'openssl pkcs7 -print_certs', adding '-inform der' if it is binary")
+	errEncrypted = errors.New("the private key has a passphrase; remove it with 'openssl pkey -in FILE -out NEW'")
+	errPKCS7     = errors.New("it is a PKCS #7 file; convert it with 'openssl pkcs7 -print_certs -in FILE -out NEW', adding '-inform der' if it is binary")
 )
 
 func parseBlocks(file []byte) (blocks []pem.Block, err error) {
@@ -65,7 +65,7 @@ func parseDER(file []byte) ([]pem.Block, error) {
 	}
 	var pkcs12 struct{ Version int }
 	if _, err := asn1.Unmarshal(file, &pkcs12); err == nil && pkcs12.Version == 3 {
-		return nil, errors.New("it is a PKCS #12 file; convert it with 'openssl pkcs12 -nodes'")
+		return nil, errors.New("it is a PKCS #12 file; convert it with 'openssl pkcs12 -nodes -in FILE -out NEW'")
 	}
 	if _, err := asn1.Unmarshal(file, new(struct{ Type asn1.ObjectIdentifier })); err == nil {
 		return nil, errPKCS7

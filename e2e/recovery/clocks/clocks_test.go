@@ -71,6 +71,31 @@ func TestClocksCorrectedWithoutRestart(t *testing.T) {
 	w.check()
 }
 
+// A sealed node cannot renew its certificate, and the key holders rejected it.
+func TestSharesUnsealANodeWithAFutureCertificate(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Nodes: 1, Build: harness.Build{Instrumented: true}})
+	n := c.Nodes[0]
+	n.SetClock(25 * day)
+	awaitStatus := func(want string) {
+		testwait.Eventually(t, func() error {
+			if out, err := c.Try("", "status"); !strings.Contains(fmt.Sprint(out, err), want) {
+				return fmt.Errorf("want %q: %s %v", want, out, err)
+			}
+			return nil
+		})
+	}
+	awaitStatus("unseal --expired")
+	n.Kill()
+	n.SetClock(0)
+	n.Start()
+	testwait.Eventually(t, func() error {
+		_, err := c.Try(strings.Join(c.Shares[:3], "\n")+"\n", "operator", "unseal", "--expired")
+		return err
+	})
+	awaitStatus("serving")
+}
+
 // letJobsRun outlasts the longest pause of the jobs that purge or renew.
 func letJobsRun() { <-time.After(15 * time.Second) }
 

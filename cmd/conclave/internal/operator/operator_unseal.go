@@ -34,7 +34,7 @@ which "conclave operator init" writes next to the shares.`,
 		Args: cli.Positional(),
 		RunE: func(c *cobra.Command, _ []string) error { return withRecoverHint(u.run(c)) },
 	}
-	c.Flags().BoolVar(&u.expired, "expired", false, "trust nodes whose certificates expired while the cluster was down")
+	c.Flags().BoolVar(&u.expired, "expired", false, "trust nodes whose certificates have expired or are not valid yet")
 	c.Flags().BoolVar(&u.reset, "reset", false, "discard the shares entered so far and start over")
 	return c
 }
