@@ -230,6 +230,8 @@ func (m *mixed) passCheckpoint() {
 var moving = []correction{
 	{request: regexp.MustCompile(`(GET|LIST) (work|sys/(ha-status|members|upgrade-check|snapshots/archives|storage/raft|config/state/sanitized)).*`), field: regexp.MustCompile(`.*`)},
 	{request: regexp.MustCompile(`.*`), field: regexp.MustCompile(`data\.revision\.index`)},
+	// The days shift if the upgrade spans midnight UTC.
+	{request: regexp.MustCompile(`GET sys/search$`), field: regexp.MustCompile(`^data\.(due|expiring)_by_day\.`)},
 	{request: regexp.MustCompile(`^GET sys/seals`), field: regexp.MustCompile(`\.last_success$`)},
 	// Each node signs its own copy of a CRL. uses.txt verifies one.
 	{request: regexp.MustCompile(`^GET pki/crl`), field: regexp.MustCompile(`^$`)},

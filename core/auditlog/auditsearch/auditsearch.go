@@ -66,8 +66,7 @@ func (s *Store) Domain() domain.Domain {
 	search.Sudo = true
 	return domain.Domain{
 		Sys: engine.Administering(impact.Neutral, search), Answer: s.answer,
-		Records: engine.Declare(engine.RestoreWithCluster, logsPrefix+"*"),
-		Jobs:    []cluster.Job{{Name: "audit-logs", Run: s.keepRegister}},
+		Jobs: []cluster.Job{{Name: "audit-logs", Run: s.keepRegister}},
 	}
 }
 

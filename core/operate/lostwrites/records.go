@@ -20,8 +20,11 @@ import (
 
 // prefix has a directory for each loss. In it, logsPrefix has a conclavev1.ReplayedLog for each
 // node. The other two have the note for each change, by the digest of the change.
+//
+// They share the declaration of the router, which restores none of them, because the CLI of 0.3.0
+// fails to rehearse a snapshot with an unknown kind of record.
 const (
-	prefix       = "core/lost-writes/"
+	prefix       = "core/revocations/lost-writes/"
 	logsPrefix   = "logs/"
 	donePrefix   = "done/"
 	failedPrefix = "failed/"
