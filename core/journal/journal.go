@@ -14,6 +14,10 @@ import (
 // Prefix has the entries of a namespace, by kind and time.
 const Prefix = "core/evidence/journal/"
 
+// AuditLogsPrefix has the register of audit logs. It shares the declaration of the journal, because
+// the CLI of 0.3.0 fails to rehearse a snapshot with an unknown kind of record.
+const AuditLogsPrefix = Prefix + "audit-logs/"
+
 // Retention is how long entries and daily results are kept, and so the longest period of a pack.
 const Retention = 3 * 366 * 24 * time.Hour
 

@@ -39,7 +39,7 @@ func TestOnboardedServiceRunsUnattended(t *testing.T) {
 	node := c.Nodes[0]
 	node.AwaitSetup()
 	node.Stop()
-	node.Configure(`certificate_ttl = "8760h"`) // a node looks at its certificate only once a minute
+	node.Configure(`certificate_ttl = "8760h"`) // a node needs seconds to notice a jump
 	node.Start()
 	node.AwaitSetup()
 	operator := &shell{t, t.TempDir(), append(c.Environment(), node.Clock())}
@@ -58,6 +58,7 @@ func TestOnboardedServiceRunsUnattended(t *testing.T) {
 		offset := time.Duration(days) * day
 		node.SetClock(offset)
 		awaitClusterTime(observer, offset)
+		observer.run("conclave operator confirm-time --yes")
 		if step == steps/2-1 {
 			operator.run("conclave operator ca rotate")
 		}

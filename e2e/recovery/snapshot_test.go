@@ -59,7 +59,7 @@ func TestSnapshot(t *testing.T) {
 		restore = append(restore, "--audit", filepath.Join(node.Dir, "audit"))
 	}
 	began = time.Now()
-	if out := b.Run(strings.Join(a.Shares, "\n"), restore...); !strings.Contains(out, "auth/userpass/users/bob is deleted, because a change to it was lost") {
+	if out := b.Run(strings.Join(a.Shares, "\n"), restore...); !strings.Contains(out, "repeated: delete auth/userpass/users/bob") {
 		t.Errorf("the restore says %s", out)
 	}
 	took := time.Since(began)

@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/auditlog/checkpoint"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/iam/hold"
+	"github.com/conclave-secrets/conclave/core/journal"
 	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/fsm"
@@ -28,10 +29,7 @@ import (
 // logsPrefix has a conclavev1.AuditGap for each audit log that has existed, at
 // CLUSTER/NODE/INCARNATION. Before is unset while a member writes the log. The records are
 // replicated and restored, so that a successor cluster knows which logs it lacks. See ADR 122.
-//
-// They share the declaration of the journal, because the CLI of 0.3.0 fails to rehearse a snapshot
-// with an unknown kind of record.
-const logsPrefix = "core/evidence/journal/audit-logs/"
+const logsPrefix = journal.AuditLogsPrefix
 
 // register is those records by their paths.
 type register map[string]*conclavev1.AuditGap

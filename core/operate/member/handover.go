@@ -43,7 +43,7 @@ func (s *Store) noteHandover(tx *state.Tx, now time.Time, id string, incarnation
 	if err != nil {
 		return err
 	}
-	if last.Incarnation == incarnation && now.Sub(time.UnixMilli(last.UnixMilli)) < HandoverPause {
+	if last.Incarnation == incarnation && now.Sub(time.UnixMilli(last.UnixMilli)).Abs() < HandoverPause {
 		return fault.New(fault.Exhausted, "the member %s just received the keys; it can request them again in %v", id, HandoverPause)
 	}
 	return state.Write(tx, path, &peerv1.HandoverRecord{Incarnation: incarnation, UnixMilli: now.UnixMilli()}, 0)

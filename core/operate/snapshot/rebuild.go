@@ -15,6 +15,7 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/iam/cutoff"
 	"github.com/conclave-secrets/conclave/core/iam/hold"
+	"github.com/conclave-secrets/conclave/core/journal"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/operate/snapshot/snapfile"
 	"github.com/conclave-secrets/conclave/core/state"
@@ -204,7 +205,10 @@ func (r *rebuilder) record(ctx context.Context, n *namespace, t *target, e *entr
 			return r.adapt(ctx, n, k, e.path, e.keep())
 		}
 	}
-	if r.out.Records++; r.request.Verify {
+	if !strings.HasPrefix(e.path, journal.AuditLogsPrefix) { // a rehearsal compares counts, and adds its own log
+		r.out.Records++
+	}
+	if r.request.Verify {
 		return nil
 	}
 	return r.put(ctx, n.id, e.path, e.keep())
