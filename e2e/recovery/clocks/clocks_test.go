@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -129,9 +130,11 @@ func start(t *testing.T) *world {
 	}
 	testwait.Eventually(t, func() error {
 		listed := w.Run("", "operator", "snapshot", "list")
-		if w.files, _ = filepath.Glob(backups + "/*"); len(w.files) != 1 || !strings.Contains(listed, filepath.Base(w.files[0])) {
-			return fmt.Errorf("the backups are %v, and listed are: %s", w.files, listed)
+		found := regexp.MustCompile(`(?m)^(\S+\.archive) .* scheduled`).FindStringSubmatch(listed)
+		if found == nil {
+			return errors.New(listed)
 		}
+		w.files = []string{filepath.Join(backups, found[1])}
 		return nil
 	})
 	for _, n := range w.Nodes {
