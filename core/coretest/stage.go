@@ -203,7 +203,8 @@ func (s *Stage) RunJobs(names ...string) (stop func()) {
 	ctx, cancel := context.WithCancel(s.Context())
 	var jobs sync.WaitGroup
 	for _, job := range s.Core.Jobs() {
-		if len(names) > 0 && !slices.Contains(names, job.Name) {
+		// The clock job runs only by name, because it takes the steps of a test's clock for gaps.
+		if (len(names) > 0 || job.Name == "clock") && !slices.Contains(names, job.Name) {
 			continue
 		}
 		jobs.Go(func() {

@@ -99,7 +99,7 @@ func TestDamageOfTheLongerLogStays(t *testing.T) {
 	for _, logs := range [][]string{{short, long}, {long, short}} {
 		s := afterLoss(t)
 		for _, log := range logs {
-			s.Write("sys/lost-writes/replay", `{"logs": [`+log+`]}`)
+			s.Write("sys/lost-writes/replay", `{"logs": [%s]}`, log)
 		}
 		if status := fmt.Sprint(s.Op(engine.Read, "sys/lost-writes", "")); !strings.Contains(status, "n1 is damaged") {
 			t.Errorf("after %v: %s", logs, status)
