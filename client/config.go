@@ -73,9 +73,8 @@ type Config struct {
 	// deadline of its context would. It does not apply to streams, such as watches and snapshot
 	// transfers. 0 means no bound.
 	RequestTimeout time.Duration `json:"-"`
-	// Expired takes nodes whose certificates have expired or are not valid yet. Nodes cannot renew
-	// theirs while the cluster is sealed, so this is the way to one that was off for long. Whoever
-	// has the disk of a former node could answer instead.
+	// Expired accepts nodes whose certificates have expired or are not valid yet, because a sealed
+	// node cannot renew its certificate. Anyone with the disk of a former node could then respond.
 	Expired bool `json:"-"`
 	// FailFast returns as soon as all nodes are sealed or cannot be reached. Otherwise calls wait
 	// for them to come back.
