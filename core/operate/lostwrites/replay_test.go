@@ -31,9 +31,9 @@ func afterLoss(t *testing.T) *scenario.Stage {
 
 func TestFailedLookupIsNotTakenForAMissingObject(t *testing.T) {
 	t.Parallel()
-	s := afterLoss(t)
 	changes := []*conclavev1.SnapshotChange{{Verb: "delete", Path: "identity/entity/name/bob"}, {Verb: "delete", Path: "sys/auth/old"}}
 	for kind, fails := range map[fault.Kind]bool{fault.Unavailable: true, fault.Exhausted: true, fault.Denied: true, fault.NotFound: false} {
+		s := afterLoss(t) // a stage remembers what it has replayed
 		r := &lostwrites.Replay{Host: s.Services.Host, Mounts: s.Services.Mounts}
 		r.Send = func(context.Context, string, engine.Verb, string, proto.Message, func(*state.Tx) error) (proto.Message, error) {
 			return nil, fault.New(kind, "it failed")
