@@ -50,7 +50,7 @@ func New(config Config) (*Client, error) {
 	}
 	renewal := newRenewal(config)
 	if renewal != nil {
-		config.Identity = renewal.identity
+		config.Identity, config.onRejection = renewal.identity, renewal.checkAfterRejection
 	}
 	n, err := newNodes(&config)
 	if err != nil {

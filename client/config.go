@@ -81,6 +81,10 @@ type Config struct {
 	FailFast bool `json:"-"`
 
 	saved *savedContext
+	// previous are the earlier certificates of an enrollment, each with its key, newest first.
+	previous []PEM
+	// onRejection can give Identity another certificate after a node has rejected one.
+	onRejection func(context.Context)
 }
 
 // PEM is text in PEM.

@@ -65,6 +65,12 @@ func ReadContext(name string) (Config, error) {
 	return config, nil
 }
 
+// contextFile is the format of a saved context.
+type contextFile struct {
+	*Config
+	Previous *[]PEM `json:"previous,omitempty"`
+}
+
 func readContextFile(file string) (Config, error) {
 	text, err := textfile.Read(file)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -74,7 +80,7 @@ func readContextFile(file string) (Config, error) {
 		return Config{}, invalid("failed to read the context: %v", err)
 	}
 	var config Config
-	if json.Unmarshal(text, &config) != nil {
+	if json.Unmarshal(text, &contextFile{&config, &config.previous}) != nil {
 		return Config{}, invalid("%s is corrupt: run `conclave login` again", file)
 	}
 	return config, nil
@@ -112,7 +118,11 @@ func WriteContext(name string, config Config) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	text, err := json.MarshalIndent(config, "", "  ")
+	content := contextFile{Config: &config}
+	if config.Enrollment != "" && len(config.previous) > 0 {
+		content.Previous = &config.previous
+	}
+	text, err := json.MarshalIndent(content, "", "  ")
 	if err != nil {
 		return "", err
 	}

@@ -165,7 +165,10 @@ func (n *nodes) identity() (*tls.Certificate, error) {
 
 // renewedSince reports whether a retry presents a newer certificate than an attempt that began at
 // the given generation. A concurrent request may have reconnected already.
-func (n *nodes) renewedSince(l *link, generation uint64) bool {
+func (n *nodes) renewedSince(ctx context.Context, l *link, generation uint64) bool {
+	if n.config.onRejection != nil {
+		n.config.onRejection(ctx)
+	}
 	return n.renew(l) || l.generation.Load() != generation
 }
 

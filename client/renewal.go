@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -19,6 +20,10 @@ const (
 	// closePatience is how long Close waits for the first check. A program that runs only briefly,
 	// such as a daily job, would otherwise never renew.
 	closePatience = 5 * time.Second
+	// maxPrevious bounds the earlier certificates that a context keeps.
+	maxPrevious = 4
+	// rejectionPause keeps a revoked server from trying them after each request.
+	rejectionPause = 5 * time.Second
 )
 
 var renewalPauses = backoff.Pauses{First: time.Second, Max: 5 * time.Minute}
@@ -33,6 +38,10 @@ type renewal struct {
 	cancel  context.CancelFunc
 	checked chan struct{} // closed after the first check
 	done    chan struct{}
+
+	// rejections is held for a check after a rejection, and rejected is when the last one failed.
+	rejections sync.Mutex
+	rejected   time.Time
 
 	mu               sync.Mutex
 	certificate, key PEM // the newest that were read
@@ -122,9 +131,8 @@ func (r *renewal) report(expires time.Time, err error) {
 	}
 }
 
-// check renews the certificate if the cluster says that this is due, and returns when to check
-// again. It opens its own connection, because a connection keeps its first certificate, and only a
-// handshake shows the cluster's next CA.
+// check renews the certificate if that is due, and returns when to check again. A cluster that has
+// lost the last renewal still knows an earlier certificate. A revocation applies to all of them.
 func (r *renewal) check(ctx context.Context) (next time.Duration, err error) {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
@@ -132,8 +140,35 @@ func (r *renewal) check(ctx context.Context) (next time.Duration, err error) {
 	if err != nil {
 		return 0, err
 	}
+	for i, identity := range kept.identities() {
+		if next, err = r.checkAs(ctx, kept, identity, i > 0); !errors.Is(err, ErrUnauthenticated) {
+			return next, err
+		}
+	}
+	return 0, &Error{Reason: ErrUnauthenticated, Message: "the certificate is revoked or has expired; run `conclave enroll` with a new token"}
+}
+
+// identities returns the certificate and its predecessors, each with its key.
+func (c *Config) identities() []PEM {
+	return append([]PEM{slices.Concat(c.Certificate, PEM("\n"), c.Key)}, c.previous...)
+}
+
+// checkAfterRejection runs before a request fails, so that the program sees no lost renewal.
+func (r *renewal) checkAfterRejection(ctx context.Context) {
+	r.rejections.Lock()
+	defer r.rejections.Unlock()
+	if kept, _ := r.read(); len(kept.previous) > 0 && time.Since(r.rejected) > rejectionPause {
+		if _, err := r.check(ctx); err != nil {
+			r.rejected = time.Now()
+		}
+	}
+}
+
+// checkAs opens its own connection, because a connection keeps its first certificate, and only a
+// handshake shows the cluster's next CA.
+func (r *renewal) checkAs(ctx context.Context, kept Config, identity PEM, due bool) (next time.Duration, err error) {
 	config := r.config.WithoutIdentity()
-	config.CA, config.Certificate, config.Key, config.Namespace, config.FailFast = kept.CA, kept.Certificate, kept.Key, "", true
+	config.CA, config.Certificate, config.Key, config.Namespace, config.FailFast = kept.CA, identity, identity, "", true
 	config.OnFallback = nil // it is about the program's own requests
 	c, err := New(config)
 	if err != nil {
@@ -141,10 +176,7 @@ func (r *renewal) check(ctx context.Context) (next time.Duration, err error) {
 	}
 	defer c.Close()
 	self, err := exchange(ctx, c, "read", "sys/enrollment/self", new(conclavev1.EnrollmentEmpty), new(conclavev1.EnrolledCertificate))
-	if errors.Is(err, ErrUnauthenticated) {
-		return 0, &Error{Reason: ErrUnauthenticated, Message: "the certificate is revoked or has expired; run `conclave enroll` with a new token"}
-	}
-	if err == nil && self.RenewalDue {
+	if err == nil && (due || self.RenewalDue) {
 		err = r.renew(ctx, c, kept.Enrollment)
 	}
 	return max(seconds(self.GetCheckAfterSeconds()), time.Second), err
@@ -166,6 +198,7 @@ func (r *renewal) renew(ctx context.Context, c *Client, enrollment string) error
 	kept, err := r.read()
 	same := err == nil && kept.Enrollment == enrollment // or the server was enrolled again meanwhile
 	if same {
+		kept.previous = kept.identities()[:min(len(kept.previous)+1, maxPrevious)]
 		kept.Certificate, kept.Key = PEM(next.Certificate), key
 		_, err = WriteContext(r.config.Context, kept)
 	}

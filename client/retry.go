@@ -167,7 +167,7 @@ func (r *retry) note(at *node, e *Error, uncertain bool) {
 func (r *retry) final(ctx context.Context, at *node, e *Error) error {
 	switch e.Reason {
 	case ErrUnauthenticated:
-		if r.renewals < 2*len(r.nodes.all()) && (r.nodes.renewedSince(&at.link, r.shown) || r.way != login && !r.unknown && !hasFixedToken(ctx) && r.nodes.replaced(r.token)) { // each node has a connection of its own
+		if r.renewals < 2*len(r.nodes.all()) && (r.nodes.renewedSince(ctx, &at.link, r.shown) || r.way != login && !r.unknown && !hasFixedToken(ctx) && r.nodes.replaced(r.token)) { // each node has a connection of its own
 			r.renewals++
 			return nil
 		}

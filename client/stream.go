@@ -105,7 +105,7 @@ func (s *stream) fail(err error) error {
 		s.nodes.leave(s.node)
 		s.nodes.pair.doubt()
 	case e.Reason == ErrUnauthenticated:
-		e.renewed = s.nodes.renewedSince(&s.node.link, s.shown) || s.nodes.replaced(s.token)
+		e.renewed = s.nodes.renewedSince(s.ctx, &s.node.link, s.shown) || s.nodes.replaced(s.token)
 	}
 	return e
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/inject"
+	"github.com/conclave-secrets/conclave/internal/span"
 )
 
 const (
@@ -247,7 +248,7 @@ func (t *leadership) checkClocks(members []member, middle time.Duration) {
 		n.alarms.raise("time", "the clocks of the voters differ by more than %v, so cluster time cannot be determined; synchronize them (NTP)", tolerance)
 	case ahead > tolerance:
 		n.alarms.raise("time", "cluster time is %v ahead of the node clocks; it runs slightly slower until they match, "+
-			"which takes %v; 'conclave operator set-time-back' corrects it immediately", ahead.Round(100*time.Millisecond), (maxSlew * ahead).Round(time.Hour))
+			"which takes %s; correct the node clocks, or if they are right, run 'conclave operator set-time-back'", ahead.Round(100*time.Millisecond), span.String((maxSlew * ahead).Round(time.Hour)))
 	default:
 		n.alarms.clear("time")
 	}

@@ -23,6 +23,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/iam/guard"
 	"github.com/conclave-secrets/conclave/core/iam/hold"
 	"github.com/conclave-secrets/conclave/core/iam/identity"
+	"github.com/conclave-secrets/conclave/core/iam/identity/cleanup"
 	"github.com/conclave-secrets/conclave/core/iam/idtoken"
 	"github.com/conclave-secrets/conclave/core/iam/lockout"
 	"github.com/conclave-secrets/conclave/core/iam/mfa"
@@ -37,6 +38,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/operate/backup"
 	"github.com/conclave-secrets/conclave/core/operate/ceremony"
 	"github.com/conclave-secrets/conclave/core/operate/clock"
+	"github.com/conclave-secrets/conclave/core/operate/expiration"
 	"github.com/conclave-secrets/conclave/core/operate/health"
 	"github.com/conclave-secrets/conclave/core/operate/joinrule"
 	"github.com/conclave-secrets/conclave/core/operate/lostwrites"
@@ -102,6 +104,7 @@ func (c *Core) buildIAM() {
 	c.mounts.Received, c.mounts.Tokens = c.sharing.Received, idtoken.ForMount
 	c.addDomains(
 		c.identities.Domain(),
+		cleanup.Domain(c.host, c.mounts, c.identities),
 		c.tokens.Domain(),
 		c.quotas.Domain(),
 		cubbyhole.New(c.tokens).Domain(),
@@ -169,6 +172,10 @@ func (c *Core) buildOperate() {
 		c.ceremonies.Domain(),
 		c.Replication.Domain(),
 		(&health.Reporter{Host: c.host, Members: c.members, Version: cfg.Version}).Domain(),
+		(&expiration.Watcher{
+			Host: c.host, Mounts: c.mounts, Authority: c.authority,
+			OfNode: []func() []*conclavev1.Expiration{cfg.Expirations, c.seals.Expirations},
+		}).Domain(),
 		c.seals.Domain(),
 		c.JoinRule.Domain(),
 	)
@@ -176,11 +183,11 @@ func (c *Core) buildOperate() {
 
 func (c *Core) buildAuditLog() {
 	cfg := &c.cfg
-	c.searches = auditsearch.New(c.host, c.mounts, cfg.Audit)
 	c.checkpoints = checkpoint.New(checkpoint.Parts{
 		Options: cfg.Checkpoints, Host: c.host, Log: cfg.Audit, Node: cfg.ID, Incarnation: cfg.Incarnation,
 		LeastTerm: c.cutoffs.LeastTerm,
 	})
+	c.searches = auditsearch.New(c.host, c.mounts, cfg.Audit, c.checkpoints.UnrecordedLoss)
 	c.sinks = auditsink.New(auditsink.Parts{Config: cfg.Sinks, Host: c.host, Log: cfg.Audit, Version: cfg.Version})
 	c.addDomains(c.searches.Domain(), c.checkpoints.Domain(), c.sinks.Domain())
 }

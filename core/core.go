@@ -95,6 +95,8 @@ type Config struct {
 	Checkpoints checkpoint.Options
 	// Seals are those of the node's configuration.
 	Seals seals.Config
+	// Expirations returns those of the node's certificates; nil means none.
+	Expirations func() []*conclavev1.Expiration
 	// ReviewPod verifies the tokens of pods that join; nil means that the node is not in
 	// Kubernetes.
 	ReviewPod joinrule.Review

@@ -79,7 +79,14 @@ func jobCases(t *testing.T) map[string]jobCase {
 		"audit-checkpoints": {1, func(*scenario.Incident) {}},
 		"clock":             {1, func(*scenario.Incident) {}},
 		"expirations":       {0, func(*scenario.Incident) {}},
-		"audit-logs":        {1, func(*scenario.Incident) {}},
+		"entity-cleanup": {1, func(r *scenario.Incident) {
+			r.Op(engine.Write, "sys/auth/jobs", `{"type": "staff"}`)
+			r.Op(engine.Write, "sys/entity-cleanup/jobs", `{"unused_for": "1d"}`)
+			token, _ := r.Login("jobs", `{"name": "job"}`)
+			r.Write("auth/token/revoke", `{"token": %q}`, token)
+			r.Advance(72 * time.Hour)
+		}},
+		"audit-logs": {1, func(*scenario.Incident) {}},
 		"authority": {1, func(r *scenario.Incident) {
 			rotateAuthority(r.Stage)
 			r.IssueTo("dana")

@@ -166,6 +166,7 @@ func (c *Core) Status(ctx context.Context, r *Request) (*conclavev1.StatusRespon
 	if !unsealed {
 		return out, nil
 	}
+	out.Passive = c.Replication.Mode() == "secondary"
 	call := &call{core: c, keys: k, request: r, began: time.Now()}
 	now := c.node.Now()
 	at, err := state.Within(v, "")

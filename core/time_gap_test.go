@@ -1,6 +1,7 @@
 package core_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -10,6 +11,8 @@ import (
 	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/order"
 )
 
 const (
@@ -55,6 +58,7 @@ func TestGapPostponesPurgesUntilConfirmed(t *testing.T) {
 		if alarms := s.Node.AlarmText("time-gap"); !strings.Contains(alarms, "skipped 25d") {
 			t.Errorf("alarms: %s", alarms)
 		}
+		s.Rejects(engine.Write, "sys/time/confirm", `{"unix_time": 1}`, "not the time that you confirmed")
 		s.Op(engine.Write, "sys/time/confirm", "")
 		pass(0)
 		checkHistory(s, false)
@@ -99,4 +103,31 @@ func TestGapIsUndone(t *testing.T) {
 			checkHistory(s, true)
 		})
 	}
+}
+
+// An order missed a certificate that seemed expired, and that was valid again after the correction.
+func TestGapHidesNoCertificateFromOrders(t *testing.T) {
+	t.Parallel()
+	r := scenario.NewIncident(t)
+	r.IssueTo("dana")
+	r.CommitDirectly(func(tx *state.Tx) error { tx.ConfirmTime(r.Node.Now()); return nil })
+	r.Advance(40 * gapDay)
+	if plan := r.PlanOf("certificate=dana", order.Revoke); !strings.Contains(scenario.DescribeTargets(plan.Targets, false), "dana") {
+		t.Errorf("the plan lacks the certificate: %v", plan)
+	}
+	if list := fmt.Sprint(r.Op(engine.Read, "sys/certificates", "")); !strings.Contains(list, "dana") {
+		t.Errorf("the list lacks the certificate: %s", list)
+	}
+}
+
+// A certificate from the gap was rejected after the correction, so its holder could not renew it.
+func TestGapLeavesItsCertificatesUsable(t *testing.T) {
+	t.Parallel()
+	withGap(t, func(_ *testing.T, s *scenario.Stage, pass func(time.Duration)) {
+		dana := s.IssueTo("dana")
+		pass(-25 * gapDay)
+		if _, err := dana.As("", engine.Read, "sys/mounts", ""); fault.Is(err, fault.Unauthenticated) {
+			s.Error(err)
+		}
+	})
 }

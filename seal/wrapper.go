@@ -9,6 +9,7 @@ import (
 	"encoding/base64"
 	"encoding/hex"
 	"slices"
+	"time"
 
 	"github.com/conclave-secrets/conclave/crypto/secret"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -26,6 +27,22 @@ import (
 type Wrapper interface {
 	Wrap(ctx context.Context, seed *secret.Bytes, b Binding) (Wrapped, error)
 	Unwrap(ctx context.Context, w Wrapped, b Binding) (*secret.Bytes, error)
+}
+
+// Expiring is a Wrapper whose credential can expire.
+type Expiring interface {
+	// Renew extends the credential as far as the service allows, and returns its validity.
+	Renew(ctx context.Context, b Binding) (Validity, error)
+}
+
+// Validity describes the credential of a Wrapper. The zero value never expires.
+type Validity struct {
+	// File has the credential.
+	File string
+	// Expires is when it expires without another renewal.
+	Expires time.Time
+	// Final is when renewals end, and Issued when a certificate began. They are zero if unknown.
+	Issued, Final time.Time
 }
 
 // Binding says what a seed is for. A Wrapper decrypts the seed only with the same binding.

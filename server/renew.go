@@ -38,6 +38,7 @@ func (n *node) renew(ctx context.Context) error {
 		possible: n.ready,
 		renew: func() error {
 			err := n.renewNow(ctx)
+			n.announceRenewal(err)
 			if err == nil && n.tls.Certificate().Leaf.NotBefore.After(time.Now()) {
 				renewedInVain = time.Now()
 			}

@@ -7,8 +7,10 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/company"
@@ -69,6 +71,44 @@ func TestAgentFollowsFailoverAndFailback(t *testing.T) {
 	}
 }
 
+// A server renews its certificate at the new primary. When that cluster was lost too, the first one
+// did not know the certificate, and locked the server out.
+func TestServerSurvivesALostRenewal(t *testing.T) {
+	t.Parallel()
+	east, west := harness.Start(t, harness.Options{Nodes: 1}), harness.Start(t, harness.Options{Nodes: 1})
+	token := filepath.Join(t.TempDir(), "token")
+	east.Run("", "app", "create", "billing", "--owner", "payments", "--env", "prod", "--identity", "cert", "--out", token)
+	east.Run("v", "kv", "put", company.Prod+"/config", "K=-")
+	east.Run("", "enroll", "--token-file", token, "--context", "server")
+	west.Run(east.Run("", "operator", "dr", "token"), "operator", "dr", "follow")
+	awaitCopy(t, west)
+	read := []string{"kv", "get", company.Prod + "/config", "--context", "server"}
+	east.Run("", read...)
+
+	east.Nodes[0].Kill()
+	promote(west, "--force")
+	testwait.Eventually(t, func() error {
+		_, err := east.Try("", read...)
+		if list := west.Run("", "read", "sys/certificates", "-o", "json"); err == nil && !regexp.MustCompile(`"renewals":\s*\[\s*\{`).MatchString(list) {
+			err = errors.New("the server has not renewed: " + list)
+		}
+		return err
+	})
+	if out := west.Run("", "audit", "search", "--since", time.Now().Format(time.RFC3339Nano), "-o", "json"); !strings.Contains(out, "before a restore or failover") {
+		t.Errorf("the search does not name the log of the unfenced primary:\n%s", out)
+	}
+
+	east.Nodes[0].Start()
+	east.Unseal()
+	awaitStatus(t, east, "fenced")
+	if out := east.Run("", "status", "--context", "server"); !strings.Contains(out, "serves no requests") {
+		t.Errorf("the server sees the status:\n%s", out)
+	}
+	west.Nodes[0].Kill()
+	promote(east, "--force")
+	east.Run("", read...)
+}
+
 func sharesOf(c *harness.Cluster) string { return strings.Join(c.Shares[:3], "\n") + "\n" }
 
 func promote(c *harness.Cluster, flags ...string) {
@@ -78,9 +118,14 @@ func promote(c *harness.Cluster, flags ...string) {
 
 func awaitCopy(t *testing.T, follower *harness.Cluster) {
 	t.Helper()
+	awaitStatus(t, follower, "has all writes")
+}
+
+func awaitStatus(t *testing.T, follower *harness.Cluster, text string) {
+	t.Helper()
 	testwait.Eventually(t, func() error {
 		out, err := follower.Try("", "operator", "dr", "status")
-		if err == nil && !strings.Contains(out, "has all writes") {
+		if err == nil && !strings.Contains(out, text) {
 			err = errors.New(out)
 		}
 		return err

@@ -61,6 +61,9 @@ type Place struct {
 
 // Cluster is a set of nodes and the operator's own folder.
 type Cluster struct {
+	// CommandEnv is added to Environment.
+	CommandEnv []string
+
 	Nodes []*Node
 	// Dir has configurations, logs and the operator's home; data directories too, unless they are
 	// lossy.
@@ -285,7 +288,7 @@ func (c *Cluster) Home() string { return filepath.Join(c.Dir, "operator") }
 
 // Environment is that of the operator's commands: the binary is in the path.
 func (c *Cluster) Environment() []string {
-	return append(environment(), "HOME="+c.Home(), "PATH="+filepath.Dir(c.binary)+":"+os.Getenv("PATH"))
+	return append(slices.Concat(environment(), c.CommandEnv), "HOME="+c.Home(), "PATH="+filepath.Dir(c.binary)+":"+os.Getenv("PATH"))
 }
 
 // Try runs a command of the binary as the operator and returns its standard output. The error has

@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/conclave-secrets/conclave/crypto/secret"
 	"github.com/conclave-secrets/conclave/e2e/harness"
@@ -73,8 +74,16 @@ func TestVaultTransit(t *testing.T) {
 	other, denied, unavailable := working, working, working
 	other.KeyName, denied.TokenFile, unavailable.Address = "other", sealtest.File(t, "wrong"), closedPort()
 	sealtest.Run(t, sealtest.Subject{Working: working, OtherKey: other, Denied: denied, Unavailable: unavailable})
-	if !strings.Contains(vault("", "token lookup "+token), "last_renewal") {
-		t.Error("the token was not renewed")
+	for flags, want := range map[string]struct {
+		days  int
+		final bool
+	}{"-period 24h": {1, false}, "-ttl 1h": {32, false}, "-period 24h -explicit-max-ttl 96h": {1, true}, "-ttl 48h -renewable=false": {2, false}} {
+		s := working
+		s.TokenFile = sealtest.File(t, vault("", "token create -policy unseal -orphan -field token "+flags))
+		v, err := s.Renew(t.Context(), seal.Binding{})
+		if days := int(time.Until(v.Expires).Hours()+12) / 24; err != nil || days != want.days || v.Final.IsZero() == want.final {
+			t.Errorf("the renewal of a token with %s: %+v, %v", flags, v, err)
+		}
 	}
 
 	c := start(t, testsize.Rounds(3, 1), block("transit", "address", v.Address, "key_name", "unseal", "token_file", working.TokenFile))

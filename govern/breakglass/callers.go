@@ -31,10 +31,11 @@ func (f *search) findCredentials(in *space) error {
 		// What they have read counts although they may have ended.
 		f.ids[id] = f.ids[id] || f.scope.HasCaller(f.root, &cutoff.Who{ID: id, Serial: id})
 	}
+	verified := state.VerifiedTime(f.root, f.now) // what only seems expired returns with correct clocks
 	for kind, prefix := range map[string]string{kindCertificate: access.CertificatesPrefix, kindToken: token.Prefix} {
 		for record, x := range in.Scan(prefix, "") {
 			hit, err := f.isSelected(in, record, x)
-			if err == nil && hit && access.Lives(x, f.now) {
+			if err == nil && hit && access.Lives(x, verified) {
 				err = f.addCredential(in, kind, record)
 			}
 			if err != nil {

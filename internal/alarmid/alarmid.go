@@ -22,6 +22,8 @@ const (
 
 	// AuditSink begins the IDs of the alarms about audit sinks.
 	AuditSink = "audit-sink"
+	// Expiration ends the IDs of the alarms that announce an expiration.
+	Expiration = "-expiration"
 	// OfMember, followed by a Raft server ID, is the leader's hint that the member has alarms.
 	OfMember = "alarms/"
 )

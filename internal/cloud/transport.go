@@ -31,7 +31,7 @@ func (f TLSFiles) Transport() (*http.Transport, error) {
 		}
 	}
 	if f.Certificate != "" {
-		pair, err := f.pair()
+		pair, err := f.Pair()
 		if err != nil {
 			return nil, fault.New(fault.Denied, "cannot load the client certificate %s: %v", f.Certificate, err)
 		}
@@ -41,7 +41,8 @@ func (f TLSFiles) Transport() (*http.Transport, error) {
 	return &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: config, DisableKeepAlives: true}, nil
 }
 
-func (f TLSFiles) pair() (tls.Certificate, error) {
+// Pair loads the client certificate and its key.
+func (f TLSFiles) Pair() (tls.Certificate, error) {
 	certificate, err := textfile.Read(f.Certificate)
 	if err != nil {
 		return tls.Certificate{}, err

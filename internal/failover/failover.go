@@ -18,10 +18,12 @@ type Cluster struct {
 
 // Report is a cluster's view of its pair. Only authenticated callers get Self and Partner.
 type Report struct {
-	Epoch   uint64   `json:"epoch"`
-	Serving bool     `json:"serving"`
-	Self    *Cluster `json:"self,omitempty"`
-	Partner *Cluster `json:"partner,omitempty"`
+	Epoch   uint64 `json:"epoch"`
+	Serving bool   `json:"serving"`
+	// Detached says that it was promoted after an unpairing, and so succeeds no other cluster.
+	Detached bool     `json:"detached,omitempty"`
+	Self     *Cluster `json:"self,omitempty"`
+	Partner  *Cluster `json:"partner,omitempty"`
 }
 
 // Pair is what a client knows. Its clusters are never changed in place.
@@ -45,7 +47,7 @@ func (p Pair) After(from string, r Report) Pair {
 		if r.Epoch < p.Epoch { // a node that is behind
 			return p
 		}
-	case p.Standby != nil && from == p.Standby.ID && r.Serving && r.Epoch > p.Epoch:
+	case p.Standby != nil && from == p.Standby.ID && r.Serving && !r.Detached && r.Epoch > p.Epoch:
 		p.Primary, p.Standby = p.Standby, p.Primary
 	default:
 		return p

@@ -28,3 +28,12 @@ func TestPairFollowsOnlyNewerEpochs(t *testing.T) {
 		}
 	}
 }
+
+// A client that had missed an unpairing switched to a copy that was promoted for a drill.
+func TestDetachedClusterIsNoSuccessor(t *testing.T) {
+	t.Parallel()
+	p := Pair{Home: "a", Epoch: 1, Primary: &Cluster{ID: "a"}, Standby: &Cluster{ID: "b"}}
+	if after := p.After("b", Report{Epoch: 11, Serving: true, Detached: true}); after != p {
+		t.Errorf("the pair changed to %+v", after)
+	}
+}

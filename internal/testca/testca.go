@@ -23,8 +23,12 @@ type Pair struct {
 }
 
 // New returns an authority that signs for itself.
-func New(t testing.TB, name string) *Pair {
+func New(t testing.TB, name string) *Pair { return NewUntil(t, name, time.Now().Add(time.Hour)) }
+
+// NewUntil is New with another expiration.
+func NewUntil(t testing.TB, name string, expires time.Time) *Pair {
 	return (&Pair{t: t}).issue(&x509.Certificate{
+		NotBefore: time.Now().Add(-time.Hour), NotAfter: expires,
 		Subject: pkix.Name{CommonName: name}, IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 	})
 }

@@ -35,14 +35,16 @@ func Node(m *conclavev1.Member) *conclavev1.NodeStatus {
 	return n
 }
 
-// blocks reports whether an alarm blocks an upgrade. A pairing is only announced, the records of a
-// sink wait in the log across a restart, and peers or seals unseal a node without key shares.
+// blocks reports whether an alarm blocks an upgrade. A pairing or an expiration is only announced,
+// the records of a sink wait in the log across a restart, and peers or seals unseal a node without
+// key shares.
 func blocks(alarm *conclavev1.Alarm, nodes []*conclavev1.NodeStatus) bool {
 	if server, ok := strings.CutPrefix(alarm.Id, alarmid.OfMember); ok { // The member's own alarms decide, if they are known.
 		id, _, _ := strings.Cut(server, ".")
 		return !slices.ContainsFunc(nodes, func(n *conclavev1.NodeStatus) bool { return n.Id == id && len(n.Alarms) > 0 })
 	}
-	return alarm.Id != alarmid.Pairing && alarm.Id != alarmid.SharesUnverified && !strings.HasPrefix(alarm.Id, alarmid.AuditSink)
+	return alarm.Id != alarmid.Pairing && alarm.Id != alarmid.SharesUnverified && !strings.HasPrefix(alarm.Id, alarmid.AuditSink) &&
+		!strings.HasSuffix(alarm.Id, alarmid.Expiration)
 }
 
 // Evaluate adds the problems of the nodes to those that the check already has, and sets Ready.

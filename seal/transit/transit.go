@@ -33,7 +33,7 @@ type Seal struct {
 
 var ciphertextVersion = regexp.MustCompile(`^[a-z]+:(v\d+):`)
 
-// Wrap implements seal.Wrapper. It also renews the token of a file, because every check calls it.
+// Wrap implements seal.Wrapper.
 func (s Seal) Wrap(ctx context.Context, seed *secret.Bytes, b seal.Binding) (seal.Wrapped, error) {
 	c, err := s.connect(ctx, b.Cluster)
 	if err != nil {
@@ -49,9 +49,6 @@ func (s Seal) Wrap(ctx context.Context, seed *secret.Bytes, b seal.Binding) (sea
 	version := ciphertextVersion.FindStringSubmatch(out.Data.Ciphertext)
 	if version == nil {
 		return seal.Wrapped{}, cloud.Malformed(s.Address)
-	}
-	if s.TokenFile != "" {
-		c.try(ctx, "auth/token/renew-self")
 	}
 	key := strings.TrimSuffix(s.Address, "/") + path.Join("/v1", s.Namespace, s.Mount, "keys", s.KeyName)
 	return seal.Wrapped{Key: key, Version: version[1], Blob: []byte(out.Data.Ciphertext)}, nil
@@ -118,18 +115,13 @@ func (s Seal) connect(ctx context.Context, cluster string) (*session, error) {
 	return c, nil
 }
 
-// logout revokes the token of a login.
+// logout revokes the token of a login, if its policy and its type allow that.
 func (c *session) logout(ctx context.Context) {
 	if c.TokenFile == "" {
-		c.try(ctx, "auth/token/revoke-self")
+		ctx, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		_ = c.post(ctx, "auth/token/revoke-self", struct{}{}, new(struct{}))
 	}
-}
-
-// try sends a request that the policy or the type of the token may not allow.
-func (c *session) try(ctx context.Context, path string) {
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
-	_ = c.post(ctx, path, struct{}{}, new(struct{}))
 }
 
 func (c *session) post(ctx context.Context, path string, in, out any) error {
@@ -138,8 +130,12 @@ func (c *session) post(ctx context.Context, path string, in, out any) error {
 		return err
 	}
 	defer secret.Wipe(body)
+	return c.send(ctx, http.MethodPost, path, body, out)
+}
+
+func (c *session) send(ctx context.Context, method, path string, body []byte, out any) error {
 	address := strings.TrimSuffix(c.Address, "/") + (&url.URL{Path: "/v1/" + path}).EscapedPath()
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, address, bytes.NewReader(body))
+	r, err := http.NewRequestWithContext(ctx, method, address, bytes.NewReader(body))
 	if err != nil {
 		return fault.Wrap(err, fault.Unavailable, "the address is not valid")
 	}

@@ -169,7 +169,9 @@ type LostWrites struct {
 	// The periods in which withdrawals of access are unknown.
 	Unknown []string `protobuf:"bytes,8,rep,name=unknown,proto3" json:"unknown,omitempty"`
 	// The withdrawals that were repeated, and those that need review.
-	Notes         []string `protobuf:"bytes,9,rep,name=notes,proto3" json:"notes,omitempty"`
+	Notes []string `protobuf:"bytes,9,rep,name=notes,proto3" json:"notes,omitempty"`
+	// The best copy of each log that was replayed so far.
+	Logs          []*ReplayedLog `protobuf:"bytes,10,rep,name=logs,proto3" json:"logs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -263,6 +265,13 @@ func (x *LostWrites) GetUnknown() []string {
 func (x *LostWrites) GetNotes() []string {
 	if x != nil {
 		return x.Notes
+	}
+	return nil
+}
+
+func (x *LostWrites) GetLogs() []*ReplayedLog {
+	if x != nil {
+		return x.Logs
 	}
 	return nil
 }
@@ -393,7 +402,7 @@ const file_conclave_v1_hold_proto_rawDesc = "" +
 	"\x06tokens\x18\b \x01(\x04R\x06tokens\x12\x16\n" +
 	"\x06leases\x18\t \x01(\x04R\x06leases\x12'\n" +
 	"\x0fchanges_outside\x18\n" +
-	" \x01(\x04R\x0echangesOutside\"\xdc\x02\n" +
+	" \x01(\x04R\x0echangesOutside\"\x8a\x03\n" +
 	"\n" +
 	"LostWrites\x12\x1a\n" +
 	"\x05cause\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05cause\x12\x1e\n" +
@@ -406,7 +415,9 @@ const file_conclave_v1_hold_proto_rawDesc = "" +
 	"checkpoint\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\n" +
 	"checkpoint\x12\x1e\n" +
 	"\aunknown\x18\b \x03(\tB\x04\xa8\xb2\x19\x01R\aunknown\x12\x1a\n" +
-	"\x05notes\x18\t \x03(\tB\x04\xa8\xb2\x19\x01R\x05notes\"~\n" +
+	"\x05notes\x18\t \x03(\tB\x04\xa8\xb2\x19\x01R\x05notes\x12,\n" +
+	"\x04logs\x18\n" +
+	" \x03(\v2\x18.conclave.v1.ReplayedLogR\x04logs\"~\n" +
 	"\x17ReplayLostWritesRequest\x125\n" +
 	"\achanges\x18\x01 \x03(\v2\x1b.conclave.v1.SnapshotChangeR\achanges\x12,\n" +
 	"\x04logs\x18\x02 \x03(\v2\x18.conclave.v1.ReplayedLogR\x04logs\"N\n" +
@@ -434,21 +445,22 @@ var file_conclave_v1_hold_proto_goTypes = []any{
 	(*ReplayLostWritesRequest)(nil),  // 2: conclave.v1.ReplayLostWritesRequest
 	(*ReplayLostWritesResponse)(nil), // 3: conclave.v1.ReplayLostWritesResponse
 	(*timestamppb.Timestamp)(nil),    // 4: google.protobuf.Timestamp
-	(*SnapshotChange)(nil),           // 5: conclave.v1.SnapshotChange
-	(*ReplayedLog)(nil),              // 6: conclave.v1.ReplayedLog
+	(*ReplayedLog)(nil),              // 5: conclave.v1.ReplayedLog
+	(*SnapshotChange)(nil),           // 6: conclave.v1.SnapshotChange
 }
 var file_conclave_v1_hold_proto_depIdxs = []int32{
 	4, // 0: conclave.v1.HoldResponse.since:type_name -> google.protobuf.Timestamp
 	4, // 1: conclave.v1.LostWrites.since:type_name -> google.protobuf.Timestamp
 	4, // 2: conclave.v1.LostWrites.until:type_name -> google.protobuf.Timestamp
 	4, // 3: conclave.v1.LostWrites.checkpoint:type_name -> google.protobuf.Timestamp
-	5, // 4: conclave.v1.ReplayLostWritesRequest.changes:type_name -> conclave.v1.SnapshotChange
-	6, // 5: conclave.v1.ReplayLostWritesRequest.logs:type_name -> conclave.v1.ReplayedLog
-	6, // [6:6] is the sub-list for method output_type
-	6, // [6:6] is the sub-list for method input_type
-	6, // [6:6] is the sub-list for extension type_name
-	6, // [6:6] is the sub-list for extension extendee
-	0, // [0:6] is the sub-list for field type_name
+	5, // 4: conclave.v1.LostWrites.logs:type_name -> conclave.v1.ReplayedLog
+	6, // 5: conclave.v1.ReplayLostWritesRequest.changes:type_name -> conclave.v1.SnapshotChange
+	5, // 6: conclave.v1.ReplayLostWritesRequest.logs:type_name -> conclave.v1.ReplayedLog
+	7, // [7:7] is the sub-list for method output_type
+	7, // [7:7] is the sub-list for method input_type
+	7, // [7:7] is the sub-list for extension type_name
+	7, // [7:7] is the sub-list for extension extendee
+	0, // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_hold_proto_init() }

@@ -36,7 +36,9 @@ type SnapshotChange struct {
 	// What the request took away in a secrets engine, from the fact "restriction" of its audit record.
 	Restriction string `protobuf:"bytes,20,opt,name=restriction,proto3" json:"restriction,omitempty"`
 	// The nonsecret parameters of the request, or the details of an event.
-	Fields        map[string]string `protobuf:"bytes,21,rep,name=fields,proto3" json:"fields,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Fields map[string]string `protobuf:"bytes,21,rep,name=fields,proto3" json:"fields,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The time of the last such request.
+	Time          *timestamppb.Timestamp `protobuf:"bytes,22,opt,name=time,proto3" json:"time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -109,6 +111,13 @@ func (x *SnapshotChange) GetRestriction() string {
 func (x *SnapshotChange) GetFields() map[string]string {
 	if x != nil {
 		return x.Fields
+	}
+	return nil
+}
+
+func (x *SnapshotChange) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
 	}
 	return nil
 }
@@ -291,14 +300,15 @@ var File_conclave_v1_snapshot_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_snapshot_proto_rawDesc = "" +
 	"\n" +
-	"\x1aconclave/v1/snapshot.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xae\x02\n" +
+	"\x1aconclave/v1/snapshot.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xde\x02\n" +
 	"\x0eSnapshotChange\x12\"\n" +
 	"\tnamespace\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\tnamespace\x12\x18\n" +
 	"\x04verb\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04verb\x12\x18\n" +
 	"\x04path\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x1a\n" +
 	"\x05named\x18\x04 \x03(\tB\x04\xa8\xb2\x19\x01R\x05named\x12&\n" +
 	"\vrestriction\x18\x14 \x01(\tB\x04\xa8\xb2\x19\x01R\vrestriction\x12E\n" +
-	"\x06fields\x18\x15 \x03(\v2'.conclave.v1.SnapshotChange.FieldsEntryB\x04\xa8\xb2\x19\x01R\x06fields\x1a9\n" +
+	"\x06fields\x18\x15 \x03(\v2'.conclave.v1.SnapshotChange.FieldsEntryB\x04\xa8\xb2\x19\x01R\x06fields\x12.\n" +
+	"\x04time\x18\x16 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x1a9\n" +
 	"\vFieldsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"*\n" +
@@ -337,12 +347,13 @@ var file_conclave_v1_snapshot_proto_goTypes = []any{
 }
 var file_conclave_v1_snapshot_proto_depIdxs = []int32{
 	4, // 0: conclave.v1.SnapshotChange.fields:type_name -> conclave.v1.SnapshotChange.FieldsEntry
-	5, // 1: conclave.v1.ReplayedLog.ends:type_name -> google.protobuf.Timestamp
-	2, // [2:2] is the sub-list for method output_type
-	2, // [2:2] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	5, // 1: conclave.v1.SnapshotChange.time:type_name -> google.protobuf.Timestamp
+	5, // 2: conclave.v1.ReplayedLog.ends:type_name -> google.protobuf.Timestamp
+	3, // [3:3] is the sub-list for method output_type
+	3, // [3:3] is the sub-list for method input_type
+	3, // [3:3] is the sub-list for extension type_name
+	3, // [3:3] is the sub-list for extension extendee
+	0, // [0:3] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_snapshot_proto_init() }

@@ -152,8 +152,10 @@ type StatusResponse struct {
 	Seals []*SealHealth `protobuf:"bytes,40,rep,name=seals,proto3" json:"seals,omitempty"`
 	// Whether the cluster is a primary that was unsealed by a seal, and serves only operators until its follower responds. Only operators receive it.
 	WaitingForFollower bool `protobuf:"varint,41,opt,name=waiting_for_follower,json=waitingForFollower,proto3" json:"waiting_for_follower,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// Whether the cluster serves no requests, because it is a follower or a former primary.
+	Passive       bool `protobuf:"varint,70,opt,name=passive,proto3" json:"passive,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
@@ -322,6 +324,13 @@ func (x *StatusResponse) GetSeals() []*SealHealth {
 func (x *StatusResponse) GetWaitingForFollower() bool {
 	if x != nil {
 		return x.WaitingForFollower
+	}
+	return false
+}
+
+func (x *StatusResponse) GetPassive() bool {
+	if x != nil {
+		return x.Passive
 	}
 	return false
 }
@@ -4298,7 +4307,7 @@ var File_conclave_v1_sys_proto protoreflect.FileDescriptor
 const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\n" +
 	"\x15conclave/v1/sys.proto\x12\vconclave.v1\x1a\x1cconclave/v1/audit_sink.proto\x1a\x1cconclave/v1/enrollment.proto\x1a\x1bconclave/v1/inventory.proto\x1a\x19conclave/v1/options.proto\x1a\x17conclave/v1/seals.proto\x1a\x1aconclave/v1/snapshot.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x0f\n" +
-	"\rStatusRequest\"\x91\x06\n" +
+	"\rStatusRequest\"\xab\x06\n" +
 	"\x0eStatusResponse\x12\x1e\n" +
 	"\aversion\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\aversion\x12 \n" +
 	"\vinitialized\x18\x02 \x01(\bR\vinitialized\x12\x16\n" +
@@ -4324,7 +4333,8 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\vaudit_sinks\x18\x1f \x03(\v2\x1e.conclave.v1.AuditSinkProgressR\n" +
 	"auditSinks\x12-\n" +
 	"\x05seals\x18( \x03(\v2\x17.conclave.v1.SealHealthR\x05seals\x120\n" +
-	"\x14waiting_for_follower\x18) \x01(\bR\x12waitingForFollower\"=\n" +
+	"\x14waiting_for_follower\x18) \x01(\bR\x12waitingForFollower\x12\x18\n" +
+	"\apassive\x18F \x01(\bR\apassive\"=\n" +
 	"\x05Alarm\x12\x14\n" +
 	"\x02id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12\x1e\n" +
 	"\amessage\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\amessage\"7\n" +

@@ -310,6 +310,43 @@ func (*StatusQuery) Descriptor() ([]byte, []int) {
 	return file_peer_v1_audit_proto_rawDescGZIP(), []int{2}
 }
 
+// ExpirationsQuery asks a member for the conclave.v1.ExpirationList of its own credentials.
+type ExpirationsQuery struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExpirationsQuery) Reset() {
+	*x = ExpirationsQuery{}
+	mi := &file_peer_v1_audit_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExpirationsQuery) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExpirationsQuery) ProtoMessage() {}
+
+func (x *ExpirationsQuery) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_v1_audit_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExpirationsQuery.ProtoReflect.Descriptor instead.
+func (*ExpirationsQuery) Descriptor() ([]byte, []int) {
+	return file_peer_v1_audit_proto_rawDescGZIP(), []int{3}
+}
+
 // AuditHeadQuery asks a member where its audit log ends.
 type AuditHeadQuery struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -321,7 +358,7 @@ type AuditHeadQuery struct {
 
 func (x *AuditHeadQuery) Reset() {
 	*x = AuditHeadQuery{}
-	mi := &file_peer_v1_audit_proto_msgTypes[3]
+	mi := &file_peer_v1_audit_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -333,7 +370,7 @@ func (x *AuditHeadQuery) String() string {
 func (*AuditHeadQuery) ProtoMessage() {}
 
 func (x *AuditHeadQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_audit_proto_msgTypes[3]
+	mi := &file_peer_v1_audit_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -346,7 +383,7 @@ func (x *AuditHeadQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditHeadQuery.ProtoReflect.Descriptor instead.
 func (*AuditHeadQuery) Descriptor() ([]byte, []int) {
-	return file_peer_v1_audit_proto_rawDescGZIP(), []int{3}
+	return file_peer_v1_audit_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *AuditHeadQuery) GetPrevious() string {
@@ -371,7 +408,7 @@ type AuditHeadAnswer struct {
 
 func (x *AuditHeadAnswer) Reset() {
 	*x = AuditHeadAnswer{}
-	mi := &file_peer_v1_audit_proto_msgTypes[4]
+	mi := &file_peer_v1_audit_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -383,7 +420,7 @@ func (x *AuditHeadAnswer) String() string {
 func (*AuditHeadAnswer) ProtoMessage() {}
 
 func (x *AuditHeadAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_audit_proto_msgTypes[4]
+	mi := &file_peer_v1_audit_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -396,7 +433,7 @@ func (x *AuditHeadAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditHeadAnswer.ProtoReflect.Descriptor instead.
 func (*AuditHeadAnswer) Descriptor() ([]byte, []int) {
-	return file_peer_v1_audit_proto_rawDescGZIP(), []int{4}
+	return file_peer_v1_audit_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *AuditHeadAnswer) GetSize() uint64 {
@@ -448,7 +485,7 @@ type AuditSignerRecord struct {
 
 func (x *AuditSignerRecord) Reset() {
 	*x = AuditSignerRecord{}
-	mi := &file_peer_v1_audit_proto_msgTypes[5]
+	mi := &file_peer_v1_audit_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -460,7 +497,7 @@ func (x *AuditSignerRecord) String() string {
 func (*AuditSignerRecord) ProtoMessage() {}
 
 func (x *AuditSignerRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_audit_proto_msgTypes[5]
+	mi := &file_peer_v1_audit_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -473,7 +510,7 @@ func (x *AuditSignerRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditSignerRecord.ProtoReflect.Descriptor instead.
 func (*AuditSignerRecord) Descriptor() ([]byte, []int) {
-	return file_peer_v1_audit_proto_rawDescGZIP(), []int{5}
+	return file_peer_v1_audit_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *AuditSignerRecord) GetSeed() []byte {
@@ -508,7 +545,7 @@ type RollbackReport struct {
 
 func (x *RollbackReport) Reset() {
 	*x = RollbackReport{}
-	mi := &file_peer_v1_audit_proto_msgTypes[6]
+	mi := &file_peer_v1_audit_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -520,7 +557,7 @@ func (x *RollbackReport) String() string {
 func (*RollbackReport) ProtoMessage() {}
 
 func (x *RollbackReport) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_audit_proto_msgTypes[6]
+	mi := &file_peer_v1_audit_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -533,7 +570,7 @@ func (x *RollbackReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RollbackReport.ProtoReflect.Descriptor instead.
 func (*RollbackReport) Descriptor() ([]byte, []int) {
-	return file_peer_v1_audit_proto_rawDescGZIP(), []int{6}
+	return file_peer_v1_audit_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *RollbackReport) GetNode() string {
@@ -569,7 +606,7 @@ type ReplayQuery struct {
 
 func (x *ReplayQuery) Reset() {
 	*x = ReplayQuery{}
-	mi := &file_peer_v1_audit_proto_msgTypes[7]
+	mi := &file_peer_v1_audit_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -581,7 +618,7 @@ func (x *ReplayQuery) String() string {
 func (*ReplayQuery) ProtoMessage() {}
 
 func (x *ReplayQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_audit_proto_msgTypes[7]
+	mi := &file_peer_v1_audit_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -594,7 +631,7 @@ func (x *ReplayQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplayQuery.ProtoReflect.Descriptor instead.
 func (*ReplayQuery) Descriptor() ([]byte, []int) {
-	return file_peer_v1_audit_proto_rawDescGZIP(), []int{7}
+	return file_peer_v1_audit_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ReplayQuery) GetNamespaceId() string {
@@ -661,7 +698,7 @@ type ReplayTally struct {
 
 func (x *ReplayTally) Reset() {
 	*x = ReplayTally{}
-	mi := &file_peer_v1_audit_proto_msgTypes[8]
+	mi := &file_peer_v1_audit_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -673,7 +710,7 @@ func (x *ReplayTally) String() string {
 func (*ReplayTally) ProtoMessage() {}
 
 func (x *ReplayTally) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_audit_proto_msgTypes[8]
+	mi := &file_peer_v1_audit_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -686,7 +723,7 @@ func (x *ReplayTally) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplayTally.ProtoReflect.Descriptor instead.
 func (*ReplayTally) Descriptor() ([]byte, []int) {
-	return file_peer_v1_audit_proto_rawDescGZIP(), []int{8}
+	return file_peer_v1_audit_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ReplayTally) GetReplayed() uint64 {
@@ -737,7 +774,7 @@ type ReplayResult struct {
 
 func (x *ReplayResult) Reset() {
 	*x = ReplayResult{}
-	mi := &file_peer_v1_audit_proto_msgTypes[9]
+	mi := &file_peer_v1_audit_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -749,7 +786,7 @@ func (x *ReplayResult) String() string {
 func (*ReplayResult) ProtoMessage() {}
 
 func (x *ReplayResult) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_audit_proto_msgTypes[9]
+	mi := &file_peer_v1_audit_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -762,7 +799,7 @@ func (x *ReplayResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplayResult.ProtoReflect.Descriptor instead.
 func (*ReplayResult) Descriptor() ([]byte, []int) {
-	return file_peer_v1_audit_proto_rawDescGZIP(), []int{9}
+	return file_peer_v1_audit_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ReplayResult) GetFailure() string {
@@ -809,7 +846,7 @@ type ReplayProgress struct {
 
 func (x *ReplayProgress) Reset() {
 	*x = ReplayProgress{}
-	mi := &file_peer_v1_audit_proto_msgTypes[10]
+	mi := &file_peer_v1_audit_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -821,7 +858,7 @@ func (x *ReplayProgress) String() string {
 func (*ReplayProgress) ProtoMessage() {}
 
 func (x *ReplayProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_audit_proto_msgTypes[10]
+	mi := &file_peer_v1_audit_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -834,7 +871,7 @@ func (x *ReplayProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplayProgress.ProtoReflect.Descriptor instead.
 func (*ReplayProgress) Descriptor() ([]byte, []int) {
-	return file_peer_v1_audit_proto_rawDescGZIP(), []int{10}
+	return file_peer_v1_audit_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ReplayProgress) GetSince() *timestamppb.Timestamp {
@@ -882,7 +919,7 @@ type DetectionReport struct {
 
 func (x *DetectionReport) Reset() {
 	*x = DetectionReport{}
-	mi := &file_peer_v1_audit_proto_msgTypes[11]
+	mi := &file_peer_v1_audit_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -894,7 +931,7 @@ func (x *DetectionReport) String() string {
 func (*DetectionReport) ProtoMessage() {}
 
 func (x *DetectionReport) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_audit_proto_msgTypes[11]
+	mi := &file_peer_v1_audit_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -907,7 +944,7 @@ func (x *DetectionReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DetectionReport.ProtoReflect.Descriptor instead.
 func (*DetectionReport) Descriptor() ([]byte, []int) {
-	return file_peer_v1_audit_proto_rawDescGZIP(), []int{11}
+	return file_peer_v1_audit_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *DetectionReport) GetDetections() []*Detection {
@@ -932,7 +969,7 @@ type Detection struct {
 
 func (x *Detection) Reset() {
 	*x = Detection{}
-	mi := &file_peer_v1_audit_proto_msgTypes[12]
+	mi := &file_peer_v1_audit_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -944,7 +981,7 @@ func (x *Detection) String() string {
 func (*Detection) ProtoMessage() {}
 
 func (x *Detection) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_audit_proto_msgTypes[12]
+	mi := &file_peer_v1_audit_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -957,7 +994,7 @@ func (x *Detection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Detection.ProtoReflect.Descriptor instead.
 func (*Detection) Descriptor() ([]byte, []int) {
-	return file_peer_v1_audit_proto_rawDescGZIP(), []int{12}
+	return file_peer_v1_audit_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Detection) GetType() string {
@@ -1005,7 +1042,7 @@ type DetectionReceipt struct {
 
 func (x *DetectionReceipt) Reset() {
 	*x = DetectionReceipt{}
-	mi := &file_peer_v1_audit_proto_msgTypes[13]
+	mi := &file_peer_v1_audit_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1017,7 +1054,7 @@ func (x *DetectionReceipt) String() string {
 func (*DetectionReceipt) ProtoMessage() {}
 
 func (x *DetectionReceipt) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_audit_proto_msgTypes[13]
+	mi := &file_peer_v1_audit_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1030,7 +1067,7 @@ func (x *DetectionReceipt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DetectionReceipt.ProtoReflect.Descriptor instead.
 func (*DetectionReceipt) Descriptor() ([]byte, []int) {
-	return file_peer_v1_audit_proto_rawDescGZIP(), []int{13}
+	return file_peer_v1_audit_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *DetectionReceipt) GetFirst() []string {
@@ -1076,7 +1113,8 @@ const file_peer_v1_audit_proto_rawDesc = "" +
 	"\afailure\x18\x04 \x01(\tR\afailure\x12\x18\n" +
 	"\aindexed\x18\x05 \x01(\bR\aindexed\x12\x12\n" +
 	"\x04next\x18\x06 \x01(\x04R\x04next\"\r\n" +
-	"\vStatusQuery\",\n" +
+	"\vStatusQuery\"\x12\n" +
+	"\x10ExpirationsQuery\",\n" +
 	"\x0eAuditHeadQuery\x12\x1a\n" +
 	"\bprevious\x18\x01 \x01(\tR\bprevious\"\x7f\n" +
 	"\x0fAuditHeadAnswer\x12\x12\n" +
@@ -1158,53 +1196,54 @@ func file_peer_v1_audit_proto_rawDescGZIP() []byte {
 	return file_peer_v1_audit_proto_rawDescData
 }
 
-var file_peer_v1_audit_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_peer_v1_audit_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_peer_v1_audit_proto_goTypes = []any{
 	(*AuditQuery)(nil),            // 0: peer.v1.AuditQuery
 	(*AuditFound)(nil),            // 1: peer.v1.AuditFound
 	(*StatusQuery)(nil),           // 2: peer.v1.StatusQuery
-	(*AuditHeadQuery)(nil),        // 3: peer.v1.AuditHeadQuery
-	(*AuditHeadAnswer)(nil),       // 4: peer.v1.AuditHeadAnswer
-	(*AuditSignerRecord)(nil),     // 5: peer.v1.AuditSignerRecord
-	(*RollbackReport)(nil),        // 6: peer.v1.RollbackReport
-	(*ReplayQuery)(nil),           // 7: peer.v1.ReplayQuery
-	(*ReplayTally)(nil),           // 8: peer.v1.ReplayTally
-	(*ReplayResult)(nil),          // 9: peer.v1.ReplayResult
-	(*ReplayProgress)(nil),        // 10: peer.v1.ReplayProgress
-	(*DetectionReport)(nil),       // 11: peer.v1.DetectionReport
-	(*Detection)(nil),             // 12: peer.v1.Detection
-	(*DetectionReceipt)(nil),      // 13: peer.v1.DetectionReceipt
-	nil,                           // 14: peer.v1.AuditQuery.NamespacePathsEntry
-	nil,                           // 15: peer.v1.ReplayTally.UnknownEntry
-	nil,                           // 16: peer.v1.ReplayTally.UsedEntry
-	nil,                           // 17: peer.v1.ReplayProgress.MembersEntry
-	nil,                           // 18: peer.v1.Detection.DataEntry
-	(*timestamppb.Timestamp)(nil), // 19: google.protobuf.Timestamp
-	(*v1.AuditEntry)(nil),         // 20: conclave.v1.AuditEntry
-	(*v1.PolicyEffect)(nil),       // 21: conclave.v1.PolicyEffect
+	(*ExpirationsQuery)(nil),      // 3: peer.v1.ExpirationsQuery
+	(*AuditHeadQuery)(nil),        // 4: peer.v1.AuditHeadQuery
+	(*AuditHeadAnswer)(nil),       // 5: peer.v1.AuditHeadAnswer
+	(*AuditSignerRecord)(nil),     // 6: peer.v1.AuditSignerRecord
+	(*RollbackReport)(nil),        // 7: peer.v1.RollbackReport
+	(*ReplayQuery)(nil),           // 8: peer.v1.ReplayQuery
+	(*ReplayTally)(nil),           // 9: peer.v1.ReplayTally
+	(*ReplayResult)(nil),          // 10: peer.v1.ReplayResult
+	(*ReplayProgress)(nil),        // 11: peer.v1.ReplayProgress
+	(*DetectionReport)(nil),       // 12: peer.v1.DetectionReport
+	(*Detection)(nil),             // 13: peer.v1.Detection
+	(*DetectionReceipt)(nil),      // 14: peer.v1.DetectionReceipt
+	nil,                           // 15: peer.v1.AuditQuery.NamespacePathsEntry
+	nil,                           // 16: peer.v1.ReplayTally.UnknownEntry
+	nil,                           // 17: peer.v1.ReplayTally.UsedEntry
+	nil,                           // 18: peer.v1.ReplayProgress.MembersEntry
+	nil,                           // 19: peer.v1.Detection.DataEntry
+	(*timestamppb.Timestamp)(nil), // 20: google.protobuf.Timestamp
+	(*v1.AuditEntry)(nil),         // 21: conclave.v1.AuditEntry
+	(*v1.PolicyEffect)(nil),       // 22: conclave.v1.PolicyEffect
 }
 var file_peer_v1_audit_proto_depIdxs = []int32{
-	19, // 0: peer.v1.AuditQuery.since:type_name -> google.protobuf.Timestamp
-	19, // 1: peer.v1.AuditQuery.until:type_name -> google.protobuf.Timestamp
-	14, // 2: peer.v1.AuditQuery.namespace_paths:type_name -> peer.v1.AuditQuery.NamespacePathsEntry
-	20, // 3: peer.v1.AuditFound.entries:type_name -> conclave.v1.AuditEntry
-	19, // 4: peer.v1.AuditFound.reached:type_name -> google.protobuf.Timestamp
-	19, // 5: peer.v1.AuditFound.begins:type_name -> google.protobuf.Timestamp
-	19, // 6: peer.v1.ReplayQuery.since:type_name -> google.protobuf.Timestamp
-	19, // 7: peer.v1.ReplayQuery.until:type_name -> google.protobuf.Timestamp
-	15, // 8: peer.v1.ReplayTally.unknown:type_name -> peer.v1.ReplayTally.UnknownEntry
-	21, // 9: peer.v1.ReplayTally.denied:type_name -> conclave.v1.PolicyEffect
-	21, // 10: peer.v1.ReplayTally.allowed:type_name -> conclave.v1.PolicyEffect
-	16, // 11: peer.v1.ReplayTally.used:type_name -> peer.v1.ReplayTally.UsedEntry
-	8,  // 12: peer.v1.ReplayResult.tally:type_name -> peer.v1.ReplayTally
-	19, // 13: peer.v1.ReplayResult.begins:type_name -> google.protobuf.Timestamp
-	19, // 14: peer.v1.ReplayProgress.since:type_name -> google.protobuf.Timestamp
-	19, // 15: peer.v1.ReplayProgress.until:type_name -> google.protobuf.Timestamp
-	8,  // 16: peer.v1.ReplayProgress.tally:type_name -> peer.v1.ReplayTally
-	17, // 17: peer.v1.ReplayProgress.members:type_name -> peer.v1.ReplayProgress.MembersEntry
-	12, // 18: peer.v1.DetectionReport.detections:type_name -> peer.v1.Detection
-	18, // 19: peer.v1.Detection.data:type_name -> peer.v1.Detection.DataEntry
-	9,  // 20: peer.v1.ReplayProgress.MembersEntry.value:type_name -> peer.v1.ReplayResult
+	20, // 0: peer.v1.AuditQuery.since:type_name -> google.protobuf.Timestamp
+	20, // 1: peer.v1.AuditQuery.until:type_name -> google.protobuf.Timestamp
+	15, // 2: peer.v1.AuditQuery.namespace_paths:type_name -> peer.v1.AuditQuery.NamespacePathsEntry
+	21, // 3: peer.v1.AuditFound.entries:type_name -> conclave.v1.AuditEntry
+	20, // 4: peer.v1.AuditFound.reached:type_name -> google.protobuf.Timestamp
+	20, // 5: peer.v1.AuditFound.begins:type_name -> google.protobuf.Timestamp
+	20, // 6: peer.v1.ReplayQuery.since:type_name -> google.protobuf.Timestamp
+	20, // 7: peer.v1.ReplayQuery.until:type_name -> google.protobuf.Timestamp
+	16, // 8: peer.v1.ReplayTally.unknown:type_name -> peer.v1.ReplayTally.UnknownEntry
+	22, // 9: peer.v1.ReplayTally.denied:type_name -> conclave.v1.PolicyEffect
+	22, // 10: peer.v1.ReplayTally.allowed:type_name -> conclave.v1.PolicyEffect
+	17, // 11: peer.v1.ReplayTally.used:type_name -> peer.v1.ReplayTally.UsedEntry
+	9,  // 12: peer.v1.ReplayResult.tally:type_name -> peer.v1.ReplayTally
+	20, // 13: peer.v1.ReplayResult.begins:type_name -> google.protobuf.Timestamp
+	20, // 14: peer.v1.ReplayProgress.since:type_name -> google.protobuf.Timestamp
+	20, // 15: peer.v1.ReplayProgress.until:type_name -> google.protobuf.Timestamp
+	9,  // 16: peer.v1.ReplayProgress.tally:type_name -> peer.v1.ReplayTally
+	18, // 17: peer.v1.ReplayProgress.members:type_name -> peer.v1.ReplayProgress.MembersEntry
+	13, // 18: peer.v1.DetectionReport.detections:type_name -> peer.v1.Detection
+	19, // 19: peer.v1.Detection.data:type_name -> peer.v1.Detection.DataEntry
+	10, // 20: peer.v1.ReplayProgress.MembersEntry.value:type_name -> peer.v1.ReplayResult
 	21, // [21:21] is the sub-list for method output_type
 	21, // [21:21] is the sub-list for method input_type
 	21, // [21:21] is the sub-list for extension type_name
@@ -1218,14 +1257,14 @@ func file_peer_v1_audit_proto_init() {
 		return
 	}
 	file_peer_v1_audit_proto_msgTypes[0].OneofWrappers = []any{}
-	file_peer_v1_audit_proto_msgTypes[7].OneofWrappers = []any{}
+	file_peer_v1_audit_proto_msgTypes[8].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peer_v1_audit_proto_rawDesc), len(file_peer_v1_audit_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   19,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -141,7 +141,9 @@ type AliasRecord struct {
 	// The name is an id that counts exactly as it is written.
 	CaseSensitive bool `protobuf:"varint,10,opt,name=case_sensitive,json=caseSensitive,proto3" json:"case_sensitive,omitempty"`
 	// The lineage of the caller who attached the alias to its entity. Empty if a login did.
-	Creators      []string `protobuf:"bytes,11,rep,name=creators,proto3" json:"creators,omitempty"`
+	Creators []string `protobuf:"bytes,11,rep,name=creators,proto3" json:"creators,omitempty"`
+	// No login or batch token has used the alias after this time. It is recorded only for entity cleanup.
+	UsedUntil     int64 `protobuf:"varint,12,opt,name=used_until,json=usedUntil,proto3" json:"used_until,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -251,6 +253,13 @@ func (x *AliasRecord) GetCreators() []string {
 		return x.Creators
 	}
 	return nil
+}
+
+func (x *AliasRecord) GetUsedUntil() int64 {
+	if x != nil {
+		return x.UsedUntil
+	}
+	return 0
 }
 
 // LoginRecord is what an auth method has said of the caller whom it gave a token. The tokens made with that one have it, too.
@@ -519,7 +528,7 @@ const file_peer_v1_identity_proto_rawDesc = "" +
 	"\aupdated\x18\b \x01(\x03R\aupdated\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x85\x04\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa4\x04\n" +
 	"\vAliasRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
 	"\baccessor\x18\x02 \x01(\tR\baccessor\x12\x12\n" +
@@ -532,7 +541,9 @@ const file_peer_v1_identity_proto_rawDesc = "" +
 	"\x05heard\x18\t \x01(\x03R\x05heard\x12%\n" +
 	"\x0ecase_sensitive\x18\n" +
 	" \x01(\bR\rcaseSensitive\x12\x1a\n" +
-	"\bcreators\x18\v \x03(\tR\bcreators\x1a;\n" +
+	"\bcreators\x18\v \x03(\tR\bcreators\x12\x1d\n" +
+	"\n" +
+	"used_until\x18\f \x01(\x03R\tusedUntil\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aA\n" +

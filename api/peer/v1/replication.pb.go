@@ -151,7 +151,9 @@ type PairRecord struct {
 	// PairStanding.unbroken_since of the partner.
 	PartnerUnbrokenSince uint64 `protobuf:"varint,36,opt,name=partner_unbroken_since,json=partnerUnbrokenSince,proto3" json:"partner_unbroken_since,omitempty"`
 	// PairStanding.ca of the partner.
-	PartnerCa     []byte `protobuf:"bytes,61,opt,name=partner_ca,json=partnerCa,proto3" json:"partner_ca,omitempty"`
+	PartnerCa []byte `protobuf:"bytes,61,opt,name=partner_ca,json=partnerCa,proto3" json:"partner_ca,omitempty"`
+	// The cluster had no partner at its last promotion.
+	Detached      bool `protobuf:"varint,62,opt,name=detached,proto3" json:"detached,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -450,6 +452,13 @@ func (x *PairRecord) GetPartnerCa() []byte {
 		return x.PartnerCa
 	}
 	return nil
+}
+
+func (x *PairRecord) GetDetached() bool {
+	if x != nil {
+		return x.Detached
+	}
+	return false
 }
 
 // Pairing says that a cluster became the follower of this one.
@@ -1502,7 +1511,8 @@ var File_peer_v1_replication_proto protoreflect.FileDescriptor
 
 const file_peer_v1_replication_proto_rawDesc = "" +
 	"\n" +
-	"\x19peer/v1/replication.proto\x12\apeer.v1\"\xf1\t\n" +
+	"\x19peer/v1/replication.proto\x12\apeer.v1\"\x8d\n" +
+	"\n" +
 	"\n" +
 	"PairRecord\x12%\n" +
 	"\x04role\x18\x01 \x01(\x0e2\x11.peer.v1.PairRoleR\x04role\x12\x1a\n" +
@@ -1547,7 +1557,8 @@ const file_peer_v1_replication_proto_rawDesc = "" +
 	"\bpairings\x18# \x03(\v2\x10.peer.v1.PairingR\bpairings\x124\n" +
 	"\x16partner_unbroken_since\x18$ \x01(\x04R\x14partnerUnbrokenSince\x12\x1d\n" +
 	"\n" +
-	"partner_ca\x18= \x01(\fR\tpartnerCa\"\\\n" +
+	"partner_ca\x18= \x01(\fR\tpartnerCa\x12\x1a\n" +
+	"\bdetached\x18> \x01(\bR\bdetached\"\\\n" +
 	"\aPairing\x12\x12\n" +
 	"\x04time\x18\x01 \x01(\x03R\x04time\x12\x18\n" +
 	"\apartner\x18\x02 \x01(\tR\apartner\x12#\n" +

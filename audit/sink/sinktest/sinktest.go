@@ -15,6 +15,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/testca"
@@ -44,8 +45,11 @@ type Receiver struct {
 // http.
 func Start(t testing.TB, kind string) *Receiver {
 	t.Helper()
-	authority := testca.New(t, "receiver")
-	pair := authority.Issue(x509.Certificate{IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}})
+	authority := testca.NewUntil(t, "receiver", time.Now().AddDate(3, 0, 0)) // tests move clocks
+	pair := authority.Issue(x509.Certificate{
+		NotBefore: authority.Certificate.NotBefore, NotAfter: authority.Certificate.NotAfter,
+		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
+	})
 	certificate, err := tls.X509KeyPair([]byte(pair.PEM()), []byte(pair.KeyPEM()))
 	if err != nil {
 		t.Fatal(err)

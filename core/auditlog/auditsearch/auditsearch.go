@@ -50,13 +50,15 @@ type Store struct {
 	host   domain.Host
 	mounts *mount.Router
 	log    *audit.Log
+	// lost is checkpoint.Store.UnrecordedLoss.
+	lost func() time.Time
 	// turns bounds how many searches read the log of this node at once.
 	turns chan struct{}
 }
 
 // New returns a store that searches the given log.
-func New(host domain.Host, mounts *mount.Router, log *audit.Log) *Store {
-	return &Store{host: host, mounts: mounts, log: log, turns: make(chan struct{}, 2)}
+func New(host domain.Host, mounts *mount.Router, log *audit.Log, lost func() time.Time) *Store {
+	return &Store{host: host, mounts: mounts, log: log, lost: lost, turns: make(chan struct{}, 2)}
 }
 
 // Domain is what the store does for core. The route takes sudo, so that a rule which lets somebody

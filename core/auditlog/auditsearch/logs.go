@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/iam/hold"
 	"github.com/conclave-secrets/conclave/core/journal"
 	"github.com/conclave-secrets/conclave/core/operate/member"
+	"github.com/conclave-secrets/conclave/core/operate/replication"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -87,12 +88,12 @@ func loadRegister(v *state.View, now time.Time) (stored, current register, err e
 			current.end(fmt.Sprintf("%s/broken-%d", logPath(own, h.Node, h.Incarnation), h.Broken), h.Node, "records of its audit log were lost or rewritten", now)
 		}
 	}
-	current.addLoss(tx.View, hold.LastLoss(s))
+	current.addLoss(tx.View, hold.LastLoss(s), now)
 	return stored, current, nil
 }
 
 // addLoss adds the logs that were rolled back, and those of a cluster that kept no register.
-func (r register) addLoss(v *state.View, l *conclavev1.LostWrites) {
+func (r register) addLoss(v *state.View, l *conclavev1.LostWrites, now time.Time) {
 	reason := "the cluster was rolled back, and its audit log can lack the requests "
 	switch {
 	case l.GetCause() == withdrawal.Rollback:
@@ -102,12 +103,15 @@ func (r register) addLoss(v *state.View, l *conclavev1.LostWrites) {
 	default:
 		return
 	}
-	nodes := l.Nodes
+	nodes, until := l.Nodes, l.Until.AsTime()
+	if l.Cause == withdrawal.Promotion {
+		until = now
+	}
 	if len(nodes) == 0 {
 		nodes = []string{"unknown"}
 	}
 	for _, node := range nodes {
-		r.end(fmt.Sprintf("%s%s/%s/%s-%d", logsPrefix, l.Cluster, node, l.Cause, l.Until.Seconds), node, reason, l.Until.AsTime())
+		r.end(fmt.Sprintf("%s%s/%s/%s-%d", logsPrefix, l.Cluster, node, l.Cause, l.Until.Seconds), node, reason, until)
 	}
 }
 
@@ -135,9 +139,16 @@ func (s *Store) keepRegister(ctx context.Context, _ uint64) error {
 			if state.FormatOf(tx.View) < 4 || tx.View.Passive() != nil {
 				return nil
 			}
+			unfenced, err := replication.Unfenced(tx.View)
+			if err != nil {
+				return err
+			}
 			stored, current, err := loadRegister(tx.View, time.Now())
 			for path, log := range current {
-				if !proto.Equal(log, stored[path]) && tx.Touched() < state.Piece {
+				// The logs of an unfenced primary have not ended, so each search ends them at its
+				// own time.
+				growing := unfenced && !strings.HasPrefix(path, logsPrefix+state.Cluster(tx.View.State())+"/")
+				if !growing && !proto.Equal(log, stored[path]) && tx.Touched() < state.Piece {
 					err = cmp.Or(err, state.Write(tx, path, log, 0))
 				}
 			}

@@ -92,6 +92,9 @@ func (s *Store) read(ctx context.Context, q *peerv1.AuditQuery) *peerv1.AuditFou
 		s.host.Logger().Error("the audit log cannot be searched", "cause", err)
 		return &peerv1.AuditFound{Failure: "it cannot read its audit log; see its server log"}
 	}
+	if lost := s.lost(); lost.After(query.Since) {
+		found.Begins = lost
+	}
 	out := &peerv1.AuditFound{Reached: optional(found.Reached), Begins: optional(found.Begins), Next: uint64(next), Indexed: true}
 	for _, c := range found.Calls {
 		e := entryOf(c, query.NamespaceOf(c.Request))

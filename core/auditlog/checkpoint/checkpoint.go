@@ -71,6 +71,8 @@ type Store struct {
 	// it does not.
 	continued []audit.Head
 	broken    audit.Head
+	// brokenAt is when the node noticed that.
+	brokenAt time.Time
 	// logged is the revision of the checkpoint that was last copied into the log, and quiet the
 	// size of the log after that if nothing else was logged since its head.
 	logged, quiet uint64

@@ -96,7 +96,7 @@ func (s *Store) continues(h *audit.Head) (bool, error) {
 		s.remember(*h)
 		return true, nil
 	}
-	s.broken = *h
+	s.broken, s.brokenAt = *h, time.Now()
 	text := fmt.Sprintf("the audit log of %s does not match checkpoint %d: records before number %d were lost or rewritten, "+
 		"for example by restoring an old disk; run 'conclave audit verify' on the logs of all nodes", s.Node, h.Sequence, h.Size)
 	s.Host.Logger().Error(text)
@@ -140,4 +140,17 @@ func (s *Store) head(ctx context.Context, q *peerv1.AuditHeadQuery) *peerv1.Audi
 	out.Size, out.Root, out.Last = h.Size, h.Root[:], h.Last
 	out.Changed = out.Changed || h.Size != previous.Size && h.Size != s.quiet
 	return out
+}
+
+// UnrecordedLoss returns when this node noticed that its log lacks records, unless a checkpoint has
+// recorded that. Otherwise it returns the zero time.
+func (s *Store) UnrecordedLoss() time.Time {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if c, _ := newest(s.Host.State()); c != nil && s.own(c) != nil {
+		if matches, _ := s.continues(s.own(c)); !matches {
+			return s.brokenAt
+		}
+	}
+	return time.Time{}
 }

@@ -122,7 +122,7 @@ func (g *Gate) Held(root *state.View) bool {
 
 // ErrHeld refuses all but operators.
 var ErrHeld = fault.New(fault.Precondition,
-	"the cluster was restored and serves only operators until one reviews it and runs 'conclave operator confirm'; try again after that")
+	"the cluster was restored or has lost writes, and serves only operators until one reviews it and runs 'conclave operator confirm'; try again after that")
 
 // Admit lets operators pass: their certificates and tokens that permit everything. What an auth
 // method says now, or an entity has, is what the confirmation is about.

@@ -325,14 +325,7 @@ func (s *Store) dropEntities(ctx context.Context, call *engine.Call, ids ...stri
 		if len(ids) == 1 {
 			auditEntity(call, e.ID, e.EntityRecord, nil)
 		}
-		tx.Delete(EntitiesPrefix + e.ID)
-		tx.Delete(entityNamesPrefix + nameKey(e.Name))
-		for _, a := range e.Aliases {
-			dropAlias(tx, a)
-		}
-		for _, merged := range e.Merged {
-			tx.Delete(mergedPrefix + merged)
-		}
+		e.Delete(tx)
 		if changed += 2 + 2*len(e.Aliases) + len(e.Merged); changed > state.MaxChanged {
 			return nil, errTooMany
 		}

@@ -241,7 +241,7 @@ func (s *Store) AtLogin(tx *state.Tx, now time.Time, m *mount.Mount, l *engine.L
 	if err != nil {
 		return "", nil, err
 	}
-	alias := aliasOf(record, m.Accessor)
+	alias, used := aliasOf(record, m.Accessor), usedUntil(tx.View, now, m, l)
 	switch {
 	case record.Disabled:
 		return "", nil, access.ErrDisabled
@@ -260,8 +260,12 @@ func (s *Store) AtLogin(tx *state.Tx, now time.Time, m *mount.Mount, l *engine.L
 		tx.Delete(aliasesPrefix + m.Accessor + "/" + former)
 		alias.Name = name
 	case l.CaseSensitive && !alias.CaseSensitive: // the first release has not noted it
+	case alias.UsedUntil < used:
 	case maps.Equal(alias.Metadata, said.Metadata) && slices.Equal(alias.Groups, said.Groups), now.Unix()-alias.Heard < int64(aliasRefresh/time.Second):
 		return id, said, nil
+	}
+	if alias.UsedUntil < used {
+		alias.UsedUntil = used + usePrecision
 	}
 	alias.CaseSensitive = l.CaseSensitive
 	alias.Metadata, alias.Groups, alias.Updated, alias.Heard = said.Metadata, said.Groups, now.Unix(), now.Unix()
@@ -324,3 +328,15 @@ func aliasName(e *engine.Engine, name string) (string, error) {
 }
 
 const maxAlias = 1024
+
+// Delete buffers the deletion of an entity and its aliases. It authorizes nobody.
+func (e *Entity) Delete(tx *state.Tx) {
+	tx.Delete(EntitiesPrefix + e.ID)
+	tx.Delete(entityNamesPrefix + nameKey(e.Name))
+	for _, a := range e.Aliases {
+		dropAlias(tx, a)
+	}
+	for _, merged := range e.Merged {
+		tx.Delete(mergedPrefix + merged)
+	}
+}

@@ -133,7 +133,7 @@ func (s *Store) destroy(_ context.Context, call *engine.Call, in *conclavev1.MFA
 // reused.
 func orphanedEnrollments(v *state.View, _ time.Time) (found []string) {
 	all, err := loadSettings(v.Begin(false))
-	if err != nil || v.Index(settingsPath) == nil {
+	if err != nil || v.Index(SettingsPath) == nil {
 		return nil
 	}
 	for path := range v.Scan(enrollmentsPrefix, "") {

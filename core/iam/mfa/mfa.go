@@ -25,7 +25,7 @@ import (
 )
 
 const (
-	settingsPath      = "core/mfa/settings"     // peerv1.MFASettings
+	SettingsPath      = "core/mfa/settings"     // peerv1.MFASettings
 	enrollmentsPrefix = "core/mfa/enrollments/" // ENTITY/METHOD: peerv1.MFAEnrollment
 	pendingPrefix     = "core/mfa/pending/"     // ENTITY: peerv1.MFAPendingLogins
 
@@ -52,7 +52,7 @@ func (s *Store) Domain() domain.Domain {
 		Mounts: map[string]*engine.Engine{"identity": {Routes: engine.Administering(impact.Either, slices.Concat(s.enrollmentRoutes(), methodRoutes(), s.enforcementRoutes())...)}},
 		Sys:    engine.Administering(impact.Neutral, validate),
 		Records: slices.Concat(
-			engine.Declare(engine.RestoreWithCluster, settingsPath, enrollmentsPrefix+"*"),
+			engine.Declare(engine.RestoreWithCluster, SettingsPath, enrollmentsPrefix+"*"),
 			engine.Declare(engine.RestoreNever, pendingPrefix+"*"),
 		),
 		Tidy: []domain.Search{{Job: "retention", Every: time.Minute, Find: orphanedEnrollments}},
@@ -62,7 +62,7 @@ func (s *Store) Domain() domain.Domain {
 type settings struct{ *peerv1.MFASettings }
 
 func loadSettings(tx *state.Tx) (settings, error) {
-	stored, err := state.Read(tx, settingsPath, new(peerv1.MFASettings))
+	stored, err := state.Read(tx, SettingsPath, new(peerv1.MFASettings))
 	return settings{stored}, err
 }
 
@@ -73,7 +73,7 @@ func (s settings) save(tx *state.Tx) error {
 	case proto.Size(s.MFASettings) > maxSettings:
 		return fault.New(fault.Invalid, "the MFA methods and enforcements of a namespace are limited to %d KiB; list groups instead of entities", maxSettings>>10)
 	}
-	return state.Write(tx, settingsPath, s.MFASettings, 0)
+	return state.Write(tx, SettingsPath, s.MFASettings, 0)
 }
 
 // with is m[key] = value for a map that may be nil.

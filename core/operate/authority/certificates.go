@@ -143,13 +143,14 @@ func checkGrants(grants []*conclavev1.Grant) error {
 }
 
 func (s *Store) listCertificates(_ context.Context, call *engine.Call, in *conclavev1.ListCertificatesRequest) (*conclavev1.ListCertificatesResponse, error) {
-	all, err := s.certificates(state.Whole(call.Tx).View, call.Now)
+	v := state.Whole(call.Tx).View
+	all, err := s.Certificates(v, state.VerifiedTime(v, call.Now))
 	all, next := engine.Page(all, in.After, in.Limit, (*conclavev1.Certificate).GetSerial)
 	return &conclavev1.ListCertificatesResponse{Certificates: all, NextAfter: next}, err
 }
 
-// certificates are those of operators and clients that have not expired.
-func (s *Store) certificates(v *state.View, now time.Time) (all []*conclavev1.Certificate, err error) {
+// Certificates are those of operators and clients that have not expired.
+func (s *Store) Certificates(v *state.View, now time.Time) (all []*conclavev1.Certificate, err error) {
 	tx := v.Begin(false)
 	for path, index := range v.Scan(access.CertificatesPrefix, "") {
 		if index.Expires <= now.Unix() {

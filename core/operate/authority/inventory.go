@@ -52,7 +52,7 @@ func certificateEntry(call *engine.Call) (*engine.Entry, error) {
 	serial, _, _ = strings.Cut(serial, "/")
 	for record, x := range call.Tx.Scan(certificatesPath+serial+"/", "") {
 		c, _, err := engine.Load(call.Tx, record, new(conclavev1.Certificate))
-		if err != nil || x.Expires <= call.Now.Unix() {
+		if err != nil || x.Expires <= engine.VerifiedTime(call.Tx, call.Now).Unix() {
 			return nil, err
 		}
 		return &engine.Entry{

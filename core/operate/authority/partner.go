@@ -69,6 +69,6 @@ func (s *Store) ownCertificates(v *state.View, now time.Time) ([]*conclavev1.Cer
 	for _, a := range partners(v.State()) {
 		foreign[ca.Serial(a)] = !slices.ContainsFunc(own.All(), a.Equal)
 	}
-	all, err := s.certificates(v, now)
+	all, err := s.Certificates(v, now)
 	return slices.DeleteFunc(all, func(c *conclavev1.Certificate) bool { return foreign[c.Authority] }), err
 }

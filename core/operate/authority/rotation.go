@@ -57,7 +57,7 @@ func (s *Store) Domain() domain.Domain {
 			engine.Handle(engine.Write, "ca/rotate", "rotate the CA; the previous CA remains trusted temporarily", s.rotateAuthority).Returns(rotatedSchema),
 			engine.Handle(engine.Write, "ca/finish", "stop trusting the previous CA", s.finishAuthority).Returns(finishedSchema),
 		)...),
-		Jobs: []cluster.Job{{Name: "authority", Run: s.endInTime}, {Name: "expirations", Run: s.announceExpirations}},
+		Jobs: []cluster.Job{{Name: "authority", Run: s.endInTime}},
 		Keep: func(open func(namespace string) bool) {
 			s.holders.Keep(open)
 			s.issued.Keep(open)
@@ -443,7 +443,7 @@ func (s *Store) warnOfEnd(v *state.View, now, end time.Time) error {
 func (s *Store) operated(v *state.View, now time.Time) bool {
 	current, _ := v.Open(state.OpenCA)
 	serial, err := SerialOf(current)
-	certificates, failed := s.certificates(v, now)
+	certificates, failed := s.Certificates(v, now)
 	for _, cert := range certificates {
 		if cert.Role == conclavev1.Role_ROLE_OPERATOR && len(cert.Policies) == 0 && cert.Authority == serial {
 			return err == nil && failed == nil

@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/engine/schema"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/span"
 )
 
 // minFormat is the first format in which every leader observes the time.
@@ -57,7 +58,10 @@ func read(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclav
 	return engine.JSON(map[string]int64{"unix_time": call.Now.Unix(), "unverified_seconds": unverified(call)})
 }
 
-func (k keeper) confirm(ctx context.Context, call *engine.Call, in *conclavev1.Nothing) (*conclavev1.Json, error) {
+func (k keeper) confirm(ctx context.Context, call *engine.Call, in *conclavev1.ConfirmTimeRequest) (*conclavev1.Json, error) {
+	if in.UnixTime != 0 && call.Now.Sub(time.Unix(in.UnixTime, 0)).Abs() > state.LargeGap {
+		return nil, fault.New(fault.Precondition, "cluster time is now %s, which is not the time that you confirmed; verify it again", span.Date(call.Now))
+	}
 	if gap := unverified(call); gap > 0 {
 		if k.host.Node().Ahead() > state.LargeGap {
 			return nil, fault.New(fault.Precondition, "cluster time is ahead of the node clocks; correct the clocks, or run 'conclave operator set-time-back'")
@@ -65,5 +69,5 @@ func (k keeper) confirm(ctx context.Context, call *engine.Call, in *conclavev1.N
 		call.Audit("unverified_seconds", strconv.FormatInt(gap, 10))
 		state.Whole(call.Tx).ConfirmTime(call.Now)
 	}
-	return read(ctx, call, in)
+	return read(ctx, call, nil)
 }

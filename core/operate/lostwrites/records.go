@@ -39,6 +39,11 @@ func digestOf(c *conclavev1.SnapshotChange) string {
 	return hex.EncodeToString(sum[:16])
 }
 
+// orderOf returns the time of a change as text that sorts like it.
+func orderOf(c *conclavev1.SnapshotChange) string {
+	return fmt.Sprintf("%020d", c.Time.AsTime().UnixNano())
+}
+
 // superseded finds the records of losses before the latest. Those of the partner cluster's loss
 // stay if they are newer, for the failback.
 func superseded(v *state.View, _ time.Time) (found []string) {
@@ -64,7 +69,7 @@ func Describe(tx *state.Tx) (*conclavev1.LostWrites, error) {
 		if err != nil {
 			return nil, err
 		}
-		logs[log.Node] = log
+		logs[log.Node], l.Logs = log, append(l.Logs, log)
 	}
 	l.Unknown = append(unknown(l, logs), l.Unknown...)
 	for _, kind := range []string{failedPrefix, donePrefix} {
@@ -96,7 +101,7 @@ func unknown(l *conclavev1.LostWrites, logs map[string]*conclavev1.ReplayedLog) 
 	all := []string{lost + "; a replay repeats or names only withdrawals of access"}
 	for _, node := range access.Sorted(slices.AppendSeq(slices.Clone(l.Nodes), maps.Keys(logs))) {
 		switch log := logs[node]; {
-		case log.GetEnds() == nil:
+		case log.GetEnds() == nil && log.GetGap() == "":
 			all = append(all, "the audit log of "+node+" was not replayed, so its withdrawals in that period are unknown")
 		case log.Gap != "":
 			all = append(all, "the audit log of "+node+" "+log.Gap+", so some of its withdrawals can be unknown: replay another copy, or revoke that access again")

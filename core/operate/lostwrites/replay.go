@@ -55,7 +55,7 @@ func (r *Replay) handle(ctx context.Context, c *conclavev1.SnapshotChange, out *
 	}
 	directory, digest := directoryOf(root.State()), digestOf(c)
 	done, failed := directory+donePrefix+digest, directory+failedPrefix+digest
-	if root.RevisionOf(done) != 0 {
+	if x := root.Index(done); x != nil && x.Description >= orderOf(c) { // an unfenced primary can accept it again
 		return nil
 	}
 	note, err := r.Repeat(ctx, c)
@@ -76,7 +76,7 @@ func (r *Replay) handle(ctx context.Context, c *conclavev1.SnapshotChange, out *
 			tx.Delete(failed)
 		}
 		if note != "" || c.Fields["accessor"] == "" { // unlike a token, a missing role can be created again
-			tx.Put(record, &engine.Record{Value: []byte(note)})
+			tx.Put(record, &engine.Record{Index: engine.Index{Description: orderOf(c)}, Value: []byte(note)})
 		}
 		return nil
 	})

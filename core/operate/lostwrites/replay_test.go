@@ -106,3 +106,16 @@ func TestDamageOfTheLongerLogStays(t *testing.T) {
 		}
 	}
 }
+
+// An unfenced primary accepted the same request again, and the second replay skipped it.
+func TestSecondReplayRepeatsALaterRequest(t *testing.T) {
+	t.Parallel()
+	s := afterLoss(t)
+	const replay = `{"changes": [{"verb": "delete", "path": "auth/token/roles/ci", "time": "2020-01-0%dT00:00:00Z"}]}`
+	s.Write("sys/lost-writes/replay", replay, 2)
+	s.Write("auth/token/roles/ci", `{}`)
+	s.Write("sys/lost-writes/replay", replay, 1)
+	s.Op(engine.Read, "auth/token/roles/ci", "")
+	s.Write("sys/lost-writes/replay", replay, 3)
+	s.Rejects(engine.Read, "auth/token/roles/ci", "", "role")
+}

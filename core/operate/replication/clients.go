@@ -11,7 +11,7 @@ func (s *Store) ForClients() (report *failover.Report) {
 	_ = s.read(func(v *state.View, r *peerv1.PairRecord) error {
 		mine := s.standing(v, r)
 		report = &failover.Report{
-			Epoch: mine.Epoch, Serving: v.Passive() == nil,
+			Epoch: mine.Epoch, Serving: v.Passive() == nil, Detached: r.Detached,
 			Self: &failover.Cluster{ID: mine.Cluster, Addresses: mine.Api, CA: mine.Ca},
 		}
 		if len(r.PartnerKey) > 0 && len(r.PartnerCa) > 0 {

@@ -128,6 +128,7 @@ func (s *Store) promote(ctx context.Context) error {
 			forgetPartner(tx, r)
 		}
 		r.Role, r.Promoted, r.Planned, r.Untold = primary, epoch, !r.Force, len(r.PartnerKey) > 0
+		r.Detached = !r.Untold
 		r.Promote, r.Force, r.Switches, r.StoppedFor, r.Cursor, r.CurrentAsOf = false, false, 0, 0, nil, 0
 		if r.Retained = false; r.NextKeys != nil {
 			r.NextKeys, r.KeysSum = nil, nil
@@ -161,4 +162,10 @@ func kept(v *state.View) map[fsm.Name]bool {
 		}
 	}
 	return names
+}
+
+// Unfenced reports whether the former primary may still serve after a forced promotion.
+func Unfenced(root *state.View) (bool, error) {
+	r, err := load(root.Begin(false))
+	return r.GetUntold() && !r.GetPlanned(), err
 }

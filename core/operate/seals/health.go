@@ -43,6 +43,7 @@ type health struct {
 	outcome
 	lastSuccess time.Time
 	failures    int
+	credential  credential
 }
 
 // track replaces the tracked seals, and returns them. Outcomes that are recorded for their
@@ -65,6 +66,7 @@ func (s *Store) track(p phase, r *peerv1.SealsRecord) (all []*health) {
 		s.Host.Node().Alarm(sealAlarm+name, s.alarmOf(s.health[name]))
 	}
 	s.raiseColdStartAlarm()
+	s.raiseExpirationAlarm()
 	if len(all) == 0 {
 		s.Host.Node().Alarm(alarmid.SharesUnverified, "")
 	}

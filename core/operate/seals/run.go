@@ -116,6 +116,7 @@ func (s *Store) start(ctx context.Context, p phase, workers *sync.WaitGroup) (st
 			workers.Go(func() { s.keepUnsealing(ctx, h) })
 		} else {
 			workers.Go(func() { s.keepChecking(ctx, h) })
+			workers.Go(func() { s.keepRenewing(ctx, h) })
 		}
 	}
 	return stop

@@ -43,6 +43,7 @@ type world struct {
 	noQuorum                        bool
 	later                           time.Duration
 	alarms                          map[string]string
+	renew                           func() seal.Validity
 }
 
 func (w *world) with(do func()) {
@@ -303,6 +304,43 @@ func TestRemovedNodeDeletesItsFiles(t *testing.T) {
 		}
 		if w.after(time.Second, ""); !s.Core.Sealed() || len(w.files()) > 0 {
 			t.Errorf("sealed: %v, the files are %v", s.Core.Sealed(), w.files())
+		}
+	})
+}
+
+func (w *world) Renew(context.Context, seal.Binding) (v seal.Validity, err error) {
+	w.with(func() {
+		if w.renew != nil {
+			v = w.renew()
+		}
+	})
+	return v, nil
+}
+
+// A token with a period of five minutes expired between two checks, without an alarm.
+func TestTokenIsRenewedInTimeOrAnnounced(t *testing.T) {
+	withSeal(t, func(t *testing.T, _ *coretest.Stage, w *world, _ func()) {
+		const day = 24 * time.Hour
+		start := time.Now()
+		for _, c := range []struct {
+			period, maximum time.Duration
+			alarm           string
+		}{{day, 0, ""}, {0, 20 * day, ""}, {0, 10 * day, "cannot be renewed"}, {day, 0, ""}, {30 * time.Second, 0, "less than an hour"}} {
+			var expires time.Time
+			w.with(func() {
+				w.renew = func() seal.Validity {
+					if !expires.IsZero() && time.Now().After(expires) {
+						t.Errorf("%+v: the token has expired", c)
+					}
+					if expires = time.Now().Add(c.period); c.maximum > 0 {
+						expires = start.Add(c.maximum)
+					}
+					return seal.Validity{Expires: expires}
+				}
+			})
+			if alarm := w.after(3*time.Minute, "seal-expiration"); !strings.Contains(alarm, c.alarm) || c.alarm == "" && alarm != "" {
+				t.Errorf("%+v: the alarm is %q", c, alarm)
+			}
 		}
 	})
 }

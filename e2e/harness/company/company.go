@@ -18,6 +18,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/conclave-secrets/conclave/audit/sink/sinktest"
 	"github.com/conclave-secrets/conclave/e2e/harness"
@@ -52,7 +53,9 @@ type Company struct {
 	// GitHub issues the tokens that auth/github accepts.
 	GitHub *testidp.Provider
 
-	t testing.TB
+	t     testing.TB
+	build harness.Build
+	ahead time.Duration
 	// ca is the file with the cluster's CA, and addresses are those of all nodes.
 	ca, addresses string
 }
@@ -60,7 +63,13 @@ type Company struct {
 // Start returns a company whose users are logged in. Everything stops with the test.
 func Start(t testing.TB) *Company {
 	t.Helper()
-	c := &Company{t: t, Sink: sinktest.Start(t, "syslog"), GitHub: testidp.New(t), Backups: t.TempDir()}
+	return StartBuild(t, harness.Build{})
+}
+
+// StartBuild is Start with another build. With an instrumented one, Advance moves the clocks.
+func StartBuild(t testing.TB, build harness.Build) *Company {
+	t.Helper()
+	c := &Company{t: t, build: build, Sink: sinktest.Start(t, "syslog"), GitHub: testidp.New(t), Backups: t.TempDir()}
 	c.deploy()
 	c.Alice, c.Bob = c.addOperator("alice"), c.addOperator("bob")
 	c.secure()
@@ -68,6 +77,17 @@ func Start(t testing.TB) *Company {
 	c.addApps()
 	return c
 }
+
+// Advance moves the clocks of all nodes and users.
+func (c *Company) Advance(d time.Duration) {
+	c.ahead += d
+	for _, n := range c.Cluster.Nodes {
+		n.SetClock(c.ahead)
+	}
+}
+
+// Now is the time on those clocks.
+func (c *Company) Now() time.Time { return time.Now().Add(c.ahead) }
 
 // KillLeader kills the leader's process, and returns its node. Call Restart before the next kill.
 func (c *Company) KillLeader() *harness.Node {
@@ -87,7 +107,7 @@ func (c *Company) Restart(n *harness.Node) {
 // deploy follows docs/operate/deploy.md.
 func (c *Company) deploy() {
 	sinkCA := c.write(filepath.Join(c.t.TempDir(), "logs-ca.crt"), c.Sink.Settings.Ca)
-	c.Cluster = harness.New(c.t, harness.Options{Configure: func(n *harness.Node) {
+	c.Cluster = harness.New(c.t, harness.Options{Build: c.build, Configure: func(n *harness.Node) {
 		n.Configure(fmt.Sprintf(`zone = "zone-%s"
 audit_sink "soc" {
   type    = "syslog"
@@ -96,6 +116,9 @@ audit_sink "soc" {
   format  = "native"
 }`, n.ID, c.Sink.Settings.Address, sinkCA))
 	}})
+	if c.build.Instrumented {
+		c.Cluster.CommandEnv = []string{c.Cluster.Nodes[0].Clock()}
+	}
 	c.Cluster.Init("--profile", "production")
 	c.Cluster.Unseal()
 	c.Cluster.Join()

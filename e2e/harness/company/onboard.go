@@ -12,11 +12,16 @@ import (
 // each can approve the other's requests.
 func (c *Company) addOperator(name string) *User {
 	u := c.NewUser(name)
-	out := filepath.Join(u.Home, "certificate")
 	c.Cluster.Run("", "write", "identity/entity", "name="+name)
-	c.Cluster.Run("", "operator", "cert", "issue", name, "--operator", "--entity", name, "--out", out)
-	u.Run("login", "--addr", c.addresses, "--ca", c.ca, "--cert", out+"/client.crt", "--key", out+"/client.key")
+	c.Certify(u)
 	return u
+}
+
+// Certify logs an operator in with a new certificate.
+func (c *Company) Certify(u *User) {
+	out := filepath.Join(c.t.TempDir(), "certificate")
+	c.Cluster.Run("", "operator", "cert", "issue", u.Name, "--operator", "--entity", u.Name, "--out", out)
+	u.Run("login", "--addr", c.addresses, "--ca", c.ca, "--cert", out+"/client.crt", "--key", out+"/client.key")
 }
 
 // addTeam follows docs/get-started/onboard.md and docs/access/userpass.md.
@@ -31,8 +36,13 @@ func (c *Company) addPerson(name, password, policy string) *User {
 	u := c.NewUser(name)
 	u.Password = password
 	c.Cluster.Run(u.Password, "write", "auth/userpass/users/"+name, "token_policies="+policy, "password=-")
-	u.Input(u.Password).Run("login", "--addr", c.addresses, "--ca", c.ca, "--method", "userpass", "username="+name, "password=-")
+	u.LogIn()
 	return u
+}
+
+// LogIn logs in with the user's password.
+func (u *User) LogIn() {
+	u.Input(u.Password).Run("login", "--addr", u.company.addresses, "--ca", u.company.ca, "--method", "userpass", "username="+u.Name, "password=-")
 }
 
 // addApps follows docs/get-started/onboard.md and docs/access/jwt.md.

@@ -97,7 +97,7 @@ func (u *User) Denied(args ...string) {
 }
 
 func (u *User) command(ctx context.Context, args []string) *exec.Cmd {
-	x := exec.CommandContext(ctx, harness.Binary(u.company.t, harness.Build{}), args...)
+	x := exec.CommandContext(ctx, harness.Binary(u.company.t, u.company.build), args...)
 	x.Dir, x.Env, x.Stdin = u.Home, u.env, strings.NewReader(u.input)
 	x.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	return x

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -149,8 +150,9 @@ func loseWithdrawals(t *testing.T, cause string, way way) {
 	if held, err := w.HeldMounts(t.Context()); logs != nil && len(held.GetMounts()) != 2 {
 		t.Errorf("mounts publish lists that lack revocations: %v, %v", held, err)
 	}
+	complete := false
 	replay := func(logs ...string) {
-		args := []string{"operator", "lost-writes", "replay", "--yes"}
+		args := []string{"operator", "lost-writes", "replay", "--yes", "--complete=" + strconv.FormatBool(complete)}
 		for _, log := range logs {
 			args = append(args, "--audit", log)
 		}
@@ -159,6 +161,11 @@ func loseWithdrawals(t *testing.T, cause string, way way) {
 		}
 	}
 	replay(logs...)
+	if held, err := w.HeldMounts(t.Context()); logs != nil && len(held.GetMounts()) != 2 {
+		t.Errorf("mounts publish although the logs may be early copies: %v, %v", held, err)
+	}
+	complete = true
+	replay(logs[:min(len(logs), 1)]...) // the cluster remembers the others
 	said := notes()
 	for text, want := range map[string]bool{"acl/narrowed": true, "INC-1": true, "neutral": false, "kept": false, "login": false, "NOT": false, "not replayed": false} {
 		if strings.Contains(said, text) != want {

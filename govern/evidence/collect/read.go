@@ -22,6 +22,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/span"
 )
 
 // once returns a fact, which a run reads only the first time. Items must not modify it.
@@ -199,7 +200,7 @@ func (it *item) searchPage(at string, q *conclavev1.AuditSearchRequest) *conclav
 		if g.Before == nil {
 			it.unreachable(g.Node, g.Reason)
 		} else {
-			it.gap("", "The audit records of the node %s before %s are incomplete: %s.", g.Node, date(timeOf(g.Before)), g.Reason)
+			it.gap("", "The audit records of the node %s before %s are incomplete: %s.", g.Node, span.Date(timeOf(g.Before)), g.Reason)
 		}
 	}
 	if n := found.GetNamespacesLeftOut(); n > 0 && q.AllNamespaces {

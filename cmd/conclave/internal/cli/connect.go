@@ -46,13 +46,15 @@ func Config(c *cobra.Command) (client.Config, error) {
 	}
 	configured := strings.Join(config.Addresses, ", ")
 	config.OnFallback = func(address string) {
-		fallbackWarning.Do(func() { Warn(c, "using the node "+address+", because "+configured+" is unavailable") })
+		fallbackWarning.Do(func() {
+			Warn(c, "using the node "+address+", because "+configured+" is unavailable or no longer the primary")
+		})
 	}
 	return config, nil
 }
 
-// fallbackWarning is shared by the clients of a command.
-var fallbackWarning sync.Once
+// The warnings are shared by the clients of a command.
+var fallbackWarning, certificateWarning sync.Once
 
 // ApplyTimeout bounds each request by --timeout, and makes requests fail as soon as no node is
 // available, because a person is waiting. The default bounds only the retries, so that a slow
@@ -70,6 +72,9 @@ func Connect(c *cobra.Command) (*client.Client, error) {
 	config, err := Config(c)
 	if err != nil {
 		return nil, err
+	}
+	if text := expirationWarning(config.Certificate, time.Now()); text != "" {
+		certificateWarning.Do(func() { Warn(c, text) })
 	}
 	Spinner.Start("waiting for the cluster")
 	cluster, err := client.New(config)

@@ -2,6 +2,7 @@ package operator
 
 import (
 	"encoding/json"
+	"fmt"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -31,15 +32,15 @@ func confirmTime(c *cobra.Command, _ []string) error {
 		Time       int64 `json:"unix_time"`
 		Unverified int64 `json:"unverified_seconds"`
 	}
-	request := func(verb, path string) error {
-		out, err := cluster.Call(c.Context(), verb, path, nil)
+	request := func(verb, path string, input []byte) error {
+		out, err := cluster.Call(c.Context(), verb, path, input)
 		if err != nil {
 			return err
 		}
 		return json.Unmarshal(out, &status)
 	}
 	now := func() string { return cli.FormatTime(time.Unix(status.Time, 0)) }
-	if err := request("read", "sys/time"); err != nil {
+	if err := request("read", "sys/time", nil); err != nil {
 		return err
 	}
 	if status.Unverified == 0 {
@@ -49,7 +50,7 @@ func confirmTime(c *cobra.Command, _ []string) error {
 	if err := cli.Confirm(c, "Cluster time is %s, after a gap of %s.\nThis permanently deletes the keys, secrets, backups and audit files that are due by then.", now(), gap); err != nil {
 		return err
 	}
-	if err := request("write", "sys/time/confirm"); err != nil {
+	if err := request("write", "sys/time/confirm", fmt.Appendf(nil, `{"unix_time": %d}`, status.Time)); err != nil {
 		return err
 	}
 	return cli.Show(c, status, cli.Linef("Confirmed cluster time %s. Purges continue.", now()))

@@ -52,14 +52,18 @@ func readDR(ctx context.Context, cluster *client.Client) (v drView, err error) {
 // passiveRole is the role of a cluster that serves no requests because of its part in a pair. It is
 // empty for any other, and when the cluster does not tell.
 func passiveRole(c *cobra.Command, cluster *client.Client, s *conclavev1.StatusResponse) string {
+	role := ""
+	if s.GetPassive() {
+		role = "secondary" // only operators learn more
+	}
 	if s.GetSealed() || s.GetLeaderId() == "" {
-		return ""
+		return role
 	}
 	ctx, cancel := context.WithTimeout(c.Context(), 5*time.Second) // the leader may just have been lost
 	defer cancel()
 	v, err := readDR(ctx, cluster)
 	if err != nil || v.Role == "none" || v.Role == "primary" {
-		return ""
+		return role
 	}
 	return v.Role
 }
@@ -285,6 +289,8 @@ revokes all batch tokens, which the follower could forge.`,
 			}
 			if before.Partner != "" && (before.Role == "follower" || before.Role == "fenced") {
 				cli.Warn(c, "the primary must also run 'conclave operator dr unpair'. Only then does its next key rotation retire the keys that this cluster has")
+			} else if before.Partner != "" {
+				cli.Warn(c, "also run 'conclave operator dr unpair' on the other cluster. Otherwise, if it is ever promoted, clients that missed the unpairing can switch to it")
 			}
 			return nil
 		},

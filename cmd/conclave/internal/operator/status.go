@@ -67,6 +67,10 @@ func operatorStatus() *cobra.Command {
 					facts = append(facts, [2]string{"Cold start", view.ColdStart})
 				}
 			}
+			if !view.Sealed && !leaderless(status) {
+				view.expirationsView = readExpirations(c, cluster)
+				facts = append(facts, view.nextExpirations()...)
+			}
 			return notServing(status, cli.Show(c, view, cli.Sections{facts, layout.text()}))
 		},
 	}
@@ -94,6 +98,7 @@ type statusView struct {
 	ColdStart   string           `json:"cold_start,omitempty"`
 	Waiting     bool             `json:"waiting_for_follower,omitempty"`
 	layoutView
+	expirationsView
 }
 
 // sinkLagView is how far the node is behind with an audit sink.

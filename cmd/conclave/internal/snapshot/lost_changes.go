@@ -14,7 +14,7 @@ import (
 // mayWithdraw selects the requests that the server classifies by their routes. Records before 0.4.0
 // lack the field access, and so do neutral requests to secrets engines.
 func mayWithdraw(r *audit.Record) bool {
-	if r.Decision != "allowed" || r.Field("dry_run") == "true" {
+	if r.Decision != "allowed" || r.Field("dry_run") == "true" || slices.Contains(recovering, r.Path) {
 		return false
 	}
 	if access := r.Field("access"); access != "" {
@@ -108,3 +108,6 @@ func changesOfEvent(r *audit.Record) []*conclavev1.SnapshotChange {
 
 // notRestored matches the revocations of credentials that no restore copies. There can be millions.
 var notRestored = lazyregexp.New(`^(auth/token/revoke|sys/(leases|sharing|certificates|enrollment)/|auth/.*/secret-id(-accessor)?/destroy$)`)
+
+// recovering are requests that withdraw nothing themselves.
+var recovering = []string{"sys/init", "sys/unseal", "sys/lost-writes/replay"}

@@ -41,6 +41,15 @@ type nodeLog struct {
 	reports        []audit.Report
 	// hasCheckpoint says that the log has the checkpoint whose loss revealed a rollback.
 	hasCheckpoint bool
+	// early are the changes that are lost by their revision, although their time is before the lost
+	// period. The node's clock was behind, or they are of an earlier timeline.
+	early []earlyChanges
+}
+
+type earlyChanges struct {
+	changes []*conclavev1.SnapshotChange
+	time    time.Time
+	order   string
 }
 
 // clockMargin allows for the clocks of different nodes where revisions decide.
@@ -67,8 +76,13 @@ func readLost(paths []string, loss *conclavev1.LostWrites) (*lostWrites, error) 
 			log.reports = append(log.reports, r)
 		}
 	}
-	for _, r := range l.open {
-		l.addAlone(r)
+	for key, r := range l.open {
+		l.addAlone(l.log(key[0]), r)
+	}
+	for _, log := range l.logs {
+		for _, e := range log.early {
+			l.keep(e.changes, e.time, e.order)
+		}
 	}
 	return l, nil
 }
@@ -104,7 +118,9 @@ func (l *lostWrites) add(cluster, node string, r *audit.Record) error {
 		l.undone[r.Field("order")] = true
 	case r.Kind == audit.Event && r.Path == withdrawal.OrderWithdrew && l.loss.Cause == withdrawal.Restore: // it loses earlier orders too
 		l.keep(changesOfEvent(r), r.Time, r.Field("order"))
-	case r.Time.Before(since.Add(-clockMargin)):
+	case r.Kind == audit.Event && r.Time.Before(since) && len(log.early) > 0 && r.Path != audit.CheckpointPath:
+		log.early = append(log.early, earlyChanges{changesOfEvent(r), r.Time, r.Field("order")})
+	case r.Time.Before(since.Add(-clockMargin)) && (l.loss.Revision == 0 || r.Kind == audit.Event && len(log.early) == 0):
 	case r.Kind == audit.Event && r.Path == audit.CheckpointPath:
 		l.addCheckpoint(log, r)
 	case r.Kind == audit.Event && !r.Time.Before(since):
@@ -128,44 +144,50 @@ func (l *lostWrites) addCheckpoint(log *nodeLog, r *audit.Record) {
 }
 
 func (l *lostWrites) pair(key [2]string, r *audit.Record) {
-	other := l.open[key]
+	other, log := l.open[key], l.log(key[0])
 	delete(l.open, key)
 	switch {
 	case other == nil:
 		l.open[key] = r
 	case other.Kind == r.Kind: // of two attempts
-		l.addAlone(other)
+		l.addAlone(log, other)
 		l.open[key] = r
 	case r.Kind == audit.Response:
-		l.addRequest(other, r)
+		l.addRequest(log, other, r)
 	default:
-		l.addRequest(r, other)
+		l.addRequest(log, r, other)
 	}
 }
 
 // addAlone assumes that a request without a response took effect.
-func (l *lostWrites) addAlone(r *audit.Record) {
+func (l *lostWrites) addAlone(log *nodeLog, r *audit.Record) {
 	if r.Kind == audit.Request {
-		l.addRequest(r, &audit.Record{Time: r.Time})
+		l.addRequest(log, r, &audit.Record{Time: r.Time})
 		return
 	}
 	request := *r
 	request.Fields = r.Input
-	l.addRequest(&request, r)
+	l.addRequest(log, &request, r)
 }
 
-func (l *lostWrites) addRequest(request, response *audit.Record) {
+func (l *lostWrites) addRequest(log *nodeLog, request, response *audit.Record) {
 	since := l.loss.Since.AsTime()
 	lost := !response.Time.Before(since)
 	// A later request is lost despite its revision: the surviving log can end with entries that
 	// another leader had replaced.
 	if revision, _ := strconv.ParseUint(response.Revision, 10, 64); revision != 0 && l.loss.Revision != 0 {
 		lost = revision > l.loss.Revision || request.Time.After(since) && l.loss.Cause != withdrawal.Promotion || request.Time.After(since.Add(clockMargin))
+		if !lost { // the cluster has this write, so the higher revisions before it were lost earlier
+			log.early = slices.DeleteFunc(log.early, func(e earlyChanges) bool { return e.time.Before(request.Time) })
+		}
 	}
-	if !lost || !tookEffect(response) {
-		return
+	switch {
+	case !lost || !tookEffect(response):
+	case response.Time.Before(since.Add(-clockMargin)):
+		log.early = append(log.early, earlyChanges{changesOf(request, response), response.Time, ""})
+	default:
+		l.keep(changesOf(request, response), request.Time, "")
 	}
-	l.keep(changesOf(request, response), request.Time, "")
 }
 
 func (l *lostWrites) keep(changes []*conclavev1.SnapshotChange, at time.Time, order string) {
@@ -177,7 +199,11 @@ func (l *lostWrites) keep(changes []*conclavev1.SnapshotChange, at time.Time, or
 		if l.changes[key] == nil {
 			l.changes[key] = &lostChange{SnapshotChange: c, time: at}
 		}
-		if known := l.changes[key]; !slices.Contains(known.orders, order) {
+		known := l.changes[key]
+		if at.After(known.Time.AsTime()) {
+			known.Time = timestamppb.New(at)
+		}
+		if !slices.Contains(known.orders, order) {
 			known.orders = append(known.orders, order)
 		}
 	}
@@ -194,18 +220,23 @@ func (l *lostWrites) Changes() (all []*conclavev1.SnapshotChange) {
 	return all
 }
 
-// Logs describes the logs that were read, and those that they mention. Complete says that none is
-// known to lack a write.
-func (l *lostWrites) Logs() (all []*conclavev1.ReplayedLog, complete bool) {
-	complete = true
+// Logs describes the logs that were read, and those that they mention.
+func (l *lostWrites) Logs() (all []*conclavev1.ReplayedLog) {
 	for _, node := range slices.Sorted(maps.Keys(l.logs)) {
-		log := &conclavev1.ReplayedLog{Node: node, Gap: l.gapOf(l.logs[node])}
-		if newest := l.logs[node].newest; !newest.IsZero() {
-			log.Ends = timestamppb.New(newest)
+		read := l.logs[node]
+		log := &conclavev1.ReplayedLog{Node: node, Gap: l.gapOf(read)}
+		// A log that was rolled back continues in the new timeline, so its end says nothing.
+		if !read.newest.IsZero() && (l.loss.Checkpoint == nil || read.hasCheckpoint) {
+			log.Ends = timestamppb.New(read.newest)
 		}
-		all, complete = append(all, log), complete && log.Ends != nil && log.Gap == ""
+		all = append(all, log)
 	}
-	return all, complete
+	return all
+}
+
+// areIntact reports whether no log is missing, or known to lack a write.
+func areIntact(logs []*conclavev1.ReplayedLog) bool {
+	return !slices.ContainsFunc(logs, func(log *conclavev1.ReplayedLog) bool { return log.Ends == nil || log.Gap != "" })
 }
 
 func (l *lostWrites) gapOf(log *nodeLog) string {
@@ -222,10 +253,16 @@ func (l *lostWrites) gapOf(log *nodeLog) string {
 		}
 		next = max(next, r.Next)
 	}
+	switch {
+	case log.newest.IsZero() && len(log.reports) > 0:
+		return "has no records of that period"
+	case log.newest.IsZero():
+		return ""
+	}
 	if l.loss.Checkpoint != nil && !log.hasCheckpoint {
 		return "lacks the lost checkpoint, and was probably rolled back too"
 	}
-	if !log.newest.IsZero() && log.newest.Before(l.loss.Since.AsTime().Add(-clockMargin)) { // an old copy, or an idle node
+	if len(log.early) == 0 && log.newest.Before(l.loss.Since.AsTime().Add(-clockMargin)) { // an old copy, or an idle node
 		return "ends at " + span.Date(log.newest) + ", before the lost writes"
 	}
 	return ""
@@ -238,7 +275,7 @@ func addLostWrites(request *conclavev1.RestoreSnapshotRequest, paths []string, s
 		return err
 	}
 	request.Changes = lost.Changes()
-	request.Logs, _ = lost.Logs()
+	request.Logs = lost.Logs()
 	if len(paths) > 0 && !slices.ContainsFunc(request.Logs, func(l *conclavev1.ReplayedLog) bool { return l.Ends.GetSeconds() >= saved.GetSeconds() }) {
 		return errors.New("the audit logs end before the snapshot was saved; pass the logs of all nodes of the old cluster")
 	}

@@ -13,7 +13,9 @@ import (
 	"github.com/conclave-secrets/conclave/auth/aws"
 	"github.com/conclave-secrets/conclave/core/coretest"
 	coresnapshot "github.com/conclave-secrets/conclave/core/operate/snapshot"
+	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/withdrawal"
 )
 
 // restoreAfter saves a snapshot, makes changes, and restores it into s with the audit log.
@@ -87,8 +89,35 @@ func TestLogThatEndsBeforeTheLossIsIncomplete(t *testing.T) {
 	since := timestamppb.Now()
 	for _, ends := range []time.Duration{-time.Hour, time.Hour} {
 		l := &lostWrites{loss: &conclavev1.LostWrites{Since: since}, logs: map[string]*nodeLog{"n1": {newest: since.AsTime().Add(ends)}}}
-		if logs, complete := l.Logs(); complete != (ends > 0) {
-			t.Errorf("complete is %t for %v", complete, logs)
+		if logs := l.Logs(); areIntact(logs) != (ends > 0) {
+			t.Errorf("the logs are %v", logs)
 		}
+	}
+}
+
+// A replay dropped the withdrawals of a primary whose clock was behind.
+func TestRevisionsDecideWhatWasLost(t *testing.T) {
+	t.Parallel()
+	s := coretest.New(t, coretest.Options{}).Unseal()
+	s.Write("auth/token/roles/kept", `{}`)
+	loss := &conclavev1.LostWrites{
+		Cause: withdrawal.Promotion, Cluster: state.Cluster(s.Node.FSM.State()),
+		Revision: s.Node.FSM.State().Index(), Since: timestamppb.New(time.Now().Add(time.Hour)),
+	}
+	s.Write("auth/token/roles/lost", `{}`)
+	l, err := readLost([]string{s.AuditDir}, loss)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if changes := l.Changes(); len(changes) != 1 || changes[0].Path != "auth/token/roles/lost" {
+		t.Errorf("the lost writes are %v", changes)
+	}
+
+	loss.Cause, loss.Since, loss.Revision, loss.Checkpoint = withdrawal.Rollback, nil, 0, timestamppb.Now()
+	if l, err = readLost([]string{s.AuditDir}, loss); err != nil {
+		t.Fatal(err)
+	}
+	if text := fmt.Sprint(l.Changes()); strings.Contains(text, "sys/unseal") || l.Logs()[0].Ends != nil {
+		t.Errorf("a log that was rolled back has an end, or neutral writes: %v, %s", l.Logs(), text)
 	}
 }

@@ -59,6 +59,7 @@ func showLoss(c *cobra.Command, cluster *client.Client, more cli.Sections) error
 func lostWritesReplay() *cobra.Command {
 	var paths []string
 	var since cli.Past
+	var complete bool
 	c := cli.WithYes(&cobra.Command{
 		Use: "replay", Short: "Repeat lost withdrawals of access from audit logs", Args: cli.Positional(),
 		Long: `Repeat lost withdrawals of access from audit logs.
@@ -66,7 +67,10 @@ func lostWritesReplay() *cobra.Command {
 Revocations, removed apps and disabled users are repeated with your permissions.
 Roles and users that a lost write changed are deleted, and such entities are
 disabled. Other withdrawals, such as changes to policies, are listed for you to
-repeat. You can run the command again with further logs.`,
+repeat. You can run the command again with further logs.
+
+PKI and SSH mounts publish their revocation lists again only with --complete,
+because a log cannot show that it was copied after its node's last request.`,
 		Example: `  conclave operator lost-writes replay --audit /mnt/n1/audit --audit /mnt/n2/audit
   conclave operator lost-writes replay --audit siem-export.jsonl`,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -91,21 +95,21 @@ repeat. You can run the command again with further logs.`,
 			default:
 				loss.Since, loss.Revision = timestamppb.New(time.Time(since)), 0
 			}
-			return replayLoss(c, cluster, loss, paths)
+			return replayLoss(c, cluster, loss, paths, complete)
 		},
 	})
 	c.Flags().StringArrayVar(&paths, "audit", nil, "`directory` or file with an audit log, or an export of a native sink; repeat for each node")
+	c.Flags().BoolVar(&complete, "complete", false, "confirm that no node served a lost request after the end of its log")
 	c.Flags().Var(&since, "since", "start of the lost period, if the cluster does not know it: a duration such as 2d, a date or an RFC 3339 time")
 	return c
 }
 
-func replayLoss(c *cobra.Command, cluster *client.Client, loss *conclavev1.LostWrites, paths []string) error {
+func replayLoss(c *cobra.Command, cluster *client.Client, loss *conclavev1.LostWrites, paths []string, complete bool) error {
 	lost, err := readLost(paths, loss)
 	if err != nil {
 		return err
 	}
 	changes := lost.Changes()
-	logs, complete := lost.Logs()
 	question := fmt.Sprintf("The logs have %s since %s that can withdraw access.", cli.Plural(len(changes), "lost write"), cli.FormatTime(loss.Since.AsTime()))
 	for _, change := range changes[:min(len(changes), pathsAsked)] {
 		question += "\n  " + cli.Printable(change.Verb+" "+path.Join(change.Namespace, change.Path))
@@ -113,15 +117,28 @@ func replayLoss(c *cobra.Command, cluster *client.Client, loss *conclavev1.LostW
 	if more := len(changes) - pathsAsked; more > 0 {
 		question += fmt.Sprintf("\n  and %d more", more)
 	}
+	if c.Flags().Changed("since") {
+		cli.Warn(c, "--since treats every later write as lost, and also deletes the roles and users whose changes the cluster has")
+	}
 	if err := cli.Confirm(c, "%s\nThe replay repeats revocations, deletes changed roles and users, and disables changed entities.", question); err != nil {
 		return err
 	}
 	cli.Spinner.Start("replaying")
-	out, err := cluster.ReplayLostWrites(c.Context(), changes, logs)
+	out, err := cluster.ReplayLostWrites(c.Context(), changes, lost.Logs())
 	if err != nil {
 		return fmt.Errorf("the replay is incomplete, and continues if you run it again: %w", err)
 	}
-	revocations, failure := replayRevocations(c, paths, loss.Since.AsTime(), complete)
+	replayed, err := cluster.LostWrites(c.Context())
+	if err != nil {
+		return err
+	}
+	advice := ""
+	if !areIntact(replayed.Logs) {
+		advice = acceptAdvice
+	} else if !complete {
+		advice = "If no node served a lost request after the end of its log, run the command again with --complete to publish."
+	}
+	revocations, failure := replayRevocations(c, paths, loss.Since.AsTime(), advice)
 	if err := cmp.Or(showLoss(c, cluster, revocations), failure); err != nil || out.Failed == 0 {
 		return err
 	}

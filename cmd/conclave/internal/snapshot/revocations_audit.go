@@ -116,16 +116,18 @@ func isMoot(line string) bool {
 
 // replayAfterRestore reports a failure as part of the text, because the restore has succeeded.
 func replayAfterRestore(c *cobra.Command, logs []string, saved time.Time) cli.Sections {
-	all, err := replayRevocations(c, logs, saved, true)
+	all, err := replayRevocations(c, logs, saved, "")
 	if err != nil {
 		return append(all, cli.Linef("Certificate revocations were not replayed: %s. See `conclave operator revocations list`.", cli.Printable(err.Error())))
 	}
 	return all
 }
 
+const acceptAdvice = "To publish without the missing records, run `conclave operator revocations accept MOUNT --reason TEXT`."
+
 // replayRevocations replays the revocations of the logs in each mount, and says what is left to do.
-// Mounts publish again only if the logs are complete.
-func replayRevocations(c *cobra.Command, logs []string, since time.Time, complete bool) (all cli.Sections, err error) {
+// Mounts publish again only if the logs are complete. Otherwise, advice says what to do about them.
+func replayRevocations(c *cobra.Command, logs []string, since time.Time, advice string) (all cli.Sections, err error) {
 	config, err := cli.Config(c)
 	if err != nil {
 		return nil, err
@@ -158,7 +160,10 @@ func replayRevocations(c *cobra.Command, logs []string, since time.Time, complet
 	if late {
 		all = append(all, cli.Linef("A log begins at %s, within the lost period, and may lack revocations. Replay its older files before you accept.", cli.FormatTime(found.completeSince())))
 	}
-	complete = complete && !found.damaged && !late && len(stray) == 0
+	if found.damaged || late || len(stray) > 0 {
+		advice = acceptAdvice
+	}
+	complete := advice == ""
 	for _, m := range held.Mounts {
 		at := path.Join(m.Namespace, m.Path)
 		out, err := cluster.ReplayRevocations(c.Context(), m.Path, &client.Replay{Namespace: m.Child, Revocations: found.byMount[at], Complete: complete})
@@ -168,7 +173,7 @@ func replayRevocations(c *cobra.Command, logs []string, since time.Time, complet
 		all = append(all, replayed(at, out))
 	}
 	if !complete && len(held.Mounts) > 0 {
-		all = append(all, cli.Line("To publish without the missing records, run `conclave operator revocations accept MOUNT --reason TEXT`."))
+		all = append(all, cli.Line(advice))
 	}
 	return all, nil
 }

@@ -1,12 +1,14 @@
-package core_test
+package expiration_test
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/coretest/scenario"
+	"github.com/conclave-secrets/conclave/engine"
 )
 
 // The only operator certificate, and the cluster CA, expired without an alarm.
@@ -28,4 +30,21 @@ func TestExpirationsRaiseAlarms(t *testing.T) {
 			t.Errorf("weeks with an alarm: %d for the operator, %d for the CA", operator, ca)
 		}
 	})
+}
+
+func TestListIsSortedAndComplete(t *testing.T) {
+	t.Parallel()
+	s := scenario.NewIncidentWithPKI(t)
+	var kinds []string
+	last := ""
+	for _, item := range s.Op(engine.Read, "sys/expirations", "")["expirations"].([]any) {
+		e := scenario.Output(item.(map[string]any))
+		if e.Text("expires") < last {
+			t.Errorf("%v follows %s", e, last)
+		}
+		last, kinds = e.Text("expires"), append(kinds, e.Text("kind"))
+	}
+	if slices.Sort(kinds); !slices.Equal(slices.Compact(kinds), []string{"ca", "issuer", "operator"}) {
+		t.Errorf("the kinds are %v", kinds)
+	}
 }
