@@ -120,6 +120,11 @@ func TestCertificateStatusAgreesWithOpenSSL(t *testing.T) {
 		for step := range 4 {
 			if x := certificates[r.IntN(len(certificates))]; x.of != nil && x.of.mount == x.by.mount {
 				c.write(x.issuer+"/revoke", `{}`)
+				for _, cross := range x.of.certificates { // as the warnings of a root's revocation say
+					if cross.by.mount != x.of.mount && c.Op(engine.Read, cross.issuer, "")["revoked"] == true {
+						c.write(cross.by.mount+"/revoke", `{"serial_number": %q}`, cross.serial)
+					}
+				}
 			} else {
 				c.write(x.by.mount+"/revoke", `{"serial_number": %q}`, x.serial)
 			}

@@ -1,6 +1,7 @@
 package pki
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -13,7 +14,7 @@ func (i *Issuer) notice() time.Duration { return min(i.lifetime()/10, maxNotice)
 // checkInUse raises an alarm if an issuer of roles has lost its chain, or is about to lose it to a
 // CA that renewIssuers does not cover.
 func (m *maintenance) checkInUse(h hierarchy, n *node, need time.Duration) error {
-	s, err := h.checkChain(n)
+	s, err := h.checkIssuing(n)
 	switch {
 	case fault.Is(err, fault.Invalid):
 		m.alarm("%s", fault.From(err).Msg)
@@ -76,5 +77,5 @@ func (m *maintenance) checkHierarchy(h hierarchy, alarmed map[string]bool) error
 			}
 		}
 	}
-	return m.checkImportedCRLs(h)
+	return cmp.Or(m.checkListed(h), m.checkImportedCRLs(h))
 }

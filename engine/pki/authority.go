@@ -51,11 +51,11 @@ func replayRevocation(call *engine.Call, r engine.Revocation) (added bool, err e
 	if err != nil {
 		return false, err
 	}
-	c, err := readCatalog(call)
+	deleted, err := deletedSigners(call)
 	if err != nil {
 		return false, err
 	}
-	if c.DeletedSigners[r.Issuer] == nil && !slices.ContainsFunc(all, func(i *Issuer) bool { return i.CA == r.Issuer || i.ParentCaId == r.Issuer }) {
+	if !slices.ContainsFunc(append(all, deleted...), func(i *Issuer) bool { return i.CA == r.Issuer || i.ParentCaId == r.Issuer }) {
 		return false, fault.New(fault.NotFound, "the mount does not have the issuer")
 	}
 	if !slices.Contains(slices.Collect(maps.Values(reasons)), r.Reason) {
@@ -130,12 +130,20 @@ func certificateStatus(call *engine.Call, c *x509.Certificate) (signed, revoked 
 	if err != nil {
 		return false, false, err
 	}
-	if slices.ContainsFunc(issuers, func(i *Issuer) bool { return i.KeyId != "" && i.RevokedAt != 0 && i.has(c) }) { // also if its parent is elsewhere
+	deleted, err := deletedSigners(call)
+	if err != nil {
+		return false, false, err
+	}
+	if slices.ContainsFunc(append(issuers, deleted...), func(i *Issuer) bool { return i.KeyId != "" && i.RevokedAt != 0 && i.has(c) }) { // also if its parent is elsewhere
 		return true, true, nil
 	}
 	ca, err := ownSigner(call, c)
-	if ca == "" {
+	if err != nil {
 		return false, false, err
+	}
+	if ca == "" {
+		revoked, err = hasOrphanedRevocation(call, c)
+		return revoked, revoked, err
 	}
 	_, revoked, err = findRevocation(call, ca, Serial(c.SerialNumber))
 	return true, revoked, err

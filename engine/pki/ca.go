@@ -224,7 +224,7 @@ func (c catalog) addRoot(call *engine.Call, t *x509.Certificate, key crypto.Sign
 	}
 	e, _, err := c.addIssuer(call, cert, self.Id, name)
 	if err == nil {
-		c.offerDefault(e)
+		c.offerDefault(call, e)
 	}
 	return issued, err
 }

@@ -149,30 +149,56 @@ func (c catalog) addIssuer(call *engine.Call, cert *x509.Certificate, id, name s
 	if a, ok := algorithmNamed(cert.SignatureAlgorithm.String()); ok && a.pss && cert.PublicKeyAlgorithm == x509.RSA {
 		record.Settings.RevocationSignatureAlgorithm = a.name
 	}
+	h, err := loadHierarchy(call)
+	if err != nil {
+		return nil, false, err
+	}
+	n := h.newNode(h.self, &Issuer{PKIIssuerRecord: record, Cert: cert, CA: ca, identity: identityOf(cert), serial: serial})
+	if record.RevokedAt, err = h.revokedAt(n); err != nil {
+		return nil, false, err
+	}
+	if record.Retired = h.isRetired(n); record.Retired && c.keyFor(e.Fingerprint) != nil {
+		call.Warn("the CA %s is retired, so it cannot issue", shown(cert.Subject.CommonName))
+	}
 	return e, false, storeIssuer(call.Tx, record, cert)
 }
 
 // offerDefault makes a new issuer the default, if the mount has none or follows the latest.
-func (c catalog) offerDefault(e *entry) {
+func (c catalog) offerDefault(call *engine.Call, e *entry) {
+	if i, err := loadIssuer(call, e.Id); err == nil && i.Retired {
+		return
+	}
 	if c.keyFor(e.Fingerprint) != nil && (c.DefaultIssuer == "" || c.DefaultFollowsLatestIssuer) {
 		c.DefaultIssuer = e.Id
 	}
 }
 
-// removeIssuer keeps the CA's revocations, which apply again if it is imported again.
-func (c catalog) removeIssuer(call *engine.Call, e *entry) {
-	if i, err := loadIssuer(call, e.Id); err == nil { // editCatalog has read it
-		if c.DeletedCas == nil {
-			c.DeletedCas = map[string]string{}
-		}
-		if c.DeletedCas[i.CA] = i.identity; i.KeyId != "" {
-			c.rememberSigner(i, engine.VerifiedTime(call.Tx, call.Now))
-		}
+// removeIssuers keeps the revocations of their CAs, and leaves tombstones.
+func (c catalog) removeIssuers(call *engine.Call, entries ...*entry) error {
+	h, err := loadHierarchy(call)
+	if err != nil {
+		return err
 	}
-	c.Issuers = slices.DeleteFunc(c.Issuers, func(o *entry) bool { return o == e })
-	if c.DefaultIssuer == e.Id {
-		c.DefaultIssuer = ""
+	if c.dropExpiredTombstones(call); c.DeletedCas == nil {
+		c.DeletedCas = map[string]string{}
 	}
-	call.Tx.Delete(issuerPrefix + e.Id)
-	call.Tx.Delete(headPrefix + e.CaId)
+	for _, e := range entries {
+		i, err := loadIssuer(call, e.Id)
+		if err != nil {
+			return err
+		}
+		if _, err := c.addTombstone(h, h.node(i)); err != nil {
+			return err
+		}
+		c.DeletedCas[i.CA] = i.identity
+	}
+	for _, e := range entries {
+		if c.DefaultIssuer == e.Id {
+			c.DefaultIssuer = ""
+		}
+		call.Tx.Delete(issuerPrefix + e.Id)
+		call.Tx.Delete(headPrefix + e.CaId)
+	}
+	c.Issuers = slices.DeleteFunc(slices.Clone(c.Issuers), func(e *entry) bool { return slices.Contains(entries, e) })
+	return nil
 }

@@ -136,7 +136,7 @@ func readPublicIssuer(_ context.Context, call *engine.Call, _ *conclavev1.Nothin
 		return nil, err
 	}
 	chain := i.terminatedChain()
-	return &conclavev1.PKIPublicIssuer{IssuerId: i.Id, IssuerName: i.Name, Certificate: chain[0], CaChain: chain}, nil
+	return &conclavev1.PKIPublicIssuer{IssuerId: i.Id, IssuerName: i.Name, Certificate: i.PEM + "\n", CaChain: chain}, nil
 }
 
 func readCertificate(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.PKICertificate, error) {
@@ -146,7 +146,7 @@ func readCertificate(_ context.Context, call *engine.Call, _ *conclavev1.Nothing
 		if err != nil {
 			return nil, err
 		}
-		out := &conclavev1.PKICertificate{Certificate: i.ChainPEM[0], AuthorityKeyId: new(colonHex(i.Cert.AuthorityKeyId))}
+		out := &conclavev1.PKICertificate{Certificate: i.PEM, AuthorityKeyId: new(colonHex(i.Cert.AuthorityKeyId))}
 		if call.Path == "ca_chain" {
 			out.Certificate = strings.Join(i.ChainPEM, "\n")
 			out.CaChain = new(out.Certificate)

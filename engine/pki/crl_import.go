@@ -5,6 +5,7 @@ import (
 	"crypto/x509/pkix"
 	"maps"
 	"slices"
+	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
@@ -137,6 +138,10 @@ func importCRL(call *engine.Call, der []byte, room *int) error {
 	return nil
 }
 
+func hasExpired(list *x509.RevocationList, now time.Time) bool {
+	return !list.NextUpdate.IsZero() && !list.NextUpdate.After(now)
+}
+
 func hasHolds(list *x509.RevocationList) bool {
 	return slices.ContainsFunc(list.RevokedCertificateEntries, func(e x509.RevocationListEntry) bool { return e.ReasonCode == reasonHold })
 }
@@ -148,7 +153,7 @@ func keepCRL(call *engine.Call, i *Issuer, list *x509.RevocationList) error {
 		return invalid("the mount has a newer CRL of the issuer %s", i.label())
 	case list.ThisUpdate.After(call.Now.Add(backdate)):
 		return invalid("it is not valid before %s; check the clock of the machine that signed it", rfc3339(list.ThisUpdate))
-	case !list.NextUpdate.IsZero() && !list.NextUpdate.After(call.Now):
+	case hasExpired(list, call.Now):
 		call.Warn("the CRL of the issuer %s has expired, so servers that check it reject all certificates; import a current one", i.label())
 	}
 	if hasHolds(list) {

@@ -2,45 +2,87 @@ package pki
 
 import (
 	"bytes"
+	"cmp"
+	"crypto/sha256"
 	"crypto/x509"
+	"encoding/hex"
 	"maps"
 	"slices"
-	"time"
 
+	"google.golang.org/protobuf/proto"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
 )
 
-// Auth methods keep trusting a CA after its issuer is deleted, so the mount must still recognize
-// the certificates that it has signed.
+// Verifiers keep trusting a CA after its issuer is deleted. The catalog therefore keeps a tombstone
+// with what the status of certificates depends on. No document or list shows a tombstone.
 
-// rememberSigner keeps the longest-lasting certificate of a CA whose issuer is being deleted.
-func (c catalog) rememberSigner(i *Issuer, now time.Time) {
-	maps.DeleteFunc(c.DeletedSigners, func(ca string, der []byte) bool {
-		kept, err := x509.ParseCertificate(der)
-		return err != nil || kept.NotAfter.Before(now) || ca == i.CA && kept.NotAfter.Before(i.Cert.NotAfter)
-	})
+func tombstoneKey(i *Issuer) string {
+	sum := sha256.Sum256(i.Certificate)
+	return hex.EncodeToString(sum[:16])
+}
+
+func loadTombstone(b []byte) (*Issuer, error) { return parseIssuer(&engine.Record{Value: b}) }
+
+// addTombstone records the present state of an issuer of any mount, and reports whether it is new.
+func (c catalog) addTombstone(h hierarchy, n *node) (changed bool, err error) {
+	t := &conclavev1.PKIIssuerRecord{Name: h.label(n), Certificate: n.Certificate, Previous: n.Previous, Retired: h.isRetired(n)}
+	if t.RevokedAt, err = h.revokedAt(n); err != nil {
+		return false, err
+	}
+	if n.in == h.self {
+		t.KeyId, t.ParentCaId = n.KeyId, n.ParentCaId
+	}
+	key := tombstoneKey(n.Issuer)
+	if earlier, err := loadTombstone(c.DeletedSigners[key]); err == nil {
+		kept := earlier.edit()
+		kept.KeyId, kept.ParentCaId = cmp.Or(kept.KeyId, t.KeyId), cmp.Or(kept.ParentCaId, t.ParentCaId)
+		kept.RevokedAt, kept.Retired = cmp.Or(kept.RevokedAt, t.RevokedAt), kept.Retired || t.Retired
+		if t = kept; proto.Equal(t, earlier.edit()) {
+			return false, nil
+		}
+	}
 	if c.DeletedSigners == nil {
 		c.DeletedSigners = map[string][]byte{}
 	}
-	if c.DeletedSigners[i.CA] == nil {
-		c.DeletedSigners[i.CA] = i.Certificate
+	c.DeletedSigners[key], err = proto.Marshal(t)
+	return true, err
+}
+
+func (c catalog) dropExpiredTombstones(call *engine.Call) {
+	now := engine.VerifiedTime(call.Tx, call.Now)
+	maps.DeleteFunc(c.DeletedSigners, func(_ string, b []byte) bool {
+		i, err := loadTombstone(b)
+		return err != nil || i.Cert.NotAfter.Before(now)
+	})
+}
+
+// deletedSigners returns the deleted issuers whose keys the mount had.
+func deletedSigners(call *engine.Call) (all []*Issuer, err error) {
+	if c, err := readCatalog(call); err != nil || len(c.DeletedSigners) == 0 {
+		return nil, err
 	}
+	h, err := loadHierarchy(call)
+	if err != nil {
+		return nil, err
+	}
+	for _, n := range h.self.tombstones {
+		if n.KeyId != "" {
+			all = append(all, n.Issuer)
+		}
+	}
+	return all, nil
 }
 
 // deletedSigner returns the CAID of the deleted issuer that has signed a certificate, or "".
 func deletedSigner(call *engine.Call, cert *x509.Certificate) (string, error) {
-	c, err := readCatalog(call)
+	all, err := deletedSigners(call)
 	if err != nil {
 		return "", err
 	}
-	for _, ca := range slices.Sorted(maps.Keys(c.DeletedSigners)) {
-		signer, err := x509.ParseCertificate(c.DeletedSigners[ca])
-		if err != nil {
-			return "", corrupt(err)
-		}
-		if sameName(signer.RawSubject, cert.RawIssuer) && signer.CheckSignature(cert.SignatureAlgorithm, cert.RawTBSCertificate, cert.Signature) == nil {
-			return ca, nil
-		}
+	if i := signerOf(all, cert); i != nil {
+		return i.CA, nil
 	}
 	// 0.3.0 kept nothing of a deleted issuer, but a mount stores only what it has signed.
 	stored, ok, err := LoadCertificate(call.Tx, Serial(cert.SerialNumber))
@@ -48,4 +90,23 @@ func deletedSigner(call *engine.Call, cert *x509.Certificate) (string, error) {
 		return "", err
 	}
 	return stored.CaId, nil
+}
+
+// hasOrphanedRevocation finds a no_store certificate whose issuer 0.3.0 has deleted. No key is left
+// to verify it with, so its random serial number and its expiration identify it. A mount cannot use
+// this to revoke the certificates of others, because the catalog now keeps the ID of every CA.
+func hasOrphanedRevocation(call *engine.Call, cert *x509.Certificate) (bool, error) {
+	c, err := readCatalog(call)
+	if err != nil || len(c.UnstoredRoles) == 0 || cert.IsCA || len(cert.SerialNumber.Bytes()) != serialBytes {
+		return false, err
+	}
+	prefix := revokedPath("", Serial(cert.SerialNumber))
+	for path, x := range call.Tx.Scan(prefix, "") {
+		ca := path[len(prefix):]
+		known := c.DeletedCas[ca] != "" || slices.ContainsFunc(c.Issuers, func(e *entry) bool { return e.CaId == ca })
+		if !known && x.Expires == cert.NotAfter.Unix() {
+			return true, nil
+		}
+	}
+	return false, nil
 }

@@ -74,7 +74,7 @@ func (n *node) form() string { return n.CA + string(n.Cert.SubjectKeyId) }
 
 func joinCertificates(all []*node) (text []byte) {
 	for _, n := range all {
-		text = append(append(text, n.ChainPEM[0]...), '\n')
+		text = append(append(text, n.PEM...), '\n')
 	}
 	return text
 }

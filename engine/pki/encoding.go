@@ -65,9 +65,11 @@ func ParseSerial(text string) (string, error) {
 	return Serial(n), nil
 }
 
+const serialBytes = 20
+
 // newSerial returns a positive number of exactly 20 bytes, with 158 random bits.
 func newSerial(call *engine.Call) *big.Int {
-	b := call.RandomBytes(20)
+	b := call.RandomBytes(serialBytes)
 	b[0] = b[0]&0x3f | 0x40
 	return new(big.Int).SetBytes(b)
 }

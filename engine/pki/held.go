@@ -12,7 +12,7 @@ func mayLackRevocations(call *engine.Call, caID string) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	for _, n := range lineage(h.self.visible(h.byCA[h.self.identities[caID]]), anyNode) {
+	for _, n := range ancestry(h.self.visible(h.history[h.self.identities[caID]])) {
 		if n.in != h.self && h.callTo(n.in).RevocationHold() != nil {
 			return true, nil
 		}

@@ -16,12 +16,16 @@ type graph struct {
 	byID    map[string]*member
 	// The issuers by identity, normalized subject, key fingerprint and serial number.
 	byCA, byName, byKey, bySerial map[string][]*node
+	// history is byCA with the tombstones, and deletedByName has only those.
+	history, deletedByName map[string][]*node
+	// anyRetired saves most requests a second evaluation of their chain.
+	anyRetired bool
 }
 
 // member is a mount in the graph.
 type member struct {
 	engine.Sibling
-	nodes []*node
+	nodes, tombstones []*node
 	// identities maps a CAID to its identity, and caIDs is the reverse.
 	identities map[string]string
 	caIDs      map[string][]string
@@ -35,6 +39,9 @@ type node struct {
 	in *member
 	// parents are the certificates of the CA that signed it. There are none if that CA is unknown.
 	parents func() []*node
+	// lastParents are the parents, or else their tombstones.
+	lastParents func() []*node
+	deleted     bool
 }
 
 // hierarchy is the graph as one request sees it. Issuers that the request adds can be missing.
@@ -64,6 +71,7 @@ func loadHierarchy(call *engine.Call) (hierarchy, error) {
 
 func newGraph(call *engine.Call, mounts []engine.Sibling) *graph {
 	g := &graph{byID: map[string]*member{}, byCA: map[string][]*node{}, byName: map[string][]*node{}, byKey: map[string][]*node{}, bySerial: map[string][]*node{}}
+	g.history, g.deletedByName = map[string][]*node{}, map[string][]*node{}
 	for _, sibling := range mounts {
 		m := &member{Sibling: sibling, identities: map[string]string{}, caIDs: map[string][]string{}}
 		g.members, g.byID[m.ID] = append(g.members, m), m
@@ -83,12 +91,29 @@ func newGraph(call *engine.Call, mounts []engine.Sibling) *graph {
 			g.byName[name] = append(g.byName[name], n)
 			g.byKey[key] = append(g.byKey[key], n)
 			g.bySerial[i.serial] = append(g.bySerial[i.serial], n)
+			g.history[i.identity] = append(g.history[i.identity], n)
 		}
+		g.addTombstones(m, c)
+		g.anyRetired = g.anyRetired || slices.ContainsFunc(slices.Concat(m.nodes, m.tombstones), (*node).GetRetired)
 		for _, id := range slices.Sorted(maps.Keys(m.identities)) {
 			m.caIDs[m.identities[id]] = append(m.caIDs[m.identities[id]], id)
 		}
 	}
 	return g
+}
+
+func (g *graph) addTombstones(m *member, c catalog) {
+	for _, key := range slices.Sorted(maps.Keys(c.DeletedSigners)) {
+		i, err := loadTombstone(c.DeletedSigners[key])
+		if err != nil {
+			m.err = err
+			continue
+		}
+		n, name := g.newNode(m, i), normalizedName(i.Cert.RawSubject)
+		n.deleted, m.tombstones, m.identities[i.CA] = true, append(m.tombstones, n), i.identity
+		g.history[i.identity] = append(g.history[i.identity], n)
+		g.deletedByName[name] = append(g.deletedByName[name], n)
+	}
 }
 
 func (g *graph) newNode(m *member, i *Issuer) *node {
@@ -103,6 +128,12 @@ func (g *graph) newNode(m *member, i *Issuer) *node {
 			}
 		}
 		return nil
+	})
+	n.lastParents = sync.OnceValue(func() []*node {
+		if parents := n.parents(); len(parents) > 0 {
+			return parents
+		}
+		return slices.DeleteFunc(m.visible(g.deletedByName[normalizedName(i.Cert.RawIssuer)]), func(o *node) bool { return !hasSigned(o.Cert, i.Cert) })
 	})
 	return n
 }
@@ -137,10 +168,10 @@ func (g *graph) equivalents(n *node) []*node {
 	return all
 }
 
-// holders returns a mount, followed by the others that have the key of a CA.
+// holders returns a mount, followed by the others that have or had the key of a CA.
 func (g *graph) holders(m *member, ca string) []*member {
 	all := []*member{m}
-	for _, n := range g.byCA[ca] {
+	for _, n := range g.history[ca] {
 		if n.KeyId != "" && !slices.Contains(all, n.in) {
 			all = append(all, n.in)
 		}
@@ -166,10 +197,19 @@ func (n *node) successor() *node {
 
 // lineage returns the issuers and all that are above them, nearest first. It does not continue
 // past an issuer that keep rejects.
-func lineage(start []*node, keep func(*node) bool) (all []*node) {
+func lineage(start []*node, keep func(*node) bool) []*node {
+	return climb(start, keep, func(n *node) []*node { return n.parents() })
+}
+
+// ancestry is a whole lineage that continues through tombstones.
+func ancestry(start []*node) []*node {
+	return climb(start, anyNode, func(n *node) []*node { return n.lastParents() })
+}
+
+func climb(start []*node, keep func(*node) bool, up func(*node) []*node) (all []*node) {
 	for queue := slices.Clone(start); len(queue) > 0; queue = queue[1:] {
 		if n := queue[0]; !slices.Contains(all, n) && keep(n) {
-			all, queue = append(all, n), append(queue, n.parents()...)
+			all, queue = append(all, n), append(queue, up(n)...)
 		}
 	}
 	return all
@@ -187,7 +227,7 @@ func (m *member) signers() []*node {
 
 // below returns the mounts with a signer that matches, or is below an issuer that does.
 func (g *graph) below(match func(*node) bool) []*member {
-	return slices.DeleteFunc(slices.Clone(g.members), func(m *member) bool { return !slices.ContainsFunc(lineage(m.signers(), anyNode), match) })
+	return slices.DeleteFunc(slices.Clone(g.members), func(m *member) bool { return !slices.ContainsFunc(ancestry(m.signers()), match) })
 }
 
 func (h hierarchy) node(i *Issuer) *node {

@@ -122,7 +122,7 @@ func importBundle(ctx context.Context, call *engine.Call, field, text string, wi
 		if old != nil { // only the rotation's switch makes it the default
 			signers[0].Name = c.nextName(old.Name)
 		} else {
-			c.offerDefault(signers[0])
+			c.offerDefault(call, signers[0])
 		}
 	case len(signers) > 1:
 		call.Warn("several imported issuers have keys, so the default issuer is unchanged; select it at config/issuers")

@@ -34,12 +34,10 @@ func credentials() *engine.Credentials {
 			if err != nil {
 				return err
 			}
-			if i.ParentCaId == i.CA {
-				call.Warn("clients do not check whether a root is revoked; remove it from their trust stores")
-			} else if err := warnIfUnlisted(call, i.ParentCaId); err != nil {
+			if err := RevokeIssuer(call, i, reasonCACompromise); err != nil {
 				return err
 			}
-			return RevokeIssuer(call, i, reasonCACompromise)
+			return warnIfIssuerUnlisted(call, i)
 		},
 		Issued:    &engine.Issuance{Valid: validCertificates, Revoke: revokeIssued, Revoked: isIssuedRevoked, Unstored: unstoredRoles},
 		Authority: authority,

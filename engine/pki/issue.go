@@ -74,7 +74,7 @@ func newDraft(call *engine.Call, issuer *Issuer, t *x509.Certificate) (*draft, e
 	if err != nil {
 		return nil, err
 	}
-	chain, err := h.checkChain(h.node(issuer))
+	chain, err := h.checkIssuing(h.node(issuer))
 	if err != nil {
 		return nil, err
 	}

@@ -32,7 +32,8 @@ type Issuer struct {
 	identity, serial string
 	// imported is nil without the field Crl.
 	imported *importedList
-	// ChainPEM starts with the issuer's own certificate. The items have no final newline.
+	// PEM is the certificate, and ChainPEM includes it. They have no final newlines.
+	PEM      string
 	ChainPEM []string
 	chain    []*x509.Certificate
 	// path leads from the issuer toward a root. Its constraints apply to new certificates.
@@ -55,13 +56,22 @@ func parseIssuer(r *engine.Record) (i *Issuer, err error) {
 		if err != nil {
 			return nil, corrupt(err)
 		}
-		i.chain, i.ChainPEM = append(i.chain, cert), append(i.ChainPEM, toPEM(certificateBlock, b))
+		i.chain = append(i.chain, cert)
 	}
-	i.Cert, i.CA, i.path = i.chain[0], CAID(i.chain[0]), i.chain[:1:1]
+	i.Cert, i.CA, i.path = i.chain[0], CAID(i.chain[0]), slices.Clone(i.chain[:1])
 	for _, cert := range i.chain[1:] {
 		if last := i.path[len(i.path)-1]; !selfIssued(last) && mayHaveSigned(cert, last) {
 			i.path = append(i.path, cert)
 		}
+	}
+	// OpenSSL stops at a root that it does not trust, even if its cross-signed certificate follows.
+	// The record keeps the root first, because path, also on older nodes, depends on that order.
+	if len(i.Settings.GetManualChain()) == 0 {
+		slices.SortStableFunc(i.chain, func(a, b *x509.Certificate) int { return before(!selfIssued(a), !selfIssued(b)) })
+	}
+	i.PEM = toPEM(certificateBlock, i.Certificate)
+	for _, cert := range i.chain {
+		i.ChainPEM = append(i.ChainPEM, toPEM(certificateBlock, cert.Raw))
 	}
 	if i.identity, i.serial = identityOf(i.Cert), Serial(i.Cert.SerialNumber); i.Crl != nil {
 		i.imported, err = loadImported(i.Crl)

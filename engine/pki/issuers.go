@@ -78,7 +78,7 @@ func describeIssuer(call *engine.Call, ref string) (*conclavev1.PKIIssuer, error
 	s, chain := i.Settings, i.terminatedChain()
 	usage := slices.DeleteFunc(slices.Clone(s.GetUsage()), func(u string) bool { return u == usageIssue && (i.RevokedAt != 0 || i.Retired) })
 	out := &conclavev1.PKIIssuer{
-		IssuerId: i.Id, IssuerName: i.Name, KeyId: i.KeyId, Certificate: chain[0], CaChain: chain, ManualChain: s.GetManualChain(),
+		IssuerId: i.Id, IssuerName: i.Name, KeyId: i.KeyId, Certificate: i.PEM + "\n", CaChain: chain, ManualChain: s.GetManualChain(),
 		LeafNotAfterBehavior: cmp.Or(s.GetLeafNotAfterBehavior(), "err"), RevocationSignatureAlgorithm: i.revocationAlgorithm().name,
 		IssuingCertificates: s.GetIssuingCertificates(), CrlDistributionPoints: s.GetCrlDistributionPoints(),
 		DeltaCrlDistributionPoints: s.GetDeltaCrlDistributionPoints(), OcspServers: s.GetOcspServers(),
@@ -192,7 +192,9 @@ func deleteIssuer(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (
 	}
 	warnOfRoles(call, e.Id, e.Name)
 	warnOfDependents(call, e.Id)
-	c.removeIssuer(call, e)
+	if err := c.removeIssuers(call, e); err != nil {
+		return nil, err
+	}
 	return new(conclavev1.Nothing), c.save(call)
 }
 
@@ -201,8 +203,8 @@ func deleteAll(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*co
 	if err != nil {
 		return nil, err
 	}
-	for _, e := range slices.Clone(c.Issuers) {
-		c.removeIssuer(call, e)
+	if err := c.removeIssuers(call, c.Issuers...); err != nil {
+		return nil, err
 	}
 	for _, e := range c.Keys {
 		call.Tx.Delete(keyPrefix + e.Id)

@@ -294,7 +294,7 @@ func (c *Issued) bundle(format string, withoutRoots bool) *certBundle {
 		if format == "der" {
 			text = encode(format, certificateBlock, ca.Raw)
 		}
-		if n == 0 {
+		if ca == c.Issuer.Cert {
 			out.IssuingCa = text
 		}
 		if !withoutRoots || !selfIssued(ca) {

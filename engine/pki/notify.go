@@ -1,6 +1,8 @@
 package pki
 
 import (
+	"slices"
+
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
 )
@@ -58,12 +60,38 @@ func (m *maintenance) adoptChanges(h hierarchy) (changed bool, err error) {
 			}
 		}
 	}
-	if !changed {
-		return false, nil
+	ended, err := h.endedAncestors()
+	if err != nil || !changed && len(ended) == 0 {
+		return false, err
 	}
 	c, err := editCatalog(m.call)
 	if err != nil {
 		return false, err
 	}
+	for _, n := range ended {
+		added, err := c.addTombstone(h, n)
+		if changed = changed || added; err != nil {
+			return false, err
+		}
+	}
+	if !changed {
+		return false, nil
+	}
 	return true, c.save(m.call)
+}
+
+// endedAncestors returns the issuers of other mounts through which a revocation or a retirement
+// stops a signer of this one.
+func (h hierarchy) endedAncestors() ([]*node, error) {
+	var stopped []*node
+	for _, n := range h.self.signers() {
+		s, err := h.caStatus(n, h.isRetired)
+		if err != nil {
+			return nil, err
+		}
+		if s.State == StateRevoked && !n.ofCA(s.cause) {
+			stopped = append(stopped, n)
+		}
+	}
+	return slices.DeleteFunc(ancestry(stopped), func(n *node) bool { return n.in == h.self || !n.Cert.NotAfter.After(h.call.Now) }), nil
 }

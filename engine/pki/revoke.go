@@ -21,12 +21,13 @@ import (
 const (
 	reasonKeyCompromise = 1
 	reasonCACompromise  = 2
+	reasonSuperseded    = 4
 )
 
 // reasons lacks certificateHold, because a revocation is permanent.
 var reasons = map[string]int{
 	"": 0, "unspecified": 0, "key_compromise": reasonKeyCompromise, "ca_compromise": reasonCACompromise,
-	"affiliation_changed": 3, "superseded": 4, "cessation_of_operation": 5, "privilege_withdrawn": 9,
+	"affiliation_changed": 3, "superseded": reasonSuperseded, "cessation_of_operation": 5, "privilege_withdrawn": 9,
 }
 
 // Revocation is an entry of a CA's revocation list. Its record has no value, so that a CRL is built
@@ -136,6 +137,43 @@ func RevokeSerial(call *engine.Call, serial string, reason int) (Revocation, err
 // RevokeIssuer stops an issuer from issuing, and adds its current and earlier certificates to the
 // list of its parent. A root is listed by itself, which clients ignore but a restore can replay.
 func RevokeIssuer(call *engine.Call, i *Issuer, reason int) error {
+	crossSigned, err := revokedWith(call, i, reason)
+	if err != nil {
+		return err
+	}
+	for _, o := range crossSigned {
+		call.Warn("the issuer %s is a cross-signed certificate of the root, so it is also revoked", o.label())
+		if err := cmp.Or(revokeOne(call, o, reason), warnIfIssuerUnlisted(call, o)); err != nil {
+			return err
+		}
+	}
+	return revokeOne(call, i, reason)
+}
+
+// revokedWith returns the cross-signed certificates of a root whose CA ends with its revocation.
+// The CA continues if the root is superseded, or if it was reissued and its key is not compromised.
+func revokedWith(call *engine.Call, root *Issuer, reason int) (crossSigned []*Issuer, err error) {
+	if reason == reasonSuperseded || !hasSigned(root.Cert, root.Cert) {
+		return nil, nil
+	}
+	all, err := Issuers(call)
+	deleted, failed := deletedSigners(call)
+	if err = cmp.Or(err, failed); err != nil {
+		return nil, err
+	}
+	for _, o := range append(all, deleted...) {
+		switch {
+		case o.identity != root.identity || o.Id == root.Id || o.RevokedAt != 0 || !o.Cert.NotAfter.After(engine.VerifiedTime(call.Tx, call.Now)):
+		case !hasSigned(o.Cert, o.Cert):
+			crossSigned = append(crossSigned, o)
+		case slices.Contains(all, o) && reason != reasonKeyCompromise && reason != reasonCACompromise:
+			return nil, nil
+		}
+	}
+	return crossSigned, nil
+}
+
+func revokeOne(call *engine.Call, i *Issuer, reason int) error {
 	for _, b := range append([][]byte{i.Certificate}, i.Previous...) {
 		cert, err := x509.ParseCertificate(b)
 		if err != nil {
@@ -147,7 +185,7 @@ func RevokeIssuer(call *engine.Call, i *Issuer, reason int) error {
 			}
 		}
 	}
-	if i.RevokedAt != 0 {
+	if i.RevokedAt != 0 || i.Id == "" { // a tombstone has no record
 		return nil
 	}
 	c, err := editCatalog(call)
@@ -271,9 +309,7 @@ func revokeIssuer(_ context.Context, call *engine.Call, in *conclavev1.PKIRevoke
 	if err := RevokeIssuer(call, i, reason); err != nil {
 		return nil, err
 	}
-	if i.ParentCaId == i.CA {
-		call.Warn("clients do not check whether a root is revoked; remove it from their trust stores")
-	} else if err := warnIfUnlisted(call, i.ParentCaId); err != nil {
+	if err := warnIfIssuerUnlisted(call, i); err != nil {
 		return nil, err
 	}
 	if other, _ := signerFor(call, i.CA, usageIssue); other != nil {
@@ -288,7 +324,7 @@ func revokeIssuer(_ context.Context, call *engine.Call, in *conclavev1.PKIRevoke
 	}
 	isRevoked := func(n *node) bool { return i.has(n.Cert) }
 	for _, o := range h.self.nodes {
-		if s, _ := h.caStatus(o, isRevoked); s.State == StateRevoked && isRevoked(s.cause) && !isRevoked(o) && o.can(usageIssue) {
+		if s, _ := h.caStatus(o, isRevoked); s.State == StateRevoked && s.cause.identity == i.identity && o.identity != i.identity && o.can(usageIssue) {
 			call.Warn("the issuer %s is below the revoked issuer, so it also stops issuing", o.label())
 		}
 	}

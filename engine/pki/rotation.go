@@ -72,6 +72,10 @@ func loadRotation(call *engine.Call) (r rotation, err error) {
 	return r, nil
 }
 
+func (n *node) rotateCommand() string {
+	return "conclave pki rotate " + n.label() + " --mount " + n.in.Path
+}
+
 func (r rotation) stage() string {
 	switch {
 	case r.old.Retired:
@@ -231,7 +235,7 @@ func (r rotation) admit(ctx context.Context, in *conclavev1.PKIRotationStep) err
 	}
 	report, err := r.report(ctx)
 	if err == nil && len(report.Obstacles) > 0 {
-		err = fault.New(fault.Precondition, "%s. To continue anyway, specify force", strings.Join(report.Obstacles, ". Also, "))
+		err = fault.New(fault.Precondition, "%s. To continue anyway, add --force (in the API, force=true)", strings.Join(report.Obstacles, ". Also, "))
 	}
 	return err
 }
@@ -244,11 +248,11 @@ func switchRotation(ctx context.Context, call *engine.Call, in *conclavev1.PKIRo
 	case r.old.Retired:
 		return new(conclavev1.Nothing), nil
 	case r.next == nil:
-		return nil, fault.New(fault.Precondition, "the issuer %s has no successor yet; create it with 'conclave pki rotate'", r.old.label())
+		return nil, fault.New(fault.Precondition, "the issuer %s has no successor yet; create it with '%s'", r.old.label(), r.old.rotateCommand())
 	case r.next.Retired:
 		return nil, fault.New(fault.Precondition, "the successor %s is retired too; select a current issuer at config/issuers", r.next.label())
 	}
-	if _, err := r.checkChain(r.next); err != nil {
+	if _, err := r.checkIssuing(r.next); err != nil {
 		return nil, err
 	}
 	if r.stage() == stageDistributing {
@@ -313,6 +317,9 @@ func retireRotation(ctx context.Context, call *engine.Call, in *conclavev1.PKIRo
 	if err := r.admit(ctx, in); err != nil {
 		return nil, err
 	}
+	if err := r.warnOfUnstored(r.old); err != nil {
+		return nil, err
+	}
 	return r.retire(func(n *node) bool {
 		crossSigned := r.old.isRoot() && n.KeyId == r.old.NextKeyId && slices.ContainsFunc(n.parents(), r.old.ofCA)
 		return r.old.ofCA(n) || crossSigned
@@ -339,6 +346,9 @@ func cancelRotation(_ context.Context, call *engine.Call, _ *conclavev1.Nothing)
 		}
 		if isDefault, pinned := (rotation{hierarchy: r.hierarchy, old: r.next}).users(c); isDefault || len(pinned)+d.count+len(d.issuers) > 0 {
 			return nil, fault.New(fault.Precondition, "the successor %s is already in use; finish the rotation, or revoke the successor first", r.next.label())
+		}
+		if err := r.warnOfUnstored(r.next); err != nil {
+			return nil, err
 		}
 	}
 	if err := changeIssuer(call, r.old.Id, func(old *conclavev1.PKIIssuerRecord) { old.NextKeyId, old.NextCsr = "", nil }); err != nil {

@@ -12,6 +12,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 // maxReported limits each list of a report.
@@ -66,7 +67,7 @@ func (p rotationReport) describeCSR() {
 		for n.SwitchedAt != 0 && n.successor() != nil {
 			n = n.successor()
 		}
-		s, err := p.checkChain(n)
+		s, err := p.checkIssuing(n)
 		if left := n.Cert.NotAfter.Sub(p.call.Now); err == nil && n.can(usageIssue) && left > longest {
 			longest, p.out.Signer = left, n.in.Path+"/"+issuerPrefix+n.label()
 			ttl := min(p.old.lifetime(), min(left, s.Expires.Sub(p.call.Now))-time.Minute) // the signing comes later
@@ -92,21 +93,29 @@ func (p rotationReport) checkReaders(ctx context.Context) error {
 			return err
 		}
 		for n, issuers := range [][]*node{roots, h.listing()} {
-			complete, err := h.addReaders(p.out, []string{rootsDocument, crlsDocument}[n], versionOf(issuers))
+			document, earlier := []string{rootsDocument, crlsDocument}[n], len(p.out.OutdatedReaders)
+			complete, err := h.addReaders(p.out, document, versionOf(issuers))
 			if err != nil {
 				return err
+			}
+			if slices.ContainsFunc(p.out.OutdatedReaders[earlier:], p.isCaller) {
+				p.obstacle("your own address %s lacks the current %s; update your copy with 'conclave read %s/%[2]s'", p.call.Remote, document, m.Path)
 			}
 			if !complete {
 				p.obstacle("the mount %s has more readers than can be tracked; check them yourself", m.Path)
 			}
 		}
 	}
-	if outdated := p.out.OutdatedReaders; len(outdated) > 0 {
+	if outdated := slices.DeleteFunc(slices.Clone(p.out.OutdatedReaders), p.isCaller); len(outdated) > 0 {
 		p.obstacle("readers (%d), such as %s, lack the current %s or %s; wait for them, or change their paths", len(outdated), outdated[0].Address, rootsDocument, crlsDocument)
-		p.out.OutdatedReaders = outdated[:min(len(outdated), maxReported)]
 	}
+	p.out.OutdatedReaders = p.out.OutdatedReaders[:min(len(p.out.OutdatedReaders), maxReported)]
 	p.out.NotCovered = append(p.out.NotCovered, "verifiers that have not downloaded their trust in 7 days, share an address, or have not reloaded it")
 	return nil
+}
+
+func (p rotationReport) isCaller(r *conclavev1.PKIReader) bool {
+	return r.Address == p.call.Remote.String()
 }
 
 // checkSuccessor finds what the old issuer provides and the new one does not.
@@ -118,6 +127,14 @@ func (p rotationReport) checkSuccessor() error {
 	}
 	if slices.ContainsFunc(before, (*node).isRoot) && !slices.ContainsFunc(after, (*node).isRoot) {
 		p.obstacle("the successor has no valid chain to a known root; write the root to issuers/import/cert")
+	}
+	if _, err := p.checkIssuing(p.next); fault.Is(err, fault.Invalid) {
+		p.obstacle("%s", fault.From(err).Msg)
+	}
+	for _, n := range after {
+		if list := p.importedCRL(n.identity); list != nil && p.crlSigner(n) == nil && hasExpired(list.RevocationList, p.call.Now) {
+			p.obstacle("the CRL of the issuer %s expired at %s; write a current one to issuers/import/cert", p.label(n), rfc3339(list.NextUpdate))
+		}
 	}
 	lacksCRL := func(n *node) bool { return !p.hasCRL(n) }
 	switch at := slices.IndexFunc(after, lacksCRL); {
@@ -199,6 +216,9 @@ func (p rotationReport) checkDependents() error {
 	slices.SortStableFunc(d.own, func(a, b *conclavev1.PKIDependent) int { return cmp.Compare(b.Expiration, a.Expiration) })
 	p.out.Dependents, p.out.DependentCertificates = uint32(d.count), d.own[:min(len(d.own), maxReported)]
 	p.out.NotCovered = append(p.out.NotCovered, "certificates of no_store roles, and those that were issued outside this namespace")
+	if idle := map[string]*node{stageDistributing: p.next, stageSwitched: p.old}[p.stage()]; idle != nil && unstored > 0 {
+		p.out.NotCovered = append(p.out.NotCovered, p.describeUnstored(idle, unstored))
+	}
 	if p.stage() != stageSwitched {
 		return nil
 	}
@@ -208,6 +228,12 @@ func (p rotationReport) checkDependents() error {
 	for _, n := range d.issuers[:min(len(d.issuers), maxReported)] {
 		p.obstacle("the issuer %s depends on the old issuer; rotate and retire it first", p.label(n))
 	}
+	for _, n := range p.byCA[p.old.identity] {
+		switched := func(o *node) bool { return n.ofCA(o) && o.SwitchedAt != 0 }
+		if n.can(usageIssue) && !slices.ContainsFunc(n.in.nodes, switched) {
+			p.obstacle("the issuer %s is the same CA, and would also retire; switch to a successor there, or delete it", p.label(n))
+		}
+	}
 	if d.count > 0 {
 		p.obstacle("valid certificates (%d) depend on the old issuer until %s; wait, or replace and revoke them", d.count, rfc3339(d.last))
 	}
@@ -215,4 +241,17 @@ func (p rotationReport) checkDependents() error {
 		p.obstacle("certificates of no_store roles can be valid until %s; wait until then", rfc3339(until))
 	}
 	return nil
+}
+
+// describeUnstored names the certificates of an issuer that no role selects and no record shows.
+func (r rotation) describeUnstored(n *node, ttl time.Duration) string {
+	return fmt.Sprintf("no_store certificates that clients requested through issuer/%s/, which can be valid until %s; only the audit log has them", n.label(), rfc3339(r.call.Now.Add(ttl)))
+}
+
+func (r rotation) warnOfUnstored(n *node) error {
+	_, ttl, err := unstoredRoles(r.call)
+	if ttl > 0 {
+		r.call.Warn("the checks did not cover %s", r.describeUnstored(n, ttl))
+	}
+	return err
 }

@@ -38,7 +38,12 @@ func (h hierarchy) certificateStatus(caID string, cert *x509.Certificate) (Statu
 	if _, revoked, err := h.revocation(h.self, caID, Serial(cert.SerialNumber)); err != nil || revoked {
 		return Status{State: StateRevoked}, err
 	}
-	return h.status(h.above(h.self, h.self.identities[caID], cert), cert.NotAfter, nil)
+	ca := h.self.identities[caID]
+	issuers := h.above(h.self, ca, cert)
+	if len(issuers) == 0 {
+		issuers = slices.DeleteFunc(h.self.visible(h.history[ca]), func(n *node) bool { return !sameKeyID(n.Cert, cert) })
+	}
+	return h.status(issuers, cert.NotAfter, nil)
 }
 
 // caStatus is the status that an issuer passes on to the certificates that it signs.
@@ -67,7 +72,7 @@ func (h hierarchy) status(issuers []*node, end time.Time, without func(*node) bo
 				continue
 			}
 			c := chain{s, n}
-			if n.Cert.NotAfter.Before(s.Expires) {
+			if !n.deleted && n.Cert.NotAfter.Before(s.Expires) { // verifiers can have a renewal of a deleted one
 				c.Expires, c.cause = n.Cert.NotAfter, n
 			}
 			open, seen = append(open, c), append(seen, n)
@@ -85,8 +90,8 @@ func (h hierarchy) status(issuers []*node, end time.Time, without func(*node) bo
 		case at != 0 || without != nil && without(c.top):
 			blocked = cmp.Or(blocked, c.top)
 		default:
-			best, complete = c.Status, c.top.isLast()
-			extend(best, c.top.parents())
+			best, complete = c.Status, c.top.isRoot() || len(c.top.lastParents()) == 0
+			extend(best, c.top.lastParents())
 		}
 	}
 	switch expired := !best.Expires.After(h.call.Now); {
@@ -100,15 +105,15 @@ func (h hierarchy) status(issuers []*node, end time.Time, without func(*node) bo
 
 // revokedAt returns when a CA certificate itself was revoked, in Unix time, or 0.
 func (h hierarchy) revokedAt(n *node) (int64, error) {
-	for _, o := range h.byCA[n.identity] {
+	for _, o := range h.history[n.identity] {
 		if o.RevokedAt != 0 && (o == n || o.in == h.self || o.KeyId != "") && o.has(n.Cert) {
 			return o.RevokedAt, nil
 		}
 	}
-	if len(n.parents()) == 0 {
+	if len(n.lastParents()) == 0 {
 		return 0, nil
 	}
-	parent := n.parents()[0]
+	parent := n.lastParents()[0]
 	r, revoked, err := h.revocation(parent.in, parent.CA, n.serial)
 	if !revoked {
 		return 0, err
@@ -162,7 +167,30 @@ func (h hierarchy) checkChain(n *node) (Status, error) {
 	return s, err
 }
 
-// isRetired follows the mount that holds the key, unless the issuer's own does.
+// checkIssuing is checkChain that also fails if every chain has a retired issuer.
+func (h hierarchy) checkIssuing(n *node) (Status, error) {
+	s, err := h.checkChain(n)
+	if err != nil || !h.anyRetired {
+		return s, err
+	}
+	if h.isRetired(n) {
+		return s, invalid("the issuer %s is retired; select another issuer", n.label())
+	}
+	if s, err = h.caStatus(n, h.isRetired); err == nil && s.State != StateValid {
+		err = invalid("the issuer %s is below a retired issuer; replace it with '%s', or select another issuer", n.label(), n.rotateCommand())
+	}
+	return s, err
+}
+
+// isRetired follows the issuer's own mount, and those that have or had the key.
 func (g *graph) isRetired(n *node) bool {
-	return n.Retired || n.KeyId == "" && slices.ContainsFunc(g.byCA[n.identity], func(o *node) bool { return o.Retired && o.KeyId != "" && o.has(n.Cert) })
+	return n.Retired || slices.ContainsFunc(g.history[n.identity], func(o *node) bool {
+		return o.Retired && (o.in == n.in || o.KeyId != "") && (o.has(n.Cert) || g.representsCA(o))
+	})
+}
+
+// representsCA is false for what may be the cross-signed certificate of a root, which retires
+// alone.
+func (g *graph) representsCA(n *node) bool {
+	return n.isRoot() || n.KeyId != "" && !slices.ContainsFunc(g.history[n.identity], (*node).isRoot)
 }

@@ -3,7 +3,6 @@ package pki
 import (
 	"cmp"
 	"context"
-	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -149,18 +148,21 @@ func removeExpiredIssuers(call *engine.Call, buffer time.Duration) error {
 	if err != nil {
 		return err
 	}
-	all := slices.Clone(c.Issuers)
-	for _, e := range all {
+	var expired []*entry
+	for _, e := range c.Issuers {
 		i, err := loadIssuer(call, e.Id)
 		if err != nil {
 			return err
 		}
 		if e.Id != c.DefaultIssuer && i.Cert.NotAfter.Add(buffer).Before(engine.VerifiedTime(call.Tx, call.Now)) {
-			c.removeIssuer(call, e)
+			expired = append(expired, e)
 		}
 	}
-	if len(c.Issuers) == len(all) {
+	if len(expired) == 0 {
 		return nil
+	}
+	if err := c.removeIssuers(call, expired...); err != nil {
+		return err
 	}
 	return c.save(call)
 }

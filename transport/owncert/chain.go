@@ -19,6 +19,8 @@ type pair struct {
 	tls.Certificate
 	// chain begins with the leaf, followed by the longest-lasting certificate of its issuer.
 	chain []*x509.Certificate
+	// hasIssuer says that the file has the issuer of the leaf, which can be a root.
+	hasIssuer bool
 }
 
 // newPair takes certificates in any order, and leaves out roots and those of other chains.
@@ -29,11 +31,11 @@ func newPair(all []*x509.Certificate, key crypto.Signer) (*pair, error) {
 		return nil, errors.New("no certificate matches the private key; use the key that the certificate was requested with")
 	}
 	leaf := all[at]
-	if slices.ContainsFunc(all, func(c *x509.Certificate) bool { return c.IsCA }) &&
-		!slices.ContainsFunc(all, func(c *x509.Certificate) bool { return signed(c, leaf) }) {
+	hasIssuer := slices.ContainsFunc(all, func(c *x509.Certificate) bool { return signed(c, leaf) })
+	if !hasIssuer && slices.ContainsFunc(all, func(c *x509.Certificate) bool { return c.IsCA }) {
 		return nil, errNoIssuer(leaf)
 	}
-	p := &pair{tls.Certificate{PrivateKey: key, Leaf: leaf}, []*x509.Certificate{leaf}}
+	p := &pair{tls.Certificate{PrivateKey: key, Leaf: leaf}, []*x509.Certificate{leaf}, hasIssuer}
 	for i := 0; i < len(p.chain); i++ {
 		p.Certificate.Certificate = append(p.Certificate.Certificate, p.chain[i].Raw)
 		for _, c := range all {
@@ -55,7 +57,7 @@ func signed(parent, child *x509.Certificate) bool {
 }
 
 func (p *pair) checkPurpose(names []string) error {
-	if usages := p.Leaf.ExtKeyUsage; len(usages) > 0 && !slices.Contains(usages, x509.ExtKeyUsageServerAuth) && !slices.Contains(usages, x509.ExtKeyUsageAny) {
+	if usages := p.Leaf.ExtKeyUsage; len(usages)+len(p.Leaf.UnknownExtKeyUsage) > 0 && !slices.Contains(usages, x509.ExtKeyUsageServerAuth) && !slices.Contains(usages, x509.ExtKeyUsageAny) {
 		return errors.New("the certificate lacks the extended key usage serverAuth; request a server certificate")
 	}
 	for _, name := range names {
@@ -92,9 +94,10 @@ func (p *pair) checkTime(now time.Time) error {
 	return nil
 }
 
-// checkReplaces catches a renewal that was installed without its intermediate.
+// checkReplaces catches a renewal that was installed without its intermediate. Public CAs alternate
+// between intermediates, so the issuer need not be the previous one.
 func (p *pair) checkReplaces(previous *pair) error {
-	if len(p.chain) == 1 && len(previous.chain) > 1 && signed(previous.chain[1], p.Leaf) {
+	if !p.hasIssuer && len(previous.chain) > 1 && !bytes.Equal(p.Leaf.RawIssuer, previous.chain[len(previous.chain)-1].RawIssuer) {
 		return errNoIssuer(p.Leaf)
 	}
 	return nil

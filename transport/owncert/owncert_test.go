@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"encoding/asn1"
 	"encoding/pem"
 	"os"
 	"path/filepath"
@@ -57,6 +58,7 @@ func TestFilesAsPeopleHaveThem(t *testing.T) {
 		"Windows":     "\ufeff" + strings.ReplaceAll(chain+key, "\n", "\r\n"),
 		"UTF-16":      "\xff\xfe" + strings.Join(strings.Split(chain+key, ""), "\x00") + "\x00",
 		"indented":    strings.ReplaceAll(chain+key, "\n", "\n  "),
+		"comments":    "subject=CN=FRONT-END CA\n" + chain + key,
 		"joined":      strings.ReplaceAll(chain+key, "-\n-", "--"),
 		"OpenSSL":     "Bag Attributes\n" + chain + block("EC PARAMETERS", []byte{6, 0}) + block("EC PRIVATE KEY", sec1),
 	} {
@@ -89,8 +91,12 @@ func TestBadReplacementsNameTheirCause(t *testing.T) {
 		t.Fatal(err)
 	}
 	served, alone := s.For(host), strings.TrimSuffix(good[0], issuer.PEM())
+	moved := intermediate(root, "Next").Issue(x509.Certificate{DNSNames: names})
 	for want, bad := range map[string][2]string{
 		"crt: it is empty":           {"", good[1]},
+		`of the issuer "CN=Next"`:    {moved.PEM(), moved.KeyPEM()},
+		"intact BEGIN":               {good[0] + strings.ReplaceAll(root.PEM(), "-----", "\u2014\u2013"), good[1]},
+		"request a server":           files(x509.Certificate{DNSNames: names, ExtKeyUsage: []x509.ExtKeyUsage{}, UnknownExtKeyUsage: []asn1.ObjectIdentifier{{1, 2, 3}}}),
 		"END line":                   {good[0][:len(good[0])-100], good[1]},
 		"not valid base64":           {strings.Replace(good[0], "MII", "M?I", 1), good[1]},
 		"has no certificate":         {good[1], good[0]},

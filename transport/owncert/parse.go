@@ -21,6 +21,10 @@ import (
 // skips those and damaged ones silently, which would drop a part of the chain.
 var pemBlock = lazyregexp.New(`(?s)-----BEGIN ([A-Z0-9 ]+)-----(.*?)-----END [A-Z0-9 ]+-----`)
 
+// pemBoundary also matches lines whose dashes an editor has replaced, but no name such as FRONT-END
+// in the text that OpenSSL writes between blocks.
+var pemBoundary = lazyregexp.New(`\p{Pd}{2}[\pZ\s]*(BEGIN|END)|(BEGIN|END)[A-Z0-9\pZ]+\p{Pd}{2}`)
+
 var (
 	errEncrypted = errors.New("the private key has a passphrase; remove it with 'openssl pkey -in FILE -out NEW'")
 	errPKCS7     = errors.New("it is a PKCS #7 file; convert it with 'openssl pkcs7 -print_certs -in FILE -out NEW', adding '-inform der' if it is binary")
@@ -34,12 +38,12 @@ func parseBlocks(file []byte) (blocks []pem.Block, err error) {
 		return nil, textfile.ErrUnmarked
 	}
 	text := string(textfile.Lines(file))
-	begun := strings.Count(text, "-BEGIN")
-	if begun == 0 {
+	boundaries := len(pemBoundary().FindAllStringIndex(text, -1))
+	if boundaries == 0 {
 		return parseDER(file)
 	}
 	found := pemBlock().FindAllStringSubmatch(text, -1)
-	if len(found) != begun || len(found) != strings.Count(text, "-END") {
+	if 2*len(found) != boundaries {
 		return nil, errors.New("a PEM block lacks an intact BEGIN or END line; copy the whole file again")
 	}
 	for i, m := range found {

@@ -238,6 +238,6 @@ func (x *exchange) finalize(o *order) (*response, error) {
 		return nil, err
 	}
 	// certbot rejects a chain of one certificate, so a root that issues directly is included.
-	o.Chain = string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: issued.DER})) + cmp.Or(string(chain), issued.Issuer.ChainPEM[0]+"\n")
+	o.Chain = string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: issued.DER})) + cmp.Or(string(chain), issued.Issuer.PEM+"\n")
 	return x.orderResponse(http.StatusOK, o), x.storeOrder(o)
 }

@@ -47,7 +47,7 @@ pass --ca.`,
   conclave login --method oidc role=developer                            # opens a browser
   conclave login --method ldap username=alice                            # prompts for the password
   conclave login --method userpass username=alice                        # prompts for the password`,
-		RunE: func(c *cobra.Command, args []string) error { return l.run(c, args) },
+		RunE: func(c *cobra.Command, args []string) error { return l.suggestURL(l.run(c, args)) },
 	}
 	f := c.Flags()
 	f.StringSliceVar(&l.addresses, "addr", nil, "node addresses, as `host:port`, or the https URL of the cluster")
@@ -197,7 +197,7 @@ func (l *login) config(c *cobra.Command, name string) (client.Config, error) {
 		}
 	}
 	if len(config.Addresses) == 0 || len(config.CA) == 0 {
-		return config, cli.Usagef("a new context requires --addr and --ca, or --addr with the https URL of the cluster")
+		return config, cli.Usagef("a new context requires --addr and --ca, or --addr with the https URL of the cluster%s", l.urlHint())
 	}
 	return config, nil
 }

@@ -30,6 +30,26 @@ func isURL(address string) bool { return strings.Contains(address, "://") }
 
 func (l *login) byURL() bool { return slices.ContainsFunc(l.addresses, isURL) }
 
+// urlHint continues an error about an address that may be a URL without its scheme.
+func (l *login) urlHint() string {
+	if len(l.addresses) == 0 || l.byURL() {
+		return ""
+	}
+	if _, _, err := net.SplitHostPort(l.addresses[0]); err != nil {
+		return ""
+	}
+	return fmt.Sprintf("; if %s is the HTTP port, use --addr https://%[1]s", l.addresses[0])
+}
+
+// suggestURL recognizes the HTTP port by its response, or by a certificate of another CA.
+func (l *login) suggestURL(err error) error {
+	e, ok := errors.AsType[*client.Error](err)
+	if ok && (strings.Contains(e.Message, "speaks HTTP") || errors.Is(e, client.ErrUnavailable) && strings.Contains(e.Message, "certificate")) {
+		return fmt.Errorf("%w%s", err, l.urlHint())
+	}
+	return err
+}
+
 // discover replaces the URL in a config with gRPC addresses. It also replaces the CA, which only
 // verifies the URL, with the cluster's.
 func discover(c *cobra.Command, config *client.Config) error {

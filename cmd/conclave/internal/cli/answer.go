@@ -152,11 +152,22 @@ func plain(value json.RawMessage) string {
 	case bytes.HasPrefix(value, []byte(`"`)) && json.Unmarshal(value, &text) == nil:
 		return text
 	case bytes.HasPrefix(value, []byte("[")) && json.Unmarshal(value, &list) == nil:
-		return strings.Join(list, ", ")
+		return joinItems(list)
 	case string(value) == "{}", string(value) == "null":
 		return ""
 	}
 	return string(value)
+}
+
+// joinItems starts each item on a new line if any has several lines, as PEM blocks do.
+func joinItems(list []string) string {
+	if !slices.ContainsFunc(list, func(item string) bool { return strings.Contains(item, "\n") }) {
+		return strings.Join(list, ", ")
+	}
+	for i := range len(list) - 1 {
+		list[i] = strings.TrimSuffix(list[i], "\n")
+	}
+	return strings.Join(list, "\n")
 }
 
 // brief is plain for a cell of a table: of objects it has the names alone.

@@ -209,13 +209,18 @@ func (r *rotation) describe() cli.Sections {
 }
 
 func (r *rotation) nextStep() []string {
-	command := "conclave pki rotate " + r.issuer
+	command := cli.CommandLine(r.Command, "pki rotate "+r.issuer)
+	if f := r.Flag("namespace"); f != nil && f.Changed {
+		command += " --namespace=" + f.Value.String()
+	}
 	if r.path != "pki" {
 		command += " --mount " + r.path
 	}
 	switch stage := r.report.Stage; {
 	case stage == "retired":
 		return nil
+	case len(r.report.Obstacles) > 0:
+		return []string{"Resolve the obstacles, and check again:", command + " --status"}
 	case stage == "switched":
 		return []string{command + " --retire"}
 	case stage == "distributing":
