@@ -133,6 +133,35 @@ func TestOrdersSpareCACertificates(t *testing.T) {
 	c.expect(leaf, "revoked")
 }
 
+func TestTheEndOfARootOutlastsItsMount(t *testing.T) {
+	t.Parallel()
+	for want, steps := range map[string][]string{"below the revoked": {"revoke"}, "below a retired": {"rotation", "rotation/switch", "rotation/retire"}} {
+		c := newCAs(t)
+		c.twoMounts("")
+		for _, step := range steps {
+			c.Op(engine.Write, "root/issuer/root/"+step, map[string]string{"rotation/retire": `{"force": true}`}[step])
+		}
+		c.Advance(time.Second)
+		c.awaitAlarms(want)
+		c.Op(engine.Delete, "sys/mounts/root", "")
+		c.Rejects(engine.Write, "pki/issue/web", `{"common_name": "b"}`, want)
+	}
+}
+
+func TestMountsWithOneKeyRetireTogether(t *testing.T) {
+	t.Parallel()
+	c := newCAs(t)
+	root, _, _ := c.twoMounts("")
+	c.mount("second")
+	c.add("second", root.Text("certificate")+"\n"+root.Text("private_key"))
+	c.write("second/roles/web", `{"allow_any_name": true, "key_type": "ec", "ttl": "1h"}`)
+	c.write("root/issuer/root/rotation", `{}`)
+	c.write("root/issuer/root/rotation/switch", `{}`)
+	c.Rejects(engine.Write, "root/issuer/root/rotation/retire", "", "would also retire")
+	c.write("root/issuer/root/rotation/retire", `{"force": true}`)
+	c.Rejects(engine.Write, "second/issue/web", `{"common_name": "b"}`, "is retired")
+}
+
 // Only mounts with roles raised alarms, and only for their own issuers.
 func TestARootInAnotherMountExpires(t *testing.T) {
 	t.Parallel()

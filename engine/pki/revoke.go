@@ -322,7 +322,13 @@ func revokeIssuer(_ context.Context, call *engine.Call, in *conclavev1.PKIRevoke
 	if err != nil {
 		return nil, err
 	}
-	isRevoked := func(n *node) bool { return i.has(n.Cert) }
+	isRevoked := func(n *node) bool { // the hierarchy can lack the changes of this request
+		if n.in == h.self && !n.deleted && n.identity == i.identity {
+			current, err := loadIssuer(call, n.Id)
+			return err == nil && current.RevokedAt != 0
+		}
+		return i.has(n.Cert)
+	}
 	for _, o := range h.self.nodes {
 		if s, _ := h.caStatus(o, isRevoked); s.State == StateRevoked && s.cause.identity == i.identity && o.identity != i.identity && o.can(usageIssue) {
 			call.Warn("the issuer %s is below the revoked issuer, so it also stops issuing", o.label())

@@ -68,11 +68,13 @@ func (h hierarchy) status(issuers []*node, end time.Time, without func(*node) bo
 	var seen []*node
 	extend := func(s Status, by []*node) {
 		for _, n := range by {
-			if slices.Contains(seen, n) {
+			// A tombstone only passes on revocations, because verifiers can have a renewal of it.
+			// An expired one must not hide the revocation of that renewal.
+			if slices.Contains(seen, n) || n.deleted && n.RevokedAt == 0 && !n.Cert.NotAfter.After(h.call.Now) {
 				continue
 			}
 			c := chain{s, n}
-			if !n.deleted && n.Cert.NotAfter.Before(s.Expires) { // verifiers can have a renewal of a deleted one
+			if !n.deleted && n.Cert.NotAfter.Before(s.Expires) {
 				c.Expires, c.cause = n.Cert.NotAfter, n
 			}
 			open, seen = append(open, c), append(seen, n)

@@ -60,12 +60,22 @@ func parseBlocks(file []byte) (blocks []pem.Block, err error) {
 	return blocks, nil
 }
 
-func parseDER(file []byte) ([]pem.Block, error) {
-	if _, err := x509.ParseCertificate(file); err == nil {
-		return []pem.Block{{Type: "CERTIFICATE", Bytes: file}}, nil
+func parseDER(file []byte) (blocks []pem.Block, err error) {
+	if all, _ := x509.ParseCertificates(file); len(all) > 0 {
+		for _, c := range all {
+			blocks = append(blocks, pem.Block{Type: "CERTIFICATE", Bytes: c.Raw})
+		}
+		return blocks, nil
 	}
 	if signerIn(file) != nil {
 		return []pem.Block{{Type: "PRIVATE KEY", Bytes: file}}, nil
+	}
+	var encrypted struct {
+		Scheme struct{ ID asn1.ObjectIdentifier }
+		Key    []byte
+	}
+	if _, err := asn1.Unmarshal(file, &encrypted); err == nil {
+		return nil, errEncrypted
 	}
 	var pkcs12 struct{ Version int }
 	if _, err := asn1.Unmarshal(file, &pkcs12); err == nil && pkcs12.Version == 3 {

@@ -40,7 +40,7 @@ type PKICatalog struct {
 	UnstoredMaxTtlSeconds uint64 `protobuf:"varint,7,opt,name=unstored_max_ttl_seconds,json=unstoredMaxTtlSeconds,proto3" json:"unstored_max_ttl_seconds,omitempty"`
 	// The identities of deleted issuers, by the CA ID under which their revocations are stored.
 	DeletedCas map[string]string `protobuf:"bytes,8,rep,name=deleted_cas,json=deletedCas,proto3" json:"deleted_cas,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// The certificates of deleted issuers whose keys the mount had, by CA ID, at least until they expire.
+	// The tombstones of issuers, each an encoded PKIIssuerRecord, by certificate hash, at least until they expire.
 	DeletedSigners map[string][]byte `protobuf:"bytes,9,rep,name=deleted_signers,json=deletedSigners,proto3" json:"deleted_signers,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache

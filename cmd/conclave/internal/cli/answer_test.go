@@ -49,3 +49,12 @@ func TestAnswersShowTheirLease(t *testing.T) {
 		t.Errorf("an answer without a lease is %s, %v", got, err)
 	}
 }
+
+func TestItemsWithSeveralLinesAreJoinedByNewlines(t *testing.T) {
+	t.Parallel()
+	for list, want := range map[string]string{`["a", "b"]`: "a, b", `["a\nb", "c\nd"]`: "a\nb\nc\nd", `["a\nb\n", "c\nd\n"]`: "a\nb\nc\nd\n"} {
+		if got := plain(json.RawMessage(list)); got != want {
+			t.Errorf("%s: got %q, want %q", list, got, want)
+		}
+	}
+}
