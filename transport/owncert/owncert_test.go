@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"encoding/asn1"
 	"encoding/pem"
 	"os"
 	"path/filepath"
@@ -57,6 +58,7 @@ func TestFilesAsPeopleHaveThem(t *testing.T) {
 		"Windows":     "\ufeff" + strings.ReplaceAll(chain+key, "\n", "\r\n"),
 		"UTF-16":      "\xff\xfe" + strings.Join(strings.Split(chain+key, ""), "\x00") + "\x00",
 		"indented":    strings.ReplaceAll(chain+key, "\n", "\n  "),
+		"comments":    "subject=CN=FRONT-END CA\n" + chain + key,
 		"joined":      strings.ReplaceAll(chain+key, "-\n-", "--"),
 		"OpenSSL":     "Bag Attributes\n" + chain + block("EC PARAMETERS", []byte{6, 0}) + block("EC PRIVATE KEY", sec1),
 	} {
@@ -71,7 +73,7 @@ func TestFilesAsPeopleHaveThem(t *testing.T) {
 		}
 	}
 	s := newSource(t)
-	if err := s.replace(t, string(leaf.Certificate.Raw), string(sec1)); err != nil || !bytes.Equal(s.For(host).Certificate[0], leaf.Certificate.Raw) {
+	if err := s.replace(t, string(lower.Certificate.Raw)+string(leaf.Certificate.Raw), string(sec1)); err != nil || !bytes.Equal(s.For(host).Certificate[0], leaf.Certificate.Raw) {
 		t.Errorf("DER: %v", err)
 	}
 }
@@ -89,8 +91,12 @@ func TestBadReplacementsNameTheirCause(t *testing.T) {
 		t.Fatal(err)
 	}
 	served, alone := s.For(host), strings.TrimSuffix(good[0], issuer.PEM())
+	moved := intermediate(root, "Next").Issue(x509.Certificate{DNSNames: names})
 	for want, bad := range map[string][2]string{
 		"crt: it is empty":           {"", good[1]},
+		`of the issuer "CN=Next"`:    {moved.PEM(), moved.KeyPEM()},
+		"intact BEGIN":               {good[0] + strings.ReplaceAll(root.PEM(), "-----", "\u2014\u2013"), good[1]},
+		"request a server":           files(x509.Certificate{DNSNames: names, ExtKeyUsage: []x509.ExtKeyUsage{}, UnknownExtKeyUsage: []asn1.ObjectIdentifier{{1, 2, 3}}}),
 		"END line":                   {good[0][:len(good[0])-100], good[1]},
 		"not valid base64":           {strings.Replace(good[0], "MII", "M?I", 1), good[1]},
 		"has no certificate":         {good[1], good[0]},
@@ -98,6 +104,7 @@ func TestBadReplacementsNameTheirCause(t *testing.T) {
 		"matches the private key":    {good[0], root.KeyPEM()},
 		"several private keys":       {good[0], good[1] + root.KeyPEM()},
 		"passphrase":                 {good[0], block("ENCRYPTED PRIVATE KEY", []byte{1})},
+		"has a passphrase":           {good[0], "\x30\x08\x30\x03\x06\x01\x2a\x04\x01\x01"},
 		"PKCS #12":                   {"\x30\x05\x02\x01\x03\x30\x00", good[1]},
 		"PKCS #7":                    {block("PKCS7", []byte{1}), good[1]},
 		"the chain lacks":            {alone, good[1]},
