@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/approval"
 	"github.com/conclave-secrets/conclave/core/auditlog/auditsearch"
 	"github.com/conclave-secrets/conclave/core/auditlog/auditsink"
@@ -101,6 +102,7 @@ func (c *Core) buildIAM() {
 	c.wrapped = wrapping.New(c.hash, c.cutoffs.AdmitUnwrap)
 	c.AWSSessions = awssession.New(c.host, c.mounts)
 	c.tokens.LeastTerm = c.cutoffs.LeastTerm
+	c.mounts.ExemptRevocation = guard.Revocation.Exempt
 	c.mounts.Received, c.mounts.Tokens = c.sharing.Received, idtoken.ForMount
 	c.addDomains(
 		c.identities.Domain(),

@@ -58,7 +58,7 @@ func TestGapPostponesPurgesUntilConfirmed(t *testing.T) {
 		if alarms := s.Node.AlarmText("time-gap"); !strings.Contains(alarms, "skipped 25d") {
 			t.Errorf("alarms: %s", alarms)
 		}
-		s.Rejects(engine.Write, "sys/time/confirm", `{"unix_time": 1}`, "not the time that you confirmed")
+		s.Rejects(engine.Write, "sys/time/confirm", `{"time": "1990-01-01T00:00:00Z"}`, "not the time that you confirmed")
 		s.Op(engine.Write, "sys/time/confirm", "")
 		pass(0)
 		checkHistory(s, false)

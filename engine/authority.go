@@ -48,6 +48,9 @@ type X509Authority struct {
 	Renew func(ctx context.Context, call *Call, role string, earlier *x509.Certificate, holder Holder) (*KeyPair, error)
 	// Satisfying returns the roles that can issue a certificate which a rule accepts.
 	Satisfying func(call *Call, rule *TrustRule) ([]string, error)
+	// Adopt buffers copies of the revocations and retirements that other mounts have for this
+	// mount's issuers.
+	Adopt func(call *Call) error
 	// Dependents counts the valid, stored certificates in the namespace that need a CA certificate,
 	// which has the given name in the inventory.
 	Dependents func(call *Call, name string) (int, error)

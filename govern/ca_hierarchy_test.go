@@ -141,8 +141,6 @@ func TestTheEndOfARootOutlastsItsMount(t *testing.T) {
 		for _, step := range steps {
 			c.Op(engine.Write, "root/issuer/root/"+step, map[string]string{"rotation/retire": `{"force": true}`}[step])
 		}
-		c.Advance(time.Second)
-		c.awaitAlarms(want)
 		c.Op(engine.Delete, "sys/mounts/root", "")
 		c.Rejects(engine.Write, "pki/issue/web", `{"common_name": "b"}`, want)
 	}
@@ -225,4 +223,17 @@ func TestTheLargestImportedCRLFitsATransaction(t *testing.T) {
 	if list, err := x509.ParseRevocationList([]byte(c.document("pki/crl"))); err != nil || len(list.RevokedCertificateEntries) != len(revoked) {
 		t.Errorf("the CRL lacks revocations: %v", err)
 	}
+}
+
+func TestAnImportedCRLOutlastsItsRoot(t *testing.T) {
+	t.Parallel()
+	c := newCAs(t)
+	c.mount("copy", "pki")
+	root := testca.New(t, "Offline")
+	ca := root.Issue(x509.Certificate{IsCA: true, BasicConstraintsValid: true, KeyUsage: root.Certificate.KeyUsage})
+	c.add("pki", ca.PEM()+ca.KeyPEM()+root.PEM())
+	c.write("pki/roles/web", `{"allow_any_name": true, "key_type": "ec", "ttl": "1m"}`)
+	c.add("copy", root.PEM()+root.Revoke(1, ca))
+	c.Op(engine.Delete, "copy/root", "")
+	c.Rejects(engine.Write, "pki/issue/web", `{"common_name": "b"}`, "revoked")
 }

@@ -174,6 +174,9 @@ func (s *Router) disableMount(_ context.Context, call *engine.Call, _ *conclavev
 	if err != nil {
 		return nil, err
 	}
+	if err := s.keepRevocations(call); err != nil {
+		return nil, err
+	}
 	if Promises(tx, gone.Id+"/") {
 		table.Removed = append(table.Removed, gone)
 		Revoke(tx, gone.Id+"/")

@@ -18,6 +18,9 @@ import (
 
 // Router finds what answers. It is made before the engines of core's own mounts, which ask it.
 type Router struct {
+	// ExemptRevocation is guard.Revocation.Exempt.
+	ExemptRevocation func(*state.Tx)
+
 	// DirectoryLabels returns the labels of a new secret at a path in a mount.
 	DirectoryLabels func(v *state.View, mount, path string) engine.Labels
 	// Attest returns the signer of destruction receipts for the mount at a path.

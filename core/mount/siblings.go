@@ -56,3 +56,22 @@ func siblingsIn(table *Table) (all []engine.Sibling) {
 	}
 	return all
 }
+
+// keepRevocations has the other mounts copy what the mount in call.Path has revoked or retired,
+// before it is disabled. Their next maintenance would be too late.
+func (s *Router) keepRevocations(call *engine.Call) error {
+	tx := state.Whole(call.Tx)
+	table, err := s.Table(tx.View)
+	if err != nil || table.ByPath[call.Path] == nil || x509Of(table.ByPath[call.Path]) == nil {
+		return err
+	}
+	for _, other := range siblingsIn(table) {
+		if m := table.ByPath[other.Path]; other.Path != call.Path && x509Of(m).Adopt(inner(call, m, tx)) != nil {
+			call.Warn("another PKI mount cannot be read, and may lose the revocations of this one") // a damaged mount must remain removable
+		}
+	}
+	if tx.Changed() {
+		s.ExemptRevocation(tx)
+	}
+	return nil
+}

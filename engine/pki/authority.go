@@ -16,7 +16,7 @@ import (
 // authority serves orders, the replay of lost revocations, auth methods and the pki rotator.
 var authority = &engine.Authority{
 	Kind: engine.KindCertificate, IssuerIDs: issuerIDs, Replay: replayRevocation, ParseLists: parsePublished, Republish: RenewCRLs,
-	X509: &engine.X509Authority{Status: certificateStatus, Revoke: revokeSigned, Renew: renewKeyPair, Satisfying: satisfyingRoles, Dependents: countDependents},
+	X509: &engine.X509Authority{Status: certificateStatus, Revoke: revokeSigned, Renew: renewKeyPair, Satisfying: satisfyingRoles, Dependents: countDependents, Adopt: adopt},
 }
 
 var drill = engine.Drill{List: "crl", Issue: []engine.DrillRequest{

@@ -59,8 +59,13 @@ func isOlder(a, b *x509.RevocationList) bool {
 }
 
 // importedCRL returns the newest in any mount, or nil. Each was verified when it was imported.
-func (g *graph) importedCRL(ca string) (newest *importedList) {
-	for _, n := range g.byCA[ca] {
+func (g *graph) importedCRL(ca string) *importedList { return newestCRL(g.byCA[ca]) }
+
+// lastCRL also considers deleted issuers, whose revocations stay in force.
+func (g *graph) lastCRL(ca string) *importedList { return newestCRL(g.history[ca]) }
+
+func newestCRL(nodes []*node) (newest *importedList) {
+	for _, n := range nodes {
 		if list := n.imported; list != nil && (newest == nil || isOlder(newest.RevocationList, list.RevocationList)) {
 			newest = list
 		}

@@ -32,13 +32,16 @@ func (c catalog) addTombstone(h hierarchy, n *node) (changed bool, err error) {
 		return false, err
 	}
 	if n.in == h.self {
-		t.KeyId, t.ParentCaId = n.KeyId, n.ParentCaId
+		t.KeyId, t.ParentCaId, t.Crl = n.KeyId, n.ParentCaId, n.Crl
 	}
 	key := tombstoneKey(n.Issuer)
 	if earlier, err := loadTombstone(c.DeletedSigners[key]); err == nil {
 		kept := earlier.edit()
 		kept.KeyId, kept.ParentCaId = cmp.Or(kept.KeyId, t.KeyId), cmp.Or(kept.ParentCaId, t.ParentCaId)
 		kept.RevokedAt, kept.Retired = cmp.Or(kept.RevokedAt, t.RevokedAt), kept.Retired || t.Retired
+		if t.Crl != nil && (earlier.imported == nil || isOlder(earlier.imported.RevocationList, n.imported.RevocationList)) {
+			kept.Crl = t.Crl
+		}
 		if t = kept; proto.Equal(t, earlier.edit()) {
 			return false, nil
 		}

@@ -45,6 +45,14 @@ func notifyRelated(call *engine.Call) error {
 	return nil
 }
 
+func adopt(call *engine.Call) error {
+	h, err := loadHierarchy(call)
+	if err == nil {
+		_, err = (&maintenance{call: call}).adoptChanges(h)
+	}
+	return err
+}
+
 // adoptChanges stores in the mount's issuers that another mount has revoked or retired them. The
 // change then reaches ca_chain and older nodes, and outlasts the other mount.
 func (m *maintenance) adoptChanges(h hierarchy) (changed bool, err error) {

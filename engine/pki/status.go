@@ -137,7 +137,7 @@ func (h hierarchy) revocation(of *member, caID, serial string) (Revocation, bool
 			}
 		}
 	}
-	if list := h.importedCRL(ca); list != nil {
+	if list := h.lastCRL(ca); list != nil {
 		r, revoked := list.entries[serial]
 		return r, revoked, nil
 	}

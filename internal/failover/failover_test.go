@@ -11,17 +11,17 @@ func TestPairFollowsOnlyNewerEpochs(t *testing.T) {
 		report           Report
 		primary, standby *Cluster
 	}{
-		{"no pair", "east", Report{1, true, east, nil}, nil, nil},
-		{"the context of a follower", "east", Report{1, false, east, west}, nil, nil},
-		{"pairing", "east", Report{1, true, east, west}, east, west},
-		{"the follower", "west", Report{5, false, west, east}, east, west},
-		{"a promotion, seen with an expired token", "west", Report{11, true, nil, nil}, west, east},
-		{"the unfenced former primary", "east", Report{2, true, east, west}, west, east},
-		{"a node that is behind", "west", Report{5, false, west, nil}, west, east},
-		{"unpairing", "west", Report{11, true, west, nil}, west, nil},
-		{"the promotion of the unpaired cluster", "east", Report{21, true, east, nil}, west, nil},
-		{"a new follower", "west", Report{11, true, west, north}, west, north},
-		{"its promotion", "north", Report{21, true, north, west}, north, west},
+		{"no pair", "east", Report{1, true, false, east, nil}, nil, nil},
+		{"the context of a follower", "east", Report{1, false, false, east, west}, nil, nil},
+		{"pairing", "east", Report{1, true, false, east, west}, east, west},
+		{"the follower", "west", Report{5, false, false, west, east}, east, west},
+		{"a promotion, seen with an expired token", "west", Report{11, true, false, nil, nil}, west, east},
+		{"the unfenced former primary", "east", Report{2, true, false, east, west}, west, east},
+		{"a node that is behind", "west", Report{5, false, false, west, nil}, west, east},
+		{"unpairing", "west", Report{11, true, false, west, nil}, west, nil},
+		{"the promotion of the unpaired cluster", "east", Report{21, true, false, east, nil}, west, nil},
+		{"a new follower", "west", Report{11, true, false, west, north}, west, north},
+		{"its promotion", "north", Report{21, true, false, north, west}, north, west},
 	} {
 		if p = p.After(step.from, step.report); p.Primary != step.primary || p.Standby != step.standby {
 			t.Fatalf("%s: primary %v, standby %v", step.what, p.Primary, p.Standby)

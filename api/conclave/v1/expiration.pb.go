@@ -217,8 +217,8 @@ func (x *EntityCleanup) GetSince() *timestamppb.Timestamp {
 // ConfirmTimeRequest confirms cluster time.
 type ConfirmTimeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The cluster time that the operator has verified, in seconds since 1970. The request fails if cluster time differs by more than 30 minutes.
-	UnixTime      int64 `protobuf:"varint,1,opt,name=unix_time,json=unixTime,proto3" json:"unix_time,omitempty"`
+	// The cluster time that the operator has verified. The request fails if cluster time differs by more than 30 minutes.
+	Time          *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=time,proto3" json:"time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -253,11 +253,11 @@ func (*ConfirmTimeRequest) Descriptor() ([]byte, []int) {
 	return file_conclave_v1_expiration_proto_rawDescGZIP(), []int{3}
 }
 
-func (x *ConfirmTimeRequest) GetUnixTime() int64 {
+func (x *ConfirmTimeRequest) GetTime() *timestamppb.Timestamp {
 	if x != nil {
-		return x.UnixTime
+		return x.Time
 	}
-	return 0
+	return nil
 }
 
 var File_conclave_v1_expiration_proto protoreflect.FileDescriptor
@@ -278,9 +278,9 @@ const file_conclave_v1_expiration_proto_rawDesc = "" +
 	"notCovered\"{\n" +
 	"\rEntityCleanup\x122\n" +
 	"\x12unused_for_seconds\x18\x01 \x01(\x04B\x04\xb0\xb2\x19\x01R\x10unusedForSeconds\x126\n" +
-	"\x05since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampB\x04Ȳ\x19\x01R\x05since\"1\n" +
-	"\x12ConfirmTimeRequest\x12\x1b\n" +
-	"\tunix_time\x18\x01 \x01(\x03R\bunixTimeB\x80\x01\n" +
+	"\x05since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampB\x04Ȳ\x19\x01R\x05since\"D\n" +
+	"\x12ConfirmTimeRequest\x12.\n" +
+	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04timeB\x80\x01\n" +
 	"\x1cio.github.conclavesecrets.v1B\x0fExpirationProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
@@ -307,11 +307,12 @@ var file_conclave_v1_expiration_proto_depIdxs = []int32{
 	4, // 0: conclave.v1.Expiration.expires:type_name -> google.protobuf.Timestamp
 	0, // 1: conclave.v1.ExpirationList.expirations:type_name -> conclave.v1.Expiration
 	4, // 2: conclave.v1.EntityCleanup.since:type_name -> google.protobuf.Timestamp
-	3, // [3:3] is the sub-list for method output_type
-	3, // [3:3] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	4, // 3: conclave.v1.ConfirmTimeRequest.time:type_name -> google.protobuf.Timestamp
+	4, // [4:4] is the sub-list for method output_type
+	4, // [4:4] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_expiration_proto_init() }

@@ -59,7 +59,7 @@ func read(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclav
 }
 
 func (k keeper) confirm(ctx context.Context, call *engine.Call, in *conclavev1.ConfirmTimeRequest) (*conclavev1.Json, error) {
-	if in.UnixTime != 0 && call.Now.Sub(time.Unix(in.UnixTime, 0)).Abs() > state.LargeGap {
+	if in.Time != nil && call.Now.Sub(in.Time.AsTime()).Abs() > state.LargeGap {
 		return nil, fault.New(fault.Precondition, "cluster time is now %s, which is not the time that you confirmed; verify it again", span.Date(call.Now))
 	}
 	if gap := unverified(call); gap > 0 {

@@ -50,7 +50,7 @@ func confirmTime(c *cobra.Command, _ []string) error {
 	if err := cli.Confirm(c, "Cluster time is %s, after a gap of %s.\nThis permanently deletes the keys, secrets, backups and audit files that are due by then.", now(), gap); err != nil {
 		return err
 	}
-	if err := request("write", "sys/time/confirm", fmt.Appendf(nil, `{"unix_time": %d}`, status.Time)); err != nil {
+	if err := request("write", "sys/time/confirm", fmt.Appendf(nil, `{"time": %q}`, time.Unix(status.Time, 0).Format(time.RFC3339))); err != nil {
 		return err
 	}
 	return cli.Show(c, status, cli.Linef("Confirmed cluster time %s. Purges continue.", now()))
