@@ -58,11 +58,11 @@ type pair struct {
 	others map[string]*nodes
 }
 
-func newPair(home *nodes) *pair {
+func newPair(home *nodes) (*pair, error) {
 	p := &pair{home: home, saved: home.learned.saved, others: map[string]*nodes{}}
-	known := p.saved.pair(home.clusterID())
+	known, err := p.saved.pair(home.clusterID())
 	p.known.Store(&known)
-	return p
+	return p, err
 }
 
 func (n *nodes) clusterID() string {
@@ -156,8 +156,8 @@ func (p *pair) take(from *nodes, header metadata.MD) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	known := *p.known.Load()
-	saved := p.saved.pair(known.Home)
-	if saved.Epoch > known.Epoch { // another process has seen a failover
+	saved, _ := p.saved.pair(known.Home) // this client knows enough to replace a damaged file
+	if saved.Epoch > known.Epoch {       // another process has seen a failover
 		known = saved
 	}
 	known = known.After(from.clusterID(), report)

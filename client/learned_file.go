@@ -2,6 +2,8 @@ package client
 
 import (
 	"encoding/json"
+	"errors"
+	"io/fs"
 	"os"
 	"slices"
 
@@ -78,13 +80,21 @@ func (s *savedContext) saveNodes(learned []string) {
 }
 
 // pair returns the saved pair, unless the context has been replaced with one of another cluster.
-func (s *savedContext) pair(home string) failover.Pair {
-	var p failover.Pair
-	text, err := textfile.Read(s.file + pairSuffix)
-	if err != nil || json.Unmarshal(text, &p) != nil || p.Home != home || p.Primary == nil || !s.isPrivate(pairSuffix) {
-		return failover.Pair{Home: home}
+// Ignoring a damaged file could return the client to an older epoch.
+func (s *savedContext) pair(home string) (failover.Pair, error) {
+	p, none := failover.Pair{}, failover.Pair{Home: home}
+	if !s.isPrivate(pairSuffix) {
+		return none, nil
 	}
-	return p
+	text, err := textfile.Read(s.file + pairSuffix)
+	switch {
+	case errors.Is(err, fs.ErrNotExist): // a concurrent logout
+	case err != nil || json.Unmarshal(text, &p) != nil || p.Home == "":
+		return none, invalid("%s, which names the primary cluster, is damaged; delete it, and if there was a failover, log in or enroll at the new primary", s.file+pairSuffix)
+	case p.Home == home && p.Primary != nil:
+		return p, nil
+	}
+	return none, nil
 }
 
 // isPrivate reports whether a file beside the context is this user's. A file that names a CA

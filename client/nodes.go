@@ -92,11 +92,12 @@ func newNodes(config *Config) (*nodes, error) {
 		member.priority, member.lot = priority, rand.Int()
 		n.list = append(n.list, member)
 	}
+	if n.learned != nil && len(problems) == 0 {
+		p, err := newPair(n)
+		n.pair, problems = p, append(problems, err)
+	}
 	if err := errors.Join(problems...); err != nil {
 		return nil, errors.Join(err, n.close())
-	}
-	if n.learned != nil {
-		n.pair = newPair(n)
 	}
 	if n.names == nil && (config.InOrder || len(n.list) == 1) {
 		n.settle(n.list[0])

@@ -43,6 +43,8 @@ type Validity struct {
 	Expires time.Time
 	// Final is when renewals end, and Issued when a certificate began. They are zero if unknown.
 	Issued, Final time.Time
+	// Problem says why the times cannot be relied on.
+	Problem string
 }
 
 // Binding says what a seed is for. A Wrapper decrypts the seed only with the same binding.

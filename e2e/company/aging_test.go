@@ -39,21 +39,20 @@ type aging struct {
 }
 
 func TestCompanyRunsForTwoYears(t *testing.T) {
-	testsize.FullOnly(t, "it takes 104 steps of the clock")
 	t.Parallel()
 	c := &aging{Company: company.StartBuild(t, harness.Build{Instrumented: true}), t: t}
 	c.Lead.Input("WEEK=0").Run("import", "env", "-", company.Prod+"/config")
 	c.Lead.Input("WEEK=0").Run("import", "env", "-", company.Deploy+"/config")
 	c.Lead.Input(strings.Repeat("ab", 32)).Run("kv", "put", signingKey, "key=-", "--class", "encryption-key")
 	c.Alice.Run("rotation", "policy", "signing", "path="+signingKey, "max_age=6d", "rotator=generate", "grace=1s")
-	c.Alice.Run("pki", "setup", "example.internal", "--yes")
+	c.Alice.Run("pki", "setup", "example.internal", "--owner", "payments", "--env", "prod", "--yes")
 	c.Alice.Run("write", "auth/github/role/jobs", "role_type=jwt", "user_claim=sub", "bound_audiences=conclave", `bound_claims={"repository":"acme/billing"}`)
 	c.Alice.Run("write", "sys/entity-cleanup/github", "unused_for=7d")
 
 	var alarms []string
 	var firstYear map[string]int
 	key := c.Lead.Run("kv", "get", signingKey, "--field", "key")
-	for c.week = 1; c.week <= 104; c.week++ {
+	for c.week = 1; c.week <= testsize.Rounds(104, 2); c.week++ {
 		c.step()
 		c.obey(alarms)
 		c.work()
@@ -67,6 +66,9 @@ func TestCompanyRunsForTwoYears(t *testing.T) {
 		if alarms = c.settledAlarms(); c.week == 52 {
 			firstYear = c.countRecords()
 		}
+	}
+	if testsize.Short() {
+		return
 	}
 	testwait.Eventually(t, func() (err error) {
 		for kind, n := range c.countRecords() {

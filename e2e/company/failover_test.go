@@ -94,7 +94,7 @@ func TestServerSurvivesALostRenewal(t *testing.T) {
 		}
 		return err
 	})
-	if out := west.Run("", "audit", "search", "--since", time.Now().Format(time.RFC3339Nano), "-o", "json"); !strings.Contains(out, "before a restore or failover") {
+	if out := west.Run("", "audit", "search", "secret", "--since", time.Now().Format(time.RFC3339Nano), "-o", "json"); !strings.Contains(out, "before a restore or failover") {
 		t.Errorf("the search does not name the log of the unfenced primary:\n%s", out)
 	}
 
@@ -107,6 +107,13 @@ func TestServerSurvivesALostRenewal(t *testing.T) {
 	west.Nodes[0].Kill()
 	promote(east, "--force")
 	east.Run("", read...)
+
+	if err := os.Truncate(filepath.Join(east.Home(), ".config", "conclave", "server.json.pair"), 0); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := east.Try("", read...); err == nil || !strings.Contains(err.Error(), "is damaged") {
+		t.Errorf("a read without the highest epoch: %v", err)
+	}
 }
 
 func sharesOf(c *harness.Cluster) string { return strings.Join(c.Shares[:3], "\n") + "\n" }

@@ -74,6 +74,13 @@ func TestVaultTransit(t *testing.T) {
 	other, denied, unavailable := working, working, working
 	other.KeyName, denied.TokenFile, unavailable.Address = "other", sealtest.File(t, "wrong"), closedPort()
 	sealtest.Run(t, sealtest.Subject{Working: working, OtherKey: other, Denied: denied, Unavailable: unavailable})
+	for _, flags := range []string{"-no-default-policy", "-use-limit 50"} {
+		s := working
+		s.TokenFile = sealtest.File(t, vault("", "token create -policy unseal -period 24h -field token "+flags))
+		if v, err := s.Renew(t.Context(), seal.Binding{}); v.Problem == "" {
+			t.Errorf("a token with %s has no problem: %v", flags, err)
+		}
+	}
 	for flags, want := range map[string]struct {
 		days  int
 		final bool

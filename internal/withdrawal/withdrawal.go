@@ -72,3 +72,10 @@ func InOwnCluster(l *conclavev1.LostWrites) bool { return l.Cause == Rollback ||
 func Key(c *conclavev1.SnapshotChange) string {
 	return fmt.Sprintf("%q %q %q %q %q %q", c.Namespace, c.Verb, c.Path, c.Named, c.Restriction, c.Fields)
 }
+
+// Supersedes reports whether a copy of a node's log says more than a known one, which can be nil. A
+// short, intact copy says nothing about the damage in a longer one.
+func Supersedes(log, known *conclavev1.ReplayedLog) bool {
+	longer := log.Ends.GetSeconds() - known.GetEnds().GetSeconds()
+	return known.GetEnds() == nil || longer > 0 || longer == 0 && log.Gap == ""
+}

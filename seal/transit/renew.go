@@ -32,6 +32,7 @@ func (s Seal) Renew(ctx context.Context, b seal.Binding) (seal.Validity, error) 
 		Data struct {
 			TTL     int64 `json:"ttl"`
 			Created int64 `json:"creation_time"`
+			Uses    int   `json:"num_uses"`
 			Max     int64 `json:"explicit_max_ttl"`
 		}
 	}
@@ -39,7 +40,13 @@ func (s Seal) Renew(ctx context.Context, b seal.Binding) (seal.Validity, error) 
 	renewErr := c.post(ctx, "auth/token/renew-self", map[string]int{"increment": longestRenewal}, &out)
 	ttl := out.Auth.TTL
 	if err := c.send(ctx, http.MethodGet, "auth/token/lookup-self", nil, &out); err != nil && renewErr != nil {
+		if c.status == http.StatusForbidden {
+			return seal.Validity{File: s.TokenFile, Problem: "is invalid, or lacks the default policy that renewals need"}, nil
+		}
 		return seal.Validity{}, renewErr
+	}
+	if out.Data.Uses != 0 {
+		return seal.Validity{File: s.TokenFile, Problem: "has a limited number of uses, which the checks consume"}, nil
 	}
 	if ttl = cmp.Or(ttl, out.Data.TTL); ttl <= 0 {
 		return seal.Validity{}, nil

@@ -106,7 +106,7 @@ func unknown(l *conclavev1.LostWrites, logs map[string]*conclavev1.ReplayedLog) 
 		case log.Gap != "":
 			all = append(all, "the audit log of "+node+" "+log.Gap+", so some of its withdrawals can be unknown: replay another copy, or revoke that access again")
 		case log.Ends.Seconds < l.Until.Seconds || !withdrawal.InOwnCluster(l):
-			all = append(all, "the audit log of "+node+" ends at "+span.Date(log.Ends.AsTime())+": if the node served after that, those withdrawals are unknown")
+			all = append(all, "the audit log of "+node+" ends at "+span.Date(log.Ends.AsTime())+" by its own clock: if the node served after that, those withdrawals are unknown")
 		}
 	}
 	return all
@@ -120,8 +120,7 @@ func saveLogs(tx *state.Tx, logs []*conclavev1.ReplayedLog) error {
 		if err != nil {
 			return err
 		}
-		// A short, intact copy says nothing about the damage in a longer one.
-		if longer := log.Ends.GetSeconds() - known.Ends.GetSeconds(); known.Ends == nil || longer > 0 || longer == 0 && log.Gap == "" {
+		if withdrawal.Supersedes(log, known) {
 			if err := state.Write(tx, path, log, 0); err != nil {
 				return err
 			}

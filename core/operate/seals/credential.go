@@ -52,6 +52,8 @@ func (c credential) final() time.Time {
 func (c credential) problem(now time.Time) string {
 	final, period := c.final(), c.Expires.Sub(c.renewed).Round(time.Minute)
 	switch {
+	case c.Problem != "":
+		return c.Problem + "; replace " + c.File
 	case !final.IsZero() && final.Sub(now) <= min(notice, final.Sub(c.Issued)/4):
 		return "expires at " + span.Date(final) + ", and cannot be renewed; replace " + c.File
 	case !c.Expires.IsZero() && c.Issued.IsZero() && period < leastPeriod:
@@ -79,7 +81,9 @@ func (s *Store) keepRenewing(ctx context.Context, h *health) {
 			}
 			c = c.after(v, time.Now())
 		}
-		if left := time.Until(c.Expires); left > 0 {
+		if c.Problem != "" {
+			pause = checkEvery
+		} else if left := time.Until(c.Expires); left > 0 {
 			pause = min(pause, max(left/3, time.Second))
 		}
 		s.mu.Lock()

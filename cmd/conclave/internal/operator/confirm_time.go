@@ -2,7 +2,6 @@ package operator
 
 import (
 	"encoding/json"
-	"fmt"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -32,7 +31,7 @@ func confirmTime(c *cobra.Command, _ []string) error {
 		Time       int64 `json:"unix_time"`
 		Unverified int64 `json:"unverified_seconds"`
 	}
-	request := func(verb, path string, input []byte) error {
+	request := func(verb, path string, input any) error {
 		out, err := cluster.Call(c.Context(), verb, path, input)
 		if err != nil {
 			return err
@@ -50,7 +49,7 @@ func confirmTime(c *cobra.Command, _ []string) error {
 	if err := cli.Confirm(c, "Cluster time is %s, after a gap of %s.\nThis permanently deletes the keys, secrets, backups and audit files that are due by then.", now(), gap); err != nil {
 		return err
 	}
-	if err := request("write", "sys/time/confirm", fmt.Appendf(nil, `{"time": %q}`, time.Unix(status.Time, 0).Format(time.RFC3339))); err != nil {
+	if err := request("write", "sys/time/confirm", map[string]time.Time{"time": time.Unix(status.Time, 0)}); err != nil {
 		return err
 	}
 	return cli.Show(c, status, cli.Linef("Confirmed cluster time %s. Purges continue.", now()))

@@ -234,9 +234,15 @@ func (l *lostWrites) Logs() (all []*conclavev1.ReplayedLog) {
 	return all
 }
 
-// areIntact reports whether no log is missing, or known to lack a write.
+// areIntact reports whether no node's best log is missing, or known to lack a write.
 func areIntact(logs []*conclavev1.ReplayedLog) bool {
-	return !slices.ContainsFunc(logs, func(log *conclavev1.ReplayedLog) bool { return log.Ends == nil || log.Gap != "" })
+	best := map[string]*conclavev1.ReplayedLog{}
+	for _, log := range logs {
+		if withdrawal.Supersedes(log, best[log.Node]) {
+			best[log.Node] = log
+		}
+	}
+	return !slices.ContainsFunc(logs, func(log *conclavev1.ReplayedLog) bool { return best[log.Node].Ends == nil || best[log.Node].Gap != "" })
 }
 
 func (l *lostWrites) gapOf(log *nodeLog) string {

@@ -124,21 +124,20 @@ func replayLoss(c *cobra.Command, cluster *client.Client, loss *conclavev1.LostW
 		return err
 	}
 	cli.Spinner.Start("replaying")
-	out, err := cluster.ReplayLostWrites(c.Context(), changes, lost.Logs())
+	out, err := cluster.ReplayLostWrites(c.Context(), changes, nil)
 	if err != nil {
 		return fmt.Errorf("the replay is incomplete, and continues if you run it again: %w", err)
 	}
-	replayed, err := cluster.LostWrites(c.Context())
-	if err != nil {
-		return err
-	}
 	advice := ""
-	if !areIntact(replayed.Logs) {
+	if !areIntact(slices.Concat(loss.Logs, lost.Logs())) {
 		advice = acceptAdvice
 	} else if !complete {
 		advice = "If no node served a lost request after the end of its log, run the command again with --complete to publish."
 	}
 	revocations, failure := replayRevocations(c, paths, loss.Since.AsTime(), advice)
+	if failure == nil { // a later replay relies on the recorded logs
+		_, failure = cluster.ReplayLostWrites(c.Context(), nil, lost.Logs())
+	}
 	if err := cmp.Or(showLoss(c, cluster, revocations), failure); err != nil || out.Failed == 0 {
 		return err
 	}
