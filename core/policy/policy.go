@@ -23,6 +23,8 @@ import (
 type Policy struct {
 	Name  string
 	Rules []*Rule
+	// PinsRules says that a rule has its own environment, which needs storage format 4.
+	PinsRules bool
 	// Warnings tell of rules that are valid and yet unlikely to do what their author wants.
 	Warnings []Warning
 }

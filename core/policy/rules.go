@@ -64,6 +64,18 @@ func (r *reader) read(items []item) {
 // pin makes all rules of the policy count for secrets of some environments alone. What denies goes
 // on to deny for all.
 func (r *reader) pin(a item) {
+	if r.policy.PinsRules {
+		r.mistake(a.line, "set environment either for the whole policy or in its rules, not both")
+	}
+	environments := r.environments(a)
+	for _, rule := range r.policy.Rules {
+		if rule.Capabilities&Deny == 0 {
+			rule.Environments = environments
+		}
+	}
+}
+
+func (r *reader) environments(a item) []string {
 	environments := []string{a.value.text}
 	if a.value.kind != isText {
 		environments = r.texts(a)
@@ -74,11 +86,7 @@ func (r *reader) pin(a item) {
 	if slices.ContainsFunc(environments, func(e string) bool { return strings.Contains(e, "{{") }) {
 		r.mistake(a.line, "environment does not support templates; write a policy for each environment")
 	}
-	for _, rule := range r.policy.Rules {
-		if rule.Capabilities&Deny == 0 {
-			rule.Environments = environments
-		}
-	}
+	return environments
 }
 
 // objects returns the one object that the value is, or those of a list, as which some tools write a
@@ -124,6 +132,9 @@ func (r *reader) rule(path item, attributes []item) {
 	}
 	r.stale(rule, lines["max_stale"])
 	if rule.Capabilities&Deny != 0 {
+		if rule.Environments != nil {
+			r.mistake(lines["environment"], "deny applies to all environments; remove environment from this rule")
+		}
 		rule.Capabilities, rule.MaxStale = Deny, 0
 	} else if limits.any() {
 		rule.limits = &limits
@@ -194,7 +205,7 @@ func (r *reader) attribute(rule *Rule, l *limits, a item) {
 			r.mistake(a.line, "expiration must be a time such as 2030-12-31T18:00:00Z")
 		}
 	case "environment":
-		r.mistake(a.line, "environment applies to a whole policy; set it at the top level, not in a rule")
+		rule.Environments, r.policy.PinsRules = r.environments(a), true
 	case "subscribe_event_types": // limits Subscribe, which no call asks for
 		r.texts(a)
 	default:

@@ -24,6 +24,9 @@ func (s *Store) writePolicy(ctx context.Context, call *engine.Call, in *conclave
 	if err != nil {
 		return nil, err
 	}
+	if p.PinsRules && state.FormatOf(state.Whole(call.Tx).View) < 4 { // an earlier version could not read the policy
+		return nil, fault.New(fault.Precondition, "environment in a rule requires all nodes to be upgraded; until then, set it at the top level")
+	}
 	out := new(conclavev1.WritePolicyResponse)
 	for _, w := range p.Warnings {
 		call.Warn("line %d: %s", w.Line, w.Text)
