@@ -63,7 +63,7 @@ func TestRevokingAnIntermediateNamesTheCommandForItsParent(t *testing.T) {
 	t.Parallel()
 	s := scenario.New(t, pki.Engine()).Unseal()
 	serial := subMount(s, "root", s.MountPKI())
-	if got := warningsOf(s, "sub/issuer/default/revoke", "{}"); !strings.Contains(got, "conclave write pki/revoke serial_number="+serial) {
+	if got := warningsOf(s, "sub/issuer/default/revoke", `{"reason": "ca_compromise"}`); !strings.Contains(got, "conclave write pki/revoke serial_number="+serial+" reason=ca_compromise") {
 		t.Errorf("before: %q", got)
 	}
 	s.Op(engine.Write, "pki/revoke", fmt.Sprintf(`{"serial_number": %q}`, serial))

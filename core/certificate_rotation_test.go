@@ -41,3 +41,45 @@ func TestCARotationRejectsUnsafeSuccessors(t *testing.T) {
 	s.Op(engine.Write, "pki/issuer/root-2/revoke", "")
 	s.Rejects(engine.Write, "pki/issuer/root/rotation/switch", `{"force": true}`, "no successor")
 }
+
+func TestCARotationReplacesRevokedSuccessors(t *testing.T) {
+	t.Parallel()
+	for _, old := range []string{"root", "leaf"} {
+		s := scenario.New(t, pki.Engine()).Unseal()
+		s.MountPKI()
+		s.Op(engine.Write, "pki/config/issuers", fmt.Sprintf(`{"default": %q}`, old))
+		s.Op(engine.Write, "pki/roles/pinned", fmt.Sprintf(`{"issuer_ref": %q}`, old))
+		rotation := "pki/issuer/" + old + "/rotation"
+		start := func() string {
+			s.Op(engine.Write, rotation, "")
+			if old == "leaf" {
+				signed := s.Op(engine.Write, "pki/issuer/root/sign-intermediate", fmt.Sprintf(`{"csr": %q, "ttl": "9h"}`, s.Op(engine.Read, rotation, "").Text("csr")))
+				s.Op(engine.Write, "pki/intermediate/set-signed", fmt.Sprintf(`{"certificate": %q}`, signed.Text("certificate")))
+			}
+			return s.Op(engine.Read, rotation, "").Text("successor")
+		}
+		first := start()
+		s.Op(engine.Write, rotation+"/switch", `{"force": true}`)
+		if old == "root" {
+			subMount(s, first, "")
+		}
+		s.Op(engine.Write, "pki/issuer/"+first+"/revoke", "")
+		s.Op(engine.Write, "pki/issuer/"+start()+"/revoke", "")
+		start()
+		s.Op(engine.Delete, rotation, "")
+		s.Op(engine.Delete, rotation, "")
+		want := start()
+		s.Op(engine.Write, rotation+"/switch", `{"force": true}`)
+		for path, field := range map[string]string{"pki/issuer/default": "issuer_name", "pki/roles/pinned": "issuer_ref"} {
+			if got := s.Op(engine.Read, path, "").Text(field); got != want {
+				t.Errorf("%s has %s, want %s", path, got, want)
+			}
+		}
+		if old == "root" {
+			s.Op(engine.Write, "sub/issuer/default/rotation", "")
+			if got := s.Op(engine.Read, "sub/issuer/default/rotation", "").Text("signer"); got != "pki/issuer/"+want {
+				t.Errorf("the signer is %q", got)
+			}
+		}
+	}
+}

@@ -160,6 +160,7 @@ func (c catalog) addIssuer(call *engine.Call, cert *x509.Certificate, id, name s
 	if record.Retired = h.isRetired(n); record.Retired && c.keyFor(e.Fingerprint) != nil {
 		call.Warn("the CA %s is retired, so it cannot issue", shown(cert.Subject.CommonName))
 	}
+	h.warnIfEnded(n)
 	return e, false, storeIssuer(call.Tx, record, cert)
 }
 
@@ -179,7 +180,7 @@ func (c catalog) removeIssuers(call *engine.Call, entries ...*entry) error {
 	if err != nil {
 		return err
 	}
-	if c.dropExpiredTombstones(call); c.DeletedCas == nil {
+	if c.dropExpiredTombstones(h); c.DeletedCas == nil {
 		c.DeletedCas = map[string]string{}
 	}
 	for _, e := range entries {

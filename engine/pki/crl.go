@@ -126,7 +126,7 @@ func (h hierarchy) signedCRL(signer, of *node, delta bool) (*crl, error) {
 	if err := call.RevocationHold(); err != nil {
 		return nil, err
 	}
-	sources := []any{h.lastCRL(of.identity)}
+	sources := []any{h.importedCRL(of.identity)}
 	for _, m := range h.holders(signer.in, of.identity) {
 		for _, id := range m.caIDs[of.identity] {
 			head, _, err := engine.Parsed(h.callTo(m), headPrefix+id, func(*engine.Record) (*headRevision, error) { return new(headRevision), nil })
@@ -161,7 +161,7 @@ func (h hierarchy) entries(signer *node, p *conclavev1.PKICRLPeriod) (all []Revo
 			all = slices.AppendSeq(all, listed(h.callTo(m).Tx, id, p))
 		}
 	}
-	if list := h.lastCRL(signer.identity); list != nil {
+	if list := h.importedCRL(signer.identity); list != nil {
 		all = slices.AppendSeq(all, maps.Values(list.entries))
 	}
 	slices.SortStableFunc(all, func(a, b Revocation) int { return strings.Compare(a.Serial, b.Serial) })

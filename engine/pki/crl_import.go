@@ -58,11 +58,9 @@ func isOlder(a, b *x509.RevocationList) bool {
 	return a.ThisUpdate.Before(b.ThisUpdate)
 }
 
-// importedCRL returns the newest in any mount, or nil. Each was verified when it was imported.
-func (g *graph) importedCRL(ca string) *importedList { return newestCRL(g.byCA[ca]) }
-
-// lastCRL also considers deleted issuers, whose revocations stay in force.
-func (g *graph) lastCRL(ca string) *importedList { return newestCRL(g.history[ca]) }
+// importedCRL returns the newest in any mount, even of a deleted issuer, or nil. Each was verified
+// when it was imported.
+func (g *graph) importedCRL(ca string) *importedList { return newestCRL(g.history[ca]) }
 
 func newestCRL(nodes []*node) (newest *importedList) {
 	for _, n := range nodes {
@@ -153,11 +151,18 @@ func hasHolds(list *x509.RevocationList) bool {
 
 // keepCRL stores a CRL that the mount cannot sign itself, and revokes the issuers that it lists.
 func keepCRL(call *engine.Call, i *Issuer, list *x509.RevocationList) error {
+	h, err := loadHierarchy(call)
+	if err != nil {
+		return err
+	}
+	isNewer := func(o *importedList) bool { return o != nil && isOlder(list, o.RevocationList) }
 	switch {
-	case i.imported != nil && isOlder(list, i.imported.RevocationList):
+	case isNewer(i.imported), slices.ContainsFunc(h.history[i.identity], func(n *node) bool { return n.in == h.self && isNewer(n.imported) }):
 		return invalid("the mount has a newer CRL of the issuer %s", i.label())
 	case list.ThisUpdate.After(call.Now.Add(backdate)):
 		return invalid("it is not valid before %s; check the clock of the machine that signed it", rfc3339(list.ThisUpdate))
+	case isNewer(h.importedCRL(i.identity)):
+		call.Warn("another mount has a newer CRL of the issuer %s, which is published instead; import that one here too", i.label())
 	case hasExpired(list, call.Now):
 		call.Warn("the CRL of the issuer %s has expired, so servers that check it reject all certificates; import a current one", i.label())
 	}

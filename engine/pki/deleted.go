@@ -6,7 +6,6 @@ import (
 	"crypto/sha256"
 	"crypto/x509"
 	"encoding/hex"
-	"maps"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -34,6 +33,9 @@ func (c catalog) addTombstone(h hierarchy, n *node) (changed bool, err error) {
 	if n.in == h.self {
 		t.KeyId, t.ParentCaId, t.Crl = n.KeyId, n.ParentCaId, n.Crl
 	}
+	if changed, err = c.addEnd(n.identity, h.endOf(n.identity)); err != nil {
+		return false, err
+	}
 	key := tombstoneKey(n.Issuer)
 	if earlier, err := loadTombstone(c.DeletedSigners[key]); err == nil {
 		kept := earlier.edit()
@@ -43,7 +45,7 @@ func (c catalog) addTombstone(h hierarchy, n *node) (changed bool, err error) {
 			kept.Crl = t.Crl
 		}
 		if t = kept; proto.Equal(t, earlier.edit()) {
-			return false, nil
+			return changed, nil
 		}
 	}
 	if c.DeletedSigners == nil {
@@ -53,12 +55,16 @@ func (c catalog) addTombstone(h hierarchy, n *node) (changed bool, err error) {
 	return true, err
 }
 
-func (c catalog) dropExpiredTombstones(call *engine.Call) {
-	now := engine.VerifiedTime(call.Tx, call.Now)
-	maps.DeleteFunc(c.DeletedSigners, func(_ string, b []byte) bool {
-		i, err := loadTombstone(b)
-		return err != nil || i.Cert.NotAfter.Before(now)
-	})
+// dropExpiredTombstones spares those that link certificates to an ended CA, and those with a CRL
+// that another certificate of the CA may need.
+func (c catalog) dropExpiredTombstones(h hierarchy) {
+	now := engine.VerifiedTime(h.call.Tx, h.call.Now)
+	isCurrent := func(n *node) bool { return !n.Cert.NotAfter.Before(now) }
+	for _, n := range h.self.tombstones {
+		if !isCurrent(n) && !h.hasEnded(n) && (n.Crl == nil || !slices.ContainsFunc(h.history[n.identity], isCurrent)) {
+			delete(c.DeletedSigners, tombstoneKey(n.Issuer))
+		}
+	}
 }
 
 // deletedSigners returns the deleted issuers whose keys the mount had.

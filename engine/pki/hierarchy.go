@@ -1,9 +1,11 @@
 package pki
 
 import (
+	"cmp"
 	"crypto/x509"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/conclave-secrets/conclave/engine"
@@ -29,6 +31,8 @@ type member struct {
 	// identities maps a CAID to its identity, and caIDs is the reverse.
 	identities map[string]string
 	caIDs      map[string][]string
+	// ends has the CAs that the mount knows as compromised or retired, by identity.
+	ends map[string]caEnd
 	// err is why some issuers are missing. It fails only the requests of this mount.
 	err error
 }
@@ -73,7 +77,7 @@ func newGraph(call *engine.Call, mounts []engine.Sibling) *graph {
 	g := &graph{byID: map[string]*member{}, byCA: map[string][]*node{}, byName: map[string][]*node{}, byKey: map[string][]*node{}, bySerial: map[string][]*node{}}
 	g.history, g.deletedByName = map[string][]*node{}, map[string][]*node{}
 	for _, sibling := range mounts {
-		m := &member{Sibling: sibling, identities: map[string]string{}, caIDs: map[string][]string{}}
+		m := &member{Sibling: sibling, identities: map[string]string{}, caIDs: map[string][]string{}, ends: map[string]caEnd{}}
 		g.members, g.byID[m.ID] = append(g.members, m), m
 		inside := m.Read(call)
 		c, err := readCatalog(inside)
@@ -104,6 +108,11 @@ func newGraph(call *engine.Call, mounts []engine.Sibling) *graph {
 
 func (g *graph) addTombstones(m *member, c catalog) {
 	for _, key := range slices.Sorted(maps.Keys(c.DeletedSigners)) {
+		if ca, ok := strings.CutPrefix(key, endPrefix); ok {
+			e, err := c.end(ca)
+			m.ends[ca], m.err, g.anyRetired = e, cmp.Or(m.err, err), g.anyRetired || e.retired
+			continue
+		}
 		i, err := loadTombstone(c.DeletedSigners[key])
 		if err != nil {
 			m.err = err

@@ -140,7 +140,7 @@ func TestRotationStages(t *testing.T) {
 	expect(2, "Root")
 	m.rejects(rotation+"/retire", fields{"force": true}, "switch to its successor first")
 	m.document("crl/pem")
-	m.rejects(rotation+"/switch", nil, "your own address 192.0.2.1 lacks the current trust/crls")
+	m.rejects(rotation+"/switch", nil, "such as 192.0.2.1, lack the current trust/crls")
 	m.From.Remote = m.From.Remote.Next()
 	m.rejects(rotation+"/switch", nil, "such as 192.0.2.1")
 	m.From.Remote = m.From.Remote.Prev()

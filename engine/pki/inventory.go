@@ -37,7 +37,7 @@ func credentials() *engine.Credentials {
 			if err := RevokeIssuer(call, i, reasonCACompromise); err != nil {
 				return err
 			}
-			return warnIfIssuerUnlisted(call, i)
+			return warnIfIssuerUnlisted(call, i, reasonCACompromise)
 		},
 		Issued:    &engine.Issuance{Valid: validCertificates, Revoke: revokeIssued, Revoked: isIssuedRevoked, Unstored: unstoredRoles},
 		Authority: authority,

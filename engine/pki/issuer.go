@@ -67,7 +67,7 @@ func parseIssuer(r *engine.Record) (i *Issuer, err error) {
 	// OpenSSL stops at a root that it does not trust, even if its cross-signed certificate follows.
 	// The record keeps the root first, because path, also on older nodes, depends on that order.
 	if len(i.Settings.GetManualChain()) == 0 {
-		slices.SortStableFunc(i.chain, func(a, b *x509.Certificate) int { return before(!selfIssued(a), !selfIssued(b)) })
+		slices.SortStableFunc(i.chain[1:], func(a, b *x509.Certificate) int { return before(!selfIssued(a), !selfIssued(b)) })
 	}
 	i.PEM = toPEM(certificateBlock, i.Certificate)
 	for _, cert := range i.chain {

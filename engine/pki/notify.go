@@ -69,12 +69,19 @@ func (m *maintenance) adoptChanges(h hierarchy) (changed bool, err error) {
 		}
 	}
 	ended, err := h.endedAncestors()
-	if err != nil || !changed && len(ended) == 0 {
+	own := slices.DeleteFunc(slices.Concat(h.self.nodes, h.self.tombstones), func(n *node) bool { return !h.hasEnded(n) })
+	if err != nil || !changed && len(ended)+len(own) == 0 {
 		return false, err
 	}
 	c, err := editCatalog(m.call)
 	if err != nil {
 		return false, err
+	}
+	for _, n := range own {
+		added, err := c.addEnd(n.identity, h.endOf(n.identity))
+		if changed = changed || added; err != nil {
+			return false, err
+		}
 	}
 	for _, n := range ended {
 		added, err := c.addTombstone(h, n)
@@ -89,10 +96,13 @@ func (m *maintenance) adoptChanges(h hierarchy) (changed bool, err error) {
 }
 
 // endedAncestors returns the issuers of other mounts through which a revocation or a retirement
-// stops a signer of this one.
+// stops a signer of this one, even a deleted one.
 func (h hierarchy) endedAncestors() ([]*node, error) {
 	var stopped []*node
-	for _, n := range h.self.signers() {
+	for _, n := range slices.Concat(h.self.nodes, h.self.tombstones) {
+		if n.KeyId == "" {
+			continue
+		}
 		s, err := h.caStatus(n, h.isRetired)
 		if err != nil {
 			return nil, err
@@ -101,5 +111,5 @@ func (h hierarchy) endedAncestors() ([]*node, error) {
 			stopped = append(stopped, n)
 		}
 	}
-	return slices.DeleteFunc(ancestry(stopped), func(n *node) bool { return n.in == h.self || !n.Cert.NotAfter.After(h.call.Now) }), nil
+	return slices.DeleteFunc(ancestry(stopped), func(n *node) bool { return n.in == h.self || !n.Cert.NotAfter.After(h.call.Now) && !h.hasEnded(n) }), nil
 }

@@ -137,23 +137,26 @@ func RevokeSerial(call *engine.Call, serial string, reason int) (Revocation, err
 // RevokeIssuer stops an issuer from issuing, and adds its current and earlier certificates to the
 // list of its parent. A root is listed by itself, which clients ignore but a restore can replay.
 func RevokeIssuer(call *engine.Call, i *Issuer, reason int) error {
-	crossSigned, err := revokedWith(call, i, reason)
+	others, err := revokedWith(call, i, reason)
 	if err != nil {
 		return err
 	}
-	for _, o := range crossSigned {
-		call.Warn("the issuer %s is a cross-signed certificate of the root, so it is also revoked", o.label())
-		if err := cmp.Or(revokeOne(call, o, reason), warnIfIssuerUnlisted(call, o)); err != nil {
+	for _, o := range others {
+		call.Warn("the issuer %s is another certificate of the same CA, so it is also revoked", o.label())
+		if err := cmp.Or(revokeOne(call, o, reason), warnIfIssuerUnlisted(call, o, reason)); err != nil {
 			return err
 		}
 	}
-	return revokeOne(call, i, reason)
+	if err := revokeOne(call, i, reason); err != nil || !isCompromise(reason) {
+		return err
+	}
+	return storeCompromise(call, i.identity)
 }
 
-// revokedWith returns the cross-signed certificates of a root whose CA ends with its revocation.
-// The CA continues if the root is superseded, or if it was reissued and its key is not compromised.
-func revokedWith(call *engine.Call, root *Issuer, reason int) (crossSigned []*Issuer, err error) {
-	if reason == reasonSuperseded || !hasSigned(root.Cert, root.Cert) {
+// revokedWith returns the other certificates of a CA that end with one: all after a compromise, or
+// else the cross-signed ones of a root that is neither superseded nor reissued.
+func revokedWith(call *engine.Call, i *Issuer, reason int) (others []*Issuer, err error) {
+	if reason == reasonSuperseded || !isCompromise(reason) && !hasSigned(i.Cert, i.Cert) {
 		return nil, nil
 	}
 	all, err := Issuers(call)
@@ -163,14 +166,14 @@ func revokedWith(call *engine.Call, root *Issuer, reason int) (crossSigned []*Is
 	}
 	for _, o := range append(all, deleted...) {
 		switch {
-		case o.identity != root.identity || o.Id == root.Id || o.RevokedAt != 0 || !o.Cert.NotAfter.After(engine.VerifiedTime(call.Tx, call.Now)):
-		case !hasSigned(o.Cert, o.Cert):
-			crossSigned = append(crossSigned, o)
-		case slices.Contains(all, o) && reason != reasonKeyCompromise && reason != reasonCACompromise:
+		case o.identity != i.identity || o.Cert.Equal(i.Cert) || o.RevokedAt != 0 || !o.Cert.NotAfter.After(engine.VerifiedTime(call.Tx, call.Now)):
+		case isCompromise(reason) || !hasSigned(o.Cert, o.Cert):
+			others = append(others, o)
+		case slices.Contains(all, o):
 			return nil, nil
 		}
 	}
-	return crossSigned, nil
+	return others, nil
 }
 
 func revokeOne(call *engine.Call, i *Issuer, reason int) error {
@@ -208,6 +211,15 @@ func revokeRoutes() []engine.Route {
 			Affecting(impact.Configure).WithAccess(impact.Withdraws),
 			"serial_number", "certificate", "private_key"),
 	}
+}
+
+func reasonName(code int) string {
+	for name, c := range reasons {
+		if c == code && name != "" {
+			return name
+		}
+	}
+	return "unspecified"
 }
 
 func parseReason(name string) (int, error) {
@@ -278,6 +290,9 @@ func revokeCertificate(ctx context.Context, call *engine.Call, in *conclavev1.PK
 		return nil, err
 	}
 	noteCompromised(call, cert, reason)
+	if err := compromiseDeleted(call, cert, reason); err != nil {
+		return nil, err
+	}
 	return &conclavev1.PKIRevocation{RevocationTime: r.At.Unix(), RevocationTimeRfc3339: rfc3339(r.At), State: "revoked"}, warnIfUnlisted(call, ca)
 }
 
@@ -309,7 +324,7 @@ func revokeIssuer(_ context.Context, call *engine.Call, in *conclavev1.PKIRevoke
 	if err := RevokeIssuer(call, i, reason); err != nil {
 		return nil, err
 	}
-	if err := warnIfIssuerUnlisted(call, i); err != nil {
+	if err := warnIfIssuerUnlisted(call, i, reason); err != nil {
 		return nil, err
 	}
 	if other, _ := signerFor(call, i.CA, usageIssue); other != nil {

@@ -96,7 +96,31 @@ func (r rotation) stage() string {
 // may be compromised, so it is never certified again.
 func (r rotation) successorRevoked() bool {
 	return r.next == nil && r.old.NextKeyId != "" &&
-		slices.ContainsFunc(r.self.nodes, func(n *node) bool { return n.KeyId == r.old.NextKeyId && n.RevokedAt != 0 })
+		slices.ContainsFunc(slices.Concat(r.self.nodes, r.self.tombstones), r.isRevokedSuccessor)
+}
+
+func (r rotation) isRevokedSuccessor(n *node) bool {
+	return n.KeyId != "" && n.KeyId == r.old.NextKeyId && n.RevokedAt != 0
+}
+
+// replaced returns the old issuer and its revoked successors, oldest first. They share the next
+// successor, because the default, roles and intermediates may have moved to any of them.
+func (r rotation) replaced() []*node {
+	return slices.DeleteFunc(slices.Clone(r.self.nodes), func(n *node) bool {
+		if n.NextKeyId != "" {
+			return n.NextKeyId != r.old.NextKeyId
+		}
+		return n.Id != r.old.Id && (!r.successorRevoked() || !r.isRevokedSuccessor(n))
+	})
+}
+
+func (r rotation) changeReplaced(change func(*conclavev1.PKIIssuerRecord)) error {
+	for _, n := range r.replaced() {
+		if err := changeIssuer(r.call, n.Id, change); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Replaces reports whether rotations have switched from an issuer to another.
@@ -192,7 +216,7 @@ func startRotation(ctx context.Context, call *engine.Call, in *conclavev1.PKIRot
 	if err != nil {
 		return nil, err
 	}
-	if err := changeIssuer(call, r.old.Id, func(old *conclavev1.PKIIssuerRecord) { old.NextKeyId, old.NextCsr, old.SwitchedAt = k.Id, csr, 0 }); err != nil {
+	if err := r.changeReplaced(func(old *conclavev1.PKIIssuerRecord) { old.NextKeyId, old.NextCsr, old.SwitchedAt = k.Id, csr, 0 }); err != nil {
 		return nil, err
 	}
 	return new(conclavev1.Nothing), c.save(call)
@@ -282,7 +306,7 @@ func switchRotation(ctx context.Context, call *engine.Call, in *conclavev1.PKIRo
 		c.DefaultIssuer = r.next.Id
 	}
 	if err := cmp.Or(
-		changeIssuer(call, r.old.Id, func(old *conclavev1.PKIIssuerRecord) { old.SwitchedAt = call.Now.Unix() }),
+		r.changeReplaced(func(old *conclavev1.PKIIssuerRecord) { old.SwitchedAt = call.Now.Unix() }),
 		changeIssuer(call, r.next.Id, func(next *conclavev1.PKIIssuerRecord) {
 			next.Settings.LeafNotAfterBehavior = cmp.Or(next.Settings.LeafNotAfterBehavior, r.old.Settings.GetLeafNotAfterBehavior())
 			next.Settings.AutoRenew = new(r.old.autoRenews() && r.next.autoRenews())
@@ -293,11 +317,12 @@ func switchRotation(ctx context.Context, call *engine.Call, in *conclavev1.PKIRo
 	return new(conclavev1.Nothing), c.save(call)
 }
 
-// users returns whether the old CA is the default, and the roles that name it.
+// users returns whether a replaced CA is the default, and the roles that name one.
 func (r rotation) users(c catalog) (isDefault bool, pinned []*Role) {
+	replaced := r.replaced()
 	isOld := func(ref string) bool {
 		e, _ := c.issuer(ref) // a role can name a deleted issuer
-		return r.self.identities[e.GetCaId()] == r.old.identity
+		return slices.ContainsFunc(replaced, func(n *node) bool { return n.identity == r.self.identities[e.GetCaId()] })
 	}
 	return isOld(defaultRef), slices.DeleteFunc(allRoles(r.call), func(role *Role) bool {
 		return cmp.Or(role.IssuerRef, defaultRef) == defaultRef || !isOld(role.IssuerRef)
@@ -351,7 +376,13 @@ func cancelRotation(_ context.Context, call *engine.Call, _ *conclavev1.Nothing)
 			return nil, err
 		}
 	}
-	if err := changeIssuer(call, r.old.Id, func(old *conclavev1.PKIIssuerRecord) { old.NextKeyId, old.NextCsr = "", nil }); err != nil {
+	replaced := r.replaced()
+	last := replaced[len(replaced)-1]
+	if err := r.changeReplaced(func(old *conclavev1.PKIIssuerRecord) {
+		if old.NextKeyId, old.NextCsr = "", nil; old.KeyId != last.KeyId {
+			old.NextKeyId = last.KeyId // the next rotation must still replace a revoked successor
+		}
+	}); err != nil {
 		return nil, err
 	}
 	return r.retire(isNew)

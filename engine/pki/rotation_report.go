@@ -98,24 +98,17 @@ func (p rotationReport) checkReaders(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			if slices.ContainsFunc(p.out.OutdatedReaders[earlier:], p.isCaller) {
-				p.obstacle("your own address %s lacks the current %s; update your copy with 'conclave read %s/%[2]s'", p.call.Remote, document, m.Path)
+			if outdated := p.out.OutdatedReaders[earlier:]; len(outdated) > 0 {
+				p.obstacle("readers (%d), such as %s, lack the current %s; wait for them, change their paths, or update a copy from its address with 'conclave read %s/%[3]s'", len(outdated), outdated[0].Address, document, m.Path)
 			}
 			if !complete {
 				p.obstacle("the mount %s has more readers than can be tracked; check them yourself", m.Path)
 			}
 		}
 	}
-	if outdated := slices.DeleteFunc(slices.Clone(p.out.OutdatedReaders), p.isCaller); len(outdated) > 0 {
-		p.obstacle("readers (%d), such as %s, lack the current %s or %s; wait for them, or change their paths", len(outdated), outdated[0].Address, rootsDocument, crlsDocument)
-	}
 	p.out.OutdatedReaders = p.out.OutdatedReaders[:min(len(p.out.OutdatedReaders), maxReported)]
 	p.out.NotCovered = append(p.out.NotCovered, "verifiers that have not downloaded their trust in 7 days, share an address, or have not reloaded it")
 	return nil
-}
-
-func (p rotationReport) isCaller(r *conclavev1.PKIReader) bool {
-	return r.Address == p.call.Remote.String()
 }
 
 // checkSuccessor finds what the old issuer provides and the new one does not.

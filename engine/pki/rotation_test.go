@@ -109,7 +109,14 @@ func TestOpenSSLAcceptsTheCAChainWithEitherRoot(t *testing.T) {
 		if own := s.document("ca/pem"); b.IssuingCa+"\n" != own || s.issuer(issuer).Certificate != own {
 			t.Errorf("%s is shown with another certificate", issuer)
 		}
-		for _, chain := range []string{strings.Join(b.CaChain, "\n"), s.document("ca_chain")} {
+		if b.CaChain[0] != b.IssuingCa {
+			t.Errorf("the ca_chain of %s starts with another certificate", issuer)
+		}
+		chains := []string{s.document("chain")}
+		if issuer == "issuing" {
+			chains = append(chains, strings.Join(b.CaChain, "\n"), s.document("ca_chain"))
+		}
+		for _, chain := range chains {
 			for _, root := range []string{"root", "root-2"} {
 				if out, err := s.run("openssl", "verify", "-trusted", s.save("root", s.issuer(root).Certificate), "-untrusted", s.save("chain", chain), s.save("leaf", b.Certificate)); err != nil {
 					t.Errorf("issued by %s, trusting %s: %s", issuer, root, out)
@@ -146,5 +153,21 @@ func TestRotationsNameTheUnstoredCertificatesThatTheyMiss(t *testing.T) {
 	m.warns(engine.Write, rootRotation+"/retire", new(conclavev1.PKIRotationStep), "through issuer/root/")
 	if got := fmt.Sprint(m.ok(engine.Read, rootRotation, nil).(*conclavev1.PKIRotation).NotCovered); !strings.Contains(got, "through issuer/root/") {
 		t.Errorf("not covered: %s", got)
+	}
+}
+
+func TestTheNewestCRLOutlastsItsIssuer(t *testing.T) {
+	t.Parallel()
+	m, root, ca := offlineCA(t)
+	m.add(root.Revoke(2, ca))
+	want := m.document("trust/crls")
+	want = want[strings.LastIndex(want, "-----BEGIN"):]
+	for _, crl := range []string{"", root.Revoke(1)} {
+		m.ok(engine.Delete, "root", nil)
+		m.add(ca.PEM(), ca.KeyPEM(), root.PEM(), crl)
+		if !strings.Contains(m.document("trust/crls"), want) {
+			t.Error("the newest CRL is not published")
+		}
+		m.rejects("issuers/import/cert", fields{"pem_bundle": root.Revoke(1)}, "newer CRL")
 	}
 }

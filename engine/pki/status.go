@@ -70,7 +70,7 @@ func (h hierarchy) status(issuers []*node, end time.Time, without func(*node) bo
 		for _, n := range by {
 			// A tombstone only passes on revocations, because verifiers can have a renewal of it.
 			// An expired one must not hide the revocation of that renewal.
-			if slices.Contains(seen, n) || n.deleted && n.RevokedAt == 0 && !n.Cert.NotAfter.After(h.call.Now) {
+			if slices.Contains(seen, n) || n.deleted && n.RevokedAt == 0 && !n.Cert.NotAfter.After(h.call.Now) && !h.hasEnded(n) {
 				continue
 			}
 			c := chain{s, n}
@@ -105,15 +105,15 @@ func (h hierarchy) status(issuers []*node, end time.Time, without func(*node) bo
 	return best, nil
 }
 
-// revokedAt returns when a CA certificate itself was revoked, in Unix time, or 0.
+// revokedAt returns when a CA certificate itself or its whole CA was revoked, in Unix time, or 0.
 func (h hierarchy) revokedAt(n *node) (int64, error) {
 	for _, o := range h.history[n.identity] {
 		if o.RevokedAt != 0 && (o == n || o.in == h.self || o.KeyId != "") && o.has(n.Cert) {
 			return o.RevokedAt, nil
 		}
 	}
-	if len(n.lastParents()) == 0 {
-		return 0, nil
+	if at := h.endOf(n.identity).compromisedAt; at != 0 || len(n.lastParents()) == 0 {
+		return at, nil
 	}
 	parent := n.lastParents()[0]
 	r, revoked, err := h.revocation(parent.in, parent.CA, n.serial)
@@ -137,7 +137,7 @@ func (h hierarchy) revocation(of *member, caID, serial string) (Revocation, bool
 			}
 		}
 	}
-	if list := h.lastCRL(ca); list != nil {
+	if list := h.importedCRL(ca); list != nil {
 		r, revoked := list.entries[serial]
 		return r, revoked, nil
 	}
@@ -184,10 +184,11 @@ func (h hierarchy) checkIssuing(n *node) (Status, error) {
 	return s, err
 }
 
-// isRetired follows the issuer's own mount, and those that have or had the key.
-func (g *graph) isRetired(n *node) bool {
-	return n.Retired || slices.ContainsFunc(g.history[n.identity], func(o *node) bool {
-		return o.Retired && (o.in == n.in || o.KeyId != "") && (o.has(n.Cert) || g.representsCA(o))
+// isRetired follows the mounts of the issuer and of the request, and those that have or had the
+// key.
+func (h hierarchy) isRetired(n *node) bool {
+	return n.Retired || h.endOf(n.identity).retired || slices.ContainsFunc(h.history[n.identity], func(o *node) bool {
+		return o.Retired && (o.in == n.in || o.in == h.self || o.KeyId != "") && o.has(n.Cert)
 	})
 }
 

@@ -10,7 +10,7 @@ import (
 
 // unlisted says how to get a revoked issuer onto its parent's CRL. It returns "" if that is done or
 // not needed.
-func (h hierarchy) unlisted(n *node) (string, error) {
+func (h hierarchy) unlisted(n *node, reason int) (string, error) {
 	if n.isRoot() || !n.Cert.NotAfter.After(h.call.Now) {
 		return "", nil
 	}
@@ -21,7 +21,7 @@ func (h hierarchy) unlisted(n *node) (string, error) {
 				return "", err
 			}
 			request, err := h.revokeRequest(signer, n)
-			return problem + "run 'conclave write " + signer.in.Path + "/" + request + "'", err
+			return problem + "run 'conclave write " + signer.in.Path + "/" + request + " reason=" + reasonName(reason) + "'", err
 		}
 		if list := h.importedCRL(parent.identity); list != nil && list.entries[n.serial].Serial != "" {
 			return "", nil
@@ -34,7 +34,7 @@ func (h hierarchy) unlisted(n *node) (string, error) {
 func (h hierarchy) revokeRequest(parent, n *node) (string, error) {
 	for _, o := range parent.in.nodes {
 		if o.has(n.Cert) {
-			return issuerPrefix + o.label() + "/revoke reason=unspecified", nil
+			return issuerPrefix + o.label() + "/revoke", nil
 		}
 	}
 	if _, stored, err := LoadCertificate(h.callTo(parent.in).Tx, n.serial); err != nil || !stored {
@@ -44,13 +44,13 @@ func (h hierarchy) revokeRequest(parent, n *node) (string, error) {
 }
 
 // warnIfIssuerUnlisted follows the revocation of an issuer.
-func warnIfIssuerUnlisted(call *engine.Call, i *Issuer) error {
+func warnIfIssuerUnlisted(call *engine.Call, i *Issuer, reason int) error {
 	h, err := loadHierarchy(call)
 	if err != nil {
 		return err
 	}
 	n := h.node(i)
-	switch text, err := h.unlisted(n); {
+	switch text, err := h.unlisted(n, reason); {
 	case err != nil:
 		return err
 	case text != "":
@@ -69,7 +69,14 @@ func (m *maintenance) checkListed(h hierarchy) error {
 		if n.RevokedAt == 0 {
 			continue
 		}
-		text, err := h.unlisted(n)
+		r, _, err := LookupRevocation(m.call.Tx, n.ParentCaId, n.serial)
+		if err != nil {
+			return err
+		}
+		if !isCompromise(r.Reason) && h.endOf(n.identity).compromisedAt != 0 {
+			r.Reason = reasonKeyCompromise
+		}
+		text, err := h.unlisted(n, r.Reason)
 		if err != nil {
 			return err
 		}
