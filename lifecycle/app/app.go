@@ -8,6 +8,7 @@ package app
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -20,15 +21,16 @@ import (
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/core/teams"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/lifecycle/enrollment"
 )
 
-// prefix begins the records of apps, OWNER/NAME/ENVIRONMENT. Index.Owner is the KV mount, and
-// Index.Description names the workload that can log in.
-const prefix = "core/apps/"
+// Prefix begins the records of apps, OWNER/NAME/ENVIRONMENT. Index.Owner is the KV mount, and
+// Index.Description names the workloads that can log in, one on each line.
+const Prefix = "core/apps/"
 
 // fencePath changes whenever an app gets a workload. A scan is not guarded, so concurrent requests
 // could otherwise claim the same one.
@@ -50,24 +52,36 @@ func New(mounts *mount.Router, policies *access.Policies, tokens *token.Store, e
 // Domain returns the routes and records of apps.
 func (s *Store) Domain() domain.Domain {
 	const one = "apps/{owner}/{name}/{environment}"
+	const identity = one + "/identities/{id}"
 	all := engine.Handle(engine.Read, "apps", "list the apps that the caller can read", list)
-	all.Open = true
-	write := engine.Handle(engine.Write, one, "create or update an app with its directory, policy and role", s.write).
-		Affecting(impact.Reveal).WithAccess(impact.Either).
-		Disclosing("Returns the AppRole role ID of an app.")
-	write.Exists = func(call *engine.Call) (bool, error) {
-		_, ok, err := state.Whole(call.Tx).Get(prefix + call.Path)
-		return ok, err
+	service := engine.Handle(engine.Write, "services/{owner}/{name}", "create the missing apps of a service, without an identity", s.createService).
+		AffectingFound(impact.None, serviceSubjects).WithAccess(impact.Grants)
+	all.Open, service.Open = true, true
+	write := func(pattern, summary string) engine.Route {
+		route := engine.Handle(engine.Write, pattern, summary, s.write).Affecting(impact.Reveal).WithAccess(impact.Either).
+			Disclosing("Returns the AppRole role ID of an app.")
+		route.Exists = func(call *engine.Call) (bool, error) {
+			r, err := s.begin(context.Background(), call, false)
+			return err == nil && r.selected() != nil, err
+		}
+		return route
 	}
 	return domain.Domain{
-		Records: engine.Declare(engine.RestoreWithCluster, prefix+"*", fencePath),
+		Records: engine.Declare(engine.RestoreWithCluster, Prefix+"*", fencePath),
 		Sys: engine.Administering(impact.Either,
-			all, write,
+			all, service, write(one, "create or update an app with its directory, policy and role"),
 			engine.Handle(engine.Read, one, "read an app and the configuration for its service", s.read).Affecting(impact.Reveal).
 				Disclosing("Returns the AppRole role ID of an app."),
 			engine.Handle(engine.Delete, one, "remove an app and revoke its credentials; its secrets are kept", s.remove).Withdrawing(),
 			engine.Handle(engine.Write, one+"/credential", "issue an enrollment token or a SecretID for an app", s.credential).Issuing().WithAccess(impact.Grants),
 			engine.Handle(engine.Write, one+"/check", "check an app, and explain why a credential does not match it", s.check).AsReadOnly(),
+			engine.Handle(engine.Read, one+"/identities", "list the identities of an app", s.listIdentities),
+			write(identity, "add an identity to an app, or update it"),
+			engine.Handle(engine.Read, identity, "read an identity of an app and the configuration for its workload", s.read).Affecting(impact.Reveal).
+				Disclosing("Returns the AppRole role ID of an app."),
+			engine.Handle(engine.Delete, identity, "remove an identity of an app and revoke its credentials", s.removeIdentity).Withdrawing(),
+			engine.Handle(engine.Write, identity+"/credential", "issue an enrollment token or a SecretID for an identity of an app", s.credential).Issuing().WithAccess(impact.Grants),
+			engine.Handle(engine.Write, identity+"/check", "check an identity of an app, and explain why a credential does not match it", s.check).AsReadOnly(),
 		),
 	}
 }
@@ -79,7 +93,7 @@ func DirectoryLabels(v *state.View, mountPath, path string) engine.Labels {
 	if len(parts) < 4 {
 		return engine.Labels{}
 	}
-	if x := v.Index(prefix + path[:len(path)-len(parts[3])-1]); x == nil || x.Owner != mountPath {
+	if x := v.Index(Prefix + path[:len(path)-len(parts[3])-1]); x == nil || x.Owner != mountPath {
 		return engine.Labels{}
 	}
 	return engine.Labels{Owner: parts[0], Environment: parts[2]}
@@ -93,29 +107,75 @@ type request struct {
 	ctx  context.Context
 	call *engine.Call
 	tx   *state.Tx
-	// stored has no App unless the app exists.
-	stored  *peerv1.AppRecord
+	// id is OWNER/NAME/ENVIRONMENT. named is the ID of the identity in the path, if there is one.
+	id, named string
+	// record has no App unless the app exists.
+	record  *peerv1.AppRecord
 	changes []*conclavev1.AppChange
 }
 
-// begin loads the app. The changes of a dry run go to a transaction that is never committed.
-func (s *Store) begin(ctx context.Context, call *engine.Call, dryRun bool) (*request, error) {
+// newRequest sends the changes of a dry run to a transaction that is never committed.
+func (s *Store) newRequest(ctx context.Context, call *engine.Call, dryRun bool) *request {
 	r := &request{Store: s, ctx: ctx, call: call, tx: state.Whole(call.Tx)}
 	if dryRun {
 		r.tx = r.tx.View.Begin(true)
 	}
-	var err error
-	r.stored, err = state.Read(r.tx, prefix+call.Path, new(peerv1.AppRecord))
+	return r
+}
+
+func (r *request) load(id string) (err error) {
+	r.id = id
+	r.record, err = state.Read(r.tx, Prefix+id, new(peerv1.AppRecord))
+	return err
+}
+
+func (r *request) save() error {
+	var workloads []string
+	r.record.App.FurtherIdentities = nil
+	for _, a := range r.identities() {
+		if workload(a) != "" {
+			workloads = append(workloads, workload(a))
+		}
+		if a.IdentityId != "" {
+			r.record.App.FurtherIdentities = append(r.record.App.FurtherIdentities, a.IdentityId)
+		}
+	}
+	if old, err := state.Read(r.tx, Prefix+r.id, new(peerv1.AppRecord)); err != nil || proto.Equal(old, r.record) {
+		return err
+	}
+	return state.WriteIndexed(r.tx, Prefix+r.id, r.record, engine.Index{Owner: r.record.App.Mount, Description: strings.Join(workloads, "\n")})
+}
+
+// begin loads the app in the request's path.
+func (s *Store) begin(ctx context.Context, call *engine.Call, dryRun bool) (*request, error) {
+	r := s.newRequest(ctx, call, dryRun)
+	if slices.Contains(call.Route.Params, "id") {
+		r.named = call.Param("id")
+	}
+	return r, r.load(call.Param("owner") + "/" + call.Param("name") + "/" + call.Param("environment"))
+}
+
+var errNoApp = fault.New(fault.NotFound, "there is no such app; run 'conclave app list'")
+
+// find is begin for an app or identity that must exist.
+func (s *Store) find(ctx context.Context, call *engine.Call, dryRun bool) (*request, error) {
+	r, err := s.begin(ctx, call, dryRun)
+	switch {
+	case err != nil:
+	case r.record.App == nil:
+		err = errNoApp
+	case r.selected() == nil:
+		err = fault.New(fault.NotFound, "the app has no such identity; run 'conclave app identity list'")
+	}
 	return r, err
 }
 
-// find is begin for an app that must exist.
-func (s *Store) find(ctx context.Context, call *engine.Call, dryRun bool) (*request, error) {
-	r, err := s.begin(ctx, call, dryRun)
-	if err == nil && r.stored.App == nil {
-		err = fault.New(fault.NotFound, "there is no such app; run 'conclave app list'")
+// needUpgrade rejects what an earlier version would misread.
+func (r *request) needUpgrade(what string) error {
+	if state.FormatOf(r.tx.View) < teams.Format {
+		return fault.New(fault.Precondition, "some nodes run an older version that does not support %s; upgrade all nodes first", what)
 	}
-	return r, err
+	return nil
 }
 
 func (r *request) note(action, kind, name, detail string) {
@@ -123,11 +183,17 @@ func (r *request) note(action, kind, name, detail string) {
 }
 
 // auditChanges names the changed policy and role, because invoke leaves no audit records.
-func (r *request) auditChanges(a *conclavev1.App) {
-	r.call.Audit("app_policies", strings.Join(policiesOf(a), ","))
-	for _, x := range r.changes {
-		if x.Action != keep && (x.Kind == "policy" || x.Kind == "role") {
-			r.call.Audit(x.Kind+"_change", x.Action+" "+x.Name)
+func (r *request) auditChanges(policies []string) {
+	r.call.Audit("app_policies", strings.Join(policies, ","))
+	for _, kind := range []string{"policy", "role"} {
+		var changed []string
+		for _, x := range r.changes {
+			if x.Action != keep && x.Kind == kind {
+				changed = append(changed, x.Action+" "+x.Name)
+			}
+		}
+		if changed != nil {
+			r.call.Audit(kind+"_change", strings.Join(changed, ","))
 		}
 	}
 }
@@ -153,15 +219,15 @@ func list(ctx context.Context, call *engine.Call, in *conclavev1.ListAppsRequest
 		return nil, access.ErrAnonymous
 	}
 	var ids []string
-	for path := range tx.View.Scan(prefix, "") {
-		if id := path[len(prefix):]; by.May(policy.Read, access.CalledBy(ctx).From+"sys/apps/"+id, call.Now) {
+	for path := range tx.View.Scan(Prefix, "") {
+		if id := path[len(Prefix):]; by.May(policy.Read, access.CalledBy(ctx).From+"sys/apps/"+id, call.Now) {
 			ids = append(ids, id)
 		}
 	}
 	out := new(conclavev1.ListAppsResponse)
 	ids, out.NextAfter = engine.Page(ids, in.After, in.Limit, engine.ByName)
 	for _, id := range ids {
-		record, err := state.Read(tx, prefix+id, new(peerv1.AppRecord))
+		record, err := state.Read(tx, Prefix+id, new(peerv1.AppRecord))
 		if err != nil {
 			return nil, err
 		}
@@ -175,15 +241,18 @@ func (s *Store) read(ctx context.Context, call *engine.Call, _ *conclavev1.AppRe
 	if err != nil {
 		return nil, err
 	}
-	return r.details(r.stored.App)
+	return r.details(r.selected())
 }
 
 func (r *request) details(a *conclavev1.App) (*conclavev1.AppDetails, error) {
-	text, err := state.Read(r.tx, access.PoliciesPrefix+a.Role, new(peerv1.PolicyRecord))
+	text, err := state.Read(r.tx, access.PoliciesPrefix+policyName(a), new(peerv1.PolicyRecord))
 	if err != nil {
 		return nil, err
 	}
 	out := &conclavev1.AppDetails{App: a, Changes: r.changes, Policy: text.Text}
+	if a.Identity == "" {
+		return out, nil
+	}
 	if a.Identity == appRole {
 		role, err := r.invoke(engine.Read, rolePath(a)+"/role-id", nil)
 		if id, ok := role.(*conclavev1.AppRoleID); ok {
@@ -202,7 +271,10 @@ func (s *Store) credential(ctx context.Context, call *engine.Call, in *conclavev
 	if err != nil {
 		return nil, err
 	}
-	a := r.stored.App
+	a := r.selected()
+	if a.Identity == "" {
+		return nil, fault.New(fault.Precondition, "the app has no default identity; select another with --id, or run 'conclave app identity add'")
+	}
 	if a.Identity != appRole && a.Identity != certificate {
 		return nil, fault.New(fault.Invalid, "an app with the %s identity needs no credential from Conclave; its platform issues one", a.Identity)
 	}
@@ -214,7 +286,7 @@ func (s *Store) credential(ctx context.Context, call *engine.Call, in *conclavev
 	}
 	t, err := s.enrollments.CreateToken(ctx, call, &conclavev1.CreateEnrollmentTokenRequest{
 		Name: a.Role, Policies: policiesOf(a), TtlSeconds: in.TtlSeconds, Owner: a.Owner, Environment: a.Environment, Addresses: a.Addresses,
-	}, idOf(a))
+	}, enrolledAs(a))
 	if err != nil {
 		return nil, err
 	}

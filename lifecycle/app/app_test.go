@@ -183,7 +183,7 @@ func TestTeamCannotGrantMoreThanItHas(t *testing.T) {
 		{"payments/a/prod", `{"identity": "github"}`, "requires a subject"},
 		{"payments/a/prod", `{"identity": "approle", "auth_path": "github"}`, "requires the type approle"},
 		{"payments/billing/dev", `{"identity": "k8s", "subject": "payments-prod/billing"}`, "both environments"},
-		{"payments/billing/prod", byAppRole, "app remove"},
+		{"payments/billing/prod", byAppRole, "app identity add"},
 		{"payments/taken/prod", `{"identity": "cert", "overwrite": true}`, "belongs to no app"},
 		{"payments/used/prod", byAppRole, "belongs to no app"},
 	} {

@@ -45,14 +45,16 @@ func (s *Store) check(ctx context.Context, call *engine.Call, in *conclavev1.Che
 	if err != nil {
 		return nil, err
 	}
-	a := r.stored.App
+	a := r.selected()
 	switch {
 	case len(in.Jwt)+len(in.Certificate) > maxCredential:
 		return nil, invalid("the credential must be at most 64 KiB")
+	case a.Identity == "" && in.Jwt+in.Certificate != "":
+		return nil, invalid("the app has no default identity to compare the credential with; run 'conclave app identity list'")
 	case in.Jwt != "" && claimsOf(a) == nil, in.Certificate != "" && a.Identity != spiffe:
 		return nil, invalid("an app with the %s identity does not authenticate with this kind of credential", a.Identity)
 	}
-	policyEdited, roleEdited, err := r.edited()
+	policyEdited, roleEdited, err := r.edited(a)
 	if err != nil {
 		return nil, err
 	}
@@ -61,7 +63,7 @@ func (s *Store) check(ctx context.Context, call *engine.Call, in *conclavev1.Che
 	r.checkPolicies(&f, a, policyEdited)
 	if a.Identity == certificate {
 		err = r.checkServers(&f, a)
-	} else {
+	} else if a.Identity != "" {
 		err = r.checkRole(&f, a, roleEdited)
 	}
 	if in.Jwt != "" {
@@ -81,7 +83,8 @@ func (r *request) checkDirectory(f *findings, a *conclavev1.App) {
 	case len(unreadable) > 0:
 		f.add("directory", failed, "%s", unreadableText(a, unreadable))
 	case !isReadable(r.tx.View.Index(m.Prefix + idOf(a) + "/" + firstSecret)):
-		f.add("directory", warning, "%s/%s, which the snippet reads, does not exist; create it with 'conclave kv put'", a.Directory, firstSecret)
+		f.add("directory", warning, "%s/%s, which the snippet reads, does not exist; create it with 'conclave env set --app %s/%s --env %s NAME' or 'conclave env import FILE'",
+			a.Directory, firstSecret, a.Owner, a.Name, a.Environment)
 	default:
 		f.add("directory", ok, "%s/ (secrets: %d)", a.Directory, secrets)
 	}
@@ -92,11 +95,11 @@ func isReadable(x *engine.Index) bool { return x != nil && x.Version > 0 && !x.G
 func (r *request) checkPolicies(f *findings, a *conclavev1.App, edited bool) {
 	for _, name := range policiesOf(a) {
 		switch missing := r.tx.View.RevisionOf(access.PoliciesPrefix+name) == 0; {
-		case missing && name == a.Role:
+		case missing && name == policyName(a):
 			f.add("policy", failed, "%s was deleted; repeat 'conclave app create' to restore it", name)
 		case missing:
 			f.add("policy", failed, "%s was deleted", name)
-		case edited && name == a.Role:
+		case edited && name == policyName(a):
 			f.add("policy", warning, "%s was edited directly; 'conclave app create --overwrite' restores it", name)
 		default:
 			f.add("policy", ok, "%s", name)
@@ -120,9 +123,9 @@ func (r *request) checkRole(f *findings, a *conclavev1.App, edited bool) error {
 	role, err := r.roleDigest(a)
 	switch {
 	case role == nil:
-		f.add("role", failed, "%s was deleted; repeat 'conclave app create' to restore it", rolePath(a))
+		f.add("role", failed, "%s was deleted; repeat '%s' to restore it", rolePath(a), commandOf(a))
 	case edited:
-		f.add("role", warning, "%s was edited directly; 'conclave app create --overwrite' restores it", rolePath(a))
+		f.add("role", warning, "%s was edited directly; '%s --overwrite' restores it", rolePath(a), commandOf(a))
 	default:
 		f.add("role", ok, "%s %s", rolePath(a), accepts(a))
 	}
@@ -131,7 +134,7 @@ func (r *request) checkRole(f *findings, a *conclavev1.App, edited bool) error {
 
 // checkServers finds servers that have stopped renewing. They renew at half of the validity period.
 func (r *request) checkServers(f *findings, a *conclavev1.App) error {
-	enrolled, err := enrollment.Of(r.tx, r.call.Now, idOf(a))
+	enrolled, err := enrollment.Of(r.tx, r.call.Now, enrolledAs(a))
 	if err != nil {
 		return err
 	}

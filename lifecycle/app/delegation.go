@@ -2,11 +2,11 @@ package app
 
 import (
 	"bytes"
+	"slices"
 	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/access"
-	"github.com/conclave-secrets/conclave/core/iam/cutoff"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -29,41 +29,42 @@ func (r *request) isAdministrator(a *conclavev1.App) bool {
 		}
 		return access.CallerOf(r.ctx).ACL.Decide(q).Allowed
 	}
-	if !may(policy.Update, "sys/policies/acl/"+a.Role, "policy") {
+	if !may(policy.Update, "sys/policies/acl/"+policyName(a), "policy") {
 		return false
 	}
 	if a.Identity == certificate {
 		return may(policy.Update|policy.Sudo, "sys/enrollment/tokens", "policies")
 	}
-	return may(policy.Update, rolePath(a), "token_policies", "certificate")
+	return a.Identity == "" || may(policy.Update, rolePath(a), "token_policies", "certificate")
 }
 
 // edited returns which parts of an existing app differ from what the app wrote. A part that is
 // missing is not edited.
-func (r *request) edited() (policyEdited, roleEdited bool, err error) {
-	a := r.stored.App
-	if a == nil {
+func (r *request) edited(a *conclavev1.App) (policyEdited, roleEdited bool, err error) {
+	if r.record.App == nil {
 		return false, false, nil
 	}
-	text, err := r.digest(access.PoliciesPrefix + a.Role)
-	if err != nil {
-		return false, false, err
+	text, err := r.digest(access.PoliciesPrefix + policyName(a))
+	policyEdited = text != nil && !bytes.Equal(text, r.record.PolicyDigest)
+	stored := identityIn(r.record, a.IdentityId)
+	if err != nil || stored == nil {
+		return policyEdited, false, err
 	}
-	role, err := r.roleDigest(a)
-	return text != nil && !bytes.Equal(text, r.stored.PolicyDigest), role != nil && !bytes.Equal(role, r.stored.RoleDigest), err
+	role, err := r.roleDigest(stored.App)
+	return policyEdited, role != nil && !bytes.Equal(role, stored.RoleDigest), err
 }
 
-// permitDirectory verifies that the caller can read all that the app's own policy grants. A policy
+// permitDirectory verifies that the caller can read the app's whole directory. A policy
 // for one environment still matches the routes of every app, which have no labels.
 func (r *request) permitDirectory(a *conclavev1.App) error {
-	policyEdited, roleEdited, err := r.edited()
+	policyEdited, roleEdited, err := r.edited(a)
 	switch {
 	case err != nil || r.isAdministrator(a):
 		return err
 	case policyEdited || roleEdited: // it may now grant anything
 		return denied("the app's policy or role was edited directly, so only a caller who can write both can manage the app; 'conclave app create --overwrite' restores them")
 	}
-	own, err := policy.Parse(a.Role, []byte(policyText(a, access.CalledBy(r.ctx).From)))
+	own, err := policy.Parse(policyName(a), []byte(policyText(a, access.CalledBy(r.ctx).From, nil)))
 	if err != nil {
 		return err
 	}
@@ -81,7 +82,7 @@ func (r *request) permit(a *conclavev1.App) error {
 		return err
 	}
 	by := access.CallerOf(r.ctx)
-	if err := cutoff.AdmitDelegation(by); err != nil {
+	if err := r.permitGrants(a, r.record.Grants); err != nil {
 		return err
 	}
 	for _, name := range a.Policies {
@@ -94,16 +95,16 @@ func (r *request) permit(a *conclavev1.App) error {
 
 // checkWorkload keeps one workload out of two environments, and out of a second team's apps.
 func (r *request) checkWorkload(a *conclavev1.App) error {
-	if workload(a) == "" || r.stored.App != nil && workload(r.stored.App) == workload(a) {
+	if workload(a) == "" || r.previous(a) != nil && workload(r.previous(a)) == workload(a) {
 		return nil
 	}
 	r.tx.Guard(fencePath)
 	r.tx.Put(fencePath, new(engine.Record))
-	for path, x := range r.tx.View.Scan(prefix, "") {
-		if x.Description != workload(a) {
+	for path, x := range r.tx.View.Scan(Prefix, "") {
+		if !slices.Contains(strings.Split(x.Description, "\n"), workload(a)) {
 			continue
 		}
-		other := strings.Split(path[len(prefix):], "/")
+		other := strings.Split(path[len(Prefix):], "/")
 		switch {
 		case other[0] != a.Owner && !r.isAdministrator(a):
 			return denied("%s is the identity of another team's app; ask an operator", a.Subject)

@@ -62,7 +62,7 @@ func (r *request) digest(path string) ([]byte, error) {
 
 // roleDigest is nil if the app has no role, or its auth method is gone.
 func (r *request) roleDigest(a *conclavev1.App) ([]byte, error) {
-	if a.Identity == certificate {
+	if a.Identity == certificate || a.Identity == "" {
 		return nil, nil
 	}
 	m, err := r.method(a)
@@ -78,8 +78,15 @@ func claimsOf(a *conclavev1.App) map[string]string {
 	case kubernetes:
 		return map[string]string{"sub": "system:serviceaccount:" + strings.Replace(a.Subject, "/", ":", 1)}
 	case github:
-		return map[string]string{"repository": a.Subject, "ref": "refs/heads/" + a.Branch, "environment": a.Environment}
+		claims := map[string]string{"repository": a.Subject, "ref": refOf(a), "environment": a.Environment}
+		if a.PullRequests { // reviews have the same ref, and anyone can write one
+			claims["event_name"] = "pull_request"
+		}
+		return claims
 	case gitlab:
+		if a.Tag != "" {
+			return map[string]string{"project_path": a.Subject, "ref_type": "tag", "ref": a.Tag, "environment": a.Environment}
+		}
 		return map[string]string{"project_path": a.Subject, "ref_type": "branch", "ref": a.Branch, "environment": a.Environment}
 	}
 	return nil

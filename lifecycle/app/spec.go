@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
@@ -73,45 +74,91 @@ const (
 	maxRole    = 64
 	maxSubject = 400
 	maxExtra   = 32
+	maxID      = 32
+	// maxFurther lets one transaction remove an app.
+	maxFurther = 100
 )
 
 func invalid(format string, args ...any) error { return fault.New(fault.Invalid, format, args...) }
 
-// specify validates a request for the app OWNER/NAME/ENVIRONMENT, and fills in the defaults.
-func specify(id string, in *conclavev1.WriteAppRequest) (*conclavev1.App, error) {
-	parts := strings.Split(id, "/")
+// newApp returns the app OWNER/NAME/ENVIRONMENT without an identity.
+func newApp(id, mount string) (*conclavev1.App, error) {
+	parts := strings.SplitN(id, "/", 3)
 	for i, what := range []string{"owner", "name", "environment"} {
 		if !nameForm.MatchString(parts[i]) {
 			return nil, invalid("the %s of an app must have only lowercase letters, digits and hyphens, and start and end with a letter or digit", what)
 		}
 	}
-	k, known := kinds[in.Identity]
-	a := &conclavev1.App{
-		Owner: parts[0], Name: parts[1], Environment: parts[2], Role: "app." + strings.Join(parts, "."),
-		Identity: in.Identity, Subject: in.Subject, Branch: in.Branch, Addresses: in.Addresses,
-		AuthPath: cmp.Or(strings.TrimPrefix(strings.Trim(in.AuthPath, "/"), "auth/"), k.authPath),
-		Mount:    cmp.Or(strings.Trim(in.Mount, "/"), "secret"),
-	}
-	a.Directory = a.Mount + "/" + id
-	a.Policies = slices.DeleteFunc(access.Sorted(access.Lower(in.Policies)), func(name string) bool { return name == access.Default || name == a.Role })
+	a := &conclavev1.App{Owner: parts[0], Name: parts[1], Environment: parts[2], Mount: cmp.Or(strings.Trim(mount, "/"), "secret")}
+	a.Role, a.Directory = policyName(a), a.Mount+"/"+id
 	switch {
-	case !known:
-		return nil, invalid("the identity must be k8s, github, gitlab, spiffe, approle or cert")
 	case len(a.Role) > maxRole:
 		return nil, invalid("the owner, name and environment of an app can have at most %d characters in total", maxRole-len("app..."))
-	case !pathForm.MatchString(a.Mount) || a.AuthPath != "" && !pathForm.MatchString(a.AuthPath):
-		return nil, invalid("an app can use only mounts and auth methods whose paths have letters, digits and - _ . /")
-	case len(a.Policies) > maxExtra || slices.Contains(a.Policies, access.Root):
-		return nil, invalid("an app can have at most %d additional policies, and not the root policy", maxExtra)
+	case !pathForm.MatchString(a.Mount):
+		return nil, errPathForm
 	}
-	return a, cmp.Or(specifyIdentity(a, k, in), access.CheckPolicies(a.Policies), enrollment.CheckAddresses(a.Addresses))
+	return a, nil
+}
+
+var errPathForm = invalid("an app can use only mounts and auth methods whose paths have letters, digits and - _ . /")
+
+// specify validates the identity of a request, and sets it in a new app with its defaults.
+func specify(a *conclavev1.App, id string, in *conclavev1.WriteAppRequest) error {
+	k, known := kinds[in.Identity]
+	a.IdentityId, a.Identity, a.Subject, a.Branch, a.Addresses = id, in.Identity, in.Subject, in.Branch, in.Addresses
+	a.AuthPath = cmp.Or(strings.TrimPrefix(strings.Trim(in.AuthPath, "/"), "auth/"), k.authPath)
+	a.Policies = slices.DeleteFunc(access.Sorted(access.Lower(in.Policies)), func(name string) bool { return name == access.Default || name == policyName(a) })
+	if id != "" && a.Identity != certificate { // one break-glass order selects all certificates of an app
+		a.Role += "." + id
+	}
+	switch {
+	case !known:
+		return invalid("the identity must be k8s, github, gitlab, spiffe, approle or cert")
+	case id != "" && (len(id) > maxID || !nameForm.MatchString(id)):
+		return invalid("the ID of an identity must have at most %d lowercase letters, digits and hyphens, and start and end with a letter or digit", maxID)
+	case a.AuthPath != "" && !pathForm.MatchString(a.AuthPath):
+		return errPathForm
+	case len(a.Policies) > maxExtra || slices.Contains(a.Policies, access.Root):
+		return invalid("an app can have at most %d additional policies, and not the root policy", maxExtra)
+	}
+	return cmp.Or(specifyIdentity(a, k, in), access.CheckPolicies(a.Policies), enrollment.CheckAddresses(a.Addresses))
+}
+
+// specifyRef tells branches, tags and pull requests apart. They share one request field, so that a
+// policy that restricts the branch restricts them all.
+func specifyRef(a *conclavev1.App) error {
+	switch ref := a.Branch; {
+	case strings.HasPrefix(ref, "refs/tags/"):
+		a.Branch, a.Tag = "", ref[len("refs/tags/"):]
+	case a.Identity == github && (ref == "refs/pull/*" || ref == "refs/pull/*/merge"):
+		a.Branch, a.PullRequests = "", true
+		return nil
+	case strings.HasPrefix(ref, "refs/pull/"), strings.HasPrefix(ref, "refs/merge-requests/"):
+		return invalid("only the github identity can select pull requests, and only all of them; for GitLab merge requests, specify their source branches")
+	default:
+		a.Branch = cmp.Or(strings.TrimPrefix(ref, "refs/heads/"), "main")
+	}
+	if !branchForm.MatchString(a.Branch + a.Tag) {
+		return invalid("a branch or tag must have 1 to 200 letters, digits and - _ . / *")
+	}
+	return nil
+}
+
+// refOf is the pattern of the Git references whose jobs can log in, if the identity is a CI job.
+func refOf(a *conclavev1.App) string {
+	switch {
+	case a.PullRequests:
+		return "refs/pull/*/merge"
+	case a.Tag != "":
+		return "refs/tags/" + a.Tag
+	case a.Branch != "":
+		return "refs/heads/" + a.Branch
+	}
+	return ""
 }
 
 func specifyIdentity(a *conclavev1.App, k kind, in *conclavev1.WriteAppRequest) error {
 	ci := a.Identity == github || a.Identity == gitlab
-	if ci {
-		a.Branch = cmp.Or(strings.TrimPrefix(a.Branch, "refs/heads/"), "main")
-	}
 	if a.Identity == kubernetes {
 		a.Subject = cmp.Or(a.Subject, a.Owner+"-"+a.Environment+"/"+a.Name)
 	}
@@ -121,20 +168,23 @@ func specifyIdentity(a *conclavev1.App, k kind, in *conclavev1.WriteAppRequest) 
 	case k.subject != nil && (len(a.Subject) > maxSubject || !k.subject.MatchString(a.Subject)):
 		return invalid("the %s identity requires a subject without wildcards: %s", a.Identity, k.example)
 	case !ci && a.Branch != "":
-		return invalid("a branch applies only to the github and gitlab identities")
-	case ci && !branchForm.MatchString(a.Branch):
-		return invalid("a branch must have at most 200 letters, digits and - _ . / *")
+		return invalid("a branch, tag or pull request applies only to the github and gitlab identities")
 	case a.Identity != spiffe && in.TrustBundle != "":
 		return invalid("a trust bundle applies only to the spiffe identity")
 	case a.Identity == certificate && a.AuthPath != "":
 		return invalid("the cert identity uses the cluster's CA and no auth method; for certificates from your own CA, use the spiffe identity")
+	case ci:
+		return specifyRef(a)
 	}
 	return nil
 }
 
 // policyText is the policy of an app. From is the path of its namespace in the one that the rules
 // are for.
-func policyText(a *conclavev1.App, from string) string {
+func policyText(a *conclavev1.App, from string, grants []*peerv1.AppGrant) string {
+	if len(grants) > 0 {
+		return policyWithGrants(a, from, grants)
+	}
 	return fmt.Sprintf(`# Written by "conclave app create". To grant more, use its --policy flag.
 environment = %[1]q
 
@@ -144,7 +194,11 @@ path "%[2]s/metadata/%[3]s"   { capabilities = ["list"] }
 `, a.Environment, from+a.Mount, idOf(a))
 }
 
-func policiesOf(a *conclavev1.App) []string { return append([]string{a.Role}, a.Policies...) }
+func policyName(a *conclavev1.App) string {
+	return "app." + a.Owner + "." + a.Name + "." + a.Environment
+}
+
+func policiesOf(a *conclavev1.App) []string { return append([]string{policyName(a)}, a.Policies...) }
 
 // workload names who can log in as an app, and is empty if Conclave issues the credential. CI jobs
 // of one repository differ by their environment claim.
@@ -152,7 +206,7 @@ func workload(a *conclavev1.App) string {
 	switch {
 	case a.Subject == "":
 		return ""
-	case a.Branch != "":
+	case refOf(a) != "":
 		return a.AuthPath + " " + a.Subject + " " + a.Environment
 	}
 	return a.AuthPath + " " + a.Subject

@@ -67,18 +67,20 @@ func (r *request) trustBundle(a *conclavev1.App, m *mount.Mount, given string) (
 // for those that were edited since.
 func (r *request) subjectOfRole(m *mount.Mount, name string) (string, error) {
 	id, named := strings.CutPrefix(name, "app.")
-	if !named {
+	parts := strings.SplitN(id, ".", 4)
+	if !named || len(parts) < 3 {
 		return "", nil
 	}
-	record, err := state.Read(r.tx, prefix+strings.ReplaceAll(id, ".", "/"), new(peerv1.AppRecord))
+	record, err := state.Read(r.tx, Prefix+strings.Join(parts[:3], "/"), new(peerv1.AppRecord))
 	if err != nil {
 		return "", err
 	}
+	record = identityIn(record, strings.Join(parts[3:], ""))
 	digest, err := r.digest(m.Prefix + m.Engine.Roles.Prefix + name)
-	if err != nil || !bytes.Equal(digest, record.RoleDigest) {
+	if err != nil || !bytes.Equal(digest, record.GetRoleDigest()) {
 		return "", err
 	}
-	return record.App.GetSubject(), nil
+	return record.GetApp().GetSubject(), nil
 }
 
 func sameBundle(a, b string) bool { return strings.TrimSpace(a) == strings.TrimSpace(b) }

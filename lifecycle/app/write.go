@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -34,26 +33,32 @@ const (
 const keptEdits = "edited directly; overwrite restores it"
 
 func (s *Store) write(ctx context.Context, call *engine.Call, in *conclavev1.WriteAppRequest) (*conclavev1.AppDetails, error) {
-	a, err := specify(call.Path, in)
+	r, err := s.begin(ctx, call, in.DryRun)
 	if err != nil {
 		return nil, err
 	}
-	r, err := s.begin(ctx, call, in.DryRun)
+	if r.named != "" && r.record.App == nil {
+		return nil, errNoApp
+	}
+	a, err := newApp(r.id, cmp.Or(in.Mount, r.record.App.GetMount(), teamMount(r.tx.View, call.Param("owner"))))
 	if err != nil {
+		return nil, err
+	}
+	if err := specify(a, r.identityID(), in); err != nil {
 		return nil, err
 	}
 	if err := r.admit(a); err != nil {
 		return nil, err
 	}
-	policyEdited, roleEdited, err := r.edited()
+	policyEdited, roleEdited, err := r.edited(a)
 	if err != nil {
 		return nil, err
 	}
-	next := &peerv1.AppRecord{App: a, PolicyDigest: r.stored.PolicyDigest, RoleDigest: r.stored.RoleDigest}
+	next := &peerv1.AppRecord{App: a, RoleDigest: identityIn(r.record, a.IdentityId).GetRoleDigest()}
 	if err := r.noteDirectory(a); err != nil {
 		return nil, err
 	}
-	if err := r.writePolicy(next, policyEdited, in.Overwrite); err != nil {
+	if err := r.writePolicy(a, policyEdited, in.Overwrite); err != nil {
 		return nil, err
 	}
 	if a.Identity == certificate {
@@ -64,16 +69,18 @@ func (s *Store) write(ctx context.Context, call *engine.Call, in *conclavev1.Wri
 	if err != nil {
 		return nil, err
 	}
-	if old := r.stored.App; old != nil && !slices.Equal(old.Addresses, a.Addresses) {
+	if old := r.previous(a); old != nil && !slices.Equal(old.Addresses, a.Addresses) {
 		r.note(update, "addresses", cmp.Or(strings.Join(a.Addresses, ","), "all nodes"), "for new snippets and enrollment tokens")
 	}
-	if !proto.Equal(next, r.stored) {
-		if err := state.WriteIndexed(r.tx, prefix+call.Path, next, engine.Index{Owner: a.Mount, Description: workload(a)}); err != nil {
-			return nil, err
-		}
+	r.setIdentity(next)
+	if err := r.save(); err != nil {
+		return nil, err
 	}
 	if !in.DryRun {
-		r.auditChanges(a)
+		r.auditChanges(policiesOf(a))
+	}
+	if a.PullRequests {
+		call.Warn("Everyone who can push a branch to %s can read the app's secrets, unless its GitHub environment %s requires a reviewer", a.Subject, a.Environment)
 	}
 	out, err := r.details(a)
 	if err == nil && in.DryRun { // a RoleID from a dry run would be wrong
@@ -84,14 +91,22 @@ func (s *Store) write(ctx context.Context, call *engine.Call, in *conclavev1.Wri
 
 // admit verifies that the app can be written, and sets when it was created.
 func (r *request) admit(a *conclavev1.App) error {
-	old := r.stored.App
+	old := r.previous(a)
 	switch {
 	case state.FormatOf(r.tx.View) < 3:
 		return fault.New(fault.Precondition, "some nodes run an older version that would not label an app's secrets; upgrade all nodes first")
 	case a.Identity == certificate && r.tx.View.Namespace() != "":
 		return invalid("certificates of the cluster belong to the root namespace; in another namespace, use the approle or spiffe identity")
-	case old != nil && (old.Identity != a.Identity || old.AuthPath != a.AuthPath || old.Mount != a.Mount):
-		return fault.New(fault.AlreadyExists, "the app exists with the identity %s and the directory %s; to change its identity, auth method or mount, run 'conclave app remove' first", old.Identity, old.Directory)
+	case r.record.App != nil && r.record.App.Mount != a.Mount:
+		return errOtherMount(r.record.App)
+	case old != nil && (old.Identity != a.Identity || old.AuthPath != a.AuthPath):
+		return fault.New(fault.AlreadyExists, "the app's identity %q is of the kind %s, and its kind and auth method cannot change; add another with 'conclave app identity add', or run 'conclave app identity remove' first", cmp.Or(a.IdentityId, defaultID), old.Identity)
+	case old == nil && a.IdentityId != "" && len(r.record.Further) >= maxFurther:
+		return fault.New(fault.Exhausted, "an app can have at most %d further identities; run 'conclave app identity remove'", maxFurther)
+	case a.Identity == "" || a.IdentityId != "" || a.Tag != "" || a.PullRequests:
+		if err := r.needUpgrade("tags, pull requests, or apps with no or several identities"); err != nil {
+			return err
+		}
 	}
 	if err := r.permit(a); err != nil {
 		return err
@@ -109,9 +124,12 @@ func (r *request) admit(a *conclavev1.App) error {
 		return nil
 	}
 	a.Created, a.CreatedBy = timestamppb.New(r.call.Now.Truncate(time.Second)), r.call.Caller
+	if app := r.record.App; app != nil && a.IdentityId == "" {
+		a.Created, a.CreatedBy = app.Created, app.CreatedBy
+	}
 	text, err := r.digest(access.PoliciesPrefix + a.Role)
 	role, failed := r.roleDigest(a)
-	if err = cmp.Or(err, failed); err == nil && (text != nil || role != nil) {
+	if err = cmp.Or(err, failed); err == nil && (text != nil && r.record.App == nil || role != nil) {
 		return fault.New(fault.AlreadyExists, "a policy or role named %s exists and belongs to no app; delete it, or choose another name", a.Role)
 	}
 	return err
@@ -154,7 +172,7 @@ func (r *request) noteDirectory(a *conclavev1.App) error {
 		r.call.Warn("%s", unreadableText(a, unreadable))
 	}
 	action, detail := keep, fmt.Sprintf("new secrets get owner=%s and environment=%s", a.Owner, a.Environment)
-	if r.stored.App == nil {
+	if r.record.App == nil {
 		if action = create; secrets > 0 {
 			detail += fmt.Sprintf("; existing secrets: %d", secrets)
 		}
@@ -163,24 +181,29 @@ func (r *request) noteDirectory(a *conclavev1.App) error {
 	return nil
 }
 
-func (r *request) writePolicy(next *peerv1.AppRecord, edited, overwrite bool) (err error) {
-	a, action := next.App, create
-	path, detail := access.PoliciesPrefix+a.Role, "reads the directory's "+a.Environment+" secrets"
+func (r *request) writePolicy(a *conclavev1.App, edited, overwrite bool) error {
+	name, action := policyName(a), create
+	path, detail := access.PoliciesPrefix+name, "reads the directory's "+a.Environment+" secrets"
 	switch {
 	case edited && overwrite:
 		action = update
 	case edited:
-		r.note(keep, "policy", a.Role, keptEdits)
+		r.note(keep, "policy", name, keptEdits)
 		return nil
 	case r.tx.View.RevisionOf(path) != 0:
-		r.note(keep, "policy", a.Role, detail)
+		r.note(keep, "policy", name, detail)
 		return nil
 	}
-	r.note(action, "policy", a.Role, detail)
-	if _, err := r.invoke(engine.Write, "sys/policies/acl/"+a.Role, &conclavev1.WritePolicyRequest{Policy: policyText(a, "")}); err != nil {
+	r.note(action, "policy", name, detail)
+	return r.storePolicy(a)
+}
+
+func (r *request) storePolicy(a *conclavev1.App) (err error) {
+	in := &conclavev1.WritePolicyRequest{Policy: policyText(a, "", r.record.Grants)}
+	if _, err := r.invoke(engine.Write, "sys/policies/acl/"+policyName(a), in); err != nil {
 		return err
 	}
-	next.PolicyDigest, err = r.digest(path)
+	r.record.PolicyDigest, err = r.digest(access.PoliciesPrefix + policyName(a))
 	return err
 }
 
@@ -190,6 +213,10 @@ func accepts(a *conclavev1.App) string {
 	switch {
 	case a.Identity == certificate:
 		text = "one for each enrolled server"
+	case a.Tag != "":
+		text += ", tag " + a.Tag + ", environment " + a.Environment
+	case a.PullRequests:
+		text += ", pull requests, environment " + a.Environment
 	case a.Branch != "":
 		text += ", branch " + a.Branch + ", environment " + a.Environment
 	}
@@ -200,7 +227,7 @@ func accepts(a *conclavev1.App) string {
 }
 
 func (r *request) writeCertificates(a *conclavev1.App) error {
-	old := r.stored.App
+	old := r.previous(a)
 	switch {
 	case old == nil:
 		r.note(create, "certificate", a.Role, accepts(a))
@@ -208,7 +235,7 @@ func (r *request) writeCertificates(a *conclavev1.App) error {
 		r.note(keep, "certificate", a.Role, accepts(a))
 	default:
 		r.note(update, "certificate", a.Role, accepts(a)+was(old))
-		enrolled, err := enrollment.Of(r.tx, r.call.Now, idOf(a))
+		enrolled, err := enrollment.Of(r.tx, r.call.Now, enrolledAs(a))
 		if err != nil {
 			return err
 		}
@@ -220,7 +247,7 @@ func (r *request) writeCertificates(a *conclavev1.App) error {
 func was(old *conclavev1.App) string { return " (was: " + accepts(old) + ")" }
 
 func (r *request) writeRole(next *peerv1.AppRecord, in *conclavev1.WriteAppRequest, edited bool) error {
-	a, old := next.App, cmp.Or(r.stored.App, next.App)
+	a, old := next.App, cmp.Or(r.previous(next.App), next.App)
 	m, err := r.method(a)
 	if err != nil {
 		return err
@@ -229,7 +256,7 @@ func (r *request) writeRole(next *peerv1.AppRecord, in *conclavev1.WriteAppReque
 	if err != nil {
 		return err
 	}
-	narrows := old.Subject != a.Subject || old.Branch != a.Branch || len(access.Difference(old.Policies, a.Policies)) > 0
+	narrows := old.Subject != a.Subject || refOf(old) != refOf(a) || len(access.Difference(old.Policies, a.Policies)) > 0
 	changed, bundle := narrows || !slices.Equal(old.Policies, a.Policies), ""
 	if a.Identity == spiffe {
 		if bundle, err = r.trustBundle(a, m, in.TrustBundle); err != nil {
@@ -291,12 +318,14 @@ func (s *Store) remove(ctx context.Context, call *engine.Call, in *conclavev1.Re
 	if err != nil {
 		return nil, err
 	}
-	a := r.stored.App
+	a := r.record.App
 	if err := r.permitDirectory(a); err != nil {
 		return nil, err
 	}
-	if err := r.removeIdentity(a); err != nil {
-		return nil, err
+	for _, identity := range r.identities() {
+		if err := r.revokeIdentity(identity); err != nil {
+			return nil, err
+		}
 	}
 	if r.tx.View.RevisionOf(access.PoliciesPrefix+a.Role) != 0 {
 		r.note(remove, "policy", a.Role, "")
@@ -310,14 +339,17 @@ func (s *Store) remove(ctx context.Context, call *engine.Call, in *conclavev1.Re
 	if _, secrets, _, err := r.directory(a); err == nil { // the mount may be gone
 		r.note(keep, "directory", a.Directory+"/", fmt.Sprintf("secrets: %d", secrets))
 	}
-	r.tx.Delete(prefix + call.Path)
+	r.tx.Delete(Prefix + r.id)
 	if !in.DryRun {
-		r.auditChanges(a)
+		r.auditChanges(policiesOf(a))
 	}
 	return &conclavev1.AppDetails{App: a, Changes: r.changes}, nil
 }
 
-func (r *request) removeIdentity(a *conclavev1.App) error {
+func (r *request) revokeIdentity(a *conclavev1.App) error {
+	if err := r.permitDirectory(a); err != nil {
+		return err
+	}
 	if a.Identity != certificate {
 		if role, err := r.roleDigest(a); role == nil {
 			return err
@@ -327,7 +359,7 @@ func (r *request) removeIdentity(a *conclavev1.App) error {
 		_, err := r.invoke(engine.Delete, rolePath(a), nil)
 		return err
 	}
-	enrolled, err := enrollment.Of(r.tx, r.call.Now, idOf(a))
+	enrolled, err := enrollment.Of(r.tx, r.call.Now, enrolledAs(a))
 	if err != nil {
 		return err
 	}

@@ -30,7 +30,8 @@ type Enrolled struct {
 	records []string // of the certificates
 }
 
-// Of returns what belongs to an app. The transaction commits only if that is still all.
+// Of returns what belongs to an identity of an app, OWNER/NAME/ENVIRONMENT[/ID]. The transaction
+// commits only if that is still all.
 func Of(tx *state.Tx, now time.Time, app string) (*Enrolled, error) {
 	e, unguarded := &Enrolled{app: app}, tx.View.Begin(false)
 	tx.Guard(fencesPrefix + app)
@@ -59,7 +60,7 @@ func Of(tx *state.Tx, now time.Time, app string) (*Enrolled, error) {
 func (e *Enrolled) checkSize() error {
 	if n := len(e.Tokens) + len(e.records); n > state.MaxChanged {
 		return fault.New(fault.Exhausted, "the app has %d certificates and tokens, and one request can change at most %d; revoke them with a break-glass order for certificate=app.%s",
-			n, state.MaxChanged, strings.ReplaceAll(e.app, "/", "."))
+			n, state.MaxChanged, strings.Join(strings.Split(e.app, "/")[:3], "."))
 	}
 	return nil
 }

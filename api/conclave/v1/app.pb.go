@@ -22,7 +22,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// WriteAppRequest creates or updates the app at sys/apps/OWNER/NAME/ENVIRONMENT.
+// WriteAppRequest creates or updates the app at sys/apps/OWNER/NAME/ENVIRONMENT, or one of its identities.
 type WriteAppRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// How the service authenticates.
@@ -31,6 +31,7 @@ type WriteAppRequest struct {
 	// the project path for gitlab, and the SPIFFE ID for spiffe.
 	Subject string `protobuf:"bytes,2,opt,name=subject,proto3" json:"subject,omitempty"`
 	// The branch whose jobs can log in, for github and gitlab. "*" matches any text. The default is "main".
+	// "refs/tags/PATTERN" selects tags instead, and "refs/pull/*" selects pull requests on GitHub.
 	Branch string `protobuf:"bytes,3,opt,name=branch,proto3" json:"branch,omitempty"`
 	// The path of the auth method, without "auth/". The default depends on the identity.
 	AuthPath string `protobuf:"bytes,4,opt,name=auth_path,json=authPath,proto3" json:"auth_path,omitempty"`
@@ -160,7 +161,7 @@ type App struct {
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// The environment of the service.
 	Environment string `protobuf:"bytes,3,opt,name=environment,proto3" json:"environment,omitempty"`
-	// How the service authenticates.
+	// How the service authenticates. Empty if the app has no default identity.
 	Identity string `protobuf:"bytes,4,opt,name=identity,proto3" json:"identity,omitempty"`
 	// The service account, repository, project or SPIFFE ID.
 	Subject string `protobuf:"bytes,5,opt,name=subject,proto3" json:"subject,omitempty"`
@@ -172,7 +173,7 @@ type App struct {
 	Mount string `protobuf:"bytes,8,opt,name=mount,proto3" json:"mount,omitempty"`
 	// The directory that the service can read, including the mount.
 	Directory string `protobuf:"bytes,9,opt,name=directory,proto3" json:"directory,omitempty"`
-	// The name of the app's policy, and of its role or certificates.
+	// The name of the app's policy, and of its role or certificates. The role of a further identity ends with its ID.
 	Role string `protobuf:"bytes,10,opt,name=role,proto3" json:"role,omitempty"`
 	// The additional policies.
 	Policies []string `protobuf:"bytes,11,rep,name=policies,proto3" json:"policies,omitempty"`
@@ -181,9 +182,17 @@ type App struct {
 	// The time at which the app was created.
 	Created *timestamppb.Timestamp `protobuf:"bytes,13,opt,name=created,proto3" json:"created,omitempty"`
 	// The caller who created the app.
-	CreatedBy     string `protobuf:"bytes,14,opt,name=created_by,json=createdBy,proto3" json:"created_by,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	CreatedBy string `protobuf:"bytes,14,opt,name=created_by,json=createdBy,proto3" json:"created_by,omitempty"`
+	// The tag whose jobs can log in.
+	Tag string `protobuf:"bytes,15,opt,name=tag,proto3" json:"tag,omitempty"`
+	// Whether the jobs of pull requests can log in.
+	PullRequests bool `protobuf:"varint,16,opt,name=pull_requests,json=pullRequests,proto3" json:"pull_requests,omitempty"`
+	// The ID of the identity that the other fields describe. Empty for the default identity, except in a list of identities.
+	IdentityId string `protobuf:"bytes,17,opt,name=identity_id,json=identityId,proto3" json:"identity_id,omitempty"`
+	// The IDs of the app's further identities.
+	FurtherIdentities []string `protobuf:"bytes,18,rep,name=further_identities,json=furtherIdentities,proto3" json:"further_identities,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *App) Reset() {
@@ -312,6 +321,34 @@ func (x *App) GetCreatedBy() string {
 		return x.CreatedBy
 	}
 	return ""
+}
+
+func (x *App) GetTag() string {
+	if x != nil {
+		return x.Tag
+	}
+	return ""
+}
+
+func (x *App) GetPullRequests() bool {
+	if x != nil {
+		return x.PullRequests
+	}
+	return false
+}
+
+func (x *App) GetIdentityId() string {
+	if x != nil {
+		return x.IdentityId
+	}
+	return ""
+}
+
+func (x *App) GetFurtherIdentities() []string {
+	if x != nil {
+		return x.FurtherIdentities
+	}
+	return nil
 }
 
 // AppChange is what a request does, or would do, to one part of an app.
@@ -939,6 +976,187 @@ func (x *CheckAppResponse) GetFindings() []*AppFinding {
 	return nil
 }
 
+type AppIdentities struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The app as each of its identities sees it, beginning with the default identity.
+	Identities    []*App `protobuf:"bytes,1,rep,name=identities,proto3" json:"identities,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AppIdentities) Reset() {
+	*x = AppIdentities{}
+	mi := &file_conclave_v1_app_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AppIdentities) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AppIdentities) ProtoMessage() {}
+
+func (x *AppIdentities) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_app_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AppIdentities.ProtoReflect.Descriptor instead.
+func (*AppIdentities) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_app_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *AppIdentities) GetIdentities() []*App {
+	if x != nil {
+		return x.Identities
+	}
+	return nil
+}
+
+// CreateServiceRequest creates the missing apps of the service at sys/services/OWNER/NAME, without an identity.
+type CreateServiceRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The environments. The default is those of the team, or else dev, staging and prod.
+	Environments []string `protobuf:"bytes,1,rep,name=environments,proto3" json:"environments,omitempty"`
+	// The KV mount. The default is that of the service's other apps or of the team, or else "secret".
+	Mount string `protobuf:"bytes,2,opt,name=mount,proto3" json:"mount,omitempty"`
+	// Reports the changes without making them.
+	DryRun        bool `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CreateServiceRequest) Reset() {
+	*x = CreateServiceRequest{}
+	mi := &file_conclave_v1_app_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CreateServiceRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CreateServiceRequest) ProtoMessage() {}
+
+func (x *CreateServiceRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_app_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CreateServiceRequest.ProtoReflect.Descriptor instead.
+func (*CreateServiceRequest) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_app_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *CreateServiceRequest) GetEnvironments() []string {
+	if x != nil {
+		return x.Environments
+	}
+	return nil
+}
+
+func (x *CreateServiceRequest) GetMount() string {
+	if x != nil {
+		return x.Mount
+	}
+	return ""
+}
+
+func (x *CreateServiceRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+type CreateServiceResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The KV mount of the new apps.
+	Mount string `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`
+	// The environments that were created.
+	Created []string `protobuf:"bytes,2,rep,name=created,proto3" json:"created,omitempty"`
+	// The requested environments that already existed.
+	Existing []string `protobuf:"bytes,3,rep,name=existing,proto3" json:"existing,omitempty"`
+	// The changes.
+	Changes       []*AppChange `protobuf:"bytes,4,rep,name=changes,proto3" json:"changes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CreateServiceResponse) Reset() {
+	*x = CreateServiceResponse{}
+	mi := &file_conclave_v1_app_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CreateServiceResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CreateServiceResponse) ProtoMessage() {}
+
+func (x *CreateServiceResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_app_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CreateServiceResponse.ProtoReflect.Descriptor instead.
+func (*CreateServiceResponse) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_app_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *CreateServiceResponse) GetMount() string {
+	if x != nil {
+		return x.Mount
+	}
+	return ""
+}
+
+func (x *CreateServiceResponse) GetCreated() []string {
+	if x != nil {
+		return x.Created
+	}
+	return nil
+}
+
+func (x *CreateServiceResponse) GetExisting() []string {
+	if x != nil {
+		return x.Existing
+	}
+	return nil
+}
+
+func (x *CreateServiceResponse) GetChanges() []*AppChange {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
 var File_conclave_v1_app_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_app_proto_rawDesc = "" +
@@ -955,7 +1173,7 @@ const file_conclave_v1_app_proto_rawDesc = "" +
 	"\taddresses\x18\b \x03(\tB\x04\xa8\xb2\x19\x01R\taddresses\x12\x1c\n" +
 	"\toverwrite\x18\t \x01(\bR\toverwrite\x12\x17\n" +
 	"\adry_run\x18\n" +
-	" \x01(\bR\x06dryRun\"\xe1\x03\n" +
+	" \x01(\bR\x06dryRun\"\xfa\x04\n" +
 	"\x03App\x12\x1a\n" +
 	"\x05owner\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05owner\x12\x18\n" +
 	"\x04name\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12&\n" +
@@ -972,7 +1190,12 @@ const file_conclave_v1_app_proto_rawDesc = "" +
 	"\taddresses\x18\f \x03(\tB\x04\xa8\xb2\x19\x01R\taddresses\x124\n" +
 	"\acreated\x18\r \x01(\v2\x1a.google.protobuf.TimestampR\acreated\x12#\n" +
 	"\n" +
-	"created_by\x18\x0e \x01(\tB\x04\xa8\xb2\x19\x01R\tcreatedBy\"{\n" +
+	"created_by\x18\x0e \x01(\tB\x04\xa8\xb2\x19\x01R\tcreatedBy\x12\x16\n" +
+	"\x03tag\x18\x0f \x01(\tB\x04\xa8\xb2\x19\x01R\x03tag\x12#\n" +
+	"\rpull_requests\x18\x10 \x01(\bR\fpullRequests\x12%\n" +
+	"\videntity_id\x18\x11 \x01(\tB\x04\xa8\xb2\x19\x01R\n" +
+	"identityId\x123\n" +
+	"\x12further_identities\x18\x12 \x03(\tB\x04\xa8\xb2\x19\x01R\x11furtherIdentities\"{\n" +
 	"\tAppChange\x12\x1c\n" +
 	"\x06action\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x06action\x12\x18\n" +
 	"\x04kind\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04kind\x12\x18\n" +
@@ -1016,7 +1239,20 @@ const file_conclave_v1_app_proto_rawDesc = "" +
 	"\x06status\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x06status\x12\x1c\n" +
 	"\x06detail\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x06detail\"G\n" +
 	"\x10CheckAppResponse\x123\n" +
-	"\bfindings\x18\x01 \x03(\v2\x17.conclave.v1.AppFindingR\bfindingsBy\n" +
+	"\bfindings\x18\x01 \x03(\v2\x17.conclave.v1.AppFindingR\bfindings\"A\n" +
+	"\rAppIdentities\x120\n" +
+	"\n" +
+	"identities\x18\x01 \x03(\v2\x10.conclave.v1.AppR\n" +
+	"identities\"u\n" +
+	"\x14CreateServiceRequest\x12(\n" +
+	"\fenvironments\x18\x01 \x03(\tB\x04\xa8\xb2\x19\x01R\fenvironments\x12\x1a\n" +
+	"\x05mount\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x05mount\x12\x17\n" +
+	"\adry_run\x18\x03 \x01(\bR\x06dryRun\"\xa7\x01\n" +
+	"\x15CreateServiceResponse\x12\x1a\n" +
+	"\x05mount\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05mount\x12\x1e\n" +
+	"\acreated\x18\x02 \x03(\tB\x04\xa8\xb2\x19\x01R\acreated\x12 \n" +
+	"\bexisting\x18\x03 \x03(\tB\x04\xa8\xb2\x19\x01R\bexisting\x120\n" +
+	"\achanges\x18\x04 \x03(\v2\x16.conclave.v1.AppChangeR\achangesBy\n" +
 	"\x1cio.github.conclavesecrets.v1B\bAppProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
@@ -1031,7 +1267,7 @@ func file_conclave_v1_app_proto_rawDescGZIP() []byte {
 	return file_conclave_v1_app_proto_rawDescData
 }
 
-var file_conclave_v1_app_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_conclave_v1_app_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_conclave_v1_app_proto_goTypes = []any{
 	(*WriteAppRequest)(nil),       // 0: conclave.v1.WriteAppRequest
 	(*App)(nil),                   // 1: conclave.v1.App
@@ -1046,20 +1282,25 @@ var file_conclave_v1_app_proto_goTypes = []any{
 	(*CheckAppRequest)(nil),       // 10: conclave.v1.CheckAppRequest
 	(*AppFinding)(nil),            // 11: conclave.v1.AppFinding
 	(*CheckAppResponse)(nil),      // 12: conclave.v1.CheckAppResponse
-	(*timestamppb.Timestamp)(nil), // 13: google.protobuf.Timestamp
+	(*AppIdentities)(nil),         // 13: conclave.v1.AppIdentities
+	(*CreateServiceRequest)(nil),  // 14: conclave.v1.CreateServiceRequest
+	(*CreateServiceResponse)(nil), // 15: conclave.v1.CreateServiceResponse
+	(*timestamppb.Timestamp)(nil), // 16: google.protobuf.Timestamp
 }
 var file_conclave_v1_app_proto_depIdxs = []int32{
-	13, // 0: conclave.v1.App.created:type_name -> google.protobuf.Timestamp
+	16, // 0: conclave.v1.App.created:type_name -> google.protobuf.Timestamp
 	1,  // 1: conclave.v1.AppDetails.app:type_name -> conclave.v1.App
 	2,  // 2: conclave.v1.AppDetails.changes:type_name -> conclave.v1.AppChange
 	1,  // 3: conclave.v1.ListAppsResponse.apps:type_name -> conclave.v1.App
-	13, // 4: conclave.v1.AppCredential.expires:type_name -> google.protobuf.Timestamp
+	16, // 4: conclave.v1.AppCredential.expires:type_name -> google.protobuf.Timestamp
 	11, // 5: conclave.v1.CheckAppResponse.findings:type_name -> conclave.v1.AppFinding
-	6,  // [6:6] is the sub-list for method output_type
-	6,  // [6:6] is the sub-list for method input_type
-	6,  // [6:6] is the sub-list for extension type_name
-	6,  // [6:6] is the sub-list for extension extendee
-	0,  // [0:6] is the sub-list for field type_name
+	1,  // 6: conclave.v1.AppIdentities.identities:type_name -> conclave.v1.App
+	2,  // 7: conclave.v1.CreateServiceResponse.changes:type_name -> conclave.v1.AppChange
+	8,  // [8:8] is the sub-list for method output_type
+	8,  // [8:8] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_app_proto_init() }
@@ -1076,7 +1317,7 @@ func file_conclave_v1_app_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_app_proto_rawDesc), len(file_conclave_v1_app_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   13,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -27,8 +27,12 @@ type AppRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	App   *v1.App                `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
 	// SHA-256 of the policy's and the role's records as the app wrote them. They tell direct edits.
-	PolicyDigest  []byte `protobuf:"bytes,2,opt,name=policy_digest,json=policyDigest,proto3" json:"policy_digest,omitempty"`
-	RoleDigest    []byte `protobuf:"bytes,3,opt,name=role_digest,json=roleDigest,proto3" json:"role_digest,omitempty"`
+	PolicyDigest []byte `protobuf:"bytes,2,opt,name=policy_digest,json=policyDigest,proto3" json:"policy_digest,omitempty"`
+	RoleDigest   []byte `protobuf:"bytes,3,opt,name=role_digest,json=roleDigest,proto3" json:"role_digest,omitempty"`
+	// What the policy allows besides the directory.
+	Grants []*AppGrant `protobuf:"bytes,4,rep,name=grants,proto3" json:"grants,omitempty"`
+	// The identities besides the one in app, sorted by ID. Each has only app and role_digest.
+	Further       []*AppRecord `protobuf:"bytes,5,rep,name=further,proto3" json:"further,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -84,16 +88,97 @@ func (x *AppRecord) GetRoleDigest() []byte {
 	return nil
 }
 
+func (x *AppRecord) GetGrants() []*AppGrant {
+	if x != nil {
+		return x.Grants
+	}
+	return nil
+}
+
+func (x *AppRecord) GetFurther() []*AppRecord {
+	if x != nil {
+		return x.Further
+	}
+	return nil
+}
+
+type AppGrant struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Path    string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	Labeled bool                   `protobuf:"varint,2,opt,name=labeled,proto3" json:"labeled,omitempty"`
+	// The path that a watch of a KV secret needs.
+	MetadataPath  string `protobuf:"bytes,3,opt,name=metadata_path,json=metadataPath,proto3" json:"metadata_path,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AppGrant) Reset() {
+	*x = AppGrant{}
+	mi := &file_peer_v1_app_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AppGrant) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AppGrant) ProtoMessage() {}
+
+func (x *AppGrant) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_v1_app_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AppGrant.ProtoReflect.Descriptor instead.
+func (*AppGrant) Descriptor() ([]byte, []int) {
+	return file_peer_v1_app_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *AppGrant) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *AppGrant) GetLabeled() bool {
+	if x != nil {
+		return x.Labeled
+	}
+	return false
+}
+
+func (x *AppGrant) GetMetadataPath() string {
+	if x != nil {
+		return x.MetadataPath
+	}
+	return ""
+}
+
 var File_peer_v1_app_proto protoreflect.FileDescriptor
 
 const file_peer_v1_app_proto_rawDesc = "" +
 	"\n" +
-	"\x11peer/v1/app.proto\x12\apeer.v1\x1a\x15conclave/v1/app.proto\"u\n" +
+	"\x11peer/v1/app.proto\x12\apeer.v1\x1a\x15conclave/v1/app.proto\"\xce\x01\n" +
 	"\tAppRecord\x12\"\n" +
 	"\x03app\x18\x01 \x01(\v2\x10.conclave.v1.AppR\x03app\x12#\n" +
 	"\rpolicy_digest\x18\x02 \x01(\fR\fpolicyDigest\x12\x1f\n" +
 	"\vrole_digest\x18\x03 \x01(\fR\n" +
-	"roleDigestB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
+	"roleDigest\x12)\n" +
+	"\x06grants\x18\x04 \x03(\v2\x11.peer.v1.AppGrantR\x06grants\x12,\n" +
+	"\afurther\x18\x05 \x03(\v2\x12.peer.v1.AppRecordR\afurther\"]\n" +
+	"\bAppGrant\x12\x12\n" +
+	"\x04path\x18\x01 \x01(\tR\x04path\x12\x18\n" +
+	"\alabeled\x18\x02 \x01(\bR\alabeled\x12#\n" +
+	"\rmetadata_path\x18\x03 \x01(\tR\fmetadataPathB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
 
 var (
 	file_peer_v1_app_proto_rawDescOnce sync.Once
@@ -107,18 +192,21 @@ func file_peer_v1_app_proto_rawDescGZIP() []byte {
 	return file_peer_v1_app_proto_rawDescData
 }
 
-var file_peer_v1_app_proto_msgTypes = make([]protoimpl.MessageInfo, 1)
+var file_peer_v1_app_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
 var file_peer_v1_app_proto_goTypes = []any{
 	(*AppRecord)(nil), // 0: peer.v1.AppRecord
-	(*v1.App)(nil),    // 1: conclave.v1.App
+	(*AppGrant)(nil),  // 1: peer.v1.AppGrant
+	(*v1.App)(nil),    // 2: conclave.v1.App
 }
 var file_peer_v1_app_proto_depIdxs = []int32{
-	1, // 0: peer.v1.AppRecord.app:type_name -> conclave.v1.App
-	1, // [1:1] is the sub-list for method output_type
-	1, // [1:1] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	2, // 0: peer.v1.AppRecord.app:type_name -> conclave.v1.App
+	1, // 1: peer.v1.AppRecord.grants:type_name -> peer.v1.AppGrant
+	0, // 2: peer.v1.AppRecord.further:type_name -> peer.v1.AppRecord
+	3, // [3:3] is the sub-list for method output_type
+	3, // [3:3] is the sub-list for method input_type
+	3, // [3:3] is the sub-list for extension type_name
+	3, // [3:3] is the sub-list for extension extendee
+	0, // [0:3] is the sub-list for field type_name
 }
 
 func init() { file_peer_v1_app_proto_init() }
@@ -132,7 +220,7 @@ func file_peer_v1_app_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peer_v1_app_proto_rawDesc), len(file_peer_v1_app_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   1,
+			NumMessages:   2,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

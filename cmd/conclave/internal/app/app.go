@@ -1,6 +1,8 @@
 package app
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -14,29 +16,53 @@ import (
 
 // Command returns "conclave app".
 func Command() *cobra.Command {
-	return cli.Group("app", "Onboard services", createCommand(), listCommand(), showCommand(), credentialCommand(), checkCommand(), removeCommand())
+	return cli.Group("app", "Onboard services", createCommand(), listCommand(), showCommand(), identityCommand(), credentialCommand(), checkCommand(), removeCommand())
 }
 
 // selector picks apps by their labels.
-type selector struct{ owner, environment string }
+type selector struct {
+	owner        string
+	environments []string
+}
 
 func (s *selector) flags(c *cobra.Command) {
-	c.Flags().StringVar(&s.owner, "owner", "", "`team` that owns the app")
-	c.Flags().StringVar(&s.environment, "env", "", "`environment` of the app, such as prod")
+	c.Flags().StringVar(&s.owner, "owner", "", "`team` that owns the app; NAME can also be TEAM/NAME")
+	c.Flags().StringSliceVar(&s.environments, "env", nil, "`environment` of the app, such as prod")
 }
+
+// split takes the owner from an argument of the form OWNER/NAME, and returns the name.
+func (s *selector) split(argument string) (string, error) {
+	owner, name, both := strings.Cut(argument, "/")
+	switch {
+	case !both:
+		return argument, nil
+	case !isSegment(owner) || !isSegment(name):
+		return "", cli.Usagef("specify the app as NAME or TEAM/NAME, and its environment with --env")
+	case s.owner != "" && s.owner != owner:
+		return "", cli.Usagef("--owner contradicts %s; omit the flag", cli.Printable(argument))
+	}
+	s.owner = owner
+	return name, nil
+}
+
+// isSegment rejects a slash, which would select another route.
+func isSegment(part string) bool { return part != "" && !strings.Contains(part, "/") }
 
 func (s *selector) list(c *cobra.Command, cluster *client.Client) (*conclavev1.ListAppsResponse, error) {
 	r, err := call(c, cluster, "read", "sys/apps", new(conclavev1.ListAppsRequest), new(conclavev1.ListAppsResponse))
 	r.Apps = slices.DeleteFunc(r.Apps, func(a *conclavev1.App) bool {
-		return s.owner != "" && a.Owner != s.owner || s.environment != "" && a.Environment != s.environment
+		return s.owner != "" && a.Owner != s.owner || len(s.environments) > 0 && !slices.Contains(s.environments, a.Environment)
 	})
 	return r, err
 }
 
-// path returns the API path of an app. A slash in a name would select another route.
+// path returns the API path of an app.
 func (s *selector) path(name string) (string, error) {
-	parts := []string{s.owner, name, s.environment}
-	if slices.ContainsFunc(parts, func(part string) bool { return part == "" || strings.Contains(part, "/") }) {
+	if len(s.environments) > 1 {
+		return "", cli.Usagef("specify one --env, and repeat the command for each environment; only `conclave app create` without --identity takes several")
+	}
+	parts := []string{s.owner, name, strings.Join(s.environments, "")}
+	if slices.ContainsFunc(parts, func(part string) bool { return !isSegment(part) }) {
 		return "", cli.Usagef("specify a name, --owner and --env, each without a slash")
 	}
 	return "sys/apps/" + strings.Join(parts, "/"), nil
@@ -44,7 +70,11 @@ func (s *selector) path(name string) (string, error) {
 
 // find returns the API path of the one app with a name.
 func (s selector) find(c *cobra.Command, cluster *client.Client, name string) (string, error) {
-	if s.owner != "" && s.environment != "" {
+	name, err := s.split(name)
+	if err != nil {
+		return "", err
+	}
+	if s.owner != "" && len(s.environments) > 0 || len(s.environments) > 1 {
 		return s.path(name)
 	}
 	r, err := s.list(c, cluster)
@@ -54,7 +84,7 @@ func (s selector) find(c *cobra.Command, cluster *client.Client, name string) (s
 	var choices []string
 	for _, a := range r.Apps {
 		if a.Name == name {
-			s = selector{a.Owner, a.Environment}
+			s = selector{a.Owner, []string{a.Environment}}
 			choices = append(choices, fmt.Sprintf("--owner %s --env %s", a.Owner, a.Environment))
 		}
 	}
@@ -102,7 +132,7 @@ func listCommand() *cobra.Command {
 			}
 			table := cli.NewTable("NAME", "OWNER", "ENVIRONMENT", "IDENTITY", "SUBJECT", "DIRECTORY")
 			for _, a := range r.Apps {
-				table.Add(a.Name, a.Owner, a.Environment, a.Identity, a.Subject, a.Directory+"/")
+				table.Add(a.Name, a.Owner, a.Environment, identitiesOf(a), a.Subject, a.Directory+"/")
 			}
 			return cli.ShowMessage(c, r, table.Or(cli.Line("No apps found. Create one with `conclave app create`.")))
 		},
@@ -118,10 +148,13 @@ func showCommand() *cobra.Command {
 		Example: "  conclave app show billing --env prod\n  conclave app show billing --env prod --snippet > billing.service",
 	}
 	c.Flags().BoolVar(&snippet, "snippet", false, "print only the systemd unit, pod or CI job")
-	return withApp(c, func(c *cobra.Command, cluster *client.Client, path string) error {
+	return withIdentity(c, func(c *cobra.Command, cluster *client.Client, path string) error {
 		d, err := call(c, cluster, "read", path, new(conclavev1.AppRequest), new(conclavev1.AppDetails))
 		if err != nil {
 			return err
+		}
+		if snippet && d.Snippet == "" {
+			return errors.New("the app has no default identity; select another with --id, or run `conclave app identity add`")
 		}
 		if snippet {
 			return cli.WriteValue(c, []byte(d.Snippet))
@@ -133,9 +166,12 @@ func showCommand() *cobra.Command {
 				{"Owner", a.Owner},
 				{"Environment", a.Environment},
 				{"Directory", a.Directory + "/"},
-				{"Identity", a.Identity},
+				{"Identity", cmp.Or(a.Identity, "none")},
+				{"Identity ID", a.IdentityId},
+				{"Further identities", strings.Join(a.FurtherIdentities, ", ")},
 				{"Subject", a.Subject},
 				{"Branch", a.Branch},
+				{"Tag", a.Tag},
 				{"Auth method", a.AuthPath},
 				{"Role", a.Role},
 				{"Other policies", strings.Join(a.Policies, ", ")},
@@ -167,7 +203,7 @@ the cert identity, or a SecretID for the approle identity.`,
 	}
 	c.Flags().Var(&ttl, "ttl", "how long it can be used (default 1h for a token, and unlimited for a SecretID)")
 	c.Flags().StringVar(&out, "out", "", "write the credential to this `file` instead of standard output")
-	return withApp(c, func(c *cobra.Command, cluster *client.Client, path string) error {
+	return withIdentity(c, func(c *cobra.Command, cluster *client.Client, path string) error {
 		return deliver(c, out, func() (*conclavev1.AppCredential, error) { return issue(c, cluster, path, ttl.Seconds()) })
 	})
 }
@@ -180,8 +216,8 @@ func removeCommand() *cobra.Command {
 	var dryRun bool
 	c := cli.WithYes(&cobra.Command{
 		Use: "remove NAME", Short: "Remove an app and revoke its credentials",
-		Long: `Remove an app with its policy and role, and revoke its certificates, tokens and
-leases. The secrets in its directory are kept.`,
+		Long: `Remove an app with its policy and identities, and revoke its certificates, tokens
+and leases. The secrets in its directory are kept.`,
 		Example: "  conclave app remove billing --env dev",
 	})
 	c.Flags().BoolVar(&dryRun, "dry-run", false, "show the changes without making them")

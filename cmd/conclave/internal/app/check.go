@@ -4,15 +4,18 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/structpb"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/crypto/ca"
+	"github.com/conclave-secrets/conclave/internal/dotenv"
 )
 
 // trialSeconds is the TTL of a credential that is issued only to try the login.
@@ -44,7 +47,7 @@ the others, pass a credential of the workload.`,
 	f.StringVar(&t.certFile, "cert", "", "`file` with the workload's X.509-SVID")
 	f.StringVar(&t.keyFile, "key", "", "`file` with the key of the SVID")
 	f.StringVar(&t.secretIDFile, "secret-id-file", "", "`file` with a SecretID to try instead of a temporary one")
-	return withApp(c, t.run)
+	return withIdentity(c, t.run)
 }
 
 func (t *trial) read(c *cobra.Command) (err error) {
@@ -90,6 +93,7 @@ func (t *trial) run(c *cobra.Command, cluster *client.Client, path string) error
 	if err != nil {
 		return err
 	}
+	r.Findings = append(r.Findings, checkVariables(c, cluster, d.App)...)
 	login := &conclavev1.AppFinding{Check: "login", Status: "ok", Detail: "logged in and listed " + d.App.Directory + "/"}
 	if err := t.login(c, cluster, path, d); err != nil {
 		if login.Status, login.Detail = "failed", err.Error(); errors.Is(err, errNotTried) {
@@ -106,6 +110,38 @@ func (t *trial) run(c *cobra.Command, cluster *client.Client, path string) error
 	}
 	if slices.ContainsFunc(r.Findings, func(f *conclavev1.AppFinding) bool { return f.Status == "failed" }) {
 		return cli.ErrReported
+	}
+	return nil
+}
+
+// checkVariables reports names that "conclave run" would reject. It reads them with the caller's
+// permissions, and reads the values only if the caller cannot read the names alone.
+func checkVariables(c *cobra.Command, cluster *client.Client, a *conclavev1.App) []*conclavev1.AppFinding {
+	secret := strings.TrimPrefix(a.Directory, a.Mount) + "/config"
+	fields := new(structpb.Struct)
+	key := "subkeys"
+	_, err := exchange(c, cluster, "read", a.Mount+"/subkeys"+secret, &conclavev1.SubkeysRequest{Depth: 1}, fields)
+	if errors.Is(err, client.ErrDenied) {
+		key = "data"
+		_, err = exchange(c, cluster, "read", a.Mount+"/data"+secret, new(conclavev1.GetRequest), fields)
+	}
+	switch {
+	case errors.Is(err, client.ErrNotFound): // the directory's check reports it
+		return nil
+	case err != nil:
+		return []*conclavev1.AppFinding{{Check: "variables", Status: "warning", Detail: "not checked: " + err.Error()}}
+	}
+	names := slices.Sorted(maps.Keys(fields.Fields[key].GetStructValue().GetFields()))
+	for i, name := range names { // run passes db-user as DB_USER
+		names[i] = strings.Map(func(r rune) rune {
+			if dotenv.IsName("_" + string(r)) {
+				return r
+			}
+			return '_'
+		}, name)
+	}
+	if err := dotenv.CheckNames(names); err != nil {
+		return []*conclavev1.AppFinding{{Check: "variables", Status: "failed", Detail: "`conclave run` would not start: " + err.Error()}}
 	}
 	return nil
 }
@@ -130,6 +166,8 @@ func (t *trial) login(c *cobra.Command, operator *client.Client, path string, d 
 	}
 	method, logout := strings.TrimPrefix(own.Namespace+"/auth/"+a.AuthPath, "/"), ""
 	switch {
+	case a.Identity == "":
+		return fmt.Errorf("%w; select an identity with --id, or run `conclave app identity add`", errNotTried)
 	case a.Identity == "cert":
 		logout = "sys/enrollment/revoke-self"
 		if config, err = client.Enroll(c.Context(), credential, config); err != nil {

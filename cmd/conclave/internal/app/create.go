@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 )
 
@@ -15,18 +16,22 @@ var identities = []string{"k8s", "github", "gitlab", "spiffe", "approle", "cert"
 
 type creation struct {
 	selector
-	in          conclavev1.WriteAppRequest
-	bundle, out string
-	dryRun      bool
+	in                   conclavev1.WriteAppRequest
+	bundle, out          string
+	tag                  string
+	dryRun, pullRequests bool
 }
 
 func createCommand() *cobra.Command {
 	x := new(creation)
 	c := &cobra.Command{
-		Use: "create NAME --owner TEAM --env ENV --identity KIND", Short: "Create a service's directory, policy and role", Args: cli.Positional("NAME"),
+		Use: "create NAME --owner TEAM [--env ENV] [--identity KIND]", Short: "Create a service's directory, policy and role", Args: cli.Positional("NAME"),
 		Long: `Create the labeled directory secret/TEAM/NAME/ENV, a policy that can only read
 it, and the role that gets the policy. Print the systemd unit, pod or CI job
 that starts the service with its secrets.
+
+Without --identity, create the directory and policy for each --env. The default
+is the team's environments, or else dev, staging and prod.
 
 Repeating the command changes nothing, or restores a deleted policy or role.
 With different flags, it shows the changes and asks for confirmation.
@@ -38,18 +43,25 @@ Identities and their subjects:
   gitlab   a GitLab CI job; GROUP/PROJECT
   spiffe   a workload with an X.509-SVID; its SPIFFE ID
   approle  a service with a RoleID and a SecretID`,
-		Example: `  conclave app create billing --owner payments --env prod --identity cert --out billing.token
+		Example: `  conclave app create payments/billing
+  conclave app create billing --owner payments --env prod --identity cert --out billing.token
   conclave app create billing --owner payments --env dev --identity k8s --dry-run
   conclave app create deploy --owner payments --env prod --identity github --subject acme/billing`,
 		RunE: func(c *cobra.Command, args []string) error { return x.run(c, args[0]) },
 	}
 	x.flags(c)
+	c.Flags().StringVar(&x.in.Mount, "mount", "", "KV `mount` of the directory (default: the team's, or secret)")
+	return x.identityFlags(c)
+}
+
+func (x *creation) identityFlags(c *cobra.Command) *cobra.Command {
 	f := c.Flags()
 	f.StringVar(&x.in.Identity, "identity", "", "`kind` of identity: "+strings.Join(identities, ", "))
 	f.StringVar(&x.in.Subject, "subject", "", "service account, repository, project or SPIFFE ID, as a `string`")
 	f.StringVar(&x.in.Branch, "branch", "", "`branch` whose CI jobs can log in; * matches any text (default main)")
+	f.StringVar(&x.tag, "tag", "", "`tag` whose CI jobs can log in, instead of a branch; * matches any text")
+	f.BoolVar(&x.pullRequests, "pull-requests", false, "let the jobs of GitHub pull requests log in, instead of a branch")
 	f.StringVar(&x.in.AuthPath, "auth-path", "", "`path` of the auth method (default kubernetes, github, gitlab, cert or approle)")
-	f.StringVar(&x.in.Mount, "mount", "", "KV `mount` of the directory (default secret)")
 	f.StringVar(&x.bundle, "trust-bundle", "", "`file` with the CAs of the SPIFFE trust domain (default: those of its other apps)")
 	f.StringSliceVar(&x.in.Policies, "policy", nil, "additional `policies`, such as one for database credentials")
 	f.StringSliceVar(&x.in.Addresses, "addr", nil, "where the service reaches the cluster, as `host:port` (default: all nodes)")
@@ -63,10 +75,66 @@ Identities and their subjects:
 func issuesCredentials(identity string) bool { return identity == "cert" || identity == "approle" }
 
 func (x *creation) run(c *cobra.Command, name string) error {
+	name, err := x.split(name)
+	if err != nil {
+		return err
+	}
+	if !slices.ContainsFunc(strings.Fields("identity subject branch tag pull-requests auth-path trust-bundle policy addr out overwrite"), c.Flags().Changed) {
+		return x.createService(c, name)
+	}
 	path, err := x.path(name)
+	if err != nil {
+		return err
+	}
+	if err := x.prepare(c); err != nil {
+		return err
+	}
+	cluster, err := cli.Connect(c)
+	if err != nil {
+		return err
+	}
+	return x.write(c, cluster, path)
+}
+
+func (x *creation) createService(c *cobra.Command, name string) error {
+	if !isSegment(x.owner) || !isSegment(name) {
+		return cli.Usagef("specify the service as TEAM/NAME, or add --owner")
+	}
+	cluster, err := cli.Connect(c)
+	if err != nil {
+		return err
+	}
+	service, in := x.owner+"/"+name, &conclavev1.CreateServiceRequest{Environments: x.environments, Mount: x.in.Mount, DryRun: x.dryRun}
+	r, err := call(c, cluster, "write", "sys/services/"+service, in, new(conclavev1.CreateServiceResponse))
+	table := changes(&conclavev1.AppDetails{Changes: r.Changes})
 	switch {
 	case err != nil:
 		return err
+	case len(r.Created) == 0:
+		return cli.ShowMessage(c, r, cli.Linef("The service %s is unchanged.", service))
+	case x.dryRun:
+		return cli.ShowMessage(c, r, cli.Sections{table, cli.Line("Nothing was changed.")})
+	}
+	flags := service + " --env " + r.Created[0]
+	next := storeAdvice(flags) + "\nAdd a workload:     conclave app identity add " + flags + " --identity KIND"
+	return cli.ShowMessage(c, r, cli.Sections{cli.Linef("Created %s in %s.", service, strings.Join(r.Created, ", ")), table, cli.Line(next)})
+}
+
+func storeAdvice(flags string) string {
+	return "Set a variable:     conclave env set --app " + flags + " NAME\nOr import a file:   conclave env import --app " + flags + " FILE"
+}
+
+// prepare completes the request from the flags of an identity.
+func (x *creation) prepare(c *cobra.Command) error {
+	switch tagged := c.Flags().Changed("tag"); {
+	case x.in.Branch != "" && (tagged || x.pullRequests), tagged && x.pullRequests:
+		return cli.Usagef("specify only one of --branch, --tag and --pull-requests; add an identity for each")
+	case tagged:
+		x.in.Branch = "refs/tags/" + strings.TrimPrefix(x.tag, "refs/tags/")
+	case x.pullRequests:
+		x.in.Branch = "refs/pull/*"
+	}
+	switch {
 	case !slices.Contains(identities, x.in.Identity):
 		return cli.Usagef("--identity must be one of %s", strings.Join(identities, ", "))
 	case x.out != "" && !issuesCredentials(x.in.Identity):
@@ -81,10 +149,10 @@ func (x *creation) run(c *cobra.Command, name string) error {
 		}
 		x.in.TrustBundle = string(text)
 	}
-	cluster, err := cli.Connect(c)
-	if err != nil {
-		return err
-	}
+	return nil
+}
+
+func (x *creation) write(c *cobra.Command, cluster *client.Client, path string) error {
 	x.in.DryRun = true
 	d := new(conclavev1.AppDetails)
 	warnings, err := exchange(c, cluster, "write", path, &x.in, d)
@@ -96,7 +164,11 @@ func (x *creation) run(c *cobra.Command, name string) error {
 		return cli.ShowMessage(c, d, cli.Sections{changes(d), lines(d.Policy), cli.Line("Nothing was changed.")})
 	}
 	if has(d, "update") {
-		if err := cli.Confirm(c, "%s\nThis changes the existing app %s.", changes(d), title(d.App)); err != nil {
+		what := "app " + title(d.App)
+		if d.App.IdentityId != "" {
+			what = "identity " + d.App.IdentityId + ". To keep it and add another, use --id"
+		}
+		if err := cli.Confirm(c, "%s\nThis changes the existing %s.", changes(d), what); err != nil {
 			return err
 		}
 	}
@@ -105,8 +177,11 @@ func (x *creation) run(c *cobra.Command, name string) error {
 		return err
 	}
 	a := d.App
-	next := fmt.Sprintf("Store its secrets:  conclave kv put %s/config KEY... --class CLASS", a.Directory)
-	flags := fmt.Sprintf("%s --owner %s --env %s", a.Name, a.Owner, a.Environment)
+	flags := fmt.Sprintf("%s/%s --env %s", a.Owner, a.Name, a.Environment)
+	next := storeAdvice(flags)
+	if a.IdentityId != "" {
+		flags += " --id " + a.IdentityId
+	}
 	if x.out != "" {
 		r, err := save(x.out, func() (*conclavev1.AppCredential, error) { return issue(c, cluster, path, 0) })
 		if err != nil {
@@ -126,6 +201,8 @@ func has(d *conclavev1.AppDetails, action string) bool {
 
 func outcome(d *conclavev1.AppDetails) cli.Line {
 	switch {
+	case d.App.IdentityId != "" && has(d, "create"):
+		return cli.Linef("Added the identity %s to the app %s.", d.App.IdentityId, title(d.App))
 	case !has(d, "keep"):
 		return cli.Linef("Created the app %s.", title(d.App))
 	case has(d, "create") || has(d, "update"):

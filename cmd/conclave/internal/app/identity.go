@@ -1,0 +1,139 @@
+package app
+
+import (
+	"cmp"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+)
+
+func identityCommand() *cobra.Command {
+	return cli.Group("identity", "Manage the workloads that can read an app's secrets", identityAdd(), identityList(), identityRemove())
+}
+
+func identityPath(app, id string) (string, error) {
+	if !isSegment(id) {
+		return "", cli.Usagef("specify an identity with --id, without a slash; see `conclave app identity list`")
+	}
+	return app + "/identities/" + id, nil
+}
+
+// withIdentity is withApp for a command that works on one identity.
+func withIdentity(c *cobra.Command, run func(c *cobra.Command, cluster *client.Client, path string) error) *cobra.Command {
+	var id string
+	c.Flags().StringVar(&id, "id", "", "`ID` of the identity (default: the app's default or only identity)")
+	return withApp(c, func(c *cobra.Command, cluster *client.Client, path string) (err error) {
+		if id == "" {
+			id = onlyIdentity(c, cluster, path)
+		}
+		if id != "" {
+			if path, err = identityPath(path, id); err != nil {
+				return err
+			}
+		}
+		return run(c, cluster, path)
+	})
+}
+
+// onlyIdentity returns the ID of a further identity if the app has no other. It uses the list of
+// apps, which needs no permission, and leaves errors to the request that follows.
+func onlyIdentity(c *cobra.Command, cluster *client.Client, path string) string {
+	id, r := strings.TrimPrefix(path, "sys/apps/"), new(conclavev1.ListAppsResponse)
+	_, _ = exchange(c, cluster, "read", "sys/apps", &conclavev1.ListAppsRequest{After: id[:len(id)-1], Limit: 50}, r)
+	for _, a := range r.Apps {
+		if a.Owner+"/"+a.Name+"/"+a.Environment == id && a.Identity == "" && len(a.FurtherIdentities) == 1 {
+			return a.FurtherIdentities[0]
+		}
+	}
+	return ""
+}
+
+func identitiesOf(a *conclavev1.App) string {
+	return cmp.Or(strings.Trim(a.Identity+", "+strings.Join(a.FurtherIdentities, ", "), ", "), "none")
+}
+
+func identityAdd() *cobra.Command {
+	x, id := new(creation), ""
+	c := x.identityFlags(&cobra.Command{
+		Use: "add NAME --identity KIND", Short: "Give another workload an app's secrets",
+		Long: `Let a CI job, pod or server read the secrets of an existing app, and print its
+snippet. The app's other identities are kept. Repeating the command with the
+same ID updates that identity. For the kinds, see "conclave app create --help".`,
+		Example: `  conclave app identity add payments/billing --env prod --identity github --subject acme/billing
+  conclave app identity add payments/billing --env prod --identity github --subject acme/billing --tag 'v*'`,
+	})
+	c.Flags().StringVar(&id, "id", "", "`ID` of the identity (default KIND, KIND-tags or KIND-pull-requests)")
+	return withApp(c, func(c *cobra.Command, cluster *client.Client, app string) error {
+		if err := x.prepare(c); err != nil {
+			return err
+		}
+		usual := x.in.Identity
+		if strings.HasPrefix(x.in.Branch, "refs/tags/") {
+			usual += "-tags"
+		} else if strings.HasPrefix(x.in.Branch, "refs/pull/") {
+			usual += "-pull-requests"
+		}
+		path, err := identityPath(app, cmp.Or(id, usual))
+		if err != nil {
+			return err
+		}
+		return x.write(c, cluster, path)
+	})
+}
+
+func identityList() *cobra.Command {
+	c := &cobra.Command{Use: "list NAME", Short: "List the identities of an app", Example: "  conclave app identity list payments/billing --env prod"}
+	return withApp(c, func(c *cobra.Command, cluster *client.Client, app string) error {
+		r, err := call(c, cluster, "read", app+"/identities", new(conclavev1.AppRequest), new(conclavev1.AppIdentities))
+		if err != nil {
+			return err
+		}
+		table := cli.NewTable("ID", "KIND", "SUBJECT", "JOBS", "OTHER POLICIES")
+		for _, a := range r.Identities {
+			table.Add(a.IdentityId, a.Identity, a.Subject, jobsOf(a), strings.Join(a.Policies, ", "))
+		}
+		return cli.ShowMessage(c, r, table.Or(cli.Line("The app has no identities. Add one with `conclave app identity add`.")))
+	})
+}
+
+func jobsOf(a *conclavev1.App) string {
+	switch {
+	case a.PullRequests:
+		return "pull requests"
+	case a.Tag != "":
+		return "tag " + a.Tag
+	case a.Branch != "":
+		return "branch " + a.Branch
+	}
+	return ""
+}
+
+func identityRemove() *cobra.Command {
+	var id string
+	c := cli.WithYes(&cobra.Command{
+		Use: "remove NAME --id ID", Short: "Remove an identity and revoke its credentials",
+		Example: "  conclave app identity remove payments/billing --env prod --id github",
+	})
+	c.Flags().StringVar(&id, "id", "", "`ID` of the identity")
+	return withApp(c, func(c *cobra.Command, cluster *client.Client, app string) error {
+		path, err := identityPath(app, id)
+		if err != nil {
+			return err
+		}
+		d, err := call(c, cluster, "delete", path, &conclavev1.RemoveAppRequest{DryRun: true}, new(conclavev1.AppDetails))
+		if err != nil {
+			return err
+		}
+		if err := cli.Confirm(c, "%s\nThis removes the identity %s from the app %s.", changes(d), id, title(d.App)); err != nil {
+			return err
+		}
+		if d, err = call(c, cluster, "delete", path, new(conclavev1.RemoveAppRequest), new(conclavev1.AppDetails)); err != nil {
+			return err
+		}
+		return cli.ShowMessage(c, d, cli.Linef("Removed the identity %s from the app %s, and revoked its credentials.", id, title(d.App)))
+	})
+}

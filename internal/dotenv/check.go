@@ -1,0 +1,32 @@
+package dotenv
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
+)
+
+var steering = lazyregexp.New(`^(PATH|IFS|BASH_ENV|SHELLOPTS|PS4|PROMPT_COMMAND|LD_.*|DYLD_.*|GCONV_PATH|GIT_SSH_COMMAND|CLASSPATH|JAVA_TOOL_OPTIONS|_JAVA_OPTIONS|JDK_JAVA_OPTIONS|DOTNET_STARTUP_HOOKS|NODE_(OPTIONS|PATH)|PERL5(LIB|OPT)|PYTHON(PATH|HOME|STARTUP)|RUBY(LIB|OPT))$`)
+
+// Steers reports whether a variable would let somebody who may only write a secret run their own
+// code in its program.
+func Steers(name string) bool { return steering.MatchString(name) }
+
+// CheckNames rejects the names of fields that "conclave run" does not pass to a program.
+func CheckNames(names []string) error {
+	seen := make(map[string]string, len(names))
+	for _, name := range names {
+		upper := strings.ToUpper(name)
+		switch other := seen[upper]; {
+		case !IsName(name):
+			return fmt.Errorf("%.80q is not a valid variable name; use letters, digits and underscores, and begin with no digit", name)
+		case Steers(upper):
+			return fmt.Errorf("%s changes how programs run, so 'conclave run' rejects it; set it in the program's own environment instead", name)
+		case other != "":
+			return fmt.Errorf("%s and %s would both set %s; remove one of them", other, name, upper)
+		}
+		seen[upper] = name
+	}
+	return nil
+}

@@ -1,0 +1,162 @@
+package app
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/iam/cutoff"
+	"github.com/conclave-secrets/conclave/core/policy"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+// Grant lets an app read one secret besides its directory.
+type Grant struct {
+	// Path is an API path, such as secret/data/web/shared/prod/smtp.
+	Path string
+	// Labeled restricts the grant to a secret with the app's environment label.
+	Labeled bool
+}
+
+// GrantsOf returns the grants of the app OWNER/NAME/ENVIRONMENT. A missing app has none.
+func GrantsOf(tx *state.Tx, id string) ([]Grant, error) {
+	record, err := state.Read(tx, Prefix+id, new(peerv1.AppRecord))
+	var grants []Grant
+	for _, g := range record.GetGrants() {
+		grants = append(grants, Grant{g.Path, g.Labeled})
+	}
+	return grants, err
+}
+
+// SetGrants replaces the grants of an app in the transaction of call, which may be of any mount.
+// The caller in ctx must hold those that are added. Call it once for an app in a transaction.
+func (s *Store) SetGrants(ctx context.Context, call *engine.Call, id string, grants []Grant) error {
+	r := s.newRequest(ctx, call, false)
+	if err := r.load(id); err != nil {
+		return err
+	}
+	var next, added []*peerv1.AppGrant
+	for _, g := range grants {
+		same := func(x *peerv1.AppGrant) bool { return g == Grant{x.Path, x.Labeled} }
+		switch i := slices.IndexFunc(r.record.Grants, same); {
+		case slices.ContainsFunc(next, same):
+		case i >= 0:
+			next = append(next, r.record.Grants[i])
+		default:
+			x, err := r.newGrant(g)
+			if err != nil {
+				return err
+			}
+			next, added = append(next, x), append(added, x)
+		}
+	}
+	if added != nil {
+		if err := r.permitGrants(r.record.App, added); err != nil {
+			return err
+		}
+	} else if len(next) == len(r.record.Grants) {
+		return nil
+	}
+	slices.SortStableFunc(next, func(a, b *peerv1.AppGrant) int { return cmp.Compare(a.Path, b.Path) })
+	r.record.Grants = next
+	return r.applyGrants()
+}
+
+func (r *request) newGrant(g Grant) (*peerv1.AppGrant, error) {
+	m, rest := r.mounts.Of(r.tx.View, g.Path)
+	switch {
+	case r.record.App == nil:
+		return nil, fault.New(fault.NotFound, "the app %s does not exist; run 'conclave app create'", r.id)
+	case m == nil || !m.Secrets():
+		return nil, invalid("%q is not in a secrets engine; run 'conclave mount list'", g.Path)
+	case strings.ContainsAny(g.Path, "*+{}") || strconv.Quote(g.Path) != `"`+g.Path+`"`:
+		return nil, invalid("an app cannot be granted %q; choose a path without wildcards, braces, quotes and backslashes", g.Path)
+	}
+	x := &peerv1.AppGrant{Path: g.Path, Labeled: g.Labeled}
+	if name, ok := strings.CutPrefix(rest, "data/"); ok && m.Engine.Type == "kv" {
+		x.MetadataPath = strings.TrimSuffix(g.Path, rest) + "metadata/" + name
+	}
+	return x, r.needUpgrade("references")
+}
+
+// applyGrants saves the grants, and puts them into the policy unless it was edited or deleted.
+func (r *request) applyGrants() error {
+	a := r.record.App
+	text, err := r.digest(access.PoliciesPrefix + policyName(a))
+	if err != nil {
+		return err
+	}
+	if text == nil || !slices.Equal(text, r.record.PolicyDigest) {
+		r.call.Warn("The app's access is unchanged, because its policy %s was edited directly or deleted; 'conclave app create --overwrite' restores it", policyName(a))
+		r.record.PolicyDigest = nil // the former text has other grants, so it must count as an edit too
+		return r.save()
+	}
+	if err := r.storePolicy(a); err != nil {
+		return err
+	}
+	r.note(update, "policy", policyName(a), "")
+	r.auditChanges([]string{policyName(a)})
+	return r.save()
+}
+
+// permitGrants verifies that the caller can pass access on, and holds the grants.
+func (r *request) permitGrants(a *conclavev1.App, grants []*peerv1.AppGrant) error {
+	by := access.CallerOf(r.ctx)
+	if by == nil {
+		return access.ErrAnonymous
+	}
+	for _, g := range grants {
+		p, err := policy.Parse(policyName(a), []byte(grantRules(a, access.CalledBy(r.ctx).From, g)))
+		if err != nil {
+			return err
+		}
+		if covers, _ := by.ACL.Covers(p, r.call.Now); !covers {
+			return denied("the app would have more access than you; you need read on %s", strings.TrimSuffix(g.Path+" and "+g.MetadataPath, " and "))
+		}
+	}
+	return cutoff.AdmitDelegation(by)
+}
+
+func rule(path, capabilities, environment string) string {
+	if environment != "" {
+		environment = fmt.Sprintf("  environment  = %q\n", environment)
+	}
+	return fmt.Sprintf("path %q {\n  capabilities = [%s]\n%s}\n", path, capabilities, environment)
+}
+
+func grantRules(a *conclavev1.App, from string, g *peerv1.AppGrant) string {
+	environment := ""
+	if g.Labeled {
+		environment = a.Environment
+	}
+	text := rule(from+g.Path, `"read"`, environment)
+	if g.MetadataPath != "" {
+		text += rule(from+g.MetadataPath, `"read"`, environment)
+	}
+	return text
+}
+
+// policyWithGrants restricts single rules to the environment, because static credentials have no
+// labels.
+func policyWithGrants(a *conclavev1.App, from string, grants []*peerv1.AppGrant) string {
+	metadata := from + a.Mount + "/metadata/" + idOf(a)
+	parts := []string{
+		"# Written by \"conclave app create\". To grant more, use its --policy flag.\n",
+		rule(from+a.Mount+"/data/"+idOf(a)+"/*", `"read"`, a.Environment),
+		rule(metadata+"/*", `"read", "list"`, a.Environment),
+		rule(metadata, `"list"`, a.Environment),
+		"\n# The secrets that the app's variables refer to.\n",
+	}
+	for _, g := range grants {
+		parts = append(parts, grantRules(a, from, g))
+	}
+	return strings.Join(parts, "")
+}

@@ -1,0 +1,122 @@
+package app
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/engine"
+)
+
+// defaultID names, in paths, the identity that the app's own fields describe. Its stored ID is
+// empty.
+const defaultID = "default"
+
+func (r *request) identityID() string {
+	if r.named == defaultID {
+		return ""
+	}
+	return r.named
+}
+
+// identityIn returns the part of an app's record that has an identity, or nil.
+func identityIn(record *peerv1.AppRecord, id string) *peerv1.AppRecord {
+	if id == "" && record.App.GetIdentity() != "" {
+		return record
+	}
+	for _, x := range record.Further {
+		if x.App.IdentityId == id {
+			return x
+		}
+	}
+	return nil
+}
+
+// selected returns the app or identity in the request's path, or nil.
+func (r *request) selected() *conclavev1.App {
+	if r.named == "" {
+		return r.record.App
+	}
+	return identityIn(r.record, r.identityID()).GetApp()
+}
+
+// previous returns the stored identity that a replaces, or nil.
+func (r *request) previous(a *conclavev1.App) *conclavev1.App {
+	return identityIn(r.record, a.IdentityId).GetApp()
+}
+
+func (r *request) identities() (all []*conclavev1.App) {
+	if r.record.App.Identity != "" {
+		all = append(all, r.record.App)
+	}
+	for _, x := range r.record.Further {
+		all = append(all, x.App)
+	}
+	return all
+}
+
+func (r *request) setIdentity(next *peerv1.AppRecord) {
+	if next.App.IdentityId == "" {
+		r.record.App, r.record.RoleDigest = next.App, next.RoleDigest
+		return
+	}
+	r.dropFurther(next.App.IdentityId)
+	r.record.Further = append(r.record.Further, next)
+	slices.SortFunc(r.record.Further, func(a, b *peerv1.AppRecord) int { return cmp.Compare(a.App.IdentityId, b.App.IdentityId) })
+}
+
+func (r *request) dropFurther(id string) {
+	r.record.Further = slices.DeleteFunc(r.record.Further, func(x *peerv1.AppRecord) bool { return x.App.IdentityId == id })
+}
+
+// enrolledAs marks the certificates and enrollment tokens of an identity.
+func enrolledAs(a *conclavev1.App) string { return strings.TrimSuffix(idOf(a)+"/"+a.IdentityId, "/") }
+
+// commandOf is the command that writes an identity.
+func commandOf(a *conclavev1.App) string {
+	if a.IdentityId == "" {
+		return "conclave app create"
+	}
+	return "conclave app identity add"
+}
+
+func (s *Store) listIdentities(ctx context.Context, call *engine.Call, _ *conclavev1.AppRequest) (*conclavev1.AppIdentities, error) {
+	r, err := s.find(ctx, call, false)
+	if err != nil {
+		return nil, err
+	}
+	all := r.identities()
+	for _, a := range all {
+		a.IdentityId, a.FurtherIdentities = cmp.Or(a.IdentityId, defaultID), nil
+	}
+	return &conclavev1.AppIdentities{Identities: all}, nil
+}
+
+func (s *Store) removeIdentity(ctx context.Context, call *engine.Call, in *conclavev1.RemoveAppRequest) (*conclavev1.AppDetails, error) {
+	r, err := s.find(ctx, call, in.DryRun)
+	if err != nil {
+		return nil, err
+	}
+	if err := r.needUpgrade("apps without an identity"); err != nil {
+		return nil, err
+	}
+	a := r.selected()
+	if err := r.revokeIdentity(a); err != nil {
+		return nil, err
+	}
+	if r.dropFurther(a.IdentityId); a.IdentityId == "" {
+		rest, err := newApp(r.id, a.Mount)
+		if err != nil {
+			return nil, err
+		}
+		rest.Created, rest.CreatedBy = a.Created, a.CreatedBy
+		r.setIdentity(&peerv1.AppRecord{App: rest})
+	}
+	if !in.DryRun {
+		r.auditChanges(policiesOf(a))
+	}
+	return &conclavev1.AppDetails{App: a, Changes: r.changes}, r.save()
+}
