@@ -132,14 +132,6 @@ func checkVariables(c *cobra.Command, cluster *client.Client, a *conclavev1.App)
 		return []*conclavev1.AppFinding{{Check: "variables", Status: "warning", Detail: "not checked: " + err.Error()}}
 	}
 	names := slices.Sorted(maps.Keys(fields.Fields[key].GetStructValue().GetFields()))
-	for i, name := range names { // run passes db-user as DB_USER
-		names[i] = strings.Map(func(r rune) rune {
-			if dotenv.IsName("_" + string(r)) {
-				return r
-			}
-			return '_'
-		}, name)
-	}
 	if err := dotenv.CheckNames(names); err != nil {
 		return []*conclavev1.AppFinding{{Check: "variables", Status: "failed", Detail: "`conclave run` would not start: " + err.Error()}}
 	}
