@@ -32,15 +32,10 @@ func (m Mapping) source() string {
 	return m.Path + "#" + m.Field
 }
 
-var (
-	unfit = regexp.MustCompile(`[^A-Z0-9_]`)
-	// steering are variables by which somebody who may only write the secret could have the program
-	// run code of theirs.
-	steering = regexp.MustCompile(`^(PATH|IFS|BASH_ENV|SHELLOPTS|PS4|PROMPT_COMMAND|LD_.*|DYLD_.*|GCONV_PATH|GIT_SSH_COMMAND|CLASSPATH|JAVA_TOOL_OPTIONS|_JAVA_OPTIONS|JDK_JAVA_OPTIONS|DOTNET_STARTUP_HOOKS|NODE_(OPTIONS|PATH)|PERL5(LIB|OPT)|PYTHON(PATH|HOME|STARTUP)|RUBY(LIB|OPT))$`)
-)
+var unfit = regexp.MustCompile(`[^A-Z0-9_]`)
 
 // Steers reports whether a variable changes how programs run, as PATH and LD_PRELOAD do.
-func Steers(name string) bool { return steering.MatchString(name) }
+func Steers(name string) bool { return dotenv.Steers(name) }
 
 // variables names all values: mapped ones as the mapping says, and the other fields of the paths by
 // their own names.

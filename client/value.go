@@ -56,12 +56,13 @@ type Secret struct {
 	// Age is how old the answer was at most, if it was stale; 0 if it was not. See WithStale.
 	Age time.Duration
 
-	data   []byte
-	object bool
+	data       []byte
+	object     bool
+	references []*conclavev1.Reference
 }
 
 func newSecret(path string, r *conclavev1.GetResponse) *Secret {
-	s := &Secret{Path: path, Version: r.GetVersion().GetVersion(), Created: moment(r.GetVersion().GetCreated())}
+	s := &Secret{Path: path, Version: r.GetVersion().GetVersion(), Created: moment(r.GetVersion().GetCreated()), references: r.GetReferences()}
 	s.CreatedBy, s.Deletion = r.GetVersion().GetCreatedBy(), moment(r.GetVersion().GetDeleted())
 	s.Metadata.from(r.GetMetadata())
 	switch v := r.GetValue().GetKind().(type) {

@@ -4,6 +4,7 @@ import (
 	"net/netip"
 	"strings"
 
+	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/iam/cutoff"
 	"github.com/conclave-secrets/conclave/engine"
 )
@@ -52,3 +53,6 @@ func (a *attempt) AdmitSponsored(sponsor engine.Holder, role string) error {
 	}
 	return nil
 }
+
+// Acting implements access.Actor.
+func (a *attempt) Acting() (*access.Caller, string) { return a.call.identity, a.from }

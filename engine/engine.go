@@ -462,7 +462,9 @@ type Options struct {
 	RevocationHold func(tx Tx) error
 	// Directory returns the labels that a new secret gets from its directory, and may be nil. See
 	// DirectoryLabels.
-	Directory func(tx Tx, path string) Labels
+	Directory func(tx Tx, path string) Directory
+	// References is nil outside of core.
+	References ReferenceRules
 	// Restored is when the mount was last restored from a snapshot, in Unix nanoseconds, or 0.
 	Restored int64
 	// Attest signs destruction receipts.

@@ -31,8 +31,9 @@ type Impact struct {
 	// in RepeatsWith. See Route.Withdrawing.
 	Repeats     bool
 	RepeatsWith []string
-	// StandsFor begins the path of another route with the same verb and effect, such as "data/". A
-	// deny, a control group or a more specific rule for that path applies to this route too.
+	// StandsFor begins the path of another route with the same verb and effect, such as "data/", or
+	// is its whole pattern. A deny, a control group or a more specific rule for that path applies
+	// to this route too.
 	StandsFor string
 	// Assigns is set if a caller can obtain any policy through the route.
 	Assigns *Assignment

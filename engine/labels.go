@@ -69,11 +69,18 @@ func (o *Options) Inherited() Labels {
 	return Labels{Owner: o.Labels.GetOwner(), Environment: o.Labels.GetEnvironment(), Sensitivity: o.Labels.GetSensitivity()}
 }
 
+// Directory has the owner and the environment of an app's or team's directory.
+type Directory struct {
+	Labels
+	// OfTeam says that a team exists, so other labels are rejected.
+	OfTeam bool
+}
+
 // DirectoryLabels returns the labels that a new secret at Path starts with: those of the app whose
 // directory it is in.
-func (c *Call) DirectoryLabels() Labels {
+func (c *Call) DirectoryLabels() Directory {
 	if c.Options.Directory == nil {
-		return Labels{}
+		return Directory{}
 	}
 	return c.Options.Directory(c.Tx, c.Path)
 }

@@ -109,6 +109,8 @@ type Restorer struct {
 	// Compare tells what Apply would do to a secret that exists, and changes nothing. An error of
 	// kind fault.Invalid says that the secret cannot take the value.
 	Compare func(call *Call, saved *Record) (Difference, error)
+	// Admit rejects a value that the caller may not write. It can be nil.
+	Admit func(call *Call, saved *Record) error
 	// Apply makes the saved value the current one.
 	Apply func(call *Call, saved *Record) error
 	// Request returns the ordinary write with the same effect, by its path in the mount. The

@@ -67,6 +67,10 @@ type Values struct {
 	// look like a rotation. Numbers are the copied versions of the source, in order. It returns how
 	// many of them the copy keeps.
 	CopyAges func(from, to *Call, numbers []uint32) (kept int, err error)
+	// Variables describes the fields and references of the newest version.
+	Variables func(call *Call) ([]*conclavev1.VariableInfo, error)
+	// PutReferences writes a version with these references. Other writes keep the present ones.
+	PutReferences func(call *Call, in *conclavev1.PutRequest, references []*conclavev1.Reference) (*conclavev1.PutResponse, error)
 	// End hides a version that was replaced, and the older versions with the same secret part.
 	End func(call *Call, version uint32) error
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/lifecycle/rotation"
 	"github.com/conclave-secrets/conclave/lifecycle/search"
 	"github.com/conclave-secrets/conclave/lifecycle/secretsync"
+	"github.com/conclave-secrets/conclave/lifecycle/variables"
 )
 
 // Features are the domains of this group, and the stores that others use.
@@ -23,9 +24,11 @@ type Features struct {
 
 // New builds the features. The token files are those that the node offers to syncs, by name.
 func New(s *core.Services, tokenFiles map[string]secretsync.TokenFile) Features {
-	s.Mounts.DirectoryLabels = app.DirectoryLabels
 	rotations := rotation.New(s.Host, s.Mounts, s.Inventory, s.Intents, s.Webhooks, s.Readers)
 	enrollments := enrollment.New(s.Host, s.Authority, s.Cutoffs)
+	apps := app.New(s.Mounts, s.Policies, s.Tokens, enrollments)
+	services := variables.New(s, apps)
+	s.Mounts.DirectoryLabels, s.Mounts.References = variables.DirectoryLabels, services
 	profiles := profile.New(s.Host, s.Mounts, s.Replication)
 	syncs := secretsync.New(secretsync.Parts{
 		Host: s.Host, Mounts: s.Mounts, Tokens: s.Tokens, Guard: s.Guard, Feed: s.Feed, TokenFiles: tokenFiles,
@@ -33,7 +36,8 @@ func New(s *core.Services, tokenFiles map[string]secretsync.TokenFile) Features 
 	return Features{Profile: profiles, Rotations: rotations, Domains: []domain.Domain{
 		rotations.Domain(),
 		enrollments.Domain(),
-		app.New(s.Mounts, s.Policies, s.Tokens, enrollments).Domain(),
+		apps.Domain(),
+		services.Domain(),
 		profiles.Domain(),
 		syncs.Domain(),
 		(&move.Store{Services: s}).Domain(),

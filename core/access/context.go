@@ -56,3 +56,9 @@ func hasSudo(ctx context.Context, now time.Time) bool {
 	c := CalledBy(ctx)
 	return CallerOf(ctx).May(policy.Sudo, c.From+c.Path, now)
 }
+
+// Actor is an engine.Identity that tells core's own hooks who makes a call to a secrets engine.
+type Actor interface {
+	// Acting returns the caller, and Called.From.
+	Acting() (caller *Caller, from string)
+}

@@ -47,5 +47,12 @@ func (t Target) StandsFor(path string) string {
 	if t.Route == nil || t.Route.Impact.StandsFor == "" {
 		return ""
 	}
-	return strings.TrimSuffix(path, t.Route.Path(t.Rest)) + t.Route.Impact.StandsFor + t.Rest
+	mount, other := strings.TrimSuffix(path, t.Route.Path(t.Rest)), t.Route.Impact.StandsFor
+	if strings.HasSuffix(other, "/") {
+		return mount + other + t.Rest
+	}
+	for _, name := range t.Route.Params {
+		other = strings.Replace(other, "{"+name+"}", (&engine.Call{Path: t.Rest, Route: t.Route}).Param(name), 1)
+	}
+	return mount + other
 }

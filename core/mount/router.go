@@ -22,7 +22,9 @@ type Router struct {
 	ExemptRevocation func(*state.Tx)
 
 	// DirectoryLabels returns the labels of a new secret at a path in a mount.
-	DirectoryLabels func(v *state.View, mount, path string) engine.Labels
+	DirectoryLabels func(v *state.View, mount, path string) engine.Directory
+	// References are for engine.Options.
+	References engine.ReferenceRules
 	// Attest returns the signer of destruction receipts for the mount at a path.
 	Attest func(mount string) engine.Attester
 	// Tokens returns the identity tokens of a mount.
@@ -314,9 +316,9 @@ func (s *Router) mounted(v *state.View, e *peerv1.MountTable_Entry) *Mount {
 	if eng == nil {
 		return nil
 	}
-	var directory func(engine.Tx, string) engine.Labels
+	var directory func(engine.Tx, string) engine.Directory
 	if s.DirectoryLabels != nil {
-		directory = func(tx engine.Tx, path string) engine.Labels {
+		directory = func(tx engine.Tx, path string) engine.Directory {
 			return s.DirectoryLabels(state.Whole(tx).View, e.Mount.Path, path)
 		}
 	}
@@ -325,7 +327,7 @@ func (s *Router) mounted(v *state.View, e *peerv1.MountTable_Entry) *Mount {
 		MaxTTL:   time.Duration(e.Mount.Config.GetMaxLeaseTtl()) * time.Second,
 		Engine:   eng, Prefix: e.Id + "/", Method: method, Accessor: AccessorOf(e), Config: e.Config,
 		Options: engine.Options{
-			RequiredMetadata: e.Mount.RequiredMetadata, Labels: e.Mount.Labels, Tenant: v.Namespace() != "", Directory: directory,
+			RequiredMetadata: e.Mount.RequiredMetadata, Labels: e.Mount.Labels, Tenant: v.Namespace() != "", Directory: directory, References: s.References,
 			DefaultTTL: time.Duration(e.Mount.Config.GetDefaultLeaseTtl()) * time.Second, MaxTTL: time.Duration(e.Mount.Config.GetMaxLeaseTtl()) * time.Second,
 		},
 	}

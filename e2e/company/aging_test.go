@@ -150,7 +150,7 @@ func (c *aging) obey(alarms []string) {
 	for _, match := range expiringOperator.FindAllStringSubmatch(strings.Join(alarms, "\n"), -1) {
 		c.actions++
 		if u := map[string]*company.User{"alice": c.Alice, "bob": c.Bob}[match[1]]; u != nil {
-			c.Certify(u)
+			u.Renew()
 			continue
 		}
 		out := filepath.Join(c.t.TempDir(), "certificate")

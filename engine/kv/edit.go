@@ -27,6 +27,10 @@ type edit struct {
 	// maker is that of the version that is added. Made is when its value was, if that was earlier.
 	maker maker
 	made  int64
+	// nextReferences replace those that the next version would inherit.
+	nextReferences *[]byte
+	// warning is about a label.
+	warning string
 }
 
 // open reads the secret that the call names.
@@ -110,6 +114,10 @@ func writerOf(call *engine.Call) string {
 
 // follow puts a version behind the newest, which moves to a record of its own.
 func (e *edit) follow(v version, value []byte) (err error) {
+	references, err := e.referencesFor(v, value)
+	if err != nil {
+		return err
+	}
 	if v.origin, err = e.originOf(v, value); err != nil {
 		return err
 	}
@@ -119,13 +127,13 @@ func (e *edit) follow(v version, value []byte) (err error) {
 	e.noteDestroyed(e.kept() - 1)
 	if last := len(e.versions) - 1; last >= 0 && e.versions[last].kind != none {
 		if e.kept() > 1 {
-			e.call.Tx.Put(versionPath(e.call.Path, e.index.Version), &engine.Record{Value: e.value})
+			e.call.Tx.Put(versionPath(e.call.Path, e.index.Version), &engine.Record{Value: joinOlder(e.value, e.references)})
 		} else {
 			e.versions[last].kind = none
 		}
 	}
 	e.index.Version++
-	e.value, e.checked = value, false
+	e.value, e.checked, e.references = value, false, references
 	e.versions = append(e.versions, v)
 	e.prune()
 	return nil
@@ -149,7 +157,7 @@ func (e *edit) drop(i int) {
 		if len(ages) > 0 {
 			v.replaced = slices.Max(ages)
 		}
-		e.value, e.checked, e.fieldAges = nil, false, nil
+		e.value, e.checked, e.fieldAges, e.references = nil, false, nil, nil
 	default:
 		e.call.Tx.Delete(versionPath(e.call.Path, e.number(i)))
 	}

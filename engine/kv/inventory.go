@@ -21,7 +21,7 @@ func credentials() *engine.Credentials {
 		Changes: func(name string) string { return "data/" + name },
 		Values: &engine.Values{
 			OpenValue: versionValue, OpenHidden: hiddenValue, OpenPending: pending, Generate: generate, Propose: propose, Promote: promote, End: endVersion,
-			Certificate: certificateOf, WithKeyPair: withKeyPair, CopyAges: copyAges,
+			Certificate: certificateOf, WithKeyPair: withKeyPair, CopyAges: copyAges, Variables: describeVariables, PutReferences: putReferences,
 		},
 		Drill: engine.Drill{Write: "data/canary", Body: `{"data": {"password": "` + engine.DrillSecret + `"}}`, Read: "data/canary"},
 	}

@@ -2,6 +2,7 @@ package kv
 
 import (
 	"context"
+	"fmt"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
@@ -42,7 +43,7 @@ func (e *edit) writeMetadata(in *conclavev1.WriteMetadataRequest) (*conclavev1.W
 	e.call.AuditList(factDestroyed, e.storedNumbers(0, len(e.versions)-e.kept()))
 	e.prune()
 	e.save()
-	return &conclavev1.WriteMetadataResponse{}, nil
+	return &conclavev1.WriteMetadataResponse{Warning: present(&e.warning)}, nil
 }
 
 // describe changes the fields that are present. A text that is present and empty is removed, as is
@@ -56,6 +57,9 @@ func (e *edit) describe(m *conclavev1.Metadata) error {
 		if err := e.setIndex(m); err != nil {
 			return err
 		}
+		if err := e.checkDirectory(before); err != nil {
+			return err
+		}
 		if err := e.setSettings(m); err != nil {
 			return err
 		}
@@ -67,6 +71,25 @@ func (e *edit) describe(m *conclavev1.Metadata) error {
 		return e.call.Options.CheckLabels(nil, e.index.Labels())
 	}
 	return e.call.Options.CheckLabels(&before, e.index.Labels())
+}
+
+// checkDirectory objects to a label that changes to another value than its directory has.
+func (e *edit) checkDirectory(before engine.Labels) error {
+	if e.index.Owner == before.Owner && e.index.Environment == before.Environment {
+		return nil
+	}
+	d := e.call.DirectoryLabels()
+	contradicts := func(now, before, want string) bool { return want != "" && now != before && now != want }
+	if !contradicts(e.index.Owner, before.Owner, d.Owner) && !contradicts(e.index.Environment, before.Environment, d.Environment) {
+		return nil
+	}
+	text := fmt.Sprintf("this directory is for secrets with owner=%s and environment=%s, and other labels change who can read them", d.Owner, d.Environment)
+	if d.OfTeam {
+		return fault.New(fault.Invalid, "%s; omit the labels, or choose another path", text)
+	}
+	e.warning = text
+	e.call.Warn("%s", text)
+	return nil
 }
 
 func (e *edit) setIndex(m *conclavev1.Metadata) error {

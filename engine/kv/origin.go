@@ -80,7 +80,8 @@ func (e *edit) valueAt(i int) (class.Value, error) {
 	if err != nil || !ok {
 		return class.Value{}, err
 	}
-	return class.Value{Object: e.versions[i].kind == object && jsonobject.Check(r.Value) == nil, Data: r.Value}, nil
+	data, _ := splitOlder(e.versions[i].kind, r.Value)
+	return class.Value{Object: e.versions[i].kind == object && jsonobject.Check(data) == nil, Data: data}, nil
 }
 
 // trace derives the origins of a record that has none, from the newest versions that repeat the

@@ -1,6 +1,7 @@
 package kv
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -28,7 +29,11 @@ func load(call *engine.Call, s *secret) (*engine.Index, error) {
 }
 
 func get(_ context.Context, call *engine.Call, in *conclavev1.GetRequest) (*conclavev1.GetResponse, error) {
-	return valueOf(call, in)
+	out, err := valueOf(call, in)
+	if len(out.GetReferences()) > 0 {
+		call.Warn("the data lacks these variables, which are references: %s; 'conclave run' and 'conclave env' resolve them", namesOf(out.References))
+	}
+	return out, err
 }
 
 func valueOf(call *engine.Call, in *conclavev1.GetRequest) (*conclavev1.GetResponse, error) {
@@ -84,7 +89,8 @@ func valueOf(call *engine.Call, in *conclavev1.GetRequest) (*conclavev1.GetRespo
 	if !ok {
 		return nil, errDamaged
 	}
-	return newAnswer(&s, index, in.Version, versions[i], r.Value)
+	s.value, s.references = splitOlder(versions[i].kind, r.Value)
+	return newAnswer(&s, index, in.Version, versions[i], s.value)
 }
 
 // versionIn tells which version an answer of get holds.
@@ -148,7 +154,9 @@ func newAnswer(s *secret, index *engine.Index, n uint32, v version, value []byte
 	a.Value = &a.value
 	a.Version = a.version.set(n, v)
 	a.Metadata = a.meta.set(index)
-	return &a.GetResponse, a.meta.settings(s)
+	var err error
+	a.References, err = loadReferences(s.references)
+	return &a.GetResponse, cmp.Or(err, a.meta.settings(s))
 }
 
 // described is a Version with its times.

@@ -25,6 +25,7 @@ import (
 //	16 staging  17 purge time          since format 3; a peerv1.KvStaging, and see deletion.go
 //	18 credentials                     since format 4, in a set of variables; see variables.go
 //	19 field ages  20 field history    since format 4; see ages.go
+//	21 references                      since format 4, of the newest version; see references.go
 type secret struct {
 	created, updated int64
 	settings
@@ -38,6 +39,7 @@ type secret struct {
 	credentials   []byte
 	fieldAges     []byte
 	olderFields   []byte
+	references    []byte
 	custom        []byte
 	value         []byte
 }
@@ -138,6 +140,10 @@ func (s *secret) encode() []byte {
 		b = protowire.AppendTag(b, 20, protowire.BytesType)
 		b = protowire.AppendBytes(b, s.olderFields)
 	}
+	if len(s.references) > 0 {
+		b = protowire.AppendTag(b, 21, protowire.BytesType)
+		b = protowire.AppendBytes(b, s.references)
+	}
 	if s.newest.kind != none {
 		b = protowire.AppendTag(b, 11, protowire.BytesType)
 		b = protowire.AppendBytes(b, s.value)
@@ -193,6 +199,8 @@ func (s *secret) setBytes(number protowire.Number, v []byte) bool {
 		s.fieldAges = v
 	case 20:
 		s.olderFields = v
+	case 21:
+		s.references = v
 	default:
 		return false
 	}

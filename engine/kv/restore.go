@@ -35,7 +35,7 @@ func (e *edit) noteDestroyed(kept int) {
 }
 
 func restorer() *engine.Restorer {
-	return &engine.Restorer{Parts: partsOf, Compare: compareSaved, Apply: applySaved, Request: requestFor}
+	return &engine.Restorer{Parts: partsOf, Compare: compareSaved, Admit: admitSaved, Apply: applySaved, Request: requestFor}
 }
 
 func partsOf(path string, saved *engine.Record) ([]string, error) {
@@ -76,7 +76,7 @@ func compareSaved(call *engine.Call, saved *engine.Record) (d engine.Difference,
 	}
 	d.Empty = s.newest.kind == none || s.newest.gone(call.Now)
 	d.Deleted = e.newest.kind == none || e.newest.gone(call.Now)
-	d.Same = !d.Deleted && e.newest.kind == s.newest.kind && bytes.Equal(e.value, s.value)
+	d.Same = !d.Deleted && e.newest.kind == s.newest.kind && bytes.Equal(e.value, s.value) && bytes.Equal(e.references, s.references)
 	if d.Empty || d.Same {
 		return d, nil
 	}
@@ -124,6 +124,7 @@ func applySaved(call *engine.Call, saved *engine.Record) error {
 	if err := e.classify(s.newest.kind, s.value, false); err != nil {
 		return err
 	}
+	e.nextReferences = &s.references
 	setting := e.maxVersions
 	if e.kept() > 1 {
 		e.maxVersions = MaxVersions

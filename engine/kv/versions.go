@@ -45,8 +45,7 @@ func destroy(_ context.Context, call *engine.Call, in *conclavev1.VersionsReques
 	out, err := alter(call, in, func(e *edit, i int) (bool, error) {
 		had := e.storedNumbers(i, i+1)
 		destroyed = append(destroyed, had...)
-		e.drop(i)
-		return len(had) > 0, nil
+		return len(had) > 0, e.destroy(i)
 	})
 	call.AuditList(factDestroyed, destroyed)
 	return out, err
@@ -105,7 +104,9 @@ func purge(_ context.Context, call *engine.Call, _ *conclavev1.PurgeRequest) (*c
 	}
 	call.AuditList(factDestroyed, e.storedNumbers(0, len(e.versions)))
 	for i := range e.versions {
-		e.drop(i)
+		if err := e.destroy(i); err != nil {
+			return nil, err
+		}
 	}
 	e.cancelPurge()
 	if err := cmp.Or(dropPending(call), e.dropDrafts()); err != nil {

@@ -1,6 +1,7 @@
 package kv
 
 import (
+	"cmp"
 	"context"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -12,6 +13,10 @@ import (
 )
 
 func put(_ context.Context, call *engine.Call, in *conclavev1.PutRequest) (*conclavev1.PutResponse, error) {
+	return putWith(call, in, nil)
+}
+
+func putWith(call *engine.Call, in *conclavev1.PutRequest, references *[]byte) (*conclavev1.PutResponse, error) {
 	kind, value, err := checkValue(in.Value)
 	if err != nil {
 		return nil, err
@@ -23,7 +28,7 @@ func put(_ context.Context, call *engine.Call, in *conclavev1.PutRequest) (*conc
 	if err := e.compare(in.CheckAndSet); err != nil {
 		return nil, err
 	}
-	if in.Generated {
+	if e.nextReferences = references; in.Generated {
 		e.maker = generated
 	}
 	if in.Changed.IsValid() {
@@ -51,6 +56,9 @@ func patch(_ context.Context, call *engine.Call, in *conclavev1.PatchRequest) (*
 	}
 	if e.newest.kind != object {
 		return nil, fault.New(fault.Precondition, "the latest version is raw bytes, and only JSON objects can be patched; write a complete new version")
+	}
+	if err := e.checkPatch(in.MergePatch); err != nil {
+		return nil, err
 	}
 	merged := jsonobject.Merge(e.value, in.MergePatch)
 	if err := checkObject(merged); err != nil {
@@ -149,6 +157,7 @@ func (e *edit) write(kind kind, value []byte, meta *conclavev1.Metadata) (*concl
 	if out.Warning = class.Warning(conclavev1.Class(e.index.Class), class.Value{Object: kind == object, Data: value}); out.Warning != "" {
 		e.call.Warn("%s", out.Warning)
 	}
+	out.Warning = cmp.Or(e.warning, out.Warning)
 	var err error
 	out.CustomMetadata, err = decodeCustom(e.custom)
 	return &out.PutResponse, err

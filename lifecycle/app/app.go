@@ -76,27 +76,15 @@ func (s *Store) Domain() domain.Domain {
 			engine.Handle(engine.Write, one+"/credential", "issue an enrollment token or a SecretID for an app", s.credential).Issuing().WithAccess(impact.Grants),
 			engine.Handle(engine.Write, one+"/check", "check an app, and explain why a credential does not match it", s.check).AsReadOnly(),
 			engine.Handle(engine.Read, one+"/identities", "list the identities of an app", s.listIdentities),
-			write(identity, "add an identity to an app, or update it"),
-			engine.Handle(engine.Read, identity, "read an identity of an app and the configuration for its workload", s.read).Affecting(impact.Reveal).
+			write(identity, "add an identity to an app, or update it").StandingFor(one),
+			engine.Handle(engine.Read, identity, "read an identity of an app and the configuration for its workload", s.read).StandingFor(one).Affecting(impact.Reveal).
 				Disclosing("Returns the AppRole role ID of an app."),
-			engine.Handle(engine.Delete, identity, "remove an identity of an app and revoke its credentials", s.removeIdentity).Withdrawing(),
-			engine.Handle(engine.Write, identity+"/credential", "issue an enrollment token or a SecretID for an identity of an app", s.credential).Issuing().WithAccess(impact.Grants),
+			engine.Handle(engine.Delete, identity, "remove an identity of an app and revoke its credentials", s.removeIdentity).StandingFor(one).Withdrawing(),
+			engine.Handle(engine.Write, identity+"/credential", "issue an enrollment token or a SecretID for an identity of an app", s.credential).
+				StandingFor(one+"/credential").Issuing().WithAccess(impact.Grants),
 			engine.Handle(engine.Write, identity+"/check", "check an identity of an app, and explain why a credential does not match it", s.check).AsReadOnly(),
 		),
 	}
-}
-
-// DirectoryLabels returns the owner and environment of the app whose directory contains a path of a
-// KV mount. Both are empty if there is none.
-func DirectoryLabels(v *state.View, mountPath, path string) engine.Labels {
-	parts := strings.SplitN(path, "/", 4)
-	if len(parts) < 4 {
-		return engine.Labels{}
-	}
-	if x := v.Index(Prefix + path[:len(path)-len(parts[3])-1]); x == nil || x.Owner != mountPath {
-		return engine.Labels{}
-	}
-	return engine.Labels{Owner: parts[0], Environment: parts[2]}
 }
 
 func idOf(a *conclavev1.App) string { return a.Owner + "/" + a.Name + "/" + a.Environment }

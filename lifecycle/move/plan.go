@@ -76,6 +76,11 @@ func (p *plan) readVersions(ctx context.Context) error {
 	}
 	p.metadata, p.readable = proto.CloneOf(known.Metadata), append(p.readable, known.CurrentVersion)
 	p.metadata.Expires = nil // CopyAges sets it, unless the value states it
+	if p.to.versioned() {
+		if d := p.callTo(state.Whole(p.call.Tx), p.to.Mount, p.to.Name).DirectoryLabels(); d.Owner != "" {
+			p.metadata.Owner, p.metadata.Environment = &d.Owner, &d.Environment
+		}
+	}
 	if p.copied = p.readable; !p.history {
 		p.copied = []uint32{known.CurrentVersion}
 	}
@@ -83,6 +88,9 @@ func (p *plan) readVersions(ctx context.Context) error {
 		out, err := p.read(ctx, p.from.in("data/"), &conclavev1.GetRequest{Version: n})
 		if err != nil {
 			return err
+		}
+		if len(out.(*conclavev1.GetResponse).References) > 0 {
+			return fault.New(fault.Precondition, "version %d of %s has references, which belong to its app; copy its variables with 'conclave env promote'", n, p.from.path)
 		}
 		p.values = append(p.values, out.(*conclavev1.GetResponse).Value)
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/copies"
 	"github.com/conclave-secrets/conclave/internal/cloud/content"
 	"github.com/conclave-secrets/conclave/internal/object"
+	"github.com/conclave-secrets/conclave/internal/reference"
 )
 
 // task is one copy, with what it should become.
@@ -71,11 +72,26 @@ func (c *scope) tasks(name string) ([]*task, error) {
 	if why, err := c.withheld(name); err != nil || why != "" {
 		return decided(own, verdict{copies.Blocked, why}), err
 	}
+	if c.hasReferences(name) {
+		return decided(own, verdict{copies.Blocked, whyReferences}), nil
+	}
 	value, err := c.store.Guard.Value(c.tx, c.now, c.authors[0], c.mount, name)
 	if err != nil {
 		return nil, err
 	}
 	return c.holdBack(c.assign(name, value, append(own, adopted...)), records), nil
+}
+
+const whyReferences = "the secret has references, which a sync does not resolve; replace them with values"
+
+// hasReferences leaves errors to the read of the value.
+func (c *scope) hasReferences(name string) bool {
+	values := c.mount.Engine.Credentials.Values
+	if values == nil || reference.ScopeOf(name).Owner == "" {
+		return false
+	}
+	all, _ := values.Variables(c.call(name))
+	return slices.ContainsFunc(all, (*conclavev1.VariableInfo).GetReference)
 }
 
 func decided(all []*task, v verdict) []*task {

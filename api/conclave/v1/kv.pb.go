@@ -766,7 +766,9 @@ type GetResponse struct {
 	// The version that was read.
 	Version *Version `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
 	// The metadata of the secret.
-	Metadata      *Metadata `protobuf:"bytes,3,opt,name=metadata,proto3" json:"metadata,omitempty"`
+	Metadata *Metadata `protobuf:"bytes,3,opt,name=metadata,proto3" json:"metadata,omitempty"`
+	// The variables that refer to other secrets. They are not fields of the value.
+	References    []*Reference `protobuf:"bytes,4,rep,name=references,proto3" json:"references,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -818,6 +820,13 @@ func (x *GetResponse) GetVersion() *Version {
 func (x *GetResponse) GetMetadata() *Metadata {
 	if x != nil {
 		return x.Metadata
+	}
+	return nil
+}
+
+func (x *GetResponse) GetReferences() []*Reference {
+	if x != nil {
+		return x.References
 	}
 	return nil
 }
@@ -1129,7 +1138,9 @@ func (x *WriteMetadataRequest) GetMetadata() *Metadata {
 }
 
 type WriteMetadataResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Says that a label contradicts the directory of an app.
+	Warning       *string `protobuf:"bytes,1,opt,name=warning,proto3,oneof" json:"warning,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1162,6 +1173,13 @@ func (x *WriteMetadataResponse) ProtoReflect() protoreflect.Message {
 // Deprecated: Use WriteMetadataResponse.ProtoReflect.Descriptor instead.
 func (*WriteMetadataResponse) Descriptor() ([]byte, []int) {
 	return file_conclave_v1_kv_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *WriteMetadataResponse) GetWarning() string {
+	if x != nil && x.Warning != nil {
+		return *x.Warning
+	}
+	return ""
 }
 
 // HistoryRequest imports a secret with its version history. The versions must continue the existing history, so a
@@ -2390,7 +2408,7 @@ var File_conclave_v1_kv_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_kv_proto_rawDesc = "" +
 	"\n" +
-	"\x14conclave/v1/kv.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"O\n" +
+	"\x14conclave/v1/kv.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1bconclave/v1/variables.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"O\n" +
 	"\x05Value\x12\x1e\n" +
 	"\x06binary\x18\x01 \x01(\fB\x04\x88\xb2\x19\x01H\x00R\x06binary\x12\x1e\n" +
 	"\x06object\x18\x02 \x01(\fB\x04\x88\xb2\x19\x01H\x00R\x06objectB\x06\n" +
@@ -2455,11 +2473,14 @@ const file_conclave_v1_kv_proto_rawDesc = "" +
 	"\x05mount\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05mount\x12\x18\n" +
 	"\x04path\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\rR\aversion\x126\n" +
-	"\x05stage\x18\x04 \x01(\tB \xa8\xb2\x19\x01²\x19\x18current pending previousR\x05stage\"\x9a\x01\n" +
+	"\x05stage\x18\x04 \x01(\tB \xa8\xb2\x19\x01²\x19\x18current pending previousR\x05stage\"\xd2\x01\n" +
 	"\vGetResponse\x12(\n" +
 	"\x05value\x18\x01 \x01(\v2\x12.conclave.v1.ValueR\x05value\x12.\n" +
 	"\aversion\x18\x02 \x01(\v2\x14.conclave.v1.VersionR\aversion\x121\n" +
-	"\bmetadata\x18\x03 \x01(\v2\x15.conclave.v1.MetadataR\bmetadata\"\x8a\x01\n" +
+	"\bmetadata\x18\x03 \x01(\v2\x15.conclave.v1.MetadataR\bmetadata\x126\n" +
+	"\n" +
+	"references\x18\x04 \x03(\v2\x16.conclave.v1.ReferenceR\n" +
+	"references\"\x8a\x01\n" +
 	"\x0fVersionsRequest\x12\x1a\n" +
 	"\x05mount\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05mount\x12\x18\n" +
 	"\x04path\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x1a\n" +
@@ -2478,8 +2499,11 @@ const file_conclave_v1_kv_proto_rawDesc = "" +
 	"\x14WriteMetadataRequest\x12\x1a\n" +
 	"\x05mount\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05mount\x12\x18\n" +
 	"\x04path\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x121\n" +
-	"\bmetadata\x18\x03 \x01(\v2\x15.conclave.v1.MetadataR\bmetadata\"\x17\n" +
-	"\x15WriteMetadataResponse\"\xf1\x01\n" +
+	"\bmetadata\x18\x03 \x01(\v2\x15.conclave.v1.MetadataR\bmetadata\"H\n" +
+	"\x15WriteMetadataResponse\x12#\n" +
+	"\awarning\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\awarning\x88\x01\x01B\n" +
+	"\n" +
+	"\b_warning\"\xf1\x01\n" +
 	"\x0eHistoryRequest\x12C\n" +
 	"\bversions\x18\x01 \x03(\v2!.conclave.v1.HistoryRequest.EntryB\x04\xb0\xb2\x19\x01R\bversions\x121\n" +
 	"\bmetadata\x18\x02 \x01(\v2\x15.conclave.v1.MetadataR\bmetadata\x1ag\n" +
@@ -2635,8 +2659,9 @@ var file_conclave_v1_kv_proto_goTypes = []any{
 	(*BatchGetResponse_Result)(nil), // 35: conclave.v1.BatchGetResponse.Result
 	(*BatchWriteRequest_Write)(nil), // 36: conclave.v1.BatchWriteRequest.Write
 	(*timestamppb.Timestamp)(nil),   // 37: google.protobuf.Timestamp
-	(*Revision)(nil),                // 38: conclave.v1.Revision
-	(*Error)(nil),                   // 39: conclave.v1.Error
+	(*Reference)(nil),               // 38: conclave.v1.Reference
+	(*Revision)(nil),                // 39: conclave.v1.Revision
+	(*Error)(nil),                   // 40: conclave.v1.Error
 }
 var file_conclave_v1_kv_proto_depIdxs = []int32{
 	0,  // 0: conclave.v1.Metadata.class:type_name -> conclave.v1.Class
@@ -2653,65 +2678,66 @@ var file_conclave_v1_kv_proto_depIdxs = []int32{
 	1,  // 11: conclave.v1.GetResponse.value:type_name -> conclave.v1.Value
 	4,  // 12: conclave.v1.GetResponse.version:type_name -> conclave.v1.Version
 	2,  // 13: conclave.v1.GetResponse.metadata:type_name -> conclave.v1.Metadata
-	2,  // 14: conclave.v1.ReadMetadataResponse.metadata:type_name -> conclave.v1.Metadata
-	4,  // 15: conclave.v1.ReadMetadataResponse.versions:type_name -> conclave.v1.Version
-	37, // 16: conclave.v1.ReadMetadataResponse.created:type_name -> google.protobuf.Timestamp
-	37, // 17: conclave.v1.ReadMetadataResponse.updated:type_name -> google.protobuf.Timestamp
-	2,  // 18: conclave.v1.WriteMetadataRequest.metadata:type_name -> conclave.v1.Metadata
-	33, // 19: conclave.v1.HistoryRequest.versions:type_name -> conclave.v1.HistoryRequest.Entry
-	2,  // 20: conclave.v1.HistoryRequest.metadata:type_name -> conclave.v1.Metadata
-	34, // 21: conclave.v1.ListResponse.entries:type_name -> conclave.v1.ListResponse.Entry
-	38, // 22: conclave.v1.ListResponse.revision:type_name -> conclave.v1.Revision
-	2,  // 23: conclave.v1.SearchRequest.metadata:type_name -> conclave.v1.Metadata
-	8,  // 24: conclave.v1.BatchGetRequest.reads:type_name -> conclave.v1.GetRequest
-	35, // 25: conclave.v1.BatchGetResponse.results:type_name -> conclave.v1.BatchGetResponse.Result
-	36, // 26: conclave.v1.BatchWriteRequest.writes:type_name -> conclave.v1.BatchWriteRequest.Write
-	6,  // 27: conclave.v1.BatchWriteResponse.results:type_name -> conclave.v1.PutResponse
-	38, // 28: conclave.v1.WatchRequest.after:type_name -> conclave.v1.Revision
-	38, // 29: conclave.v1.WatchEvent.revision:type_name -> conclave.v1.Revision
-	9,  // 30: conclave.v1.WatchEvent.secret:type_name -> conclave.v1.GetResponse
-	4,  // 31: conclave.v1.HistoryRequest.Entry.version:type_name -> conclave.v1.Version
-	1,  // 32: conclave.v1.HistoryRequest.Entry.value:type_name -> conclave.v1.Value
-	2,  // 33: conclave.v1.ListResponse.Entry.metadata:type_name -> conclave.v1.Metadata
-	9,  // 34: conclave.v1.BatchGetResponse.Result.secret:type_name -> conclave.v1.GetResponse
-	39, // 35: conclave.v1.BatchGetResponse.Result.error:type_name -> conclave.v1.Error
-	5,  // 36: conclave.v1.BatchWriteRequest.Write.put:type_name -> conclave.v1.PutRequest
-	7,  // 37: conclave.v1.BatchWriteRequest.Write.patch:type_name -> conclave.v1.PatchRequest
-	10, // 38: conclave.v1.BatchWriteRequest.Write.delete:type_name -> conclave.v1.VersionsRequest
-	18, // 39: conclave.v1.BatchWriteRequest.Write.purge:type_name -> conclave.v1.PurgeRequest
-	5,  // 40: conclave.v1.KV.Put:input_type -> conclave.v1.PutRequest
-	7,  // 41: conclave.v1.KV.Patch:input_type -> conclave.v1.PatchRequest
-	8,  // 42: conclave.v1.KV.Get:input_type -> conclave.v1.GetRequest
-	10, // 43: conclave.v1.KV.Delete:input_type -> conclave.v1.VersionsRequest
-	10, // 44: conclave.v1.KV.Undelete:input_type -> conclave.v1.VersionsRequest
-	10, // 45: conclave.v1.KV.Destroy:input_type -> conclave.v1.VersionsRequest
-	12, // 46: conclave.v1.KV.ReadMetadata:input_type -> conclave.v1.ReadMetadataRequest
-	14, // 47: conclave.v1.KV.WriteMetadata:input_type -> conclave.v1.WriteMetadataRequest
-	18, // 48: conclave.v1.KV.Purge:input_type -> conclave.v1.PurgeRequest
-	20, // 49: conclave.v1.KV.List:input_type -> conclave.v1.ListRequest
-	22, // 50: conclave.v1.KV.Search:input_type -> conclave.v1.SearchRequest
-	23, // 51: conclave.v1.KV.BatchGet:input_type -> conclave.v1.BatchGetRequest
-	25, // 52: conclave.v1.KV.BatchWrite:input_type -> conclave.v1.BatchWriteRequest
-	30, // 53: conclave.v1.KV.Watch:input_type -> conclave.v1.WatchRequest
-	6,  // 54: conclave.v1.KV.Put:output_type -> conclave.v1.PutResponse
-	6,  // 55: conclave.v1.KV.Patch:output_type -> conclave.v1.PutResponse
-	9,  // 56: conclave.v1.KV.Get:output_type -> conclave.v1.GetResponse
-	11, // 57: conclave.v1.KV.Delete:output_type -> conclave.v1.VersionsResponse
-	11, // 58: conclave.v1.KV.Undelete:output_type -> conclave.v1.VersionsResponse
-	11, // 59: conclave.v1.KV.Destroy:output_type -> conclave.v1.VersionsResponse
-	13, // 60: conclave.v1.KV.ReadMetadata:output_type -> conclave.v1.ReadMetadataResponse
-	15, // 61: conclave.v1.KV.WriteMetadata:output_type -> conclave.v1.WriteMetadataResponse
-	19, // 62: conclave.v1.KV.Purge:output_type -> conclave.v1.PurgeResponse
-	21, // 63: conclave.v1.KV.List:output_type -> conclave.v1.ListResponse
-	21, // 64: conclave.v1.KV.Search:output_type -> conclave.v1.ListResponse
-	24, // 65: conclave.v1.KV.BatchGet:output_type -> conclave.v1.BatchGetResponse
-	26, // 66: conclave.v1.KV.BatchWrite:output_type -> conclave.v1.BatchWriteResponse
-	31, // 67: conclave.v1.KV.Watch:output_type -> conclave.v1.WatchEvent
-	54, // [54:68] is the sub-list for method output_type
-	40, // [40:54] is the sub-list for method input_type
-	40, // [40:40] is the sub-list for extension type_name
-	40, // [40:40] is the sub-list for extension extendee
-	0,  // [0:40] is the sub-list for field type_name
+	38, // 14: conclave.v1.GetResponse.references:type_name -> conclave.v1.Reference
+	2,  // 15: conclave.v1.ReadMetadataResponse.metadata:type_name -> conclave.v1.Metadata
+	4,  // 16: conclave.v1.ReadMetadataResponse.versions:type_name -> conclave.v1.Version
+	37, // 17: conclave.v1.ReadMetadataResponse.created:type_name -> google.protobuf.Timestamp
+	37, // 18: conclave.v1.ReadMetadataResponse.updated:type_name -> google.protobuf.Timestamp
+	2,  // 19: conclave.v1.WriteMetadataRequest.metadata:type_name -> conclave.v1.Metadata
+	33, // 20: conclave.v1.HistoryRequest.versions:type_name -> conclave.v1.HistoryRequest.Entry
+	2,  // 21: conclave.v1.HistoryRequest.metadata:type_name -> conclave.v1.Metadata
+	34, // 22: conclave.v1.ListResponse.entries:type_name -> conclave.v1.ListResponse.Entry
+	39, // 23: conclave.v1.ListResponse.revision:type_name -> conclave.v1.Revision
+	2,  // 24: conclave.v1.SearchRequest.metadata:type_name -> conclave.v1.Metadata
+	8,  // 25: conclave.v1.BatchGetRequest.reads:type_name -> conclave.v1.GetRequest
+	35, // 26: conclave.v1.BatchGetResponse.results:type_name -> conclave.v1.BatchGetResponse.Result
+	36, // 27: conclave.v1.BatchWriteRequest.writes:type_name -> conclave.v1.BatchWriteRequest.Write
+	6,  // 28: conclave.v1.BatchWriteResponse.results:type_name -> conclave.v1.PutResponse
+	39, // 29: conclave.v1.WatchRequest.after:type_name -> conclave.v1.Revision
+	39, // 30: conclave.v1.WatchEvent.revision:type_name -> conclave.v1.Revision
+	9,  // 31: conclave.v1.WatchEvent.secret:type_name -> conclave.v1.GetResponse
+	4,  // 32: conclave.v1.HistoryRequest.Entry.version:type_name -> conclave.v1.Version
+	1,  // 33: conclave.v1.HistoryRequest.Entry.value:type_name -> conclave.v1.Value
+	2,  // 34: conclave.v1.ListResponse.Entry.metadata:type_name -> conclave.v1.Metadata
+	9,  // 35: conclave.v1.BatchGetResponse.Result.secret:type_name -> conclave.v1.GetResponse
+	40, // 36: conclave.v1.BatchGetResponse.Result.error:type_name -> conclave.v1.Error
+	5,  // 37: conclave.v1.BatchWriteRequest.Write.put:type_name -> conclave.v1.PutRequest
+	7,  // 38: conclave.v1.BatchWriteRequest.Write.patch:type_name -> conclave.v1.PatchRequest
+	10, // 39: conclave.v1.BatchWriteRequest.Write.delete:type_name -> conclave.v1.VersionsRequest
+	18, // 40: conclave.v1.BatchWriteRequest.Write.purge:type_name -> conclave.v1.PurgeRequest
+	5,  // 41: conclave.v1.KV.Put:input_type -> conclave.v1.PutRequest
+	7,  // 42: conclave.v1.KV.Patch:input_type -> conclave.v1.PatchRequest
+	8,  // 43: conclave.v1.KV.Get:input_type -> conclave.v1.GetRequest
+	10, // 44: conclave.v1.KV.Delete:input_type -> conclave.v1.VersionsRequest
+	10, // 45: conclave.v1.KV.Undelete:input_type -> conclave.v1.VersionsRequest
+	10, // 46: conclave.v1.KV.Destroy:input_type -> conclave.v1.VersionsRequest
+	12, // 47: conclave.v1.KV.ReadMetadata:input_type -> conclave.v1.ReadMetadataRequest
+	14, // 48: conclave.v1.KV.WriteMetadata:input_type -> conclave.v1.WriteMetadataRequest
+	18, // 49: conclave.v1.KV.Purge:input_type -> conclave.v1.PurgeRequest
+	20, // 50: conclave.v1.KV.List:input_type -> conclave.v1.ListRequest
+	22, // 51: conclave.v1.KV.Search:input_type -> conclave.v1.SearchRequest
+	23, // 52: conclave.v1.KV.BatchGet:input_type -> conclave.v1.BatchGetRequest
+	25, // 53: conclave.v1.KV.BatchWrite:input_type -> conclave.v1.BatchWriteRequest
+	30, // 54: conclave.v1.KV.Watch:input_type -> conclave.v1.WatchRequest
+	6,  // 55: conclave.v1.KV.Put:output_type -> conclave.v1.PutResponse
+	6,  // 56: conclave.v1.KV.Patch:output_type -> conclave.v1.PutResponse
+	9,  // 57: conclave.v1.KV.Get:output_type -> conclave.v1.GetResponse
+	11, // 58: conclave.v1.KV.Delete:output_type -> conclave.v1.VersionsResponse
+	11, // 59: conclave.v1.KV.Undelete:output_type -> conclave.v1.VersionsResponse
+	11, // 60: conclave.v1.KV.Destroy:output_type -> conclave.v1.VersionsResponse
+	13, // 61: conclave.v1.KV.ReadMetadata:output_type -> conclave.v1.ReadMetadataResponse
+	15, // 62: conclave.v1.KV.WriteMetadata:output_type -> conclave.v1.WriteMetadataResponse
+	19, // 63: conclave.v1.KV.Purge:output_type -> conclave.v1.PurgeResponse
+	21, // 64: conclave.v1.KV.List:output_type -> conclave.v1.ListResponse
+	21, // 65: conclave.v1.KV.Search:output_type -> conclave.v1.ListResponse
+	24, // 66: conclave.v1.KV.BatchGet:output_type -> conclave.v1.BatchGetResponse
+	26, // 67: conclave.v1.KV.BatchWrite:output_type -> conclave.v1.BatchWriteResponse
+	31, // 68: conclave.v1.KV.Watch:output_type -> conclave.v1.WatchEvent
+	55, // [55:69] is the sub-list for method output_type
+	41, // [41:55] is the sub-list for method input_type
+	41, // [41:41] is the sub-list for extension type_name
+	41, // [41:41] is the sub-list for extension extendee
+	0,  // [0:41] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_kv_proto_init() }
@@ -2720,6 +2746,7 @@ func file_conclave_v1_kv_proto_init() {
 		return
 	}
 	file_conclave_v1_options_proto_init()
+	file_conclave_v1_variables_proto_init()
 	file_conclave_v1_kv_proto_msgTypes[0].OneofWrappers = []any{
 		(*Value_Binary)(nil),
 		(*Value_Object)(nil),
@@ -2727,6 +2754,7 @@ func file_conclave_v1_kv_proto_init() {
 	file_conclave_v1_kv_proto_msgTypes[1].OneofWrappers = []any{}
 	file_conclave_v1_kv_proto_msgTypes[4].OneofWrappers = []any{}
 	file_conclave_v1_kv_proto_msgTypes[6].OneofWrappers = []any{}
+	file_conclave_v1_kv_proto_msgTypes[14].OneofWrappers = []any{}
 	file_conclave_v1_kv_proto_msgTypes[35].OneofWrappers = []any{
 		(*BatchWriteRequest_Write_Put)(nil),
 		(*BatchWriteRequest_Write_Patch)(nil),

@@ -79,7 +79,7 @@ func (s *survey) addOperators(all []*conclavev1.Certificate) {
 		if c.Role != conclavev1.Role_ROLE_OPERATOR {
 			continue
 		}
-		e := &conclavev1.Expiration{Kind: kindOperator, Name: c.Name, Expires: c.Expires, Action: "replace it with '" + issueCommand(c) + "'"}
+		e := &conclavev1.Expiration{Kind: kindOperator, Name: c.Name, Expires: c.Expires, Action: c.Name + " must run '" + issueCommand(c) + "', and log in with the result"}
 		switch life := c.Expires.AsTime().Sub(c.Issued.AsTime()); {
 		case !hasFull && len(c.Policies) == 0:
 			hasFull = true
@@ -91,14 +91,12 @@ func (s *survey) addOperators(all []*conclavev1.Certificate) {
 	}
 }
 
-// issueCommand issues a certificate with the same access.
+// issueCommand issues a certificate with the same access. If its holder runs it, that is a renewal,
+// which keeps the entity and the role of an approver.
 func issueCommand(c *conclavev1.Certificate) string {
 	command := "conclave operator cert issue " + c.Name + " --operator"
 	for _, name := range c.Policies {
 		command += " --policy " + name
-	}
-	if c.EntityId != "" {
-		command += " --entity " + c.EntityId
 	}
 	return command + " --out DIR"
 }

@@ -2,7 +2,9 @@ package snapshot
 
 import (
 	"context"
+	"strings"
 
+	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/approval/required"
 	"github.com/conclave-secrets/conclave/core/iam/cutoff"
 	"github.com/conclave-secrets/conclave/core/iam/guard"
@@ -38,7 +40,30 @@ func (b *restoration) admit(tx *state.Tx, t *target, path string, saved *engine.
 	if err == nil && needsApproval && t.has(tx, path) {
 		return fault.New(fault.Denied, "changing the secret requires approval, which a restore cannot get; turn that off with 'conclave approval require PATH --protect=false'")
 	}
+	if admit := t.engine.Restorer.Admit; err == nil && admit != nil && !b.request.OnlyVerifies() {
+		return admit(b.call(tx, t, path), saved)
+	}
 	return err
+}
+
+// operator is the caller of a restore, who belongs to the root namespace.
+type operator struct {
+	engine.Identity
+	caller *access.Caller
+	in     *state.View
+}
+
+// Acting implements access.Actor.
+func (o operator) Acting() (*access.Caller, string) {
+	path, _ := o.in.Path() // the restore has opened the namespace
+	return o.caller, strings.TrimPrefix(path+"/", "/")
+}
+
+func (b *restoration) call(tx *state.Tx, t *target, path string) *engine.Call {
+	return &engine.Call{
+		Path: path, Now: b.Host.Node().Now(), Tx: tx.Below(t.prefix), Caller: b.request.By,
+		Identity: operator{caller: b.request.Caller, in: tx.View}, Options: engine.Options{References: b.Mounts.References},
+	}
 }
 
 // changeExempt is change for records that replace nothing.

@@ -150,10 +150,6 @@ func (m *merger) putUnless(ctx context.Context, t *target, other, path string, r
 	})
 }
 
-func (m *merger) call(tx *state.Tx, t *target, path string) *engine.Call {
-	return &engine.Call{Path: path, Now: m.Host.Node().Now(), Tx: tx.Below(t.prefix), Caller: m.request.By}
-}
-
 // expired reports whether a value was current in the snapshot, and has expired since.
 func (m *merger) expired(saved *engine.Record) bool {
 	at := saved.Index.GoneAt

@@ -13,14 +13,16 @@ import (
 func (c *Company) addOperator(name string) *User {
 	u := c.NewUser(name)
 	c.Cluster.Run("", "write", "identity/entity", "name="+name)
-	c.Certify(u)
+	c.certify(u, func(args ...string) string { return c.Cluster.Run("", append(args, "--entity", name)...) })
 	return u
 }
 
-// Certify logs an operator in with a new certificate.
-func (c *Company) Certify(u *User) {
+// Renew has an operator issue their next certificate, and log in with it.
+func (u *User) Renew() { u.company.certify(u, u.Run) }
+
+func (c *Company) certify(u *User, run func(...string) string) {
 	out := filepath.Join(c.t.TempDir(), "certificate")
-	c.Cluster.Run("", "operator", "cert", "issue", u.Name, "--operator", "--entity", u.Name, "--out", out)
+	run("operator", "cert", "issue", u.Name, "--operator", "--out", out)
 	u.Run("login", "--addr", c.addresses, "--ca", c.ca, "--cert", out+"/client.crt", "--key", out+"/client.key")
 }
 

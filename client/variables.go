@@ -1,0 +1,34 @@
+package client
+
+import (
+	"context"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+)
+
+// Services returns the services whose variable names the caller can see. If variable is not empty,
+// it returns those with a name that contains it, and those that it could not search completely.
+func (c *Client) Services(ctx context.Context, variable string) (all []*conclavev1.ServiceVariables, err error) {
+	for in := (&conclavev1.ListServicesRequest{Variable: variable, Limit: 100}); ; {
+		page, err := exchange(ctx, c, "read", "sys/variables", in, new(conclavev1.ServiceList))
+		if all, in.After = append(all, page.GetServices()...), page.GetNextAfter(); err != nil || in.After == "" {
+			return all, err
+		}
+	}
+}
+
+// Service returns the names of the variables of OWNER/NAME, and compares the values of the given
+// environments.
+func (c *Client) Service(ctx context.Context, service string, compare ...string) (*conclavev1.ServiceVariables, error) {
+	return exchange(ctx, c, "read", "sys/variables/"+service, &conclavev1.ReadServiceRequest{Compare: compare}, new(conclavev1.ServiceVariables))
+}
+
+// ChangeVariables changes some variables of an environment of OWNER/NAME, and keeps the others.
+func (c *Client) ChangeVariables(ctx context.Context, service, environment string, in *conclavev1.ChangeVariablesRequest) (*conclavev1.VariableChanges, error) {
+	return exchange(ctx, c, "write", "sys/variables/"+service+"/"+environment, in, new(conclavev1.VariableChanges))
+}
+
+// VariableHistory returns which variables the newest versions of an environment have changed.
+func (c *Client) VariableHistory(ctx context.Context, service, environment string) (*conclavev1.VariableHistory, error) {
+	return exchange(ctx, c, "read", "sys/variables/"+service+"/"+environment+"/history", new(conclavev1.Nothing), new(conclavev1.VariableHistory))
+}

@@ -1,0 +1,213 @@
+package variables
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/core/teams"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/impact"
+	"github.com/conclave-secrets/conclave/internal/dotenv"
+	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/reference"
+)
+
+// maxNames is the number of variables that a set can have.
+const maxNames = 10_000
+
+func invalid(format string, args ...any) error { return fault.New(fault.Invalid, format, args...) }
+
+// change is a planned write.
+type change struct {
+	config
+	*conclavev1.VariableChanges
+	put        *conclavev1.PutRequest
+	references []*conclavev1.Reference
+	// writes is false if the config already has the variables.
+	writes bool
+}
+
+func check(in *conclavev1.ChangeVariablesRequest) error {
+	written := slices.Clone(in.Promote)
+	for _, v := range in.Set {
+		if written = append(written, v.Name); strings.ContainsRune(v.Value, 0) {
+			return invalid("%.80s contains a NUL character, which no environment variable can hold; encode the value, such as with base64", v.Name)
+		}
+	}
+	slices.Sort(written)
+	isWritten := func(name string) bool { _, found := slices.BinarySearch(written, name); return found }
+	switch n := len(written) + len(in.Unset); {
+	case (n == 0) == (in.Rollback == 0):
+		return invalid("specify variables to set, unset or promote, or else a version to roll back to")
+	case n > maxNames:
+		return invalid("a request can change at most %d variables", maxNames)
+	case (in.From == "") != (len(in.Promote) == 0):
+		return invalid("a promotion needs the names of variables, and the environment to copy them from")
+	case slices.ContainsFunc(in.Unset, isWritten):
+		return invalid("a request cannot both set and unset a variable")
+	}
+	if err := dotenv.CheckNames(written); err != nil {
+		return invalid("%s", err)
+	}
+	return nil
+}
+
+func (r *request) plan(in *conclavev1.ChangeVariablesRequest) (*change, error) {
+	if state.FormatOf(r.tx.View) < teams.Format {
+		return nil, fault.New(fault.Precondition, "variables require all nodes to be upgraded; until then, use 'conclave kv patch'")
+	}
+	c, err := r.find(r.call.Param("environment"))
+	if err != nil {
+		return nil, err
+	}
+	before, err := r.read(c, 0)
+	gone := fault.Is(err, fault.NotFound)
+	if gone && in.Rollback == 0 { // starting from nothing would drop the other variables
+		return nil, fault.New(fault.Precondition, "%s; or restore an earlier one with 'conclave env rollback'", fault.From(err).Msg)
+	} else if err != nil && !gone {
+		return nil, err
+	}
+	after, err := r.apply(c, before, in)
+	if err != nil {
+		return nil, err
+	}
+	p := &change{config: c, VariableChanges: compare(before, after)}
+	p.Version, p.writes = r.versionOf(c), gone || len(namesIn(p.VariableChanges)) > 0
+	if err := cmp.Or(checkCollisions(after, p.Added), r.checkBase(p, before, in.BaseVersion)); err != nil {
+		return nil, err
+	}
+	var literals []byte
+	literals, p.references = after.split()
+	p.put = &conclavev1.PutRequest{Value: &conclavev1.Value{Kind: &conclavev1.Value_Object{Object: literals}}, CheckAndSet: new(p.Version)}
+	if p.Version == 0 {
+		if p.put.Metadata = (&conclavev1.Metadata{Class: conclavev1.Class_CLASS_VARIABLES.Enum()}); in.Sensitivity != "" {
+			p.put.Metadata.Sensitivity = &in.Sensitivity
+		}
+	}
+	// A dry run needs the permission too, but no approval, and no audit record of a write.
+	if p.writes && !in.DryRun || r.call.Permit(engine.ImpliedRequest{Verb: engine.Write, Path: c.in("data"), Input: p.put}) != nil {
+		err = r.imply(impact.Change, c, engine.Write, "data", p.put)
+	}
+	return p, err
+}
+
+// apply returns the variables after a request.
+func (r *request) apply(c config, before set, in *conclavev1.ChangeVariablesRequest) (after set, err error) {
+	if err := check(in); err != nil {
+		return nil, err
+	}
+	if in.Rollback != 0 {
+		return r.read(c, in.Rollback)
+	}
+	after = maps.Clone(before)
+	for _, name := range in.Unset {
+		if delete(after, name); !before[name].isSet() {
+			return nil, fault.New(fault.NotFound, "%s has no variable %.80q; see 'conclave env list'", c, name)
+		}
+	}
+	for _, v := range in.Set {
+		if !v.Reference {
+			after[v.Name] = value{literal: quote(v.Value)}
+		} else if after[v.Name], err = r.newReference(c, v); err != nil {
+			return nil, err
+		}
+	}
+	if in.From != "" {
+		err = r.promote(c, after, in)
+	}
+	return after, err
+}
+
+func (r *request) promote(to config, after set, in *conclavev1.ChangeVariablesRequest) error {
+	from, err := r.find(in.From)
+	if err != nil {
+		return err
+	}
+	source, err := r.read(from, 0)
+	if err != nil {
+		return err
+	}
+	for _, name := range in.Promote {
+		v := source[name]
+		if !v.isSet() {
+			return fault.New(fault.NotFound, "%s has no variable %s; see 'conclave env list'", from, name)
+		}
+		if i := slices.IndexFunc(v.reference.GetParts(), func(p *conclavev1.ReferencePart) bool { return p.Path != "" }); i >= 0 {
+			environment := path.Base(to.app)
+			target := strings.NewReplacer("/"+in.From+"/", "/"+environment+"/", "."+in.From+".", "."+environment+".").Replace(reference.Target(v.reference.Parts[i]))
+			return invalid("%s refers to a secret of %s; write its text with the target ${%s}, and pass it to 'conclave env set --app %s --env %s --ref %[1]s'",
+				name, in.From, target, path.Dir(to.app), environment)
+		}
+		after[name] = v
+	}
+	return nil
+}
+
+// checkCollisions looks only at new names, so that an old mistake blocks no other change.
+func checkCollisions(after set, added []string) error {
+	spellings := map[string][]string{}
+	for _, name := range after.names() {
+		spellings[strings.ToUpper(name)] = append(spellings[strings.ToUpper(name)], name)
+	}
+	for _, name := range added {
+		if err := dotenv.CheckNames(spellings[strings.ToUpper(name)]); err != nil {
+			return invalid("%s", err)
+		}
+	}
+	return nil
+}
+
+// checkBase fails if somebody has changed one of the same variables since a version.
+func (r *request) checkBase(p *change, current set, version *uint32) (err error) {
+	if version == nil || *version == p.Version {
+		return nil
+	}
+	var base set
+	if *version > 0 {
+		if base, err = r.read(p.config, *version); fault.Is(err, fault.NotFound) {
+			return fault.New(fault.Conflict, "the variables have changed, and version %d is no longer available to compare them; reload and try again", *version)
+		} else if err != nil {
+			return err
+		}
+	}
+	if names := slices.DeleteFunc(namesIn(p.VariableChanges), func(name string) bool { return base[name].equal(current[name]) }); len(names) > 0 {
+		return fault.New(fault.Conflict, "somebody else has changed %s meanwhile; reload and try again", strings.Join(names, ", "))
+	}
+	return nil
+}
+
+func (s *Store) change(_ context.Context, call *engine.Call, in *conclavev1.ChangeVariablesRequest) (*conclavev1.VariableChanges, error) {
+	r := s.begin(call)
+	p, err := r.plan(in)
+	if err != nil {
+		return nil, err
+	}
+	if in.DryRun {
+		r.tx = r.tx.View.Begin(true)
+	}
+	inner := r.callTo(p.mount, p.name())
+	inner.Options.References = granting{s}
+	if p.writes {
+		_, err = p.mount.Engine.Credentials.Values.PutReferences(inner, p.put, p.references)
+	}
+	if err == nil {
+		err = r.grant(inner, p, in)
+	}
+	if p.Notes = inner.Warnings; err != nil || in.DryRun {
+		return p.VariableChanges, err
+	}
+	if p.writes {
+		p.Version++
+	}
+	call.Facts = append(call.Facts, inner.Facts...)
+	call.AuditList("variables_added", p.Added)
+	call.AuditList("variables_changed", p.Changed)
+	call.AuditList("variables_removed", p.Removed)
+	return p.VariableChanges, nil
+}

@@ -1,0 +1,183 @@
+package variables
+
+import (
+	"errors"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/inject"
+	"github.com/conclave-secrets/conclave/internal/object"
+	"github.com/conclave-secrets/conclave/internal/reference"
+	"github.com/conclave-secrets/conclave/lifecycle/app"
+	"github.com/conclave-secrets/conclave/lifecycle/secretsync"
+)
+
+// maxTargets bounds the other secrets that a program must read and watch for one config.
+const maxTargets = 64
+
+// plainPath admits nothing with a meaning in a policy.
+var plainPath = regexp.MustCompile(`^\w[\w.@=-]*(/\w[\w.@=-]*)+$`)
+
+// naming says which variable and target an error is about.
+func naming(variable string, p *conclavev1.ReferencePart, err error) error {
+	known, ok := errors.AsType[*fault.Error](err)
+	if !ok {
+		return invalid("%s refers to %s: %s", variable, reference.Target(p), err)
+	}
+	return fault.New(known.Kind, "%s refers to %s: %s", variable, reference.Target(p), known.Msg)
+}
+
+// newReference parses a reference, and finds the mounts of its targets.
+func (r *request) newReference(c config, v *conclavev1.VariableValue) (value, error) {
+	parts, err := reference.Parse(v.Value)
+	if err != nil {
+		return value{}, invalid("%s is not a valid reference: %s", v.Name, err)
+	}
+	for _, p := range parts {
+		if err := engine.CheckLine("a target of "+v.Name, reference.Target(p), 1024); err != nil {
+			return value{}, err
+		}
+		if p.Path == "" || p.Path == c.path() {
+			p.Path = ""
+			continue
+		}
+		m, rest := r.Mounts.Of(r.tx.View, p.Path)
+		if m == nil || !m.Secrets() || rest == "" || m.IsKV() && m.Engine.Type != "kv" || !plainPath.MatchString(p.Path) {
+			return value{}, naming(v.Name, p, errors.New("specify a versioned secret or a static credential of this namespace as MOUNT/PATH, with letters, digits and - _ . @ ="))
+		}
+		p.Mount, p.Path, p.Static = strings.TrimSuffix(p.Path, "/"+rest), rest, !m.IsKV()
+		if err := reference.ScopeOf(c.name()).Check(p); err != nil {
+			return value{}, naming(v.Name, p, err)
+		}
+	}
+	return value{reference: &conclavev1.Reference{Name: v.Name, Parts: parts}}, nil
+}
+
+// Admit implements engine.ReferenceRules. A writer who cannot read a target could otherwise have a
+// reader's program send it to them.
+func (s *Store) Admit(call *engine.Call, references []*conclavev1.Reference) error {
+	r := s.begin(call)
+	if r.caller == nil || inject.Off("reference-writer") { // a rotation keeps the references
+		return nil
+	}
+	for name, p := range reference.Others(references) {
+		if err := r.canRead(reference.APIPath(p)); err != nil {
+			return naming(name, p, fault.New(fault.KindOf(err), "%s; a writer of these variables must be able to read all their targets", fault.From(err).Msg))
+		}
+	}
+	return nil
+}
+
+func grantsFor(references []*conclavev1.Reference) (grants []app.Grant) {
+	for _, p := range reference.Others(references) {
+		grants = append(grants, app.Grant{Path: reference.APIPath(p), Labeled: !p.Static})
+	}
+	slices.SortFunc(grants, func(a, b app.Grant) int { return strings.Compare(a.Path, b.Path) })
+	return slices.Compact(grants)
+}
+
+// Release implements engine.ReferenceRules.
+func (s *Store) Release(call *engine.Call, kept []*conclavev1.Reference) error {
+	id, needed := path.Dir(call.Path), grantsFor(kept)
+	grants, err := app.GrantsOf(state.Whole(call.Tx), id)
+	if err != nil {
+		return err
+	}
+	return s.apps.SetGrants(s.begin(call).context(), call, id, slices.DeleteFunc(grants, func(g app.Grant) bool { return !slices.Contains(needed, g) }))
+}
+
+// granting leaves the grants to the route, which changes the policy once.
+type granting struct{ *Store }
+
+// Release implements engine.ReferenceRules.
+func (granting) Release(*engine.Call, []*conclavev1.Reference) error { return nil }
+
+// grant checks the references that a request writes, and gives the app exactly what they need.
+// Writing a reference again restores a grant that the app has lost.
+func (r *request) grant(inner *engine.Call, p *change, in *conclavev1.ChangeVariablesRequest) error {
+	named := namesIn(p.VariableChanges)
+	for _, v := range in.Set {
+		named = append(named, v.Name)
+	}
+	written := slices.DeleteFunc(slices.Clone(p.references), func(x *conclavev1.Reference) bool { return !slices.Contains(named, x.Name) })
+	grants := grantsFor(p.references)
+	if len(grants) > maxTargets {
+		return invalid("the variables of an environment can refer to at most %d secrets", maxTargets)
+	}
+	if err := r.checkWritten(p.config, written); err != nil {
+		return err
+	}
+	held, err := app.GrantsOf(r.tx, p.app)
+	if err != nil {
+		return err
+	}
+	for _, g := range grantsFor(written) {
+		if !slices.Contains(held, g) {
+			held, p.Granted = append(held, g), append(p.Granted, g.Path)
+		}
+	}
+	if len(p.Granted) > 0 && !in.Grant && !in.DryRun {
+		return fault.New(fault.Precondition, "this lets %s read %s; confirm that with grant=true", p.config, strings.Join(p.Granted, ", "))
+	}
+	return r.apps.SetGrants(r.context(), inner, p.app, slices.DeleteFunc(grants, func(g app.Grant) bool { return !slices.Contains(held, g) }))
+}
+
+func (r *request) checkWritten(c config, written []*conclavev1.Reference) error {
+	if len(written) == 0 {
+		return nil
+	}
+	if err := r.Admit(r.call, written); err != nil { // also if no version is added
+		return err
+	}
+	checked := map[string]bool{}
+	for name, p := range reference.Others(written) {
+		if !checked[reference.Target(p)] {
+			if err := r.checkTarget(reference.ScopeOf(c.name()), p); err != nil {
+				return naming(name, p, err)
+			}
+		}
+		checked[reference.Target(p)] = true
+	}
+	item, err := r.Inventory.Find(r.tx, r.call.Now, c.path())
+	if err != nil {
+		return err
+	}
+	syncs, err := secretsync.All(r.tx.View)
+	for _, y := range syncs {
+		if y.Selects(item) {
+			return fault.New(fault.Precondition, "%s cannot be a reference, because the sync %s copies these variables and resolves none; store the value instead", written[0].Name, y.Name)
+		}
+	}
+	return err
+}
+
+// checkTarget verifies that a target that the caller can read has the field.
+func (r *request) checkTarget(scope reference.Scope, p *conclavev1.ReferencePart) error {
+	if t, found := r.resolve(reference.APIPath(p)); !found || t.Route.Reveals == nil {
+		return errors.New("its mount has no such secrets")
+	}
+	out, err := r.fetch(reference.APIPath(p), nil)
+	if err != nil {
+		return err
+	}
+	var has bool
+	if secret, inKV := out.(*conclavev1.GetResponse); inKV {
+		fields := secret.Value.GetObject()
+		has, err = fields != nil && object.Get(fields, p.Field) != nil, scope.CheckLabels(secret.Metadata.GetOwner(), secret.Metadata.GetEnvironment())
+	} else { // numbers such as ttl change with each read
+		field := out.ProtoReflect().Descriptor().Fields().ByName(protoreflect.Name(p.Field))
+		has = field != nil && field.Kind() == protoreflect.StringKind
+	}
+	if err == nil && !has {
+		return fault.New(fault.NotFound, "the secret has no such field")
+	}
+	return err
+}

@@ -1,0 +1,175 @@
+package variables
+
+import (
+	"cmp"
+	"context"
+	"net/netip"
+	"path"
+
+	"google.golang.org/protobuf/proto"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/iam/cutoff"
+	"github.com/conclave-secrets/conclave/core/mount"
+	"github.com/conclave-secrets/conclave/core/policy"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/core/teams"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/impact"
+	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/reference"
+	"github.com/conclave-secrets/conclave/lifecycle/app"
+)
+
+// request collects the ordinary requests that a call implies.
+type request struct {
+	*Store
+	call     *engine.Call
+	tx       *state.Tx
+	caller   *access.Caller
+	from     string
+	subjects []engine.Subject
+}
+
+// begin also serves the hooks of KV. The caller is nil if it is anonymous or a job.
+func (s *Store) begin(call *engine.Call) *request {
+	r := &request{Store: s, call: call, tx: state.Whole(call.Tx)}
+	if actor, ok := call.Identity.(access.Actor); ok {
+		r.caller, r.from = actor.Acting()
+	}
+	return r
+}
+
+func (r *request) context() context.Context {
+	return access.With(context.Background(), r.caller, access.Called{From: r.from})
+}
+
+// subjectsOf runs the part of a route that changes nothing. Its error can depend on secret values,
+// so only the route returns it, after the guards have decided.
+func subjectsOf[In proto.Message, Out any](s *Store, run func(*request, In) (Out, error)) func(*engine.Call, proto.Message) ([]engine.Subject, error) {
+	return func(call *engine.Call, input proto.Message) ([]engine.Subject, error) {
+		r := s.begin(call)
+		if r.caller == nil {
+			return nil, access.ErrAnonymous
+		}
+		_, _ = run(r, input.(In))
+		return r.subjects, nil
+	}
+}
+
+// config is the secret with the variables of an app. Its mount is nil if that is gone.
+type config struct {
+	app, mountPath string
+	mount          *mount.Mount
+}
+
+func (c config) name() string          { return c.app + "/" + reference.Config }
+func (c config) path() string          { return c.mountPath + "/" + c.name() }
+func (c config) in(area string) string { return c.mountPath + "/" + area + "/" + c.name() }
+
+// String returns "OWNER/NAME (ENVIRONMENT)".
+func (c config) String() string { return path.Dir(c.app) + " (" + path.Base(c.app) + ")" }
+
+func (r *request) configAt(id, mountPath string) config {
+	c := config{app: id, mountPath: mountPath}
+	if m, rest := r.Mounts.Of(r.tx.View, mountPath); m != nil && rest == "" && m.Engine.Type == "kv" {
+		c.mount = m
+	}
+	return c
+}
+
+// find returns the config of an environment of the request's service. Only a caller who could read
+// it learns that it is missing.
+func (r *request) find(environment string) (config, error) {
+	owner := r.call.Param("owner")
+	id := owner + "/" + r.call.Param("name") + "/" + environment
+	if err := engine.CheckName("the environment", environment); err != nil {
+		return config{}, err
+	}
+	r.tx.Guard(app.Prefix + id)
+	if x := r.tx.View.Index(app.Prefix + id); x != nil {
+		if c := r.configAt(id, x.Owner); c.mount != nil {
+			return c, nil
+		}
+	}
+	team, _ := teams.Find(r.tx.View, owner)
+	c := config{app: id, mountPath: cmp.Or(team.Mount, "secret")}
+	if !r.may(policy.Read, c.in("subkeys")) {
+		if err := r.imply(impact.Reveal, c, engine.Read, "data", new(conclavev1.GetRequest)); err != nil {
+			return c, err
+		}
+	}
+	return c, fault.New(fault.NotFound, "%s does not exist; create it with 'conclave env init %s --env %s'", c, path.Dir(id), environment)
+}
+
+// imply authorizes an ordinary request for a config. Core audits it, and applies the guards.
+func (r *request) imply(action impact.Action, c config, verb engine.Verb, area string, input proto.Message) error {
+	implied := engine.ImpliedRequest{Verb: verb, Path: c.in(area), Input: input}
+	r.subjects = append(r.subjects, engine.Subject{Action: action, Path: c.path(), Implies: []engine.ImpliedRequest{implied}})
+	return r.call.Permit(implied)
+}
+
+func (r *request) resolve(path string) (mount.Target, bool) {
+	return r.Mounts.Resolve(r.tx.View, engine.Read, path, func(*engine.Route) bool { return true })
+}
+
+func (r *request) callTo(m *mount.Mount, name string) *engine.Call {
+	call := m.Call(r.tx, r.call.Now)
+	call.Path, call.Caller, call.Identity = name, r.call.Caller, r.call.Identity
+	return call
+}
+
+// fetch runs a read that the caller was authorized for.
+func (r *request) fetch(path string, input proto.Message) (proto.Message, error) {
+	t, found := r.resolve(path)
+	if !found {
+		return nil, r.Mounts.NoRoute(r.tx.View, engine.Read, path)
+	}
+	if input == nil {
+		input = t.Route.Input()
+	}
+	call := r.callTo(t.Mount, t.Rest)
+	call.Route = t.Route
+	return t.Route.Handle(context.Background(), call, input)
+}
+
+// may reports whether the caller's own policies allow something without approval. It opens nothing.
+func (r *request) may(capability policy.Capability, path string) bool {
+	q := &policy.Question{Path: r.from + path, Capability: capability, Now: r.call.Now, Environments: []string{""}}
+	if t, found := r.resolve(path); found && t.Mount.Engine.Type == "kv" {
+		if x := r.tx.View.Index(t.Mount.Prefix + t.Rest); x != nil {
+			q.Environments[0] = x.Environment
+		} else {
+			q.Environments[0] = r.callTo(t.Mount, t.Rest).DirectoryLabels().Environment
+		}
+	}
+	return r.caller.ACL.Decide(q).Allowed
+}
+
+var errNeedsApproval = fault.New(fault.Denied, "reading it requires approval")
+
+// guarded returns why an order or an approval requirement keeps the caller from reading a path.
+func (r *request) guarded(path string) error {
+	t, found := r.resolve(path)
+	if !found {
+		return nil
+	}
+	c := cutoff.Call{View: r.tx.View, Now: r.call.Now, Caller: r.caller, Verb: engine.Read, Target: t}
+	if r.call.Remote.IsValid() {
+		c.Remote = netip.AddrPortFrom(r.call.Remote, 0).String()
+	}
+	requirements, err := r.Guard.Decide(c)
+	if err == nil && len(requirements) > 0 {
+		return errNeedsApproval
+	}
+	return err
+}
+
+// canRead returns nil if the caller can read a path right now.
+func (r *request) canRead(path string) error {
+	if !r.may(policy.Read, path) {
+		return fault.New(fault.Denied, "permission denied: you cannot read it")
+	}
+	return r.guarded(path)
+}

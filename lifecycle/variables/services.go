@@ -1,0 +1,136 @@
+package variables
+
+import (
+	"context"
+	"path"
+	"slices"
+	"strings"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/policy"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/lifecycle/app"
+)
+
+// stage orders environments from development to production.
+func stage(environment string) int {
+	switch environment {
+	case "local", "dev", "development":
+		return 0
+	case "stage", "staging":
+		return 2
+	case "prod", "production":
+		return 3
+	}
+	return 1
+}
+
+// configsOf returns the environments of a service, unless the caller can see the names in none.
+func (r *request) configsOf(service string) (all []config) {
+	for record, x := range r.tx.View.Scan(app.Prefix+service+"/", "") {
+		if id := record[len(app.Prefix):]; path.Dir(id) == service {
+			all = append(all, r.configAt(id, x.Owner))
+		}
+	}
+	if !slices.ContainsFunc(all, r.maySeeNames) {
+		return nil
+	}
+	slices.SortStableFunc(all, func(a, b config) int { return stage(path.Base(a.app)) - stage(path.Base(b.app)) })
+	return all
+}
+
+func (r *request) maySeeNames(c config) bool {
+	return r.may(policy.Read, c.in("subkeys")) || r.may(policy.Read, c.in("data"))
+}
+
+// describe opens the secret only for its names.
+func (r *request) describe(c config, withNames bool) *conclavev1.ServiceEnvironment {
+	e := &conclavev1.ServiceEnvironment{Name: path.Base(c.app), Mount: c.mountPath, Path: c.name()}
+	switch {
+	case c.mount == nil:
+		e.Unknown = "its mount no longer exists"
+		return e
+	case !r.maySeeNames(c):
+		e.Unknown = "you cannot read " + c.in("subkeys")
+		return e
+	}
+	capability := policy.Update
+	if e.Version = r.versionOf(c); r.tx.View.Index(c.mount.Prefix+c.name()) == nil {
+		capability = policy.Create
+	}
+	e.Readable, e.Writable = r.canRead(c.in("data")) == nil, r.may(capability, c.in("data"))
+	err := r.guarded(c.in("subkeys"))
+	if err == nil && withNames && e.Version > 0 {
+		e.Variables, err = c.mount.Engine.Credentials.Values.Variables(r.callTo(c.mount, c.name()))
+	}
+	if err != nil {
+		e.Unknown = fault.From(err).Msg
+	}
+	return e
+}
+
+func (s *Store) readService(_ context.Context, call *engine.Call, in *conclavev1.ReadServiceRequest) (*conclavev1.ServiceVariables, error) {
+	return s.begin(call).service(in)
+}
+
+func (r *request) service(in *conclavev1.ReadServiceRequest) (*conclavev1.ServiceVariables, error) {
+	configs := r.configsOf(r.call.Path)
+	if configs == nil {
+		return nil, fault.New(fault.NotFound, "the service %s does not exist, or you have no role in it; see 'conclave env services'", r.call.Path)
+	}
+	out, compared := &conclavev1.ServiceVariables{Owner: path.Dir(r.call.Path), Name: path.Base(r.call.Path)}, make([]set, len(configs))
+	for i, c := range configs {
+		e := r.describe(c, true)
+		if out.Environments = append(out.Environments, e); !e.Readable || len(e.Variables) == 0 || !slices.Contains(in.Compare, e.Name) {
+			continue
+		}
+		var err error
+		if compared[i], err = r.read(c, 0); err != nil {
+			return nil, err
+		}
+		for _, v := range e.Variables {
+			v.SameAs = out.Environments[slices.IndexFunc(compared, func(other set) bool { return other[v.Name].equal(compared[i][v.Name]) })].Name
+		}
+	}
+	return out, nil
+}
+
+func (s *Store) list(_ context.Context, call *engine.Call, in *conclavev1.ListServicesRequest) (*conclavev1.ServiceList, error) {
+	r := s.begin(call)
+	if r.caller == nil {
+		return nil, access.ErrAnonymous
+	}
+	var ids []string
+	for record := range r.tx.View.Scan(app.Prefix, "") {
+		if id := record[len(app.Prefix):]; strings.Count(id, "/") == 2 && path.Dir(id) > in.After {
+			ids = append(ids, path.Dir(id))
+		}
+	}
+	out := new(conclavev1.ServiceList)
+	for _, id := range access.Sorted(ids) {
+		service := r.search(id, strings.ToUpper(in.Variable))
+		if n := len(out.Services); service != nil && n > 0 && n == int(in.Limit) {
+			out.NextAfter = new(out.Services[n-1].Owner + "/" + out.Services[n-1].Name)
+			break
+		} else if service != nil {
+			out.Services = append(out.Services, service)
+		}
+	}
+	return out, nil
+}
+
+// search returns a service of the caller that has a matching variable, or that could have one.
+func (r *request) search(id, text string) *conclavev1.ServiceVariables {
+	service, found := &conclavev1.ServiceVariables{Owner: path.Dir(id), Name: path.Base(id)}, false
+	for _, c := range r.configsOf(id) {
+		e := r.describe(c, text != "")
+		e.Variables = slices.DeleteFunc(e.Variables, func(v *conclavev1.VariableInfo) bool { return !strings.Contains(strings.ToUpper(v.Name), text) })
+		service.Environments, found = append(service.Environments, e), found || text == "" || len(e.Variables) > 0 || e.Unknown != ""
+	}
+	if !found {
+		return nil
+	}
+	return service
+}

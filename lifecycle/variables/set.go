@@ -1,0 +1,113 @@
+package variables
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/impact"
+	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/object"
+)
+
+// value is a literal in JSON, or a reference. The zero value is a variable that is not set.
+type value struct {
+	literal   []byte
+	reference *conclavev1.Reference
+}
+
+func (v value) isSet() bool { return v.literal != nil || v.reference != nil }
+
+// text is what a program receives of a literal, so 8080 equals "8080".
+func (v value) text() []byte {
+	if text, isString := object.Text(v.literal); isString || string(v.literal) == "null" {
+		return text
+	}
+	return v.literal
+}
+
+func (v value) equal(other value) bool {
+	if v.literal != nil && other.literal != nil {
+		return bytes.Equal(v.text(), other.text())
+	}
+	return v.isSet() == other.isSet() && proto.Equal(v.reference, other.reference)
+}
+
+// set has the variables of one version, by name.
+type set map[string]value
+
+// read returns a version of a config, or the newest for 0. It is empty before the first write.
+func (r *request) read(c config, version uint32) (set, error) {
+	in := &conclavev1.GetRequest{Version: version}
+	if err := r.imply(impact.Reveal, c, engine.Read, "data", in); err != nil {
+		return nil, err
+	}
+	out, err := r.fetch(c.in("data"), in)
+	switch {
+	case version == 0 && r.versionOf(c) == 0:
+		return set{}, nil
+	case err != nil:
+		return nil, fault.New(fault.KindOf(err), "%s: %s", c.path(), fault.From(err).Msg)
+	}
+	stored, s := out.(*conclavev1.GetResponse), set{}
+	if stored.Value.GetObject() == nil {
+		return nil, fault.New(fault.Precondition, "%s is raw bytes, and has no variables; move it with 'conclave kv move'", c.path())
+	}
+	for f := range object.Fields(stored.Value.GetObject()) {
+		s[f.Name()] = value{literal: f.Value}
+	}
+	for _, reference := range stored.References {
+		s[reference.Name] = value{reference: reference}
+	}
+	return s, nil
+}
+
+func (r *request) versionOf(c config) uint32 {
+	if x := r.tx.View.Index(c.mount.Prefix + c.name()); x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (s set) names() []string { return slices.Sorted(maps.Keys(s)) }
+
+// split returns the JSON object and the references that KV stores.
+func (s set) split() (literals []byte, references []*conclavev1.Reference) {
+	literals = []byte{'{'}
+	for _, name := range s.names() {
+		if v := s[name]; v.reference != nil {
+			references = append(references, v.reference)
+		} else {
+			literals = fmt.Appendf(literals, "%s:%s,", quote(name), v.literal)
+		}
+	}
+	return append(bytes.TrimSuffix(literals, []byte{','}), '}'), references
+}
+
+func quote(text string) []byte {
+	quoted, _ := json.Marshal(text) // a string always encodes
+	return quoted
+}
+
+func compare(before, after set) *conclavev1.VariableChanges {
+	changes := new(conclavev1.VariableChanges)
+	for _, name := range after.names() {
+		if !before[name].isSet() {
+			changes.Added = append(changes.Added, name)
+		} else if !before[name].equal(after[name]) {
+			changes.Changed = append(changes.Changed, name)
+		}
+	}
+	changes.Removed = slices.DeleteFunc(before.names(), func(name string) bool { return after[name].isSet() })
+	return changes
+}
+
+func namesIn(c *conclavev1.VariableChanges) []string {
+	return slices.Concat(c.Added, c.Changed, c.Removed)
+}

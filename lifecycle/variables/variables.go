@@ -1,0 +1,62 @@
+// Package variables presents the fields of an app's config as variables, and keeps the rules for
+// references. It stores nothing itself. See ADR 129.
+package variables
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/domain"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/core/teams"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/impact"
+	"github.com/conclave-secrets/conclave/lifecycle/app"
+)
+
+// Store reads and changes variables. Make it with New.
+type Store struct {
+	*core.Services
+	apps *app.Store
+}
+
+// New returns a store.
+func New(s *core.Services, apps *app.Store) *Store { return &Store{s, apps} }
+
+// Domain has the routes. They are open, because callers need permissions on the secrets instead.
+func (s *Store) Domain() domain.Domain {
+	const service, environment = "variables/{owner}/{name}", "variables/{owner}/{name}/{environment}"
+	routes := []engine.Route{
+		engine.Handle(engine.Read, "variables", "list the caller's services, or find variables by name", s.list).Affecting(impact.Probe).
+			Disclosing("Returns the names of variables. Requires reading their secret or its subkeys."),
+		engine.Handle(engine.Read, service, "list and compare the variables of a service's environments", s.readService).
+			AffectingFound(impact.Reveal|impact.Probe, subjectsOf(s, (*request).service)).
+			Disclosing("Returns the names of variables, and which values are equal. A comparison requires reading both secrets."),
+		engine.Handle(engine.Write, environment, "set, unset, promote or roll back variables", s.change).
+			AffectingFound(impact.Reveal|impact.Change, subjectsOf(s, (*request).plan)).
+			Disclosing("Copies variables between environments, and says which values differ. Requires reading both secrets."),
+		engine.Handle(engine.Read, environment+"/history", "list which variables each version changed", s.readHistory).
+			AffectingFound(impact.Reveal, subjectsOf(s, (*request).history)).
+			Disclosing("Says which variables differ between versions. Requires reading those versions."),
+	}
+	for i := range routes {
+		routes[i].Open = true
+	}
+	return domain.Domain{Sys: routes}
+}
+
+// DirectoryLabels returns the labels of the app's or team's directory that contains a path of a KV
+// mount. They are empty if there is none.
+func DirectoryLabels(v *state.View, mountPath, path string) engine.Directory {
+	if strings.Count(path, "/") < 3 {
+		return engine.Directory{}
+	}
+	parts := strings.SplitN(path, "/", 4)
+	team, _ := teams.Find(v, parts[0])
+	ofTeam := team.Mount == mountPath && slices.Contains(team.Environments, parts[2])
+	if x := v.Index(app.Prefix + path[:len(path)-len(parts[3])-1]); !ofTeam && (x == nil || x.Owner != mountPath) {
+		return engine.Directory{}
+	}
+	return engine.Directory{Labels: engine.Labels{Owner: parts[0], Environment: parts[2]}, OfTeam: ofTeam}
+}
