@@ -51,6 +51,9 @@ type Options struct {
 	Ready func()
 	// Log tells a person what happens. It never gets a value.
 	Log func(format string, args ...any)
+	// Overrides replace or add variables of the only secret in Paths, before its references are
+	// resolved.
+	Overrides map[string]string
 }
 
 type agent struct {
