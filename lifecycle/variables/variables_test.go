@@ -45,6 +45,10 @@ func (s service) references(version uint32) int {
 	return len(s.Must(engine.Read, config, &conclavev1.GetRequest{Version: version}).(*conclavev1.GetResponse).References)
 }
 
+func (s service) literals(version uint32) string {
+	return string(s.Must(engine.Read, config, &conclavev1.GetRequest{Version: version}).(*conclavev1.GetResponse).Value.GetObject())
+}
+
 func (s service) with(name, rules string) string {
 	s.Policy(name, rules)
 	return s.Token(&conclavev1.CreateTokenRequest{Policies: []string{name}}).Token
@@ -57,7 +61,7 @@ func TestWritesMergeAndNameChanges(t *testing.T) {
 	s.expect(s.Write(dev, `{"set": [{"name": "PORT", "value": "2"}], "base_version": 1}`), "version:2")
 	s.expect(s.Write(dev, `{"set": [{"name": "NEW", "value": "x"}], "base_version": 1}`), "version:3")
 	s.Rejects(engine.Write, dev, `{"unset": "PORT", "base_version": 1}`, "changed PORT")
-	s.expect(s.JSON(engine.Read, config, ""), "KEY:${PORT}", "NEW:x", "PORT:2")
+	s.expect(s.literals(0), `{"KEY":"${PORT}","NEW":"x","PORT":"2"}`)
 	s.expect(s.Write(prod, `{"from": "dev", "promote": "PORT"}`), "added:[PORT]")
 	s.expect(s.Op(engine.Read, "sys/variables/web/orders", `{"compare": "dev,prod"}`), "same_as:dev", "!same_as:prod")
 	s.expect(s.Write(dev, `{"rollback": 1}`), "removed:[NEW]", "changed:[PORT]")
@@ -99,7 +103,7 @@ func TestReferencesLiveWithTheirVersion(t *testing.T) {
 	saved := s.Snapshot()
 	s.Write(config, `{"data": {"PORT": "3"}}`)
 	check(1)
-	s.expect(s.JSON(engine.Read, config, `{"version": 2}`), "PORT:1", "!canary-text")
+	s.expect(s.literals(2), `{"KEY":"${PORT}","PORT":"1"}`, "!canary-text")
 	s.Rejects(engine.Write, config, `{"data": {"URL": "frozen"}}`, "URL is a reference")
 	s.Rejects(engine.Patch, config, `{"data": {"URL": null}}`, "URL is a reference")
 	s.Rejects(engine.Write, prod, `{"from": "dev", "promote": "URL"}`, "secret/web/shared/prod/db#password")
