@@ -165,6 +165,9 @@ func (c *call) operate(ctx context.Context, a *attempt, op *Op) (proto.Message, 
 		c.core.features.Callers.SawLogin(target, call)
 		return c.login(a, op, call)
 	}
+	if err == nil && op.Verb == engine.Write && target.Mount.Method {
+		c.core.tokens.WarnOfPolicies(a.tx, target, call)
+	}
 	if err == nil && op.Verb == engine.Delete {
 		c.core.tokens.EndDeleted(a.tx, a.now, op.Path)
 	}

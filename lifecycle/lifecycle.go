@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/lifecycle/rotation"
 	"github.com/conclave-secrets/conclave/lifecycle/search"
 	"github.com/conclave-secrets/conclave/lifecycle/secretsync"
+	"github.com/conclave-secrets/conclave/lifecycle/team"
 )
 
 // Features are the domains of this group, and the stores that others use.
@@ -34,6 +35,7 @@ func New(s *core.Services, tokenFiles map[string]secretsync.TokenFile) Features 
 		rotations.Domain(),
 		enrollments.Domain(),
 		app.New(s.Mounts, s.Policies, s.Tokens, enrollments).Domain(),
+		(&team.Store{Services: s}).Domain(),
 		profiles.Domain(),
 		syncs.Domain(),
 		(&move.Store{Services: s}).Domain(),

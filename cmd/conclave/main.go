@@ -30,6 +30,7 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/scan"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/ssh"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/sync"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/team"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/transit"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/ui"
 	"github.com/conclave-secrets/conclave/internal/version"
@@ -42,7 +43,7 @@ func rootCommand() *cobra.Command {
 	cli.AddGroup(root, "Common commands", kv.Command(), run.Command(), run.AgentCommand(), ssh.Command(), access.LoginCommand(), access.LogoutCommand(), access.WhoamiCommand(), app.EnrollCommand(), operator.StatusCommand(), ui.Command(), node.DevCommand())
 	cli.AddGroup(root, cli.APIGroup, append(generic.Commands(), generic.PathHelpCommand(), generic.UnwrapCommand())...)
 	cli.AddGroup(root, "Secrets", engines.SecretsCommand(), engines.MountCommand(), engines.DatabaseCommand(), pki.Command(), transit.Command(), engines.LeaseCommand(), engines.InventoryCommand(), engines.RotationCommand(), access.ShareCommand(), kv.ImportCommand(), awsapi.Command(), sync.Command(), engines.WebhookCommand(), scan.Command(), findings.Command())
-	cli.AddGroup(root, "Access control", govern.AccessCommand(), app.Command(), access.AuthCommand(), access.PolicyCommand(), access.ApprovalCommand(), access.TokenCommand(), namespace.Command())
+	cli.AddGroup(root, "Access control", govern.AccessCommand(team.OffboardCommand()), team.Command(), app.Command(), access.AuthCommand(), access.PolicyCommand(), access.ApprovalCommand(), access.TokenCommand(), namespace.Command())
 	cli.AddGroup(root, "Operations", node.ServerCommand(), operator.Command(node.DiagnoseCommand()), govern.ChecklistCommand(), auditlog.Command(), evidence.Command(), breakglass.Command(), kubernetes.Command())
 	root.Long = `Conclave is a secrets manager that runs as a replicated, encrypted cluster.
 

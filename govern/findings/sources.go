@@ -83,9 +83,12 @@ func (s *Store) writeSource(ctx context.Context, call *engine.Call, in *conclave
 	if strings.TrimSpace(in.Owner) == "" {
 		return nil, fault.New(fault.Invalid, "a source requires an owner")
 	}
-	// Otherwise a caller could make themselves the owner, or have secrets rotated.
-	if !HasSudo(ctx, call.Now) {
-		return nil, errSudo
+	team, admins, err := permitSource(ctx, call)
+	if err != nil {
+		return nil, err
+	}
+	if team != "" && (in.Owner != team || in.AutoRotate) {
+		return nil, fault.New(fault.Denied, "permission denied: a team's source must have the owner %s, and only an operator can set auto_rotate", team)
 	}
 	if path := access.CalledBy(ctx).From + "sys/rotation/policies/" + call.Path; in.AutoRotate && !access.CallerOf(ctx).May(policy.Update|policy.Sudo, path, call.Now) {
 		return nil, fault.New(fault.Denied, "permission denied: auto_rotate requires update and sudo on %q", path)
@@ -99,7 +102,9 @@ func (s *Store) writeSource(ctx context.Context, call *engine.Call, in *conclave
 		r.Id = state.NewID()
 	}
 	r.Source = &conclavev1.FindingSource{Name: call.Path, Owner: in.Owner, AutoRotate: in.AutoRotate, LastReport: r.Source.GetLastReport()}
-	if r.Source.OwnerId, err = s.resolveOwner(tx, in.Owner); err != nil {
+	if team != "" {
+		r.Source.OwnerId = admins
+	} else if r.Source.OwnerId, err = s.resolveOwner(tx, in.Owner); err != nil {
 		return nil, err
 	}
 	if err := s.extendChain(tx); err != nil {
@@ -115,8 +120,8 @@ func readSource(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*c
 
 // deleteSource hides the findings immediately. The leader removes them.
 func deleteSource(ctx context.Context, call *engine.Call, in *conclavev1.Nothing) (*conclavev1.Nothing, error) {
-	if !HasSudo(ctx, call.Now) {
-		return nil, errSudo
+	if _, _, err := permitSource(ctx, call); err != nil {
+		return nil, err
 	}
 	tx := state.Whole(call.Tx)
 	if _, err := getSource(tx, call.Path); err != nil {

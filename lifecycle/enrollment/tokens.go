@@ -98,7 +98,7 @@ func (s *Store) CreateToken(ctx context.Context, call *engine.Call, in *conclave
 			call.Warn("The policy %s does not exist", name)
 		}
 	}
-	if err := state.WriteIndexed(tx, TokensPrefix+t.Id, t, engine.Index{Expires: t.Expires.Seconds, Description: app}); err != nil {
+	if err := state.WriteIndexed(tx, TokensPrefix+t.Id, t, engine.Index{Expires: t.Expires.Seconds, Description: app, Owner: access.CallerOf(ctx).Self()}); err != nil {
 		return nil, err
 	}
 	touchApp(tx, app)

@@ -137,6 +137,9 @@ func (s *Store) changeEntity(ctx context.Context, call *engine.Call, in *conclav
 	if err := s.access.Permit(ctx, tx, call.Now, entityChange(before, after)); err != nil {
 		return nil, err
 	}
+	if err := s.warnOfLogins(call, after); err != nil {
+		return nil, err
+	}
 	auditEntity(call, id, before, after)
 	out := &conclavev1.WriteEntityResponse{Id: id, Name: after.Name, Aliases: s.describeAliases(tx.View, id, after)}
 	return out, putEntity(tx, call.Now.Unix(), id, after)

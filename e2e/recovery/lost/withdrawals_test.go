@@ -161,6 +161,26 @@ var withdrawals = map[string]withdrawal{
 		w.cluster.Run("", "app", "create", "shop", "--owner", "sales", "--env", "prod", "--identity", "approle")
 		return w.operator("write", "auth/approle/role/app.sales.shop.prod/secret-id", nil), w.command("app", "remove", "shop", "--yes")
 	},
+	"write sys/teams/+/remove": func(w *world) (_, _ func() error) {
+		name, isAdmin := w.team()
+		return isAdmin, w.command("team", "remove", name, "userpass:"+name)
+	},
+	"write sys/teams/+/+/remove": func(w *world) (_, _ func() error) {
+		name, isAdmin := w.team()
+		return isAdmin, w.operator("write", "sys/teams/"+name+"/dev/remove", fields{"member": "userpass:" + name})
+	},
+	"delete sys/teams/+": func(w *world) (_, _ func() error) {
+		name, isAdmin := w.team()
+		return isAdmin, w.command("team", "delete", name, "--yes")
+	},
+	"write sys/teams/+/add, demoting": func(w *world) (_, _ func() error) {
+		name, isAdmin := w.team()
+		return isAdmin, w.command("team", "add", name, "userpass:"+name, "--role", "viewer")
+	},
+	"write sys/access/offboard": func(w *world) (_, _ func() error) {
+		name, login := w.user()
+		return login, w.command("access", "offboard", "userpass:"+name, "--yes")
+	},
 	"delete sys/certificates/*": func(w *world) (_, _ func() error) {
 		who, serial := w.identityIn(w.certificate(w.name(), "--policy", "reader"))
 		return w.reads(who), w.operator("delete", "sys/certificates/"+serial, nil)

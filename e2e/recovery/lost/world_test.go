@@ -111,6 +111,21 @@ func (w *world) user() (string, func() error) {
 	return name, w.request(caller{}, "write", "auth/userpass/login/"+name, password)
 }
 
+// team returns the name of a new team and of its admin, and a check of that role.
+func (w *world) team() (string, func() error) {
+	name, _ := w.user()
+	w.write("sys/teams/"+name, fields{"environments": []string{"dev"}, "admins": []string{"userpass:" + name}})
+	return name, func() error {
+		if err := w.operator("read", "sys/teams/"+name, nil)(); err != nil {
+			return err
+		}
+		if !strings.Contains(fmt.Sprint(w.do("read", "sys/teams/"+name, nil)["members"]), "role:admin") {
+			return errors.New("the team has no admin")
+		}
+		return nil
+	}
+}
+
 func (w *world) secretID(role string) (secret fields, login func() error) {
 	secret = w.write("auth/approle/role/"+role+"/secret-id", nil)
 	id := w.do("read", "auth/approle/role/"+role+"/role-id", nil)["role_id"]

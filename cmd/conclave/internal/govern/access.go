@@ -13,8 +13,8 @@ import (
 )
 
 // AccessCommand returns "conclave access".
-func AccessCommand() *cobra.Command {
-	return cli.Group("access", "Show and review who has access to secrets", who(), what(), crossings(), exceptionCommand(), reviewCommand())
+func AccessCommand(offboard *cobra.Command) *cobra.Command {
+	return cli.Group("access", "Show and review who has access to secrets", who(), what(), crossings(), exceptionCommand(), reviewCommand(), offboard)
 }
 
 func run(do func(*cobra.Command, client.Access, []string) error) func(*cobra.Command, []string) error {

@@ -1,0 +1,89 @@
+package team
+
+import (
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+)
+
+func addCommand() *cobra.Command {
+	in := new(conclavev1.AddTeamMemberRequest)
+	c := &cobra.Command{
+		Use: "add TEAM NAME", Short: "Add a member, or change a member's role", Args: cli.Positional("TEAM", "NAME"),
+		Long: `Give a person or a group of the identity provider a role. NAME is a login name,
+or METHOD:NAME if several auth methods fit. The person need not have logged in.
+
+A viewer reads secrets. A developer also writes them. An admin also destroys
+and shares them, and manages apps and members.`,
+		Example: "  conclave team add web bob --role developer --env dev --env staging\n  conclave team add web ldap:engineering --group --role viewer --env dev",
+		RunE: onTeam(func(c *cobra.Command, path string, args []string) error {
+			if in.Member = args[1]; in.Role == "" {
+				return cli.Usagef("specify --role viewer, developer or admin")
+			}
+			r, err := call(c, "write", path+"/add", in, new(conclavev1.MemberReport))
+			if err != nil {
+				return err
+			}
+			return cli.ShowMessage(c, r, reportText(r, nil, false))
+		}),
+	}
+	c.Flags().StringVar(&in.Role, "role", "", "`role`: viewer, developer or admin")
+	c.Flags().StringSliceVar(&in.Environments, "env", nil, "`environment` of the role; repeatable (default all)")
+	c.Flags().BoolVar(&in.Group, "group", false, "treat NAME as an LDAP or OIDC group")
+	return c
+}
+
+func removeCommand() *cobra.Command {
+	in := new(conclavev1.RemoveTeamMemberRequest)
+	c := &cobra.Command{
+		Use: "remove TEAM NAME", Short: "Remove a member, and list what they read", Args: cli.Positional("TEAM", "NAME"),
+		Long: `Remove the roles of a person or group immediately. The report lists the secrets
+that the person read and that were not replaced since, and the access that
+remains. To see the report again later, add --dry-run.`,
+		Example: "  conclave team remove web bob\n  conclave team remove web bob --env prod",
+		RunE: onTeam(func(c *cobra.Command, path string, args []string) error {
+			in.Member = args[1]
+			r, err := call(c, "write", path+"/remove", in, new(conclavev1.MemberReport))
+			if err != nil {
+				return err
+			}
+			return cli.ShowMessage(c, r, reportText(r, nil, in.DryRun))
+		}),
+	}
+	c.Flags().StringSliceVar(&in.Environments, "env", nil, "`environment` to leave; repeatable (default all that you manage)")
+	c.Flags().BoolVar(&in.Group, "group", false, "treat NAME as an LDAP or OIDC group")
+	c.Flags().BoolVar(&in.DryRun, "dry-run", false, "show the report without changing anything")
+	return c
+}
+
+// OffboardCommand returns "conclave access offboard".
+func OffboardCommand() *cobra.Command {
+	in := new(conclavev1.OffboardRequest)
+	c := cli.WithYes(&cobra.Command{
+		Use: "offboard NAME", Short: "Disable a person, and list what they read", Args: cli.Positional("NAME"),
+		Long: `Disable a person's entity, remove their team roles, and revoke their tokens and
+unused enrollment tokens. The report lists the secrets that they read and that
+were not replaced since, and what remains.
+
+NAME is a login name, METHOD:NAME, or the name or ID of an entity.`,
+		Example: "  conclave access offboard bob --dry-run\n  conclave access offboard ldap:bob",
+		RunE: func(c *cobra.Command, args []string) error {
+			if in.Person = args[0]; !in.DryRun {
+				if err := cli.Confirm(c, "This disables %s, and revokes their tokens and leases.", cli.Printable(in.Person)); err != nil {
+					return err
+				}
+			}
+			r, err := call(c, "write", "sys/access/offboard", in, new(conclavev1.MemberReport))
+			if err != nil {
+				return err
+			}
+			first := fmt.Sprintf("Disabled %s (entity %s), and revoked %s.", r.Name, r.EntityId, count(r.RevokedTokens, "token"))
+			return cli.ShowMessage(c, r, reportText(r, lines{first}, in.DryRun))
+		},
+	})
+	c.Flags().BoolVar(&in.DryRun, "dry-run", false, "show the report without changing anything")
+	return c
+}

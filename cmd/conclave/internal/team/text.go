@@ -1,0 +1,154 @@
+package team
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+)
+
+// lines are text from the cluster.
+type lines []string
+
+func (l *lines) add(format string, args ...any) { *l = append(*l, fmt.Sprintf(format, args...)) }
+
+func (l *lines) list(heading string, items []string) {
+	if len(items) > 0 {
+		*l = append(*l, "", heading+":")
+	}
+	for _, item := range items {
+		l.add("  %s", item)
+	}
+}
+
+func (l *lines) text(dryRun bool) cli.Line {
+	var all []string
+	if dryRun {
+		all = []string{"Nothing was changed. Without --dry-run, the result would be:"}
+	}
+	for _, line := range *l {
+		all = append(all, cli.Printable(line))
+	}
+	return cli.Line(strings.Join(all, "\n"))
+}
+
+func commas(words []string) string { return strings.Join(words, ", ") }
+
+func count(n uint32, noun string) string {
+	if n != 1 {
+		noun += "s"
+	}
+	return fmt.Sprint(n, " ", noun)
+}
+
+// roles adds one line for each run of environments with the same change.
+func (l *lines) roles(changes []*conclavev1.TeamMember) {
+	key := func(m *conclavev1.TeamMember) [4]string { return [4]string{m.Name, m.Team, m.Role, m.PreviousRole} }
+	var environments []string
+	for i, m := range changes {
+		environments = append(environments, m.Environment)
+		if i+1 < len(changes) && key(changes[i+1]) == key(m) {
+			continue
+		}
+		who, where := m.Name, m.Team+" ("+commas(environments)+")"
+		if environments = nil; m.Group {
+			who = "the group " + who
+		} else if m.Pending && m.PreviousRole == "" {
+			who += ", who has not logged in yet,"
+		}
+		switch {
+		case m.Role == "":
+			l.add("Removed %s as %s of %s.", who, m.PreviousRole, where)
+		case m.PreviousRole == "":
+			l.add("Added %s as %s of %s.", who, m.Role, where)
+		case m.PreviousRole == m.Role:
+			l.add("Kept %s as %s of %s.", who, m.Role, where)
+		default:
+			l.add("Changed %s from %s to %s of %s.", who, m.PreviousRole, m.Role, where)
+		}
+	}
+}
+
+func creationText(r *conclavev1.WriteTeamResponse, dryRun bool) cli.Line {
+	var l lines
+	switch t := r.Team; {
+	case r.Created:
+		l.add("Created the team %s (%s) for %s/%[1]s/SERVICE/ENV/.", t.Name, commas(r.AddedEnvironments), t.Mount)
+	case len(r.AddedEnvironments) > 0:
+		l.add("Added %s to the team %s.", commas(r.AddedEnvironments), t.Name)
+	default:
+		l.add("The team %s already exists.", t.Name)
+	}
+	if l.roles(r.Members); len(r.Members) == 0 && len(r.AddedEnvironments) > 0 {
+		l.add("Add an admin with `conclave team add %s NAME --role admin`.", r.Team.Name)
+	}
+	l.list("Updated roles", r.UpdatedRoles)
+	l.list("The roles cover "+count(r.CoveredCount, "existing secret"), r.Covered)
+	if more := int(r.CoveredCount) - len(r.Covered); more > 0 {
+		l.add("  and %d more", more)
+	}
+	return l.text(dryRun)
+}
+
+func reportText(r *conclavev1.MemberReport, l lines, dryRun bool) cli.Line {
+	if l.roles(r.Roles); len(l) == 0 {
+		l.add("%s has no role to remove.", r.Name)
+	}
+	if n := r.RevokedEnrollmentTokens; n > 0 {
+		l.add("Revoked %s.", count(n, "unused enrollment token"))
+	}
+	var read, remains []string
+	for _, s := range r.Read {
+		line := s.Path
+		if s.Service != "" && s.Environment != "" {
+			line = s.Service + " (" + s.Environment + ")"
+		}
+		if s.Uncertain {
+			line += " (changed since, but may keep values)"
+		}
+		read = append(read, strings.TrimSpace(line+" "+commas(s.Fields)))
+	}
+	if len(read) == 0 && r.EntityId != "" && len(r.NotCovered) > 0 {
+		read = []string{"none recorded"}
+	}
+	for _, x := range r.Remains {
+		remains = append(remains, x.Detail)
+	}
+	l.list("Read and not replaced since", read)
+	l.list("Remains", remains)
+	l.list("Not covered", r.NotCovered)
+	return l.text(dryRun)
+}
+
+func memberTable(t *conclavev1.Team) cli.Table {
+	columns, column := []string{"MEMBER", "KIND"}, map[string]int{}
+	for _, e := range t.Environments {
+		column[e.Name] = len(columns)
+		columns = append(columns, strings.ToUpper(e.Name))
+	}
+	rows := map[string][]string{}
+	for _, m := range t.Members {
+		kind := "person"
+		switch {
+		case m.Group:
+			kind = "group"
+		case m.Disabled:
+			kind += " (disabled)"
+		case m.Pending:
+			kind += " (never logged in)"
+		}
+		key := m.Name + " " + kind
+		if rows[key] == nil {
+			rows[key] = append([]string{m.Name, kind}, slices.Repeat([]string{"-"}, len(t.Environments))...)
+		}
+		rows[key][column[m.Environment]] = m.Role
+	}
+	table := cli.NewTable(columns...)
+	for _, key := range slices.Sorted(maps.Keys(rows)) {
+		table.Add(rows[key]...)
+	}
+	return table
+}

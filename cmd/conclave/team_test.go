@@ -1,0 +1,18 @@
+package main
+
+import (
+	"testing"
+
+	"github.com/rogpeppe/go-internal/testscript"
+
+	"github.com/conclave-secrets/conclave/client/clienttest"
+)
+
+func TestTeams(t *testing.T) {
+	t.Parallel()
+	cluster := clienttest.Start(t, 1)
+	testscript.Run(t, testscript.Params{
+		Files: []string{"testdata/script/teams.txtar"}, RequireExplicitExec: true, ContinueOnError: true,
+		Setup: func(e *testscript.Env) error { return operatorHome(e, cluster) },
+	})
+}

@@ -1,0 +1,82 @@
+package team
+
+import (
+	"path"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/core/teams"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/impact"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+// selection is a request to add or remove a member.
+type selection interface {
+	proto.Message
+	GetMember() string
+	GetGroup() bool
+	GetEnvironments() []string
+}
+
+func routeOf(team, environment, action string) string {
+	return "sys/teams/" + team + "/" + environment + "/" + action
+}
+
+// requestFor returns the request for one environment that a request for several implies.
+func requestFor(call *engine.Call, in selection, environment string) engine.ImpliedRequest {
+	one := proto.Clone(in).ProtoReflect()
+	one.Clear(one.Descriptor().Fields().ByName("environments"))
+	return engine.ImpliedRequest{Verb: engine.Write, Path: routeOf(call.Param("team"), environment, path.Base(call.Route.Pattern)), Input: one.Interface()}
+}
+
+// selected returns the environments of a request. There is at least one, so that an open route is
+// always authorized, even for a team that does not exist.
+func selected(call *engine.Call, in selection) ([]string, error) {
+	named := in.GetEnvironments()
+	_, inPath, single := strings.Cut(call.Path, "/")
+	switch {
+	case single && len(named) > 0:
+		return nil, invalid("the path sets the environment; omit environments")
+	case single:
+		return []string{inPath}, nil
+	case len(named) > maxEnvironments || slices.ContainsFunc(named, func(e string) bool { return !nameForm.MatchString(e) }):
+		return nil, invalid("invalid environment; 'conclave team list' shows those of the team")
+	case len(named) > 0:
+		return access.Sorted(named), nil
+	}
+	t, exists := teams.Find(state.Whole(call.Tx).View, call.Path)
+	if !exists {
+		return []string{"dev"}, nil
+	}
+	if _, removes := in.(*conclavev1.RemoveTeamMemberRequest); removes && call.Permit != nil {
+		managed := slices.DeleteFunc(slices.Clone(t.Environments), func(e string) bool { return call.Permit(requestFor(call, in, e)) != nil })
+		if len(managed) > 0 {
+			return managed, nil
+		}
+	}
+	return t.Environments, nil
+}
+
+func implied(call *engine.Call, input proto.Message) ([]engine.Subject, error) {
+	in, s := input.(selection), engine.Subject{Action: impact.None, Path: "sys/teams/" + call.Path}
+	environments, err := selected(call, in)
+	for _, environment := range environments {
+		s.Implies = append(s.Implies, requestFor(call, in, environment))
+	}
+	return []engine.Subject{s}, err
+}
+
+// environments is selected for an authorized request, in the team's order.
+func (r *request) environments(t *team, in selection) ([]string, error) {
+	all, err := selected(r.call, in)
+	if unknown := access.Difference(all, t.Environments); len(unknown) > 0 {
+		return nil, fault.New(fault.NotFound, "the team has no environment %q; it has %s", unknown[0], strings.Join(t.Environments, ", "))
+	}
+	return slices.DeleteFunc(slices.Clone(t.Environments), func(e string) bool { return !slices.Contains(all, e) }), err
+}

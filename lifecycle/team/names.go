@@ -1,0 +1,257 @@
+package team
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/iam/identity"
+	"github.com/conclave-secrets/conclave/core/mount"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+// member is a person or a group.
+type member struct {
+	id, name string
+	// entity is nil for a group.
+	entity *identity.Entity
+	// method is the auth method of an external group.
+	method *mount.Mount
+}
+
+func (m *member) pending() bool {
+	return m.entity != nil && !slices.ContainsFunc(m.entity.Aliases, func(a *peerv1.AliasRecord) bool { return a.Heard != 0 })
+}
+
+// is reports whether an entity ID is the person's, or was before a merge.
+func (m *member) is(id string) bool { return id == m.id || slices.Contains(m.entity.Merged, id) }
+
+// isIn reports whether a lineage includes the person.
+func (m *member) isIn(lineage ...string) bool {
+	return slices.ContainsFunc(lineage, func(who string) bool { return m.is(strings.TrimPrefix(who, access.EntityIdentity)) })
+}
+
+func (m *member) in(t *team, environment, level string) *conclavev1.TeamMember {
+	return &conclavev1.TeamMember{
+		Name: m.name, Group: m.entity == nil, Team: t.name, Environment: environment, Role: level, Pending: m.pending(), Disabled: m.entity != nil && m.entity.Disabled,
+	}
+}
+
+// login is a name at an auth method.
+type login struct {
+	*mount.Mount
+	method, name string
+}
+
+func (l login) String() string { return l.method + ":" + l.name }
+
+// loginAt has no mount if the auth method was disabled.
+func (r *request) loginAt(accessor, name string) login {
+	e, m := r.Mounts.ByAccessor(r.tx.View, accessor)
+	return login{m, strings.TrimPrefix(e.GetMount().GetPath(), mount.Auth), name}
+}
+
+func (r *request) loginsOf(e *identity.Entity) (all []login) {
+	for _, a := range e.Aliases {
+		if l := r.loginAt(a.Accessor, a.Name); l.Mount != nil {
+			all = append(all, l)
+		}
+	}
+	return all
+}
+
+// namesOf returns all names by which an earlier state may know a member.
+func (r *request) namesOf(m *member) []string {
+	names := []string{m.name}
+	if m.entity != nil {
+		for _, l := range r.loginsOf(m.entity) {
+			names = append(names, l.String())
+		}
+	}
+	return access.Sorted(names)
+}
+
+func (r *request) person(id string) (*member, error) {
+	e, err := r.Identities.Find(r.tx, id)
+	if err != nil || e == nil {
+		return nil, cmp.Or(err, identity.ErrNoEntity)
+	}
+	m := &member{id: e.ID, name: e.Name, entity: e}
+	if logins := r.loginsOf(e); len(logins) > 0 {
+		m.name = logins[0].String()
+	}
+	return m, nil
+}
+
+func (r *request) group(id string) *member {
+	g := r.groups.Group(id)
+	if g == nil {
+		return &member{id: id, name: id}
+	}
+	if g.Alias != nil {
+		if l := r.loginAt(g.Alias.Accessor, g.Alias.Name); l.Mount != nil {
+			return &member{id: id, name: l.String(), method: l.Mount}
+		}
+	}
+	return &member{id: id, name: g.Name}
+}
+
+// userClaims returns the claims by which the browser logins of an OIDC method name people.
+func (r *request) userClaims(m *mount.Mount) (claims []string, isOIDC bool) {
+	if m.Engine.Type != "jwt" && m.Engine.Type != "oidc" {
+		return nil, false
+	}
+	for path := range r.tx.View.Scan(m.Prefix+m.Engine.Roles.Prefix, "") {
+		if role, err := state.Read(r.unguarded(), path, new(conclavev1.JWTRole)); err == nil && role.RoleType != "jwt" {
+			claims = append(claims, strings.TrimPrefix(role.UserClaim, "/"))
+		}
+	}
+	return access.Sorted(claims), true
+}
+
+func (r *request) isForPeople(m *mount.Mount) bool {
+	if claims, isOIDC := r.userClaims(m); isOIDC {
+		return len(claims) > 0
+	}
+	return slices.ContainsFunc(m.Engine.Routes, func(route engine.Route) bool { return route.People })
+}
+
+// candidates returns the logins that NAME or METHOD:NAME can mean. A misspelled method must not
+// become part of a name, so a name with a colon needs its method.
+func (r *request) candidates(text string) (all []login, qualified bool, err error) {
+	method, name, qualified := strings.Cut(text, ":")
+	if text == "" || qualified && (name == "" || name != strings.TrimSpace(name)) || text != strings.TrimSpace(text) || engine.CheckLine("a name", text, 1024) != nil {
+		return nil, false, invalid("specify a name as NAME or METHOD:NAME, without surrounding spaces")
+	}
+	for _, path := range slices.Sorted(maps.Keys(r.mounted)) {
+		switch m := r.mounted[path]; {
+		case !m.Method:
+		case qualified && path == mount.Auth+method:
+			return []login{{m, method, name}}, true, nil
+		case !qualified && r.isForPeople(m):
+			all = append(all, login{m, strings.TrimPrefix(path, mount.Auth), text})
+		}
+	}
+	if qualified {
+		err = fault.New(fault.NotFound, "no auth method is enabled at auth/%s; write METHOD:NAME with the method's path, such as ldap:alice", method)
+	}
+	return all, qualified, err
+}
+
+func ambiguous(logins []login) error {
+	var names []string
+	for _, l := range logins {
+		names = append(names, l.String())
+	}
+	return invalid("the name fits several auth methods; specify %s", strings.Join(names, " or "))
+}
+
+// purpose decides what happens to a name that has never logged in.
+type purpose int
+
+const (
+	leaving     purpose = iota // it is not found
+	offboarding                // it gets an entity if it is a stored user, or names its method
+	joining                    // it gets an entity if one auth method fits
+)
+
+// findPerson prefers login names to entity names, because an entity that is named like a login
+// need not be that person's.
+func (r *request) findPerson(text string, why purpose) (*member, error) {
+	all, qualified, err := r.candidates(text)
+	if err != nil {
+		return nil, err
+	}
+	var known, possible []login
+	var ids []string
+	for _, l := range all {
+		if why == joining && !r.isForPeople(l.Mount) {
+			return nil, invalid("people do not log in with auth/%s; give a service access with 'conclave app create'", l.method)
+		}
+		switch id, err := identity.ByAlias(r.tx, l.Mount, l.name); {
+		case err != nil:
+			return nil, err
+		case id != "" && slices.Contains(ids, id):
+		case id != "" || why != leaving && identity.HasUser(r.tx.View, l.Mount, l.name):
+			known, ids = append(known, l), append(ids, id)
+		case !l.Engine.UserNames && (why == joining || why == offboarding && qualified):
+			possible = append(possible, l)
+		}
+	}
+	if len(known) == 1 && ids[0] != "" {
+		return r.person(ids[0])
+	}
+	if len(known) > 0 {
+		return r.reserve(known, qualified)
+	}
+	switch id, err := identity.IDOf(r.tx, text); {
+	case err != nil:
+		return nil, err
+	case id != "" && !qualified:
+		return r.person(id)
+	case len(possible) == 0:
+		return nil, fault.New(fault.NotFound, "nobody has the login name %q; %s", text, [...]string{
+			leaving:     "see 'conclave team show', and add --group for a group",
+			offboarding: "for somebody at an identity provider who has never logged in, write METHOD:NAME",
+			joining:     "check the spelling, or ask an operator to create the login",
+		}[why])
+	}
+	return r.reserve(possible, qualified)
+}
+
+// reserve creates the entity of somebody who has never logged in.
+func (r *request) reserve(logins []login, qualified bool) (*member, error) {
+	if len(logins) > 1 {
+		return nil, ambiguous(logins)
+	}
+	l := logins[0]
+	if claims, _ := r.userClaims(l.Mount); slices.Equal(claims, []string{"sub"}) && (!qualified || engine.IsAddress(l.name)) {
+		return nil, fault.New(fault.NotFound, "auth/%s identifies people by the provider's ID (user_claim=sub), which %q would not match; "+
+			"use a group of the provider, %[1]s:ID, or the entity ID that 'conclave whoami' shows after the person logs in", l.method, l.name)
+	}
+	id, err := identity.Reserve(r.tx, r.call.Now, l.Mount, l.name)
+	if err != nil {
+		return nil, err
+	}
+	return r.person(id)
+}
+
+func (r *request) findGroup(text string, why purpose) (*member, error) {
+	all, _, err := r.candidates(text)
+	if err != nil {
+		return nil, err
+	}
+	all = slices.DeleteFunc(all, func(l login) bool { return l.Engine.UserNames || why == joining && !r.isForPeople(l.Mount) })
+	known := slices.DeleteFunc(slices.Clone(all), func(l login) bool { return r.groups.Aliased(l.Mount, l.name) == "" })
+	switch {
+	case len(known) == 1:
+		return r.group(r.groups.Aliased(known[0].Mount, known[0].name)), nil
+	case len(known) > 1:
+		return nil, ambiguous(known)
+	case why == leaving && r.groups.ID(text) != "":
+		return r.group(r.groups.ID(text)), nil
+	case why == leaving:
+		return nil, fault.New(fault.NotFound, "there is no group %q; see 'conclave team show'", text)
+	case len(all) == 0:
+		return nil, fault.New(fault.Precondition, "a group must come from an LDAP or OIDC auth method; ask an operator to enable one, or add people by name")
+	case len(all) > 1:
+		return nil, ambiguous(all)
+	}
+	l := all[0]
+	r.call.Warn("Members of %s get the role at their next login. Conclave cannot verify that the provider has this group", l)
+	id, err := r.Identities.AddExternalGroup(r.tx, r.call.Now, l.Mount, l.name)
+	return &member{id: id, name: l.String(), method: l.Mount}, err
+}
+
+func (r *request) findMember(in selection, why purpose) (*member, error) {
+	if in.GetGroup() {
+		return r.findGroup(in.GetMember(), why)
+	}
+	return r.findPerson(in.GetMember(), why)
+}

@@ -1,0 +1,126 @@
+package team
+
+import (
+	"cmp"
+	"context"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/iam/identity"
+	"github.com/conclave-secrets/conclave/core/iam/token"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/lifecycle/enrollment"
+)
+
+// maxRevoked keeps the tokens of each kind within a transaction.
+const maxRevoked = state.MaxChanged / 4
+
+func (s *Store) offboard(ctx context.Context, call *engine.Call, in *conclavev1.OffboardRequest) (*conclavev1.MemberReport, error) {
+	r, err := s.begin(ctx, call, in.DryRun)
+	if err != nil {
+		return nil, err
+	}
+	m, err := r.findPerson(in.Person, offboarding)
+	if err != nil {
+		return nil, err
+	}
+	if r.by.Entity != nil && m.is(r.by.Entity.ID) {
+		return nil, fault.New(fault.Precondition, "you cannot offboard yourself; ask another operator")
+	}
+	p := r.newReport(m, nil, nil)
+	if err := p.flushReaders(); err != nil {
+		return nil, err
+	}
+	for _, name := range r.teamNames() {
+		t, err := r.load(name)
+		if err != nil {
+			return nil, err
+		}
+		for _, x := range t.roles(t.Environments...) {
+			if !r.has(m, x) {
+				continue
+			}
+			if err := p.removeRole(t, x); err != nil {
+				return nil, err
+			}
+		}
+	}
+	if err := cmp.Or(m.entity.Disable(r.tx, call.Now), p.revokeTokens(), p.revokeEnrollmentTokens(), p.noteLogins(), p.complete()); err != nil {
+		return nil, err
+	}
+	for _, name := range r.namesOf(m) {
+		r.repeatAs(engine.Write, "sys/access/offboard", "person", name)
+	}
+	p.audit()
+	return p.MemberReport, nil
+}
+
+func (p *report) revokeTokens() error {
+	return p.eachToken(func(path string, t *peerv1.TokenRecord) {
+		switch own := p.member.is(t.EntityId); {
+		case own && p.RevokedTokens < maxRevoked:
+			p.tx.Delete(path)
+			p.RevokedTokens++
+		case own:
+			p.remain("token", "more tokens, which are rejected while the entity is disabled; repeat the command to revoke them")
+		case p.member.isIn(t.Creators...) && !t.Person:
+			p.remain("token", "the token %s, which the person created; run 'conclave token revoke --accessor %s'", t.DisplayName, token.AccessorOf(path))
+		}
+	})
+}
+
+// revokeEnrollmentTokens revokes the unused tokens that the person has created.
+func (p *report) revokeEnrollmentTokens() error {
+	if p.member.entity == nil {
+		return nil
+	}
+	for path, x := range p.tx.View.Scan(enrollment.TokensPrefix, "") {
+		if !access.Lives(x, p.call.Now) || !p.coversApp(x.Description) {
+			continue
+		}
+		id := path[len(enrollment.TokensPrefix):]
+		switch own := p.member.isIn(x.Owner); {
+		case own && p.RevokedEnrollmentTokens < maxRevoked:
+			p.tx.Delete(path)
+			p.RevokedEnrollmentTokens++
+			p.repeatAs(engine.Delete, "sys/enrollment/tokens/"+id)
+		case own || x.Owner == "": // 0.3.0 stored only a display name
+			t, err := state.Read(p.unguarded(), path, new(conclavev1.EnrollmentToken))
+			if err != nil {
+				return err
+			}
+			p.remain("token", "an enrollment token by %s; an operator can run 'conclave delete sys/enrollment/tokens/%s'", t.CreatedBy, id)
+		}
+	}
+	return nil
+}
+
+// noteLogins names the person's accounts, and logins with the same name that still work.
+func (p *report) noteLogins() error {
+	logins := p.loginsOf(p.member.entity)
+	if len(logins) == 0 {
+		p.call.Warn("The entity %s has no alias, so no login is affected; specify the person as METHOD:NAME", p.Name)
+	}
+	for _, l := range logins {
+		if identity.HasUser(p.tx.View, l.Mount, l.name) {
+			p.remain("login", "the user %s, who cannot log in; run 'conclave delete auth/%s/%s'", l, l.method, p.recordOf(l))
+		} else if !l.Engine.UserNames {
+			p.remain("login", "the account %s, which cannot log in here; disable it at the provider", l)
+		}
+		others, _, _ := p.candidates(l.name) // a name with a colon has none
+		for _, other := range others {
+			id, err := identity.ByAlias(p.tx, other.Mount, other.name)
+			e, failed := p.Identities.Find(p.tx, id)
+			if err = cmp.Or(err, failed); err != nil {
+				return err
+			}
+			if e != nil && !e.Disabled || e == nil && (other.Engine.DirectoryNames || identity.HasUser(p.tx.View, other.Mount, other.name)) {
+				p.remain("login", "%s is not disabled; if that is the same person, run 'conclave access offboard %[1]s'", other)
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,75 @@
+package team
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/policy"
+	"github.com/conclave-secrets/conclave/engine"
+)
+
+func (s *Store) list(ctx context.Context, call *engine.Call, in *conclavev1.ListTeamsRequest) (*conclavev1.ListTeamsResponse, error) {
+	r, err := s.begin(ctx, call, false)
+	if err != nil {
+		return nil, err
+	}
+	out := new(conclavev1.ListTeamsResponse)
+	names := slices.DeleteFunc(r.teamNames(), func(name string) bool { return !r.by.May(policy.Read, r.from+"sys/teams/"+name, call.Now) })
+	names, out.NextAfter = engine.Page(names, in.After, in.Limit, engine.ByName)
+	for _, name := range names {
+		t, err := r.load(name)
+		if err != nil {
+			return nil, err
+		}
+		out.Teams = append(out.Teams, r.describe(t))
+	}
+	return out, nil
+}
+
+func (r *request) describe(t *team) *conclavev1.Team {
+	out, held := &conclavev1.Team{Name: t.name, Mount: t.Mount}, r.by.AllPolicies()
+	for _, environment := range t.Environments {
+		e := &conclavev1.TeamEnvironment{Name: environment}
+		e.Manageable = r.by.ACL.Capabilities(r.from+routeOf(t.name, environment, "add"), r.call.Now)&policy.Update != 0
+		for _, x := range t.roles(environment) {
+			if r.from == "" && slices.Contains(held, x.name) {
+				e.Role = x.level
+			}
+		}
+		out.Environments = append(out.Environments, e)
+	}
+	return out
+}
+
+func (s *Store) read(ctx context.Context, call *engine.Call, _ *conclavev1.TeamRequest) (*conclavev1.Team, error) {
+	r, t, err := s.find(ctx, call, false)
+	if err != nil {
+		return nil, err
+	}
+	out := r.describe(t)
+	for _, x := range t.roles(t.Environments...) {
+		if why, err := r.edited(x); err != nil {
+			return nil, err
+		} else if why != "" {
+			call.Warn("Only an operator can change the members of %s, because %s", x.name, why)
+		}
+		g := r.groups.Group(x.Group)
+		if g == nil {
+			continue
+		}
+		for _, id := range g.Members(r.tx.View) {
+			m, err := r.person(id)
+			if err != nil {
+				return nil, err
+			}
+			out.Members = append(out.Members, m.in(t, x.environment, x.level))
+		}
+		for _, id := range g.Groups {
+			out.Members = append(out.Members, r.group(id).in(t, x.environment, x.level))
+		}
+	}
+	slices.SortStableFunc(out.Members, func(a, b *conclavev1.TeamMember) int { return strings.Compare(a.Name, b.Name) })
+	return out, nil
+}

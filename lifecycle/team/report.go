@@ -1,0 +1,240 @@
+package team
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/iam/identity"
+	"github.com/conclave-secrets/conclave/core/policy"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/core/teams"
+	"github.com/conclave-secrets/conclave/internal/span"
+	"github.com/conclave-secrets/conclave/lifecycle/secretsync"
+)
+
+// report collects what a change of a member's access did, and what it left.
+type report struct {
+	*request
+	*conclavev1.MemberReport
+	member *member
+	// team and scope, its environments, limit the report. Offboarding has neither.
+	team  *team
+	scope []string
+}
+
+func (r *request) newReport(m *member, t *team, scope []string) *report {
+	p := &report{r, &conclavev1.MemberReport{Name: m.name}, m, t, scope}
+	if m.entity != nil {
+		p.EntityId = m.id
+	}
+	return p
+}
+
+// maxListed bounds each list of a report.
+const maxListed = 2000
+
+func (p *report) remain(kind, format string, args ...any) {
+	detail := fmt.Sprintf(format, args...)
+	if len(p.Remains) == maxListed {
+		p.omit("More access remains than the report can list.")
+	} else if !slices.ContainsFunc(p.Remains, func(x *conclavev1.RemainingAccess) bool { return x.Detail == detail }) {
+		p.Remains = append(p.Remains, &conclavev1.RemainingAccess{Kind: kind, Detail: detail})
+	}
+}
+
+func (p *report) omit(lines ...string) {
+	for _, line := range lines {
+		if !slices.Contains(p.NotCovered, line) {
+			p.NotCovered = append(p.NotCovered, line)
+		}
+	}
+}
+
+func (p *report) audit() {
+	if p.member.entity == nil {
+		p.call.Audit("group_id", p.member.id)
+	} else {
+		p.call.Audit("target_entity_id", p.member.id)
+	}
+	p.call.Audit("member_name", p.Name)
+	p.auditRoles(p.Roles)
+}
+
+// coversApp takes OWNER/NAME/ENVIRONMENT.
+func (p *report) coversApp(id string) bool {
+	parts := strings.Split(id, "/")
+	return p.team == nil || len(parts) >= 3 && parts[0] == p.team.name && slices.Contains(p.scope, parts[2])
+}
+
+func (p *report) coversSecret(path string) bool {
+	m, inside := p.Mounts.Of(p.tx.View, path)
+	return p.team == nil || m != nil && slices.Contains(p.scope, p.team.environmentOf(strings.TrimSuffix(path, "/"+inside), m, inside))
+}
+
+// complete adds what a removed member knows and can still use.
+func (p *report) complete() error {
+	if p.member.entity == nil {
+		p.omit("What the group's members read, created or keep. For one person, run 'conclave team remove " + p.team.name + " NAME --dry-run'.")
+		return p.noteAppCredentials()
+	}
+	p.omit("Reads more than 90 days ago, values that the person wrote or read with another identity, and old values that were restored.",
+		"References and workload identities that the person set up. They keep working; review them in the audit log.")
+	if p.team == nil {
+		p.omit("Other namespaces, certificates of PKI and SSH engines, key shares, and passwords or other SecretIDs that the person issued. " +
+			"Run 'conclave audit search --by " + p.EntityId + "'.")
+	} else {
+		p.omit("Other teams, and groups or roles that the identity provider gives at a later login.")
+	}
+	return cmp.Or(p.noteReads(), p.notePolicies(), p.noteAppCredentials(), p.noteShares(), p.noteSyncs())
+}
+
+// noteRoles lists the member's remaining roles in the team that are above a level.
+func (p *report) noteRoles(above string) {
+	var memberships []identity.Membership
+	if e := p.member.entity; e != nil {
+		memberships = p.groups.Memberships(e.Access())
+	}
+	for _, x := range p.team.roles(p.team.Environments...) {
+		if rank(x.level) <= rank(above) {
+			continue
+		}
+		if p.has(p.member, x) && !slices.ContainsFunc(p.Roles, func(c *conclavev1.TeamMember) bool { return c.Environment == x.environment }) {
+			p.remain("role", "%s in %s", x.level, x.environment)
+		}
+		for _, m := range memberships {
+			gives := slices.ContainsFunc(m.Groups, func(g identity.GroupPolicies) bool { return slices.Contains(g.Policies, x.name) })
+			if first := m.Groups[0].ID; gives && first != x.Group {
+				p.remain("role", "%s in %s, through the group %s", x.level, x.environment, p.group(first).name)
+			}
+		}
+	}
+}
+
+// notePolicies lists the policies that reach the team's secrets without a membership.
+func (p *report) notePolicies() error {
+	if p.team == nil {
+		return nil
+	}
+	held, err := p.holdingsOf(p.member)
+	if err != nil {
+		return err
+	}
+	others, err := p.otherPolicies(p.team, held.certain)
+	names := slices.DeleteFunc(held.direct, func(name string) bool { return name != access.Root && p.team.generated[name].Group == "" })
+	for _, other := range others {
+		if p.reaches(policy.New([]*policy.Policy{other}, held.subject)) {
+			names = append(names, other.Name)
+		}
+	}
+	for _, name := range names {
+		p.remain("policy", "access to the team's secrets through the policy %s; ask an operator to remove it", name)
+	}
+	return err
+}
+
+func (p *report) reaches(acl *policy.ACL) bool {
+	allows := func(path string, environments ...string) bool {
+		return acl.Capabilities(path, p.call.Now, environments...)&(policy.Read|policy.Update|policy.Patch|policy.Delete) != 0
+	}
+	for at, m := range p.mounted {
+		if at == p.team.Mount {
+			for record, x := range p.tx.View.Scan(m.Prefix+p.team.name+"/", "") {
+				if allows(at+"/data/"+record[len(m.Prefix):], x.Environment) {
+					return true
+				}
+			}
+		} else if route := staticRoutes[m.Engine.Type]; route != "" && m.Secrets() {
+			for name := range m.Engine.Credentials.Scan(p.unguarded().Below(m.Prefix), "") {
+				if p.team.environmentOf(at, m, name) != "" && allows(at+route+path.Base(name)) {
+					return true
+				}
+			}
+		}
+	}
+	return false
+}
+
+// administered reports whether the member could issue credentials for an app, given as owner, name
+// and environment.
+func (p *report) administered(app []string) bool {
+	if len(app) < 3 || !p.coversApp(strings.Join(app, "/")) {
+		return false
+	}
+	held := p.member.entity.AllPolicies()
+	if g := p.groups.Group(p.member.id); g != nil {
+		held = g.Given
+	}
+	return slices.Contains(held, teams.RoleName(app[0], app[2], teams.Admin))
+}
+
+// noteAppCredentials lists all credentials of the apps that the member administered, because
+// SecretIDs and enrolled certificates do not record who requested them.
+func (p *report) noteAppCredentials() error {
+	for _, at := range slices.Sorted(maps.Keys(p.mounted)) {
+		m := p.mounted[at]
+		roles := m.Engine.Roles
+		if roles == nil || roles.Proofs == nil {
+			continue
+		}
+		prefix := m.Prefix + roles.Prefix + "app."
+		for record := range p.tx.View.Scan(prefix, "") {
+			app := strings.Split(record[len(prefix):], ".")
+			if !p.administered(app) {
+				continue
+			}
+			proofs, err := roles.Proofs(p.unguarded().Below(m.Prefix), record[len(m.Prefix):])
+			if err != nil {
+				return err
+			}
+			if len(proofs) > 0 {
+				p.remain("secret-id", "SecretIDs of %s/%s (%s), which the member could issue: %d; removing the app revokes them", app[0], app[1], app[2], len(proofs))
+			}
+		}
+	}
+	for record, x := range p.tx.View.Scan(access.CertificatesPrefix, "") {
+		switch c, err := state.Read(p.unguarded(), record, new(conclavev1.Certificate)); {
+		case err != nil:
+			return err
+		case !access.Lives(x, p.call.Now):
+		case p.administered(strings.Split(c.App, "/")):
+			p.remain("server", "the server %s of %s, which the member could enroll; an operator can run 'conclave operator cert revoke %s'", c.Host, c.App, c.Serial)
+		case p.team == nil && (p.member.isIn(c.Creators...) || slices.ContainsFunc(p.loginsOf(p.member.entity), func(l login) bool { return l.name == c.Name })):
+			p.remain("server", "the certificate %s, which the person created or is named in; run 'conclave operator cert revoke %s'", c.Name, c.Serial)
+		}
+	}
+	return nil
+}
+
+// noteShares lists received shares. Those that the person gave stop working with their access.
+func (p *report) noteShares() error {
+	shares, err := p.Sharing.Active(p.tx.View, p.call.Now)
+	for _, s := range shares {
+		if p.team != nil && p.member.is(s.Receiver) && p.coversSecret(s.Secret) {
+			p.remain("share", "a share by %s until %s; run 'conclave share %s --with %s --revoke'", s.Giver, span.Date(s.Expires), s.Secret, p.member.entity.Name)
+		}
+	}
+	return err
+}
+
+func (p *report) noteSyncs() error {
+	syncs, err := secretsync.All(p.tx.View)
+	for _, y := range syncs {
+		if !p.member.is(y.Author.GetEntityId()) {
+			continue
+		}
+		if t := p.team; t != nil {
+			source, own := strings.TrimRight(y.Settings.GetPath(), "/*")+"/", t.Mount+"/"+t.name+"/"
+			if !strings.HasPrefix(source, own) && !strings.HasPrefix(own, source) {
+				continue
+			}
+		}
+		p.remain("sync", "the copies made by the sync %s, which runs with the person's access; see 'conclave sync status'", y.Name)
+	}
+	return err
+}

@@ -1,0 +1,131 @@
+package team
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"strings"
+
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/iam/identity"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/core/teams"
+)
+
+var levels = []string{teams.Viewer, teams.Developer, teams.Admin}
+
+// rank is -1 for no role.
+func rank(level string) int { return slices.Index(levels, level) }
+
+// role is a level of access to one environment.
+type role struct {
+	generated
+	name, environment, level string
+}
+
+// roles returns the roles of each environment, the lowest first.
+func (t *team) roles(environments ...string) (all []role) {
+	for _, environment := range environments {
+		for _, level := range levels {
+			name := teams.RoleName(t.name, environment, level)
+			all = append(all, role{t.generated[name], name, environment, level})
+		}
+	}
+	return all
+}
+
+// rules have the capabilities that each level adds. Labeled rules also require the environment
+// label. No path is MOUNT/metadata/TEAM/*, which would take precedence over those with a "+".
+var rules = []struct {
+	path    string
+	labeled bool
+	adds    [3]string
+}{
+	{"MOUNT/data/TEAM/+/ENV/*", true, [3]string{"read", "create update patch delete"}},
+	{"MOUNT/metadata/TEAM/+/ENV/*", true, [3]string{"read list scan", "", "create update patch delete"}},
+	{"MOUNT/metadata/TEAM/+/ENV", true, [3]string{"list scan"}},
+	{"MOUNT/metadata/TEAM/+", true, [3]string{"list scan"}},
+	{"MOUNT/metadata/TEAM", true, [3]string{"list scan"}},
+	{"MOUNT/search/TEAM/*", true, [3]string{"list"}},
+	{"MOUNT/subkeys/TEAM/+/ENV/*", true, [3]string{"read"}},
+	{"MOUNT/subkeys/TEAM/+/+/config", false, [3]string{"read"}},
+	{"MOUNT/delete/TEAM/+/ENV/*", true, [3]string{1: "update"}},
+	{"MOUNT/undelete/TEAM/+/ENV/*", true, [3]string{1: "update"}},
+	{"MOUNT/destroy/TEAM/+/ENV/*", true, [3]string{2: "update"}},
+	{"sys/teams/TEAM", false, [3]string{"read"}},
+	{"sys/teams/TEAM/ENV/*", false, [3]string{2: "update"}},
+	{"sys/apps/TEAM/+/ENV", false, [3]string{2: "create read update delete list"}},
+	{"sys/apps/TEAM/+/ENV/*", false, [3]string{2: "create read update delete list"}},
+	{"sys/sharing/MOUNT/TEAM/+/ENV/*", false, [3]string{2: "update delete list"}},
+	{"sys/access/who/MOUNT/TEAM/+/ENV/*", false, [3]string{2: "read"}},
+	{"sys/findings", false, [3]string{2: "read"}},
+	{"sys/findings/id/+", false, [3]string{2: "read"}},
+	{"sys/findings/sources/TEAM.ENV.*", false, [3]string{2: "read update delete sudo"}},
+	{"sys/findings/report/TEAM.ENV.*", false, [3]string{2: "update"}},
+}
+
+// staticRoutes read static credentials, by the type of their engine.
+var staticRoutes = map[string]string{"database": "/static-creds/", "ldap": "/static-cred/"}
+
+// staticPaths begin the paths of static credentials, in the existing mounts and at the default
+// paths. A wildcard for the mount would also match KV secrets and child namespaces.
+func (r *request) staticPaths() (all []string) {
+	for kind, route := range staticRoutes {
+		if r.mounted[kind] == nil {
+			all = append(all, kind+route)
+		}
+	}
+	for path, m := range r.mounted {
+		if route := staticRoutes[m.Engine.Type]; route != "" && m.Secrets() && pathForm.MatchString(path) {
+			all = append(all, path+route)
+		}
+	}
+	return access.Sorted(all)
+}
+
+func (r *request) policyText(t *team, x role) string {
+	var b strings.Builder
+	b.WriteString("# Written by \"conclave team create\". After an edit, only operators can change the members.\n")
+	write := func(path string, labeled bool, capabilities ...string) {
+		fmt.Fprintf(&b, "\npath %q {\n  capabilities = [\"%s\"]\n", path, strings.Join(capabilities, `", "`))
+		if labeled {
+			fmt.Fprintf(&b, "  environment  = %q\n", x.environment)
+		}
+		b.WriteString("}\n")
+	}
+	names := strings.NewReplacer("MOUNT", t.Mount, "TEAM", t.name, "ENV", x.environment)
+	for _, rule := range rules {
+		if all := strings.Fields(strings.Join(rule.adds[:rank(x.level)+1], " ")); len(all) > 0 {
+			write(names.Replace(rule.path), rule.labeled, all...)
+		}
+	}
+	for _, path := range r.staticPaths() {
+		write(path+names.Replace("TEAM.ENV.*"), false, "read")
+	}
+	return b.String()
+}
+
+// storedText is empty if the role's policy does not exist.
+func (r *request) storedText(x role) (string, error) {
+	record, err := state.Read(r.tx, access.PoliciesPrefix+x.name, new(peerv1.PolicyRecord))
+	return record.GetText(), err
+}
+
+func digest(text string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(text))) }
+
+func (x role) matches(g *identity.Group) bool {
+	return g != nil && g.Name == x.name && slices.Equal(g.Policies, []string{x.name})
+}
+
+// edited says why a role may grant or deny something else than was generated, or returns "".
+func (r *request) edited(x role) (string, error) {
+	text, err := r.storedText(x)
+	switch g := r.groups.Group(x.Group); {
+	case digest(text) != x.Digest || !x.matches(g):
+		return "its policy or group was changed directly; 'conclave team create --overwrite' restores them", err
+	case g.Nested:
+		return "another group contains its group", err
+	}
+	return "", err
+}

@@ -1,0 +1,142 @@
+// Package team manages the members of teams, and offboards people. A role is a generated policy and
+// an internal group, so the request path knows nothing about teams. See ADR 130.
+package team
+
+import (
+	"context"
+	"encoding/json"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/domain"
+	"github.com/conclave-secrets/conclave/core/iam/identity"
+	"github.com/conclave-secrets/conclave/core/mount"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/core/teams"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/impact"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+// Store manages teams.
+type Store struct{ *core.Services }
+
+// Domain returns the routes and records of teams.
+func (s *Store) Domain() domain.Domain {
+	const one = "teams/{team}"
+	open := func(r engine.Route) engine.Route { r.Open = true; return r }
+	sudo := func(r engine.Route) engine.Route { r.Sudo = true; return r }
+	return domain.Domain{
+		Records: engine.Declare(engine.RestoreWithCluster, teams.Prefix+"*"),
+		Sys: engine.Administering(impact.Grants,
+			open(engine.Handle(engine.Read, "teams", "list the teams that the caller can read", s.list)),
+			engine.Handle(engine.Read, one, "read a team and its members", s.read),
+			sudo(engine.Handle(engine.Write, one, "create a team, or add environments and admins to it", s.write)).WithAccess(impact.Either),
+			sudo(removal(engine.Handle(engine.Delete, one, "delete a team and its roles; its secrets and apps are kept", s.delete).Withdrawing())),
+			engine.Handle(engine.Write, one+"/{environment}/add", "set a member's role in one environment", s.add),
+			removal(engine.Handle(engine.Write, one+"/{environment}/remove", "remove a member from one environment", s.remove).Withdrawing("member", "group", "above")),
+			open(engine.Handle(engine.Write, one+"/add", "set a member's role in several environments", s.add)).AffectingFound(impact.None, implied).WithAccess(impact.Grants),
+			open(removal(engine.Handle(engine.Write, one+"/remove", "remove a member from several environments", s.remove).AffectingFound(impact.None, implied))),
+			sudo(removal(engine.Handle(engine.Write, "access/offboard", "disable a person, revoke their tokens, and report what remains", s.offboard).Withdrawing("person"))),
+		),
+	}
+}
+
+// removal declares a route that works on a full disk, but not for a quarantined caller, who could
+// remove the approvers of the order.
+func removal(r engine.Route) engine.Route {
+	return r.WithAccess(impact.Either).Narrowed(func(*engine.Call, proto.Message) impact.Access { return impact.Withdraws })
+}
+
+// team is a stored team.
+type team struct {
+	teams.Team
+	name string
+	// generated is the value of the record, by the name of each role.
+	generated map[string]generated
+}
+
+// generated is what a team has written for a role.
+type generated struct {
+	Group  string `json:"group"`
+	Digest string `json:"digest"`
+}
+
+var errNoTeam = fault.New(fault.NotFound, "there is no such team; run 'conclave team list'")
+
+func invalid(format string, args ...any) error { return fault.New(fault.Invalid, format, args...) }
+
+// request is one run of a route.
+type request struct {
+	*Store
+	ctx    context.Context
+	call   *engine.Call
+	tx     *state.Tx
+	dryRun bool
+	by     *access.Caller
+	// from is the path of the namespace in the caller's policies.
+	from string
+	// groups are as they were before the request.
+	groups  *identity.Table
+	mounted map[string]*mount.Mount
+}
+
+// begin starts a request. The changes of a dry run go to a transaction that is never committed.
+func (s *Store) begin(ctx context.Context, call *engine.Call, dryRun bool) (*request, error) {
+	r := &request{Store: s, ctx: ctx, call: call, tx: state.Whole(call.Tx), dryRun: dryRun, by: access.CallerOf(ctx), from: access.CalledBy(ctx).From}
+	if r.by == nil {
+		return nil, access.ErrAnonymous
+	}
+	if dryRun {
+		r.tx = r.tx.View.Begin(true)
+	}
+	table, err := s.Mounts.Table(r.tx.View)
+	if err != nil {
+		return nil, err
+	}
+	r.mounted = table.ByPath
+	r.groups, err = s.Identities.GuardedGroups(r.tx)
+	return r, err
+}
+
+// find is begin for the existing team in the path.
+func (s *Store) find(ctx context.Context, call *engine.Call, dryRun bool) (*request, *team, error) {
+	r, err := s.begin(ctx, call, dryRun)
+	if err != nil {
+		return nil, nil, err
+	}
+	t, err := r.load(call.Param("team"))
+	if err == nil && t.Mount == "" {
+		err = errNoTeam
+	}
+	return r, t, err
+}
+
+// load returns a team without a mount if there is none.
+func (r *request) load(name string) (*team, error) {
+	t := &team{name: name, generated: map[string]generated{}}
+	record, ok, err := r.tx.Get(teams.Prefix + name)
+	if !ok {
+		return t, err
+	}
+	t.Team, _ = teams.Find(r.tx.View, name)
+	return t, json.Unmarshal(record.Value, &t.generated)
+}
+
+func (r *request) teamNames() (names []string) {
+	for path := range r.tx.View.Scan(teams.Prefix, "") {
+		names = append(names, path[len(teams.Prefix):])
+	}
+	return names
+}
+
+// unguarded is for reads that must not make the request conflict with other writes.
+func (r *request) unguarded() *state.Tx { return r.tx.View.Begin(false) }
+
+func (r *request) repeatAs(verb engine.Verb, path string, parameters ...string) {
+	if !r.dryRun {
+		r.call.RepeatAs(verb, "/"+path, parameters...)
+	}
+}
