@@ -12,7 +12,7 @@ func TestTeams(t *testing.T) {
 	t.Parallel()
 	cluster := clienttest.Start(t, 1)
 	testscript.Run(t, testscript.Params{
-		Files: []string{"testdata/script/teams.txtar"}, RequireExplicitExec: true, ContinueOnError: true,
+		Files: []string{"testdata/script/teams.txtar"}, RequireExplicitExec: true,
 		Setup: func(e *testscript.Env) error { return operatorHome(e, cluster) },
 	})
 }

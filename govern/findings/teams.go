@@ -11,13 +11,13 @@ import (
 )
 
 // permitSource authorizes a change of a source. Without HasSudo, a caller could otherwise become
-// the owner of any source. The admins of a team's environment manage the sources named TEAM.ENV.*
+// the owner of any source. The admins of a team's environment manage the sources named TEAM_ENV_*
 // that they own. For them, it returns the team and the ID of their group.
 func permitSource(ctx context.Context, call *engine.Call) (team, group string, err error) {
 	if HasSudo(ctx, call.Now) {
 		return "", "", nil
 	}
-	tx, c, parts := state.Whole(call.Tx), access.CallerOf(ctx), strings.SplitN(call.Path, ".", 3)
+	tx, c, parts := state.Whole(call.Tx), access.CallerOf(ctx), strings.SplitN(call.Path, "_", 3)
 	if _, exists := teams.Find(tx.View, parts[0]); !exists || len(parts) < 3 || c.Entity == nil || c.Namespace != tx.View.Namespace() {
 		return "", "", errSudo
 	}

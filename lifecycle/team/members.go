@@ -58,6 +58,9 @@ func (r *request) assign(t *team, m *member, environments []string, level string
 	if m.entity != nil && m.entity.Disabled {
 		return nil, fault.New(fault.Precondition, "%s is disabled; an operator can run 'conclave write identity/entity/id/%s disabled=false'", m.name, m.id)
 	}
+	if m.entity != nil && len(r.loginsOf(m.entity)) == 0 {
+		return nil, fault.New(fault.Precondition, "nobody can log in as the entity %s; specify the person as METHOD:NAME", m.name)
+	}
 	held, err := r.holdingsOf(m)
 	if err != nil {
 		return nil, err

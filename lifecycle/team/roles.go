@@ -61,8 +61,8 @@ var rules = []struct {
 	{"sys/access/who/MOUNT/TEAM/+/ENV/*", false, [3]string{2: "read"}},
 	{"sys/findings", false, [3]string{2: "read"}},
 	{"sys/findings/id/+", false, [3]string{2: "read"}},
-	{"sys/findings/sources/TEAM.ENV.*", false, [3]string{2: "read update delete sudo"}},
-	{"sys/findings/report/TEAM.ENV.*", false, [3]string{2: "update"}},
+	{"sys/findings/sources/TEAM_ENV_*", false, [3]string{2: "read update delete sudo"}},
+	{"sys/findings/report/TEAM_ENV_*", false, [3]string{2: "update"}},
 }
 
 // staticRoutes read static credentials, by the type of their engine.
