@@ -17,6 +17,9 @@ func mayWithdraw(r *audit.Record) bool {
 	if r.Decision != "allowed" || r.Field("dry_run") == "true" || slices.Contains(recovering, r.Path) {
 		return false
 	}
+	if r.Field("implied_by") != "" { // the record of that request has the parameters
+		return false
+	}
 	if access := r.Field("access"); access != "" {
 		return access == "withdraws" || access == "either"
 	}
