@@ -63,6 +63,9 @@ type agent struct {
 	keeper  *child.Keeper
 	folder  *folder
 
+	targets   targetFollowers
+	referrers map[string]string // a variable for each of them
+
 	process  *child.Process
 	contents map[string]content       // the last usable one of each path
 	unusable map[string]report        // newer than contents; another change can make them usable
@@ -85,10 +88,13 @@ func Run(ctx context.Context, cluster *client.Client, o Options) (code int, err 
 	if len(o.Certificates) > 0 && o.Files == "" {
 		return 0, errors.New("certificates require a directory for their files")
 	}
+	if len(o.Overrides) > 0 && len(o.Paths) != 1 {
+		return 0, errors.New("overrides require exactly one path")
+	}
 	forbidDumps()
 	a := &agent{
 		Options: o, feed: newFeed(cluster, o.Log), contents: map[string]content{}, leases: map[string]*client.Lease{},
-		unusable: map[string]report{},
+		unusable: map[string]report{}, targets: targetFollowers{},
 	}
 	var stop func()
 	a.signals, stop = child.Signals()
@@ -113,17 +119,12 @@ func Run(ctx context.Context, cluster *client.Client, o Options) (code int, err 
 	if err := a.start(); err != nil {
 		return child.FailedCode(err), err
 	}
-	return a.supervise()
+	return a.supervise(ctx)
 }
 
 // begin follows all paths, and waits until each has given its values.
 func (a *agent) begin(ctx context.Context) error {
-	paths := slices.Clone(a.Paths)
-	for _, m := range a.Mappings {
-		paths = append(paths, m.Path)
-	}
-	slices.Sort(paths)
-	paths = slices.Compact(paths)
+	paths := a.paths()
 	for _, path := range paths {
 		f := &follower{feed: &a.feed, Query: render.Query{Verb: "read", Path: path}}
 		if a.frozen() {
@@ -140,13 +141,20 @@ func (a *agent) begin(ctx context.Context) error {
 		f := &follower{feed: &a.feed, Query: c.query(), name: c.source()}
 		a.workers.Go(func() { f.run(ctx) })
 	}
-	for len(a.contents) < len(paths)+len(sources) {
+	for len(a.contents) < len(paths)+len(sources)+len(a.targets) {
 		select {
 		case r := <-a.reports:
-			if r.err != nil {
-				return fmt.Errorf("%s: %w", r.path, r.err)
+			switch {
+			case a.targets.stopped(r):
+				continue
+			case errors.Is(r.err, errNoVariables) && len(a.overridesOf(r.path)) > 0:
+				a.Log("%s has no variables yet; %s gets only your overrides", r.path, a.Program)
+				r.content.fields = map[string]string{}
+			case r.err != nil:
+				return a.failure(r)
 			}
 			a.keep(r)
+			a.followTargets(ctx)
 		case s := <-a.signals:
 			if child.Ends(s) {
 				return errors.New("interrupted while waiting for the secrets")
@@ -158,6 +166,10 @@ func (a *agent) begin(ctx context.Context) error {
 
 // want selects the values for the program, unless the contents are unusable.
 func (a *agent) want(contents map[string]content) error {
+	contents, err := a.resolve(contents)
+	if err != nil {
+		return err
+	}
 	values, err := a.values(contents)
 	if err != nil {
 		return err
@@ -204,11 +216,14 @@ func (a *agent) values(contents map[string]content) (map[string]string, error) {
 }
 
 // supervise returns the exit code of the program once it has ended for good.
-func (a *agent) supervise() (int, error) {
+func (a *agent) supervise(ctx context.Context) (int, error) {
 	for {
 		select {
 		case r := <-a.reports:
-			a.take(r)
+			if !a.targets.stopped(r) {
+				a.take(r)
+				a.followTargets(ctx)
+			}
 		case <-a.due:
 			a.due = nil
 			a.handOver()

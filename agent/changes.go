@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -14,7 +15,7 @@ import (
 // path, and still gets the changes of other paths.
 func (a *agent) take(r report) {
 	if r.err != nil {
-		a.Log("%s: %v; %s keeps its current values", r.path, r.err, a.Program)
+		a.Log("%v; %s keeps its current values", a.failure(r), a.Program)
 		return
 	}
 	if a.frozen() {
@@ -23,7 +24,9 @@ func (a *agent) take(r report) {
 		}
 		return
 	}
-	if err := a.adopt(r); err != nil {
+	if err := a.adopt(r); errors.Is(err, errUnread) {
+		return
+	} else if err != nil {
 		a.Log("%v; %s keeps its current values from %s", err, a.Program, r.path)
 		return
 	}
@@ -56,6 +59,7 @@ func (a *agent) adopt(r report) error {
 	if skipped := a.unusable[r.path].lease; skipped != nil {
 		a.former = append(a.former, skipped)
 	}
+	_, known := a.contents[r.path] // a new target is not
 	a.unusable[r.path] = r
 	if a.try(slices.Collect(maps.Values(a.unusable))...) == nil { // such as a field that moved to another path
 		return nil
@@ -72,7 +76,10 @@ func (a *agent) adopt(r report) error {
 		return err
 	}
 	for _, path := range slices.Sorted(maps.Keys(a.unusable)) {
-		_ = a.try(a.unusable[path]) // the error was logged when it was reported
+		// Any other error was logged when it was reported.
+		if err := a.try(a.unusable[path]); err != nil && !known && !errors.Is(err, errUnread) {
+			a.Log("%v; %s keeps its current values from %s", err, a.Program, path)
+		}
 	}
 	return nil
 }

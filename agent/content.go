@@ -23,12 +23,14 @@ type content struct {
 	data string
 	// files are those of a certificate, by the suffix of their names.
 	files map[string]string
+	// secret has the references and labels of a versioned secret.
+	secret *client.Secret
 }
 
 func (c content) use() use { return use{version: c.version, value: c.all} }
 
 func contentOf(s *client.Secret) content {
-	c := content{all: string(s.Bytes()), version: s.Version, data: dataOf(s)}
+	c := content{all: string(s.Bytes()), version: s.Version, data: dataOf(s), secret: s}
 	if s.IsObject() {
 		c.fields = dotenv.Fields(s.Bytes())
 	}
@@ -87,5 +89,6 @@ func dataOf(s *client.Secret) string {
 // same reports whether two contents give the same files. The time left until a rotation does not
 // count, or the files would change at each read.
 func (c content) same(other content) bool {
-	return c.all == other.all && (c.account || c.data == other.data)
+	a, b := c.asTarget(), other.asTarget()
+	return a.Owner == b.Owner && a.Environment == b.Environment && c.all == other.all && (c.account || c.data == other.data)
 }

@@ -35,6 +35,8 @@ type follower struct {
 	// apiPaths takes data/, metadata/ and subkeys/ in a versioned mount as the API does, and not as
 	// part of the name of a secret.
 	apiPaths bool
+	// ofTarget says that it is among targetFollowers.
+	ofTarget bool
 	// frozen names the program if that cannot get new credentials.
 	frozen string
 	// name stands in reports in place of the path, if it is set.

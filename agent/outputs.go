@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"path"
@@ -38,6 +39,8 @@ type rendering struct {
 	missing []render.Query
 	files   map[string]string
 	err     error
+	// referrers has a variable for each input that is the target of a reference.
+	referrers map[render.Query]string
 }
 
 // needs returns the queries that the output cannot do without.
@@ -61,19 +64,29 @@ func (o *output) render(v view) *rendering {
 			return known
 		}
 	}
-	r := &rendering{inputs: map[render.Query]*report{}}
+	r := &rendering{inputs: map[render.Query]*report{}, referrers: map[render.Query]string{}}
+	var unresolved error
 	lookUp := func(q render.Query) *report {
 		input, known := r.inputs[q]
 		if known {
 			return input
 		}
 		if input = v(q); input == nil {
-			if len(r.missing) > 0 && q.Verb == "write" { // a guess must have no effect
+			if (len(r.missing) > 0 || unresolved != nil) && q.Verb == "write" { // a guess must have no effect
 				return nil
 			}
 			r.missing = append(r.missing, q)
 		}
 		r.inputs[q] = input
+		return input
+	}
+	resolved := func(q render.Query) *report {
+		input := lookUp(q)
+		if input == nil || input.content.hasLiteral(o.Field) {
+			return input
+		}
+		input, err := r.resolve(*input, lookUp)
+		unresolved = cmp.Or(unresolved, err)
 		return input
 	}
 	switch {
@@ -85,18 +98,37 @@ func (o *output) render(v view) *rendering {
 		}
 	case o.template != nil:
 		var text []byte
-		text, r.err = o.template.Execute(func(q render.Query) *render.Response { return responseOf(lookUp(q)) })
+		text, r.err = o.template.Execute(func(q render.Query) *render.Response { return responseOf(resolved(q)) })
 		r.files = map[string]string{o.Name: string(text)}
 	default:
-		if input := lookUp(render.Read(o.Path)); input != nil {
+		if input := resolved(render.Read(o.Path)); input != nil {
 			r.files, r.err = o.filesOf(input.content)
 		}
 	}
-	if len(r.missing) > 0 {
+	if r.err = cmp.Or(unresolved, r.err); len(r.missing) > 0 {
 		r.files, r.err = nil, nil
 	}
 	o.last = r
 	return r
+}
+
+// resolve returns a report with the values of its references, whose targets become inputs.
+func (r *rendering) resolve(input report, lookUp view) (_ *report, err error) {
+	targets := map[string]content{}
+	for t, variable := range input.content.targets(nil) {
+		q := render.Read(t.String())
+		if !t.Static { // a team can be named "data"
+			q = render.Read(t.Mount + "/data/" + t.Path)
+		}
+		r.referrers[q] = variable
+		if target := lookUp(q); target != nil {
+			targets[t.String()] = target.content
+		}
+	}
+	if input.content, err = input.content.resolve(nil, targets); err != nil {
+		return nil, fmt.Errorf("%s: %w", input.path, err)
+	}
+	return &input, nil
 }
 
 func responseOf(r *report) *render.Response {

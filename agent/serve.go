@@ -190,7 +190,7 @@ func (d *daemon) update(ctx context.Context) (ready bool, problems []error) {
 	ready, problems = d.current, newest.problems
 	for _, s := range d.needed(newest) {
 		if s.err != nil {
-			problems = append(problems, fmt.Errorf("%s: %w", s.Path, s.err))
+			problems = append(problems, referredBy(d.referrerOf(s, newest), fmt.Errorf("%s: %w", s.Path, s.err)))
 		}
 		ready = ready && !s.denied
 	}

@@ -124,7 +124,10 @@ func (d *daemon) needed(p *plan) []*subscription {
 	for o, r := range p.renderings {
 		queries := r.needs()
 		if o.published != nil {
-			queries = append(queries, o.published.needs()...)
+			// A removed reference takes its grant along. That denial must not block the next files.
+			queries = append(queries, slices.DeleteFunc(o.published.needs(), func(q render.Query) bool {
+				return o.published.referrers[q] != "" && d.subscriptions[q].denied && p.complete()
+			})...)
 		}
 		for _, q := range queries {
 			if s := d.subscriptions[q]; s != nil {
@@ -135,6 +138,18 @@ func (d *daemon) needed(p *plan) []*subscription {
 	return slices.SortedFunc(maps.Keys(all), func(a, b *subscription) int {
 		return cmp.Or(strings.Compare(a.Path, b.Path), strings.Compare(a.Verb, b.Verb), strings.Compare(a.Input, b.Input))
 	})
+}
+
+// referrerOf returns a variable that refers to the secret of a subscription, or "".
+func (d *daemon) referrerOf(s *subscription, p *plan) string {
+	for _, o := range d.outputs {
+		for q, variable := range p.renderings[o].referrers {
+			if d.subscriptions[q] == s {
+				return variable
+			}
+		}
+	}
+	return ""
 }
 
 // viewWith returns the latest reports of the subscriptions that are taken or are not in the files

@@ -16,6 +16,9 @@ type Value struct {
 	// Fields is nil if the value is not an object. Whole is then all that it has.
 	Fields map[string]string
 	Whole  string
+	// Targets has the versions of the KV secrets that references took values from, by the path of
+	// the request.
+	Targets map[string]uint32
 	// Lease covers dynamic credentials. The receiver closes or revokes it.
 	Lease *client.Lease
 	Err   error
@@ -38,14 +41,16 @@ func Follow(ctx context.Context, cluster *client.Client, path string, held *clie
 		log("the lease on %s %s; requesting a new one", f.Path, why)
 	}
 	source.workers.Go(func() { f.run(ctx) })
+	state := newFollowed(&source)
 	for {
 		select {
 		case r := <-source.reports:
-			c := r.content
-			select {
-			case values <- Value{Path: c.at, Version: c.version, Fields: c.fields, Whole: c.all, Lease: r.lease, Err: r.err}:
-			case <-ctx.Done():
-				source.revokeAll([]*client.Lease{r.lease})
+			for _, v := range state.take(ctx, r) {
+				select {
+				case values <- v:
+				case <-ctx.Done():
+					source.revokeAll([]*client.Lease{v.Lease})
+				}
 			}
 		case <-ctx.Done():
 			return

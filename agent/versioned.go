@@ -2,12 +2,14 @@ package agent
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"iter"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/reference"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
@@ -29,8 +31,37 @@ func (f *follower) followVersioned(ctx context.Context, mount string) error {
 		return f.requestOnChange(ctx, kv, name)
 	case endpoint == "data" && f.Input == "":
 		return f.watch(ctx, kv, name)
+	case endpoint == "data" && isConfig(name):
+		return f.pollVersion(ctx, kv, name)
 	}
 	return f.poll(ctx)
+}
+
+// isConfig reports whether a secret can have the variables of a service, and thus references.
+func isConfig(path string) bool { return reference.ScopeOf(path) != reference.Scope{} }
+
+var errNoVariables = errors.New("if the service has no variables yet, add them with 'conclave env set' or 'conclave env import'")
+
+// pollVersion is poll for one version or stage. The generic response would lack its references.
+func (f *follower) pollVersion(ctx context.Context, kv *client.KV, path string) (err error) {
+	var in struct {
+		Version uint32 `json:",string"`
+		Stage   client.Stage
+	}
+	var secret *client.Secret
+	switch {
+	case json.Unmarshal([]byte(f.Input), &in) != nil, in.Version != 0 && in.Stage != "":
+		return f.poll(ctx) // the cluster says what is wrong
+	case in.Stage != "":
+		secret, err = kv.GetStage(ctx, path, in.Stage)
+	default:
+		secret, err = kv.GetVersion(ctx, path, in.Version)
+	}
+	if err == nil {
+		f.send(ctx, report{content: contentOf(secret)})
+		sleep.For(ctx, again)
+	}
+	return err
 }
 
 // events is a watch that begins with a listing. It reports an outage, and goes on without a pause.
@@ -82,6 +113,8 @@ func (f *follower) watch(ctx context.Context, kv *client.KV, path string) error 
 			}
 			if strings.HasPrefix(path, "data/") && !f.apiPaths {
 				err = fmt.Errorf("%w; did you mean %s, without data/?", err, strings.Replace(f.Path, "data/", "", 1))
+			} else if isConfig(path) && neverWritten(ctx, kv, path) {
+				err = fmt.Errorf("%w; %w", err, errNoVariables)
 			}
 			f.fail(ctx, err)
 		case event.Deleted:
@@ -89,6 +122,11 @@ func (f *follower) watch(ctx context.Context, kv *client.KV, path string) error 
 		}
 	}
 	return nil
+}
+
+func neverWritten(ctx context.Context, kv *client.KV, path string) bool {
+	d, err := kv.Describe(ctx, path)
+	return errors.Is(err, client.ErrNotFound) || err == nil && d.Current == 0
 }
 
 // requestOnChange repeats the request for a list or for metadata whenever that may have changed.

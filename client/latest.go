@@ -15,6 +15,10 @@ type Latest struct {
 	held   atomic.Pointer[held]
 	cancel context.CancelFunc
 	done   chan struct{}
+
+	// Only run uses these.
+	stored        *Secret // with its references
+	stopResolving func()
 }
 
 type held struct {
@@ -24,6 +28,7 @@ type held struct {
 
 // Latest reads a secret and keeps it up to date by a watch, until it or the client is closed. The
 // context bounds the first read only. It needs the right to read the secret, which must exist.
+// References become fields, and follow their targets.
 //
 //	db, err := kv.Latest(ctx, "app/db")
 //	...
@@ -34,16 +39,21 @@ func (k *KV) Latest(ctx context.Context, path string) (*Latest, error) {
 	if err != nil {
 		return nil, err
 	}
+	resolved, _, err := k.resolve(ctx, first)
+	if err != nil {
+		return nil, err
+	}
 	watching, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	l := &Latest{cancel: cancel, done: make(chan struct{})}
-	l.held.Store(&held{secret: first})
+	l := &Latest{cancel: cancel, done: make(chan struct{}), stored: first, stopResolving: func() {}}
+	l.held.Store(&held{secret: resolved})
 	go l.run(watching, k, path)
 	return l, nil
 }
 
 // Get returns the newest version that has arrived, without a call. While no node can be reached,
 // that is the last one known. It returns ErrNotFound while the secret is deleted, and the cluster's
-// error while the program may not read it; it recovers by itself from both.
+// error while the program may not read it; it recovers by itself from both. The same applies to
+// the targets of references.
 func (l *Latest) Get() (*Secret, error) {
 	h := l.held.Load()
 	return h.secret, h.err
@@ -58,6 +68,7 @@ func (l *Latest) Close() {
 func (l *Latest) run(ctx context.Context, k *KV, path string) {
 	defer close(l.done)
 	defer l.held.Store(&held{err: &Error{Reason: ErrCanceled, Message: path + " is no longer watched: the watch or the client was closed"}})
+	defer func() { l.stopResolving() }()
 	pauses := backoff.Pauses{First: 100 * time.Millisecond, Max: 10 * time.Second}
 	for failures := 0; ; failures++ {
 		listed, err := l.follow(ctx, k, path)
@@ -68,7 +79,7 @@ func (l *Latest) run(ctx context.Context, k *KV, path string) {
 			failures = 0
 		}
 		if e := FromError(err); e == nil || !e.passing() {
-			l.held.Store(&held{err: err})
+			l.hold(ctx, k, &held{err: err})
 		}
 		if !sleep.For(ctx, pauses.After(failures+1)) {
 			return
@@ -81,7 +92,7 @@ func (l *Latest) follow(ctx context.Context, k *KV, path string) (listed bool, e
 	gone := &held{err: &Error{Reason: ErrNotFound, Message: path + " is deleted"}}
 	var existing *held
 	for e, err := range k.Watch(ctx, path, WatchOptions{Existing: true, Values: true}) {
-		now, _ := l.Get()
+		now := l.stored
 		switch {
 		case err != nil:
 			return listed, err
@@ -91,15 +102,15 @@ func (l *Latest) follow(ctx context.Context, k *KV, path string) (listed bool, e
 			existing = &held{secret: e.Secret}
 		case e.Kind == Listed:
 			listed = true
-			l.held.Store(existing)
+			l.hold(ctx, k, existing)
 		case e.Secret != nil && now != nil && e.Version > now.Version:
-			l.held.Store(&held{secret: e.Secret})
+			l.hold(ctx, k, &held{secret: e.Secret})
 		default: // the event may be older than the listing, and only a read tells
 			secret, err := k.Get(ctx, path)
 			if err != nil && !errors.Is(err, ErrNotFound) {
 				return listed, err
 			}
-			l.held.Store(&held{secret, err})
+			l.hold(ctx, k, &held{secret, err})
 		}
 	}
 	return listed, ctx.Err()

@@ -2,7 +2,9 @@ package client
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
+	"iter"
 	"maps"
 	"strings"
 
@@ -88,6 +90,53 @@ func (s *Secret) Resolve(overrides map[string]string, read func(ReferenceTarget)
 		values[variable.Name] = value.String()
 	}
 	return values, nil
+}
+
+// Resolved is Resolve that returns a copy of the secret, in which references and overrides are
+// string fields. The other fields keep their JSON types.
+func (s *Secret) Resolved(overrides map[string]string, read func(ReferenceTarget) (TargetContent, error)) (*Secret, error) {
+	if len(s.references)+len(overrides) == 0 {
+		return s, nil
+	}
+	values, err := s.Resolve(overrides, read)
+	if err != nil {
+		return nil, err
+	}
+	var literals map[string]json.RawMessage
+	if err := s.Decode(&literals); err != nil {
+		return nil, err
+	}
+	fields := map[string]any{}
+	for name, value := range values {
+		if _, overridden := overrides[name]; overridden || literals[name] == nil {
+			fields[name] = value
+		} else {
+			fields[name] = literals[name]
+		}
+	}
+	resolved := *s
+	if resolved.data, err = encode(fields); err != nil {
+		return nil, err
+	}
+	resolved.references = nil
+	return &resolved, nil
+}
+
+// Targets yields the other secrets that Resolve reads, each once, with the first variable that
+// refers to it.
+func (s *Secret) Targets(overrides map[string]string) iter.Seq2[ReferenceTarget, string] {
+	return func(yield func(ReferenceTarget, string) bool) {
+		seen := map[ReferenceTarget]bool{}
+		for name, p := range reference.Others(s.references) {
+			t := ReferenceTarget{p.Mount, p.Path, p.Static}
+			if _, overridden := overrides[name]; overridden || seen[t] || reference.ScopeOf(s.Path).Check(p) != nil {
+				continue
+			}
+			if seen[t] = true; !yield(t, name) {
+				return
+			}
+		}
+	}
 }
 
 // maxResolved keeps many references to a large value from exhausting a reader's memory.

@@ -345,3 +345,21 @@ func TestCredentialsOfAnotherAccountAreRejected(t *testing.T) {
 	f.remove(false)
 	f.rejects("sys/sync/out", other, "do not find the existing copies")
 }
+
+func TestReferencesAreNotSynced(t *testing.T) {
+	eachStore(t, func(f *fixture) {
+		const variables = "sys/variables/app/orders/prod"
+		refer := &conclavev1.ChangeVariablesRequest{Set: []*conclavev1.VariableValue{{Name: "A", Value: "1"}, {Name: "URL", Value: "${A}", Reference: true}}}
+		f.JSON(engine.Write, "sys/services/app/orders", `{}`)
+		f.Must(engine.Write, variables, refer)
+		f.add(f.settings())
+		f.await("degraded blocked:1")
+		f.expect("orders/prod/config", "")
+		f.JSON(engine.Write, variables, `{"unset": "URL"}`)
+		f.await("current current:1")
+		f.rejects(variables, refer, "URL cannot be a reference")
+		f.rejects(variables, &conclavev1.ChangeVariablesRequest{Rollback: 1}, "URL cannot be a reference")
+		f.JSON(engine.Write, "sys/services/app/empty", `{}`)
+		f.rejects("sys/variables/app/empty/prod", refer, "URL cannot be a reference")
+	})
+}

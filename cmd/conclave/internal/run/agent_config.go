@@ -8,6 +8,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -112,6 +113,22 @@ func (r *configReader) path(name string) string {
 	return filepath.Join(r.dir, name)
 }
 
+var paddedMarker = regexp.MustCompile(`^<<-?[\w-]+([ \t]+)\r?\n`)
+
+// trimHeredocMarkers removes spaces after <<EOT, which are invisible and which HCL rejects. The
+// text of strings, comments and templates has no < tokens, so it stays as it is.
+func trimHeredocMarkers(text []byte) []byte {
+	tokens, _ := hclsyntax.LexConfig(text, "", hcl.InitialPos) // the parser reports the errors
+	for _, token := range tokens {
+		if at := token.Range.Start.Byte; token.Type == hclsyntax.TokenLessThan {
+			if m := paddedMarker.FindSubmatchIndex(text[at:]); m != nil {
+				return trimHeredocMarkers(slices.Concat(text[:at+m[2]], text[at+m[3]:]))
+			}
+		}
+	}
+	return text
+}
+
 // readConfig reads and checks a configuration with its templates.
 func readConfig(name string) (config agent.Config, _ *clusterBlock, _ error) {
 	text, err := textfile.Read(name)
@@ -123,7 +140,7 @@ func readConfig(name string) (config agent.Config, _ *clusterBlock, _ error) {
 		return config, nil, err
 	}
 	var f configFile
-	parsed, found := hclsyntax.ParseConfig(text, name, hcl.InitialPos)
+	parsed, found := hclsyntax.ParseConfig(trimHeredocMarkers(text), name, hcl.InitialPos)
 	if !found.HasErrors() {
 		if slices.ContainsFunc(parsed.Body.(*hclsyntax.Body).Blocks, isVaultBlock) {
 			return config, nil, fmt.Errorf("%s is a configuration of Vault Agent; docs/deliver/agent.md shows how to convert it", name)

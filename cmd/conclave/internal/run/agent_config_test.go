@@ -136,3 +136,17 @@ func TestReferenceHasEverySetting(t *testing.T) {
 		}
 	}
 }
+
+func TestSpaceAfterHeredocMarker(t *testing.T) {
+	t.Parallel()
+	const text = "x = <<END \n"
+	config, _, err := readConfig(saved(t, "template \"a\" {\ncontents = <<EOT \n"+text+"EOT\n}\ntemplate \"b\" {\ncontents = <<-EOT\t \r\n"+text+"EOT \n}\n"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, o := range config.Outputs {
+		if o.Template.Text != text {
+			t.Errorf("%s has %q", o.Name, o.Template.Text)
+		}
+	}
+}

@@ -27,7 +27,7 @@ func TestController(t *testing.T) {
 	for name, test := range map[string]func(*site){
 		"rollout": (*site).rollout, "termination": (*site).termination, "restart": (*site).restart, "repair": (*site).repair, "templates": (*site).templates,
 		"path": (*site).path, "boundaries": (*site).boundaries, "leases": (*site).leases, "instances": (*site).instances,
-		"backup": (*site).backup,
+		"backup": (*site).backup, "references": (*site).references,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -297,4 +297,28 @@ func TestProgressOfADaemonSet(t *testing.T) {
 			t.Errorf("%s: complete is %v", status, complete)
 		}
 	}
+}
+
+func (s *site) references() {
+	const target, variables = "web/shared/prod/db", "sys/variables/web/orders/prod"
+	s.write("sys/services/web/orders", object{})
+	s.write("sys/services/web/shared", object{})
+	s.write("secret/data/"+target, object{"data": object{"password": "one"}})
+	s.write(variables, object{"grant": true, "set": []object{{"name": "URL", "reference": true, "value": "db:${secret/" + target + "#password}"}}})
+	s.create(resourcePath, object{"path": "secret/web/orders/prod/config"})
+	s.awaitData(map[string]string{"URL": "db:one"})
+	s.finish(1)
+	s.awaitConfirmed(target, 1)
+	s.write("secret/data/"+target, object{"data": object{"password": "two"}})
+	s.awaitData(map[string]string{"URL": "db:two"})
+	s.awaitRolls(2)
+	s.awaitConfirmed(target, 1)
+	s.finish(2)
+	s.awaitConfirmed(target, 2)
+	s.write("secret/delete/"+target, object{"versions": []int{2}})
+	s.awaitCondition(resourcePath, "Ready=False", "URL refers to secret/"+target)
+	s.write(variables, object{"set": []object{{"name": "URL", "value": "literal"}}})
+	s.awaitData(map[string]string{"URL": "literal"})
+	s.finish(3)
+	s.awaitConfirmed(target, 0)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -56,11 +57,14 @@ func (w *worker) release(ctx context.Context) error {
 	}
 	if moved := next.InUse.Path != next.Current.Path; complete || moved && !rolls {
 		if moved {
-			if err := w.signOff(ctx); err != nil {
+			if err := w.signOff(ctx, w.state.InUse); err != nil {
 				return err
 			}
 		}
-		next.InUse = next.Current
+		if err := w.signOffTargets(ctx, next.Targets); err != nil {
+			return err
+		}
+		next.InUse, next.TargetsInUse = next.Current, next.Targets
 	}
 	former := w.state.Former
 	if err := w.save(ctx, next, w.data); err != nil {
@@ -90,20 +94,22 @@ func (w *worker) revoke(ctx context.Context, l *client.Lease) error {
 // confirm tells the cluster which version the pods use. Only versioned secrets have a grace period.
 func (w *worker) confirm(ctx context.Context) error {
 	inUse := w.state.InUse
-	if inUse.Number == 0 || inUse == w.confirmed && time.Since(w.confirmedAt) < daily {
+	if inUse.Number == 0 || inUse == w.confirmed && maps.Equal(w.state.TargetsInUse, w.confirmedTargets) && time.Since(w.confirmedAt) < daily {
 		return nil
 	}
 	_, err := w.cluster.Call(ctx, "write", "sys/readers/"+inUse.Path, object{"version": inUse.Number, "instance": w.instance()})
 	if err != nil {
 		return fmt.Errorf("failed to confirm version %d of %s: %w", inUse.Number, inUse.Path, err)
 	}
-	w.confirmed, w.confirmedAt = inUse, time.Now()
+	if err := w.confirmTargets(ctx); err != nil {
+		return err
+	}
+	w.confirmed, w.confirmedTargets, w.confirmedAt = inUse, w.state.TargetsInUse, time.Now()
 	return nil
 }
 
 // signOff returns an error only if a retry can succeed.
-func (w *worker) signOff(ctx context.Context) error {
-	inUse := w.state.InUse
+func (w *worker) signOff(ctx context.Context, inUse version) error {
 	if inUse.Number == 0 {
 		return nil
 	}
@@ -121,7 +127,7 @@ func (w *worker) leave(ctx context.Context, deleted bool) error {
 		w.confirmed = version{}
 		return w.confirm(ctx)
 	}
-	errs := []error{w.signOff(ctx)}
+	errs := []error{w.signOff(ctx, w.state.InUse), w.signOffTargets(ctx, nil)}
 	for _, l := range w.leases {
 		if l != nil {
 			errs = append(errs, w.revoke(ctx, l))

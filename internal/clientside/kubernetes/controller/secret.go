@@ -26,6 +26,9 @@ type state struct {
 	// Current is what the Secret has, and InUse is the oldest that a pod may have.
 	Current version `json:"current"`
 	InUse   version `json:"inUse"`
+	// Targets and TargetsInUse are the same for the targets of references, by path.
+	Targets      map[string]uint32 `json:"targets,omitempty"`
+	TargetsInUse map[string]uint32 `json:"targetsInUse,omitempty"`
 	// RolledOut is the last revision that all pods had.
 	RolledOut string `json:"rolledOut,omitempty"`
 	// Lease covers the data. Pods may still use what the Former leases cover.
@@ -137,6 +140,7 @@ func (w *worker) write(ctx context.Context) error {
 	if next.InUse.Path == v.Path { // the numbers start again if the secret was removed and re-created
 		next.InUse.Number = min(next.InUse.Number, v.Version)
 	}
+	next.Targets, next.TargetsInUse = v.Targets, oldest(next.TargetsInUse, v.Targets)
 	if next.Revision == "" || !sameData(data, w.data) {
 		next.Revision = newRevision(v.Version)
 	}

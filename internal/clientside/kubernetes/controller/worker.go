@@ -44,8 +44,9 @@ type worker struct {
 	data    map[string][]byte // of state.Revision
 	rollout rollout
 
-	confirmed   version
-	confirmedAt time.Time
+	confirmed        version
+	confirmedAt      time.Time
+	confirmedTargets map[string]uint32
 }
 
 func newWorker(o *Options, r resource) *worker {

@@ -1,0 +1,171 @@
+//go:build linux
+
+package agent
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/client/clienttest"
+	"github.com/conclave-secrets/conclave/internal/testwait"
+)
+
+// service has a team of its own, and an app with only its generated policy.
+type service struct {
+	*testing.T
+	*shop
+	team, path, db, other string
+	app                   *client.Client
+}
+
+func TestReferences(t *testing.T) {
+	t.Parallel()
+	cluster := &shop{config: clienttest.Start(t, 1).Config}
+	cluster.operator = clienttest.Connect(t, cluster.config)
+	for team, test := range map[string]func(*service){"run": (*service).restarts, "start": (*service).starts, "files": (*service).files, "sdk": (*service).latest} {
+		t.Run(team, func(t *testing.T) {
+			t.Parallel()
+			s := &service{T: t, shop: cluster, team: team, path: "secret/" + team + "/orders/dev/config", db: team + "/shared/dev/db", other: team + "/shared/dev/other"}
+			s.write(t, "sys/services/"+team+"/orders", nil)
+			s.write(t, "sys/services/"+team+"/shared", nil)
+			put(t, s.operator, s.db, "key", "a/1")
+			put(t, s.operator, s.other, "key", "b1")
+			created, err := s.operator.Auth().CreateToken(t.Context(), &conclavev1.CreateTokenRequest{Policies: []string{"app." + team + ".orders.dev"}})
+			s.must(err)
+			s.app = clienttest.Connect(t, client.Config{Addresses: s.config.Addresses, CA: s.config.CA, Token: created.Token})
+			test(s)
+		})
+	}
+}
+
+func (s *service) must(err error) {
+	if s.Helper(); err != nil {
+		s.Fatal(err)
+	}
+}
+
+func (s *service) refer(target string) {
+	_, err := s.operator.ChangeVariables(s.Context(), s.team+"/orders", "dev", &conclavev1.ChangeVariablesRequest{Grant: true, Set: []*conclavev1.VariableValue{
+		{Name: "HOST", Value: "h"}, {Name: "URL", Reference: true, Value: "${secret/" + target + "#key|url}@${HOST}"},
+	}})
+	s.must(err)
+}
+
+func (s *service) shell(o Options, script string) error {
+	if o.Mappings == nil {
+		o.Paths = []string{s.path}
+	}
+	o.Program, o.Args, o.Environment, o.Grace, o.Ready, o.Log = "sh", []string{"-c", script}, os.Environ(), time.Second, func() {}, s.Logf
+	code, err := Run(s.Context(), s.app, o)
+	if code != 0 {
+		return fmt.Errorf("%s: exit code %d", script, code)
+	}
+	return err
+}
+
+func (s *service) await(get func() string, want string) {
+	s.Helper()
+	testwait.Eventually(s.T, func() error {
+		if got := get(); !strings.Contains(got, want) {
+			return fmt.Errorf("got %q, want %q", got, want)
+		}
+		return nil
+	})
+}
+
+func (s *service) restarts() {
+	s.refer(s.db)
+	out, ended := filepath.Join(s.TempDir(), "out"), make(chan error)
+	go func() {
+		ended <- s.shell(Options{}, fmt.Sprintf(`echo "$URL" > %q; until test -e %[1]q.end; do sleep 0.1; done`, out))
+	}()
+	defer func() { s.must(errors.Join(os.WriteFile(out+".end", nil, 0o600), <-ended)) }()
+	url := func() string { text, _ := os.ReadFile(out); return string(text) }
+	s.await(url, "a%2F1@h")
+	s.awaitConfirmed(s.T, s.db, 1)
+	put(s.T, s.operator, s.db, "key", "a2")
+	s.await(url, "a2@h")
+	s.awaitConfirmed(s.T, s.db, 2)
+	s.refer(s.other)
+	s.await(url, "b1@h")
+	s.awaitConfirmed(s.T, s.other, 1)
+	put(s.T, s.operator, strings.TrimPrefix(s.path, "secret/"), "HOST", "unusable", "not a name", "")
+	put(s.T, s.operator, s.other, "key", "b2")
+	s.await(url, "b2@h")
+	s.awaitConfirmed(s.T, s.db, 0)
+}
+
+func (s *service) starts() {
+	fails := func(want string) {
+		if err := s.shell(Options{}, "true"); err == nil || !strings.Contains(err.Error(), want) {
+			s.Errorf("got %v, want %q", err, want)
+		}
+	}
+	local := Options{Overrides: map[string]string{"HOST": "local", "NEW": "n"}}
+	fails("conclave env set")
+	s.must(s.shell(local, `test "$HOST" = local`))
+	s.refer(s.other)
+	s.must(s.shell(local, `test "$URL $NEW" = "b1@local n"`))
+	s.must(s.shell(Options{Mappings: []Mapping{{"A", s.path, "URL"}, {"B", s.path, ""}, {"C", "secret/" + s.other, "key"}}}, `test "$A $B $C" = 'b1@h {"HOST":"h","URL":"b1@h"} b1'`))
+	put(s.T, s.operator, s.other, "renamed", "b2")
+	fails("URL refers to secret/" + s.other + "#key: the secret has no such field")
+	s.must(s.operator.KV("secret").Delete(s.Context(), s.other))
+	fails("URL refers to secret/" + s.other + ": version 2 is deleted")
+	s.app = s.clientWith(s.T, "no-grant", `path "secret/data/start/orders/*" { capabilities = ["read"] }`)
+	fails("URL refers to secret/" + s.other + ": permission denied")
+	s.must(s.shell(Options{Overrides: map[string]string{"URL": "mine"}}, `test "$URL" = mine`))
+	s.must(s.shell(Options{Mappings: []Mapping{{"A", s.path, "HOST"}}}, `test "$A" = h`))
+}
+
+func (s *service) files() {
+	s.refer(s.db)
+	url := func(query string) Output {
+		return templated("t", `{{ with secret "`+s.path+query+`" }}{{ .Data.data.URL }}{{ end }}`)
+	}
+	pinned := newServed(s.T, s.app, url("?version=1")).start()
+	pinned.await("t", "a%2F1@h")
+	pinned.stop()
+	a := newServed(s.T, s.app, url(""), Output{Name: "all", Path: s.path, Fields: true}, Output{Name: "one", Path: s.path, Field: "URL"})
+	a.ProgramRereads, a.RemoveOnDenial = true, true
+	a.start().await("t", "a%2F1@h")
+	put(s.T, s.operator, s.db, "key", "a2")
+	a.await("t", "a2@h", "all/URL", "a2@h", "one", "a2@h")
+	s.awaitConfirmed(s.T, s.db, 2)
+	s.write(s.T, "secret/delete/"+s.db, map[string][]int{"versions": {2}})
+	a.awaitState(true, "URL refers to")
+	s.refer(s.other) // which also removes the grant of the first target
+	a.await("t", "b1@h")
+	a.awaitState(true, "")
+	s.write(s.T, "sys/policies/acl/app.files.orders.dev", map[string]string{"policy": `path "secret/data/files/orders/*" { capabilities = ["read"] }`})
+	a.awaitState(false, "URL refers to")
+}
+
+func (s *service) latest() {
+	s.refer(s.db)
+	l, err := s.app.KV("secret").Latest(s.Context(), strings.TrimPrefix(s.path, "secret/"))
+	s.must(err)
+	defer l.Close()
+	url := func() string {
+		secret, err := l.Get()
+		if err != nil {
+			return err.Error()
+		}
+		return secret.Field("URL")
+	}
+	s.await(url, "a%2F1@h")
+	put(s.T, s.operator, s.db, "key", "a2")
+	s.await(url, "a2@h")
+	s.refer(s.other)
+	s.await(url, "b1@h")
+	s.must(s.operator.KV("secret").Delete(s.Context(), s.other))
+	s.await(url, "URL refers to")
+	put(s.T, s.operator, s.other, "key", "b2")
+	s.await(url, "b2@h")
+}
