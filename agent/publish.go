@@ -14,7 +14,7 @@ import (
 // write publishes as much of the newest plan as can be used, or removes the files after a denial.
 func (d *daemon) write(newest *plan) {
 	switch needed := d.needed(newest); {
-	case d.config.RemoveOnDenial && slices.ContainsFunc(needed, func(s *subscription) bool { return s.denied }):
+	case d.config.RemoveOnDenial && slices.ContainsFunc(needed, func(s *subscription) bool { return s.denied && s.spared.IsZero() }):
 		d.writeErr = d.remove()
 	case newest.complete():
 		d.writeErr = d.publish(newest)

@@ -120,6 +120,9 @@ func (s *service) starts() {
 	fails("URL refers to secret/" + s.other + ": version 2 is deleted")
 	s.app = s.clientWith(s.T, "no-grant", `path "secret/data/start/orders/*" { capabilities = ["read"] }`)
 	fails("URL refers to secret/" + s.other + ": permission denied")
+	if err := s.app.KV("secret").SignOff(s.Context(), s.other); !errors.Is(err, client.ErrDenied) {
+		s.Errorf("the sign-off of a caller that is no reader: %v", err)
+	}
 	s.must(s.shell(Options{Overrides: map[string]string{"URL": "mine"}}, `test "$URL" = mine`))
 	s.must(s.shell(Options{Mappings: []Mapping{{"A", s.path, "HOST"}}}, `test "$A" = h`))
 }
@@ -145,6 +148,7 @@ func (s *service) files() {
 	a.awaitState(true, "")
 	s.write(s.T, "sys/policies/acl/app.files.orders.dev", map[string]string{"policy": `path "secret/data/files/orders/*" { capabilities = ["read"] }`})
 	a.awaitState(false, "URL refers to")
+	s.await(func() string { _, err := os.Stat(filepath.Join(a.Directory, "t")); return fmt.Sprint(err) }, "no such file")
 }
 
 func (s *service) latest() {

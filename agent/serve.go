@@ -162,6 +162,11 @@ func (d *daemon) alarm() <-chan time.Time {
 			times = append(times, a.pause.Until)
 		}
 	}
+	for _, s := range d.subscriptions {
+		if !s.spared.IsZero() {
+			times = append(times, s.spared)
+		}
+	}
 	if len(times) == 0 {
 		return nil
 	}
@@ -170,6 +175,11 @@ func (d *daemon) alarm() <-chan time.Time {
 
 // update does everything that the reports and the time call for.
 func (d *daemon) update(ctx context.Context) (ready bool, problems []error) {
+	for _, s := range d.subscriptions {
+		if !time.Now().Before(s.spared) {
+			s.spared = time.Time{}
+		}
+	}
 	newest := newPlan(d.outputs, d.viewWith(func(*subscription) bool { return true }))
 	d.subscribe(ctx, newest)
 	if d.writing.Ready(time.Now()) {
@@ -190,7 +200,8 @@ func (d *daemon) update(ctx context.Context) (ready bool, problems []error) {
 	ready, problems = d.current, newest.problems
 	for _, s := range d.needed(newest) {
 		if s.err != nil {
-			problems = append(problems, referredBy(d.referrerOf(s, newest), fmt.Errorf("%s: %w", s.Path, s.err)))
+			variable := d.referrerOf(s, func(o *output) *rendering { return newest.renderings[o] })
+			problems = append(problems, referredBy(variable, fmt.Errorf("%s: %w", s.Path, s.err)))
 		}
 		ready = ready && !s.denied
 	}

@@ -7,12 +7,17 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/conclave-secrets/conclave/agent/internal/render"
 )
 
 // maxSubscriptions bounds the requests that a template can cause by ranging over a list.
 const maxSubscriptions = 1000
+
+// targetNotice is how long a denied target removes no files. A removed reference takes its grant
+// along, and the denial can arrive before the variables that no longer need the target.
+const targetNotice = 5 * time.Second
 
 var errTooMany = fmt.Errorf("the files need more than %d secrets: split them among several agents", maxSubscriptions)
 
@@ -24,6 +29,8 @@ type subscription struct {
 	latest, applied *report
 	err             error // since latest
 	denied          bool  // since latest; an outage does not undo a denial
+	// spared is when the denial of a target begins to remove files, and zero from then on.
+	spared time.Time
 }
 
 // subscribe follows the queries that a plan lacks.
@@ -80,6 +87,9 @@ func (d *daemon) take(r *report) {
 		return
 	}
 	if r.err != nil {
+		if !s.denied && isDenial(r.err) && d.referrerOf(s, func(o *output) *rendering { return o.published }) != "" {
+			s.spared = time.Now().Add(targetNotice)
+		}
 		s.err, s.denied = r.err, s.denied || isDenial(r.err)
 		return
 	}
@@ -124,9 +134,8 @@ func (d *daemon) needed(p *plan) []*subscription {
 	for o, r := range p.renderings {
 		queries := r.needs()
 		if o.published != nil {
-			// A removed reference takes its grant along. That denial must not block the next files.
 			queries = append(queries, slices.DeleteFunc(o.published.needs(), func(q render.Query) bool {
-				return o.published.referrers[q] != "" && d.subscriptions[q].denied && p.complete()
+				return o.published.referrers[q] != "" && p.complete() // see targetNotice
 			})...)
 		}
 		for _, q := range queries {
@@ -141,9 +150,9 @@ func (d *daemon) needed(p *plan) []*subscription {
 }
 
 // referrerOf returns a variable that refers to the secret of a subscription, or "".
-func (d *daemon) referrerOf(s *subscription, p *plan) string {
+func (d *daemon) referrerOf(s *subscription, in func(*output) *rendering) string {
 	for _, o := range d.outputs {
-		for q, variable := range p.renderings[o].referrers {
+		for q, variable := range cmp.Or(in(o), new(rendering)).referrers {
 			if d.subscriptions[q] == s {
 				return variable
 			}
