@@ -73,6 +73,9 @@ func (c *scope) tasks(name string) ([]*task, error) {
 		return decided(own, verdict{copies.Blocked, why}), err
 	}
 	if c.hasReferences(name) {
+		if field := c.Settings.Field; len(own) == 0 { // without a record, the sync would look current
+			own = append(own, c.newTask(name, c.newCopy(c.Mount+name, c.nameOf(name, field), field), new(peerv1.CopyRecord)))
+		}
 		return decided(own, verdict{copies.Blocked, whyReferences}), nil
 	}
 	value, err := c.store.Guard.Value(c.tx, c.now, c.authors[0], c.mount, name)

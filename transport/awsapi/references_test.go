@@ -20,7 +20,7 @@ func TestOtherAPIsNeitherSeeNorChangeReferences(t *testing.T) {
 	s.has(config, "", `{"A":"1"}`)
 	const put, frozen = `{"SecretId": %q, "SecretString": %q}`, `{"A":"1","URL":"x"}`
 	s.fails("URL is a reference", "PutSecretValue", put, config, frozen)
-	s.fails("must be a JSON object", "UpdateSecret", put, config, "text")
+	s.fails("URL refers to A", "UpdateSecret", put, config, "text")
 	current := s.call("PutSecretValue", put, config, `{"A":"2"}`).VersionID
 	s.has(config, "AWSPREVIOUS", `{"A":"1"}`)
 	s.call("PutSecretValue", `{"SecretId": %q, "SecretString": %q, "ClientRequestToken": %q, "VersionStages": ["AWSPENDING"]}`, config, frozen, draft)
