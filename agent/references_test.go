@@ -153,6 +153,14 @@ func (s *service) files() {
 
 func (s *service) latest() {
 	s.refer(s.db)
+	stale := s.clientWith(s.T, "stale", `path "secret/data/sdk/*" { capabilities = ["read", "stale"] }`)
+	s.await(func() string {
+		secret, err := stale.KV("secret").Get(client.WithStale(s.Context(), time.Minute), strings.TrimPrefix(s.path, "secret/"))
+		if err != nil {
+			return err.Error()
+		}
+		return secret.References()["URL"]
+	}, s.db)
 	l, err := s.app.KV("secret").Latest(s.Context(), strings.TrimPrefix(s.path, "secret/"))
 	s.must(err)
 	defer l.Close()

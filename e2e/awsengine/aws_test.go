@@ -139,6 +139,14 @@ func TestFullRoleIsDeniedByIssueTime(t *testing.T) {
 	})
 }
 
+func TestReferenceToAStaticRole(t *testing.T) {
+	inVirtualTime(t, func(s *stage) {
+		s.aws.AddKey("billing")
+		s.write("aws/static-roles/web.prod.billing", staticRole)
+		s.CheckReferenceTo("aws/static-creds/web.prod.billing", "secret_key")
+	})
+}
+
 func TestStaticRole(t *testing.T) {
 	inVirtualTime(t, func(s *stage) {
 		s.aws.Set(iamtest.Behavior{Lag: 12})

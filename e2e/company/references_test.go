@@ -27,7 +27,7 @@ func TestRotationReachesServicesThatReferToIt(t *testing.T) {
 	}
 	c.Alice.Run("write", "sys/mounts/database", "type=database")
 	c.Alice.Input(pg.Password).Run("write", "database/config/pg", "plugin_name=postgresql", "allowed_roles=*", "username="+pg.User, "password=-",
-		"connection_url="+url("{{username}}", "{{password}}"))
+		"owner=payments", "environment=prod", "connection_url="+url("{{username}}", "{{password}}"))
 	// Programs expect a scheduled rotation, but notice a manual one only within a minute.
 	c.Alice.Run("write", role, "db_name=pg", "username=shop", "rotation_period=7s")
 	refer := func(directory, name, text string) error {

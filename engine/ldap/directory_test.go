@@ -70,7 +70,7 @@ var cases = map[string]func(*world){
 	"static role": staticRole, "schedule": scheduled, "compromised": compromised, "password rules": passwordRules, "root": rootRotation,
 	"dynamic account": dynamicAccount, "failed creation": failedCreation, "foreign entry": foreignEntry, "ineffective deletion": ineffectiveDeletion,
 	"repeated effects": repeatedEffects, "restore": restoredState, "moved account": movedAccount,
-	"renamed account": renamedAccount, "copied account": copiedAccount, "time set back": timeSetBack,
+	"renamed account": renamedAccount, "copied account": copiedAccount, "time set back": timeSetBack, "reference": referenced,
 }
 
 func run(t *testing.T, d *ldaptest.Directory, all ...map[string]func(*world)) {
@@ -137,6 +137,11 @@ func (w *world) issue(role fields) (dn, password string, lease fields) {
 	w.Succeeds(write, "ldap/role/ci", role)
 	out := w.Succeeds(read, "ldap/creds/ci", nil)
 	return w.UserDN(out["username"].(string)), out["password"].(string), fields{"lease_id": out["lease_id"]}
+}
+
+func referenced(w *world) {
+	w.Succeeds(write, "ldap/static-role/web.prod.app", w.static())
+	w.CheckReferenceTo("ldap/static-cred/web.prod.app", "password")
 }
 
 func staticRole(w *world) {
