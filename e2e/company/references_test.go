@@ -52,7 +52,7 @@ func TestRotationReachesServicesThatReferToIt(t *testing.T) {
 	for _, p := range programs {
 		p.Await("passwords: 2")
 	}
-	c.Alice.Run("delete", role)
+	c.Alice.Run("delete", role, "--yes")
 	_, err := c.Server.Try("run", "--path", company.Prod+"/config", "--", "true")
 	fails(err, "DATABASE_URL refers to "+target)
 }
