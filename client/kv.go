@@ -202,12 +202,18 @@ func (k *KV) Describe(ctx context.Context, path string) (*Description, error) {
 
 // SetMetadata changes fields of a secret's metadata and keeps the others.
 func (k *KV) SetMetadata(ctx context.Context, path string, fields ...SetMetadata) error {
+	_, err := k.WriteMetadata(ctx, path, fields...)
+	return err
+}
+
+// WriteMetadata is SetMetadata with a warning if a label contradicts the directory of an app.
+func (k *KV) WriteMetadata(ctx context.Context, path string, fields ...SetMetadata) (warning string, err error) {
 	metadata := new(conclavev1.Metadata)
 	for _, set := range fields {
 		set(metadata)
 	}
-	_, err := k.rpc.WriteMetadata(ctx, &conclavev1.WriteMetadataRequest{Mount: k.mount, Path: path, Metadata: metadata})
-	return err
+	r, err := k.rpc.WriteMetadata(ctx, &conclavev1.WriteMetadataRequest{Mount: k.mount, Path: path, Metadata: metadata})
+	return r.GetWarning(), err
 }
 
 // Entry is a secret or folder in a listing.

@@ -23,7 +23,8 @@ func importEnvCommand() *cobra.Command {
 		Use: "env FILE PATH", Short: "Import a .env file as a new version of a secret", Args: cli.Positional("FILE", "PATH"),
 		Long: `Import a .env file as a new version of a secret. The variables replace all
 fields of the secret. Use - as FILE to read standard input. If the mount
-requires a class, a new secret gets the class variables.
+requires a class, a new secret gets the class variables. To merge a file into
+the variables of a service, use "conclave env import".
 
 Nothing is expanded by default. With --expand, $NAME and ${NAME} are replaced by
 the value from an earlier line of the file. In double quotes, \n and \r are line
@@ -62,6 +63,7 @@ outside of single quotes, is rejected.`,
 			version, err := putVariables(c.Context(), kv, path, client.Object(all), metadata.put(c))
 			if err == nil {
 				warnOfNames(c, variables)
+				warnOfRemoved(c, args[1], version, all.Values, "`conclave env import` or `conclave kv patch`")
 			}
 			return showVersion(c, args[1], version, err)
 		},
@@ -112,7 +114,7 @@ func warnOfNames(c *cobra.Command, variables []dotenv.Variable) {
 		case !slices.Contains(dotenv.Names(values, v.Name, false), v.Name):
 			renamed = append(renamed, v.Name)
 		}
-		if evaluated.MatchString(upper) && !agent.Steers(upper) {
+		if dotenv.Evaluated(upper) && !agent.Steers(upper) {
 			shell = append(shell, v.Name)
 		}
 	}

@@ -50,7 +50,7 @@ only some fields, use "conclave kv patch".
 		Args:              cli.Positional("PATH", "[VALUE]..."),
 		ValidArgsFunction: cli.CompletePath,
 		RunE: func(c *cobra.Command, args []string) error {
-			value, err := readValue(c, args[1:], bytesFrom)
+			value, fields, err := readValue(c, args[1:], bytesFrom)
 			if err != nil {
 				return err
 			}
@@ -63,6 +63,7 @@ only some fields, use "conclave kv patch".
 				return err
 			}
 			version, err := kv.Put(c.Context(), path, value, options...)
+			warnOfRemoved(c, args[0], version, fields, "`conclave kv patch`")
 			return showVersion(c, args[0], version, err)
 		},
 	}
@@ -72,16 +73,16 @@ only some fields, use "conclave kv patch".
 	return c
 }
 
-func readValue(c *cobra.Command, args []string, bytesFrom string) (client.Value, error) {
+func readValue(c *cobra.Command, args []string, bytesFrom string) (client.Value, map[string]any, error) {
 	if bytesFrom == "" {
 		if len(args) == 0 {
-			return client.Value{}, cli.Usagef("VALUE is missing; use key to be prompted, key=@file or key=-")
+			return client.Value{}, nil, cli.Usagef("VALUE is missing; use key to be prompted, key=@file or key=-")
 		}
 		fields, err := readSecretFields(c, args)
-		return client.Object(fields), err
+		return client.Object(fields), fields.Values, err
 	}
 	if len(args) > 0 {
-		return client.Value{}, cli.Usagef("--bytes cannot be combined with key/value arguments")
+		return client.Value{}, nil, cli.Usagef("--bytes cannot be combined with key/value arguments")
 	}
 	if bytesFrom != "-" {
 		bytesFrom = "@" + bytesFrom
@@ -90,7 +91,7 @@ func readValue(c *cobra.Command, args []string, bytesFrom string) (client.Value,
 	if err == nil && len(content) == 0 {
 		err = errors.New("the input is empty; nothing was written")
 	}
-	return client.Bytes(content), err
+	return client.Bytes(content), nil, err
 }
 
 // readSecretFields refuses a whole answer that was piped in instead of its data.
@@ -188,13 +189,16 @@ func known(c *cobra.Command, kv *client.KV, name, path string, keys []string) er
 	}
 	for _, key := range keys {
 		if _, ok := s.Lookup(key); !ok {
-			return noField(name, key)
+			return noField(s, name, key)
 		}
 	}
 	return nil
 }
 
-func noField(name, key string) error {
+func noField(s *client.Secret, name, key string) error {
+	if _, ok := s.References()[key]; ok {
+		return fmt.Errorf("%s in %s is a reference, not a field; use `conclave env get` or `conclave env unset`", key, name)
+	}
 	return fmt.Errorf("%s has no field %q; run `conclave kv get %s` to see its fields", name, key, name)
 }
 
@@ -226,6 +230,9 @@ func kvGet() *cobra.Command {
 			default:
 				s, err = kv.GetVersion(c.Context(), path, version)
 			}
+			if err == nil && field == "" {
+				warnOfReferences(c, s)
+			}
 			switch {
 			case errors.Is(err, client.ErrNotFound) && strings.HasPrefix(path, "data/"):
 				return fmt.Errorf("%w; did you mean %s? Only policies and HTTP paths have data/ after the mount", err, strings.Replace(args[0], "data/", "", 1))
@@ -236,7 +243,7 @@ func kvGet() *cobra.Command {
 			case field != "":
 				value, ok := s.Lookup(field)
 				if !ok {
-					return noField(args[0], field)
+					return noField(s, args[0], field)
 				}
 				return cli.WriteValue(c, []byte(value))
 			case cli.Format(c) == "env":

@@ -39,7 +39,8 @@ func copyCommand(name, alias, short string, moves bool) *cobra.Command {
 		Long: short + `.
 
 The secret keeps its age, its approval requirements and its known readers.
-Policies, shares and syncs name paths, and do not follow it.`,
+Policies, shares and syncs name paths, and do not follow it. In the directory of
+an app, the secret gets the owner and environment labels of that app.`,
 		Example: fmt.Sprintf(`  conclave kv %s secret/app/db secret/shop/db
   conclave kv %[1]s secret/app/db secret/shop/db --all-versions
   conclave kv %[1]s secret/app secret/shop --recursive`, name),

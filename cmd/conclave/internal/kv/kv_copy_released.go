@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -13,7 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 )
 
-var errTaken = errors.New("a secret already exists at the destination, possibly a deleted one; remove it with `conclave kv metadata delete`")
+var errTaken = errors.New("a secret already exists at the destination, possibly a deleted one; to merge the fields into a new version, run `conclave kv get FROM --raw | conclave kv patch TO -`")
 
 // copyInClient moves or copies a secret in a cluster that has nodes before 0.4.0. It cannot copy
 // readers or approval requirements.
@@ -51,7 +52,7 @@ func copyInClient(c *cobra.Command, args []string, history, moves bool) error {
 	var written client.Version
 	switch {
 	case !target.Unversioned():
-		written, err = writeCopy(c.Context(), target, to, known.Metadata, values, ageOf(c, entry))
+		written, err = writeCopy(c.Context(), target, to, relabeled(c, known.Metadata, from, to), values, ageOf(c, entry))
 	case history:
 		return cli.Usagef("the mount of %s is not versioned; omit --all-versions", cli.Printable(args[1]))
 	default:
@@ -77,6 +78,25 @@ func copyInClient(c *cobra.Command, args []string, history, moves bool) error {
 		}
 	}
 	return showVersion(c, args[1], written, nil)
+}
+
+// relabeled gives a copy the labels of its destination's app, which older nodes do not do. If the
+// caller cannot read apps, a source with the labels of its own directory indicates one.
+func relabeled(c *cobra.Command, m client.Metadata, from, to string) client.Metadata {
+	source, destination := strings.Split(from, "/"), strings.Split(to, "/")
+	if len(destination) < 4 || m.Owner == destination[0] && m.Environment == destination[2] {
+		return m
+	}
+	cluster, err := cli.Connect(c)
+	if err == nil {
+		_, err = cluster.Call(c.Context(), "read", "sys/apps/"+strings.Join(destination[:3], "/"), nil)
+	}
+	byDirectory := len(source) >= 4 && m.Owner == source[0] && m.Environment == source[2]
+	if err == nil || byDirectory && errors.Is(err, client.ErrDenied) {
+		m.Owner, m.Environment = destination[0], destination[2]
+		cli.Warn(c, "the copy gets the labels of its directory: owner="+m.Owner+", environment="+m.Environment)
+	}
+	return m
 }
 
 // versionsOf fails if the newest version is deleted: an older value must not become the current

@@ -41,6 +41,7 @@ while you edit it, your edit is not saved.`,
 			if err != nil {
 				return err
 			}
+			warnOfReferences(c, s)
 			name, before, err := editable(s)
 			if err != nil {
 				return err

@@ -3,7 +3,6 @@ package kv
 import (
 	"fmt"
 	"os"
-	"regexp"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -13,10 +12,6 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/internal/dotenv"
 )
-
-// evaluated are variables whose values a shell runs as code, or takes its startup files from, once
-// it has sourced them.
-var evaluated = regexp.MustCompile(`^(PS\d|R?PROMPT.*|RPS\d|SPROMPT|ENV|ZDOTDIR|HOME|BASH.*|OPTIND|S?RANDOM|SECONDS|LINENO|HISTCMD|MAIL(CHECK|PATH))$`)
 
 // showEnv prints the fields of a secret as a .env file, by the names that `conclave run` gives
 // them.
@@ -33,7 +28,7 @@ func showEnv(c *cobra.Command, path string, s *client.Secret) error {
 			switch upper := strings.ToUpper(name); {
 			case twice && other != values[field]:
 				return fmt.Errorf("two fields would set the variable %s; add --keep-case, or rename one", cli.Printable(name))
-			case agent.Steers(upper) || evaluated.MatchString(upper):
+			case agent.Steers(upper) || dotenv.Evaluated(upper):
 				return fmt.Errorf("the variable %s would change how programs run; rename the field, or print it with --field", cli.Printable(name))
 			case !twice:
 				variables, taken[name] = append(variables, dotenv.Variable{Name: name, Value: values[field]}), values[field]
@@ -43,6 +38,11 @@ func showEnv(c *cobra.Command, path string, s *client.Secret) error {
 	text, err := dotenv.Format(variables)
 	if err != nil {
 		return err
+	}
+	for _, v := range variables {
+		if !dotenv.Portable(v.Value) {
+			cli.Warn(c, v.Name+" is quoted for a shell, and dotenv libraries would read extra backslashes; for them, use `conclave env export` or -o json")
+		}
 	}
 	if info, err := os.Stdout.Stat(); err == nil && info.Mode().IsRegular() {
 		cli.Warn(c, "this writes plaintext secrets to a file, which rotations and revocations do not update; use `conclave run` or `conclave agent` instead")

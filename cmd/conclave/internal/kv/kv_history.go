@@ -56,6 +56,9 @@ func kvRollback() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if err := checkSameReferences(c, kv, old); err != nil {
+				return err
+			}
 			written, err := kv.Put(c.Context(), path, old.Value(), client.CheckAndSet(known.Current))
 			return showVersion(c, args[0], written, err)
 		},
@@ -121,6 +124,9 @@ func fieldsOf(s *client.Secret) map[string][]byte {
 	values, all := map[string]any{}, map[string][]byte{}
 	if !s.IsObject() || s.DecodeNumbers(&values) != nil {
 		values = map[string]any{"": s.Bytes()}
+	}
+	for name, text := range s.References() {
+		values[name] = map[string]string{"reference": text}
 	}
 	for key, value := range values {
 		var b bytes.Buffer

@@ -13,6 +13,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/agent"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/project"
 	"github.com/conclave-secrets/conclave/internal/child"
 	"github.com/conclave-secrets/conclave/internal/dotenv"
 )
@@ -27,6 +28,10 @@ func Command() *cobra.Command {
 		Short: "Run a command with secrets in its environment",
 		Long: `Run a command with secrets in its environment.
 
+Without --path, --map and --certificate, the command gets the variables of a
+service, with your overrides. The service is --app, or the one in the checkout's
+.conclave-app.toml. See "conclave env".
+
 Each field of a path becomes a variable with an uppercase name: password
 becomes PASSWORD. A name that has an uppercase letter, such as TF_VAR_region,
 is also exported as written. The command inherits the rest of the environment,
@@ -38,7 +43,9 @@ runs and revoked when it exits. The exit code is that of the command.
 
 With --certificate, the command gets a TLS or SSH certificate and its key in
 the --files directory. Both are replaced before the certificate expires.`,
-		Example: `  conclave run --path secret/app -- ./server --port 8080
+		Example: `  conclave run -- npm start
+  conclave run --app web/orders --env prod -- ./server
+  conclave run --path secret/app -- ./server --port 8080
   conclave run --path database/creds/ro --prefix DB_ -- ./server
   conclave run --map API_KEY=secret/app#key --on-change ignore -- ./migrate
   conclave run --path secret/app --files /dev/shm/app --signal HUP -- ./server
@@ -54,6 +61,7 @@ the --files directory. Both are replaced before the certificate expires.`,
 			return runWithSecrets(c, o)
 		},
 	}
+	project.AddFlags(c)
 	flags := c.Flags()
 	flags.SetInterspersed(false) // what follows the command is the command's
 	flags.StringArrayVar(&o.Paths, "path", nil, "export all fields of the secret or credentials at this `path`; can be repeated")
@@ -98,9 +106,6 @@ func readRun(o *agent.Options, mappings []string) error {
 		}
 		o.Mappings = append(o.Mappings, m)
 	}
-	if len(o.Paths)+len(o.Mappings)+len(o.Certificates) == 0 {
-		return errors.New("no secrets specified: add --path PATH, such as secret/app")
-	}
 	if o.Jitter < 0 || o.Grace < 0 {
 		return errors.New("--jitter and --grace cannot be negative")
 	}
@@ -130,6 +135,10 @@ func readOnChange(o *agent.Options, onChange, signal string) (err error) {
 }
 
 func runWithSecrets(c *cobra.Command, o agent.Options) error {
+	service, err := selectService(c, o)
+	if err != nil {
+		return err
+	}
 	cluster, hasToken, err := connect(c, o.Log)
 	if err != nil {
 		return err
@@ -138,6 +147,11 @@ func runWithSecrets(c *cobra.Command, o agent.Options) error {
 	cli.Spinner.Start("waiting for the cluster")
 	if hasToken {
 		if err := keepToken(c.Context(), cluster, o.Log); err != nil {
+			return err
+		}
+	}
+	if service != nil {
+		if err := useService(c.Context(), cluster, *service, &o); err != nil {
 			return err
 		}
 	}

@@ -1,0 +1,116 @@
+package env
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/project"
+	"github.com/conclave-secrets/conclave/internal/dotenv"
+	"github.com/conclave-secrets/conclave/internal/private"
+)
+
+func exportCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use: "export [FILE]", Aliases: []string{"download", "pull"}, Short: "Write the values as a .env, shell or JSON file", Args: cli.Positional("[FILE]"),
+		Long: `Write the values as a .env, shell or JSON file, with mode 0600. Without FILE,
+they go to standard output. References are resolved, and overrides are ignored.
+
+Shells and dotenv libraries quote differently. Use only --format shell with
+"source" or "eval".`,
+		Example: "  conclave env export .env\n  conclave env export --env prod --format json\n  eval \"$(conclave env export --format shell)\"",
+	}
+	var file project.Name
+	format := c.Flags().String("format", "", "`format`: dotenv, shell or json (default: by FILE's extension, or dotenv)")
+	c.Flags().Var(&file, "out", "`file` to write; the same as FILE")
+	c.Flags().Bool("no-file", false, "accepted for scripts written for other tools")
+	cli.Must(c.Flags().MarkHidden("no-file"))
+	return onTarget(cli.WithYes(c), func(t *target, args []string) error {
+		if len(args) > 0 && file.Set(args[0]) != nil {
+			return cli.Usagef("specify one file")
+		}
+		if cli.Format(c) != "table" {
+			*format = cmp.Or(*format, cli.Format(c))
+		}
+		encode := encoders[cmp.Or(*format, extensions[filepath.Ext(string(file))], "dotenv")]
+		if encode == nil || encoders[string(file)] != nil {
+			return cli.Usagef("choose the format with --format dotenv, shell or json; write a file with such a name as ./NAME")
+		}
+		t.announce()
+		s, err := t.read()
+		if err != nil {
+			return err
+		}
+		values, err := t.cluster.Resolve(c.Context(), s)
+		if err != nil {
+			return err
+		}
+		text, err := encode(c, values)
+		if err != nil {
+			return err
+		}
+		return writeExport(c, string(file), text)
+	})
+}
+
+var (
+	extensions = map[string]string{".json": "json", ".sh": "shell", ".envrc": "shell", ".yaml": "yaml", ".yml": "yaml"}
+	encoders   = map[string]func(*cobra.Command, map[string]string) (string, error){
+		"dotenv": asDotenv, "env": asDotenv, "json": asJSON, "shell": asShell, "sh": asShell, "bash": asShell, "dotenv-export": asShell,
+	}
+)
+
+func sorted(values map[string]string) (all []dotenv.Variable) {
+	for _, name := range namesOf(values) {
+		all = append(all, dotenv.Variable{Name: name, Value: values[name]})
+	}
+	return all
+}
+
+func asDotenv(c *cobra.Command, values map[string]string) (string, error) {
+	text, err := dotenv.ForLibrary(sorted(values))
+	names := slices.DeleteFunc(namesOf(values), func(name string) bool { return dotenv.Portable(values[name]) && !dotenv.Evaluated(name) })
+	if err == nil && len(names) > 0 {
+		cli.Warn(c, "do not source this output: a shell would misread or execute "+join(names)+"; see --format shell")
+	}
+	return text, err
+}
+
+func asShell(_ *cobra.Command, values map[string]string) (string, error) {
+	return dotenv.ForShell(sorted(values))
+}
+
+func asJSON(_ *cobra.Command, values map[string]string) (string, error) {
+	var b strings.Builder
+	err := cli.EncodeJSON(&b, values, "  ")
+	return b.String(), err
+}
+
+func writeExport(c *cobra.Command, file, text string) error {
+	if file == "" || file == "-" {
+		if info, err := os.Stdout.Stat(); err == nil && info.Mode().IsRegular() && info.Mode().Perm()&0o044 != 0 {
+			cli.Warn(c, "other users may be able to read this file; `conclave env export FILE` writes a private one")
+		}
+		_, err := fmt.Fprint(c.OutOrStdout(), text)
+		return err
+	}
+	if info, err := os.Lstat(file); err == nil {
+		if !info.Mode().IsRegular() {
+			return fmt.Errorf("%s is not a regular file; name another, or omit it to use standard output", cli.Printable(file))
+		}
+		if err := ask(c, "Replace "+cli.Printable(file)+"?"); err != nil {
+			return err
+		}
+	}
+	if err := private.Replace(file, []byte(text)); err != nil {
+		return err
+	}
+	c.PrintErrf("Wrote %s. It has plaintext secrets that no rotation updates; do not commit it.\n", cli.Printable(file))
+	return nil
+}

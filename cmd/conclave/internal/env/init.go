@@ -1,0 +1,105 @@
+package env
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/project"
+)
+
+func initCommand() *cobra.Command {
+	in := new(conclavev1.CreateServiceRequest)
+	c := &cobra.Command{
+		Use: "init [OWNER/NAME]", Aliases: []string{"setup", "link"}, Short: "Create a service, and bind this directory to it", Args: cli.Positional("[OWNER/NAME]"),
+		Long: `Create a service, and bind this directory to it.
+
+The command writes .conclave-app.toml, which has no secrets; commit it. If the
+service exists, the cluster does not change unless --env names a new
+environment. --env never sets a default for later commands.`,
+		Example: "  conclave env init web/orders\n  conclave env init web/orders --env qa",
+		RunE: func(c *cobra.Command, args []string) error {
+			if len(args) > 0 && c.Flags().Set("app", args[0]) != nil {
+				return cli.Usagef("specify one service as OWNER/NAME")
+			}
+			t, err := connect(c)
+			if err != nil {
+				return err
+			}
+			return t.initialize(in)
+		},
+	}
+	project.AddAppFlag(c)
+	c.Flags().StringSliceVarP(&in.Environments, "env", "e", nil, "`names` of the environments to create (default: the team's, or dev, staging and prod)")
+	c.Flags().StringVar(&in.Mount, "mount", "", "KV `mount` of a new service (default: the team's, or secret)")
+	return cli.WithYes(c)
+}
+
+func (t *target) initialize(in *conclavev1.CreateServiceRequest) error {
+	file, writes, err := t.projectFile()
+	if err != nil {
+		return err
+	}
+	text, created, err := t.create(in)
+	if err != nil {
+		return err
+	}
+	if writes {
+		err, text = file.Write(), text+" Commit "+project.FileName+"."
+	}
+	if err == nil {
+		err = file.Bind(t.c)
+	}
+	if err != nil {
+		return fmt.Errorf("%s exists, but this directory was not bound to it; use --app: %w", t.Service, err)
+	}
+	return cli.Show(t.c, map[string]any{"app": t.Service, "created": append([]string{}, created...), "file": file.Path()}, cli.Line(text))
+}
+
+func (t *target) projectFile() (file project.File, writes bool, err error) {
+	found, err := project.Find(t.c)
+	if found.Service == t.Service || err != nil && !errors.Is(err, project.ErrNoFile) {
+		return found, false, err
+	}
+	dir, err := project.WorkingDir()
+	if err == nil && dir == found.Dir {
+		err = ask(t.c, fmt.Sprintf("Replace %s with %s in %s?", found.Service, t.Service, project.FileName))
+	}
+	return project.File{Dir: dir, Service: t.Service}, true, err
+}
+
+// create sends no write for what exists, because a developer may not create apps.
+func (t *target) create(in *conclavev1.CreateServiceRequest) (text string, created []string, err error) {
+	service, err := t.cluster.Service(t.c.Context(), t.Service)
+	if err != nil && !errors.Is(err, client.ErrNotFound) {
+		return "", nil, err
+	}
+	existing, bound := project.Environments(service), "This checkout uses "+t.Service+"."
+	in.Environments = slices.DeleteFunc(in.Environments, func(name string) bool { return slices.Contains(existing, name) })
+	if existing != nil && len(in.Environments) == 0 {
+		if t.c.Flags().Changed("env") || in.Mount != "" {
+			cli.Warn(t.c, "--env and --mount apply only to new environments; other commands use dev unless you pass --env to them")
+		}
+		return bound, nil, nil
+	}
+	out, err := t.cluster.CreateService(t.c.Context(), "", t.Service, in)
+	switch {
+	case errors.Is(err, client.ErrDenied):
+		return "", nil, fmt.Errorf("%w; an admin of the team creates services and environments, and `conclave env services` lists yours", err)
+	case err != nil || len(out.Created) == 0:
+		return bound, nil, err
+	}
+	names := out.Created[len(out.Created)-1]
+	if others := out.Created[:len(out.Created)-1]; len(others) > 0 {
+		names = join(others) + " and " + names
+	}
+	if existing != nil {
+		return "Added " + names + " to " + t.Service + ".", out.Created, nil
+	}
+	return "Created " + t.Service + " with " + names + ".", out.Created, nil
+}

@@ -1,0 +1,54 @@
+package env
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/project"
+)
+
+func promoteCommand() *cobra.Command {
+	var from, to project.Name
+	c := &cobra.Command{
+		Use: "promote NAME... --to ENV", Aliases: []string{"copy", "cp"}, Short: "Copy the named variables to another environment", Args: cli.Positional("NAME..."),
+		Example: "  conclave env promote LOG_LEVEL PORT --to prod\n  conclave env promote API_URL --from staging --to prod --yes",
+		RunE: func(c *cobra.Command, names []string) error {
+			if from != "" && c.Flags().Set("env", string(from)) != nil {
+				return cli.Usagef("--from and --env both name the source; use --to for the destination")
+			}
+			t, err := connect(c)
+			if err != nil {
+				return err
+			}
+			if to == "" || string(to) == t.Environment {
+				return cli.Usagef("name a destination other than %s with --to; `conclave env diff` shows what is missing", t.Environment)
+			}
+			in := &conclavev1.ChangeVariablesRequest{Promote: slices.Compact(slices.Sorted(slices.Values(names))), From: t.Environment}
+			t.announce()
+			t.Environment = string(to)
+			if err := t.describe(); err != nil {
+				return err
+			}
+			return t.confirmChange(in, t.aboutPromotion)
+		},
+	}
+	project.AddFlags(c)
+	changeFlags(c)
+	c.Flags().Var(&from, "from", "source `environment`; the same as --env")
+	c.Flags().Var(&to, "to", "destination `environment`")
+	return cli.WithYes(c)
+}
+
+func (t *target) aboutPromotion(plan *conclavev1.VariableChanges) string {
+	switch {
+	case len(plan.Changed) == 0:
+		return fmt.Sprintf("Add %s to %s?", join(plan.Added), t)
+	case len(plan.Added) == 0:
+		return fmt.Sprintf("Replace %s in %s?", join(plan.Changed), t)
+	}
+	return fmt.Sprintf("Add %s and replace %s in %s?", join(plan.Added), join(plan.Changed), t)
+}

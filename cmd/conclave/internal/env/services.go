@@ -1,0 +1,87 @@
+package env
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/project"
+)
+
+func servicesCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "services", Aliases: []string{"projects", "apps", "environments"}, Short: "List your services and their environments", Args: cli.Positional(),
+		Example: "  conclave env services",
+		RunE: func(c *cobra.Command, _ []string) error {
+			all, err := services(c, "")
+			if err != nil {
+				return err
+			}
+			table := cli.NewTable("SERVICE", "ENVIRONMENTS", "YOU READ", "YOU WRITE")
+			for _, s := range all {
+				var reads, writes []string
+				for _, e := range s.Environments {
+					if e.Readable {
+						reads = append(reads, e.Name)
+					}
+					if e.Writable {
+						writes = append(writes, e.Name)
+					}
+				}
+				table.Add(s.Owner+"/"+s.Name, join(project.Environments(s)), join(reads), join(writes))
+			}
+			return cli.ShowMessage(c, &conclavev1.ServiceList{Services: all}, table.Or(cli.Line("You have no services. Create one with `conclave env init OWNER/NAME`, or ask your team's admin for a role.")))
+		},
+	}
+}
+
+func services(c *cobra.Command, variable string) ([]*conclavev1.ServiceVariables, error) {
+	cluster, err := cli.Connect(c)
+	if err != nil {
+		return nil, err
+	}
+	return cluster.Services(c.Context(), variable)
+}
+
+func findCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use: "find TEXT", Aliases: []string{"search"}, Short: "Find variables by name in all your services", Args: cli.Positional("TEXT"),
+		Example: "  conclave env find stripe", RunE: find,
+	}
+	project.AddFlags(c)
+	c.Flag("app").Usage, c.Flag("env").Usage = "search only the service `OWNER/NAME`", "search only the environment with this `name`"
+	return c
+}
+
+func find(c *cobra.Command, args []string) error {
+	text := strings.Trim(args[0], "*")
+	if text == "" || strings.Contains(text, "*") {
+		return cli.Usagef("specify a part of a variable's name, without wildcards")
+	}
+	all, err := services(c, text)
+	if err != nil {
+		return err
+	}
+	selects := func(flag, name string) bool { return cmp.Or(c.Flag(flag).Value.String(), name) == name }
+	found, table := []map[string]string{}, cli.NewTable("NAME", "SERVICE", "ENVIRONMENT")
+	for _, s := range all {
+		service := s.Owner + "/" + s.Name
+		for _, e := range s.Environments {
+			if !selects("app", service) || !selects("env", e.Name) {
+				continue
+			}
+			if e.Unknown != "" {
+				cli.Warn(c, fmt.Sprintf("%s (%s) was not searched: %s", service, e.Name, e.Unknown))
+			}
+			for _, v := range e.Variables {
+				found = append(found, map[string]string{"name": v.Name, "app": service, "environment": e.Name})
+				table.Add(v.Name, service, e.Name)
+			}
+		}
+	}
+	return cli.Show(c, found, table.Or(cli.Line("No variables found.")))
+}

@@ -1,0 +1,152 @@
+package env
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/dotenv"
+)
+
+func setCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use: "set NAME[=VALUE]...", Aliases: []string{"add", "put", "update"}, Short: "Add or change variables, and keep the others", Args: cli.Positional("NAME[=VALUE]..."),
+		Long: `Add or change variables, and keep the others.
+
+Values:
+  NAME        prompt for the value without echo, or read it from a pipe
+  NAME=@file  read the value from a file
+  NAME=-      read the value from standard input
+  NAME=value  a literal value, visible in the shell history and process list
+
+The trailing newline of a single-line value is removed. To store a literal - or
+a value that starts with @, prefix it with a backslash.
+
+With --ref, ${PATH#FIELD} stands for a field of another secret of the same team
+and environment, and ${NAME} for another variable. ${PATH#FIELD|url} is
+percent-encoded. Without --ref, such text is stored as it is.`,
+		Example: `  conclave env set LOG_LEVEL=debug PORT=3000
+  conclave env set STRIPE_KEY --env prod
+  conclave env set TLS_KEY=@key.pem
+  conclave env set --local PORT=4000
+  conclave env set --ref 'DSN=${secret/web/shared/dev/sentry#value}'`,
+	}
+	local := c.Flags().Bool("local", false, "override the value only for you, in plaintext on this machine")
+	ref := c.Flags().Bool("ref", false, "store references to other secrets or variables")
+	changeFlags(c)
+	c.MarkFlagsMutuallyExclusive("local", "ref")
+	c.MarkFlagsMutuallyExclusive("local", "dry-run")
+	return onTarget(cli.WithYes(c), func(t *target, args []string) error {
+		values, err := t.readValues(args)
+		if err != nil {
+			return err
+		}
+		if *ref {
+			return t.confirmChange(setting(values, true), t.aboutReaders)
+		}
+		warnOfText(c, values)
+		if *local {
+			return t.override(values)
+		}
+		return t.change(setting(values, false))
+	})
+}
+
+func setting(values map[string]string, references bool) *conclavev1.ChangeVariablesRequest {
+	in := new(conclavev1.ChangeVariablesRequest)
+	for _, name := range namesOf(values) {
+		in.Set = append(in.Set, &conclavev1.VariableValue{Name: name, Value: values[name], Reference: references})
+	}
+	return in
+}
+
+func warnOfText(c *cobra.Command, values map[string]string) {
+	if names := slices.DeleteFunc(namesOf(values), func(name string) bool { return !strings.Contains(values[name], "${") }); len(names) > 0 {
+		cli.Warn(c, "${...} stays text in "+join(names)+"; only `conclave env set --ref` creates a reference")
+	}
+}
+
+// isNameAndValue recognizes "NAME value", unless the value could be another variable.
+func isNameAndValue(args []string) bool {
+	if len(args) != 2 {
+		return false
+	}
+	uppercase := func(text string) bool { return dotenv.IsName(text) && text == strings.ToUpper(text) }
+	name, _, assigns := strings.Cut(args[1], "=")
+	return uppercase(args[0]) && !uppercase(args[1]) && (!assigns || !dotenv.IsName(name))
+}
+
+// readValues quotes no argument in its errors, because a mistyped one can be a secret.
+func (t *target) readValues(args []string) (map[string]string, error) {
+	if isNameAndValue(args) {
+		args = []string{args[0] + "=" + args[1]}
+	}
+	for i, arg := range args {
+		switch name, _, assigns := strings.Cut(arg, "="); {
+		case !assigns && len(args) > 1:
+			return nil, cli.Usagef("argument %d has no =; write NAME=VALUE, with quotes around a value with spaces, or a single NAME to be prompted", i+1)
+		case !dotenv.IsName(name):
+			return nil, cli.Usagef("argument %d has no valid name; use letters, digits and underscores, or `conclave env import` for a file of variables", i+1)
+		case !assigns && cli.Interactive():
+			t.announce()
+		case !assigns:
+			args[i] += "=-"
+		}
+	}
+	fields, err := cli.ReadFields(t.c, args)
+	if failed, ok := errors.AsType[*fs.PathError](err); ok {
+		return nil, fmt.Errorf(`cannot read the file after @: %w; for a value that starts with @, write 'NAME=\@...'`, failed.Err)
+	}
+	values := map[string]string{}
+	for name, value := range fields.Values {
+		values[name] = fmt.Sprint(value)
+	}
+	return values, err
+}
+
+// aboutReaders warns of the programs that may not resolve references. Only some roles can see them.
+func (t *target) aboutReaders(plan *conclavev1.VariableChanges) (question string) {
+	if plan.Version == 0 {
+		return ""
+	}
+	const limit = "get only literal variables, unless they resolve references with Conclave 0.4.0 or later"
+	all, err := t.cluster.KV(t.stored.Mount).Readers(t.c.Context(), t.stored.Path)
+	if err != nil {
+		cli.Warn(t.c, "the recent readers could not be listed; readers "+limit)
+		return ""
+	}
+	names := map[string]bool{}
+	for _, r := range all.Readers {
+		names[cmp.Or(r.Name, r.ID)] = true
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	cli.Warn(t.c, "these recent readers "+limit+": "+join(namesOf(names)))
+	if len(plan.Granted) > 0 { // that question is enough
+		return ""
+	}
+	return fmt.Sprintf("Store %s in %s as a reference?", join(slices.Concat(plan.Added, plan.Changed)), t)
+}
+
+func unsetCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use: "unset NAME...", Aliases: []string{"delete", "remove", "rm"}, Short: "Remove variables, and keep the others", Args: cli.Positional("NAME..."),
+		Example: "  conclave env unset OLD_KEY\n  conclave env unset --local PORT",
+	}
+	local := c.Flags().Bool("local", false, "remove only your override")
+	cli.Must(cli.WithYes(c).Flags().MarkHidden("yes")) // other tools need it
+	return onTarget(c, func(t *target, names []string) error {
+		if *local {
+			return t.removeOverrides(names)
+		}
+		return t.change(&conclavev1.ChangeVariablesRequest{Unset: names})
+	})
+}

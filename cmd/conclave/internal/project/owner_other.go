@@ -1,0 +1,9 @@
+//go:build !unix
+
+package project
+
+import (
+	"os"
+)
+
+func isOwn(os.FileInfo) bool { return true }

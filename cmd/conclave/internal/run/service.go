@@ -1,0 +1,62 @@
+package run
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/agent"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/project"
+)
+
+// selectService returns nil if the flags name the secrets. Then no project file or override is
+// read.
+func selectService(c *cobra.Command, o agent.Options) (*project.Selection, error) {
+	if len(o.Paths)+len(o.Mappings)+len(o.Certificates) > 0 {
+		if c.Flags().Changed("app") || c.Flags().Changed("env") {
+			return nil, cli.Usagef("--app and --env cannot be combined with --path, --map or --certificate; add --path MOUNT/OWNER/NAME/ENV/config instead")
+		}
+		return nil, nil
+	}
+	s, err := project.Select(c)
+	if errors.Is(err, project.ErrNoFile) {
+		err = cli.Usagef("no secrets specified: add --path PATH or --app OWNER/NAME, or run `conclave env init OWNER/NAME` in your checkout")
+	}
+	return &s, err
+}
+
+// useService adds the variables of a service and the user's overrides.
+func useService(ctx context.Context, cluster *client.Client, s project.Selection, o *agent.Options) error {
+	e, err := s.Describe(ctx, cluster)
+	if err != nil {
+		return err
+	}
+	if e.Version == 0 && e.Unknown == "" {
+		return fmt.Errorf("%s has no variables yet; add some with `conclave env set` or `conclave env import`", s)
+	}
+	if o.Overrides, err = s.Overrides(); err != nil {
+		return err
+	}
+	o.Paths = []string{e.Mount + "/" + e.Path}
+	text, all := s.String(), maps.Clone(o.Overrides)
+	for _, v := range e.Variables {
+		all[v.Name] = ""
+	}
+	if e.Unknown == "" {
+		text += ", " + cli.Plural(len(all), "variable")
+	}
+	if names := slices.Sorted(maps.Keys(o.Overrides)); len(names) == 1 {
+		text += "; your override: " + names[0]
+	} else if len(names) > 1 {
+		text += "; your overrides: " + strings.Join(names, ", ")
+	}
+	o.Log("%s", text)
+	return nil
+}
