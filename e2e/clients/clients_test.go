@@ -48,7 +48,7 @@ func heavyPrograms(t *testing.T) []program {
 	dir := t.TempDir()
 	run(t, "consul-template", "go", "build", "-o", filepath.Join(dir, "consul-template"), "github.com/hashicorp/consul-template")
 	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
-	run(t, "node", "npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund")
+	needNodePackages(t)
 	return []program{
 		{"consul-template", []string{"consul-template/flows"}, []string{"consul-template/steady"}},
 		{"node-vault", []string{"node", "node/node-vault.mjs"}, []string{"node", "node/node-vault.mjs", "steady"}},

@@ -126,6 +126,9 @@ func (m *mover) onServer(from, to string, unversioned bool) (client.Version, err
 		return moved.Version, errOlderNodes
 	case errors.Is(err, client.ErrAlreadyExists):
 		err = errors.New(client.FromError(err).Message) // with the exit code of earlier releases
+		if !m.moves {
+			err = fmt.Errorf("%w. To merge all fields into a current value, run `conclave kv get FROM --raw | conclave kv patch TO -`", err)
+		}
 	case errors.Is(err, client.ErrLabelsMissing) && unversioned:
 		err = fmt.Errorf("%w; the source has no labels, so set them on the destination with `conclave kv metadata put %s`, and retry", err, cli.Printable(to))
 	case errors.Is(err, client.ErrLabelsMissing):

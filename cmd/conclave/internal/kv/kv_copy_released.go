@@ -52,7 +52,7 @@ func copyInClient(c *cobra.Command, args []string, history, moves bool) error {
 	var written client.Version
 	switch {
 	case !target.Unversioned():
-		written, err = writeCopy(c.Context(), target, to, relabeled(c, known.Metadata, from, to), values, ageOf(c, entry))
+		written, err = writeCopy(c.Context(), target, to, withAppLabels(c, known.Metadata, from, to), values, ageOf(c, entry))
 	case history:
 		return cli.Usagef("the mount of %s is not versioned; omit --all-versions", cli.Printable(args[1]))
 	default:
@@ -80,9 +80,9 @@ func copyInClient(c *cobra.Command, args []string, history, moves bool) error {
 	return showVersion(c, args[1], written, nil)
 }
 
-// relabeled gives a copy the labels of its destination's app, which older nodes do not do. If the
-// caller cannot read apps, a source with the labels of its own directory indicates one.
-func relabeled(c *cobra.Command, m client.Metadata, from, to string) client.Metadata {
+// withAppLabels gives a copy the labels of its destination's app, which older nodes do not do. If
+// the caller cannot read apps, a source with the labels of its own directory indicates one.
+func withAppLabels(c *cobra.Command, m client.Metadata, from, to string) client.Metadata {
 	source, destination := strings.Split(from, "/"), strings.Split(to, "/")
 	if len(destination) < 4 || m.Owner == destination[0] && m.Environment == destination[2] {
 		return m
