@@ -38,7 +38,7 @@ func awkwardValues(t *testing.T) map[string]string {
 	r := rand.New(rand.NewPCG(testsize.Seed(t), 0))
 	pieces := []string{"'", `"`, "`", `\`, `\n`, `\r`, "\n", "\r", "\r\n", "$", "$5", "${A}", "$(true)", "#", " ", "\t", "=", "!", "a", "B=", "é", "鍵", "🔑", "\u00a0", "\u2028", "\ufeff", "\x01", "\x7f"}
 	values := map[string]string{"PRICE": "it's $5", "IMPOSSIBLE": "'\"`#\n"}
-	for i := range 1000 {
+	for i := range 488 {
 		var b strings.Builder
 		for range r.IntN(14) {
 			b.WriteString(pieces[r.IntN(len(pieces))])

@@ -116,8 +116,10 @@ func (c comparison) String() string {
 		}
 		fmt.Fprintf(&b, "%-*s  %s\n", width, cli.Printable(d.Name), strings.Join(facts, "; "))
 	}
-	if len(c.Differences) == 0 {
-		b.WriteString("No differences found.\n")
+	if len(c.Differences)+len(c.NotCompared) == 0 {
+		b.WriteString("No differences.\n")
+	} else if len(c.Differences) == 0 {
+		b.WriteString("No differences among what could be compared.\n")
 	}
 	for _, what := range c.NotCompared {
 		fmt.Fprintf(&b, "Not compared: %s.\n", cli.Printable(what))

@@ -14,6 +14,9 @@ import (
 	"github.com/conclave-secrets/conclave/internal/object"
 )
 
+// maxImport fits the 1,000 fields of a request, of which each variable takes two.
+const maxImport = 490
+
 func importCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "import FILE", Aliases: []string{"upload", "push"}, Short: "Merge a .env, shell or JSON file into the variables", Args: cli.Positional("FILE"),
@@ -36,6 +39,8 @@ programs interpret differently is rejected: put it in single quotes.`,
 		values, err := variablesIn(text, *expand)
 		if t.skipUnimportable(values); err == nil && len(values) == 0 {
 			err = errors.New("it contains no variables to import")
+		} else if len(values) > maxImport {
+			err = fmt.Errorf("it has more than %d variables; split it, and import each part", maxImport)
 		}
 		if err != nil {
 			return fmt.Errorf("%s was not imported: %w", cli.Printable(args[0]), err)
