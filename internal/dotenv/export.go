@@ -92,11 +92,24 @@ func libraryQuote(value string) (tolerated string) {
 		case strings.Contains(body, "\r"):
 		case !strings.Contains(body, q):
 			return q + body + q
-		case strings.Count(body, q) == strings.Count(body, `\`+q), !strings.ContainsAny(body, "#\n\u2028\u2029"):
+		case strings.Count(body, q) == strings.Count(body, `\`+q), !strings.ContainsAny(body, "#\n") && !closesEarly(body, q):
 			tolerated = cmp.Or(tolerated, q+body+q)
 		}
 	}
 	return tolerated
+}
+
+var unicodeLineEnd = lazyregexp.New(`^[\s\v\p{Zs}\x{feff}]*[\x{2028}\x{2029}]`)
+
+// closesEarly reports whether an inner quote ends a line, as JavaScript defines lines.
+func closesEarly(body, q string) bool {
+	for {
+		before, after, found := strings.Cut(body, q)
+		if ends := unicodeLineEnd.MatchString(after); ends || !found || !strings.HasSuffix(before, `\`) {
+			return ends
+		}
+		body = after
+	}
 }
 
 func quotedBy(q string) string { return strings.ReplaceAll(`Q(?:\\Q|[^Q])*Q|Q[^#\n]*Q`, "Q", q) }
