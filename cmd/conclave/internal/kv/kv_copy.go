@@ -39,7 +39,8 @@ func copyCommand(name, alias, short string, moves bool) *cobra.Command {
 		Long: short + `.
 
 The secret keeps its age, its approval requirements and its known readers.
-Policies, shares and syncs name paths, and do not follow it.`,
+Policies, shares and syncs name paths, and do not follow it. In the directory of
+an app, the secret gets the owner and environment labels of that app.`,
 		Example: fmt.Sprintf(`  conclave kv %s secret/app/db secret/shop/db
   conclave kv %[1]s secret/app/db secret/shop/db --all-versions
   conclave kv %[1]s secret/app secret/shop --recursive`, name),
@@ -125,6 +126,9 @@ func (m *mover) onServer(from, to string, unversioned bool) (client.Version, err
 		return moved.Version, errOlderNodes
 	case errors.Is(err, client.ErrAlreadyExists):
 		err = errors.New(client.FromError(err).Message) // with the exit code of earlier releases
+		if !m.moves {
+			err = fmt.Errorf("%w. To merge all fields into a current value, run `conclave kv get FROM --raw | conclave kv patch TO -`", err)
+		}
 	case errors.Is(err, client.ErrLabelsMissing) && unversioned:
 		err = fmt.Errorf("%w; the source has no labels, so set them on the destination with `conclave kv metadata put %s`, and retry", err, cli.Printable(to))
 	case errors.Is(err, client.ErrLabelsMissing):
