@@ -50,7 +50,7 @@ func (k *KV) batchGet(ctx context.Context, paths []string) ([]Result, error) {
 			results[i].Err = fromAPI(e)
 			continue
 		}
-		results[i].Secret = newSecret(paths[i], result.GetSecret())
+		results[i].Secret = k.newSecret(paths[i], result.GetSecret())
 		results[i].Secret.Age = age()
 	}
 	return results, nil

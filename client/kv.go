@@ -87,7 +87,7 @@ func (k *KV) get(ctx context.Context, request *conclavev1.GetRequest) (*Secret, 
 	if err != nil {
 		return nil, err
 	}
-	s := newSecret(request.Path, r)
+	s := k.newSecret(request.Path, r)
 	s.Age = age()
 	return s, nil
 }

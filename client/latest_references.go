@@ -2,9 +2,7 @@ package client
 
 import (
 	"context"
-	"fmt"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -65,10 +63,8 @@ func (c *Client) watchTarget(ctx context.Context, t ReferenceTarget, changed cha
 
 // resolve also returns when to read the targets again.
 func (k *KV) resolve(ctx context.Context, s *Secret) (_ *Secret, pause time.Duration, _ error) {
-	if len(s.references) > 0 && strings.Contains(k.mount, "/") { // it may begin with a namespace
-		if _, err := k.cluster.Call(ctx, "read", "sys/internal/ui/mounts/"+k.mount, nil); err != nil {
-			return nil, targetRetry, fmt.Errorf("%s has references, so Config.Namespace must be its namespace: %w", s.Path, err)
-		}
+	if err := k.cluster.checkNamespace(ctx, s); err != nil {
+		return nil, targetRetry, err
 	}
 	pause = targetPoll
 	resolved, err := s.Resolved(nil, func(t ReferenceTarget) (TargetContent, error) {

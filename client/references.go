@@ -42,7 +42,21 @@ type TargetContent struct {
 // Resolve returns the fields of a secret and the values of its references. It reads each target
 // once, with the caller's permissions.
 func (c *Client) Resolve(ctx context.Context, s *Secret) (map[string]string, error) {
+	if err := c.checkNamespace(ctx, s); err != nil {
+		return nil, err
+	}
 	return s.Resolve(nil, func(t ReferenceTarget) (TargetContent, error) { return c.ReadTarget(ctx, t) })
+}
+
+// checkNamespace rejects a secret that was read through a child namespace in its mount's path. The
+// same targets in the client's namespace are other secrets.
+func (c *Client) checkNamespace(ctx context.Context, s *Secret) error {
+	if len(s.references) > 0 && strings.Contains(s.mount, "/") {
+		if _, err := c.Call(ctx, "read", "sys/internal/ui/mounts/"+s.mount, nil); err != nil {
+			return fmt.Errorf("%s has references, so Config.Namespace must be its namespace: %w", s.Path, err)
+		}
+	}
+	return nil
 }
 
 // ReadTarget reads the current content of a target.

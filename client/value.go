@@ -59,10 +59,11 @@ type Secret struct {
 	data       []byte
 	object     bool
 	references []*conclavev1.Reference
+	mount      string
 }
 
-func newSecret(path string, r *conclavev1.GetResponse) *Secret {
-	s := &Secret{Path: path, Version: r.GetVersion().GetVersion(), Created: moment(r.GetVersion().GetCreated()), references: r.GetReferences()}
+func (k *KV) newSecret(path string, r *conclavev1.GetResponse) *Secret {
+	s := &Secret{Path: path, Version: r.GetVersion().GetVersion(), Created: moment(r.GetVersion().GetCreated()), references: r.GetReferences(), mount: k.mount}
 	s.CreatedBy, s.Deletion = r.GetVersion().GetCreatedBy(), moment(r.GetVersion().GetDeleted())
 	s.Metadata.from(r.GetMetadata())
 	switch v := r.GetValue().GetKind().(type) {

@@ -215,7 +215,7 @@ func (w *watch) take(e *conclavev1.WatchEvent) error {
 	w.seen[mark] = true
 	event := Event{Path: mark.path, Version: mark.version, Deleted: mark.deleted, Revision: revision}
 	if e.GetSecret() != nil {
-		event.Secret = newSecret(mark.path, e.GetSecret())
+		event.Secret = w.kv.newSecret(mark.path, e.GetSecret())
 	}
 	return w.send(event)
 }

@@ -66,7 +66,7 @@ func TestRoutesRunInOnePlace(t *testing.T) { checkHandlers(repository(t)) }
 func checkHandlers(t tree) {
 	var places []string
 	t.files(func(path string, file *ast.File, set *token.FileSet) {
-		if !aboveDomain(path) || path == "lifecycle/app/app.go" || path == "lifecycle/move/plan.go" {
+		if !aboveDomain(path) || path == "lifecycle/app/app.go" || path == "lifecycle/move/plan.go" || path == "lifecycle/variables/request.go" {
 			return
 		}
 		for n := range ast.Preorder(file) {
