@@ -101,7 +101,7 @@ file "port" {
 
 	// See who reads prod, and remove a teammate.
 	do(lead, "kv readers secret/web/orders/prod/config", "app.web.orders.prod", "!developer")
-	do(lead, "team remove web developer --yes", "STRIPE_KEY")
+	do(lead, "team remove web developer", "STRIPE_KEY")
 	if out, err := developer.Try("env", "get", "STRIPE_KEY"); err == nil {
 		t.Errorf("the removed developer reads %q", out)
 	}
