@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/lifecycle/rotation"
 	"github.com/conclave-secrets/conclave/lifecycle/search"
 	"github.com/conclave-secrets/conclave/lifecycle/secretsync"
+	"github.com/conclave-secrets/conclave/lifecycle/team"
 	"github.com/conclave-secrets/conclave/lifecycle/variables"
 )
 
@@ -38,6 +39,7 @@ func New(s *core.Services, tokenFiles map[string]secretsync.TokenFile) Features 
 		enrollments.Domain(),
 		apps.Domain(),
 		services.Domain(),
+		(&team.Store{Services: s}).Domain(),
 		profiles.Domain(),
 		syncs.Domain(),
 		(&move.Store{Services: s}).Domain(),
