@@ -32,3 +32,9 @@ func (c *Client) ChangeVariables(ctx context.Context, service, environment strin
 func (c *Client) VariableHistory(ctx context.Context, service, environment string) (*conclavev1.VariableHistory, error) {
 	return exchange(ctx, c, "read", "sys/variables/"+service+"/"+environment+"/history", new(conclavev1.Nothing), new(conclavev1.VariableHistory))
 }
+
+// SecretOf converts the response of a KV read that was sent without a Client, so that
+// Secret.Resolve can resolve its references. The path does not include the mount.
+func SecretOf(path string, response *conclavev1.GetResponse) *Secret {
+	return newSecret(path, response)
+}

@@ -52,7 +52,11 @@ func (r *request) pathsCard(permission string, in *conclavev1.PathsRequest) view
 		if err != nil {
 			return err
 		}
-		t := view.NewTable("Path", "Capabilities", "Environments").Or("No permissions", "A token can have policies of its own.", "")
+		t := view.NewTable("Path", "Capabilities", "Environments").Or("No permissions", "", "")
+		if in.EntityId != "" {
+			c.Title, c.Note = "Rules of the entity and its groups", "Each login adds the policies of its user or role."
+			t.Or("Only logins give this entity policies", "", r.command("access what entity:NAME"))
+		}
 		for _, p := range out.Paths {
 			t.Add(view.Mono(p.Path), each(p.Capabilities, view.Tag), view.Muted(cmp.Or(strings.Join(p.Environments, ", "), "all")))
 		}
@@ -143,23 +147,47 @@ func groupsPage(r *request) (*view.Page, error) {
 }
 
 func entityPage(r *request) (*view.Page, error) {
-	page, err := r.identityPage("entity", crumb("Entities", "access/entities"))
+	page, e, err := r.identityPage("entity", crumb("Entities", "access/entities"))
 	if err != nil {
 		return nil, err
 	}
-	return page.Add(r.pathsCard("read sys/policies/paths", &conclavev1.PathsRequest{EntityId: r.query.Get("id")})), nil
+	return page.Add(r.reachCard("entity:"+e.Name), r.pathsCard("read sys/policies/paths", &conclavev1.PathsRequest{EntityId: r.query.Get("id")})), nil
+}
+
+// reachCard includes the policies of an entity's logins, which pathsCard does not know.
+func (r *request) reachCard(name string) view.Block {
+	return r.card("Access to secrets", "read sys/access/what", func(c *view.Card) error {
+		out, err := read[conclavev1.AccessWhat](r, "sys/access/what", fields{"identity": name, "after": r.query.Get("secret"), "limit": pageSize})
+		if err != nil {
+			return err
+		}
+		t := view.NewTable("Secret", "Access", "Policy", "Through").Or("No access to existing secrets was found", "", "")
+		for _, g := range out.Grants {
+			t.Add(view.Cell{view.Path(g.Path), view.Tag(g.Environment)}, append(each(g.Access, view.Tag), badge("indirect").If(g.Indirect)), g.Policy,
+				view.Cell{view.Muted(g.Through), view.Detail(g.Login), view.Detail(g.Condition)})
+		}
+		if next := out.GetNextAfter(); next != "" {
+			t.Next = r.here("secret", next)
+		}
+		c.Add(view.Facts{}.With("Policies", r.policyLinks(out.Policies))).Add(warnings(out.Escalations)...).Add(t, view.Notes(out.NotCovered))
+		return nil
+	})
 }
 
 func groupPage(r *request) (*view.Page, error) {
-	return r.identityPage("group", crumb("Groups", "access/groups"))
+	page, g, err := r.identityPage("group", crumb("Groups", "access/groups"))
+	if err != nil {
+		return nil, err
+	}
+	return page.Add(r.membersCard(r.query.Get("id"), g)), nil
 }
 
 func identityPath(kind, id string) string { return "identity/" + kind + "/id/" + id }
 
-func (r *request) identityPage(kind string, crumbs []view.Link) (*view.Page, error) {
+func (r *request) identityPage(kind string, crumbs []view.Link) (*view.Page, *identity, error) {
 	id, err := r.segment("id")
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	path := identityPath(kind, id)
 	e, err := read[identity](r, path, nil)
@@ -175,7 +203,7 @@ func (r *request) identityPage(kind string, crumbs []view.Link) (*view.Page, err
 			view.Button("Audit log", link("audit", "by", id)).If(kind == "entity" && r.may(mayAudit)),
 			view.Button("Edit", formLink("write", path)).Primary().Unless(r.denial("update " + path)),
 		},
-	}, err
+	}, e, err
 }
 
 // identityLinks shows the ID of an entity or group whose name the person cannot read.

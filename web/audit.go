@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -48,10 +49,33 @@ func (r *request) searchAudit(in fields) (*conclavev1.AuditSearchResponse, error
 	return out, err
 }
 
+// routineReads are the lists and reports that pages load without being asked. None returns a value.
+var routineReads = regexp.MustCompile(`^sys/(search|alarms|members|findings|copies|teams|variables(/[^/]+/[^/]+)?|breakglass/orders|` +
+	`(audit-search|rotation/impact|readers)(/.*)?)$`)
+
+// isRoutine reports whether the Audit page hides a record. A search for a path hides none.
+func (r *request) isRoutine(e *conclavev1.AuditEntry) bool {
+	if r.auditPath() != "" || e.Result != "ok" {
+		return false
+	}
+	listing := routineReads.MatchString(e.Path) || slices.Contains([]string{mayChecklist, "read " + reviewsPath, "read " + approvalsPath}, "read "+e.Path)
+	return strings.HasPrefix(e.Path, menuRequests) || listing && e.Verb == "read" && r.query.Get("by") == ""
+}
+
+// searchPastRoutine returns a page of records, on which hidden ones take no room.
+func (r *request) searchPastRoutine(in fields, until time.Time, skip int) (out *conclavev1.AuditSearchResponse, next string, err error) {
+	if r.auditPath() == "" {
+		in["limit"] = 10 * auditPageSize
+	}
+	out, err = r.searchAudit(in)
+	out.Entries = slices.DeleteFunc(out.Entries, r.isRoutine)
+	return out, cutToPage(out, until, skip), err
+}
+
 func (r *request) addAuditTable(page *view.Page, out *conclavev1.AuditSearchResponse) *view.Table {
 	t := view.NewTable("Time", "Caller", "Request", "Address", "Status")
 	for _, e := range out.Entries {
-		if r.auditPath() == "" && e.Result == "ok" && strings.HasPrefix(e.Path, menuRequests) {
+		if r.isRoutine(e) {
 			continue
 		}
 		what := view.Cell{view.Muted(e.Verb), view.Mono(e.Path), view.Detail("Shared by " + e.SharedBy).If(e.SharedBy != "")}
@@ -65,7 +89,7 @@ func (r *request) addAuditTable(page *view.Page, out *conclavev1.AuditSearchResp
 	for _, gap := range out.Gaps {
 		page.Add(view.Notice{Tone: view.Warn, Text: "The records of node " + gap.Node + " are incomplete: " + gap.Reason})
 	}
-	notes := view.Notes{"The console's own menu requests are shown only if you search for the path " + menuRequests + "."}
+	notes := view.Notes{"Successful reads of the console's menus, lists and status reports are hidden. Search for the path sys to see them."}
 	if n := out.NamespacesLeftOut; n > 0 {
 		notes = append(notes, "Not searched: "+plural(n, "child namespace")+".")
 	}
@@ -116,8 +140,7 @@ func auditPage(r *request) (*view.Page, error) {
 		}
 		in["until"] = until
 	}
-	out, err := r.searchAudit(in)
-	next := cutToPage(out, until, skip)
+	out, next, err := r.searchPastRoutine(in, until, skip)
 	r.paged(r.addAuditTable(page, out), next).Or("No records on this page", "Choose a longer period, or remove a filter.", "")
 	return page, err
 }

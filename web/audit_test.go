@@ -29,3 +29,16 @@ func TestAuditPagesDivideABatch(t *testing.T) {
 	w.expect(len(elements(elements(first.root, "tbody")[0], "tr")), 100)
 	w.expect(sorted(first.column("Request")), want)
 }
+
+// The reads with which pages fill their lists pushed all other records off the first page.
+func TestAuditHidesRoutineReads(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 1)
+	v := w.asRoot()
+	w.write("secret/data/app", fields{"data": fields{"a": "b"}})
+	for range 15 {
+		v.get(".")
+	}
+	w.expect(v.get("audit").hides("Next page").column("Request")[0], "write secret/data/app")
+	v.get("audit?path=sys").shows("sys/search")
+}

@@ -86,7 +86,7 @@ func (b *browser) resize(width, height int64) {
 
 const wide, narrow = 1360, 380
 
-var localOrigin = regexp.MustCompile(`^(data:|file:|http://\w+\.localhost:)`)
+var localOrigin = regexp.MustCompile(`^(data:|blob:|file:|http://\w+\.localhost:)`)
 
 func (b *browser) observe(event any, otherOrigins []string) {
 	b.mu.Lock()

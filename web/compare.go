@@ -60,6 +60,9 @@ func comparePage(r *request) (*view.Page, error) {
 	card := view.NewCard(directory, c.table(r))
 	card.Note = "Finding identical values is an audited read of each secret. No value is shown."
 	card.Actions = view.Cell{view.Post("Find identical values", r.here(), "compare").If(len(c.secrets) > 0)}
+	if c.hasUnknownFields() {
+		page.Add(view.Notice{Tone: view.Warn, Text: "The field names of some secrets were not compared, so fields can be missing. Find identical values compares those that you can read."})
+	}
 	return page.Add(card), nil
 }
 
@@ -181,8 +184,8 @@ func (c *comparison) mark(r *request, name, key, environment string) any {
 	switch {
 	case s.failure != nil:
 		return view.Cell{badge("unknown"), view.Detail(explain(s.failure))}
-	case s.fields == nil && key != "":
-		return view.Muted("Fields hidden").To(s.link("show"))
+	case s.fields == nil:
+		return view.Muted("Fields not compared").To(s.link("show"))
 	case s.fields != nil && !has:
 		return badge("missing").To(s.link("show"))
 	}
@@ -212,4 +215,15 @@ func (r *request) absence(path string) view.Span {
 		return view.Muted("Not listed")
 	}
 	return badge("missing").To(s.link("new"))
+}
+
+func (c *comparison) hasUnknownFields() bool {
+	for _, row := range c.secrets {
+		for _, s := range row {
+			if s.fields == nil && len(row) > 1 {
+				return true
+			}
+		}
+	}
+	return false
 }

@@ -28,7 +28,7 @@ func TestTwoEditorsLoseNothing(t *testing.T) {
 	}
 
 	rollback, labels := ann.get("secrets/rollback?path=secret/app&version=1"), ann.get("secrets/labels?path=secret/app")
-	ann.get("secrets/edit?path=secret/app").submit("Save", "Type of a", "Remove", "Type of b", "Empty", "Type of nested", "JSON", "Value of nested", `{"x": 1}`)
+	ann.get("secrets/edit?path=secret/app").submit("Save", "Remove a", "a", "Type of b", "Empty", "Type of nested", "JSON", "Value of nested", `{"x": 1}`)
 	rollback.submit("Roll back").hasStatus(http.StatusConflict)
 	ann.get("secrets/new?path=secret/app").submit("Create secret", "Name of the new field", "a", "Value of the new field", "x").shows("already exists")
 	w.expect(w.secret("app"), fields{"b": "", "port": 5432.0, "nested": fields{"x": 1.0}})
@@ -121,4 +121,14 @@ func TestGeneratedFormsKeepOtherFields(t *testing.T) {
 	w.write("sys/mounts/old", fields{"type": "kv", "options": fields{"version": "1"}})
 	v.get("secrets/browse?path=old").follow("Create").submit("Write", "at_name", "app", "body", `{"key": "`+w.password+`"}`)
 	v.get("secrets").follow("old/app").hides(w.password).follow("Read").submit("Read").shows(w.password)
+}
+
+func TestEditorShowsAndRenamesFields(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 1)
+	w.write("secret/data/app", fields{"data": fields{"a": w.password, "n": 1}})
+	form := w.asRoot().get("secrets/edit?path=secret/app").hides(w.password)
+	form.submit("Save", "Name of a", "n").shows("already exists").hides(w.password)
+	form.submit("Show current values", "Name of a", "b").shows(w.password).submit("Save", "Name of n", "m").shows("Saved version 2")
+	w.expect(w.secret("app"), fields{"b": w.password, "m": 1.0})
 }

@@ -160,6 +160,8 @@ func (r *request) inputOf(route *conclavev1.RouteDescription, stored changes) (f
 			if value := stored[f.Name]; !route.Partial && value != nil && string(value) != "null" {
 				in[f.Name] = value
 			}
+		case stored != nil && r.isOutdated(inputPrefix+f.Name, displayOf(stored[f.Name])):
+			return nil, fault.New(fault.Conflict, "nothing was saved, because %s has changed since this form was opened; reload the page", f.Name)
 		case f.Type == "strings":
 			in[f.Name] = lines(text)
 		case f.Type == "string" || f.Type == "duration":

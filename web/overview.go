@@ -1,8 +1,6 @@
 package web
 
 import (
-	"cmp"
-	"path"
 	"slices"
 	"strings"
 
@@ -54,7 +52,7 @@ func overviewPage(r *request) (*view.Page, error) {
 	tiles = append(tiles, tile("Approvals", len(waiting), view.Warn, "Waiting for a decision", "approvals"))
 	approvals := view.NewCard("Waiting for approval", problems...).Add(orEmpty(waiting[:min(len(waiting), overviewLines)], "Nothing is waiting", ""))
 	columns.Side = []view.Block{approvals, r.checklistCard()}
-	return &view.Page{Title: "Overview", Lead: "What needs attention today.", Blocks: []view.Block{tiles, columns}}, nil
+	return &view.Page{Title: "Overview", Lead: "What needs attention today.", Blocks: []view.Block{r.servicesCard(), tiles, columns}}, nil
 }
 
 func orEmpty(items view.Items, title, text string) view.Block {
@@ -95,21 +93,4 @@ func (r *request) alarmsCard() view.Block {
 		}
 		return err
 	})
-}
-
-func accountPage(r *request) (*view.Page, error) {
-	page := &view.Page{Title: "Namespaces", Lead: "You are signed in as " + r.frame.Caller + "."}
-	t := view.NewTable("Namespace", "Status")
-	add := func(namespace string) {
-		t.Add(view.Path(cmp.Or(namespace, "root")).To(baseOf(namespace)), badge("current").If(namespace == r.namespace))
-	}
-	if r.namespace != r.session.Namespace {
-		add(strings.TrimPrefix(path.Dir("/"+r.namespace), "/"))
-	}
-	add(r.namespace)
-	children, err := read[names](r, "sys/internal/ui/namespaces", r.paging())
-	for _, child := range children.Keys {
-		add(path.Join(r.namespace, child))
-	}
-	return page.Add(view.NewCard("", r.paged(t, children.Next))), err
 }

@@ -14,6 +14,26 @@ var pages = map[string]handler{
 	"account":   accountPage,
 	"jump":      jumpPage,
 
+	"account/password": passwordPage,
+	"account/mfa":      mfaPage,
+
+	"services":              servicesPage,
+	"services/new":          newServicePage,
+	"services/show":         withService(gridPage),
+	"services/variable":     withEnvironment(variablePage),
+	"services/unset":        withEnvironment(unsetPage),
+	"services/promote":      withEnvironment(promotePage),
+	"services/import":       withEnvironment(importVariablesPage),
+	"services/download":     withEnvironment(downloadPage),
+	"services/history":      withEnvironment(variableHistoryPage),
+	"services/rollback":     withEnvironment(rollbackVariablesPage),
+	"services/readers":      withEnvironment(serviceReadersPage),
+	"services/identities":   withEnvironment(workloadsPage),
+	"services/identity":     withEnvironment(workloadPage),
+	"services/identity/new": withEnvironment(newWorkloadPage),
+	"services/team":         teamPage,
+	"services/team/remove":  removeMemberPage,
+
 	"secrets":          searchPage,
 	"secrets/browse":   browsePage,
 	"secrets/compare":  comparePage,
@@ -91,6 +111,7 @@ type destination struct{ name, page, permission string }
 
 var sections = []destination{
 	{"Overview", "", ""},
+	{"Services", "services", ""},
 	{"Secrets", "secrets", ""},
 	{"Approvals", "approvals", ""},
 	{"Access", "access", ""},

@@ -29,8 +29,9 @@ const maxWeight = 150_000
 
 // tour is where a crawl starts, so that it visits the most telling example of each page.
 var tour = []string{
-	".", "secrets?q=billing", "rotation", "audit?path=secret/legacy", "jump?q=billing", "secrets/compare?path=secret/payments/billing", "secrets/show?path=secret/" + database,
-	"secrets/browse?path=secret/" + billing + "prod", "access/policy?name=payments-leads", "mounts/show?path=auth/userpass",
+	".", "secrets?q=checkout", "rotation", "audit?path=secret/legacy", "jump?q=checkout", "secrets/compare?path=secret/payments/checkout", "secrets/show?path=secret/" + database,
+	"secrets/browse?path=secret/" + checkout + "prod", "access/policy?name=payments-leads", "mounts/show?path=auth/userpass",
+	"services/show?service=shop/storefront", "services/variable?service=shop/storefront&env=dev&key=DATABASE_URL",
 	"mounts/form?verb=write&path=transit/keys/releases/config", "mounts/object?path=transit/keys/releases",
 }
 
@@ -72,7 +73,17 @@ func TestEveryPage(t *testing.T) {
 // inspectStates covers what only an action shows.
 func (b inspector) inspectStates() {
 	base := b.console(0)
-	b.open(base + "secrets/compare?path=secret/payments/billing").click("Find identical values").sees("Same as")
+	b.open(base + "services/show?service=shop/storefront").click("Compare values").sees("Different")
+	b.inspect("state-grid-compared")
+	b.click("Reveal DATABASE_URL in dev").sees("postgres://")
+	b.inspect("state-grid-revealed")
+	b.click("Identities").click("default").click("Show snippet").sees("Snippet for")
+	b.inspect("state-snippet")
+	b.open(base + "services/team?team=shop").click("Remove userpass:shop-developer").click("Remove member").sees("What remains")
+	b.inspect("state-removal")
+	b.open(base+"account/mfa").fill("Current password", b.password).click("Continue").sees("Recovery codes")
+	b.inspect("state-mfa")
+	b.open(base + "secrets/compare?path=secret/payments/checkout").click("Find identical values").sees("Same as")
 	b.inspect("state-compared")
 	b.open(base + "secrets/show?path=secret/" + database).click("Reveal").sees("db.prod")
 	b.inspect("state-revealed")

@@ -73,13 +73,13 @@ func TestPagesShowWhatTheAPIShows(t *testing.T) {
 			w.expect(strings.Contains(textOf(elements(v.get(".").root, "nav")[0]), section), want)
 			w.expect(v.get(strings.ToLower(strings.ReplaceAll(section, "-", ""))).StatusCode == http.StatusOK, want)
 		}
-		for _, name := range []string{billing + "dev/database", database, "payments/ledger/dev/database"} {
+		for _, name := range []string{checkout + "dev/database", database, "payments/ledger/dev/database"} {
 			_, err := api.KV("").Get(t.Context(), name)
 			revealed := v.send(http.MethodPost, "secrets/show?path=secret/"+name, url.Values{"do": {"reveal-all"}})
 			w.expect(strings.Contains(revealed.source, w.secret(name)["password"].(string)), err == nil)
 		}
 	}
-	w.asRoot().get("access/entities").shows("app.payments.billing.prod")
+	w.asRoot().get("access/entities").shows("app.payments.checkout.prod")
 	disabled := w.signIn("lead")
 	w.write("identity/entity/name/lead", fields{"disabled": true})
 	disabled.get("secrets").hides(all...).shows("disabled")

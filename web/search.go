@@ -155,6 +155,8 @@ func browsePage(r *request) (*view.Page, error) {
 	denial := r.denial(s.check("list", "metadata"))
 	if denial == "" {
 		listed, err = r.kv().List(r.ctx, &conclavev1.ListRequest{Mount: s.mount, Prefix: s.name, After: r.query.Get("after"), Limit: pageSize})
+	} else {
+		listed, err = r.towardServices(directory)
 	}
 	t := view.NewTable("Name", "Environment", "Owner", "Description").Or("Nothing to list", denial, "")
 	for _, e := range listed.GetEntries() {
@@ -165,6 +167,9 @@ func browsePage(r *request) (*view.Page, error) {
 		t.Add(view.Cell{name, badge("deleted").If(e.Deleted)}, view.Tag(e.Metadata.GetEnvironment()), e.Metadata.GetOwner(), e.Metadata.GetDescription())
 	}
 	card := view.NewCard(directory+"/", r.paged(t, listed.GetNextAfter()))
+	if denial != "" && len(t.Rows) > 0 {
+		card.Note = "You cannot list this directory. These entries lead to your services."
+	}
 	card.Actions = view.Cell{
 		view.Button("Open as a secret", s.link("show")).If(len(t.Rows) == 0 && s.name != ""),
 		view.Button("Search here", searchFor(term("in", directory))).If(r.may(maySearch)),

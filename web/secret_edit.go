@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -55,15 +56,20 @@ func versionField(version uint32) view.Field {
 // entries returns the rows of the form: those that were posted, or one for each key.
 func (r *request) entries(keys []string) (all []view.Entry) {
 	values, modes := r.in.PostForm["value"], r.in.PostForm["mode"]
+	stored := make([]string, len(values))
+	copy(stored, r.in.PostForm["stored"])
 	for i, key := range r.in.PostForm["key"] {
-		if i < min(len(values), len(modes)) && key+values[i] != "" {
-			_, exists := slices.BinarySearch(keys, key)
-			all = append(all, view.Entry{Key: key, Value: values[i], Mode: modes[i], Exists: exists})
+		if i < min(len(values), len(modes)) && key+values[i]+stored[i] != "" {
+			e := view.Entry{Key: key, Value: values[i], Mode: modes[i], Stored: stored[i]}
+			if e.Stored != "" && slices.Contains(r.in.PostForm["remove"], e.Stored) {
+				e.Key, e.Mode = e.Stored, view.Removed
+			}
+			all = append(all, e)
 		}
 	}
 	if len(all) == 0 {
 		for _, key := range keys {
-			all = append(all, view.Entry{Key: key, Exists: true})
+			all = append(all, view.Entry{Key: key, Stored: key})
 		}
 	}
 	return append(all, view.Entry{})
@@ -119,7 +125,7 @@ func (r *request) keepTypes(s *secret, entries []view.Entry) error {
 			}
 			_ = json.Unmarshal(out.GetValue().GetObject(), &stored) // a raw or deleted value has no fields
 		}
-		switch old := stored[e.Key]; {
+		switch old := stored[cmp.Or(e.Stored, e.Key)]; {
 		case old == nil || string(old) == "null":
 			return fault.New(fault.Invalid, "the type of %q is unknown; choose Text or JSON", e.Key)
 		case old[0] != '"':
@@ -215,10 +221,55 @@ func editPage(r *request, s *secret) (*view.Page, error) {
 		page.Lead = "The latest version has no value, so the new version will have only the fields that you enter."
 		form.Fields = append(form.Fields, view.Field{Control: view.Hidden, Name: knownDeleted, Value: "true"})
 	}
+	if form.Entries[0].Stored != "" {
+		form.Buttons = append(form.Buttons, view.Submit{Text: "Show current values", Do: "show", Secondary: true, Denial: r.denial(s.check("read", "data"))})
+	}
+	if r.action() == "show" {
+		r.submit(form, func() error { return r.showCurrent(s, form.Entries) })
+	}
 	if r.action() == "save" {
 		r.submit(form, func() error { return r.saveEdit(s, form) })
 	}
 	return page.Add(view.NewCard("", form)), nil
+}
+
+func (r *request) showCurrent(s *secret, entries []view.Entry) error {
+	values, err := r.values(s, 0)
+	for i, e := range entries {
+		if value, exists := values[e.Stored]; exists {
+			entries[i].Current = view.Cell{view.Revealed(value)}
+		}
+	}
+	return err
+}
+
+// withRenames turns each renamed entry into a removal and a new field. The result can have stored
+// values, so it must not be shown.
+func (r *request) withRenames(s *secret, entries []view.Entry) (all []view.Entry, err error) {
+	var stored changes
+	for _, e := range entries {
+		if e.Stored == "" || e.Key == e.Stored {
+			all = append(all, e)
+			continue
+		}
+		if stored == nil {
+			out, err := r.get(s, 0)
+			if err != nil {
+				return nil, err
+			}
+			_ = json.Unmarshal(out.Value.GetObject(), &stored) // a raw value has no fields
+		}
+		switch {
+		case stored[e.Key] != nil:
+			return nil, fault.New(fault.AlreadyExists, "the field %q already exists; choose another name", e.Key)
+		case stored[e.Stored] == nil:
+			return nil, fault.New(fault.NotFound, "the secret no longer has the field %q; reload the page", e.Stored)
+		case e.Value == "" && e.Mode != view.AsEmpty:
+			e.Value, e.Mode = string(stored[e.Stored]), view.AsJSON
+		}
+		all = append(all, e, view.Entry{Key: e.Stored, Mode: view.Removed})
+	}
+	return all, nil
 }
 
 func (r *request) saveEdit(s *secret, form *view.Form) error {
@@ -230,7 +281,11 @@ func (r *request) saveEdit(s *secret, form *view.Form) error {
 		return err
 	}
 	r.warnOfSpaces(form.Entries)
-	changed, err := changesIn(form.Entries)
+	entries, err := r.withRenames(s, form.Entries)
+	if err != nil {
+		return err
+	}
+	changed, err := changesIn(entries)
 	if err != nil {
 		return err
 	}
@@ -265,6 +320,7 @@ func newSecretPage(r *request) (*view.Page, error) {
 		Fields: []view.Field{r.pathField()}, Entries: r.entries(nil), More: labelFields(nil),
 		Buttons: []view.Submit{{Text: "Create secret"}}, Cancel: "secrets", Command: r.command("kv put {path} --cas 0 NAME=VALUE"),
 	}
+	form.Refill(url.Values{"class": {r.query.Get("class")}})
 	r.submit(form, func() error {
 		s, err := r.target()
 		if err != nil {

@@ -19,26 +19,36 @@ func importPage(r *request) (*view.Page, error) {
 	form := &view.Form{
 		Fields: []view.Field{
 			r.pathField(),
-			{Control: view.File, Name: "file", Label: "Variables", Placeholder: "Paste NAME=value lines, or drop a .env file here", Required: true},
+			envFileField,
 			{
 				Control: view.Checks, Name: "options", Label: "Options", Options: []string{mergeOption, expandOption},
 				Help: "An update replaces the fields that the file names, and keeps the others.",
 			},
 		},
-		More: labelFields(nil), Buttons: []view.Submit{{Text: "Import"}}, Cancel: "secrets", Command: r.command("import env .env {path}"),
+		More: labelFields(nil), Buttons: []view.Submit{{Text: "Import"}}, Cancel: "secrets",
 	}
 	page := &view.Page{Title: "Import a .env file", Lead: "Each variable becomes a field of one secret.", Crumbs: crumb("Secrets", "secrets")}
-	return page.Add(view.NewCard("", r.submit(form, r.importVariables))), nil
+	return page.Add(view.NewCard("", r.submit(form, r.importVariables)), view.Notes{"In the CLI, conclave env import merges a file into a service's variables, and conclave kv patch changes single fields of any secret."}), nil
+}
+
+var envFileField = view.Field{Control: view.File, Name: "file", Label: "Variables", Placeholder: "Paste NAME=value lines, or drop a .env file here", Required: true}
+
+// envFile returns the variables in the posted envFileField.
+func (r *request) envFile() ([]dotenv.Variable, error) {
+	variables, err := dotenv.Parse(string(textfile.UTF8([]byte(r.text("file")))), slices.Contains(r.in.PostForm["options"], expandOption))
+	if err != nil {
+		return nil, fault.New(fault.Invalid, "nothing was imported:\n%s", strings.ReplaceAll(err.Error(), "pass --expand", "select Expand"))
+	}
+	if len(variables) == 0 {
+		return nil, fault.New(fault.Invalid, "the file has no variables")
+	}
+	return variables, nil
 }
 
 func (r *request) importVariables() error {
-	options := r.in.PostForm["options"]
-	variables, err := dotenv.Parse(string(textfile.UTF8([]byte(r.text("file")))), slices.Contains(options, expandOption))
+	variables, err := r.envFile()
 	if err != nil {
-		return fault.New(fault.Invalid, "nothing was imported:\n%s", strings.ReplaceAll(err.Error(), "pass --expand", "select Expand"))
-	}
-	if len(variables) == 0 {
-		return fault.New(fault.Invalid, "the file has no variables")
+		return err
 	}
 	values := changes{}
 	for _, v := range variables {
@@ -49,7 +59,7 @@ func (r *request) importVariables() error {
 		return err
 	}
 	var current *conclavev1.Version
-	if slices.Contains(options, mergeOption) {
+	if slices.Contains(r.in.PostForm["options"], mergeOption) {
 		if err = r.describe(s); err == nil {
 			current, err = r.latest(s)
 		}

@@ -22,7 +22,7 @@ func TestImportIntoAMountThatRequiresAClass(t *testing.T) {
 	v.get("secrets/new?path=secret/single").submit("Create secret", "Name of the new field", "a", "Value of the new field", "x").
 		shows("Use password for a password, or variables")
 
-	form := v.get("secrets/import?path=secret/env")
+	form := v.get("secrets/import?path=secret/env").hides("conclave import env") // it replaces all fields
 	form.submit("Import", "file", file).shows("missing: owner")
 	form.submit("Import", "file", file, "owner", "shop").shows("Saved version 1")
 	w.expect(classOf("env"), "variables")

@@ -65,5 +65,5 @@ func (r *request) enrollment(id string, m mfaMethod) []view.Block {
 	if err != nil {
 		return []view.Block{problem(err)}
 	}
-	return []view.Block{view.Picture{Label: "QR code for your authenticator app", PNG: key.Barcode}, view.Code{Label: "Setup link", Text: key.URL, Secret: true}}
+	return authenticatorSetup(key.URL, key.Barcode)
 }

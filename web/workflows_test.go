@@ -88,7 +88,7 @@ func (w *world) expect(got, want any) {
 func (b *browser) revealAndEdit() {
 	before := b.secret(database)
 	password := before["password"].(string)
-	b.click("Secrets").sees("results").press("/").press("billing env:prod datab").sees("\n1 result").press(kb.ArrowDown + kb.Enter).sees("Reveal all")
+	b.click("Secrets").sees("results").press("/").press("checkout env:prod datab").sees("\n1 result").press(kb.ArrowDown + kb.Enter).sees("Reveal all")
 	b.click("Reveal").sees("db.prod")
 	b.expect(strings.Contains(b.source(), password), false)
 
@@ -99,7 +99,7 @@ func (b *browser) revealAndEdit() {
 
 	b.click("Copy").sees("Copied").click("Edit").fill("Value of password", "two\nlines")
 	b.fill("Name of the new field", "replica").press(kb.Tab).press("v", chromedp.ModifierCtrl).click("Save").sees("Saved version 3")
-	b.expect(b.secret(database), fields{"host": before["host"], "replica": before["host"], "username": "billing", "password": "two\nlines"})
+	b.expect(b.secret(database), fields{"host": before["host"], "replica": before["host"], "username": "checkout", "password": "two\nlines"})
 
 	b.click("Versions").click("Compare with current").sees("Added")
 	b.expect(strings.Contains(b.source(), password), false)

@@ -27,8 +27,8 @@ import (
 type fields = map[string]any
 
 const (
-	billing  = "payments/billing/"
-	database = billing + "prod/database"
+	checkout = "payments/checkout/"
+	database = checkout + "prod/database"
 )
 
 // world is a running cluster.

@@ -13,6 +13,12 @@ var steering = lazyregexp.New(`^(PATH|IFS|BASH_ENV|SHELLOPTS|PS4|PROMPT_COMMAND|
 // code in its program.
 func Steers(name string) bool { return steering.MatchString(name) }
 
+var evaluated = lazyregexp.New(`^(PS\d|R?PROMPT.*|RPS\d|SPROMPT|ENV|ZDOTDIR|HOME|BASH.*|OPTIND|S?RANDOM|SECONDS|LINENO|HISTCMD|MAIL(CHECK|PATH))$`)
+
+// Evaluated reports whether a shell that has sourced a variable runs it as code, or takes its
+// startup files from it.
+func Evaluated(name string) bool { return evaluated.MatchString(strings.ToUpper(name)) }
+
 // CheckNames rejects the names of fields that "conclave run" does not pass to a program.
 func CheckNames(names []string) error {
 	seen := make(map[string]string, len(names))

@@ -15,6 +15,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -59,10 +60,11 @@ func Parse(text string, expand bool) ([]Variable, error) {
 	var problems []error
 	for rest := text; rest != "" && p.expanded <= maxExpansion; {
 		if skip := blank.FindString(rest); skip != "" {
-			rest = rest[len(skip):]
+			rest, p.literal = rest[len(skip):], strings.TrimSpace(skip) == literalMark
 			continue
 		}
 		v, after, err := p.variable(rest)
+		p.literal = false
 		if _, twice := p.defined[v.Name]; err == nil && twice {
 			err = fmt.Errorf("%s is defined twice", v.Name)
 		}
@@ -83,6 +85,7 @@ func Parse(text string, expand bool) ([]Variable, error) {
 
 type parser struct {
 	expand   bool
+	literal  bool // the previous line is literalMark
 	defined  map[string]string
 	expanded int // bytes that references have added
 }
@@ -95,12 +98,14 @@ func (p *parser) variable(text string) (v Variable, rest string, err error) {
 		return v, rest, errors.New("expected NAME=VALUE")
 	}
 	v.Name, text = m[1], text[len(m[0]):]
+	if p.literal {
+		if value, rest, ok := libraryUnquote(text); ok {
+			return Variable{v.Name, value}, rest, nil
+		}
+	}
 	switch quoted := strings.TrimLeft(text, " \t"); {
 	case strings.HasPrefix(quoted, "'"):
-		var closed bool
-		if v.Value, rest, closed = strings.Cut(quoted[1:], "'"); !closed {
-			err = errOpen
-		}
+		v.Value, rest, err = singleQuoted(quoted[1:])
 	case strings.HasPrefix(quoted, `"`):
 		v.Value, rest, err = p.doubleQuoted(quoted[1:])
 	default:
@@ -113,6 +118,26 @@ func (p *parser) variable(text string) (v Variable, rest string, err error) {
 		err = cmp.Or(err, errors.New("text follows the closing quote"))
 	}
 	return v, rest, err
+}
+
+// joints are how shell scripts put a character between two single-quoted strings.
+var joints = [][2]string{{`\''`, "'"}, {`"'"'`, "'"}, {`$'\r''`, "\r"}}
+
+func singleQuoted(text string) (value, rest string, err error) {
+	var b strings.Builder
+	for {
+		part, rest, closed := strings.Cut(text, "'")
+		if !closed {
+			return "", "", errOpen
+		}
+		b.WriteString(part)
+		i := slices.IndexFunc(joints, func(j [2]string) bool { return strings.HasPrefix(rest, j[0]) })
+		if i < 0 {
+			return b.String(), rest, nil
+		}
+		b.WriteString(joints[i][1])
+		text = rest[len(joints[i][0]):]
+	}
 }
 
 func (p *parser) unquoted(text string) (string, error) {

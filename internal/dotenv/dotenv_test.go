@@ -101,7 +101,11 @@ func FuzzParse(f *testing.F) {
 		_, _ = Parse(value, false)
 		_, _ = Parse("A=a\n"+value, true)
 		want := []Variable{{"A", value}}
-		if text, err := Format(want); err == nil {
+		for _, format := range []func([]Variable) (string, error){Format, ForShell, ForLibrary} {
+			text, err := format(want)
+			if err != nil {
+				continue
+			}
 			if got, err := Parse(text, true); err != nil || !cmp.Equal(want, got) {
 				t.Errorf("got %q (%v), want %q", got, err, want)
 			}

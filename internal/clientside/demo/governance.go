@@ -33,8 +33,8 @@ func (c *company) addRotation() {
 }
 
 func (c *company) addFindings() {
-	c.report("billing-repository", "payments", "git",
-		finding("deploy/prod.env", 4, "password", c.get(c.operator, "payments/billing/prod/database", "password")),
+	c.report("checkout-repository", "payments", "git",
+		finding("deploy/prod.env", 4, "password", c.get(c.operator, "payments/checkout/prod/database", "password")),
 		finding("scripts/refund.py", 17, "api-key", rand.Text()))
 	c.report("storefront-repository", "shop", "git")
 	c.report("build-server", "platform", "host",
@@ -78,8 +78,8 @@ func (c *company) addAuditTrail() {
 	c.write("sys/audit-sinks/archive", fields{"type": "file", "address": "audit.ocsf", "format": "ocsf"})
 	c.as("shop-lead", func(lead *client.Client) { c.get(lead, "shop/storefront/prod/database", "") })
 	c.as("payments-developer", func(developer *client.Client) {
-		c.get(developer, "payments/billing/dev/database", "")
-		c.deniedRead(c.ctx, developer, "payments/billing/prod/database")
+		c.get(developer, "payments/checkout/dev/database", "")
+		c.deniedRead(c.ctx, developer, "payments/checkout/prod/database")
 	})
 	c.do(func() error {
 		_, err := c.operator.SignAuditCheckpoint(c.ctx)

@@ -17,7 +17,7 @@ func (c *company) addCertificates() {
 	issue := func(host, ttl string) fields {
 		return c.write("pki/issue/web", fields{"common_name": host + "." + domain, "ttl": ttl})
 	}
-	for host, ttl := range map[string]string{"billing": "24h", "ledger": "6d", "storefront": "19d", "shipping": "45d", "mailer": "62d", "vpn": "88d"} {
+	for host, ttl := range map[string]string{"checkout": "24h", "ledger": "6d", "storefront": "19d", "shipping": "45d", "mailer": "62d", "vpn": "88d"} {
 		issue(host, ttl)
 	}
 	c.write("pki/revoke", fields{"serial_number": issue("retired", "30d")["serial_number"]})

@@ -2,6 +2,7 @@ package demo
 
 import (
 	"crypto/rand"
+	"fmt"
 	"path"
 	"time"
 
@@ -18,7 +19,7 @@ type service struct {
 
 var (
 	services = []service{
-		{"payments", "billing", "card-processor", 131 * day},
+		{"payments", "checkout", "card-processor", 131 * day},
 		{"payments", "ledger", "bank-feed", 83 * day},
 		{"shop", "storefront", "search", 104 * day},
 		{"shop", "shipping", "carrier", 71 * day},
@@ -53,12 +54,28 @@ func (c *company) addServices() {
 			if env.name != "staging" {
 				c.put(dir+"/session", "password", fields{"password": rand.Text()}, age/5, sensitivity)
 			}
-			c.startService(app["role"], dir, "database", s.vendor)
+			c.addVariables(s, env.name, env.sensitivity)
+			c.startService(app["role"], dir, "config", "database", s.vendor)
 		}
 	}
 	c.put("legacy/ftp", "password", fields{"password": rand.Text()}, 700*day, client.SetDescription("Imported from a server"))
 	c.put("platform/ci/prod/registry", "token", fields{"token": rand.Text()}, 80*day, client.SetExpires(time.Now().Add(9*day)),
 		client.SetOwner("platform"), client.SetEnvironment("prod"), client.SetSensitivity("high"))
+}
+
+// addVariables writes two versions, and leaves a gap in production.
+func (c *company) addVariables(s service, environment, sensitivity string) {
+	dir := path.Join(s.team, s.name, environment)
+	c.write("sys/variables/"+dir, fields{"sensitivity": sensitivity, "set": []fields{
+		{"name": "METRICS_URL", "value": "https://metrics." + domain},
+		{"name": "WEBHOOK_SECRET", "value": rand.Text()},
+	}})
+	url := fmt.Sprintf("postgres://%s:${secret/%s/database#password|url}@db.%s.%s/%[1]s", s.name, dir, environment, domain)
+	set := []fields{{"name": "DATABASE_URL", "value": url, "reference": true}}
+	if environment != "prod" {
+		set = append(set, fields{"name": "FEATURE_FLAGS_KEY", "value": rand.Text()})
+	}
+	c.write("sys/variables/"+dir, fields{"set": set, "grant": true})
 }
 
 func (c *company) put(name string, class client.Class, value fields, age time.Duration, options ...client.PutOption) {

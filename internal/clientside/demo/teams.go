@@ -49,6 +49,12 @@ func (c *company) addTeams() {
 	accessor := c.read("sys/auth/userpass")["accessor"]
 	for _, team := range teams {
 		lead, developer := c.addPerson(team+"-lead", accessor), c.addPerson(team+"-developer", accessor)
+		if team == "shop" { // the others show handwritten policies
+			c.write("sys/teams/shop", fields{"admins": []string{"shop-lead"}})
+			c.write("sys/teams/shop/dev/add", fields{"member": "shop-developer", "role": "developer"})
+			c.write("sys/teams/shop/staging/add", fields{"member": "shop-developer", "role": "viewer"})
+			continue
+		}
 		c.addGroup(team, strings.ReplaceAll(developerPolicy, "payments", team), lead, developer)
 		c.addGroup(team+"-leads", strings.ReplaceAll(leadPolicy, "payments", team), lead)
 	}

@@ -90,6 +90,8 @@ type Table struct {
 	Columns []Column
 	Rows    [][]Cell
 	Empty   Empty
+	// Grid makes columns of equal width, whose cells have buttons of their own.
+	Grid bool
 	// Summary, First and Next make the footer of a paged table.
 	Summary, First, Next string
 }

@@ -53,7 +53,9 @@ func (f Field) IsChecked(option string) bool { return slices.Contains(f.Checked,
 // Entry is a field of a secret. Mode is one of Modes.
 type Entry struct {
 	Key, Value, Mode string
-	Exists           bool
+	// Stored is the name of an existing field, and Current its value if the person asked for it.
+	Stored  string
+	Current Cell
 }
 
 // What an Entry does with its value. Auto chooses AsText or AsJSON by the stored value.
@@ -65,10 +67,10 @@ const (
 	Removed = "Remove"
 )
 
-// Modes lists the choices for Mode.
+// Modes lists the choices for Mode. An existing field has a checkbox for Removed.
 func (e Entry) Modes() []string {
-	if e.Exists || e.Mode == Auto {
-		return []string{Auto, AsText, AsJSON, AsEmpty, Removed}
+	if e.Stored != "" {
+		return []string{Auto, AsText, AsJSON, AsEmpty}
 	}
 	return []string{AsText, AsJSON, AsEmpty, Removed}
 }

@@ -25,6 +25,8 @@ const (
 // Span is a piece of text, a link or a button. Without text it renders nothing.
 type Span struct {
 	Text, Class, Href, Title string
+	// Label replaces the text for a screen reader.
+	Label string
 	// Dim precedes the text in a weaker color.
 	Dim string
 	// Do makes a button that posts this action to Href.
@@ -96,6 +98,12 @@ func Post(text, href, do string) Span { return Span{Text: text, Href: href, Do: 
 // To makes the span a link.
 func (s Span) To(href string) Span {
 	s.Href = href
+	return s
+}
+
+// About tells a screen reader which of many equal buttons this is.
+func (s Span) About(subject string) Span {
+	s.Label = s.Text + " " + subject
 	return s
 }
 

@@ -3,6 +3,17 @@
 import { all, errorIn, on, onContent, parse, send, swap } from "./page.js";
 
 const MAX_FILE_BYTES = 1 << 20;
+const DOWNLOAD_MS = 30_000;
+
+/**
+ * @param {string} filename
+ * @param {Blob} content
+ */
+function download(filename, content) {
+  const href = URL.createObjectURL(content);
+  Object.assign(document.createElement("a"), { href, download: filename }).click();
+  setTimeout(() => URL.revokeObjectURL(href), DOWNLOAD_MS);
+}
 
 on("submit", "form[method=post]", async (form, event) => {
   if (!(form instanceof HTMLFormElement)) return;
@@ -14,6 +25,8 @@ on("submit", "form[method=post]", async (form, event) => {
   try {
     const url = event.submitter?.getAttribute("formaction") ?? form.getAttribute("action") ?? location.href;
     const response = await send(url, { method: "POST", body });
+    const filename = response.headers.get("Content-Disposition")?.match(/filename="(.+)"/)?.[1];
+    if (filename) return download(filename, await response.blob());
     const page = await parse(response);
     // An error page would discard what the person has typed.
     if (!response.ok && !page.querySelector(".form")) throw errorIn(page);
@@ -48,6 +61,8 @@ async function load(field, file) {
     const text = new TextDecoder(encoding, { fatal: true }).decode(bytes);
     if (text.includes("\0")) throw new Error();
     area.value = text;
+    // A text area knows only LF.
+    for (const box of all("[name=crlf]")) Object.assign(box, { checked: text.includes("\r\n") });
   } catch {
     throw new Error("The file is not UTF-8 or UTF-16 text. Save it as UTF-8.");
   }
@@ -72,7 +87,7 @@ function showCommands() {
     const template = command.dataset.command ?? "";
     command.textContent = template.replace(/\\'|'[^']*'|\{(\w+)(\.\.\.)?\}/g, (quoted, name, several) => {
       if (!name) return quoted;
-      const value = values.getAll(name).join().trim() || name.toUpperCase();
+      const value = values.getAll(name).join(several ? "\n" : ",").trim() || name.toUpperCase();
       return (several ? value.split(/\s*\n\s*/) : [value]).map(quote).join(" ");
     });
   }

@@ -1,0 +1,159 @@
+package web
+
+import (
+	"cmp"
+	"path"
+	"slices"
+	"strings"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/otp"
+	"github.com/conclave-secrets/conclave/web/internal/view"
+)
+
+const generateMFA = "identity/mfa/method/totp/generate"
+
+func accountPage(r *request) (*view.Page, error) {
+	page := &view.Page{Title: "Your account", Lead: "You are signed in as " + r.frame.Caller + "."}
+	t := view.NewTable("Namespace", "Status")
+	add := func(namespace string) {
+		t.Add(view.Path(cmp.Or(namespace, "root")).To(baseOf(namespace)), badge("current").If(namespace == r.namespace))
+	}
+	if r.namespace != r.session.Namespace {
+		add(strings.TrimPrefix(path.Dir("/"+r.namespace), "/"))
+	}
+	add(r.namespace)
+	children, err := read[names](r, "sys/internal/ui/namespaces", r.paging())
+	for _, child := range children.Keys {
+		add(path.Join(r.namespace, child))
+	}
+	var denial string
+	if _, err := r.passwordLogin(); err != nil {
+		denial = explain(err)
+	}
+	page.Actions = view.Cell{view.Button("Change password", "account/password").Unless(denial)}
+	if r.may("update " + generateMFA) {
+		denial = ""
+	}
+	page.Actions = append(page.Actions, view.Button("Set up MFA", "account/mfa").Unless(denial))
+	return page.Add(view.NewCard("Namespaces", r.paged(t, children.Next))), err
+}
+
+// passwordLogin returns the userpass user whose login created the session's token.
+func (r *request) passwordLogin() (alias, error) {
+	none := fault.New(fault.Precondition, "you did not sign in with a password that this namespace stores")
+	if r.namespace != r.session.Namespace || !r.may("read identity/lookup/self") || !r.may("read auth/token/lookup-self") {
+		return alias{}, none
+	}
+	own, err := read[identity](r, "identity/lookup/self", nil)
+	users := slices.DeleteFunc(own.Aliases, func(a alias) bool { return a.Type != "userpass" })
+	if len(users) == 0 {
+		return alias{}, cmp.Or[error](unlessMissing(err), none)
+	}
+	token, err := r.auth().LookupToken(r.ctx, new(conclavev1.LookupTokenRequest))
+	for _, user := range users {
+		if strings.HasPrefix(token.GetPath(), user.Mount+"login") {
+			return user, nil
+		}
+	}
+	return alias{}, cmp.Or[error](err, none)
+}
+
+var currentPassword = view.Field{Control: view.Password, Name: "password", Label: "Current password", Autocomplete: "current-password", Required: true}
+
+// proofForm asks for all of a person's factors, so that a session alone cannot take over an
+// account.
+func proofForm(button string, controls ...view.Field) *view.Form {
+	code := view.Field{Control: view.Password, Name: "passcode", Label: "One-time code", Autocomplete: "one-time-code", Placeholder: "If you have set one up"}
+	return &view.Form{
+		Fields: append([]view.Field{currentPassword, code}, controls...), Buttons: []view.Submit{{Text: button, Do: "prove"}}, Cancel: "account",
+		More: []view.Field{{Control: view.Password, Name: "mfa_passcode", Label: "Login MFA code", Help: "If signing in asks for a code on a second page."}},
+	}
+}
+
+func (r *request) proof() fields {
+	return fields{"password": r.text("password"), "passcode": r.field("passcode"), "mfa_passcode": r.field("mfa_passcode")}
+}
+
+func passwordPage(r *request) (*view.Page, error) {
+	user, err := r.passwordLogin()
+	if err != nil {
+		return nil, err
+	}
+	at, form := user.Mount+"password/"+user.Name, proofForm("Change password",
+		view.Field{Control: view.Password, Name: "new", Label: "New password", Autocomplete: "new-password", Required: true},
+		view.Field{Control: view.Password, Name: "again", Label: "Repeat the new password", Autocomplete: "new-password", Required: true})
+	form.Command = r.command("write %s password new_password", at)
+	r.submit(form, func() error {
+		in := r.proof()
+		if in["new_password"] = r.text("new"); r.text("new") != r.text("again") {
+			return fault.New(fault.Invalid, "the new passwords differ; enter them again")
+		}
+		return r.finish(r.write(at, in), "account", "Changed the password of %s.", user.Name)
+	})
+	return &view.Page{Title: "Change your password", Crumbs: crumb("Your account", "account"), Blocks: []view.Block{view.NewCard("", form)}}, nil
+}
+
+func mfaPage(r *request) (*view.Page, error) {
+	page := &view.Page{Title: "Set up MFA", Lead: "Signing in will also require a code from an authenticator app.", Crumbs: crumb("Your account", "account")}
+	if user, err := r.passwordLogin(); err == nil {
+		page.Add(r.factorCard(user.Mount + "totp/" + user.Name))
+	} else if !r.may("update " + generateMFA) {
+		return nil, err
+	}
+	return page.Add(r.card("Login MFA", "update "+generateMFA, r.fillLoginMFA)), nil
+}
+
+// factorCard enrolls a userpass user in two steps.
+func (r *request) factorCard(at string) view.Block {
+	card, form := view.NewCard("Second factor for your password"), proofForm("Continue")
+	confirm := &view.Form{Buttons: []view.Submit{{Text: "Turn on MFA", Do: "confirm"}}, Cancel: "account", Fields: []view.Field{
+		currentPassword, {Control: view.Password, Name: "code", Label: "Code from the app", Autocomplete: "one-time-code", Required: true},
+	}}
+	switch r.action() {
+	case "prove":
+		r.submit(form, func() error {
+			out, err := call[conclavev1.UserpassTOTPResponse](r, "write", at, r.proof())
+			if err != nil {
+				return err
+			}
+			picture, err := otp.QRCode(out.Url, 200)
+			if err != nil {
+				return err
+			}
+			form, card.Note = confirm, "Scan the QR code, and save the recovery codes now. They are shown only once."
+			card.Add(authenticatorSetup(out.Url, picture)...).Add(view.Code{Label: "Recovery codes", Text: strings.Join(out.RecoveryCodes, "\n"), Secret: true})
+			return nil
+		})
+	case "confirm":
+		form = r.submit(confirm, func() error {
+			if r.field("code") == "" { // the server would start again
+				return fault.New(fault.Invalid, "enter the code from your authenticator app")
+			}
+			return r.finish(r.write(at, fields{"password": r.text("password"), "new_passcode": r.field("code")}), "account", "MFA is on. Signing in now requires a code.")
+		})
+	}
+	return card.Add(form)
+}
+
+func (r *request) fillLoginMFA(c *view.Card) error {
+	form := &view.Form{
+		Fields:  []view.Field{{Name: "method", Label: "MFA method", Help: "The name or ID that your operator has given you.", Required: true, Mono: true}},
+		Buttons: []view.Submit{{Text: "Enroll", Do: "enroll", Secondary: true}}, Command: r.command("write %s method_id={method}", generateMFA),
+	}
+	if c.Add(form); r.action() == "enroll" {
+		r.submit(form, func() error {
+			out, err := call[conclavev1.TOTPEnrollment](r, "write", generateMFA, fields{"method_id": r.field("method")})
+			if out.GetUrl() != "" {
+				c.Blocks = authenticatorSetup(out.GetUrl(), out.GetBarcode())
+			}
+			return err
+		})
+	}
+	return nil
+}
+
+func authenticatorSetup(address, png string) []view.Block {
+	return []view.Block{view.Picture{Label: "QR code for your authenticator app", PNG: png}, view.Code{Label: "Setup link", Text: address, Secret: true}}
+}

@@ -1,0 +1,131 @@
+package web
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/web/internal/view"
+)
+
+// services is empty if the server runs a release without services.
+func (r *request) services(in fields) (*conclavev1.ServiceList, error) {
+	out, err := read[conclavev1.ServiceList](r, "sys/variables", in)
+	return out, unlessMissing(err)
+}
+
+func (r *request) serviceTable(list *conclavev1.ServiceList) *view.Table {
+	t := view.NewTable("Service", "Environments")
+	for _, listed := range list.Services {
+		s := service{listed}
+		var tags view.Cell
+		for _, e := range s.Environments {
+			tags = append(tags, view.Tag(e.Name))
+		}
+		t.Add(view.Path(s.id()).To(s.link("show")), tags)
+	}
+	return t.Or("No services yet", "Create one, or ask an admin of your team for a role.", r.command("env init TEAM/NAME"))
+}
+
+func (r *request) servicesCard() view.Block {
+	return r.card("Your services", "", func(c *view.Card) error {
+		list, err := r.services(fields{"limit": 2 * overviewLines})
+		var links view.Chips
+		for _, s := range list.Services {
+			links = append(links, view.Link{Text: service{s}.id(), Href: service{s}.link("show")})
+		}
+		if c.Add(links); links == nil && err == nil {
+			c.Add(view.Paragraph{view.Muted("A service keeps the variables of a program for each environment. You have none yet.")})
+		}
+		c.Actions = view.Cell{view.Button("All services", "services").If(links != nil), view.Button("New service", "services/new")}
+		return err
+	})
+}
+
+func servicesPage(r *request) (*view.Page, error) {
+	in, query := r.paging(), strings.TrimSpace(r.query.Get("q"))
+	in["variable"] = query
+	list, err := r.services(in)
+	t, notes := r.serviceTable(list), view.Notes(nil)
+	if query != "" {
+		t, notes = matchTable(list)
+	}
+	page := &view.Page{Title: "Services", Actions: view.Cell{view.Button("New service", "services/new").Primary()}}
+	return page.Add(view.Search{Action: "services", Query: query, Label: "Find a variable by name"}, view.Columns{
+		Main: []view.Block{view.Results{view.NewCard("", r.paged(t, list.GetNextAfter())), notes}},
+		Side: []view.Block{r.teamsCard()},
+	}), err
+}
+
+func matchTable(list *conclavev1.ServiceList) (t *view.Table, notSearched view.Notes) {
+	t = view.NewTable("Variable", "Service", "Set in").Or("No matches", "The search covers the names of your services' variables, and never values.", "")
+	for _, listed := range list.Services {
+		s := service{listed}
+		for _, name := range s.names() {
+			var tags view.Cell
+			for _, e := range s.environments() {
+				tags = append(tags, view.Tag(e.Name).If(e.variable(name) != nil))
+			}
+			t.Add(view.Mono(name).To(s.link("show")), view.Path(s.id()), tags)
+		}
+		notSearched = append(notSearched, s.unknowns()...)
+	}
+	return t, notSearched
+}
+
+func (s service) unknowns() (notes view.Notes) {
+	for _, e := range s.environments() {
+		if e.Unknown != "" {
+			notes = append(notes, "The variables of "+e.title()+" are unknown: "+e.Unknown+".")
+		}
+	}
+	return notes
+}
+
+func newServicePage(r *request) (*view.Page, error) {
+	team := view.Field{Name: "team", Label: "Team", Required: true, Mono: true, Help: "You need the admin role in the service's environments."}
+	teams, err := r.teams(fields{"limit": 2})
+	if len(teams.Teams) == 1 {
+		team.Value = teams.Teams[0].Name
+	}
+	form := &view.Form{
+		Fields: []view.Field{team, {Name: "name", Label: "Name", Placeholder: "orders", Required: true, Focus: true, Mono: true}},
+		More: []view.Field{
+			{Name: "environments", Label: "Environments", Mono: true, Help: "Separate them with commas. The default is those of the team, or else dev, staging and prod."},
+			{Name: "mount", Label: "KV mount", Mono: true, Help: "The default is that of the team, or else secret."},
+		},
+		Buttons: []view.Submit{{Text: "Create service"}}, Cancel: "services", Command: r.command("env init {team}/{name}"),
+	}
+	r.submit(form, func() error {
+		id := r.field("team") + "/" + r.field("name")
+		if !serviceID.MatchString(id) {
+			return fault.New(fault.Invalid, "enter a team and a name, each without a slash")
+		}
+		in := fields{"environments": strings.Fields(strings.ReplaceAll(r.field("environments"), ",", " ")), "mount": r.field("mount")}
+		out, err := call[conclavev1.CreateServiceResponse](r, "write", "sys/services/"+id, in)
+		if err == nil && len(out.Created) == 0 {
+			return fault.New(fault.AlreadyExists, "%s already exists; choose another name, or add an environment under More options", id)
+		}
+		return r.finish(err, link("services/show", "service", id), "Created %s with %s.", id, strings.Join(out.Created, ", "))
+	})
+	return &view.Page{Title: "New service", Crumbs: crumb("Services", "services"), Blocks: []view.Block{view.NewCard("", form)}}, err
+}
+
+// towardServices lists the entries of a directory that lead to the person's services.
+func (r *request) towardServices(directory string) (*conclavev1.ListResponse, error) {
+	list, err := r.services(nil)
+	found, out := map[string]bool{}, new(conclavev1.ListResponse)
+	for _, s := range list.Services {
+		for _, e := range s.Environments {
+			if rest, below := strings.CutPrefix(e.Mount+"/"+e.Path, directory+"/"); below && e.Readable && (e.Version > 0 || strings.Contains(rest, "/")) {
+				found[strings.SplitAfter(rest, "/")[0]] = true
+			}
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(found)) {
+		out.Entries = append(out.Entries, &conclavev1.ListResponse_Entry{Name: name})
+	}
+	return out, err
+}

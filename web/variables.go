@@ -1,0 +1,168 @@
+package web
+
+import (
+	"encoding/json"
+	"slices"
+	"strings"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/dotenv"
+	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/web/internal/view"
+)
+
+// gridPage shows a service's variables by environment.
+func gridPage(r *request, s service) (_ *view.Page, err error) {
+	columns := []string{"Variable"}
+	for _, e := range s.Environments {
+		columns = append(columns, e.Name)
+	}
+	var revealed string
+	switch r.action() {
+	case "compare":
+		s.ServiceVariables, err = read[conclavev1.ServiceVariables](r, "sys/variables/"+s.id(), fields{"compare": columns[1:]})
+	case "reveal", "copy":
+		revealed, err = r.selectedValue(s)
+	}
+	switch {
+	case err != nil:
+		return nil, err
+	case r.action() == "copy":
+		r.w.Header().Set("Content-Type", "application/json")
+		return nil, json.NewEncoder(r.w).Encode(revealed)
+	case r.action() == "reveal":
+		r.revealing()
+	}
+	t := view.NewTable(columns...).Or("No variables yet", "Add one, or import a .env file.", r.command("env import --app %s .env", s.id()))
+	gaps := 0
+	for _, name := range s.names() {
+		row := []any{view.Path(name)}
+		for _, e := range s.environments() {
+			switch v := e.variable(name); {
+			case v != nil:
+				row = append(row, r.variableCell(e, v, revealed))
+			case e.Unknown != "":
+				row = append(row, badge("unknown"))
+			default:
+				row, gaps = append(row, r.gapCell(e, name)), gaps+1
+			}
+		}
+		t.Add(row...)
+	}
+	t.Grid, t.Summary = true, plural(len(t.Rows), "variable")+", "+plural(gaps, "gap")
+	card := view.NewCard("Variables", t)
+	card.Note = "Revealing and comparing are audited reads. Values hide after 30 seconds."
+	card.Actions = view.Cell{view.Post("Compare values", s.link("show"), "compare").If(len(t.Rows) > 0 && len(s.Environments) > 1)}
+	page := r.serviceFrame(s).Add(card, s.unknowns())
+	page.Actions = r.gridActions(s)
+	return page, nil
+}
+
+func (r *request) gridActions(s service) view.Cell {
+	source, target := s.preferred(environment.GetReadable), s.preferred(environment.GetWritable)
+	next := s.preferred(func(e environment) bool { return e.Name != source.Name && r.writeDenial(e) == "" })
+	return view.Cell{
+		view.Button("Download", source.link("download")).Unless(r.readDenial(source)),
+		view.Button("Import .env", target.link("import")).Unless(r.writeDenial(target)),
+		view.Button("Promote", next.link("promote", "from", source.Name)).If(next.Name != source.Name && r.writeDenial(next) == ""),
+		view.Button("Add variable", target.link("variable")).Primary().Unless(r.writeDenial(target)),
+	}
+}
+
+func (r *request) variableCell(e environment, v *conclavev1.VariableInfo, revealed string) view.Cell {
+	about, target := v.Name+" in "+e.Name, e.link("show", "key", v.Name)
+	edit := view.Button("Edit", e.link("variable", "key", v.Name)).About(about).If(r.writeDenial(e) == "")
+	if r.action() == "reveal" && r.query.Get("env") == e.Name && r.query.Get("key") == v.Name {
+		return view.Cell{view.Revealed(revealed), view.Post("Copy", target, "copy").Copying().About(about), edit}
+	}
+	return view.Cell{e.stateOf(v), view.Time(v.Changed), view.Post("Reveal", target, "reveal").About(about).If(r.readDenial(e) == ""), edit}
+}
+
+// stateOf says "Different" only if the value was compared with another one.
+func (e environment) stateOf(v *conclavev1.VariableInfo) view.Span {
+	var same []string
+	compared := false
+	for _, other := range e.service.environments() {
+		if theirs := other.variable(v.Name).GetSameAs(); other.Name != e.Name && theirs != "" && v.SameAs != "" {
+			if compared = true; theirs == v.SameAs {
+				same = append(same, other.Name)
+			}
+		}
+	}
+	switch {
+	case len(same) > 0:
+		return view.Badge(view.Warn, "Same as "+strings.Join(same, ", "))
+	case compared:
+		return view.Badge(view.Good, "Different")
+	case v.Reference:
+		return badge("reference")
+	}
+	return badge("set")
+}
+
+// gapCell offers a promotion from the nearest earlier environment that has the variable.
+func (r *request) gapCell(e environment, name string) view.Cell {
+	if r.writeDenial(e) != "" {
+		return view.Cell{badge("missing")}
+	}
+	from := ""
+	for _, other := range e.service.environments() {
+		if other.Name == e.Name {
+			break
+		}
+		if other.Readable && other.variable(name) != nil {
+			from = other.Name
+		}
+	}
+	return view.Cell{
+		badge("missing"),
+		view.Button("Promote", e.link("promote", "from", from, "key", name)).About(name + " to " + e.Name).If(from != ""),
+		view.Button("Add", e.link("variable", "key", name)).About(name + " to " + e.Name),
+	}
+}
+
+var errNoVariable = fault.New(fault.NotFound, "the variable no longer exists; reload the page")
+
+// selectedValue reads the variable that the URL names, and no targets of other references.
+func (r *request) selectedValue(s service) (string, error) {
+	e, err := s.environment(r.query.Get("env"))
+	if err != nil {
+		return "", err
+	}
+	out, err := r.get(e.config(), 0)
+	if err != nil {
+		return "", err
+	}
+	name := r.query.Get("key")
+	out.References = slices.DeleteFunc(out.References, func(x *conclavev1.Reference) bool { return x.Name != name })
+	values, err := r.resolve(e, out)
+	if _, exists := values[name]; !exists && err == nil {
+		err = errNoVariable
+	}
+	return values[name], err
+}
+
+// resolve returns the values that a program would receive.
+func (r *request) resolve(e environment, config *conclavev1.GetResponse) (map[string]string, error) {
+	values, err := client.SecretOf(e.Path, config).Resolve(nil, func(t client.ReferenceTarget) (content client.TargetContent, err error) {
+		var object []byte
+		if t.Static {
+			var out *conclavev1.CallResponse
+			out, err = r.send("read", t.String(), nil)
+			object = out.GetOutput()
+		} else {
+			var out *conclavev1.GetResponse
+			out, err = r.get(&secret{mount: t.Mount, name: t.Path}, 0)
+			object, content.Owner, content.Environment = out.GetValue().GetObject(), out.GetMetadata().GetOwner(), out.GetMetadata().GetEnvironment()
+		}
+		if object != nil {
+			content.Fields = dotenv.Fields(object)
+		}
+		return content, err
+	})
+	if err != nil { // the wrapped fault alone would not name the variable
+		return nil, fault.New(fault.Precondition, "%s", err)
+	}
+	return values, nil
+}

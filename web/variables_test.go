@@ -1,0 +1,74 @@
+//go:build linux
+
+package web_test
+
+import (
+	"net/http"
+	"net/url"
+	"strings"
+	"testing"
+)
+
+const orders, ordersDev = "services/show?service=web/orders", "web/orders/dev/config"
+
+// withService returns the lead of a team that has the service web/orders.
+func (w *world) withService() *visitor {
+	w.addPerson("lead", allow("unused", "read"))
+	w.write("sys/teams/web", fields{"admins": []string{"lead"}})
+	lead := w.signIn("lead")
+	lead.get(".").follow("New service").submit("Create service", "name", "orders").follow("Import .env").submit("Import into dev", "file", "A=1\nB=2").shows("added A, B")
+	return lead
+}
+
+func TestVariableEditsLoseNothing(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 1)
+	v := w.withService()
+	edit := func(name string) *document { return v.get(orders).follow("Edit " + name + " in dev") }
+	a, b := edit("A"), edit("B")
+	a.submit("Save").shows("Either enter a value")
+	a.submit("Save", "name", "B").shows("already has B")
+	a.submit("Save", "value", "first").shows("changed A")
+	b.submit("Save", "value", "\nx\n", "crlf", "Store line breaks as CRLF").shows("changed B")
+	conflict := a.submit("Save", "value", "second").hasStatus(http.StatusConflict)
+	w.expect(w.secret(ordersDev), fields{"A": "first", "B": "\r\nx\r\n"})
+	conflict.submit("Save").shows("changed A")
+	edit("B").submit("Load current value").submit("Save").shows("nothing changed")
+	edit("B").submit("Save", "name", "C").shows("added C; removed B")
+	w.expect(w.secret(ordersDev), fields{"A": "second", "C": "\r\nx\r\n"})
+
+	w.write("secret/data/web/shared/dev/x", fields{"data": fields{"v": w.password}})
+	edit("C").submit("Save", "value", "${secret/web/shared/dev/x#v}", "reference", "Refers to other secrets").submit("Save").shows("confirm the app's new access").
+		submit("Save", "grant", "Let web/orders (dev) read secret/data/web/shared/dev/x").submit("Reveal C in dev").shows(w.password)
+	v.get(orders).follow("Import .env").submit("Import into dev", "file", "C=frozen\nD=4").shows("Skipped C", ": added D.")
+	w.callAs(w.operator, "delete", "secret/data/web/shared/dev/x", nil)
+	v.get(orders).submit("Reveal A in dev").shows("second").follow("Download").submit("Download orders.dev.env").shows("C refers to secret/web/shared/dev/x")
+}
+
+// A team could not list the mount, so no link led to its secrets.
+func TestTeamRolesReachTheirPages(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 1)
+	lead := w.withService()
+	w.addPerson("viewer", allow("unused", "read"))
+	lead.get("services").follow("Members of web").submit("Set role", "member", "viewer", "role", "viewer").shows("at least one environment").
+		submit("Set role", "environments", "dev").shows("is now viewer in dev")
+	lead.get(orders).follow("Add A to prod").submit("Save", "value", w.password).shows("added A")
+	v := w.signIn("viewer")
+	v.get("secrets/browse?path=secret").follow("web/").follow("orders/").follow("dev/").follow("config")
+	for _, d := range v.crawl(4, orders) {
+		d.hasStatus(http.StatusOK).hides("notice bad", w.password)
+	}
+	for _, record := range w.auditOf("viewer", "") {
+		if strings.HasSuffix(record, " denied") || strings.Contains(record, " secret/data/") {
+			t.Errorf("only following links caused: %s", record)
+		}
+	}
+	v.get(orders).submit("Compare values").hides("Different", "Same as", "Edit A", "Reveal A in prod")
+	v.send(http.MethodPost, orders+"&env=prod&key=A", url.Values{"do": {"reveal"}}).hasStatus(http.StatusForbidden).hides(w.password)
+
+	add := lead.get(orders).follow("Identities").follow("Add identity").follow("Server certificate")
+	added := add.submit("Add identity")
+	add.submit("Add identity").shows("this ID exists")
+	added.submit("Issue credential").shows("shown only once").submit("Remove identity", "confirm", "cert").shows("No identities in dev")
+}
