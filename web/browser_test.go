@@ -158,7 +158,7 @@ func (b *browser) source() string {
 func (b *browser) click(text string) *browser {
 	b.Helper()
 	at := await[[2]float64](b, `
-		const controls = ":is(a, button, label, summary, [aria-label])";
+		const controls = ":is(a, button, label, summary, [aria-label]:not(nav))";
 		const control = [...document.querySelectorAll("main " + controls), ...document.querySelectorAll(controls)]
 			.find((c) => c.checkVisibility() && (c.innerText?.trim() === %[1]q || c.ariaLabel === %[1]q)) ?? fail("no control " + %[1]q);
 		control.scrollIntoView({block: "center"});

@@ -116,6 +116,9 @@ func newServicePage(r *request) (*view.Page, error) {
 // towardServices lists the entries of a directory that lead to the person's services.
 func (r *request) towardServices(directory string) (*conclavev1.ListResponse, error) {
 	list, err := r.services(nil)
+	if fault.Is(err, fault.Denied) { // the server runs 0.3.0
+		err = nil
+	}
 	found, out := map[string]bool{}, new(conclavev1.ListResponse)
 	for _, s := range list.Services {
 		for _, e := range s.Environments {

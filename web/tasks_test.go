@@ -84,7 +84,8 @@ func TestEverydayTasks(t *testing.T) {
 	c.Lead.Run("app", "create", "web/cart")
 	for _, service := range []string{"web/cart", "web/orders"} {
 		b.open(developer+"services/variable?env=dev&key=DSN&service="+service).fill("Value", "https://${secret/web/shared/dev/sentry#key|url}@sentry").
-			click("Refers to other secrets").click("Save").click("Let " + service + " (dev) read secret/data/web/shared/dev/sentry").click("Save").
+			click("Refers to other secrets").click("CLI command").sees("env set --ref DSN").
+			click("Save").click("Let " + service + " (dev) read secret/data/web/shared/dev/sentry").click("Save").
 			sees("added DSN").click("Reveal DSN in dev").sees(shared)
 	}
 

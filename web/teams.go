@@ -80,7 +80,7 @@ func teamPage(r *request) (*view.Page, error) {
 			{Control: view.Checks, Name: "environments", Label: "Environments", Options: managed},
 		},
 		More:    []view.Field{{Control: view.Checks, Name: "group", Label: "Kind of member", Options: []string{groupOption}}},
-		Buttons: []view.Submit{{Text: "Set role"}}, Command: r.command("team add %s {member} --role {role} --env {environments}", t.Name),
+		Buttons: []view.Submit{{Text: "Set role"}}, Command: r.command("team add %s {member} --role {role} --env {environments}{group?--group}", t.Name),
 	}
 	r.submit(form, func() error {
 		out, err := r.changeMember(t, "add", fields{"member": r.field("member"), "role": r.field("role"), "group": r.field("group") != ""})
@@ -165,6 +165,6 @@ func removalReport(report *conclavev1.MemberReport) []view.Block {
 		view.Notice{Tone: view.Good, Text: "Removed " + plural(len(report.Roles), "role") + ", and revoked " + plural(report.RevokedEnrollmentTokens, "unused enrollment token") + "."},
 		view.NewCard("Read and not replaced since", known),
 		view.NewCard("What remains", orEmpty(remains, "No other access was found", "")),
-		view.Notes(report.NotCovered),
+		view.Notes(prefixed("Not covered: ", report.NotCovered)),
 	}
 }

@@ -76,7 +76,7 @@ func (r *request) variableCell(e environment, v *conclavev1.VariableInfo, reveal
 	if r.action() == "reveal" && r.query.Get("env") == e.Name && r.query.Get("key") == v.Name {
 		return view.Cell{view.Revealed(revealed), view.Post("Copy", target, "copy").Copying().About(about), edit}
 	}
-	return view.Cell{e.stateOf(v), view.Time(v.Changed), view.Post("Reveal", target, "reveal").About(about).If(r.readDenial(e) == ""), edit}
+	return view.Cell{e.stateOf(v), view.Time(v.Changed).If(v.SameAs == ""), view.Post("Reveal", target, "reveal").About(about).If(r.readDenial(e) == ""), edit}
 }
 
 // stateOf says "Different" only if the value was compared with another one.
@@ -91,6 +91,8 @@ func (e environment) stateOf(v *conclavev1.VariableInfo) view.Span {
 		}
 	}
 	switch {
+	case len(same) > 1 && len(same) == len(e.service.Environments)-1:
+		return view.Badge(view.Warn, "Same in all")
 	case len(same) > 0:
 		return view.Badge(view.Warn, "Same as "+strings.Join(same, ", "))
 	case compared:

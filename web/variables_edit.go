@@ -124,7 +124,7 @@ func variablePage(r *request, e environment) (*view.Page, error) {
 	form.More = append(form.More,
 		view.Field{Control: view.Checks, Name: "empty", Label: "Empty value", Options: []string{emptyOption}},
 		view.Field{Control: view.Checks, Name: "crlf", Label: "Line breaks", Options: []string{crlfOption}})
-	form.Command = r.envCommand(e, "set {name}")
+	form.Command = r.envCommand(e, "set{reference?--ref} {name}")
 	page.Actions = view.Cell{view.Button("New shared secret", link("secrets/new", "path", path.Join(e.Mount, e.service.Owner, "shared", e.Name)+"/", "class", "variables"))}
 	if old != nil {
 		page.Title, page.Lead = "Edit "+name, "To rename the variable, change its name and leave the value blank."

@@ -13,7 +13,7 @@ import (
 
 func importVariablesPage(r *request, e environment) (*view.Page, error) {
 	form := r.changeForm(e, "Import into "+e.Name, envFileField, view.Field{Control: view.Checks, Name: "options", Label: "Options", Options: []string{expandOption}})
-	form.Command = r.envCommand(e, "import .env")
+	form.Command = r.envCommand(e, "import{options?--expand} .env")
 	r.submit(form, func() error {
 		variables, err := r.envFile()
 		if err != nil {

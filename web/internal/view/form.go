@@ -19,7 +19,8 @@ type Form struct {
 	// Filter makes a compact form that puts its fields in the URL.
 	Filter        bool
 	Cancel, Error string
-	// Command does the same in the CLI. A script replaces each {name} with that field's value.
+	// Command does the same in the CLI. A script replaces each {name} with that field's value, and
+	// each {name?--flag} with the flag if that box is checked.
 	Command string
 }
 
@@ -95,9 +96,11 @@ func (f *Form) Refill(values url.Values) {
 
 var placeholder = regexp.MustCompile(`\{(\w+)(\.\.\.)?\}`)
 
+var optionalFlag = regexp.MustCompile(`\{\w+\?(--\w+)\}`)
+
 // Example is Command for a browser without scripts.
 func (f *Form) Example() string {
-	return placeholder.ReplaceAllStringFunc(f.Command, func(name string) string { return strings.ToUpper(strings.Trim(name, "{}")) })
+	return placeholder.ReplaceAllStringFunc(optionalFlag.ReplaceAllString(f.Command, " [$1]"), func(name string) string { return strings.ToUpper(strings.Trim(name, "{}")) })
 }
 
 // Search is a search box. It sends its text as "q".

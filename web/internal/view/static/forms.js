@@ -80,13 +80,14 @@ function quote(word) {
   return /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
 }
 
-/** Fills in each {name} as one word, and each {name...} as a word for each line. */
+/** Fills in each {name} as one word, each {name...} as a word for each line, and each {name?--flag} of a checked box. */
 function showCommands() {
   for (const command of all("[data-command]")) {
     const values = new FormData(command.closest("form") ?? undefined);
     const template = command.dataset.command ?? "";
-    command.textContent = template.replace(/\\'|'[^']*'|\{(\w+)(\.\.\.)?\}/g, (quoted, name, several) => {
+    command.textContent = template.replace(/\\'|'[^']*'|\{(\w+)(\.\.\.)?(?:\?(--\w+))?\}/g, (quoted, name, several, flag) => {
       if (!name) return quoted;
+      if (flag) return values.has(name) ? ` ${flag}` : "";
       const value = values.getAll(name).join(several ? "\n" : ",").trim() || name.toUpperCase();
       return (several ? value.split(/\s*\n\s*/) : [value]).map(quote).join(" ");
     });
