@@ -17,6 +17,9 @@ func mayWithdraw(r *audit.Record) bool {
 	if r.Decision != "allowed" || r.Field("dry_run") == "true" || slices.Contains(recovering, r.Path) {
 		return false
 	}
+	if r.Field("implied_by") != "" { // the record of that request has the parameters
+		return false
+	}
 	if access := r.Field("access"); access != "" {
 		return access == "withdraws" || access == "either"
 	}
@@ -110,4 +113,4 @@ func changesOfEvent(r *audit.Record) []*conclavev1.SnapshotChange {
 var notRestored = lazyregexp.New(`^(auth/token/revoke|sys/(leases|sharing|certificates|enrollment)/|auth/.*/secret-id(-accessor)?/destroy$)`)
 
 // recovering are requests that withdraw nothing themselves.
-var recovering = []string{"sys/init", "sys/unseal", "sys/lost-writes/replay"}
+var recovering = []string{"sys/init", "sys/unseal"}
