@@ -31,7 +31,8 @@ function setLeaving(value) {
 
 // Not every browser has the Navigation API, and TypeScript has no types for it.
 const navigation = Reflect.get(window, "navigation");
-navigation?.addEventListener("navigate", (/** @type {{destination: {sameDocument: boolean}}} */ event) => setLeaving(!event.destination.sameDocument));
+navigation?.addEventListener("navigate", (/** @type {{destination: {sameDocument: boolean}, downloadRequest: string | null}} */ event) =>
+  setLeaving(!event.destination.sameDocument && event.downloadRequest === null));
 navigation?.addEventListener("navigateerror", () => setLeaving(false));
 // A form starts its navigation in a later task.
 addEventListener("submit", (event) => event.defaultPrevented || setLeaving(true));
