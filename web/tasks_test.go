@@ -116,8 +116,11 @@ func TestEverydayTasks(t *testing.T) {
 	c.Developer.Denied("kv", "get", "secret/"+prod)
 
 	t.Log("15. Log in from CI")
-	b.click("Identities").click("prod").click("Add identity").fill("Repository", "acme/billing").click("Add identity").click("Show snippet").sees("id-token")
-	b.expect(strings.TrimSpace(c.CI.With("CONCLAVE_ROLE=app.web.orders.prod.github").Run("kv", "get", "secret/"+prod, "--field", "PORT")), "3000")
+	b.click("Identities").click("prod").click("Add identity").fill("Repository", "acme/orders").click("Add identity").click("Show snippet").sees("id-token")
+	jwt := c.CI.WriteFile("orders-token", c.GitHub.Sign(fields{
+		"aud": "conclave", "sub": "repo:acme/orders:environment:prod", "repository": "acme/orders", "ref": "refs/heads/main", "environment": "prod",
+	}))
+	b.expect(strings.TrimSpace(c.CI.With("CONCLAVE_JWT_FILE="+jwt, "CONCLAVE_ROLE=app.web.orders.prod.github").Run("kv", "get", "secret/"+prod, "--field", "PORT")), "3000")
 
 	t.Log("16. See who reads prod")
 	b.click("Identities").click("Readers").sees("Recent readers").sees("Last read").sees("app.web.orders.prod.github").sees("team.web.prod.admin")

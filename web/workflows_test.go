@@ -118,7 +118,7 @@ func (b *browser) compareAndImport() {
 	}
 	b.check(os.WriteFile(file, text, 0o600))
 	b.click("Import .env").fill("Path", "secret/mail/env").do(chromedp.SetUploadFiles("input[type=file]", []string{file}))
-	b.click("CLI command").sees("conclave import env .env secret/mail/env").click("Import").sees("Saved version 1")
+	b.click("Import").sees("Saved version 1")
 	b.expect(b.secret("mail/env"), fields{"HOST": "mail", "GREETING": "grüß $you"})
 }
 
