@@ -2,6 +2,7 @@ package web
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -25,7 +26,7 @@ func (r *request) readersCard(title string, s *secret) view.Block {
 }
 
 func readerTable(readers []*conclavev1.Readers_Reader, current uint32) *view.Table {
-	t := view.NewTable("Reader", "Kind", "Version", "Last read").Or("No recorded readers", "Clients appear here after they read the secret.", "")
+	t := view.NewTable("Reader", "Kind", "Version", "Last read").Or("No recorded readers", "Clients appear here about 10 seconds after they read the secret.", "")
 	for _, c := range readers {
 		version := view.Cell{view.Text(number(c.Version)).If(c.Version > 0), badge("outdated").If(c.Version < current)}
 		t.Add(cmp.Or(c.Name, c.Id), view.Muted(c.Kind), version, view.Time(c.Last))
@@ -38,7 +39,7 @@ func (r *request) grantsCard(s *secret) view.Block {
 	return r.card("Who has access", "read "+path, func(c *view.Card) error {
 		out, err := read[conclavev1.AccessWho](r, path, fields{"after": r.query.Get("identity"), "limit": pageSize})
 		t := view.NewTable("Identity", "Access", "Policy", "Through")
-		for _, g := range out.Grants {
+		for _, g := range mergeRules(out.Grants) {
 			t.Add(view.Cell{view.Path(g.Identity), view.Tag(g.Namespace), view.Muted(g.Name).If(!strings.HasSuffix(g.Identity, g.Name))},
 				append(each(g.Access, view.Tag), badge("indirect").If(g.Indirect)), g.Policy, view.Cell{view.Muted(g.Through), view.Detail(g.Condition)})
 		}
@@ -48,6 +49,22 @@ func (r *request) grantsCard(s *secret) view.Block {
 		c.Add(t, view.Notes(append(prefixed("Also readable outside Conclave: ", out.Copies), out.NotCovered...)))
 		return err
 	})
+}
+
+// mergeRules joins neighboring grants that differ only in the rule, which the tables do not show.
+func mergeRules(grants []*conclavev1.AccessGrant) (merged []*conclavev1.AccessGrant) {
+	key := func(g *conclavev1.AccessGrant) [8]any {
+		return [...]any{g.Path, g.Identity, g.Namespace, g.Login, g.Policy, g.Through, g.Condition, g.Indirect}
+	}
+	for _, g := range grants {
+		if len(merged) == 0 || key(merged[len(merged)-1]) != key(g) {
+			merged = append(merged, g)
+			continue
+		}
+		last := merged[len(merged)-1]
+		last.Access = append(last.Access, slices.DeleteFunc(g.Access, func(a string) bool { return slices.Contains(last.Access, a) })...)
+	}
+	return merged
 }
 
 const mayCopies = "read sys/copies"

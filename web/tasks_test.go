@@ -122,10 +122,10 @@ func TestEverydayTasks(t *testing.T) {
 	}))
 	b.expect(strings.TrimSpace(c.CI.With("CONCLAVE_JWT_FILE="+jwt, "CONCLAVE_ROLE=app.web.orders.prod.github").Run("kv", "get", "secret/"+prod, "--field", "PORT")), "3000")
 
-	t.Log("16. See who reads prod")
-	b.click("Identities").click("Readers").sees("Recent readers").sees("Last read").sees("app.web.orders.prod.github").sees("team.web.prod.admin")
-
-	t.Log("17. Remove a teammate")
+	t.Log("16. Remove a teammate")
 	b.open(lead + "services/team?team=web").click("Remove userpass:developer").click("Remove member").sees("Removed 1 role").sees("STRIPE_KEY")
 	c.Developer.Denied("kv", "get", "secret/"+dev)
+
+	t.Log("17. See who reads prod") // the removal has collected the latest reads from all nodes
+	b.open(lead + grid).click("Readers").click("prod").sees("Last read").sees("app.web.orders.prod.github").sees("team.web.prod.admin")
 }
