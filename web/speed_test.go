@@ -56,6 +56,36 @@ func TestPageTimes(t *testing.T) {
 	}
 }
 
+func TestGridTime(t *testing.T) {
+	testsize.FullOnly(t, "it is a measurement")
+	const rounds, page = 21, "services/show?app=web/orders"
+	t.Attr("target", "at most 2")
+	t.Attr("method", "two single-node clusters with 1,000 and 100,000 secrets; the median of 21 alternating GETs over TLS on loopback "+
+		"of the grid with 200 variables in each of three environments, as the team's admin, each after a write to a secret")
+	worlds, times := []*world{withSecrets(t, 1000), withSecrets(t, 100_000)}, [2][]time.Duration{}
+	var grids []*document
+	for _, w := range worlds {
+		w.write("sys/teams/web", fields{"admins": "reader"})
+		w.write("sys/services/web/orders", fields{})
+		for _, environment := range []string{"dev", "staging", "prod"} {
+			var set []fields
+			for i := range 200 {
+				set = append(set, fields{"name": fmt.Sprint("KEY_", i), "value": rand.Text()})
+			}
+			w.write("sys/variables/web/orders/"+environment, fields{"set": set})
+		}
+		grids = append(grids, w.signIn("reader").get(page).shows("200 variables"))
+	}
+	for round := range 2 * rounds {
+		i := round % 2
+		worlds[i].write("secret/data/team07/changing", fields{"data": fields{"round": round}})
+		times[i] = append(times[i], grids[i].get(grids[i].Request.URL.String()).hasStatus(http.StatusOK).took)
+		slices.Sort(times[i])
+	}
+	few, many := times[0][rounds/2], times[1][rounds/2]
+	t.Attr("figure", fmt.Sprintf("%.2f times (%v against %v)", many.Seconds()/few.Seconds(), many.Round(time.Millisecond), few.Round(time.Millisecond)))
+}
+
 func withSecrets(t *testing.T, n int) *world {
 	w := newWorld(t, 1).withExampleCompany()
 	batch := new(conclavev1.BatchWriteRequest)

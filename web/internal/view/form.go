@@ -19,7 +19,8 @@ type Form struct {
 	// Filter makes a compact form that puts its fields in the URL.
 	Filter        bool
 	Cancel, Error string
-	// Command does the same in the CLI. A script replaces each {name} with that field's value.
+	// Command does the same in the CLI. A script replaces each {name} with that field's value, and
+	// each {name?--flag} with the flag if that box is checked.
 	Command string
 }
 
@@ -53,7 +54,9 @@ func (f Field) IsChecked(option string) bool { return slices.Contains(f.Checked,
 // Entry is a field of a secret. Mode is one of Modes.
 type Entry struct {
 	Key, Value, Mode string
-	Exists           bool
+	// Stored is the name of an existing field, and Current its value if the person asked for it.
+	Stored  string
+	Current Cell
 }
 
 // What an Entry does with its value. Auto chooses AsText or AsJSON by the stored value.
@@ -65,10 +68,10 @@ const (
 	Removed = "Remove"
 )
 
-// Modes lists the choices for Mode.
+// Modes lists the choices for Mode. An existing field has a checkbox for Removed.
 func (e Entry) Modes() []string {
-	if e.Exists || e.Mode == Auto {
-		return []string{Auto, AsText, AsJSON, AsEmpty, Removed}
+	if e.Stored != "" {
+		return []string{Auto, AsText, AsJSON, AsEmpty}
 	}
 	return []string{AsText, AsJSON, AsEmpty, Removed}
 }
@@ -93,9 +96,11 @@ func (f *Form) Refill(values url.Values) {
 
 var placeholder = regexp.MustCompile(`\{(\w+)(\.\.\.)?\}`)
 
+var optionalFlag = regexp.MustCompile(`\{\w+\?(--\w+)\}`)
+
 // Example is Command for a browser without scripts.
 func (f *Form) Example() string {
-	return placeholder.ReplaceAllStringFunc(f.Command, func(name string) string { return strings.ToUpper(strings.Trim(name, "{}")) })
+	return placeholder.ReplaceAllStringFunc(optionalFlag.ReplaceAllString(f.Command, " [$1]"), func(name string) string { return strings.ToUpper(strings.Trim(name, "{}")) })
 }
 
 // Search is a search box. It sends its text as "q".
