@@ -171,7 +171,11 @@ func (n *nodes) invoke(ctx context.Context, follow *pair, method string, in, out
 // failure returns the error of an attempt. A node that was alive at the deadline is not at fault.
 func (m *node) failure(ctx context.Context, err error) *Error {
 	e := fromStatus(m.address, err)
-	if ends, bounded := ctx.Deadline(); bounded && time.Until(ends) <= 0 && e.silent && !e.down && m.link.confirmedWithin(patience) {
+	if ends, bounded := ctx.Deadline(); !bounded || time.Until(ends) > 0 {
+		return e
+	}
+	<-ctx.Done() // the node's timer for the same deadline can fire first
+	if e.silent && !e.down && m.link.confirmedWithin(patience) {
 		e.Message, e.Busy = m.address+" is available, but did not finish the request in time", true
 	}
 	return e

@@ -58,7 +58,7 @@ func TestPageTimes(t *testing.T) {
 
 func TestGridTime(t *testing.T) {
 	testsize.FullOnly(t, "it is a measurement")
-	const rounds, page = 21, "services/show?app=web/orders"
+	const rounds, page = 21, "services/show?service=web/orders"
 	t.Attr("target", "at most 2")
 	t.Attr("method", "two single-node clusters with 1,000 and 100,000 secrets; the median of 21 alternating GETs over TLS on loopback "+
 		"of the grid with 200 variables in each of three environments, as the team's admin, each after a write to a secret")
