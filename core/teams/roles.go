@@ -1,5 +1,12 @@
 package teams
 
+import (
+	"slices"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/core/state"
+)
+
 // The roles of a team's members. Each includes the one before it.
 const (
 	Viewer    = "viewer"
@@ -10,4 +17,14 @@ const (
 // RoleName is the name of a role's policy and of its group.
 func RoleName(team, environment, role string) string {
 	return "team." + team + "." + environment + "." + role
+}
+
+// IsRole reports whether a policy is a role of an existing team.
+func IsRole(v *state.View, policy string) bool {
+	parts := strings.Split(policy, ".")
+	if len(parts) != 4 || parts[0] != "team" {
+		return false
+	}
+	t, _ := Find(v, parts[1])
+	return slices.Contains(t.Environments, parts[2]) && slices.Contains([]string{Viewer, Developer, Admin}, parts[3])
 }

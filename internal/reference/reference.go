@@ -135,7 +135,7 @@ func (s Scope) Check(p *conclavev1.ReferencePart) error {
 	case len(parts) < 4 || parts[0] != s.Owner || parts[2] != s.Environment:
 		return fmt.Errorf("a target must be in the same team and environment, such as %s/%s/shared/%s/NAME", p.Mount, s.Owner, s.Environment)
 	case len(parts) == 4 && parts[3] == Config:
-		return fmt.Errorf("the variables of another service are no target, because they can be references and the app would get all of them; "+
+		return fmt.Errorf("the variables of another service cannot be a target, because they can be references and the app would get all of them; "+
 			"store the shared value with 'conclave kv put %s/%s/shared/%s/NAME value --class variables'", p.Mount, s.Owner, s.Environment)
 	}
 	return nil

@@ -67,7 +67,7 @@ func (s *Store) Domain() domain.Domain {
 		return route
 	}
 	return domain.Domain{
-		Records: engine.Declare(engine.RestoreWithCluster, Prefix+"*", fencePath),
+		Records: engine.Declare(engine.RestoreWithCluster, Prefix+"*", issuersPrefix+"*", fencePath),
 		Sys: engine.Administering(impact.Either,
 			all, service, write(one, "create or update an app with its directory, policy and role"),
 			engine.Handle(engine.Read, one, "read an app and the configuration for its service", s.read).Affecting(impact.Reveal).
@@ -269,6 +269,7 @@ func (s *Store) credential(ctx context.Context, call *engine.Call, in *conclavev
 	if err := r.permit(a); err != nil {
 		return nil, err
 	}
+	r.recordIssuer(a)
 	if a.Identity == appRole {
 		return r.secretID(a, in.TtlSeconds)
 	}

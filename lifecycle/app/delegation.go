@@ -8,6 +8,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/policy"
+	"github.com/conclave-secrets/conclave/core/teams"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -86,6 +87,9 @@ func (r *request) permit(a *conclavev1.App) error {
 		return err
 	}
 	for _, name := range a.Policies {
+		if teams.IsRole(r.tx.View, name) {
+			return denied("only an operator can give an app the team role %s, or issue a credential with it, because it would outlast your membership; omit the policy, or ask an operator", name)
+		}
 		if holds, err := r.policies.Holds(by, r.tx.View, name, r.call.Now); err != nil || !holds {
 			return fault.Wrap(err, fault.Denied, "permission denied: the app has the policy %s, which you do not hold in full", name)
 		}

@@ -66,6 +66,11 @@ func (s *Store) SetGrants(ctx context.Context, call *engine.Call, id string, gra
 		return nil
 	}
 	slices.SortStableFunc(next, func(a, b *peerv1.AppGrant) int { return cmp.Compare(a.Path, b.Path) })
+	for _, g := range r.record.Grants {
+		if !slices.Contains(next, g) { // a replay names a write of an app, and never sends it
+			call.RepeatAs(engine.Write, "/sys/apps/"+id, "unset_reference_to", g.Path)
+		}
+	}
 	r.record.Grants = next
 	return r.applyGrants()
 }

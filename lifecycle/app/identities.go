@@ -90,7 +90,7 @@ func (s *Store) listIdentities(ctx context.Context, call *engine.Call, _ *concla
 	}
 	all := r.identities()
 	for _, a := range all {
-		a.IdentityId, a.FurtherIdentities = cmp.Or(a.IdentityId, defaultID), nil
+		a.IdentityId, a.FurtherIdentities = IdentityID(a), nil
 	}
 	return &conclavev1.AppIdentities{Identities: all}, nil
 }

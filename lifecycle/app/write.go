@@ -73,6 +73,7 @@ func (s *Store) write(ctx context.Context, call *engine.Call, in *conclavev1.Wri
 		r.note(update, "addresses", cmp.Or(strings.Join(a.Addresses, ","), "all nodes"), "for new snippets and enrollment tokens")
 	}
 	r.setIdentity(next)
+	r.recordIssuer(a)
 	if err := r.save(); err != nil {
 		return nil, err
 	}
@@ -100,7 +101,7 @@ func (r *request) admit(a *conclavev1.App) error {
 	case r.record.App != nil && r.record.App.Mount != a.Mount:
 		return errOtherMount(r.record.App)
 	case old != nil && (old.Identity != a.Identity || old.AuthPath != a.AuthPath):
-		return fault.New(fault.AlreadyExists, "the app's identity %q is of the kind %s, and its kind and auth method cannot change; add another with 'conclave app identity add', or run 'conclave app identity remove' first", cmp.Or(a.IdentityId, defaultID), old.Identity)
+		return fault.New(fault.AlreadyExists, "the app's identity %q is of the kind %s, and its kind and auth method cannot change; add another with 'conclave app identity add', or run 'conclave app identity remove' first", IdentityID(a), old.Identity)
 	case old == nil && a.IdentityId != "" && len(r.record.Further) >= maxFurther:
 		return fault.New(fault.Exhausted, "an app can have at most %d further identities; run 'conclave app identity remove'", maxFurther)
 	case a.Identity == "" || a.IdentityId != "" || a.Tag != "" || a.PullRequests:
@@ -350,6 +351,7 @@ func (r *request) revokeIdentity(a *conclavev1.App) error {
 	if err := r.permitDirectory(a); err != nil {
 		return err
 	}
+	r.forgetIssuers(a)
 	if a.Identity != certificate {
 		if role, err := r.roleDigest(a); role == nil {
 			return err

@@ -140,7 +140,11 @@ func (s *Store) remove(ctx context.Context, call *engine.Call, in *conclavev1.Re
 	if p.noteRoles(""); len(p.Roles) == 0 && !in.DryRun {
 		next := "see 'conclave team show " + t.name + "'"
 		if len(p.Remains) > 0 {
-			next = "the member is " + p.Remains[0].Detail
+			var roles []string
+			for _, x := range p.Remains {
+				roles = append(roles, x.Detail)
+			}
+			next = "the member is " + strings.Join(roles, "; ") + ". To end a group's role, remove the person at the provider, or the group with --group"
 		}
 		return nil, fault.New(fault.NotFound, "nothing was removed, because %s has no direct role in %s; %s", m.name, strings.Join(environments, ", "), next)
 	}

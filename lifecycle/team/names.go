@@ -255,3 +255,18 @@ func (r *request) findMember(in selection, why purpose) (*member, error) {
 	}
 	return r.findPerson(in.GetMember(), why)
 }
+
+func (r *request) peopleOf(m *member) (ids []string) {
+	if m.entity != nil {
+		return append([]string{m.id}, m.entity.Merged...)
+	}
+	if g := r.groups.Group(m.id); g != nil {
+		for _, id := range g.Members(r.tx.View) {
+			ids = append(ids, id)
+			if e, _ := r.Identities.Find(r.unguarded(), id); e != nil { // a damaged entity must not block a removal
+				ids = append(ids, e.Merged...)
+			}
+		}
+	}
+	return ids
+}

@@ -3,6 +3,8 @@ package team
 import (
 	"cmp"
 	"context"
+	"slices"
+	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
@@ -10,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/iam/identity"
 	"github.com/conclave-secrets/conclave/core/iam/token"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/core/teams"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/lifecycle/enrollment"
@@ -72,18 +75,24 @@ func (p *report) revokeTokens() error {
 	})
 }
 
-// revokeEnrollmentTokens revokes the unused tokens that the person has created.
+// revokesTokensOf takes an app that the report covers. A removal that finds no role fails, so its
+// dry run revokes nothing either.
+func (p *report) revokesTokensOf(app string) bool {
+	return p.team == nil || slices.ContainsFunc(p.Roles, func(x *conclavev1.TeamMember) bool {
+		return p.member.entity != nil || x.PreviousRole == teams.Admin && x.Environment == strings.Split(app, "/")[2]
+	})
+}
+
+// revokeEnrollmentTokens revokes or lists the unused tokens that the person, or a member of the
+// group, has created.
 func (p *report) revokeEnrollmentTokens() error {
-	if p.member.entity == nil {
-		return nil
-	}
 	for path, x := range p.tx.View.Scan(enrollment.TokensPrefix, "") {
 		if !access.Lives(x, p.call.Now) || !p.coversApp(x.Description) {
 			continue
 		}
 		id := path[len(enrollment.TokensPrefix):]
-		switch own := p.member.isIn(x.Owner); {
-		case own && p.RevokedEnrollmentTokens < maxRevoked:
+		switch own := p.includes(x.Owner); {
+		case own && p.revokesTokensOf(x.Description) && p.RevokedEnrollmentTokens < maxRevoked:
 			p.tx.Delete(path)
 			p.RevokedEnrollmentTokens++
 			p.repeatAs(engine.Delete, "sys/enrollment/tokens/"+id)

@@ -8,17 +8,14 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/credential/readers"
-	"github.com/conclave-secrets/conclave/core/iam/guard"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/object"
 )
 
 // flushReaders collects the reads that the nodes have not stored yet. The route then runs again.
@@ -39,13 +36,18 @@ func (p *report) noteReads() error {
 			directory = p.team.name + "/"
 		}
 		for record := range p.tx.View.Scan(prefix+directory, "") {
-			if name := record[len(prefix):]; p.coversSecret(at + "/" + name) {
+			name := record[len(prefix):]
+			if p.coversSecret(at + "/" + name) {
 				if err := p.noteRead(at, m, name); err != nil {
 					return err
 				}
 			}
+			if err := p.notePromoted(at, m, name); err != nil {
+				return err
+			}
 		}
 	}
+	p.omit("Copies in other services or secrets, and parts of a value that has changed, such as the password in a URL.")
 	gaps, err := readers.Gaps(p.tx.View, p.call.Now, time.Time{})
 	p.omit(gaps...)
 	return err
@@ -57,17 +59,14 @@ func (p *report) noteRead(at string, m *mount.Mount, name string) error {
 	if err != nil || x == nil {
 		return err
 	}
-	mayRead := func(area string) bool {
-		return p.by.ACL.Decide(&policy.Question{Path: p.from + at + area + name, Capability: policy.Read, Now: p.call.Now, Environments: []string{x.Environment}}).Allowed
-	}
-	if p.team != nil && m.IsKV() && !mayRead("/metadata/") {
+	if p.team != nil && m.IsKV() && !p.mayRead(at, "/metadata/", name) {
 		p.omit("Secrets whose metadata you cannot read.")
 		return nil
 	}
 	if !history.ForgottenLast.IsZero() {
 		p.omit(fmt.Sprintf("Earlier reads of secrets that have had more than %d readers.", readers.Most))
 	}
-	reads := slices.DeleteFunc(history.Readers, func(r readers.Reader) bool { return !p.member.is(r.Who.GetEntityId()) })
+	reads := p.ownReads(history.Readers)
 	if len(reads) == 0 {
 		return nil
 	}
@@ -78,18 +77,14 @@ func (p *report) noteRead(at string, m *mount.Mount, name string) error {
 	known := &conclavev1.KnownSecret{Path: at + "/" + name, Environment: x.Environment, LastRead: timestamppb.New(reads[0].Last)}
 	switch {
 	case m.Engine.Type == "kv":
-		if parts := strings.Split(name, "/"); len(parts) == 4 && parts[3] == "config" {
-			known.Service = parts[0] + "/" + parts[1]
-		}
-		compared := false
-		// A reader chooses the version that it confirms.
-		if !slices.ContainsFunc(reads, func(r readers.Reader) bool { return r.Version == 0 || r.Confirms }) && mayRead("/data/") {
-			known.Fields, compared = p.unchanged(m, name, reads)
+		known.Service = serviceOf(name)
+		seen, compared := p.seen(at, name, reads)
+		if compared {
+			known.Fields, compared = p.unchanged(at, name, seen)
 		}
 		if compared && len(known.Fields) == 0 {
 			return nil
 		}
-		known.Fields = slices.DeleteFunc(known.Fields, func(field string) bool { return field == "" })
 		known.Uncertain = !compared && !slices.ContainsFunc(reads, func(r readers.Reader) bool { return r.Version == x.Version })
 	case item != nil && item.Made.After(reads[0].Last):
 		// The previous password of alternating accounts stays valid, and a write can keep fields.
@@ -98,53 +93,43 @@ func (p *report) noteRead(at string, m *mount.Mount, name string) error {
 		}
 		known.Uncertain = true
 	}
-	if len(p.Read) == maxListed {
-		p.omit(fmt.Sprintf("Secrets after the first %d.", maxListed))
-	} else {
-		p.Read = append(p.Read, known)
-	}
+	p.list(known)
 	return nil
 }
 
-// unchanged returns the fields whose current value was in a version that the person read, under any
-// name. It compares nothing if a version is gone, or a guard keeps the secret from the caller.
-func (p *report) unchanged(m *mount.Mount, name string, reads []readers.Reader) (fields []string, compared bool) {
-	current, err := p.Guard.Value(p.unguarded(), p.call.Now, p.by, m, name)
-	if err != nil {
-		return nil, false
-	}
-	call, seen := m.Call(p.unguarded(), p.call.Now), map[string]bool{}
-	call.Path = name
-	for _, r := range reads {
-		old, err := guard.Bookkeeping.Readers(m.Engine.Credentials).Value(call, r.Version)
-		if err != nil {
-			return nil, false
-		}
-		for _, sum := range digestsOf(old) {
-			seen[sum] = true
-		}
-	}
-	for field, sum := range digestsOf(current) {
-		if seen[sum] {
-			fields = append(fields, field)
-		}
-	}
-	return access.Sorted(fields), true
+func (p *report) mayRead(at, area, name string) bool {
+	x := p.tx.View.Index(p.mounted[at].Prefix + name)
+	return x != nil && p.by.ACL.Decide(&policy.Question{Path: p.from + at + area + name, Capability: policy.Read, Now: p.call.Now, Environments: []string{x.Environment}}).Allowed
 }
 
-// digestsOf treats a value that is no object as one field without a name.
-func digestsOf(v *conclavev1.Value) map[string]string {
-	if v.GetObject() == nil {
-		whole, _ := proto.Marshal(v) // it was stored
-		return map[string]string{"": digest(string(whole))}
+func (p *report) ownReads(all []readers.Reader) []readers.Reader {
+	return slices.DeleteFunc(all, func(r readers.Reader) bool { return !p.member.is(r.Who.GetEntityId()) })
+}
+
+// inexact reports whether a reader may have another version. It chooses the one that it confirms.
+func inexact(r readers.Reader) bool { return r.Version == 0 || r.Confirms }
+
+// serviceOf returns OWNER/NAME if a KV secret holds variables.
+func serviceOf(name string) string {
+	if parts := strings.Split(name, "/"); len(parts) == 4 && parts[3] == "config" {
+		return parts[0] + "/" + parts[1]
 	}
-	all := map[string]string{}
-	for f := range object.Fields(v.GetObject()) {
-		text, isText := object.Text(f.Value)
-		if !isText {
-			text = f.Value
+	return ""
+}
+
+// list adds a secret to the report. Without fields, all of it is meant.
+func (p *report) list(known *conclavev1.KnownSecret) {
+	known.Fields = slices.DeleteFunc(known.Fields, func(field string) bool { return field == "" })
+	switch i := slices.IndexFunc(p.Read, func(x *conclavev1.KnownSecret) bool { return x.Path == known.Path }); {
+	case i >= 0:
+		if first := p.Read[i]; len(first.Fields) > 0 && len(known.Fields) > 0 {
+			first.Fields = access.Sorted(append(first.Fields, known.Fields...))
+		} else {
+			first.Fields = nil
 		}
-		all[f.Name()] = digest(string(text))
+	case len(p.Read) == maxListed:
+		p.omit(fmt.Sprintf("Secrets after the first %d.", maxListed))
+	default:
+		p.Read = append(p.Read, known)
 	}
-	return all
 }

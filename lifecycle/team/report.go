@@ -3,7 +3,6 @@ package team
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -12,8 +11,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/iam/identity"
 	"github.com/conclave-secrets/conclave/core/policy"
-	"github.com/conclave-secrets/conclave/core/state"
-	"github.com/conclave-secrets/conclave/core/teams"
 	"github.com/conclave-secrets/conclave/internal/span"
 	"github.com/conclave-secrets/conclave/lifecycle/secretsync"
 )
@@ -26,10 +23,12 @@ type report struct {
 	// team and scope, its environments, limit the report. Offboarding has neither.
 	team  *team
 	scope []string
+	// people are the entity IDs of the person or of the group's members, including merged ones.
+	people []string
 }
 
 func (r *request) newReport(m *member, t *team, scope []string) *report {
-	p := &report{r, &conclavev1.MemberReport{Name: m.name}, m, t, scope}
+	p := &report{r, &conclavev1.MemberReport{Name: m.name}, m, t, scope, r.peopleOf(m)}
 	if m.entity != nil {
 		p.EntityId = m.id
 	}
@@ -84,7 +83,7 @@ func (p *report) complete() error {
 		return p.noteAppCredentials()
 	}
 	p.omit("Reads more than 90 days ago, values that the person wrote or read with another identity, and old values that were restored.",
-		"References and workload identities that the person set up. They keep working; review them in the audit log.")
+		"References that the person set up, and app identities and credentials from when the app had no team. They keep working; review them in the audit log.")
 	if p.team == nil {
 		p.omit("Other namespaces, certificates of PKI and SSH engines, key shares, and passwords or other SecretIDs that the person issued. " +
 			"Run 'conclave audit search --by " + p.EntityId + "'.")
@@ -149,7 +148,7 @@ func (p *report) reaches(acl *policy.ACL) bool {
 					return true
 				}
 			}
-		} else if route := staticRoutes[m.Engine.Type]; route != "" && m.Secrets() {
+		} else if route := staticRoutes[m.Engine.Type].credentials; route != "" && m.Secrets() {
 			for name := range m.Engine.Credentials.Scan(p.unguarded().Below(m.Prefix), "") {
 				if p.team.environmentOf(at, m, name) != "" && allows(at+route+path.Base(name)) {
 					return true
@@ -158,57 +157,6 @@ func (p *report) reaches(acl *policy.ACL) bool {
 		}
 	}
 	return false
-}
-
-// administered reports whether the member could issue credentials for an app, given as owner, name
-// and environment.
-func (p *report) administered(app []string) bool {
-	if len(app) < 3 || !p.coversApp(strings.Join(app, "/")) {
-		return false
-	}
-	held := p.member.entity.AllPolicies()
-	if g := p.groups.Group(p.member.id); g != nil {
-		held = g.Given
-	}
-	return slices.Contains(held, teams.RoleName(app[0], app[2], teams.Admin))
-}
-
-// noteAppCredentials lists all credentials of the apps that the member administered, because
-// SecretIDs and enrolled certificates do not record who requested them.
-func (p *report) noteAppCredentials() error {
-	for _, at := range slices.Sorted(maps.Keys(p.mounted)) {
-		m := p.mounted[at]
-		roles := m.Engine.Roles
-		if roles == nil || roles.Proofs == nil {
-			continue
-		}
-		prefix := m.Prefix + roles.Prefix + "app."
-		for record := range p.tx.View.Scan(prefix, "") {
-			app := strings.Split(record[len(prefix):], ".")
-			if !p.administered(app) {
-				continue
-			}
-			proofs, err := roles.Proofs(p.unguarded().Below(m.Prefix), record[len(m.Prefix):])
-			if err != nil {
-				return err
-			}
-			if len(proofs) > 0 {
-				p.remain("secret-id", "SecretIDs of %s/%s (%s), which the member could issue: %d; removing the app revokes them", app[0], app[1], app[2], len(proofs))
-			}
-		}
-	}
-	for record, x := range p.tx.View.Scan(access.CertificatesPrefix, "") {
-		switch c, err := state.Read(p.unguarded(), record, new(conclavev1.Certificate)); {
-		case err != nil:
-			return err
-		case !access.Lives(x, p.call.Now):
-		case p.administered(strings.Split(c.App, "/")):
-			p.remain("server", "the server %s of %s, which the member could enroll; an operator can run 'conclave operator cert revoke %s'", c.Host, c.App, c.Serial)
-		case p.team == nil && (p.member.isIn(c.Creators...) || slices.ContainsFunc(p.loginsOf(p.member.entity), func(l login) bool { return l.name == c.Name })):
-			p.remain("server", "the certificate %s, which the person created or is named in; run 'conclave operator cert revoke %s'", c.Name, c.Serial)
-		}
-	}
-	return nil
 }
 
 // noteShares lists received shares. Those that the person gave stop working with their access.

@@ -3,6 +3,7 @@ package team
 import (
 	"crypto/sha256"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -65,23 +66,27 @@ var rules = []struct {
 	{"sys/findings/report/TEAM_ENV_*", false, [3]string{2: "update"}},
 }
 
-// staticRoutes read static credentials, by the type of their engine.
-var staticRoutes = map[string]string{"database": "/static-creds/", "ldap": "/static-cred/"}
+// staticRoute begins the paths of a static role and of its credentials, after their mount.
+type staticRoute struct{ role, credentials string }
 
-// staticPaths begin the paths of static credentials, in the existing mounts and at the default
-// paths. A wildcard for the mount would also match KV secrets and child namespaces.
-func (r *request) staticPaths() (all []string) {
-	for kind, route := range staticRoutes {
-		if r.mounted[kind] == nil {
-			all = append(all, kind+route)
-		}
-	}
+// staticRoutes are by the type of their engine.
+var staticRoutes = map[string]staticRoute{
+	"aws":      {"/static-roles/", "/static-creds/"},
+	"database": {"/static-roles/", "/static-creds/"},
+	"ldap":     {"/static-role/", "/static-cred/"},
+}
+
+// staticMounts returns the existing mounts with static roles, and the default paths. A wildcard for
+// the mount would also match KV secrets and child namespaces.
+func (r *request) staticMounts() map[string]staticRoute {
+	all := maps.Clone(staticRoutes)
 	for path, m := range r.mounted {
-		if route := staticRoutes[m.Engine.Type]; route != "" && m.Secrets() && pathForm.MatchString(path) {
-			all = append(all, path+route)
+		delete(all, path)
+		if route, ok := staticRoutes[m.Engine.Type]; ok && m.Secrets() && pathForm.MatchString(path) {
+			all[path] = route
 		}
 	}
-	return access.Sorted(all)
+	return all
 }
 
 func (r *request) policyText(t *team, x role) string {
@@ -100,8 +105,16 @@ func (r *request) policyText(t *team, x role) string {
 			write(names.Replace(rule.path), rule.labeled, all...)
 		}
 	}
-	for _, path := range r.staticPaths() {
-		write(path+names.Replace("TEAM.ENV.*"), false, "read")
+	mounts, own := r.staticMounts(), names.Replace("TEAM.ENV.*")
+	for _, at := range slices.Sorted(maps.Keys(mounts)) {
+		write(at+mounts[at].credentials+own, false, "read")
+		if x.level == teams.Admin {
+			static := at + mounts[at].role + own
+			write(static, false, "read")
+			write(at+"/rotate-role/"+own, false, "update")
+			write("sys/rotation/rotate/"+static, false, "update")
+			write("sys/rotation/why/"+static, false, "read")
+		}
 	}
 	return b.String()
 }

@@ -157,7 +157,7 @@ func (t *team) environmentOf(at string, m *mount.Mount, inside string) string {
 		return parts[2]
 	}
 	kind, name, _ := strings.Cut(inside, "/")
-	if parts := strings.SplitN(name, ".", 3); staticRoutes[m.Engine.Type] != "" && strings.HasPrefix(kind, "static") && len(parts) == 3 && parts[0] == t.name {
+	if parts := strings.SplitN(name, ".", 3); staticRoutes[m.Engine.Type].role != "" && strings.HasPrefix(kind, "static") && len(parts) == 3 && parts[0] == t.name {
 		return parts[1]
 	}
 	return ""
@@ -177,7 +177,7 @@ func (r *request) noteCovered(t *team, out *conclavev1.WriteTeamResponse) {
 		}
 	}
 	for at, m := range r.mounted {
-		if !m.Secrets() || staticRoutes[m.Engine.Type] == "" {
+		if !m.Secrets() || staticRoutes[m.Engine.Type].role == "" {
 			continue
 		}
 		for name := range m.Engine.Credentials.Scan(r.unguarded().Below(m.Prefix), "") {

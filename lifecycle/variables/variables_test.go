@@ -166,3 +166,22 @@ path "sys/apps/web/orders/prod" { capabilities = ["deny"] }`)
 		}
 	}
 }
+
+func TestRemovedGrantsAreStatedForAReplay(t *testing.T) {
+	s := newService(t)
+	for i, remove := range []func(){
+		func() {
+			s.Write("secret/destroy/web/orders/dev/config", `{"versions": [2]}`)
+			s.Write(dev, `{"rollback": 1}`)
+		},
+		func() { s.Write(dev, `{"unset": "URL"}`) },
+		func() { s.Op(engine.Delete, "secret/metadata/web/orders/dev/config", "") },
+	} {
+		s.Op(engine.Write, dev, setURL)
+		s.Write(dev, `{"unset": "URL", "dry_run": true}`)
+		remove()
+		if n := strings.Count(s.AuditText(), "write /sys/apps/web/orders/dev?unset_reference_to="); n != i+1 {
+			t.Errorf("%d statements after %d removals", n, i+1)
+		}
+	}
+}

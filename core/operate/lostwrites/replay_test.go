@@ -119,3 +119,11 @@ func TestSecondReplayRepeatsALaterRequest(t *testing.T) {
 	s.Write("sys/lost-writes/replay", replay, 3)
 	s.Rejects(engine.Read, "auth/token/roles/ci", "", "role")
 }
+
+func TestRemovedReferenceIsNamed(t *testing.T) {
+	t.Parallel()
+	out := afterLoss(t).Write("sys/lost-writes/replay", `{"changes": [{"verb": "write", "path": "sys/apps/web/shop/dev", "fields": {"unset_reference_to": "secret/data/x"}}]}`)
+	if !strings.Contains(fmt.Sprint(out), "unset_reference_to=secret/data/x was lost") {
+		t.Errorf("got %v", out)
+	}
+}

@@ -55,10 +55,14 @@ func (t *target) change(in *conclavev1.ChangeVariablesRequest) error {
 			cli.Warn(t.c, "`conclave run` exports "+name+" in uppercase unless you pass --keep-case")
 		}
 	}
-	if t.dryRun() {
-		return cli.ShowMessage(t.c, out, cli.Linef("Dry run for %s: %s.", t, summary(out)))
+	text := summary(out)
+	if in.Rollback != 0 {
+		text = fmt.Sprintf("restored version %d; %s", in.Rollback, text)
 	}
-	return cli.ShowMessage(t.c, out, cli.Linef("%s: %s.", t, summary(out)))
+	if t.dryRun() {
+		return cli.ShowMessage(t.c, out, cli.Linef("Dry run for %s: %s.", t, text))
+	}
+	return cli.ShowMessage(t.c, out, cli.Linef("%s: %s.", t, text))
 }
 
 // confirmChange does a dry run, and asks the caller's question, if any, and about new grants.

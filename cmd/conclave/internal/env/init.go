@@ -3,7 +3,9 @@ package env
 import (
 	"errors"
 	"fmt"
+	"path"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -21,7 +23,10 @@ func initCommand() *cobra.Command {
 
 The command writes .conclave-app.toml, which has no secrets; commit it. If the
 service exists, the cluster does not change unless --env names a new
-environment. --env never sets a default for later commands.`,
+environment. --env never sets a default for later commands.
+
+--yes only confirms replacing a project file. To accept an existing one without
+a prompt, name its service as OWNER/NAME.`,
 		Example: "  conclave env init web/orders\n  conclave env init web/orders --env qa",
 		RunE: func(c *cobra.Command, args []string) error {
 			if len(args) > 0 && c.Flags().Set("app", args[0]) != nil {
@@ -90,7 +95,11 @@ func (t *target) create(in *conclavev1.CreateServiceRequest) (text string, creat
 	out, err := t.cluster.CreateService(t.c.Context(), "", t.Service, in)
 	switch {
 	case errors.Is(err, client.ErrDenied):
-		return "", nil, fmt.Errorf("%w; an admin of the team creates services and environments, and `conclave env services` lists yours", err)
+		advice := "an admin of the team creates services, and `conclave env services` lists yours"
+		if len(in.Environments) > 0 {
+			advice += fmt.Sprintf("; if the team lacks the environment, an operator first runs `conclave team create %s --env %s --admin NAME`", path.Dir(t.Service), strings.Join(in.Environments, ","))
+		}
+		return "", nil, fmt.Errorf("%w; %s", err, advice)
 	case err != nil || len(out.Created) == 0:
 		return bound, nil, err
 	}

@@ -1,0 +1,95 @@
+package team
+
+import (
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/mount"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/core/teams"
+	"github.com/conclave-secrets/conclave/lifecycle/app"
+)
+
+// administered reports whether the member has set up an identity or got one of its credentials, or
+// could do so until this request.
+func (p *report) administered(a *conclavev1.App) bool {
+	held := p.member.entity.AllPolicies()
+	if g := p.groups.Group(p.member.id); g != nil {
+		held = g.Given
+	}
+	return slices.Contains(held, teams.RoleName(a.Owner, a.Environment, teams.Admin)) || slices.ContainsFunc(app.Issuers(p.tx.View, a), p.includes)
+}
+
+func (p *report) includes(who string) bool {
+	return slices.Contains(p.people, strings.TrimPrefix(who, access.EntityIdentity))
+}
+
+// describeIdentity names an identity, and says how to revoke its credentials.
+func describeIdentity(a *conclavev1.App) (name, advice string) {
+	service, id := a.Owner+"/"+a.Name, app.IdentityID(a)
+	return fmt.Sprintf("%s (%s), identity %s", service, a.Environment, id),
+		fmt.Sprintf("replace the identity, and run 'conclave app identity remove %s --env %s --id %s'", service, a.Environment, id)
+}
+
+// noteAppCredentials lists all credentials of the identities that the member administered, because
+// SecretIDs and enrolled certificates do not record who requested them.
+func (p *report) noteAppCredentials() error {
+	administered := map[string]*conclavev1.App{}
+	for at := range p.tx.View.Scan(app.Prefix, "") {
+		id := at[len(app.Prefix):]
+		if !p.coversApp(id) {
+			continue
+		}
+		record, err := state.Read(p.unguarded(), at, new(peerv1.AppRecord))
+		if err != nil {
+			return err
+		}
+		for _, x := range append([]*peerv1.AppRecord{record}, record.Further...) {
+			if p.administered(x.App) {
+				administered[path.Join(id, x.App.IdentityId)] = x.App
+				if err := p.noteIdentity(x.App); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	return p.noteServers(administered)
+}
+
+func (p *report) noteIdentity(a *conclavev1.App) error {
+	name, advice := describeIdentity(a)
+	if a.Subject != "" {
+		p.remain("login", "the workload %s of %s, which the member could choose; if they control it, %s", a.Subject, name, advice)
+	}
+	m := p.mounted[mount.Auth+a.AuthPath]
+	if m == nil || m.Engine.Roles == nil || m.Engine.Roles.Proofs == nil || p.tx.View.Index(m.Prefix+m.Engine.Roles.Prefix+a.Role) == nil {
+		return nil
+	}
+	proofs, err := m.Engine.Roles.Proofs(p.unguarded().Below(m.Prefix), m.Engine.Roles.Prefix+a.Role)
+	if len(proofs) > 0 {
+		p.remain("secret-id", "SecretIDs of %s, which the member could issue: %d; %s", name, len(proofs), advice)
+	}
+	return err
+}
+
+// noteServers takes identities by the value of Certificate.App.
+func (p *report) noteServers(administered map[string]*conclavev1.App) error {
+	for record, x := range p.tx.View.Scan(access.CertificatesPrefix, "") {
+		switch c, err := state.Read(p.unguarded(), record, new(conclavev1.Certificate)); {
+		case err != nil:
+			return err
+		case !access.Lives(x, p.call.Now):
+		case administered[c.App] != nil:
+			name, advice := describeIdentity(administered[c.App])
+			p.remain("server", "the server %s (certificate %s) of %s, which the member could enroll; %s", c.Host, c.Serial, name, advice)
+		case p.team == nil && (p.member.isIn(c.Creators...) || slices.ContainsFunc(p.loginsOf(p.member.entity), func(l login) bool { return l.name == c.Name })):
+			p.remain("server", "the certificate %s, which the person created or is named in; run 'conclave operator cert revoke %s'", c.Name, c.Serial)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,102 @@
+package team_test
+
+import (
+	"fmt"
+	"path"
+	"strings"
+	"testing"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+func (c caller) reports(at, input string, parts ...string) {
+	c.Helper()
+	r := c.write(at, input).(*conclavev1.MemberReport)
+	got := fmt.Sprint("revoked ", r.RevokedEnrollmentTokens, r.Remains, r.NotCovered)
+	for _, s := range r.Read {
+		got += fmt.Sprint(" ", s.Environment, s.Fields)
+	}
+	for _, part := range parts {
+		if text, absent := strings.CutPrefix(part, "!"); strings.Contains(got, text) == absent {
+			c.Errorf("want %q in %s", part, got)
+		}
+	}
+}
+
+const shop, annDryRun = "sys/apps/web/shop/prod", `{"member": "ann", "dry_run": true}`
+
+func TestAdminThroughAGroupLeaves(t *testing.T) {
+	operator, lead := setUp(t, nil)
+	operator.write("sys/auth/approle", `{"type": "approle"}`)
+	lead.write(add, `{"member": "ops", "group": true, "role": "admin"}`)
+	ann := operator.login(`{"name": "ann", "member_group_ids": ["ops"]}`)
+	lead.write(shop, `{"identity": "cert", "addresses": ["localhost:8200"]}`)
+	lead.write(shop+"/credential", `{}`)
+	lead.write(shop+"/identities/job", `{"identity": "approle"}`)
+	ann.write(shop+"/credential", `{}`)
+	ann.write(shop+"/identities/job/credential", `{}`)
+	lead.reports(remove, annDryRun, "revoked 0", "an enrollment token by")
+	lead.rejects(remove, `{"member": "ann"}`, "admin in prod")
+	lead.reports(remove, `{"member": "ops", "group": true}`, "revoked 1")
+	lead.reports(remove, annDryRun, "--env prod --id job")
+	operator.reports("sys/access/offboard", `{"person": "ann"}`, "--id job")
+	lead.Must(engine.Delete, shop+"/identities/job", new(conclavev1.RemoveAppRequest))
+	lead.write(shop+"/identities/job", `{"identity": "approle"}`)
+	lead.write(shop+"/identities/job/credential", `{}`)
+	lead.reports(remove, annDryRun, "!--id job")
+}
+
+func TestMembersCannotPassARoleOn(t *testing.T) {
+	operator, _ := setUp(t, nil)
+	operator.policy("tokens", `path "auth/token/create*" { capabilities = ["update"] }
+path "sys/enrollment/tokens" { capabilities = ["update"] }`)
+	lead := operator.login(`{"name": "lead", "policies": ["tokens"]}`)
+	const role = `"policies": ["team.web.prod.admin"]}`
+	lead.rejects(shop, `{"identity": "cert", `+role, "only an operator")
+	operator.write(shop, `{"identity": "cert", `+role)
+	lead.rejects(shop+"/identities/x", `{"identity": "cert", `+role, "only an operator")
+	lead.rejects(shop+"/credential", `{}`, "only an operator")
+	lead.rejects("sys/enrollment/tokens", `{"name": "x", `+role, "sudo")
+	lead.rejects("auth/token/create", `{`+role, "polic")
+	lead.rejects("auth/token/create-orphan", `{`+role, "polic")
+}
+
+func TestReportFollowsReferencesAndPromotions(t *testing.T) {
+	operator, lead := setUp(t, nil)
+	const dev, prod = "sys/variables/web/shop/dev", "sys/variables/web/shop/prod"
+	lead.write("sys/services/web/shop", `{}`)
+	lead.write(add, `{"member": "ann", "role": "viewer", "environments": ["dev"]}`)
+	lead.write(add, `{"member": "bob", "role": "admin", "environments": ["dev"]}`)
+	lead.write(dev, `{"set": [{"name": "KEY", "value": "old"}, {"name": "URL", "reference": true, "value": "u:pw@${A}"}, {"name": "ALIAS", "reference": true, "value": "${A}"}]}`)
+	ann := operator.login(`{"name": "ann"}`)
+	ann.reads("dev")
+	lead.write(prod, `{"from": "dev", "promote": ["KEY"], "unset": ["A", "B"]}`)
+	lead.write(dev, `{"set": [{"name": "KEY", "value": "new"}]}`)
+	lead.reports(remove, annDryRun, "dev[A B URL]", "prod[KEY]")
+	operator.login(`{"name": "bob"}`).reports(remove, annDryRun, "!prod[", "web/shop (prod) got from dev")
+	ann.reads("dev")
+	lead.write(dev, `{"set": [{"name": "URL", "reference": true, "value": "u:other@${A}"}]}`)
+	lead.reports(remove, annDryRun, "dev[A B KEY]", "prod[KEY]")
+}
+
+// The static roles do not exist, which only an authorized caller learns.
+func TestAdminsRotateStaticRoles(t *testing.T) {
+	operator, lead := setUp(t, nil)
+	lead.write(add, `{"member": "ann", "role": "developer"}`)
+	ann := operator.login(`{"name": "ann"}`)
+	check := func(c caller, verb engine.Verb, at string, want fault.Kind) {
+		if _, err := c.try(verb, at, `{}`); !fault.Is(err, want) {
+			t.Errorf("%s: got %v, want %v", at, err, want)
+		}
+	}
+	for _, roles := range []string{"aws/static-roles", "database/static-roles", "ldap/static-role"} {
+		operator.write("sys/mounts/"+path.Dir(roles), `{"type": "`+path.Dir(roles)+`"}`)
+		check(lead, engine.Write, "sys/rotation/rotate/"+roles+"/web.prod.db", fault.NotFound)
+		check(lead, engine.Read, "sys/rotation/why/"+roles+"/web.prod.db", fault.NotFound)
+		check(lead, engine.Write, "sys/rotation/rotate/"+roles+"/pay.prod.db", fault.Denied)
+		check(ann, engine.Write, "sys/rotation/rotate/"+roles+"/web.prod.db", fault.Denied)
+	}
+	check(ann, engine.Read, "aws/static-creds/web.prod.db", fault.NotFound)
+}
