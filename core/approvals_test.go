@@ -43,6 +43,7 @@ var approvalProbes = map[string]func(*testing.T){
 	"write sys/webhooks/+":          probeMovedRotator,
 	"write sys/findings/report/+":   probeFindings,
 	"write sys/snapshot/restore":    probeRestore,
+	"write sys/variables/+/+/+":     probeVariables,
 }
 
 // unprobed has the other such routes below sys/, by reason. SECURITY.md names those that approvals
@@ -53,7 +54,8 @@ var unprobed = map[string][]string{
 	"only key holders can decrypt it":        {"read sys/snapshot/save", "write sys/snapshots/schedule", "read sys/snapshot/fetch"},
 	"a follower has the keys, like a node":   {"write sys/dr/token"},
 	"it returns only counts or keyed hashes": {"write sys/snapshot/verify", "write sys/audit-hash/*", "write sys/audit-sinks/+", "write sys/audit/*"},
-	"it opens nothing in a secrets engine":   {"read sys/apps/+/+/+", "write sys/apps/+/+/+", "write sys/mfa/validate"},
+	"it opens nothing in a secrets engine":   {"read sys/apps/+/+/+", "write sys/apps/+/+/+", "read sys/apps/+/+/+/identities/+", "write sys/apps/+/+/+/identities/+", "write sys/mfa/validate"},
+	"probeVariables tests it":                {"read sys/variables", "read sys/variables/+/+", "read sys/variables/+/+/+/history"},
 }
 
 func TestNoEgressBypassesApproval(t *testing.T) {
@@ -100,6 +102,23 @@ func probeReads(t *testing.T) {
 			s.Store("app/db", "second")
 			return nil
 		}))
+	}
+}
+
+func probeVariables(t *testing.T) {
+	const service, set = "sys/variables/web/orders", `{"set": [{"name": "KEY", "value": "guess"}]}`
+	s := scenario.New(t).Unseal()
+	s.Write("sys/services/web/orders", `{}`)
+	s.Write(service+"/prod", set)
+	requireApproval(s, "secret/web/orders/prod/config")
+	s.Rejects(engine.Write, service+"/prod", set, "requires approval")
+	s.Rejects(engine.Write, service+"/dev", `{"from": "prod", "promote": "KEY"}`, "requires approval")
+	s.Rejects(engine.Read, service+"/prod/history", "", "requires approval")
+	_, hidden := s.As("", engine.Read, "secret/subkeys/web/orders/prod/config", "")
+	for path, input := range map[string]string{service: `{"compare": "prod"}`, "sys/variables": `{"variable": "K"}`} {
+		if out := fmt.Sprint(s.Op(engine.Read, path, input)); strings.Contains(out, "same_as:prod") || hidden != nil && strings.Contains(out, "KEY") {
+			t.Errorf("%s returns %s", path, out)
+		}
 	}
 }
 

@@ -33,6 +33,8 @@ func TestNoLimitIsDropped(t *testing.T) {
 	for _, kind := range []string{"approle", "cert", "jwt", "kubernetes", "userpass"} {
 		s.Op(engine.Write, "sys/auth/"+kind, `{"type": "`+kind+`"}`)
 	}
+	s.Policy("a", `path "a" { capabilities = ["read"] }`)
+	s.Policy("b", `path "b" { capabilities = ["read"] }`)
 	const older = `"policies": "a,b", "ttl": "1h", "max_ttl": "2h", "num_uses": 3, "bound_cidrs": ["10.0.0.0/8"], "color": ""`
 	const newer = `{"token_policies": ["a", "b"], "token_ttl": 3600, "token_max_ttl": 7200, "token_num_uses": 3, "token_bound_cidrs": ["10.0.0.0/8"]}`
 	for _, tt := range []struct{ path, needs, older, newer, ignorable string }{
