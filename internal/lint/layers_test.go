@@ -40,7 +40,7 @@ var layers = map[string]string{
 	"client/faketest":                "client engine transport crypto",
 	// An import asks the engines what they would take, so that it can tell before it writes.
 	"client/vaultimport":  "client core engine auth crypto",
-	"agent":               "client",
+	"agent":               "client scan/codec",
 	"cmd/conclave":        "client agent scan web crypto audit server core/operate/snapshot/snapfile internal/clientside",
 	"cmd/conclave-pkcs11": "",
 	"e2e":                 "client crypto server auth audit cmd fsm cluster core engine seal transport scan lifecycle internal/clientside",

@@ -20,6 +20,8 @@ import (
 	"go.yaml.in/yaml/v2" // the version that Vault uses: later ones indent and fold differently
 	"golang.org/x/text/cases"
 	"golang.org/x/text/language"
+
+	"github.com/conclave-secrets/conclave/scan/codec"
 )
 
 // helpers returns the functions without state. Their names, the order of their arguments and their
@@ -33,6 +35,7 @@ func helpers() template.FuncMap {
 		"md5sum":          func(s string) string { return fmt.Sprintf("%x", md5.Sum([]byte(s))) },
 		"sha256Hex":       func(s string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(s))) },
 		"hmacSHA256Hex":   hmacSHA256Hex,
+		"encode":          encode,
 
 		"indent":          indent,
 		"join":            func(separator string, parts []string) string { return strings.Join(parts, separator) },
@@ -73,6 +76,15 @@ func helpers() template.FuncMap {
 	}
 	all["mergeMap"], all["mergeMapWithOverride"] = all["sprig_mustMerge"], all["sprig_mustMergeOverwrite"]
 	return all
+}
+
+// encode has no counterpart in Vault Agent.
+func encode(quoting, value string) (string, error) {
+	text, err := codec.Encode(quoting, value)
+	if err != nil {
+		return "", safe(err.Error())
+	}
+	return text, nil
 }
 
 func asText(data []byte, err error) (string, error) { return string(data), err }
