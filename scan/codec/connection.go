@@ -75,7 +75,7 @@ func urlConnection(scheme, authority, directory, query string) (c connection) {
 	at = len(scheme) + len(authority) + len(directory) + 1
 	for pair := range strings.SplitSeq(strings.TrimPrefix(query, "?"), "&") {
 		if key, value, found := strings.Cut(pair, "="); found {
-			c.set(key, percentDecoded(at+len(key)+1, value, "+;"), "url-password", "url-password-lower", "url-query-least")
+			c.set(key, percentDecoded(at+len(key)+1, value, "+;="), "url-password", "url-password-lower", "url-query-least")
 		}
 		at += len(pair) + 1
 	}

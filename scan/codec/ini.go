@@ -19,10 +19,13 @@ var iniStyles = map[string]style{
 	"ini-double":  {open: `"`, close: `"`, holds: fitsINIQuotes},
 	"ini-single":  {open: "'", close: "'", holds: fitsINIQuotes},
 
-	"mycnf-plain":  {holds: all(without(`#"'\`), isTrimmed), whole: isSet, otherwise: "mycnf-double"},
+	"mycnf-plain":  {holds: all(without(`#"'\`), isTrimmed, keepsLastByte), whole: isSet, otherwise: "mycnf-double"},
 	"mycnf-double": myCnfQuotes(`"`),
 	"mycnf-single": myCnfQuotes("'"),
 }
+
+// keepsLastByte is false for a value such as "voilà": MariaDB trims the spaces of Latin-1.
+func keepsLastByte(v string) bool { return !strings.HasSuffix(v, "\xa0") }
 
 func myCnfQuotes(q string) style {
 	return style{open: q, close: q, escape: replacing(`\`, `\\`, q, `\`+q, "\n", `\n`, "\r", `\r`, "\t", `\t`)}
@@ -101,7 +104,7 @@ func readMyCnf(d *document) bool {
 		if isQuoted(value) {
 			value, kind = value[1:len(value)-1], quoteName(value[0])
 		}
-		d.add(s, strings.TrimSpace(key), setting{at + start, at + len(line), unescapeMyCnf(value), true}, "mycnf-"+kind)
+		d.add(s, strings.TrimSpace(key), setting{at + start, at + len(line), unescapeMyCnf(value), keepsLastByte(line)}, "mycnf-"+kind)
 	}
 	return true
 }

@@ -7,7 +7,7 @@ import (
 var fitsNetrc = all(without(` "\`), matching(`^[^#']`))
 
 var loginStyles = map[string]style{
-	"pgpass": {holds: without(""), escape: replacing(`\`, `\\`, ":", `\:`)},
+	"pgpass": {holds: without(""), whole: isTrimmed, escape: replacing(`\`, `\\`, ":", `\:`)},
 	// Older readers know no quotes, so none are added.
 	"netrc-plain":  {holds: fitsNetrc},
 	"netrc-double": {open: `"`, close: `"`, holds: without(""), escape: backslashed(`"`, nil)},
@@ -27,10 +27,11 @@ func readPgpass(d *document) bool {
 		if start > len(line) || line[0] == '#' {
 			continue
 		}
-		// libpq ends the password at a further colon, and other readers do not.
+		// Readers disagree on further colons, needless backslashes and trailing spaces.
 		f := Field{Name: joinName(columns[3], "password"), Start: at + start, End: at + len(line), Quoting: "pgpass"}
-		f.Value, f.Exact = dropBackslashes(line[start:]), untilUnescaped(line, start, ":") == len(line)
-		if f.Exact {
+		f.Value = dropBackslashes(line[start:])
+		spelled, err := Encode(f.Quoting, f.Value)
+		if f.Exact = err == nil && spelled == line[start:]; f.Exact {
 			f.Account = Account{Kind: postgreSQL, Host: columns[0], Port: columns[1], Database: columns[2], User: columns[3]}.complete()
 		}
 		d.fields = append(d.fields, f)

@@ -76,7 +76,7 @@ func (d *document) inside(outer Field, v setting, quotings []string) Field {
 		return err == nil && text == part
 	}))]
 	// A variable elsewhere in a URL leaves a simple password as it is.
-	independent := skip(part, 0, unreserved) == len(part) && strings.HasPrefix(after, "@")
+	independent := skip(part, 0, unreserved+"%") == len(part) && strings.HasPrefix(after, "@")
 	f := Field{Start: outer.Start, End: outer.End, Value: v.value, Exact: v.exact && (outer.Exact || independent), Quoting: nowhere + "+" + outer.Quoting}
 	for i, name := range strings.Split(outer.Quoting, "+") {
 		s, _ := styleOf(name)

@@ -96,6 +96,8 @@ func (r *yamlReader) node(s *scope, key string, n *yaml.Node, flow bool) bool {
 		return n.Value == "" && n.Style&(yaml.SingleQuotedStyle|yaml.DoubleQuotedStyle) == 0 || r.scalar(s, key, n, flow)
 	case n.Kind == yaml.AliasNode && key == "<<":
 		s.defaults = r.anchors[n.Alias]
+	case key == "<<": // several merged mappings, any of which may name the host
+		s.defaults = &scope{keys: map[string]setting{"host": {}}}
 	case n.Kind == yaml.AliasNode:
 		v := n.Alias.Value
 		s.set(key, setting{value: v, exact: len(v) <= maxSibling && !strings.ContainsAny(v, "${%")})
