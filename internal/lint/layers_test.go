@@ -40,12 +40,13 @@ var layers = map[string]string{
 	"client/faketest":                "client engine transport crypto",
 	// An import asks the engines what they would take, so that it can tell before it writes.
 	"client/vaultimport":  "client core engine auth crypto",
-	"agent":               "client scan/codec",
+	"agent":               "client",
 	"cmd/conclave":        "client agent scan web crypto audit server core/operate/snapshot/snapfile internal/clientside",
 	"cmd/conclave-pkcs11": "",
 	"e2e":                 "client crypto server auth audit cmd fsm cluster core engine seal transport scan lifecycle internal/clientside",
 	"web":                 "client",
 	"scan":                "",
+	"scan/codec":          "",
 	// Evidence packs are signed with the key of the audit checkpoints.
 	"internal/evidencepack": "audit",
 	// An import checks the limits of the KV engine before it writes.
@@ -88,7 +89,7 @@ func layerOf(folder string) (string, bool) {
 }
 
 func allowed(from, to string) bool {
-	shared := within(to, "api", "internal") && !within(to, "internal/clientside")
+	shared := within(to, "api", "internal", "scan/codec") && !within(to, "internal/clientside")
 	return shared || from == to || within(to, strings.Fields(layers[from])...)
 }
 
