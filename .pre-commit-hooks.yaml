@@ -1,7 +1,7 @@
 - id: conclave-scan
   name: Scan staged changes for secrets
   description: Rejects a commit that adds a plaintext secret. Needs conclave in PATH.
-  entry: conclave scan --staged
+  entry: conclave scan --pre-commit --
   language: system
-  pass_filenames: false
+  require_serial: true
   always_run: true

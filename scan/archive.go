@@ -16,6 +16,7 @@ import (
 	"strings"
 
 	"github.com/klauspost/compress/zstd"
+	"github.com/mikelolasagasti/xz"
 )
 
 const (
@@ -25,6 +26,7 @@ const (
 	// A zip file is read from its end, so one inside another file is held in memory.
 	smallZips, maxZips = 8 << 20, 96 << 20
 	maxZstdWindow      = 16 << 20
+	maxXZDictionary    = 64 << 20 // that of xz -9
 )
 
 var errExpansion = fmt.Errorf("the archive expands to more than %d times its size; extract it to scan the rest", maxRatio)
@@ -39,6 +41,7 @@ const (
 	kindGzip
 	kindBzip2
 	kindZstd
+	kindXZ
 	kindUnsupported
 )
 
@@ -54,7 +57,9 @@ func kindOf(head []byte) kind {
 		return kindBzip2
 	case hasPrefix(head, "\x28\xb5\x2f\xfd"):
 		return kindZstd
-	case hasPrefix(head, "\xfd7zXZ\x00", "7z\xbc\xaf\x27\x1c", "Rar!\x1a\x07", "\x04\x22\x4d\x18"):
+	case hasPrefix(head, "\xfd7zXZ\x00"):
+		return kindXZ
+	case hasPrefix(head, "7z\xbc\xaf\x27\x1c", "Rar!\x1a\x07", "\x04\x22\x4d\x18"):
 		return kindUnsupported
 	case hasPrefix(head, "\x7fELF", "MZ\x90\x00", "MZx\x00", "\xcf\xfa\xed\xfe", "\x00asm", "!<arch>\n", "\xed\xab\xee\xdb", "%PDF-",
 		"\x89PNG", "\xff\xd8\xff", "GIF87a", "GIF89a", "wOFF\x00", "wOF2\x00", "OggS\x00", "PACK\x00"):
@@ -119,8 +124,10 @@ func (j *job) readArchive(outer *source, kind kind, in *bufio.Reader, raw *meter
 	case kindZstd:
 		// With a concurrency of 1, the decoder has no goroutines to close.
 		plain, err = zstd.NewReader(in, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxZstdWindow))
+	case kindXZ:
+		plain, err = xz.NewReader(in, maxXZDictionary)
 	default:
-		err = errors.New("xz, 7z, RAR and LZ4 archives are not supported; extract or exclude the file")
+		err = errors.New("7z, RAR and LZ4 archives are not supported; extract or exclude the file")
 	}
 	if err != nil {
 		return err

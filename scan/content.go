@@ -7,7 +7,9 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"strings"
 	"sync"
+	"time"
 	"unicode/utf8"
 
 	"golang.org/x/text/encoding/charmap"
@@ -16,6 +18,7 @@ import (
 	"golang.org/x/text/transform"
 
 	"github.com/conclave-secrets/conclave/internal/textfile"
+	"github.com/conclave-secrets/conclave/scan/internal/credfile"
 	"github.com/conclave-secrets/conclave/scan/internal/rules"
 )
 
@@ -35,6 +38,7 @@ type source struct {
 	// order sorts the findings of one path by their commits.
 	order        int
 	fingerprints bool
+	modified     time.Time
 	access       func() access
 	// expansion and depth are those of the archives that contain the file.
 	expansion *expansion
@@ -55,12 +59,18 @@ func (j *job) leavesOut(at rules.Place) bool {
 		return false
 	case j.scope.Excludes(at.Path):
 		j.skip(at.Path, "excluded")
-	case j.rules.SkipsPath(at):
+	case j.rules.SkipsPath(at) && !j.readsLockFile(at):
 		j.skip(at.Path, "allowlist")
 	default:
 		return false
 	}
 	return true
+}
+
+// readsLockFile overrides the default allowlist, because the URL of a registry can have a password.
+func (j *job) readsLockFile(at rules.Place) bool {
+	return !j.options.RulesOnly && credfile.IsLockFile(at.Path) &&
+		!j.rules.SkipsPath(rules.Place{Path: at.Path, System: true}) && !strings.Contains(at.Path, "node_modules/")
 }
 
 // scan reads a file of a size, which is negative if it is unknown. A failure becomes a gap.
@@ -164,6 +174,8 @@ type chunk struct {
 	text []byte
 	// own is the length of the part that the next chunk does not repeat.
 	own int
+	// whole is the file with its own line ends, if it has only this chunk.
+	whole []byte
 }
 
 func (j *job) readText(src *source, r io.Reader) error {
@@ -180,6 +192,9 @@ func (j *job) readText(src *source, r io.Reader) error {
 		if last {
 			c.text = normalize(raw)
 			c.own = len(c.text) + 1
+			if repeated == nil && err == nil {
+				c.whole = raw
+			}
 		} else {
 			cut := cutBefore(raw, len(raw)-overlap)
 			repeated = bytes.Clone(raw[cut:])

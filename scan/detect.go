@@ -19,6 +19,7 @@ const maxPerChunk = 10_000
 // When detectors find the same secret, the one with the highest rank reports it.
 const (
 	rankGeneric = iota // a rule that guesses, or whose match is more than the value
+	rankHeuristic
 	rankParser
 	rankPattern // a connection string, which knows more than the setting that holds it
 	rankRule
@@ -30,7 +31,9 @@ type candidate struct {
 	rules.Match
 	rank, line, column int
 	value, known       string
-	aliases            []alias
+	// exact replaces value, except in the fingerprint, which ignore files have recorded.
+	exact   string
+	aliases []alias
 }
 
 // detect reports the secrets that begin in the part of a chunk that the next one does not repeat.
@@ -41,17 +44,24 @@ func (j *job) detect(src *source, c chunk) {
 	}
 	if !j.options.RulesOnly {
 		for _, found := range credfile.Parse(cmp.Or(src.format, src.Path), c.text) {
-			m := rules.Match{Rule: j.rules.Rule(found.Rule), Start: found.Start, Span: match.Span{Start: found.Start, End: found.End}, Secret: []byte(found.Value), Class: found.Class}
-			if m.Rule != nil && j.rules.Admit(&m, src.Place, c.text) {
-				all = append(all, &candidate{Match: m, rank: rankParser, value: found.Value})
+			m := rules.Match{Rule: j.rules.Rule(found.Rule), Start: found.Start, Span: match.Span{Start: found.Start, End: found.End}, Secret: []byte(found.Value), Class: found.Class, Suppressed: found.Suppressed}
+			if m.Rule == nil {
+				continue
 			}
+			j.rules.Screen(&m, src.Place, c.text)
+			rank := rankParser
+			if found.Heuristic {
+				rank = rankHeuristic
+			}
+			all = append(all, &candidate{Match: m, rank: rank, value: found.Value})
 		}
 	}
 	j.known.each(c.text, func(k *Known, at match.Span) {
 		m := rules.Match{Rule: &rules.Rule{ID: RuleKnown, Description: "Value of a stored secret", Own: true}, Start: at.Start, Span: at}
 		all = append(all, &candidate{Match: m, rank: rankKnown, value: string(k.Value), known: k.Name})
 	})
-	if all = slices.DeleteFunc(all, func(m *candidate) bool { return m.Start >= c.own }); len(all) == 0 {
+	all = slices.DeleteFunc(all, func(m *candidate) bool { return m.Start >= c.own })
+	if all = j.suppress(src, c.text, all); len(all) == 0 {
 		return
 	}
 	slices.SortFunc(all, func(a, b *candidate) int { return cmp.Or(a.Start-b.Start, cmp.Compare(a.Rule.ID, b.Rule.ID)) })
@@ -67,7 +77,9 @@ func (j *job) detect(src *source, c chunk) {
 			m.aliases = []alias{{m.Rule.ID, m.line, NewValue(m.Secret)}}
 		}
 	}
-	j.report(src, best(all))
+	all = best(all)
+	setExact(src, c.whole, all)
+	j.report(src, all)
 }
 
 // position is a place in a file. Both numbers count from 1.
@@ -143,6 +155,8 @@ func (c *candidate) repeats(other *candidate) bool {
 	switch {
 	case c.rank == other.rank:
 		return c.value == other.value && c.known == other.known && (c.Rule.ID == other.Rule.ID || c.Rule.Own)
+	case c.value == other.value && max(c.rank, other.rank) == rankHeuristic:
+		return c.rank == rankGeneric // the finding keeps the rule by which baselines and clusters know it
 	case c.rank < other.rank:
 		return false
 	case c.rank == rankKnown:
@@ -164,11 +178,20 @@ func (c *candidate) absorb(other *candidate) {
 func (j *job) detectWhole(src *source, head []byte) (isKey bool) {
 	var all []*candidate
 	for _, m := range j.rules.FindPath(src.Place) {
+		if m.Suppressed != "" {
+			j.countSuppressed(m.Suppressed)
+			continue
+		}
 		m.Class = ClassOf(m.Rule.ID)
 		all = append(all, &candidate{Match: m, aliases: []alias{{rule: m.Rule.ID}}})
 	}
 	id, class := credfile.ParseKeyFile(src.Path, head)
-	if m := (rules.Match{Rule: j.rules.Rule(id), Class: class}); m.Rule != nil && j.rules.Admit(&m, src.Place, nil) {
+	if m := (rules.Match{Rule: j.rules.Rule(id), Class: class}); m.Rule != nil {
+		if j.rules.Screen(&m, src.Place, nil); m.Suppressed != "" {
+			j.countSuppressed(m.Suppressed)
+			j.report(src, all)
+			return false
+		}
 		if isKey = true; len(all) == 0 {
 			all = append(all, &candidate{Match: m})
 		}
@@ -182,8 +205,11 @@ func (j *job) report(src *source, all []*candidate) {
 	for _, c := range all {
 		f := Finding{
 			Rule: c.Rule.ID, Class: cmp.Or(c.Class, credfile.Password), Path: src.Path, Line: c.line, Column: c.column,
-			Commit: src.Commit, Layer: src.layer, Known: c.known, Value: NewValue([]byte(c.value)),
+			Commit: src.Commit, Layer: src.layer, Modified: src.modified, Known: c.known, Value: NewValue([]byte(c.value)),
 			description: c.Rule.Description, aliases: c.aliases, order: src.order, commitAllowed: c.CommitAllowed,
+		}
+		if c.exact != "" {
+			f.aliases, f.Value = append(f.aliases, alias{f.Rule, f.Line, f.Value}), NewValue([]byte(c.exact))
 		}
 		if src.fingerprints && c.known == "" {
 			f.Fingerprint = fingerprint(f.Rule, f.Path, c.value)

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/conclave-secrets/conclave/scan/internal/rules"
 )
@@ -27,6 +28,9 @@ func (s *Scanner) Files(ctx context.Context, root string, paths ...string) (*Res
 func (s *Scanner) Host(ctx context.Context, paths ...string) (*Result, error) {
 	return s.walk(ctx, KindHost, "", paths)
 }
+
+// agentGeneration begins the names of the directories in which the agent keeps its files.
+const agentGeneration = "..gen-"
 
 // entry is a file or directory.
 type entry struct {
@@ -124,6 +128,11 @@ func (j *job) visit(dir *entry, found func(*entry)) {
 		j.skip(dir.path, "delivered by Conclave")
 		return
 	}
+	if dir.parent != nil && strings.HasPrefix(path.Base(dir.path), agentGeneration) && isLocked(dir.parent.info) {
+		j.skip(dir.path, "delivered by Conclave")
+		j.warn("%s has the files of a running agent, and was not scanned", dir.path)
+		return
+	}
 	children, err := os.ReadDir(dir.file)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		j.fail(dir.path, err)
@@ -184,6 +193,9 @@ func (j *job) scanFile(e *entry) {
 		src := &source{Place: j.placeOf(e), fingerprints: e.inRepository()}
 		if !e.inRepository() {
 			src.access = sync.OnceValue(func() access { return accessOf(e.file, e.info) })
+		}
+		if t := e.info.ModTime(); j.scope.Kind == KindHost {
+			src.modified = time.Unix(0, t.UnixNano()).UTC() // JSON cannot hold every year that a user can set
 		}
 		j.scan(src, file, e.info.Size())
 	}

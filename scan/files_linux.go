@@ -25,12 +25,13 @@ func isKernelDirectory(name string) bool {
 }
 
 // isDeliveryDirectory recognizes the directory of `conclave run --files`, which is private, in
-// memory and locked. Trying the lock could make that command fail, so the kernel's list is read
-// instead.
+// memory and locked.
 func isDeliveryDirectory(name string, info fs.FileInfo) bool {
-	if info.Mode().Perm()&0o007 != 0 || fileSystemOf(name) != unix.TMPFS_MAGIC {
-		return false
-	}
+	return info.Mode().Perm()&0o007 == 0 && fileSystemOf(name) == unix.TMPFS_MAGIC && isLocked(info)
+}
+
+// isLocked reads the kernel's list, because trying the lock could make its owner fail.
+func isLocked(info fs.FileInfo) bool {
 	stat := info.Sys().(*syscall.Stat_t)
 	locks, err := os.ReadFile("/proc/locks")
 	return err == nil && strings.Contains(string(locks), fmt.Sprintf(" %02x:%02x:%d ", unix.Major(stat.Dev), unix.Minor(stat.Dev), stat.Ino))

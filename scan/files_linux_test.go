@@ -61,3 +61,15 @@ func TestDeliveryDirectoryIsNoLeak(t *testing.T) {
 	must(0, syscall.Flock(int(lock.Fd()), syscall.LOCK_EX))
 	expect(t, must(defaults().Host(t.Context(), dir)))
 }
+
+func TestAgentDirectoryIsNoLeak(t *testing.T) {
+	t.Parallel()
+	dir := writeFiles(t, t.TempDir(), map[string]string{"..gen-1/value": githubToken(1), "copy": githubToken(2)})
+	must(0, os.Chmod(dir, 0o755))
+	expect(t, must(defaults().Host(t.Context(), dir)), dir+"/..gen-1/value:1 github-pat", dir+"/copy:1 github-pat")
+
+	lock := must(os.Open(dir))
+	defer lock.Close()
+	must(0, syscall.Flock(int(lock.Fd()), syscall.LOCK_EX))
+	expect(t, must(defaults().Host(t.Context(), dir)), dir+"/copy:1 github-pat")
+}

@@ -97,7 +97,7 @@ func (j *job) staged(repo repository) ([]version, error) {
 		err = repo.stream(nil, func(r io.Reader) (err error) {
 			versions, err = j.changes(r)
 			return err
-		}, "diff-index", "--cached", "--raw", "-z", "--no-abbrev", "--no-renames", "--ita-invisible-in-index", base, "--")
+		}, "diff-index", "--cached", "--raw", "-z", "--no-abbrev", "--find-renames", "--ita-invisible-in-index", base, "--")
 		return versions, err
 	}
 	// --revs-only drops the names that do not exist.
@@ -175,6 +175,11 @@ func parseRawDiff(diff io.Reader, found func(v version, mode string)) error {
 		fields := strings.Fields(strings.TrimLeft(record, ":"))
 		parents := strings.Count(record, ":")
 		path, err := in.ReadString(0)
+		if err == nil && len(fields) == 5 && fields[4][0] == 'R' { // the new path follows the old one
+			if path, err = in.ReadString(0); err == nil && fields[2] == fields[3] {
+				continue
+			}
+		}
 		if err != nil || len(fields) != 2*parents+3 {
 			return errors.New("git printed a diff in an unknown format")
 		}

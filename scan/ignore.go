@@ -111,12 +111,23 @@ func parseBaseline(text []byte) (entries []string, err error) {
 	}
 	for _, f := range ours.Findings {
 		entry, _, _ := strings.Cut(f.IgnoreEntry(), " "+f.Rule+" ")
+		if !f.Modified.IsZero() {
+			entry = f.unchangedEntry()
+		}
 		entries = append(entries, entry)
 	}
 	return entries, nil
 }
 
+// unchangedEntry stands in for a fingerprint on a host. It reveals nothing about the value.
+func (f *Finding) unchangedEntry() string {
+	return fmt.Sprintf("%s@%d", f.IgnoreEntry(), f.Modified.UnixNano())
+}
+
 func (i *Ignore) hides(f *Finding) bool {
+	if i != nil && i.entries[f.unchangedEntry()] {
+		return true
+	}
 	return i != nil && slices.ContainsFunc(append([]alias{{f.Rule, f.Line, f.Value}}, f.aliases...), func(a alias) bool {
 		place := fmt.Sprintf("%s:%s:%d", f.Path, a.rule, a.line)
 		return i.entries[fingerprint(a.rule, f.Path, a.secret.expose())] || i.entries[place] || i.entries[f.Commit+":"+place]

@@ -73,6 +73,7 @@ type imageJSON struct {
 	Config            struct {
 		Digest               string
 		Env, Cmd, Entrypoint []string
+		Healthcheck          struct{ Test []string }
 		Labels               map[string]string
 	}
 	History []struct {
@@ -216,7 +217,7 @@ func (j *job) scanImageConfig(image imageJSON) {
 		steps = append(steps, step.CreatedBy)
 	}
 	scan(pathImageEnvironment, ".env", image.Config.Env)
-	scan(pathImageHistory, "history.sh", append(steps, strings.Join(append(image.Config.Entrypoint, image.Config.Cmd...), " ")))
+	scan(pathImageHistory, "history.sh", append(steps, strings.Join(append(image.Config.Entrypoint, image.Config.Cmd...), " "), strings.Join(image.Config.Healthcheck.Test, " ")))
 	if len(image.Config.Labels) > 0 {
 		labels, _ := json.MarshalIndent(image.Config.Labels, "", "") // strings always encode
 		scan(pathImageLabels, "labels.json", []string{string(labels)})

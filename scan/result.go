@@ -6,6 +6,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/conclave-secrets/conclave/scan/internal/credfile"
 )
@@ -32,6 +33,8 @@ type Finding struct {
 	Owner         string `json:"owner,omitempty"`
 	Mode          string `json:"mode,omitempty"`
 	WorldReadable bool   `json:"world_readable,omitempty"`
+	// Modified is when the file was last written, in a host scan. A baseline applies until it changes.
+	Modified time.Time `json:"modified,omitzero"`
 	// Fingerprint is a hash of the rule, the path and the value. A weak password can be guessed
 	// from it, so only findings in repositories and images have one.
 	Fingerprint string `json:"fingerprint,omitempty"`
@@ -107,6 +110,8 @@ type Result struct {
 	Ignored int `json:"ignored"`
 	// Skipped counts the paths that were left out on purpose, by reason.
 	Skipped map[string]int `json:"skipped"`
+	// Suppressed counts the matches that are not reported, such as placeholders, by reason.
+	Suppressed map[string]int `json:"suppressed"`
 }
 
 // Complete reports whether everything in the scope was read.

@@ -49,6 +49,9 @@ type Options struct {
 	Exclude []string
 	// RulesOnly turns off Conclave's own detectors.
 	RulesOnly bool
+	// Deployed reports weak passwords such as "postgres", and disregards allow comments.
+	// [Scanner.Host] always does.
+	Deployed bool
 	// DecodeDepth and ArchiveDepth limit the layers of encoding and of archives. Zero selects the
 	// default, and a negative number turns the feature off.
 	DecodeDepth, ArchiveDepth int
@@ -130,7 +133,7 @@ type job struct {
 func (s *Scanner) start(ctx context.Context, scope Scope) *job {
 	scope.Excluded, scope.Baseline = slices.Clone(s.options.Exclude), s.options.Ignore != nil && s.options.Ignore.baseline
 	j := &job{Scanner: s, ctx: ctx, scope: scope, progress: cmp.Or(s.options.Progress, new(Progress))}
-	j.result = Result{Scope: scope, Warnings: slices.Clone(s.warnings), Skipped: map[string]int{}}
+	j.result = Result{Scope: scope, Warnings: slices.Clone(s.warnings), Skipped: map[string]int{}, Suppressed: map[string]int{}}
 	j.workers = newPool()
 	return j
 }

@@ -136,6 +136,11 @@ func TestPreCommitFramework(t *testing.T) {
 	if o := expect(t, 0, repo, "git", "commit", "-m", "both hooks"); !strings.Contains(o.stderr, "Passed") {
 		t.Fatal(o.stderr)
 	}
+	expect(t, 0, repo, "sh", "-c", "pre-commit install && git commit --allow-empty -m again && conclave scan install-hook --remove")
+
+	write(t, filepath.Join(repo, ".env"), newSetting())
+	expect(t, 0, repo, "sh", "-c", "git add . && git commit --no-verify -m leak && echo >>.env && git commit -am 'nothing new'")
+	expect(t, 1, repo, "pre-commit", "run", "--all-files")
 }
 
 func TestSARIFValidates(t *testing.T) {

@@ -9,6 +9,7 @@ package credfile
 import (
 	"bytes"
 	"path"
+	"slices"
 	"strings"
 )
 
@@ -30,6 +31,10 @@ type Credential struct {
 	// Start and End are the bytes of the text that spell the value.
 	Start, End int
 	Value      string
+	// Heuristic is set if the place only suggests a credential.
+	Heuristic bool
+	// Suppressed is the reason not to report the value, if there is one.
+	Suppressed string
 }
 
 // document is a file that is being parsed.
@@ -40,6 +45,8 @@ type document struct {
 	found []Credential
 	// phrases is set for formats that hold no prose, in which "Open Sesame" is a password.
 	phrases bool
+	// heuristic is set while only values that look like credentials are accepted.
+	heuristic bool
 }
 
 // field is a piece of a document, without its quotes and escapes.
@@ -52,20 +59,47 @@ type field struct {
 // line ends, and can be a part of the file.
 func Parse(filePath string, text []byte) []Credential {
 	filePath = plainPath(filePath)
+	if isTranslation(filePath) || IsLockFile(filePath) {
+		return nil
+	}
 	rule, parse := formatOf(filePath, text)
-	if parse == nil {
+	heuristicRule, heuristics := heuristicsOf(filePath, rule, text)
+	if parse == nil && heuristics == nil {
 		return nil
 	}
 	d := &document{text: string(text), path: filePath, rule: rule}
-	parse(d)
+	if parse != nil {
+		parse(d)
+	}
+	d.rule, d.heuristic = heuristicRule, true
+	for _, parse := range heuristics {
+		earlier := len(d.found)
+		parse(d)
+		d.dropRepeated(earlier)
+	}
 	return d.found
+}
+
+// dropRepeated removes what the latest parser has found at a place that an earlier one has read.
+func (d *document) dropRepeated(earlier int) {
+	if earlier == 0 || earlier == len(d.found) {
+		return
+	}
+	read := make([]bool, len(d.text))
+	for _, c := range d.found[:earlier] {
+		for i := c.Start; i < c.End; i++ {
+			read[i] = true
+		}
+	}
+	kept := slices.DeleteFunc(d.found[earlier:], func(c Credential) bool { return slices.Contains(read[c.Start:c.End], true) })
+	d.found = d.found[:earlier+len(kept)]
 }
 
 // plainPath removes the suffixes of backups, templates and environments.
 func plainPath(p string) string {
 	const (
 		backups  = "bak bk bkp backup old orig save tmp new copy disabled off"
-		suffixes = backups + " gz bz zst dist example sample template tpl j erb dpkg-old dpkg-dist rpmsave rpmnew prod production staging dev"
+		suffixes = backups + " gz bz xz zst dist example sample template tpl j erb dpkg-old dpkg-dist rpmsave rpmnew prod production staging dev"
 	)
 	p = "/" + strings.ToLower(strings.ReplaceAll(p, "!", "/"))
 	for {
@@ -90,9 +124,6 @@ func plainPath(p string) string {
 func formatOf(p string, text []byte) (rule string, parse func(*document)) {
 	name, ext := path.Base(p), path.Ext(p)
 	switch {
-	case among(ext, ".json .yaml .yml .properties .xml .php .js .ini .toml .txt") &&
-		containsAny(p, "/locale/", "/locales/", "/i18n/", "/l10n/", "/lang/", "/translations/"):
-		return "", nil
 	case strings.Contains(name, "pgpass"):
 		return "pgpass", parsePgpass
 	case among(name, ".netrc _netrc netrc .authinfo") || strings.Contains(p, "/apt/auth.conf"):
@@ -194,10 +225,10 @@ func (d *document) trimmed(start, end int) field {
 	return field{value, start, start + len(value)}
 }
 
-// add records a value that is a credential by its place, unless it is a placeholder.
+// add records a value that is a credential by its place.
 func (d *document) add(class string, f field) {
-	if !isPlaceholder(f.value) {
-		d.found = append(d.found, Credential{d.rule, class, f.start, f.end, f.value})
+	if !isIndirect(f.value) {
+		d.found = append(d.found, Credential{d.rule, class, f.start, f.end, f.value, d.heuristic, doubt(f.value)})
 	}
 }
 
@@ -211,7 +242,15 @@ func (d *document) setting(context, name string, f field) {
 		return
 	}
 	class := classOfName(name)
-	if class == "" || !d.isPlausible(class, name, f.value) {
+	if _, rest, ok := strings.Cut(f.value, "default"); ok && strings.HasPrefix(f.value, "{{") { // Jinja, Helm
+		if rest = strings.TrimLeft(rest, "( "); rest != "" && isQuote(rest[0]) {
+			f.value, _ = unquote(rest)
+			d.guess(name, f)
+		}
+		return
+	}
+	if class == "" || d.heuristic || !d.isPlausible(class, name, f.value) {
+		d.guess(name, f)
 		return
 	}
 	if class == Password && (namesDatabase(context+" "+name+" "+path.Base(d.path)) || strings.Contains(d.path, "/mysql/")) {

@@ -46,12 +46,14 @@ func Detectors() []rules.Detector {
 		},
 		{
 			ID: "conclave-key-share", Description: "Conclave key share",
-			Check: func(groups []string) (string, string) { return groups[0], EncryptionKey },
+			Check: func(groups []string) (string, string, string) { return groups[0], EncryptionKey, "" },
 			Regex: `(?i)\bconclave-g\d{1,10}-s\d{1,3}(?:[- ][0-9a-z]{6}){11}\b`,
 		},
 		{ID: "env-file", Description: "Credential in an environment file"},
 		{ID: "config-file", Description: "Credential in a configuration file"},
 		{ID: "source-config", Description: "Credential in a configuration file that is source code"},
+		{ID: ruleLiteral, Description: "Credential in a string literal of source code"},
+		{ID: ruleText, Description: "Credential in notes, a log or a table"},
 		{ID: "json-file", Description: "Credential in a JSON file"},
 		{ID: "yaml-file", Description: "Credential in a YAML file"},
 		{ID: "xml-file", Description: "Credential in an XML file"},
@@ -77,28 +79,40 @@ func Detectors() []rules.Detector {
 
 // isStandIn also recognizes the verbs of format strings, which stand for values in source code.
 func isStandIn(value string) bool {
-	return isPlaceholder(value) || isVariableName(value) || isExpression(value) || len(value) < 12 && containsAny(value, "%s", "%v") || strings.HasPrefix(value, "%[")
+	return isIndirect(value) || containsAny(value, "[^", "(.*", "(.+") || isVariableName(value) || isExpression(value) || len(value) < 12 && containsAny(value, "%s", "%v") || strings.HasPrefix(value, "%[")
 }
 
-// isExampleHost recognizes the domains that RFC 2606 reserves for documentation.
-func isExampleHost(text string) bool {
-	return containsAny(strings.ToLower(text), "example.com", "example.org", "example.net")
+// doubtAt also suppresses the domains that RFC 2606 reserves for documentation.
+func doubtAt(address, value string) string {
+	if containsAny(strings.ToLower(address), "example.com", "example.org", "example.net") {
+		return rules.Placeholder
+	}
+	return doubt(value)
 }
 
-func checkURL(groups []string) (value, class string) {
+// isArgument recognizes connect(host=host, password=given), in which commas separate the settings.
+func isArgument(match, value string) bool {
+	name := strings.TrimRight(value, ",):")
+	return (strings.Contains(match, ", ") || name != value && !strings.Contains(match, ";")) && !isQuote(value[0]) && !looksSecret(name)
+}
+
+func checkURL(groups []string) (value, class, suppressed string) {
 	scheme, rest, _ := strings.Cut(groups[0], "://")
 	user, _, _ := strings.Cut(rest, ":")
 	value = groups[1]
 	if unescaped, err := url.PathUnescape(value); err == nil {
 		value = unescaped
 	}
-	switch {
-	case isStandIn(value) || isExampleHost(rest) || value == user || strings.HasPrefix(user, "["):
-		return "", ""
-	case namesDatabase(scheme) || containsAny(scheme, "sqlserver", "clickhouse", "cockroach", "cassandra", "valkey"):
-		return value, DBCredential
+	if suppressed = doubtAt(rest, value); suppressed == "" && value == user {
+		suppressed = rules.Weak
 	}
-	return value, Password
+	switch {
+	case isStandIn(value) || strings.HasPrefix(user, "["):
+		return "", "", ""
+	case namesDatabase(scheme) || containsAny(scheme, "sqlserver", "clickhouse", "cockroach", "cassandra", "valkey"):
+		return value, DBCredential, suppressed
+	}
+	return value, Password, suppressed
 }
 
 func firstGroup(groups []string) string {
@@ -110,7 +124,7 @@ func firstGroup(groups []string) string {
 	return ""
 }
 
-func checkConnectionString(groups []string) (value, class string) {
+func checkConnectionString(groups []string) (value, class, suppressed string) {
 	value = firstGroup(groups)
 	if containsAny(value, "&amp;", "&quot;") {
 		value = html.UnescapeString(value)
@@ -121,20 +135,20 @@ func checkConnectionString(groups []string) (value, class string) {
 	if unescaped, err := url.PathUnescape(value); err == nil && strings.Contains(groups[0], "?") {
 		value = unescaped
 	}
-	if isStandIn(value) || isExampleHost(groups[0]) {
-		return "", ""
+	if isStandIn(value) || isArgument(groups[0], firstGroup(groups)) {
+		return "", "", ""
 	}
-	return value, DBCredential
+	return value, DBCredential, doubtAt(groups[0], value)
 }
 
-func checkDSN(groups []string) (value, class string) {
-	if value = firstGroup(groups); isStandIn(value) || isExampleHost(groups[0]) || strings.HasSuffix(value, "}") && isName(value[:len(value)-1]) { // ${env:NAME}
-		return "", ""
+func checkDSN(groups []string) (value, class, suppressed string) {
+	if value = firstGroup(groups); isStandIn(value) || strings.HasSuffix(value, "}") && isName(value[:len(value)-1]) { // ${env:NAME}
+		return "", "", ""
 	}
-	return value, DBCredential
+	return value, DBCredential, doubtAt(groups[0], value)
 }
 
-func checkToken(groups []string) (value, class string) {
+func checkToken(groups []string) (value, class, suppressed string) {
 	prefix, text, _ := strings.Cut(groups[0], "_")
 	body, err := base64.RawURLEncoding.DecodeString(text)
 	switch {
@@ -150,5 +164,5 @@ func checkToken(groups []string) (value, class string) {
 	case len(body) >= 48 && looksRandom(text):
 		class = Token
 	}
-	return groups[0], class
+	return groups[0], class, ""
 }

@@ -68,3 +68,17 @@ func FuzzFormats(f *testing.F) {
 		decodeBase64(string(file))
 	})
 }
+
+func FuzzLiterals(f *testing.F) {
+	fuzz(f, "/a.py", parseLiterals, `a, pw = f("pw", r'a1b2c3\') or """mysql -pa1b2c3"""; }) don'`)
+}
+
+func FuzzNotebook(f *testing.F) { fuzz(f, "/a.ipynb", parseNotebook, `["pw = \"a1b2c3\"", "`) }
+
+func FuzzAnnounced(f *testing.F) {
+	fuzz(f, "/a.conf", parseAnnounced, `zip -P a1b2c3 "" pw is 'a1b2c3 login=a:b A_AUTH a/b Basic YTpi`)
+}
+
+func FuzzColumns(f *testing.F) { fuzz(f, "/a.csv", parseColumns, "a;pw\nb;\"a1b2c3\nc") }
+
+func FuzzKeyTable(f *testing.F) { fuzz(f, "/ntp.keys", parseKeyTable, "1 MD5 HEX:a1b2c3") }

@@ -58,6 +58,7 @@ func (d *document) assignments(section string, start, end int) {
 			d.basicAuth(f)
 		case !quoted && strings.Contains(f.value, " ") && (commented || separator != '='):
 		case (commented || separator == ' ' && among(name, "Password PASSWORD")) && !strings.ContainsAny(f.value, "0123456789"): // prose
+		case separator == ' ' && !quoted && isWord(f.value[:max(len(f.value)-1, 0)]) && strings.ContainsAny(f.value, ".,:)"): // the end of a clause
 		case !quoted && among(path.Ext(d.path), ".toml .tfvars .hcl"):
 		default:
 			phrases := d.phrases

@@ -28,7 +28,7 @@ func isDigit(b byte) bool  { return '0' <= b && b <= '9' }
 // classOfName returns the class of the credential that a setting of this name holds, or nothing.
 // The last word decides: DB_PASSWORD is a password, and PASSWORD_FILE is not.
 func classOfName(name string) string {
-	if len(name) > 200 {
+	if len(name) > 200 || !mentionsSecret(name) {
 		return ""
 	}
 	all := words(name)
@@ -43,7 +43,7 @@ func classOfName(name string) string {
 		return slices.ContainsFunc(suffixes, func(s string) bool { return strings.HasSuffix(joined, s) })
 	}
 	switch {
-	case ends("proxypass", "fastcgipass", "uwsgipass", "grpcpass", "hashedpassword", "encryptedpassword", "existingsecret", "pullsecret",
+	case ends("proxypass", "fastcgipass", "uwsgipass", "grpcpass", "hashedpassword", "cryptedpassword", "existingsecret", "pullsecret",
 		"publickey", "publickeytoken", "pagetoken", "nexttoken", "continuationtoken", "csrftoken", "clienttoken", "idempotencytoken"):
 		return ""
 	case ends("password", "passwd", "passphrase", "passwort", "authtok", "adminpass", "rootpass", "smtppass", "mailpass", "ftppass", "sqlpass", "bindpass") ||
@@ -89,4 +89,22 @@ func ClassOf(rule string) string {
 		return Token
 	}
 	return APIKey
+}
+
+// mentionsSecret is a fast test that every name of a credential passes.
+func mentionsSecret(text string) bool {
+	var window uint32
+	for i := range len(text) {
+		window = window<<8 | uint32(text[i]|0x20)
+		switch last := byte(window); {
+		case last == 'w' && byte(window>>8) == 'p', window<<8 == 'k'<<24|'e'<<16|'y'<<8, window<<8 == 'p'<<24|'s'<<16|'k'<<8:
+			return true
+		case i >= 3:
+			switch four := [4]byte{byte(window >> 24), byte(window >> 16), byte(window >> 8), last}; string(four[:]) {
+			case "pass", "secr", "toke", "auth", "cred", "salt", "cook", "mmun", "encr":
+				return true
+			}
+		}
+	}
+	return false
 }

@@ -199,6 +199,11 @@ func (t *tree) xmlToken(token xml.Token, start, end int) {
 		t.end()
 		if strings.EqualFold(o.name, "value") {
 			t.value("value", o.get(elementText))
+		} else if o.name == "key" {
+			t.key = o.get(elementText).value
+		} else if o.name == "string" {
+			t.guess(t.key, o.get(elementText))
+			t.key = ""
 		} else if o.name == "name" && t.open[len(t.open)-1].name == "property" { // Hadoop
 			t.value("name", o.get(elementText))
 		}

@@ -30,6 +30,8 @@ type tree struct {
 	*document
 	open    []object
 	tooDeep int
+	// key is the latest <key> of a property list.
+	key string
 }
 
 func newTree(d *document) *tree { return &tree{document: d, open: make([]object, 1)} }
@@ -103,7 +105,7 @@ func (t *tree) examine() {
 	}
 	context := ""
 	setting := func(name string, f field) {
-		if classOfName(name) == "" {
+		if !namesCredential(name) && classOfName(name) == "" || o.name == "encryptedData" || o.name == "scripts" {
 			return
 		}
 		if context == "" {
@@ -120,6 +122,12 @@ func (t *tree) examine() {
 			t.as("docker-auth", func() { t.basicAuth(m.field) })
 		}
 		setting(m.name, m.field)
+		switch {
+		case m.name == "key" || m.name == "Key": // {"Jwt": {"Key": "..."}}
+			t.guess(o.name+"_key", m.field)
+		case o.name == "scripts" || m.name == "Authorization":
+			t.insideLiteral(m.field)
+		}
 	}
 	// {"name": "DB_PASSWORD", "value": "..."} and <add key="DbPassword" value="..."/>
 	value := o.get("value", "ParameterValue", elementText)
@@ -130,6 +138,10 @@ func (t *tree) examine() {
 			value.value = decodeBase64(value.value)
 		}
 		setting(o.name, value)
+	}
+	// the parameters of CloudFormation, Azure Resource Manager and CI pipelines
+	if value := o.get("default", "defaultValue"); value.value != "" {
+		t.guess(firstCredential(o.name, o.get("name").value), value)
 	}
 	if t.rule == "terraform-state" {
 		t.terraform(o)

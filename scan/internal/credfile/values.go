@@ -65,12 +65,14 @@ func hasTemplate(v string) bool {
 
 // isProtected recognizes hashes and ciphertext.
 func isProtected(lower string) bool {
-	for _, prefix := range []string{"$1$", "$2a$", "$2b$", "$2y$", "$5$", "$6$", "$y$", "$apr1$", "$argon2", "$pbkdf2", "$scrypt", "pbkdf2", "scram-sha-", "{ssha", "{sha", "{crypt}", "{bcrypt}", "{cipher}", "enc[", "enc(", "$ansible_vault", "!vault"} {
+	for _, prefix := range []string{"$1$", "$2a$", "$2b$", "$2y$", "$5$", "$6$", "$y$", "$apr1$", "$argon2", "$pbkdf2", "$scrypt", "pbkdf2", "scram-sha-", "{ssha", "{sha", "{crypt}", "{bcrypt}", "{cipher}", "enc[", "enc(", "$ansible_vault", "!vault",
+		"{aes", "{enc", "{md5}", "{smd5}", "{pbkdf2", "{argon2", "encrypted:", "enc:", "aqica", "sha256:", "sha512:", "sha1:", "grub.pbkdf2", "$p$", "$7$", "u2fsdgvkx1",
+	} {
 		if strings.HasPrefix(lower, prefix) {
 			return true
 		}
 	}
-	return len(lower) == 35 && strings.HasPrefix(lower, "md5")
+	return len(lower) == 41 && strings.TrimRight(lower, "0123456789abcdef") == "*" || len(lower) == 35 && strings.HasPrefix(lower, "md5")
 }
 
 func isName(s string) bool {
@@ -126,11 +128,13 @@ func (d *document) isPlausible(class, name, value string) bool {
 	case strings.Contains(value, "\n") || strings.HasPrefix(value, "-----"):
 		return false
 	case class != Password:
-		return looksRandom(value) && !strings.Contains(value, " ")
-	case strings.EqualFold(value, name) || isVariableName(value) || isExpression(value):
+		return looksRandom(value) && !strings.Contains(value, " ") && (digits(value) > 1 || wordiness(value) < 0.8)
+	case digits(value) == 0 && !isGenerated(value) && (hasLabels(d.path) || !d.phrases && isText(value)):
+		return false
+	case strings.EqualFold(value, name) && (value != "password" || !d.phrases && d.rule != "yaml-file") || isVariableName(value) || isExpression(value):
 		return false
 	case strings.Contains(value, " "):
-		return d.phrases
+		return d.phrases && !isSentence(value)
 	}
 	// "Kennwort" and "Contraseña:" are labels.
 	word := strings.TrimRight(value, ":")
@@ -153,4 +157,18 @@ func isExpression(value string) bool {
 	}
 	head, _, found := strings.Cut(value, ".")
 	return found && isName(value) && (among(head, "var local data module each self this env config settings process os secrets") || classOfName(value) != "")
+}
+
+// isText recognizes translations, and identifiers such as "login.passwordField".
+func isText(value string) bool {
+	all := words(value)
+	return !isPrintable(value) || strings.Contains(value, `\u`) || isSyntax(value) ||
+		len(all) > 1 && slices.Contains(all, "password") && !isPlaceholder(value) ||
+		among(strings.ToLower(value), "passwort kennwort wachtwoord salasana senha parola heslo geslo lozinka passord adgangskode contrasenya")
+}
+
+// isSentence tells a message or a command from a passphrase.
+func isSentence(value string) bool {
+	return !isGenerated(value) && (containsAny(value, " -", " $", " = ", " %", ", ") || strings.HasSuffix(strings.TrimSpace(value), ":") ||
+		slices.ContainsFunc(words(value), func(w string) bool { return among(w, "password passwords enter please must") }))
 }

@@ -26,15 +26,26 @@ type Match struct {
 	// CommitAllowed is set if an allowlist names the commit. The match is returned nevertheless, so
 	// that the secret is not attributed to the next commit that changes the file.
 	CommitAllowed bool
+	// Suppressed is the reason to count the match instead of reporting it.
+	Suppressed string
+	// AllowComment is set if the line asks scanners to ignore it.
+	AllowComment bool
 }
+
+// The reasons for suppressing a match.
+const (
+	Allowlisted = "allowlist"
+	Placeholder = "placeholder"
+	Weak        = "weak password"
+)
 
 // FindPath returns the matches of the rules that have only a path.
 func (s *Set) FindPath(at Place) (found []Match) {
 	for _, r := range s.rules {
 		if r.regex == nil && r.path != nil && !r.skipReport && r.path.Matches([]byte(at.Path)) {
-			if m := (Match{Rule: r}); s.Admit(&m, at, nil) {
-				found = append(found, m)
-			}
+			m := Match{Rule: r}
+			s.Screen(&m, at, nil)
+			found = append(found, m)
 		}
 	}
 	return found
@@ -84,7 +95,7 @@ func (p *pass) matches(rule int) (found []Match) {
 		m := Match{Rule: r, Secret: text[span.Start:span.End], Decoded: p.layer.parent != nil}
 		if r.check != nil {
 			var value string
-			if value, m.Class = r.check(groupTexts(text, groups)); m.Class == "" {
+			if value, m.Class, m.Suppressed = r.check(groupTexts(text, groups)); m.Class == "" {
 				continue
 			}
 			m.Secret = []byte(value)
@@ -95,9 +106,9 @@ func (p *pass) matches(rule int) (found []Match) {
 		source := p.layer.origin(whole)
 		m.Start, m.Span = source.Start, p.layer.origin(span)
 		e := evidence{m.Secret, text[whole.Start:whole.End], lineAround(text, whole)}
-		if p.admit(&m, p.at, e) && !hasAllowComment(lineAround(p.original, source)) {
-			found = append(found, m)
-		}
+		p.applyAllowlists(&m, p.at, e)
+		m.AllowComment = hasAllowComment(lineAround(p.original, source))
+		found = append(found, m)
 	}
 	return found
 }
@@ -122,13 +133,14 @@ func groupTexts(text []byte, groups []int) []string {
 	return texts
 }
 
-// Admit applies allowlists and allow comments to a match that a parser has found in text.
-func (s *Set) Admit(m *Match, at Place, text []byte) bool {
+// Screen applies allowlists and allow comments to a match that a parser has found in text.
+func (s *Set) Screen(m *Match, at Place, text []byte) {
 	line := lineAround(text, m.Span)
-	return s.admit(m, at, evidence{m.Secret, text[m.Span.Start:m.End], line}) && !hasAllowComment(line)
+	s.applyAllowlists(m, at, evidence{m.Secret, text[m.Span.Start:m.End], line})
+	m.AllowComment = hasAllowComment(line)
 }
 
-func (s *Set) admit(m *Match, at Place, e evidence) bool {
+func (s *Set) applyAllowlists(m *Match, at Place, e evidence) {
 	for _, lists := range [][]*allowlist{m.Rule.allowlists, s.allowlists} {
 		for _, a := range lists {
 			if a.isDefault && m.Rule.Own { // it hides every value that contains "false"
@@ -136,12 +148,12 @@ func (s *Set) admit(m *Match, at Place, e evidence) bool {
 			}
 			allowed, byCommit := a.allows(at, e)
 			if allowed && !byCommit {
-				return false
+				m.Suppressed = Allowlisted
+				return
 			}
 			m.CommitAllowed = m.CommitAllowed || allowed
 		}
 	}
-	return true
 }
 
 func hasAllowComment(line []byte) bool {
@@ -171,7 +183,7 @@ func (p *pass) withRequired(r *Rule, found []Match) []Match {
 	}
 	within := func(limit *int, a, b int) bool { return limit == nil || max(a-b, b-a) <= *limit }
 	for _, required := range r.required {
-		others := p.matches(p.index[required.ID])
+		others := slices.DeleteFunc(p.matches(p.index[required.ID]), func(m Match) bool { return m.Suppressed != "" || m.AllowComment })
 		found = slices.DeleteFunc(found, func(m Match) bool {
 			line, column := position(m)
 			first := sort.Search(len(others), func(i int) bool {

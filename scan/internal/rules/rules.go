@@ -14,7 +14,7 @@ type Detector struct {
 	// Regex is empty for a detector that parses files.
 	Regex string
 	// Check returns the value and class of a match, given its groups, or an empty class.
-	Check func(groups []string) (value, class string)
+	Check func(groups []string) (value, class, suppressed string)
 }
 
 // Rule is a rule of a configuration file, or a Detector.
@@ -23,7 +23,7 @@ type Rule struct {
 	// Own is set for a Detector.
 	Own bool
 
-	check       func(groups []string) (value, class string)
+	check       func(groups []string) (value, class, suppressed string)
 	regex, path *match.Pattern
 	secretGroup int
 	entropy     float64

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -18,11 +19,17 @@ import (
 const (
 	hookMark       = "# Installed by `conclave scan install-hook`."
 	previousSuffix = ".before-conclave"
-	hookScript     = `#!/bin/sh
+	frameworkMark  = "hook-impl"
+	// The pre-commit framework adds legacySuffix to a hook that it replaces, and runs it.
+	legacySuffix = ".legacy"
+	hookScript   = `#!/bin/sh
 ` + hookMark + `
 # The previous hook runs first, because it can change what is staged.
 previous="$(dirname "$0")/pre-commit` + previousSuffix + `"
-if [ -x "$previous" ]; then
+# The pre-commit framework fails if a hook that it runs starts it again.
+if [ -n "$PRE_COMMIT_RUNNING_LEGACY" ] && grep -qs ` + frameworkMark + ` "$previous"; then
+	:
+elif [ -x "$previous" ]; then
 	%s || exit
 fi
 conclave=%s
@@ -72,7 +79,29 @@ func hookPath(repository string) (string, error) {
 	if !filepath.IsAbs(dir) {
 		dir = filepath.Join(repository, dir)
 	}
-	return filepath.Join(dir, "pre-commit"), nil
+	hook := filepath.Join(dir, "pre-commit")
+	if hasMark(hook+legacySuffix, hookMark) && hasMark(hook, frameworkMark) && !hasMark(hook, hookMark) {
+		hook += legacySuffix
+	}
+	return hook, nil
+}
+
+func hasMark(path, mark string) bool {
+	text, err := os.ReadFile(path)
+	return err == nil && bytes.Contains(text, []byte(mark))
+}
+
+func previousOf(hook string) string { return strings.TrimSuffix(hook, legacySuffix) + previousSuffix }
+
+// areStaged tells a commit from `pre-commit run --all-files`, which differ only in the files that
+// the framework passes.
+func areStaged(paths []string) (bool, error) {
+	out, err := exec.Command("git", "diff", "--cached", "--name-only", "--no-ext-diff", "-z").Output()
+	if err != nil {
+		return false, fmt.Errorf("cannot list the staged files; run --pre-commit in the root of a repository: %w", err)
+	}
+	staged := strings.Split(string(out), "\x00")
+	return !slices.ContainsFunc(paths, func(p string) bool { return !slices.Contains(staged, filepath.ToSlash(p)) }), nil
 }
 
 func exists(path string) bool {
@@ -89,7 +118,7 @@ func installHook(hook string) (message string, err error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return "", err
 	}
-	previous, foreign := hook+previousSuffix, exists(hook) && !bytes.Contains(current, []byte(hookMark))
+	previous, foreign := previousOf(hook), exists(hook) && !bytes.Contains(current, []byte(hookMark))
 	if foreign && exists(previous) {
 		return "", fmt.Errorf("both %s and %s exist; merge them into the first, delete the second, and try again", hook, previous)
 	}
@@ -131,12 +160,14 @@ func invocation(previous []byte) string {
 }
 
 func removeHook(hook string) (message string, err error) {
-	current, err := os.ReadFile(hook)
-	if err != nil || !bytes.Contains(current, []byte(hookMark)) {
+	if !hasMark(hook, hookMark) {
 		return "", fmt.Errorf("%s is not Conclave's hook; nothing was changed", hook)
 	}
-	if exists(hook + previousSuffix) {
-		return "Restored the previous " + hook + ".", os.Rename(hook+previousSuffix, hook)
+	if strings.HasSuffix(hook, legacySuffix) && hasMark(previousOf(hook), frameworkMark) { // it was installed again
+		return "Removed " + hook + ".", errors.Join(os.Remove(previousOf(hook)), os.Remove(hook))
+	}
+	if exists(previousOf(hook)) {
+		return "Restored the previous " + hook + ".", os.Rename(previousOf(hook), hook)
 	}
 	return "Removed " + hook + ".", os.Remove(hook)
 }

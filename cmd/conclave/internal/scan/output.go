@@ -72,17 +72,22 @@ func summary(r *scan.Result) string {
 	if r.Ignored > 0 {
 		text += fmt.Sprintf(" Ignored %s.", cli.Plural(r.Ignored, "finding"))
 	}
-	var skipped []string
-	for _, reason := range slices.Sorted(maps.Keys(r.Skipped)) {
-		skipped = append(skipped, fmt.Sprintf("%s (%d)", reason, r.Skipped[reason]))
-	}
-	if skipped != nil {
-		text += " Skipped: " + strings.Join(skipped, ", ") + "."
-	}
+	text += counts("Skipped", r.Skipped) + counts("Suppressed", r.Suppressed)
 	if !r.Complete() {
 		text += fmt.Sprintf("\nThe scan is incomplete: %s could not be read in full.", cli.Plural(len(r.Gaps), "path"))
 	}
 	return text
+}
+
+func counts(title string, byReason map[string]int) string {
+	var all []string
+	for _, reason := range slices.Sorted(maps.Keys(byReason)) {
+		all = append(all, fmt.Sprintf("%s (%d)", reason, byReason[reason]))
+	}
+	if all == nil {
+		return ""
+	}
+	return " " + title + ": " + strings.Join(all, ", ") + "."
 }
 
 func size(bytes int64) string {

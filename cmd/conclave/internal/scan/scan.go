@@ -46,8 +46,9 @@ Exit codes: 0 no secrets, 3 secrets found, 2 the scan is incomplete.`,
 	flags.Bool("git", false, "scan the history of a repository")
 	flags.String("range", "", "scan only these `commits` of the history, such as main..HEAD")
 	flags.Bool("staged", false, "scan the changes that are staged for the next commit")
+	flags.Bool("pre-commit", false, "for the pre-commit framework: act as --staged if every PATH is staged")
 	flags.String("image", "", "scan an `image`: a file from docker save, an OCI layout or a registry reference")
-	flags.Bool("host", false, "scan a server: stay on each PATH's file system, and include dependency directories")
+	flags.Bool("host", false, "scan a server: stay on each PATH's file system, and include dependency directories and weak passwords")
 	flags.String("format", "", "print `sarif`, or ignore for the entries of an ignore file")
 	flags.String("config", "", "`file` with rules in the format of gitleaks")
 	flags.StringArray("ignore-file", nil, "additional `file` with ignore entries; repeatable")
@@ -66,6 +67,16 @@ Exit codes: 0 no secrets, 3 secrets found, 2 the scan is incomplete.`,
 }
 
 func runWith(c *cobra.Command, paths []string, extensions []extension) error {
+	if isSet(c, "pre-commit") {
+		staged, err := areStaged(paths)
+		if err != nil {
+			return err
+		}
+		if staged {
+			paths = nil
+			cli.Must(c.Flags().Set("staged", "true"))
+		}
+	}
 	if err := checkFlags(c, paths); err != nil {
 		return err
 	}
