@@ -33,7 +33,8 @@ type Finding struct {
 	Owner         string `json:"owner,omitempty"`
 	Mode          string `json:"mode,omitempty"`
 	WorldReadable bool   `json:"world_readable,omitempty"`
-	// Modified is when the file was last written, in a host scan. A baseline applies until it changes.
+	// Modified is when the file was last written, in a host scan. A baseline applies until it
+	// changes.
 	Modified time.Time `json:"modified,omitzero"`
 	// Fingerprint is a hash of the rule, the path and the value. A weak password can be guessed
 	// from it, so only findings in repositories and images have one.

@@ -9,23 +9,40 @@ import (
 
 // parseAnnounced reads text without a known grammar: notes, logs and the directives of daemons.
 func parseAnnounced(d *document) {
-	d.lines(0, len(d.text), func(line field) {
-		if len(line.value) <= maxLiteral && (mentionsSecret(line.value) || containsAny(line.value, " -", `"-`, "add_user", "createUser", "com2sec", "login=", " BY ")) {
-			d.announced(line)
+	for start, end := lineCues.nextLine(d.text, 0); start < end; start, end = lineCues.nextLine(d.text, end) {
+		if end-start <= maxLiteral {
+			d.announced(d.trimmed(start, end))
 		}
-	})
+	}
+}
+
+// hasOddWord is false for a line of plain words and numbers.
+func hasOddWord(line string) bool {
+	var seen byteClass
+	length, capitals := 0, 0
+	for i := range len(line) {
+		c := classes[line[i]]
+		if line[i] == ' ' || line[i] == '/' || isQuote(line[i]) {
+			seen, length, capitals = 0, 0, 0
+			continue
+		}
+		if seen, length = seen|c, length+1; c == uppercase {
+			capitals++
+		}
+		if length >= 6 && (seen&(uppercase|lowercase) != 0 && seen&(digit|symbol) != 0 || seen&lowercase != 0 && capitals > 3) {
+			return true
+		}
+	}
+	return false
 }
 
 // announced finds a value that the words before it announce.
 func (d *document) announced(line field) {
-	all := d.fields(line)
-	if !slices.ContainsFunc(all, func(f field) bool {
-		return len(f.value) >= 6 && (strings.ContainsAny(f.value, "0123456789!@#$%^&*+") || looksRandom(f.value))
-	}) {
+	if !hasOddWord(line.value) {
 		return
 	}
-	all = slices.DeleteFunc(all, func(f field) bool { return f.value == "," })
-	program, name, prose := "", "", d.rule == ruleText || d.rule == ruleLiteral || strings.HasPrefix(line.value, "#")
+	all := slices.DeleteFunc(d.fields(line), func(f field) bool { return f.value == "," })
+	program, name, prose := "", "", d.rule == ruleText || d.rule == ruleLiteral || path.Ext(d.path) == "" && hasLabels(d.path) || strings.HasPrefix(line.value, "#")
 	for i, f := range all {
 		word := f.value
 		if f = bare(f); name != "" && among(strings.ToLower(word), "= : => is 0 --plaintext ascii-text") {
@@ -43,6 +60,8 @@ func (d *document) announced(line field) {
 			auth := bare(all[i+1])
 			_, auth.value, _ = strings.Cut(decodeBase64(auth.value), ":")
 			d.guess("password", auth)
+		case word == "PASS:" && d.rule != "yaml-file": // the result of a test
+			name = ""
 		case name == "Bearer":
 			name = "token"
 		case word != "" && word == shortFlag(program) && !containsAny(program, "mysql", "maria"), d.precedesPassword(all, i):
@@ -133,10 +152,12 @@ func (d *document) precedesPassword(all []field, i int) bool {
 	switch word, first := all[i].value, all[0].value; {
 	case first == "createUser":
 		return containsAny(word, "SHA", "MD5", "AES", "DES")
+	case first == "MONITOR":
+		return i == 3
 	case first == "com2sec":
 		return i == 2
 	case word == "key":
-		return containsAny(d.path, "tac_plus", "tacacs", "keyring", "ceph", "rclone") && d.rule != ruleLiteral || among(first, "tacacs-server radius-server crypto")
+		return containsAny(d.path, "tac_plus", "tacacs", "keyring", "ceph", "rclone", "wireless") && d.rule != ruleLiteral || among(first, "tacacs-server radius-server crypto")
 	case word == "BY":
 		return back(1) == "IDENTIFIED"
 	case i == len(all)-2 && i > 2 && slices.ContainsFunc(all[:2], func(f field) bool { return among(f.value, "htpasswd mosquitto_passwd") }):

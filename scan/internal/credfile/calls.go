@@ -26,7 +26,7 @@ func (b *bracket) parameter(after string) string {
 	case b.index > 0 && strings.HasPrefix(after, ".toCharArray"):
 		return "password"
 	}
-	if takesPassword(strings.ToLower(b.callee), b.index, !strings.HasPrefix(after, ",")) {
+	if b.previous != "this" && takesPassword(strings.ToLower(b.callee), b.index, !strings.HasPrefix(after, ",")) {
 		return "password"
 	}
 	return ""
@@ -42,7 +42,7 @@ func isFallback(callee string) bool {
 
 func isConversion(callee string) bool {
 	switch callee {
-	case "String", "from", "new", "of", "Some", "Ptr", "StringPtr", "encode", "GetBytes", "Sensitive", "sensitive", "unsafePlainText", "plainText":
+	case "String", "Field", "from", "new", "of", "Some", "Ptr", "StringPtr", "encode", "GetBytes", "Sensitive", "sensitive", "unsafePlainText", "plainText":
 		return true
 	}
 	return false
@@ -55,21 +55,23 @@ func isLookup(callee string) bool {
 // takesPassword knows where common libraries take a password or a signing key without a name.
 func takesPassword(callee string, index int, isLast bool) bool {
 	switch callee {
-	case "login", "signin", "authenticate", "auth", "http_auth", "basic", "userpassword", "simple_bind", "simple_bind_s", "bind_s", "simplebind",
+	case "login", "signin", "authenticate", "http_auth", "basic", "userpassword", "simple_bind", "simple_bind_s", "bind_s", "simplebind",
 		"username_pw_set", "createhmac", "sign", "verify", "encode", "decode", "newstaticv4", "authenticateasync", "creds", "auth_password":
 		return index == 1
-	case "getconnection", "pdo", "mysqli", "mysqli_connect", "mysql_connect", "mysql_pconnect", "odbc_connect", "ldap_bind", "ftp_login", "ftp", "ftp_tls",
+	case "getconnection", "pdo", "mysqli", "mysqli_connect", "mysql_connect", "mysql_pconnect", "odbc_connect", "ldap_bind", "ftp_login", "ftp", "ftp_tls", "create_superuser", "create_user",
 		"sequelize", "plainauth", "ssh2_auth_password", "directoryentry", "createcredential", "hash_hmac", "drivermanagerdatasource":
 		return index == 2
-	case "connect", "connection", "createconnection", "bind", "begin", "newinstance":
+	case "connect", "connection", "createconnection", "begin", "newinstance":
 		return index == 2 || index > 0 && isLast
-	case "oci_connect":
+	case "auth":
+		return index == 1 || index == 0 && isLast
+	case "oci_connect", "bind":
 		return index == 1
 	case "mysql_real_connect":
 		return index == 3
 	case "pqsetdblogin":
 		return isLast
-	case "fernet", "secretkeyspec", "hmac256", "hmac512", "hmacshakeyfor", "signedstring", "cookieparser", "newcookiestore":
+	case "hashpw", "hashsync", "password_hash", "generate_password_hash", "fernet", "secretkeyspec", "hmac256", "hmac512", "hmacshakeyfor", "signedstring", "cookieparser", "newcookiestore":
 		return index == 0
 	}
 	for _, suffix := range []string{"credential", "credentials", "credentialsprovider", "auth", "authentication", "authenticator", "authprovider"} {

@@ -104,6 +104,8 @@ func (d *document) command(all []word, piped word) {
 	for i, w := range all {
 		if name := programOf(w.value); passwordFlag(name) != "" || among(name, "curl smbclient sqlplus expdp impdp") {
 			program, substituted = name, strings.Contains(w.value, "$(")
+		} else if program == "sshpass" && among(name, "ssh scp sftp rsync") { // their -p is no password
+			program = ""
 		}
 		if substituted && i == len(all)-1 && d.text[w.end-1] == ')' {
 			w.value = strings.TrimSuffix(w.value, ")")
@@ -182,6 +184,9 @@ func (d *document) argument(program string, w word) {
 		name, value, ok = strings.Cut(w.value[1:], ":")
 	}
 	if name = strings.TrimPrefix(strings.TrimLeft(name, "#"), "$env:"); ok && isName(strings.TrimPrefix(name, "$")) {
+		if w.quoted && containsAny(d.text[max(w.end-2, 0):w.end], "',", `",`) { // a list in SQL
+			value = strings.TrimSuffix(value, ",")
+		}
 		d.setting(program, name, w.tail(value))
 	}
 	if _, option, ok := strings.Cut(w.value, ",password="); ok { // mount options
@@ -218,7 +223,7 @@ func (d *document) pair(program string, before []word, value word, after []word)
 	case previous == "=" && value.quoted || back(2) == "env" && len(before) == 2 && !strings.Contains(previous+value.value, "=") || back(2) == "setx":
 		name := previous
 		if previous == "=" {
-			name = back(2)
+			name, value.field = back(2), d.literalIn(value.field)
 		}
 		d.setting(program, name, value.field)
 	case value.quoted && (back(1) == "by" && (back(2) == "identified" || back(4) == "identified") || back(1) == "password" && isSQL(before[0].value)):
@@ -234,6 +239,16 @@ func (d *document) pair(program string, before []word, value word, after []word)
 			d.add(Password, value.field)
 		}
 	}
+}
+
+// literalIn removes what SQL and PowerShell write around a string, as in N'...' and '...').
+func (d *document) literalIn(f field) field {
+	if raw := strings.TrimPrefix(d.text[f.start:f.end], "N"); raw != "" && isQuote(raw[0]) {
+		if value, n := unquote(raw); n > 0 && strings.Trim(raw[n:], ",)") == "" {
+			f.value = value
+		}
+	}
+	return f
 }
 
 func isSQL(first string) bool { return among(strings.ToLower(first), "create alter") }

@@ -23,7 +23,7 @@ func parseKeyTable(d *document) {
 		}
 	}
 	switch {
-	case strings.HasSuffix(name, "keys") && containsAny(d.path, "ntp", "chrony"), strings.HasSuffix(d.path, "davfs2/secrets"), name == "l2tp-secrets":
+	case strings.HasSuffix(name, "keys") && containsAny(d.path, "ntp", "chrony", "/ha.d/"), strings.HasSuffix(d.path, "davfs2/secrets"), name == "l2tp-secrets":
 		column(2, "")
 	case strings.HasPrefix(name, "pam_radius") || among(name, "psk.txt jmxremote.password hostapd.wpa_psk") || strings.HasSuffix(d.path, "/raddb/server"):
 		column(1, "")

@@ -82,3 +82,5 @@ func FuzzAnnounced(f *testing.F) {
 func FuzzColumns(f *testing.F) { fuzz(f, "/a.csv", parseColumns, "a;pw\nb;\"a1b2c3\nc") }
 
 func FuzzKeyTable(f *testing.F) { fuzz(f, "/ntp.keys", parseKeyTable, "1 MD5 HEX:a1b2c3") }
+
+func FuzzNearby(f *testing.F) { fuzz(f, "/a.conf", parseNearby, "login -pAb1!cdefg a/Ab1!cdefg@b") }

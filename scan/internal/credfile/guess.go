@@ -17,10 +17,10 @@ func (d *document) guess(name string, f field) {
 	}
 	class := looseClassOf(name)
 	switch {
-	case class == "":
+	case class == "", d.interpolates(f):
 		return
 	case class != Password && len(f.value) >= 32 && strings.Count(f.value, " ") < 5 && isGenerated(f.value) && !isSyntax(f.value):
-	case !looksSecret(f.value), class == Token && (len(f.value) < 16 || !isGenerated(f.value)):
+	case !looksSecret(f.value), class == Token && (len(f.value) < 16 || !isGenerated(f.value)) && !containsAny(strings.ToLower(name), "api", "auth", "access", "admin", "secret"):
 		return
 	case class != Password && !isGenerated(f.value) && isName(f.value) && strings.ContainsAny(f.value, "-_.") && strings.ToLower(f.value) == f.value: // ingress-tls-2024
 		return
@@ -31,6 +31,11 @@ func (d *document) guess(name string, f field) {
 	d.addGuess(class, f)
 }
 
+// interpolates recognizes "prefix$name" in the languages that substitute it.
+func (d *document) interpolates(f field) bool {
+	return d.expands(f) && (d.rule == "script" || among(path.Ext(d.path), ".php .pl .pm .kt .kts .groovy .gradle .dart .pp"))
+}
+
 // assigned also accepts a password that consists of words.
 func (d *document) assigned(name string, f field) {
 	if classOfName(name) == Password && !mentionsSecret(f.value) && !strings.ContainsFunc(f.value, func(r rune) bool { return (r < 'a' || r > 'z') && r != '-' && r != ' ' }) {
@@ -38,15 +43,18 @@ func (d *document) assigned(name string, f field) {
 		isPhrase := len(all) >= 4 && !slices.ContainsFunc(all, func(w string) bool { return len(w) < 3 || among(w, filler) || among(w, "must too with cannot and") })
 		if isPhrase || len(all) == 1 && len(f.value) >= 6 && (namesDatabase(name) || among(words(name)[0], "admin root smtp ftp ldap")) {
 			d.addGuess(Password, f)
+			return
 		}
-		return
 	}
 	d.guess(name, f)
 }
 
+// unleet reads "s3cret" as "secret".
+var unleet = strings.NewReplacer("3", "e", "0", "o", "4", "a", "5", "s")
+
 func (d *document) addGuess(class string, f field) {
 	c := Credential{Rule: d.rule, Class: class, Start: f.start, End: f.end, Value: f.value, Heuristic: true, Suppressed: doubt(f.value)}
-	if c.Suppressed == "" && isIllustration(d.path) && !isGenerated(f.value) {
+	if c.Suppressed == "" && (isIllustration(d.path) && !isGenerated(f.value) || isPlaceholder(unleet.Replace(f.value)) && len(f.value) < 10 && isName(f.value)) {
 		c.Suppressed = "test or example"
 	}
 	if !isIndirect(f.value) {
@@ -67,9 +75,10 @@ func looseClassOf(name string) string {
 		return ""
 	}
 	switch last, before := all[len(all)-1], all[max(len(all)-2, 0)]; {
-	case among(last, "credentials credential community passcode setcookie userpass authpass privpass sharedkey") || last == "cookie" && before == "erlang":
+	case among(last, "credentials credential community passcode setcookie userpass authpass privpass sharedkey") || last == "auth" && before == "redis" ||
+		strings.HasSuffix(last, "pass") && !among(last, "pass bypass compass askpass getpass lowpass highpass bandpass renderpass subpass proxypass") || last == "cookie" && before == "erlang":
 		return Password
-	case among(before, "password passwd pwd secret") && among(last, "default fallback admin root user str string bytes data"):
+	case among(before, "password passwd pwd secret") && among(last, "default fallback admin root user str string bytes data in out"), before == "password" && namesDatabase(last):
 		return classOfName(before)
 	case among(last, "key salt") && among(before, "jwt shared crypto cipher encrypt enc fernet sign gossip tsig cookie webhook auth authentication nonce in hash security radius tacacs admin app"),
 		len(all) == 1 && last == "encrypt":
@@ -92,17 +101,17 @@ func looksSecret(v string) bool {
 	switch {
 	case len(v) < 6 || strings.ContainsFunc(v, unicode.IsSpace) || isSyntax(v) || isExpression(v) || isSetting(v):
 		return false
-	case isGenerated(v):
+	case isName(v) && strings.Count(v, "-")+strings.Count(v, "_") > 0 && namesAlgorithm(v) && (strings.ToLower(v) == v || strings.ToUpper(v) == v) && len(v) < 36:
+		return false
+	case isGenerated(v), len(v) >= 8 && isGibberish(v) && !mentionsSecret(v) && !strings.ContainsAny(v, "./_"):
 		return true
 	case strings.ContainsAny(v, "()[]{}<>\\|`\"=,;/:") && wordiness(v) > 0.5, len(words(v)) == 0:
 		return false
 	case strings.Contains(v, "@") && isName(strings.Replace(v, "@", "", 1)) && isWord(strings.TrimPrefix(path.Ext(v), ".")):
 		return false
-	case isName(v) && (mentionsSecret(v) && digits(v) < 4 && strings.ContainsAny(v, "_.-") || isWord(strings.TrimPrefix(path.Ext(v), "."))):
+	case isName(v) && (mentionsSecret(v) && digits(v) < 4 && (strings.ContainsAny(v, "_.-") || len(words(v)) > 3) || isWord(strings.TrimPrefix(path.Ext(v), "."))):
 		return false
-	case slices.ContainsFunc(words(v), func(w string) bool {
-		return among(w, "sha md utf base rfc aes rsa pkcs hmac tls ssl int uint float oauth http ipv iso hs rs ed des pbkdf argon latin ucs krb")
-	}) && isName(strings.Trim(v, "*&")):
+	case namesAlgorithm(v) && isName(strings.Trim(v, "*&")):
 		return false
 	}
 	if isName(v) && digits(v) == 1 && wordiness(v) > 0.7 && (strings.ToLower(v) == v || len(words(v)) > 1) && isDigit(v[len(v)-1]) { // address1
@@ -111,12 +120,18 @@ func looksSecret(v string) bool {
 	return digits(v) > 0 || strings.ContainsAny(v[1:len(v)-1], "!@#$%^&*+~") || !isName(v) && len(words(v)) > 2 && wordiness(v) < 0.5
 }
 
+func namesAlgorithm(v string) bool {
+	return slices.ContainsFunc(words(v), func(w string) bool {
+		return among(w, "sha md utf base rfc aes rsa pkcs hmac tls ssl int uint float oauth http ipv iso hs rs ed des pbkdf argon latin win cp ucs krb")
+	})
+}
+
 // isSyntax recognizes regular expressions, format strings, escapes and interpolation.
 func isSyntax(v string) bool {
-	if containsAny(v, "a-z", "A-Z", "0-9]", "(?:", "(?=", `\d+`, `\s*`, `\s+`, `\w+`, `\x0`, `\u0`, "{0}", "://", "-----") || strings.HasSuffix(v, `\n`) || strings.Count(v, `\`) > 2 {
+	if containsAny(v, "a-z", "A-Z", "0-9]", "(?:", "(?=", `\d+`, `\s*`, `\s+`, `\w+`, `\x0`, `\u0`, "{0}", "&#x", "&quot;", "&lt;", `\fB`, `\fI`, `\fR`, "CVE-", "://", "-----") || strings.HasSuffix(v, `\n`) || strings.Count(v, `\`) > 2 {
 		return true
 	}
-	return strings.HasPrefix(v, "0x") && len(v) < 20 || (len(v) < 10 || !isGenerated(v)) && containsAny(v, "%s", "%d", "%v", "%q", "::", "->", "{}", "()")
+	return strings.HasPrefix(v, "0x") && isName(v) && len(v) < 20 || (len(v) < 10 || !isGenerated(v)) && containsAny(v, "%s", "%d", "%v", "%q", "::", "->", "{}", "()")
 }
 
 // isGenerated is stricter than looksRandom, which accepts names such as getX509CertById.

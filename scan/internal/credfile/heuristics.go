@@ -15,6 +15,8 @@ func heuristicsOf(p, format string, text []byte) (rule string, parsers []func(*d
 		".tf .bicep .pp .nix .jsonnet .libsonnet .cue .nomad .html .htm .jenkinsfile"
 	switch name, ext := path.Base(p), path.Ext(p); {
 	case bytes.IndexByte(text[:min(len(text), 1024)], 0) >= 0, among(ext, ".map .css .scss .svg .po .pot .sum .s .pem .crt .proto .strings .resx .xlf"):
+	case ext == ".log":
+		return ruleText, append(parsers, parseLiterals, parseAnnounced, parseNearby)
 	case ext == ".ipynb":
 		return ruleLiteral, append(parsers, parseNotebook)
 	case among(ext, languages) || among(name, "jenkinsfile vagrantfile rakefile fastfile") || format == "" && startsWith(text, "#!"):
@@ -22,17 +24,19 @@ func heuristicsOf(p, format string, text []byte) (rule string, parsers []func(*d
 	case among(ext, ".csv .tsv"):
 		return ruleText, append(parsers, parseColumns)
 	case among(format, "config-file script"):
-		return format, append(parsers, parseLiterals, parseAnnounced, parseKeyTable)
+		return format, append(parsers, parseLiterals, parseAnnounced, parseKeyTable, parseNearby)
 	case format == "yaml-file" && bytes.Contains(text, []byte("encryptedData:")):
 	case among(format, "yaml-file env-file shell-history crontab systemd-unit"):
-		return format, append(parsers, parseAnnounced, parseKeyTable)
+		return format, append(parsers, parseAnnounced, parseKeyTable, parseNearby)
+	case format == "xml-file":
+		return format, append(parsers, parseNearby)
 	case format != "":
-	case among(ext, ".key .keys .keyring .ovpn .args .sls .mk .cnf .password"):
-		return "config-file", append(parsers, parseAnnounced, parseKeyTable)
+	case among(ext, ".key .keys .keyring .ovpn .args .res .sls .mk .cnf .password"):
+		return "config-file", append(parsers, parseAnnounced, parseKeyTable, parseNearby)
 	case startsWith(text, "<?xml") || ext == ".plist" || strings.HasSuffix(ext, "proj"):
 		return "xml-file", append(parsers, parseXML)
 	default:
-		return ruleText, append(parsers, parseAnnounced, parseKeyTable)
+		return ruleText, append(parsers, parseAnnounced, parseKeyTable, parseNearby)
 	}
 	return "", nil
 }
@@ -51,6 +55,6 @@ func isTranslation(p string) bool {
 func hasLabels(p string) bool {
 	name := path.Base(p)
 	all := words(strings.TrimSuffix(name, path.Ext(name)))
-	return len(all) > 0 && (among(all[0], "news readme changelog changes todo install copying license faq history authors copyright control templates messages strings labels") ||
+	return len(all) > 0 && (among(all[0], "news readme changelog changes todo install copying license faq history authors copyright control templates makefile messages strings labels") ||
 		among(all[len(all)-1], "ar bg br cs da de el en es et fi fr he hr hu it ja ko lt lv nb nl pl pt ro ru sk sl sv tr vi zh cn tw schema"))
 }

@@ -249,5 +249,7 @@ func parseSecretFile(d *document) {
 	}
 	if class == DBCredential || d.isPlausible(class, "", f.value) {
 		d.add(class, f)
+	} else {
+		d.guess(path.Base(d.path), f)
 	}
 }

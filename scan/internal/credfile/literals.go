@@ -19,6 +19,8 @@ type bracket struct {
 	subject string
 	// tuple is set after "user, password =".
 	tuple string
+	// choice is the target of a conditional expression.
+	choice string
 }
 
 // lexer reads what programming languages have in common: names, strings, operators and brackets.
@@ -34,8 +36,20 @@ type lexer struct {
 
 // parseLiterals finds the string literals that source code uses as credentials.
 func parseLiterals(d *document) {
-	l, text := lexer{document: d, stack: make([]bracket, 1, 16)}, d.text
-	for i := 0; i < len(text); {
+	l := lexer{document: d, stack: make([]bracket, 1, 16)}
+	for done, from := 0, 0; from < len(d.text); {
+		start, lineEnd, end := nextRegion(d.text, from)
+		if start > done {
+			l = lexer{document: d, stack: append(l.stack[:0], bracket{})}
+		}
+		done, from = l.read(max(start, done), end), lineEnd
+	}
+}
+
+// read returns the end of the last token.
+func (l *lexer) read(i, end int) int {
+	d, text := l.document, l.text
+	for i < end {
 		c, n := text[i], 1
 		switch {
 		case c == ' ' || c == '\t':
@@ -53,7 +67,10 @@ func parseLiterals(d *document) {
 			var f field
 			if f, n = literalAt(text, i); n > 1 {
 				if len(f.value) >= minPassword {
-					l.literal(f, strings.TrimLeft(text[i+n:min(i+n+16, len(text))], " "))
+					earlier := len(d.found)
+					if l.literal(f, strings.TrimLeft(text[i+n:min(i+n+16, len(text))], " ")); len(d.found) == earlier && n < 2*reach && d.rule == ruleLiteral {
+						d.nearby(f.start, f.end)
+					}
 				}
 				if b := l.top(); (b.target == "" || b.target == "name" || b.target == "Name" || b.target == "key") && namesCredential(f.value) {
 					b.subject = f.value
@@ -66,7 +83,7 @@ func parseLiterals(d *document) {
 			}
 			l.setOperator(text[i : i+n])
 		case c == '\n':
-			l.tokensInLine, l.top().tuple = 0, ""
+			l.tokensInLine, l.top().tuple, l.top().choice = 0, "", ""
 			if l.operator == "" || l.operator == ")" {
 				l.top().target = ""
 			}
@@ -75,17 +92,18 @@ func parseLiterals(d *document) {
 		}
 		i += n
 	}
+	return i
 }
 
-func isWordByte(c byte) bool { return isLetter(c) || isDigit(c) || c == '_' }
-func isQuote(c byte) bool    { return c == '"' || c == '\'' || c == '`' }
-
-func isOperatorByte(c byte) bool {
-	switch c {
-	case '=', ':', '<', '>', '|', '?', '!', '+', '-', '/', '%':
-		return true
+// nextRegion returns the next lines that have a cue and a string. The search for a cue continues at
+// the end of the cue's line.
+func nextRegion(text string, from int) (start, lineEnd, end int) {
+	for lineEnd = from; ; {
+		start, lineEnd = codeCues.nextLine(text, lineEnd)
+		if end = min(lineEnd+2*reach, len(text)); start == end || containsAny(text[start:end], `"`, "'", "`") {
+			return start, lineEnd, end
+		}
 	}
-	return false
 }
 
 func (l *lexer) top() *bracket { return &l.stack[len(l.stack)-1] }
@@ -114,8 +132,12 @@ func (l *lexer) name(name string) {
 
 func (l *lexer) setOperator(operator string) {
 	switch b := l.top(); operator {
+	case "?":
+		b.choice, l.operator = b.target, operator
 	case "=", ":=", ":", "=>", "<-", "->", "?=", "||=", "??=", "//=":
-		if b.target, l.operator = l.last, "="; l.lead == "?" || l.beforeLast == "case" {
+		if operator == ":" && b.choice != "" && l.operator != "?" {
+			b.target, b.choice, l.operator = b.choice, "", "="
+		} else if b.target, l.operator = l.last, "="; l.lead == "?" || l.beforeLast == "case" {
 			b.target = ""
 		} else if l.lead == "," && b.open != '(' && l.tokensInLine == 2 && strings.HasSuffix(operator, "=") {
 			b.tuple, b.target = l.last, l.beforeLast
@@ -216,7 +238,7 @@ func (d *document) insideLiteral(f field) {
 	if name, value, ok := fallback(f); ok {
 		d.guess(name, value)
 	}
-	if strings.ContainsAny(f.value, " =") && (mentionsSecret(f.value) || containsAny(f.value, " -p", " -a ", " BY ", "Bearer ", "Basic ")) {
+	if len(f.value) >= minKey && containsAny(f.value, " ", "=") && lineCues.index(f.value) < len(f.value) {
 		d.announced(d.trimmed(f.start, f.end))
 	}
 }

@@ -90,21 +90,3 @@ func ClassOf(rule string) string {
 	}
 	return APIKey
 }
-
-// mentionsSecret is a fast test that every name of a credential passes.
-func mentionsSecret(text string) bool {
-	var window uint32
-	for i := range len(text) {
-		window = window<<8 | uint32(text[i]|0x20)
-		switch last := byte(window); {
-		case last == 'w' && byte(window>>8) == 'p', window<<8 == 'k'<<24|'e'<<16|'y'<<8, window<<8 == 'p'<<24|'s'<<16|'k'<<8:
-			return true
-		case i >= 3:
-			switch four := [4]byte{byte(window >> 24), byte(window >> 16), byte(window >> 8), last}; string(four[:]) {
-			case "pass", "secr", "toke", "auth", "cred", "salt", "cook", "mmun", "encr":
-				return true
-			}
-		}
-	}
-	return false
-}

@@ -44,19 +44,23 @@ func isReference(v string) bool {
 		return true
 	case first == '%' && strings.IndexByte("sqvb", v[1]) >= 0 && strings.IndexByte("\\ ", v[2]) >= 0: // printf
 		return true
+	case first == '#' && len(v) == 7 && strings.Trim(v[1:], "0123456789abcdefABCDEF") == "", strings.HasPrefix(v, `\u`): // a color, an icon
+		return true
 	case first == '$':
 		return isName(strings.TrimPrefix(v[1:], "env:")) && !looksRandom(v)
+	case first == '/' && strings.ContainsAny(v, "!#^&<>|;") && isGenerated(v):
+		return false
 	case first == '/' || strings.HasPrefix(v, "./") || strings.HasPrefix(v, "../") || strings.HasPrefix(v, "~/") || v[1:3] == `:\`:
 		return first != '/' || !looksRandom(v) || strings.Contains(v, ".") || among(strings.SplitN(v, "/", 3)[1], "etc run var opt home tmp usr mnt srv")
 	}
 	prefix, _, found := strings.Cut(v, ":")
-	return found && among(strings.ToLower(prefix), "env file vault conclave arn secretref ssm keyring exec classpath")
+	return found && among(strings.ToLower(prefix), "env file vault conclave arn urn secretref ssm keyring exec classpath")
 }
 
 // hasTemplate does not count an opening mark that a generated password has by chance.
 func hasTemplate(v string) bool {
 	for _, marks := range [][2]string{{"${", "}"}, {"$(", ")"}, {"{{", "}}"}, {"#{", "}"}, {"%{", "}"}, {"<%", "%>"}, {"{%", "%}"}, {"%(", ")"}} {
-		if before, after, ok := strings.Cut(v, marks[0]); ok && (before == "" || !looksRandom(v) || strings.Contains(after, marks[1])) {
+		if before, after, ok := strings.Cut(v, marks[0]); ok && (before == "" || !looksRandom(v) && !isGenerated(v) || strings.Contains(after, marks[1])) {
 			return true
 		}
 	}
@@ -65,7 +69,8 @@ func hasTemplate(v string) bool {
 
 // isProtected recognizes hashes and ciphertext.
 func isProtected(lower string) bool {
-	for _, prefix := range []string{"$1$", "$2a$", "$2b$", "$2y$", "$5$", "$6$", "$y$", "$apr1$", "$argon2", "$pbkdf2", "$scrypt", "pbkdf2", "scram-sha-", "{ssha", "{sha", "{crypt}", "{bcrypt}", "{cipher}", "enc[", "enc(", "$ansible_vault", "!vault",
+	for _, prefix := range []string{
+		"$1$", "$2a$", "$2b$", "$2y$", "$5$", "$6$", "$y$", "$apr1$", "$argon2", "$pbkdf2", "$scrypt", "pbkdf2", "scram-sha-", "{ssha", "{sha", "{crypt}", "{bcrypt}", "{cipher}", "enc[", "enc(", "$ansible_vault", "!vault",
 		"{aes", "{enc", "{md5}", "{smd5}", "{pbkdf2", "{argon2", "encrypted:", "enc:", "aqica", "sha256:", "sha512:", "sha1:", "grub.pbkdf2", "$p$", "$7$", "u2fsdgvkx1",
 	} {
 		if strings.HasPrefix(lower, prefix) {
