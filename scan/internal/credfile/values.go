@@ -44,7 +44,7 @@ func isReference(v string) bool {
 		return true
 	case first == '%' && strings.IndexByte("sqvb", v[1]) >= 0 && strings.IndexByte("\\ ", v[2]) >= 0: // printf
 		return true
-	case first == '#' && len(v) == 7 && strings.Trim(v[1:], "0123456789abcdefABCDEF") == "", strings.HasPrefix(v, `\u`): // a color, an icon
+	case first == '#' && len(v) == 7 && strings.Trim(v[1:], "0123456789abcdefABCDEF") == "", strings.HasPrefix(v, `\u`), strings.HasPrefix(v, `\f`): // a color, an icon, a font of roff
 		return true
 	case first == '$':
 		return isName(strings.TrimPrefix(v[1:], "env:")) && !looksRandom(v)

@@ -49,7 +49,7 @@ func InUse(filePath string, text []byte, at int) bool {
 	rule, _ := formatOf(plainPath(filePath), text)
 	line := text[max(at-maxLiteral, 0):at]
 	line = line[bytes.LastIndexByte(line, '\n')+1:]
-	return rule != "" && !isIllustration("/"+strings.ToLower(filePath)) &&
+	return rule != "" && !strings.Contains(filePath, ".github/") && !isIllustration("/"+strings.ToLower(filePath)) &&
 		!slices.ContainsFunc([]string{"#", ";", "//", "* ", "/*", "-- ", "<!--"}, func(mark string) bool { return startsWith(line, mark) })
 }
 
