@@ -168,7 +168,7 @@ func isExpression(value string) bool {
 func isText(value string) bool {
 	all := words(value)
 	return !isPrintable(value) || strings.Contains(value, `\u`) || isSyntax(value) ||
-		len(all) > 1 && slices.Contains(all, "password") && !isPlaceholder(value) ||
+		len(all) > 1 && slices.Contains(all, "password") && strings.ContainsAny(value, "./#") ||
 		among(strings.ToLower(value), "passwort kennwort wachtwoord salasana senha parola heslo geslo lozinka passord adgangskode contrasenya")
 }
 
