@@ -5,7 +5,8 @@ import "strings"
 // cues finds any of some lowercase words, in either case, with one table lookup for most bytes. It
 // keeps the heuristics away from most of a text.
 type cues struct {
-	words []string
+	// words are grouped by five bits of their first byte.
+	words [32][]string
 	// starts has the first three bytes of each word, with five bits of each.
 	starts [1 << 15]bool
 }
@@ -21,8 +22,9 @@ var (
 )
 
 func newCues(list string) *cues {
-	c := &cues{words: strings.Split(list, ",")}
-	for _, w := range c.words {
+	c := new(cues)
+	for w := range strings.SplitSeq(list, ",") {
+		c.words[w[0]&31] = append(c.words[w[0]&31], w)
 		for third := range byte(32) {
 			if len(w) == 2 || w[2]&31 == third {
 				c.starts[int(w[0]&31)<<10|int(w[1]&31)<<5|int(third)] = true
@@ -47,8 +49,8 @@ func (c *cues) index(text string) int {
 }
 
 func (c *cues) begins(text string) bool {
-	for _, w := range c.words {
-		if w[0] == text[0]|0x20 && len(w) <= len(text) && strings.EqualFold(w, text[:len(w)]) {
+	for _, w := range c.words[text[0]&31] {
+		if len(w) <= len(text) && w[len(w)-1] == text[len(w)-1]|0x20 && strings.EqualFold(w, text[:len(w)]) {
 			return true
 		}
 	}
