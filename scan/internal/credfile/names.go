@@ -28,7 +28,7 @@ func isDigit(b byte) bool  { return '0' <= b && b <= '9' }
 // classOfName returns the class of the credential that a setting of this name holds, or nothing.
 // The last word decides: DB_PASSWORD is a password, and PASSWORD_FILE is not.
 func classOfName(name string) string {
-	if len(name) > 200 {
+	if len(name) > 200 || !mentionsSecret(name) {
 		return ""
 	}
 	all := words(name)
@@ -43,7 +43,7 @@ func classOfName(name string) string {
 		return slices.ContainsFunc(suffixes, func(s string) bool { return strings.HasSuffix(joined, s) })
 	}
 	switch {
-	case ends("proxypass", "fastcgipass", "uwsgipass", "grpcpass", "hashedpassword", "encryptedpassword", "existingsecret", "pullsecret",
+	case ends("proxypass", "fastcgipass", "uwsgipass", "grpcpass", "hashedpassword", "cryptedpassword", "existingsecret", "pullsecret",
 		"publickey", "publickeytoken", "pagetoken", "nexttoken", "continuationtoken", "csrftoken", "clienttoken", "idempotencytoken"):
 		return ""
 	case ends("password", "passwd", "passphrase", "passwort", "authtok", "adminpass", "rootpass", "smtppass", "mailpass", "ftppass", "sqlpass", "bindpass") ||

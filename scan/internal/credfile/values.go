@@ -44,19 +44,23 @@ func isReference(v string) bool {
 		return true
 	case first == '%' && strings.IndexByte("sqvb", v[1]) >= 0 && strings.IndexByte("\\ ", v[2]) >= 0: // printf
 		return true
+	case first == '#' && len(v) == 7 && strings.Trim(v[1:], "0123456789abcdefABCDEF") == "", strings.HasPrefix(v, `\u`), strings.HasPrefix(v, `\f`): // a color, an icon, a font of roff
+		return true
 	case first == '$':
 		return isName(strings.TrimPrefix(v[1:], "env:")) && !looksRandom(v)
+	case first == '/' && strings.ContainsAny(v, "!#^&<>|;") && isGenerated(v):
+		return false
 	case first == '/' || strings.HasPrefix(v, "./") || strings.HasPrefix(v, "../") || strings.HasPrefix(v, "~/") || v[1:3] == `:\`:
 		return first != '/' || !looksRandom(v) || strings.Contains(v, ".") || among(strings.SplitN(v, "/", 3)[1], "etc run var opt home tmp usr mnt srv")
 	}
 	prefix, _, found := strings.Cut(v, ":")
-	return found && among(strings.ToLower(prefix), "env file vault conclave arn secretref ssm keyring exec classpath")
+	return found && among(strings.ToLower(prefix), "env file vault conclave arn urn secretref ssm keyring exec classpath")
 }
 
 // hasTemplate does not count an opening mark that a generated password has by chance.
 func hasTemplate(v string) bool {
 	for _, marks := range [][2]string{{"${", "}"}, {"$(", ")"}, {"{{", "}}"}, {"#{", "}"}, {"%{", "}"}, {"<%", "%>"}, {"{%", "%}"}, {"%(", ")"}} {
-		if before, after, ok := strings.Cut(v, marks[0]); ok && (before == "" || !looksRandom(v) || strings.Contains(after, marks[1])) {
+		if before, after, ok := strings.Cut(v, marks[0]); ok && (before == "" || !looksRandom(v) && !isGenerated(v) || strings.Contains(after, marks[1])) {
 			return true
 		}
 	}
@@ -65,12 +69,15 @@ func hasTemplate(v string) bool {
 
 // isProtected recognizes hashes and ciphertext.
 func isProtected(lower string) bool {
-	for _, prefix := range []string{"$1$", "$2a$", "$2b$", "$2y$", "$5$", "$6$", "$y$", "$apr1$", "$argon2", "$pbkdf2", "$scrypt", "pbkdf2", "scram-sha-", "{ssha", "{sha", "{crypt}", "{bcrypt}", "{cipher}", "enc[", "enc(", "$ansible_vault", "!vault"} {
+	for _, prefix := range []string{
+		"$1$", "$2a$", "$2b$", "$2y$", "$5$", "$6$", "$y$", "$apr1$", "$argon2", "$pbkdf2", "$scrypt", "pbkdf2", "scram-sha-", "{ssha", "{sha", "{crypt}", "{bcrypt}", "{cipher}", "enc[", "enc(", "$ansible_vault", "!vault",
+		"{aes", "{enc", "{md5}", "{smd5}", "{pbkdf2", "{argon2", "encrypted:", "enc:", "aqica", "sha256:", "sha512:", "sha1:", "grub.pbkdf2", "$p$", "$7$", "u2fsdgvkx1",
+	} {
 		if strings.HasPrefix(lower, prefix) {
 			return true
 		}
 	}
-	return len(lower) == 35 && strings.HasPrefix(lower, "md5")
+	return len(lower) == 41 && strings.TrimRight(lower, "0123456789abcdef") == "*" || len(lower) == 35 && strings.HasPrefix(lower, "md5")
 }
 
 func isName(s string) bool {
@@ -126,11 +133,13 @@ func (d *document) isPlausible(class, name, value string) bool {
 	case strings.Contains(value, "\n") || strings.HasPrefix(value, "-----"):
 		return false
 	case class != Password:
-		return looksRandom(value) && !strings.Contains(value, " ")
-	case strings.EqualFold(value, name) || isVariableName(value) || isExpression(value):
+		return looksRandom(value) && !strings.Contains(value, " ") && (digits(value) > 1 || wordiness(value) < 0.8)
+	case digits(value) == 0 && !isGenerated(value) && (hasLabels(d.path) || !d.phrases && isText(value)):
+		return false
+	case strings.EqualFold(value, name) && (value != "password" || !d.phrases && d.rule != "yaml-file") || isVariableName(value) || isExpression(value):
 		return false
 	case strings.Contains(value, " "):
-		return d.phrases
+		return d.phrases && !isSentence(value)
 	}
 	// "Kennwort" and "Contraseña:" are labels.
 	word := strings.TrimRight(value, ":")
@@ -153,4 +162,18 @@ func isExpression(value string) bool {
 	}
 	head, _, found := strings.Cut(value, ".")
 	return found && isName(value) && (among(head, "var local data module each self this env config settings process os secrets") || classOfName(value) != "")
+}
+
+// isText recognizes translations, and identifiers such as "login.passwordField".
+func isText(value string) bool {
+	all := words(value)
+	return !isPrintable(value) || strings.Contains(value, `\u`) || isSyntax(value) ||
+		len(all) > 1 && slices.Contains(all, "password") && strings.ContainsAny(value, "./#") ||
+		among(strings.ToLower(value), "passwort kennwort wachtwoord salasana senha parola heslo geslo lozinka passord adgangskode contrasenya")
+}
+
+// isSentence tells a message or a command from a passphrase.
+func isSentence(value string) bool {
+	return !isGenerated(value) && (containsAny(value, " -", " $", " = ", " %", ", ") || strings.HasSuffix(strings.TrimSpace(value), ":") ||
+		slices.ContainsFunc(words(value), func(w string) bool { return among(w, "password passwords enter please must") }))
 }
