@@ -3,6 +3,8 @@ package client
 import (
 	"context"
 	"crypto/rand"
+	"crypto/sha256"
+	"errors"
 
 	"google.golang.org/protobuf/proto"
 
@@ -52,15 +54,33 @@ func (f Findings) Report(ctx context.Context, source string, r *conclavev1.Findi
 		if part.Complete = r.Complete && len(rest) == 0; len(rest) > 0 && part.ScanId == "" {
 			part.ScanId = rand.Text()
 		}
-		if _, err := exchange(ctx, f.cluster, "write", findingsPath+"/report/"+source, part, new(conclavev1.Nothing)); err != nil || len(rest) == 0 {
+		if err := f.reportPart(ctx, source, part); err != nil || len(rest) == 0 {
 			return err
 		}
 	}
 }
 
+// reportPart omits the public keys for a node of release 0.3.0, which rejects that field.
+func (f Findings) reportPart(ctx context.Context, source string, part *conclavev1.FindingReport) error {
+	_, err := exchange(ctx, f.cluster, "write", findingsPath+"/report/"+source, part, new(conclavev1.Nothing))
+	if !errors.Is(err, ErrInvalid) {
+		return err
+	}
+	older := proto.CloneOf(part)
+	for _, found := range older.Findings {
+		if len(found.GetPublicKeySha256()) == sha256.Size {
+			found.PublicKeySha256 = nil
+		}
+	}
+	if proto.Equal(older, part) {
+		return err
+	}
+	return f.reportPart(ctx, source, older)
+}
+
 // List returns all findings that a request selects. It sets After and Limit itself.
 func (f Findings) List(ctx context.Context, selected *conclavev1.FindingsRequest) (*conclavev1.Findings, error) {
-	request := &conclavev1.FindingsRequest{Source: selected.GetSource(), State: selected.GetState(), Class: selected.GetClass(), Limit: 500}
+	request := &conclavev1.FindingsRequest{Source: selected.GetSource(), State: selected.GetState(), Class: selected.GetClass(), Leak: selected.GetLeak(), Limit: 500}
 	var all []*conclavev1.Finding
 	for {
 		page, err := exchange(ctx, f.cluster, "read", findingsPath, request, new(conclavev1.Findings))
@@ -92,5 +112,16 @@ func (f Findings) Approve(ctx context.Context, id string, seen *conclavev1.Findi
 // EndAcceptance removes an acceptance or the request for it.
 func (f Findings) EndAcceptance(ctx context.Context, id string) error {
 	_, err := f.cluster.Call(ctx, "delete", findingsPath+"/accept/"+id, nil)
+	return err
+}
+
+// CloseLeak records the caller's statement that the value of a finding grants no access.
+func (f Findings) CloseLeak(ctx context.Context, id, reason string) (*conclavev1.FindingClosure, error) {
+	return exchange(ctx, f.cluster, "write", findingsPath+"/close/"+id, &conclavev1.FindingClosure{Reason: reason}, new(conclavev1.FindingClosure))
+}
+
+// ReopenLeak withdraws the statement of CloseLeak.
+func (f Findings) ReopenLeak(ctx context.Context, id string) error {
+	_, err := f.cluster.Call(ctx, "delete", findingsPath+"/close/"+id, nil)
 	return err
 }

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"crypto"
 	"iter"
 	"time"
 )
@@ -65,6 +66,9 @@ type Held struct {
 	// Version is 0 without versions. Current is false for a value that was replaced.
 	Version uint32
 	Current bool
+	// PublicKey is set for a CA or a certificate. Data is then its private key in PEM format, if
+	// the engine has it. The key grants access until the Entry is revoked, expired or absent.
+	PublicKey crypto.PublicKey
 }
 
 // Field is a top-level field of a stored value. Raw bytes are one field without a name.
@@ -154,6 +158,10 @@ type Entry struct {
 	// but that another system has probably issued the value.
 	NotGenerable string
 	Foreign      bool
+	// IssuedElsewhere says that a new version revokes nothing. Only the values up to RetiredVersion
+	// are then known to be invalid.
+	IssuedElsewhere bool
+	RetiredVersion  uint32
 }
 
 // Action is a set of things that can be done to a credential.

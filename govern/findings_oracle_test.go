@@ -60,6 +60,10 @@ func reporterSees(t *testing.T, password, rules string) (seen []string, live int
 		live = len(s.Must(engine.Read, "sys/findings", &conclavev1.FindingsRequest{State: "live"}).(*conclavev1.Findings).Findings)
 
 		id := findingAt(s, "guess-500").Id
+		try(engine.Write, "sys/findings/close/"+id, `{"reason": "a guess"}`)
+		for _, leak := range []string{"open", "closed"} {
+			try(engine.Read, "sys/findings", `{"leak": "`+leak+`"}`)
+		}
 		try(engine.Read, "sys/breakglass/plan", `{"selector": ["finding=`+id+`"], "actions": ["rotate"]}`)
 		mounts := maps.Collect(s.Core.BuiltIn())
 		for _, mount := range slices.Sorted(maps.Keys(mounts)) {

@@ -26,7 +26,11 @@ func (r *request) findings() (*conclavev1.Findings, error) {
 	return out, err
 }
 
-func isOpen(f *conclavev1.Finding) bool { return f.State != "gone" && f.State != "accepted" }
+func isOpen(f *conclavev1.Finding) bool { return f.Leak != "closed" && f.State != "accepted" }
+
+func findingBadges(f *conclavev1.Finding) view.Cell {
+	return view.Cell{badge(f.State), view.Badge(toneOf(f.Leak), "Leak "+f.Leak).If(f.Leak != "" && f.Leak != "unknown")}
+}
 
 func findingLink(f *conclavev1.Finding) string { return link("findings/show", "id", f.Id) }
 
@@ -60,7 +64,7 @@ func findingsPage(r *request) (*view.Page, error) {
 	in, chips := r.paging(), view.Chips{}
 	in["state"], in["source"] = r.query.Get("state"), r.query.Get("source")
 	for _, state := range []string{"", "live", "outdated", "unmanaged", "accepted", "gone"} {
-		chips = append(chips, view.Link{Text: labelOf(cmp.Or(state, "still present")), Href: r.here("state", state, "after", ""), Current: in["state"] == state})
+		chips = append(chips, view.Link{Text: labelOf(cmp.Or(state, "unresolved")), Href: r.here("state", state, "after", ""), Current: in["state"] == state})
 	}
 	if source := r.query.Get("source"); source != "" {
 		chips = append(chips, view.Link{Text: source + " ×", Href: r.here("source", "", "after", ""), Current: true})
@@ -69,7 +73,7 @@ func findingsPage(r *request) (*view.Page, error) {
 	t := view.NewTable("Place", "Source", "Owner", "Class", "First seen", "Status").
 		Or("No findings", "Scanners report the secrets that they find in repositories, on hosts and in images.", r.command("scan --report SOURCE"))
 	for _, f := range selected.Findings {
-		t.Add(view.Path(placeOf(f)).To(findingLink(f)), f.Source, f.Owner, view.Muted(f.Class), view.Time(f.FirstSeen), badge(f.State))
+		t.Add(view.Path(placeOf(f)).To(findingLink(f)), f.Source, f.Owner, view.Muted(f.Class), view.Time(f.FirstSeen), findingBadges(f))
 	}
 	page, trend := &view.Page{Title: "Findings", Lead: "Secrets that are still outside Conclave."}, view.NewCard("Findings present, by week", trendOf(all.Findings))
 	if all.GetNextAfter() != "" {
@@ -127,9 +131,9 @@ func findingPage(r *request) (*view.Page, error) {
 	facts := view.Facts{}.With("Source", f.Source).With("Owner", f.Owner).With("Class", f.Class).With("Scan", f.Kind).With("Target", f.Target).
 		With("Commit", view.Mono(f.Place.GetCommit())).With("Layer", view.Mono(f.Place.GetLayer())).With("Rule", f.Place.GetRule()).
 		With("File mode", view.Badge(view.Warn, "Readable by every user").If(f.Place.GetWorldReadable())).
-		With("First seen", view.Date(f.FirstSeen)).With("Last seen", view.Date(f.LastSeen)).With("Removed", view.Date(f.Removed))
-	page := &view.Page{Title: placeOf(f), Path: true, Crumbs: crumb("Findings", "findings"), Badges: view.Cell{badge(f.State)}}
-	return page.Add(view.Columns{Main: []view.Block{r.remedyCard(f), view.NewCard("Details", facts)}, Side: []view.Block{r.acceptanceCard(f)}}), nil
+		With("First seen", view.Date(f.FirstSeen)).With("Last seen", view.Date(f.LastSeen)).With("Removed", view.Date(f.Removed)).With("Comparison", f.NotCompared)
+	page := &view.Page{Title: placeOf(f), Path: true, Crumbs: crumb("Findings", "findings"), Badges: findingBadges(f)}
+	return page.Add(view.Columns{Main: []view.Block{r.remedyCard(f), view.NewCard("Details", facts)}, Side: []view.Block{r.closureCard(f), r.acceptanceCard(f)}}), nil
 }
 
 func (r *request) remedyCard(f *conclavev1.Finding) view.Block {
@@ -140,6 +144,10 @@ func (r *request) remedyCard(f *conclavev1.Finding) view.Block {
 			t.Add("A Conclave token", "", state, view.Button("Revoke", link("access/token", "accessor", m.TokenAccessor)).If(m.Live))
 			continue
 		}
+		if m.KeyPair || m.ValidElsewhere {
+			t.Add(view.Path(m.Path), m.Field, state, view.Muted("Revoke it at its issuer").If(f.Leak == "open" && (m.Live || m.ValidElsewhere)))
+			continue
+		}
 		rotate := view.Button("Rotate", link("rotation/rotate", "path", m.Path, "compromised", "true")).Primary()
 		t.Add(view.Path(m.Path), m.Field, state, rotate.Unless(r.changeDenial("rotate", m.Path)).If(m.Live))
 	}
@@ -147,7 +155,7 @@ func (r *request) remedyCard(f *conclavev1.Finding) view.Block {
 	case f.MoreMatches:
 		t.Summary = "More credentials have this value."
 	case len(t.Rows) > 0:
-	case f.Place.GetPath() == "" || f.State == "gone":
+	case f.Place.GetPath() == "" || f.State == "gone" || f.Leak == "closed":
 		return nil
 	default:
 		return view.NewCard("Move it into Conclave", view.Code{Label: "Run this where the file is", Text: r.command("scan adopt %s secret/PATH --owner %s", placeOf(f), f.Owner)})
@@ -155,7 +163,45 @@ func (r *request) remedyCard(f *conclavev1.Finding) view.Block {
 	return view.NewCard("Stored credentials with this value", t)
 }
 
+// closesLeak tells the two forms of the page apart.
+func (r *request) closesLeak() bool {
+	return r.posted() && (r.action() == "close" || r.action() == "reopen")
+}
+
+func (r *request) closureCard(f *conclavev1.Finding) view.Block {
+	path, card := "sys/findings/close/"+cmp.Or(f.Closure.GetFinding(), f.Id), view.NewCard("Close the leak")
+	form := &view.Form{
+		Fields:  []view.Field{{Name: "statement", Label: "Why the value is dead", Required: true, Help: "Deleting the file does not revoke the value."}},
+		Buttons: []view.Submit{{Text: "Close leak", Do: "close", Secondary: true}},
+		Command: r.command("findings close %s --reason {statement}", f.Id),
+	}
+	switch x := f.Closure; {
+	case x != nil:
+		card = view.NewCard("Stated to be dead", view.Facts{}.With("Statement", x.Reason).With("By", x.ClosedBy).With("Date", view.Date(x.Time)))
+		form = &view.Form{
+			Buttons: []view.Submit{{Text: "Reopen leak", Do: "reopen", Secondary: true, Denial: r.denial("delete " + path)}},
+			Command: r.command("findings reopen %s", x.Finding),
+		}
+	case r.closesLeak():
+	case f.Leak == "closed" || f.State == "live" || f.Source == "" || !r.may("update "+path):
+		return nil
+	}
+	if r.closesLeak() {
+		r.submit(form, func() error {
+			if r.action() == "reopen" {
+				return r.finish(r.delete(path), r.here(), "Withdrew the statement.")
+			}
+			return r.finish(r.write(path, fields{"reason": r.field("statement")}), link("findings"), "Recorded that the value is dead.")
+		})
+	}
+	card.Add(form)
+	return card
+}
+
 func (r *request) acceptanceCard(f *conclavev1.Finding) view.Block {
+	if r.closesLeak() {
+		return nil
+	}
 	path := "sys/findings/accept/" + f.Id
 	if f.Acceptance != nil {
 		return r.waiverCard("acceptance", f.Acceptance, path, "sys/findings/approve/"+f.Id, r.command("findings approve %s", f.Id))

@@ -156,7 +156,7 @@ const again = `auth disable, auth enable, auth list, breakglass accept, breakgla
 	app identity add, app identity list, app identity remove,
 	agent ready, app check, app create, app list, app remove, app show, audit checkpoint, audit key, audit ship, audit sink acknowledge,
 	audit sink add, audit sink list, audit sink remove, audit sink template, audit sink test, audit tail, enroll token list, enroll token revoke,
-	findings accept, findings approve, findings list, findings show, findings source create, findings source delete, findings source list,
+	findings accept, findings approve, findings close, findings list, findings reopen, findings show, findings source create, findings source delete, findings source list,
 	inventory dismiss, mount labels, operator profile adopt, operator profile show, policy unused, policy what-if, rotation cancel,
 	operator join-rule admit, operator join-rule cancel, operator join-rule delete, operator join-rule set, operator join-rule share,
 	operator join-rule show, operator join-rule status,

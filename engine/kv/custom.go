@@ -4,6 +4,8 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/conclave-secrets/conclave/internal/exposure"
+
 	"google.golang.org/protobuf/encoding/protowire"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -42,8 +44,10 @@ func (e *edit) setCustom(m *conclavev1.CustomMetadata) error {
 	if len(fields) > MaxCustom {
 		return fault.New(fault.Invalid, "a secret can have at most %d custom metadata fields", MaxCustom)
 	}
-	if fields[class.PublicKey] != string(e.publicFields()) {
-		e.call.Audit(class.PublicKey, fields[class.PublicKey])
+	for _, key := range []string{class.PublicKey, exposure.IssuedBy, exposure.RetiredVersion} {
+		if fields[key] != e.customField(key) {
+			e.call.Audit(key, fields[key])
+		}
 	}
 	e.custom = encodeCustom(fields)
 	return nil
@@ -77,16 +81,18 @@ func decodeCustom(b []byte) (*conclavev1.CustomMetadata, error) {
 	return m, nil
 }
 
-// publicFields reads one key without building the map, because every write needs it.
-func (s *secret) publicFields() class.Public {
+func (s *secret) publicFields() class.Public { return class.Public(s.customField(class.PublicKey)) }
+
+// customField reads one key without building the map, because every write needs it.
+func (s *secret) customField(key string) string {
 	for b := s.custom; len(b) > 0; {
 		name, n := protowire.ConsumeBytes(b)
 		text, k := protowire.ConsumeBytes(b[max(n, 0):])
 		if n < 0 || k < 0 { // decodeCustom reports the damage
 			break
 		}
-		if b = b[n+k:]; string(name) == class.PublicKey {
-			return class.Public(text)
+		if b = b[n+k:]; string(name) == key {
+			return string(text)
 		}
 	}
 	return ""

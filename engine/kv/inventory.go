@@ -63,6 +63,7 @@ func inventoryEntry(call *engine.Call) (*engine.Entry, error) {
 		NotGenerable: class.NotGenerable(c, value),
 		Foreign:      newest.by&generated == 0 && (c == conclavev1.Class_CLASS_API_KEY || c == conclavev1.Class_CLASS_TOKEN),
 	}
+	e.describeIssuer(out)
 	for _, v := range slices.Backward(e.versions) {
 		if out.Deleted && v.kind != none && !v.gone(call.Now) {
 			out.EarlierReadable, out.Oldest = true, time.UnixMilli(min(oldest, v.made)) // a deleted value replaces nothing

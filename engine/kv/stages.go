@@ -94,6 +94,9 @@ func generate(call *engine.Call, password func() (string, error)) (*conclavev1.V
 	if err := s.newest.readable(index.Version, call.Now); err != nil {
 		return nil, err
 	}
+	if s.issuedElsewhere() {
+		return nil, fault.New(fault.Precondition, onlyItsIssuer)
+	}
 	made, err := class.Generate(conclavev1.Class(index.Class), class.Value{Object: s.newest.kind == object, Data: s.value}, password)
 	if err != nil {
 		return nil, err

@@ -142,6 +142,11 @@ func (e *edit) write(kind kind, value []byte, meta *conclavev1.Metadata) (*concl
 		return nil, err
 	}
 	value = e.trim(kind, value)
+	if meta.GetExpires() == nil {
+		if err := e.clearDeadline(class.Value{Object: kind == object, Data: value}); err != nil {
+			return nil, err
+		}
+	}
 	if err := e.classify(kind, value, meta.GetExpires() != nil); err != nil {
 		return nil, err
 	}

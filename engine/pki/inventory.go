@@ -16,7 +16,7 @@ func credentials() *engine.Credentials {
 		Kinds:  []string{engine.KindCertificate, engine.KindIssuer},
 		Labels: labelsAt,
 		Scan:   engine.NamesBelow(certPrefix, issuerPrefix),
-		Get:    inventoryEntry,
+		Get:    inventoryEntry, OpenStored: keyPairOf,
 		Shared: []string{rolePrefix, catalogPath},
 		Grants: grants, RolePrefix: rolePrefix,
 		Describes: func(name string) engine.Permission {
@@ -43,6 +43,41 @@ func credentials() *engine.Credentials {
 		Authority: authority,
 		Drill:     drill,
 	}
+}
+
+// keyPairOf returns the key of an issuer, or the public key of a stored certificate.
+func keyPairOf(call *engine.Call) ([]engine.Held, error) {
+	if serial, ok := strings.CutPrefix(call.Path, certPrefix); ok {
+		c, err := findCertificate(call.Tx, serial)
+		if fault.Is(err, fault.NotFound) || fault.Is(err, fault.Invalid) {
+			return nil, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+		if c.cert.IsCA {
+			if issuer, err := issuerWithSerial(call, c.CaId, serial); err != nil || issuer != nil {
+				return nil, err
+			}
+		}
+		return []engine.Held{{PublicKey: c.cert.PublicKey, Current: true}}, nil
+	}
+	if !strings.HasPrefix(call.Path, issuerPrefix) {
+		return nil, nil
+	}
+	i, ok, err := engine.Parsed(call, call.Path, parseIssuer)
+	if err != nil || !ok {
+		return nil, err
+	}
+	if i.KeyId == "" {
+		return []engine.Held{{PublicKey: i.Cert.PublicKey, Current: true}}, nil
+	}
+	key, err := loadKey(call, i.KeyId)
+	if err != nil {
+		return nil, err
+	}
+	text, err := encodeKey(key, "pem", "pkcs8")
+	return []engine.Held{{Data: []byte(text), PublicKey: i.Cert.PublicKey, Current: true}}, err
 }
 
 // labelsAt returns those of a role, or of the role that has issued a certificate.

@@ -2,6 +2,7 @@ package ssh
 
 import (
 	"encoding/base64"
+	"encoding/pem"
 	"iter"
 	"strings"
 	"time"
@@ -20,7 +21,7 @@ const kindPassword = "ssh-otp"
 func credentials() *engine.Credentials {
 	return &engine.Credentials{
 		Kinds: []string{engine.KindSSHCertificate, engine.KindIssuer, kindPassword},
-		Scan:  engine.NamesBelow(certPrefix, issuerPrefix), Get: entryOf, Leased: passwordEntry, Labels: labelsAt,
+		Scan:  engine.NamesBelow(certPrefix, issuerPrefix), Get: entryOf, OpenStored: keyPairOf, Leased: passwordEntry, Labels: labelsAt,
 		Shared: []string{rolePrefix, revokedKeyPrefix},
 		Grants: grants, RolePrefix: rolePrefix,
 		Describes: func(name string) engine.Permission { return engine.Permission{Verb: engine.Read, Path: name} },
@@ -41,6 +42,32 @@ func entryOf(call *engine.Call) (*engine.Entry, error) {
 		return e, err
 	case issuerPrefix:
 		return issuerEntry(call.Tx, name)
+	}
+	return nil, nil
+}
+
+// keyPairOf returns the key of an issuer, or the public key of a stored certificate.
+func keyPairOf(call *engine.Call) ([]engine.Held, error) {
+	switch prefix, name, _ := strings.Cut(call.Path, "/"); prefix + "/" {
+	case certPrefix:
+		s, err := loadCertificate(call.Tx, name)
+		if s == nil || err != nil {
+			return nil, err
+		}
+		if key, ok := s.cert.Key.(ssh.CryptoPublicKey); ok {
+			return []engine.Held{{PublicKey: key.CryptoPublicKey(), Current: true}}, nil
+		}
+	case issuerPrefix:
+		r, ok, err := engine.Load(call.Tx, call.Path, new(peerv1.SSHIssuerRecord))
+		if err != nil || !ok {
+			return nil, err
+		}
+		text := pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: r.PrivateKey})
+		key, err := parsePrivateKey(string(text))
+		if err != nil {
+			return nil, err
+		}
+		return []engine.Held{{Data: text, PublicKey: key.Public(), Current: true}}, nil
 	}
 	return nil, nil
 }

@@ -111,6 +111,8 @@ func TestScansAndAcceptedFindings(t *testing.T) {
 		alice.Write("sys/findings/report/shop", `{"kind": "git", "complete": true, "findings": [{"class": "token", "place": {"path": "a"}}]}`)
 		runJob(s, "findings")
 		expect(s, "inventory", "open findings: 1")
+		alice.Write("sys/findings/report/shop", `{"kind": "git", "complete": true}`) // deleting the file closes nothing
+		runJob(s, "findings")
 		id := s.Must(engine.Read, "sys/findings", new(conclavev1.FindingsRequest)).(*conclavev1.Findings).Findings[0].Id
 		accept := func(requester, approver *coretest.Stage) {
 			requester.Write("sys/findings/accept/"+id, `{"reason": "r", "expires": %q}`, s.Node.Clock.Add(30*day).Format(time.RFC3339))

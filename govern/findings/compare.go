@@ -6,6 +6,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-secrets/conclave/core/access"
+
 	"google.golang.org/protobuf/proto"
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
@@ -14,7 +16,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/iam/token"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
-	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fingerprint"
 	"github.com/conclave-secrets/conclave/lifecycle/rotation"
 )
@@ -30,6 +31,16 @@ type stored struct {
 	live    bool
 	// unguessable is true for a secret part that a reporter can know only if it has leaked.
 	unguessable bool
+	// keyPair marks the key of a CA or certificate. If public is set, mac is the hash of a public
+	// key.
+	keyPair, public bool
+}
+
+func (v stored) matches(f *finding) bool {
+	if v.public {
+		return string(v.mac[:]) == string(f.PublicKeySha256)
+	}
+	return string(v.mac[:]) == string(f.Fingerprint)
 }
 
 func isToken(key string) bool { return strings.HasPrefix(key, token.Prefix) }
@@ -57,14 +68,22 @@ func (s *Store) valuesOf(tx *state.Tx, now time.Time, keys chain, key string) (a
 		}
 		return []stored{{mac: mac(keys.lift(r.Digest, 0)), live: true}}, nil
 	}
+	if access.IsCertificate(key) {
+		return clientKeys(tx, key)
+	}
 	m, _, name := s.locate(tx.View, key)
 	if !holdsValues(m) {
 		return nil, nil
 	}
-	held, err := guard.Findings.Readers(m.Engine.Credentials).Held(&engine.Call{Path: name, Now: now, Options: m.Options, Tx: tx.Below(m.Prefix)})
+	call := m.Call(tx, now)
+	call.Path = name
+	held, err := guard.Findings.Readers(m.Engine.Credentials).Held(call)
 	for _, h := range held {
 		for _, p := range fingerprint.Parts(h.Data) {
-			all = append(all, stored{keys.of(p.Value), p.Field, h.Version, h.Current, isUnguessable(p)})
+			all = append(all, stored{mac: keys.of(p.Value), field: p.Field, version: h.Version, live: h.Current, unguessable: isUnguessable(p), keyPair: h.PublicKey != nil})
+		}
+		if h.PublicKey != nil {
+			all = append(all, publicKey(fingerprint.PublicKey(h.PublicKey))...)
 		}
 	}
 	return all, err
@@ -85,10 +104,6 @@ func isUnguessable(p fingerprint.Part) bool {
 		}
 	}
 	return distinct >= 10 && (p.Inner || secretField.MatchString(p.Field))
-}
-
-func (f *finding) hasExpired(now time.Time) bool {
-	return f.Announced == stateGone && f.state(now) == stateGone && now.Sub(time.Unix(f.Removed, 0)) >= retention
 }
 
 // compare updates the matches of a finding from its earlier matches and some candidate records.
@@ -131,8 +146,13 @@ func (c *change) compare(id string, candidates []string, swept bool) error {
 			}
 		}
 	}
+	if c.stated == nil && f.isPastRetention(c.now) {
+		if c.stated, err = loadClosures(c.tx.View); err != nil {
+			return err
+		}
+	}
 	switch {
-	case f.hasExpired(c.now):
+	case f.hasExpired(c.now, c.stated):
 		c.remove(id)
 	case !proto.Equal(before, f.FindingRecord) || f.state(c.now) != f.Announced:
 		return c.save(f)
@@ -149,7 +169,9 @@ func (c *change) remove(id string) {
 // it asks for another sweep, so that the finding stays live until every copy is replaced.
 func (f *finding) limitMatches(swept bool) {
 	live := slices.DeleteFunc(slices.Clone(f.Matches), func(m *match) bool { return !m.Live })
-	all := append(live, slices.DeleteFunc(f.Matches, isLive)...)
+	others := slices.DeleteFunc(f.Matches, isLive)
+	valid := slices.DeleteFunc(slices.Clone(others), func(m *match) bool { return !m.ValidElsewhere })
+	all := slices.Concat(live, valid, slices.DeleteFunc(others, isValidElsewhere))
 	f.Matches = all[:min(len(all), maxMatches)]
 	switch {
 	case len(live) > maxMatches:
@@ -170,11 +192,11 @@ func (c *change) matchAt(keys chain, f *finding, key string, earlier *match) (m 
 		return earlier, false
 	}
 	if earlier != nil {
-		m = &match{Key: key, Field: earlier.Field, Version: earlier.Version, Generation: earlier.Generation}
+		m = &match{Key: key, Field: earlier.Field, Version: earlier.Version, Generation: earlier.Generation, ValidElsewhere: earlier.ValidElsewhere, KeyPair: earlier.KeyPair}
 	}
 	for _, v := range values {
-		if string(v.mac[:]) == string(f.Fingerprint) {
-			m = &match{Key: key, Field: v.field, Version: v.version, Live: v.live, Generation: earlier.GetGeneration()}
+		if v.matches(f) {
+			m = &match{Key: key, Field: v.field, Version: v.version, Live: v.live, Generation: earlier.GetGeneration(), KeyPair: v.keyPair}
 			unguessable = v.live && v.unguessable
 			break
 		}
@@ -186,14 +208,24 @@ func (c *change) matchAt(keys chain, f *finding, key string, earlier *match) (m 
 		caller, err := c.Tokens.Caller(reader.View, key)
 		m.Live = m.Live && (err != nil || caller != nil && caller.Stands(reader.View, c.now))
 		return m, false
-	case !slices.ContainsFunc(values, func(v stored) bool { return v.live }):
+	case m.KeyPair:
+		return c.matchKeyPair(reader, m, earlier, len(values) > 0), false
+	}
+	item, err := c.Inventory.FindKey(reader, c.now, key)
+	adopted := item != nil && item.IssuedElsewhere
+	if adopted {
+		m.ValidElsewhere = m.Live || m.Version == 0 || m.Version > item.RetiredVersion
+	} else if err != nil {
+		m.ValidElsewhere = earlier.GetValidElsewhere()
+	}
+	// The newest version of an adopted secret has no value if it refers to a static role.
+	if replaced := adopted && m.Version < item.Version; !replaced && !slices.ContainsFunc(values, func(v stored) bool { return v.live }) {
 		// Deleting a secret does not revoke its value. If the value was live, it is unmanaged now.
 		if earlier == nil || earlier.Live {
 			return nil, false
 		}
 		return m, false
 	}
-	item, err := c.Inventory.FindKey(reader, c.now, key)
 	if err != nil || item == nil {
 		return m, unguessable
 	}

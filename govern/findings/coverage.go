@@ -15,14 +15,18 @@ type Coverage struct {
 	Repository bool
 	// Complete is the time of its last complete scan, and CI that of its last scan by a service.
 	Complete, CI time.Time
-	// Open counts the findings that are neither gone nor accepted, including those that had no
+	// Open counts the findings whose leak is open and not accepted, including those that had no
 	// room. SelfAccepted counts those whose acceptance their own reporter approved.
 	Open, SelfAccepted int
 }
 
-// CoverageOf describes the sources of a namespace. Whether a finding is gone depends on its
+// CoverageOf describes the sources of a namespace. Whether a leak is open depends on its
 // matches, so only a caller with HasSudo may learn the result.
 func CoverageOf(v *state.View, now time.Time) (all []*Coverage, err error) {
+	stated, err := loadClosures(v)
+	if err != nil {
+		return nil, err
+	}
 	sources, err := allSources(v)
 	byID := map[string]*Coverage{}
 	for _, r := range sources {
@@ -37,8 +41,8 @@ func CoverageOf(v *state.View, now time.Time) (all []*Coverage, err error) {
 		switch c := byID[source]; {
 		case err != nil:
 			return nil, err
-		case c == nil || f.state(now) == stateGone:
-		case f.state(now) != stateAccepted:
+		case c == nil || f.leak(stated) == leakClosed:
+		case !f.accepted(now) || f.state(now) == stateLive:
 			c.Open++
 		case f.Approver == f.Reporter:
 			c.SelfAccepted++

@@ -107,10 +107,19 @@ func planFiling(tx *state.Tx, path string) (steps []step, err error) {
 
 func isCurrent(f *finding, r *peerv1.FindingReportRecord, found *conclavev1.ReportedFinding) bool {
 	return f.Removed == 0 && proto.Equal(f.Place, found.Place) && f.Class == found.Class && f.Settings == r.Report.Settings &&
-		f.ScanId == r.Report.ScanId && r.Time-f.LastSeen < int64(seenPrecision/time.Second)
+		!addsPublicKey(f, r, found) && f.ScanId == r.Report.ScanId && r.Time-f.LastSeen < int64(seenPrecision/time.Second)
+}
+
+// addsPublicKey trusts only the first reporter, because the key of a revoked certificate would
+// close the leak.
+func addsPublicKey(f *finding, r *peerv1.FindingReportRecord, found *conclavev1.ReportedFinding) bool {
+	return len(f.PublicKeySha256) == 0 && len(found.PublicKeySha256) > 0 && r.Reporter == f.Reporter
 }
 
 func see(f *finding, r *peerv1.FindingReportRecord, found *conclavev1.ReportedFinding) {
+	if addsPublicKey(f, r, found) {
+		f.PublicKeySha256, f.Compared = found.PublicKeySha256, false
+	}
 	f.Place, f.Class, f.Settings, f.ScanId, f.LastSeen, f.Removed = found.Place, found.Class, r.Report.Settings, r.Report.ScanId, r.Time, 0
 }
 

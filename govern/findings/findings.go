@@ -55,7 +55,7 @@ const (
 
 var states = []string{stateOpen, stateLive, stateOutdated, stateUnmanaged, stateAccepted, stateGone}
 
-// retention is how long a finding is kept after it is gone.
+// retention is how long a finding is kept after it is gone, if its leak is closed.
 const retention = 30 * 24 * time.Hour
 
 // Parts are the domains that a Store uses.
@@ -75,9 +75,10 @@ type Parts struct {
 type Store struct {
 	Parts
 
-	// mu guards counts, which the leader's job keeps for the metrics.
-	mu     sync.Mutex
-	counts map[count]int
+	// mu guards the counts, which the leader's job keeps for the metrics.
+	mu      sync.Mutex
+	counts  map[count]int
+	leaking int
 }
 
 // New returns a store.
@@ -202,6 +203,8 @@ type change struct {
 	tx    *state.Tx
 	now   time.Time
 	notes [][]audit.Field
+	// stated is loaded for the first finding that is past its retention.
+	stated *closures
 }
 
 // save buffers a finding, and an event if its state changed. The first event waits for the
@@ -224,7 +227,11 @@ func (c *change) saveMoved(f *finding, moved bool) error {
 		}
 	}
 	touch(c.tx)
-	return state.WriteIndexed(c.tx, findingPrefix+f.id, f.FindingRecord, engine.Index{Owner: f.SourceId})
+	index := engine.Index{Owner: f.SourceId}
+	if f.Closure.GetAllPlaces() {
+		index.Description = closesAll
+	}
+	return state.WriteIndexed(c.tx, findingPrefix+f.id, f.FindingRecord, index)
 }
 
 func touch(tx *state.Tx) { tx.Put(changedPath, new(engine.Record)) }

@@ -109,6 +109,9 @@ func checkReport(in *conclavev1.FindingReport) error {
 		if n := len(f.Digest); n != 0 && n != fingerprint.Size || f.Place.GetPath() == "" {
 			return fault.New(fault.Invalid, "finding %d needs a path, and a digest that is empty or has %d bytes", i+1, fingerprint.Size)
 		}
+		if n := len(f.PublicKeySha256); n != 0 && (n != fingerprint.Size || len(f.Digest) == 0) {
+			return fault.New(fault.Invalid, "finding %d: public_key_sha256 must have %d bytes, and requires a digest", i+1, fingerprint.Size)
+		}
 		texts = append(texts, f.Place.Path, f.Place.Commit, f.Place.Layer, f.Place.Rule)
 	}
 	for _, text := range texts {

@@ -39,6 +39,8 @@ func (s *Store) routes() []engine.Route {
 		engine.Handle(engine.Read, entryPrefix+"{id}", "read a finding", s.show),
 		engine.Handle(engine.Write, "findings/accept/{id}", "request the acceptance of a finding", s.accept).Accepts(schema.Requiring("reason", "expires")),
 		engine.Handle(engine.Delete, "findings/accept/{id}", "remove the acceptance of a finding", s.unaccept),
+		engine.Handle(engine.Write, "findings/close/{id}", "state that the value of a finding is dead", s.closeLeak),
+		engine.Handle(engine.Delete, "findings/close/{id}", "withdraw the statement that a value is dead", s.reopenLeak),
 	)
 }
 
@@ -49,7 +51,14 @@ func (s *Store) list(ctx context.Context, call *engine.Call, in *conclavev1.Find
 	if err := checkClass(in.Class); in.Class != "" && err != nil {
 		return nil, err
 	}
-	w, out := s.viewerOf(ctx, call), new(conclavev1.Findings)
+	if in.Leak != "" && !slices.Contains(leaks, in.Leak) {
+		return nil, fault.New(fault.Invalid, "the leak status must be one of %s", strings.Join(leaks, ", "))
+	}
+	w, err := s.viewerOf(ctx, call)
+	if err != nil {
+		return nil, err
+	}
+	out := new(conclavev1.Findings)
 	all, err := allSources(w.view)
 	if err != nil {
 		return nil, err
@@ -91,7 +100,8 @@ func (s *Store) list(ctx context.Context, call *engine.Call, in *conclavev1.Find
 }
 
 func selects(in *conclavev1.FindingsRequest, f *conclavev1.Finding) bool {
-	return (in.Class == "" || in.Class == f.Class) && (in.State == "all" || in.State == f.State || in.State == "" && f.State != stateGone)
+	byDefault := in.Leak != "" || f.State != stateGone || f.Leak != leakClosed
+	return (in.Class == "" || in.Class == f.Class) && (in.Leak == "" || in.Leak == f.Leak) && (in.State == "all" || in.State == f.State || in.State == "" && byDefault)
 }
 
 // gaps says why a source may have more findings than are listed.
@@ -116,7 +126,10 @@ func (w *viewer) named(call *engine.Call) (*finding, *peerv1.FindingSourceRecord
 }
 
 func (s *Store) show(ctx context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.Finding, error) {
-	w := s.viewerOf(ctx, call)
+	w, err := s.viewerOf(ctx, call)
+	if err != nil {
+		return nil, err
+	}
 	f, source, err := w.named(call)
 	if err != nil {
 		return nil, err
@@ -126,7 +139,10 @@ func (s *Store) show(ctx context.Context, call *engine.Call, _ *conclavev1.Nothi
 
 // edit changes the finding of a request for its owner, or a caller with sudo.
 func (s *Store) edit(ctx context.Context, call *engine.Call, do func(w *viewer, f *finding) error) (*conclavev1.FindingAcceptance, error) {
-	w := s.viewerOf(ctx, call)
+	w, err := s.viewerOf(ctx, call)
+	if err != nil {
+		return nil, err
+	}
 	f, source, err := w.named(call)
 	if err != nil {
 		return nil, err

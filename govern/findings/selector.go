@@ -69,14 +69,20 @@ func (w *viewer) termsOf(id string) (terms []string, err error) {
 	if f.MoreMatches {
 		return nil, fault.New(fault.Precondition, "more than %d secrets have its value, and the order would miss some; select a directory or a label instead", maxMatches)
 	}
+	revocable := ""
 	for _, m := range f.Matches {
 		switch shown := w.describeMatch(m); {
 		case !m.Live:
+		case m.KeyPair:
+			revocable = shown.Path
 		case shown.TokenAccessor != "":
 			terms = append(terms, "token="+shown.TokenAccessor)
 		case shown.Path != "":
 			terms = append(terms, "path="+shown.Path)
 		}
+	}
+	if len(terms) == 0 && revocable != "" {
+		return nil, fault.New(fault.Precondition, "it is the key of %s; select that certificate or issuer instead", revocable)
 	}
 	if len(terms) == 0 {
 		return nil, fault.New(fault.Precondition, "its state is %s, so it selects nothing", f.state(w.now))

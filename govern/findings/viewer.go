@@ -2,6 +2,7 @@ package findings
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -38,10 +39,15 @@ type viewer struct {
 	from   string // the path from the caller's namespace to this one
 	now    time.Time
 	sudo   bool
+	stated *closures // empty without sudo
 }
 
-func (s *Store) viewerOf(ctx context.Context, call *engine.Call) *viewer {
-	return &viewer{s, state.Whole(call.Tx).View, access.CallerOf(ctx), access.CalledBy(ctx).From, call.Now, HasSudo(ctx, call.Now)}
+func (s *Store) viewerOf(ctx context.Context, call *engine.Call) (w *viewer, err error) {
+	w = &viewer{s, state.Whole(call.Tx).View, access.CallerOf(ctx), access.CalledBy(ctx).From, call.Now, HasSudo(ctx, call.Now), new(closures)}
+	if w.sudo {
+		w.stated, err = loadClosures(w.view)
+	}
+	return w, err
 }
 
 func (w *viewer) seesPlaces(source *peerv1.FindingSourceRecord) bool {
@@ -84,26 +90,33 @@ func (w *viewer) describe(f *finding, source *peerv1.FindingSourceRecord) *concl
 	}
 	if w.seesPlaces(source) {
 		out.Source, out.Kind, out.Target, out.Place, out.Acceptance = f.Source, f.Kind, f.Target, f.Place, f.Acceptance
+		out.Closure = w.stated.of(f)
 	}
-	var known []*match
-	for _, m := range f.Matches {
-		if w.sudo || w.mayRead(m.Key) {
-			known, out.Matches = append(known, m), append(out.Matches, w.describeMatch(m))
-		}
+	known := w.known(f)
+	for _, m := range known {
+		out.Matches = append(out.Matches, w.describeMatch(m))
 	}
-	if out.State = f.stateWith(known, w.now); w.sudo {
-		out.State, out.MoreMatches = f.state(w.now), f.MoreMatches
+	if out.State, out.Leak = f.stateWith(known, w.now), leakWith(known, f.Closure); w.sudo {
+		out.State, out.Leak, out.MoreMatches, out.NotCompared = f.state(w.now), f.leak(w.stated), f.MoreMatches, f.notCompared()
 	}
-	if out.State == stateGone && w.now.Sub(time.Unix(f.Removed, 0)) >= retention {
+	retained := out.Leak == leakOpen || f.Closure.GetAllPlaces()
+	if out.State == stateGone && f.isPastRetention(w.now) && !retained {
 		return nil
 	}
 	return out
 }
 
+// known returns the matches that the caller may know.
+func (w *viewer) known(f *finding) []*match {
+	return slices.DeleteFunc(slices.Clone(f.Matches), func(m *match) bool { return !w.sudo && (m.KeyPair || !w.mayRead(m.Key)) })
+}
+
 func (w *viewer) describeMatch(m *match) *conclavev1.FindingMatch {
-	out := &conclavev1.FindingMatch{Field: m.Field, Version: m.Version, Live: m.Live}
+	out := &conclavev1.FindingMatch{Field: m.Field, Version: m.Version, Live: m.Live, ValidElsewhere: m.ValidElsewhere, KeyPair: m.KeyPair}
 	if isToken(m.Key) {
 		out.TokenAccessor = token.AccessorOf(m.Key)
+	} else if access.IsCertificate(m.Key) {
+		out.Path = certificatesPath + access.FirstSerial(m.Key, nil)
 	} else if at, path, name := w.locate(w.view, m.Key); at != nil {
 		out.Path = path + "/" + name
 	}

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-secrets/conclave/core/access"
+
 	"github.com/conclave-secrets/conclave/core/credential/inventory"
 	"github.com/conclave-secrets/conclave/core/iam/token"
 	"github.com/conclave-secrets/conclave/core/mount"
@@ -44,6 +46,8 @@ type watch struct {
 	mounts    uint64 // the revision of the mount table at the last recheck
 	rechecked time.Time
 	counts    map[count]int
+	// leaking has the IDs of the sources for leakingMetric.
+	leaking map[string]bool
 }
 
 func newWatch(s *Store, namespace string, follower *inventory.Follower) *watch {
@@ -120,17 +124,25 @@ func (w *watch) plan(in *state.View, todo work) (keys []string, err error) {
 		}
 	}
 	remounted := in.RevisionOf(mount.TablePath) != w.mounts
-	sweepAll, sweepTokens := false, false
+	sweepAll := w.rechecked.IsZero() // an earlier release compared fewer kinds of credentials
 	if now := w.Host.Node().Now(); changed || remounted || time.Since(w.rechecked) >= recheckInterval {
 		w.rechecked, w.mounts, w.counts = time.Now(), in.RevisionOf(mount.TablePath), map[count]int{}
+		stated, err := loadClosures(in)
+		if err != nil {
+			return nil, err
+		}
+		w.leaking = map[string]bool{}
 		for id, f := range w.findings {
-			if !w.sources[f.SourceId] || f.Depth != w.depth || f.isDue(now) || remounted && len(f.Matches) > 0 {
+			if !w.sources[f.SourceId] || f.Depth != w.depth || f.isDue(now, stated) || remounted && len(f.Matches) > 0 {
 				todo.add(id)
 			}
 			if !f.Compared && len(f.Fingerprint) > 0 {
-				sweepAll, sweepTokens = true, sweepTokens || f.Class == "token"
+				sweepAll = true
 			}
-			if w.sources[f.SourceId] && (f.Removed == 0 || now.Sub(time.Unix(f.Removed, 0)) < retention) {
+			if w.sources[f.SourceId] && stated.of(f) == nil && !f.accepted(now) && f.leak(stated) == leakOpen {
+				w.leaking[f.SourceId] = true
+			}
+			if w.sources[f.SourceId] && !f.isPastRetention(now) {
 				w.counts[count{f.Class, f.stateWith(nil, now)}]++
 			}
 		}
@@ -170,18 +182,20 @@ func (w *watch) plan(in *state.View, todo work) (keys []string, err error) {
 		w.follower.Forget(in.Key(prefix))
 		delete(w.followed, prefix)
 	}
-	if sweepTokens { // a token exists before it can leak, so later ones need not be followed
-		for path := range in.Scan(token.Prefix, "") {
-			keys = append(keys, path)
+	if sweepAll { // a token or certificate exists before it can leak, so later ones need not be followed
+		for _, prefix := range []string{token.Prefix, access.CertificatesPrefix} {
+			for path := range in.Scan(prefix, "") {
+				keys = append(keys, path)
+			}
 		}
 	}
 	return keys, nil
 }
 
 // isDue reports whether a finding may have to change although no credential did.
-func (f *finding) isDue(now time.Time) bool {
-	return !f.Compared || f.state(now) != f.Announced || f.hasExpired(now) ||
-		slices.ContainsFunc(f.Matches, func(m *match) bool { return m.Lingers || m.Live && isToken(m.Key) })
+func (f *finding) isDue(now time.Time, stated *closures) bool {
+	return !f.Compared || f.state(now) != f.Announced || f.hasExpired(now, stated) ||
+		slices.ContainsFunc(f.Matches, func(m *match) bool { return m.Lingers || m.Live && (m.KeyPair || isToken(m.Key)) })
 }
 
 // reload reads the findings that changed.
@@ -212,6 +226,9 @@ func (w *watch) reload(in *state.View) error {
 		w.findings[id] = f
 		if value := keys.lift(f.Fingerprint, f.Depth); value != nil {
 			w.byValue[mac(value)] = append(w.byValue[mac(value)], id)
+		}
+		for _, key := range publicKey(f.PublicKeySha256) {
+			w.byValue[key.mac] = append(w.byValue[key.mac], id)
 		}
 		for _, m := range f.Matches {
 			w.byKey[m.Key] = append(w.byKey[m.Key], id)

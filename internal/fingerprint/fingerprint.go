@@ -7,6 +7,7 @@ package fingerprint
 
 import (
 	"bytes"
+	"crypto"
 	"crypto/ed25519"
 	"crypto/sha256"
 	"crypto/x509"
@@ -28,16 +29,42 @@ const maxKey = 10 << 10
 // Digest returns the SHA-256 of the label and the value. Surrounding whitespace does not count, and
 // neither does the format of a private key.
 func Digest(value []byte) [Size]byte {
-	value = bytes.TrimSpace(value)
-	if bytes.HasPrefix(value, []byte(pemStart)) {
-		if m := privateKey.FindSubmatch(value); m != nil && len(m[0]) == len(value) {
-			value = keyBytes(string(m[1]), m[2])
-		}
-	}
+	value, _ = normalize(value)
 	var buffer [128]byte
 	input := append(append(buffer[:0], label...), value...)
 	defer clear(input)
 	return sha256.Sum256(input)
+}
+
+// PublicKeyOf returns PublicKey for the public half of a private key, and nil for other values.
+func PublicKeyOf(value []byte) []byte {
+	if der, isKey := normalize(value); isKey && len(der) <= maxKey {
+		key, err := x509.ParsePKCS8PrivateKey(der)
+		if signer, ok := key.(crypto.Signer); ok && err == nil {
+			return PublicKey(signer.Public())
+		}
+	}
+	return nil
+}
+
+// PublicKey returns the SHA-256 of a key's SubjectPublicKeyInfo, or nil if it has none.
+func PublicKey(key crypto.PublicKey) []byte {
+	der, err := x509.MarshalPKIXPublicKey(key)
+	if err != nil {
+		return nil
+	}
+	sum := sha256.Sum256(der)
+	return sum[:]
+}
+
+func normalize(value []byte) (_ []byte, isKey bool) {
+	value = bytes.TrimSpace(value)
+	if bytes.HasPrefix(value, []byte(pemStart)) {
+		if m := privateKey.FindSubmatch(value); m != nil && len(m[0]) == len(value) {
+			return keyBytes(string(m[1]), m[2]), true
+		}
+	}
+	return value, false
 }
 
 const pemStart = "-----BEGIN "

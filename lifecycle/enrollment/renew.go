@@ -80,7 +80,7 @@ func (s *Store) renew(ctx context.Context, call *engine.Call, in *conclavev1.Ren
 		}
 		return drop
 	})
-	renewal := &conclavev1.CertificateRenewal{Serial: next.Serial, Fingerprint: next.Fingerprint, Issued: next.Issued, Expires: next.Expires}
+	renewal := &conclavev1.CertificateRenewal{Serial: next.Serial, Fingerprint: next.Fingerprint, Issued: next.Issued, Expires: next.Expires, PublicKeySha256: next.PublicKeySha256}
 	cert.Renewals = append(cert.Renewals, renewal)
 	cert.Issued, cert.Expires, cert.Authority = next.Issued, next.Expires, next.Authority
 	tx.Put(renewalPath(renewal), &engine.Record{Index: engine.Index{Owner: path, Expires: next.Expires.Seconds}})

@@ -61,6 +61,7 @@ var rules = []struct {
 	{"sys/access/who/MOUNT/TEAM/+/ENV/*", false, [3]string{2: "read"}},
 	{"sys/findings", false, [3]string{2: "read"}},
 	{"sys/findings/id/+", false, [3]string{2: "read"}},
+	{"sys/findings/close/+", false, [3]string{2: "update delete"}},
 	{"sys/findings/sources/TEAM_ENV_*", false, [3]string{2: "read update delete sudo"}},
 	{"sys/findings/report/TEAM_ENV_*", false, [3]string{2: "update"}},
 }

@@ -686,9 +686,11 @@ type CertificateRenewal struct {
 	// The time at which the certificate was issued.
 	Issued *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=issued,proto3" json:"issued,omitempty"`
 	// The expiration time of the certificate.
-	Expires       *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=expires,proto3" json:"expires,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Expires *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=expires,proto3" json:"expires,omitempty"`
+	// The SHA-256 hash of the public key as a DER SubjectPublicKeyInfo. Empty if version 0.3.0 or earlier issued it.
+	PublicKeySha256 []byte `protobuf:"bytes,5,opt,name=public_key_sha256,json=publicKeySha256,proto3" json:"public_key_sha256,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *CertificateRenewal) Reset() {
@@ -749,6 +751,13 @@ func (x *CertificateRenewal) GetExpires() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *CertificateRenewal) GetPublicKeySha256() []byte {
+	if x != nil {
+		return x.PublicKeySha256
+	}
+	return nil
+}
+
 var File_conclave_v1_enrollment_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_enrollment_proto_rawDesc = "" +
@@ -804,12 +813,13 @@ const file_conclave_v1_enrollment_proto_rawDesc = "" +
 	"\x14EnrollmentInvitation\x12\x1c\n" +
 	"\x06secret\x18\x01 \x01(\fB\x04\x88\xb2\x19\x01R\x06secret\x12\x14\n" +
 	"\x02ca\x18\x02 \x01(\fB\x04\xa8\xb2\x19\x01R\x02ca\x12\"\n" +
-	"\taddresses\x18\x03 \x03(\tB\x04\xa8\xb2\x19\x01R\taddresses\"\xc4\x01\n" +
+	"\taddresses\x18\x03 \x03(\tB\x04\xa8\xb2\x19\x01R\taddresses\"\xf6\x01\n" +
 	"\x12CertificateRenewal\x12\x1c\n" +
 	"\x06serial\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x06serial\x12&\n" +
 	"\vfingerprint\x18\x02 \x01(\fB\x04\xa8\xb2\x19\x01R\vfingerprint\x122\n" +
 	"\x06issued\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x06issued\x124\n" +
-	"\aexpires\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\aexpiresB\x80\x01\n" +
+	"\aexpires\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\x120\n" +
+	"\x11public_key_sha256\x18\x05 \x01(\fB\x04\xa8\xb2\x19\x01R\x0fpublicKeySha256B\x80\x01\n" +
 	"\x1cio.github.conclavesecrets.v1B\x0fEnrollmentProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (

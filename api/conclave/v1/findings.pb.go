@@ -351,9 +351,11 @@ type ReportedFinding struct {
 	Class string `protobuf:"bytes,2,opt,name=class,proto3" json:"class,omitempty"`
 	// The SHA-256 of "conclave finding v1", a zero byte and the value. A private key counts as its PKCS #8 encoding. Empty
 	// if the value is unknown.
-	Digest        []byte `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Digest []byte `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
+	// For a private key, the SHA-256 of its public key as a DER SubjectPublicKeyInfo. It is compared with certificates.
+	PublicKeySha256 []byte `protobuf:"bytes,4,opt,name=public_key_sha256,json=publicKeySha256,proto3" json:"public_key_sha256,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ReportedFinding) Reset() {
@@ -403,6 +405,13 @@ func (x *ReportedFinding) GetClass() string {
 func (x *ReportedFinding) GetDigest() []byte {
 	if x != nil {
 		return x.Digest
+	}
+	return nil
+}
+
+func (x *ReportedFinding) GetPublicKeySha256() []byte {
+	if x != nil {
+		return x.PublicKeySha256
 	}
 	return nil
 }
@@ -528,7 +537,13 @@ type Finding struct {
 	// The stored credentials that have or had the value, as far as the caller may read them. At most 32.
 	Matches []*FindingMatch `protobuf:"bytes,13,rep,name=matches,proto3" json:"matches,omitempty"`
 	// Whether more credentials have the value than are listed. Only for callers with sudo.
-	MoreMatches   bool `protobuf:"varint,14,opt,name=more_matches,json=moreMatches,proto3" json:"more_matches,omitempty"`
+	MoreMatches bool `protobuf:"varint,14,opt,name=more_matches,json=moreMatches,proto3" json:"more_matches,omitempty"`
+	// Whether the value may still grant access, as far as the caller may know it. Removing the copy does not close a leak.
+	Leak string `protobuf:"bytes,15,opt,name=leak,proto3" json:"leak,omitempty"`
+	// The statement that the value is dead. Only for the owner and callers with sudo.
+	Closure *FindingClosure `protobuf:"bytes,16,opt,name=closure,proto3" json:"closure,omitempty"`
+	// What a finding without a match was not compared with. Only for callers with sudo.
+	NotCompared   string `protobuf:"bytes,17,opt,name=not_compared,json=notCompared,proto3" json:"not_compared,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -661,6 +676,109 @@ func (x *Finding) GetMoreMatches() bool {
 	return false
 }
 
+func (x *Finding) GetLeak() string {
+	if x != nil {
+		return x.Leak
+	}
+	return ""
+}
+
+func (x *Finding) GetClosure() *FindingClosure {
+	if x != nil {
+		return x.Closure
+	}
+	return nil
+}
+
+func (x *Finding) GetNotCompared() string {
+	if x != nil {
+		return x.NotCompared
+	}
+	return ""
+}
+
+// FindingClosure is a person's statement that a leaked value grants no access.
+type FindingClosure struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// How the value was revoked, or why it is no credential.
+	Reason string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Who made the statement.
+	ClosedBy string `protobuf:"bytes,2,opt,name=closed_by,json=closedBy,proto3" json:"closed_by,omitempty"`
+	// When the statement was made.
+	Time *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=time,proto3" json:"time,omitempty"`
+	// The ID of the finding for which the statement was made.
+	Finding string `protobuf:"bytes,4,opt,name=finding,proto3" json:"finding,omitempty"`
+	// Whether it applies to every finding with the same value, because its author had sudo on sys/findings.
+	AllPlaces     bool `protobuf:"varint,5,opt,name=all_places,json=allPlaces,proto3" json:"all_places,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FindingClosure) Reset() {
+	*x = FindingClosure{}
+	mi := &file_conclave_v1_findings_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FindingClosure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FindingClosure) ProtoMessage() {}
+
+func (x *FindingClosure) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_findings_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FindingClosure.ProtoReflect.Descriptor instead.
+func (*FindingClosure) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_findings_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *FindingClosure) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *FindingClosure) GetClosedBy() string {
+	if x != nil {
+		return x.ClosedBy
+	}
+	return ""
+}
+
+func (x *FindingClosure) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+func (x *FindingClosure) GetFinding() string {
+	if x != nil {
+		return x.Finding
+	}
+	return ""
+}
+
+func (x *FindingClosure) GetAllPlaces() bool {
+	if x != nil {
+		return x.AllPlaces
+	}
+	return false
+}
+
 // FindingMatch is a stored credential that has or had the value of a finding.
 type FindingMatch struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -674,13 +792,17 @@ type FindingMatch struct {
 	Live bool `protobuf:"varint,4,opt,name=live,proto3" json:"live,omitempty"`
 	// The accessor, if the value is a token of this namespace.
 	TokenAccessor string `protobuf:"bytes,5,opt,name=token_accessor,json=tokenAccessor,proto3" json:"token_accessor,omitempty"`
+	// Whether another system issued the value and may still accept it, so that only that system can revoke it.
+	ValidElsewhere bool `protobuf:"varint,6,opt,name=valid_elsewhere,json=validElsewhere,proto3" json:"valid_elsewhere,omitempty"`
+	// Whether the value is the private key of this CA or certificate.
+	KeyPair       bool `protobuf:"varint,7,opt,name=key_pair,json=keyPair,proto3" json:"key_pair,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *FindingMatch) Reset() {
 	*x = FindingMatch{}
-	mi := &file_conclave_v1_findings_proto_msgTypes[7]
+	mi := &file_conclave_v1_findings_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -692,7 +814,7 @@ func (x *FindingMatch) String() string {
 func (*FindingMatch) ProtoMessage() {}
 
 func (x *FindingMatch) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_findings_proto_msgTypes[7]
+	mi := &file_conclave_v1_findings_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -705,7 +827,7 @@ func (x *FindingMatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindingMatch.ProtoReflect.Descriptor instead.
 func (*FindingMatch) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_findings_proto_rawDescGZIP(), []int{7}
+	return file_conclave_v1_findings_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *FindingMatch) GetPath() string {
@@ -743,6 +865,20 @@ func (x *FindingMatch) GetTokenAccessor() string {
 	return ""
 }
 
+func (x *FindingMatch) GetValidElsewhere() bool {
+	if x != nil {
+		return x.ValidElsewhere
+	}
+	return false
+}
+
+func (x *FindingMatch) GetKeyPair() bool {
+	if x != nil {
+		return x.KeyPair
+	}
+	return false
+}
+
 // FindingAcceptance accepts the risk of a finding for some time. It takes effect when a second person approves it.
 type FindingAcceptance struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -760,7 +896,7 @@ type FindingAcceptance struct {
 
 func (x *FindingAcceptance) Reset() {
 	*x = FindingAcceptance{}
-	mi := &file_conclave_v1_findings_proto_msgTypes[8]
+	mi := &file_conclave_v1_findings_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -772,7 +908,7 @@ func (x *FindingAcceptance) String() string {
 func (*FindingAcceptance) ProtoMessage() {}
 
 func (x *FindingAcceptance) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_findings_proto_msgTypes[8]
+	mi := &file_conclave_v1_findings_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -785,7 +921,7 @@ func (x *FindingAcceptance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindingAcceptance.ProtoReflect.Descriptor instead.
 func (*FindingAcceptance) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_findings_proto_rawDescGZIP(), []int{8}
+	return file_conclave_v1_findings_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *FindingAcceptance) GetReason() string {
@@ -820,21 +956,23 @@ type FindingsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Returns only the findings of this source.
 	Source string `protobuf:"bytes,1,opt,name=source,proto3" json:"source,omitempty"`
-	// Returns only findings in this state. By default, all but "gone" are returned.
+	// Returns only findings in this state. By default, those that are gone and whose leak is closed are left out.
 	State string `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
 	// Returns only findings of this class.
 	Class string `protobuf:"bytes,3,opt,name=class,proto3" json:"class,omitempty"`
 	// Returns the entries after this key. Use next_after from the previous page.
 	After string `protobuf:"bytes,4,opt,name=after,proto3" json:"after,omitempty"`
 	// The maximum number of entries to return. 0 returns all entries.
-	Limit         uint32 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
+	Limit uint32 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
+	// Returns only findings with this leak status.
+	Leak          string `protobuf:"bytes,6,opt,name=leak,proto3" json:"leak,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *FindingsRequest) Reset() {
 	*x = FindingsRequest{}
-	mi := &file_conclave_v1_findings_proto_msgTypes[9]
+	mi := &file_conclave_v1_findings_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -846,7 +984,7 @@ func (x *FindingsRequest) String() string {
 func (*FindingsRequest) ProtoMessage() {}
 
 func (x *FindingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_findings_proto_msgTypes[9]
+	mi := &file_conclave_v1_findings_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -859,7 +997,7 @@ func (x *FindingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindingsRequest.ProtoReflect.Descriptor instead.
 func (*FindingsRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_findings_proto_rawDescGZIP(), []int{9}
+	return file_conclave_v1_findings_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *FindingsRequest) GetSource() string {
@@ -897,6 +1035,13 @@ func (x *FindingsRequest) GetLimit() uint32 {
 	return 0
 }
 
+func (x *FindingsRequest) GetLeak() string {
+	if x != nil {
+		return x.Leak
+	}
+	return ""
+}
+
 type Findings struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The findings, sorted by ID.
@@ -911,7 +1056,7 @@ type Findings struct {
 
 func (x *Findings) Reset() {
 	*x = Findings{}
-	mi := &file_conclave_v1_findings_proto_msgTypes[10]
+	mi := &file_conclave_v1_findings_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -923,7 +1068,7 @@ func (x *Findings) String() string {
 func (*Findings) ProtoMessage() {}
 
 func (x *Findings) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_findings_proto_msgTypes[10]
+	mi := &file_conclave_v1_findings_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -936,7 +1081,7 @@ func (x *Findings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Findings.ProtoReflect.Descriptor instead.
 func (*Findings) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_findings_proto_rawDescGZIP(), []int{10}
+	return file_conclave_v1_findings_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Findings) GetFindings() []*Finding {
@@ -991,18 +1136,19 @@ const file_conclave_v1_findings_proto_rawDesc = "" +
 	"\bcomplete\x18\x05 \x01(\bR\bcomplete\x12\x1d\n" +
 	"\ascan_id\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\x06scanId\x128\n" +
 	"\bfindings\x18\a \x03(\v2\x1c.conclave.v1.ReportedFindingR\bfindings\x12 \n" +
-	"\bexcluded\x18\b \x03(\tB\x04\x88\xb2\x19\x01R\bexcluded\"|\n" +
+	"\bexcluded\x18\b \x03(\tB\x04\x88\xb2\x19\x01R\bexcluded\"\xae\x01\n" +
 	"\x0fReportedFinding\x12/\n" +
 	"\x05place\x18\x01 \x01(\v2\x19.conclave.v1.FindingPlaceR\x05place\x12\x1a\n" +
 	"\x05class\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x05class\x12\x1c\n" +
-	"\x06digest\x18\x03 \x01(\fB\x04\x88\xb2\x19\x01R\x06digest\"\xb7\x01\n" +
+	"\x06digest\x18\x03 \x01(\fB\x04\x88\xb2\x19\x01R\x06digest\x120\n" +
+	"\x11public_key_sha256\x18\x04 \x01(\fB\x04\x88\xb2\x19\x01R\x0fpublicKeySha256\"\xb7\x01\n" +
 	"\fFindingPlace\x12\x18\n" +
 	"\x04path\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x04path\x12\x12\n" +
 	"\x04line\x18\x02 \x01(\rR\x04line\x12\x1c\n" +
 	"\x06commit\x18\x03 \x01(\tB\x04\x88\xb2\x19\x01R\x06commit\x12\x1a\n" +
 	"\x05layer\x18\x04 \x01(\tB\x04\x88\xb2\x19\x01R\x05layer\x12\x18\n" +
 	"\x04rule\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\x04rule\x12%\n" +
-	"\x0eworld_readable\x18\x06 \x01(\bR\rworldReadable\"\xea\x04\n" +
+	"\x0eworld_readable\x18\x06 \x01(\bR\rworldReadable\"\xfb\x05\n" +
 	"\aFinding\x12\x14\n" +
 	"\x02id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12\x1a\n" +
 	"\x05class\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x05class\x12H\n" +
@@ -1021,25 +1167,38 @@ const file_conclave_v1_findings_proto_rawDesc = "" +
 	"acceptance\x18\f \x01(\v2\x1e.conclave.v1.FindingAcceptanceR\n" +
 	"acceptance\x123\n" +
 	"\amatches\x18\r \x03(\v2\x19.conclave.v1.FindingMatchR\amatches\x12!\n" +
-	"\fmore_matches\x18\x0e \x01(\bR\vmoreMatches\"\x9f\x01\n" +
+	"\fmore_matches\x18\x0e \x01(\bR\vmoreMatches\x12/\n" +
+	"\x04leak\x18\x0f \x01(\tB\x1b\xa8\xb2\x19\x01²\x19\x13open closed unknownR\x04leak\x125\n" +
+	"\aclosure\x18\x10 \x01(\v2\x1b.conclave.v1.FindingClosureR\aclosure\x12'\n" +
+	"\fnot_compared\x18\x11 \x01(\tB\x04\xa8\xb2\x19\x01R\vnotCompared\"\xd8\x01\n" +
+	"\x0eFindingClosure\x12 \n" +
+	"\x06reason\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x06reason\x12%\n" +
+	"\tclosed_by\x18\x02 \x01(\tB\b\xa8\xb2\x19\x01Ȳ\x19\x01R\bclosedBy\x124\n" +
+	"\x04time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampB\x04Ȳ\x19\x01R\x04time\x12\"\n" +
+	"\afinding\x18\x04 \x01(\tB\b\xa8\xb2\x19\x01Ȳ\x19\x01R\afinding\x12#\n" +
+	"\n" +
+	"all_places\x18\x05 \x01(\bB\x04Ȳ\x19\x01R\tallPlaces\"\xe3\x01\n" +
 	"\fFindingMatch\x12\x18\n" +
 	"\x04path\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x1a\n" +
 	"\x05field\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x05field\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\rR\aversion\x12\x12\n" +
 	"\x04live\x18\x04 \x01(\bR\x04live\x12+\n" +
-	"\x0etoken_accessor\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\rtokenAccessor\"\xbf\x01\n" +
+	"\x0etoken_accessor\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\rtokenAccessor\x12'\n" +
+	"\x0fvalid_elsewhere\x18\x06 \x01(\bR\x0evalidElsewhere\x12\x19\n" +
+	"\bkey_pair\x18\a \x01(\bR\akeyPair\"\xbf\x01\n" +
 	"\x11FindingAcceptance\x12\x1c\n" +
 	"\x06reason\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x06reason\x124\n" +
 	"\aexpires\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\x12+\n" +
 	"\frequested_by\x18\x03 \x01(\tB\b\xa8\xb2\x19\x01Ȳ\x19\x01R\vrequestedBy\x12)\n" +
 	"\vapproved_by\x18\x04 \x01(\tB\b\xa8\xb2\x19\x01Ȳ\x19\x01R\n" +
-	"approvedBy\"\xcb\x01\n" +
+	"approvedBy\"\xfc\x01\n" +
 	"\x0fFindingsRequest\x12\x1c\n" +
 	"\x06source\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x06source\x12L\n" +
 	"\x05state\x18\x02 \x01(\tB6\xa8\xb2\x19\x01²\x19.open live outdated unmanaged accepted gone allR\x05state\x12\x1a\n" +
 	"\x05class\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x05class\x12\x1a\n" +
 	"\x05after\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\x05after\x12\x14\n" +
-	"\x05limit\x18\x05 \x01(\rR\x05limit\"\x9c\x01\n" +
+	"\x05limit\x18\x05 \x01(\rR\x05limit\x12/\n" +
+	"\x04leak\x18\x06 \x01(\tB\x1b\xa8\xb2\x19\x01²\x19\x13open closed unknownR\x04leak\"\x9c\x01\n" +
 	"\bFindings\x120\n" +
 	"\bfindings\x18\x01 \x03(\v2\x14.conclave.v1.FindingR\bfindings\x12(\n" +
 	"\n" +
@@ -1061,7 +1220,7 @@ func file_conclave_v1_findings_proto_rawDescGZIP() []byte {
 	return file_conclave_v1_findings_proto_rawDescData
 }
 
-var file_conclave_v1_findings_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_conclave_v1_findings_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_conclave_v1_findings_proto_goTypes = []any{
 	(*FindingSource)(nil),         // 0: conclave.v1.FindingSource
 	(*FindingSourceReport)(nil),   // 1: conclave.v1.FindingSourceReport
@@ -1070,31 +1229,34 @@ var file_conclave_v1_findings_proto_goTypes = []any{
 	(*ReportedFinding)(nil),       // 4: conclave.v1.ReportedFinding
 	(*FindingPlace)(nil),          // 5: conclave.v1.FindingPlace
 	(*Finding)(nil),               // 6: conclave.v1.Finding
-	(*FindingMatch)(nil),          // 7: conclave.v1.FindingMatch
-	(*FindingAcceptance)(nil),     // 8: conclave.v1.FindingAcceptance
-	(*FindingsRequest)(nil),       // 9: conclave.v1.FindingsRequest
-	(*Findings)(nil),              // 10: conclave.v1.Findings
-	(*timestamppb.Timestamp)(nil), // 11: google.protobuf.Timestamp
+	(*FindingClosure)(nil),        // 7: conclave.v1.FindingClosure
+	(*FindingMatch)(nil),          // 8: conclave.v1.FindingMatch
+	(*FindingAcceptance)(nil),     // 9: conclave.v1.FindingAcceptance
+	(*FindingsRequest)(nil),       // 10: conclave.v1.FindingsRequest
+	(*Findings)(nil),              // 11: conclave.v1.Findings
+	(*timestamppb.Timestamp)(nil), // 12: google.protobuf.Timestamp
 }
 var file_conclave_v1_findings_proto_depIdxs = []int32{
 	1,  // 0: conclave.v1.FindingSource.last_report:type_name -> conclave.v1.FindingSourceReport
-	11, // 1: conclave.v1.FindingSourceReport.time:type_name -> google.protobuf.Timestamp
+	12, // 1: conclave.v1.FindingSourceReport.time:type_name -> google.protobuf.Timestamp
 	0,  // 2: conclave.v1.FindingSources.sources:type_name -> conclave.v1.FindingSource
 	4,  // 3: conclave.v1.FindingReport.findings:type_name -> conclave.v1.ReportedFinding
 	5,  // 4: conclave.v1.ReportedFinding.place:type_name -> conclave.v1.FindingPlace
-	11, // 5: conclave.v1.Finding.first_seen:type_name -> google.protobuf.Timestamp
-	11, // 6: conclave.v1.Finding.last_seen:type_name -> google.protobuf.Timestamp
-	11, // 7: conclave.v1.Finding.removed:type_name -> google.protobuf.Timestamp
+	12, // 5: conclave.v1.Finding.first_seen:type_name -> google.protobuf.Timestamp
+	12, // 6: conclave.v1.Finding.last_seen:type_name -> google.protobuf.Timestamp
+	12, // 7: conclave.v1.Finding.removed:type_name -> google.protobuf.Timestamp
 	5,  // 8: conclave.v1.Finding.place:type_name -> conclave.v1.FindingPlace
-	8,  // 9: conclave.v1.Finding.acceptance:type_name -> conclave.v1.FindingAcceptance
-	7,  // 10: conclave.v1.Finding.matches:type_name -> conclave.v1.FindingMatch
-	11, // 11: conclave.v1.FindingAcceptance.expires:type_name -> google.protobuf.Timestamp
-	6,  // 12: conclave.v1.Findings.findings:type_name -> conclave.v1.Finding
-	13, // [13:13] is the sub-list for method output_type
-	13, // [13:13] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	9,  // 9: conclave.v1.Finding.acceptance:type_name -> conclave.v1.FindingAcceptance
+	8,  // 10: conclave.v1.Finding.matches:type_name -> conclave.v1.FindingMatch
+	7,  // 11: conclave.v1.Finding.closure:type_name -> conclave.v1.FindingClosure
+	12, // 12: conclave.v1.FindingClosure.time:type_name -> google.protobuf.Timestamp
+	12, // 13: conclave.v1.FindingAcceptance.expires:type_name -> google.protobuf.Timestamp
+	6,  // 14: conclave.v1.Findings.findings:type_name -> conclave.v1.Finding
+	15, // [15:15] is the sub-list for method output_type
+	15, // [15:15] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_findings_proto_init() }
@@ -1104,7 +1266,7 @@ func file_conclave_v1_findings_proto_init() {
 	}
 	file_conclave_v1_options_proto_init()
 	file_conclave_v1_findings_proto_msgTypes[2].OneofWrappers = []any{}
-	file_conclave_v1_findings_proto_msgTypes[10].OneofWrappers = []any{}
+	file_conclave_v1_findings_proto_msgTypes[11].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
@@ -1112,7 +1274,7 @@ func file_conclave_v1_findings_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_findings_proto_rawDesc), len(file_conclave_v1_findings_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -2822,9 +2822,11 @@ type Certificate struct {
 	// The ID of the entity that the certificate is bound to.
 	EntityId string `protobuf:"bytes,16,opt,name=entity_id,json=entityId,proto3" json:"entity_id,omitempty"`
 	// The identities that the certificate derives from, ending with the one that issued it.
-	Creators      []string `protobuf:"bytes,17,rep,name=creators,proto3" json:"creators,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Creators []string `protobuf:"bytes,17,rep,name=creators,proto3" json:"creators,omitempty"`
+	// The SHA-256 hash of the public key as a DER SubjectPublicKeyInfo. Empty if version 0.3.0 or earlier issued it.
+	PublicKeySha256 []byte `protobuf:"bytes,18,opt,name=public_key_sha256,json=publicKeySha256,proto3" json:"public_key_sha256,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Certificate) Reset() {
@@ -2972,6 +2974,13 @@ func (x *Certificate) GetEntityId() string {
 func (x *Certificate) GetCreators() []string {
 	if x != nil {
 		return x.Creators
+	}
+	return nil
+}
+
+func (x *Certificate) GetPublicKeySha256() []byte {
+	if x != nil {
+		return x.PublicKeySha256
 	}
 	return nil
 }
@@ -4531,7 +4540,7 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\vcertificate\x18\x01 \x01(\fB\x04\xa8\xb2\x19\x01R\vcertificate\x12\x14\n" +
 	"\x02ca\x18\x02 \x01(\fB\x04\xa8\xb2\x19\x01R\x02ca\x12\x1c\n" +
 	"\x06serial\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x06serial\x124\n" +
-	"\aexpires\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"\x98\x05\n" +
+	"\aexpires\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"\xca\x05\n" +
 	"\vCertificate\x12\x1c\n" +
 	"\x06serial\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x06serial\x12\x18\n" +
 	"\x04name\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12%\n" +
@@ -4550,7 +4559,8 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\x04host\x18\x0e \x01(\tB\x04\xa8\xb2\x19\x01R\x04host\x12\x16\n" +
 	"\x03app\x18\x0f \x01(\tB\x04\xa8\xb2\x19\x01R\x03app\x12!\n" +
 	"\tentity_id\x18\x10 \x01(\tB\x04\xa8\xb2\x19\x01R\bentityId\x12 \n" +
-	"\bcreators\x18\x11 \x03(\tB\x04\xa8\xb2\x19\x01R\bcreators\"K\n" +
+	"\bcreators\x18\x11 \x03(\tB\x04\xa8\xb2\x19\x01R\bcreators\x120\n" +
+	"\x11public_key_sha256\x18\x12 \x01(\fB\x04\xa8\xb2\x19\x01R\x0fpublicKeySha256\"K\n" +
 	"\x17ListCertificatesRequest\x12\x1a\n" +
 	"\x05after\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05after\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\rR\x05limit\"\x91\x01\n" +

@@ -291,9 +291,12 @@ type FindingRecord struct {
 	Reporter string `protobuf:"bytes,21,opt,name=reporter,proto3" json:"reporter,omitempty"`
 	Approver string `protobuf:"bytes,22,opt,name=approver,proto3" json:"approver,omitempty"`
 	// The details of requester. Release 0.3.0 neither sets nor clears it.
-	RequesterActor *v1.Actor `protobuf:"bytes,23,opt,name=requester_actor,json=requesterActor,proto3" json:"requester_actor,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	RequesterActor *v1.Actor          `protobuf:"bytes,23,opt,name=requester_actor,json=requesterActor,proto3" json:"requester_actor,omitempty"`
+	Closure        *v1.FindingClosure `protobuf:"bytes,24,opt,name=closure,proto3" json:"closure,omitempty"`
+	// As reported. A public key needs no fingerprint.
+	PublicKeySha256 []byte `protobuf:"bytes,25,opt,name=public_key_sha256,json=publicKeySha256,proto3" json:"public_key_sha256,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *FindingRecord) Reset() {
@@ -487,6 +490,20 @@ func (x *FindingRecord) GetRequesterActor() *v1.Actor {
 	return nil
 }
 
+func (x *FindingRecord) GetClosure() *v1.FindingClosure {
+	if x != nil {
+		return x.Closure
+	}
+	return nil
+}
+
+func (x *FindingRecord) GetPublicKeySha256() []byte {
+	if x != nil {
+		return x.PublicKeySha256
+	}
+	return nil
+}
+
 // FindingQuota counts the findings that an identity or a source reported. It expires after a day.
 type FindingQuota struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -542,9 +559,12 @@ type FindingRecord_Match struct {
 	// The value was replaced, but the target may still accept it.
 	Lingers bool `protobuf:"varint,5,opt,name=lingers,proto3" json:"lingers,omitempty"`
 	// The generation of the credential when the value was last its current one.
-	Generation    uint64 `protobuf:"varint,6,opt,name=generation,proto3" json:"generation,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Generation uint64 `protobuf:"varint,6,opt,name=generation,proto3" json:"generation,omitempty"`
+	// As in conclave.v1.FindingMatch.
+	ValidElsewhere bool `protobuf:"varint,7,opt,name=valid_elsewhere,json=validElsewhere,proto3" json:"valid_elsewhere,omitempty"`
+	KeyPair        bool `protobuf:"varint,8,opt,name=key_pair,json=keyPair,proto3" json:"key_pair,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *FindingRecord_Match) Reset() {
@@ -619,6 +639,20 @@ func (x *FindingRecord_Match) GetGeneration() uint64 {
 	return 0
 }
 
+func (x *FindingRecord_Match) GetValidElsewhere() bool {
+	if x != nil {
+		return x.ValidElsewhere
+	}
+	return false
+}
+
+func (x *FindingRecord_Match) GetKeyPair() bool {
+	if x != nil {
+		return x.KeyPair
+	}
+	return false
+}
+
 var File_peer_v1_findings_proto protoreflect.FileDescriptor
 
 const file_peer_v1_findings_proto_rawDesc = "" +
@@ -645,7 +679,7 @@ const file_peer_v1_findings_proto_rawDesc = "" +
 	"\x02by\x18\x06 \x01(\tR\x02by\x12\x1a\n" +
 	"\breporter\x18\a \x01(\tR\breporter\x12\x1d\n" +
 	"\n" +
-	"by_service\x18\b \x01(\bR\tbyService\"\xa1\a\n" +
+	"by_service\x18\b \x01(\bR\tbyService\"\xc8\b\n" +
 	"\rFindingRecord\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x1b\n" +
 	"\tsource_id\x18\x02 \x01(\tR\bsourceId\x12\x12\n" +
@@ -673,7 +707,9 @@ const file_peer_v1_findings_proto_rawDesc = "" +
 	"\raccepted_live\x18\x14 \x01(\bR\facceptedLive\x12\x1a\n" +
 	"\breporter\x18\x15 \x01(\tR\breporter\x12\x1a\n" +
 	"\bapprover\x18\x16 \x01(\tR\bapprover\x12;\n" +
-	"\x0frequester_actor\x18\x17 \x01(\v2\x12.conclave.v1.ActorR\x0erequesterActor\x1a\x97\x01\n" +
+	"\x0frequester_actor\x18\x17 \x01(\v2\x12.conclave.v1.ActorR\x0erequesterActor\x125\n" +
+	"\aclosure\x18\x18 \x01(\v2\x1b.conclave.v1.FindingClosureR\aclosure\x12*\n" +
+	"\x11public_key_sha256\x18\x19 \x01(\fR\x0fpublicKeySha256\x1a\xdb\x01\n" +
 	"\x05Match\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05field\x18\x02 \x01(\tR\x05field\x12\x18\n" +
@@ -682,7 +718,9 @@ const file_peer_v1_findings_proto_rawDesc = "" +
 	"\alingers\x18\x05 \x01(\bR\alingers\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x06 \x01(\x04R\n" +
-	"generation\"\"\n" +
+	"generation\x12'\n" +
+	"\x0fvalid_elsewhere\x18\a \x01(\bR\x0evalidElsewhere\x12\x19\n" +
+	"\bkey_pair\x18\b \x01(\bR\akeyPair\"\"\n" +
 	"\fFindingQuota\x12\x12\n" +
 	"\x04used\x18\x01 \x01(\rR\x04usedB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
 
@@ -711,6 +749,7 @@ var file_peer_v1_findings_proto_goTypes = []any{
 	(*v1.FindingPlace)(nil),      // 8: conclave.v1.FindingPlace
 	(*v1.FindingAcceptance)(nil), // 9: conclave.v1.FindingAcceptance
 	(*v1.Actor)(nil),             // 10: conclave.v1.Actor
+	(*v1.FindingClosure)(nil),    // 11: conclave.v1.FindingClosure
 }
 var file_peer_v1_findings_proto_depIdxs = []int32{
 	6,  // 0: peer.v1.FindingSourceRecord.source:type_name -> conclave.v1.FindingSource
@@ -719,11 +758,12 @@ var file_peer_v1_findings_proto_depIdxs = []int32{
 	5,  // 3: peer.v1.FindingRecord.matches:type_name -> peer.v1.FindingRecord.Match
 	9,  // 4: peer.v1.FindingRecord.acceptance:type_name -> conclave.v1.FindingAcceptance
 	10, // 5: peer.v1.FindingRecord.requester_actor:type_name -> conclave.v1.Actor
-	6,  // [6:6] is the sub-list for method output_type
-	6,  // [6:6] is the sub-list for method input_type
-	6,  // [6:6] is the sub-list for extension type_name
-	6,  // [6:6] is the sub-list for extension extendee
-	0,  // [0:6] is the sub-list for field type_name
+	11, // 6: peer.v1.FindingRecord.closure:type_name -> conclave.v1.FindingClosure
+	7,  // [7:7] is the sub-list for method output_type
+	7,  // [7:7] is the sub-list for method input_type
+	7,  // [7:7] is the sub-list for extension type_name
+	7,  // [7:7] is the sub-list for extension extendee
+	0,  // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_peer_v1_findings_proto_init() }

@@ -19,7 +19,10 @@ func (s *Stage) AddSource(name, owner string) {
 // Found returns a password that a scan has found in a file.
 func Found(path, value string) *conclavev1.ReportedFinding {
 	digest := fingerprint.Digest([]byte(value))
-	return &conclavev1.ReportedFinding{Place: &conclavev1.FindingPlace{Path: path, Line: 1, Rule: "test"}, Class: "password", Digest: digest[:]}
+	return &conclavev1.ReportedFinding{
+		Place: &conclavev1.FindingPlace{Path: path, Line: 1, Rule: "test"}, Class: "password",
+		Digest: digest[:], PublicKeySha256: fingerprint.PublicKeyOf([]byte(value)),
+	}
 }
 
 // FilesReport returns a complete report on a work tree.

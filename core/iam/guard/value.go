@@ -29,7 +29,7 @@ func (g *Guard) Value(tx *state.Tx, now time.Time, caller *access.Caller, m *mou
 		return c.Values.OpenValue(call, 0)
 	}
 	held, err := c.OpenStored(call)
-	if len(held) == 0 {
+	if len(held) == 0 || held[0].PublicKey != nil { // the key of a CA is only for comparisons
 		return nil, cmp.Or(err, error(engine.ErrNoSecret))
 	}
 	return &conclavev1.Value{Kind: &conclavev1.Value_Object{Object: held[0].Data}}, nil

@@ -3,6 +3,7 @@ package authority
 import (
 	"context"
 	"crypto/sha256"
+	"crypto/x509"
 	"slices"
 	"strings"
 	"time"
@@ -103,10 +104,14 @@ func Renew(a *ca.Authority, in *conclavev1.IssueCertificateRequest, role ca.Role
 	if err != nil {
 		return nil, nil, err
 	}
-	fingerprint := sha256.Sum256(der)
+	cert, err := x509.ParseCertificate(der)
+	if err != nil {
+		return nil, nil, err
+	}
+	fingerprint, key := sha256.Sum256(der), sha256.Sum256(cert.RawSubjectPublicKeyInfo)
 	return der, &conclavev1.Certificate{
 		Serial: serial, Name: in.Name, Role: in.Role, Grants: in.Grants, Policies: in.Policies, Fingerprint: fingerprint[:],
-		Issued: timestamppb.New(now), Expires: timestamppb.New(now.Add(life)), Authority: a.Serial(),
+		Issued: timestamppb.New(now), Expires: timestamppb.New(now.Add(life)), Authority: a.Serial(), PublicKeySha256: key[:],
 	}, nil
 }
 

@@ -62,7 +62,7 @@ func (it *item) checkAllSources() int {
 }
 
 func (it *item) checkAllFindings() int {
-	t := it.table("findings", "Secrets found outside the cluster", "namespace", "finding", "state", "class", "source", "place", "first_seen")
+	t := it.table("findings", "Secrets found outside the cluster", "namespace", "finding", "state", "class", "source", "place", "first_seen", "leak", "closed_by", "closure_reason")
 	for _, namespace := range it.namespaces() {
 		it.checkFindings(namespace, t)
 	}
@@ -172,12 +172,16 @@ func (it *item) checkSources(namespace string, t *evidencepack.Table) {
 	}
 }
 
-// findings returns those that are still there. Without sudo, their states are unknown.
+// findings returns those that are still there, are open leaks, or rest on a statement. Without
+// sudo, their states are unknown.
 func (it *item) findings(namespace string) *conclavev1.Findings {
 	if !it.permitted(namespace, policy.Read|policy.Sudo, "sys/findings") {
 		return nil
 	}
-	return read[*conclavev1.Findings](it, namespace, "sys/findings", nil)
+	all := read[*conclavev1.Findings](it, namespace, "sys/findings", &conclavev1.FindingsRequest{State: "all"})
+	return &conclavev1.Findings{NotCovered: all.GetNotCovered(), Findings: slices.DeleteFunc(slices.Clone(all.GetFindings()), func(f *conclavev1.Finding) bool {
+		return f.State == "gone" && f.Leak == "closed" && f.Closure == nil
+	})}
 }
 
 func placeOf(f *conclavev1.Finding) string {
@@ -194,10 +198,10 @@ func (it *item) checkFindings(namespace string, t *evidencepack.Table) {
 		it.gap(namespace, "%s", text)
 	}
 	for _, f := range all.GetFindings() {
-		t.Add(namespace, f.Id, f.State, f.Class, f.Source, placeOf(f), stamp(f.FirstSeen))
-		if f.State != "outdated" { // that value was replaced
+		t.Add(namespace, f.Id, f.State, f.Class, f.Source, placeOf(f), stamp(f.FirstSeen), f.Leak, f.Closure.GetClosedBy(), f.Closure.GetReason())
+		if f.Leak != "closed" {
 			problem := fmt.Sprintf("A scan of %s found a secret at %s (%s).", f.Source, placeOf(f), f.State)
-			it.risk(namespace, "finding "+f.Id, problem, "findings show "+f.Id, findingException(f))
+			it.risk(namespace, "finding "+f.Id, problem, "findings show "+f.Id, it.findingException(f))
 		}
 	}
 }

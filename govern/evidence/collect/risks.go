@@ -47,8 +47,10 @@ func rotationException(s *conclavev1.RotationState) *exception {
 	return exceptionOf(s.Exception, slices.Contains(s.Notes, "exempt"))
 }
 
-func findingException(f *conclavev1.Finding) *exception {
-	return exceptionOf(f.Acceptance, f.State == "accepted")
+func (it *item) findingException(f *conclavev1.Finding) *exception {
+	// The state gone hides an acceptance, which still applies to the open leak.
+	hidden := f.State == "gone" && f.Leak == "open" && f.Acceptance.GetApprovedBy() != "" && f.Acceptance.Expires.AsTime().After(it.Now)
+	return exceptionOf(f.Acceptance, f.State == "accepted" || hidden)
 }
 
 func (it *item) checkExceptions() int {
@@ -69,7 +71,7 @@ func (it *item) checkExceptions() int {
 			}
 		}
 		for _, f := range it.findings(namespace).GetFindings() {
-			if e := findingException(f); e != nil {
+			if e := it.findingException(f); e != nil {
 				check("finding", "finding "+f.Id, "findings accept "+f.Id+" --end", e)
 			}
 		}

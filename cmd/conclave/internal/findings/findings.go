@@ -17,7 +17,7 @@ import (
 
 // Command returns "conclave findings".
 func Command() *cobra.Command {
-	c := cli.Group("findings", "Track the plaintext secrets that scans found", listCommand(), showCommand(), acceptCommand(), approveCommand(), sourceCommand())
+	c := cli.Group("findings", "Track the plaintext secrets that scans found", listCommand(), showCommand(), closeCommand(), reopenCommand(), acceptCommand(), approveCommand(), sourceCommand())
 	c.Long = `Track the plaintext secrets that scans found.
 
 "conclave scan --report SOURCE" files findings under a registered source. The
@@ -28,7 +28,10 @@ cluster compares them with the credentials of the namespace:
   unmanaged  no stored credential has this value
   accepted   two people accepted the risk for some time
   gone       a complete scan no longer found it, and it is not live
-  open       it was not compared, or you may not know the result`
+  open       it was not compared, or you may not know the result
+
+A leak stays open until the credential is replaced or revoked, or until a person
+closes it. Deleting the file does not close it.`
 	return c
 }
 
@@ -63,7 +66,8 @@ func listCommand() *cobra.Command {
 			return cli.ShowMessage(c, all, listText(all))
 		}),
 	}
-	c.Flags().StringVar(&request.State, "state", "", "list only this `state`: live, unmanaged, open, outdated, accepted, gone, or all; by default all but gone")
+	c.Flags().StringVar(&request.State, "state", "", "list only this `state`: live, unmanaged, open, outdated, accepted, gone, or all; by default all but closed leaks that are gone")
+	c.Flags().StringVar(&request.Leak, "leak", "", "list only this leak `status`: open, closed or unknown")
 	c.Flags().StringVar(&request.Source, "source", "", "list only the findings of this `source`")
 	c.Flags().StringVar(&request.Class, "class", "", "list only this `class`, such as api-key")
 	return c

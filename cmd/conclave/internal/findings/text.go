@@ -3,6 +3,7 @@ package findings
 import (
 	"cmp"
 	"fmt"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -48,7 +49,7 @@ func nameOf(m *conclavev1.FindingMatch) string {
 }
 
 func listText(all *conclavev1.Findings) fmt.Stringer {
-	t := cli.NewTable("ID", "STATE", "CLASS", "OWNER", "SOURCE", "PLACE", "MATCHES")
+	t := cli.NewTable("ID", "STATE", "LEAK", "CLASS", "OWNER", "SOURCE", "PLACE", "MATCHES")
 	for _, f := range all.Findings {
 		matches := ""
 		if len(f.Matches) > 0 {
@@ -57,7 +58,7 @@ func listText(all *conclavev1.Findings) fmt.Stringer {
 		if len(f.Matches) > 1 {
 			matches += " and others"
 		}
-		t.Add(f.Id, f.State, f.Class, f.Owner, f.Source, placeOf(f), matches)
+		t.Add(f.Id, f.State, f.Leak, f.Class, f.Owner, f.Source, placeOf(f), matches)
 	}
 	text := cli.Sections{t.Or(cli.Line("No findings."))}
 	if len(all.NotCovered) > 0 {
@@ -70,6 +71,7 @@ func findingText(c *cobra.Command, f *conclavev1.Finding) fmt.Stringer {
 	facts := cli.Facts{
 		{"Finding", f.Id},
 		{"State", f.State},
+		{"Leak", f.Leak},
 		{"Class", f.Class},
 		{"Owner", f.Owner},
 		{"Source", f.Source},
@@ -86,6 +88,9 @@ func findingText(c *cobra.Command, f *conclavev1.Finding) fmt.Stringer {
 	if a := f.Acceptance; a != nil {
 		facts = append(facts, [2]string{"Acceptance", a.Reason}, [2]string{"Until", timeOf(a.Expires)},
 			[2]string{"Requested by", a.RequestedBy}, [2]string{"Approved by", cmp.Or(a.ApprovedBy, "nobody yet")})
+	}
+	if x := f.Closure; x != nil {
+		facts = append(facts, [2]string{"Stated dead", x.Reason}, [2]string{"Stated by", x.ClosedBy}, [2]string{"Stated at", timeOf(x.Time)})
 	}
 	text := cli.Sections{slices.DeleteFunc(facts, func(fact [2]string) bool { return fact[1] == "" })}
 	if len(f.Matches) > 0 {
@@ -108,6 +113,9 @@ func findingText(c *cobra.Command, f *conclavev1.Finding) fmt.Stringer {
 // advice returns the next step for a finding.
 func advice(c *cobra.Command, f *conclavev1.Finding) (lines []string) {
 	command := func(text string) { lines = append(lines, "  "+cli.CommandLine(c, text)) }
+	if f.Leak == "closed" && f.Closure != nil {
+		return nil
+	}
 	switch f.State {
 	case "live":
 		lines = append(lines, "The value is in use. Removing the copy does not close the leak. Replace the value:")
@@ -116,6 +124,12 @@ func advice(c *cobra.Command, f *conclavev1.Finding) (lines []string) {
 			case !m.Live:
 			case m.TokenAccessor != "":
 				command("token revoke " + m.TokenAccessor)
+			case m.KeyPair && strings.HasPrefix(m.Path, "sys/certificates/"):
+				command("operator cert revoke " + path.Base(m.Path))
+			case m.KeyPair:
+				lines = append(lines, "  Revoke "+quote(m.Path)+", and replace it with a new key.")
+			case m.ValidElsewhere:
+				lines = append(lines, "  Replace "+quote(m.Path)+" at its issuer, and store the new value. See 'conclave adopt --help'.")
 			default:
 				command("rotation now " + quote(m.Path) + " --compromised")
 			}
@@ -126,13 +140,20 @@ func advice(c *cobra.Command, f *conclavev1.Finding) (lines []string) {
 	case "outdated":
 		lines = append(lines, "The value was replaced in Conclave. If you replaced it manually, check that its issuer has revoked it. Then remove the copy.")
 	case "unmanaged":
-		lines = append(lines, "No credential in this namespace has the value.")
+		lines = append(lines, "No compared credential in this namespace has the value.")
 		if f.Kind == "files" || f.Kind == "host" {
 			lines[0] += " To store it, run this where the file is:"
 			command("scan adopt " + quote(fileOf(f.Place)) + " MOUNT/PATH --owner " + quote(f.Owner))
 		}
 	case "open":
 		lines = append(lines, "The value was not compared yet, the report had no value, or you may not know the result.")
+	}
+	if f.NotCompared != "" {
+		lines = append(lines, f.NotCompared)
+	}
+	if f.Leak != "closed" && f.State != "live" && f.State != "accepted" {
+		lines = append(lines, "Removing the copy does not close the leak. When the issuer has revoked the value, run:")
+		command("findings close " + f.Id + " --reason TEXT")
 	}
 	return lines
 }

@@ -3,6 +3,7 @@ package scan
 import (
 	"bytes"
 	"cmp"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"maps"
@@ -12,6 +13,9 @@ import (
 	"strings"
 	"time"
 	"unicode/utf8"
+
+	"github.com/conclave-secrets/conclave/internal/exposure"
+	"github.com/conclave-secrets/conclave/scan/codec"
 
 	"github.com/spf13/cobra"
 
@@ -40,7 +44,9 @@ func adoptCommand() *cobra.Command {
 		Use: "adopt FILE[:LINE[:COLUMN]] PATH [KEY=VALUE...]", Short: "Store a plaintext secret that a scan found",
 		Long: `Store a plaintext secret that a scan found as a new KV secret, with a class and
 an owner. The file is not changed. The value has been exposed, so the secret
-expires after --rotate-within and appears in the rotation report.
+expires after --rotate-within and appears in the rotation report, until it has a
+new value. The generate rotator never replaces it. A value that cannot be
+decoded exactly is rejected. To convert whole files, use "conclave adopt".
 
 If the file has several secrets, add the line. Further fields are written as for
 "conclave kv put". The class db-credential needs host and username, oauth-client
@@ -76,11 +82,15 @@ func (a *adoption) run(c *cobra.Command, args []string) error {
 			return err
 		}
 	}
-	f, err := findOne(c, args[0])
+	file, f, err := findOne(c, args[0])
 	if err != nil {
 		return err
 	}
-	class, secret := f.Class, f.Value.Expose()
+	secret, err := exactValue(file, f)
+	if err != nil {
+		return err
+	}
+	class := f.Class
 	if len(args) == 2 {
 		class = cmp.Or(simplerClasses[class], class)
 	}
@@ -100,6 +110,9 @@ func (a *adoption) run(c *cobra.Command, args []string) error {
 	}
 	due := time.Now().Add(time.Duration(a.within)).Truncate(time.Second)
 	options := []client.PutOption{client.CheckAndSet(0), client.SetClass(client.Class(class)), client.SetOwner(a.owner), client.SetExpires(due)}
+	options = append(options, client.SetCustom(map[string]string{
+		exposure.IssuedBy: exposure.Elsewhere, exposure.Exposed: time.Now().UTC().Format(time.RFC3339), exposure.ReplaceBy: due.UTC().Format(time.RFC3339),
+	}))
 	if a.environment != "" {
 		options = append(options, client.SetEnvironment(a.environment))
 	}
@@ -127,12 +140,34 @@ func deliveryAdvice(c *cobra.Command, path, field string) cli.Line {
 	if field == "" || field == "private_key" {
 		deliver = "run --path " + path + " --files /dev/shm/app"
 	}
-	return cli.Linef("The file is unchanged. Deliver the secret from Conclave instead:\n  %s -- COMMAND\nThen remove the secret from the file, and replace its value:\n  %s",
-		cli.CommandLine(c, deliver), cli.CommandLine(c, "rotation now "+path+" --compromised"))
+	return cli.Linef(`The file is unchanged. Deliver the secret from Conclave instead:
+  %s -- COMMAND
+The value stays exposed until you replace it at its issuer. Then store the new
+value, and close the leak with "conclave findings close".
+To convert whole files and rotate database passwords, use "conclave adopt".`, cli.CommandLine(c, deliver))
+}
+
+// exactValue returns what the file's program reads. A detector can cut a value, or keep its
+// escapes.
+func exactValue(file string, f *scan.Finding) ([]byte, error) {
+	data, err := os.ReadFile(file)
+	if err != nil {
+		return nil, err
+	}
+	found := f.Value.Expose()
+	if block, _ := pem.Decode(found); block != nil && bytes.Contains(data, found) || bytes.Equal(bytes.TrimSpace(data), bytes.TrimSpace(found)) {
+		return found, nil
+	}
+	if decoded, err := codec.Decode(file, data); err == nil {
+		if field, ok := decoded.At(f.Line, string(found)); ok && field.Exact {
+			return []byte(field.Value), nil
+		}
+	}
+	return nil, fmt.Errorf("cannot decode the value in %s exactly, so nothing was stored; adopt the whole file with 'conclave adopt', or enter the value with 'conclave kv put'", cli.Printable(file))
 }
 
 // findOne scans a file and returns the one secret at FILE[:LINE[:COLUMN]].
-func findOne(c *cobra.Command, place string) (*scan.Finding, error) {
+func findOne(c *cobra.Command, place string) (string, *scan.Finding, error) {
 	file, numbers := place, []int{}
 	for len(numbers) < 2 {
 		i := strings.LastIndexByte(file, ':')
@@ -143,22 +178,22 @@ func findOne(c *cobra.Command, place string) (*scan.Finding, error) {
 		file, numbers = file[:i], append([]int{n}, numbers...)
 	}
 	if info, err := os.Stat(file); err != nil || info.IsDir() {
-		return nil, cmp.Or(err, cli.Usagef("%s is a directory; specify the file that has the secret", cli.Printable(file)))
+		return "", nil, cmp.Or(err, cli.Usagef("%s is a directory; specify the file that has the secret", cli.Printable(file)))
 	}
 	o := scan.Options{}
 	if config := existing(rootOf(file), configFiles...); config != nil {
 		var err error
 		if o.Config, err = scan.LoadConfig(config[0]); err != nil {
-			return nil, err
+			return "", nil, err
 		}
 	}
 	scanner, err := scan.New(o)
 	if err != nil {
-		return nil, err
+		return "", nil, err
 	}
 	result, err := scanner.Host(c.Context(), file)
 	if err != nil {
-		return nil, err
+		return "", nil, err
 	}
 	var found []*scan.Finding
 	var places []string
@@ -171,11 +206,11 @@ func findOne(c *cobra.Command, place string) (*scan.Finding, error) {
 	}
 	switch {
 	case len(found) == 1:
-		return found[0], nil
+		return file, found[0], nil
 	case len(found) > 1:
-		return nil, cli.Usagef("there are several secrets; specify one of them:\n%s", strings.Join(places, "\n"))
+		return "", nil, cli.Usagef("there are several secrets; specify one of them:\n%s", strings.Join(places, "\n"))
 	case !result.Complete():
-		return nil, fmt.Errorf("cannot read %s: %s", cli.Printable(file), result.Gaps[0].Reason)
+		return "", nil, fmt.Errorf("cannot read %s: %s", cli.Printable(file), result.Gaps[0].Reason)
 	}
-	return nil, fmt.Errorf("the scan found no secret at %s; store it with 'conclave kv put' instead", cli.Printable(place))
+	return "", nil, fmt.Errorf("the scan found no secret at %s; store it with 'conclave kv put' instead", cli.Printable(place))
 }

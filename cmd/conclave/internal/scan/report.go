@@ -111,7 +111,7 @@ func reported(f *scan.Finding) *conclavev1.ReportedFinding {
 	}}
 	if value := f.Value.Expose(); len(value) > 0 {
 		digest := fingerprint.Digest(value)
-		out.Digest = digest[:]
+		out.Digest, out.PublicKeySha256 = digest[:], fingerprint.PublicKeyOf(value)
 	}
 	return out
 }

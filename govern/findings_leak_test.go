@@ -1,0 +1,158 @@
+package govern_test
+
+import (
+	"crypto/ed25519"
+	"crypto/x509"
+	"encoding/pem"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/govern/findings"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+// hasLeaks is hasFindings for the leak status. The checklist's count must agree.
+func hasLeaks(s *scenario.Stage, want string) {
+	s.Helper()
+	<-time.After(20 * time.Second)
+	var got []string
+	for _, f := range s.Findings() {
+		got = append(got, f.Place.GetPath()+":"+f.Leak)
+	}
+	root, _ := s.Services.Host.View()
+	coverage, err := findings.CoverageOf(root, s.Node.Now())
+	if slices.Sort(got); err != nil || strings.Join(got, " ") != want || coverage[0].Open != strings.Count(want, ":open") {
+		s.Fatalf("the leaks are %q, want %q; the coverage is %v, %v", got, want, coverage[0], err)
+	}
+}
+
+// The state gone counted as resolved, and a replaced value in a Git history did not.
+func TestLeakBelongsToTheCredential(t *testing.T) {
+	withFindings(t, func(t *testing.T, s *scenario.Stage) {
+		s.Store("a", "old")
+		s.Store("a", "new")
+		s.Report("repo", scenario.FilesReport(scenario.Found("a", "value"), scenario.Found("b", "value"), scenario.Found("old", "old")))
+		hasLeaks(s, "a:open b:open old:closed")
+		s.Report("repo", scenario.FilesReport())
+		s.Advance(31 * 24 * time.Hour)
+		hasLeaks(s, "a:open b:open")
+		hasFindings(s, "a:gone b:gone")
+
+		s.Report("repo", scenario.FilesReport(scenario.Found("b", "value")))
+		hasFindings(s, "a:gone b:unmanaged")
+		path := "sys/findings/close/" + findingAt(s, "a").Id
+		s.Policy("service", `path "sys/findings*" { capabilities = ["update", "sudo"] }`)
+		s.Policy("reader", `path "sys/findings" { capabilities = ["read"] }`)
+		tokenWith := func(policy string) string {
+			return s.Token(&conclavev1.CreateTokenRequest{Policies: []string{policy}}).Token
+		}
+		if _, err := s.As(tokenWith("service"), engine.Write, path, `{"reason": "r"}`); !fault.Is(err, fault.Denied) {
+			t.Errorf("the statement of a service: %v", err)
+		}
+		s.Op(engine.Write, path, `{"reason": "revoked at the vendor"}`)
+		hasLeaks(s, "a:closed b:closed")
+		if !strings.Contains(s.AuditText(), "revoked at the vendor") {
+			t.Error("the audit log lacks the statement")
+		}
+		for _, f := range s.By(tokenWith("reader")).Findings() {
+			if f.Closure != nil || f.Id == findingAt(s, "b").Id && f.Leak != "unknown" {
+				t.Errorf("a caller without sudo sees %v", f)
+			}
+		}
+
+		s.Store("b", "value")
+		hasLeaks(s, "a:open b:open")
+		if _, err := s.As("", engine.Write, path, `{"reason": "r"}`); !fault.Is(err, fault.Precondition) {
+			t.Errorf("closing a live value: %v", err)
+		}
+		s.Op(engine.Delete, path, "")
+		s.Op(engine.Delete, "secret/metadata/b", "")
+		hasLeaks(s, "a:open b:open")
+	})
+}
+
+// The generate rotator replaced an adopted password, which its database still accepted.
+func TestOnlyTheIssuerRevokesAnAdoptedValue(t *testing.T) {
+	withFindings(t, func(t *testing.T, s *scenario.Stage) {
+		for _, name := range []string{"a", "b"} {
+			s.Store(name, "first "+name)
+			s.Op(engine.Write, "secret/metadata/"+name, `{"custom_metadata": {"issued_by": "elsewhere"}}`)
+		}
+		s.Op(engine.Write, "sys/rotation/policies/p", `{"path": "secret/*", "max_age": "900d", "rotator": "generate"}`)
+		defer s.RunJobs("rotation-steps")()
+		if _, err := s.As("", engine.Write, "sys/rotation/rotate/secret/a", ""); !strings.Contains(fmt.Sprint(err), "at its issuer") {
+			t.Errorf("the rotation: %v", err)
+		}
+		s.Report("repo", scenario.FilesReport(scenario.Found("a", "first a"), scenario.Found("b", "first b")))
+		hasFindings(s, "a:live b:live")
+		s.Store("a", "second")
+		s.Store("b", "second")
+		hasFindings(s, "a:outdated b:outdated")
+		hasLeaks(s, "a:open b:open")
+		s.Op(engine.Write, "secret/metadata/a", `{"custom_metadata": {"issued_by": "elsewhere", "retired_version": "1"}}`)
+		s.Op(engine.Delete, "secret/metadata/b", "")
+		hasLeaks(s, "a:closed b:open")
+	})
+}
+
+// An adopted secret kept its deadline after it was replaced.
+func TestNewValueClearsTheDeadlineOfAnAdoption(t *testing.T) {
+	t.Parallel()
+	s := scenario.New(t).Unseal()
+	due := s.Node.Now().Add(time.Hour).UTC().Truncate(time.Second)
+	s.Store("a", "first")
+	s.Must(engine.Write, "secret/metadata/a", &conclavev1.WriteMetadataRequest{Metadata: &conclavev1.Metadata{
+		Expires: timestamppb.New(due), CustomMetadata: &conclavev1.CustomMetadata{Fields: map[string]string{"replace_by": due.Format(time.RFC3339)}},
+	}})
+	for _, value := range []string{"first", "second"} {
+		s.Store("a", value)
+		root, _ := s.Services.Host.View()
+		if item, err := s.Services.Inventory.Find(root.Begin(false), s.Node.Now(), "secret/a"); err != nil || item.Expires.IsZero() != (value == "second") {
+			t.Errorf("with the %s value: %v, %v", value, item, err)
+		}
+	}
+}
+
+// Tokens were compared only with the class token, and keys only with KV secrets.
+func TestEveryKindOfCredentialIsCompared(t *testing.T) {
+	withFindings(t, func(t *testing.T, s *scenario.Stage) {
+		newKey := func() (key, csr string) {
+			_, private, _ := ed25519.GenerateKey(nil)
+			der, _ := x509.MarshalPKCS8PrivateKey(private)
+			request, _ := x509.CreateCertificateRequest(nil, new(x509.CertificateRequest), private)
+			return string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})), string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: request}))
+		}
+		s.Op(engine.Write, "sys/mounts/pki", `{"type": "pki"}`)
+		s.Op(engine.Write, "sys/mounts/ssh", `{"type": "ssh"}`)
+		ca := s.Op(engine.Write, "pki/root/generate/exported", `{"common_name": "root", "key_type": "ec", "ttl": "100h"}`)
+		s.Op(engine.Write, "pki/roles/web", `{"allow_any_name": true, "key_type": "ec", "ttl": "1h"}`)
+		leaf := s.Op(engine.Write, "pki/issue/web", `{"common_name": "a.example"}`)
+		sshKey, _ := newKey()
+		s.Op(engine.Write, "ssh/config/ca", fmt.Sprintf(`{"private_key": %q}`, sshKey))
+		serverKey, csr := newKey()
+		s.Must(engine.Write, "sys/enrollment/enroll", &conclavev1.EnrollRequest{Token: s.EnrollmentToken("web1").Token, Csr: csr})
+		s.Store("file", "db:5432:shop:shop:in\\:file\n")
+		withoutPublicKey := scenario.Found("ca", ca.Text("private_key"))
+		withoutPublicKey.PublicKeySha256 = nil
+		s.Report("repo", scenario.FilesReport(
+			withoutPublicKey, scenario.Found("leaf", leaf.Text("private_key")), scenario.Found("ssh", sshKey), scenario.Found("server", serverKey),
+			scenario.Found("token", s.Token(new(conclavev1.CreateTokenRequest)).Token), scenario.Found("file", "in:file"), scenario.Found("other", "other"),
+		))
+		hasFindings(s, "ca:live file:live leaf:live other:unmanaged server:live ssh:live token:live")
+		if findingAt(s, "other").NotCompared == "" {
+			t.Error("an unmanaged finding does not say what was left out")
+		}
+		s.Op(engine.Write, "pki/revoke", fmt.Sprintf(`{"serial_number": %q}`, leaf.Text("serial_number")))
+		s.Op(engine.Delete, findingAt(s, "server").Matches[0].Path, "")
+		s.Op(engine.Delete, "ssh/config/ca", "") // hosts still trust it
+		hasLeaks(s, "ca:open file:open leaf:closed other:open server:closed ssh:open token:open")
+	})
+}
