@@ -106,3 +106,22 @@ func FuzzParts(f *testing.F) {
 		}
 	})
 }
+
+// Stored files were split into lines, whatever their format.
+func TestStoredFilesAreDecoded(t *testing.T) {
+	t.Parallel()
+	for stored, value := range map[string]string{
+		`db:5432:shop:shop:a\:b`:                           "a:b",
+		`<?php define('DB_PASSWORD', 'a\'b');`:             "a'b",
+		`<a><password>a&lt;b</password></a>`:               "a<b",
+		"machine h login u password ab":                    "ab",
+		"services:\n  a:\n    environment:\n      P: a$$b": "a$b",
+		"[client]\npassword=\"a#b\" # old":                 "a#b",
+		`db.password=a\u0062`:                              "ab",
+		"ca: -----BEGIN X\npassword: 'a''b'":               "a'b",
+	} {
+		if _, found := fieldWith(stored, value); !found {
+			t.Errorf("%q does not contain %q", stored, value)
+		}
+	}
+}

@@ -34,7 +34,13 @@ func appendText(parts []Part, field string, text []byte, depth int) []Part {
 	if text[0] == '{' && depth < maxDepth && json.Valid(text) {
 		return appendJSON(parts, field, text, depth)
 	}
-	parts = append(parts, Part{Field: field, Value: text})
+	return append(parts, withDecoded(asWritten(field, text), field, text)...)
+}
+
+// asWritten returns what a scanner reports if it does not decode a file, as with imported reports
+// and release 0.3.0. Without these parts, such a live finding would look replaced.
+func asWritten(field string, text []byte) []Part {
+	parts := []Part{{Field: field, Value: text}}
 	if bytes.Contains(text, []byte(pemStart)) {
 		for _, key := range privateKey.FindAll(text, -1) {
 			parts = append(parts, Part{field, key, true})

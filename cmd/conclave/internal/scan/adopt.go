@@ -159,11 +159,16 @@ func exactValue(file string, f *scan.Finding) ([]byte, error) {
 		return found, nil
 	}
 	if decoded, err := codec.Decode(file, data); err == nil {
-		if field, ok := decoded.At(f.Line, string(found)); ok && field.Exact {
+		if field, ok := decoded.At(f.Line, string(found)); ok && field.Exact && !isWordOf(field.Value, string(found)) {
 			return []byte(field.Value), nil
 		}
 	}
 	return nil, fmt.Errorf("cannot decode the value in %s exactly, so nothing was stored; adopt the whole file with 'conclave adopt', or enter the value with 'conclave kv put'", cli.Printable(file))
+}
+
+// isWordOf reports an ambiguity: the value may be a passphrase, or a text such as "Bearer TOKEN".
+func isWordOf(value, found string) bool {
+	return strings.Contains(value, found) && len(strings.Fields(value)) > len(strings.Fields(found))
 }
 
 // findOne scans a file and returns the one secret at FILE[:LINE[:COLUMN]].
