@@ -10,6 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-secrets/conclave/engine/pki"
+	"github.com/conclave-secrets/conclave/engine/ssh"
+
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -139,7 +142,7 @@ func TestEveryKindOfCredentialIsCompared(t *testing.T) {
 		s.Op(engine.Write, "ssh/config/ca", fmt.Sprintf(`{"private_key": %q}`, sshKey))
 		serverKey, csr := newKey()
 		s.Must(engine.Write, "sys/enrollment/enroll", &conclavev1.EnrollRequest{Token: s.EnrollmentToken("web1").Token, Csr: csr})
-		s.Store("file", "db:5432:shop:shop:in\\:file\n")
+		s.Store("file", `db:5432:shop:shop:in\\:file\n`)
 		withoutPublicKey := scenario.Found("ca", ca.Text("private_key"))
 		withoutPublicKey.PublicKeySha256 = nil
 		s.Report("repo", scenario.FilesReport(
@@ -154,5 +157,5 @@ func TestEveryKindOfCredentialIsCompared(t *testing.T) {
 		s.Op(engine.Delete, findingAt(s, "server").Matches[0].Path, "")
 		s.Op(engine.Delete, "ssh/config/ca", "") // hosts still trust it
 		hasLeaks(s, "ca:open file:open leaf:closed other:open server:closed ssh:open token:open")
-	})
+	}, pki.Engine(), ssh.Engine())
 }

@@ -42,10 +42,10 @@ func findingAt(s *scenario.Stage, path string) *conclavev1.Finding {
 }
 
 // withFindings runs a test in virtual time, with the source "repo" and the job.
-func withFindings(t *testing.T, test func(t *testing.T, s *scenario.Stage)) {
+func withFindings(t *testing.T, test func(t *testing.T, s *scenario.Stage), engines ...engine.Engine) {
 	t.Parallel()
 	coretest.InVirtualTime(t, func(t *testing.T) {
-		s := scenario.New(t).Unseal()
+		s := scenario.New(t, engines...).Unseal()
 		s.AddSource("repo", "web")
 		defer s.RunJobs("findings")()
 		test(t, s)
