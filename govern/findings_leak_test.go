@@ -142,7 +142,7 @@ func TestEveryKindOfCredentialIsCompared(t *testing.T) {
 		s.Op(engine.Write, "ssh/config/ca", fmt.Sprintf(`{"private_key": %q}`, sshKey))
 		serverKey, csr := newKey()
 		s.Must(engine.Write, "sys/enrollment/enroll", &conclavev1.EnrollRequest{Token: s.EnrollmentToken("web1").Token, Csr: csr})
-		s.Store("file", `db:5432:shop:shop:in\\:file\n`)
+		s.Store("file", `db:5432:shop:shop:in\\:file`)
 		withoutPublicKey := scenario.Found("ca", ca.Text("private_key"))
 		withoutPublicKey.PublicKeySha256 = nil
 		s.Report("repo", scenario.FilesReport(
