@@ -79,7 +79,7 @@ func (r *request) plan(in *conclavev1.ChangeVariablesRequest) (*change, error) {
 	}
 	p := &change{config: c, VariableChanges: compare(before, after)}
 	p.Version, p.writes = r.versionOf(c), gone || len(namesIn(p.VariableChanges)) > 0
-	if err := cmp.Or(checkCollisions(after, p.Added), r.checkBase(p, before, in.BaseVersion)); err != nil {
+	if err := cmp.Or(checkCollisions(after, p.Added), r.checkBase(c, namesIn(p.VariableChanges), before, in.BaseVersion)); err != nil {
 		return nil, err
 	}
 	var literals []byte
@@ -112,10 +112,17 @@ func (r *request) apply(c config, before set, in *conclavev1.ChangeVariablesRequ
 		}
 	}
 	for _, v := range in.Set {
-		if !v.Reference {
+		switch {
+		case v.MustBeNew && before[v.Name].isSet():
+			return nil, fault.New(fault.AlreadyExists, "%s already has the variable %s; edit it, or choose another name", c, v.Name)
+		case in.KeepReferences && before[v.Name].reference != nil:
+			r.notes = append(r.notes, "skipped "+v.Name+", which is a reference; 'conclave env set' replaces it")
+		case !v.Reference:
 			after[v.Name] = value{literal: quote(v.Value)}
-		} else if after[v.Name], err = r.newReference(c, v); err != nil {
-			return nil, err
+		default:
+			if after[v.Name], err = r.newReference(c, v); err != nil {
+				return nil, err
+			}
 		}
 	}
 	if in.From != "" {
@@ -146,7 +153,7 @@ func (r *request) promote(to config, after set, in *conclavev1.ChangeVariablesRe
 		}
 		after[name] = v
 	}
-	return nil
+	return r.checkBase(from, in.Promote, source, in.FromVersion)
 }
 
 // checkCollisions looks only at new names, so that an old mistake blocks no other change.
@@ -164,20 +171,20 @@ func checkCollisions(after set, added []string) error {
 }
 
 // checkBase fails if somebody has changed one of the same variables since a version.
-func (r *request) checkBase(p *change, current set, version *uint32) (err error) {
-	if version == nil || *version == p.Version {
+func (r *request) checkBase(c config, names []string, current set, version *uint32) (err error) {
+	if version == nil || *version == r.versionOf(c) {
 		return nil
 	}
 	var base set
 	if *version > 0 {
-		if base, err = r.read(p.config, *version); fault.Is(err, fault.NotFound) {
+		if base, err = r.read(c, *version); fault.Is(err, fault.NotFound) {
 			return fault.New(fault.Conflict, "the variables have changed, and version %d is no longer available to compare them; reload and try again", *version)
 		} else if err != nil {
 			return err
 		}
 	}
-	if names := slices.DeleteFunc(namesIn(p.VariableChanges), func(name string) bool { return base[name].equal(current[name]) }); len(names) > 0 {
-		return fault.New(fault.Conflict, "somebody else has changed %s meanwhile; reload and try again", strings.Join(names, ", "))
+	if names := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return base[name].equal(current[name]) }); len(names) > 0 {
+		return fault.New(fault.Conflict, "somebody else has changed %s in %s meanwhile; reload and try again", strings.Join(names, ", "), c)
 	}
 	return nil
 }
@@ -199,7 +206,7 @@ func (s *Store) change(_ context.Context, call *engine.Call, in *conclavev1.Chan
 	if err == nil {
 		err = r.grant(inner, p, in)
 	}
-	if p.Notes = inner.Warnings; err != nil || in.DryRun {
+	if p.Notes = append(r.notes, inner.Warnings...); err != nil || in.DryRun {
 		return p.VariableChanges, err
 	}
 	if p.writes {

@@ -30,6 +30,7 @@ type request struct {
 	caller   *access.Caller
 	from     string
 	subjects []engine.Subject
+	notes    []string
 }
 
 // begin also serves the hooks of KV. The caller is nil if it is anonymous or a job.

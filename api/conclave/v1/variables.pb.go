@@ -176,7 +176,9 @@ type VariableValue struct {
 	// The value.
 	Value string `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
 	// Whether the value is text with ${PATH#FIELD}, ${PATH#FIELD|url} or ${VARIABLE}. In it, $${ stands for ${.
-	Reference     bool `protobuf:"varint,3,opt,name=reference,proto3" json:"reference,omitempty"`
+	Reference bool `protobuf:"varint,3,opt,name=reference,proto3" json:"reference,omitempty"`
+	// Whether the request fails if the variable exists.
+	MustBeNew     bool `protobuf:"varint,4,opt,name=must_be_new,json=mustBeNew,proto3" json:"must_be_new,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -232,6 +234,13 @@ func (x *VariableValue) GetReference() bool {
 	return false
 }
 
+func (x *VariableValue) GetMustBeNew() bool {
+	if x != nil {
+		return x.MustBeNew
+	}
+	return false
+}
+
 // ChangeVariablesRequest changes some variables of an environment, and keeps the others.
 type ChangeVariablesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -252,7 +261,11 @@ type ChangeVariablesRequest struct {
 	// The sensitivity label, if the request creates the secret.
 	Sensitivity string `protobuf:"bytes,8,opt,name=sensitivity,proto3" json:"sensitivity,omitempty"`
 	// Whether to return the result without changing anything.
-	DryRun        bool `protobuf:"varint,9,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	DryRun bool `protobuf:"varint,9,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	// Whether set skips the variables that are references, with a note.
+	KeepReferences bool `protobuf:"varint,10,opt,name=keep_references,json=keepReferences,proto3" json:"keep_references,omitempty"`
+	// The version of the other environment that the caller has seen. A promotion fails if one of its variables has changed there since.
+	FromVersion   *uint32 `protobuf:"varint,11,opt,name=from_version,json=fromVersion,proto3,oneof" json:"from_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -348,6 +361,20 @@ func (x *ChangeVariablesRequest) GetDryRun() bool {
 		return x.DryRun
 	}
 	return false
+}
+
+func (x *ChangeVariablesRequest) GetKeepReferences() bool {
+	if x != nil {
+		return x.KeepReferences
+	}
+	return false
+}
+
+func (x *ChangeVariablesRequest) GetFromVersion() uint32 {
+	if x != nil && x.FromVersion != nil {
+		return *x.FromVersion
+	}
+	return 0
 }
 
 // VariableChanges names the differences between two versions.
@@ -930,11 +957,12 @@ const file_conclave_v1_variables_proto_rawDesc = "" +
 	"\x04path\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x1a\n" +
 	"\x05field\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\x05field\x12\x16\n" +
 	"\x06static\x18\x05 \x01(\bR\x06static\x12\x10\n" +
-	"\x03url\x18\x06 \x01(\bR\x03url\"g\n" +
+	"\x03url\x18\x06 \x01(\bR\x03url\"\x87\x01\n" +
 	"\rVariableValue\x12\x1c\n" +
 	"\x04name\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x04name\x12\x1a\n" +
 	"\x05value\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\x05value\x12\x1c\n" +
-	"\treference\x18\x03 \x01(\bR\treference\"\xc8\x02\n" +
+	"\treference\x18\x03 \x01(\bR\treference\x12\x1e\n" +
+	"\vmust_be_new\x18\x04 \x01(\bR\tmustBeNew\"\xaa\x03\n" +
 	"\x16ChangeVariablesRequest\x12,\n" +
 	"\x03set\x18\x01 \x03(\v2\x1a.conclave.v1.VariableValueR\x03set\x12\x1a\n" +
 	"\x05unset\x18\x02 \x03(\tB\x04\xa8\xb2\x19\x01R\x05unset\x12\x1e\n" +
@@ -944,8 +972,12 @@ const file_conclave_v1_variables_proto_rawDesc = "" +
 	"\fbase_version\x18\x06 \x01(\rH\x00R\vbaseVersion\x88\x01\x01\x12\x14\n" +
 	"\x05grant\x18\a \x01(\bR\x05grant\x12&\n" +
 	"\vsensitivity\x18\b \x01(\tB\x04\xa8\xb2\x19\x01R\vsensitivity\x12\x17\n" +
-	"\adry_run\x18\t \x01(\bR\x06dryRunB\x0f\n" +
-	"\r_base_version\"\x9e\x02\n" +
+	"\adry_run\x18\t \x01(\bR\x06dryRun\x12'\n" +
+	"\x0fkeep_references\x18\n" +
+	" \x01(\bR\x0ekeepReferences\x12&\n" +
+	"\ffrom_version\x18\v \x01(\rH\x01R\vfromVersion\x88\x01\x01B\x0f\n" +
+	"\r_base_versionB\x0f\n" +
+	"\r_from_version\"\x9e\x02\n" +
 	"\x0fVariableChanges\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1a\n" +
 	"\x05added\x18\x02 \x03(\tB\x04\xa8\xb2\x19\x01R\x05added\x12\x1e\n" +
