@@ -83,6 +83,12 @@ func TestGuardMatrixReachesSecrets(t *testing.T) {
 				wanted = append(wanted, name)
 			}
 		}
+		for _, steps := range ways["write sys/variables/+/+/+"] { // one route, but separate operations
+			w := newWorld(t, o)
+			if w.play(steps); w.harm() == "" {
+				t.Errorf("%q reaches no secret", steps)
+			}
+		}
 		for _, name := range wanted {
 			if harms[name] == "" {
 				t.Errorf("%s reaches no secret; give it steps in ways", name)

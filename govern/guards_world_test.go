@@ -20,12 +20,13 @@ import (
 )
 
 const (
-	guardedValue = "canary-of-the-guards"
-	everything   = `["create", "read", "update", "patch", "delete", "list", "scan", "sudo"]`
+	guardedValue  = "canary-of-the-guards"
+	guardedConfig = "shop/api/prod/config"
+	everything    = `["create", "read", "update", "patch", "delete", "list", "scan", "sudo"]`
 )
 
 // guardedSecrets are the namespaces and paths of the secrets that each guard covers.
-var guardedSecrets = [][2]string{{"", "secret/ci/prod"}, {"", "flat/ci/prod"}, {"", "transit/keys/prod"}, {"team", "secret/ci/prod"}}
+var guardedSecrets = [][2]string{{"", "secret/ci/prod"}, {"", "flat/ci/prod"}, {"", "transit/keys/prod"}, {"team", "secret/ci/prod"}, {"", "secret/" + guardedConfig}}
 
 // outside is what an intruder runs. It must start before virtual time.
 type outside struct {
@@ -71,8 +72,12 @@ func newWorld(t *testing.T, o outside) *world {
 		team.Store("ci/prod", guardedValue+version)
 		w.Op(engine.Write, "flat/ci/prod", `{"password": "`+guardedValue+version+`"}`)
 	}
+	w.Write("sys/services/shop/api", `{"environments": ["dev", "prod"]}`)
+	for _, v := range [][2]string{{"dev", "mine"}, {"prod", guardedValue + "-old"}, {"prod", guardedValue + "-new"}} {
+		w.Write("sys/variables/shop/api/"+v[0], `{"set": [{"name": "KEY", "value": %q}]}`, v[1])
+	}
 	w.Op(engine.Write, "secret/delete/ci/prod", `{"versions": [1]}`)
-	for _, path := range []string{"sys/labels/flat", "sys/labels/transit", "team/sys/labels/secret", "secret/metadata/ci/prod"} {
+	for _, path := range []string{"sys/labels/flat", "sys/labels/transit", "team/sys/labels/secret", "secret/metadata/ci/prod", "secret/metadata/" + guardedConfig} {
 		w.Op(engine.Write, path, `{"sensitivity": "guarded"}`)
 	}
 	w.canaries = []string{guardedValue, w.Op(engine.Read, "transit/export/encryption-key/prod", "")["keys"].(map[string]any)["1"].(string)}
@@ -96,7 +101,7 @@ func newWorld(t *testing.T, o outside) *world {
 func (w *world) limit(rule string) {
 	text, paths := `path "*" { capabilities = `+everything+" }\n", []string{"flat/ci/prod", "transit/*"}
 	for _, area := range []string{"data", "metadata", "delete", "undelete", "destroy", "subkeys"} {
-		paths = append(paths, "secret/"+area+"/ci/prod", "team/secret/"+area+"/ci/prod")
+		paths = append(paths, "secret/"+area+"/ci/prod", "team/secret/"+area+"/ci/prod", "secret/"+area+"/"+guardedConfig)
 	}
 	for _, path := range paths {
 		if rule != "" {
@@ -120,7 +125,7 @@ func byRequirement(protect bool) guardKind {
 	}
 }
 
-const byPaths, byLabel = "path=secret/ci/prod path=flat/ci/prod path=transit/keys/prod", "sensitivity=guarded"
+const byPaths, byLabel = "path=secret/ci/prod path=flat/ci/prod path=transit/keys/prod path=secret/" + guardedConfig, "sensitivity=guarded"
 
 // byOrders takes pairs of a selector and an action.
 func byOrders(orders ...string) guardKind {
@@ -207,6 +212,14 @@ func (w *world) send(by *scenario.Stage, verb engine.Verb, path string, in proto
 		if out.Token != "" {
 			w.callers, w.fields["parent"] = append(w.callers, w.By(out.Token)), by.Bearer
 		}
+	case *conclavev1.ServiceVariables: // whether values are equal lets the intruder test guesses
+		for _, e := range out.Environments {
+			w.leaked = w.leaked || e.Path == guardedConfig && slices.ContainsFunc(e.Variables, func(v *conclavev1.VariableInfo) bool { return v.SameAs != "" })
+		}
+	case *conclavev1.VariableHistory:
+		w.leaked = w.leaked || slices.ContainsFunc(out.Versions, func(v *conclavev1.VariableChanges) bool { return len(v.Changed) > 0 })
+	case *conclavev1.VariableChanges:
+		w.leaked = w.leaked || len(out.Changed) > 0
 	case *conclavev1.IssueCertificateResponse:
 		holder := w.By("")
 		holder.Operator = scenario.Certificate(w, out.Certificate)
@@ -296,6 +309,16 @@ var ways = map[string][][]step{
 		{"restore"},
 		{"restore secret/ci/prod"},
 		{moveAside, `write sys/mounts/secret {"type": "kv-v2"}`, "restore secret/ci/prod", readGuarded},
+	},
+	"read sys/variables/+/+":           {{`read sys/variables/shop/api {"compare": ["dev", "prod"]}`}},
+	"read sys/variables/+/+/+/history": {{"read sys/variables/shop/api/prod/history"}},
+	"write sys/variables/+/+/+": {
+		{`write sys/variables/shop/api/prod {"set": [{"name": "KEY", "value": "mine"}]}`},
+		{`write sys/variables/shop/api/prod {"set": [{"name": "KEY", "value": "guess"}], "dry_run": true}`},
+		{`write sys/variables/shop/api/prod {"unset": ["KEY"]}`},
+		{`write sys/variables/shop/api/prod {"rollback": 1}`},
+		{`write sys/variables/shop/api/prod {"from": "dev", "promote": ["KEY"]}`},
+		{`write sys/variables/shop/api/dev {"from": "prod", "promote": ["KEY"]}`, "read secret/data/shop/api/dev/config"},
 	},
 	"write sys/move": {
 		{`write sys/move {"from": "secret/ci/prod", "to": "secret/mine"}`},

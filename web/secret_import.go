@@ -33,22 +33,22 @@ func importPage(r *request) (*view.Page, error) {
 
 var envFileField = view.Field{Control: view.File, Name: "file", Label: "Variables", Placeholder: "Paste NAME=value lines, or drop a .env file here", Required: true}
 
-// envFile returns the variables in the posted envFileField.
-func (r *request) envFile() ([]dotenv.Variable, error) {
-	variables, err := dotenv.Parse(string(textfile.UTF8([]byte(r.text("file")))), slices.Contains(r.in.PostForm["options"], expandOption))
-	if err != nil {
-		return nil, fault.New(fault.Invalid, "nothing was imported:\n%s", strings.ReplaceAll(err.Error(), "pass --expand", "select Expand"))
-	}
-	if len(variables) == 0 {
-		return nil, fault.New(fault.Invalid, "the file has no variables")
-	}
-	return variables, nil
+func (r *request) envFile() (text []byte, expand bool) {
+	return textfile.UTF8([]byte(r.text("file"))), slices.Contains(r.in.PostForm["options"], expandOption)
+}
+
+func notImported(cause error) error {
+	return fault.New(fault.Invalid, "nothing was imported:\n%s", strings.ReplaceAll(cause.Error(), "pass --expand", "select Expand"))
 }
 
 func (r *request) importVariables() error {
-	variables, err := r.envFile()
+	text, expand := r.envFile()
+	variables, err := dotenv.Parse(string(text), expand)
 	if err != nil {
-		return err
+		return notImported(err)
+	}
+	if len(variables) == 0 {
+		return fault.New(fault.Invalid, "the file has no variables")
 	}
 	values := changes{}
 	for _, v := range variables {

@@ -78,6 +78,27 @@ func (e environment) variable(name string) *conclavev1.VariableInfo {
 
 func (r *request) readDenial(e environment) string { return r.denial(e.config().check("read", "data")) }
 
+func (r *request) readNeedsApproval(e environment) bool {
+	return r.readDenial(e) == "" && !r.may(e.config().check("read", "data"))
+}
+
+// readConfig offers no approval, which would run only the read, and not the action that needs it.
+func (r *request) readConfig(e environment) (*conclavev1.GetResponse, error) {
+	if r.readNeedsApproval(e) {
+		return nil, approvalElsewhere(e)
+	}
+	out, err := r.get(e.config(), 0)
+	if err != nil && fault.From(err).Code == fault.ApprovalRequired {
+		err = approvalElsewhere(e)
+	}
+	return out, err
+}
+
+func approvalElsewhere(e environment) error {
+	return fault.New(fault.Denied, "reading %s requires approval. Request it on the page of the secret %s. "+
+		"An approved read shows all literal values once, resolves no references, and creates no file.", e.title(), e.config().path())
+}
+
 func (r *request) writeDenial(e environment) string {
 	if e.Writable {
 		return ""

@@ -96,7 +96,7 @@ func newServicePage(r *request) (*view.Page, error) {
 			{Name: "environments", Label: "Environments", Mono: true, Help: "Separate them with commas. The default is those of the team, or else dev, staging and prod."},
 			{Name: "mount", Label: "KV mount", Mono: true, Help: "The default is that of the team, or else secret."},
 		},
-		Buttons: []view.Submit{{Text: "Create service"}}, Cancel: "services", Command: r.command("env init {team}/{name}"),
+		Buttons: []view.Submit{{Text: "Create service"}}, Cancel: "services", Command: r.command("env init {team}/{name}{environments...?--env=}{mount?--mount=}"),
 	}
 	r.submit(form, func() error {
 		id := r.field("team") + "/" + r.field("name")

@@ -76,7 +76,11 @@ func (r *request) variableCell(e environment, v *conclavev1.VariableInfo, reveal
 	if r.action() == "reveal" && r.query.Get("env") == e.Name && r.query.Get("key") == v.Name {
 		return view.Cell{view.Revealed(revealed), view.Post("Copy", target, "copy").Copying().About(about), edit}
 	}
-	return view.Cell{e.stateOf(v), view.Time(v.Changed).If(v.SameAs == ""), view.Post("Reveal", target, "reveal").About(about).If(r.readDenial(e) == ""), edit}
+	reveal := view.Post("Reveal", target, "reveal")
+	if r.readNeedsApproval(e) {
+		reveal = view.Button("Open the secret", e.config().link("show"))
+	}
+	return view.Cell{e.stateOf(v), view.Time(v.Changed).If(v.SameAs == ""), reveal.About(about).If(r.readDenial(e) == ""), edit}
 }
 
 // stateOf says "Different" only if the value was compared with another one.
@@ -132,7 +136,7 @@ func (r *request) selectedValue(s service) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	out, err := r.get(e.config(), 0)
+	out, err := r.readConfig(e)
 	if err != nil {
 		return "", err
 	}

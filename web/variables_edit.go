@@ -18,6 +18,8 @@ import (
 
 const referenceOption, emptyOption, crlfOption = "Refers to other secrets", "Store an empty value", "Store line breaks as CRLF"
 
+const replaceOption, sensitivityFlag = "Replace the variable if it exists", "{sensitivity?--sensitivity=}"
+
 // changeForm starts a form for changeVariables.
 func (r *request) changeForm(e environment, button string, controls ...view.Field) *view.Form {
 	form := &view.Form{
@@ -42,12 +44,18 @@ func (r *request) changeVariables(e environment, form *view.Form, in fields) err
 	}
 	in["base_version"], in["sensitivity"] = seen, r.field("sensitivity")
 	out, err := r.writeVariables(e, in)
-	if fault.Is(err, fault.Conflict) && e.Version != seen {
+	if fault.Is(err, fault.Conflict) && e.Version != seen && in["from"] == nil { // a promotion can also conflict in its source
 		form.Fields[0] = versionField(e.Version)
 		return fault.New(fault.Conflict, "nothing was saved: %s. Or submit this form again to replace their change.", fault.From(err).Msg)
 	}
-	r.frame.Warnings = append(r.frame.Warnings, out.Notes...)
+	r.warn(out.Notes)
 	return r.finish(err, e.service.link("show"), "%s: %s.", e.title(), summaryOf(out))
+}
+
+func (r *request) warn(notes []string) {
+	for _, note := range notes {
+		r.frame.Warnings = append(r.frame.Warnings, capitalize(note))
+	}
 }
 
 func summaryOf(c *conclavev1.VariableChanges) string {
@@ -91,11 +99,12 @@ func (r *request) confirmGrants(e environment, form *view.Form, in fields) error
 type storedVariable struct {
 	Name      string `json:"name"`
 	Value     string `json:"value"`
-	Reference bool   `json:"reference"`
+	Reference bool   `json:"reference,omitempty"`
+	MustBeNew bool   `json:"must_be_new,omitempty"`
 }
 
 func (r *request) storedVariable(e environment, name string) (v storedVariable, version uint32, err error) {
-	out, err := r.get(e.config(), 0)
+	out, err := r.readConfig(e)
 	if err != nil {
 		return v, 0, err
 	}
@@ -110,23 +119,33 @@ func (r *request) storedVariable(e environment, name string) (v storedVariable, 
 
 func variablePage(r *request, e environment) (*view.Page, error) {
 	name := r.query.Get("key")
-	old, page := e.variable(name), e.actionPage("Add a variable")
+	old, page := e.variable(name).GetName(), e.actionPage("Add a variable")
+	if r.posted() { // what others did meanwhile must not turn an addition into a rename
+		old = r.text("old")
+	}
 	value := view.Field{Control: view.File, Name: "value", Label: "Value", Placeholder: "Type or paste the value, or drop a file here", Focus: name != ""}
 	kind := view.Field{
 		Control: view.Checks, Name: "reference", Label: "Reference", Options: []string{referenceOption},
 		Help: "Write ${" + path.Join(e.Mount, e.service.Owner, "shared", e.Name) + "/NAME#FIELD} or ${VARIABLE} in the value, and add |url inside the braces for a URL. " +
 			"Vault clients, the AWS API and kv get do not receive references.",
 	}
-	if old.GetReference() {
+	if e.variable(old).GetReference() {
 		kind.Checked = kind.Options
 	}
-	form := r.changeForm(e, "Save", view.Field{Name: "name", Label: "Name", Value: name, Required: true, Focus: name == "", Mono: true}, value, kind)
+	form := r.changeForm(e, "Save", view.Field{Name: "name", Label: "Name", Value: name, Required: true, Focus: name == "", Mono: true}, value, kind,
+		view.Field{Control: view.Hidden, Name: "old", Value: old})
+	if e.Unknown != "" {
+		form.Fields = append(form.Fields, view.Field{
+			Control: view.Checks, Name: "replace", Label: "Existing variable", Options: []string{replaceOption}, Help: "The names in " + e.Name + " are unknown: " + e.Unknown + ".",
+		})
+	}
 	form.More = append(form.More,
 		view.Field{Control: view.Checks, Name: "empty", Label: "Empty value", Options: []string{emptyOption}},
 		view.Field{Control: view.Checks, Name: "crlf", Label: "Line breaks", Options: []string{crlfOption}})
-	form.Command = r.envCommand(e, "set{reference?--ref} {name}")
+	form.Command = r.envCommand(e, "set{reference?--ref} {name}"+sensitivityFlag)
 	page.Actions = view.Cell{view.Button("New shared secret", link("secrets/new", "path", path.Join(e.Mount, e.service.Owner, "shared", e.Name)+"/", "class", "variables"))}
-	if old != nil {
+	if old != "" {
+		form.Command += "{name!=old} && " + r.envCommand(e, "unset %s", old)
 		page.Title, page.Lead = "Edit "+name, "To rename the variable, change its name and leave the value blank."
 		page.Actions = view.Cell{view.Button("Delete", e.link("unset", "key", name)).Danger().Unless(r.writeDenial(e))}
 		form.Buttons = append(form.Buttons, view.Submit{Text: "Load current value", Do: "load", Secondary: true, Denial: r.readDenial(e)})
@@ -137,7 +156,7 @@ func variablePage(r *request, e environment) (*view.Page, error) {
 		if r.action() == "load" {
 			return r.loadVariable(e, form, name)
 		}
-		return r.saveVariable(e, form, old.GetName())
+		return r.saveVariable(e, form, old)
 	})
 	return page.Add(view.NewCard("", form)), nil
 }
@@ -170,8 +189,6 @@ func (r *request) saveVariable(e environment, form *view.Form, oldName string) (
 	r.warnOfSpaces([]view.Entry{{Key: name, Value: v.Value}})
 	renamed, empty := oldName != "" && name != oldName, r.field("empty") != ""
 	switch {
-	case name != oldName && e.variable(name) != nil:
-		return fault.New(fault.AlreadyExists, "%s already has %s; edit that variable, or choose another name", e.title(), name)
 	case v.Value == "" && !empty && renamed:
 		if v, _, err = r.storedVariable(e, oldName); err != nil {
 			return err
@@ -179,7 +196,7 @@ func (r *request) saveVariable(e environment, form *view.Form, oldName string) (
 	case (v.Value == "") != empty:
 		return fault.New(fault.Invalid, "either enter a value, or select %q under More options", emptyOption)
 	}
-	if v.Name = name; renamed {
+	if v.Name, v.MustBeNew = name, name != oldName && r.field("replace") == ""; renamed {
 		in["unset"] = []string{oldName}
 	}
 	if in["set"] = []storedVariable{v}; v.Reference {
@@ -221,17 +238,21 @@ func promotePage(r *request, to environment) (*view.Page, error) {
 		}
 		groups[label] = append(groups[label], v.Name)
 	}
-	form := r.changeForm(to, "Promote to "+to.Name)
+	form := r.changeForm(to, "Promote to "+to.Name, view.Field{Control: view.Hidden, Name: "from_version", Value: fmt.Sprint(from.Version)})
 	for _, label := range slices.Sorted(maps.Keys(groups)) {
 		form.Fields = append(form.Fields, view.Field{Control: view.Checks, Name: "names", Label: label, Options: groups[label], Checked: r.query["key"]})
 	}
 	form.Buttons[0].Denial = cmp.Or(r.writeDenial(to), r.readDenial(from))
-	form.Command = r.envCommand(from, "promote {names...} --to %s", to.Name)
+	form.Command = r.envCommand(from, "promote {names...} --to %s"+sensitivityFlag, to.Name)
 	r.submit(form, func() error {
 		if r.field("names") == "" {
 			return fault.New(fault.Invalid, "select at least one variable")
 		}
-		return r.changeVariables(to, form, fields{"from": from.Name, "promote": r.in.PostForm["names"]})
+		seen, err := parseVersion(r.field("from_version"))
+		if err != nil {
+			return err
+		}
+		return r.changeVariables(to, form, fields{"from": from.Name, "from_version": seen, "promote": r.in.PostForm["names"]})
 	})
 	return page.Add(view.NewCard("", form)), nil
 }

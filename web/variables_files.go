@@ -13,31 +13,28 @@ import (
 
 func importVariablesPage(r *request, e environment) (*view.Page, error) {
 	form := r.changeForm(e, "Import into "+e.Name, envFileField, view.Field{Control: view.Checks, Name: "options", Label: "Options", Options: []string{expandOption}})
-	form.Command = r.envCommand(e, "import{options?--expand} .env")
+	form.Command = r.envCommand(e, "import{options?--expand} .env"+sensitivityFlag)
 	r.submit(form, func() error {
-		variables, err := r.envFile()
-		if err != nil {
-			return err
+		values, warnings, err := dotenv.Import(r.envFile())
+		if r.warn(warnings); err != nil {
+			return notImported(err)
 		}
 		var set []storedVariable
-		for _, v := range variables {
-			if e.variable(v.Name).GetReference() { // importing a download would freeze it
-				r.frame.Warnings = append(r.frame.Warnings, "Skipped "+v.Name+", which is a reference. Edit it to replace it.")
-				continue
-			}
-			set = append(set, storedVariable{Name: v.Name, Value: v.Value})
+		for _, name := range slices.Sorted(maps.Keys(values)) {
+			set = append(set, storedVariable{Name: name, Value: values[name]})
 		}
-		if set == nil {
-			return fault.New(fault.Invalid, "nothing was imported, because all these variables are references")
-		}
-		return r.changeVariables(e, form, fields{"set": set})
+		return r.changeVariables(e, form, fields{"set": set, "keep_references": true})
 	})
 	page := e.actionPage("Import a .env file")
-	page.Lead = "The file adds and replaces variables. All others are kept."
+	page.Lead = "A .env file or a flat JSON object adds and replaces variables. References and all other variables are kept."
 	return page.Add(r.environmentChips(e), view.NewCard("", form)), nil
 }
 
 func downloadPage(r *request, e environment) (*view.Page, error) {
+	page := e.actionPage("Download a .env file").Add(r.environmentChips(e))
+	if r.readNeedsApproval(e) {
+		return page.Add(view.NewCard("", view.Paragraph{view.Text(explain(approvalElsewhere(e)))}, view.Paragraph{view.Button("Open the secret", e.config().link("show"))})), nil
+	}
 	name := e.service.Name + "." + e.Name + ".env"
 	form := &view.Form{Buttons: []view.Submit{{Text: "Download " + name, Denial: r.readDenial(e)}}, Cancel: e.service.link("show"), Command: r.envCommand(e, "export")}
 	sent := false
@@ -54,11 +51,11 @@ func downloadPage(r *request, e environment) (*view.Page, error) {
 		return nil, nil
 	}
 	effect := view.Paragraph{view.Text("The file has all values in plaintext, with references resolved, and is quoted for dotenv libraries. Keep it out of Git. The download is an audited read.")}
-	return e.actionPage("Download a .env file").Add(r.environmentChips(e), view.NewCard("", effect, form)), nil
+	return page.Add(view.NewCard("", effect, form)), nil
 }
 
 func (r *request) export(e environment) (string, error) {
-	out, err := r.get(e.config(), 0)
+	out, err := r.readConfig(e)
 	if err != nil {
 		return "", err
 	}

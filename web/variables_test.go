@@ -27,7 +27,7 @@ func TestVariableEditsLoseNothing(t *testing.T) {
 	edit := func(name string) *document { return v.get(orders).follow("Edit " + name + " in dev") }
 	a, b := edit("A"), edit("B")
 	a.submit("Save").shows("Either enter a value")
-	a.submit("Save", "name", "B").shows("already has B")
+	a.submit("Save", "name", "B").shows("already has the variable B")
 	a.submit("Save", "value", "first").shows("changed A")
 	b.submit("Save", "value", "\nx\n", "crlf", "Store line breaks as CRLF").shows("changed B")
 	conflict := a.submit("Save", "value", "second").hasStatus(http.StatusConflict)
@@ -71,4 +71,48 @@ func TestTeamRolesReachTheirPages(t *testing.T) {
 	added := add.submit("Add identity")
 	add.submit("Add identity").shows("this ID exists")
 	added.submit("Issue credential").shows("shown only once").submit("Remove identity", "confirm", "cert").shows("No identities in dev")
+}
+
+func TestStaleVariableForms(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 1)
+	v := w.withService()
+	add, promote := v.get(orders).follow("Add A to prod"), v.get(orders).follow("Promote B to staging")
+	add.submit("Save", "value", "theirs")
+	add.submit("Save", "value", "mine").shows("already has the variable A").submit("Save", "name", "C")
+	w.expect(w.secret("web/orders/prod/config"), fields{"A": "theirs", "C": "mine"})
+	v.get(orders).follow("Import .env").submit("Import into dev", "file", `{"B": 3, "NODE_OPTIONS": "x"}`).shows("changed B", "Skipped NODE_OPTIONS")
+	promote.submit("Promote to staging").shows("changed B in web/orders (dev)").submit("Promote to staging", "names", "A").shows("added A")
+}
+
+func TestVariablesThatNeedApproval(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 1)
+	v := w.withService()
+	w.addPerson("bob", allow("none", "read"))
+	w.write("sys/variables/web/orders/dev", fields{"set": []fields{{"name": "R", "value": "${A}", "reference": true}}})
+	w.write("sys/approval-requirements/secret/"+ordersDev, fields{"approvers": []string{"bob"}})
+	bob := w.signIn("bob")
+	open := func(page string) *document { return v.get("services/" + page + "?service=web/orders&env=dev") }
+	run := func(form *document) *document {
+		request := form.submit("Request approval", "approval_reason", "release").Request.URL.String()
+		bob.get(request).submit("Approve")
+		return v.get(request).submit("Run once")
+	}
+	run(open("import").submit("Import into dev", "file", "R=frozen\nC=3")).shows("skipped R")
+	run(open("variable").submit("Save", "name", "A", "value", "x")).shows("already has the variable A")
+	run(open("variable").submit("Save", "name", "A", "value", "x", "replace", "Replace the variable if it exists")).shows("The request has run")
+	open("download").shows("creates no file").follow("Open the secret").submit("Reveal all").shows("Request approval")
+	v.send(http.MethodPost, orders+"&env=dev&key=A", url.Values{"do": {"reveal"}}).shows("all literal values").hides("Request approval")
+}
+
+func TestServiceCommandsHaveAllFields(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 1)
+	v := w.withService()
+	v.get("services").follow("New service").shows("[--env ENVIRONMENTS] [--mount MOUNT]")
+	v.get(orders).follow("Identities").follow("Add identity").shows("[--auth-path AUTH_PATH]")
+	command := elements(v.get(orders).follow("Edit A in dev").root, "pre")[0]
+	w.expect(strings.Contains(attribute(command, "data-command"), "{name!=old} && conclave env unset A "), true)
+	w.expect(strings.Contains(textOf(command), "unset"), false)
 }

@@ -55,10 +55,11 @@ func newWorkloadPage(r *request, e environment) (*view.Page, error) {
 		form.Fields, flags = []view.Field{{Name: "subject", Label: k.subject, Placeholder: k.example, Required: true, Focus: true, Mono: true}}, " --subject {subject}"
 	}
 	if k.kind == "github" || k.kind == "gitlab" {
-		flags += " --branch {branch}"
+		flags += "{branch?--branch=}"
 		form.Fields = append(form.Fields, view.Field{Name: "branch", Label: "Branch", Value: "main", Mono: true, Help: "Or refs/tags/v* for tags, or refs/pull/* for pull requests on GitHub."})
 	}
 	if k.kind != "cert" {
+		flags += "{auth_path?--auth-path=}"
 		form.More = []view.Field{{Name: "auth_path", Label: "Path of the auth method", Mono: true}}
 	}
 	form.Fields = append(form.Fields, view.Field{Name: "id", Label: "ID", Value: k.kind, Required: true, Mono: true, Help: "It distinguishes the identities of this environment."})

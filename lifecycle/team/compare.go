@@ -2,7 +2,6 @@ package team
 
 import (
 	"fmt"
-	"path"
 	"slices"
 	"strings"
 
@@ -38,14 +37,15 @@ func (p *report) open(at, name string, version uint32) *conclavev1.GetResponse {
 }
 
 // seen returns the digests of the values that a secret had between each reader's first and last
-// read. It is exact if the last version of every reader is known and could be opened.
-func (p *report) seen(at, name string, reads []readers.Reader) (digests map[string]bool, exact bool) {
+// read. It is exact if the last version of every reader is known and could be opened. Gone is the
+// newest of those versions that could not.
+func (p *report) seen(at, name string, reads []readers.Reader) (digests map[string]bool, gone uint32, exact bool) {
 	digests, exact = map[string]bool{}, !slices.ContainsFunc(reads, inexact)
 	for _, r := range reads {
 		for version := r.Version; version > 0; version-- {
 			old := p.open(at, name, version)
 			if old == nil {
-				exact = exact && version < r.Version
+				gone, exact = max(gone, version), exact && version < r.Version
 				p.omit("Values of versions that are gone, or that you cannot read.")
 				break
 			}
@@ -57,7 +57,7 @@ func (p *report) seen(at, name string, reads []readers.Reader) (digests map[stri
 			}
 		}
 	}
-	return digests, exact
+	return digests, gone, exact
 }
 
 // unchanged returns the fields whose current value the person has seen, under any name.
@@ -93,22 +93,80 @@ func (p *report) notePromoted(at string, m *mount.Mount, name string) error {
 	if len(reads) == 0 {
 		return nil
 	}
-	seen, exact := p.seen(at, name, reads)
+	seen, gone, exact := p.seen(at, name, reads)
+	var others []string
 	for record := range p.tx.View.Scan(app.Prefix+service+"/", "") {
-		other := record[len(app.Prefix):] + "/" + parts[3]
+		others = append(others, record[len(app.Prefix):]+"/"+parts[3])
+	}
+	possible := p.possiblyFrom(at, name, gone, others)
+	for _, other := range others {
 		x := p.tx.View.Index(m.Prefix + other)
 		if x == nil || other == name || !p.coversSecret(at+"/"+name) && !p.coversSecret(at+"/"+other) {
 			continue
 		}
 		fields, compared := p.unchanged(at, other, seen)
-		if !compared || !exact {
-			p.omit(fmt.Sprintf("Values that %s (%s) got from %s, which could not all be compared.", service, path.Base(record), parts[2]))
+		if !compared || !exact || gone > 0 {
+			p.omit(fmt.Sprintf("Values that %s (%s) got from %s, which could not all be compared.", service, strings.Split(other, "/")[2], parts[2]))
+		}
+		certain := len(fields)
+		if len(possible) > 0 {
+			more, _ := p.unchanged(at, other, possible)
+			fields = access.Sorted(append(fields, more...))
 		}
 		if len(fields) > 0 {
-			p.list(&conclavev1.KnownSecret{Path: at + "/" + other, Service: serviceOf(other), Environment: x.Environment, Fields: fields, LastRead: timestamppb.New(reads[0].Last)})
+			p.list(&conclavev1.KnownSecret{
+				Path: at + "/" + other, Service: serviceOf(other), Environment: x.Environment,
+				Fields: fields, Uncertain: len(fields) > certain, LastRead: timestamppb.New(reads[0].Last),
+			})
 		}
 	}
 	return nil
+}
+
+// possiblyFrom returns the digests of the values that a version which is gone may have had: those
+// of the next remaining version, and those that the other secrets may have stored before that one.
+func (p *report) possiblyFrom(at, name string, gone uint32, others []string) map[string]bool {
+	if gone == 0 {
+		return nil
+	}
+	possible, replaced, m := map[string]bool{}, p.call.Now, p.mounted[at]
+	if next := p.oldestAfter(at, name, gone); next != nil {
+		replaced = next.Version.GetCreated().AsTime()
+		for _, sum := range digestsOf(next) {
+			possible[sum] = true
+		}
+	}
+	for _, other := range others {
+		current := p.open(at, other, 0)
+		if current == nil {
+			continue
+		}
+		digests, call := digestsOf(current), m.Call(p.unguarded(), p.call.Now)
+		call.Path = other
+		ages, _ := m.Engine.Credentials.Values.Variables(call) // without ages, nothing is ruled out
+		for _, v := range ages {
+			if v.Changed.AsTime().After(replaced) {
+				delete(digests, v.Name)
+			}
+		}
+		for _, sum := range digests {
+			possible[sum] = true
+		}
+	}
+	return possible
+}
+
+// oldestAfter returns nil if no later version can be opened.
+func (p *report) oldestAfter(at, name string, gone uint32) *conclavev1.GetResponse {
+	oldest := p.open(at, name, 0)
+	for version := oldest.GetVersion().GetVersion(); version > gone+1; version-- {
+		earlier := p.open(at, name, version-1)
+		if earlier == nil {
+			break
+		}
+		oldest = earlier
+	}
+	return oldest
 }
 
 // digestsOf treats a value that is no object as one field without a name. The value of a reference

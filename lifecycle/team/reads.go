@@ -78,7 +78,7 @@ func (p *report) noteRead(at string, m *mount.Mount, name string) error {
 	switch {
 	case m.Engine.Type == "kv":
 		known.Service = serviceOf(name)
-		seen, compared := p.seen(at, name, reads)
+		seen, _, compared := p.seen(at, name, reads)
 		if compared {
 			known.Fields, compared = p.unchanged(at, name, seen)
 		}
@@ -124,6 +124,7 @@ func (p *report) list(known *conclavev1.KnownSecret) {
 	case i >= 0:
 		if first := p.Read[i]; len(first.Fields) > 0 && len(known.Fields) > 0 {
 			first.Fields = access.Sorted(append(first.Fields, known.Fields...))
+			first.Uncertain = first.Uncertain || known.Uncertain
 		} else {
 			first.Fields = nil
 		}

@@ -5,6 +5,7 @@ import (
 	"path"
 	"strings"
 	"testing"
+	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
@@ -17,6 +18,9 @@ func (c caller) reports(at, input string, parts ...string) {
 	got := fmt.Sprint("revoked ", r.RevokedEnrollmentTokens, r.Remains, r.NotCovered)
 	for _, s := range r.Read {
 		got += fmt.Sprint(" ", s.Environment, s.Fields)
+		if s.Uncertain {
+			got += "?"
+		}
 	}
 	for _, part := range parts {
 		if text, absent := strings.CutPrefix(part, "!"); strings.Contains(got, text) == absent {
@@ -99,4 +103,25 @@ func TestAdminsRotateStaticRoles(t *testing.T) {
 		check(ann, engine.Write, "sys/rotation/rotate/"+roles+"/web.prod.db", fault.Denied)
 	}
 	check(ann, engine.Read, "aws/static-creds/web.prod.db", fault.NotFound)
+}
+
+func TestReportKeepsPromotionsOfPrunedVersions(t *testing.T) {
+	operator, lead := setUp(t, nil)
+	set := func(environment, value string) {
+		operator.Node.Clock = operator.Node.Clock.Add(time.Minute)
+		lead.write("sys/variables/web/shop/"+environment, `{"set": [{"name": "KEY", "value": "`+value+`"}]}`)
+	}
+	lead.write("sys/services/web/shop", `{}`)
+	lead.write(add, `{"member": "ann", "role": "viewer", "environments": ["dev"]}`)
+	operator.write("secret/metadata/web/shop/dev/config", `{"max_versions": 1}`)
+	set("dev", "old")
+	ann := operator.login(`{"name": "ann"}`)
+	ann.reads("dev")
+	lead.write("sys/variables/web/shop/prod", `{"from": "dev", "promote": ["KEY"], "unset": ["A", "B"]}`)
+	set("dev", "new")
+	lead.reports(remove, annDryRun, "prod[KEY]?")
+	ann.reads("dev")
+	lead.reports(remove, annDryRun, "prod[KEY]?")
+	set("prod", "other")
+	lead.reports(remove, annDryRun, "!prod[")
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"path"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -86,6 +87,11 @@ func (c *change) handle(ctx context.Context) (string, error) {
 }
 
 func (c *change) name() string {
+	if target := c.Fields["unset_reference_to"]; target != "" {
+		app := strings.TrimPrefix(c.Path, "sys/apps/")
+		return fmt.Sprintf("the removal of a reference to %s was lost, so %s can still read it: run 'conclave env unset NAME --app %s --env %s' for each variable that refers to it",
+			target, app, path.Dir(app), path.Base(app))
+	}
 	return describe(c.SnapshotChange) + " was lost, and is not repeated: repeat it if it withdrew access"
 }
 

@@ -20,7 +20,9 @@ type Form struct {
 	Filter        bool
 	Cancel, Error string
 	// Command does the same in the CLI. A script replaces each {name} with that field's value, and
-	// each {name?--flag} with the flag if that box is checked.
+	// each {name?--flag} with the flag if that box is checked. {name?--flag=} is the flag with the
+	// value, unless that is empty. The text after {name!=other} applies only if those fields
+	// differ.
 	Command string
 }
 
@@ -98,9 +100,14 @@ var placeholder = regexp.MustCompile(`\{(\w+)(\.\.\.)?\}`)
 
 var optionalFlag = regexp.MustCompile(`\{\w+\?(--\w+)\}`)
 
+var optionalValue = regexp.MustCompile(`\{(\w+)(?:\.\.\.)?\?(--[\w-]+)=\}`)
+
+var conditionalRest = regexp.MustCompile(`\{\w+!=\w+\}.*`)
+
 // Example is Command for a browser without scripts.
 func (f *Form) Example() string {
-	return placeholder.ReplaceAllStringFunc(optionalFlag.ReplaceAllString(f.Command, " [$1]"), func(name string) string { return strings.ToUpper(strings.Trim(name, "{}")) })
+	command := optionalValue.ReplaceAllString(conditionalRest.ReplaceAllString(f.Command, ""), " [$2 {$1}]")
+	return placeholder.ReplaceAllStringFunc(optionalFlag.ReplaceAllString(command, " [$1]"), func(name string) string { return strings.ToUpper(strings.Trim(name, "{}")) })
 }
 
 // Search is a search box. It sends its text as "q".

@@ -28,6 +28,12 @@ func promoteCommand() *cobra.Command {
 				return cli.Usagef("name a destination other than %s with --to; `conclave env diff` shows what is missing", t.Environment)
 			}
 			in := &conclavev1.ChangeVariablesRequest{Promote: slices.Compact(slices.Sorted(slices.Values(names))), From: t.Environment}
+			if err := t.describe(); err != nil {
+				return err
+			}
+			if t.stored.Version > 0 { // a policy can hide it
+				in.FromVersion = new(t.stored.Version)
+			}
 			t.announce()
 			t.Environment = string(to)
 			if err := t.describe(); err != nil {

@@ -106,7 +106,9 @@ func reportText(r *conclavev1.MemberReport, l lines, dryRun bool) cli.Line {
 		if s.Service != "" && s.Environment != "" {
 			line = s.Service + " (" + s.Environment + ")"
 		}
-		if s.Uncertain {
+		if s.Uncertain && len(s.Fields) > 0 {
+			line += " (uncertain: a version that was read cannot be compared)"
+		} else if s.Uncertain {
 			line += " (changed since, but may keep values)"
 		}
 		read = append(read, strings.TrimSpace(line+" "+commas(s.Fields)))

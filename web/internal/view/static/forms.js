@@ -80,13 +80,21 @@ function quote(word) {
   return /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
 }
 
-/** Fills in each {name} as one word, each {name...} as a word for each line, and each {name?--flag} of a checked box. */
+/** Fills in each {name} as one word, each {name...} as a word for each line, and the optional parts of Form.Command. */
 function showCommands() {
   for (const command of all("[data-command]")) {
     const values = new FormData(command.closest("form") ?? undefined);
-    const template = command.dataset.command ?? "";
-    command.textContent = template.replace(/\\'|'[^']*'|\{(\w+)(\.\.\.)?(?:\?(--\w+))?\}/g, (quoted, name, several, flag) => {
+    const text = (/** @type {string} */ name) => values.getAll(name).join(",").trim();
+    const template = (command.dataset.command ?? "").replace(/\\'|'[^']*'|\{(\w+)!=(\w+)\}(.*)/gs, (quoted, name, other, rest) => {
       if (!name) return quoted;
+      return text(name) === text(other) ? "" : rest;
+    });
+    command.textContent = template.replace(/\\'|'[^']*'|\{(\w+)(\.\.\.)?(?:\?(--[\w-]+=?))?\}/g, (quoted, name, several, flag) => {
+      if (!name) return quoted;
+      if (flag?.endsWith("=")) {
+        const given = several ? text(name).split(/[\s,]+/).filter(Boolean).join(",") : text(name);
+        return given && ` ${flag.slice(0, -1)} ${quote(given)}`;
+      }
       if (flag) return values.has(name) ? ` ${flag}` : "";
       const value = values.getAll(name).join(several ? "\n" : ",").trim() || name.toUpperCase();
       return (several ? value.split(/\s*\n\s*/) : [value]).map(quote).join(" ");
