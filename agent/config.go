@@ -65,6 +65,9 @@ type Output struct {
 	Owner, Group string
 	// Mode is 0600 by default, 0640 with a Group, and 0644 with Trust.
 	Mode fs.FileMode
+	// Link is the absolute path of a symbolic link through which the program reads the file. While
+	// it points elsewhere, the agent reports a problem and does not confirm the file's secrets.
+	Link string
 	// OnChange is done after the output has changed. An action that several outputs share is done
 	// once for a change of all of them.
 	OnChange []Action
@@ -175,6 +178,7 @@ func (o *Output) problems() (found []error) {
 		require(!strings.ContainsAny(o.Path, "#?"), "path contains # or ?: select a field with field, and a version in a template")
 		require(!o.Fields || o.Field == "", "use either one field or all fields")
 	}
+	require(o.Link == "" || filepath.IsAbs(o.Link), "link must be an absolute path")
 	mode := o.mode()
 	require(mode&^0o755 == 0 && mode&0o400 != 0, "mode must let the owner read and nobody else write, as 0640 does")
 	require(o.Group == "" || mode&0o044 != 0, "the group could not read the file: use a mode such as 0640")

@@ -24,6 +24,8 @@ type output struct {
 	last, published *rendering
 	// unannounced says that the files have changed, and that no action tells the program.
 	unannounced bool
+	// unlinked says that Link does not point to the file.
+	unlinked bool
 	// inherited is the file of an earlier process, for Trust.
 	inherited string
 }

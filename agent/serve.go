@@ -148,6 +148,9 @@ func (d *daemon) takeWaiting() {
 // alarm fires when the next delayed step is due.
 func (d *daemon) alarm() <-chan time.Time {
 	var times []time.Time
+	if slices.ContainsFunc(d.outputs, func(o *output) bool { return o.Link != "" }) {
+		times = append(times, time.Now().Add(linkInterval))
+	}
 	if !d.pruneAt.IsZero() {
 		times = append(times, d.pruneAt)
 	}
@@ -189,6 +192,7 @@ func (d *daemon) update(ctx context.Context) (ready bool, problems []error) {
 		d.unsubscribe(newest)
 	}
 	d.startActions(ctx)
+	unlinked := d.checkLinks()
 	d.updateUses()
 	if !d.pruneAt.IsZero() && time.Now().After(d.pruneAt) {
 		d.pruneAt = time.Time{}
@@ -197,7 +201,7 @@ func (d *daemon) update(ctx context.Context) (ready bool, problems []error) {
 		}
 	}
 
-	ready, problems = d.current, newest.problems
+	ready, problems = d.current, append(unlinked, newest.problems...)
 	for _, s := range d.needed(newest) {
 		if s.err != nil {
 			variable := d.referrerOf(s, func(o *output) *rendering { return newest.renderings[o] })

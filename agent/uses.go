@@ -41,6 +41,7 @@ func (d *daemon) updateUses() {
 			uses[at] = earlier
 		}
 	}
+	d.dropUnlinked(uses)
 	d.inUse = uses
 	d.using(uses)
 	if !d.announcing() {

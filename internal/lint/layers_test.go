@@ -50,6 +50,7 @@ var layers = map[string]string{
 	"internal/evidencepack": "audit",
 	// An import checks the limits of the KV engine before it writes.
 	"internal/clientside/cloudimport": "client engine internal/clientside",
+	"internal/clientside/adopt":       "client agent scan crypto",
 	"internal/clientside":             "client agent",
 	"deploy":                          "",
 	"examples":                        "client",

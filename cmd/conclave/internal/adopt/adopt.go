@@ -1,0 +1,70 @@
+//go:build linux
+
+package adopt
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/clientside/adopt"
+)
+
+// Command returns "conclave adopt".
+func Command() *cobra.Command {
+	var o adopt.Options
+	var dryRun bool
+	c := cli.WithYes(&cobra.Command{
+		Use: "adopt PATH...", Short: short, Args: cli.Positional("PATH", "[PATH]..."),
+		Long: `Store the credentials in files as secrets of an app, and replace each file with
+a link to an identical one that the agent keeps in memory. Run it as root, with
+the login of a team admin. Nothing changes until you confirm the plan.
+
+The credentials remain exposed until you rotate or replace them. Repeating a
+command resumes it. Exit code 3 means that work remains.`,
+		Example: `  conclave adopt /srv/shop /etc/nginx --app web/shop --env prod --unit shop --unit nginx
+  conclave adopt rotate --app web/shop --env prod`,
+	})
+	f := c.Flags()
+	f.StringArrayVar(&o.Units, "unit", nil, "a systemd `service` that reads the files; can be repeated")
+	f.StringVar(&o.Reload, "reload", "", "a shell `command` to run after a change, instead of restarting the units")
+	f.StringVar(&o.Check, "check", "", "a shell `command` that tests the programs; a failure undoes the adoption")
+	f.StringArrayVar(&o.Users, "user", nil, "also adopt the files of this `user`; can be repeated")
+	f.StringArrayVar(&o.Include, "include", nil, "adopt this `file` although it is deployed, source code or confined; can be repeated")
+	f.StringVar(&o.Emit, "emit", "", "write links and templates for deployed files to this new `directory`")
+	f.BoolVar(&o.AllowDisk, "allow-disk", false, "keep the files on disk, in plaintext, so that programs start in an outage")
+	f.BoolVar(&dryRun, "dry-run", false, "only show the plan")
+	c.AddCommand(statusCommand(), editCommand(), undoCommand(), rotateCommand(), replaceCommand())
+	return withHost(c, func(h *adopt.Host, args []string) (*adopt.Report, error) {
+		o.Paths = args
+		p, err := h.Plan(c.Context(), o)
+		if err != nil {
+			return nil, err
+		}
+		if dryRun {
+			return nil, cli.Show(c, p, planText(p))
+		}
+		if p.Empty() {
+			r := &adopt.Report{Done: []string{"Found nothing to adopt in " + strings.Join(p.Paths, ", ") + "."}}
+			for _, row := range p.Files {
+				r.Remaining = append(r.Remaining, row.Path+": "+row.Action+".")
+			}
+			return r, nil
+		}
+		fmt.Fprint(c.ErrOrStderr(), planText(p))
+		if err := cli.Confirm(c, "This adopts the files for %s (%s).", h.Service, h.Environment); err != nil {
+			return nil, err
+		}
+		return p.Apply(c.Context())
+	})
+}
+
+func planText(p *adopt.Plan) fmt.Stringer {
+	table := cli.NewTable("FILE", "READERS", "CONTAINS", "ACTION")
+	for _, row := range p.Files {
+		table.Add(row.Path, row.Readers, strings.Join(row.Contains, ", "), row.Action)
+	}
+	return cli.Sections{lines{"Scanned " + strings.Join(p.Paths, ", ") + "."}, table.Or(cli.Line("Found no plaintext credentials.")), lines(p.Notes)}
+}

@@ -1,0 +1,116 @@
+//go:build linux
+
+package adopt
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/clientside/adopt"
+)
+
+// workRemains is the exit code of a command that leaves something to do.
+const workRemains = cli.ExitCode(3)
+
+// withHost adds the flags of all adopt commands, and prints the report of run.
+func withHost(c *cobra.Command, run func(h *adopt.Host, args []string) (*adopt.Report, error)) *cobra.Command {
+	h, login := new(adopt.Host), ""
+	f := c.Flags()
+	f.StringVar(&h.Service, "app", "", "the service, as `OWNER/NAME`")
+	f.StringVarP(&h.Environment, "env", "e", "", "`name` of the environment")
+	f.StringVar(&login, "login", "", "log in with a password as `[METHOD:]USER`, and save nothing")
+	f.StringVar(&h.Root, "root", "/", "keep Conclave's files in etc, run and var below this `directory`")
+	cli.Must(c.MarkFlagRequired("app"))
+	cli.Must(c.MarkFlagRequired("env"))
+	c.RunE = func(_ *cobra.Command, args []string) error {
+		h.Log = func(format string, args ...any) {
+			fmt.Fprintln(c.ErrOrStderr(), "conclave:", cli.Printable(fmt.Sprintf(format, args...)))
+		}
+		if err := h.Load(); err != nil {
+			return err
+		}
+		if err := connect(c, h, login); err != nil {
+			return err
+		}
+		defer h.Cluster.Close()
+		if login != "" {
+			if err := logIn(c, h.Cluster, login); err != nil {
+				return err
+			}
+			defer func() { _, _ = h.Cluster.Call(c.Context(), "write", "auth/token/revoke-self", nil) }()
+		}
+		r, err := run(h, args)
+		if err != nil || r == nil {
+			return err
+		}
+		return show(c, r)
+	}
+	return c
+}
+
+// connect uses the server's own identity if root has no context.
+func connect(c *cobra.Command, h *adopt.Host, login string) error {
+	config, err := cli.Config(c)
+	if (err != nil || len(config.Addresses) == 0) && cli.ContextName(c) == "" {
+		if own, missing := client.ReadContext(h.IdentityFile()); missing == nil {
+			config, err = own, nil
+			cli.ApplyTimeout(c, &config)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	if config.Namespace != "" {
+		return cli.Usagef("servers can enroll only in the root namespace; use an app there")
+	}
+	if login != "" {
+		config = config.WithoutIdentity()
+		config.Context = ""
+	}
+	h.Addresses, h.Wait = config.Addresses, config.Timeout
+	h.Cluster, err = client.New(config)
+	return err
+}
+
+func logIn(c *cobra.Command, cluster *client.Client, login string) error {
+	method, name, found := strings.Cut(login, ":")
+	if !found {
+		method, name = "userpass", login
+	}
+	password, err := readValue(c, "Password of "+name+" (not saved)")
+	if err != nil {
+		return err
+	}
+	return cluster.Login(c.Context(), "auth/"+method+"/login/"+name, map[string]string{"password": strings.TrimRight(string(password), "\r\n")})
+}
+
+func readValue(c *cobra.Command, question string) ([]byte, error) {
+	if cli.Interactive() {
+		return cli.PromptSecret(c, question, "")
+	}
+	return cli.ReadBytes(c, "-")
+}
+
+// lines are texts that can contain names from other users' files.
+type lines []string
+
+func (l lines) String() string {
+	var b strings.Builder
+	for _, line := range l {
+		b.WriteString(cli.Printable(line) + "\n")
+	}
+	return b.String()
+}
+
+func show(c *cobra.Command, r *adopt.Report) error {
+	r.Done, r.Remaining = append([]string{}, r.Done...), append([]string{}, r.Remaining...)
+	if len(r.Remaining) == 0 {
+		return cli.Show(c, r, lines(r.Done))
+	}
+	return cmp.Or[error](cli.Show(c, r, cli.Sections{lines(r.Done), append(lines{"Remaining:"}, r.Remaining...)}), workRemains)
+}

@@ -1,0 +1,109 @@
+// Package account lets a PostgreSQL, MariaDB or MySQL account change its own password.
+package account
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"net"
+	"strings"
+	"time"
+
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
+)
+
+// limit bounds a login with its statements.
+const limit = 20 * time.Second
+
+// ErrRejected is a database's authentication error. No other error proves that a password is wrong.
+var ErrRejected = errors.New("the database rejects the password")
+
+// Account says where and as whom a program logs in.
+type Account struct {
+	Kind     string `json:"kind"`
+	Host     string `json:"host,omitempty"`
+	Port     string `json:"port"`
+	Socket   string `json:"socket,omitempty"`
+	Database string `json:"database,omitempty"`
+	User     string `json:"user"`
+	TLS      string `json:"tls,omitempty"`
+	// Machine is the name of the server that a socket or a loopback address refers to.
+	Machine string `json:"machine,omitempty"`
+}
+
+// On fills in the defaults for a file on a machine.
+func (a Account) On(machine string) *Account {
+	a.Host, a.Port = strings.ToLower(a.Host), cmp.Or(a.Port, map[string]string{"postgresql": "5432", "mysql": "3306"}[a.Kind])
+	if a.Socket != "" || a.Host == "" || a.Host == "localhost" || net.ParseIP(a.Host).IsLoopback() {
+		a.Machine = machine
+	}
+	return &a
+}
+
+// Server returns the name of the database's host.
+func (a *Account) Server() string { return cmp.Or(a.Machine, a.Host) }
+
+// Same reports whether both are the same account, or both are nil.
+func (a *Account) Same(b *Account) bool {
+	if a == nil || b == nil {
+		return a == b
+	}
+	return a.String() == b.String() && (a.Socket == "" || b.Socket == "" || a.Socket == b.Socket)
+}
+
+// String names the account for people.
+func (a *Account) String() string {
+	product := map[string]string{"postgresql": "PostgreSQL", "mysql": "MariaDB/MySQL"}[a.Kind]
+	return product + " " + a.User + " at " + net.JoinHostPort(a.Server(), a.Port)
+}
+
+// Facts are what an account can tell about itself.
+type Facts struct {
+	Administrative bool
+	// OnlyFrom is the one client host of a MariaDB account. Other hosts log in to other accounts.
+	OnlyFrom string
+}
+
+type session interface {
+	facts(context.Context) (Facts, error)
+	setPassword(ctx context.Context, password string) error
+	close(context.Context)
+}
+
+func (a *Account) with(ctx context.Context, password string, use func(context.Context, session) error) error {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	connect := a.connectPostgreSQL
+	if a.Kind == "mysql" {
+		connect = a.connectMySQL
+	}
+	s, err := connect(ctx, password)
+	if err != nil {
+		return err
+	}
+	defer s.close(ctx)
+	return use(ctx, s)
+}
+
+// LogIn tests a password.
+func (a *Account) LogIn(ctx context.Context, password string) (f Facts, err error) {
+	err = a.with(ctx, password, func(ctx context.Context, s session) (err error) {
+		f, err = s.facts(ctx)
+		return err
+	})
+	return f, err
+}
+
+// NewPassword returns an alphanumeric password with 128 random bits, which every format can hold.
+func NewPassword() string { return "Cv7" + rand.Text() }
+
+var alphanumeric = lazyregexp.New(`^[A-Za-z0-9]{16,}$`)
+
+// Change logs in with the current password, and sets one from NewPassword.
+func (a *Account) Change(ctx context.Context, current, next string) error {
+	if !alphanumeric.MatchString(next) {
+		return errors.New("the new password must have at least 16 letters and digits, and nothing else")
+	}
+	return a.with(ctx, current, func(ctx context.Context, s session) error { return s.setPassword(ctx, next) })
+}

@@ -1,0 +1,131 @@
+//go:build linux
+
+package adopt
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/conclave-secrets/conclave/agent"
+	"github.com/conclave-secrets/conclave/internal/private"
+)
+
+// manualStart is how long a person has to start the agent on a server without systemd.
+const manualStart = 10 * time.Minute
+
+func hclString(text string) string {
+	return strings.NewReplacer("${", "$${", "%{", "%%{").Replace(strconv.Quote(text))
+}
+
+func (h *Host) agentConfig() []byte {
+	var b bytes.Buffer
+	fmt.Fprintf(&b, "# Written by \"conclave adopt\", which overwrites changes.\ndirectory  = %q\nallow_disk = %t\n\n", h.directory(), h.journal.AllowDisk)
+	fmt.Fprintf(&b, "cluster { context = %q }\n\non_change { command = [\"/bin/sh\", %q] }\n", h.IdentityFile(), h.templates()+"/reload")
+	for _, f := range h.journal.Files {
+		fmt.Fprintf(&b, "\ntemplate %q {\n  source = %q\n  link   = %s\n", f.output(), h.templateFile(f), hclString(f.Path))
+		fmt.Fprintf(&b, "  owner  = \"%d\"\n  mode   = \"%04o\"\n", f.Readers.UID, f.Readers.Mode)
+		if f.Readers.Mode&0o044 != 0 {
+			fmt.Fprintf(&b, "  group  = \"%d\"\n", f.Readers.GID)
+		}
+		b.WriteString("}\n")
+	}
+	return b.Bytes()
+}
+
+func (h *Host) templateFile(f *file) string { return filepath.Join(h.templates(), f.output()+".tpl") }
+
+// reloadScript restarts units, because a reload does not read an EnvironmentFile again. It must not
+// wait for them, because they wait for the agent.
+func (h *Host) reloadScript() []byte {
+	command := cmp.Or(h.journal.Reload, "true")
+	if h.journal.Reload == "" && len(h.journal.Units) > 0 {
+		command = "systemctl --no-block try-restart " + strings.Join(h.journal.Units, " ")
+	}
+	return fmt.Appendf(nil, "test -e '%s' && exit 0\n%s\n", h.holdFile(), command)
+}
+
+// configure writes the agent's files for the journal, and restarts the agent.
+func (h *Host) configure(ctx context.Context) error {
+	err := cmp.Or(makeDir(h.templates(), 0o700), makeDir(h.directory(), 0o755), private.Replace(h.templates()+"/reload", h.reloadScript()))
+	obsolete, _ := filepath.Glob(h.templates() + "/*.tpl")
+	for _, f := range h.journal.Files {
+		err = cmp.Or(err, private.Replace(h.templateFile(f), f.template()))
+		obsolete = slices.DeleteFunc(obsolete, func(name string) bool { return name == h.templateFile(f) })
+	}
+	if err != nil {
+		return err
+	}
+	if err := private.Replace(h.configFile(), h.agentConfig()); err != nil {
+		return err
+	}
+	if err := removeAll(obsolete...); err != nil {
+		return err
+	}
+	h.Log("wrote %s", h.configFile())
+	if !h.hasSystemd() {
+		h.Log("start or restart this command now, and start it at boot: conclave agent --config %s", h.configFile())
+		return nil
+	}
+	return h.startAgent(ctx)
+}
+
+// deliver returns when the agent has written exactly the expected files. Only then do the units
+// depend on it.
+func (h *Host) deliver(ctx context.Context) error {
+	secrets, err := h.readAll(ctx, secretsOf(h.journal.Files...))
+	if err != nil {
+		return err
+	}
+	if err := h.configure(ctx); err != nil {
+		return err
+	}
+	limit := h.Wait
+	if !h.hasSystemd() {
+		limit = manualStart
+	}
+	if err := await(ctx, limit, func() error { return h.delivered(secrets, h.journal.Files...) }); err != nil {
+		return err
+	}
+	h.Log("verified the agent's files")
+	return h.orderUnits(ctx)
+}
+
+func (h *Host) delivered(secrets map[location]*secret, files ...*file) error {
+	if state, err := agent.Probe(h.directory()); err != nil || !state.Ready {
+		return errors.Join(fmt.Errorf("the agent is not ready (%s); see the log of %s", strings.Join(state.Problems, "; "), h.agentUnit()), err)
+	}
+	for _, f := range files {
+		want, _, err := f.render(secrets)
+		if err != nil {
+			return err
+		}
+		var s unix.Stat_t
+		got, _ := os.ReadFile(h.target(f))
+		if !bytes.Equal(got, want) || unix.Stat(h.target(f), &s) != nil ||
+			s.Uid != f.Readers.UID || fs.FileMode(s.Mode).Perm() != f.Readers.Mode || s.Mode&0o040 != 0 && s.Gid != f.Readers.GID {
+			return fmt.Errorf("the agent's file for %q has other content or permissions than expected; restart %s, and see its log", f.Path, h.agentUnit())
+		}
+	}
+	return nil
+}
+
+func removeAll(names ...string) error {
+	for _, name := range names {
+		if err := os.RemoveAll(name); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,128 @@
+//go:build linux
+
+package adopt
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
+	"github.com/conclave-secrets/conclave/internal/private"
+	"github.com/conclave-secrets/conclave/scan/codec"
+)
+
+// Edit lets a person change the text of an adopted file. The editor gets the name of a private
+// file, which has placeholders instead of values.
+func (h *Host) Edit(ctx context.Context, name string, editor func(file string) error) (*Report, error) {
+	f, err := h.adopted(name)
+	switch {
+	case err != nil:
+		return nil, err
+	case !h.linked(f) || len(h.unchecked()) > 0:
+		return nil, errors.New("the link was replaced, or the adoption is unfinished; repeat `conclave adopt` first")
+	case f.Parts[1].Quoting == "":
+		return nil, fmt.Errorf("the whole file is a secret; run `conclave adopt replace %s @FILE`", f.Parts[1].Secret.name())
+	}
+	unlock, err := h.lock()
+	if err != nil {
+		return nil, err
+	}
+	defer unlock()
+	secrets, err := h.readAll(ctx, secretsOf(f))
+	if err != nil {
+		return nil, err
+	}
+	dir := h.own("run/conclave-adopt")
+	defer func() { _ = os.RemoveAll(dir) }()
+	text, values := f.draft()
+	draft := filepath.Join(dir, f.output())
+	if err := cmp.Or(makeDir(dir, 0o700), private.Replace(draft, text)); err != nil {
+		return nil, err
+	}
+	if err := editor(draft); err != nil {
+		return nil, fmt.Errorf("the editor failed, so nothing was changed: %w", err)
+	}
+	if text, err = os.ReadFile(draft); err != nil {
+		return nil, err
+	}
+	f.Parts = partsOf(text, values)
+	if err := f.checkEdit(ctx, secrets, h.name); err != nil {
+		return nil, fmt.Errorf("nothing was changed: %w", err)
+	}
+	if err := h.register(ctx); err != nil {
+		return nil, err
+	}
+	return &Report{Done: []string{f.Path + " has the edited text."}}, h.deliver(ctx)
+}
+
+var placeholder = lazyregexp.New(`@@[a-z0-9-]+:[A-Z2-7]{8}@@`)
+
+// draft has random placeholders, which the original text cannot contain.
+func (f *file) draft() (text []byte, values map[string]part) {
+	values = map[string]part{}
+	for _, p := range f.Parts {
+		if text = append(text, p.Text...); p.isValue() {
+			mark := "@@" + p.Secret.name() + ":" + rand.Text()[:8] + "@@"
+			text, values[mark] = append(text, mark...), p
+		}
+	}
+	return text, values
+}
+
+func partsOf(text []byte, values map[string]part) (parts []part) {
+	end := 0
+	for _, at := range placeholder.FindAllIndex(text, -1) {
+		if value, ok := values[string(text[at[0]:at[1]])]; ok {
+			parts, end = append(parts, part{Text: text[end:at[0]]}, value), at[1]
+		}
+	}
+	return append(parts, part{Text: text[end:]})
+}
+
+func (f *file) checkEdit(ctx context.Context, secrets map[location]*secret, machine string) error {
+	data, places, err := f.render(secrets)
+	if err != nil || len(places) == 0 {
+		return cmp.Or(err, errors.New("no placeholder is left; run `conclave adopt undo FILE` instead"))
+	}
+	decoded, err := codec.Decode(f.Path, data)
+	if err != nil {
+		return errors.New("the edited file cannot be decoded; check its syntax")
+	}
+	var values []string
+	for n, p := range places {
+		value := &f.Parts[2*n+1]
+		i := slices.IndexFunc(decoded.Fields, func(d codec.Field) bool { return d.Exact && d.Value == p.Value && d.Start < p.End && p.Start < d.End })
+		if i < 0 {
+			return fmt.Errorf("the program would read another value for %s; keep the quotes around its placeholder as they were", value.Secret.name())
+		}
+		if a := accountAt(decoded.Fields[i], machine); a != nil && !a.Same(secrets[value.Secret].account) {
+			return fmt.Errorf("%s would belong to another database account; undo the file, change it, and adopt it again", value.Secret.name())
+		}
+		if d := decoded.Fields[i]; d.Start == p.Start && d.End == p.End {
+			value.Quoting = d.Quoting // the placeholder can have moved
+		}
+		places[n].Line, values = decoded.Fields[i].Line, append(values, p.Value)
+	}
+	scanner, err := newScanner(values)
+	if err != nil {
+		return err
+	}
+	result, err := scanner.Reader(ctx, f.Path, bytes.NewReader(data))
+	if err != nil {
+		return err
+	}
+	for _, found := range result.Findings {
+		at, ok := decoded.At(found.Line, string(found.Value.Expose()))
+		if !ok || !slices.ContainsFunc(places, func(p codec.Field) bool { return p.Line == at.Line && p.Value == at.Value }) {
+			return fmt.Errorf("line %d has a plaintext credential; undo the file, add the credential, and adopt it again", found.Line)
+		}
+	}
+	return nil
+}

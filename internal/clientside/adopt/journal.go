@@ -1,0 +1,128 @@
+//go:build linux
+
+package adopt
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/conclave-secrets/conclave/internal/clientside/adopt/tree"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
+	"github.com/conclave-secrets/conclave/internal/private"
+)
+
+// journal is the intended state of the server. It has no adopted value and no digest of one, but
+// the text of its templates can contain secrets that the scan missed.
+type journal struct {
+	Files   []*file
+	Skipped []skipped
+	Units   []string
+	// Running are the units that were active before the unfinished adoption.
+	Running   []string
+	Reload    string
+	AllowDisk bool
+	// Serial is that of the server's first certificate.
+	Serial string
+	// Registered are the secrets whose metadata can name this server.
+	Registered []location
+	// Exposed are secrets that an undo wrote to disk, and has not marked yet.
+	Exposed []location
+}
+
+// file is an adopted file.
+type file struct {
+	Path            string
+	Access, Readers tree.Access
+	DirOwner        uint32
+	Parts           []part
+	// Holds are the other secrets inside a file that was adopted whole.
+	Holds []location
+	// Checked says that the programs have restarted with the link.
+	Checked bool
+}
+
+// output keeps the file's name, because some programs select a format by the link's target.
+func (f *file) output() string {
+	return fmt.Sprintf("%.6x-%s", sha256.Sum256([]byte(f.Path)), unsafeInName.ReplaceAllString(filepath.Base(f.Path), "_"))
+}
+
+var unsafeInName = lazyregexp.New(`[^A-Za-z0-9._-]|\.$`)
+
+func secretsOf(files ...*file) (all []location) {
+	for _, f := range files {
+		for _, p := range f.Parts {
+			if p.isValue() {
+				all = distinct(all, []location{p.Secret})
+			}
+		}
+	}
+	return all
+}
+
+func distinct(lists ...[]location) []location {
+	return slices.Compact(slices.SortedFunc(slices.Values(slices.Concat(lists...)), func(a, b location) int { return cmp.Compare(a.String(), b.String()) }))
+}
+
+// skipped is a file that keeps its plaintext.
+type skipped struct {
+	Path, Reason string
+	// Holds are the secrets that a program may read from it.
+	Holds []location
+}
+
+func (j *journal) file(name string) *file {
+	if i := slices.IndexFunc(j.Files, func(f *file) bool { return f.Path == name }); i >= 0 {
+		return j.Files[i]
+	}
+	return nil
+}
+
+func (h *Host) save() (err error) {
+	if h.stored, err = json.Marshal(h.journal); err != nil {
+		return err
+	}
+	return private.Replace(h.journalFile(), h.stored)
+}
+
+// lock excludes other adopt commands, and verifies that none has run since Load.
+func (h *Host) lock() (unlock func(), err error) {
+	dir := filepath.Dir(h.journalFile())
+	if err := makeDir(dir, 0o700); err != nil {
+		return nil, fmt.Errorf("%w; run the command as root", err)
+	}
+	f, err := os.Open(dir)
+	if err != nil {
+		return nil, err
+	}
+	unlock = func() { _, _ = unix.Flock(int(f.Fd()), unix.LOCK_UN), f.Close() }
+	err = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
+	if now, _ := os.ReadFile(h.journalFile()); err != nil || !bytes.Equal(now, h.stored) {
+		unlock()
+		return nil, errors.New("another adopt command is running or has just run; try again")
+	}
+	return unlock, nil
+}
+
+// makeDir creates a directory with public parents, whatever the umask.
+func makeDir(name string, mode fs.FileMode) error {
+	if exists(name) {
+		return nil
+	}
+	if err := makeDir(filepath.Dir(name), 0o755); err != nil {
+		return err
+	}
+	if err := os.Mkdir(name, mode); err != nil {
+		return err
+	}
+	return os.Chmod(name, mode)
+}

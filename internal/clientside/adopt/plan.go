@@ -1,0 +1,224 @@
+//go:build linux
+
+package adopt
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os/user"
+	"path/filepath"
+	"slices"
+	"strconv"
+
+	"golang.org/x/sys/unix"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/client"
+)
+
+// Options are the flags of "conclave adopt".
+type Options struct {
+	Paths, Include, Users, Units []string
+	Reload, Check, Emit          string
+	AllowDisk                    bool
+}
+
+// Plan is what Apply would do.
+type Plan struct {
+	// Paths are the resolved arguments.
+	Paths []string `json:"paths"`
+	Files []Row    `json:"files"`
+	Notes []string `json:"notes"`
+
+	host       *Host
+	options    Options
+	owners     map[uint32]bool
+	catalog    *catalog
+	candidates []*candidate
+}
+
+// Row describes a file with credentials.
+type Row struct {
+	Path     string   `json:"path"`
+	Readers  string   `json:"readers"`
+	Contains []string `json:"contains"`
+	Action   string   `json:"action"`
+}
+
+func (p *Plan) note(format string, args ...any) {
+	if text := fmt.Sprintf(format, args...); !slices.Contains(p.Notes, text) {
+		p.Notes = append(p.Notes, text)
+	}
+}
+
+// Plan changes nothing, and contacts no database.
+func (h *Host) Plan(ctx context.Context, o Options) (p *Plan, err error) {
+	p = &Plan{host: h, options: o, Files: []Row{}, Notes: []string{}}
+	if err := cmp.Or(p.resolvePaths(), p.confirmOwners(), p.checkDelivery(ctx)); err != nil {
+		return nil, err
+	}
+	if p.catalog, err = h.catalog(ctx); err != nil {
+		return nil, err
+	}
+	if !p.catalog.hasApp {
+		p.note("The app %s (%s) is created.", h.Service, h.Environment)
+		err = h.createApp(ctx, true)
+	} else {
+		_, err = h.Cluster.Call(ctx, "read", "sys/apps/"+h.app(), nil)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if err := p.survey(ctx); err != nil {
+		return nil, err
+	}
+	for _, c := range p.taken() {
+		if err := p.assign(ctx, c); err != nil {
+			return nil, err
+		}
+	}
+	for _, c := range p.candidates {
+		p.describe(c)
+	}
+	return p, nil
+}
+
+func (h *Host) createApp(ctx context.Context, dryRun bool) error {
+	_, err := h.Cluster.CreateService(ctx, "", h.Service, &conclavev1.CreateServiceRequest{Environments: []string{h.Environment}, DryRun: dryRun})
+	return err
+}
+
+// Empty reports whether there is nothing to adopt or resume.
+func (p *Plan) Empty() bool { return len(p.taken())+len(p.host.journal.Files) == 0 }
+
+func (p *Plan) taken() []*candidate {
+	return slices.DeleteFunc(slices.Clone(p.candidates), func(c *candidate) bool { return c.skip != "" })
+}
+
+// resolve follows the links in an argument, except that of an adopted file.
+func (h *Host) resolve(name string) (string, error) {
+	name, err := filepath.Abs(name)
+	if err != nil || h.journal.file(name) != nil {
+		return name, err
+	}
+	dir, err := filepath.EvalSymlinks(filepath.Dir(name))
+	if name = filepath.Join(dir, filepath.Base(name)); err != nil || h.journal.file(name) != nil {
+		return name, err
+	}
+	return filepath.EvalSymlinks(name)
+}
+
+func (p *Plan) resolvePaths() (err error) {
+	o := &p.options
+	o.Paths, o.Include = slices.Clone(o.Paths), slices.Clone(o.Include)
+	for _, list := range [][]string{o.Paths, o.Include} {
+		for i := range list {
+			if list[i], err = p.host.resolve(list[i]); err != nil {
+				return err
+			}
+		}
+	}
+	for _, name := range union(o.Paths) {
+		if !within(name, p.Paths...) {
+			p.Paths = append(p.Paths, name)
+		}
+	}
+	for _, name := range o.Include {
+		if !within(name, p.Paths...) {
+			return fmt.Errorf("%q is outside the adopted paths; add it as an argument", name)
+		}
+	}
+	if o.Emit != "" && exists(o.Emit) {
+		return errors.New("--emit needs a directory that does not exist yet")
+	}
+	return nil
+}
+
+// confirmOwners accepts the owner of the arguments only if there is one: /home/* confirms nobody.
+func (p *Plan) confirmOwners() error {
+	p.owners = map[uint32]bool{}
+	for _, name := range p.Paths {
+		var s unix.Stat_t
+		if unix.Lstat(name, &s) == nil && s.Uid != 0 {
+			p.owners[s.Uid] = true
+		}
+	}
+	if len(p.owners) > 1 {
+		clear(p.owners)
+	}
+	p.owners[0] = true
+	for _, f := range p.host.journal.Files {
+		p.owners[f.Readers.UID] = true
+	}
+	for _, name := range p.options.Users {
+		if u, err := user.Lookup(name); err == nil {
+			name = u.Uid
+		}
+		uid, err := strconv.ParseUint(name, 10, 32)
+		if err != nil {
+			return fmt.Errorf("unknown user %q; use a local name or a numeric ID", name)
+		}
+		p.owners[uint32(uid)] = true
+	}
+	return nil
+}
+
+// assign chooses the secrets of a file.
+func (p *Plan) assign(ctx context.Context, c *candidate) error {
+	if c.places == nil {
+		found := &secret{whole: true, value: string(c.Data), class: client.Variables}
+		if class := client.Class(c.findings[0].Class); class == client.TLSCert || class == client.SSHKey {
+			found.class = class
+		}
+		s, err := p.resolve(ctx, found, filepath.Base(c.path))
+		c.secrets = []*secret{s}
+		return err
+	}
+	for _, at := range c.places {
+		found, name := &secret{value: at.Value, class: at.class, account: p.accountOf(at.Field)}, at.Name
+		if a := found.account; a != nil {
+			found.class, name = client.Password, a.Kind+"-"+a.User
+		}
+		s, err := p.resolve(ctx, found, name)
+		if err != nil {
+			return err
+		}
+		c.secrets = append(c.secrets, s)
+	}
+	return nil
+}
+
+func (p *Plan) describe(c *candidate) {
+	for _, e := range p.catalog.entries {
+		if c.places == nil && e.value != "" && !slices.Contains(c.secrets, e.secret) && c.contains(e.value) {
+			c.holds = append(c.holds, e.secret)
+		}
+	}
+	row := Row{Path: c.path, Action: "template"}
+	for _, s := range slices.Concat(c.secrets, c.holds) {
+		row.Contains = union(row.Contains, []string{s.name()})
+		if s.account != nil {
+			p.note("%s is %s.", s.name(), s.account)
+		}
+	}
+	if row.Contains == nil && c.findings != nil {
+		row.Contains = []string{c.findings[0].Class}
+	}
+	if c.Readers.Mode != 0 {
+		row.Readers = c.Readers.String()
+	}
+	switch {
+	case c.skip != "":
+		row.Action = "skip: " + c.skip
+	case c.emitted:
+		row.Action = "emit"
+	case c.places == nil:
+		row.Action = "whole file"
+	}
+	if c.skip == "" && c.Readers.Mode != c.Access.Mode {
+		row.Action += fmt.Sprintf(", mode %04o becomes %04o", c.Access.Mode, c.Readers.Mode)
+	}
+	p.Files = append(p.Files, row)
+}

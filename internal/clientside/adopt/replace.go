@@ -1,0 +1,92 @@
+//go:build linux
+
+package adopt
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/conclave-secrets/conclave/internal/clientside/adopt/account"
+)
+
+// Replace stores a value from a credential's issuer, unless value is nil. Revoked is the person's
+// statement that all earlier values are dead.
+func (h *Host) Replace(ctx context.Context, name string, value []byte, revoked bool) (*Report, error) {
+	at, err := h.named(name)
+	if err = cmp.Or(h.requireAdopted(), err); err != nil {
+		return nil, err
+	}
+	s, err := h.read(ctx, at)
+	if err != nil {
+		return nil, err
+	}
+	if s.role != "" {
+		return nil, fmt.Errorf("a static role manages %s; use `conclave adopt rotate`", s)
+	}
+	versions, err := h.history(ctx, s)
+	if err != nil {
+		return nil, err
+	}
+	next := string(value)
+	if line := strings.TrimRight(next, "\r\n"); value == nil {
+		next = s.value
+	} else if !s.whole && !strings.Contains(line, "\n") {
+		next = line
+	}
+	for n, old := range versions {
+		if strings.TrimSpace(old) == strings.TrimSpace(next) && (n <= s.number(exposedKey) || n < s.version) {
+			return nil, fmt.Errorf("this value of %s is exposed or was used before; store a new one from its issuer", s.name())
+		}
+	}
+	r := new(Report)
+	if next != s.value {
+		if err := h.checkValue(ctx, s, next); err != nil {
+			return nil, fmt.Errorf("nothing was changed: %w", err)
+		}
+		if err := h.supersede(ctx, s, s.object(next)); err != nil {
+			return nil, err
+		}
+		r.did("Stored version %d of %s.", s.version, at)
+	}
+	h.awaitAgents(ctx, s, r)
+	for _, problem := range h.staleFiles(s) {
+		r.remains("%s may still have its old value: %s.", s.name(), problem)
+	}
+	if s.account != nil {
+		if err := h.verify(ctx, s, r); err == nil || !revoked || errors.Is(err, errStillValid) {
+			r.failed(s, err)
+			return r, nil
+		}
+	}
+	if revoked {
+		if err := h.mark(ctx, s, map[string]string{retiredKey: fmt.Sprint(s.version - 1)}); err != nil {
+			return nil, err
+		}
+		r.did("%s: recorded your statement that the earlier values are revoked. Conclave has not verified it.", s.name())
+	}
+	r.advise(s)
+	return r, nil
+}
+
+func (h *Host) checkValue(ctx context.Context, s *secret, value string) error {
+	if value == "" || s.field != binaryField && !utf8.ValidString(value) {
+		return errors.New("the value is empty, or is not UTF-8")
+	}
+	for _, f := range h.journal.Files {
+		for _, p := range f.Parts {
+			if _, err := p.encode(value); p.Secret == s.location && err != nil {
+				return fmt.Errorf("%q cannot hold the value; get another one: %w", f.Path, err)
+			}
+		}
+	}
+	if s.account != nil {
+		if _, err := s.account.LogIn(ctx, value); errors.Is(err, account.ErrRejected) {
+			return fmt.Errorf("%w; set it there first", err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,160 @@
+//go:build linux
+
+package adopt
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/clientside/adopt/account"
+)
+
+// pendingSuffix names the secret that has a new password while the database is being changed. No
+// adopted name has a dot.
+const pendingSuffix = ".pending"
+
+var errStillValid = errors.New("the database still accepts the old password; ask its administrator to remove it")
+
+// Apply rotates one password after the other. A failure is reported as remaining work.
+func (x *Rotation) Apply(ctx context.Context) (*Report, error) {
+	unlock, err := x.host.lock()
+	if err != nil {
+		return nil, err
+	}
+	defer unlock()
+	for _, s := range x.secrets {
+		x.report.failed(s, x.rotate(ctx, s, s.blockers))
+	}
+	if len(x.report.Done)+len(x.report.Remaining) == 0 {
+		x.report.did("No credential is exposed. To rotate one again, name it.")
+	}
+	return &x.report, nil
+}
+
+func (r *Report) failed(s *secret, err error) {
+	if err != nil {
+		r.remains("%s: %v.", s, err)
+	}
+}
+
+func (x *Rotation) rotate(ctx context.Context, s *secret, left []string) (err error) {
+	h := x.host
+	switch {
+	case x.options.Connection != "" || s.role != "":
+		err = x.rotateRole(ctx, s)
+	case !s.unverified():
+		err = x.change(ctx, s)
+	}
+	if err != nil {
+		return err
+	}
+	if next, _, _ := h.pending(ctx, s); next == s.value {
+		if err := h.Cluster.KV(s.Mount).Purge(ctx, s.Path+pendingSuffix); err != nil {
+			x.report.remains("Remove %s%s with `conclave kv metadata purge`: %v.", s.location, pendingSuffix, err)
+		}
+	}
+	h.awaitAgents(ctx, s, &x.report)
+	for _, problem := range left {
+		x.report.remains("%s: check what may be left behind: %s.", s.name(), problem)
+	}
+	if err := h.verify(ctx, s, &x.report); err != nil {
+		return err
+	}
+	x.report.advise(s)
+	return nil
+}
+
+// pending returns the password of an unfinished rotation, if there is one.
+func (h *Host) pending(ctx context.Context, s *secret) (password string, version uint32, err error) {
+	stored, err := h.Cluster.KV(s.Mount).Get(ctx, s.Path+pendingSuffix)
+	if errors.Is(err, client.ErrNotFound) {
+		return "", 0, nil
+	} else if err != nil {
+		return "", 0, err
+	}
+	return stored.Field(passwordField), stored.Version, nil
+}
+
+// preflight verifies that logins prove something, and that the account may be changed.
+func (x *Rotation) preflight(ctx context.Context, s *secret) error {
+	facts, err := s.account.LogIn(ctx, s.value)
+	if err != nil {
+		return fmt.Errorf("not rotated, because the login failed: %w. Fix that, or have the password changed and use `conclave adopt replace`", err)
+	}
+	if _, err := s.account.LogIn(ctx, account.NewPassword()); !errors.Is(err, account.ErrRejected) {
+		return errors.Join(errors.New("not rotated, because a wrong password was not rejected; configure password authentication in the database"), err)
+	}
+	if facts.Administrative && len(x.options.Names) == 0 {
+		return fmt.Errorf("not rotated, because it is an administrative account; run `conclave adopt rotate %s`", s.name())
+	}
+	if facts.OnlyFrom != "" && slices.ContainsFunc(s.servers(), func(other server) bool { return other.Host != x.host.name }) {
+		return fmt.Errorf("not rotated, because the account is only for %s, and the other servers have their own; have all changed, and use `conclave adopt replace`", facts.OnlyFrom)
+	}
+	return x.blocked(s)
+}
+
+// change stores the new password before the database gets it, so that no interruption loses it.
+// Concurrent rotations use the same one.
+func (x *Rotation) change(ctx context.Context, s *secret) error {
+	h := x.host
+	next, version, err := h.pending(ctx, s)
+	if err != nil {
+		return err
+	}
+	resumed := next != "" && next != s.value
+	if _, err := s.account.LogIn(ctx, s.value); !resumed || !errors.Is(err, account.ErrRejected) {
+		if err := x.preflight(ctx, s); err != nil {
+			return err
+		}
+		if !resumed {
+			next = account.NewPassword()
+			if _, err := h.Cluster.KV(s.Mount).Put(ctx, s.Path+pendingSuffix, s.object(next), client.CheckAndSet(version),
+				client.SetClass(client.Password), client.SetCustom(map[string]string{"issued_by": "elsewhere"})); err != nil {
+				return fmt.Errorf("not rotated, because the new password cannot be stored: %w", err)
+			}
+			h.Log("stored the next password of %s", s.name())
+		}
+		if err := s.account.Change(ctx, s.value, next); err != nil {
+			return unfinished(s, err)
+		}
+		h.Log("changed the password of %s", s.account)
+	}
+	if _, err := s.account.LogIn(ctx, next); err != nil {
+		return unfinished(s, err)
+	}
+	if err := h.supersede(ctx, s, s.object(next)); err != nil {
+		return unfinished(s, err)
+	}
+	h.Log("stored version %d of %s", s.version, s.name())
+	return nil
+}
+
+func unfinished(s *secret, err error) error {
+	return fmt.Errorf("%w. The database may already have the password in %s%s; repeat the command now", err, s.location, pendingSuffix)
+}
+
+// verify retires the earlier versions if the database rejects each, and accepts the current one.
+func (h *Host) verify(ctx context.Context, s *secret, r *Report) error {
+	versions, err := h.history(ctx, s)
+	if err != nil {
+		return err
+	}
+	for n := min(s.number(retiredKey)+1, s.version-1); n < s.version; n++ {
+		if versions[n] == "" {
+			return fmt.Errorf("not verified, because version %d cannot be read; if it is dead, run `conclave adopt replace %s --revoked`", n, s.name())
+		}
+		if _, err := s.account.LogIn(ctx, versions[n]); err == nil {
+			return errStillValid
+		} else if !errors.Is(err, account.ErrRejected) {
+			return fmt.Errorf("the old password was not verified: %w; repeat the command", err)
+		}
+	}
+	if _, err := s.account.LogIn(ctx, s.value); err != nil {
+		return fmt.Errorf("the new password was not verified: %w; repeat the command", err)
+	}
+	r.did("%s: the new password works, and the old one is rejected.", s)
+	return h.mark(ctx, s, map[string]string{retiredKey: fmt.Sprint(s.version - 1)})
+}

@@ -1,0 +1,197 @@
+//go:build linux
+
+package adopt
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/scan"
+)
+
+// RotateOptions are the arguments of "conclave adopt rotate".
+type RotateOptions struct {
+	// Names select credentials. Without any, all exposed database passwords are rotated.
+	Names []string
+	// Connection is [MOUNT/]NAME of a database connection, for a static role.
+	Connection string
+	Force      bool
+}
+
+// Rotation is a planned change of database passwords.
+type Rotation struct {
+	// Notes are what a person must confirm. They are empty if nothing can be rotated.
+	Notes []string
+
+	host    *Host
+	options RotateOptions
+	secrets []*secret
+	report  Report
+}
+
+// PlanRotation changes nothing, and contacts no database.
+func (h *Host) PlanRotation(ctx context.Context, o RotateOptions) (*Rotation, error) {
+	if err := h.requireAdopted(); err != nil {
+		return nil, err
+	}
+	if o.Connection != "" && len(o.Names) != 1 {
+		return nil, errors.New("--connection needs the name of one credential; see `conclave adopt status`")
+	}
+	var selected []location
+	for _, name := range o.Names {
+		at, err := h.named(name)
+		if err != nil {
+			return nil, err
+		}
+		selected = append(selected, at)
+	}
+	if selected == nil {
+		selected = secretsOf(h.journal.Files...)
+	}
+	x := &Rotation{host: h, options: o}
+	for _, at := range distinct(selected) {
+		s, err := h.read(ctx, at)
+		if err == nil {
+			err = x.consider(ctx, s)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	if len(x.secrets) > 0 {
+		x.note("Any other user of these passwords will be locked out. This cannot be undone.")
+		x.note("New connections fail until the programs have reloaded. Open connections survive, also those of an intruder.")
+	}
+	return x, nil
+}
+
+func (x *Rotation) note(format string, args ...any) {
+	x.Notes = append(x.Notes, fmt.Sprintf(format, args...))
+}
+
+func (x *Rotation) consider(ctx context.Context, s *secret) error {
+	named := len(x.options.Names) > 0
+	if s.account == nil {
+		if !x.report.advise(s) && named {
+			x.report.remains("%s is no known database account. Use `conclave adopt replace`.", s)
+		}
+		return nil
+	}
+	next, _, err := x.host.pending(ctx, s)
+	if err != nil || !named && !s.exposed() && !s.unverified() && next == "" {
+		return err
+	}
+	if s.blockers, err = x.blockers(ctx, s); err != nil {
+		return err
+	}
+	// An interrupted rotation may have changed the database already, and must then finish.
+	if err := x.blocked(s); err != nil && next == "" && !s.unverified() {
+		x.report.failed(s, err)
+		return nil
+	}
+	x.secrets = append(x.secrets, s)
+	x.note("%s is delivered to %s.", s, names(s.servers()))
+	for _, problem := range s.blockers {
+		x.note("Left behind: %s.", problem)
+	}
+	for _, server := range s.servers() {
+		if server.Public {
+			x.note("Warning: every user of %s can read the new password.", server)
+		}
+		if server.NoReload {
+			x.note("Warning: nothing reloads the programs of %s.", server)
+		}
+	}
+	if x.options.Connection != "" {
+		x.note("It becomes the static role %s, which is rotated every 30 days.", s.roleName())
+	}
+	return nil
+}
+
+func (x *Rotation) blocked(s *secret) error {
+	if len(s.blockers) == 0 || x.options.Force {
+		return nil
+	}
+	return fmt.Errorf("not rotated: %s. Fix that, or add --force", strings.Join(s.blockers, "; "))
+}
+
+// staleFiles names the files of adopted servers that a new version does not reach.
+func (h *Host) staleFiles(s *secret) (all []string) {
+	s.custom[serverPrefix+h.journal.Serial] = h.self(s.location)
+	for _, server := range s.servers() {
+		if server.Blocker != "" {
+			all = append(all, fmt.Sprintf("on %s, %s", server, server.Blocker))
+		}
+	}
+	for _, f := range h.journal.Files {
+		if slices.Contains(secretsOf(f), s.location) && !h.linked(f) {
+			all = append(all, f.Path+" is not a link")
+		}
+	}
+	return all
+}
+
+// blockers names the known users that a rotation would leave behind.
+func (x *Rotation) blockers(ctx context.Context, s *secret) ([]string, error) {
+	h := x.host
+	all, limit := h.staleFiles(s), h.Wait
+	if err := h.delivered(nil); err != nil {
+		all = append(all, err.Error())
+	}
+	if len(all) > 0 {
+		limit = 0
+	}
+	if err := await(ctx, limit, func() error { return h.confirmed(ctx, s) }); err != nil {
+		all = append(all, err.Error())
+	}
+	copies, copiesErr := h.copies(ctx, s)
+	found, foundErr := x.findings(ctx, s)
+	other, otherErr := x.checkConnection(ctx, s)
+	return slices.Concat(all, copies, found, other), cmp.Or(copiesErr, foundErr, otherErr)
+}
+
+// copies names other secrets that may be the same account's password, such as under another name of
+// the database's host.
+func (h *Host) copies(ctx context.Context, s *secret) (all []string, err error) {
+	c, err := h.catalog(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, e := range c.entries {
+		a, b := e.account, s.account
+		if e.location == s.location || len(e.servers()) == 0 || a != nil && (a.Kind != b.Kind || a.User != b.User || a.Machine != "" && b.Machine != "" && a.Machine != b.Machine) {
+			continue
+		}
+		if _, err := h.had(ctx, e, ""); err != nil {
+			return nil, err
+		}
+		if e.value == s.value || distinctive(s.value) && strings.Contains(e.value, s.value) {
+			all = append(all, e.location.String()+" has the same password, and would keep it")
+		}
+	}
+	return all, nil
+}
+
+func (x *Rotation) findings(ctx context.Context, s *secret) (all []string, err error) {
+	list, err := x.host.Cluster.Findings().List(ctx, nil)
+	if errors.Is(err, client.ErrDenied) {
+		return []string{"you cannot read the findings of other hosts"}, nil
+	}
+	matches := func(m *conclavev1.FindingMatch) bool { return m.Live && strings.HasSuffix(m.Path, "/"+s.Path) }
+	for _, f := range list.GetFindings() {
+		adopted := slices.ContainsFunc(s.servers(), func(x server) bool { return x.Host == f.Target })
+		if f.Target == x.host.name {
+			adopted = x.host.journal.file(f.Place.GetPath()) != nil || !exists(f.Place.GetPath())
+		}
+		if (f.Kind == scan.KindHost || f.Kind == scan.KindFiles) && f.Removed == nil && !adopted && !inertFile.MatchString(f.Place.GetPath()) && slices.ContainsFunc(f.Matches, matches) {
+			all = append(all, fmt.Sprintf("a scan found it in %s on %s", f.Place.GetPath(), f.Target))
+		}
+	}
+	return all, err
+}

@@ -1,0 +1,142 @@
+//go:build linux
+
+package adopt
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/conclave-secrets/conclave/client"
+)
+
+// serverPrefix and a certificate's serial number form the metadata key of a server. The list of
+// readers is not enough, because an agent that stops signs off.
+const serverPrefix = "server_"
+
+// silentAfter allows for the agent's daily confirmation.
+const silentAfter = 36 * time.Hour
+
+// server is what other servers must know before they rotate a secret.
+type server struct {
+	Host string `json:"host"`
+	App  string `json:"app"`
+	// Blocker says why a program there would keep the old value.
+	Blocker string `json:"blocker,omitempty"`
+	Public  bool   `json:"world_readable,omitempty"`
+	// NoReload says that nothing tells the programs of a change.
+	NoReload bool `json:"no_reload,omitempty"`
+	serial   string
+}
+
+func (s server) String() string { return fmt.Sprintf("%s [%.8s]", s.Host, s.serial) }
+
+func (s *secret) servers() (all []server) {
+	for _, key := range slices.Sorted(maps.Keys(s.custom)) {
+		if serial, ok := strings.CutPrefix(key, serverPrefix); ok && s.custom[key] != "" {
+			x := server{serial: serial}
+			if json.Unmarshal([]byte(s.custom[key]), &x) != nil {
+				x.Blocker = "its metadata is damaged"
+			}
+			all = append(all, x)
+		}
+	}
+	return all
+}
+
+// self describes this server's use of a secret. It is empty if there is none.
+func (h *Host) self(at location) string {
+	j := &h.journal
+	s, used := server{Host: h.name, App: h.app(), NoReload: j.Reload == "" && len(j.Units) == 0}, false
+	block := func(name, why string) {
+		used, s.Blocker = true, strings.ToValidUTF8(name[max(0, len(name)-100):], "")+" "+why
+	}
+	for _, f := range j.Files {
+		if slices.Contains(f.Holds, at) {
+			block(f.Path, "was adopted whole")
+		}
+		if slices.Contains(secretsOf(f), at) {
+			used, s.Public = true, s.Public || f.Readers.Public()
+		}
+	}
+	for _, f := range j.Skipped {
+		if slices.Contains(f.Holds, at) && exists(f.Path) {
+			block(f.Path, "was skipped")
+		}
+	}
+	if !used {
+		return ""
+	}
+	if len(h.unchecked()) > 0 {
+		s.Blocker = "the adoption is unfinished"
+	}
+	text, _ := json.Marshal(s)
+	if len(text) > 512 { // the limit of a metadata value
+		s.Blocker = "a file was skipped or adopted whole"
+		text, _ = json.Marshal(s)
+	}
+	return string(text)
+}
+
+// register saves the journal, and updates this server's entry in each secret.
+func (h *Host) register(ctx context.Context) error {
+	j := &h.journal
+	for _, f := range j.Files {
+		j.Registered = distinct(j.Registered, secretsOf(f), f.Holds)
+	}
+	for _, f := range j.Skipped {
+		j.Registered = distinct(j.Registered, f.Holds)
+	}
+	if err := h.save(); err != nil || j.Serial == "" {
+		return err
+	}
+	for _, at := range j.Registered {
+		d, err := h.Cluster.KV(at.Mount).Describe(ctx, at.Path)
+		if key, text := serverPrefix+j.Serial, h.self(at); err == nil && d.Custom[key] != text {
+			err = h.Cluster.KV(at.Mount).SetMetadata(ctx, at.Path, client.SetCustom(map[string]string{key: text}))
+		}
+		if err != nil && !errors.Is(err, client.ErrNotFound) {
+			return fmt.Errorf("cannot record this server in %s: %w", at, err)
+		}
+	}
+	h.Log("updated the secrets' lists of servers")
+	return nil
+}
+
+// confirmed fails unless the agent of every server has confirmed the current version.
+func (h *Host) confirmed(ctx context.Context, s *secret) error {
+	r, err := h.Cluster.KV(s.Mount).Readers(ctx, s.Path)
+	if err != nil {
+		return err
+	}
+	silent := slices.DeleteFunc(s.servers(), func(x server) bool {
+		return slices.ContainsFunc(r.Readers, func(r client.Reader) bool {
+			return r.ID == x.serial && r.Confirms && r.Version == s.version && time.Since(r.Last) < silentAfter
+		})
+	})
+	if len(silent) > 0 {
+		return fmt.Errorf("version %d is not confirmed by %s; run `conclave adopt status` there", s.version, names(silent))
+	}
+	return nil
+}
+
+func (h *Host) awaitAgents(ctx context.Context, s *secret, r *Report) {
+	if err := await(ctx, h.Wait, func() error { return h.confirmed(ctx, s) }); err != nil {
+		r.remains("%s: %v.", s.name(), err)
+	} else {
+		r.did("%s: version %d is confirmed by %s.", s.name(), s.version, names(s.servers()))
+	}
+}
+
+func names(servers []server) string {
+	var all []string
+	for _, s := range servers {
+		all = append(all, s.String())
+	}
+	return strings.Join(all, ", ")
+}

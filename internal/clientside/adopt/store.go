@@ -1,0 +1,131 @@
+//go:build linux
+
+package adopt
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"path"
+	"path/filepath"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/crypto/ca"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
+)
+
+// classFields name the field in which each class keeps its value.
+var classFields = map[client.Class]string{
+	client.Password: passwordField, client.APIKey: "api_key", client.Token: "token",
+	client.SSHKey: "private_key", client.EncryptionKey: "key", client.Variables: "content",
+}
+
+// simplerClasses replace those that need more than one field.
+var simplerClasses = map[client.Class]client.Class{
+	client.DBCredential: client.Password, client.OAuthClient: client.APIKey, client.TLSCert: client.EncryptionKey,
+}
+
+// store creates a secret with the detected class, or else with the class that accepts any text.
+func (h *Host) store(ctx context.Context, s *secret) (err error) {
+	custom := exposure(1, time.Time{})
+	custom["issued_by"] = "elsewhere"
+	if s.whole {
+		custom[wholeKey] = "true"
+	}
+	if s.account != nil {
+		text, _ := json.Marshal(s.account)
+		custom[accountKey] = string(text)
+	}
+	for _, class := range []client.Class{cmp.Or(simplerClasses[s.class], s.class), client.Variables} {
+		if s.field = classFields[class]; !utf8.ValidString(s.value) {
+			class, s.field = client.Variables, binaryField
+		} else if s.account != nil {
+			s.field = passwordField
+		}
+		custom[fieldKey] = s.field
+		_, err = h.Cluster.KV(s.Mount).Put(ctx, s.Path, s.object(s.value), client.CheckAndSet(0), client.SetClass(class), client.SetCustom(custom))
+		if !errors.Is(err, client.ErrInvalid) {
+			break
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("cannot store %s: %w", s.location, err)
+	}
+	h.Log("stored %s", s.location)
+	return h.refresh(ctx, s)
+}
+
+// grant lets an app read a field outside its directory. Only a reference can give that access
+// without an operator.
+func (h *Host) grant(ctx context.Context, app string, s *secret, suffix, target string) error {
+	name := "ADOPTED_" + strings.ToUpper(strings.ReplaceAll(slug(path.Base(path.Dir(s.app()))+"-"+s.name()+suffix), "-", "_"))
+	_, err := h.Cluster.ChangeVariables(ctx, path.Dir(app), path.Base(app), &conclavev1.ChangeVariablesRequest{
+		Grant: true, Set: []*conclavev1.VariableValue{{Name: name, Value: "${" + target + "}", Reference: true}},
+	})
+	if err != nil {
+		return fmt.Errorf("cannot let %s read %s: %w", app, target, err)
+	}
+	return nil
+}
+
+// share lets this app read a secret of another service.
+func (h *Host) share(ctx context.Context, s *secret) error {
+	if err := h.grant(ctx, h.app(), s, "", s.location.String()+"#"+s.field); err != nil || s.role == "" {
+		return err
+	}
+	return h.grantRole(ctx, h.app(), s, s.role)
+}
+
+var notInSlug = lazyregexp.New(`[^a-z0-9]+`)
+
+func slug(text string) string {
+	return strings.Trim(notInSlug.ReplaceAllString(strings.ToLower(text), "-"), "-")
+}
+
+// enroll gives the server a certificate of the app. The token stays in memory.
+func (h *Host) enroll(ctx context.Context) error {
+	config, err := client.ReadContext(h.IdentityFile())
+	if errors.Is(err, client.ErrNotFound) {
+		h.journal.Serial = ""
+		config, err = h.newIdentity(ctx)
+	}
+	if err != nil {
+		return fmt.Errorf("cannot enroll this server: %w", err)
+	}
+	chain, err := ca.ParseCertificates(config.Certificate)
+	if err == nil && h.journal.Serial == "" {
+		h.journal.Serial = ca.Serial(chain[0])
+		h.Log("enrolled this server")
+	}
+	return err
+}
+
+func (h *Host) newIdentity(ctx context.Context) (client.Config, error) {
+	identity := "sys/apps/" + h.app() + "/identities/adopted"
+	_, err := h.Cluster.Call(ctx, "read", identity, nil)
+	if errors.Is(err, client.ErrNotFound) {
+		_, err = h.Cluster.Call(ctx, "write", identity, map[string]string{"identity": "cert"})
+	}
+	var token struct{ Credential string }
+	if err == nil {
+		err = cmp.Or(makeDir(filepath.Dir(h.IdentityFile()), 0o700), h.call(ctx, "write", identity+"/credential", &token))
+	}
+	if err != nil {
+		return client.Config{}, err
+	}
+	return client.Enroll(ctx, token.Credential, client.Config{Context: h.IdentityFile(), Addresses: h.Addresses})
+}
+
+func (h *Host) call(ctx context.Context, verb, route string, out any) error {
+	text, err := h.Cluster.Call(ctx, verb, route, nil)
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(text, out)
+}

@@ -1,0 +1,191 @@
+//go:build linux
+
+package adopt
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/clientside/adopt/tree"
+	"github.com/conclave-secrets/conclave/scan"
+	"github.com/conclave-secrets/conclave/scan/codec"
+)
+
+// maxFile is the size of the largest KV value, less the JSON around it.
+const maxFile = 1<<20 - 32
+
+// candidate is a file with credentials.
+type candidate struct {
+	path string
+	tree.Original
+	findings []scan.Finding
+	// skip is the reason and the next step. Inert files, such as logs, configure no program.
+	skip  string
+	inert bool
+	// emitted files are left to a deployment.
+	emitted bool
+	// places are empty for a file that is adopted whole.
+	places  []place
+	secrets []*secret
+	holds   []*secret
+}
+
+type place struct {
+	codec.Field
+	class client.Class
+}
+
+// distinctive reports whether a value is unlikely to occur by chance, as "postgres" does.
+func distinctive(value string) bool {
+	return len(value) >= 16 || len(value) >= 8 && strings.Trim(value, "abcdefghijklmnopqrstuvwxyz_-") != ""
+}
+
+// newScanner loads no settings, because the owner of a tree could hide files with them.
+func newScanner(values []string) (*scan.Scanner, error) {
+	var known []scan.Known
+	for _, v := range union(values) {
+		if distinctive(v) {
+			known = append(known, scan.Known{Name: "adopted", Value: []byte(v)})
+		}
+	}
+	return scan.New(scan.Options{Known: known})
+}
+
+// survey scans twice. The second pass finds copies of values that no detector recognizes there.
+func (p *Plan) survey(ctx context.Context) error {
+	var values []string
+	for _, e := range p.catalog.entries {
+		if e.app() == p.host.app() || slices.Contains(p.host.journal.Registered, e.location) {
+			if _, err := p.host.had(ctx, e, ""); err != nil {
+				return err
+			}
+			values = slices.AppendSeq(values, maps.Values(e.values))
+		}
+	}
+	if err := p.walk(ctx, nil); err != nil {
+		return err
+	}
+	for _, c := range p.candidates {
+		for _, at := range c.places {
+			values = append(values, at.Value)
+		}
+	}
+	return p.walk(ctx, values)
+}
+
+func (p *Plan) walk(ctx context.Context, known []string) error {
+	scanner, err := newScanner(known)
+	if err != nil {
+		return err
+	}
+	p.candidates = nil
+	visitor := tree.Visitor{
+		Skips: func(name string) bool {
+			return ctx.Err() != nil || strings.HasSuffix(name, "/.git/objects") || within(name, filepath.Dir(p.host.directory()))
+		},
+		File: func(f *tree.File) error { return p.examine(ctx, scanner, f) },
+		Link: func(name, target string) {
+			if !filepath.IsAbs(target) {
+				target = filepath.Join(filepath.Dir(name), target)
+			}
+			if !within(target, p.host.directory()) && !within(filepath.Clean(target), p.Paths...) {
+				p.note("The link %q was not followed. To adopt its target, name it.", name)
+			}
+		},
+		Failed: func(name string, err error) {
+			p.candidates = append(p.candidates, &candidate{path: name, skip: fmt.Sprintf("not scanned (%v); check it yourself", err)})
+		},
+	}
+	for _, root := range p.Paths {
+		if err := tree.Walk(root, visitor); err != nil {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+func (p *Plan) examine(ctx context.Context, scanner *scan.Scanner, f *tree.File) error {
+	data, err := io.ReadAll(io.LimitReader(f, maxFile+1))
+	if err != nil {
+		return err
+	}
+	result, err := scanner.Reader(ctx, f.Name(), io.MultiReader(bytes.NewReader(data), f))
+	switch {
+	case err != nil:
+		return err
+	case len(result.Findings) == 0 && !result.Complete():
+		return errors.New(result.Gaps[0].Reason)
+	case len(result.Findings) == 0 || len(data) == 0:
+		return nil
+	}
+	c := &candidate{path: f.Name(), findings: result.Findings}
+	c.Original, err = f.Original(data)
+	if p.classify(ctx, c, f.Dir, err); c.skip == "" {
+		if c.places = placesIn(c.path, data, c.findings); c.places == nil && storedSize(data) > maxFile {
+			c.skip = tooLarge
+		}
+	}
+	p.candidates = append(p.candidates, c)
+	return nil
+}
+
+func storedSize(data []byte) int {
+	if !utf8.Valid(data) {
+		return base64.StdEncoding.EncodedLen(len(data))
+	}
+	text, _ := json.Marshal(string(data))
+	return len(text)
+}
+
+// placesIn returns the fields of all findings in order, or nil unless each is decoded exactly.
+func placesIn(name string, data []byte, findings []scan.Finding) (places []place) {
+	decoded, err := codec.Decode(name, data)
+	if err != nil {
+		return nil
+	}
+	for _, found := range findings {
+		f, ok := decoded.At(found.Line, string(found.Value.Expose()))
+		if !ok || !f.Exact || f.Value == "" || !utf8.ValidString(f.Value) {
+			return nil
+		}
+		places = append(places, place{f, cmp.Or(client.Class(found.Class), client.Password)})
+	}
+	for _, f := range decoded.Fields { // a line can have the same value twice
+		if i := slices.IndexFunc(places, func(p place) bool { return p.Value == f.Value }); i >= 0 && f.Exact && (f.Account != nil || distinctive(f.Value)) {
+			places = append(places, place{f, places[i].class})
+		}
+	}
+	slices.SortStableFunc(places, func(a, b place) int { return a.Start - b.Start })
+	places = slices.CompactFunc(places, func(a, b place) bool { return a.Start == b.Start && a.End == b.End })
+	var fields []codec.Field
+	rest, end := bytes.Clone(data), 0
+	for _, p := range places {
+		if p.Start < end {
+			return nil
+		}
+		clear(rest[p.Start:p.End])
+		fields, end = append(fields, p.Field), p.End
+	}
+	left := func(p place) bool { return distinctive(p.Value) && bytes.Contains(rest, []byte(p.Value)) }
+	if slices.ContainsFunc(places, left) || codec.Verify(name, data, fields) != nil {
+		return nil
+	}
+	return places
+}
+
+func (c *candidate) contains(value string) bool {
+	return distinctive(value) && bytes.Contains(c.Data, []byte(value)) ||
+		slices.ContainsFunc(c.findings, func(f scan.Finding) bool { return string(f.Value.Expose()) == value })
+}

@@ -1,0 +1,177 @@
+//go:build linux
+
+package adopt
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/agent"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
+	"github.com/conclave-secrets/conclave/internal/private"
+)
+
+var (
+	unitName = lazyregexp.New(`^\w[\w.:@-]*$`)
+	// earlyUnit matches what the agent, or a person who repairs it, can need.
+	earlyUnit = lazyregexp.New(`^(sshd?|dropbear|systemd|dbus|getty|conclave|network|networking|NetworkManager|ifup|dhcpcd|wpa_supplicant|wg-quick|openvpn|strongswan|tailscaled|` +
+		`named|bind9|unbound|dnsmasq|chronyd?|ntp(d|sec)?|sssd|nslcd|firewalld|nftables)[.@-]`)
+)
+
+func (h *Host) hasSystemd() bool { return exists(filepath.Join(h.Root, "run/systemd/system")) }
+
+func systemctl(ctx context.Context, args ...string) (string, error) {
+	c := exec.CommandContext(ctx, "systemctl", args...)
+	var problem strings.Builder
+	c.Env, c.Stderr = agent.WithoutCredentials(os.Environ()), &problem
+	out, err := c.Output()
+	if err != nil {
+		err = fmt.Errorf("systemctl %s failed (%s)", strings.Join(args, " "), cmp.Or(strings.TrimSpace(problem.String()), err.Error()))
+	}
+	return strings.TrimSpace(string(out)), err
+}
+
+// control runs systemctl for each line, up to the first failure.
+func control(ctx context.Context, lines ...string) error {
+	for _, line := range lines {
+		if _, err := systemctl(ctx, strings.Fields(line)...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// shell runs the command of a flag, if there is one.
+func shell(ctx context.Context, flag, command string) error {
+	if command == "" {
+		return nil
+	}
+	c := exec.CommandContext(ctx, "/bin/sh", "-c", command)
+	c.Env, c.Stdout, c.Stderr = agent.WithoutCredentials(os.Environ()), os.Stderr, os.Stderr
+	if err := c.Run(); err != nil {
+		return fmt.Errorf("the command of %s failed (%w)", flag, err)
+	}
+	return nil
+}
+
+// service returns the real name of a service that may wait for the agent.
+func (h *Host) service(ctx context.Context, name string) (string, error) {
+	if !h.hasSystemd() {
+		return "", errors.New("systemd is not running; use --reload instead of --unit")
+	}
+	if name = strings.TrimSuffix(name, ".service") + ".service"; !unitName.MatchString(name) || control(ctx, "cat "+name) != nil {
+		return "", fmt.Errorf("the unit %q does not exist; see `systemctl list-units`", name)
+	}
+	name, err := systemctl(ctx, "show", "--value", "--property=Id", name)
+	if err == nil && (earlyUnit.MatchString(name) || !unitName.MatchString(name)) {
+		err = fmt.Errorf("%s must start without Conclave; leave it and its files out", name)
+	}
+	return name, err
+}
+
+// checkDelivery adds the options to those of earlier runs, in memory.
+func (p *Plan) checkDelivery(ctx context.Context) error {
+	h, j, o := p.host, &p.host.journal, p.options
+	for _, name := range o.Units {
+		unit, err := h.service(ctx, name)
+		if err != nil {
+			return err
+		}
+		j.Units = union(j.Units, []string{unit})
+	}
+	switch j.Reload = cmp.Or(o.Reload, j.Reload); {
+	case h.stored == nil && (exists(h.configFile()) || exists(h.templates()) || exists(h.IdentityFile())):
+		return fmt.Errorf("an agent named %s is already configured; rename it", h.instance())
+	case o.AllowDisk && !j.AllowDisk && len(j.Files) > 0:
+		return errors.New("the adopted files are in memory; run `conclave adopt undo` before you add --allow-disk")
+	case h.hasSystemd() && control(ctx, "cat "+h.agentUnit()) != nil:
+		return errors.New("the unit conclave-agent@.service is missing; install Conclave's package")
+	case len(j.Units) > 0:
+		p.note("These units restart for new files if they are running: %s.", strings.Join(j.Units, ", "))
+	case j.Reload == "":
+		p.note("No program is restarted, now or after a rotation. Name programs with --unit or --reload, unless they read their files at each use.")
+	}
+	if j.AllowDisk = j.AllowDisk || o.AllowDisk; j.AllowDisk {
+		p.note("Plaintext remains on disk, in %s.", h.directory())
+	} else {
+		p.note("After a reboot, the files are missing and named units wait until Conclave is reachable and unsealed.")
+	}
+	return nil
+}
+
+func (h *Host) dropIn(unit string) string {
+	return filepath.Join(h.Root, "etc/systemd/system", unit+".d", "conclave-"+h.instance()+".conf")
+}
+
+func (h *Host) writeDropIn(unit, text string) error {
+	name := h.dropIn(unit)
+	return cmp.Or(makeDir(filepath.Dir(name), 0o755), private.Replace(name, []byte("# Written by \"conclave adopt\".\n"+text)), os.Chmod(name, 0o644))
+}
+
+func (h *Host) startAgent(ctx context.Context) error {
+	text := "[Service]\n# The agent checks the links to its files.\nProtectHome=read-only\n"
+	if slices.ContainsFunc(h.journal.Files, func(f *file) bool { return within(f.Path, "/tmp", "/var/tmp") }) {
+		text += "PrivateTmp=no\n"
+	}
+	if h.journal.AllowDisk {
+		text += "ReadWritePaths=" + h.directory() + "\n"
+	}
+	if err := h.writeDropIn(h.agentUnit(), text); err != nil {
+		return err
+	}
+	// The stop blocks, so that the earlier process cannot pass for the new one.
+	if err := control(ctx, "daemon-reload", "enable "+h.agentUnit(), "stop "+h.agentUnit(), "start --no-block "+h.agentUnit()); err != nil {
+		return err
+	}
+	h.Log("started %s", h.agentUnit())
+	return nil
+}
+
+func (h *Host) orderUnits(ctx context.Context) error {
+	if h.journal.AllowDisk || len(h.journal.Units) == 0 {
+		return nil
+	}
+	text := fmt.Sprintf("[Unit]\nWants=%s\nAfter=%[1]s\n\n[Service]\n", h.agentUnit())
+	for _, f := range h.journal.Files {
+		text += "ExecStartPre=test -e " + h.target(f) + "\n"
+	}
+	for _, unit := range h.journal.Units {
+		if err := h.writeDropIn(unit, text); err != nil {
+			return err
+		}
+	}
+	h.Log("ordered the units after the agent")
+	return control(ctx, "daemon-reload")
+}
+
+func (h *Host) removeUnits(ctx context.Context) error {
+	if !h.hasSystemd() {
+		return nil
+	}
+	for _, unit := range append([]string{h.agentUnit()}, h.journal.Units...) {
+		if err := removeAll(h.dropIn(unit)); err != nil {
+			return err
+		}
+		_ = os.Remove(filepath.Dir(h.dropIn(unit))) // if it is empty
+	}
+	return control(ctx, "daemon-reload", "disable "+h.agentUnit(), "stop "+h.agentUnit())
+}
+
+func (h *Host) active(ctx context.Context) []string {
+	return slices.DeleteFunc(slices.Clone(h.journal.Units), func(unit string) bool { return control(ctx, "is-active "+unit) != nil })
+}
+
+func (j *journal) restart(ctx context.Context) (err error) {
+	for _, unit := range j.Running {
+		_ = control(ctx, "reset-failed "+unit) // a unit that has crashed repeatedly rejects a start
+		err = errors.Join(err, control(ctx, "restart "+unit, "is-active "+unit))
+	}
+	return errors.Join(err, shell(ctx, "--reload", j.Reload))
+}

@@ -1,0 +1,215 @@
+//go:build linux
+
+package adopt
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/conclave-secrets/conclave/agent"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/clientside/adopt/tree"
+)
+
+// Undo writes regular files with the current values: the named ones, or all. After the last file,
+// it removes the agent and revokes the server's certificate.
+func (h *Host) Undo(ctx context.Context, paths []string, force bool) (*Report, error) {
+	if h.stored == nil {
+		return &Report{Done: []string{"This server has no adopted files of " + h.app() + "."}}, nil
+	}
+	var files []*file
+	for _, name := range paths {
+		f, err := h.adopted(name)
+		if err != nil {
+			return nil, err
+		}
+		files = append(files, f)
+	}
+	if files == nil {
+		files = slices.Clone(h.journal.Files)
+	}
+	unlock, err := h.lock()
+	if err != nil {
+		return nil, err
+	}
+	defer unlock()
+	return h.undo(ctx, files, force)
+}
+
+func (h *Host) adopted(name string) (*file, error) {
+	resolved, _ := h.resolve(name)
+	if f := h.journal.file(resolved); f != nil {
+		return f, nil
+	}
+	return nil, fmt.Errorf("%q is not adopted; see `conclave adopt status`", name)
+}
+
+func (h *Host) undo(ctx context.Context, files []*file, force bool) (*Report, error) {
+	r, j := new(Report), &h.journal
+	linked := slices.DeleteFunc(slices.Clone(files), func(f *file) bool { return !h.linked(f) })
+	contents, err := h.current(ctx, linked, force, r)
+	if err != nil {
+		return nil, err
+	}
+	j.Exposed = distinct(j.Exposed, secretsOf(linked...))
+	if err := h.save(); err != nil {
+		return nil, err
+	}
+	_ = h.markExposed(ctx) // before any plaintext exists, if the cluster is reachable
+	for _, f := range files {
+		if err := h.restore(f, contents[f], force, r); err != nil {
+			r.remains("%s was not restored: %v. Check it and repeat the command, or add --force.", f.Path, err)
+			continue
+		}
+		j.Files = slices.DeleteFunc(j.Files, func(other *file) bool { return other == f })
+		j.Skipped = append(j.Skipped, skipped{f.Path, "its adoption was undone; adopt it again", distinct(secretsOf(f), f.Holds)})
+	}
+	if err := h.withdraw(ctx, r); err != nil {
+		return nil, err
+	}
+	if err := h.signOff(ctx, r); err != nil {
+		r.remains("The cluster was not updated: %v. Repeat the command.", err)
+	}
+	return r, nil
+}
+
+// current prefers the cluster's values, because the agent may have missed a rotation.
+func (h *Host) current(ctx context.Context, files []*file, force bool, r *Report) (contents map[*file][]byte, err error) {
+	secrets, outage := h.readAll(ctx, secretsOf(files...))
+	for _, at := range secretsOf(files...) {
+		s := secrets[at]
+		if s == nil || force || s.account == nil {
+			continue
+		}
+		if s.role != "" {
+			return nil, fmt.Errorf("a schedule rotates %s, which will invalidate the restored files; add --force to restore them", s)
+		}
+		if next, _, err := h.pending(ctx, s); err != nil || next != "" && next != s.value {
+			return nil, cmp.Or(err, fmt.Errorf("the rotation of %s is unfinished; repeat `conclave adopt rotate`, or add --force", s))
+		}
+	}
+	if outage != nil {
+		r.remains("The values are the agent's last ones. A later or scheduled rotation could not be ruled out: %v.", outage)
+	}
+	contents = map[*file][]byte{}
+	for _, f := range files {
+		switch {
+		case outage == nil:
+			contents[f], _, err = f.render(secrets)
+		case f.Readers.UID != f.Access.UID && !force:
+			err = errors.New("another user could have changed the agent's file; check it, and add --force")
+		default:
+			contents[f], err = os.ReadFile(h.target(f))
+		}
+		if err != nil {
+			return nil, errors.Join(fmt.Errorf("nothing was restored, because the content of %q is not available: %w", f.Path, err), outage)
+		}
+	}
+	return contents, nil
+}
+
+func (h *Host) restore(f *file, content []byte, force bool, r *Report) error {
+	err := tree.At(f.Path, func(d *tree.Dir, name string) error {
+		if content == nil {
+			if d.Tidy(name); d.Target(name) == h.target(f) {
+				return tree.ErrChanged
+			}
+			_, err := d.Stat(name) // a link that was moved still needs the agent
+			return err
+		}
+		access := f.Access
+		if readers, err := d.Readers(access); err != nil || readers != f.Readers {
+			access = f.Readers // the directories no longer protect the file as they did
+			r.did("%s gets mode %04o, because the permissions of its directories have changed.", f.Path, access.Mode)
+		}
+		if d.Owner() != f.DirOwner && !force {
+			return errors.New("its directory has another owner")
+		}
+		return d.Restore(name, h.target(f), content, access)
+	})
+	if content == nil && (err == nil || force) {
+		r.did("%s is not Conclave's link, and was left unchanged.", f.Path)
+		return nil
+	}
+	if err == nil {
+		r.did("%s is a plaintext file again.", f.Path)
+		h.Log("restored %s", f.Path)
+	}
+	return err
+}
+
+// withdraw stops the delivery of the files that the journal no longer has.
+func (h *Host) withdraw(ctx context.Context, r *Report) (err error) {
+	if len(h.unchecked()) == 0 {
+		err = h.release()
+	}
+	if len(h.journal.Files) > 0 {
+		return cmp.Or(err, h.orderUnits(ctx), h.configure(ctx), h.save())
+	}
+	h.journal.Skipped = nil
+	if err := cmp.Or(err, h.save(), h.removeUnits(ctx)); err != nil {
+		return err
+	}
+	if state, _ := agent.Probe(h.directory()); state.Ready {
+		r.remains("Stop `conclave agent --config %s`, and no longer start it at boot.", h.configFile())
+	}
+	if err := removeAll(h.configFile(), h.templates(), h.directory()); err != nil {
+		return err
+	}
+	h.Log("removed the agent's files")
+	return nil
+}
+
+func (h *Host) markExposed(ctx context.Context) error {
+	for j := &h.journal; len(j.Exposed) > 0; j.Exposed = j.Exposed[1:] {
+		s, err := h.read(ctx, j.Exposed[0])
+		if err == nil {
+			err = h.mark(ctx, s, exposure(s.version, s.created))
+		}
+		if err != nil && !errors.Is(err, client.ErrNotFound) {
+			return err
+		}
+	}
+	return nil
+}
+
+// signOff tells the cluster of an undo. The journal stays until that has succeeded.
+func (h *Host) signOff(ctx context.Context, r *Report) error {
+	if err := h.markExposed(ctx); err != nil {
+		return err
+	}
+	if err := h.register(ctx); err != nil || len(h.journal.Files) > 0 {
+		return err
+	}
+	if err := h.revoke(ctx); err != nil {
+		return err
+	}
+	r.did("This server has no valid certificate of the app. The secrets are kept, and restored values are marked as exposed.")
+	return removeAll(filepath.Dir(h.IdentityFile()), h.journalFile())
+}
+
+func (h *Host) revoke(ctx context.Context) error {
+	if !exists(h.IdentityFile()) {
+		return nil
+	}
+	config, err := client.ReadContext(h.IdentityFile())
+	if err != nil {
+		return err
+	}
+	config.FailFast, config.Timeout = true, h.Wait
+	own, err := client.New(config)
+	if err != nil {
+		return err
+	}
+	defer own.Close()
+	if _, err := own.Call(ctx, "write", "sys/enrollment/revoke-self", nil); err != nil && !errors.Is(err, client.ErrUnauthenticated) {
+		return err
+	}
+	h.Log("revoked this server's certificate")
+	return nil
+}
