@@ -78,7 +78,7 @@ func (f *file) draft() (text []byte, values map[string]part) {
 
 func partsOf(text []byte, values map[string]part) (parts []part) {
 	end := 0
-	for _, at := range placeholder.FindAllIndex(text, -1) {
+	for _, at := range placeholder().FindAllIndex(text, -1) {
 		if value, ok := values[string(text[at[0]:at[1]])]; ok {
 			parts, end = append(parts, part{Text: text[end:at[0]]}, value), at[1]
 		}
@@ -102,7 +102,7 @@ func (f *file) checkEdit(ctx context.Context, secrets map[location]*secret, mach
 		if i < 0 {
 			return fmt.Errorf("the program would read another value for %s; keep the quotes around its placeholder as they were", value.Secret.name())
 		}
-		if a := accountAt(decoded.Fields[i], machine); a != nil && !a.Same(secrets[value.Secret].account) {
+		if d := decoded.Fields[i]; d.Account != nil && !fits(d, machine, secrets[value.Secret].account) {
 			return fmt.Errorf("%s would belong to another database account; undo the file, change it, and adopt it again", value.Secret.name())
 		}
 		if d := decoded.Fields[i]; d.Start == p.Start && d.End == p.End {

@@ -53,7 +53,7 @@ type file struct {
 
 // output keeps the file's name, because some programs select a format by the link's target.
 func (f *file) output() string {
-	return fmt.Sprintf("%.6x-%s", sha256.Sum256([]byte(f.Path)), unsafeInName.ReplaceAllString(filepath.Base(f.Path), "_"))
+	return fmt.Sprintf("%.6x-%s", sha256.Sum256([]byte(f.Path)), unsafeInName().ReplaceAllString(filepath.Base(f.Path), "_"))
 }
 
 var unsafeInName = lazyregexp.New(`[^A-Za-z0-9._-]|\.$`)

@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/conclave-secrets/conclave/scan"
+
 	"golang.org/x/sys/unix"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -184,6 +186,9 @@ func (p *Plan) assign(ctx context.Context, c *candidate) error {
 		s, err := p.resolve(ctx, found, name)
 		if err != nil {
 			return err
+		}
+		if !slices.ContainsFunc(c.findings, func(f scan.Finding) bool { return string(f.Value.Expose()) == at.Value }) {
+			p.note("%s has text around the credential, which a replacement must repeat.", s.name())
 		}
 		c.secrets = append(c.secrets, s)
 	}

@@ -60,7 +60,7 @@ func newScanner(values []string) (*scan.Scanner, error) {
 			known = append(known, scan.Known{Name: "adopted", Value: []byte(v)})
 		}
 	}
-	return scan.New(scan.Options{Known: known})
+	return scan.New(scan.Options{Known: known, Deployed: true})
 }
 
 // survey scans twice. The second pass finds copies of values that no detector recognizes there.

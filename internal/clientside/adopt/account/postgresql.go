@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"net/url"
+	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -13,9 +14,15 @@ import (
 
 type postgreSQL struct{ conn *pgconn.PgConn }
 
+// postgreSQLTLS is like mySQLTLS.
+var postgreSQLTLS = map[string]string{
+	"": "prefer", "allow": "prefer", "prefer": "prefer", "disable": "disable", "false": "disable",
+	"require": "require", "no-verify": "require", "verify-ca": "verify-ca", "verifyca": "verify-ca",
+}
+
 func (a *Account) connectPostgreSQL(ctx context.Context, password string) (session, error) {
 	settings := url.Values{
-		"host": {cmp.Or(a.Socket, a.Host, "localhost")}, "port": {a.Port}, "sslmode": {cmp.Or(a.TLS, "prefer")},
+		"host": {cmp.Or(a.Socket, a.Host, "localhost")}, "port": {a.Port}, "sslmode": {cmp.Or(postgreSQLTLS[strings.ToLower(a.TLS)], "verify-full")},
 		"passfile": {""}, "sslcert": {""}, "sslkey": {""}, // only the password may authenticate
 	}
 	c, err := pgconn.ParseConfig("postgresql:///?" + settings.Encode())

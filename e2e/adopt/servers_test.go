@@ -1,0 +1,186 @@
+//go:build accept && linux
+
+package adopt
+
+import (
+	"crypto/sha256"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/conclave-secrets/conclave/internal/dbtest"
+	"github.com/conclave-secrets/conclave/internal/testca"
+	"github.com/conclave-secrets/conclave/internal/testwait"
+)
+
+// formats have the API key in ten formats.
+var formats = map[string]string{
+	".env":           "STRIPE_KEY=%s\nPORT=3000\n",
+	"app.json":       "{\"stripe_key\": \"%s\"}\r\n",
+	"app.yaml":       "stripe:\n  api_key: %s # live\n",
+	"app.toml":       "api_key = \"%s\"\n",
+	"app.ini":        "[stripe]\napi_key = %s\n",
+	"app.properties": "stripe.api_key=%s\n",
+	"app.xml":        "<config><apiKey>%s</apiKey></config>\n",
+	".envrc":         "export STRIPE_KEY='%s'\n",
+	".netrc":         "machine pay.internal login shop password %s\n",
+	"wp-config.php":  "<?php\ndefine('STRIPE_KEY', '%s');\n",
+}
+
+func apiKey(seed string) string { return fmt.Sprintf("sk_live_%.14x", sha256.Sum256([]byte(seed))) }
+
+// awkward needs escapes in most formats.
+func awkward(seed string) string { return fmt.Sprintf("K%.6x:q@/#Z", sha256.Sum256([]byte(seed))) }
+
+func postgreSQL(t *testing.T, password string) *dbtest.Server {
+	pg := dbtest.PostgreSQL(t)
+	pg.Exec("CREATE ROLE shop LOGIN PASSWORD '" + password + "'")
+	return pg
+}
+
+const psql = `. srv/shop/db.env; psql -Xw "$DATABASE_URL" -c 'SELECT 1'`
+
+func (s *server) writeURL(pg *dbtest.Server, password string) {
+	s.write("srv/shop/db.env", "DATABASE_URL="+pg.URL("shop", password, "postgres")+"\n", shop, 0o644)
+}
+
+// installNginx adds a unit that serves one TLS handshake with the key.
+func (s *server) installNginx(pair *testca.Pair) {
+	s.write("etc/nginx/shop.key", pair.KeyPEM(), 0, 0o600)
+	s.write("etc/nginx/shop.crt", pair.PEM(), 0, 0o644)
+	s.write("etc/nginx/nginx.conf", fmt.Sprintf(`daemon off; master_process off; pid %[1]s/pid; events {}
+http { access_log off; client_body_temp_path %[1]s/t; proxy_temp_path %[1]s/t; fastcgi_temp_path %[1]s/t; uwsgi_temp_path %[1]s/t; scgi_temp_path %[1]s/t;
+server { listen unix:%[1]s/https ssl; ssl_certificate shop.crt; ssl_certificate_key shop.key; } }`, s.memory), 0, 0o644)
+	s.install("nginx.service", func() error {
+		_ = os.Remove(s.memory + "/https")
+		nginx := exec.Command("/usr/sbin/nginx", "-e", "stderr", "-c", s.at("etc/nginx/nginx.conf"))
+		if err := nginx.Start(); err != nil {
+			return err
+		}
+		exited := make(chan error, 1)
+		go func() { exited <- nginx.Wait() }()
+		for {
+			select {
+			case err := <-exited:
+				return fmt.Errorf("nginx has exited: %w", err)
+			case <-time.After(20 * time.Millisecond):
+			}
+			if conn, err := tls.Dial("unix", s.memory+"/https", &tls.Config{InsecureSkipVerify: true}); err == nil {
+				_, _, _ = conn.Close(), nginx.Process.Kill(), <-exited
+				return nil
+			}
+		}
+	})
+}
+
+func TestLeadAdoptsTwoServers(t *testing.T) {
+	t.Parallel()
+	if _, err := exec.LookPath("/usr/sbin/nginx"); err != nil {
+		t.Skip("needs nginx")
+	}
+	c, old, pair := start(t), awkward("shared"), testca.New(t, "shop")
+	pg, maria := postgreSQL(t, old), dbtest.MariaDB(t)
+	maria.Exec("CREATE USER shop IDENTIFIED BY '" + old + "'")
+	web1, web2 := newServer(t, c, "web/shop"), newServer(t, c, "web/shop")
+	const adoption = "ROOT/srv/shop ROOT/etc/nginx --unit shop --unit nginx --include ROOT/srv/shop/wp-config.php"
+	for _, s := range []*server{web1, web2} {
+		for name, text := range formats {
+			s.write("srv/shop/"+name, fmt.Sprintf(text, apiKey("old")), shop, 0o640)
+		}
+		s.writeURL(pg, old)
+		s.write("srv/shop/.pgpass", "*:*:*:shop:"+strings.ReplaceAll(old, ":", `\:`)+"\n", shop, 0o600)
+		s.write("srv/shop/.my.cnf", fmt.Sprintf("[client]\nhost=%s\nport=%d\nuser=shop\npassword=%q\n", maria.Host, maria.Port, old), shop, 0o600)
+		s.write("srv/shop/debug.log", "connecting with "+old+"\n", shop, 0o600)
+		s.installNginx(pair)
+		s.install("shop.service", func() error {
+			_, err := s.as(shop, fmt.Sprintf("%s; PGPASSFILE=srv/shop/.pgpass psql -Xw -h %s -p %d postgres shop -c 'SELECT 1'; mariadb --defaults-file=srv/shop/.my.cnf -e 'SELECT 1'", psql, pg.Host, pg.Port))
+			return err
+		})
+	}
+	if plan := web1.adopt(1, adoption, "add --yes", "skip: log"); strings.Count(plan, " template") != len(formats)+3 || web1.isLink("srv/shop/.env") {
+		t.Errorf("the plan lacks templates, or has changed a file:\n%s", plan)
+	}
+	web1.adopt(3, adoption+" --yes", "shop.key is adopted", "is exposed")
+	visitor := web2.user.With("CONCLAVE_ADDR="+strings.Join(c.Cluster.Config().Addresses, ","), "CONCLAVE_CACERT="+c.Cluster.Dir+"/ca.crt")
+	if out := web2.adoptAs(visitor.Input(c.Lead.Password), 3, adoption+" --yes --login lead"); strings.Contains(out, "stored ") {
+		t.Error("the second server stored a value again")
+	}
+	web1.verifyUnits()
+
+	must(t, web2.systemctl("stop "+web2.agentUnit()))
+	web1.adopt(3, "rotate mysql-shop --yes --timeout 3s", "not rotated: version 1 is not confirmed")
+	must(t, web2.systemctl("start "+web2.agentUnit()))
+	if out := web1.adopt(3, "rotate --yes", "adopt replace stripe-key", "adopt replace shop-key"); strings.Count(out, "the old one is rejected") != 2 || strings.Count(out, "is confirmed by") != 2 {
+		t.Fatal("not both passwords were rotated")
+	}
+	for _, db := range []*dbtest.Server{pg, maria} {
+		if _, err := db.Query("shop", old, "SELECT 1"); err == nil {
+			t.Error("the old password works")
+		}
+	}
+	contains(t, c.Lead.Run("read", "secret/metadata/web/shop/prod/mysql-shop", "-o", "json"), `"retired_version": "1"`)
+	web1.adopt(2, "replace stripe-key --revoked", "is exposed")
+	web1.adoptAs(web1.admin.Input(apiKey("new")+"\n"), 3, "replace stripe-key", "revoke the old value")
+	web1.adopt(0, "replace stripe-key --revoked", "has not verified")
+	values := []string{old[:13], apiKey("old"), apiKey("new"), strings.Split(pair.KeyPEM(), "\n")[2], web1.stored("mysql-shop", "password"), web1.stored("postgresql-shop", "password")}
+	for _, s := range []*server{web1, web2} {
+		must(t, s.systemctl("restart shop.service nginx.service"))
+		for name, text := range formats {
+			if got := s.read("srv/shop/" + name); got != fmt.Sprintf(text, apiKey("new")) {
+				t.Errorf("%s has %q", name, got)
+			}
+		}
+		if found := s.plaintext(values...); !slices.Equal(found, []string{"debug.log"}) {
+			t.Errorf("plaintext in %v", found)
+		}
+	}
+
+	// A server of another service still has the first password.
+	late := newServer(t, c, "web/reports")
+	late.writeURL(pg, old)
+	late.install("shop.service", func() error { _, err := late.as(shop, psql); return err })
+	late.adopt(0, "ROOT/srv/shop --unit shop --yes", "secret/web/shop/prod/postgresql-shop")
+	moveToStaticRole(web1, pg)
+	must(t, late.systemctl("restart shop.service"))
+	surviveOutage(web2, web1)
+}
+
+func moveToStaticRole(s *server, pg *dbtest.Server) {
+	operator := s.company.Alice.With(s.path)
+	operator.Run("mount", "enable", "database", "--type", "database", "--owner", "web", "--env", "prod")
+	operator.Input(pg.Password).Run("database", "config", "shop", "plugin_name=postgresql", "allowed_roles=*", "allow_loopback=true",
+		"connection_url=postgresql://{{username}}:{{password}}@"+pg.Address()+"/postgres", "username="+pg.User, "password=-")
+	const rotation = "rotate postgresql-shop --connection shop --yes"
+	s.adopt(2, rotation, "ask an operator")
+	s.adoptAs(operator, 3, rotation, "not rotated", "may reach another database") // a node's loopback address
+	s.adoptAs(operator, 3, rotation+" --force", "the old one is rejected", "is confirmed by")
+	s.adopt(2, "undo --yes", "a schedule rotates")
+}
+
+// surviveOutage boots one server and undoes another while no node runs.
+func surviveOutage(booted, undone *server) {
+	t, cluster := booted.t, booted.company.Cluster
+	must(t, booted.systemctl("stop "+booted.agentUnit()), os.RemoveAll(booted.at("run/conclave-agent")))
+	for _, n := range cluster.Nodes {
+		n.Kill()
+	}
+	if err := booted.systemctl("start shop.service"); !errors.Is(err, errQueued) {
+		t.Errorf("the unit does not wait: %v", err)
+	}
+	undone.adopt(3, "undo --yes --timeout 1s", "plaintext file again", "The cluster was not updated")
+	must(t, undone.systemctl("restart shop.service nginx.service"))
+	for _, n := range cluster.Nodes {
+		n.Start()
+	}
+	testwait.Within(t, 2*time.Minute, cluster.TryUnseal)
+	cluster.AwaitReady()
+	testwait.Within(t, 2*time.Minute, func() error { return booted.systemctl("start shop.service nginx.service") })
+	undone.adopt(0, "undo --yes", "no valid certificate")
+	booted.adoptAs(booted.user, 3, "status", "stripe-key is exposed")
+}

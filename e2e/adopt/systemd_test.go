@@ -1,0 +1,118 @@
+//go:build accept && linux
+
+package adopt
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/conclave-secrets/conclave/e2e/harness/company"
+)
+
+// systemd stands in for the init process. It runs the agent, and obeys Wants, After and
+// ExecStartPre in drop-ins.
+type systemd struct {
+	server *server
+	user   *company.User
+
+	mu    sync.Mutex
+	agent *company.Process
+	// units start or restart the programs.
+	units map[string]func() error
+}
+
+func startSystemd(s *server, u *company.User) *systemd {
+	d := &systemd{server: s, user: u, units: map[string]func() error{}}
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	must(s.t, err)
+	s.write("bin/systemctl", "#!/bin/bash\nexec 3<>/dev/tcp/"+strings.Replace(l.Addr().String(), ":", "/", 1)+
+		"\necho \"$*\" >&3\nread -r problem <&3\n[ \"$problem\" = '<nil>' ] || { echo \"$problem\" >&2; exit 1; }\necho \"${!#}\"\n", 0, 0o755)
+	var serving sync.WaitGroup
+	s.t.Cleanup(func() { _ = l.Close(); serving.Wait() })
+	serving.Go(func() {
+		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
+			line, _ := bufio.NewReader(conn).ReadString('\n')
+			fmt.Fprintln(conn, d.systemctl(line))
+			_ = conn.Close()
+		}
+	})
+	return d
+}
+
+func (d *systemd) instance() string  { return strings.ReplaceAll(d.server.app, "/", ".") + ".prod" }
+func (d *systemd) agentUnit() string { return "conclave-agent@" + d.instance() + ".service" }
+
+func (d *systemd) install(unit string, start func() error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.units[unit] = start
+}
+
+func (d *systemd) systemctl(line string) (err error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	words := slices.DeleteFunc(strings.Fields(line), func(w string) bool { return w[0] == '-' })
+	for _, unit := range words[min(1, len(words)):] {
+		switch starts := strings.HasSuffix(words[0], "start") && d.server.t.Context().Err() == nil; {
+		case unit != d.agentUnit() && d.units[unit] == nil:
+			return errors.New("no such unit")
+		case starts:
+			err = errors.Join(err, d.start(unit))
+		case words[0] == "stop" && d.agent != nil:
+			d.agent.Stop()
+		}
+	}
+	return err
+}
+
+// errQueued stands for a start job that waits for the agent.
+var errQueued = errors.New("waiting for the agent")
+
+func (d *systemd) start(unit string) (err error) {
+	s := d.server
+	if unit == d.agentUnit() {
+		if d.agent == nil || !d.agent.Running() {
+			d.agent = d.user.Start("agent", "--config", s.at("etc/conclave/agent/"+d.instance()+".hcl"))
+		}
+		return nil
+	}
+	dropIn, _ := os.ReadFile(s.at("etc/systemd/system/" + unit + ".d/conclave-" + d.instance() + ".conf"))
+	for line := range strings.Lines(string(dropIn)) {
+		switch key, value, _ := strings.Cut(strings.TrimSpace(line), "="); {
+		case key == "Wants":
+			err = d.start(value)
+		case key == "After" && !strings.Contains(d.agent.Output(), "ready"):
+			err = errQueued
+		case key == "ExecStartPre":
+			_, err = s.as(shop, value)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return d.units[unit]()
+}
+
+// verifyUnits has the real systemd-analyze read the agent's unit and the drop-ins.
+func (d *systemd) verifyUnits() {
+	s := d.server
+	if _, err := exec.LookPath("systemd-analyze"); err != nil {
+		s.t.Log("the units were not verified:", err)
+		return
+	}
+	unit, err := os.ReadFile("../../deploy/systemd/conclave-agent@.service")
+	must(s.t, err)
+	s.write("etc/systemd/system/conclave-agent@.service", strings.ReplaceAll(string(unit), "/usr/bin/conclave", "/bin/true"), 0, 0o644)
+	s.write("etc/systemd/system/shop.service", "[Service]\nExecStart=/bin/true\n", 0, 0o644)
+	out, err := s.as(0, "SYSTEMD_UNIT_PATH="+s.at("etc/systemd/system")+": systemd-analyze verify --man=no shop.service "+d.agentUnit())
+	if err != nil || strings.Contains(out, s.root) {
+		s.t.Errorf("systemd-analyze: %v\n%s", err, out)
+	}
+}
