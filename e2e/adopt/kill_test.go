@@ -9,9 +9,12 @@ import (
 	"os"
 	"os/exec"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/conclave-secrets/conclave/internal/testwait"
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/e2e/harness/company"
@@ -108,7 +111,7 @@ const (
 func TestAdoptionSurvivesKillsAndOtherUsers(t *testing.T) {
 	t.Parallel()
 	c := start(t)
-	for name, test := range map[string]func(*testing.T, *company.Company){"adoption": killAdoption, "rotation": killRotation, "changes": changeFiles} {
+	for name, test := range map[string]func(*testing.T, *company.Company){"adoption": killAdoption, "rotation": killRotation, "changes": changeFiles, "no systemd": withoutSystemd} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			test(t, c)
@@ -148,6 +151,17 @@ func killRotation(t *testing.T, c *company.Company) {
 	s.adopt(3, adoptShop)
 	s.adopt(3, "rotate --yes", "not rotated", "job.py was skipped")
 	must(t, os.Remove(s.at("srv/shop/job.py")))
+	s.write("opt/batch/.env", "DATABASE_URL="+pg.URL("shop", password, "postgres")+"\n", 0, 0o600)
+	s.admin.Run("findings", "source", "create", "web_prod_hosts", "--owner", "web")
+	_, err := s.admin.Try("scan", s.at("opt/batch"), "--report", "web_prod_hosts")
+	t.Log(err) // findings make a scan fail
+	testwait.Eventually(t, func() error {
+		if out, err := s.admin.Try(s.arguments("rotate")...); !strings.Contains(out, "a scan found it in") {
+			return fmt.Errorf("not stopped: %s, %w", out, err)
+		}
+		return nil
+	})
+	must(t, os.RemoveAll(s.at("opt")))
 	for step := 1; step <= 3; step++ {
 		if !s.killed("rotate", step) {
 			t.Fatalf("the rotation has no step %d", step)
@@ -200,4 +214,24 @@ func changeFiles(t *testing.T, c *company.Company) {
 	if out, err := s.as(0, "test ! -e srv/shop/ran; ls -A outside; stat -c %A%u outside/.env; cat outside/.env"); out != ".env\n-rw-------0\n"+line {
 		t.Errorf("something outside has changed: %s, %v", out, err)
 	}
+}
+
+func withoutSystemd(t *testing.T, c *company.Company) {
+	s, check := smallServer(t, c, "plain")
+	must(t, os.RemoveAll(s.at("run/systemd")))
+	s.adopt(2, adoptShop, "use --reload")
+	s.write("bin/reload", "#!/bin/sh\ncp "+s.at("srv/shop/shop.key")+" "+s.memory+"/loaded\n", 0, 0o755)
+	adoption := s.admin.Start(s.arguments("ROOT/srv/shop --reload ROOT/bin/reload --yes")...)
+	adoption.Await("conclave agent --config")
+	check(regular)
+	must(t, s.systemctl("start "+s.agentUnit()))
+	adoption.Await("shop.key is adopted")
+	check(link)
+	s.adoptAs(s.admin.Input("\xfe\x00new\n"), 0, "replace shop-key - --revoked")
+	if loaded, err := os.ReadFile(s.memory + "/loaded"); string(loaded) != "\xfe\x00new\n" {
+		t.Errorf("the program has loaded %q: %v", loaded, err)
+	}
+	s.adopt(0, "undo ROOT/srv/shop/.env --yes")
+	s.adopt(3, "status", "shop.key is adopted", "its adoption was undone")
+	s.adopt(3, "undo --yes", "Stop `conclave agent")
 }

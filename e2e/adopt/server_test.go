@@ -116,9 +116,13 @@ func (s *server) adopt(code int, line string, want ...string) string {
 	return s.adoptAs(s.admin, code, line, want...)
 }
 
+func (s *server) arguments(line string) []string {
+	return strings.Fields(strings.ReplaceAll("adopt "+line+" --root ROOT --env prod --app "+s.app, "ROOT", s.root))
+}
+
 func (s *server) adoptAs(u *company.User, code int, line string, want ...string) string {
 	s.t.Helper()
-	out, err := u.Try(strings.Fields(strings.ReplaceAll("adopt "+line+" --root ROOT --env prod --app "+s.app, "ROOT", s.root))...)
+	out, err := u.Try(s.arguments(line)...)
 	got := 0
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		got, out = exit.ExitCode(), err.Error()+out
@@ -128,7 +132,6 @@ func (s *server) adoptAs(u *company.User, code int, line string, want ...string)
 	if got != code {
 		s.t.Fatalf("adopt %s: exit code %d, want %d:\n%s", line, got, code, out)
 	}
-	s.t.Log(out)
 	contains(s.t, out, want...)
 	return out
 }

@@ -5,8 +5,10 @@ package adopt
 import (
 	"crypto/sha256"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"slices"
@@ -71,9 +73,11 @@ server { listen unix:%[1]s/https ssl; ssl_certificate shop.crt; ssl_certificate_
 				return fmt.Errorf("nginx has exited: %w", err)
 			case <-time.After(20 * time.Millisecond):
 			}
-			if conn, err := tls.Dial("unix", s.memory+"/https", &tls.Config{InsecureSkipVerify: true}); err == nil {
+			if conn, err := net.Dial("unix", s.memory+"/https"); err == nil {
+				_ = conn.SetDeadline(time.Now().Add(30 * time.Second))
+				err = tls.Client(conn, &tls.Config{InsecureSkipVerify: true}).Handshake()
 				_, _, _ = conn.Close(), nginx.Process.Kill(), <-exited
-				return nil
+				return err
 			}
 		}
 	})
@@ -84,7 +88,7 @@ func TestLeadAdoptsTwoServers(t *testing.T) {
 	if _, err := exec.LookPath("/usr/sbin/nginx"); err != nil {
 		t.Skip("needs nginx")
 	}
-	c, old, pair := start(t), awkward("shared"), testca.New(t, "shop")
+	c, old, pair := start(t), awkward("shared"), testca.New(t, "CA").Issue(x509.Certificate{DNSNames: []string{"shop"}, KeyUsage: x509.KeyUsageDigitalSignature})
 	pg, maria := postgreSQL(t, old), dbtest.MariaDB(t)
 	maria.Exec("CREATE USER shop IDENTIFIED BY '" + old + "'")
 	web1, web2 := newServer(t, c, "web/shop"), newServer(t, c, "web/shop")
@@ -113,9 +117,15 @@ func TestLeadAdoptsTwoServers(t *testing.T) {
 	}
 	web1.verifyUnits()
 
-	must(t, web2.systemctl("stop "+web2.agentUnit()))
-	web1.adopt(3, "rotate mysql-shop --yes --timeout 3s", "not rotated: version 1 is not confirmed")
-	must(t, web2.systemctl("start "+web2.agentUnit()))
+	// The other server's agent notices a missing link, which stops the rotation.
+	must(t, os.Rename(web2.at("srv/shop/.my.cnf"), web2.at("link")))
+	testwait.Eventually(t, func() error {
+		if out, err := web1.admin.Try(web1.arguments("rotate mysql-shop --timeout 1s")...); !strings.Contains(out, "not rotated: version 1 is not confirmed") {
+			return fmt.Errorf("not stopped: %s, %w", out, err)
+		}
+		return nil
+	})
+	must(t, os.Rename(web2.at("link"), web2.at("srv/shop/.my.cnf")))
 	if out := web1.adopt(3, "rotate --yes", "adopt replace stripe-key", "adopt replace shop-key"); strings.Count(out, "the old one is rejected") != 2 || strings.Count(out, "is confirmed by") != 2 {
 		t.Fatal("not both passwords were rotated")
 	}
@@ -154,7 +164,7 @@ func TestLeadAdoptsTwoServers(t *testing.T) {
 func moveToStaticRole(s *server, pg *dbtest.Server) {
 	operator := s.company.Alice.With(s.path)
 	operator.Run("mount", "enable", "database", "--type", "database", "--owner", "web", "--env", "prod")
-	operator.Input(pg.Password).Run("database", "config", "shop", "plugin_name=postgresql", "allowed_roles=*", "allow_loopback=true",
+	operator.Input(pg.Password).Run("database", "config", "shop", "plugin_name=postgresql", "allowed_roles=*",
 		"connection_url=postgresql://{{username}}:{{password}}@"+pg.Address()+"/postgres", "username="+pg.User, "password=-")
 	const rotation = "rotate postgresql-shop --connection shop --yes"
 	s.adopt(2, rotation, "ask an operator")

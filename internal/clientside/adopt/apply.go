@@ -26,7 +26,7 @@ func (p *Plan) Apply(ctx context.Context) (*Report, error) {
 		return nil, err
 	}
 	defer unlock()
-	for _, step := range []func(context.Context) error{p.store, p.record, h.enroll, h.register, p.deliver, p.link} {
+	for _, step := range []func(context.Context) error{p.store, p.record, h.enroll, h.markExposed, h.register, p.deliver, p.link} {
 		if err := step(ctx); err != nil {
 			return nil, fmt.Errorf("%w\nRepeat the command to resume, or run `conclave adopt undo`", err)
 		}

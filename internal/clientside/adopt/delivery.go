@@ -115,7 +115,7 @@ func (h *Host) delivered(secrets map[location]*secret, files ...*file) error {
 		got, _ := os.ReadFile(h.target(f))
 		if !bytes.Equal(got, want) || unix.Stat(h.target(f), &s) != nil ||
 			s.Uid != f.Readers.UID || fs.FileMode(s.Mode).Perm() != f.Readers.Mode || s.Mode&0o040 != 0 && s.Gid != f.Readers.GID {
-			return fmt.Errorf("the agent's file for %q has other content or permissions than expected; restart %s, and see its log", f.Path, h.agentUnit())
+			return fmt.Errorf("the agent's file for %q has other content or permissions than expected; see the log of %s, and repeat `conclave adopt`", f.Path, h.agentUnit())
 		}
 	}
 	return nil

@@ -13,8 +13,10 @@ func (h *Host) Status(ctx context.Context) (*Report, error) {
 		return nil, err
 	}
 	r, j := new(Report), &h.journal
-	if len(j.Files) == 0 || len(j.Exposed) > 0 {
+	if len(j.Files) == 0 {
 		r.remains("An undo is unfinished. Repeat `conclave adopt undo`.")
+	} else if len(j.Exposed) > 0 {
+		r.remains("The cluster does not know of an undo. Repeat that command.")
 	} else if len(h.unchecked()) > 0 || exists(h.holdFile()) {
 		r.remains("The adoption is unfinished. Repeat `conclave adopt`, or undo it.")
 	}

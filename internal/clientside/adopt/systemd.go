@@ -89,6 +89,8 @@ func (p *Plan) checkDelivery(ctx context.Context) error {
 	switch j.Reload = cmp.Or(o.Reload, j.Reload); {
 	case h.stored == nil && (exists(h.configFile()) || exists(h.templates()) || exists(h.IdentityFile())):
 		return fmt.Errorf("an agent named %s is already configured; rename it", h.instance())
+	case h.stored != nil && len(j.Files) == 0:
+		return errors.New("an undo is unfinished; repeat `conclave adopt undo` first")
 	case o.AllowDisk && !j.AllowDisk && len(j.Files) > 0:
 		return errors.New("the adopted files are in memory; run `conclave adopt undo` before you add --allow-disk")
 	case h.hasSystemd() && control(ctx, "cat "+h.agentUnit()) != nil:

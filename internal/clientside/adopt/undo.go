@@ -25,12 +25,13 @@ func (h *Host) Undo(ctx context.Context, paths []string, force bool) (*Report, e
 	var files []*file
 	for _, name := range paths {
 		f, err := h.adopted(name)
-		if err != nil {
-			return nil, err
+		if resolved, _ := h.resolve(name); err == nil {
+			files = append(files, f)
+		} else if len(h.journal.Files) > 0 && !slices.ContainsFunc(h.journal.Skipped, func(s skipped) bool { return s.Path == resolved }) {
+			return nil, err // it is no repeated undo either
 		}
-		files = append(files, f)
 	}
-	if files == nil {
+	if len(paths) == 0 {
 		files = slices.Clone(h.journal.Files)
 	}
 	unlock, err := h.lock()
@@ -51,6 +52,7 @@ func (h *Host) adopted(name string) (*file, error) {
 
 func (h *Host) undo(ctx context.Context, files []*file, force bool) (*Report, error) {
 	r, j := new(Report), &h.journal
+	files = slices.Compact(slices.SortedFunc(slices.Values(files), func(a, b *file) int { return cmp.Compare(a.Path, b.Path) }))
 	linked := slices.DeleteFunc(slices.Clone(files), func(f *file) bool { return !h.linked(f) })
 	contents, err := h.current(ctx, linked, force, r)
 	if err != nil {
@@ -149,7 +151,11 @@ func (h *Host) withdraw(ctx context.Context, r *Report) (err error) {
 		err = h.release()
 	}
 	if len(h.journal.Files) > 0 {
-		return cmp.Or(err, h.orderUnits(ctx), h.configure(ctx), h.save())
+		// The units must stop testing for a file before the agent removes it.
+		if err := cmp.Or(err, h.orderUnits(ctx)); err != nil {
+			return err
+		}
+		return cmp.Or(h.configure(ctx), h.save())
 	}
 	h.journal.Skipped = nil
 	if err := cmp.Or(err, h.save(), h.removeUnits(ctx)); err != nil {
