@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/conclave-secrets/conclave/internal/clientside/adopt/tree"
 	"github.com/conclave-secrets/conclave/internal/private"
@@ -43,7 +44,7 @@ func (p *Plan) Apply(ctx context.Context) (*Report, error) {
 	if err := cmp.Or(h.register(ctx), p.emit()); err != nil {
 		return nil, err
 	}
-	return h.Status(ctx)
+	return h.status(ctx, time.Now().Add(h.Wait))
 }
 
 // release lets the agent reload the programs.

@@ -4,11 +4,15 @@ package adopt
 
 import (
 	"context"
+	"time"
 )
 
 // Status checks every link, the agent's files, and which credentials are still exposed. Without the
 // cluster, it reports what it can.
-func (h *Host) Status(ctx context.Context) (*Report, error) {
+func (h *Host) Status(ctx context.Context) (*Report, error) { return h.status(ctx, time.Time{}) }
+
+// status waits for confirmations until a time.
+func (h *Host) status(ctx context.Context, until time.Time) (*Report, error) {
 	if err := h.requireAdopted(); err != nil {
 		return nil, err
 	}
@@ -47,7 +51,7 @@ func (h *Host) Status(ctx context.Context) (*Report, error) {
 	for _, at := range used {
 		if s := secrets[at]; !r.advise(s) {
 			r.did("%s: the exposed value is retired.", at)
-			if err := h.confirmed(ctx, s); err != nil {
+			if err := await(ctx, time.Until(until), func() error { return h.confirmed(ctx, s) }); err != nil {
 				r.remains("%s: %v.", s.name(), err)
 			}
 		}
