@@ -163,8 +163,8 @@ func TestLeadAdoptsTwoServers(t *testing.T) {
 
 func moveToStaticRole(s *server, pg *dbtest.Server) {
 	operator := s.company.Alice.With(s.path)
-	operator.Run("mount", "enable", "database", "--type", "database", "--owner", "web", "--env", "prod")
-	operator.Input(pg.Password).Run("database", "config", "shop", "plugin_name=postgresql", "allowed_roles=*",
+	operator.Run("mount", "enable", "database", "--type", "database")
+	operator.Input(pg.Password).Run("database", "config", "shop", "plugin_name=postgresql", "allowed_roles=*", "owner=platform", "environment=prod",
 		"connection_url=postgresql://{{username}}:{{password}}@"+pg.Address()+"/postgres", "username="+pg.User, "password=-")
 	const rotation = "rotate postgresql-shop --connection shop --yes"
 	s.adopt(2, rotation, "ask an operator")

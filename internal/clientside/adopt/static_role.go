@@ -118,6 +118,7 @@ func (x *Rotation) createRole(ctx context.Context, s *secret) (string, error) {
 	if errors.Is(err, client.ErrNotFound) {
 		_, err = h.Cluster.Call(ctx, "write", mount+"/static-roles/"+s.roleName(), map[string]any{
 			"db_name": connection, "username": s.account.User, "password": s.value, "skip_import_rotation": true, "rotation_period": 30 * 24 * 3600,
+			"owner": path.Dir(h.Service), "environment": h.Environment,
 		})
 	} else if err == nil && password != s.value {
 		err = errors.New("it exists with another password; delete it first")
