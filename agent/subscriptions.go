@@ -114,7 +114,7 @@ func (d *daemon) take(r *report) {
 // Two followers would report a new version one after the other, and mix it with the old one.
 func (d *daemon) twinOf(r *report) *subscription {
 	for _, s := range d.subscriptions {
-		if s.latest != nil && s.latest.content.at == r.content.at && s.Verb == r.from.Verb && s.Input == r.from.Input {
+		if s.latest != nil && s.latest.content.at == r.content.at && s.Verb == r.from.Verb && s.Input == r.from.Input && s.Reread == r.from.Reread {
 			return s
 		}
 	}

@@ -105,7 +105,7 @@ func TestQueries(t *testing.T) {
 	if _, err := parsed.Execute(func(q Query) *Response { got = append(got, q); return nil }); err != nil {
 		t.Fatal(err)
 	}
-	want := []Query{{"read", "a/b", ""}, {"read", "a", `{"version":"2"}`}, {"read", "a", ""}, {"write", "w", `{"k":"v=1"}`}, {"list", "a", ""}}
+	want := []Query{{"read", "a/b", "", ""}, {"read", "a", `{"version":"2"}`, ""}, {"read", "a", "", ""}, {"write", "w", `{"k":"v=1"}`, ""}, {"list", "a", "", ""}}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
 	}

@@ -13,6 +13,8 @@ type Query struct {
 	Verb, Path string
 	// Input is a JSON object, or empty.
 	Input string
+	// Reread is not sent. A read with another value does not share the earlier response.
+	Reread string
 }
 
 // Response is the result of a Query.
@@ -67,6 +69,10 @@ func queryOf(path string, arguments []string) (Query, error) {
 	}
 	for name := range values {
 		input[name] = values.Get(name)
+	}
+	if len(arguments) == 0 {
+		q.Reread = input["reread"]
+		delete(input, "reread")
 	}
 	if len(arguments) == 0 && input["version"] == "0" { // the current version
 		delete(input, "version")

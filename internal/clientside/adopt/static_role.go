@@ -89,6 +89,8 @@ func (h *Host) point(ctx context.Context, s *secret, role, password string) erro
 
 func (x *Rotation) changeRole(ctx context.Context, s *secret) error {
 	h, role, old := x.host, s.role, s.value
+	// --force covers only the agents that the person was told about.
+	forced := x.options.Force && h.confirmed(ctx, s) != nil
 	err := x.preflight(ctx, s)
 	if err == nil && role == "" {
 		role, err = x.createRole(ctx, s)
@@ -100,7 +102,7 @@ func (x *Rotation) changeRole(ctx context.Context, s *secret) error {
 		return err
 	}
 	h.Log("%s follows %s", s.name(), role)
-	if err := await(ctx, h.Wait, func() error { return h.confirmed(ctx, s) }); err != nil && !x.options.Force {
+	if err := await(ctx, h.Wait, func() error { return h.confirmed(ctx, s) }); err != nil && !forced {
 		return fmt.Errorf("not rotated yet: %w", err)
 	}
 	if _, err := h.Cluster.Call(ctx, "write", strings.Replace(role, staticCreds, "/rotate-role/", 1), nil); err != nil {

@@ -44,10 +44,10 @@ func (f *file) template() []byte {
 			function = "base64Decode "
 		}
 		value := fmt.Sprintf("{{ %s.Data.data.%s }}", function, p.Field)
-		// With the version in its query, the agent reads a static role again before it confirms
+		// With reread, the agent reads a static role again before it confirms
 		// that version.
 		if p.Field == passwordField {
-			value = fmt.Sprintf("{{ if .Data.data.%s }}{{ with secret (print .Data.data.%[1]s \"?version=\" .Data.metadata.version) }}{{ %s.Data.password }}{{ end }}{{ else }}%s{{ end }}", roleField, function, value)
+			value = fmt.Sprintf("{{ if .Data.data.%s }}{{ with secret (print .Data.data.%[1]s \"?reread=\" .Data.metadata.version) }}{{ %s.Data.password }}{{ end }}{{ else }}%s{{ end }}", roleField, function, value)
 		}
 		fmt.Fprintf(&b, "{{ with secret %q }}%s{{ end -}}\n", p.Secret.dataPath(), value)
 	}
