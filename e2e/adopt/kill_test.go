@@ -171,6 +171,12 @@ func killRotation(t *testing.T, c *company.Company) {
 		}
 		s.adopt(0, "rotate --yes", "the old one is rejected", fmt.Sprintf("version %d is confirmed", step+1))
 	}
+	// A database administrator takes over from an unfinished rotation.
+	s.killed("rotate", 1)
+	manual := s.admin.Input(awkward("manual"))
+	s.adoptAs(manual, 2, "replace postgresql-shop", "set it there first")
+	pg.Exec("ALTER ROLE shop PASSWORD '" + awkward("manual") + "'")
+	s.adoptAs(manual, 0, "replace postgresql-shop", "the old one is rejected")
 	s.adopt(0, "status")
 	s.adopt(0, "undo --yes")
 	if must(t, s.systemctl("restart shop.service")); s.isLink("srv/shop/db.env") {

@@ -24,7 +24,7 @@ func (h *Host) Replace(ctx context.Context, name string, value []byte, revoked b
 	if err != nil {
 		return nil, err
 	}
-	if s.role != "" {
+	if s.role != "" && value != nil {
 		return nil, fmt.Errorf("a static role manages %s; use `conclave adopt rotate`", s)
 	}
 	versions, err := h.history(ctx, s)
@@ -57,7 +57,11 @@ func (h *Host) Replace(ctx context.Context, name string, value []byte, revoked b
 		r.remains("%s may still have its old value: %s.", s.name(), problem)
 	}
 	if s.account != nil {
-		if err := h.verify(ctx, s, r); err == nil || !revoked || errors.Is(err, errStillValid) {
+		err := h.verify(ctx, s, r)
+		if abandoned, _, _ := h.pending(ctx, s); err == nil && abandoned != "" {
+			h.dropPending(ctx, s, r)
+		}
+		if err == nil || !revoked || errors.Is(err, errStillValid) {
 			r.failed(s, err)
 			return r, nil
 		}

@@ -52,9 +52,7 @@ func (x *Rotation) rotate(ctx context.Context, s *secret, left []string) (err er
 		return err
 	}
 	if next, _, _ := h.pending(ctx, s); next == s.value {
-		if err := h.Cluster.KV(s.Mount).Purge(ctx, s.Path+pendingSuffix); err != nil {
-			x.report.remains("Remove %s%s with `conclave kv metadata purge`: %v.", s.location, pendingSuffix, err)
-		}
+		h.dropPending(ctx, s, &x.report)
 	}
 	h.awaitAgents(ctx, s, &x.report)
 	for _, problem := range left {
@@ -76,6 +74,12 @@ func (h *Host) pending(ctx context.Context, s *secret) (password string, version
 		return "", 0, err
 	}
 	return stored.Field(passwordField), stored.Version, nil
+}
+
+func (h *Host) dropPending(ctx context.Context, s *secret, r *Report) {
+	if err := h.Cluster.KV(s.Mount).Purge(ctx, s.Path+pendingSuffix); err != nil {
+		r.remains("Remove %s%s with `conclave kv metadata purge`: %v.", s.location, pendingSuffix, err)
+	}
 }
 
 // preflight verifies that logins prove something, and that the account may be changed.
