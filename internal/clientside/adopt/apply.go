@@ -76,7 +76,7 @@ func (p *Plan) store(ctx context.Context) (err error) {
 			err = h.share(ctx, e.secret)
 		}
 		if err == nil && slices.ContainsFunc(users, func(c *candidate) bool { return c.hasCurrent(e.secret) }) {
-			err = h.mark(ctx, e.secret, exposure(e.version, e.created))
+			err = h.mark(ctx, e.secret, exposedAt(e.version, e.created))
 		}
 		if err != nil {
 			return err

@@ -10,6 +10,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/clientside/adopt/account"
+	"github.com/conclave-secrets/conclave/internal/exposure"
 )
 
 // pendingSuffix names the secret that has a new password while the database is being changed. No
@@ -116,7 +117,7 @@ func (x *Rotation) change(ctx context.Context, s *secret) error {
 		if !resumed {
 			next = account.NewPassword()
 			if _, err := h.Cluster.KV(s.Mount).Put(ctx, s.Path+pendingSuffix, s.object(next), client.CheckAndSet(version),
-				client.SetClass(client.Password), client.SetCustom(map[string]string{"issued_by": "elsewhere"})); err != nil {
+				client.SetClass(client.Password), client.SetCustom(map[string]string{exposure.IssuedBy: exposure.Elsewhere})); err != nil {
 				return fmt.Errorf("not rotated, because the new password cannot be stored: %w", err)
 			}
 			h.Log("stored the next password of %s", s.name())

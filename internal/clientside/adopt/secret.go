@@ -16,6 +16,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/clientside/adopt/account"
+	"github.com/conclave-secrets/conclave/internal/exposure"
 )
 
 // The custom metadata of an adopted secret.
@@ -23,9 +24,9 @@ const (
 	fieldKey    = "adopted_field"
 	wholeKey    = "adopted_whole"
 	accountKey  = "account"
-	exposedKey  = "exposed_version"  // the newest version that was in plaintext
-	replacedKey = "replaced_version" // the newest version that rotate or replace has superseded
-	retiredKey  = "retired_version"  // all versions up to this one are dead
+	exposedKey  = "exposed_version"       // the newest version that was in plaintext
+	replacedKey = "replaced_version"      // the newest version that rotate or replace has superseded
+	retiredKey  = exposure.RetiredVersion // all versions up to this one are dead
 )
 
 // The fields of an adopted secret.
@@ -156,10 +157,10 @@ func (h *Host) mark(ctx context.Context, s *secret, fields map[string]string) er
 	return nil
 }
 
-// exposure is the metadata of a version that is in plaintext. The server's clock can be behind.
-func exposure(version uint32, created time.Time) map[string]string {
+// exposedAt is the metadata of a version that is in plaintext. The server's clock can be behind.
+func exposedAt(version uint32, created time.Time) map[string]string {
 	at := slices.MaxFunc([]time.Time{time.Now(), created}, time.Time.Compare)
-	return map[string]string{"exposed": at.UTC().Format(time.RFC3339Nano), exposedKey: fmt.Sprint(version)}
+	return map[string]string{exposure.Exposed: at.UTC().Format(time.RFC3339Nano), exposedKey: fmt.Sprint(version)}
 }
 
 // supersede writes the next version.

@@ -17,6 +17,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/crypto/ca"
+	"github.com/conclave-secrets/conclave/internal/exposure"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
@@ -33,8 +34,8 @@ var simplerClasses = map[client.Class]client.Class{
 
 // store creates a secret with the detected class, or else with the class that accepts any text.
 func (h *Host) store(ctx context.Context, s *secret) (err error) {
-	custom := exposure(1, time.Time{})
-	custom["issued_by"] = "elsewhere"
+	custom := exposedAt(1, time.Time{})
+	custom[exposure.IssuedBy] = exposure.Elsewhere
 	if s.whole {
 		custom[wholeKey] = "true"
 	}

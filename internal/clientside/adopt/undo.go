@@ -175,7 +175,7 @@ func (h *Host) markExposed(ctx context.Context) error {
 	for j := &h.journal; len(j.Exposed) > 0; j.Exposed = j.Exposed[1:] {
 		s, err := h.read(ctx, j.Exposed[0])
 		if err == nil {
-			err = h.mark(ctx, s, exposure(s.version, s.created))
+			err = h.mark(ctx, s, exposedAt(s.version, s.created))
 		}
 		if err != nil && !errors.Is(err, client.ErrNotFound) {
 			return err
