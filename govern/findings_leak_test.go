@@ -3,6 +3,7 @@ package govern_test
 import (
 	"crypto/ed25519"
 	"crypto/x509"
+	"encoding/json"
 	"encoding/pem"
 	"fmt"
 	"slices"
@@ -40,8 +41,8 @@ func hasLeaks(s *scenario.Stage, want string) {
 // The state gone counted as resolved, and a replaced value in a Git history did not.
 func TestLeakBelongsToTheCredential(t *testing.T) {
 	withFindings(t, func(t *testing.T, s *scenario.Stage) {
-		s.Store("a", "old")
-		s.Store("a", "new")
+		addTeam(s, "web")
+		storeAndRetire(s, "web/shop/prod/a", "old")
 		s.Report("repo", scenario.FilesReport(scenario.Found("a", "value"), scenario.Found("b", "value"), scenario.Found("old", "old")))
 		hasLeaks(s, "a:open b:open old:closed")
 		s.Report("repo", scenario.FilesReport())
@@ -102,7 +103,7 @@ func TestOnlyTheIssuerRevokesAnAdoptedValue(t *testing.T) {
 		hasLeaks(s, "a:open b:open")
 		s.Op(engine.Write, "secret/metadata/a", `{"custom_metadata": {"issued_by": "elsewhere", "retired_version": "1"}}`)
 		s.Op(engine.Delete, "secret/metadata/b", "")
-		hasLeaks(s, "a:closed b:open")
+		hasLeaks(s, "a:open b:open") // neither is in a directory of the source's team
 	})
 }
 
@@ -158,4 +159,80 @@ func TestEveryKindOfCredentialIsCompared(t *testing.T) {
 		s.Op(engine.Delete, "ssh/config/ca", "") // hosts still trust it
 		hasLeaks(s, "ca:open file:open leaf:closed other:open server:closed ssh:open token:open")
 	}, pki.Engine(), ssh.Engine())
+}
+
+func addTeam(s *scenario.Stage, name string) {
+	s.Op(engine.Write, "sys/teams/"+name, `{"environments": ["dev", "prod"]}`)
+}
+
+func storeAndRetire(s *scenario.Stage, path, value string) {
+	s.Store(path, value)
+	s.Store(path, "next")
+	s.Op(engine.Write, "secret/metadata/"+path, `{"custom_metadata": {"issued_by": "elsewhere", "retired_version": "1"}}`)
+}
+
+func TestWritesCloseNoLeak(t *testing.T) {
+	withFindings(t, func(t *testing.T, s *scenario.Stage) {
+		addTeam(s, "web")
+		addTeam(s, "other")
+		const own = "web/shop/prod/"
+		storeAndRetire(s, own+"retired", "retired")
+		storeAndRetire(s, "other/shop/prod/a", "foreign")
+		storeAndRetire(s, own+"metadata", "metadata")
+		s.Op(engine.Write, "secret/data/"+own+"field", `{"data": {"password": "field"}}`)
+		s.Store("copy", "copy")
+		s.Op(engine.Write, "sys/rotation/policies/p", `{"path": "secret/copy", "max_age": "900d", "rotator": "generate"}`)
+		defer s.RunJobs("rotation-steps")()
+		rotate := func() {
+			s.Op(engine.Write, "sys/rotation/rotate/secret/copy", `{"compromised": true}`)
+			<-time.After(20 * time.Second)
+		}
+		rotate()
+		var generated struct{ Password string }
+		if err := json.Unmarshal(s.Must(engine.Read, "secret/data/copy", new(conclavev1.GetRequest)).(*conclavev1.GetResponse).Value.GetObject(), &generated); err != nil {
+			t.Fatal(err)
+		}
+		report := scenario.FilesReport(scenario.Found("generated", generated.Password))
+		for _, value := range []string{"copy", "field", "foreign", "metadata", "retired"} {
+			report.Findings = append(report.Findings, scenario.Found(value, value))
+		}
+		s.Report("repo", report)
+		hasLeaks(s, "copy:open field:open foreign:open generated:open metadata:closed retired:closed")
+		rotate()
+		s.Op(engine.Write, "secret/data/"+own+"field", `{"data": {"note": "oops"}}`)
+		s.Op(engine.Write, "secret/metadata/"+own+"metadata", `{"custom_metadata": {"a": "b"}}`)
+		hasLeaks(s, "copy:open field:open foreign:open generated:closed metadata:open retired:closed")
+	})
+}
+
+func TestLiveValueVoidsAStatement(t *testing.T) {
+	withFindings(t, func(t *testing.T, s *scenario.Stage) {
+		const rules = `path "sys/findings*" { capabilities = ["read", "update"] }`
+		s.Policy("owner", rules)
+		owner := s.Person("bob", "owner")
+		s.AddSource("repo", "bob")
+		s.Store("a", "value")
+		s.Report("repo", scenario.FilesReport(scenario.Found("a", "value")))
+		hasLeaks(s, "a:open")
+		path := "sys/findings/close/" + findingAt(s, "a").Id
+		seen := func() *conclavev1.Finding {
+			return owner.Must(engine.Read, "sys/findings", new(conclavev1.FindingsRequest)).(*conclavev1.Findings).Findings[0]
+		}
+		owner.Must(engine.Write, path, &conclavev1.FindingClosure{Reason: "r"})
+		hasLeaks(s, "a:open")
+		s.Store("a", "second")
+		hasLeaks(s, "a:open")
+		if f := seen(); f.Leak != "closed" || f.Closure.GetFinding() != f.Id {
+			t.Errorf("the owner learns of the match: %v", f)
+		}
+		s.Policy("owner", rules+"\n"+`path "secret/*" { capabilities = ["read"] }`)
+		if f := seen(); f.Leak != "open" {
+			t.Errorf("a reader of the secret sees %v", f)
+		}
+		s.Op(engine.Write, path, `{"reason": "r"}`)
+		hasLeaks(s, "a:closed")
+		s.Store("a", "value")
+		s.Store("a", "third")
+		hasLeaks(s, "a:open")
+	})
 }

@@ -63,6 +63,8 @@ func TestFormsOfServerFiles(t *testing.T) {
 		{"a.sh", ": ${DB_PASSWORD:={{S}}}"},
 		{"a.sh", "curl -" + "u ops:{{S}} http://files/"}, // split, or this file would be a finding
 		{"a.sh", `echo "ops:{{S}}" | sudo chpasswd`},
+		{"Dockerfile", "RUN echo 'root:{{S}}' | chpasswd"},
+		{"a.sh", "if true; then /bin/echo ops:{{S}} | /usr/sbin/chpasswd; fi"},
 		{"a.sh", "echo {{S}} | docker login -u ops --password-stdin"},
 		{"a.sh", "smbclient //files/share -U ops%{{S}}"},
 		{"a.sh", "sqlplus app/{{S}}@orders"},

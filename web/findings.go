@@ -29,6 +29,9 @@ func (r *request) findings() (*conclavev1.Findings, error) {
 func isOpen(f *conclavev1.Finding) bool { return f.Leak != "closed" && f.State != "accepted" }
 
 func findingBadges(f *conclavev1.Finding) view.Cell {
+	if f.Leak == "closed" && (f.Closure != nil || len(f.Matches) == 0) {
+		return view.Cell{badge(f.State), view.Muted("Stated closed, not verified")}
+	}
 	return view.Cell{badge(f.State), view.Badge(toneOf(f.Leak), "Leak "+f.Leak).If(f.Leak != "" && f.Leak != "unknown")}
 }
 
@@ -191,7 +194,7 @@ func (r *request) closureCard(f *conclavev1.Finding) view.Block {
 			if r.action() == "reopen" {
 				return r.finish(r.delete(path), r.here(), "Withdrew the statement.")
 			}
-			return r.finish(r.write(path, fields{"reason": r.field("statement")}), link("findings"), "Recorded that the value is dead.")
+			return r.finish(r.write(path, fields{"reason": r.field("statement")}), link("findings"), "Recorded your statement. Conclave has not verified it.")
 		})
 	}
 	card.Add(form)

@@ -10,6 +10,6 @@ func TestCloseAndReopenALeak(t *testing.T) {
 	w.awaitFindings(1)
 	v, page := w.asRoot(), "findings/show?id="+pluck(w.read("sys/findings")["findings"], "id")[0]
 	v.get(page).shows("Leak open").submit("Close leak", "statement", "revoked at the vendor")
-	v.get(page).shows("Leak closed", "revoked at the vendor").submit("Reopen leak")
+	v.get(page).shows("Stated closed, not verified", "revoked at the vendor").submit("Reopen leak")
 	v.get(page).shows("Leak open", "Request acceptance")
 }

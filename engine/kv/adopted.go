@@ -16,11 +16,10 @@ func (s *secret) issuedElsewhere() bool {
 }
 
 func (s *secret) describeIssuer(out *engine.Entry) {
-	if !s.issuedElsewhere() {
-		return
+	if s.issuedElsewhere() {
+		out.IssuedElsewhere, out.NotGenerable = true, onlyItsIssuer
 	}
-	out.IssuedElsewhere, out.NotGenerable = true, onlyItsIssuer
-	if n, err := strconv.ParseUint(s.customField(exposure.RetiredVersion), 10, 32); err == nil {
+	if n, err := strconv.ParseUint(s.customField(exposure.RetiredVersion), 10, 32); err == nil && uint32(n) < out.Version {
 		out.RetiredVersion = uint32(n)
 	}
 }

@@ -4,8 +4,10 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/exposure"
 )
 
 // held returns every version that is not destroyed, drafts, and the pending value of a rotation. A
@@ -18,6 +20,7 @@ func held(call *engine.Call) (all []engine.Held, err error) {
 	if err != nil {
 		return nil, err
 	}
+	e.reportProvenance()
 	for i := len(e.versions) - 1; i >= 0; i-- {
 		if e.versions[i].kind == none {
 			continue
@@ -41,4 +44,15 @@ func held(call *engine.Call) (all []engine.Held, err error) {
 		return all, err
 	}
 	return append(all, engine.Held{Data: next.value, Current: true}), nil
+}
+
+func (e *edit) reportProvenance() {
+	observer, ok := e.call.Tx.(exposure.Observer)
+	if !ok {
+		return
+	}
+	for i, v := range e.versions {
+		byRotation := v.writer == rotationWriter && v.by&rotated != 0 // a rollback inherits the origin
+		observer.ObserveVersion(e.number(i), exposure.Provenance{Created: time.UnixMilli(v.created), Rotated: byRotation, Generated: byRotation && v.by&generated != 0})
+	}
 }

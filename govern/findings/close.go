@@ -1,8 +1,11 @@
 package findings
 
 import (
+	"cmp"
 	"context"
 	"slices"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/credential/inventory"
@@ -25,7 +28,7 @@ func (s *Store) closeLeak(ctx context.Context, call *engine.Call, in *conclavev1
 		case slices.ContainsFunc(w.known(f), isLive):
 			return fault.New(fault.Precondition, "a credential still has this value; replace or revoke it first, as 'conclave findings show %s' describes", f.id)
 		}
-		out = &conclavev1.FindingClosure{Reason: in.Reason, ClosedBy: w.caller.Name, Time: stamp(call.Now.Unix()), Finding: f.id, AllPlaces: w.sudo}
+		out = &conclavev1.FindingClosure{Reason: in.Reason, ClosedBy: w.caller.Name, Time: timestamppb.New(call.Now), Finding: f.id, AllPlaces: w.sudo}
 		f.Closure = out
 		return nil
 	})
@@ -34,9 +37,9 @@ func (s *Store) closeLeak(ctx context.Context, call *engine.Call, in *conclavev1
 
 func (s *Store) reopenLeak(ctx context.Context, call *engine.Call, in *conclavev1.Nothing) (*conclavev1.Nothing, error) {
 	_, err := s.edit(ctx, call, func(w *viewer, f *finding) error {
-		switch closure := w.stated.of(f); {
+		switch closure := cmp.Or(f.Closure, w.stated.of(f)); {
 		case closure == nil:
-			return fault.New(fault.NotFound, "nobody has closed this finding")
+			return fault.New(fault.NotFound, "this finding has no statement to withdraw; if retired_version closed the leak, remove that key from the custom metadata of the secret")
 		case f.Closure == nil:
 			return fault.New(fault.Precondition, "the statement was made for the finding %s, which has the same value; reopen that finding", closure.Finding)
 		case closure.AllPlaces && !w.sudo:

@@ -130,9 +130,12 @@ func (c *change) compare(id string, candidates []string, swept bool) error {
 	}
 	var leaked []string
 	for _, key := range slices.Compact(slices.Sorted(slices.Values(candidates))) {
-		m, unguessable := c.matchAt(keys, f, key, earlier[key])
+		m, unguessable := c.matchAt(keys, f, source, key, earlier[key])
 		if m == nil {
 			continue
+		}
+		if before.Compared && m.Version > earlier[key].GetVersion() && (earlier[key] != nil || len(earlier) < maxMatches) {
+			f.voidStatement() // the value was stored again, if only between two comparisons
 		}
 		if f.Matches = append(f.Matches, m); unguessable && !earlier[key].GetLive() {
 			leaked = append(leaked, key)
@@ -185,7 +188,7 @@ func (f *finding) limitMatches(swept bool) {
 
 // matchAt returns how the credential with a record relates to a finding, or nil. It keeps the
 // earlier match if the record cannot be read.
-func (c *change) matchAt(keys chain, f *finding, key string, earlier *match) (m *match, unguessable bool) {
+func (c *change) matchAt(keys chain, f *finding, source *peerv1.FindingSourceRecord, key string, earlier *match) (m *match, unguessable bool) {
 	reader := c.tx.View.Begin(false)
 	values, err := c.valuesOf(reader, c.now, keys, key)
 	if err != nil {
@@ -213,10 +216,13 @@ func (c *change) matchAt(keys chain, f *finding, key string, earlier *match) (m 
 	}
 	item, err := c.Inventory.FindKey(reader, c.now, key)
 	adopted := item != nil && item.IssuedElsewhere
-	if adopted {
-		m.ValidElsewhere = m.Live || m.Version == 0 || m.Version > item.RetiredVersion
-	} else if err != nil {
-		m.ValidElsewhere = earlier.GetValidElsewhere()
+	switch {
+	case m.Live:
+		m.ValidElsewhere = adopted
+	case item == nil:
+		m.ValidElsewhere = !wasDead(m, earlier)
+	default:
+		m.ValidElsewhere = !c.isDead(f, source, item, values, m, earlier)
 	}
 	// The newest version of an adopted secret has no value if it refers to a static role.
 	if replaced := adopted && m.Version < item.Version; !replaced && !slices.ContainsFunc(values, func(v stored) bool { return v.live }) {

@@ -226,6 +226,9 @@ func (c *change) saveMoved(f *finding, moved bool) error {
 			return err
 		}
 	}
+	if f.MoreMatches || slices.ContainsFunc(f.Matches, isLive) {
+		f.voidStatement()
+	}
 	touch(c.tx)
 	index := engine.Index{Owner: f.SourceId}
 	if f.Closure.GetAllPlaces() {

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/state"
 )
@@ -42,17 +44,44 @@ func loadClosures(v *state.View) (*closures, error) {
 		if err != nil {
 			return nil, err
 		}
-		if f != nil && len(f.Fingerprint) > 0 {
-			all.byValue[string(keys.lift(f.Fingerprint, f.Depth))] = f.Closure
+		if f == nil || len(f.Fingerprint) == 0 {
+			continue
+		}
+		if value := string(keys.lift(f.Fingerprint, f.Depth)); !stands(all.byValue[value]) {
+			all.byValue[value] = f.Closure
 		}
 	}
 	return all, nil
 }
 
+// voidStatement ends the effect of a statement permanently, by clearing its finding ID. Removing
+// the statement would tell its author about the match.
+func (f *finding) voidStatement() {
+	if stands(f.Closure) {
+		f.Closure = proto.CloneOf(f.Closure) // the response has the original
+		f.Closure.Finding = ""
+	}
+}
+
+func stands(c *conclavev1.FindingClosure) bool { return c.GetFinding() != "" }
+
+// has also counts void statements, and so does not depend on matches.
+func (c *closures) has(f *finding) bool { return f.Closure != nil || c.forValue(f) != nil }
+
 // of returns the statement that applies to a finding, or nil.
 func (c *closures) of(f *finding) *conclavev1.FindingClosure {
-	if f.Closure != nil || len(c.byValue) == 0 {
+	if stands(f.Closure) {
 		return f.Closure
+	}
+	if closure := c.forValue(f); stands(closure) {
+		return closure
+	}
+	return nil
+}
+
+func (c *closures) forValue(f *finding) *conclavev1.FindingClosure {
+	if len(c.byValue) == 0 {
+		return nil
 	}
 	return c.byValue[string(c.keys.lift(f.Fingerprint, f.Depth))]
 }
@@ -73,7 +102,7 @@ func leakWith(known []*match, closure *conclavev1.FindingClosure) string {
 	switch {
 	case slices.ContainsFunc(known, isLive):
 		return leakOpen
-	case closure != nil:
+	case closure != nil, slices.ContainsFunc(known, func(m *match) bool { return isToken(m.Key) }):
 		return leakClosed
 	case slices.ContainsFunc(known, isValidElsewhere):
 		return leakOpen

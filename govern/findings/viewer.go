@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -88,15 +89,16 @@ func (w *viewer) describe(f *finding, source *peerv1.FindingSourceRecord) *concl
 	out := &conclavev1.Finding{
 		Id: f.id, Class: f.Class, Owner: ownerLabel(source), FirstSeen: stamp(f.FirstSeen), LastSeen: stamp(f.LastSeen), Removed: stamp(f.Removed),
 	}
+	known := w.known(f)
+	closure := w.statement(f, known)
 	if w.seesPlaces(source) {
 		out.Source, out.Kind, out.Target, out.Place, out.Acceptance = f.Source, f.Kind, f.Target, f.Place, f.Acceptance
-		out.Closure = w.stated.of(f)
+		out.Closure = closure
 	}
-	known := w.known(f)
 	for _, m := range known {
 		out.Matches = append(out.Matches, w.describeMatch(m))
 	}
-	if out.State, out.Leak = f.stateWith(known, w.now), leakWith(known, f.Closure); w.sudo {
+	if out.State, out.Leak = f.stateWith(known, w.now), leakWith(known, closure); w.sudo {
 		out.State, out.Leak, out.MoreMatches, out.NotCompared = f.state(w.now), f.leak(w.stated), f.MoreMatches, f.notCompared()
 	}
 	retained := out.Leak == leakOpen || f.Closure.GetAllPlaces()
@@ -104,6 +106,19 @@ func (w *viewer) describe(f *finding, source *peerv1.FindingSourceRecord) *concl
 		return nil
 	}
 	return out
+}
+
+// statement returns the statement for a finding, unless the caller may know that it is void.
+func (w *viewer) statement(f *finding, known []*match) *conclavev1.FindingClosure {
+	if w.sudo || f.Closure == nil {
+		return w.stated.of(f)
+	}
+	if slices.ContainsFunc(known, func(m *match) bool { return m.Live || w.wasLiveAfter(m, f.Closure.Time.AsTime()) }) {
+		return nil
+	}
+	closure := proto.CloneOf(f.Closure)
+	closure.Finding = f.id
+	return closure
 }
 
 // known returns the matches that the caller may know.

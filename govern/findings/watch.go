@@ -139,7 +139,7 @@ func (w *watch) plan(in *state.View, todo work) (keys []string, err error) {
 			if !f.Compared && len(f.Fingerprint) > 0 {
 				sweepAll = true
 			}
-			if w.sources[f.SourceId] && stated.of(f) == nil && !f.accepted(now) && f.leak(stated) == leakOpen {
+			if w.sources[f.SourceId] && !stated.has(f) && !f.accepted(now) && f.leak(stated) == leakOpen {
 				w.leaking[f.SourceId] = true
 			}
 			if w.sources[f.SourceId] && !f.isPastRetention(now) {

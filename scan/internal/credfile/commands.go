@@ -53,7 +53,7 @@ func (d *document) commands(start, end int) {
 			case c == ';' || c == '|' || c == '&':
 				d.command(command, piped)
 				if piped = (word{}); c == '|' && (len(command) == 1 && command[0].quoted || len(command) > 1 && command[len(command)-1].quoted && command[len(command)-2].value == "=" ||
-					len(command) > 1 && among(command[0].value, "echo printf")) {
+					len(command) > 1 && slices.ContainsFunc(command[:len(command)-1], prints)) {
 					piped = command[len(command)-1]
 				}
 				command, at = command[:0], at+1
@@ -72,6 +72,9 @@ func (d *document) commands(start, end int) {
 	})
 	d.command(command, piped)
 }
+
+// prints applies to any word of a command, because RUN, sudo or a schedule can precede the program.
+func prints(w word) bool { return among(programOf(w.value), "echo printf") }
 
 func readWord(text string) (w word, n int) {
 	var b strings.Builder
@@ -130,7 +133,7 @@ func programOf(word string) string {
 
 // input examines what a command reads from a pipe, if one of its words says that it is a password.
 func (d *document) input(word string, f field) {
-	switch strings.ToLower(word) {
+	switch programOf(word) {
 	case "chpasswd":
 		_, f.value, _ = strings.Cut(f.value, ":")
 		d.add(Password, f)

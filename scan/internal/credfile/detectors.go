@@ -107,7 +107,7 @@ func checkURL(groups []string) (value, class, suppressed string) {
 		suppressed = rules.Weak
 	}
 	switch {
-	case isStandIn(value) || strings.HasPrefix(user, "["):
+	case isStandIn(value) || strings.Contains(user, "["): // an IPv6 address, or the optional part of a syntax
 		return "", "", ""
 	case namesDatabase(scheme) || containsAny(scheme, "sqlserver", "clickhouse", "cockroach", "cassandra", "valkey"):
 		return value, DBCredential, suppressed

@@ -17,7 +17,7 @@ func (d *document) guess(name string, f field) {
 	}
 	class := looseClassOf(name)
 	switch {
-	case class == "", d.interpolates(f):
+	case class == "", d.interpolates(f), d.isCryptHash(f):
 		return
 	case class != Password && len(f.value) >= 32 && strings.Count(f.value, " ") < 5 && isGenerated(f.value) && !isSyntax(f.value):
 	case !looksSecret(f.value), class == Token && (len(f.value) < 16 || !isGenerated(f.value)) && !containsAny(strings.ToLower(name), "api", "auth", "access", "admin", "secret"):
@@ -174,4 +174,13 @@ func digits(v string) (n int) {
 
 func isWord(v string) bool {
 	return v != "" && !strings.ContainsFunc(v, func(r rune) bool { return !unicode.IsLetter(r) })
+}
+
+// isCryptHash recognizes a traditional hash of crypt(3). It has no prefix, so the text before it
+// must name the scheme.
+func (d *document) isCryptHash(f field) bool {
+	if len(f.value) != 13 || strings.IndexByte(".26AEIMQUYcgkosw", f.value[12]) < 0 || !isName(strings.ReplaceAll(f.value, "/", "")) {
+		return false
+	}
+	return slices.ContainsFunc(words(d.text[max(f.start-reach, 0):f.start]), func(w string) bool { return among(w, "crypt crypted") })
 }

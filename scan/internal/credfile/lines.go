@@ -56,6 +56,8 @@ func (d *document) assignments(section string, start, end int) {
 		switch {
 		case name == "_auth":
 			d.basicAuth(f)
+		case strings.HasPrefix(name, "<") && strings.Contains(raw.value, "</"): // the text of an element
+		case !quoted && strings.Contains(name, "-") && isUpper(name[0]) && isAttributeExpression(f.value):
 		case !quoted && strings.Contains(f.value, " ") && (commented || separator != '='):
 		case (commented || separator == ' ' && among(name, "Password PASSWORD")) && !strings.ContainsAny(f.value, "0123456789"): // prose
 		case separator == ' ' && !quoted && isWord(f.value[:max(len(f.value)-1, 0)]) && strings.ContainsAny(f.value, ".,:)"): // the end of a clause
@@ -67,6 +69,15 @@ func (d *document) assignments(section string, start, end int) {
 			d.phrases = phrases
 		}
 	})
+}
+
+// isAttributeExpression recognizes the rest of a comparison such as "=* ANY", and a reference such
+// as &request:User-Name.
+func isAttributeExpression(v string) bool {
+	if name, ok := strings.CutPrefix(v, "&"); ok {
+		return strings.Contains(name, "-") && isName(strings.ReplaceAll(strings.TrimSuffix(name, ","), ":", "")) && !looksRandom(name)
+	}
+	return strings.HasPrefix(v, "* ") || strings.HasPrefix(v, "~ ")
 }
 
 // valueAt removes quotes, or else a trailing comment.

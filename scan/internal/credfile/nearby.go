@@ -59,7 +59,7 @@ func (d *document) shaped(f field) {
 		if d.rule != "env-file" && !among(path.Ext(d.path), ".conf .cfg .sh") && !containsAny(before+path.Base(d.path), "pass", "pwd", "secret", "credential", "auth", "login", "user", "admin", "root", "connect", "smtp", "crypt") {
 			return
 		}
-	case len(f.value) < minKey || !containsAny(line, "passw", "pwd", "secret", "login", "credential") || !isGenerated(f.value) || !isGibberish(f.value):
+	case len(f.value) < minKey || !containsAny(line, "passw", "pwd", "secret", "login", "credential") || !isGenerated(f.value) || !isGibberish(f.value) || isEncodedPrompt(f.value):
 		return
 	}
 	if all := words(line); len(all) > 0 && (strings.HasSuffix(all[len(all)-1], "id") || containsAny(all[len(all)-1], "name", "hash", "salt", "crypted", "chars")) && strings.ContainsAny(line, "=:") {
@@ -68,4 +68,12 @@ func (d *document) shaped(f field) {
 	if !isIllustration(d.path) && !containsAny(line, "public", "credentials(") {
 		d.guess("password", f)
 	}
+}
+
+// isEncodedPrompt recognizes a label or a common word in base64, which messages about protocols
+// quote.
+func isEncodedPrompt(v string) bool {
+	text := strings.ToLower(strings.TrimSpace(decodeBase64(v)))
+	label, asks := strings.CutSuffix(text, ":")
+	return label != "" && isPrintable(label) && (asks && isWord(strings.ReplaceAll(label, " ", "")) || among(label, filler))
 }

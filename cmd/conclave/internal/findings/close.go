@@ -15,14 +15,15 @@ func closeCommand() *cobra.Command {
 credential. The audit log and evidence packs record your name and the reason.
 
 With sudo on sys/findings, the statement applies to every finding with the same
-value. It has no effect while a credential in Conclave has the value.`,
+value. Conclave does not verify it. It is void if a credential in Conclave has
+the value, now or later.`,
 		Example: "  conclave findings close 3f0c9a51b7d24e6688aa0b1c --reason 'revoked at Stripe'",
 		RunE: run(func(c *cobra.Command, findings client.Findings, args []string) error {
 			closure, err := findings.CloseLeak(c.Context(), args[0], reason)
 			if err != nil {
 				return err
 			}
-			return cli.ShowMessage(c, closure, cli.Linef("Recorded that the value of the finding %s is dead.", args[0]))
+			return cli.ShowMessage(c, closure, cli.Linef("Recorded your statement that the value of the finding %s is dead. Conclave has not verified it.", args[0]))
 		}),
 	}
 	c.Flags().StringVar(&reason, "reason", "", "how the value was revoked, or why it is no credential")

@@ -48,6 +48,13 @@ func nameOf(m *conclavev1.FindingMatch) string {
 	return cmp.Or(m.Path, "(a removed mount)")
 }
 
+func leakOf(f *conclavev1.Finding) string {
+	if f.Leak == "closed" && (f.Closure != nil || len(f.Matches) == 0) {
+		return "stated closed"
+	}
+	return f.Leak
+}
+
 func listText(all *conclavev1.Findings) fmt.Stringer {
 	t := cli.NewTable("ID", "STATE", "LEAK", "CLASS", "OWNER", "SOURCE", "PLACE", "MATCHES")
 	for _, f := range all.Findings {
@@ -58,7 +65,7 @@ func listText(all *conclavev1.Findings) fmt.Stringer {
 		if len(f.Matches) > 1 {
 			matches += " and others"
 		}
-		t.Add(f.Id, f.State, f.Leak, f.Class, f.Owner, f.Source, placeOf(f), matches)
+		t.Add(f.Id, f.State, leakOf(f), f.Class, f.Owner, f.Source, placeOf(f), matches)
 	}
 	text := cli.Sections{t.Or(cli.Line("No findings."))}
 	if len(all.NotCovered) > 0 {
@@ -71,7 +78,7 @@ func findingText(c *cobra.Command, f *conclavev1.Finding) fmt.Stringer {
 	facts := cli.Facts{
 		{"Finding", f.Id},
 		{"State", f.State},
-		{"Leak", f.Leak},
+		{"Leak", leakOf(f)},
 		{"Class", f.Class},
 		{"Owner", f.Owner},
 		{"Source", f.Source},
@@ -114,7 +121,7 @@ func findingText(c *cobra.Command, f *conclavev1.Finding) fmt.Stringer {
 func advice(c *cobra.Command, f *conclavev1.Finding) (lines []string) {
 	command := func(text string) { lines = append(lines, "  "+cli.CommandLine(c, text)) }
 	if f.Leak == "closed" && f.Closure != nil {
-		return nil
+		return []string{"This is a statement, not a verification. It is void if a credential has the value, even one that you may not see."}
 	}
 	switch f.State {
 	case "live":

@@ -37,6 +37,8 @@ list, write, patch or delete on a policy path. For a KV mount named "secret",
 values are at secret/data/PATH, and names and metadata are at
 secret/metadata/PATH. Listing or watching a directory requires list on its
 metadata path. A trailing * matches any suffix, and + matches one path segment.
+A grant includes sudo on its path. On sys/findings, that shows which secrets
+match a reported value, so give a scanner a --policy instead.
 
 --entity binds the certificate to a person's entity, so that the holder can
 approve requests, except those of the caller who issued the certificate.`,
@@ -49,7 +51,7 @@ approve requests, except those of the caller who issued the certificate.`,
 		RunE: func(c *cobra.Command, args []string) error { return i.run(c, args[0]) },
 	}
 	c.Flags().BoolVar(&i.operator, "operator", false, "issue an operator certificate, which has all permissions")
-	c.Flags().StringArrayVar(&i.allow, "allow", nil, "permission to grant, as `verbs:path` (repeatable)")
+	c.Flags().StringArrayVar(&i.allow, "allow", nil, "permission to grant, as `verbs:path`; includes sudo (repeatable)")
 	c.Flags().StringSliceVar(&i.policies, "policy", nil, "`policies` to attach to a client certificate")
 	c.Flags().StringVar(&i.entity, "entity", "", "bind the certificate to the entity with this `name` or ID")
 	c.Flags().Var(&i.ttl, "ttl", "TTL of the certificate, at most 365d (default 30d)")

@@ -163,7 +163,7 @@ func exactValue(file string, f *scan.Finding) ([]byte, error) {
 			return []byte(field.Value), nil
 		}
 	}
-	return nil, fmt.Errorf("cannot decode the value in %s exactly, so nothing was stored; adopt the whole file with 'conclave adopt', or enter the value with 'conclave kv put'", cli.Printable(file))
+	return nil, fmt.Errorf("cannot decode the value in %s exactly, so nothing was stored; adopt the whole file with 'conclave adopt', or enter the value with 'conclave kv put --custom issued_by=elsewhere'", cli.Printable(file))
 }
 
 // isWordOf reports an ambiguity: the value may be a passphrase, or a text such as "Bearer TOKEN".
@@ -217,5 +217,5 @@ func findOne(c *cobra.Command, place string) (string, *scan.Finding, error) {
 	case !result.Complete():
 		return "", nil, fmt.Errorf("cannot read %s: %s", cli.Printable(file), result.Gaps[0].Reason)
 	}
-	return "", nil, fmt.Errorf("the scan found no secret at %s; store it with 'conclave kv put' instead", cli.Printable(place))
+	return "", nil, fmt.Errorf("the scan found no secret at %s; store it with 'conclave kv put --custom issued_by=elsewhere' instead", cli.Printable(place))
 }

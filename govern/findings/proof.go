@@ -1,0 +1,94 @@
+package findings
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/credential/inventory"
+	"github.com/conclave-secrets/conclave/core/iam/guard"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/core/teams"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/exposure"
+)
+
+// isDead reports whether a value that a credential no longer has is known to be invalid. Anybody
+// who knows a value can store and replace a copy, so that alone proves nothing.
+func (c *change) isDead(f *finding, source *peerv1.FindingSourceRecord, item *inventory.Item, values []stored, m, earlier *match) bool {
+	if item.Kind != engine.KindSecret || m.Version == 0 {
+		return item.Kind == engine.KindStaticAccount
+	}
+	call := callTo(c.tx.View, c.now, item)
+	own := speaksFor(call.DirectoryLabels(), source)
+	if own && m.Version <= item.RetiredVersion {
+		return true
+	}
+	var first uint32
+	for _, v := range values {
+		if v.version != 0 && v.matches(f) {
+			first = v.version
+		}
+	}
+	isKept := func(n uint32) bool { return slices.ContainsFunc(values, func(v stored) bool { return v.version == n }) }
+	if first == 0 || !isKept(m.Version+1) {
+		return wasDead(m, earlier)
+	}
+	versions, err := provenanceOf(item, call)
+	switch next := versions[m.Version+1]; {
+	case err != nil || !next.Rotated:
+		return false
+	case own && !next.Generated:
+		return true
+	case !isKept(first - 1): // the rotation may have copied the value from there
+		return first > 1 && wasDead(m, earlier)
+	}
+	return versions[first].Generated && !item.IssuedElsewhere
+}
+
+// wasDead preserves a result whose evidence was destroyed.
+func wasDead(m, earlier *match) bool {
+	return earlier != nil && earlier.Version == m.Version && !earlier.ValidElsewhere && (!earlier.Live || earlier.Lingers)
+}
+
+// speaksFor reports whether a directory belongs to the team that owns a source, and to the source's
+// environment if its name has one. The labels of a secret would not do, because its writer sets
+// them.
+func speaksFor(d engine.Directory, source *peerv1.FindingSourceRecord) bool {
+	if parts := strings.SplitN(source.Source.Name, "_", 3); len(parts) == 3 && parts[0] == d.Owner && parts[1] != d.Environment {
+		return false
+	}
+	owner := ownerLabel(source)
+	return d.OfTeam && (owner == d.Owner || owner == teams.RoleName(d.Owner, d.Environment, teams.Admin))
+}
+
+func callTo(v *state.View, now time.Time, item *inventory.Item) *engine.Call {
+	call := item.Mount.Call(v.Begin(false), now)
+	call.Path = item.Name
+	return call
+}
+
+// wasLiveAfter reports whether a KV secret is known to have had the value after a time.
+func (w *viewer) wasLiveAfter(m *match, t time.Time) bool {
+	item, err := w.Inventory.FindKey(w.view.Begin(false), w.now, m.Key)
+	if err != nil || item == nil || item.Kind != engine.KindSecret || m.Version == 0 {
+		return false
+	}
+	versions, err := provenanceOf(item, callTo(w.view, w.now, item))
+	return err == nil && versions[m.Version+1].Created.After(t)
+}
+
+type observer struct {
+	engine.Tx
+	versions map[uint32]exposure.Provenance
+}
+
+func (o observer) ObserveVersion(n uint32, p exposure.Provenance) { o.versions[n] = p }
+
+func provenanceOf(item *inventory.Item, call *engine.Call) (map[uint32]exposure.Provenance, error) {
+	o := observer{call.Tx, map[uint32]exposure.Provenance{}}
+	call.Tx = o
+	_, err := guard.Findings.Readers(item.Mount.Engine.Credentials).Held(call)
+	return o.versions, err
+}
