@@ -219,6 +219,7 @@ func TestLiveValueVoidsAStatement(t *testing.T) {
 			return owner.Must(engine.Read, "sys/findings", new(conclavev1.FindingsRequest)).(*conclavev1.Findings).Findings[0]
 		}
 		owner.Must(engine.Write, path, &conclavev1.FindingClosure{Reason: "r"})
+		s.Advance(time.Minute)
 		hasLeaks(s, "a:open")
 		s.Store("a", "second")
 		hasLeaks(s, "a:open")

@@ -81,7 +81,7 @@ func TestFindingsFollowTheStore(t *testing.T) {
 		s.Report("repo", scenario.FilesReport(scenario.Found("other", "other")))
 		s.Op(engine.Delete, "secret/metadata/b", "")
 		s.Advance(31 * 24 * time.Hour)
-		hasFindings(s, "old:live other:unmanaged")
+		hasFindings(s, "current:gone old:live other:unmanaged url:gone") // an overwritten value is an open leak
 
 		var events []string
 		for _, e := range s.PendingEvents() {
