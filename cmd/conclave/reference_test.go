@@ -144,7 +144,7 @@ These commands print their normal output and then exit with code %[2]d:
 | 'breakglass drill' | An objective was missed. |
 | 'breakglass status --wait' | The order did not run, or a target is failed, manual or residual. |
 
-'conclave scan' exits with code 3 if the scan is complete and has found secrets.
+'conclave scan' exits with code 3 if the scan is complete and has found secrets. 'conclave adopt' exits with code 3 if work remains.
 
 'conclave run' exits with the code of its program. If a signal terminated the program, the code is 128 plus the signal number.
 `, cli.ExitUsage, cli.ExitFailed)
