@@ -9,6 +9,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/coretest"
 	"github.com/conclave-secrets/conclave/core/coretest/scenario"
@@ -62,6 +63,14 @@ func TestRekey(t *testing.T) {
 			t.Fatalf("confirming: %v, %v", out, err)
 		}
 	}
+	// A node that did not take the new key made the holders start over.
+	s.Node.RaftServers = []cluster.Server{{ID: "other.1", Ready: true}}
+	for range 2 {
+		if _, err := s.SubmitShare("sys/rekey/verify", []byte(made.Keys[3]), made.VerificationNonce); !fault.Is(err, fault.Unavailable) {
+			t.Fatalf("the last confirmation without the other node: %v", err)
+		}
+	}
+	s.Node.RaftServers = nil
 	if term := keyTerm(s); term != 1 {
 		t.Errorf("the key term is %v before the new shares count", term)
 	}

@@ -30,9 +30,9 @@ func (c *check) inventory(s step) error {
 		case !c.isRecent(x.Complete):
 			s.fail("conclave scan --report "+x.Source, "%s has no complete scan in the last %s", x.Source, span.String(machine.Recently))
 		case x.Open > 0:
-			s.fail(list+" --leak open", "%s has open findings: %d", x.Source, x.Open)
+			s.fail(list, "%s has open findings: %d", x.Source, x.Open)
 		case x.SelfAccepted > 0:
-			s.fail(list+" --leak open", "%s has findings that their own reporter accepted: %d", x.Source, x.SelfAccepted)
+			s.fail(list, "%s has findings that their own reporter accepted: %d", x.Source, x.SelfAccepted)
 		default:
 			s.pass(1)
 		}

@@ -70,6 +70,8 @@ type gathering struct {
 	params    seal.Params
 	confirmed *seal.Ceremony
 	id        string
+	// verified says that enough new shares were confirmed. It outlasts a failed commit.
+	verified bool
 	// byFormer says that the former shares have agreed.
 	byFormer bool
 }

@@ -269,18 +269,24 @@ func (s *Store) confirm(id string, in *conclavev1.CeremonyShare) (confirmed bool
 		s.mu.Unlock()
 		return false, 0, fault.New(fault.Precondition, "no new shares are waiting for confirmation; shares from a canceled rekey, or from one started under another leader, are invalid: destroy them")
 	}
-	ceremony, nonce := g.confirmed, g.id
+	ceremony, nonce, verified := g.confirmed, g.id, g.verified
 	s.mu.Unlock()
 	if err := named(nonce, in.Nonce); err != nil {
 		return false, 0, err
 	}
 	share := secret.Copy([]byte(in.Key))
 	defer share.Wipe()
+	if verified {
+		ceremony.Reset() // the same share can come any number of times
+	}
 	progress, root, err := ceremony.Add(share)
 	if root != nil {
-		defer root.Wipe()
+		root.Wipe()
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		verified, g.verified = true, true
 	}
-	return root != nil, progress, err
+	return verified && err == nil, progress, err
 }
 
 func (s *Store) confirmStatus(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.RekeyStatus, error) {
@@ -313,6 +319,7 @@ func (s *Store) forgetConfirmed(_ context.Context, call *engine.Call, _ *conclav
 		defer s.mu.Unlock()
 		if g := s.open[r.Id]; g != nil && g.root != nil {
 			g.confirmed.Reset()
+			g.verified = false
 		}
 		return nil
 	})
