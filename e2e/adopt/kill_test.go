@@ -111,7 +111,8 @@ const (
 func TestAdoptionSurvivesKillsAndOtherUsers(t *testing.T) {
 	t.Parallel()
 	c := start(t)
-	for name, test := range map[string]func(*testing.T, *company.Company){"adoption": killAdoption, "rotation": killRotation, "changes": changeFiles, "no systemd": withoutSystemd} {
+	c.Alice.Run("team", "create", "sales", "--admin", "lead")
+	for name, test := range map[string]func(*testing.T, *company.Company){"adoption": killAdoption, "rotation": killRotation, "changes": changeFiles, "left behind": leaveNobodyBehind, "no systemd": withoutSystemd} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			test(t, c)
@@ -168,6 +169,7 @@ func killRotation(t *testing.T, c *company.Company) {
 		}
 		if step < 3 {
 			s.adopt(2, "undo --yes", "is unfinished")
+			s.adopt(3, "status", "is unfinished")
 		}
 		s.adopt(0, "rotate --yes", "the old one is rejected", fmt.Sprintf("version %d is confirmed", step+1))
 	}

@@ -116,6 +116,19 @@ func TestLeadAdoptsTwoServers(t *testing.T) {
 		t.Error("the second server stored a value again")
 	}
 	web1.verifyUnits()
+	c.Lead.Run("findings", "source", "create", "web_prod_hosts", "--owner", "web")
+	web1.write("var/old.log", pg.URL("shop", old, "postgres")+"\n", 0, 0o600)
+	_, _ = c.Lead.Try("scan", web1.at("var/old.log"), "--report", "web_prod_hosts") // findings make a scan fail
+	must(t, os.Remove(web1.at("var/old.log")))
+	awaitLeak := func(state string) {
+		testwait.Eventually(t, func() error {
+			if out, err := c.Lead.Try("findings", "list", "--state", "all", "--leak", state); !strings.Contains(out, "old.log") {
+				return fmt.Errorf("no leak is %s: %s, %w", state, out, err)
+			}
+			return nil
+		})
+	}
+	awaitLeak("open")
 
 	// The other server's agent notices a missing link, which stops the rotation.
 	must(t, os.Rename(web2.at("srv/shop/.my.cnf"), web2.at("link")))
@@ -135,8 +148,9 @@ func TestLeadAdoptsTwoServers(t *testing.T) {
 		}
 	}
 	contains(t, c.Lead.Run("read", "secret/metadata/web/shop/prod/mysql-shop", "-o", "json"), `"retired_version": "1"`)
+	awaitLeak("closed")
 	web1.adopt(2, "replace stripe-key --revoked", "is exposed")
-	web1.adoptAs(web1.admin.Input(apiKey("new")+"\n"), 3, "replace stripe-key", "revoke the old value")
+	web1.adoptAs(web1.admin.Input(apiKey("new")+"\n"), 3, "replace stripe-key", "revoke the old value", "It sets stripe.api_key in")
 	web1.adopt(0, "replace stripe-key --revoked", "has not verified")
 	values := []string{old[:13], apiKey("old"), apiKey("new"), strings.Split(pair.KeyPEM(), "\n")[2], web1.stored("mysql-shop", "password"), web1.stored("postgresql-shop", "password")}
 	for _, s := range []*server{web1, web2} {
@@ -155,6 +169,8 @@ func TestLeadAdoptsTwoServers(t *testing.T) {
 	late := newServer(t, c, "web/reports")
 	late.writeURL(pg, old)
 	late.install("shop.service", func() error { _, err := late.as(shop, psql); return err })
+	late.adopt(2, adoptShop+" --check false", "was undone")
+	contains(t, late.read("srv/shop/db.env"), pg.URL("shop", old, "postgres"))
 	late.adopt(0, "ROOT/srv/shop --unit shop --yes", "secret/web/shop/prod/postgresql-shop")
 	moveToStaticRole(web1, pg)
 	must(t, late.systemctl("restart shop.service"))

@@ -59,3 +59,38 @@ func (p *Plan) accountOf(f codec.Field) *account.Account {
 	}
 	return accountAt(f, machine)
 }
+
+// addressOf is zero unless a field names a database on this server. Remote hosts never share a
+// secret.
+func addressOf(f codec.Field) account.Address {
+	if a := accountAt(f, "local"); a != nil && a.Machine != "" && a.Host+a.Socket != "" {
+		return account.Address{Host: a.Host, Socket: a.Socket, Database: a.Database, TLS: a.TLS}
+	}
+	return account.Address{}
+}
+
+func (h *Host) addresses(at location) (all []account.Address) {
+	for _, f := range h.journal.Files {
+		for _, p := range f.Parts {
+			same := func(a account.Address) bool { return a.Host == p.Address.Host && a.Socket == p.Address.Socket }
+			if p.Secret == at && p.Address != (account.Address{}) && !slices.ContainsFunc(all, same) {
+				all = append(all, p.Address)
+			}
+		}
+	}
+	return all
+}
+
+// logins returns a secret's account at every address that a file uses.
+func (h *Host) logins(s *secret) []*account.Account {
+	all, addresses := []*account.Account{s.account}, h.addresses(s.location)
+	for _, x := range s.servers() {
+		addresses = append(addresses, x.Addresses...)
+	}
+	for _, to := range addresses {
+		if a := s.account.At(to); !slices.ContainsFunc(all, func(b *account.Account) bool { return a.Where() == b.Where() }) {
+			all = append(all, a)
+		}
+	}
+	return all
+}

@@ -27,6 +27,14 @@ func (p *Plan) Apply(ctx context.Context) (*Report, error) {
 		return nil, err
 	}
 	defer unlock()
+	if p.agentless() {
+		r := new(Report)
+		for _, row := range p.Files {
+			r.remains("%s: %s.", row.Path, row.Action)
+		}
+		r.did("Found nothing to adopt, and updated the record of this server's plaintext files.")
+		return r, p.store(ctx)
+	}
 	for _, step := range []func(context.Context) error{p.store, p.record, h.enroll, h.markExposed, h.register, p.deliver, p.link} {
 		if err := step(ctx); err != nil {
 			return nil, fmt.Errorf("%w\nRepeat the command to resume, or run `conclave adopt undo`", err)
@@ -82,7 +90,7 @@ func (p *Plan) store(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	return nil
+	return h.leave(ctx, c.mount, p.Paths, p.leftovers())
 }
 
 // found returns the value that the file has for its ith secret.
@@ -113,7 +121,7 @@ func (c *candidate) held() (all []location) {
 
 // file fails unless the template gives the original bytes with the original values.
 func (c *candidate) file() (*file, error) {
-	f := &file{Path: c.path, Access: c.Access, Readers: c.Readers, DirOwner: c.DirOwner, Holds: c.held()}
+	f := &file{Path: c.path, Access: c.Access, Readers: c.Readers, DirOwner: c.DirOwner, Holds: c.held(), WhyWhole: c.whyWhole}
 	end := 0
 	for i, s := range c.secrets {
 		at := codec.Field{End: len(c.Data)}
@@ -121,6 +129,9 @@ func (c *candidate) file() (*file, error) {
 			at = c.places[i].Field
 		}
 		value := part{Secret: s.location, Field: s.field, Quoting: at.Quoting}
+		if c.places != nil {
+			value.Key, value.Address = keyOf(at), addressOf(at)
+		}
 		if text, err := value.encode(c.found(i)); err != nil || text != string(c.Data[at.Start:at.End]) {
 			return nil, fmt.Errorf("the template of %q does not give the original; leave the file out", c.path)
 		}
@@ -199,7 +210,11 @@ func (p *Plan) check(ctx context.Context) error {
 	if err == nil {
 		return nil
 	}
-	r, failed := h.undo(ctx, added, false)
+	originals := map[*file][]byte{}
+	for _, c := range p.taken() {
+		originals[h.journal.file(c.path)] = c.Data
+	}
+	r, failed := h.undo(ctx, added, originals, false)
 	if failed != nil {
 		return fmt.Errorf("%w, and so did the undo: %w", err, failed)
 	}

@@ -21,6 +21,8 @@ type catalog struct {
 	hasApp  bool
 	taken   map[string]bool
 	entries []*entry
+	// leftovers name the records of plaintext files.
+	leftovers []location
 }
 
 // entry is a secret whose values are read only when they have to be compared.
@@ -59,6 +61,9 @@ func (c *catalog) list(ctx context.Context, cluster *client.Client, config locat
 		if err != nil {
 			return err
 		}
+		if strings.HasSuffix(e.Name, leftoverSuffix) && !e.Deleted {
+			c.leftovers = append(c.leftovers, location{config.Mount, config.app() + "/" + e.Name})
+		}
 		if c.taken[e.Name] = c.taken[e.Name] || own; e.Deleted || e.Name == "config" || e.Name != slug(e.Name) {
 			continue
 		}
@@ -94,6 +99,11 @@ func (h *Host) had(ctx context.Context, e *entry, value string) (bool, error) {
 // name.
 func (p *Plan) resolve(ctx context.Context, found *secret, name string) (*secret, error) {
 	h, c := p.host, p.catalog
+	if name = slug(name); name == "" || distinctive(found.value) && strings.Contains(name, slug(found.value)) {
+		name = string(found.class)
+	}
+	base := strings.Trim(name[max(0, len(name)-40):], "-")
+	found.key = base
 	for _, e := range c.entries {
 		if !e.account.Same(found.account) || e.whole != found.whole {
 			continue
@@ -102,6 +112,8 @@ func (p *Plan) resolve(ctx context.Context, found *secret, name string) (*secret
 		switch here := path.Base(e.app()) == h.Environment; {
 		case err != nil:
 			return nil, err
+		case same && here && e.key != found.key && found.account == nil && !found.whole && !issued(ctx, found.value):
+			p.note("%s has the same value as %s under another key. They are separate secrets; replace each.", base, e.name())
 		case same && here:
 			if e.app() != h.app() {
 				p.note("%s gets read access to %s.", h.Service, e.location)
@@ -116,10 +128,6 @@ func (p *Plan) resolve(ctx context.Context, found *secret, name string) (*secret
 			p.note("%s has different passwords, which are stored separately.", found.account)
 		}
 	}
-	if name = slug(name); name == "" || distinctive(found.value) && strings.Contains(name, slug(found.value)) {
-		name = string(found.class)
-	}
-	base := strings.Trim(name[max(0, len(name)-40):], "-")
 	name = base
 	for n := 2; c.taken[name]; n++ {
 		name = fmt.Sprintf("%s-%d", base, n)

@@ -98,6 +98,12 @@ func (h *Host) deliver(ctx context.Context) error {
 	if err := await(ctx, limit, func() error { return h.delivered(secrets, h.journal.Files...) }); err != nil {
 		return err
 	}
+	for _, f := range h.journal.Files {
+		f.Delivered = true
+	}
+	if err := h.save(); err != nil {
+		return err
+	}
 	h.Log("verified the agent's files")
 	return h.orderUnits(ctx)
 }

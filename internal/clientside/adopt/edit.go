@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/private"
@@ -27,7 +28,7 @@ func (h *Host) Edit(ctx context.Context, name string, editor func(file string) e
 		return nil, err
 	case !h.linked(f) || len(h.unchecked()) > 0:
 		return nil, errors.New("the link was replaced, or the adoption is unfinished; repeat `conclave adopt` first")
-	case f.Parts[1].Quoting == "":
+	case f.whole():
 		return nil, fmt.Errorf("the whole file is a secret; run `conclave adopt replace %s @FILE`", f.Parts[1].Secret.name())
 	}
 	unlock, err := h.lock()
@@ -35,8 +36,8 @@ func (h *Host) Edit(ctx context.Context, name string, editor func(file string) e
 		return nil, err
 	}
 	defer unlock()
-	secrets, err := h.readAll(ctx, secretsOf(f))
-	if err != nil {
+	secrets, err := h.readAll(ctx, distinct(secretsOf(f), f.Holds))
+	if err = cmp.Or(err, h.checkDrift(ctx)); err != nil {
 		return nil, err
 	}
 	dir := h.own("run/conclave-adopt")
@@ -52,14 +53,22 @@ func (h *Host) Edit(ctx context.Context, name string, editor func(file string) e
 	if text, err = os.ReadFile(draft); err != nil {
 		return nil, err
 	}
-	f.Parts = partsOf(text, values)
-	if err := f.checkEdit(ctx, secrets, h.name); err != nil {
+	before := *f
+	f.Parts, f.Delivered = partsOf(text, values), false
+	if err := cmp.Or(f.checkPlaceholders(&before, values), f.checkEdit(ctx, secrets, h.name)); err != nil {
 		return nil, fmt.Errorf("nothing was changed: %w", err)
 	}
+	r := &Report{Done: []string{f.Path + " has the edited text."}}
+	for _, at := range secretsOf(&before) {
+		if !slices.Contains(secretsOf(f), at) {
+			r.remains("%s no longer has %s. The secret is kept; if nothing else uses the credential, revoke it.", f.Path, at)
+		}
+	}
+	f.Holds = slices.DeleteFunc(distinct(secretsOf(&before), f.Holds), func(at location) bool { return secrets[at].commonplace() || f.count(secrets[at].value) == 0 })
 	if err := h.register(ctx); err != nil {
 		return nil, err
 	}
-	return &Report{Done: []string{f.Path + " has the edited text."}}, h.deliver(ctx)
+	return r, h.deliver(ctx)
 }
 
 var placeholder = lazyregexp.New(`@@[a-z0-9-]+:[A-Z2-7]{8}@@`)
@@ -86,6 +95,30 @@ func partsOf(text []byte, values map[string]part) (parts []part) {
 	return append(parts, part{Text: text[end:]})
 }
 
+// count returns how often the literal text has a string.
+func (f *file) count(text string) (n int) {
+	for _, p := range f.Parts {
+		n += bytes.Count(p.Text, []byte(text))
+	}
+	return n
+}
+
+// checkPlaceholders fails if the text has gained a piece of a placeholder, or an unknown one.
+func (f *file) checkPlaceholders(before *file, values map[string]part) error {
+	var pieces []string
+	for mark := range values {
+		name, random, _ := strings.Cut(strings.Trim(mark, "@"), ":")
+		pieces = append(pieces, "@@"+name, random, strings.ToLower(random))
+	}
+	for _, p := range f.Parts {
+		pieces = append(pieces, placeholder().FindAllString(string(p.Text), -1)...)
+	}
+	if slices.ContainsFunc(pieces, func(piece string) bool { return f.count(piece) > before.count(piece) }) {
+		return errors.New("a placeholder is damaged; keep each one exactly as it is, or remove all of it")
+	}
+	return nil
+}
+
 func (f *file) checkEdit(ctx context.Context, secrets map[location]*secret, machine string) error {
 	data, places, err := f.render(secrets)
 	if err != nil || len(places) == 0 {
@@ -108,7 +141,10 @@ func (f *file) checkEdit(ctx context.Context, secrets map[location]*secret, mach
 		if d := decoded.Fields[i]; d.Start == p.Start && d.End == p.End {
 			value.Quoting = d.Quoting // the placeholder can have moved
 		}
-		places[n].Line, values = decoded.Fields[i].Line, append(values, p.Value)
+		places[n].Line, value.Key, value.Address = decoded.Fields[i].Line, keyOf(decoded.Fields[i]), addressOf(decoded.Fields[i])
+		if !secrets[value.Secret].commonplace() {
+			values = append(values, p.Value)
+		}
 	}
 	scanner, err := newScanner(values)
 	if err != nil {

@@ -45,11 +45,17 @@ type file struct {
 	Access, Readers tree.Access
 	DirOwner        uint32
 	Parts           []part
-	// Holds are the other secrets inside a file that was adopted whole.
+	// Holds are the secrets of which the file has a copy that no new version reaches.
 	Holds []location
 	// Checked says that the programs have restarted with the link.
 	Checked bool
+	// Delivered says that the agent has written the file with these parts and readers.
+	Delivered bool
+	// WhyWhole says what prevented a template, if a person can change it.
+	WhyWhole string
 }
+
+func (f *file) whole() bool { return f.Parts[1].Quoting == "" }
 
 // output keeps the file's name, because some programs select a format by the link's target.
 func (f *file) output() string {

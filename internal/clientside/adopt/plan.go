@@ -73,6 +73,9 @@ func (h *Host) Plan(ctx context.Context, o Options) (p *Plan, err error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := cmp.Or(h.checkEdits(ctx), h.followReaders(p.note)); err != nil {
+		return nil, err
+	}
 	if err := p.survey(ctx); err != nil {
 		return nil, err
 	}
@@ -81,8 +84,18 @@ func (h *Host) Plan(ctx context.Context, o Options) (p *Plan, err error) {
 			return nil, err
 		}
 	}
+	for _, e := range p.catalog.entries { // a skipped file can have another service's password
+		if e.account != nil && filepath.Base(e.app()) == h.Environment && len(p.taken()) < len(p.candidates) {
+			if _, err := h.had(ctx, e, ""); err != nil {
+				return nil, err
+			}
+		}
+	}
 	for _, c := range p.candidates {
 		p.describe(c)
+	}
+	for _, l := range p.leftovers() {
+		p.note("The cluster records that %s keeps a password, so that no rotation overlooks it.", l.Path)
 	}
 	return p, nil
 }
@@ -92,8 +105,12 @@ func (h *Host) createApp(ctx context.Context, dryRun bool) error {
 	return err
 }
 
-// Empty reports whether there is nothing to adopt or resume.
-func (p *Plan) Empty() bool { return len(p.taken())+len(p.host.journal.Files) == 0 }
+// Empty reports whether there is nothing to adopt, record or resume.
+func (p *Plan) Empty() bool {
+	return p.agentless() && p.leftovers() == nil && !slices.Contains(p.catalog.leftovers, location{p.catalog.mount, p.host.leftoverPath()})
+}
+
+func (p *Plan) agentless() bool { return len(p.taken())+len(p.host.journal.Files) == 0 }
 
 func (p *Plan) taken() []*candidate {
 	return slices.DeleteFunc(slices.Clone(p.candidates), func(c *candidate) bool { return c.skip != "" })
@@ -190,6 +207,7 @@ func (p *Plan) assign(ctx context.Context, c *candidate) error {
 		if !slices.ContainsFunc(c.findings, func(f scan.Finding) bool { return string(f.Value.Expose()) == at.Value }) {
 			p.note("%s has text around the credential, which a replacement must repeat.", s.name())
 		}
+		p.note("%s sets %s in %s.", s.name(), keyOf(at.Field), c.path)
 		c.secrets = append(c.secrets, s)
 	}
 	return nil
@@ -200,6 +218,15 @@ func (p *Plan) describe(c *candidate) {
 		if c.places == nil && e.value != "" && !slices.Contains(c.secrets, e.secret) && c.contains(e.value) {
 			c.holds = append(c.holds, e.secret)
 		}
+	}
+	if c.places != nil {
+		p.noteCopies(c)
+	}
+	if c.skip == "" && c.Readers.Public() {
+		p.note("Warning: every user can read %s, and gets its current and future values. Restrict it with chmod first.", c.path)
+	}
+	if c.skip == "" && c.whyWhole != "" {
+		p.note("%s is stored whole, because %s. No password in it can be rotated; change the file first.", c.path, c.whyWhole)
 	}
 	row := Row{Path: c.path, Action: "template"}
 	for _, s := range slices.Concat(c.secrets, c.holds) {
@@ -226,4 +253,20 @@ func (p *Plan) describe(c *candidate) {
 		row.Action += fmt.Sprintf(", mode %04o becomes %04o", c.Access.Mode, c.Readers.Mode)
 	}
 	p.Files = append(p.Files, row)
+}
+
+// noteCopies reports the weak values that stay in the text of a template.
+func (p *Plan) noteCopies(c *candidate) {
+	text := around(c.Data, c.places)
+	for _, e := range p.catalog.entries {
+		line := lineOf(text, e.value)
+		switch {
+		case line == 0 || !slices.ContainsFunc(p.candidates, func(c *candidate) bool { return slices.Contains(c.secrets, e.secret) }) && !slices.Contains(p.host.journal.Registered, e.location):
+		case e.commonplace():
+			p.note("%s also occurs as ordinary text in %s, which will not change. Check that no program reads it as the password.", e.name(), c.path)
+		default:
+			c.holds = append(c.holds, e.secret)
+			p.note("Line %d of %s has a copy of %s, which stays in plaintext and stops its rotation. Remove every copy.", line, c.path, e.name())
+		}
+	}
 }

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -42,15 +43,29 @@ func (h *Host) Replace(ctx context.Context, name string, value []byte, revoked b
 			return nil, fmt.Errorf("this value of %s is exposed or was used before; store a new one from its issuer", s.name())
 		}
 	}
+	for n, old := range versions {
+		if s.account == nil && n <= s.number(exposedKey) {
+			if err := h.checkRenewed(ctx, s, old, next); err != nil {
+				return nil, err
+			}
+		}
+	}
 	r := new(Report)
 	if next != s.value {
-		if err := h.checkValue(ctx, s, next); err != nil {
+		if err := cmp.Or(h.checkDrift(ctx), h.checkValue(ctx, s, next)); err != nil {
 			return nil, fmt.Errorf("nothing was changed: %w", err)
 		}
 		if err := h.supersede(ctx, s, s.object(next)); err != nil {
 			return nil, err
 		}
 		r.did("Stored version %d of %s.", s.version, at)
+		for _, f := range h.journal.Files {
+			for _, p := range f.Parts {
+				if p.Secret == at {
+					r.did("It sets %s in %s.", cmp.Or(p.Key, "everything"), f.Path)
+				}
+			}
+		}
 	}
 	h.awaitAgents(ctx, s, r)
 	for _, problem := range h.staleFiles(s) {
@@ -87,10 +102,29 @@ func (h *Host) checkValue(ctx context.Context, s *secret, value string) error {
 			}
 		}
 	}
-	if s.account != nil {
-		if _, err := s.account.LogIn(ctx, value); errors.Is(err, account.ErrRejected) {
-			return fmt.Errorf("%w; set it there first", err)
+	if s.account == nil {
+		return nil
+	}
+	for _, a := range h.logins(s) {
+		if _, err := a.LogIn(ctx, value); errors.Is(err, account.ErrRejected) {
+			return fmt.Errorf("at %s, %w; set it there first", a.Where(), err)
 		}
 	}
 	return nil
+}
+
+// checkRenewed fails if only the text around an exposed credential is new.
+func (h *Host) checkRenewed(ctx context.Context, s *secret, old, next string) error {
+	name := "value"
+	for _, f := range h.journal.Files {
+		if f.whole() && f.Parts[1].Secret == s.location {
+			name = f.Path
+		}
+	}
+	exposed, oldErr := detect(ctx, name, old)
+	found, err := detect(ctx, name, next)
+	if slices.ContainsFunc(exposed, func(v string) bool { return slices.Contains(found, v) || len(v) >= 16 && strings.Contains(next, v) }) {
+		return fmt.Errorf("this value of %s still has an exposed credential; renew each one, or undo the file, change it, and adopt it again", s.name())
+	}
+	return cmp.Or(oldErr, err)
 }

@@ -85,12 +85,19 @@ func (h *Host) dropPending(ctx context.Context, s *secret, r *Report) {
 
 // preflight verifies that logins prove something, and that the account may be changed.
 func (x *Rotation) preflight(ctx context.Context, s *secret) error {
-	facts, err := s.account.LogIn(ctx, s.value)
-	if err != nil {
-		return fmt.Errorf("not rotated, because the login failed: %w. Fix that, or have the password changed and use `conclave adopt replace`", err)
-	}
-	if _, err := s.account.LogIn(ctx, account.NewPassword()); !errors.Is(err, account.ErrRejected) {
-		return errors.Join(errors.New("not rotated, because a wrong password was not rejected; configure password authentication in the database"), err)
+	var facts account.Facts
+	for i, a := range x.host.logins(s) {
+		here, err := a.LogIn(ctx, s.value)
+		if err != nil {
+			return fmt.Errorf("not rotated, because the login at %s failed: %w. Fix that, or have the password changed and use `conclave adopt replace`", a.Where(), err)
+		}
+		if _, err := a.LogIn(ctx, account.NewPassword()); !errors.Is(err, account.ErrRejected) {
+			return errors.Join(fmt.Errorf("not rotated, because a wrong password was not rejected at %s; configure password authentication in the database", a.Where()), err)
+		}
+		if i > 0 && here.Identity != facts.Identity {
+			return fmt.Errorf("not rotated, because %s and %s lead to different accounts; have both changed, and use `conclave adopt replace`", s.account.Where(), a.Where())
+		}
+		facts = here
 	}
 	if facts.Administrative && len(x.options.Names) == 0 {
 		return fmt.Errorf("not rotated, because it is an administrative account; run `conclave adopt rotate %s`", s.name())
@@ -147,18 +154,20 @@ func (h *Host) verify(ctx context.Context, s *secret, r *Report) error {
 	if err != nil {
 		return err
 	}
-	for n := min(s.number(retiredKey)+1, s.version-1); n < s.version; n++ {
-		if versions[n] == "" {
-			return fmt.Errorf("not verified, because version %d cannot be read; if it is dead, run `conclave adopt replace %s --revoked`", n, s.name())
+	for _, a := range h.logins(s) {
+		for n := min(s.number(retiredKey)+1, s.version-1); n < s.version; n++ {
+			if versions[n] == "" {
+				return fmt.Errorf("not verified, because version %d cannot be read; if it is dead, run `conclave adopt replace %s --revoked`", n, s.name())
+			}
+			if _, err := a.LogIn(ctx, versions[n]); err == nil {
+				return fmt.Errorf("at %s, %w", a.Where(), errStillValid)
+			} else if !errors.Is(err, account.ErrRejected) {
+				return fmt.Errorf("the old password was not verified: %w; repeat the command", err)
+			}
 		}
-		if _, err := s.account.LogIn(ctx, versions[n]); err == nil {
-			return errStillValid
-		} else if !errors.Is(err, account.ErrRejected) {
-			return fmt.Errorf("the old password was not verified: %w; repeat the command", err)
+		if _, err := a.LogIn(ctx, s.value); err != nil {
+			return fmt.Errorf("the new password was not verified: %w; repeat the command", err)
 		}
-	}
-	if _, err := s.account.LogIn(ctx, s.value); err != nil {
-		return fmt.Errorf("the new password was not verified: %w; repeat the command", err)
 	}
 	r.did("%s: the new password works, and the old one is rejected.", s)
 	return h.mark(ctx, s, map[string]string{retiredKey: fmt.Sprint(s.version - 1)})

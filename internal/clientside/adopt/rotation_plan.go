@@ -102,7 +102,7 @@ func (x *Rotation) consider(ctx context.Context, s *secret) error {
 	}
 	for _, server := range s.servers() {
 		if server.Public {
-			x.note("Warning: every user of %s can read the new password.", server)
+			x.note("Warning: every user of %s can read the new password. Restrict the file there with chmod, and repeat `conclave adopt`.", server)
 		}
 		if server.NoReload {
 			x.note("Warning: nothing reloads the programs of %s.", server)
@@ -144,6 +144,9 @@ func (x *Rotation) blockers(ctx context.Context, s *secret) ([]string, error) {
 	if err := h.delivered(nil); err != nil {
 		all = append(all, err.Error())
 	}
+	if err := h.checkDrift(ctx); err != nil {
+		all = append(all, err.Error())
+	}
 	if len(all) > 0 {
 		limit = 0
 	}
@@ -161,6 +164,9 @@ func (x *Rotation) blockers(ctx context.Context, s *secret) ([]string, error) {
 func (h *Host) copies(ctx context.Context, s *secret) (all []string, err error) {
 	c, err := h.catalog(ctx)
 	if err != nil {
+		return nil, err
+	}
+	if all, err = h.leftBehind(ctx, c, s); err != nil {
 		return nil, err
 	}
 	for _, e := range c.entries {

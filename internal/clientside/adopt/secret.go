@@ -23,6 +23,7 @@ import (
 const (
 	fieldKey    = "adopted_field"
 	wholeKey    = "adopted_whole"
+	nameKey     = "adopted_key"
 	accountKey  = "account"
 	exposedKey  = "exposed_version"       // the newest version that was in plaintext
 	replacedKey = "replaced_version"      // the newest version that rotate or replace has superseded
@@ -56,7 +57,9 @@ type secret struct {
 	created      time.Time
 	account      *account.Account
 	whole        bool
-	custom       map[string]string
+	// key is the name that the value had in its first file.
+	key    string
+	custom map[string]string
 	// blockers are the users that a planned rotation would leave behind.
 	blockers []string
 }
@@ -106,7 +109,7 @@ func (h *Host) read(ctx context.Context, at location) (*secret, error) {
 	custom := stored.Metadata.Custom
 	s := &secret{
 		location: at, field: custom[fieldKey], role: stored.Field(roleField), version: stored.Version, created: stored.Created,
-		account: accountIn(custom), whole: custom[wholeKey] != "", custom: custom,
+		account: accountIn(custom), whole: custom[wholeKey] != "", custom: custom, key: custom[nameKey],
 	}
 	if s.value = s.valueIn(stored); s.role != "" {
 		if s.value, err = h.rolePassword(ctx, s.role); err != nil {

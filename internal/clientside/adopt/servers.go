@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/clientside/adopt/account"
 )
 
 // serverPrefix and a certificate's serial number form the metadata key of a server. The list of
@@ -30,8 +31,9 @@ type server struct {
 	Blocker string `json:"blocker,omitempty"`
 	Public  bool   `json:"world_readable,omitempty"`
 	// NoReload says that nothing tells the programs of a change.
-	NoReload bool `json:"no_reload,omitempty"`
-	serial   string
+	NoReload  bool              `json:"no_reload,omitempty"`
+	Addresses []account.Address `json:"addresses,omitempty"`
+	serial    string
 }
 
 func (s server) String() string { return fmt.Sprintf("%s [%.8s]", s.Host, s.serial) }
@@ -57,8 +59,10 @@ func (h *Host) self(at location) string {
 		used, s.Blocker = true, strings.ToValidUTF8(name[max(0, len(name)-100):], "")+" "+why
 	}
 	for _, f := range j.Files {
-		if slices.Contains(f.Holds, at) {
-			block(f.Path, "was adopted whole")
+		if slices.Contains(f.Holds, at) && f.whole() {
+			block(f.Path, "was adopted whole; see `conclave adopt status` there")
+		} else if slices.Contains(f.Holds, at) {
+			block(f.Path, "has a copy in its text; remove it with `conclave adopt edit`")
 		}
 		if slices.Contains(secretsOf(f), at) {
 			used, s.Public = true, s.Public || f.Readers.Public()
@@ -69,15 +73,16 @@ func (h *Host) self(at location) string {
 			block(f.Path, "was skipped")
 		}
 	}
-	if !used {
+	if !used || len(j.Files) == 0 {
 		return ""
 	}
 	if len(h.unchecked()) > 0 {
 		s.Blocker = "the adoption is unfinished"
 	}
+	s.Addresses = h.addresses(at)
 	text, _ := json.Marshal(s)
 	if len(text) > 512 { // the limit of a metadata value
-		s.Blocker = "a file was skipped or adopted whole"
+		s.Blocker, s.Addresses = "a file keeps the value, or the files use too many addresses", nil
 		text, _ = json.Marshal(s)
 	}
 	return string(text)

@@ -4,7 +4,10 @@ package adopt
 
 import (
 	"context"
+	"errors"
 	"time"
+
+	"github.com/conclave-secrets/conclave/client"
 )
 
 // Status checks every link, the agent's files, and which credentials are still exposed. Without the
@@ -45,11 +48,33 @@ func (h *Host) status(ctx context.Context, until time.Time) (*Report, error) {
 		r.remains("The values were not checked: %v.", err)
 		used, files = nil, nil
 	}
-	if err := h.delivered(secrets, files...); err != nil {
+	if err := h.checkReaders(); err != nil {
+		r.remains("Readers: %v.", err)
+	}
+	for _, f := range files {
+		if f.WhyWhole != "" && (len(f.Holds) > 0 || secrets[f.Parts[1].Secret].exposed()) {
+			r.remains("%s is stored whole, because %s. To rotate a password in it, undo the file, change it, and adopt it again.", f.Path, f.WhyWhole)
+		} else if !f.whole() && len(f.Holds) > 0 {
+			r.remains("%s has a copy of %s in its text. Remove it with `conclave adopt edit`.", f.Path, f.Holds[0].name())
+		}
+	}
+	if err := h.unedited(ctx, files, secrets); err != nil {
+		r.remains("%v.", err)
+	} else if err := h.delivered(secrets, files...); err != nil {
 		r.remains("Delivery: %v.", err)
 	}
 	for _, at := range used {
-		if s := secrets[at]; !r.advise(s) {
+		s := secrets[at]
+		if s.account != nil {
+			// A server's own identity cannot read it for another service's secret.
+			if next, _, err := h.pending(ctx, s); errors.Is(err, client.ErrDenied) {
+				r.did("%s: log in to check for an interrupted rotation.", s.name())
+			} else if r.failed(s, err); next != "" {
+				r.remains("The rotation of %s is unfinished, and programs may be locked out. Repeat `conclave adopt rotate` now.", s)
+				continue
+			}
+		}
+		if !r.advise(s) {
 			r.did("%s: the exposed value is retired.", at)
 			if err := await(ctx, time.Until(until), func() error { return h.confirmed(ctx, s) }); err != nil {
 				r.remains("%s: %v.", s.name(), err)
@@ -68,6 +93,8 @@ func (r *Report) advise(s *secret) bool {
 		r.remains("%s: revoke the old value at its issuer, then run `conclave adopt replace %s --revoked`.", s, s.name())
 	case s.exposed() && s.account != nil:
 		r.remains("%s is exposed. Adopt the other servers that use it, then run `conclave adopt rotate`.", s)
+	case s.exposed() && s.whole && s.field == classFields[client.Variables]:
+		r.remains("%s is exposed, and is a whole file; `conclave adopt status` says how to change that. Otherwise renew every credential in it, then run `conclave adopt replace %s @FILE`.", s, s.name())
 	case s.exposed():
 		r.remains("%s is exposed. Get a new value from its issuer, then run `conclave adopt replace %s`.", s, s.name())
 	default:

@@ -36,6 +36,9 @@ var simplerClasses = map[client.Class]client.Class{
 func (h *Host) store(ctx context.Context, s *secret) (err error) {
 	custom := exposedAt(1, time.Time{})
 	custom[exposure.IssuedBy] = exposure.Elsewhere
+	if s.account == nil {
+		custom[nameKey] = s.key
+	}
 	if s.whole {
 		custom[wholeKey] = "true"
 	}

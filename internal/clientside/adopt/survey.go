@@ -37,19 +37,15 @@ type candidate struct {
 	// emitted files are left to a deployment.
 	emitted bool
 	// places are empty for a file that is adopted whole.
-	places  []place
-	secrets []*secret
-	holds   []*secret
+	places   []place
+	whyWhole string
+	secrets  []*secret
+	holds    []*secret
 }
 
 type place struct {
 	codec.Field
 	class client.Class
-}
-
-// distinctive reports whether a value is unlikely to occur by chance, as "postgres" does.
-func distinctive(value string) bool {
-	return len(value) >= 16 || len(value) >= 8 && strings.Trim(value, "abcdefghijklmnopqrstuvwxyz_-") != ""
 }
 
 // newScanner loads no settings, because the owner of a tree could hide files with them.
@@ -65,13 +61,16 @@ func newScanner(values []string) (*scan.Scanner, error) {
 
 // survey scans twice. The second pass finds copies of values that no detector recognizes there.
 func (p *Plan) survey(ctx context.Context) error {
-	var values []string
+	var values, names []string
 	for _, e := range p.catalog.entries {
 		if e.app() == p.host.app() || slices.Contains(p.host.journal.Registered, e.location) {
 			if _, err := p.host.had(ctx, e, ""); err != nil {
 				return err
 			}
 			values = slices.AppendSeq(values, maps.Values(e.values))
+			if a := e.account; a != nil {
+				names = append(names, a.User, a.Database)
+			}
 		}
 	}
 	if err := p.walk(ctx, nil); err != nil {
@@ -80,9 +79,12 @@ func (p *Plan) survey(ctx context.Context) error {
 	for _, c := range p.candidates {
 		for _, at := range c.places {
 			values = append(values, at.Value)
+			if a := at.Account; a != nil {
+				names = append(names, a.User, a.Database)
+			}
 		}
 	}
-	return p.walk(ctx, values)
+	return p.walk(ctx, slices.DeleteFunc(values, func(v string) bool { return slices.Contains(names, v) }))
 }
 
 func (p *Plan) walk(ctx context.Context, known []string) error {
@@ -133,7 +135,7 @@ func (p *Plan) examine(ctx context.Context, scanner *scan.Scanner, f *tree.File)
 	c := &candidate{path: f.Name(), findings: result.Findings}
 	c.Original, err = f.Original(data)
 	if p.classify(ctx, c, f.Dir, err); c.skip == "" {
-		if c.places = placesIn(c.path, data, c.findings); c.places == nil && storedSize(data) > maxFile {
+		if c.places, c.whyWhole = placesIn(c.path, data, c.findings); c.places == nil && storedSize(data) > maxFile {
 			c.skip = tooLarge
 		}
 	}
@@ -149,41 +151,53 @@ func storedSize(data []byte) int {
 	return len(text)
 }
 
-// placesIn returns the fields of all findings in order, or nil unless each is decoded exactly.
-func placesIn(name string, data []byte, findings []scan.Finding) (places []place) {
+// placesIn returns the fields of all findings in order, or nil unless each is decoded exactly. It
+// gives the reason, except for a key file.
+func placesIn(name string, data []byte, findings []scan.Finding) (places []place, why string) {
 	decoded, err := codec.Decode(name, data)
-	if err != nil {
-		return nil
+	if class := client.Class(findings[0].Class); err != nil && (class == client.TLSCert || class == client.SSHKey || class == client.EncryptionKey) {
+		return nil, ""
+	} else if err != nil {
+		return nil, "its format is unknown, or its syntax is invalid"
 	}
 	for _, found := range findings {
 		f, ok := decoded.At(found.Line, string(found.Value.Expose()))
-		if !ok || !f.Exact || f.Value == "" || !utf8.ValidString(f.Value) {
-			return nil
+		if !ok {
+			return nil, fmt.Sprintf(outsideValue, found.Line)
+		}
+		if !f.Exact || f.Value == "" || !utf8.ValidString(f.Value) {
+			return nil, fmt.Sprintf("programs can read the value on line %d differently (quote it, and use no variables)", found.Line)
 		}
 		places = append(places, place{f, cmp.Or(client.Class(found.Class), client.Password)})
 	}
+	unique := func(value string) bool {
+		return distinctive(value) && !slices.ContainsFunc(places, func(p place) bool { return namesAccount(accountAt(p.Field, ""), value) })
+	}
 	for _, f := range decoded.Fields { // a line can have the same value twice
-		if i := slices.IndexFunc(places, func(p place) bool { return p.Value == f.Value }); i >= 0 && f.Exact && (f.Account != nil || distinctive(f.Value)) {
+		if i := slices.IndexFunc(places, func(p place) bool { return p.Value == f.Value }); i >= 0 && f.Exact && (f.Account != nil || unique(f.Value)) {
 			places = append(places, place{f, places[i].class})
 		}
 	}
 	slices.SortStableFunc(places, func(a, b place) int { return a.Start - b.Start })
 	places = slices.CompactFunc(places, func(a, b place) bool { return a.Start == b.Start && a.End == b.End })
 	var fields []codec.Field
-	rest, end := bytes.Clone(data), 0
+	rest, end := around(data, places), 0
 	for _, p := range places {
 		if p.Start < end {
-			return nil
+			return nil, fmt.Sprintf("credentials overlap on line %d (give each its own key)", p.Line)
 		}
-		clear(rest[p.Start:p.End])
+		if line := lineOf(rest, p.Value); line > 0 && unique(p.Value) {
+			return nil, fmt.Sprintf(outsideValue, line)
+		}
 		fields, end = append(fields, p.Field), p.End
 	}
-	left := func(p place) bool { return distinctive(p.Value) && bytes.Contains(rest, []byte(p.Value)) }
-	if slices.ContainsFunc(places, left) || codec.Verify(name, data, fields) != nil {
-		return nil
+	if codec.Verify(name, data, fields) != nil {
+		return nil, "other values would change its structure (quote the credentials)"
 	}
-	return places
+	return places, ""
 }
+
+const outsideValue = "line %d has a credential in a comment or other text (remove it there)"
 
 func (c *candidate) contains(value string) bool {
 	return distinctive(value) && bytes.Contains(c.Data, []byte(value)) ||

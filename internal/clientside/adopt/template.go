@@ -5,7 +5,9 @@ package adopt
 import (
 	"bytes"
 	"fmt"
+	"strings"
 
+	"github.com/conclave-secrets/conclave/internal/clientside/adopt/account"
 	"github.com/conclave-secrets/conclave/scan/codec"
 )
 
@@ -14,6 +16,10 @@ type part struct {
 	Text   []byte   `json:",omitempty"`
 	Secret location `json:",omitzero"`
 	Field  string   `json:",omitempty"`
+	// Key is the name of the value in the file.
+	Key string `json:",omitempty"`
+	// Address is set for a database on this server.
+	Address account.Address `json:",omitzero"`
 	// Quoting is empty if the value is the whole file.
 	Quoting string `json:",omitempty"`
 }
@@ -69,4 +75,12 @@ func (f *file) render(secrets map[location]*secret) (data []byte, places []codec
 		data = append(data, text...)
 	}
 	return data, places, nil
+}
+
+// keyOf names a field without revealing its value.
+func keyOf(f codec.Field) string {
+	if f.Name == "" || strings.Contains(f.Name, f.Value) {
+		return fmt.Sprintf("line %d", f.Line)
+	}
+	return f.Name
 }

@@ -39,7 +39,7 @@ func (h *Host) Undo(ctx context.Context, paths []string, force bool) (*Report, e
 		return nil, err
 	}
 	defer unlock()
-	return h.undo(ctx, files, force)
+	return h.undo(ctx, files, nil, force)
 }
 
 func (h *Host) adopted(name string) (*file, error) {
@@ -50,14 +50,23 @@ func (h *Host) adopted(name string) (*file, error) {
 	return nil, fmt.Errorf("%q is not adopted; see `conclave adopt status`", name)
 }
 
-func (h *Host) undo(ctx context.Context, files []*file, force bool) (*Report, error) {
+// undo gives a file its original bytes if they are known, and otherwise the current values.
+func (h *Host) undo(ctx context.Context, files []*file, originals map[*file][]byte, force bool) (*Report, error) {
 	r, j := new(Report), &h.journal
 	files = slices.Compact(slices.SortedFunc(slices.Values(files), func(a, b *file) int { return cmp.Compare(a.Path, b.Path) }))
-	linked := slices.DeleteFunc(slices.Clone(files), func(f *file) bool { return !h.linked(f) })
+	linked := slices.DeleteFunc(slices.Clone(files), func(f *file) bool { return !h.linked(f) || originals[f] != nil })
 	contents, err := h.current(ctx, linked, force, r)
 	if err != nil {
 		return nil, err
 	}
+	for _, f := range files {
+		if originals[f] != nil && h.linked(f) {
+			contents[f] = originals[f]
+		} else if originals != nil && contents[f] != nil {
+			r.remains("%s gets the current values, because an earlier run replaced the original.", f.Path)
+		}
+	}
+	_ = h.followReaders(r.did) // restore handles directories whose readers are unknown
 	j.Exposed = distinct(j.Exposed, secretsOf(linked...))
 	if err := h.save(); err != nil {
 		return nil, err
@@ -83,6 +92,12 @@ func (h *Host) undo(ctx context.Context, files []*file, force bool) (*Report, er
 // current prefers the cluster's values, because the agent may have missed a rotation.
 func (h *Host) current(ctx context.Context, files []*file, force bool, r *Report) (contents map[*file][]byte, err error) {
 	secrets, outage := h.readAll(ctx, secretsOf(files...))
+	// In an outage, the agent's files are restored with their edits.
+	if outage == nil && !force && len(files) > 0 {
+		if err := h.checkEdits(ctx); err != nil {
+			return nil, err
+		}
+	}
 	for _, at := range secretsOf(files...) {
 		s := secrets[at]
 		if s == nil || force || s.account == nil {
@@ -127,7 +142,7 @@ func (h *Host) restore(f *file, content []byte, force bool, r *Report) error {
 		access := f.Access
 		if readers, err := d.Readers(access); err != nil || readers != f.Readers {
 			access = f.Readers // the directories no longer protect the file as they did
-			r.did("%s gets mode %04o, because the permissions of its directories have changed.", f.Path, access.Mode)
+			r.did("%s gets mode %04o, because its permissions or those of its directories have changed.", f.Path, access.Mode)
 		}
 		if d.Owner() != f.DirOwner && !force {
 			return errors.New("its directory has another owner")
@@ -155,9 +170,12 @@ func (h *Host) withdraw(ctx context.Context, r *Report) (err error) {
 		if err := cmp.Or(err, h.orderUnits(ctx)); err != nil {
 			return err
 		}
-		return cmp.Or(h.configure(ctx), h.save())
+		err := h.configure(ctx)
+		for _, f := range h.journal.Files {
+			f.Delivered = f.Delivered || f.Checked && err == nil
+		}
+		return cmp.Or(err, h.save())
 	}
-	h.journal.Skipped = nil
 	if err := cmp.Or(err, h.save(), h.removeUnits(ctx)); err != nil {
 		return err
 	}
@@ -188,6 +206,11 @@ func (h *Host) markExposed(ctx context.Context) error {
 func (h *Host) signOff(ctx context.Context, r *Report) error {
 	if err := h.markExposed(ctx); err != nil {
 		return err
+	}
+	if len(h.journal.Files) == 0 {
+		if err := h.leaveRestored(ctx); err != nil {
+			return err
+		}
 	}
 	if err := h.register(ctx); err != nil || len(h.journal.Files) > 0 {
 		return err

@@ -46,7 +46,7 @@ After the last file, remove the agent and revoke this server's certificate. The
 secrets are kept, and marked as exposed.`,
 		Example: "  conclave adopt undo --app web/shop --env prod",
 	})
-	force := c.Flags().Bool("force", false, "continue although a rotation will invalidate a file, or a link is missing")
+	force := c.Flags().Bool("force", false, "continue although a rotation will invalidate a file, an edit is lost, or a link is missing")
 	return withHost(c, func(h *adopt.Host, args []string) (*adopt.Report, error) {
 		if err := cli.Confirm(c, "This writes the current values of %s (%s) to disk, in plaintext.", h.Service, h.Environment); err != nil {
 			return nil, err

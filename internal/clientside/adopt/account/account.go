@@ -44,7 +44,25 @@ func (a Account) On(machine string) *Account {
 // Server returns the name of the database's host.
 func (a *Account) Server() string { return cmp.Or(a.Machine, a.Host) }
 
-// Same reports whether both are the same account, or both are nil.
+// Address is one of the ways to a database on the same machine.
+type Address struct {
+	Host     string `json:"host,omitempty"`
+	Socket   string `json:"socket,omitempty"`
+	Database string `json:"database,omitempty"`
+	TLS      string `json:"tls,omitempty"`
+}
+
+// At returns the account that has the same name at an address.
+func (a Account) At(to Address) *Account {
+	a.Host, a.Socket, a.Database, a.TLS = to.Host, to.Socket, to.Database, to.TLS
+	return &a
+}
+
+// Where returns the socket or host that a login uses.
+func (a *Account) Where() string { return cmp.Or(a.Socket, a.Host, "localhost") }
+
+// Same reports whether both appear to be one account, or both are nil. For two addresses on one
+// machine, only Facts.Identity proves it.
 func (a *Account) Same(b *Account) bool {
 	if a == nil || b == nil {
 		return a == b
@@ -61,6 +79,8 @@ func (a *Account) String() string {
 // Facts are what an account can tell about itself.
 type Facts struct {
 	Administrative bool
+	// Identity is equal for logins to one account of one running database server.
+	Identity string
 	// OnlyFrom is the one client host of a MariaDB account. Other hosts log in to other accounts.
 	OnlyFrom string
 }

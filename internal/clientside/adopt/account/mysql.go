@@ -44,8 +44,8 @@ func (a *Account) connectMySQL(ctx context.Context, password string) (session, e
 
 func (s mySQL) facts(ctx context.Context) (f Facts, err error) {
 	// An account without global privileges sees only its own row, with USAGE.
-	err = s.db.QueryRowContext(ctx, `SELECT SUBSTRING_INDEX(CURRENT_USER(), '@', -1),
-		EXISTS (SELECT 1 FROM information_schema.user_privileges WHERE privilege_type <> 'USAGE')`).Scan(&f.OnlyFrom, &f.Administrative)
+	err = s.db.QueryRowContext(ctx, `SELECT SUBSTRING_INDEX(CURRENT_USER(), '@', -1), CONCAT_WS(' ', CURRENT_USER(), @@hostname, @@port, @@datadir),
+		EXISTS (SELECT 1 FROM information_schema.user_privileges WHERE privilege_type <> 'USAGE')`).Scan(&f.OnlyFrom, &f.Identity, &f.Administrative)
 	if strings.ContainsAny(f.OnlyFrom, "%/") {
 		f.OnlyFrom = ""
 	}

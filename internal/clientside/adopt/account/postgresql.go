@@ -22,7 +22,7 @@ var postgreSQLTLS = map[string]string{
 
 func (a *Account) connectPostgreSQL(ctx context.Context, password string) (session, error) {
 	settings := url.Values{
-		"host": {cmp.Or(a.Socket, a.Host, "localhost")}, "port": {a.Port}, "sslmode": {cmp.Or(postgreSQLTLS[strings.ToLower(a.TLS)], "verify-full")},
+		"host": {a.Where()}, "port": {a.Port}, "sslmode": {cmp.Or(postgreSQLTLS[strings.ToLower(a.TLS)], "verify-full")},
 		"passfile": {""}, "sslcert": {""}, "sslkey": {""}, // only the password may authenticate
 	}
 	c, err := pgconn.ParseConfig("postgresql:///?" + settings.Encode())
@@ -38,8 +38,12 @@ func (a *Account) connectPostgreSQL(ctx context.Context, password string) (sessi
 }
 
 func (s postgreSQL) facts(ctx context.Context) (Facts, error) {
-	r, err := s.conn.Exec(ctx, "SELECT 1 FROM pg_catalog.pg_roles WHERE (rolsuper OR rolcreaterole OR rolreplication) AND pg_catalog.pg_has_role(session_user, oid, 'member')").ReadAll()
-	return Facts{Administrative: len(r) != 1 || len(r[0].Rows) > 0}, err
+	r, err := s.conn.Exec(ctx, "SELECT 1 FROM pg_catalog.pg_roles WHERE (rolsuper OR rolcreaterole OR rolreplication) AND pg_catalog.pg_has_role(session_user, oid, 'member');"+
+		"SELECT pg_catalog.concat(session_user, ' ', EXTRACT(epoch FROM pg_catalog.pg_postmaster_start_time()))").ReadAll()
+	if err != nil || len(r) != 2 || len(r[1].Rows) != 1 || len(r[1].Rows[0]) != 1 {
+		return Facts{}, cmp.Or(err, errors.New("the database does not describe the account"))
+	}
+	return Facts{Administrative: len(r[0].Rows) > 0, Identity: string(r[1].Rows[0][0])}, nil
 }
 
 // setPassword sends a verifier, which keeps the password out of the server's log.

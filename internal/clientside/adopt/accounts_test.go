@@ -1,0 +1,26 @@
+//go:build linux
+
+package adopt
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/dbtest"
+)
+
+func TestEveryAddressMustBeOneAccount(t *testing.T) {
+	db := dbtest.MariaDB(t)
+	db.Exec("CREATE USER shop IDENTIFIED BY '" + chosen + "'")
+	const settings = "%[1]s_MYSQL_HOST=%s\n%[1]s_MYSQL_PORT=%[3]d\n%[1]s_MYSQL_USER=shop\n%[1]s_MYSQL_PASSWORD=" + chosen + "\n"
+	p, _ := planned(t, fmt.Sprintf(settings, "A", db.Host, db.Port)+fmt.Sprintf(settings, "B", db.Dir+"/socket", db.Port))
+	x, s := &Rotation{host: p.host}, p.candidates[0].secrets[0]
+	if err := x.preflight(t.Context(), s); err != nil {
+		t.Fatal(err)
+	}
+	db.Exec("CREATE USER shop@localhost IDENTIFIED BY '" + chosen + "'")
+	if err := x.preflight(t.Context(), s); !strings.Contains(fmt.Sprint(err), "different accounts") {
+		t.Errorf("two accounts: %v", err)
+	}
+}

@@ -1,0 +1,137 @@
+//go:build linux
+
+package adopt
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/exposure"
+	"github.com/conclave-secrets/conclave/scan"
+)
+
+// leftoverSuffix names the record of a server's plaintext files. It needs no agent, and has no
+// value and no digest of one.
+const leftoverSuffix = ".plaintext"
+
+// leftover is a file from which a program may read a password.
+type leftover struct {
+	Host, Path string
+	// Holds has the version of each secret in the file, by path.
+	Holds map[string]uint32
+	// Unknown says that the file has a password that is none of the secrets in Compared.
+	Unknown  bool
+	Compared []string
+}
+
+func (h *Host) leftoverPath() string {
+	return fmt.Sprintf("%s/%.6x%s", h.app(), sha256.Sum256([]byte(h.name+h.Root)), leftoverSuffix)
+}
+
+func (h *Host) leftovers(ctx context.Context, at location) (all []leftover, err error) {
+	stored, err := h.Cluster.KV(at.Mount).Get(ctx, at.Path)
+	if err == nil && json.Unmarshal([]byte(stored.Field("content")), &all) != nil {
+		return nil, fmt.Errorf("%s is damaged; remove it with `conclave kv metadata purge`", at)
+	}
+	if errors.Is(err, client.ErrNotFound) {
+		return nil, nil
+	}
+	return all, err
+}
+
+// leave replaces this server's leftovers below some paths.
+func (h *Host) leave(ctx context.Context, mount string, below []string, now []leftover) error {
+	at := location{mount, h.leftoverPath()}
+	before, err := h.leftovers(ctx, at)
+	if err != nil || len(before)+len(now) == 0 {
+		return err
+	}
+	now = append(now, slices.DeleteFunc(before, func(l leftover) bool { return within(l.Path, below...) || !exists(l.Path) })...)
+	if len(now) == 0 {
+		return h.Cluster.KV(mount).Purge(ctx, at.Path)
+	}
+	text, _ := json.Marshal(now)
+	_, err = h.Cluster.KV(mount).Put(ctx, at.Path, client.Object(map[string]string{"content": string(text)}),
+		client.SetClass(client.Variables), client.SetCustom(map[string]string{exposure.IssuedBy: exposure.Elsewhere}))
+	return err
+}
+
+// leftovers returns what the server's entries in its secrets cannot say.
+func (p *Plan) leftovers() (all []leftover) {
+	for _, c := range p.candidates {
+		if c.skip == "" || c.inert {
+			continue
+		}
+		l := leftover{Host: p.host.name, Path: c.path, Holds: map[string]uint32{}}
+		l.Unknown = slices.ContainsFunc(c.findings, func(f scan.Finding) bool {
+			class := client.Class(f.Class)
+			return (class == client.Password || class == client.DBCredential) && !slices.ContainsFunc(c.holds, func(s *secret) bool { return s.value == string(f.Value.Expose()) })
+		})
+		for _, e := range p.catalog.entries {
+			if e.account == nil || e.value == "" {
+				continue
+			}
+			if l.Compared = append(l.Compared, e.Path); p.agentless() && slices.Contains(c.holds, e.secret) {
+				l.Holds[e.Path] = e.version
+			}
+		}
+		if l.Unknown || len(l.Holds) > 0 {
+			all = append(all, l)
+		}
+	}
+	return all
+}
+
+// leaveRestored records the database passwords that stay in use after the last undo.
+func (h *Host) leaveRestored(ctx context.Context) error {
+	var all []leftover
+	for _, f := range h.journal.Skipped {
+		for _, at := range f.Holds {
+			s, err := h.read(ctx, at)
+			if err != nil && !errors.Is(err, client.ErrNotFound) {
+				return err
+			}
+			if err == nil && s.account != nil && exists(f.Path) {
+				all = append(all, leftover{Host: h.name, Path: f.Path, Holds: map[string]uint32{s.Path: s.version}})
+			}
+		}
+	}
+	if all == nil {
+		return nil
+	}
+	c, err := h.catalog(ctx)
+	if err != nil || !c.hasApp {
+		return err
+	}
+	return h.leave(ctx, c.mount, nil, all)
+}
+
+// leftBehind names the plaintext files that have a password, or were never compared with it.
+func (h *Host) leftBehind(ctx context.Context, c *catalog, s *secret) (all []string, err error) {
+	for _, at := range c.leftovers {
+		files, err := h.leftovers(ctx, at)
+		if err != nil && !errors.Is(err, client.ErrDenied) {
+			return nil, err
+		}
+		for _, l := range files {
+			why := ""
+			switch retired := s.number(retiredKey); {
+			case at.Path == h.leftoverPath() && !exists(l.Path):
+			case l.Holds[s.Path] > retired:
+				why = "has the password in plaintext"
+			case l.Unknown && retired == 0 && path.Base(at.app()) == h.Environment && !slices.Contains(l.Compared, s.Path):
+				why = "was skipped with a password that may be this one"
+			}
+			if why != "" {
+				all = append(all, fmt.Sprintf("on %s, %s %s (repeat `conclave adopt` there, or purge %s if that server is gone)", l.Host, l.Path, why, at))
+			}
+		}
+	}
+	return union(all), nil
+}

@@ -1,0 +1,81 @@
+//go:build linux
+
+package adopt
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+const chosen = "Tr0ub4dor" + "-x9Qz71"
+
+func planned(t *testing.T, text string) (*Plan, *file) {
+	root := t.TempDir()
+	p := &Plan{Paths: []string{root}, host: &Host{Root: t.TempDir(), Service: "web/shop", Environment: "prod", name: "web1"}, catalog: &catalog{taken: map[string]bool{}}}
+	if err := errors.Join(os.WriteFile(filepath.Join(root, ".env"), []byte(text), 0o600), p.confirmOwners(), p.survey(t.Context())); err != nil || len(p.taken()) != 1 {
+		t.Fatalf("no file: %v", err)
+	}
+	c := p.candidates[0]
+	assigned := p.assign(t.Context(), c)
+	p.describe(c)
+	f, err := c.file()
+	if err = errors.Join(assigned, err); err != nil {
+		t.Fatal(err)
+	}
+	p.host.journal.Files = []*file{f}
+	return p, f
+}
+
+func TestPlanExplainsCopies(t *testing.T) {
+	const database = "DB_CONNECTION=pgsql\nDB_HOST=db.internal\nDB_USERNAME=shop_2019\nDB_PASSWORD="
+	for _, c := range []struct {
+		text, note     string
+		secrets, holds int
+	}{
+		{"SMTP_PASSWORD=" + chosen + "\nBACKUP_PASSWORD=" + chosen, "backup-password sets BACKUP_PASSWORD", 2, 0},
+		{database + chosen + "\n# was " + chosen, "because line 5 has a credential in a comment", 1, 0},
+		{database + "sunflower\nDUMP_ARGS=-psunflower", "Line 5 of", 1, 1},
+		{database + "shop_2019\nbucket=shop_2019", "ordinary text", 1, 0},
+	} {
+		p, f := planned(t, c.text+"\n")
+		if !strings.Contains(strings.Join(p.Notes, " "), c.note) || len(secretsOf(f)) != c.secrets || len(f.Holds) != c.holds {
+			t.Errorf("%q: secrets %v, holds %v, notes %q", c.text, secretsOf(f), f.Holds, p.Notes)
+		}
+	}
+}
+
+func TestWholeFileNeedsNewCredentials(t *testing.T) {
+	line := "SMTP_PASSWORD=" + chosen + "\n"
+	p, _ := planned(t, line+"# "+line)
+	s := p.candidates[0].secrets[0]
+	for next, ok := range map[string]bool{line: false, strings.ReplaceAll(line, "9", "8"): true} {
+		if err := p.host.checkRenewed(t.Context(), s, s.value, next); (err == nil) != ok {
+			t.Errorf("%q: %v", next, err)
+		}
+	}
+}
+
+func TestDamagedPlaceholders(t *testing.T) {
+	_, f := planned(t, "SMTP_PASSWORD="+chosen+"\n")
+	text, values := f.draft()
+	for i := len("SMTP_PASSWORD="); i < len(text)-1; i++ {
+		edited := &file{Parts: partsOf(slices.Concat(text[:i], text[i+1:]), values)}
+		if edited.checkPlaceholders(f, values) == nil {
+			t.Errorf("accepted without byte %d", i)
+		}
+	}
+}
+
+func TestEarlierValueIsNoEdit(t *testing.T) {
+	at := location{"secret", "a"}
+	parts := []part{{Text: []byte("A=")}, {Secret: at, Field: passwordField}, {Text: []byte("\n")}}
+	for text, want := range map[string][2]bool{"A=1\n": {true, true}, "A=12\n": {true, true}, "A=3\n": {false, true}, "A=1\nB=2\n": {}, "": {}} {
+		if got := [2]bool{renders(parts, map[location][]string{at: {"1", "12"}}, []byte(text)), renders(parts, nil, []byte(text))}; got != want {
+			t.Errorf("%q: %v", text, got)
+		}
+	}
+}

@@ -1,0 +1,68 @@
+//go:build linux
+
+package adopt
+
+import (
+	"bytes"
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/internal/clientside/adopt/account"
+)
+
+// distinctive reports whether a value is unlikely to occur by chance, as "postgres" does.
+func distinctive(value string) bool {
+	return len(value) >= 16 || len(value) >= 8 && strings.Trim(value, "abcdefghijklmnopqrstuvwxyz_-") != ""
+}
+
+// namesAccount reports whether a password is also the name of its user or database.
+func namesAccount(a *account.Account, value string) bool {
+	return a != nil && (value == a.User || value == a.Database)
+}
+
+// commonplace reports whether a file is expected to have the value with another meaning.
+func (s *secret) commonplace() bool {
+	return len(s.value) < 6 || namesAccount(s.account, s.value) || slices.Contains([]string{"password", "secret", "postgres", "mariadb"}, s.value)
+}
+
+// detect returns the credentials in a text.
+func detect(ctx context.Context, name, text string) (values []string, err error) {
+	scanner, err := newScanner(nil)
+	if err != nil {
+		return nil, err
+	}
+	result, err := scanner.Reader(ctx, name, strings.NewReader(text))
+	if err != nil {
+		return nil, err
+	}
+	for _, f := range result.Findings {
+		values = append(values, string(f.Value.Expose()))
+	}
+	return values, nil
+}
+
+// issued reports whether a value has an issuer's format, and so is one credential under any key.
+func issued(ctx context.Context, value string) bool {
+	found, _ := detect(ctx, "value", value)
+	return found != nil
+}
+
+// around returns the text with its places blanked, and its line numbers unchanged.
+func around(data []byte, places []place) []byte {
+	rest := bytes.Clone(data)
+	for _, p := range places {
+		for line := range bytes.SplitSeq(rest[p.Start:p.End], []byte("\n")) {
+			clear(line)
+		}
+	}
+	return rest
+}
+
+// lineOf returns the first line with a value, or 0.
+func lineOf(text []byte, value string) int {
+	if before, _, ok := bytes.Cut(text, []byte(value)); ok && value != "" {
+		return 1 + bytes.Count(before, []byte("\n"))
+	}
+	return 0
+}
