@@ -147,11 +147,12 @@ func killRotation(t *testing.T, c *company.Company) {
 	s, password := newServer(t, c, "web/orders"), awkward("orders")
 	pg := postgreSQL(t, password)
 	s.writeURL(pg, password)
+	s.write("srv/shop/cron.py", "connect('"+password+"')\n", shop, 0o600)
 	s.write("srv/shop/job.py", "connect('"+password+"')\n", shop, 0o600)
 	s.install("shop.service", func() error { _, err := s.as(shop, psql); return err })
 	s.adopt(3, adoptShop)
-	s.adopt(3, "rotate --yes", "not rotated", "job.py was skipped")
-	must(t, os.Remove(s.at("srv/shop/job.py")))
+	s.adopt(3, "rotate --yes", "not rotated", "job.py was skipped", "cron.py was skipped")
+	must(t, os.Remove(s.at("srv/shop/job.py")), os.Remove(s.at("srv/shop/cron.py")))
 	s.write("opt/batch/.env", "DATABASE_URL="+pg.URL("shop", password, "postgres")+"\n", 0, 0o600)
 	s.admin.Run("findings", "source", "create", "web_prod_hosts", "--owner", "web")
 	_, err := s.admin.Try("scan", s.at("opt/batch"), "--report", "web_prod_hosts")
@@ -179,7 +180,8 @@ func killRotation(t *testing.T, c *company.Company) {
 	s.adoptAs(manual, 2, "replace postgresql-shop", "set it there first")
 	pg.Exec("ALTER ROLE shop PASSWORD '" + awkward("manual") + "'")
 	s.adoptAs(manual, 0, "replace postgresql-shop", "the old one is rejected")
-	s.adopt(0, "status")
+	s.adopt(0, adoptShop+" ROOT/etc ROOT/var")
+	s.admin.Run("adopt", "status", "--root", s.root)
 	s.adopt(0, "undo --yes")
 	if must(t, s.systemctl("restart shop.service")); s.isLink("srv/shop/db.env") {
 		t.Error("the link remains")
@@ -235,6 +237,9 @@ func withoutSystemd(t *testing.T, c *company.Company) {
 	must(t, s.systemctl("start "+s.agentUnit()))
 	adoption.Await("shop.key is adopted")
 	check(link)
+	if strings.Contains(s.adopt(3, "ROOT/srv/shop --yes"), "start or restart") {
+		t.Error("an unchanged agent must restart")
+	}
 	s.adoptAs(s.admin.Input("\xfe\x00new\n"), 0, "replace shop-key - --revoked")
 	if loaded, err := os.ReadFile(s.memory + "/loaded"); string(loaded) != "\xfe\x00new\n" {
 		t.Errorf("the program has loaded %q: %v", loaded, err)

@@ -6,8 +6,10 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/conclave-secrets/conclave/internal/clientside/adopt/account"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/scan/codec"
 )
 
@@ -40,20 +42,7 @@ func (p *Plan) accountOf(f codec.Field) *account.Account {
 	if f.Account == nil || f.Account.Host+f.Account.Socket != "" {
 		return accountAt(f, machine)
 	}
-	var others []*account.Account
-	for _, e := range p.catalog.entries {
-		if e.account != nil && cmp.Or(e.account.Machine, machine) == machine && slices.Contains(slices.Collect(maps.Values(e.values)), f.Value) {
-			others = append(others, e.account)
-		}
-	}
-	for _, c := range p.taken() {
-		for _, at := range c.places {
-			if at.Value == f.Value && at.Account != nil && at.Account.Host+at.Account.Socket != "" {
-				others = append(others, accountAt(at.Field, machine))
-			}
-		}
-	}
-	others = slices.DeleteFunc(others, func(a *account.Account) bool { return !fits(f, machine, a) })
+	others := slices.DeleteFunc(p.accountsWith(f.Value), func(a *account.Account) bool { return !fits(f, machine, a) })
 	if others = slices.CompactFunc(others, (*account.Account).Same); len(others) == 1 {
 		return others[0]
 	}
@@ -94,3 +83,51 @@ func (h *Host) logins(s *secret) []*account.Account {
 	}
 	return all
 }
+
+func (p *Plan) accountsWith(password string) []*account.Account {
+	machine := p.host.name
+	var others []*account.Account
+	for _, e := range p.catalog.entries {
+		if e.account != nil && cmp.Or(e.account.Machine, machine) == machine && slices.Contains(slices.Collect(maps.Values(e.values)), password) {
+			others = append(others, e.account)
+		}
+	}
+	for _, c := range p.taken() {
+		for _, at := range c.places {
+			if at.Value == password && at.Account != nil && at.Account.Host+at.Account.Socket != "" {
+				others = append(others, accountAt(at.Field, machine))
+			}
+		}
+	}
+	return others
+}
+
+// accountBeside returns the one account with this password whose host and user stand beside it, in
+// a section that names no kind of database.
+func (p *Plan) accountBeside(c *candidate, f codec.Field) *account.Account {
+	others := p.accountsWith(f.Value)
+	prefix := f.Name[:strings.LastIndexAny(f.Name, "._")+1]
+	if others == nil || !databaseSection.MatchString(prefix) {
+		return nil
+	}
+	decoded, _ := codec.Decode(c.path, c.Data)
+	others = slices.DeleteFunc(others, func(a *account.Account) bool {
+		host, user := false, false
+		for _, d := range decoded.Fields {
+			if key, ok := strings.CutPrefix(d.Name, prefix); ok && d.Start != f.Start {
+				if strings.EqualFold(key, "port") && d.Value != a.Port {
+					return true
+				}
+				host, user = host || strings.EqualFold(d.Value, a.Where()), user || d.Value == a.User
+			}
+		}
+		return !host || !user
+	})
+	if others = slices.CompactFunc(others, (*account.Account).Same); len(others) == 1 {
+		return others[0]
+	}
+	return nil
+}
+
+// databaseSection excludes the other services of a host, such as mail.
+var databaseSection = lazyregexp.New(`(?i)db|database|datasource|sql`)

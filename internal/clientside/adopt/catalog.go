@@ -102,6 +102,9 @@ func (p *Plan) resolve(ctx context.Context, found *secret, name string) (*secret
 	if name = slug(name); name == "" || distinctive(found.value) && strings.Contains(name, slug(found.value)) {
 		name = string(found.class)
 	}
+	for len(name) > 40 && strings.Contains(name, "-") {
+		_, name, _ = strings.Cut(name, "-")
+	}
 	base := strings.Trim(name[max(0, len(name)-40):], "-")
 	found.key = base
 	for _, e := range c.entries {

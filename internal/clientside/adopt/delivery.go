@@ -59,6 +59,8 @@ func (h *Host) reloadScript() []byte {
 // configure writes the agent's files for the journal, and restarts the agent.
 func (h *Host) configure(ctx context.Context) error {
 	err := cmp.Or(makeDir(h.templates(), 0o700), makeDir(h.directory(), 0o755), private.Replace(h.templates()+"/reload", h.reloadScript()))
+	previous, _ := os.ReadFile(h.configFile())
+	changed := !bytes.Equal(previous, h.agentConfig()) || slices.ContainsFunc(h.journal.Files, func(f *file) bool { return !f.Delivered })
 	obsolete, _ := filepath.Glob(h.templates() + "/*.tpl")
 	for _, f := range h.journal.Files {
 		err = cmp.Or(err, private.Replace(h.templateFile(f), f.template()))
@@ -75,6 +77,9 @@ func (h *Host) configure(ctx context.Context) error {
 	}
 	h.Log("wrote %s", h.configFile())
 	if !h.hasSystemd() {
+		if !changed && h.upToDate(ctx) {
+			return nil
+		}
 		h.Log("start or restart this command now, and start it at boot: conclave agent --config %s", h.configFile())
 		return nil
 	}
@@ -110,7 +115,7 @@ func (h *Host) deliver(ctx context.Context) error {
 
 func (h *Host) delivered(secrets map[location]*secret, files ...*file) error {
 	if state, err := agent.Probe(h.directory()); err != nil || !state.Ready {
-		return errors.Join(fmt.Errorf("the agent is not ready (%s); see the log of %s", strings.Join(state.Problems, "; "), h.agentUnit()), err)
+		return errors.Join(fmt.Errorf("the agent is not ready (%s); see the log of %s", strings.Join(state.Problems, "; "), h.agentName()), err)
 	}
 	for _, f := range files {
 		want, _, err := f.render(secrets)
@@ -121,10 +126,22 @@ func (h *Host) delivered(secrets map[location]*secret, files ...*file) error {
 		got, _ := os.ReadFile(h.target(f))
 		if !bytes.Equal(got, want) || unix.Stat(h.target(f), &s) != nil ||
 			s.Uid != f.Readers.UID || fs.FileMode(s.Mode).Perm() != f.Readers.Mode || s.Mode&0o040 != 0 && s.Gid != f.Readers.GID {
-			return fmt.Errorf("the agent's file for %q has other content or permissions than expected; see the log of %s, and repeat `conclave adopt`", f.Path, h.agentUnit())
+			return fmt.Errorf("the agent's file for %q has other content or permissions than expected; see the log of %s, and repeat `conclave adopt`", f.Path, h.agentName())
 		}
 	}
 	return nil
+}
+
+func (h *Host) upToDate(ctx context.Context) bool {
+	secrets, err := h.readAll(ctx, secretsOf(h.journal.Files...))
+	return err == nil && h.delivered(secrets, h.journal.Files...) == nil
+}
+
+func (h *Host) agentName() string {
+	if h.hasSystemd() {
+		return h.agentUnit()
+	}
+	return "`conclave agent --config " + h.configFile() + "`"
 }
 
 func removeAll(names ...string) error {

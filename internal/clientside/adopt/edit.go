@@ -40,7 +40,7 @@ func (h *Host) Edit(ctx context.Context, name string, editor func(file string) e
 	if err = cmp.Or(err, h.checkDrift(ctx)); err != nil {
 		return nil, err
 	}
-	dir := h.own("run/conclave-adopt")
+	dir := h.drafts()
 	defer func() { _ = os.RemoveAll(dir) }()
 	text, values := f.draft()
 	draft := filepath.Join(dir, f.output())

@@ -43,6 +43,12 @@ var appName = lazyregexp.New(`^[a-z0-9-]+/[a-z0-9-]+/[a-z0-9-]+$`)
 
 // Load reads the journal, if there is one.
 func (h *Host) Load() (err error) {
+	if h.Service+h.Environment == "" { // the server's only adoption
+		if all, _ := filepath.Glob(filepath.Join(h.Root, "var/lib/conclave-adopt", "*.*.*.json")); len(all) == 1 {
+			app := strings.Split(filepath.Base(all[0]), ".")
+			h.Service, h.Environment = app[0]+"/"+app[1], app[2]
+		}
+	}
 	if !appName.MatchString(h.app()) {
 		return errors.New("specify --app OWNER/NAME and --env NAME with lowercase letters, digits and hyphens")
 	}
@@ -73,6 +79,8 @@ func (h *Host) own(parent string) string { return filepath.Join(h.Root, parent, 
 func (h *Host) journalFile() string { return h.own("var/lib/conclave-adopt") + ".json" }
 func (h *Host) templates() string   { return h.own("etc/conclave/agent") }
 func (h *Host) configFile() string  { return h.templates() + ".hcl" }
+
+func (h *Host) drafts() string { return h.own("run/conclave-adopt") }
 
 // holdFile suspends the agent's reloads while it exists.
 func (h *Host) holdFile() string { return h.templates() + "/hold" }

@@ -12,8 +12,6 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/conclave-secrets/conclave/scan"
-
 	"golang.org/x/sys/unix"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -39,6 +37,8 @@ type Plan struct {
 	owners     map[uint32]bool
 	catalog    *catalog
 	candidates []*candidate
+	// detected has what the detectors find in each file, without known values.
+	detected map[string][]string
 }
 
 // Row describes a file with credentials.
@@ -197,14 +197,19 @@ func (p *Plan) assign(ctx context.Context, c *candidate) error {
 	}
 	for _, at := range c.places {
 		found, name := &secret{value: at.Value, class: at.class, account: p.accountOf(at.Field)}, at.Name
-		if a := found.account; a != nil {
+		if found.account == nil {
+			found.account = p.accountBeside(c, at.Field)
+		}
+		if a := found.account; a == nil {
+			found.margins = marginsOf(at.Value, p.detected[c.path])
+		} else {
 			found.class, name = client.Password, a.Kind+"-"+a.User
 		}
 		s, err := p.resolve(ctx, found, name)
 		if err != nil {
 			return err
 		}
-		if !slices.ContainsFunc(c.findings, func(f scan.Finding) bool { return string(f.Value.Expose()) == at.Value }) {
+		if s.margins != [2]int{} {
 			p.note("%s has text around the credential, which a replacement must repeat.", s.name())
 		}
 		p.note("%s sets %s in %s.", s.name(), keyOf(at.Field), c.path)

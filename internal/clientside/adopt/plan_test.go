@@ -22,6 +22,9 @@ func planned(t *testing.T, text string) (*Plan, *file) {
 	c := p.candidates[0]
 	assigned := p.assign(t.Context(), c)
 	p.describe(c)
+	for _, s := range c.secrets {
+		s.field = passwordField
+	}
 	f, err := c.file()
 	if err = errors.Join(assigned, err); err != nil {
 		t.Fatal(err)
@@ -38,6 +41,7 @@ func TestPlanExplainsCopies(t *testing.T) {
 	}{
 		{"SMTP_PASSWORD=" + chosen + "\nBACKUP_PASSWORD=" + chosen, "backup-password sets BACKUP_PASSWORD", 2, 0},
 		{database + chosen + "\n# was " + chosen, "because line 5 has a credential in a comment", 1, 0},
+		{database + chosen + "\nJOBDB_HOST=db.internal\nJOBDB_USER=shop_2019\nJOBDB_PASSWORD=" + chosen, "sets JOBDB_PASSWORD", 1, 0},
 		{database + "sunflower\nDUMP_ARGS=-psunflower", "Line 5 of", 1, 1},
 		{database + "shop_2019\nbucket=shop_2019", "ordinary text", 1, 0},
 	} {
@@ -76,6 +80,16 @@ func TestEarlierValueIsNoEdit(t *testing.T) {
 	for text, want := range map[string][2]bool{"A=1\n": {true, true}, "A=12\n": {true, true}, "A=3\n": {false, true}, "A=1\nB=2\n": {}, "": {}} {
 		if got := [2]bool{renders(parts, map[location][]string{at: {"1", "12"}}, []byte(text)), renders(parts, nil, []byte(text))}; got != want {
 			t.Errorf("%q: %v", text, got)
+		}
+	}
+}
+
+func TestTextAroundACredentialIsKept(t *testing.T) {
+	const command = "redis-server --requirepass "
+	p, _ := planned(t, `COMMAND="`+command+chosen+` --save 60"`+"\n")
+	for next, ok := range map[string]bool{"new": false, command + "new": false, command + "new --save 60": true} {
+		if err := p.host.checkValue(t.Context(), p.candidates[0].secrets[0], next); (err == nil) != ok {
+			t.Errorf("%q: %v", next, err)
 		}
 	}
 }

@@ -95,10 +95,13 @@ func (h *Host) checkValue(ctx context.Context, s *secret, value string) error {
 	if value == "" || s.field != binaryField && !utf8.ValidString(value) {
 		return errors.New("the value is empty, or is not UTF-8")
 	}
+	if !s.keepsMargins(value) {
+		return fmt.Errorf("%s has text around its credential, such as a command; give the whole value as the file has it, with only the credential changed", s.name())
+	}
 	for _, f := range h.journal.Files {
 		for _, p := range f.Parts {
 			if _, err := p.encode(value); p.Secret == s.location && err != nil {
-				return fmt.Errorf("%q cannot hold the value; get another one: %w", f.Path, err)
+				return fmt.Errorf("%q cannot hold the value; use letters and digits, or undo the file, change it, and adopt it again: %w", f.Path, err)
 			}
 		}
 	}

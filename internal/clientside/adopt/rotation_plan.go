@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -123,7 +124,7 @@ func (x *Rotation) blocked(s *secret) error {
 
 // staleFiles names the files of adopted servers that a new version does not reach.
 func (h *Host) staleFiles(s *secret) (all []string) {
-	s.custom[serverPrefix+h.journal.Serial] = h.self(s.location)
+	s.custom[serverPrefix+h.journal.Serial] = h.self(s.location, math.MaxInt)
 	for _, server := range s.servers() {
 		if server.Blocker != "" {
 			all = append(all, fmt.Sprintf("on %s, %s", server, server.Blocker))

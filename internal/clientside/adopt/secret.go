@@ -24,6 +24,7 @@ const (
 	fieldKey    = "adopted_field"
 	wholeKey    = "adopted_whole"
 	nameKey     = "adopted_key"
+	marginsKey  = "adopted_margins"
 	accountKey  = "account"
 	exposedKey  = "exposed_version"       // the newest version that was in plaintext
 	replacedKey = "replaced_version"      // the newest version that rotate or replace has superseded
@@ -57,6 +58,8 @@ type secret struct {
 	created      time.Time
 	account      *account.Account
 	whole        bool
+	// margins are the lengths of the text before and after the credential in the value.
+	margins [2]int
 	// key is the name that the value had in its first file.
 	key    string
 	custom map[string]string
@@ -111,6 +114,7 @@ func (h *Host) read(ctx context.Context, at location) (*secret, error) {
 		location: at, field: custom[fieldKey], role: stored.Field(roleField), version: stored.Version, created: stored.Created,
 		account: accountIn(custom), whole: custom[wholeKey] != "", custom: custom, key: custom[nameKey],
 	}
+	_, _ = fmt.Sscan(custom[marginsKey], &s.margins[0], &s.margins[1])
 	if s.value = s.valueIn(stored); s.role != "" {
 		if s.value, err = h.rolePassword(ctx, s.role); err != nil {
 			return nil, err

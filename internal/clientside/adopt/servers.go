@@ -51,42 +51,50 @@ func (s *secret) servers() (all []server) {
 	return all
 }
 
-// self describes this server's use of a secret. It is empty if there is none.
-func (h *Host) self(at location) string {
-	j := &h.journal
-	s, used := server{Host: h.name, App: h.app(), NoReload: j.Reload == "" && len(j.Units) == 0}, false
-	block := func(name, why string) {
-		used, s.Blocker = true, strings.ToValidUTF8(name[max(0, len(name)-100):], "")+" "+why
-	}
-	for _, f := range j.Files {
+// keeping names the files of this server that would keep a secret's old value.
+func (h *Host) keeping(at location) (all []string) {
+	for _, f := range h.journal.Files {
 		if slices.Contains(f.Holds, at) && f.whole() {
-			block(f.Path, "was adopted whole; see `conclave adopt status` there")
+			all = append(all, f.Path+" was adopted whole (see `conclave adopt status`)")
 		} else if slices.Contains(f.Holds, at) {
-			block(f.Path, "has a copy in its text; remove it with `conclave adopt edit`")
+			all = append(all, f.Path+" has a copy in its text (use `conclave adopt edit`)")
 		}
+	}
+	for _, f := range h.journal.Skipped {
+		if slices.Contains(f.Holds, at) && exists(f.Path) {
+			all = append(all, f.Path+" was skipped")
+		}
+	}
+	return all
+}
+
+// self describes this server's use of a secret in at most limit bytes. It is empty if there is
+// none.
+func (h *Host) self(at location, limit int) string {
+	j, blockers := &h.journal, h.keeping(at)
+	s, used := server{Host: h.name, App: h.app(), NoReload: j.Reload == "" && len(j.Units) == 0, Addresses: h.addresses(at)}, blockers != nil
+	for _, f := range j.Files {
 		if slices.Contains(secretsOf(f), at) {
 			used, s.Public = true, s.Public || f.Readers.Public()
-		}
-	}
-	for _, f := range j.Skipped {
-		if slices.Contains(f.Holds, at) && exists(f.Path) {
-			block(f.Path, "was skipped")
 		}
 	}
 	if !used || len(j.Files) == 0 {
 		return ""
 	}
 	if len(h.unchecked()) > 0 {
-		s.Blocker = "the adoption is unfinished"
+		blockers = append(blockers, "the adoption is unfinished")
 	}
-	s.Addresses = h.addresses(at)
+	s.Blocker = strings.Join(blockers, ", and ")
 	text, _ := json.Marshal(s)
-	if len(text) > 512 { // the limit of a metadata value
-		s.Blocker, s.Addresses = "a file keeps the value, or the files use too many addresses", nil
+	if len(text) > limit {
+		s.Blocker, s.Addresses = "there are too many files or addresses to list (run `conclave adopt rotate` there)", nil
 		text, _ = json.Marshal(s)
 	}
 	return string(text)
 }
+
+// maxMetadata is the limit of a metadata value.
+const maxMetadata = 512
 
 // register saves the journal, and updates this server's entry in each secret.
 func (h *Host) register(ctx context.Context) error {
@@ -102,7 +110,7 @@ func (h *Host) register(ctx context.Context) error {
 	}
 	for _, at := range j.Registered {
 		d, err := h.Cluster.KV(at.Mount).Describe(ctx, at.Path)
-		if key, text := serverPrefix+j.Serial, h.self(at); err == nil && d.Custom[key] != text {
+		if key, text := serverPrefix+j.Serial, h.self(at, maxMetadata); err == nil && d.Custom[key] != text {
 			err = h.Cluster.KV(at.Mount).SetMetadata(ctx, at.Path, client.SetCustom(map[string]string{key: text}))
 		}
 		if err != nil && !errors.Is(err, client.ErrNotFound) {

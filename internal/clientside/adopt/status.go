@@ -5,9 +5,12 @@ package adopt
 import (
 	"context"
 	"errors"
+	"fmt"
+	"strings"
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // Status checks every link, the agent's files, and which credentials are still exposed. Without the
@@ -66,6 +69,7 @@ func (h *Host) status(ctx context.Context, until time.Time) (*Report, error) {
 	for _, at := range used {
 		s := secrets[at]
 		if s.account != nil {
+			r.failed(s, h.checkCopies(ctx, s, secrets))
 			// A server's own identity cannot read it for another service's secret.
 			if next, _, err := h.pending(ctx, s); errors.Is(err, client.ErrDenied) {
 				r.did("%s: log in to check for an interrupted rotation.", s.name())
@@ -93,12 +97,33 @@ func (r *Report) advise(s *secret) bool {
 		r.remains("%s: revoke the old value at its issuer, then run `conclave adopt replace %s --revoked`.", s, s.name())
 	case s.exposed() && s.account != nil:
 		r.remains("%s is exposed. Adopt the other servers that use it, then run `conclave adopt rotate`.", s)
+	case s.exposed() && ownKey.MatchString(s.name()):
+		r.remains("%s is exposed. Warning: encrypted data or sessions may depend on it. Follow its program's procedure for changing keys before you run `conclave adopt replace %s`.", s, s.name())
 	case s.exposed() && s.whole && s.field == classFields[client.Variables]:
 		r.remains("%s is exposed, and is a whole file; `conclave adopt status` says how to change that. Otherwise renew every credential in it, then run `conclave adopt replace %s @FILE`.", s, s.name())
 	case s.exposed():
-		r.remains("%s is exposed. Get a new value from its issuer, then run `conclave adopt replace %s`.", s, s.name())
+		r.remains("%s is exposed. If no encrypted data depends on it, get a new value from its issuer, then run `conclave adopt replace %s`.", s, s.name())
 	default:
 		return false
 	}
 	return true
+}
+
+// ownKey matches the names of keys that a program makes for itself.
+var ownKey = lazyregexp.New(`(master|production|app|django-secret|^secret)-key|crypt|cipher|fernet|signing|session|cookie|jwt|salt|pepper|passphrase`)
+
+// checkCopies fails if another secret still has an earlier password of an account.
+func (h *Host) checkCopies(ctx context.Context, s *secret, others map[location]*secret) error {
+	if s.version == 1 {
+		return nil
+	}
+	versions, _ := h.history(ctx, s) // a server's own identity may not read them
+	for _, at := range secretsOf(h.journal.Files...) {
+		for _, old := range versions {
+			if o := others[at]; o.account == nil && old != s.value && (o.value == old || distinctive(old) && strings.Contains(o.value, old)) {
+				return fmt.Errorf("%s still has an earlier password; run `conclave adopt replace %[1]s`", o.name())
+			}
+		}
+	}
+	return nil
 }

@@ -39,6 +39,9 @@ func (h *Host) store(ctx context.Context, s *secret) (err error) {
 	if s.account == nil {
 		custom[nameKey] = s.key
 	}
+	if s.margins != [2]int{} {
+		custom[marginsKey] = fmt.Sprint(s.margins[0], s.margins[1])
+	}
 	if s.whole {
 		custom[wholeKey] = "true"
 	}

@@ -76,7 +76,11 @@ func (p *Plan) survey(ctx context.Context) error {
 	if err := p.walk(ctx, nil); err != nil {
 		return err
 	}
+	p.detected = map[string][]string{}
 	for _, c := range p.candidates {
+		for _, f := range c.findings {
+			p.detected[c.path] = append(p.detected[c.path], string(f.Value.Expose()))
+		}
 		for _, at := range c.places {
 			values = append(values, at.Value)
 			if a := at.Account; a != nil {
@@ -95,7 +99,7 @@ func (p *Plan) walk(ctx context.Context, known []string) error {
 	p.candidates = nil
 	visitor := tree.Visitor{
 		Skips: func(name string) bool {
-			return ctx.Err() != nil || strings.HasSuffix(name, "/.git/objects") || within(name, filepath.Dir(p.host.directory()))
+			return ctx.Err() != nil || strings.HasSuffix(name, "/.git/objects") || within(name, filepath.Dir(p.host.directory()), p.host.templates(), filepath.Dir(p.host.journalFile()), filepath.Dir(p.host.IdentityFile()))
 		},
 		File: func(f *tree.File) error { return p.examine(ctx, scanner, f) },
 		Link: func(name, target string) {

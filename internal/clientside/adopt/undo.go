@@ -182,7 +182,7 @@ func (h *Host) withdraw(ctx context.Context, r *Report) (err error) {
 	if state, _ := agent.Probe(h.directory()); state.Ready {
 		r.remains("Stop `conclave agent --config %s`, and no longer start it at boot.", h.configFile())
 	}
-	if err := removeAll(h.configFile(), h.templates(), h.directory()); err != nil {
+	if err := removeAll(h.configFile(), h.templates(), h.directory(), h.drafts()); err != nil {
 		return err
 	}
 	h.Log("removed the agent's files")

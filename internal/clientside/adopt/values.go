@@ -66,3 +66,23 @@ func lineOf(text []byte, value string) int {
 	}
 	return 0
 }
+
+// marginsOf measures the text around the credentials in a value, such as a command or "Bearer ".
+func marginsOf(value string, detected []string) [2]int {
+	start, end := len(value), 0
+	for _, v := range detected {
+		if i := strings.Index(value, v); i >= 0 {
+			start, end = min(start, i), max(end, strings.LastIndex(value, v)+len(v))
+		}
+	}
+	if end == 0 || !strings.ContainsAny(value[:start]+value[end:], " \t:=") { // a detector can stop inside a password
+		return [2]int{}
+	}
+	return [2]int{start, len(value) - end}
+}
+
+func (s *secret) keepsMargins(next string) bool {
+	before, after := s.margins[0], s.margins[1]
+	return min(before, after) >= 0 && before < min(len(s.value), len(next))-after &&
+		strings.HasPrefix(next, s.value[:before]) && strings.HasSuffix(next, s.value[len(s.value)-after:])
+}

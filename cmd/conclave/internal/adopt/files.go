@@ -26,7 +26,8 @@ func editCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "edit FILE", Short: "Edit an adopted file", Args: cli.Positional("FILE"),
 		Long: `Open an adopted file in $VISUAL or $EDITOR, with placeholders instead of its
-values. The agent then delivers the new text and reloads the programs.`,
+values. The agent then delivers the new text and reloads the programs. Without
+systemd, the command waits until you have restarted the agent.`,
 		Example: "  conclave adopt edit /srv/shop/.env --app web/shop --env prod",
 	}
 	return withHost(c, func(h *adopt.Host, args []string) (*adopt.Report, error) {

@@ -25,8 +25,10 @@ func withHost(c *cobra.Command, run func(h *adopt.Host, args []string) (*adopt.R
 	f.StringVarP(&h.Environment, "env", "e", "", "`name` of the environment")
 	f.StringVar(&login, "login", "", "log in with a password as `[METHOD:]USER`, and save nothing")
 	f.StringVar(&h.Root, "root", "/", "keep Conclave's files in etc, run and var below this `directory`")
-	cli.Must(c.MarkFlagRequired("app"))
-	cli.Must(c.MarkFlagRequired("env"))
+	if c.Name() == "adopt" { // the subcommands default to the server's only adoption
+		cli.Must(c.MarkFlagRequired("app"))
+		cli.Must(c.MarkFlagRequired("env"))
+	}
 	c.RunE = func(_ *cobra.Command, args []string) error {
 		h.Log = func(format string, args ...any) {
 			fmt.Fprintln(c.ErrOrStderr(), "conclave:", cli.Printable(fmt.Sprintf(format, args...)))
