@@ -26,7 +26,8 @@ func editCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "edit FILE", Short: "Edit an adopted file", Args: cli.Positional("FILE"),
 		Long: `Open an adopted file in $VISUAL or $EDITOR, with placeholders instead of its
-values. The agent then delivers the new text and reloads the programs.`,
+values. The agent then delivers the new text and reloads the programs. Without
+systemd, the command waits until you have restarted the agent.`,
 		Example: "  conclave adopt edit /srv/shop/.env --app web/shop --env prod",
 	}
 	return withHost(c, func(h *adopt.Host, args []string) (*adopt.Report, error) {
@@ -46,7 +47,7 @@ After the last file, remove the agent and revoke this server's certificate. The
 secrets are kept, and marked as exposed.`,
 		Example: "  conclave adopt undo --app web/shop --env prod",
 	})
-	force := c.Flags().Bool("force", false, "continue although a rotation will invalidate a file, or a link is missing")
+	force := c.Flags().Bool("force", false, "continue although a rotation will invalidate a file, an edit is lost, or a link is missing")
 	return withHost(c, func(h *adopt.Host, args []string) (*adopt.Report, error) {
 		if err := cli.Confirm(c, "This writes the current values of %s (%s) to disk, in plaintext.", h.Service, h.Environment); err != nil {
 			return nil, err
