@@ -161,6 +161,12 @@ var withdrawals = map[string]withdrawal{
 		w.cluster.Run("", "app", "create", "shop", "--owner", "sales", "--env", "prod", "--identity", "approle")
 		return w.operator("write", "auth/approle/role/app.sales.shop.prod/secret-id", nil), w.command("app", "remove", "shop", "--yes")
 	},
+	"delete sys/apps/+/+/+/identities/+": func(w *world) (_, _ func() error) {
+		w.cluster.Run("", "app", "create", "till", "--owner", "sales", "--env", "prod", "--identity", "approle")
+		w.cluster.Run("", "app", "identity", "add", "sales/till", "--env", "prod", "--identity", "approle", "--id", "batch")
+		return w.operator("write", "auth/approle/role/app.sales.till.prod.batch/secret-id", nil),
+			w.command("app", "identity", "remove", "sales/till", "--env", "prod", "--id", "batch", "--yes")
+	},
 	"write sys/teams/+/remove": func(w *world) (_, _ func() error) {
 		name, isAdmin := w.team()
 		return isAdmin, w.command("team", "remove", name, "userpass:"+name)

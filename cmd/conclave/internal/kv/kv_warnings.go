@@ -15,8 +15,8 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 )
 
-// warnOfRemoved names the fields that a write has dropped. It reads only names, so that the writer
-// does not become a reader.
+// warnOfRemoved reports the fields that a write has dropped. It reads only names, so that the
+// writer does not become a reader.
 func warnOfRemoved(c *cobra.Command, name string, written client.Version, kept map[string]any, merge string) {
 	if written.Number < 2 {
 		return
@@ -36,8 +36,13 @@ func warnOfRemoved(c *cobra.Command, name string, written client.Version, kept m
 	if err != nil || json.Unmarshal(output, &before) != nil {
 		return
 	}
-	if removed := slices.DeleteFunc(slices.Sorted(maps.Keys(before.Subkeys)), func(key string) bool { return kept[key] != nil }); len(removed) > 0 {
+	removed := slices.DeleteFunc(slices.Sorted(maps.Keys(before.Subkeys)), func(key string) bool { return kept[key] != nil })
+	switch {
+	case len(removed) == 0:
+	case strings.HasSuffix(rest, "/config"):
 		cli.Warn(c, "this removed "+strings.Join(removed, ", ")+advice)
+	default: // Outside an app's config, a field name can itself be a secret.
+		cli.Warn(c, fmt.Sprintf("this removed %d of the %d fields of version %d%s", len(removed), len(before.Subkeys), written.Number-1, advice))
 	}
 }
 
