@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -68,6 +69,10 @@ type Output struct {
 	// Link is the absolute path of a symbolic link through which the program reads the file. While
 	// it points elsewhere, the agent reports a problem and does not confirm the file's secrets.
 	Link string
+	// ChangeRecord is the absolute path of a file on a disk, without secrets. With it, a changed
+	// owner or group and a narrower mode outlast writes and reboots, and an edit is copied before
+	// it is replaced. It requires Link.
+	ChangeRecord string
 	// OnChange is done after the output has changed. An action that several outputs share is done
 	// once for a change of all of them.
 	OnChange []Action
@@ -120,6 +125,9 @@ func (c *Config) outputs() (all []*output, err error) {
 		found := o.problems()
 		if len(o.Trust) > 0 && c.RemoveOnDenial {
 			found = append(found, errors.New("on_denial = \"remove\" would remove this file, and servers reject every client without it: use another agent"))
+		}
+		if o.ChangeRecord != "" && (c.RemoveOnDenial || c.SharedDirectory) {
+			found = append(found, errors.New("change_record does not work with shared_directory or on_denial = \"remove\": use another agent"))
 		}
 		if _, twice := names[o.Name]; twice && !o.Fields {
 			found = append(found, errors.New("the name is used twice"))
@@ -179,6 +187,8 @@ func (o *Output) problems() (found []error) {
 		require(!o.Fields || o.Field == "", "use either one field or all fields")
 	}
 	require(o.Link == "" || filepath.IsAbs(o.Link), "link must be an absolute path")
+	require(o.ChangeRecord == "" || filepath.IsAbs(o.ChangeRecord) && o.Link != "" && o.Template != nil && !strings.Contains(o.Name, "/") && runtime.GOOS != "windows",
+		"change_record needs an absolute path, a link and a template name without slashes, and does not work on Windows")
 	mode := o.mode()
 	require(mode&^0o755 == 0 && mode&0o400 != 0, "mode must let the owner read and nobody else write, as 0640 does")
 	require(o.Group == "" || mode&0o044 != 0, "the group could not read the file: use a mode such as 0640")

@@ -28,6 +28,8 @@ type output struct {
 	unlinked bool
 	// inherited is the file of an earlier process, for Trust.
 	inherited string
+	// local is what a person has changed, and recorded is what ChangeRecord has of it.
+	local, recorded localChanges
 }
 
 // view returns the report to use for a query, or nil if there is none.

@@ -60,7 +60,11 @@ func (d *daemon) publish(p *plan) error {
 			}
 		}
 		d.removed = false
-		if err := d.volume.Publish(p.files); err != nil {
+		files, err := d.withLocalChanges(p.files)
+		if err != nil {
+			return err
+		}
+		if err := d.volume.Publish(files); err != nil {
 			return err
 		}
 		d.pruneAt = time.Now().Add(linger)

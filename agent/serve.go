@@ -82,12 +82,18 @@ func Serve(ctx context.Context, cluster *client.Client, c Config) (err error) {
 			out.inherited = d.written[out.Name]
 		}
 	}
+	if err := d.loadLocalChanges(); err != nil {
+		return err
+	}
 
 	ctx, cancel := context.WithCancel(ctx)
 	if !c.Once {
 		d.workers.Go(func() { d.confirm(ctx) })
 	}
 	err = d.loop(ctx)
+	for _, problem := range d.recordLocalChanges() {
+		d.log("%v", problem)
+	}
 	_ = d.writeStatus(false, []string{"the agent is stopping"}, false) // the lock tells the same in a moment
 	cancel()
 	d.workers.Wait()
@@ -201,7 +207,7 @@ func (d *daemon) update(ctx context.Context) (ready bool, problems []error) {
 		}
 	}
 
-	ready, problems = d.current, append(unlinked, newest.problems...)
+	ready, problems = d.current, slices.Concat(unlinked, d.recordLocalChanges(), newest.problems)
 	for _, s := range d.needed(newest) {
 		if s.err != nil {
 			variable := d.referrerOf(s, func(o *output) *rendering { return newest.renderings[o] })

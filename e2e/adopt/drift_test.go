@@ -50,3 +50,65 @@ func leaveNobodyBehind(t *testing.T, c *company.Company) {
 	first.adopt(3, adoption)
 	first.adopt(3, "rotate", ".env has the password")
 }
+
+func keepLocalChanges(t *testing.T, c *company.Company) {
+	first, s := newServer(t, c, "web/local"), newServer(t, c, "web/local")
+	const adoption = "ROOT/srv/shop --reload true --yes"
+	for _, x := range []*server{first, s} {
+		must(t, os.Chmod(x.at("srv/shop"), 0o755))
+		for _, name := range []string{"a.env", "b.env"} {
+			x.write("srv/shop/"+name, "STRIPE_KEY="+apiKey("local")+"\n", 0, 0o644)
+		}
+		x.adopt(3, adoption)
+	}
+	run := func(command string, want ...string) {
+		t.Helper()
+		out, err := s.as(0, command)
+		must(t, err)
+		contains(t, out, want...)
+	}
+	restart := func(meanwhile string) {
+		must(t, s.systemctl("stop "+s.agentUnit()))
+		run(meanwhile)
+		must(t, s.systemctl("start "+s.agentUnit()))
+		s.agent.Await("ready")
+	}
+	const access, kept = "stat -Lc %a,%u,%g srv/shop/a.env", " run/conclave-agent/*/..edited-*"
+	run("cd srv/shop; chmod 640 a.env; chown 54321:54321 a.env; echo A=1 >>a.env; echo B=1 >>b.env")
+	s.adopt(3, "status", "a.env was edited", "b.env was edited")
+	s.adopt(2, "undo --force --yes ROOT/srv/shop/a.env", "b.env was edited")
+	first.adoptAs(first.admin.Input(apiKey("local2")), 0, "replace stripe-key --revoked -")
+	run(access+"; cat srv/shop/a.env", "640,54321,54321", apiKey("local2"))
+	run("stat -c %a,%u"+kept+"; cat"+kept, "600,0\n600,0", "A=1", "B=1")
+	s.adopt(3, "status", "kept a copy")
+	s.adopt(2, "undo --yes", "kept a copy")
+
+	restart("chmod 600 srv/shop/a.env; echo A=2 >>srv/shop/a.env")
+	run(access+"; cat"+kept, "600,54321,54321", "A=1", "A=2")
+	restart("rm -r run/conclave-agent")
+	run(access, "600,54321,54321")
+	s.adopt(3, "status", "lost in a reboot")
+	run("rm" + kept)
+	s.adopt(0, adoption)
+}
+
+func reportRemnants(t *testing.T, c *company.Company) {
+	s, undone, password := newServer(t, c, "web/remnants"), newServer(t, c, "web/remnants"), apiKey("remnants")[8:]
+	const adoption = "ROOT/srv/shop --reload true --yes"
+	pg := postgreSQL(t, password)
+	s.write("srv/shop/db.env", "DATABASE_URL="+pg.URL("shop", password, "postgres")+"\n# was "+password+"\n", shop, 0o600)
+	s.adopt(3, adoption, "stored whole")
+	s.adopt(0, "undo --yes")
+	for _, x := range []*server{s, undone} {
+		x.writeURL(pg, password)
+		x.adopt(3, adoption)
+	}
+	undone.adopt(0, "undo --yes")
+	const unused = "secret/web/remnants/prod/db-env"
+	for _, command := range []string{"rotate --force --yes", "status"} {
+		s.adopt(3, command, "kv metadata purge "+unused, undone.at("srv/shop/db.env")+" still has version 1")
+	}
+	s.admin.Run("kv", "metadata", "purge", unused, "--yes")
+	undone.adopt(0, adoption)
+	s.adopt(0, "status")
+}

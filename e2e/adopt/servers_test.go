@@ -149,6 +149,8 @@ func TestLeadAdoptsTwoServers(t *testing.T) {
 	}
 	contains(t, c.Lead.Run("read", "secret/metadata/web/shop/prod/mysql-shop", "-o", "json"), `"retired_version": "1"`)
 	awaitLeak("closed")
+	_, row, _ := strings.Cut(c.Lead.Run("findings", "list", "--state", "all", "--leak", "closed"), "\n")
+	contains(t, c.Lead.Run("findings", "show", strings.Fields(row)[0]), "rejected by PostgreSQL shop at", fmt.Sprint(":", pg.Port), "were not tested")
 	web1.adopt(2, "replace stripe-key --revoked", "is exposed")
 	web1.adoptAs(web1.admin.Input(apiKey("new")+"\n"), 3, "replace stripe-key", "revoke the old value", "It sets stripe.api_key in")
 	web1.adopt(0, "replace stripe-key --revoked", "has not verified")

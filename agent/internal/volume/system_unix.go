@@ -52,6 +52,12 @@ func lookUp(accesses []Access) (accounts, error) {
 	return all, nil
 }
 
+// AccessOf returns the access that a file has.
+func AccessOf(info fs.FileInfo) Access {
+	s := info.Sys().(*syscall.Stat_t)
+	return Access{fmt.Sprint(s.Uid), fmt.Sprint(s.Gid), info.Mode().Perm()}
+}
+
 func idOf(name string, find func(string) (string, error)) (int, error) {
 	if name == "" {
 		return -1, nil

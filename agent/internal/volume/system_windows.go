@@ -130,3 +130,6 @@ func release(lock *os.File) {
 		_, _ = windows.UnlockFileEx(windows.Handle(lock.Fd()), 0, 1, 0, new(windows.Overlapped)), lock.Close()
 	}
 }
+
+// AccessOf is private, because an access control list has no such form.
+func AccessOf(os.FileInfo) Access { return Private }

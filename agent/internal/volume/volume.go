@@ -260,6 +260,27 @@ func (v *Volume) replace(name, content string) error {
 // public is the access to files without secrets.
 var public = Access{Mode: 0o644}
 
+// Private is the access to files that only the agent's user reads.
+var Private = Access{Mode: 0o600}
+
+// Allow adds to Options.Accesses.
+func (v *Volume) Allow(accesses ...Access) error {
+	more, err := lookUp(accesses)
+	maps.Copy(v.accounts, more)
+	return err
+}
+
+// Keep writes a private file that outlasts the generations. Its name must begin with two dots.
+func (v *Volume) Keep(name, content string) error {
+	if err := v.Allow(Private); err != nil {
+		return err
+	}
+	if err := v.stage(File{content, Private}); err != nil {
+		return err
+	}
+	return v.root.Rename(temporary, name)
+}
+
 func (v *Volume) remove(name string) error {
 	if err := v.root.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err

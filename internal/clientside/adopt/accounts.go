@@ -72,9 +72,15 @@ func (h *Host) addresses(at location) (all []account.Address) {
 
 // logins returns a secret's account at every address that a file uses.
 func (h *Host) logins(s *secret) []*account.Account {
-	all, addresses := []*account.Account{s.account}, h.addresses(s.location)
+	var all []*account.Account
+	addresses := h.addresses(s.location)
 	for _, x := range s.servers() {
-		addresses = append(addresses, x.Addresses...)
+		if x.serial != h.journal.Serial {
+			addresses = append(addresses, x.Addresses...)
+		}
+	}
+	if len(addresses) == 0 || s.account.Host+s.account.Socket == "" {
+		all = append(all, s.account)
 	}
 	for _, to := range addresses {
 		if a := s.account.At(to); !slices.ContainsFunc(all, func(b *account.Account) bool { return a.Where() == b.Where() }) {
@@ -103,15 +109,21 @@ func (p *Plan) accountsWith(password string) []*account.Account {
 }
 
 // accountBeside returns the one account with this password whose host and user stand beside it, in
-// a section that names no kind of database.
+// a section that names no kind of database. For a key such as DB_PASSWORD, it is enough that the
+// same file has the account, and that nothing contradicts it.
 func (p *Plan) accountBeside(c *candidate, f codec.Field) *account.Account {
 	others := p.accountsWith(f.Value)
-	prefix := f.Name[:strings.LastIndexAny(f.Name, "._")+1]
+	prefix := sectionOf(f)
 	if others == nil || !databaseSection.MatchString(prefix) {
 		return nil
 	}
 	decoded, _ := codec.Decode(c.path, c.Data)
 	others = slices.DeleteFunc(others, func(a *account.Account) bool {
+		if to := peerOf(decoded.Fields, f); databasePassword.MatchString(f.Name) &&
+			strings.EqualFold(cmp.Or(to.host, a.Where()), a.Where()) && cmp.Or(to.port, a.Port) == a.Port && cmp.Or(to.user, a.User) == a.User &&
+			slices.ContainsFunc(c.places, func(at place) bool { return at.Value == f.Value && a.Same(accountAt(at.Field, p.host.name)) }) {
+			return false
+		}
 		host, user := false, false
 		for _, d := range decoded.Fields {
 			if key, ok := strings.CutPrefix(d.Name, prefix); ok && d.Start != f.Start {
@@ -131,3 +143,6 @@ func (p *Plan) accountBeside(c *candidate, f codec.Field) *account.Account {
 
 // databaseSection excludes the other services of a host, such as mail.
 var databaseSection = lazyregexp.New(`(?i)db|database|datasource|sql`)
+
+// databasePassword excludes the keys of other accounts, such as DB_ROOT_PASSWORD.
+var databasePassword = lazyregexp.New(`(?i)^(db|database)[._](pass(word|wd)?|pwd?)$`)

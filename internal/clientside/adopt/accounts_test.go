@@ -24,3 +24,13 @@ func TestEveryAddressMustBeOneAccount(t *testing.T) {
 		t.Errorf("two accounts: %v", err)
 	}
 }
+
+func TestLoginsFollowAnEdit(t *testing.T) {
+	p, f := planned(t, "DATABASE_URL=postgres://shop:"+chosen+"@127.0.0.1/shop\n")
+	s := p.candidates[0].secrets[0]
+	f.Parts[2].Text = []byte("@127.0.0.2/shop\n")
+	err := f.checkEdit(t.Context(), map[location]*secret{s.location: s}, p.host.name)
+	if all := p.host.logins(s); err != nil || len(all) != 1 || all[0].Host != "127.0.0.2" {
+		t.Errorf("%v, %v", all, err)
+	}
+}

@@ -5,6 +5,7 @@ package adopt
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"os"
@@ -121,7 +122,7 @@ func (c *candidate) held() (all []location) {
 
 // file fails unless the template gives the original bytes with the original values.
 func (c *candidate) file() (*file, error) {
-	f := &file{Path: c.path, Access: c.Access, Readers: c.Readers, DirOwner: c.DirOwner, Holds: c.held(), WhyWhole: c.whyWhole}
+	f := &file{ID: rand.Text()[:8], Path: c.path, Access: c.Access, Readers: c.Readers, DirOwner: c.DirOwner, Holds: c.held(), WhyWhole: c.whyWhole}
 	end := 0
 	for i, s := range c.secrets {
 		at := codec.Field{End: len(c.Data)}

@@ -106,7 +106,7 @@ func (p *Plan) resolve(ctx context.Context, found *secret, name string) (*secret
 		_, name, _ = strings.Cut(name, "-")
 	}
 	base := strings.Trim(name[max(0, len(name)-40):], "-")
-	found.key = base
+	var namesakes []location
 	for _, e := range c.entries {
 		if !e.account.Same(found.account) || e.whole != found.whole {
 			continue
@@ -115,8 +115,8 @@ func (p *Plan) resolve(ctx context.Context, found *secret, name string) (*secret
 		switch here := path.Base(e.app()) == h.Environment; {
 		case err != nil:
 			return nil, err
-		case same && here && e.key != found.key && found.account == nil && !found.whole && !issued(ctx, found.value):
-			p.note("%s has the same value as %s under another key. They are separate secrets; replace each.", base, e.name())
+		case same && here && e.purpose != found.purpose && found.account == nil && !issued(ctx, found.value):
+			namesakes = append(namesakes, e.location)
 		case same && here:
 			if e.app() != h.app() {
 				p.note("%s gets read access to %s.", h.Service, e.location)
@@ -134,6 +134,9 @@ func (p *Plan) resolve(ctx context.Context, found *secret, name string) (*secret
 	name = base
 	for n := 2; c.taken[name]; n++ {
 		name = fmt.Sprintf("%s-%d", base, n)
+	}
+	for _, other := range namesakes {
+		p.note("%s has the same value as %s, but nothing shows that they are one credential. They are separate secrets; replace each.", name, other.Path)
 	}
 	c.taken[name], found.location = true, location{c.mount, h.app() + "/" + name}
 	c.entries = append(c.entries, &entry{found, map[uint32]string{0: found.value}})

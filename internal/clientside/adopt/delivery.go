@@ -39,7 +39,7 @@ func (h *Host) agentConfig() []byte {
 		if f.Readers.Mode&0o044 != 0 {
 			fmt.Fprintf(&b, "  group  = \"%d\"\n", f.Readers.GID)
 		}
-		b.WriteString("}\n")
+		fmt.Fprintf(&b, "\n  change_record = %q\n}\n", filepath.Join(filepath.Dir(h.IdentityFile()), f.output()+"."+f.ID))
 	}
 	return b.Bytes()
 }

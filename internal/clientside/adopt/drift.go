@@ -11,9 +11,11 @@ import (
 	"maps"
 	"os"
 	"slices"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/conclave-secrets/conclave/agent"
 	"github.com/conclave-secrets/conclave/internal/clientside/adopt/tree"
 )
 
@@ -43,6 +45,7 @@ func (h *Host) readers(f *file) (tree.Access, error) {
 
 // unedited fails if somebody has written through a link. An earlier version of a value is no edit.
 func (h *Host) unedited(ctx context.Context, files []*file, secrets map[location]*secret) error {
+	var edited []string
 	for _, f := range files {
 		data, err := os.ReadFile(h.target(f))
 		if err != nil || !f.Delivered || !h.linked(f) || secrets == nil && f.whole() {
@@ -65,8 +68,11 @@ func (h *Host) unedited(ctx context.Context, files []*file, secrets map[location
 			}
 		}
 		if !renders(f.Parts, values, data) {
-			return fmt.Errorf("%s was edited through its link, and the edit would be lost. To keep it, make the link a file with `sed -i '' FILE`, and repeat `conclave adopt`; to discard it, run `conclave adopt undo --force FILE`", f.Path)
+			edited = append(edited, f.Path+" was edited through its link")
 		}
+	}
+	if edited != nil {
+		return fmt.Errorf("%s. To keep an edit, make the link a file with `sed -i '' FILE`, and repeat `conclave adopt`; to discard edits, name each file in `conclave adopt undo --force FILE...`", strings.Join(edited, "; "))
 	}
 	return nil
 }
@@ -99,10 +105,25 @@ func renders(parts []part, values map[location][]string, data []byte) bool {
 	return ends[len(data)]
 }
 
-// checkEdits is unedited for all files, because the agent writes them together.
-func (h *Host) checkEdits(ctx context.Context) error {
-	secrets, _ := h.readAll(ctx, secretsOf(h.journal.Files...)) // without them, the text is still compared
-	return h.unedited(ctx, h.journal.Files, secrets)
+// keptEdits describes the edits that the agent has replaced.
+func (h *Host) keptEdits(files []*file) (all []string) {
+	for _, f := range files {
+		for _, name := range agent.KeptEdits(h.directory(), f.output()) {
+			what := "was replaced by the agent, which kept a copy"
+			if strings.HasSuffix(name, ".lost") {
+				what = "was lost in a reboot"
+			}
+			all = append(all, fmt.Sprintf("%s had an edit that %s. Repeat it with `conclave adopt edit`, then delete %s", f.Path, what, name))
+		}
+	}
+	return all
+}
+
+// checkEdits is unedited for all files but the discarded, because the agent writes them together.
+func (h *Host) checkEdits(ctx context.Context, discarded ...*file) error {
+	files := slices.DeleteFunc(slices.Clone(h.journal.Files), func(f *file) bool { return slices.Contains(discarded, f) })
+	secrets, _ := h.readAll(ctx, secretsOf(files...)) // without them, the text is still compared
+	return h.unedited(ctx, files, secrets)
 }
 
 func (h *Host) checkReaders() error {
@@ -110,7 +131,7 @@ func (h *Host) checkReaders() error {
 		if now, err := h.readers(f); err != nil {
 			return err
 		} else if now != f.Readers {
-			return fmt.Errorf("the permissions of %s have changed, but the agent delivers it for %s; repeat `conclave adopt` to apply them", f.Path, f.Readers)
+			return fmt.Errorf("the permissions of %s have changed, but it was adopted for %s; repeat `conclave adopt` to apply them", f.Path, f.Readers)
 		}
 	}
 	return nil

@@ -53,6 +53,8 @@ type file struct {
 	Delivered bool
 	// WhyWhole says what prevented a template, if a person can change it.
 	WhyWhole string
+	// ID is new for each adoption of the path, so that the agent forgets earlier permissions.
+	ID string
 }
 
 func (f *file) whole() bool { return f.Parts[1].Quoting == "" }

@@ -88,7 +88,7 @@ func (p *Plan) leftovers() (all []leftover) {
 	return all
 }
 
-// leaveRestored records the database passwords that stay in use after the last undo.
+// leaveRestored records the credentials that stay in use after the last undo.
 func (h *Host) leaveRestored(ctx context.Context) error {
 	var all []leftover
 	for _, f := range h.journal.Skipped {
@@ -97,7 +97,7 @@ func (h *Host) leaveRestored(ctx context.Context) error {
 			if err != nil && !errors.Is(err, client.ErrNotFound) {
 				return err
 			}
-			if err == nil && s.account != nil && exists(f.Path) {
+			if err == nil && exists(f.Path) {
 				all = append(all, leftover{Host: h.name, Path: f.Path, Holds: map[string]uint32{s.Path: s.version}})
 			}
 		}
@@ -113,22 +113,27 @@ func (h *Host) leaveRestored(ctx context.Context) error {
 }
 
 // leftBehind names the plaintext files that have a password, or were never compared with it.
-func (h *Host) leftBehind(ctx context.Context, c *catalog, s *secret) (all []string, err error) {
+func (h *Host) leftBehind(ctx context.Context, c *catalog, s *secret) ([]string, error) {
+	return h.describeLeftovers(ctx, c, func(at location, l leftover) string {
+		switch retired := s.number(retiredKey); {
+		case l.Holds[s.Path] > retired:
+			return "has the password in plaintext"
+		case l.Unknown && retired == 0 && path.Base(at.app()) == h.Environment && !slices.Contains(l.Compared, s.Path):
+			return "was skipped with a password that may be this one"
+		}
+		return ""
+	})
+}
+
+// describeLeftovers omits the files for which there is no reason.
+func (h *Host) describeLeftovers(ctx context.Context, c *catalog, reason func(location, leftover) string) (all []string, err error) {
 	for _, at := range c.leftovers {
 		files, err := h.leftovers(ctx, at)
 		if err != nil && !errors.Is(err, client.ErrDenied) {
 			return nil, err
 		}
 		for _, l := range files {
-			why := ""
-			switch retired := s.number(retiredKey); {
-			case at.Path == h.leftoverPath() && !exists(l.Path):
-			case l.Holds[s.Path] > retired:
-				why = "has the password in plaintext"
-			case l.Unknown && retired == 0 && path.Base(at.app()) == h.Environment && !slices.Contains(l.Compared, s.Path):
-				why = "was skipped with a password that may be this one"
-			}
-			if why != "" {
+			if why := reason(at, l); why != "" && (at.Path != h.leftoverPath() || exists(l.Path)) {
 				all = append(all, fmt.Sprintf("on %s, %s %s (repeat `conclave adopt` there, or purge %s if that server is gone)", l.Host, l.Path, why, at))
 			}
 		}

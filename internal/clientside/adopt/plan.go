@@ -16,6 +16,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/scan/codec"
 )
 
 // Options are the flags of "conclave adopt".
@@ -187,7 +188,7 @@ func (p *Plan) confirmOwners() error {
 // assign chooses the secrets of a file.
 func (p *Plan) assign(ctx context.Context, c *candidate) error {
 	if c.places == nil {
-		found := &secret{whole: true, value: string(c.Data), class: client.Variables}
+		found := &secret{whole: true, value: string(c.Data), class: client.Variables, purpose: p.purposeOf(c, codec.Field{})}
 		if class := client.Class(c.findings[0].Class); class == client.TLSCert || class == client.SSHKey {
 			found.class = class
 		}
@@ -201,7 +202,7 @@ func (p *Plan) assign(ctx context.Context, c *candidate) error {
 			found.account = p.accountBeside(c, at.Field)
 		}
 		if a := found.account; a == nil {
-			found.margins = marginsOf(at.Value, p.detected[c.path])
+			found.margins, found.purpose = marginsOf(at.Value, p.detected[c.path]), p.purposeOf(c, at.Field)
 		} else {
 			found.class, name = client.Password, a.Kind+"-"+a.User
 		}
@@ -224,6 +225,7 @@ func (p *Plan) describe(c *candidate) {
 			c.holds = append(c.holds, e.secret)
 		}
 	}
+	p.noteSharedPasswords(c)
 	if c.places != nil {
 		p.noteCopies(c)
 	}
@@ -272,6 +274,20 @@ func (p *Plan) noteCopies(c *candidate) {
 		default:
 			c.holds = append(c.holds, e.secret)
 			p.note("Line %d of %s has a copy of %s, which stays in plaintext and stops its rotation. Remove every copy.", line, c.path, e.name())
+		}
+	}
+}
+
+func (p *Plan) noteSharedPasswords(c *candidate) {
+	for _, s := range c.secrets {
+		for _, e := range p.catalog.entries {
+			if e.value == s.value && (e.account == nil) != (s.account == nil) {
+				password, other := s, e.secret
+				if s.account == nil {
+					password, other = other, password
+				}
+				p.note("Warning: %s has the value of %s, but will not follow its rotation, and stops it. If it is that account, first put the host and user beside it; otherwise replace it.", other.name(), password.name())
+			}
 		}
 	}
 }

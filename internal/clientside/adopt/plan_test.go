@@ -34,6 +34,7 @@ func planned(t *testing.T, text string) (*Plan, *file) {
 }
 
 func TestPlanExplainsCopies(t *testing.T) {
+	const url = "DATABASE_URL=postgres://shop:" + chosen + "@db.internal/shop\n"
 	const database = "DB_CONNECTION=pgsql\nDB_HOST=db.internal\nDB_USERNAME=shop_2019\nDB_PASSWORD="
 	for _, c := range []struct {
 		text, note     string
@@ -42,6 +43,9 @@ func TestPlanExplainsCopies(t *testing.T) {
 		{"SMTP_PASSWORD=" + chosen + "\nBACKUP_PASSWORD=" + chosen, "backup-password sets BACKUP_PASSWORD", 2, 0},
 		{database + chosen + "\n# was " + chosen, "because line 5 has a credential in a comment", 1, 0},
 		{database + chosen + "\nJOBDB_HOST=db.internal\nJOBDB_USER=shop_2019\nJOBDB_PASSWORD=" + chosen, "sets JOBDB_PASSWORD", 1, 0},
+		{url + "DB_PASSWORD=" + chosen, "postgresql-shop sets DB_PASSWORD", 1, 0},
+		{url + "DB_HOST=other.test\nDB_PASSWORD=" + chosen, "will not follow", 2, 0},
+		{url + "DB_ROOT_PASSWORD=" + chosen, "will not follow", 2, 0},
 		{database + "sunflower\nDUMP_ARGS=-psunflower", "Line 5 of", 1, 1},
 		{database + "shop_2019\nbucket=shop_2019", "ordinary text", 1, 0},
 	} {
@@ -90,6 +94,31 @@ func TestTextAroundACredentialIsKept(t *testing.T) {
 	for next, ok := range map[string]bool{"new": false, command + "new": false, command + "new --save 60": true} {
 		if err := p.host.checkValue(t.Context(), p.candidates[0].secrets[0], next); (err == nil) != ok {
 			t.Errorf("%q: %v", next, err)
+		}
+	}
+}
+
+func TestEqualValuesNeedEvidence(t *testing.T) {
+	const mail, user = "SMTP_HOST=mail.test\n", "SMTP_USER=shop\n"
+	for _, c := range []struct {
+		first, second, service string
+		samePath, merged       bool
+	}{
+		{"", "", "web/shop", true, true},
+		{"", "", "web/shop", false, false},
+		{"", "", "web/wiki", true, false},
+		{mail, "SMTP_HOST=ldap.test\n", "web/shop", true, false},
+		{mail + user, mail + "SMTP_USER=wiki\n", "web/shop", false, false},
+		{mail + user, mail + user, "web/wiki", false, true},
+	} {
+		a, _ := planned(t, c.first+"SMTP_PASSWORD="+chosen+"\n")
+		b, _ := planned(t, c.second+"SMTP_PASSWORD="+chosen+"\n")
+		first, second := a.candidates[0], b.candidates[0]
+		if b.catalog, b.host.Service, second.secrets = a.catalog, c.service, nil; c.samePath {
+			second.path = first.path
+		}
+		if err := b.assign(t.Context(), second); err != nil || (second.secrets[0] == first.secrets[0]) != c.merged {
+			t.Errorf("%+v: %v", c, err)
 		}
 	}
 }

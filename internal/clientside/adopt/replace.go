@@ -71,6 +71,7 @@ func (h *Host) Replace(ctx context.Context, name string, value []byte, revoked b
 	for _, problem := range h.staleFiles(s) {
 		r.remains("%s may still have its old value: %s.", s.name(), problem)
 	}
+	h.reportRemnants(ctx, r, s)
 	if s.account != nil {
 		err := h.verify(ctx, s, r)
 		if abandoned, _, _ := h.pending(ctx, s); err == nil && abandoned != "" {
@@ -82,7 +83,7 @@ func (h *Host) Replace(ctx context.Context, name string, value []byte, revoked b
 		}
 	}
 	if revoked {
-		if err := h.mark(ctx, s, map[string]string{retiredKey: fmt.Sprint(s.version - 1)}); err != nil {
+		if err := h.mark(ctx, s, map[string]string{retiredKey: fmt.Sprint(s.version - 1), RejectedBy: ""}); err != nil {
 			return nil, err
 		}
 		r.did("%s: recorded your statement that the earlier values are revoked. Conclave has not verified it.", s.name())

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/clientside/adopt/account"
@@ -29,6 +30,7 @@ func (x *Rotation) Apply(ctx context.Context) (*Report, error) {
 	for _, s := range x.secrets {
 		x.report.failed(s, x.rotate(ctx, s, s.blockers))
 	}
+	x.host.reportRemnants(ctx, &x.report, x.secrets...)
 	if len(x.report.Done)+len(x.report.Remaining) == 0 {
 		x.report.did("No credential is exposed. To rotate one again, name it.")
 	}
@@ -86,7 +88,8 @@ func (h *Host) dropPending(ctx context.Context, s *secret, r *Report) {
 // preflight verifies that logins prove something, and that the account may be changed.
 func (x *Rotation) preflight(ctx context.Context, s *secret) error {
 	var facts account.Facts
-	for i, a := range x.host.logins(s) {
+	logins := x.host.logins(s)
+	for i, a := range logins {
 		here, err := a.LogIn(ctx, s.value)
 		if err != nil {
 			return fmt.Errorf("not rotated, because the login at %s failed: %w. Fix that, or have the password changed and use `conclave adopt replace`", a.Where(), err)
@@ -95,7 +98,7 @@ func (x *Rotation) preflight(ctx context.Context, s *secret) error {
 			return errors.Join(fmt.Errorf("not rotated, because a wrong password was not rejected at %s; configure password authentication in the database", a.Where()), err)
 		}
 		if i > 0 && here.Identity != facts.Identity {
-			return fmt.Errorf("not rotated, because %s and %s lead to different accounts; have both changed, and use `conclave adopt replace`", s.account.Where(), a.Where())
+			return fmt.Errorf("not rotated, because %s and %s lead to different accounts; have both changed, and use `conclave adopt replace`", logins[0].Where(), a.Where())
 		}
 		facts = here
 	}
@@ -116,8 +119,8 @@ func (x *Rotation) change(ctx context.Context, s *secret) error {
 	if err != nil {
 		return err
 	}
-	resumed := next != "" && next != s.value
-	if _, err := s.account.LogIn(ctx, s.value); !resumed || !errors.Is(err, account.ErrRejected) {
+	login, resumed := h.logins(s)[0], next != "" && next != s.value
+	if _, err := login.LogIn(ctx, s.value); !resumed || !errors.Is(err, account.ErrRejected) {
 		if err := x.preflight(ctx, s); err != nil {
 			return err
 		}
@@ -129,12 +132,12 @@ func (x *Rotation) change(ctx context.Context, s *secret) error {
 			}
 			h.Log("stored the next password of %s", s.name())
 		}
-		if err := s.account.Change(ctx, s.value, next); err != nil {
+		if err := login.Change(ctx, s.value, next); err != nil {
 			return unfinished(s, err)
 		}
 		h.Log("changed the password of %s", s.account)
 	}
-	if _, err := s.account.LogIn(ctx, next); err != nil {
+	if _, err := login.LogIn(ctx, next); err != nil {
 		return unfinished(s, err)
 	}
 	if err := h.supersede(ctx, s, s.object(next)); err != nil {
@@ -154,7 +157,9 @@ func (h *Host) verify(ctx context.Context, s *secret, r *Report) error {
 	if err != nil {
 		return err
 	}
+	var tested []string
 	for _, a := range h.logins(s) {
+		tested = append(tested, a.Where())
 		for n := min(s.number(retiredKey)+1, s.version-1); n < s.version; n++ {
 			if versions[n] == "" {
 				return fmt.Errorf("not verified, because version %d cannot be read; if it is dead, run `conclave adopt replace %s --revoked`", n, s.name())
@@ -169,6 +174,7 @@ func (h *Host) verify(ctx context.Context, s *secret, r *Report) error {
 			return fmt.Errorf("the new password was not verified: %w; repeat the command", err)
 		}
 	}
-	r.did("%s: the new password works, and the old one is rejected.", s)
-	return h.mark(ctx, s, map[string]string{retiredKey: fmt.Sprint(s.version - 1)})
+	through := strings.Join(tested, ", ")
+	r.did("%s: the new password works, and the old one is rejected. Only this database was tested, through %s.", s, through)
+	return h.mark(ctx, s, map[string]string{retiredKey: fmt.Sprint(s.version - 1), RejectedBy: fmt.Sprintf("%.200s (through %.200s)", s.account, through)})
 }

@@ -178,7 +178,7 @@ func (h *Host) copies(ctx context.Context, s *secret) (all []string, err error) 
 		if _, err := h.had(ctx, e, ""); err != nil {
 			return nil, err
 		}
-		if e.value == s.value || distinctive(s.value) && strings.Contains(e.value, s.value) {
+		if e.contains(s.value) {
 			all = append(all, e.location.String()+" has the same password, and would keep it")
 		}
 	}

@@ -23,7 +23,7 @@ import (
 const (
 	fieldKey    = "adopted_field"
 	wholeKey    = "adopted_whole"
-	nameKey     = "adopted_key"
+	purposeKey  = "adopted_purpose"
 	marginsKey  = "adopted_margins"
 	accountKey  = "account"
 	exposedKey  = "exposed_version"       // the newest version that was in plaintext
@@ -60,9 +60,9 @@ type secret struct {
 	whole        bool
 	// margins are the lengths of the text before and after the credential in the value.
 	margins [2]int
-	// key is the name that the value had in its first file.
-	key    string
-	custom map[string]string
+	// purpose is purposeOf the value's first place.
+	purpose string
+	custom  map[string]string
 	// blockers are the users that a planned rotation would leave behind.
 	blockers []string
 }
@@ -112,7 +112,7 @@ func (h *Host) read(ctx context.Context, at location) (*secret, error) {
 	custom := stored.Metadata.Custom
 	s := &secret{
 		location: at, field: custom[fieldKey], role: stored.Field(roleField), version: stored.Version, created: stored.Created,
-		account: accountIn(custom), whole: custom[wholeKey] != "", custom: custom, key: custom[nameKey],
+		account: accountIn(custom), whole: custom[wholeKey] != "", custom: custom, purpose: custom[purposeKey],
 	}
 	_, _ = fmt.Sscan(custom[marginsKey], &s.margins[0], &s.margins[1])
 	if s.value = s.valueIn(stored); s.role != "" {

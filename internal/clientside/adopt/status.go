@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
@@ -37,6 +36,9 @@ func (h *Host) status(ctx context.Context, until time.Time) (*Report, error) {
 			r.remains("%s is not a link to the agent's file. Deploy the link, adopt the file again, or undo it.", f.Path)
 		}
 	}
+	for _, edit := range h.keptEdits(j.Files) {
+		r.remains("%s.", edit)
+	}
 	for _, s := range j.Skipped {
 		if exists(s.Path) {
 			r.remains("%s was skipped: %s.", s.Path, s.Reason)
@@ -66,8 +68,10 @@ func (h *Host) status(ctx context.Context, until time.Time) (*Report, error) {
 	} else if err := h.delivered(secrets, files...); err != nil {
 		r.remains("Delivery: %v.", err)
 	}
+	var all []*secret
 	for _, at := range used {
 		s := secrets[at]
+		all = append(all, s)
 		if s.account != nil {
 			r.failed(s, h.checkCopies(ctx, s, secrets))
 			// A server's own identity cannot read it for another service's secret.
@@ -85,6 +89,7 @@ func (h *Host) status(ctx context.Context, until time.Time) (*Report, error) {
 			}
 		}
 	}
+	h.reportRemnants(ctx, r, all...)
 	return r, nil
 }
 
@@ -120,7 +125,7 @@ func (h *Host) checkCopies(ctx context.Context, s *secret, others map[location]*
 	versions, _ := h.history(ctx, s) // a server's own identity may not read them
 	for _, at := range secretsOf(h.journal.Files...) {
 		for _, old := range versions {
-			if o := others[at]; o.account == nil && old != s.value && (o.value == old || distinctive(old) && strings.Contains(o.value, old)) {
+			if o := others[at]; o.account == nil && old != s.value && old != "" && o.contains(old) {
 				return fmt.Errorf("%s still has an earlier password; run `conclave adopt replace %[1]s`", o.name())
 			}
 		}

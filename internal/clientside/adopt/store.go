@@ -37,7 +37,7 @@ func (h *Host) store(ctx context.Context, s *secret) (err error) {
 	custom := exposedAt(1, time.Time{})
 	custom[exposure.IssuedBy] = exposure.Elsewhere
 	if s.account == nil {
-		custom[nameKey] = s.key
+		custom[purposeKey] = s.purpose
 	}
 	if s.margins != [2]int{} {
 		custom[marginsKey] = fmt.Sprint(s.margins[0], s.margins[1])

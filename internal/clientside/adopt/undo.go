@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/conclave-secrets/conclave/agent"
 	"github.com/conclave-secrets/conclave/client"
@@ -33,6 +34,9 @@ func (h *Host) Undo(ctx context.Context, paths []string, force bool) (*Report, e
 	}
 	if len(paths) == 0 {
 		files = slices.Clone(h.journal.Files)
+	}
+	if kept := h.keptEdits(files); kept != nil && !force {
+		return nil, fmt.Errorf("%s; or add --force to discard that", strings.Join(kept, "; "))
 	}
 	unlock, err := h.lock()
 	if err != nil {
@@ -77,6 +81,9 @@ func (h *Host) undo(ctx context.Context, files []*file, originals map[*file][]by
 			r.remains("%s was not restored: %v. Check it and repeat the command, or add --force.", f.Path, err)
 			continue
 		}
+		if kept := agent.KeptEdits(h.directory(), f.output()); force && kept != nil && removeAll(kept...) == nil {
+			r.did("Discarded the earlier edits of %s.", f.Path)
+		}
 		j.Files = slices.DeleteFunc(j.Files, func(other *file) bool { return other == f })
 		j.Skipped = append(j.Skipped, skipped{f.Path, "its adoption was undone; adopt it again", distinct(secretsOf(f), f.Holds)})
 	}
@@ -93,8 +100,12 @@ func (h *Host) undo(ctx context.Context, files []*file, originals map[*file][]by
 func (h *Host) current(ctx context.Context, files []*file, force bool, r *Report) (contents map[*file][]byte, err error) {
 	secrets, outage := h.readAll(ctx, secretsOf(files...))
 	// In an outage, the agent's files are restored with their edits.
-	if outage == nil && !force && len(files) > 0 {
-		if err := h.checkEdits(ctx); err != nil {
+	if outage == nil && len(files) > 0 {
+		var discarded []*file
+		if force {
+			discarded = files
+		}
+		if err := h.checkEdits(ctx, discarded...); err != nil {
 			return nil, err
 		}
 	}

@@ -74,7 +74,7 @@ func listText(all *conclavev1.Findings) fmt.Stringer {
 	return text
 }
 
-func findingText(c *cobra.Command, f *conclavev1.Finding) fmt.Stringer {
+func findingText(c *cobra.Command, f *conclavev1.Finding, proof []string) fmt.Stringer {
 	facts := cli.Facts{
 		{"Finding", f.Id},
 		{"State", f.State},
@@ -111,7 +111,7 @@ func findingText(c *cobra.Command, f *conclavev1.Finding) fmt.Stringer {
 		}
 		text = append(text, t)
 	}
-	if lines := advice(c, f); len(lines) > 0 {
+	if lines := slices.Concat(proof, advice(c, f)); len(lines) > 0 {
 		text = append(text, cli.Line(strings.Join(lines, "\n")))
 	}
 	return text

@@ -1,0 +1,85 @@
+//go:build linux
+
+package adopt
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/client"
+)
+
+// reportRemnants names the other servers and the unused secrets that keep an earlier value.
+func (h *Host) reportRemnants(ctx context.Context, r *Report, secrets ...*secret) {
+	var c *catalog
+	for _, s := range secrets {
+		if s.version == 1 {
+			continue
+		}
+		for _, x := range s.servers() {
+			if x.Blocker != "" && x.serial != h.journal.Serial {
+				r.remains("%s: on %s, %s. Repeat `conclave adopt` there.", s.name(), x, x.Blocker)
+			}
+		}
+		var err error
+		if c == nil {
+			c, err = h.catalog(ctx)
+		}
+		if err == nil && c.hasApp {
+			err = errors.Join(h.reportPlaintext(ctx, r, c, s), h.reportUnused(ctx, r, c, s))
+		}
+		if errors.Is(err, client.ErrDenied) || err == nil && !c.hasApp {
+			r.did("%s: log in to check for servers and secrets that keep an earlier value.", s.name())
+		} else {
+			r.failed(s, err)
+		}
+	}
+}
+
+func (h *Host) reportPlaintext(ctx context.Context, r *Report, c *catalog, s *secret) error {
+	all, err := h.describeLeftovers(ctx, c, func(_ location, l leftover) string {
+		if n := l.Holds[s.Path]; n > 0 && n < s.version {
+			return fmt.Sprintf("still has version %d, so its program may be locked out", n)
+		}
+		return ""
+	})
+	for _, problem := range all {
+		r.remains("%s: %s.", s.name(), problem)
+	}
+	return err
+}
+
+func (h *Host) reportUnused(ctx context.Context, r *Report, c *catalog, s *secret) error {
+	versions, err := h.history(ctx, s)
+	if err != nil {
+		return err
+	}
+	for _, e := range c.entries {
+		if e.location == s.location || len(e.servers()) > 0 || e.account != nil && !e.account.Same(s.account) {
+			continue
+		}
+		if _, err := h.had(ctx, e, ""); err != nil {
+			return err
+		}
+		for _, old := range versions {
+			if old != "" && old != s.value && e.contains(old) {
+				r.remains("%s has an earlier value of %s, which keeps its leak open, and no adopted file uses it. If nothing else needs it, run `conclave kv metadata purge %[1]s`.", e.location, s.name())
+				break
+			}
+		}
+	}
+	return nil
+}
+
+// contains reports whether a secret is a value or has it in its text, also as part of a URL.
+func (s *secret) contains(value string) bool {
+	forms := []string{url.UserPassword("", value).String() + "@"}
+	if distinctive(value) {
+		forms = append(forms, value, url.QueryEscape(value))
+	}
+	return s.value == value || slices.ContainsFunc(forms, func(form string) bool { return strings.Contains(s.value, form) })
+}
