@@ -146,7 +146,7 @@ func TestIndependentReadersAgree(t *testing.T) {
 		{"a.toml", "", "KEY = VALUE\n", "", "toml-single toml-double", python("tomllib", "tomllib.load(open('f','rb')).values()"), "ex"}, // escapes of TOML 1.1
 		{"python.ini", "[s]\n", "KEY = VALUE\n", "", "ini-plain ini-bare ini-percent", python("configparser as c; p=c.RawConfigParser(); p.read('f')", "p['s'].values()"), `"'`},
 		{"php.ini", "", "KEY = VALUE\n", "", "ini-single ini-double", program("php", "-nr", `foreach (parse_ini_file('f') as $v) echo $v, "\0";`), ""},
-		{"a.properties", "", "KEY=VALUE\n", "", "properties properties-stored", byProperties, "😀"},
+		{"a.properties", "", "KEY=VALUE\n", "", "properties properties-stored", byProperties, "😀\r"}, // unlike Java, it does not continue a line after CRLF
 		{"text.xml", "<a>", "<b>VALUE</b>", "</a>", "xml-text xml-text-least xml-text-all xml-cdata", byXML, ""},
 		{"attribute.xml", "<a>", "<b v=VALUE/>", "</a>", "xml-double xml-double-least xml-double-all xml-single xml-single-least xml-single-all", byXML, ""},
 		{"wp-config.php", "<?php\n", "define('KEY', VALUE);\n", "", "php-single php-single-least php-double", program("php", "-nr", `require './f'; foreach (get_defined_constants(true)['user'] as $v) echo $v, "\0";`), ""},
