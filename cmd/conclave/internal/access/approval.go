@@ -31,7 +31,7 @@ func approvalList() *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List your requests, and those that you can approve", Args: cli.Positional(),
 		RunE: func(c *cobra.Command, _ []string) error {
-			all, err := callRoute(c, "read", approvalsPath, nil, new(conclavev1.ApprovalRequests))
+			all, err := cli.CallRoute(c, "read", approvalsPath, nil, new(conclavev1.ApprovalRequests))
 			if err != nil {
 				return err
 			}
@@ -48,7 +48,7 @@ func approvalList() *cobra.Command {
 }
 
 func readApproval(c *cobra.Command, id string) (*conclavev1.ApprovalRequest, error) {
-	return callRoute(c, "read", approvalsPath+"/"+id, nil, new(conclavev1.ApprovalRequest))
+	return cli.CallRoute(c, "read", approvalsPath+"/"+id, nil, new(conclavev1.ApprovalRequest))
 }
 
 func approvalShow() *cobra.Command {
@@ -128,7 +128,7 @@ func approvalApprove() *cobra.Command {
 					return err
 				}
 			}
-			if r, err = callRoute(c, "write", approvalsPath+"/"+r.Id+"/approve", in, r); err != nil {
+			if r, err = cli.CallRoute(c, "write", approvalsPath+"/"+r.Id+"/approve", in, r); err != nil {
 				return err
 			}
 			next := "The request needs more approvals."
@@ -152,7 +152,7 @@ func approvalDeny() *cobra.Command {
 		Use: "deny ID", Short: "Deny a request, even if it was approved", Args: cli.Positional("ID"),
 		Example: `  conclave approval deny 9d1c... --comment "use the staging database"`,
 		RunE: func(c *cobra.Command, args []string) error {
-			r, err := callRoute(c, "write", approvalsPath+"/"+args[0]+"/deny", in, new(conclavev1.ApprovalRequest))
+			r, err := cli.CallRoute(c, "write", approvalsPath+"/"+args[0]+"/deny", in, new(conclavev1.ApprovalRequest))
 			if err != nil {
 				return err
 			}
@@ -197,7 +197,7 @@ func approvalCancel() *cobra.Command {
 	return &cobra.Command{
 		Use: "cancel ID", Short: "Cancel your request", Args: cli.Positional("ID"),
 		RunE: func(c *cobra.Command, args []string) error {
-			if _, err := callRoute(c, "delete", approvalsPath+"/"+args[0], nil, new(conclavev1.Nothing)); err != nil {
+			if _, err := cli.CallRoute(c, "delete", approvalsPath+"/"+args[0], nil, new(conclavev1.Nothing)); err != nil {
 				return err
 			}
 			return cli.Show(c, map[string]string{"id": args[0]}, cli.Linef("Canceled the request %s.", args[0]))

@@ -49,7 +49,7 @@ flag, omitted settings keep their values; without it, they get their defaults.`,
 			if err := cli.Confirm(c, "Every %s of %s will need approval, and so will undoing this.", what, cli.Printable(path)); err != nil {
 				return err
 			}
-			r, err := callRoute(c, "write", requirementsPath+"/"+path, in, new(conclavev1.ApprovalRequirement))
+			r, err := cli.CallRoute(c, "write", requirementsPath+"/"+path, in, new(conclavev1.ApprovalRequirement))
 			if err != nil {
 				return err
 			}
@@ -70,7 +70,7 @@ flag, omitted settings keep their values; without it, they get their defaults.`,
 
 // keepSettings fills in the omitted flags from the existing requirement, if there is one.
 func keepSettings(c *cobra.Command, path string, in *conclavev1.ApprovalRequirement) error {
-	stored, err := callRoute(c, "read", requirementsPath+"/"+path, nil, new(conclavev1.ApprovalRequirement))
+	stored, err := cli.CallRoute(c, "read", requirementsPath+"/"+path, nil, new(conclavev1.ApprovalRequirement))
 	if errors.Is(err, client.ErrNotFound) {
 		return nil
 	}
@@ -90,7 +90,7 @@ func approvalLift() *cobra.Command {
 		Example: `  conclave approval lift secret/prod/root --request-approval "account is closed"`,
 		RunE: func(c *cobra.Command, args []string) error {
 			path := cli.TrimSlash(args[0])
-			if _, err := callRoute(c, "delete", requirementsPath+"/"+path, nil, new(conclavev1.Nothing)); err != nil {
+			if _, err := cli.CallRoute(c, "delete", requirementsPath+"/"+path, nil, new(conclavev1.Nothing)); err != nil {
 				return err
 			}
 			return cli.Show(c, map[string]string{"path": path}, cli.Linef("Lifted the requirement of %s.", cli.Printable(path)))
@@ -102,7 +102,7 @@ func approvalRequirements() *cobra.Command {
 	return &cobra.Command{
 		Use: "requirements", Short: "List the secrets, directories and mounts that require approval", Args: cli.Positional(),
 		RunE: func(c *cobra.Command, _ []string) error {
-			all, err := callRoute(c, "read", requirementsPath, nil, new(conclavev1.ApprovalRequirements))
+			all, err := cli.CallRoute(c, "read", requirementsPath, nil, new(conclavev1.ApprovalRequirements))
 			if err != nil {
 				return err
 			}

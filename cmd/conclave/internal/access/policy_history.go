@@ -11,7 +11,7 @@ import (
 )
 
 func readHistory(c *cobra.Command, name string, in *conclavev1.PolicyHistoryRequest) (*conclavev1.PolicyHistory, error) {
-	return callRoute(c, "read", "sys/policies/history/"+name, in, new(conclavev1.PolicyHistory))
+	return cli.CallRoute(c, "read", "sys/policies/history/"+name, in, new(conclavev1.PolicyHistory))
 }
 
 // readVersion returns a version of a policy with its changes since another. 0 is the newest version
@@ -109,7 +109,7 @@ func rollBack(c *cobra.Command, name string, version uint32) error {
 	if err := cli.Confirm(c, "This changes the policy %s immediately.", name); err != nil {
 		return err
 	}
-	if _, err := callRoute(c, "write", "sys/policies/acl/"+name, &conclavev1.WritePolicyRequest{Policy: v.Policy}, new(conclavev1.Nothing)); err != nil {
+	if _, err := cli.CallRoute(c, "write", "sys/policies/acl/"+name, &conclavev1.WritePolicyRequest{Policy: v.Policy}, new(conclavev1.Nothing)); err != nil {
 		return err
 	}
 	return cli.Show(c, map[string]any{"name": name, "restored_version": version}, cli.Linef("Restored version %d of the policy %s.", version, name))

@@ -23,7 +23,7 @@ and shares them, and manages apps and members.`,
 			if in.Member = args[1]; in.Role == "" {
 				return cli.Usagef("specify --role viewer, developer or admin")
 			}
-			r, err := call(c, "write", path+"/add", in, new(conclavev1.MemberReport))
+			r, err := cli.CallRoute(c, "write", path+"/add", in, new(conclavev1.MemberReport))
 			if err != nil {
 				return err
 			}
@@ -46,7 +46,7 @@ remains. To see the report again later, add --dry-run.`,
 		Example: "  conclave team remove web bob\n  conclave team remove web bob --env prod",
 		RunE: onTeam(func(c *cobra.Command, path string, args []string) error {
 			in.Member = args[1]
-			r, err := call(c, "write", path+"/remove", in, new(conclavev1.MemberReport))
+			r, err := cli.CallRoute(c, "write", path+"/remove", in, new(conclavev1.MemberReport))
 			if err != nil {
 				return err
 			}
@@ -76,7 +76,7 @@ NAME is a login name, METHOD:NAME, or the name or ID of an entity.`,
 					return err
 				}
 			}
-			r, err := call(c, "write", "sys/access/offboard", in, new(conclavev1.MemberReport))
+			r, err := cli.CallRoute(c, "write", "sys/access/offboard", in, new(conclavev1.MemberReport))
 			if err != nil {
 				return err
 			}

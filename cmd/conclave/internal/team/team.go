@@ -5,8 +5,6 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/protobuf/encoding/protojson"
-	"google.golang.org/protobuf/proto"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
@@ -15,24 +13,6 @@ import (
 // Command returns "conclave team".
 func Command() *cobra.Command {
 	return cli.Group("team", "Manage teams and their members", createCommand(), listCommand(), showCommand(), addCommand(), removeCommand(), deleteCommand())
-}
-
-// call sends a request, and prints the warnings of the response.
-func call[Out proto.Message](c *cobra.Command, verb, path string, in proto.Message, out Out) (Out, error) {
-	input, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(in)
-	if err != nil {
-		return out, cli.Usagef("an argument is not valid UTF-8")
-	}
-	cluster, err := cli.Connect(c)
-	if err != nil {
-		return out, err
-	}
-	r, err := cluster.Generic().Call(c.Context(), &conclavev1.CallRequest{Verb: verb, Path: path, Input: input})
-	if err != nil {
-		return out, err
-	}
-	cli.ShowWarnings(c, r)
-	return out, protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(r.Output, out)
 }
 
 // onTeam passes the API path of the team in the first argument. A slash would select another route,
@@ -57,7 +37,7 @@ func createCommand() *cobra.Command {
 Repeat the command to add environments or admins. It removes nothing.`,
 		Example: "  conclave team create web --admin alice\n  conclave team create web --env qa --admin alice",
 		RunE: onTeam(func(c *cobra.Command, path string, _ []string) error {
-			r, err := call(c, "write", path, in, new(conclavev1.WriteTeamResponse))
+			r, err := cli.CallRoute(c, "write", path, in, new(conclavev1.WriteTeamResponse))
 			if err != nil {
 				return err
 			}
@@ -76,7 +56,7 @@ func listCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List your teams and roles", Args: cli.Positional(), Example: "  conclave team list",
 		RunE: func(c *cobra.Command, _ []string) error {
-			r, err := call(c, "read", "sys/teams", new(conclavev1.ListTeamsRequest), new(conclavev1.ListTeamsResponse))
+			r, err := cli.CallRoute(c, "read", "sys/teams", new(conclavev1.ListTeamsRequest), new(conclavev1.ListTeamsResponse))
 			if err != nil {
 				return err
 			}
@@ -97,7 +77,7 @@ func showCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "show TEAM", Short: "Show a team's members and their roles", Args: cli.Positional("TEAM"), Example: "  conclave team show web",
 		RunE: onTeam(func(c *cobra.Command, path string, _ []string) error {
-			t, err := call(c, "read", path, new(conclavev1.TeamRequest), new(conclavev1.Team))
+			t, err := cli.CallRoute(c, "read", path, new(conclavev1.TeamRequest), new(conclavev1.Team))
 			if err != nil {
 				return err
 			}
@@ -114,7 +94,7 @@ func deleteCommand() *cobra.Command {
 			if err := cli.Confirm(c, "This deletes the team %s, and all its members lose their roles.", cli.Printable(args[0])); err != nil {
 				return err
 			}
-			t, err := call(c, "delete", path, new(conclavev1.TeamRequest), new(conclavev1.Team))
+			t, err := cli.CallRoute(c, "delete", path, new(conclavev1.TeamRequest), new(conclavev1.Team))
 			if err != nil {
 				return err
 			}
