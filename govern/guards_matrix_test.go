@@ -14,7 +14,7 @@ import (
 )
 
 // beyondPolicies are the ways that policies do not close, because they evaluate the requested path.
-// docs/govern/guards.md lists them.
+// docs/reference/guards.md lists them.
 var beyondPolicies = map[string]string{
 	"write sys/remount":             "leak",
 	"write sys/mounts/*/tune":       "leak",

@@ -136,7 +136,7 @@ This page lists the ways in which a stored secret or credential leaves the clust
 
 ## Authorization
 
-Every request in the table passes the same authorization step. Policies and [shares](../secrets/sharing.md) evaluate the requested path. Break-glass orders and approval requirements evaluate every secret that the request affects; see [Guards](../govern/guards.md).
+Every request in the table passes the same authorization step. Policies and [shares](../secrets/sharing.md) evaluate the requested path. Break-glass orders and approval requirements evaluate every secret that the request affects; see [Guards](guards.md).
 
 - A request that needs [approval](../govern/approvals.md) is authorized when it is sent, and again when it runs.
 - A watch authorizes each value that it sends as a separate read.

@@ -27,8 +27,8 @@ type procedure struct {
 }
 
 var procedures = map[string]procedure{
-	"Pair two clusters":           {func(*clusters) {}, (*clusters).failOver, 1},
-	"Require consent for pairing": {func(*clusters) {}, (*clusters).failOver, 2},
+	"Pair without consent": {func(*clusters) {}, (*clusters).failOver, 1},
+	"Pair two clusters":    {func(*clusters) {}, (*clusters).failOver, 2},
 	"Stop requiring consent": {
 		func(c *clusters) { c.east.must("write", "sys/dr/config", fields{"require_consent": true}) },
 		func(c *clusters) remote { c.pair(); return c.east }, 1,
