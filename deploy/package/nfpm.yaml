@@ -37,7 +37,7 @@ contents:
   - {src: "docs/operate/*.md", dst: /usr/share/doc/conclave/docs/operate/, file_info: {mode: 0644}}
   - {src: "docs/reference/*.md", dst: /usr/share/doc/conclave/docs/reference/, file_info: {mode: 0644}}
   - {src: "docs/internals/*.md", dst: /usr/share/doc/conclave/docs/internals/, file_info: {mode: 0644}}
-  - {src: "docs/internals/adr/*.md", dst: /usr/share/doc/conclave/docs/internals/adr/, file_info: {mode: 0644}}
+  - {src: "docs/internals/design/*.md", dst: /usr/share/doc/conclave/docs/internals/design/, file_info: {mode: 0644}}
   - {src: "api/conclave/v1/*.proto", dst: /usr/share/doc/conclave/api/conclave/v1/, file_info: {mode: 0644}}
   - {src: deploy/package/conclave.hcl, dst: /usr/share/doc/conclave/deploy/package/conclave.hcl, file_info: {mode: 0644}}
   - {src: "deploy/three-sites/*.hcl", dst: /usr/share/doc/conclave/deploy/three-sites/, file_info: {mode: 0644}}

@@ -63,7 +63,7 @@ func parseTree(source fs.FS) (parsed []sourceFile, err error) {
 			return err
 		}
 		if d.IsDir() {
-			if name := d.Name(); path != "." && (strings.HasPrefix(name, ".") || name == "testdata" || name == "bin" || name == "dist" || name == "node_modules") {
+			if isSkipped(d.Name()) {
 				return fs.SkipDir
 			}
 			return nil
@@ -81,6 +81,11 @@ func parseTree(source fs.FS) (parsed []sourceFile, err error) {
 		return err
 	})
 	return parsed, err
+}
+
+// isSkipped reports whether a directory with this name has no source to check.
+func isSkipped(name string) bool {
+	return name != "." && strings.HasPrefix(name, ".") || slices.Contains([]string{"testdata", "bin", "dist", "node_modules"}, name)
 }
 
 // within reports whether a path is one of the directories, or is inside one.

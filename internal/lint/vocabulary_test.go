@@ -4,6 +4,7 @@ import (
 	"go/ast"
 	"go/token"
 	"os"
+	"path"
 	"path/filepath"
 	"regexp"
 	"strconv"
@@ -93,7 +94,7 @@ func TestVocabularyOfTheManual(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, page := range append(testguide.Pages(t), testguide.Page{Path: "CHANGELOG.md", Text: string(changelog)}) {
-		if strings.HasPrefix(page.Path, "docs/internals/") {
+		if path.Dir(page.Path) == "docs/internals" {
 			continue
 		}
 		for _, problem := range pageProblems(page) {
