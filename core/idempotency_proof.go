@@ -14,7 +14,8 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 )
 
-// A stored response goes only to a caller with the same proof (ADR 117).
+// A stored response goes only to a caller with the same proof
+// (docs/internals/design/requests.md#stored-responses).
 
 // proof distinguishes callers whose stored responses share a directory. It is nil for a token,
 // which has its own directory.

@@ -12,10 +12,10 @@ import (
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
-// A write with a local idempotency key takes effect once, without a new record for its answer (ADR
-// 88). If the leader received the request itself, it keeps the answer in memory and learns the
-// outcome from its own log. A node that forwards the request names a slot, whose record the leader
-// overwrites.
+// A write with a local idempotency key takes effect once, without a new record for its answer
+// (docs/internals/design/requests.md#http-retries). If the leader received the request itself, it
+// keeps the answer in memory and learns the outcome from its own log. A node that forwards the
+// request names a slot, whose record the leader overwrites.
 
 // SettleWithin is the longest that a client waits to learn the outcome of its write. A cluster
 // elects a leader sooner, and Vault's clients wait for a minute.

@@ -13,7 +13,7 @@ import (
 
 // readAs sends a read or list for a caller of the root namespace who is already authenticated. The
 // request is authorized and audited like any other, but not charged. Evidence is built from such
-// reads (ADR 96).
+// reads (docs/internals/design/governance.md#evidence).
 func (c *Core) readAs(ctx context.Context, caller *access.Caller, namespace string, verb engine.Verb, path string, in proto.Message) (proto.Message, error) {
 	if verb.Changes() || caller == nil || caller.Namespace != "" {
 		return nil, fault.New(fault.Internal, "a node can only read for a caller of the root namespace")

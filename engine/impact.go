@@ -12,7 +12,7 @@ import (
 )
 
 // Impact declares the effects of a route. Core decides from it before the route runs, and rejects
-// writes that it does not cover. See ADR 115.
+// writes that it does not cover. See docs/internals/design/access.md#route-impact.
 type Impact struct {
 	Action impact.Action
 	Access impact.Access

@@ -53,7 +53,7 @@ func (s *Policies) Permit(ctx context.Context, tx *state.Tx, now time.Time, d Ch
 	}
 	for _, name := range Sorted(d.Gives) {
 		if has, err := s.Holds(CallerOf(ctx), tx.View, name, now); err != nil || !has && !inject.Off("identity-gives") {
-			return fault.Wrap(err, fault.Denied, "you can grant only policies that you hold in full, unless you have the sudo capability on the path")
+			return fault.Wrap(err, fault.Denied, "you can grant a policy only if you have all of its permissions, unless you have the sudo capability on the path")
 		}
 	}
 	return nil

@@ -7,7 +7,8 @@ import (
 
 // RenewalsPrefix begins the records of renewed certificates, SERIAL/FINGERPRINT as below
 // CertificatesPrefix. Index.Owner is the record of the first certificate, which represents the
-// caller. Whatever names that record therefore applies to all renewals (ADR 60).
+// caller. Whatever names that record therefore applies to all renewals
+// (docs/internals/design/access.md#certificate-renewal).
 const RenewalsPrefix = "core/certificate-renewals/"
 
 // CertificateRecord returns the record that represents the holder of the certificate at a path

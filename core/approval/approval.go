@@ -1,7 +1,8 @@
 // Package approval holds requests until other people have approved them.
 //
 // It stores the request, never a response. An approved request is authorized again and runs in the
-// transaction that marks it as used, so it takes effect at most once. See ADR 91.
+// transaction that marks it as used, so it takes effect at most once. See
+// docs/internals/design/access.md#approvals.
 package approval
 
 import (

@@ -8,7 +8,8 @@ import (
 	"github.com/conclave-secrets/conclave/fsm"
 )
 
-// openClock holds a Clock, encoded like openTime: first 1 and Seen, then the gaps. See ADR 123.
+// openClock holds a Clock, encoded like openTime: first 1 and Seen, then the gaps. See
+// docs/internals/design/cluster.md#verified-time.
 const openClock = "time/verified"
 
 var clockName = fsm.Open(openClock)

@@ -2,7 +2,8 @@
 // existing users.
 //
 // AWS chooses the secret of a key and shows it once, so an intent cannot fix the value. A key whose
-// response was lost is found by listing its user's keys, and is deleted. See ADR 108.
+// response was lost is found by listing its user's keys, and is deleted. See
+// docs/internals/design/secrets.md#aws-keys.
 package aws
 
 import (

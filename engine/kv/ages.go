@@ -13,7 +13,7 @@ import (
 
 // Each field of the newest version has the time at which its value first appeared, under any name.
 // Times are stored as milliseconds before origin.made, and omitted while they are all zero. See
-// ADR 120.
+// docs/internals/design/secrets.md#age-of-fields.
 
 // fieldHistory is what a rollback needs to know about the fields of an earlier version.
 type fieldHistory struct {

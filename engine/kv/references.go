@@ -17,7 +17,7 @@ import (
 )
 
 // The references of a version are stored beside its value, as a GetResponse with no other field.
-// See ADR 129.
+// See docs/internals/design/secrets.md#variables.
 
 // maxReferences bounds their encoded size.
 const maxReferences = 128 << 10

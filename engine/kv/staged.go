@@ -16,9 +16,9 @@ import (
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
-// The AWS Secrets Manager API names versions by ID and by staging label (ADR 106). AWSCURRENT is
-// always on the newest KV version. A value that has never had that label is a draft, which has no
-// number.
+// The AWS Secrets Manager API names versions by ID and by staging label
+// (docs/internals/design/secrets.md#staging-labels). AWSCURRENT is always on the newest KV version.
+// A value that has never had that label is a draft, which has no number.
 const (
 	labelCurrent  = "AWSCURRENT"
 	labelPending  = "AWSPENDING"

@@ -2,7 +2,8 @@
 //
 // Keys and issuers are separate records, which the catalog indexes. Issuers with the same subject
 // and key are one CA, and share its revocations and its CRL. A revocation is a record of its own.
-// No CRL is stored: each node derives the same bytes from those records (ADR 70).
+// No CRL is stored: each node derives the same bytes from those records
+// (docs/internals/design/certificates.md#crls).
 package pki
 
 import (

@@ -3,8 +3,8 @@
 //
 // Operations are read-only writes: any node serves them from parsed keys, and counts them in
 // memory. A version that an automatic rotation creates encrypts only once a backup holds it. A
-// deleted key waits before it is destroyed, and its destruction leaves a signed receipt. See ADRs
-// 78 to 80.
+// deleted key waits before it is destroyed, and its destruction leaves a signed receipt. See
+// docs/internals/design/certificates.md.
 package transit
 
 import (

@@ -3,7 +3,8 @@
 // An order is a statement that approvers sign with their certificates. The last approval puts it in
 // force, in one entry: from then on package cutoff refuses calls by it. The leader's job does the
 // rest, see steps.go. Each step is committed with the status of its targets, so any leader goes on
-// where the last one stopped. ADR 14 has the reasons.
+// where the last one stopped. docs/internals/design/governance.md#break-glass-orders has the
+// reasons.
 package breakglass
 
 import (

@@ -1,7 +1,8 @@
 // Package effective answers who has access to which secret.
 //
 // It builds the ACL of every way to authenticate with the code that requests use, and asks those
-// ACLs. Secrets that the same rules match form a class, which is evaluated once (ADR 93).
+// ACLs. Secrets that the same rules match form a class, which is evaluated once
+// (docs/internals/design/governance.md#effective-access).
 package effective
 
 import (

@@ -2,7 +2,8 @@
 // daily.
 //
 // The leader evaluates the items (package collect), writes the pack (internal/evidencepack) and
-// stores it in parts, from where the author and the person who signs off download it. See ADR 96.
+// stores it in parts, from where the author and the person who signs off download it. See
+// docs/internals/design/governance.md#evidence.
 package evidence
 
 import (

@@ -1,5 +1,6 @@
 // Package review keeps access reviews: the grants of an owner's secrets at one time, a decision
-// about each, and the sign-off that applies the removals (ADR 94).
+// about each, and the sign-off that applies the removals
+// (docs/internals/design/governance.md#access-reviews).
 package review
 
 import (

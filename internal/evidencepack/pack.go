@@ -1,5 +1,6 @@
 // Package evidencepack is the file format of evidence packs: what a pack says, how the cluster
-// writes and signs it, and how an auditor verifies it offline. See ADR 97.
+// writes and signs it, and how an auditor verifies it offline. See
+// docs/internals/design/governance.md#pack-signatures.
 package evidencepack
 
 import (

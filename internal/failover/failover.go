@@ -1,5 +1,5 @@
 // Package failover has what a cluster tells clients about its pair, and what they conclude from it.
-// See ADR 124.
+// See docs/internals/design/clients.md#failover.
 package failover
 
 const (

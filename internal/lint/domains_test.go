@@ -60,8 +60,9 @@ func checkAsks(t tree) {
 
 // Routes return stored values, so a handler runs in one place, after authorization. The exception
 // is lifecycle/app, which authorizes its own changes of roles and policies, and runs no route of a
-// secrets engine (ADR 61). lifecycle/move runs only requests that core authorizes for it (ADR 115).
-// lifecycle/team compares versions that the policies and guards let its caller read.
+// secrets engine (docs/internals/design/access.md#apps). lifecycle/move runs only requests that
+// core authorizes for it (docs/internals/design/access.md#route-impact). lifecycle/team compares
+// versions that the policies and guards let its caller read.
 func TestRoutesRunInOnePlace(t *testing.T) { checkHandlers(repository(t)) }
 
 func checkHandlers(t tree) {

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// The SDK shares its module with the server (ADR 17), so only its imports keep Raft and the drivers
-// of databases out of programs and their go.mod.
+// The SDK shares its module with the server (docs/internals/design/code.md#the-sdk-module), so only
+// its imports keep Raft and the drivers of databases out of programs and their go.mod.
 func TestSDKLinksOnlyWhatItNeeds(t *testing.T) {
 	const grpc = "golang.org/x/net golang.org/x/sys golang.org/x/text google.golang.org/genproto/googleapis/rpc google.golang.org/grpc google.golang.org/protobuf"
 	for folder, modules := range map[string]string{"client": grpc, "client/faketest": grpc + " github.com/cloudflare/circl golang.org/x/crypto"} {

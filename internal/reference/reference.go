@@ -1,5 +1,5 @@
 // Package reference has the syntax and the scope of variables that refer to other secrets. The
-// server and the SDK share it. See ADR 129.
+// server and the SDK share it. See docs/internals/design/secrets.md#variables.
 package reference
 
 import (

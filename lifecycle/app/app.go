@@ -3,7 +3,8 @@
 //
 // The routes write policies and roles on behalf of callers who may not write them directly. A team
 // is therefore never asked for policy text or role fields. Both are derived from the request's
-// path, and delegation.go verifies that the caller holds all that the result grants (ADR 61).
+// path, and delegation.go verifies that the caller holds all that the result grants
+// (docs/internals/design/access.md#apps).
 package app
 
 import (

@@ -2,7 +2,8 @@
 // a one-time token, and renews it.
 //
 // A renewal is not a new caller. It extends the record of the first certificate, so leases, tokens,
-// shares, revocations and break-glass orders apply to it unchanged (ADR 60).
+// shares, revocations and break-glass orders apply to it unchanged
+// (docs/internals/design/access.md#certificate-renewal).
 package enrollment
 
 import (

@@ -1,5 +1,5 @@
 // Package move moves and copies KV secrets on the server, with their ages, approval requirements
-// and readers. See ADR 115.
+// and readers. See docs/internals/design/access.md#route-impact.
 package move
 
 import (

@@ -1,7 +1,8 @@
 // Package profile applies the production profile: the safe settings that are otherwise opt-in.
 //
 // The profile writes ordinary settings, which operators can read and change in the usual places.
-// Only the defaults of new mounts and namespaces depend on the profile afterward (ADR 62).
+// Only the defaults of new mounts and namespaces depend on the profile afterward
+// (docs/internals/design/access.md#the-production-profile).
 package profile
 
 import (

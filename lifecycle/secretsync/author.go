@@ -17,8 +17,8 @@ import (
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
-// A sync has no permissions of its own. Each value is authorized as a read by its author; see ADR
-// 103.
+// A sync has no permissions of its own. Each value is authorized as a read by its author; see
+// docs/internals/design/secrets.md#sync-permissions.
 
 // adoptCaller makes the caller of a request the author.
 func (s *Store) adoptCaller(ctx context.Context, call *engine.Call, y Sync) error {

@@ -2,7 +2,7 @@
 //
 // Nothing is queued in the state. The leader compares each secret with the records of its copies
 // (tasks.go), reads the store where they differ (decide.go), and commits a claim before it changes
-// anything there (deliver.go). See ADR 102.
+// anything there (deliver.go). See docs/internals/design/secrets.md#sync.
 package secretsync
 
 import (

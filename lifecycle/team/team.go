@@ -1,5 +1,6 @@
 // Package team manages the members of teams, and offboards people. A role is a generated policy and
-// an internal group, so the request path knows nothing about teams. See ADR 130.
+// an internal group, so the request path knows nothing about teams. See
+// docs/internals/design/access.md#teams.
 package team
 
 import (

@@ -1,5 +1,5 @@
 // Package variables presents the fields of an app's config as variables, and keeps the rules for
-// references. It stores nothing itself. See ADR 129.
+// references. It stores nothing itself. See docs/internals/design/secrets.md#variables.
 package variables
 
 import (

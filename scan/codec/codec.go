@@ -1,5 +1,6 @@
 // Package codec decodes the values of configuration files exactly, or not at all, and encodes a new
-// value for the place of an old one. Its errors never contain a value. See ADR 132.
+// value for the place of an old one. Its errors never contain a value. See
+// docs/internals/design/scanning.md#exact-decoding.
 package codec
 
 import (

@@ -223,7 +223,7 @@ type FoundCredential struct {
 	Names []string `protobuf:"bytes,6,rep,name=names,proto3" json:"names,omitempty"`
 	// The path of the role, connection or issuer that the credential belongs to.
 	Parent string `protobuf:"bytes,7,opt,name=parent,proto3" json:"parent,omitempty"`
-	// The time at which the secret part last changed.
+	// The time at which the secret material last changed.
 	Changed *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=changed,proto3" json:"changed,omitempty"`
 	// The time at which rotation is due.
 	Due *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=due,proto3" json:"due,omitempty"`

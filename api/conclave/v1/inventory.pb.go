@@ -276,12 +276,12 @@ type InventoryEntry struct {
 	Sensitivity string `protobuf:"bytes,6,opt,name=sensitivity,proto3" json:"sensitivity,omitempty"`
 	// The names of the labels that come from a role, a connection or the mount.
 	Inherited []string `protobuf:"bytes,7,rep,name=inherited,proto3" json:"inherited,omitempty"`
-	// The time at which the secret part last changed, or the oldest secret field if that is earlier. Absent
+	// The time at which the secret material last changed, or the oldest secret field if that is earlier. Absent
 	// if it is unknown.
 	Changed *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=changed,proto3" json:"changed,omitempty"`
 	// The time at which the credential expires.
 	Expires *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=expires,proto3" json:"expires,omitempty"`
-	// A number that increases when the secret part changes. 0 if the engine does not count changes.
+	// A number that increases when the secret material changes. 0 if the engine does not count changes.
 	Generation uint64 `protobuf:"varint,10,opt,name=generation,proto3" json:"generation,omitempty"`
 	// The path of the role, connection or issuer that the credential belongs to.
 	Parent string `protobuf:"bytes,11,opt,name=parent,proto3" json:"parent,omitempty"`

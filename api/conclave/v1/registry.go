@@ -10,7 +10,7 @@ import (
 // options has the extensions of options.proto. Their numbers are in protobuf's range for private
 // use, and the global registry panics when two packages of a program enter the same number. So
 // `make generate` has them entered here, and has Conclave's descriptors read by this registry. See
-// ADR 17.
+// docs/internals/design/code.md#protobuf-options.
 var options = new(protoregistry.Types)
 
 // ownExtensions enters extensions in options, and everything else in the global registry.

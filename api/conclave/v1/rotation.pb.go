@@ -603,7 +603,7 @@ type RotationState struct {
 	Environment string `protobuf:"bytes,4,opt,name=environment,proto3" json:"environment,omitempty"`
 	// The time at which the secret itself expires.
 	Expires *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=expires,proto3" json:"expires,omitempty"`
-	// The time at which the secret part last changed. Absent if it is unknown.
+	// The time at which the secret material last changed. Absent if it is unknown.
 	Rotated *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=rotated,proto3" json:"rotated,omitempty"`
 	// The time of the last read.
 	LastRead *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=last_read,json=lastRead,proto3" json:"last_read,omitempty"`
@@ -628,7 +628,7 @@ type RotationState struct {
 	Sensitivity string `protobuf:"bytes,16,opt,name=sensitivity,proto3" json:"sensitivity,omitempty"`
 	// The kind of credential, such as "secret" or "static-account".
 	Kind string `protobuf:"bytes,17,opt,name=kind,proto3" json:"kind,omitempty"`
-	// A number that increases when the secret part changes.
+	// A number that increases when the secret material changes.
 	Generation uint64 `protobuf:"varint,18,opt,name=generation,proto3" json:"generation,omitempty"`
 	// Present while the secret has a value that was declared compromised.
 	Compromised *CompromiseMark `protobuf:"bytes,19,opt,name=compromised,proto3" json:"compromised,omitempty"`

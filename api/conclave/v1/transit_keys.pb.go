@@ -413,7 +413,7 @@ func (x *TransitKeyVersion) GetCertificateChain() string {
 	return ""
 }
 
-// TransitKey describes a key without its secret parts.
+// TransitKey describes a key without its secret material.
 type TransitKey struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The name of the key.

@@ -29,7 +29,8 @@ import (
 
 // logsPrefix has a conclavev1.AuditGap for each audit log that has existed, at
 // CLUSTER/NODE/INCARNATION. Before is unset while a member writes the log. The records are
-// replicated and restored, so that a successor cluster knows which logs it lacks. See ADR 122.
+// replicated and restored, so that a successor cluster knows which logs it lacks. See
+// docs/internals/design/audit.md#the-register-of-logs.
 const logsPrefix = journal.AuditLogsPrefix
 
 // register is those records by their paths.

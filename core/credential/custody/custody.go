@@ -1,6 +1,6 @@
 // Package custody knows where the copies of an engine's keys are. It tells an engine when a
 // snapshot or the follower cluster holds a new key, and signs a receipt that names the copies when
-// a key is destroyed. See ADR 79.
+// a key is destroyed. See docs/internals/design/certificates.md#key-backups.
 package custody
 
 import (

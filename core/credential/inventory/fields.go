@@ -15,7 +15,8 @@ import (
 )
 
 // The mark of a KV secret has a keyed digest of each secret value. It lasts while any field has one
-// of these values, whatever the field's name or declaration. See ADR 120.
+// of these values, whatever the field's name or declaration. See
+// docs/internals/design/secrets.md#age-of-fields.
 
 // maxDigests keeps the marks for one page of an order's targets within one transaction.
 const maxDigests = 512

@@ -1,5 +1,6 @@
 // Package awssession enables the AWS Secrets Manager API for a namespace, and issues the
-// credentials that its clients sign with. transport/awsapi implements the protocol (ADR 105).
+// credentials that its clients sign with. transport/awsapi implements the protocol
+// (docs/internals/design/access.md#aws-sessions).
 package awssession
 
 import (

@@ -1,5 +1,6 @@
 // Package guard makes one decision for each secret that a request or job affects, from break-glass
-// orders and approval requirements, and rejects the writes that no decision covers. See ADR 115.
+// orders and approval requirements, and rejects the writes that no decision covers. See
+// docs/internals/design/access.md#route-impact.
 package guard
 
 import (

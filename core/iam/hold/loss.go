@@ -28,7 +28,8 @@ type Loss struct {
 }
 
 // BeginTimeline returns the changes by which a restore, a detected rollback, a quorum recovery or a
-// forced promotion takes effect. It needs no keys. See engine.Call.Timeline and ADR 121.
+// forced promotion takes effect. It needs no keys. See engine.Call.Timeline and
+// docs/internals/design/recovery.md#lost-writes.
 func BeginTimeline(s *fsm.State, l Loss, now time.Time) (fsm.Txn, error) {
 	_, held := s.Get(fsm.Open(state.OpenHeld))
 	record := proto.CloneOf(l.LostWrites)

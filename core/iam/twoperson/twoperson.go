@@ -1,5 +1,6 @@
 // Package twoperson decides whether a caller is a second person. Every approving route uses
-// CheckDistinct, the stricter CheckIndependent, or Check, which is the strictest. See ADR 90.
+// CheckDistinct, the stricter CheckIndependent, or Check, which is the strictest. See
+// docs/internals/design/access.md#the-two-person-rule.
 package twoperson
 
 import (

@@ -14,7 +14,8 @@ import (
 // never is the expiry of a snapshot that the schedule does not delete.
 const never = math.MaxInt64
 
-// fate is what the schedule does with a snapshot. ADR 31 explains the rules.
+// fate is what the schedule does with a snapshot.
+// docs/internals/design/recovery.md#snapshot-retention explains the rules.
 type fate struct {
 	// expires is when it is deleted if the schedule continues unchanged, in Unix seconds.
 	expires int64

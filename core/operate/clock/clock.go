@@ -1,5 +1,5 @@
 // Package clock notices large gaps in cluster time, and lets operators confirm the time.
-// See ADR 123.
+// See docs/internals/design/cluster.md#verified-time.
 package clock
 
 import (

@@ -1,5 +1,6 @@
 // Package lostwrites repeats or names the withdrawals of access that a restore, a rollback, a
-// quorum recovery or a forced promotion has lost. They come from audit logs. See ADR 121.
+// quorum recovery or a forced promotion has lost. They come from audit logs. See
+// docs/internals/design/recovery.md#lost-writes.
 package lostwrites
 
 import (

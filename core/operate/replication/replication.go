@@ -3,8 +3,8 @@
 // The two clusters of a pair have their own members, authority and key shares. The follower takes
 // over the keyring of the primary and pulls its sealed records, so it stores the same ciphertext
 // under the same names. It serves nobody but its operators. A promotion begins a new epoch, and a
-// primary that hears of a later promotion than its own stops serving. ADRs 18, 25 and 26 have the
-// reasons.
+// primary that hears of a later promotion than its own stops serving.
+// docs/internals/design/recovery.md has the reasons.
 package replication
 
 import (

@@ -3,7 +3,8 @@
 // The configuration of a node says how to reach a seal, and an encrypted record says which seals
 // the key holders have approved. For each approved seal, every node keeps a file with the root key,
 // encrypted under a seed that only this file uses. The node proves regularly that the seal decrypts
-// the file. Key shares work regardless. See ADR 81 and seal/DESIGN.md.
+// the file. Key shares work regardless. See docs/internals/design/cluster.md#seals and
+// seal/DESIGN.md.
 package seals
 
 import (

@@ -41,7 +41,8 @@ func isPublic(name []byte) bool {
 }
 
 // SecretFields returns the fields of a value in order, and says which of their values could grant
-// access. Ages, compromised marks and break-glass orders all use this definition. See ADR 120.
+// access. Ages, compromised marks and break-glass orders all use this definition. See
+// docs/internals/design/secrets.md#age-of-fields.
 func SecretFields(c conclavev1.Class, v Value, public Public) []engine.Field {
 	members := v.AppendMembers(nil)
 	fields := make([]engine.Field, len(members))

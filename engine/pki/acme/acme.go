@@ -3,7 +3,7 @@
 //
 // Any node serves the directory, nonces and renewal information without a write. Signed requests
 // are writes, so they reach the leader, which remembers the used nonces of its term in memory and
-// validates a challenge during the request. See ADR 72.
+// validates a challenge during the request. See docs/internals/design/certificates.md#acme.
 package acme
 
 import (

@@ -1,7 +1,8 @@
 // Package collect evaluates the evidence items.
 //
 // An item reads the cluster's own endpoints with the permissions of the pack's author. Whatever it
-// cannot read becomes a gap, and an item with a gap is never met (ADR 96).
+// cannot read becomes a gap, and an item with a gap is never met
+// (docs/internals/design/governance.md#evidence).
 package collect
 
 import (

@@ -1,4 +1,5 @@
-// Package cleanup deletes the entities that logins created and that nothing uses. See ADR 125.
+// Package cleanup deletes the entities that logins created and that nothing uses. See
+// docs/internals/design/access.md#entity-cleanup.
 package cleanup
 
 import (
