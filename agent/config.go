@@ -13,6 +13,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/agent/internal/render"
 	"github.com/conclave-secrets/conclave/agent/internal/volume"
+	"github.com/conclave-secrets/conclave/internal/editbox"
 )
 
 // Config says which files Serve writes, and how the program learns of changes.
@@ -69,10 +70,13 @@ type Output struct {
 	// Link is the absolute path of a symbolic link through which the program reads the file. While
 	// it points elsewhere, the agent reports a problem and does not confirm the file's secrets.
 	Link string
-	// ChangeRecord is the absolute path of a file on a disk, without secrets. With it, a changed
+	// ChangeRecord is the absolute path of a file on a disk, without plaintext. With it, a changed
 	// owner or group and a narrower mode outlast writes and reboots, and an edit is copied before
-	// it is replaced. It requires Link.
+	// it is replaced. It requires Link, whose directories then limit the readers.
 	ChangeRecord string
+	// ChangeKey is an X25519 public key in hex. With it, ChangeRecord has encrypted copies of
+	// edits.
+	ChangeKey string
 	// OnChange is done after the output has changed. An action that several outputs share is done
 	// once for a change of all of them.
 	OnChange []Action
@@ -187,8 +191,12 @@ func (o *Output) problems() (found []error) {
 		require(!o.Fields || o.Field == "", "use either one field or all fields")
 	}
 	require(o.Link == "" || filepath.IsAbs(o.Link), "link must be an absolute path")
-	require(o.ChangeRecord == "" || filepath.IsAbs(o.ChangeRecord) && o.Link != "" && o.Template != nil && !strings.Contains(o.Name, "/") && runtime.GOOS != "windows",
-		"change_record needs an absolute path, a link and a template name without slashes, and does not work on Windows")
+	require(o.ChangeRecord == "" || filepath.IsAbs(o.ChangeRecord) && o.Link != "" && o.Template != nil && !strings.Contains(o.Name, "/") && runtime.GOOS == "linux",
+		"change_record needs an absolute path, a link and a template name without slashes, and works only on Linux")
+	if o.ChangeKey != "" {
+		_, err := editbox.Encrypt(o.ChangeKey, nil)
+		require(err == nil && o.ChangeRecord != "", "change_key needs change_record, and must be an X25519 public key in hex")
+	}
 	mode := o.mode()
 	require(mode&^0o755 == 0 && mode&0o400 != 0, "mode must let the owner read and nobody else write, as 0640 does")
 	require(o.Group == "" || mode&0o044 != 0, "the group could not read the file: use a mode such as 0640")

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"cmp"
+	"crypto/sha256"
 	"fmt"
 	"maps"
 	"path"
@@ -30,6 +31,10 @@ type output struct {
 	inherited string
 	// local is what a person has changed, and recorded is what ChangeRecord has of it.
 	local, recorded localChanges
+	// recordedEdits are the digests of the edits in ChangeRecord. It is nil until that is written.
+	recordedEdits map[string][sha256.Size]byte
+	// applied is the access that the file has.
+	applied volume.Access
 }
 
 // view returns the report to use for a query, or nil if there is none.

@@ -53,7 +53,7 @@ func (d *daemon) publish(p *plan) error {
 		contents[name] = file.Content
 	}
 	changed := differing(d.written, contents)
-	if len(changed) > 0 || !d.current || d.writeErr != nil {
+	if len(changed) > 0 || !d.current || d.writeErr != nil || d.readersChanged() {
 		if len(changed) > 0 && len(d.actions) > 0 { // in case this process is killed before the actions
 			if err := d.writeStatus(d.ready, d.problems, true); err != nil {
 				return err

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"errors"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -60,7 +61,7 @@ func (f Findings) Report(ctx context.Context, source string, r *conclavev1.Findi
 	}
 }
 
-// reportPart omits the public keys for a node of release 0.3.0, which rejects that field.
+// reportPart omits the public keys and accounts for a node of release 0.3.0, which rejects them.
 func (f Findings) reportPart(ctx context.Context, source string, part *conclavev1.FindingReport) error {
 	_, err := exchange(ctx, f.cluster, "write", findingsPath+"/report/"+source, part, new(conclavev1.Nothing))
 	if !errors.Is(err, ErrInvalid) {
@@ -70,6 +71,9 @@ func (f Findings) reportPart(ctx context.Context, source string, part *conclavev
 	for _, found := range older.Findings {
 		if len(found.GetPublicKeySha256()) == sha256.Size {
 			found.PublicKeySha256 = nil
+		}
+		if found.GetAccounts() != nil && strings.Contains(err.Error(), "unknown field") {
+			found.Accounts = nil
 		}
 	}
 	if proto.Equal(older, part) {

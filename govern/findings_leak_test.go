@@ -13,6 +13,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine/pki"
 	"github.com/conclave-secrets/conclave/engine/ssh"
+	"github.com/conclave-secrets/conclave/scan/codec"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -20,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/govern/findings"
+	"github.com/conclave-secrets/conclave/internal/exposure"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -89,6 +91,7 @@ func TestOnlyTheIssuerRevokesAnAdoptedValue(t *testing.T) {
 		for _, name := range []string{"a", "b"} {
 			s.Store(name, "first "+name)
 			s.Op(engine.Write, "secret/metadata/"+name, `{"custom_metadata": {"issued_by": "elsewhere"}}`)
+			s.Op(engine.Write, "secret/metadata/"+name, `{"custom_metadata": {"note": "replaces the other keys"}}`)
 		}
 		s.Op(engine.Write, "sys/rotation/policies/p", `{"path": "secret/*", "max_age": "900d", "rotator": "generate"}`)
 		defer s.RunJobs("rotation-steps")()
@@ -104,6 +107,8 @@ func TestOnlyTheIssuerRevokesAnAdoptedValue(t *testing.T) {
 		s.Op(engine.Write, "secret/metadata/a", `{"custom_metadata": {"issued_by": "elsewhere", "retired_version": "1"}}`)
 		s.Op(engine.Delete, "secret/metadata/b", "")
 		hasLeaks(s, "a:open b:open") // neither is in a directory of the source's team
+		s.Op(engine.Write, "secret/metadata/a", `{"custom_metadata": {"issued_by": ""}}`)
+		s.Op(engine.Write, "sys/rotation/rotate/secret/a", "")
 	})
 }
 
@@ -235,5 +240,44 @@ func TestLiveValueVoidsAStatement(t *testing.T) {
 		s.Store("a", "value")
 		s.Store("a", "third")
 		hasLeaks(s, "a:open")
+	})
+}
+
+func TestLeakClosesOnlyForTheReplacedAccount(t *testing.T) {
+	withFindings(t, func(t *testing.T, s *scenario.Stage) {
+		addTeam(s, "web")
+		at := func(path, user, host, machine string) *conclavev1.ReportedFinding {
+			f := scenario.Found(path, "value")
+			f.Accounts = []*exposure.Account{exposure.AccountOn(machine, codec.Account{Kind: "postgresql", Host: host, User: user})}
+			return f
+		}
+		retire := func(name string, f *conclavev1.ReportedFinding) {
+			storeAndRetire(s, "web/shop/prod/"+name, "value")
+			list, _ := json.Marshal(f.Accounts)
+			s.Op(engine.Write, "secret/metadata/web/shop/prod/"+name, fmt.Sprintf(`{"custom_metadata": {"retired_version": "1", "rejected_by": %q}}`, list))
+		}
+		s.Report("repo", scenario.FilesReport(
+			scenario.Found("bare", "value"), at("both", "shop", "localhost", "web1"), at("both", "shop", "two", ""),
+			at("machine", "shop", "localhost", "web2"), at("same", "shop", "127.0.0.1", "web1"), at("user", "wiki", "localhost", "web1"),
+		))
+		retire("a", at("", "shop", "localhost", "web1"))
+		hasLeaks(s, "bare:closed both:open machine:open same:closed user:open")
+		if got := exposure.Describe(findingAt(s, "both").OpenAccounts); got != "postgresql shop at two:5432" {
+			t.Errorf("open accounts: %s", got)
+		}
+		s.Policy("reader", `path "sys/findings" { capabilities = ["read"] }`)
+		for _, f := range s.By(s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"reader"}}).Token).Findings() {
+			if len(f.Accounts)+len(f.OpenAccounts) > 0 {
+				t.Errorf("a caller who sees no places sees %v", f)
+			}
+		}
+		retire("b", at("", "shop", "two", ""))
+		s.Op(engine.Write, "secret/data/web/shop/prod/c", `{"data": {"host": "three", "port": 5432, "username": "shop", "password": "value"}}`)
+		storeAndRetire(s, "web/shop/prod/c", "second")
+		hasLeaks(s, "bare:closed both:closed machine:open same:closed user:open")
+		s.Op(engine.Write, "sys/findings/close/"+findingAt(s, "user").Id, `{"reason": "r"}`)
+		hasLeaks(s, "bare:closed both:closed machine:open same:closed user:closed")
+		s.Report("repo", scenario.FilesReport(at("both", "shop", "three", ""), scenario.Found("machine", "value"), at("user", "wiki", "two", "")))
+		hasLeaks(s, "bare:closed both:closed machine:open same:closed user:open")
 	})
 }

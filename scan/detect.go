@@ -8,6 +8,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/conclave-secrets/conclave/scan/codec"
 	"github.com/conclave-secrets/conclave/scan/internal/credfile"
 	"github.com/conclave-secrets/conclave/scan/internal/match"
 	"github.com/conclave-secrets/conclave/scan/internal/rules"
@@ -32,8 +33,9 @@ type candidate struct {
 	rank, line, column int
 	value, known       string
 	// exact replaces value, except in the fingerprint, which ignore files have recorded.
-	exact   string
-	aliases []alias
+	exact    string
+	aliases  []alias
+	accounts []codec.Account
 }
 
 // detect reports the secrets that begin in the part of a chunk that the next one does not repeat.
@@ -79,6 +81,7 @@ func (j *job) detect(src *source, c chunk) {
 	}
 	all = best(all)
 	setExact(src, c.whole, all)
+	setAccounts(c.text, all)
 	j.report(src, all)
 }
 
@@ -205,7 +208,7 @@ func (j *job) report(src *source, all []*candidate) {
 	for _, c := range all {
 		f := Finding{
 			Rule: c.Rule.ID, Class: cmp.Or(c.Class, credfile.Password), Path: src.Path, Line: c.line, Column: c.column,
-			Commit: src.Commit, Layer: src.layer, Modified: src.modified, Known: c.known, Value: NewValue([]byte(c.value)),
+			Commit: src.Commit, Layer: src.layer, Modified: src.modified, Known: c.known, Accounts: c.accounts, Value: NewValue([]byte(c.value)),
 			description: c.Rule.Description, aliases: c.aliases, order: src.order, commitAllowed: c.CommitAllowed,
 		}
 		if c.exact != "" {

@@ -2,6 +2,7 @@ package scan
 
 import (
 	"cmp"
+	"sort"
 	"strings"
 	"unicode"
 
@@ -13,7 +14,7 @@ import (
 func setExact(src *source, whole []byte, all []*candidate) {
 	var file *codec.File
 	for _, c := range all {
-		if whole == nil || c.rank >= rankRule || c.Decoded {
+		if whole == nil || c.rank == rankRule || c.Decoded {
 			continue
 		}
 		if file == nil {
@@ -24,7 +25,19 @@ func setExact(src *source, whole []byte, all []*candidate) {
 			file = &decoded
 		}
 		if f, ok := file.At(c.line, c.value); ok && f.Exact && beginsAlike(f.Value, c.value) {
-			c.exact = f.Value
+			if c.rank != rankKnown {
+				c.exact = f.Value
+			}
+			// At returns one field, but a line can have the value for several accounts.
+			first := sort.Search(len(file.Fields), func(i int) bool { return file.Fields[i].Line >= f.Line })
+			for _, same := range file.Fields[first:] {
+				if same.Line > f.Line {
+					break
+				}
+				if same.Account != nil && same.Value == f.Value {
+					c.accounts = withAccounts(c.accounts, *same.Account)
+				}
+			}
 		}
 	}
 }

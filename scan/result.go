@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-secrets/conclave/scan/codec"
 	"github.com/conclave-secrets/conclave/scan/internal/credfile"
 )
 
@@ -40,6 +41,9 @@ type Finding struct {
 	// from it, so only findings in repositories and images have one.
 	Fingerprint string `json:"fingerprint,omitempty"`
 	Value       Value  `json:"-"`
+	// Accounts are what the file says about where a password is used. Any member can be empty or
+	// codec.Unknown.
+	Accounts []codec.Account `json:"-"`
 
 	description string
 	// aliases are the names that gitleaks has for this finding.

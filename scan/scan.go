@@ -164,6 +164,8 @@ func (j *job) record(f Finding) {
 	j.update(func(r *Result) {
 		switch i, repeated := j.firsts[f.identity()]; {
 		case repeated:
+			f.Accounts = withAccounts(r.Findings[i].Accounts, f.Accounts...)
+			r.Findings[i].Accounts = f.Accounts
 			if compareFindings(f, r.Findings[i]) < 0 {
 				r.Findings[i] = f
 			}

@@ -3,10 +3,13 @@
 package adopt
 
 import (
+	"fmt"
 	"os"
+	"strings"
 	"testing"
 
 	"github.com/conclave-secrets/conclave/e2e/harness/company"
+	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
 // leaveNobodyBehind confirms no rotation, and so needs no database. Its own team keeps its skipped
@@ -35,7 +38,7 @@ func leaveNobodyBehind(t *testing.T, c *company.Company) {
 		s.adopt(3, adoption, "The readers of")
 		s.read(env)
 	}
-	_, err := s.as(shop, "echo FEATURE=on >>"+env)
+	_, err := s.as(0, "echo FEATURE=on >>"+env)
 	must(t, err)
 	s.adopt(2, "undo --yes", "was edited")
 	s.adopt(2, adoption, "was edited")
@@ -74,21 +77,35 @@ func keepLocalChanges(t *testing.T, c *company.Company) {
 		s.agent.Await("ready")
 	}
 	const access, kept = "stat -Lc %a,%u,%g srv/shop/a.env", " run/conclave-agent/*/..edited-*"
+	for _, modes := range [][2]string{{"755", "444,0,"}, {"700", "400,"}, {"755", "444,0,"}} {
+		run("chmod " + modes[0] + " srv/shop")
+		testwait.Eventually(t, func() error {
+			if out, err := s.as(0, access); !strings.HasPrefix(out, modes[1]) {
+				return fmt.Errorf("in a directory with mode %s: %s, %w", modes[0], out, err)
+			}
+			return nil
+		})
+	}
 	run("cd srv/shop; chmod 640 a.env; chown 54321:54321 a.env; echo A=1 >>a.env; echo B=1 >>b.env")
 	s.adopt(3, "status", "a.env was edited", "b.env was edited")
 	s.adopt(2, "undo --force --yes ROOT/srv/shop/a.env", "b.env was edited")
 	first.adoptAs(first.admin.Input(apiKey("local2")), 0, "replace stripe-key --revoked -")
-	run(access+"; cat srv/shop/a.env", "640,54321,54321", apiKey("local2"))
+	run(access+"; cat srv/shop/a.env", "440,54321,54321", apiKey("local2"))
 	run("stat -c %a,%u"+kept+"; cat"+kept, "600,0\n600,0", "A=1", "B=1")
 	s.adopt(3, "status", "kept a copy")
 	s.adopt(2, "undo --yes", "kept a copy")
 
 	restart("chmod 600 srv/shop/a.env; echo A=2 >>srv/shop/a.env")
-	run(access+"; cat"+kept, "600,54321,54321", "A=1", "A=2")
+	run(access+"; cat"+kept, "400,54321,54321", "A=1", "A=2")
+	run("echo UNSAVED=3 >>srv/shop/a.env; truncate -s 2M srv/shop/b.env")
+	restart("rm -r run/conclave-agent; ! grep -r UNSAVED=3 var etc")
 	restart("rm -r run/conclave-agent")
-	run(access, "600,54321,54321")
-	s.adopt(3, "status", "lost in a reboot")
+	run("! grep UNSAVED=3" + kept)
+	run(access, "400,54321,54321")
+	s.adopt(3, "status", "kept a copy", "could not keep")
+	run("cat"+kept, "A=1", "A=2", "B=1", "UNSAVED=3")
 	run("rm" + kept)
+	restart("rm -r run/conclave-agent")
 	s.adopt(0, adoption)
 }
 

@@ -118,8 +118,10 @@ func TestLeadAdoptsTwoServers(t *testing.T) {
 	web1.verifyUnits()
 	c.Lead.Run("findings", "source", "create", "web_prod_hosts", "--owner", "web")
 	web1.write("var/old.log", pg.URL("shop", old, "postgres")+"\n", 0, 0o600)
-	_, _ = c.Lead.Try("scan", web1.at("var/old.log"), "--report", "web_prod_hosts") // findings make a scan fail
+	web1.write("var/other.log", pg.URL("wiki", old, "postgres")+"\n", 0, 0o600)
+	_, _ = c.Lead.Try("scan", web1.at("var/old.log"), web1.at("var/other.log"), "--report", "web_prod_hosts") // findings make a scan fail
 	must(t, os.Remove(web1.at("var/old.log")))
+	must(t, os.Remove(web1.at("var/other.log")))
 	awaitLeak := func(state string) {
 		testwait.Eventually(t, func() error {
 			if out, err := c.Lead.Try("findings", "list", "--state", "all", "--leak", state); !strings.Contains(out, "old.log") {
@@ -149,8 +151,8 @@ func TestLeadAdoptsTwoServers(t *testing.T) {
 	}
 	contains(t, c.Lead.Run("read", "secret/metadata/web/shop/prod/mysql-shop", "-o", "json"), `"retired_version": "1"`)
 	awaitLeak("closed")
-	_, row, _ := strings.Cut(c.Lead.Run("findings", "list", "--state", "all", "--leak", "closed"), "\n")
-	contains(t, c.Lead.Run("findings", "show", strings.Fields(row)[0]), "rejected by PostgreSQL shop at", fmt.Sprint(":", pg.Port), "were not tested")
+	_, row, _ := strings.Cut(c.Lead.Run("findings", "list", "--state", "all", "--leak", "open"), "\n")
+	contains(t, c.Lead.Run("findings", "show", strings.Fields(row)[0]), "other.log", "replaced for postgresql shop at", fmt.Sprint(":", pg.Port), "may still work for postgresql wiki at")
 	web1.adopt(2, "replace stripe-key --revoked", "is exposed")
 	web1.adoptAs(web1.admin.Input(apiKey("new")+"\n"), 3, "replace stripe-key", "revoke the old value", "It sets stripe.api_key in")
 	web1.adopt(0, "replace stripe-key --revoked", "has not verified")

@@ -1,10 +1,12 @@
 package database
 
 import (
+	"cmp"
 	"strings"
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/exposure"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -18,6 +20,7 @@ func held(call *engine.Call) (all []engine.Held, err error) {
 	case configPath:
 		r, err = connectionNamed(call.Tx, name)
 	case staticPath:
+		reportLogins(call.Tx, name)
 		r, err = staticRole(call.Tx, name)
 	default:
 		return nil, nil
@@ -34,4 +37,20 @@ func held(call *engine.Call) (all []engine.Held, err error) {
 		}
 	}
 	return all, nil
+}
+
+// reportLogins reports nothing after an error, which leaves a leak open.
+func reportLogins(tx engine.Tx, name string) {
+	observer, ok := tx.(exposure.Observer)
+	if !ok {
+		return
+	}
+	r, err := staticRole(tx, name)
+	if err != nil {
+		return
+	}
+	if c, err := connectionNamed(tx, r.Role.DbName); err == nil {
+		observer.ObserveLogin(c.Config.ConnectionUrl, r.Role.Username)
+		observer.ObserveLogin(c.Config.ConnectionUrl, cmp.Or(r.Role.AlternateUsername, r.Role.Username))
+	}
 }

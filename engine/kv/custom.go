@@ -33,6 +33,8 @@ func (e *edit) setCustom(m *conclavev1.CustomMetadata) error {
 			return err
 		}
 		maps.Copy(fields, before.GetFields())
+	} else if e.issuedElsewhere() { // only a request that names the key removes this guard
+		fields[exposure.IssuedBy] = exposure.Elsewhere
 	}
 	for name, text := range m.Fields {
 		if name == "" || engine.CheckLine("the name", name, MaxCustomName) != nil || engine.CheckLine("the text", text, MaxCustomText) != nil {
@@ -44,7 +46,7 @@ func (e *edit) setCustom(m *conclavev1.CustomMetadata) error {
 	if len(fields) > MaxCustom {
 		return fault.New(fault.Invalid, "a secret can have at most %d custom metadata fields", MaxCustom)
 	}
-	for _, key := range []string{class.PublicKey, exposure.IssuedBy, exposure.RetiredVersion} {
+	for _, key := range []string{class.PublicKey, exposure.IssuedBy, exposure.RetiredVersion, exposure.RejectedBy} {
 		if fields[key] != e.customField(key) {
 			e.call.Audit(key, fields[key])
 		}

@@ -28,7 +28,7 @@ func (s *Store) closeLeak(ctx context.Context, call *engine.Call, in *conclavev1
 		case slices.ContainsFunc(w.known(f), isLive):
 			return fault.New(fault.Precondition, "a credential still has this value; replace or revoke it first, as 'conclave findings show %s' describes", f.id)
 		}
-		out = &conclavev1.FindingClosure{Reason: in.Reason, ClosedBy: w.caller.Name, Time: timestamppb.New(call.Now), Finding: f.id, AllPlaces: w.sudo}
+		out = &conclavev1.FindingClosure{Reason: in.Reason, ClosedBy: w.caller.Name, Time: timestamppb.New(call.Now), Finding: f.id, AllPlaces: w.sudo, Accounts: f.Accounts}
 		f.Closure = out
 		return nil
 	})

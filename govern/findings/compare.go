@@ -220,9 +220,13 @@ func (c *change) matchAt(keys chain, f *finding, source *peerv1.FindingSourceRec
 	case m.Live:
 		m.ValidElsewhere = adopted
 	case item == nil:
-		m.ValidElsewhere = !wasDead(m, earlier)
+		if m.ValidElsewhere = !wasDead(m, earlier); !m.ValidElsewhere {
+			m.ReplacedAt = earlier.GetReplacedAt()
+		}
 	default:
-		m.ValidElsewhere = !c.isDead(f, source, item, values, m, earlier)
+		if m.ValidElsewhere = !c.isDead(f, source, item, values, m, earlier); !m.ValidElsewhere {
+			m.ReplacedAt = c.replacedAt(item, m, earlier)
+		}
 	}
 	// The newest version of an adopted secret has no value if it refers to a static role.
 	if replaced := adopted && m.Version < item.Version; !replaced && !slices.ContainsFunc(values, func(v stored) bool { return v.live }) {

@@ -76,9 +76,15 @@ func planFiling(tx *state.Tx, path string) (steps []step, err error) {
 		}
 	}
 	room, dropped, reported := maxStored-len(stored), uint32(0), map[slot]bool{}
+	accounts := map[slot][]*account{}
 	for _, found := range r.Report.GetFindings() {
 		found.Digest = keys.lift(found.Digest, r.Depth)
 		at := slotOf(r.Report.Kind, r.Report.Target, found.Place, found.Digest)
+		accounts[at] = withAccounts(accounts[at], found.Accounts)
+	}
+	for _, found := range r.Report.GetFindings() {
+		at := slotOf(r.Report.Kind, r.Report.Target, found.Place, found.Digest)
+		found.Accounts = accounts[at]
 		switch f := stored[at]; {
 		case reported[at]:
 		case f != nil && isCurrent(f, r, found):
@@ -107,6 +113,7 @@ func planFiling(tx *state.Tx, path string) (steps []step, err error) {
 
 func isCurrent(f *finding, r *peerv1.FindingReportRecord, found *conclavev1.ReportedFinding) bool {
 	return f.Removed == 0 && proto.Equal(f.Place, found.Place) && f.Class == found.Class && f.Settings == r.Report.Settings &&
+		len(withAccounts(f.Accounts, found.Accounts)) == len(f.Accounts) &&
 		!addsPublicKey(f, r, found) && f.ScanId == r.Report.ScanId && r.Time-f.LastSeen < int64(seenPrecision/time.Second)
 }
 
@@ -120,6 +127,7 @@ func see(f *finding, r *peerv1.FindingReportRecord, found *conclavev1.ReportedFi
 	if addsPublicKey(f, r, found) {
 		f.PublicKeySha256, f.Compared = found.PublicKeySha256, false
 	}
+	f.Accounts = withAccounts(f.Accounts, found.Accounts)
 	f.Place, f.Class, f.Settings, f.ScanId, f.LastSeen, f.Removed = found.Place, found.Class, r.Report.Settings, r.Report.ScanId, r.Time, 0
 }
 

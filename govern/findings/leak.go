@@ -25,7 +25,7 @@ const closesAll = "closes all places"
 // closures has the statements that apply to every finding with a value. Only callers with sudo may
 // see their effect on other findings, which shows that two values are equal.
 type closures struct {
-	byValue map[string]*conclavev1.FindingClosure
+	byValue map[string][]*conclavev1.FindingClosure
 	keys    chain
 }
 
@@ -35,7 +35,7 @@ func loadClosures(v *state.View) (*closures, error) {
 	if err != nil {
 		return nil, err
 	}
-	all := &closures{map[string]*conclavev1.FindingClosure{}, keys}
+	all := &closures{map[string][]*conclavev1.FindingClosure{}, keys}
 	for path, x := range v.Scan(findingPrefix, "") {
 		if x.Description != closesAll {
 			continue
@@ -47,9 +47,8 @@ func loadClosures(v *state.View) (*closures, error) {
 		if f == nil || len(f.Fingerprint) == 0 {
 			continue
 		}
-		if value := string(keys.lift(f.Fingerprint, f.Depth)); !stands(all.byValue[value]) {
-			all.byValue[value] = f.Closure
-		}
+		value := string(keys.lift(f.Fingerprint, f.Depth))
+		all.byValue[value] = append(all.byValue[value], f.Closure)
 	}
 	return all, nil
 }
@@ -66,11 +65,11 @@ func (f *finding) voidStatement() {
 func stands(c *conclavev1.FindingClosure) bool { return c.GetFinding() != "" }
 
 // has also counts void statements, and so does not depend on matches.
-func (c *closures) has(f *finding) bool { return f.Closure != nil || c.forValue(f) != nil }
+func (c *closures) has(f *finding) bool { return f.isWithin(f.Closure) || c.forValue(f) != nil }
 
 // of returns the statement that applies to a finding, or nil.
 func (c *closures) of(f *finding) *conclavev1.FindingClosure {
-	if stands(f.Closure) {
+	if stands(f.Closure) && f.isWithin(f.Closure) {
 		return f.Closure
 	}
 	if closure := c.forValue(f); stands(closure) {
@@ -79,18 +78,23 @@ func (c *closures) of(f *finding) *conclavev1.FindingClosure {
 	return nil
 }
 
-func (c *closures) forValue(f *finding) *conclavev1.FindingClosure {
+func (c *closures) forValue(f *finding) (found *conclavev1.FindingClosure) {
 	if len(c.byValue) == 0 {
 		return nil
 	}
-	return c.byValue[string(c.keys.lift(f.Fingerprint, f.Depth))]
+	for _, closure := range c.byValue[string(c.keys.lift(f.Fingerprint, f.Depth))] {
+		if !stands(found) && f.isWithin(closure) {
+			found = closure
+		}
+	}
+	return found
 }
 
 func isValidElsewhere(m *match) bool { return m.ValidElsewhere }
 
 // leak returns the status for someone who knows all matches.
 func (f *finding) leak(stated *closures) string {
-	if !f.MoreMatches && leakWith(f.Matches, stated.of(f)) == leakClosed {
+	if !f.MoreMatches && f.leakWith(f.Matches, stated.of(f)) == leakClosed {
 		return leakClosed
 	}
 	return leakOpen
@@ -98,13 +102,13 @@ func (f *finding) leak(stated *closures) string {
 
 // leakWith returns the status for someone who knows only some matches. No statement closes the leak
 // of a value that is in use.
-func leakWith(known []*match, closure *conclavev1.FindingClosure) string {
+func (f *finding) leakWith(known []*match, closure *conclavev1.FindingClosure) string {
 	switch {
 	case slices.ContainsFunc(known, isLive):
 		return leakOpen
 	case closure != nil, slices.ContainsFunc(known, func(m *match) bool { return isToken(m.Key) }):
 		return leakClosed
-	case slices.ContainsFunc(known, isValidElsewhere):
+	case slices.ContainsFunc(known, isValidElsewhere), len(known) > 0 && len(f.openAccounts(known)) > 0:
 		return leakOpen
 	case len(known) > 0:
 		return leakClosed

@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/teams"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/exposure"
+	"github.com/conclave-secrets/conclave/scan/codec"
 )
 
 // isDead reports whether a value that a credential no longer has is known to be invalid. Anybody
@@ -35,8 +36,8 @@ func (c *change) isDead(f *finding, source *peerv1.FindingSourceRecord, item *in
 	if first == 0 || !isKept(m.Version+1) {
 		return wasDead(m, earlier)
 	}
-	versions, err := provenanceOf(item, call)
-	switch next := versions[m.Version+1]; {
+	o, err := observe(item, call)
+	switch next := o.versions[m.Version+1]; {
 	case err != nil || !next.Rotated:
 		return false
 	case own && !next.Generated:
@@ -44,7 +45,7 @@ func (c *change) isDead(f *finding, source *peerv1.FindingSourceRecord, item *in
 	case !isKept(first - 1): // the rotation may have copied the value from there
 		return first > 1 && wasDead(m, earlier)
 	}
-	return versions[first].Generated && !item.IssuedElsewhere
+	return o.versions[first].Generated && !item.IssuedElsewhere
 }
 
 // wasDead preserves a result whose evidence was destroyed.
@@ -75,20 +76,32 @@ func (w *viewer) wasLiveAfter(m *match, t time.Time) bool {
 	if err != nil || item == nil || item.Kind != engine.KindSecret || m.Version == 0 {
 		return false
 	}
-	versions, err := provenanceOf(item, callTo(w.view, w.now, item))
-	return err == nil && versions[m.Version+1].Created.After(t)
+	o, err := observe(item, callTo(w.view, w.now, item))
+	return err == nil && o.versions[m.Version+1].Created.After(t)
 }
 
 type observer struct {
 	engine.Tx
-	versions map[uint32]exposure.Provenance
+	held       []engine.Held
+	versions   map[uint32]exposure.Provenance
+	rejectedBy string
+	logins     []*account
 }
 
-func (o observer) ObserveVersion(n uint32, p exposure.Provenance) { o.versions[n] = p }
+var _ exposure.Observer = (*observer)(nil)
 
-func provenanceOf(item *inventory.Item, call *engine.Call) (map[uint32]exposure.Provenance, error) {
-	o := observer{call.Tx, map[uint32]exposure.Provenance{}}
+func (o *observer) ObserveVersion(n uint32, p exposure.Provenance) { o.versions[n] = p }
+func (o *observer) ObserveRejection(accounts string)               { o.rejectedBy = accounts }
+
+func (o *observer) ObserveLogin(connection, user string) {
+	a, _ := codec.AccountIn(strings.NewReplacer("{{", "", "}}", "").Replace(connection))
+	a.User = user
+	o.logins = withAccounts(o.logins, []*account{exposure.AccountOn("", a)})
+}
+
+func observe(item *inventory.Item, call *engine.Call) (o *observer, err error) {
+	o = &observer{Tx: call.Tx, versions: map[uint32]exposure.Provenance{}}
 	call.Tx = o
-	_, err := guard.Findings.Readers(item.Mount.Engine.Credentials).Held(call)
-	return o.versions, err
+	o.held, err = guard.Findings.Readers(item.Mount.Engine.Credentials).Held(call)
+	return o, err
 }

@@ -113,6 +113,12 @@ func checkReport(in *conclavev1.FindingReport) error {
 			return fault.New(fault.Invalid, "finding %d: public_key_sha256 must have %d bytes, and requires a digest", i+1, fingerprint.Size)
 		}
 		texts = append(texts, f.Place.Path, f.Place.Commit, f.Place.Layer, f.Place.Rule)
+		for _, a := range f.Accounts {
+			if proto.Size(a) > maxText {
+				return fault.New(fault.Invalid, "finding %d: an account is limited to %d bytes", i+1, maxText)
+			}
+			texts = append(texts, a.GetKind(), a.GetHost(), a.GetPort(), a.GetUser(), a.GetMachine())
+		}
 	}
 	for _, text := range texts {
 		if err := engine.CheckLine("each text in a report", text, maxText); err != nil {

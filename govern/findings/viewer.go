@@ -98,8 +98,13 @@ func (w *viewer) describe(f *finding, source *peerv1.FindingSourceRecord) *concl
 	for _, m := range known {
 		out.Matches = append(out.Matches, w.describeMatch(m))
 	}
-	if out.State, out.Leak = f.stateWith(known, w.now), leakWith(known, closure); w.sudo {
+	if out.State, out.Leak = f.stateWith(known, w.now), f.leakWith(known, closure); w.sudo {
 		out.State, out.Leak, out.MoreMatches, out.NotCompared = f.state(w.now), f.leak(w.stated), f.MoreMatches, f.notCompared()
+	}
+	if w.seesPlaces(source) {
+		if out.Accounts = f.Accounts; out.Leak != leakClosed {
+			out.OpenAccounts = f.openAccounts(known)
+		}
 	}
 	retained := out.Leak == leakOpen || f.Closure.GetAllPlaces()
 	if out.State == stateGone && f.isPastRetention(w.now) && !retained {
@@ -110,7 +115,7 @@ func (w *viewer) describe(f *finding, source *peerv1.FindingSourceRecord) *concl
 
 // statement returns the statement for a finding, unless the caller may know that it is void.
 func (w *viewer) statement(f *finding, known []*match) *conclavev1.FindingClosure {
-	if w.sudo || f.Closure == nil {
+	if w.sudo || !f.isWithin(f.Closure) {
 		return w.stated.of(f)
 	}
 	if slices.ContainsFunc(known, func(m *match) bool { return m.Live || w.wasLiveAfter(m, f.Closure.Time.AsTime()) }) {
@@ -128,6 +133,9 @@ func (w *viewer) known(f *finding) []*match {
 
 func (w *viewer) describeMatch(m *match) *conclavev1.FindingMatch {
 	out := &conclavev1.FindingMatch{Field: m.Field, Version: m.Version, Live: m.Live, ValidElsewhere: m.ValidElsewhere, KeyPair: m.KeyPair}
+	if m.ReplacedAt != nil && !m.Live && w.mayRead(m.Key) { // they can be fields of the secret
+		out.ReplacedAt = m.ReplacedAt
+	}
 	if isToken(m.Key) {
 		out.TokenAccessor = token.AccessorOf(m.Key)
 	} else if access.IsCertificate(m.Key) {

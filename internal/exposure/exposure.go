@@ -10,6 +10,8 @@ const (
 	Exposed = "exposed"
 	// RetiredVersion is the version up to which the issuer rejects all values.
 	RetiredVersion = "retired_version"
+	// RejectedBy is a JSON list of the accounts to which RetiredVersion applies.
+	RejectedBy = "rejected_by"
 	// ReplaceBy is an RFC 3339 time in UTC. If the secret expires then, a new value clears the
 	// expiration.
 	ReplaceBy = "replace_by"

@@ -10,8 +10,12 @@ type Provenance struct {
 	Rotated, Generated bool
 }
 
-// Observer is a transaction that learns the provenance of each version when the KV engine lists the
-// stored values of a secret.
+// Observer is a transaction that learns where values come from and where they are used, when an
+// engine lists the stored values of a credential.
 type Observer interface {
 	ObserveVersion(number uint32, p Provenance)
+	// ObserveRejection gets the custom metadata RejectedBy.
+	ObserveRejection(accounts string)
+	// ObserveLogin gets the connection string and the user of a static role.
+	ObserveLogin(connection, user string)
 }

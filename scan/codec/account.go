@@ -39,14 +39,33 @@ func (a *Account) parts() []accountPart {
 	}
 }
 
-// complete separates the parts of an address. It returns nil unless a is a database account.
-func (a Account) complete() *Account {
+// Unknown stands for a part of an account that is ambiguous or may be secret.
+const Unknown = "?"
+
+// AccountIn returns what a URL or connection string says about an account of any kind, and its
+// password. Every member can be empty.
+func AccountIn(text string) (a Account, password string) {
+	c := connectionOf(text)
+	if m := urlParts.FindStringSubmatch(text); m != nil {
+		c.Kind = cmp.Or(c.Kind, strings.ToLower(strings.TrimSuffix(m[1], "://")))
+	}
+	return c.Split(), c.password.value
+}
+
+// Split moves a port or socket out of Host.
+func (a Account) Split() Account {
 	if host, socket, found := strings.Cut(a.Host, "/"); found && (host == "" || strings.HasSuffix(host, ":")) {
 		a.Host, a.Socket = strings.TrimSuffix(host, ":"), "/"+socket
 	} else if host, port, err := net.SplitHostPort(a.Host); err == nil {
 		a.Host, a.Port = host, cmp.Or(port, a.Port)
 	}
 	a.Host = strings.Trim(a.Host, "[]")
+	return a
+}
+
+// complete returns nil unless a is a database account.
+func (a Account) complete() *Account {
+	a = a.Split()
 	a.Kind = cmp.Or(a.Kind, map[string]string{"5432": postgreSQL, "3306": mySQL}[a.Port])
 	if a.Kind == "" || a.User == "" || strings.ContainsAny(a.Host, ",/ ") {
 		return nil

@@ -354,8 +354,10 @@ type ReportedFinding struct {
 	Digest []byte `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
 	// For a private key, the SHA-256 of its public key as a DER SubjectPublicKeyInfo. It is compared with certificates.
 	PublicKeySha256 []byte `protobuf:"bytes,4,opt,name=public_key_sha256,json=publicKeySha256,proto3" json:"public_key_sha256,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The accounts that the file names for the value.
+	Accounts      []*FindingAccount `protobuf:"bytes,5,rep,name=accounts,proto3" json:"accounts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReportedFinding) Reset() {
@@ -416,6 +418,95 @@ func (x *ReportedFinding) GetPublicKeySha256() []byte {
 	return nil
 }
 
+func (x *ReportedFinding) GetAccounts() []*FindingAccount {
+	if x != nil {
+		return x.Accounts
+	}
+	return nil
+}
+
+// FindingAccount says where a password is used. What is unknown is empty, and a part that may be secret is "?".
+type FindingAccount struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The kind of server: "postgresql", "mysql" or the scheme of a URL.
+	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	// The host, or the path of a socket.
+	Host string `protobuf:"bytes,2,opt,name=host,proto3" json:"host,omitempty"`
+	// The port.
+	Port string `protobuf:"bytes,3,opt,name=port,proto3" json:"port,omitempty"`
+	// The user.
+	User string `protobuf:"bytes,4,opt,name=user,proto3" json:"user,omitempty"`
+	// The machine that a socket or a loopback address refers to.
+	Machine       string `protobuf:"bytes,5,opt,name=machine,proto3" json:"machine,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FindingAccount) Reset() {
+	*x = FindingAccount{}
+	mi := &file_conclave_v1_findings_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FindingAccount) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FindingAccount) ProtoMessage() {}
+
+func (x *FindingAccount) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_findings_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FindingAccount.ProtoReflect.Descriptor instead.
+func (*FindingAccount) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_findings_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *FindingAccount) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *FindingAccount) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *FindingAccount) GetPort() string {
+	if x != nil {
+		return x.Port
+	}
+	return ""
+}
+
+func (x *FindingAccount) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *FindingAccount) GetMachine() string {
+	if x != nil {
+		return x.Machine
+	}
+	return ""
+}
+
 // FindingPlace locates a secret inside a source.
 type FindingPlace struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -437,7 +528,7 @@ type FindingPlace struct {
 
 func (x *FindingPlace) Reset() {
 	*x = FindingPlace{}
-	mi := &file_conclave_v1_findings_proto_msgTypes[5]
+	mi := &file_conclave_v1_findings_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -449,7 +540,7 @@ func (x *FindingPlace) String() string {
 func (*FindingPlace) ProtoMessage() {}
 
 func (x *FindingPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_findings_proto_msgTypes[5]
+	mi := &file_conclave_v1_findings_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -462,7 +553,7 @@ func (x *FindingPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindingPlace.ProtoReflect.Descriptor instead.
 func (*FindingPlace) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_findings_proto_rawDescGZIP(), []int{5}
+	return file_conclave_v1_findings_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *FindingPlace) GetPath() string {
@@ -543,14 +634,18 @@ type Finding struct {
 	// The statement that the value is dead. Only for the owner and callers with sudo.
 	Closure *FindingClosure `protobuf:"bytes,16,opt,name=closure,proto3" json:"closure,omitempty"`
 	// What a finding without a match was not compared with. Only for callers with sudo.
-	NotCompared   string `protobuf:"bytes,17,opt,name=not_compared,json=notCompared,proto3" json:"not_compared,omitempty"`
+	NotCompared string `protobuf:"bytes,17,opt,name=not_compared,json=notCompared,proto3" json:"not_compared,omitempty"`
+	// The accounts that the file names or has named for the value. Only for the owner and callers with sudo.
+	Accounts []*FindingAccount `protobuf:"bytes,18,rep,name=accounts,proto3" json:"accounts,omitempty"`
+	// The accounts among these that may still accept the value, as far as the caller may know it.
+	OpenAccounts  []*FindingAccount `protobuf:"bytes,19,rep,name=open_accounts,json=openAccounts,proto3" json:"open_accounts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Finding) Reset() {
 	*x = Finding{}
-	mi := &file_conclave_v1_findings_proto_msgTypes[6]
+	mi := &file_conclave_v1_findings_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -562,7 +657,7 @@ func (x *Finding) String() string {
 func (*Finding) ProtoMessage() {}
 
 func (x *Finding) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_findings_proto_msgTypes[6]
+	mi := &file_conclave_v1_findings_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -575,7 +670,7 @@ func (x *Finding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Finding.ProtoReflect.Descriptor instead.
 func (*Finding) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_findings_proto_rawDescGZIP(), []int{6}
+	return file_conclave_v1_findings_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Finding) GetId() string {
@@ -697,6 +792,20 @@ func (x *Finding) GetNotCompared() string {
 	return ""
 }
 
+func (x *Finding) GetAccounts() []*FindingAccount {
+	if x != nil {
+		return x.Accounts
+	}
+	return nil
+}
+
+func (x *Finding) GetOpenAccounts() []*FindingAccount {
+	if x != nil {
+		return x.OpenAccounts
+	}
+	return nil
+}
+
 // FindingClosure is a person's statement that a leaked value grants no access.
 type FindingClosure struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -708,15 +817,18 @@ type FindingClosure struct {
 	Time *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=time,proto3" json:"time,omitempty"`
 	// The ID of the finding for which the statement was made.
 	Finding string `protobuf:"bytes,4,opt,name=finding,proto3" json:"finding,omitempty"`
-	// Whether it applies to every finding with the same value, because its author had sudo on sys/findings.
-	AllPlaces     bool `protobuf:"varint,5,opt,name=all_places,json=allPlaces,proto3" json:"all_places,omitempty"`
+	// Whether it applies to every finding with the same value and no other account, because its author had sudo on
+	// sys/findings.
+	AllPlaces bool `protobuf:"varint,5,opt,name=all_places,json=allPlaces,proto3" json:"all_places,omitempty"`
+	// The accounts that the finding named when the statement was made.
+	Accounts      []*FindingAccount `protobuf:"bytes,6,rep,name=accounts,proto3" json:"accounts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *FindingClosure) Reset() {
 	*x = FindingClosure{}
-	mi := &file_conclave_v1_findings_proto_msgTypes[7]
+	mi := &file_conclave_v1_findings_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -728,7 +840,7 @@ func (x *FindingClosure) String() string {
 func (*FindingClosure) ProtoMessage() {}
 
 func (x *FindingClosure) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_findings_proto_msgTypes[7]
+	mi := &file_conclave_v1_findings_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -741,7 +853,7 @@ func (x *FindingClosure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindingClosure.ProtoReflect.Descriptor instead.
 func (*FindingClosure) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_findings_proto_rawDescGZIP(), []int{7}
+	return file_conclave_v1_findings_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *FindingClosure) GetReason() string {
@@ -779,6 +891,13 @@ func (x *FindingClosure) GetAllPlaces() bool {
 	return false
 }
 
+func (x *FindingClosure) GetAccounts() []*FindingAccount {
+	if x != nil {
+		return x.Accounts
+	}
+	return nil
+}
+
 // FindingMatch is a stored credential that has or had the value of a finding.
 type FindingMatch struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -795,14 +914,16 @@ type FindingMatch struct {
 	// Whether another system issued the value and may still accept it, so that only that system can revoke it.
 	ValidElsewhere bool `protobuf:"varint,6,opt,name=valid_elsewhere,json=validElsewhere,proto3" json:"valid_elsewhere,omitempty"`
 	// Whether the value is the private key of this CA or certificate.
-	KeyPair       bool `protobuf:"varint,7,opt,name=key_pair,json=keyPair,proto3" json:"key_pair,omitempty"`
+	KeyPair bool `protobuf:"varint,7,opt,name=key_pair,json=keyPair,proto3" json:"key_pair,omitempty"`
+	// The accounts at which the value was replaced.
+	ReplacedAt    []*FindingAccount `protobuf:"bytes,8,rep,name=replaced_at,json=replacedAt,proto3" json:"replaced_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *FindingMatch) Reset() {
 	*x = FindingMatch{}
-	mi := &file_conclave_v1_findings_proto_msgTypes[8]
+	mi := &file_conclave_v1_findings_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -814,7 +935,7 @@ func (x *FindingMatch) String() string {
 func (*FindingMatch) ProtoMessage() {}
 
 func (x *FindingMatch) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_findings_proto_msgTypes[8]
+	mi := &file_conclave_v1_findings_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -827,7 +948,7 @@ func (x *FindingMatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindingMatch.ProtoReflect.Descriptor instead.
 func (*FindingMatch) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_findings_proto_rawDescGZIP(), []int{8}
+	return file_conclave_v1_findings_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *FindingMatch) GetPath() string {
@@ -879,6 +1000,13 @@ func (x *FindingMatch) GetKeyPair() bool {
 	return false
 }
 
+func (x *FindingMatch) GetReplacedAt() []*FindingAccount {
+	if x != nil {
+		return x.ReplacedAt
+	}
+	return nil
+}
+
 // FindingAcceptance accepts the risk of a finding for some time. It takes effect when a second person approves it.
 type FindingAcceptance struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -896,7 +1024,7 @@ type FindingAcceptance struct {
 
 func (x *FindingAcceptance) Reset() {
 	*x = FindingAcceptance{}
-	mi := &file_conclave_v1_findings_proto_msgTypes[9]
+	mi := &file_conclave_v1_findings_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -908,7 +1036,7 @@ func (x *FindingAcceptance) String() string {
 func (*FindingAcceptance) ProtoMessage() {}
 
 func (x *FindingAcceptance) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_findings_proto_msgTypes[9]
+	mi := &file_conclave_v1_findings_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -921,7 +1049,7 @@ func (x *FindingAcceptance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindingAcceptance.ProtoReflect.Descriptor instead.
 func (*FindingAcceptance) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_findings_proto_rawDescGZIP(), []int{9}
+	return file_conclave_v1_findings_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *FindingAcceptance) GetReason() string {
@@ -972,7 +1100,7 @@ type FindingsRequest struct {
 
 func (x *FindingsRequest) Reset() {
 	*x = FindingsRequest{}
-	mi := &file_conclave_v1_findings_proto_msgTypes[10]
+	mi := &file_conclave_v1_findings_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -984,7 +1112,7 @@ func (x *FindingsRequest) String() string {
 func (*FindingsRequest) ProtoMessage() {}
 
 func (x *FindingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_findings_proto_msgTypes[10]
+	mi := &file_conclave_v1_findings_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -997,7 +1125,7 @@ func (x *FindingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindingsRequest.ProtoReflect.Descriptor instead.
 func (*FindingsRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_findings_proto_rawDescGZIP(), []int{10}
+	return file_conclave_v1_findings_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *FindingsRequest) GetSource() string {
@@ -1056,7 +1184,7 @@ type Findings struct {
 
 func (x *Findings) Reset() {
 	*x = Findings{}
-	mi := &file_conclave_v1_findings_proto_msgTypes[11]
+	mi := &file_conclave_v1_findings_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1068,7 +1196,7 @@ func (x *Findings) String() string {
 func (*Findings) ProtoMessage() {}
 
 func (x *Findings) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_findings_proto_msgTypes[11]
+	mi := &file_conclave_v1_findings_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1081,7 +1209,7 @@ func (x *Findings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Findings.ProtoReflect.Descriptor instead.
 func (*Findings) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_findings_proto_rawDescGZIP(), []int{11}
+	return file_conclave_v1_findings_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Findings) GetFindings() []*Finding {
@@ -1136,19 +1264,26 @@ const file_conclave_v1_findings_proto_rawDesc = "" +
 	"\bcomplete\x18\x05 \x01(\bR\bcomplete\x12\x1d\n" +
 	"\ascan_id\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\x06scanId\x128\n" +
 	"\bfindings\x18\a \x03(\v2\x1c.conclave.v1.ReportedFindingR\bfindings\x12 \n" +
-	"\bexcluded\x18\b \x03(\tB\x04\x88\xb2\x19\x01R\bexcluded\"\xae\x01\n" +
+	"\bexcluded\x18\b \x03(\tB\x04\x88\xb2\x19\x01R\bexcluded\"\xe7\x01\n" +
 	"\x0fReportedFinding\x12/\n" +
 	"\x05place\x18\x01 \x01(\v2\x19.conclave.v1.FindingPlaceR\x05place\x12\x1a\n" +
 	"\x05class\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x05class\x12\x1c\n" +
 	"\x06digest\x18\x03 \x01(\fB\x04\x88\xb2\x19\x01R\x06digest\x120\n" +
-	"\x11public_key_sha256\x18\x04 \x01(\fB\x04\x88\xb2\x19\x01R\x0fpublicKeySha256\"\xb7\x01\n" +
+	"\x11public_key_sha256\x18\x04 \x01(\fB\x04\x88\xb2\x19\x01R\x0fpublicKeySha256\x127\n" +
+	"\baccounts\x18\x05 \x03(\v2\x1b.conclave.v1.FindingAccountR\baccounts\"\x98\x01\n" +
+	"\x0eFindingAccount\x12\x18\n" +
+	"\x04kind\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x04kind\x12\x18\n" +
+	"\x04host\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\x04host\x12\x18\n" +
+	"\x04port\x18\x03 \x01(\tB\x04\x88\xb2\x19\x01R\x04port\x12\x18\n" +
+	"\x04user\x18\x04 \x01(\tB\x04\x88\xb2\x19\x01R\x04user\x12\x1e\n" +
+	"\amachine\x18\x05 \x01(\tB\x04\x88\xb2\x19\x01R\amachine\"\xb7\x01\n" +
 	"\fFindingPlace\x12\x18\n" +
 	"\x04path\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x04path\x12\x12\n" +
 	"\x04line\x18\x02 \x01(\rR\x04line\x12\x1c\n" +
 	"\x06commit\x18\x03 \x01(\tB\x04\x88\xb2\x19\x01R\x06commit\x12\x1a\n" +
 	"\x05layer\x18\x04 \x01(\tB\x04\x88\xb2\x19\x01R\x05layer\x12\x18\n" +
 	"\x04rule\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\x04rule\x12%\n" +
-	"\x0eworld_readable\x18\x06 \x01(\bR\rworldReadable\"\xfb\x05\n" +
+	"\x0eworld_readable\x18\x06 \x01(\bR\rworldReadable\"\xf6\x06\n" +
 	"\aFinding\x12\x14\n" +
 	"\x02id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12\x1a\n" +
 	"\x05class\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x05class\x12H\n" +
@@ -1170,14 +1305,17 @@ const file_conclave_v1_findings_proto_rawDesc = "" +
 	"\fmore_matches\x18\x0e \x01(\bR\vmoreMatches\x12/\n" +
 	"\x04leak\x18\x0f \x01(\tB\x1b\xa8\xb2\x19\x01²\x19\x13open closed unknownR\x04leak\x125\n" +
 	"\aclosure\x18\x10 \x01(\v2\x1b.conclave.v1.FindingClosureR\aclosure\x12'\n" +
-	"\fnot_compared\x18\x11 \x01(\tB\x04\xa8\xb2\x19\x01R\vnotCompared\"\xd8\x01\n" +
+	"\fnot_compared\x18\x11 \x01(\tB\x04\xa8\xb2\x19\x01R\vnotCompared\x127\n" +
+	"\baccounts\x18\x12 \x03(\v2\x1b.conclave.v1.FindingAccountR\baccounts\x12@\n" +
+	"\ropen_accounts\x18\x13 \x03(\v2\x1b.conclave.v1.FindingAccountR\fopenAccounts\"\x97\x02\n" +
 	"\x0eFindingClosure\x12 \n" +
 	"\x06reason\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x06reason\x12%\n" +
 	"\tclosed_by\x18\x02 \x01(\tB\b\xa8\xb2\x19\x01Ȳ\x19\x01R\bclosedBy\x124\n" +
 	"\x04time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampB\x04Ȳ\x19\x01R\x04time\x12\"\n" +
 	"\afinding\x18\x04 \x01(\tB\b\xa8\xb2\x19\x01Ȳ\x19\x01R\afinding\x12#\n" +
 	"\n" +
-	"all_places\x18\x05 \x01(\bB\x04Ȳ\x19\x01R\tallPlaces\"\xe3\x01\n" +
+	"all_places\x18\x05 \x01(\bB\x04Ȳ\x19\x01R\tallPlaces\x12=\n" +
+	"\baccounts\x18\x06 \x03(\v2\x1b.conclave.v1.FindingAccountB\x04Ȳ\x19\x01R\baccounts\"\xa1\x02\n" +
 	"\fFindingMatch\x12\x18\n" +
 	"\x04path\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x1a\n" +
 	"\x05field\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x05field\x12\x18\n" +
@@ -1185,7 +1323,9 @@ const file_conclave_v1_findings_proto_rawDesc = "" +
 	"\x04live\x18\x04 \x01(\bR\x04live\x12+\n" +
 	"\x0etoken_accessor\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\rtokenAccessor\x12'\n" +
 	"\x0fvalid_elsewhere\x18\x06 \x01(\bR\x0evalidElsewhere\x12\x19\n" +
-	"\bkey_pair\x18\a \x01(\bR\akeyPair\"\xbf\x01\n" +
+	"\bkey_pair\x18\a \x01(\bR\akeyPair\x12<\n" +
+	"\vreplaced_at\x18\b \x03(\v2\x1b.conclave.v1.FindingAccountR\n" +
+	"replacedAt\"\xbf\x01\n" +
 	"\x11FindingAcceptance\x12\x1c\n" +
 	"\x06reason\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x06reason\x124\n" +
 	"\aexpires\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\x12+\n" +
@@ -1220,43 +1360,49 @@ func file_conclave_v1_findings_proto_rawDescGZIP() []byte {
 	return file_conclave_v1_findings_proto_rawDescData
 }
 
-var file_conclave_v1_findings_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_conclave_v1_findings_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_conclave_v1_findings_proto_goTypes = []any{
 	(*FindingSource)(nil),         // 0: conclave.v1.FindingSource
 	(*FindingSourceReport)(nil),   // 1: conclave.v1.FindingSourceReport
 	(*FindingSources)(nil),        // 2: conclave.v1.FindingSources
 	(*FindingReport)(nil),         // 3: conclave.v1.FindingReport
 	(*ReportedFinding)(nil),       // 4: conclave.v1.ReportedFinding
-	(*FindingPlace)(nil),          // 5: conclave.v1.FindingPlace
-	(*Finding)(nil),               // 6: conclave.v1.Finding
-	(*FindingClosure)(nil),        // 7: conclave.v1.FindingClosure
-	(*FindingMatch)(nil),          // 8: conclave.v1.FindingMatch
-	(*FindingAcceptance)(nil),     // 9: conclave.v1.FindingAcceptance
-	(*FindingsRequest)(nil),       // 10: conclave.v1.FindingsRequest
-	(*Findings)(nil),              // 11: conclave.v1.Findings
-	(*timestamppb.Timestamp)(nil), // 12: google.protobuf.Timestamp
+	(*FindingAccount)(nil),        // 5: conclave.v1.FindingAccount
+	(*FindingPlace)(nil),          // 6: conclave.v1.FindingPlace
+	(*Finding)(nil),               // 7: conclave.v1.Finding
+	(*FindingClosure)(nil),        // 8: conclave.v1.FindingClosure
+	(*FindingMatch)(nil),          // 9: conclave.v1.FindingMatch
+	(*FindingAcceptance)(nil),     // 10: conclave.v1.FindingAcceptance
+	(*FindingsRequest)(nil),       // 11: conclave.v1.FindingsRequest
+	(*Findings)(nil),              // 12: conclave.v1.Findings
+	(*timestamppb.Timestamp)(nil), // 13: google.protobuf.Timestamp
 }
 var file_conclave_v1_findings_proto_depIdxs = []int32{
 	1,  // 0: conclave.v1.FindingSource.last_report:type_name -> conclave.v1.FindingSourceReport
-	12, // 1: conclave.v1.FindingSourceReport.time:type_name -> google.protobuf.Timestamp
+	13, // 1: conclave.v1.FindingSourceReport.time:type_name -> google.protobuf.Timestamp
 	0,  // 2: conclave.v1.FindingSources.sources:type_name -> conclave.v1.FindingSource
 	4,  // 3: conclave.v1.FindingReport.findings:type_name -> conclave.v1.ReportedFinding
-	5,  // 4: conclave.v1.ReportedFinding.place:type_name -> conclave.v1.FindingPlace
-	12, // 5: conclave.v1.Finding.first_seen:type_name -> google.protobuf.Timestamp
-	12, // 6: conclave.v1.Finding.last_seen:type_name -> google.protobuf.Timestamp
-	12, // 7: conclave.v1.Finding.removed:type_name -> google.protobuf.Timestamp
-	5,  // 8: conclave.v1.Finding.place:type_name -> conclave.v1.FindingPlace
-	9,  // 9: conclave.v1.Finding.acceptance:type_name -> conclave.v1.FindingAcceptance
-	8,  // 10: conclave.v1.Finding.matches:type_name -> conclave.v1.FindingMatch
-	7,  // 11: conclave.v1.Finding.closure:type_name -> conclave.v1.FindingClosure
-	12, // 12: conclave.v1.FindingClosure.time:type_name -> google.protobuf.Timestamp
-	12, // 13: conclave.v1.FindingAcceptance.expires:type_name -> google.protobuf.Timestamp
-	6,  // 14: conclave.v1.Findings.findings:type_name -> conclave.v1.Finding
-	15, // [15:15] is the sub-list for method output_type
-	15, // [15:15] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	6,  // 4: conclave.v1.ReportedFinding.place:type_name -> conclave.v1.FindingPlace
+	5,  // 5: conclave.v1.ReportedFinding.accounts:type_name -> conclave.v1.FindingAccount
+	13, // 6: conclave.v1.Finding.first_seen:type_name -> google.protobuf.Timestamp
+	13, // 7: conclave.v1.Finding.last_seen:type_name -> google.protobuf.Timestamp
+	13, // 8: conclave.v1.Finding.removed:type_name -> google.protobuf.Timestamp
+	6,  // 9: conclave.v1.Finding.place:type_name -> conclave.v1.FindingPlace
+	10, // 10: conclave.v1.Finding.acceptance:type_name -> conclave.v1.FindingAcceptance
+	9,  // 11: conclave.v1.Finding.matches:type_name -> conclave.v1.FindingMatch
+	8,  // 12: conclave.v1.Finding.closure:type_name -> conclave.v1.FindingClosure
+	5,  // 13: conclave.v1.Finding.accounts:type_name -> conclave.v1.FindingAccount
+	5,  // 14: conclave.v1.Finding.open_accounts:type_name -> conclave.v1.FindingAccount
+	13, // 15: conclave.v1.FindingClosure.time:type_name -> google.protobuf.Timestamp
+	5,  // 16: conclave.v1.FindingClosure.accounts:type_name -> conclave.v1.FindingAccount
+	5,  // 17: conclave.v1.FindingMatch.replaced_at:type_name -> conclave.v1.FindingAccount
+	13, // 18: conclave.v1.FindingAcceptance.expires:type_name -> google.protobuf.Timestamp
+	7,  // 19: conclave.v1.Findings.findings:type_name -> conclave.v1.Finding
+	20, // [20:20] is the sub-list for method output_type
+	20, // [20:20] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_findings_proto_init() }
@@ -1266,7 +1412,7 @@ func file_conclave_v1_findings_proto_init() {
 	}
 	file_conclave_v1_options_proto_init()
 	file_conclave_v1_findings_proto_msgTypes[2].OneofWrappers = []any{}
-	file_conclave_v1_findings_proto_msgTypes[11].OneofWrappers = []any{}
+	file_conclave_v1_findings_proto_msgTypes[12].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
@@ -1274,7 +1420,7 @@ func file_conclave_v1_findings_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_findings_proto_rawDesc), len(file_conclave_v1_findings_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   12,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -294,7 +294,8 @@ type FindingRecord struct {
 	RequesterActor *v1.Actor          `protobuf:"bytes,23,opt,name=requester_actor,json=requesterActor,proto3" json:"requester_actor,omitempty"`
 	Closure        *v1.FindingClosure `protobuf:"bytes,24,opt,name=closure,proto3" json:"closure,omitempty"`
 	// As reported. A public key needs no fingerprint.
-	PublicKeySha256 []byte `protobuf:"bytes,25,opt,name=public_key_sha256,json=publicKeySha256,proto3" json:"public_key_sha256,omitempty"`
+	PublicKeySha256 []byte               `protobuf:"bytes,25,opt,name=public_key_sha256,json=publicKeySha256,proto3" json:"public_key_sha256,omitempty"`
+	Accounts        []*v1.FindingAccount `protobuf:"bytes,26,rep,name=accounts,proto3" json:"accounts,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -504,6 +505,13 @@ func (x *FindingRecord) GetPublicKeySha256() []byte {
 	return nil
 }
 
+func (x *FindingRecord) GetAccounts() []*v1.FindingAccount {
+	if x != nil {
+		return x.Accounts
+	}
+	return nil
+}
+
 // FindingQuota counts the findings that an identity or a source reported. It expires after a day.
 type FindingQuota struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -561,8 +569,9 @@ type FindingRecord_Match struct {
 	// The generation of the credential when the value was last its current one.
 	Generation uint64 `protobuf:"varint,6,opt,name=generation,proto3" json:"generation,omitempty"`
 	// As in conclave.v1.FindingMatch.
-	ValidElsewhere bool `protobuf:"varint,7,opt,name=valid_elsewhere,json=validElsewhere,proto3" json:"valid_elsewhere,omitempty"`
-	KeyPair        bool `protobuf:"varint,8,opt,name=key_pair,json=keyPair,proto3" json:"key_pair,omitempty"`
+	ValidElsewhere bool                 `protobuf:"varint,7,opt,name=valid_elsewhere,json=validElsewhere,proto3" json:"valid_elsewhere,omitempty"`
+	KeyPair        bool                 `protobuf:"varint,8,opt,name=key_pair,json=keyPair,proto3" json:"key_pair,omitempty"`
+	ReplacedAt     []*v1.FindingAccount `protobuf:"bytes,9,rep,name=replaced_at,json=replacedAt,proto3" json:"replaced_at,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -653,6 +662,13 @@ func (x *FindingRecord_Match) GetKeyPair() bool {
 	return false
 }
 
+func (x *FindingRecord_Match) GetReplacedAt() []*v1.FindingAccount {
+	if x != nil {
+		return x.ReplacedAt
+	}
+	return nil
+}
+
 var File_peer_v1_findings_proto protoreflect.FileDescriptor
 
 const file_peer_v1_findings_proto_rawDesc = "" +
@@ -679,7 +695,7 @@ const file_peer_v1_findings_proto_rawDesc = "" +
 	"\x02by\x18\x06 \x01(\tR\x02by\x12\x1a\n" +
 	"\breporter\x18\a \x01(\tR\breporter\x12\x1d\n" +
 	"\n" +
-	"by_service\x18\b \x01(\bR\tbyService\"\xc8\b\n" +
+	"by_service\x18\b \x01(\bR\tbyService\"\xbf\t\n" +
 	"\rFindingRecord\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x1b\n" +
 	"\tsource_id\x18\x02 \x01(\tR\bsourceId\x12\x12\n" +
@@ -709,7 +725,8 @@ const file_peer_v1_findings_proto_rawDesc = "" +
 	"\bapprover\x18\x16 \x01(\tR\bapprover\x12;\n" +
 	"\x0frequester_actor\x18\x17 \x01(\v2\x12.conclave.v1.ActorR\x0erequesterActor\x125\n" +
 	"\aclosure\x18\x18 \x01(\v2\x1b.conclave.v1.FindingClosureR\aclosure\x12*\n" +
-	"\x11public_key_sha256\x18\x19 \x01(\fR\x0fpublicKeySha256\x1a\xdb\x01\n" +
+	"\x11public_key_sha256\x18\x19 \x01(\fR\x0fpublicKeySha256\x127\n" +
+	"\baccounts\x18\x1a \x03(\v2\x1b.conclave.v1.FindingAccountR\baccounts\x1a\x99\x02\n" +
 	"\x05Match\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05field\x18\x02 \x01(\tR\x05field\x12\x18\n" +
@@ -720,7 +737,9 @@ const file_peer_v1_findings_proto_rawDesc = "" +
 	"generation\x18\x06 \x01(\x04R\n" +
 	"generation\x12'\n" +
 	"\x0fvalid_elsewhere\x18\a \x01(\bR\x0evalidElsewhere\x12\x19\n" +
-	"\bkey_pair\x18\b \x01(\bR\akeyPair\"\"\n" +
+	"\bkey_pair\x18\b \x01(\bR\akeyPair\x12<\n" +
+	"\vreplaced_at\x18\t \x03(\v2\x1b.conclave.v1.FindingAccountR\n" +
+	"replacedAt\"\"\n" +
 	"\fFindingQuota\x12\x12\n" +
 	"\x04used\x18\x01 \x01(\rR\x04usedB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
 
@@ -750,6 +769,7 @@ var file_peer_v1_findings_proto_goTypes = []any{
 	(*v1.FindingAcceptance)(nil), // 9: conclave.v1.FindingAcceptance
 	(*v1.Actor)(nil),             // 10: conclave.v1.Actor
 	(*v1.FindingClosure)(nil),    // 11: conclave.v1.FindingClosure
+	(*v1.FindingAccount)(nil),    // 12: conclave.v1.FindingAccount
 }
 var file_peer_v1_findings_proto_depIdxs = []int32{
 	6,  // 0: peer.v1.FindingSourceRecord.source:type_name -> conclave.v1.FindingSource
@@ -759,11 +779,13 @@ var file_peer_v1_findings_proto_depIdxs = []int32{
 	9,  // 4: peer.v1.FindingRecord.acceptance:type_name -> conclave.v1.FindingAcceptance
 	10, // 5: peer.v1.FindingRecord.requester_actor:type_name -> conclave.v1.Actor
 	11, // 6: peer.v1.FindingRecord.closure:type_name -> conclave.v1.FindingClosure
-	7,  // [7:7] is the sub-list for method output_type
-	7,  // [7:7] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	12, // 7: peer.v1.FindingRecord.accounts:type_name -> conclave.v1.FindingAccount
+	12, // 8: peer.v1.FindingRecord.Match.replaced_at:type_name -> conclave.v1.FindingAccount
+	9,  // [9:9] is the sub-list for method output_type
+	9,  // [9:9] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_peer_v1_findings_proto_init() }

@@ -49,21 +49,40 @@ func (p *Plan) accountOf(f codec.Field) *account.Account {
 	return accountAt(f, machine)
 }
 
-// addressOf is zero unless a field names a database on this server. Remote hosts never share a
-// secret.
+// addressOf is zero unless a field names the host or socket of a database.
 func addressOf(f codec.Field) account.Address {
-	if a := accountAt(f, "local"); a != nil && a.Machine != "" && a.Host+a.Socket != "" {
+	if a := accountAt(f, "local"); a != nil && a.Host+a.Socket != "" {
 		return account.Address{Host: a.Host, Socket: a.Socket, Database: a.Database, TLS: a.TLS}
 	}
 	return account.Address{}
 }
 
+// strictness orders the TLS modes of all drivers.
+func strictness(mode string) int {
+	switch strings.ToLower(strings.NewReplacer("-", "", "_", "").Replace(mode)) {
+	case "verifyfull", "verifyidentity", "true":
+		return 3
+	case "verifyca":
+		return 2
+	case "require", "required", "skipverify":
+		return 1
+	}
+	return 0
+}
+
+// addresses has each host or socket once, with the strictest TLS mode that a file has for it.
 func (h *Host) addresses(at location) (all []account.Address) {
 	for _, f := range h.journal.Files {
 		for _, p := range f.Parts {
 			same := func(a account.Address) bool { return a.Host == p.Address.Host && a.Socket == p.Address.Socket }
-			if p.Secret == at && p.Address != (account.Address{}) && !slices.ContainsFunc(all, same) {
+			switch i := slices.IndexFunc(all, same); {
+			case p.Secret != at || p.Address == account.Address{}:
+			case i < 0:
 				all = append(all, p.Address)
+			case all[i].TLS == "" && p.Address.TLS != "" || strictness(p.Address.TLS) > strictness(all[i].TLS):
+				all[i].TLS, all[i].Database = p.Address.TLS, cmp.Or(p.Address.Database, all[i].Database)
+			default:
+				all[i].Database = cmp.Or(all[i].Database, p.Address.Database)
 			}
 		}
 	}
@@ -83,6 +102,11 @@ func (h *Host) logins(s *secret) []*account.Account {
 		all = append(all, s.account)
 	}
 	for _, to := range addresses {
+		if s.account.Machine == "" { // a file such as .pgpass leaves these to its program
+			if to.Database = cmp.Or(to.Database, s.account.Database); to.TLS == "" && strictness(s.account.TLS) > 0 {
+				to.TLS = s.account.TLS
+			}
+		}
 		if a := s.account.At(to); !slices.ContainsFunc(all, func(b *account.Account) bool { return a.Where() == b.Where() }) {
 			all = append(all, a)
 		}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/conclave-secrets/conclave/internal/clientside/adopt/account"
 	"github.com/conclave-secrets/conclave/internal/dbtest"
 )
 
@@ -31,6 +32,18 @@ func TestLoginsFollowAnEdit(t *testing.T) {
 	f.Parts[2].Text = []byte("@127.0.0.2/shop\n")
 	err := f.checkEdit(t.Context(), map[location]*secret{s.location: s}, p.host.name)
 	if all := p.host.logins(s); err != nil || len(all) != 1 || all[0].Host != "127.0.0.2" {
+		t.Errorf("%v, %v", all, err)
+	}
+}
+
+func TestRemoteLoginsFollowAnEdit(t *testing.T) {
+	p, f := planned(t, "DATABASE_URL=postgres://shop:"+chosen+"@db.invalid/shop?sslmode=disable\n")
+	s := p.candidates[0].secrets[0]
+	f.Parts[2].Text = []byte("@db.invalid/orders?sslmode=verify-full\n")
+	err := f.checkEdit(t.Context(), map[location]*secret{s.location: s}, p.host.name)
+	weaker := &file{Parts: []part{{Secret: s.location, Address: account.Address{Host: "db.invalid", TLS: "prefer"}}}}
+	p.host.journal.Files = []*file{weaker, f, weaker}
+	if all := p.host.logins(s); err != nil || len(all) != 1 || all[0].Database != "orders" || all[0].TLS != "verify-full" {
 		t.Errorf("%v, %v", all, err)
 	}
 }

@@ -15,8 +15,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/clientside/adopt/tree"
 	"github.com/conclave-secrets/conclave/internal/private"
+	"github.com/conclave-secrets/conclave/internal/tree"
 	"github.com/conclave-secrets/conclave/scan/codec"
 )
 

@@ -35,11 +35,11 @@ func (h *Host) agentConfig() []byte {
 	fmt.Fprintf(&b, "cluster { context = %q }\n\non_change { command = [\"/bin/sh\", %q] }\n", h.IdentityFile(), h.templates()+"/reload")
 	for _, f := range h.journal.Files {
 		fmt.Fprintf(&b, "\ntemplate %q {\n  source = %q\n  link   = %s\n", f.output(), h.templateFile(f), hclString(f.Path))
-		fmt.Fprintf(&b, "  owner  = \"%d\"\n  mode   = \"%04o\"\n", f.Readers.UID, f.Readers.Mode)
+		fmt.Fprintf(&b, "  owner  = \"%d\"\n  mode   = \"%04o\"\n", f.Readers.UID, f.mode())
 		if f.Readers.Mode&0o044 != 0 {
 			fmt.Fprintf(&b, "  group  = \"%d\"\n", f.Readers.GID)
 		}
-		fmt.Fprintf(&b, "\n  change_record = %q\n}\n", filepath.Join(filepath.Dir(h.IdentityFile()), f.output()+"."+f.ID))
+		fmt.Fprintf(&b, "\n  change_key    = %q\n  change_record = %q\n}\n", h.journal.EditKey, filepath.Join(filepath.Dir(h.IdentityFile()), f.output()+"."+f.ID))
 	}
 	return b.Bytes()
 }
@@ -93,6 +93,9 @@ func (h *Host) deliver(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := h.ensureEditKey(ctx); err != nil {
+		return err
+	}
 	if err := h.configure(ctx); err != nil {
 		return err
 	}
@@ -125,7 +128,7 @@ func (h *Host) delivered(secrets map[location]*secret, files ...*file) error {
 		var s unix.Stat_t
 		got, _ := os.ReadFile(h.target(f))
 		if !bytes.Equal(got, want) || unix.Stat(h.target(f), &s) != nil ||
-			s.Uid != f.Readers.UID || fs.FileMode(s.Mode).Perm() != f.Readers.Mode || s.Mode&0o040 != 0 && s.Gid != f.Readers.GID {
+			s.Uid != f.Readers.UID || fs.FileMode(s.Mode).Perm()&^0o200 != f.mode() || s.Mode&0o040 != 0 && s.Gid != f.Readers.GID {
 			return fmt.Errorf("the agent's file for %q has other content or permissions than expected; see the log of %s, and repeat `conclave adopt`", f.Path, h.agentName())
 		}
 	}

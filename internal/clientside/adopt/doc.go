@@ -3,7 +3,3 @@
 // It is a client of apps, KV and the agent; see ADR 134. A journal on the server records each
 // change beforehand, and every step can be repeated.
 package adopt
-
-// RejectedBy is the custom metadata that names the database which last rejected a secret's earlier
-// passwords.
-const RejectedBy = "rejected_by"

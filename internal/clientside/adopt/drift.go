@@ -15,8 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/conclave-secrets/conclave/agent"
-	"github.com/conclave-secrets/conclave/internal/clientside/adopt/tree"
+	"github.com/conclave-secrets/conclave/internal/tree"
 )
 
 // readers returns a file's readers after a chmod or chown through its link, or of its directories.
@@ -28,7 +27,7 @@ func (h *Host) readers(f *file) (tree.Access, error) {
 	}
 	var s unix.Stat_t
 	if f.Delivered && unix.Stat(h.target(f), &s) == nil {
-		if a.UID, a.Mode = s.Uid, a.Mode&(fs.FileMode(s.Mode)|0o400); a.Mode&0o040 != 0 {
+		if a.UID, a.Mode = s.Uid, a.Mode&(fs.FileMode(s.Mode)|0o600); a.Mode&0o040 != 0 {
 			a.GID = s.Gid
 		}
 	}
@@ -103,20 +102,6 @@ func renders(parts []part, values map[location][]string, data []byte) bool {
 		ends = next
 	}
 	return ends[len(data)]
-}
-
-// keptEdits describes the edits that the agent has replaced.
-func (h *Host) keptEdits(files []*file) (all []string) {
-	for _, f := range files {
-		for _, name := range agent.KeptEdits(h.directory(), f.output()) {
-			what := "was replaced by the agent, which kept a copy"
-			if strings.HasSuffix(name, ".lost") {
-				what = "was lost in a reboot"
-			}
-			all = append(all, fmt.Sprintf("%s had an edit that %s. Repeat it with `conclave adopt edit`, then delete %s", f.Path, what, name))
-		}
-	}
-	return all
 }
 
 // checkEdits is unedited for all files but the discarded, because the agent writes them together.

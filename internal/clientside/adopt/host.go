@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/internal/clientside/adopt/tree"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
+	"github.com/conclave-secrets/conclave/internal/tree"
 )
 
 // Host is this server, for one app.

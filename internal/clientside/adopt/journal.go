@@ -16,9 +16,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/conclave-secrets/conclave/internal/clientside/adopt/tree"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/private"
+	"github.com/conclave-secrets/conclave/internal/tree"
 )
 
 // journal is the intended state of the server. It has no adopted value and no digest of one, but
@@ -33,6 +33,8 @@ type journal struct {
 	AllowDisk bool
 	// Serial is that of the server's first certificate.
 	Serial string
+	// EditKey is the public key for the edits that the agent keeps on disk.
+	EditKey string
 	// Registered are the secrets whose metadata can name this server.
 	Registered []location
 	// Exposed are secrets that an undo wrote to disk, and has not marked yet.
@@ -56,6 +58,9 @@ type file struct {
 	// ID is new for each adoption of the path, so that the agent forgets earlier permissions.
 	ID string
 }
+
+// mode is read-only, so that editors warn before a write through the link.
+func (f *file) mode() fs.FileMode { return f.Readers.Mode &^ 0o222 }
 
 func (f *file) whole() bool { return f.Parts[1].Quoting == "" }
 

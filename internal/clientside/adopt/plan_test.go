@@ -109,6 +109,8 @@ func TestEqualValuesNeedEvidence(t *testing.T) {
 		{"", "", "web/wiki", true, false},
 		{mail, "SMTP_HOST=ldap.test\n", "web/shop", true, false},
 		{mail + user, mail + "SMTP_USER=wiki\n", "web/shop", false, false},
+		{"SMTP_SOCKET=/run/mail\n" + user, "SMTP_SOCKET=/run/mail\n" + user, "web/wiki", false, false},
+		{"SMTP_HOST=[::1]:25\n" + user, "SMTP_HOST=[::1]:25\n" + user, "web/wiki", false, false},
 		{mail + user, mail + user, "web/wiki", false, true},
 	} {
 		a, _ := planned(t, c.first+"SMTP_PASSWORD="+chosen+"\n")

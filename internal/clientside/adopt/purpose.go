@@ -3,12 +3,13 @@
 package adopt
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"net/url"
 	"strings"
 
-	"github.com/conclave-secrets/conclave/internal/clientside/adopt/account"
+	"github.com/conclave-secrets/conclave/internal/exposure"
 	"github.com/conclave-secrets/conclave/scan/codec"
 )
 
@@ -32,7 +33,7 @@ func peerOf(fields []codec.Field, f codec.Field) (p peer) {
 		switch strings.ToLower(key) {
 		case "host", "hostname", "server", "address", "addr", "socket", "url", "uri", "dsn", "endpoint":
 			if p.host = d.Value; isURL {
-				p.kind, p.host, p.port = u.Scheme, u.Hostname(), u.Port()
+				p.kind, p.host, p.port = u.Scheme, u.Hostname(), cmp.Or(u.Port(), p.port)
 			}
 		case "port":
 			p.port = d.Value
@@ -64,8 +65,7 @@ func (p *Plan) purposeOf(c *candidate, f codec.Field) string {
 		to = peer{}
 	}
 	text := fmt.Sprintf("%q %q", keyOf(f), to)
-	host, _, _ := strings.Cut(to.host, ":")
-	if local := (account.Account{Host: host}).On("local").Machine != ""; local || to.user == "" || namesakes > 1 {
+	if exposure.IsLocal(to.host) || to.user == "" || namesakes > 1 {
 		text += fmt.Sprintf("%q %q %d", p.host.Service, strings.TrimPrefix(c.path, strings.TrimSuffix(p.host.Root, "/")), position)
 	}
 	return fmt.Sprintf("%.12x", sha256.Sum256([]byte(text)))

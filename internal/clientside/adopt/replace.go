@@ -83,7 +83,7 @@ func (h *Host) Replace(ctx context.Context, name string, value []byte, revoked b
 		}
 	}
 	if revoked {
-		if err := h.mark(ctx, s, map[string]string{retiredKey: fmt.Sprint(s.version - 1), RejectedBy: ""}); err != nil {
+		if err := h.retire(ctx, s); err != nil {
 			return nil, err
 		}
 		r.did("%s: recorded your statement that the earlier values are revoked. Conclave has not verified it.", s.name())

@@ -176,5 +176,5 @@ func (h *Host) verify(ctx context.Context, s *secret, r *Report) error {
 	}
 	through := strings.Join(tested, ", ")
 	r.did("%s: the new password works, and the old one is rejected. Only this database was tested, through %s.", s, through)
-	return h.mark(ctx, s, map[string]string{retiredKey: fmt.Sprint(s.version - 1), RejectedBy: fmt.Sprintf("%.200s (through %.200s)", s.account, through)})
+	return h.retire(ctx, s)
 }

@@ -18,8 +18,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/conclave-secrets/conclave/internal/clientside/adopt/tree"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
+	"github.com/conclave-secrets/conclave/internal/tree"
 )
 
 const tooLarge = "too large for a KV secret; move the credential to a smaller file"

@@ -36,7 +36,7 @@ func (h *Host) status(ctx context.Context, until time.Time) (*Report, error) {
 			r.remains("%s is not a link to the agent's file. Deploy the link, adopt the file again, or undo it.", f.Path)
 		}
 	}
-	for _, edit := range h.keptEdits(j.Files) {
+	for _, edit := range h.keptEdits(ctx, j.Files) {
 		r.remains("%s.", edit)
 	}
 	for _, s := range j.Skipped {

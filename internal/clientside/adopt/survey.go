@@ -18,7 +18,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/internal/clientside/adopt/tree"
+	"github.com/conclave-secrets/conclave/internal/tree"
 	"github.com/conclave-secrets/conclave/scan"
 	"github.com/conclave-secrets/conclave/scan/codec"
 )

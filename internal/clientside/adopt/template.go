@@ -18,7 +18,7 @@ type part struct {
 	Field  string   `json:",omitempty"`
 	// Key is the name of the value in the file.
 	Key string `json:",omitempty"`
-	// Address is set for a database on this server.
+	// Address is set for a database password.
 	Address account.Address `json:",omitzero"`
 	// Quoting is empty if the value is the whole file.
 	Quoting string `json:",omitempty"`

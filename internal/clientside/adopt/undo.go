@@ -14,7 +14,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/agent"
 	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/internal/clientside/adopt/tree"
+	"github.com/conclave-secrets/conclave/internal/tree"
 )
 
 // Undo writes regular files with the current values: the named ones, or all. After the last file,
@@ -35,7 +35,7 @@ func (h *Host) Undo(ctx context.Context, paths []string, force bool) (*Report, e
 	if len(paths) == 0 {
 		files = slices.Clone(h.journal.Files)
 	}
-	if kept := h.keptEdits(files); kept != nil && !force {
+	if kept := h.keptEdits(ctx, files); kept != nil && !force {
 		return nil, fmt.Errorf("%s; or add --force to discard that", strings.Join(kept, "; "))
 	}
 	unlock, err := h.lock()

@@ -235,6 +235,9 @@ func (d *document) add(class string, f field) {
 // setting records a value if its name says that it is a credential. The context has the names of
 // the enclosing sections.
 func (d *document) setting(context, name string, f field) {
+	if d.addWordPressKey(name, f) {
+		return
+	}
 	if _, value, ok := fallback(f); ok {
 		f = value
 	}

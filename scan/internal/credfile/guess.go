@@ -12,7 +12,7 @@ const maxLiteral = 1024
 
 // guess records a value whose place only suggests a credential, so the value must look like one.
 func (d *document) guess(name string, f field) {
-	if len(f.value) < minPassword || len(f.value) > maxLiteral {
+	if len(f.value) < minPassword || len(f.value) > maxLiteral || d.addWordPressKey(name, f) {
 		return
 	}
 	class := looseClassOf(name)
@@ -183,4 +183,24 @@ func (d *document) isCryptHash(f field) bool {
 		return false
 	}
 	return slices.ContainsFunc(words(d.text[max(f.start-reach, 0):f.start]), func(w string) bool { return among(w, "crypt crypted") })
+}
+
+// MayBeKey reports whether a name looks generated, as a token in the place of a user does.
+func MayBeKey(name string) bool { return len(name) >= 16 && isGenerated(name) }
+
+// isWordPressKey accepts what would otherwise be syntax: 64 characters with all punctuation and
+// spaces often contain the marks of a template or a pattern.
+func isWordPressKey(name, value string) bool {
+	if len(value) != 64 || !among(strings.TrimPrefix(name, "WORDPRESS_"), "AUTH_KEY SECURE_AUTH_KEY LOGGED_IN_KEY NONCE_KEY AUTH_SALT SECURE_AUTH_SALT LOGGED_IN_SALT NONCE_SALT WP_CACHE_KEY_SALT") {
+		return false
+	}
+	return len(slices.Compact(slices.Sorted(slices.Values([]byte(value))))) >= 32 && !containsAny(strings.ToLower(value), "_key", "_salt")
+}
+
+func (d *document) addWordPressKey(name string, f field) bool {
+	ok := isWordPressKey(name, f.value)
+	if ok {
+		d.found = append(d.found, Credential{Rule: d.rule, Class: EncryptionKey, Start: f.start, End: f.end, Value: f.value})
+	}
+	return ok
 }

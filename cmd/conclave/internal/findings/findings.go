@@ -77,17 +77,13 @@ func showCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "show ID", Short: "Show a finding and how to fix it", Args: cli.Positional("ID"),
 		Example: "  conclave findings show 3f0c9a51b7d24e6688aa0b1c",
-		RunE: func(c *cobra.Command, args []string) error {
-			cluster, err := cli.Connect(c)
+		RunE: run(func(c *cobra.Command, findings client.Findings, args []string) error {
+			f, err := findings.Get(c.Context(), args[0])
 			if err != nil {
 				return err
 			}
-			f, err := cluster.Findings().Get(c.Context(), args[0])
-			if err != nil {
-				return err
-			}
-			return cli.ShowMessage(c, f, findingText(c, f, proofOf(c, cluster, f)))
-		},
+			return cli.ShowMessage(c, f, findingText(c, f))
+		}),
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/exposure"
 )
 
 func timeOf(t *timestamppb.Timestamp) string {
@@ -74,7 +75,7 @@ func listText(all *conclavev1.Findings) fmt.Stringer {
 	return text
 }
 
-func findingText(c *cobra.Command, f *conclavev1.Finding, proof []string) fmt.Stringer {
+func findingText(c *cobra.Command, f *conclavev1.Finding) fmt.Stringer {
 	facts := cli.Facts{
 		{"Finding", f.Id},
 		{"State", f.State},
@@ -83,6 +84,7 @@ func findingText(c *cobra.Command, f *conclavev1.Finding, proof []string) fmt.St
 		{"Owner", f.Owner},
 		{"Source", f.Source},
 		{"Place", placeOf(f)},
+		{"Accounts", exposure.Describe(f.Accounts)},
 		{"Layer", f.Place.GetLayer()},
 		{"Rule", f.Place.GetRule()},
 		{"First seen", timeOf(f.FirstSeen)},
@@ -111,7 +113,7 @@ func findingText(c *cobra.Command, f *conclavev1.Finding, proof []string) fmt.St
 		}
 		text = append(text, t)
 	}
-	if lines := slices.Concat(proof, advice(c, f)); len(lines) > 0 {
+	if lines := advice(c, f); len(lines) > 0 {
 		text = append(text, cli.Line(strings.Join(lines, "\n")))
 	}
 	return text
@@ -122,6 +124,16 @@ func advice(c *cobra.Command, f *conclavev1.Finding) (lines []string) {
 	command := func(text string) { lines = append(lines, "  "+cli.CommandLine(c, text)) }
 	if f.Leak == "closed" && f.Closure != nil {
 		return []string{"This is a statement, not a verification. It is void if a credential has the value, even one that you may not see."}
+	}
+	for _, m := range f.Matches {
+		if len(m.ReplacedAt) > 0 {
+			lines = append(lines, cli.Printable("The value was replaced for "+exposure.Describe(m.ReplacedAt)+"."))
+		}
+	}
+	if len(f.OpenAccounts) > 0 {
+		lines = append(lines, cli.Printable("It may still work for "+exposure.Describe(f.OpenAccounts)+"."))
+	} else if len(f.Accounts) == 0 && lines != nil {
+		lines = append(lines, "No account is known for this copy. Check whether another server accepts the value.")
 	}
 	switch f.State {
 	case "live":

@@ -55,6 +55,7 @@ type templateBlock struct {
 	Contents          string   `hcl:"contents,optional"`
 	Link              string   `hcl:"link,optional"`
 	ChangeRecord      string   `hcl:"change_record,optional"`
+	ChangeKey         string   `hcl:"change_key,optional"`
 	LeftDelimiter     string   `hcl:"left_delimiter,optional"`
 	RightDelimiter    string   `hcl:"right_delimiter,optional"`
 	ErrorOnMissingKey *bool    `hcl:"error_on_missing_key,optional"`
@@ -184,7 +185,7 @@ func (r *configReader) convert(f *configFile) agent.Config {
 	r.top, r.shared = f.Delivery, r.actions(f.Delivery.OnChange)
 	for _, b := range f.Templates {
 		o := r.output(b.Name, b.Delivery)
-		o.Link, o.ChangeRecord = b.Link, b.ChangeRecord
+		o.Link, o.ChangeRecord, o.ChangeKey = b.Link, b.ChangeRecord, b.ChangeKey
 		o.Template = &agent.Template{Text: r.text(b), LeftDelimiter: b.LeftDelimiter, RightDelimiter: b.RightDelimiter, ErrorOnMissingKey: b.ErrorOnMissingKey}
 		config.Outputs = append(config.Outputs, o)
 	}

@@ -14,6 +14,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/exposure"
 	"github.com/conclave-secrets/conclave/internal/fingerprint"
 	"github.com/conclave-secrets/conclave/scan"
 )
@@ -86,7 +87,14 @@ func reportOf(c *cobra.Command, r *scan.Result) (*conclavev1.FindingReport, erro
 		}
 	}
 	for i := range r.Findings {
-		report.Findings = append(report.Findings, reported(&r.Findings[i]))
+		found, machine := reported(&r.Findings[i]), report.Target
+		if scope.Kind == scan.KindImage {
+			machine = ""
+		}
+		for _, a := range r.Findings[i].Accounts {
+			found.Accounts = append(found.Accounts, exposure.AccountOn(machine, a))
+		}
+		report.Findings = append(report.Findings, found)
 	}
 	return report, nil
 }

@@ -82,6 +82,28 @@ func (d *Dir) Readers(a Access) (Access, error) {
 	return readersOf(gate{Access: a, bit: 4}, d.gates, isMember)
 }
 
+// Narrow is Readers, but admits only the owner, or else only root, if no access is exact.
+func (d *Dir) Narrow(a Access) Access {
+	if exact, err := d.Readers(a); err == nil {
+		return exact
+	}
+	if a.Mode &= 0o700; slices.ContainsFunc(d.gates, func(g gate) bool { return !g.admits(a.UID) }) {
+		a.UID = 0
+	}
+	return a
+}
+
+// admits does not read the entries of an ACL.
+func (g gate) admits(uid uint32) bool {
+	switch {
+	case g.UID == uid: // who can change the mode
+		return true
+	case isMember(uid, g.GID):
+		return g.group()
+	}
+	return g.others()
+}
+
 // readersOf returns the access that admits exactly the users who pass all gates.
 func readersOf(file gate, dirs []gate, member func(uid, gid uint32) bool) (Access, error) {
 	all := append([]gate{file}, dirs...)

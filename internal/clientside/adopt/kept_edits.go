@@ -1,0 +1,83 @@
+//go:build linux
+
+package adopt
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/agent"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/editbox"
+	"github.com/conclave-secrets/conclave/internal/exposure"
+	"github.com/conclave-secrets/conclave/internal/private"
+)
+
+// editKeyAt is the secret that decrypts the edits of this app's servers.
+func (h *Host) editKeyAt() location {
+	return location{secretsOf(h.journal.Files...)[0].Mount, h.app() + "/edits.key"}
+}
+
+func (h *Host) editKey(ctx context.Context) (string, error) {
+	at := h.editKeyAt()
+	stored, err := h.Cluster.KV(at.Mount).Get(ctx, at.Path)
+	if err != nil {
+		return "", fmt.Errorf("cannot read %s: %w", at, err)
+	}
+	return stored.Field("content"), nil
+}
+
+func (h *Host) ensureEditKey(ctx context.Context) error {
+	if len(h.journal.Files) == 0 {
+		return nil
+	}
+	key, err := h.editKey(ctx)
+	if errors.Is(err, client.ErrNotFound) {
+		at := h.editKeyAt()
+		_, failed := h.Cluster.KV(at.Mount).Put(ctx, at.Path, client.Object(map[string]string{"content": editbox.NewKey()}), client.CheckAndSet(0),
+			client.SetClass(client.Variables), client.SetCustom(map[string]string{exposure.IssuedBy: exposure.Elsewhere}))
+		if key, err = h.editKey(ctx); err != nil { // another server can have been first
+			err = fmt.Errorf("cannot create %s: %w; if it was deleted, undelete or purge it", at, cmp.Or(failed, err))
+		}
+	}
+	if err == nil {
+		h.journal.EditKey, err = editbox.Public(key)
+	}
+	return err
+}
+
+// keptEdits describes the edits that the agent has replaced, and decrypts those from before a
+// reboot.
+func (h *Host) keptEdits(ctx context.Context, files []*file) (all []string) {
+	for _, f := range files {
+		for _, name := range agent.KeptEdits(h.directory(), f.output()) {
+			what := "was replaced by the agent, which kept a copy"
+			if strings.HasSuffix(name, ".lost") {
+				what = "the agent could not keep"
+			} else if err := h.decrypt(ctx, name); err != nil {
+				what += fmt.Sprintf(" that is still encrypted (%v)", err)
+			}
+			all = append(all, fmt.Sprintf("%s had an edit that %s. Repeat it with `conclave adopt edit`, then delete %s", f.Path, what, name))
+		}
+	}
+	return all
+}
+
+func (h *Host) decrypt(ctx context.Context, name string) error {
+	text, err := os.ReadFile(name)
+	if err != nil || !editbox.IsEncrypted(text) {
+		return err
+	}
+	key, err := h.editKey(ctx)
+	if err != nil {
+		return err
+	}
+	if text, err = editbox.Decrypt(key, text); err != nil {
+		return fmt.Errorf("%w; roll %s back", err, h.editKeyAt())
+	}
+	return private.Replace(name, text)
+}
