@@ -21,7 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/govern/findings"
-	"github.com/conclave-secrets/conclave/internal/exposure"
+	"github.com/conclave-secrets/conclave/internal/exposure/logins"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -248,7 +248,7 @@ func TestLeakClosesOnlyForTheReplacedAccount(t *testing.T) {
 		addTeam(s, "web")
 		at := func(path, user, host, machine string) *conclavev1.ReportedFinding {
 			f := scenario.Found(path, "value")
-			f.Accounts = []*exposure.Account{exposure.AccountOn(machine, codec.Account{Kind: "postgresql", Host: host, User: user})}
+			f.Accounts = []*logins.Account{logins.AccountOn(machine, codec.Account{Kind: "postgresql", Host: host, User: user})}
 			return f
 		}
 		retire := func(name string, f *conclavev1.ReportedFinding) {
@@ -262,7 +262,7 @@ func TestLeakClosesOnlyForTheReplacedAccount(t *testing.T) {
 		))
 		retire("a", at("", "shop", "localhost", "web1"))
 		hasLeaks(s, "bare:closed both:open machine:open same:closed user:open")
-		if got := exposure.Describe(findingAt(s, "both").OpenAccounts); got != "postgresql shop at two:5432" {
+		if got := logins.Describe(findingAt(s, "both").OpenAccounts); got != "postgresql shop at two:5432" {
 			t.Errorf("open accounts: %s", got)
 		}
 		s.Policy("reader", `path "sys/findings" { capabilities = ["read"] }`)

@@ -10,7 +10,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/credential/inventory"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/exposure"
+	"github.com/conclave-secrets/conclave/internal/exposure/logins"
 	"github.com/conclave-secrets/conclave/scan/codec"
 )
 
@@ -46,7 +46,7 @@ func (f *finding) openAccounts(known []*match) []*account {
 	open := slices.Clone(f.Accounts)
 	for _, m := range known {
 		for _, replaced := range m.ReplacedAt {
-			open = slices.DeleteFunc(open, func(a *account) bool { return !m.Live && exposure.Covers(replaced, a) })
+			open = slices.DeleteFunc(open, func(a *account) bool { return !m.Live && logins.Covers(replaced, a) })
 		}
 	}
 	return open
@@ -100,5 +100,5 @@ func accountsIn(data []byte, field string) []*account {
 	if a.Host+a.Socket == "" {
 		return nil
 	}
-	return []*account{exposure.AccountOn("", a)}
+	return []*account{logins.AccountOn("", a)}
 }

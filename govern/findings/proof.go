@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/teams"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/exposure"
+	"github.com/conclave-secrets/conclave/internal/exposure/logins"
 	"github.com/conclave-secrets/conclave/scan/codec"
 )
 
@@ -96,7 +97,7 @@ func (o *observer) ObserveRejection(accounts string)               { o.rejectedB
 func (o *observer) ObserveLogin(connection, user string) {
 	a, _ := codec.AccountIn(strings.NewReplacer("{{", "", "}}", "").Replace(connection))
 	a.User = user
-	o.logins = withAccounts(o.logins, []*account{exposure.AccountOn("", a)})
+	o.logins = withAccounts(o.logins, []*account{logins.AccountOn("", a)})
 }
 
 func observe(item *inventory.Item, call *engine.Call) (o *observer, err error) {

@@ -9,7 +9,7 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/conclave-secrets/conclave/internal/exposure"
+	"github.com/conclave-secrets/conclave/internal/exposure/logins"
 	"github.com/conclave-secrets/conclave/scan/codec"
 )
 
@@ -65,7 +65,7 @@ func (p *Plan) purposeOf(c *candidate, f codec.Field) string {
 		to = peer{}
 	}
 	text := fmt.Sprintf("%q %q", keyOf(f), to)
-	if exposure.IsLocal(to.host) || to.user == "" || namesakes > 1 {
+	if logins.IsLocal(to.host) || to.user == "" || namesakes > 1 {
 		text += fmt.Sprintf("%q %q %d", p.host.Service, strings.TrimPrefix(c.path, strings.TrimSuffix(p.host.Root, "/")), position)
 	}
 	return fmt.Sprintf("%.12x", sha256.Sum256([]byte(text)))

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/conclave-secrets/conclave/internal/exposure"
+	"github.com/conclave-secrets/conclave/internal/exposure/logins"
 	"github.com/conclave-secrets/conclave/scan/codec"
 )
 
@@ -34,10 +35,10 @@ func (h *Host) retire(ctx context.Context, s *secret) error {
 
 // accountsOf returns the logins of a database password, or else what a scan of this server's files
 // would report for a secret.
-func (h *Host) accountsOf(ctx context.Context, s *secret) (all []*exposure.Account, err error) {
+func (h *Host) accountsOf(ctx context.Context, s *secret) (all []*logins.Account, err error) {
 	if s.account != nil {
 		for _, a := range h.logins(s) {
-			all = append(all, exposure.AccountOn(a.Machine, codec.Account{Kind: a.Kind, Host: a.Where(), Socket: a.Socket, Port: a.Port, User: a.User}))
+			all = append(all, logins.AccountOn(a.Machine, codec.Account{Kind: a.Kind, Host: a.Where(), Socket: a.Socket, Port: a.Port, User: a.User}))
 		}
 		return all, nil
 	}
@@ -64,7 +65,7 @@ func (h *Host) accountsOf(ctx context.Context, s *secret) (all []*exposure.Accou
 		for _, found := range result.Findings {
 			for _, a := range found.Accounts {
 				if s.whole || s.contains(string(found.Value.Expose())) {
-					all = append(all, exposure.AccountOn(h.name, a))
+					all = append(all, logins.AccountOn(h.name, a))
 				}
 			}
 		}

@@ -15,7 +15,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/clientside/adopt/account"
-	"github.com/conclave-secrets/conclave/internal/exposure"
+	"github.com/conclave-secrets/conclave/internal/exposure/logins"
 )
 
 // serverPrefix and a certificate's serial number form the metadata key of a server. The list of
@@ -75,7 +75,7 @@ func (h *Host) keeping(at location) (all []string) {
 func (h *Host) self(at location, limit int) string {
 	j, blockers := &h.journal, h.keeping(at)
 	s, used := server{Host: h.name, App: h.app(), NoReload: j.Reload == "" && len(j.Units) == 0, Addresses: h.addresses(at)}, blockers != nil
-	s.Addresses = slices.DeleteFunc(s.Addresses, func(a account.Address) bool { return !exposure.IsLocal(cmp.Or(a.Socket, a.Host)) })
+	s.Addresses = slices.DeleteFunc(s.Addresses, func(a account.Address) bool { return !logins.IsLocal(cmp.Or(a.Socket, a.Host)) })
 	for _, f := range j.Files {
 		if slices.Contains(secretsOf(f), at) {
 			used, s.Public = true, s.Public || f.Readers.Public()

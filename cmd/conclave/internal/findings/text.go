@@ -13,7 +13,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
-	"github.com/conclave-secrets/conclave/internal/exposure"
+	"github.com/conclave-secrets/conclave/internal/exposure/logins"
 )
 
 func timeOf(t *timestamppb.Timestamp) string {
@@ -84,7 +84,7 @@ func findingText(c *cobra.Command, f *conclavev1.Finding) fmt.Stringer {
 		{"Owner", f.Owner},
 		{"Source", f.Source},
 		{"Place", placeOf(f)},
-		{"Accounts", exposure.Describe(f.Accounts)},
+		{"Accounts", logins.Describe(f.Accounts)},
 		{"Layer", f.Place.GetLayer()},
 		{"Rule", f.Place.GetRule()},
 		{"First seen", timeOf(f.FirstSeen)},
@@ -127,11 +127,11 @@ func advice(c *cobra.Command, f *conclavev1.Finding) (lines []string) {
 	}
 	for _, m := range f.Matches {
 		if len(m.ReplacedAt) > 0 {
-			lines = append(lines, cli.Printable("The value was replaced for "+exposure.Describe(m.ReplacedAt)+"."))
+			lines = append(lines, cli.Printable("The value was replaced for "+logins.Describe(m.ReplacedAt)+"."))
 		}
 	}
 	if len(f.OpenAccounts) > 0 {
-		lines = append(lines, cli.Printable("It may still work for "+exposure.Describe(f.OpenAccounts)+"."))
+		lines = append(lines, cli.Printable("It may still work for "+logins.Describe(f.OpenAccounts)+"."))
 	} else if len(f.Accounts) == 0 && lines != nil {
 		lines = append(lines, "No account is known for this copy. Check whether another server accepts the value.")
 	}

@@ -14,7 +14,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
-	"github.com/conclave-secrets/conclave/internal/exposure"
+	"github.com/conclave-secrets/conclave/internal/exposure/logins"
 	"github.com/conclave-secrets/conclave/internal/fingerprint"
 	"github.com/conclave-secrets/conclave/scan"
 )
@@ -92,7 +92,7 @@ func reportOf(c *cobra.Command, r *scan.Result) (*conclavev1.FindingReport, erro
 			machine = ""
 		}
 		for _, a := range r.Findings[i].Accounts {
-			found.Accounts = append(found.Accounts, exposure.AccountOn(machine, a))
+			found.Accounts = append(found.Accounts, logins.AccountOn(machine, a))
 		}
 		report.Findings = append(report.Findings, found)
 	}

@@ -1,4 +1,5 @@
-package exposure
+// Package logins compares the accounts that files name with those where a password was replaced.
+package logins
 
 import (
 	"cmp"
