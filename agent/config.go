@@ -74,9 +74,9 @@ type Output struct {
 	// owner or group and a narrower mode outlast writes and reboots, and an edit is copied before
 	// it is replaced. It requires Link, whose directories then limit the readers.
 	ChangeRecord string
-	// ChangeKey is an X25519 public key in hex. With it, ChangeRecord has encrypted copies of
+	// ChangeRecipient is an X25519 public key in hex. With it, ChangeRecord has encrypted copies of
 	// edits.
-	ChangeKey string
+	ChangeRecipient string
 	// OnChange is done after the output has changed. An action that several outputs share is done
 	// once for a change of all of them.
 	OnChange []Action
@@ -193,9 +193,9 @@ func (o *Output) problems() (found []error) {
 	require(o.Link == "" || filepath.IsAbs(o.Link), "link must be an absolute path")
 	require(o.ChangeRecord == "" || filepath.IsAbs(o.ChangeRecord) && o.Link != "" && o.Template != nil && !strings.Contains(o.Name, "/") && runtime.GOOS == "linux",
 		"change_record needs an absolute path, a link and a template name without slashes, and works only on Linux")
-	if o.ChangeKey != "" {
-		_, err := editbox.Encrypt(o.ChangeKey, nil)
-		require(err == nil && o.ChangeRecord != "", "change_key needs change_record, and must be an X25519 public key in hex")
+	if o.ChangeRecipient != "" {
+		_, err := editbox.Encrypt(o.ChangeRecipient, nil)
+		require(err == nil && o.ChangeRecord != "", "change_recipient needs change_record, and must be an X25519 public key in hex")
 	}
 	mode := o.mode()
 	require(mode&^0o755 == 0 && mode&0o400 != 0, "mode must let the owner read and nobody else write, as 0640 does")

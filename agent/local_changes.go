@@ -199,7 +199,7 @@ func (d *daemon) recordChanges(o *output) error {
 		return err
 	}
 	edits, digests := map[string][]byte{}, map[string][sha256.Size]byte{}
-	if o.ChangeKey != "" {
+	if o.ChangeRecipient != "" {
 		for _, name := range KeptEdits(d.config.Directory, o.Name) {
 			text, err := os.ReadFile(name)
 			if err != nil {
@@ -215,7 +215,7 @@ func (d *daemon) recordChanges(o *output) error {
 		return nil
 	}
 	for extension, text := range edits {
-		if edits[extension], err = editbox.Encrypt(o.ChangeKey, text); err != nil {
+		if edits[extension], err = editbox.Encrypt(o.ChangeRecipient, text); err != nil {
 			return err
 		}
 	}

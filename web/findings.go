@@ -9,7 +9,7 @@ import (
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
-	"github.com/conclave-secrets/conclave/internal/exposure/logins"
+	leaked "github.com/conclave-secrets/conclave/internal/exposure/logins"
 	"github.com/conclave-secrets/conclave/web/internal/view"
 )
 
@@ -135,7 +135,7 @@ func findingPage(r *request) (*view.Page, error) {
 	facts := view.Facts{}.With("Source", f.Source).With("Owner", f.Owner).With("Class", f.Class).With("Scan", f.Kind).With("Target", f.Target).
 		With("Commit", view.Mono(f.Place.GetCommit())).With("Layer", view.Mono(f.Place.GetLayer())).With("Rule", f.Place.GetRule()).
 		With("File mode", view.Badge(view.Warn, "Readable by every user").If(f.Place.GetWorldReadable())).
-		With("Accounts", logins.Describe(f.Accounts)).With("May still work for", logins.Describe(f.OpenAccounts)).
+		With("Accounts", leaked.Describe(f.Accounts)).With("May still work for", leaked.Describe(f.OpenAccounts)).
 		With("First seen", view.Date(f.FirstSeen)).With("Last seen", view.Date(f.LastSeen)).With("Removed", view.Date(f.Removed)).With("Comparison", f.NotCompared)
 	page := &view.Page{Title: placeOf(f), Path: true, Crumbs: crumb("Findings", "findings"), Badges: findingBadges(f)}
 	return page.Add(view.Columns{Main: []view.Block{r.remedyCard(f), view.NewCard("Details", facts)}, Side: []view.Block{r.closureCard(f), r.acceptanceCard(f)}}), nil

@@ -68,7 +68,7 @@ func (c *catalog) list(ctx context.Context, cluster *client.Client, config locat
 			continue
 		}
 		d, err := kv.Describe(ctx, config.app()+"/"+e.Name)
-		if err != nil && !errors.Is(err, client.ErrDenied) {
+		if err != nil && !errors.Is(err, client.ErrDenied) && !errors.Is(err, client.ErrNotFound) {
 			return err
 		}
 		if err == nil && d.Custom[fieldKey] != "" {
@@ -86,7 +86,8 @@ func (h *Host) had(ctx context.Context, e *entry, value string) (bool, error) {
 		if err == nil {
 			e.values, err = h.history(ctx, e.secret)
 		}
-		if errors.Is(err, client.ErrDenied) && e.app() != h.app() {
+		// Somebody can have purged the secret since it was listed.
+		if errors.Is(err, client.ErrNotFound) || errors.Is(err, client.ErrDenied) && e.app() != h.app() {
 			e.values = map[uint32]string{}
 		} else if err != nil {
 			return false, err

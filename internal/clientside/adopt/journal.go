@@ -33,8 +33,8 @@ type journal struct {
 	AllowDisk bool
 	// Serial is that of the server's first certificate.
 	Serial string
-	// EditKey is the public key for the edits that the agent keeps on disk.
-	EditKey string
+	// Recipient is the public key for the edits that the agent keeps on disk.
+	Recipient string
 	// Registered are the secrets whose metadata can name this server.
 	Registered []location
 	// Exposed are secrets that an undo wrote to disk, and has not marked yet.

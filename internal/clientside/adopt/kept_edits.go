@@ -45,7 +45,7 @@ func (h *Host) ensureEditKey(ctx context.Context) error {
 		}
 	}
 	if err == nil {
-		h.journal.EditKey, err = editbox.Public(key)
+		h.journal.Recipient, err = editbox.Public(key)
 	}
 	return err
 }

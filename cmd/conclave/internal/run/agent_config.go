@@ -55,7 +55,7 @@ type templateBlock struct {
 	Contents          string   `hcl:"contents,optional"`
 	Link              string   `hcl:"link,optional"`
 	ChangeRecord      string   `hcl:"change_record,optional"`
-	ChangeKey         string   `hcl:"change_key,optional"`
+	ChangeRecipient   string   `hcl:"change_recipient,optional"`
 	LeftDelimiter     string   `hcl:"left_delimiter,optional"`
 	RightDelimiter    string   `hcl:"right_delimiter,optional"`
 	ErrorOnMissingKey *bool    `hcl:"error_on_missing_key,optional"`
@@ -185,7 +185,7 @@ func (r *configReader) convert(f *configFile) agent.Config {
 	r.top, r.shared = f.Delivery, r.actions(f.Delivery.OnChange)
 	for _, b := range f.Templates {
 		o := r.output(b.Name, b.Delivery)
-		o.Link, o.ChangeRecord, o.ChangeKey = b.Link, b.ChangeRecord, b.ChangeKey
+		o.Link, o.ChangeRecord, o.ChangeRecipient = b.Link, b.ChangeRecord, b.ChangeRecipient
 		o.Template = &agent.Template{Text: r.text(b), LeftDelimiter: b.LeftDelimiter, RightDelimiter: b.RightDelimiter, ErrorOnMissingKey: b.ErrorOnMissingKey}
 		config.Outputs = append(config.Outputs, o)
 	}
