@@ -54,6 +54,22 @@ type localChanges struct {
 	Edited bool
 }
 
+// RecordedChanges is what an agent has stored in Output.ChangeRecord.
+type RecordedChanges struct {
+	// Owner, Group and Mode are the access that the file last had.
+	Owner, Group string
+	Mode         fs.FileMode
+	// Edited reports whether the file or a copy of it had an edit.
+	Edited bool
+}
+
+// ReadChangeRecord returns the changes of a file while no agent delivers it, as after a reboot.
+func ReadChangeRecord(path string) (RecordedChanges, error) {
+	var r changeRecord
+	err := readJSON(path, &r)
+	return RecordedChanges{r.Narrowed.Owner, r.Narrowed.Group, r.Narrowed.Mode, r.Edited}, err
+}
+
 // KeptEdits returns the copies that an agent has made of an edited file; see Output.ChangeRecord.
 // The extension ".lost" stands for an edit that could not be kept.
 func KeptEdits(directory, name string) (paths []string) {

@@ -31,7 +31,7 @@ func withAccounts(all []codec.Account, more ...codec.Account) []codec.Account {
 		if a.Database, a.TLS = "", ""; len(all) >= maxAccounts && !slices.Contains(all, a) {
 			a = codec.Account{Host: codec.Unknown}
 		}
-		if a.Host+a.Socket+a.User != "" && !slices.Contains(all, a) {
+		if a.Host+a.Socket+a.Port+a.User != "" && !slices.Contains(all, a) {
 			all = append(all, a)
 		}
 	}
@@ -42,8 +42,8 @@ func withAccounts(all []codec.Account, more ...codec.Account) []codec.Account {
 // what may be secret. A value in an issuer's format is one credential wherever it is used.
 func setAccounts(text []byte, all []*candidate) {
 	for i, c := range all {
-		if c.accounts == nil && c.rank != rankRule {
-			c.accounts = withAccounts(nil, accountAround(text, c))
+		if c.rank != rankRule {
+			c.accounts = accountsAround(text, c)
 		}
 		nearby := all[max(i-50, 0):min(i+50, len(all))]
 		for k := range c.accounts {
@@ -62,19 +62,44 @@ func setAccounts(text []byte, all []*candidate) {
 	}
 }
 
-func accountAround(text []byte, c *candidate) codec.Account {
+// accountsAround adds to the decoded accounts. One too many only keeps a leak open.
+func accountsAround(text []byte, c *candidate) []codec.Account {
+	unknown := codec.Account{Host: codec.Unknown}
+	if c.Decoded && c.Class == credfile.DBCredential { // the encoding hides its address
+		return withAccounts(c.accounts, unknown)
+	}
 	before, after := string(text[max(c.Span.Start-accountReach, 0):c.Span.Start]), string(text[c.End:min(c.End+accountReach, len(text))])
-	head := before[strings.LastIndexByte(before, '\n')+1:]
-	tail, _, _ := strings.Cut(after, "\n")
-	line := head + "X" + tail // so that no piece of the password is read as something else
-	for _, at := range connectionWord().FindAllStringIndex(line, -1) {
-		if at[0] < len(head) && len(head) < at[1] {
-			if a, password := codec.AccountIn(line[at[0]:at[1]]); password == "X" {
-				return a
-			}
-			return codec.Account{Host: codec.Unknown}
+	window := before + "X" + after // so that no piece of the password is read as something else
+	var users []codec.Account
+	for _, at := range connectionWord().FindAllStringIndex(window, -1) {
+		word := window[at[0]:at[1]]
+		a, password := codec.AccountIn(word)
+		switch inside := at[0] < len(before) && len(before) < at[1]; {
+		case inside && (strings.Count(word, "://") > 1 || password != "X" && c.accounts == nil):
+			return withAccounts(c.accounts, unknown)
+		case inside && c.accounts != nil:
+			return c.accounts
+		case inside:
+			return withAccounts(nil, a)
+		case a.IsDatabase() && (password == "" && (c.accounts == nil || a.User != "") || strings.ContainsAny(password, "${")):
+			users = append(users, a) // it takes its password from elsewhere
 		}
 	}
+	all := c.accounts
+	if all == nil {
+		all = withAccounts(nil, accountBeside(before, after, c))
+	}
+	if len(users) > 0 && (c.Class == credfile.Password || c.Class == credfile.DBCredential || passwordKey.MatchString(before)) {
+		all = withAccounts(all, users...)
+	}
+	return all
+}
+
+// accountBeside reads the settings and flags around a password.
+func accountBeside(before, after string, c *candidate) codec.Account {
+	head := before[strings.LastIndexByte(before, '\n')+1:]
+	tail, _, _ := strings.Cut(after, "\n")
+	line := head + "X" + tail
 	switch fields := strings.Split(strings.ReplaceAll(head, "*", ""), ":"); {
 	case c.Rule.ID == "pgpass" && len(fields) == 5:
 		return codec.Account{Kind: "postgresql", Host: fields[0], Port: fields[1], User: fields[3]}.Split()
@@ -89,8 +114,12 @@ func accountAround(text []byte, c *candidate) codec.Account {
 		return codec.Account{}
 	}
 	settings := accountFlag().FindAllStringSubmatch(line, -1)
-	if key != nil && settings == nil {
-		settings = slices.DeleteFunc(accountSetting().FindAllStringSubmatch(before+"X"+after, -1), func(m []string) bool { return !strings.EqualFold(m[1], key[1]) })
+	if key != nil {
+		if settings == nil { // a variable applies to the commands after it
+			settings = accountFlag().FindAllStringSubmatch(after, -1)
+		}
+		named := accountSetting().FindAllStringSubmatch(before+"X"+after, -1)
+		settings = append(settings, slices.DeleteFunc(named, func(m []string) bool { return !strings.EqualFold(m[1], key[1]) })...)
 	}
 	var a codec.Account
 	for _, m := range settings {
@@ -98,7 +127,7 @@ func accountAround(text []byte, c *candidate) codec.Account {
 		if part == nil || part == &a.Port && m[2][0] == '-' && (len(m[3]) > 5 || strings.Trim(m[3], "0123456789") != "") { // -p can also be a password
 			continue
 		}
-		value, _, _ := strings.Cut(m[3], ":X") // curl -u USER:PASSWORD
+		value, _, _ := strings.Cut(m[3], ":X") // curl takes both in one flag
 		if *part != "" && *part != value || part == &a.Host && strings.Contains(value, "@") || part == &a.User && strings.Contains(value, ":") || strings.Contains(value, "//") {
 			value = codec.Unknown
 		}

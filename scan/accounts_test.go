@@ -1,6 +1,7 @@
 package scan
 
 import (
+	"encoding/base64"
 	"fmt"
 	"math/rand/v2"
 	"strings"
@@ -25,6 +26,14 @@ func TestFindingsNameTheirAccounts(t *testing.T) {
 		{"a.sh", "mysqldump -h two -ushop -p{{S}} orders", "two shop"},
 		{"a.sh", "PGPASSWORD={{S}} psql --host=two --username=shop", "two shop"},
 		{"a.sh", "PGPASSWORD={{S}} psql -h two -p 6432 -U shop", "two 6432 shop"},
+		{"a.sh", "PGPASSWORD={{S}} psql postgres://shop@two:6432/a", "postgresql two 6432 shop"},
+		{"a.sh", "export PGPASSWORD={{S}}\npsql -h two -p 6432 -U shop", "two 6432 shop"},
+		{"a.sh", "PGPORT=6432 PGPASSWORD={{S}} psql -h two -U shop", "two 6432 shop"},
+		{".env", "DB_PASSWORD={{S}}\nB=postgres://shop:${DB_PASSWORD}@two/a", "postgresql two shop"},
+		{".env", "A=postgres://shop:{{S}}@one/a,postgres://shop:{{S}}@two/a", "postgresql one shop; ?; postgresql one shop; ?"},
+		{".env", "A=postgres://shop:{{S}}@one:5432/a?port=6432", "postgresql one 6432 shop"},
+		{"a.txt", "db.url=jdbc:postgresql://two/a\ndb.username=shop\ndb.password={{S}}", "shop; postgresql two"},
+		{"a.yaml", "kind: Secret\ndata:\n  url: " + base64.StdEncoding.EncodeToString([]byte("postgres://shop:"+password+"@two/a")), "?"},
 		{"a.py", `connect(host="two", user="shop", password="{{S}}")`, "two shop"},
 		{"a.go", `sql.Open("mysql", "shop:{{S}}@tcp(two:3307)/a")`, "mysql two 3307 shop"},
 	} {

@@ -107,6 +107,13 @@ func keepLocalChanges(t *testing.T, c *company.Company) {
 	run("rm" + kept)
 	restart("rm -r run/conclave-agent")
 	s.adopt(0, adoption)
+
+	run("chmod 400 srv/shop/b.env; echo B=2 >>srv/shop/b.env")
+	must(t, s.systemctl("stop "+s.agentUnit()))
+	run("rm -r run/conclave-agent")
+	s.adopt(2, "undo --yes", "before the last reboot")
+	s.adopt(0, "undo --force --yes")
+	run("stat -c %a srv/shop/b.env", "600")
 }
 
 func reportRemnants(t *testing.T, c *company.Company) {

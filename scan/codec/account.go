@@ -52,6 +52,9 @@ func AccountIn(text string) (a Account, password string) {
 	return c.Split(), c.password.value
 }
 
+// IsDatabase reports whether the kind is one whose passwords adoption rotates.
+func (a Account) IsDatabase() bool { return a.Kind == postgreSQL || a.Kind == mySQL }
+
 // Split moves a port or socket out of Host.
 func (a Account) Split() Account {
 	if host, socket, found := strings.Cut(a.Host, "/"); found && (host == "" || strings.HasSuffix(host, ":")) {

@@ -65,6 +65,7 @@ func percentDecoded(start int, text, ambiguous string) setting {
 func urlConnection(scheme, authority, directory, query string) (c connection) {
 	at := strings.LastIndex(authority, "@")
 	c.Kind, c.Host = kindOf(scheme), percentDecoded(0, authority[at+1:], "").value
+	c.Account = c.Split() // so that a port in the query takes precedence
 	c.Database = percentDecoded(0, strings.TrimPrefix(directory, "/"), "").value
 	if at >= 0 {
 		user, password, _ := strings.Cut(authority[:at], ":")

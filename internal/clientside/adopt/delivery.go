@@ -39,7 +39,7 @@ func (h *Host) agentConfig() []byte {
 		if f.Readers.Mode&0o044 != 0 {
 			fmt.Fprintf(&b, "  group  = \"%d\"\n", f.Readers.GID)
 		}
-		fmt.Fprintf(&b, "\n  change_recipient = %q\n  change_record = %q\n}\n", h.journal.Recipient, filepath.Join(filepath.Dir(h.IdentityFile()), f.output()+"."+f.ID))
+		fmt.Fprintf(&b, "\n  change_recipient = %q\n  change_record = %q\n}\n", h.journal.Recipient, h.changeRecord(f))
 	}
 	return b.Bytes()
 }

@@ -15,8 +15,22 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/conclave-secrets/conclave/agent"
 	"github.com/conclave-secrets/conclave/internal/tree"
 )
+
+// lastAccess returns the access of the agent's file, or what it was before a reboot.
+func (h *Host) lastAccess(f *file) (a tree.Access, known bool) {
+	var s unix.Stat_t
+	if unix.Stat(h.target(f), &s) == nil {
+		return tree.Access{UID: s.Uid, GID: s.Gid, Mode: fs.FileMode(s.Mode)}, true
+	}
+	r, err := agent.ReadChangeRecord(h.changeRecord(f))
+	if a.Mode = r.Mode; err == nil {
+		_, err = fmt.Sscan(r.Owner+" "+r.Group, &a.UID, &a.GID)
+	}
+	return a, err == nil
+}
 
 // readers returns a file's readers after a chmod or chown through its link, or of its directories.
 // A wider mode is ignored.
@@ -25,10 +39,9 @@ func (h *Host) readers(f *file) (tree.Access, error) {
 	if !h.linked(f) {
 		return a, nil
 	}
-	var s unix.Stat_t
-	if f.Delivered && unix.Stat(h.target(f), &s) == nil {
-		if a.UID, a.Mode = s.Uid, a.Mode&(fs.FileMode(s.Mode)|0o600); a.Mode&0o040 != 0 {
-			a.GID = s.Gid
+	if last, known := h.lastAccess(f); f.Delivered && known {
+		if a.UID, a.Mode = last.UID, a.Mode&(last.Mode|0o600); a.Mode&0o040 != 0 {
+			a.GID = last.GID
 		}
 	}
 	err := tree.At(f.Path, func(d *tree.Dir, _ string) error {

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/agent"
@@ -41,7 +42,7 @@ func (h *Host) ensureEditKey(ctx context.Context) error {
 		_, failed := h.Cluster.KV(at.Mount).Put(ctx, at.Path, client.Object(map[string]string{"content": editbox.NewKey()}), client.CheckAndSet(0),
 			client.SetClass(client.Variables), client.SetCustom(map[string]string{exposure.IssuedBy: exposure.Elsewhere}))
 		if key, err = h.editKey(ctx); err != nil { // another server can have been first
-			err = fmt.Errorf("cannot create %s: %w; if it was deleted, undelete or purge it", at, cmp.Or(failed, err))
+			err = fmt.Errorf("cannot create %s: %w; if it was deleted, undelete it, because the kept edits of all servers need it", at, cmp.Or(failed, err))
 		}
 	}
 	if err == nil {
@@ -54,6 +55,9 @@ func (h *Host) ensureEditKey(ctx context.Context) error {
 // reboot.
 func (h *Host) keptEdits(ctx context.Context, files []*file) (all []string) {
 	for _, f := range files {
+		if r, _ := agent.ReadChangeRecord(h.changeRecord(f)); r.Edited && !exists(h.target(f)) && agent.KeptEdits(h.directory(), f.output()) == nil {
+			all = append(all, fmt.Sprintf("%s had an edit before the last reboot. Start the agent, then run `conclave adopt status` to get its copy", f.Path))
+		}
 		for _, name := range agent.KeptEdits(h.directory(), f.output()) {
 			what := "was replaced by the agent, which kept a copy"
 			if strings.HasSuffix(name, ".lost") {
@@ -80,4 +84,8 @@ func (h *Host) decrypt(ctx context.Context, name string) error {
 		return fmt.Errorf("%w; roll %s back", err, h.editKeyAt())
 	}
 	return private.Replace(name, text)
+}
+
+func (h *Host) changeRecord(f *file) string {
+	return filepath.Join(filepath.Dir(h.IdentityFile()), f.output()+"."+f.ID)
 }
