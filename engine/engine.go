@@ -62,6 +62,8 @@ type Engine struct {
 	Records Kinds
 	// Restorer is set by engines that declare records as RestoreSecret.
 	Restorer *Restorer
+	// Importer is set by engines that take material from a Vault snapshot.
+	Importer *Importer
 	// UserNames is set by auth methods that know their callers by user names, which count in the
 	// form that UserName gives them. Names of groups then count in lower case. Other methods' names
 	// count as they are.

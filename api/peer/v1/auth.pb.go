@@ -28,9 +28,11 @@ type AppRoleRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Role  *v1.AppRole            `protobuf:"bytes,1,opt,name=role,proto3" json:"role,omitempty"`
 	// Secret ids lie below it, so that a new role of the same name or id has none of the old ones.
-	Edition       string `protobuf:"bytes,2,opt,name=edition,proto3" json:"edition,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Edition string `protobuf:"bytes,2,opt,name=edition,proto3" json:"edition,omitempty"`
+	// The key under which Vault hashed the imported secret IDs. Since format 4.
+	ImportedHmacKey string `protobuf:"bytes,3,opt,name=imported_hmac_key,json=importedHmacKey,proto3" json:"imported_hmac_key,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *AppRoleRecord) Reset() {
@@ -73,6 +75,13 @@ func (x *AppRoleRecord) GetRole() *v1.AppRole {
 func (x *AppRoleRecord) GetEdition() string {
 	if x != nil {
 		return x.Edition
+	}
+	return ""
+}
+
+func (x *AppRoleRecord) GetImportedHmacKey() string {
+	if x != nil {
+		return x.ImportedHmacKey
 	}
 	return ""
 }
@@ -410,10 +419,11 @@ var File_peer_v1_auth_proto protoreflect.FileDescriptor
 
 const file_peer_v1_auth_proto_rawDesc = "" +
 	"\n" +
-	"\x12peer/v1/auth.proto\x12\apeer.v1\x1a\x1econclave/v1/auth_approle.proto\x1a\x1fconclave/v1/auth_userpass.proto\"S\n" +
+	"\x12peer/v1/auth.proto\x12\apeer.v1\x1a\x1econclave/v1/auth_approle.proto\x1a\x1fconclave/v1/auth_userpass.proto\"\x7f\n" +
 	"\rAppRoleRecord\x12(\n" +
 	"\x04role\x18\x01 \x01(\v2\x14.conclave.v1.AppRoleR\x04role\x12\x18\n" +
-	"\aedition\x18\x02 \x01(\tR\aedition\"\xc5\x02\n" +
+	"\aedition\x18\x02 \x01(\tR\aedition\x12*\n" +
+	"\x11imported_hmac_key\x18\x03 \x01(\tR\x0fimportedHmacKey\"\xc5\x02\n" +
 	"\x0eSecretIDRecord\x12\x1a\n" +
 	"\baccessor\x18\x01 \x01(\tR\baccessor\x12\x18\n" +
 	"\acreated\x18\x02 \x01(\x03R\acreated\x12\x18\n" +

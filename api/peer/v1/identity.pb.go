@@ -335,12 +335,14 @@ type GroupRecord struct {
 	External bool              `protobuf:"varint,4,opt,name=external,proto3" json:"external,omitempty"`
 	Alias    *GroupAliasRecord `protobuf:"bytes,5,opt,name=alias,proto3" json:"alias,omitempty"`
 	// The ids of the member entities, 12 bytes each, in order.
-	Entities      []byte   `protobuf:"bytes,6,opt,name=entities,proto3" json:"entities,omitempty"`
-	Groups        []string `protobuf:"bytes,7,rep,name=groups,proto3" json:"groups,omitempty"`
-	Created       int64    `protobuf:"varint,8,opt,name=created,proto3" json:"created,omitempty"`
-	Updated       int64    `protobuf:"varint,9,opt,name=updated,proto3" json:"updated,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Entities []byte   `protobuf:"bytes,6,opt,name=entities,proto3" json:"entities,omitempty"`
+	Groups   []string `protobuf:"bytes,7,rep,name=groups,proto3" json:"groups,omitempty"`
+	Created  int64    `protobuf:"varint,8,opt,name=created,proto3" json:"created,omitempty"`
+	Updated  int64    `protobuf:"varint,9,opt,name=updated,proto3" json:"updated,omitempty"`
+	// The member entities that have kept a UUID from Vault, 16 bytes each, in order. Since format 4.
+	ImportedEntities []byte `protobuf:"bytes,10,opt,name=imported_entities,json=importedEntities,proto3" json:"imported_entities,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *GroupRecord) Reset() {
@@ -434,6 +436,13 @@ func (x *GroupRecord) GetUpdated() int64 {
 		return x.Updated
 	}
 	return 0
+}
+
+func (x *GroupRecord) GetImportedEntities() []byte {
+	if x != nil {
+		return x.ImportedEntities
+	}
+	return nil
 }
 
 type GroupAliasRecord struct {
@@ -556,7 +565,7 @@ const file_peer_v1_identity_proto_rawDesc = "" +
 	"\x06groups\x18\x03 \x03(\tR\x06groups\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xef\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9c\x03\n" +
 	"\vGroupRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12>\n" +
 	"\bmetadata\x18\x02 \x03(\v2\".peer.v1.GroupRecord.MetadataEntryR\bmetadata\x12\x1a\n" +
@@ -566,7 +575,9 @@ const file_peer_v1_identity_proto_rawDesc = "" +
 	"\bentities\x18\x06 \x01(\fR\bentities\x12\x16\n" +
 	"\x06groups\x18\a \x03(\tR\x06groups\x12\x18\n" +
 	"\acreated\x18\b \x01(\x03R\acreated\x12\x18\n" +
-	"\aupdated\x18\t \x01(\x03R\aupdated\x1a;\n" +
+	"\aupdated\x18\t \x01(\x03R\aupdated\x12+\n" +
+	"\x11imported_entities\x18\n" +
+	" \x01(\fR\x10importedEntities\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x86\x01\n" +

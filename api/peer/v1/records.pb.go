@@ -397,7 +397,9 @@ type TokenRecord struct {
 	// The token comes directly from the login of a person.
 	Person bool `protobuf:"varint,40,opt,name=person,proto3" json:"person,omitempty"`
 	// See access.Caller.Creators.
-	Creators      []string `protobuf:"bytes,41,rep,name=creators,proto3" json:"creators,omitempty"`
+	Creators []string `protobuf:"bytes,41,rep,name=creators,proto3" json:"creators,omitempty"`
+	// The Vault cluster that issued the token. Since format 4.
+	ImportSource  string `protobuf:"bytes,42,opt,name=import_source,json=importSource,proto3" json:"import_source,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -626,6 +628,13 @@ func (x *TokenRecord) GetCreators() []string {
 		return x.Creators
 	}
 	return nil
+}
+
+func (x *TokenRecord) GetImportSource() string {
+	if x != nil {
+		return x.ImportSource
+	}
+	return ""
 }
 
 // LockoutRecord counts failed logins for some of a method's names.
@@ -2026,7 +2035,7 @@ const file_peer_v1_records_proto_rawDesc = "" +
 	"\x06config\x18\x03 \x01(\v2\x1d.conclave.v1.AuthMethodConfigR\x06config\x12\x1a\n" +
 	"\brestored\x18\x14 \x01(\x03R\brestored\"*\n" +
 	"\x0fJoinTokenRecord\x12\x17\n" +
-	"\anode_id\x18\x01 \x01(\tR\x06nodeId\"\xa0\a\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\"\xc5\a\n" +
 	"\vTokenRecord\x12!\n" +
 	"\fdisplay_name\x18\x01 \x01(\tR\vdisplayName\x12\x1a\n" +
 	"\bpolicies\x18\x02 \x03(\tR\bpolicies\x12\x18\n" +
@@ -2059,7 +2068,8 @@ const file_peer_v1_records_proto_rawDesc = "" +
 	"pathSuffix\x12\x16\n" +
 	"\x06digest\x18\x1a \x01(\fR\x06digest\x12\x16\n" +
 	"\x06person\x18( \x01(\bR\x06person\x12\x1a\n" +
-	"\bcreators\x18) \x03(\tR\bcreators\x1a;\n" +
+	"\bcreators\x18) \x03(\tR\bcreators\x12#\n" +
+	"\rimport_source\x18* \x01(\tR\fimportSource\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8e\x01\n" +

@@ -1,0 +1,33 @@
+package engine
+
+import (
+	"context"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+// Importer stores what no ordinary route accepts, such as the hash of a secret ID. Each function
+// can be nil.
+type Importer struct {
+	// Put stores an item or its newer state, and returns its records, the item's own first. It
+	// rejects an item before it writes anything. For a lease, it sets Call.Lease.
+	Put func(ctx context.Context, call *Call, item *conclavev1.ImportItem) (records []string, err error)
+	// Remove replaces the plain deletion of one of those records.
+	Remove func(ctx context.Context, call *Call, record string) error
+	// Reserve keeps the credential in Call.Path from being generated.
+	Reserve func(call *Call) error
+}
+
+// ErrNotImportable rejects an item that belongs in another type of mount.
+var ErrNotImportable = fault.New(fault.Invalid, "this type of mount does not accept this kind of item")
+
+// ErrOnHold rejects what only Vault may do during a rehearsal.
+var ErrOnHold = fault.New(fault.Precondition, "this was imported from Vault, and is on hold until the cut-over; use Vault, or see 'conclave import status'")
+
+// OnHold reports whether Vault is still in charge of a credential, or with "" of the whole mount.
+// Core rejects logins, issuance, leases and intents in such a mount.
+func OnHold(tx Tx, name string) bool {
+	known, ok := tx.(interface{ OnHold(name string) bool })
+	return ok && known.OnHold(name)
+}
