@@ -511,8 +511,8 @@ type ImportRecords struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The records, in the order of their paths.
 	Records []*ImportRecord `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
-	// The value of after for the next page, or empty on the last page.
-	NextAfter     string `protobuf:"bytes,2,opt,name=next_after,json=nextAfter,proto3" json:"next_after,omitempty"`
+	// The value of after for the next page. The last page has none.
+	NextAfter     *string `protobuf:"bytes,2,opt,name=next_after,json=nextAfter,proto3,oneof" json:"next_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -555,8 +555,8 @@ func (x *ImportRecords) GetRecords() []*ImportRecord {
 }
 
 func (x *ImportRecords) GetNextAfter() string {
-	if x != nil {
-		return x.NextAfter
+	if x != nil && x.NextAfter != nil {
+		return *x.NextAfter
 	}
 	return ""
 }
@@ -1088,7 +1088,9 @@ type ImportItem struct {
 	// An entity's TOTP secret for login MFA.
 	Enrollment *ImportEnrollment `protobuf:"bytes,10,opt,name=enrollment,proto3" json:"enrollment,omitempty"`
 	// A signing key of identity tokens.
-	SigningKey    *ImportSigningKey `protobuf:"bytes,11,opt,name=signing_key,json=signingKey,proto3" json:"signing_key,omitempty"`
+	SigningKey *ImportSigningKey `protobuf:"bytes,11,opt,name=signing_key,json=signingKey,proto3" json:"signing_key,omitempty"`
+	// A wrapped response.
+	Wrapped       *ImportWrapped `protobuf:"bytes,12,opt,name=wrapped,proto3" json:"wrapped,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1200,6 +1202,104 @@ func (x *ImportItem) GetSigningKey() *ImportSigningKey {
 	return nil
 }
 
+func (x *ImportItem) GetWrapped() *ImportWrapped {
+	if x != nil {
+		return x.Wrapped
+	}
+	return nil
+}
+
+// ImportWrapped is a response that nobody has unwrapped yet. It has either data or a login.
+type ImportWrapped struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The SHA-256 of the wrapping token's ID that Vault stores.
+	Digest []byte `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
+	// The JSON object in the response's data.
+	Data []byte `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`
+	// The token in the response.
+	Login *LoginResponse `protobuf:"bytes,3,opt,name=login,proto3" json:"login,omitempty"`
+	// The path of the request.
+	Path string `protobuf:"bytes,4,opt,name=path,proto3" json:"path,omitempty"`
+	// The creation time, in Unix time.
+	Created int64 `protobuf:"varint,5,opt,name=created,proto3" json:"created,omitempty"`
+	// The TTL at its creation.
+	TtlSeconds    uint64 `protobuf:"varint,6,opt,name=ttl_seconds,json=ttlSeconds,proto3" json:"ttl_seconds,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ImportWrapped) Reset() {
+	*x = ImportWrapped{}
+	mi := &file_conclave_v1_imports_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ImportWrapped) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ImportWrapped) ProtoMessage() {}
+
+func (x *ImportWrapped) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_imports_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ImportWrapped.ProtoReflect.Descriptor instead.
+func (*ImportWrapped) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_imports_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *ImportWrapped) GetDigest() []byte {
+	if x != nil {
+		return x.Digest
+	}
+	return nil
+}
+
+func (x *ImportWrapped) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+func (x *ImportWrapped) GetLogin() *LoginResponse {
+	if x != nil {
+		return x.Login
+	}
+	return nil
+}
+
+func (x *ImportWrapped) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *ImportWrapped) GetCreated() int64 {
+	if x != nil {
+		return x.Created
+	}
+	return 0
+}
+
+func (x *ImportWrapped) GetTtlSeconds() uint64 {
+	if x != nil {
+		return x.TtlSeconds
+	}
+	return 0
+}
+
 // ImportSecretID is a secret ID of which only an HMAC is known.
 type ImportSecretID struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1229,7 +1329,7 @@ type ImportSecretID struct {
 
 func (x *ImportSecretID) Reset() {
 	*x = ImportSecretID{}
-	mi := &file_conclave_v1_imports_proto_msgTypes[16]
+	mi := &file_conclave_v1_imports_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1241,7 +1341,7 @@ func (x *ImportSecretID) String() string {
 func (*ImportSecretID) ProtoMessage() {}
 
 func (x *ImportSecretID) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_imports_proto_msgTypes[16]
+	mi := &file_conclave_v1_imports_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1254,7 +1354,7 @@ func (x *ImportSecretID) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportSecretID.ProtoReflect.Descriptor instead.
 func (*ImportSecretID) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_imports_proto_rawDescGZIP(), []int{16}
+	return file_conclave_v1_imports_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ImportSecretID) GetRole() string {
@@ -1372,7 +1472,7 @@ type ImportToken struct {
 
 func (x *ImportToken) Reset() {
 	*x = ImportToken{}
-	mi := &file_conclave_v1_imports_proto_msgTypes[17]
+	mi := &file_conclave_v1_imports_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1384,7 +1484,7 @@ func (x *ImportToken) String() string {
 func (*ImportToken) ProtoMessage() {}
 
 func (x *ImportToken) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_imports_proto_msgTypes[17]
+	mi := &file_conclave_v1_imports_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1397,7 +1497,7 @@ func (x *ImportToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportToken.ProtoReflect.Descriptor instead.
 func (*ImportToken) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_imports_proto_rawDescGZIP(), []int{17}
+	return file_conclave_v1_imports_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ImportToken) GetDigest() []byte {
@@ -1541,7 +1641,7 @@ type ImportCubbyhole struct {
 
 func (x *ImportCubbyhole) Reset() {
 	*x = ImportCubbyhole{}
-	mi := &file_conclave_v1_imports_proto_msgTypes[18]
+	mi := &file_conclave_v1_imports_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1553,7 +1653,7 @@ func (x *ImportCubbyhole) String() string {
 func (*ImportCubbyhole) ProtoMessage() {}
 
 func (x *ImportCubbyhole) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_imports_proto_msgTypes[18]
+	mi := &file_conclave_v1_imports_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1566,7 +1666,7 @@ func (x *ImportCubbyhole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportCubbyhole.ProtoReflect.Descriptor instead.
 func (*ImportCubbyhole) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_imports_proto_rawDescGZIP(), []int{18}
+	return file_conclave_v1_imports_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ImportCubbyhole) GetAccessor() string {
@@ -1619,7 +1719,7 @@ type ImportLease struct {
 
 func (x *ImportLease) Reset() {
 	*x = ImportLease{}
-	mi := &file_conclave_v1_imports_proto_msgTypes[19]
+	mi := &file_conclave_v1_imports_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1631,7 +1731,7 @@ func (x *ImportLease) String() string {
 func (*ImportLease) ProtoMessage() {}
 
 func (x *ImportLease) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_imports_proto_msgTypes[19]
+	mi := &file_conclave_v1_imports_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1644,7 +1744,7 @@ func (x *ImportLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportLease.ProtoReflect.Descriptor instead.
 func (*ImportLease) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_imports_proto_rawDescGZIP(), []int{19}
+	return file_conclave_v1_imports_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ImportLease) GetId() string {
@@ -1732,7 +1832,7 @@ type ImportCAKey struct {
 
 func (x *ImportCAKey) Reset() {
 	*x = ImportCAKey{}
-	mi := &file_conclave_v1_imports_proto_msgTypes[20]
+	mi := &file_conclave_v1_imports_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1744,7 +1844,7 @@ func (x *ImportCAKey) String() string {
 func (*ImportCAKey) ProtoMessage() {}
 
 func (x *ImportCAKey) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_imports_proto_msgTypes[20]
+	mi := &file_conclave_v1_imports_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1757,7 +1857,7 @@ func (x *ImportCAKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportCAKey.ProtoReflect.Descriptor instead.
 func (*ImportCAKey) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_imports_proto_rawDescGZIP(), []int{20}
+	return file_conclave_v1_imports_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ImportCAKey) GetId() string {
@@ -1798,7 +1898,7 @@ type ImportIssuer struct {
 
 func (x *ImportIssuer) Reset() {
 	*x = ImportIssuer{}
-	mi := &file_conclave_v1_imports_proto_msgTypes[21]
+	mi := &file_conclave_v1_imports_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1810,7 +1910,7 @@ func (x *ImportIssuer) String() string {
 func (*ImportIssuer) ProtoMessage() {}
 
 func (x *ImportIssuer) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_imports_proto_msgTypes[21]
+	mi := &file_conclave_v1_imports_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1823,7 +1923,7 @@ func (x *ImportIssuer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportIssuer.ProtoReflect.Descriptor instead.
 func (*ImportIssuer) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_imports_proto_rawDescGZIP(), []int{21}
+	return file_conclave_v1_imports_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ImportIssuer) GetId() string {
@@ -1867,7 +1967,7 @@ type ImportCertificate struct {
 
 func (x *ImportCertificate) Reset() {
 	*x = ImportCertificate{}
-	mi := &file_conclave_v1_imports_proto_msgTypes[22]
+	mi := &file_conclave_v1_imports_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1879,7 +1979,7 @@ func (x *ImportCertificate) String() string {
 func (*ImportCertificate) ProtoMessage() {}
 
 func (x *ImportCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_imports_proto_msgTypes[22]
+	mi := &file_conclave_v1_imports_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1892,7 +1992,7 @@ func (x *ImportCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportCertificate.ProtoReflect.Descriptor instead.
 func (*ImportCertificate) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_imports_proto_rawDescGZIP(), []int{22}
+	return file_conclave_v1_imports_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ImportCertificate) GetDer() []byte {
@@ -1930,7 +2030,7 @@ type ImportEnrollment struct {
 
 func (x *ImportEnrollment) Reset() {
 	*x = ImportEnrollment{}
-	mi := &file_conclave_v1_imports_proto_msgTypes[23]
+	mi := &file_conclave_v1_imports_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1942,7 +2042,7 @@ func (x *ImportEnrollment) String() string {
 func (*ImportEnrollment) ProtoMessage() {}
 
 func (x *ImportEnrollment) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_imports_proto_msgTypes[23]
+	mi := &file_conclave_v1_imports_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1955,7 +2055,7 @@ func (x *ImportEnrollment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportEnrollment.ProtoReflect.Descriptor instead.
 func (*ImportEnrollment) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_imports_proto_rawDescGZIP(), []int{23}
+	return file_conclave_v1_imports_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ImportEnrollment) GetMethodId() string {
@@ -2019,7 +2119,7 @@ type ImportSigningKey struct {
 
 func (x *ImportSigningKey) Reset() {
 	*x = ImportSigningKey{}
-	mi := &file_conclave_v1_imports_proto_msgTypes[24]
+	mi := &file_conclave_v1_imports_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2031,7 +2131,7 @@ func (x *ImportSigningKey) String() string {
 func (*ImportSigningKey) ProtoMessage() {}
 
 func (x *ImportSigningKey) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_imports_proto_msgTypes[24]
+	mi := &file_conclave_v1_imports_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2044,7 +2144,7 @@ func (x *ImportSigningKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportSigningKey.ProtoReflect.Descriptor instead.
 func (*ImportSigningKey) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_imports_proto_rawDescGZIP(), []int{24}
+	return file_conclave_v1_imports_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ImportSigningKey) GetName() string {
@@ -2095,7 +2195,7 @@ type ImportKeyVersion struct {
 
 func (x *ImportKeyVersion) Reset() {
 	*x = ImportKeyVersion{}
-	mi := &file_conclave_v1_imports_proto_msgTypes[25]
+	mi := &file_conclave_v1_imports_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2107,7 +2207,7 @@ func (x *ImportKeyVersion) String() string {
 func (*ImportKeyVersion) ProtoMessage() {}
 
 func (x *ImportKeyVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_imports_proto_msgTypes[25]
+	mi := &file_conclave_v1_imports_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2120,7 +2220,7 @@ func (x *ImportKeyVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportKeyVersion.ProtoReflect.Descriptor instead.
 func (*ImportKeyVersion) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_imports_proto_rawDescGZIP(), []int{25}
+	return file_conclave_v1_imports_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ImportKeyVersion) GetJwk() string {
@@ -2141,7 +2241,7 @@ var File_conclave_v1_imports_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_imports_proto_rawDesc = "" +
 	"\n" +
-	"\x19conclave/v1/imports.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\"\x9c\x03\n" +
+	"\x19conclave/v1/imports.proto\x12\vconclave.v1\x1a\x16conclave/v1/auth.proto\x1a\x19conclave/v1/options.proto\"\x9c\x03\n" +
 	"\fImportSource\x12\x1c\n" +
 	"\x06source\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x06source\x12\x1e\n" +
 	"\aaddress\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\aaddress\x12\x16\n" +
@@ -2181,11 +2281,12 @@ const file_conclave_v1_imports_proto_rawDesc = "" +
 	"\n" +
 	"NotesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"i\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"}\n" +
 	"\rImportRecords\x123\n" +
-	"\arecords\x18\x01 \x03(\v2\x19.conclave.v1.ImportRecordR\arecords\x12#\n" +
+	"\arecords\x18\x01 \x03(\v2\x19.conclave.v1.ImportRecordR\arecords\x12(\n" +
 	"\n" +
-	"next_after\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\tnextAfter\"\x81\x01\n" +
+	"next_after\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\tnextAfter\x88\x01\x01B\r\n" +
+	"\v_next_after\"\x81\x01\n" +
 	"\x14ImportRecordsRequest\x12\x16\n" +
 	"\x03run\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x03run\x123\n" +
 	"\arecords\x18\x02 \x03(\v2\x19.conclave.v1.ImportRecordR\arecords\x12\x1c\n" +
@@ -2218,7 +2319,7 @@ const file_conclave_v1_imports_proto_rawDesc = "" +
 	"\fImportResult\x12\x16\n" +
 	"\x03key\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x03key\x12\x1e\n" +
 	"\aoutcome\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\aoutcome\x12\x1c\n" +
-	"\x06reason\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x06reason\"\xbb\x04\n" +
+	"\x06reason\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x06reason\"\xf1\x04\n" +
 	"\n" +
 	"ImportItem\x12\x16\n" +
 	"\x03key\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x03key\x12\x1a\n" +
@@ -2235,7 +2336,16 @@ const file_conclave_v1_imports_proto_rawDesc = "" +
 	" \x01(\v2\x1d.conclave.v1.ImportEnrollmentR\n" +
 	"enrollment\x12>\n" +
 	"\vsigning_key\x18\v \x01(\v2\x1d.conclave.v1.ImportSigningKeyR\n" +
-	"signingKey\"\x9c\x03\n" +
+	"signingKey\x124\n" +
+	"\awrapped\x18\f \x01(\v2\x1a.conclave.v1.ImportWrappedR\awrapped\"\xce\x01\n" +
+	"\rImportWrapped\x12\x1c\n" +
+	"\x06digest\x18\x01 \x01(\fB\x04\x88\xb2\x19\x01R\x06digest\x12\x18\n" +
+	"\x04data\x18\x02 \x01(\fB\x04\x88\xb2\x19\x01R\x04data\x120\n" +
+	"\x05login\x18\x03 \x01(\v2\x1a.conclave.v1.LoginResponseR\x05login\x12\x18\n" +
+	"\x04path\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x18\n" +
+	"\acreated\x18\x05 \x01(\x03R\acreated\x12\x1f\n" +
+	"\vttl_seconds\x18\x06 \x01(\x04R\n" +
+	"ttlSeconds\"\x9c\x03\n" +
 	"\x0eImportSecretID\x12\x18\n" +
 	"\x04role\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04role\x12\x1f\n" +
 	"\bhmac_key\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\ahmacKey\x12\x18\n" +
@@ -2338,7 +2448,7 @@ func file_conclave_v1_imports_proto_rawDescGZIP() []byte {
 	return file_conclave_v1_imports_proto_rawDescData
 }
 
-var file_conclave_v1_imports_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
+var file_conclave_v1_imports_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_conclave_v1_imports_proto_goTypes = []any{
 	(*ImportSource)(nil),           // 0: conclave.v1.ImportSource
 	(*ImportBeginRequest)(nil),     // 1: conclave.v1.ImportBeginRequest
@@ -2356,46 +2466,50 @@ var file_conclave_v1_imports_proto_goTypes = []any{
 	(*ImportMaterialResponse)(nil), // 13: conclave.v1.ImportMaterialResponse
 	(*ImportResult)(nil),           // 14: conclave.v1.ImportResult
 	(*ImportItem)(nil),             // 15: conclave.v1.ImportItem
-	(*ImportSecretID)(nil),         // 16: conclave.v1.ImportSecretID
-	(*ImportToken)(nil),            // 17: conclave.v1.ImportToken
-	(*ImportCubbyhole)(nil),        // 18: conclave.v1.ImportCubbyhole
-	(*ImportLease)(nil),            // 19: conclave.v1.ImportLease
-	(*ImportCAKey)(nil),            // 20: conclave.v1.ImportCAKey
-	(*ImportIssuer)(nil),           // 21: conclave.v1.ImportIssuer
-	(*ImportCertificate)(nil),      // 22: conclave.v1.ImportCertificate
-	(*ImportEnrollment)(nil),       // 23: conclave.v1.ImportEnrollment
-	(*ImportSigningKey)(nil),       // 24: conclave.v1.ImportSigningKey
-	(*ImportKeyVersion)(nil),       // 25: conclave.v1.ImportKeyVersion
-	nil,                            // 26: conclave.v1.ImportRecord.NotesEntry
-	nil,                            // 27: conclave.v1.ImportSecretID.MetadataEntry
-	nil,                            // 28: conclave.v1.ImportToken.MetadataEntry
+	(*ImportWrapped)(nil),          // 16: conclave.v1.ImportWrapped
+	(*ImportSecretID)(nil),         // 17: conclave.v1.ImportSecretID
+	(*ImportToken)(nil),            // 18: conclave.v1.ImportToken
+	(*ImportCubbyhole)(nil),        // 19: conclave.v1.ImportCubbyhole
+	(*ImportLease)(nil),            // 20: conclave.v1.ImportLease
+	(*ImportCAKey)(nil),            // 21: conclave.v1.ImportCAKey
+	(*ImportIssuer)(nil),           // 22: conclave.v1.ImportIssuer
+	(*ImportCertificate)(nil),      // 23: conclave.v1.ImportCertificate
+	(*ImportEnrollment)(nil),       // 24: conclave.v1.ImportEnrollment
+	(*ImportSigningKey)(nil),       // 25: conclave.v1.ImportSigningKey
+	(*ImportKeyVersion)(nil),       // 26: conclave.v1.ImportKeyVersion
+	nil,                            // 27: conclave.v1.ImportRecord.NotesEntry
+	nil,                            // 28: conclave.v1.ImportSecretID.MetadataEntry
+	nil,                            // 29: conclave.v1.ImportToken.MetadataEntry
+	(*LoginResponse)(nil),          // 30: conclave.v1.LoginResponse
 }
 var file_conclave_v1_imports_proto_depIdxs = []int32{
-	26, // 0: conclave.v1.ImportRecord.notes:type_name -> conclave.v1.ImportRecord.NotesEntry
+	27, // 0: conclave.v1.ImportRecord.notes:type_name -> conclave.v1.ImportRecord.NotesEntry
 	5,  // 1: conclave.v1.ImportRecords.records:type_name -> conclave.v1.ImportRecord
 	5,  // 2: conclave.v1.ImportRecordsRequest.records:type_name -> conclave.v1.ImportRecord
 	5,  // 3: conclave.v1.ImportCompareRequest.records:type_name -> conclave.v1.ImportRecord
 	15, // 4: conclave.v1.ImportMaterialRequest.items:type_name -> conclave.v1.ImportItem
 	14, // 5: conclave.v1.ImportMaterialResponse.results:type_name -> conclave.v1.ImportResult
-	16, // 6: conclave.v1.ImportItem.secret_id:type_name -> conclave.v1.ImportSecretID
-	17, // 7: conclave.v1.ImportItem.token:type_name -> conclave.v1.ImportToken
-	18, // 8: conclave.v1.ImportItem.cubbyhole:type_name -> conclave.v1.ImportCubbyhole
-	19, // 9: conclave.v1.ImportItem.lease:type_name -> conclave.v1.ImportLease
-	20, // 10: conclave.v1.ImportItem.ca_key:type_name -> conclave.v1.ImportCAKey
-	21, // 11: conclave.v1.ImportItem.issuer:type_name -> conclave.v1.ImportIssuer
-	22, // 12: conclave.v1.ImportItem.certificate:type_name -> conclave.v1.ImportCertificate
-	23, // 13: conclave.v1.ImportItem.enrollment:type_name -> conclave.v1.ImportEnrollment
-	24, // 14: conclave.v1.ImportItem.signing_key:type_name -> conclave.v1.ImportSigningKey
-	27, // 15: conclave.v1.ImportSecretID.metadata:type_name -> conclave.v1.ImportSecretID.MetadataEntry
-	28, // 16: conclave.v1.ImportToken.metadata:type_name -> conclave.v1.ImportToken.MetadataEntry
-	25, // 17: conclave.v1.ImportSigningKey.current:type_name -> conclave.v1.ImportKeyVersion
-	25, // 18: conclave.v1.ImportSigningKey.next:type_name -> conclave.v1.ImportKeyVersion
-	25, // 19: conclave.v1.ImportSigningKey.retired:type_name -> conclave.v1.ImportKeyVersion
-	20, // [20:20] is the sub-list for method output_type
-	20, // [20:20] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	17, // 6: conclave.v1.ImportItem.secret_id:type_name -> conclave.v1.ImportSecretID
+	18, // 7: conclave.v1.ImportItem.token:type_name -> conclave.v1.ImportToken
+	19, // 8: conclave.v1.ImportItem.cubbyhole:type_name -> conclave.v1.ImportCubbyhole
+	20, // 9: conclave.v1.ImportItem.lease:type_name -> conclave.v1.ImportLease
+	21, // 10: conclave.v1.ImportItem.ca_key:type_name -> conclave.v1.ImportCAKey
+	22, // 11: conclave.v1.ImportItem.issuer:type_name -> conclave.v1.ImportIssuer
+	23, // 12: conclave.v1.ImportItem.certificate:type_name -> conclave.v1.ImportCertificate
+	24, // 13: conclave.v1.ImportItem.enrollment:type_name -> conclave.v1.ImportEnrollment
+	25, // 14: conclave.v1.ImportItem.signing_key:type_name -> conclave.v1.ImportSigningKey
+	16, // 15: conclave.v1.ImportItem.wrapped:type_name -> conclave.v1.ImportWrapped
+	30, // 16: conclave.v1.ImportWrapped.login:type_name -> conclave.v1.LoginResponse
+	28, // 17: conclave.v1.ImportSecretID.metadata:type_name -> conclave.v1.ImportSecretID.MetadataEntry
+	29, // 18: conclave.v1.ImportToken.metadata:type_name -> conclave.v1.ImportToken.MetadataEntry
+	26, // 19: conclave.v1.ImportSigningKey.current:type_name -> conclave.v1.ImportKeyVersion
+	26, // 20: conclave.v1.ImportSigningKey.next:type_name -> conclave.v1.ImportKeyVersion
+	26, // 21: conclave.v1.ImportSigningKey.retired:type_name -> conclave.v1.ImportKeyVersion
+	22, // [22:22] is the sub-list for method output_type
+	22, // [22:22] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_imports_proto_init() }
@@ -2403,7 +2517,9 @@ func file_conclave_v1_imports_proto_init() {
 	if File_conclave_v1_imports_proto != nil {
 		return
 	}
+	file_conclave_v1_auth_proto_init()
 	file_conclave_v1_options_proto_init()
+	file_conclave_v1_imports_proto_msgTypes[6].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
@@ -2411,7 +2527,7 @@ func file_conclave_v1_imports_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_imports_proto_rawDesc), len(file_conclave_v1_imports_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   29,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
