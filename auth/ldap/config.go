@@ -145,6 +145,9 @@ func readConfig(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*c
 	if fault.Is(err, fault.Precondition) {
 		return nil, fault.New(fault.NotFound, "%s", err)
 	}
+	if !call.VaultAPI && c.Binddn != "" && c.Bindpass+c.ClientTlsKey == "" { // imports ask for this
+		call.Warn("The configuration has no bindpass")
+	}
 	c.Bindpass, c.ClientTlsKey = "", ""
 	return c.LDAPAuthConfig, err
 }

@@ -1,6 +1,7 @@
 package vaultimport
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -30,18 +31,12 @@ type thing struct {
 	route  *engine.Route
 	of     *engine.Engine
 	within string
+	// form and proven are those of its item. OtherHidden says that a hidden field differs here.
+	form                string
+	proven, otherHidden bool
 }
 
-// outcome is what became of a thing.
-type outcome uint8
-
-const (
-	behind outcome = iota
-	present
-	made
-)
-
-// adopt copies an object to where the cluster has none.
+// adopt reconciles an object that a single request writes.
 func (i *importer) adopt(ctx context.Context, t thing) (outcome, error) {
 	if t.of != nil {
 		t.route, _ = routeAt(t.of, t.within)
@@ -63,32 +58,56 @@ func (i *importer) adopt(ctx context.Context, t thing) (outcome, error) {
 	if _, ok, err = i.find(ctx, t.path, &found); err != nil || !ok {
 		return behind, err
 	}
-	if ours := decode(t.route, found); ours != nil {
-		if proto.Equal(expanded(ours), expanded(plain(theirs))) {
-			i.present(t.kind, 1)
-			return present, nil
+	ours := decode(t.route, found)
+	if ours == nil && proto.Size(plain(theirs)) == 0 && t.hidden == nil { // nobody has chosen anything
+		i.ledger.set(t.path, nil)
+		i.met.Store(t.path, behind)
+		return behind, nil
+	}
+	it := item{kind: t.kind, path: t.path, form: t.form, source: []any{known, t.hidden["role_id"]}, exists: ours != nil, proven: t.proven}
+	it.equal = it.exists && !t.otherHidden && proto.Equal(expanded(ours), expanded(unlabeled(plain(theirs))))
+	it.write = func(ctx context.Context, replace bool) (bool, error) {
+		if name := i.lacks(theirs); name != "" {
+			i.left(t.path, lacking, name)
+			return false, nil
 		}
-		i.left(t.path, differs)
-		return behind, nil
+		input := clearing(known, nil)
+		maps.Copy(input, t.hidden)
+		if t.of != nil {
+			if err := refusal(ctx, t.of, engine.Options{}, t.within, encode(input)); err != nil {
+				i.rejected(t.path, err)
+				return false, nil
+			}
+		}
+		if replace {
+			if input = clearing(input, writable(t.route, found)); input["password_unset"] != nil { // the password stays
+				delete(input, "password")
+				delete(input, "password_unset")
+			}
+		}
+		return i.put(ctx, t.path, encode(input))
 	}
-	if proto.Size(plain(theirs)) == 0 && t.hidden == nil { // nobody has chosen anything
-		return behind, nil
+	return i.reconcile(ctx, it)
+}
+
+// clearing returns their fields, and empty values for those that only we have. A write keeps the
+// fields that it does not name.
+func clearing(theirs, ours object) object {
+	input := object{}
+	for name, value := range chosenOf(maps.Clone(ours)) {
+		input[name] = json.RawMessage(cmp.Or(map[byte]string{'"': `""`, '[': "[]", '{': "{}", 't': "false"}[value[0]], "0"))
 	}
-	if name := i.lacks(theirs); name != "" {
-		i.left(t.path, lacking, name)
-		return behind, nil
-	}
-	maps.Copy(known, t.hidden)
-	if t.of != nil {
-		if err := refusal(ctx, t.of, engine.Options{}, t.within, encode(known)); err != nil {
-			i.rejected(t.path, err)
-			return behind, nil
+	maps.Copy(input, theirs)
+	return input
+}
+
+func unlabeled(m proto.Message) proto.Message {
+	for _, name := range localFields {
+		if f := m.ProtoReflect().Descriptor().Fields().ByTextName(name); f != nil {
+			m.ProtoReflect().Clear(f)
 		}
 	}
-	if ok, err := i.make(ctx, t.kind, t.path, encode(known)); err != nil || !ok {
-		return behind, err
-	}
-	return made, nil
+	return m
 }
 
 func encode(fields object) json.RawMessage {
@@ -96,8 +115,8 @@ func encode(fields object) json.RawMessage {
 	return text
 }
 
-// decode returns what the cluster has, nil when nobody has set anything.
-func decode(r *engine.Route, found json.RawMessage) proto.Message {
+// writable returns the fields of the cluster's object that an import writes.
+func writable(r *engine.Route, found json.RawMessage) (known object) {
 	var fields object
 	if json.Unmarshal(found, &fields) != nil {
 		return nil
@@ -106,15 +125,24 @@ func decode(r *engine.Route, found json.RawMessage) proto.Message {
 	for name := range keptSecret {
 		delete(fields, name)
 	}
-	delete(fields, "password_unset")
+	dropLocal(fields)
 	for _, name := range inert {
 		delete(fields, name)
 	}
-	known, _, err := r.Known(encode(fields))
-	if err != nil {
+	text, _, err := r.Known(encode(fields))
+	if err != nil || json.Unmarshal(text, &known) != nil {
 		return nil
 	}
-	m, err := r.Decode(known)
+	return known
+}
+
+// decode returns what the cluster has, nil when nobody has set anything.
+func decode(r *engine.Route, found json.RawMessage) proto.Message {
+	known := writable(r, found)
+	if known == nil {
+		return nil
+	}
+	m, err := r.Decode(encode(known))
 	if err != nil || proto.Size(plain(m)) == 0 {
 		return nil
 	}

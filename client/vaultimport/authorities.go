@@ -1,9 +1,9 @@
 package vaultimport
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -18,33 +18,21 @@ import (
 
 var pkiEngine, sshEngine = pki.Engine(), ssh.Engine()
 
-const (
-	crossSign = "Vault does not export CA keys, so cross-sign a new issuer, which existing clients then trust: " +
-		"`conclave write %[1]s/intermediate/generate/internal common_name=NAME --field csr > ca.csr`, " +
-		"`vault write -field=certificate %[1]s/root/sign-intermediate csr=@ca.csr format=pem_bundle ttl=TTL > ca.pem`, " +
-		"`conclave write %[1]s/intermediate/set-signed certificate=@ca.pem`; the source must serve the CRL of its own certificates until they expire"
-	trustBoth = "Vault does not export CA keys: run `conclave write %[1]s/config/ca generate_signing_key=true`, " +
-		"and add its public key to the TrustedUserCAKeys and @cert-authority entries before you remove that of the source"
-	oldAddresses = "its addresses are imported unchanged: make sure that they reach this cluster before it issues certificates, or their revocations are not found"
-)
+const oldAddresses = "its addresses are imported unchanged: certificates of the source's CA need the source's CRL there, " +
+	"so write addresses of this cluster here before it issues certificates"
 
 func isAuthority(m mount) bool { return m.Type == "pki" || m.Type == "ssh" }
 
 // authority copies the roles and settings of a PKI or SSH mount.
 func (i *importer) authority(ctx context.Context, mount, kind string) error {
-	e, advice, issuer := &pkiEngine, crossSign, "/issuer/default"
+	e, advise := &pkiEngine, i.adviseOnIssuers
 	if kind == "ssh" {
-		e, advice, issuer = &sshEngine, trustBoth, "/config/ca"
+		e, advise = &sshEngine, i.adviseOnSSHCA
 	}
-	switch theirs, err := i.from.read(ctx, mount+"/"+map[string]string{"pki": "config/issuers", "ssh": "config/ca"}[kind], ""); {
-	case errors.Is(err, errForbidden), err == nil && theirs != nil && !strings.Contains(string(theirs), `"default":""`):
-		if ours, err := i.have(ctx, mount+issuer); err != nil && !refused(err) {
+	if i.Snapshot == nil {
+		if err := advise(ctx, mount); err != nil && !i.forbidden(mount+"/issuers", err) {
 			return err
-		} else if ours == nil {
-			i.left(mount+issuer, advice, mount)
 		}
-	case err != nil && kind == "pki": // an SSH mount without a CA responds with status 400
-		return err
 	}
 	err := i.all(ctx, mount+"/roles", atOnce, func(ctx context.Context, name string) error {
 		fields, err := i.allFields(ctx, mount+"/roles/"+name)
@@ -54,6 +42,7 @@ func (i *importer) authority(ctx context.Context, mount, kind string) error {
 		if err := i.nameIssuer(ctx, mount, name, fields); err != nil {
 			return err
 		}
+		i.keepMeaning(mount, name, fields)
 		_, err = i.copyItem(ctx, thing{kind: "roles", path: mount + "/roles/" + name, within: "roles/" + name, of: e, fields: fields})
 		return err
 	})
@@ -68,6 +57,32 @@ func (i *importer) authority(ctx context.Context, mount, kind string) error {
 	return nil
 }
 
+// keepMeaning rewrites the fields of a role that the cluster would read differently.
+func (i *importer) keepMeaning(mount, role string, fields object) {
+	set := chosenOf(maps.Clone(fields))
+	if set["no_store"] != nil && set["max_ttl"] == nil && set["not_after"] == nil { // the cluster's default for these is one day
+		most := seconds(chosen(i.mounts[mount].Config)["max_lease_ttl"])
+		if fields["max_ttl"] = asJSON(most); set["ttl"] != nil {
+			fields["ttl"] = asJSON(min(seconds(set["ttl"]), most))
+		}
+	}
+	if strings.Trim(string(set["allowed_critical_options"]), `" `) == "*" { // a name in Vault, and so it is in a list here
+		fields["allowed_critical_options"] = asJSON("*,")
+	}
+	for name, value := range set {
+		if !bytes.Contains(value, []byte("{{")) {
+			continue
+		}
+		fields[name] = json.RawMessage(i.translated(string(value)))
+		for _, rest := range strings.Split(string(value), "identity.entity.aliases.")[1:] {
+			if accessor, _, _ := strings.Cut(rest, "."); i.accessors[accessor] == "" {
+				i.left(mount+"/roles/"+role, "a template in %s matches nobody, because its auth method is not imported", called(name))
+				break
+			}
+		}
+	}
+}
+
 // allFields keeps the values that are false or empty. Many fields of these engines default to true.
 func (i *importer) allFields(ctx context.Context, path string) (fields object, err error) {
 	data, err := i.from.read(ctx, path, "")
@@ -80,7 +95,7 @@ func (i *importer) allFields(ctx context.Context, path string) (fields object, e
 // nameIssuer replaces the ID of a role's issuer with its name, which a new issuer can have too.
 func (i *importer) nameIssuer(ctx context.Context, mount, role string, fields object) error {
 	var ref string
-	if _ = json.Unmarshal(fields["issuer_ref"], &ref); ref == "" || ref == "default" {
+	if _ = json.Unmarshal(fields["issuer_ref"], &ref); ref == "" || ref == "default" || i.Snapshot != nil {
 		return nil
 	}
 	issuer, err := i.allFields(ctx, mount+"/issuer/"+ref+"/json")
@@ -95,7 +110,7 @@ func (i *importer) nameIssuer(ctx context.Context, mount, role string, fields ob
 }
 
 func (i *importer) authoritySettings(ctx context.Context, t thing) (err error) {
-	if t.fields, err = i.allFields(ctx, t.path); err != nil || len(chosenOf(maps.Clone(t.fields))) == 0 {
+	if t.fields, err = i.allFields(ctx, t.path); err != nil || t.fields == nil || len(chosenOf(maps.Clone(t.fields))) == 0 && i.ledger.get(t.path) == nil {
 		return err
 	}
 	switch t.within {
@@ -109,35 +124,39 @@ func (i *importer) authoritySettings(ctx context.Context, t thing) (err error) {
 			return !slices.Contains([]string{"expiry", "disable", "ocsp_expiry", "ocsp_disable"}, name)
 		})
 	}
-	copied, err := i.copyItem(ctx, t)
-	if copied && (t.within == "config/urls" || t.within == "config/cluster") {
+	became, err := i.copyItem(ctx, t)
+	switch {
+	case i.Snapshot != nil || t.within != "config/urls" && t.within != "config/cluster":
+	case became == made:
 		i.left(t.path, oldAddresses)
+	case became != behind:
+		i.remark(t.path, oldAddresses)
 	}
 	return err
 }
 
 // copyItem is adopt for engines that return their defaults. It compares both sides as the engine
 // would store them.
-func (i *importer) copyItem(ctx context.Context, t thing) (copied bool, err error) {
+func (i *importer) copyItem(ctx context.Context, t thing) (outcome, error) {
 	t.route, _ = routeAt(t.of, t.within)
 	if t.route == nil {
 		i.left(t.path, "Conclave has no matching endpoint")
-		return false, nil
+		return behind, nil
 	}
 	dropUnset(t.route, t.fields)
 	known, ok := i.known(t)
 	if !ok {
-		return false, nil
+		return behind, nil
 	}
 	theirs, err := asStored(ctx, t, known)
 	if err != nil {
 		i.rejected(t.path, err)
-		return false, nil
+		return behind, nil
 	}
 	var found object
 	exists, ok, err := i.find(ctx, t.path, &found)
 	if err != nil || !ok {
-		return false, err
+		return behind, err
 	}
 	unset, _ := asStored(ctx, t, nil)
 	ours := unset
@@ -145,16 +164,14 @@ func (i *importer) copyItem(ctx context.Context, t thing) (copied bool, err erro
 		dropUnset(t.route, found)
 		ours, _ = asStored(ctx, t, found)
 	}
-	switch {
-	case proto.Equal(theirs, unset):
-	case proto.Equal(theirs, ours):
-		i.present(t.kind, 1)
-	case exists && (unset == nil || !proto.Equal(ours, unset)):
-		i.left(t.path, differs)
-	default:
-		return i.make(ctx, t.kind, t.path, encode(known))
+	if proto.Equal(theirs, unset) && i.ledger.get(t.path) == nil {
+		return behind, nil
 	}
-	return false, nil
+	equal := proto.Equal(theirs, ours)
+	return i.reconcile(ctx, item{
+		kind: t.kind, path: t.path, source: known, exists: equal || exists && (unset == nil || !proto.Equal(ours, unset)), equal: equal,
+		write: i.writing(t.path, encode(known)),
+	})
 }
 
 // dropUnset removes the fields that are null, and the empty ones that a route does not accept.
@@ -186,7 +203,7 @@ func asStored(ctx context.Context, t thing, fields object) (proto.Message, error
 			return nil, err
 		}
 	}
-	return plain(out), nil
+	return unlabeled(plain(out)), nil
 }
 
 // memory is a mount that keeps what is written to it.

@@ -15,6 +15,7 @@ var awsEngine = aws.Engine()
 
 // awsMount copies the settings and roles of an AWS secrets engine.
 func (i *importer) awsMount(ctx context.Context, mount string) error {
+	i.noteLeases(ctx, mount)
 	if err := i.awsConnection(ctx, &awsEngine, mount, "config/root"); err != nil {
 		return err
 	}
@@ -46,8 +47,8 @@ func (i *importer) awsItem(ctx context.Context, kind string, e *engine.Engine, m
 	return err
 }
 
-// awsConnection copies a configuration without its credentials. One that the cluster has is not
-// compared, because an operator has to change it.
+// awsConnection copies a configuration without its credentials. One that an operator has
+// completed is not compared.
 func (i *importer) awsConnection(ctx context.Context, e *engine.Engine, mount, within string) error {
 	path := mount + "/" + within
 	theirs, err := i.settings(ctx, path)
@@ -66,8 +67,13 @@ func (i *importer) awsConnection(ctx context.Context, e *engine.Engine, mount, w
 	if (hasCredentials(theirs) || e == &awsEngine) && !hasCredentials(ours) {
 		i.left(path, "its AWS credentials cannot be read: write role_arn, or access_key and secret_key, to %s", path)
 	}
-	if found {
+	_, untouched, err := i.sinceImport(ctx, i.ledger.get(path), nil)
+	if err != nil {
+		return err
+	}
+	if found && !untouched {
 		i.present("settings", 1)
+		i.met.Store(path, present)
 		return nil
 	}
 	if e != &awsEngine && theirs["iam_server_id_header_value"] == nil {
@@ -138,8 +144,9 @@ func (i *importer) awsAliases(ctx context.Context, at string) (reason string, er
 			return reason, err
 		}
 	}
-	if made, err := i.make(ctx, "settings", path, theirs); !made {
+	if made, err := i.put(ctx, path, theirs); !made {
 		return reason, err
 	}
+	i.copied("settings", 1)
 	return "", nil
 }

@@ -33,11 +33,14 @@ func (i *importer) databases(ctx context.Context, mount string) error {
 			kind: "connections", path: mount + "/" + within, within: within, of: &databaseEngine, fields: fields,
 			hidden: object{"verify_connection": json.RawMessage("false")}, // there is no password yet
 		}
-		became, err := i.adopt(ctx, t)
-		if became == made {
-			i.left(t.path, "its password cannot be read: write it with `conclave write %s password`", t.path)
+		if t.proven, err = i.lacksPassword(ctx, t.path); err != nil {
+			return err
 		}
-		return err
+		became, err := i.adopt(ctx, t)
+		if err != nil {
+			return err
+		}
+		return i.owePassword(ctx, t.path, became, "its password cannot be read: write it with `conclave write %s password`")
 	})
 	if err != nil {
 		return err
@@ -51,9 +54,10 @@ func (i *importer) databases(ctx context.Context, mount string) error {
 		_, err = i.adopt(ctx, thing{kind: "roles", path: mount + "/" + within, within: within, of: &databaseEngine, fields: fields})
 		return err
 	})
-	if err != nil {
+	if err != nil || i.Snapshot != nil {
 		return err
 	}
+	i.noteLeases(ctx, mount)
 	return i.all(ctx, mount+"/static-roles", 1, func(_ context.Context, name string) error {
 		i.left(mount+"/static-roles/"+name, "the source rotates its password, and only one system can do that: delete the role at the source, then create it here")
 		return nil

@@ -41,7 +41,10 @@ func (i *importer) entity(ctx context.Context, theirs *entity, barred string) er
 		theirs.Disabled = theirs.Disabled || owner.Disabled
 	}
 	theirs.Disabled = theirs.Disabled || barred != ""
-	ours, err := i.settle(ctx, path, theirs, len(free), doubt)
+	ours, err := i.refreshEntity(ctx, path, theirs, doubt)
+	if ours == nil && err == nil {
+		ours, err = i.settle(ctx, path, theirs, len(free), doubt)
+	}
 	if err != nil {
 		return err
 	}
@@ -71,18 +74,8 @@ func (i *importer) entity(ctx context.Context, theirs *entity, barred string) er
 			i.left(path, "one of its aliases belongs to another entity in the cluster, %q, which is left unchanged", owner.Name)
 		}
 	}
-	for _, a := range free {
-		if ours == nil {
-			break
-		}
-		if err := identity.CheckMetadata(a.Custom); err != nil {
-			i.left(path, "the custom_metadata of an alias is not imported: %s", err)
-			a.Custom = nil
-		}
-		_, _, err := i.write(ctx, "identity/entity-alias", map[string]any{
-			"name": a.Name, "canonical_id": ours.ID, "mount_accessor": a.Accessor, "custom_metadata": a.Custom,
-		})
-		if err != nil {
+	if ours != nil {
+		if err := i.entityAliases(ctx, path, theirs, ours, free); err != nil {
 			return err
 		}
 	}
@@ -91,6 +84,58 @@ func (i *importer) entity(ctx context.Context, theirs *entity, barred string) er
 	}
 	more := &entity{ID: theirs.ID + "-2", Name: "entity_" + theirs.ID + "-2", Disabled: gone, Aliases: surplus}
 	return i.entity(ctx, more, "an entity can have only one alias per auth method; merge it or give it policies")
+}
+
+func (i *importer) entityItem(path string, theirs, ours *entity) item {
+	it := i.identityItem("identity/entity", entityFolder, theirs.ID, ours.ID, path, map[string]any{
+		"name": theirs.Name, "metadata": orEmpty(theirs.Metadata), "policies": append([]string{}, theirs.Policies...), "disabled": theirs.Disabled || ours.Disabled,
+	})
+	it.kind, it.form = "entities", entityForm
+	it.equal = theirs.Name == ours.Name && maps.Equal(theirs.Metadata, ours.Metadata) && equal(theirs.Policies, ours.Policies)
+	return it
+}
+
+// refreshEntity reconciles and returns the copy of an entity, if only imports have written it.
+func (i *importer) refreshEntity(ctx context.Context, path string, theirs *entity, doubt string) (*entity, error) {
+	r := i.ledger.get(entityFolder + "/" + theirs.ID)
+	if _, untouched, err := i.sinceImport(ctx, r, nil); !untouched || doubt != "" {
+		return nil, err
+	}
+	ours, wanted := new(entity), *theirs
+	if found, _, err := i.find(ctx, placeOf(r), ours); !found || err != nil {
+		return nil, err
+	}
+	if ours.Name == "entity_"+theirs.ID { // its own name was taken
+		wanted.Name = ours.Name
+	}
+	if valid := identity.CheckNamed(wanted.Name, wanted.Metadata, wanted.Policies) == nil; !valid {
+		return nil, nil
+	}
+	became, err := i.reconcile(ctx, i.entityItem(path, &wanted, ours))
+	if became == replaced {
+		ours.Name, ours.Disabled = wanted.Name, ours.Disabled || wanted.Disabled
+	}
+	return ours, err
+}
+
+// entityState omits the imported aliases, which have their own records, and whether the entity is
+// disabled, which an import never undoes.
+func (i *importer) entityState(ctx context.Context, path string) (json.RawMessage, error) {
+	var e entity
+	if found, _, err := i.find(ctx, path, &e); !found || err != nil {
+		return nil, err
+	}
+	foreign := slices.ContainsFunc(e.Aliases, func(a alias) bool { _, ok := i.aliasesHere.Load(a.ID); return !ok })
+	return asJSON([]any{e.Name, e.Metadata, e.Policies, foreign}), nil
+}
+
+// entityGone also handles the entities that stand for surplus aliases, and go with their original.
+func (i *importer) entityGone(ctx context.Context, path string) (bool, error) {
+	for strings.HasSuffix(path, "-2") {
+		path = strings.TrimSuffix(path, "-2")
+	}
+	data, err := i.from.read(ctx, path, "")
+	return data == nil && err == nil, err
 }
 
 // ownAliases leaves an entity the aliases of auth methods that the cluster has, one of each. It
@@ -150,8 +195,10 @@ func (i *importer) settle(ctx context.Context, path string, theirs *entity, free
 			return nil, err
 		case bareOnly && e != bare: // that may be somebody else's
 		case copied:
-			i.present("entities", 1)
-			return ours, nil
+			it := i.entityItem(path, e, ours)
+			it.equal = true
+			_, err := i.reconcile(ctx, it)
+			return ours, err
 		case !found && fresh == nil:
 			fresh = e
 		}
@@ -169,12 +216,11 @@ func (i *importer) settle(ctx context.Context, path string, theirs *entity, free
 		bare.Name, fresh = "", bare
 	}
 	ours := *fresh
-	made, err := i.identity(ctx, "entities", "identity/entity", &ours.ID, map[string]any{
-		"name": fresh.Name, "metadata": fresh.Metadata, "policies": fresh.Policies, "disabled": fresh.Disabled,
-	})
-	if err != nil || !made {
+	it := i.entityItem(path, fresh, new(entity))
+	if became, err := i.reconcile(ctx, it); err != nil || became == behind {
 		return nil, err
 	}
+	ours.ID, ours.Aliases = it.notes[noteID], nil
 	switch reason := cmp.Or(refusal, "its original name is already in use"); {
 	case bareOnly: // the caller reports it, each time
 	case fresh == &renamed:

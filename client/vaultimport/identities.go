@@ -7,11 +7,12 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/conclave-secrets/conclave/core/iam/identity"
 )
 
-const entityFolder = "identity/entity/id"
+const entityFolder, groupFolder = "identity/entity/id", "identity/group/id"
 
 // entity and group are what the source and the cluster have alike.
 type entity struct {
@@ -25,6 +26,8 @@ type entity struct {
 }
 
 type alias struct {
+	ID       string            `json:"id"`
+	Owner    string            `json:"canonical_id"`
 	Name     string            `json:"name"`
 	Accessor string            `json:"mount_accessor"`
 	Path     string            `json:"mount_path"`
@@ -41,6 +44,9 @@ type group struct {
 	Entities []string          `json:"member_entity_ids"`
 	Groups   []string          `json:"member_group_ids"`
 	Alias    alias             `json:"alias"`
+
+	// keepsID says that the group has or gets the same ID in the cluster.
+	keepsID bool
 }
 
 // readGroups remembers the groups of the source, of which policies speak as well.
@@ -53,6 +59,14 @@ func (i *importer) readGroups(ctx context.Context) error {
 		}
 		if err != nil || g.Name == "" {
 			return err
+		}
+		if i.ledger != nil {
+			ours := new(group)
+			found, err := i.findGroup(ctx, g, ours)
+			if err != nil {
+				return err
+			}
+			g.keepsID = !found || ours.ID == id
 		}
 		i.mu.Lock()
 		defer i.mu.Unlock()
@@ -131,6 +145,9 @@ func (i *importer) denialLost(ctx context.Context, theirs *group) (string, error
 	if external && i.strangers[theirs.Alias.Accessor] != "" {
 		return lost, nil
 	}
+	if i.Update && i.isIntact(groupFolder+"/"+theirs.ID) { // it gets the source's members and policies
+		return "", nil
+	}
 	if external {
 		names = append(names, map[string]any{"alias_name": theirs.Alias.Name, "alias_mount_accessor": i.accessors[theirs.Alias.Accessor]})
 	}
@@ -147,21 +164,38 @@ func (i *importer) denialLost(ctx context.Context, theirs *group) (string, error
 	return "", nil
 }
 
-// identity makes an entity or a group, and takes over its new id. In a dry run it keeps the old
-// one.
-func (i *importer) identity(ctx context.Context, kind, path string, id *string, input map[string]any) (made bool, err error) {
-	answer, made, err := i.write(ctx, path, input)
-	if err != nil || !made {
-		return false, err
+// findGroup looks for the copy of a group, which may have its former name, and then for its name.
+func (i *importer) findGroup(ctx context.Context, theirs, into *group) (bool, error) {
+	if r := i.ledger.get(groupFolder + "/" + theirs.ID); r != nil {
+		if found, err := i.lookUp(ctx, "group", map[string]any{"id": r.Notes[noteID]}, into); found || err != nil {
+			return found, err
+		}
 	}
-	i.copied(kind, 1)
-	if i.DryRun {
-		return true, nil
+	return i.lookUp(ctx, "group", map[string]any{"name": theirs.Name}, into)
+}
+
+func (i *importer) groupState(ctx context.Context, path string) (json.RawMessage, error) {
+	var g group
+	if found, _, err := i.find(ctx, path, &g); !found || err != nil {
+		return nil, err
 	}
-	var created struct{ ID string }
-	err = json.Unmarshal(answer, &created)
-	*id = created.ID
-	return err == nil, err
+	if g.Type == "external" { // logins change its members
+		g.Entities = nil
+	}
+	return asJSON([]any{g.Name, g.Metadata, g.Policies, slices.Sorted(slices.Values(g.Entities)), slices.Sorted(slices.Values(g.Groups))}), nil
+}
+
+// identityItem returns an item that is created at a path and has an ID, which its notes hold. Ours
+// is the cluster's ID, or empty. The folder is that of the IDs.
+func (i *importer) identityItem(path, folder, id, ours, name string, input any) item {
+	notes := map[string]string{noteID: cmp.Or(ours, id), noteName: name}
+	return item{path: folder + "/" + id, notes: notes, source: input, exists: ours != "", write: func(ctx context.Context, replace bool) (ok bool, err error) {
+		if replace {
+			return i.put(ctx, folder+"/"+ours, input)
+		}
+		notes[noteID], ok, err = i.create(ctx, path, id, input)
+		return ok, err
+	}}
 }
 
 // equal compares lists whose order means nothing.
@@ -196,39 +230,36 @@ func (i *importer) group(ctx context.Context, id string, done map[string]bool) e
 	if !external {
 		entities, groups = translate(theirs.Entities, i.entities), translate(theirs.Groups, i.groupIDs)
 	}
-	found, ok, err := i.find(ctx, path, ours)
-	if err != nil || !ok {
+	if err := identity.CheckNamed(theirs.Name, theirs.Metadata, theirs.Policies); err != nil {
+		i.rejected(path, err)
+		return nil
+	}
+	found, err := i.findGroup(ctx, theirs, ours)
+	if err != nil {
 		return err
 	}
-	if name := i.absentOf(theirs.Policies); name != "" && (!found || external && ours.Alias.Accessor == "") {
+	input := map[string]any{"name": theirs.Name, "type": theirs.Type, "metadata": orEmpty(theirs.Metadata), "policies": append([]string{}, theirs.Policies...)}
+	if !external {
+		input["member_entity_ids"], input["member_group_ids"] = append([]string{}, entities...), append([]string{}, groups...)
+	}
+	it := i.identityItem("identity/group", groupFolder, id, ours.ID, path, input)
+	it.kind, it.form = "groups", groupForm
+	sameAlias := ours.Alias.Accessor == "" || alias.is(ours.Alias)
+	it.equal = strings.EqualFold(ours.Name, theirs.Name) && ours.Type == theirs.Type && maps.Equal(ours.Metadata, theirs.Metadata) && equal(ours.Policies, theirs.Policies) &&
+		(external && sameAlias || !external && equal(ours.Entities, entities) && equal(ours.Groups, groups))
+	if name := i.absentOf(theirs.Policies); name != "" && (!found || external && ours.Alias.Accessor == "" || i.Update && !it.equal) {
 		i.left(path, lacking, name)
 		return nil
 	}
-	switch {
-	case !found:
-		ours.ID = id
-		made, err := i.identity(ctx, "groups", "identity/group", &ours.ID, map[string]any{
-			"name": theirs.Name, "type": theirs.Type, "metadata": theirs.Metadata, "policies": theirs.Policies,
-			"member_entity_ids": entities, "member_group_ids": groups,
-		})
-		if err != nil || !made {
-			return err
-		}
-	case ours.Type != theirs.Type || !maps.Equal(ours.Metadata, theirs.Metadata) || !equal(ours.Policies, theirs.Policies),
-		!external && (!equal(ours.Entities, entities) || !equal(ours.Groups, groups)),
-		external && ours.Alias.Accessor != "" && !alias.is(ours.Alias):
-		i.left(path, differs)
+	became, err := i.reconcile(ctx, it)
+	if err != nil || became == behind && !i.isIntact(it.path) {
+		return err
+	}
+	i.groupIDs[id] = it.notes[noteID]
+	if !external || became == behind || !sameAlias {
 		return nil
-	default:
-		i.present("groups", 1)
 	}
-	i.groupIDs[id] = ours.ID
-	if external && ours.Alias.Accessor == "" {
-		_, _, err = i.write(ctx, "identity/group-alias", map[string]any{
-			"name": alias.Name, "canonical_id": ours.ID, "mount_accessor": alias.Accessor,
-		})
-	}
-	return err
+	return i.alias(ctx, "identity/group-alias", path, alias, ours.Alias, it.notes[noteID])
 }
 
 // translate turns ids of the source into those of the cluster, without those that stay behind.

@@ -3,6 +3,7 @@ package vaultimport
 import (
 	"context"
 	"encoding/json"
+	"slices"
 	"strings"
 )
 
@@ -29,4 +30,17 @@ func (i *importer) adviseOnLabels(ctx context.Context, mount string) {
 	}
 	i.left(mount, "the mount requires labels, and Vault has none: once the mount exists, run `conclave mount labels %[1]s --require ''`, "+
 		"import again, and then run `conclave mount labels %[1]s --require %[2]s`", mount, strings.Join(required, ","))
+}
+
+// requiredLabels returns the labels that the run's new items need. A run with a ledger needs none.
+func (i *importer) requiredLabels(ctx context.Context, path string, theirs, ours mount) []string {
+	required := ours.Required
+	if hasLabels := theirs.version() == "2" || !slices.Contains([]string{"kv", "generic", "totp"}, theirs.Type); ours.Type == "" && hasLabels {
+		required = i.profileLabels(ctx)
+	}
+	if i.ledger == nil || len(required) == 0 {
+		return required
+	}
+	i.remark(path, "items from Vault are unlabeled, and new ones need %s: `conclave inventory --format csv` shows what each item lacks", strings.Join(required, ", "))
+	return nil
 }

@@ -94,7 +94,7 @@ func (i *importer) ldapMapping(ctx context.Context, t thing) (ok bool, err error
 		i.left(t.path, "a name cannot contain a slash")
 		return false, nil
 	}
-	if t.fields, err = i.settings(ctx, t.path); err != nil || len(t.fields) == 0 {
+	if t.fields, err = i.settings(ctx, t.path); err != nil || t.fields == nil || len(t.fields) == 0 && i.ledger.get(t.path) == nil {
 		return true, err
 	}
 	var groups string
@@ -102,7 +102,7 @@ func (i *importer) ldapMapping(ctx context.Context, t thing) (ok bool, err error
 		t.fields["groups"], _ = json.Marshal(slices.Compact(slices.Sorted(strings.SplitSeq(groups, ",")))) // strings always encode
 	}
 	became, err := i.adopt(ctx, t)
-	return became != behind, err
+	return became != behind || i.ledger.get(t.path) == nil && len(t.fields) == 0, err
 }
 
 // ldapMount copies the configuration and the dynamic roles of an LDAP secrets engine.
@@ -119,10 +119,11 @@ func (i *importer) ldapMount(ctx context.Context, mount string) error {
 		if err != nil {
 			return err
 		}
-		if became == made {
-			i.left(mount+"/config", unreadableBindpass, mount+"/config")
+		if err := i.owePassword(ctx, mount+"/config", became, unreadableBindpass); err != nil {
+			return err
 		}
 	}
+	i.noteLeases(ctx, mount)
 	for folder, reason := range map[string]string{
 		mount + "/static-role": "the source rotates its password, and only one system can do that: delete the role at the source, then create it here",
 		mount + "/library":     "Conclave does not check out shared accounts: use a dynamic or static role",

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -20,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/auth/kubernetes"
 	"github.com/conclave-secrets/conclave/auth/ldap"
 	"github.com/conclave-secrets/conclave/auth/userpass"
+	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/engine"
 )
 
@@ -57,6 +59,8 @@ type method struct {
 	// cluster has settings of whom it trusts, which were looked at.
 	stays            string
 	factor, compared bool
+	// imported says that an earlier import from this source enabled it.
+	imported bool
 }
 
 // usualLease is how long tokens live at most, here and there, unless somebody says otherwise.
@@ -137,23 +141,43 @@ func (i *importer) authMethod(ctx context.Context, at string, m *method, ours ma
 		i.left(at, wider, strings.Join(limits, ", "))
 		return nil
 	}
+	var tuned object
 	if there != nil {
-		i.methods[at] = m
-		return i.compareTuned(ctx, at, m, config)
-	}
-	if above := overlap(at, ours); above != "" {
+		if data, err = i.have(ctx, "sys/mounts/"+at+"/tune"); err != nil {
+			return err
+		}
+		tuned = chosen(data)
+	} else if above := overlap(at, ours); above != "" {
 		i.left(at, "its path overlaps the cluster's auth method %s", above)
 		return nil
 	}
-	if m.Accessor != "" {
-		config["imported_from"], _ = json.Marshal(m.Accessor) // text always encodes
-	}
-	input := map[string]any{"type": m.Type, "description": m.Description, "local": m.Local, "seal_wrap": m.SealWrap, "config": config}
-	made, err := i.make(ctx, "methods", "sys/"+at, input)
-	if made {
+	it := i.mountItem(at, m.Accessor, map[string]any{"type": m.Type, "description": m.Description, "local": m.Local, "seal_wrap": m.SealWrap}, config, tuned)
+	m.imported = there != nil && m.Accessor != "" && there.Config.ImportedFrom == m.Accessor
+	it.proven = m.imported
+	became, err := i.reconcile(ctx, it)
+	if became != behind || there != nil {
 		i.methods[at] = m
 	}
+	for _, name := range []string{"default_lease_ttl", "max_lease_ttl"} {
+		if became == behind && seconds(config[name]) < seconds(tuned[name]) {
+			m.stays = fmt.Sprintf("tokens would have a longer TTL than at the source: set %s in sys/%s/tune and run the import again", name, at)
+		}
+	}
 	return err
+}
+
+// matchAccessors finds the auth methods of earlier imports, for the role templates of a run that
+// imports only mounts. Such a run needs no permission to read auth methods.
+func (i *importer) matchAccessors(ctx context.Context) error {
+	if err := i.ourMethods(ctx); err != nil && !errors.Is(err, client.ErrDenied) {
+		return err
+	}
+	for _, m := range i.here {
+		if m.Config.ImportedFrom != "" {
+			i.accessors[m.Config.ImportedFrom] = m.Accessor
+		}
+	}
+	return nil
 }
 
 // overlap names an auth method that leaves no place for another.
@@ -179,6 +203,9 @@ func chosen(data json.RawMessage) object {
 		return slices.Contains([]string{"description", "options", "imported_from"}, name) || isTime && seconds(value) == usualLease ||
 			slices.Contains([]string{"null", "0", "false", `""`, "[]", "{}", `"default-service"`, `"hidden"`}, string(value))
 	})
+	if all == nil {
+		return object{}
+	}
 	return all
 }
 
@@ -209,28 +236,6 @@ func (i *importer) keepKnown(path string, config proto.Message, settings object)
 // lockout are the settings by which Vault shows who is locked out.
 var lockout = map[string]bool{
 	"user_lockout_threshold": true, "user_lockout_duration": true, "user_lockout_counter_reset_duration": true, "user_lockout_disable": true,
-}
-
-// compareTuned tells in what an auth method differs that both have. Its roles stay behind if their
-// tokens would live longer here.
-func (i *importer) compareTuned(ctx context.Context, at string, m *method, theirs object) error {
-	data, err := i.have(ctx, "sys/mounts/"+at+"/tune")
-	if err != nil {
-		return err
-	}
-	ours := chosen(data)
-	other := differences(ours, theirs)
-	if len(other) == 0 {
-		i.present("methods", 1)
-		return nil
-	}
-	i.left(at, differs+": %s", strings.Join(other, ", "))
-	for _, name := range []string{"default_lease_ttl", "max_lease_ttl"} {
-		if seconds(theirs[name]) < seconds(ours[name]) {
-			m.stays = fmt.Sprintf("tokens would have a longer TTL than at the source: set %s in sys/%s/tune and run the import again", name, at)
-		}
-	}
-	return nil
 }
 
 func differences(a, b object) (names []string) {

@@ -59,7 +59,7 @@ func (i *importer) unenforced(e *enforcement) {
 
 // totpMethods returns the cluster's ID for each method of the source that it has.
 func (i *importer) totpMethods(ctx context.Context) (map[string]string, error) {
-	ids := map[string]string{}
+	ids := i.mfaMethods
 	return ids, i.all(ctx, totpFolder, 1, func(ctx context.Context, id string) error {
 		var theirs totpMethod
 		data, err := i.from.read(ctx, totpFolder+"/"+id, "")
@@ -86,28 +86,21 @@ func (i *importer) totpMethod(ctx context.Context, id string, theirs totpMethod)
 	if err != nil && !refused(err) {
 		return "", err
 	}
-	for own, m := range ours.Info {
-		switch {
-		case m == theirs:
-			i.present("settings", 1)
-			return own, nil
-		case m.Name == theirs.Name:
-			i.left(totpFolder+"/"+id, differs)
-			return "", nil
+	own := i.ledger.get(totpFolder + "/" + id).GetNotes()[noteID]
+	if _, ok := ours.Info[own]; !ok {
+		own = ""
+		for other, m := range ours.Info {
+			if m.Name == theirs.Name {
+				own = other
+			}
 		}
 	}
-	data, written, err := i.write(ctx, totpFolder, theirs)
-	if !written {
+	it := i.identityItem(totpFolder, totpFolder, id, own, totpFolder+"/"+id, theirs)
+	it.kind, it.equal = "settings", ours.Info[own] == theirs
+	if became, err := i.reconcile(ctx, it); err != nil || became == behind {
 		return "", err
 	}
-	if i.copied("settings", 1); i.DryRun {
-		return id, nil
-	}
-	var created struct {
-		ID string `json:"method_id"`
-	}
-	err = json.Unmarshal(data, &created)
-	return created.ID, err
+	return it.notes[noteID], nil
 }
 
 func (i *importer) enforcement(ctx context.Context, path string, methods map[string]string) error {
@@ -147,20 +140,26 @@ func (i *importer) enforcement(ctx context.Context, path string, methods map[str
 func (i *importer) enforce(ctx context.Context, path string, e *enforcement) (bool, error) {
 	var ours enforcement
 	found, ok, err := i.find(ctx, path, &ours)
-	switch {
-	case err != nil || !ok:
+	if err != nil || !ok {
 		return false, err
-	case !found:
-		made, err := i.make(ctx, "settings", path, e)
-		if made {
-			i.left(path, "MFA secrets cannot be read: enroll its users at %s/admin-generate, or set enable_self_enrollment on the method", totpFolder)
-		}
-		return made, err
-	case equal(ours.Methods, e.Methods) && equal(ours.Accessors, e.Accessors) && equal(ours.Types, e.Types) &&
-		equal(ours.Entities, e.Entities) && equal(ours.Groups, e.Groups):
-		i.present("settings", 1)
-		return true, nil
 	}
-	i.left(path, differs)
-	return false, nil
+	became, err := i.reconcile(ctx, item{
+		kind: "settings", path: path, form: enforcementForm, source: e, exists: found, write: i.writing(path, clearing(chosen(asJSON(e)), chosen(asJSON(ours)))),
+		equal: equal(ours.Methods, e.Methods) && equal(ours.Accessors, e.Accessors) && equal(ours.Types, e.Types) &&
+			equal(ours.Entities, e.Entities) && equal(ours.Groups, e.Groups),
+	})
+	if err != nil || became == behind || i.Snapshot != nil {
+		return became != behind, err
+	}
+	for _, id := range e.Methods {
+		if method, err := i.have(ctx, totpFolder+"/"+id); fieldOf(method, "enable_self_enrollment") == "true" {
+			return true, err
+		}
+	}
+	report := i.left
+	if became != made { // the cluster does not tell who has enrolled since
+		report = i.remark
+	}
+	report(path, "MFA secrets cannot be read: enroll its users at %s/admin-generate, or set enable_self_enrollment on the method", totpFolder)
+	return true, nil
 }

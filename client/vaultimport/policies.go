@@ -28,8 +28,8 @@ func (i *importer) policies(ctx context.Context) error {
 			if err == nil && slices.ContainsFunc(p.Rules, denies) {
 				i.note(i.denies, name)
 			}
-			if err == nil && name != "default" && slices.ContainsFunc(p.Rules, speaksOfIDs) {
-				i.left(path, "it refers to entity or group IDs, which change on import: move the secrets stored under the old IDs")
+			if err == nil {
+				err = i.checkIDs(ctx, path, p)
 			}
 			return text, err
 		})
@@ -67,28 +67,51 @@ func (i *importer) policy(ctx context.Context, path string, read func(text strin
 		return err
 	}
 	text, unreadable := read(theirs.Policy)
+	it := i.policyItem(path, text, ours.Policy, found)
 	switch {
-	case found && strings.TrimSpace(ours.Policy) == strings.TrimSpace(text):
-		i.present("policies", 1)
-		return nil
-	case found && name == "default" && isUsualDefault(text):
-		return nil
-	case found && isACL && unreadable == nil && allowsMore(name, ours.Policy, text):
-		i.left(path, "the cluster has a different policy with this name, which may allow more")
-	case found: // one that cannot be read here was written anew
+	case unreadable != nil && found && !it.equal: // one that cannot be read here was written anew
 		i.left(path, "the cluster has a different policy with this name")
-		return nil
+		_, untouched, err := i.sinceImport(ctx, i.ledger.get(path), nil)
+		if untouched { // or it is the copy of an older text
+			i.lose(name)
+		} else {
+			i.met.Store(path, behind)
+		}
+		return err
 	case !ok:
+		i.lose(name)
+		return nil
 	case unreadable != nil:
 		i.left(path, "%s", unreadable)
-	default:
-		made, err := i.make(ctx, "policies", path, map[string]string{"policy": text})
-		if err != nil || made {
-			return err
-		}
+		i.lose(name)
+		return nil
+	case found && !it.equal && name == "default" && isUsualDefault(text):
+		return nil
+	case isACL && literalID().MatchString(text):
+		return i.policyWithIDs(ctx, path, text, ours.Policy, found)
 	}
-	i.lose(name)
-	return nil
+	_, err = i.storePolicy(ctx, it, text, ours.Policy)
+	return err
+}
+
+func (i *importer) policyItem(path, theirs, ours string, found bool) item {
+	return item{
+		kind: "policies", path: path, form: policyForm, source: theirs, exists: found, equal: strings.TrimSpace(ours) == strings.TrimSpace(theirs),
+		conflict: "the cluster has a different policy with this name", write: i.writing(path, map[string]string{"policy": theirs}),
+	}
+}
+
+func (i *importer) storePolicy(ctx context.Context, it item, theirs, ours string) (outcome, error) {
+	name, isACL := strings.CutPrefix(it.path, "sys/policies/acl/")
+	more := it.exists && !it.equal && isACL && allowsMore(name, ours, theirs)
+	if more {
+		it.conflict += ", which may allow more"
+	}
+	became, err := i.reconcile(ctx, it)
+	if became == behind && (more || !it.exists) {
+		i.lose(name)
+	}
+	return became, err
 }
 
 // lose notes a policy without which somebody could do more than at the source.
@@ -121,14 +144,14 @@ func allowsMore(name, ours, theirs string) bool {
 }
 
 // translated is a policy whose templates name auth methods by the accessors of the cluster, and
-// groups by their names instead of their ids.
+// groups whose ids change by their names.
 func (i *importer) translated(text string) string {
 	var pairs []string
 	for theirs, ours := range i.accessors {
 		pairs = append(pairs, theirs, ours)
 	}
 	for id, g := range i.groups {
-		if !strings.ContainsAny(g.Name, ".{}") {
+		if !g.keepsID && !strings.ContainsAny(g.Name, `.{}"\`) {
 			pairs = append(pairs, "identity.groups.ids."+id+".", "identity.groups.names."+g.Name+".")
 		}
 	}

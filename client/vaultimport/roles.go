@@ -48,6 +48,11 @@ func (i *importer) rolesOf(ctx context.Context, at string, m *method) error {
 			return err
 		}
 	}
+	if m.Type == "cert" {
+		if err := i.noteBinding(ctx, at); err != nil {
+			return err
+		}
+	}
 	folder := at + "/" + kind.roles
 	if m.stays != "" {
 		names, err := i.from.list(ctx, folder)
@@ -71,7 +76,7 @@ func (i *importer) rolesOf(ctx context.Context, at string, m *method) error {
 		if err != nil || data == nil {
 			return err
 		}
-		t, own := thing{kind: "roles", path: path, within: kind.roles + "/" + name, of: &kind.engine}, 0
+		t, own := thing{kind: "roles", path: path, within: kind.roles + "/" + name, of: &kind.engine, proven: m.imported}, 0
 		if err := json.Unmarshal(data, &t.fields); err != nil {
 			return err
 		}
@@ -102,6 +107,7 @@ func (i *importer) rolesOf(ctx context.Context, at string, m *method) error {
 		return err
 	})
 	switch n := secrets.Load(); {
+	case i.Snapshot != nil:
 	case n > 0 && m.Type == "userpass":
 		i.left(folder, "passwords (%d) cannot be read: write new ones before these users log in, with `conclave write %s/NAME password`", n, folder)
 	case n > 0:
@@ -147,8 +153,38 @@ func (i *importer) appRole(ctx context.Context, t *thing) (secretIDs int, err er
 	if err != nil {
 		return 0, err
 	}
+	if t.form = appRoleForm; i.ledger != nil && t.hidden["role_id"] != nil {
+		ours, err := i.ourFields(ctx, t.path+"/role-id")
+		if err != nil && !refused(err) {
+			return 0, err
+		}
+		t.otherHidden = !same(ours["role_id"], t.hidden["role_id"])
+	}
+	if i.Snapshot != nil {
+		return 0, nil
+	}
 	ids, err := i.from.list(ctx, t.path+"/secret-id")
 	return len(ids), err
+}
+
+func (i *importer) appRoleState(ctx context.Context, path string) (json.RawMessage, error) {
+	role, err := i.settingsState(ctx, path)
+	if role == nil {
+		return nil, err
+	}
+	id, err := i.ourFields(ctx, path+"/role-id")
+	return asJSON([]any{role, id["role_id"]}), err
+}
+
+// noteBinding leaves the choice to the operator: Vault checks the certificate only at renewal, and
+// without the binding, Conclave does not check it then either.
+func (i *importer) noteBinding(ctx context.Context, at string) error {
+	ours, err := i.have(ctx, at+"/config")
+	if err == nil && fieldOf(ours, "disable_binding") != "true" {
+		i.remark(at, "its tokens work only together with the client certificate, unlike in Vault: "+
+			"if a client hands its token to an application, run `conclave write %s/config disable_binding=true`", at)
+	}
+	return err
 }
 
 // user gives a user a password that nobody knows.
@@ -188,7 +224,7 @@ func (i *importer) config(ctx context.Context, at string, e *engine.Engine) (sam
 	var set object
 	_ = json.Unmarshal(ours, &set) // nothing is no object
 	for field, secret := range keptSecret {
-		if string(t.fields[field]) == "true" && string(set[field]) != "true" {
+		if string(t.fields[field]) == "true" && string(set[field]) != "true" && i.Snapshot == nil {
 			i.left(path, "%s cannot be read: write it here", secret)
 		}
 		delete(t.fields, field)
@@ -196,11 +232,14 @@ func (i *importer) config(ctx context.Context, at string, e *engine.Engine) (sam
 	if e.Type == "ldap" {
 		dropIgnored(t.fields, new(conclavev1.LDAPAuthConfig))
 	}
-	became, err := i.adopt(ctx, t)
-	if became == made && chosenOf(t.fields)["binddn"] != nil {
-		i.left(path, unreadableBindpass, path)
+	if string(set["disable_binding"]) == "true" && !owned(i.ledger.get(path)) { // as noteBinding advises
+		t.fields["disable_binding"] = set["disable_binding"]
 	}
-	return became == present, err
+	became, err := i.adopt(ctx, t)
+	if err == nil && chosenOf(t.fields)["binddn"] != nil {
+		err = i.owePassword(ctx, path, became, unreadableBindpass)
+	}
+	return became == present || became == replaced, err
 }
 
 // revocations says why the roles of a method for certificates stay behind. The lists of those that

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -28,6 +29,7 @@ const (
 // mount is one of sys/mounts.
 type mount struct {
 	Type        string            `json:"type"`
+	Accessor    string            `json:"accessor"`
 	Description string            `json:"description"`
 	Options     map[string]string `json:"options"`
 	Config      json.RawMessage   `json:"config"`
@@ -51,7 +53,8 @@ var (
 )
 
 // engines copies the secrets of the mounts that are asked for.
-func (i *importer) engines(ctx context.Context, theirs, ours map[string]mount) error {
+func (i *importer) engines(ctx context.Context) error {
+	theirs, ours := i.theirMounts, i.ourMounts
 	for _, path := range slices.Sorted(maps.Keys(theirs)) {
 		if m := theirs[path]; i.wants(path, m) {
 			name := strings.TrimSuffix(path, "/")
@@ -75,47 +78,58 @@ func (i *importer) engine(ctx context.Context, path string, m, ours mount) error
 	if m.Type == "openldap" { // the former name
 		m.Type = "ldap"
 	}
-	keepsType := slices.Contains([]string{"aws", "database", "ldap", "transit"}, m.Type) || isAuthority(m)
-	if m.Type == "totp" {
-		i.left(path, "Vault does not export TOTP keys; enable the totp engine and enroll them again")
+	keepsType := slices.Contains([]string{"aws", "database", "ldap", "totp", "transit"}, m.Type) || isAuthority(m)
+	if m.Type == "totp" && i.Snapshot == nil {
+		i.left(path, "Vault does not export TOTP keys; import with --snapshot, or enable the totp engine and enroll them again")
 		return nil
 	}
 	if m.Type != "kv" && m.Type != "generic" && !keepsType {
 		i.left(path, "secrets engines of type %.64q are not supported yet", m.Type)
 		return nil
 	}
+	if keepsType && m.Type != "transit" && m.Type != "totp" { // only this shows the TTLs that come from the server's configuration
+		effective, err := i.from.read(ctx, "sys/mounts/"+path+"/tune", "")
+		if errors.Is(err, errForbidden) {
+			i.remark(path, "the source token cannot read sys/mounts/%s/tune, so TTLs from the server's configuration are not imported", path)
+		} else if err != nil {
+			return err
+		} else if effective != nil {
+			m.Config = effective
+		}
+	}
 	config := chosen(m.Config)
 	for _, name := range i.keepKnown(path, new(conclavev1.MountConfig), config) {
 		i.left(path, lesser, name)
 	}
-	switch {
-	case ours.Type == "":
-		input := map[string]any{
-			"type": "kv", "description": m.Description, "options": map[string]string{"version": m.version()}, "config": config,
-			"local": m.Local, "seal_wrap": m.SealWrap,
-		}
-		if keepsType {
-			input["type"] = m.Type
-		}
-		if keepsType || m.Options["version"] == "" {
-			delete(input, "options")
-		}
-		if made, err := i.make(ctx, "mounts", "sys/mounts/"+path, input); err != nil || !made {
-			return err
-		}
-	case keepsType && ours.Type != m.Type, !keepsType && (ours.Type != "kv" || ours.version() != m.version()):
-		i.left(path, "the cluster has a different type of mount at this path; disable it if it is empty, or move it")
-		return nil
-	default:
-		i.present("mounts", 1)
-		if other := differences(chosen(ours.Config), config); len(other) > 0 {
-			i.left(path, differs+": %s", strings.Join(other, ", "))
-		}
+	input := map[string]any{"type": "kv", "description": m.Description, "local": m.Local, "seal_wrap": m.SealWrap}
+	if keepsType {
+		input["type"] = m.Type
+	} else if m.Options["version"] != "" {
+		input["options"] = map[string]string{"version": m.version()}
 	}
+	var tuned object
+	if ours.Type != "" {
+		if ours.Type != input["type"] || !keepsType && ours.version() != m.version() {
+			i.left(path, "the cluster has a different type of mount at this path; disable it if it is empty, or move it")
+			return nil
+		}
+		tuned = chosen(ours.Config)
+	}
+	if became, err := i.reconcile(ctx, i.mountItem(path, m.Accessor, input, config, tuned)); err != nil || became == behind && ours.Type == "" {
+		return err
+	}
+	i.mounts[path] = m
+	ours.Required = i.requiredLabels(ctx, path, m, ours)
+	return i.contents(ctx, path, m, ours)
+}
+
+func (i *importer) contents(ctx context.Context, path string, m, ours mount) error {
 	if isAuthority(m) {
 		return i.authority(ctx, path, m.Type)
 	}
 	switch m.Type {
+	case "totp":
+		return nil
 	case "aws":
 		return i.awsMount(ctx, path)
 	case "database":
@@ -127,9 +141,6 @@ func (i *importer) engine(ctx context.Context, path string, m, ours mount) error
 	}
 	if m.version() == "1" {
 		return i.each(ctx, path+"/", func(ctx context.Context, name string) error { return i.object(ctx, path, name) })
-	}
-	if i.DryRun && ours.Type == "" {
-		ours.Required = i.profileLabels(ctx)
 	}
 	v := &versionedMount{importer: i, mount: path, options: engine.Options{RequiredMetadata: ours.Required}}
 	if err := v.configure(ctx); err != nil {
@@ -188,21 +199,18 @@ func (i *importer) object(ctx context.Context, mount, name string) error {
 	if err != nil && !refused(err) {
 		return err
 	}
-	if err == nil && ours == nil {
-		if err = refusal(ctx, &simple, engine.Options{}, name, theirs); err == nil {
-			_, err := i.make(ctx, "secrets", path, theirs)
-			return err
-		}
+	if err == nil {
+		err = refusal(ctx, &simple, engine.Options{}, name, theirs)
 	}
-	switch {
-	case err != nil:
+	if err != nil {
 		i.rejected(path, err)
-	case !same(ours, theirs):
-		i.left(path, "the cluster has a different value at this path")
-	default:
-		i.present("secrets", 1)
+		return nil
 	}
-	return nil
+	_, err = i.reconcile(ctx, item{
+		kind: "secrets", path: path, form: valueForm, source: theirs, exists: ours != nil, equal: same(ours, theirs),
+		conflict: "the cluster has a different value at this path", write: i.writing(path, theirs),
+	})
+	return err
 }
 
 func same(a, b json.RawMessage) bool { return bytes.Equal(canonical(a), canonical(b)) }

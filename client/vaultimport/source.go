@@ -1,6 +1,7 @@
 package vaultimport
 
 import (
+	"bytes"
 	"context"
 	"crypto/rand"
 	"crypto/tls"
@@ -14,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/backoff"
 )
 
@@ -40,16 +42,54 @@ const (
 // read returns the data of an answer, nil when there is nothing. What a passing fault has spoilt is
 // read again for a while, unless the source has never answered: then the address is wrong.
 func (s *Source) read(ctx context.Context, path, query string) (json.RawMessage, error) {
+	response, err := s.request(ctx, path, query, nil)
+	return response.Data, err
+}
+
+// envelope is a response. It is empty for status 404.
+type envelope struct {
+	Data json.RawMessage
+	Auth struct {
+		Token string `json:"client_token"`
+	}
+	// These are from the responses without a data field.
+	ClusterID string `json:"cluster_id"`
+	Issuer    string
+	Keys      json.RawMessage
+}
+
+// clusterID returns "" if the source does not tell it.
+func (s *Source) clusterID(ctx context.Context) (string, error) {
+	root := &Source{Address: s.Address, HTTP: s.HTTP}
+	root.answered.Store(s.answered.Load())
+	response, err := root.request(ctx, "sys/seal-status", "", nil)
+	if errors.Is(err, errForbidden) || engine.CheckItemName(response.ClusterID) != nil && err == nil {
+		return "", nil
+	}
+	return response.ClusterID, err
+}
+
+// origin returns the address without credentials.
+func (s *Source) origin() string {
+	u, err := url.Parse(s.Address)
+	if err != nil {
+		return ""
+	}
+	return u.Scheme + "://" + u.Host
+}
+
+// request sends a POST if there is an input, which must be safe to repeat.
+func (s *Source) request(ctx context.Context, path, query string, input any) (envelope, error) {
 	began := time.Now()
 	pauses := backoff.Pauses{First: 100 * time.Millisecond, Max: patience}
 	for failures := 1; ; failures++ {
-		data, again, err := s.try(ctx, (&url.URL{Path: "/v1/" + path, RawQuery: query}).String())
+		data, again, err := s.try(ctx, (&url.URL{Path: "/v1/" + path, RawQuery: query}).String(), input)
 		if !again || !s.answered.Load() || time.Since(began) > patience {
 			return data, err
 		}
 		select {
 		case <-ctx.Done():
-			return nil, ctx.Err()
+			return envelope{}, ctx.Err()
 		case <-time.After(pauses.After(failures)):
 		}
 	}
@@ -82,10 +122,14 @@ func (s *Source) checkNamespace(ctx context.Context) error {
 // errForbidden is the source's refusal.
 var errForbidden = errors.New("the source token has no permission to read this")
 
-func (s *Source) try(ctx context.Context, path string) (data json.RawMessage, again bool, err error) {
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(s.Address, "/")+path, http.NoBody)
+func (s *Source) try(ctx context.Context, path string, input any) (data envelope, again bool, err error) {
+	method, content := http.MethodGet, json.RawMessage(nil)
+	if input != nil {
+		method, content = http.MethodPost, asJSON(input)
+	}
+	r, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(s.Address, "/")+path, bytes.NewReader(content))
 	if err != nil {
-		return nil, false, errors.New("the source address must be a URL such as https://vault.example.com:8200")
+		return data, false, errors.New("the source address must be a URL such as https://vault.example.com:8200")
 	}
 	r.Header.Set("X-Vault-Token", s.Token)
 	r.Header.Set("X-Vault-Request", "true")
@@ -96,32 +140,31 @@ func (s *Source) try(ctx context.Context, path string) (data json.RawMessage, ag
 	caller.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse } // the token would go along
 	a, err := caller.Do(r)
 	if untrusted := new(tls.CertificateVerificationError); errors.As(err, &untrusted) {
-		return nil, false, fmt.Errorf("the source's certificate is not trusted; specify its CA certificate with --ca-cert or VAULT_CACERT: %w", untrusted.Err)
+		return data, false, fmt.Errorf("the source's certificate is not trusted; specify its CA certificate with --ca-cert or VAULT_CACERT: %w", untrusted.Err)
 	}
 	if err != nil {
-		return nil, true, fmt.Errorf("the source cannot be reached: %w", err)
+		return data, true, fmt.Errorf("the source cannot be reached: %w", err)
 	}
 	defer func() { _ = a.Body.Close() }()
 	s.answered.Store(true)
 	body, err := io.ReadAll(io.LimitReader(a.Body, maxAnswer))
 	switch {
 	case err != nil:
-		return nil, true, fmt.Errorf("the source's response is incomplete: %w", err)
+		return data, true, fmt.Errorf("the source's response is incomplete: %w", err)
 	case a.StatusCode == http.StatusNotFound:
-		return nil, false, nil
+		return data, false, nil
 	case a.StatusCode == http.StatusForbidden:
-		return nil, false, errForbidden
+		return data, false, errForbidden
 	case a.StatusCode/100 == 3:
-		return nil, false, fmt.Errorf("the source redirects to %q; if that is its leader, specify the leader with --addr", a.Header.Get("Location"))
+		return data, false, fmt.Errorf("the source redirects to %q; if that is its leader, specify the leader with --addr", a.Header.Get("Location"))
 	case a.StatusCode/100 != 2:
-		return nil, a.StatusCode == http.StatusTooManyRequests || a.StatusCode >= 500, fmt.Errorf("the source returned status %d for %s", a.StatusCode, path)
+		return data, a.StatusCode == http.StatusTooManyRequests || a.StatusCode >= 500, fmt.Errorf("the source returned status %d for %s", a.StatusCode, path)
 	}
-	var envelope struct{ Data json.RawMessage }
-	if json.Unmarshal(body, &envelope) != nil {
-		return nil, false, errors.New("the source does not serve Vault's API at this address")
+	if json.Unmarshal(body, &data) != nil {
+		return data, false, errors.New("the source does not serve Vault's API at this address")
 	}
-	if string(envelope.Data) == "null" {
-		return nil, false, nil
+	if string(data.Data) == "null" {
+		data.Data = nil
 	}
-	return envelope.Data, false, nil
+	return data, false, nil
 }

@@ -1,10 +1,12 @@
 package vaultimport
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"maps"
 
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/transit"
 )
@@ -17,17 +19,21 @@ type transitKey struct {
 	Exportable           bool   `json:"exportable"`
 	AllowPlaintextBackup bool   `json:"allow_plaintext_backup"`
 	Latest               uint32 `json:"latest_version"`
+	Period               int64  `json:"auto_rotate_period"`
 	MinDecryption        uint32 `json:"min_decryption_version"`
 }
 
 // transit copies the settings of a transit mount, and the keys that allow a backup. Vault notes the
 // time of each backup in the key, which is the only change at the source.
 func (i *importer) transit(ctx context.Context, mount string, ours mount) error {
-	if err := i.transitSettings(ctx, mount); err != nil {
+	if err := i.transitSettings(ctx, mount); err != nil || i.Snapshot != nil {
 		return err
 	}
 	options := engine.Options{RequiredMetadata: ours.Required}
-	return i.all(ctx, mount+"/keys", atOnce, func(ctx context.Context, name string) error { return i.transitKey(ctx, mount, name, options) })
+	return i.all(ctx, mount+"/keys", atOnce, func(ctx context.Context, name string) error {
+		err := i.transitKey(ctx, mount, name, options)
+		return cmp.Or(i.reserveKey(ctx, mount+"/keys/"+name), err)
+	})
 }
 
 // transitSettings copies the settings that differ from their defaults.
@@ -42,24 +48,51 @@ func (i *importer) transitSettings(ctx context.Context, mount string) error {
 			return err
 		}
 		var theirs, ours settings
-		if json.Unmarshal(data, &theirs) != nil || theirs == (settings{}) {
+		if json.Unmarshal(data, &theirs) != nil || theirs == (settings{}) && i.ledger.get(path) == nil {
 			continue
 		}
-		switch _, ok, err := i.find(ctx, path, &ours); {
-		case err != nil:
+		_, ok, err := i.find(ctx, path, &ours)
+		if ok && err == nil {
+			_, err = i.reconcile(ctx, item{
+				kind: "settings", path: path, source: theirs, exists: ours != settings{} || ours == theirs, equal: ours == theirs,
+				write: i.writing(path, clearing(chosen(asJSON(theirs)), chosen(asJSON(ours)))),
+			})
+		}
+		if err != nil {
 			return err
-		case !ok:
-		case ours == theirs:
-			i.present("settings", 1)
-		case ours != settings{}:
-			i.left(path, differs)
-		default:
-			if _, err := i.make(ctx, "settings", path, theirs); err != nil {
-				return err
-			}
 		}
 	}
 	return nil
+}
+
+// holdKey pauses the rotation of a key until the cut-over, or reserves its name. Either keeps the
+// two servers from creating different versions with one number.
+func (i *importer) holdKey(ctx context.Context, request *conclavev1.ImportHoldRequest) error {
+	if i.ledger == nil || i.DryRun {
+		return nil
+	}
+	request.Run = i.ledger.run
+	return i.ledger.call(ctx, "write", "/hold", request, nil)
+}
+
+// reserveKey reserves the name of a key that the cluster does not have.
+func (i *importer) reserveKey(ctx context.Context, path string) error {
+	ours, err := i.have(ctx, path)
+	if refused(err) { // no key can be created with this name
+		return nil
+	}
+	if err != nil || ours != nil {
+		return err
+	}
+	return i.holdKey(ctx, &conclavev1.ImportHoldRequest{ReservedKeys: []string{path}})
+}
+
+func (i *importer) removeKey(ctx context.Context, path string) error {
+	_, err := i.to.Call(ctx, "write", path+"/config", map[string]bool{"deletion_allowed": true})
+	if err == nil {
+		_, err = i.to.Call(ctx, "delete", path, nil)
+	}
+	return err
 }
 
 func (i *importer) transitKey(ctx context.Context, mount, name string, options engine.Options) error {
@@ -77,7 +110,7 @@ func (i *importer) transitKey(ctx context.Context, mount, name string, options e
 	case !ok || err != nil:
 		return err
 	case !theirs.Exportable || !theirs.AllowPlaintextBackup:
-		i.left(path, "the key cannot be read: set exportable and allow_plaintext_backup in its config at the source, which cannot be undone, and run the import again")
+		i.left(path, "the key cannot be read: import with --snapshot, or set exportable and allow_plaintext_backup in its config at the source, which cannot be undone, and run the import again")
 		return nil
 	}
 	backup, err := i.from.read(ctx, mount+"/backup/"+name, "")
@@ -92,6 +125,7 @@ func (i *importer) transitKey(ctx context.Context, mount, name string, options e
 		i.rejected(path, err)
 		return nil
 	}
+	it := item{kind: "keys", path: path, form: keyForm, source: theirs, exists: found, additive: true, proven: true, write: i.writing(mount+"/restore/"+name, input)}
 	if found {
 		switch same, err := i.isSameKey(ctx, mount, name, &theirs, &ours); {
 		case err != nil:
@@ -99,13 +133,21 @@ func (i *importer) transitKey(ctx context.Context, mount, name string, options e
 		case !same:
 			i.left(path, "the cluster has a different key of this name, or different versions of it, which cannot decrypt the source's data")
 			return nil
-		case ours.Latest >= theirs.Latest && ours.MinDecryption >= theirs.MinDecryption:
-			i.present("keys", 1)
-			return nil
 		}
+		it.equal, it.proven = ours.Latest >= theirs.Latest && ours.MinDecryption >= theirs.MinDecryption, ours.Latest <= theirs.Latest
 		input["force"] = true // adds the versions that the source has gained
 	}
-	_, err = i.make(ctx, "keys", mount+"/restore/"+name, input)
+	if err := i.holdKey(ctx, &conclavev1.ImportHoldRequest{PausedKeys: []string{path}}); err != nil {
+		return err
+	}
+	switch {
+	case theirs.Period == 0 || i.status.CutOver != 0:
+	case i.ledger != nil:
+		i.remark(path, "its automatic rotation is paused here until `conclave import cutover`")
+	case !found || ours.Period != 0:
+		i.left(path, "both servers would rotate it: run `conclave write %s/config auto_rotate_period=0`, and set the period again after the cut-over", path)
+	}
+	_, err = i.reconcile(ctx, it)
 	return err
 }
 

@@ -1,8 +1,8 @@
 // Package vaultimport copies what a running Vault or OpenBao holds into a Conclave cluster.
 //
-// Each thing is first looked for in the cluster, and copied whole if it is missing. So an import
-// that was interrupted goes on by being run again, and nothing is there twice. The source is only
-// read.
+// Each run compares the source, the cluster, and a ledger of what earlier runs wrote. It adds what
+// is missing, so an interrupted import continues when it is run again. It replaces or removes only
+// items that nobody else has written.
 //
 // What the cluster would refuse is found out here, by the same code, so a dry run reports what the
 // import will. Nobody gets more rights than at the source: what would lose a limit on its way stays
@@ -18,9 +18,11 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
 
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -32,6 +34,11 @@ type Options struct {
 	Mounts []string
 	// DryRun changes nothing, and reports what an import would do.
 	DryRun bool
+	// Update replaces items that have changed at the source, and Prune removes those that the
+	// source has removed. Without them, such items are listed.
+	Update, Prune bool
+	// Snapshot, if set, supplies what the source's API hides.
+	Snapshot *Snapshot
 	// Progress, if set, hears of each thing before it is copied. It is called by several
 	// goroutines.
 	Progress func(path string)
@@ -46,6 +53,11 @@ type Report struct {
 	Present map[string]int `json:"present"`
 	// Left are the things that could not be taken over.
 	Left []Left `json:"left"`
+	// Updated and Removed count the items that Options.Update and Options.Prune have changed.
+	Updated map[string]int `json:"updated"`
+	Removed map[string]int `json:"removed"`
+	// Notes are facts that the operator should know, and that do not fail the import.
+	Notes []Left `json:"notes"`
 }
 
 // Left is a thing that stays behind.
@@ -59,22 +71,32 @@ type Left struct {
 // Run copies from a source into a cluster. Its error is for what keeps it from going on; the report
 // then says how far it came.
 func Run(ctx context.Context, from *Source, to *client.Client, o Options) (*Report, error) {
+	i := newImporter(from, to, o)
+	err := i.run(ctx)
+	err = cmp.Or(err, i.finish(ctx, err == nil))
+	sortLeft(i.report.Left)
+	sortLeft(i.report.Notes)
+	return &i.report, err
+}
+
+func newImporter(from *Source, to *client.Client, o Options) *importer {
 	i := &importer{
 		from: from, to: to, Options: o, methods: map[string]*method{}, accessors: map[string]string{}, absent: map[string]bool{}, denies: map[string]bool{},
 		groups: map[string]*group{}, entities: map[string]string{}, groupIDs: map[string]string{}, strangers: map[string]string{},
-		report: Report{Copied: map[string]int{}, Present: map[string]int{}, Left: []Left{}},
+		mounts: map[string]mount{}, mfaMethods: map[string]string{}, status: new(conclavev1.ImportSource),
+		report: Report{Copied: map[string]int{}, Present: map[string]int{}, Updated: map[string]int{}, Removed: map[string]int{}, Left: []Left{}, Notes: []Left{}},
 	}
-	err := from.checkNamespace(ctx)
-	if err == nil {
-		err = i.run(ctx)
-	}
-	slices.SortFunc(i.report.Left, func(a, b Left) int {
+	i.forms = i.apiForms()
+	return i
+}
+
+func sortLeft(all []Left) {
+	slices.SortFunc(all, func(a, b Left) int {
 		if a.Urgent != b.Urgent {
 			return map[bool]int{true: -1, false: 1}[a.Urgent]
 		}
 		return cmp.Or(strings.Compare(a.Path, b.Path), strings.Compare(a.Reason, b.Reason))
 	})
-	return &i.report, err
 }
 
 type importer struct {
@@ -82,6 +104,25 @@ type importer struct {
 	from *Source
 	to   *client.Client
 
+	// sourceID is the source's cluster ID, and snapshotTime the Unix time of its snapshot.
+	sourceID     string
+	snapshotTime int64
+	ledger       *ledger
+	// status is that of the source's imports when the run began.
+	status *conclavev1.ImportSource
+	forms  map[string]form
+	// met has the outcome for each path that this run has handled.
+	met sync.Map
+	// intact has the paths that readVerdicts found unchanged, and aliasesHere the cluster's IDs of
+	// the aliases in the ledger.
+	intact, aliasesHere sync.Map
+	// partial says that the run does not allow a cut-over.
+	partial    atomic.Bool
+	abandoning bool
+
+	// theirMounts and ourMounts are the responses of sys/mounts. Mounts are those of the source
+	// that the cluster has or gets, by their paths without a slash.
+	theirMounts, ourMounts, mounts map[string]mount
 	// here are the auth methods of the cluster by their paths below auth.
 	here map[string]*method
 	// methods are the auth methods that the cluster has as well, or will have, by their paths.
@@ -96,27 +137,59 @@ type importer struct {
 	absent map[string]bool
 	// denies are policies of the source that deny something.
 	denies map[string]bool
-	// groups are those of the source by their ids. Entities and groups have other ids in the
+	// groups are those of the source by their ids. Entities and groups can have other ids in the
 	// cluster, see entities and groupIDs.
-	groups             map[string]*group
-	entities, groupIDs map[string]string
+	groups                         map[string]*group
+	entities, groupIDs, mfaMethods map[string]string
+	// aliasIDs has the cluster's ID for each imported alias.
+	aliasIDs sync.Map
 
 	mu     sync.Mutex
 	report Report
+	// afterIDs are steps that wait until the IDs of all identities are known.
+	afterIDs []func(context.Context) error
 	// missingLabels are the labels that an item of the current mount was rejected for.
 	missingLabels []string
 }
 
-// run begins with the mounts of both sides, so that a wrong address, token or namespace shows
-// before anything is copied.
 func (i *importer) run(ctx context.Context) error {
-	var theirs, ours map[string]mount
+	steps := []func(context.Context) error{i.from.checkNamespace, i.readMounts, i.identifySource}
+	if i.Snapshot != nil {
+		steps = append(steps, i.checkSnapshot)
+	}
+	steps = append(steps, i.begin)
+	if len(i.Mounts) == 0 { // whoever can log in has all that restricts them by then
+		steps = append(steps, i.authMethods, i.pruneIdentities, i.readGroups, i.policies, i.findStrangers, i.identities, i.secondFactors, i.policyIDs,
+			i.roles, i.quotas, i.identityTokens, i.others, i.omissions)
+	} else {
+		steps = append(steps, i.matchAccessors)
+	}
+	steps = append(steps, i.engines)
+	if i.Snapshot != nil {
+		steps = append(steps, i.fromSnapshot)
+	}
+	for _, step := range append(steps, i.prune) {
+		if err := step(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (i *importer) identifySource(ctx context.Context) (err error) {
+	i.sourceID, err = i.from.clusterID(ctx)
+	return err
+}
+
+// readMounts comes first, so that a wrong address, token or namespace shows before anything is
+// copied.
+func (i *importer) readMounts(ctx context.Context) error {
 	data, err := i.from.read(ctx, "sys/mounts", "")
 	if err == nil && data == nil {
 		err = errors.New("the source has no such namespace")
 	}
 	if err == nil {
-		err = json.Unmarshal(data, &theirs)
+		err = json.Unmarshal(data, &i.theirMounts)
 	}
 	if errors.Is(err, errForbidden) {
 		// Vault refuses a token that it does not know as it refuses one without the right.
@@ -129,34 +202,36 @@ func (i *importer) run(ctx context.Context) error {
 		return err
 	}
 	for _, path := range i.Mounts {
-		if theirs[strings.Trim(path, "/")+"/"].Type == "" {
+		if i.theirMounts[strings.Trim(path, "/")+"/"].Type == "" {
 			return fmt.Errorf("the source has no mount %s", path)
 		}
 	}
 	if data, err = i.to.Call(ctx, "read", "sys/mounts", nil); err != nil {
 		return err
 	}
-	if err := json.Unmarshal(data, &ours); err != nil {
-		return err
-	}
-	if len(i.Mounts) == 0 {
-		// Whoever can log in has all that restricts them by then.
-		for _, step := range []func(context.Context) error{i.authMethods, i.readGroups, i.policies, i.findStrangers, i.identities, i.secondFactors, i.roles, i.quotas, i.identityTokens, i.others} {
-			if err := step(ctx); err != nil {
-				return err
-			}
-		}
-	}
-	return i.engines(ctx, theirs, ours)
+	return json.Unmarshal(data, &i.ourMounts)
 }
 
+// incomplete prevents a cut-over after this run.
+func (i *importer) incomplete() { i.partial.Store(true) }
+
+func (i *importer) updated(kind string, n int) { i.count(i.report.Updated, kind, n) }
+func (i *importer) removed(kind string, n int) { i.count(i.report.Removed, kind, n) }
 func (i *importer) copied(kind string, n int)  { i.count(i.report.Copied, kind, n) }
 func (i *importer) present(kind string, n int) { i.count(i.report.Present, kind, n) }
 
 func (i *importer) count(into map[string]int, kind string, n int) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	into[kind] += n
+	if kind != "" {
+		into[kind] += n
+	}
+}
+
+func (i *importer) remark(path, format string, args ...any) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	i.report.Notes = append(i.report.Notes, Left{Path: path, Reason: fmt.Sprintf(format, args...)})
 }
 
 func (i *importer) left(path, format string, args ...any) {
@@ -189,6 +264,7 @@ func (i *importer) forbidden(path string, err error) bool {
 	if !errors.Is(err, errForbidden) {
 		return false
 	}
+	i.incomplete()
 	if strings.HasPrefix(path, entityFolder) {
 		i.open(path, "%s, so entities that are disabled at the source can log in here: grant the token read and list on identity/*, and run the import again", err)
 	} else {
@@ -244,12 +320,10 @@ func (i *importer) write(ctx context.Context, path string, input any) (answer js
 	return answer, err == nil, err
 }
 
-// make is write for a thing that counts.
-func (i *importer) make(ctx context.Context, kind, path string, input any) (made bool, err error) {
-	if _, made, err = i.write(ctx, path, input); made {
-		i.copied(kind, 1)
-	}
-	return made, err
+// put is write without the response.
+func (i *importer) put(ctx context.Context, path string, input any) (ok bool, err error) {
+	_, ok, err = i.write(ctx, path, input)
+	return ok, err
 }
 
 // refused reports whether the cluster will never take what it was given.

@@ -133,55 +133,69 @@ func (m *versionedMount) secret(ctx context.Context, name string) error {
 	if err != nil || !ok {
 		return err
 	}
-	for n, v := range ours.Versions {
-		t, ok := theirs.Versions[n]
-		same := t.Created.Truncate(time.Millisecond).Equal(v.Created.Truncate(time.Millisecond))
-		if ok && !same || !ok && n > theirs.newest() {
-			m.left(path, "the cluster has a different secret at this path")
-			return nil
-		}
-	}
-	missing := slices.Sorted(maps.Keys(theirs.Versions))
-	missing = slices.DeleteFunc(missing, func(n uint32) bool { return n <= ours.newest() })
-	if kept := int(cmp.Or(theirs.MaxVersions, m.kept, 10)); !found && len(missing) > kept {
-		m.left(path, "only the newest %d versions are imported, because of max_versions", kept)
-		missing = missing[len(missing)-kept:]
-	}
+	m.reportDeleted(name, &theirs, &ours)
+	it := item{kind: "secrets", path: path, form: versionsForm, source: &theirs, exists: found}
+	it.write = func(ctx context.Context, replace bool) (bool, error) { return m.whole(ctx, name, &theirs, replace) }
+	d := m.driftOf(name, &theirs, &ours)
 	switch {
-	case len(missing) > 0:
-		return m.versions(ctx, name, &theirs, missing, !found)
 	case !found:
-		return m.withoutVersions(ctx, name, &theirs)
-	case ours.CASRequired != theirs.CASRequired, ours.MaxVersions != theirs.MaxVersions, ours.after() != theirs.after(),
-		!maps.Equal(ours.Custom, theirs.Custom):
-		m.left(path, differs)
+	case d.other:
+		it.change, it.conflict = &change{"the source has another history of it", true, true}, "the cluster has a different secret at this path"
 	default:
-		m.present("secrets", 1)
+		return m.catchUp(ctx, it, name, &theirs, d)
 	}
-	return nil
+	_, err = m.reconcile(ctx, it)
+	return err
 }
 
-// withoutVersions copies a secret of which there is nothing but metadata.
-func (m *versionedMount) withoutVersions(ctx context.Context, name string, theirs *history) error {
-	input, err := json.Marshal(map[string]any{
-		"custom_metadata": theirs.Custom, "max_versions": theirs.MaxVersions, "cas_required": theirs.CASRequired,
+// whole writes a secret with all its versions.
+func (m *versionedMount) whole(ctx context.Context, name string, theirs *history, replace bool) (bool, error) {
+	path := m.mount + "/metadata/" + name
+	numbers := slices.Sorted(maps.Keys(theirs.Versions))
+	if kept := int(cmp.Or(theirs.MaxVersions, m.kept, 10)); len(numbers) > kept {
+		m.left(path, "only the newest %d versions are imported, because of max_versions", kept)
+		numbers = numbers[len(numbers)-kept:]
+	}
+	if replace && !m.DryRun {
+		for _, n := range numbers { // the old copy stays unless the new one can be read
+			if _, err := m.version(ctx, name, n, theirs); err != nil {
+				return false, err
+			}
+		}
+		if _, err := m.to.Call(ctx, "delete", path, nil); err != nil {
+			return false, err
+		}
+	}
+	if len(numbers) == 0 {
+		return m.writeMetadata(ctx, name, theirs)
+	}
+	return m.versions(ctx, name, theirs, numbers, true)
+}
+
+func (m *versionedMount) writeMetadata(ctx context.Context, name string, theirs *history) (bool, error) {
+	input := asJSON(map[string]any{
+		"custom_metadata": orEmpty(theirs.Custom), "max_versions": theirs.MaxVersions, "cas_required": theirs.CASRequired,
 		"delete_version_after": theirs.after().String(),
 	})
-	if err != nil {
-		return err
-	}
 	if err := refusal(ctx, &versioned, m.options, "metadata/"+name, input); err != nil {
 		m.rejected(m.mount+"/metadata/"+name, err)
-		return nil
+		return false, nil
 	}
-	_, err = m.make(ctx, "secrets", m.mount+"/metadata/"+name, json.RawMessage(input))
-	return err
+	return m.put(ctx, m.mount+"/metadata/"+name, input)
+}
+
+// orEmpty avoids null, which leaves a stored map unchanged.
+func orEmpty(m map[string]string) map[string]string {
+	if m == nil {
+		return map[string]string{}
+	}
+	return m
 }
 
 // most is how many bytes go into one request. A transaction of the cluster holds 4 MiB.
 const most = 2 << 20
 
-func (m *versionedMount) versions(ctx context.Context, name string, theirs *history, missing []uint32, isNew bool) error {
+func (m *versionedMount) versions(ctx context.Context, name string, theirs *history, missing []uint32, isNew bool) (bool, error) {
 	request, size, copied := &conclavev1.HistoryRequest{Metadata: theirs.metadata()}, 0, 0
 	flush := func() (ok bool, err error) {
 		text, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(request)
@@ -204,22 +218,21 @@ func (m *versionedMount) versions(ctx context.Context, name string, theirs *hist
 	for _, n := range missing {
 		entry, err := m.version(ctx, name, n, theirs)
 		if err != nil {
-			return err
+			return false, err
 		}
 		if size += len(entry.Value.GetObject()); size > most && len(request.Versions) > 0 {
 			if ok, err := flush(); err != nil || !ok {
-				return err
+				return false, err
 			}
 			size = len(entry.Value.GetObject())
 		}
 		request.Versions = append(request.Versions, entry)
 	}
 	if ok, err := flush(); err != nil || !ok {
-		return err
+		return false, err
 	}
-	m.copied("secrets", 1)
 	m.copied("versions", copied)
-	return nil
+	return true, nil
 }
 
 // version reads one. The source does not show the value of one that is deleted, so it is taken over
@@ -244,11 +257,14 @@ func (m *versionedMount) version(ctx context.Context, name string, n uint32, the
 			return nil, err
 		}
 	}
+	if len(answer.Data) == 0 || answer.Data[0] != '{' {
+		answer.Data = m.Snapshot.version(m.mount, name, n)
+	}
 	if len(answer.Data) > 0 && answer.Data[0] == '{' {
 		entry.Version.Destroyed = false
 		entry.Value = &conclavev1.Value{Kind: &conclavev1.Value_Object{Object: answer.Data}}
-	} else {
-		m.left(fmt.Sprintf("%s?version=%d", path, n), "the version is deleted, so its value cannot be read; if you need it, undelete it at the source, delete the secret and its metadata here, and import it again")
+	} else if !theirs.deleted(n) { // since its metadata was read
+		m.left(fmt.Sprintf("%s?version=%d", path, n), deletedVersion)
 	}
 	return entry, nil
 }

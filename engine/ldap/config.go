@@ -190,6 +190,9 @@ func readConfig(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*c
 	if err != nil {
 		return nil, err
 	}
+	if !call.VaultAPI && t.Password+t.Config.ClientTlsKey == "" { // imports ask for this
+		call.Warn("The configuration has no bindpass")
+	}
 	t.Config.ClientTlsKey, t.Config.LastBindPasswordRotation = "", timeText(t.Rotated)
 	return t.Config, nil
 }
