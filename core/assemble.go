@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/auditlog/auditsink"
 	"github.com/conclave-secrets/conclave/core/auditlog/checkpoint"
 	"github.com/conclave-secrets/conclave/core/credential/custody"
+	"github.com/conclave-secrets/conclave/core/credential/imports"
 	"github.com/conclave-secrets/conclave/core/credential/intent"
 	"github.com/conclave-secrets/conclave/core/credential/inventory"
 	"github.com/conclave-secrets/conclave/core/credential/lease"
@@ -210,6 +211,7 @@ func (c *Core) buildCredential() {
 		c.inventory.Domain(),
 		keys.Domain(),
 		c.usage.Domain(),
+		(&imports.Store{Host: c.host, Mounts: c.mounts, Guard: c.guard, Identities: c.identities, Tokens: c.tokens, MFA: c.mfa, Wrapped: c.wrapped, Leases: c.leases}).Domain(),
 		(&revocation.Store{Host: c.host, Mounts: c.mounts, Inventory: c.inventory}).Domain(),
 	)
 }

@@ -10,11 +10,13 @@ import (
 	"github.com/conclave-secrets/conclave/core/iam/token"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/crypto/ca"
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 var (
 	errNotWhole = fault.New(fault.Unauthenticated, "the token is malformed: part of it is missing or mistyped")
+	errOfVault  = fault.New(fault.Unauthenticated, "the token was issued by Vault, and has expired, was revoked or was not imported; log in again")
 	errRevoked  = fault.New(fault.Unauthenticated, "the certificate is revoked")
 )
 
@@ -154,6 +156,9 @@ func (c *Core) authenticate(at *state.Chain, r *Request, now time.Time) (id *acc
 			return c.accept(at.Views[i], record, at.From(i), r, now, token.ErrUnknown)
 		}
 	}
+	if token.IsOfVault(r.Token) {
+		return nil, "", errOfVault
+	}
 	if !token.IsWhole(r.Token) {
 		return nil, "", errNotWhole
 	}
@@ -175,6 +180,9 @@ func (c *Core) accept(v *state.View, record, from string, r *Request, now time.T
 func admit(i *access.Caller, v *state.View, from string, r *Request, now time.Time, gone error) (*access.Caller, string, error) {
 	if !i.Stands(v, now) {
 		return nil, "", gone
+	}
+	if v.Rehearses(i.Token.GetImportSource()) {
+		return nil, "", engine.ErrOnHold
 	}
 	return i, from, i.Accepts(r.Remote, r.Certificate, now)
 }

@@ -113,6 +113,9 @@ func (c *call) recognise(ctx context.Context, at *state.Chain, now time.Time) (i
 }
 
 func (c *call) inline(ctx context.Context, tx *state.Tx, m voucher, now time.Time) (*access.Caller, error) {
+	if tx.View.OnHold(m.Prefix, "") {
+		return nil, engine.ErrOnHold
+	}
 	call := c.engineCall(&attempt{tx: tx, now: now}, mount.Target{Mount: m.Mount, Route: &engine.Route{Anonymous: true}})
 	l, err := m.Engine.Recognise(ctx, call, c.request.Role, c.request.Token)
 	if err != nil {

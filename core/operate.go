@@ -9,6 +9,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/credential/imports"
 	"github.com/conclave-secrets/conclave/core/credential/password"
 	"github.com/conclave-secrets/conclave/core/iam/awssession"
 	"github.com/conclave-secrets/conclave/core/iam/cutoff"
@@ -89,6 +90,9 @@ func (c *call) operate(ctx context.Context, a *attempt, op *Op) (proto.Message, 
 		}
 	}
 	op.Mount, op.target = target.Mount.Engine.Type, target
+	if err := target.CheckHold(a.tx.View); err != nil {
+		return nil, err
+	}
 	if target.Mount.NamesCallers() {
 		if err := engine.CheckPlainPath(op.Path); err != nil {
 			return nil, err
@@ -208,6 +212,9 @@ func (c *call) engineCall(a *attempt, t mount.Target) *engine.Call {
 	call := &engine.Call{Path: t.Rest, Route: t.Route, Now: a.now, Options: t.Mount.Options, Tx: a.tx.Below(t.Mount.Prefix), Answers: &c.answers}
 	call.Caller, call.Passwords, call.Options.Tenant = c.identity.Display(), password.In(a.tx), a.tx.View.Namespace() != ""
 	call.VaultAPI, call.Cache = c.request.overVaultAPI(), &c.core.parsed
+	if a.canCommit && len(call.Options.RequiredMetadata) > 0 && imports.IsImporter(a.tx.View, c.identity, a.now) {
+		call.Options.RequiredMetadata = nil // Vault's data is older than the rule
+	}
 	if t.Mount.Engine.Used != nil {
 		call.Meter = c.core.usage.Meter(t.Namespace, t.Mount.Prefix)
 	}

@@ -32,8 +32,9 @@ func Engine() engine.Engine {
 	role.Exists = roles.Exists
 	return engine.Engine{
 		Type: "approle", Summary: "authenticates services with a role ID and a secret ID",
-		Tidy:    garbage,
-		Records: append(engine.Declare(engine.RestoreWithCluster, rolePrefix+"*", idPrefix+"*"), engine.Declare(engine.RestoreNever, secretPrefix+"*", accessorPrefix+"*")...),
+		Tidy:     garbage,
+		Importer: &engine.Importer{Put: importSecretID},
+		Records:  append(engine.Declare(engine.RestoreWithCluster, rolePrefix+"*", idPrefix+"*"), engine.Declare(engine.RestoreNever, secretPrefix+"*", accessorPrefix+"*")...),
 		Roles: &engine.Roles{
 			Prefix: rolePrefix, AnyCase: true, Metadata: roleName, Proofs: secretIDsOf, EndProof: endSecretID, Detach: auth.DetachOf(termsIn),
 			Alias: aliasOf, Credentials: []string{"/secret-id", "/custom-secret-id", "/bind-secret-id"},

@@ -32,7 +32,7 @@ func login(_ context.Context, call *engine.Call, in *conclavev1.AppRoleLoginRequ
 	if err != nil {
 		return nil, err
 	}
-	path := secretPath(role.Edition, in.SecretId)
+	path := locate(call.Tx, role, in.SecretId)
 	secret, found, err := readSecretID(call.Tx, path)
 	if err != nil {
 		return nil, err

@@ -58,7 +58,7 @@ func store(ctx context.Context, call *engine.Call, in *conclavev1.AppRoleSecretI
 	if s.Accessor, err = newID(ctx, call, "accessor"); err != nil {
 		return nil, err
 	}
-	path := secretPath(r.Edition, id)
+	path := locate(call.Tx, r, id)
 	old, taken, err := readSecretID(call.Tx, path)
 	if err != nil || taken && !over(old.Expires, call.Now) {
 		return nil, fault.Wrap(err, fault.AlreadyExists, "the secret ID is already registered for this role")
@@ -126,20 +126,20 @@ func listSecretIDs(_ context.Context, call *engine.Call, in *conclavev1.NamesReq
 }
 
 // way finds the path of the secret id that a request names.
-type way func(tx engine.Tx, edition string, in *conclavev1.AppRoleSecretIDName) (string, error)
+type way func(tx engine.Tx, role *peerv1.AppRoleRecord, in *conclavev1.AppRoleSecretIDName) (string, error)
 
-func bySecretID(_ engine.Tx, edition string, in *conclavev1.AppRoleSecretIDName) (string, error) {
+func bySecretID(tx engine.Tx, role *peerv1.AppRoleRecord, in *conclavev1.AppRoleSecretIDName) (string, error) {
 	if in.SecretId == "" {
 		return "", fault.New(fault.Invalid, "missing secret_id")
 	}
-	return secretPath(edition, in.SecretId), nil
+	return locate(tx, role, in.SecretId), nil
 }
 
-func byAccessor(tx engine.Tx, edition string, in *conclavev1.AppRoleSecretIDName) (string, error) {
+func byAccessor(tx engine.Tx, role *peerv1.AppRoleRecord, in *conclavev1.AppRoleSecretIDName) (string, error) {
 	if in.SecretIdAccessor == "" {
 		return "", fault.New(fault.Invalid, "missing secret_id_accessor")
 	}
-	r, ok, err := tx.Get(accessorPrefix + edition + "/" + in.SecretIdAccessor)
+	r, ok, err := tx.Get(accessorPrefix + role.Edition + "/" + in.SecretIdAccessor)
 	if err != nil || !ok {
 		return "", fault.Wrap(err, fault.NotFound, "failed to find accessor entry: the secret ID does not exist for this role or has expired")
 	}
@@ -152,7 +152,7 @@ func named(call *engine.Call, in *conclavev1.AppRoleSecretIDName, by way) (editi
 	if err != nil {
 		return "", "", nil, err
 	}
-	if path, err = by(call.Tx, r.Edition, in); err != nil {
+	if path, err = by(call.Tx, r, in); err != nil {
 		return "", "", nil, err
 	}
 	s, ok, err := readSecretID(call.Tx, path)

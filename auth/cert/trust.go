@@ -29,6 +29,9 @@ type trusted struct {
 	authorities *x509.CertPool
 	// alone are certificates that vouch for nobody but themselves.
 	alone []*x509.Certificate
+	// selfSigned are the roots among the CAs. "openssl req -x509" makes client certificates like
+	// that.
+	selfSigned []*x509.Certificate
 }
 
 // match is a caller whom a role takes.
@@ -91,6 +94,9 @@ func (t *trusted) parse() error {
 	for _, c := range all {
 		if c.IsCA {
 			t.authorities.AddCert(c)
+			if bytes.Equal(c.RawIssuer, c.RawSubject) {
+				t.selfSigned = append(t.selfSigned, c)
+			}
 		} else {
 			t.alone = append(t.alone, c)
 		}
@@ -156,7 +162,7 @@ func (e *edition) find(shown []*x509.Certificate, name string, now time.Time) (*
 				return &match{t, chains}, nil
 			}
 			closest = err
-		} else if errors.Is(err, errUnfit) {
+		} else if errors.Is(err, errUnfit) || errors.Is(err, errIsCA) {
 			closest = err
 		}
 	}
@@ -165,6 +171,8 @@ func (e *edition) find(shown []*x509.Certificate, name string, now time.Time) (*
 
 // errNamed is the same whether there is no such role or it trusts others.
 var errNamed = fault.New(fault.Unauthenticated, "no role with this name trusts the CA of this certificate; check the name (CONCLAVE_ROLE), or omit it to try all roles")
+
+var errIsCA = fault.New(fault.Unauthenticated, "a CA certificate is not valid for client authentication, unless it is self-signed and the role lists it; use a certificate with CA:FALSE")
 
 var errUnfit = fault.New(fault.Unauthenticated, "the certificate has expired, is not valid yet or is not valid for client authentication")
 
@@ -179,7 +187,10 @@ func same(a, b *x509.Certificate) bool {
 // verify finds out whether a certificate is trusted, whomever it names.
 func (t *trusted) verify(shown []*x509.Certificate, now time.Time) ([][]*x509.Certificate, error) {
 	leaf := shown[0]
-	if leaf.IsCA || leaf.KeyUsage != 0 && leaf.KeyUsage&x509.KeyUsageDigitalSignature == 0 {
+	if leaf.IsCA && !slices.ContainsFunc(t.selfSigned, leaf.Equal) {
+		return nil, errIsCA
+	}
+	if leaf.KeyUsage != 0 && leaf.KeyUsage&x509.KeyUsageDigitalSignature == 0 {
 		return nil, errUnfit
 	}
 	if slices.ContainsFunc(t.alone, func(c *x509.Certificate) bool { return same(c, leaf) }) {

@@ -55,7 +55,7 @@ func Engine() engine.Engine {
 			Prefix: accountsPrefix, Metadata: "username", Mappings: []string{configPath, "groups/", "users/"},
 			Alias: func(_ engine.Tx, account string) (string, error) { return account[len(accountsPrefix):], nil },
 		},
-		Terms: terms, Refresh: refresh,
+		Terms: terms, Refresh: refresh, Importer: &engine.Importer{Put: importAccount},
 		Records: engine.Declare(engine.RestoreWithCluster, configPath, "groups/*", "users/*", accountsPrefix+"*"),
 	}
 }

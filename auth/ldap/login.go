@@ -127,7 +127,7 @@ func refresh(ctx context.Context, call *engine.Call, role string) ([]string, err
 		if err != nil {
 			return nil, err
 		}
-		if p == nil || p.dn != account.Dn || strings.ToLower(p.name) != name || isDisabled(p.entry, call.Now) {
+		if p == nil || account.Dn != "" && p.dn != account.Dn || strings.ToLower(p.name) != name || isDisabled(p.entry, call.Now) {
 			return nil, fault.New(fault.Precondition, "cannot renew the token: its directory account was deleted, disabled or renamed, or no longer matches userfilter")
 		}
 		p.groups, err = s.groupsOf(p)

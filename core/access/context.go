@@ -21,6 +21,23 @@ type Called struct {
 	// if the token is bound to it and the cluster has issued it.
 	Certificate *x509.Certificate
 	Bond        string
+	// Kept is set if an import creates an object with the ID that it had in Vault.
+	Kept *KeptID
+}
+
+// KeptID is the ID for the first object that a route creates.
+type KeptID struct {
+	ID    string
+	Taken bool
+}
+
+// Take returns the ID once, and otherwise "". The receiver can be nil.
+func (k *KeptID) Take() string {
+	if k == nil || k.Taken {
+		return ""
+	}
+	k.Taken = true
+	return k.ID
 }
 
 type contextKey struct{}

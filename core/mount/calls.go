@@ -78,7 +78,7 @@ func describeFor(call *engine.Call, e *peerv1.MountTable_Entry) *conclavev1.Moun
 	return m
 }
 
-func (s *Router) enableMount(_ context.Context, call *engine.Call, in *conclavev1.EnableMountRequest) (*conclavev1.EnableMountResponse, error) {
+func (s *Router) enableMount(ctx context.Context, call *engine.Call, in *conclavev1.EnableMountRequest) (*conclavev1.EnableMountResponse, error) {
 	if in.Mount == nil || in.Mount.Path != "" && in.Mount.Path != call.Path {
 		return nil, fault.New(fault.Invalid, "missing mount path")
 	}
@@ -99,11 +99,14 @@ func (s *Router) enableMount(_ context.Context, call *engine.Call, in *conclavev
 	if err := s.checkMountPath(tx, m.Path); err != nil {
 		return nil, err
 	}
-	entry := &peerv1.MountTable_Entry{Id: state.NewID(), Mount: m}
+	entry, err := s.newEntry(ctx, call, m)
+	if err != nil {
+		return nil, err
+	}
 	if added := s.mounted(tx.View, entry); added.Authority() != nil {
 		added.Release(tx)
 	}
-	return &conclavev1.EnableMountResponse{}, s.addNew(call, entry)
+	return &conclavev1.EnableMountResponse{}, s.addNew(ctx, call, entry)
 }
 
 // checkMountPath refuses paths that belong to the cluster or to a namespace in this one.
@@ -180,7 +183,9 @@ func (s *Router) disableMount(_ context.Context, call *engine.Call, _ *conclavev
 	if Promises(tx, gone.Id+"/") {
 		table.Removed = append(table.Removed, gone)
 		Revoke(tx, gone.Id+"/")
-		call.Warn("The mount is disabled. Its leases are being revoked in the background")
+		if !tx.View.OnHold(gone.Id+"/", "") {
+			call.Warn("The mount is disabled. Its leases are being revoked in the background")
+		}
 	}
 	if tx.View.RevisionOf(completePrefix+gone.Id) != 0 {
 		tx.Delete(completePrefix + gone.Id)

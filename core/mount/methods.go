@@ -33,7 +33,7 @@ func (s *Router) methodRoutes() []engine.Route {
 	}, routes...)
 }
 
-func (s *Router) enableMethod(_ context.Context, call *engine.Call, in *conclavev1.EnableAuthMethodRequest) (*conclavev1.AuthMethodEmpty, error) {
+func (s *Router) enableMethod(ctx context.Context, call *engine.Call, in *conclavev1.EnableAuthMethodRequest) (*conclavev1.AuthMethodEmpty, error) {
 	if s.Methods[in.Type] == nil {
 		return nil, s.noType(in.Type, true)
 	}
@@ -52,7 +52,12 @@ func (s *Router) enableMethod(_ context.Context, call *engine.Call, in *conclave
 	if err := cmp.Or(checkMethod(m, config), checkTTLs(nil, mountConfigOf(config))); err != nil {
 		return nil, err
 	}
-	return new(conclavev1.AuthMethodEmpty), s.addNew(call, &peerv1.MountTable_Entry{Id: state.NewID(), Mount: m, Config: config})
+	entry, err := s.newEntry(ctx, call, m)
+	if err != nil {
+		return nil, err
+	}
+	entry.Config = config
+	return new(conclavev1.AuthMethodEmpty), s.addNew(ctx, call, entry)
 }
 
 func (s *Router) checkMethodPath(path string) error {

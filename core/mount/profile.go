@@ -2,12 +2,14 @@ package mount
 
 import (
 	"cmp"
+	"context"
 	"slices"
 	"strings"
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 )
@@ -64,7 +66,7 @@ func (s *Router) CanRequireLabels(m *conclavev1.Mount) bool {
 }
 
 // addNew adds a mount or auth method that a caller enables, with the defaults of the profile.
-func (s *Router) addNew(call *engine.Call, e *peerv1.MountTable_Entry) error {
+func (s *Router) addNew(ctx context.Context, call *engine.Call, e *peerv1.MountTable_Entry) error {
 	tx := state.Whole(call.Tx)
 	_, production, err := tx.In(tx.Root()).Get(ProfilePath)
 	if err != nil {
@@ -73,7 +75,9 @@ func (s *Router) addNew(call *engine.Call, e *peerv1.MountTable_Entry) error {
 	if !production {
 		return addMount(tx, e)
 	}
-	SetProfileTTL(e)
+	if access.CalledBy(ctx).Kept == nil { // the clients of an imported mount rely on its TTLs
+		SetProfileTTL(e)
+	}
 	switch m := e.Mount; {
 	case s.CanRequireLabels(m):
 		required := slices.Concat(ProfileLabels, slices.DeleteFunc(slices.Clone(m.RequiredMetadata), func(name string) bool { return slices.Contains(ProfileLabels, name) }))

@@ -3,6 +3,7 @@ package state
 import (
 	"context"
 	"iter"
+	"maps"
 	"slices"
 	"strings"
 
@@ -74,6 +75,16 @@ func (t *Tx) Get(path string) (*engine.Record, bool, error) {
 // Reset forgets all changes and effects, but not what was read.
 func (t *Tx) Reset() {
 	t.writes, t.order, t.open, t.after, t.settle, t.awaits = nil, nil, nil, nil, nil, false
+}
+
+// Attempt runs do, and forgets the records that it has written if it fails.
+func (t *Tx) Attempt(do func() error) error {
+	writes, n := maps.Clone(t.writes), len(t.order)
+	err := do()
+	if err != nil {
+		t.writes, t.order = writes, t.order[:n]
+	}
+	return err
 }
 
 // Guard makes the commit depend on the record being unchanged.

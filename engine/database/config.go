@@ -115,6 +115,7 @@ func (c *connection) update(in *conclavev1.DatabaseConfig) error {
 // renewed closes what this node has open by former settings, and verifies the new ones. A missing
 // privilege is only a warning: the operator may grant it later.
 func (d *databases) renewed(ctx context.Context, call *engine.Call, t *target, verify bool) error {
+	verify = verify && !engine.OnHold(call.Tx, "")
 	warnings, err := engine.Ask(ctx, call, "connection", func(ctx context.Context) (warnings []string, err error) {
 		d.pools.drop(t.id)
 		if !verify {

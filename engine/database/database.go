@@ -49,6 +49,7 @@ func newEngine(drivers []*driver.Driver) engine.Engine {
 		Effects: map[string]engine.Effect{
 			createAccount: d.create, renewAccount: d.renew, dropAccount: d.drop, setPassword: d.set, setRoot: d.setRoot, endSessions: d.endSessions,
 		},
+		Importer:    &engine.Importer{Put: d.importLease},
 		Target:      queueOf,
 		Plugins:     plugins,
 		Records:     recordKinds,

@@ -89,6 +89,9 @@ func (d *databases) writeStatic(ctx context.Context, call *engine.Call, in *conc
 		}
 		r.Current = &peerv1.DatabaseLogin{Username: r.Role.Username, Password: given}
 	}
+	if err := keepRotationTime(call, r, in.LastVaultRotation); err != nil {
+		return nil, err
+	}
 	skip := r.Role.SkipImportRotation
 	r.Role.Password, r.Role.LastVaultRotation, r.Role.NextVaultRotation = "", "", ""
 	if isNew {
@@ -150,7 +153,11 @@ func checkStatic(call *engine.Call, r *conclavev1.DatabaseStaticRole) (*plan, er
 // connection has a rotation of its own. A password that is given has to log in, because readers get
 // it.
 func (t *target) hasAccounts(ctx context.Context, call *engine.Call, r *conclavev1.DatabaseStaticRole, password string) error {
+	onHold := engine.OnHold(call.Tx, "")
 	_, err := engine.Ask(ctx, call, "accounts", func(ctx context.Context) (struct{}, error) {
+		if onHold {
+			return struct{}{}, nil
+		}
 		return struct{}{}, t.look(ctx, func(ctx context.Context, server driver.Server) error {
 			all, err := server.Accounts(ctx)
 			if err != nil {

@@ -114,10 +114,14 @@ func newEntry(id, kind string, entries []*entry, name string, public crypto.Publ
 
 // addKey stores a key, unless the mount has it.
 func (c catalog) addKey(call *engine.Call, key crypto.Signer, name string) (e *entry, existed bool, err error) {
+	return c.addKeyAs(call, key, newID(call), name)
+}
+
+func (c catalog) addKeyAs(call *engine.Call, key crypto.Signer, id, name string) (e *entry, existed bool, err error) {
 	if e := c.keyFor(fingerprint(key.Public())); e != nil {
 		return e, true, nil
 	}
-	if e, err = newEntry(newID(call), "key", c.Keys, name, key.Public()); err != nil {
+	if e, err = newEntry(id, "key", c.Keys, name, key.Public()); err != nil {
 		return nil, false, err
 	}
 	b, err := x509.MarshalPKCS8PrivateKey(key)
@@ -202,4 +206,13 @@ func (c catalog) removeIssuers(call *engine.Call, entries ...*entry) error {
 	}
 	c.Issuers = slices.DeleteFunc(slices.Clone(c.Issuers), func(e *entry) bool { return slices.Contains(entries, e) })
 	return nil
+}
+
+func (c catalog) removeKey(call *engine.Call, id string) {
+	if c.DefaultKey == id {
+		c.DefaultKey = ""
+	}
+	c.Keys = slices.DeleteFunc(c.Keys, func(e *entry) bool { return e.Id == id })
+	call.Tx.Delete(keyPrefix + id)
+	engine.Shred(call.Tx)
 }

@@ -3,7 +3,6 @@ package pki
 import (
 	"bytes"
 	"context"
-	"slices"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
@@ -104,12 +103,9 @@ func deleteKey(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*co
 		return nil, invalid("the issuer %s uses this key; delete the issuer first", user.Id)
 	}
 	if c.DefaultKey == e.Id {
-		c.DefaultKey = ""
 		call.Warn("the deleted key was the default; select another at config/keys")
 	}
-	c.Keys = slices.DeleteFunc(c.Keys, func(o *entry) bool { return o == e })
-	call.Tx.Delete(keyPrefix + e.Id)
-	engine.Shred(call.Tx)
+	c.removeKey(call, e.Id)
 	return new(conclavev1.Nothing), c.save(call)
 }
 

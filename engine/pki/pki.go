@@ -51,6 +51,7 @@ func Engine() engine.Engine {
 			engine.DuePattern, engine.AlarmPattern),
 		Credentials: credentials(),
 		Effects:     map[string]engine.Effect{leaseEnd: noEffect},
+		Importer:    &engine.Importer{Put: putImported, Remove: removeImported},
 		Settled:     revokeLeased,
 		Due:         due,
 		Redate:      redate,

@@ -51,6 +51,9 @@ func (m *maintenance) renewIssuers() error {
 			} else if err := m.renew(i, parent); err == nil {
 				m.isDue(m.call.Now.Add(time.Second)) // the other issuers may have changed with it
 				return nil
+			} else if err == engine.ErrOnHold {
+				m.isDue(m.call.Now.Add(time.Hour))
+				why = "it is renewed after the cut-over"
 			} else if fault.Is(err, fault.Invalid) {
 				why = "it cannot be renewed: " + err.Error()
 			} else {

@@ -17,6 +17,9 @@ import (
 const destroyedAtOnce = 1000
 
 func deleteKey(ctx context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.Nothing, error) {
+	if released, err := release(call.Tx, call.Path); released || err != nil {
+		return new(conclavev1.Nothing), err
+	}
 	k, err := loadKey(call, call.Path)
 	if err != nil {
 		return nil, err

@@ -80,7 +80,7 @@ func upsert(ctx context.Context, call *engine.Call, in *conclavev1.TransitEncryp
 	if err != nil {
 		return nil, nil, err
 	}
-	k, err := newKey(call, call.Path, kind)
+	k, err := newGeneratedKey(call, kind)
 	if err != nil {
 		return nil, nil, err
 	}

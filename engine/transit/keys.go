@@ -26,7 +26,7 @@ func createKey(ctx context.Context, call *engine.Call, in *conclavev1.TransitKey
 		call.Warn("The key %s already existed and is unchanged; write to its config to change its settings", k.Name)
 		return k.describe(call, nil)
 	}
-	if k, err = newKey(call, call.Path, kind); err != nil {
+	if k, err = newGeneratedKey(call, kind); err != nil {
 		return nil, err
 	}
 	k.Derived, k.Convergent, k.KeySize = in.Derived, in.ConvergentEncryption, in.KeySize
@@ -45,6 +45,9 @@ func createKey(ctx context.Context, call *engine.Call, in *conclavev1.TransitKey
 
 // create stores a new key with its versions, and makes a snapshot due.
 func (k *key) create(call *engine.Call, versions map[uint32]*peerv1.TransitVersionRecord) error {
+	if _, err := release(call.Tx, k.Name); err != nil {
+		return err
+	}
 	for number, r := range versions {
 		if err := k.putVersion(call.Tx, number, r); err != nil {
 			return err

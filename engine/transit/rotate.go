@@ -52,6 +52,9 @@ func (k *key) addVersion(call *engine.Call, r *peerv1.TransitVersionRecord, now 
 
 // newRandomVersion returns the material of a rotation, after which the key counts as generated.
 func (k *key) newRandomVersion(ctx context.Context, call *engine.Call) (*peerv1.TransitVersionRecord, error) {
+	if engine.OnHold(call.Tx, "") {
+		return nil, engine.ErrOnHold
+	}
 	if !k.rotatable() {
 		return nil, precondition("the key was imported without allow_rotation; add a version with import_version")
 	}
@@ -130,6 +133,9 @@ func rotateOnSchedule(ctx context.Context, call *engine.Call, name string) error
 	k, err := findKey(call, name)
 	if k == nil || k.AutoRotatePeriod == 0 {
 		return err
+	}
+	if k.paused(call) {
+		return k.edit().postpone(call)
 	}
 	return k.edit().rotate(ctx, call, false)
 }

@@ -32,9 +32,9 @@ func Engine() engine.Engine {
 	return engine.Engine{
 		Type: "transit", Summary: "encrypts and signs data with keys that stay in the cluster",
 		Records: engine.Declare(engine.RestoreWithMount, keyPrefix+"*", versionPrefix+"*", usagePrefix+"*", deletedPrefix+"*", receiptPrefix+"*",
-			configPath, cachePath, wrappingKeyPath, engine.DuePattern, engine.AwaitPattern),
+			reservedPrefix+"*", configPath, cachePath, wrappingKeyPath, engine.DuePattern, engine.AwaitPattern),
 		Routes: routes, Credentials: credentials(),
-		Due: due, BackedUp: backedUp, Used: used, Reapply: reapply,
+		Due: due, BackedUp: backedUp, Used: used, Reapply: reapply, Importer: &engine.Importer{Reserve: reserve},
 	}
 }
 

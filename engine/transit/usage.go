@@ -133,7 +133,7 @@ func used(call *engine.Call, uses []engine.Use) error {
 		return err
 	}
 	count, share := encryptionsIn(r), config.maxEncryptions/shares
-	if !k.countsNonces() || !k.rotatable() || version != k.Latest || count < rotateShare*share {
+	if !k.countsNonces() || !k.rotatable() || version != k.Latest || count < rotateShare*share || k.paused(call) {
 		return nil
 	}
 	if k = k.edit(); k.Newest == k.Latest || count < takeOverShare*share {

@@ -105,7 +105,7 @@ func (s *Store) due(failed map[string]time.Time) (found []task) {
 			continue
 		}
 		for _, m := range table.ByPath {
-			if m.Engine.Due == nil {
+			if m.Engine.Due == nil || in.OnHold(m.Prefix, "") && m.Authority() == nil { // a CA keeps its CRLs valid
 				continue
 			}
 			before := len(found)

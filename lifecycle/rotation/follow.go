@@ -122,6 +122,9 @@ func (f *follower) look(ctx context.Context, root *state.View) (wanted []place) 
 			shelves[in.Key(m.Prefix)] = sh
 			for _, name := range slices.Sorted(maps.Keys(sh.wanted)) {
 				if len(wanted) < limit {
+					if in.OnHold(m.Prefix, name) {
+						continue
+					}
 					wanted = append(wanted, place{in.Namespace(), m.Prefix, name})
 					sh.findings[name], sh.next = finding{0, sh.findings[name].notes}, 0 // nothing changes if its window has closed
 				}

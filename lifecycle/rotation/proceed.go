@@ -138,7 +138,7 @@ func (s *Store) planned(free func(place) bool) (found []plan) {
 		for when, what := range engine.Planned(in.Begin(false).Below(plansPrefix), now) {
 			m, name, _ := strings.Cut(what, "/")
 			at := place{in.Namespace(), m + "/", name}
-			if !free(at) {
+			if !free(at) || in.OnHold(at.mount, "") {
 				continue
 			}
 			found = append(found, plan{at, when})

@@ -67,9 +67,9 @@ type event struct {
 
 func (s *Store) warn(what string, err error) { s.host.Logger().Warn(what, "cause", fault.Detail(err)) }
 
-// open returns a turn, nil while the cluster is held.
+// open returns a turn, nil while the cluster or the mount is held.
 func (s *Store) open(tx *state.Tx, at place) (*turn, error) {
-	if hold.Of(tx.View) != nil {
+	if hold.Of(tx.View) != nil || tx.View.OnHold(at.mount, "") {
 		return nil, nil
 	}
 	x, err := s.find(tx, s.host.Node().Now(), s.mounts.PathOf(tx.View, at.mount)+"/"+at.name)

@@ -64,6 +64,9 @@ func New(host domain.Host, mounts *mount.Router, archives Archives) *Store {
 // Begin buffers an intent for a mount, and has whoever commits the transaction settle it. It fails
 // with Pending while the subject has an intent that it does not replace, or during an attempt.
 func (s *Store) Begin(tx *state.Tx, now time.Time, mountPrefix string, r *peerv1.IntentRecord) error {
+	if tx.View.OnHold(mountPrefix, "") {
+		return engine.ErrOnHold
+	}
 	at := tx.View.Key(pathOf(mountPrefix, r.Intent.Subject))
 	before, err := state.Read(tx, at.Path, new(peerv1.IntentRecord))
 	if err != nil {

@@ -80,8 +80,9 @@ func (s *Store) endDue(ctx context.Context, _ uint64) error {
 
 // search gathers leases that are to end now.
 type search struct {
-	root *state.View
-	now  time.Time
+	mounts *mount.Router
+	root   *state.View
+	now    time.Time
 	// taken counts the leases by mount.
 	taken  map[state.Key]int
 	leases []state.Key
@@ -104,7 +105,7 @@ func (s *Store) search() (f *search, done func()) {
 		done()
 		return nil, nil
 	}
-	return &search{root: root, now: s.host.Node().Now(), taken: map[state.Key]int{}}, done
+	return &search{mounts: s.mounts, root: root, now: s.host.Node().Now(), taken: map[state.Key]int{}}, done
 }
 
 // add returns false if the mount of the lease takes no more.
@@ -114,6 +115,10 @@ func (f *search) add(at state.Key) bool {
 		return false
 	}
 	of := in.Key(mountOf(at.Path))
+	if in.OnHold(of.Path, "") && f.mounts.Has(in, of.Path) {
+		f.full = true // so that the search is repeated after the cut-over
+		return false
+	}
 	if f.taken[of]++; f.taken[of] > perSearch {
 		f.full = true
 		return false

@@ -160,7 +160,8 @@ func Name(out proto.Message, asked, path string) {
 // end replaces a lease with the intent that revokes its credentials. The lease is ending until
 // then.
 func (s *Store) end(tx *state.Tx, now time.Time, at string, r *peerv1.LeaseRecord) error {
-	if r.End.GetKind() != "" {
+	abandoned := tx.View.OnHold(mountOf(at), "") && !s.mounts.Has(tx.View, mountOf(at)) // Vault revokes it
+	if r.End.GetKind() != "" && !abandoned {
 		x := tx.View.Index(at)
 		end := &peerv1.IntentRecord{Intent: r.End, Ended: strings.TrimPrefix(at, mount.Leases+mountOf(at)), Holder: x.Owner, Origin: x.Environment}
 		if err := s.intents.Begin(tx, now, mountOf(at), end); err != nil {

@@ -50,7 +50,7 @@ func (c *comparison) targets(ctx context.Context, call *engine.Call, v *state.Vi
 			return nil, err
 		}
 		for _, m := range table.ByPath {
-			if m.Engine.Compare == nil {
+			if m.Engine.Compare == nil || in.OnHold(m.Prefix, "") {
 				continue
 			}
 			find, err := c.compare(call, in, m)

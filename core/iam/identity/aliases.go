@@ -178,8 +178,10 @@ func (s *Store) writeAliasByID(ctx context.Context, call *engine.Call, in *concl
 func (s *Store) changeAlias(ctx context.Context, call *engine.Call, in *conclavev1.WriteAliasRequest, id string) (*conclavev1.WriteAliasResponse, error) {
 	tx := state.Whole(call.Tx)
 	var from *Entity
-	before := &peerv1.AliasRecord{Id: state.NewID(), Created: call.Now.Unix()}
-	if id != "" {
+	before := &peerv1.AliasRecord{Created: call.Now.Unix()}
+	if id == "" {
+		before.Id = newID(ctx)
+	} else {
 		var err error
 		if from, before, err = s.aliasBy(tx, id); err != nil || from == nil {
 			return nil, cmp.Or(err, errNoAlias)

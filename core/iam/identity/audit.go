@@ -2,8 +2,6 @@ package identity
 
 import (
 	"cmp"
-	"encoding/hex"
-	"slices"
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/engine"
@@ -41,14 +39,7 @@ func auditGroup(call *engine.Call, id string, before, after *peerv1.GroupRecord)
 	call.Audit("group_name", cmp.Or(after, before).Name)
 	call.AuditChange("policies", before.Policies, after.GetPolicies())
 	call.AuditChange("member_groups", before.Groups, after.GetGroups())
-	if !slices.Equal(before.Entities, after.GetEntities()) {
+	if !sameMembers(before, after) {
 		call.AuditChange("members", storedMembers(before), storedMembers(after))
 	}
-}
-
-func storedMembers(g *peerv1.GroupRecord) (ids []string) {
-	for raw := range slices.Chunk(g.GetEntities(), rawSize) {
-		ids = append(ids, hex.EncodeToString(raw))
-	}
-	return ids
 }

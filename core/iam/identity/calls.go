@@ -120,7 +120,7 @@ func (s *Store) changeEntity(ctx context.Context, call *engine.Call, in *conclav
 			name = before.Name
 		}
 	} else {
-		id = state.NewID()
+		id = newID(ctx)
 		before.Created = call.Now.Unix()
 		name = cmp.Or(name, "entity_"+id)
 	}

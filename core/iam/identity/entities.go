@@ -223,7 +223,7 @@ func (s *Store) AtLogin(tx *state.Tx, now time.Time, m *mount.Mount, l *engine.L
 	if err != nil {
 		return "", nil, err
 	}
-	said := &peerv1.LoginRecord{Accessor: m.Accessor, Metadata: l.Metadata, Groups: table.known(m, l.Groups)}
+	said := table.Login(m, l.Metadata, l.Groups)
 	var others []namesake
 	if !l.CaseSensitive {
 		if others, err = namesakes(tx, m.Accessor, name); err != nil {

@@ -3,10 +3,8 @@ package identity
 import (
 	"bytes"
 	"cmp"
-	"encoding/hex"
 	"iter"
 	"slices"
-	"sort"
 	"strings"
 
 	"github.com/tidwall/btree"
@@ -51,7 +49,7 @@ func (t memberTree) Ascend(from membership, yield func(membership) bool) {
 }
 
 // membership says that an entity is itself a member of a group.
-type membership struct{ entity, group [rawSize]byte }
+type membership struct{ entity, group rawID }
 
 func (m membership) compare(o membership) int {
 	if c := bytes.Compare(m.entity[:], o.entity[:]); c != 0 {
@@ -151,7 +149,7 @@ func (r *roster) begin(groups []*group) {
 // more.
 func (r *roster) leave(old, g *group) {
 	for m := range old.memberships() {
-		if g == nil || !g.has(m.entity[:]) {
+		if g == nil || !g.has(m.entity) {
 			r.members.Delete(m)
 		}
 	}
@@ -160,17 +158,17 @@ func (r *roster) leave(old, g *group) {
 // join adds the members that a group had not; old is nil when there was no such group.
 func (r *roster) join(old, g *group) {
 	for m := range g.memberships() {
-		if old == nil || !old.has(m.entity[:]) {
+		if old == nil || !old.has(m.entity) {
 			r.members.Set(m)
 		}
 	}
 }
 
 func (g *group) memberships() iter.Seq[membership] {
-	id := [rawSize]byte(rawID(g.id))
+	id := rawOf(g.id)
 	return func(yield func(membership) bool) {
-		for raw := range slices.Chunk(g.Entities, rawSize) {
-			if !yield(membership{[rawSize]byte(raw), id}) {
+		for raw := range rawMembers(g.GroupRecord) {
+			if !yield(membership{raw, id}) {
 				return
 			}
 		}
@@ -191,12 +189,12 @@ func (t *Table) add(g *group) {
 // of returns the groups of an entity: first those that have it as a member itself.
 func (t *Table) of(e *Entity) (all []*group, direct int) {
 	for _, id := range append([]string{e.ID}, e.Merged...) {
-		first := membership{entity: [rawSize]byte(rawID(id))}
+		first := membership{entity: rawOf(id)}
 		t.members.Ascend(first, func(m membership) bool {
 			if m.entity != first.entity {
 				return false
 			}
-			all = append(all, t.byID[hex.EncodeToString(m.group[:])])
+			all = append(all, t.byID[m.group.String()])
 			return true
 		})
 	}
@@ -241,6 +239,11 @@ func (t *Table) above(groups []*group) []*group {
 	return groups
 }
 
+// Login returns what an auth method has said of a caller, as a token stores it.
+func (t *Table) Login(m *mount.Mount, metadata map[string]string, groups []string) *peerv1.LoginRecord {
+	return &peerv1.LoginRecord{Accessor: m.Accessor, Metadata: metadata, Groups: t.known(m, groups)}
+}
+
 // known returns those of an auth method's groups that mean something here, in the form that counts.
 func (t *Table) known(m *mount.Mount, names []string) (known []string) {
 	for _, name := range names {
@@ -261,25 +264,6 @@ func groupName(e *engine.Engine, name string) string {
 		return strings.ToLower(name)
 	}
 	return name
-}
-
-const rawSize = 12
-
-// rawID is an id as bytes, nil when it is none.
-func rawID(id string) []byte {
-	raw, err := hex.DecodeString(id)
-	if err != nil || len(raw) != rawSize {
-		return nil
-	}
-	return raw
-}
-
-// has reports whether an entity is a member of the group itself.
-func (g *group) has(raw []byte) bool {
-	n := len(g.Entities) / rawSize
-	at := func(i int) []byte { return g.Entities[i*rawSize : (i+1)*rawSize] }
-	i := sort.Search(n, func(i int) bool { return bytes.Compare(at(i), raw) >= 0 })
-	return len(raw) == rawSize && i < n && bytes.Equal(at(i), raw)
 }
 
 // ID returns the id of the group with a name or id, "" when there is none.

@@ -94,7 +94,7 @@ func (s *Store) changeGroupAlias(ctx context.Context, call *engine.Call, in *con
 	}
 	before := from.Alias
 	if before == nil {
-		before = &peerv1.GroupAliasRecord{Id: state.NewID(), Created: call.Now.Unix()}
+		before = &peerv1.GroupAliasRecord{Id: newID(ctx), Created: call.Now.Unix()}
 	}
 	set := &conclavev1.WriteAliasRequest{Name: before.Name, MountAccessor: before.Accessor}
 	engine.Update(set, in)

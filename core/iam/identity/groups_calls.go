@@ -1,7 +1,6 @@
 package identity
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"slices"
@@ -87,7 +86,7 @@ func (s *Store) changeGroup(ctx context.Context, call *engine.Call, in *conclave
 		before = table.spelled(name)
 	}
 	if before == nil {
-		id = state.NewID()
+		id = newID(ctx)
 		before = &group{id, 0, &peerv1.GroupRecord{Created: call.Now.Unix(), External: in.Type == "external"}}
 		name = cmp.Or(name, "group_"+id)
 	} else if id == "" {
@@ -126,9 +125,8 @@ func (g *group) changed(v *state.View, in *conclavev1.WriteGroupRequest, name st
 	if len(in.MemberEntityIds) == 0 && !slices.Contains(in.Given, "member_entity_ids") {
 		return after, nil
 	}
-	var err error
-	after.Entities, err = pack(v, in.MemberEntityIds)
-	return after, err
+	storeMembers(after.GroupRecord, in.MemberEntityIds)
+	return after, checkMembers(v, in.MemberEntityIds)
 }
 
 func (g *group) kind() string {
@@ -155,26 +153,23 @@ func (t *Table) check(g *group) error {
 	return nil
 }
 
-// pack checks the ids of entities and puts them in the form of a record.
-func pack(v *state.View, ids []string) ([]byte, error) {
+func checkMembers(v *state.View, ids []string) error {
 	if len(ids) > maxMembers {
-		return nil, fault.New(fault.Invalid, "a group can have at most %d member entities; use subgroups", maxMembers)
+		return fault.New(fault.Invalid, "a group can have at most %d member entities; use subgroups", maxMembers)
 	}
-	all := make([]byte, 0, len(ids)*rawSize)
-	for _, id := range access.Sorted(ids) {
-		if v.RevisionOf(EntitiesPrefix+id) == 0 || rawID(id) == nil {
-			return nil, fault.New(fault.NotFound, "member_entity_ids contains an unknown entity ID")
+	for _, id := range ids {
+		if v.RevisionOf(EntitiesPrefix+id) == 0 {
+			return fault.New(fault.NotFound, "member_entity_ids contains an unknown entity ID")
 		}
-		all = append(all, rawID(id)...)
 	}
-	return all, nil
+	return nil
 }
 
 // groupChange tells what the change of a group means for those who belong to it.
 func (t *Table) groupChange(v *state.View, before, after *group) (change access.Change) {
 	change.Gives, change.Takes = access.Difference(after.Policies, before.Policies), access.Difference(before.Policies, after.Policies)
 	joined, left := len(access.Difference(after.Groups, before.Groups)) > 0, len(access.Difference(before.Groups, after.Groups)) > 0
-	if !bytes.Equal(before.Entities, after.Entities) {
+	if !sameMembers(before.GroupRecord, after.GroupRecord) {
 		was, is := before.members(v), after.members(v)
 		joined, left = joined || !within(is, was), left || !within(was, is)
 	}

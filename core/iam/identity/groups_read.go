@@ -2,7 +2,6 @@ package identity
 
 import (
 	"context"
-	"encoding/hex"
 	"slices"
 	"strings"
 
@@ -15,8 +14,7 @@ import (
 // members are the entities that belong to the group itself, in order. Ids of entities that are no
 // more are left out, and those of merged entities are what they have become.
 func (g *group) members(v *state.View) (ids []string) {
-	for raw := range slices.Chunk(g.Entities, rawSize) {
-		id := hex.EncodeToString(raw)
+	for _, id := range storedMembers(g.GroupRecord) {
 		if v.RevisionOf(EntitiesPrefix+id) == 0 {
 			if x := v.Index(mergedPrefix + id); x != nil {
 				ids = append(ids, x.Owner)
@@ -90,7 +88,7 @@ func (s *Store) listGroupNames(_ context.Context, call *engine.Call, in *conclav
 }
 
 func sizeOf(g *group, table *Table) *conclavev1.IdentityList_Info {
-	size := &conclavev1.IdentityList_GroupSize{NumMemberEntities: uint32(len(g.Entities) / rawSize), NumParentGroups: uint32(len(table.parents[g.id]))}
+	size := &conclavev1.IdentityList_GroupSize{NumMemberEntities: uint32(g.size()), NumParentGroups: uint32(len(table.parents[g.id]))}
 	return &conclavev1.IdentityList_Info{Name: g.Name, Size: size}
 }
 

@@ -106,10 +106,7 @@ func (s *Store) Join(tx *state.Tx, now time.Time, entityID, groupID string) erro
 		if len(ids) > maxMembers {
 			full = fault.New(fault.Exhausted, "a group can have at most %d member entities; use subgroups", maxMembers)
 		}
-		g.Entities = nil
-		for _, id := range ids {
-			g.Entities = append(g.Entities, rawID(id)...)
-		}
+		storeMembers(g, ids)
 	})
 	return cmp.Or(err, full)
 }

@@ -1,7 +1,6 @@
 package identity
 
 import (
-	"encoding/hex"
 	"slices"
 	"time"
 
@@ -37,7 +36,7 @@ func (t *Table) membershipOf(g *group) Membership {
 func (t *Table) Memberships(e *access.Entity) (all []Membership) {
 	for _, named := range e.Subject.Groups {
 		g := t.byID[named.ID]
-		has := func(id string) bool { return g.has(rawID(id)) }
+		has := func(id string) bool { return g.has(rawOf(id)) }
 		if g.External || has(e.ID) || slices.ContainsFunc(e.Merged, has) {
 			all = append(all, t.membershipOf(g))
 		}
@@ -65,13 +64,7 @@ func (s *Store) Leave(tx *state.Tx, now time.Time, entityID, groupID string) err
 		return err
 	}
 	return s.editGroup(tx, now, groupID, func(g *peerv1.GroupRecord) {
-		var rest []byte
-		for raw := range slices.Chunk(g.Entities, rawSize) {
-			if other := hex.EncodeToString(raw); other != id && !slices.Contains(record.Merged, other) {
-				rest = append(rest, raw...)
-			}
-		}
-		g.Entities = rest
+		storeMembers(g, access.Difference(storedMembers(g), append(record.Merged, id)))
 	})
 }
 

@@ -38,7 +38,8 @@ func (e *Entity) Disposable() bool {
 		return false
 	}
 	a := e.Aliases[0]
-	return e.Name == "entity_"+e.ID && !e.Disabled && a.Heard != 0 &&
+	return len(e.ID) == 2*ownSize && len(a.Id) == 2*ownSize && // mentions of imported IDs are not searched for
+		e.Name == "entity_"+e.ID && !e.Disabled && a.Heard != 0 &&
 		len(e.Metadata)+len(e.Policies)+len(e.Merged)+len(a.CustomMetadata)+len(a.Creators) == 0 &&
 		!slices.ContainsFunc(e.groups[:e.direct], func(g *group) bool { return !g.External })
 }

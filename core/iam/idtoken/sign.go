@@ -104,6 +104,8 @@ func sign(call *engine.Call, keyPath string, c contents) (string, error) {
 		return "", err
 	case !ok:
 		return "", errNoKey
+	case engine.OnHold(call.Tx, keyPath):
+		return "", engine.ErrOnHold
 	case !slices.Contains(s.settings.AllowedClientIds, "*") && !slices.Contains(s.settings.AllowedClientIds, c.audience):
 		return "", fault.New(fault.Precondition, "the signing key does not allow this audience; add it to allowed_client_ids of identity/%s", keyPath)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/google/uuid"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -42,12 +43,18 @@ func (s settings) method(reference string) *conclavev1.MFAMethod {
 	return nil
 }
 
-func createMethod(_ context.Context, call *engine.Call, in *conclavev1.MFAMethod) (*conclavev1.MFAMethodID, error) {
+func createMethod(ctx context.Context, call *engine.Call, in *conclavev1.MFAMethod) (*conclavev1.MFAMethodID, error) {
 	all, err := loadSettings(state.Whole(call.Tx))
 	if err != nil {
 		return nil, err
 	}
-	m := cmp.Or(all.method(in.Name), &conclavev1.MFAMethod{Id: uuid.NewString()})
+	m := all.method(in.Name)
+	if m == nil {
+		m = &conclavev1.MFAMethod{Id: cmp.Or(access.CalledBy(ctx).Kept.Take(), uuid.NewString())}
+		if all.method(m.Id) != nil {
+			return nil, fault.New(fault.AlreadyExists, "another MFA method has this ID")
+		}
+	}
 	if err := all.putMethod(call, m, in); err != nil {
 		return nil, err
 	}

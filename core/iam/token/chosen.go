@@ -31,6 +31,9 @@ func (s *Store) RecordOf(v *state.View, token string) string {
 	if x := v.Index(chosenPrefix + AccessorOf(record)); x != nil {
 		return x.Owner
 	}
+	if x := v.Index(s.importedPath(VaultDigest(token))); x != nil {
+		return x.Owner
+	}
 	return record
 }
 

@@ -212,6 +212,7 @@ func (s *Store) dead(v *state.View, now time.Time) (found []string) {
 			for _, mark := range marksOf(x.Environment) {
 				needed[mark] = true
 			}
+		case v.TokenOnHold(x.Owner): // Vault may have renewed the parent
 		case x.Owner != "" && !access.Stand(v, []string{x.Owner}, now):
 			found = append(found, path)
 		}

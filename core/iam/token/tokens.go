@@ -362,7 +362,7 @@ func put(tx *state.Tx, path string, r *peerv1.TokenRecord, expires int64, parent
 	if err != nil {
 		return err
 	}
-	tx.Put(path, &engine.Record{Index: engine.Index{Expires: expires, Owner: parent, Environment: origin}, Value: b})
+	tx.Put(path, &engine.Record{Index: state.ImportedToken(engine.Index{Expires: expires, Owner: parent, Environment: origin}, r.ImportSource), Value: b})
 	return nil
 }
 

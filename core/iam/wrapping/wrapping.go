@@ -133,11 +133,17 @@ func echo(_ context.Context, _ *engine.Call, in *conclavev1.Json) (*conclavev1.J
 // record changed.
 func (s *Store) take(tx *state.Tx, now time.Time, text string) (r *peerv1.WrappedRecord, index *engine.Index, err error) {
 	path := s.Path(text)
+	if token.IsOfVault(text) {
+		path = s.importedPath(token.VaultDigest(text))
+	}
+	if tx.View.TokenOnHold(path) {
+		return nil, nil, engine.ErrOnHold
+	}
 	x, ok, err := tx.Get(path)
 	if err != nil {
 		return nil, nil, err
 	}
-	if !ok && !token.IsWhole(text) {
+	if !ok && !token.IsWhole(text) && !token.IsOfVault(text) {
 		return nil, nil, errMalformed
 	}
 	if !ok || x.Index.Expires <= now.Unix() {

@@ -60,6 +60,9 @@ func Alarms(node domain.Node, root *state.View) (all []*conclavev1.Alarm) {
 	for _, message := range hold.Alarms(root) {
 		all = append(all, &conclavev1.Alarm{Id: "hold", Message: message})
 	}
+	if root.AwaitsCutOver() {
+		all = append(all, &conclavev1.Alarm{Id: "import-hold", Message: "credentials or keys from Vault are on hold until the cut-over; run 'conclave import status'"})
+	}
 	return all
 }
 

@@ -30,6 +30,7 @@ import (
 //	4  the class variables, in KV secrets, rotation policies and break-glass orders
 //	   the ages of KV fields, and their digests in compromised marks
 //	   requirements that protect or were carried by a move; the protection of sealed namespaces
+//	   imports from Vault: holds, UUIDs in groups, and Vault's tokens and secret IDs
 const NewestFormat = 4
 
 // CheckFormat refuses a node that would misread what is stored here. Versions of format 1 do not

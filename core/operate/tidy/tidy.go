@@ -188,7 +188,7 @@ func expired(v *state.View, now time.Time) (found []string) {
 	verified := state.VerifiedTime(v, now)
 	for path := range v.Expired("core/", now) {
 		due := verified.Equal(now) || isShortLived(path) || v.Index(path).Expires <= verified.Unix()
-		if due && !strings.HasPrefix(path, token.EndedPrefix) {
+		if due && !strings.HasPrefix(path, token.EndedPrefix) && !v.TokenOnHold(path) {
 			found = append(found, path)
 		}
 	}

@@ -1,0 +1,66 @@
+package mount
+
+import (
+	"context"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/impact"
+	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
+)
+
+// ActsOutside reports whether the mount manages accounts at another system.
+func (m *Mount) ActsOutside() bool { return m.Engine.Compare != nil }
+
+// CheckHold rejects a request that only Vault may serve until the cut-over.
+func (t Target) CheckHold(v *state.View) error {
+	if t.waitsForCutOver() && v.OnHold(t.Mount.Prefix, "") {
+		return engine.ErrOnHold
+	}
+	return nil
+}
+
+func (t Target) waitsForCutOver() bool {
+	switch m, r := t.Mount, t.Route; {
+	case r.Anonymous: // logins, ACME and one-time passwords
+		return m.Method || r.Verb.Changes() && !r.Public
+	case m.ActsOutside():
+		return r.Reveals == nil && !r.Impact.Action.Has(impact.Describe|impact.Configure|impact.Destroy)
+	default:
+		return r.Issues && m.Authority() != nil
+	}
+}
+
+var vaultAccessor = lazyregexp.New(`^[\w-]+_[0-9a-f]{8}$`)
+
+// keepAccessor gives a new mount an ID from which AccessorOf derives the accessor that it had in
+// Vault.
+func (s *Router) keepAccessor(v *state.View, e *peerv1.MountTable_Entry, accessor string) error {
+	if !vaultAccessor.MatchString(accessor) {
+		return fault.New(fault.Invalid, "id must be an accessor, such as auth_userpass_1a2b3c4d")
+	}
+	e.Id = accessor[len(accessor)-8:] + e.Id[8:]
+	table, err := s.Table(v)
+	if err != nil {
+		return err
+	}
+	for _, other := range table.Record.Entries {
+		if AccessorOf(other) == AccessorOf(e) {
+			return fault.New(fault.AlreadyExists, "the mount %s already has this accessor", other.Mount.Path)
+		}
+	}
+	return nil
+}
+
+// newEntry returns the entry of a mount that a caller enables.
+func (s *Router) newEntry(ctx context.Context, call *engine.Call, m *conclavev1.Mount) (*peerv1.MountTable_Entry, error) {
+	e := &peerv1.MountTable_Entry{Id: state.NewID(), Mount: m}
+	if accessor := access.CalledBy(ctx).Kept.Take(); accessor != "" {
+		return e, s.keepAccessor(state.Whole(call.Tx).View, e, accessor)
+	}
+	return e, nil
+}
