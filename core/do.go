@@ -307,8 +307,8 @@ func (c *call) identify(ctx context.Context, a *attempt, at *state.Chain) (err e
 	anonymous := found && (t.Route.Anonymous || t.Route.Open && c.request.lacksCredentials())
 	a.errIsFinal = anonymous
 	if !anonymous {
-		if c.identity, a.from, err = c.authenticate(ctx, at, a.now); err == token.ErrUnknown {
-			c.identity, a.from, err = c.authenticateSpent(a, at)
+		if c.identity, a.from, err = c.authenticate(ctx, at, a.now); err == token.ErrUnknown || err == errOfVault {
+			c.identity, a.from, err = c.authenticateSpent(a, at, err)
 		}
 		if err != nil {
 			return err

@@ -148,6 +148,7 @@ func TestProtectionAndMovesWaitForFormat4(t *testing.T) {
 	s.Person("dana")
 	setFormat(s.Stage, 3)
 	s.Rejects(engine.Write, "sys/approval-requirements/secret/ci", `{"approvers": ["dana"], "protect": true}`, "upgrade all nodes")
+	s.Rejects(engine.Write, "sys/imports/vault/begin", "{}", "all nodes are upgraded")
 	s.Rejects(engine.Write, "sys/move", `{"from": "secret/ci/dev", "to": "secret/ci/moved"}`, "all nodes are upgraded")
 	if s.LeftOut("path=secret/ci/dev", "older-nodes", "disable") == "" {
 		t.Error("the plan does not mention the older nodes")

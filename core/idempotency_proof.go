@@ -74,10 +74,10 @@ func (c *call) owns(a *attempt, r *peerv1.AnswerRecord, proof []byte) bool {
 
 // authenticateSpent authenticates the retry of a request that took the last use of its token. The
 // token must be valid in every other respect.
-func (c *call) authenticateSpent(a *attempt, at *state.Chain) (id *access.Caller, from string, err error) {
+func (c *call) authenticateSpent(a *attempt, at *state.Chain, unknown error) (id *access.Caller, from string, err error) {
 	r, root := c.request, at.Views[0]
 	if r.IdempotencyKey == "" || r.isFirstSend() || at.Closed != nil {
-		return nil, "", token.ErrUnknown
+		return nil, "", unknown
 	}
 	record := c.core.tokens.RecordOf(root, r.Token)
 	stored, err := readAnswer(a, responsePath(token.AccessorOf(record), r.IdempotencyKey))
@@ -92,7 +92,7 @@ func (c *call) authenticateSpent(a *attempt, at *state.Chain) (id *access.Caller
 	spent := stored.GetSpentToken()
 	i := slices.IndexFunc(at.Views, func(v *state.View) bool { return v.Namespace() == spent.GetNamespace() })
 	if spent == nil || i < 0 || spent.Record != record || !bytes.Equal(stored.Request, digest()) {
-		return nil, "", token.ErrUnknown
+		return nil, "", unknown
 	}
 	if id, err = c.core.tokens.SpentCaller(at.Views[i], spent, a.now); err != nil {
 		return nil, "", err

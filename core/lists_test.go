@@ -126,6 +126,11 @@ func fillLists(r *scenario.Incident) map[string]string {
 		} {
 			r.Must(engine.Write, fmt.Sprintf(path, name), &conclavev1.CallRequest{Input: []byte(strings.ReplaceAll(input, "NAME", name))})
 		}
+		r.Write("sys/imports/"+name+"/begin", "{}")
+		run := r.Write("sys/imports/b/begin", `{"snapshot_time": 1}`)["run"].(string)
+		r.Write("sys/imports/b/records", `{"run": %q, "records": [{"path": %q}]}`, run, name)
+		wrapped := &conclavev1.ImportWrapped{Digest: fmt.Appendf(nil, "%32s", name), Data: []byte("{}"), Created: 1}
+		r.Must(engine.Write, "sys/imports/b/material", &conclavev1.ImportMaterialRequest{Run: run, Items: []*conclavev1.ImportItem{{Key: name, Wrapped: wrapped}}})
 		r.Op(engine.Write, "sys/copies/imported", `{"store": "aws", "location": "x", "originals": [{"path": "secret/ci/prod", "name": "`+name+`"}]}`)
 		group := r.Op(engine.Read, "identity/group/name/"+name, "").Text("id")
 		r.Op(engine.Write, "identity/group-alias", fmt.Sprintf(`{"name": %q, "canonical_id": %q, "mount_accessor": %q}`, name, group, accessorOf(r.Stage, name)))
@@ -169,6 +174,7 @@ func fillLists(r *scenario.Incident) map[string]string {
 	}
 	return map[string]string{
 		"auth/approle/role/+/secret-id": "b", "sys/breakglass/orders/+/targets": said.Id, "sys/plugins/catalog/+": "auth",
+		"sys/imports/+/records": "b", "sys/imports/+/material": "b",
 		"sys/readers/*": "secret/data/ci/prod", "sys/sharing/*": "secret/ci/prod", "accessor": accessor,
 	}
 }

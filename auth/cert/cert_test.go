@@ -129,7 +129,8 @@ func TestWhoIsTrusted(t *testing.T) {
 	s, ca, evil := setUp(t), testca.New(t, "ca"), testca.New(t, "ca") // of the same name
 	named := func(name string) x509.Certificate { return x509.Certificate{Subject: pkix.Name{CommonName: name}} }
 	alone := evil.Issue(named("alone"))
-	for name, trusted := range map[string]*testca.Pair{"zone": alone, "all": ca, "more": ca} {
+	plain := testca.SelfSigned(t, "plain") // it was rejected for CA:TRUE
+	for name, trusted := range map[string]*testca.Pair{"plain": plain, "zone": alone, "all": ca, "more": ca} {
 		s.must("certs/"+name, &conclavev1.CertRole{Certificate: trusted.PEM(), DisplayName: name})
 	}
 	between := ca.Issue(x509.Certificate{Subject: pkix.Name{CommonName: "between"}, IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign})
@@ -150,6 +151,9 @@ func TestWhoIsTrusted(t *testing.T) {
 		{"with the name and number of one trusted by itself", "", []*testca.Pair{evil.Issue(twin)}, ""},
 		{"for the same key as one trusted by itself", "", []*testca.Pair{alone.Again()}, ""},
 		{"issued by one trusted by itself", "", []*testca.Pair{alone.Issue(named("alone")), alone}, ""},
+		{"self-signed with OpenSSL's defaults", "", []*testca.Pair{plain}, "plain"},
+		{"self-signed with the same name", "", []*testca.Pair{testca.SelfSigned(t, "plain")}, ""},
+		{"the CA itself", "", []*testca.Pair{ca}, ""},
 		{"unknown role", "x", []*testca.Pair{ca.Issue(named("a"))}, ""},
 		{"nothing", "", nil, ""},
 	} {

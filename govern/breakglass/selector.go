@@ -31,7 +31,7 @@ var keys = []string{
 
 var (
 	serialForm   = regexp.MustCompile(`^[0-9a-f]{32}$`)
-	accessorForm = regexp.MustCompile(`^[0-9a-f]{16,64}$`)
+	accessorForm = regexp.MustCompile(`^[0-9a-f]{16,64}$|^[0-9A-Za-z]{24}$`) // the second form is that of imported tokens
 )
 
 func invalid(format string, args ...any) error { return fault.New(fault.Invalid, format, args...) }

@@ -33,6 +33,13 @@ func NewUntil(t testing.TB, name string, expires time.Time) *Pair {
 	})
 }
 
+// SelfSigned returns a certificate like that of "openssl req -x509": a CA without key usages.
+func SelfSigned(t testing.TB, name string) *Pair {
+	return (&Pair{t: t}).issue(&x509.Certificate{
+		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour), Subject: pkix.Name{CommonName: name}, IsCA: true, BasicConstraintsValid: true,
+	})
+}
+
 // Issue returns a certificate for a client, with what the template says besides. One without any
 // name is for an organization.
 func (p *Pair) Issue(template x509.Certificate) *Pair {

@@ -28,7 +28,7 @@ func (s *Store) importedPath(digest []byte) string {
 }
 
 // vaultAccessor is shorter than the cluster's own accessors.
-var vaultAccessor = lazyregexp.New(`^[0-9A-Za-z]{24}$|^[0-9a-f-]{36}$`)
+var vaultAccessor = lazyregexp.New(`^[0-9A-Za-z]{24}$`)
 
 // IsOfVault reports whether a text begins like a token of Vault.
 func IsOfVault(token string) bool {

@@ -284,7 +284,9 @@ method, role or user.`,
 			if ways := len(args) + strings.Count(fmt.Sprint(self, path != ""), "true"); ways == 0 || ways > 1 && len(args) != ways {
 				return cli.Usagef("specify either accessors, --self or --path")
 			}
-			if slices.ContainsFunc(args, func(a string) bool { return strings.HasPrefix(a, "cvs_") || strings.HasPrefix(a, "cvb_") }) {
+			if slices.ContainsFunc(args, func(a string) bool {
+				return strings.HasPrefix(a, "cvs_") || strings.HasPrefix(a, "cvb_") || strings.HasPrefix(a, "hvs.")
+			}) {
 				return cli.Usagef("this argument is a token, which other users can see on a command line; use `conclave token revoke -` to enter it at a prompt or on standard input")
 			}
 			cluster, err := cli.Connect(c)
