@@ -38,19 +38,37 @@ func TestImportUnderTheProductionProfile(t *testing.T) {
 	}
 
 	write(to, "sys/profile", map[string]any{"name": "production"})
-	const advice = "`conclave mount labels team --require ''`, import again, and then run `conclave mount labels team --require class,owner,environment`"
 	for _, dry := range []bool{true, false} {
-		if left := run(dry).Left; len(left) != 2 || !strings.HasSuffix(left[0].Reason, advice) || !strings.HasSuffix(left[1].Path, "/db") {
-			t.Errorf("with DryRun %v, the import reports %v", dry, left)
+		if r := run(dry); r.Copied["secrets"] != 1 || len(r.Left) != 0 || len(r.Notes) != 1 || !strings.Contains(r.Notes[0].Reason, "unlabeled") {
+			t.Errorf("with DryRun %v, the import reports %+v", dry, r)
 		}
 	}
-	write(to, "sys/labels/team", map[string]any{"required": []string{}})
-	if report := run(false); report.Copied["secrets"] != 1 || len(report.Left) != 0 {
-		t.Errorf("after following the advice, it copied %v and reports %v", report.Copied, report.Left)
+	if _, err := to.KV("team").Put(t.Context(), "new", client.Bytes([]byte("a"))); err == nil {
+		t.Error("the mount requires no labels after the import")
 	}
-	write(to, "sys/labels/team", map[string]any{"required": []string{"class", "owner", "environment"}})
-	write(vault, "team/data/db", map[string]any{"data": map[string]any{"n": 2}})
-	if report := run(false); report.Copied["versions"] != 1 || len(report.Left) != 0 {
-		t.Errorf("after the requirement is restored, it copied %v and reports %v", report.Copied, report.Left)
+}
+
+// An import without a ledger is subject to the labels, but the profile must not shorten its TTLs.
+func TestProductionProfileWithoutALedger(t *testing.T) {
+	t.Parallel()
+	to := clienttest.New(t)
+	if _, err := to.Call(t.Context(), "write", "sys/profile", map[string]any{"name": "production"}); err != nil {
+		t.Fatal(err)
+	}
+	from := vault(t, map[string]string{
+		"sys/mounts":                `{"team/": {"type": "kv", "options": {"version": "2"}}}`,
+		"sys/auth":                  `{"apps/": {"type": "approle"}}`,
+		"sys/mounts/auth/apps/tune": tuned,
+		"team/metadata/db":          `{"versions": {"1": {"created_time": "2025-01-01T00:00:00Z"}}}`,
+		"team/data/db":              `{"data": {"a": "b"}}`,
+	})
+	if left := run(t, from, to).Left; len(left) != 2 || !strings.Contains(left[0].Reason, "`conclave mount labels team --require ''`") {
+		t.Errorf("the import reports %v", left)
+	}
+	if _, err := to.Call(t.Context(), "write", "sys/labels/team", map[string]any{"required": []string{}}); err != nil {
+		t.Fatal(err)
+	}
+	if r := run(t, from, to); r.Copied["secrets"] != 1 || len(r.Left) != 0 {
+		t.Errorf("after following the advice, the import reports %+v", r)
 	}
 }

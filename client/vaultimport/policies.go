@@ -12,13 +12,16 @@ import (
 	"github.com/conclave-secrets/conclave/core/policy"
 )
 
+// serverPolicies are built into Vault.
+var serverPolicies = []string{"root", "response-wrapping", "control-group", "default-ceiling"}
+
 // policies copies policies and password policies.
 func (i *importer) policies(ctx context.Context) error {
 	if _, err := i.from.list(ctx, "sys/policies/acl"); errors.Is(err, errForbidden) {
 		i.lose("*")
 	}
 	err := i.all(ctx, "sys/policies/acl", atOnce, func(ctx context.Context, name string) error {
-		if slices.Contains([]string{"root", "response-wrapping", "control-group", "default-ceiling"}, name) { // of the server itself
+		if slices.Contains(serverPolicies, name) {
 			return nil
 		}
 		path := "sys/policies/acl/" + name

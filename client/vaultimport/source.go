@@ -122,6 +122,8 @@ func (s *Source) checkNamespace(ctx context.Context) error {
 // errForbidden is the source's refusal.
 var errForbidden = errors.New("the source token has no permission to read this")
 
+var errStatus = errors.New("the source returned status")
+
 func (s *Source) try(ctx context.Context, path string, input any) (data envelope, again bool, err error) {
 	method, content := http.MethodGet, json.RawMessage(nil)
 	if input != nil {
@@ -158,7 +160,7 @@ func (s *Source) try(ctx context.Context, path string, input any) (data envelope
 	case a.StatusCode/100 == 3:
 		return data, false, fmt.Errorf("the source redirects to %q; if that is its leader, specify the leader with --addr", a.Header.Get("Location"))
 	case a.StatusCode/100 != 2:
-		return data, a.StatusCode == http.StatusTooManyRequests || a.StatusCode >= 500, fmt.Errorf("the source returned status %d for %s", a.StatusCode, path)
+		return data, a.StatusCode == http.StatusTooManyRequests || a.StatusCode >= 500, fmt.Errorf("%w %d for %s", errStatus, a.StatusCode, path)
 	}
 	if json.Unmarshal(body, &data) != nil {
 		return data, false, errors.New("the source does not serve Vault's API at this address")

@@ -96,11 +96,11 @@ func TestImportGoesOnWhereItStopped(t *testing.T) {
 		t.Fatal("a dry run has changed something")
 	}
 
-	for range 5 { // interrupted again and again
+	for range 3 { // each also finishes the writes that it has begun
 		ctx, cancel := context.WithCancel(t.Context())
 		var n atomic.Int32
 		_, err := vaultimport.Run(ctx, s, to, vaultimport.Options{Progress: func(string) {
-			if n.Add(1) == 9 {
+			if n.Add(1) == 7 {
 				cancel()
 			}
 		}})
@@ -123,7 +123,12 @@ func TestImportGoesOnWhereItStopped(t *testing.T) {
 	if err != nil || len(again.Copied) != 0 {
 		t.Errorf("a repetition copies %v: %v", again, err)
 	}
-	t.Logf("left behind: %v", again.Left)
+	if _, err := from.Call(t.Context(), "delete", "sys/mounts/old", nil); err != nil {
+		t.Fatal(err)
+	}
+	if pruned, err := vaultimport.Run(t.Context(), s, to, vaultimport.Options{Prune: true}); err != nil || pruned.Removed["secrets"] != 20 {
+		t.Errorf("the ledger lacks what the interrupted runs wrote: %+v: %v", pruned, err)
+	}
 }
 
 func TestImportOfSomeMounts(t *testing.T) {

@@ -24,21 +24,25 @@ import (
 // ImportCommand returns "conclave import".
 func ImportCommand() *cobra.Command {
 	return cli.Group("import", "Import secrets from other stores or .env files", importVaultCommand(), importEnvCommand(),
-		importAWSCommand(), importAzureCommand(), importInfisicalCommand(), importKubernetesCommand())
+		importAWSCommand(), importAzureCommand(), importInfisicalCommand(), importKubernetesCommand(),
+		importStatusCommand(), importVerifyCommand(), importCutoverCommand(), importAbandonCommand())
 }
 
 func importVaultCommand() *cobra.Command {
-	var from vaultimport.Source
-	var authority string
+	var from vaultSource
 	var o vaultimport.Options
 	c := &cobra.Command{
 		Use:   "vault",
 		Short: "Import secrets and configuration from Vault or OpenBao",
 		Long: `Import secrets with their versions and metadata, mounts, policies, auth methods,
 users, roles, entities, groups and quotas from a running Vault or OpenBao
-server. The source is not modified.
+server. The only change at the source is the backup time of exported transit
+keys.
 
-Existing items are skipped, so you can rerun an interrupted import. Items that
+Each run adds what is missing, and lists what the source has changed or removed.
+--update and --prune apply that to the items that only the import has written.
+
+You can rerun an interrupted import. Items that
 cannot be imported are listed with a reason, also with --dry-run, and the
 command exits with code 2. No identity gains permissions, and identities that
 are disabled at the source stay disabled.
@@ -46,25 +50,12 @@ are disabled at the source stay disabled.
 The source token comes from VAULT_TOKEN, a prompt or standard input. It needs
 the read and list capabilities on everything to import.`,
 		Example: `  conclave import vault --addr https://vault.example.com:8200 --dry-run
-  conclave import vault --addr https://vault.example.com:8200 --mount secret --mount team/kv`,
+  conclave import vault --addr https://vault.example.com:8200 --mount secret --mount team/kv
+  conclave import vault --addr https://vault.example.com:8200 --update --prune`,
 		Args: cli.Positional(),
 		RunE: func(c *cobra.Command, _ []string) error {
-			if from.Address == "" {
-				return cli.Usagef("specify the source with --addr or VAULT_ADDR")
-			}
-			if at, err := url.Parse(from.Address); err != nil || at.Scheme != "https" && at.Scheme != "http" || at.Host == "" {
-				return cli.Usagef("--addr (VAULT_ADDR) must be a URL, such as https://vault.example.com:8200")
-			}
-			var err error
-			if from.HTTP, err = trusting(authority); err != nil {
+			if err := from.open(c); err != nil {
 				return err
-			}
-			if from.Token = os.Getenv("VAULT_TOKEN"); from.Token == "" {
-				token, err := cli.ReadSecret(c, "Source token")
-				if err != nil {
-					return err
-				}
-				from.Token = string(token)
 			}
 			cluster, err := cli.Connect(c)
 			if err != nil {
@@ -73,7 +64,7 @@ the read and list capabilities on everything to import.`,
 			ctx, stop := signal.NotifyContext(c.Context(), os.Interrupt)
 			defer stop()
 			cli.Spinner.Start("copying")
-			report, err := vaultimport.Run(ctx, &from, cluster, o)
+			report, err := vaultimport.Run(ctx, &from.Source, cluster, o)
 			cli.Spinner.Stop()
 			if err != nil && len(report.Copied) == 0 && len(report.Present) == 0 { // it has not begun
 				return err
@@ -97,12 +88,47 @@ the read and list capabilities on everything to import.`,
 		},
 	}
 	flags := c.Flags()
-	flags.StringVar(&from.Address, "addr", os.Getenv("VAULT_ADDR"), "`URL` of the source server (VAULT_ADDR)")
-	flags.StringVar(&from.Namespace, "from-namespace", os.Getenv("VAULT_NAMESPACE"), "source `namespace` (VAULT_NAMESPACE)")
-	flags.StringVar(&authority, "ca-cert", os.Getenv("VAULT_CACERT"), "CA certificate `file` of the source server (VAULT_CACERT)")
+	from.addFlags(c)
 	flags.StringArrayVar(&o.Mounts, "mount", nil, "import only the secrets of this `mount` (repeatable)")
+	flags.BoolVar(&o.Update, "update", false, "replace imported items that have changed at the source")
+	flags.BoolVar(&o.Prune, "prune", false, "remove imported items that the source has removed")
 	flags.BoolVar(&o.DryRun, "dry-run", false, "show what would be imported, and change nothing")
 	return c
+}
+
+// vaultSource is the source server that a command's flags describe.
+type vaultSource struct {
+	vaultimport.Source
+	caFile string
+}
+
+func (from *vaultSource) addFlags(c *cobra.Command) {
+	flags := c.Flags()
+	flags.StringVar(&from.Address, "addr", os.Getenv("VAULT_ADDR"), "`URL` of the source server (VAULT_ADDR)")
+	flags.StringVar(&from.Namespace, "from-namespace", os.Getenv("VAULT_NAMESPACE"), "source `namespace` (VAULT_NAMESPACE)")
+	flags.StringVar(&from.caFile, "ca-cert", os.Getenv("VAULT_CACERT"), "CA certificate `file` of the source server (VAULT_CACERT)")
+}
+
+// open checks the flags and reads the token.
+func (from *vaultSource) open(c *cobra.Command) error {
+	if from.Address == "" {
+		return cli.Usagef("specify the source with --addr or VAULT_ADDR")
+	}
+	if at, err := url.Parse(from.Address); err != nil || at.Scheme != "https" && at.Scheme != "http" || at.Host == "" {
+		return cli.Usagef("--addr (VAULT_ADDR) must be a URL, such as https://vault.example.com:8200")
+	}
+	var err error
+	if from.HTTP, err = trusting(from.caFile); err != nil {
+		return err
+	}
+	if from.Token = os.Getenv("VAULT_TOKEN"); from.Token == "" {
+		token, err := cli.ReadSecret(c, "Source token")
+		if err != nil {
+			return err
+		}
+		from.Token = string(token)
+	}
+	return nil
 }
 
 // trusting returns a client that also trusts the authority in a file, if one is named.
@@ -136,37 +162,41 @@ func urgent(r *vaultimport.Report) (n int) {
 // describeImport takes the namespace that the command line names: others know it without a flag.
 func describeImport(r *vaultimport.Report, dry bool, namespace string) fmt.Stringer {
 	var b strings.Builder
-	tell := func(what string, counts map[string]int) {
-		var all []string
-		for _, kind := range slices.Sorted(maps.Keys(counts)) {
-			name := kind
-			if counts[kind] == 1 {
-				name = singular[kind]
-			}
-			all = append(all, fmt.Sprintf("%d %s", counts[kind], name))
-		}
-		if len(all) > 0 {
-			fmt.Fprintf(&b, "%s: %s\n", what, strings.Join(all, ", "))
-		}
-	}
+	verbs := []string{"Imported", "Updated", "Removed"}
 	if dry {
-		tell("Would import", r.Copied)
-	} else {
-		tell("Imported", r.Copied)
+		verbs = []string{"Would import", "Would update", "Would remove"}
 	}
-	tell("Already present", r.Present)
 	open := urgent(r)
-	for n, l := range r.Left {
-		switch {
-		case n == 0 && open > 0:
-			b.WriteString("\nDisabled at the source, but able to log in here:\n")
-		case n == open:
-			b.WriteString("\nNot imported:\n")
-		}
-		fmt.Fprintf(&b, "  %s: %s\n", cli.Printable(l.Path), cli.Printable(l.Reason))
-	}
+	b.WriteString(importCounts(verbs[0], r.Copied) + importCounts(verbs[1], r.Updated) + importCounts(verbs[2], r.Removed) + importCounts("Already present", r.Present))
+	b.WriteString(importItems("Disabled at the source, but able to log in here", r.Left[:open]) + importItems("Not imported", r.Left[open:]) + importItems("Notes", r.Notes))
 	if namespace != "" && len(r.Left) > 0 {
 		fmt.Fprintf(&b, "\nAdd --namespace %s to commands for these items.\n", cli.Printable(namespace))
 	}
 	return &b
+}
+
+func importCounts(title string, counts map[string]int) string {
+	var all []string
+	for _, kind := range slices.Sorted(maps.Keys(counts)) {
+		name := kind
+		if counts[kind] == 1 {
+			name = singular[kind]
+		}
+		all = append(all, fmt.Sprintf("%d %s", counts[kind], name))
+	}
+	if len(all) == 0 {
+		return ""
+	}
+	return title + ": " + strings.Join(all, ", ") + "\n"
+}
+
+func importItems(title string, items []vaultimport.Left) string {
+	var b strings.Builder
+	for n, l := range items {
+		if n == 0 {
+			fmt.Fprintf(&b, "\n%s:\n", title)
+		}
+		fmt.Fprintf(&b, "  %s: %s\n", cli.Printable(l.Path), cli.Printable(l.Reason))
+	}
+	return b.String()
 }

@@ -1,0 +1,187 @@
+package vaultimport
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/conclave-secrets/conclave/client"
+)
+
+// Verification is the result of comparing a source with a cluster. It contains no values.
+type Verification struct {
+	// Equal counts what both have alike, by kind: secrets, keys and policies.
+	Equal map[string]int `json:"equal"`
+	// Different are the items that differ or are missing, and those that could not be compared.
+	Different []Left `json:"different"`
+	// NotCovered is what a verification does not compare.
+	NotCovered []Left `json:"not_covered"`
+}
+
+// Verify compares what both servers respond: values, keys, and each policy's capabilities. It does
+// not use the ledger. On both servers it creates a batch token for each policy, which is not stored
+// and is valid for a minute, and it uses each symmetric transit key once.
+func Verify(ctx context.Context, from *Source, to *client.Client) (*Verification, error) {
+	v := verifier{newImporter(from, to, Options{DryRun: true})}
+	var err error
+	for _, step := range []func(context.Context) error{from.checkNamespace, v.readMounts, v.compareMounts, v.compareMethods, v.compareTokenKeys, v.comparePolicies} {
+		if err == nil {
+			err = step(ctx)
+		}
+	}
+	v.remark("settings", "roles, entities and groups are compared by `conclave import vault --dry-run`")
+	v.remark("credentials", "passwords, secret IDs, MFA and TOTP secrets, tokens, leases and revocations are not compared")
+	sortLeft(v.report.Left)
+	sortLeft(v.report.Notes)
+	return &Verification{Equal: v.report.Present, Different: v.report.Left, NotCovered: v.report.Notes}, err
+}
+
+type verifier struct{ *importer }
+
+const missingHere = "the cluster does not have it"
+
+func (v verifier) result(kind, path string, equal bool, difference string) {
+	if equal {
+		v.present(kind, 1)
+	} else {
+		v.left(path, "%s", difference)
+	}
+}
+
+// failed lists an item whose comparison has failed, and returns only the errors that affect all.
+func (v verifier) failed(path string, err error) error {
+	if errors.Is(err, errForbidden) || errors.Is(err, errStatus) || errors.Is(err, client.ErrDenied) || refused(err) {
+		v.left(path, "it cannot be compared: %s", err)
+		return nil
+	}
+	return err
+}
+
+func (v verifier) compareMounts(ctx context.Context) error {
+	for path, m := range v.theirMounts {
+		at := strings.TrimSuffix(path, "/")
+		switch {
+		case !v.wants(path, m):
+		case v.ourMounts[path].Type == "":
+			v.left(at, missingHere)
+		default:
+			if err := v.failed(at, v.compareMount(ctx, at, m)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (v verifier) compareMethods(ctx context.Context) error {
+	var theirs map[string]mount
+	data, err := v.from.read(ctx, "sys/auth", "")
+	if data != nil {
+		err = cmp.Or(json.Unmarshal(data, &theirs), v.ourMethods(ctx))
+	}
+	if err != nil {
+		return v.failed("sys/auth", err)
+	}
+	for path, m := range theirs {
+		at := "auth/" + strings.TrimSuffix(path, "/")
+		if v.here[path] == nil {
+			v.left(at, missingHere)
+		} else if err := v.failed(at, v.compareMount(ctx, at, m)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (v verifier) compareMount(ctx context.Context, at string, m mount) error {
+	for _, folder := range foldersOf(at, m) {
+		err := v.compareFolder(ctx, at+"/"+folder, func(ctx context.Context, name string) error {
+			switch {
+			case m.Type == "transit":
+				return v.compareTransitKey(ctx, at, name)
+			case folder == "metadata/":
+				return v.compareVersions(ctx, at, name)
+			case folder == "":
+				theirs, ours, err := v.both(ctx, at+"/"+name)
+				if err == nil {
+					v.result("secrets", at+"/"+name, same(theirs, ours), "the values differ")
+				}
+				return err
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	switch m.Type {
+	case "pki":
+		return v.compareIssuers(ctx, at)
+	case "ssh":
+		return v.compareSSHCA(ctx, at)
+	}
+	return nil
+}
+
+// compareFolder compares the names in a folder, and then each item that both have.
+func (v verifier) compareFolder(ctx context.Context, folder string, compare func(ctx context.Context, name string) error) error {
+	names, err := v.ourNames(ctx, folder)
+	if err != nil {
+		return err
+	}
+	slices.Sort(names)
+	var seen sync.Map
+	err = v.each(ctx, folder, func(ctx context.Context, name string) error {
+		seen.Store(name, true)
+		if _, found := slices.BinarySearch(names, name); !found {
+			v.left(folder+name, missingHere)
+			return nil
+		}
+		return v.failed(folder+name, compare(ctx, name))
+	})
+	for _, name := range names {
+		if _, ok := seen.Load(name); !ok && err == nil {
+			v.remark(folder+name, "only the cluster lists it")
+		}
+	}
+	return err
+}
+
+func (v verifier) both(ctx context.Context, path string) (theirs, ours json.RawMessage, err error) {
+	if theirs, err = v.from.read(ctx, path, ""); err == nil {
+		ours, err = v.have(ctx, path)
+	}
+	return theirs, ours, err
+}
+
+func (v verifier) compareVersions(ctx context.Context, mount, name string) error {
+	path := mount + "/data/" + name
+	there, here, err := v.both(ctx, mount+"/metadata/"+name)
+	if err != nil {
+		return err
+	}
+	var all history
+	_, _ = json.Unmarshal(there, &all), json.Unmarshal(here, &all) // a secret that was just deleted adds no versions
+	var different []uint32
+	for _, n := range slices.Sorted(maps.Keys(all.Versions)) {
+		theirs, err := v.from.read(ctx, path, fmt.Sprintf("version=%d", n))
+		if err != nil {
+			return err
+		}
+		ours, err := v.to.Call(ctx, "read", path, map[string]any{"version": n})
+		if err != nil && !errors.Is(err, client.ErrNotFound) {
+			return err
+		}
+		if fieldOf(theirs, "data") != fieldOf(ours, "data") {
+			different = append(different, n)
+		}
+	}
+	v.result("secrets", path, different == nil, fmt.Sprintf("the versions %v differ", different))
+	return nil
+}
