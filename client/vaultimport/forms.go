@@ -101,7 +101,7 @@ func (i *importer) ourFields(ctx context.Context, path string) (fields object, e
 // ourNames lists a folder of the cluster, with the folders in it.
 func (i *importer) ourNames(ctx context.Context, folder string) (names []string, err error) {
 	var listed struct{ Keys []string }
-	data, err := i.to.Call(ctx, "list", strings.TrimSuffix(folder, "/")+"/", nil)
+	data, err := i.to.Call(ctx, "list", strings.TrimSuffix(folder, "/"), nil)
 	if errors.Is(err, client.ErrNotFound) {
 		return nil, nil
 	}

@@ -12,13 +12,14 @@ import (
 	"github.com/conclave-secrets/conclave/core/policy"
 )
 
-const uuidPattern = `([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12})`
+// idPattern matches the IDs of Vault and of Conclave.
+const idPattern = `([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|[0-9a-f]{24}\b)`
 
 var (
 	// literalID matches an ID in an identity path or as a parameter's value. Other paths, such as
 	// those of secrets, keep the source's IDs.
-	literalID  = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`(identity/[a-z/+-]*|")` + uuidPattern) })
-	issuerPath = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^(.+/)(?:issuer|key)/` + uuidPattern) })
+	literalID  = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`(identity/[a-z/+-]*|")` + idPattern) })
+	issuerPath = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^(.+/)(?:issuer|key)/` + idPattern) })
 )
 
 func (i *importer) whenIDsAreKnown(step func(context.Context) error) {

@@ -83,7 +83,10 @@ func (i *importer) sweep(ctx context.Context, last bool, match func(*record) boo
 	})
 	return inParallel(ctx, unmet, func(ctx context.Context, r *record) error {
 		gone, err := i.isGone(ctx, r)
-		if errors.Is(err, errForbidden) {
+		if errors.Is(err, errStatus) && last {
+			i.rejected(nameOf(r), err)
+		}
+		if errors.Is(err, errForbidden) || errors.Is(err, errStatus) {
 			i.incomplete()
 			return nil
 		}
@@ -139,7 +142,9 @@ func (i *importer) retire(ctx context.Context, r *record) error {
 		return nil
 	}
 	if err := i.remove(ctx, r); refused(err) || errors.Is(err, client.ErrDenied) || errors.Is(err, client.ErrUnimplemented) {
-		i.incomplete()
+		if r.Kind != "settings" || strings.HasPrefix(r.Path, "auth/") { // other settings go only with their mount, and let nobody in
+			i.incomplete()
+		}
 		i.left(nameOf(r), "%s, but cannot be removed here: %s", why, err)
 		return nil
 	} else if err != nil {

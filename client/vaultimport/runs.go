@@ -130,7 +130,7 @@ func (i *importer) abandon(ctx context.Context, source string) error {
 		return err
 	}
 	for _, held := range i.status.Held {
-		if len(l.matching(func(r *record) bool { return owned(r) && strings.HasPrefix(r.Path, held+"/") })) > 0 {
+		if len(l.matching(func(r *record) bool { return owned(r) && r.Kind != "settings" && strings.HasPrefix(r.Path, held+"/") })) > 0 {
 			return fmt.Errorf("%s still has imported items, which would leave the hold; delete the listed items or the mount, and run the command again", held)
 		}
 	}

@@ -118,15 +118,18 @@ func (v verifier) compareSSHCA(ctx context.Context, mount string) error {
 func (v verifier) compareTokenKeys(ctx context.Context) error {
 	const path = "identity/oidc/.well-known/keys"
 	var theirs, ours []struct{ Kid, N, E, X, Y string }
+	if roles, err := v.from.list(ctx, "identity/oidc/role"); len(roles) == 0 {
+		return v.failed(path, err)
+	}
 	response, err := v.from.request(ctx, path, "", nil)
 	if _ = json.Unmarshal(response.Keys, &theirs); len(theirs) == 0 {
 		return v.failed(path, err)
 	}
-	published, err := v.ourFields(ctx, path)
-	if err != nil {
+	var published struct{ Body []byte }
+	if _, _, err := v.find(ctx, path, &published); err != nil {
 		return v.failed(path, err)
 	}
-	_ = json.Unmarshal(published["keys"], &ours) // then it has none
+	_ = json.Unmarshal([]byte(fieldOf(published.Body, "keys")), &ours) // then it has none
 	for _, key := range theirs {
 		v.result("keys", path, slices.Contains(ours, key), fmt.Sprintf("the cluster does not publish the key %.64q", key.Kid))
 	}
