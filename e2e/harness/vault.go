@@ -38,6 +38,12 @@ type Vault struct {
 	// Dir is a folder that the test may use, too.
 	Dir  string
 	PIDs []int
+	// Keys are the unseal keys of StartSourceVault, of which three are needed.
+	Keys []string
+	// ConfigFile and CertFile belong to the last node. CertFile also has the private key.
+	ConfigFile, CertFile string
+	// Kill stops the last node and waits for it.
+	Kill func()
 }
 
 // VaultProgram returns the path of Vault 2.0.1, the reference. Without it the test is skipped.
@@ -57,11 +63,9 @@ var vaultVersion = sync.OnceValue(func() string {
 
 // StartVault starts so many nodes, with a KV mount of version 2 at secret/.
 func StartVault(t testing.TB, nodes int) *Vault {
-	program := VaultProgram(t)
-	authority, network := testca.New(t, "vault"), testnet.Reserve()
-	v := &Vault{t: t, program: program, Dir: t.TempDir(), CA: authority.PEM()}
-	v.client = HTTPS(t, v.CA)
-	first := v.startNode(authority, network+".1")
+	v, authority := newVault(t)
+	network := testnet.Reserve()
+	first := v.startNode(authority, network+".1", "", "")
 	v.Address = first
 	var made struct {
 		Keys []string `json:"keys"`
@@ -74,7 +78,7 @@ func StartVault(t testing.TB, nodes int) *Vault {
 	v.await("POST", "sys/mounts/secret", map[string]any{"type": "kv", "options": map[string]string{"version": "2"}}, nil)
 	v.await("POST", "secret/data/first", map[string]any{"data": map[string]string{"a": "b"}}, nil) // the mount is upgraded in the background
 	for i := 2; i <= nodes; i++ {
-		v.Address = v.startNode(authority, fmt.Sprintf("%s.%d", network, i))
+		v.Address = v.startNode(authority, fmt.Sprintf("%s.%d", network, i), "", "")
 		v.await("PUT", "sys/storage/raft/join", map[string]string{"leader_api_addr": first, "leader_ca_cert": v.CA}, nil)
 		v.await("PUT", "sys/unseal", unseal, nil)
 	}
@@ -97,13 +101,44 @@ func StartVault(t testing.TB, nodes int) *Vault {
 	return v
 }
 
-// startNode returns the URL of a new node.
-func (v *Vault) startNode(authority *testca.Pair, host string) string {
+// VaultName is the DNS name in the certificates of a Vault. It does not resolve.
+const VaultName = "vault.test"
+
+// StartSourceVault starts an empty node to import from. Seal is a seal block, or empty for unseal
+// keys.
+func StartSourceVault(t testing.TB, seal string) *Vault {
+	v, authority := newVault(t)
+	v.Address = v.startNode(authority, testnet.Reserve()+".1", "performance_multiplier = 1", seal)
+	shares := map[string]int{"secret_shares": 5, "secret_threshold": 3}
+	if seal != "" {
+		shares = map[string]int{"recovery_shares": 1, "recovery_threshold": 1}
+	}
+	var made struct {
+		Keys []string `json:"keys_base64"`
+		Root string   `json:"root_token"`
+	}
+	v.await("PUT", "sys/init", shares, &made)
+	v.Token, v.Keys = made.Root, made.Keys
+	for _, key := range v.Keys {
+		v.await("PUT", "sys/unseal", map[string]string{"key": key}, nil)
+	}
+	v.await("GET", "sys/mounts", nil, nil)
+	return v
+}
+
+func newVault(t testing.TB) (*Vault, *testca.Pair) {
+	authority := testca.New(t, "vault")
+	return &Vault{t: t, program: VaultProgram(t), Dir: t.TempDir(), CA: authority.PEM(), client: HTTPS(t, authority.PEM())}, authority
+}
+
+// startNode returns the URL of a new node, which has additional settings for Raft and the server.
+func (v *Vault) startNode(authority *testca.Pair, host, raft, server string) string {
 	dir := filepath.Join(v.Dir, host)
-	leaf := authority.Issue(x509.Certificate{IPAddresses: []net.IP{net.ParseIP(host)}})
+	leaf := authority.Issue(x509.Certificate{DNSNames: []string{VaultName}, IPAddresses: []net.IP{net.ParseIP(host)}})
 	config := fmt.Sprintf(`storage "raft" {
   path    = %[1]q
   node_id = %[2]q
+  %[3]s
 }
 listener "tcp" {
   address       = "%[2]s:8200"
@@ -112,21 +147,24 @@ listener "tcp" {
 }
 api_addr      = "https://%[2]s:8200"
 cluster_addr  = "https://%[2]s:8201"
-disable_mlock = true`, dir, host)
+disable_mlock = true
+%[4]s`, dir, host, raft, server)
+	v.ConfigFile, v.CertFile = filepath.Join(dir, "vault.hcl"), filepath.Join(dir, "node.pem")
 	err := errors.Join(os.Mkdir(dir, 0o700),
 		os.WriteFile(filepath.Join(v.Dir, "ca.pem"), []byte(v.CA), 0o600),
-		os.WriteFile(filepath.Join(dir, "node.pem"), []byte(leaf.PEM()+leaf.KeyPEM()), 0o600),
-		os.WriteFile(filepath.Join(dir, "vault.hcl"), []byte(config), 0o600))
+		os.WriteFile(v.CertFile, []byte(leaf.PEM()+leaf.KeyPEM()), 0o600),
+		os.WriteFile(v.ConfigFile, []byte(config), 0o600))
 	if err != nil {
 		v.t.Fatal(err)
 	}
-	x := exec.Command(v.program, "server", "-config", filepath.Join(dir, "vault.hcl"))
+	x := exec.Command(v.program, "server", "-config", v.ConfigFile)
 	x.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := x.Start(); err != nil {
 		v.t.Fatal(err)
 	}
 	v.PIDs = append(v.PIDs, x.Process.Pid)
-	v.t.Cleanup(func() { _ = x.Process.Kill(); _ = x.Wait() })
+	v.Kill = sync.OnceFunc(func() { _ = x.Process.Kill(); _ = x.Wait() })
+	v.t.Cleanup(v.Kill)
 	return "https://" + host + ":8200"
 }
 

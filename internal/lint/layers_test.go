@@ -39,7 +39,7 @@ var layers = map[string]string{
 	"client/clienttest":              "client server crypto",
 	"client/faketest":                "client engine transport crypto",
 	// An import asks the engines what they would take, so that it can tell before it writes.
-	"client/vaultimport":  "client core engine auth crypto",
+	"client/vaultimport":  "client core engine auth crypto internal/clientside/vaultsnapshot",
 	"agent":               "client",
 	"cmd/conclave":        "client agent scan web crypto audit server core/operate/snapshot/snapfile internal/clientside",
 	"cmd/conclave-pkcs11": "",
@@ -50,11 +50,12 @@ var layers = map[string]string{
 	// Evidence packs are signed with the key of the audit checkpoints.
 	"internal/evidencepack": "audit",
 	// An import checks the limits of the KV engine before it writes.
-	"internal/clientside/cloudimport": "client engine internal/clientside",
-	"internal/clientside/adopt":       "client agent scan crypto",
-	"internal/clientside":             "client agent",
-	"deploy":                          "",
-	"examples":                        "client",
+	"internal/clientside/cloudimport":   "client engine internal/clientside",
+	"internal/clientside/vaultsnapshot": "crypto",
+	"internal/clientside/adopt":         "client agent scan crypto",
+	"internal/clientside":               "client agent",
+	"deploy":                            "",
+	"examples":                          "client",
 }
 
 // coreGroups are the directories in core, from the lowest group to the highest. A package may

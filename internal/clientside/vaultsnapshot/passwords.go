@@ -1,0 +1,95 @@
+package vaultsnapshot
+
+import "time"
+
+func (c *Contents) readUsers(m *Mount) {
+	users := m.data.sub("user/")
+	for name, user := range takeAll[struct{ PasswordHash []byte }](users) {
+		path := m.Path + "/users/" + name
+		if c.hide(path, "password_hash", string(user.PasswordHash)); len(user.PasswordHash) == 0 {
+			users.mark(Unsupported, name)
+			c.omit(path, "its password is stored without a hash: set it again in Vault, and save a new snapshot")
+		}
+	}
+}
+
+// configSecrets are the write-only settings of LDAP, JWT and Kubernetes.
+type configSecrets struct {
+	Bindpass, ClientTLSCert, ClientTLSKey string
+	ClientSecret                          string `json:"oidc_client_secret"`
+	ReviewerJWT                           string `json:"token_reviewer_jwt"`
+}
+
+func (c *Contents) hideConfig(m *Mount, s configSecrets) {
+	for field, value := range map[string]string{
+		"bindpass": s.Bindpass, "client_tls_cert": s.ClientTLSCert, "client_tls_key": s.ClientTLSKey,
+		"oidc_client_secret": s.ClientSecret, "token_reviewer_jwt": s.ReviewerJWT,
+	} {
+		c.hide(m.Path+"/config", field, value)
+	}
+}
+
+func (c *Contents) readMethodConfig(m *Mount) {
+	if m.data.has("config") {
+		var config configSecrets
+		m.data.take("config", &config)
+		c.hideConfig(m, config)
+	}
+}
+
+func (c *Contents) readLDAPEngine(m *Mount) {
+	if m.data.has("config") {
+		var config struct{ LDAP configSecrets }
+		m.data.take("config", &config)
+		c.hideConfig(m, config.LDAP)
+	}
+}
+
+func (c *Contents) readDatabase(m *Mount) {
+	type connection struct {
+		Details map[string]any `json:"connection_details"`
+	}
+	for name, stored := range takeAll[connection](m.data.sub("config/")) {
+		// The API masks a password in the URL.
+		for _, field := range []string{"password", "private_key", "tls_certificate_key", "connection_url"} {
+			value, _ := stored.Details[field].(string)
+			c.hide(m.Path+"/config/"+name, field, value)
+		}
+	}
+	type staticRole struct {
+		Account struct {
+			Password string
+			Rotated  time.Time `json:"last_vault_rotation"`
+		} `json:"static_account"`
+	}
+	for name, role := range takeAll[staticRole](m.data.sub("static-role/")) {
+		path := m.Path + "/static-roles/" + name
+		if c.hide(path, "password", role.Account.Password); !role.Account.Rotated.IsZero() {
+			c.hide(path, "last_vault_rotation", role.Account.Rotated.UTC().Format(time.RFC3339))
+		}
+	}
+	c.readRotations(m)
+}
+
+// readRotations reports write-ahead entries. Only the database knows whether such a rotation has
+// changed the password.
+func (c *Contents) readRotations(m *Mount) {
+	log := m.data.sub("wal/")
+	for _, id := range log.names() {
+		var entry struct {
+			Data struct {
+				Role string `json:"role_name"`
+			}
+		}
+		log.read(id, &entry)
+		path := m.Path + "/config"
+		if role := entry.Data.Role; role != "" {
+			if path = m.Path + "/static-roles/" + role; !m.data.has("static-role/" + role) {
+				log.mark(Obsolete, id)
+				continue
+			}
+		}
+		log.mark(Unsupported, id)
+		c.Omissions[Omission{path, "a rotation is unfinished, so the stored password can be wrong: let the rotation succeed in Vault, and save a new snapshot", true}] = 1
+	}
+}
