@@ -87,7 +87,7 @@ func (i *importer) adopt(ctx context.Context, t thing) (outcome, error) {
 		}
 		return i.put(ctx, t.path, encode(input))
 	}
-	return i.reconcile(ctx, it)
+	return i.reconcile(ctx, i.withHidden(&t, it))
 }
 
 // clearing returns their fields, and empty values for those that only we have. A write keeps the

@@ -102,6 +102,7 @@ func Unresolved(ctx context.Context, to *client.Client, source string) ([]Left, 
 func Abandon(ctx context.Context, to *client.Client, source string) (*Report, error) {
 	i := newImporter(nil, to, Options{Prune: true})
 	i.abandoning = true
+	i.addSnapshotForms()
 	err := i.abandon(ctx, source)
 	sortLeft(i.report.Left)
 	return &i.report, err

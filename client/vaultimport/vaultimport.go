@@ -58,6 +58,8 @@ type Report struct {
 	Removed map[string]int `json:"removed"`
 	// Notes are facts that the operator should know, and that do not fail the import.
 	Notes []Left `json:"notes"`
+	// Entries counts the storage entries of a snapshot by the rule that applies to them.
+	Entries map[string]int `json:"snapshot_entries,omitempty"`
 }
 
 // Left is a thing that stays behind.
@@ -143,6 +145,10 @@ type importer struct {
 	entities, groupIDs, mfaMethods map[string]string
 	// aliasIDs has the cluster's ID for each imported alias.
 	aliasIDs sync.Map
+	// held has the mounts that this run has put on hold, and authorities the paths of the issuers
+	// and CA keys that equal the snapshot.
+	held        sync.Map
+	authorities map[string]bool
 
 	mu     sync.Mutex
 	report Report

@@ -42,9 +42,8 @@ const withoutSnapshot = "import without --snapshot"
 
 // Archive is a snapshot whose entries are still encrypted.
 type Archive struct {
-	// Time is when the snapshot was saved, and Index is its last Raft entry.
-	Time  time.Time
-	Index uint64
+	// Time is when the snapshot was saved.
+	Time time.Time
 	// SealType is "shamir" or "transit". Threshold is the number of unseal keys for "shamir".
 	SealType  string
 	Threshold int
@@ -120,11 +119,11 @@ func (a *Archive) readFile(header *tar.Header, r io.Reader) (err error) {
 		if err != nil {
 			return err
 		}
-		var meta struct{ Version, Index uint64 }
+		var meta struct{ Version int }
 		if json.Unmarshal(text, &meta) != nil || meta.Version != 1 {
 			return errNotSnapshot
 		}
-		a.Time, a.Index = header.ModTime, meta.Index
+		a.Time = header.ModTime
 	case "state.bin":
 		err = a.readEntries(bufio.NewReader(r))
 	case "SHA256SUMS":

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"strings"
+	"time"
 )
 
 // Key is a key that an ordinary request imports.
@@ -31,9 +32,14 @@ func (c *Contents) readTransit(m *Mount) {
 		delete(policy, "backup_info")                                                         // each backup changes it
 		backup, _ := json.Marshal(map[string]any{"policy": policy, "archived_keys": archive}) // both were JSON
 		key := &Key{Request: map[string]any{"backup": backup}, Shown: map[string]any{}}
-		for _, field := range []string{"latest_version", "min_decryption_version", "min_encryption_version"} {
-			key.Shown[field] = policy[field]
+		for _, field := range []string{"latest_version", "min_decryption_version", "min_encryption_version", "min_available_version", "deletion_allowed", "exportable", "allow_plaintext_backup"} {
+			if value := policy[field]; value != nil {
+				key.Shown[field] = value
+			}
 		}
+		var period time.Duration
+		_ = json.Unmarshal(policy["auto_rotate_period"], &period) // an old key has none
+		key.Shown["auto_rotate_period"] = seconds(period)
 		var versions map[string]struct {
 			Created int64 `json:"creation_time"`
 		}

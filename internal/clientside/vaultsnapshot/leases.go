@@ -43,7 +43,7 @@ func (c *Contents) readLeases(root directory, withTokens bool) {
 	}
 	tokens.resolveAll()
 	for _, l := range secrets {
-		switch m := c.mountOf(l.id); {
+		switch m := c.MountOf(l.id); {
 		case m == nil:
 		case m.Type == "database":
 			c.addAccount(leases, m, l, tokens.byID[l.Token])
@@ -81,8 +81,8 @@ func (c *Contents) addAccount(leases directory, m *Mount, l *lease, holder *toke
 	c.add(&conclavev1.ImportItem{Key: "sys/leases/" + l.id, Mount: m.Path, Lease: imported})
 }
 
-// mountOf returns the mount of an API path, or nil.
-func (c *Contents) mountOf(path string) *Mount {
+// MountOf returns the mount of an API path, or nil.
+func (c *Contents) MountOf(path string) *Mount {
 	for ; path != ""; path = path[:max(strings.LastIndexByte(path, '/'), 0)] {
 		if m := c.Mounts[path]; m != nil {
 			return m

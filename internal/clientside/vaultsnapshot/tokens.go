@@ -103,7 +103,7 @@ func (s *tokenStore) resolve(t *token) {
 	expired := t.lease == nil && !root || t.lease != nil && s.root.expired(t.lease.Expires)
 	// The number of uses is negative while a revocation is pending.
 	t.revoked = expired || t.Uses < 0 || parent != nil && parent.revoked
-	switch m := s.mountOf(t.Path); {
+	switch m := s.MountOf(t.Path); {
 	case t.revoked, t.Entity != "" && !s.entities[t.Entity]:
 	case root:
 		t.rule = RootToken

@@ -119,12 +119,29 @@ func PromptSecret(c *cobra.Command, question, otherwise string) ([]byte, error) 
 	return answer, err
 }
 
+// lineInput is standard input after InputLines has begun to buffer it.
+type lineInput struct {
+	io.Reader
+	lines *textfile.Words
+}
+
+// InputLines returns the remaining lines of standard input, so that a command can read several
+// secrets.
+func InputLines(c *cobra.Command) *textfile.Words {
+	in, ok := c.InOrStdin().(lineInput)
+	if !ok {
+		in = lineInput{c.InOrStdin(), textfile.NewWords(c.InOrStdin())}
+		c.SetIn(in)
+	}
+	return in.lines
+}
+
 // ReadSecret prompts for a value without echo, or reads it from standard input in scripts.
 func ReadSecret(c *cobra.Command, question string) ([]byte, error) {
 	if Interactive() {
 		return PromptSecret(c, question, "")
 	}
-	line, err := textfile.NewWords(c.InOrStdin()).Next()
+	line, err := InputLines(c).Next()
 	if err == io.EOF {
 		return nil, Usagef("no %s on standard input", strings.ToLower(question))
 	}

@@ -1,0 +1,5 @@
+//go:build !linux
+
+package kv
+
+func forbidDumps() error { return nil }
