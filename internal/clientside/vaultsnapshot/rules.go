@@ -37,7 +37,7 @@ func (l layout) account(d directory) {
 var systemLayout = layout{
 	api:     "core/mounts core/local-mounts core/auth core/local-auth sys/policy/* sys/password_policy/* sys/quotas/* sys/token/roles/* sys/login-mfa/*",
 	derived: "sys/token/accessor/* sys/token/parent/* sys/token/salt sys/expire/token/*",
-	server:  "core/* audit/* sys/config/* sys/counters/* sys/billing/* sys/ui/* sys/ui-* sys/audited-headers-config/* config_plaintext",
+	server:  "core/* audit/* sys/config/* sys/counters/* sys/billing/* sys/uiconfig* sys/audited-headers-config/* pki-certificate-counts/*",
 }
 
 func layoutOf(m *Mount) (l layout, supported bool) {
