@@ -28,6 +28,7 @@ func (i *importer) databases(ctx context.Context, mount string) error {
 		}
 		unfold(fields)
 		restoreURL(fields)
+		i.Snapshot.replaceURL(mount+"/"+within, fields)
 		delete(fields, "verify_connection") // each write says it
 		t := thing{
 			kind: "connections", path: mount + "/" + within, within: within, of: &databaseEngine, fields: fields,

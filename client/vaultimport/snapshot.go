@@ -96,6 +96,16 @@ func (i *importer) withHidden(t *thing, it item) item {
 	return it
 }
 
+// replaceURL gives a connection whose URL contains its password a URL with placeholders.
+func (s *Snapshot) replaceURL(path string, fields object) {
+	if s == nil {
+		return
+	}
+	if hidden := s.contents.Hidden[path]; hidden["connection_url"] != "" {
+		fields["connection_url"], fields["username"] = asJSON(hidden["connection_url"]), asJSON(hidden["username"])
+	}
+}
+
 func (i *importer) newerThanSnapshot(path string) {
 	i.incomplete()
 	i.left(path, "its password is newer than the snapshot: save a new snapshot, and run the import with --update")
@@ -126,6 +136,9 @@ func (i *importer) accountForEntries() {
 	}
 	if c.Entries[vaultsnapshot.NotRequested] > 0 && len(i.Mounts) == 0 {
 		i.remark("auth/token", "live tokens are not imported, so their clients must log in again: add --tokens to keep them")
+	}
+	if c.TokensWithoutRole > 0 {
+		i.remark("auth/token", "tokens of deleted users and roles (%d) are not imported, although Vault accepts them until they expire", c.TokensWithoutRole)
 	}
 	for omission, n := range c.Omissions {
 		if !i.inScope(omission.Path) {

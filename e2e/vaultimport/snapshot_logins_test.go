@@ -24,7 +24,7 @@ func passwords(t *testing.T, s *raftSource) stages {
 	for _, name := range []string{"kept", "changed", "deleted"} {
 		s.post(t, "auth/userpass/users/"+name, fields{"password": "first", "token_policies": "app"})
 	}
-	session := s.post(t, "auth/userpass/login/kept", first)
+	session, former := s.post(t, "auth/userpass/login/kept", first), s.as(t, "auth/userpass/login/deleted", first)
 	return stages{
 		held: func(t *testing.T, node *server) { node.rejects(t, "POST", "auth/userpass/login/kept", first) },
 		change: func(t *testing.T) {
@@ -37,6 +37,7 @@ func passwords(t *testing.T, s *raftSource) stages {
 			s.post(t, "auth/userpass/login/changed", second)
 			s.rejects(t, "POST", "auth/userpass/login/changed", first)
 			s.rejects(t, "POST", "auth/userpass/login/deleted", first)
+			former.rejects(t, "GET", lookupSelf, nil)
 		},
 	}
 }
@@ -198,6 +199,8 @@ func (a account) awaitRemoval(t *testing.T, db *dbtest.Server, within time.Durat
 func databaseAccounts(t *testing.T, s *raftSource, db *dbtest.Server) stages {
 	const static = "database/static-creds/reports"
 	s.connect(t, db)
+	s.post(t, "database/config/inline", fields{"plugin_name": "postgresql-database-plugin", "connection_url": db.URL(db.User, db.Password, "postgres") + "?sslmode=disable", "allowed_roles": "*"})
+	s.post(t, "database/roles/inline", fields{"db_name": "inline", "creation_statements": s.get(t, "database/roles/app")["creation_statements"]})
 	db.Exec("CREATE ROLE reports LOGIN", "CREATE ROLE retired LOGIN")
 	s.post(t, "database/static-roles/reports", fields{"db_name": "pg", "username": "reports", "rotation_period": "1h"})
 	s.post(t, "database/static-roles/retired", fields{"db_name": "pg", "username": "retired", "rotation_schedule": "0 0 1 1 *"})
@@ -222,7 +225,7 @@ func databaseAccounts(t *testing.T, s *raftSource, db *dbtest.Server) stages {
 			if s.account(t, static).Data != reports.Data {
 				t.Error("the static role has another password")
 			}
-			noError(t, errors.Join(reports.logIn(db), kept.logIn(db), holder.account(t, "database/creds/app").logIn(db)))
+			noError(t, errors.Join(reports.logIn(db), kept.logIn(db), holder.account(t, "database/creds/app").logIn(db), holder.account(t, "database/creds/inline").logIn(db)))
 			s.post(t, "database/rotate-role/reports", nil)
 			noError(t, s.account(t, static).logIn(db))
 			s.rejects(t, "GET", "database/static-creds/retired", nil)

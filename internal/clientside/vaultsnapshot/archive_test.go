@@ -145,6 +145,7 @@ const sealBlock = `seal "transit" {
 func TestSealConfig(t *testing.T) {
 	for text, token := range map[string]string{
 		"ui = true\nstorage \"raft\" {\nretry_join {}\n}\n" + sealBlock:                                            "canary",
+		"# seal \"transit\" {}\n" + strings.NewReplacer("{\n", "{", "\n", ",").Replace(sealBlock):                  "canary",
 		strings.Replace(sealBlock, "canary", "env://TOKEN", 1):                                                     "",
 		`{"seal":[{"transit":{"address":"http://127.0.0.1:1","mount_path":"t","key_name":"k","token":"canary"}}]}`: "canary",
 	} {
@@ -153,7 +154,7 @@ func TestSealConfig(t *testing.T) {
 		}
 	}
 	for want, edit := range map[string][2]string{
-		"line 5": {`"canary"`, "canary"}, "key_name": {"key_name", "name"}, "must be a URL": {"http://", ""}, "no enabled": {"disable_renewal = false", "disabled = true"},
+		"cannot be parsed": {`"canary"`, "hvs.canary"}, "key_name": {"key_name", "name"}, "must be a URL": {"http://", ""}, "no enabled": {"disable_renewal = false", "disabled = true"},
 	} {
 		_, err := vaultsnapshot.ParseSealConfig([]byte(strings.Replace(sealBlock, edit[0], edit[1], 1)))
 		if wantError(t, err, want); strings.Contains(fmt.Sprint(err), "canary") {

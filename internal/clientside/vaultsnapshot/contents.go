@@ -23,6 +23,8 @@ type Contents struct {
 	Hidden map[string]map[string]string
 	// Omissions counts what works in Vault and cannot be imported.
 	Omissions map[Omission]int
+	// TokensWithoutRole counts the tokens that are obsolete because their role or user was deleted.
+	TokensWithoutRole int
 	// Entries counts the entries by rule. UnknownPaths lists those that no rule covers.
 	Entries      map[Rule]int
 	UnknownPaths []string

@@ -120,6 +120,22 @@ func TestUnfinishedRotationBlocks(t *testing.T) {
 	t.Error("the rotation is not reported")
 }
 
+func TestHiddenFields(t *testing.T) {
+	r := recorded(t)
+	for address, want := range map[string][3]string{
+		"postgresql://ann:a%40b@db/app":             {"postgresql://{{username}}:{{password}}@db/app", "ann", "a@b"},
+		"ann:a@b%@tcp(db:3306)/":                    {"{{username}}:{{password}}@tcp(db:3306)/", "ann", "a@b%"},
+		"postgresql://{{username}}:{{password}}@db": {},
+		"postgresql://db:5432/app?user=ann@db":      {},
+		"host=::1 user=ann@db":                      {},
+	} {
+		r.set(t, r.find(t, "/config/pg", ""), "connection_details", `{"connection_url":"`+address+`"}`)
+		if got := r.load(t).Hidden["database/config/pg"]; want != [3]string{got["connection_url"], got["username"], got["password"]} {
+			t.Errorf("%s: %v", address, got)
+		}
+	}
+}
+
 // The errors of JSON and time decoders quote their input.
 func TestErrorsContainNoValues(t *testing.T) {
 	r := recorded(t)

@@ -1,6 +1,11 @@
 package vaultsnapshot
 
-import "time"
+import (
+	"maps"
+	"net/url"
+	"strings"
+	"time"
+)
 
 func (c *Contents) readUsers(m *Mount) {
 	users := m.data.sub("user/")
@@ -50,11 +55,12 @@ func (c *Contents) readDatabase(m *Mount) {
 		Details map[string]any `json:"connection_details"`
 	}
 	for name, stored := range takeAll[connection](m.data.sub("config/")) {
-		// The API masks a password in the URL.
-		for _, field := range []string{"password", "private_key", "tls_certificate_key", "connection_url"} {
+		for _, field := range []string{"password", "private_key", "tls_certificate_key"} {
 			value, _ := stored.Details[field].(string)
 			c.hide(m.Path+"/config/"+name, field, value)
 		}
+		address, _ := stored.Details["connection_url"].(string)
+		maps.Copy(c.Hidden[m.Path+"/config/"+name], splitCredentials(address))
 	}
 	type staticRole struct {
 		Account struct {
@@ -69,6 +75,30 @@ func (c *Contents) readDatabase(m *Mount) {
 		}
 	}
 	c.readRotations(m)
+}
+
+// splitCredentials moves the credentials of a URL or a MySQL DSN into their own fields, as Conclave
+// requires. It returns nil if the address has no password.
+func splitCredentials(address string) map[string]string {
+	at, start := strings.LastIndexByte(address, '@'), 0
+	if at < 0 || strings.Contains(address, "{{") {
+		return nil
+	}
+	username, password, found := strings.Cut(address[:at], ":")
+	if scheme, _, isURL := strings.Cut(address[:at], "://"); isURL {
+		u, err := url.Parse(address[:at+1] + "host")
+		if err != nil || u.Host != "host" {
+			return nil
+		}
+		username, start = u.User.Username(), len(scheme+"://")
+		password, found = u.User.Password()
+	} else if strings.Contains(username, "=") { // PostgreSQL's keywords
+		return nil
+	}
+	if !found {
+		return nil
+	}
+	return map[string]string{"connection_url": address[:start] + "{{username}}:{{password}}" + address[at:], "username": username, "password": password}
 }
 
 // readRotations reports write-ahead entries. Only the database knows whether such a rotation has

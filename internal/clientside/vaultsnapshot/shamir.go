@@ -27,7 +27,7 @@ func (k *UnsealKeys) Add(line []byte) error {
 		share, err = base64.RawStdEncoding.AppendDecode(nil, bytes.TrimRight(text, "="))
 	}
 	if err != nil || len(share) != keySize && len(share) != keySize+1 {
-		return errors.New("it is not an unseal key of Vault, which has 44 characters in Base64 or 66 in hex")
+		return errors.New("it is not an unseal key of Vault, which has 44 characters in Base64 or 66 in hex, on its own line")
 	}
 	if slices.ContainsFunc(k.shares, func(other []byte) bool { return bytes.Equal(other, share) }) {
 		return errors.New("it was already entered; enter a different key")

@@ -111,6 +111,8 @@ func (s *tokenStore) resolve(t *token) {
 		t.rule = NotRequested
 	case t.wraps():
 		t.rule = s.readWrapped(t)
+	case m != nil && s.lostRole(t, m), parent != nil && parent.rule == Obsolete:
+		s.TokensWithoutRole++
 	case t.InlinePolicy != "" || t.NoIdentityPolicies || t.lease.Expires.IsZero() || m == nil || parent != nil && parent.rule == Unsupported:
 		t.rule = Unsupported
 		s.omit("auth/token", "tokens with an inline policy, or without an expiration time or auth method, are not imported: their clients must log in again")
@@ -145,6 +147,25 @@ func (t *token) convert(m *Mount, parent *token) *conclavev1.ImportToken {
 		out.Expires, out.ExplicitMaxTtlSeconds = min(out.Expires, end), min(cmp.Or(out.ExplicitMaxTtlSeconds, limit), limit)
 	}
 	return out
+}
+
+// lostRole reports whether a token's role or user was deleted, which revokes a token in Conclave.
+func (s *tokenStore) lostRole(t *token, m *Mount) bool {
+	role := t.roleIn(m)
+	var roles directory
+	switch m.Type {
+	case "token":
+		roles = s.root.sub("sys/token/roles/")
+	case "userpass":
+		roles = m.data.sub("user/")
+	case "cert":
+		roles = m.data.sub("cert/")
+	case "approle", "jwt", "oidc", "kubernetes", "aws":
+		roles = m.data.sub("role/")
+	default:
+		return false
+	}
+	return role != "" && !roles.has(role) && !roles.has(strings.ToLower(role))
 }
 
 // roleIn returns the role or user that issued the token.

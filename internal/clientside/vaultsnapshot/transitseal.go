@@ -8,13 +8,13 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/hashicorp/hcl/v2"
-	"github.com/hashicorp/hcl/v2/gohcl"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
-	hcljson "github.com/hashicorp/hcl/v2/json"
 
 	"github.com/conclave-secrets/conclave/crypto/secret"
 	"github.com/conclave-secrets/conclave/internal/cloud"
@@ -29,35 +29,46 @@ type TransitSeal struct {
 	tls                 cloud.TLSFiles
 }
 
-// ParseSealConfig finds the transit seal in Vault's server configuration, in HCL or JSON.
+// ParseSealConfig finds the transit seal in Vault's server configuration. It only scans the words,
+// because Vault accepts JSON and a version of HCL that today's parser rejects.
 func ParseSealConfig(text []byte) (*TransitSeal, error) {
-	file, problems := hclsyntax.ParseConfig(text, "", hcl.InitialPos)
-	if bytes.HasPrefix(bytes.TrimSpace(text), []byte("{")) {
-		file, problems = hcljson.Parse(text, "")
-	}
-	var config struct {
-		Seals []struct {
-			Type     string            `hcl:"type,label"`
-			Settings map[string]string `hcl:",remain"`
-		} `hcl:"seal,block"`
-		Rest hcl.Body `hcl:",remain"`
-	}
-	if !problems.HasErrors() {
-		problems = gohcl.DecodeBody(file.Body, nil, &config)
-	}
-	if problems.HasErrors() { // their details can quote the token
-		line := 1
-		if at := problems[0].Subject; at != nil {
-			line = at.Start.Line
+	words := wordsOf(text)
+	for n := 2; n < len(words); n++ {
+		if words[n-2] != "seal" || words[n-1] != "transit" {
+			continue
 		}
-		return nil, fmt.Errorf(`line %d cannot be parsed; use a file with only the seal "transit" block, with one setting on each line`, line)
-	}
-	for _, seal := range config.Seals {
-		if seal.Type == "transit" && seal.Settings["disabled"] != "true" {
-			return newTransitSeal(seal.Settings)
+		length := slices.Index(words[n:], "}")
+		if length < 0 || length%2 != 0 {
+			return nil, errors.New(`the seal block cannot be parsed; write each setting as name = "value"`)
+		}
+		settings := map[string]string{}
+		for pair := range slices.Chunk(words[n:n+length], 2) {
+			settings[pair[0]] = pair[1]
+		}
+		if disabled, _ := strconv.ParseBool(settings["disabled"]); !disabled {
+			return newTransitSeal(settings)
 		}
 	}
 	return nil, errors.New(`it has no enabled seal "transit" block; specify Vault's server configuration`)
+}
+
+// wordsOf returns the names, values and closing braces of a configuration.
+func wordsOf(text []byte) (words []string) {
+	tokens, _ := hclsyntax.LexConfig(text, "", hcl.InitialPos) // other blocks need not be valid
+	var quoted []byte
+	for _, t := range tokens {
+		switch {
+		case t.Type == hclsyntax.TokenCQuote:
+			var word string
+			_ = json.Unmarshal(append(quoted, '"'), &word) // a malformed value is reported as missing
+			words, quoted = append(words, word), nil
+		case t.Type == hclsyntax.TokenOQuote, quoted != nil:
+			quoted = append(quoted, t.Bytes...)
+		case t.Type == hclsyntax.TokenIdent, t.Type == hclsyntax.TokenNumberLit, t.Type == hclsyntax.TokenCBrace:
+			words = append(words, string(t.Bytes))
+		}
+	}
+	return words
 }
 
 func newTransitSeal(settings map[string]string) (*TransitSeal, error) {

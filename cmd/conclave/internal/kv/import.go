@@ -31,6 +31,7 @@ func ImportCommand() *cobra.Command {
 func importVaultCommand() *cobra.Command {
 	var from vaultSource
 	var o vaultimport.Options
+	var snapshot snapshotFlags
 	c := &cobra.Command{
 		Use:   "vault",
 		Short: "Import secrets and configuration from Vault or OpenBao",
@@ -51,7 +52,8 @@ The source token comes from VAULT_TOKEN, a prompt or standard input. It needs
 the read and list capabilities on everything to import.`,
 		Example: `  conclave import vault --addr https://vault.example.com:8200 --dry-run
   conclave import vault --addr https://vault.example.com:8200 --mount secret --mount team/kv
-  conclave import vault --addr https://vault.example.com:8200 --update --prune`,
+  conclave import vault --addr https://vault.example.com:8200 --update --prune
+  conclave import vault --addr https://vault.example.com:8200 --snapshot vault.snap --tokens`,
 		Args: cli.Positional(),
 		RunE: func(c *cobra.Command, _ []string) error {
 			if err := from.open(c); err != nil {
@@ -59,6 +61,9 @@ the read and list capabilities on everything to import.`,
 			}
 			cluster, err := cli.Connect(c)
 			if err != nil {
+				return err
+			}
+			if o.Snapshot, err = snapshot.open(c); err != nil {
 				return err
 			}
 			ctx, stop := signal.NotifyContext(c.Context(), os.Interrupt)
@@ -92,6 +97,7 @@ the read and list capabilities on everything to import.`,
 	flags.StringArrayVar(&o.Mounts, "mount", nil, "import only the secrets of this `mount` (repeatable)")
 	flags.BoolVar(&o.Update, "update", false, "replace imported items that have changed at the source")
 	flags.BoolVar(&o.Prune, "prune", false, "remove imported items that the source has removed")
+	snapshot.register(c)
 	flags.BoolVar(&o.DryRun, "dry-run", false, "show what would be imported, and change nothing")
 	return c
 }
@@ -149,6 +155,7 @@ func trusting(file string) (*http.Client, error) {
 // singular has the kinds of things that an import counts.
 var singular = map[string]string{
 	"connections": "connection", "entities": "entity", "groups": "group", "keys": "key", "methods": "method", "mounts": "mount", "policies": "policy", "quotas": "quota", "roles": "role", "secrets": "secret", "settings": "setting", "versions": "version",
+	"certificates": "certificate", "enrollments": "enrollment", "issuers": "issuer", "leases": "lease", "secret_ids": "secret ID", "tokens": "token",
 }
 
 // urgent counts who is disabled at the source and can log in here. They come first.
@@ -178,7 +185,7 @@ func describeImport(r *vaultimport.Report, dry bool, namespace string) fmt.Strin
 func importCounts(title string, counts map[string]int) string {
 	var all []string
 	for _, kind := range slices.Sorted(maps.Keys(counts)) {
-		name := kind
+		name := strings.Replace(kind, "_ids", " IDs", 1)
 		if counts[kind] == 1 {
 			name = singular[kind]
 		}

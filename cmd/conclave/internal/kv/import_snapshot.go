@@ -48,6 +48,9 @@ func (f *snapshotFlags) open(c *cobra.Command) (*vaultimport.Snapshot, error) {
 		if o.SealConfig, err = textfile.Read(f.sealConfig); err != nil {
 			return nil, err
 		}
+		if len(o.SealConfig) == 0 {
+			return nil, fmt.Errorf("%s is empty; specify Vault's server configuration", f.sealConfig)
+		}
 	}
 	if err := forbidDumps(); err != nil {
 		return nil, fmt.Errorf("cannot disable core dumps: %w", err)
