@@ -92,6 +92,7 @@ func certificates(t *testing.T, s *raftSource) stages {
 		noError(t, list.CheckSignatureFrom(certificateOf(t, issuer)))
 		return list
 	}
+	var revocation fields
 	var old *x509.RevocationList
 	return stages{
 		held: func(t *testing.T, node *server) {
@@ -99,7 +100,7 @@ func certificates(t *testing.T, s *raftSource) stages {
 			equal(t, node.get(t, "root/issuer/retired"), s.get(t, "root/issuer/retired"), "usage")
 		},
 		change: func(t *testing.T) {
-			s.post(t, "pki/revoke", fields{"serial_number": revoked["serial_number"]})
+			revocation = s.post(t, "pki/revoke", fields{"serial_number": revoked["serial_number"]})
 			issuer = s.post(t, "pki/issuer/default", fields{"issuer_name": "issuing", "leaf_not_after_behavior": "truncate"})
 			s.must(t, "DELETE", "root/issuer/retired", nil)
 			s.must(t, "DELETE", "root/key/retired", nil)
@@ -108,8 +109,9 @@ func certificates(t *testing.T, s *raftSource) stages {
 		after: func(t *testing.T) {
 			equal(t, s.get(t, "pki/issuer/default"), issuer, "issuer_id", "issuer_name", "key_id", "ca_chain", "leaf_not_after_behavior")
 			noError(t, certificateOf(t, s.post(t, "pki/issue/web", name)).CheckSignatureFrom(certificateOf(t, issuer)))
+			equal(t, s.get(t, "pki/cert/"+revoked["serial_number"].(string)), revocation, "revocation_time")
 			list, want := crl(t), old.RevokedCertificateEntries[0]
-			if got := list.RevokedCertificateEntries; len(got) != 1 || got[0].SerialNumber.Cmp(want.SerialNumber) != 0 || !got[0].RevocationTime.Equal(want.RevocationTime) || list.Number.Cmp(old.Number) <= 0 {
+			if got := list.RevokedCertificateEntries; len(got) != 1 || got[0].SerialNumber.Cmp(want.SerialNumber) != 0 || list.Number.Cmp(old.Number) <= 0 {
 				t.Errorf("CRL %v has %v; Vault's CRL %v had %v", list.Number, got, old.Number, want)
 			}
 			s.post(t, "pki/revoke", fields{"serial_number": kept["serial_number"]})

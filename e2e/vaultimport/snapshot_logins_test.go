@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/dbtest"
+	"github.com/conclave-secrets/conclave/internal/ldaptest"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -38,6 +39,31 @@ func passwords(t *testing.T, s *raftSource) stages {
 			s.rejects(t, "POST", "auth/userpass/login/changed", first)
 			s.rejects(t, "POST", "auth/userpass/login/deleted", first)
 			former.rejects(t, "GET", lookupSelf, nil)
+		},
+	}
+}
+
+func directoryLogins(t *testing.T, s *raftSource) stages {
+	const login = "auth/ldap/login/ann"
+	d, password := ldaptest.OpenLDAP(t), fields{"password": ldaptest.Password()}
+	d.AddGroup("Admins", d.AddUser("Ann", password["password"].(string)))
+	s.post(t, "sys/auth/ldap", fields{"type": "ldap"})
+	s.post(t, "auth/ldap/config", d.AuthConfig())
+	group := s.post(t, "identity/group", fields{"name": "admins", "type": "external", "policies": "app"})
+	s.post(t, "identity/group-alias", fields{"name": "Admins", "canonical_id": group["id"], "mount_accessor": s.get(t, "sys/auth/ldap")["accessor"]})
+	s.post(t, "sys/mounts/ldap", fields{"type": "ldap"})
+	s.post(t, "ldap/config", d.EngineConfig())
+	session := s.as(t, login, password)
+	before := session.get(t, lookupSelf)
+	return stages{
+		held:   func(t *testing.T, node *server) { node.rejects(t, "POST", login, password) },
+		change: func(t *testing.T) { s.post(t, "ldap/role/ci", d.DynamicRole()) },
+		after: func(t *testing.T) {
+			equal(t, session.get(t, lookupSelf), before, "display_name", "path", "identity_policies")
+			session.post(t, "auth/token/renew-self", nil)
+			session.get(t, "secret/data/agent")
+			equal(t, s.post(t, login, password), before, "entity_id", "identity_policies")
+			s.get(t, "ldap/creds/ci")
 		},
 	}
 }
@@ -119,7 +145,7 @@ func tokens(t *testing.T, s *raftSource) stages {
 	short, note := s.with(string(long[bytes.LastIndex(long, []byte("hvs.")):][:28])), fields{"text": "hello"}
 	parent.post(t, "cubbyhole/a/note", note)
 	custom.post(t, "cubbyhole/a/note", note)
-	before := short.get(t, lookupSelf)
+	before, ofRole := short.get(t, lookupSelf), periodic.get(t, lookupSelf)
 	return stages{
 		held: func(t *testing.T, node *server) { node.with(parent.token).rejects(t, "GET", lookupSelf, nil) },
 		change: func(t *testing.T) {
@@ -133,6 +159,7 @@ func tokens(t *testing.T, s *raftSource) stages {
 				equal(t, holder.get(t, "cubbyhole/a/note"), note, "text")
 			}
 			equal(t, periodic.post(t, "auth/token/renew-self", nil), fields{"lease_duration": 3 * 3600.0}, "lease_duration")
+			equal(t, periodic.get(t, lookupSelf), ofRole, "path", "role")
 			child.get(t, "secret/data/agent")
 			twice.get(t, lookupSelf)
 			s.post(t, "auth/token/revoke-accessor", fields{"accessor": before["accessor"]})

@@ -69,7 +69,7 @@ func TestSnapshotReplacesARunningVault(t *testing.T) {
 	kinds := map[string]stages{
 		"passwords": passwords(t, s), "MFA": enrollments(t, s), "secret IDs": secretIDs(t, s), "tokens": tokens(t, s), "wrapping": wrappedResponses(t, s),
 		"database": databaseAccounts(t, s, db), "transit": transitKeys(t, s), "PKI": certificates(t, s), "SSH": sshCA(t, s), "TOTP": totpKeys(t, s),
-		"identity tokens": signingKeys(t, s), "KV": deletedVersions(t, s),
+		"identity tokens": signingKeys(t, s), "LDAP": directoryLogins(t, s), "KV": deletedVersions(t, s),
 	}
 	leaked, expiring := s.post(t, "auth/token/create", fields{"policies": []string{"app"}}), s.account(t, "database/creds/app")
 	c := harness.Start(t, harness.Options{Nodes: 1, Shares: 1, Threshold: 1})
@@ -80,6 +80,9 @@ func TestSnapshotReplacesARunningVault(t *testing.T) {
 	importWithInterruptions(t, s, c, first)
 	again := s.mustImport(t, c, first, "--tokens")
 	equal(t, again, fields{"copied": fields{}}, "copied")
+	if out, err := c.Try(s.token, "import", "verify", "--addr", s.address, "--ca-cert", s.caFile()); err != nil {
+		t.Errorf("%v\n%s", err, out)
+	}
 	s.post(t, "sys/rotate", nil) // later entries have another key
 	for _, name := range slices.Sorted(maps.Keys(kinds)) {
 		t.Run("rehearsal/"+name, func(t *testing.T) {

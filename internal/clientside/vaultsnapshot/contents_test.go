@@ -124,7 +124,7 @@ func TestHiddenFields(t *testing.T) {
 	r := recorded(t)
 	for address, want := range map[string][3]string{
 		"postgresql://ann:a%40b@db/app":             {"postgresql://{{username}}:{{password}}@db/app", "ann", "a@b"},
-		"ann:a@b%@tcp(db:3306)/":                    {"{{username}}:{{password}}@tcp(db:3306)/", "ann", "a@b%"},
+		"ann:a@b@tcp(db:3306)/":                     {"{{username}}:{{password}}@tcp(db:3306)/", "ann", "a@b"},
 		"postgresql://{{username}}:{{password}}@db": {},
 		"postgresql://db:5432/app?user=ann@db":      {},
 		"host=::1 user=ann@db":                      {},

@@ -127,8 +127,10 @@ func (s *tokenStore) resolve(t *token) {
 
 func (t *token) convert(m *Mount, parent *token) *conclavev1.ImportToken {
 	digest, auth := sha256.Sum256([]byte(t.ID)), t.lease.Auth
+	// Vault stores "userpass-ann". Conclave adds the method when it shows the name.
+	name := strings.TrimPrefix(strings.TrimPrefix(t.Name, strings.ReplaceAll(strings.TrimPrefix(m.Path, "auth/"), "/", "-")), "-")
 	out := &conclavev1.ImportToken{
-		Digest: digest[:], Accessor: t.Accessor, Role: t.roleIn(m), Path: t.Path, DisplayName: t.Name, Policies: t.Policies, Metadata: t.Meta,
+		Digest: digest[:], Accessor: t.Accessor, Role: t.roleIn(m), Path: t.Path, DisplayName: name, Policies: t.Policies, Metadata: t.Meta,
 		EntityId: t.Entity, BoundCidrs: t.CIDRs, Uses: uint32(cmp.Or(t.Uses, max(t.OldUses, 0))), Renewable: auth.Renewable,
 		Created: cmp.Or(t.Created, unix(t.lease.Issued)), Expires: unix(t.lease.Expires), TtlSeconds: seconds(t.TTL),
 		PeriodSeconds: seconds(cmp.Or(auth.Period, t.Period)), ExplicitMaxTtlSeconds: seconds(cmp.Or(auth.Limit, t.Limit, t.OldLimit)),
