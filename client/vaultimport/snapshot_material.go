@@ -151,7 +151,9 @@ func (t *transfer) attach(item *conclavev1.ImportItem) (missing string) {
 	case item.SecretId != nil:
 		owner = item.Mount + "/role/" + item.SecretId.Role
 	case item.SigningKey != nil:
-		owner = item.Key
+		if _, compared := t.met.Load(item.Key); compared || item.SigningKey.Name != "default" { // every cluster has that key
+			owner = item.Key
+		}
 	case item.Lease != nil:
 		if t.lostTokens[item.Lease.TokenAccessor] || len(t.Mounts) > 0 { // its account must still be removed
 			item.Lease.TokenAccessor = ""

@@ -138,7 +138,7 @@ func (s *Store) importedOrigin(tx *state.Tx, m *mount.Mount, r *peerv1.TokenReco
 		if suffix, ok := strings.CutPrefix(in.Path, createPath+"/"+in.Role+"/"); ok {
 			r.PathSuffix = suffix
 		}
-		r.Origin, r.Listed = rolesPrefix+in.Role, listing(role)
+		r.Path, r.Origin, r.Listed = createPath, rolesPrefix+in.Role, listing(role)
 		return nil
 	}
 	if m.Engine.Roles == nil {

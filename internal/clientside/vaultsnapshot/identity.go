@@ -43,13 +43,13 @@ func (c *Contents) readEnrollment(system directory, method, entity string, setti
 	}})
 }
 
-// readSigningKeys reads the keys that a role uses. Vault publishes no other key.
+// readSigningKeys reads the keys that Vault publishes for its roles, which include the default key.
 func (c *Contents) readSigningKeys(d directory) {
 	used, roles, keys := map[string]bool{}, d.sub("roles/"), d.sub("named_keys/")
 	for _, name := range roles.names() {
 		var role struct{ Key string }
 		roles.read(name, &role)
-		used[role.Key] = true
+		used[role.Key], used["default"] = true, true
 	}
 	for _, name := range keys.names() {
 		var k struct {
