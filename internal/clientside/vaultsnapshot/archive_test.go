@@ -109,6 +109,13 @@ func TestDamagedFiles(t *testing.T) {
 	forged := edited(string(meta), string(other), sum(meta), sum(other))
 	wantError(t, open(t, forged), "do not decrypt")
 	wantError(t, open(t, forged, r.keys...), "damaged")
+
+	// The two copies of the checksums can differ in their order.
+	line := func(name string) string {
+		at := bytes.Index(files, []byte("  "+name+"\n"))
+		return string(files[at-64 : at+2+len(name)])
+	}
+	check(t, open(t, edited(line("meta.json"), line("state.bin"), line("state.bin"), line("meta.json")), r.keys...))
 }
 
 func TestUnsupportedLayoutsAreNamed(t *testing.T) {

@@ -1,13 +1,14 @@
 package vaultsnapshot
 
 import (
-	"bytes"
 	"context"
 	"crypto/aes"
 	"crypto/cipher"
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/conclave-secrets/conclave/crypto/secret"
 )
@@ -42,7 +43,8 @@ func (a *Archive) Unseal(ctx context.Context, seal Seal) (Storage, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !bytes.Equal(sums, a.sums) {
+	// Vault writes the lines of each copy in random order.
+	if !slices.Equal(slices.Sorted(strings.Lines(string(sums))), slices.Sorted(strings.Lines(string(a.sums)))) {
 		return nil, errDamaged
 	}
 	stored, err := seal.Decrypt(ctx, message(a.entries[rootKeyPath]).field(1))
