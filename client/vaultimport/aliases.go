@@ -22,6 +22,13 @@ func (i *importer) alias(ctx context.Context, path, ownerPath string, theirs, ou
 	if len(theirs.Custom)+len(ours.Custom) > 0 {
 		input["custom_metadata"] = orEmpty(theirs.Custom)
 	}
+	if theirs.ID == "" { // the ledger cannot name it
+		if ours.ID != "" {
+			return nil
+		}
+		_, err := i.put(ctx, path, input)
+		return err
+	}
 	it := i.identityItem(path, path+"/id", theirs.ID, ours.ID, ownerPath+" (alias "+theirs.Name+")", input)
 	it.form, it.equal, it.notes[noteAlias] = aliasForm, maps.Equal(theirs.Custom, ours.Custom), theirs.meaning()
 	if r := i.ledger.get(it.path); r != nil && r.Notes[noteAlias] != theirs.meaning() { // its former self is listed, and must go first

@@ -57,6 +57,7 @@ func TestProductionProfileWithoutALedger(t *testing.T) {
 	}
 	from := vault(t, map[string]string{
 		"sys/mounts":                `{"team/": {"type": "kv", "options": {"version": "2"}}}`,
+		"sys/seal-status":           forbidden,
 		"sys/auth":                  `{"apps/": {"type": "approle"}}`,
 		"sys/mounts/auth/apps/tune": tuned,
 		"team/metadata/db":          `{"versions": {"1": {"created_time": "2025-01-01T00:00:00Z"}}}`,

@@ -328,6 +328,10 @@ func vault(t *testing.T, answers map[string]string) *vaultimport.Source {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		path := strings.TrimPrefix(r.URL.Path, "/v1/")
 		answer, ok := answers[path]
+		if path == "sys/seal-status" && !ok {
+			fmt.Fprint(w, `{"cluster_id": "5f0c1d52-7a39-4be1-9c64-0d8e2f6a7b13"}`)
+			return
+		}
 		if r.URL.Query().Has("list") && answer != forbidden {
 			var names []string
 			for other := range answers {

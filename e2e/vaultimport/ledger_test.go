@@ -176,7 +176,7 @@ func TestChangesAndRemovalsFollowTheSource(t *testing.T) {
 	}
 
 	// Unreadable is not removed.
-	m.write("sys/policies/acl/blind", fields{"policy": `path "*" { capabilities = ["read", "list"] }` + "\n" + rule("old/*", "deny")})
+	m.write("sys/policies/acl/blind", fields{"policy": `path "*" { capabilities = ["read", "list"] }` + "\n" + rule("old*", "deny")})
 	root := m.from
 	m.from = root.as(t, "auth/token/create", fields{"policies": []string{"blind"}})
 	m.run(final, "old/: no permission", "shared: somebody else")
