@@ -31,7 +31,7 @@ func (i *importer) alias(ctx context.Context, path, ownerPath string, theirs, ou
 	}
 	it := i.identityItem(path, path+"/id", theirs.ID, ours.ID, ownerPath+" (alias "+theirs.Name+")", input)
 	it.form, it.equal, it.notes[noteAlias] = aliasForm, maps.Equal(theirs.Custom, ours.Custom), theirs.meaning()
-	if r := i.ledger.get(it.path); r != nil && r.Notes[noteAlias] != theirs.meaning() { // its former self is listed, and must go first
+	if i.hasMoved(it.path, theirs) {
 		return nil
 	}
 	became, err := i.reconcile(ctx, it)
@@ -40,6 +40,13 @@ func (i *importer) alias(ctx context.Context, path, ownerPath string, theirs, ou
 		i.aliasesHere.Store(it.notes[noteID], true)
 	}
 	return err
+}
+
+// hasMoved reports whether the cluster still has an alias with its former name or owner. That one
+// is listed, and must go first.
+func (i *importer) hasMoved(path string, theirs alias) bool {
+	r := i.ledger.get(path)
+	return r != nil && r.Notes[noteAlias] != theirs.meaning() && !i.isPruned(r.Notes[noteID])
 }
 
 func (a alias) meaning() string { return digest([]string{a.Name, a.Owner, a.Path}) }
@@ -64,6 +71,8 @@ func (i *importer) entityAliases(ctx context.Context, path string, theirs, ours 
 			copied = ours.Aliases[n]
 		} else if !slices.ContainsFunc(free, a.is) {
 			continue
+		} else if theirs.Disabled && i.hasMoved("identity/entity-alias/id/"+a.ID, a) {
+			i.open(path, "it is disabled, but can log in here under the new name of an alias: remove the former alias, such as with --prune, and import again")
 		}
 		if err := i.alias(ctx, "identity/entity-alias", path, a, copied, ours.ID); err != nil {
 			return err

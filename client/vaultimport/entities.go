@@ -95,6 +95,24 @@ func (i *importer) entityItem(path string, theirs, ours *entity) item {
 	return it
 }
 
+// secondCopy ends the ledger path of an entity that got the new aliases of one that was changed
+// here.
+const secondCopy = "-copy"
+
+// reconcileCopy keeps the record of an earlier copy, so that its removal is still noticed.
+func (i *importer) reconcileCopy(ctx context.Context, it item) (outcome, error) {
+	if r := i.ledger.get(it.path); r != nil && (!it.exists || r.Notes[noteID] != it.notes[noteID]) {
+		earlier, err := i.stateOf(ctx, r)
+		if err != nil {
+			return behind, err
+		}
+		if earlier != nil {
+			it.path += secondCopy
+		}
+	}
+	return i.reconcile(ctx, it)
+}
+
 // refreshEntity reconciles and returns the copy of an entity, if only imports have written it.
 func (i *importer) refreshEntity(ctx context.Context, path string, theirs *entity, doubt string) (*entity, error) {
 	r := i.ledger.get(entityFolder + "/" + theirs.ID)
@@ -131,6 +149,7 @@ func (i *importer) entityState(ctx context.Context, path string) (json.RawMessag
 
 // entityGone also handles the entities that stand for surplus aliases, and go with their original.
 func (i *importer) entityGone(ctx context.Context, path string) (bool, error) {
+	path = strings.TrimSuffix(path, secondCopy)
 	for strings.HasSuffix(path, "-2") {
 		path = strings.TrimSuffix(path, "-2")
 	}
@@ -197,7 +216,7 @@ func (i *importer) settle(ctx context.Context, path string, theirs *entity, free
 		case copied:
 			it := i.entityItem(path, e, ours)
 			it.equal = true
-			_, err := i.reconcile(ctx, it)
+			_, err := i.reconcileCopy(ctx, it)
 			return ours, err
 		case !found && fresh == nil:
 			fresh = e
@@ -217,7 +236,7 @@ func (i *importer) settle(ctx context.Context, path string, theirs *entity, free
 	}
 	ours := *fresh
 	it := i.entityItem(path, fresh, new(entity))
-	if became, err := i.reconcile(ctx, it); err != nil || became == behind {
+	if became, err := i.reconcileCopy(ctx, it); err != nil || became == behind {
 		return nil, err
 	}
 	ours.ID, ours.Aliases = it.notes[noteID], nil
@@ -287,6 +306,9 @@ func (i *importer) lookUp(ctx context.Context, kind string, by map[string]any, i
 	}
 	if err != nil {
 		return false, err
+	}
+	if i.isPruned(strings.Trim(fieldOf(data, "id"), `"`)) {
+		return false, nil
 	}
 	return true, json.Unmarshal(data, into)
 }

@@ -226,10 +226,6 @@ func (i *importer) group(ctx context.Context, id string, done map[string]bool) e
 		i.left(path, "its members come from an auth method that is not imported")
 		return nil
 	}
-	var entities, groups []string
-	if !external {
-		entities, groups = translate(theirs.Entities, i.entities), translate(theirs.Groups, i.groupIDs)
-	}
 	if err := identity.CheckNamed(theirs.Name, theirs.Metadata, theirs.Policies); err != nil {
 		i.rejected(path, err)
 		return nil
@@ -238,9 +234,14 @@ func (i *importer) group(ctx context.Context, id string, done map[string]bool) e
 	if err != nil {
 		return err
 	}
+	if i.isPruned(ours.Alias.ID) {
+		ours.Alias = new(group).Alias
+	}
+	ours.Entities, ours.Groups = slices.DeleteFunc(ours.Entities, i.isPruned), slices.DeleteFunc(ours.Groups, i.isPruned)
+	entities, groups := i.members(entityFolder, theirs.Entities, ours.Entities, i.entities), i.members(groupFolder, theirs.Groups, ours.Groups, i.groupIDs)
 	input := map[string]any{"name": theirs.Name, "type": theirs.Type, "metadata": orEmpty(theirs.Metadata), "policies": append([]string{}, theirs.Policies...)}
 	if !external {
-		input["member_entity_ids"], input["member_group_ids"] = append([]string{}, entities...), append([]string{}, groups...)
+		input["member_entity_ids"], input["member_group_ids"] = entities, groups
 	}
 	it := i.identityItem("identity/group", groupFolder, id, ours.ID, path, input)
 	it.kind, it.form = "groups", groupForm
@@ -260,6 +261,18 @@ func (i *importer) group(ctx context.Context, id string, done map[string]bool) e
 		return nil
 	}
 	return i.alias(ctx, "identity/group-alias", path, alias, ours.Alias, it.notes[noteID])
+}
+
+// members returns the IDs that a group should have. A member that is unreadable or was changed here
+// stays, because the group may deny it something.
+func (i *importer) members(folder string, theirs, ours []string, ids map[string]string) []string {
+	all := append([]string{}, translate(theirs, ids)...)
+	for _, id := range theirs {
+		if copied := i.ledger.get(folder + "/" + id).GetNotes()[noteID]; copied != ids[id] && slices.Contains(ours, copied) {
+			all = append(all, copied)
+		}
+	}
+	return all
 }
 
 // translate turns ids of the source into those of the cluster, without those that stay behind.

@@ -163,6 +163,7 @@ func (i *importer) retire(ctx context.Context, r *record) error {
 
 func (i *importer) remove(ctx context.Context, r *record) error {
 	if i.DryRun {
+		i.prunedIDs.Store(r.Notes[noteID], true)
 		return nil
 	}
 	if remove := i.forms[r.Form].remove; remove != nil {
@@ -170,6 +171,11 @@ func (i *importer) remove(ctx context.Context, r *record) error {
 	}
 	_, err := i.to.Call(ctx, "delete", placeOf(r), nil)
 	return err
+}
+
+func (i *importer) isPruned(id string) bool {
+	_, ok := i.prunedIDs.Load(id)
+	return ok && id != ""
 }
 
 // inScope reports whether Options.Mounts selects a path.

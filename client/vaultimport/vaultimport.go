@@ -118,6 +118,8 @@ type importer struct {
 	// intact has the paths that readVerdicts found unchanged, and aliasesHere the cluster's IDs of
 	// the aliases in the ledger.
 	intact, aliasesHere sync.Map
+	// prunedIDs has the cluster's IDs of the identities that a dry run would have removed.
+	prunedIDs sync.Map
 	// partial says that the run does not allow a cut-over.
 	partial    atomic.Bool
 	abandoning bool

@@ -78,7 +78,7 @@ var variables = []struct {
 		{"AWS_REGION", "Region of STS at which an AWS login exchanges a web identity token for credentials."},
 		{"CONCLAVE_JWT_FILE", "File with the JWT for `CONCLAVE_AUTH`. It is read again, so it can be replaced at run time."},
 	}},
-	{"Import from Vault", "Only `conclave import vault` reads these variables. They describe the source server.", cli.Facts{
+	{"Import from Vault", "Only `conclave import vault` and `conclave import verify` read these variables. They describe the source server.", cli.Facts{
 		{"VAULT_ADDR", "URL of the server. `--addr` overrides it."},
 		{"VAULT_CACERT", "File with its CA certificate. `--ca-cert` overrides it."},
 		{"VAULT_NAMESPACE", "Namespace to import from. `--from-namespace` overrides it."},

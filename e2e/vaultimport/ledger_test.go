@@ -312,3 +312,40 @@ func TestDefaultsAndDebtsUnderTheProductionProfile(t *testing.T) {
 	}
 	m.has(true, "secret/data/a")
 }
+
+// An update must not take an entity that was changed here out of its groups, which can deny it
+// something. The alias of a removed entity must be free for its successor in the same run.
+func TestUpdatesKeepIdentitiesRestricted(t *testing.T) {
+	m := startMigration(t)
+	m.write("sys/auth/apps", fields{"type": "approle"})
+	accessor := m.from.must(t, "GET", "sys/auth/apps", nil)["accessor"]
+	add := func(name, alias string) (id, aliasID any) {
+		id = m.write("identity/entity", fields{"name": name})["id"]
+		return id, m.write("identity/entity-alias", fields{"name": alias, "canonical_id": id, "mount_accessor": accessor})["id"]
+	}
+	ann, _ := add("ann", "a")
+	bob, renamed := add("bob", "b")
+	add("former", "c")
+	m.write("identity/group/name/guests", fields{"member_entity_ids": []any{ann}})
+	m.run(vaultimport.Options{})
+
+	m.to.must(t, "POST", "identity/entity/name/ann", fields{"metadata": fields{"desk": "7"}})
+	m.write("identity/entity/name/bob", fields{"disabled": true})
+	m.write(fmt.Sprint("identity/entity-alias/id/", renamed), fields{"name": "robert", "canonical_id": bob, "mount_accessor": accessor})
+	const changed = "identity/entity/name/ann: different"
+	m.run(vaultimport.Options{}, changed, "identity/entity/name/bob: can log in", "identity/entity/name/bob: disables it", "identity/entity/name/bob (alias b): --prune")
+
+	m.from.must(t, "DELETE", "identity/entity/name/former", nil)
+	successor, _ := add("successor", "c")
+	m.write("identity/group/name/guests", fields{"member_entity_ids": []any{ann, successor}})
+	m.run(vaultimport.Options{Update: true, Prune: true, DryRun: true}, changed)
+	m.run(final, changed)
+	if members := m.to.must(t, "GET", "identity/group/name/guests", nil)["member_entity_ids"].([]any); !slices.Contains(members, ann) || !slices.Contains(members, successor) {
+		t.Errorf("the group has the members %v", members)
+	}
+	for alias, want := range map[string]any{"robert": bob, "c": successor} {
+		if got := m.to.must(t, "POST", "identity/lookup/entity", fields{"alias_name": alias, "alias_mount_accessor": accessor})["id"]; got != want {
+			t.Errorf("the alias %s belongs to %v, want %v", alias, got, want)
+		}
+	}
+}
