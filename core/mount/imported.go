@@ -3,6 +3,8 @@ package mount
 import (
 	"context"
 
+	"google.golang.org/protobuf/proto"
+
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/access"
@@ -63,4 +65,13 @@ func (s *Router) newEntry(ctx context.Context, call *engine.Call, m *conclavev1.
 		return e, s.keepAccessor(state.Whole(call.Tx).View, e, accessor)
 	}
 	return e, nil
+}
+
+// EnableImported carries out an authorized engine.ImpliedRequest that enables a mount or auth
+// method.
+func (s *Router) EnableImported(ctx context.Context, call *engine.Call, input proto.Message) (proto.Message, error) {
+	if in, ok := input.(*conclavev1.EnableAuthMethodRequest); ok {
+		return s.enableMethod(ctx, call, in)
+	}
+	return s.enableMount(ctx, call, input.(*conclavev1.EnableMountRequest))
 }

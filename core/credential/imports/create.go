@@ -3,13 +3,14 @@ package imports
 import (
 	"cmp"
 	"context"
-	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/iam/mfa"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
@@ -17,16 +18,23 @@ import (
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
-// The patterns of the built-in routes that take an access.KeptID.
-var (
-	mountPatterns    = []string{"mounts/*", "auth/*"}
-	identityPatterns = []string{"entity", "group", "entity-alias", "group-alias", "mfa/method/totp"}
-)
+// creator returns the function that creates a route's object with an access.KeptID, or nil.
+func (s *Store) creator(t mount.Target) func(context.Context, *engine.Call, proto.Message) (proto.Message, error) {
+	switch t.Route.Pattern {
+	case "mounts/*", "auth/*":
+		return s.Mounts.EnableImported
+	case "entity", "group", "entity-alias", "group-alias":
+		return s.Identities.CreateImported
+	case "mfa/method/totp":
+		return mfa.CreateImported
+	}
+	return nil
+}
 
 // creation returns the ordinary request that a request stands for.
 func (s *Store) creation(v *state.View, in *conclavev1.ImportCreateRequest) (t mount.Target, input proto.Message, err error) {
 	t, found := s.Mounts.Resolve(v, engine.Write, in.Target, func(*engine.Route) bool { return true })
-	if !found || !t.Mount.BuiltIn || engine.CheckPath(in.Target) != nil || !slices.Contains(slices.Concat(mountPatterns, identityPatterns), t.Route.Pattern) {
+	if !found || !t.Mount.BuiltIn || engine.CheckPath(in.Target) != nil || s.creator(t) == nil {
 		return t, nil, invalid("target must be the path that creates a mount, auth method, entity, group, alias or MFA method")
 	}
 	if in.Id == "" {
@@ -50,7 +58,7 @@ func (r *request) create(ctx context.Context, in *conclavev1.ImportCreateRequest
 	if err = cmp.Or(err, r.continueRun(in.Run)); err != nil {
 		return nil, err
 	}
-	isMount := slices.Contains(mountPatterns, t.Route.Pattern)
+	isMount := strings.HasPrefix(in.Target, "sys/")
 	if !isMount {
 		if err := r.Identities.CheckKeptID(r.tx, in.Id); err != nil {
 			return nil, err
@@ -59,7 +67,7 @@ func (r *request) create(ctx context.Context, in *conclavev1.ImportCreateRequest
 	call, called := *r.call, access.CalledBy(ctx)
 	call.Path, call.Route, call.Tx = t.Rest, t.Route, r.tx.Below(t.Mount.Prefix)
 	called.Path, called.Kept = in.Target, &access.KeptID{ID: in.Id}
-	if _, err := t.Route.Handle(access.With(ctx, r.caller, called), &call, input); err != nil {
+	if _, err := r.creator(t)(access.With(ctx, r.caller, called), &call, input); err != nil {
 		return nil, err
 	}
 	if !called.Kept.Taken {

@@ -133,6 +133,11 @@ func TestIDsAreKept(t *testing.T) {
 	r.Write("identity/group/id/"+groupID, `{"member_entity_ids": [%q]}`, own)
 	ann.Rejects(engine.Read, "sys/mounts", "", "")
 
+	external, alias := strings.Replace(annID, "0a", "e1", 1), strings.Replace(annID, "0a", "e2", 1)
+	r.create("identity/group", external, `{"name": "staff", "type": "external"}`)
+	r.create("identity/group-alias", alias, `{"name": "staff", "mount_accessor": "auth_approle_1a2b3c4d", "canonical_id": "`+external+`"}`)
+	r.shows("identity/group-alias/id/"+alias, external)
+
 	unused := strings.Replace(annID, "0a", "ff", 1)
 	for _, bad := range [][4]string{
 		{"identity/entity", groupID, `{"name": "eve"}`, "already has this ID"},

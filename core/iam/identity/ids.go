@@ -10,11 +10,15 @@ import (
 	"sort"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/google/uuid"
 
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -47,6 +51,20 @@ func (s *Store) CheckKeptID(tx *state.Tx, id string) error {
 		}
 	}
 	return nil
+}
+
+// CreateImported carries out an authorized engine.ImpliedRequest that creates an entity, group or
+// alias.
+func (s *Store) CreateImported(ctx context.Context, call *engine.Call, input proto.Message) (proto.Message, error) {
+	switch call.Route.Pattern {
+	case "entity":
+		return s.writeEntity(ctx, call, input.(*conclavev1.WriteEntityRequest))
+	case "group":
+		return s.writeGroup(ctx, call, input.(*conclavev1.WriteGroupRequest))
+	case "entity-alias":
+		return s.writeAlias(ctx, call, input.(*conclavev1.WriteAliasRequest))
+	}
+	return s.writeGroupAlias(ctx, call, input.(*conclavev1.WriteAliasRequest))
 }
 
 // rawID is the size of an ID, followed by its bytes. The zero value is no ID.

@@ -2,7 +2,10 @@ package mfa
 
 import (
 	"cmp"
+	"context"
 	"crypto/subtle"
+
+	"google.golang.org/protobuf/proto"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
@@ -35,4 +38,9 @@ func (s *Store) Import(call *engine.Call, in *conclavev1.ImportEnrollment, repla
 		return nil, fault.New(fault.AlreadyExists, "the entity has enrolled in this cluster")
 	}
 	return []string{path}, state.Write(tx, path, r, 0)
+}
+
+// CreateImported carries out an authorized engine.ImpliedRequest that creates a method.
+func CreateImported(ctx context.Context, call *engine.Call, input proto.Message) (proto.Message, error) {
+	return createMethod(ctx, call, input.(*conclavev1.MFAMethod))
 }
