@@ -65,7 +65,8 @@ func (i *importer) defaultOf(ctx context.Context, mount, kind string) error {
 		return err
 	}
 	// A mount makes its first issuer and key the defaults, which is nobody's choice.
-	chosen := chosenOf(ours)["default"] != nil && (!imported(ours) || owned(i.ledger.get(path)))
+	r := i.ledger.get(path)
+	chosen := chosenOf(ours)["default"] != nil && (!imported(ours) || owned(r) && !r.Pending)
 	_, err = i.reconcile(ctx, item{
 		kind: "settings", path: path, form: issuerForm, source: theirs, exists: chosen, write: i.writing(path, theirs),
 		equal: same(encode(ours), encode(chosenOf(maps.Clone(theirs)))),

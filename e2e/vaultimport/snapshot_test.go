@@ -100,9 +100,11 @@ func TestSnapshotReplacesARunningVault(t *testing.T) {
 	expires := time.Now().Add(ttl).Truncate(time.Second)
 	s.post(t, "sys/leases/renew", fields{"lease_id": expiring.Lease, "increment": ttl.Seconds()})
 	final := s.snapshot(t)
+	s.post(t, "sys/leases/renew", fields{"lease_id": expiring.Lease, "increment": "1h"}) // so only the node can remove the account
 	record(t, final, s.vault.Keys)
 	s.mustImport(t, c, final, "--tokens", "--update", "--prune")
 	s.handOver(t, c)
+	noError(t, expiring.logIn(db))
 	c.Run("", "import", "cutover", "--yes")
 
 	for _, name := range slices.Sorted(maps.Keys(kinds)) {
