@@ -59,7 +59,7 @@ func (d *databases) credentials(ctx context.Context, call *engine.Call, _ *concl
 	if err := keepNewAccount(call.Tx, t.id, out.Username); err != nil {
 		return nil, err
 	}
-	recordOrigin(call.Tx, t, out.Username)
+	recordOrigin(call.Tx, t, out.Username, t.addresses())
 	call.Audit("username", out.Username)
 	return out, nil
 }

@@ -43,8 +43,10 @@ func (d *databases) importLease(_ context.Context, call *engine.Call, item *conc
 		Connection: c.id, Username: in.Username, Role: in.Role, Revocation: r.RevocationStatements, Renewal: r.RenewStatements, ReassignOwnedTo: r.ReassignOwnedTo,
 	}
 	call.Lease = &engine.Lease{MaxTTL: time.Duration(r.MaxTtl) * time.Second, End: *intentOf(dropAccount, end), Renew: renewAccount}
-	recordOrigin(call.Tx, t, in.Username)
-	return []string{accountPath + subject(c.id, in.Username)}, nil
+	// Parsing the connection's URL costs more than the rest of a lease.
+	addresses, err := engine.Derived(call, connectionPath+c.id, func() ([]string, error) { return t.addresses(), nil })
+	recordOrigin(call.Tx, t, in.Username, addresses)
+	return []string{accountPath + subject(c.id, in.Username)}, err
 }
 
 // keepRotationTime continues the schedule that a static role has in Vault.

@@ -124,8 +124,8 @@ func (d *databases) staticRoleOnServer(tx engine.Tx, t *target, usernames ...str
 }
 
 // recordOrigin stores the server of a new account in the account's record.
-func recordOrigin(tx engine.Tx, t *target, username string) {
-	tx.Put(accountPath+subject(t.id, username), &engine.Record{Value: []byte(strings.Join(t.addresses(), ","))})
+func recordOrigin(tx engine.Tx, t *target, username string, addresses []string) {
+	tx.Put(accountPath+subject(t.id, username), &engine.Record{Value: []byte(strings.Join(addresses, ","))})
 }
 
 // originOf returns the addresses at which an account was created. Release 0.2.0 stored none.
