@@ -174,7 +174,7 @@ func importWithInterruptions(t *testing.T, s *raftSource, c *harness.Cluster, fi
 		_, err := vaultimport.Run(ctx, &vaultimport.Source{Address: s.address, Token: s.token, HTTP: s.client}, cluster, vaultimport.Options{
 			Snapshot: snapshot,
 			Progress: func(string) {
-				if writes.Add(1) > int64(run+testsize.Rounds(0, 12)) {
+				if writes.Add(1) > int64(run+testsize.Rounds(0, 24)) {
 					cancel()
 				}
 			},
