@@ -69,7 +69,7 @@ func TestSnapshotReplacesARunningVault(t *testing.T) {
 	kinds := map[string]stages{
 		"passwords": passwords(t, s), "MFA": enrollments(t, s), "secret IDs": secretIDs(t, s), "tokens": tokens(t, s), "wrapping": wrappedResponses(t, s),
 		"database": databaseAccounts(t, s, db), "transit": transitKeys(t, s), "PKI": certificates(t, s), "SSH": sshCA(t, s), "TOTP": totpKeys(t, s),
-		"identity tokens": signingKeys(t, s), "KV": deletedVersions(t, s),
+		"identity tokens": signingKeys(t, s), "LDAP": directoryLogins(t, s), "KV": deletedVersions(t, s),
 	}
 	leaked, expiring := s.post(t, "auth/token/create", fields{"policies": []string{"app"}}), s.account(t, "database/creds/app")
 	c := harness.Start(t, harness.Options{Nodes: 1, Shares: 1, Threshold: 1})
@@ -80,6 +80,9 @@ func TestSnapshotReplacesARunningVault(t *testing.T) {
 	importWithInterruptions(t, s, c, first)
 	again := s.mustImport(t, c, first, "--tokens")
 	equal(t, again, fields{"copied": fields{}}, "copied")
+	if out, err := c.Try(s.token, "import", "verify", "--addr", s.address, "--ca-cert", s.caFile()); err != nil {
+		t.Errorf("%v\n%s", err, out)
+	}
 	s.post(t, "sys/rotate", nil) // later entries have another key
 	for _, name := range slices.Sorted(maps.Keys(kinds)) {
 		t.Run("rehearsal/"+name, func(t *testing.T) {
@@ -97,9 +100,11 @@ func TestSnapshotReplacesARunningVault(t *testing.T) {
 	expires := time.Now().Add(ttl).Truncate(time.Second)
 	s.post(t, "sys/leases/renew", fields{"lease_id": expiring.Lease, "increment": ttl.Seconds()})
 	final := s.snapshot(t)
+	s.post(t, "sys/leases/renew", fields{"lease_id": expiring.Lease, "increment": "1h"}) // so only the node can remove the account
 	record(t, final, s.vault.Keys)
 	s.mustImport(t, c, final, "--tokens", "--update", "--prune")
 	s.handOver(t, c)
+	noError(t, expiring.logIn(db))
 	c.Run("", "import", "cutover", "--yes")
 
 	for _, name := range slices.Sorted(maps.Keys(kinds)) {
@@ -169,7 +174,7 @@ func importWithInterruptions(t *testing.T, s *raftSource, c *harness.Cluster, fi
 		_, err := vaultimport.Run(ctx, &vaultimport.Source{Address: s.address, Token: s.token, HTTP: s.client}, cluster, vaultimport.Options{
 			Snapshot: snapshot,
 			Progress: func(string) {
-				if writes.Add(1) > int64(run+testsize.Rounds(0, 12)) {
+				if writes.Add(1) > int64(run+testsize.Rounds(0, 24)) {
 					cancel()
 				}
 			},
