@@ -1,5 +1,5 @@
 // Package redact removes recognizable credentials from text that is about to be logged or sent in
-// an event: private keys, Conclave's own tokens and the passwords of URLs.
+// an event: private keys, own and imported tokens, and the passwords of URLs.
 package redact
 
 import (
@@ -13,13 +13,13 @@ import (
 
 const (
 	// minCredential is the length of the shortest token. Keys are longer.
-	minCredential = 34
+	minCredential = 28
 	// lookahead bounds the work of Truncate for a long text.
 	lookahead = 16 << 10
 )
 
 var (
-	ownToken = regexp.MustCompile(`(cv[sbpa]_|cjt_|cv-enroll\.|conclave-g\d+-s\d+-)[\w-]{30,}|(whsec_)[\w+/=]{30,}`)
+	ownToken = regexp.MustCompile(`(cv[sbpa]_|cjt_|cv-enroll\.|conclave-g\d+-s\d+-)[\w-]{30,}|(whsec_)[\w+/=]{30,}|(hvs\.)[\w-]{24,}`)
 	// Cleaning a path leaves one slash after the scheme. A password with an unescaped slash is
 	// recognized unless it starts like a port.
 	userPassword = regexp.MustCompile(`(://?[^/:\s\[]*:)([^/\s]+|(?:/|\d*[^\d/\s",])[^\s"@]*)@`)
@@ -80,11 +80,11 @@ func containsAny(text string, parts ...string) bool {
 }
 
 func tokens(text string) string {
-	if !containsAny(text, "cv", "cjt_", "whsec_", "conclave-g") {
+	if !containsAny(text, "cv", "hvs.", "cjt_", "whsec_", "conclave-g") {
 		return text
 	}
 	return ownToken.ReplaceAllStringFunc(text, func(token string) string {
-		return ownToken.ReplaceAllString(token, "$1$2") + digest(token)
+		return ownToken.ReplaceAllString(token, "$1$2$3") + digest(token)
 	})
 }
 
