@@ -185,7 +185,7 @@ func (op *Op) decode(r *engine.Route) (proto.Message, error) {
 		return nil, err
 	}
 	if in, ok := op.Input.(*conclavev1.CallRequest); ok && in.IgnoreUnknown {
-		known, ignored, err := r.Known(text)
+		known, ignored, err := r.KnownAt(op.Path, text)
 		if err != nil {
 			return nil, err
 		}

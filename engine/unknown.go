@@ -23,6 +23,12 @@ import (
 // the contract lists the fields of Vault's that are no limits. What is wrong besides is for Decode
 // to refuse.
 func (r *Route) Known(text []byte) (known []byte, ignored []string, err error) {
+	return r.KnownAt("", text)
+}
+
+// KnownAt is Known for a request to a path. It does not report fields that repeat a part of the
+// path, because a warning turns the status 204 into 200.
+func (r *Route) KnownAt(path string, text []byte) (known []byte, ignored []string, err error) {
 	if len(text) == 0 || r.Shape.Decode != nil {
 		return text, nil, nil
 	}
@@ -30,13 +36,14 @@ func (r *Route) Known(text []byte) (known []byte, ignored []string, err error) {
 	if _, free := in.(*conclavev1.Json); free {
 		return text, nil, nil
 	}
-	k := knower{strict: (r.Verb == Write || r.Verb == Patch) && !r.Anonymous}
+	k := knower{path: path, strict: (r.Verb == Write || r.Verb == Patch) && !r.Anonymous}
 	known, err = k.object(in, text)
 	slices.Sort(k.ignored)
 	return known, k.ignored, err
 }
 
 type knower struct {
+	path    string
 	strict  bool
 	ignored []string
 }
@@ -54,7 +61,7 @@ func (k *knower) object(in proto.Message, text []byte) ([]byte, error) {
 		case value == nil: // deleted below
 		case f == nil || f.Name() == Given:
 			delete(given, name)
-			if saysNothing(value) {
+			if saysNothing(value) || k.repeatsPath(name, value) {
 				continue
 			}
 			if k.strict && !ignorable(in, name) {
@@ -84,6 +91,17 @@ func (k *knower) object(in proto.Message, text []byte) ([]byte, error) {
 
 // inPath are Vault's names for what stands in a path. Some clients send that as fields, too.
 var inPath = []string{"alias_identifier", "mount_point", "name", "path", "path_prefix", "role_name", "urlalgorithm", "urlbytes", "username"}
+
+// onlyInPath are such names that could be a restriction if their value is not the path's.
+var onlyInPath = []string{"account_id", "role"}
+
+func (k *knower) repeatsPath(name string, value json.RawMessage) bool {
+	var text string
+	if !slices.Contains(inPath, name) && !slices.Contains(onlyInPath, name) || json.Unmarshal(value, &text) != nil || k.path == "" {
+		return false
+	}
+	return strings.Contains(strings.ToLower("/"+k.path+"/"), strings.ToLower("/"+strings.Trim(text, "/")+"/"))
+}
 
 func ignorable(m proto.Message, name string) bool {
 	return slices.Contains(inPath, name) || slices.Contains(proto.GetExtension(m.ProtoReflect().Descriptor().Options(), conclavev1.E_Ignorable).([]string), name)

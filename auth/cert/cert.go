@@ -41,6 +41,11 @@ var roles = engine.Collection[*conclavev1.CertRole]{
 		}
 		return warnOfIssuingRoles(call, r)
 	},
+	Show: func(call *engine.Call, r *conclavev1.CertRole) {
+		if call.VaultAPI && r.DisplayName == "" {
+			r.DisplayName = auth.Display(call.Path)
+		}
+	},
 }
 
 // method has what a node remembers. All of it can be worked out or asked for again.

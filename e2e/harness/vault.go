@@ -38,6 +38,8 @@ type Vault struct {
 	// Dir is a folder that the test may use, too.
 	Dir  string
 	PIDs []int
+	// Shares are the unseal keys.
+	Shares []string
 }
 
 // VaultProgram returns the path of Vault 2.0.1, the reference. Without it the test is skipped.
@@ -68,7 +70,7 @@ func StartVault(t testing.TB, nodes int) *Vault {
 		Root string   `json:"root_token"`
 	}
 	v.await("PUT", "sys/init", map[string]int{"secret_shares": 1, "secret_threshold": 1}, &made)
-	v.Token = made.Root
+	v.Token, v.Shares = made.Root, made.Keys
 	unseal := map[string]string{"key": made.Keys[0]}
 	v.await("PUT", "sys/unseal", unseal, nil)
 	v.await("POST", "sys/mounts/secret", map[string]any{"type": "kv", "options": map[string]string{"version": "2"}}, nil)

@@ -3,6 +3,7 @@ package kv
 import (
 	"cmp"
 	"context"
+	"fmt"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
@@ -96,18 +97,24 @@ func checkObject(value []byte) error {
 }
 
 // compare refuses a write that was made for another version than the current one. Its errors begin
-// as Vault's do, by which programs know them.
+// as Vault's do. Clients of Vault's API get no advice, because some match the end of the message.
 func (e *edit) compare(want *uint32) error {
 	const differs = "check-and-set parameter did not match the current version"
+	reject := func(kind fault.Kind, message, advice string, args ...any) error {
+		if !e.call.VaultAPI {
+			message += ": " + fmt.Sprintf(advice, args...)
+		}
+		return fault.New(kind, "%s", message)
+	}
 	switch {
 	case want == nil && (e.casRequired || e.config.CasRequired):
-		return fault.New(fault.Precondition, "check-and-set parameter required for this call: specify the current version, which is %d", e.index.Version)
+		return reject(fault.Precondition, "check-and-set parameter required for this call", "specify the current version, which is %d", e.index.Version)
 	case want == nil || *want == e.index.Version:
 		return nil
 	case *want == 0:
-		return fault.New(fault.Conflict, "%s: the secret exists, and the current version is %d", differs, e.index.Version)
+		return reject(fault.Conflict, differs, "the secret exists, and the current version is %d", e.index.Version)
 	}
-	return fault.New(fault.Conflict, "%s: the current version is %d, not %d; read it and try again", differs, e.index.Version, *want)
+	return reject(fault.Conflict, differs, "the current version is %d, not %d; read it and try again", e.index.Version, *want)
 }
 
 func (e *edit) trim(kind kind, value []byte) []byte {

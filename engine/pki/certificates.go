@@ -114,7 +114,7 @@ func revokedSerials(tx engine.Tx, after string) iter.Seq2[string, *engine.Index]
 	return func(yield func(string, *engine.Index) bool) {
 		last := after
 		for path, index := range tx.Scan(revokedPrefix, revokedPrefix+after) {
-			if serial, _, _ := strings.Cut(path[len(revokedPrefix):], "/"); serial != last {
+			if serial, _, _ := strings.Cut(path[len(revokedPrefix):], "/"); serial != last && index.Version != tidied {
 				if last = serial; !yield(serial, index) {
 					return
 				}

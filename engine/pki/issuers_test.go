@@ -1,6 +1,7 @@
 package pki_test
 
 import (
+	"crypto/x509"
 	"slices"
 	"strings"
 	"testing"
@@ -195,5 +196,26 @@ func TestIssuersBelowARevokedIssuerStop(t *testing.T) {
 		}
 		m.now = m.now.Add(2 * time.Hour)
 		m.rejects("issue/web", cn("a.example.com"), want)
+	}
+}
+
+// The 72 hours that CRLs need also applied to the certificate and to the list of revocations.
+func TestTidyWithAShortSafetyBuffer(t *testing.T) {
+	t.Parallel()
+	m := newCA(t)
+	count := func(path string) int { return len(m.ok(engine.List, path, nil).(*conclavev1.NameList).Keys) }
+	leaf := m.ok(engine.Write, "issue/web", cn("a.example.com")).(interface{ GetSerialNumber() string })
+	m.write("revoke", fields{"serial_number": leaf.GetSerialNumber()})
+	short := fields{"tidy_revoked_certs": true, "safety_buffer": "1s"}
+	if m.write("tidy", short); count("certs") != 2 || count("certs/revoked") != 1 {
+		t.Fatal("an unexpired certificate was removed")
+	}
+	m.advance(2 * time.Hour)
+	if m.write("tidy", short); count("certs") != 1 || count("certs/revoked") != 0 {
+		t.Errorf("%d certificates and %d revocations are left", count("certs"), count("certs/revoked"))
+	}
+	m.ok(engine.Read, "crl/rotate", nil)
+	if list := must(x509.ParseRevocationList(m.ok(engine.Read, "crl", nil).(*conclavev1.RawResponse).Body)); len(list.RevokedCertificateEntries) != 1 {
+		t.Error("the CRL must list a certificate once more after it expires")
 	}
 }

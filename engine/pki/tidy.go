@@ -3,6 +3,7 @@ package pki
 import (
 	"cmp"
 	"context"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -80,8 +81,10 @@ func tidyStatus(call *engine.Call) (*conclavev1.PKITidyStatus, error) {
 	for range call.Tx.Scan(certPrefix, "") {
 		r.Status.CurrentCertStoreCount++
 	}
-	for range call.Tx.Scan(revokedPrefix, "") {
-		r.Status.CurrentRevokedCertCount++
+	for _, x := range call.Tx.Scan(revokedPrefix, "") {
+		if x.Version != tidied {
+			r.Status.CurrentRevokedCertCount++
+		}
 	}
 	return r.Status, err
 }
@@ -175,28 +178,55 @@ func continueTidy(call *engine.Call) error {
 	return tidyStep(call, r)
 }
 
+// tidied is the Index.Version of a revocation that is kept only for CRLs; see keepRevocations.
+const tidied = 1
+
+// tidyRevocation removes an expired revocation, or hides it while CRLs need it.
+func tidyRevocation(call *engine.Call, path string, x engine.Index, withCertificate bool) error {
+	if needed := time.Unix(x.Expires, 0).Add(keepRevocations); needed.Before(engine.VerifiedTime(call.Tx, call.Now)) {
+		call.Tx.Delete(path)
+	} else if x.Version != tidied {
+		x.Version = tidied
+		call.Tx.Put(path, &engine.Record{Index: x.DeletedAt(needed)})
+	}
+	if !withCertificate {
+		return nil
+	}
+	serial, _, _ := strings.Cut(path[len(revokedPrefix):], "/")
+	stored, ok, err := call.Tx.Get(certPrefix + serial)
+	if ok && stored.Index.Expires == x.Expires { // another CA can use the same serial number
+		call.Tx.Delete(certPrefix + serial)
+	}
+	return err
+}
+
 // tidyStep removes one batch, and plans the next.
 func tidyStep(call *engine.Call, r *conclavev1.PKITidyRecord) error {
 	s, removed := r.Status, 0
 	for _, kind := range []struct { // in the order of their paths
 		wanted bool
 		prefix string
-		buffer time.Duration
 		count  *uint64
 	}{
-		{s.TidyRevokedCerts, revokedPrefix, max(seconds(s.SafetyBuffer), keepRevocations), &s.RevokedCertDeletedCount},
-		{s.TidyCertStore, certPrefix, seconds(s.SafetyBuffer), &s.CertStoreDeletedCount},
+		{s.TidyRevokedCerts, revokedPrefix, &s.RevokedCertDeletedCount},
+		{s.TidyCertStore, certPrefix, &s.CertStoreDeletedCount},
 	} {
 		if !kind.wanted {
 			continue
 		}
-		limit := engine.VerifiedTime(call.Tx, call.Now).Add(-kind.buffer).Unix()
+		limit := engine.VerifiedTime(call.Tx, call.Now).Add(-seconds(s.SafetyBuffer)).Unix()
 		for path, x := range call.Tx.Scan(kind.prefix, r.Cursor) {
 			if x.Expires == 0 || x.Expires >= limit {
 				continue
 			}
-			call.Tx.Delete(path)
-			*kind.count++
+			if kind.prefix == certPrefix {
+				call.Tx.Delete(path)
+			} else if err := tidyRevocation(call, path, *x, !r.Automatic); err != nil {
+				return err
+			}
+			if x.Version != tidied {
+				*kind.count++
+			}
 			if removed++; removed == tidyBatch {
 				r.Cursor = path
 				engine.Plan(call.Tx, call.Now, dueTidy)

@@ -28,6 +28,10 @@ func decodeRole(text []byte) (proto.Message, error) {
 	if err != nil {
 		return nil, err
 	}
+	// Vault has removed dynamic keys and ignores their fields, which its clients still send.
+	for _, retired := range []string{"admin_user", "install_script", "key", "key_bits", "key_option_specs"} {
+		delete(given, retired)
+	}
 	if err := engine.CheckKnown(r, given); err != nil {
 		return nil, err
 	}

@@ -139,6 +139,9 @@ func (x *exchange) succeed(op *core.Op, result core.Result) {
 		if route := x.endpoint.Route; route.Vault.Status != nil && e.Data != nil {
 			status = route.Vault.Status(lease.Answer(result.Output))
 		}
+		if status == http.StatusNoContent && len(e.Warnings) > 0 {
+			status, e.Data = http.StatusOK, nil
+		}
 		x.shape(e)
 		x.tell(status, e)
 	}

@@ -20,6 +20,9 @@ type endpoint struct {
 	path, method, verdict, remark string
 	pattern                       *regexp.Regexp
 	fixed                         int
+	// compared says that Vault has accepted a client's request, and measured are the differences.
+	compared bool
+	measured []string
 }
 
 func endpoints(t *testing.T) (all []*endpoint) {
@@ -63,6 +66,23 @@ func writes(method string) string {
 	return method
 }
 
+// matching returns the endpoint of a request, followed by its form with ?list=true if it has one.
+func matching(all []*endpoint, method, path string) []*endpoint {
+	var best *endpoint
+	for _, e := range all {
+		if writes(e.method) == writes(method) && e.pattern.MatchString("/"+path) && (best == nil || e.fixed > best.fixed) {
+			best = e
+		}
+	}
+	if best == nil {
+		return nil
+	}
+	if i := slices.IndexFunc(all, func(e *endpoint) bool { return e.path == best.path+"?list=true" }); i >= 0 {
+		return []*endpoint{best, all[i]}
+	}
+	return []*endpoint{best}
+}
+
 // played returns which endpoints the exchanges show, by a request that was answered as it should.
 func played(t *testing.T, all []*endpoint) map[*endpoint]bool {
 	t.Helper()
@@ -86,19 +106,8 @@ func played(t *testing.T, all []*endpoint) map[*endpoint]bool {
 			if method == "GET" && strings.Contains(query, "list=true") {
 				method = "LIST"
 			}
-			var best *endpoint
-			for _, e := range all {
-				if writes(e.method) == method && e.pattern.MatchString("/"+path) && (best == nil || e.fixed > best.fixed) {
-					best = e
-				}
-			}
-			if best != nil {
-				shown[best] = true
-			}
-			for _, e := range all { // a list by GET is documented as an endpoint of its own here and there
-				if best != nil && e.path == best.path+"?list=true" {
-					shown[e] = true
-				}
+			for _, e := range matching(all, method, path) {
+				shown[e] = true
 			}
 		}
 	}
@@ -112,6 +121,7 @@ func TestEndpoints(t *testing.T) {
 	t.Parallel()
 	all := endpoints(t)
 	shown := played(t, all)
+	checkComparison(t, all)
 	c := clienttest.Start(t, 1)
 	u := newUser(t, c, c.RootToken)
 	u.do("POST", "sys/auth/aws", `{"type": "aws"}`)
@@ -122,7 +132,7 @@ func TestEndpoints(t *testing.T) {
 	u.do("POST", "sys/mounts/transit", `{"type": "transit"}`)
 	for _, e := range all {
 		switch e.verdict {
-		case "same", "differs":
+		case "same", "differs", "not compared":
 			if !shown[e] {
 				t.Errorf("%s %s is called %q, but no exchange in testdata shows it", e.method, e.path, e.verdict)
 			}
@@ -146,7 +156,7 @@ func TestEndpoints(t *testing.T) {
 				t.Errorf("%s %s is not served, and answers %d %v", e.method, e.path, status, answer)
 			}
 		default:
-			t.Errorf("%s %s: the verdict is same, differs, not yet or never", e.method, e.path)
+			t.Errorf("%s %s: the verdict is same, differs, not compared, not yet or never", e.method, e.path)
 		}
 	}
 	document(t, all)
@@ -199,6 +209,7 @@ func document(t *testing.T, all []*endpoint) {
 	for _, e := range all {
 		count[e.verdict]++
 	}
+	served := len(all) - count["not yet"] - count["never"]
 	input, err := os.ReadFile("testdata/input.md")
 	if err != nil {
 		t.Fatal(err)
@@ -226,23 +237,24 @@ Every node serves Vault's HTTP API on port 8200. Set VAULT_ADDR to a node's addr
 Vault and OpenBao document %d endpoints. Conclave serves %d of them. The tables below give the reason for each of the other %d.
 The count omits Vault plugins that Conclave has no part of and the tables do not name, such as Azure, Google Cloud and Consul, and most Vault Enterprise endpoints.
 
-| Area | Same | Differs | Not yet | Not planned |
-|---|--:|--:|--:|--:|
-`, len(all), count["same"]+count["differs"], count["not yet"]+count["never"])
+| Area | Same | Differs | Not compared | Not yet | Not planned |
+|---|--:|--:|--:|--:|--:|
+`, len(all), served, count["not yet"]+count["never"])
 	for _, a := range areas {
 		n := map[string]int{}
 		fmt.Fprintf(&details, "\n### %s\n\n| Endpoint | Status | Notes |\n|---|---|---|\n", a.name)
 		for _, e := range byArea[a.name] {
 			n[e.verdict]++
-			fmt.Fprintf(&details, "| %s `%s` | %s | %s |\n", e.method, e.path, strings.Replace(e.verdict, "never", "not planned", 1), e.remark)
+			fmt.Fprintf(&details, "| %s `%s` | %s | %s |\n", e.method, e.path, strings.Replace(e.verdict, "never", "not planned", 1), e.notes())
 		}
 		anchor := strings.ToLower(strings.ReplaceAll(a.name, " ", "-"))
-		fmt.Fprintf(&b, "| [%s](#%s) | %d | %d | %d | %d |\n", a.name, anchor, n["same"], n["differs"], n["not yet"], n["never"])
+		fmt.Fprintf(&b, "| [%s](#%s) | %d | %d | %d | %d | %d |\n", a.name, anchor, n["same"], n["differs"], n["not compared"], n["not yet"], n["never"])
 	}
-	fmt.Fprintf(&b, `| Total | %d | %d | %d | %d |
+	fmt.Fprintf(&b, `| Total | %d | %d | %d | %d | %d |
 
-- **Same**: the endpoint behaves as in Vault.
+- **Same**: a released client got the same statuses and response shapes from Vault; see [the comparison](#comparison-with-vault).
 - **Differs**: the endpoint is served, with the difference given in its notes.
+- **Not compared**: the endpoint is served and follows the documentation of Vault or OpenBao, but the comparison does not cover it.
 - **Not yet**: the endpoint returns the error "not available yet". Its notes say what is missing, and name an alternative if there is one.
 - **Not planned**: the endpoint returns an error. Its notes give the reason.
 
@@ -250,7 +262,7 @@ The directory transport/vaulthttp/testdata/exchanges has a tested request and re
 
 %s
 ## Endpoints
-%s`, count["same"], count["differs"], count["not yet"], count["never"], input, &details)
+%s`, count["same"], count["differs"], count["not compared"], count["not yet"], count["never"], input, &details)
 	front, err := os.ReadFile(readme)
 	if err != nil {
 		t.Fatal(err)
@@ -258,7 +270,7 @@ The directory transport/vaulthttp/testdata/exchanges has a tested request and re
 	if !figure.Match(front) {
 		t.Errorf("%s does not state the number of endpoints", readme)
 	}
-	counted := figure.ReplaceAllString(string(front), fmt.Sprintf("serves %d of the %d", count["same"]+count["differs"], len(all)))
+	counted := figure.ReplaceAllString(string(front), fmt.Sprintf("serves %d of the %d", served, len(all)))
 	if *rewrite {
 		if err := errors.Join(os.WriteFile(compatibility, []byte(b.String()), 0o600), os.WriteFile(readme, []byte(counted), 0o600)); err != nil {
 			t.Fatal(err)

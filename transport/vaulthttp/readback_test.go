@@ -187,7 +187,7 @@ func TestBodyMayRepeatThePath(t *testing.T) {
 	t.Parallel()
 	c := clienttest.Start(t, 1)
 	u := newUser(t, c, c.RootToken)
-	for _, kind := range []string{"approle", "userpass", "cert", "jwt", "kubernetes"} {
+	for _, kind := range []string{"approle", "aws", "userpass", "cert", "jwt", "kubernetes"} {
 		u.ok("POST", "sys/auth/"+kind, fmt.Sprintf(`{"type": %q, "path": %[1]q}`, kind))
 	}
 	accessor := at(u.ok("GET", "sys/auth/userpass", ""), "data.accessor")
@@ -232,6 +232,9 @@ func TestBodyMayRepeatThePath(t *testing.T) {
 		{"auth/cert/certs/:name=a", fmt.Sprintf(`"certificate": %q`, testca.New(t, "ca").PEM())},
 		{"auth/jwt/role/:name=a", `"role_type": "jwt", "user_claim": "sub", "bound_subject": "a"`},
 		{"auth/kubernetes/role/:name=a", `"bound_service_account_names": "a", "bound_service_account_namespaces": "a"`},
+		{"auth/aws/role/:role=a", `"bound_iam_principal_arn": "arn:aws:iam::123456789012:role/a", "resolve_aws_unique_ids": false`},
+		{"auth/aws/config/sts/:account_id=123456789012", `"sts_role": "arn:aws:iam::123456789012:role/a"`},
+		{"identity/oidc/key/:name=a", `"algorithm": "ES256"`},
 		{"identity/entity/id/:id=" + entity, ""},
 		{"identity/entity/name/:name=b", ""},
 		{"identity/group/id/:id=" + group, ""},
@@ -246,7 +249,7 @@ func TestBodyMayRepeatThePath(t *testing.T) {
 			}
 		}
 		body := "{" + strings.TrimPrefix(strings.Join(fields, ","), ",") + "}"
-		if status, response := u.do("POST", strings.Join(segments, "/"), body); status/100 != 2 {
+		if status, response := u.do("POST", strings.Join(segments, "/"), body); status/100 != 2 || strings.Contains(at(response, "warnings"), "ignored") {
 			t.Errorf("%s: %d %v", c[0], status, response)
 		}
 	}

@@ -3,6 +3,7 @@ package identity
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"strings"
 
@@ -18,10 +19,10 @@ import (
 
 func (s *Store) aliasRoutes() []engine.Route {
 	return []engine.Route{
-		engine.Handle(engine.Write, "entity-alias", "create an entity alias", s.writeAlias).Assigning(engine.Assignment{Sudo: true}),
+		engine.Handle(engine.Write, "entity-alias", "create an entity alias", s.writeAlias).InVault(writeInVault).Assigning(engine.Assignment{Sudo: true}),
 		engine.Handle(engine.List, "entity-alias/id", "list aliases", s.listAliases),
 		engine.Handle(engine.Read, "entity-alias/id/*", "read an alias", s.readAlias).Shaped(aliasShape),
-		engine.Handle(engine.Write, "entity-alias/id/*", "update an alias", s.writeAliasByID).Assigning(engine.Assignment{Sudo: true}),
+		engine.Handle(engine.Write, "entity-alias/id/*", "update an alias", s.writeAliasByID).InVault(writeInVault).Assigning(engine.Assignment{Sudo: true}),
 		engine.Handle(engine.Delete, "entity-alias/id/*", "delete an alias", s.deleteAlias),
 	}
 }
@@ -197,19 +198,36 @@ func (s *Store) changeAlias(ctx context.Context, call *engine.Call, in *conclave
 	if err != nil {
 		return nil, err
 	}
-	to, err := s.Find(tx, set.CanonicalId)
+	to := from
+	if set.CanonicalId != "" {
+		to, err = s.Find(tx, set.CanonicalId)
+	} else if from == nil {
+		to, err = newOwner(call)
+	}
 	if err != nil || to == nil {
 		return nil, fault.Wrap(err, fault.NotFound, "canonical_id must be the ID of an existing entity")
 	}
 	after := proto.CloneOf(before)
 	after.Accessor, after.Name, after.CustomMetadata, after.Updated = set.MountAccessor, name, set.CustomMetadata, call.Now.Unix()
-	if from == nil || from.ID != to.ID || before.Accessor != after.Accessor || before.Name != after.Name {
+	moved := from == nil || from.ID != to.ID || before.Accessor != after.Accessor || before.Name != after.Name
+	if moved {
 		after.Creators = access.CallerOf(ctx).Lineage()
 	}
 	if err := s.access.Permit(ctx, tx, call.Now, aliasChange(from, to, before, after)); err != nil {
 		return nil, err
 	}
-	return &conclavev1.WriteAliasResponse{Id: after.Id, CanonicalId: to.ID}, moveAlias(tx, from, to, before, after)
+	out := &conclavev1.WriteAliasResponse{Id: after.Id, CanonicalId: to.ID}
+	if call.VaultAPI && !moved && maps.Equal(before.CustomMetadata, after.CustomMetadata) {
+		out.Reset() // see writeInVault
+	}
+	return out, moveAlias(tx, from, to, before, after)
+}
+
+// newOwner returns a new entity for an alias without a canonical_id. moveAlias stores it.
+func newOwner(call *engine.Call) (*Entity, error) {
+	id := state.NewID()
+	e := &Entity{ID: id, EntityRecord: &peerv1.EntityRecord{Name: "entity_" + id, Created: call.Now.Unix()}}
+	return e, rename(state.Whole(call.Tx), entityNamesPrefix, id, "", e.Name)
 }
 
 func aliasChange(from, to *Entity, before, after *peerv1.AliasRecord) (change access.Change) {

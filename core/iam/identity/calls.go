@@ -23,13 +23,13 @@ import (
 // engine answers below "identity/", at Vault's paths.
 func (s *Store) engine() *engine.Engine {
 	entities := []engine.Route{
-		engine.Handle(engine.Write, "entity", "create or update an entity", s.writeEntity).Narrowed(entityAccess).
+		engine.Handle(engine.Write, "entity", "create or update an entity", s.writeEntity).InVault(writeInVault).Narrowed(entityAccess).
 			Assigning(engine.Assignment{Field: "policies", Sudo: true}),
 		engine.Handle(engine.Write, "entity/merge", "merge entities", s.mergeEntities).Assigning(engine.Assignment{Sudo: true}),
 		engine.Handle(engine.Write, "entity/batch-delete", "delete entities and their aliases", s.deleteEntities).Freeing().InVault(engine.Vault{Missing: engine.Empty}),
 		engine.Handle(engine.List, "entity/id", "list entities by ID", s.listEntities).Shaped(identitiesShape),
 		engine.Handle(engine.Read, "entity/id/*", "read an entity", s.readEntity),
-		engine.Handle(engine.Write, "entity/id/*", "update an entity", s.writeEntityByID).Narrowed(entityAccess).
+		engine.Handle(engine.Write, "entity/id/*", "update an entity", s.writeEntityByID).InVault(writeInVault).Narrowed(entityAccess).
 			Assigning(engine.Assignment{Field: "policies", Sudo: true}),
 		engine.Handle(engine.Delete, "entity/id/*", "delete an entity and its aliases", s.deleteEntity),
 		engine.Handle(engine.List, "entity/name", "list entities by name", s.listEntityNames),

@@ -83,6 +83,9 @@ func (s *Store) changeGroupAlias(ctx context.Context, call *engine.Call, in *con
 		return nil, errNoAlias
 	case in.CanonicalId == "" && from != nil:
 		to = from
+	case in.CanonicalId == "":
+		owner, now := state.NewID(), call.Now.Unix()
+		to = &group{owner, 0, &peerv1.GroupRecord{Name: "group_" + owner, External: true, Created: now, Updated: now}}
 	case to == nil:
 		return nil, fault.New(fault.NotFound, "canonical_id must be the ID of an existing group")
 	}

@@ -20,19 +20,19 @@ import (
 
 func (s *Store) groupRoutes() []engine.Route {
 	return []engine.Route{
-		engine.Handle(engine.Write, "group", "create or update a group", s.writeGroup).Assigning(engine.Assignment{Sudo: true}),
+		engine.Handle(engine.Write, "group", "create or update a group", s.writeGroup).InVault(writeInVault).Assigning(engine.Assignment{Sudo: true}),
 		engine.Handle(engine.List, "group/id", "list groups by ID", s.listGroups),
 		engine.Handle(engine.Read, "group/id/*", "read a group", s.readGroup).Shaped(groupShape),
-		engine.Handle(engine.Write, "group/id/*", "update a group", s.writeGroupByID).Assigning(engine.Assignment{Sudo: true}),
+		engine.Handle(engine.Write, "group/id/*", "update a group", s.writeGroupByID).InVault(writeInVault).Assigning(engine.Assignment{Sudo: true}),
 		engine.Handle(engine.Delete, "group/id/*", "delete a group", s.deleteGroup),
 		engine.Handle(engine.List, "group/name", "list groups by name", s.listGroupNames),
 		engine.Handle(engine.Read, "group/name/*", "read a group", s.readGroupByName),
-		engine.Handle(engine.Write, "group/name/*", "create or update a group", s.writeGroupByName).Assigning(engine.Assignment{Sudo: true}),
+		engine.Handle(engine.Write, "group/name/*", "create or update a group", s.writeGroupByName).InVault(writeInVault).Assigning(engine.Assignment{Sudo: true}),
 		engine.Handle(engine.Delete, "group/name/*", "delete a group", s.deleteGroupByName),
-		engine.Handle(engine.Write, "group-alias", "create a group alias", s.writeGroupAlias).Assigning(engine.Assignment{Sudo: true}),
+		engine.Handle(engine.Write, "group-alias", "create a group alias", s.writeGroupAlias).InVault(writeInVault).Assigning(engine.Assignment{Sudo: true}),
 		engine.Handle(engine.List, "group-alias/id", "list group aliases", s.listGroupAliases),
 		engine.Handle(engine.Read, "group-alias/id/*", "read a group alias", s.readGroupAlias),
-		engine.Handle(engine.Write, "group-alias/id/*", "update a group alias", s.writeGroupAliasByID).Assigning(engine.Assignment{Sudo: true}),
+		engine.Handle(engine.Write, "group-alias/id/*", "update a group alias", s.writeGroupAliasByID).InVault(writeInVault).Assigning(engine.Assignment{Sudo: true}),
 		engine.Handle(engine.Delete, "group-alias/id/*", "delete a group alias", s.deleteGroupAlias),
 		engine.Handle(engine.Write, "lookup/group", "look up a group by name, ID or alias", s.lookupGroup).Accepts(schema.OneOf("name", "id", "alias_id", "alias_name")).InVault(engine.Vault{Missing: engine.Empty}).
 			WithAccess(impact.Neutral),
@@ -86,7 +86,8 @@ func (s *Store) changeGroup(ctx context.Context, call *engine.Call, in *conclave
 	case id == "" && name != "":
 		before = table.spelled(name)
 	}
-	if before == nil {
+	exists := before != nil
+	if !exists {
 		id = state.NewID()
 		before = &group{id, 0, &peerv1.GroupRecord{Created: call.Now.Unix(), External: in.Type == "external"}}
 		name = cmp.Or(name, "group_"+id)
@@ -105,7 +106,11 @@ func (s *Store) changeGroup(ctx context.Context, call *engine.Call, in *conclave
 	}
 	after.Updated = call.Now.Unix()
 	auditGroup(call, after.id, before.GroupRecord, after.GroupRecord)
-	return &conclavev1.WriteGroupResponse{Id: after.id, Name: after.Name}, state.Write(tx, groupsPrefix+after.id, after.GroupRecord, 0)
+	out := &conclavev1.WriteGroupResponse{Id: after.id, Name: after.Name}
+	if call.VaultAPI && exists {
+		out.Reset() // see writeInVault
+	}
+	return out, state.Write(tx, groupsPrefix+after.id, after.GroupRecord, 0)
 }
 
 // changed returns the group as the input wants it.

@@ -1,6 +1,10 @@
 package identity
 
 import (
+	"net/http"
+
+	"google.golang.org/protobuf/proto"
+
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/schema"
 )
@@ -21,6 +25,15 @@ var (
 		}
 	}, identitiesSchema)
 )
+
+// writeInVault turns an empty response into 204, by which Vault's clients recognize that a group or
+// an identical alias already existed.
+var writeInVault = engine.Vault{Missing: engine.BadRequest, Status: func(response proto.Message) int {
+	if proto.Size(response) == 0 {
+		return http.StatusNoContent
+	}
+	return http.StatusOK
+}}
 
 // keyInfo is what a list tells of an alias, a group or an entity.
 func keyInfo(about map[string]any) map[string]any {

@@ -11,7 +11,10 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/iam/cutoff"
@@ -19,6 +22,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/impact"
+	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/cloud"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -85,6 +89,9 @@ func writeConfig(ctx context.Context, call *engine.Call, in *conclavev1.Identity
 	if _, err := ensureKey(ctx, call, federationKey); err != nil {
 		return nil, err
 	}
+	if call.VaultAPI { // Vault's clients expect a response with a body
+		call.Warn("verifiers must trust this issuer; tokens of a previous issuer fail introspection")
+	}
 	return new(conclavev1.Nothing), engine.Store(call.Tx, configPath, in)
 }
 
@@ -105,9 +112,31 @@ func (i issuer) url(v *state.View) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if !ok {
+	if !ok && i == entities {
+		config.Issuer = defaultIssuer(v)
+	}
+	if config.Issuer == "" {
 		return "", errNoIssuer
 	}
 	namespace, err := v.Path()
 	return strings.TrimSuffix(config.Issuer, "/") + path.Join("/v1", namespace, "identity", string(i)), err
+}
+
+// defaultIssuer returns the HTTP address of the voter with the lowest node ID, so that all nodes
+// agree and an election changes nothing. Nodes before format 4 have no default.
+func defaultIssuer(v *state.View) string {
+	if state.FormatOf(v) < 4 {
+		return ""
+	}
+	var first *peerv1.MemberRecord
+	for _, r := range v.State().Scan(fsm.Open(state.OpenMembers)) {
+		m := new(peerv1.MemberRecord)
+		if proto.Unmarshal(r.Value, m) == nil && !m.Replica && m.HttpAddress != "" && (first == nil || m.Id < first.Id) {
+			first = m
+		}
+	}
+	if first == nil {
+		return ""
+	}
+	return "https://" + first.HttpAddress
 }

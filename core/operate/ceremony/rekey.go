@@ -307,21 +307,27 @@ func (s *Store) confirmStatus(_ context.Context, call *engine.Call, _ *conclavev
 	return &conclavev1.RekeyStatus{Nonce: g.id, Started: true, N: r.Shares, T: r.Threshold, Progress: uint32(g.confirmed.Progress()), Required: r.Threshold}, nil
 }
 
-// forgetConfirmed lets the holders of the new shares begin anew.
-func (s *Store) forgetConfirmed(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.Nothing, error) {
+// forgetConfirmed restarts the verification of the new shares under a new nonce.
+func (s *Store) forgetConfirmed(ctx context.Context, call *engine.Call, in *conclavev1.Nothing) (*conclavev1.RekeyStatus, error) {
 	tx := state.Whole(call.Tx)
 	r, err := read(tx, rekeyPath, call.Now)
 	if err != nil {
 		return nil, err
 	}
+	out, err := s.confirmStatus(ctx, call, in)
+	if err != nil || !r.Confirm || !s.waits(r.Id) {
+		return out, err
+	}
+	former, nonce := out.Nonce, state.NewID()
+	out.Nonce, out.Progress = nonce, 0
 	tx.After(func(context.Context) error {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if g := s.open[r.Id]; g != nil && g.root != nil {
+		if g := s.open[r.Id]; g != nil && g.root != nil && g.id == former {
 			g.confirmed.Reset()
-			g.verified = false
+			g.id, g.verified = nonce, false
 		}
 		return nil
 	})
-	return new(conclavev1.Nothing), nil
+	return out, nil
 }
