@@ -55,6 +55,13 @@ func (s *side) do(t testing.TB, i int, x step) outcome {
 	}
 	x.path, x.input = fill(x.path), fill(x.input)
 	out := s.ask(t, i%len(s.Nodes), s.kept[x.who], x)
+	// As in Vault, HTTP gives no advice on check-and-set, and no data for an update of a group.
+	if strings.HasPrefix(out.Message, "check-and-set parameter") {
+		out.Message, _, _ = strings.Cut(out.Message, ":")
+	}
+	if x.verb == "write" && strings.HasPrefix(x.path, "identity/group/") {
+		out.Content = ""
+	}
 	if x.keep != "" {
 		s.kept[x.keep] = token.FindString(out.Content)
 	}

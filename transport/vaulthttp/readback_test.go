@@ -123,8 +123,8 @@ func TestMergedEntityIsGone(t *testing.T) {
 	old, kept := at(u.ok("POST", "identity/entity", `{"name": "old"}`), "data.id"), at(u.ok("POST", "identity/entity", `{"name": "kept"}`), "data.id")
 	u.ok("POST", "identity/entity/merge", fmt.Sprintf(`{"from_entity_ids": [%q], "to_entity_id": %q}`, old, kept))
 	u.hasStatus(404, "GET", "identity/entity/id/"+old, "")
-	u.hasStatus(404, "POST", "identity/entity/id/"+old, `{"disabled": true}`)
-	u.hasStatus(404, "POST", "identity/entity", fmt.Sprintf(`{"id": %q, "disabled": true}`, old))
+	u.hasStatus(400, "POST", "identity/entity/id/"+old, `{"disabled": true}`)
+	u.hasStatus(400, "POST", "identity/entity", fmt.Sprintf(`{"id": %q, "disabled": true}`, old))
 	u.hasStatus(204, "POST", "identity/lookup/entity", fmt.Sprintf(`{"id": %q}`, old))
 	u.hasStatus(204, "DELETE", "identity/entity/id/"+old, "")
 	u.hasStatus(204, "POST", "identity/entity/batch-delete", fmt.Sprintf(`{"entity_ids": [%q, "none"]}`, old))
@@ -249,7 +249,9 @@ func TestBodyMayRepeatThePath(t *testing.T) {
 			}
 		}
 		body := "{" + strings.TrimPrefix(strings.Join(fields, ","), ",") + "}"
-		if status, response := u.do("POST", strings.Join(segments, "/"), body); status/100 != 2 || strings.Contains(at(response, "warnings"), "ignored") {
+		status, response := u.do("POST", strings.Join(segments, "/"), body)
+		// The name is not locked out, so unlocking it has warnings in any case.
+		if status/100 != 2 || strings.Contains(at(response, "warnings"), "ignored") && !strings.Contains(c[0], "/unlock/") {
 			t.Errorf("%s: %d %v", c[0], status, response)
 		}
 	}

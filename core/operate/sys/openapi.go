@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"maps"
+	"net/http"
 	"regexp"
 	"slices"
 	"strings"
@@ -262,8 +263,9 @@ func (d *apiDocument) responses(name string, e *endpoint) object {
 		all["200"] = object{"description": "A document without the response envelope.", "content": object{"*/*": object{}}}
 		return all
 	}
+	emptyIs204 := e.route.Vault.Status != nil && e.route.Vault.Status(new(conclavev1.Nothing)) == http.StatusNoContent
 	// A request that only has warnings to report returns the envelope instead of 204.
-	if e.verb != engine.Read && (e.Response.Empty() || allOptional(e.Message)) || e.route.Vault.Missing == engine.Empty {
+	if e.verb != engine.Read && (e.Response.Empty() || allOptional(e.Message)) || e.route.Vault.Missing == engine.Empty || emptyIs204 {
 		all["204"] = object{"$ref": "#/components/responses/Empty"}
 	}
 	if name += "-response"; e.Response.Empty() && e.Place == engine.InData {

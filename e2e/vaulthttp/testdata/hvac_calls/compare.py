@@ -30,7 +30,7 @@ TYPES = {dict: "an object", list: "a list", str: "a string", bool: "a boolean", 
 
 def run(server: Server) -> None:
     try:
-        for scenario in scenarios_secrets.ALL + scenarios_auth.ALL + scenarios_sys.ALL:
+        for scenario in scenarios_auth.ALL + scenarios_secrets.ALL + scenarios_sys.ALL:
             scenario(server)
     except Exception as error:
         error.add_note(f"The last exchange with {server['name']}: {server.last}")

@@ -235,8 +235,7 @@ def ldap(s: Server) -> None:
 
 
 def entities(s: Server) -> None:
-    s.root.sys.enable_auth_method("userpass", path="people")
-    accessor = s.root.sys.list_auth_methods()["data"]["people/"]["accessor"]
+    accessor = s.root.sys.list_auth_methods()["data"]["userpass/"]["accessor"]
     i = s.root.secrets.identity
     entity = i.create_or_update_entity("e")["data"]["id"]
     i.create_or_update_entity("e")
@@ -270,7 +269,7 @@ def entities(s: Server) -> None:
 
 
 def groups(s: Server) -> None:
-    accessor = s.root.sys.list_auth_methods()["data"]["people/"]["accessor"]
+    accessor = s.root.sys.list_auth_methods()["data"]["userpass/"]["accessor"]
     i = s.root.secrets.identity
     group = i.create_or_update_group("g")["data"]["id"]
     i.create_or_update_group("g")
@@ -299,9 +298,9 @@ def groups(s: Server) -> None:
 
 def identity_tokens(s: Server) -> None:
     s.root.sys.create_or_update_policy("tokens", 'path "identity/oidc/token/*" { capabilities = ["read"] }')
-    s.root.write_data("auth/people/users/alice", data={"password": s["password"], "policies": "tokens"})
-    alice = s.client()
-    alice.login("/v1/auth/people/login/alice", json={"password": s["password"]})
+    s.root.write_data("auth/userpass/users/bob", data={"password": s["password"], "policies": "tokens"})
+    bob = s.client()
+    bob.login("/v1/auth/userpass/login/bob", json={"password": s["password"]})
     i = s.root.secrets.identity
     i.configure_tokens_backend()
     i.read_tokens_backend_configuration()
@@ -312,10 +311,10 @@ def identity_tokens(s: Server) -> None:
     i.create_or_update_role("r", "k")
     i.read_role("r")
     i.list_roles()
-    alice.secrets.identity.generate_signed_id_token("r")
+    bob.secrets.identity.generate_signed_id_token("r")
     i.read_well_known_configurations()
     i.configure_tokens_backend(s["address"])
-    i.introspect_signed_id_token(alice.secrets.identity.generate_signed_id_token("r")["data"]["token"])
+    i.introspect_signed_id_token(bob.secrets.identity.generate_signed_id_token("r")["data"]["token"])
     i.read_active_public_keys()
     i.rotate_named_key("k", "24h")
     i.delete_role("r")
