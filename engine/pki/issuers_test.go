@@ -214,7 +214,7 @@ func TestTidyWithAShortSafetyBuffer(t *testing.T) {
 	if m.write("tidy", short); count("certs") != 1 || count("certs/revoked") != 0 {
 		t.Errorf("%d certificates and %d revocations are left", count("certs"), count("certs/revoked"))
 	}
-	m.ok(engine.Read, "crl/rotate", nil)
+	m.write("crl/rotate", nil)
 	if list := must(x509.ParseRevocationList(m.ok(engine.Read, "crl", nil).(*conclavev1.RawResponse).Body)); len(list.RevokedCertificateEntries) != 1 {
 		t.Error("the CRL must list a certificate once more after it expires")
 	}
