@@ -38,7 +38,7 @@ type Vault struct {
 	// Dir is a folder that the test may use, too.
 	Dir  string
 	PIDs []int
-	// Keys are the unseal keys of StartSourceVault, of which three are needed.
+	// Keys are the unseal keys. The server of StartSourceVault needs three.
 	Keys []string
 	// ConfigFile and CertFile belong to the last node. CertFile also has the private key.
 	ConfigFile, CertFile string
@@ -72,7 +72,7 @@ func StartVault(t testing.TB, nodes int) *Vault {
 		Root string   `json:"root_token"`
 	}
 	v.await("PUT", "sys/init", map[string]int{"secret_shares": 1, "secret_threshold": 1}, &made)
-	v.Token = made.Root
+	v.Token, v.Keys = made.Root, made.Keys
 	unseal := map[string]string{"key": made.Keys[0]}
 	v.await("PUT", "sys/unseal", unseal, nil)
 	v.await("POST", "sys/mounts/secret", map[string]any{"type": "kv", "options": map[string]string{"version": "2"}}, nil)

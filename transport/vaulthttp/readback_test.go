@@ -123,8 +123,8 @@ func TestMergedEntityIsGone(t *testing.T) {
 	old, kept := at(u.ok("POST", "identity/entity", `{"name": "old"}`), "data.id"), at(u.ok("POST", "identity/entity", `{"name": "kept"}`), "data.id")
 	u.ok("POST", "identity/entity/merge", fmt.Sprintf(`{"from_entity_ids": [%q], "to_entity_id": %q}`, old, kept))
 	u.hasStatus(404, "GET", "identity/entity/id/"+old, "")
-	u.hasStatus(404, "POST", "identity/entity/id/"+old, `{"disabled": true}`)
-	u.hasStatus(404, "POST", "identity/entity", fmt.Sprintf(`{"id": %q, "disabled": true}`, old))
+	u.hasStatus(400, "POST", "identity/entity/id/"+old, `{"disabled": true}`)
+	u.hasStatus(400, "POST", "identity/entity", fmt.Sprintf(`{"id": %q, "disabled": true}`, old))
 	u.hasStatus(204, "POST", "identity/lookup/entity", fmt.Sprintf(`{"id": %q}`, old))
 	u.hasStatus(204, "DELETE", "identity/entity/id/"+old, "")
 	u.hasStatus(204, "POST", "identity/entity/batch-delete", fmt.Sprintf(`{"entity_ids": [%q, "none"]}`, old))
@@ -187,7 +187,7 @@ func TestBodyMayRepeatThePath(t *testing.T) {
 	t.Parallel()
 	c := clienttest.Start(t, 1)
 	u := newUser(t, c, c.RootToken)
-	for _, kind := range []string{"approle", "userpass", "cert", "jwt", "kubernetes"} {
+	for _, kind := range []string{"approle", "aws", "userpass", "cert", "jwt", "kubernetes"} {
 		u.ok("POST", "sys/auth/"+kind, fmt.Sprintf(`{"type": %q, "path": %[1]q}`, kind))
 	}
 	accessor := at(u.ok("GET", "sys/auth/userpass", ""), "data.accessor")
@@ -232,6 +232,9 @@ func TestBodyMayRepeatThePath(t *testing.T) {
 		{"auth/cert/certs/:name=a", fmt.Sprintf(`"certificate": %q`, testca.New(t, "ca").PEM())},
 		{"auth/jwt/role/:name=a", `"role_type": "jwt", "user_claim": "sub", "bound_subject": "a"`},
 		{"auth/kubernetes/role/:name=a", `"bound_service_account_names": "a", "bound_service_account_namespaces": "a"`},
+		{"auth/aws/role/:role=a", `"bound_iam_principal_arn": "arn:aws:iam::123456789012:role/a", "resolve_aws_unique_ids": false`},
+		{"auth/aws/config/sts/:account_id=123456789012", `"sts_role": "arn:aws:iam::123456789012:role/a"`},
+		{"identity/oidc/key/:name=a", `"algorithm": "ES256"`},
 		{"identity/entity/id/:id=" + entity, ""},
 		{"identity/entity/name/:name=b", ""},
 		{"identity/group/id/:id=" + group, ""},
@@ -246,7 +249,9 @@ func TestBodyMayRepeatThePath(t *testing.T) {
 			}
 		}
 		body := "{" + strings.TrimPrefix(strings.Join(fields, ","), ",") + "}"
-		if status, response := u.do("POST", strings.Join(segments, "/"), body); status/100 != 2 {
+		status, response := u.do("POST", strings.Join(segments, "/"), body)
+		// The name is not locked out, so unlocking it has warnings in any case.
+		if status/100 != 2 || strings.Contains(at(response, "warnings"), "ignored") && !strings.Contains(c[0], "/unlock/") {
 			t.Errorf("%s: %d %v", c[0], status, response)
 		}
 	}
