@@ -111,7 +111,7 @@ fuzz: ## run each fuzz target for TIME (default 10s)
 demo-datacenters: ## run three sites with real delays on this machine, and lose one (Linux, root)
 	@cd e2e/sites && CONCLAVE_TEST_FULL=1 $(GO) test -tags accept -count=1 -run '^TestDemo$$'
 
-screenshots: ## save every console page in bin/screenshots, and update the image in the README (Chromium)
+screenshots: ## save every console page in bin/screenshots, and update the image in the manual (Chromium)
 	CONCLAVE_TEST_FULL=1 $(GO) test -count=1 -timeout 30m -run '^TestEveryPage$$' ./web -screenshots $(CURDIR)/bin/screenshots
 	cp bin/screenshots/readme.png docs/get-started/console.png
 
