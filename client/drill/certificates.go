@@ -33,7 +33,8 @@ func (s *scope) issue(ctx context.Context) (all []*certificate, err error) {
 	key, _ := ssh.NewPublicKey(public)
 	line := strings.TrimSpace(string(ssh.MarshalAuthorizedKey(key)))
 	for _, step := range s.drill.authorities {
-		response, err := s.operator.Call(ctx, "write", "sys/mounts/"+mountOf(step), mountInput(step.Engine))
+		var response json.RawMessage
+		err := s.mount(ctx, mountOf(step), step.Engine)
 		for _, r := range step.Issue {
 			if err == nil {
 				response, err = s.operator.Call(ctx, "write", mountOf(step)+"/"+r.Path, json.RawMessage(strings.ReplaceAll(r.Body, "{{public_key}}", line)))

@@ -72,8 +72,8 @@ func (d *drill) manualSteps() int {
 func (s *scope) plant(ctx context.Context) error {
 	s.planted = map[string][]byte{}
 	for _, step := range s.drill.steps {
-		if _, err := s.operator.Call(ctx, "write", "sys/mounts/"+mountOf(step), mountInput(step.Engine)); err != nil {
-			return fmt.Errorf("mounting %s in %s: %w", step.Engine, s.name, err)
+		if err := s.mount(ctx, mountOf(step), step.Engine); err != nil {
+			return err
 		}
 		err := s.replace(ctx, step)
 		if err == nil {
@@ -86,12 +86,19 @@ func (s *scope) plant(ctx context.Context) error {
 	return nil
 }
 
-// mountInput names the version of kv, which Vault's API would take for the unversioned engine.
-func mountInput(engine string) fields {
-	if engine == "kv" {
-		return fields{"type": engine, "options": fields{"version": "2"}}
+// mount enables an engine without the labels that the production profile requires. With an owner
+// or an environment, real policies could select a canary.
+func (s *scope) mount(ctx context.Context, path, engine string) error {
+	input := fields{"type": engine}
+	if engine == "kv" { // Vault's API would take it for the unversioned engine
+		input["options"] = fields{"version": "2"}
 	}
-	return fields{"type": engine}
+	if _, err := s.operator.Call(ctx, "write", "sys/mounts/"+path, input); err != nil {
+		return fmt.Errorf("mounting %s in %s: %w", engine, s.name, err)
+	}
+	// Older clusters lack the route. If labels remain required, the next write says so.
+	_, _ = s.operator.Call(ctx, "write", "sys/labels/"+path, fields{"required": []string{}})
+	return nil
 }
 
 // replace writes a new value of a step's credential.

@@ -65,11 +65,13 @@ func (d *drill) build(ctx context.Context, name string) (s *scope, err error) {
 	if s.operator, err = d.connect(inside); err != nil {
 		return nil, err
 	}
+	if err := s.mount(ctx, "secret", "kv"); err != nil {
+		return nil, err
+	}
 	for _, step := range []struct {
 		path  string
 		input fields
 	}{
-		{"sys/mounts/secret", mountInput("kv")},
 		{"secret/data/" + secretName, fields{"data": fields{"password": s.value}}},
 		{"secret/metadata/" + secretName, fields{"class": "password"}},
 		{"sys/rotation/policies/canary", fields{"path": "secret/*", "max_age": "1d", "rotator": "generate"}},
