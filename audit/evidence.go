@@ -25,6 +25,9 @@ type Trust struct {
 	Signed []*ClusterCheckpoint
 	// Saved are checkpoints of single logs.
 	Saved []*Checkpoint
+	// Nodes are the nodes that an export must contain. The default is every node that took part in
+	// its checkpoints.
+	Nodes []string
 }
 
 // Anchor describes the newest signed checkpoint that a log matches.

@@ -152,9 +152,7 @@ func (e *evidence) verifyExport(x *export, logs []*fileSet) (reports []Report) {
 			reports = append(reports, r)
 		}
 	}
-	if len(x.nodes) > 1 { // an export of one node says nothing about the others
-		reports = append(reports, x.absentNodes(checkpoints, logs)...)
-	}
+	reports = append(reports, x.absentNodes(e.Nodes, checkpoints, logs)...)
 	for i := range reports {
 		reports[i].Exported, reports[i].Skipped = true, x.skipped
 	}
@@ -190,16 +188,24 @@ func (s *strand) verify(headers map[tlog.Hash]header, claims []claim) Report {
 	return r
 }
 
-// absentNodes reports the nodes that took part in a checkpoint of the export, and have no record in
-// the input.
-func (x *export) absentNodes(checkpoints []*seen, logs []*fileSet) (reports []Report) {
+// absentNodes reports the selected nodes that have no record in the input. By default, those are
+// the nodes that took part in a checkpoint of the export.
+func (x *export) absentNodes(selected []string, checkpoints []*seen, logs []*fileSet) (reports []Report) {
+	lacks := func(node string) bool {
+		return x.nodes[node] == nil && !slices.ContainsFunc(logs, func(l *fileSet) bool { return l.node == node })
+	}
 	oldest, absent := uint64(math.MaxUint64), map[string]Report{}
+	for _, node := range selected {
+		if lacks(node) {
+			absent[node] = Report{Node: node, Bad: &Finding{Reason: "missing: the input has no record of this node"}}
+		}
+	}
 	for _, c := range checkpoints {
 		oldest = min(oldest, c.Sequence)
 	}
 	for _, c := range checkpoints {
 		for _, h := range c.Heads {
-			if h.Sequence >= oldest && x.nodes[h.Node] == nil && !slices.ContainsFunc(logs, func(l *fileSet) bool { return l.node == h.Node }) {
+			if h.Sequence >= oldest && lacks(h.Node) && (len(selected) == 0 || slices.Contains(selected, h.Node)) {
 				reason := fmt.Sprintf("missing from the export, although the node took part in checkpoint %d", h.Sequence)
 				absent[h.Node] = Report{Node: h.Node, Cluster: c.Cluster, Bad: &Finding{Upto: max(h.Size, 1) - 1, Reason: reason}}
 			}

@@ -42,7 +42,7 @@ type Lease struct {
 	TTL, MaxTTL time.Duration
 	Renewable   bool
 	// End takes it back, and undoes the intent of the same call wherever that was broken off. It
-	// succeeds when there is nothing to take back. Both have one subject.
+	// succeeds when there is certainly nothing to revoke; see Absent. Both have one subject.
 	End Intent
 	// Renew is the kind of the effect that tells the target of a new end, with the data of End. It
 	// is empty if the target knows of no end.
@@ -61,11 +61,12 @@ type Target struct {
 }
 
 // Effect reads what an intent needs from its mount, and returns the function that makes the change.
-// Call.Expires is when the lease on it expires. The function has three outcomes:
+// Call.Expires is when the lease on it expires. The function has four outcomes:
 //
 //   - Done: it returns nil. It may set Call.Result and call Call.Warn first. The warning goes to
 //     the caller who waits for the change, and otherwise to the log.
 //   - Rejected: it returns an error from Reject.
+//   - Waiting: a revocation returns an error from Unconfirmed or Absent.
 //   - Unknown: it returns any other error. Core repeats the change with the same data.
 //
 // A creation fails with fault.AlreadyExists if the name belongs to somebody else. Core then revokes

@@ -384,6 +384,10 @@ type Call struct {
 	// passes it to Engine.Settled, so it is committed with the confirmation. If that commit is
 	// lost, the effect runs again, and must find or remove what the earlier attempt has created.
 	Result []byte
+	// Progress is what the earlier attempts of a revocation have noted, such as that the target has
+	// acknowledged a deletion. An effect may replace it before it returns an error. Core stores it
+	// afterward, so the newest note can be lost.
+	Progress []byte
 	// Finish may be set with Intent, by a route whose response depends on the effect.
 	Finish Finish
 	// Warnings are what the caller should know although the call succeeds.
