@@ -205,6 +205,61 @@ func (x *AwsApiCaller) GetId() string {
 	return ""
 }
 
+// StagedNaming is how AWS clients name a secret that one of them created.
+type StagedNaming struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Whether the name begins with a slash.
+	LeadingSlash bool `protobuf:"varint,1,opt,name=leading_slash,json=leadingSlash,proto3" json:"leading_slash,omitempty"`
+	// The end of the ARN, which tells the secret from others that had its name.
+	ArnSuffix     string `protobuf:"bytes,2,opt,name=arn_suffix,json=arnSuffix,proto3" json:"arn_suffix,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StagedNaming) Reset() {
+	*x = StagedNaming{}
+	mi := &file_conclave_v1_aws_api_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StagedNaming) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StagedNaming) ProtoMessage() {}
+
+func (x *StagedNaming) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_aws_api_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StagedNaming.ProtoReflect.Descriptor instead.
+func (*StagedNaming) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_aws_api_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *StagedNaming) GetLeadingSlash() bool {
+	if x != nil {
+		return x.LeadingSlash
+	}
+	return false
+}
+
+func (x *StagedNaming) GetArnSuffix() string {
+	if x != nil {
+		return x.ArnSuffix
+	}
+	return ""
+}
+
 // StagedVersion is a version of a KV secret with its staging labels.
 type StagedVersion struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -215,14 +270,16 @@ type StagedVersion struct {
 	// The staging labels.
 	Stages []string `protobuf:"bytes,3,rep,name=stages,proto3" json:"stages,omitempty"`
 	// The creation time.
-	Created       *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=created,proto3" json:"created,omitempty"`
+	Created *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=created,proto3" json:"created,omitempty"`
+	// The naming of the secret, in the response to a write.
+	Naming        *StagedNaming `protobuf:"bytes,5,opt,name=naming,proto3" json:"naming,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StagedVersion) Reset() {
 	*x = StagedVersion{}
-	mi := &file_conclave_v1_aws_api_proto_msgTypes[3]
+	mi := &file_conclave_v1_aws_api_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -234,7 +291,7 @@ func (x *StagedVersion) String() string {
 func (*StagedVersion) ProtoMessage() {}
 
 func (x *StagedVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_aws_api_proto_msgTypes[3]
+	mi := &file_conclave_v1_aws_api_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -247,7 +304,7 @@ func (x *StagedVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StagedVersion.ProtoReflect.Descriptor instead.
 func (*StagedVersion) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_aws_api_proto_rawDescGZIP(), []int{3}
+	return file_conclave_v1_aws_api_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *StagedVersion) GetId() string {
@@ -278,6 +335,13 @@ func (x *StagedVersion) GetCreated() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *StagedVersion) GetNaming() *StagedNaming {
+	if x != nil {
+		return x.Naming
+	}
+	return nil
+}
+
 // StagedSecret describes a KV secret.
 type StagedSecret struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -298,14 +362,16 @@ type StagedSecret struct {
 	// The latest KV version number.
 	CurrentVersion uint32 `protobuf:"varint,8,opt,name=current_version,json=currentVersion,proto3" json:"current_version,omitempty"`
 	// The value that was read.
-	Value         *Value `protobuf:"bytes,9,opt,name=value,proto3" json:"value,omitempty"`
+	Value *Value `protobuf:"bytes,9,opt,name=value,proto3" json:"value,omitempty"`
+	// Absent if another API or an earlier release created the secret.
+	Naming        *StagedNaming `protobuf:"bytes,10,opt,name=naming,proto3" json:"naming,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StagedSecret) Reset() {
 	*x = StagedSecret{}
-	mi := &file_conclave_v1_aws_api_proto_msgTypes[4]
+	mi := &file_conclave_v1_aws_api_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -317,7 +383,7 @@ func (x *StagedSecret) String() string {
 func (*StagedSecret) ProtoMessage() {}
 
 func (x *StagedSecret) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_aws_api_proto_msgTypes[4]
+	mi := &file_conclave_v1_aws_api_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -330,7 +396,7 @@ func (x *StagedSecret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StagedSecret.ProtoReflect.Descriptor instead.
 func (*StagedSecret) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_aws_api_proto_rawDescGZIP(), []int{4}
+	return file_conclave_v1_aws_api_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *StagedSecret) GetName() string {
@@ -396,16 +462,25 @@ func (x *StagedSecret) GetValue() *Value {
 	return nil
 }
 
+func (x *StagedSecret) GetNaming() *StagedNaming {
+	if x != nil {
+		return x.Naming
+	}
+	return nil
+}
+
 // StagedRequest describes or restores a secret.
 type StagedRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Requires that the naming of the secret has this suffix.
+	ArnSuffix     *string `protobuf:"bytes,1,opt,name=arn_suffix,json=arnSuffix,proto3,oneof" json:"arn_suffix,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StagedRequest) Reset() {
 	*x = StagedRequest{}
-	mi := &file_conclave_v1_aws_api_proto_msgTypes[5]
+	mi := &file_conclave_v1_aws_api_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -417,7 +492,7 @@ func (x *StagedRequest) String() string {
 func (*StagedRequest) ProtoMessage() {}
 
 func (x *StagedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_aws_api_proto_msgTypes[5]
+	mi := &file_conclave_v1_aws_api_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -430,7 +505,14 @@ func (x *StagedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StagedRequest.ProtoReflect.Descriptor instead.
 func (*StagedRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_aws_api_proto_rawDescGZIP(), []int{5}
+	return file_conclave_v1_aws_api_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *StagedRequest) GetArnSuffix() string {
+	if x != nil && x.ArnSuffix != nil {
+		return *x.ArnSuffix
+	}
+	return ""
 }
 
 // StagedGetRequest reads the current version, unless it selects another.
@@ -446,7 +528,7 @@ type StagedGetRequest struct {
 
 func (x *StagedGetRequest) Reset() {
 	*x = StagedGetRequest{}
-	mi := &file_conclave_v1_aws_api_proto_msgTypes[6]
+	mi := &file_conclave_v1_aws_api_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -458,7 +540,7 @@ func (x *StagedGetRequest) String() string {
 func (*StagedGetRequest) ProtoMessage() {}
 
 func (x *StagedGetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_aws_api_proto_msgTypes[6]
+	mi := &file_conclave_v1_aws_api_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -471,7 +553,7 @@ func (x *StagedGetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StagedGetRequest.ProtoReflect.Descriptor instead.
 func (*StagedGetRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_aws_api_proto_rawDescGZIP(), []int{6}
+	return file_conclave_v1_aws_api_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *StagedGetRequest) GetVersionId() string {
@@ -500,14 +582,18 @@ type StagedPutRequest struct {
 	// The labels to move to the new version. Empty means AWSCURRENT.
 	Stages []string `protobuf:"bytes,4,rep,name=stages,proto3" json:"stages,omitempty"`
 	// The metadata to update in the same write.
-	Metadata      *StagedMetadataRequest `protobuf:"bytes,5,opt,name=metadata,proto3" json:"metadata,omitempty"`
+	Metadata *StagedMetadataRequest `protobuf:"bytes,5,opt,name=metadata,proto3" json:"metadata,omitempty"`
+	// The naming of a new secret.
+	Naming *StagedNaming `protobuf:"bytes,6,opt,name=naming,proto3" json:"naming,omitempty"`
+	// Requires that the naming of the secret has this suffix.
+	ArnSuffix     *string `protobuf:"bytes,7,opt,name=arn_suffix,json=arnSuffix,proto3,oneof" json:"arn_suffix,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StagedPutRequest) Reset() {
 	*x = StagedPutRequest{}
-	mi := &file_conclave_v1_aws_api_proto_msgTypes[7]
+	mi := &file_conclave_v1_aws_api_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -519,7 +605,7 @@ func (x *StagedPutRequest) String() string {
 func (*StagedPutRequest) ProtoMessage() {}
 
 func (x *StagedPutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_aws_api_proto_msgTypes[7]
+	mi := &file_conclave_v1_aws_api_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -532,7 +618,7 @@ func (x *StagedPutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StagedPutRequest.ProtoReflect.Descriptor instead.
 func (*StagedPutRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_aws_api_proto_rawDescGZIP(), []int{7}
+	return file_conclave_v1_aws_api_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *StagedPutRequest) GetCreate() bool {
@@ -570,6 +656,20 @@ func (x *StagedPutRequest) GetMetadata() *StagedMetadataRequest {
 	return nil
 }
 
+func (x *StagedPutRequest) GetNaming() *StagedNaming {
+	if x != nil {
+		return x.Naming
+	}
+	return nil
+}
+
+func (x *StagedPutRequest) GetArnSuffix() string {
+	if x != nil && x.ArnSuffix != nil {
+		return *x.ArnSuffix
+	}
+	return ""
+}
+
 // StagedMetadataRequest updates the metadata of a secret.
 type StagedMetadataRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -578,14 +678,16 @@ type StagedMetadataRequest struct {
 	// The tags to set. A value can be empty.
 	Tags map[string]string `protobuf:"bytes,2,rep,name=tags,proto3" json:"tags,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The keys of the tags to remove.
-	RemoveTags    []string `protobuf:"bytes,3,rep,name=remove_tags,json=removeTags,proto3" json:"remove_tags,omitempty"`
+	RemoveTags []string `protobuf:"bytes,3,rep,name=remove_tags,json=removeTags,proto3" json:"remove_tags,omitempty"`
+	// Requires that the naming of the secret has this suffix.
+	ArnSuffix     *string `protobuf:"bytes,4,opt,name=arn_suffix,json=arnSuffix,proto3,oneof" json:"arn_suffix,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StagedMetadataRequest) Reset() {
 	*x = StagedMetadataRequest{}
-	mi := &file_conclave_v1_aws_api_proto_msgTypes[8]
+	mi := &file_conclave_v1_aws_api_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -597,7 +699,7 @@ func (x *StagedMetadataRequest) String() string {
 func (*StagedMetadataRequest) ProtoMessage() {}
 
 func (x *StagedMetadataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_aws_api_proto_msgTypes[8]
+	mi := &file_conclave_v1_aws_api_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -610,7 +712,7 @@ func (x *StagedMetadataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StagedMetadataRequest.ProtoReflect.Descriptor instead.
 func (*StagedMetadataRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_aws_api_proto_rawDescGZIP(), []int{8}
+	return file_conclave_v1_aws_api_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *StagedMetadataRequest) GetDescription() string {
@@ -634,6 +736,13 @@ func (x *StagedMetadataRequest) GetRemoveTags() []string {
 	return nil
 }
 
+func (x *StagedMetadataRequest) GetArnSuffix() string {
+	if x != nil && x.ArnSuffix != nil {
+		return *x.ArnSuffix
+	}
+	return ""
+}
+
 // StagedMoveRequest moves or removes a staging label.
 type StagedMoveRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -642,14 +751,16 @@ type StagedMoveRequest struct {
 	// The ID of the version that has the label, if any has.
 	FromVersionId string `protobuf:"bytes,2,opt,name=from_version_id,json=fromVersionId,proto3" json:"from_version_id,omitempty"`
 	// The ID of the version that gets the label. Empty removes the label.
-	ToVersionId   string `protobuf:"bytes,3,opt,name=to_version_id,json=toVersionId,proto3" json:"to_version_id,omitempty"`
+	ToVersionId string `protobuf:"bytes,3,opt,name=to_version_id,json=toVersionId,proto3" json:"to_version_id,omitempty"`
+	// Requires that the naming of the secret has this suffix.
+	ArnSuffix     *string `protobuf:"bytes,4,opt,name=arn_suffix,json=arnSuffix,proto3,oneof" json:"arn_suffix,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StagedMoveRequest) Reset() {
 	*x = StagedMoveRequest{}
-	mi := &file_conclave_v1_aws_api_proto_msgTypes[9]
+	mi := &file_conclave_v1_aws_api_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -661,7 +772,7 @@ func (x *StagedMoveRequest) String() string {
 func (*StagedMoveRequest) ProtoMessage() {}
 
 func (x *StagedMoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_aws_api_proto_msgTypes[9]
+	mi := &file_conclave_v1_aws_api_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -674,7 +785,7 @@ func (x *StagedMoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StagedMoveRequest.ProtoReflect.Descriptor instead.
 func (*StagedMoveRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_aws_api_proto_rawDescGZIP(), []int{9}
+	return file_conclave_v1_aws_api_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *StagedMoveRequest) GetStage() string {
@@ -698,18 +809,27 @@ func (x *StagedMoveRequest) GetToVersionId() string {
 	return ""
 }
 
+func (x *StagedMoveRequest) GetArnSuffix() string {
+	if x != nil && x.ArnSuffix != nil {
+		return *x.ArnSuffix
+	}
+	return ""
+}
+
 // StagedDeleteRequest soft-deletes all versions and schedules the permanent deletion.
 type StagedDeleteRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The time until the permanent deletion.
 	RecoveryWindowSeconds uint64 `protobuf:"varint,1,opt,name=recovery_window_seconds,json=recoveryWindowSeconds,proto3" json:"recovery_window_seconds,omitempty"`
-	unknownFields         protoimpl.UnknownFields
-	sizeCache             protoimpl.SizeCache
+	// Requires that the naming of the secret has this suffix.
+	ArnSuffix     *string `protobuf:"bytes,2,opt,name=arn_suffix,json=arnSuffix,proto3,oneof" json:"arn_suffix,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StagedDeleteRequest) Reset() {
 	*x = StagedDeleteRequest{}
-	mi := &file_conclave_v1_aws_api_proto_msgTypes[10]
+	mi := &file_conclave_v1_aws_api_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -721,7 +841,7 @@ func (x *StagedDeleteRequest) String() string {
 func (*StagedDeleteRequest) ProtoMessage() {}
 
 func (x *StagedDeleteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_aws_api_proto_msgTypes[10]
+	mi := &file_conclave_v1_aws_api_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -734,7 +854,7 @@ func (x *StagedDeleteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StagedDeleteRequest.ProtoReflect.Descriptor instead.
 func (*StagedDeleteRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_aws_api_proto_rawDescGZIP(), []int{10}
+	return file_conclave_v1_aws_api_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *StagedDeleteRequest) GetRecoveryWindowSeconds() uint64 {
@@ -742,6 +862,13 @@ func (x *StagedDeleteRequest) GetRecoveryWindowSeconds() uint64 {
 		return x.RecoveryWindowSeconds
 	}
 	return 0
+}
+
+func (x *StagedDeleteRequest) GetArnSuffix() string {
+	if x != nil && x.ArnSuffix != nil {
+		return *x.ArnSuffix
+	}
+	return ""
 }
 
 // StagedListRequest lists the secrets below a directory.
@@ -759,7 +886,7 @@ type StagedListRequest struct {
 
 func (x *StagedListRequest) Reset() {
 	*x = StagedListRequest{}
-	mi := &file_conclave_v1_aws_api_proto_msgTypes[11]
+	mi := &file_conclave_v1_aws_api_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -771,7 +898,7 @@ func (x *StagedListRequest) String() string {
 func (*StagedListRequest) ProtoMessage() {}
 
 func (x *StagedListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_aws_api_proto_msgTypes[11]
+	mi := &file_conclave_v1_aws_api_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -784,7 +911,7 @@ func (x *StagedListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StagedListRequest.ProtoReflect.Descriptor instead.
 func (*StagedListRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_aws_api_proto_rawDescGZIP(), []int{11}
+	return file_conclave_v1_aws_api_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *StagedListRequest) GetAfter() string {
@@ -821,7 +948,7 @@ type StagedListResponse struct {
 
 func (x *StagedListResponse) Reset() {
 	*x = StagedListResponse{}
-	mi := &file_conclave_v1_aws_api_proto_msgTypes[12]
+	mi := &file_conclave_v1_aws_api_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -833,7 +960,7 @@ func (x *StagedListResponse) String() string {
 func (*StagedListResponse) ProtoMessage() {}
 
 func (x *StagedListResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_aws_api_proto_msgTypes[12]
+	mi := &file_conclave_v1_aws_api_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -846,7 +973,7 @@ func (x *StagedListResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StagedListResponse.ProtoReflect.Descriptor instead.
 func (*StagedListResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_aws_api_proto_rawDescGZIP(), []int{12}
+	return file_conclave_v1_aws_api_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *StagedListResponse) GetSecrets() []*StagedSecret {
@@ -879,12 +1006,17 @@ const file_conclave_v1_aws_api_proto_rawDesc = "" +
 	"\aexpires\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\">\n" +
 	"\fAwsApiCaller\x12\x18\n" +
 	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12\x14\n" +
-	"\x02id\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\"\x91\x01\n" +
+	"\x02id\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\"X\n" +
+	"\fStagedNaming\x12#\n" +
+	"\rleading_slash\x18\x01 \x01(\bR\fleadingSlash\x12#\n" +
+	"\n" +
+	"arn_suffix\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\tarnSuffix\"\xc4\x01\n" +
 	"\rStagedVersion\x12\x14\n" +
 	"\x02id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x12\x1c\n" +
 	"\x06stages\x18\x03 \x03(\tB\x04\xa8\xb2\x19\x01R\x06stages\x124\n" +
-	"\acreated\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\acreated\"\xf5\x03\n" +
+	"\acreated\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\acreated\x121\n" +
+	"\x06naming\x18\x05 \x01(\v2\x19.conclave.v1.StagedNamingR\x06naming\"\xa8\x04\n" +
 	"\fStagedSecret\x12\x18\n" +
 	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12&\n" +
 	"\vdescription\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\vdescription\x12=\n" +
@@ -894,37 +1026,55 @@ const file_conclave_v1_aws_api_proto_rawDesc = "" +
 	"\adeleted\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\adeleted\x126\n" +
 	"\bversions\x18\a \x03(\v2\x1a.conclave.v1.StagedVersionR\bversions\x12'\n" +
 	"\x0fcurrent_version\x18\b \x01(\rR\x0ecurrentVersion\x12(\n" +
-	"\x05value\x18\t \x01(\v2\x12.conclave.v1.ValueR\x05value\x1a7\n" +
+	"\x05value\x18\t \x01(\v2\x12.conclave.v1.ValueR\x05value\x121\n" +
+	"\x06naming\x18\n" +
+	" \x01(\v2\x19.conclave.v1.StagedNamingR\x06naming\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x0f\n" +
-	"\rStagedRequest\"S\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"H\n" +
+	"\rStagedRequest\x12(\n" +
+	"\n" +
+	"arn_suffix\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\tarnSuffix\x88\x01\x01B\r\n" +
+	"\v_arn_suffix\"S\n" +
 	"\x10StagedGetRequest\x12#\n" +
 	"\n" +
 	"version_id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\tversionId\x12\x1a\n" +
-	"\x05stage\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x05stage\"\xd7\x01\n" +
+	"\x05stage\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x05stage\"\xc3\x02\n" +
 	"\x10StagedPutRequest\x12\x16\n" +
 	"\x06create\x18\x01 \x01(\bR\x06create\x12(\n" +
 	"\x05value\x18\x02 \x01(\v2\x12.conclave.v1.ValueR\x05value\x12#\n" +
 	"\n" +
 	"version_id\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\tversionId\x12\x1c\n" +
 	"\x06stages\x18\x04 \x03(\tB\x04\xa8\xb2\x19\x01R\x06stages\x12>\n" +
-	"\bmetadata\x18\x05 \x01(\v2\".conclave.v1.StagedMetadataRequestR\bmetadata\"\xfc\x01\n" +
+	"\bmetadata\x18\x05 \x01(\v2\".conclave.v1.StagedMetadataRequestR\bmetadata\x121\n" +
+	"\x06naming\x18\x06 \x01(\v2\x19.conclave.v1.StagedNamingR\x06naming\x12(\n" +
+	"\n" +
+	"arn_suffix\x18\a \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\tarnSuffix\x88\x01\x01B\r\n" +
+	"\v_arn_suffix\"\xb5\x02\n" +
 	"\x15StagedMetadataRequest\x12+\n" +
 	"\vdescription\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\vdescription\x88\x01\x01\x12F\n" +
 	"\x04tags\x18\x02 \x03(\v2,.conclave.v1.StagedMetadataRequest.TagsEntryB\x04\xa8\xb2\x19\x01R\x04tags\x12%\n" +
 	"\vremove_tags\x18\x03 \x03(\tB\x04\xa8\xb2\x19\x01R\n" +
-	"removeTags\x1a7\n" +
+	"removeTags\x12(\n" +
+	"\n" +
+	"arn_suffix\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01H\x01R\tarnSuffix\x88\x01\x01\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x0e\n" +
-	"\f_description\"\x87\x01\n" +
+	"\f_descriptionB\r\n" +
+	"\v_arn_suffix\"\xc0\x01\n" +
 	"\x11StagedMoveRequest\x12\x1a\n" +
 	"\x05stage\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05stage\x12,\n" +
 	"\x0ffrom_version_id\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\rfromVersionId\x12(\n" +
-	"\rto_version_id\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\vtoVersionId\"M\n" +
+	"\rto_version_id\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\vtoVersionId\x12(\n" +
+	"\n" +
+	"arn_suffix\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\tarnSuffix\x88\x01\x01B\r\n" +
+	"\v_arn_suffix\"\x86\x01\n" +
 	"\x13StagedDeleteRequest\x126\n" +
-	"\x17recovery_window_seconds\x18\x01 \x01(\x04R\x15recoveryWindowSeconds\"c\n" +
+	"\x17recovery_window_seconds\x18\x01 \x01(\x04R\x15recoveryWindowSeconds\x12(\n" +
+	"\n" +
+	"arn_suffix\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\tarnSuffix\x88\x01\x01B\r\n" +
+	"\v_arn_suffix\"c\n" +
 	"\x11StagedListRequest\x12\x1a\n" +
 	"\x05after\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05after\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\rR\x05limit\x12\x1c\n" +
@@ -948,44 +1098,48 @@ func file_conclave_v1_aws_api_proto_rawDescGZIP() []byte {
 	return file_conclave_v1_aws_api_proto_rawDescData
 }
 
-var file_conclave_v1_aws_api_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_conclave_v1_aws_api_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_conclave_v1_aws_api_proto_goTypes = []any{
 	(*AwsApiConfig)(nil),          // 0: conclave.v1.AwsApiConfig
 	(*AwsApiCredentials)(nil),     // 1: conclave.v1.AwsApiCredentials
 	(*AwsApiCaller)(nil),          // 2: conclave.v1.AwsApiCaller
-	(*StagedVersion)(nil),         // 3: conclave.v1.StagedVersion
-	(*StagedSecret)(nil),          // 4: conclave.v1.StagedSecret
-	(*StagedRequest)(nil),         // 5: conclave.v1.StagedRequest
-	(*StagedGetRequest)(nil),      // 6: conclave.v1.StagedGetRequest
-	(*StagedPutRequest)(nil),      // 7: conclave.v1.StagedPutRequest
-	(*StagedMetadataRequest)(nil), // 8: conclave.v1.StagedMetadataRequest
-	(*StagedMoveRequest)(nil),     // 9: conclave.v1.StagedMoveRequest
-	(*StagedDeleteRequest)(nil),   // 10: conclave.v1.StagedDeleteRequest
-	(*StagedListRequest)(nil),     // 11: conclave.v1.StagedListRequest
-	(*StagedListResponse)(nil),    // 12: conclave.v1.StagedListResponse
-	nil,                           // 13: conclave.v1.StagedSecret.TagsEntry
-	nil,                           // 14: conclave.v1.StagedMetadataRequest.TagsEntry
-	(*timestamppb.Timestamp)(nil), // 15: google.protobuf.Timestamp
-	(*Value)(nil),                 // 16: conclave.v1.Value
+	(*StagedNaming)(nil),          // 3: conclave.v1.StagedNaming
+	(*StagedVersion)(nil),         // 4: conclave.v1.StagedVersion
+	(*StagedSecret)(nil),          // 5: conclave.v1.StagedSecret
+	(*StagedRequest)(nil),         // 6: conclave.v1.StagedRequest
+	(*StagedGetRequest)(nil),      // 7: conclave.v1.StagedGetRequest
+	(*StagedPutRequest)(nil),      // 8: conclave.v1.StagedPutRequest
+	(*StagedMetadataRequest)(nil), // 9: conclave.v1.StagedMetadataRequest
+	(*StagedMoveRequest)(nil),     // 10: conclave.v1.StagedMoveRequest
+	(*StagedDeleteRequest)(nil),   // 11: conclave.v1.StagedDeleteRequest
+	(*StagedListRequest)(nil),     // 12: conclave.v1.StagedListRequest
+	(*StagedListResponse)(nil),    // 13: conclave.v1.StagedListResponse
+	nil,                           // 14: conclave.v1.StagedSecret.TagsEntry
+	nil,                           // 15: conclave.v1.StagedMetadataRequest.TagsEntry
+	(*timestamppb.Timestamp)(nil), // 16: google.protobuf.Timestamp
+	(*Value)(nil),                 // 17: conclave.v1.Value
 }
 var file_conclave_v1_aws_api_proto_depIdxs = []int32{
-	15, // 0: conclave.v1.AwsApiCredentials.expires:type_name -> google.protobuf.Timestamp
-	15, // 1: conclave.v1.StagedVersion.created:type_name -> google.protobuf.Timestamp
-	13, // 2: conclave.v1.StagedSecret.tags:type_name -> conclave.v1.StagedSecret.TagsEntry
-	15, // 3: conclave.v1.StagedSecret.created:type_name -> google.protobuf.Timestamp
-	15, // 4: conclave.v1.StagedSecret.updated:type_name -> google.protobuf.Timestamp
-	15, // 5: conclave.v1.StagedSecret.deleted:type_name -> google.protobuf.Timestamp
-	3,  // 6: conclave.v1.StagedSecret.versions:type_name -> conclave.v1.StagedVersion
-	16, // 7: conclave.v1.StagedSecret.value:type_name -> conclave.v1.Value
-	16, // 8: conclave.v1.StagedPutRequest.value:type_name -> conclave.v1.Value
-	8,  // 9: conclave.v1.StagedPutRequest.metadata:type_name -> conclave.v1.StagedMetadataRequest
-	14, // 10: conclave.v1.StagedMetadataRequest.tags:type_name -> conclave.v1.StagedMetadataRequest.TagsEntry
-	4,  // 11: conclave.v1.StagedListResponse.secrets:type_name -> conclave.v1.StagedSecret
-	12, // [12:12] is the sub-list for method output_type
-	12, // [12:12] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	16, // 0: conclave.v1.AwsApiCredentials.expires:type_name -> google.protobuf.Timestamp
+	16, // 1: conclave.v1.StagedVersion.created:type_name -> google.protobuf.Timestamp
+	3,  // 2: conclave.v1.StagedVersion.naming:type_name -> conclave.v1.StagedNaming
+	14, // 3: conclave.v1.StagedSecret.tags:type_name -> conclave.v1.StagedSecret.TagsEntry
+	16, // 4: conclave.v1.StagedSecret.created:type_name -> google.protobuf.Timestamp
+	16, // 5: conclave.v1.StagedSecret.updated:type_name -> google.protobuf.Timestamp
+	16, // 6: conclave.v1.StagedSecret.deleted:type_name -> google.protobuf.Timestamp
+	4,  // 7: conclave.v1.StagedSecret.versions:type_name -> conclave.v1.StagedVersion
+	17, // 8: conclave.v1.StagedSecret.value:type_name -> conclave.v1.Value
+	3,  // 9: conclave.v1.StagedSecret.naming:type_name -> conclave.v1.StagedNaming
+	17, // 10: conclave.v1.StagedPutRequest.value:type_name -> conclave.v1.Value
+	9,  // 11: conclave.v1.StagedPutRequest.metadata:type_name -> conclave.v1.StagedMetadataRequest
+	3,  // 12: conclave.v1.StagedPutRequest.naming:type_name -> conclave.v1.StagedNaming
+	15, // 13: conclave.v1.StagedMetadataRequest.tags:type_name -> conclave.v1.StagedMetadataRequest.TagsEntry
+	5,  // 14: conclave.v1.StagedListResponse.secrets:type_name -> conclave.v1.StagedSecret
+	15, // [15:15] is the sub-list for method output_type
+	15, // [15:15] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_aws_api_proto_init() }
@@ -995,8 +1149,12 @@ func file_conclave_v1_aws_api_proto_init() {
 	}
 	file_conclave_v1_kv_proto_init()
 	file_conclave_v1_options_proto_init()
+	file_conclave_v1_aws_api_proto_msgTypes[6].OneofWrappers = []any{}
 	file_conclave_v1_aws_api_proto_msgTypes[8].OneofWrappers = []any{}
-	file_conclave_v1_aws_api_proto_msgTypes[12].OneofWrappers = []any{}
+	file_conclave_v1_aws_api_proto_msgTypes[9].OneofWrappers = []any{}
+	file_conclave_v1_aws_api_proto_msgTypes[10].OneofWrappers = []any{}
+	file_conclave_v1_aws_api_proto_msgTypes[11].OneofWrappers = []any{}
+	file_conclave_v1_aws_api_proto_msgTypes[13].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
@@ -1004,7 +1162,7 @@ func file_conclave_v1_aws_api_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_aws_api_proto_rawDesc), len(file_conclave_v1_aws_api_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   15,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -698,7 +698,9 @@ type Irrevocable_Lease struct {
 	// The error of the last attempt.
 	Error string `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
 	// "ending" for a lease, and "rotating" for a rotation. Absent in the response of revoke-force.
-	State         *string `protobuf:"bytes,4,opt,name=state,proto3,oneof" json:"state,omitempty"`
+	State *string `protobuf:"bytes,4,opt,name=state,proto3,oneof" json:"state,omitempty"`
+	// What the revocation waits for, such as replication. Absent if it fails or is queued.
+	Waiting       *string `protobuf:"bytes,5,opt,name=waiting,proto3,oneof" json:"waiting,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -761,6 +763,13 @@ func (x *Irrevocable_Lease) GetState() string {
 	return ""
 }
 
+func (x *Irrevocable_Lease) GetWaiting() string {
+	if x != nil && x.Waiting != nil {
+		return *x.Waiting
+	}
+	return ""
+}
+
 var File_conclave_v1_lease_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_lease_proto_rawDesc = "" +
@@ -812,20 +821,23 @@ const file_conclave_v1_lease_proto_rawDesc = "" +
 	"\x06Holder\x12\x18\n" +
 	"\x04kind\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04kind\x12\x14\n" +
 	"\x02id\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12\x16\n" +
-	"\x06leases\x18\x03 \x01(\x04R\x06leases\"\xd3\x02\n" +
+	"\x06leases\x18\x03 \x01(\x04R\x06leases\"\x84\x03\n" +
 	"\vIrrevocable\x12\x1f\n" +
 	"\vlease_count\x18\x01 \x01(\x03R\n" +
 	"leaseCount\x126\n" +
 	"\x06leases\x18\x02 \x03(\v2\x1e.conclave.v1.Irrevocable.LeaseR\x06leases\x12\x17\n" +
 	"\x04more\x18\x03 \x01(\bH\x00R\x04more\x88\x01\x01\x12(\n" +
 	"\n" +
-	"next_after\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01H\x01R\tnextAfter\x88\x01\x01\x1a\x8f\x01\n" +
+	"next_after\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01H\x01R\tnextAfter\x88\x01\x01\x1a\xc0\x01\n" +
 	"\x05Lease\x12\x1f\n" +
 	"\blease_id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\aleaseId\x12\x1e\n" +
 	"\asubject\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\asubject\x12\x1a\n" +
 	"\x05error\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x05error\x12\x1f\n" +
-	"\x05state\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\x05state\x88\x01\x01B\b\n" +
-	"\x06_stateB\a\n" +
+	"\x05state\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\x05state\x88\x01\x01\x12#\n" +
+	"\awaiting\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01H\x01R\awaiting\x88\x01\x01B\b\n" +
+	"\x06_stateB\n" +
+	"\n" +
+	"\b_waitingB\a\n" +
 	"\x05_moreB\r\n" +
 	"\v_next_afterB{\n" +
 	"\x1cio.github.conclavesecrets.v1B\n" +

@@ -156,6 +156,10 @@ type SyncDestination struct {
 	Ca string `protobuf:"bytes,13,opt,name=ca,proto3" json:"ca,omitempty"`
 	// Allows a store at a loopback address, with or without TLS. Only the root namespace can set it.
 	AllowLoopback bool `protobuf:"varint,14,opt,name=allow_loopback,json=allowLoopback,proto3" json:"allow_loopback,omitempty"`
+	// The KMS key that encrypts the secrets that the sync creates in AWS. Empty uses "aws/secretsmanager".
+	KmsKeyId string `protobuf:"bytes,15,opt,name=kms_key_id,json=kmsKeyId,proto3" json:"kms_key_id,omitempty"`
+	// Tags to set on the copies in AWS.
+	Tags          map[string]string `protobuf:"bytes,16,rep,name=tags,proto3" json:"tags,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -286,6 +290,20 @@ func (x *SyncDestination) GetAllowLoopback() bool {
 		return x.AllowLoopback
 	}
 	return false
+}
+
+func (x *SyncDestination) GetKmsKeyId() string {
+	if x != nil {
+		return x.KmsKeyId
+	}
+	return ""
+}
+
+func (x *SyncDestination) GetTags() map[string]string {
+	if x != nil {
+		return x.Tags
+	}
+	return nil
 }
 
 // SyncStatus is a sync and the state of its copies.
@@ -697,7 +715,9 @@ type SecretCopy struct {
 	// When the value was last copied or imported.
 	Written *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=written,proto3" json:"written,omitempty"`
 	// Whether the copy was imported or taken over, and not created by its sync.
-	Original      bool `protobuf:"varint,12,opt,name=original,proto3" json:"original,omitempty"`
+	Original bool `protobuf:"varint,12,opt,name=original,proto3" json:"original,omitempty"`
+	// The other regions to which AWS replicates the copy.
+	Replicas      []string `protobuf:"bytes,13,rep,name=replicas,proto3" json:"replicas,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -814,6 +834,13 @@ func (x *SecretCopy) GetOriginal() bool {
 		return x.Original
 	}
 	return false
+}
+
+func (x *SecretCopy) GetReplicas() []string {
+	if x != nil {
+		return x.Replicas
+	}
+	return nil
 }
 
 // SecretCopiesRequest selects copies.
@@ -1025,7 +1052,7 @@ type SyncPlan_Step struct {
 
 func (x *SyncPlan_Step) Reset() {
 	*x = SyncPlan_Step{}
-	mi := &file_conclave_v1_sync_proto_msgTypes[12]
+	mi := &file_conclave_v1_sync_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1037,7 +1064,7 @@ func (x *SyncPlan_Step) String() string {
 func (*SyncPlan_Step) ProtoMessage() {}
 
 func (x *SyncPlan_Step) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sync_proto_msgTypes[12]
+	mi := &file_conclave_v1_sync_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1102,7 +1129,7 @@ type ImportedOriginals_Original struct {
 
 func (x *ImportedOriginals_Original) Reset() {
 	*x = ImportedOriginals_Original{}
-	mi := &file_conclave_v1_sync_proto_msgTypes[13]
+	mi := &file_conclave_v1_sync_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1114,7 +1141,7 @@ func (x *ImportedOriginals_Original) String() string {
 func (*ImportedOriginals_Original) ProtoMessage() {}
 
 func (x *ImportedOriginals_Original) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sync_proto_msgTypes[13]
+	mi := &file_conclave_v1_sync_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1185,7 +1212,7 @@ const file_conclave_v1_sync_proto_rawDesc = "" +
 	"\x06prefix\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\x06prefix\x12\x1a\n" +
 	"\x05field\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\x05field\x12\x1b\n" +
 	"\tper_field\x18\x06 \x01(\bR\bperField\x12!\n" +
-	"\ttake_over\x18\a \x01(\tB\x04\xa8\xb2\x19\x01R\btakeOver\"\x8f\x04\n" +
+	"\ttake_over\x18\a \x01(\tB\x04\xa8\xb2\x19\x01R\btakeOver\"\xae\x05\n" +
 	"\x0fSyncDestination\x125\n" +
 	"\x05store\x18\x01 \x01(\tB\x1f\xa8\xb2\x19\x01\xb0\xb2\x19\x01²\x19\x13aws azure infisicalR\x05store\x12\x16\n" +
 	"\x03url\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x03url\x12!\n" +
@@ -1203,7 +1230,13 @@ const file_conclave_v1_sync_proto_rawDesc = "" +
 	"\n" +
 	"token_file\x18\f \x01(\tB\x04\xa8\xb2\x19\x01R\ttokenFile\x12\x14\n" +
 	"\x02ca\x18\r \x01(\tB\x04\xa8\xb2\x19\x01R\x02ca\x12%\n" +
-	"\x0eallow_loopback\x18\x0e \x01(\bR\rallowLoopback\"\xa3\x04\n" +
+	"\x0eallow_loopback\x18\x0e \x01(\bR\rallowLoopback\x12\"\n" +
+	"\n" +
+	"kms_key_id\x18\x0f \x01(\tB\x04\xa8\xb2\x19\x01R\bkmsKeyId\x12@\n" +
+	"\x04tags\x18\x10 \x03(\v2&.conclave.v1.SyncDestination.TagsEntryB\x04\xa8\xb2\x19\x01R\x04tags\x1a7\n" +
+	"\tTagsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa3\x04\n" +
 	"\n" +
 	"SyncStatus\x12\x18\n" +
 	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12+\n" +
@@ -1245,7 +1278,7 @@ const file_conclave_v1_sync_proto_rawDesc = "" +
 	"\x10SyncCheckRequest\x12\x16\n" +
 	"\x06repair\x18\x01 \x01(\bR\x06repair\"8\n" +
 	"\x11SyncRemoveRequest\x12#\n" +
-	"\rdelete_copies\x18\x01 \x01(\bR\fdeleteCopies\"\xf0\x02\n" +
+	"\rdelete_copies\x18\x01 \x01(\bR\fdeleteCopies\"\x92\x03\n" +
 	"\n" +
 	"SecretCopy\x12\x14\n" +
 	"\x02id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12\x18\n" +
@@ -1260,7 +1293,8 @@ const file_conclave_v1_sync_proto_rawDesc = "" +
 	"\aversion\x18\n" +
 	" \x01(\rR\aversion\x124\n" +
 	"\awritten\x18\v \x01(\v2\x1a.google.protobuf.TimestampR\awritten\x12\x1a\n" +
-	"\boriginal\x18\f \x01(\bR\boriginal\"{\n" +
+	"\boriginal\x18\f \x01(\bR\boriginal\x12 \n" +
+	"\breplicas\x18\r \x03(\tB\x04\xa8\xb2\x19\x01R\breplicas\"{\n" +
 	"\x13SecretCopiesRequest\x12\x18\n" +
 	"\x04path\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x18\n" +
 	"\x04sync\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04sync\x12\x1a\n" +
@@ -1296,7 +1330,7 @@ func file_conclave_v1_sync_proto_rawDescGZIP() []byte {
 	return file_conclave_v1_sync_proto_rawDescData
 }
 
-var file_conclave_v1_sync_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_conclave_v1_sync_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_conclave_v1_sync_proto_goTypes = []any{
 	(*SecretSync)(nil),                 // 0: conclave.v1.SecretSync
 	(*SyncDestination)(nil),            // 1: conclave.v1.SyncDestination
@@ -1309,27 +1343,29 @@ var file_conclave_v1_sync_proto_goTypes = []any{
 	(*SecretCopiesRequest)(nil),        // 8: conclave.v1.SecretCopiesRequest
 	(*SecretCopies)(nil),               // 9: conclave.v1.SecretCopies
 	(*ImportedOriginals)(nil),          // 10: conclave.v1.ImportedOriginals
-	nil,                                // 11: conclave.v1.SyncStatus.CopiesEntry
-	(*SyncPlan_Step)(nil),              // 12: conclave.v1.SyncPlan.Step
-	(*ImportedOriginals_Original)(nil), // 13: conclave.v1.ImportedOriginals.Original
-	(*timestamppb.Timestamp)(nil),      // 14: google.protobuf.Timestamp
+	nil,                                // 11: conclave.v1.SyncDestination.TagsEntry
+	nil,                                // 12: conclave.v1.SyncStatus.CopiesEntry
+	(*SyncPlan_Step)(nil),              // 13: conclave.v1.SyncPlan.Step
+	(*ImportedOriginals_Original)(nil), // 14: conclave.v1.ImportedOriginals.Original
+	(*timestamppb.Timestamp)(nil),      // 15: google.protobuf.Timestamp
 }
 var file_conclave_v1_sync_proto_depIdxs = []int32{
 	1,  // 0: conclave.v1.SecretSync.destination:type_name -> conclave.v1.SyncDestination
-	0,  // 1: conclave.v1.SyncStatus.sync:type_name -> conclave.v1.SecretSync
-	14, // 2: conclave.v1.SyncStatus.written:type_name -> google.protobuf.Timestamp
-	14, // 3: conclave.v1.SyncStatus.checked:type_name -> google.protobuf.Timestamp
-	11, // 4: conclave.v1.SyncStatus.copies:type_name -> conclave.v1.SyncStatus.CopiesEntry
-	0,  // 5: conclave.v1.SyncPlanRequest.sync:type_name -> conclave.v1.SecretSync
-	12, // 6: conclave.v1.SyncPlan.steps:type_name -> conclave.v1.SyncPlan.Step
-	14, // 7: conclave.v1.SecretCopy.written:type_name -> google.protobuf.Timestamp
-	7,  // 8: conclave.v1.SecretCopies.copies:type_name -> conclave.v1.SecretCopy
-	13, // 9: conclave.v1.ImportedOriginals.originals:type_name -> conclave.v1.ImportedOriginals.Original
-	10, // [10:10] is the sub-list for method output_type
-	10, // [10:10] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	11, // 1: conclave.v1.SyncDestination.tags:type_name -> conclave.v1.SyncDestination.TagsEntry
+	0,  // 2: conclave.v1.SyncStatus.sync:type_name -> conclave.v1.SecretSync
+	15, // 3: conclave.v1.SyncStatus.written:type_name -> google.protobuf.Timestamp
+	15, // 4: conclave.v1.SyncStatus.checked:type_name -> google.protobuf.Timestamp
+	12, // 5: conclave.v1.SyncStatus.copies:type_name -> conclave.v1.SyncStatus.CopiesEntry
+	0,  // 6: conclave.v1.SyncPlanRequest.sync:type_name -> conclave.v1.SecretSync
+	13, // 7: conclave.v1.SyncPlan.steps:type_name -> conclave.v1.SyncPlan.Step
+	15, // 8: conclave.v1.SecretCopy.written:type_name -> google.protobuf.Timestamp
+	7,  // 9: conclave.v1.SecretCopies.copies:type_name -> conclave.v1.SecretCopy
+	14, // 10: conclave.v1.ImportedOriginals.originals:type_name -> conclave.v1.ImportedOriginals.Original
+	11, // [11:11] is the sub-list for method output_type
+	11, // [11:11] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_sync_proto_init() }
@@ -1347,7 +1383,7 @@ func file_conclave_v1_sync_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_sync_proto_rawDesc), len(file_conclave_v1_sync_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   14,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -102,7 +102,11 @@ type KvStaging struct {
 	// The keys of tags without a value, which custom metadata cannot hold.
 	EmptyTags []string `protobuf:"bytes,3,rep,name=empty_tags,json=emptyTags,proto3" json:"empty_tags,omitempty"`
 	// The versions that the scheduled deletion has soft-deleted.
-	Hidden        []uint32 `protobuf:"varint,4,rep,packed,name=hidden,proto3" json:"hidden,omitempty"`
+	Hidden []uint32 `protobuf:"varint,4,rep,packed,name=hidden,proto3" json:"hidden,omitempty"`
+	// The remaining fields require storage format 4.
+	Naming *v1.StagedNaming `protobuf:"bytes,5,opt,name=naming,proto3" json:"naming,omitempty"`
+	// A description that is not valid in KV, which has a shortened form of it.
+	Description   string `protobuf:"bytes,6,opt,name=description,proto3" json:"description,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -165,6 +169,20 @@ func (x *KvStaging) GetHidden() []uint32 {
 	return nil
 }
 
+func (x *KvStaging) GetNaming() *v1.StagedNaming {
+	if x != nil {
+		return x.Naming
+	}
+	return nil
+}
+
+func (x *KvStaging) GetDescription() string {
+	if x != nil {
+		return x.Description
+	}
+	return ""
+}
+
 // KvDrafts has the values of a secret that have never been current, by version ID.
 type KvDrafts struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -219,13 +237,15 @@ const file_peer_v1_aws_api_proto_rawDesc = "" +
 	"\x06parent\x18\x01 \x01(\tR\x06parent\x12\"\n" +
 	"\raccess_key_id\x18\x02 \x01(\tR\vaccessKeyId\x12*\n" +
 	"\x11secret_access_key\x18\x03 \x01(\tR\x0fsecretAccessKey\x12\x18\n" +
-	"\aexpires\x18\x04 \x01(\x03R\aexpires\"\x94\x01\n" +
+	"\aexpires\x18\x04 \x01(\x03R\aexpires\"\xe9\x01\n" +
 	"\tKvStaging\x12\x18\n" +
 	"\acurrent\x18\x01 \x01(\rR\acurrent\x126\n" +
 	"\bversions\x18\x02 \x03(\v2\x1a.conclave.v1.StagedVersionR\bversions\x12\x1d\n" +
 	"\n" +
 	"empty_tags\x18\x03 \x03(\tR\temptyTags\x12\x16\n" +
-	"\x06hidden\x18\x04 \x03(\rR\x06hidden\"\x90\x01\n" +
+	"\x06hidden\x18\x04 \x03(\rR\x06hidden\x121\n" +
+	"\x06naming\x18\x05 \x01(\v2\x19.conclave.v1.StagedNamingR\x06naming\x12 \n" +
+	"\vdescription\x18\x06 \x01(\tR\vdescription\"\x90\x01\n" +
 	"\bKvDrafts\x125\n" +
 	"\x06values\x18\x01 \x03(\v2\x1d.peer.v1.KvDrafts.ValuesEntryR\x06values\x1aM\n" +
 	"\vValuesEntry\x12\x10\n" +
@@ -251,17 +271,19 @@ var file_peer_v1_aws_api_proto_goTypes = []any{
 	(*KvDrafts)(nil),         // 2: peer.v1.KvDrafts
 	nil,                      // 3: peer.v1.KvDrafts.ValuesEntry
 	(*v1.StagedVersion)(nil), // 4: conclave.v1.StagedVersion
-	(*v1.Value)(nil),         // 5: conclave.v1.Value
+	(*v1.StagedNaming)(nil),  // 5: conclave.v1.StagedNaming
+	(*v1.Value)(nil),         // 6: conclave.v1.Value
 }
 var file_peer_v1_aws_api_proto_depIdxs = []int32{
 	4, // 0: peer.v1.KvStaging.versions:type_name -> conclave.v1.StagedVersion
-	3, // 1: peer.v1.KvDrafts.values:type_name -> peer.v1.KvDrafts.ValuesEntry
-	5, // 2: peer.v1.KvDrafts.ValuesEntry.value:type_name -> conclave.v1.Value
-	3, // [3:3] is the sub-list for method output_type
-	3, // [3:3] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	5, // 1: peer.v1.KvStaging.naming:type_name -> conclave.v1.StagedNaming
+	3, // 2: peer.v1.KvDrafts.values:type_name -> peer.v1.KvDrafts.ValuesEntry
+	6, // 3: peer.v1.KvDrafts.ValuesEntry.value:type_name -> conclave.v1.Value
+	4, // [4:4] is the sub-list for method output_type
+	4, // [4:4] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_peer_v1_aws_api_proto_init() }

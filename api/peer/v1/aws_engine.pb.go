@@ -99,9 +99,11 @@ type AWSEngineKeyRecord struct {
 	// Why the last rotation did not finish.
 	Failure string `protobuf:"bytes,12,opt,name=failure,proto3" json:"failure,omitempty"`
 	// Unix seconds.
-	Rotated       int64  `protobuf:"varint,13,opt,name=rotated,proto3" json:"rotated,omitempty"`
-	Due           int64  `protobuf:"varint,14,opt,name=due,proto3" json:"due,omitempty"`
-	Generation    uint64 `protobuf:"varint,15,opt,name=generation,proto3" json:"generation,omitempty"`
+	Rotated    int64  `protobuf:"varint,13,opt,name=rotated,proto3" json:"rotated,omitempty"`
+	Due        int64  `protobuf:"varint,14,opt,name=due,proto3" json:"due,omitempty"`
+	Generation uint64 `protobuf:"varint,15,opt,name=generation,proto3" json:"generation,omitempty"`
+	// When a key was last created or requested, in Unix seconds. Lists can lack it for some time.
+	KeyCreated    int64 `protobuf:"varint,16,opt,name=key_created,json=keyCreated,proto3" json:"key_created,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -241,6 +243,13 @@ func (x *AWSEngineKeyRecord) GetGeneration() uint64 {
 	return 0
 }
 
+func (x *AWSEngineKeyRecord) GetKeyCreated() int64 {
+	if x != nil {
+		return x.KeyCreated
+	}
+	return 0
+}
+
 // AWSEngineLeased is the data of the intents of an IAM user or a role session.
 type AWSEngineLeased struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -259,7 +268,9 @@ type AWSEngineLeased struct {
 	// Unix seconds, by the clock of AWS.
 	Issued int64 `protobuf:"varint,8,opt,name=issued,proto3" json:"issued,omitempty"`
 	// Unix seconds, by the clock of the cluster.
-	Expires       int64 `protobuf:"varint,9,opt,name=expires,proto3" json:"expires,omitempty"`
+	Expires int64 `protobuf:"varint,9,opt,name=expires,proto3" json:"expires,omitempty"`
+	// When an IAM user was requested, in Unix seconds. Release 0.3.0 did not set it.
+	Created       int64 `protobuf:"varint,10,opt,name=created,proto3" json:"created,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -357,6 +368,13 @@ func (x *AWSEngineLeased) GetExpires() int64 {
 	return 0
 }
 
+func (x *AWSEngineLeased) GetCreated() int64 {
+	if x != nil {
+		return x.Created
+	}
+	return 0
+}
+
 var File_peer_v1_aws_engine_proto protoreflect.FileDescriptor
 
 const file_peer_v1_aws_engine_proto_rawDesc = "" +
@@ -364,7 +382,7 @@ const file_peer_v1_aws_engine_proto_rawDesc = "" +
 	"\x18peer/v1/aws_engine.proto\x12\apeer.v1\x1a\x1cconclave/v1/aws_engine.proto\"6\n" +
 	"\fAWSEngineKey\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
-	"\x06secret\x18\x02 \x01(\tR\x06secret\"\x84\x04\n" +
+	"\x06secret\x18\x02 \x01(\tR\x06secret\"\xa5\x04\n" +
 	"\x12AWSEngineKeyRecord\x124\n" +
 	"\x06config\x18\x01 \x01(\v2\x1c.conclave.v1.AWSEngineConfigR\x06config\x124\n" +
 	"\x04role\x18\x02 \x01(\v2 .conclave.v1.AWSEngineStaticRoleR\x04role\x12\x0e\n" +
@@ -383,7 +401,9 @@ const file_peer_v1_aws_engine_proto_rawDesc = "" +
 	"\x03due\x18\x0e \x01(\x03R\x03due\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x0f \x01(\x04R\n" +
-	"generation\"\xf8\x01\n" +
+	"generation\x12\x1f\n" +
+	"\vkey_created\x18\x10 \x01(\x03R\n" +
+	"keyCreated\"\x92\x02\n" +
 	"\x0fAWSEngineLeased\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aaccount\x18\x02 \x01(\tR\aaccount\x12\x12\n" +
@@ -393,7 +413,9 @@ const file_peer_v1_aws_engine_proto_rawDesc = "" +
 	"\brole_arn\x18\x06 \x01(\tR\aroleArn\x12\x0e\n" +
 	"\x02id\x18\a \x01(\tR\x02id\x12\x16\n" +
 	"\x06issued\x18\b \x01(\x03R\x06issued\x12\x18\n" +
-	"\aexpires\x18\t \x01(\x03R\aexpiresB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
+	"\aexpires\x18\t \x01(\x03R\aexpires\x12\x18\n" +
+	"\acreated\x18\n" +
+	" \x01(\x03R\acreatedB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
 
 var (
 	file_peer_v1_aws_engine_proto_rawDescOnce sync.Once

@@ -1112,7 +1112,11 @@ type IntentRecord struct {
 	Holder string `protobuf:"bytes,14,opt,name=holder,proto3" json:"holder,omitempty"`
 	Origin string `protobuf:"bytes,15,opt,name=origin,proto3" json:"origin,omitempty"`
 	// The change replaces or cuts off a compromised credential, so it goes first.
-	Urgent        bool `protobuf:"varint,30,opt,name=urgent,proto3" json:"urgent,omitempty"`
+	Urgent bool `protobuf:"varint,30,opt,name=urgent,proto3" json:"urgent,omitempty"`
+	// What the last attempt at a revocation waits for. Waiting is no failure.
+	Waiting string `protobuf:"bytes,31,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	// The engine.Call.Progress of the last attempt.
+	Progress      []byte `protobuf:"bytes,32,opt,name=progress,proto3" json:"progress,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1257,6 +1261,20 @@ func (x *IntentRecord) GetUrgent() bool {
 		return x.Urgent
 	}
 	return false
+}
+
+func (x *IntentRecord) GetWaiting() string {
+	if x != nil {
+		return x.Waiting
+	}
+	return ""
+}
+
+func (x *IntentRecord) GetProgress() []byte {
+	if x != nil {
+		return x.Progress
+	}
+	return nil
 }
 
 // LeaseRecord lies below the id of its mount. Its index has the holder as owner, the role that the holder came by as environment, and the end.
@@ -2113,7 +2131,7 @@ const file_peer_v1_records_proto_rawDesc = "" +
 	"\x06Intent\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x12\n" +
-	"\x04data\x18\x03 \x01(\fR\x04data\"\x97\x03\n" +
+	"\x04data\x18\x03 \x01(\fR\x04data\"\xcd\x03\n" +
 	"\fIntentRecord\x12'\n" +
 	"\x06intent\x18\x01 \x01(\v2\x0f.peer.v1.IntentR\x06intent\x12\x14\n" +
 	"\x05lease\x18\x02 \x01(\tR\x05lease\x12\x16\n" +
@@ -2131,7 +2149,9 @@ const file_peer_v1_records_proto_rawDesc = "" +
 	"\brejected\x18\r \x01(\bR\brejected\x12\x16\n" +
 	"\x06holder\x18\x0e \x01(\tR\x06holder\x12\x16\n" +
 	"\x06origin\x18\x0f \x01(\tR\x06origin\x12\x16\n" +
-	"\x06urgent\x18\x1e \x01(\bR\x06urgent\"\xfd\x01\n" +
+	"\x06urgent\x18\x1e \x01(\bR\x06urgent\x12\x18\n" +
+	"\awaiting\x18\x1f \x01(\tR\awaiting\x12\x1a\n" +
+	"\bprogress\x18  \x01(\fR\bprogress\"\xfd\x01\n" +
 	"\vLeaseRecord\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x16\n" +

@@ -224,7 +224,9 @@ type CopyRecord struct {
 	Detail   string `protobuf:"bytes,17,opt,name=detail,proto3" json:"detail,omitempty"`
 	Position uint64 `protobuf:"varint,18,opt,name=position,proto3" json:"position,omitempty"`
 	// Until when a change with an unknown outcome can arrive at the store. It is 0 after the store was read later.
-	Unsettled     int64 `protobuf:"varint,19,opt,name=unsettled,proto3" json:"unsettled,omitempty"`
+	Unsettled int64 `protobuf:"varint,19,opt,name=unsettled,proto3" json:"unsettled,omitempty"`
+	// The other locations to which the store replicates it.
+	Replicas      []string `protobuf:"bytes,20,rep,name=replicas,proto3" json:"replicas,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -392,6 +394,13 @@ func (x *CopyRecord) GetUnsettled() int64 {
 	return 0
 }
 
+func (x *CopyRecord) GetReplicas() []string {
+	if x != nil {
+		return x.Replicas
+	}
+	return nil
+}
+
 var File_peer_v1_sync_proto protoreflect.FileDescriptor
 
 const file_peer_v1_sync_proto_rawDesc = "" +
@@ -419,7 +428,7 @@ const file_peer_v1_sync_proto_rawDesc = "" +
 	"\fsuspended_by\x18\r \x01(\tR\vsuspendedBy\x12\x18\n" +
 	"\achecked\x18\x0e \x01(\x03R\achecked\x12\x16\n" +
 	"\x06repair\x18\x0f \x01(\bR\x06repair\x128\n" +
-	"\aremoval\x18\x10 \x01(\v2\x1e.conclave.v1.SyncRemoveRequestR\aremoval\"\xf1\x03\n" +
+	"\aremoval\x18\x10 \x01(\v2\x1e.conclave.v1.SyncRemoveRequestR\aremoval\"\x8d\x04\n" +
 	"\n" +
 	"CopyRecord\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -441,7 +450,8 @@ const file_peer_v1_sync_proto_rawDesc = "" +
 	"\x05state\x18\x10 \x01(\tR\x05state\x12\x16\n" +
 	"\x06detail\x18\x11 \x01(\tR\x06detail\x12\x1a\n" +
 	"\bposition\x18\x12 \x01(\x04R\bposition\x12\x1c\n" +
-	"\tunsettled\x18\x13 \x01(\x03R\tunsettledB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
+	"\tunsettled\x18\x13 \x01(\x03R\tunsettled\x12\x1a\n" +
+	"\breplicas\x18\x14 \x03(\tR\breplicasB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
 
 var (
 	file_peer_v1_sync_proto_rawDescOnce sync.Once
