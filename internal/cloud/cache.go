@@ -6,8 +6,9 @@ import (
 	"time"
 )
 
-// cacheFor is a third of the shortest session that AWS issues.
-const cacheFor = 5 * time.Minute
+// margin is how long before its expiration a credential is replaced, and how long one without an
+// expiration is kept.
+const margin = 5 * time.Minute
 
 // Cache keeps one short-lived credential. The zero value is ready to use.
 type Cache[T any] struct {
@@ -16,16 +17,30 @@ type Cache[T any] struct {
 	until time.Time
 }
 
-// Get returns the credential, and fetches it if it is missing or old. Errors are not kept.
-func (c *Cache[T]) Get(ctx context.Context, fetch func(context.Context) (T, error)) (T, error) {
+// Get returns the credential, and fetches it if it is missing or expires soon. Fetch returns the
+// zero time if it knows no expiration. Errors are not kept.
+func (c *Cache[T]) Get(ctx context.Context, fetch func(context.Context) (T, time.Time, error)) (T, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if time.Now().Before(c.until) {
 		return c.value, nil
 	}
-	value, err := fetch(ctx)
-	if err == nil {
-		c.value, c.until = value, time.Now().Add(cacheFor)
+	value, expires, err := fetch(ctx)
+	if err != nil {
+		return value, err
 	}
-	return value, err
+	c.value, c.until = value, time.Now().Add(margin)
+	if !expires.IsZero() {
+		// Round selects the wall clock, which also advances while the machine is suspended.
+		c.until = expires.Add(-min(margin, time.Until(expires)/2)).Round(0)
+	}
+	return value, nil
+}
+
+// Drop forgets a credential that the service has rejected.
+func (c *Cache[T]) Drop() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	var none T
+	c.value, c.until = none, time.Time{}
 }

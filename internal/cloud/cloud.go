@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"regexp"
 	"strings"
+	"sync"
 
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/textfile"
@@ -87,8 +88,10 @@ func Rejection(service string, status int, reason string) error {
 	return err
 }
 
-// encoded matches what is long enough to be a 32-byte secret in base64.
-var encoded = regexp.MustCompile(`[A-Za-z0-9+/_-]{43,}=*`)
+// encoded matches an ARN, or else what is long enough to be a 32-byte secret in base64.
+var encoded = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`\barn:aws[a-z-]*:[a-z0-9-]+:[a-z0-9-]*:(?:\d{12}|aws):[\w+=,.@/:-]+|[A-Za-z0-9+/_-]{43,}=*`)
+})
 
 // Excerpt shortens the message of another system to one line that is safe to log. Binary data and
 // long encoded strings are left out, because the message can echo a request.
@@ -97,7 +100,12 @@ func Excerpt(message string) string {
 	if strings.ContainsFunc(message, func(r rune) bool { return r < ' ' || r == 0x7f || r == '\ufffd' }) {
 		return "(binary data)"
 	}
-	message = encoded.ReplaceAllLiteralString(message, "...")
+	message = encoded().ReplaceAllStringFunc(message, func(match string) string {
+		if strings.HasPrefix(match, "arn:") {
+			return match
+		}
+		return "..."
+	})
 	if len(message) > 400 {
 		message = strings.ToValidUTF8(message[:400], "") + "..."
 	}

@@ -35,13 +35,16 @@ func retryAfter(header string) time.Duration {
 // Retry repeats a request while the service is unavailable or throttles it, and waits at least as
 // long as the service asks. The request must be safe to repeat.
 func Retry(ctx context.Context, request func() error) error {
-	for attempt := 1; ; attempt++ {
+	for attempt, failures := 1, 0; ; attempt++ {
 		err := request()
 		if !fault.Is(err, fault.Unavailable) {
 			return err
 		}
 		after := fault.From(err).After
-		if attempt >= throttledAttempts || after == 0 && attempt >= attempts || !sleep.For(ctx, max(after, pauses.Jittered(attempt))) {
+		if after == 0 {
+			failures++
+		}
+		if attempt >= throttledAttempts || failures >= attempts || !sleep.For(ctx, max(after, pauses.Jittered(attempt))) {
 			return err
 		}
 	}

@@ -42,10 +42,13 @@ func TestCacheExpires(t *testing.T) {
 		var cache Cache[int]
 		fetched := 0
 		for _, want := range []int{1, 1, 2} {
-			if got, _ := cache.Get(t.Context(), func(context.Context) (int, error) { fetched++; return fetched, nil }); got != want {
+			if got, _ := cache.Get(t.Context(), func(context.Context) (int, time.Time, error) {
+				fetched++
+				return fetched, time.Now().Add(time.Minute), nil
+			}); got != want {
 				t.Fatalf("got credential %d, want %d", got, want)
 			}
-			time.Sleep(cacheFor / 2)
+			time.Sleep(15 * time.Second)
 		}
 	})
 }

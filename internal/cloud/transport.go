@@ -1,11 +1,16 @@
 package cloud
 
 import (
+	"bytes"
 	"crypto/tls"
 	"crypto/x509"
+	"io"
 	"net/http"
+	"net/url"
+	"strconv"
 
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/testguard"
 	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
@@ -38,7 +43,7 @@ func (f TLSFiles) Transport() (*http.Transport, error) {
 		// Certificates would be withheld from a server that names other CAs.
 		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
 	}
-	return &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: config, DisableKeepAlives: true}, nil
+	return &http.Transport{Proxy: environmentProxy, TLSClientConfig: config, DisableKeepAlives: true}, nil
 }
 
 // Pair loads the client certificate and its key.
@@ -55,4 +60,43 @@ func (f TLSFiles) Pair() (tls.Certificate, error) {
 }
 
 // Direct returns a transport for a machine's metadata service, which no proxy may see.
-func Direct() *http.Transport { return &http.Transport{DisableKeepAlives: true} }
+func Direct() *http.Transport { return &http.Transport{Proxy: noProxy, DisableKeepAlives: true} }
+
+// noProxy is also where tests are guarded: a transport calls it before it resolves or sends
+// anything.
+func noProxy(r *http.Request) (*url.URL, error) {
+	testguard.Enforce(r.URL.Hostname())
+	return nil, nil
+}
+
+// environmentProxy honors HTTPS_PROXY. Only local servers and metadata services use plain HTTP, and
+// their responses have credentials.
+func environmentProxy(r *http.Request) (*url.URL, error) {
+	if r.URL.Scheme != "https" {
+		return noProxy(r)
+	}
+	testguard.Enforce(r.URL.Hostname())
+	return http.ProxyFromEnvironment(r)
+}
+
+// Client returns the HTTP client for a vendor's library, which must never use its default client.
+// It follows no redirect, and bounds the size of responses.
+func Client(transport http.RoundTripper) *http.Client {
+	return &http.Client{
+		Transport:     bounded{transport},
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}
+}
+
+type bounded struct{ next http.RoundTripper }
+
+func (b bounded) RoundTrip(r *http.Request) (*http.Response, error) {
+	response, err := Do(b.next, r, maxResponse)
+	if err != nil {
+		return nil, err
+	}
+	return &http.Response{
+		StatusCode: response.Status, Status: strconv.Itoa(response.Status), Header: response.Header, Request: r,
+		Body: io.NopCloser(bytes.NewReader(response.Body)), ContentLength: int64(len(response.Body)),
+	}, nil
+}

@@ -27,11 +27,14 @@ import (
 
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/inject"
+	"github.com/conclave-secrets/conclave/internal/testguard"
 )
 
 const (
 	patience = 5 * time.Second
 	maxBody  = 4 << 20
+	// idleLimit is shorter than the time after which common load balancers drop a connection.
+	idleLimit = 30 * time.Second
 	// What is posted may have the server do something that takes a while. Its answer is short.
 	postPatience = 30 * time.Second
 	maxPosted    = 64 << 10
@@ -173,8 +176,8 @@ func (t Terms) GetLarge(ctx context.Context, address string, most int) ([]byte, 
 	return a.Body, nil
 }
 
-// Transport returns the way to the server at an address, for clients that ask more of it than Do
-// does. They must not follow redirects.
+// Transport returns a connection pool for the server at an address, for clients that need more than
+// Do. They must not follow redirects, and must not share it between nodes.
 func (t Terms) Transport(address string) (*http.Transport, error) {
 	if err := t.Check(address); err != nil {
 		return nil, err
@@ -184,20 +187,24 @@ func (t Terms) Transport(address string) (*http.Transport, error) {
 		return nil, err
 	}
 	secure := strings.HasPrefix(strings.ToLower(address), "https:")
-	dialer := &net.Dialer{Control: t.control(secure), Timeout: patience}
 	return &http.Transport{
-		DialContext: dialer.DialContext, TLSClientConfig: &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12},
-		MaxResponseHeaderBytes: 64 << 10, ForceAttemptHTTP2: true,
+		Proxy: t.forwarder,
+		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
+			return t.route(ctx, address, secure)
+		},
+		TLSClientConfig: &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}, TLSHandshakeTimeout: postPatience,
+		MaxResponseHeaderBytes: 64 << 10, MaxIdleConnsPerHost: 16, IdleConnTimeout: idleLimit,
+		// Without pings, all requests would keep using a connection that a firewall has dropped.
+		ForceAttemptHTTP2: true, HTTP2: &http.HTTP2Config{SendPingTimeout: idleLimit},
 	}, nil
 }
 
 var errMachine = fault.New(fault.Invalid, "this address is blocked: it is a local or cloud metadata address; mounts in the root namespace can allow loopback")
 
 // Dial connects to a server that speaks something else than HTTP. Whether it is the right one is
-// for the caller to find out.
+// for the caller to find out. It uses no proxy.
 func (t Terms) Dial(ctx context.Context, network, address string) (net.Conn, error) {
-	dialer := &net.Dialer{Control: t.control(true), Timeout: patience}
-	c, err := dialer.DialContext(ctx, network, address)
+	c, err := t.dial(ctx, network, address, true)
 	if errors.Is(err, errPlace) {
 		err = errMachine
 	}
@@ -214,23 +221,33 @@ func (t Terms) Post(ctx context.Context, address string, header http.Header, bod
 	}
 	r.Header = header.Clone()
 	r.Header.Set("Content-Type", "application/json")
+	// A POST is not repeated if the server closes an idle connection at the same moment, and the
+	// buffers of an idle connection would keep the body, which can be a secret.
+	r.Close = true
 	return t.do(r, &posts, address, postPatience, maxPosted)
 }
 
-// Do makes one request, on a connection of its own. Its errors are for the log.
+// Do makes one request. Its errors are for the log.
 func (t Terms) Do(r *http.Request) (*Answer, error) {
 	return t.do(r, &turns, r.URL.Host, patience, maxBody)
+}
+
+// RoundTrip is Do for clients that take an http.RoundTripper.
+func (t Terms) RoundTrip(r *http.Request) (*http.Response, error) {
+	a, err := t.Do(r)
+	if err != nil {
+		return nil, err
+	}
+	return &http.Response{StatusCode: a.Status, Header: a.Header, Body: io.NopCloser(bytes.NewReader(a.Body)), ContentLength: int64(len(a.Body)), Request: r}, nil
 }
 
 var errRedirect = fault.New(fault.Unknown, "the server responded with a redirect; configure the final address instead")
 
 func (t Terms) do(r *http.Request, turns *lines, server string, patience time.Duration, most int) (*Answer, error) {
-	transport, err := t.Transport(r.URL.String())
+	transport, err := networkOf(r.Context()).transport(t, r)
 	if err != nil {
 		return nil, err
 	}
-	transport.DisableKeepAlives = true
-	defer transport.CloseIdleConnections()
 	ctx, cancel := context.WithTimeout(r.Context(), patience)
 	defer cancel()
 	done, err := turns.wait(ctx, server)
@@ -304,6 +321,11 @@ func (l *lines) wait(ctx context.Context, server string) (done func(), err error
 	}
 }
 
+func (t Terms) dial(ctx context.Context, network, address string, secure bool) (net.Conn, error) {
+	dialer := &net.Dialer{Control: t.control(secure), Timeout: patience, Resolver: testguard.Resolver()}
+	return dialer.DialContext(ctx, network, address)
+}
+
 // control sees each address that is about to be connected to, so that no name can be looked up
 // twice with two answers.
 func (t Terms) control(secure bool) func(network, address string, _ syscall.RawConn) error {
@@ -315,6 +337,6 @@ func (t Terms) control(secure bool) func(network, address string, _ syscall.RawC
 		if !t.permits(to.Addr(), secure) || inject.Off("connections") {
 			return errPlace
 		}
-		return nil
+		return testguard.Check(to.Addr().String())
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"time"
 	"unicode"
 
 	"github.com/conclave-secrets/conclave/internal/cloud"
@@ -35,7 +36,12 @@ func Static(c Credentials) Source {
 // Cached reuses the credentials of a source for a few minutes.
 func Cached(source Source) Source {
 	var cache cloud.Cache[Credentials]
-	return func(ctx context.Context) (Credentials, error) { return cache.Get(ctx, source) }
+	return func(ctx context.Context) (Credentials, error) {
+		return cache.Get(ctx, func(ctx context.Context) (Credentials, time.Time, error) {
+			v, err := source(ctx)
+			return v, time.Time{}, err
+		})
+	}
 }
 
 // File reads the profile "default" of a shared credentials file.

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"time"
 
 	"github.com/conclave-secrets/conclave/internal/cloud"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -18,7 +19,10 @@ type Source func(ctx context.Context, resource string) (string, error)
 func Cached(source Source) Source {
 	var cache cloud.Cache[string]
 	return func(ctx context.Context, resource string) (string, error) {
-		return cache.Get(ctx, func(ctx context.Context) (string, error) { return source(ctx, resource) })
+		return cache.Get(ctx, func(ctx context.Context) (string, time.Time, error) {
+			v, err := source(ctx, resource)
+			return v, time.Time{}, err
+		})
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"time"
 
 	"github.com/conclave-secrets/conclave/internal/cloud"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -56,7 +57,9 @@ func UniversalAuth(transport http.RoundTripper, address, clientID, clientSecret 
 		return out.AccessToken, nil
 	}
 	var cache cloud.Cache[string]
-	return func(ctx context.Context) (string, error) { return cache.Get(ctx, fetch) }
+	return func(ctx context.Context) (string, error) {
+		return cache.Get(ctx, func(ctx context.Context) (string, time.Time, error) { v, err := fetch(ctx); return v, time.Time{}, err })
+	}
 }
 
 // rejection is an error response. It wraps a fault.
