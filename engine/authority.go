@@ -82,8 +82,8 @@ type Trust interface {
 	Satisfying(call *Call, rule *TrustRule) ([]string, error)
 	// Rules returns those of the auth methods in the namespace. Their Role is a whole path.
 	Rules(call *Call) ([]*TrustRule, error)
-	// HasRecord reports whether a mount of a type in the namespace has a record.
-	HasRecord(call *Call, mountType, path string) (bool, error)
+	// Records returns the records at a path in the namespace's mounts of a type, in any order.
+	Records(call *Call, mountType, path string) ([]*Record, error)
 }
 
 // MatchName reports whether a name of a certificate is selected by a name, or by "*." and a domain.

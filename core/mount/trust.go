@@ -56,22 +56,26 @@ func (s trust) Revoked(call *engine.Call, c *x509.Certificate) (bool, error) {
 	return false, held
 }
 
-// HasRecord guards its reads, so that a cached identity expires with a new record.
-func (s trust) HasRecord(call *engine.Call, mountType, path string) (bool, error) {
+// Records guards its reads, so that a cached identity expires with a new record.
+func (s trust) Records(call *engine.Call, mountType, path string) (all []*engine.Record, _ error) {
 	tx := state.Whole(call.Tx)
 	table, err := s.Table(tx.View)
 	if err != nil {
-		return false, err
+		return nil, err
 	}
 	for _, m := range table.ByPath {
 		if m.Engine.Type != mountType {
 			continue
 		}
-		if _, found, err := tx.Below(m.Prefix).Get(path); found || err != nil {
-			return found, err
+		r, found, err := tx.Below(m.Prefix).Get(path)
+		if err != nil {
+			return nil, err
+		}
+		if found {
+			all = append(all, r)
 		}
 	}
-	return false, nil
+	return all, nil
 }
 
 // each visits the mounts of the call's namespace in order.

@@ -33,5 +33,6 @@ func IsRevoked(call *engine.Call, accessKeyID string) (bool, error) {
 	if call.Options.Trust == nil {
 		return false, nil
 	}
-	return call.Options.Trust.HasRecord(call, "aws", revokedPrefix+Fingerprint(accessKeyID))
+	found, err := call.Options.Trust.Records(call, "aws", revokedPrefix+Fingerprint(accessKeyID))
+	return len(found) > 0, err
 }
