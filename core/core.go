@@ -59,6 +59,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/admission"
+	"github.com/conclave-secrets/conclave/internal/outbound"
 )
 
 // Config says what a Core is made of.
@@ -96,6 +97,8 @@ type Config struct {
 	Checkpoints checkpoint.Options
 	// Seals are those of the node's configuration.
 	Seals seals.Config
+	// Network carries the HTTP requests of routes and jobs; nil means direct connections.
+	Network *outbound.Network
 	// Expirations returns those of the node's certificates; nil means none.
 	Expirations func() []*conclavev1.Expiration
 	// ReviewPod verifies the tokens of pods that join; nil means that the node is not in

@@ -30,6 +30,7 @@ import (
 //  8. The changes are committed, with their tokens and leases. External changes follow.
 //  9. The response is written to the audit log, and returned.
 func (c *Core) Do(ctx context.Context, r *Request) (results []Result, leader string, err error) {
+	ctx = c.cfg.Network.Context(ctx)
 	call, formerLeader := &call{core: c, request: r, began: time.Now(), charged: r.charged}, c.node.Leader()
 	defer func() {
 		if p := recover(); p != nil {

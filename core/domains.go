@@ -1,6 +1,7 @@
 package core
 
 import (
+	"context"
 	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -58,6 +59,9 @@ func (c *Core) Jobs() []cluster.Job {
 	jobs := tidy.Jobs(c.host, c.cfg.Full, c.domains)
 	for _, d := range c.domains {
 		jobs = append(jobs, d.Jobs...)
+	}
+	for i, job := range jobs {
+		jobs[i].Run = func(ctx context.Context) { job.Run(c.cfg.Network.Context(ctx)) }
 	}
 	return c.Replication.Pausing(jobs)
 }

@@ -146,6 +146,7 @@ func (c *Core) send(ctx context.Context, server string, r *Request, k *unseal.Ke
 
 // Forwarded answers a request that another member has passed on to this node as the leader.
 func (c *Core) Forwarded(ctx context.Context, message *peerv1.ForwardRequest) (*peerv1.ForwardResponse, error) {
+	ctx = c.cfg.Network.Context(ctx)
 	wire := new(peerv1.Call)
 	if err := proto.Unmarshal(message.Call, wire); err != nil || len(wire.Ops) == 0 {
 		return nil, fault.Wrap(err, fault.Invalid, "cannot decode a forwarded request")

@@ -45,7 +45,7 @@ func (c *call) resolvePending(ctx context.Context) error {
 	}
 	switch e := pending.(type) {
 	case *engine.Pending:
-		e.Do(ctx)
+		e.Do(c.core.cfg.Network.Context(ctx)) // watches and restores do not pass through Core.Do
 	case *newCaller:
 		return c.register(ctx, e)
 	case *intent.Pending:

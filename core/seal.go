@@ -31,6 +31,7 @@ const unsealPath = "sys/unseal"
 // Run keeps this node unsealed while the cluster is, and sealed when an operator orders it. The
 // keys are wiped at the end.
 func (c *Core) Run(ctx context.Context) error {
+	ctx = c.cfg.Network.Context(ctx)
 	defer c.unsealer.Seal()
 	var others sync.WaitGroup
 	others.Go(func() { tidy.Shred(ctx, c.host) })
@@ -96,6 +97,7 @@ func (c *Core) newUnsealer() *unseal.Unsealer {
 		OnSeal: func() {
 			c.keep(func(string) bool { return false })
 			c.feed.Forget()
+			c.cfg.Network.CloseIdle()
 			c.quotas.Forget()
 		},
 	})

@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/core/operate/seals"
 	"github.com/conclave-secrets/conclave/crypto/ca"
+	"github.com/conclave-secrets/conclave/internal/outbound"
 	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
@@ -82,6 +83,7 @@ type Config struct {
 
 	Kubernetes       *Kubernetes       `hcl:"kubernetes,block"`
 	InitialSnapshots *InitialSnapshots `hcl:"initial_snapshots,block"`
+	OutboundProxy    *OutboundProxy    `hcl:"outbound_proxy,block"`
 	SyncTokenFiles   []SyncTokenFile   `hcl:"sync_token_file,block"`
 
 	file                            string // that the configuration was read from
@@ -90,6 +92,7 @@ type Config struct {
 	certificateTTL, electionTimeout time.Duration
 	proxies                         proxies
 	audit                           auditSettings
+	outboundProxy                   *outbound.Proxy
 	reserved                        *reservedPorts // nil unless ports were reserved
 }
 
@@ -215,6 +218,7 @@ func (c *Config) Check() error {
 		add("names: %w", err)
 	}
 	c.checkSyncTokenFiles(add)
+	c.outboundProxy = c.OutboundProxy.check(add)
 	c.certificateTTL = 0
 	if c.CertificateTTL != "" {
 		d, err := time.ParseDuration(c.CertificateTTL)

@@ -44,6 +44,7 @@ import (
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/fsync"
+	"github.com/conclave-secrets/conclave/internal/outbound"
 	"github.com/conclave-secrets/conclave/server/features"
 	"github.com/conclave-secrets/conclave/transport/grpcapi"
 	"github.com/conclave-secrets/conclave/transport/mtls"
@@ -159,6 +160,7 @@ func newNode(cfg *Config, id *identity, metrics prometheus.Gatherer, logger *slo
 		FSM: n.state, Audit: n.audit, Engines: engines, Methods: methods, Peers: n.peers, Logger: logger, CertificateTTL: cfg.certificateTTL,
 		Checkpoints: checkpoints, Sinks: cfg.sinks, Seals: cfg.sealsConfig(), ReviewPod: cfg.Kubernetes.review(), Expirations: n.expirations,
 		Features: features.Config{TokenFiles: cfg.syncTokenFiles(), AuditRetention: cfg.audit.retention}.Build,
+		Network:  &outbound.Network{Proxy: cfg.outboundProxy},
 		Scratch:  snapshot.Scratch{Dir: cfg.DataDir, Free: func() int64 { free, _, _ := n.reserve.space(); return free }},
 		Full:     func() bool { return n.cluster.Full() }, Metrics: metrics, AdoptFormat: func(format uint32) error { return id.adopt(cfg.DataDir, format) },
 	})

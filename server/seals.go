@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/seal"
 	"github.com/conclave-secrets/conclave/seal/awskms"
 	"github.com/conclave-secrets/conclave/seal/azurekeyvault"
+	"github.com/conclave-secrets/conclave/seal/gcpckms"
 	"github.com/conclave-secrets/conclave/seal/keyfile"
 	"github.com/conclave-secrets/conclave/seal/pkcs11"
 	"github.com/conclave-secrets/conclave/seal/program"
@@ -27,8 +28,8 @@ type Seal struct {
 	// Type is the label of the block.
 	Type string `hcl:"type,label"`
 	// Name is the name of the [seal](../operate/auto-unseal.md), which must be the same on all
-	// nodes. The types are `file`, `transit`, `awskms`, `azurekeyvault`, `exec` and `pkcs11`.
-	// Default: the type.
+	// nodes. The types are `file`, `transit`, `awskms`, `azurekeyvault`, `gcpckms`, `exec` and
+	// `pkcs11`. Default: the type.
 	Name string `hcl:"name,optional"`
 	// Path is the key file of a `file` seal. It must be outside `data_dir`. Default: none.
 	Path string `hcl:"path,optional"`
@@ -47,7 +48,7 @@ type Seal struct {
 	// `"cert"`.
 	CertAuthPath string `hcl:"cert_auth_path,optional"`
 	// TLSCACert is a PEM file with the CA certificates that verify the service of a `transit`,
-	// `awskms` or `azurekeyvault` seal. Default: the system CAs.
+	// `awskms`, `azurekeyvault` or `gcpckms` seal. Default: the system CAs.
 	TLSCACert string `hcl:"tls_ca_cert,optional"`
 	// TLSClientCert is a PEM file with the client certificate of a `transit` seal. Default: none.
 	TLSClientCert string `hcl:"tls_client_cert,optional"`
@@ -56,17 +57,20 @@ type Seal struct {
 	// TLSServerName is the name that the server certificate of a `transit` seal must have. Default:
 	// the host of `address`.
 	TLSServerName string `hcl:"tls_server_name,optional"`
-	// Region is the region of an `awskms` seal. Default: none.
+	// Region is the region of an `awskms` seal, or the location of the key ring of a `gcpckms`
+	// seal. Default: none.
 	Region string `hcl:"region,optional"`
 	// KMSKeyID is the ID, alias or ARN of the key of an `awskms` seal. Default: none.
 	KMSKeyID string `hcl:"kms_key_id,optional"`
-	// Endpoint is the URL of AWS KMS, such as a VPC endpoint. Default: the region's public
-	// endpoint.
+	// Endpoint is the URL of AWS KMS or Google Cloud KMS, such as a VPC endpoint. Default: the
+	// public endpoint.
 	Endpoint string `hcl:"endpoint,optional"`
-	// CredentialsFile is an AWS credentials file with the profile `default`. Default: none.
+	// CredentialsFile is an AWS credentials file with the profile `default`, or the JSON
+	// credentials of a `gcpckms` seal. Default: none.
 	CredentialsFile string `hcl:"credentials_file,optional"`
 	// Identity selects the node's own cloud identity: `instance`, `web_identity`, `container` or
-	// `environment` for `awskms`, and `managed` or `workload` for `azurekeyvault`. Default: none.
+	// `environment` for `awskms`, `instance` for `gcpckms`, and `managed` or `workload` for
+	// `azurekeyvault`. Default: none.
 	Identity string `hcl:"identity,optional"`
 	// VaultURL is the URL of the key vault or managed HSM of an `azurekeyvault` seal. Default:
 	// none.
@@ -81,6 +85,12 @@ type Seal struct {
 	// AuthorityURL is the login service of a national Azure cloud. Default: that of the public
 	// cloud.
 	AuthorityURL string `hcl:"authority_url,optional"`
+	// Project is the Google Cloud project of a `gcpckms` seal. Default: none.
+	Project string `hcl:"project,optional"`
+	// KeyRing is the key ring of a `gcpckms` seal. Default: none.
+	KeyRing string `hcl:"key_ring,optional"`
+	// CryptoKey is the name of the key of a `gcpckms` seal. Default: none.
+	CryptoKey string `hcl:"crypto_key,optional"`
 	// Command is the absolute path and the arguments of the program of an `exec` seal. Default:
 	// none.
 	Command []string `hcl:"command,optional"`
@@ -130,7 +140,16 @@ var sealTypes = map[string]sealType{
 		build: func(b *Seal, _ string) seal.Wrapper {
 			return azurekeyvault.Seal{
 				VaultURL: b.VaultURL, KeyName: b.KeyName, TLS: b.tls(), Authority: b.AuthorityURL, TenantID: b.TenantID, ClientID: b.ClientID,
-				ClientSecretFile: b.ClientSecretFile, Identity: b.Identity, Metadata: azurekeyvault.InstanceMetadata, Getenv: os.Getenv,
+				ClientSecretFile: b.ClientSecretFile, Identity: b.Identity, Metadata: cloud.Direct(), Getenv: os.Getenv,
+			}
+		},
+	},
+	"gcpckms": {
+		required: "project region key_ring crypto_key", optional: "endpoint tls_ca_cert", oneOf: "identity credentials_file", identities: gcpckms.Identities,
+		build: func(b *Seal, _ string) seal.Wrapper {
+			return gcpckms.Seal{
+				Project: b.Project, Region: b.Region, KeyRing: b.KeyRing, CryptoKey: b.CryptoKey, Endpoint: b.Endpoint, TLS: b.tls(),
+				CredentialsFile: b.CredentialsFile, MetadataHost: os.Getenv("GCE_METADATA_HOST"),
 			}
 		},
 	},
@@ -177,7 +196,7 @@ func (b *Seal) check(c *Config) (problems []string) {
 	add := func(format string, args ...any) { problems = append(problems, fmt.Sprintf(format, args...)) }
 	t, known := sealTypes[b.Type]
 	if !known {
-		return []string{"the type must be file, transit, awskms, azurekeyvault, exec or pkcs11"}
+		return []string{"the type must be file, transit, awskms, azurekeyvault, gcpckms, exec or pkcs11"}
 	}
 	names, values := b.settings()
 	for _, name := range names {
@@ -211,6 +230,8 @@ func (b *Seal) check(c *Config) (problems []string) {
 		add("set token_file, or tls_client_cert to log in with a certificate")
 	case b.ClientSecretFile != "" && (b.TenantID == "" || b.ClientID == ""):
 		add("client_secret_file requires tenant_id and client_id")
+	case strings.Contains(b.Project+b.KeyRing+b.CryptoKey, "/"):
+		add("project, key_ring and crypto_key must be short names, without slashes")
 	case !awsRegion.MatchString(b.Region):
 		add("region must be the code of a region, such as eu-west-1")
 	}

@@ -20,7 +20,9 @@ func TestSealBlocks(t *testing.T) {
 		`seal "file" { path = "/missing" }`:                       "", // a seal that is down must not stop the node
 		aws + `credentials_file = "/c";}`:                         "",
 		`seal "exec" { command = ["/p", "a"] }`:                   "",
-		`seal "gcpckms" {}`:                                       "the type must be",
+		`seal "gcpckms" {}`:                                       "key_ring is required",
+		`seal "gcpckms" { crypto_key = "projects/p" }`:            "short names",
+		`seal "ocikms" {}`:                                        "the type must be",
 		`seal "file" {}`:                                          "path is required",
 		`seal "file" { path = "key" }`:                            "path must be an absolute path",
 		`seal "file" { path = "/data/a/../k" }`:                   "path must be outside data_dir",

@@ -143,6 +143,8 @@ func (r *request) check(a *outbound.Answer, err error) error {
 	}
 	var known *fault.Error
 	switch {
+	case errors.As(err, new(outbound.ProxyError)):
+		return fault.Wrap(err, fault.Unknown, "the webhook %s is unreachable: %s", r.name, fault.From(err).Msg)
 	case errors.As(err, &known):
 		return fault.Wrap(err, known.Kind, "the webhook %s: %s", r.name, known.Msg)
 	case errors.Is(err, context.DeadlineExceeded):

@@ -107,6 +107,8 @@ func (s *services) startStores(requests []storeRequest) {
 	}))
 
 	azure, infisical := azuretest.Start(s.t), infisicaltest.Start(s.t)
+	azure.Reliable() // for the earlier release
+	infisical.Reliable()
 	azure.Credential, infisical.ClientSecret = initial, initial
 	infisical.Unlimited()
 	s.stores = map[string]*destinationtest.Store{

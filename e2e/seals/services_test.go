@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/cloud"
 	"github.com/conclave-secrets/conclave/internal/cloud/aws"
 	"github.com/conclave-secrets/conclave/internal/cloud/azure/azuretest"
+	"github.com/conclave-secrets/conclave/internal/cloud/google/googletest"
 	"github.com/conclave-secrets/conclave/internal/testca"
 	"github.com/conclave-secrets/conclave/internal/testnet"
 	"github.com/conclave-secrets/conclave/internal/testsize"
@@ -212,6 +213,17 @@ func TestAzureKeyVault(t *testing.T) {
 	c.coldStart()
 }
 
+func TestGoogleCloudKMS(t *testing.T) {
+	t.Parallel()
+	google := googletest.Start(t)
+	c := start(t, 1, block("gcpckms", "project", googletest.Project, "region", googletest.Region, "key_ring", googletest.KeyRing,
+		"crypto_key", "unseal", "endpoint", google.URL, "credentials_file", sealtest.File(t, google.Key)))
+	google.Primary.Store(2)
+	c.awaitWorking()
+	google.Disabled.Store(1)
+	c.coldStart()
+}
+
 // The seal and Microsoft's SDK each decrypt what the other has encrypted at the stand-in.
 func TestAzureStandInWithTheSDK(t *testing.T) {
 	testsize.FullOnly(t, "it downloads and builds the SDK")
@@ -219,6 +231,7 @@ func TestAzureStandInWithTheSDK(t *testing.T) {
 	program := filepath.Join(t.TempDir(), "azuresdk")
 	run(t, nil, "", "go", "build", "-C", "azuresdk", "-o", program, ".")
 	azure := azuretest.Start(t)
+	azure.Reliable()
 	disabled, version := azure.Rotate(t, "k"), azure.Rotate(t, "k")
 	azure.Disable("k", disabled)
 	s := azurekeyvault.Seal{

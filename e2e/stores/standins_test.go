@@ -22,7 +22,8 @@ func TestKeyVaultStandInWithTheSDK(t *testing.T) {
 		s.Set(fmt.Sprintf("s%02d", i), " é\r\n")
 	}
 	s.Freeze()
-	token, err := s.Vault().Tokens(t.Context(), "https://vault.azure.net")
+	s.Reliable()
+	token, _, err := s.Vault().Tokens(t.Context(), "https://vault.azure.net")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -62,6 +63,7 @@ func TestInfisicalStandInWithTheSDK(t *testing.T) {
 	s.Import("/", "/first")
 	s.Import("/", "/second")
 	s.Freeze()
+	s.Reliable()
 	const want = `folders: app first second
 trimmed: "one\n"
 version: 2

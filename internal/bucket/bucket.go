@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"net/url"
 	"regexp"
+	"sync/atomic"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -39,7 +40,7 @@ const (
 // Bucket is a prefix in a bucket. Make it with New.
 type Bucket struct {
 	client       *minio.Client
-	transport    *http.Transport
+	transport    *watched
 	name, prefix string
 	stallLimit   time.Duration
 }
@@ -50,31 +51,35 @@ func New(c *conclavev1.BackupSchedule) (*Bucket, error) {
 	if err != nil {
 		return nil, err
 	}
-	transport.IdleConnTimeout = stallLimit
+	watcher := &watched{Transport: transport}
 	u, err := url.Parse(c.Endpoint)
 	if err != nil || u.Path != "" && u.Path != "/" || u.RawQuery != "" {
 		return nil, fault.New(fault.Invalid, "the endpoint must have the form https://host, without a path")
 	}
 	client, err := minio.New(u.Host, &minio.Options{
 		Creds:  credentials.NewStaticV4(c.AccessKeyId, c.SecretAccessKey, c.SessionToken),
-		Secure: u.Scheme == "https", Transport: watched{transport}, Region: c.Region, MaxRetries: attempts,
+		Secure: u.Scheme == "https", Transport: watcher, Region: c.Region, MaxRetries: attempts,
 	})
 	if err != nil {
 		return nil, fault.Wrap(err, fault.Invalid, "the endpoint is not the address of an S3-compatible store")
 	}
-	return &Bucket{client, transport, c.Bucket, c.Prefix, stallLimit}, nil
+	return &Bucket{client, watcher, c.Bucket, c.Prefix, stallLimit}, nil
 }
 
 // watched gives each request a deadline, and reports the bytes of its bodies as progress.
-type watched struct{ next http.RoundTripper }
+type watched struct {
+	*http.Transport
+	// network is for the requests that the library sends on a context of its own.
+	network atomic.Pointer[outbound.Network]
+}
 
-func (w watched) RoundTrip(r *http.Request) (*http.Response, error) {
-	ctx, cancel := context.WithTimeout(r.Context(), requestLimit)
+func (w *watched) RoundTrip(r *http.Request) (*http.Response, error) {
+	ctx, cancel := context.WithTimeout(w.network.Load().Context(r.Context()), requestLimit)
 	r = r.WithContext(ctx)
 	if r.Body != nil && r.Body != http.NoBody {
 		r.Body = stall.Reader(ctx, r.Body)
 	}
-	response, err := w.next.RoundTrip(r)
+	response, err := w.Transport.RoundTrip(r)
 	if err != nil {
 		cancel()
 		return nil, err
@@ -96,6 +101,7 @@ func (c canceling) Close() error {
 
 // run runs the requests of one operation.
 func run[T any](ctx context.Context, b *Bucket, do func(context.Context) (T, error)) (T, error) {
+	b.transport.network.Store(outbound.NetworkOf(ctx))
 	defer b.transport.CloseIdleConnections()
 	value, err := stall.Run(ctx, b.stallLimit, do)
 	if err != nil {
@@ -110,6 +116,9 @@ var code = regexp.MustCompile(`^[A-Za-z0-9]{1,64}$`)
 func cause(err error) string {
 	if response, ok := errors.AsType[minio.ErrorResponse](err); ok && code.MatchString(response.Code) {
 		return "the store responded with " + response.Code
+	}
+	if proxy, ok := errors.AsType[outbound.ProxyError](err); ok {
+		return proxy.Error()
 	}
 	if errors.Is(err, stall.ErrStalled) {
 		return "the store has stopped responding"

@@ -61,3 +61,12 @@ func TestCheckURL(t *testing.T) {
 		}
 	}
 }
+
+// A long role name was taken for base64.
+func TestExcerptKeepsARNs(t *testing.T) {
+	long := strings.Repeat("a", 43)
+	arn := "arn:aws:sts::123456789012:assumed-role/" + long
+	if got := cloud.Excerpt(arn + " sent " + long); got != arn+" sent ..." {
+		t.Error(got)
+	}
+}

@@ -43,7 +43,7 @@ func (f TLSFiles) Transport() (*http.Transport, error) {
 		// Certificates would be withheld from a server that names other CAs.
 		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
 	}
-	return &http.Transport{Proxy: environmentProxy, TLSClientConfig: config, DisableKeepAlives: true}, nil
+	return &http.Transport{Proxy: secureProxy, TLSClientConfig: config, DisableKeepAlives: true}, nil
 }
 
 // Pair loads the client certificate and its key.
@@ -69,12 +69,17 @@ func noProxy(r *http.Request) (*url.URL, error) {
 	return nil, nil
 }
 
-// environmentProxy honors HTTPS_PROXY. Only local servers and metadata services use plain HTTP, and
+// secureProxy honors HTTPS_PROXY. Only local servers and metadata services use plain HTTP, and
 // their responses have credentials.
-func environmentProxy(r *http.Request) (*url.URL, error) {
+func secureProxy(r *http.Request) (*url.URL, error) {
 	if r.URL.Scheme != "https" {
 		return noProxy(r)
 	}
+	return EnvironmentProxy(r)
+}
+
+// EnvironmentProxy is http.ProxyFromEnvironment with the guard for tests.
+func EnvironmentProxy(r *http.Request) (*url.URL, error) {
 	testguard.Enforce(r.URL.Hostname())
 	return http.ProxyFromEnvironment(r)
 }
@@ -83,15 +88,17 @@ func environmentProxy(r *http.Request) (*url.URL, error) {
 // It follows no redirect, and bounds the size of responses.
 func Client(transport http.RoundTripper) *http.Client {
 	return &http.Client{
-		Transport:     bounded{transport},
+		Transport:     Sender(func(r *http.Request) (*Response, error) { return Do(transport, r, maxResponse) }),
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 }
 
-type bounded struct{ next http.RoundTripper }
+// Sender adapts a function to http.RoundTripper.
+type Sender func(*http.Request) (*Response, error)
 
-func (b bounded) RoundTrip(r *http.Request) (*http.Response, error) {
-	response, err := Do(b.next, r, maxResponse)
+// RoundTrip implements http.RoundTripper.
+func (s Sender) RoundTrip(r *http.Request) (*http.Response, error) {
+	response, err := s(r)
 	if err != nil {
 		return nil, err
 	}

@@ -35,13 +35,14 @@ func (n *Network) Context(ctx context.Context) context.Context {
 	return context.WithValue(ctx, networkKey{}, n)
 }
 
-func networkOf(ctx context.Context) *Network {
+// NetworkOf returns the network of a context, or nil.
+func NetworkOf(ctx context.Context) *Network {
 	n, _ := ctx.Value(networkKey{}).(*Network)
 	return n
 }
 
 func proxyOf(ctx context.Context) *Proxy {
-	if n := networkOf(ctx); n != nil {
+	if n := NetworkOf(ctx); n != nil {
 		return n.Proxy
 	}
 	return nil

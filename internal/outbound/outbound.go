@@ -244,7 +244,7 @@ func (t Terms) RoundTrip(r *http.Request) (*http.Response, error) {
 var errRedirect = fault.New(fault.Unknown, "the server responded with a redirect; configure the final address instead")
 
 func (t Terms) do(r *http.Request, turns *lines, server string, patience time.Duration, most int) (*Answer, error) {
-	transport, err := networkOf(r.Context()).transport(t, r)
+	transport, err := NetworkOf(r.Context()).transport(t, r)
 	if err != nil {
 		return nil, err
 	}

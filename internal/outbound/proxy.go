@@ -29,14 +29,15 @@ type Proxy struct {
 
 // NewProxy validates the settings of a proxy. The hosts in direct bypass it. The names in resolves
 // are passed to it, so their addresses are not checked.
-func NewProxy(address string, direct, resolves []string) (*Proxy, error) {
+func NewProxy(address string, user *url.Userinfo, direct, resolves []string) (*Proxy, error) {
 	u, err := url.Parse(address)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || len(u.Path) > 1 || strings.ContainsAny(address, "?#") {
-		return nil, errors.New("url must have the form http://HOST:PORT or https://HOST:PORT")
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || len(u.Path) > 1 || strings.ContainsAny(address, "?#@") {
+		return nil, errors.New("url must have the form http://HOST:PORT or https://HOST:PORT, without credentials")
 	}
 	if port, err := strconv.ParseUint(u.Port(), 10, 16); err != nil || port == 0 {
 		return nil, errors.New("url must have a port, as in http://proxy.example.com:3128")
 	}
+	u.User = user
 	p := &Proxy{url: u, lookup: testguard.Resolver().LookupNetIP}
 	for _, entry := range direct {
 		if !p.direct.addRange(entry) && !p.direct.addName(entry) {
@@ -89,7 +90,7 @@ func (p *Proxy) tunnel(ctx context.Context, target string) (net.Conn, error) {
 	case !stop() || err != nil:
 		err = proxyError(cmp.Or(ctx.Err(), err), "the proxy did not respond to CONNECT; check outbound_proxy.url and the proxy's log")
 	case status == http.StatusProxyAuthRequired || status == http.StatusUnauthorized:
-		err = proxyError(nil, "the proxy responded with status %d; check the username and password in outbound_proxy.url", status)
+		err = proxyError(nil, "the proxy responded with status %d; check outbound_proxy.username and password_file", status)
 	case status == http.StatusForbidden:
 		err = proxyError(nil, "the proxy denies the connection; if it allows hosts by name, list the name in outbound_proxy.resolves")
 	case status/100 != 2:

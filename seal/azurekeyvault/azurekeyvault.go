@@ -4,11 +4,9 @@ package azurekeyvault
 import (
 	"cmp"
 	"context"
-	"encoding/base64"
 	"errors"
 	"net/http"
 	"net/url"
-	"path"
 	"regexp"
 	"strings"
 
@@ -22,10 +20,6 @@ import (
 // Identities are the values of Seal.Identity.
 var Identities = []string{"managed", "workload"}
 
-// InstanceMetadata is the link-local address at which Azure serves the tokens of managed
-// identities.
-const InstanceMetadata = "http://169.254.169.254"
-
 // Seal implements seal.Wrapper.
 type Seal struct {
 	VaultURL, KeyName string
@@ -35,8 +29,8 @@ type Seal struct {
 	TenantID, ClientID string
 	// Either ClientSecretFile or Identity names the one source of credentials.
 	ClientSecretFile, Identity string
-	// Metadata is the address of the instance metadata service.
-	Metadata string
+	// Metadata reaches the service of a managed identity.
+	Metadata http.RoundTripper
 	// Getenv reads the variables by which AKS describes a workload identity.
 	Getenv func(string) string
 }
@@ -47,7 +41,14 @@ var validVersion = regexp.MustCompile(`^[0-9a-zA-Z]{1,64}$`)
 func (s Seal) Wrap(ctx context.Context, seed *secret.Bytes, b seal.Binding) (seal.Wrapped, error) {
 	plaintext := b.Attach(seed)
 	defer secret.Wipe(plaintext)
-	version, blob, err := s.call(ctx, "/wrapkey", plaintext)
+	vault, err := s.open()
+	if err != nil {
+		return seal.Wrapped{}, err
+	}
+	version, blob, err := vault.WrapKey(ctx, s.KeyName, plaintext)
+	if err == nil && !validVersion.MatchString(version) {
+		err = cloud.Malformed("Azure Key Vault")
+	}
 	return seal.Wrapped{Key: strings.ToLower(s.vault() + s.keyPath()), Version: version, Blob: blob}, err
 }
 
@@ -56,7 +57,11 @@ func (s Seal) Unwrap(ctx context.Context, w seal.Wrapped, b seal.Binding) (*secr
 	if !validVersion.MatchString(w.Version) {
 		return nil, seal.ErrWrongKey
 	}
-	_, plaintext, err := s.call(ctx, "/"+w.Version+"/unwrapkey", w.Blob)
+	vault, err := s.open()
+	if err != nil {
+		return nil, err
+	}
+	plaintext, err := vault.UnwrapKey(ctx, s.KeyName, w.Version, w.Blob)
 	if e, ok := errors.AsType[*azure.Error](err); ok && e.Code == "BadParameter" {
 		return nil, seal.ErrWrongKey
 	}
@@ -69,36 +74,22 @@ func (s Seal) Unwrap(ctx context.Context, w seal.Wrapped, b seal.Binding) (*secr
 func (s Seal) vault() string   { return strings.TrimSuffix(s.VaultURL, "/") }
 func (s Seal) keyPath() string { return "/keys/" + url.PathEscape(s.KeyName) }
 
-func (s Seal) call(ctx context.Context, operation string, value []byte) (version string, result []byte, err error) {
+func (s Seal) open() (*azure.Vault, error) {
 	transport, err := s.TLS.Transport()
 	if err != nil {
-		return "", nil, err
+		return nil, err
 	}
 	tokens, err := s.source(transport)
-	if err != nil {
-		return "", nil, err
-	}
-	in := map[string]string{"alg": "RSA-OAEP-256", "value": base64.RawURLEncoding.EncodeToString(value)}
-	var out struct{ Kid, Value string }
-	vault := azure.Vault{Transport: transport, Tokens: tokens, URL: s.vault()}
-	if err := vault.Call(ctx, http.MethodPost, s.keyPath()+operation, in, &out); err != nil {
-		return "", nil, err
-	}
-	result, err = base64.RawURLEncoding.DecodeString(strings.TrimRight(out.Value, "="))
-	if version = path.Base(out.Kid); err != nil || len(result) == 0 || !validVersion.MatchString(version) {
-		return "", nil, cloud.Malformed("Azure Key Vault")
-	}
-	return version, result, nil
+	return &azure.Vault{Transport: transport, Tokens: tokens, URL: s.vault()}, err
 }
 
 func (s Seal) source(transport http.RoundTripper) (azure.Source, error) {
-	const publicCloud = "https://login.microsoftonline.com"
-	app := azure.Application{Transport: transport, Authority: cmp.Or(s.Authority, publicCloud), Tenant: s.TenantID, ClientID: s.ClientID}
+	app := azure.Application{Transport: transport, Authority: cmp.Or(s.Authority, azure.PublicAuthority), Tenant: s.TenantID, ClientID: s.ClientID}
 	switch s.Identity {
 	case "managed":
-		return azure.Managed(cloud.Direct(), s.Metadata, s.ClientID), nil
+		return azure.Managed(s.Metadata, s.ClientID), nil
 	case "workload":
-		app.Authority = cmp.Or(s.Authority, s.Getenv("AZURE_AUTHORITY_HOST"), publicCloud)
+		app.Authority = cmp.Or(s.Authority, s.Getenv("AZURE_AUTHORITY_HOST"), azure.PublicAuthority)
 		app.Tenant, app.ClientID = cmp.Or(s.TenantID, s.Getenv("AZURE_TENANT_ID")), cmp.Or(s.ClientID, s.Getenv("AZURE_CLIENT_ID"))
 		tokenFile := s.Getenv("AZURE_FEDERATED_TOKEN_FILE")
 		if app.Tenant == "" || app.ClientID == "" || tokenFile == "" {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/internal/cloud"
 	"github.com/conclave-secrets/conclave/internal/cloud/azure/azuretest"
+	"github.com/conclave-secrets/conclave/internal/cloud/cloudtest"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/seal"
 	"github.com/conclave-secrets/conclave/seal/azurekeyvault"
@@ -24,6 +25,12 @@ func TestConformance(t *testing.T) {
 	_, working, _ := start(t)
 	denied, unverified := working, working
 	denied.ClientSecretFile, unverified.TLS.CA = sealtest.File(t, "wrong"), ""
+	if v := cloudtest.Real(t, "AZURE_VAULT_URL", "AZURE_TENANT_ID", "AZURE_CLIENT_ID", "AZURE_CLIENT_SECRET", "AZURE_KEY"); v != nil {
+		working = azurekeyvault.Seal{
+			VaultURL: v["AZURE_VAULT_URL"], KeyName: v["AZURE_KEY"], TenantID: v["AZURE_TENANT_ID"], ClientID: v["AZURE_CLIENT_ID"],
+			ClientSecretFile: sealtest.File(t, v["AZURE_CLIENT_SECRET"]),
+		}
+	}
 	sealtest.Run(t, sealtest.Subject{Working: working, Denied: denied, Unavailable: unverified})
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/outbound"
+	"github.com/conclave-secrets/conclave/internal/testguard"
 )
 
 // network decides where challenges connect to. The client chooses the names, so every address is
@@ -50,7 +51,7 @@ func parseRanges(list []string) (ranges []netip.Prefix, err error) {
 
 func (n *network) dns() *net.Resolver {
 	if !n.resolver.IsValid() {
-		return net.DefaultResolver
+		return testguard.Resolver()
 	}
 	return &net.Resolver{PreferGo: true, Dial: func(ctx context.Context, protocol, _ string) (net.Conn, error) {
 		return outbound.Terms{Loopback: !n.tenant}.Dial(ctx, protocol, n.resolver.String())
@@ -102,7 +103,7 @@ func (n *network) dial(ctx context.Context, _, address string) (net.Conn, error)
 			continue
 		}
 		soon, cancel := context.WithTimeout(ctx, dialTimeout)
-		conn, err := terms.Dial(soon, "tcp", net.JoinHostPort(ip.String(), port))
+		conn, err := terms.DialResolved(soon, host, ip, port)
 		cancel()
 		if err == nil {
 			return conn, nil

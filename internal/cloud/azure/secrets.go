@@ -1,11 +1,16 @@
 package azure
 
 import (
+	"cmp"
 	"context"
-	"net/http"
+	"encoding/json"
 	"net/url"
+	"slices"
 	"strings"
+	"time"
 	"unicode/utf8"
+
+	"github.com/Azure/azure-sdk-for-go/sdk/security/keyvault/azsecrets"
 
 	"github.com/conclave-secrets/conclave/internal/cloud"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -21,6 +26,7 @@ const (
 	SecretNotFound        = "SecretNotFound"
 	SecretDisabled        = "SecretDisabled"
 	DeletedButRecoverable = "ObjectIsDeletedButRecoverable"
+	ForbiddenByPolicy     = "ForbiddenByGovernancePolicy"
 	BeingDeleted          = "ObjectIsBeingDeleted"
 	BeingRecovered        = "ObjectIsBeingRecovered"
 )
@@ -87,78 +93,117 @@ func CheckValue(value []byte) error {
 
 // Secrets returns a page of secrets, which can be empty. Next is empty for the first page and after
 // the last.
-func (v *Vault) Secrets(ctx context.Context, next string) ([]Secret, string, error) {
-	return v.page(ctx, "/secrets", next)
-}
-
-// Versions returns a page of a secret's versions, like Secrets. They are in no particular order.
-func (v *Vault) Versions(ctx context.Context, name, next string) ([]Secret, string, error) {
-	if err := CheckName(name); err != nil {
+func (v *Vault) Secrets(ctx context.Context, next string) (page []Secret, _ string, _ error) {
+	client, err := v.secrets()
+	if err != nil {
 		return nil, "", err
 	}
-	return v.page(ctx, "/secrets/"+name+"/versions", next)
-}
-
-// page uses only the query of nextLink, so that a response cannot send the token to another host.
-func (v *Vault) page(ctx context.Context, path, query string) ([]Secret, string, error) {
-	if query == "" {
-		query = "api-version=7.4&maxresults=25"
+	pager := client.NewListSecretPropertiesPager(nil)
+	if next != "" { // only the query of a link is used
+		position, err := json.Marshal(map[string]string{"nextLink": placeholder + "/secrets?" + next})
+		if err = cmp.Or(err, pager.UnmarshalJSON(position)); err != nil {
+			return nil, "", err
+		}
 	}
-	var out struct {
-		Value    []Secret
-		NextLink string
+	out, err := pager.NextPage(ctx)
+	if err != nil {
+		return nil, "", v.explain(ctx, err)
 	}
-	if err := v.send(ctx, http.MethodGet, path+"?"+query, nil, &out); err != nil {
-		return nil, "", err
-	}
-	link, err := url.Parse(out.NextLink)
-	if err != nil || out.Value == nil || link.RawQuery == query || out.NextLink != "" && link.RawQuery == "" {
+	link, err := url.Parse(valueOf(out.NextLink))
+	if err != nil || out.Value == nil || slices.Contains(out.Value, nil) || link.String() != "" && (link.RawQuery == "" || link.RawQuery == next) {
 		return nil, "", cloud.Malformed(v.URL)
 	}
-	return out.Value, link.RawQuery, nil
+	for _, s := range out.Value {
+		page = append(page, secretOf(azsecrets.Secret{ID: s.ID, ContentType: s.ContentType, Tags: s.Tags, Managed: s.Managed, Attributes: s.Attributes}))
+	}
+	return page, link.RawQuery, nil
 }
 
 // Secret returns the latest version of a secret.
 func (v *Vault) Secret(ctx context.Context, name string) (*Secret, error) {
-	return v.one(ctx, http.MethodGet, "/secrets/", name, "", nil)
+	return v.one(ctx, name, func(c *azsecrets.Client) (azsecrets.Secret, error) {
+		out, err := c.GetSecret(ctx, name, "", nil)
+		return out.Secret, err
+	})
 }
 
-// SetSecret adds a version, also if the value is unchanged. Tags belong to the version.
+// SetSecret adds a version, also if the value is unchanged. Tags and the expiration date belong to
+// the version.
 func (v *Vault) SetSecret(ctx context.Context, name string, s Secret) (*Secret, error) {
 	if err := CheckValue([]byte(s.Value)); err != nil {
 		return nil, err
 	}
-	return v.one(ctx, http.MethodPut, "/secrets/", name, "", Secret{Value: s.Value, ContentType: s.ContentType, Tags: s.Tags})
+	in := azsecrets.SetSecretParameters{Value: &s.Value, Tags: map[string]*string{}}
+	for key, value := range s.Tags {
+		in.Tags[key] = &value
+	}
+	if s.ContentType != "" {
+		in.ContentType = &s.ContentType
+	}
+	if s.Attributes.Expires != 0 {
+		in.SecretAttributes = &azsecrets.SecretAttributes{Expires: new(time.Unix(s.Attributes.Expires, 0))}
+	}
+	return v.one(ctx, name, func(c *azsecrets.Client) (azsecrets.Secret, error) {
+		out, err := c.SetSecret(ctx, name, in, nil)
+		return out.Secret, err
+	})
 }
 
 // DeleteSecret soft-deletes a secret with all its versions.
 func (v *Vault) DeleteSecret(ctx context.Context, name string) error {
-	_, err := v.one(ctx, http.MethodDelete, "/secrets/", name, "", nil)
+	_, err := v.one(ctx, name, func(c *azsecrets.Client) (azsecrets.Secret, error) {
+		out, err := c.DeleteSecret(ctx, name, nil)
+		return azsecrets.Secret{ID: out.ID}, err
+	})
 	return err
 }
 
 // DeletedSecret describes the latest version of a deleted secret.
 func (v *Vault) DeletedSecret(ctx context.Context, name string) (*Secret, error) {
-	return v.one(ctx, http.MethodGet, "/deletedsecrets/", name, "", nil)
+	return v.one(ctx, name, func(c *azsecrets.Client) (azsecrets.Secret, error) {
+		s, err := c.GetDeletedSecret(ctx, name, nil)
+		return azsecrets.Secret{ID: s.ID, ContentType: s.ContentType, Tags: s.Tags, Managed: s.Managed, Attributes: s.Attributes}, err
+	})
 }
 
 // RecoverSecret starts to undo a deletion.
 func (v *Vault) RecoverSecret(ctx context.Context, name string) error {
-	_, err := v.one(ctx, http.MethodPost, "/deletedsecrets/", name, "/recover", nil)
+	_, err := v.one(ctx, name, func(c *azsecrets.Client) (azsecrets.Secret, error) {
+		out, err := c.RecoverDeletedSecret(ctx, name, nil)
+		return out.Secret, err
+	})
 	return err
 }
 
+func (v *Vault) secrets() (*azsecrets.Client, error) {
+	return azsecrets.NewClient(placeholder, deferred{}, &azsecrets.ClientOptions{ClientOptions: v.options()})
+}
+
 // one sends a request whose response must describe the named secret.
-func (v *Vault) one(ctx context.Context, method, collection, name, suffix string, in any) (*Secret, error) {
-	if err := CheckName(name); err != nil {
+func (v *Vault) one(ctx context.Context, name string, request func(*azsecrets.Client) (azsecrets.Secret, error)) (*Secret, error) {
+	client, err := v.secrets()
+	if err = cmp.Or(err, CheckName(name)); err != nil {
 		return nil, err
 	}
-	out := new(Secret)
-	if err := v.Call(ctx, method, collection+name+suffix, in, out); err != nil {
-		return nil, err
+	out, err := request(client)
+	if err != nil {
+		return nil, v.explain(ctx, err)
 	}
-	if !strings.EqualFold(out.Name(), name) {
+	s := secretOf(out)
+	if !strings.EqualFold(s.Name(), name) {
 		return nil, cloud.Malformed(v.URL)
 	}
-	return out, nil
+	return &s, nil
+}
+
+func secretOf(in azsecrets.Secret) Secret {
+	a, seconds := valueOf(in.Attributes), func(t *time.Time) int64 { return max(valueOf(t).Unix(), 0) }
+	s := Secret{
+		ID: string(valueOf(in.ID)), Value: valueOf(in.Value), ContentType: valueOf(in.ContentType), Managed: valueOf(in.Managed), Tags: map[string]string{},
+		Attributes: Attributes{valueOf(a.Enabled), seconds(a.Created), seconds(a.Updated), seconds(a.NotBefore), seconds(a.Expires)},
+	}
+	for key, value := range in.Tags {
+		s.Tags[key] = valueOf(value)
+	}
+	return s
 }

@@ -1,7 +1,6 @@
 package azure_test
 
 import (
-	"context"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -15,6 +14,7 @@ import (
 
 func TestSecretLifecycle(t *testing.T) {
 	s := azuretest.Start(t)
+	s.Reliable()
 	v, ctx := s.Vault(), t.Context()
 	expect := func(err error, code string) {
 		t.Helper()
@@ -45,13 +45,11 @@ func TestSecretLifecycle(t *testing.T) {
 	s.Set("app-db", "disabled", func(version *azure.Secret) { version.Attributes.Enabled = false })
 	_, err = v.Secret(ctx, "app-db")
 	expect(err, azure.SecretDisabled)
-	if versions, _, err := v.Versions(ctx, "app-db", ""); err != nil || len(versions) != 3 {
-		t.Fatalf("got %+v, %v", versions, err)
-	}
 }
 
 func TestRateLimit(t *testing.T) {
 	s := azuretest.Start(t)
+	s.Reliable()
 	s.Freeze()
 	v := s.Vault()
 	for range 300 {
@@ -71,7 +69,7 @@ func TestNextLinkStaysWithTheVault(t *testing.T) {
 		fmt.Fprintf(w, `{"value": [], "nextLink": "%s/secrets?page=2"}`, other.URL)
 	}))
 	defer server.Close()
-	v := &azure.Vault{Transport: server.Client().Transport, URL: server.URL, Tokens: func(context.Context, string) (string, error) { return "t", nil }}
+	v := &azure.Vault{Transport: server.Client().Transport, URL: server.URL, Tokens: azure.Token("t")}
 	_, next, err := v.Secrets(t.Context(), "")
 	if err != nil || next == "" {
 		t.Fatalf("got %q, %v", next, err)
@@ -81,5 +79,30 @@ func TestNextLinkStaysWithTheVault(t *testing.T) {
 	}
 	if _, err := v.SetSecret(t.Context(), "a", azure.Secret{}); err == nil {
 		t.Error("a response without the secret counted as a write")
+	}
+}
+
+// The library's parser panics on this challenge.
+func TestChallengeIsIgnored(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("WWW-Authenticate", `Bearer authorization="x", resource="https://invalid"`)
+		w.WriteHeader(http.StatusUnauthorized)
+	}))
+	defer server.Close()
+	v := &azure.Vault{Transport: server.Client().Transport, URL: server.URL, Tokens: azure.Token("t")}
+	if _, err := v.Secret(t.Context(), "a"); !fault.Is(err, fault.Denied) {
+		t.Error(err)
+	}
+}
+
+func TestIdentityEndpoint(t *testing.T) {
+	s := azuretest.Start(t)
+	t.Setenv("IDENTITY_ENDPOINT", s.URL+"/msi/token")
+	for _, header := range []string{s.Credential, "withdrawn"} { // a cached token would hide the second
+		t.Setenv("IDENTITY_HEADER", header)
+		_, expires, err := azure.Managed(s.Metadata, "")(t.Context(), "https://vault.azure.net")
+		if denied := header != s.Credential; fault.Is(err, fault.Denied) != denied || expires.IsZero() != denied {
+			t.Errorf("%s: %v, %v", header, expires, err)
+		}
 	}
 }

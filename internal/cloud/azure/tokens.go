@@ -8,89 +8,94 @@ import (
 	"strings"
 	"time"
 
+	"github.com/Azure/azure-sdk-for-go/sdk/azcore"
+	"github.com/Azure/azure-sdk-for-go/sdk/azcore/policy"
+	"github.com/Azure/azure-sdk-for-go/sdk/azidentity"
+
 	"github.com/conclave-secrets/conclave/internal/cloud"
-	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
-// Source returns an access token for a resource. Only Cached keeps one between calls.
-type Source func(ctx context.Context, resource string) (string, error)
+// PublicAuthority is the login service of the public cloud.
+const PublicAuthority = "https://login.microsoftonline.com"
 
-// Cached reuses the tokens of a source for a few minutes. The result serves a single vault.
-func Cached(source Source) Source {
-	var cache cloud.Cache[string]
-	return func(ctx context.Context, resource string) (string, error) {
-		return cache.Get(ctx, func(ctx context.Context) (string, time.Time, error) {
-			v, err := source(ctx, resource)
-			return v, time.Time{}, err
-		})
-	}
+// Source returns a new access token for a resource. Each source has one type of credential, so no
+// setting can fall back to the identity of the machine.
+type Source func(ctx context.Context, resource string) (token string, expires time.Time, err error)
+
+// Token uses an existing access token.
+func Token(token string) Source {
+	return func(context.Context, string) (string, time.Time, error) { return token, time.Time{}, nil }
 }
 
 // Application is an app registration in Microsoft Entra ID.
 type Application struct {
 	Transport http.RoundTripper
-	// Authority is the login service, such as "https://login.microsoftonline.com".
+	// Authority is the login service, such as PublicAuthority.
 	Authority        string
 	Tenant, ClientID string
 }
 
 // WithSecret authenticates with a client secret.
 func (a Application) WithSecret(secret string) Source {
-	return func(ctx context.Context, resource string) (string, error) {
-		return a.login(ctx, resource, url.Values{"client_secret": {secret}})
-	}
+	return source(a.Transport, "", func(client *http.Client) (azcore.TokenCredential, error) {
+		return azidentity.NewClientSecretCredential(a.Tenant, a.ClientID, secret,
+			&azidentity.ClientSecretCredentialOptions{ClientOptions: a.options(client), DisableInstanceDiscovery: true})
+	})
 }
 
 // WithAssertion authenticates with a federated token, such as that of a Kubernetes service account.
 func (a Application) WithAssertion(token string) Source {
-	return func(ctx context.Context, resource string) (string, error) {
-		return a.login(ctx, resource, url.Values{
-			"client_assertion": {token}, "client_assertion_type": {"urn:ietf:params:oauth:client-assertion-type:jwt-bearer"},
-		})
-	}
+	return source(a.Transport, "", func(client *http.Client) (azcore.TokenCredential, error) {
+		return azidentity.NewClientAssertionCredential(a.Tenant, a.ClientID, func(context.Context) (string, error) { return token, nil },
+			&azidentity.ClientAssertionCredentialOptions{ClientOptions: a.options(client), DisableInstanceDiscovery: true})
+	})
 }
 
-func (a Application) login(ctx context.Context, resource string, form url.Values) (string, error) {
-	form.Set("grant_type", "client_credentials")
-	form.Set("client_id", a.ClientID)
-	form.Set("scope", resource+"/.default")
-	address := strings.TrimSuffix(a.Authority, "/") + "/" + url.PathEscape(a.Tenant) + "/oauth2/v2.0/token"
-	return requestToken(ctx, a.Transport, http.MethodPost, address, form.Encode(), "Content-Type", "application/x-www-form-urlencoded")
-}
-
-// Managed asks the instance metadata service at an address. ClientID selects a user-assigned
-// identity, and is otherwise empty.
-func Managed(transport http.RoundTripper, address, clientID string) Source {
-	return func(ctx context.Context, resource string) (string, error) {
-		query := url.Values{"api-version": {"2018-02-01"}, "resource": {resource}}
-		if clientID != "" {
-			query.Set("client_id", clientID)
+// options sends the credential to the configured authority only. The library would send it wherever
+// a discovery document says, and rejects an authority with a path or on loopback without TLS.
+func (a Application) options(client *http.Client) azcore.ClientOptions {
+	tenant := "/" + url.PathEscape(a.Tenant)
+	endpoint := tenant + "/oauth2/v2.0/token"
+	o := options(cloud.Sender(func(r *http.Request) (*cloud.Response, error) {
+		if r.Method == http.MethodGet {
+			discovery, err := json.Marshal(map[string]string{
+				"issuer": placeholder + tenant + "/v2.0", "token_endpoint": placeholder + endpoint, "authorization_endpoint": placeholder + endpoint,
+			})
+			return &cloud.Response{Status: http.StatusOK, Body: discovery}, err
 		}
-		return requestToken(ctx, transport, http.MethodGet, address+"/metadata/identity/oauth2/token?"+query.Encode(), "", "Metadata", "true")
-	}
+		r, err := readdress(r, strings.TrimSuffix(a.Authority, "/")+endpoint)
+		if err != nil {
+			return nil, err
+		}
+		return cloud.Do(client.Transport, r, maxResponse)
+	}))
+	o.Cloud.ActiveDirectoryAuthorityHost = placeholder
+	return o
 }
 
-func requestToken(ctx context.Context, transport http.RoundTripper, method, address, body, header, value string) (string, error) {
-	r, err := http.NewRequestWithContext(ctx, method, address, strings.NewReader(body))
-	if err != nil {
-		return "", fault.Wrap(err, fault.Unavailable, "the URL of the Azure login service is not valid")
+// Managed uses the managed identity of a virtual machine, or the one that IDENTITY_ENDPOINT names.
+// ClientID selects a user-assigned identity. Never use it for settings from the API.
+func Managed(transport http.RoundTripper, clientID string) Source {
+	// Claims bypass the library's global cache, which would hide a removed identity for a day.
+	return source(transport, "{}", func(client *http.Client) (azcore.TokenCredential, error) {
+		o := &azidentity.ManagedIdentityCredentialOptions{ClientOptions: options(client.Transport)}
+		if clientID != "" {
+			o.ID = azidentity.ClientID(clientID)
+		}
+		return azidentity.NewManagedIdentityCredential(o)
+	})
+}
+
+func source(transport http.RoundTripper, claims string, build func(*http.Client) (azcore.TokenCredential, error)) Source {
+	return func(ctx context.Context, resource string) (string, time.Time, error) {
+		var token azcore.AccessToken
+		err := cloud.OAuth(ctx, transport, func(client *http.Client) error {
+			credential, err := build(client)
+			if err == nil {
+				token, err = credential.GetToken(ctx, policy.TokenRequestOptions{Scopes: []string{resource + "/.default"}, Claims: claims})
+			}
+			return err
+		})
+		return token.Token, token.ExpiresOn, err
 	}
-	r.Header.Set(header, value)
-	status, response, err := cloud.Send(transport, r)
-	if err != nil {
-		return "", err
-	}
-	var out struct {
-		Token       string `json:"access_token"`
-		Error       string `json:"error"`
-		Description string `json:"error_description"`
-	}
-	err = json.Unmarshal(response, &out)
-	switch {
-	case status != http.StatusOK:
-		return "", cloud.Rejection(r.URL.Host, status, out.Error+" "+out.Description)
-	case err != nil || out.Token == "":
-		return "", cloud.Malformed(r.URL.Host)
-	}
-	return out.Token, nil
 }

@@ -25,40 +25,41 @@ const (
 // Client accesses one environment of a project.
 type Client struct {
 	Transport http.RoundTripper
-	Tokens    Source
+	Tokens    cloud.Login
 	// URL is that of the server, without "/api".
 	URL string
 	// Project is an ID, and Environment a slug such as "prod".
 	Project, Environment string
+
+	bearer cloud.Bearer
 }
 
-// Source returns an access token.
-type Source func(context.Context) (string, error)
-
 // Token uses an existing access token.
-func Token(token string) Source {
-	return func(context.Context) (string, error) { return token, nil }
+func Token(token string) cloud.Login {
+	return func(context.Context) (string, time.Time, error) { return token, time.Time{}, nil }
 }
 
 type fields = map[string]any
 
-// UniversalAuth logs in a machine identity with its client secret, and reuses the token.
-func UniversalAuth(transport http.RoundTripper, address, clientID, clientSecret string) Source {
-	anonymous := &Client{Transport: transport, URL: address, Tokens: Token("")}
-	fetch := func(ctx context.Context) (string, error) {
-		in := fields{"clientId": clientID, "clientSecret": clientSecret}
-		var out struct{ AccessToken string }
+// UniversalAuth logs in a machine identity with its client secret.
+func UniversalAuth(transport http.RoundTripper, address, clientID, clientSecret string) cloud.Login {
+	anonymous := &Client{Transport: transport, URL: address}
+	return func(ctx context.Context) (_ string, expires time.Time, _ error) {
+		in, began := fields{"clientId": clientID, "clientSecret": clientSecret}, time.Now()
+		var out struct {
+			AccessToken string
+			ExpiresIn   float64
+		}
 		if err := anonymous.send(ctx, http.MethodPost, "/api/v1/auth/universal-auth/login", in, &out, maxResponse); err != nil {
-			return "", fault.From(err) // an unknown identity must not look like a missing secret
+			return "", expires, fault.From(err) // an unknown identity must not look like a missing secret
 		}
 		if out.AccessToken == "" {
-			return "", cloud.Malformed(address)
+			return "", expires, cloud.Malformed(address)
 		}
-		return out.AccessToken, nil
-	}
-	var cache cloud.Cache[string]
-	return func(ctx context.Context) (string, error) {
-		return cache.Get(ctx, func(ctx context.Context) (string, time.Time, error) { v, err := fetch(ctx); return v, time.Time{}, err })
+		if out.ExpiresIn > 0 { // the limit lets a sync notice a revoked client secret
+			expires = began.Add(time.Duration(min(out.ExpiresIn, time.Hour.Seconds())) * time.Second)
+		}
+		return out.AccessToken, expires, nil
 	}
 }
 
@@ -88,11 +89,7 @@ func (c *Client) write(ctx context.Context, method, path string, in fields, out 
 }
 
 // send wipes the encoded request and response.
-func (c *Client) send(ctx context.Context, method, target string, in fields, out any, limit int) error {
-	token, err := c.Tokens(ctx)
-	if err != nil {
-		return err
-	}
+func (c *Client) send(ctx context.Context, method, target string, in fields, out any, limit int) (err error) {
 	var body []byte
 	if in != nil {
 		if body, err = json.Marshal(in); err != nil {
@@ -100,17 +97,25 @@ func (c *Client) send(ctx context.Context, method, target string, in fields, out
 		}
 	}
 	defer clear(body)
-	r, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(c.URL, "/")+target, bytes.NewReader(body))
-	if err != nil {
-		return fault.Wrap(err, fault.Unavailable, "the URL of Infisical is not valid")
+	request := func(token string) (*cloud.Response, error) {
+		r, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(c.URL, "/")+target, bytes.NewReader(body))
+		if err != nil {
+			return nil, fault.Wrap(err, fault.Unavailable, "the URL of Infisical is not valid")
+		}
+		if in != nil {
+			r.Header.Set("Content-Type", "application/json")
+		}
+		if token != "" {
+			r.Header.Set("Authorization", "Bearer "+token)
+		}
+		return cloud.Do(c.Transport, r, limit)
 	}
-	if in != nil {
-		r.Header.Set("Content-Type", "application/json")
+	var response *cloud.Response
+	if c.Tokens == nil { // a login, which must not be repeated after status 401: that would lock the identity sooner
+		response, err = request("")
+	} else {
+		response, err = c.bearer.Send(ctx, c.Tokens, request)
 	}
-	if token != "" {
-		r.Header.Set("Authorization", "Bearer "+token)
-	}
-	response, err := cloud.Do(c.Transport, r, limit)
 	if err != nil {
 		return err
 	}

@@ -7,8 +7,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/conclave-secrets/conclave/internal/cloud"
 	"github.com/conclave-secrets/conclave/internal/cloud/infisical"
 	"github.com/conclave-secrets/conclave/internal/cloud/infisical/infisicaltest"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -16,6 +18,7 @@ import (
 
 func TestSecretLifecycle(t *testing.T) {
 	s, ctx := infisicaltest.Start(t), t.Context()
+	s.Reliable()
 	c := s.Client()
 	const folder, key = "/app/db", "a b?c#%"
 	metadata := []infisical.Metadata{{Key: "team", Value: "web"}}
@@ -49,6 +52,7 @@ func TestSecretLifecycle(t *testing.T) {
 // Infisical responds with status 200 in each of these cases.
 func TestSilentFailuresAreErrors(t *testing.T) {
 	s, ctx := infisicaltest.Start(t), t.Context()
+	s.Reliable()
 	c := s.Client()
 	for _, value := range []string{" a", "a\r\n", "a\n\n", "\ufeffa", "${OTHER}", "\xff"} {
 		if _, err := c.Create(ctx, "/", "A", value, nil); !fault.Is(err, fault.Invalid) {
@@ -87,6 +91,7 @@ func TestOtherServersAreNotEmptyStores(t *testing.T) {
 func TestRateLimit(t *testing.T) {
 	s := infisicaltest.Start(t)
 	s.Freeze()
+	s.Reliable()
 	c := s.Client()
 	for range 120 {
 		if _, err := c.List(t.Context(), "/"); err != nil {
@@ -96,4 +101,33 @@ func TestRateLimit(t *testing.T) {
 	if _, err := c.List(t.Context(), "/"); !fault.Is(err, fault.Unavailable) || fault.From(err).After != time.Minute {
 		t.Fatalf("request 121: %v", err)
 	}
+}
+
+// A token was kept for five minutes, regardless of its TTL and of status 401.
+func TestTokenIsReplaced(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		logins, revoked := 0, false
+		server := cloud.Sender(func(r *http.Request) (*cloud.Response, error) {
+			if r.Method == http.MethodPost {
+				logins, revoked = logins+1, false
+			}
+			if revoked {
+				return &cloud.Response{Status: http.StatusUnauthorized}, nil
+			}
+			return &cloud.Response{Status: http.StatusOK, Body: []byte(`{"accessToken": "t", "expiresIn": 10, "secrets": []}`)}, nil
+		})
+		c := &infisical.Client{Transport: server, Tokens: infisical.UniversalAuth(server, "", "id", "secret")}
+		expect := func(want int) {
+			t.Helper()
+			if _, err := c.List(t.Context(), "/"); err != nil || logins != want {
+				t.Errorf("%d logins, want %d: %v", logins, want, err)
+			}
+		}
+		expect(1)
+		expect(1)
+		time.Sleep(9 * time.Second)
+		expect(2)
+		revoked = true
+		expect(3)
+	})
 }

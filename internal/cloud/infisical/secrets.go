@@ -64,6 +64,9 @@ type Import struct {
 	Secrets     []Secret `json:"secrets"`
 }
 
+// ErrApproval is the error for a change under a change policy. Each attempt opens another request.
+var ErrApproval = fault.New(fault.Denied, "Infisical opened an approval request instead of making the change")
+
 // ErrHidden is the error for a value that Infisical has replaced with a placeholder.
 var ErrHidden = fault.New(fault.Denied, "Infisical hides the value; grant the identity the permission to read secret values")
 
@@ -189,7 +192,7 @@ func (c *Client) change(ctx context.Context, method, folder, key string, in fiel
 	case err != nil:
 		return nil, err
 	case out.Approval != nil:
-		return nil, fault.New(fault.Denied, "Infisical opened an approval request instead of making the change; exempt the identity from the policy")
+		return nil, ErrApproval
 	case out.Secret.ID == "":
 		return nil, cloud.Malformed(c.URL)
 	}

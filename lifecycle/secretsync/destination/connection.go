@@ -35,7 +35,6 @@ func (c *Connection) Transport(address string) (http.RoundTripper, error) {
 	if err != nil {
 		return nil, err
 	}
-	t.MaxIdleConnsPerHost, t.IdleConnTimeout = 16, 30*time.Second
 	c.transports = append(c.transports, t)
 	return t, nil
 }

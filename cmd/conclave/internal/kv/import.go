@@ -18,6 +18,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client/vaultimport"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/cloud"
 	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
@@ -149,7 +150,7 @@ func trusting(file string) (*http.Client, error) {
 			return nil, fmt.Errorf("%s contains no PEM certificate", file)
 		}
 	}
-	return &http.Client{Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: config, MaxIdleConnsPerHost: 16}, Timeout: time.Minute}, nil
+	return &http.Client{Transport: &http.Transport{Proxy: cloud.EnvironmentProxy, TLSClientConfig: config, MaxIdleConnsPerHost: 16}, Timeout: time.Minute}, nil
 }
 
 // singular has the kinds of things that an import counts.

@@ -2,7 +2,6 @@ package kv
 
 import (
 	"cmp"
-	"context"
 	"net/http"
 	"os"
 	"path"
@@ -88,14 +87,14 @@ needs the role Key Vault Secrets User.`,
 	tokenFile := flags.String("token-file", "", "`file` with a federated token for the application")
 	flags.StringVar(&app.Tenant, "tenant-id", "", "directory `ID` of the application")
 	flags.StringVar(&app.ClientID, "client-id", "", "client `ID` of the application")
-	flags.StringVar(&app.Authority, "login-url", "https://login.microsoftonline.com", "`URL` of Microsoft Entra ID")
+	flags.StringVar(&app.Authority, "login-url", azure.PublicAuthority, "`URL` of Microsoft Entra ID")
 	return importing(c, func(transport http.RoundTripper) (*cloudimport.Source, error) {
 		if err := cmp.Or(checkURL("url", *address), checkURL("login-url", app.Authority)); err != nil {
 			return nil, err
 		}
 		app.Transport = transport
 		tokens, err := azureTokens(c, app, *tokenFile)
-		vault := &azure.Vault{Transport: transport, Tokens: azure.Cached(tokens), URL: strings.TrimRight(*address, "/")}
+		vault := &azure.Vault{Transport: transport, Tokens: tokens, URL: strings.TrimRight(*address, "/")}
 		return cloudimport.Azure(vault, *prefix), err
 	})
 }
@@ -104,7 +103,7 @@ func azureTokens(c *cobra.Command, app azure.Application, tokenFile string) (azu
 	switch {
 	case app.ClientID+app.Tenant+tokenFile == "":
 		token, err := credential(c, "", "Access token")
-		return func(context.Context, string) (string, error) { return token, nil }, err
+		return azure.Token(token), err
 	case app.ClientID == "" || app.Tenant == "":
 		return nil, cli.Usagef("an application needs both --tenant-id and --client-id")
 	case tokenFile != "":

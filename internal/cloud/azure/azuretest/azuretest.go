@@ -19,6 +19,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/conclave-secrets/conclave/internal/cloud"
 	"github.com/conclave-secrets/conclave/internal/cloud/cloudtest"
 )
 
@@ -31,39 +32,46 @@ const (
 
 // Server is one key vault.
 type Server struct {
-	// URL is that of the vault and of the login service, and CAFile verifies both. Metadata is the
-	// instance metadata service.
-	URL, CAFile, Metadata string
+	// URL is that of the vault and of the login service, and CAFile verifies both.
+	URL, CAFile string
+	// Metadata responds like the service of a managed identity, without a network.
+	Metadata http.RoundTripper
 	// Credential is the application's client secret, and also its federated token.
 	Credential string
 	// Limiter applies to requests for secrets.
 	cloudtest.Limiter
+	cloudtest.Faults
 
 	transport http.RoundTripper
-	token     string
+	tokens    cloudtest.Tokens
 	mu        sync.Mutex
 	// keys are by "NAME/VERSION", and newest has the versions by name.
 	keys   map[string]*rsa.PrivateKey
 	newest map[string]string
 	// secrets are by lowercase name.
-	secrets map[string]*secret
-	writes  int
+	secrets         map[string]*secret
+	writes          int
+	needsExpiration bool
 }
 
 // Start starts a server on loopback addresses.
 func Start(t testing.TB) *Server {
-	s := &Server{Credential: rand.Text(), token: rand.Text(), keys: map[string]*rsa.PrivateKey{}, newest: map[string]string{}}
+	s := &Server{Credential: rand.Text(), keys: map[string]*rsa.PrivateKey{}, newest: map[string]string{}}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /"+Tenant+"/v2.0/.well-known/openid-configuration", s.discovery)
 	mux.HandleFunc("POST /"+Tenant+"/oauth2/v2.0/token", s.login)
 	mux.HandleFunc("POST /keys/{name}/{operation}", s.operate)
 	mux.HandleFunc("POST /keys/{name}/{version}/{operation}", s.operate)
 	s.serveSecrets(mux)
-	vault, metadata := httptest.NewTLSServer(mux), httptest.NewServer(http.HandlerFunc(s.managedLogin))
+	vault := httptest.NewTLSServer(s.Disturb(mux, &s.tokens))
 	t.Cleanup(vault.Close)
-	t.Cleanup(metadata.Close)
+	s.Metadata = cloud.Sender(func(r *http.Request) (*cloud.Response, error) {
+		w := httptest.NewRecorder()
+		s.managedLogin(w, r)
+		return &cloud.Response{Status: w.Code, Header: w.Header(), Body: w.Body.Bytes()}, nil
+	})
 	s.transport = vault.Client().Transport
-	s.URL, s.Metadata, s.CAFile = vault.URL, metadata.URL, filepath.Join(t.TempDir(), "ca.crt")
+	s.URL, s.CAFile = vault.URL, filepath.Join(t.TempDir(), "ca.crt")
 	if err := os.WriteFile(s.CAFile, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: vault.Certificate().Raw}), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -116,22 +124,23 @@ func (s *Server) login(w http.ResponseWriter, r *http.Request) {
 	case form("client_id") != ClientID || form("client_secret") != s.Credential && !asserted:
 		respond(w, http.StatusUnauthorized, object{"error": "invalid_client", "error_description": "The client's credential is not valid."})
 	default:
-		respond(w, http.StatusOK, object{"token_type": "Bearer", "expires_in": 3599, "access_token": s.token})
+		respond(w, http.StatusOK, object{"token_type": "Bearer", "expires_in": 3599, "access_token": s.tokens.Issue()})
 	}
 }
 
 func (s *Server) managedLogin(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
-	if r.URL.Path != "/metadata/identity/oauth2/token" || r.Header.Get("Metadata") != "true" || query.Get("resource") != resource ||
+	machine := r.URL.Path == "/metadata/identity/oauth2/token" && r.Header.Get("Metadata") == "true"
+	if !machine && r.Header.Get("X-Identity-Header") != s.Credential || query.Get("resource") != resource ||
 		query.Get("api-version") == "" || query.Has("client_id") && query.Get("client_id") != ClientID {
 		respond(w, http.StatusBadRequest, object{"error": "invalid_request", "error_description": "Identity not found"})
 		return
 	}
-	respond(w, http.StatusOK, object{"token_type": "Bearer", "expires_in": "3599", "resource": resource, "access_token": s.token})
+	respond(w, http.StatusOK, object{"token_type": "Bearer", "expires_in": "3599", "resource": resource, "access_token": s.tokens.Issue()})
 }
 
 func (s *Server) authenticate(w http.ResponseWriter, r *http.Request) bool {
-	if r.Header.Get("Authorization") == "Bearer "+s.token {
+	if s.tokens.Valid(r) {
 		return true
 	}
 	w.Header().Set("WWW-Authenticate", fmt.Sprintf(`Bearer authorization="%s/%s", resource=%q`, s.URL, Tenant, resource))

@@ -38,6 +38,8 @@ type secret struct {
 	deleted  bool
 	// busy is the inner error code of a deletion or recovery that lasts for one more request.
 	busy string
+	// lags hides the latest version from one more read.
+	lags bool
 }
 
 func (s *secret) latest() azure.Secret { return s.versions[len(s.versions)-1] }
@@ -56,7 +58,7 @@ var (
 // Vault returns a client that logs in with the application's secret.
 func (s *Server) Vault() *azure.Vault {
 	app := azure.Application{Transport: s.transport, Authority: s.URL, Tenant: Tenant, ClientID: ClientID}
-	return &azure.Vault{Transport: s.transport, URL: s.URL, Tokens: azure.Cached(app.WithSecret(s.Credential))}
+	return &azure.Vault{Transport: s.transport, URL: s.URL, Tokens: app.WithSecret(s.Credential)}
 }
 
 // Set adds a version of a secret, as another user of the vault would.
@@ -80,6 +82,13 @@ func (s *Server) Get(name string) (azure.Secret, bool) {
 	return found.latest(), true
 }
 
+// RequireExpiration denies versions without an expiration date, as a built-in Azure Policy does.
+func (s *Server) RequireExpiration() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.needsExpiration = true
+}
+
 // Writes returns the number of requests that changed a secret.
 func (s *Server) Writes() int {
 	s.mu.Lock()
@@ -93,7 +102,7 @@ func (s *Server) add(name string, version azure.Secret) *azure.Secret {
 	version.ID = fmt.Sprintf("%s/secrets/%s/%x", s.URL, found.name, rand.Text()[:16])
 	version.Attributes.Created = time.Now().Unix()
 	version.Attributes.Updated = version.Attributes.Created
-	found.versions, found.deleted = append(found.versions, version), false
+	found.versions, found.deleted, found.lags = append(found.versions, version), false, false
 	return &found.versions[len(found.versions)-1]
 }
 
@@ -187,12 +196,16 @@ func (s *Server) put(r *http.Request, found *secret) (any, *failure) {
 	switch {
 	case json.NewDecoder(r.Body).Decode(&in) != nil || !valid(in):
 		return nil, badParameter
+	case s.needsExpiration && in.Attributes.Expires == 0:
+		return nil, &failure{http.StatusForbidden, "Forbidden", "ForbiddenByGovernancePolicy"}
 	case found != nil && found.deleted:
 		return nil, &failure{http.StatusConflict, "Conflict", "ObjectIsDeletedButRecoverable"}
 	case found != nil && found.latest().Managed:
 		return nil, &failure{http.StatusForbidden, "Forbidden", "SecretManagedByKeyVault"}
 	}
-	return *s.add(r.PathValue("name"), in), nil
+	added := s.add(r.PathValue("name"), in)
+	s.secrets[strings.ToLower(added.Name())].lags = s.Lags()
+	return *added, nil
 }
 
 func (s *secret) version(r *http.Request) *azure.Secret {
@@ -205,6 +218,10 @@ func (s *secret) version(r *http.Request) *azure.Secret {
 }
 
 func get(r *http.Request, found *secret) (any, *failure) {
+	if found.lags {
+		found.lags = false
+		found = &secret{versions: found.versions[:len(found.versions)-1]}
+	}
 	switch v := found.version(r); {
 	case v == nil:
 		return nil, notFound

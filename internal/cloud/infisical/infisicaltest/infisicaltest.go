@@ -35,12 +35,14 @@ type Server struct {
 	// ClientSecret is the identity's client secret, and also its federated token.
 	ClientSecret string
 	cloudtest.Limiter
+	cloudtest.Faults
 
 	transport http.RoundTripper
-	token     string
+	tokens    cloudtest.Tokens
 	mu        sync.Mutex
 	folders   map[string]*folder
 	approval  bool
+	requests  []func()
 	writes    int
 }
 
@@ -48,12 +50,14 @@ type folder struct {
 	secrets  map[string]infisical.Secret
 	personal map[string]string
 	imports  []string
+	// stale has what the next read of a key returns. An empty ID stands for a missing secret.
+	stale map[string]infisical.Secret
 }
 
 // Start starts a server on a loopback address. Some SDKs still use the older paths, which have the
 // same operations.
 func Start(t testing.TB) *Server {
-	s := &Server{ClientSecret: rand.Text(), token: rand.Text(), folders: map[string]*folder{}}
+	s := &Server{ClientSecret: rand.Text(), folders: map[string]*folder{}}
 	s.ensure("/")
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /api/v1/auth/universal-auth/login", s.login("clientId", "clientSecret"))
@@ -73,7 +77,7 @@ func Start(t testing.TB) *Server {
 			mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) { respond(w, s.perform(w, r, api.project, op)) })
 		}
 	}
-	server := httptest.NewServer(mux)
+	server := httptest.NewServer(s.Disturb(mux, &s.tokens))
 	t.Cleanup(server.Close)
 	s.URL, s.transport = server.URL, server.Client().Transport
 	return s
@@ -96,6 +100,7 @@ func (s *Server) Set(folder, key, value string, changes ...func(*infisical.Secre
 		change(&secret)
 	}
 	f.secrets[key] = secret
+	delete(f.stale, key)
 }
 
 // Get returns a secret as it is stored.
@@ -131,6 +136,18 @@ func (s *Server) RequireApproval() {
 	s.approval = true
 }
 
+// Approve applies the open approval requests, and returns their number.
+func (s *Server) Approve() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	open := s.requests
+	s.requests = nil
+	for _, apply := range open {
+		apply()
+	}
+	return len(open)
+}
+
 // Writes returns the number of requests that changed a secret.
 func (s *Server) Writes() int {
 	s.mu.Lock()
@@ -140,7 +157,7 @@ func (s *Server) Writes() int {
 
 func (s *Server) ensure(name string) *folder {
 	if s.folders[name] == nil {
-		s.folders[name] = &folder{secrets: map[string]infisical.Secret{}, personal: map[string]string{}}
+		s.folders[name] = &folder{secrets: map[string]infisical.Secret{}, stale: map[string]infisical.Secret{}, personal: map[string]string{}}
 		s.ensure(path.Dir(name))
 	}
 	return s.folders[name]
@@ -177,7 +194,7 @@ func (s *Server) login(id, credential string) http.HandlerFunc {
 			respond(w, failure{http.StatusUnauthorized, "UnauthorizedError", "The credentials are not valid."})
 			return
 		}
-		respond(w, object{"accessToken": s.token, "expiresIn": 7200, "accessTokenMaxTTL": 7200, "tokenType": "Bearer"})
+		respond(w, object{"accessToken": s.tokens.Issue(), "expiresIn": 7200, "accessTokenMaxTTL": 7200, "tokenType": "Bearer"})
 	}
 }
 
@@ -202,7 +219,7 @@ type operation func(request) any
 
 func (s *Server) perform(w http.ResponseWriter, raw *http.Request, project string, op operation) any {
 	r := request{Request: raw}
-	if r.Header.Get("Authorization") != "Bearer "+s.token {
+	if !s.tokens.Valid(raw) {
 		return failure{http.StatusUnauthorized, "UnauthorizedError", "The request has no valid token."}
 	}
 	if !s.Admit(w.Header(), rate) {

@@ -67,6 +67,12 @@ func (s *Server) get(r request) any {
 	if s.folders[name] == nil {
 		return missing("path")
 	}
+	if old, lags := s.folders[name].stale[key]; lags {
+		if delete(s.folders[name].stale, key); old.ID == "" {
+			return missing("secret")
+		}
+		return object{"secret": old}
+	}
 	for _, from := range slices.Backward(slices.Concat(s.folders[name].included(r), []string{name})) {
 		if _, ok := s.folders[from].secrets[key]; ok {
 			return object{"secret": s.folders[from].shown(r, key)}
@@ -88,7 +94,15 @@ func (s *Server) change(r request) any {
 	case !found && r.Method != http.MethodPost:
 		return missing("secret")
 	case s.approval:
+		s.requests = append(s.requests, func() { s.apply(r, f, key) })
 		return object{"approval": object{"id": rand.Text(), "status": "open"}}
+	}
+	return s.apply(r, f, key)
+}
+
+func (s *Server) apply(r request, f *folder, key string) any {
+	if s.Lags() {
+		f.stale[key] = f.secrets[key]
 	}
 	secret := f.next(key)
 	if value := r.text("secretValue"); r.body["secretValue"] != nil {
