@@ -61,7 +61,7 @@ func (c *Core) Jobs() []cluster.Job {
 		jobs = append(jobs, d.Jobs...)
 	}
 	for i, job := range jobs {
-		jobs[i].Run = func(ctx context.Context) { job.Run(c.cfg.Network.Context(ctx)) }
+		jobs[i].Run = func(ctx context.Context, term uint64) error { return job.Run(c.cfg.Network.Context(ctx), term) }
 	}
 	return c.Replication.Pausing(jobs)
 }

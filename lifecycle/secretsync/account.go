@@ -67,7 +67,7 @@ func (c *scope) findAny(ctx context.Context, sample []copies.Record) error {
 	defer cancel()
 	var failure error
 	for _, r := range sample {
-		if remote, err := l.Read(ctx, r.Name, r.RemoteVersion); err != nil {
+		if remote, err := l.readPatiently(ctx, r.Name, r.RemoteVersion); err != nil {
 			failure = err
 		} else if remote != nil && remote.ID == r.RemoteId {
 			return nil

@@ -72,6 +72,15 @@ type link struct {
 	connection *destination.Connection
 }
 
+// readPatiently is Read for a request of a user, which has no later attempt as a worker has.
+func (l link) readPatiently(ctx context.Context, name, known string) (remote *destination.Remote, err error) {
+	err = cloud.Retry(ctx, func() (err error) {
+		remote, err = l.Read(ctx, name, known)
+		return err
+	})
+	return remote, err
+}
+
 // connect sends no request. The keys must not be held during requests.
 func (s *Store) connect(namespace string, y Sync) (link, error) {
 	c := &destination.Connection{SyncDestination: y.Settings.Destination}

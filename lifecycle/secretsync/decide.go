@@ -48,6 +48,8 @@ func (t *task) decideLocally(check bool) *verdict {
 		return &verdict{action: forget}
 	case t.value == nil || check || t.Unsettled != 0 || !settled:
 		return nil
+	case t.expires != 0 && t.Position != t.stored.Position: // the date may have changed
+		return nil
 	case t.unchanged() || t.State != copies.Current && t.Position == t.stored.Position:
 		return &verdict{t.State, t.Detail}
 	}
@@ -71,6 +73,9 @@ func (y Sync) decide(t *task, remote *destination.Remote) verdict {
 	case !owned && remote != nil:
 		return y.decideUntagged(t, remote)
 	case live && (remote.Has(*t.value) || remote.Value == nil && remote.Version == t.RemoteVersion && t.unchanged()):
+		if t.expires != 0 && t.expires != remote.Expires {
+			return verdict{update, "only its expiration date will change"}
+		}
 		return verdict{action: copies.Current}
 	}
 	// While a change is unsettled, a difference can be the sync's own work.

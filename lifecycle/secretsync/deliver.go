@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -18,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/object"
 	"github.com/conclave-secrets/conclave/internal/queue"
+	"github.com/conclave-secrets/conclave/internal/sleep"
 	"github.com/conclave-secrets/conclave/lifecycle/secretsync/destination"
 )
 
@@ -26,6 +28,8 @@ const (
 	patience = 15 * time.Second
 	// settling is how long after its claim a change is expected to be able to arrive.
 	settling = 2 * patience
+	// readLag is the pause before a read that may be stale is repeated.
+	readLag = time.Second
 	// namesPrefix has a record for each name that a sync uses. The Description in its index is the
 	// ID of the copy.
 	namesPrefix = "core/sync-names/"
@@ -80,7 +84,7 @@ func (w *worker) reconcile(ctx context.Context, name string, l *line) (o outcome
 		if err == errOutdated {
 			return outcome{failed: true}
 		}
-		o.failed = o.failed || err != nil
+		o.failed = o.failed || err != nil || t.awaitsApproval()
 		o.rejected = o.rejected && err != nil && !fault.Is(err, fault.Unavailable)
 		o.behind = o.behind || err != nil || t.stored.Sync != "" && t.State != copies.Current
 		if t.verdict == nil {
@@ -94,6 +98,7 @@ func (w *worker) perform(ctx context.Context, t *task, l *line) error {
 	if v := t.decideLocally(l.checks); v != nil {
 		return w.record(ctx, t, *v)
 	}
+	t.checked = l.checks
 	v, err := w.attempt(ctx, t, l.class)
 	if err == nil {
 		err = w.record(ctx, t, v)
@@ -103,7 +108,9 @@ func (w *worker) perform(ctx context.Context, t *task, l *line) error {
 			t.Exists, t.Digest = t.stored.Exists, t.stored.Digest
 		}
 		w.store.failures.Add(1)
-		w.warn(ctx, w.record(ctx, t, verdict{copies.Failed, w.describe(err, t)}))
+		if !t.awaitsApproval() { // a failed read must not erase that
+			w.warn(ctx, w.record(ctx, t, verdict{copies.Failed, w.describe(err, t)}))
+		}
 	}
 	return err
 }
@@ -156,7 +163,15 @@ func (w *worker) exchange(ctx context.Context, t *task) (verdict, error) {
 	}
 	y := w.current.Load()
 	v := y.decide(t, remote)
+	if t.mayBeStale(v, began) && sleep.For(reading, readLag) {
+		if remote, err = w.link.Read(reading, t.Name, t.knownVersion()); err != nil {
+			return verdict{}, err
+		}
+		v = y.decide(t, remote)
+	}
 	switch {
+	case v.changesStore() && t.awaitsApproval() && (!y.Repair || !t.checked):
+		v = t.awaiting()
 	case v.changesStore():
 		if v, err = w.change(ctx, t, v.action, remote); err != nil {
 			return v, err
@@ -175,6 +190,13 @@ func (w *worker) exchange(ctx context.Context, t *task) (verdict, error) {
 	return v, nil
 }
 
+// mayBeStale reports whether a verdict could come from a read that lags behind the sync's last
+// change: drift right after a write, or a copy that exists although it was deleted.
+func (t *task) mayBeStale(v verdict, now time.Time) bool {
+	return v.action == copies.Drifted && t.State != copies.Drifted && now.Sub(time.Unix(t.Written, 0)) < settling ||
+		v.action == copies.Current && !t.Exists
+}
+
 func (w *worker) confirm(t *task, r destination.Revision) {
 	t.Exists, t.Owner, t.RemoteId, t.RemoteVersion = true, w.Owner, r.ID, r.Version
 	t.Digest, t.Written = t.digest, w.store.Host.Node().Now().Unix()
@@ -186,7 +208,7 @@ func (w *worker) change(ctx context.Context, t *task, action string, remote *des
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	existed, unsettled := t.Exists, t.Unsettled
-	t.Exists, t.State, t.Unsettled = true, copies.Pending, w.store.Host.Node().Now().Add(settling).Unix()
+	t.Exists, t.State, t.Detail, t.Unsettled = true, copies.Pending, "", w.store.Host.Node().Now().Add(settling).Unix()
 	if err = w.commit(ctx, t, func(c *scope) error { return c.claim(t) }); err == nil {
 		t.stored = proto.CloneOf(t.CopyRecord)
 		err = w.note(t, action)
@@ -200,6 +222,9 @@ func (w *worker) change(ctx context.Context, t *task, action string, remote *des
 	case err == nil:
 		w.store.writes.Add(1)
 		t.Unsettled = unsettled
+	case errors.Is(err, destination.ErrAwaitsApproval):
+		t.Unsettled = unsettled
+		return t.awaiting(), nil
 	case !fault.Is(err, fault.Unavailable) || destination.Throttled(err):
 		t.Exists, t.Unsettled = existed || remote != nil, unsettled
 	}
@@ -212,7 +237,7 @@ func (w *worker) send(ctx context.Context, t *task, remote *destination.Remote) 
 	}
 	from := cmp.Or(remote, new(destination.Remote)).Version
 	id := w.digestOf(fmt.Appendf(nil, "%x %s %s", t.digest, t.ID, from))[:16]
-	revision, err := w.link.Write(ctx, destination.Change{Name: t.Name, Owner: w.Owner, Value: *t.value, Seen: remote, Token: hex.EncodeToString(id)})
+	revision, err := w.link.Write(ctx, destination.Change{Name: t.Name, Owner: w.Owner, Value: *t.value, Expires: t.expires, Seen: remote, Token: hex.EncodeToString(id)})
 	if err == nil {
 		w.confirm(t, revision)
 	}

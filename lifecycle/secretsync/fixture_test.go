@@ -52,7 +52,15 @@ type fixture struct {
 	stop  func()
 }
 
+// setUp makes the store reliable, because most tests count writes, and their clock stands still.
 func setUp(t testing.TB, store *destinationtest.Store, options ...coretest.Options) *fixture {
+	if store.Reliable != nil {
+		store.Reliable()
+	}
+	return setUpWithFaults(t, store, options...)
+}
+
+func setUpWithFaults(t testing.TB, store *destinationtest.Store, options ...coretest.Options) *fixture {
 	f, o := &fixture{store: store, node: new(node)}, append(options, coretest.Options{})[0]
 	o.Wrap = func(n *coretest.Node) (domain.Node, core.Peers) {
 		f.node.Node = n

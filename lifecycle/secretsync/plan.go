@@ -143,7 +143,7 @@ func (s *Store) preview(ctx context.Context, namespace string, y Sync, tasks []*
 	ctx, cancel := context.WithTimeout(ctx, planTime)
 	defer cancel()
 	if len(tasks) == 0 {
-		_, err := l.Read(ctx, y.probeName(), "")
+		_, err := l.readPatiently(ctx, y.probeName(), "")
 		return nil, y.unreadable(err)
 	}
 	steps, failures := make([]*conclavev1.SyncPlan_Step, len(tasks)), make([]error, len(tasks))
@@ -161,7 +161,7 @@ func (s *Store) preview(ctx context.Context, namespace string, y Sync, tasks []*
 		case unavailable == 0:
 			return nil, y.unreadable(failures[0])
 		case first == 0 && !slices.Contains(failures[:end], nil): // the credentials, or only these names?
-			if _, err := l.Read(ctx, y.probeName(), ""); err != nil {
+			if _, err := l.readPatiently(ctx, y.probeName(), ""); err != nil {
 				return nil, y.unreadable(failures[0])
 			}
 		}
@@ -184,7 +184,7 @@ func (y Sync) step(ctx context.Context, l link, t *task) (step *conclavev1.SyncP
 	v := t.decideLocally(true)
 	if v == nil {
 		var remote *destination.Remote
-		if remote, err = l.Read(ctx, t.Name, t.knownVersion()); err != nil {
+		if remote, err = l.readPatiently(ctx, t.Name, t.knownVersion()); err != nil {
 			v = &verdict{copies.Failed, y.describe(err, t)}
 		} else {
 			v = new(y.decide(t, remote))

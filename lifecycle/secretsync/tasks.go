@@ -32,6 +32,10 @@ type task struct {
 	// value is nil if the copy should not exist.
 	value  *content.Value
 	digest []byte
+	// expires is the date that the copy should have, or 0.
+	expires int64
+	// checked says that the task is part of a check.
+	checked bool
 	// verdict is set if it does not depend on the store.
 	verdict *verdict
 }
@@ -214,6 +218,9 @@ func (c *scope) fill(t *task, parts map[string]content.Value) {
 	value, hasField := t.partIn(parts)
 	value.Binary = value.Binary || t.Binary
 	t.value, t.digest, t.version = &value, c.digestOf(value.Data), c.tx.View.Index(t.Key).Version
+	if c.kind().Dated {
+		t.expires = c.tx.View.Index(t.Key).Expires
+	}
 	if !hasField {
 		t.verdict = &verdict{copies.Failed, fmt.Sprintf("the secret has no field %q", t.Field)}
 	} else if err := c.kind().Check(t.Name, value); err != nil {

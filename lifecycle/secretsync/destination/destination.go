@@ -11,6 +11,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/cloud/content"
+	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 // Tag is the key of the tag that names the owner of a copy.
@@ -30,6 +31,8 @@ type Kind struct {
 	Name func(path string) string
 	// IgnoresCase says that names that differ only in case are the same.
 	IgnoresCase bool
+	// Dated says that copies get the expiration date of their secret.
+	Dated bool
 	// Check rejects a name or value that the store cannot keep unchanged.
 	Check func(name string, value content.Value) error
 	// Open sends no request.
@@ -48,6 +51,9 @@ type Store interface {
 	Delete(ctx context.Context, name string, seen *Remote) error
 }
 
+// ErrAwaitsApproval says that the store has turned a change into an approval request.
+var ErrAwaitsApproval = fault.New(fault.Denied, "the change awaits approval in the store")
+
 // Revision identifies a value in a store.
 type Revision struct {
 	// ID tells a secret from a later one with the same name, if the store can.
@@ -59,6 +65,8 @@ type Remote struct {
 	Revision
 	// Value is nil if it was not read.
 	Value *content.Value
+	// Expires is in seconds since 1970, or 0.
+	Expires int64
 	// Owner is the value of Tag.
 	Owner string
 	// Deleted says that the secret is recoverable, and blocks its name.
@@ -78,6 +86,8 @@ func (r *Remote) Has(value content.Value) bool {
 type Change struct {
 	Name, Owner string
 	Value       content.Value
+	// Expires is in seconds since 1970, or 0.
+	Expires int64
 	// Seen is the result of Read. A store that can compare and swap rejects the change if the
 	// secret has changed since.
 	Seen *Remote

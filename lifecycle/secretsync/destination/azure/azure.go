@@ -6,10 +6,12 @@ import (
 	"context"
 	"maps"
 	"strings"
+	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/cloud/azure"
 	"github.com/conclave-secrets/conclave/internal/cloud/content"
+	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/lifecycle/secretsync/destination"
 )
 
@@ -21,6 +23,7 @@ var Kind = &destination.Kind{
 	Locate:      func(d *conclavev1.SyncDestination) (string, error) { return d.Url, nil },
 	Name:        strings.NewReplacer("/", "--", "_", "-", ".", "-").Replace,
 	IgnoresCase: true,
+	Dated:       true,
 	Check: func(name string, value content.Value) error {
 		return cmp.Or(azure.CheckName(name), azure.CheckValue(value.Data))
 	},
@@ -33,7 +36,7 @@ type store struct {
 }
 
 func open(c *destination.Connection) (destination.Store, error) {
-	authority := cmp.Or(c.LoginUrl, "https://login.microsoftonline.com")
+	authority := cmp.Or(c.LoginUrl, azure.PublicAuthority)
 	login, err := c.Transport(authority)
 	if err != nil {
 		return nil, err
@@ -41,16 +44,16 @@ func open(c *destination.Connection) (destination.Store, error) {
 	application := azure.Application{Transport: login, Authority: authority, Tenant: c.TenantId, ClientID: c.ClientId}
 	tokens := application.WithSecret(c.Secret)
 	if c.Federated != nil {
-		tokens = func(ctx context.Context, resource string) (string, error) {
+		tokens = func(ctx context.Context, resource string) (string, time.Time, error) {
 			assertion, err := c.Federated(ctx)
 			if err != nil {
-				return "", err
+				return "", time.Time{}, err
 			}
 			return application.WithAssertion(assertion)(ctx, resource)
 		}
 	}
 	transport, err := c.Transport(c.Url)
-	return &store{c, &azure.Vault{Transport: transport, Tokens: azure.Cached(tokens), URL: c.Url}}, err
+	return &store{c, &azure.Vault{Transport: transport, Tokens: tokens, URL: c.Url}}, err
 }
 
 func (s *store) Read(ctx context.Context, name, _ string) (*destination.Remote, error) {
@@ -67,7 +70,7 @@ func (s *store) Read(ctx context.Context, name, _ string) (*destination.Remote, 
 	case err != nil:
 		return nil, err
 	}
-	r := &destination.Remote{Owner: secret.Tags[destination.Tag], Deleted: deleted, Native: secret}
+	r := &destination.Remote{Owner: secret.Tags[destination.Tag], Deleted: deleted, Expires: secret.Attributes.Expires, Native: secret}
 	if r.Version = secret.Version(); !deleted {
 		r.Value = &content.Value{Data: []byte(secret.Value)}
 	}
@@ -78,7 +81,7 @@ func (s *store) Read(ctx context.Context, name, _ string) (*destination.Remote, 
 }
 
 func (s *store) Write(ctx context.Context, c destination.Change) (destination.Revision, error) {
-	next := azure.Secret{Value: string(c.Value.Data), Tags: map[string]string{}}
+	next := azure.Secret{Value: string(c.Value.Data), Tags: map[string]string{}, Attributes: azure.Attributes{Expires: c.Expires}}
 	if c.Seen != nil {
 		if c.Seen.Deleted {
 			if err := s.Send(ctx, func() error { return s.vault.RecoverSecret(ctx, c.Name) }); err != nil {
@@ -92,6 +95,9 @@ func (s *store) Write(ctx context.Context, c destination.Change) (destination.Re
 	}
 	next.Tags[destination.Tag] = c.Owner
 	written, err := destination.Fetch(ctx, s.Connection, func() (*azure.Secret, error) { return s.vault.SetSecret(ctx, c.Name, next) })
+	if azure.HasCode(err, azure.ForbiddenByPolicy) && c.Expires == 0 {
+		err = fault.New(fault.Denied, "%s; if the policy requires an expiration date, set one on the secret in Conclave", err)
+	}
 	if err != nil {
 		return destination.Revision{}, err
 	}

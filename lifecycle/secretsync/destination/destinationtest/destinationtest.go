@@ -3,6 +3,7 @@ package destinationtest
 
 import (
 	"crypto/rand"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/internal/cloud/content"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/testwait"
 	"github.com/conclave-secrets/conclave/lifecycle/secretsync/destination"
 )
 
@@ -54,25 +56,50 @@ func (s *suite) open() {
 	s.must(err)
 }
 
+// await reads until the result is accepted, because a store can fail and lag.
+func (s *suite) await(name, known string, accept func(*destination.Remote) bool) (remote *destination.Remote) {
+	s.Helper()
+	testwait.Eventually(s, func() (err error) {
+		if remote, err = s.store.Read(s.Context(), name, known); err == nil && !accept(remote) {
+			err = fmt.Errorf("%s: read %+v", name, remote)
+		}
+		return err
+	})
+	return remote
+}
+
 func (s *suite) read(name string) *destination.Remote {
 	s.Helper()
-	remote, err := s.store.Read(s.Context(), name, "")
-	s.must(err)
-	return remote
+	return s.await(name, "", func(*destination.Remote) bool { return true })
+}
+
+// delete repeats a deletion as a sync does.
+func (s *suite) delete(name string) {
+	s.Helper()
+	testwait.Eventually(s, func() error {
+		if seen := s.read(name); seen != nil && !seen.Deleted {
+			return s.store.Delete(s.Context(), name, seen)
+		}
+		return nil
+	})
+	s.await(name, "", func(r *destination.Remote) bool { return r == nil || r.Deleted && r.Owner == owner })
 }
 
 func text(value string) content.Value { return content.Value{Data: []byte(value)} }
 
-// write fails unless the destination and another reader then find the value.
-func (s *suite) write(name string, value content.Value) destination.Revision {
+// write repeats a change as a sync does. It fails unless the destination and another reader then
+// find the value.
+func (s *suite) write(name string, value content.Value) (revision destination.Revision) {
 	s.Helper()
-	revision, err := s.store.Write(s.Context(), destination.Change{Name: name, Owner: owner, Value: value, Seen: s.read(name), Token: rand.Text() + rand.Text()})
-	s.must(err)
+	testwait.Eventually(s, func() (err error) {
+		revision, err = s.store.Write(s.Context(), destination.Change{Name: name, Owner: owner, Value: value, Seen: s.read(name), Token: rand.Text() + rand.Text()})
+		return err
+	})
+	s.await(name, "", func(r *destination.Remote) bool {
+		return r != nil && !r.Deleted && r.Owner == owner && r.Revision == revision && r.Has(value)
+	})
 	if got, ok := s.outside.Get(name); !ok || got != string(value.Data) {
 		s.Fatalf("%s: the store has %.40q, want %.40q", name, got, value.Data)
-	}
-	if r := s.read(name); r == nil || r.Deleted || r.Owner != owner || r.Revision != revision || !r.Has(value) {
-		s.Fatalf("%s: wrote %v, read %+v", name, revision, r)
 	}
 	return revision
 }
@@ -123,21 +150,17 @@ func (s *suite) foreignSecret() {
 	}
 	taken := s.write(name, text("theirs"))
 	s.outside.Set(name, "drift")
-	r, err := s.store.Read(s.Context(), name, taken.Version)
-	if s.must(err); r.Version == taken.Version || r.ID != taken.ID || !r.Has(text("drift")) {
-		s.Fatalf("after %v and a change, read %+v", taken, r)
-	}
+	s.await(name, taken.Version, func(r *destination.Remote) bool {
+		return r != nil && r.Version != taken.Version && r.ID == taken.ID && r.Has(text("drift"))
+	})
 }
 
 func (s *suite) deletion() {
 	name := s.kind.Name("deletion/app")
 	s.write(name, text("first"))
-	s.must(s.store.Delete(s.Context(), name, s.read(name)))
+	s.delete(name)
 	if _, ok := s.outside.Get(name); ok {
 		s.Fatal("the secret is still readable")
-	}
-	if r := s.read(name); r != nil && (!r.Deleted || r.Owner != owner) {
-		s.Fatalf("read %+v", r)
 	}
 	s.write(name, text("second"))
 }

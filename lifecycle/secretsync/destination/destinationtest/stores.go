@@ -30,6 +30,8 @@ type Store struct {
 	// Writes counts changes, and ThrottleEvery rejects every nth request. Only stand-ins have them.
 	Writes        func() int
 	ThrottleEvery func(n int)
+	// Reliable turns off the faults of a stand-in.
+	Reliable func()
 }
 
 // StandIns start a stand-in for each type of store.
@@ -72,7 +74,7 @@ func OfAzure(t testing.TB, s *azuretest.Server) *Store {
 			return secret.Value, ok
 		},
 		Set:    func(name, value string) { s.Set(name, value) },
-		Writes: s.Writes, ThrottleEvery: s.ThrottleEvery,
+		Writes: s.Writes, ThrottleEvery: s.ThrottleEvery, Reliable: s.Reliable,
 	}
 }
 
@@ -95,7 +97,7 @@ func OfInfisical(s *infisicaltest.Server) *Store {
 			return secret.Value, ok
 		},
 		Set:    func(name, value string) { s.Set(path.Dir(name), path.Base(name), value) },
-		Writes: s.Writes, ThrottleEvery: s.ThrottleEvery,
+		Writes: s.Writes, ThrottleEvery: s.ThrottleEvery, Reliable: s.Reliable,
 	}
 }
 

@@ -5,6 +5,7 @@ package infisical
 import (
 	"cmp"
 	"context"
+	"errors"
 	"path"
 	"strconv"
 	"strings"
@@ -92,12 +93,19 @@ func (s *store) Write(ctx context.Context, c destination.Change) (destination.Re
 		}
 	}
 	if err != nil {
-		return destination.Revision{}, err
+		return destination.Revision{}, translate(err)
 	}
 	return revisionOf(written), nil
 }
 
 func (s *store) Delete(ctx context.Context, name string, _ *destination.Remote) error {
 	folder, key := split(name)
-	return s.Send(ctx, func() error { return s.api.Delete(ctx, folder, key) })
+	return translate(s.Send(ctx, func() error { return s.api.Delete(ctx, folder, key) }))
+}
+
+func translate(err error) error {
+	if errors.Is(err, infisical.ErrApproval) {
+		return destination.ErrAwaitsApproval
+	}
+	return err
 }
