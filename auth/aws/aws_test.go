@@ -50,6 +50,7 @@ func (s *stage) RoundTrip(r *http.Request) (*http.Response, error) {
 func newStage(t *testing.T) *stage {
 	t.Parallel()
 	s := &stage{T: t, aws: iamtest.Unstarted()}
+	s.aws.Reliable() // the tests count requests
 	s.Mount = enginetest.New(method.New(func(bool) http.RoundTripper { return s }))
 	s.Now = time.Now
 	s.configure(&conclavev1.AWSAuthConfig{IamServerIdHeaderValue: serverID, AccessKey: s.aws.Admin.AccessKeyID, SecretKey: s.aws.Admin.SecretAccessKey})

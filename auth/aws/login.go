@@ -55,8 +55,8 @@ func (m *method) authenticate(ctx context.Context, call *engine.Call, in *concla
 	if caller.Type != "user" && caller.Type != "assumed-role" {
 		return nil, rejected("only IAM users and assumed roles can log in")
 	}
-	if revoked, err := awsaccount.IsRevoked(call, request.accessKeyID); revoked || err != nil {
-		return nil, cmp.Or(err, rejected("the lease of this AWS session was revoked; request new AWS credentials"))
+	if revoked, err := awsaccount.IsRevoked(call, caller.ARN, request.accessKeyID); revoked || err != nil {
+		return nil, cmp.Or(err, rejected("this AWS session was revoked; request new AWS credentials"))
 	}
 	name := strings.ToLower(cmp.Or(in.Role, caller.Name()))
 	r, _, err := roles.Find(call.Tx, name)

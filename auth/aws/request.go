@@ -145,15 +145,20 @@ func (r *signedRequest) route(c *config, address, region string) error {
 // send returns who has signed the request. The caller is not authenticated yet, so details of a
 // failure go only to the log.
 func (r *signedRequest) send(ctx context.Context, transport http.RoundTripper) (caller aws.Principal, err error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, r.endpoint, strings.NewReader(r.body))
-	if err != nil {
-		return caller, err
-	}
-	request.Host, request.Header = r.host, r.header
-	status, body, err := cloud.Send(transport, request)
-	if err == nil {
-		caller, err = aws.DecodeCaller(status, body)
-	}
+	retrying, cancel := context.WithTimeout(ctx, 3*time.Second) // anonymous callers must not pile up
+	defer cancel()
+	err = cloud.Retry(retrying, func() error {
+		request, err := http.NewRequestWithContext(ctx, http.MethodPost, r.endpoint, strings.NewReader(r.body))
+		if err != nil {
+			return err
+		}
+		request.Host, request.Header = r.host, r.header
+		status, body, err := cloud.Send(transport, request)
+		if err == nil {
+			caller, err = aws.DecodeCaller(status, body)
+		}
+		return err
+	})
 	switch {
 	case fault.Is(err, fault.Denied):
 		return caller, fault.Wrap(err, fault.Unauthenticated, "AWS STS rejected the signed request (%s); check the client's credentials", cloud.Excerpt(aws.Code(err)))

@@ -133,7 +133,7 @@ func (m *method) lookUp(ctx context.Context, call *engine.Call, arns ...aws.ARN)
 	if err != nil || !awsaccount.HasCredentials(c) {
 		return nil, cmp.Or[error](err, errNoCredentials)
 	}
-	own, err := m.network.Connect(call, c, "")
+	own, err := m.network.Connect(call, clientPath, c, "")
 	if err != nil {
 		return nil, err
 	}
@@ -189,11 +189,11 @@ func (m *method) admits(ctx context.Context, call *engine.Call, r *role, caller 
 	}
 	full := caller.ARN
 	if len(prefixes) > 0 && caller.Type == "assumed-role" { // the ARN of a session has no path
-		found, err := m.lookUp(ctx, call, caller.Canonical())
-		if err != nil || found[0].ID != uniqueID(caller) {
+		found, err := m.roleOf(ctx, call, caller)
+		if err != nil || found.ID != uniqueID(caller) {
 			return false, err
 		}
-		full = found[0].ARN
+		full = found.ARN
 	}
 	return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(full.String(), prefix) }), nil
 }

@@ -13,6 +13,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/conclave-secrets/conclave/internal/cloud/aws/ambient"
+
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/cloud/aws"
 )
@@ -27,21 +29,25 @@ type Signer struct {
 	// Region is the sts_region of the auth method. Empty means the global endpoint.
 	Region string
 	// Credentials supplies the credentials, such as from an AWS SDK. Nil uses the first of the
-	// environment variables, a web identity token file, the default profile of the shared
-	// credentials file, the container's role and the instance's role.
+	// environment variables, a web identity token file, the AWS profile,
+	// the container's role and the instance's role.
 	Credentials func(context.Context) (Credentials, error)
 }
 
 // Input returns the input of client.Client.Login, which is valid for 15 minutes. An empty role
 // means the name of the IAM user or role.
 func (s Signer) Input(ctx context.Context, role string) (map[string]string, error) {
+	return s.sign(ctx, aws.Issuer(s.credentials), role)
+}
+
+func (s Signer) sign(ctx context.Context, keys aws.Source, role string) (map[string]string, error) {
 	switch {
 	case s.ServerID == "":
 		return nil, &client.Error{Reason: client.ErrInvalid, Message: "an AWS login requires the server ID of the auth method"}
 	case s.Region != "" && !aws.IsRegion(s.Region):
 		return nil, &client.Error{Reason: client.ErrInvalid, Message: "the region of an AWS login must have a form such as eu-west-1"}
 	}
-	r, err := aws.NewSTS(nil, s.credentials, "", s.Region).SignQuery(ctx, "GetCallerIdentity", nil, http.Header{aws.ServerIDHeader: {s.ServerID}})
+	r, err := aws.NewSTS(nil, keys, "", s.Region).SignQuery(ctx, "GetCallerIdentity", nil, http.Header{aws.ServerIDHeader: {s.ServerID}})
 	if err != nil {
 		return nil, &client.Error{Reason: client.ErrUnauthenticated, Message: "cannot sign the AWS login: " + err.Error()}
 	}
@@ -54,18 +60,14 @@ func (s Signer) Input(ctx context.Context, role string) (map[string]string, erro
 	}, cmp.Or(unread, err)
 }
 
-func (s Signer) credentials(ctx context.Context) (aws.Credentials, error) {
+func (s Signer) credentials(ctx context.Context) (aws.Expiring, error) {
 	if s.Credentials != nil {
 		c, err := s.Credentials(ctx)
-		return aws.Credentials(c), err
+		return aws.Expiring{Credentials: aws.Credentials(c)}, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	source, err := aws.Ambient{Transport: http.DefaultTransport, Getenv: os.Getenv, Region: cmp.Or(os.Getenv("AWS_REGION"), s.Region)}.First(ctx)
-	if err != nil {
-		return aws.Credentials{}, err
-	}
-	return source(ctx)
+	return ambient.Default(s.Region)(ctx)
 }
 
 // proofAge is how long a signature is reused, so that nodes need not ask STS for each request.
@@ -76,13 +78,14 @@ func (s Signer) Proof() func() (string, error) {
 	var mu sync.Mutex
 	var proof string
 	var signed time.Time
+	keys := aws.Cached(s.credentials)
 	return func() (string, error) {
 		mu.Lock()
 		defer mu.Unlock()
 		if time.Since(signed).Abs() < proofAge {
 			return proof, nil
 		}
-		input, err := s.Input(context.Background(), "")
+		input, err := s.sign(context.Background(), keys, "")
 		if err != nil && time.Since(signed).Abs() < 10*proofAge { // the last signature outlasts a short outage of the source
 			return proof, nil
 		}

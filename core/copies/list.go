@@ -73,7 +73,7 @@ func paths(v *state.View) (func(key string) string, error) {
 
 func (r Record) describe(v *state.View, path string) *conclavev1.SecretCopy {
 	c := &conclavev1.SecretCopy{Id: r.ID, Path: path, Store: r.Store, Location: r.Location, Name: r.Name, Field: r.Field, Sync: r.Sync, Version: r.Version}
-	c.Original = r.original()
+	c.Original, c.Replicas = r.original(), r.Replicas
 	if c.State, c.Detail = r.Status(v); r.Written != 0 {
 		c.Written = &timestamppb.Timestamp{Seconds: r.Written}
 	}

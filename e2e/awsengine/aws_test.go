@@ -39,6 +39,7 @@ func TestUserIsReturnedOnceItsKeyWorks(t *testing.T) {
 
 func TestDeniedCreationLeavesNothingToRevoke(t *testing.T) {
 	inVirtualTime(t, func(s *stage) {
+		s.aws.Reliable() // after a lost response, the user could exist
 		s.aws.Set(iamtest.Behavior{Denied: []string{"CreateUser", "ListAccessKeys"}})
 		s.fails(engine.Read, "aws/creds/user", "", "CreateUser: AccessDenied")
 		s.says(toJSON(s.JSON(engine.Read, "sys/leases/count", "")), `"lease_count":0`)
@@ -105,6 +106,7 @@ func TestRevocationDeniesOnlyItsSession(t *testing.T) {
 
 func TestSessionThatCannotBeDeniedIsReported(t *testing.T) {
 	inVirtualTime(t, func(s *stage) {
+		s.aws.Reliable() // retries would shift the times
 		foreign := s.get("sts/partner", "")
 		s.says(foreign.GetSessionRevocation(), "none")
 		s.says(s.revoke(foreign), "until 2030-01-01T01:00:00Z, because its IAM role is in another account")
@@ -210,7 +212,9 @@ func TestFederation(t *testing.T) {
 			parsed, err := jwt.ParseSigned(token, []jose.SignatureAlgorithm{jose.RS256})
 			return err == nil && parsed.Claims(keys, &claims) == nil && claims.Validate(trusted) == nil
 		}})
-		s.revoke(s.get("creds/user", ""))
+		for range 5 { // the session expires early
+			s.revoke(s.get("creds/user", ""))
+		}
 		s.hasNoDynamicUsers()
 		s.write("aws/config/root", `{"sts_endpoint": "http://127.0.0.1:2"}`)
 		s.fails(engine.Read, "aws/creds/user", "", "InvalidIdentityToken")

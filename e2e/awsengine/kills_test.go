@@ -84,10 +84,18 @@ type killFunc func(path, input string, check func())
 var interrupted = map[string]func(*stage, killFunc){
 	"issue": func(s *stage, kill killFunc) {
 		kill("aws/creds/user", "", func() {})
+		s.skip(settling)
 		if leases := s.JSON(engine.Read, "sys/leases/count", "")["lease_count"]; leases != float64(len(s.aws.Users())-2) {
 			s.Fatalf("%v leases cover the users %v", leases, s.aws.Users())
 		}
 		s.write("sys/leases/revoke-prefix/aws/creds/user", "")
+		s.hasNoDynamicUsers()
+	},
+	"revoke": func(s *stage, kill killFunc) {
+		c := s.get("creds/user", "")
+		kill("sys/leases/revoke", c.lease, func() {})
+		s.skip(settling)
+		s.revoke(c)
 		s.hasNoDynamicUsers()
 	},
 	"static role": func(s *stage, kill killFunc) {

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-secrets/conclave/engine/awsaccount"
+
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	awsmethod "github.com/conclave-secrets/conclave/auth/aws"
 	"github.com/conclave-secrets/conclave/core"
@@ -56,9 +58,14 @@ func (n node) Propose(ctx context.Context, txn fsm.Txn) (verdict fsm.Verdict, er
 }
 
 func newStage(t *testing.T, more ...engine.Engine) *stage {
-	s := &stage{aws: iamtest.Unstarted(), life: new(life)}
+	account := iamtest.Unstarted()
+	return newStageOn(t, account, account.Network, more...)
+}
+
+func newStageOn(t *testing.T, account *iamtest.Server, network awsaccount.Network, more ...engine.Engine) *stage {
+	s := &stage{aws: account, life: new(life)}
 	s.Stage = coretest.New(t, coretest.Options{
-		Engines: append(more, aws.New(s.aws.Network)), Methods: []engine.Engine{coretest.Directory("directory", false), awsmethod.New(s.aws.Network)},
+		Engines: append(more, aws.New(network)), Methods: []engine.Engine{coretest.Directory("directory", false), awsmethod.New(network)},
 		Wrap: func(n *coretest.Node) (domain.Node, core.Peers) { return node{n, s.life}, nil },
 	}).Unseal()
 	s.aws.Add("role", "/ci/", "deploy")

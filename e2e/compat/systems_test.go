@@ -64,6 +64,7 @@ func (s *services) startSystems(saved *serviceState) {
 	s.startDirectory(saved.Entries)
 	s.startStores(saved.StoreRequests)
 	s.iam = iamtest.Unstarted()
+	s.iam.Reliable() // earlier releases do not retry
 	if saved.IAM == nil {
 		s.iam.Add("role", "/", "billing")
 		s.iam.Add("user", "/", "legacy")
@@ -91,6 +92,7 @@ func (s *services) startDirectory(entries map[string]ldaptest.Attributes) {
 
 func (s *services) startStores(requests []storeRequest) {
 	s.aws = smtest.Start(s.t)
+	s.aws.Reliable() // earlier releases do not retry
 	s.aws.Keys.AccessKeyID, s.aws.ARNSuffix = initial, "Stable"
 	for _, saved := range requests {
 		r := httptest.NewRequest(http.MethodPost, "/", strings.NewReader(saved.Body))

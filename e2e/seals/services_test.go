@@ -16,6 +16,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-secrets/conclave/internal/cloud/aws/ambient"
+
 	"github.com/conclave-secrets/conclave/crypto/secret"
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/internal/cloud"
@@ -170,7 +172,7 @@ func TestAWSKMS(t *testing.T) {
 	post("/moto-api/reset-auth", "text/plain", "0") // from here on it verifies signatures
 
 	working := awskms.Seal{KeyID: "alias/unseal", Region: "eu-west-1", Endpoint: endpoint, CredentialsFile: credentials(element("SecretAccessKey"))}
-	kms := aws.Client{Transport: cloud.Direct(), Credentials: aws.File(working.CredentialsFile), Service: "kms", Target: "TrentService", Region: working.Region, Endpoint: endpoint}
+	kms := aws.Client{Transport: cloud.Direct(), Credentials: ambient.File(working.CredentialsFile), Service: "kms", Target: "TrentService", Region: working.Region, Endpoint: endpoint}
 	newKey := func(aliasAction string) (arn string) {
 		var out struct{ KeyMetadata struct{ Arn, KeyID string } }
 		err := kms.Call(t.Context(), "CreateKey", fields{}, &out)

@@ -24,6 +24,7 @@ func TestStandInWithTheSDK(t *testing.T) {
 	testsize.FullOnly(t, "it downloads and builds the SDK")
 	t.Parallel()
 	server, now := smtest.Start(t), time.Now()
+	server.Reliable()                                // each response is checked
 	server.SetClock(func() time.Time { return now }) // all requests fall into one second
 	for i := range 150 {
 		server.Set(fmt.Sprint("listed/", i), sm.Text("x"))
@@ -51,7 +52,7 @@ func TestMoto(t *testing.T) {
 			},
 			Set: func(name, value string) {
 				version := rand.Text() + rand.Text()
-				_, err := api.Create(t.Context(), name, version, sm.Text(value))
+				_, err := api.Create(t.Context(), name, version, "", sm.Text(value))
 				if aws.Code(err) == sm.Exists {
 					err = api.Put(t.Context(), name, version, sm.Current, sm.Text(value))
 				}

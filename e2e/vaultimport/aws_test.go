@@ -16,6 +16,7 @@ func TestAWSAndIdentityTokensAreImported(t *testing.T) {
 	t.Parallel()
 	from, _ := startVault(t)
 	c, account := harness.Start(t, harness.Options{Nodes: 1}), iamtest.New(t)
+	account.Reliable() // Vault uses it too
 	to, arn := api(t, c), account.Add("role", "/", "web")
 	const unused = "https://localhost:1" // nothing here sends a request before the endpoints are replaced
 	connection := fields{"access_key": "id", "secret_key": "secret", "iam_endpoint": unused, "sts_endpoint": unused}

@@ -31,6 +31,8 @@ const (
 	managedPrefix = engine.Private + "managed/"
 	// userIDPrefix has the unique ID of each leased IAM user, by its original name.
 	userIDPrefix = engine.Private + "user-id/"
+	// keyIDPrefix has the ID of its key. No username has a colon.
+	keyIDPrefix = userIDPrefix + "key:"
 )
 
 // The kinds of intents. Those of a rotation are in rotation.go.
@@ -92,6 +94,7 @@ func settled(call *engine.Call, in *engine.Intent, last bool) error {
 	case deleteUser:
 		if last {
 			call.Tx.Delete(userIDPrefix + in.Subject)
+			call.Tx.Delete(keyIDPrefix + in.Subject)
 		}
 		return settledRevocation(call, in)
 	case denySession:

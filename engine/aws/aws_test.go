@@ -59,6 +59,7 @@ func TestComparisonAfterARestore(t *testing.T) {
 func TestScheduleAfterTheTimeIsSetBack(t *testing.T) {
 	t.Parallel()
 	server := iamtest.Unstarted()
+	server.Reliable() // e2e/awsengine has faults in virtual time
 	server.Add("user", "/", "billing")
 	m := enginetest.New(aws.New(server.Network))
 	enginetest.Call[proto.Message](t, m, engine.Write, "config/root", &conclavev1.AWSEngineConfig{AccessKey: server.Admin.AccessKeyID, SecretKey: server.Admin.SecretAccessKey})

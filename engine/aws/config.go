@@ -47,7 +47,7 @@ func (b *backend) connect(call *engine.Call) (*awsaccount.Clients, *conclavev1.A
 	if !awsaccount.HasCredentials(config) {
 		return nil, nil, fault.New(fault.Precondition, "the engine has no AWS credentials; write access_key and secret_key, or role_arn, to its config/root")
 	}
-	clients, err := b.network.Connect(call, config, config.Region)
+	clients, err := b.network.Connect(call, rootPath, config, config.Region)
 	return clients, config, err
 }
 

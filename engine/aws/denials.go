@@ -101,8 +101,10 @@ func explaining(deny func(*leased, context.Context) error) func(*leased, context
 	return func(l *leased, ctx context.Context) error {
 		err, advice := deny(l, ctx), ""
 		switch {
-		case err == nil, aws.HasCode(err, aws.NoSuchEntity): // sessions end with their IAM role
+		case err == nil:
 			return nil
+		case aws.HasCode(err, aws.NoSuchEntity): // sessions end with their IAM role
+			return absent(l.call, l.Issued)
 		case aws.HasCode(err, "LimitExceeded"):
 			advice = "; the IAM role has no room for another policy, so set session_revocation=issue_time to deny all of its sessions"
 		case aws.HasCode(err, "AccessDenied"):
@@ -163,7 +165,11 @@ func (l *leased) denyByIssueTime(ctx context.Context) error {
 
 func (l *leased) reportDenial(d denial, what string) error {
 	detail := fmt.Sprintf("IAM role %s now denies %s; %s", l.iamRole().Name(), what, propagation)
-	return l.report(outcome{Detail: detail, TidyAt: d.until + tidySlack})
+	o := outcome{Detail: detail, TidyAt: d.until + tidySlack}
+	if d.id == allSessions {
+		o.Cutoff = d.cutoff()
+	}
+	return l.report(o)
 }
 
 func (l *leased) put(ctx context.Context, d denial, c condition) error {

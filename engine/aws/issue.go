@@ -99,6 +99,8 @@ type outcome struct {
 	// AcceptedUntil is when AWS stops accepting the credentials, and TidyAt when their denial can
 	// be removed. Both are Unix seconds, or 0.
 	AcceptedUntil, TidyAt int64
+	// Cutoff is that of a denial by issue time, or 0.
+	Cutoff int64
 }
 
 // report tells the caller, the audit log and break-glass orders when a revocation takes effect.
@@ -116,6 +118,11 @@ func settledRevocation(call *engine.Call, in *engine.Intent) error {
 	l, err := decodeLeased(call, in.Data)
 	if err = cmp.Or(err, json.Unmarshal(call.Result, &o)); err != nil {
 		return err
+	}
+	if o.Cutoff != 0 {
+		if err := awsaccount.NoteCutoff(call.Tx, l.iamRole(), o.Cutoff, time.Unix(o.TidyAt, 0)); err != nil {
+			return err
+		}
 	}
 	if o.TidyAt != 0 {
 		engine.Plan(call.Tx, time.Unix(o.TidyAt, 0), l.RoleArn)

@@ -41,7 +41,7 @@ type keys struct {
 func loadKeys(tx engine.Tx, path string) (*keys, error) {
 	record, _, err := engine.Load(tx, path, new(peerv1.AWSEngineKeyRecord))
 	if record.Role != nil {
-		engine.CorrectTimes(tx, path, &record.Rotated, &record.Due)
+		engine.CorrectTimes(tx, path, &record.Rotated, &record.Due, &record.KeyCreated)
 	}
 	return &keys{record, path}, err
 }
@@ -125,7 +125,7 @@ func settledKey(call *engine.Call, in *engine.Intent, last bool) error {
 		return err
 	}
 	if k.Step == createKey && call.Result != nil {
-		k.Pending, k.Previous = new(peerv1.AWSEngineKey), nil
+		k.Pending, k.Previous, k.KeyCreated = new(peerv1.AWSEngineKey), nil, call.Now.Unix()
 		if err := proto.Unmarshal(call.Result, k.Pending); err != nil {
 			return err
 		}

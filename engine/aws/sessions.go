@@ -43,7 +43,9 @@ func (l *leased) issueSession(ctx context.Context, r *role, in *request) (*crede
 	l.Issued, l.Expires = session.Keys.Expiration.Add(-ttl).Unix(), l.call.Now.Add(ttl).Unix()
 	l.Role, l.Holder = &role{SessionRevocation: r.SessionRevocation}, l.call.Holder().Encode()
 	l.call.Audit("aws_session", session.ARN)
-	subject := l.RoleArn + " " + l.Id + " " + awsaccount.Fingerprint(session.Keys.AccessKeyID)
+	fingerprint := awsaccount.Fingerprint(session.Keys.AccessKeyID)
+	awsaccount.NoteIssued(l.call.Tx, fingerprint, l.Issued, time.Unix(l.Expires, 0))
+	subject := l.RoleArn + " " + l.Id + " " + fingerprint
 	l.call.Lease = &engine.Lease{TTL: ttl, End: *l.intent(denySession, subject)}
 	keys := session.Keys
 	return &credentials{

@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/awsaccount"
 	"github.com/conclave-secrets/conclave/internal/backoff"
+	"github.com/conclave-secrets/conclave/internal/cloud"
 	"github.com/conclave-secrets/conclave/internal/cloud/aws"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/sleep"
@@ -22,8 +23,8 @@ const keyPatience = 25 * time.Second
 
 // createdUser is the result of a creation.
 type createdUser struct {
-	ID  string          `xml:"CreateUserResult>User>UserId"`
-	Key aws.Credentials `xml:"-"`
+	ID  string
+	Key aws.Credentials
 }
 
 func (l *leased) issueUser(r *role, in *request) (*credentials, error) {
@@ -35,6 +36,7 @@ func (l *leased) issueUser(r *role, in *request) (*credentials, error) {
 		return nil, err
 	}
 	l.call.Audit("iam_user", l.Name)
+	l.Created = l.call.Now.Unix()
 	l.call.Lease = &engine.Lease{TTL: cmp.Or(seconds(in.Ttl), ttl), MaxTTL: maxTTL, Renewable: true, End: *l.intent(deleteUser, l.Name)}
 	l.Role = r
 	l.call.Intent = l.intent(createUser, l.Name)
@@ -77,36 +79,97 @@ func awaitKey(ctx context.Context, c *awsaccount.Clients, key *peerv1.AWSEngineK
 // interrupted. The key comes last, so it never works with only some of its policies.
 func (l *leased) createUser(ctx context.Context) (err error) {
 	var created createdUser
-	r := l.Role
-	user := aws.Parameters("UserName", l.Name, "Path", r.UserPath, "PermissionsBoundary", r.PermissionsBoundaryArn)
-	switch err := l.IAM.Query(ctx, "CreateUser", aws.WithTags(user, r.IamTags), &created); {
-	case aws.HasCode(err, "EntityAlreadyExists"):
-		return fault.New(fault.AlreadyExists, "the IAM user %s already exists; add more random characters to username_template", l.Name)
-	case engine.IsRejected(classify(err)):
-		// This kind makes core revoke nothing. A deletion would be denied too, and never end.
-		return fault.Wrap(err, fault.AlreadyExists, "%s", fault.From(err).Msg)
-	case err != nil:
+	created.ID, err = l.addUser(ctx)
+	then := func(change func() error) {
+		if err == nil {
+			err = catchUp(ctx, aws.NoSuchEntity, change)
+		}
+	}
+	for _, arn := range l.Role.PolicyArns {
+		then(func() error { return l.IAM.Do(ctx, "AttachUserPolicy", "UserName", l.Name, "PolicyArn", arn) })
+	}
+	for _, group := range l.Role.IamGroups {
+		then(func() error { return l.IAM.Do(ctx, "AddUserToGroup", "UserName", l.Name, "GroupName", group) })
+	}
+	if document := l.Role.PolicyDocument; document != "" {
+		then(func() error {
+			return l.IAM.Do(ctx, "PutUserPolicy", "UserName", l.Name, "PolicyName", roleName(l.Path), "PolicyDocument", document)
+		})
+	}
+	then(func() (err error) {
+		created.Key, err = l.addKey(ctx)
 		return err
-	}
-	for _, arn := range r.PolicyArns {
-		if err := l.IAM.Do(ctx, "AttachUserPolicy", "UserName", l.Name, "PolicyArn", arn); err != nil {
-			return err
-		}
-	}
-	for _, group := range r.IamGroups {
-		if err := l.IAM.Do(ctx, "AddUserToGroup", "UserName", l.Name, "GroupName", group); err != nil {
-			return err
-		}
-	}
-	if r.PolicyDocument != "" {
-		if err := l.IAM.Do(ctx, "PutUserPolicy", "UserName", l.Name, "PolicyName", roleName(l.Path), "PolicyDocument", r.PolicyDocument); err != nil {
-			return err
-		}
-	}
-	if created.Key, err = l.IAM.CreateKey(ctx, l.Name); err == nil {
+	})
+	if err == nil {
 		l.call.Result, err = json.Marshal(created)
 	}
 	return err
+}
+
+// addUser returns the unique ID of the new user.
+func (l *leased) addUser(ctx context.Context) (string, error) {
+	var out struct {
+		ID string `xml:"CreateUserResult>User>UserId"`
+	}
+	form := aws.WithTags(aws.Parameters("UserName", l.Name, "Path", l.Role.UserPath, "PermissionsBoundary", l.Role.PermissionsBoundaryArn), l.Role.IamTags)
+	uncertain := false
+	err := cloud.Retry(ctx, func() error {
+		err := l.IAM.QueryOnce(ctx, "CreateUser", form, &out)
+		uncertain = uncertain || aws.Uncertain(err)
+		return err
+	})
+	switch exists := aws.HasCode(err, "EntityAlreadyExists"); {
+	case exists && uncertain:
+		return l.recoverUser(ctx)
+	case exists:
+		return "", l.nameTaken()
+	case !uncertain && engine.IsRejected(classify(err)):
+		// This kind makes core revoke nothing. A deletion would be denied too, and never end.
+		return "", fault.Wrap(err, fault.AlreadyExists, "%s", fault.From(err).Msg)
+	}
+	return out.ID, err
+}
+
+func (l *leased) nameTaken() error {
+	return fault.New(fault.AlreadyExists, "the IAM user %s already exists; add more random characters to username_template", l.Name)
+}
+
+// recoverUser returns the ID of a user whose response was lost. An older user, or one with a key,
+// belongs to somebody else.
+func (l *leased) recoverUser(ctx context.Context) (string, error) {
+	const maxSkew = 15 * time.Minute // with more, AWS rejects signatures
+	var user struct {
+		ID      string    `xml:"GetUserResult>User>UserId"`
+		Created time.Time `xml:"GetUserResult>User>CreateDate"`
+	}
+	var ids []string
+	err := catchUp(ctx, aws.NoSuchEntity, func() (err error) {
+		if err = l.IAM.Query(ctx, "GetUser", aws.Parameters("UserName", l.Name), &user); err == nil {
+			ids, err = l.IAM.Keys(ctx, l.Name)
+		}
+		return err
+	})
+	if err == nil && (len(ids) > 0 || time.Since(user.Created) > maxSkew) {
+		err = l.nameTaken()
+	}
+	return user.ID, err
+}
+
+// addKey deletes a key whose response was lost before it asks for another. If IAM does not list
+// that key yet, it is deleted with the user. Nobody has its secret.
+func (l *leased) addKey(ctx context.Context) (key aws.Credentials, _ error) {
+	uncertain := false
+	err := cloud.Retry(ctx, func() (err error) {
+		if uncertain {
+			err = l.removeAll(ctx, []belonging{accessKeys})
+		}
+		if err == nil {
+			key, err = l.IAM.CreateKey(ctx, l.Name)
+		}
+		uncertain = uncertain || aws.Uncertain(err)
+		return err
+	})
+	return key, err
 }
 
 func storeUserID(call *engine.Call, name string) error {
@@ -117,101 +180,7 @@ func storeUserID(call *engine.Call, name string) error {
 	err := json.Unmarshal(call.Result, &created)
 	if created.ID != "" {
 		call.Tx.Put(userIDPrefix+name, &engine.Record{Value: []byte(created.ID)})
+		call.Tx.Put(keyIDPrefix+name, &engine.Record{Value: []byte(created.Key.AccessKeyID)})
 	}
 	return err
-}
-
-// belonging is something that keeps IAM from deleting a user: the actions that list and remove it,
-// and its name in each of them.
-type belonging struct{ list, field, remove, parameter string }
-
-var (
-	granted = []belonging{
-		{"ListAccessKeys", "AccessKeyId", "DeleteAccessKey", "AccessKeyId"},
-		{"ListGroupsForUser", "GroupName", "RemoveUserFromGroup", "GroupName"},
-		{"ListAttachedUserPolicies", "PolicyArn", "DetachUserPolicy", "PolicyArn"},
-		{"ListUserPolicies", "member", "DeleteUserPolicy", "PolicyName"},
-	}
-	// acquired are what a holder with IAM permissions can add, besides a console password.
-	acquired = []belonging{
-		{"ListMFADevices", "SerialNumber", "DeactivateMFADevice", "SerialNumber"},
-		{"ListSSHPublicKeys", "SSHPublicKeyId", "DeleteSSHPublicKey", "SSHPublicKeyId"},
-		{"ListSigningCertificates", "CertificateId", "DeleteSigningCertificate", "CertificateId"},
-		{"ListServiceSpecificCredentials", "ServiceSpecificCredentialId", "DeleteServiceSpecificCredential", "ServiceSpecificCredentialId"},
-	}
-)
-
-// deleteUser follows a user that was renamed. A user whose creation was interrupted has no stored
-// ID.
-func (b *backend) deleteUser(call *engine.Call, data []byte) (func(context.Context, engine.Fence) error, error) {
-	user, err := decodeLeased(call, data)
-	if err != nil {
-		return nil, err
-	}
-	id, hasID, err := call.Tx.Get(userIDPrefix + user.Name)
-	if err != nil {
-		return nil, err
-	}
-	if !hasID {
-		return b.leaseEffect((*leased).deleteByName)(call, data)
-	}
-	uniqueID := string(id.Value)
-	return b.leaseEffect(func(l *leased, ctx context.Context) error { return l.deleteByID(ctx, uniqueID) })(call, data)
-}
-
-func (l *leased) deleteByID(ctx context.Context, id string) error {
-	switch user, err := l.IAM.Principal(ctx, "user", l.Name); {
-	case user.ID == id:
-		return l.deleteByName(ctx)
-	case aws.HasCode(err, "AccessDenied"): // also for a missing user, if the engine is limited to a path
-		if _, err := l.IAM.Keys(ctx, l.Name); err == nil {
-			return l.deleteByName(ctx)
-		}
-	case err != nil && !aws.HasCode(err, aws.NoSuchEntity):
-		return err
-	}
-	name, err := l.IAM.UserName(ctx, id)
-	if err != nil {
-		return fault.Wrap(err, fault.KindOf(err), "cannot check whether the IAM user %s was deleted or renamed, which requires iam:ListUsers: %s", l.Name, fault.From(err).Msg)
-	}
-	if name == "" {
-		return nil
-	}
-	l.Name = name
-	return l.deleteByName(ctx)
-}
-
-func (l *leased) deleteByName(ctx context.Context) error {
-	err := l.removeAll(ctx, granted)
-	if err == nil {
-		err = l.IAM.Do(ctx, "DeleteUser", "UserName", l.Name)
-	}
-	if aws.HasCode(err, "DeleteConflict") {
-		cause := cmp.Or(l.IAM.Remove(ctx, "DeleteLoginProfile", "UserName", l.Name), l.removeAll(ctx, acquired))
-		if err = l.IAM.Do(ctx, "DeleteUser", "UserName", l.Name); err != nil {
-			err = cmp.Or(cause, err)
-		}
-	}
-	switch {
-	case aws.HasCode(err, aws.NoSuchEntity):
-		return nil
-	case err != nil:
-		return err
-	}
-	return l.report(outcome{Detail: "IAM has deleted the user " + l.Name + " and its keys; " + propagation})
-}
-
-const propagation = "AWS usually applies that in all regions within seconds"
-
-func (l *leased) removeAll(ctx context.Context, kinds []belonging) error {
-	for _, kind := range kinds {
-		names, err := l.IAM.List(ctx, kind.list, kind.field, "UserName", l.Name)
-		for _, name := range names {
-			err = cmp.Or(err, l.IAM.Remove(ctx, kind.remove, "UserName", l.Name, kind.parameter, name))
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
 }

@@ -3,12 +3,11 @@
 package awsaccount
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"io"
 	"net/http"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
@@ -35,17 +34,7 @@ type Settings interface {
 type Network func(allowLoopback bool) http.RoundTripper
 
 // Internet applies the rules of package outbound to each request.
-func Internet(allowLoopback bool) http.RoundTripper { return guarded{Loopback: allowLoopback} }
-
-type guarded outbound.Terms
-
-func (g guarded) RoundTrip(r *http.Request) (*http.Response, error) {
-	a, err := outbound.Terms(g).Do(r)
-	if err != nil {
-		return nil, err
-	}
-	return &http.Response{StatusCode: a.Status, Header: a.Header, Body: io.NopCloser(bytes.NewReader(a.Body))}, nil
-}
+func Internet(allowLoopback bool) http.RoundTripper { return outbound.Terms{Loopback: allowLoopback} }
 
 // Check validates settings without contacting AWS.
 func Check(call *engine.Call, s Settings) error {
@@ -111,16 +100,31 @@ func qualifier(s Settings) string {
 type Clients struct {
 	IAM *aws.IAM
 	STS *aws.STS
+
+	sessions *sessions
+}
+
+// sessions has a cache for each role that one configuration assumes.
+type sessions struct{ caches sync.Map }
+
+func (s *sessions) of(role string, issuer aws.Issuer) aws.Source {
+	cache, _ := s.caches.LoadOrStore(role, new(cloud.Cache[aws.Credentials]))
+	return &aws.Session{Issuer: issuer, Cache: cache.(*cloud.Cache[aws.Credentials])}
 }
 
 // HasCredentials reports whether the settings name an access key or a role.
 func HasCredentials(s Settings) bool { return s.GetAccessKey() != "" || s.GetRoleArn() != "" }
 
 // Connect returns clients for one request or effect, whose settings must have credentials. It does
-// not use the network.
-func (n Network) Connect(call *engine.Call, s Settings, region string) (*Clients, error) {
+// not use the network. The node keeps their sessions until the record at path, which has the
+// settings, changes.
+func (n Network) Connect(call *engine.Call, path string, s Settings, region string) (*Clients, error) {
+	kept, err := engine.Derived(call, path, func() (*sessions, error) { return new(sessions), nil })
+	if err != nil {
+		return nil, err
+	}
 	transport, region := n(s.GetAllowLoopback()), cmp.Or(s.GetStsRegion(), region)
-	c := &Clients{aws.NewIAM(transport, nil, s.GetIamEndpoint(), region), aws.NewSTS(transport, nil, s.GetStsEndpoint(), region)}
+	c := &Clients{aws.NewIAM(transport, nil, s.GetIamEndpoint(), region), aws.NewSTS(transport, nil, s.GetStsEndpoint(), region), kept}
 	if s.GetRoleArn() == "" {
 		return c.As(aws.Credentials{AccessKeyID: s.GetAccessKey(), SecretAccessKey: s.GetSecretKey()}), nil
 	}
@@ -129,7 +133,7 @@ func (n Network) Connect(call *engine.Call, s Settings, region string) (*Clients
 	}
 	token, err := call.Options.Tokens.Sign(call, qualifier(s), cmp.Or(s.GetIdentityTokenAudience(), "sts.amazonaws.com"))
 	identity := func(context.Context) (string, error) { return token, nil }
-	return c.with(aws.Cached(aws.Federated(transport, c.STS.Endpoint, s.GetRoleArn(), identity))), err
+	return c.with(kept.of("", aws.Federated(transport, c.STS.Endpoint, s.GetRoleArn(), identity))), err
 }
 
 // As returns clients of the same endpoints with other credentials.
@@ -137,16 +141,16 @@ func (c *Clients) As(keys aws.Credentials) *Clients { return c.with(aws.Static(k
 
 // Assuming returns clients that act as an IAM role.
 func (c *Clients) Assuming(role, externalID string) *Clients {
-	return c.with(aws.Cached(func(ctx context.Context) (aws.Credentials, error) {
+	return c.with(c.sessions.of(role+" "+externalID, func(ctx context.Context) (aws.Expiring, error) {
 		session, err := c.STS.AssumeRole(ctx, aws.Parameters("RoleArn", role, "RoleSessionName", "conclave", "DurationSeconds", "900", "ExternalId", externalID))
-		return session.Keys.Credentials, err
+		return session.Keys, err
 	}))
 }
 
 func (c *Clients) with(keys aws.Source) *Clients {
 	iam, sts := *c.IAM, *c.STS
 	iam.Credentials, sts.Credentials = keys, keys
-	return &Clients{&iam, &sts}
+	return &Clients{&iam, &sts, c.sessions}
 }
 
 // Ask is engine.Ask with a deadline. What AWS denies is a fault of the mount's setup, and must not
@@ -156,7 +160,7 @@ func Ask[T any](ctx context.Context, call *engine.Call, question string, find fu
 		ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 		defer cancel()
 		found, err := find(ctx)
-		if fault.Is(err, fault.Denied) || fault.Is(err, fault.Unavailable) {
+		if fault.Is(err, fault.Denied) {
 			err = fault.Wrap(err, fault.Precondition, "%s", fault.From(err).Msg)
 		}
 		return found, err

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
 )
@@ -44,7 +46,7 @@ func (e *edit) cancelPurge() {
 }
 
 func scheduleDeletion(_ context.Context, call *engine.Call, in *conclavev1.StagedDeleteRequest) (*conclavev1.StagedSecret, error) {
-	s, err := beginStaged(begin(call))
+	s, err := beginStaged(call, begin, in.ArnSuffix)
 	if err != nil {
 		return nil, err
 	}
@@ -62,7 +64,7 @@ func scheduleDeletion(_ context.Context, call *engine.Call, in *conclavev1.Stage
 		return nil, err
 	}
 	call.Tx.Put(purgeMarker(s.purgeAt, call.Path), new(engine.Record))
-	return &conclavev1.StagedSecret{Deleted: timestampOf(s.purgeAt)}, nil
+	return &conclavev1.StagedSecret{Deleted: timestampOf(s.purgeAt), Naming: s.record.Naming}, nil
 }
 
 // restorable marks the positions of the versions that cancelDeletion undeletes. An older version
@@ -76,10 +78,13 @@ func (s *staged) restorable() []bool {
 	return marked
 }
 
-func cancelDeletion(_ context.Context, call *engine.Call, _ *conclavev1.StagedRequest) (*conclavev1.VersionsResponse, error) {
+func cancelDeletion(_ context.Context, call *engine.Call, in *conclavev1.StagedRequest) (proto.Message, error) {
 	s, err := withStages(begin(call))
-	if err != nil || s.deletedAt() == 0 {
-		return new(conclavev1.VersionsResponse), err
+	if err != nil {
+		return nil, err
+	}
+	if err := s.checkSuffix(in.ArnSuffix); err != nil || s.deletedAt() == 0 {
+		return s.named(new(conclavev1.VersionsResponse)), err
 	}
 	for i, restorable := range s.restorable() {
 		if restorable {
@@ -87,7 +92,7 @@ func cancelDeletion(_ context.Context, call *engine.Call, _ *conclavev1.StagedRe
 		}
 	}
 	s.cancelPurge()
-	return new(conclavev1.VersionsResponse), s.save(nil)
+	return s.named(new(conclavev1.VersionsResponse)), s.save(nil)
 }
 
 // overdue yields the records of the secrets whose recovery window has ended.

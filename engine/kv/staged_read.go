@@ -34,7 +34,7 @@ func getStaged(_ context.Context, call *engine.Call, in *conclavev1.StagedGetReq
 	case in.Stage != "" && !slices.Contains(v.Stages, in.Stage):
 		return nil, fault.New(fault.Precondition, "the version with this ID does not have this staging label")
 	}
-	out := &conclavev1.StagedSecret{Versions: []*conclavev1.StagedVersion{v}, CurrentVersion: s.index.Version}
+	out := &conclavev1.StagedSecret{Versions: []*conclavev1.StagedVersion{v}, CurrentVersion: s.index.Version, Naming: s.record.Naming}
 	if out.Value, err = s.valueOf(v); err != nil {
 		return nil, err
 	}
@@ -67,7 +67,7 @@ func describeStaged(_ context.Context, call *engine.Call, _ *conclavev1.StagedRe
 		return nil, err
 	}
 	out := &conclavev1.StagedSecret{
-		Name: call.Path, Description: s.index.Description, CurrentVersion: s.index.Version,
+		Name: call.Path, Naming: s.record.Naming, Description: s.description(), CurrentVersion: s.index.Version,
 		Created: timestampOf(s.created), Updated: timestampOf(s.updated), Versions: s.visible(),
 	}
 	if at := s.deletedAt(); at != 0 {

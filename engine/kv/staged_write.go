@@ -5,23 +5,29 @@ import (
 	"maps"
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 // beginStaged opens a secret that is not scheduled for deletion.
-func beginStaged(e *edit, err error) (*staged, error) {
-	if err == nil && e.purgeAt != 0 {
+func beginStaged(call *engine.Call, begin func(*engine.Call) (*edit, error), arnSuffix *string) (*staged, error) {
+	s, err := withStages(begin(call))
+	if err == nil {
+		err = s.checkSuffix(arnSuffix)
+	}
+	if err == nil && s.purgeAt != 0 {
 		err = errDeleted
 	}
-	return withStages(e, err)
+	return s, err
 }
 
 // putStaged rejects a repeated version ID without comparing the values, because the caller may lack
 // the permission to read.
 func putStaged(_ context.Context, call *engine.Call, in *conclavev1.StagedPutRequest) (*conclavev1.StagedVersion, error) {
-	s, err := beginStaged(beginAny(call))
+	s, err := beginStaged(call, beginAny, in.ArnSuffix)
 	switch {
 	case err != nil:
 		return nil, err
@@ -37,8 +43,11 @@ func putStaged(_ context.Context, call *engine.Call, in *conclavev1.StagedPutReq
 	if err := s.setMetadata(in.Metadata); err != nil {
 		return nil, err
 	}
+	if in.Create && !engine.FormatBelow(call.Tx, namingFormat) {
+		s.record.Naming = in.Naming
+	}
 	if in.Create && in.Value == nil {
-		return new(conclavev1.StagedVersion), s.save(nil)
+		return &conclavev1.StagedVersion{Naming: s.record.Naming}, s.save(nil)
 	}
 	v := &conclavev1.StagedVersion{Id: in.VersionId, Created: timestampOf(call.Now.UnixMilli())}
 	var draft map[string]*conclavev1.Value
@@ -53,7 +62,9 @@ func putStaged(_ context.Context, call *engine.Call, in *conclavev1.StagedPutReq
 	for _, label := range in.Stages {
 		s.setLabel(label, v)
 	}
-	return v, s.save(draft)
+	err = s.save(draft)
+	v.Naming = s.record.Naming // not stored with each version
+	return v, err
 }
 
 // accept checks a value as a write without check-and-set does.
@@ -91,8 +102,8 @@ func (s *staged) addCurrent(v *conclavev1.StagedVersion, value *conclavev1.Value
 	return nil
 }
 
-func moveLabel(_ context.Context, call *engine.Call, in *conclavev1.StagedMoveRequest) (*conclavev1.VersionsResponse, error) {
-	s, err := beginStaged(begin(call))
+func moveLabel(_ context.Context, call *engine.Call, in *conclavev1.StagedMoveRequest) (proto.Message, error) {
+	s, err := beginStaged(call, begin, in.ArnSuffix)
 	if err != nil {
 		return nil, err
 	}
@@ -104,7 +115,7 @@ func moveLabel(_ context.Context, call *engine.Call, in *conclavev1.StagedMoveRe
 	case to == nil && in.ToVersionId != "":
 		return nil, fault.New(fault.NotFound, "the secret has no version with the ID in MoveToVersionId")
 	case to != nil && to == from: // a repeated request
-		return new(conclavev1.VersionsResponse), nil
+		return s.named(new(conclavev1.VersionsResponse)), nil
 	case from.GetId() != in.FromVersionId:
 		return nil, fault.New(fault.Invalid, "RemoveFromVersionId must name the version that has the staging label; describe the secret and try again")
 	case to == nil && in.Stage == labelCurrent:
@@ -118,7 +129,7 @@ func moveLabel(_ context.Context, call *engine.Call, in *conclavev1.StagedMoveRe
 	default:
 		s.setLabel(in.Stage, to)
 	}
-	return new(conclavev1.VersionsResponse), s.save(nil)
+	return s.named(new(conclavev1.VersionsResponse)), s.save(nil)
 }
 
 // makeCurrent copies a draft or an older version to a new KV version, which takes its ID and
@@ -133,15 +144,15 @@ func (s *staged) makeCurrent(v *conclavev1.StagedVersion) error {
 	return s.addCurrent(next, value)
 }
 
-func tagStaged(_ context.Context, call *engine.Call, in *conclavev1.StagedMetadataRequest) (*conclavev1.WriteMetadataResponse, error) {
-	s, err := beginStaged(begin(call))
+func tagStaged(_ context.Context, call *engine.Call, in *conclavev1.StagedMetadataRequest) (proto.Message, error) {
+	s, err := beginStaged(call, begin, in.ArnSuffix)
 	if err != nil {
 		return nil, err
 	}
 	if err := s.setMetadata(in); err != nil {
 		return nil, err
 	}
-	return new(conclavev1.WriteMetadataResponse), s.save(nil)
+	return s.named(new(conclavev1.WriteMetadataResponse)), s.save(nil)
 }
 
 // metadataOf returns the KV form of a change, in which an empty value removes a key.
@@ -149,7 +160,10 @@ func metadataOf(in *conclavev1.StagedMetadataRequest) *conclavev1.Metadata {
 	if in == nil {
 		return nil
 	}
-	m, changed := &conclavev1.Metadata{Description: in.Description}, map[string]string{}
+	m, changed := new(conclavev1.Metadata), map[string]string{}
+	if in.Description != nil {
+		m.Description = new(oneLine(*in.Description))
+	}
 	for _, key := range in.RemoveTags {
 		changed[key] = ""
 	}
@@ -161,6 +175,9 @@ func metadataOf(in *conclavev1.StagedMetadataRequest) *conclavev1.Metadata {
 
 func (s *staged) setMetadata(in *conclavev1.StagedMetadataRequest) error {
 	tags, err := s.tags()
+	if err == nil && in != nil && in.Description != nil {
+		err = s.keepDescription(*in.Description)
+	}
 	if err != nil {
 		return err
 	}

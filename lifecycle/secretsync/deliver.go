@@ -187,7 +187,16 @@ func (w *worker) exchange(ctx context.Context, t *task) (verdict, error) {
 	if t.Unsettled <= began.Unix() {
 		t.Unsettled = 0
 	}
-	return v, nil
+	return t.withReplicas(v, cmp.Or(remote, new(destination.Remote))), nil
+}
+
+// withReplicas records the replicas of a copy, which is not current while one of them is outdated.
+func (t *task) withReplicas(v verdict, remote *destination.Remote) verdict {
+	if t.Replicas = remote.Replicas; v.action == copies.Current && remote.Unreplicated != "" {
+		t.Version = t.version
+		return verdict{copies.Failed, remote.Unreplicated}
+	}
+	return v
 }
 
 // mayBeStale reports whether a verdict could come from a read that lags behind the sync's last

@@ -98,6 +98,9 @@ func (s *Store) checkDestination(call *engine.Call, y Sync) error {
 	if kind == nil {
 		return invalid("the store of the destination must be one of %s", strings.Join(slices.Sorted(maps.Keys(kinds)), ", "))
 	}
+	if (d.KmsKeyId != "" || len(d.Tags) > 0) && state.FormatOf(v) < 4 {
+		return fault.New(fault.Precondition, "a node runs an older version that would ignore kms_key_id and tags; upgrade it first (see 'conclave operator members')")
+	}
 	d.Url = strings.TrimRight(d.Url, "/")
 	if err := cmp.Or(engine.CheckLoopback(call, d.AllowLoopback), checkFields(kind, d), s.checkCredential(v, y)); err != nil {
 		return err
@@ -124,7 +127,7 @@ func checkFields(kind *destination.Kind, d *conclavev1.SyncDestination) error {
 			return invalid("the store %s requires %s", d.Store, name)
 		case m.Has(f) && !slices.Contains(known, name):
 			return invalid("%s does not apply to the store %s", name, d.Store)
-		case name != "ca":
+		case name != "ca" && !f.IsMap():
 			if err := engine.CheckLine(name, m.Get(f).String(), 2048); err != nil {
 				return err
 			}

@@ -6,6 +6,9 @@ import (
 	"errors"
 	"net/http"
 	"strings"
+	"time"
+
+	"github.com/conclave-secrets/conclave/internal/cloud/aws/ambient"
 
 	"github.com/conclave-secrets/conclave/crypto/secret"
 	"github.com/conclave-secrets/conclave/internal/cloud"
@@ -49,7 +52,7 @@ func (s Seal) Wrap(ctx context.Context, seed *secret.Bytes, b seal.Binding) (sea
 
 // Unwrap implements seal.Wrapper.
 func (s Seal) Unwrap(ctx context.Context, w seal.Wrapped, b seal.Binding) (*secret.Bytes, error) {
-	out, err := s.call(ctx, "Decrypt", message{KeyID: w.Key, CiphertextBlob: w.Blob}, b)
+	out, err := s.call(ctx, "Decrypt", message{KeyID: s.inRegion(w.Key), CiphertextBlob: w.Blob}, b)
 	if e, ok := errors.AsType[*aws.Error](err); ok && (e.Code == "InvalidCiphertextException" || e.Code == "IncorrectKeyException") {
 		return nil, seal.ErrWrongKey
 	}
@@ -67,19 +70,34 @@ func (s Seal) call(ctx context.Context, action string, in message, b seal.Bindin
 	if err != nil {
 		return out, err
 	}
-	source, err := s.source(transport)
-	if err != nil {
-		return out, err
-	}
 	in.EncryptionContext = map[string]string{"conclave-cluster": b.Cluster, "conclave-node": b.Node, "conclave-seal": b.Seal}
-	client := aws.Client{Transport: transport, Credentials: source, Service: "kms", Target: "TrentService", Region: s.Region, Endpoint: s.Endpoint}
-	err = client.Call(ctx, action, in, &out)
+	client := aws.Client{Transport: transport, Credentials: aws.Cached(s.source(transport)), Service: "kms", Target: "TrentService", Region: s.Region, Endpoint: s.Endpoint}
+	retrying, cancel := context.WithTimeout(ctx, 2*time.Second) // the node has other seals, and tries again
+	defer cancel()
+	err = cloud.Retry(retrying, func() error { return client.Call(ctx, action, in, &out) })
 	return out, err
 }
 
-func (s Seal) source(transport http.RoundTripper) (aws.Source, error) {
-	if s.Identity != "" {
-		return aws.Ambient{Transport: transport, Getenv: s.Getenv, Region: s.Region}.Named(s.Identity)
+func (s Seal) source(transport *http.Transport) aws.Issuer {
+	switch p := (ambient.Process{Transport: transport, Getenv: s.Getenv, Region: s.Region}); s.Identity {
+	case "instance":
+		return p.Instance
+	case "web_identity":
+		return p.WebIdentity
+	case "container":
+		return p.Container
+	case "environment":
+		return p.Environment
 	}
-	return aws.File(s.CredentialsFile), nil
+	return ambient.File(s.CredentialsFile)
+}
+
+// inRegion returns the ARN of a multi-Region key's replica in the seal's region. KMS rejects the
+// ARNs of other regions.
+func (s Seal) inRegion(arn string) string {
+	parts := strings.Split(arn, ":")
+	if len(parts) == 6 && strings.HasPrefix(parts[5], "key/mrk-") {
+		parts[3] = s.Region
+	}
+	return strings.Join(parts, ":")
 }

@@ -11,13 +11,16 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/conclave-secrets/conclave/crypto/secret"
+	"github.com/conclave-secrets/conclave/internal/cloud/cloudtest"
+
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/seal"
 	"github.com/conclave-secrets/conclave/seal/awskms"
 	"github.com/conclave-secrets/conclave/seal/sealtest"
 )
 
-const arn = "arn:aws:kms:eu-west-1:111122223333:key/k"
+const arn = "arn:aws:kms:eu-west-1:111122223333:key/mrk-1"
 
 // standIn plays KMS, STS and both metadata services on one loopback address. It checks who signs,
 // but not the signature: e2e/seals does that with moto.
@@ -36,20 +39,25 @@ func standIn(t *testing.T) (address, token string) {
 			}
 		}
 	}
-	mux.HandleFunc("PUT /latest/api/token", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, token) })
+	mux.HandleFunc("PUT /latest/api/token", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("X-Aws-Ec2-Metadata-Token-Ttl-Seconds", "60")
+		fmt.Fprint(w, token)
+	})
 	mux.HandleFunc("GET /latest/meta-data/iam/security-credentials/{$}", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "role") })
 	mux.Handle("GET /latest/meta-data/iam/security-credentials/role", credentials("X-aws-ec2-metadata-token"))
 	mux.Handle("GET /container", credentials("Authorization"))
-	mux.HandleFunc("POST /sts", func(w http.ResponseWriter, r *http.Request) {
+	mux.HandleFunc("POST /sts/", func(w http.ResponseWriter, r *http.Request) {
 		if r.PostFormValue("WebIdentityToken") == token && r.PostFormValue("RoleArn") == "role" {
 			fmt.Fprint(w, `<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentityResult><Credentials><AccessKeyId>id</AccessKeyId>`+
-				`<SecretAccessKey>s</SecretAccessKey><SessionToken>session</SessionToken></Credentials></AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>`)
+				`<SecretAccessKey>s</SecretAccessKey><SessionToken>session</SessionToken><Expiration>2100-01-01T00:00:00Z</Expiration>`+
+				`</Credentials></AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>`)
 		}
 	})
 	mux.HandleFunc("POST /throttled/", func(w http.ResponseWriter, _ *http.Request) { http.Error(w, `{"__type":"ThrottlingException"}`, 400) })
 	mux.HandleFunc("POST /{$}", func(w http.ResponseWriter, r *http.Request) {
 		var in message
 		_ = json.NewDecoder(r.Body).Decode(&in)
+		arn := strings.Replace(arn, "eu-west-1", strings.Split(r.Header.Get("Authorization"), "/")[2], 1)
 		known, _ := stored.Load(string(in.CiphertextBlob))
 		switch before, _ := known.(message); {
 		case !strings.Contains(r.Header.Get("Authorization"), "Credential=id/") || r.Header.Get("X-Amz-Security-Token") != "session":
@@ -64,7 +72,21 @@ func standIn(t *testing.T) (address, token string) {
 			_ = json.NewEncoder(w).Encode(message{KeyID: arn, Plaintext: before.Plaintext})
 		}
 	})
-	server := httptest.NewServer(mux)
+	var faults cloudtest.Faults
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch fault := faults.Next(r.Header.Get("X-Amz-Target")); {
+		case r.URL.Path != "/" || fault == cloudtest.None:
+			mux.ServeHTTP(w, r)
+		case fault == cloudtest.Lost:
+			cloudtest.Lose(mux.ServeHTTP, r)
+		case fault == cloudtest.Unavailable:
+			http.Error(w, `{"__type":"KMSInternalException"}`, 500)
+		case fault == cloudtest.Expired:
+			http.Error(w, `{"__type":"ExpiredTokenException"}`, 400)
+		default:
+			http.Error(w, `{"__type":"ThrottlingException"}`, 400)
+		}
+	}))
 	t.Cleanup(server.Close)
 	return server.URL, token
 }
@@ -100,5 +122,33 @@ func TestIdentities(t *testing.T) {
 	}}
 	if _, err := seal.RoundTrip(t.Context(), s, sealtest.Binding); !fault.Is(err, fault.Denied) {
 		t.Errorf("without variables: %v", err)
+	}
+}
+
+// The seal sent the ARN of the first region.
+func TestReplicaOfAMultiRegionKey(t *testing.T) {
+	t.Parallel()
+	address, _ := standIn(t)
+	file := sealtest.File(t, "[default]\naws_access_key_id = id\naws_secret_access_key = s\naws_session_token = session")
+	s := awskms.Seal{KeyID: "alias/k", Region: "eu-west-1", Endpoint: address, CredentialsFile: file}
+	wrapped, err := s.Wrap(t.Context(), secret.Own(make([]byte, seal.KeySize)), sealtest.Binding)
+	if s.Region = "eu-north-1"; err == nil {
+		_, err = s.Unwrap(t.Context(), wrapped, sealtest.Binding)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestAccount(t *testing.T) {
+	s := awskms.Seal{Identity: "environment"}
+	env := cloudtest.Real(t, "AWS_REGION", "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_KMS_KEY_ID")
+	if env == nil {
+		s.Endpoint, _ = standIn(t)
+		env = map[string]string{"AWS_REGION": "eu-west-1", "AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "s", "AWS_SESSION_TOKEN": "session"}
+	}
+	s.KeyID, s.Region, s.Getenv = env["AWS_KMS_KEY_ID"], env["AWS_REGION"], func(name string) string { return env[name] }
+	if _, err := seal.RoundTrip(t.Context(), s, sealtest.Binding); err != nil {
+		t.Fatal(err)
 	}
 }

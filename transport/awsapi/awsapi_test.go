@@ -81,10 +81,10 @@ func (s *stage) session(policy string) session {
 // response has the fields of all actions.
 type response struct {
 	sm.Value
-	SecretList                []sm.Secret
-	SecretValues              []sm.Value
-	Errors                    []sm.Failure
-	NextToken, RandomPassword string
+	SecretList                             []sm.Secret
+	SecretValues                           []sm.Value
+	Errors                                 []sm.Failure
+	Description, NextToken, RandomPassword string
 }
 
 func (s session) try(action, input string) (out response, err error) {
@@ -139,6 +139,50 @@ func TestNamesAndARNs(t *testing.T) {
 	for _, id := range []string{"db/", "../metadata/db", "/", "//db"} {
 		s.fails(sm.NotFound, "GetSecretValue", `{"SecretId": %q}`, id)
 	}
+}
+
+// The suffix of an ARN depended only on the name, and the leading slash was not stored.
+func TestARNNamesOneSecret(t *testing.T) {
+	t.Parallel()
+	s := newStage(t).session(everything)
+	s.put("prod/db", "from another API")
+	for range 2 {
+		former := s.call("DescribeSecret", `{"SecretId": "prod/db"}`).ARN
+		s.call("DeleteSecret", `{"SecretId": %q, "ForceDeleteWithoutRecovery": true}`, former)
+		arn := s.call("CreateSecret", `{"Name": "/prod/db", "SecretString": "new"}`).ARN
+		for _, action := range []string{"GetSecretValue", "DescribeSecret", "UpdateSecret", "RestoreSecret", "DeleteSecret", "RotateSecret"} {
+			s.fails(sm.NotFound, action, `{"SecretId": %q}`, former)
+		}
+		s.fails(sm.NotFound, "PutSecretValue", `{"SecretId": %q, "SecretString": "x"}`, former)
+		s.call("DeleteSecret", `{"SecretId": %q, "ForceDeleteWithoutRecovery": true}`, former)
+		s.has(arn, "", "new")
+		for _, action := range []string{"GetSecretValue", "UpdateSecret", "DeleteSecret", "RestoreSecret"} {
+			if got := s.call(action, `{"SecretId": "prod/db"}`).ARN; got != arn {
+				t.Errorf("%s returns %s, want %s", action, got, arn)
+			}
+		}
+		if listed := s.call("ListSecrets", `{}`).SecretList[0]; listed.Name != "/prod/db" || listed.ARN != arn {
+			t.Errorf("it is listed as %s, %s", listed.Name, listed.ARN)
+		}
+	}
+}
+
+// Descriptions had the limits of KV.
+func TestLongDescription(t *testing.T) {
+	t.Parallel()
+	s, long := newStage(t).session(everything), strings.Repeat("é\n", 1024)
+	describes := func(want string) {
+		t.Helper()
+		if got := s.call("DescribeSecret", getDB).Description; got != want {
+			t.Errorf("got %.20q, want %.20q", got, want)
+		}
+	}
+	s.fails("at most 2048", "CreateSecret", `{"Name": "db", "Description": %q}`, long+"x")
+	s.call("CreateSecret", `{"Name": "db", "Description": %q}`, long)
+	s.put("db", "x")
+	describes(long)
+	s.JSON(engine.Write, "secret/metadata/db", `{"description": "short"}`)
+	describes("short")
 }
 
 func TestInvalidRequestsChangeNothing(t *testing.T) {

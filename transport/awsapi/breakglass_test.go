@@ -204,7 +204,7 @@ func (s *stage) federated() session {
 	s.check(err)
 	claims := jwt.Claims{Subject: "shop", Audience: jwt.Audience{"conclave"}, Expiry: jwt.NewNumericDate(s.Node.Clock.Add(time.Minute))}
 	token := func(context.Context) (string, error) { return jwt.Signed(signer).Claims(claims).Serialize() }
-	keys, err := aws.Federated(s, endpoint, "arn:aws:iam::000000000000:role/auth/ci/app", token)(s.Context())
+	keys, err := aws.Federated(s, endpoint, "arn:aws:iam::000000000000:role/auth/ci/app", token).Get(s.Context())
 	s.check(err)
 	return session{s, keys, endpoint}
 }

@@ -66,7 +66,7 @@ func (c *call) listSecrets(ctx context.Context, in listInput) (*listOutput, erro
 	page, next, err := c.list(ctx, in, sm.MaxPage)
 	out := &listOutput{SecretList: []listEntry{}, NextToken: next}
 	for _, secret := range page {
-		entry := listEntry{Secret: descriptionOf(c.named(in.Filters.spell(secret.Name)), secret)}
+		entry := listEntry{Secret: descriptionOf(c.named(in.Filters.spell(secret.Name)).as(secret.Naming), secret)}
 		entry.SecretVersionsToStages, entry.Stages = entry.Stages, nil
 		out.SecretList = append(out.SecretList, entry)
 	}

@@ -36,7 +36,7 @@ type secretValue struct {
 }
 
 func valueOf(r ref, secret *conclavev1.StagedSecret) *secretValue {
-	out := &secretValue{ref: r, version: versionOf(secret.Versions[0])}
+	out := &secretValue{ref: r.as(secret.Naming), version: versionOf(secret.Versions[0])}
 	if value := content.Of(secret.Value); value.Binary {
 		out.SecretBinary = append([]byte{}, value.Data...)
 	} else {
@@ -142,7 +142,7 @@ func (c *call) describe(ctx context.Context, id string) (ref, *conclavev1.Staged
 		return r, nil, err
 	}
 	secret, err := r.check(do[*conclavev1.StagedSecret](ctx, c, c.kv(engine.Read, "metadata", r.path, new(conclavev1.StagedRequest))))
-	return r, secret, err
+	return r.as(secret.GetNaming()), secret, err
 }
 
 func descriptionOf(r ref, secret *conclavev1.StagedSecret) *sm.Secret {

@@ -26,7 +26,7 @@ func TestSessionEndsWithItsTimeItsParentOrTheAPI(t *testing.T) {
 	s.put("db", "x")
 	holder := s.holder(everything, new(conclavev1.CreateTokenRequest))
 	first, short := s.sessionOf(holder), s.sessionOf(s.holder(everything, &conclavev1.CreateTokenRequest{TtlSeconds: 60}))
-	s.Node.Clock = s.Node.Clock.Add(15*time.Minute - time.Second)
+	s.Node.Clock = s.Node.Clock.Add(time.Hour - time.Second)
 	first.has("db", "", "x")
 	short.fails("ExpiredTokenException", "GetSecretValue", getDB)
 	s.Node.Clock = s.Node.Clock.Add(time.Second)
@@ -145,7 +145,7 @@ func TestWebIdentity(t *testing.T) {
 	login := func(want, role, jwt string) session {
 		t.Helper()
 		token := func(context.Context) (string, error) { return jwt, nil }
-		keys, err := aws.Federated(s, endpoint, "arn:aws:iam::111122223333:role/"+role, token)(t.Context())
+		keys, err := aws.Federated(s, endpoint, "arn:aws:iam::111122223333:role/"+role, token).Get(t.Context())
 		if (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) {
 			t.Fatalf("%s: got %v, want %q", role, err, want)
 		}

@@ -69,16 +69,17 @@ func (c *call) put(ctx context.Context, r ref, in valueInput, request *conclavev
 		request.VersionId = cmp.Or(in.ClientRequestToken, uuid.NewString())
 		request.Value = content.Value{Data: in.Bytes(), Binary: in.SecretString == nil}.KV()
 	}
+	request.ArnSuffix = r.suffix
 	v, err := do[*conclavev1.StagedVersion](ctx, c, c.kv(engine.Write, "data", r.path, request))
 	if fault.Is(err, fault.AlreadyExists) && in.given() {
 		stored, readErr := c.read(ctx, r, &conclavev1.StagedGetRequest{VersionId: request.VersionId})
 		if readErr == nil && proto.Equal(stored.Value, request.Value) {
-			v, err = stored.Versions[0], nil
+			r, v, err = r.as(stored.Naming), stored.Versions[0], nil
 		} else if fault.Is(readErr, fault.Unavailable) || fault.Is(readErr, fault.Exhausted) {
 			err = readErr
 		}
 	}
-	out := &written{r, version{VersionID: v.GetId()}}
+	out := &written{r.as(v.GetNaming()), version{VersionID: v.GetId()}}
 	if c.action == "PutSecretValue" {
 		out.VersionStages = v.GetStages()
 	}
@@ -131,7 +132,7 @@ func (c *call) createSecret(ctx context.Context, in createInput) (*written, erro
 	if err != nil {
 		return nil, err
 	}
-	return c.put(ctx, r, in.valueInput, &conclavev1.StagedPutRequest{Create: true, Metadata: metadata})
+	return c.put(ctx, r, in.valueInput, &conclavev1.StagedPutRequest{Create: true, Naming: newNaming(in.Name), Metadata: metadata})
 }
 
 type putInput struct {
@@ -163,7 +164,7 @@ func (c *call) updateSecret(ctx context.Context, in updateInput) (any, error) {
 		return nil, err
 	}
 	if !in.given() {
-		return change[*conclavev1.WriteMetadataResponse](ctx, c, in.secretID, "metadata", cmp.Or(metadata, new(conclavev1.StagedMetadataRequest)))
+		return c.changeMetadata(ctx, in.secretID, cmp.Or(metadata, new(conclavev1.StagedMetadataRequest)))
 	}
 	r, err := c.resolve(in.SecretID)
 	if err != nil {
@@ -172,13 +173,24 @@ func (c *call) updateSecret(ctx context.Context, in updateInput) (any, error) {
 	return c.put(ctx, r, in.valueInput, &conclavev1.StagedPutRequest{Metadata: metadata})
 }
 
-// change performs a write whose response only names the secret.
-func change[Out proto.Message](ctx context.Context, c *call, id secretID, route string, input proto.Message) (ref, error) {
+// change performs a write whose response only names the secret. Out is the response for a secret
+// without a naming. Suffix is the field of the input for the suffix of the ARN.
+func change[Out proto.Message](ctx context.Context, c *call, id secretID, route string, input proto.Message, suffix **string) (ref, error) {
 	r, err := c.resolve(id.SecretID)
-	if err == nil {
-		_, err = do[Out](ctx, c, c.kv(engine.Write, route, r.path, input))
+	if err != nil {
+		return r, err
 	}
+	*suffix = r.suffix
+	out, err := do[proto.Message](ctx, c, c.kv(engine.Write, route, r.path, input))
+	if secret, ok := out.(*conclavev1.StagedSecret); ok {
+		return r.as(secret.Naming), err
+	}
+	_, err = outputOf[Out](core.Result{Output: out, Err: err})
 	return r, err
+}
+
+func (c *call) changeMetadata(ctx context.Context, id secretID, in *conclavev1.StagedMetadataRequest) (ref, error) {
+	return change[*conclavev1.WriteMetadataResponse](ctx, c, id, "metadata", in, &in.ArnSuffix)
 }
 
 type stageInput struct {
@@ -193,7 +205,7 @@ func (c *call) updateSecretVersionStage(ctx context.Context, in stageInput) (ref
 		return ref{}, err
 	}
 	request := &conclavev1.StagedMoveRequest{Stage: in.VersionStage, FromVersionId: in.RemoveFromVersionID, ToVersionId: in.MoveToVersionID}
-	return change[*conclavev1.VersionsResponse](ctx, c, in.secretID, "data", request)
+	return change[*conclavev1.VersionsResponse](ctx, c, in.secretID, "data", request, &request.ArnSuffix)
 }
 
 type tagInput struct {
@@ -202,7 +214,7 @@ type tagInput struct {
 }
 
 func (c *call) tagResource(ctx context.Context, in tagInput) (none struct{}, err error) {
-	_, err = change[*conclavev1.WriteMetadataResponse](ctx, c, in.secretID, "metadata", &conclavev1.StagedMetadataRequest{Tags: tagMap(in.Tags)})
+	_, err = c.changeMetadata(ctx, in.secretID, &conclavev1.StagedMetadataRequest{Tags: tagMap(in.Tags)})
 	return none, err
 }
 
@@ -212,12 +224,13 @@ type untagInput struct {
 }
 
 func (c *call) untagResource(ctx context.Context, in untagInput) (none struct{}, err error) {
-	_, err = change[*conclavev1.WriteMetadataResponse](ctx, c, in.secretID, "metadata", &conclavev1.StagedMetadataRequest{RemoveTags: in.TagKeys})
+	_, err = c.changeMetadata(ctx, in.secretID, &conclavev1.StagedMetadataRequest{RemoveTags: in.TagKeys})
 	return none, err
 }
 
 func (c *call) restoreSecret(ctx context.Context, in secretID) (ref, error) {
-	return change[*conclavev1.VersionsResponse](ctx, c, in, "undelete", new(conclavev1.StagedRequest))
+	request := new(conclavev1.StagedRequest)
+	return change[*conclavev1.VersionsResponse](ctx, c, in, "undelete", request, &request.ArnSuffix)
 }
 
 type deleteInput struct {
@@ -242,15 +255,17 @@ func (c *call) deleteSecret(ctx context.Context, in deleteInput) (*deleteOutput,
 	case in.ForceDeleteWithoutRecovery && in.RecoveryWindowInDays != nil:
 		return nil, fault.New(fault.Invalid, "specify ForceDeleteWithoutRecovery or RecoveryWindowInDays, not both")
 	case in.ForceDeleteWithoutRecovery:
-		_, err := do[*conclavev1.PurgeResponse](ctx, c, c.kv(engine.Delete, "metadata", r.path, new(conclavev1.PurgeRequest)))
+		if err = c.confirm(ctx, r); err == nil {
+			_, err = do[*conclavev1.PurgeResponse](ctx, c, c.kv(engine.Delete, "metadata", r.path, new(conclavev1.PurgeRequest)))
+		}
 		if fault.Is(err, fault.NotFound) { // as in AWS
 			err = nil
 		}
-		return &deleteOutput{r, dateOf(timestamppb.Now())}, err
+		return &deleteOutput{r.asGiven(), dateOf(timestamppb.Now())}, err
 	}
-	request := &conclavev1.StagedDeleteRequest{RecoveryWindowSeconds: uint64(days) * uint64(24*time.Hour/time.Second)}
+	request := &conclavev1.StagedDeleteRequest{ArnSuffix: r.suffix, RecoveryWindowSeconds: uint64(days) * uint64(24*time.Hour/time.Second)}
 	secret, err := do[*conclavev1.StagedSecret](ctx, c, c.kv(engine.Delete, "metadata", r.path, request))
-	return &deleteOutput{r, dateOf(secret.GetDeleted())}, err
+	return &deleteOutput{r.as(secret.GetNaming()), dateOf(secret.GetDeleted())}, err
 }
 
 type rotateInput struct {
@@ -272,6 +287,8 @@ func (c *call) rotateSecret(ctx context.Context, in rotateInput) (ref, error) {
 		return r, errRotationSettings
 	}
 	op := core.Op{Verb: engine.Write, Path: "sys/rotation/rotate/" + c.mount + "/" + r.path, Input: new(conclavev1.RotateRequest)}
-	_, err = do[*conclavev1.RotationImpact](ctx, c, op)
-	return r, err
+	if err = c.confirm(ctx, r); err == nil {
+		_, err = do[*conclavev1.RotationImpact](ctx, c, op)
+	}
+	return r.asGiven(), err
 }

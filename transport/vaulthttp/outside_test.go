@@ -76,6 +76,7 @@ func outside(t *testing.T, text string, u *user) map[string]string {
 // it, and a login of the role.
 func awsAccount(t *testing.T) (fields, login string) {
 	server := iamtest.New(t)
+	server.Reliable() // the responses are recorded
 	server.Add("user", "/", "billing")
 	keys := awsauth.Credentials(server.Session(server.Add("role", "/", "deploy"), "i-1"))
 	signer := awsauth.Signer{ServerID: "conclave.example", Credentials: func(context.Context) (awsauth.Credentials, error) { return keys, nil }}

@@ -2,7 +2,6 @@ package aws
 
 import (
 	"path"
-	"regexp"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
@@ -49,9 +48,3 @@ func (a ARN) Name() string {
 func (a ARN) Canonical() ARN {
 	return ARN{a.Partition, "iam", a.Account, strings.TrimPrefix(a.Type, "assumed-"), "/" + a.Name()}
 }
-
-// regionName excludes names such as "s3-us-west-2", below which customers own host names.
-var regionName = regexp.MustCompile(`^[a-z]{2}(-gov)?-[a-z]{4,12}-\d{1,2}$`)
-
-// IsRegion reports whether a string has the form of a region.
-func IsRegion(text string) bool { return regionName.MatchString(text) }

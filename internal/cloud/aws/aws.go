@@ -7,7 +7,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/json"
-	"errors"
 	"net/http"
 	"strings"
 
@@ -30,37 +29,16 @@ type Client struct {
 	Endpoint string
 }
 
-// Endpoint returns the public endpoint of a service.
-func Endpoint(service, region string) string {
-	domain := "amazonaws.com"
-	if strings.HasPrefix(region, "cn-") {
-		domain += ".cn"
-	}
-	return "https://" + service + "." + region + "." + domain
-}
-
-// Error is an error response of a service. It wraps a fault.
-type Error struct {
-	// Code is the name of the exception, such as "NotFoundException".
-	Code string
-	error
-}
-
-func (e *Error) Unwrap() error { return e.error }
-
-// Code returns the name of the exception in an error, or an empty string.
-func Code(err error) string {
-	if e, ok := errors.AsType[*Error](err); ok {
-		return e.Code
-	}
-	return ""
-}
-
-// maxResponse has room for a batch of the largest secrets with every character escaped.
+// maxResponse has room for a page of the largest descriptions and tags with every character
+// escaped.
 const maxResponse = 10 << 20
 
 // Call performs an action. It wipes the encoded request and response.
 func (c *Client) Call(ctx context.Context, action string, in, out any) error {
+	return c.renewing(func() error { return c.call(ctx, action, in, out) })
+}
+
+func (c *Client) call(ctx context.Context, action string, in, out any) error {
 	body, err := json.Marshal(in)
 	if err != nil {
 		return err
@@ -83,7 +61,7 @@ func (c *Client) Call(ctx context.Context, action string, in, out any) error {
 
 // Post signs a request and sends it.
 func (c *Client) Post(ctx context.Context, header http.Header, body []byte) (*cloud.Response, error) {
-	keys, err := c.Credentials(ctx)
+	keys, err := c.Credentials.Get(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -111,9 +89,5 @@ func rejection(response *cloud.Response) error {
 	}
 	_ = json.Unmarshal(response.Body, &e) // a proxy sends HTML
 	code := e.Type[strings.LastIndexByte(e.Type, '#')+1:]
-	err := fault.From(response.Rejection(code + " " + e.Message))
-	if code == "ThrottlingException" { // it comes with status 400
-		err.Kind, err.After = fault.Unavailable, max(err.After, cloud.ThrottlePause)
-	}
-	return &Error{code, err}
+	return classify(response, code, code+" "+e.Message)
 }

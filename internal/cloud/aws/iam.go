@@ -19,14 +19,12 @@ type IAM struct{ Client }
 
 // NewIAM returns a client. IAM has one endpoint in each partition, which the region selects.
 func NewIAM(transport http.RoundTripper, keys Source, endpoint, region string) *IAM {
-	public, signing := "https://iam.amazonaws.com", "us-east-1"
-	switch {
-	case strings.HasPrefix(region, "cn-"):
-		public, signing = Endpoint("iam", "cn-north-1"), "cn-north-1"
-	case strings.HasPrefix(region, "us-gov-"):
-		public, signing = "https://iam.us-gov.amazonaws.com", "us-gov-west-1"
+	p := partitionOf(region)
+	public := Endpoint("iam", p.iamRegion)
+	if p.iamHost != "" {
+		public = "https://" + p.iamHost
 	}
-	return &IAM{Client{Transport: transport, Credentials: keys, Service: "iam", Region: signing, Endpoint: cmp.Or(endpoint, public)}}
+	return &IAM{Client{Transport: transport, Credentials: keys, Service: "iam", Region: p.iamRegion, Endpoint: cmp.Or(endpoint, public)}}
 }
 
 // NoSuchEntity is the code for a user, role, key or policy that does not exist.
@@ -147,12 +145,13 @@ func (c *IAM) Keys(ctx context.Context, user string) ([]string, error) {
 	return c.List(ctx, "ListAccessKeys", "AccessKeyId", "UserName", user)
 }
 
-// CreateKey gives a user another access key. AWS shows its secret only in this response.
+// CreateKey gives a user another access key. AWS shows its secret only in this response, so
+// after a failure the caller must look for a key that was created anyway.
 func (c *IAM) CreateKey(ctx context.Context, user string) (Credentials, error) {
 	var out struct {
 		Key Credentials `xml:"CreateAccessKeyResult>AccessKey"`
 	}
-	err := c.Query(ctx, "CreateAccessKey", Parameters("UserName", user), &out)
+	err := c.QueryOnce(ctx, "CreateAccessKey", Parameters("UserName", user), &out)
 	if err == nil && !out.Key.complete() {
 		err = cloud.Malformed("AWS IAM")
 	}

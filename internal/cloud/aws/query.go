@@ -7,28 +7,19 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
-	"time"
 
 	"github.com/aws/smithy-go/aws-http-auth/credentials"
 	"github.com/aws/smithy-go/aws-http-auth/sigv4"
 	v4 "github.com/aws/smithy-go/aws-http-auth/v4"
 
-	"github.com/conclave-secrets/conclave/internal/backoff"
 	"github.com/conclave-secrets/conclave/internal/cloud"
 	"github.com/conclave-secrets/conclave/internal/fault"
-	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
 // IAM and STS use the Query protocol: a form in the request, and XML in the response.
 
 var queryVersions = map[string]string{"iam": "2010-05-08", "sts": "2011-06-15"}
-
-// HasCode reports whether an error is a response of AWS with one of the codes.
-func HasCode(err error, codes ...string) bool {
-	return slices.Contains(codes, Code(err))
-}
 
 // SignQuery returns a request to Endpoint whose signature covers all headers.
 func (c *Client) SignQuery(ctx context.Context, action string, parameters url.Values, header http.Header) (*http.Request, error) {
@@ -41,7 +32,7 @@ func (c *Client) SignQuery(ctx context.Context, action string, parameters url.Va
 	}
 	maps.Copy(r.Header, header)
 	r.Header.Set("Content-Type", "application/x-www-form-urlencoded; charset=utf-8")
-	keys, err := c.Credentials(ctx)
+	keys, err := c.Credentials.Get(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -56,28 +47,31 @@ type everyHeader struct{}
 
 func (everyHeader) IsSigned(string) bool { return true }
 
-// Query performs an action and decodes the root element into out, which may be nil. It repeats only
-// requests that had no effect, until ctx is done.
+// Query performs an action that is safe to repeat, and retries it after transient errors. It
+// decodes the root element into out, which may be nil.
 func (c *Client) Query(ctx context.Context, action string, parameters url.Values, out any) error {
-	pauses := backoff.Pauses{First: 200 * time.Millisecond, Max: 2 * time.Second}
-	for failures := 1; ; failures++ {
+	return cloud.Retry(ctx, func() error { return c.QueryOnce(ctx, action, parameters, out) })
+}
+
+// QueryOnce is Query without retries.
+func (c *Client) QueryOnce(ctx context.Context, action string, parameters url.Values, out any) error {
+	return c.renewing(func() error {
 		r, err := c.SignQuery(ctx, action, parameters, nil)
 		if err != nil {
 			return err
 		}
-		status, body, err := cloud.Send(c.Transport, r)
-		if err != nil {
-			return err
-		}
-		err = decodeQuery(r.URL.Host, action, status, body, out)
-		clear(body)
-		if !HasCode(err, busyCodes...) || !sleep.For(ctx, pauses.Jittered(failures)) {
-			return err
-		}
-	}
+		return sendQuery(c.Transport, r, action, out)
+	})
 }
 
-var busyCodes = []string{"Throttling", "RequestLimitExceeded", "ConcurrentModification", "EntityTemporarilyUnmodifiable"}
+func sendQuery(transport http.RoundTripper, r *http.Request, action string, out any) error {
+	status, body, err := cloud.Send(transport, r)
+	if err != nil {
+		return err
+	}
+	defer clear(body)
+	return decodeQuery(r.URL.Host, action, status, body, out)
+}
 
 func decodeQuery(host, action string, status int, body []byte, out any) error {
 	var root struct {
@@ -89,11 +83,11 @@ func decodeQuery(host, action string, status int, body []byte, out any) error {
 	switch {
 	case status != http.StatusOK:
 		message, _, _ := strings.Cut(root.Error.Message, "\n") // further lines echo the request
-		err := cloud.Rejection(host, status, action+": "+root.Error.Code+" "+message)
-		if root.Error.Code == "" || slices.Contains(busyCodes, root.Error.Code) {
-			err = fault.New(fault.Unavailable, "%s", err)
+		err := classify(&cloud.Response{Host: host, Status: status}, root.Error.Code, action+": "+root.Error.Code+" "+message)
+		if root.Error.Code == "" { // not from AWS
+			return fault.New(fault.Unavailable, "%s", err)
 		}
-		return &Error{Code: root.Error.Code, error: err}
+		return err
 	case !valid || root.XMLName.Local != action+"Response" || out != nil && xml.Unmarshal(body, out) != nil:
 		return cloud.Malformed(host)
 	}

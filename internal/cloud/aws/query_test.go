@@ -1,6 +1,11 @@
 package aws
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/cloud"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
 
 func FuzzParseARN(f *testing.F) {
 	for _, seed := range []string{"arn:aws:iam::123456789012:role/a/b", "arn:aws-cn:sts::123456789012:assumed-role/a/i-1", "arn:aws:iam::123456789012:root"} {
@@ -24,4 +29,27 @@ func FuzzQueryResponse(f *testing.F) {
 			t.Errorf("the response is read as %v", caller)
 		}
 	})
+}
+
+func TestPartitions(t *testing.T) {
+	t.Parallel()
+	for region, want := range map[string]string{
+		"eu-west-1": "iam.amazonaws.com", "us-gov-east-1": "iam.us-gov.amazonaws.com", "cn-northwest-1": "iam.cn-north-1.amazonaws.com.cn",
+		"eusc-de-east-1": "iam.eusc-de-east-1.amazonaws.eu", "us-iso-west-1": "iam.us-iso-east-1.c2s.ic.gov",
+		"us-isob-east-1": "iam.us-isob-east-1.sc2s.sgov.gov", "eu-isoe-west-1": "iam.eu-isoe-west-1.cloud.adc-e.uk",
+		"us-isof-east-1": "iam.us-isof-south-1.csp.hci.ic.gov",
+	} {
+		if got := NewIAM(nil, nil, "", region).Endpoint; !IsRegion(region) || got != "https://"+want {
+			t.Errorf("%s: %s", region, got)
+		}
+	}
+}
+
+func TestTransientErrorsWithStatus400(t *testing.T) {
+	t.Parallel()
+	for code, want := range map[string]fault.Kind{"Throttling": fault.Unavailable, "IDPCommunicationError": fault.Unavailable, "LimitExceededException": fault.Denied} {
+		if err := classify(&cloud.Response{Status: 400}, code, ""); !fault.Is(err, want) {
+			t.Errorf("%s is %v", code, fault.KindOf(err))
+		}
+	}
 }

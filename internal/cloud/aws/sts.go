@@ -5,7 +5,6 @@ import (
 	"context"
 	"net/http"
 	"net/url"
-	"time"
 
 	"github.com/conclave-secrets/conclave/internal/cloud"
 )
@@ -71,11 +70,8 @@ func DecodeCaller(status int, body []byte) (Principal, error) {
 
 // RoleSession is an assumed role.
 type RoleSession struct {
-	ARN  string `xml:"AssumeRoleResult>AssumedRoleUser>Arn"`
-	Keys struct {
-		Credentials
-		Expiration time.Time
-	} `xml:"AssumeRoleResult>Credentials"`
+	ARN  string   `xml:"AssumeRoleResult>AssumedRoleUser>Arn"`
+	Keys Expiring `xml:"AssumeRoleResult>Credentials"`
 }
 
 // AssumeRole starts a session.

@@ -73,6 +73,10 @@ type Remote struct {
 	Deleted bool
 	// Managed says why the store changes the secret on its own, if it does.
 	Managed string
+	// Replicas are the other locations to which the store copies the secret. Unreplicated says why
+	// one of them is outdated, if any is.
+	Replicas     []string
+	Unreplicated string
 	// Native is what Write needs to preserve the other attributes.
 	Native any
 }

@@ -92,7 +92,7 @@ func credentialsCommand() *cobra.Command {
 		Use: "credentials", Short: "Print credentials for an AWS client's credential_process", Args: cli.Positional(),
 		Long: `Exchange your token for AWS-style credentials, and print them in the JSON format
 of credential_process. They have the token's permissions, work only for this
-API, and expire after 15 minutes or with the token.`,
+API, and expire after one hour or with the token.`,
 		Example: `  conclave aws-api credentials`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			var keys map[string]any

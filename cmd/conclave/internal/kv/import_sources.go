@@ -7,6 +7,8 @@ import (
 	"path"
 	"strings"
 
+	"github.com/conclave-secrets/conclave/internal/cloud/aws/ambient"
+
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
@@ -40,8 +42,8 @@ func importAWSCommand() *cobra.Command {
 		Long: `Import the current values, descriptions and tags of the secrets in one region.
 
 The credentials come from AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and
-AWS_SESSION_TOKEN, or from --role-arn and --token-file. They need the
-permissions ListSecrets and GetSecretValue.`,
+AWS_SESSION_TOKEN, from AWS_PROFILE, or from --role-arn and --token-file. They
+need the permissions ListSecrets and GetSecretValue.`,
 		Example: `  conclave import aws secret --region eu-central-1 --dry-run
   conclave import aws secret --region eu-central-1 --prefix prod/ --env prod`,
 	}
@@ -60,7 +62,10 @@ permissions ListSecrets and GetSecretValue.`,
 			return nil, cli.Usagef("use --role-arn and --token-file together")
 		}
 		endpoint, sts := cmp.Or(*endpoint, aws.Endpoint("secretsmanager", *region)), cmp.Or(*sts, aws.Endpoint("sts", *region))
-		keys := aws.Environment(os.Getenv)
+		keys := aws.Cached(ambient.Process{Getenv: os.Getenv}.Environment)
+		if os.Getenv("AWS_PROFILE") != "" {
+			keys = aws.Cached(ambient.Default(*region))
+		}
 		if *role != "" {
 			keys = aws.Cached(aws.WebIdentity(transport, sts, *role, *tokenFile))
 		}

@@ -30,7 +30,7 @@ func copiesCommand() *cobra.Command {
 				if x.State == "current" || x.State == "pending" { // only the others can be forgotten
 					id = ""
 				}
-				t.Add(x.Path, x.Store+" "+x.Location, x.Name, x.Sync, cli.FormatNonZero(x.Version), x.State, id, x.Detail)
+				t.Add(x.Path, x.Store+" "+strings.Join(append([]string{x.Location}, x.Replicas...), ", "), x.Name, x.Sync, cli.FormatNonZero(x.Version), x.State, id, x.Detail)
 			}
 			return cli.ShowMessage(c.Command, &conclavev1.SecretCopies{Copies: all}, t.Or(cli.Line("No copies found.")))
 		}),

@@ -34,6 +34,8 @@ func addSettings(c *cobra.Command) *settings {
 	f.StringVar(&d.LoginUrl, "login-url", "", "custom `URL` of AWS STS or Microsoft Entra ID")
 	f.StringVar(&d.Region, "region", "", "AWS `region`")
 	f.StringVar(&d.RoleArn, "role-arn", "", "`ARN` of the AWS role to assume with a token")
+	f.StringVar(&d.KmsKeyId, "kms-key-id", "", "`ID`, alias or ARN of the KMS key for new secrets in AWS")
+	f.StringToStringVar(&d.Tags, "tag", nil, "`key=value` to tag the copies in AWS with; repeatable")
 	f.StringVar(&d.TenantId, "tenant-id", "", "`ID` of the Microsoft Entra tenant")
 	f.StringVar(&d.ProjectId, "project-id", "", "`ID` of the Infisical project")
 	f.StringVar(&d.ProjectEnvironment, "project-environment", "", "`slug` of the environment in Infisical")

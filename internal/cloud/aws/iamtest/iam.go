@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/conclave-secrets/conclave/internal/cloud/aws"
 )
@@ -28,7 +29,7 @@ func (s *Server) iam(action string, form url.Values) (result, code string) {
 	}
 	switch e := s.entities[owner]; {
 	case action == "ListUsers":
-		users := s.users()
+		users := slices.DeleteFunc(s.users(), func(name string) bool { return s.hides(action, s.entities["user/"+name].novelty) })
 		for i, name := range users {
 			users[i] = tag("UserName", name) + tag("UserId", s.entities["user/"+name].id)
 		}
@@ -36,8 +37,13 @@ func (s *Server) iam(action string, form url.Values) (result, code string) {
 	case action == "CreateUser" && e != nil:
 		return "", "EntityAlreadyExists"
 	case action == "CreateUser":
-		return s.add("user", cmp.Or(form.Get("Path"), "/"), form.Get("UserName")).describe("User"), ""
+		e = s.add("user", cmp.Or(form.Get("Path"), "/"), form.Get("UserName"))
+		e.created = time.Now()
+		return e.describe("User"), ""
 	case e == nil:
+		return "", aws.NoSuchEntity
+	case s.hides(action, e.novelty):
+		e.missed = true
 		return "", aws.NoSuchEntity
 	case action == "GetUser" || action == "GetRole":
 		return e.describe(action[3:]), ""
@@ -55,7 +61,7 @@ func (s *Server) iam(action string, form url.Values) (result, code string) {
 }
 
 func (e *entity) describe(noun string) string {
-	return tag(noun, tag("Arn", e.arn)+tag(noun+"Id", e.id))
+	return tag(noun, tag("Arn", e.arn)+tag(noun+"Id", e.id)+tag("CreateDate", e.created.UTC().Format(time.RFC3339)))
 }
 
 func (e *entity) change(action string, form url.Values) (result, code string) {
@@ -81,16 +87,18 @@ func (e *entity) change(action string, form url.Values) (result, code string) {
 func (s *Server) accessKeys(action, owner string, form url.Values) (result, code string) {
 	switch ids := s.keysOf(owner); {
 	case action == "ListAccessKeys":
-		return page(form, "AccessKeyId", ids), ""
+		return s.listKeys(form, ids), ""
 	case action == "CreateAccessKey" && len(ids) == 2:
 		return "", "LimitExceeded"
 	case action == "CreateAccessKey":
 		k := s.addKey(owner)
-		k.lag = s.behavior.Lag
+		if k.lag, k.created = s.behavior.Lag, time.Now(); s.Lags() {
+			k.lag = max(k.lag, 1)
+		}
 		return tag("AccessKey", tag("AccessKeyId", k.AccessKeyID)+tag("SecretAccessKey", k.SecretAccessKey)), ""
 	case action != "DeleteAccessKey":
 		return "", "InvalidAction"
-	case !slices.Contains(ids, form.Get("AccessKeyId")):
+	case !slices.Contains(ids, form.Get("AccessKeyId")) || s.hides(action, s.keys[form.Get("AccessKeyId")].novelty):
 		return "", aws.NoSuchEntity
 	}
 	delete(s.keys, form.Get("AccessKeyId"))

@@ -17,6 +17,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-secrets/conclave/internal/cloud/cloudtest"
+
 	"github.com/conclave-secrets/conclave/internal/cloud/aws"
 )
 
@@ -25,6 +27,7 @@ const Account = "123456789012"
 
 // Server serves both APIs at one URL.
 type Server struct {
+	cloudtest.Faults
 	URL string
 	// Admin is the key of the user "admin".
 	Admin aws.Credentials
@@ -40,6 +43,8 @@ type Server struct {
 type Behavior struct {
 	// Lag is how many requests a new access key fails.
 	Lag int
+	// ReadLag and WriteLag are how long IAM's reads and changes do not find a new user or key.
+	ReadLag, WriteLag time.Duration
 	// Denied are actions that fail with AccessDenied.
 	Denied []string
 	// Around runs in place of each request. It may call perform, and returns false to lose the
@@ -53,6 +58,7 @@ type Behavior struct {
 // entity is a user or a role.
 type entity struct {
 	arn, id string
+	novelty
 	// has holds its inline policies, attached policies and groups, by the field that names them.
 	has map[string]map[string]string
 }
@@ -62,6 +68,9 @@ type key struct {
 	owner, arn, userID string
 	issued             time.Time
 	lag                int
+	novelty
+	// federated sessions are those that a fault can expire.
+	federated, expired bool
 }
 
 // Unstarted returns a server that is reachable only through Network.
@@ -119,7 +128,8 @@ func (s *Server) Add(kind, path, name string) string {
 }
 
 func (s *Server) add(kind, path, name string) *entity {
-	e := &entity{"arn:aws:iam::" + Account + ":" + kind + path + name, rand.Text(), map[string]map[string]string{"PolicyName": {}, "PolicyArn": {}, "GroupName": {}}}
+	e := &entity{arn: "arn:aws:iam::" + Account + ":" + kind + path + name, id: rand.Text()}
+	e.has = map[string]map[string]string{"PolicyName": {}, "PolicyArn": {}, "GroupName": {}}
 	s.entities[kind+"/"+name] = e
 	return e
 }
@@ -182,7 +192,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var result, code string
 	perform := func() {
 		defer s.lock()()
-		result, code = s.perform(r, body, form)
+		result, code = s.performOrFail(r, body, form)
 	}
 	unlock := s.lock()
 	around := s.behavior.Around
@@ -205,6 +215,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 var statuses = map[string]int{
 	"InvalidAction": 400, "InvalidIdentityToken": 400, "ValidationError": 400, "AccessDenied": 403, "InvalidClientTokenId": 403,
 	"SignatureDoesNotMatch": 403, aws.NoSuchEntity: 404, "DeleteConflict": 409, "EntityAlreadyExists": 409, "LimitExceeded": 409,
+	"Throttling": 400, "ExpiredToken": 403, "ServiceUnavailable": 503, "GatewayTimeout": 504,
 }
 
 // perform returns the content of the result, or an error code.

@@ -47,7 +47,7 @@ func (s *Server) Load(encoded json.RawMessage) error {
 	clear(s.entities)
 	clear(s.keys)
 	for name, e := range all.Entities {
-		s.entities[name] = &entity{e.ARN, e.ID, e.Has}
+		s.entities[name] = &entity{arn: e.ARN, id: e.ID, has: e.Has}
 	}
 	for _, k := range all.Keys {
 		credentials := aws.Credentials{AccessKeyID: k.ID, SecretAccessKey: k.Secret, SessionToken: k.Session}

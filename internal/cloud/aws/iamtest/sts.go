@@ -51,6 +51,7 @@ func (s *Server) assume(form url.Values) (result, code string) {
 		return "", "AccessDenied"
 	}
 	k := s.session(form.Get("RoleArn"), form.Get("RoleSessionName"))
+	k.federated = form.Has("WebIdentityToken")
 	expiration := k.issued.Add(time.Duration(seconds) * time.Second).UTC().Format(time.RFC3339)
 	keys := tag("AccessKeyId", k.AccessKeyID) + tag("SecretAccessKey", k.SecretAccessKey) + tag("SessionToken", k.SessionToken)
 	return tag("Credentials", keys+tag("Expiration", expiration)) + tag("AssumedRoleUser", tag("Arn", k.arn)), ""
@@ -95,6 +96,9 @@ func (s *Server) authenticate(r *http.Request, body []byte) (caller *key, code s
 		return nil, "InvalidClientTokenId"
 	}
 	k, scope, signed := s.keys[m[1]], m[2], m[3]
+	if k.expired {
+		return nil, "ExpiredToken"
+	}
 	if k.lag > 0 {
 		k.lag--
 		return nil, "InvalidClientTokenId"

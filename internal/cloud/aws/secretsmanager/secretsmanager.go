@@ -59,13 +59,18 @@ func (t Time) Time() time.Time {
 // Tag is a tag of a secret.
 type Tag struct{ Key, Value string }
 
+// Replica is a copy of a secret in another region. Its status is InSync, InProgress or Failed.
+type Replica struct{ Region, Status, StatusMessage string }
+
 // Secret describes a secret without its value.
 type Secret struct {
 	ARN, Name                                 string
-	Description, OwningService, PrimaryRegion string `json:",omitempty"`
-	RotationEnabled                           bool   `json:",omitempty"`
-	Tags                                      []Tag  `json:",omitempty"`
-	CreatedDate, LastChangedDate, DeletedDate Time   `json:",omitempty"`
+	Description, OwningService, PrimaryRegion string    `json:",omitempty"`
+	RotationEnabled                           bool      `json:",omitempty"`
+	Tags                                      []Tag     `json:",omitempty"`
+	CreatedDate, LastChangedDate, DeletedDate Time      `json:",omitempty"`
+	KMSKeyID                                  string    `json:"KmsKeyId,omitempty"`
+	ReplicationStatus                         []Replica `json:",omitempty"`
 	// Stages has the labels of each version that has any. Only Describe returns them.
 	Stages map[string][]string `json:"VersionIdsToStages,omitempty"`
 }
@@ -132,13 +137,13 @@ func New(transport http.RoundTripper, credentials aws.Source, region, endpoint s
 
 // request has the fields of all actions.
 type request struct {
-	SecretID            string   `json:"SecretId,omitempty"`
-	SecretIDList        []string `json:"SecretIdList,omitempty"`
-	MoveToVersionID     string   `json:"MoveToVersionId,omitempty"`
-	RemoveFromVersionID string   `json:"RemoveFromVersionId,omitempty"`
+	SecretID            string `json:"SecretId,omitempty"`
+	KMSKeyID            string `json:"KmsKeyId,omitempty"`
+	MoveToVersionID     string `json:"MoveToVersionId,omitempty"`
+	RemoveFromVersionID string `json:"RemoveFromVersionId,omitempty"`
 
 	Name, NextToken, ClientRequestToken, VersionStage string   `json:",omitempty"`
-	VersionStages                                     []string `json:",omitempty"`
+	VersionStages, RemoveReplicaRegions               []string `json:",omitempty"`
 	Tags                                              []Tag    `json:",omitempty"`
 	MaxResults                                        int      `json:",omitempty"`
 	IncludePlannedDeletion                            bool     `json:",omitempty"`
@@ -179,16 +184,6 @@ func (c *Client) Get(ctx context.Context, id string) (*Value, error) {
 	return out, verified(err, out.SecretString != nil || out.SecretBinary != nil)
 }
 
-// BatchGet returns the current versions of up to MaxBatch secrets.
-func (c *Client) BatchGet(ctx context.Context, ids []string) ([]Value, []Failure, error) {
-	var out struct {
-		SecretValues []Value
-		Errors       []Failure
-	}
-	err := c.api.Call(ctx, "BatchGetSecretValue", request{SecretIDList: ids}, &out)
-	return out.SecretValues, out.Errors, verified(err, len(out.SecretValues)+len(out.Errors) == len(ids))
-}
-
 func (c *Client) change(ctx context.Context, action string, in request) (arn string, err error) {
 	var out struct{ ARN string }
 	err = c.api.Call(ctx, action, in, &out)
@@ -196,8 +191,8 @@ func (c *Client) change(ctx context.Context, action string, in request) (arn str
 }
 
 // Create creates a secret. The caller chooses the ID of the version, with 32 to 64 characters.
-func (c *Client) Create(ctx context.Context, name, version string, content Content, tags ...Tag) (arn string, err error) {
-	return c.change(ctx, "CreateSecret", request{Name: name, ClientRequestToken: version, Content: content, Tags: tags})
+func (c *Client) Create(ctx context.Context, name, version, kmsKey string, content Content, tags ...Tag) (arn string, err error) {
+	return c.change(ctx, "CreateSecret", request{Name: name, ClientRequestToken: version, KMSKeyID: kmsKey, Content: content, Tags: tags})
 }
 
 // Put adds a version, and moves a staging label to it.
@@ -221,6 +216,12 @@ func (c *Client) Tag(ctx context.Context, id string, tags ...Tag) error {
 // Delete schedules a secret for deletion after the default recovery window of 30 days.
 func (c *Client) Delete(ctx context.Context, id string) error {
 	_, err := c.change(ctx, "DeleteSecret", request{SecretID: id})
+	return err
+}
+
+// RemoveReplicas deletes replicas without a recovery window.
+func (c *Client) RemoveReplicas(ctx context.Context, id string, regions []string) error {
+	_, err := c.change(ctx, "RemoveRegionsFromReplication", request{SecretID: id, RemoveReplicaRegions: regions})
 	return err
 }
 

@@ -14,7 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
-func TestPagesAndBatches(t *testing.T) {
+func TestPagesAndLargestValue(t *testing.T) {
 	t.Parallel()
 	server, largest := smtest.Start(t), strings.Repeat("<", sm.MaxValue) // six bytes each in JSON
 	for i := range sm.MaxPage + 1 {
@@ -35,9 +35,10 @@ func TestPagesAndBatches(t *testing.T) {
 		}
 	}
 	server.ThrottleEvery(0)
-	values, failures, err := server.Client().BatchGet(t.Context(), append(ids[:sm.MaxBatch-1], "missing"))
-	if err != nil || len(ids) != sm.MaxPage+1 || string(values[0].Bytes()) != largest || failures[0].ErrorCode != sm.NotFound {
-		t.Fatalf("%d listed, %d read, %v, %v", len(ids), len(values), failures, err)
+	server.Reliable()
+	value, err := server.Client().Get(t.Context(), ids[0])
+	if err != nil || len(ids) != sm.MaxPage+1 || string(value.Bytes()) != largest {
+		t.Fatalf("%d listed, %v", len(ids), err)
 	}
 }
 

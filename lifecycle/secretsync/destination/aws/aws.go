@@ -5,8 +5,13 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
+	"slices"
+	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/cloud"
 	"github.com/conclave-secrets/conclave/internal/cloud/aws"
 	sm "github.com/conclave-secrets/conclave/internal/cloud/aws/secretsmanager"
 	"github.com/conclave-secrets/conclave/internal/cloud/content"
@@ -20,7 +25,7 @@ const stage = "CONCLAVE"
 // Kind describes the store.
 var Kind = &destination.Kind{
 	Required:   []string{"region"},
-	Optional:   []string{"url", "login_url", "client_id", "role_arn", "identity_token", "token_file"},
+	Optional:   []string{"url", "login_url", "client_id", "role_arn", "identity_token", "token_file", "kms_key_id", "tags"},
 	Audience:   "sts.amazonaws.com",
 	Locate:     locate,
 	PerAccount: true,
@@ -36,7 +41,18 @@ func locate(d *conclavev1.SyncDestination) (string, error) {
 	if !aws.IsRegion(d.Region) {
 		return "", fault.New(fault.Invalid, "region must be an AWS region, such as eu-central-1")
 	}
-	return d.Region, nil
+	return d.Region, checkTags(d.Tags)
+}
+
+// checkTags leaves room for the tag of the sync.
+func checkTags(tags map[string]string) error {
+	for key, value := range tags {
+		reserved := key == destination.Tag || strings.HasPrefix(strings.ToLower(key), "aws:")
+		if reserved || len(tags) > 49 || key == "" || cmp.Or(engine.CheckLine("", key, 128), engine.CheckLine("", value, 256)) != nil {
+			return fault.New(fault.Invalid, `specify at most 49 tags, with keys of 1 to 128 bytes and values of up to 256; the keys %q and "aws:..." are reserved`, destination.Tag)
+		}
+	}
+	return nil
 }
 
 func check(name string, value content.Value) error {
@@ -52,7 +68,7 @@ type store struct {
 }
 
 func open(c *destination.Connection) (destination.Store, error) {
-	keys := aws.Static(aws.Credentials{AccessKeyID: c.ClientId, SecretAccessKey: c.Secret})
+	var keys aws.Source = aws.Static{AccessKeyID: c.ClientId, SecretAccessKey: c.Secret}
 	if c.Federated != nil {
 		sts := cmp.Or(c.LoginUrl, aws.Endpoint("sts", c.Region))
 		transport, err := c.Transport(sts)
@@ -76,7 +92,13 @@ func (s *store) Read(ctx context.Context, name, known string) (*destination.Remo
 	case secret.Name != name: // the end of the name was taken for the suffix of an ARN
 		return nil, fault.New(fault.Precondition, "AWS resolves this name to another secret; rename the secret")
 	}
-	r := &destination.Remote{Owner: secret.Tag(destination.Tag), Deleted: secret.DeletedDate != 0, Managed: s.managed(secret)}
+	r := &destination.Remote{Owner: secret.Tag(destination.Tag), Deleted: secret.DeletedDate != 0, Managed: s.managed(secret), Native: secret.Tags}
+	for _, replica := range secret.ReplicationStatus {
+		if r.Replicas = append(r.Replicas, replica.Region); replica.Status == "Failed" {
+			r.Unreplicated = cloud.Excerpt("its replica in " + replica.Region + " has failed; fix it in AWS, and run 'conclave sync check': " + replica.StatusMessage)
+		}
+	}
+	slices.Sort(r.Replicas)
 	r.ID, r.Version = secret.ARN, secret.VersionAt(sm.Current)
 	if r.Deleted || r.Version == "" || r.Version == known {
 		return r, nil
@@ -102,12 +124,12 @@ func (s *store) managed(secret *sm.Secret) string {
 }
 
 func (s *store) Write(ctx context.Context, c destination.Change) (destination.Revision, error) {
-	tag, value := sm.Tag{Key: destination.Tag, Value: c.Owner}, sm.Content{SecretBinary: c.Value.Data}
+	tags, value := s.missingTags(c), sm.Content{SecretBinary: c.Value.Data}
 	if !c.Value.Binary {
 		value = sm.Text(string(c.Value.Data))
 	}
 	if c.Seen == nil {
-		arn, err := destination.Fetch(ctx, s.Connection, func() (string, error) { return s.api.Create(ctx, c.Name, c.Token, value, tag) })
+		arn, err := destination.Fetch(ctx, s.Connection, func() (string, error) { return s.api.Create(ctx, c.Name, c.Token, s.KmsKeyId, value, tags...) })
 		return destination.Revision{ID: arn, Version: c.Token}, err
 	}
 	var requests []func() error
@@ -115,8 +137,8 @@ func (s *store) Write(ctx context.Context, c destination.Change) (destination.Re
 	if c.Seen.Deleted {
 		requests = append(requests, func() error { return s.api.Restore(ctx, result.ID) })
 	}
-	if c.Seen.Owner != c.Owner {
-		requests = append(requests, func() error { return s.api.Tag(ctx, result.ID, tag) })
+	if len(tags) > 0 {
+		requests = append(requests, func() error { return s.api.Tag(ctx, result.ID, tags...) })
 	}
 	if !c.Seen.Has(c.Value) {
 		// Moving the label compares and swaps, so a delayed change cannot replace a later one.
@@ -134,6 +156,21 @@ func (s *store) Write(ctx context.Context, c destination.Change) (destination.Re
 	return result, nil
 }
 
+func (s *store) missingTags(c destination.Change) []sm.Tag {
+	tags := []sm.Tag{{Key: destination.Tag, Value: c.Owner}}
+	for _, key := range slices.Sorted(maps.Keys(s.Tags)) {
+		tags = append(tags, sm.Tag{Key: key, Value: s.Tags[key]})
+	}
+	present, _ := cmp.Or(c.Seen, new(destination.Remote)).Native.([]sm.Tag)
+	return slices.DeleteFunc(tags, func(t sm.Tag) bool { return slices.Contains(present, t) })
+}
+
+// Delete removes the replicas first, because AWS deletes no secret that has any.
 func (s *store) Delete(ctx context.Context, _ string, seen *destination.Remote) error {
+	if len(seen.Replicas) > 0 {
+		if err := s.Send(ctx, func() error { return s.api.RemoveReplicas(ctx, seen.ID, seen.Replicas) }); err != nil {
+			return err
+		}
+	}
 	return s.Send(ctx, func() error { return s.api.Delete(ctx, seen.ID) })
 }

@@ -25,16 +25,17 @@ var actions = map[string]struct {
 	quota     string
 	perSecond int
 }{
-	"ListSecrets":              {(*Server).list, "list", 100},
-	"DescribeSecret":           {(*Server).describe, "describe", 40_000},
-	"GetSecretValue":           {(*Server).get, "get", 10_000},
-	"BatchGetSecretValue":      {(*Server).batchGet, "batch", 100},
-	"CreateSecret":             {(*Server).create, "create", writesPerSecond},
-	"PutSecretValue":           {(*Server).put, "update", writesPerSecond},
-	"UpdateSecretVersionStage": {(*Server).moveStage, "update", writesPerSecond},
-	"TagResource":              {(*Server).tag, "tag", writesPerSecond},
-	"DeleteSecret":             {(*Server).delete, "delete", writesPerSecond},
-	"RestoreSecret":            {(*Server).restore, "restore", writesPerSecond},
+	"ListSecrets":                  {(*Server).list, "list", 100},
+	"DescribeSecret":               {(*Server).describe, "describe", 40_000},
+	"GetSecretValue":               {(*Server).get, "get", 10_000},
+	"BatchGetSecretValue":          {(*Server).batchGet, "batch", 100},
+	"CreateSecret":                 {(*Server).create, "create", writesPerSecond},
+	"PutSecretValue":               {(*Server).put, "update", writesPerSecond},
+	"UpdateSecretVersionStage":     {(*Server).moveStage, "update", writesPerSecond},
+	"TagResource":                  {(*Server).tag, "tag", writesPerSecond},
+	"DeleteSecret":                 {(*Server).delete, "delete", writesPerSecond},
+	"RemoveRegionsFromReplication": {(*Server).removeReplicas, "update", writesPerSecond},
+	"RestoreSecret":                {(*Server).restore, "restore", writesPerSecond},
 }
 
 type object = map[string]any
@@ -43,7 +44,8 @@ type object = map[string]any
 type request struct {
 	SecretID, Name, Description, NextToken, ClientRequestToken    string
 	VersionID, VersionStage, MoveToVersionID, RemoveFromVersionID string
-	SecretIDList, VersionStages                                   []string
+	KMSKeyID                                                      string
+	RemoveReplicaRegions, SecretIDList, VersionStages             []string
 	Tags                                                          []sm.Tag
 	MaxResults, RecoveryWindowInDays                              int
 	IncludePlannedDeletion, ForceDeleteWithoutRecovery            bool
@@ -72,6 +74,8 @@ func (in *request) validate() *exception {
 type secret struct {
 	sm.Secret
 	versions map[string]sm.Value
+	// unseen makes the next description miss a new secret.
+	unseen bool
 }
 
 func (s *Server) add(name string) *secret {
@@ -147,7 +151,23 @@ func (s *Server) list(in *request) (any, *exception) {
 	return object{"SecretList": page}, nil
 }
 
-func (s *Server) describe(in *request) (any, *exception) { return s.find(in.SecretID) }
+func (s *Server) describe(in *request) (any, *exception) {
+	x, failure := s.find(in.SecretID)
+	if failure == nil && x.unseen && s.Lags() {
+		x.unseen = false
+		return nil, notFound
+	}
+	return x, failure
+}
+
+func (s *Server) removeReplicas(in *request) (any, *exception) {
+	x, failure := s.findLive(in.SecretID)
+	if failure != nil {
+		return nil, failure
+	}
+	x.ReplicationStatus = slices.DeleteFunc(x.ReplicationStatus, func(r sm.Replica) bool { return slices.Contains(in.RemoveReplicaRegions, r.Region) })
+	return object{"ARN": x.ARN}, nil
+}
 
 func (s *Server) get(in *request) (any, *exception) { return s.value(in) }
 
@@ -183,6 +203,7 @@ func (s *Server) create(in *request) (any, *exception) {
 		return nil, &exception{"ValidationException", "Name is required."}
 	case x == nil:
 		x = s.add(in.Name)
+		x.KMSKeyID, x.unseen = in.KMSKeyID, s.Lags()
 		if x.Description, x.Tags = in.Description, in.Tags; len(in.Bytes()) > 0 {
 			x.put(in.ClientRequestToken, in.Content, nil, s.stamp())
 		}
@@ -259,6 +280,8 @@ func (s *Server) delete(in *request) (any, *exception) {
 		return nil, failure
 	case days < 7 || days > 30:
 		return nil, &exception{sm.InvalidParameter, "The recovery window is 7 to 30 days."}
+	case len(x.ReplicationStatus) > 0:
+		return nil, &exception{sm.InvalidParameter, "The secret still has replicas."}
 	case in.ForceDeleteWithoutRecovery:
 		delete(s.secrets, x.Name)
 	case x.DeletedDate != 0:

@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-secrets/conclave/internal/cloud/cloudtest"
+
 	"github.com/conclave-secrets/conclave/internal/cloud/aws"
 	sm "github.com/conclave-secrets/conclave/internal/cloud/aws/secretsmanager"
 )
@@ -23,6 +25,7 @@ const Region = "eu-central-1"
 
 // Server is the service in one account.
 type Server struct {
+	cloudtest.Faults
 	// URL also serves AssumeRoleWithWebIdentity of STS; see Trust.
 	URL  string
 	Keys aws.Credentials
@@ -30,6 +33,8 @@ type Server struct {
 	ARNSuffix string
 
 	transport http.RoundTripper
+	// expired has session tokens.
+	expired sync.Map
 
 	mu                              sync.Mutex
 	secrets                         map[string]*secret
@@ -65,6 +70,13 @@ func (s *Server) Set(name string, content sm.Content, edits ...func(*sm.Secret))
 	for _, edit := range edits {
 		edit(&x.Secret)
 	}
+}
+
+// Edit reads or changes the attributes of a secret without a request.
+func (s *Server) Edit(name string, edit func(*sm.Secret)) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	edit(&s.secrets[name].Secret)
 }
 
 // Value returns the current version of a secret without a request, or nil if it cannot be read.
@@ -119,6 +131,28 @@ type exception struct {
 }
 
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	target, token := r.Header.Get("X-Amz-Target"), r.Header.Get("X-Amz-Security-Token")
+	fault := s.Next(target)
+	if fault == cloudtest.Expired && token != "" {
+		s.expired.Store(token, true)
+	}
+	switch _, expired := s.expired.Load(token); {
+	case expired:
+		http.Error(w, `{"__type": "ExpiredTokenException"}`, http.StatusBadRequest)
+	case fault == cloudtest.Throttled && target == "":
+		http.Error(w, "<ErrorResponse><Error><Code>Throttling</Code></Error></ErrorResponse>", http.StatusBadRequest)
+	case fault == cloudtest.Throttled:
+		http.Error(w, `{"__type": "ThrottlingException"}`, http.StatusBadRequest)
+	case fault == cloudtest.Unavailable:
+		http.Error(w, `{"__type": "InternalServiceError"}`, http.StatusInternalServerError)
+	case fault == cloudtest.Lost:
+		cloudtest.Lose(s.serve, r)
+	default:
+		s.serve(w, r)
+	}
+}
+
+func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	if r.PostFormValue("Action") == "AssumeRoleWithWebIdentity" {
 		s.assumeRole(w, r)
 		return
@@ -177,6 +211,7 @@ func (s *Server) assumeRole(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	fmt.Fprintf(w, `<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentityResult><Credentials>
-<AccessKeyId>%s</AccessKeyId><SecretAccessKey>%s</SecretAccessKey><SessionToken>session</SessionToken>
-</Credentials></AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>`, s.Keys.AccessKeyID, s.Keys.SecretAccessKey)
+<AccessKeyId>%s</AccessKeyId><SecretAccessKey>%s</SecretAccessKey><SessionToken>%s</SessionToken><Expiration>%s</Expiration>
+</Credentials></AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>`,
+		s.Keys.AccessKeyID, s.Keys.SecretAccessKey, rand.Text(), time.Now().Add(15*time.Minute).UTC().Format(time.RFC3339))
 }

@@ -1,15 +1,17 @@
-package aws
+package ambient
 
 import (
 	"strings"
 	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/cloud/aws"
 )
 
 func TestParseCredentials(t *testing.T) {
 	t.Parallel()
 	text := "# a comment\n[other]\naws_access_key_id = wrong\n[ default ] ; mine\nAWS_ACCESS_KEY_ID=id # a comment\n#aws_secret_access_key = old\n" +
 		"aws_secret_access_key = \"se/cr+et\"\naws_session_token = to==\n[later]\naws_session_token = wrong"
-	if got := parseCredentials(text); got != (Credentials{"id", "se/cr+et", "to=="}) {
+	if got := parseCredentials(text); got != (aws.Credentials{AccessKeyID: "id", SecretAccessKey: "se/cr+et", SessionToken: "to=="}) {
 		t.Errorf("got %+v", got)
 	}
 }
@@ -19,15 +21,6 @@ func FuzzParseCredentials(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		if c := parseCredentials(text); strings.ContainsAny(c.AccessKeyID+c.SessionToken, "\r\n") {
 			t.Error("a header value has a line break")
-		}
-	})
-}
-
-func FuzzDecode(f *testing.F) {
-	f.Add([]byte(`{"AccessKeyId":"id","SecretAccessKey":"s"}`))
-	f.Fuzz(func(t *testing.T, body []byte) {
-		if c, err := decode(body, nil); err == nil && !c.complete() {
-			t.Error("incomplete credentials are accepted")
 		}
 	})
 }

@@ -1,0 +1,70 @@
+package kv
+
+import (
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"google.golang.org/protobuf/proto"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+const (
+	// namingFormat is the storage format that keeps namings and long descriptions.
+	namingFormat = 4
+	// maxStagedDescription is the limit of AWS, in characters.
+	maxStagedDescription = 2048
+)
+
+// checkSuffix keeps a write to the ARN of a purged secret from changing its successor.
+func (s *staged) checkSuffix(want *string) error {
+	if want != nil && *want != s.record.Naming.GetArnSuffix() {
+		return engine.ErrNoSecret
+	}
+	return nil
+}
+
+// named is the response to a change. Nodes of release 0.3.0 accept only the former one, and do not
+// exist in a cluster that has namings.
+func (s *staged) named(former proto.Message) proto.Message {
+	if s.record.Naming == nil {
+		return former
+	}
+	return &conclavev1.StagedSecret{Naming: s.record.Naming}
+}
+
+// oneLine returns the KV form of a description from an AWS client.
+func oneLine(description string) string {
+	line := strings.Map(func(r rune) rune {
+		if unicode.IsPrint(r) {
+			return r
+		}
+		return ' '
+	}, description)
+	return strings.ToValidUTF8(line[:min(len(line), MaxDescription)], "")
+}
+
+// keepDescription stores a description that differs from its KV form.
+func (s *staged) keepDescription(description string) error {
+	switch s.record.Description = ""; {
+	case description == oneLine(description):
+	case engine.FormatBelow(s.call.Tx, namingFormat):
+		return engine.CheckLine("description", description, MaxDescription)
+	case utf8.RuneCountInString(description) > maxStagedDescription:
+		return fault.New(fault.Invalid, "the description can have at most %d characters", maxStagedDescription)
+	default:
+		s.record.Description = description
+	}
+	return nil
+}
+
+// description returns what an AWS client wrote, unless another API has replaced it.
+func (s *staged) description() string {
+	if oneLine(s.record.Description) == s.index.Description {
+		return s.record.Description
+	}
+	return s.index.Description
+}
