@@ -46,7 +46,7 @@ func standIn(t *testing.T) (address, token string) {
 	mux.HandleFunc("GET /latest/meta-data/iam/security-credentials/{$}", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "role") })
 	mux.Handle("GET /latest/meta-data/iam/security-credentials/role", credentials("X-aws-ec2-metadata-token"))
 	mux.Handle("GET /container", credentials("Authorization"))
-	mux.HandleFunc("POST /sts/", func(w http.ResponseWriter, r *http.Request) {
+	mux.HandleFunc("POST /sts", func(w http.ResponseWriter, r *http.Request) {
 		if r.PostFormValue("WebIdentityToken") == token && r.PostFormValue("RoleArn") == "role" {
 			fmt.Fprint(w, `<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentityResult><Credentials><AccessKeyId>id</AccessKeyId>`+
 				`<SecretAccessKey>s</SecretAccessKey><SessionToken>session</SessionToken><Expiration>2100-01-01T00:00:00Z</Expiration>`+
