@@ -95,8 +95,8 @@ var interrupted = map[string]func(*stage, killFunc){
 		c := s.get("creds/user", "")
 		kill("sys/leases/revoke", c.lease, func() {})
 		s.skip(settling)
-		s.revoke(c)
-		s.hasNoDynamicUsers()
+		s.write("sys/leases/revoke-prefix/aws/creds/user", "") // if the request was lost
+		s.hasNothingLeft()
 	},
 	"static role": func(s *stage, kill killFunc) {
 		s.write("aws/static-roles/billing", staticRole)

@@ -15,7 +15,6 @@ import (
 func TestAWSKeyTagsAndReplicas(t *testing.T) {
 	t.Parallel()
 	server := smtest.Start(t)
-	server.Reliable()
 	f := setUp(t, destinationtest.OfAWS(server))
 	f.put("db", "first")
 	in := f.settings()

@@ -51,7 +51,7 @@ func OfAWS(s *smtest.Server) *Store {
 			return string(cmp.Or(value, new(sm.Value)).Bytes()), value != nil
 		},
 		Set:    func(name, value string) { s.Set(name, sm.Text(value)) },
-		Writes: s.Writes, ThrottleEvery: s.ThrottleEvery,
+		Writes: s.Writes, ThrottleEvery: s.ThrottleEvery, Reliable: s.Reliable,
 	}
 }
 
