@@ -104,6 +104,7 @@ func watch(t *testing.T, store *destinationtest.Store, names []string) *atomic.P
 func TestLeaderKills(t *testing.T) {
 	t.Parallel()
 	server, names := smtest.Start(t), []string{"a", "b", "c", "d", "e"}
+	server.Reliable() // the kills lose responses, and the first delivery is timed
 	store, foreign := destinationtest.OfAWS(server), map[string]*sm.Secret{}
 	for i := range 100 {
 		name := fmt.Sprint("foreign-", i)
@@ -143,7 +144,9 @@ func TestLeaderKills(t *testing.T) {
 func TestDeliveryTime(t *testing.T) {
 	t.Parallel()
 	testsize.FullOnly(t, "it is a measurement")
-	c := startCounters(t, destinationtest.AWS(t))
+	store := destinationtest.AWS(t)
+	store.Reliable()
+	c := startCounters(t, store)
 	var times []time.Duration
 	for range 50 {
 		began := time.Now()

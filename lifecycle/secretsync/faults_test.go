@@ -103,6 +103,7 @@ func TestFailingDestinationIsPacedAndDelaysNoOther(t *testing.T) {
 	var attempts, status atomic.Int64
 	store, healthy, canary := destinationtest.AWS(t), destinationtest.AWS(t), rand.Text()
 	status.Store(http.StatusForbidden)
+	healthy.Reliable()
 	healthy.Intercept(t, func(_ http.ResponseWriter, _ *http.Request, forward func()) { forward() })
 	store.Intercept(t, func(w http.ResponseWriter, _ *http.Request, forward func()) {
 		if attempts.Add(1); status.Load() == http.StatusOK {

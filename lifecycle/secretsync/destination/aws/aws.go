@@ -103,7 +103,11 @@ func (s *store) Read(ctx context.Context, name, known string) (*destination.Remo
 	if r.Deleted || r.Version == "" || r.Version == known {
 		return r, nil
 	}
-	value, err := destination.Fetch(ctx, s.Connection, func() (*sm.Value, error) { return s.api.Get(ctx, r.ID) })
+	var value *sm.Value
+	err = cloud.Retry(ctx, func() (err error) { // AWS has just responded, so a failure is no outage
+		value, err = destination.Fetch(ctx, s.Connection, func() (*sm.Value, error) { return s.api.Get(ctx, r.ID) })
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}
