@@ -132,7 +132,7 @@ func environment() []string {
 			env = append(env, v)
 		}
 	}
-	return env
+	return append(env, "AWS_EC2_METADATA_DISABLED=true") // internal/testguard does not cover the binary
 }
 
 // Use makes the node run another build from its next Start on.
