@@ -115,8 +115,8 @@ func (w *world) snapshots() {
 }
 
 func (w *world) aws() {
-	iam := iamtest.Start(w.t)
-	address := w.publish(iam.URL, "")
+	iam := iamtest.Unstarted()
+	address := w.serve(iam.ServeHTTP)
 	account := []string{"access_key=" + iam.Admin.AccessKeyID, "secret_key=" + iam.Admin.SecretAccessKey, "iam_endpoint=" + address, "sts_endpoint=" + address}
 	w.run("mount enable aws --type aws")
 	w.run("write aws/config/root", account...)
