@@ -16,6 +16,7 @@ func TestGuideOfSync(t *testing.T) {
 	amazon, microsoft, selfHosted := destinationtest.AWS(t), destinationtest.Azure(t), destinationtest.Infisical(t)
 	microsoft.Reliable() // a lost write is verified only after 30 seconds
 	selfHosted.Reliable()
+	amazon.Reliable()
 	file := func(text string) string {
 		name := filepath.Join(t.TempDir(), "file")
 		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {

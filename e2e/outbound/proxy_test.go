@@ -126,8 +126,9 @@ func (w *world) aws() {
 
 	w.run("auth enable aws")
 	w.run("write auth/aws/config/client iam_server_id_header_value=test", account...)
-	w.run("write auth/aws/role/app bound_iam_principal_arn=" + iam.Add("role", "/", "app"))
-	keys := iam.Session("app", "test")
+	role := iam.Add("role", "/", "app")
+	w.run("write auth/aws/role/app bound_iam_principal_arn=" + role)
+	keys := iam.Session(role, "test")
 	w.CommandEnv = []string{
 		"AWS_EC2_METADATA_DISABLED=true", "AWS_ACCESS_KEY_ID=" + keys.AccessKeyID, "AWS_SECRET_ACCESS_KEY=" + keys.SecretAccessKey, "AWS_SESSION_TOKEN=" + keys.SessionToken,
 	}

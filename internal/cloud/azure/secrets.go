@@ -104,6 +104,7 @@ func (v *Vault) Secrets(ctx context.Context, next string) (page []Secret, _ stri
 		if err = cmp.Or(err, pager.UnmarshalJSON(position)); err != nil {
 			return nil, "", err
 		}
+		_, _ = pager.NextPage(ctx) // returns that position without a request
 	}
 	out, err := pager.NextPage(ctx)
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/cloud"
 	"github.com/conclave-secrets/conclave/internal/cloud/azure"
 	"github.com/conclave-secrets/conclave/internal/cloud/content"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -60,7 +61,10 @@ func (s *store) Read(ctx context.Context, name, _ string) (*destination.Remote, 
 	secret, err := destination.Fetch(ctx, s.Connection, func() (*azure.Secret, error) { return s.vault.Secret(ctx, name) })
 	deleted := azure.HasCode(err, azure.SecretNotFound)
 	if deleted {
-		secret, err = destination.Fetch(ctx, s.Connection, func() (*azure.Secret, error) { return s.vault.DeletedSecret(ctx, name) })
+		err = cloud.Retry(ctx, func() (err error) { // the vault has just responded, so a failure is no outage
+			secret, err = destination.Fetch(ctx, s.Connection, func() (*azure.Secret, error) { return s.vault.DeletedSecret(ctx, name) })
+			return err
+		})
 	}
 	switch {
 	case azure.HasCode(err, azure.SecretNotFound):
