@@ -28,7 +28,8 @@ func (c config) ask(ctx context.Context, call *engine.Call, question string, use
 		return nil, err
 	}
 	return engine.Ask(ctx, call, fmt.Sprintf("%s %x", question, sha256.Sum256(version)), func(ctx context.Context) (p *person, err error) {
-		err = directory.Use(ctx, c, !call.Options.Tenant, func(conn *directory.Conn) (err error) {
+		client := directory.Client{Settings: c, Loopback: !call.Options.Tenant, Passwords: []string{c.Bindpass}}
+		err = client.Use(ctx, func(conn *directory.Conn) (err error) {
 			conn.Deref = dereferencing[c.DereferenceAliases]
 			p, err = use(session{c, conn})
 			return err
@@ -50,9 +51,6 @@ func lookUp(ctx context.Context, call *engine.Call) (config, *person, error) {
 		return c, nil, nil
 	}
 	p, err := c.ask(ctx, call, "entry", func(s session) (*person, error) {
-		if err := s.bindForSearch(); err != nil {
-			return nil, err
-		}
 		return s.find(call.Path)
 	})
 	return c, p, err
@@ -77,7 +75,7 @@ func login(ctx context.Context, call *engine.Call, in *conclavev1.LDAPLoginReque
 	if err != nil {
 		return nil, err
 	}
-	p, err := c.ask(ctx, call, "login", func(s session) (*person, error) { return s.authenticate(found, call.Path, in.Password) })
+	p, err := c.ask(ctx, call, "login", func(s session) (*person, error) { return s.authenticate(found, call.Path, in.Password, call.Now) })
 	if err != nil {
 		return nil, err
 	}
@@ -120,15 +118,12 @@ func refresh(ctx context.Context, call *engine.Call, role string) ([]string, err
 		return nil, err
 	}
 	p, err := c.ask(ctx, call, "renewal", func(s session) (*person, error) {
-		if err := s.bindForSearch(); err != nil {
-			return nil, err
-		}
 		p, err := s.find(account.LoginName)
 		if err != nil {
 			return nil, err
 		}
-		if p == nil || account.Dn != "" && p.dn != account.Dn || strings.ToLower(p.name) != name || isDisabled(p.entry, call.Now) {
-			return nil, fault.New(fault.Precondition, "cannot renew the token: its directory account was deleted, disabled or renamed, or no longer matches userfilter")
+		if p == nil || account.Dn != "" && p.dn != account.Dn || strings.ToLower(p.name) != name || directory.StateOf(p.entry, call.Now) != (directory.State{}) {
+			return nil, fault.New(fault.Precondition, "cannot renew the token: its directory account was deleted, disabled or renamed, is locked or expired, or no longer matches userfilter")
 		}
 		p.groups, err = s.groupsOf(p)
 		return p, err

@@ -2,7 +2,6 @@ package ldap
 
 import (
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -43,7 +42,7 @@ func (s session) find(typed string) (*person, error) {
 	if err != nil {
 		return nil, err
 	}
-	entries, err := s.conn.FindTwo(s.Userdn, filter, append([]string{s.Userattr, principalAttribute, accountAttribute}, statusAttributes...)...)
+	entries, err := s.conn.FindTwo(s.Userdn, filter, append([]string{s.Userattr, principalAttribute, accountAttribute}, directory.StateAttributes...)...)
 	if len(entries) != 1 {
 		return nil, err
 	}
@@ -87,7 +86,7 @@ func leadingValue(dn, attribute string) string {
 }
 
 // authenticate verifies a password, and returns the user with their groups. Found is from lookUp.
-func (s session) authenticate(found *person, typed, password string) (*person, error) {
+func (s session) authenticate(found *person, typed, password string, now time.Time) (*person, error) {
 	bindName := s.bindName(found, typed)
 	ok, err := s.conn.Accepts(bindName, password)
 	if ok && !s.canSearch() {
@@ -96,7 +95,7 @@ func (s session) authenticate(found *person, typed, password string) (*person, e
 	if err != nil {
 		return nil, err
 	}
-	if !ok || found == nil {
+	if !ok || found == nil || directory.StateOf(found.entry, now).Barred != "" { // the bind shows that a temporary lock is over
 		return nil, errLogin
 	}
 	if err := s.bindForSearch(); err != nil {
@@ -186,16 +185,4 @@ func (s session) checkNames(p *person, typed string) error {
 		}
 	}
 	return nil
-}
-
-var statusAttributes = []string{"userAccountControl", "accountExpires", "pwdAccountLockedTime", "nsAccountLock"}
-
-// isDisabled knows the marks of Active Directory, OpenLDAP's password policy and 389 Directory
-// Server.
-func isDisabled(e *goldap.Entry, now time.Time) bool {
-	const accountDisable, secondsSince1601, ticksPerSecond = 2, 11_644_473_600, 10_000_000
-	control, _ := strconv.ParseInt(e.GetEqualFoldAttributeValue("userAccountControl"), 10, 64) // 0 if absent
-	expires, _ := strconv.ParseInt(e.GetEqualFoldAttributeValue("accountExpires"), 10, 64)
-	return control&accountDisable != 0 || expires > 0 && expires/ticksPerSecond-secondsSince1601 <= now.Unix() ||
-		e.GetEqualFoldAttributeValue("pwdAccountLockedTime") != "" || strings.EqualFold(e.GetEqualFoldAttributeValue("nsAccountLock"), "true")
 }

@@ -26,7 +26,8 @@ type editor struct {
 	change *peerv1.LDAPAccountChange
 	call   *engine.Call
 	// ids has the stored filters for the IDs of the account's entries, by folded DN.
-	ids map[string]string
+	ids    map[string]string
+	origin origin
 }
 
 func decodeChange(data []byte) (*peerv1.LDAPAccountChange, []record, error) {
@@ -38,25 +39,35 @@ func decodeChange(data []byte) (*peerv1.LDAPAccountChange, []record, error) {
 	return change, records, err
 }
 
-func accountEffect(call *engine.Call, data []byte, run func(*editor, []record) error) (func(context.Context, engine.Fence) error, error) {
+// newEditor returns an editor without a connection, and the records to apply.
+func newEditor(call *engine.Call, data []byte) (*editor, []record, error) {
 	change, records, err := decodeChange(data)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	ids, err := loadIDs(call.Tx, foldedDNs(change.Logins, records))
-	if err != nil {
-		return nil, err
+	e := &editor{change: change, call: call}
+	if e.ids, e.origin, err = loadIDs(call.Tx, foldedDNs(change.Logins, records)); err != nil {
+		return nil, nil, err
 	}
-	t, err := lastTarget(call)
-	return t.effect(func(conn *directory.Conn) error { return run(&editor{t, conn, change, call, ids}, records) }), err
+	e.target, err = lastTarget(call)
+	return e, records, err
+}
+
+// client prefers the server that has created the account.
+func (e *editor) client() directory.Client {
+	c := e.target.client()
+	c.Prefer = e.origin.Server
+	return c
 }
 
 func createEffect(call *engine.Call, data []byte) (func(context.Context, engine.Fence) error, error) {
-	return accountEffect(call, data, (*editor).create)
-}
-
-func deleteEffect(call *engine.Call, data []byte) (func(context.Context, engine.Fence) error, error) {
-	return accountEffect(call, data, (*editor).delete)
+	e, records, err := newEditor(call, data)
+	return func(ctx context.Context, _ engine.Fence) error {
+		return e.client().Use(ctx, func(conn *directory.Conn) error {
+			e.conn = conn
+			return e.create(records)
+		})
+	}, err
 }
 
 func (e *editor) create(records []record) error {
@@ -66,18 +77,24 @@ func (e *editor) create(records []record) error {
 	for i, r := range records {
 		if err := e.apply(r); err != nil {
 			rollback, _ := parseLDIF(e.change.RollbackLdif) // the route has parsed it
-			_ = e.remove("rollback_ldif", rollback)         // core runs deletion_ldif next, until that succeeds
+			_, _ = e.remove("rollback_ldif", rollback)      // core runs deletion_ldif next, until that succeeds
 			return e.failure("creation_ldif", i, err)
 		}
 	}
 	if err := e.readIDs(records); err != nil {
 		return err
 	}
-	works, err := e.logsIn()
-	if err == nil && !works {
-		e.call.Warn("The account was created, but the directory rejects a bind with its password; check that creation_ldif sets the password and enables the account")
+	for _, dn := range e.change.Logins {
+		works, mustChange, err := e.target.activate(e.conn, dn, e.change.Password)
+		if mustChange {
+			e.call.Warn("The account was created: %s", restricted)
+		}
+		if works || err != nil {
+			return err
+		}
 	}
-	return err
+	e.call.Warn("The account was created, but the directory rejects a bind with its password; check that creation_ldif sets the password and enables the account")
+	return nil
 }
 
 // checkFree fails with AlreadyExists if an entry is somebody else's, so that core deletes nothing.
@@ -123,23 +140,6 @@ func (e *editor) bindsAs(dns []string) (string, error) {
 	return "", nil
 }
 
-func (e *editor) delete(records []record) error {
-	moved, searchErr := e.findMoved() // a failed search must not keep the other entries alive
-	logins := e.presentLogins(moved)
-	if err := cmp.Or(e.remove("deletion_ldif", moved.redirect(records)), searchErr); err != nil {
-		return err
-	}
-	if e.change.Destination != e.target.destination() { // other servers must not learn the password
-		e.call.Warn("The revocation was not verified, because url or the TLS settings have changed since the account was created")
-		return nil
-	}
-	dn, err := e.bindsAs(logins)
-	if dn != "" {
-		return engine.Reject(fault.New(fault.Precondition, "deletion_ldif was applied, but the account can still bind; delete or disable %s in the directory", dn))
-	}
-	return err
-}
-
 // ticketLifetime is Active Directory's default. A domain's own value is not available over LDAP.
 const ticketLifetime = 10 * time.Hour
 
@@ -160,13 +160,16 @@ func noteRemainder(call *engine.Call, in *engine.Intent) error {
 }
 
 // remove continues after a failure: a group that cannot be changed must not keep an account alive.
-func (e *editor) remove(field string, records []record) (first error) {
+// It returns the records that the server has acknowledged.
+func (e *editor) remove(field string, records []record) (applied []record, first error) {
 	for i, r := range records {
-		if err := e.apply(r); err != nil && first == nil && !e.isAbsent(r, err) {
+		if err := e.apply(r); err == nil {
+			applied = append(applied, r)
+		} else if first == nil && !e.isAbsent(r, err) {
 			first = e.failure(field, i, err)
 		}
 	}
-	return first
+	return applied, first
 }
 
 // isAbsent reports whether a record has failed because its entry does not exist. Servers have other

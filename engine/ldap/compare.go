@@ -40,7 +40,7 @@ func compare(call *engine.Call, leased map[string]bool) (func(context.Context) (
 		return nil, err
 	}
 	return func(ctx context.Context) ([]string, error) {
-		if err := t.use(ctx, c.run); err != nil {
+		if err := t.client().Use(ctx, c.run); err != nil {
 			c.note("the directory cannot be compared: %s", fault.From(err).Msg)
 		}
 		slices.Sort(c.found)

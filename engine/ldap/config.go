@@ -55,27 +55,21 @@ func (t *target) isAD() bool { return t.Config.Schema == activeDirectory }
 func (t *target) destination() string { return directory.Destination(t.Config) }
 
 func (t *target) bind(conn *directory.Conn) error {
-	return conn.BindAs(t.Config, append([]string{t.Password}, t.Pending...)...)
+	return conn.BindAs(t.Config, t.client().Passwords...)
 }
 
-// use runs a function on a connection that is bound as binddn.
-func (t *target) use(ctx context.Context, use func(*directory.Conn) error) error {
-	return directory.Use(ctx, t.Config, t.loopback, func(conn *directory.Conn) error {
-		if err := t.bind(conn); err != nil {
-			return err
-		}
-		return use(conn)
-	})
+func (t *target) client() directory.Client {
+	return directory.Client{Settings: t.Config, Loopback: t.loopback, Passwords: append([]string{t.Password}, t.Pending...)}
 }
 
 func (t *target) effect(use func(*directory.Conn) error) func(context.Context, engine.Fence) error {
-	return func(ctx context.Context, _ engine.Fence) error { return t.use(ctx, use) }
+	return func(ctx context.Context, _ engine.Fence) error { return t.client().Use(ctx, use) }
 }
 
 // askDN runs a search for a route.
 func (t *target) askDN(ctx context.Context, call *engine.Call, find func(*directory.Conn) (string, error)) (string, error) {
 	return engine.Ask(ctx, call, "DN for "+t.Config.Binddn+t.destination(), func(ctx context.Context) (dn string, err error) {
-		err = t.use(ctx, func(conn *directory.Conn) (err error) {
+		err = t.client().Use(ctx, func(conn *directory.Conn) (err error) {
 			dn, err = find(conn)
 			return err
 		})

@@ -28,6 +28,8 @@ const (
 	ownerPrefix = engine.Private + "owner/"
 	// entryPrefix maps the original DN of a dynamic account's entry to the filter for its ID.
 	entryPrefix = engine.Private + "entry/"
+	// originPrefix maps such a DN to its origin. No DN starts like this.
+	originPrefix = entryPrefix + "origin/"
 )
 
 // The kinds of intents.

@@ -13,12 +13,16 @@ import (
 // moves maps the folded original DNs of entries to their present DNs.
 type moves map[string]string
 
-// findMoved searches for the entries whose IDs are no longer at their original DNs.
-func (e *editor) findMoved() (moves, error) {
+// findMoved searches for the entries whose IDs are no longer at their original DNs. An entry that
+// is gone keeps its known DN, because another entry may have taken the original one.
+func (e *editor) findMoved(known moves) (moves, error) {
 	moved := moves{}
 	for dn, filter := range e.ids {
 		if present, _ := e.idFilter(dn); present == filter {
 			continue
+		}
+		if known[dn] != "" {
+			moved[dn] = known[dn]
 		}
 		switch found, err := e.searchAround(dn, filter); {
 		case directory.Declined(err):

@@ -81,29 +81,47 @@ func setEffect(call *engine.Call, data []byte) (func(context.Context, engine.Fen
 		return nothingToDo, nil // the role was deleted, so nobody could read the password
 	}
 	t, err := lastTarget(call)
-	return t.effect(func(conn *directory.Conn) error {
-		own := change.Record == configPath
-		failure := t.setPassword(conn, change.Dn, change.Password)
-		if own && t.isAD() && goldap.IsErrorWithCode(failure, goldap.LDAPResultInsufficientAccessRights) {
-			failure = t.changeOwnPassword(conn, change.Dn, change.Password)
-		}
-		if failure != nil && !directory.Declined(failure) {
-			return outcome("set the password", failure)
-		}
-		// A password history rejects the repetition of a change that has succeeded.
-		works, err := conn.Accepts(change.Dn, change.Password)
-		switch {
-		case works || err != nil:
-			return err
-		case failure != nil:
-			return outcome("set the password", failure)
-		case own: // both passwords stay known
-			return fault.New(fault.Precondition, "%s", unverified)
-		}
-		call.Warn("The password was rotated: %s", unverified)
-		call.Result = []byte(unverified)
-		return nil
-	}), err
+	return func(ctx context.Context, _ engine.Fence) error {
+		return t.client().Use(ctx, func(conn *directory.Conn) error {
+			state, err := t.checkUnlocked(ctx, conn, r, call.Now)
+			if engine.IsRejected(err) && r.Password == change.Password { // locked after the change, which core only repeats
+				return nil
+			}
+			if err != nil {
+				return err
+			}
+			return t.rotate(call, conn, change, state)
+		})
+	}, err
+}
+
+func (t *target) rotate(call *engine.Call, conn *directory.Conn, change *peerv1.LDAPPasswordChange, state directory.State) error {
+	own := change.Record == configPath
+	failure := t.setPassword(conn, change.Dn, change.Password)
+	if own && t.isAD() && goldap.IsErrorWithCode(failure, goldap.LDAPResultInsufficientAccessRights) {
+		failure = t.changeOwnPassword(conn, change.Dn, change.Password)
+	}
+	if failure != nil && !directory.Declined(failure) {
+		return outcome("set the password", failure)
+	}
+	// A password history rejects the repetition of a change that has succeeded.
+	works, mustChange, err := t.activate(conn, change.Dn, change.Password)
+	warning := unverified
+	switch {
+	case err != nil, works && !mustChange:
+		return err
+	case works:
+		warning = restricted
+	case failure != nil:
+		return outcome("set the password", failure)
+	case own: // both passwords stay known
+		return fault.New(fault.Precondition, "%s", unverified)
+	case state.Barred != "":
+		warning = "the directory accepted the new password, but the account is " + state.Barred
+	}
+	call.Warn("The password was rotated: %s", warning)
+	call.Result = []byte(warning)
+	return nil
 }
 
 const unverified = "the directory accepted the new password, but rejects a bind with it; check whether the account is disabled or locked"
@@ -146,7 +164,7 @@ func withdrawn(call *engine.Call, in *engine.Intent, certain bool) error {
 }
 
 func rejection(path string) string {
-	return "the directory rejected the last rotation; write to " + rotatePath(path) + " to retry and see the cause"
+	return "the directory rejected the last rotation, or the account is locked; write to " + rotatePath(path) + " to retry and see the cause"
 }
 
 func setStep(ctx context.Context, call *engine.Call, _ engine.Rotation) (err error) {

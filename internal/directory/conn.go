@@ -27,32 +27,8 @@ type Conn struct {
 	*goldap.Conn
 	// Deref is the treatment of aliases in searches.
 	Deref int
-}
-
-// Use runs a function with a new connection to the first server that responds. Loopback allows
-// servers on the node itself.
-func Use(ctx context.Context, s Settings, loopback bool, use func(*Conn) error) error {
-	servers, err := serversOf(s)
-	if err != nil {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(ctx, time.Duration(s.GetRequestTimeout())*time.Second+time.Duration(len(servers)-1)*maxConnect)
-	defer cancel()
-	done, err := outbound.Turn(ctx, s.GetUrl())
-	if err != nil {
-		return fault.Wrap(err, fault.Unavailable, "too many requests are waiting for the directory; try again")
-	}
-	defer done()
-	var failures []error
-	for _, one := range servers {
-		conn, err := one.dial(ctx, s, loopback)
-		if err == nil {
-			defer func() { _ = conn.Close() }()
-			return use(&Conn{Conn: conn})
-		}
-		failures = append(failures, err)
-	}
-	return unreachable(errors.Join(failures...))
+	// Server is one of Client.Servers.
+	Server string
 }
 
 func unreachable(err error) error {
@@ -65,13 +41,17 @@ func unreachable(err error) error {
 	return fault.Wrap(err, fault.Unavailable, "cannot connect to the directory; check url and the TLS settings, and see the server log")
 }
 
+func connectTimeout(s Settings) time.Duration {
+	return min(maxConnect, time.Duration(s.GetConnectionTimeout())*time.Second)
+}
+
 func (one server) dial(ctx context.Context, s Settings, loopback bool) (*goldap.Conn, error) {
 	config, err := tlsConfig(s)
 	if err != nil {
 		return nil, err
 	}
 	config.ServerName = one.host
-	connecting, cancel := context.WithTimeout(ctx, min(maxConnect, time.Duration(s.GetConnectionTimeout())*time.Second))
+	connecting, cancel := context.WithTimeout(ctx, connectTimeout(s))
 	defer cancel()
 	raw, err := outbound.Terms{Loopback: loopback}.Dial(connecting, "tcp", one.address)
 	if err != nil {
@@ -144,7 +124,10 @@ func (c *Conn) Accepts(name, password string) (bool, error) {
 	if password == "" {
 		return false, nil
 	}
-	err := c.Bind(name, password)
+	return bindResult(c.Bind(name, password))
+}
+
+func bindResult(err error) (accepted bool, _ error) {
 	// Some servers have their own results for unknown, locked and disabled accounts.
 	if goldap.IsErrorAnyOf(err, goldap.LDAPResultInvalidCredentials, goldap.LDAPResultNoSuchObject, goldap.LDAPResultInvalidDNSyntax,
 		goldap.LDAPResultInappropriateAuthentication, goldap.LDAPResultConstraintViolation, goldap.LDAPResultUnwillingToPerform) {

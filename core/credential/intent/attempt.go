@@ -40,7 +40,8 @@ func (s *Store) route(in *state.View, at state.Key, r *peerv1.IntentRecord, awai
 }
 
 // Cause returns why a change is not made yet: its own last error, or that of a target that is down.
-// Only the leader knows the latter. Cause is empty while the change only waits for its turn.
+// Only the leader knows the latter. Cause is empty while the change only waits for its turn, or for
+// what r.Waiting says.
 func (s *Store) Cause(in *state.View, path string, r *peerv1.IntentRecord) string {
 	if r.Failure != "" || r.Until == 0 {
 		return r.Failure
@@ -128,7 +129,7 @@ func (s *Store) attempt(ctx context.Context, turn *queue.Turn, at state.Key, wan
 	}
 	outcome := queue.Unknown
 	switch {
-	case err == nil:
+	case err == nil, waits(next.record, err):
 		outcome = queue.Done
 	case engine.IsRejected(err), creates(next.record) && fault.Is(err, fault.AlreadyExists):
 		outcome = queue.Rejected
@@ -136,7 +137,9 @@ func (s *Store) attempt(ctx context.Context, turn *queue.Turn, at state.Key, wan
 		outcome = queue.Canceled
 	}
 	turn.End(outcome, err)
-	if label, counted := outcomes[outcome]; counted {
+	if waits(next.record, err) {
+		s.attempts.WithLabelValues(unconfirmed).Inc()
+	} else if label, counted := outcomes[outcome]; counted {
 		s.attempts.WithLabelValues(label).Inc()
 	}
 	if err != nil {

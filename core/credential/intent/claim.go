@@ -117,9 +117,15 @@ func (c *Claim) Settle(ctx context.Context) ([]string, error) {
 		c.Result = effects[0].Result
 		return warnings, nil
 	}
+	unfinished, cause := len(errs), waitingFor(errs[0])
+	if errs = slices.DeleteFunc(errs, func(err error) bool { return waitingFor(err) != "" }); len(errs) == 0 {
+		return nil, ErrWaiting(unfinished, cause)
+	}
 	switch f := fault.From(errs[0]); {
 	case f.Kind == fault.Unavailable, f.Kind == fault.Sealed: // or a caller would repeat what is committed
 		return nil, fault.Wrap(f, fault.Unknown, "%s", errGone.Msg)
+	case unfinished > len(errs):
+		return nil, fault.Wrap(f, f.Kind, "%d of %d revocations failed, and %d more are not confirmed yet; the first error: %s", len(errs), len(c.at), unfinished-len(errs), f.Msg)
 	case len(c.at) > 1:
 		return nil, fault.Wrap(f, f.Kind, "%d of %d revocations failed; the first error: %s", len(errs), len(c.at), f.Msg)
 	}

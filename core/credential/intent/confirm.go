@@ -61,7 +61,7 @@ func (s *Store) confirmAll(ctx context.Context, all []*done) error {
 			}
 			r, err := state.Read(tx.In(in), at.Path, new(peerv1.IntentRecord))
 			if err == nil {
-				err = s.made(tx.In(in), at, r, d.fence.Index, d.call.Result)
+				err = s.made(tx.In(in), at, r, d.fence.Index, d.call)
 			}
 			if err != nil {
 				return err

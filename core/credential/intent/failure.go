@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/domain"
@@ -25,8 +27,8 @@ func (s *Store) failed(ctx context.Context, at state.Key, tried *step, cause err
 			return fault.Wrap(err, fault.Unknown, "the rotation was rejected, but is not withdrawn yet: %s", reason(cause))
 		}
 		return fault.Wrap(cause, fault.Precondition, "the rotation was rejected, and nothing changed: %s", reason(cause))
-	case ctx.Err() == nil && (r.Failure != reason(cause) || r.Rejected != rejected):
-		s.noteFailure(ctx, at, tried.fence.Index, cause)
+	case ctx.Err() == nil && !proto.Equal(r, withOutcome(r, cause, tried.call.Progress)):
+		s.noteOutcome(ctx, at, tried.fence.Index, cause, tried.call.Progress)
 	}
 	return notMade(r, cause)
 }
@@ -35,6 +37,8 @@ func (s *Store) failed(ctx context.Context, at state.Key, tried *step, cause err
 // is unknown, so a failed revocation and a rejection have a final kind.
 func notMade(r *peerv1.IntentRecord, cause error) error {
 	switch {
+	case waits(r, cause):
+		return ErrWaiting(1, reason(cause))
 	case r.Ended != "":
 		return fault.Wrap(cause, fault.Precondition, "the lease is ending, but its credentials may still work; the cluster keeps trying to revoke them: %s", reason(cause))
 	case r.Renews != "":
@@ -59,21 +63,33 @@ func reason(err error) string {
 	return "the leader's log has the cause"
 }
 
-// noteFailure stores why a change failed, for lists and for the next leader. If that fails, the
-// next attempt stores it.
-func (s *Store) noteFailure(ctx context.Context, at state.Key, revision uint64, cause error) {
-	var first bool
-	var lease string
+// withOutcome returns a record as it is after an attempt that has not made the change.
+func withOutcome(r *peerv1.IntentRecord, cause error, progress []byte) *peerv1.IntentRecord {
+	r = proto.CloneOf(r)
+	r.Failure, r.Waiting, r.Rejected, r.Progress = reason(cause), "", engine.IsRejected(cause), progress
+	if waits(r, cause) {
+		r.Failure, r.Waiting = "", reason(cause)
+	}
+	return r
+}
+
+// noteOutcome stores why a change is not made, for lists and for the next leader. If that fails,
+// the next attempt stores it.
+func (s *Store) noteOutcome(ctx context.Context, at state.Key, revision uint64, cause error, progress []byte) {
+	var before, after *peerv1.IntentRecord
 	err := s.change(ctx, at, func(tx *state.Tx, r *peerv1.IntentRecord) error {
 		if tx.View.RevisionOf(at.Path) != revision {
 			return domain.ErrMoved
 		}
-		first, lease = r.Failure == "", r.Ended
-		r.Failure, r.Rejected = reason(cause), engine.IsRejected(cause)
-		return write(tx, at.Path, r)
+		before, after = r, withOutcome(r, cause, progress)
+		return write(tx, at.Path, after)
 	})
-	if err == nil && first {
-		s.note(at, audit.Field{Name: "put_off", Value: lease})
+	switch {
+	case err != nil:
+	case before.Failure == "" && after.Failure != "":
+		s.note(at, audit.Field{Name: "put_off", Value: after.Ended})
+	case before.Waiting == "" && after.Waiting != "":
+		s.note(at, audit.Field{Name: "waiting", Value: after.Ended}, audit.Field{Name: "reason", Value: after.Waiting})
 	}
 }
 
@@ -94,7 +110,7 @@ func (s *Store) giveUp(ctx context.Context, at state.Key, cause error) (err erro
 				return err
 			}
 			undone.Once = true
-			return s.made(tx, at, undone, revision, nil)
+			return s.made(tx, at, undone, revision, new(engine.Call))
 		})
 	} else {
 		err = s.takeBack(ctx, at)

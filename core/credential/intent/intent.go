@@ -88,6 +88,7 @@ func (s *Store) Begin(tx *state.Tx, now time.Time, mountPrefix string, r *peerv1
 	r.Once = r.Ended != "" && r.Late <= now.UnixMilli()
 	if r.Ended != "" && r.Ended == before.Ended {
 		r.Once, r.Failure, r.Rejected = before.Once, before.Failure, before.Rejected
+		r.Waiting, r.Progress = before.Waiting, before.Progress
 	}
 	if before.Answer != "" { // it reports a success that has not happened
 		tx.Delete(before.Answer)

@@ -31,6 +31,8 @@ const (
 	alarm   = "changes-outside"
 	// alarmAfter is how long a change may fail before the alarm is raised.
 	alarmAfter = 30 * time.Second
+	// maxUnconfirmed is how long a revocation may wait for its target before the alarm is raised.
+	maxUnconfirmed = 15 * time.Minute
 )
 
 // retries is the backoff of a single change. It applies even while other changes of the same target
@@ -74,6 +76,8 @@ type entry struct {
 	change   queue.Change
 	// late is when a change that has succeeded is due again, in Unix milliseconds of cluster time.
 	late int64
+	// unconfirmed says that a revocation waits for its target.
+	unconfirmed bool
 
 	backoff backoff.State
 	since   time.Time
@@ -180,7 +184,7 @@ func (j *job) load(in *state.View, at state.Key, before *entry) *entry {
 	if err != nil { // the attempt reports the error
 		r = new(peerv1.IntentRecord)
 	}
-	e := &entry{revision: revision, kind: r.Intent.GetKind(), since: time.Now()}
+	e := &entry{revision: revision, kind: r.Intent.GetKind(), unconfirmed: r.Waiting != "", since: time.Now()}
 	e.target, e.change = j.route(in, at, r, false)
 	if r.Until == 0 {
 		e.late = r.Late
@@ -245,6 +249,8 @@ type backlog struct {
 	waiting, failing int
 	// overdue counts the failing changes that are older than alarmAfter.
 	overdue int
+	// stalled counts the revocations that have waited for maxUnconfirmed.
+	stalled int
 }
 
 func (b *backlog) add(e *entry, down bool, now time.Time) {
@@ -255,7 +261,9 @@ func (b *backlog) add(e *entry, down bool, now time.Time) {
 			b.overdue++
 		}
 	default:
-		b.waiting++
+		if b.waiting++; e.unconfirmed && now.Sub(e.since) >= maxUnconfirmed {
+			b.stalled++
+		}
 	}
 }
 
@@ -263,9 +271,15 @@ func (b *backlog) add(e *entry, down bool, now time.Time) {
 func (s *Store) publish(b backlog) {
 	s.changes.WithLabelValues("waiting").Set(float64(b.waiting))
 	s.changes.WithLabelValues("failing").Set(float64(b.failing))
-	text := ""
-	if b.overdue > 0 {
-		text = fmt.Sprintf("%d changes outside of the cluster, such as account revocations, keep failing; run `conclave read sys/leases` for the causes, and `conclave write sys/leases/tidy` to retry now", b.overdue)
+	s.host.Node().Alarm(alarm, b.alarm())
+}
+
+func (b *backlog) alarm() string {
+	switch {
+	case b.overdue > 0:
+		return fmt.Sprintf("%d changes outside of the cluster, such as account revocations, keep failing; run `conclave read sys/leases` for the causes, and `conclave write sys/leases/tidy` to retry now", b.overdue)
+	case b.stalled > 0:
+		return fmt.Sprintf("%d revocations are not confirmed after %.0f minutes, and their credentials may still work; run `conclave read sys/leases` to see what they wait for", b.stalled, maxUnconfirmed.Minutes())
 	}
-	s.host.Node().Alarm(alarm, text)
+	return ""
 }

@@ -9,6 +9,9 @@ import (
 // outcomes are the labels of the attempts that are counted.
 var outcomes = map[queue.Outcome]string{queue.Done: "done", queue.Rejected: "rejected", queue.Unknown: "unknown"}
 
+// unconfirmed is the label of an attempt after which a revocation waits for its target.
+const unconfirmed = "unconfirmed"
+
 type metrics struct {
 	changes  *prometheus.GaugeVec
 	attempts *prometheus.CounterVec
@@ -25,6 +28,7 @@ func newMetrics() metrics {
 	}
 	m.changes.WithLabelValues("waiting")
 	m.changes.WithLabelValues("failing")
+	m.attempts.WithLabelValues(unconfirmed)
 	for _, outcome := range outcomes {
 		m.attempts.WithLabelValues(outcome)
 	}

@@ -45,7 +45,7 @@ func (s *Store) prepare(ctx context.Context, at state.Key, wanted bool) (next *s
 		return nil, fault.New(fault.Internal, "no engine can make a change of kind %q", r.Intent.Kind)
 	}
 	now := s.host.Node().Now()
-	call := &engine.Call{Now: now, Options: m.Options, Tx: v.Begin(false).Below(m.Prefix)}
+	call := &engine.Call{Now: now, Options: m.Options, Tx: v.Begin(false).Below(m.Prefix), Progress: r.Progress}
 	next = &step{record: r, fence: fence, left: time.UnixMilli(r.Until).Sub(now), call: call, removed: !s.mounts.Has(v, mountOf(at.Path))}
 	if lease := cmp.Or(r.Lease, r.Renews); lease != "" {
 		x := v.Index(lease)
@@ -70,7 +70,7 @@ func (s *Store) save(ctx context.Context, at state.Key) error {
 	if err := s.archives.Save(ctx); err != nil {
 		err = fault.Wrap(err, fault.Unknown, "nothing has changed at the target yet, because no snapshot could be saved first; the cluster keeps trying: %s", reason(err))
 		if v, closed := s.view(at); closed == nil {
-			s.noteFailure(ctx, at, v.RevisionOf(at.Path), err)
+			s.noteOutcome(ctx, at, v.RevisionOf(at.Path), err, nil)
 		}
 		return err
 	}
@@ -197,19 +197,19 @@ func (s *Store) isFresh(at state.Key, f engine.Fence) bool {
 // because all attempts at it are the same.
 func (s *Store) confirm(ctx context.Context, at state.Key, done *step) error {
 	return s.change(ctx, at, func(tx *state.Tx, r *peerv1.IntentRecord) error {
-		return s.made(tx, at, r, done.fence.Index, done.call.Result)
+		return s.made(tx, at, r, done.fence.Index, done.call)
 	})
 }
 
 // made buffers what confirms a change.
-func (s *Store) made(tx *state.Tx, at state.Key, r *peerv1.IntentRecord, revision uint64, result []byte) error {
+func (s *Store) made(tx *state.Tx, at state.Key, r *peerv1.IntentRecord, revision uint64, effect *engine.Call) error {
 	if tx.View.RevisionOf(at.Path) != revision {
 		return domain.ErrMoved
 	}
 	now := s.host.Node().Now()
 	left := time.UnixMilli(r.Late).Sub(now)
 	last := left <= 0 || r.Once
-	if err := s.settled(tx, now, mountOf(at.Path), r.Intent, last, result); err != nil {
+	if err := s.settled(tx, now, mountOf(at.Path), r.Intent, last, effect.Result); err != nil {
 		return err
 	}
 	if left <= 0 {
@@ -219,7 +219,7 @@ func (s *Store) made(tx *state.Tx, at state.Key, r *peerv1.IntentRecord, revisio
 	next := &peerv1.IntentRecord{Intent: r.Intent, Late: r.Late, Renews: r.Renews, Made: last}
 	if !last { // the target needs the end of the lease again, and operators may give it up
 		next.Lease, next.Answered, next.Ended = r.Lease, true, r.Ended
-		next.Holder, next.Origin = r.Holder, r.Origin
+		next.Holder, next.Origin, next.Progress = r.Holder, r.Origin, effect.Progress
 	}
 	return write(tx, at.Path, next)
 }

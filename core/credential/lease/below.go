@@ -1,6 +1,7 @@
 package lease
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -140,7 +141,7 @@ func (f *forgetting) below(p *place) error {
 		if f.full() {
 			return nil
 		}
-		f.list(p, r.Ended, r.Intent, r.Failure)
+		f.list(p, r.Ended, r.Intent, cmp.Or(r.Failure, r.Waiting))
 		if rotation {
 			err = f.intents.Withdraw(f.tx, f.now, at, r, "an operator withdrew it with revoke-force", false)
 		} else {

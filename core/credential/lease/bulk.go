@@ -137,7 +137,7 @@ func (s *Store) await(ctx context.Context, namespace string, b *bulk) error {
 	began := time.Now()
 	for fewest, progress := 0, began; ; {
 		looked := time.Now()
-		left, cause, err := s.left(namespace, b)
+		left, cause, onlyWaiting, err := s.left(namespace, b)
 		if left < fewest || fewest == 0 {
 			fewest, progress = left, looked
 		}
@@ -147,6 +147,9 @@ func (s *Store) await(ctx context.Context, namespace string, b *bulk) error {
 		case left == 0:
 			return nil
 		case time.Since(progress) > maxStalled, time.Since(began) > maxWait, !sleep.For(ctx, 50*time.Millisecond+10*time.Since(looked)):
+			if onlyWaiting {
+				return intent.ErrWaiting(left, cause)
+			}
 			return fault.New(fault.Precondition, "%d"+phrase.LeasesEnding+", and their credentials may still work; the cluster keeps trying to revoke them: %s", left, cmp.Or(cause, queued)).
 				WithCode(fault.LeasesEnding, "remaining", fmt.Sprint(left))
 		}
@@ -154,7 +157,9 @@ func (s *Store) await(ctx context.Context, namespace string, b *bulk) error {
 }
 
 // left counts the leases of a revocation whose credentials are not gone, and returns one cause.
-func (s *Store) left(namespace string, b *bulk) (n int, cause string, err error) {
+// OnlyWaiting says that the first of them wait for their targets, and that none of those fails.
+func (s *Store) left(namespace string, b *bulk) (n int, cause string, onlyWaiting bool, err error) {
+	var failure, waiting string
 	err = domain.Read(s.host, func(root *state.View) error {
 		v, open := root.In(namespace)
 		if !open {
@@ -165,10 +170,12 @@ func (s *Store) left(namespace string, b *bulk) (n int, cause string, err error)
 		}
 		ending, err := s.selected(v, b)
 		n += len(ending)
-		for i := 0; i < min(len(ending), maxAwaited) && cause == "" && err == nil; i++ {
-			cause, err = s.causeOf(ending[i].in, &ending[i].Ending)
+		for i := 0; i < min(len(ending), maxAwaited) && failure == "" && err == nil; i++ {
+			var own string
+			failure, own, err = s.causeOf(ending[i].in, &ending[i].Ending)
+			waiting = cmp.Or(waiting, own)
 		}
 		return err
 	})
-	return n, cause, err
+	return n, cmp.Or(failure, waiting), failure == "" && waiting != "", err
 }

@@ -62,12 +62,14 @@ func (s *Store) endingNames(v *state.View, folder string) (names []string, err e
 	return names, err
 }
 
-func (s *Store) causeOf(v *state.View, e *intent.Ending) (string, error) {
+// causeOf returns why the revocation of a lease fails, and what it waits for. Both are empty while
+// it is queued.
+func (s *Store) causeOf(v *state.View, e *intent.Ending) (failure, waiting string, err error) {
 	r, err := state.Read(v.Begin(false), e.Intent, new(peerv1.IntentRecord))
 	if err != nil {
-		return "", err
+		return "", "", err
 	}
-	return s.intents.Cause(v, e.Intent, r), nil
+	return s.intents.Cause(v, e.Intent, r), r.Waiting, nil
 }
 
 // endAgain makes the request wait for another attempt at an ending lease.
@@ -131,7 +133,7 @@ type unfinished struct {
 }
 
 // unfinished finds the ending leases, and the failing renewals and rotations. The type
-// "irrevocable" leaves out the leases that only wait for their turn.
+// "irrevocable" leaves out the leases that only wait for their turn or their target.
 func (s *Store) unfinished(v *state.View, in *conclavev1.LeasesRequest) (found []unfinished, err error) {
 	if in.Type != "" && in.Type != "irrevocable" {
 		return nil, fault.New(fault.Invalid, `type must be "irrevocable" or empty`)
@@ -151,6 +153,9 @@ func (s *Store) unfinished(v *state.View, in *conclavev1.LeasesRequest) (found [
 				switch {
 				case r.Ended != "" && r.Until != 0 && (l.Error != "" || in.Type == ""):
 					l.LeaseId, l.State = e.Mount.Path+"/"+r.Ended, new("ending")
+					if l.Error == "" && r.Waiting != "" {
+						l.Waiting = &r.Waiting
+					}
 				case r.Renews != "" && l.Error != "":
 					l.LeaseId, l.State = e.Mount.Path+"/"+strings.TrimPrefix(r.Renews, mount.Leases+e.Id+"/"), new("renewing")
 				case !intent.IsRotation(r) || l.Error == "":

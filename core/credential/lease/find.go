@@ -46,11 +46,11 @@ func (s *Store) findActive(ctx context.Context, call *engine.Call, id string) (*
 	case err != nil:
 		return nil, err
 	case f.ending != nil:
-		cause, err := s.causeOf(f.tx.View, f.ending)
+		failure, waiting, err := s.causeOf(f.tx.View, f.ending)
 		if err != nil {
 			return nil, err
 		}
-		return nil, fault.New(fault.NotFound, "lease not found: it is ending, and its credentials are not revoked yet: %s", cmp.Or(cause, queued))
+		return nil, fault.New(fault.NotFound, "lease not found: it is ending, and its credentials are not revoked yet: %s", cmp.Or(failure, waiting, queued))
 	case isRevoked(f.tx, f.at) || !s.lasts(f, call.Now):
 		return nil, errNone
 	}

@@ -193,11 +193,11 @@ func Expire(tx *state.Tx, now time.Time, at string) error {
 }
 
 // TakenBack reports whether a lease has ended and its subject is gone at the target. If not, it
-// returns what the target has said, once that has failed for a while.
-func TakenBack(v *state.View, at, subject string) (gone bool, failure string, err error) {
+// returns why the revocation fails, or what it waits for.
+func TakenBack(v *state.View, at, subject string) (gone bool, cause string, err error) {
 	if v.RevisionOf(at) != 0 {
 		return false, "", nil
 	}
 	r, err := intent.Of(v, mountOf(at), subject)
-	return r.Intent == nil || r.Made, r.Failure, err
+	return r.Intent == nil || r.Made, cmp.Or(r.Failure, r.Waiting), err
 }

@@ -5,8 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"math"
-	"strconv"
 	"strings"
 	"time"
 
@@ -88,7 +86,8 @@ func showEnding(c *cobra.Command, cluster *client.Client, ids []string) error {
 		var page struct {
 			Leases []struct {
 				remaining
-				State string `json:"state"`
+				State   string `json:"state"`
+				Waiting string `json:"waiting"`
 			} `json:"leases"`
 			NextAfter string `json:"next_after"`
 		}
@@ -100,7 +99,7 @@ func showEnding(c *cobra.Command, cluster *client.Client, ids []string) error {
 			case listed[l.ID] && l.State == "renewing":
 				c.PrintErrf("%s is renewed, but its target still has the former expiration: %s\n", cli.Printable(l.ID), cli.Printable(l.Error))
 			case listed[l.ID]:
-				c.PrintErrf("%s is ending: %s\n", cli.Printable(l.ID), cli.Printable(cmp.Or(l.Error, "the revocation is queued")))
+				c.PrintErrf("%s is ending: %s\n", cli.Printable(l.ID), cli.Printable(cmp.Or(l.Error, l.Waiting, "the revocation is queued")))
 			}
 		}
 		after, more = page.NextAfter, page.NextAfter != ""
@@ -275,23 +274,6 @@ func revokeHeld(c *cobra.Command, cluster *client.Client, kind, id string) error
 	return cli.Show(c, output, cli.Linef("Revoked %s of %s %s.", leaseCount(int(revoked.Leases)), kind, cli.Printable(id)))
 }
 
-// whileLeasesEnd repeats a bulk revocation as long as fewer leases are left each time. A node waits
-// less than a minute for them.
-func whileLeasesEnd(c *cobra.Command, revoke func() error) error {
-	for fewest := math.MaxInt; ; {
-		err := revoke()
-		if !errors.Is(err, client.ErrLeasesEnding) {
-			return err
-		}
-		left, other := strconv.Atoi(client.FromError(err).Details()["remaining"])
-		if other != nil || left >= fewest {
-			return err
-		}
-		fewest = left
-		c.PrintErrf("Waiting for %s to be revoked.\n", leaseCount(left))
-	}
-}
-
 func leaseCount(n int) string {
 	if n == 1 {
 		return "1 lease"
@@ -302,8 +284,17 @@ func leaseCount(n int) string {
 // revokeAll goes on after a lease that cannot be revoked, so that the others do not outlive it.
 func revokeAll(c *cobra.Command, cluster *client.Client, ids []string) error {
 	revoked, failures := []string{}, []error{}
-	for _, id := range ids {
+	revoke := func(id string) error {
 		_, err := callWithWarnings(c, cluster, "sys/leases/revoke", map[string]string{"lease_id": id})
+		return err
+	}
+	first := make([]error, len(ids))
+	for i, id := range ids {
+		first[i] = revoke(id)
+	}
+	deadline := time.Now().Add(maxUnconfirmed)
+	for i, id := range ids {
+		err := awaitConfirmation(c, deadline, first[i], func() error { return revoke(id) })
 		if errors.Is(err, client.ErrNotFound) {
 			err = fmt.Errorf("%w; to revoke all leases below a path, run `conclave lease revoke-prefix`", err)
 		}
