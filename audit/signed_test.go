@@ -240,6 +240,11 @@ func TestExportOfAllNodes(t *testing.T) {
 	if bad := firstFinding(t, trust, s.logs[0].dir, s.logs[1].dir, export(first, others)); bad != nil {
 		t.Errorf("with the nodes' own logs: %v", bad)
 	}
+	for nodes, passes := range map[string]bool{"": false, "n1": true, "n1 n2": false, "typo": false} {
+		if bad := firstFinding(t, Trust{Keys: s.keys, Nodes: strings.Fields(nodes)}, export(first, nil)); (bad == nil) != passes {
+			t.Errorf("an export of n1, with the nodes %q selected: %v", nodes, bad)
+		}
+	}
 	changed := func(line string) []string { return slices.Replace(slices.Clone(first), 20, 21, line) }
 	altered := strings.Replace(first[20], `"time":"2`, `"time":"3`, 1)
 	for want, lines := range map[string][]string{

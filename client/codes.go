@@ -33,7 +33,7 @@ const (
 	// ErrLabelsMissing means that the mount requires labels, a comma-separated list. See
 	// MissingLabels.
 	ErrLabelsMissing = Code(fault.LabelsMissing)
-	// ErrLeasesEnding means that a bulk revocation continues, with remaining leases left.
+	// ErrLeasesEnding means that a revocation continues, with remaining leases left.
 	ErrLeasesEnding = Code(fault.LeasesEnding)
 	// ErrNoRoute means that no mount or endpoint serves path.
 	ErrNoRoute = Code(fault.NoRoute)

@@ -13,6 +13,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/audit/format"
 	"github.com/conclave-secrets/conclave/core/auditlog/checkpoint"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/operate/authority"
@@ -189,7 +190,8 @@ func (f InitConfig) writeConfigured(tx *state.Tx, now time.Time) (applied []stri
 
 // note writes an audit event of the node's own.
 func (c *Core) note(what string, fields ...audit.Field) error {
-	p, err := c.cfg.Audit.Append(trail.Redact(&audit.Record{Kind: audit.Event, Time: time.Now(), ID: state.NewID(), Path: "sys/" + what, Decision: "allowed", Fields: fields}))
+	r := &audit.Record{Kind: audit.Event, Time: time.Now(), ID: state.NewID(), Path: "sys/" + what, Decision: "allowed", Fields: fields}
+	p, err := c.cfg.Audit.Append(trail.Redact(format.Rated(r)))
 	if err == nil {
 		err = c.cfg.Audit.Synced(context.Background(), p) // what has happened is on record, also at the end of a term
 	}

@@ -8,16 +8,19 @@ import (
 
 const ecsVersion = "9.4.0"
 
+var ecsSeverities = [...]int64{Info: 21, Warning: 47, High: 73}
+
 var ecsTypes = map[string]string{"create": "creation", "read": "access", "list": "access", "update": "change", "patch": "change", "delete": "deletion"}
 
 // appendECS gives an event in the Elastic Common Schema.
 func appendECS(b []byte, e *Event) []byte {
-	r, o := e.Record, object(append(b, '{'))
+	r, o := withActor(e.Record), object(append(b, '{'))
 	o.time("@timestamp", r.Time)
 	o.object("ecs", func() { o.text("version", ecsVersion) })
 	o.object("event", func() {
 		o.text("id", e.UID)
 		o.text("kind", "event")
+		o.number("severity", ecsSeverities[SeverityOf(r)])
 		o.text("dataset", "conclave.audit")
 		o.text("action", action(r))
 		o.ecsCategory(r)

@@ -69,29 +69,6 @@ func (f *Format) Omits(r *audit.Record) bool {
 // IsRead reports whether a record is about a request that changes nothing.
 func IsRead(r *audit.Record) bool { return r.Verb == "read" || r.Verb == "list" || r.Verb == "scan" }
 
-// Outcome is "success", "failure" or "unknown".
-func Outcome(r *audit.Record) string {
-	switch {
-	case r.Kind == audit.Request, r.Kind == audit.RelayUnknown, r.Error == "unknown":
-		return "unknown"
-	case r.Error != "":
-		return "failure"
-	}
-	return "success"
-}
-
-// IsWarning reports whether an event is a denial, or says that a sink lost or will lose records.
-func IsWarning(r *audit.Record) bool {
-	if r.Kind != audit.Event {
-		return r.Decision == "denied"
-	}
-	switch strings.TrimPrefix(r.Path, "sys/audit/") {
-	case "gap", "rejected", "sink/changed", "sink/removed", "sink/failing", "sink/incomplete":
-		return true
-	}
-	return false
-}
-
 // operation names what was done as Vault does.
 func operation(r *audit.Record) string {
 	switch {
@@ -196,6 +173,8 @@ func appendNative(b []byte, e *Event) []byte {
 	o.text("cluster", e.Cluster)
 	o.text("node", e.Node)
 	o.text("event_id", e.UID)
+	o.text("outcome", Outcome(e.Record))
+	o.text("severity", SeverityOf(e.Record).String())
 	o.flag("truncated", e.Truncated)
 	return append(o, '}')
 }

@@ -2,6 +2,7 @@ package format_test
 
 import (
 	"encoding/json"
+	"fmt"
 	"maps"
 	"regexp"
 	"slices"
@@ -77,6 +78,9 @@ func TestMappings(t *testing.T) {
 	intent.Kind = audit.Request
 	login := audit.Record{Kind: audit.Response, Verb: "write", Path: "auth/up/login/eve", Mount: "auth/up/", Decision: "denied", Error: "unauthenticated"}
 	job := audit.Record{Kind: audit.Event, Path: "sys/jobs/leases"}
+	failed := audit.Record{Kind: audit.Event, Path: "sys/rotation/failed"}
+	waiting := audit.Record{Kind: audit.Event, Path: "sys/jobs/intents", Fields: []audit.Field{{Name: "waiting", Value: "creds/a/1"}}}
+	burst := *format.Rated(&audit.Record{Kind: audit.Event, Path: "sys/detections/denials", Fields: []audit.Field{{Name: "caller", Value: "eve"}, {Name: "remote", Value: "192.0.2.7:1"}}})
 	for _, c := range []struct {
 		format *format.Format
 		record audit.Record
@@ -93,6 +97,14 @@ func TestMappings(t *testing.T) {
 		{format.ECS, write, `{"event.duration": 2500000, "event.sequence": 7, "event.type": ["creation", "allowed"], "conclave.fields": "{\"x\":\"1,2\"}"}`},
 		{format.ECS, login, `{"event.category": ["authentication"], "event.outcome": "failure", "user.name": "eve"}`},
 		{format.CEF, denied, `{"src": "192.0.2.7", "spt": "4711", "act": "create", "outcome": "failure", "cs3": "a,b", "rt": "1800000000123"}`},
+		{format.CEF, failed, `{"outcome": "failure", "suser": "conclave"}`},
+		{format.OCSF, failed, `{"status_id": 2, "severity_id": 3, "actor.user.name": null}`},
+		{format.OCSF, waiting, `{"status_id": 0, "severity_id": 1}`},
+		{format.OCSF, burst, `{"status_id": 2, "severity_id": 4, "actor.user.name": "eve", "src_endpoint.ip": "192.0.2.7"}`},
+		{format.ECS, burst, `{"event.outcome": "failure", "event.severity": 73, "user.name": "eve", "source.ip": "192.0.2.7"}`},
+		{format.CEF, burst, `{"outcome": "failure", "suser": "eve", "src": "192.0.2.7"}`},
+		{format.Vault, burst, `{"error": "sys/detections/denials", "conclave.severity": "high", "auth.display_name": "eve", "request.remote_address": "192.0.2.7"}`},
+		{format.Native, burst, `{"fields.outcome": "failure", "fields.severity": "high", "fields.caller": "eve"}`},
 		{format.Native, job, `{"event_id": "c1:n1:7:sum", "n": null, "sum": null}`},
 	} {
 		var want map[string]json.RawMessage
@@ -127,9 +139,26 @@ func FuzzTextIsNoEventOrField(f *testing.F) {
 		}
 		for _, f := range format.All {
 			got, want := slices.Sorted(maps.Keys(fieldsOf(t, f, with(text)))), slices.Sorted(maps.Keys(fieldsOf(t, f, with(""))))
+			got = slices.DeleteFunc(got, func(key string) bool { return strings.HasPrefix(key, "cn2") }) // CEF marks long text as truncated
 			if !slices.Equal(got, want) {
 				t.Errorf("%s with %q has the fields %q, want %q", f.Name, text, got, want)
 			}
 		}
 	})
+}
+
+func TestCEFValuesFitTheDictionary(t *testing.T) {
+	t.Parallel()
+	long := strings.Repeat("ä", 2500)
+	for _, n := range []int{1, 300} {
+		r := audit.Record{Kind: audit.Event, Path: long, Fields: []audit.Field{{Name: "sequence", Value: "7"}}}
+		for i := range n {
+			r.Fields = append(r.Fields, audit.Field{Name: fmt.Sprint("f", i), Value: long})
+		}
+		got := fieldsOf(t, format.CEF, event(r))
+		message := got["msg"].(string)
+		if len(message) > 1023 || !json.Valid([]byte(message)) || !strings.Contains(message, `"sequence":"7"`) || len(got["request"].(string)) > 1023 || got["cn2"] != "1" {
+			t.Errorf("with %d long fields: %v", n, got)
+		}
+	}
 }

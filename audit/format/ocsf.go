@@ -37,7 +37,7 @@ func ocsfActivityOf(r *audit.Record) ocsfActivity {
 
 // appendOCSF gives an Authentication event for a login, and otherwise an API Activity event.
 func appendOCSF(b []byte, e *Event) []byte {
-	r, o, a := e.Record, object(append(b, '{')), ocsfActivityOf(e.Record)
+	r, o, a := withActor(e.Record), object(append(b, '{')), ocsfActivityOf(e.Record)
 	o.number("time", r.Time.UnixMilli())
 	o.number("category_uid", a.class/1000)
 	o.number("class_uid", a.class)
@@ -45,11 +45,7 @@ func appendOCSF(b []byte, e *Event) []byte {
 	o.number("activity_id", a.id)
 	o.text("activity_name", a.name)
 	o.number("type_uid", a.class*100+a.id)
-	if IsWarning(r) {
-		o.number("severity_id", 3)
-	} else {
-		o.number("severity_id", 1)
-	}
+	o.number("severity_id", ocsfSeverities[SeverityOf(r)])
 	o.number("status_id", ocsfStatus[Outcome(r)])
 	o.text("status_code", r.Error)
 	o.text("status_detail", reason(r))
@@ -79,35 +75,39 @@ func appendOCSF(b []byte, e *Event) []byte {
 		})
 		o.object("service", func() { o.text("name", r.Mount) })
 	} else {
-		o.ocsfRequest(e)
+		o.ocsfRequest(r)
 	}
 	o.object("unmapped", func() { o.details(e) })
 	return append(o, '}')
 }
 
+var ocsfSeverities = [...]int64{Info: 1, Warning: 3, High: 4}
+
 var ocsfStatus = map[string]int64{"unknown": 0, "success": 1, "failure": 2}
 
-func (o *object) ocsfRequest(e *Event) {
+func (o *object) ocsfRequest(r *audit.Record) {
 	o.object("actor", func() {
-		if e.Kind == audit.Event {
-			o.text("app_name", "conclave")
+		if r.Kind == audit.Event {
+			o.text("app_name", self)
+		}
+		if r.Identity.Kind == self {
 			return
 		}
 		o.object("user", func() {
-			o.text("name", cmp.Or(e.Identity.Name, e.Identity.Kind, "anonymous"))
-			o.text("uid", e.Identity.ID)
+			o.text("name", cmp.Or(r.Identity.Name, r.Identity.Kind, "anonymous"))
+			o.text("uid", r.Identity.ID)
 		})
 	})
 	o.object("api", func() {
-		o.text("operation", cmp.Or(action(e.Record), "unknown"))
-		o.object("request", func() { o.text("uid", e.ID) })
-		o.object("service", func() { o.text("name", e.MountType) })
+		o.text("operation", cmp.Or(action(r), "unknown"))
+		o.object("request", func() { o.text("uid", r.ID) })
+		o.object("service", func() { o.text("name", r.MountType) })
 	})
-	if e.Path != "" {
+	if r.Path != "" {
 		*o = append(*o, `,"resources":[{`...)
-		o.text("name", e.Path)
-		o.text("type", e.MountType)
-		o.text("namespace", e.Namespace)
+		o.text("name", r.Path)
+		o.text("type", r.MountType)
+		o.text("namespace", r.Namespace)
 		*o = append(*o, "}]"...)
 	}
 }

@@ -7,10 +7,9 @@ import (
 	"github.com/conclave-secrets/conclave/audit"
 )
 
-// appendVault follows the audit entries of Vault 2.0.1. An event of the cluster is a response
-// without a caller.
+// appendVault follows the audit entries of Vault 2.0.1. An event of the cluster is a response.
 func appendVault(b []byte, e *Event) []byte {
-	r, o := e.Record, object(append(b, '{'))
+	r, o := withActor(e.Record), object(append(b, '{'))
 	o.time("time", r.Time)
 	if r.Kind == audit.Request {
 		o.text("type", "request")
@@ -44,6 +43,8 @@ func appendVault(b []byte, e *Event) []byte {
 		o.text("node", e.Node)
 		o.text("kind", r.Kind.String())
 		o.text("error", r.Error)
+		o.text("outcome", Outcome(r))
+		o.text("severity", SeverityOf(r).String())
 		o.flag("truncated", e.Truncated)
 	})
 	return append(o, '}')
@@ -55,6 +56,8 @@ func vaultError(r *audit.Record) string {
 	switch {
 	case r.Kind == audit.RelayUnknown:
 		return "the outcome is unknown"
+	case r.Kind == audit.Event && Outcome(r) == "failure":
+		return cmp.Or(r.Error, action(r))
 	case isLogin(r) && r.Kind == audit.Request:
 		return ""
 	case isLogin(r) && r.Error == "unauthenticated":

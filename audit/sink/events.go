@@ -60,7 +60,7 @@ func (s *Sink) add(b *batch, e *format.Event) {
 		b.bodies = s.format.Append(b.bodies[:start], e)
 	}
 	body := b.bodies[start:len(b.bodies):len(b.bodies)]
-	b.messages = append(b.messages, message{id: e.UID, time: e.Time, kind: e.Kind, warning: format.IsWarning(e.Record), body: body, n: e.N})
+	b.messages = append(b.messages, message{id: e.UID, time: e.Time, kind: e.Kind, severity: format.SeverityOf(e.Record), body: body, n: e.N})
 }
 
 // shorten returns a record whose free text has at most so many bytes in each value, and whose lists

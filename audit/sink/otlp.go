@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/conclave-secrets/conclave/audit/format"
 )
 
 // otlp posts an ExportLogsServiceRequest of OpenTelemetry as protobuf over HTTP. The numbers are
@@ -59,7 +61,10 @@ func appendAttribute(b []byte, field protowire.Number, key, value string) []byte
 
 func appendLogRecord(b []byte, m *message, now time.Time) []byte {
 	severity, name := uint64(9), "INFO"
-	if m.warning {
+	switch m.severity {
+	case format.High:
+		severity, name = 17, "ERROR"
+	case format.Warning:
 		severity, name = 13, "WARN"
 	}
 	b = protowire.AppendFixed64(protowire.AppendTag(b, 1, protowire.Fixed64Type), uint64(m.time.UnixNano())) // time_unix_nano

@@ -26,7 +26,10 @@ const (
 	// Window is how many bytes of events a stream sends again after a break. It exceeds the socket
 	// buffers of both sides: ours is sendBuffer, and Linux gives a receiver up to 6 MiB.
 	Window = 8 << 20
-	// confirmEvery bounds how long a quiet stream holds its cursor back.
+	// confirmIdle is shorter than the idle timeout of a load balancer, which would count as a
+	// break.
+	confirmIdle = 3 * time.Second
+	// confirmEvery bounds how long a slow stream holds its cursor back.
 	confirmEvery = 10 * time.Minute
 	// A stream is failing after so many breaks, until it has had none for a while.
 	failingBreaks = 3
@@ -68,6 +71,9 @@ type Shipper struct {
 	lastBreak time.Time
 	// reset says that the receiver reset the connection at the last attempt to confirm.
 	reset bool
+	// staysOpen says that closing the idle connection has failed. Some receivers never close in
+	// order, so that is not tried again until the receiver itself closes a connection.
+	staysOpen bool
 
 	mu       sync.Mutex
 	progress Progress
@@ -169,9 +175,7 @@ func (s *Shipper) step(ctx context.Context, b *batch) (done bool, err error) {
 	}
 	c, isStream := s.sink.transport.(stream)
 	if done = s.log.Position() >= s.limit() || !more && !s.log.Live(); len(s.window) > 0 && isStream {
-		if err = c.broken(); err == nil && (done || time.Since(s.unconfirmed) > confirmEvery) {
-			err = s.confirm(ctx, c)
-		}
+		err = s.checkWindow(ctx, c, done)
 	}
 	if err != nil || done || more {
 		return done && err == nil, err
@@ -269,6 +273,22 @@ func (s *Shipper) remember(sent sentBatch) {
 			return
 		}
 	}
+}
+
+// checkWindow returns an error if the window must be repeated, and confirms it when that is due.
+func (s *Shipper) checkWindow(ctx context.Context, c stream, done bool) error {
+	err := c.broken()
+	switch {
+	case err != nil:
+		s.staysOpen = false
+	case done, time.Since(s.unconfirmed) > confirmEvery:
+		err = s.confirm(ctx, c)
+	case !s.staysOpen && time.Since(s.Progress().LastDelivery) > confirmIdle:
+		s.reset = false // Two crashes of the receiver must not count as a confirmation.
+		err = s.confirm(ctx, c)
+		s.staysOpen, s.reset = err != nil, false
+	}
+	return err
 }
 
 func (s *Shipper) confirm(ctx context.Context, c stream) error {

@@ -147,6 +147,35 @@ func TestEveryReceiverGetsTheLogInOrderAfterItHungAndDied(t *testing.T) {
 	}
 }
 
+func TestIdleStreamIsNotRepeated(t *testing.T) {
+	t.Parallel()
+	l, r := newLog(t, 0), sinktest.Start(t, "socket")
+	l.fill(3)
+	s, finish := l.ship(r.Settings)
+	awaitProgress(t, s, func(p Progress) bool { return p.Safe == l.SyncedTo() })
+	r.Kill()
+	r.Resume()
+	l.fill(3)
+	if finish(); !slices.Equal(r.Events(), l.lines()) {
+		t.Errorf("got %d events for %d lines", len(r.Events()), len(l.lines()))
+	}
+}
+
+func TestBusySplunkGetsEachBatchOnce(t *testing.T) {
+	t.Parallel()
+	r := sinktest.Start(t, "splunk")
+	s, err := Open(r.Settings, Scope{Trusted: true}, Source{Node: "n1"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	for range 3 { // the receiver uses each code in turn
+		if _, err := s.deliver(t.Context(), []message{{id: "1", time: time.Now(), body: []byte("{}")}}); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
 func TestWindowOfAStreamIsBounded(t *testing.T) {
 	t.Parallel()
 	s := &Shipper{sink: &Sink{transport: new(socket)}}

@@ -31,11 +31,11 @@ type Source struct{ Cluster, Node, Version string }
 
 // message is an event in a sink's format.
 type message struct {
-	id      string
-	time    time.Time
-	kind    audit.Kind
-	warning bool
-	body    []byte
+	id       string
+	time     time.Time
+	kind     audit.Kind
+	severity format.Severity
+	body     []byte
 	// n is the record's sequence number, or -1.
 	n int64
 }

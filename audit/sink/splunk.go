@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -49,6 +50,9 @@ func openSplunk(s *Sink, scope Scope) (transport, error) {
 	return t, nil
 }
 
+// hecAccepted are the status codes of an accepted batch. With 24 and 25, a queue is nearly full.
+var hecAccepted = []int{0, 24, 25}
+
 // hecCodes explains the status codes that an operator can act on.
 var hecCodes = map[int]string{
 	1: "the token is disabled", 4: "the token is invalid", 7: "the token may not write to the index",
@@ -71,7 +75,7 @@ func (t *splunk) send(ctx context.Context, batch []message) (receipt, error) {
 	switch {
 	case err != nil:
 		return receipt{}, err
-	case response.Code == nil || *response.Code != 0:
+	case response.Code == nil || !slices.Contains(hecAccepted, *response.Code):
 		return receipt{}, errors.New("the response is not a success of Splunk's HTTP Event Collector; check the address")
 	case t.ack && response.AckID == nil:
 		return receipt{}, errors.New(hecCodes[14])

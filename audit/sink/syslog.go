@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/audit/format"
 )
 
 const (
@@ -59,12 +60,9 @@ func openSyslog(s *Sink, scope Scope) (transport, error) {
 	return &datagrams{syslog: l, dial: dial}, err
 }
 
-func (l syslog) priority(m *message) int {
-	if m.warning {
-		return l.facility*8 + 4
-	}
-	return l.facility*8 + 6
-}
+var syslogSeverities = [...]int{format.Info: 6, format.Warning: 4, format.High: 3}
+
+func (l syslog) priority(m *message) int { return l.facility*8 + syslogSeverities[m.severity] }
 
 // appendHeader follows RFC 5424. The kind of the record is the MSGID.
 func (l syslog) appendHeader(b []byte, m *message) []byte {

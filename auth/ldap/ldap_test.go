@@ -188,6 +188,13 @@ func renewal(w *world) {
 	after("token", func() { w.Succeeds(engine.Delete, "auth/ldap/accounts/"+w.name, nil) })
 	after("deleted, disabled", func() { w.Delete(w.dn) })
 	w.AddUser(w.name, w.password)
+	if !w.AD {
+		for attribute, value := range map[string]string{"pwdEndTime": "202001010000.5+01", "pwdStartTime": "29990101000000Z"} {
+			after("deleted, disabled", func() { w.Set(w.dn, attribute, value) })
+			w.rejects(wrong, w.name, w.password)
+			w.Set(w.dn, attribute)
+		}
+	}
 	after("deleted, disabled", func() { w.Disable(w.dn) })
 	w.rejects(wrong, w.name, w.password)
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/audit/format"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/internal/inject"
@@ -119,10 +120,10 @@ func (a *Anonymous) count(now time.Time, event string) (records []*audit.Record)
 }
 
 func counted(now time.Time, event, origin string, n int) *audit.Record {
-	return &audit.Record{
+	return format.Rated(&audit.Record{
 		Kind: audit.Event, Time: now, ID: state.NewID(), Remote: origin, Path: event,
 		Fields: []audit.Field{{Name: "count", Value: strconv.Itoa(n)}},
-	}
+	})
 }
 
 // Tell writes the counts to the log, as events with the given path.

@@ -9,6 +9,7 @@ import (
 	"context"
 	"encoding/binary"
 	"math/rand/v2"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -34,6 +35,8 @@ type Mount struct {
 	seeds    atomic.Uint64
 	cache    cache
 	meter    meter
+	// progress has the engine.Call.Progress of each subject.
+	progress sync.Map
 }
 
 // New mounts an engine over an empty state, at the time 2030-01-01.

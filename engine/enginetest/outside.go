@@ -45,11 +45,15 @@ func (m *Mount) changeUntil(in *engine.Intent, expires time.Time) error {
 func (m *Mount) attempt(in *engine.Intent, expires time.Time) (warnings []string, err error) {
 	for last := range 2 {
 		call := m.effectCall(expires)
+		if noted, ok := m.progress.Load(in.Subject); ok {
+			call.Progress = noted.([]byte)
+		}
 		apply, err := m.prepare(call, in)
 		if err != nil {
 			return nil, err
 		}
-		if err := apply(context.Background(), engine.Fence{Epoch: 1, Index: m.attempts.Add(1), Term: 1}); err != nil {
+		err = apply(context.Background(), engine.Fence{Epoch: 1, Index: m.attempts.Add(1), Term: 1})
+		if m.progress.Store(in.Subject, call.Progress); err != nil {
 			return nil, err
 		}
 		if err := m.settled(in, call.Result, last == 1); err != nil {
@@ -59,6 +63,7 @@ func (m *Mount) attempt(in *engine.Intent, expires time.Time) (warnings []string
 			warnings = call.Warnings
 		}
 	}
+	m.progress.Delete(in.Subject)
 	return warnings, nil
 }
 

@@ -59,7 +59,10 @@ func (c *clock) View(ctx context.Context) (*fsm.State, time.Time, error) {
 
 func TestOpenLDAP(t *testing.T) {
 	t.Parallel()
-	run(t, ldaptest.OpenLDAP(t), cases, map[string]func(*world){"hashed passwords": hashedPasswords, "outage": outage, "surviving password": survivingPassword})
+	run(t, ldaptest.OpenLDAP(t), cases, map[string]func(*world){
+		"hashed passwords": hashedPasswords, "outage": outage, "surviving password": survivingPassword,
+		"locked account": lockedAccount, "must change": mustChange, "renamed existing entry": renamedExistingEntry,
+	})
 }
 
 func TestActiveDirectory(t *testing.T) {
@@ -294,6 +297,19 @@ func renamedAccount(w *world) {
 	w.expect("the account is removed, and not the entry that took its DN", !w.Exists(renamed) && w.Exists(dn))
 }
 
+// renamedExistingEntry has a role that only sets the password of an entry.
+func renamedExistingEntry(w *world) {
+	const modify = "dn: cn={{.Username}}," + ldaptest.People + "\nchangetype: modify\n"
+	w.AddUser(fmt.Sprint(w.name, w.Node.Clock.Unix()), w.password)
+	dn, password, lease := w.issue(fields{
+		"username_template": w.name + "{{unix_time}}",
+		"creation_ldif":     modify + "replace: userPassword\nuserPassword: {{.Password}}", "deletion_ldif": modify + "delete: userPassword",
+	})
+	renamed := w.move(dn, "cn=r"+w.name, ldaptest.People)
+	w.Succeeds(write, "sys/leases/revoke", lease)
+	w.expect("the password is revoked", !w.Accepts(renamed, password))
+}
+
 // copiedAccount has a new ID, so only its name and password identify it.
 func copiedAccount(w *world) {
 	dn, password, lease := w.issue(w.DynamicRole())
@@ -302,6 +318,8 @@ func copiedAccount(w *world) {
 	w.AddUserAt(name+","+ldaptest.Groups, "c"+w.name, password)
 	w.FailsWith("can still bind", write, "sys/leases/revoke", lease)
 	w.Delete(name + "," + ldaptest.Groups)
+	w.isWaiting("waiting until", lease)
+	w.clock.ahead.Add(int64(time.Minute))
 	w.Succeeds(write, "sys/leases/revoke", lease)
 }
 

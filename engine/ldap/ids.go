@@ -2,6 +2,7 @@ package ldap
 
 import (
 	"encoding/json"
+	"slices"
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
@@ -33,8 +34,8 @@ func (e *editor) idFilter(dn string) (string, error) {
 	return "", nil
 }
 
-// readIDs makes the IDs and the origin of the added entries the result of a creation, by the paths
-// of their records.
+// readIDs makes the IDs and the origin of the account's entries the result of a creation, by the
+// paths of their records.
 func (e *editor) readIDs(records []record) error {
 	here, err := json.Marshal(origin{e.conn.Server, e.call.Now})
 	if err != nil {
@@ -43,7 +44,7 @@ func (e *editor) readIDs(records []record) error {
 	ids := map[string]string{}
 	for _, r := range records {
 		dn := directory.Fold(r.dn)
-		if r.kind != "add" || e.ids[dn] != "" { // a repeated creation must not lose a renamed entry
+		if r.kind != "add" && !slices.Contains(e.change.Logins, r.dn) || e.ids[dn] != "" { // a repeated creation must not lose a renamed entry
 			continue
 		}
 		ids[originPrefix+dn] = string(here)

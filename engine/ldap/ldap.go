@@ -50,7 +50,7 @@ func Engine() engine.Engine {
 		Settled: settled, Withdrawn: withdrawn, Renewal: renewal, Due: due, Compare: compare, Credentials: inventory(),
 		Records: slices.Concat(
 			engine.Declare(engine.RestoreCredential, configPath, staticPrefix+"*"),
-			engine.Declare(engine.RestoreWithMount, rolePrefix+"*", deletedConfigPath, ownerPrefix+"*", engine.DuePattern, engine.RemainderPattern),
+			engine.Declare(engine.RestoreWithMount, rolePrefix+"*", deletedConfigPath, ownerPrefix+"*", engine.DuePattern, engine.RemainderPattern, engine.AlarmPattern),
 			engine.Declare(engine.RestoreNever, entryPrefix+"*"),
 		),
 	}

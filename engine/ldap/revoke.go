@@ -21,6 +21,8 @@ const (
 	settling = time.Minute
 	// Replication gets graceChecks pauses before the account is deleted on another server directly.
 	graceChecks, gracePause = 10, 100 * time.Millisecond
+	// sweepTimeout limits how long a server that hangs delays the response.
+	sweepTimeout = 5 * time.Second
 )
 
 // progress is the engine.Call.Progress of a revocation.
@@ -69,6 +71,9 @@ func (r *revocation) run(ctx context.Context) error {
 	if err := cmp.Or(err, others); err != nil || r.Acknowledged || len(e.own(r.records)) == 0 {
 		return err
 	}
+	if e.origin.Server != "" {
+		e.call.Warn("No server has the account. If it was moved to where binddn cannot search, it still works")
+	}
 	return engine.Absent(e.call, e.origin.Created, settling, "the directory")
 }
 
@@ -94,6 +99,8 @@ func (r *revocation) revokeFirst(e *editor) error {
 // sweep removes the account from all servers but one, and reports whether any still had it. A
 // server that is down is waited for, because a failure would delay all changes of the mount.
 func (r *revocation) sweep(ctx context.Context, except string) (found bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, sweepTimeout)
+	defer cancel()
 	client := r.account.client()
 	var had atomic.Bool
 	failed := client.UseOthers(ctx, except, func(conn *directory.Conn) error {

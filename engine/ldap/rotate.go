@@ -140,6 +140,7 @@ func promotePassword(call *engine.Call, in *engine.Intent) error {
 	r.Password, r.Destination, r.Pending = change.Password, t.destination(), r.Pending[slices.Index(r.Pending, change.Password)+1:]
 	r.Rotated, r.Rejected, r.Warning = call.Now.Unix(), false, string(call.Result)
 	r.Generation++
+	setAlarm(call.Tx, change.Record, false)
 	if r.Role != nil {
 		schedule(call.Tx, change.Record, r, r.Rotated+int64(r.Role.RotationPeriod))
 	}
@@ -160,11 +161,23 @@ func withdrawn(call *engine.Call, in *engine.Intent, certain bool) error {
 		return nil
 	}
 	r.Pending, r.Rejected = slices.DeleteFunc(r.Pending, func(p string) bool { return p == change.Password }), true
+	setAlarm(call.Tx, change.Record, r.Role != nil)
 	return engine.Store(call.Tx, change.Record, r)
 }
 
 func rejection(path string) string {
 	return "the directory rejected the last rotation, or the account is locked; write to " + rotatePath(path) + " to retry and see the cause"
+}
+
+// setAlarm raises or clears the alarm about the rejected rotation of a static role.
+func setAlarm(tx engine.Tx, path string, raised bool) {
+	alarms := slices.Collect(engine.Alarms(tx))
+	switch i := slices.IndexFunc(alarms, func(a string) bool { return strings.HasPrefix(a, path+": ") }); {
+	case raised && i < 0 && !engine.FormatBelow(tx, 4): // an older leader would never clear it
+		engine.SetAlarms(tx, append(alarms, path+": "+rejection(path)))
+	case !raised && i >= 0:
+		engine.SetAlarms(tx, slices.Delete(alarms, i, i+1))
+	}
 }
 
 func setStep(ctx context.Context, call *engine.Call, _ engine.Rotation) (err error) {

@@ -191,6 +191,7 @@ func deleteStatic(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (
 
 func removeStatic(tx engine.Tx, path string, r *peerv1.LDAPAccountRecord) {
 	schedule(tx, path, r, 0)
+	setAlarm(tx, path, false)
 	tx.Delete(ownerPath(r.Dn))
 	tx.Delete(path)
 }

@@ -28,7 +28,11 @@ func (s *Store) note(e *entry, event string, fields ...audit.Field) error {
 func (s *Store) recordEvents(ctx context.Context, seen *entry) (bool, error) {
 	events := seen.Order.Timeline
 	for i := int(seen.Recorded); i < len(events); i++ {
-		if err := s.note(seen, events[i].Event, audit.Field{Name: "event", Value: strconv.Itoa(i)}, audit.Field{Name: "detail", Value: events[i].Detail}); err != nil {
+		fields := []audit.Field{{Name: "event", Value: strconv.Itoa(i)}, {Name: "detail", Value: events[i].Detail}}
+		if slices.Contains([]string{"proposed", "activated", "withdrawn"}, events[i].Event) {
+			fields = append(fields, audit.Field{Name: "by", Value: seen.said.Proposer})
+		}
+		if err := s.note(seen, events[i].Event, fields...); err != nil {
 			return false, err
 		}
 	}

@@ -19,6 +19,7 @@ import (
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/audit/format"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
@@ -233,7 +234,7 @@ func eventOf(d *peerv1.Detection) *audit.Record {
 		r.Fields = append(r.Fields, audit.Field{Name: "namespace_id", Value: d.NamespaceId})
 	}
 	r.Fields = append(r.Fields, audit.Field{Name: "key", Value: d.Key})
-	return r
+	return format.Rated(r)
 }
 
 // answer is the leader's: it remembers and raises in one transaction.

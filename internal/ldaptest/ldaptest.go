@@ -39,30 +39,48 @@ type Directory struct {
 func Password() string { return "aA1-" + rand.Text() }
 
 // OpenLDAP starts slapd, or skips the test. The server accepts a bind with an empty password.
+// BindDN has manage access to entries whose sn is "managed" or, except for pwdReset, "restricted".
 func OpenLDAP(t testing.TB) *Directory {
 	t.Helper()
-	d := &Directory{t: t, BindDN: "cn=conclave," + Base, BindPassword: Password(), adminDN: "cn=admin," + Base, adminPassword: Password()}
-	server, plainPort := dbtest.Slapd(t, fmt.Sprintf(`suffix %[1]s
-rootdn %[2]s
-rootpw %[3]s
-access to attrs=userPassword by dn.exact=%[4]s =wx by self =wx by * auth
-access to * by dn.exact=%[4]s write by * read
-overlay ppolicy
-ppolicy_default cn=policy,%[1]s
-`, Base, d.adminDN, d.adminPassword, d.BindDN), fmt.Sprintf(`dn: %[1]s
+	d := newOpenLDAP(t)
+	d.start("", baseEntries)
+	d.populate()
+	return d
+}
+
+// Policy is the default password policy of OpenLDAP.
+const Policy = "cn=policy," + Base
+
+const baseEntries = "dn: " + Base + `
 objectClass: domain
 
-dn: cn=policy,%[1]s
+dn: ` + Policy + `
 objectClass: device
 objectClass: pwdPolicy
 pwdAttribute: userPassword
 pwdCheckQuality: 1
 pwdMinLength: 7
 pwdLockout: TRUE
-`, Base))
+`
+
+func newOpenLDAP(t testing.TB) *Directory {
+	return &Directory{t: t, BindDN: "cn=conclave," + Base, BindPassword: Password(), adminDN: "cn=admin," + Base, adminPassword: Password()}
+}
+
+func (d *Directory) start(settings, entries string) {
+	d.t.Helper()
+	server, plainPort := dbtest.Slapd(d.t, fmt.Sprintf(`suffix %[1]s
+rootdn %[2]s
+rootpw %[3]s
+access to filter=(sn=restricted) attrs=pwdReset by * read
+access to filter=(|(sn=managed)(sn=restricted)) by dn.exact=%[4]s manage by * read
+access to attrs=userPassword by dn.exact=%[4]s =wx by self =wx by * auth
+access to * by dn.exact=%[4]s write by * read
+%[5]s
+overlay ppolicy
+ppolicy_default %[6]s
+`, Base, d.adminDN, d.adminPassword, d.BindDN, settings, Policy), entries)
 	d.Process, d.CA, d.URL, d.PlainURL = server, server.CA, "ldaps://"+server.Address(), fmt.Sprintf("ldap://%s:%d", server.Host, plainPort)
-	d.populate()
-	return d
 }
 
 func (d *Directory) populate() {

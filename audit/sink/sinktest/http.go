@@ -77,7 +77,8 @@ func (r *Receiver) collect(body, channel string) (int, string) {
 	}
 	r.acks++
 	r.pending[fmt.Sprint(channel, " ", r.acks)] = events
-	return http.StatusOK, fmt.Sprintf(`{"text":"Success","code":0,"ackId":%d}`, r.acks)
+	code := []int{0, 24, 25}[r.acks%3] // A busy collector accepts events with a warning.
+	return http.StatusOK, fmt.Sprintf(`{"code":%d,"ackId":%d}`, code, r.acks)
 }
 
 func (r *Receiver) acknowledge(body, channel string) (int, string) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/audit/format"
 	"github.com/conclave-secrets/conclave/audit/sink"
 	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/core/state"
@@ -146,7 +147,7 @@ func (s *Store) note(what, name string, fields ...string) audit.Position {
 			r.Fields = append(r.Fields, audit.Field{Name: fields[i], Value: fields[i+1]})
 		}
 	}
-	p, err := s.Log.Append(trail.Redact(r))
+	p, err := s.Log.Append(trail.Redact(format.Rated(r)))
 	if err != nil {
 		s.Host.Logger().Error("cannot write an event about an audit sink", "event", what, "cause", err)
 		return s.Log.SyncedTo()

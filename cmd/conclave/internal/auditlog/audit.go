@@ -35,7 +35,8 @@ rewritten chain. Pass the logs of several nodes together to detect a log whose
 newest checkpoints were removed.
 
 With --key, a FILE can also be an export from a SIEM: the native records of any
-nodes, one per line, in any order.`,
+nodes, one per line, in any order. It must have the records of every node that
+its checkpoints name, unless you select nodes with --node.`,
 		Example: `  conclave audit key > audit.pub
   conclave audit verify --key audit.pub /var/lib/conclave/audit
   conclave audit verify --key audit.pub n1/audit n2/audit n3/audit
@@ -47,14 +48,15 @@ nodes, one per line, in any order.`,
 	}
 	c.Flags().StringVar(&v.key, "key", "", "`file` with the cluster's public keys, from \"conclave audit key\"")
 	c.Flags().StringArrayVar(&v.checkpoints, "checkpoint", nil, "checkpoint `file` that the log must match; repeat it to narrow down a change")
+	c.Flags().StringArrayVar(&v.nodes, "node", nil, "`ID` of a node that an export must contain; repeatable (default: all nodes)")
 	c.Flags().StringVar(&v.signer, "signer", "", "certificate `file` of the node that must have signed the checkpoints")
 	c.Flags().StringVar(&v.save, "save", "", "write a checkpoint to this `file` if verification succeeds")
 	return c
 }
 
 type verification struct {
-	checkpoints       []string
-	key, signer, save string
+	checkpoints, nodes []string
+	key, signer, save  string
 }
 
 func (v *verification) run(c *cobra.Command, paths []string) error {
@@ -86,7 +88,7 @@ func (v *verification) run(c *cobra.Command, paths []string) error {
 		text = append(text, facts)
 	}
 	var data any = reports
-	if len(paths) == 1 && !reports[0].Exported { // the shape depends on the input, not on what is found in it
+	if len(paths) == 1 && len(v.nodes) == 0 && !reports[0].Exported { // the shape depends on the input, not on what is found in it
 		data = reports[0]
 	}
 	return cmp.Or(cli.Show(c, data, text), failed)
@@ -105,6 +107,7 @@ func keepCheckpoint(file string, text []byte) error {
 }
 
 func (v *verification) read() (trust audit.Trust, err error) {
+	trust.Nodes = v.nodes
 	signed, err := v.signedBy()
 	if err != nil {
 		return trust, err
