@@ -11,7 +11,7 @@ const alarmPrefix = Private + "alarm/"
 const AlarmPattern = alarmPrefix + "*"
 
 // SetAlarms replaces the alarms of a mount, which the leader reports with those of the cluster.
-// The engine must have a Due. A message holds no secret, and says what to do.
+// Only Engine.Due may call it. A message holds no secret, and says what to do.
 func SetAlarms(tx Tx, messages []string) {
 	for path := range tx.Scan(alarmPrefix, "") {
 		tx.Delete(path)

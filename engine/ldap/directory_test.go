@@ -43,6 +43,14 @@ type world struct {
 type clock struct {
 	*coretest.Node
 	ahead atomic.Int64
+	// alarmed says that a mount has an alarm.
+	alarmed atomic.Bool
+}
+
+func (c *clock) Alarm(key, text string) {
+	if key == "mounts" {
+		c.alarmed.Store(text != "")
+	}
 }
 
 func (c *clock) wrap(n *coretest.Node) (domain.Node, core.Peers) {

@@ -90,9 +90,7 @@ func lockedElsewhere(w *world, p *ldaptest.Pair) {
 	p.Pause()
 	p.B.Disable(w.dn)
 	w.clock.ahead.Add(int64(61 * time.Minute))
-	w.eventually("the scheduled rotation is rejected", func() bool {
-		return strings.Contains(fmt.Sprint(w.Succeeds(read, "sys/rotation/why/ldap/static-role/app", nil)), "is locked")
-	})
+	w.eventually("the rejected rotation raises an alarm", w.clock.alarmed.Load)
 	p.Resume()
 	p.Await(p.B, p.A)
 	w.expect("the account is locked on both servers", !p.A.Accepts(w.dn, w.current()) && !p.B.Accepts(w.dn, w.current()))

@@ -169,14 +169,15 @@ func rejection(path string) string {
 	return "the directory rejected the last rotation, or the account is locked; write to " + rotatePath(path) + " to retry and see the cause"
 }
 
-// setAlarm raises or clears the alarm about the rejected rotation of a static role.
+// setAlarm raises or clears the alarm about the rejected rotation of a static role. Each role has
+// its own record, because concurrent rotations would overwrite the list of engine.SetAlarms.
 func setAlarm(tx engine.Tx, path string, raised bool) {
-	alarms := slices.Collect(engine.Alarms(tx))
-	switch i := slices.IndexFunc(alarms, func(a string) bool { return strings.HasPrefix(a, path+": ") }); {
-	case raised && i < 0 && !engine.FormatBelow(tx, 4): // an older leader would never clear it
-		engine.SetAlarms(tx, append(alarms, path+": "+rejection(path)))
-	case !raised && i >= 0:
-		engine.SetAlarms(tx, slices.Delete(alarms, i, i+1))
+	switch at := strings.TrimSuffix(engine.AlarmPattern, "*") + path; {
+	case engine.FormatBelow(tx, 4): // an older leader would never clear it
+	case raised:
+		tx.Put(at, &engine.Record{Index: engine.Index{Description: rejection(path)}})
+	default:
+		tx.Delete(at)
 	}
 }
 

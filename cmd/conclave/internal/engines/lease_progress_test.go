@@ -2,6 +2,7 @@ package engines
 
 import (
 	"io"
+	"strings"
 	"testing"
 
 	"github.com/spf13/cobra"
@@ -17,9 +18,10 @@ func TestBulkRevocationContinuesWithProgress(t *testing.T) {
 	t.Parallel()
 	c := new(cobra.Command)
 	c.SetErr(io.Discard)
-	left := func(n string) error {
+	c.SetContext(t.Context())
+	left := func(n string, waiting ...string) error {
 		s, err := status.New(codes.FailedPrecondition, "").WithDetails(&conclavev1.Error{
-			Reason: "precondition", Code: "leases_ending", Details: map[string]string{"remaining": n},
+			Reason: "precondition", Code: "leases_ending", Details: map[string]string{"remaining": n, "waiting": strings.Join(waiting, "")},
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -28,6 +30,7 @@ func TestBulkRevocationContinuesWithProgress(t *testing.T) {
 	}
 	for name, results := range map[string][]error{
 		"progress":      {left("900"), left("400"), nil},
+		"waiting":       {left("1"), left("1", "waiting for a replica"), nil},
 		"no progress":   {left("900"), left("400"), left("400")},
 		"another error": {&client.Error{Reason: client.ErrPrecondition, Message: "the mount is locked"}},
 	} {
