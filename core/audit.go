@@ -117,6 +117,7 @@ func (c *call) auditResponse(ctx context.Context, a *attempt, revision uint64) e
 			if fault.Is(err, fault.Internal) {
 				c.core.cfg.Logger.Error("a request failed", "id", c.request.ID, "cause", fault.Detail(err))
 			}
+			c.logOutage(err)
 		} else if revision > 0 {
 			response.Revision = strconv.FormatUint(revision, 10)
 		}

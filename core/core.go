@@ -12,6 +12,7 @@ package core
 import (
 	"context"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -175,6 +176,9 @@ type Core struct {
 	Replication *replication.Store
 	// JoinRule lets pods join, and retires those that were scaled away.
 	JoinRule *joinrule.Store
+
+	// outageLogged is the period of the last message of logOutage.
+	outageLogged atomic.Int64
 }
 
 // Join gives the core its place in the cluster. It comes before Run and before any request.

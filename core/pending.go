@@ -116,3 +116,14 @@ func (c *call) authenticateOnce(ctx context.Context) error {
 	_, _, err = c.authenticate(ctx, at, now)
 	return cmp.Or(err, c.namespaceErr)
 }
+
+// logOutage logs why an external system is unavailable, which a login does not tell its caller.
+// Anonymous callers can cause it, so a node logs one in ten seconds.
+func (c *call) logOutage(err error) {
+	if c.waited == 0 || !fault.Is(err, fault.Unavailable) || fault.From(err).Err == nil {
+		return
+	}
+	if period := time.Now().Unix() / 10; c.core.outageLogged.Swap(period) != period {
+		c.core.cfg.Logger.Warn("a system that a request needs is unavailable", "id", c.request.ID, "cause", fault.Detail(err))
+	}
+}
