@@ -118,7 +118,8 @@ func TestLeaderIsKilledAfterEachChange(t *testing.T) {
 		defer cancel()
 		leader, killed := cluster.Leader(), new(atomic.Bool)
 		account.Set(iamtest.Behavior{Around: func(performed string, _ url.Values, perform func()) bool {
-			if perform(); performed == action && !killed.Swap(true) {
+			size := len(account.Save()) // a throttled request changes nothing
+			if perform(); performed == action && len(account.Save()) != size && !killed.Swap(true) {
 				leader.Kill()
 				cancel()
 			}
