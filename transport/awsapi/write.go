@@ -261,7 +261,7 @@ func (c *call) deleteSecret(ctx context.Context, in deleteInput) (*deleteOutput,
 		if fault.Is(err, fault.NotFound) { // as in AWS
 			err = nil
 		}
-		return &deleteOutput{r.asGiven(), dateOf(timestamppb.Now())}, err
+		return &deleteOutput{r, dateOf(timestamppb.Now())}, err
 	}
 	request := &conclavev1.StagedDeleteRequest{ArnSuffix: r.suffix, RecoveryWindowSeconds: uint64(days) * uint64(24*time.Hour/time.Second)}
 	secret, err := do[*conclavev1.StagedSecret](ctx, c, c.kv(engine.Delete, "metadata", r.path, request))
