@@ -86,6 +86,7 @@ var variables = []struct {
 	}},
 	{"Import from other stores", "`conclave import` reads the credentials of the source from these variables.\n" +
 		"For AWS, it reads `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` and `AWS_SESSION_TOKEN`.", cli.Facts{
+		{"AWS_PROFILE", "AWS profile for `conclave import aws` and for AWS logins, if no access key is set."},
 		{"AZURE_CLIENT_SECRET", "Client secret for `conclave import azure --client-id`."},
 		{"INFISICAL_CLIENT_SECRET", "Client secret for `conclave import infisical --client-id`."},
 		{"INFISICAL_TOKEN", "Access token for `conclave import infisical`."},
@@ -96,6 +97,7 @@ var variables = []struct {
 		{"NOTIFY_SOCKET", "Socket at which `conclave agent` tells systemd that its files exist."},
 		{"KUBERNETES_SERVICE_HOST", "Host of the Kubernetes API, for the `conclave kubernetes` commands."},
 		{"KUBERNETES_SERVICE_PORT", "Port of the Kubernetes API."},
+		{"GCE_METADATA_HOST", "Host of the metadata service, for a Google Cloud KMS seal."},
 		{"VISUAL", "Editor for `conclave kv edit`."},
 		{"EDITOR", "Editor if `VISUAL` is not set. The default is `vi`."},
 		{"BROWSER", "Browser for `conclave ui` and `conclave login --method oidc`."},

@@ -21,6 +21,7 @@ type SyncStore struct {
 // StartSyncStore starts a store that stops with the test.
 func StartSyncStore(t *testing.T) *SyncStore {
 	s := &SyncStore{Store: destinationtest.AWS(t)}
+	s.Reliable() // its tests cause their own failures
 	s.Intercept(t, func(w http.ResponseWriter, _ *http.Request, forward func()) {
 		if s.Down.Load() {
 			w.WriteHeader(http.StatusBadGateway)
