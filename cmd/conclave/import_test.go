@@ -17,6 +17,7 @@ import (
 func TestImportFromStores(t *testing.T) {
 	t.Parallel()
 	cluster, aws, azure, infisical := clienttest.Start(t, 1), smtest.Start(t), azuretest.Start(t), infisicaltest.Start(t)
+	aws.Reliable() // sync status --wait reports the first failed request
 	aws.Set("app/db", sm.Text(`{"password": "from-aws"}`))
 	aws.Set("rotated", sm.Text("x"), func(s *sm.Secret) { s.RotationEnabled = true })
 	azure.Set("db", "from-azure")
