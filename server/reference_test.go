@@ -61,7 +61,8 @@ func TestConfigurationReference(t *testing.T) {
 	}
 	ast.Inspect(parseGo(t, "config.go"), collect)
 	ast.Inspect(parseGo(t, "kubernetes.go"), collect)
-	ast.Inspect(parseGo(t, "sync.go", "outbound.go"), collect)
+	ast.Inspect(parseGo(t, "sync.go"), collect)
+	ast.Inspect(parseGo(t, "outbound.go"), collect)
 	ast.Inspect(parseGo(t, "initial_snapshots.go"), collect)
 	ast.Inspect(parseGo(t, "audit_sinks.go"), collect)
 	ast.Inspect(parseGo(t, "seals.go"), collect)
