@@ -12,6 +12,7 @@ package core
 import (
 	"context"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -59,6 +60,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/admission"
+	"github.com/conclave-secrets/conclave/internal/outbound"
 )
 
 // Config says what a Core is made of.
@@ -96,6 +98,8 @@ type Config struct {
 	Checkpoints checkpoint.Options
 	// Seals are those of the node's configuration.
 	Seals seals.Config
+	// Network carries the HTTP requests of routes and jobs; nil means direct connections.
+	Network *outbound.Network
 	// Expirations returns those of the node's certificates; nil means none.
 	Expirations func() []*conclavev1.Expiration
 	// ReviewPod verifies the tokens of pods that join; nil means that the node is not in
@@ -172,6 +176,9 @@ type Core struct {
 	Replication *replication.Store
 	// JoinRule lets pods join, and retires those that were scaled away.
 	JoinRule *joinrule.Store
+
+	// outageLogged is the period of the last message of logOutage.
+	outageLogged atomic.Int64
 }
 
 // Join gives the core its place in the cluster. It comes before Run and before any request.

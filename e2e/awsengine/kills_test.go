@@ -84,11 +84,19 @@ type killFunc func(path, input string, check func())
 var interrupted = map[string]func(*stage, killFunc){
 	"issue": func(s *stage, kill killFunc) {
 		kill("aws/creds/user", "", func() {})
+		s.skip(settling)
 		if leases := s.JSON(engine.Read, "sys/leases/count", "")["lease_count"]; leases != float64(len(s.aws.Users())-2) {
 			s.Fatalf("%v leases cover the users %v", leases, s.aws.Users())
 		}
 		s.write("sys/leases/revoke-prefix/aws/creds/user", "")
 		s.hasNoDynamicUsers()
+	},
+	"revoke": func(s *stage, kill killFunc) {
+		c := s.get("creds/user", "")
+		kill("sys/leases/revoke", c.lease, func() {})
+		s.skip(settling)
+		s.write("sys/leases/revoke-prefix/aws/creds/user", "") // if the request was lost
+		s.hasNothingLeft()
 	},
 	"static role": func(s *stage, kill killFunc) {
 		s.write("aws/static-roles/billing", staticRole)

@@ -16,11 +16,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-secrets/conclave/internal/cloud/aws/ambient"
+
 	"github.com/conclave-secrets/conclave/crypto/secret"
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/internal/cloud"
 	"github.com/conclave-secrets/conclave/internal/cloud/aws"
 	"github.com/conclave-secrets/conclave/internal/cloud/azure/azuretest"
+	"github.com/conclave-secrets/conclave/internal/cloud/google/googletest"
 	"github.com/conclave-secrets/conclave/internal/testca"
 	"github.com/conclave-secrets/conclave/internal/testnet"
 	"github.com/conclave-secrets/conclave/internal/testsize"
@@ -169,7 +172,7 @@ func TestAWSKMS(t *testing.T) {
 	post("/moto-api/reset-auth", "text/plain", "0") // from here on it verifies signatures
 
 	working := awskms.Seal{KeyID: "alias/unseal", Region: "eu-west-1", Endpoint: endpoint, CredentialsFile: credentials(element("SecretAccessKey"))}
-	kms := aws.Client{Transport: cloud.Direct(), Credentials: aws.File(working.CredentialsFile), Service: "kms", Target: "TrentService", Region: working.Region, Endpoint: endpoint}
+	kms := aws.Client{Transport: cloud.Direct(), Credentials: ambient.File(working.CredentialsFile), Service: "kms", Target: "TrentService", Region: working.Region, Endpoint: endpoint}
 	newKey := func(aliasAction string) (arn string) {
 		var out struct{ KeyMetadata struct{ Arn, KeyID string } }
 		err := kms.Call(t.Context(), "CreateKey", fields{}, &out)
@@ -212,6 +215,17 @@ func TestAzureKeyVault(t *testing.T) {
 	c.coldStart()
 }
 
+func TestGoogleCloudKMS(t *testing.T) {
+	t.Parallel()
+	google := googletest.Start(t)
+	c := start(t, 1, block("gcpckms", "project", googletest.Project, "region", googletest.Region, "key_ring", googletest.KeyRing,
+		"crypto_key", "unseal", "endpoint", google.URL, "credentials_file", sealtest.File(t, google.Key)))
+	google.Primary.Store(2)
+	c.awaitWorking()
+	google.Disabled.Store(1)
+	c.coldStart()
+}
+
 // The seal and Microsoft's SDK each decrypt what the other has encrypted at the stand-in.
 func TestAzureStandInWithTheSDK(t *testing.T) {
 	testsize.FullOnly(t, "it downloads and builds the SDK")
@@ -219,6 +233,7 @@ func TestAzureStandInWithTheSDK(t *testing.T) {
 	program := filepath.Join(t.TempDir(), "azuresdk")
 	run(t, nil, "", "go", "build", "-C", "azuresdk", "-o", program, ".")
 	azure := azuretest.Start(t)
+	azure.Reliable()
 	disabled, version := azure.Rotate(t, "k"), azure.Rotate(t, "k")
 	azure.Disable("k", disabled)
 	s := azurekeyvault.Seal{

@@ -28,6 +28,8 @@ const (
 	ownerPrefix = engine.Private + "owner/"
 	// entryPrefix maps the original DN of a dynamic account's entry to the filter for its ID.
 	entryPrefix = engine.Private + "entry/"
+	// originPrefix maps such a DN to its origin. No DN starts like this.
+	originPrefix = entryPrefix + "origin/"
 )
 
 // The kinds of intents.
@@ -48,7 +50,7 @@ func Engine() engine.Engine {
 		Settled: settled, Withdrawn: withdrawn, Renewal: renewal, Due: due, Compare: compare, Credentials: inventory(),
 		Records: slices.Concat(
 			engine.Declare(engine.RestoreCredential, configPath, staticPrefix+"*"),
-			engine.Declare(engine.RestoreWithMount, rolePrefix+"*", deletedConfigPath, ownerPrefix+"*", engine.DuePattern, engine.RemainderPattern),
+			engine.Declare(engine.RestoreWithMount, rolePrefix+"*", deletedConfigPath, ownerPrefix+"*", engine.DuePattern, engine.RemainderPattern, engine.AlarmPattern),
 			engine.Declare(engine.RestoreNever, entryPrefix+"*"),
 		),
 	}

@@ -2,11 +2,12 @@ package kv
 
 import (
 	"cmp"
-	"context"
 	"net/http"
 	"os"
 	"path"
 	"strings"
+
+	"github.com/conclave-secrets/conclave/internal/cloud/aws/ambient"
 
 	"github.com/spf13/cobra"
 
@@ -41,8 +42,8 @@ func importAWSCommand() *cobra.Command {
 		Long: `Import the current values, descriptions and tags of the secrets in one region.
 
 The credentials come from AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and
-AWS_SESSION_TOKEN, or from --role-arn and --token-file. They need the
-permissions ListSecrets and GetSecretValue.`,
+AWS_SESSION_TOKEN, from AWS_PROFILE, or from --role-arn and --token-file. They
+need the permissions ListSecrets and GetSecretValue.`,
 		Example: `  conclave import aws secret --region eu-central-1 --dry-run
   conclave import aws secret --region eu-central-1 --prefix prod/ --env prod`,
 	}
@@ -61,7 +62,10 @@ permissions ListSecrets and GetSecretValue.`,
 			return nil, cli.Usagef("use --role-arn and --token-file together")
 		}
 		endpoint, sts := cmp.Or(*endpoint, aws.Endpoint("secretsmanager", *region)), cmp.Or(*sts, aws.Endpoint("sts", *region))
-		keys := aws.Environment(os.Getenv)
+		keys := aws.Cached(ambient.Process{Getenv: os.Getenv}.Environment)
+		if os.Getenv("AWS_PROFILE") != "" {
+			keys = aws.Cached(ambient.Default(*region))
+		}
 		if *role != "" {
 			keys = aws.Cached(aws.WebIdentity(transport, sts, *role, *tokenFile))
 		}
@@ -88,14 +92,14 @@ needs the role Key Vault Secrets User.`,
 	tokenFile := flags.String("token-file", "", "`file` with a federated token for the application")
 	flags.StringVar(&app.Tenant, "tenant-id", "", "directory `ID` of the application")
 	flags.StringVar(&app.ClientID, "client-id", "", "client `ID` of the application")
-	flags.StringVar(&app.Authority, "login-url", "https://login.microsoftonline.com", "`URL` of Microsoft Entra ID")
+	flags.StringVar(&app.Authority, "login-url", azure.PublicAuthority, "`URL` of Microsoft Entra ID")
 	return importing(c, func(transport http.RoundTripper) (*cloudimport.Source, error) {
 		if err := cmp.Or(checkURL("url", *address), checkURL("login-url", app.Authority)); err != nil {
 			return nil, err
 		}
 		app.Transport = transport
 		tokens, err := azureTokens(c, app, *tokenFile)
-		vault := &azure.Vault{Transport: transport, Tokens: azure.Cached(tokens), URL: strings.TrimRight(*address, "/")}
+		vault := &azure.Vault{Transport: transport, Tokens: tokens, URL: strings.TrimRight(*address, "/")}
 		return cloudimport.Azure(vault, *prefix), err
 	})
 }
@@ -104,7 +108,7 @@ func azureTokens(c *cobra.Command, app azure.Application, tokenFile string) (azu
 	switch {
 	case app.ClientID+app.Tenant+tokenFile == "":
 		token, err := credential(c, "", "Access token")
-		return func(context.Context, string) (string, error) { return token, nil }, err
+		return azure.Token(token), err
 	case app.ClientID == "" || app.Tenant == "":
 		return nil, cli.Usagef("an application needs both --tenant-id and --client-id")
 	case tokenFile != "":
