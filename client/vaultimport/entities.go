@@ -117,6 +117,9 @@ func (i *importer) reconcileCopy(ctx context.Context, it item) (outcome, error) 
 func (i *importer) refreshEntity(ctx context.Context, path string, theirs *entity, doubt string) (*entity, error) {
 	r := i.ledger.get(entityFolder + "/" + theirs.ID)
 	if _, untouched, err := i.sinceImport(ctx, r, nil); !untouched || doubt != "" {
+		if err == nil && !untouched && owned(r) {
+			err = i.checkChangedEntity(ctx, r, theirs)
+		}
 		return nil, err
 	}
 	ours, wanted := new(entity), *theirs

@@ -41,6 +41,6 @@ func (i *importer) requiredLabels(ctx context.Context, path string, theirs, ours
 	if i.ledger == nil || len(required) == 0 {
 		return required
 	}
-	i.remark(path, "items from Vault are unlabeled, and new ones need %s: `conclave inventory --format csv` shows what each item lacks", strings.Join(required, ", "))
+	i.remark(path, "items from Vault are unlabeled, and new ones need %s: if Vault clients create items here, run `conclave mount labels %s --require ''`", strings.Join(required, ", "), path)
 	return nil
 }

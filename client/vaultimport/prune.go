@@ -134,8 +134,11 @@ func (i *importer) retire(ctx context.Context, r *record) error {
 	switch {
 	case err != nil:
 		return err
+	case !untouched && !i.abandoning && grantsAccess(r):
+		i.blockingConflict(r, removedButChanged)
+		return nil
 	case !untouched:
-		i.left(nameOf(r), "%s, but somebody else may have written or changed it here: delete it unless you need it", why)
+		i.left(nameOf(r), "%s, but %s: delete it unless you need it", why, whyNotOurs(r))
 		return nil
 	case !i.Prune:
 		i.left(nameOf(r), "%s: run the import with --prune", why)

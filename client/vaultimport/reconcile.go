@@ -90,6 +90,7 @@ func (i *importer) reconcile(ctx context.Context, it item) (became outcome, err 
 	}
 	resumed := owned(r) && r.Pending && (it.opaque || it.additive)
 	untouched = untouched || resumed || it.proven && i.ledger != nil && !owned(r) && (it.opaque || it.additive || it.change != nil)
+	untouched = untouched || it.equal && owned(r) // only a password can differ
 	c := cmp.Or(it.change, &change{what: "it has changed at the source", update: true})
 	switch {
 	case it.opaque && sameSource && !resumed:
@@ -103,6 +104,8 @@ func (i *importer) reconcile(ctx context.Context, it item) (became outcome, err 
 		return made, nil
 	case it.additive, resumed:
 		return i.apply(ctx, it, r, made)
+	case !untouched && !sameSource && mustBeCurrent(r):
+		i.blockingConflict(r, changedOnBothSides)
 	case !untouched && it.change != nil:
 		i.left(name, "%s", cmp.Or(it.conflict, c.what+", but somebody else wrote or changed it here, so it is left unchanged"))
 	case !untouched, sameSource && it.change == nil:

@@ -35,20 +35,28 @@ func (i *importer) begin(ctx context.Context) error {
 	return nil
 }
 
-func (i *importer) openLedger(ctx context.Context) error {
+func (i *importer) ledgerName() string {
 	source := i.sourceID
 	if namespace := strings.Trim(i.from.Namespace, "/"); namespace != "" {
 		source += "-" + digest(namespace)[:12]
 	}
-	l, err := loadLedger(ctx, i.to, source)
+	return source
+}
+
+func (i *importer) openLedger(ctx context.Context) error {
+	l, err := loadLedger(ctx, i.to, i.ledgerName())
 	if err != nil {
+		return err
+	}
+	if err := l.call(ctx, "read", "", nil, i.status); err != nil && !errors.Is(err, client.ErrNotFound) {
+		return err
+	}
+	if err := i.announceHolds(ctx, l); err != nil {
 		return err
 	}
 	if !i.DryRun {
 		err = l.call(ctx, "write", "/begin", &conclavev1.ImportBeginRequest{Address: i.from.origin(), SnapshotTime: i.snapshotTime}, i.status)
 		l.run = i.status.Run
-	} else if err = l.call(ctx, "read", "", nil, i.status); errors.Is(err, client.ErrNotFound) {
-		err = nil
 	}
 	if err == nil {
 		i.ledger = l

@@ -53,6 +53,45 @@ func (i *importer) receives(path string) bool {
 	return i.mounts[path].Type != "" || m != nil && m.stays == "" && len(i.Mounts) == 0
 }
 
+// announceHolds warns of the holds that also stop the cluster's own clients.
+func (i *importer) announceHolds(ctx context.Context, l *ledger) error {
+	if i.Snapshot == nil || i.status.CutOver != 0 {
+		return nil
+	}
+	if len(i.Mounts) == 0 {
+		if err := i.ourMethods(ctx); err != nil {
+			return err
+		}
+	}
+	var paths []string
+	for _, m := range i.Snapshot.sortedMounts() {
+		rehearsed := i.status.Rehearsal && (owned(l.get("sys/"+m.Path)) || owned(l.get("sys/mounts/"+m.Path)))
+		if i.inScope(m.Path) && i.mergesInto(m) && !rehearsed && !slices.Contains(i.status.Held, m.Path) {
+			paths = append(paths, m.Path)
+			i.remark(m.Path, "the cluster already has it, and a hold also stops its own logins, issuing and rotations until `conclave import cutover` or `conclave import abandon`")
+		}
+	}
+	if paths == nil || i.DryRun || i.ConfirmHold == nil {
+		return nil
+	}
+	return i.ConfirmHold(paths)
+}
+
+// mergesInto reports whether the cluster has a mount that would receive a snapshot's material.
+func (i *importer) mergesInto(m *vaultsnapshot.Mount) bool {
+	name, isMethod := strings.CutPrefix(m.Path, "auth/")
+	switch ours := i.here[name+"/"]; {
+	case slices.Contains([]string{"kv", "generic", "system", "identity", "cubbyhole", "token"}, m.Type): // these are never on hold
+		return false
+	case !isMethod:
+		return i.ourMounts[name+"/"].Type == m.Type
+	case m.Type == "approle" || m.Type == "userpass":
+		return ours != nil && ours.Config.ImportedFrom != ""
+	default:
+		return ours != nil && ours.Type == m.Type
+	}
+}
+
 // holdMount must precede anything that a mount gets from the snapshot.
 func (i *importer) holdMount(ctx context.Context, mount string) error {
 	if _, done := i.held.Load(mount); done || i.DryRun {
@@ -139,6 +178,11 @@ func (i *importer) accountForEntries() {
 	}
 	if c.TokensWithoutRole > 0 {
 		i.remark("auth/token", "tokens of deleted users and roles (%d) are not imported, although Vault accepts them until they expire", c.TokensWithoutRole)
+	}
+	for _, m := range c.Mounts {
+		if m.CertificatesWithoutIssuer > 0 && i.inScope(m.Path) {
+			i.remark(m.Path, "certificates of deleted issuers (%d) are not imported, nor are their revocations", m.CertificatesWithoutIssuer)
+		}
 	}
 	for omission, n := range c.Omissions {
 		if !i.inScope(omission.Path) {

@@ -39,6 +39,9 @@ type Options struct {
 	Update, Prune bool
 	// Snapshot, if set, supplies what the source's API hides.
 	Snapshot *Snapshot
+	// ConfirmHold, if set, is called before any write with the mounts and auth methods that the
+	// cluster already has, and that a snapshot can put on hold. An error stops the import.
+	ConfirmHold func(paths []string) error
 	// Progress, if set, hears of each thing before it is copied. It is called by several
 	// goroutines.
 	Progress func(path string)

@@ -24,13 +24,16 @@ type Verification struct {
 	NotCovered []Left `json:"not_covered"`
 }
 
-// Verify compares what both servers respond: values, keys, and each policy's capabilities. It does
-// not use the ledger. On both servers it creates a batch token for each policy, which is not stored
-// and is valid for a minute, and it uses each symmetric transit key once.
+// Verify compares what both servers respond: values, keys, and each policy's capabilities. The
+// ledger only tells it which items came from the source. On both servers it creates a batch token
+// for each policy, which is not stored and is valid for a minute, and it uses each symmetric
+// transit key once.
 func Verify(ctx context.Context, from *Source, to *client.Client) (*Verification, error) {
-	v := verifier{newImporter(from, to, Options{DryRun: true})}
+	v := verifier{newImporter(from, to, Options{DryRun: true}), newImporter(from, to, Options{DryRun: true})}
 	var err error
-	for _, step := range []func(context.Context) error{from.checkNamespace, v.readMounts, v.compareMounts, v.compareMethods, v.compareTokenKeys, v.comparePolicies} {
+	for _, step := range []func(context.Context) error{
+		from.checkNamespace, v.readMounts, v.readLedger, v.compareMounts, v.compareMethods, v.compareTokenKeys, v.comparePolicies, v.findRemoved,
+	} {
 		if err == nil {
 			err = step(ctx)
 		}
@@ -42,9 +45,62 @@ func Verify(ctx context.Context, from *Source, to *client.Client) (*Verification
 	return &Verification{Equal: v.report.Present, Different: v.report.Left, NotCovered: v.report.Notes}, err
 }
 
-type verifier struct{ *importer }
+type verifier struct {
+	*importer
+	// imported has the ledger, which the comparisons must not rely on.
+	imported *importer
+}
 
-const missingHere = "the cluster does not have it"
+const (
+	missingHere  = "the cluster does not have it"
+	removedThere = "it was removed at the source after its import: run the import with --prune"
+)
+
+func (v verifier) readLedger(ctx context.Context) error {
+	i := v.imported
+	err := i.identifySource(ctx)
+	if err == nil && i.sourceID != "" {
+		i.ledger, err = loadLedger(ctx, i.to, i.ledgerName())
+	}
+	if errors.Is(err, client.ErrDenied) || errors.Is(err, client.ErrNotFound) || errors.Is(err, client.ErrUnimplemented) {
+		v.remark("sys/imports", "removals at the source are not detected, because the ledger cannot be read: %s", err)
+		return nil
+	}
+	return err
+}
+
+func (v verifier) tracks(r *record) bool {
+	return owned(r) && r.Kind != "settings" && r.Form != reportForm
+}
+
+// findRemoved asks the source for the imported items that no folder has listed.
+func (v verifier) findRemoved(ctx context.Context) error {
+	i := v.imported
+	return inParallel(ctx, i.ledger.matching(func(r *record) bool {
+		_, compared := i.met.Load(r.Path)
+		return v.tracks(r) && !compared
+	}), func(ctx context.Context, r *record) error {
+		if gone, err := i.isGone(ctx, r); !gone || err != nil {
+			return v.failed(nameOf(r), err)
+		}
+		state, err := i.stateOf(ctx, r)
+		if state != nil {
+			v.left(nameOf(r), removedThere)
+		}
+		return v.failed(nameOf(r), err)
+	})
+}
+
+// missing lists an item, unless it is an LDAP group or user without effect, which no import writes.
+func (v verifier) missing(ctx context.Context, path string) error {
+	if strings.HasPrefix(path, "auth/") {
+		if fields, err := v.settings(ctx, path); len(fields) == 0 || err != nil {
+			return v.failed(path, err)
+		}
+	}
+	v.left(path, missingHere)
+	return nil
+}
 
 func (v verifier) result(kind, path string, equal bool, difference string) {
 	if equal {
@@ -140,13 +196,14 @@ func (v verifier) compareFolder(ctx context.Context, folder string, compare func
 	err = v.each(ctx, folder, func(ctx context.Context, name string) error {
 		seen.Store(name, true)
 		if _, found := slices.BinarySearch(names, name); !found {
-			v.left(folder+name, missingHere)
-			return nil
+			return v.missing(ctx, folder+name)
 		}
 		return v.failed(folder+name, compare(ctx, name))
 	})
 	for _, name := range names {
-		if _, ok := seen.Load(name); !ok && err == nil {
+		if _, ok := seen.Load(name); ok {
+			v.imported.met.Store(folder+name, present)
+		} else if err == nil && !v.tracks(v.imported.ledger.get(folder+name)) {
 			v.remark(folder+name, "only the cluster lists it")
 		}
 	}

@@ -150,7 +150,9 @@ func TestChangesAndRemovalsFollowTheSource(t *testing.T) {
 		"sys/policies/acl/app: --update", "sys/policies/acl/unused: --prune", "identity/entity/name/anna: --update", "identity/group/name/staff: --update",
 		"identity/entity/name/leaver: --prune", "identity/entity/name/leaver (alias leaver): --prune",
 	}, kept...)...)
-	m.verify("old/changed: differ", "old/both: differ", "secret/data/leaked: [1]", "secret/data/reborn: [1]", "secret/data/hidden: [1]", "sys/policies/acl/app: at secret/x")
+	m.verify("old/changed: differ", "old/both: differ", "secret/data/leaked: [1]", "secret/data/reborn: [1]", "secret/data/hidden: [1]", "sys/policies/acl/app: at secret/x",
+		"old/removed: removed", "old/mine: removed", "retired: removed", "retired/a/b: removed", "shared: removed", "shared/a: removed", "secret/metadata/purged: removed",
+		"auth/people/users/leaver: removed", "sys/policies/acl/unused: removed", "identity/entity/name/leaver: removed", "identity/entity/name/leaver (alias leaver): removed")
 	dry := m.run(vaultimport.Options{Update: true, Prune: true, DryRun: true}, kept...)
 	gone := []string{
 		"old/removed", "sys/mounts/retired", "shared/a", "secret/data/leaked?version=1", "secret/metadata/purged", "secret/data/hidden",
@@ -170,7 +172,7 @@ func TestChangesAndRemovalsFollowTheSource(t *testing.T) {
 	if login := m.to.must(t, "POST", "auth/people/login/ann", password); login["entity_id"] != ann || fmt.Sprint(login["policies"]) != "[default]" {
 		t.Errorf("ann logs in as %v with %v", login["entity_id"], login["policies"])
 	}
-	m.verify("old/both: differ")
+	m.verify("old/both: differ", "old/mine: removed", "shared: removed")
 	if r := m.run(final, kept...); len(r.Copied)+len(r.Updated)+len(r.Removed) > 0 {
 		t.Errorf("a repetition changes something: %+v", r)
 	}

@@ -114,8 +114,8 @@ func putImportedCertificate(call *engine.Call, in *conclavev1.ImportCertificate)
 		if err != nil {
 			return nil, err
 		}
-		if issuer == nil { // Vault keeps the certificates of deleted issuers, but no CRL can list them
-			return nil, nil
+		if issuer == nil {
+			return nil, fault.New(fault.Precondition, "its issuer is not in the mount: import the issuer, and run the import again")
 		}
 		record.Certificate, record.IssuerId, record.CaId = cert.Raw, issuer.Id, issuer.CA
 		if err := storeCertificate(call, &Issued{Serial: serial, NotAfter: cert.NotAfter}, record); err != nil {

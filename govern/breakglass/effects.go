@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/conclave-secrets/conclave/core/credential/lease"
+	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/internal/order"
 )
@@ -76,6 +77,9 @@ func (e *entry) endLease(tx *state.Tx, t *target) (status, detail string, err er
 	gone, failure, err := lease.TakenBack(tx.View, t.Record, t.Shown.Name)
 	if gone && err == nil {
 		return e.afterRevocation(tx, t)
+	}
+	if prefix, _ := splitRecord(t.Record[len(mount.Leases):]); tx.View.OnHold(prefix, "") {
+		failure = "its mount is on hold until the cut-over, so the account still works: revoke the lease in Vault"
 	}
 	return order.Waiting, failure, err
 }

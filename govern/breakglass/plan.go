@@ -114,6 +114,7 @@ func (f *search) cautions() []string {
 		"The terms issuer, serial and name do not block new certificates. To block them, select the role or the caller.")
 	caution(f.has(order.Rotate) && (f.scope.Read != "" || f.scope.Network != "" || f.scope.NamesCallers() && len(f.rights) == 0),
 		"The permissions of expired or unstored credentials, such as batch tokens, are unknown. To cover them, select their role or the secrets.")
+	caution(f.root.AwaitsCutOver(), "An import from Vault awaits its cut-over, and the order does not reach Vault. Revoke and rotate imported credentials there too.")
 	caution(len(f.withOtherFields) > 0, fieldsWarning(f.withOtherFields))
 	caution(f.scope.Node != "", "The node had access to its clients' tokens and database credentials. They remain valid unless another order revokes them.")
 	return all

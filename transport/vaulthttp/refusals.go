@@ -75,6 +75,9 @@ func (x *exchange) fail(err error) {
 		status = http.StatusInternalServerError
 	case status == http.StatusForbidden: // Vault has the same words for unauthenticated clients
 		text = (&fault.Error{Kind: fault.Denied, Msg: text}).Text()
+		if token, _ := x.token(); token != "" && f.Kind == fault.Unauthenticated {
+			text += " (invalid token)" // Vault Agent logs in again only after these words
+		}
 	case f.Kind == fault.Sealed && text != errSealed.Msg:
 		text = errSealed.Msg + ": " + text
 	}

@@ -18,7 +18,7 @@ func (r *request) blocker() string {
 	case s.Rehearsal && s.SnapshotTime == 0:
 		return "the last import used no snapshot; run it again with --snapshot and --update --prune"
 	case !s.Pruned:
-		return "the last import kept what Vault has changed or removed; run it again with --update --prune"
+		return "a final import must apply anything that Vault has changed or removed; run it with --update --prune"
 	case !s.Complete:
 		return "the last import was incomplete; fix what it reported, and run it again with --update --prune"
 	}

@@ -13,6 +13,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/coretest"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/iam/token"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
@@ -66,6 +67,17 @@ func TestDatabaseWaitsForTheCutOver(t *testing.T) {
 	})
 }
 
+func TestOrderSaysThatItDoesNotReachVault(t *testing.T) {
+	rehearseDatabase(t, func(r *run) {
+		i := &scenario.Incident{Stage: r.Stage, Alice: r.NewApprover("alice"), Bob: r.NewApprover("bob")}
+		r.Write("sys/breakglass/settings", `{"approvers": [{"name": "alice"}, {"name": "bob"}], "threshold": 2}`)
+		if plan := i.PlanOf("path=db/*", "revoke").String(); !strings.Contains(plan, "does not reach Vault") {
+			r.Errorf("the plan has no warning: %s", plan)
+		}
+		i.AwaitTarget(i.Activate(scenario.Statement("path=db/*", "revoke")), "running", "waiting", "revoke the lease in Vault")
+	})
+}
+
 func TestRemovedMountRevokesNothing(t *testing.T) {
 	rehearseDatabase(t, func(r *run) {
 		r.Op(engine.Delete, "sys/mounts/db", "")
@@ -98,6 +110,7 @@ func TestCertificateAuthority(t *testing.T) {
 	r.create("sys/mounts/pki", "pki_1a2b3c4d", `{"type": "pki"}`)
 	r.Write("pki/roles/web", `{"allow_any_name": true, "key_type": "ec", "issuer_ref": "old"}`)
 	all := func() {
+		r.put("rejected", &item{Key: "3", Mount: "pki", Certificate: &conclavev1.ImportCertificate{Der: good.Raw}})
 		r.put("created created",
 			&item{Key: "1", Mount: "pki", CaKey: &conclavev1.ImportCAKey{Id: annID, Pem: root.KeyPEM()}},
 			&item{Key: "2", Mount: "pki", Issuer: &conclavev1.ImportIssuer{Id: otherID, Name: "old", Pem: root.PEM()}})

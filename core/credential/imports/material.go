@@ -159,7 +159,7 @@ func (r *request) reconcile(ctx context.Context, item *conclavev1.ImportItem, ho
 		return ended, nil
 	case same && before.present:
 		return unchanged, nil
-	case same: // nothing was stored, perhaps because a certificate's issuer was missing
+	case same: // nothing was stored, because the mount had the key or issuer under another ID
 		outcome = unchanged
 	case !how.Update:
 		return outdated, nil

@@ -39,6 +39,8 @@ type Mount struct {
 	Keys map[string]*Key
 	// Issuers are the IDs of a PKI mount's issuers, sorted.
 	Issuers []string
+	// CertificatesWithoutIssuer counts the unexpired certificates whose issuer was deleted.
+	CertificatesWithoutIssuer int
 
 	data directory
 	// versions is the directory of a KV mount of version 2, and salt is part of its paths.

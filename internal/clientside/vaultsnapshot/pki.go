@@ -1,8 +1,11 @@
 package vaultsnapshot
 
 import (
+	"bytes"
 	"crypto/x509"
+	"encoding/pem"
 	"fmt"
+	"slices"
 	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -24,6 +27,7 @@ func (c *Contents) readPKI(m *Mount) {
 		}
 		c.add(&conclavev1.ImportItem{Key: m.Path + "/key/" + id, Mount: m.Path, CaKey: &conclavev1.ImportCAKey{Id: id, Name: k.Name, Pem: k.PEM}})
 	}
+	var signers []*x509.Certificate
 	issuers := m.data.sub("config/issuer/")
 	for _, id := range issuers.names() {
 		var i struct {
@@ -31,23 +35,44 @@ func (c *Contents) readPKI(m *Mount) {
 			RevokedAt         int64 `json:"revocation_time"`
 		}
 		issuers.take(id, &i)
+		var signer *x509.Certificate
+		if block, _ := pem.Decode([]byte(i.Certificate)); block != nil {
+			signer, _ = x509.ParseCertificate(block.Bytes) // the cluster reports an unreadable issuer
+		}
+		signers = append(signers, signer)
 		m.Issuers = append(m.Issuers, id)
 		c.add(&conclavev1.ImportItem{
 			Key: m.Path + "/issuer/" + id, Mount: m.Path,
 			Issuer: &conclavev1.ImportIssuer{Id: id, Name: i.Name, Pem: i.Certificate, Revoked: i.RevokedAt},
 		})
 	}
-	c.readCertificates(m)
+	c.readCertificates(m, signers)
+}
+
+// mayHaveSigned tries key IDs first, because signatures are slow. Nil is an unreadable issuer.
+func mayHaveSigned(issuers []*x509.Certificate, cert *x509.Certificate) bool {
+	return slices.ContainsFunc(issuers, func(i *x509.Certificate) bool {
+		return i == nil || len(i.SubjectKeyId) > 0 && bytes.Equal(i.SubjectKeyId, cert.AuthorityKeyId)
+	}) || slices.ContainsFunc(issuers, func(i *x509.Certificate) bool {
+		return i.CheckSignature(cert.SignatureAlgorithm, cert.RawTBSCertificate, cert.Signature) == nil
+	})
 }
 
 // readCertificates begins with the revocations, because a revoked certificate need not be stored.
-func (c *Contents) readCertificates(m *Mount) {
+func (c *Contents) readCertificates(m *Mount, issuers []*x509.Certificate) {
 	seen := map[string]bool{}
 	add := func(d directory, name string, der []byte, revoked int64) {
 		serial := strings.ReplaceAll(name, ":", "-")
 		parsed, err := x509.ParseCertificate(der)
 		if err == nil && d.expired(parsed.NotAfter) {
 			d.mark(Obsolete, name)
+			return
+		}
+		if err == nil && !mayHaveSigned(issuers, parsed) {
+			if d.mark(Obsolete, name); !seen[serial] {
+				seen[serial] = true
+				m.CertificatesWithoutIssuer++
+			}
 			return
 		}
 		if d.mark(Imported, name); !seen[serial] {

@@ -52,6 +52,7 @@ func layoutOf(m *Mount) (l layout, supported bool) {
 		l = layout{
 			read: (*Contents).readIdentity, api: "packer/* oidc_tokens/roles/* oidc_tokens/config*",
 			derived: "oidc_tokens/public_keys/* casesensitivity", unsupported: "oidc_provider/*",
+			server: "oidc_provider/provider/default oidc_provider/assignment/allow_all",
 		}
 	case "transit":
 		l = layout{read: (*Contents).readTransit, api: "config/keys config/cache", server: "policy/import/* archive/import/* import/*"}

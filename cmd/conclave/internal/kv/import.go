@@ -68,6 +68,11 @@ the read and list capabilities on everything to import.`,
 			}
 			ctx, stop := signal.NotifyContext(c.Context(), os.Interrupt)
 			defer stop()
+			o.ConfirmHold = func(paths []string) error {
+				cli.Spinner.Stop()
+				defer cli.Spinner.Start("copying")
+				return cli.Confirm(c, "The cluster already has %s. The import puts these on hold, which also stops their own logins, issuing and rotations until the cut-over.", cli.Printable(strings.Join(paths, ", ")))
+			}
 			cli.Spinner.Start("copying")
 			report, err := vaultimport.Run(ctx, &from.Source, cluster, o)
 			cli.Spinner.Stop()
@@ -99,7 +104,7 @@ the read and list capabilities on everything to import.`,
 	flags.BoolVar(&o.Prune, "prune", false, "remove imported items that the source has removed")
 	snapshot.register(c)
 	flags.BoolVar(&o.DryRun, "dry-run", false, "show what would be imported, and change nothing")
-	return c
+	return cli.WithYes(c)
 }
 
 // vaultSource is the source server that a command's flags describe.

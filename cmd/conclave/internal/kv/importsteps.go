@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -31,14 +32,18 @@ type importStatus struct {
 }
 
 func (s *importStatus) String() string {
-	cutOver := cmp.Or(cli.FormatTime(s.CutOver), s.Blocker, "ready; run `conclave import cutover`")
+	cutOver := cmp.Or(cli.FormatTime(s.CutOver), s.Blocker, "allowed; check `conclave import verify`, then run `conclave import cutover`")
+	held := s.Held
+	if s.State == "rehearsal" {
+		held = append(slices.Clip(held), "any imported tokens")
+	}
 	return cli.Facts{
 		{"Source", s.Source},
 		{"Address", s.Address},
 		{"State", s.State},
 		{"Last run", cli.FormatTime(s.LastRun)},
 		{"Snapshot", cli.FormatTime(s.Snapshot)},
-		{"On hold", strings.Join(s.Held, ", ")},
+		{"On hold", strings.Join(held, ", ")},
 		{"Cut-over", cutOver},
 	}.String() + importItems("Not imported", s.Left)
 }
@@ -183,14 +188,15 @@ The last import must have read the whole source with --update and --prune.`,
 			if s.Blocker != "" {
 				return errors.New(s.Blocker)
 			}
-			if err := cli.Confirm(c, "%s\nVault must be sealed or stopped. What it has changed since the import is lost, including revocations.", s); err != nil {
+			if err := cli.Confirm(c, "The cut-over cannot be undone, and Vault must be sealed or stopped. What it has changed since the import is lost, including revocations.\n\n%s", s); err != nil {
 				return err
 			}
 			source, err := cli.CallRoute(c, "write", "sys/imports/"+s.Source+"/cutover", &conclavev1.ImportCutOverRequest{Run: s.run}, new(conclavev1.ImportSource))
 			if err != nil {
 				return err
 			}
-			return cli.Show(c, importStatusOf(source, s.Left), cli.Linef("Cut over from %s. Move its name to this cluster.", cli.Printable(s.Address)))
+			text := "Cut over from " + cli.Printable(s.Address) + ". Move its name to this cluster.\n" + importItems("Not imported", s.Left)
+			return cli.Show(c, importStatusOf(source, s.Left), bytes.NewBufferString(text))
 		},
 	})
 }

@@ -87,7 +87,7 @@ func dialRemoteSetup(c *cobra.Command, command, dir string) (conn *grpc.ClientCo
 	greeting := make([]byte, len(relayGreeting))
 	if _, err := io.ReadFull(out, greeting); err != nil || string(greeting) != relayGreeting {
 		stop()
-		return nil, nil, fmt.Errorf("%s did not connect to an uninitialized node; the command must pass standard input and output through, without a terminal", words[0])
+		return nil, nil, fmt.Errorf("%s did not connect to an uninitialized node; if no cause is shown above, check that the command passes standard input and output through, without a terminal", words[0])
 	}
 	near, far := net.Pipe()
 	go func() { _, _ = io.Copy(in, far) }()

@@ -101,7 +101,7 @@ func awaitSetupSocket(c *cobra.Command, dir string) (string, error) {
 	}
 	cli.Spinner.Start("waiting for the node")
 	if _, err := os.Stat(filepath.Join(dir, "node.json")); err == nil {
-		return "", fmt.Errorf("the node in %s already belongs to a cluster; to start over, stop it and empty the directory, except for audit", dir)
+		return "", fmt.Errorf("the node in %s already belongs to a cluster, and nothing was changed; only to discard all its data and start over, stop it and empty the directory, except for audit", dir)
 	}
 	limit, _ := c.Flags().GetDuration("timeout")
 	end := time.Now().Add(min(limit, 5*time.Second))
