@@ -34,6 +34,8 @@ type thing struct {
 	// form and proven are those of its item. OtherHidden says that a hidden field differs here.
 	form                string
 	proven, otherHidden bool
+	// samePassword says that the source has not changed a user's password since its import.
+	samePassword bool
 }
 
 // adopt reconciles an object that a single request writes.
@@ -80,7 +82,8 @@ func (i *importer) adopt(ctx context.Context, t thing) (outcome, error) {
 			}
 		}
 		if replace {
-			if input = clearing(input, writable(t.route, found)); input["password_unset"] != nil { // the password stays
+			if input = clearing(input, writable(t.route, found)); input["password_unset"] != nil || t.samePassword { // the password stays
+				delete(input, "password_hash")
 				delete(input, "password")
 				delete(input, "password_unset")
 			}

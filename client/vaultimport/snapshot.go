@@ -104,6 +104,9 @@ func (i *importer) holdMount(ctx context.Context, mount string) error {
 	return err
 }
 
+// notePassword is a digest of a user's salted password hash at the source.
+const notePassword = "password"
+
 // withHidden adds the snapshot's write-only fields, such as a password, to an object and its item.
 func (i *importer) withHidden(t *thing, it item) item {
 	if i.Snapshot == nil {
@@ -125,12 +128,21 @@ func (i *importer) withHidden(t *thing, it item) item {
 	if it.source, it.opaque = []any{it.source, values}, it.equal; it.opaque {
 		it.change = &change{what: "the snapshot has a new password or key for it", update: true}
 	}
+	if hash := values["password_hash"]; hash != "" {
+		r := i.ledger.get(t.path)
+		it.notes = map[string]string{notePassword: digest(hash)}
+		t.samePassword = owned(r) && !r.Pending && r.Notes[notePassword] == digest(hash)
+	}
 	write := it.write
 	it.write = func(ctx context.Context, replace bool) (bool, error) {
 		if err := i.holdMount(ctx, i.Snapshot.contents.MountOf(t.path).Path); err != nil {
 			return false, err
 		}
-		return write(ctx, replace)
+		ok, err := write(ctx, replace)
+		if ok && replace && !t.samePassword {
+			i.remark(t.path, "--update gives it the snapshot's password or key, which replaces any that was set here")
+		}
+		return ok, err
 	}
 	return it
 }

@@ -20,6 +20,7 @@ func TestSnapshotIntoAClusterInUse(t *testing.T) {
 	const ann, leaver, entity = "auth/userpass/users/ann", "auth/userpass/users/leaver", "identity/entity/name/bob"
 	s.post(t, "sys/auth/userpass", fields{"type": "userpass"})
 	s.post(t, ann, old)
+	s.post(t, "auth/userpass/users/reset", old)
 	s.post(t, leaver, old)
 	s.post(t, entity, fields{"policies": "admin"})
 	s.post(t, "sys/auth/ldap", fields{"type": "ldap"})
@@ -65,8 +66,11 @@ func TestSnapshotIntoAClusterInUse(t *testing.T) {
 	blockedBy(entity)
 	node.must(t, "DELETE", entity, nil)
 
+	node.post(t, "auth/userpass/users/reset", fresh)
+	s.post(t, "auth/userpass/users/reset", fields{"token_ttl": "2h"})
 	s.mustImport(t, c, s.snapshot(t), "--update", "--prune")
 	c.Run("", "import", "cutover", "--yes")
 	node.post(t, "auth/userpass/login/ann", fresh)
+	node.post(t, "auth/userpass/login/reset", fresh)
 	node.rejects(t, "POST", "auth/userpass/login/ann", old)
 }
