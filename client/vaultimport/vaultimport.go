@@ -262,8 +262,9 @@ func (i *importer) rejected(path string, err error) {
 	}
 }
 
-// open notes that somebody whom the source has disabled can log in.
+// open notes that somebody whom the source has disabled can log in, which prevents a cut-over.
 func (i *importer) open(path, format string, args ...any) {
+	i.incomplete()
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	i.report.Left = append(i.report.Left, Left{Path: path, Reason: fmt.Sprintf(format, args...), Urgent: true})
