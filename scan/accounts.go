@@ -17,12 +17,14 @@ const (
 )
 
 var (
-	connectionWord = lazyregexp.New("[A-Za-z][\\w+.-]*(?:://|:[^\\s\"'@]+@(?:tcp|unix)\\()[^\\s\"'`<>]+")
-	passwordKey    = lazyregexp.New(`(?i)([\w.]*?)(?:pass(?:word|wd)?|pwd?)\W*$`)
-	accountSetting = lazyregexp.New(`(?i)([\w.]*?)(host|server|port|user)(?:name| id)?["'\]]* *(?:=>|[=:>]|["'],) *["']?([^\s"',;)<]+)`)
-	accountFlag    = lazyregexp.New(`(?:^|\s)()(--(?:host|port|user|username)[ =]|-[huU] ?|-[pP] |-P)["']?([^\s"']+)`)
-	netrcLogin     = lazyregexp.New(`machine\s+(\S+)\s+login\s+(\S+)\s+password\W+$`)
-	plainPart      = lazyregexp.New(`^[\w./:@+-]{0,200}$`)
+	connectionWord   = lazyregexp.New("[A-Za-z][\\w+.-]*(?:://|:[^\\s\"'@]+@(?:tcp|unix)\\()[^\\s\"'`<>]+")
+	passwordKey      = lazyregexp.New(`(?i)([\w.]*?)(?:pass(?:word|wd)?|pwd?)\W*$`)
+	accountSetting   = lazyregexp.New(`(?i)([\w.]*?)(host|server|port|user)(?:name| id)?["'\]]* *(?:=>|[=:>]|["'],) *["']?([^\s"',;)<]+)`)
+	accountFlag      = lazyregexp.New(`(?:^|\s)()(--(?:host|port|user|username)[ =]|-[huU] ?|-[pP] ?)["']?([^\s"']+)`)
+	clientVariable   = lazyregexp.New(`\b(?:PGPASSWORD|MYSQL_PWD)\W*$`)
+	exportedVariable = lazyregexp.New(`\bexport +(?:PGPASSWORD|MYSQL_PWD)\W*$`)
+	netrcLogin       = lazyregexp.New(`machine\s+(\S+)\s+login\s+(\S+)\s+password\W+$`)
+	plainPart        = lazyregexp.New(`^[\w./:@+-]{0,200}$`)
 )
 
 // withAccounts adds distinct accounts. An unknown one stands for those beyond the limit.
@@ -89,6 +91,10 @@ func accountsAround(text []byte, c *candidate) []codec.Account {
 	if all == nil {
 		all = withAccounts(nil, accountBeside(before, after, c))
 	}
+	// An exported password applies to commands at any distance.
+	if all == nil && users == nil && clientVariable.MatchString(before) || len(after) == accountReach && exportedVariable.MatchString(before) {
+		all = withAccounts(all, unknown)
+	}
 	if len(users) > 0 && (c.Class == credfile.Password || c.Class == credfile.DBCredential || passwordKey.MatchString(before)) {
 		all = withAccounts(all, users...)
 	}
@@ -113,13 +119,16 @@ func accountBeside(before, after string, c *candidate) codec.Account {
 	if key == nil && c.Class != credfile.Password && c.Class != credfile.DBCredential {
 		return codec.Account{}
 	}
+	forClients := clientVariable.MatchString(head)
 	settings := accountFlag().FindAllStringSubmatch(line, -1)
 	if key != nil {
 		if settings == nil { // a variable applies to the commands after it
 			settings = accountFlag().FindAllStringSubmatch(after, -1)
 		}
 		named := accountSetting().FindAllStringSubmatch(before+"X"+after, -1)
-		settings = append(settings, slices.DeleteFunc(named, func(m []string) bool { return !strings.EqualFold(m[1], key[1]) })...)
+		settings = append(settings, slices.DeleteFunc(named, func(m []string) bool {
+			return !strings.EqualFold(m[1], key[1]) && (m[1] != "" || !forClients) // as in psql "host=db"
+		})...)
 	}
 	var a codec.Account
 	for _, m := range settings {

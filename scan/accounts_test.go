@@ -34,6 +34,10 @@ func TestFindingsNameTheirAccounts(t *testing.T) {
 		{".env", "A=postgres://shop:{{S}}@one:5432/a?port=6432", "postgresql one 6432 shop"},
 		{"a.txt", "db.url=jdbc:postgresql://two/a\ndb.username=shop\ndb.password={{S}}", "shop; postgresql two"},
 		{"a.yaml", "kind: Secret\ndata:\n  url: " + base64.StdEncoding.EncodeToString([]byte("postgres://shop:"+password+"@two/a")), "?"},
+		{"a.sh", "PGPASSWORD={{S}} psql 'host=two port=6432 user=shop'", "two 6432 shop"},
+		{"a.sh", "PGPASSWORD={{S}} psql -h two -p6432 -U shop", "two 6432 shop"},
+		{"a.sh", "PGPASSWORD={{S}} ./backup", "?"},
+		{"a.sh", "export PGPASSWORD={{S}}\npsql -h one\n" + strings.Repeat("date\n", 70) + "psql -h two", "one; ?"},
 		{"a.py", `connect(host="two", user="shop", password="{{S}}")`, "two shop"},
 		{"a.go", `sql.Open("mysql", "shop:{{S}}@tcp(two:3307)/a")`, "mysql two 3307 shop"},
 	} {

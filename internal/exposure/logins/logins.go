@@ -13,6 +13,8 @@ import (
 // Account says where a password is used.
 type Account = conclavev1.FindingAccount
 
+var defaultPorts = map[string]string{"postgresql": "5432", "mysql": "3306"}
+
 // IsLocal reports whether a host or socket means something else on each machine.
 func IsLocal(host string) bool {
 	if name, _, err := net.SplitHostPort(host); err == nil {
@@ -26,7 +28,7 @@ func IsLocal(host string) bool {
 func AccountOn(machine string, a codec.Account) *Account {
 	out := &Account{Kind: a.Kind, Host: cmp.Or(a.Socket, strings.ToLower(a.Host)), Port: a.Port, User: a.User}
 	if out.Host != "" {
-		out.Port = cmp.Or(a.Port, map[string]string{"postgresql": "5432", "mysql": "3306"}[a.Kind])
+		out.Port = cmp.Or(a.Port, defaultPorts[a.Kind])
 	}
 	if IsLocal(out.Host) {
 		out.Machine = cmp.Or(machine, codec.Unknown)
@@ -46,7 +48,7 @@ func Covers(replaced, named *Account) bool {
 	}
 	return (replaced.Kind == "" && replaced.Port != "" && replaced.Port == named.Port || fits(replaced.Kind, named.Kind)) &&
 		fits(replaced.User, named.User) && fits(host(replaced), host(named)) &&
-		fits(replaced.Port, named.Port) && (named.Kind == "" || named.Host == "" || named.Port == replaced.Port) &&
+		fits(replaced.Port, named.Port) && (named.Host == "" || cmp.Or(named.Port, defaultPorts[replaced.Kind]) == replaced.Port) &&
 		(replaced.Machine == "" || fits(replaced.Machine, named.Machine))
 }
 
@@ -55,7 +57,9 @@ func Describe(accounts []*Account) string {
 	var all []string
 	for _, a := range accounts {
 		text := strings.TrimSpace(a.Kind + " " + a.User)
-		if a.Port != "" {
+		if a.Host == codec.Unknown {
+			text = cmp.Or(text, "an account") + " at an unknown address"
+		} else if a.Port != "" {
 			text += " at " + net.JoinHostPort(a.Host, a.Port)
 		} else if a.Host != "" {
 			text += " at " + a.Host
