@@ -91,6 +91,9 @@ func TestTheCompromisedMarkLastsUntilTheValueChanges(t *testing.T) {
 			t.Errorf("%s has no rotator: %v", path, err)
 		}
 	}
+	if n := strings.Count(s.AuditText(), "sys/secret/compromised"); n != 2 {
+		t.Errorf("the audit log has %d events", n)
+	}
 	if notes := fmt.Sprint(s.RotationState("db")["notes"]); !strings.HasPrefix(notes, "[compromised") {
 		t.Errorf("the notes are %s", notes)
 	}

@@ -39,11 +39,11 @@ func TestOrderReplacesCopiesAndNamesTheRest(t *testing.T) {
 		r.AddSync("paused", up)
 		r.AddSync("down", down)
 		r.Op(engine.Write, "sys/copies/imported", `{"store": "kubernetes", "location": "k", "originals": [{"path": "secret/ci/prod", "name": "original"}]}`)
-		r.RunJobsFor(0)
+		r.SettleCopies()
 		r.Op(engine.Write, "sys/sync/paused/pause", "")
 		down.Down.Store(true)
 		said := r.Activate(scenario.Statement("path=secret/ci/*", order.Rotate))
-		r.RunJobsFor(0)
+		r.SettleCopies()
 		expectCopies(r, said, "down/prod:waiting", "original:manual", "paused/prod:waiting", "up/prod:done")
 		now, _ := r.PasswordAt("ci/prod", "current")
 		if _, err := r.PasswordAt("ci/prod", "previous"); err == nil || now == "first" || up.Password("up") != now {
@@ -54,7 +54,7 @@ func TestOrderReplacesCopiesAndNamesTheRest(t *testing.T) {
 
 		down.Down.Store(false)
 		r.Op(engine.Write, "sys/sync/paused/resume", "")
-		r.RunJobsFor(0)
+		r.SettleCopies()
 		resume(r, said)
 		expectCopies(r, said, "down/prod:done", "original:manual", "paused/prod:done", "up/prod:done")
 		if down.Password("down") != now || up.Password("paused") != now {
@@ -69,10 +69,10 @@ func TestCopyOfAnUnchangedFieldIsNotDone(t *testing.T) {
 	coretest.InVirtualTime(t, func(t *testing.T) {
 		r := scenario.NewIncident(t)
 		r.Must(engine.Write, "sys/sync/a", &conclavev1.SecretSync{Path: "secret/ci", Environment: "prod", PerField: true, Destination: store.Settings})
-		r.RunJobsFor(0)
+		r.SettleCopies()
 		r.RunJobsFor(time.Minute)
 		said := r.Activate(scenario.Statement("path=secret/ci/*", order.Rotate))
-		r.RunJobsFor(0)
+		r.SettleCopies()
 		expectCopies(r, said, "prod/password:done", "prod/user:skipped")
 	})
 }
@@ -94,11 +94,11 @@ func TestOrderNamesSecretsWithOtherFields(t *testing.T) {
 		r.Op(engine.Write, "sys/mounts/old", `{"type": "kv-v1"}`)
 		r.Op(engine.Write, "old/db", `{"password": "first", "pin": "leaked"}`)
 		r.Must(engine.Write, "sys/sync/a", &conclavev1.SecretSync{Path: "secret/ci", Environment: "prod", Destination: store.Settings})
-		r.RunJobsFor(0)
+		r.SettleCopies()
 		const selector = "path=secret/ci/* path=old/db"
 		plan := r.PlanOf(selector, order.Rotate)
 		said := r.Activate(scenario.Statement(selector, order.Rotate))
-		r.RunJobsFor(0)
+		r.SettleCopies()
 		r.Op(engine.Write, "old/db", `{"password": "second", "pin": "leaked"}`)
 		resume(r, said)
 		expectCopies(r, said, "prod:done")
@@ -122,9 +122,9 @@ func TestCopyOfASecretWithoutARotatorIsNotDone(t *testing.T) {
 		r := scenario.NewIncident(t)
 		r.Op(engine.Delete, "sys/rotation/policies/ci", "")
 		r.AddSync("a", store)
-		r.RunJobsFor(0)
+		r.SettleCopies()
 		said := r.Activate(scenario.Statement("path=secret/ci/*", order.Rotate))
-		r.RunJobsFor(0)
+		r.SettleCopies()
 		expectCopies(r, said, "a/prod:manual")
 	})
 }
@@ -137,7 +137,7 @@ func TestOrderSuspendsTheSyncOfASelectedCaller(t *testing.T) {
 		r.Policy("sync", `path "sys/sync/*" { capabilities = ["update", "sudo"] }`)
 		leaked := r.NamedToken("leaked", "ci", "sync")
 		r.By(leaked.Token).AddSync("theirs", store)
-		r.RunJobsFor(0)
+		r.SettleCopies()
 		said := r.Activate(scenario.Statement("token="+leaked.Accessor, order.Rotate))
 		r.RunJobsFor(2 * time.Minute)
 		expectCopies(r, said, "theirs/prod:failed", "theirs:done")
@@ -153,16 +153,16 @@ func TestQuarantineAppliesToTheSyncOfAnApprover(t *testing.T) {
 	coretest.InVirtualTime(t, func(t *testing.T) {
 		r := scenario.NewIncident(t)
 		r.Alice.AddSync("a", store)
-		r.RunJobsFor(0)
+		r.SettleCopies()
 		if left := r.LeftOut("path=secret/ci/*", "copied", order.Quarantine); !strings.Contains(left, "a/prod") {
 			t.Errorf("the plan does not name the copy: %s", left)
 		}
 		said := r.Activate(scenario.Statement("path=secret/ci/*", order.Quarantine, order.Rotate))
-		if r.RunJobsFor(0); store.Password("a") != "first" {
+		if r.SettleCopies(); store.Password("a") != "first" {
 			t.Error("a quarantined value was delivered")
 		}
 		r.Undo(said)
-		if r.RunJobsFor(0); store.Password("a") == "first" {
+		if r.SettleCopies(); store.Password("a") == "first" {
 			t.Error("the sync has not continued")
 		}
 	})

@@ -35,7 +35,9 @@ type outside struct {
 }
 
 func startOutside(t *testing.T) outside {
-	return outside{scenario.Receive(t, func(w http.ResponseWriter, _ *http.Request, _ int) { w.Header().Set("Connection", "close") }), scenario.StartSyncStore(t)}
+	store := scenario.StartSyncStore(t)
+	store.Reliable() // a leak must arrive with the first attempt
+	return outside{scenario.Receive(t, func(w http.ResponseWriter, _ *http.Request, _ int) { w.Header().Set("Connection", "close") }), store}
 }
 
 // world is a cluster with guarded secrets, and an intruder whose policy allows everything.

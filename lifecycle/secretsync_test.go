@@ -35,7 +35,7 @@ func TestRotationWaitsForCopies(t *testing.T) {
 			}
 		}
 		r.AddSync("a", store)
-		r.RunJobsFor(0)
+		r.SettleCopies()
 		store.Down.Store(true)
 		r.Op(engine.Write, "sys/rotation/rotate/secret/ci/prod", "")
 		after(0, true, "in the grace period")
@@ -44,12 +44,12 @@ func TestRotationWaitsForCopies(t *testing.T) {
 			t.Error("no event names the copy")
 		}
 		store.Down.Store(false)
-		r.RunJobsFor(0)
+		r.SettleCopies()
 		after(30*time.Minute, true, "while the copy's readers cache it")
 		after(time.Hour, false, "in the end")
 
 		r.Op(engine.Write, "sys/rotation/rotate/secret/ci/prod", "")
-		r.RunJobsFor(0)
+		r.SettleCopies()
 		r.CanRead(r.NamedToken("app", "ci").Token, "ci/prod")
 		r.Services.Readers.HandOver(t.Context())
 		after(2*time.Hour, true, "although all known readers have the new value")
@@ -67,14 +67,14 @@ func TestRotationWaitsForTheCopyOfAPurgedSecret(t *testing.T) {
 		}
 		put("second")
 		r.AddSync("a", store)
-		r.RunJobsFor(0)
+		r.SettleCopies()
 		r.Op(engine.Write, "sys/sync/a/pause", "")
 		r.RunJobsFor(time.Minute)
 		r.Op(engine.Delete, "secret/metadata/ci/prod", "")
 		put("second")
 		r.Op(engine.Write, "secret/metadata/ci/prod", `{"environment": "prod"}`)
 		r.Op(engine.Write, "sys/rotation/rotate/secret/ci/prod", "")
-		r.RunJobsFor(0)
+		r.SettleCopies()
 		r.RunJobsFor(25 * time.Hour)
 		if got, err := r.PasswordAt("ci/prod", "previous"); err != nil || got != store.Password("a") {
 			t.Errorf("the value of the copy is no longer readable: %v", err)
@@ -88,10 +88,10 @@ func TestRestoredSyncIsPaused(t *testing.T) {
 	coretest.InVirtualTime(t, func(t *testing.T) {
 		old := scenario.NewIncident(t)
 		old.AddSync("a", store)
-		old.RunJobsFor(0)
+		old.SettleCopies()
 		archive := old.Snapshot()
 		old.Must(engine.Write, "secret/data/ci/prod", scenario.Classed("newer", conclavev1.Class_CLASS_PASSWORD))
-		old.RunJobsFor(0)
+		old.SettleCopies()
 		s := scenario.NewWithID(t, "newcluster").Unseal()
 		if _, err := s.Restore(archive, false, old.Init.Shares...); err != nil {
 			t.Fatal(err)
@@ -101,7 +101,7 @@ func TestRestoredSyncIsPaused(t *testing.T) {
 			t.Error("the sync is not paused")
 		}
 		s.Op(engine.Write, "sys/sync/a/resume", "")
-		s.RunJobsFor(0)
+		s.SettleCopies()
 		if counts := fmt.Sprint(s.Op(engine.Read, "sys/sync/a", "")["copies"]); counts != "map[drifted:1]" || store.Password("a") != "newer" {
 			t.Errorf("the copy is %q: %s", store.Password("a"), counts)
 		}
@@ -118,7 +118,7 @@ func TestSyncFollowsTheRenewalOfACertificate(t *testing.T) {
 		for i, ended := range []*scenario.Stage{first, first.IssueTo("dana")} {
 			r.Op(engine.Delete, "sys/certificates/"+ca.Serial(ended.Operator), "")
 			r.Must(engine.Write, "secret/data/ci/prod", scenario.Classed(strconv.Itoa(i), conclavev1.Class_CLASS_PASSWORD))
-			if r.RunJobsFor(0); store.Password("a") != "0" {
+			if r.SettleCopies(); store.Password("a") != "0" {
 				t.Errorf("after %d revocations, the copy is %q", i+1, store.Password("a"))
 			}
 		}
@@ -148,7 +148,7 @@ func TestSyncInANamespace(t *testing.T) {
 		})
 		shares := r.NamespaceShares("team")
 		r.SealNamespace("team")
-		if r.RunJobsFor(0); store.Writes() != 0 {
+		if r.SettleCopies(); store.Writes() != 0 {
 			t.Error("a sealed namespace has synced")
 		}
 		for _, share := range shares[:2] {
@@ -156,7 +156,7 @@ func TestSyncInANamespace(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if r.RunJobsFor(0); store.Password("a") != "of the team" || len(r.Op(engine.Read, "sys/copies", "")["copies"].([]any)) != 0 {
+		if r.SettleCopies(); store.Password("a") != "of the team" || len(r.Op(engine.Read, "sys/copies", "")["copies"].([]any)) != 0 {
 			t.Errorf("the copy is %q, and the root namespace lists %v", store.Password("a"), r.Op(engine.Read, "sys/copies", ""))
 		}
 	})

@@ -36,7 +36,7 @@ func rate(r *audit.Record) rating {
 	case "detections/root_token", "secret/compromised", "breakglass/activated", "recovered":
 		return rating{High, false}
 	case "audit/gap", "audit/rejected", "audit/sink/failing", "audit/sink/incomplete", "audit/sink/abandoned",
-		"rotation/failed", "rotation/overdue", "rotation/stragglers", "secret/expired", "refusals":
+		"rotation/failed", "rotation/overdue", "rotation/stragglers", "secret/expired", "refusals", "seals/failing":
 		return rating{Warning, true}
 	case "audit/sink/changed", "audit/sink/removed", "secret/expiring", "secret/dismissed", "rotation/canceled", "rotation/paused",
 		"seals/added", "seals/removed", "seals/repaired", "snapshot/restored", "join-rule/suspended", "dr/role", "jobs/clock":

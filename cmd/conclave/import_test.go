@@ -12,12 +12,15 @@ import (
 	"github.com/conclave-secrets/conclave/internal/cloud/aws/secretsmanager/smtest"
 	"github.com/conclave-secrets/conclave/internal/cloud/azure/azuretest"
 	"github.com/conclave-secrets/conclave/internal/cloud/infisical/infisicaltest"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 func TestImportFromStores(t *testing.T) {
 	t.Parallel()
 	cluster, aws, azure, infisical := clienttest.Start(t, 1), smtest.Start(t), azuretest.Start(t), infisicaltest.Start(t)
-	aws.Reliable() // sync status --wait reports the first failed request
+	if testsize.Short() { // --wait takes 30 seconds after each lost write
+		aws.Reliable()
+	}
 	aws.Set("app/db", sm.Text(`{"password": "from-aws"}`))
 	aws.Set("rotated", sm.Text("x"), func(s *sm.Secret) { s.RotationEnabled = true })
 	azure.Set("db", "from-azure")

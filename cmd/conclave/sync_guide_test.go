@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/lifecycle/secretsync/destination/destinationtest"
 )
 
@@ -14,9 +15,11 @@ import (
 func TestGuideOfSync(t *testing.T) {
 	t.Parallel()
 	amazon, microsoft, selfHosted := destinationtest.AWS(t), destinationtest.Azure(t), destinationtest.Infisical(t)
-	microsoft.Reliable() // a lost write is verified only after 30 seconds
-	selfHosted.Reliable()
-	amazon.Reliable()
+	if testsize.Short() { // --wait takes 30 seconds after each lost write
+		amazon.Reliable()
+		microsoft.Reliable()
+		selfHosted.Reliable()
+	}
 	file := func(text string) string {
 		name := filepath.Join(t.TempDir(), "file")
 		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {

@@ -63,13 +63,17 @@ func newWorld(t *testing.T) *world {
 	// The proxy resolves localhost to an address in its own namespace.
 	block := fmt.Sprintf("outbound_proxy {\nurl = %q\nusername = \"node\"\npassword_file = %q\ndirect = [%q]\nresolves = [\"localhost\"]\n}",
 		"http://"+w.startProxy(password), sealtest.File(t, password), w.inside.Address(0)+"/24")
+	env := []string{
+		"SSL_CERT_FILE=" + sealtest.File(t, w.ca.PEM()), "HTTPS_PROXY=http://node:" + password + "@" + w.proxyAddress(), "NO_PROXY=" + w.inside.Address(0) + "/24",
+	}
 	w.Cluster = harness.New(t, harness.Options{
-		Places: slices.Repeat([]harness.Place{{Site: w.inside}}, 3), Env: []string{"SSL_CERT_FILE=" + sealtest.File(t, w.ca.PEM())},
+		Places: slices.Repeat([]harness.Place{{Site: w.inside}}, 3),
 		Configure: func(n *harness.Node) {
 			n.Configure(block)
-			n.Env = append(n.Env, "HTTPS_PROXY=http://node:"+password+"@"+w.proxyAddress(), "NO_PROXY="+w.inside.Address(0)+"/24")
+			n.Env = append(n.Env, env...)
 		},
 	})
+	w.CommandEnv = env
 	return w
 }
 

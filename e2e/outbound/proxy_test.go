@@ -7,12 +7,15 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/netip"
+	"os"
 	"path"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -20,8 +23,10 @@ import (
 	"golang.org/x/crypto/acme"
 	"golang.org/x/crypto/ocsp"
 
+	"github.com/conclave-secrets/conclave/audit/sink/sinktest"
 	"github.com/conclave-secrets/conclave/internal/cloud"
 	"github.com/conclave-secrets/conclave/internal/cloud/aws/iamtest"
+	"github.com/conclave-secrets/conclave/internal/cloud/azure/azuretest"
 	"github.com/conclave-secrets/conclave/internal/cloud/google/googletest"
 	"github.com/conclave-secrets/conclave/internal/dnstest"
 	"github.com/conclave-secrets/conclave/internal/testidp"
@@ -34,7 +39,7 @@ import (
 func TestEveryFeatureBehindAProxy(t *testing.T) {
 	testsize.FullOnly(t, "it needs root and tinyproxy")
 	shared := newWorld(t)
-	shared.initWithSeal()
+	shared.initWithSeals()
 	for name, feature := range map[string]func(*world){
 		"no other way": (*world).isolation, "webhooks": (*world).webhooks, "sinks": (*world).sinks, "syncs": (*world).syncs,
 		"snapshots": (*world).snapshots, "aws": (*world).aws, "oidc": (*world).oidc, "kubernetes": (*world).kubernetes,
@@ -48,15 +53,37 @@ func TestEveryFeatureBehindAProxy(t *testing.T) {
 	}
 }
 
-func (w *world) initWithSeal() {
+func (w *world) initWithSeals() {
 	google := googletest.Start(w.t)
 	address := w.publish(google.URL, "")
+	azure, transit, kms := azuretest.Start(w.t), sealtest.NewKMS(w.t), w.serve(awsKMS())
+	azure.Rotate(w.t, "k")
+	vault := w.publish(azure.URL, string(must(os.ReadFile(azure.CAFile))))
+	transit.URL = w.publish(transit.URL, "")
 	for _, n := range w.Nodes {
+		n.Configure(transit.Block("transit"))
+		n.Configure(fmt.Sprintf("seal \"awskms\" {\nregion = \"eu-west-1\"\nkms_key_id = \"alias/k\"\nendpoint = %q\ncredentials_file = %q\n}",
+			kms, sealtest.File(w.t, "[default]\naws_access_key_id = id\naws_secret_access_key = s\n")))
+		n.Configure(fmt.Sprintf("seal \"azurekeyvault\" {\nvault_url = %q\nauthority_url = %q\nkey_name = \"k\"\ntenant_id = %q\nclient_id = %q\nclient_secret_file = %q\n}",
+			vault, vault, azuretest.Tenant, azuretest.ClientID, sealtest.File(w.t, azure.Credential)))
 		n.Configure(fmt.Sprintf("seal \"gcpckms\" {\nproject = %q\nregion = %q\nkey_ring = %q\ncrypto_key = \"k\"\nendpoint = %q\ncredentials_file = %q\n}",
 			googletest.Project, googletest.Region, googletest.KeyRing, address, sealtest.File(w.t, strings.Replace(google.Key, google.URL, address, 1))))
 	}
-	w.Init("--seal", "gcpckms")
+	w.Init("--seal", "gcpckms", "--seal", "awskms", "--seal", "azurekeyvault", "--seal", "transit")
 	w.Join()
+}
+
+// awsKMS keeps plaintexts instead of encrypting them.
+func awsKMS() http.HandlerFunc {
+	var kept sync.Map
+	return func(out http.ResponseWriter, r *http.Request) {
+		var in struct{ Plaintext, CiphertextBlob []byte }
+		_ = json.NewDecoder(r.Body).Decode(&in)
+		blob := sealtest.Random()
+		kept.Store(string(blob), in.Plaintext)
+		plaintext, _ := kept.Load(string(in.CiphertextBlob))
+		_ = json.NewEncoder(out).Encode(map[string]any{"KeyId": "arn:aws:kms:eu-west-1:111122223333:key/1", "CiphertextBlob": blob, "Plaintext": plaintext})
+	}
 }
 
 func (w *world) isolation() {
@@ -79,11 +106,18 @@ func (w *world) webhooks() {
 }
 
 func (w *world) sinks() {
-	var delivered atomic.Bool
-	w.run("audit sink add siem http", w.serve(func(http.ResponseWriter, *http.Request) { delivered.Store(true) }))
-	w.run("kv put secret/audited a=b")
-	w.await("a record", delivered.Load)
-	w.run("audit sink test siem")
+	for _, kind := range []string{"http", "splunk", "opensearch", "otlp"} {
+		r := sinktest.Start(w.t, kind)
+		receiver := []string{kind, w.publish(r.Settings.Address, r.Settings.Ca), "--token-file", sealtest.File(w.t, r.Settings.Token)}
+		if r.Settings.IndexerAck {
+			receiver = append(receiver, "--indexer-ack")
+		}
+		w.run("audit sink add "+kind, receiver...)
+		w.run("kv put secret/audited a=b")
+		w.await("a record in "+kind, func() bool { return len(r.Events()) > 0 })
+		w.run("audit sink test", kind)
+		w.run("audit ship "+path.Join(w.Nodes[0].Dir, "audit"), receiver...)
+	}
 }
 
 func (w *world) syncs() {
@@ -107,11 +141,15 @@ func (w *world) syncs() {
 
 func (w *world) snapshots() {
 	store := tests3.Start(w.t, tests3.Settings{})
-	if _, err := w.Try(tests3.SecretKey, "operator", "snapshot", "schedule", "set", "--every", "1h", "--keep", "2",
-		"--endpoint", w.publish(store.URL, store.CA), "--region", tests3.Region, "--bucket", tests3.Bucket, "--key-id", tests3.KeyID); err != nil {
-		w.t.Fatal(err)
+	bucket := []string{
+		"--endpoint", w.publish(store.URL, store.CA), "--region", tests3.Region, "--bucket", tests3.Bucket,
+		"--key-id", tests3.KeyID, "--secret-key-file", sealtest.File(w.t, tests3.SecretKey),
 	}
-	w.await("a snapshot", func() bool { return len(store.Versions()) > 0 })
+	w.run("operator snapshot schedule set --every 1h --keep 2", bucket...)
+	w.await("a snapshot", func() bool { return strings.Contains(w.run("operator snapshot list -o json"), ".archive") })
+	fetch := "operator snapshot fetch --yes --out " + path.Join(w.t.TempDir(), "fetched")
+	w.run(fetch)
+	w.run(fetch, bucket...)
 }
 
 func (w *world) aws() {
@@ -129,9 +167,9 @@ func (w *world) aws() {
 	role := iam.Add("role", "/", "app")
 	w.run("write auth/aws/role/app bound_iam_principal_arn=" + role)
 	keys := iam.Session(role, "test")
-	w.CommandEnv = []string{
-		"AWS_EC2_METADATA_DISABLED=true", "AWS_ACCESS_KEY_ID=" + keys.AccessKeyID, "AWS_SECRET_ACCESS_KEY=" + keys.SecretAccessKey, "AWS_SESSION_TOKEN=" + keys.SessionToken,
-	}
+	w.CommandEnv = append(w.CommandEnv,
+		"AWS_EC2_METADATA_DISABLED=true", "AWS_ACCESS_KEY_ID="+keys.AccessKeyID, "AWS_SECRET_ACCESS_KEY="+keys.SecretAccessKey, "AWS_SESSION_TOKEN="+keys.SessionToken,
+	)
 	w.run("login --context app --method aws role=app header_value=test")
 	w.await("the deletion of the expired user", func() bool {
 		return !slices.ContainsFunc(iam.Users(), func(name string) bool { return strings.Contains(name, "reports") })

@@ -20,9 +20,12 @@ func TestDiagnose(t *testing.T) {
 	command := "operator diagnose --config " + n.ConfigFile()
 	c.says(command, "configuration ok", "tls ok", "clock ok", "peers ok n2 responds", "seals ok kms decrypts this node's copy", "seals ok file decrypts", "<nil>")
 
+	kms.Set(sealtest.Denying)
+	c.says("operator seals check", "permission denied")
+	c.says("audit search sys/seals/failing -o json", "permission denied", "warning")
+
 	c.killAll()
 	n.Configure(`election_timeout = "1ms"` + "\n" + `seal "awskms" {}`)
-	kms.Set(sealtest.Denying)
 	c.write(files(n, "file.*")[0], []byte("{"))
 	taken, err := net.Listen("tcp", n.API())
 	if err := errors.Join(err, os.Chmod(n.Dir, 0o755)); err != nil {

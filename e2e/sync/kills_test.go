@@ -104,23 +104,27 @@ func watch(t *testing.T, store *destinationtest.Store, names []string) *atomic.P
 func TestLeaderKills(t *testing.T) {
 	t.Parallel()
 	server, names := smtest.Start(t), []string{"a", "b", "c", "d", "e"}
-	server.Reliable() // the kills lose responses, and the first delivery is timed
 	store, foreign := destinationtest.OfAWS(server), map[string]*sm.Secret{}
+	describe := func(name string) (secret *sm.Secret) {
+		testwait.Eventually(t, func() (err error) {
+			secret, err = server.Client().Describe(t.Context(), name)
+			return err
+		})
+		return secret
+	}
 	for i := range 100 {
 		name := fmt.Sprint("foreign-", i)
 		store.Set(name, "theirs")
-		foreign[name], _ = server.Client().Describe(t.Context(), name)
+		foreign[name] = describe(name)
 	}
 	armed := watch(t, store, names)
 	c := startCounters(t, store)
-	began := time.Now()
 	c.raise(append(names, "foreign-1")...)
-	if c.await(names...); time.Since(began) > testsize.Deadline(2*time.Second) {
-		t.Errorf("the first copies took %v", time.Since(began))
-	}
+	c.await(names...)
 	actions := []string{"UpdateSecretVersionStage", "PutSecretValue", "DescribeSecret"}
 	for round := range testsize.Rounds(20, 1) {
 		x := &trap{actions[round%len(actions)], make(chan struct{}), make(chan struct{}), make(chan struct{})}
+		server.Repeat()
 		armed.Store(x)
 		c.raise(names...)
 		<-x.caught
@@ -135,8 +139,8 @@ func TestLeaderKills(t *testing.T) {
 	}
 	c.await(names...)
 	for name, before := range foreign {
-		if after, err := server.Client().Describe(t.Context(), name); err != nil || !reflect.DeepEqual(before, after) {
-			t.Errorf("%s has changed: %v, %v", name, after, err)
+		if after := describe(name); !reflect.DeepEqual(before, after) {
+			t.Errorf("%s has changed: %v", name, after)
 		}
 	}
 }

@@ -151,7 +151,7 @@ func noteRemainder(call *engine.Call, in *engine.Intent) error {
 		return err
 	}
 	r := &engine.Remainder{Subject: in.Subject, Path: change.Path, Holder: change.Holder}
-	r.Detail = "revoked, but the directory does not close the account's open connections"
+	r.Detail = cmp.Or(string(call.Result), "revoked, but the directory does not close the account's open connections")
 	if t.isAD() {
 		r.Detail += ", and its Kerberos tickets stay valid for 10h by default"
 		r.Until = call.Now.Add(ticketLifetime).Unix()

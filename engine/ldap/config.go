@@ -62,10 +62,6 @@ func (t *target) client() directory.Client {
 	return directory.Client{Settings: t.Config, Loopback: t.loopback, Passwords: append([]string{t.Password}, t.Pending...)}
 }
 
-func (t *target) effect(use func(*directory.Conn) error) func(context.Context, engine.Fence) error {
-	return func(ctx context.Context, _ engine.Fence) error { return t.client().Use(ctx, use) }
-}
-
 // askDN runs a search for a route.
 func (t *target) askDN(ctx context.Context, call *engine.Call, find func(*directory.Conn) (string, error)) (string, error) {
 	return engine.Ask(ctx, call, "DN for "+t.Config.Binddn+t.destination(), func(ctx context.Context) (dn string, err error) {

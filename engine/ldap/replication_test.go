@@ -17,6 +17,7 @@ func TestReplication(t *testing.T) {
 	}{
 		"read-only replica": {true, laggingReplica}, "creating server is down": {false, originIsDown},
 		"renamed on the other server": {false, renamedElsewhere}, "locked on the other server": {false, lockedElsewhere},
+		"compromised password": {false, leakedElsewhere},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -94,4 +95,20 @@ func lockedElsewhere(w *world, p *ldaptest.Pair) {
 	p.Resume()
 	p.Await(p.B, p.A)
 	w.expect("the account is locked on both servers", !p.A.Accepts(w.dn, w.current()) && !p.B.Accepts(w.dn, w.current()))
+}
+
+// The rotation was verified on one server, while the other accepted the leaked password.
+func leakedElsewhere(w *world, p *ldaptest.Pair) {
+	leaked := w.manage()
+	p.Await(p.A, p.B)
+	p.Pause()
+	w.Succeeds(write, "sys/rotation/rotate/ldap/static-role/app", fields{"compromised": true})
+	state := func() fields {
+		w.clock.ahead.Add(int64(time.Second))
+		return w.Succeeds(read, "sys/rotation/why/ldap/static-role/app", nil)["state"].(fields)
+	}
+	w.eventually("the rotation waits", func() bool { return strings.Contains(fmt.Sprint(state()), "check its replication") })
+	p.Resume()
+	w.eventually("the rotation finishes", func() bool { return state()["step"] == "" })
+	w.expect("only the new password works", !p.B.Accepts(w.dn, leaked) && p.B.Accepts(w.dn, w.current()) && p.A.Accepts(w.dn, w.current()))
 }

@@ -73,6 +73,7 @@ func (r *revocation) run(ctx context.Context) error {
 	}
 	if e.origin.Server != "" {
 		e.call.Warn("No server has the account. If it was moved to where binddn cannot search, it still works")
+		e.call.Result = []byte("not found in the directory; if the account was moved to where binddn cannot search, it still works")
 	}
 	return engine.Absent(e.call, e.origin.Created, settling, "the directory")
 }
@@ -110,12 +111,17 @@ func (r *revocation) sweep(ctx context.Context, except string) (found bool, err 
 		had.CompareAndSwap(false, found)
 		return err
 	})
+	return had.Load(), waitingFor(client, failed)
+}
+
+// waitingFor names the first server that has not confirmed a change, if any.
+func waitingFor(client directory.Client, failed map[string]error) error {
 	for _, server := range client.Servers() {
 		if err := failed[server]; err != nil {
-			return had.Load(), engine.Unconfirmed("waiting for the directory server %s: %s", server, fault.From(err).Msg)
+			return engine.Unconfirmed("waiting for the directory server %s: %s", server, fault.From(err).Msg)
 		}
 	}
-	return had.Load(), nil
+	return nil
 }
 
 func (r *revocation) revokeOther(ctx context.Context, e *editor) (found bool, err error) {

@@ -35,7 +35,7 @@ func NewProxy(address string, user *url.Userinfo, direct, resolves []string) (*P
 		return nil, errors.New("url must have the form http://HOST:PORT or https://HOST:PORT, without credentials")
 	}
 	if port, err := strconv.ParseUint(u.Port(), 10, 16); err != nil || port == 0 {
-		return nil, errors.New("url must have a port, as in http://proxy.example.com:3128")
+		return nil, errors.New("url must have a port from 1 to 65535, as in http://proxy.example.com:3128")
 	}
 	u.User = user
 	p := &Proxy{url: u, lookup: testguard.Resolver().LookupNetIP}
@@ -90,7 +90,7 @@ func (p *Proxy) tunnel(ctx context.Context, target string) (net.Conn, error) {
 	case !stop() || err != nil:
 		err = proxyError(cmp.Or(ctx.Err(), err), "the proxy did not respond to CONNECT; check outbound_proxy.url and the proxy's log")
 	case status == http.StatusProxyAuthRequired || status == http.StatusUnauthorized:
-		err = proxyError(nil, "the proxy responded with status %d; check outbound_proxy.username and password_file", status)
+		err = proxyError(nil, "the proxy responded with status %d; check outbound_proxy.username and password_file, and restart the node after a change", status)
 	case status == http.StatusForbidden:
 		err = proxyError(nil, "the proxy denies the connection; if it allows hosts by name, list the name in outbound_proxy.resolves")
 	case status/100 != 2:

@@ -91,3 +91,22 @@ func TestEachNodeReusesItsConnections(t *testing.T) {
 		t.Errorf("two nodes used %v", connections)
 	}
 }
+
+func TestCommandTriesTheProxyFirst(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewServer(http.NotFoundHandler())
+	defer server.Close()
+	for _, status := range []int{http.StatusOK, http.StatusForbidden} {
+		proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(status) }))
+		t.Cleanup(proxy.Close)
+		ctx := context.WithValue(t.Context(), environmentKey{}, proxyFunc(func(*http.Request) (*url.URL, error) { return url.Parse(proxy.URL) }))
+		conn, err := Terms{Loopback: true}.route(ctx, server.Listener.Addr().String(), true)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if proxied := "http://"+conn.RemoteAddr().String() == proxy.URL; proxied != (status == http.StatusOK) {
+			t.Errorf("after status %d, proxied is %v", status, proxied)
+		}
+		_ = conn.Close()
+	}
+}

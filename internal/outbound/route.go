@@ -33,6 +33,9 @@ func (t Terms) forwarder(r *http.Request) (*url.URL, error) {
 
 // route connects to an HTTP server, through the node's proxy if there is one.
 func (t Terms) route(ctx context.Context, address string, secure bool) (net.Conn, error) {
+	if choose, ok := ctx.Value(environmentKey{}).(proxyFunc); ok && secure {
+		return t.routeByEnvironment(ctx, choose, address)
+	}
 	p := proxyOf(ctx)
 	host, port, err := net.SplitHostPort(address)
 	if err != nil || p == nil || p.direct.hasName(host) {

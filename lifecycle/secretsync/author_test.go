@@ -130,7 +130,6 @@ func TestIdentityTokens(t *testing.T) {
 	server.Trust(func(role, token string) bool { presented.Store(token); return role == testRole })
 	amazon, microsoft := destinationtest.OfAWS(server), destinationtest.Azure(t)
 	amazon.Settings.ClientId, amazon.Settings.RoleArn, amazon.Settings.LoginUrl = "", testRole, server.URL
-	microsoft.Reliable()
 	microsoft.Settings.LoginUrl = federateAzure(t, microsoft.Settings, &presented)
 	for _, store := range []*destinationtest.Store{amazon, microsoft} {
 		store.Settings.Secret, store.Settings.IdentityToken = "", true
@@ -155,12 +154,14 @@ const testRole = "arn:aws:iam::123456789012:role/sync"
 func federateAzure(t *testing.T, d *conclavev1.SyncDestination, presented *atomic.Value) (address string) {
 	transport, _ := outbound.Terms{CA: d.Ca, Loopback: true}.Transport(d.LoginUrl)
 	application := azure.Application{Transport: transport, Authority: d.LoginUrl, Tenant: d.TenantId, ClientID: d.ClientId}
-	granted, _, err := application.WithSecret(d.Secret)(t.Context(), "https://vault.azure.net")
-	if err != nil {
-		t.Fatal(err)
-	}
+	tokens := application.WithSecret(d.Secret)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		presented.Store(r.PostFormValue("client_assertion"))
+		granted, _, err := tokens(r.Context(), "https://vault.azure.net")
+		if err != nil {
+			w.WriteHeader(http.StatusServiceUnavailable)
+			return
+		}
 		fmt.Fprintf(w, `{"access_token": %q, "expires_in": 3599}`, granted)
 	}))
 	t.Cleanup(server.Close)

@@ -72,7 +72,7 @@ type link struct {
 	connection *destination.Connection
 }
 
-// readPatiently is Read for a request of a user, which has no later attempt as a worker has.
+// readPatiently is Read with retries of transient errors.
 func (l link) readPatiently(ctx context.Context, name, known string) (remote *destination.Remote, err error) {
 	err = cloud.Retry(ctx, func() (err error) {
 		remote, err = l.Read(ctx, name, known)

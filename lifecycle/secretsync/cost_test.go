@@ -32,7 +32,7 @@ func cpuTime() time.Duration {
 func measure(t testing.TB, secrets, changes int) (c cost) {
 	server, clock := smtest.Start(t), time.Now()
 	server.SetClock(func() time.Time { clock = clock.Add(time.Second); return clock }) // no quota applies
-	f := setUp(t, destinationtest.OfAWS(server))
+	f := setUpReliable(t, destinationtest.OfAWS(server))
 	defer func() { f.stop() }()
 	for i := range secrets {
 		f.put(strconv.Itoa(i), "first")

@@ -30,6 +30,9 @@ const (
 	settling = 2 * patience
 	// readLag is the pause before a read that may be stale is repeated.
 	readLag = time.Second
+	// A copy stays pending for this many transient failures of its secret, and of its sync in a
+	// row.
+	toleratedPerSecret, toleratedPerSync = 3, 16
 	// namesPrefix has a record for each name that a sync uses. The Description in its index is the
 	// ID of the copy.
 	namesPrefix = "core/sync-names/"
@@ -58,8 +61,8 @@ type outcome struct {
 	behind bool
 }
 
-// reconcile makes the copies of one secret agree with it.
-func (w *worker) reconcile(ctx context.Context, name string, l *line) (o outcome) {
+// reconcile makes the copies of one secret agree with it, after a number of failed attempts.
+func (w *worker) reconcile(ctx context.Context, name string, l *line, failures int) (o outcome) {
 	defer func() { // or one secret would stop one leader after the other
 		if p := recover(); p != nil {
 			w.warn(ctx, fault.Caught(p))
@@ -80,7 +83,7 @@ func (w *worker) reconcile(ctx context.Context, name string, l *line) (o outcome
 	}
 	o.rejected = len(tasks) > 0
 	for _, t := range tasks {
-		err := w.perform(ctx, t, l)
+		err := w.perform(ctx, t, l, failures)
 		if err == errOutdated {
 			return outcome{failed: true}
 		}
@@ -94,13 +97,14 @@ func (w *worker) reconcile(ctx context.Context, name string, l *line) (o outcome
 	return o
 }
 
-func (w *worker) perform(ctx context.Context, t *task, l *line) error {
+func (w *worker) perform(ctx context.Context, t *task, l *line, failures int) error {
 	if v := t.decideLocally(l.checks); v != nil {
 		return w.record(ctx, t, *v)
 	}
 	t.checked = l.checks
 	v, err := w.attempt(ctx, t, l.class)
 	if err == nil {
+		w.failures.Store(0)
 		err = w.record(ctx, t, v)
 	}
 	if err != nil && err != errOutdated && ctx.Err() == nil {
@@ -109,10 +113,18 @@ func (w *worker) perform(ctx context.Context, t *task, l *line) error {
 		}
 		w.store.failures.Add(1)
 		if !t.awaitsApproval() { // a failed read must not erase that
-			w.warn(ctx, w.record(ctx, t, verdict{copies.Failed, w.describe(err, t)}))
+			w.warn(ctx, w.record(ctx, t, w.afterFailure(t, err, failures)))
 		}
 	}
 	return err
+}
+
+// afterFailure does not report a copy as failed while a retry is likely to succeed.
+func (w *worker) afterFailure(t *task, err error, failures int) verdict {
+	if fault.Is(err, fault.Unavailable) && w.failures.Add(1) <= toleratedPerSync && failures < toleratedPerSecret && t.stored.State != copies.Failed {
+		return verdict{action: copies.Pending}
+	}
+	return verdict{copies.Failed, w.describe(err, t)}
 }
 
 // describe returns the message of an error, unless the store has repeated a secret in it.
@@ -157,14 +169,14 @@ func (w *worker) exchange(ctx context.Context, t *task) (verdict, error) {
 	began := w.store.Host.Node().Now()
 	reading, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	remote, err := w.link.Read(reading, t.Name, t.knownVersion())
+	remote, err := w.readCopy(reading, t)
 	if err != nil {
 		return verdict{}, err
 	}
 	y := w.current.Load()
 	v := y.decide(t, remote)
-	if t.mayBeStale(v, began) && sleep.For(reading, readLag) {
-		if remote, err = w.link.Read(reading, t.Name, t.knownVersion()); err != nil {
+	if t.mayBeStale(v, remote) && sleep.For(reading, readLag) {
+		if remote, err = w.readCopy(reading, t); err != nil {
 			return verdict{}, err
 		}
 		v = y.decide(t, remote)
@@ -190,6 +202,17 @@ func (w *worker) exchange(ctx context.Context, t *task) (verdict, error) {
 	return t.withReplicas(v, cmp.Or(remote, new(destination.Remote))), nil
 }
 
+// readCopy repeats a failed read immediately, except during an outage.
+func (w *worker) readCopy(ctx context.Context, t *task) (*destination.Remote, error) {
+	read := w.link.readPatiently
+	if w.unreadable.Load() {
+		read = w.link.Read
+	}
+	remote, err := read(ctx, t.Name, t.knownVersion())
+	w.unreadable.Store(fault.Is(err, fault.Unavailable))
+	return remote, err
+}
+
 // withReplicas records the replicas of a copy, which is not current while one of them is outdated.
 func (t *task) withReplicas(v verdict, remote *destination.Remote) verdict {
 	if t.Replicas = remote.Replicas; v.action == copies.Current && remote.Unreplicated != "" {
@@ -200,9 +223,9 @@ func (t *task) withReplicas(v verdict, remote *destination.Remote) verdict {
 }
 
 // mayBeStale reports whether a verdict could come from a read that lags behind the sync's last
-// change: drift right after a write, or a copy that exists although it was deleted.
-func (t *task) mayBeStale(v verdict, now time.Time) bool {
-	return v.action == copies.Drifted && t.State != copies.Drifted && now.Sub(time.Unix(t.Written, 0)) < settling ||
+// change: new drift, a copy that is missing before its deletion, or one that exists after it.
+func (t *task) mayBeStale(v verdict, remote *destination.Remote) bool {
+	return v.action == copies.Drifted && t.State != copies.Drifted || v.action == forget && remote == nil && t.delivered() ||
 		v.action == copies.Current && !t.Exists
 }
 

@@ -62,7 +62,7 @@ func TestLateWriteLeavesNoOlderCopy(t *testing.T) {
 			t.Parallel()
 			store := destinationtest.StandIns[c.store](t)
 			held := holdOnce(t, store, is(c.request))
-			f := setUp(t, store)
+			f := setUpReliable(t, store)
 			f.put("a", "1")
 			f.add(f.settings())
 			f.await("current current:1")
@@ -84,7 +84,7 @@ func TestLateCreationLeavesNoUnknownCopy(t *testing.T) {
 	t.Parallel()
 	store := destinationtest.AWS(t)
 	held := holdOnce(t, store, is("CreateSecret"))
-	f := setUp(t, store)
+	f := setUpReliable(t, store)
 	f.put("a", "1")
 	f.add(f.settings())
 	arrive := <-held
@@ -113,7 +113,7 @@ func TestFailingDestinationIsPacedAndDelaysNoOther(t *testing.T) {
 		http.Error(w, `{"message": "an echo of `+canary+`"}`, int(status.Load()))
 	})
 	coretest.InVirtualTime(t, func(t *testing.T) {
-		f := setUp(t, store)
+		f := setUpReliable(t, store)
 		for i := range 40 {
 			f.put(strconv.Itoa(i), canary)
 		}
@@ -154,7 +154,7 @@ func TestDeniedSecretsDelayNoOthers(t *testing.T) {
 		}
 	})
 	coretest.InVirtualTime(t, func(t *testing.T) {
-		f := setUp(t, store)
+		f := setUpReliable(t, store)
 		for i := range 30 {
 			f.put(denied+strconv.Itoa(i), "x")
 		}
@@ -170,6 +170,26 @@ func TestDeniedSecretsDelayNoOthers(t *testing.T) {
 		f.later(time.Hour)
 		if <-time.After(time.Minute); f.status().Copies[copies.Drifted] != 1 {
 			t.Errorf("the drift is not reported: %v", f.status())
+		}
+	})
+}
+
+// One throttled request failed a copy, and with it sync status --wait.
+func TestTransientErrorKeepsACopyPending(t *testing.T) {
+	t.Parallel()
+	store := destinationtest.AWS(t)
+	store.Intercept(t, func(w http.ResponseWriter, _ *http.Request, _ func()) {
+		http.Error(w, `{"__type": "ThrottlingException"}`, http.StatusBadRequest)
+	})
+	coretest.InVirtualTime(t, func(t *testing.T) {
+		f := setUpReliable(t, store)
+		f.put("a", "1")
+		f.add(f.settings())
+		if <-time.After(40 * time.Second); f.status().State != "syncing" {
+			t.Errorf("after the first failures: %v", f.status())
+		}
+		if <-time.After(2 * time.Minute); f.status().Copies[copies.Failed] != 1 {
+			t.Errorf("after many failures: %v", f.status())
 		}
 	})
 }

@@ -15,8 +15,10 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/copies"
 	"github.com/conclave-secrets/conclave/core/coretest"
 	"github.com/conclave-secrets/conclave/core/domain"
+	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/cloud/content"
@@ -47,20 +49,23 @@ func (n *node) Alarm(_, text string) { n.alarm.Store(text) }
 // fixture is a cluster whose sync job runs, with a store for the sync "out".
 type fixture struct {
 	*coretest.Stage
-	node  *node
-	store *destinationtest.Store
-	stop  func()
+	node     *node
+	store    *destinationtest.Store
+	stop     func()
+	reliable bool
 }
 
-// setUp makes the store reliable, because most tests count writes, and their clock stands still.
-func setUp(t testing.TB, store *destinationtest.Store, options ...coretest.Options) *fixture {
+// setUpReliable is for tests that count or time requests.
+func setUpReliable(t testing.TB, store *destinationtest.Store, options ...coretest.Options) *fixture {
 	if store.Reliable != nil {
 		store.Reliable()
 	}
-	return setUpWithFaults(t, store, options...)
+	f := setUp(t, store, options...)
+	f.reliable = true
+	return f
 }
 
-func setUpWithFaults(t testing.TB, store *destinationtest.Store, options ...coretest.Options) *fixture {
+func setUp(t testing.TB, store *destinationtest.Store, options ...coretest.Options) *fixture {
 	f, o := &fixture{store: store, node: new(node)}, append(options, coretest.Options{})[0]
 	o.Wrap = func(n *coretest.Node) (domain.Node, core.Peers) {
 		f.node.Node = n
@@ -176,12 +181,32 @@ func (f *fixture) awaitWhile(want string, step time.Duration) {
 	f.Helper()
 	testwait.Eventually(f, func() error {
 		f.later(step)
+		f.skipSettling()
 		s := f.status()
 		if got := s.State + strings.TrimRight(strings.Replace(fmt.Sprint(s.Copies), "map[", " ", 1), " ]"); got != want || s.Checked == nil {
 			return fmt.Errorf("the sync is %q, want %q: %s %.2000s", got, want, s.Detail, fmt.Sprint(f.copies("out")))
 		}
 		return nil
 	})
+}
+
+// skipSettling moves the clock once the copies only wait for the time in which a change with a lost
+// response could still arrive.
+func (f *fixture) skipSettling() {
+	v, err := state.Unsealed(f.node.FSM.State())
+	if err != nil || f.reliable {
+		return
+	}
+	var until int64
+	for id := range copies.OfSync(v, "out") {
+		r, _ := copies.Load(v.Begin(false), id)
+		if r.State == copies.Current || r.Written != 0 && r.Digest == nil {
+			until = max(until, r.Unsettled)
+		} else if r.State == copies.Pending {
+			return
+		}
+	}
+	f.later(time.Duration(max(0, until-f.node.Now().Unix())) * time.Second)
 }
 
 // name is that of a path in the store.
@@ -220,6 +245,7 @@ func (f *fixture) remove(deleteCopies bool) {
 	f.Helper()
 	f.Must(engine.Delete, "sys/sync/out", &conclavev1.SyncRemoveRequest{DeleteCopies: deleteCopies})
 	testwait.Eventually(f, func() error {
+		f.skipSettling()
 		if s, err := f.Do(f.Request(engine.Read, "sys/sync/out", new(conclavev1.Nothing))); !fault.Is(err, fault.NotFound) {
 			return fmt.Errorf("the sync still exists: %v, %v", s, err)
 		}

@@ -20,7 +20,7 @@ func TestStoresThatLagAndFail(t *testing.T) {
 	for name, start := range destinationtest.StandIns {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			f := setUpWithFaults(t, start(t))
+			f := setUp(t, start(t))
 			f.put("a", "1")
 			f.add(f.settings())
 			f.settle("current current:1")
@@ -49,7 +49,7 @@ func TestLaggingReadIsNoDrift(t *testing.T) {
 		}
 		forward()
 	})
-	f := setUp(t, store)
+	f := setUpReliable(t, store)
 	f.put("a", "1")
 	f.add(f.settings())
 	f.await("current current:1")
@@ -60,7 +60,7 @@ func TestAzureGetsTheExpirationDate(t *testing.T) {
 	t.Parallel()
 	server := azuretest.Start(t)
 	server.RequireExpiration()
-	f := setUp(t, destinationtest.OfAzure(t, server))
+	f := setUpReliable(t, destinationtest.OfAzure(t, server))
 	f.put("a", "1")
 	for day := range 2 {
 		date := f.node.Now().AddDate(0, 1, day)
@@ -80,7 +80,7 @@ func TestChangeOpensOneApprovalRequest(t *testing.T) {
 	t.Parallel()
 	server := infisicaltest.Start(t)
 	server.RequireApproval()
-	f := setUp(t, destinationtest.OfInfisical(server))
+	f := setUpReliable(t, destinationtest.OfInfisical(server))
 	f.put("a", "1")
 	f.add(f.settings())
 	f.await("degraded failed:1")

@@ -2,6 +2,7 @@ package secretsync_test
 
 import (
 	"crypto/rand"
+	"errors"
 	"net/http"
 	"strings"
 	"testing"
@@ -13,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/copies"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/cloud/content"
+	"github.com/conclave-secrets/conclave/internal/testwait"
 	"github.com/conclave-secrets/conclave/lifecycle/secretsync/destination"
 	"github.com/conclave-secrets/conclave/lifecycle/secretsync/destination/destinationtest"
 )
@@ -40,7 +42,7 @@ func TestCopiesFollowTheirSecrets(t *testing.T) {
 		if len(listed) != 2 || !strings.HasPrefix(listed[0].Parent, "secret/app/") {
 			f.Errorf("the inventory has %v", listed)
 		}
-		if log := f.auditLog(); strings.Count(log, "sys/jobs/sync") != 2 || strings.Contains(log, canary) || strings.Contains(log, f.store.Settings.Secret) {
+		if log := f.auditLog(); strings.Count(log, "sys/jobs/sync") < 2 || strings.Contains(log, canary) || strings.Contains(log, f.store.Settings.Secret) {
 			f.Error("the audit log lacks a delivery, or has a secret")
 		}
 
@@ -123,10 +125,13 @@ func (f *fixture) imported(name, original, value string) {
 	defer c.Close()
 	store, _ := f.kind().Open(c)
 	location, _ := f.kind().Locate(f.store.Settings)
-	remote, err := store.Read(f.Context(), f.name(original), "")
-	if err != nil {
-		f.Fatal(err)
-	}
+	var remote *destination.Remote
+	testwait.Eventually(f, func() (err error) {
+		if remote, err = store.Read(f.Context(), f.name(original), ""); err == nil && (remote == nil || !remote.Has(content.Value{Data: []byte(value)})) {
+			err = errors.New("the read lags")
+		}
+		return err
+	})
 	in := &conclavev1.ImportedOriginals{Store: f.store.Settings.Store, Location: location, Originals: []*conclavev1.ImportedOriginals_Original{
 		{Path: "secret/app/" + name, Name: f.name(original), Id: remote.ID, Version: remote.Version, Field: content.Field},
 	}}

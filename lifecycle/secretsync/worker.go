@@ -88,6 +88,10 @@ type worker struct {
 	// current is the sync with the progress of its checks.
 	current atomic.Pointer[Sync]
 	behind  atomic.Int64
+	// failures counts the failed attempts since the last success.
+	failures atomic.Int64
+	// unreadable says that the last read of the store failed.
+	unreadable atomic.Bool
 
 	// Only the goroutine of run uses the rest.
 	changed, sweep, check, retry, rejected line
@@ -131,7 +135,8 @@ func (w *worker) run(ctx context.Context) {
 			for name, ok := l.next(w.busy); ok; name, ok = l.next(w.busy) {
 				w.busy[name] = true
 				l.running++
-				go func(name string) { results <- result{w.reconcile(ctx, name, l), name, l} }(name)
+				failures := cmp.Or(w.troubles[name], new(trouble)).pause.Failures
+				go func(name string) { results <- result{w.reconcile(ctx, name, l, failures), name, l} }(name)
 			}
 		}
 		select {
@@ -182,7 +187,7 @@ func (w *worker) tick(ctx context.Context) {
 		w.sweep.add(w.notFailing(c.tx.View)...)
 	case w.Removal != nil:
 		w.warn(ctx, w.write(ctx, (*scope).finishRemoval))
-	case w.checking && w.check.idle():
+	case w.checking && w.check.idle() && (!c.Repair || !w.retrying()):
 		err := w.write(ctx, (*scope).finishCheck)
 		w.checking = err != nil
 		w.warn(ctx, err)
@@ -190,6 +195,17 @@ func (w *worker) tick(ctx context.Context) {
 		w.checking = true
 		w.check.add(w.notFailing(c.tx.View)...)
 	}
+}
+
+// retrying reports whether a secret has had its first transient failures. A repair waits for it, or
+// the retry would only report the drift again.
+func (w *worker) retrying() bool {
+	for _, t := range w.troubles {
+		if t.failed && !t.rejected && t.pause.Failures <= toleratedPerSecret {
+			return true
+		}
+	}
+	return false
 }
 
 // notFailing is names without the secrets that the store rejects. Each of those takes seconds, so

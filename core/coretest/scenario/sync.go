@@ -21,7 +21,6 @@ type SyncStore struct {
 // StartSyncStore starts a store that stops with the test.
 func StartSyncStore(t *testing.T) *SyncStore {
 	s := &SyncStore{Store: destinationtest.AWS(t)}
-	s.Reliable() // its tests cause their own failures
 	s.Intercept(t, func(w http.ResponseWriter, _ *http.Request, forward func()) {
 		if s.Down.Load() {
 			w.WriteHeader(http.StatusBadGateway)
@@ -50,4 +49,12 @@ func (s *Stage) RunJobsFor(d time.Duration) {
 	defer s.RunJobs("sync", "rotation-steps", "breakglass")()
 	<-time.After(10 * time.Second)
 	synctest.Wait()
+}
+
+// SettleCopies runs the jobs until the syncs have retried their failed requests, and verified the
+// changes whose responses were lost.
+func (s *Stage) SettleCopies() {
+	s.RunJobsFor(0)
+	s.RunJobsFor(0)
+	s.RunJobsFor(31 * time.Second)
 }

@@ -129,7 +129,7 @@ func (s *Store) attempt(ctx context.Context, turn *queue.Turn, at state.Key, wan
 	}
 	outcome := queue.Unknown
 	switch {
-	case err == nil, waits(next.record, err):
+	case err == nil, engine.IsUnconfirmed(err):
 		outcome = queue.Done
 	case engine.IsRejected(err), creates(next.record) && fault.Is(err, fault.AlreadyExists):
 		outcome = queue.Rejected
@@ -137,7 +137,7 @@ func (s *Store) attempt(ctx context.Context, turn *queue.Turn, at state.Key, wan
 		outcome = queue.Canceled
 	}
 	turn.End(outcome, err)
-	if waits(next.record, err) {
+	if engine.IsUnconfirmed(err) {
 		s.attempts.WithLabelValues(unconfirmed).Inc()
 	} else if label, counted := outcomes[outcome]; counted {
 		s.attempts.WithLabelValues(label).Inc()

@@ -87,7 +87,7 @@ func (s *Store) noteOutcome(ctx context.Context, at state.Key, revision uint64, 
 	switch {
 	case err != nil:
 	case before.Failure == "" && after.Failure != "":
-		s.note(at, audit.Field{Name: "put_off", Value: after.Ended})
+		s.note(at, audit.Field{Name: "put_off", Value: after.Ended}, audit.Field{Name: "reason", Value: after.Failure})
 	case before.Waiting == "" && after.Waiting != "":
 		s.note(at, audit.Field{Name: "waiting", Value: after.Ended}, audit.Field{Name: "reason", Value: after.Waiting})
 	}

@@ -2,12 +2,15 @@ package inventory
 
 import (
 	"bytes"
+	"context"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 )
@@ -83,9 +86,25 @@ func (s *Store) Mark(tx *state.Tx, now time.Time, item *Item, incident, by strin
 	if err := state.Write(tx, item.markPath(), r, 0); err != nil || marked {
 		return err
 	}
-	return s.host.Raise(tx, now, "secret.compromised", map[string]any{
+	return s.announce(tx, now, "secret.compromised", map[string]any{
 		"path": item.Path, "owner": item.Owner, "environment": item.Environment, "incident": incident, "by": by,
 	})
+}
+
+// announce sends an event to webhooks and, after the commit of a request, to the audit log.
+// Break-glass orders and findings write their own audit events.
+func (s *Store) announce(tx *state.Tx, now time.Time, event string, data map[string]any) error {
+	var fields []audit.Field
+	for _, name := range []string{"path", "incident", "by", "field", "reason"} {
+		if value, _ := data[name].(string); value != "" {
+			fields = append(fields, audit.Field{Name: name, Value: value})
+		}
+	}
+	if id := tx.View.Namespace(); id != "" {
+		fields = append(fields, audit.Field{Name: "namespace_id", Value: id})
+	}
+	tx.After(func(context.Context) error { return s.host.Note(strings.ReplaceAll(event, ".", "/"), fields...) })
+	return s.host.Raise(tx, now, event, data)
 }
 
 // CarryMark gives the copy of a secret the digests of the source's former compromised values, so

@@ -114,7 +114,7 @@ func (s *Store) dismiss(ctx context.Context, call *engine.Call, in *conclavev1.D
 	if err := journal.Add(tx, call.Now, journal.DismissedMark, &journal.Entry{Object: item.Path, By: call.Caller, Detail: detail + ": " + in.Reason}); err != nil {
 		return nil, err
 	}
-	return new(conclavev1.RotationEmpty), s.host.Raise(tx, call.Now, "secret.dismissed", event)
+	return new(conclavev1.RotationEmpty), s.announce(tx, call.Now, "secret.dismissed", event)
 }
 
 // CheckReason rejects a reason that is empty or no single line.

@@ -30,8 +30,8 @@ func (s *Store) check(ctx context.Context, h *health, limit time.Duration) {
 	soon, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	o := s.maintain(soon, h.name)
-	if ctx.Err() == nil && !s.Unsealer.Sealed() {
-		s.record(h, o)
+	if ctx.Err() == nil && !s.Unsealer.Sealed() && s.record(h, o) && o.problem != errChanged {
+		_ = s.Host.Note("seals/failing", audit.Field{Name: "seal", Value: h.name}, audit.Field{Name: "reason", Value: o.problem.Error()}) // a failed audit log stops the node
 	}
 }
 

@@ -91,13 +91,14 @@ func (s *Store) failures(h *health) int {
 	return h.failures
 }
 
-func (s *Store) record(h *health, o outcome) {
+func (s *Store) record(h *health, o outcome) (newProblem bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.health[h.name] != h {
-		return
+		return false
 	}
-	if o.problem != nil && (h.problem == nil || fault.KindOf(o.problem) != fault.KindOf(h.problem)) {
+	newProblem = o.problem != nil && (h.problem == nil || fault.KindOf(o.problem) != fault.KindOf(h.problem))
+	if newProblem {
 		s.Host.Logger().Warn("a seal does not work", "seal", h.name, "reason", o.problem)
 	}
 	if h.outcome, h.failures = o, h.failures+1; o.problem == nil {
@@ -108,6 +109,7 @@ func (s *Store) record(h *health, o outcome) {
 	}
 	s.Host.Node().Alarm(sealAlarm+h.name, s.alarmOf(h))
 	s.raiseColdStartAlarm()
+	return newProblem
 }
 
 func (s *Store) alarmOf(h *health) string {

@@ -20,9 +20,6 @@ func TestSyncTakesOverTheOriginals(t *testing.T) {
 	t.Parallel()
 	to := clienttest.New(t)
 	amazon, microsoft, selfHosted := smtest.Start(t), azuretest.Start(t), infisicaltest.Start(t)
-	microsoft.Reliable() // a lost write is verified only after 30 seconds
-	selfHosted.Reliable()
-	amazon.Reliable()
 	for _, c := range []struct {
 		from              *cloudimport.Source
 		store             *destinationtest.Store

@@ -38,6 +38,13 @@ func (f *Faults) Reliable() {
 	f.reliable = true
 }
 
+// Repeat starts the schedule again.
+func (f *Faults) Repeat() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	clear(f.seen)
+}
+
 // Lags reports whether reads should lag behind writes.
 func (f *Faults) Lags() bool {
 	f.mu.Lock()

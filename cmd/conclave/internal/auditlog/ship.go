@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/audit/sink"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/outbound"
 	"github.com/conclave-secrets/conclave/internal/span"
 	"github.com/conclave-secrets/conclave/internal/version"
 )
@@ -73,7 +74,7 @@ missing or rejected.` + sinkTypesHelp,
 			if settings.Type != "stdout" {
 				cli.Spinner.Start("Sending " + args[0])
 			}
-			if err := runShipper(c.Context(), shipper, time.Duration(patience)); err != nil {
+			if err := runShipper(outbound.WithEnvironmentProxy(c.Context()), shipper, time.Duration(patience)); err != nil {
 				return err
 			}
 			p := shipper.Progress()

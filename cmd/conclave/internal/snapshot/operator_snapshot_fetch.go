@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/operate/snapshot/snapfile"
 	"github.com/conclave-secrets/conclave/internal/bucket"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/outbound"
 )
 
 func snapshotFetch() *cobra.Command {
@@ -144,7 +145,7 @@ func (s *snapshots) copy(ctx context.Context, a View, w io.Writer) error {
 		if err != nil {
 			return err
 		}
-		return bucket.Download(ctx, link, a.Size, w)
+		return bucket.Download(outbound.WithEnvironmentProxy(ctx), link, a.Size, w)
 	}
 	f, err := a.open()
 	if err != nil {

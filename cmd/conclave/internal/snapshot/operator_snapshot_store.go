@@ -14,6 +14,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/internal/bucket"
+	"github.com/conclave-secrets/conclave/internal/outbound"
 	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
@@ -92,12 +93,12 @@ func (s *storeFlags) snapshots(c *cobra.Command) (*snapshots, error) {
 		return nil, err
 	}
 	cli.Spinner.Start("listing the bucket")
-	objects, err := b.List(c.Context(), "conclave-")
+	objects, err := b.List(outbound.WithEnvironmentProxy(c.Context()), "conclave-")
 	if err != nil {
 		return nil, err
 	}
 	found := &snapshots{link: func(ctx context.Context, a View) (*conclavev1.FetchSnapshotResponse, error) {
-		url, err := b.Presign(ctx, objects[slices.IndexFunc(objects, func(o bucket.Object) bool { return o.Name == a.Name })])
+		url, err := b.Presign(outbound.WithEnvironmentProxy(ctx), objects[slices.IndexFunc(objects, func(o bucket.Object) bool { return o.Name == a.Name })])
 		return &conclavev1.FetchSnapshotResponse{Url: url, Ca: s.CA, AllowLoopback: s.AllowLoopback}, err
 	}}
 	location := strings.TrimSuffix(s.Endpoint, "/") + "/" + s.Bucket + "/" + s.Prefix

@@ -93,13 +93,20 @@ func (p Process) Container(ctx context.Context) (aws.Expiring, error) {
 	switch {
 	case address == "":
 		return aws.Expiring{}, denied("neither AWS_CONTAINER_CREDENTIALS_FULL_URI nor AWS_CONTAINER_CREDENTIALS_RELATIVE_URI is set")
-	case !isContainerEndpoint(address):
-		return aws.Expiring{}, denied("AWS_CONTAINER_CREDENTIALS_FULL_URI must use https, unless its host is a loopback address or that of ECS or EKS")
+	case p.exposesToken(address):
+		return aws.Expiring{}, denied("AWS_CONTAINER_CREDENTIALS_FULL_URI must use https to receive an authorization token, unless its host is a loopback address or that of ECS or EKS")
 	}
 	return retrieve(ctx, endpointcreds.New(address, p.containerOptions))
 }
 
 var containerHosts = []string{"169.254.170.2", "169.254.170.23", "fd00:ec2::23"}
+
+// exposesToken reports whether a request would send a token to a remote host without TLS.
+func (p Process) exposesToken(address string) bool {
+	var o endpointcreds.Options
+	p.containerOptions(&o)
+	return (o.AuthorizationToken != "" || o.AuthorizationTokenProvider != nil) && !isContainerEndpoint(address)
+}
 
 func isContainerEndpoint(address string) bool {
 	u, err := url.Parse(address)

@@ -123,8 +123,11 @@ func TestRolesWithASessionNameAndACABundle(t *testing.T) {
 func TestContainerEndpoints(t *testing.T) {
 	t.Parallel()
 	for address, want := range map[string]bool{"http://keys.invalid/": false, "https://keys.invalid/": true, "http://127.0.0.1:1/?id=1": true} {
-		if isContainerEndpoint(address) != want {
-			t.Errorf("%s: want %v", address, want)
+		for _, variable := range []string{"", "AWS_CONTAINER_AUTHORIZATION_TOKEN", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"} {
+			p := Process{Getenv: func(name string) string { return map[string]string{variable: "x"}[name] }}
+			if allowed := !p.exposesToken(address); allowed != (want || variable == "") {
+				t.Errorf("%s with %q: allowed is %v", address, variable, allowed)
+			}
 		}
 	}
 }
