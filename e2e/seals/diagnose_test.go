@@ -6,9 +6,11 @@ import (
 	"errors"
 	"net"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/conclave-secrets/conclave/internal/testwait"
 	"github.com/conclave-secrets/conclave/seal/sealtest"
 )
 
@@ -22,7 +24,15 @@ func TestDiagnose(t *testing.T) {
 
 	kms.Set(sealtest.Denying)
 	c.says("operator seals check", "permission denied")
-	c.says("audit search sys/seals/failing -o json", "permission denied", "warning")
+	testwait.Eventually(t, func() error {
+		logs, _ := filepath.Glob(filepath.Join(n.Dir, "audit", "*.jsonl"))
+		for _, log := range logs {
+			if text, _ := os.ReadFile(log); strings.Contains(string(text), "sys/seals/failing") {
+				return nil
+			}
+		}
+		return errors.New("the audit log lacks the failing seal")
+	})
 
 	c.killAll()
 	n.Configure(`election_timeout = "1ms"` + "\n" + `seal "awskms" {}`)

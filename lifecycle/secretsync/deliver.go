@@ -32,7 +32,7 @@ const (
 	readLag = time.Second
 	// A copy stays pending for this many transient failures of its secret, and of its sync in a
 	// row.
-	toleratedPerSecret, toleratedPerSync = 3, 16
+	toleratedPerSecret, toleratedPerSync = 5, 16
 	// namesPrefix has a record for each name that a sync uses. The Description in its index is the
 	// ID of the copy.
 	namesPrefix = "core/sync-names/"
@@ -223,10 +223,11 @@ func (t *task) withReplicas(v verdict, remote *destination.Remote) verdict {
 }
 
 // mayBeStale reports whether a verdict could come from a read that lags behind the sync's last
-// change: new drift, a copy that is missing before its deletion, or one that exists after it.
+// change: new drift, a copy that is missing although it was sent, or one that exists although it
+// was deleted.
 func (t *task) mayBeStale(v verdict, remote *destination.Remote) bool {
 	return v.action == copies.Drifted && t.State != copies.Drifted || v.action == forget && remote == nil && t.delivered() ||
-		v.action == copies.Current && !t.Exists
+		v.action == copies.Current && !t.Exists || v.action == create && remote == nil && t.Unsettled != 0
 }
 
 func (w *worker) confirm(t *task, r destination.Revision) {

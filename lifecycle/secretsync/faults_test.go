@@ -188,7 +188,7 @@ func TestTransientErrorKeepsACopyPending(t *testing.T) {
 		if <-time.After(40 * time.Second); f.status().State != "syncing" {
 			t.Errorf("after the first failures: %v", f.status())
 		}
-		if <-time.After(2 * time.Minute); f.status().Copies[copies.Failed] != 1 {
+		if <-time.After(4 * time.Minute); f.status().Copies[copies.Failed] != 1 {
 			t.Errorf("after many failures: %v", f.status())
 		}
 	})
