@@ -49,6 +49,9 @@ func TestOrderReplacesCopiesAndNamesTheRest(t *testing.T) {
 		if _, err := r.PasswordAt("ci/prod", "previous"); err == nil || now == "first" || up.Password("up") != now {
 			t.Errorf("the secret is %q and its copy %q; reading the compromised value: %v", now, up.Password("up"), err)
 		}
+		stop := r.RunJobs("sync") // until the errors no longer count as transient
+		<-time.After(time.Minute)
+		stop()
 		r.RunJobsFor(2 * time.Minute)
 		expectCopies(r, said, "down/prod:failed", "original:manual", "paused/prod:failed", "up/prod:done")
 
