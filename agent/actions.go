@@ -65,10 +65,6 @@ func actionsOf(outputs []*output) (all []*action) {
 
 // announce schedules the actions of an output that has changed.
 func (d *daemon) announce(o *output, r *rendering) {
-	if d.started && len(o.actions) == 0 && !d.config.ProgramRereads && !o.unannounced {
-		o.unannounced = true
-		d.log("%s has changed, but nothing tells the program, so the new version is not confirmed: add on_change, or set program_rereads = true", o.Name)
-	}
 	for _, a := range o.actions {
 		if a.first = !d.started; !a.due {
 			a.pause = backoff.State{}

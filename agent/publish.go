@@ -3,7 +3,7 @@ package agent
 import (
 	"errors"
 	"fmt"
-	"maps"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -53,11 +53,21 @@ func (d *daemon) publish(p *plan) error {
 		contents[name] = file.Content
 	}
 	changed := differing(d.written, contents)
+	affected := map[*output]bool{}
+	for o, r := range p.renderings {
+		affected[o] = slices.ContainsFunc(changed, func(name string) bool { return p.owns(o, name) })
+		if affected[o] && d.delivered(r) {
+			d.withhold(o)
+		}
+	}
 	if len(changed) > 0 || !d.current || d.writeErr != nil || d.readersChanged() {
-		if len(changed) > 0 && len(d.actions) > 0 { // in case this process is killed before the actions
+		if (len(changed) > 0 || !d.started && d.inherited) && len(d.actions) > 0 { // in case this process is killed before the actions
 			if err := d.writeStatus(d.ready, d.problems, true); err != nil {
 				return err
 			}
+		}
+		if err := d.remember(); err != nil { // the next process cannot see that the files have changed
+			return err
 		}
 		d.removed = false
 		files, err := d.withLocalChanges(p.files)
@@ -73,11 +83,7 @@ func (d *daemon) publish(p *plan) error {
 		}
 	}
 	for o, r := range p.renderings {
-		names := maps.Clone(r.files)
-		if o.published != nil {
-			maps.Copy(names, o.published.files)
-		}
-		if !d.started && d.inherited || slices.ContainsFunc(changed, func(name string) bool { _, own := names[name]; return own }) {
+		if !d.started && d.inherited || affected[o] {
 			d.announce(o, r)
 		}
 		o.published = r
@@ -90,6 +96,19 @@ func (d *daemon) publish(p *plan) error {
 	}
 	d.written, d.current, d.started = contents, true, true
 	return nil
+}
+
+// owns reports whether a file belongs to an output, or did before this plan.
+func (p *plan) owns(o *output, name string) bool {
+	if _, own := p.renderings[o].files[name]; own {
+		return true
+	}
+	if o.published != nil {
+		_, own := o.published.files[name]
+		return own
+	}
+	_, kept := p.files[name] // otherwise its field was removed while no agent ran
+	return !kept && o.Fields && path.Dir(name) == path.Clean(o.Name)
 }
 
 // differing returns the names of the files that were added, changed or removed, in order.

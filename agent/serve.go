@@ -32,6 +32,7 @@ type daemon struct {
 	subscriptions map[render.Query]*subscription
 	former        []*client.Lease // the program may still use what they cover
 	inUse         map[string]use
+	remembered    string // the memory, as last written
 
 	written map[string]string // the files, at first those of an earlier process
 	started bool              // this process has written files
@@ -86,6 +87,7 @@ func Serve(ctx context.Context, cluster *client.Client, c Config) (err error) {
 		return err
 	}
 
+	d.recall()
 	ctx, cancel := context.WithCancel(ctx)
 	if !c.Once {
 		d.workers.Go(func() { d.confirm(ctx) })

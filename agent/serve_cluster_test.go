@@ -27,6 +27,7 @@ func TestServeWithACluster(t *testing.T) {
 	s.operator = clienttest.Connect(t, s.config)
 	for name, test := range map[string]func(*testing.T){
 		"confirmation": s.confirmation, "denial": s.denial, "lists and metadata": s.listsAndMetadata, "signal": s.signal, "hanging command": s.hangingCommand,
+		"restart": s.restart,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -87,6 +88,53 @@ func (s *shop) confirmation(t *testing.T) {
 	for _, path := range paths {
 		s.awaitConfirmed(t, "confirm/"+path, 0)
 	}
+}
+
+// A new process took the files that it wrote or found for the first ones, and confirmed them.
+func (s *shop) restart(t *testing.T) {
+	var outputs []Output
+	for _, name := range []string{"before", "between", "shrunk", "same"} {
+		put(t, s.operator, "restart/"+name, "key", "1", "other", "1")
+		outputs = append(outputs, Output{Name: name, Path: "secret/restart/" + name, Fields: true})
+	}
+	a := newServed(t, s.clientWith(t, "restart", `path "secret/data/restart/*" { capabilities = ["read"] }`), outputs...)
+	expect := func(versions ...uint32) {
+		t.Helper()
+		for i, version := range versions {
+			s.awaitConfirmed(t, "restart/"+outputs[i].Name, version)
+		}
+	}
+	runOnce := func(versions ...uint32) {
+		t.Helper()
+		a.start()
+		expect(versions...)
+		a.stop()
+		expect(0, 0, 0, 0)
+	}
+	a.start()
+	expect(1, 1, 1, 1)
+	put(t, s.operator, "restart/before", "key", "2")
+	a.await("before/key", "2")
+	a.stop()
+	put(t, s.operator, "restart/between", "key", "2", "other", "1")
+	put(t, s.operator, "restart/shrunk", "key", "1")
+	put(t, s.operator, "restart/same", "key", "1", "other", "1")
+	runOnce(1, 1, 1, 2)
+	runOnce(1, 1, 1, 2)
+
+	if err := os.Remove(filepath.Join(a.Directory, memoryFile)); err != nil {
+		t.Fatal(err)
+	}
+	put(t, s.operator, "restart/same", "key", "1", "other", "1")
+	a.start()
+	expect(2, 2, 2, 3)
+
+	// An action that is added later tells the program what it has missed.
+	put(t, s.operator, "restart/before", "key", "3")
+	a.await("before/key", "3")
+	a.stop()
+	a.reloading().start().awaitCalls(1)
+	expect(3)
 }
 
 func (s *shop) denial(t *testing.T) {

@@ -28,7 +28,7 @@ func (d *daemon) updateUses() {
 			if other, twice := uses[at]; !twice || u.version < other.version {
 				uses[at] = u
 			}
-			behind[at] = behind[at] || o.unannounced || slices.ContainsFunc(o.actions, (*action).pending)
+			behind[at] = behind[at] || o.behind()
 		}
 	}
 	for at := range uses {
@@ -38,11 +38,13 @@ func (d *daemon) updateUses() {
 	}
 	for at, earlier := range d.inUse {
 		if _, used := uses[at]; behind[at] || !used && d.announcing() {
+			earlier.unknown = earlier.version == 0 // confirming no version would mean the current value
 			uses[at] = earlier
 		}
 	}
 	d.dropUnlinked(uses)
 	d.inUse = uses
+	_ = d.remember() // the next process would only confirm older versions, and publish reports the failure
 	d.using(uses)
 	if !d.announcing() {
 		// The program may need a moment to reload, so its former leases expire instead of being

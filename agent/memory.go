@@ -1,0 +1,95 @@
+package agent
+
+import (
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"path/filepath"
+	"slices"
+)
+
+const memoryFile = "..confirmed"
+
+// memory is what the next process must know about the program, which can outlive the agent. It has
+// nothing that is derived from a value.
+type memory struct {
+	// Versions are those that the program has, by path. 0 means unknown.
+	Versions map[string]uint32 `json:"versions"`
+	// Behind are the keys of the outputs whose current files the program may not have.
+	Behind []string `json:"behind,omitempty"`
+}
+
+// key identifies an output across restarts. Blocks of fields can share a name.
+func (o *output) key() string { return o.Name + ":" + o.Path }
+
+func (o *output) behind() bool {
+	return o.unannounced || slices.ContainsFunc(o.actions, (*action).pending)
+}
+
+// recall continues from the memory of an earlier process.
+func (d *daemon) recall() {
+	var m memory
+	err := readJSON(d.memoryPath(), &m)
+	lost := err != nil && !errors.Is(err, fs.ErrNotExist)
+	if lost {
+		d.log("cannot read %s, so the program's versions are unknown: %v", d.memoryPath(), err)
+	}
+	d.inUse = map[string]use{}
+	for at, version := range m.Versions {
+		d.inUse[at] = use{version: version}
+	}
+	for _, o := range d.outputs {
+		if lost || slices.Contains(m.Behind, o.key()) {
+			d.inherited = d.inherited || len(o.actions) > 0
+			d.withhold(o)
+		}
+	}
+}
+
+func (d *daemon) memoryPath() string { return filepath.Join(d.config.Directory, memoryFile) }
+
+// remember writes the memory if it has changed.
+func (d *daemon) remember() error {
+	m := memory{Versions: map[string]uint32{}}
+	for at, u := range d.inUse {
+		m.Versions[at] = u.version
+	}
+	for _, o := range d.outputs {
+		if o.behind() {
+			m.Behind = append(m.Behind, o.key())
+		}
+	}
+	text, err := json.Marshal(m)
+	if err != nil || string(text) == d.remembered {
+		return err
+	}
+	if err = d.volume.Keep(memoryFile, string(text)+"\n"); err == nil {
+		d.remembered = string(text)
+	}
+	return err
+}
+
+// withhold stops confirming the secrets of a changed output, if nothing tells the program.
+func (d *daemon) withhold(o *output) {
+	if len(o.actions) > 0 || d.config.ProgramRereads || o.unannounced {
+		return
+	}
+	if o.unannounced = true; !d.config.Once {
+		d.log("%s has changed, but nothing tells the program, so the new version is not confirmed: add on_change, or set program_rereads = true", o.Name)
+	}
+}
+
+// delivered reports whether the program may have read an earlier state of a rendering.
+func (d *daemon) delivered(r *rendering) bool {
+	for name := range r.files {
+		if _, exists := d.written[name]; exists {
+			return true
+		}
+	}
+	for _, input := range r.inputs { // a denial may have removed the files
+		if _, used := d.inUse[input.content.at]; used {
+			return true
+		}
+	}
+	return d.started
+}
