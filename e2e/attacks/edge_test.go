@@ -157,7 +157,6 @@ func TestNothingToLookAround(t *testing.T) {
 	w := newWorld(t, start(t, 1), 0)
 	conn := connect(t, w.api(0), w.asOperator(t))
 	for _, method := range []string{
-		"/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo",
 		"/grpc.channelz.v1.Channelz/GetServers", "/conclave.peer.v1.Peer/Forward", "/conclave.v1.Setup/Init",
 		"/conclave.v1.kv/Get", "/conclave.v1.KV/get", "/conclave.v1.KV/Get/", "//conclave.v1.KV/Get", "/debug/pprof/",
 	} {

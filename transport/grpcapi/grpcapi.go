@@ -72,6 +72,7 @@ func (s *Server) Run(ctx context.Context, l net.Listener) error {
 	status.Register(g, conclavev1.Transit_ServiceDesc, &transit{s})
 	h := health.NewServer()
 	healthv1.RegisterHealthServer(g, quorumHealth{h, s.Confirm})
+	s.registerReflection(g)
 
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
@@ -189,8 +190,8 @@ func request(ctx context.Context, ops ...core.Op) (*core.Request, error) {
 		}
 	}
 	if r.Token != "" {
-		token, ok := strings.CutPrefix(r.Token, "Bearer ")
-		if !ok {
+		scheme, token, ok := strings.Cut(r.Token, " ")
+		if !ok || !strings.EqualFold(scheme, "Bearer") {
 			return nil, fault.New(fault.Unauthenticated, `the authorization header must have the form "Bearer TOKEN"`)
 		}
 		r.Token = token

@@ -2,6 +2,7 @@ package grpcapi
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc"
@@ -20,6 +21,9 @@ type kv struct {
 	// watchers hold a value of up to 1 MiB each, for as long as they do not read it.
 	watchers limit.Places
 }
+
+// directory accepts a name as a list returns it, with a final slash.
+func directory(name string) string { return strings.TrimSuffix(name, "/") }
 
 // at is the path that policies know a secret by: secret/data/app/db.
 func at(mount, kind, path string) string {
@@ -96,11 +100,11 @@ func (s *kv) Purge(ctx context.Context, in *conclavev1.PurgeRequest) (*conclavev
 }
 
 func (s *kv) List(ctx context.Context, in *conclavev1.ListRequest) (*conclavev1.ListResponse, error) {
-	return one[*conclavev1.ListResponse](ctx, s.Server, engine.List, at(in.Mount, "metadata", in.Prefix), in)
+	return one[*conclavev1.ListResponse](ctx, s.Server, engine.List, at(in.Mount, "metadata", directory(in.Prefix)), in)
 }
 
 func (s *kv) Search(ctx context.Context, in *conclavev1.SearchRequest) (*conclavev1.ListResponse, error) {
-	return one[*conclavev1.ListResponse](ctx, s.Server, engine.List, at(in.Mount, "search", in.Prefix), in)
+	return one[*conclavev1.ListResponse](ctx, s.Server, engine.List, at(in.Mount, "search", directory(in.Prefix)), in)
 }
 
 func (s *kv) BatchGet(ctx context.Context, in *conclavev1.BatchGetRequest) (*conclavev1.BatchGetResponse, error) {
@@ -166,7 +170,7 @@ func (s *kv) Watch(in *conclavev1.WatchRequest, out grpc.ServerStreamingServer[c
 	op := core.Op{Verb: engine.Read, Path: at(in.Mount, "metadata", in.Path), Input: in}
 	switch {
 	case in.Prefix:
-		op.Verb = engine.List
+		op.Verb, op.Path = engine.List, at(in.Mount, "metadata", directory(in.Path))
 	case in.Values:
 		op.Path = at(in.Mount, "data", in.Path)
 	}

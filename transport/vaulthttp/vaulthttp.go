@@ -158,7 +158,7 @@ func (x *exchange) answer(ctx context.Context) {
 		x.perform(ctx, x.publicRequest)
 		return
 	}
-	if x.console(ctx) || x.crossOrigin() {
+	if x.rejectGRPC() || x.console(ctx) || x.crossOrigin() {
 		return
 	}
 	if awsapi.Serves(x.r) {
