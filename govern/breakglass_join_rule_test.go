@@ -9,14 +9,14 @@ import (
 	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/kubepod"
-	"github.com/conclave-secrets/conclave/internal/kubepod/kubepodtest"
+	"github.com/conclave-secrets/conclave/internal/kubeapi"
+	"github.com/conclave-secrets/conclave/internal/kubeapi/kubeapitest"
 	"github.com/conclave-secrets/conclave/internal/order"
 )
 
 func TestOrderForANodeSuspendsTheJoinRule(t *testing.T) {
 	t.Parallel()
-	r, api := scenario.NewIncident(t), kubepodtest.Start(t)
+	r, api := scenario.NewIncident(t), kubeapitest.Start(t)
 	r.Core.JoinRule.Review = api.Client.Review
 	r.Node.RaftServers = []cluster.Server{{ID: "n1.1", Voter: true, Leader: true}}
 	propose := func() string {
@@ -35,7 +35,7 @@ func TestOrderForANodeSuspendsTheJoinRule(t *testing.T) {
 	join := func(name, want string) {
 		t.Helper()
 		_, err := r.Do(r.Request(engine.Write, "sys/join", &conclavev1.JoinRequest{
-			Secret: api.Token(kubepod.Pod{Namespace: "vault", ServiceAccount: "nodes", Name: name, UID: "uid"}, "conclave-join"),
+			Secret: api.Token(kubeapi.Pod{Namespace: "vault", ServiceAccount: "nodes", Name: name, UID: "uid"}, "conclave-join"),
 			NodeId: name, CertificateRequest: scenario.CSR(t), PeerAddress: "i:1", ApiAddress: "i:2", GossipAddress: "i:3", Format: member.NewestFormat,
 		}))
 		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {

@@ -74,6 +74,7 @@ func openDir(dir string) (release func(), err error) {
 		if err := removeGroupAccess(dir); err != nil {
 			return nil, err
 		}
+	case isOfFSGroup(info): // only its former user could make it private
 	case info.Mode().Perm()&0o077 != 0 && !isFSGroupMode(info.Mode()):
 		return nil, fmt.Errorf("%s is accessible to other users; run: chmod 700 %s", dir, dir)
 	case !isOwn(info):

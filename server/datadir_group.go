@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 )
 
@@ -12,6 +13,14 @@ import (
 // volume with an fsGroup. Some storage drivers do that at every mount.
 func isFSGroupMode(mode fs.FileMode) bool {
 	return mode&fs.ModeSetgid != 0 && mode.Perm() == 0o770
+}
+
+// isOfFSGroup reports whether Kubernetes has given a directory to this process's fsGroup, which is
+// one of its supplementary groups. A volume that is restored into another OpenShift namespace keeps
+// its former owner.
+func isOfFSGroup(info fs.FileInfo) bool {
+	groups, _ := os.Getgroups() // none after an error
+	return isFSGroupMode(info.Mode()) && slices.Contains(groups, int(info.Sys().(*syscall.Stat_t).Gid))
 }
 
 // removeGroupAccess makes the data directory private again.

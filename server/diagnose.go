@@ -135,10 +135,12 @@ func (d *diagnosis) checkDisk(_ context.Context, f *findings) {
 		return
 	case !info.IsDir():
 		f.add(Failed, "%s is a symbolic link or a file; data_dir must be the directory itself", dir)
+	case isOfFSGroup(info):
+		f.add(Warning, "%s is accessible to its group; that is safe only if the group is the fsGroup of this pod", dir)
 	case info.Mode().Perm()&0o077 != 0:
 		f.add(Failed, "%s is accessible to other users; run: chmod 700 %[1]s", dir)
 	}
-	if owner := info.Sys().(*syscall.Stat_t).Uid; owner != uint32(os.Geteuid()) {
+	if owner := info.Sys().(*syscall.Stat_t).Uid; !isOwn(info) && !isOfFSGroup(info) {
 		f.add(Warning, "%s belongs to the user %d; run the server and this command as that user, or the checks of permissions are meaningless", dir, owner)
 	}
 	_, noLog := os.Stat(filepath.Join(dir, "raft", "raft.db"))

@@ -16,7 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/internal/fault"
-	"github.com/conclave-secrets/conclave/internal/kubepod"
+	"github.com/conclave-secrets/conclave/internal/kubeapi"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
@@ -41,7 +41,7 @@ type Kubernetes struct {
 	// CANamespaces are other namespaces that have a ConfigMap of that name. Default: none.
 	CANamespaces []string `hcl:"ca_namespaces,optional"`
 
-	api *kubepod.Client
+	api *kubeapi.Client
 }
 
 // The entries of the ConfigMap.
@@ -58,7 +58,7 @@ func (k *Kubernetes) check(nodeID string) (problems []error) {
 		problems = append(problems, fmt.Errorf("kubernetes."+format, args...))
 	}
 	if k.api == nil {
-		k.api = kubepod.Own()
+		k.api = kubeapi.Own()
 	}
 	if _, ok := k.ordinal(nodeID); !ok {
 		add("stateful_set: node_id must be the name of one of its pods, such as %s-0", k.StatefulSet)
@@ -74,7 +74,7 @@ func (k *Kubernetes) check(nodeID string) (problems []error) {
 	if !filepath.IsAbs(k.JoinTokenFile) {
 		add("join_token_file must be an absolute path")
 	}
-	if slices.ContainsFunc(append([]string{k.CAConfigMap}, k.CANamespaces...), func(name string) bool { return !kubepod.IsName(name) }) {
+	if slices.ContainsFunc(append([]string{k.CAConfigMap}, k.CANamespaces...), func(name string) bool { return !kubeapi.IsName(name) }) {
 		add("ca_config_map and ca_namespaces must be names of Kubernetes objects")
 	}
 	return problems

@@ -23,8 +23,8 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/client/clienttest"
 	"github.com/conclave-secrets/conclave/core/coretest"
-	"github.com/conclave-secrets/conclave/internal/kubepod"
-	"github.com/conclave-secrets/conclave/internal/kubepod/kubepodtest"
+	"github.com/conclave-secrets/conclave/internal/kubeapi"
+	"github.com/conclave-secrets/conclave/internal/kubeapi/kubeapitest"
 	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 	"github.com/conclave-secrets/conclave/server"
@@ -34,7 +34,7 @@ import (
 // statefulSet runs nodes like the pods of the Helm chart.
 type statefulSet struct {
 	*testing.T
-	api       *kubepodtest.API
+	api       *kubeapitest.API
 	dir       string
 	addresses []devcluster.Address
 	client    *client.Client
@@ -57,7 +57,7 @@ func (s *statefulSet) start(n int) (stop func()) {
 		JoinTokenFile: s.data(n) + ".token", CAConfigMap: "ca", CANamespaces: []string{"apps"},
 	}
 	k.SetAPI(s.api.Client)
-	token := s.api.Token(kubepod.Pod{Namespace: "vault", ServiceAccount: "nodes", Name: name, UID: rand.Text()}, "conclave-join")
+	token := s.api.Token(kubeapi.Pod{Namespace: "vault", ServiceAccount: "nodes", Name: name, UID: rand.Text()}, "conclave-join")
 	cfg := &server.Config{NodeID: name, DataDir: s.data(n), Advertise: at.Host, Listen: &at.Listen, Kubernetes: k}
 	s.must(errors.Join(os.WriteFile(k.JoinTokenFile, []byte(token), 0o600), cfg.Check()))
 	ctx, cancel := context.WithCancel(context.Background())
@@ -120,7 +120,7 @@ func (s *statefulSet) publishedCA(namespace string, certificates int) (text stri
 func TestPodsJoinLeaveAndReturn(t *testing.T) {
 	testsize.Heavy(t)
 	t.Parallel()
-	s := &statefulSet{T: t, api: kubepodtest.Start(t), dir: t.TempDir(), addresses: clienttest.Addresses(5)}
+	s := &statefulSet{T: t, api: kubeapitest.Start(t), dir: t.TempDir(), addresses: clienttest.Addresses(5)}
 	s.api.Replicas.Store(4)
 	s.start(0)
 	first, err := s.init(0)

@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/enginetest"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/kubeapi"
 	"github.com/conclave-secrets/conclave/internal/testca"
 	"github.com/conclave-secrets/conclave/internal/testidp"
 )
@@ -28,7 +29,14 @@ type api struct {
 }
 
 func (a *api) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	var review tokenReview
+	var review struct {
+		Kind string
+		Spec struct {
+			Token     string
+			Audiences []string
+		}
+		Status kubeapi.TokenStatus
+	}
 	err := json.NewDecoder(r.Body).Decode(&review)
 	by := strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")
 	switch {
@@ -142,9 +150,9 @@ func TestLogin(t *testing.T) {
 func inPod(t *testing.T, ca, token string) {
 	before := podFiles
 	t.Cleanup(func() { podFiles = before })
-	podFiles = t.TempDir() + "/"
+	podFiles = kubeapi.Account(t.TempDir() + "/")
 	for name, text := range map[string]string{"ca.crt": ca, "token": token} {
-		if err := os.WriteFile(podFiles+name, []byte(text+"\n"), 0o600); err != nil {
+		if err := os.WriteFile(string(podFiles)+name, []byte(text+"\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -6,47 +6,26 @@ import (
 	"context"
 	"encoding/base64"
 	"encoding/json"
-	"fmt"
+	"errors"
+	"io"
 	"net/http"
-	"os"
 	"strings"
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/kubeapi"
 	"github.com/conclave-secrets/conclave/internal/outbound"
 )
 
 // podFiles are what Kubernetes gives a node that runs as a pod.
-var podFiles = "/var/run/secrets/kubernetes.io/serviceaccount/"
+var podFiles = kubeapi.OwnAccount
 
 // account is whose token it was, and those of the wanted audiences that it was made for.
 type account struct {
 	namespace, name, uid string
 	audiences            []string
 }
-
-// The parts of TokenReview (authentication.k8s.io/v1) that matter.
-type (
-	spec struct {
-		Token     string   `json:"token"`
-		Audiences []string `json:"audiences,omitempty"`
-	}
-	status struct {
-		Authenticated bool     `json:"authenticated"`
-		Audiences     []string `json:"audiences"`
-		User          struct {
-			Username string `json:"username"`
-			UID      string `json:"uid"`
-		} `json:"user"`
-	}
-	tokenReview struct {
-		APIVersion string `json:"apiVersion"`
-		Kind       string `json:"kind"`
-		Spec       spec   `json:"spec"`
-		Status     status `json:"status"`
-	}
-)
 
 var errToken = fault.New(fault.Unauthenticated, "Kubernetes rejected the token for this role: it has expired, its pod or service account was deleted, or it has another audience")
 
@@ -76,64 +55,44 @@ func review(ctx context.Context, config *conclavev1.KubernetesConfig, audience, 
 	reviewer := config.TokenReviewerJwt
 	// The pod's own token is for the API of its own cluster alone: whoever sets up the method in a
 	// namespace can name any other server.
-	own := podFile("ca.crt")
+	own, _ := podFiles.CA() // empty outside a pod
 	if !config.DisableLocalCaJwt && own != "" && (terms.CA == "" || strings.TrimSpace(terms.CA) == own) {
-		terms.CA, reviewer = own, cmp.Or(reviewer, podFile("token"))
+		ownToken, _ := podFiles.Token()
+		terms.CA, reviewer = own, cmp.Or(reviewer, ownToken)
 	}
-	ask := tokenReview{APIVersion: "authentication.k8s.io/v1", Kind: "TokenReview", Spec: spec{Token: token}}
-	if audience != "" {
-		ask.Spec.Audiences = []string{audience}
-	}
-	s, err := post(ctx, terms, strings.TrimSuffix(config.KubernetesHost, "/"), cmp.Or(reviewer, token), &ask)
-	if err != nil {
-		return nil, err
-	}
-	if !s.Authenticated {
-		return nil, errToken
-	}
-	who := strings.Split(s.User.Username, ":")
-	if len(who) != 4 || who[0] != "system" || who[1] != "serviceaccount" || who[2] == "" || who[3] == "" || s.User.UID == "" {
-		return nil, fault.New(fault.Unauthenticated, "the token does not belong to a service account")
-	}
-	return &account{namespace: who[2], name: who[3], uid: s.User.UID, audiences: s.Audiences}, nil
-}
-
-// podFile reads what Kubernetes gives the node's pod, each time, as it renews the files.
-func podFile(name string) string {
-	text, err := os.ReadFile(podFiles + name)
-	if err != nil {
-		return "" // not in a pod
-	}
-	return strings.TrimSpace(string(text))
-}
-
-func post(ctx context.Context, terms outbound.Terms, host, reviewer string, ask *tokenReview) (*status, error) {
-	body, err := json.Marshal(ask)
-	if err != nil {
-		return nil, err
-	}
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, host+"/apis/authentication.k8s.io/v1/tokenreviews", bytes.NewReader(body))
-	if err != nil {
-		return nil, err
-	}
-	r.Header.Set("Authorization", "Bearer "+reviewer)
-	r.Header.Set("Content-Type", "application/json")
-	r.Header.Set("Accept", "application/json")
-	answer, err := terms.Do(r)
-	if err != nil {
-		return nil, fault.Wrap(err, fault.Unavailable, "the Kubernetes API is not responding; try again later")
-	}
-	out := new(tokenReview)
+	reviewer = cmp.Or(reviewer, token)
+	api := kubeapi.Client{URL: strings.TrimSuffix(config.KubernetesHost, "/"), Transport: transport{terms}, Token: kubeapi.StaticToken(reviewer)}
+	s, err := api.ReviewToken(ctx, token, audience)
 	switch {
-	case answer.Status == http.StatusUnauthorized && reviewer == ask.Spec.Token:
+	case errors.Is(err, kubeapi.ErrUnreachable):
+		return nil, fault.Wrap(err, fault.Unavailable, "the Kubernetes API is not responding; try again later")
+	case err == nil && !s.Authenticated, kubeapi.HasCode(err, http.StatusUnauthorized) && reviewer == token:
 		return nil, errToken
-	case answer.Status == http.StatusUnauthorized:
+	case kubeapi.HasCode(err, http.StatusUnauthorized):
 		return nil, fault.New(fault.Precondition, "the reviewer token has expired or was revoked, so Kubernetes did not review your token; "+
 			"an operator must write a new token_reviewer_jwt to the config of this auth method")
-	case answer.Status == http.StatusForbidden:
+	case kubeapi.HasCode(err, http.StatusForbidden):
 		return nil, fault.New(fault.Precondition, "the reviewer is not allowed to review tokens; its service account needs the cluster role system:auth-delegator")
-	case answer.Status != http.StatusOK && answer.Status != http.StatusCreated, json.Unmarshal(answer.Body, out) != nil:
-		return nil, fault.Wrap(fmt.Errorf("status %d", answer.Status), fault.Unavailable, "the Kubernetes API cannot review tokens; try again later")
+	case err != nil:
+		if failure, ok := errors.AsType[*kubeapi.Error](err); ok {
+			failure.Message = "" // it could repeat the token
+		}
+		return nil, fault.Wrap(err, fault.Unavailable, "the Kubernetes API cannot review tokens; try again later")
 	}
-	return &out.Status, nil
+	namespace, name, ok := s.ServiceAccount()
+	if !ok || s.User.UID == "" {
+		return nil, fault.New(fault.Unauthenticated, "the token does not belong to a service account")
+	}
+	return &account{namespace: namespace, name: name, uid: s.User.UID, audiences: s.Audiences}, nil
+}
+
+// transport applies the limits for servers that a mount's configuration names.
+type transport struct{ terms outbound.Terms }
+
+func (t transport) RoundTrip(r *http.Request) (*http.Response, error) {
+	response, err := t.terms.Do(r)
+	if err != nil {
+		return nil, err
+	}
+	return &http.Response{StatusCode: response.Status, Header: response.Header, Body: io.NopCloser(bytes.NewReader(response.Body))}, nil
 }

@@ -73,6 +73,16 @@ metadata: {name: spare, annotations: {kubernetes.io/service-account.name: defaul
 		}
 	}
 
+	// The controller can adopt only a Secret that has both its label and its state.
+	for i, words := range []string{
+		"create -n prod secret generic spare", "label -n prod secret/spare app.kubernetes.io/managed-by=conclave", "annotate -n prod secret/spare conclave-secrets.io/state=restored",
+	} {
+		s.kubectl(words)
+		if _, err := try(strings.Replace(owned, "TYPE", "Opaque", 1), apply+controller); (err == nil) != (i == 2) {
+			s.Errorf("the adoption after kubectl %s: %v", words, err)
+		}
+	}
+
 	// The webhook does not receive the pods of the nodes' namespace.
 	template := podTemplate("node", "true", own, object{"inject": "true", "role": "shop", "fields": "secret/billing/db"})
 	template["metadata"].(object)["namespace"], template["spec"].(object)["serviceAccountName"] = "conclave", "conclave"

@@ -85,7 +85,7 @@ func TestLayersRejectUpwardImports(t *testing.T) {
 		"internal/queue":           "client",
 		"internal/sleep":           "agent",
 		"internal/cloud":           "internal/clientside/demo",
-		"server":                   "internal/clientside/kubernetes/kubeapi",
+		"server":                   "internal/clientside/kubernetes/injector",
 		"internal/clientside/demo": "core",
 		"transport/grpcapi":        "govern/findings",
 		"core/ungrouped":           "core/state",

@@ -22,7 +22,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
-	"github.com/conclave-secrets/conclave/internal/kubepod"
+	"github.com/conclave-secrets/conclave/internal/kubeapi"
 )
 
 // Audience is the audience of the tokens that pods join with. A token that a pod has presented to
@@ -119,21 +119,21 @@ func (s *Store) raise(tx *state.Tx, now time.Time, event string, data map[string
 	return s.Host.Raise(tx, now, event, data)
 }
 
-func (s *Store) authenticate(ctx context.Context, call *engine.Call, rule *conclavev1.JoinRule, in *conclavev1.JoinRequest) (kubepod.Pod, error) {
-	admits := func(p kubepod.Pod) bool {
+func (s *Store) authenticate(ctx context.Context, call *engine.Call, rule *conclavev1.JoinRule, in *conclavev1.JoinRequest) (kubeapi.Pod, error) {
+	admits := func(p kubeapi.Pod) bool {
 		return rule != nil && p.Namespace == rule.ServiceAccountNamespace && p.ServiceAccount == rule.ServiceAccountName &&
 			p.Name == in.NodeId && slices.Contains(rule.NodeIds, p.Name)
 	}
 	if !admits(claimedPod(in.Secret)) {
-		return kubepod.Pod{}, errPod
+		return kubeapi.Pod{}, errPod
 	}
 	if s.Review == nil {
-		return kubepod.Pod{}, fault.New(fault.Unavailable, "the leader cannot verify pods, because its configuration has no kubernetes block; transfer leadership to a pod")
+		return kubeapi.Pod{}, fault.New(fault.Unavailable, "the leader cannot verify pods, because its configuration has no kubernetes block; transfer leadership to a pod")
 	}
-	pod, err := engine.Ask(ctx, call, "pod", func(ctx context.Context) (kubepod.Pod, error) {
+	pod, err := engine.Ask(ctx, call, "pod", func(ctx context.Context) (kubeapi.Pod, error) {
 		pod, err := s.Review(ctx, in.Secret, Audience)
 		switch {
-		case errors.Is(err, kubepod.ErrToken):
+		case errors.Is(err, kubeapi.ErrToken):
 			return pod, errPod
 		case err != nil:
 			s.Host.Logger().Warn("cannot verify the token of a joining pod", "cause", err)
@@ -151,9 +151,9 @@ const maxToken = 16 << 10
 
 // claimedPod reads a token without verifying it, so that Kubernetes is asked only about tokens that
 // the rule could admit.
-func claimedPod(token string) kubepod.Pod {
+func claimedPod(token string) kubeapi.Pod {
 	if len(token) > maxToken || strings.Count(token, ".") != 2 {
-		return kubepod.Pod{}
+		return kubeapi.Pod{}
 	}
 	var claims struct {
 		Kubernetes struct {
@@ -163,10 +163,10 @@ func claimedPod(token string) kubepod.Pod {
 	}
 	text, err := base64.RawURLEncoding.DecodeString(strings.Split(token, ".")[1])
 	if err != nil || json.Unmarshal(text, &claims) != nil {
-		return kubepod.Pod{}
+		return kubeapi.Pod{}
 	}
 	k := claims.Kubernetes
-	return kubepod.Pod{Namespace: k.Namespace, ServiceAccount: k.ServiceAccount.Name, Name: k.Pod.Name}
+	return kubeapi.Pod{Namespace: k.Namespace, ServiceAccount: k.ServiceAccount.Name, Name: k.Pod.Name}
 }
 
 func hasKey(m *peerv1.MemberRecord, certificateRequest []byte) bool {

@@ -19,7 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/internal/fault"
-	"github.com/conclave-secrets/conclave/internal/kubepod"
+	"github.com/conclave-secrets/conclave/internal/kubeapi"
 )
 
 const (
@@ -30,7 +30,7 @@ const (
 )
 
 // Review verifies a service account token with the Kubernetes cluster that this node runs in.
-type Review func(ctx context.Context, token, audience string) (kubepod.Pod, error)
+type Review func(ctx context.Context, token, audience string) (kubeapi.Pod, error)
 
 // Parts connect a Store to the rest of core.
 type Parts struct {
@@ -75,7 +75,7 @@ var errNone = fault.New(fault.NotFound, "there is no join rule; propose one with
 // Check validates a rule.
 func Check(rule *conclavev1.JoinRule) error {
 	switch {
-	case !kubepod.IsName(rule.ServiceAccountNamespace) || !kubepod.IsName(rule.ServiceAccountName):
+	case !kubeapi.IsName(rule.ServiceAccountNamespace) || !kubeapi.IsName(rule.ServiceAccountName):
 		return fault.New(fault.Invalid, "a join rule needs the exact names of a Kubernetes namespace and a service account")
 	case len(rule.NodeIds) == 0 || len(rule.NodeIds) > MaxNodes:
 		return fault.New(fault.Invalid, "a join rule needs 1 to %d node IDs", MaxNodes)

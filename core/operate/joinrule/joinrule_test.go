@@ -18,8 +18,8 @@ import (
 	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
-	"github.com/conclave-secrets/conclave/internal/kubepod"
-	"github.com/conclave-secrets/conclave/internal/kubepod/kubepodtest"
+	"github.com/conclave-secrets/conclave/internal/kubeapi"
+	"github.com/conclave-secrets/conclave/internal/kubeapi/kubeapitest"
 )
 
 // node is a leader that has last heard from the other members as seen says, or else just now.
@@ -38,12 +38,12 @@ func (n *node) Servers() (all []cluster.Server) {
 type stage struct {
 	*coretest.Stage
 	leader *node
-	api    *kubepodtest.API
+	api    *kubeapitest.API
 }
 
 func setUp(t *testing.T) *stage {
 	t.Parallel()
-	s := &stage{leader: &node{seen: map[string]time.Duration{}}, api: kubepodtest.Start(t)}
+	s := &stage{leader: &node{seen: map[string]time.Duration{}}, api: kubeapitest.Start(t)}
 	s.Stage = coretest.New(t, coretest.Options{Wrap: func(n *coretest.Node) (domain.Node, core.Peers) {
 		s.leader.Node = n
 		return s.leader, nil
@@ -98,8 +98,8 @@ func (s *stage) request(id, token string) *conclavev1.JoinRequest {
 	}
 }
 
-func pod(name, uid string) kubepod.Pod {
-	return kubepod.Pod{Namespace: "vault", ServiceAccount: "nodes", Name: name, UID: uid}
+func pod(name, uid string) kubeapi.Pod {
+	return kubeapi.Pod{Namespace: "vault", ServiceAccount: "nodes", Name: name, UID: uid}
 }
 
 func (s *stage) join(name, uid string) error {
@@ -149,20 +149,20 @@ func TestRuleNeedsConsent(t *testing.T) {
 
 func TestOtherTokensJoinNothing(t *testing.T) {
 	s := setUp(t).agree(rule("p-0", "p-1"))
-	token := func(change func(*kubepod.Pod)) string {
+	token := func(change func(*kubeapi.Pod)) string {
 		p := pod("p-0", "a")
 		change(&p)
 		return s.api.Token(p, "conclave-join")
 	}
-	good := token(func(*kubepod.Pod) {})
+	good := token(func(*kubeapi.Pod) {})
 	// The claims say what the rule wants, but Kubernetes attributes the token to another pod.
 	disguised := good + "x"
 	s.api.Attribute(disguised, pod("p-1", "b"), "conclave-join")
 	for name, secret := range map[string]string{
-		"another namespace": token(func(p *kubepod.Pod) { p.Namespace = "other" }),
-		"another account":   token(func(p *kubepod.Pod) { p.ServiceAccount = "default" }),
-		"another pod":       token(func(p *kubepod.Pod) { p.Name = "p-1" }),
-		"no pod":            token(func(p *kubepod.Pod) { p.UID = "" }),
+		"another namespace": token(func(p *kubeapi.Pod) { p.Namespace = "other" }),
+		"another account":   token(func(p *kubeapi.Pod) { p.ServiceAccount = "default" }),
+		"another pod":       token(func(p *kubeapi.Pod) { p.Name = "p-1" }),
+		"no pod":            token(func(p *kubeapi.Pod) { p.UID = "" }),
 		"another audience":  s.api.Token(pod("p-0", "a"), "conclave"),
 		"forged":            good + "y",
 		"disguised":         disguised,
@@ -174,7 +174,7 @@ func TestOtherTokensJoinNothing(t *testing.T) {
 	}
 	s.expect(s.join("p-2", "c"), notAdmitted)
 	review := s.Core.JoinRule.Review
-	s.Core.JoinRule.Review = func(context.Context, string, string) (kubepod.Pod, error) { return pod("p-0", "a"), errors.New("down") }
+	s.Core.JoinRule.Review = func(context.Context, string, string) (kubeapi.Pod, error) { return pod("p-0", "a"), errors.New("down") }
 	s.expect(s.join("p-0", "a"), "cannot verify")
 	if got := s.members(); len(got) != 1 {
 		t.Fatalf("the members are %v", got)

@@ -14,16 +14,14 @@ import (
 	"unicode/utf8"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
-	"github.com/conclave-secrets/conclave/internal/clientside/kubernetes/kubeapi"
 	"github.com/conclave-secrets/conclave/internal/cloud"
 	"github.com/conclave-secrets/conclave/internal/cloud/content"
+	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/kubeapi"
 )
 
-// A page has room for 50 Secrets of the maximum size, in base64 and with their annotations.
-const (
-	kubePage    = "50"
-	maxKubePage = 96 << 20
-)
+// kubePage is how many Secrets of the maximum size fit into a response.
+const kubePage = "50"
 
 // KubeAPI reads from a Kubernetes API server.
 type KubeAPI struct {
@@ -33,22 +31,15 @@ type KubeAPI struct {
 
 // KubeWithToken connects to an API server with a bearer token.
 func KubeWithToken(transport http.RoundTripper, address, token string) *KubeAPI {
+	api := &kubeapi.Client{URL: address, Transport: transport, Token: kubeapi.StaticToken(token)}
 	return &KubeAPI{address, func(ctx context.Context, target string) ([]byte, error) {
-		r, err := http.NewRequestWithContext(ctx, http.MethodGet, address+target, nil)
-		if err != nil {
-			return nil, err
+		body, err := api.GetRaw(ctx, target)
+		if failure, ok := errors.AsType[*kubeapi.Error](err); ok {
+			err = (&cloud.Response{Status: failure.Code, Header: failure.Header, Host: "the Kubernetes API"}).Rejection(failure.Message)
+		} else if err != nil {
+			err = fault.Wrap(err, fault.Unavailable, "%s", cloud.Excerpt(err.Error()))
 		}
-		r.Header.Set("Authorization", "Bearer "+token)
-		response, err := cloud.Do(transport, r, maxKubePage)
-		if err != nil {
-			return nil, err
-		}
-		if response.Status != http.StatusOK {
-			var status kubeapi.Error
-			_ = json.Unmarshal(response.Body, &status) // a proxy sends no Status
-			return nil, response.Rejection(status.Message)
-		}
-		return response.Body, nil
+		return body, err
 	}}
 }
 
@@ -70,7 +61,6 @@ func Kubectl(ctx context.Context, kubeContext string) (*KubeAPI, error) {
 type kubeSecret struct {
 	Metadata struct {
 		kubeapi.Meta
-		Labels            map[string]string
 		CreationTimestamp time.Time
 		ManagedFields     []struct {
 			Time     time.Time

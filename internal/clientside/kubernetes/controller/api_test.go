@@ -14,7 +14,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/conclave-secrets/conclave/internal/clientside/kubernetes/kubeapi"
+	"github.com/conclave-secrets/conclave/internal/kubeapi"
 )
 
 // fakeAPI stands in for the Kubernetes API. It stores objects by their paths, and has no
@@ -46,7 +46,7 @@ func newFakeAPI(t *testing.T) *fakeAPI {
 }
 
 func (a *fakeAPI) client() *kubeapi.Client {
-	return &kubeapi.Client{URL: a.URL, HTTP: a.Client(), Token: func() (string, error) { return "controller", nil }}
+	return &kubeapi.Client{URL: a.URL, Transport: a.Client().Transport, Token: kubeapi.StaticToken("controller")}
 }
 
 func (a *fakeAPI) locked(f func()) {

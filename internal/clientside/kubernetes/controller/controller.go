@@ -11,7 +11,7 @@ import (
 	"log/slog"
 	"sync"
 
-	"github.com/conclave-secrets/conclave/internal/clientside/kubernetes/kubeapi"
+	"github.com/conclave-secrets/conclave/internal/kubeapi"
 )
 
 // Options describe the two clusters.

@@ -27,7 +27,7 @@ func TestController(t *testing.T) {
 	for name, test := range map[string]func(*site){
 		"rollout": (*site).rollout, "termination": (*site).termination, "restart": (*site).restart, "repair": (*site).repair, "templates": (*site).templates,
 		"path": (*site).path, "boundaries": (*site).boundaries, "leases": (*site).leases, "instances": (*site).instances,
-		"backup": (*site).backup, "references": (*site).references,
+		"backup": (*site).backup, "references": (*site).references, "adoption": (*site).adoption,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -169,6 +169,25 @@ func (s *site) path() {
 	s.finish(2)
 	s.awaitConfirmed("binary", 1)
 	s.awaitConfirmed(s.name, 0)
+}
+
+// Velero restores a Secret without its owner, and the controller rejected it.
+func (s *site) adoption() {
+	s.synced()
+	s.stop()
+	s.set(secretPath, object{"metadata": object{"ownerReferences": nil, "labels": nil}})
+	s.set(resourcePath, nil)
+	s.create(resourcePath, nil)
+	s.start()
+	s.awaitCondition(resourcePath, "Ready=False", "does not belong")
+	s.set(secretPath, object{"metadata": object{"labels": object{managerLabel: manager}}})
+	s.awaitCondition(resourcePath, "Ready=True", "")
+	if owners := get[secret](s, secretPath).Metadata.OwnerReferences; len(owners) != 1 || owners[0].UID != get[resource](s, resourcePath).Metadata.UID {
+		s.Errorf("the owners are %+v", owners)
+	}
+	s.finish(1) // nothing is rolled again
+	s.put(object{"password": "two"})
+	s.awaitData(map[string]string{"password": "two"})
 }
 
 func (s *site) boundaries() {

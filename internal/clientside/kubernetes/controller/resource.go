@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/agent"
-	"github.com/conclave-secrets/conclave/internal/clientside/kubernetes/kubeapi"
+	"github.com/conclave-secrets/conclave/internal/kubeapi"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 

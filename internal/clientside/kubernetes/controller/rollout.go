@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/clientside/kubernetes/kubeapi"
+	"github.com/conclave-secrets/conclave/internal/kubeapi"
 )
 
 // revisionPrefix and the name of a Secret are the annotation that rolls a workload.

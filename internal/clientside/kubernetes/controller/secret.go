@@ -10,10 +10,14 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/conclave-secrets/conclave/internal/clientside/kubernetes/kubeapi"
+	"github.com/conclave-secrets/conclave/internal/kubeapi"
 )
 
-const stateAnnotation = kubeapi.Domain + "/state"
+// The chart's admission policy knows these names too.
+const (
+	stateAnnotation       = kubeapi.Domain + "/state"
+	managerLabel, manager = "app.kubernetes.io/managed-by", "conclave"
+)
 
 // state describes the data of a Secret. It is written together with the data, as in
 //
@@ -65,15 +69,28 @@ func (w *worker) load(ctx context.Context) error {
 		return nil
 	case err != nil:
 		return explain("read the Secret", err)
-	case !slices.ContainsFunc(s.Metadata.OwnerReferences, func(o kubeapi.Owner) bool { return o.UID == w.Metadata.UID }):
-		return fmt.Errorf("the Secret %s exists and does not belong to this resource: delete the Secret, or use another name", w.Metadata.Name)
 	}
 	var stored state
-	err := json.Unmarshal([]byte(s.Metadata.Annotations[stateAnnotation]), &stored)
-	if w.secret = s; err == nil && stored.Revision != "" && w.state.Revision == "" {
+	hasState := json.Unmarshal([]byte(s.Metadata.Annotations[stateAnnotation]), &stored) == nil && stored.Revision != ""
+	switch m := s.Metadata; {
+	case slices.ContainsFunc(m.OwnerReferences, func(o kubeapi.Owner) bool { return o.UID == w.Metadata.UID }):
+	case hasState && len(m.OwnerReferences) == 0 && m.Labels[managerLabel] == manager: // backup tools restore no owners
+		patch := object{"metadata": object{"resourceVersion": m.ResourceVersion, "ownerReferences": w.owners()}}
+		if err := w.Kubernetes.Merge(ctx, w.secretRef(), patch, s); err != nil {
+			return explain("adopt the restored Secret", err)
+		}
+		w.log.Info("adopted the restored Secret", "revision", stored.Revision)
+	default:
+		return fmt.Errorf("the Secret %s exists and does not belong to this resource: delete the Secret, or use another name", w.Metadata.Name)
+	}
+	if w.secret = s; hasState && w.state.Revision == "" {
 		w.state, w.data = stored, s.Data
 	}
 	return nil
+}
+
+func (w *worker) owners() []kubeapi.Owner {
+	return []kubeapi.Owner{{APIVersion: apiVersion, Kind: kind, Name: w.Metadata.Name, UID: w.Metadata.UID, Controller: true}}
 }
 
 // save makes the Secret have a state and data, unless the Secret has changed since it was loaded.
@@ -86,8 +103,8 @@ func (w *worker) save(ctx context.Context, next state, data map[string][]byte) (
 	}
 	switch old := w.secret; {
 	case old == nil:
-		metadata["name"], metadata["labels"] = w.Metadata.Name, object{"app.kubernetes.io/managed-by": "conclave"}
-		metadata["ownerReferences"] = []kubeapi.Owner{{APIVersion: apiVersion, Kind: kind, Name: w.Metadata.Name, UID: w.Metadata.UID, Controller: true}}
+		metadata["name"], metadata["labels"] = w.Metadata.Name, object{managerLabel: manager}
+		metadata["ownerReferences"] = w.owners()
 		err = w.Kubernetes.Apply(ctx, w.secretRef(), object{"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "type": w.Spec.Type, "data": values}, saved)
 	case old.Metadata.Annotations[stateAnnotation] == string(text) && sameData(old.Data, data):
 		saved = old

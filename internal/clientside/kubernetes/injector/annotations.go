@@ -7,8 +7,8 @@ import (
 
 	"github.com/conclave-secrets/conclave/agent"
 	"github.com/conclave-secrets/conclave/internal/child"
-	"github.com/conclave-secrets/conclave/internal/clientside/kubernetes/kubeapi"
 	"github.com/conclave-secrets/conclave/internal/dotenv"
+	"github.com/conclave-secrets/conclave/internal/kubeapi"
 )
 
 const (

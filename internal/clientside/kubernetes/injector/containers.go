@@ -6,13 +6,18 @@ import (
 )
 
 // newContainer returns a container of Conclave's image that the restricted Pod Security profile
-// admits, unless the program runs as root.
+// admits if it admits the program.
 func (m *mutation) newContainer(name string, mounts []mount, command ...string) object {
 	security := object{
 		"allowPrivilegeEscalation": false, "readOnlyRootFilesystem": true,
-		"capabilities": object{"drop": []string{"ALL"}}, "seccompProfile": object{"type": "RuntimeDefault"},
+		"capabilities": object{"drop": []string{"ALL"}},
 	}
 	own := m.program.SecurityContext
+	// OpenShift's anyuid SCC forbids any profile. The program's own may be too narrow for the
+	// agent.
+	if own.SeccompProfile != nil || m.pod.Spec.SecurityContext.SeccompProfile != nil {
+		security["seccompProfile"] = object{"type": "RuntimeDefault"}
+	}
 	user := cmp.Or(m.user, own.RunAsUser, m.pod.Spec.SecurityContext.RunAsUser)
 	if security["runAsNonRoot"] = user == nil || *user != 0; user != nil {
 		security["runAsUser"] = *user

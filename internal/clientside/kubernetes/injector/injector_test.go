@@ -234,3 +234,18 @@ func TestCertificateIsReloaded(t *testing.T) {
 		return err
 	})
 }
+
+// OpenShift's anyuid SCC rejected the profile that every injected container had.
+func TestSeccompFollowsTheProgram(t *testing.T) {
+	t.Parallel()
+	profile := object{"seccompProfile": object{"type": "Localhost"}}
+	for _, c := range []struct{ pod, program object }{{}, {pod: profile}, {program: profile}} {
+		r := submit(t, "CA", object{
+			"metadata": object{"annotations": object{"conclave-secrets.io/inject": "true", "conclave-secrets.io/role": "app", "conclave-secrets.io/fields": "secret/db"}},
+			"spec":     object{"securityContext": c.pod, "containers": []any{object{"name": "app", "securityContext": c.program}}},
+		})
+		if !r.Allowed || bytes.Contains(r.Patch, []byte("RuntimeDefault")) != (c.pod != nil || c.program != nil) {
+			t.Errorf("%v: the patch is %s: %v", c, r.Patch, r.Status)
+		}
+	}
+}

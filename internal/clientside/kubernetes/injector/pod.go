@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/conclave-secrets/conclave/internal/clientside/kubernetes/kubeapi"
+	"github.com/conclave-secrets/conclave/internal/kubeapi"
 )
 
 type object = kubeapi.Object
@@ -34,6 +34,7 @@ type container struct {
 type securityContext struct {
 	RunAsUser, RunAsGroup *int64
 	RunAsNonRoot          *bool
+	SeccompProfile        *struct{}
 }
 
 type mount struct {

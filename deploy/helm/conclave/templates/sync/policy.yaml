@@ -24,6 +24,13 @@ spec:
     - {name: old, expression: dyn(oldObject)}
     - {name: versions, expression: "oldObject == null ? [variables.new] : [variables.new, variables.old]"}
     - {name: annotations, expression: "variables.versions.map(o, o.spec.template.metadata.?annotations.orValue({}))"}
+    # Backup tools restore the controller's Secrets without their owner.
+    - name: restored
+      expression: >-
+        oldObject != null && !has(variables.old.metadata.ownerReferences) &&
+        has(variables.old.metadata.annotations) && 'conclave-secrets.io/state' in variables.old.metadata.annotations &&
+        has(variables.old.metadata.labels) && 'app.kubernetes.io/managed-by' in variables.old.metadata.labels &&
+        variables.old.metadata.labels['app.kubernetes.io/managed-by'] == 'conclave'
   validations:
     - message: the sync controller cannot write in Conclave's own namespaces
       reason: Forbidden
@@ -38,7 +45,8 @@ spec:
       reason: Forbidden
       expression: >-
         request.resource.resource != 'secrets' || variables.versions.all(o,
-        o.type in ['Opaque', 'kubernetes.io/basic-auth', 'kubernetes.io/dockerconfigjson', 'kubernetes.io/ssh-auth', 'kubernetes.io/tls'] &&
+        o.type in ['Opaque', 'kubernetes.io/basic-auth', 'kubernetes.io/dockerconfigjson', 'kubernetes.io/ssh-auth', 'kubernetes.io/tls']) &&
+        (variables.restored ? [variables.new] : variables.versions).all(o,
         o.metadata.?ownerReferences.orValue([]).exists(owner, owner.kind == 'SyncedSecret' && owner.name == o.metadata.name))
     - message: the sync controller can change only its own annotations in the pod template of a workload
       reason: Forbidden

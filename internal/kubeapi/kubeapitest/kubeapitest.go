@@ -1,6 +1,6 @@
-// Package kubepodtest is a stand-in for the parts of the Kubernetes API that a node uses. The tests
+// Package kubeapitest is a stand-in for the parts of the Kubernetes API that a node uses. The tests
 // in e2e/kubernetes use the real one.
-package kubepodtest
+package kubeapitest
 
 import (
 	"crypto/rand"
@@ -17,18 +17,18 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/conclave-secrets/conclave/internal/kubepod"
+	"github.com/conclave-secrets/conclave/internal/kubeapi"
 )
 
 // API is a running stand-in. Every ConfigMap exists, and is empty at first.
 type API struct {
-	Client *kubepod.Client
+	Client *kubeapi.Client
 	// Replicas is that of every StatefulSet.
 	Replicas atomic.Int32
 
 	mu         sync.Mutex
 	reviews    map[string]object
-	configMaps map[string]kubepod.ConfigMap
+	configMaps map[string]kubeapi.ConfigMap
 }
 
 type object = map[string]any
@@ -36,7 +36,7 @@ type object = map[string]any
 // Start serves until the test ends.
 func Start(t testing.TB) *API {
 	t.Helper()
-	a := &API{reviews: map[string]object{}, configMaps: map[string]kubepod.ConfigMap{}}
+	a := &API{reviews: map[string]object{}, configMaps: map[string]kubeapi.ConfigMap{}}
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /apis/authentication.k8s.io/v1/tokenreviews", a.review)
 	mux.HandleFunc("/api/v1/namespaces/{namespace}/configmaps/{name}", a.configMap)
@@ -45,11 +45,12 @@ func Start(t testing.TB) *API {
 	})
 	server := httptest.NewTLSServer(mux)
 	t.Cleanup(server.Close)
-	a.Client = &kubepod.Client{Address: server.Listener.Addr().String(), Dir: t.TempDir()}
+	dir := t.TempDir()
+	a.Client = kubeapi.Account(dir).Client(server.Listener.Addr().String())
 	certificate := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
 	if err := errors.Join(
-		os.WriteFile(filepath.Join(a.Client.Dir, "ca.crt"), certificate, 0o600),
-		os.WriteFile(filepath.Join(a.Client.Dir, "token"), []byte(rand.Text()), 0o600),
+		os.WriteFile(filepath.Join(dir, "ca.crt"), certificate, 0o600),
+		os.WriteFile(filepath.Join(dir, "token"), []byte(rand.Text()), 0o600),
 	); err != nil {
 		t.Fatal(err)
 	}
@@ -57,7 +58,7 @@ func Start(t testing.TB) *API {
 }
 
 // Token issues a token to a pod.
-func (a *API) Token(p kubepod.Pod, audience string) string {
+func (a *API) Token(p kubeapi.Pod, audience string) string {
 	claims, _ := json.Marshal(object{"kubernetes.io": object{"namespace": p.Namespace, "pod": object{"name": p.Name}, "serviceaccount": object{"name": p.ServiceAccount}}})
 	token := "header." + base64.RawURLEncoding.EncodeToString(claims) + "." + rand.Text()
 	a.Attribute(token, p, audience)
@@ -66,7 +67,7 @@ func (a *API) Token(p kubepod.Pod, audience string) string {
 
 // Attribute makes any text a valid token of a pod. Like an authenticator that ignores the audiences
 // of a review, the stand-in reports the token's own.
-func (a *API) Attribute(token string, p kubepod.Pod, audience string) {
+func (a *API) Attribute(token string, p kubeapi.Pod, audience string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.reviews[token] = object{"authenticated": true, "audiences": []string{audience}, "user": object{
@@ -87,7 +88,7 @@ func (a *API) configMap(w http.ResponseWriter, r *http.Request) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if r.Method == http.MethodPatch {
-		var patch kubepod.ConfigMap
+		var patch kubeapi.ConfigMap
 		if json.NewDecoder(r.Body).Decode(&patch) != nil || patch.Metadata != a.configMaps[r.URL.Path].Metadata {
 			w.WriteHeader(http.StatusConflict)
 			return

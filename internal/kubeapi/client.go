@@ -1,64 +1,49 @@
-// Package kubeapi is a client for the few Kubernetes API requests that the injector and the sync
-// controller make. It knows paths and JSON, and no kinds of objects.
+// Package kubeapi is the Kubernetes client of the nodes, the auth method, the injector, the sync
+// controller and the import. It knows paths and JSON, and few kinds of objects.
 package kubeapi
 
 import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/url"
-	"os"
 	"strings"
 	"time"
-
-	"github.com/conclave-secrets/conclave/client"
 )
 
 // Domain is the API group of the custom resource, and the prefix of all annotations.
 const Domain = "conclave-secrets.io"
 
 const (
-	podFiles       = "/var/run/secrets/kubernetes.io/serviceaccount/"
 	requestTimeout = 30 * time.Second
+	// nodeTimeout is shorter, because a request to the node may be waiting.
+	nodeTimeout = 10 * time.Second
+	// maxResponse has room for 50 Secrets of the maximum size, in base64 and with their
+	// annotations.
+	maxResponse = 96 << 20
 	// manager names the writer in managedFields.
 	manager = "conclave"
 )
 
 // Client sends requests to an API server.
 type Client struct {
-	URL  string
-	HTTP *http.Client
+	URL string
+	// Transport is used without an http.Client, so that no token follows a redirect.
+	Transport http.RoundTripper
 	// Token is called for each request, because Kubernetes replaces the token.
 	Token func() (string, error)
 	// Namespace is the one that this process runs in.
 	Namespace string
 }
 
-// InPod returns a client that authenticates as the service account of this pod.
-func InPod() (*Client, error) {
-	host, port := os.Getenv("KUBERNETES_SERVICE_HOST"), os.Getenv("KUBERNETES_SERVICE_PORT")
-	ca, caErr := os.ReadFile(podFiles + "ca.crt")
-	namespace, err := os.ReadFile(podFiles + "namespace")
-	roots := x509.NewCertPool()
-	if host == "" || caErr != nil || err != nil || !roots.AppendCertsFromPEM(ca) {
-		return nil, errors.New("this command runs in a pod with a service account token; install it with the Helm chart")
-	}
-	return &Client{
-		URL: "https://" + net.JoinHostPort(host, port), Token: client.TokenFile(podFiles + "token"), Namespace: strings.TrimSpace(string(namespace)),
-		HTTP: &http.Client{Transport: &http.Transport{
-			TLSClientConfig: &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}, TLSHandshakeTimeout: requestTimeout, IdleConnTimeout: time.Minute,
-			// A watch is silent, so only a ping notices a lost connection.
-			ForceAttemptHTTP2: true, HTTP2: &http.HTTP2Config{SendPingTimeout: requestTimeout},
-		}},
-	}, nil
+// StaticToken returns a Client.Token that never changes.
+func StaticToken(token string) func() (string, error) {
+	return func() (string, error) { return token, nil }
 }
 
 // Meta is the metadata of an object.
@@ -69,6 +54,7 @@ type Meta struct {
 	ResourceVersion   string            `json:"resourceVersion,omitempty"`
 	Generation        int64             `json:"generation,omitempty"`
 	DeletionTimestamp string            `json:"deletionTimestamp,omitempty"`
+	Labels            map[string]string `json:"labels,omitempty"`
 	Annotations       map[string]string `json:"annotations,omitempty"`
 	OwnerReferences   []Owner           `json:"ownerReferences,omitempty"`
 }
@@ -85,10 +71,14 @@ type Owner struct {
 // Object is a JSON object that is built for a request.
 type Object = map[string]any
 
+// ErrUnreachable means that a request got no response.
+var ErrUnreachable = errors.New("cannot reach the Kubernetes API")
+
 // Error is a failure that the API server has reported.
 type Error struct {
-	Code    int    `json:"code"`
-	Message string `json:"message"`
+	Code    int         `json:"code"`
+	Message string      `json:"message"`
+	Header  http.Header `json:"-"`
 }
 
 func (e *Error) Error() string {
@@ -126,6 +116,17 @@ func (c *Client) Get(ctx context.Context, r Ref, out any) error {
 	return c.do(ctx, http.MethodGet, r.path(), "", nil, out)
 }
 
+// GetRaw returns the response for a path with a query, as "kubectl get --raw" does. Only ctx limits
+// its time.
+func (c *Client) GetRaw(ctx context.Context, target string) ([]byte, error) {
+	body, err := c.open(ctx, http.MethodGet, target, "", nil)
+	if err != nil {
+		return nil, err
+	}
+	defer body.Close()
+	return io.ReadAll(io.LimitReader(body, maxResponse))
+}
+
 // Post creates an object, such as a TokenRequest.
 func (c *Client) Post(ctx context.Context, r Ref, in, out any) error {
 	return c.do(ctx, http.MethodPost, r.path(), "application/json", in, out)
@@ -153,7 +154,7 @@ func (c *Client) do(ctx context.Context, method, path, contentType string, in, o
 		_, err = io.Copy(io.Discard, body)
 		return err
 	}
-	return json.NewDecoder(body).Decode(out)
+	return json.NewDecoder(io.LimitReader(body, maxResponse)).Decode(out)
 }
 
 func (c *Client) open(ctx context.Context, method, path, contentType string, in any) (io.ReadCloser, error) {
@@ -174,9 +175,9 @@ func (c *Client) open(ctx context.Context, method, path, contentType string, in 
 	if contentType != "" {
 		request.Header.Set("Content-Type", contentType)
 	}
-	response, err := c.HTTP.Do(request)
+	response, err := c.Transport.RoundTrip(request)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("%w: %w", ErrUnreachable, err)
 	}
 	if response.StatusCode/100 == 2 {
 		return response.Body, nil
@@ -184,6 +185,6 @@ func (c *Client) open(ctx context.Context, method, path, contentType string, in 
 	defer response.Body.Close()
 	failure := new(Error)
 	_ = json.NewDecoder(io.LimitReader(response.Body, 64<<10)).Decode(failure) // a proxy sends no Status
-	failure.Code = response.StatusCode
+	failure.Code, failure.Header = response.StatusCode, response.Header
 	return nil, failure
 }

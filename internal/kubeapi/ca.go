@@ -20,14 +20,13 @@ func (ca *CA) PEM() string {
 
 // Follow watches the key ca.crt of a ConfigMap in the client's namespace until ctx ends.
 func (ca *CA) Follow(ctx context.Context, c *Client, name string, log *slog.Logger) {
-	type configMap struct{ Data map[string]string }
-	take := func(m configMap, deleted bool) {
+	take := func(m ConfigMap, deleted bool) {
 		if pem := m.Data["ca.crt"]; !deleted && x509.NewCertPool().AppendCertsFromPEM([]byte(pem)) {
 			ca.pem.Store(&pem)
 		}
 	}
-	Watch(ctx, c, Ref{APIVersion: "v1", Resource: "configmaps", Namespace: c.Namespace, Name: name}, Watcher[configMap]{
-		Listed: func(all []configMap) {
+	Watch(ctx, c, configMapRef(c.Namespace, name), Watcher[ConfigMap]{
+		Listed: func(all []ConfigMap) {
 			for _, m := range all {
 				take(m, false)
 			}
