@@ -10,9 +10,9 @@ import (
 
 const memoryFile = "..confirmed"
 
-// memory is what the next process must know about the program, which can outlive the agent. It has
-// nothing that is derived from a value.
-type memory struct {
+// programState is what the next process must know about the program, which can outlive the agent.
+// It has nothing that is derived from a value.
+type programState struct {
 	// Versions are those that the program has, by path. 0 means unknown.
 	Versions map[string]uint32 `json:"versions"`
 	// Behind are the keys of the outputs whose current files the program may not have.
@@ -28,7 +28,7 @@ func (o *output) behind() bool {
 
 // recall continues from the memory of an earlier process.
 func (d *daemon) recall() {
-	var m memory
+	var m programState
 	err := readJSON(d.memoryPath(), &m)
 	lost := err != nil && !errors.Is(err, fs.ErrNotExist)
 	if lost {
@@ -50,7 +50,7 @@ func (d *daemon) memoryPath() string { return filepath.Join(d.config.Directory, 
 
 // remember writes the memory if it has changed.
 func (d *daemon) remember() error {
-	m := memory{Versions: map[string]uint32{}}
+	m := programState{Versions: map[string]uint32{}}
 	for at, u := range d.inUse {
 		m.Versions[at] = u.version
 	}
