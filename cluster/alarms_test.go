@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 
 	"github.com/conclave-secrets/conclave/cluster/clustertest"
+	"github.com/conclave-secrets/conclave/internal/alarmid"
 	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
@@ -28,6 +29,9 @@ func TestLeaderKnowsOfOthersAlarms(t *testing.T) {
 				return nil
 			})
 		}
+		// The leader has these too. They showed as one more alarm for each follower.
+		other.Alarm(alarmid.SharesUnverified, "verify the shares")
+		other.Alarm(alarmid.Rekey, "verify the new shares")
 		other.Alarm("disk", "the disk is full")
 		await(true)
 		other.Alarm("disk", "")

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"io"
+	"slices"
 	"sync"
 	"time"
 
@@ -82,7 +83,7 @@ func (n *Node) describe(a *frame, checkpoint uint64) {
 	if n.cfg.Full() {
 		a.flags |= flagFull
 	}
-	if len(n.alarms.list()) > 0 {
+	if slices.ContainsFunc(n.alarms.list(), Alarm.isLocal) {
 		a.flags |= flagAlarmed
 	}
 	if inst := n.instance.Load(); inst != nil {
