@@ -91,12 +91,13 @@ var variables = []struct {
 		{"INFISICAL_CLIENT_SECRET", "Client secret for `conclave import infisical --client-id`."},
 		{"INFISICAL_TOKEN", "Access token for `conclave import infisical`."},
 	}},
-	{"Other variables", "Conclave also honors these standard variables.", cli.Facts{
+	{"Other variables", "Conclave also honors these variables.", cli.Facts{
 		{"XDG_CONFIG_HOME", "Contexts are saved in its `conclave` subdirectory. The default is `~/.config`."},
 		{"XDG_RUNTIME_DIR", "In-memory directory for the files of `conclave run` and `conclave kv edit`. The fallback is `/dev/shm`."},
 		{"NOTIFY_SOCKET", "Socket at which `conclave agent` tells systemd that its files exist."},
 		{"KUBERNETES_SERVICE_HOST", "Host of the Kubernetes API, for the `conclave kubernetes` commands."},
 		{"KUBERNETES_SERVICE_PORT", "Port of the Kubernetes API."},
+		{"CONCLAVE_CHART_UPGRADE", "Set by the Helm chart, so that `conclave server --check-config` runs the [upgrade check](kubernetes.md#upgrade-check)."},
 		{"GCE_METADATA_HOST", "Host of the metadata service, for a Google Cloud KMS seal."},
 		{"VISUAL", "Editor for `conclave kv edit`."},
 		{"EDITOR", "Editor if `VISUAL` is not set. The default is `vi`."},

@@ -4,6 +4,7 @@ package kubernetes
 
 import (
 	"crypto/x509"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/kube"
+	"github.com/conclave-secrets/conclave/internal/chartcheck"
 	"github.com/conclave-secrets/conclave/internal/testca"
 	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/version"
@@ -82,7 +84,7 @@ func (m manifests) expect(t *testing.T, want map[string]string) {
 // checkConfig passes the rendered configuration to the server, with the variables of a pod.
 func (m manifests) checkConfig(t *testing.T, contains ...string) {
 	t.Helper()
-	text, file := m["ConfigMap/vault/prod-conclave/data/conclave.hcl"], filepath.Join(t.TempDir(), "conclave.hcl")
+	text, file := m[config], filepath.Join(t.TempDir(), "conclave.hcl")
 	check(t, os.WriteFile(file, []byte(text), 0o600))
 	c := exec.Command(harness.Binary(t, harness.Build{}), "server", "--check-config", "--config", file)
 	c.Env = []string{"POD_NAME=prod-conclave-1"}
@@ -100,7 +102,9 @@ const (
 	set       = "StatefulSet/vault/prod-conclave/spec/"
 	pod       = set + "template/spec/"
 	container = pod + "containers/0/"
-	checksum  = set + "template/metadata/annotations/checksum/config"
+	checksum  = set + "template/metadata/annotations/checksum/pod"
+	config    = set + "template/metadata/annotations/conclave-secrets.io/config"
+	hook      = "Job/vault/prod-conclave-check/"
 )
 
 func TestChartDefaults(t *testing.T) {
@@ -124,7 +128,8 @@ func TestChartDefaults(t *testing.T) {
 	})
 	for path := range m {
 		rule, isRule := strings.CutSuffix(path, "/verbs/0")
-		if strings.HasPrefix(path, "Secret/") || isRule && m[rule+"/resourceNames/0"] == "" {
+		hookLists := strings.HasPrefix(path, "Role/vault/prod-conclave-check/") && m[path] == "list"
+		if strings.HasPrefix(path, "Secret/") || isRule && !hookLists && m[rule+"/resourceNames/0"] == "" {
 			t.Errorf("%s is a Secret, or a permission for all objects of a kind", path)
 		}
 	}
@@ -157,6 +162,33 @@ func TestChartRestartsPodsOnlyForTheirConfiguration(t *testing.T) {
 	if render(t, "--set", "replicas=5")[checksum] != usual || render(t, "--set", "datacenter=east")[checksum] == usual {
 		t.Error("scaling restarts the pods, or a new setting does not")
 	}
+}
+
+// All pods once mounted one ConfigMap, so an unchecked typo reached the old pods too.
+func TestChartChecksUpgrades(t *testing.T) {
+	t.Parallel()
+	m := render(t, "--set", "upgradeCheck=null,extraEnv[0].name=A,extraEnv[0].valueFrom.secretKeyRef.name=a",
+		"--set-json", `extraVolumes=[{"name":"proxy","secret":{"secretName":"p"}},{"name":"sink","persistentVolumeClaim":{"claimName":"s"}}]`,
+		"--set-json", `extraVolumeMounts=[{"name":"sink","mountPath":"/sink"},{"name":"proxy","mountPath":"/proxy"}]`)
+	const job = hook + "spec/template/"
+	m.expect(t, map[string]string{
+		pod + "volumes/0/downwardAPI/items/0/fieldRef/fieldPath":        "metadata.annotations['conclave-secrets.io/config']",
+		hook + "metadata/annotations/helm.sh/hook":                      "pre-upgrade",
+		job + "metadata/annotations/conclave-secrets.io/config":         m[config],
+		job + "metadata/labels/app.kubernetes.io/component":             "check",
+		job + "spec/containers/0/volumeMounts/1/name":                   "proxy",
+		job + "spec/volumes/1/secret/optional":                          "true",
+		job + "spec/volumes/2/name":                                     "",
+		job + "spec/containers/0/image":                                 m[container+"image"],
+		job + "spec/containers/0/env/3/valueFrom/secretKeyRef/optional": "true",
+		container + "env/2/valueFrom/secretKeyRef/optional":             "",
+	})
+	var got chartcheck.Upgrade
+	check(t, json.Unmarshal([]byte(m[job+"spec/containers/0/env/2/value"]), &got))
+	if want := (chartcheck.Upgrade{Release: "prod", Name: "prod-conclave", CAConfigMap: "prod-conclave-ca", Replicas: 3, Checksum: m[checksum], StorageSize: "10Gi"}); got != want {
+		t.Errorf("the hook checks %+v, want %+v", got, want)
+	}
+	render(t, "--set", "upgradeCheck=false").expect(t, map[string]string{hook + "kind": ""})
 }
 
 func TestChartRejectsMistakes(t *testing.T) {
@@ -201,7 +233,6 @@ func TestChartWithOwnCertificate(t *testing.T) {
 	dir, leaf := t.TempDir(), testca.New(t, "Root").Issue(x509.Certificate{DNSNames: []string{"vault.example.com"}})
 	check(t, os.WriteFile(dir+"/tls.crt", []byte(leaf.PEM()), 0o600))
 	check(t, os.WriteFile(dir+"/tls.key", []byte(leaf.KeyPEM()), 0o600))
-	const config = "ConfigMap/vault/prod-conclave/data/conclave.hcl"
 	m[config] = strings.ReplaceAll(m[config], m[container+"volumeMounts/3/mountPath"], dir)
 	m.checkConfig(t, dir+"/tls.key", `["vault.example.com"]`)
 	if out, err := template(t, "--set", "tls.secretName=web"); err == nil || !strings.Contains(out, "tls.names") {

@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"net"
 	"os"
 	"path/filepath"
@@ -18,9 +17,9 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/kube"
 	"github.com/conclave-secrets/conclave/internal/sleep"
-	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 const operatePage = "operate/kubernetes.md"
@@ -29,9 +28,16 @@ const operatePage = "operate/kubernetes.md"
 type release struct {
 	*kube.Node
 	client *client.Client
+	traces []trace
 }
 
 func connect(t *testing.T, n *kube.Node) *release {
+	t.Helper()
+	return &release{Node: n, client: dial(t, n, "service/conclave", ".spec.clusterIP")}
+}
+
+// dial returns a client for the IP address in a field of an object.
+func dial(t *testing.T, n *kube.Node, object, field string) *client.Client {
 	t.Helper()
 	read := func(name string) []byte {
 		data, err := os.ReadFile(filepath.Join(n.Home, "shares", name))
@@ -39,13 +45,13 @@ func connect(t *testing.T, n *kube.Node) *release {
 		return data
 	}
 	c, err := client.New(client.Config{
-		Addresses: []string{n.Kubectl(t, "get", "-n", "conclave", "service/conclave", "-o", "jsonpath={.spec.clusterIP}:8210")},
+		Addresses: []string{n.Kubectl(t, "get", "-n", "conclave", object, "-o", "jsonpath={"+field+"}:8210")},
 		CA:        read("ca.crt"), Token: strings.TrimSpace(string(read("root-token"))),
 		Dial: func(ctx context.Context, address string) (net.Conn, error) { return n.Dial(ctx, "tcp", address) },
 	})
 	check(t, err)
 	t.Cleanup(func() { _ = c.Close() })
-	return &release{n, c}
+	return c
 }
 
 // await waits until all of a number of members serve and vote, and those named are newer than in
@@ -101,107 +107,112 @@ func (r *release) write(t *testing.T) (verify func()) {
 	}
 }
 
+// reject requires that Helm prints the reasons against an upgrade, and changes nothing that the
+// pods depend on.
+func (r *release) reject(t *testing.T, values string, reasons ...string) {
+	t.Helper()
+	state := func() string {
+		return r.Kubectl(t, "get", "-n", "conclave", "statefulset/conclave", "configmap/conclave", "-o", "jsonpath={.items[*].spec} {.items[*].data}")
+	}
+	before := state()
+	out, err := r.Try("", "helm", "upgrade", "conclave", kube.Chart(), "-n", "conclave", "--reset-then-reuse-values", "--set", values)
+	for _, reason := range reasons {
+		if err == nil || !strings.Contains(out+err.Error(), reason) {
+			t.Fatalf("%s was not rejected with %q: %v\n%s", values, reason, err, out)
+		}
+	}
+	if t.Log(err); state() != before {
+		t.Fatalf("%s changed the release", values)
+	}
+}
+
 func TestLifecycle(t *testing.T) {
 	n := start(t)
-	user := 1_000_000_000 + rand.N(1_000_000)
-	began := time.Now()
-	n.Install(t, "--set", fmt.Sprintf("user=%d,group=%[1]d", user))
-	took := time.Since(began)
+	n.InstallRelease(t, harness.NewestRelease)
 	r := connect(t, n)
 	members := r.await(t, 3, nil)
-
-	t.Run("install", func(t *testing.T) {
-		if t.Logf("three nodes served after %v", took); took > testsize.Deadline(time.Minute) {
-			t.Error("the installation took more than a minute")
-		}
-		if _, err := n.Try("", "kubectl", "exec", "-n", "conclave", "conclave-0", "--", "/bin/sh", "-c", ":"); err == nil {
-			t.Error("the image has a shell")
-		}
-		follow(t, n, operatePage, "Automatic join")
-		share, err := os.ReadFile(filepath.Join(n.Home, "shares", "share-1"))
-		check(t, err)
-		if all := n.Kubectl(t, "logs", "-n", "conclave", "conclave-0") + n.Kubectl(t, "get", "-A", "configmaps,pods", "-o", "yaml"); strings.Contains(all, strings.TrimSpace(string(share))) {
-			t.Error("a key share is in Kubernetes")
-		}
-	})
-	t.Run("other tokens", r.testOtherTokens)
-
 	verify := r.write(t)
 	step := func(name string, run func(t *testing.T)) {
+		r.leaveTrace(t, "conclave-1")
 		if !t.Run(name, run) {
 			t.FailNow()
 		}
 	}
-	step("upgrade and deleted pod", func(t *testing.T) {
-		follow(t, n, operatePage, "Upgrade")
-		// With another fsGroup, the kubelet makes all files of the volumes accessible to the group.
-		n.Upgrade(t, "--set", fmt.Sprint("group=", user+1))
-		n.AwaitNodes(t)
-		n.Kubectl(t, "delete", "-n", "conclave", "pod/conclave-1")
+	unchanged := func(t *testing.T) {
+		t.Helper()
 		if after := r.await(t, 3, nil); !maps.Equal(after, members) {
 			t.Errorf("the members changed from %v to %v", members, after)
 		}
+	}
+	const typo = `extraConfig=log_levle = "debug"`
+	// An unchecked typo stops the rollout at conclave-2. The other pods must survive a restart.
+	forceTypo := func(t *testing.T) {
+		n.Upgrade(t, "--no-hooks", "--set", typo)
+		n.Wait(t, func() error {
+			_, err := n.Try("", "bash", "-c", "kubectl logs -n conclave conclave-2 | grep log_levle")
+			return err
+		})
+		n.Kubectl(t, "annotate", "-n", "conclave", "pod/conclave-1", "refresh=volumes")
+		check(t, r.kill("conclave-1"))
+		n.Kubectl(t, "wait", "-n", "conclave", "--for=condition=Ready", "--timeout=5m", "pod/conclave-1", "pod/conclave-0")
+	}
+	step("typo and rollback to the release", func(t *testing.T) {
+		r.reject(t, typo, "is not expected here")
+		forceTypo(t)
+		n.Run(t, "helm", "rollback", "conclave", "1", "-n", "conclave")
+		unchanged(t)
+	})
+	step("upgrade from the release", func(t *testing.T) {
+		// With another fsGroup, the kubelet makes all files of the volumes accessible to the group.
+		r.killDuring(t, "conclave-0", func() { n.Upgrade(t, "--set", "group=1000") })
+		n.AwaitNodes(t)
+		unchanged(t)
+		r.leaveTrace(t, "conclave-0")
+	})
+	step("typo and revert", func(t *testing.T) {
+		r.reject(t, typo+",storage.size=20Gi", "is not expected here", "storage.size cannot change")
+		r.reject(t, "fullnameOverride=other", "renaming")
+		forceTypo(t)
+		r.reject(t, "extraConfig=,datacenter=east", "conclave-2 is not ready")
+		n.Upgrade(t, "--set", "extraConfig=") // as Argo CD rolls back, with the hook
+		unchanged(t)
+	})
+	step("changed value", func(t *testing.T) {
+		r.killDuring(t, "conclave-1", func() { follow(t, n, operatePage, "Upgrade") })
+		unchanged(t)
+	})
+	step("deleted pod", func(t *testing.T) {
+		r.killDuring(t, "conclave-2", func() { n.Kubectl(t, "delete", "-n", "conclave", "pod/conclave-1") })
+		unchanged(t)
+		r.checkTraces(t)
 	})
 	step("deleted volumes", func(t *testing.T) {
-		follow(t, n, operatePage, "Replace a volume")
+		r.killDuring(t, "conclave-1", func() { follow(t, n, operatePage, "Replace a volume") })
 		members = r.await(t, 3, members, "conclave-0")
 		n.Kubectl(t, "delete", "-n", "conclave", "--wait=false", "persistentvolumeclaim/data-conclave-2")
 		n.Kubectl(t, "delete", "-n", "conclave", "--grace-period=1", "pod/conclave-2")
 		members = r.await(t, 3, members, "conclave-2")
 	})
-	step("scaling", func(t *testing.T) {
-		follow(t, n, operatePage, "Scale up")
+	step("scale up", func(t *testing.T) {
+		n.Kubectl(t, "scale", "-n", "conclave", "statefulset/conclave", "--replicas=4")
+		r.reject(t, "replicas=5", "conflict")
+		follow(t, n, operatePage, "Stop and start")
+		r.await(t, 3, nil)
+		r.killDuring(t, "conclave-0", func() { follow(t, n, operatePage, "Scale up") })
 		r.await(t, 5, nil)
-		_, err := n.Try("", "helm", "upgrade", "conclave", kube.Chart(), "-n", "conclave", "--reuse-values", "--set", "replicas=1")
-		if err == nil || !strings.Contains(err.Error(), "lose the quorum") {
-			t.Errorf("scaling from 5 to 1: %v", err)
-		}
-		follow(t, n, operatePage, "Scale down")
+	})
+	step("scale down", func(t *testing.T) {
+		r.reject(t, "replicas=1", "lose the quorum")
+		r.killDuring(t, "conclave-2", func() { follow(t, n, operatePage, "Scale down") })
 		r.await(t, 3, nil)
 	})
 	step("rule and admission", func(t *testing.T) {
 		follow(t, n, operatePage, "Change the join rule")
 		n.Run(t, "conclave", "login", "--addr", "conclave-0.conclave-nodes.conclave.svc.cluster.local")
 		follow(t, n, operatePage, "Admit a removed node")
+		check(t, r.kill("conclave-1"))
 		r.await(t, 3, members, "conclave-2")
 	})
 	verify()
-}
-
-// testOtherTokens presents real tokens for a free node ID of the rule.
-func (r *release) testOtherTokens(t *testing.T) {
-	r.Namespace(t, "other")
-	r.Kubectl(t, "create", "serviceaccount", "-n", "other", "conclave")
-	token := func(namespace, account, pod, audience string) string {
-		args := []string{"create", "token", "-n", namespace, account, "--audience", audience}
-		if pod != "" { // it is never scheduled
-			r.Apply(t, fmt.Sprintf(`---
-{apiVersion: v1, kind: Pod, metadata: {namespace: %s, name: %s, labels: {test: token}}, spec: {serviceAccountName: %s, schedulerName: none,
-  securityContext: {runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}},
-  containers: [{name: c, image: none, securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}}]}}`, namespace, pod, account))
-			args = append(args, "--bound-object-kind", "Pod", "--bound-object-name", pod)
-		}
-		return strings.TrimSpace(r.Kubectl(t, args...))
-	}
-	defer r.Kubectl(t, "delete", "pods", "-A", "-l", "test=token")
-	// The request has no addresses, so even the right token joins nothing.
-	join := func(node, token string) string {
-		_, err := r.client.Sys().Join(t.Context(), &conclavev1.JoinRequest{Secret: token, NodeId: node, CertificateRequest: []byte("none")})
-		return fmt.Sprint(err)
-	}
-	for _, c := range []struct{ name, node, token string }{
-		{"account", "conclave-3", token("conclave", "default", "conclave-3", "conclave-join")},
-		{"namespace", "conclave-4", token("other", "conclave", "conclave-4", "conclave-join")},
-		{"audience", "conclave-4", token("conclave", "conclave", "conclave-4", "conclave")},
-		{"pod", "conclave-4", token("conclave", "conclave", "conclave-9", "conclave-join")},
-		{"node ID", "conclave-9", token("conclave", "conclave", "conclave-9", "conclave-join")},
-		{"binding", "conclave-4", token("conclave", "conclave", "", "conclave-join")},
-	} {
-		if got := join(c.node, c.token); !strings.Contains(got, "no join rule admits") {
-			t.Errorf("a token with another %s: %s", c.name, got)
-		}
-	}
-	if got := join("conclave-4", token("conclave", "conclave", "conclave-4", "conclave-join")); !strings.Contains(got, "a node needs a peer") {
-		t.Errorf("the right token: %s", got)
-	}
+	r.checkTraces(t, "conclave-0")
 }

@@ -114,6 +114,8 @@ func TestChartValues(t *testing.T) {
 		values, has, lacks string
 		fails              bool
 	}{
+		{values: "enabled=true,injector.enabled=true", has: vault},
+		{values: "injector.enabled=true,injector.port=10250", has: "--listen=:10250", lacks: "Port: 8443"},
 		{values: "replicas=3", has: "conclave-ca", lacks: system},
 		{values: "injector.enabled=true,injector.vaultAnnotations=false", has: own + "inject", lacks: vault},
 		{values: "injector.enabled=true,sync.enabled=true,openshift=true", has: "conclave-sync", lacks: "runAsUser"},

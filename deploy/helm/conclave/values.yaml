@@ -33,9 +33,12 @@ tls:
   names: []
 # The datacenter label of the nodes.
 datacenter: ""
-# Appended to the configuration file of each node.
+# Appended to the configuration file of each node, which is visible in an annotation of its pod.
 extraConfig: ""
+# Checks the configuration and the cluster before each upgrade. Set it to false for a repair.
+upgradeCheck: true
 
+# Neither value can change after the installation.
 storage:
   size: 10Gi
   # Defaults to the cluster's default storage class.
@@ -120,8 +123,10 @@ injector:
   enabled: false
   replicas: 2
   # Also serves the pods that have vault.hashicorp.com/agent-inject. Set it to false while Vault's
-  # injector serves them.
-  vaultAnnotations: true
+  # injector serves them. Unset means true, but a new injector beside Vault's requires a value.
+  vaultAnnotations: null
+  # The port of the injector's pods. By default, private GKE clusters need 10250.
+  port: 8443
   # Label expressions that a pod's namespace must match, such as {key: team, operator: Exists}.
   namespaceExpressions: []
   tls:

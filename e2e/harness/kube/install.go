@@ -4,8 +4,13 @@ package kube
 
 import (
 	"fmt"
+	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
+
+	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/image"
 )
 
 // Service is the address of the gRPC API of the release that Install makes.
@@ -27,6 +32,26 @@ func (n *Node) Install(t testing.TB, helmArgs ...string) {
 	t.Helper()
 	n.Namespace(t, "conclave")
 	n.Upgrade(t, helmArgs...)
+	n.initialize(t)
+}
+
+// InstallRelease is Install with the chart and the image of an earlier commit.
+func (n *Node) InstallRelease(t testing.TB, commit string, helmArgs ...string) {
+	t.Helper()
+	source := harness.Source(t, commit)
+	product, err := image.Conclave(source, harness.Binary(t, harness.Build{Commit: commit}), runtime.GOARCH, commit)
+	check(t, err)
+	n.Run(t, "ctr", "-n", "k8s.io", "images", "import", n.save(t, "localhost/conclave:"+commit, product))
+	n.Namespace(t, "conclave")
+	n.Run(t, "helm", append([]string{
+		"install", "conclave", filepath.Join(source, "deploy", "helm", "conclave"), "--namespace", "conclave",
+		"--set-string", "resources.requests.cpu=10m,image.tag=" + commit,
+	}, helmArgs...)...)
+	n.initialize(t)
+}
+
+func (n *Node) initialize(t testing.TB) {
+	t.Helper()
 	n.AwaitRunning(t, "conclave", "conclave-0")
 	n.Run(t, "conclave", "operator", "init", "--unseal", "--out", "shares", "--exec", "kubectl exec -i -n conclave conclave-0 --")
 	n.AwaitNodes(t)

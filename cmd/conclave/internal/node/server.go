@@ -34,6 +34,9 @@ standard error, one JSON object per line.`,
   conclave server --config conclave.hcl --check-config`,
 		Args: cli.Positional(),
 		RunE: func(c *cobra.Command, _ []string) error {
+			if upgrade := os.Getenv(chartUpgrade); check && upgrade != "" {
+				return checkChartUpgrade(c, upgrade, file)
+			}
 			cfg, err := server.ReadConfig(file)
 			if errors.Is(err, fs.ErrNotExist) {
 				return fmt.Errorf("the configuration file %s does not exist; create it, or specify another with --config", file)

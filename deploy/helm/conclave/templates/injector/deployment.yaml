@@ -1,5 +1,6 @@
 {{- if .Values.injector.enabled }}
 {{- $this := list . "injector" }}
+{{- $port := default 8443 .Values.injector.port | int }}
 # The injector must not be able to change its webhook configuration. It could then alter every pod,
 # including the nodes.
 {{ include "conclave.component.account" $this }}
@@ -32,7 +33,10 @@ spec:
             - --image={{ include "conclave.image" . }}
             - --image-pull-policy={{ .Values.image.pullPolicy }}
             - --tls=/tls
-          ports: [{name: https, containerPort: 8443}]
+            {{- if ne $port 8443 }}
+            - --listen=:{{ $port }}
+            {{- end }}
+          ports: [{name: https, containerPort: {{ $port }}}]
           readinessProbe:
             httpGet: {path: /readyz, port: https, scheme: HTTPS}
             periodSeconds: 2

@@ -2,6 +2,19 @@
 {{- $this := list . "injector" }}
 {{- $name := include "conclave.component.name" $this }}
 {{- $namespace := include "conclave.systemNamespace" . }}
+{{- $vault := .Values.injector.vaultAnnotations }}
+{{- if kindIs "invalid" $vault }}
+{{- $vault = true }}
+{{- if not (lookup "admissionregistration.k8s.io/v1" "MutatingWebhookConfiguration" "" (include "conclave.component.clusterName" $this)) }}
+{{- range $other := (lookup "admissionregistration.k8s.io/v1" "MutatingWebhookConfiguration" "" "").items }}
+{{- range .webhooks }}
+{{- if eq .name "vault.hashicorp.com" }}
+{{- fail (printf "Vault's injector runs in this cluster (%s). Set injector.vaultAnnotations to false to leave its pods alone, or to true to serve them from Conclave" $other.metadata.name) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
 {{- $tls := .Values.injector.tls }}
 {{- $bundle := $tls.caBundle | b64enc }}
 {{- if not $tls.secretName }}
@@ -47,7 +60,7 @@ webhooks:
       - name: annotated
         expression: >-
           has(object.metadata.annotations) &&
-          ['conclave-secrets.io/inject'{{ if .Values.injector.vaultAnnotations }}, 'vault.hashicorp.com/agent-inject'{{ end }}].exists(key,
+          ['conclave-secrets.io/inject'{{ if $vault }}, 'vault.hashicorp.com/agent-inject'{{ end }}].exists(key,
           key in object.metadata.annotations && !(object.metadata.annotations[key].lowerAscii() in ['false', 'f', '0']))
     rules:
       - {apiGroups: [""], apiVersions: [v1], resources: [pods], operations: [CREATE], scope: Namespaced}

@@ -1,0 +1,47 @@
+//go:build linux
+
+package node
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/internal/chartcheck"
+	"github.com/conclave-secrets/conclave/internal/clientside/kubernetes/kubeapi"
+	"github.com/conclave-secrets/conclave/server"
+)
+
+// chartUpgrade is a variable and not a flag, so that the chart's hook also works with an image of
+// 0.3.0, which then checks only the configuration.
+const chartUpgrade = "CONCLAVE_CHART_UPGRADE"
+
+// checkChartUpgrade is the chart's pre-upgrade hook. It omits the TLS files, which this cluster may
+// have yet to issue.
+func checkChartUpgrade(c *cobra.Command, description, file string) error {
+	var upgrade chartcheck.Upgrade
+	if err := json.Unmarshal([]byte(description), &upgrade); err != nil {
+		return fmt.Errorf("%s is not valid; only the Helm chart should set it: %w", chartUpgrade, err)
+	}
+	api, err := kubeapi.InPod()
+	if err != nil {
+		return err
+	}
+	const skip = "If this upgrade is a repair, skip the check with --no-hooks, or with the value upgradeCheck=false"
+	now, err := upgrade.Find(c.Context(), api.Get, api.Namespace)
+	if err != nil {
+		return fmt.Errorf("cannot read the state of the release: %w\n%s", err, skip)
+	}
+	result := "Nothing is installed yet."
+	if now != nil {
+		_, invalid := server.ReadConfig(file)
+		if err := errors.Join(invalid, upgrade.Check(now)); err != nil {
+			return fmt.Errorf("the upgrade was rejected, and nothing has changed:\n%w\n%s", err, skip)
+		}
+		result = "The upgrade can proceed."
+	}
+	_, err = fmt.Fprintln(c.OutOrStdout(), result)
+	return err
+}

@@ -1,0 +1,95 @@
+package chartcheck
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/clientside/kubernetes/kubeapi"
+)
+
+// cluster has a pod for each letter: r is ready, u is unready, t is terminating, and - is missing.
+func cluster(pods, id string) Getter {
+	var items []string
+	for i, state := range pods {
+		if state != '-' {
+			items = append(items, fmt.Sprintf(`{"metadata": {"name": "c-%d", "deletionTimestamp": %q, "ownerReferences": [{"uid": "1"}]},
+				"status": {"conditions": [{"type": "Ready", "status": %q}]}}`, i, map[rune]string{'t': "now"}[state], map[bool]string{true: "False", false: "True"}[state == 'u']))
+		}
+	}
+	objects := map[string]string{
+		"statefulsets": fmt.Sprintf(`{"items": [{"metadata": {"name": "c", "uid": "1"}, "spec": {"replicas": %d,
+			"selector": {"matchLabels": {"app.kubernetes.io/name": "conclave", "app.kubernetes.io/instance": "prod"}},
+			"template": {"metadata": {"annotations": {"checksum/pod": "current"}}},
+			"volumeClaimTemplates": [{"spec": {"resources": {"requests": {"storage": "1536Mi"}}}}]}}]}`, len(pods)),
+		"controllerrevisions": `{"items": [{"data": {"spec": {"template": {"metadata": {"annotations": {"checksum/pod": "earlier"}}}}}}]}`,
+		"configmaps":          `{"data": {"cluster-id": "` + id + `"}}`,
+		"pods":                `{"items": [` + strings.Join(items, ",") + `]}`,
+	}
+	return func(_ context.Context, r kubeapi.Ref, out any) error {
+		return json.Unmarshal([]byte(objects[r.Resource]), out)
+	}
+}
+
+func TestCheck(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ pods, id, change, want string }{
+		{"rrr", "id", `"checksum": "new"`, ""},
+		{"urr", "id", `"checksum": "new"`, "c-0 is not ready"},
+		{"rtr", "id", `"checksum": "new"`, "c-1 is not ready"},
+		{"rr-", "id", `"checksum": "new"`, "c-2 is not ready"},
+		{"uuu", "id", `"checksum": "new"`, "c-0 is not ready"},
+		{"urr", "", `"checksum": "new"`, "c-0 is not ready"},
+		{"uuu", "", `"checksum": "new"`, ""},
+		{"", "id", `"checksum": "new"`, ""},
+		{"uuu", "id", `"checksum": "earlier"`, ""},
+		{"urr", "id", `"replicas": 5`, ""},
+		{"rrruu", "id", `"replicas": 3`, ""},
+		{"rurrr", "id", `"replicas": 3`, "c-1 is not ready"},
+		{"rrrrr", "id", `"replicas": 1`, "from 5 to 1"},
+		{"rrrrr", "id", `"checksum": "new"`, "separate upgrade"},
+		{"rrr", "id", `"storage_size": "1610612736000m"`, ""},
+		{"rrr", "id", `"storage_size": "1536M"`, "keep 1536Mi"},
+		{"rrr", "id", `"storage_size": "large"`, "keep 1536Mi"},
+		{"uuu", "", `"storage_class": "fast"`, "storage.className"},
+		{"rrr", "id", `"name": "d"`, "set fullnameOverride to c"},
+	} {
+		u := Upgrade{Release: "prod", Name: "c", Replicas: 3, Checksum: "current", StorageSize: "1.5Gi"}
+		if err := json.Unmarshal([]byte("{"+c.change+"}"), &u); err != nil {
+			t.Fatal(err)
+		}
+		now, err := u.Find(t.Context(), cluster(c.pods, c.id), "vault")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := u.Check(now); (err == nil) != (c.want == "") || !strings.Contains(fmt.Sprint(err), c.want) {
+			t.Errorf("%+v: %v", c, err)
+		}
+	}
+}
+
+func TestFirstSyncFindsNothing(t *testing.T) {
+	t.Parallel()
+	u := Upgrade{Release: "staging", Name: "d"}
+	if now, err := u.Find(t.Context(), cluster("rrr", "id"), "vault"); now != nil || err != nil {
+		t.Errorf("%+v, %v", now, err)
+	}
+}
+
+func TestDeniedRequestFailsTheCheck(t *testing.T) {
+	t.Parallel()
+	for _, denied := range []string{"statefulsets", "controllerrevisions", "configmaps", "pods"} {
+		_, err := (&Upgrade{Name: "c"}).Find(t.Context(), func(ctx context.Context, r kubeapi.Ref, out any) error {
+			if r.Resource == denied {
+				return &kubeapi.Error{Code: http.StatusForbidden}
+			}
+			return cluster("rrr", "id")(ctx, r, out)
+		}, "vault")
+		if err == nil {
+			t.Errorf("the check passed without the %s", denied)
+		}
+	}
+}
