@@ -121,7 +121,7 @@ func (r *release) reject(t *testing.T, values string, reasons ...string) {
 			t.Fatalf("%s was not rejected with %q: %v\n%s", values, reason, err, out)
 		}
 	}
-	if t.Log(err); state() != before {
+	if state() != before {
 		t.Fatalf("%s changed the release", values)
 	}
 }

@@ -24,6 +24,9 @@ type Upgrade struct {
 	StorageClass string `json:"storage_class"`
 }
 
+// HowToSkip ends the errors that an operator may override.
+const HowToSkip = "skip the check with --no-hooks or upgradeCheck=false"
+
 // Check returns all reasons against the upgrade.
 func (u *Upgrade) Check(now *Installation) error {
 	if now.name != u.Name {
@@ -50,7 +53,7 @@ func (u *Upgrade) Check(now *Installation) error {
 	if rolls || shrinks {
 		for i := range min(u.Replicas, now.replicas) {
 			if pod := fmt.Sprint(u.Name, "-", i); !now.ready[pod] {
-				add("the pod %s is not ready, so stopping another could lose the quorum; wait for it or repair it", pod)
+				add("the pod %s is not ready, so stopping another could lose the quorum; wait for it, or if this upgrade repairs it, %s", pod, HowToSkip)
 			}
 		}
 	}

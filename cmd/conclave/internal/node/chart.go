@@ -29,16 +29,15 @@ func checkChartUpgrade(c *cobra.Command, description, file string) error {
 	if err != nil {
 		return err
 	}
-	const skip = "If this upgrade is a repair, skip the check with --no-hooks, or with the value upgradeCheck=false"
 	now, err := upgrade.Find(c.Context(), api.Get, api.Namespace)
 	if err != nil {
-		return fmt.Errorf("cannot read the state of the release: %w\n%s", err, skip)
+		return fmt.Errorf("cannot read the state of the release: %w; allow this pod to reach the Kubernetes API, or %s", err, chartcheck.HowToSkip)
 	}
 	result := "Nothing is installed yet."
 	if now != nil {
 		_, invalid := server.ReadConfig(file)
 		if err := errors.Join(invalid, upgrade.Check(now)); err != nil {
-			return fmt.Errorf("the upgrade was rejected, and nothing has changed:\n%w\n%s", err, skip)
+			return fmt.Errorf("the upgrade was rejected, and nothing has changed:\n%w", err)
 		}
 		result = "The upgrade can proceed."
 	}
