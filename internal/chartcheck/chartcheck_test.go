@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conclave-secrets/conclave/internal/clientside/kubernetes/kubeapi"
+	"github.com/conclave-secrets/conclave/internal/kubeapi"
 )
 
 // cluster has a pod for each letter: r is ready, u is unready, t is terminating, and - is missing.

@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/conclave-secrets/conclave/internal/clientside/kubernetes/kubeapi"
+	"github.com/conclave-secrets/conclave/internal/kubeapi"
 )
 
 // Installation is the state of a release before an upgrade.

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/internal/chartcheck"
-	"github.com/conclave-secrets/conclave/internal/clientside/kubernetes/kubeapi"
+	"github.com/conclave-secrets/conclave/internal/kubeapi"
 	"github.com/conclave-secrets/conclave/server"
 )
 
