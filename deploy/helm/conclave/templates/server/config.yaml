@@ -1,5 +1,5 @@
 {{- $name := include "conclave.fullname" . }}
-{{- $data := dict "conclave.hcl" (print (include "conclave.config" .) "\n") }}
+{{- $data := dict "conclave.hcl" (print (include "conclave.config" . | trim) "\n") }}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- if or (not (dig "spec" "template" "metadata" "annotations" "checksum/pod" "" .)) (ne (dig "status" "currentRevision" "" .) (dig "status" "updateRevision" "" .)) }}
 {{- $data = default $data (lookup "v1" "ConfigMap" $.Release.Namespace $name).data }}
