@@ -104,20 +104,33 @@ func (c content) value(m Mapping) (string, error) {
 func (m Mapping) check() error {
 	switch {
 	case !dotenv.IsName(m.Name):
-		return fmt.Errorf("%s is not a valid variable name: add --map '%s=%s'", m.source(), suggest(m.Field), m.source())
-	case Steers(m.Name), runtime.GOOS == "windows" && Steers(strings.ToUpper(m.Name)):
-		return fmt.Errorf("%s would set %s, which changes how the command runs: add --map '%s=%s' to allow that, or --map '%s=%s' to rename it",
-			m.source(), m.Name, m.Name, m.source(), m.longerName(), m.source())
+		return fmt.Errorf("%s is not a valid variable name: add %s", m.source(), m.flag(suggest(m.Field)))
+	case Steers(m.Name):
+		return fmt.Errorf("%s would set %s, which changes how the command runs: add %s to allow that, or %s to rename it",
+			m.source(), m.Name, m.flag(m.Name), m.flag(m.longerName()))
 	}
 	return nil
 }
 
 func (m Mapping) collision(other Mapping) error {
-	advice := fmt.Sprintf("--map '%s=%s'", m.longerName(), m.source())
+	advice := m.flag(m.longerName())
 	if other.Path == m.Path && strings.EqualFold(other.Field, m.Field) && runtime.GOOS != "windows" {
 		advice = "--keep-case or " + advice
 	}
 	return fmt.Errorf("%s and %s would both set %s: add %s", other.source(), m.source(), m.Name, advice)
+}
+
+// flag returns the flag that gives the value a name, quoted for the shells of this system.
+func (m Mapping) flag(name string) string { return mapFlag(runtime.GOOS, name, m.source()) }
+
+func mapFlag(system, name, source string) string {
+	if system != "windows" {
+		return fmt.Sprintf("--map '%s=%s'", name, strings.ReplaceAll(source, "'", `'\''`))
+	}
+	if strings.ContainsAny(source, "\"“”„$%`\\") { // cmd.exe and PowerShell escape these differently
+		source = "PATH#FIELD"
+	}
+	return `--map "` + name + "=" + source + `"`
 }
 
 func (m Mapping) longerName() string { return suggest(lastPart(m.Path) + "_" + m.Field) }

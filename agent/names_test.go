@@ -33,12 +33,12 @@ func TestNames(t *testing.T) {
 			map[string]string{"USER": "app", "PASSWORD": "a", "USERNAME": "v-1", "RO_PASSWORD": "b"},
 			"",
 		},
-		{"one name for two", "secret/app database/creds/ro", "", nil, "--map 'RO_PASSWORD=database/creds/ro#password'"},
+		{"one name for two", "secret/app database/creds/ro", "", nil, mapFlag(runtime.GOOS, "RO_PASSWORD", "database/creds/ro#password")},
 		{"one name given twice", "", "X=secret/app#user X=secret/app#password", nil, "different names"},
-		{"no name for a shell", "secret/odd", "", nil, "--map 'DB_HOST=secret/odd#db-host'"},
+		{"no name for a shell", "secret/odd", "", nil, mapFlag(runtime.GOOS, "DB_HOST", "secret/odd#db-host")},
 		{"that mended", "secret/odd", "DB_HOST=secret/odd#db-host", map[string]string{"DB_HOST": "h"}, ""},
-		{"a name that steers the program", "secret/steer", "", nil, "--map 'STEER_LD_PRELOAD=secret/steer#ld_preload'"},
-		{"the advice to allow it", "secret/steer", "", nil, "--map 'LD_PRELOAD=secret/steer#ld_preload'"},
+		{"a name that steers the program", "secret/steer", "", nil, mapFlag(runtime.GOOS, "STEER_LD_PRELOAD", "secret/steer#ld_preload")},
+		{"the advice to allow it", "secret/steer", "", nil, mapFlag(runtime.GOOS, "LD_PRELOAD", "secret/steer#ld_preload")},
 		{"that on purpose", "", "LD_PRELOAD=secret/steer#ld_preload", map[string]string{"LD_PRELOAD": "x.so"}, ""},
 		{"no fields", "secret/certificate", "", nil, "--map CERTIFICATE=secret/certificate"},
 		{"no such field", "", "X=secret/app#pasword", nil, "its fields are: password, user"},
@@ -125,4 +125,18 @@ func FuzzMapping(f *testing.F) {
 			t.Errorf("%q is %+v", text, m)
 		}
 	})
+}
+
+// The advice always had single quotes, which cmd.exe passes on to the program.
+func TestAdviceIsQuotedForTheShell(t *testing.T) {
+	t.Parallel()
+	for _, c := range [][3]string{
+		{"linux", "a#it's", `--map 'N=a#it'\''s'`},
+		{"windows", "a#b c", `--map "N=a#b c"`},
+		{"windows", "a#$b", `--map "N=PATH#FIELD"`},
+	} {
+		if got := mapFlag(c[0], "N", c[1]); got != c[2] {
+			t.Errorf("got %s, want %s", got, c[2])
+		}
+	}
 }

@@ -58,7 +58,7 @@ func (j *job) leavesOut(at rules.Place) bool {
 	case at.Path == ".": // a pattern for hidden files does not mean the whole repository
 		return false
 	case j.scope.Excludes(at.Path):
-		j.skip(at.Path, "excluded")
+		j.exclude(at.Path)
 	case j.rules.SkipsPath(at) && !j.readsLockFile(at):
 		j.skip(at.Path, "allowlist")
 	default:

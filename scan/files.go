@@ -49,6 +49,9 @@ func (s *Scanner) walk(ctx context.Context, kind, root string, paths []string) (
 		return nil, err
 	}
 	scope := Scope{Kind: kind}
+	if scope.Resolved, err = resolvePatterns(root, s.options.Exclude); err != nil {
+		return nil, err
+	}
 	for _, top := range tops {
 		scope.Paths = append(scope.Paths, top.path)
 	}
@@ -89,14 +92,18 @@ func topEntries(root string, paths []string) (tops []entry, err error) {
 		if err != nil {
 			return nil, err
 		}
-		name := file
-		if relative, err := filepath.Rel(root, file); root != "" && err == nil && filepath.IsLocal(relative) {
-			name = relative
-		}
-		tops = append(tops, entry{file: file, path: filepath.ToSlash(name)})
+		tops = append(tops, entry{file: file, path: nameIn(root, file)})
 	}
 	slices.SortFunc(tops, func(a, b entry) int { return strings.Compare(a.file, b.file) })
 	return slices.CompactFunc(tops, func(a, b entry) bool { return a.file == b.file }), nil
+}
+
+// nameIn converts an absolute path to the form of [Finding.Path].
+func nameIn(root, file string) string {
+	if relative, err := filepath.Rel(root, file); root != "" && err == nil && filepath.IsLocal(relative) {
+		file = relative
+	}
+	return filepath.ToSlash(file)
 }
 
 func (j *job) visitTop(top entry, found func(*entry)) {

@@ -3,8 +3,6 @@ package scan
 import (
 	"cmp"
 	"fmt"
-	"path"
-	"slices"
 	"strings"
 	"time"
 
@@ -144,41 +142,16 @@ type Scope struct {
 	// Paths are the scanned files and directories in the form of [Finding.Path], where "." is a
 	// whole repository, or the reference of an image.
 	Paths []string `json:"paths"`
-	// Excluded has the patterns of [Options.Exclude], and the mount points that were not entered.
+	// Excluded has the patterns of [Options.Exclude], and then the mount points that were not
+	// entered.
 	Excluded []string `json:"excluded,omitempty"`
+	// Resolved maps a pattern to the path that it names from the working directory, in the form of
+	// [Finding.Path], if the two differ. Both forms apply.
+	Resolved map[string]string `json:"-"`
 	// Range is the range of commits. It is empty for the whole history.
 	Range string `json:"range,omitempty"`
 	// Shallow is set if the clone lacks older commits.
 	Shallow bool `json:"shallow,omitempty"`
 	// Baseline is set if a baseline was applied.
 	Baseline bool `json:"baseline,omitempty"`
-}
-
-// Excludes reports whether a path, or a directory or archive that contains it, matches a pattern of
-// Excluded. Patterns have the syntax of [path.Match]. One without a slash matches any single name.
-func (s *Scope) Excludes(p string) bool {
-	return slices.ContainsFunc(s.Excluded, func(pattern string) bool {
-		pattern = path.Clean(pattern)
-		for rest := p; rest != ""; {
-			i := strings.LastIndexAny(rest, "/!")
-			name := rest
-			if !strings.Contains(pattern, "/") {
-				name = rest[i+1:]
-			}
-			if ok, _ := path.Match(pattern, name); ok || pattern == name {
-				return true
-			}
-			rest = rest[:max(i, 0)]
-		}
-		return false
-	})
-}
-
-func checkPatterns(patterns []string) error {
-	for _, pattern := range patterns {
-		if _, err := path.Match(pattern, ""); err != nil {
-			return fmt.Errorf("cannot exclude %q: %w", pattern, err)
-		}
-	}
-	return nil
 }

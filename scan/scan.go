@@ -81,7 +81,7 @@ type Scanner struct {
 // New checks the options and compiles the rules.
 func New(o Options) (s *Scanner, err error) {
 	o.DecodeDepth, o.ArchiveDepth = cmp.Or(o.DecodeDepth, DefaultDecodeDepth), cmp.Or(o.ArchiveDepth, DefaultArchiveDepth)
-	if err := checkPatterns(o.Exclude); err != nil {
+	if o.Exclude, err = checkPatterns(o.Exclude); err != nil {
 		return nil, err
 	}
 	if o.Config == nil {
@@ -128,11 +128,13 @@ type job struct {
 	// firsts has the index of each distinct finding of a Git scan.
 	firsts map[identity]int
 	full   bool
+	// unmatched are the patterns that have excluded nothing yet.
+	unmatched []string
 }
 
 func (s *Scanner) start(ctx context.Context, scope Scope) *job {
 	scope.Excluded, scope.Baseline = slices.Clone(s.options.Exclude), s.options.Ignore != nil && s.options.Ignore.baseline
-	j := &job{Scanner: s, ctx: ctx, scope: scope, progress: cmp.Or(s.options.Progress, new(Progress))}
+	j := &job{Scanner: s, ctx: ctx, scope: scope, unmatched: slices.Clone(scope.Excluded), progress: cmp.Or(s.options.Progress, new(Progress))}
 	j.result = Result{Scope: scope, Warnings: slices.Clone(s.warnings), Skipped: map[string]int{}, Suppressed: map[string]int{}}
 	j.workers = newPool()
 	return j
@@ -203,6 +205,7 @@ func (j *job) finish() (*Result, error) {
 	if err := j.ctx.Err(); err != nil {
 		return nil, err
 	}
+	j.warnOfUnmatched()
 	r := &j.result
 	r.Files, r.Bytes = j.files.Load(), j.bytes.Load()
 	all := len(r.Findings)

@@ -22,6 +22,8 @@ type Build struct {
 	Instrumented bool
 	// Commit is an earlier state of the project, such as a release. It is built as it was.
 	Commit string
+	// ARM64 is the product as it is shipped for Linux arm64, under qemu-user.
+	ARM64 bool
 }
 
 var (
@@ -34,6 +36,9 @@ func Binary(t testing.TB, b Build) string {
 	t.Helper()
 	if b.Commit != "" {
 		return earlier(t, b.Commit, "conclave", func(source string) (string, error) { return filepath.Join(source, "cmd", "conclave"), nil })
+	}
+	if b.ARM64 {
+		return emulated(t)
 	}
 	build := plain
 	if b.Instrumented {
@@ -62,7 +67,7 @@ func Age(t testing.TB) string {
 
 // compile builds the binary in a directory below bin/ that all test packages share. Prepare, if
 // set, may write files there and returns more flags for go build.
-func compile(name string, prepare func(dir string) ([]string, error)) (string, error) {
+func compile(name string, prepare func(dir string) ([]string, error), env ...string) (string, error) {
 	dir := filepath.Join(Root(), "bin", "e2e", name)
 	unlock, err := lock(dir)
 	if err != nil {
@@ -78,7 +83,9 @@ func compile(name string, prepare func(dir string) ([]string, error)) (string, e
 		}
 		args = append(args, flags...)
 	}
-	if out, err := command("go", append(args, "./cmd/conclave")...).CombinedOutput(); err != nil {
+	build := command("go", append(args, "./cmd/conclave")...)
+	build.Env = append(build.Environ(), env...)
+	if out, err := build.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("the %s binary does not build: %w\n%s", name, err, out)
 	}
 	return path, nil

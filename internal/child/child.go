@@ -7,8 +7,10 @@ package child
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"runtime"
 	"sync/atomic"
 	"time"
@@ -27,6 +29,9 @@ type Process struct {
 // runs. When the program exits, the rest of its group has the grace period to exit too.
 func Start(program string, args, environment []string, grace time.Duration, k *Keeper) (*Process, error) {
 	p := &Process{command: exec.Command(program, args...), done: make(chan struct{})}
+	if errors.Is(p.command.Err, exec.ErrDot) {
+		return nil, dotError{p.command.Err, p.command.Path}
+	}
 	p.command.Env = environment
 	p.command.Stdin, p.command.Stdout, p.command.Stderr = os.Stdin, os.Stdout, os.Stderr
 	p.command.SysProcAttr = attributes()
@@ -51,6 +56,18 @@ func Start(program string, args, environment []string, grace time.Duration, k *K
 		return nil, err
 	}
 	return p, nil
+}
+
+// dotError rewords exec.ErrDot, which Windows causes for any program in the working directory.
+type dotError struct {
+	cause error
+	path  string
+}
+
+func (e dotError) Unwrap() error { return e.cause }
+
+func (e dotError) Error() string {
+	return fmt.Sprintf("%s is in the current directory: run it as .%c%[1]s", filepath.Clean(e.path), filepath.Separator)
 }
 
 // Done is closed when the program has ended, and what it has left running in its group.

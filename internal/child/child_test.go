@@ -152,3 +152,15 @@ func TestJobThatIgnoresTheSignalIsTerminated(t *testing.T) {
 		awaitEnd(t, slices.DeleteFunc(ids, func(id int) bool { return id == parent.Process.Pid }))
 	}
 }
+
+// The error of package exec does not say how to run the program.
+func TestProgramInTheCurrentDirectory(t *testing.T) {
+	t.Chdir(t.TempDir())
+	t.Setenv("PATH", ".")
+	if err := os.WriteFile("start", nil, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Start("start", nil, nil, 0, nil); !errors.Is(err, exec.ErrDot) || !strings.Contains(err.Error(), "run it as ./start") {
+		t.Fatal(err)
+	}
+}

@@ -2,6 +2,7 @@ package dotenv
 
 import (
 	"fmt"
+	"runtime"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
@@ -9,9 +10,19 @@ import (
 
 var steering = lazyregexp.New(`^(PATH|IFS|BASH_ENV|SHELLOPTS|PS4|PROMPT_COMMAND|LD_.*|DYLD_.*|GCONV_PATH|GIT_SSH_COMMAND|CLASSPATH|JAVA_TOOL_OPTIONS|_JAVA_OPTIONS|JDK_JAVA_OPTIONS|DOTNET_STARTUP_HOOKS|NODE_(OPTIONS|PATH)|PERL5(LIB|OPT)|PYTHON(PATH|HOME|STARTUP)|RUBY(LIB|OPT))$`)
 
+var steeringWindows = lazyregexp.New(`^(COMSPEC|PATHEXT|PSMODULEPATH|(COR|CORECLR|DOTNET)_(ENABLE_PROFILING|PROFILER(_PATH(_(ARM)?(32|64))?)?|(ENABLE_)?NOTIFICATION_PROFILERS(_(ARM)?(32|64))?))$`)
+
 // Steers reports whether a variable would let somebody who may only write a secret run their own
 // code in its program.
-func Steers(name string) bool { return steering.MatchString(name) }
+func Steers(name string) bool { return steersOn(runtime.GOOS, name) }
+
+func steersOn(system, name string) bool {
+	if system != "windows" {
+		return steering.MatchString(name)
+	}
+	name = strings.ToUpper(name)
+	return steering.MatchString(name) || steeringWindows.MatchString(name)
+}
 
 var evaluated = lazyregexp.New(`^(PS\d|R?PROMPT.*|RPS\d|SPROMPT|ENV|ZDOTDIR|HOME|BASH.*|OPTIND|S?RANDOM|SECONDS|LINENO|HISTCMD|MAIL(CHECK|PATH))$`)
 

@@ -78,6 +78,7 @@ type fieldReader struct {
 	command *cobra.Command
 	fields  Fields
 	stdin   string // the argument that has taken standard input
+	quiet   bool   // the text is parsed and not stored as a value, so its encoding needs no notice
 	lists   bool   // a key that is given again makes a list
 }
 
@@ -197,7 +198,7 @@ func (r *fieldReader) decoded(source string) ([]byte, error) {
 		return nil, fmt.Errorf("%s: %w", source, textfile.ErrUnmarked)
 	}
 	text := textfile.UTF8(content)
-	if !bytes.Equal(text, content) {
+	if !r.quiet && !bytes.Equal(text, content) {
 		fmt.Fprintf(r.command.ErrOrStderr(), "%s is stored as UTF-8 without its byte-order mark; `kv put --bytes` keeps every byte.\n", Printable(source))
 	}
 	return text, err
@@ -296,7 +297,7 @@ func ReadAll(c *cobra.Command, file string) ([]byte, error) {
 
 // ReadText reads a source, "-" or "@file", as UTF-8 without a byte-order mark.
 func ReadText(c *cobra.Command, source string) ([]byte, error) {
-	return (&fieldReader{command: c}).decoded(source)
+	return (&fieldReader{command: c, quiet: true}).decoded(source)
 }
 
 // ReadBytes reads a source, "-" or "@file", unaltered.

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -123,5 +124,17 @@ func TestFormats(t *testing.T) {
 	table.Add("a", "", "red \x1b[31m \"alert\"")
 	if diff := cmp.Diff("NAME  NOTE\na     red \\x1b[31m \"alert\"\n", table.String()); diff != "" {
 		t.Error(diff)
+	}
+}
+
+// Tokens and policies shared the notice of stored values, which recommends `kv put --bytes`.
+func TestParsedTextIsConvertedSilently(t *testing.T) {
+	t.Parallel()
+	var notices strings.Builder
+	c := new(cobra.Command)
+	c.SetIn(strings.NewReader("\xff\xfea\x00"))
+	c.SetErr(&notices)
+	if text, err := ReadAll(c, "-"); err != nil || string(text) != "a" || notices.Len() > 0 {
+		t.Fatalf("%q, %v, %q", text, err, &notices)
 	}
 }

@@ -64,6 +64,11 @@ func serve(ctx context.Context, c *cobra.Command, file string, once bool, log lo
 	if err := connection.export(); err != nil {
 		return err
 	}
+	if !c.Flags().Changed("context") {
+		if err := connection.checkFiles(); err != nil {
+			return err
+		}
+	}
 	cluster, hasToken, err := connect(c, log)
 	if err != nil {
 		return err

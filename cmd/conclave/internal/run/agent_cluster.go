@@ -4,6 +4,8 @@ import (
 	"errors"
 	"os"
 	"strings"
+
+	"github.com/conclave-secrets/conclave/client"
 )
 
 // clusterBlock has the variables that the SDK connects with, for services whose environment is
@@ -75,4 +77,21 @@ func (b *clusterBlock) export() error {
 		"CONCLAVE_AWS_SERVER_ID": b.AWSServerID, "CONCLAVE_AWS_REGION": b.AWSRegion,
 	})
 	return errors.Join(errs...)
+}
+
+// checkFiles names the setting whose file is missing. The client would name the variable that
+// export has set.
+func (b *clusterBlock) checkFiles() error {
+	switch {
+	case b == nil:
+	case b.CAFile != "":
+		if _, err := os.Stat(b.CAFile); err != nil {
+			return &client.Error{Reason: client.ErrInvalid, Message: "ca_file in the cluster block: " + err.Error()}
+		}
+	case b.Context != "":
+		if _, err := client.ReadContext(b.Context); errors.Is(err, client.ErrNotFound) {
+			return &client.Error{Reason: client.ErrNotFound, Message: "the cluster block names the context " + b.Context + ", which does not exist: correct it, or create it with `conclave enroll --context`"}
+		}
+	}
+	return nil
 }

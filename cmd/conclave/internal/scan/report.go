@@ -3,6 +3,7 @@ package scan
 import (
 	"crypto/sha256"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -62,7 +63,7 @@ func reportedText(source string, r *conclavev1.FindingReport) cli.Line {
 func reportOf(c *cobra.Command, r *scan.Result) (*conclavev1.FindingReport, error) {
 	scope := r.Scope
 	report := &conclavev1.FindingReport{
-		Kind: scope.Kind, Settings: settingsOf(c),
+		Kind: scope.Kind, Settings: settingsOf(c, scope),
 		Complete: r.Complete() && !scope.Baseline && !scope.Shallow && scope.Range == "" && scope.Kind != scan.KindStaged && scope.Kind != scan.KindStdin,
 	}
 	switch scope.Kind {
@@ -71,7 +72,7 @@ func reportOf(c *cobra.Command, r *scan.Result) (*conclavev1.FindingReport, erro
 	case scan.KindFiles, scan.KindHost:
 		patterns, _ := c.Flags().GetStringArray("exclude")
 		for _, path := range scope.Excluded {
-			if !slices.Contains(patterns, path) { // a mount point
+			if !slices.ContainsFunc(patterns, func(p string) bool { return filepath.ToSlash(p) == path }) { // a mount point
 				report.Excluded = append(report.Excluded, reportable(path))
 			}
 		}
@@ -100,12 +101,15 @@ func reportOf(c *cobra.Command, r *scan.Result) (*conclavev1.FindingReport, erro
 }
 
 // settingsOf identifies the flags that change what a scan finds. It is empty for the defaults.
-func settingsOf(c *cobra.Command) string {
+func settingsOf(c *cobra.Command, scope scan.Scope) string {
 	var set []string
 	for _, name := range []string{"archive-depth", "config", "decode-depth", "exclude", "ignore-file", "rules-only"} {
 		if f := c.Flags().Lookup(name); f.Changed {
 			set = append(set, name+"="+f.Value.String())
 		}
+	}
+	if len(scope.Resolved) > 0 { // the same flags exclude other files in another working directory
+		set = append(set, slices.Sorted(maps.Values(scope.Resolved))...)
 	}
 	if len(set) == 0 {
 		return ""

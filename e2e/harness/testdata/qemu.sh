@@ -1,0 +1,2 @@
+#!/bin/sh
+exec qemu-aarch64 "$0.arm64" "$@"
