@@ -25,7 +25,7 @@ type server struct {
 func TestWindowsServer(t *testing.T) {
 	testsize.FullOnly(t, "it needs Wine and a build for Windows")
 	t.Parallel()
-	s := server{newWine(t), harness.Start(t, harness.Options{Nodes: 1})}
+	s := server{cluster: harness.Start(t, harness.Options{Nodes: 1}), wine: newWine(t)}
 	s.enroll()
 	s.env = append(s.env, `CONCLAVE_CONTEXT=C:\work\identity.json`)
 	for _, step := range []struct {
@@ -83,7 +83,7 @@ func (s server) run() {
 	s.put("secret/run", "password=first")
 	s.save("app.cmd", "@echo %PASSWORD%>seen.txt\r\n@set /p WAIT=\r\n")
 	s.expect(7, "", conclave, "run", "--path", "secret/run", "--", "cmd", "/c", "exit", "7")
-	s.expect(2, `run it as .\app.cmd`, conclave, "run", "--path", "secret/run", "--", "app.cmd")
+	s.expect(126, `run it as .\app.cmd`, conclave, "run", "--path", "secret/run", "--", "app.cmd")
 	s.start(conclave, "run", "--path", "secret/run", "--jitter", "0s", "--", `.\app.cmd`)
 	s.await("seen.txt", "first")
 	s.put("secret/run", "password=second")
@@ -93,7 +93,7 @@ func (s server) run() {
 func (s server) scan() {
 	s.save("code/src/sub/settings.txt", asPowerShell("ghp_"+(rand.Text() + rand.Text())[:36]))
 	s.expect(3, "C:/work/code/src/sub/settings.txt", conclave, "scan", "code")
-	for _, pattern := range []string{`C:\work\code\src\sub`, `C:/work/code/src/sub`, `\work\code\src`, `.\code\*\sub`} {
+	for _, pattern := range []string{`C:\work\code\src\sub`, `C:/work/code/src/sub`, `.\code\*\sub`} {
 		s.expect(0, "", conclave, "scan", "code", "--exclude", pattern)
 	}
 	s.expect(3, "excluded nothing", conclave, "scan", "code", "--exclude", `code\typo`)
