@@ -45,7 +45,8 @@ func newWine(t *testing.T) wine {
 	w.save("random.def", "LIBRARY bcryptprimitives\nEXPORTS\nProcessPrng = advapi32.SystemFunction036\n")
 	w.must(w.command("wineserver", "-p120").Run()) // or it would stop after each command
 	t.Cleanup(func() { _, _ = w.command("wineserver", "-k").Run(), w.command("wineserver", "-w").Run() })
-	w.must(w.command("wine", "wineboot", "-i").Run())
+	// The first program installs Wine. "wineboot -i" would start a second service manager.
+	w.must(w.command("wine", "cmd", "/c", "exit").Run())
 	if out, err := w.command(linker, "--shared", "-e", "0", "-o", "../windows/system32/bcryptprimitives.dll", "random.def").CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
