@@ -64,7 +64,7 @@ func compareDigests(t *testing.T, c *harness.Cluster) {
 	testwait.Within(t, 3*time.Minute, func() error {
 		before, _ := newestDigest(c.Nodes[0])
 		c.Run("", "write", "pki/root/generate/internal", "common_name=example.com", "key_type=ec")
-		c.Run("", "delete", "pki/root")
+		c.Run("", "delete", "pki/root", "--yes")
 		indexes, digests := map[uint64]bool{}, map[string][]string{}
 		for _, n := range c.Nodes {
 			testwait.Eventually(t, func() error {

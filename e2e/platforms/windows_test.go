@@ -27,7 +27,7 @@ func TestWindowsServer(t *testing.T) {
 	t.Parallel()
 	s := server{cluster: harness.Start(t, harness.Options{Nodes: 1}), wine: newWine(t)}
 	s.enroll()
-	s.env = append(s.env, `CONCLAVE_CONTEXT=C:\work\identity.json`)
+	s.env = append(s.env, `CONCLAVE_CONTEXT=C:\app\identity.json`)
 	for _, step := range []struct {
 		name string
 		test func(server)
@@ -63,7 +63,7 @@ func (s server) enroll() {
 	token, err := os.ReadFile(s.path("token"))
 	s.must(err)
 	s.save("token", asPowerShell(string(token)))
-	if out := s.expect(0, "billing", conclave, "enroll", "--token-file", "token", "--context", `C:\work\identity.json`); strings.Contains(out, "--bytes") {
+	if out := s.expect(0, "billing", conclave, "enroll", "--token-file", "token", "--context", `C:\app\identity.json`); strings.Contains(out, "--bytes") {
 		s.Errorf("the token was treated as a value to store:\n%s", out)
 	}
 }
@@ -92,8 +92,8 @@ func (s server) run() {
 
 func (s server) scan() {
 	s.save("code/src/sub/settings.txt", asPowerShell("ghp_"+(rand.Text() + rand.Text())[:36]))
-	s.expect(3, "C:/work/code/src/sub/settings.txt", conclave, "scan", "code")
-	for _, pattern := range []string{`C:\work\code\src\sub`, `C:/work/code/src/sub`, `.\code\*\sub`} {
+	s.expect(3, "C:/app/code/src/sub/settings.txt", conclave, "scan", "code")
+	for _, pattern := range []string{`C:\app\code\src\sub`, `C:/app/code/src/sub`, `.\code\*\sub`} {
 		s.expect(0, "", conclave, "scan", "code", "--exclude", pattern)
 	}
 	s.expect(3, "excluded nothing", conclave, "scan", "code", "--exclude", `code\typo`)
@@ -104,12 +104,12 @@ func (s server) scan() {
 func (s server) configure(name string) {
 	s.put("secret/"+name, "password=first", "obsolete=x")
 	s.save(name+".hcl", strings.NewReplacer("NAME", name, "\n", "\r\n").Replace(`
-directory  = "C:\\work\\NAME"
+directory  = "C:\\app\\NAME"
 allow_disk = true
-cluster { context = "C:\\work\\identity.json" }
+cluster { context = "C:\\app\\identity.json" }
 fields "db" { path = "secret/NAME" }
 template "app.conf" { contents = "password={{ with secret \"secret/NAME\" }}{{ .Data.data.password }}{{ end }}" }
-on_change { command = ["cmd", "/c", "copy", "/y", "C:\\work\\NAME\\db\\password", "C:\\work\\NAME.loaded"] }
+on_change { command = ["cmd", "/c", "copy", "/y", "C:\\app\\NAME\\db\\password", "C:\\app\\NAME.loaded"] }
 `))
 }
 
@@ -148,7 +148,7 @@ func (s server) agent() {
 
 func (s server) service() {
 	s.configure("service")
-	s.expect(0, "", "sc", "create", "conclave-agent", "binpath=", `C:\work\service.exe agent --config C:\work\service.hcl`)
+	s.expect(0, "", "sc", "create", "conclave-agent", "binpath=", `C:\app\service.exe agent --config C:\app\service.hcl`)
 	s.expect(0, "", "sc", "start", "conclave-agent")
 	s.awaitDelivery("service", "first")
 	s.put("secret/service", "password=second")

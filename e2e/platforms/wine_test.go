@@ -19,14 +19,14 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
-// wine is a private Windows installation. Commands run in C:\work.
+// wine is a private Windows installation. Commands run in C:\app.
 type wine struct {
 	*testing.T
 	prefix string
 	env    []string
 }
 
-const conclave = `C:\work\conclave.exe`
+const conclave = `C:\app\conclave.exe`
 
 func newWine(t *testing.T) wine {
 	const linker = "x86_64-w64-mingw32-ld"
@@ -43,15 +43,25 @@ func newWine(t *testing.T) wine {
 	}
 	// Wine 8 lacks the source of random bytes that Go uses. This library forwards to an older one.
 	w.save("random.def", "LIBRARY bcryptprimitives\nEXPORTS\nProcessPrng = advapi32.SystemFunction036\n")
-	w.must(w.command("wineserver", "-p120").Run()) // or it would stop after each command
-	t.Cleanup(func() { _, _ = w.command("wineserver", "-k").Run(), w.command("wineserver", "-w").Run() })
-	// The first program installs Wine. "wineboot -i" would start a second service manager.
-	w.must(w.command("wine", "cmd", "/c", "exit").Run())
+	t.Cleanup(w.shutDown)
+	w.boot()
+	w.shutDown() // services run commands only after the restart that follows the installation
+	w.boot()
 	if out, err := w.command(linker, "--shared", "-e", "0", "-o", "../windows/system32/bcryptprimitives.dll", "random.def").CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	w.must(errors.Join(os.Symlink(binary, w.path("conclave.exe")), os.Symlink(binary, w.path("service.exe"))))
 	return w
+}
+
+// boot installs Wine if necessary. "wineboot -i" would start a second service manager.
+func (w wine) boot() {
+	w.must(w.command("wineserver", "-p120").Run()) // or it would stop after each command
+	w.must(w.command("wine", "cmd", "/c", "exit").Run())
+}
+
+func (w wine) shutDown() {
+	_, _ = w.command("wineserver", "-k").Run(), w.command("wineserver", "-w").Run()
 }
 
 func (w wine) must(err error) {
@@ -61,7 +71,7 @@ func (w wine) must(err error) {
 	}
 }
 
-func (w wine) path(name string) string { return filepath.Join(w.prefix, "drive_c", "work", name) }
+func (w wine) path(name string) string { return filepath.Join(w.prefix, "drive_c", "app", name) }
 
 func (w wine) save(name, text string) {
 	w.Helper()
