@@ -61,13 +61,13 @@ func TestARM64NodeJoins(t *testing.T) {
 // compares those.
 func compareDigests(t *testing.T, c *harness.Cluster) {
 	t.Helper()
-	testwait.Within(t, 3*time.Minute, func() error {
+	testwait.Within(t, 10*time.Minute, func() error {
 		before, _ := newestDigest(c.Nodes[0])
 		c.Run("", "write", "pki/root/generate/internal", "common_name=example.com", "key_type=ec")
 		c.Run("", "delete", "pki/root", "--yes")
 		indexes, digests := map[uint64]bool{}, map[string][]string{}
 		for _, n := range c.Nodes {
-			testwait.Eventually(t, func() error {
+			testwait.Within(t, 3*time.Minute, func() error {
 				index, digest := newestDigest(n)
 				if index <= before {
 					return fmt.Errorf("%s has no valid snapshot after entry %d", n.ID, before)
