@@ -39,10 +39,10 @@ func TestNoLimitIsDropped(t *testing.T) {
 	const newer = `{"token_policies": ["a", "b"], "token_ttl": 3600, "token_max_ttl": 7200, "token_num_uses": 3, "token_bound_cidrs": ["10.0.0.0/8"]}`
 	for _, tt := range []struct{ path, needs, older, newer, ignorable string }{
 		{"auth/approle/role/r", ``, `"period": 60, "bound_cidr_list": "10.0.0.0/8"`, `{"token_period": 60, "secret_id_bound_cidrs": ["10.0.0.0/8"]}`, `"local_secret_ids": true`},
-		{"auth/kubernetes/role/r", `"bound_service_account_names": "x", "bound_service_account_namespaces": "y", `, older, newer, `"name": "r"`},
+		{"auth/kubernetes/role/r", `"bound_service_account_names": "x", "bound_service_account_namespaces": "y", `, older, newer, `"name": "other"`},
 		{"auth/jwt/role/r", `"role_type": "jwt", "bound_audiences": "x", "user_claim": "sub", `, older, newer, `"verbose_oidc_logging": true`},
-		{"auth/cert/certs/r", fmt.Sprintf(`"certificate": %q, `, testca.New(t, "ca").PEM()), older, newer, `"name": "r"`},
-		{"auth/userpass/users/r", `"password": "violet sofa in the rain", `, older, newer, `"username": "r"`},
+		{"auth/cert/certs/r", fmt.Sprintf(`"certificate": %q, `, testca.New(t, "ca").PEM()), older, newer, `"name": "other"`},
+		{"auth/userpass/users/r", `"password": "violet sofa in the rain", `, older, newer, `"username": "other"`},
 		{"auth/token/roles/r", ``, `"period": 60, "explicit_max_ttl": "1h"`, `{"token_period": 60, "token_explicit_max_ttl": 3600}`, ``},
 	} {
 		if warnings, err := asVault(s, tt.path, "{"+tt.needs+tt.older+"}"); err != nil || len(warnings) > 0 {

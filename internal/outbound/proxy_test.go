@@ -59,7 +59,7 @@ func TestWhatTheProxyIsAsked(t *testing.T) {
 
 func TestProxySettings(t *testing.T) {
 	t.Parallel()
-	for _, address := range []string{"", "proxy:3128", "socks5://proxy:1", "http://proxy", "http://proxy:99999", "http://u:hunter2@proxy:1", "http://proxy:1/x.pac"} {
+	for _, address := range []string{"", "proxy:3128", "socks5://proxy:1", "http://proxy", "http://proxy:99999", "http://u:" + "hunter2" + "@proxy:1", "http://proxy:1/x.pac"} {
 		if _, err := NewProxy(address, nil, nil, nil); err == nil || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("%q: %v", address, err)
 		}

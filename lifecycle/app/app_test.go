@@ -173,8 +173,8 @@ func TestTeamCannotGrantMoreThanItHas(t *testing.T) {
 		{"payments/" + strings.Repeat("a", 47) + "/prod", byAppRole, "58 characters"},
 		{"payments/a/prod", `{"identity": "approle", "mount": "hr"}`, "more access than you"},
 		{"payments/a/prod", `{"identity": "approle", "mount": "+"}`, "only mounts"},
-		{"payments/a/prod", `{"identity": "approle", "policies": ["ADMIN"]}`, "do not hold"},
-		{"payments/a/prod", `{"identity": "approle", "policies": ["app.hr.payroll.prod"]}`, "do not hold"},
+		{"payments/a/prod", `{"identity": "approle", "policies": ["ADMIN"]}`, "permissions that you lack"},
+		{"payments/a/prod", `{"identity": "approle", "policies": ["app.hr.payroll.prod"]}`, "permissions that you lack"},
 		{"payments/a/prod", `{"identity": "cert", "policies": ["root"]}`, "root policy"},
 		{"payments/a/prod", `{"identity": "cert", "addresses": ["n1\nExecStartPre=x"]}`, "host:port"},
 		{"payments/a/prod", `{"identity": "k8s", "subject": "hr-prod/payroll"}`, "another team"},
@@ -210,7 +210,7 @@ func TestTeamCannotGrantMoreThanItHas(t *testing.T) {
 		}
 	}
 	operator.write("payments/api/prod", `{"identity": "approle", "policies": ["admin"]}`)
-	team.rejects(engine.Write, "sys/apps/payments/api/prod/credential", "", "do not hold")
+	team.rejects(engine.Write, "sys/apps/payments/api/prod/credential", "", "permissions that you lack")
 }
 
 func TestDirectEditsAreKeptAndLockTheTeamOut(t *testing.T) {

@@ -70,7 +70,7 @@ func TestEachIdentityIsChecked(t *testing.T) {
 	const pod = `{"identity": "k8s", "subject": "a/b"}`
 	team.write(api+"/identities/pod", pod)
 	team.rejects(engine.Write, "sys/apps/payments/api/dev", pod, "both environments")
-	team.rejects(engine.Write, "sys/apps/"+ci, `{"identity": "approle", "policies": ["admin"]}`, "do not hold")
+	team.rejects(engine.Write, "sys/apps/"+ci, `{"identity": "approle", "policies": ["admin"]}`, "permissions that you lack")
 	team.rejects(engine.Write, "sys/apps/"+ci+".x", byAppRole, "ID of an identity")
 	team.write(ci, byAppRole)
 	for _, id := range []string{"ci", "ci2"} {
