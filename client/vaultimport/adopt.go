@@ -7,14 +7,15 @@ import (
 	"errors"
 	"iter"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // object is JSON as the source has it.
@@ -207,7 +208,7 @@ func (i *importer) known(t thing) (known object, ok bool) {
 	return known, err == nil
 }
 
-var plainName = regexp.MustCompile(`^[a-z_]{1,64}$`)
+var plainName = lazyregexp.New(`^[a-z_]{1,64}$`)
 
 // called is the name of a field, unless it could do something to a terminal.
 func called(name string) string {
@@ -262,7 +263,7 @@ func refusal(ctx context.Context, e *engine.Engine, o engine.Options, path strin
 		return err
 	}
 	call := &engine.Call{Path: rest, Now: time.Now(), Options: o, Tx: empty{}, Answers: new(engine.Answers)}
-	if e == &databaseEngine { // it asks for an ID before it checks anything, and verifies no connection here
+	if e == databaseEngine() { // it asks for an ID before it checks anything, and verifies no connection here
 		call.Answers = nil
 	}
 	_, err = r.Handle(ctx, call, in)
@@ -282,4 +283,9 @@ func (empty) Revision() engine.Revision                { return engine.Revision{
 func (empty) Older(string) int64                       { return 0 }
 func (empty) Scan(string, string) iter.Seq2[string, *engine.Index] {
 	return func(func(string, *engine.Index) bool) {}
+}
+
+// lazily builds an engine on first use, so that other commands do not pay for it.
+func lazily(build func() engine.Engine) func() *engine.Engine {
+	return sync.OnceValue(func() *engine.Engine { return new(build()) })
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/ssh"
 )
 
-var pkiEngine, sshEngine = pki.Engine(), ssh.Engine()
+var pkiEngine, sshEngine = lazily(pki.Engine), lazily(ssh.Engine)
 
 const oldAddresses = "its addresses are imported unchanged: certificates of the source's CA need the source's CRL there, " +
 	"so write addresses of this cluster here before it issues certificates"
@@ -25,9 +25,9 @@ func isAuthority(m mount) bool { return m.Type == "pki" || m.Type == "ssh" }
 
 // authority copies the roles and settings of a PKI or SSH mount.
 func (i *importer) authority(ctx context.Context, mount, kind string) error {
-	e, advise := &pkiEngine, i.adviseOnIssuers
+	e, advise := pkiEngine(), i.adviseOnIssuers
 	if kind == "ssh" {
-		e, advise = &sshEngine, i.adviseOnSSHCA
+		e, advise = sshEngine(), i.adviseOnSSHCA
 	}
 	if i.Snapshot == nil {
 		if err := advise(ctx, mount); err != nil && !i.forbidden(mount+"/issuers", err) {

@@ -11,19 +11,19 @@ import (
 	"github.com/conclave-secrets/conclave/engine/aws"
 )
 
-var awsEngine = aws.Engine()
+var awsEngine = lazily(aws.Engine)
 
 // awsMount copies the settings and roles of an AWS secrets engine.
 func (i *importer) awsMount(ctx context.Context, mount string) error {
 	i.noteLeases(ctx, mount)
-	if err := i.awsConnection(ctx, &awsEngine, mount, "config/root"); err != nil {
+	if err := i.awsConnection(ctx, awsEngine(), mount, "config/root"); err != nil {
 		return err
 	}
-	if err := i.awsItem(ctx, "settings", &awsEngine, mount, "config/lease"); err != nil {
+	if err := i.awsItem(ctx, "settings", awsEngine(), mount, "config/lease"); err != nil {
 		return err
 	}
 	err := i.all(ctx, mount+"/roles", atOnce, func(ctx context.Context, name string) error {
-		return i.awsItem(ctx, "roles", &awsEngine, mount, "roles/"+name)
+		return i.awsItem(ctx, "roles", awsEngine(), mount, "roles/"+name)
 	})
 	if err != nil {
 		return err
@@ -64,7 +64,7 @@ func (i *importer) awsConnection(ctx context.Context, e *engine.Engine, mount, w
 		return err
 	}
 	hasCredentials := func(o object) bool { return chosenOf(o)["access_key"] != nil || o["role_arn"] != nil }
-	if (hasCredentials(theirs) || e == &awsEngine) && !hasCredentials(ours) {
+	if (hasCredentials(theirs) || e == awsEngine()) && !hasCredentials(ours) {
 		i.left(path, "its AWS credentials cannot be read: write role_arn, or access_key and secret_key, to %s", path)
 	}
 	_, untouched, err := i.sinceImport(ctx, i.ledger.get(path), nil)
@@ -76,7 +76,7 @@ func (i *importer) awsConnection(ctx context.Context, e *engine.Engine, mount, w
 		i.met.Store(path, present)
 		return nil
 	}
-	if e != &awsEngine && theirs["iam_server_id_header_value"] == nil {
+	if e != awsEngine() && theirs["iam_server_id_header_value"] == nil {
 		i.left(path, "logins require a server ID here: write iam_server_id_header_value to %s, and let all clients sign it", path)
 		return nil
 	}

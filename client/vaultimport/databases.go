@@ -15,7 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/database/driver"
 )
 
-var databaseEngine = database.Engine()
+var databaseEngine = lazily(database.Engine)
 
 // databases copies the connections and roles of a mount of the database engine. Accounts that the
 // source has given out end with it, and it goes on to rotate its static roles.
@@ -31,7 +31,7 @@ func (i *importer) databases(ctx context.Context, mount string) error {
 		i.Snapshot.replaceURL(mount+"/"+within, fields)
 		delete(fields, "verify_connection") // each write says it
 		t := thing{
-			kind: "connections", path: mount + "/" + within, within: within, of: &databaseEngine, fields: fields,
+			kind: "connections", path: mount + "/" + within, within: within, of: databaseEngine(), fields: fields,
 			hidden: object{"verify_connection": json.RawMessage("false")}, // there is no password yet
 		}
 		if t.proven, err = i.lacksPassword(ctx, t.path); err != nil {
@@ -52,7 +52,7 @@ func (i *importer) databases(ctx context.Context, mount string) error {
 		if err != nil || fields == nil {
 			return err
 		}
-		_, err = i.adopt(ctx, thing{kind: "roles", path: mount + "/" + within, within: within, of: &databaseEngine, fields: fields})
+		_, err = i.adopt(ctx, thing{kind: "roles", path: mount + "/" + within, within: within, of: databaseEngine(), fields: fields})
 		return err
 	})
 	if err != nil || i.Snapshot != nil {

@@ -14,7 +14,7 @@ import (
 	ldapengine "github.com/conclave-secrets/conclave/engine/ldap"
 )
 
-var ldapEngine = ldapengine.Engine()
+var ldapEngine = lazily(ldapengine.Engine)
 
 const unreadableBindpass = "bindpass and a TLS client certificate cannot be read: write them here, such as with `conclave write %s bindpass`"
 
@@ -137,7 +137,7 @@ func (i *importer) ldapMount(ctx context.Context, mount string) error {
 		}
 	}
 	return i.all(ctx, mount+"/role", atOnce, func(ctx context.Context, name string) (err error) {
-		t := thing{kind: "roles", path: mount + "/role/" + name, within: "role/" + name, of: &ldapEngine}
+		t := thing{kind: "roles", path: mount + "/role/" + name, within: "role/" + name, of: ldapEngine()}
 		if strings.Contains(name, "/") {
 			i.left(t.path, "a role name cannot contain a slash")
 			return nil

@@ -4,12 +4,12 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/policy"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // serverPolicies are built into Vault.
@@ -161,7 +161,7 @@ func (i *importer) translated(text string) string {
 	return strings.NewReplacer(pairs...).Replace(text)
 }
 
-var idTemplate = regexp.MustCompile(`{{\s*identity\.[^}]*\.id\s*}}|identity\.groups\.ids\.`)
+var idTemplate = lazyregexp.New(`{{\s*identity\.[^}]*\.id\s*}}|identity\.groups\.ids\.`)
 
 // speaksOfIDs reports whether a rule is for a path with an id in it. Those of the identities
 // themselves have the new ids.

@@ -70,7 +70,7 @@ func (i *importer) recreate(ctx context.Context, it item) error {
 
 func (i *importer) staticRole(ctx context.Context, mount, name string) error {
 	t := thing{path: mount + "/static-roles/" + name}
-	t.route, _ = routeAt(&databaseEngine, "static-roles/"+name)
+	t.route, _ = routeAt(databaseEngine(), "static-roles/"+name)
 	var err error
 	if t.fields, err = i.settings(ctx, t.path); err != nil || t.fields == nil || t.route == nil {
 		return err
@@ -104,7 +104,7 @@ func (i *importer) staticRole(ctx context.Context, mount, name string) error {
 
 func (i *importer) restoreKey(ctx context.Context, m *vaultsnapshot.Mount, path string) error {
 	key, name := m.Keys[path], strings.TrimPrefix(path, m.Path+"/keys/")
-	if err := refusal(ctx, &transitEngine, engine.Options{}, "restore/"+name, asJSON(key.Request)); err != nil {
+	if err := refusal(ctx, transitEngine(), engine.Options{}, "restore/"+name, asJSON(key.Request)); err != nil {
 		i.rejected(path, err)
 		return nil
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/transit"
 )
 
-var transitEngine = transit.Engine()
+var transitEngine = lazily(transit.Engine)
 
 // transitKey is what reading a key returns.
 type transitKey struct {
@@ -121,7 +121,7 @@ func (i *importer) transitKey(ctx context.Context, mount, name string, options e
 	if err := json.Unmarshal(backup, &input); err != nil {
 		return err
 	}
-	if err := refusal(ctx, &transitEngine, options, "restore/"+name, backup); err != nil {
+	if err := refusal(ctx, transitEngine(), options, "restore/"+name, backup); err != nil {
 		i.rejected(path, err)
 		return nil
 	}

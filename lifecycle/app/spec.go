@@ -64,8 +64,8 @@ var kinds = map[string]kind{
 // These forms have no character with a meaning in policies, YAML, shells or unit files. A name has
 // no dot either, so that no two apps have the same role name.
 var (
-	nameForm   = regexp.MustCompile(`^` + dnsLabel + `$`)
-	pathForm   = regexp.MustCompile(`^\w[\w.-]*(/\w[\w.-]*)*$`)
+	nameForm   = lazyregexp.New(`^` + dnsLabel + `$`)
+	pathForm   = lazyregexp.New(`^\w[\w.-]*(/\w[\w.-]*)*$`)
 	branchForm = lazyregexp.New(`^[\w*][\w.*/-]{0,199}$`)
 )
 

@@ -2,13 +2,13 @@ package awsapi
 
 import (
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 	"unicode/utf8"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 const (
@@ -80,13 +80,13 @@ func beginsOneOf(texts ...string) func(string) bool {
 }
 
 // word ends at punctuation, between letters and digits, and before an uppercase letter.
-var word = regexp.MustCompile(`\p{Lu}?[\p{Ll}\p{Lo}]+|\p{Lu}+|\p{N}+`)
+var word = lazyregexp.New(`\p{Lu}?[\p{Ll}\p{Lo}]+|\p{Lu}+|\p{N}+`)
 
 // hasWordsOf matches a value if each of its words begins a word of the text, in any case.
 func hasWordsOf(text string) func(string) bool {
-	begins := beginsOneOf(append(strings.Fields(strings.ToLower(strings.Join(word.FindAllString(text, -1), " "))), strings.ToLower(text))...)
+	begins := beginsOneOf(append(strings.Fields(strings.ToLower(strings.Join(word().FindAllString(text, -1), " "))), strings.ToLower(text))...)
 	return func(value string) bool {
-		words := word.FindAllString(value, -1)
+		words := word().FindAllString(value, -1)
 		return len(words) > 0 && !slices.ContainsFunc(words, func(w string) bool { return !begins(strings.ToLower(w)) })
 	}
 }

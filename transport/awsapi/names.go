@@ -6,21 +6,21 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"math/big"
-	"regexp"
 	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/cloud/content"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // account is in the ARNs of this API. No AWS account has this ID.
 const account = "000000000000"
 
 var (
-	secretARN = regexp.MustCompile(`^arn:[\w-]+:secretsmanager:[\w-]*:(\d*):secret:(.+)$`)
-	anySuffix = regexp.MustCompile(`-[A-Za-z0-9]{6}$`)
+	secretARN = lazyregexp.New(`^arn:[\w-]+:secretsmanager:[\w-]*:(\d*):secret:(.+)$`)
+	anySuffix = lazyregexp.New(`-[A-Za-z0-9]{6}$`)
 
 	errPurged     = fault.New(fault.NotFound, "the secret with this ARN was deleted permanently, and another secret has its name")
 	errForeignARN = fault.New(fault.NotFound,
@@ -94,7 +94,7 @@ func isChecked(name, suffix string) bool {
 func (c *call) locate(id string) (ref, error) {
 	r := c.named(id)
 	if arn := secretARN.FindStringSubmatch(id); arn != nil {
-		name := anySuffix.ReplaceAllLiteralString(arn[2], "")
+		name := anySuffix().ReplaceAllLiteralString(arn[2], "")
 		suffix := arn[2][len(name):]
 		switch r = c.named(name); {
 		case arn[1] != account:

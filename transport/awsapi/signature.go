@@ -4,7 +4,6 @@ import (
 	"crypto/sha256"
 	"crypto/subtle"
 	"net/http"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -15,6 +14,7 @@ import (
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // maxSkew is how far the time of a signature may be from this node's.
@@ -26,9 +26,9 @@ var (
 	errSkew    = fault.New(fault.Unauthenticated, "Signature expired: the clocks of the client and the server differ by more than 5 minutes")
 	errAWSHost = fault.New(fault.Unauthenticated, "the request was signed for AWS itself; set the endpoint URL of the client to this server")
 
-	authorization = regexp.MustCompile(
+	authorization = lazyregexp.New(
 		`^AWS4-HMAC-SHA256 +Credential=\w+/\d{8}/([\w-]{1,64})/\w+/aws4_request, *SignedHeaders=([^, ]+), *Signature=[0-9a-f]{64}$`)
-	awsDomain = regexp.MustCompile(`(?i)(^|\.)(secretsmanager|sts)(-fips)?\.([\w.-]+\.)?(amazonaws\.com(\.cn)?|api\.aws)\.?(:\d+)?$`)
+	awsDomain = lazyregexp.New(`(?i)(^|\.)(secretsmanager|sts)(-fips)?\.([\w.-]+\.)?(amazonaws\.com(\.cn)?|api\.aws)\.?(:\d+)?$`)
 )
 
 // headerSet has the lowercase names of the signed headers.

@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"net/url"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -21,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 const (
@@ -30,8 +30,8 @@ const (
 )
 
 var (
-	roleARN     = regexp.MustCompile(`^arn:[\w-]+:iam::\d*:role/(.+)$`)
-	awsAudience = regexp.MustCompile(`(?i)^(https://)?(sts(\.[\w-]+)?|pods\.eks)\.amazonaws\.com(\.cn)?/?$`)
+	roleARN     = lazyregexp.New(`^arn:[\w-]+:iam::\d*:role/(.+)$`)
+	awsAudience = lazyregexp.New(`(?i)^(https://)?(sts(\.[\w-]+)?|pods\.eks)\.amazonaws\.com(\.cn)?/?$`)
 
 	// A session policy is not among these, because ignoring it would widen the session.
 	loginParameters = []string{"Action", "Version", "RoleArn", "RoleSessionName", "WebIdentityToken", "DurationSeconds"}
@@ -152,7 +152,7 @@ func isForAWS(token string) bool {
 	var claims map[string]json.RawMessage
 	var audiences jwt.Audience
 	return json.Unmarshal(payload, &claims) == nil && json.Unmarshal(claims["aud"], &audiences) == nil &&
-		slices.ContainsFunc(audiences, awsAudience.MatchString)
+		slices.ContainsFunc(audiences, awsAudience().MatchString)
 }
 
 func sessionARN(role, session string) string {

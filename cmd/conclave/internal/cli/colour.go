@@ -3,10 +3,11 @@ package cli
 import (
 	"fmt"
 	"os"
-	"regexp"
 	"strings"
 
 	"golang.org/x/term"
+
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // colour is a parameter of ECMA-48's "select graphic rendition". It only repeats what words say.
@@ -34,8 +35,8 @@ func takesColours(f *os.File) bool {
 }
 
 var (
-	marks  = regexp.MustCompile(`\((deleted|expired)\)`)
-	alarms = regexp.MustCompile(`(?m)^ALARM\b`)
+	marks  = lazyregexp.New(`\((deleted|expired)\)`)
+	alarms = lazyregexp.New(`(?m)^ALARM\b`)
 )
 
 // coloured is a text for a terminal. It is painted after its columns are laid out.
@@ -43,9 +44,9 @@ func coloured(text fmt.Stringer) string {
 	switch text := text.(type) {
 	case Table:
 		header, rows, _ := strings.Cut(text.String(), "\n")
-		return bold.paint(header) + "\n" + marks.ReplaceAllStringFunc(rows, yellow.paint)
+		return bold.paint(header) + "\n" + marks().ReplaceAllStringFunc(rows, yellow.paint)
 	case Facts:
-		return alarms.ReplaceAllStringFunc(text.String(), red.paint)
+		return alarms().ReplaceAllStringFunc(text.String(), red.paint)
 	case Sections:
 		return text.join(coloured)
 	}

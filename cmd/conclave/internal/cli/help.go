@@ -3,10 +3,11 @@ package cli
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 const helpWidth = 80
@@ -87,7 +88,7 @@ func reflow(text string) string {
 }
 
 // lastColumn matches what precedes the text that wraps: the indent, and the term of a list entry.
-var lastColumn = regexp.MustCompile(`^ +(\S.{0,40}?  +)?`)
+var lastColumn = lazyregexp.New(`^ +(\S.{0,40}?  +)?`)
 
 // FillLines wraps each line that is too long, with a hanging indent.
 func FillLines(text string) (filled string) {
@@ -96,16 +97,16 @@ func FillLines(text string) (filled string) {
 			filled += l + "\n"
 			continue
 		}
-		head := lastColumn.FindString(l)
+		head := lastColumn().FindString(l)
 		filled += fill(head, strings.Fields(l[len(head):]), strings.Repeat(" ", len(head)), "")
 	}
 	return filled
 }
 
 var (
-	exampleComment = regexp.MustCompile(`^(.*?\S) +(# .*)$`)
+	exampleComment = lazyregexp.New(`^(.*?\S) +(# .*)$`)
 	// exampleWord is a shell word with its quoted parts, or a flag together with its value.
-	exampleWord = regexp.MustCompile(`(--[\w-]+ +[^-\s|\\'"]\S*|(--[\w-]+ +)?('[^']*'|"[^"]*")+\S*|('[^']*'|"[^"]*"|\S)+)`)
+	exampleWord = lazyregexp.New(`(--[\w-]+ +[^-\s|\\'"]\S*|(--[\w-]+ +)?('[^']*'|"[^"]*")+\S*|('[^']*'|"[^"]*"|\S)+)`)
 )
 
 // fillExamples wraps shell commands so that they still run.
@@ -120,7 +121,7 @@ func fillExamples(text string) (filled string) {
 			filled += l + "\n"
 			continue
 		}
-		filled += fill(indent, exampleWord.FindAllString(l, -1), "    ", ` \`)
+		filled += fill(indent, exampleWord().FindAllString(l, -1), "    ", ` \`)
 	}
 	return filled
 }

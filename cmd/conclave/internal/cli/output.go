@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"text/tabwriter"
@@ -19,6 +18,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"gopkg.in/yaml.v3"
 
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/span"
 )
 
@@ -138,11 +138,11 @@ func yamlOf(in *json.Decoder) (*yaml.Node, error) {
 
 var (
 	// plainText needs no escapes, and begins with what is no space.
-	plainText = regexp.MustCompile(`^[^\pC\pZ]([^\pC\pZ]|[ \t\n])*$`)
+	plainText = lazyregexp.New(`^[^\pC\pZ]([^\pC\pZ]|[ \t\n])*$`)
 	// otherValue is what some reader takes for something else than text: YAML 1.1 has more booleans
 	// than 1.2, numbers such as 0777, 1_000 and 12:30:45, days, and the signs = and <<. Ruby has
 	// numbers with commas, and symbols such as :name.
-	otherValue = regexp.MustCompile(`^(?i:y|n|yes|no|on|off|=|<<|:.*|\d{4}-\d\d?-\d\d?.*|` +
+	otherValue = lazyregexp.New(`^(?i:y|n|yes|no|on|off|=|<<|:.*|\d{4}-\d\d?-\d\d?.*|` +
 		`[-+]?(0[box][\da-f_]*|[\d_,]*(:[\d_]+)*(\.[\d_]*)?(e[-+]?\d+)?))$`)
 )
 
@@ -191,11 +191,11 @@ func (t Table) String() string {
 		fmt.Fprintln(w, strings.Join(cells, "\t"))
 	}
 	_ = w.Flush() // a strings.Builder never fails
-	return lineEnds.ReplaceAllString(b.String(), "\n")
+	return lineEnds().ReplaceAllString(b.String(), "\n")
 }
 
 // lineEnds are the spaces that empty cells leave.
-var lineEnds = regexp.MustCompile(` +\n`)
+var lineEnds = lazyregexp.New(` +\n`)
 
 // Facts are names with what is known of them; those without anything are left out.
 type Facts [][2]string
