@@ -21,6 +21,8 @@ type Remainder struct {
 	// Until is when the target stops accepting the credential, in Unix seconds. 0 means that it
 	// has.
 	Until int64
+	// Unverified says that the target never confirmed the revocation, so a person must check it.
+	Unverified bool `json:",omitempty"`
 }
 
 // NoteRemainder stores a remainder, until an hour after its credential has stopped working.

@@ -3,6 +3,7 @@
 package awsengine
 
 import (
+	"context"
 	"crypto"
 	"crypto/x509"
 	"fmt"
@@ -121,4 +122,34 @@ func TestBreakGlassOrderReachesAWSAndTheDirectory(t *testing.T) {
 	if got := strings.Join(residual, ", "); got != want {
 		t.Errorf("still accepted: %s\nwant: %s", got, want)
 	}
+}
+
+// An account that was moved out of binddn's sight looks like one that somebody has deleted.
+func TestOrderIsNotDoneWithoutAConfirmedDeletion(t *testing.T) {
+	t.Parallel()
+	directory := ldaptest.OpenLDAP(t)
+	e := ldap.Engine()
+	create := e.Effects["create"]
+	e.Effects["create"] = func(call *engine.Call, data []byte) (func(context.Context, engine.Fence) error, error) {
+		call.Now = call.Now.Add(-time.Hour) // so that the settling time is over
+		return create(call, data)
+	}
+	s := newStage(t, e)
+	s.write("sys/mounts/ldap", `{"type": "ldap"}`)
+	s.write("ldap/config", toJSON(directory.EngineConfig()))
+	s.write("ldap/role/dev", toJSON(directory.DynamicRole()))
+	s.write("sys/auth/directory", `{"type": "directory"}`)
+	s.write("sys/policies/acl/cloud", toJSON(map[string]string{"policy": `path "ldap/creds/*" { capabilities = ["read"] }`}))
+	ann, entity := s.login("ann")
+	out := lease.Answer(ann.Must(engine.Read, "ldap/creds/dev", new(conclavev1.CallRequest)))
+	directory.Delete(directory.UserDN(out.(interface{ GetUsername() string }).GetUsername()))
+
+	path := s.order("entity=" + entity)
+	testwait.Eventually(t, func() error {
+		targets := toJSON(s.JSON(engine.Read, path+"/targets", ""))
+		if !strings.Contains(targets, `"status":"manual"`) || !strings.Contains(targets, "not found in the directory") {
+			return fmt.Errorf("the targets are %s", targets)
+		}
+		return nil
+	})
 }

@@ -150,7 +150,7 @@ func noteRemainder(call *engine.Call, in *engine.Intent) error {
 	if err := cmp.Or(err, proto.Unmarshal(in.Data, change)); err != nil {
 		return err
 	}
-	r := &engine.Remainder{Subject: in.Subject, Path: change.Path, Holder: change.Holder}
+	r := &engine.Remainder{Subject: in.Subject, Path: change.Path, Holder: change.Holder, Unverified: len(call.Result) > 0}
 	r.Detail = cmp.Or(string(call.Result), "revoked, but the directory does not close the account's open connections")
 	if t.isAD() {
 		r.Detail += ", and its Kerberos tickets stay valid for 10h by default"

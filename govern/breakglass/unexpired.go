@@ -78,6 +78,8 @@ func (e *entry) afterRevocation(tx *state.Tx, t *target) (status, detail string,
 	switch {
 	case err != nil || r == nil:
 		return order.Done, "revoked", err
+	case r.Unverified:
+		return order.Manual, r.Detail, nil
 	case r.Until <= e.now.Unix():
 		return order.Done, r.Detail, nil
 	}
