@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/scan/codec"
@@ -91,8 +92,9 @@ func accountsAround(text []byte, c *candidate) []codec.Account {
 	if all == nil {
 		all = withAccounts(nil, accountBeside(before, after, c))
 	}
+	hostless := c.accounts == nil && (all == nil || all[0].Host+all[0].Socket == "")
 	// An exported password applies to commands at any distance.
-	if all == nil && users == nil && clientVariable.MatchString(before) || len(after) == accountReach && exportedVariable.MatchString(before) {
+	if hostless && users == nil && clientVariable.MatchString(before) || len(after) == accountReach && exportedVariable.MatchString(before) {
 		all = withAccounts(all, unknown)
 	}
 	if len(users) > 0 && (c.Class == credfile.Password || c.Class == credfile.DBCredential || passwordKey.MatchString(before)) {
@@ -122,7 +124,7 @@ func accountBeside(before, after string, c *candidate) codec.Account {
 	forClients := clientVariable.MatchString(head)
 	settings := accountFlag().FindAllStringSubmatch(line, -1)
 	if key != nil {
-		if settings == nil { // a variable applies to the commands after it
+		if settings == nil && !strings.ContainsFunc(tail, unicode.IsLetter) { // it applies to the commands after it
 			settings = accountFlag().FindAllStringSubmatch(after, -1)
 		}
 		named := accountSetting().FindAllStringSubmatch(before+"X"+after, -1)

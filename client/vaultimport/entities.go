@@ -67,7 +67,7 @@ func (i *importer) entity(ctx context.Context, theirs *entity, barred string) er
 	for _, id := range slices.Sorted(maps.Keys(owners)) {
 		switch owner := owners[id]; {
 		case gone && !owner.Disabled:
-			i.open(path, "it is disabled at the source but can log in here as the entity %q: if that is the same person, write disabled=true to identity/entity/id/%s", owner.Name, id)
+			i.open(path, "it is disabled at the source but can log in here as the entity %q: if that is the same person, write disabled=true to identity/entity/id/%s; otherwise remove the alias at the source", owner.Name, id)
 		case owner.Name == theirs.Name:
 			i.left(path, differs)
 		default:

@@ -73,8 +73,8 @@ func (r *revocation) run(ctx context.Context) error {
 	}
 	if e.origin.Server != "" {
 		e.call.Warn("No server has the account. If it was moved to where binddn cannot search, it still works")
-		e.call.Result = []byte("not found in the directory; if the account was moved to where binddn cannot search, it still works")
 	}
+	e.call.Result = []byte("not found in the directory; if the account was moved to where binddn cannot search, it still works")
 	return engine.Absent(e.call, e.origin.Created, settling, "the directory")
 }
 
@@ -88,6 +88,7 @@ func (r *revocation) revokeFirst(e *editor) error {
 	}
 	if !e.maySendPassword() {
 		e.call.Warn("The revocation was not verified, because url or the TLS settings have changed since the account was created")
+		e.call.Result = []byte("not verified, because url or the TLS settings have changed; check that the account cannot bind")
 		return nil
 	}
 	dn, err := e.bindsAs(logins)

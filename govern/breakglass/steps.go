@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -214,7 +215,8 @@ func (s *Store) resume(ctx context.Context, call *engine.Call, _ *conclavev1.Not
 
 func (s *Store) replan(ctx context.Context, seen *entry) (bool, error) {
 	all, err := s.revise(ctx, seen.said.Id, nil, func(_ *state.View, t *target) bool {
-		again := t.Shown.Status == order.Failed || t.Shown.Status == order.Manual
+		// Nothing can verify a manual lease later, because it has ended.
+		again := t.Shown.Status == order.Failed || t.Shown.Status == order.Manual && !strings.HasPrefix(t.Record, state.LeasesPrefix)
 		if again {
 			t.Shown.Status = order.Planned
 		}
