@@ -72,7 +72,7 @@ func (i *importer) policy(ctx context.Context, path string, read func(text strin
 	text, unreadable := read(theirs.Policy)
 	it := i.policyItem(path, text, ours.Policy, found)
 	switch {
-	case unreadable != nil && found && !it.equal: // one that cannot be read here was written anew
+	case unreadable != nil && found && !it.equal: // the policy cannot be parsed, so somebody has rewritten it here
 		i.left(path, "the cluster has a different policy with this name")
 		_, untouched, err := i.sinceImport(ctx, i.ledger.get(path), nil)
 		if untouched { // or it is the copy of an older text

@@ -169,7 +169,7 @@ func (i *importer) run(ctx context.Context) error {
 		steps = append(steps, i.checkSnapshot)
 	}
 	steps = append(steps, i.begin)
-	if len(i.Mounts) == 0 { // whoever can log in has all that restricts them by then
+	if len(i.Mounts) == 0 { // restrictions are imported before the logins that they apply to
 		steps = append(steps, i.authMethods, i.pruneIdentities, i.readGroups, i.policies, i.findStrangers, i.identities, i.secondFactors, i.policyIDs,
 			i.roles, i.quotas, i.identityTokens, i.others, i.omissions)
 	} else {

@@ -48,7 +48,7 @@ func must[T any](v T, err error) T {
 func lastSite(t *testing.T, names ...string) *wan.Site {
 	n, err := wan.New(names...)
 	if err != nil {
-		t.Skip(err)
+		t.Skipf("needs root and network namespaces: %v", err)
 	}
 	t.Cleanup(func() { _ = n.Close() })
 	return n.Sites[len(names)-1]
