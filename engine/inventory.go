@@ -136,6 +136,8 @@ type Entry struct {
 	Deleted bool
 	// EarlierReadable is set with Deleted if an earlier version can still be read.
 	EarlierReadable bool
+	// Recheck is when time alone can change the entry, other than at Expires. It may be zero.
+	Recheck time.Time
 	// Parent is the name of the role, issuer or original that the credential derives from.
 	Parent string
 	// Holder is who uses the credential, if the engine knows.

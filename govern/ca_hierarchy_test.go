@@ -27,8 +27,10 @@ func newCAs(t *testing.T) cas {
 	return cas{r}
 }
 
+// write also checks the index, because the status of a certificate depends on other mounts.
 func (c cas) write(path, format string, args ...any) scenario.Output {
 	c.Helper()
+	defer indexEqualsRecords(c.Stage)
 	return c.Op(engine.Write, path, fmt.Sprintf(format, args...))
 }
 

@@ -39,7 +39,7 @@ func New(s *core.Services, rotations *rotation.Store, retention audit.Retention)
 	})
 	grants := &effective.Store{
 		Mounts: s.Mounts, Policies: s.Policies, Identities: s.Identities, Tokens: s.Tokens, Sharing: s.Sharing,
-		Readers: s.Readers, Guard: s.Guard,
+		Readers: s.Readers, Guard: s.Guard, Inventory: s.Inventory,
 	}
 	machines := &machine.Store{Host: s.Host, Mounts: s.Mounts, Tokens: s.Tokens}
 	replays := &replay.Store{Host: s.Host, Mounts: s.Mounts, Policies: s.Policies, Identities: s.Identities, Tokens: s.Tokens, Log: s.Audit}
@@ -57,7 +57,7 @@ func New(s *core.Services, rotations *rotation.Store, retention audit.Retention)
 		grants.Domain(),
 		(&review.Store{Host: s.Host, Effective: grants}).Domain(),
 		machines.Domain(),
-		(&checklist.Store{Host: s.Host, Inventory: s.Inventory, Effective: grants, Machines: machines, Rotations: rotations, Sinks: s.Sinks}).Domain(),
+		(&checklist.Store{Host: s.Host, Inventory: s.Inventory, Effective: grants, Machines: machines, Sinks: s.Sinks}).Domain(),
 		packs.Domain(),
 		leaks.Domain(),
 	}}

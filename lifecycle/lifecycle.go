@@ -43,6 +43,6 @@ func New(s *core.Services, tokenFiles map[string]secretsync.TokenFile) Features 
 		profiles.Domain(),
 		syncs.Domain(),
 		(&move.Store{Services: s}).Domain(),
-		search.New(s.Host, s.Mounts, s.Inventory).Domain(),
+		(&search.Store{Mounts: s.Mounts, Inventory: s.Inventory}).Domain(),
 	}}
 }

@@ -31,7 +31,7 @@ func TestPageTimes(t *testing.T) {
 			start := time.Now()
 			v := w.signIn(name)
 			if name == "admin" && i == 1 {
-				t.Attr("figure", fmt.Sprintf("the first sign-in, which builds the index of %d secrets: %v", *largeSize, time.Since(start).Round(time.Millisecond)))
+				t.Attr("figure", fmt.Sprintf("the first sign-in, with %d secrets: %v", *largeSize, time.Since(start).Round(time.Millisecond)))
 			}
 			visits[i] = map[string]*document{}
 			for _, d := range v.crawl(1, ".", "secrets", "secrets/show?path="+secret, "secrets/compare?path=secret/team07/app0") {

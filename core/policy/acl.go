@@ -2,7 +2,6 @@ package policy
 
 import (
 	"slices"
-	"strings"
 	"time"
 )
 
@@ -89,15 +88,7 @@ func (a *ACL) add(r *Rule, s *Subject) {
 }
 
 // Distinguishes reports whether a rule could match some paths with the prefix, but not all.
-func (a *ACL) Distinguishes(prefix string) bool {
-	return slices.ContainsFunc(a.places, func(p *place) bool {
-		fixed := p.path[:min(p.firstWild(), len(p.path))]
-		if strings.HasPrefix(prefix, fixed) {
-			return len(p.wild) > 0 || !p.open && fixed == prefix
-		}
-		return strings.HasPrefix(fixed, prefix)
-	})
-}
+func (a *ACL) Distinguishes(prefix string) bool { return a.root.distinguishes(prefix) }
 
 // holds reports whether the rule still counts. When nobody has said the time, only what never ends
 // does.

@@ -76,6 +76,9 @@ func (s *Set) AppendSignature(to []byte, path string) []byte {
 	return append(to, 0)
 }
 
+// Distinguishes reports whether two paths with the prefix can have different signatures.
+func (s *Set) Distinguishes(prefix string) bool { return s.root.distinguishes(prefix) }
+
 // Candidates returns the positions of the ACLs that may allow something at a path.
 func (s *Set) Candidates(path string) []int {
 	all := slices.Clone(s.full)

@@ -57,6 +57,27 @@ func (n *node) descend(text string) *node {
 	return c.descend(text[same:])
 }
 
+// distinguishes reports whether a pattern below the node continues beyond a prefix, or ends exactly
+// there.
+func (n *node) distinguishes(prefix string) bool {
+	if prefix == "" {
+		return n.exact != nil || n.segment != nil || len(n.children) > 0
+	}
+	if n.segment != nil {
+		if end := strings.IndexByte(prefix, '/'); end < 0 || n.segment.distinguishes(prefix[end:]) {
+			return true
+		}
+	}
+	i := bytes.IndexByte(n.first, prefix[0])
+	if i < 0 {
+		return false
+	}
+	if behind, ok := strings.CutPrefix(prefix, n.children[i].label); ok {
+		return n.children[i].distinguishes(behind)
+	}
+	return strings.HasPrefix(n.children[i].label, prefix)
+}
+
 // search looks for the most specific place that fits a path.
 type search struct {
 	now          time.Time

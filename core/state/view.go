@@ -27,6 +27,7 @@ type View struct {
 	derived
 	home   *home
 	orders []setBack // nil unless an operator has set the time back
+	trace  func(path string, r *engine.Record)
 }
 
 // derived is what the state machine carries for us beside each state.
@@ -170,8 +171,24 @@ type observer = atomic.Pointer[func(*engine.Record)]
 // use it to find the routes and jobs that open secret values.
 func (v *View) Observe(f func(*engine.Record)) { v.observer.Store(&f) }
 
+// Traced returns a view that passes each result of Get to f. The record is nil if it is missing or
+// damaged.
+func (v *View) Traced(f func(path string, r *engine.Record)) *View {
+	traced := *v
+	traced.trace = f
+	return &traced
+}
+
 // Get opens a record.
 func (v *View) Get(path string) (*engine.Record, uint64, error) {
+	r, revision, err := v.get(path)
+	if v.trace != nil {
+		v.trace(path, r)
+	}
+	return r, revision, err
+}
+
+func (v *View) get(path string) (*engine.Record, uint64, error) {
 	it, ok := v.items.Get(v.home.prefix + path)
 	if !ok {
 		return nil, 0, nil

@@ -67,6 +67,9 @@ func inventoryEntry(call *engine.Call) (*engine.Entry, error) {
 	for _, v := range slices.Backward(e.versions) {
 		if out.Deleted && v.kind != none && !v.gone(call.Now) {
 			out.EarlierReadable, out.Oldest = true, time.UnixMilli(min(oldest, v.made)) // a deleted value replaces nothing
+			if v.deleted != 0 {
+				out.Recheck = time.UnixMilli(v.deleted)
+			}
 			break
 		}
 	}

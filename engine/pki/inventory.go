@@ -108,14 +108,18 @@ func inventoryEntry(call *engine.Call) (*engine.Entry, error) {
 	if err != nil || !ok {
 		return nil, err
 	}
-	s, err := StatusOf(call, c.CaId, c.cert)
+	h, err := loadHierarchy(call)
+	if err != nil {
+		return nil, err
+	}
+	s, err := h.certificateStatus(c.CaId, c.cert)
 	if err != nil || s.State == StateRevoked {
 		return nil, err
 	}
 	e := &engine.Entry{
 		Kind: engine.KindCertificate, SelfRenewing: true, Made: c.cert.NotBefore, Starts: c.cert.NotBefore, Expires: s.Expires,
 		Identity: []byte(serial), Parent: issuerPrefix + c.IssuerId, Holder: engine.DecodeHolder(c.Holder).Name, Can: engine.Revoke, Names: listNames(c.cert),
-		KeyInfo: keyInfo(c.cert, true),
+		KeyInfo: keyInfo(c.cert, true), Recheck: h.nextTombstoneExpiry(),
 	}
 	if e.RevocationUnknown, err = mayLackRevocations(call, c.CaId); err != nil {
 		return nil, err
@@ -162,7 +166,7 @@ func issuerEntry(call *engine.Call) (*engine.Entry, error) {
 	e := &engine.Entry{
 		Kind: engine.KindIssuer, SelfRenewing: true, Made: i.Cert.NotBefore, Starts: i.Cert.NotBefore, Expires: cmp.Or(s.Expires, i.Cert.NotAfter),
 		Identity: []byte(Serial(i.Cert.SerialNumber)), Can: engine.Revoke, Names: []string{i.Cert.Subject.CommonName},
-		KeyInfo: keyInfo(i.Cert, i.KeyId == ""), Revoked: s.State == StateRevoked,
+		KeyInfo: keyInfo(i.Cert, i.KeyId == ""), Revoked: s.State == StateRevoked, Recheck: h.nextTombstoneExpiry(),
 	}
 	if err == nil && !e.Revoked {
 		e.RevocationUnknown, err = mayLackRevocations(call, i.CA)

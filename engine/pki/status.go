@@ -105,6 +105,18 @@ func (h hierarchy) status(issuers []*node, end time.Time, without func(*node) bo
 	return best, nil
 }
 
+// nextTombstoneExpiry returns when status next begins to ignore a deleted issuer, or the zero time.
+func (h hierarchy) nextTombstoneExpiry() (next time.Time) {
+	for _, nodes := range h.history {
+		for _, n := range nodes {
+			if end := n.Cert.NotAfter; n.deleted && end.After(h.call.Now) && (next.IsZero() || end.Before(next)) {
+				next = end
+			}
+		}
+	}
+	return next
+}
+
 // revokedAt returns when a CA certificate itself or its whole CA was revoked, in Unix time, or 0.
 func (h hierarchy) revokedAt(n *node) (int64, error) {
 	for _, o := range h.history[n.identity] {

@@ -24,7 +24,6 @@ import (
 	"github.com/conclave-secrets/conclave/govern/machine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/sleep"
-	"github.com/conclave-secrets/conclave/lifecycle/rotation"
 )
 
 const (
@@ -40,7 +39,6 @@ type Store struct {
 	Effective *effective.Store
 	Inventory *inventory.Store
 	Machines  *machine.Store
-	Rotations *rotation.Store
 	Sinks     *auditsink.Store
 
 	last atomic.Pointer[result]
@@ -101,8 +99,9 @@ type check struct {
 	*Store
 	*effective.Graph
 	observed
-	root    *state.View
-	secrets []*effective.Secret
+	root *state.View
+	// secrets counts those with a readable version.
+	secrets int
 }
 
 func (s *Store) compute(root *state.View, now time.Time, nodes observed) (*conclavev1.Checklist, error) {
@@ -110,12 +109,12 @@ func (s *Store) compute(root *state.View, now time.Time, nodes observed) (*concl
 	if err != nil {
 		return nil, err
 	}
-	all, err := g.Secrets()
+	secrets, _, err := g.Tally(func(engine.Labels) bool { return true }, 0)
 	if err != nil {
 		return nil, err
 	}
-	c := &check{s, g, nodes, root, s.readable(g, all)}
-	r := &result{Checklist: &conclavev1.Checklist{Time: timestamppb.New(now)}, secrets: len(all)}
+	c := &check{s, g, nodes, root, secrets}
+	r := &result{Checklist: &conclavev1.Checklist{Time: timestamppb.New(now)}, secrets: secrets}
 	for _, d := range definitions {
 		out, err := d.evaluate(c)
 		if err != nil {
@@ -153,19 +152,4 @@ func (s *Store) refresh(ctx context.Context) error {
 		return err
 	})
 	return cmp.Or(err, s.Machines.Remember(ctx, nodes.networks))
-}
-
-// readable returns the secrets that have a version that can be read. A damaged secret may have one.
-func (s *Store) readable(g *effective.Graph, all []*effective.Secret) []*effective.Secret {
-	views := map[string]*state.View{}
-	for _, in := range g.Spaces {
-		views[in.Name()] = in.View
-	}
-	return slices.DeleteFunc(slices.Clone(all), func(x *effective.Secret) bool {
-		if !x.Deleted {
-			return false
-		}
-		item, err := s.Inventory.Find(views[x.Namespace()].Begin(false), g.Now, x.Local())
-		return err == nil && (item == nil || !item.EarlierReadable)
-	})
 }

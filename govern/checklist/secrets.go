@@ -10,6 +10,8 @@ import (
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/credential/inventory"
+	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/govern/effective"
 	"github.com/conclave-secrets/conclave/internal/span"
@@ -18,18 +20,25 @@ import (
 
 const day = 24 * time.Hour
 
-func (c *check) classify(s step) error {
-	for _, x := range c.secrets {
-		switch in := s.in(x.Namespace()); {
-		case x.Owner == "":
-			in.fail(labelCommand(x, "--owner TEAM --sensitivity LEVEL"), "%s has no owner", x.Local())
-		case x.Sensitivity == "":
-			in.fail(labelCommand(x, "--sensitivity LEVEL"), "%s has no sensitivity", x.Local())
-		default:
-			s.pass(1)
-		}
+// checkLabels passes or fails each secret.
+func (c *check) checkLabels(s step, lacks func(engine.Labels) bool, fail func(step, *effective.Secret)) error {
+	failed, first, err := c.Tally(lacks, maxMissing)
+	for _, x := range first {
+		fail(s.in(x.Namespace()), x)
 	}
-	return nil
+	s.failUnnamed(failed - len(first))
+	s.pass(c.secrets - failed)
+	return err
+}
+
+func (c *check) classify(s step) error {
+	return c.checkLabels(s, func(l engine.Labels) bool { return l.Owner == "" || l.Sensitivity == "" }, func(in step, x *effective.Secret) {
+		if x.Owner == "" {
+			in.fail(labelCommand(x, "--owner TEAM --sensitivity LEVEL"), "%s has no owner", x.Local())
+		} else {
+			in.fail(labelCommand(x, "--sensitivity LEVEL"), "%s has no sensitivity", x.Local())
+		}
+	})
 }
 
 // labelCommand labels the mount of all but versioned secrets, which works for every engine.
@@ -50,16 +59,18 @@ func isProduction(environment string) bool {
 }
 
 func (c *check) environments(s step) error {
-	if len(c.secrets) == 0 {
+	if c.secrets == 0 {
 		return nil
 	}
 	names := map[string]bool{}
-	for _, x := range c.secrets {
-		if names[x.Environment] = true; x.Environment == "" {
-			s.in(x.Namespace()).fail(labelCommand(x, "--env ENVIRONMENT"), "%s has no environment", x.Local())
-		} else {
-			s.pass(1)
-		}
+	err := c.checkLabels(s, func(l engine.Labels) bool {
+		names[l.Environment] = true
+		return l.Environment == ""
+	}, func(in step, x *effective.Secret) {
+		in.fail(labelCommand(x, "--env ENVIRONMENT"), "%s has no environment", x.Local())
+	})
+	if err != nil {
+		return err
 	}
 	if !slices.ContainsFunc(slices.Collect(maps.Keys(names)), isProduction) {
 		s.lack("conclave kv metadata put PATH --env prod", "no secret is in a production environment (prod, production, prd or live)")
@@ -93,31 +104,60 @@ func (c *check) rotation(s step) error {
 	}
 	s.note("Maximum ages: %sall other classes %s.", limits, span.String(usualMaxAge))
 	for _, in := range c.Spaces {
-		if err := c.Rotations.Standings(in.View, c.Now, s.in(in.Name()).checkRotation); err != nil {
+		if err := c.rotationIn(in.View, s.in(in.Name())); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (s step) checkRotation(x rotation.Standing) {
-	const why = "conclave rotation why "
-	switch limit := cmp.Or(maxAges[x.Class], usualMaxAge); {
-	case x.Unusable != "":
-		s.fail(why+word(x.Path), "%s %s", x.Path, x.Unusable)
-	case x.Exempt:
-		s.pass(1)
-	case x.Stuck != "":
-		s.fail(why+word(x.Path), "%s %s", x.Path, x.Stuck)
-	case x.MaxAge == 0 && x.Made.IsZero() && x.Can&engine.Rotate == 0:
-		s.fail(why+word(x.Path), "%s has no known age, so it needs an exception", x.Path)
-	case x.MaxAge == 0:
-		s.fail("conclave rotation policy NAME path="+word(x.Path)+" max_age=90d", "%s has no rotation schedule", x.Path)
-	case x.MaxAge > limit:
-		s.fail(why+word(x.Path), "%s is rotated after %s, and the maximum is %s", x.Path, span.String(x.MaxAge), span.String(limit))
-	case x.Overdue:
-		s.fail(why+word(x.Path), "%s is overdue", x.Path)
-	default:
-		s.pass(1)
+func (c *check) rotationIn(v *state.View, s step) error {
+	mounts, err := c.Effective.Mounts.Table(v)
+	if err != nil {
+		return err
 	}
+	needsRotation := func(t *inventory.Traits) bool { return !t.FullyDeleted() && !t.SelfRenewing }
+	for _, at := range slices.SortedFunc(maps.Keys(mounts.ByPath), func(a, b string) int { return strings.Compare(a+"/", b+"/") }) {
+		if !inventory.Indexed(mounts.ByPath[at]) {
+			continue
+		}
+		table, err := c.Inventory.Table(v, mounts.ByPath[at], at, c.Now)
+		if err != nil {
+			return err
+		}
+		total, _ := table.Tally(needsRotation, 0)
+		failed, first := table.Tally(func(t *inventory.Traits) bool { return needsRotation(t) && rotationProblem(t) != "" }, maxMissing-len(s.Missing))
+		for _, r := range first {
+			path, problem := at+"/"+r.Name, rotationProblem(r.Traits)
+			command := "conclave rotation why " + word(path)
+			if problem == noSchedule {
+				command = "conclave rotation policy NAME path=" + word(path) + " max_age=90d"
+			}
+			s.fail(command, "%s %s", path, problem)
+		}
+		s.failUnnamed(failed - len(first))
+		s.pass(total - failed)
+	}
+	return nil
+}
+
+const noSchedule = "has no rotation schedule"
+
+// rotationProblem continues a sentence that begins with a path, or is empty.
+func rotationProblem(t *inventory.Traits) string {
+	switch x, limit := rotation.StandingOf(t), cmp.Or(maxAges[t.Class], usualMaxAge); {
+	case x.Unusable != "" || x.Exempt:
+		return x.Unusable
+	case x.Stuck != "":
+		return x.Stuck
+	case t.MaxAge == 0 && x.AgeUnknown && t.Can&engine.Rotate == 0:
+		return "has no known age, so it needs an exception"
+	case t.MaxAge == 0:
+		return noSchedule
+	case t.MaxAge > limit:
+		return fmt.Sprintf("is rotated after %s, and the maximum is %s", span.String(t.MaxAge), span.String(limit))
+	case t.Late:
+		return "is overdue"
+	}
+	return ""
 }

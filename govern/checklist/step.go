@@ -92,6 +92,12 @@ func (s step) fail(command, format string, args ...any) {
 	s.lack(command, format, args...)
 }
 
+// failUnnamed counts objects that are not in order, once the step has named maxMissing.
+func (s step) failUnnamed(n int) {
+	s.Total += uint32(n)
+	s.MissingCount += uint32(n)
+}
+
 // lack notes what is missing without counting an object.
 func (s step) lack(command, format string, args ...any) {
 	if s.MissingCount++; s.MissingCount > maxMissing {

@@ -41,7 +41,11 @@ func (s *Secret) HasOwner(owner string) bool { return owner == "" || engine.Same
 // Assignments returns the links that give access to an owner's secrets, sorted by identity.
 func (g *Graph) Assignments(owner string) ([]*Assignment, error) {
 	found := map[placedLink]*Assignment{}
-	err := g.eachClass(func(s *Secret) bool { return s.HasOwner(owner) }, func(secrets []*Secret, hits []hit) error {
+	all, err := g.Secrets()
+	if err != nil {
+		return nil, err
+	}
+	err = g.eachClass(all, func(s *Secret) bool { return s.HasOwner(owner) }, func(secrets []*Secret, hits []hit) error {
 		reads, err := g.lastReads(secrets)
 		for _, h := range hits {
 			for s := range h.origins {

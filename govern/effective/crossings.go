@@ -81,7 +81,11 @@ func (g *Graph) reaches() (map[string]*reach, error) {
 			all[key].examples[strings.ToLower(p.environment)] = "the identity's own label"
 		}
 	}
-	return all, g.eachClass(func(s *Secret) bool { return s.Environment != "" }, func(secrets []*Secret, hits []hit) error {
+	samples, err := g.samples()
+	if err != nil {
+		return nil, err
+	}
+	return all, g.eachClass(samples, func(s *Secret) bool { return s.Environment != "" }, func(secrets []*Secret, hits []hit) error {
 		s := secrets[0]
 		environment := strings.ToLower(s.Environment)
 		for _, h := range hits {

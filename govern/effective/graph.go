@@ -29,6 +29,7 @@ import (
 // Store evaluates access. Set all fields.
 type Store struct {
 	Mounts     *mount.Router
+	Inventory  *inventory.Store
 	Policies   *access.Policies
 	Identities *identity.Store
 	Tokens     *token.Store
@@ -47,9 +48,10 @@ type Graph struct {
 	Principals []*Principal
 	NotCovered []string
 
-	store     *Store
-	receivers map[string][]*Principal // by sharing.ReceiverIDs
-	secrets   []*Secret               // nil until Secrets is called
+	store       *Store
+	receivers   map[string][]*Principal // by sharing.ReceiverIDs
+	secrets     []*Secret               // nil until Secrets is called
+	inventories []mountSecrets          // nil until byMount is called
 }
 
 // Space is a namespace in a graph.

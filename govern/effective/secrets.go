@@ -240,11 +240,7 @@ func (s *Secret) appendClass(key []byte, ways []way) []byte {
 }
 
 // eachClass visits the selected secrets, grouped by who has access to them.
-func (g *Graph) eachClass(selected func(*Secret) bool, visit func([]*Secret, []hit) error) error {
-	all, err := g.Secrets()
-	if err != nil {
-		return err
-	}
+func (g *Graph) eachClass(all []*Secret, selected func(*Secret) bool, visit func([]*Secret, []hit) error) error {
 	type class struct {
 		secrets []*Secret
 		ways    []way

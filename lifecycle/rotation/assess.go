@@ -1,15 +1,17 @@
 package rotation
 
 import (
-	"math"
+	"cmp"
+	"fmt"
+	"slices"
 	"time"
 
-	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/credential/inventory"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
 )
 
-// Statuses are all values of Assessment.Statuses, the most severe first.
+// Statuses are the names of the bits in inventory.Status, the most severe first.
 var Statuses = [...]string{
 	compromised, expired, failed, overdue, expiring, dueSoon, noRotator, weakened, ageUnknown,
 	exempt, exceptionRequested, paused, rotating, inGrace, noOwner, noPolicy, deleted,
@@ -18,48 +20,96 @@ var Statuses = [...]string{
 // These statuses are not notes of the report.
 const exceptionRequested, inGrace, deleted = "exception-requested", "grace", "deleted"
 
-// Assessment is the part of a report's row that can be cached. It stays valid until the credential
-// or PolicyVersion changes, or until ValidUntil, which is in Unix seconds.
-type Assessment struct {
-	Statuses   []string
-	Due        time.Time
-	Exception  *conclavev1.RotationException
-	ValidUntil int64
-}
-
-// PolicyVersion changes whenever a rotation policy of the namespace does.
-func PolicyVersion(v *state.View) (version [2]uint64) {
-	for _, prefix := range []string{policiesPrefix, termsPrefix} {
-		for record := range v.Scan(prefix, "") {
-			version = [2]uint64{version[0] + 1, max(version[1], v.RevisionOf(record))}
-		}
+// StatusBit returns 0 for an unknown status.
+func StatusBit(status string) uint32 {
+	if i := slices.Index(Statuses[:], status); i >= 0 {
+		return 1 << i
 	}
-	return version
+	return 0
 }
 
-// Assessor returns a function that assesses the credentials of a namespace.
-func Assessor(v *state.View, now time.Time) (func(*inventory.Item) (Assessment, error), error) {
-	all, err := loadRules(v.Begin(false))
-	return func(item *inventory.Item) (Assessment, error) {
-		if item.FullyDeleted() && item.Compromised == nil { // the report omits it
-			return Assessment{Statuses: []string{deleted}, ValidUntil: math.MaxInt64}, nil
+// policySet implements inventory.Policies.
+type policySet struct {
+	rules rules
+	// versions has a text for each policy that changes whenever the policy does.
+	versions map[string]string
+	reads    state.Reads
+}
+
+func loadPolicySet(v *state.View) (_ inventory.Policies, err error) {
+	tx, set := v.Begin(true), &policySet{versions: map[string]string{}}
+	if set.rules, err = loadRules(tx); err != nil {
+		return nil, err
+	}
+	for _, r := range set.rules {
+		tx.Guard(termsPrefix + r.Name)
+		set.versions[r.Name] = fmt.Sprintln(v.RevisionOf(policiesPrefix+r.Name), v.RevisionOf(termsPrefix+r.Name), r.suspended)
+	}
+	set.reads = tx.Reads()
+	return set, nil
+}
+
+func (set *policySet) Current(v *state.View) bool {
+	return v.Count(policiesPrefix) == len(set.rules) && v.Unchanged(set.reads)
+}
+
+func (set *policySet) Affected(earlier inventory.Policies, path string) inventory.Selector {
+	before, start := earlier.(*policySet), path+"/"
+	changed := slices.DeleteFunc(slices.Concat(before.rules, set.rules), func(r *rule) bool { return before.versions[r.Name] == set.versions[r.Name] })
+	return func(g *inventory.Group) (match inventory.Match) {
+		for _, r := range changed {
+			if r.wants.Match(g.Traits.Labels) {
+				match = max(match, g.Below(start, r.folder))
+			}
 		}
-		x, err := newSecret(v.Begin(false), now, item, all)
-		if err != nil {
-			return Assessment{}, err
-		}
-		a := Assessment{Statuses: x.notes(), Due: x.reportedDue(), Exception: x.r.Exception, ValidUntil: x.quietUntil()}
-		if e := a.Exception; e != nil && e.ApprovedBy == "" && e.Expires.AsTime().After(now) {
-			a.Statuses = append(a.Statuses, exceptionRequested)
-		}
-		if item.EarlierReadable {
-			a.Statuses = append(a.Statuses, deleted)
-		}
-		if x.r.Step == inGrace {
-			a.Statuses = append(a.Statuses, inGrace)
-		}
+		return match
+	}
+}
+
+func (set *policySet) Assess(tx *state.Tx, now time.Time, item *inventory.Item) (a inventory.Assessment, err error) {
+	if item.FullyDeleted() && item.Compromised == nil { // the report omits it
+		a.Statuses, a.ValidUntil = StatusBit(deleted), inventory.Never
 		return a, nil
-	}, err
+	}
+	x, err := newSecret(tx, now, item, set.rules)
+	if err != nil {
+		return a, err
+	}
+	a.Statuses, a.Due, a.Exception, a.ValidUntil = x.statuses(), x.reportedDue(), x.r.Exception, x.quietUntil()
+	a.MaxAge, a.Late = x.ageLimit()
+	a.Monitored = x.rule != nil || !x.Expires.IsZero() || inventory.IsMarked(tx.View, x.Key) || tx.View.RevisionOf(x.record()) != 0
+	a.Pending = a.Monitored && (x.begins() || len(x.warnings()) > 0)
+	return a, nil
+}
+
+func (x *secret) statuses() (bits uint32) {
+	all := x.notes()
+	if e := x.r.Exception; e != nil && e.ApprovedBy == "" && e.Expires.AsTime().After(x.now) {
+		all = append(all, exceptionRequested)
+	}
+	if x.EarlierReadable {
+		all = append(all, deleted)
+	}
+	if x.r.Step == inGrace {
+		all = append(all, inGrace)
+	}
+	for _, status := range all {
+		bits |= StatusBit(status)
+	}
+	return bits
+}
+
+// ageLimit returns MaxAge and Late of inventory.Status.
+func (x *secret) ageLimit() (maxAge time.Duration, late bool) {
+	due := x.deadline()
+	if due.IsZero() || !x.Scheduled.IsZero() && x.Scheduled.Before(due) {
+		due = x.Scheduled
+	}
+	if due.IsZero() {
+		return 0, false
+	}
+	maxAge = min(max(due.Sub(cmp.Or(x.Oldest, x.now)), time.Second), seconds(engine.Century))
+	return (maxAge + day - 1).Truncate(day), x.isOverdue() || !x.now.Before(due.Add(lateness))
 }
 
 // reportedDue is the earlier of the times that the policy and the engine's own schedule set.

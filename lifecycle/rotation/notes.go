@@ -172,7 +172,7 @@ func (x *secret) warnings() (all []warning) {
 // rotation of a secret, in Unix seconds.
 func (x *secret) quietUntil() int64 {
 	due := x.deadline()
-	moments := []time.Time{x.due(), due, due.Add(lateness), x.Expires, time.Unix(x.r.Next, 0), x.r.Exception.GetExpires().AsTime(), x.r.Pause.GetUntil().AsTime()}
+	moments := []time.Time{x.due(), due, due.Add(lateness), x.Scheduled.Add(lateness), x.Expires, time.Unix(x.r.Next, 0), x.r.Exception.GetExpires().AsTime(), x.r.Pause.GetUntil().AsTime()}
 	for _, before := range x.dueAlerts() {
 		moments = append(moments, due.Add(-before))
 	}
@@ -181,6 +181,12 @@ func (x *secret) quietUntil() int64 {
 	}
 	if x.rule != nil && x.rule.schedule != nil && !due.IsZero() {
 		moments = append(moments, x.rule.schedule.Last(x.rule.schedule.Next(x.now), x.due()))
+		if window := x.rule.window(); x.isDue() {
+			moments = append(moments, x.rule.schedule.Next(x.now.Add(-window)).Add(window))
+		}
+	}
+	if x.Made.IsZero() && !(due.IsZero() && x.Scheduled.IsZero()) { // its times are relative to now
+		moments = append(moments, x.now.Add(time.Second))
 	}
 	until := int64(math.MaxInt64)
 	for _, at := range moments {

@@ -3,6 +3,7 @@ package rotation
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -14,7 +15,7 @@ import (
 )
 
 // stored selects what policies apply to.
-var stored = inventory.Query{NoLeases: true, NoDomains: true}
+var stored = inventory.Query{NoLeases: true, NoDomains: true, NoDeleted: true}
 
 // report has the secrets that the caller may know of. A secret without a readable version is
 // listed only while it is compromised.
@@ -32,10 +33,7 @@ func (s *Store) report(ctx context.Context, call *engine.Call, in *conclavev1.Ro
 		}
 	}
 	out := &conclavev1.RotationReport{Time: timestamppb.New(call.Now), Cluster: state.Cluster(s.host.State()), Caller: access.CallerOf(ctx).Name}
-	for l, err := range s.inventory.ListIn(scope.Spaces, call.Now, q) {
-		if l.FullyDeleted() && l.Compromised == nil {
-			continue
-		}
+	for l, err := range s.inventory.Overview(scope.Spaces, call.Now, q) {
 		if n := len(out.Secrets); in.Limit > 0 && n == int(in.Limit) {
 			out.NextAfter = new(out.Secrets[n-1].Path)
 			break
@@ -79,7 +77,8 @@ func (s *Store) preview(ctx context.Context, call *engine.Call, in *conclavev1.R
 	slices.SortFunc(after, (*rule).compare)
 	type group = conclavev1.RotationPreview_Group
 	out := &conclavev1.RotationPreview{Applies: new(group), Rotates: new(group), Takes: new(group), Skips: new(group), Weakens: new(group)}
-	for item, err := range s.inventory.List(tx.View, call.Now, stored) {
+	for l, err := range s.inventory.Overview([]inventory.Space{{View: tx.View}}, call.Now, before.changedBy(proposed)) {
+		item := l.Item
 		if err != nil || item.Deleted { // a damaged secret is not rotated
 			continue
 		}
@@ -122,6 +121,21 @@ func (s *Store) preview(ctx context.Context, call *engine.Call, in *conclavev1.R
 		}
 	}
 	return out, nil
+}
+
+// changedBy selects at least the secrets of a policy, and those of the version that it replaces.
+func (all rules) changedBy(proposed *rule) inventory.Query {
+	q := stored
+	q.Path, q.Labels = strings.TrimSuffix(proposed.folder, "/"), proposed.wants
+	for _, r := range all {
+		if r.Name == proposed.Name && r.Path != proposed.Path {
+			q.Path = ""
+		}
+		if r.Name == proposed.Name && r.wants != proposed.wants {
+			q.Labels = engine.Labels{}
+		}
+	}
+	return q
 }
 
 // rotatesSoon reports whether the policy rotates the secret as soon as its schedule allows.

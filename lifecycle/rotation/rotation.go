@@ -43,7 +43,7 @@ type Store struct {
 
 // New returns a store.
 func New(host domain.Host, mounts *mount.Router, inventory *inventory.Store, intents *intent.Store, webhooks *webhook.Store, readers *readers.Store) *Store {
-	intents.Withdrawn = withdrawn
+	intents.Withdrawn, inventory.Policies = withdrawn, loadPolicySet
 	return &Store{host: host, mounts: mounts, inventory: inventory, intents: intents, webhooks: webhooks, readers: readers}
 }
 

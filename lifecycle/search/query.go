@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-secrets/conclave/core/credential/inventory"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/lifecycle/rotation"
@@ -14,10 +15,9 @@ const maxQuery, maxValues = 1024, 32
 
 // query is a parsed FindRequest.Query.
 type query struct {
-	words     []string
-	signature uint64
+	words []string
 	// Each filter has alternatives, one of which must match.
-	filters [][]func(*row) bool
+	filters [][]filter
 	kinds   []string
 	// needsStatus says that the query tests what a list of names does not show.
 	needsStatus bool
@@ -49,11 +49,10 @@ func parseQuery(text string) (*query, error) {
 	for _, term := range split(text, ' ') {
 		key, list, qualified := strings.Cut(term, ":")
 		if key = strings.ToLower(key); !qualified || !slices.Contains([]string{"owner", "class", "env", "environment", "kind", "in", "is", "due"}, key) {
-			word := strings.ToLower(unquote(term))
-			q.words, q.signature = append(q.words, word), q.signature|signatureOf(word)
+			q.words = append(q.words, strings.ToLower(unquote(term)))
 			continue
 		}
-		var alternatives []func(*row) bool
+		var alternatives []filter
 		for _, value := range split(list, ',') {
 			test, err := q.filter(key, unquote(value))
 			if err != nil {
@@ -71,32 +70,52 @@ func parseQuery(text string) (*query, error) {
 	return q, nil
 }
 
-func (q *query) filter(key, value string) (func(*row) bool, error) {
+// filter tests a group of the mount whose paths begin with start.
+type filter func(start string, g *inventory.Group) inventory.Match
+
+// having also matches damaged records, so that a response can say that it does not cover them.
+func having(test func(*inventory.Traits) bool) filter {
+	return func(_ string, g *inventory.Group) inventory.Match {
+		return inventory.AllIf(g.Traits.Unassessed || test(g.Traits))
+	}
+}
+
+func dueOn(day int32) filter {
+	return func(_ string, g *inventory.Group) inventory.Match {
+		i := slices.IndexFunc(g.DueDays, func(d inventory.DayCount) bool { return d.Day == day })
+		if i >= 0 && int(g.DueDays[i].Count) < g.Count {
+			return inventory.Some
+		}
+		return inventory.AllIf(i >= 0 || g.Traits.Unassessed)
+	}
+}
+
+func (q *query) filter(key, value string) (filter, error) {
 	switch lower := strings.ToLower(value); key {
 	case "owner":
-		return func(r *row) bool { return engine.SameLabel(r.owner, value) }, nil
+		return having(func(t *inventory.Traits) bool { return engine.SameLabel(t.Owner, value) }), nil
 	case "class":
-		return func(r *row) bool { return r.class == lower }, nil
+		return having(func(t *inventory.Traits) bool { return t.Values()[0] == lower }), nil
 	case "kind":
 		q.kinds = append(q.kinds, lower)
-		return func(r *row) bool { return r.kind == lower }, nil
+		return having(func(t *inventory.Traits) bool { return t.Kind == lower }), nil
 	case "in":
 		directory := strings.Trim(value, "/") + "/"
-		return func(r *row) bool { return strings.HasPrefix(r.path, directory) }, nil
+		return func(start string, g *inventory.Group) inventory.Match { return g.Below(start, directory) }, nil
 	case "is":
-		bit := statusBit(lower)
+		bit := rotation.StatusBit(lower)
 		if q.needsStatus = true; bit == 0 {
 			return nil, fault.New(fault.Invalid, "the term is: takes one of %s", strings.Join(rotation.Statuses[:], ", "))
 		}
-		return func(r *row) bool { return r.statuses&bit != 0 }, nil
+		return having(func(t *inventory.Traits) bool { return t.Statuses&bit != 0 }), nil
 	case "due":
 		date, err := time.Parse(time.DateOnly, value)
 		if q.needsStatus = true; err != nil {
 			return nil, fault.New(fault.Invalid, "the term due: takes a date such as 2030-01-31")
 		}
-		return func(r *row) bool { return r.due != 0 && r.due/day == date.Unix()/day }, nil
+		return dueOn(inventory.DayOf(date.Unix())), nil
 	}
-	return func(r *row) bool { return engine.SameLabel(r.environment, value) }, nil
+	return having(func(t *inventory.Traits) bool { return engine.SameLabel(t.Environment, value) }), nil
 }
 
 // concerns reports whether a mount with these kinds of credentials can have a match.
@@ -104,19 +123,52 @@ func (q *query) concerns(kinds []string) bool {
 	return len(q.kinds) == 0 || slices.ContainsFunc(kinds, func(kind string) bool { return slices.Contains(q.kinds, kind) })
 }
 
-func (q *query) matches(r *row) bool {
-	if r.signature&q.signature != q.signature {
-		return false
+// in returns the query for the mount whose paths begin with start.
+func (q *query) in(start string) inventory.Selector {
+	var words []inventory.Selector
+	for _, text := range q.words {
+		words = append(words, containing(text, strings.ToLower(start)))
 	}
-	for _, alternatives := range q.filters {
-		if !r.unreadable && !slices.ContainsFunc(alternatives, func(test func(*row) bool) bool { return test(r) }) {
-			return false
+	return func(g *inventory.Group) inventory.Match {
+		all := inventory.All
+		for _, alternatives := range q.filters {
+			one := inventory.None
+			for _, test := range alternatives {
+				one = max(one, test(start, g))
+			}
+			all = min(all, one)
+		}
+		for i := 0; i < len(words) && all != inventory.None; i++ {
+			all = min(all, words[i](g))
+		}
+		return all
+	}
+}
+
+// containing selects the rows that have a word in their path, their labels or a certificate's
+// names. Both arguments are in lowercase.
+func containing(word, start string) inventory.Selector {
+	var rests []string // of the word, if it begins in the path of the mount
+	for i := 1; i < len(word); i++ {
+		if strings.HasSuffix(start, word[:i]) {
+			rests = append(rests, word[i:])
 		}
 	}
-	for _, word := range q.words {
-		if !strings.Contains(r.text, word) {
-			return false
-		}
+	has := func(text string) bool { return strings.Contains(strings.ToLower(text), word) }
+	inPath := func(name string) bool {
+		name = strings.ToLower(name)
+		return strings.Contains(name, word) || slices.ContainsFunc(rests, func(rest string) bool { return strings.HasPrefix(name, rest) })
 	}
-	return true
+	inTraits := map[*inventory.Traits]bool{}
+	return func(g *inventory.Group) inventory.Match {
+		found, known := inTraits[g.Traits]
+		if t := g.Traits; !known {
+			found = has(start) || has(t.Values()[0]) || has(t.Owner) || has(t.Environment)
+			inTraits[t] = found
+		}
+		if found || g.Count > 1 && inPath(strings.ToValidUTF8(g.Prefix(), "")) { // the prefix can end inside a character
+			return inventory.All
+		}
+		return g.Each(func(r *inventory.Row) bool { return inPath(r.Name) || slices.ContainsFunc(r.Names(), has) })
+	}
 }

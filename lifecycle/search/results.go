@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"math"
 	"math/bits"
 	"slices"
 	"strings"
@@ -16,16 +15,12 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/credential/inventory"
-	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/lifecycle/rotation"
 )
 
-const (
-	day = 24 * 60 * 60
-	// horizon is the number of days that a response has counts for.
-	horizon = 91
-)
+// horizon is the number of days that a response has counts for.
+const horizon = 91
 
 // sortKey orders rows, and as JSON continues a search.
 type sortKey struct {
@@ -44,26 +39,33 @@ func (k sortKey) compare(other sortKey) int {
 	return strings.Compare(k.Path, other.Path)
 }
 
-func byTime(at int64, r *row) sortKey { return sortKey{Time: cmp.Or(at, math.MaxInt64), Path: r.path} }
+// orders return the key of a row without its path, or a lower bound for the rows of a group.
+var orders = map[string]func(*inventory.Group) sortKey{
+	"path":        func(*inventory.Group) sortKey { return sortKey{} },
+	"owner":       func(g *inventory.Group) sortKey { return sortKey{Label: g.Traits.Owner} },
+	"environment": func(g *inventory.Group) sortKey { return sortKey{Label: g.Traits.Environment} },
+	"changed":     func(g *inventory.Group) sortKey { return sortKey{Time: g.Changed} },
+	"due":         func(g *inventory.Group) sortKey { return sortKey{Time: g.Due} },
+	"expires":     func(g *inventory.Group) sortKey { return sortKey{Time: g.Expires} },
+}
 
-var orders = map[string]func(*row) sortKey{
-	"path":        func(r *row) sortKey { return sortKey{Path: r.path} },
-	"owner":       func(r *row) sortKey { return sortKey{Label: r.owner, Path: r.path} },
-	"environment": func(r *row) sortKey { return sortKey{Label: r.environment, Path: r.path} },
-	"changed":     func(r *row) sortKey { return byTime(r.changed, r) },
-	"due":         func(r *row) sortKey { return byTime(r.due, r) },
-	"expires":     func(r *row) sortKey { return byTime(r.expires, r) },
+// match is a row that can be on the page.
+type match struct {
+	key    sortKey
+	table  *inventory.Table
+	row    *inventory.Row
+	listed bool
 }
 
 // results counts all matches, and keeps only those that can be on the page.
 type results struct {
 	now   time.Time
-	today int64
-	key   func(*row) sortKey
+	today int32
+	key   func(*inventory.Group) sortKey
 	limit int
 	// The page lies between after and before, either of which can be nil.
 	after, before *sortKey
-	page          []*row
+	page          []match
 
 	total, unreadable uint32
 	statuses          [len(rotation.Statuses)]uint32
@@ -71,7 +73,7 @@ type results struct {
 }
 
 func newResults(in *conclavev1.FindRequest, now time.Time) (*results, error) {
-	found := &results{now: now, today: now.Unix() / day, key: orders[cmp.Or(in.Order, "path")], limit: int(min(cmp.Or(in.Limit, defaultLimit), maxLimit))}
+	found := &results{now: now, today: inventory.DayOf(now.Unix()), key: orders[cmp.Or(in.Order, "path")], limit: int(min(cmp.Or(in.Limit, defaultLimit), maxLimit))}
 	if found.key == nil {
 		return nil, fault.New(fault.Invalid, "order must be one of %s", strings.Join(slices.Sorted(maps.Keys(orders)), ", "))
 	}
@@ -84,35 +86,75 @@ func newResults(in *conclavev1.FindRequest, now time.Time) (*results, error) {
 	return found, nil
 }
 
-func (f *results) add(r *row) {
-	if r.unreadable {
-		f.unreadable++
+// collect counts the matches by groups, and then visits only the rows that can be on the page.
+func (f *results) collect(m *mountSearch) {
+	before := f.total
+	for g := range m.Groups(m.selects) {
+		f.count(g, m.isListed(g))
+	}
+	if f.total == before {
 		return
 	}
-	f.total++
-	for rest := r.statuses; rest != 0; rest &= rest - 1 {
-		f.statuses[bits.TrailingZeros32(rest)]++
+	onPage := func(g *inventory.Group) inventory.Match {
+		if f.isOffPage(m.start, g) {
+			return inventory.None
+		}
+		return m.selects(g)
 	}
-	f.count(&f.due, r.due)
-	f.count(&f.expiring, r.expires)
-	if key := f.key(r); f.before != nil && key.compare(*f.before) > 0 || f.after != nil && key.compare(*f.after) <= 0 {
-		return
-	}
-	if f.page = append(f.page, r); len(f.page) > 2*f.limit {
-		f.trim()
+	for g := range m.Rows("", onPage) {
+		found := match{f.key(g), m.Table, g.First, m.isListed(g)}
+		if found.listed { // the order must not reveal its times
+			found.key = f.key(&inventory.Group{Traits: g.Traits, Changed: inventory.Never, Due: inventory.Never, Expires: inventory.Never})
+		}
+		found.key.Path = m.start + g.First.Name
+		if g.Traits.Unassessed || f.after != nil && found.key.compare(*f.after) <= 0 {
+			continue
+		}
+		if f.page = append(f.page, found); len(f.page) > 2*f.limit {
+			f.trim()
+		}
 	}
 }
 
-func (f *results) count(days *[horizon]uint32, at int64) {
-	if i := at/day - f.today; i >= 0 && i < horizon {
-		days[i]++
+func (f *results) isOffPage(start string, g *inventory.Group) bool {
+	lowest := f.key(g)
+	if highest := lowest; f.after != nil && lowest.Time == 0 { // groups have no upper bound for times
+		if highest.Path = start + g.Last.Name; highest.compare(*f.after) <= 0 {
+			return true
+		}
+	}
+	lowest.Path = start + g.First.Name
+	return f.before != nil && lowest.compare(*f.before) > 0
+}
+
+func (f *results) count(g *inventory.Group, listed bool) {
+	n := uint32(g.Count)
+	if g.Traits.Unassessed {
+		f.unreadable += n
+		return
+	}
+	if f.total += n; listed {
+		return
+	}
+	for rest := g.Traits.Statuses; rest != 0; rest &= rest - 1 {
+		f.statuses[bits.TrailingZeros32(rest)] += n
+	}
+	f.countDays(&f.due, g.DueDays)
+	f.countDays(&f.expiring, g.ExpiryDays)
+}
+
+func (f *results) countDays(sums *[horizon]uint32, days []inventory.DayCount) {
+	for _, d := range days {
+		if i := d.Day - f.today; i >= 0 && i < horizon {
+			sums[i] += uint32(d.Count)
+		}
 	}
 }
 
 func (f *results) trim() {
-	slices.SortFunc(f.page, func(a, b *row) int { return f.key(a).compare(f.key(b)) })
+	slices.SortFunc(f.page, func(a, b match) int { return a.key.compare(b.key) })
 	if len(f.page) > f.limit {
-		f.page, f.before = f.page[:f.limit], new(f.key(f.page[f.limit-1]))
+		f.page, f.before = f.page[:f.limit], new(f.page[f.limit-1].key)
 	}
 }
 
@@ -138,14 +180,18 @@ func (f *results) response() *conclavev1.FindResponse {
 	return out
 }
 
-func (r *row) describe() *conclavev1.FoundCredential {
-	stamp := func(at int64) *timestamppb.Timestamp { return inventory.Stamp(engine.UnixTime(at)) }
+func (m match) describe() *conclavev1.FoundCredential {
+	item := m.table.Item(m.row)
 	c := &conclavev1.FoundCredential{
-		Path: r.path, Kind: r.kind, Class: r.class, Owner: r.owner, Environment: r.environment, Names: r.names, Parent: r.parent,
-		Changed: stamp(r.changed), Due: stamp(r.due), Expires: stamp(r.expires), Exception: r.exception,
+		Path: item.Path, Kind: item.Kind, Class: item.Values()[0], Owner: item.Owner, Environment: item.Environment, Parent: item.ParentPath(),
 	}
+	if m.listed {
+		return c
+	}
+	stamp := func(at time.Time) *timestamppb.Timestamp { return inventory.Stamp(at.Truncate(time.Second)) }
+	c.Names, c.Exception, c.Changed, c.Due, c.Expires = item.Names, m.row.Exception(), stamp(item.Oldest), stamp(m.row.Due()), stamp(item.Expires)
 	for i, status := range rotation.Statuses {
-		if r.statuses&(1<<i) != 0 {
+		if m.row.Traits.Statuses&(1<<i) != 0 {
 			c.Statuses = append(c.Statuses, status)
 		}
 	}

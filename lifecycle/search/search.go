@@ -1,15 +1,10 @@
-// Package search finds credentials by path, label and rotation status while a person types.
-//
-// The inventory decrypts a record for each entry, which is too slow for that. A node therefore
-// builds an index of a mount at its first search, and updates it from the change feed at each
-// later one. The index holds no values, and is dropped when its namespace is sealed.
+// Package search finds credentials by path, label and rotation status while a person types. It
+// reads the index of the inventory.
 package search
 
 import (
 	"context"
-	"maps"
 	"strings"
-	"sync"
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -26,20 +21,10 @@ import (
 
 const defaultLimit, maxLimit = 100, 1000
 
-// Store answers searches. Make it with New.
+// Store answers searches. Set all fields.
 type Store struct {
-	host      domain.Host
-	mounts    *mount.Router
-	inventory *inventory.Store
-
-	mu sync.Mutex
-	// indexes are by the prefix of their mount.
-	indexes map[state.Key]*index
-}
-
-// New returns a store.
-func New(host domain.Host, mounts *mount.Router, entries *inventory.Store) *Store {
-	return &Store{host: host, mounts: mounts, inventory: entries, indexes: map[state.Key]*index{}}
+	Mounts    *mount.Router
+	Inventory *inventory.Store
 }
 
 // Domain has the route. It shows nothing that the inventory, the rotation report and lists do not,
@@ -47,15 +32,7 @@ func New(host domain.Host, mounts *mount.Router, entries *inventory.Store) *Stor
 func (s *Store) Domain() domain.Domain {
 	route := engine.Handle(engine.Read, "search", "search the credentials of all mounts", s.search)
 	route.Open = true
-	return domain.Domain{Sys: []engine.Route{route.Affecting(impact.Describe)}, Keep: func(open func(string) bool) {
-		s.forget(func(key state.Key) bool { return !open(key.Namespace) })
-	}}
-}
-
-func (s *Store) forget(gone func(state.Key) bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	maps.DeleteFunc(s.indexes, func(key state.Key, _ *index) bool { return gone(key) })
+	return domain.Domain{Sys: []engine.Route{route.Affecting(impact.Describe)}}
 }
 
 func authorize(ctx context.Context, now time.Time) error {
@@ -87,29 +64,22 @@ func (s *Store) search(ctx context.Context, call *engine.Call, in *conclavev1.Fi
 		return nil, err
 	}
 	v, viewer := state.Whole(call.Tx).View, inventory.ViewerOf(ctx, call.Now)
-	table, err := s.mounts.Table(v)
+	table, err := s.Mounts.Table(v)
 	if err != nil {
 		return nil, err
 	}
-	s.forget(func(key state.Key) bool { return key.Namespace == v.Namespace() && !s.mounts.Has(v, key.Path) })
 	for path, m := range table.ByPath {
-		if c := m.Engine.Credentials; !m.Secrets() || c == nil || c.Scan == nil || !q.concerns(c.Kinds) {
+		if !inventory.Indexed(m) || !q.concerns(m.Engine.Credentials.Kinds) {
 			continue
 		}
-		sight := viewer.SightOf(m, path)
-		prefixes := sight.Prefixes()
-		if len(prefixes) == 0 {
-			continue
-		}
-		rows, err := s.rowsOf(v.Key(m.Prefix), path, call.Now)
+		t, err := s.Inventory.Table(v, m, path, call.Now)
 		if err != nil {
 			return nil, err
 		}
-		for _, prefix := range prefixes {
-			collect(found, rows, path, prefix, q, sight)
-		}
+		sight := viewer.SightOf(m, path)
+		found.collect(&mountSearch{t, path + "/", q.in(path + "/"), sight, !q.needsStatus})
 	}
-	scope, err := s.inventory.ScopeOf(v, viewer, false)
+	scope, err := s.Inventory.ScopeOf(v, viewer, false)
 	if err != nil {
 		return nil, err
 	}
@@ -120,16 +90,29 @@ func (s *Store) search(ctx context.Context, call *engine.Call, in *conclavev1.Fi
 	return out, nil
 }
 
-func collect(found *results, rows []*row, mount, prefix string, q *query, sight *inventory.Sight) {
-	sees := sight.Below(prefix)
-	for _, r := range below(rows, mount+"/"+prefix) {
-		if !q.matches(r) {
-			continue
-		}
-		if name := r.path[len(mount)+1:]; sees(name, r.pinned) {
-			found.add(r)
-		} else if !q.needsStatus && sight.Lists(name) {
-			found.add(&row{path: r.path, labels: r.labels})
-		}
-	}
+// mountSearch is a caller's query in one mount.
+type mountSearch struct {
+	*inventory.Table
+	// start is the path of the mount with a slash.
+	start   string
+	matches inventory.Selector
+	sight   *inventory.Sight
+	// listsSuffice says that the query tests only what a list of names shows.
+	listsSuffice bool
 }
+
+// selects returns All only if the caller sees the same of all rows; see isListed.
+func (m *mountSearch) selects(g *inventory.Group) inventory.Match {
+	match := m.matches(g)
+	if match == inventory.None {
+		return match
+	}
+	visible := m.sight.Sees(g)
+	if visible == inventory.None && m.listsSuffice {
+		visible = m.sight.Lists(g)
+	}
+	return min(match, visible)
+}
+
+// isListed reports whether the caller may know only the paths and labels of a selected group.
+func (m *mountSearch) isListed(g *inventory.Group) bool { return m.sight.Sees(g) == inventory.None }

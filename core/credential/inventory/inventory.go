@@ -2,14 +2,16 @@
 // engine.Credentials, with the labels of their mounts and the compromised mark. Reports, rotation
 // policies and break-glass orders all read it.
 //
-// It stores only the marks. Entries are derived from the view that a caller reads, so they are
-// never out of date, and jobs learn from a Follower which of them have changed.
+// It stores only the marks. Overviews read an index in memory, which each node keeps current. Code
+// that acts on credentials reads their records instead, with Find and List.
 package inventory
 
 import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/credential/intent"
@@ -22,6 +24,10 @@ import (
 
 // Store reads the inventory and keeps the marks. Make it with New.
 type Store struct {
+	// Policies loads those of a namespace. The rotation feature sets it.
+	Policies func(*state.View) (Policies, error)
+
+	index   index
 	host    domain.Host
 	mounts  *mount.Router
 	intents *intent.Store
@@ -31,7 +37,11 @@ type Store struct {
 
 // New returns a store.
 func New(host domain.Host, mounts *mount.Router, intents *intent.Store, feed *state.Feed) *Store {
-	return &Store{host: host, mounts: mounts, intents: intents, feed: feed}
+	return &Store{
+		host: host, mounts: mounts, intents: intents, feed: feed,
+		index:    index{spaces: map[string]*spaceIndex{}, touched: map[string]bool{}},
+		Policies: func(*state.View) (Policies, error) { return noPolicies{}, nil },
+	}
 }
 
 // Include adds the entries of core's domains. It comes before any request.
@@ -43,12 +53,17 @@ func (s *Store) Include(domains []domain.Domain) {
 	}
 }
 
-// Domain has the routes of the inventory.
+// Domain has the routes of the inventory, and the upkeep of its index.
 func (s *Store) Domain() domain.Domain {
 	return domain.Domain{
 		Records: engine.Declare(engine.RestoreWithCluster, state.CompromisedPrefix+"*"),
 		Sys:     engine.Administering(impact.Neutral, s.routes()...),
 		Tidy:    []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: s.Orphans(state.CompromisedPrefix)}},
+		Run:     s.run,
+		Keep:    s.index.keep,
+		Metrics: prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+			Name: "conclave_indexed_credentials", Help: "credentials in this node's index for overviews; a mount counts once it is fully indexed",
+		}, s.index.size),
 	}
 }
 
@@ -77,7 +92,8 @@ type Item struct {
 	// Leaked names the fields that still have a marked value. Responses must not show the names,
 	// because reading them requires a permission on the secret.
 	Leaked []string
-	// PartlyReplaced says that the secret part has changed, and only other fields keep the mark.
+	// PartlyReplaced says that the main credential has changed, and only other fields keep the
+	// mark.
 	PartlyReplaced bool
 	// MarksFields says that the last mark has digests. Marks from before format 4 have none.
 	MarksFields bool
@@ -119,6 +135,13 @@ func (src source) call(tx *state.Tx, now time.Time, name string) *engine.Call {
 		call.Options = src.mount.Options
 	}
 	return call
+}
+
+func (src source) isKV() bool { return src.mount != nil && IsKV(src.mount) }
+
+// IsKV reports whether a mount only stores secrets under names that users choose.
+func IsKV(m *mount.Mount) bool {
+	return Indexed(m) && slices.Equal(m.Engine.Credentials.Kinds, []string{engine.KindSecret})
 }
 
 func (src source) pinnable() bool { return src.mount != nil && Pinnable(src.mount) }

@@ -1,7 +1,6 @@
 package inventory
 
 import (
-	"context"
 	"fmt"
 	"iter"
 	"maps"
@@ -9,11 +8,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/mount"
-	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 // Query selects credentials. The zero value selects all.
@@ -26,97 +24,14 @@ type Query struct {
 	NoLeases, NoDomains bool
 	// Compromised selects only marked credentials.
 	Compromised bool
+	// NoDeleted leaves out credentials without a readable version, unless they are marked.
+	NoDeleted bool
 	// Name selects certificates; see engine.MatchName.
 	Name string
 	// Expiring selects what is valid and expires within this time.
 	Expiring time.Duration
 	// Viewer limits the list to what a caller may see. Nil sees everything.
 	Viewer *Viewer
-}
-
-// Viewer is a caller in a namespace.
-type Viewer struct {
-	acl *policy.ACL
-	// from is the path from the caller's namespace to this one.
-	from string
-	now  time.Time
-}
-
-// ViewerOf returns the caller of a request, in the namespace of the request.
-func ViewerOf(ctx context.Context, now time.Time) *Viewer {
-	return &Viewer{access.CallerOf(ctx).ACL, access.CalledBy(ctx).From, now}
-}
-
-// permission returns the path and capability that let a caller see an entry.
-func (src source) permission(name string) (string, policy.Capability) {
-	if src.leases {
-		return sysPath + "/leases/lookup/" + src.path + "/" + name[:max(strings.LastIndexByte(name, '/'), 0)], policy.List | policy.Sudo
-	}
-	p := src.Describes(name)
-	capability := access.CapabilityOf(p.Verb)
-	if p.Sudo {
-		capability |= policy.Sudo
-	}
-	return strings.TrimSuffix(src.path+"/"+p.Path, "/"), capability
-}
-
-// Sees reports whether the caller may see an item, and names the permission that decides it.
-func (w *Viewer) Sees(item *Item) (allowed bool, capability policy.Capability, path string) {
-	path, capability = item.source.permission(item.Name)
-	return w.allows(path, capability, item.Exact.Environment), capability, path
-}
-
-// Changes reports whether the caller may give an item a new value, and names the path that decides
-// it. A caller who may write only some fields or values may not have it replaced by another one.
-func (w *Viewer) Changes(item *Item) (allowed bool, path string) {
-	if item.Leased || item.source.Changes == nil {
-		return false, item.Path
-	}
-	path = item.source.path + "/" + item.source.Changes(item.Name)
-	return w.allows(path, policy.Update, item.Exact.Environment), path
-}
-
-func (w *Viewer) allows(path string, capability policy.Capability, environment string) bool {
-	q := policy.Question{Path: w.from + path, Capability: capability, Now: w.now, Environments: []string{environment}}
-	if capability == policy.Update {
-		q.Parameters = func() []engine.Parameter { return []engine.Parameter{{Names: []string{"data"}, Values: []string{""}}} }
-	}
-	return w.acl.Decide(&q).Allowed
-}
-
-// reaches reports whether the caller has any capability below a path.
-func (w *Viewer) reaches(path string) bool { return w == nil || w.acl.Reaches(w.from+path, w.now) }
-
-// seesName is Sees before the entry is read.
-func (w *Viewer) seesName(v *state.View, src source, name string) bool {
-	if w == nil {
-		return true
-	}
-	var labels engine.Labels
-	if !src.leases && src.Labels != nil && src.pinnable() {
-		labels, _ = src.Labels(v.Begin(false).Below(src.prefix()), name) // without them, no pinned policy applies
-	}
-	path, capability := src.permission(name)
-	return w.allows(path, capability, labels.Environment)
-}
-
-// Placeholder returns the item that a credential at a path would have, without an entry. It lets a
-// route authorize its caller before it says that there is no credential.
-func (s *Store) Placeholder(v *state.View, path string) *Item {
-	item := &Item{Path: path, Name: path, source: source{Credentials: unknown}}
-	if m, name := s.mounts.Of(v, path); m != nil && name != "" {
-		if all := sourcesOf(m, strings.TrimSuffix(path, "/"+name)); len(all) > 0 && !all[0].leases {
-			item.Name, item.source = name, all[0]
-			return item
-		}
-	}
-	item.source.path, item.Name, _ = strings.Cut(path, "/")
-	return item
-}
-
-var unknown = &engine.Credentials{
-	Describes: func(name string) engine.Permission { return engine.Permission{Verb: engine.Read, Path: name} },
-	Changes:   func(name string) string { return name },
 }
 
 // Space is a namespace in a listing.
@@ -135,11 +50,11 @@ type Listed struct {
 // FullPath is the path from the namespace of the listing.
 func (l Listed) FullPath() string { return l.In.Prefix + l.Path }
 
-// List yields the credentials of one namespace, sorted by path. A damaged record yields an error
-// and an item that has only its paths.
+// List yields the credentials of one namespace, sorted by path, from the records of the view. A
+// damaged record yields an error and an item that has only its paths.
 func (s *Store) List(v *state.View, now time.Time, q Query) iter.Seq2[*Item, error] {
 	return func(yield func(*Item, error) bool) {
-		for l, err := range s.ListIn([]Space{{View: v}}, now, q) {
+		for l, err := range s.listIn([]Space{{View: v}}, now, q, false) {
 			if !yield(l.Item, err) {
 				return
 			}
@@ -147,8 +62,15 @@ func (s *Store) List(v *state.View, now time.Time, q Query) iter.Seq2[*Item, err
 	}
 }
 
-// ListIn is List for several namespaces. The paths in the query are full ones.
-func (s *Store) ListIn(spaces []Space, now time.Time, q Query) iter.Seq2[Listed, error] {
+// Overview is List for reports about several namespaces, with full paths in the query. It reads
+// stored credentials from the index; see Table.Item.
+func (s *Store) Overview(spaces []Space, now time.Time, q Query) iter.Seq2[Listed, error] {
+	return s.listIn(spaces, now, q, true)
+}
+
+var errUnreadable = fault.New(fault.Internal, "the record of a credential cannot be read")
+
+func (s *Store) listIn(spaces []Space, now time.Time, q Query, indexed bool) iter.Seq2[Listed, error] {
 	return func(yield func(Listed, error) bool) {
 		var all []*stream
 		for _, in := range spaces {
@@ -157,23 +79,40 @@ func (s *Store) ListIn(spaces []Space, now time.Time, q Query) iter.Seq2[Listed,
 				return
 			}
 			for _, src := range sources {
-				all = append(all, &stream{in: in, source: src, start: in.Prefix + src.path + "/"})
+				st := &stream{source: src, in: in, start: in.Prefix + src.path + "/", viewer: q.Viewer.in(in), now: now}
+				if all = append(all, st); indexed && src.mount != nil && !src.leases {
+					st.store = s
+				}
 			}
 		}
 		for c := range sorted(all, q) {
-			viewer := q.Viewer
-			if viewer != nil && c.in.Prefix != "" {
-				viewer = &Viewer{viewer.acl, viewer.from + c.in.Prefix, viewer.now}
-			}
-			if !viewer.seesName(c.in.View, c.source, c.name) {
-				continue
-			}
-			item, err := c.get(c.in.Begin(false), now, c.name)
-			if item != nil && (err != nil || q.selects(item, now)) && !yield(Listed{item, c.in}, err) {
+			if item, err := c.item(); item != nil && (err != nil || q.selects(item, now)) && !yield(Listed{item, c.in}, err) {
 				return
 			}
 		}
 	}
+}
+
+// maySelect rules out rows before they are unpacked for selects.
+func (q *Query) maySelect(g *Group, now time.Time) bool {
+	t := g.Traits
+	if t.Unreadable {
+		return true
+	}
+	if q.Expiring > 0 {
+		from, to := DayOf(now.Unix()), DayOf(now.Add(q.Expiring).Unix())
+		if t.Revoked || t.Deleted || !slices.ContainsFunc(g.ExpiryDays, func(d DayCount) bool { return from <= d.Day && d.Day <= to }) {
+			return false
+		}
+	}
+	return (q.Name == "" || t.Named) && q.selectsEntry(&t.Entry, t.Marked)
+}
+
+func (q *Query) selectsEntry(e *engine.Entry, marked bool) bool {
+	if !marked && (q.Compromised || q.NoDeleted && e.FullyDeleted()) {
+		return false
+	}
+	return (q.Kind == "" || q.Kind == e.Kind) && q.Labels.Match(e.Labels)
 }
 
 func (q *Query) selects(item *Item, now time.Time) bool {
@@ -183,7 +122,7 @@ func (q *Query) selects(item *Item, now time.Time) bool {
 	if q.Name != "" && !slices.ContainsFunc(item.Names, func(name string) bool { return engine.MatchName(q.Name, name) }) {
 		return false
 	}
-	return (q.Kind == "" || q.Kind == item.Kind) && q.Labels.Match(item.Labels) && (!q.Compromised || item.Compromised != nil)
+	return q.selectsEntry(&item.Entry, item.Compromised != nil)
 }
 
 func (s *Store) sources(v *state.View, q Query) (all []source, err error) {
@@ -203,14 +142,66 @@ func (s *Store) sources(v *state.View, q Query) (all []source, err error) {
 // stream is a source in a listing. All its full paths begin with start.
 type stream struct {
 	source
-	in    Space
-	start string
+	in     Space
+	start  string
+	viewer *Viewer
+	now    time.Time
+	// store is nil unless the stream may read the index.
+	store *Store
 }
 
 // candidate is a name of a stream.
 type candidate struct {
 	*stream
 	name string
+	// row is set if the name comes from the index, which yields only what the viewer sees.
+	row *Row
+}
+
+// item returns nil if there is no such credential, or the viewer may not see it.
+func (c candidate) item() (*Item, error) {
+	switch {
+	case c.row != nil && c.row.Traits.Unreadable:
+		return c.unpack(c.row), errUnreadable
+	case c.row != nil:
+		return c.unpack(c.row), nil
+	case !c.viewer.seesName(c.in.View, c.source, c.name):
+		return nil, nil
+	}
+	return c.get(c.in.Begin(false), c.now, c.name)
+}
+
+// candidates yields the names behind a name. It may omit those that lack a prefix or that the query
+// does not select. While the index is unavailable, the records give the same result more slowly.
+func (st *stream) candidates(q Query, prefix, after string) iter.Seq2[string, *Row] {
+	if st.store != nil && !st.store.Building(st.in.View, st.mount) {
+		if t, err := st.store.Table(st.in.View, st.mount, st.path, st.now); err == nil {
+			return st.rows(t, q, prefix, after)
+		}
+	}
+	scan, below := st.Scan, st.prefix()
+	if st.leases {
+		scan, below = engine.NamesBelow(""), mount.Leases+below
+	}
+	return func(yield func(string, *Row) bool) {
+		scan(st.in.Begin(false).Below(below), after)(func(name string) bool { return yield(name, nil) })
+	}
+}
+
+func (st *stream) rows(t *Table, q Query, prefix, after string) iter.Seq2[string, *Row] {
+	sees := func(*Group) Match { return All }
+	if st.viewer != nil {
+		sees = st.viewer.SightOf(st.mount, st.path).Sees
+	}
+	rows := t.Rows(after, func(g *Group) Match {
+		if !q.maySelect(g, st.now) || g.Below("", prefix) == None {
+			return None
+		}
+		return sees(g)
+	})
+	return func(yield func(string, *Row) bool) {
+		rows(func(g *Group) bool { return yield(g.First.Name, g.First) })
+	}
 }
 
 // names yields the names whose full paths are in the directory and the page of the query.
@@ -229,16 +220,11 @@ func (st *stream) names(q Query) iter.Seq[candidate] {
 			}
 		}
 		after = max(after, directory[:max(len(directory)-1, 0)])
-		scan := st.Scan
-		tx := st.in.Begin(false).Below(st.prefix())
-		if st.leases {
-			scan, tx = engine.NamesBelow(""), st.in.Begin(false).Below(mount.Leases+st.prefix())
-		}
-		for name := range scan(tx, after) {
+		for name, row := range st.candidates(q, directory, after) {
 			if directory != "" && name >= directory+"0" { // "0" follows "/"
 				return
 			}
-			if (directory == "" || name == directory || strings.HasPrefix(name, directory+"/")) && !yield(candidate{st, name}) {
+			if (directory == "" || name == directory || strings.HasPrefix(name, directory+"/")) && !yield(candidate{st, name, row}) {
 				return
 			}
 		}

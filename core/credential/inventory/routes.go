@@ -44,7 +44,7 @@ func (s *Store) list(ctx context.Context, call *engine.Call, in *conclavev1.Inve
 	if in.Kind != "" && !slices.Contains(s.Kinds(), in.Kind) {
 		return nil, fault.New(fault.Invalid, "kind must be one of %s", strings.Join(s.Kinds(), ", "))
 	}
-	for l, err := range s.ListIn(scope.Spaces, call.Now, q) {
+	for l, err := range s.Overview(scope.Spaces, call.Now, q) {
 		if n := len(out.Credentials); in.Limit > 0 && n == int(in.Limit) {
 			out.NextAfter = new(out.Credentials[n-1].Path)
 			break

@@ -1,93 +1,98 @@
 package inventory
 
 import (
-	"slices"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/policy"
-	"github.com/conclave-secrets/conclave/engine"
 )
 
-// Sight decides what a caller sees of a mount's credentials, without reading them.
+// Sight decides what a caller sees of a mount's rows.
 type Sight struct {
 	viewer *Viewer
 	source source
-	// isTree says that the permission for a name is a fixed prefix followed by the name.
-	isTree, all bool
-	prefix      string
+	// isTree says that the permission for a name is the prefix followed by the name.
+	isTree bool
+	prefix string
+
+	region Region
+	// decided has the decisions for the region.
+	decided map[question]bool
+
 	// The last directory that was evaluated. Names usually arrive in order.
 	directory string
 	listable  bool
 }
 
-// SightOf returns the caller's sight of the mount at a path, which must store credentials.
+type question struct{ kind, environment string }
+
+// SightOf returns the caller's sight of the mount at a path, which must be Indexed.
 func (w *Viewer) SightOf(m *mount.Mount, path string) *Sight {
-	s := &Sight{viewer: w, source: source{Credentials: m.Engine.Credentials, mount: m, path: path}, directory: "/"}
-	s.all = w.acl.Decide(&policy.Question{Capability: policy.Read}).Reason == policy.IsRoot
-	if s.source.pinnable() && slices.Equal(s.source.Kinds, []string{engine.KindSecret}) {
+	s := &Sight{viewer: w, source: source{Credentials: m.Engine.Credentials, mount: m, path: path}, decided: map[question]bool{}, directory: "/"}
+	if s.source.pinnable() && s.source.isKV() {
 		sample, _ := s.source.permission("a/b")
-		s.prefix, s.isTree = strings.CutSuffix(sample, "a/b")
+		s.prefix, s.isTree = strings.CutSuffix(w.from+sample, "a/b")
 	}
-	if !s.isTree {
-		s.prefix = path + "/"
+	if s.isTree {
+		s.region.Distinguishes = func(prefix string) bool { return w.acl.Distinguishes(s.prefix + prefix) }
+	} else {
+		mentioned := w.acl.Distinguishes(w.from + path)
+		s.region.Distinguishes = func(string) bool { return mentioned }
 	}
 	return s
 }
 
-// Prefixes returns sorted, disjoint prefixes that include every name that the caller can see.
-func (s *Sight) Prefixes() []string {
-	if s.all {
-		return []string{""}
+// Sees is Viewer.Sees for a group.
+func (s *Sight) Sees(g *Group) Match {
+	if !s.enter(g) {
+		return Some
 	}
-	var found, disjoint []string
-	start := s.viewer.from + s.prefix
-	for pattern := range s.viewer.acl.All(s.viewer.now) {
-		fixed := pattern[:strings.IndexAny(pattern+"*", "+*")]
-		if name, inside := strings.CutPrefix(fixed, start); inside && s.isTree {
-			found = append(found, name)
-		} else if inside || strings.HasPrefix(start, fixed) {
-			return []string{""}
-		}
+	if g.Traits.Unreadable { // its kind is unknown
+		return g.Each(s.sees)
 	}
-	slices.Sort(found)
-	for _, prefix := range found {
-		if n := len(disjoint); n == 0 || !strings.HasPrefix(prefix, disjoint[n-1]) {
-			disjoint = append(disjoint, prefix)
-		}
+	q := question{g.Traits.Kind, g.Traits.Exact.Environment}
+	allowed, known := s.decided[q]
+	if !known {
+		allowed = s.sees(g.First)
+		s.decided[q] = allowed
 	}
-	return disjoint
+	return AllIf(allowed)
 }
 
-// Below returns Viewer.Sees for a name that has the prefix, and its Exact environment. If no rule
-// distinguishes those names, it evaluates the policies only once for each environment.
-func (s *Sight) Below(prefix string) func(name, environment string) bool {
-	if s.all || !s.isTree || s.viewer.acl.Distinguishes(s.viewer.from+s.prefix+prefix) {
-		return s.sees
-	}
-	decided := map[string]bool{}
-	return func(name, environment string) bool {
-		allowed, known := decided[environment]
-		if !known {
-			allowed = s.sees(name, environment)
-			decided[environment] = allowed
-		}
-		return allowed
-	}
+func (s *Sight) sees(r *Row) bool {
+	path, capability := s.source.permission(r.Name)
+	return s.viewer.allows(path, capability, r.Traits.Exact.Environment)
 }
 
-func (s *Sight) sees(name, environment string) bool {
-	if s.all {
-		return true
+func (s *Sight) enter(g *Group) (whole bool) {
+	moved, whole := s.region.Enter(g)
+	if moved {
+		clear(s.decided)
 	}
-	path, capability := s.source.permission(name)
-	return s.viewer.allows(path, capability, environment)
+	return whole
 }
 
-// Lists reports whether the caller may list the directory of a secret, which shows its labels.
-func (s *Sight) Lists(name string) bool {
-	if directory := name[:strings.LastIndexByte(name, '/')+1]; s.isTree && directory != s.directory {
-		q := policy.Question{Path: strings.TrimSuffix(s.viewer.from+s.prefix+directory, "/"), Capability: policy.List, Now: s.viewer.now}
+// Lists selects the secrets whose directory the caller may list, which shows their labels.
+func (s *Sight) Lists(g *Group) Match {
+	switch {
+	case !s.isTree:
+		return None
+	case g.Count == 1:
+		return AllIf(s.lists(g.First.Name))
+	case !s.enter(g):
+		return Some
+	}
+	// Each name is in the directory of the prefix, or in one that begins with the prefix.
+	prefix := g.Prefix()
+	if deeper := s.lists(prefix + "x/"); deeper == s.lists(prefix) {
+		return AllIf(deeper)
+	}
+	return Some
+}
+
+func (s *Sight) lists(name string) bool {
+	if directory := name[:strings.LastIndexByte(name, '/')+1]; directory != s.directory {
+		q := policy.Question{Path: strings.TrimSuffix(s.prefix+directory, "/"), Capability: policy.List, Now: s.viewer.now}
 		s.directory, s.listable = directory, s.viewer.acl.Decide(&q).Allowed
 	}
 	return s.listable

@@ -106,12 +106,12 @@ func (it *item) credentials(namespace string) []*inventory.Item {
 
 func (it *item) listCredentials(v *state.View, namespace string, l *listing) error {
 	viewer := inventory.ViewerOf(access.With(it.ctx, it.Caller, access.Called{From: strings.TrimPrefix(namespace+"/", "/")}), it.Now)
-	for c, err := range it.Inventory.List(v, it.Now, inventory.Query{NoLeases: true, NoDomains: true}) {
+	for listed, err := range it.Inventory.Overview([]inventory.Space{{View: v}}, it.Now, inventory.Query{NoLeases: true, NoDomains: true, NoDeleted: true}) {
+		c := listed.Item
 		if c.Path == "" || it.ctx.Err() != nil {
 			return cmp.Or(err, it.ctx.Err())
 		}
 		switch visible, _, _ := viewer.Sees(c); {
-		case c.FullyDeleted() && c.Compromised == nil:
 		case !visible:
 			l.hidden[strings.TrimSuffix(c.Path, c.Name)]++
 		case err != nil:
