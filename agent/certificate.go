@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"regexp"
 	"strings"
 	"time"
 
@@ -32,9 +31,9 @@ type Certificate struct {
 }
 
 var (
-	issuingPath = regexp.MustCompile(`^[^?#]+/(issue|sign)/[^/?#]+$`)
+	issuingPath = lazyregexp.New(`^[^?#]+/(issue|sign)/[^/?#]+$`)
 	// insideMount matches the endpoints of the PKI and SSH engines that issue leaf certificates.
-	insideMount     = regexp.MustCompile(`^(issuer/[^/]+/)?(issue/|sign/|sign-verbatim(/|$))`)
+	insideMount     = lazyregexp.New(`^(issuer/[^/]+/)?(issue/|sign/|sign-verbatim(/|$))`)
 	certificateName = lazyregexp.New(`^\w[\w.-]{0,127}$`)
 )
 

@@ -3,12 +3,12 @@ package agent
 import (
 	"fmt"
 	"maps"
-	"regexp"
 	"runtime"
 	"slices"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/internal/dotenv"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // Mapping names a value: a field of what a path holds, or all of it if Field is empty.
@@ -32,7 +32,7 @@ func (m Mapping) source() string {
 	return m.Path + "#" + m.Field
 }
 
-var unfit = regexp.MustCompile(`[^A-Z0-9_]`)
+var unfit = lazyregexp.New(`[^A-Z0-9_]`)
 
 // Steers reports whether a variable changes how programs run, as PATH and LD_PRELOAD do.
 func Steers(name string) bool { return dotenv.Steers(name) }

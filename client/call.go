@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
-	"regexp"
 	"time"
 
 	"google.golang.org/grpc"
@@ -14,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // way is what may be done with a call that failed.
@@ -62,9 +62,9 @@ var ways = map[string]way{
 }
 
 var (
-	loginPath = regexp.MustCompile(`^(auth/.+/login(/[^/]+)?|sys/mfa/validate)$`)
+	loginPath = lazyregexp.New(`^(auth/.+/login(/[^/]+)?|sys/mfa/validate)$`)
 	// namedLogin matches the paths of a user, role, certificate or group whose name is "login".
-	namedLogin = regexp.MustCompile(`^auth/.+/(users|roles?|certs|groups)/login(/|$)`)
+	namedLogin = lazyregexp.New(`^auth/.+/(users|roles?|certs|groups)/login(/|$)`)
 )
 
 // isLogin reports whether a generic request is a login.

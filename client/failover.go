@@ -8,7 +8,6 @@ import (
 	"errors"
 	"maps"
 	"reflect"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -21,6 +20,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/internal/failover"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
@@ -33,7 +33,7 @@ const (
 
 // ownPaths operate one cluster. They always go to the configured cluster, so that an operator never
 // seals, promotes or restores another one than the context names.
-var ownPaths = regexp.MustCompile(`^/*sys/(alarms|audit(-[a-z]+)?|breakglass|ca|certificates|checklist|dr|evidence|expirations|generate-root|ha-status|health|hold|host-info|init|` +
+var ownPaths = lazyregexp.New(`^/*sys/(alarms|audit(-[a-z]+)?|breakglass|ca|certificates|checklist|dr|evidence|expirations|generate-root|ha-status|health|hold|host-info|init|` +
 	`join(-[a-z]+)?|key-status|leader(-preference)?|lost-writes|members|metrics|profile|rekey|replication|rotate|seal(s|-status)?|share|snapshots?|status|step-down|storage|` +
 	`time|unseal|upgrade-check|version-history)(/|$)`)
 

@@ -1,13 +1,13 @@
 package engine
 
 import (
-	"regexp"
 	"strings"
 	"time"
 	"unicode"
 	"unicode/utf8"
 
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // CheckLine takes what people will read on a terminal: one line without anything that is invisible
@@ -62,7 +62,7 @@ func CheckPlainPath(path string) error {
 	return nil
 }
 
-var name = regexp.MustCompile(`^[a-z0-9]([a-z0-9_-]{0,61}[a-z0-9])?$`)
+var name = lazyregexp.New(`^[a-z0-9]([a-z0-9_-]{0,61}[a-z0-9])?$`)
 
 // CheckName takes the names of what one installation has few of, such as nodes.
 func CheckName(what, s string) error {

@@ -2,17 +2,18 @@ package engine
 
 import (
 	"math"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // durations matches the names of numbers that are seconds. New ones end with "_seconds"; the others
 // are Vault's, or released.
-var durations = regexp.MustCompile(`(^|_)(seconds|ttl|period|interval|duration|leeway|increment|age|lifetime|window|buffer|connection_timeout|request_timeout)$`)
+var durations = lazyregexp.New(`(^|_)(seconds|ttl|period|interval|duration|leeway|increment|age|lifetime|window|buffer|connection_timeout|request_timeout)$`)
 
 func isDuration(f protoreflect.FieldDescriptor) bool {
 	return isInteger(f) && durations.MatchString(string(f.Name()))

@@ -2,7 +2,6 @@ package engine
 
 import (
 	"encoding/json"
-	"regexp"
 	"strconv"
 	"strings"
 
@@ -11,6 +10,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/object"
 )
 
@@ -114,7 +114,7 @@ func quote(text string) json.RawMessage {
 }
 
 // embedded matches text that is meant as a JSON list or object.
-var embedded = regexp.MustCompile(`(?s)^[\[{]\s*".*[\]}]$`)
+var embedded = lazyregexp.New(`(?s)^[\[{]\s*".*[\]}]$`)
 
 // unwrap returns the JSON that a text holds, if that begins with one of the given brackets, and
 // otherwise the value. Broken JSON is refused: split at its commas it would be stored as something

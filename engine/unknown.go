@@ -3,7 +3,6 @@ package engine
 import (
 	"encoding/json"
 	"maps"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,6 +12,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // Known leaves out the fields of a JSON object that the route does not take, because clients of
@@ -163,7 +163,7 @@ func names(m proto.Message) (all []string) {
 }
 
 // plainName matches what is certainly a name. Anything else could be a value in the wrong place.
-var plainName = regexp.MustCompile(`^[a-z]+(_[a-z]+)*$`)
+var plainName = lazyregexp.New(`^[a-z]+(_[a-z]+)*$`)
 
 func isName(name string) bool { return len(name) <= 64 && plainName.MatchString(name) }
 

@@ -74,7 +74,7 @@ func accountsAround(text []byte, c *candidate) []codec.Account {
 	before, after := string(text[max(c.Span.Start-accountReach, 0):c.Span.Start]), string(text[c.End:min(c.End+accountReach, len(text))])
 	window := before + "X" + after // so that no piece of the password is read as something else
 	var users []codec.Account
-	for _, at := range connectionWord().FindAllStringIndex(window, -1) {
+	for _, at := range connectionWord.FindAllStringIndex(window, -1) {
 		word := window[at[0]:at[1]]
 		a, password := codec.AccountIn(word)
 		switch inside := at[0] < len(before) && len(before) < at[1]; {
@@ -122,12 +122,12 @@ func accountBeside(before, after string, c *candidate) codec.Account {
 		return codec.Account{}
 	}
 	forClients := clientVariable.MatchString(head)
-	settings := accountFlag().FindAllStringSubmatch(line, -1)
+	settings := accountFlag.FindAllStringSubmatch(line, -1)
 	if key != nil {
 		if settings == nil && !strings.ContainsFunc(tail, unicode.IsLetter) { // it applies to the commands after it
-			settings = accountFlag().FindAllStringSubmatch(after, -1)
+			settings = accountFlag.FindAllStringSubmatch(after, -1)
 		}
-		named := accountSetting().FindAllStringSubmatch(before+"X"+after, -1)
+		named := accountSetting.FindAllStringSubmatch(before+"X"+after, -1)
 		settings = append(settings, slices.DeleteFunc(named, func(m []string) bool {
 			return !strings.EqualFold(m[1], key[1]) && (m[1] != "" || !forClients) // as in psql "host=db"
 		})...)

@@ -55,29 +55,33 @@ import (
 )
 
 // engines are the kinds of mounts. A new engine is a folder and a line here.
-var engines = []engine.Engine{
-	kv.Engine(),
-	kv1.Engine(),
-	aws.Engine(),
-	database.Engine(),
-	ldap.Engine(),
-	acme.Extend(pki.Engine()),
-	ssh.Engine(),
-	totp.Engine(),
-	transit.Engine(),
-}
+var engines = sync.OnceValue(func() []engine.Engine {
+	return []engine.Engine{
+		kv.Engine(),
+		kv1.Engine(),
+		aws.Engine(),
+		database.Engine(),
+		ldap.Engine(),
+		acme.Extend(pki.Engine()),
+		ssh.Engine(),
+		totp.Engine(),
+		transit.Engine(),
+	}
+})
 
 // methods are the kinds of auth methods. A new one is a folder and a line here.
-var methods = []engine.Engine{
-	approle.Engine(),
-	awsauth.Engine(),
-	cert.Engine(),
-	jwt.Engine(),
-	jwt.OIDC(),
-	kubernetes.Engine(),
-	ldapauth.Engine(),
-	userpass.Engine(),
-}
+var methods = sync.OnceValue(func() []engine.Engine {
+	return []engine.Engine{
+		approle.Engine(),
+		awsauth.Engine(),
+		cert.Engine(),
+		jwt.Engine(),
+		jwt.OIDC(),
+		kubernetes.Engine(),
+		ldapauth.Engine(),
+		userpass.Engine(),
+	}
+})
 
 // node is a member of a cluster with all its parts.
 type node struct {
@@ -157,7 +161,7 @@ func newNode(cfg *Config, id *identity, metrics prometheus.Gatherer, logger *slo
 	server := member.ServerID(id.ID, id.Incarnation)
 	n.core = core.New(core.Config{
 		ID: id.ID, Incarnation: id.Incarnation, APIAddress: cfg.reach(cfg.Listen.API), Version: Version,
-		FSM: n.state, Audit: n.audit, Engines: engines, Methods: methods, Peers: n.peers, Logger: logger, CertificateTTL: cfg.certificateTTL,
+		FSM: n.state, Audit: n.audit, Engines: engines(), Methods: methods(), Peers: n.peers, Logger: logger, CertificateTTL: cfg.certificateTTL,
 		Checkpoints: checkpoints, Sinks: cfg.sinks, Seals: cfg.sealsConfig(), ReviewPod: cfg.Kubernetes.review(), Expirations: n.expirations,
 		Features: features.Config{TokenFiles: cfg.syncTokenFiles(), AuditRetention: cfg.audit.retention}.Build,
 		Network:  &outbound.Network{Proxy: cfg.outboundProxy},

@@ -20,10 +20,10 @@ import (
 // allMounts returns core's mounts, and each secrets engine and auth method at its usual path.
 func allMounts() map[string]*engine.Engine {
 	all := maps.Collect(core.New(core.Config{Features: features.Config{}.Build}).BuiltIn())
-	for _, e := range engines {
+	for _, e := range engines() {
 		all[cmp.Or(map[string]string{"kv": "secret"}[e.Type], e.Type)] = &e
 	}
-	for _, e := range methods {
+	for _, e := range methods() {
 		if e.Type != "oidc" { // another name of jwt
 			all["auth/"+e.Type] = &e
 		}

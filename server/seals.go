@@ -6,13 +6,13 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
 
 	"github.com/conclave-secrets/conclave/core/operate/seals"
 	"github.com/conclave-secrets/conclave/internal/cloud"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/seal"
 	"github.com/conclave-secrets/conclave/seal/awskms"
 	"github.com/conclave-secrets/conclave/seal/azurekeyvault"
@@ -171,7 +171,7 @@ func (b *Seal) tls() cloud.TLSFiles {
 var (
 	sealPaths = strings.Fields("path token_file tls_ca_cert tls_client_cert tls_client_key credentials_file client_secret_file command lib pin_file helper")
 	sealURLs  = strings.Fields("address endpoint vault_url authority_url")
-	awsRegion = regexp.MustCompile(`^[a-z0-9-]*$`)
+	awsRegion = lazyregexp.New(`^[a-z0-9-]*$`)
 )
 
 // settings returns the settings of a block that are set. A list stands for its first element.

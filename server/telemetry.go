@@ -138,7 +138,7 @@ func (m *metrics) Collect(out chan<- prometheus.Metric) {
 	if n.cluster.IsLeader() {
 		n.collectMembers(gauge)
 	}
-	for _, e := range engines {
+	for _, e := range engines() {
 		if e.Failing != nil {
 			gauge(failingMetric, float64(e.Failing()), e.Type)
 		}

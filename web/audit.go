@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,6 +11,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/span"
 	"github.com/conclave-secrets/conclave/web/internal/view"
 )
@@ -50,7 +50,7 @@ func (r *request) searchAudit(in fields) (*conclavev1.AuditSearchResponse, error
 }
 
 // routineReads are the lists and reports that pages load without being asked. None returns a value.
-var routineReads = regexp.MustCompile(`^sys/(search|alarms|members|findings|copies|teams|variables(/[^/]+/[^/]+)?|breakglass/orders|` +
+var routineReads = lazyregexp.New(`^sys/(search|alarms|members|findings|copies|teams|variables(/[^/]+/[^/]+)?|breakglass/orders|` +
 	`(audit-search|rotation/impact|readers)(/.*)?)$`)
 
 // isRoutine reports whether the Audit page hides a record. A search for a path hides none.

@@ -3,18 +3,18 @@ package web
 import (
 	"encoding/json"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	jsonobject "github.com/conclave-secrets/conclave/internal/object"
 	"github.com/conclave-secrets/conclave/web/internal/view"
 )
 
 // parameter matches a part of a route's template that the person fills in.
-var parameter = regexp.MustCompile(`\{(\w+)\}`)
+var parameter = lazyregexp.New(`\{(\w+)\}`)
 
 // The names of form fields have prefixes, because an input field can be named like a parameter.
 const parameterPrefix, inputPrefix, bodyField = "at_", "in_", "body"

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -17,6 +16,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/web/internal/view"
 )
 
@@ -45,7 +45,7 @@ type request struct {
 }
 
 // The base of the namespace team/api is /ui/@team.api/.
-var namespaced = regexp.MustCompile(`^@([\w.-]+)/`)
+var namespaced = lazyregexp.New(`^@([\w.-]+)/`)
 
 func baseOf(namespace string) string {
 	if namespace == "" {
@@ -137,7 +137,7 @@ func (r *request) paged(t *view.Table, nextAfter string) *view.Table {
 	return t
 }
 
-var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
+var plainWord = lazyregexp.New(`^[\w@%+=:,./-]+$`)
 
 // command returns a CLI command for this namespace, with its arguments quoted for a shell.
 func (r *request) command(format string, args ...string) string {

@@ -2,12 +2,12 @@ package web
 
 import (
 	"cmp"
-	"regexp"
 	"slices"
 	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/web/internal/view"
 )
 
@@ -110,7 +110,7 @@ func (r *request) envCommand(e environment, format string, args ...string) strin
 	return r.command("env "+format+" --app %s --env %s", append(args, e.service.id(), e.Name)...)
 }
 
-var serviceID = regexp.MustCompile(`^[^/]+/[^/]+$`)
+var serviceID = lazyregexp.New(`^[^/]+/[^/]+$`)
 
 // withService loads the service that the URL names.
 func withService(handle func(*request, service) (*view.Page, error)) handler {

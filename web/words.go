@@ -1,13 +1,13 @@
 package web
 
 import (
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/dustin/go-humanize"
 
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/span"
 	"github.com/conclave-secrets/conclave/web/internal/view"
 )
@@ -23,7 +23,7 @@ func plural[N integer](n N, noun string) string {
 	return number(n) + " " + noun
 }
 
-var firstWord = regexp.MustCompile(`^[a-z]+([ :,]|$)`)
+var firstWord = lazyregexp.New(`^[a-z]+([ :,]|$)`)
 
 // capitalize leaves a text alone if it starts with a path or an identifier.
 func capitalize(text string) string {

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"regexp"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/audit"
@@ -26,7 +25,7 @@ var (
 	indexName = lazyregexp.New(`^[a-z0-9][a-z0-9._+-]{0,254}$`)
 	errIndex  = invalid("the index must have lowercase letters, digits, dots, hyphens and underscores, and start with a letter or digit")
 	// errorType is the part of an item's error that has nothing of the event.
-	errorType = regexp.MustCompile(`^[a-z_]{1,64}$`)
+	errorType = lazyregexp.New(`^[a-z_]{1,64}$`)
 )
 
 // IndexTemplate returns the composable index template for the indices that begin with a name.

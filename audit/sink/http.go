@@ -10,10 +10,11 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 const (
@@ -28,7 +29,7 @@ type endpoint struct {
 	transport *http.Transport
 }
 
-var headerName = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9-]{0,63}$`)
+var headerName = lazyregexp.New(`^[A-Za-z][A-Za-z0-9-]{0,63}$`)
 
 // endpoint checks the URL and the credentials. Scheme precedes a token in the Authorization header.
 func (s *Sink) endpoint(scope Scope, scheme, contentType string) (*endpoint, error) {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/audit/format"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 const (
@@ -26,7 +26,7 @@ const (
 var facilities = strings.Fields("kern user mail daemon auth syslog lpr news uucp cron authpriv ftp ntp audit alert clock " +
 	"local0 local1 local2 local3 local4 local5 local6 local7")
 
-var appName = regexp.MustCompile(`^[A-Za-z0-9._-]{1,32}$`)
+var appName = lazyregexp.New(`^[A-Za-z0-9._-]{1,32}$`)
 
 type syslog struct {
 	facility  int

@@ -11,7 +11,6 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
-	"regexp"
 
 	"google.golang.org/protobuf/proto"
 
@@ -21,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/engine/schema"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // Engine returns the method.
@@ -101,7 +101,7 @@ func newID(ctx context.Context, call *engine.Call, what string) (string, error) 
 	})
 }
 
-var random = regexp.MustCompile(`^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`)
+var random = lazyregexp.New(`^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`)
 
 // account counts failures with secret ids that somebody chose. Nobody guesses a random one, and to
 // lock the role out for it would let everyone who knows the role's id, which is no secret, keep the

@@ -2,12 +2,12 @@ package userpass
 
 import (
 	"context"
-	"regexp"
 
 	"golang.org/x/crypto/bcrypt"
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // A password can be given as a bcrypt hash that was made elsewhere. The first login replaces that
@@ -16,7 +16,7 @@ import (
 // maxCost takes about a second of a core, which anybody can ask for who knows the name.
 const maxCost = 14
 
-var bcryptForm = regexp.MustCompile(`^\$2[aby]\$\d\d\$[./A-Za-z0-9]{53}$`)
+var bcryptForm = lazyregexp.New(`^\$2[aby]\$\d\d\$[./A-Za-z0-9]{53}$`)
 
 func checkBcrypt(hash string) error {
 	cost, err := bcrypt.Cost([]byte(hash))

@@ -10,7 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"html/template"
-	"regexp"
+	"sync"
 
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
@@ -18,18 +18,21 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
 //go:embed page.html
 var pageText string
 
-var page = template.Must(template.New("page").Funcs(template.FuncMap{
-	"when": func(layout string, t *timestamppb.Timestamp) string { return t.AsTime().Format(layout) },
-}).Parse(pageText))
+var page = sync.OnceValue(func() *template.Template {
+	return template.Must(template.New("page").Funcs(template.FuncMap{
+		"when": func(layout string, t *timestamppb.Timestamp) string { return t.AsTime().Format(layout) },
+	}).Parse(pageText))
+})
 
 // embedded finds the signed report in its page.
-var embedded = regexp.MustCompile(`<meta name="conclave-report" content="([\w-]+)">`)
+var embedded = lazyregexp.New(`<meta name="conclave-report" content="([\w-]+)">`)
 
 // JSON writes a report for programs.
 func JSON(r *conclavev1.SignedDrillReport) ([]byte, error) {
@@ -48,7 +51,7 @@ func HTML(r *conclavev1.SignedDrillReport) ([]byte, error) {
 		return nil, err
 	}
 	var b bytes.Buffer
-	err = page.Execute(&b, struct {
+	err = page().Execute(&b, struct {
 		*conclavev1.DrillReport
 		Signed, Authority string
 	}{r.Report, base64.RawURLEncoding.EncodeToString(signed), fmt.Sprintf("%x", sha256.Sum256(r.Authority))})

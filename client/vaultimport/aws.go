@@ -95,7 +95,7 @@ func (i *importer) awsConnection(ctx context.Context, e *engine.Engine, mount, w
 // awsMethod copies the settings of an AWS auth method. It says why the method would know other
 // callers by the source's aliases, or returns "".
 func (i *importer) awsMethod(ctx context.Context, at string) (reason string, err error) {
-	e := methodKinds["aws"].engine
+	e := methodKinds()["aws"].engine
 	var ours object
 	theirs, err := i.settings(ctx, at+"/config/client")
 	if err == nil {

@@ -55,7 +55,7 @@ func (i *importer) otherCallers(ctx context.Context, at string, m, there *method
 	case "token", "ns_token":
 		return i.otherRole(ctx, at+"/roles", "allowed_entity_aliases", "set the field to match a source role, or delete the role")
 	}
-	e := methodKinds[m.Type].engine
+	e := methodKinds()[m.Type].engine
 	ours, err := i.have(ctx, at+"/config")
 	if err != nil {
 		return "", err

@@ -170,7 +170,7 @@ func (i *importer) ownAliases(path string, theirs *entity) (surplus []alias, dou
 			accessor = there.Accessor // the method has other settings, and may let the same people in
 			stranger = a.Path + " is not imported, and the same name may identify somebody else here: fix what is reported for that auth method and run the import again"
 		}
-		kind, possible := methodKinds[a.Type]
+		kind, possible := methodKinds()[a.Type]
 		_, unnamed := engine.UserName(a.Name)
 		switch {
 		case kind.engine.UserNames && unnamed != nil: // nobody can log in by this name here

@@ -31,7 +31,7 @@ func dropIgnored(fields object, config proto.Message) {
 // ldapMethod copies the configuration last. It lets everybody in the directory log in, so the
 // policies of all groups and users, which could deny something, must be there by then.
 func (i *importer) ldapMethod(ctx context.Context, at string, m *method) error {
-	path, e := at+"/config", methodKinds[m.Type].engine
+	path, e := at+"/config", methodKinds()[m.Type].engine
 	fields, err := i.settings(ctx, path)
 	if err != nil {
 		return err

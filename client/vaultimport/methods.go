@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -33,16 +34,18 @@ type methodKind struct {
 	roles string
 }
 
-var methodKinds = map[string]methodKind{
-	"approle":    {approle.Engine(), false, "role"},
-	"aws":        {aws.Engine(), false, "role"},
-	"cert":       {cert.Engine(), true, "certs"},
-	"jwt":        {jwt.Engine(), true, "role"},
-	"kubernetes": {kubernetes.Engine(), true, "role"},
-	"ldap":       {ldap.Engine(), true, ""},
-	"oidc":       {jwt.OIDC(), true, "role"},
-	"userpass":   {userpass.Engine(), false, "users"},
-}
+var methodKinds = sync.OnceValue(func() map[string]methodKind {
+	return map[string]methodKind{
+		"approle":    {approle.Engine(), false, "role"},
+		"aws":        {aws.Engine(), false, "role"},
+		"cert":       {cert.Engine(), true, "certs"},
+		"jwt":        {jwt.Engine(), true, "role"},
+		"kubernetes": {kubernetes.Engine(), true, "role"},
+		"ldap":       {ldap.Engine(), true, ""},
+		"oidc":       {jwt.OIDC(), true, "role"},
+		"userpass":   {userpass.Engine(), false, "users"},
+	}
+})
 
 // method is one of sys/auth.
 type method struct {
@@ -116,7 +119,7 @@ func (i *importer) ourMethods(ctx context.Context) error {
 
 func (i *importer) authMethod(ctx context.Context, at string, m *method, ours map[string]*method) error {
 	there := ours[strings.TrimPrefix(at, "auth/")+"/"]
-	_, known := methodKinds[m.Type]
+	_, known := methodKinds()[m.Type]
 	switch {
 	case m.Type == "token" || m.Type == "ns_token": // every server has it
 	case !known:

@@ -119,7 +119,7 @@ func (i *importer) enforcement(ctx context.Context, path string, methods map[str
 	e := &enforcement{
 		Methods: translate(theirs.Methods, methods), Accessors: translate(theirs.Accessors, i.accessors),
 		Entities: translate(theirs.Entities, i.entities), Groups: translate(theirs.Groups, i.groupIDs),
-		Types: slices.DeleteFunc(slices.Clone(theirs.Types), func(name string) bool { return methodKinds[name].engine.Type == "" }),
+		Types: slices.DeleteFunc(slices.Clone(theirs.Types), func(name string) bool { return methodKinds()[name].engine.Type == "" }),
 	}
 	enforced := false
 	switch {

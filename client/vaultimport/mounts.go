@@ -93,8 +93,8 @@ func foldersOf(at string, m mount) []string {
 	switch isMethod := strings.HasPrefix(at, "auth/"); {
 	case isMethod && m.Type == "ldap":
 		return []string{"groups/", "users/"}
-	case isMethod && methodKinds[m.Type].roles != "":
-		return []string{methodKinds[m.Type].roles + "/"}
+	case isMethod && methodKinds()[m.Type].roles != "":
+		return []string{methodKinds()[m.Type].roles + "/"}
 	case m.Type == "kv" && m.version() == "2":
 		return []string{"metadata/"}
 	}

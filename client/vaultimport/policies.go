@@ -90,7 +90,7 @@ func (i *importer) policy(ctx context.Context, path string, read func(text strin
 		return nil
 	case found && !it.equal && name == "default" && isUsualDefault(text):
 		return nil
-	case isACL && literalID().MatchString(text):
+	case isACL && literalID.MatchString(text):
 		return i.policyWithIDs(ctx, path, text, ours.Policy, found)
 	}
 	_, err = i.storePolicy(ctx, it, text, ours.Policy)

@@ -4,12 +4,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"regexp"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/conclave-secrets/conclave/core/policy"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // idPattern matches the IDs of Vault and of Conclave.
@@ -18,8 +17,8 @@ const idPattern = `([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|[0-9a-f]{24}\b)`
 var (
 	// literalID matches an ID in an identity path or as a parameter's value. Other paths, such as
 	// those of secrets, keep the source's IDs.
-	literalID  = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`(identity/[a-z/+-]*|")` + idPattern) })
-	issuerPath = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^(.+/)(?:issuer|key)/` + idPattern) })
+	literalID  = lazyregexp.New(`(identity/[a-z/+-]*|")` + idPattern)
+	issuerPath = lazyregexp.New(`^(.+/)(?:issuer|key)/` + idPattern)
 )
 
 func (i *importer) whenIDsAreKnown(step func(context.Context) error) {
@@ -35,7 +34,7 @@ func (i *importer) policyIDs(ctx context.Context) error {
 // checkIDs handles the IDs in a policy that cannot be translated.
 func (i *importer) checkIDs(ctx context.Context, path string, p *policy.Policy) error {
 	for _, r := range p.Rules {
-		named := issuerPath().FindStringSubmatch(r.Path)
+		named := issuerPath.FindStringSubmatch(r.Path)
 		if named == nil || i.Snapshot != nil || i.theirMounts[named[1]].Type != "pki" {
 			continue
 		}
@@ -71,7 +70,7 @@ func anyChanged(ids map[string]string) bool {
 // policyWithIDs writes a policy before the identities that it restricts, and corrects its IDs when
 // those are known.
 func (i *importer) policyWithIDs(ctx context.Context, path, theirs, ours string, found bool) error {
-	masked := func(text string) string { return strings.TrimSpace(literalID().ReplaceAllString(text, "$1")) }
+	masked := func(text string) string { return strings.TrimSpace(literalID.ReplaceAllString(text, "$1")) }
 	written := !found || masked(ours) != masked(theirs)
 	if written {
 		if became, err := i.storePolicy(ctx, i.policyItem(path, theirs, ours, found), theirs, ours); became == behind || err != nil {
@@ -106,7 +105,7 @@ func (i *importer) withOurIDs(ctx context.Context, path, text string) (string, e
 		return "", err
 	}
 	var pairs []string
-	for _, match := range literalID().FindAllStringSubmatch(text, -1) {
+	for _, match := range literalID.FindAllStringSubmatch(text, -1) {
 		id := match[2]
 		ours := cmp.Or(i.entities[id], i.groupIDs[id], i.mfaMethods[id])
 		if alias, ok := i.aliasIDs.Load(id); ok {

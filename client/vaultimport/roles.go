@@ -27,7 +27,7 @@ func (i *importer) roles(ctx context.Context) error {
 }
 
 func (i *importer) rolesOf(ctx context.Context, at string, m *method) error {
-	kind := methodKinds[m.Type]
+	kind := methodKinds()[m.Type]
 	if m.Type == "token" || m.Type == "ns_token" {
 		kind.roles, m.factor = "roles", false // who makes a token has logged in before
 	}

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 
 	"golang.org/x/sync/errgroup"
 
@@ -48,8 +49,8 @@ func (m mount) version() string {
 
 // The two versions of the engine.
 var (
-	versioned = kv.Engine()
-	simple    = kv1.Engine()
+	versioned = sync.OnceValue(func() *engine.Engine { return new(kv.Engine()) })
+	simple    = sync.OnceValue(func() *engine.Engine { return new(kv1.Engine()) })
 )
 
 // engines copies the secrets of the mounts that are asked for.
@@ -200,7 +201,7 @@ func (i *importer) object(ctx context.Context, mount, name string) error {
 		return err
 	}
 	if err == nil {
-		err = refusal(ctx, &simple, engine.Options{}, name, theirs)
+		err = refusal(ctx, simple(), engine.Options{}, name, theirs)
 	}
 	if err != nil {
 		i.rejected(path, err)

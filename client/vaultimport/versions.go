@@ -48,7 +48,7 @@ func (k *keeping) after() time.Duration {
 func (m *versionedMount) configure(ctx context.Context) error {
 	path := m.mount + "/config"
 	var theirs, ours keeping
-	t := thing{kind: "settings", path: path, of: &versioned, within: "config"}
+	t := thing{kind: "settings", path: path, of: versioned(), within: "config"}
 	data, err := m.from.read(ctx, path, "")
 	if m.forbidden(path, err) {
 		return nil
@@ -177,7 +177,7 @@ func (m *versionedMount) writeMetadata(ctx context.Context, name string, theirs 
 		"custom_metadata": orEmpty(theirs.Custom), "max_versions": theirs.MaxVersions, "cas_required": theirs.CASRequired,
 		"delete_version_after": theirs.after().String(),
 	})
-	if err := refusal(ctx, &versioned, m.options, "metadata/"+name, input); err != nil {
+	if err := refusal(ctx, versioned(), m.options, "metadata/"+name, input); err != nil {
 		m.rejected(m.mount+"/metadata/"+name, err)
 		return false, nil
 	}
@@ -206,7 +206,7 @@ func (m *versionedMount) versions(ctx context.Context, name string, theirs *hist
 		if !isNew { // what the mount requires is asked of new secrets
 			o.RequiredMetadata = nil
 		}
-		if err := refusal(ctx, &versioned, o, "history/"+name, text); err != nil {
+		if err := refusal(ctx, versioned(), o, "history/"+name, text); err != nil {
 			m.rejected(m.mount+"/metadata/"+name, err)
 			return false, nil
 		}

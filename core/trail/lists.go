@@ -1,7 +1,6 @@
 package trail
 
 import (
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,6 +10,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/redact"
 )
 
@@ -19,7 +19,7 @@ const maxList = 1024
 
 // accessLists matches the names of the lists that say what is granted, and to whom. Other lists
 // can have free text with a password in it, as SQL statements do.
-var accessLists = regexp.MustCompile(`(^|_)(policies|allowed|bound|groups|ids|arns|auth_method)(_|$)|` +
+var accessLists = lazyregexp.New(`(^|_)(policies|allowed|bound|groups|ids|arns|auth_method)(_|$)|` +
 	`^(grants|capabilities|approvers|reviewers|signers|identities|environments|valid_principals|rotator_webhooks|selector|actions|keep|remove|versions)$`)
 
 func isAccessList(f protoreflect.FieldDescriptor) bool {

@@ -3,11 +3,15 @@
 package suite
 
 import (
+	"fmt"
+	"os/exec"
 	"regexp"
 	"strconv"
 	"testing"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/e2e/harness/load"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 // Every command pays for the package variables of the whole binary. Regular expressions with long
@@ -29,4 +33,24 @@ func TestCommandsAllocateLittleAtTheirStart(t *testing.T) {
 	if total == 0 || total > limit {
 		t.Errorf("packages allocate %d bytes before main, want at most %d; use internal/lazyregexp or sync.OnceValue\n%s", total, limit, trace)
 	}
+}
+
+func TestCostOfACommandsStart(t *testing.T) {
+	testsize.FullOnly(t, "it is a measurement")
+	const release, warmup, turns = "5b0ef9c", 10, 301
+	binaries := []string{harness.Binary(t, harness.Build{}), harness.Binary(t, harness.Build{Commit: release})}
+	var milliseconds [2][]float64
+	for range warmup + turns {
+		for i, binary := range binaries {
+			c := exec.CommandContext(t.Context(), binary, "version")
+			c.Env = []string{} // without GOGC and the like
+			if out, err := c.CombinedOutput(); err != nil {
+				t.Fatalf("%v\n%s", err, out)
+			}
+			milliseconds[i] = append(milliseconds[i], (c.ProcessState.UserTime()+c.ProcessState.SystemTime()).Seconds()*1000)
+		}
+	}
+	now, before := load.Median(milliseconds[0][warmup:]), load.Median(milliseconds[1][warmup:])
+	harness.Figure(t, fmt.Sprintf("user and system CPU of `conclave version` with an empty environment; both binaries in turns, medians of %d runs each after %d to warm up", turns, warmup),
+		"at most 1.5", "CPU against commit %s: %.2f (%.1f ms against %.1f ms)", release, now/before, now, before)
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/cloud/aws"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // AWS cannot end a session, so a revocation adds an inline policy to the IAM role that denies it
@@ -44,7 +44,7 @@ type denial struct {
 	id    string
 }
 
-var denialName = regexp.MustCompile(`^conclave-revoked-(\d{1,12})-(\w+)$`)
+var denialName = lazyregexp.New(`^conclave-revoked-(\d{1,12})-(\w+)$`)
 
 func (d denial) name() string { return fmt.Sprintf("conclave-revoked-%d-%s", d.until, d.id) }
 

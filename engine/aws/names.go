@@ -3,10 +3,10 @@ package aws
 import (
 	"cmp"
 	"errors"
-	"regexp"
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine/nametemplate"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 const (
@@ -15,8 +15,8 @@ const (
 )
 
 var (
-	iamName   = regexp.MustCompile(`^[\w+=,.@-]{1,64}$`)
-	notInName = regexp.MustCompile(`[^\w+=,.@-]`)
+	iamName   = lazyregexp.New(`^[\w+=,.@-]{1,64}$`)
+	notInName = lazyregexp.New(`[^\w+=,.@-]`)
 )
 
 // newName returns the name of an IAM user or a session.

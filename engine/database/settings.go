@@ -3,7 +3,6 @@ package database
 import (
 	"crypto/tls"
 	"crypto/x509"
-	"regexp"
 	"strconv"
 	"time"
 
@@ -12,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/database/driver"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/outbound"
 )
 
@@ -73,7 +73,7 @@ func tlsOf(c *conclavev1.DatabaseConfig) (*tls.Config, error) {
 
 // written matches a URL with a password in it, and what stands in the place of one. The URL is
 // shown to everybody who may read the settings.
-var written = regexp.MustCompile(`(?i)(?:^|//)[^/@:]*:([^/@][^@]*|/[^/@][^@]*)@|password\s*=\s*'?([^&\s']+)`)
+var written = lazyregexp.New(`(?i)(?:^|//)[^/@:]*:([^/@][^@]*|/[^/@][^@]*)@|password\s*=\s*'?([^&\s']+)`)
 
 func (d *databases) check(c *conclavev1.DatabaseConfig) (*driver.Driver, error) {
 	kind := d.driverOf(c.PluginName)

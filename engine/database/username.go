@@ -1,7 +1,6 @@
 package database
 
 import (
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -11,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/database/statement"
 	"github.com/conclave-secrets/conclave/engine/nametemplate"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // maxTemplate bounds templates of names, and maxUsername what they make.
@@ -38,7 +38,7 @@ func username(text string, of subjectOfName, most int, now time.Time) (string, e
 	return name, nil
 }
 
-var hyphens = regexp.MustCompile(`--+`)
+var hyphens = lazyregexp.New(`--+`)
 
 // username makes the name of a new account. Names of the default template can stand anywhere in a
 // statement, whatever the names of the caller and the role are.

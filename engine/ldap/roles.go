@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/base64"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -19,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/nametemplate"
 	"github.com/conclave-secrets/conclave/internal/directory"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 const (
@@ -84,7 +84,7 @@ type account struct {
 
 // special matches what could have a meaning in a DN or in LDIF. Templates have no context in which
 // a value could be escaped, so names never contain it.
-var special = regexp.MustCompile(`[^A-Za-z0-9._@-]`)
+var special = lazyregexp.New(`[^A-Za-z0-9._@-]`)
 
 func sampleAccount(r *conclavev1.LDAPRole, role, caller string, unix int64) (*account, error) {
 	return newAccount(r, values{RoleName: role, DisplayName: caller, Password: "sample"}, time.Unix(unix, 0), time.Hour)

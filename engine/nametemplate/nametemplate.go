@@ -9,7 +9,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -23,6 +22,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/crypto/password"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // MaxName limits a name, its template, and the result of each function, in bytes.
@@ -88,7 +88,7 @@ func truncate(s string, n int) string {
 }
 
 // wide matches what would have printf write more than any name has.
-var wide = regexp.MustCompile(`%[^%a-zA-Z]*(\d{4}|\*)`)
+var wide = lazyregexp.New(`%[^%a-zA-Z]*(\d{4}|\*)`)
 
 func printf(format string, values ...any) (string, error) {
 	if wide.MatchString(format) {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -21,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/order"
 )
 
@@ -32,7 +32,7 @@ const (
 	maxReport = 256 << 10
 )
 
-var canaryForm = regexp.MustCompile(`^namespace=(` + order.DrillPrefix + `[0-9a-f]{12})$`)
+var canaryForm = lazyregexp.New(`^namespace=(` + order.DrillPrefix + `[0-9a-f]{12})$`)
 
 // canaryOf returns the name of a drill's namespace and certificate. Its order needs no approvers,
 // so it may hit nothing else.

@@ -2,7 +2,6 @@ package breakglass
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -17,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/order"
 )
 
@@ -30,8 +30,8 @@ var keys = []string{
 }
 
 var (
-	serialForm   = regexp.MustCompile(`^[0-9a-f]{32}$`)
-	accessorForm = regexp.MustCompile(`^[0-9a-f]{16,64}$|^[0-9A-Za-z]{24}$`) // the second form is that of imported tokens
+	serialForm   = lazyregexp.New(`^[0-9a-f]{32}$`)
+	accessorForm = lazyregexp.New(`^[0-9a-f]{16,64}$|^[0-9A-Za-z]{24}$`) // the second form is that of imported tokens
 )
 
 func invalid(format string, args ...any) error { return fault.New(fault.Invalid, format, args...) }

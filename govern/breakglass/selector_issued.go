@@ -1,13 +1,13 @@
 package breakglass
 
 import (
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/core/iam/cutoff"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // This file resolves the terms about kinds, and about the certificates of secrets engines.
@@ -75,7 +75,7 @@ func (r *resolver) issuerByName(m *mount.Mount, inside string) string {
 	return inside
 }
 
-var issuedSerialForm = regexp.MustCompile(`^[0-9a-f]{1,40}$`)
+var issuedSerialForm = lazyregexp.New(`^[0-9a-f]{1,40}$`)
 
 func (r *resolver) serial(text string) error {
 	if r.scope.Serial = cutoff.PlainSerial(text); !issuedSerialForm.MatchString(r.scope.Serial) {

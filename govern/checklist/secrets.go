@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -12,6 +11,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/govern/effective"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/span"
 	"github.com/conclave-secrets/conclave/lifecycle/rotation"
 )
@@ -41,8 +41,8 @@ func labelCommand(x *effective.Secret, flags string) string {
 }
 
 var (
-	production    = regexp.MustCompile(`(?i)(^|[^a-z])(prod|production|prd|live)($|[^a-z])`)
-	notProduction = regexp.MustCompile(`(?i)(^|[^a-z])(non|pre)[^a-z]`)
+	production    = lazyregexp.New(`(?i)(^|[^a-z])(prod|production|prd|live)($|[^a-z])`)
+	notProduction = lazyregexp.New(`(?i)(^|[^a-z])(non|pre)[^a-z]`)
 )
 
 func isProduction(environment string) bool {

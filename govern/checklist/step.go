@@ -3,10 +3,10 @@ package checklist
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // maxMissing is how many missing things a step names.
@@ -108,7 +108,7 @@ func (s step) note(format string, args ...any) {
 	s.Notes = append(s.Notes, fmt.Sprintf(format, args...))
 }
 
-var plainWord = regexp.MustCompile(`^[\w./:@,-]+$`)
+var plainWord = lazyregexp.New(`^[\w./:@,-]+$`)
 
 // word quotes a name for a shell, because operators paste the commands.
 func word(text string) string {

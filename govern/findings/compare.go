@@ -1,7 +1,6 @@
 package findings
 
 import (
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -17,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/internal/fingerprint"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/lifecycle/rotation"
 )
 
@@ -89,7 +89,7 @@ func (s *Store) valuesOf(tx *state.Tx, now time.Time, keys chain, key string) (a
 	return all, err
 }
 
-var secretField = regexp.MustCompile(`(?i)^$|(pass|password|secret|token|key)$`)
+var secretField = lazyregexp.New(`(?i)^$|(pass|password|secret|token|key)$`)
 
 // isUnguessable excludes fields such as host names, which are long and yet known.
 func isUnguessable(p fingerprint.Part) bool {

@@ -12,7 +12,6 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"regexp"
 	"sync/atomic"
 	"time"
 
@@ -21,6 +20,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/outbound"
 	"github.com/conclave-secrets/conclave/internal/stall"
 )
@@ -111,7 +111,7 @@ func run[T any](ctx context.Context, b *Bucket, do func(context.Context) (T, err
 }
 
 // code is an error code of a store, such as AccessDenied. Nothing else that it sends is repeated.
-var code = regexp.MustCompile(`^[A-Za-z0-9]{1,64}$`)
+var code = lazyregexp.New(`^[A-Za-z0-9]{1,64}$`)
 
 func cause(err error) string {
 	if response, ok := errors.AsType[minio.ErrorResponse](err); ok && code.MatchString(response.Code) {

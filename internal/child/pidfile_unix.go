@@ -7,10 +7,11 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"regexp"
 	"strconv"
 	"strings"
 	"syscall"
+
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // SignalPIDFile sends a signal to the process whose ID is on the first line of a file. The error is
@@ -48,7 +49,7 @@ func SignalPIDFile(name string, s os.Signal) error {
 	return p.Signal(s)
 }
 
-var realUser = regexp.MustCompile(`(?m)^Uid:\s+(\d+)`)
+var realUser = lazyregexp.New(`(?m)^Uid:\s+(\d+)`)
 
 // userOf returns the user ID of a process, on systems with Linux's /proc.
 func userOf(process int64) (user string, known bool) {

@@ -8,11 +8,10 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"regexp"
 	"strings"
-	"sync"
 
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
@@ -89,9 +88,7 @@ func Rejection(service string, status int, reason string) error {
 }
 
 // encoded matches an ARN, or else what is long enough to be a 32-byte secret in base64.
-var encoded = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`\barn:aws[a-z-]*:[a-z0-9-]+:[a-z0-9-]*:(?:\d{12}|aws):[\w+=,.@/:-]+|[A-Za-z0-9+/_-]{43,}=*`)
-})
+var encoded = lazyregexp.New(`\barn:aws[a-z-]*:[a-z0-9-]+:[a-z0-9-]*:(?:\d{12}|aws):[\w+=,.@/:-]+|[A-Za-z0-9+/_-]{43,}=*`)
 
 // Excerpt shortens the message of another system to one line that is safe to log. Binary data and
 // long encoded strings are left out, because the message can echo a request.
@@ -100,7 +97,7 @@ func Excerpt(message string) string {
 	if strings.ContainsFunc(message, func(r rune) bool { return r < ' ' || r == 0x7f || r == '\ufffd' }) {
 		return "(binary data)"
 	}
-	message = encoded().ReplaceAllStringFunc(message, func(match string) string {
+	message = encoded.ReplaceAllStringFunc(message, func(match string) string {
 		if strings.HasPrefix(match, "arn:") {
 			return match
 		}

@@ -14,9 +14,10 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // Variable is a name with its value.
@@ -31,13 +32,13 @@ const (
 )
 
 var (
-	name       = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
-	assignment = regexp.MustCompile(`^[ \t]*(?:export[ \t]+)?([A-Za-z_][A-Za-z0-9_.-]*)[ \t]*=`)
-	blank      = regexp.MustCompile(`^[ \t]*(?:#.*)?(?:\n|$)`)
-	comment    = regexp.MustCompile(`[ \t]#.*`)
-	reference  = regexp.MustCompile(`^\$(?:([A-Za-z_]\w*)|\{([A-Za-z_]\w*)\})`)
+	name       = lazyregexp.New(`^[A-Za-z_][A-Za-z0-9_]*$`)
+	assignment = lazyregexp.New(`^[ \t]*(?:export[ \t]+)?([A-Za-z_][A-Za-z0-9_.-]*)[ \t]*=`)
+	blank      = lazyregexp.New(`^[ \t]*(?:#.*)?(?:\n|$)`)
+	comment    = lazyregexp.New(`[ \t]#.*`)
+	reference  = lazyregexp.New(`^\$(?:([A-Za-z_]\w*)|\{([A-Za-z_]\w*)\})`)
 	// special is what a shell would substitute in double quotes.
-	special = regexp.MustCompile(`^(\$[\w{($!?@*#-]|` + "`)")
+	special = lazyregexp.New(`^(\$[\w{($!?@*#-]|` + "`)")
 
 	errAmbiguous = errors.New("programs interpret $, `, \\ and # in this value differently; put the value in single quotes to store it literally")
 	errReference = errors.New("the value looks like a reference to a variable, and nothing is expanded by default; " +

@@ -29,7 +29,7 @@ var isFile = lazyregexp.New(`(?i)\n|^<|^\[[{"]|^(machine|default) |:(\d+|\*):|^(
 
 // withDecoded adds the values that a program would read from a text, unless parts has them.
 func withDecoded(parts []Part, field string, text []byte) []Part {
-	if !bytes.ContainsAny(text, " \t\n=:<") || !isFile().Match(text) {
+	if !bytes.ContainsAny(text, " \t\n=:<") || !isFile.Match(text) {
 		return parts
 	}
 	seen := map[string]bool{"": true}

@@ -13,9 +13,10 @@ import (
 	"crypto/x509"
 	"encoding/base64"
 	"encoding/pem"
-	"regexp"
 
 	"golang.org/x/crypto/ssh"
+
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 const label = "conclave finding v1\x00"
@@ -70,9 +71,9 @@ func normalize(value []byte) (_ []byte, isKey bool) {
 const pemStart = "-----BEGIN "
 
 var (
-	privateKey = regexp.MustCompile(`(?s)-----BEGIN ([A-Z0-9 ]*PRIVATE KEY)-----(.*?)-----END [A-Z0-9 ]*PRIVATE KEY-----`)
+	privateKey = lazyregexp.New(`(?s)-----BEGIN ([A-Z0-9 ]*PRIVATE KEY)-----(.*?)-----END [A-Z0-9 ]*PRIVATE KEY-----`)
 	// lineBreaks also matches the escapes of a key that was copied out of a string literal.
-	lineBreaks = regexp.MustCompile(`\s+|\\[rn]`)
+	lineBreaks = lazyregexp.New(`\s+|\\[rn]`)
 )
 
 // keyBytes returns the PKCS #8 encoding of a key, or its body if it is encrypted or unknown.

@@ -4,9 +4,9 @@ import (
 	"bytes"
 	"encoding/json"
 	"net/url"
-	"regexp"
 	"strings"
 
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/object"
 )
 
@@ -98,17 +98,17 @@ func join(outer, name string) string {
 }
 
 var (
-	setting = regexp.MustCompile(`^(?:export\s+)?([A-Za-z_][\w.-]*)\s*(?:=|:\s)\s*(\S.*)$`)
+	setting = lazyregexp.New(`^(?:export\s+)?([A-Za-z_][\w.-]*)\s*(?:=|:\s)\s*(\S.*)$`)
 	// inURL matches postgres://app:PASSWORD@db, inDSN app:PASSWORD@tcp(db)/orders, and inOracle
 	// app/PASSWORD@db:1521/orders.
-	inURL    = regexp.MustCompile(`^[\w+.:-]+://[^\s:@/]*:([^\s/]+)@`)
-	inDSN    = regexp.MustCompile(`^[^\s:@/]+:(.+)@(?:\w+\([^()]*\)|tcp)?/[^/]*$`)
-	inOracle = regexp.MustCompile(`^(?:jdbc:oracle:\w+:)?[^\s:@/]+/("[^"]+"|[^\s@"]+)@\S`)
+	inURL    = lazyregexp.New(`^[\w+.:-]+://[^\s:@/]*:([^\s/]+)@`)
+	inDSN    = lazyregexp.New(`^[^\s:@/]+:(.+)@(?:\w+\([^()]*\)|tcp)?/[^/]*$`)
+	inOracle = lazyregexp.New(`^(?:jdbc:oracle:\w+:)?[^\s:@/]+/("[^"]+"|[^\s@"]+)@\S`)
 	// inQuery matches ?password=PASSWORD, and inPairs Password=PASSWORD; and password='PASSWORD'.
-	inQuery = regexp.MustCompile(`(?i)[?&](?:password|pwd)=([^\s&#]+)`)
-	inPairs = regexp.MustCompile(`(?i)(?:^|[\s;,])(?:password|pwd|accountkey|sharedaccesskey)\s*=\s*("[^"]*"|'[^']*'|\{[^}]*\}|[^;]+)`)
+	inQuery = lazyregexp.New(`(?i)[?&](?:password|pwd)=([^\s&#]+)`)
+	inPairs = lazyregexp.New(`(?i)(?:^|[\s;,])(?:password|pwd|accountkey|sharedaccesskey)\s*=\s*("[^"]*"|'[^']*'|\{[^}]*\}|[^;]+)`)
 	// nextPair begins the setting after an unquoted password.
-	nextPair = regexp.MustCompile(`[\s,]\w+=`)
+	nextPair = lazyregexp.New(`[\s,]\w+=`)
 )
 
 // Password returns the password in a connection string, or nil.

@@ -5,11 +5,10 @@
 package phrase
 
 import (
-	"regexp"
 	"strings"
-	"sync"
 
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 const (
@@ -27,34 +26,35 @@ const (
 type fallback struct {
 	kind    fault.Kind
 	code    fault.Code
-	message *regexp.Regexp
+	message lazyregexp.Regexp
 }
 
-var fallbacks = sync.OnceValue(func() []fallback {
-	// A pattern matches only at the start, so that a path or name in another error cannot imitate
-	// it.
-	starts := func(pattern string) *regexp.Regexp { return regexp.MustCompile(`^(?:permission denied: )?` + pattern) }
-	return []fallback{
-		{fault.Denied, fault.ApprovalPending, starts(`the request (?P<request_id>[\w.-]+) is waiting for approval`)},
-		{fault.Denied, fault.ApprovalRequired, starts(`(?P<verb>read|write|patch|delete|list|scan) (?P<path>.+) requires approval by (?P<approvers>.+); send it as a single request`)},
-		{fault.Denied, fault.BreakGlassOrder, starts(`permission denied by the break-glass order (?P<order>[^ ;]+);`)},
-		{fault.Unauthenticated, fault.BreakGlassOrder, starts(`the token (?:is|was) revoked by the break-glass order (?P<order>[^ ;]+);`)},
-		{fault.NotFound, fault.KeyNotFound, starts(`encryption key not found`)},
-		{fault.Invalid, fault.LabelsMissing, starts(`this mount ` + LabelsMissing + `(?P<labels>[a-z, ]+)$`)},
-		{fault.Invalid, fault.LabelsMissing, starts(`secrets of this mount must have metadata that is missing here: (?P<labels>[a-z, ]+)$`)},
-		{fault.Precondition, fault.LeasesEnding, starts(`(?P<remaining>\d+)` + LeasesEnding)},
-		{fault.NotFound, fault.NoRoute, starts(`no mount takes \w+ at (?P<path>.+?)[:;] `)},
-		{fault.NotFound, fault.NoRoute, starts(`unsupported path (?P<path>.+?): `)},
-		{fault.NotFound, fault.NoRoute, starts(`no (?:auth method is enabled|secrets engine is mounted) at ".*" \(\w+ (?P<path>.+)\); `)},
-		{fault.Invalid, fault.PolicyInvalid, starts(`policy "[^"]*", line (?P<line>\d+):`)},
-		{fault.Invalid, fault.PrehashedUnsupported, starts(`keys of the type \S+ sign the whole message`)},
-	}
-})
+// starts returns a pattern that matches only at the start, so that a path or name in another error
+// cannot imitate it.
+func starts(pattern string) lazyregexp.Regexp {
+	return lazyregexp.New(`^(?:permission denied: )?` + pattern)
+}
+
+var fallbacks = []fallback{
+	{fault.Denied, fault.ApprovalPending, starts(`the request (?P<request_id>[\w.-]+) is waiting for approval`)},
+	{fault.Denied, fault.ApprovalRequired, starts(`(?P<verb>read|write|patch|delete|list|scan) (?P<path>.+) requires approval by (?P<approvers>.+); send it as a single request`)},
+	{fault.Denied, fault.BreakGlassOrder, starts(`permission denied by the break-glass order (?P<order>[^ ;]+);`)},
+	{fault.Unauthenticated, fault.BreakGlassOrder, starts(`the token (?:is|was) revoked by the break-glass order (?P<order>[^ ;]+);`)},
+	{fault.NotFound, fault.KeyNotFound, starts(`encryption key not found`)},
+	{fault.Invalid, fault.LabelsMissing, starts(`this mount ` + LabelsMissing + `(?P<labels>[a-z, ]+)$`)},
+	{fault.Invalid, fault.LabelsMissing, starts(`secrets of this mount must have metadata that is missing here: (?P<labels>[a-z, ]+)$`)},
+	{fault.Precondition, fault.LeasesEnding, starts(`(?P<remaining>\d+)` + LeasesEnding)},
+	{fault.NotFound, fault.NoRoute, starts(`no mount takes \w+ at (?P<path>.+?)[:;] `)},
+	{fault.NotFound, fault.NoRoute, starts(`unsupported path (?P<path>.+?): `)},
+	{fault.NotFound, fault.NoRoute, starts(`no (?:auth method is enabled|secrets engine is mounted) at ".*" \(\w+ (?P<path>.+)\); `)},
+	{fault.Invalid, fault.PolicyInvalid, starts(`policy "[^"]*", line (?P<line>\d+):`)},
+	{fault.Invalid, fault.PrehashedUnsupported, starts(`keys of the type \S+ sign the whole message`)},
+}
 
 // CodeOf returns the code and details that a current server would send with an error. The code is
 // empty if there is none.
 func CodeOf(kind fault.Kind, message string) (fault.Code, map[string]string) {
-	for _, f := range fallbacks() {
+	for _, f := range fallbacks {
 		if f.kind != kind {
 			continue
 		}

@@ -3,8 +3,9 @@ package redact
 import (
 	"bytes"
 	"encoding/base64"
-	"regexp"
 	"strings"
+
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 const (
@@ -18,9 +19,9 @@ const (
 
 var (
 	// Names are often converted to lowercase, and a truncated key has no footer.
-	pemKey     = regexp.MustCompile(`(?i)-----BEGIN` + pemLabel + `(?:` + pemBody + `*?-----END` + pemLabel + `|` + pemBody + `+)`)
-	encodedKey = regexp.MustCompile(`\b(?:M|LS0t|b3Bl)[A-Za-z0-9+/]{60,}(?:(?:\r?\n|(?:\\r)?\\n)[A-Za-z0-9+/]+)*=*`)
-	jwkSecret  = regexp.MustCompile(`("(?:d|p|q|dp|dq|qi|k)\\?"\s*:\s*\\?")[\w=-]{16,}`)
+	pemKey     = lazyregexp.New(`(?i)-----BEGIN` + pemLabel + `(?:` + pemBody + `*?-----END` + pemLabel + `|` + pemBody + `+)`)
+	encodedKey = lazyregexp.New(`\b(?:M|LS0t|b3Bl)[A-Za-z0-9+/]{60,}(?:(?:\r?\n|(?:\\r)?\\n)[A-Za-z0-9+/]+)*=*`)
+	jwkSecret  = lazyregexp.New(`("(?:d|p|q|dp|dq|qi|k)\\?"\s*:\s*\\?")[\w=-]{16,}`)
 	lineBreaks = strings.NewReplacer(`\r`, "", `\n`, "")
 )
 

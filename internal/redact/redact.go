@@ -5,10 +5,10 @@ package redact
 import (
 	"crypto/sha256"
 	"encoding/hex"
-	"regexp"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/internal/inject"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 const (
@@ -19,14 +19,14 @@ const (
 )
 
 var (
-	ownToken = regexp.MustCompile(`(cv[sbpa]_|cjt_|cv-enroll\.|conclave-g\d+-s\d+-)[\w-]{30,}|(whsec_)[\w+/=]{30,}|(hvs\.)[\w-]{24,}`)
+	ownToken = lazyregexp.New(`(cv[sbpa]_|cjt_|cv-enroll\.|conclave-g\d+-s\d+-)[\w-]{30,}|(whsec_)[\w+/=]{30,}|(hvs\.)[\w-]{24,}`)
 	// Cleaning a path leaves one slash after the scheme. A password with an unescaped slash is
 	// recognized unless it starts like a port.
-	userPassword = regexp.MustCompile(`(://?[^/:\s\[]*:)([^/\s]+|(?:/|\d*[^\d/\s",])[^\s"@]*)@`)
+	userPassword = lazyregexp.New(`(://?[^/:\s\[]*:)([^/\s]+|(?:/|\d*[^\d/\s",])[^\s"@]*)@`)
 	// In a policy, a match must not reach past a string, or it could hide rules.
-	quotedPassword = regexp.MustCompile(`(://?[^/:\s\[]*:)([^/\s"]+|(?:/|\d*[^\d/\s",])[^\s"@]*)@`)
-	mysqlPassword  = regexp.MustCompile(`((?:^|[\s"=])[^\s":@/]+:)([^\s"]+)@(?:tcp|unix)\(`)
-	queryPassword  = regexp.MustCompile(`(?i)([?&;](?:\w*password|pwd)=)([^&;\s"]+)`)
+	quotedPassword = lazyregexp.New(`(://?[^/:\s\[]*:)([^/\s"]+|(?:/|\d*[^\d/\s",])[^\s"@]*)@`)
+	mysqlPassword  = lazyregexp.New(`((?:^|[\s"=])[^\s":@/]+:)([^\s"]+)@(?:tcp|unix)\(`)
+	queryPassword  = lazyregexp.New(`(?i)([?&;](?:\w*password|pwd)=)([^&;\s"]+)`)
 )
 
 // Text returns the text without credentials. Redacting the result again does not change it.
@@ -96,7 +96,7 @@ func passwords(text string) string {
 	if strings.Contains(text, "capabilities") {
 		inURL = quotedPassword
 	}
-	for _, pattern := range [...]*regexp.Regexp{inURL, mysqlPassword, queryPassword} {
+	for _, pattern := range [...]lazyregexp.Regexp{inURL, mysqlPassword, queryPassword} {
 		text = pattern.ReplaceAllStringFunc(text, func(match string) string {
 			parts := pattern.FindStringSubmatch(match)
 			before, password := parts[1], parts[2]

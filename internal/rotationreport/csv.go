@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/csv"
 	"io"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -12,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // byteOrderMark tells spreadsheets that the file is in UTF-8. Excel reads it as Latin-1 otherwise.
@@ -84,7 +84,7 @@ func writeRows(w io.Writer, rows [][]string) error {
 // formula finds what a spreadsheet calculates: a cell that begins with such a character, in ASCII
 // or full width. Where a comma is for decimals, cells are split at semicolons, some at tabs, so
 // that each of these can begin one.
-var formula = regexp.MustCompile(`(^|[;\t\r\n])([\s"]*[=+\-@＝＋－＠]|[\t\r\n])`)
+var formula = lazyregexp.New(`(^|[;\t\r\n])([\s"]*[=+\-@＝＋－＠]|[\t\r\n])`)
 
 // cell puts an apostrophe before what would be a formula. Spreadsheets take it for the sign of a
 // text.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -18,7 +19,9 @@ import (
 //go:embed page.html
 var source string
 
-var page = template.Must(template.New("page").Parse(source))
+var page = sync.OnceValue(func() *template.Template {
+	return template.Must(template.New("page").Parse(source))
+})
 
 // section has the secrets whose worst note is the same, so that each secret is listed once.
 type section struct {
@@ -70,7 +73,7 @@ func HTML(w io.Writer, r *conclavev1.RotationReport, only ...string) error {
 	slices.SortFunc(data.Sections, func(a, b section) int { return heavier(a.Name, b.Name) })
 	data.Well = count(len(data.Rest))
 	data.Attention = data.Total - data.Well
-	return page.Execute(w, data)
+	return page().Execute(w, data)
 }
 
 // count is a number of secrets, written with commas.

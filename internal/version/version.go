@@ -3,10 +3,11 @@ package version
 
 import (
 	"fmt"
-	"regexp"
 	"runtime/debug"
 	"slices"
 	"strings"
+
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // Number is the version of this source tree. The script deploy/package/common.sh reads this line.
@@ -28,7 +29,7 @@ func String() string {
 	return Number
 }
 
-var pseudoVersion = regexp.MustCompile(`\d{14}-([0-9a-f]{12})`)
+var pseudoVersion = lazyregexp.New(`\d{14}-([0-9a-f]{12})`)
 
 func of(info *debug.BuildInfo) string {
 	if info.Main.Path != module { // the commit is that of a program that embeds the server

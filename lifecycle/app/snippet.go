@@ -3,6 +3,7 @@ package app
 import (
 	"embed"
 	"strings"
+	"sync"
 	"text/template"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -18,11 +19,13 @@ const firstSecret = "config"
 var snippetFiles embed.FS
 
 // The templates escape nothing, because specify admits no value that would need it.
-var snippets = template.Must(template.New("").Funcs(template.FuncMap{
-	"indent":        func(n int, text string) string { return strings.ReplaceAll(text, "\n", "\n"+strings.Repeat(" ", n)) },
-	"branchPattern": strings.NewReplacer(".", `\.`, "/", `\/`, "*", ".*").Replace,
-	"oneLine":       func(text string) string { return strings.ReplaceAll(text, "\n", `\n`) },
-}).ParseFS(snippetFiles, "snippets/*"))
+var snippets = sync.OnceValue(func() *template.Template {
+	return template.Must(template.New("").Funcs(template.FuncMap{
+		"indent":        func(n int, text string) string { return strings.ReplaceAll(text, "\n", "\n"+strings.Repeat(" ", n)) },
+		"branchPattern": strings.NewReplacer(".", `\.`, "/", `\/`, "*", ".*").Replace,
+		"oneLine":       func(text string) string { return strings.ReplaceAll(text, "\n", `\n`) },
+	}).ParseFS(snippetFiles, "snippets/*"))
+})
 
 // snippet returns the configuration that starts an app's service with its secrets.
 func snippet(v *state.View, a *conclavev1.App, roleID string) (string, error) {
@@ -41,6 +44,6 @@ func snippet(v *state.View, a *conclavev1.App, roleID string) (string, error) {
 	}
 	data.PodNamespace, data.Account, _ = strings.Cut(a.Subject, "/")
 	var text strings.Builder
-	err = snippets.ExecuteTemplate(&text, a.Identity+".tmpl", data)
+	err = snippets().ExecuteTemplate(&text, a.Identity+".tmpl", data)
 	return text.String(), err
 }

@@ -3,7 +3,6 @@ package app
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -31,7 +30,7 @@ type kind struct {
 	methods  []string
 	authPath string
 	// subject is nil if the kind has none. It admits no wildcard.
-	subject *regexp.Regexp
+	subject lazyregexp.Regexp
 	example string
 	snippet string
 	// manual is the page that describes the auth method's configuration.
@@ -43,19 +42,19 @@ const dnsLabel = `[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?`
 var kinds = map[string]kind{
 	kubernetes: {
 		methods: []string{"kubernetes", "jwt", "oidc"}, authPath: "kubernetes", snippet: "kubernetes", manual: "Kubernetes auth method",
-		subject: regexp.MustCompile(`^` + dnsLabel + `/` + dnsLabel + `(\.` + dnsLabel + `)*$`), example: "NAMESPACE/SERVICE-ACCOUNT, such as payments-prod/billing",
+		subject: lazyregexp.New(`^` + dnsLabel + `/` + dnsLabel + `(\.` + dnsLabel + `)*$`), example: "NAMESPACE/SERVICE-ACCOUNT, such as payments-prod/billing",
 	},
 	github: {
 		methods: []string{"jwt", "oidc"}, authPath: "github", snippet: "github-actions", manual: "JWT auth method",
-		subject: regexp.MustCompile(`^[\w.-]+/[\w.-]+$`), example: "the repository, such as acme/billing",
+		subject: lazyregexp.New(`^[\w.-]+/[\w.-]+$`), example: "the repository, such as acme/billing",
 	},
 	gitlab: {
 		methods: []string{"jwt", "oidc"}, authPath: "gitlab", snippet: "gitlab-ci", manual: "JWT auth method",
-		subject: regexp.MustCompile(`^[\w.-]+(/[\w.-]+)+$`), example: "the project path, such as acme/billing",
+		subject: lazyregexp.New(`^[\w.-]+(/[\w.-]+)+$`), example: "the project path, such as acme/billing",
 	},
 	spiffe: {
 		methods: []string{"cert"}, authPath: "cert", snippet: "systemd",
-		subject: regexp.MustCompile(`^spiffe://[a-z0-9._-]+(/[\w.-]+)+$`), example: "the SPIFFE ID, such as spiffe://prod.example/billing",
+		subject: lazyregexp.New(`^spiffe://[a-z0-9._-]+(/[\w.-]+)+$`), example: "the SPIFFE ID, such as spiffe://prod.example/billing",
 	},
 	appRole:     {methods: []string{"approle"}, authPath: "approle", snippet: "systemd"},
 	certificate: {snippet: "systemd"},

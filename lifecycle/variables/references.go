@@ -3,7 +3,6 @@ package variables
 import (
 	"errors"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -14,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/inject"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/object"
 	"github.com/conclave-secrets/conclave/internal/reference"
 	"github.com/conclave-secrets/conclave/lifecycle/app"
@@ -24,7 +24,7 @@ import (
 const maxTargets = 64
 
 // plainPath admits nothing with a meaning in a policy.
-var plainPath = regexp.MustCompile(`^\w[\w.@=-]*(/\w[\w.@=-]*)+$`)
+var plainPath = lazyregexp.New(`^\w[\w.@=-]*(/\w[\w.@=-]*)+$`)
 
 // naming says which variable and target an error is about.
 func naming(variable string, p *conclavev1.ReferencePart, err error) error {

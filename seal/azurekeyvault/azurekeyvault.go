@@ -7,13 +7,13 @@ import (
 	"errors"
 	"net/http"
 	"net/url"
-	"regexp"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/crypto/secret"
 	"github.com/conclave-secrets/conclave/internal/cloud"
 	"github.com/conclave-secrets/conclave/internal/cloud/azure"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/seal"
 )
 
@@ -35,7 +35,7 @@ type Seal struct {
 	Getenv func(string) string
 }
 
-var validVersion = regexp.MustCompile(`^[0-9a-zA-Z]{1,64}$`)
+var validVersion = lazyregexp.New(`^[0-9a-zA-Z]{1,64}$`)
 
 // Wrap implements seal.Wrapper.
 func (s Seal) Wrap(ctx context.Context, seed *secret.Bytes, b seal.Binding) (seal.Wrapped, error) {

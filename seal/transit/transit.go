@@ -11,7 +11,6 @@ import (
 	"net/http"
 	"net/url"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -19,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/crypto/secret"
 	"github.com/conclave-secrets/conclave/internal/cloud"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/seal"
 )
 
@@ -31,7 +31,7 @@ type Seal struct {
 	TokenFile, CertAuthPath string
 }
 
-var ciphertextVersion = regexp.MustCompile(`^[a-z]+:(v\d+):`)
+var ciphertextVersion = lazyregexp.New(`^[a-z]+:(v\d+):`)
 
 // Wrap implements seal.Wrapper.
 func (s Seal) Wrap(ctx context.Context, seed *secret.Bytes, b seal.Binding) (seal.Wrapped, error) {

@@ -84,9 +84,9 @@ var word = lazyregexp.New(`\p{Lu}?[\p{Ll}\p{Lo}]+|\p{Lu}+|\p{N}+`)
 
 // hasWordsOf matches a value if each of its words begins a word of the text, in any case.
 func hasWordsOf(text string) func(string) bool {
-	begins := beginsOneOf(append(strings.Fields(strings.ToLower(strings.Join(word().FindAllString(text, -1), " "))), strings.ToLower(text))...)
+	begins := beginsOneOf(append(strings.Fields(strings.ToLower(strings.Join(word.FindAllString(text, -1), " "))), strings.ToLower(text))...)
 	return func(value string) bool {
-		words := word().FindAllString(value, -1)
+		words := word.FindAllString(value, -1)
 		return len(words) > 0 && !slices.ContainsFunc(words, func(w string) bool { return !begins(strings.ToLower(w)) })
 	}
 }

@@ -94,7 +94,7 @@ func isChecked(name, suffix string) bool {
 func (c *call) locate(id string) (ref, error) {
 	r := c.named(id)
 	if arn := secretARN.FindStringSubmatch(id); arn != nil {
-		name := anySuffix().ReplaceAllLiteralString(arn[2], "")
+		name := anySuffix.ReplaceAllLiteralString(arn[2], "")
 		suffix := arn[2][len(name):]
 		switch r = c.named(name); {
 		case arn[1] != account:

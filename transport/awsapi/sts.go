@@ -152,7 +152,7 @@ func isForAWS(token string) bool {
 	var claims map[string]json.RawMessage
 	var audiences jwt.Audience
 	return json.Unmarshal(payload, &claims) == nil && json.Unmarshal(claims["aud"], &audiences) == nil &&
-		slices.ContainsFunc(audiences, awsAudience().MatchString)
+		slices.ContainsFunc(audiences, awsAudience.MatchString)
 }
 
 func sessionARN(role, session string) string {

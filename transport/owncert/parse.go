@@ -38,11 +38,11 @@ func parseBlocks(file []byte) (blocks []pem.Block, err error) {
 		return nil, textfile.ErrUnmarked
 	}
 	text := string(textfile.Lines(file))
-	boundaries := len(pemBoundary().FindAllStringIndex(text, -1))
+	boundaries := len(pemBoundary.FindAllStringIndex(text, -1))
 	if boundaries == 0 {
 		return parseDER(file)
 	}
-	found := pemBlock().FindAllStringSubmatch(text, -1)
+	found := pemBlock.FindAllStringSubmatch(text, -1)
 	if 2*len(found) != boundaries {
 		return nil, errors.New("a PEM block lacks an intact BEGIN or END line; copy the whole file again")
 	}

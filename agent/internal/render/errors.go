@@ -3,12 +3,13 @@ package render
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"text/template"
 	"text/template/parse"
+
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // safe is an error whose text contains no value.
@@ -18,12 +19,12 @@ func (e safe) Error() string { return string(e) }
 
 var (
 	// position matches the start of an error of text/template, which quotes only the template.
-	position = regexp.MustCompile(`(?s)^template: (.*?:\d+:\d+): executing ".*?" at <(.*?)>: (.*)$`)
+	position = lazyregexp.New(`(?s)^template: (.*?:\d+:\d+): executing ".*?" at <(.*?)>: (.*)$`)
 	// harmless matches the causes that name only types and parts of the template.
-	harmless = regexp.MustCompile(`^(map has no entry for key "[^"]*"|nil pointer evaluating .*|nil data; no entry for key .*|can't evaluate field .*|` +
+	harmless = lazyregexp.New(`^(map has no entry for key "[^"]*"|nil pointer evaluating .*|nil data; no entry for key .*|can't evaluate field .*|` +
 		`wrong type for value; .*|wrong number of args .*|invalid value; expected .*|template "[^"]*" not defined|exceeded maximum template depth.*|` +
 		`range can't iterate over|error calling \w+(: (incompatible types for comparison|index of (untyped nil|nil pointer)|index out of range))?)`)
-	undefined = regexp.MustCompile(`function "(\w+)" not defined$`)
+	undefined = lazyregexp.New(`function "(\w+)" not defined$`)
 )
 
 // withoutValues reduces an error to its position and a cause. Functions and text/template put their

@@ -21,6 +21,7 @@ import (
 	"golang.org/x/text/cases"
 	"golang.org/x/text/language"
 
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/scan/codec"
 )
 
@@ -184,7 +185,7 @@ func toJSON(indent string, escapeHTML bool) func(any) (string, error) {
 type environment []string
 
 // credential matches the variables with which the agent itself authenticates.
-var credential = regexp.MustCompile(`(?i)^(CONCLAVE|VAULT)_(TOKEN|SECRET_ID)$`)
+var credential = lazyregexp.New(`(?i)^(CONCLAVE|VAULT)_(TOKEN|SECRET_ID)$`)
 
 func (e environment) lookup(name, otherwise string) (string, error) {
 	if credential.MatchString(name) {

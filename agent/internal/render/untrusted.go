@@ -4,12 +4,13 @@ import (
 	"fmt"
 	"maps"
 	"reflect"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"text/template"
 	"text/template/parse"
+
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // An untrusted template runs in a process that serves others, so its time and memory are bounded.
@@ -108,7 +109,7 @@ func (b *budget) charge(values ...reflect.Value) {
 }
 
 // plainFormat has no widths and no indexes of arguments, which multiply the size of the result.
-var plainFormat = regexp.MustCompile(`^([^%]|%[%svqdx])*$`)
+var plainFormat = lazyregexp.New(`^([^%]|%[%svqdx])*$`)
 
 // charged returns the functions of an untrusted template, with a new budget.
 func charged() template.FuncMap {

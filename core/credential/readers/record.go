@@ -2,7 +2,6 @@ package readers
 
 import (
 	"cmp"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/iam/token"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 const (
@@ -113,7 +113,7 @@ func trim(v *state.View, r *peerv1.ReadersRecord, now time.Time) {
 type program struct{ entity, name, origin, parents, address string }
 
 // runNumber ends the display names of the runs of a job, as in deploy-1042.
-var runNumber = regexp.MustCompile(`[-_.#/ ][0-9]+$`)
+var runNumber = lazyregexp.New(`[-_.#/ ][0-9]+$`)
 
 func programOf(x *peerv1.Reader) program {
 	p := program{entity: x.Who.EntityId, name: runNumber.ReplaceAllString(x.Name, ""), address: string(x.Who.From)}

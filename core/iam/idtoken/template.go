@@ -3,13 +3,13 @@ package idtoken
 import (
 	"encoding/json"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 const (
@@ -20,9 +20,9 @@ const (
 var (
 	reservedClaims = []string{"aud", "exp", "iat", "iss", "jti", "namespace", "sub"}
 
-	placeholder = regexp.MustCompile(`\{\{([^{}]*)\}\}`)
-	offsetTime  = regexp.MustCompile(`^time\.now\.(plus|minus)\.(.+)$`)
-	aliasMap    = regexp.MustCompile(`^identity\.entity\.aliases\.([^.]+)\.(metadata|custom_metadata)$`)
+	placeholder = lazyregexp.New(`\{\{([^{}]*)\}\}`)
+	offsetTime  = lazyregexp.New(`^time\.now\.(plus|minus)\.(.+)$`)
+	aliasMap    = lazyregexp.New(`^identity\.entity\.aliases\.([^.]+)\.(metadata|custom_metadata)$`)
 )
 
 // checkTemplate accepts placeholders only as whole JSON values, so that a caller's metadata can

@@ -8,7 +8,6 @@
 package seals
 
 import (
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -22,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/seal"
 )
 
@@ -70,7 +70,7 @@ const (
 	maxSeals   = 8
 )
 
-var validName = regexp.MustCompile(`^[a-z0-9][a-z0-9_-]{0,31}$`)
+var validName = lazyregexp.New(`^[a-z0-9][a-z0-9_-]{0,31}$`)
 
 // CheckName rejects a name that a seal cannot have.
 func CheckName(name string) error {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"maps"
 	"net/http"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -17,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/schema"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // openAPI describes the routes of all mounts in which the caller has any permission.
@@ -152,8 +152,8 @@ var (
 	apiMethods = map[engine.Verb]string{
 		engine.Read: "get", engine.List: "get", engine.Scan: "get", engine.Write: "post", engine.Patch: "patch", engine.Delete: "delete",
 	}
-	separators  = regexp.MustCompile(`[^a-z0-9]+`)
-	placeholder = regexp.MustCompile(`\{(\w+)\}`)
+	separators  = lazyregexp.New(`[^a-z0-9]+`)
+	placeholder = lazyregexp.New(`\{(\w+)\}`)
 )
 
 func identifier(words ...string) string {

@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // Warning is the error of a change that is done, with something that the caller should know.
@@ -37,7 +37,7 @@ func Revoke(ctx context.Context, server Server, name string, s *Statements) erro
 	return err
 }
 
-var createsAccount = regexp.MustCompile(`(?i)\bCREATE\s+(?:OR\s+REPLACE\s+)?(?:ROLE|USER)\b`)
+var createsAccount = lazyregexp.New(`(?i)\bCREATE\s+(?:OR\s+REPLACE\s+)?(?:ROLE|USER)\b`)
 
 // WithoutAccount returns the outcome of a revocation that found no account, given the error of the
 // role's statements. If the role creates no account, its credentials are kept elsewhere, such as in

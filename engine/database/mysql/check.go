@@ -2,11 +2,11 @@ package mysql
 
 import (
 	"context"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // What the connection needs.
@@ -18,7 +18,7 @@ const (
 		"grant it CONNECTION_ADMIN (MariaDB: CONNECTION ADMIN) on *.*, or EXECUTE on mysql.rds_kill"
 )
 
-var globalGrant = regexp.MustCompile(`^GRANT (.+?) ON \*\.\* TO `)
+var globalGrant = lazyregexp.New(`^GRANT (.+?) ON \*\.\* TO `)
 
 func (s *server) Check(ctx context.Context) (problems []string, err error) {
 	grants, err := column(ctx, s.db, "SHOW GRANTS") // includes the active roles

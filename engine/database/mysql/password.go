@@ -4,7 +4,6 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -12,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/database/driver"
 	"github.com/conclave-secrets/conclave/engine/database/statement"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 const byPassword = "IDENTIFIED BY '{{password}}'"
@@ -58,7 +58,7 @@ func (s *server) SetPassword(ctx context.Context, a *driver.Account, st *driver.
 	return driver.Warning(fmt.Sprintf("The user %q also has the hosts %q, which may keep their former credentials, because %s", a.Name, left, why))
 }
 
-var afterAt = regexp.MustCompile("['\"`}\\w]@['\"`]*([\\w.:%/-]+)")
+var afterAt = lazyregexp.New("['\"`}\\w]@['\"`]*([\\w.:%/-]+)")
 
 // hostsNamed returns the hosts of the accounts in statements. An account without one means %.
 func hostsNamed(texts []string) (hosts []string) {
@@ -109,8 +109,8 @@ var passwordPlugins = []string{"mysql_native_password", "mysql_old_password", "c
 const pluginPattern = `(\w+)(?: USING '(?:[^'\\]|\\.|'')*')?`
 
 var (
-	onePlugin  = regexp.MustCompile(pluginPattern + `(?: OR |$)`)
-	allPlugins = regexp.MustCompile(` IDENTIFIED VIA (` + pluginPattern + `(?: OR ` + pluginPattern + `)*)`)
+	onePlugin  = lazyregexp.New(pluginPattern + `(?: OR |$)`)
+	allPlugins = lazyregexp.New(` IDENTIFIED VIA (` + pluginPattern + `(?: OR ` + pluginPattern + `)*)`)
 )
 
 // passwordClause returns the clause that sets the password of an account and keeps its plugins, or

@@ -5,7 +5,6 @@ import (
 	"context"
 	"database/sql"
 	"errors"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/database/driver"
 	"github.com/conclave-secrets/conclave/engine/database/statement"
 	"github.com/conclave-secrets/conclave/internal/backoff"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
@@ -84,7 +84,7 @@ func lacksAccount(_ *statement.Template, err error) bool {
 	return slices.Contains([]uint16{1133, 1141, 1147, 1269, accountThere, 1403, 1962, 3162, 3523}, number(err))
 }
 
-var dropsUser = regexp.MustCompile(`(?i)\bDROP\s+USER\b`)
+var dropsUser = lazyregexp.New(`(?i)\bDROP\s+USER\b`)
 
 // drop runs the statements of a role, if it has any. If they drop the account for one host, it is
 // dropped for all.
@@ -110,7 +110,7 @@ func (s *server) drop(ctx context.Context, name string, hosts, own []string) (er
 	return s.change(ctx, statement.Revocation, nil, perHost("DROP USER IF EXISTS '{{name}}'@%s", hosts), a, never)
 }
 
-var hostInStatement = regexp.MustCompile("\\{\\{(?:user)?name\\}\\}['\"`]*@['\"`]*([\\w.:%/-]+)")
+var hostInStatement = lazyregexp.New("\\{\\{(?:user)?name\\}\\}['\"`]*@['\"`]*([\\w.:%/-]+)")
 
 // hostsToRevoke returns the hosts of an account. If the connection may not read them, it returns
 // that error together with the hosts that the role names: the revocation then does what it can, but
@@ -130,7 +130,7 @@ func (s *server) hostsToRevoke(ctx context.Context, name string, st *driver.Stat
 }
 
 // mayDefine matches a grant that lets an account create stored code, or the grant of a role.
-var mayDefine = regexp.MustCompile("(?m)ALL PRIVILEGES|CREATE VIEW|CREATE ROUTINE|TRIGGER|EVENT|^GRANT [`']")
+var mayDefine = lazyregexp.New("(?m)ALL PRIVILEGES|CREATE VIEW|CREATE ROUTINE|TRIGGER|EVENT|^GRANT [`']")
 
 // isDefiner reports whether stored code would stop working without an account. MariaDB drops such
 // an account without an error. The search opens all table definitions there, so it is skipped for

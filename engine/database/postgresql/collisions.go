@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
-	"regexp"
 	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/conclave-secrets/conclave/internal/backoff"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
@@ -19,7 +19,7 @@ import (
 // one at a time. The advisory lock orders those of other connections, mounts and clusters, and
 // retries cover everybody else.
 
-var changesPrivileges = regexp.MustCompile(`(?i)\b(?:GRANT|REVOKE|OWNED)\b`)
+var changesPrivileges = lazyregexp.New(`(?i)\b(?:GRANT|REVOKE|OWNED)\b`)
 
 // takeTurn waits for the advisory lock, whose key is "conclave" in ASCII.
 var takeTurn = []string{"SET LOCAL lock_timeout = '2s'", "SELECT pg_advisory_xact_lock(7165066905520862821)", "SET LOCAL lock_timeout = DEFAULT"}

@@ -3,16 +3,16 @@ package postgresql
 import (
 	"cmp"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/conclave-secrets/conclave/engine/database/driver"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
-var sessionAttrs = regexp.MustCompile(`[?&\s]target_session_attrs\s*=\s*'?([a-z-]+)`)
+var sessionAttrs = lazyregexp.New(`[?&\s]target_session_attrs\s*=\s*'?([a-z-]+)`)
 
 // details lists all hosts in the URL, and the parameters that say how to choose and verify one.
 func details(s *driver.Settings) (*driver.Details, error) {

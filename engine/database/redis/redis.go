@@ -7,13 +7,13 @@ package redis
 import (
 	"context"
 	"net"
-	"regexp"
 	"strings"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/conclave-secrets/conclave/engine/database/driver"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // Driver returns the driver of Redis.
@@ -68,7 +68,7 @@ func checkStatements(s *driver.Statements) error {
 
 // rule matches what a role can say of a user: keys, channels, commands and selectors. Its password
 // and whether it is on are not for it. Quotes would break the file that ACL SAVE writes.
-var rule = regexp.MustCompile(`^([~&+-]|%[RW]{1,2}~)[^\s"'\\{}]+$|^\([^"'\\{}()\r\n]+\)$|^(allkeys|allchannels|allcommands|nocommands|resetkeys|resetchannels|sanitize-payload|skip-sanitize-payload)$`)
+var rule = lazyregexp.New(`^([~&+-]|%[RW]{1,2}~)[^\s"'\\{}]+$|^\([^"'\\{}()\r\n]+\)$|^(allkeys|allchannels|allcommands|nocommands|resetkeys|resetchannels|sanitize-payload|skip-sanitize-payload)$`)
 
 // rulesOf reads creation statements: a list of rules in JSON, or the rules themselves.
 func rulesOf(texts []string) ([]string, error) {

@@ -1,9 +1,10 @@
 package statement
 
 import (
-	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // piece is a part of a statement: text as it is, a placeholder without quotes, or quotes with
@@ -58,9 +59,9 @@ type scanner struct {
 }
 
 var (
-	placeholder = regexp.MustCompile(`^\{\{\s*[A-Za-z_.][A-Za-z0-9_. ]*\}\}`)
-	dollarQuote = regexp.MustCompile(`^\$([A-Za-z_\x{80}-\x{10ffff}][A-Za-z0-9_\x{80}-\x{10ffff}]*)?\$`)
-	word        = regexp.MustCompile(`^[A-Za-z_\x{80}-\x{10ffff}][A-Za-z0-9_$\x{80}-\x{10ffff}]*`)
+	placeholder = lazyregexp.New(`^\{\{\s*[A-Za-z_.][A-Za-z0-9_. ]*\}\}`)
+	dollarQuote = lazyregexp.New(`^\$([A-Za-z_\x{80}-\x{10ffff}][A-Za-z0-9_\x{80}-\x{10ffff}]*)?\$`)
+	word        = lazyregexp.New(`^[A-Za-z_\x{80}-\x{10ffff}][A-Za-z0-9_$\x{80}-\x{10ffff}]*`)
 )
 
 const unclosed = "unterminated quote or comment"

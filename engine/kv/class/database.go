@@ -2,11 +2,11 @@ package class
 
 import (
 	"bytes"
-	"regexp"
 	"strconv"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/cloud/content"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/object"
 )
 
@@ -21,30 +21,30 @@ const (
 
 // forms are the ways in which drivers write a connection string. Each must name a server and a
 // password.
-var forms = []*regexp.Regexp{
+var forms = []lazyregexp.Regexp{
 	// postgres://app:password@db:5432/orders, redis://:password@cache,
 	// mongodb://app:password@a:27017,b:27017/?tls=true
-	regexp.MustCompile(scheme + userInfo + `[^\s@/?#]+([/?#]\S*)?$`),
+	lazyregexp.New(scheme + userInfo + `[^\s@/?#]+([/?#]\S*)?$`),
 	// postgres://app:password@/orders?host=/cloudsql/project:region:db
-	regexp.MustCompile(scheme + userInfo + `/\S*[?&]` + socket + `\S*$`),
+	lazyregexp.New(scheme + userInfo + `/\S*[?&]` + socket + `\S*$`),
 	// postgres://db/orders?user=app&password=..., postgres:///orders?host=db&password=...
-	regexp.MustCompile(scheme + `([^\s/?#]\S*[?&]` + secret + `|/\S*[?&](` + socket + `\S*&` + secret + `|` + secret + `\S*&` + socket + `))\S*$`),
+	lazyregexp.New(scheme + `([^\s/?#]\S*[?&]` + secret + `|/\S*[?&](` + socket + `\S*&` + secret + `|` + secret + `\S*&` + socket + `))\S*$`),
 	// mssql+pyodbc:///?odbc_connect=SERVER%3Ddb%3BPWD%3D...
-	regexp.MustCompile(scheme + `/\?odbc_connect=\S*(?i:(pwd|password)%3D)\S+$`),
+	lazyregexp.New(scheme + `/\?odbc_connect=\S*(?i:(pwd|password)%3D)\S+$`),
 	// app/password@db:1521/orders, jdbc:oracle:thin:app/password@//db/orders,
 	// app/password@(DESCRIPTION=...)
-	regexp.MustCompile(`^(jdbc:oracle:\w+:)?[^\s:@/]+/("[^"\n]+"|[^\s@"/][^\s@"]*)@(\(.+\)|[^\s@]+)$`),
+	lazyregexp.New(`^(jdbc:oracle:\w+:)?[^\s:@/]+/("[^"\n]+"|[^\s@"/][^\s@"]*)@(\(.+\)|[^\s@]+)$`),
 	// cache:6380,password=...,ssl=True
-	regexp.MustCompile(`^[\w.:\[\]-]+(,.*)?, *(?i:password)=[^\s,].*$`),
+	lazyregexp.New(`^[\w.:\[\]-]+(,.*)?, *(?i:password)=[^\s,].*$`),
 	// app:password@/orders, which is on the same machine
-	regexp.MustCompile(`^[^\s:@/]+:(/?[^/\n])+/?@(tcp)?/[^/\s]*$`),
+	lazyregexp.New(`^[^\s:@/]+:(/?[^/\n])+/?@(tcp)?/[^/\s]*$`),
 	// jdbc:postgresql://db/orders?user=app&password=..., jdbc:sqlserver://db;user=app;password=...
-	regexp.MustCompile(`^jdbc:[a-z0-9:]+//[^\s/?;]+\S*[?&;](?i:password)=[^&;]+`),
+	lazyregexp.New(`^jdbc:[a-z0-9:]+//[^\s/?;]+\S*[?&;](?i:password)=[^&;]+`),
 	// app:password@tcp(db:3306)/orders
-	regexp.MustCompile(`^[^\s:@/]+:.+@[a-z0-9]+\([^()]+\)/[^/]*$`),
+	lazyregexp.New(`^[^\s:@/]+:.+@[a-z0-9]+\([^()]+\)/[^/]*$`),
 	// host=db user=app password=..., Server=db;User Id=app;Password=...
-	regexp.MustCompile(`(?is)^(.*[\s;])?(host|hostaddr|server|data source|addr|address)\s*=\s*[^\s;].*[\s;](password|pwd)\s*=\s*[^\s;]`),
-	regexp.MustCompile(`(?is)^(.*[\s;])?(password|pwd)\s*=\s*[^\s;].*[\s;](host|hostaddr|server|data source|addr|address)\s*=\s*[^\s;]`),
+	lazyregexp.New(`(?is)^(.*[\s;])?(host|hostaddr|server|data source|addr|address)\s*=\s*[^\s;].*[\s;](password|pwd)\s*=\s*[^\s;]`),
+	lazyregexp.New(`(?is)^(.*[\s;])?(password|pwd)\s*=\s*[^\s;].*[\s;](host|hostaddr|server|data source|addr|address)\s*=\s*[^\s;]`),
 }
 
 const maxConnectionString = 8 << 10

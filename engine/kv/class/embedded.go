@@ -2,16 +2,17 @@ package class
 
 import (
 	"bytes"
-	"regexp"
+
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 var (
 	// assignment is a line of a .env, INI, YAML or JSON file, or a part of a connection string.
-	assignment = regexp.MustCompile(`^\s*(?:export |- )?["']?([\w.-]{1,64})["']?\s*[=:]\s*("(?:[^"\\]|\\.)*"|'[^']*'|[^=\s]\S*)`)
+	assignment = lazyregexp.New(`^\s*(?:export |- )?["']?([\w.-]{1,64})["']?\s*[=:]\s*("(?:[^"\\]|\\.)*"|'[^']*'|[^=\s]\S*)`)
 	// notCredential is a file's path, the start of a PEM block or nested value, or an empty one.
-	notCredential = regexp.MustCompile(`^(\.{0,2}/[\w/.-]+\.\w+|-----.*|[|>{\[][-\]}]?)$`)
+	notCredential = lazyregexp.New(`^(\.{0,2}/[\w/.-]+\.\w+|-----.*|[|>{\[][-\]}]?)$`)
 	// placeholder is what a template has in place of a credential.
-	placeholder = regexp.MustCompile(`^(\{\{[ .\w]+\}\}|\$\{\w+\})$`)
+	placeholder = lazyregexp.New(`^(\{\{[ .\w]+\}\}|\$\{\w+\})$`)
 )
 
 // embeddedIn returns the credentials in a file or connection string, so that editing another part

@@ -5,9 +5,9 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"net/url"
-	"regexp"
 	"slices"
 
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/object"
 )
 
@@ -35,12 +35,12 @@ func variables(v Value) (int64, error) {
 }
 
 var (
-	credentialName = regexp.MustCompile(`(?i)(pass|password|passwd|passphrase|pwd|secret|token|key|credential|salt|dsn)s?($|[^a-z])`)
-	settingName    = regexp.MustCompile(`(?i)[_.-](algorithm|dir|env|file|header|host|key_id|length|level|mode|name|path|prefix|region|ttl|type|user|username)$`)
+	credentialName = lazyregexp.New(`(?i)(pass|password|passwd|passphrase|pwd|secret|token|key|credential|salt|dsn)s?($|[^a-z])`)
+	settingName    = lazyregexp.New(`(?i)[_.-](algorithm|dir|env|file|header|host|key_id|length|level|mode|name|path|prefix|region|ttl|type|user|username)$`)
 	// A setting is empty, a boolean, a short number, a duration, or a URL without a user or query.
-	settingValue = regexp.MustCompile(`(?i)^(|null|true|false|[0-9]{1,5}|([0-9]{1,5}(ms|[smhdwy])){1,3}|[a-z][a-z0-9+.:-]*://[^@?;\s]*)$`)
+	settingValue = lazyregexp.New(`(?i)^(|null|true|false|[0-9]{1,5}|([0-9]{1,5}(ms|[smhdwy])){1,3}|[a-z][a-z0-9+.:-]*://[^@?;\s]*)$`)
 	// Exactly one group matches, and it is the password.
-	passwordInValue = regexp.MustCompile(`(?i)://[^/@:\s]*:([^\s/?]+|[^@\s]+)@|(?:password|pwd)=(?:'([^']+)'|"([^"]+)"|([^;&\s]+))|^[^\s:@/]+:(.+)@(?:tcp|unix)\(`)
+	passwordInValue = lazyregexp.New(`(?i)://[^/@:\s]*:([^\s/?]+|[^@\s]+)@|(?:password|pwd)=(?:'([^']+)'|"([^"]+)"|([^;&\s]+))|^[^\s:@/]+:(.+)@(?:tcp|unix)\(`)
 )
 
 // Digest identifies the value of a variable. Store it only in encrypted records.

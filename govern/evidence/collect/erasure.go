@@ -3,7 +3,6 @@ package collect
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"strconv"
 	"time"
 
@@ -15,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/evidencepack"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/order"
 )
 
@@ -26,7 +26,7 @@ var erasureItem = definition{"erasure", "Erasure", (*item).erasure, []criterion{
 }}
 
 // drillNamespace matches the temporary namespaces of break-glass drills, which held only canaries.
-var drillNamespace = regexp.MustCompile(`^` + order.DrillPrefix + `[0-9a-f]{12}(-control)?$`)
+var drillNamespace = lazyregexp.New(`^` + order.DrillPrefix + `[0-9a-f]{12}(-control)?$`)
 
 // erasures checks receipts against the snapshots that still exist.
 type erasures struct {

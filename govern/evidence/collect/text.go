@@ -1,7 +1,6 @@
 package collect
 
 import (
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -10,6 +9,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/evidencepack"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/span"
 )
 
@@ -57,7 +57,7 @@ func count(n int, noun string) string {
 	return strconv.Itoa(n) + " " + noun
 }
 
-var plainWord = regexp.MustCompile(`^[\w./:@,+-]+$`)
+var plainWord = lazyregexp.New(`^[\w./:@,+-]+$`)
 
 // quote keeps a name a single word when somebody pastes a fix into a shell.
 func quote(text string) string {

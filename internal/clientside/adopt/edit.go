@@ -87,7 +87,7 @@ func (f *file) draft() (text []byte, values map[string]part) {
 
 func partsOf(text []byte, values map[string]part) (parts []part) {
 	end := 0
-	for _, at := range placeholder().FindAllIndex(text, -1) {
+	for _, at := range placeholder.FindAllIndex(text, -1) {
 		if value, ok := values[string(text[at[0]:at[1]])]; ok {
 			parts, end = append(parts, part{Text: text[end:at[0]]}, value), at[1]
 		}
@@ -111,7 +111,7 @@ func (f *file) checkPlaceholders(before *file, values map[string]part) error {
 		pieces = append(pieces, "@@"+name, random, strings.ToLower(random))
 	}
 	for _, p := range f.Parts {
-		pieces = append(pieces, placeholder().FindAllString(string(p.Text), -1)...)
+		pieces = append(pieces, placeholder.FindAllString(string(p.Text), -1)...)
 	}
 	if slices.ContainsFunc(pieces, func(piece string) bool { return f.count(piece) > before.count(piece) }) {
 		return errors.New("a placeholder is damaged; keep each one exactly as it is, or remove all of it")

@@ -66,7 +66,7 @@ func (f *file) whole() bool { return f.Parts[1].Quoting == "" }
 
 // output keeps the file's name, because some programs select a format by the link's target.
 func (f *file) output() string {
-	return fmt.Sprintf("%.6x-%s", sha256.Sum256([]byte(f.Path)), unsafeInName().ReplaceAllString(filepath.Base(f.Path), "_"))
+	return fmt.Sprintf("%.6x-%s", sha256.Sum256([]byte(f.Path)), unsafeInName.ReplaceAllString(filepath.Base(f.Path), "_"))
 }
 
 var unsafeInName = lazyregexp.New(`[^A-Za-z0-9._-]|\.$`)

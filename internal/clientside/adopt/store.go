@@ -92,7 +92,7 @@ func (h *Host) share(ctx context.Context, s *secret) error {
 var notInSlug = lazyregexp.New(`[^a-z0-9]+`)
 
 func slug(text string) string {
-	return strings.Trim(notInSlug().ReplaceAllString(strings.ToLower(text), "-"), "-")
+	return strings.Trim(notInSlug.ReplaceAllString(strings.ToLower(text), "-"), "-")
 }
 
 // enroll gives the server a certificate of the app. The token stays in memory.

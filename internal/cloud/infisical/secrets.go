@@ -5,7 +5,6 @@ import (
 	"net/http"
 	"net/url"
 	"path"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/internal/cloud"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 const (
@@ -71,8 +71,8 @@ var ErrApproval = fault.New(fault.Denied, "Infisical opened an approval request 
 var ErrHidden = fault.New(fault.Denied, "Infisical hides the value; grant the identity the permission to read secret values")
 
 var (
-	validFolder = regexp.MustCompile(`^(/|(/[0-9A-Za-z_-]+)+)$`)
-	reference   = regexp.MustCompile(`\$\{[^}]+\}`)
+	validFolder = lazyregexp.New(`^(/|(/[0-9A-Za-z_-]+)+)$`)
+	reference   = lazyregexp.New(`\$\{[^}]+\}`)
 )
 
 // CheckFolder accepts "/" and paths such as "/app/db".

@@ -9,7 +9,7 @@ import (
 
 // parseAnnounced reads text without a known grammar: notes, logs and the directives of daemons.
 func parseAnnounced(d *document) {
-	for start, end := lineCues.nextLine(d.text, 0); start < end; start, end = lineCues.nextLine(d.text, end) {
+	for start, end := lineCues().nextLine(d.text, 0); start < end; start, end = lineCues().nextLine(d.text, end) {
 		if end-start <= maxLiteral {
 			d.announced(d.trimmed(start, end))
 		}

@@ -1,6 +1,9 @@
 package credfile
 
-import "strings"
+import (
+	"strings"
+	"sync"
+)
 
 // cues finds any of some lowercase words, in either case, with one table lookup for most bytes. It
 // keeps the heuristics away from most of a text.
@@ -14,12 +17,16 @@ type cues struct {
 const secretWords = "pass,pw,psk,secret,key,token,auth,cred,salt,cookie,community,encrypt"
 
 var (
-	nameCues = newCues(secretWords)
-	lineCues = newCues(secretWords + `, -p, -a , -w , -k ,"-p,"-a",snmp,add_user,createuser,com2sec,monitor ,login=,identified,bearer ,basic `)
+	nameCues = lazyCues(secretWords)
+	lineCues = lazyCues(secretWords + `, -p, -a , -w , -k ,"-p,"-a",snmp,add_user,createuser,com2sec,monitor ,login=,identified,bearer ,basic `)
 	// codeCues covers the functions of takesPassword.
-	codeCues = newCues(secretWords + ", -p, -a ,identified,bearer ,basic,login,sign(,signin,signed,verify(,jwt,bind(,bind_s,connect,mysql,pdo(,ftp,smtp,hmac,begin(," +
+	codeCues = lazyCues(secretWords + ", -p, -a ,identified,bearer ,basic,login,sign(,signin,signed,verify(,jwt,bind(,bind_s,connect,mysql,pdo(,ftp,smtp,hmac,begin(," +
 		"chararray,user(,admin,bcrypt,fernet,sequelize,newstatic,newinstance,directoryentry,datasource")
 )
+
+func lazyCues(list string) func() *cues {
+	return sync.OnceValue(func() *cues { return newCues(list) })
+}
 
 func newCues(list string) *cues {
 	c := new(cues)
@@ -67,4 +74,4 @@ func (c *cues) nextLine(text string, from int) (start, end int) {
 }
 
 // mentionsSecret is a fast test that every name of a credential passes.
-func mentionsSecret(text string) bool { return nameCues.index(text) < len(text) }
+func mentionsSecret(text string) bool { return nameCues().index(text) < len(text) }

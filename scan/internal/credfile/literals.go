@@ -99,7 +99,7 @@ func (l *lexer) read(i, end int) int {
 // the end of the cue's line.
 func nextRegion(text string, from int) (start, lineEnd, end int) {
 	for lineEnd = from; ; {
-		start, lineEnd = codeCues.nextLine(text, lineEnd)
+		start, lineEnd = codeCues().nextLine(text, lineEnd)
 		if end = min(lineEnd+2*reach, len(text)); start == end || containsAny(text[start:end], `"`, "'", "`") {
 			return start, lineEnd, end
 		}
@@ -238,7 +238,7 @@ func (d *document) insideLiteral(f field) {
 	if name, value, ok := fallback(f); ok {
 		d.guess(name, value)
 	}
-	if len(f.value) >= minKey && containsAny(f.value, " ", "=") && lineCues.index(f.value) < len(f.value) {
+	if len(f.value) >= minKey && containsAny(f.value, " ", "=") && lineCues().index(f.value) < len(f.value) {
 		d.announced(d.trimmed(f.start, f.end))
 	}
 }

@@ -2,9 +2,10 @@ package view
 
 import (
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // Form posts to Action, or else to its own page.
@@ -96,13 +97,13 @@ func (f *Form) Refill(values url.Values) {
 	}
 }
 
-var placeholder = regexp.MustCompile(`\{(\w+)(\.\.\.)?\}`)
+var placeholder = lazyregexp.New(`\{(\w+)(\.\.\.)?\}`)
 
-var optionalFlag = regexp.MustCompile(`\{\w+\?(--\w+)\}`)
+var optionalFlag = lazyregexp.New(`\{\w+\?(--\w+)\}`)
 
-var optionalValue = regexp.MustCompile(`\{(\w+)(?:\.\.\.)?\?(--[\w-]+)=\}`)
+var optionalValue = lazyregexp.New(`\{(\w+)(?:\.\.\.)?\?(--[\w-]+)=\}`)
 
-var conditionalRest = regexp.MustCompile(`\{\w+!=\w+\}.*`)
+var conditionalRest = lazyregexp.New(`\{\w+!=\w+\}.*`)
 
 // Example is Command for a browser without scripts.
 func (f *Form) Example() string {

@@ -2,7 +2,6 @@ package access
 
 import (
 	"fmt"
-	"regexp"
 	"strings"
 	"time"
 
@@ -11,6 +10,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 type shareFlags struct {
@@ -98,7 +98,7 @@ func listShares(c *cobra.Command, cluster *client.Client, path string) error {
 	return cli.ShowMessage(c, &conclavev1.SharedSecrets{Shares: all}, t.Or(cli.Line("No shared secrets found.")))
 }
 
-var plainWord = regexp.MustCompile(`^[\w./:@-]+$`)
+var plainWord = lazyregexp.New(`^[\w./:@-]+$`)
 
 // shellWord quotes a text for a POSIX shell, if it needs that.
 func shellWord(text string) string {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -15,6 +14,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/order"
 )
 
@@ -236,7 +236,7 @@ read is rotated.`,
 	return p.flags(c)
 }
 
-var orderID = regexp.MustCompile(`^[0-9a-f]{24}$`)
+var orderID = lazyregexp.New(`^[0-9a-f]{24}$`)
 
 func breakGlassClaim() *cobra.Command {
 	claim := func(r responder, id string) error {

@@ -44,9 +44,9 @@ func coloured(text fmt.Stringer) string {
 	switch text := text.(type) {
 	case Table:
 		header, rows, _ := strings.Cut(text.String(), "\n")
-		return bold.paint(header) + "\n" + marks().ReplaceAllStringFunc(rows, yellow.paint)
+		return bold.paint(header) + "\n" + marks.ReplaceAllStringFunc(rows, yellow.paint)
 	case Facts:
-		return alarms().ReplaceAllStringFunc(text.String(), red.paint)
+		return alarms.ReplaceAllStringFunc(text.String(), red.paint)
 	case Sections:
 		return text.join(coloured)
 	}

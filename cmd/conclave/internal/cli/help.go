@@ -97,7 +97,7 @@ func FillLines(text string) (filled string) {
 			filled += l + "\n"
 			continue
 		}
-		head := lastColumn().FindString(l)
+		head := lastColumn.FindString(l)
 		filled += fill(head, strings.Fields(l[len(head):]), strings.Repeat(" ", len(head)), "")
 	}
 	return filled
@@ -121,7 +121,7 @@ func fillExamples(text string) (filled string) {
 			filled += l + "\n"
 			continue
 		}
-		filled += fill(indent, exampleWord().FindAllString(l, -1), "    ", ` \`)
+		filled += fill(indent, exampleWord.FindAllString(l, -1), "    ", ` \`)
 	}
 	return filled
 }

@@ -191,7 +191,7 @@ func (t Table) String() string {
 		fmt.Fprintln(w, strings.Join(cells, "\t"))
 	}
 	_ = w.Flush() // a strings.Builder never fails
-	return lineEnds().ReplaceAllString(b.String(), "\n")
+	return lineEnds.ReplaceAllString(b.String(), "\n")
 }
 
 // lineEnds are the spaces that empty cells leave.

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -15,6 +14,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // DatabaseCommand returns "conclave database".
@@ -132,8 +132,8 @@ func plural(kind string) string {
 }
 
 var (
-	secretValue = regexp.MustCompile(`^(password|private_key|tls_certificate_key)=(-.|[^-@])`)
-	secretInURL = regexp.MustCompile(`^connection_url=(?:[^@/]*//)?[^/@:]*:([^/@][^@]*)@`)
+	secretValue = lazyregexp.New(`^(password|private_key|tls_certificate_key)=(-.|[^-@])`)
+	secretInURL = lazyregexp.New(`^connection_url=(?:[^@/]*//)?[^/@:]*:([^/@][^@]*)@`)
 )
 
 // checkOpen refuses a secret in the command line, where others see it.

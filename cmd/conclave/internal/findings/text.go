@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -14,6 +13,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/internal/exposure/logins"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 func timeOf(t *timestamppb.Timestamp) string {
@@ -177,7 +177,7 @@ func advice(c *cobra.Command, f *conclavev1.Finding) (lines []string) {
 	return lines
 }
 
-var plainWord = regexp.MustCompile(`^[\w/][\w@%+=:,./-]*$`)
+var plainWord = lazyregexp.New(`^[\w/][\w@%+=:,./-]*$`)
 
 // quote makes a reporter's text one argument for a shell.
 func quote(text string) string {

@@ -8,7 +8,6 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -20,6 +19,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/agent"
 	"github.com/conclave-secrets/conclave/internal/child"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
@@ -116,7 +116,7 @@ func (r *configReader) path(name string) string {
 	return filepath.Join(r.dir, name)
 }
 
-var paddedMarker = regexp.MustCompile(`^<<-?[\w-]+([ \t]+)\r?\n`)
+var paddedMarker = lazyregexp.New(`^<<-?[\w-]+([ \t]+)\r?\n`)
 
 // trimHeredocMarkers removes spaces after <<EOT, which are invisible and which HCL rejects. The
 // text of strings, comments and templates has no < tokens, so it stays as it is.

@@ -3,7 +3,6 @@ package scan
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -11,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/internal/fingerprint"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/scan"
 )
 
@@ -79,11 +79,11 @@ func readKnown(c *cobra.Command, cluster *client.Client, pattern string) (known 
 }
 
 // publicField matches the fields that are stored beside a secret and occur everywhere.
-var publicField = regexp.MustCompile(`(?i)(^|[._-])(user(name)?|login|e?mail|host(name)?|server|port|url|uri|endpoint|address|domain|database|db|dbname|schema|region|bucket|` +
+var publicField = lazyregexp.New(`(?i)(^|[._-])(user(name)?|login|e?mail|host(name)?|server|port|url|uri|endpoint|address|domain|database|db|dbname|schema|region|bucket|` +
 	`name|type|id|issuer|audience|scopes?|environment|env|description|comment|notes?|ttl|public_key|cert(ificate)?|ca|chain)$`)
 
 // secretURL matches a URL that can be a credential without a password, like that of a chat webhook.
-var secretURL = regexp.MustCompile(`://[^/]+/.*[A-Za-z0-9_-]{20}`)
+var secretURL = lazyregexp.New(`://[^/]+/.*[A-Za-z0-9_-]{20}`)
 
 // knownValues returns the parts of a secret that are worth searching for.
 func knownValues(path string, value []byte) (known []scan.Known) {

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -14,6 +13,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/internal/bucket"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/outbound"
 	"github.com/conclave-secrets/conclave/internal/textfile"
 )
@@ -114,7 +114,7 @@ func (s *storeFlags) snapshots(c *cobra.Command) (*snapshots, error) {
 	return found, nil
 }
 
-var snapshotName = regexp.MustCompile(`^conclave-(\w+)-([0-9T.]+Z)-\d+\.archive$`)
+var snapshotName = lazyregexp.New(`^conclave-(\w+)-([0-9T.]+Z)-\d+\.archive$`)
 
 // parseSnapshotName reads a name of the form conclave-CLUSTER-TIME-TERM.archive.
 func parseSnapshotName(name string) (cluster string, created time.Time, ok bool) {

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -14,13 +13,14 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // hostDirectory is the StateDirectory of the unit conclave-agent@ssh, so it outlasts a reboot.
 const hostDirectory = "/var/lib/conclave-agent/ssh/trust"
 
 // plainMount matches the paths that mean the same in a policy and in HCL.
-var plainMount = regexp.MustCompile(`^\w[\w.-]*(/\w[\w.-]*)*$`)
+var plainMount = lazyregexp.New(`^\w[\w.-]*(/\w[\w.-]*)*$`)
 
 // userRole signs for the name that the caller has logged in with.
 var userRole = map[string]any{

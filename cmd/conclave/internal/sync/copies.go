@@ -3,7 +3,6 @@ package sync
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -11,6 +10,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 func copiesCommand() *cobra.Command {
@@ -54,7 +54,7 @@ func (c invocation) copies(in *conclavev1.SecretCopiesRequest) (all []*conclavev
 	return all, nil
 }
 
-var copyID = regexp.MustCompile(`^[0-9a-f]{48}$`)
+var copyID = lazyregexp.New(`^[0-9a-f]{48}$`)
 
 func forgetCommand() *cobra.Command {
 	return cli.WithYes(&cobra.Command{

@@ -6,12 +6,12 @@ import (
 	"io/fs"
 	"maps"
 	"path"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/agent"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // request is what the annotations of a pod ask for, in either dialect.
@@ -159,7 +159,7 @@ func inside(name, dir string) bool {
 	return strings.HasPrefix(name+"/", strings.TrimSuffix(dir, "/")+"/")
 }
 
-var quantity = regexp.MustCompile(`^[0-9]*\.?[0-9]+(m|[kMGT]|[KMGT]i)?$`)
+var quantity = lazyregexp.New(`^[0-9]*\.?[0-9]+(m|[kMGT]|[KMGT]i)?$`)
 
 // resource sets a request or a limit. An empty value removes it.
 func (a *annotations) resource(name string, into map[string]string, resource string) {
