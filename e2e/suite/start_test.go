@@ -14,13 +14,12 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
-// Every command pays for the package variables of the whole binary. Regular expressions with long
-// repetitions were most of them.
+// Every command pays for the package variables of the whole binary.
 func TestCommandsAllocateLittleAtTheirStart(t *testing.T) {
 	t.Parallel()
-	const limit = 7 << 20
+	const limit = 4_300_000
 	c := command(t, harness.Binary(t, harness.Build{}), "version")
-	c.Env = append(c.Env, "GODEBUG=inittrace=1")
+	c.Env = append(c.Env, "GODEBUG=inittrace=1,gctrace=1", "GOGC=")
 	trace, err := c.CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v\n%s", err, trace)
@@ -33,16 +32,22 @@ func TestCommandsAllocateLittleAtTheirStart(t *testing.T) {
 	if total == 0 || total > limit {
 		t.Errorf("packages allocate %d bytes before main, want at most %d; use internal/lazyregexp or sync.OnceValue\n%s", total, limit, trace)
 	}
+	if regexp.MustCompile(`gc 1 @`).Match(trace) {
+		t.Errorf("the command collects garbage; see cmd/conclave/internal/collector\n%s", trace)
+	}
 }
 
 func TestCostOfACommandsStart(t *testing.T) {
 	testsize.FullOnly(t, "it is a measurement")
 	const release, warmup, turns = "5b0ef9c", 10, 301
-	binaries := []string{harness.Binary(t, harness.Build{}), harness.Binary(t, harness.Build{Commit: release})}
+	commands := [2][]string{
+		{harness.Binary(t, harness.Build{}), "version"},
+		{harness.Binary(t, harness.Build{Commit: release}), "--version"}, // it has only the flag
+	}
 	var milliseconds [2][]float64
 	for range warmup + turns {
-		for i, binary := range binaries {
-			c := exec.CommandContext(t.Context(), binary, "version")
+		for i, args := range commands {
+			c := exec.CommandContext(t.Context(), args[0], args[1:]...)
 			c.Env = []string{} // without GOGC and the like
 			if out, err := c.CombinedOutput(); err != nil {
 				t.Fatalf("%v\n%s", err, out)

@@ -57,3 +57,8 @@ func TestStartupLintFindsOnlyInitializers(t *testing.T) {
 		}
 	}
 }
+
+func TestOnePackageSetsTheCollector(t *testing.T) {
+	forbid(repository(t), func(path string) bool { return !within(path, "cmd/conclave/internal/collector") },
+		`debug\.SetGCPercent`, "the first collection would undo it; use collector.SetPercent")
+}

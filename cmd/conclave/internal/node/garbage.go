@@ -12,6 +12,7 @@ import (
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
 
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/collector"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
@@ -45,7 +46,7 @@ func paceCollector(ctx context.Context) {
 		metrics.Read(live)
 		if next := collectAt(live[0].Value.Uint64()); next != percent {
 			percent = next
-			debug.SetGCPercent(percent)
+			collector.SetPercent(percent)
 		}
 		select {
 		case <-ctx.Done():

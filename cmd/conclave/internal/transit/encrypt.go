@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"runtime/debug"
 	"slices"
 	"strings"
 
@@ -15,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/client/transitfile"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/collector"
 )
 
 const (
@@ -240,7 +240,7 @@ func (t *target) convert(from, usual string, out output, done string, stream fun
 		return err
 	}
 	defer func() { _ = src.Close() }()
-	defer debug.SetGCPercent(debug.SetGCPercent(10)) // or a long stream's garbage doubles the heap
+	defer collector.SetPercent(collector.SetPercent(10)) // or a long stream's garbage doubles the heap
 	if to == "-" {
 		return stream(t.OutOrStdout(), src)
 	}
