@@ -19,7 +19,7 @@ func TestCommandsAllocateLittleAtTheirStart(t *testing.T) {
 	t.Parallel()
 	const limit = 4_300_000
 	c := command(t, harness.Binary(t, harness.Build{}), "version")
-	c.Env = append(c.Env, "GODEBUG=inittrace=1,gctrace=1", "GOGC=")
+	c.Env = append(c.Env, "GODEBUG=inittrace=1,gctrace=1", "GOGC=", "GOMAXPROCS=1") // each processor reserves heap
 	trace, err := c.CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v\n%s", err, trace)
