@@ -3,20 +3,23 @@
 package suite
 
 import (
+	"fmt"
+	"os/exec"
 	"regexp"
 	"strconv"
 	"testing"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/e2e/harness/load"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
-// Every command pays for the package variables of the whole binary. Regular expressions with long
-// repetitions were most of them.
+// Every command pays for the package variables of the whole binary.
 func TestCommandsAllocateLittleAtTheirStart(t *testing.T) {
 	t.Parallel()
-	const limit = 7 << 20
+	const limit = 4_300_000
 	c := command(t, harness.Binary(t, harness.Build{}), "version")
-	c.Env = append(c.Env, "GODEBUG=inittrace=1")
+	c.Env = append(c.Env, "GODEBUG=inittrace=1,gctrace=1", "GOGC=", "GOMAXPROCS=1") // each processor reserves heap
 	trace, err := c.CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v\n%s", err, trace)
@@ -29,4 +32,30 @@ func TestCommandsAllocateLittleAtTheirStart(t *testing.T) {
 	if total == 0 || total > limit {
 		t.Errorf("packages allocate %d bytes before main, want at most %d; use internal/lazyregexp or sync.OnceValue\n%s", total, limit, trace)
 	}
+	if regexp.MustCompile(`gc 1 @`).Match(trace) {
+		t.Errorf("the command collects garbage; see cmd/conclave/internal/collector\n%s", trace)
+	}
+}
+
+func TestCostOfACommandsStart(t *testing.T) {
+	testsize.FullOnly(t, "it is a measurement")
+	const release, warmup, turns = "5b0ef9c", 10, 301
+	commands := [2][]string{
+		{harness.Binary(t, harness.Build{}), "version"},
+		{harness.Binary(t, harness.Build{Commit: release}), "--version"}, // it has only the flag
+	}
+	var milliseconds [2][]float64
+	for range warmup + turns {
+		for i, args := range commands {
+			c := exec.CommandContext(t.Context(), args[0], args[1:]...)
+			c.Env = []string{} // without GOGC and the like
+			if out, err := c.CombinedOutput(); err != nil {
+				t.Fatalf("%v\n%s", err, out)
+			}
+			milliseconds[i] = append(milliseconds[i], (c.ProcessState.UserTime()+c.ProcessState.SystemTime()).Seconds()*1000)
+		}
+	}
+	now, before := load.Median(milliseconds[0][warmup:]), load.Median(milliseconds[1][warmup:])
+	harness.Figure(t, fmt.Sprintf("user and system CPU of `conclave version` with an empty environment; both binaries in turns, medians of %d runs each after %d to warm up", turns, warmup),
+		"at most 1.5", "CPU against commit %s: %.2f (%.1f ms against %.1f ms)", release, now/before, now, before)
 }
