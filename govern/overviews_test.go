@@ -32,14 +32,16 @@ func TestOverviewsEqualAFullScan(t *testing.T) {
 			e.Must(engine.Read, "sys/inventory", &conclavev1.InventoryRequest{Owner: "nobody", Recursive: true}) // updates the index
 		}
 		switch round % 6 {
-		case 1, 2:
+		case 0:
+			e.holdRevocations()
+		case 1:
+			e.Write("sys/revocations/accept/pki", `{"reason": "a test"}`)
+		case 2, 5:
 			e.toggleSeal()
 		case 3:
 			file = e.Snapshot()
 		case 4:
 			e.restore(file)
-		case 5:
-			e.Write("sys/revocations/accept/pki", `{"reason": "a test"}`)
 		}
 		indexEqualsRecords(e.Stage)
 		all := e.scan()
@@ -110,16 +112,21 @@ func (x scanned) namespace() string { return strings.TrimSuffix(x.In.Prefix, "/"
 func (x scanned) reported() bool    { return !x.FullyDeleted() || x.Compromised != nil }
 
 func (e *estate) scan() (all []scanned) {
+	reported := map[string]*conclavev1.RotationState{}
+	for _, s := range e.Must(engine.Read, "sys/rotation/report", &conclavev1.RotationReportRequest{Recursive: true}).(*conclavev1.RotationReport).Secrets {
+		reported[s.Path] = s
+	}
 	for _, in := range spacesOf(e.Stage) {
 		for item, err := range e.Services.Inventory.List(in.View, e.Node.Now(), inventory.Query{NoDomains: true}) {
 			if err != nil {
 				e.Fatal(err)
 			}
 			x := scanned{Listed: inventory.Listed{Item: item, In: in}}
-			why := e.In(x.namespace()).Must(engine.Read, "sys/rotation/why/"+item.Path, new(conclavev1.CallRequest))
-			x.state = why.(interface {
-				GetState() *conclavev1.RotationState
-			}).GetState()
+			if item.Deleted { // only the report describes it
+				x.state = cmp.Or(reported[x.FullPath()], &conclavev1.RotationState{Expires: inventory.Stamp(x.Expires)})
+			} else {
+				x.state = e.In(x.namespace()).Must(engine.Read, "sys/rotation/why/"+item.Path, new(conclavev1.CallRequest)).(*conclavev1.RotationWhy).State
+			}
 			x.state.Path, all = x.FullPath(), append(all, x)
 		}
 	}

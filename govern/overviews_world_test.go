@@ -3,6 +3,7 @@ package govern_test
 import (
 	"fmt"
 	"math/rand/v2"
+	"path"
 	"testing"
 	"time"
 
@@ -138,6 +139,15 @@ func (e *estate) toggleSeal() {
 	}
 }
 
+// holdRevocations has the effect of a failover that may have lost some.
+func (e *estate) holdRevocations() {
+	m, _ := e.Services.Mounts.Of(viewOf(e.Stage), "pki/certs")
+	e.CommitDirectly(func(tx *state.Tx) error {
+		tx.Delete(path.Join("core/revocations", m.Prefix))
+		return nil
+	})
+}
+
 func (e *estate) restore(file []byte) { e.MustRestore(new(snapshot.Request), file) }
 
 // caller returns one with random rules.
@@ -147,9 +157,9 @@ func (e *estate) caller() *scenario.Stage {
 		path := e.pick("secret/metadata/", "secret/metadata/", "secret/+/", "team/secret/metadata/") + e.pick("*", "a", "a*", "a/*", "a/b/", "a/k1*", "a/k50", "+", "+/a/*", "a/+")
 		rules += fmt.Sprintf("path %q { capabilities = [%s] }\n", path, capabilities)
 	}
-	rules += fmt.Sprintf("path %q { capabilities = [%q] }\n", e.pick("*", "pki/*", "ssh/*", "secret-old/a/*", "secret-old", "transit/keys/a"), e.pick("read", "list"))
+	e.Policy("mounts", fmt.Sprintf("path %q { capabilities = [%q] }\n", e.pick("*", "pki/*", "ssh/*", "secret-old/a/*", "secret-old", "transit/keys/a"), e.pick("read", "list")))
 	e.Policy("caller", rules)
-	return e.By(e.Token(&conclavev1.CreateTokenRequest{Policies: []string{"caller"}}).Token)
+	return e.By(e.Token(&conclavev1.CreateTokenRequest{Policies: []string{"caller", "mounts"}}).Token)
 }
 
 func viewOf(s *scenario.Stage) *state.View {
