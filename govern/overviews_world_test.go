@@ -118,7 +118,7 @@ func (e *estate) change() {
 	if fault.Is(err, fault.Internal) {
 		e.Fatal(a, fault.Detail(err))
 	}
-	if err == nil {
+	if err == nil || strings.Contains(err.Error(), "is marked as compromised") {
 		e.applied[a.kind]++
 		e.serials[a.kind] = append(e.serials[a.kind], out.Text("serial_number"))
 	}

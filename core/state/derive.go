@@ -73,6 +73,7 @@ func (d *Deriver) Derive(s *fsm.State) (any, error) {
 	d.endBatch()
 	d.items, d.paths, d.terms = btree.NewMap[string, *item](degree), make(map[fsm.Name]string, s.Len()), nil
 	d.homes, d.opening, d.closing, d.unheard = nil, nil, map[string]*home{}, false
+	d.opener.shared = nil
 	if wrapped, ok := s.Get(fsm.Open(OpenKeyring)); ok {
 		if err := d.turn(wrapped.Value); err != nil || d.blind {
 			return nil, err
@@ -315,7 +316,7 @@ func (d *Deriver) close(id string) {
 	delete(d.homes, id)
 	delete(d.opening, id)
 	d.lost.opening = len(d.opening) > 0
-	d.closing[id] = h
+	d.closing[id], d.opener.shared = h, nil // labels must not outlive a seal
 	for _, in := range d.inside(h) {
 		d.close(in)
 	}

@@ -18,10 +18,14 @@ type opener struct {
 // maxShared bounds the indexes that an opener remembers.
 const maxShared = 1024
 
-// share returns one copy for all equal indexes that have neither text nor times. Text must not
-// outlive a seal, and Deriver.hold modifies the index of a lease.
+// share returns one copy for all equal indexes that have neither a description nor times. Core's
+// records use the labels for unique text, and Deriver.hold modifies the index of a lease.
 func (o *opener) share(path string, x engine.Index) *engine.Index {
-	if x != (engine.Index{Class: x.Class, Version: x.Version, Gone: x.Gone}) || strings.HasPrefix(path, LeasesPrefix) {
+	common := engine.Index{Class: x.Class, Version: x.Version, Gone: x.Gone}
+	if !strings.HasPrefix(path, corePrefix) {
+		common.Owner, common.Environment, common.Sensitivity = x.Owner, x.Environment, x.Sensitivity
+	}
+	if x != common || strings.HasPrefix(path, LeasesPrefix) {
 		return new(x)
 	}
 	known := o.shared[x]

@@ -38,7 +38,7 @@ type company struct {
 }
 
 func newCompany(t *testing.T, nodes, size int) *company {
-	c := startCluster(t, harness.Options{Nodes: nodes})
+	c := startCluster(t, harness.Options{Nodes: nodes, Configure: func(n *harness.Node) { n.Configure("ui = true") }})
 	s := &system{t: t, pids: pidsOf(c), web: harness.HTTPS(t, string(c.Config().CA)), token: c.RootToken, urls: []string{c.Leader().HTTP()}}
 	s.must("POST", "sys/auth/approle", `{"type": "approle"}`)
 	s.must("POST", "sys/rotation/policies/all", `{"max_age": "90d"}`)
@@ -142,13 +142,15 @@ func TestCostOfOverviews(t *testing.T) {
 	quiet := memory(t, c.cluster)
 	harness.Figure(t, "RssAnon of the largest node", "1,500 bytes", "a quiet node holds %d bytes for each secret", quiet/c.size)
 	times := map[string][]time.Duration{"first sign-in": {c.cpu(func() { c.signIn() })}}
-	c.cluster.Run("", "read", "sys/checklist", "fresh=true")
+	checklist := func() { c.must("GET", "sys/checklist?fresh=true", "") }
+	checklist()
 	harness.Figure(t, "RssAnon of the largest node", "1.5", "memory after a sign-in and a checklist is %.2f times that of a quiet node", float64(memory(t, c.cluster))/float64(quiet))
 
 	for round := range 7 {
-		for _, command := range []string{"kv search secret --owner nobody", "inventory --owner nobody", "kv list secret --recursive", "read sys/checklist fresh=true"} {
+		for _, command := range []string{"kv search secret --owner nobody", "inventory --owner nobody", "kv list secret --recursive"} {
 			times[command] = append(times[command], c.cpu(func() { c.cluster.Run("", strings.Fields(command)...) }))
 		}
+		times["checklist"] = append(times["checklist"], c.cpu(checklist))
 		c.must("POST", "sys/rotation/policies/one", `{"path": "secret/%s", "max_age": "%dd"}`, oneSecret, 30+round)
 		for _, name := range []string{"search after a policy change", "repeated search"} {
 			times[name] = append(times[name], c.cpu(func() { c.must("GET", "sys/search?query=zzzz", "") }))
@@ -156,7 +158,7 @@ func TestCostOfOverviews(t *testing.T) {
 	}
 	for _, x := range [][3]string{
 		{"inventory --owner nobody", "kv search secret --owner nobody", "5"},
-		{"read sys/checklist fresh=true", "kv list secret --recursive", "2"},
+		{"checklist", "kv list secret --recursive", "2"},
 		{"first sign-in", "kv list secret --recursive", "2"},
 		{"search after a policy change", "repeated search", "5"},
 	} {
