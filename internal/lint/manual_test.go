@@ -72,7 +72,7 @@ func readsPage(t *testing.T, test, page string) bool {
 // Each link leads to a file and a heading that exist, and the index lists each page.
 func TestManualLinksResolve(t *testing.T) {
 	t.Parallel()
-	pages, indexed := testguide.Pages(t), map[string]bool{"docs/README.md": true}
+	pages, indexed := append(testguide.Pages(t), changelog(t)), map[string]bool{"docs/README.md": true}
 	for _, page := range pages {
 		for _, m := range link.FindAllStringSubmatch(fenced.ReplaceAllString(page.Text, ""), -1) {
 			file, anchor, _ := strings.Cut(m[1], "#")
@@ -91,6 +91,20 @@ func TestManualLinksResolve(t *testing.T) {
 	for _, page := range pages {
 		if strings.HasPrefix(page.Path, "docs/") && !indexed[page.Path] && !indexed[path.Dir(page.Path)] {
 			t.Errorf("docs/README.md does not list %s", page.Path)
+		}
+	}
+}
+
+func changelog(t *testing.T) testguide.Page {
+	return testguide.Page{Path: "CHANGELOG.md", Text: testguide.Document(t, "../CHANGELOG.md")}
+}
+
+func TestReleasesBeginWithTenHighlightsAtMost(t *testing.T) {
+	t.Parallel()
+	for _, release := range strings.Split(changelog(t).Text, "\n## ")[1:] {
+		sections := strings.Split(release, "\n### ")
+		if len(sections) < 2 || !strings.HasPrefix(sections[1], "Highlights\n") || strings.Count(sections[1], "\n- ") > 10 {
+			t.Errorf("%s must begin with at most ten highlights", strings.Fields(release)[0])
 		}
 	}
 }

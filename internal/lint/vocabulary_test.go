@@ -3,9 +3,7 @@ package lint
 import (
 	"go/ast"
 	"go/token"
-	"os"
 	"path"
-	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
@@ -33,6 +31,8 @@ var dialect = []wording{
 	avoid(`wrapped answers?`, "response wrapping"),
 	avoid(`bad days?`, "outage"),
 	avoid(`whoever`, "the caller, anyone who"),
+	avoid(`secret parts?`, "secret material"),
+	avoid(`(?:holds?|held) in full`, "have all permissions of"),
 }
 
 // nonstandard applies only to the manual. Words that also have a standard meaning, such as
@@ -89,11 +89,7 @@ func pageProblems(page testguide.Page) []string {
 
 func TestVocabularyOfTheManual(t *testing.T) {
 	t.Parallel()
-	changelog, err := os.ReadFile(filepath.Join(root(t), "CHANGELOG.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, page := range append(testguide.Pages(t), testguide.Page{Path: "CHANGELOG.md", Text: string(changelog)}) {
+	for _, page := range append(testguide.Pages(t), changelog(t)) {
 		if path.Dir(page.Path) == "docs/internals" {
 			continue
 		}
