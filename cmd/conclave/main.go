@@ -41,10 +41,10 @@ import (
 func main() { os.Exit(cli.Run(rootCommand(), os.Args[1:])) }
 
 func rootCommand() *cobra.Command {
-	root := cli.Group("conclave", "Manage secrets", versionCommand())
+	root := cli.Group("conclave", "Manage secrets", engines.SecretsCommand(), versionCommand())
 	cli.AddGroup(root, "Common commands", env.Command(), kv.Command(), run.Command(), run.AgentCommand(), ssh.Command(), access.LoginCommand(), access.LogoutCommand(), access.WhoamiCommand(), app.EnrollCommand(), operator.StatusCommand(), ui.Command(), node.DevCommand())
 	cli.AddGroup(root, cli.APIGroup, append(generic.Commands(), generic.PathHelpCommand(), generic.UnwrapCommand())...)
-	cli.AddGroup(root, "Secrets", engines.SecretsCommand(), engines.MountCommand(), engines.DatabaseCommand(), pki.Command(), transit.Command(), engines.LeaseCommand(), engines.InventoryCommand(), engines.RotationCommand(), access.ShareCommand(), kv.ImportCommand(), awsapi.Command(), sync.Command(), engines.WebhookCommand(), scan.Command(), adopt.Command(), findings.Command())
+	cli.AddGroup(root, "Secrets", engines.MountCommand(), engines.DatabaseCommand(), pki.Command(), transit.Command(), engines.LeaseCommand(), engines.InventoryCommand(), engines.RotationCommand(), access.ShareCommand(), kv.ImportCommand(), awsapi.Command(), sync.Command(), engines.WebhookCommand(), scan.Command(), adopt.Command(), findings.Command())
 	cli.AddGroup(root, "Access control", govern.AccessCommand(team.OffboardCommand()), team.Command(), app.Command(), access.AuthCommand(), access.PolicyCommand(), access.ApprovalCommand(), access.TokenCommand(), namespace.Command())
 	cli.AddGroup(root, "Operations", node.ServerCommand(), operator.Command(node.DiagnoseCommand()), govern.ChecklistCommand(), auditlog.Command(), evidence.Command(), breakglass.Command(), kubernetes.Command())
 	root.Long = `Conclave is a secrets manager that runs as a replicated, encrypted cluster.

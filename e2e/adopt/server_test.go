@@ -49,10 +49,14 @@ func contains(t *testing.T, text string, parts ...string) {
 	}
 }
 
-func start(t *testing.T) *company.Company {
+func needRoot(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root, to give files to other users")
 	}
+}
+
+func start(t *testing.T) *company.Company {
+	needRoot(t)
 	c := company.Start(t)
 	c.Alice.Run("team", "create", "web", "--admin", "lead")
 	return c

@@ -105,7 +105,7 @@ var incidents = map[string]func(s *site, follow func()){
 
 func TestRunbooks(t *testing.T) {
 	t.Parallel()
-	prepare, _, _ := strings.Cut(testguide.Scripts(document(t, "docs/govern/break-glass.md"))[0], "conclave breakglass drill")
+	prepare := testguide.Scripts(document(t, "docs/govern/break-glass.md"))[0]
 	for _, section := range strings.Split(document(t, "docs/govern/incident-response.md"), "\n## ")[1:] {
 		title, _, _ := strings.Cut(section, "\n")
 		if incidents[title] == nil {

@@ -152,7 +152,7 @@ const again = `auth disable, auth enable, auth list, breakglass accept, breakgla
 	transit create, transit decrypt, transit delete, transit disable, transit enable, transit encrypt, transit jwks, transit jwt, transit list, transit receipt,
 	transit retire, transit rewrap, transit rotate, transit show, transit sign, transit undelete, transit usage, transit verify, transit verify-receipt,
 	pki acme eab, pki acme enable,
-	path-help, secrets disable, secrets enable, secrets list, secrets tune, version,
+	mount tune, path-help, secrets disable, secrets enable, secrets list, secrets tune, version,
 	app identity add, app identity list, app identity remove,
 	agent ready, app check, app create, app list, app remove, app show, audit checkpoint, audit key, audit ship, audit sink acknowledge,
 	audit sink add, audit sink list, audit sink remove, audit sink template, audit sink test, audit tail, enroll token list, enroll token revoke,

@@ -28,13 +28,15 @@ func (c *Company) certify(u *User, run func(...string) string) {
 
 // addTeam follows docs/get-started/onboard.md and docs/access/userpass.md.
 func (c *Company) addTeam() {
+	const page = "get-started/onboard.md"
 	c.Alice.Run("auth", "enable", "userpass")
-	c.Lead = c.addPerson("lead", "violet sofa in the rain", "payments")
-	c.Developer = c.addPerson("developer", "green kettle on the roof", "payments-dev")
+	c.Lead = c.AddPerson("lead", "violet sofa in the rain", "payments", testguide.Policy(c.t, page, "payments"))
+	c.Developer = c.AddPerson("developer", "green kettle on the roof", "payments-dev", testguide.Policy(c.t, page, "payments-dev"))
 }
 
-func (c *Company) addPerson(name, password, policy string) *User {
-	c.Alice.Input(testguide.Policy(c.t, "get-started/onboard.md", policy)).Run("policy", "write", policy, "-")
+// AddPerson returns a logged-in userpass user who has a new policy.
+func (c *Company) AddPerson(name, password, policy, rules string) *User {
+	c.Alice.Input(rules).Run("policy", "write", policy, "-")
 	u := c.NewUser(name)
 	u.Password = password
 	c.Cluster.Run(u.Password, "write", "auth/userpass/users/"+name, "token_policies="+policy, "password=-")

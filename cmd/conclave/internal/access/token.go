@@ -345,7 +345,7 @@ func tokenList() *cobra.Command {
 	var most int
 	c := &cobra.Command{
 		Use: "list", Short: "List the accessors of all tokens", Args: cli.Positional(),
-		Long: `List the accessors of all tokens. Run "conclave token lookup --accessor
+		Long: `List the accessors of all tokens. Run "conclave token explain --accessor
 ACCESSOR" for the details of a token.`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			cluster, err := cli.Connect(c)

@@ -16,7 +16,7 @@ import (
 
 // MountCommand returns "conclave mount".
 func MountCommand() *cobra.Command {
-	return cli.Group("mount", "Manage secrets engine mounts by path", mountEnable(), mountDisable(), mountList(), mountLabels())
+	return cli.Group("mount", "Manage secrets engines", mountEnable(), mountDisable(), mountList(), mountTune("mount"), mountLabels())
 }
 
 type mountView struct {
@@ -32,11 +32,10 @@ func mountEnable() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "enable PATH",
 		Short: "Mount a secrets engine at a path",
-		Long: `Mount a secrets engine at a path. The default engine is versioned KV. To specify
-the engine type as the argument, as in Vault, use "conclave secrets enable".`,
+		Long:  "Mount a secrets engine at a path. The default engine is versioned KV.",
 		Example: `  conclave mount enable team
   conclave mount enable payments --require class,owner --description "Card payments"
-  conclave mount enable old --type kv-v1      # unversioned`,
+  conclave mount enable transit --type transit`,
 		Args: cli.Positional("PATH"),
 		RunE: func(c *cobra.Command, args []string) error {
 			cluster, err := cli.Connect(c)
@@ -52,7 +51,7 @@ the engine type as the argument, as in Vault, use "conclave secrets enable".`,
 			}
 			if !c.Flags().Changed("type") && slices.Contains(slices.Concat(types, moreEngineNames), m.Path) {
 				cli.Warn(c, fmt.Sprintf("%q is the mount path, and the engine is versioned kv. To enable an engine by its type, "+
-					"disable this mount and run `conclave secrets enable %[1]s`", m.Path))
+					"disable this mount and run `conclave mount enable %[1]s --type %[1]s`", m.Path))
 			}
 			return showEnabled(c, cluster, &m)
 		},

@@ -16,7 +16,7 @@ import (
 func SecretsCommand() *cobra.Command {
 	disable := mountDisable()
 	disable.Example = "  conclave secrets disable team"
-	return cli.Group("secrets", "Manage secrets engines", secretsEnable(), disable, mountList(), secretsTune())
+	return cli.Group("secrets", `Use "conclave mount" with Vault's syntax`, secretsEnable(), disable, mountList(), mountTune("secrets"))
 }
 
 // mountSettings are the flags that enable and tune have in common.
@@ -99,13 +99,13 @@ TYPE is one of:
 	return c
 }
 
-func secretsTune() *cobra.Command {
+func mountTune(parent string) *cobra.Command {
 	var s mountSettings
 	c := &cobra.Command{
 		Use: "tune PATH", Short: "Change the settings of a secrets engine", Args: cli.Positional("PATH"), ValidArgsFunction: completeMounts,
 		Long: `Change the settings of a secrets engine. Settings that you omit are unchanged.
 To see the current settings, run "conclave read sys/mounts/PATH/tune".`,
-		Example: "  conclave secrets tune database --default-lease-ttl 1h --max-lease-ttl 1d",
+		Example: "  conclave " + parent + " tune database --default-lease-ttl 1h --max-lease-ttl 1d",
 		RunE: func(c *cobra.Command, args []string) error {
 			input, path := s.leases(c), cli.TrimSlash(args[0])
 			if c.Flags().Changed("description") {

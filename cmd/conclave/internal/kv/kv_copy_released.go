@@ -62,7 +62,7 @@ func copyInClient(c *cobra.Command, args []string, history, moves bool) error {
 	}
 	if err != nil {
 		if written.Number > 0 { // nobody may take an old value for the current one
-			err = errors.Join(err, target.Delete(c.Context(), to, written.Number), errors.New("remove the partial copy with `conclave kv metadata delete` before you retry"))
+			err = errors.Join(err, target.Delete(c.Context(), to, written.Number), errors.New("remove the partial copy with `conclave kv metadata purge` before you retry"))
 		}
 		if errors.Is(err, client.ErrLabelsMissing) {
 			err = fmt.Errorf("%w; set them on the source with `conclave kv metadata put %s`, and retry", err, cli.Printable(args[0]))

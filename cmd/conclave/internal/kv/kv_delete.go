@@ -191,7 +191,7 @@ func kvDestroy() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			on.done = cli.Linef("Destroyed %s of %s. Run `conclave kv metadata delete` to remove the whole secret.", versionNames(on.versions), cli.Printable(on.name))
+			on.done = cli.Linef("Destroyed %s of %s. Run `conclave kv metadata purge` to remove the whole secret.", versionNames(on.versions), cli.Printable(on.name))
 			return on.kv.DestroyVersions(c.Context(), on.path, on.versions)
 		}))
 }
