@@ -41,7 +41,7 @@ func (s *Secret) HasOwner(owner string) bool { return owner == "" || engine.Same
 // Assignments returns the links that give access to an owner's secrets, sorted by identity.
 func (g *Graph) Assignments(owner string) ([]*Assignment, error) {
 	found := map[placedLink]*Assignment{}
-	all, err := g.Secrets()
+	all, err := g.samples(true)
 	if err != nil {
 		return nil, err
 	}
@@ -85,7 +85,7 @@ func newAssignment(at placedLink, s source, p *Principal) *Assignment {
 func (a *Assignment) include(secrets []*Secret, h *hit, s source, lastRead time.Time) {
 	if a.counted != secrets[0] {
 		a.counted, a.Example = secrets[0], cmp.Or(a.Example, secrets[0].Path)
-		a.Secrets += uint32(len(secrets))
+		a.Secrets += countOf(secrets)
 	}
 	if h.access&^a.access != 0 {
 		a.access |= h.access
@@ -108,14 +108,15 @@ func actorsOf(r readers.Reader) []string {
 	return []string{r.Caller(), r.Who.GetEntityId(), r.Who.GetOrigin(), r.Who.GetSerial()}
 }
 
-// lastReads returns when each actor last read one of the secrets.
+// lastReads returns when each actor last read one of the secrets of a class.
 func (g *Graph) lastReads(secrets []*Secret) (map[string]time.Time, error) {
 	last := map[string]time.Time{}
+	var records []string
 	for _, s := range secrets {
-		if s.in.Index(readers.Prefix+s.record()) == nil {
-			continue
-		}
-		history, err := g.store.Readers.History(s.in.View, s.record())
+		records = append(append(records, s.record()), s.othersRead...)
+	}
+	for _, record := range records {
+		history, err := g.store.Readers.History(secrets[0].in.View, record)
 		if err != nil {
 			return nil, err
 		}

@@ -81,7 +81,7 @@ func (g *Graph) reaches() (map[string]*reach, error) {
 			all[key].examples[strings.ToLower(p.environment)] = "the identity's own label"
 		}
 	}
-	samples, err := g.samples()
+	samples, err := g.samples(false)
 	if err != nil {
 		return nil, err
 	}

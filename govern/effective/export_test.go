@@ -2,7 +2,12 @@ package effective
 
 // IgnoreIndex makes the graph evaluate each of its secrets.
 func (g *Graph) IgnoreIndex() error {
-	all, err := g.Secrets()
-	g.inventories = []mountSecrets{{secrets: all}}
-	return err
+	g.inventories = make([]mountSecrets, 1)
+	for s, err := range g.secretsAfter("") {
+		if err != nil {
+			return err
+		}
+		g.inventories[0].secrets = append(g.inventories[0].secrets, s)
+	}
+	return nil
 }

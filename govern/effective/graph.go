@@ -50,7 +50,6 @@ type Graph struct {
 
 	store       *Store
 	receivers   map[string][]*Principal // by sharing.ReceiverIDs
-	secrets     []*Secret               // nil until Secrets is called
 	inventories []mountSecrets          // nil until byMount is called
 }
 

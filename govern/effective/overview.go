@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/core/credential/inventory"
+	"github.com/conclave-secrets/conclave/core/credential/readers"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/engine"
 )
@@ -91,37 +92,60 @@ func (g *Graph) Tally(test func(engine.Labels) bool, limit int) (count int, firs
 	return count, first, err
 }
 
-// samples returns secrets sorted by path. For each one that it omits, it has an earlier one in the
-// same environment that the same principals reach.
-func (g *Graph) samples() (samples []*Secret, err error) {
+// samples returns secrets sorted by path. For each one that it omits, it has an earlier one with
+// the same owner and environment that the same principals reach. Only if counted is true, it visits
+// the omitted ones, and notes them in their sample.
+func (g *Graph) samples(counted bool) (samples []*Secret, err error) {
 	all, err := g.byMount()
-	if err != nil {
+	for i := 0; i < len(all) && err == nil; i++ {
+		samples, err = all[i].appendSamples(samples, counted)
+	}
+	return samples, err
+}
+
+func (x *mountSecrets) appendSamples(samples []*Secret, counted bool) (_ []*Secret, err error) {
+	if x.table == nil {
+		return append(samples, x.secrets...), nil
+	}
+	region := new(inventory.Region)
+	if region.Distinguishes, err = x.distinguisher(); err != nil {
 		return nil, err
 	}
-	for _, x := range all {
-		if samples = append(samples, x.secrets...); x.table == nil {
+	type key struct{ region, owner, environment, pinned string }
+	taken := map[key]*Secret{}
+	keyOf := func(t *inventory.Traits) key { return key{region.Key(), t.Owner, t.Environment, t.Exact.Environment} }
+	isNeeded := func(g *inventory.Group) inventory.Match {
+		if _, whole := region.Enter(g); !whole {
+			return inventory.Some
+		}
+		return inventory.AllIf(counted || taken[keyOf(g.Traits)] == nil)
+	}
+	for g := range x.table.Rows("", isNeeded) {
+		s := taken[keyOf(g.Traits)]
+		if s == nil {
+			s = x.secretOf(g.First)
+			taken[keyOf(g.Traits)], samples = s, append(samples, s)
 			continue
 		}
-		region := new(inventory.Region)
-		if region.Distinguishes, err = x.distinguisher(); err != nil {
-			return nil, err
-		}
-		type sample struct{ region, environment, pinned string }
-		taken := map[sample]bool{}
-		sampleOf := func(g *inventory.Group) sample {
-			return sample{region.Key(), g.Traits.Environment, g.Traits.Exact.Environment}
-		}
-		isNew := func(g *inventory.Group) inventory.Match {
-			if _, whole := region.Enter(g); !whole {
-				return inventory.Some
-			}
-			return inventory.AllIf(!taken[sampleOf(g)])
-		}
-		for g := range x.table.Rows("", isNew) {
-			taken[sampleOf(g)], samples = true, append(samples, x.secretOf(g.First))
+		s.others++
+		if record := x.mount.Prefix + g.First.Name; x.in.Index(readers.Prefix+record) != nil {
+			s.othersRead = append(s.othersRead, record)
 		}
 	}
 	return samples, nil
+}
+
+// CountOwned counts the secrets of an owner, including deleted ones; see Secret.HasOwner.
+func (g *Graph) CountOwned(owner string) (count uint32, err error) {
+	samples, err := g.samples(true)
+	return countOf(slices.DeleteFunc(samples, func(s *Secret) bool { return !s.HasOwner(owner) })), err
+}
+
+func countOf(samples []*Secret) (count uint32) {
+	for _, s := range samples {
+		count += uint32(1 + s.others)
+	}
+	return count
 }
 
 // distinguisher returns inventory.Region.Distinguishes for the policies and shares of all

@@ -2,6 +2,8 @@ package effective_test
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"testing"
 
 	"github.com/conclave-secrets/conclave/engine"
@@ -20,7 +22,11 @@ func TestOverviewEqualsAllSecrets(t *testing.T) {
 				w.Secret(fmt.Sprint(start, i), owner, environment)
 			}
 		}
-		s := w.Services
+		for _, name := range slices.Sorted(maps.Keys(w.callers)) {
+			_, _ = w.callers[name]().Try(engine.Read, "secret/data/"+w.pick("r0/7", "x/7", "y/7"), "") // some are denied
+		}
+		s, owner := w.Services, w.pick("", "team")
+		s.Readers.HandOver(t.Context())
 		store := &effective.Store{
 			Mounts: s.Mounts, Inventory: s.Inventory, Policies: s.Policies, Identities: s.Identities, Tokens: s.Tokens, Sharing: s.Sharing, Readers: s.Readers, Guard: s.Guard,
 		}
@@ -38,7 +44,12 @@ func TestOverviewEqualsAllSecrets(t *testing.T) {
 			if err != nil || failure != nil {
 				t.Fatal(err, failure)
 			}
-			text := fmt.Sprintln(crossings, count)
+			assignments, err := g.Assignments(owner)
+			owned, failure := g.CountOwned(owner)
+			if err != nil || failure != nil {
+				t.Fatal(err, failure)
+			}
+			text := fmt.Sprintln(crossings, count, assignments, owned)
 			for _, x := range first {
 				text += fmt.Sprintln(x.Path, x.Labels)
 			}

@@ -53,6 +53,10 @@ type Secret struct {
 	pinned string
 	// common is engine.Grants.Shared.
 	common bool
+	// others counts the further secrets that a sample stands for. OthersRead has the records of
+	// those among them that have readers.
+	others     int
+	othersRead []string
 }
 
 // Local is the path in the secret's namespace.
@@ -135,22 +139,6 @@ func newSecret(in *Space, path string, m *mount.Mount, name string) (*Secret, er
 	x := in.Index(s.record())
 	s.Labels, s.common, s.Deleted = s.Or(m.Options.Inherited()), g.Shared, x != nil && x.Gone
 	return s, err
-}
-
-// Secrets returns all secrets, sorted by path. It opens no KV value.
-func (g *Graph) Secrets() ([]*Secret, error) {
-	if g.secrets != nil {
-		return g.secrets, nil
-	}
-	all := []*Secret{}
-	for s, err := range g.secretsAfter("") {
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, s)
-	}
-	g.secrets = all
-	return all, nil
 }
 
 // secretsAfter yields the secrets whose paths follow the given one, in order.

@@ -64,16 +64,11 @@ func (s *Store) start(ctx context.Context, call *engine.Call, in *conclavev1.Sta
 }
 
 func (e *entry) noteScope(g *effective.Graph) error {
-	secrets, err := g.Secrets()
+	count, err := g.CountOwned(e.Review.Owner)
 	if err != nil {
 		return err
 	}
-	for _, x := range secrets {
-		if x.HasOwner(e.Review.Owner) {
-			e.Review.Secrets++
-		}
-	}
-	if e.Review.Secrets == 0 {
+	if e.Review.Secrets = count; count == 0 {
 		return fault.New(fault.Invalid, "no secret has this owner; see 'conclave inventory'")
 	}
 	gaps, err := readers.Gaps(e.tx.View, e.now, time.Time{})

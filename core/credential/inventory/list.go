@@ -45,6 +45,16 @@ type Space struct {
 type Listed struct {
 	*Item
 	In Space
+
+	from candidate
+}
+
+// Compact returns a function that returns the item, and usually takes far less memory.
+func (l Listed) Compact() func() *Item {
+	if st, row := l.from.stream, l.from.row; row != nil {
+		return func() *Item { return st.unpack(row) }
+	}
+	return func() *Item { return l.Item }
 }
 
 // FullPath is the path from the namespace of the listing.
@@ -75,7 +85,7 @@ func (s *Store) listIn(spaces []Space, now time.Time, q Query, indexed bool) ite
 		var all []*stream
 		for _, in := range spaces {
 			sources, err := s.sources(in.View, q)
-			if err != nil && !yield(Listed{&Item{}, in}, err) {
+			if err != nil && !yield(Listed{Item: &Item{}, In: in}, err) {
 				return
 			}
 			for _, src := range sources {
@@ -86,7 +96,7 @@ func (s *Store) listIn(spaces []Space, now time.Time, q Query, indexed bool) ite
 			}
 		}
 		for c := range sorted(all, q) {
-			if item, err := c.item(); item != nil && (err != nil || q.selects(item, now)) && !yield(Listed{item, c.in}, err) {
+			if item, err := c.item(); item != nil && (err != nil || q.selects(item, now)) && !yield(Listed{item, c.in, c}, err) {
 				return
 			}
 		}

@@ -122,7 +122,7 @@ func (it *item) checkOwners(namespace string, reviewed map[owner]bool) int {
 // gap.
 func (it *item) countBy(namespace, label string, value func(*inventory.Item) string) map[string]int {
 	counts := map[string]int{}
-	for _, c := range it.credentials(namespace) {
+	for c := range it.credentials(namespace) {
 		if !isIssued(c.Kind) {
 			counts[strings.ToLower(value(c))]++
 		}

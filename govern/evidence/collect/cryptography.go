@@ -41,7 +41,7 @@ func (it *item) checkKeys() int {
 	t.Unprinted = 4
 	keys, opaque, examined := it.clusterKeys(), 0, 0
 	for _, namespace := range it.namespaces() {
-		for _, c := range it.credentials(namespace) {
+		for c := range it.credentials(namespace) {
 			switch {
 			case c.KeyInfo.Algorithm == "":
 				if slices.Contains([]string{"tls-cert", "ssh-key", "encryption-key"}, c.Values()[0]) {

@@ -3,6 +3,7 @@ package collect
 import (
 	"cmp"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 	"strings"
@@ -38,7 +39,7 @@ func (it *item) checkAllLabels() int {
 	stored := it.table("credentials", "Credentials", "namespace", "path", "kind", "class", "owner", "environment", "sensitivity", "changed", "expires")
 	outside := it.table("copies", "Copies in other stores, readable outside and not audited here", "namespace", "path", "store", "location", "name", "sync", "state")
 	for _, namespace := range it.namespaces() {
-		for _, c := range it.credentials(namespace) {
+		for c := range it.credentials(namespace) {
 			stored.Add(namespace, c.Path, c.Kind, c.Values()[0], c.Owner, c.Environment, c.Sensitivity, evidencepack.Stamp(c.Oldest), evidencepack.Stamp(c.Expires))
 			it.checkLabels(namespace, c)
 		}
@@ -76,7 +77,7 @@ func (it *item) inventory() {
 
 // listing is the inventory of a namespace, as far as the author sees it.
 type listing struct {
-	items []*inventory.Item
+	items []func() *inventory.Item
 	// hidden counts the others by their mount.
 	hidden     map[string]int
 	unreadable []string
@@ -84,7 +85,18 @@ type listing struct {
 
 // credentials returns the stored credentials of a namespace. Unlike sys/inventory, it notices those
 // that the author may not see.
-func (it *item) credentials(namespace string) []*inventory.Item {
+func (it *item) credentials(namespace string) iter.Seq[*inventory.Item] {
+	items := it.listed(namespace)
+	return func(yield func(*inventory.Item) bool) {
+		for _, item := range items {
+			if !yield(item()) {
+				return
+			}
+		}
+	}
+}
+
+func (it *item) listed(namespace string) []func() *inventory.Item {
 	if !it.permitted(namespace, policy.Read, "sys/inventory") {
 		return nil
 	}
@@ -117,7 +129,7 @@ func (it *item) listCredentials(v *state.View, namespace string, l *listing) err
 		case err != nil:
 			l.unreadable = append(l.unreadable, c.Path)
 		default:
-			l.items = append(l.items, c)
+			l.items = append(l.items, listed.Compact())
 		}
 	}
 	return nil
