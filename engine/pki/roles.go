@@ -160,9 +160,11 @@ func writeRole(_ context.Context, call *engine.Call, in *conclavev1.PKIRole) (*c
 	if r.GenerateLease {
 		warnOfShortLease(call, r.maxTTL(call))
 	}
-	if r.NoStore { // issuing writes nothing, so this is the only chance to note it
+	maxTTL := uint64(max(r.maxTTL(call), 0) / time.Second)
+	noted := slices.Contains(c.UnstoredRoles, r.Name) && maxTTL <= c.UnstoredMaxTtlSeconds
+	if r.NoStore && !noted { // issuing writes nothing, so this is the only chance to note it
 		c.UnstoredRoles = appendNew(c.UnstoredRoles, r.Name)
-		c.UnstoredMaxTtlSeconds = max(c.UnstoredMaxTtlSeconds, uint64(max(r.maxTTL(call), 0)/time.Second))
+		c.UnstoredMaxTtlSeconds = max(c.UnstoredMaxTtlSeconds, maxTTL)
 		if err := engine.Store(call.Tx, catalogPath, c.PKICatalog); err != nil {
 			return nil, err
 		}

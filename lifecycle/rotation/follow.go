@@ -100,15 +100,14 @@ func (s *Store) lookIn(ctx context.Context, in *state.View, found *survey) error
 		if !inventory.Indexed(m) || ctx.Err() != nil {
 			continue
 		}
-		if s.inventory.Building(in, m) {
-			found.partial = true
-			continue
-		}
-		t, err := s.inventory.Table(in, m, path, s.host.Node().Now())
-		if err != nil {
+		switch t, err := s.inventory.RecentTable(in, m, path, s.host.Node().Now()); {
+		case err != nil:
 			return err
+		case t == nil:
+			found.partial = true
+		default:
+			found.add(in, m, t, limit)
 		}
-		found.add(in, m, t, limit)
 	}
 	return err
 }

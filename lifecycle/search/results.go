@@ -15,6 +15,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/credential/inventory"
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/lifecycle/rotation"
 )
@@ -188,7 +189,7 @@ func (m match) describe() *conclavev1.FoundCredential {
 	if m.listed {
 		return c
 	}
-	stamp := func(at time.Time) *timestamppb.Timestamp { return inventory.Stamp(at.Truncate(time.Second)) }
+	stamp := func(at time.Time) *timestamppb.Timestamp { return inventory.Stamp(engine.UnixTime(at.Unix())) }
 	c.Names, c.Exception, c.Changed, c.Due, c.Expires = item.Names, m.row.Exception(), stamp(item.Oldest), stamp(m.row.Due()), stamp(item.Expires)
 	for i, status := range rotation.Statuses {
 		if m.row.Traits.Statuses&(1<<i) != 0 {

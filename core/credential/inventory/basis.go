@@ -15,9 +15,9 @@ type basis struct {
 	path, engine string
 	inherited    engine.Labels
 	restored     int64
-	// These are set only for mounts that issue certificates.
-	authorities string
-	issuers     uint64
+	held         bool
+	// These are set only for mounts that issue X.509 certificates.
+	authorities, issuers string
 }
 
 // history changes when the records of a namespace can have changed without an event.
@@ -34,8 +34,10 @@ type settings struct {
 	history  history
 	table    *mount.Table
 	policies Policies
-	// authorities describes the mounts that issue certificates, because chains cross them.
-	authorities string
+	// authorities describes the mounts that issue X.509 certificates, because chains cross them.
+	// Issuers has the revisions of their issuers at issuersMark, which other mounts move too.
+	authorities, issuers string
+	issuersMark          uint64
 }
 
 func historyOf(v *state.View) history {
@@ -51,7 +53,7 @@ func (s *Store) settingsOf(space *spaceIndex, v *state.View) (_ *settings, err e
 	if before != nil && before.revision == v.Revision() {
 		return before, nil
 	}
-	now := &settings{revision: v.Revision(), history: historyOf(v)}
+	now := &settings{revision: v.Revision(), history: historyOf(v), issuersMark: v.Marks()[state.Issuers]}
 	if now.table, err = s.mounts.Table(v); err != nil {
 		return nil, err
 	}
@@ -62,19 +64,38 @@ func (s *Store) settingsOf(space *spaceIndex, v *state.View) (_ *settings, err e
 	}
 	var authorities strings.Builder
 	for _, e := range now.table.Record.Entries {
-		if m := now.table.ByPath[e.Mount.Path]; m != nil && m.Authority() != nil {
+		if m := now.table.ByPath[e.Mount.Path]; m != nil && m.Options.Siblings != nil {
 			fmt.Fprintln(&authorities, e.Id, e.Mount.Path, m.Held(v.Begin(false)))
 		}
 	}
 	now.authorities = authorities.String()
+	if before != nil && before.history == now.history && before.authorities == now.authorities && before.issuersMark == now.issuersMark {
+		now.issuers = before.issuers
+	} else {
+		now.issuers = issuersOf(v, now.table)
+	}
 	space.settings.Store(now)
 	return now, nil
 }
 
+func issuersOf(v *state.View, table *mount.Table) string {
+	var revisions strings.Builder
+	for _, e := range table.Record.Entries {
+		if m := table.ByPath[e.Mount.Path]; m != nil && m.Options.Siblings != nil {
+			fmt.Fprintln(&revisions, v.RevisionOf(m.Prefix+engine.IssuerCatalog))
+			for record := range v.Scan(m.Prefix+engine.IssuerPrefix, "") {
+				fmt.Fprint(&revisions, v.RevisionOf(record), " ")
+			}
+		}
+	}
+	return revisions.String()
+}
+
 func (all *settings) basisOf(v *state.View, m *mount.Mount, path string) basis {
 	b := basis{history: all.history, path: path, engine: m.Engine.Type, inherited: m.Options.Inherited(), restored: m.Options.Restored}
-	if m.Authority() != nil {
-		b.authorities, b.issuers = all.authorities, v.Marks()[state.Issuers]
+	b.held = m.Authority() != nil && m.Held(v.Begin(false))
+	if m.Options.Siblings != nil {
+		b.authorities, b.issuers = all.authorities, all.issuers
 	}
 	return b
 }

@@ -85,8 +85,9 @@ func (g *Group) setRow(r *Row) {
 	g.DueDays, g.ExpiryDays = appendDay(g.DueDays[:0], g.Due), appendDay(g.ExpiryDays[:0], g.Expires)
 }
 
+// secondsOf never returns 0, which records use for an unknown time.
 func secondsOf(millis int64) int64 {
-	if millis == Never {
+	if millis == Never || millis/1000 == 0 {
 		return Never
 	}
 	return millis / 1000

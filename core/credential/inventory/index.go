@@ -2,6 +2,8 @@ package inventory
 
 import (
 	"context"
+	"crypto/sha256"
+	"errors"
 	"maps"
 	"strings"
 	"sync"
@@ -39,8 +41,8 @@ type mountIndex struct {
 	// changed has the paths of the records that have changed since the last update began. It is nil
 	// if they are unknown. It is guarded by index.mu.
 	changed map[string]bool
-	// root is nil until all rows are loaded.
-	root atomic.Pointer[node]
+	// root is nil until all rows are loaded. Last is the latest root that was not.
+	root, last atomic.Pointer[node]
 
 	// mu is held during an update, and guards the fields below.
 	mu       sync.Mutex
@@ -51,6 +53,9 @@ type mountIndex struct {
 	// Each has the name of its row, or severalRows.
 	dependents    map[string]string
 	maxDependents int
+	// roles has a digest of each role with severalRows, because some tools write unchanged roles
+	// again and again.
+	roles map[string][sha256.Size]byte
 }
 
 const severalRows = ""
@@ -63,30 +68,65 @@ func Indexed(m *mount.Mount) bool {
 // Table returns the index of the mount at a path, which must be Indexed. It includes every change
 // up to the view, and possibly later ones.
 func (s *Store) Table(v *state.View, m *mount.Mount, path string, now time.Time) (*Table, error) {
+	return s.table(v, m, path, now, func() bool { return false })
+}
+
+// largeMount is the number of records from which indexing a mount delays a request noticeably.
+const largeMount = 10_000
+
+var errLoading = errors.New("the mount is being indexed")
+
+// readyTable is Table, but leaves the loading of a large mount to the background. It then returns
+// errLoading.
+func (s *Store) readyTable(v *state.View, m *mount.Mount, path string, now time.Time) (*Table, error) {
+	return s.table(v, m, path, now, func() bool { return s.index.background.Load() != nil && v.Reaches(m.Prefix, largeMount) })
+}
+
+// RecentTable is Table for jobs that must not wait. While a large mount is being loaded, it returns
+// the previous table, or nil if there was none.
+func (s *Store) RecentTable(v *state.View, m *mount.Mount, path string, now time.Time) (*Table, error) {
+	if t, err := s.readyTable(v, m, path, now); err != errLoading {
+		return t, err
+	}
+	_, x := s.index.of(v.Namespace(), m)
+	if last := x.last.Load(); last != nil {
+		return newTable(last, m, path), nil
+	}
+	return nil, nil
+}
+
+func newTable(root *node, m *mount.Mount, path string) *Table {
+	return &Table{root, source{Credentials: m.Engine.Credentials, mount: m, path: path}}
+}
+
+func (s *Store) table(v *state.View, m *mount.Mount, path string, now time.Time, postpones func() bool) (*Table, error) {
 	done, err := s.host.Use()
 	if err != nil {
 		return nil, err
 	}
 	defer done()
 	space, x := s.index.of(v.Namespace(), m)
+	if x.root.Load() == nil && postpones() {
+		return nil, s.index.postpone(v.Namespace())
+	}
 	x.mu.Lock()
 	defer x.mu.Unlock()
 
-	u := &update{Store: s, mountIndex: x, now: now}
+	u := &update{Store: s, mountIndex: x, now: now, postpones: postpones}
 	root, err := u.run(space, v.Key(m.Prefix), path)
 	if x.root.Store(root); err != nil {
 		return nil, err
 	}
-	return &Table{root, source{Credentials: m.Engine.Credentials, mount: m, path: path}}, nil
+	x.last.Store(root)
+	return newTable(root, m, path), nil
 }
 
-// largeMount is the number of records from which indexing a mount delays a request noticeably.
-const largeMount = 10_000
-
-// Building reports whether Table would have to wait until a large mount is indexed.
-func (s *Store) Building(v *state.View, m *mount.Mount) bool {
-	_, x := s.index.of(v.Namespace(), m)
-	return x.root.Load() == nil && s.index.background.Load() != nil && v.Reaches(m.Prefix, largeMount)
+// postpone has the next background round update a namespace.
+func (ix *index) postpone(namespace string) error {
+	ix.mu.Lock()
+	defer ix.mu.Unlock()
+	ix.touched[namespace] = true
+	return errLoading
 }
 
 func (ix *index) of(namespace string, m *mount.Mount) (*spaceIndex, *mountIndex) {

@@ -184,8 +184,8 @@ func (c candidate) item() (*Item, error) {
 // candidates yields the names behind a name. It may omit those that lack a prefix or that the query
 // does not select. While the index is unavailable, the records give the same result more slowly.
 func (st *stream) candidates(q Query, prefix, after string) iter.Seq2[string, *Row] {
-	if st.store != nil && !st.store.Building(st.in.View, st.mount) {
-		if t, err := st.store.Table(st.in.View, st.mount, st.path, st.now); err == nil {
+	if st.store != nil {
+		if t, err := st.store.readyTable(st.in.View, st.mount, st.path, st.now); err == nil {
 			return st.rows(t, q, prefix, after)
 		}
 	}

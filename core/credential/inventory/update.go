@@ -1,6 +1,7 @@
 package inventory
 
 import (
+	"crypto/sha256"
 	"iter"
 	"slices"
 	"strings"
@@ -27,6 +28,8 @@ type update struct {
 	*Store
 	*mountIndex
 	now time.Time
+	// postpones reports whether loading all rows is left to the background.
+	postpones func() bool
 
 	source source
 	view   *state.View
@@ -37,7 +40,10 @@ type update struct {
 	scratch Traits
 }
 
-var errMountChanged = fault.New(fault.Unavailable, "a mount was moved or removed during the request; try again")
+var (
+	errMountChanged = fault.New(fault.Unavailable, "a mount was moved or removed during the request; try again")
+	errClosed       = fault.New(fault.Unavailable, "a namespace was sealed or deleted during the request; try again")
+)
 
 // run returns nil with an error, because the changes that it has taken are lost.
 func (u *update) run(space *spaceIndex, key state.Key, path string) (*node, error) {
@@ -47,7 +53,7 @@ func (u *update) run(space *spaceIndex, key state.Key, path string) (*node, erro
 	}
 	v, open := latest.In(key.Namespace)
 	if !open {
-		return nil, fault.New(fault.Unavailable, "a namespace was sealed or deleted during the request; try again")
+		return nil, errClosed
 	}
 	settings, err := u.settingsOf(space, v)
 	if err != nil {
@@ -81,7 +87,7 @@ func (u *update) run(space *spaceIndex, key state.Key, path string) (*node, erro
 // affectedBy returns the names whose rows must be loaded again.
 func (u *update) affectedBy(changed map[string]bool) (names []string, all bool) {
 	for record := range changed {
-		if name, known := u.dependents[record]; known {
+		if name, known := u.dependents[record]; known && !u.isSameRole(record) {
 			if name == severalRows {
 				return nil, true
 			}
@@ -94,9 +100,21 @@ func (u *update) affectedBy(changed map[string]bool) (names []string, all bool) 
 	return names, changed == nil
 }
 
+func (u *update) isSameRole(record string) bool {
+	digest, known := u.roles[record]
+	if !known {
+		return false
+	}
+	r, _, _ := u.view.Get(record) // a damaged role has changed
+	return r != nil && sha256.Sum256(r.Value) == digest
+}
+
 func (u *update) rebuild() (*node, error) {
+	if u.postpones() {
+		return nil, u.index.postpone(u.view.Namespace())
+	}
 	u.root.Store(nil)
-	u.traits, u.dependents = traitSet{}, map[string]string{}
+	u.traits, u.dependents, u.roles = traitSet{}, map[string]string{}, map[string][sha256.Size]byte{}
 	root, err := replace(u, newLeaf(nil), u.source.Scan(u.view.Begin(false).Below(u.source.prefix()), ""), u.load)
 	u.maxDependents = 2*len(u.dependents) + spare // only a rebuild removes those of deleted rows
 	return root, err
@@ -120,7 +138,8 @@ func replace[T any](u *update, root *node, parts iter.Seq[T], compute func(T) Ro
 	return root, nil
 }
 
-// checkpoint fails if the node is being sealed or stopped, which waits for the update.
+// checkpoint fails if the node is being sealed or stopped, which waits for the update, or if the
+// namespace was sealed.
 func (u *update) checkpoint() error {
 	done, err := u.host.Use()
 	if err != nil {
@@ -130,21 +149,35 @@ func (u *update) checkpoint() error {
 	if ctx := u.index.background.Load(); ctx != nil && (*ctx).Err() != nil {
 		return state.ErrSealed
 	}
-	_, err = u.drain()
-	return err
+	latest, err := u.drain()
+	if err != nil {
+		return err
+	}
+	if _, open := latest.In(u.view.Namespace()); !open {
+		return errClosed
+	}
+	return nil
 }
 
 // noteRead derives the dependencies of a row from what its engine reads. Core's own records are
 // covered by recordOf and the basis.
 func (u *update) noteRead(record string, r *engine.Record) {
-	if name, own := strings.CutPrefix(record, u.source.prefix()); own && name == u.name {
-		if r != nil && u.source.isKV() { // other engines may keep parts of what they parse
-			u.values = append(u.values, r.Value)
-		}
-	} else if name, known := u.dependents[record]; known && name != u.name {
-		u.dependents[record] = severalRows
-	} else if !strings.HasPrefix(record, corePrefix) {
+	if strings.HasPrefix(record, corePrefix) {
+		return
+	}
+	if r != nil && u.source.isKV() { // other engines may keep parts of what they parse
+		u.values = append(u.values, r.Value)
+	}
+	inMount, own := strings.CutPrefix(record, u.source.prefix())
+	switch name, known := u.dependents[record]; {
+	case own && inMount == u.name:
+	case !known:
 		u.dependents[record] = u.name
+	case name != u.name && name != severalRows:
+		u.dependents[record] = severalRows
+		if prefix := u.source.RolePrefix; r != nil && own && prefix != "" && strings.HasPrefix(inMount, prefix) {
+			u.roles[record] = sha256.Sum256(r.Value)
+		}
 	}
 }
 
