@@ -52,6 +52,11 @@ func TestRecordsOpenedByOverviews(t *testing.T) {
 	s.Write("sys/rotation/policies/all", `{"max_age": "90d"}`)
 	s.Write("sys/mounts/other", `{"type": "kv"}`)
 	expect("changes of policies and mounts", 0)
+	s.CommitDirectly(func(tx *state.Tx) error {
+		tx.SetBack(time.Second)
+		return nil
+	})
+	expect("a clock correction", 2001)
 
 	since := s.Node.Now().Add(-time.Hour).Format(time.RFC3339)
 	for _, a := range []attempt{
