@@ -21,7 +21,7 @@ func TestTreeEqualsAMap(t *testing.T) {
 		var changes []Row
 		step, kinds := 1+random.IntN(2)*random.IntN(300), 1+random.IntN(3)
 		for i := random.IntN(6000); i < 6000; i += step {
-			r := Row{Name: fmt.Sprintf("%04d", i), Traits: traits[random.IntN(kinds)], due: int64(random.IntN(3)) * 86_400_000, until: int64(random.IntN(1000))}
+			r := Row{Name: fmt.Sprintf("%04d", i), Traits: traits[random.IntN(kinds)], due: 1000 + int64(random.IntN(3))*86_400_000, until: int64(random.IntN(1000))}
 			if changes, model[r.Name] = append(changes, r), r; r.Traits == nil {
 				delete(model, r.Name)
 			}
