@@ -35,6 +35,8 @@ type Vault struct {
 	client  *http.Client
 	// Address is the URL of the active node, CA its authority as PEM, and Token the root token.
 	Address, CA, Token string
+	// Addresses are the URLs of all nodes that StartVault started.
+	Addresses []string
 	// Dir is a folder that the test may use, too.
 	Dir  string
 	PIDs []int
@@ -66,7 +68,7 @@ func StartVault(t testing.TB, nodes int) *Vault {
 	v, authority := newVault(t)
 	network := testnet.Reserve()
 	first := v.startNode(authority, network+".1", "", "")
-	v.Address = first
+	v.Address, v.Addresses = first, []string{first}
 	var made struct {
 		Keys []string `json:"keys"`
 		Root string   `json:"root_token"`
@@ -79,6 +81,7 @@ func StartVault(t testing.TB, nodes int) *Vault {
 	v.await("POST", "secret/data/first", map[string]any{"data": map[string]string{"a": "b"}}, nil) // the mount is upgraded in the background
 	for i := 2; i <= nodes; i++ {
 		v.Address = v.startNode(authority, fmt.Sprintf("%s.%d", network, i), "", "")
+		v.Addresses = append(v.Addresses, v.Address)
 		v.await("PUT", "sys/storage/raft/join", map[string]string{"leader_api_addr": first, "leader_ca_cert": v.CA}, nil)
 		v.await("PUT", "sys/unseal", unseal, nil)
 	}

@@ -26,6 +26,7 @@ import (
 	"github.com/conclave-secrets/conclave/client/clienttest"
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/e2e/harness/load"
 	"github.com/conclave-secrets/conclave/internal/admission"
 	"github.com/conclave-secrets/conclave/internal/testca"
 	"github.com/conclave-secrets/conclave/internal/testwait"
@@ -101,6 +102,16 @@ func startEcho(t *testing.T) *system {
 	leaf := authority.Issue(x509.Certificate{IPAddresses: []net.IP{net.ParseIP(host)}})
 	pid := startProcess(t, emptyServer{Address: host + ":8200", Certificate: leaf.PEM(), Key: leaf.KeyPEM()})
 	return &system{t: t, pids: []int{pid}, web: harness.HTTPS(t, authority.PEM()), urls: []string{"https://" + host + ":8200"}}
+}
+
+// echoed is a way that exchanges the sizes of one of the system's requests with an echo server.
+func (s *system) echoed(echo *system, x request, clients int) load.Way {
+	sample, err := s.send(s.t.Context(), x, 0)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	echo.token = s.token
+	return echo.way(request{x.method, strconv.Itoa(len(sample)), x.body}, clients)
 }
 
 func serveEcho(s emptyServer, certificate tls.Certificate) error {

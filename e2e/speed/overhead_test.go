@@ -4,7 +4,6 @@ package speed
 
 import (
 	"fmt"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -57,13 +56,8 @@ func TestOverheadOfHTTP(t *testing.T) {
 	testsize.FullOnly(t, "it is a measurement")
 	c := startCluster(t, harness.Options{})
 	s, echo := conclave(t, c, c.Nodes...), startEcho(t)
-	echo.token = s.token
 	beside := func(name string, x request, most float64) overhead {
-		sample, err := s.send(t.Context(), x, 0)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return overhead{name, echo.way(request{x.method, strconv.Itoa(len(sample)), x.body}, mostClients), s.way(x, mostClients), most}
+		return overhead{name, s.echoed(echo, x, mostClients), s.way(x, mostClients), most}
 	}
 	measureOverheads(t, c, "HTTP", beside("read", s.read, 40), beside("write", s.write, 320), beside("login", s.login, 500))
 }

@@ -41,6 +41,8 @@ type system struct {
 	web  *http.Client
 	// urls are the nodes that the clients are spread over.
 	urls []string
+	// allURLs are all nodes of the cluster.
+	allURLs []string
 	// token has a policy that allows the requests below and no others.
 	token                        string
 	read, write, login, newToken request
@@ -62,12 +64,23 @@ func startCluster(t *testing.T, o harness.Options) *harness.Cluster {
 
 // conclave returns a cluster as a system whose clients call the given nodes.
 func conclave(t *testing.T, c *harness.Cluster, nodes ...*harness.Node) *system {
-	s := &system{t: t, pids: pidsOf(c), web: harness.HTTPS(t, string(c.Config().CA)), token: c.RootToken}
-	for _, n := range nodes {
-		s.urls = append(s.urls, n.HTTP())
-	}
+	s := &system{t: t, pids: pidsOf(c), web: harness.HTTPS(t, string(c.Config().CA)), urls: urlsOf(nodes), allURLs: urlsOf(c.Nodes), token: c.RootToken}
 	s.prepare()
 	return s
+}
+
+func urlsOf(nodes []*harness.Node) (urls []string) {
+	for _, n := range nodes {
+		urls = append(urls, n.HTTP())
+	}
+	return urls
+}
+
+// at returns the same system with its clients spread over other nodes.
+func (s *system) at(urls ...string) *system {
+	other := *s
+	other.urls = urls
+	return &other
 }
 
 func pidsOf(c *harness.Cluster) (pids []int) {

@@ -50,6 +50,6 @@ func TestTransitAgainstVault(t *testing.T) {
 	m := inTurns(t, 3, 2*time.Second, ours.way(encrypt, 64), ours.way(ours.read, 64))
 	harness.Table(t, strings.Join(table, "\n"))
 	harness.Figure(t, "64 HTTP clients at the leaders of two clusters of three nodes with audit logs; medians of 3 turns of 2 s",
-		"at least 6x, 6x, 4x; at most 1.3 KV reads", "operations per second of server CPU against Vault: %s; an encryption costs %.2f KV reads",
+		"at least 6.8x, 6x, 4x; at most 1.3 KV reads", "operations per second of server CPU against Vault: %s; an encryption costs %.2f KV reads",
 		strings.Join(figures, ", "), m[0].CPU/m[1].CPU)
 }
