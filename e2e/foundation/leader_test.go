@@ -18,11 +18,13 @@ func TestLossOfTheLeader(t *testing.T) {
 	w := load.NewWrites(c.Client().KV(""))
 	l := load.Start(8, w.Do)
 	defer l.Stop()
+	pinned, stopPinned := startPinnedWriters(t, c, w)
 
 	// lose ends the leader and returns the longest time without a successful write until it serves
 	// again.
 	lose := func(end func(*harness.Node)) time.Duration {
 		awaitProgress(t, l, 100)
+		pinned.awaitEveryNode(t)
 		leader := c.Leader()
 		began := time.Now()
 		end(leader)
@@ -40,6 +42,8 @@ func TestLossOfTheLeader(t *testing.T) {
 	for range testsize.Rounds(10, 1) {
 		terminated = append(terminated, lose((*harness.Node).Terminate))
 	}
+	pinned.awaitEveryNode(t)
+	stopPinned()
 	l.Stop()
 	for _, err := range l.Failures() {
 		t.Errorf("a write failed: %v", err)
@@ -47,7 +51,7 @@ func TestLossOfTheLeader(t *testing.T) {
 	mustKeep(t, c, w)
 	ms := func(d time.Duration) time.Duration { return d.Round(time.Millisecond) }
 	harness.Report(t, "none lost", "%d writes acknowledged, none lost", w.Acknowledged())
-	harness.Figure(t, fmt.Sprintf("the longest gap between writes of 8 clients on three nodes, over %d kills and %d stops of the leader", len(killed), len(terminated)),
+	harness.Figure(t, fmt.Sprintf("the longest gap between writes of 8 clients on three nodes, beside a writer pinned to each node, over %d kills and %d stops of the leader", len(killed), len(terminated)),
 		"kill -9: median 1.5s, maximum 4s; SIGTERM: 500ms", "kill -9: median %v, maximum %v; SIGTERM: %v",
 		ms(load.Quantile(killed, 0.5)), ms(load.Quantile(killed, 1)), ms(load.Quantile(terminated, 1)))
 }

@@ -23,7 +23,8 @@ func TestLinearizability(t *testing.T) {
 	c := harness.Start(t, harness.Options{})
 	f := history.NewTraffic()
 	for _, n := range c.Nodes {
-		f.Add(n.ID, c.Client(n).KV(""))
+		f.Add(n.ID, c.PinnedClient(n).KV(""))
+		f.Add(n.ID+" or the leader", c.Client(n).KV(""))
 	}
 	l := load.Start(12, f.Do)
 	defer l.Stop()
@@ -35,6 +36,11 @@ func TestLinearizability(t *testing.T) {
 	}
 	c.AwaitReady()
 	l.Stop()
+	for _, n := range c.Nodes {
+		if f.Written(n.ID) == 0 {
+			t.Errorf("%s acknowledged no write", n.ID)
+		}
+	}
 	if err := f.Recorder.Check(5 * time.Minute); err != nil {
 		t.Error(err)
 	}

@@ -27,6 +27,8 @@ func losePower(t *testing.T, rounds, ballast int, o harness.Options) (writes int
 	dice := rand.New(rand.NewPCG(1, 1))
 	for round := range rounds {
 		l := load.Start(8, w.Do)
+		pinned, stopPinned := startPinnedWriters(t, c, w)
+		pinned.awaitEveryNode(t)
 		stop := func() {}
 		if ballast > 0 {
 			kv, value := c.Client().KV(""), client.Bytes(make([]byte, 64<<10))
@@ -42,6 +44,7 @@ func losePower(t *testing.T, rounds, ballast int, o harness.Options) (writes int
 			n.Kill()
 		}
 		l.Stop()
+		stopPinned()
 		stop()
 		// In every other round some of what was not synced has reached the disk all the same.
 		var survives func() bool

@@ -20,6 +20,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -353,7 +354,29 @@ func (c *Cluster) Config(nodes ...*Node) client.Config {
 // closed with the test.
 func (c *Cluster) Client(nodes ...*Node) *client.Client {
 	c.t.Helper()
-	k, err := client.New(c.Config(nodes...))
+	return c.connect(c.Config(nodes...))
+}
+
+// PinnedClient returns a client that can reach only one node, which must forward its writes. Other
+// clients learn the leader's address from their first write, and send the rest there.
+func (c *Cluster) PinnedClient(n *Node) *client.Client {
+	c.t.Helper()
+	config, only := c.Config(n), n.API()
+	config.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+		switch {
+		case address != only:
+			return nil, fmt.Errorf("the client is pinned to %s", only)
+		case n.Site != nil:
+			return n.Site.Dial(ctx, address)
+		}
+		return new(net.Dialer).DialContext(ctx, "tcp", address)
+	}
+	return c.connect(config)
+}
+
+func (c *Cluster) connect(config client.Config) *client.Client {
+	c.t.Helper()
+	k, err := client.New(config)
 	if err != nil {
 		c.t.Fatal(err)
 	}

@@ -60,6 +60,7 @@ func writeAcrossAPause(t *testing.T, c *harness.Cluster, web *http.Client, round
 	writes := make([][]soleWrite, len(targets))
 	var writers sync.WaitGroup
 	var done atomic.Int64
+	var acknowledged sync.Map // by node
 	var paused, stop atomic.Bool
 	defer writers.Wait()
 	defer stop.Store(true)
@@ -71,12 +72,20 @@ func writeAcrossAPause(t *testing.T, c *harness.Cluster, web *http.Client, round
 				w.interrupted = n == old && paused.Load()
 				writes[writer] = append(writes[writer], w)
 				done.Add(1)
+				if w.status == http.StatusOK {
+					acknowledged.Store(n, true)
+				}
 			}
 		})
 	}
 	testwait.Within(t, 2*time.Minute, func() error {
 		if n := done.Load(); n < 100 {
 			return fmt.Errorf("%d writes are done", n)
+		}
+		for _, n := range c.Nodes {
+			if _, ok := acknowledged.Load(n); !ok {
+				return fmt.Errorf("%s has acknowledged no write", n.ID)
+			}
 		}
 		return nil
 	})

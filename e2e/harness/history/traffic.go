@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"sync"
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
@@ -18,10 +19,13 @@ type Traffic struct {
 
 	names  []string
 	stores []*client.KV
+
+	mu      sync.Mutex
+	written map[string]int
 }
 
 // NewTraffic returns traffic without clients.
-func NewTraffic() *Traffic { return &Traffic{Recorder: NewRecorder()} }
+func NewTraffic() *Traffic { return &Traffic{Recorder: NewRecorder(), written: map[string]int{}} }
 
 // Add adds a client, before the first call. The name stands in reports.
 func (f *Traffic) Add(name string, kv *client.KV) {
@@ -40,9 +44,21 @@ func (f *Traffic) Do(ctx context.Context, worker, i int) error {
 	var err error
 	f.Recorder.Do(worker, f.names[at], call, func() (answer Answer, told bool) {
 		answer, told, err = ask(ctx, f.stores[at], call)
+		if call.Kind != Get && answer.Version > 0 {
+			f.mu.Lock()
+			defer f.mu.Unlock()
+			f.written[f.names[at]]++
+		}
 		return answer, told
 	})
 	return err
+}
+
+// Written counts the acknowledged versions that a client has written.
+func (f *Traffic) Written(name string) int {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.written[name]
 }
 
 func ask(ctx context.Context, kv *client.KV, c Call) (Answer, bool, error) {

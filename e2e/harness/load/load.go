@@ -114,10 +114,15 @@ func NewWrites(kv *client.KV) *Writes { return &Writes{kv: kv} }
 
 // Do is one write; it fits Start.
 func (w *Writes) Do(ctx context.Context, worker, i int) error {
+	return w.DoThrough(ctx, w.kv, worker, i)
+}
+
+// DoThrough is Do with another client.
+func (w *Writes) DoThrough(ctx context.Context, kv *client.KV, worker, i int) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	path := fmt.Sprintf("load/%d-%d/%d", time.Now().UnixNano(), worker, i)
-	if _, err := w.kv.Put(ctx, path, client.Bytes([]byte(value(path))), client.CheckAndSet(0)); err != nil {
+	if _, err := kv.Put(ctx, path, client.Bytes([]byte(value(path))), client.CheckAndSet(0)); err != nil {
 		return err
 	}
 	w.mu.Lock()

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -27,6 +28,8 @@ type writer struct {
 	// broken says that a connection broke during the last write. The client repeats that by itself,
 	// as it does after a 5xx.
 	broken bool
+	// acknowledged says that a write has succeeded without that.
+	acknowledged bool
 }
 
 // TestWriters writes through the nodes $NODES until the file $STOP is there. Each write that is
@@ -58,6 +61,9 @@ func TestWriters(t *testing.T) {
 	}
 	writers.Wait()
 	for _, node := range nodes {
+		if !slices.ContainsFunc(all, func(w *writer) bool { return w.node == node && w.acknowledged }) {
+			t.Errorf("%s acknowledged no write", node)
+		}
 		kv := (&writer{T: t}).connect(node)
 		writers.Go(func() {
 			for _, w := range all {
@@ -95,7 +101,7 @@ func (w *writer) write(ctx context.Context) {
 	case w.broken:
 		fmt.Printf("broken %s %d %d %d\n", w.node, began.UnixMilli(), time.Now().UnixMilli(), w.look(ctx))
 	case err == nil && s.VersionMetadata.Version == w.version+1:
-		w.version, w.sum = w.version+1, w.sum+1
+		w.version, w.sum, w.acknowledged = w.version+1, w.sum+1, true
 	case err == nil:
 		w.Errorf("%s: after version %d of %s, a write that is made once gives version %d", w.node, w.version, w.path, s.VersionMetadata.Version)
 		w.version, w.sum = s.VersionMetadata.Version, w.sum+1
