@@ -14,7 +14,7 @@ import (
 // Parse reads a line of a log, as a Log has written it. It does not look at the line's place in the
 // log; Verify does.
 func Parse(line []byte) (*Record, error) {
-	if r := new(Record); scanRecord(string(line), r) {
+	if r := new(Record); scanRecord(strings.TrimSuffix(string(line), "\n"), r) {
 		return r, nil
 	}
 	return unmarshalRecord(line)

@@ -148,6 +148,22 @@ func TestCursorsSurviveRestarts(t *testing.T) {
 	}
 }
 
+// Recent passes lines with their line feed, which sent each of them to the slow parser.
+func TestLineFeedCostsNothingToParse(t *testing.T) {
+	c := chain{node: "n1", last: link([]byte("AAAAAAAAAAAAAAAA"))}
+	line := bytes.TrimSpace(c.seal(appendRecord([]byte{0}, &Record{Time: time.Unix(1e9, 0), Kind: Response, ID: "id"}))[1:])
+	allocations := func(line []byte) float64 {
+		return testing.AllocsPerRun(100, func() {
+			if _, err := Parse(line); err != nil {
+				t.Fatal(err)
+			}
+		})
+	}
+	if without, with := allocations(line), allocations(append(line, '\n')); with > without {
+		t.Errorf("a line takes %v allocations with its line feed, and %v without", with, without)
+	}
+}
+
 // The fast parser agrees with encoding/json, and reads every line that the log writes.
 func FuzzScan(f *testing.F) {
 	r := &Record{
