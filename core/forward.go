@@ -131,8 +131,6 @@ func (c *Core) send(ctx context.Context, server string, r *Request, k *unseal.Ke
 			return nil, err
 		}
 		message.Proof = k.Proof(term, b)
-	}
-	if k != nil {
 		var done func()
 		ctx, done = k.Linger(ctx, sealGrace)
 		defer done()

@@ -27,8 +27,16 @@ import (
 	"github.com/conclave-secrets/conclave/transport/status"
 )
 
-// maxMessage fits the largest request that clients may send.
-const maxMessage = 6 << 20
+const (
+	// maxMessage fits the largest request that clients may send.
+	maxMessage = 6 << 20
+	// workers keep their grown stacks between requests. If all are busy, gRPC starts a goroutine,
+	// so slow requests block no others.
+	workers = 128
+	// Fixed windows spare the pings with which gRPC sizes them, one for each message on a quiet
+	// connection. The connection's is the largest that gRPC would choose.
+	streamWindow, connectionWindow = maxMessage, 16 << 20
+)
 
 // Server answers members.
 type Server struct {
@@ -43,7 +51,9 @@ type Server struct {
 // Run serves the gRPC streams of a network until ctx ends.
 func (s *Server) Run(ctx context.Context, streams <-chan cluster.Stream) error {
 	g := grpc.NewServer(append(status.Options(s.Logger),
-		grpc.Creds(greeted{}), grpc.MaxRecvMsgSize(maxMessage), grpc.MaxConcurrentStreams(4096))...)
+		grpc.Creds(greeted{}), grpc.MaxRecvMsgSize(maxMessage), grpc.MaxConcurrentStreams(4096), grpc.NumStreamWorkers(workers),
+		grpc.StaticStreamWindowSize(streamWindow), grpc.StaticConnWindowSize(connectionWindow))...)
+	defer g.Stop() // and its workers
 	status.Register(g, peerv1.Peer_ServiceDesc, s)
 	stop := context.AfterFunc(ctx, g.Stop)
 	defer stop()
@@ -148,6 +158,7 @@ func (c *Client) dial(ctx context.Context, server string) (peerv1.PeerClient, er
 				return c.Net.Dial(ctx, server, raftnet.GRPC)
 			}),
 			grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessage)),
+			grpc.WithStaticStreamWindowSize(streamWindow), grpc.WithStaticConnWindowSize(connectionWindow),
 			grpc.WithConnectParams(grpc.ConnectParams{
 				// Without a delay a member that is down would be dialled all the time.
 				Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.3, MaxDelay: 250 * time.Millisecond},
