@@ -150,7 +150,8 @@ var requests = map[string]func(*world) proto.Message{
 	"Local.PlanRecovery":   func(*world) proto.Message { return &conclavev1.PlanRecoveryRequest{} },
 	"Local.Recover":        func(*world) proto.Message { return &conclavev1.RecoverRequest{Shares: []string{"none"}} },
 
-	"Peer.Forward": func(*world) proto.Message { return &peerv1.ForwardRequest{Call: []byte{}} },
+	"Peer.Forward":       func(*world) proto.Message { return &peerv1.ForwardRequest{Call: []byte{}} },
+	"Peer.ForwardStream": func(*world) proto.Message { return &peerv1.ForwardStreamRequest{} },
 	"Peer.Handover": func(*world) proto.Message {
 		return &peerv1.HandoverRequest{PublicKey: make([]byte, 32), Format: member.NewestFormat}
 	},

@@ -30,9 +30,8 @@ import (
 const (
 	// maxMessage fits the largest request that clients may send.
 	maxMessage = 6 << 20
-	// workers keep their grown stacks between requests. If all are busy, gRPC starts a goroutine,
-	// so slow requests block no others.
-	workers = 128
+	// maxConcurrent bounds the requests in progress for one connection, and for one stream.
+	maxConcurrent = 4096
 	// Fixed windows spare the pings with which gRPC sizes them, one for each message on a quiet
 	// connection. The connection's is the largest that gRPC would choose.
 	streamWindow, connectionWindow = maxMessage, 16 << 20
@@ -51,9 +50,8 @@ type Server struct {
 // Run serves the gRPC streams of a network until ctx ends.
 func (s *Server) Run(ctx context.Context, streams <-chan cluster.Stream) error {
 	g := grpc.NewServer(append(status.Options(s.Logger),
-		grpc.Creds(greeted{}), grpc.MaxRecvMsgSize(maxMessage), grpc.MaxConcurrentStreams(4096), grpc.NumStreamWorkers(workers),
+		grpc.Creds(greeted{}), grpc.MaxRecvMsgSize(maxMessage), grpc.MaxConcurrentStreams(maxConcurrent),
 		grpc.StaticStreamWindowSize(streamWindow), grpc.StaticConnWindowSize(connectionWindow))...)
-	defer g.Stop() // and its workers
 	status.Register(g, peerv1.Peer_ServiceDesc, s)
 	stop := context.AfterFunc(ctx, g.Stop)
 	defer stop()
@@ -80,10 +78,22 @@ func (s *Server) caller(ctx context.Context) (ca.Subject, error) {
 
 // Forward implements peerv1.PeerServer.
 func (s *Server) Forward(ctx context.Context, in *peerv1.ForwardRequest) (*peerv1.ForwardResponse, error) {
-	if _, err := s.caller(ctx); err != nil {
-		return nil, fault.Wrap(err, fault.Unavailable, "%s; try another node", err) // it is not the client who is refused
+	if err := s.mayForward(ctx); err != nil {
+		return nil, err
 	}
 	return s.Core.Forwarded(ctx, in)
+}
+
+// ForwardStream implements peerv1.PeerServer.
+func (s *Server) ForwardStream(stream peerv1.Peer_ForwardStreamServer) error {
+	return (&streamServer{admit: s.mayForward, handle: s.Core.Forwarded, logger: s.Logger}).serve(stream)
+}
+
+func (s *Server) mayForward(ctx context.Context) error {
+	if _, err := s.caller(ctx); err != nil {
+		return fault.Wrap(err, fault.Unavailable, "%s; try another node", err) // it is not the client who is refused
+	}
+	return nil
 }
 
 // Handover implements peerv1.PeerServer.
@@ -145,15 +155,14 @@ type Client struct {
 	Net *raftnet.Net
 	mu  sync.Mutex
 	// connections by server id; a replaced member has another id
-	connections map[string]*grpc.ClientConn
+	connections map[string]*connection
 }
 
-func (c *Client) dial(ctx context.Context, server string) (peerv1.PeerClient, error) {
+func (c *Client) dial(ctx context.Context, server string) (*connection, error) {
 	c.mu.Lock()
 	conn := c.connections[server]
 	if conn == nil {
-		var err error
-		conn, err = grpc.NewClient("passthrough:///"+server, grpc.WithTransportCredentials(greeted{}),
+		opened, err := grpc.NewClient("passthrough:///"+server, grpc.WithTransportCredentials(greeted{}),
 			grpc.WithContextDialer(func(ctx context.Context, server string) (net.Conn, error) {
 				return c.Net.Dial(ctx, server, raftnet.GRPC)
 			}),
@@ -169,7 +178,7 @@ func (c *Client) dial(ctx context.Context, server string) (peerv1.PeerClient, er
 			return nil, err
 		}
 		if c.connections == nil {
-			c.connections = map[string]*grpc.ClientConn{}
+			c.connections = map[string]*connection{}
 		}
 		for other, old := range c.connections {
 			if len(c.Net.Addresses(other)) == 0 { // it is no member any more
@@ -177,6 +186,7 @@ func (c *Client) dial(ctx context.Context, server string) (peerv1.PeerClient, er
 				_ = old.Close()
 			}
 		}
+		conn = &connection{ClientConn: opened}
 		c.connections[server] = conn
 	}
 	c.mu.Unlock()
@@ -187,7 +197,7 @@ func (c *Client) dial(ctx context.Context, server string) (peerv1.PeerClient, er
 			return nil, fault.New(fault.Unavailable, "the leader cannot be reached; try again")
 		}
 	}
-	return peerv1.NewPeerClient(conn), nil
+	return conn, nil
 }
 
 // Close ends all connections.
@@ -202,7 +212,11 @@ func (c *Client) Close() {
 
 // Forward implements core.Peers.
 func (c *Client) Forward(ctx context.Context, server string, in *peerv1.ForwardRequest) (*peerv1.ForwardResponse, error) {
-	return call(ctx, c, server, in, peerv1.PeerClient.Forward)
+	conn, err := c.dial(ctx, server)
+	if err != nil {
+		return nil, err
+	}
+	return conn.forward(ctx, in)
 }
 
 // Handover implements core.Peers.
@@ -244,11 +258,11 @@ func (c *Client) Renew(ctx context.Context, server string, in *peerv1.RenewReque
 func call[In, Out any](ctx context.Context, c *Client, server string, in In,
 	method func(peerv1.PeerClient, context.Context, In, ...grpc.CallOption) (Out, error),
 ) (out Out, err error) {
-	client, err := c.dial(ctx, server)
+	conn, err := c.dial(ctx, server)
 	if err != nil {
 		return out, err
 	}
-	out, err = method(client, ctx, in)
+	out, err = method(peerv1.NewPeerClient(conn), ctx, in)
 	return out, status.Fault(err)
 }
 

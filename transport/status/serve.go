@@ -19,18 +19,19 @@ import (
 func Options(logger *slog.Logger) []grpc.ServerOption {
 	return []grpc.ServerOption{
 		grpc.UnaryInterceptor(func(ctx context.Context, in any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (out any, err error) {
-			defer func() { err = Of(caught(recover(), err, logger, info.FullMethod)) }()
+			defer func() { err = Of(Caught(recover(), err, logger, info.FullMethod)) }()
 			return next(ctx, in)
 		}),
 		grpc.StreamInterceptor(func(srv any, s grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) (err error) {
-			defer func() { err = Of(caught(recover(), err, logger, info.FullMethod)) }()
+			defer func() { err = Of(Caught(recover(), err, logger, info.FullMethod)) }()
 			return next(srv, stream{s})
 		}),
 		grpc.ForceServerCodecV2(Codec()),
 	}
 }
 
-func caught(p any, err error, logger *slog.Logger, method string) error {
+// Caught logs a recovered panic and returns its error. It returns err if p is nil.
+func Caught(p any, err error, logger *slog.Logger, method string) error {
 	if p == nil {
 		return err
 	}

@@ -28,6 +28,14 @@ func Detail(err error) *conclavev1.Error {
 	}
 }
 
+// FromDetail is the inverse of Detail.
+func FromDetail(e *conclavev1.Error) error {
+	return &fault.Error{
+		Kind: fault.ParseKind(e.Reason), Msg: e.Message, After: time.Duration(e.RetryAfterMs) * time.Millisecond,
+		Code: fault.Code(e.Code), Details: e.Details,
+	}
+}
+
 // Of returns the gRPC error for err, nil for nil.
 func Of(err error) error {
 	if err == nil {
@@ -49,10 +57,7 @@ func Fault(err error) error {
 	}
 	for _, d := range status.Convert(err).Details() {
 		if e, ok := d.(*conclavev1.Error); ok {
-			return &fault.Error{
-				Kind: fault.ParseKind(e.Reason), Msg: e.Message, After: time.Duration(e.RetryAfterMs) * time.Millisecond,
-				Code: fault.Code(e.Code), Details: e.Details,
-			}
+			return FromDetail(e)
 		}
 	}
 	if status.Code(err) == codes.Unimplemented {

@@ -80,6 +80,95 @@ func (x *ForwardRequest) GetProof() []byte {
 	return nil
 }
 
+type ForwardStreamRequest struct {
+	state         protoimpl.MessageState       `protogen:"open.v1"`
+	Items         []*ForwardStreamRequest_Item `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ForwardStreamRequest) Reset() {
+	*x = ForwardStreamRequest{}
+	mi := &file_peer_v1_peer_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ForwardStreamRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ForwardStreamRequest) ProtoMessage() {}
+
+func (x *ForwardStreamRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_v1_peer_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ForwardStreamRequest.ProtoReflect.Descriptor instead.
+func (*ForwardStreamRequest) Descriptor() ([]byte, []int) {
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *ForwardStreamRequest) GetItems() []*ForwardStreamRequest_Item {
+	if x != nil {
+		return x.Items
+	}
+	return nil
+}
+
+// Results are encoded separately, so that one that cannot be encoded does not break the stream.
+type ForwardStreamResponse struct {
+	state         protoimpl.MessageState        `protogen:"open.v1"`
+	Items         []*ForwardStreamResponse_Item `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ForwardStreamResponse) Reset() {
+	*x = ForwardStreamResponse{}
+	mi := &file_peer_v1_peer_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ForwardStreamResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ForwardStreamResponse) ProtoMessage() {}
+
+func (x *ForwardStreamResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_v1_peer_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ForwardStreamResponse.ProtoReflect.Descriptor instead.
+func (*ForwardStreamResponse) Descriptor() ([]byte, []int) {
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ForwardStreamResponse) GetItems() []*ForwardStreamResponse_Item {
+	if x != nil {
+		return x.Items
+	}
+	return nil
+}
+
 // Call is a request as its first node received it.
 type Call struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -116,7 +205,7 @@ type Call struct {
 
 func (x *Call) Reset() {
 	*x = Call{}
-	mi := &file_peer_v1_peer_proto_msgTypes[1]
+	mi := &file_peer_v1_peer_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -128,7 +217,7 @@ func (x *Call) String() string {
 func (*Call) ProtoMessage() {}
 
 func (x *Call) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[1]
+	mi := &file_peer_v1_peer_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -141,7 +230,7 @@ func (x *Call) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Call.ProtoReflect.Descriptor instead.
 func (*Call) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{1}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Call) GetId() string {
@@ -288,7 +377,7 @@ type ForwardResponse struct {
 
 func (x *ForwardResponse) Reset() {
 	*x = ForwardResponse{}
-	mi := &file_peer_v1_peer_proto_msgTypes[2]
+	mi := &file_peer_v1_peer_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -300,7 +389,7 @@ func (x *ForwardResponse) String() string {
 func (*ForwardResponse) ProtoMessage() {}
 
 func (x *ForwardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[2]
+	mi := &file_peer_v1_peer_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -313,7 +402,7 @@ func (x *ForwardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardResponse.ProtoReflect.Descriptor instead.
 func (*ForwardResponse) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{2}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ForwardResponse) GetResults() []*ForwardResponse_Result {
@@ -342,7 +431,7 @@ type QuotaReport struct {
 
 func (x *QuotaReport) Reset() {
 	*x = QuotaReport{}
-	mi := &file_peer_v1_peer_proto_msgTypes[3]
+	mi := &file_peer_v1_peer_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -354,7 +443,7 @@ func (x *QuotaReport) String() string {
 func (*QuotaReport) ProtoMessage() {}
 
 func (x *QuotaReport) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[3]
+	mi := &file_peer_v1_peer_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -367,7 +456,7 @@ func (x *QuotaReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaReport.ProtoReflect.Descriptor instead.
 func (*QuotaReport) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{3}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *QuotaReport) GetNode() string {
@@ -405,7 +494,7 @@ type HandoverRequest struct {
 
 func (x *HandoverRequest) Reset() {
 	*x = HandoverRequest{}
-	mi := &file_peer_v1_peer_proto_msgTypes[4]
+	mi := &file_peer_v1_peer_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -417,7 +506,7 @@ func (x *HandoverRequest) String() string {
 func (*HandoverRequest) ProtoMessage() {}
 
 func (x *HandoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[4]
+	mi := &file_peer_v1_peer_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -430,7 +519,7 @@ func (x *HandoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandoverRequest.ProtoReflect.Descriptor instead.
 func (*HandoverRequest) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{4}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *HandoverRequest) GetPublicKey() []byte {
@@ -470,7 +559,7 @@ type HandoverResponse struct {
 
 func (x *HandoverResponse) Reset() {
 	*x = HandoverResponse{}
-	mi := &file_peer_v1_peer_proto_msgTypes[5]
+	mi := &file_peer_v1_peer_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -482,7 +571,7 @@ func (x *HandoverResponse) String() string {
 func (*HandoverResponse) ProtoMessage() {}
 
 func (x *HandoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[5]
+	mi := &file_peer_v1_peer_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -495,7 +584,7 @@ func (x *HandoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandoverResponse.ProtoReflect.Descriptor instead.
 func (*HandoverResponse) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{5}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *HandoverResponse) GetSealedRootKey() []byte {
@@ -517,7 +606,7 @@ type RenewRequest struct {
 
 func (x *RenewRequest) Reset() {
 	*x = RenewRequest{}
-	mi := &file_peer_v1_peer_proto_msgTypes[6]
+	mi := &file_peer_v1_peer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -529,7 +618,7 @@ func (x *RenewRequest) String() string {
 func (*RenewRequest) ProtoMessage() {}
 
 func (x *RenewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[6]
+	mi := &file_peer_v1_peer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -542,7 +631,7 @@ func (x *RenewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewRequest.ProtoReflect.Descriptor instead.
 func (*RenewRequest) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{6}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *RenewRequest) GetCertificateRequest() []byte {
@@ -571,7 +660,7 @@ type RenewResponse struct {
 
 func (x *RenewResponse) Reset() {
 	*x = RenewResponse{}
-	mi := &file_peer_v1_peer_proto_msgTypes[7]
+	mi := &file_peer_v1_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -583,7 +672,7 @@ func (x *RenewResponse) String() string {
 func (*RenewResponse) ProtoMessage() {}
 
 func (x *RenewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[7]
+	mi := &file_peer_v1_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -596,7 +685,7 @@ func (x *RenewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewResponse.ProtoReflect.Descriptor instead.
 func (*RenewResponse) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{7}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *RenewResponse) GetCertificate() []byte {
@@ -621,7 +710,7 @@ type PositionRequest struct {
 
 func (x *PositionRequest) Reset() {
 	*x = PositionRequest{}
-	mi := &file_peer_v1_peer_proto_msgTypes[8]
+	mi := &file_peer_v1_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -633,7 +722,7 @@ func (x *PositionRequest) String() string {
 func (*PositionRequest) ProtoMessage() {}
 
 func (x *PositionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[8]
+	mi := &file_peer_v1_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -646,7 +735,7 @@ func (x *PositionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PositionRequest.ProtoReflect.Descriptor instead.
 func (*PositionRequest) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{8}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{10}
 }
 
 type PositionResponse struct {
@@ -659,7 +748,7 @@ type PositionResponse struct {
 
 func (x *PositionResponse) Reset() {
 	*x = PositionResponse{}
-	mi := &file_peer_v1_peer_proto_msgTypes[9]
+	mi := &file_peer_v1_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -671,7 +760,7 @@ func (x *PositionResponse) String() string {
 func (*PositionResponse) ProtoMessage() {}
 
 func (x *PositionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[9]
+	mi := &file_peer_v1_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -684,7 +773,7 @@ func (x *PositionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PositionResponse.ProtoReflect.Descriptor instead.
 func (*PositionResponse) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{9}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *PositionResponse) GetTerm() uint64 {
@@ -713,7 +802,7 @@ type NextKeyRequest struct {
 
 func (x *NextKeyRequest) Reset() {
 	*x = NextKeyRequest{}
-	mi := &file_peer_v1_peer_proto_msgTypes[10]
+	mi := &file_peer_v1_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -725,7 +814,7 @@ func (x *NextKeyRequest) String() string {
 func (*NextKeyRequest) ProtoMessage() {}
 
 func (x *NextKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[10]
+	mi := &file_peer_v1_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -738,7 +827,7 @@ func (x *NextKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NextKeyRequest.ProtoReflect.Descriptor instead.
 func (*NextKeyRequest) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{10}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *NextKeyRequest) GetSealedRootKey() []byte {
@@ -765,7 +854,7 @@ type NextKeyResponse struct {
 
 func (x *NextKeyResponse) Reset() {
 	*x = NextKeyResponse{}
-	mi := &file_peer_v1_peer_proto_msgTypes[11]
+	mi := &file_peer_v1_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -777,7 +866,7 @@ func (x *NextKeyResponse) String() string {
 func (*NextKeyResponse) ProtoMessage() {}
 
 func (x *NextKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[11]
+	mi := &file_peer_v1_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -790,7 +879,7 @@ func (x *NextKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NextKeyResponse.ProtoReflect.Descriptor instead.
 func (*NextKeyResponse) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{11}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *NextKeyResponse) GetPublicKey() []byte {
@@ -817,7 +906,7 @@ type FormatRequest struct {
 
 func (x *FormatRequest) Reset() {
 	*x = FormatRequest{}
-	mi := &file_peer_v1_peer_proto_msgTypes[12]
+	mi := &file_peer_v1_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -829,7 +918,7 @@ func (x *FormatRequest) String() string {
 func (*FormatRequest) ProtoMessage() {}
 
 func (x *FormatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[12]
+	mi := &file_peer_v1_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -842,7 +931,7 @@ func (x *FormatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormatRequest.ProtoReflect.Descriptor instead.
 func (*FormatRequest) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{12}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *FormatRequest) GetAdopt() uint32 {
@@ -861,7 +950,7 @@ type FormatResponse struct {
 
 func (x *FormatResponse) Reset() {
 	*x = FormatResponse{}
-	mi := &file_peer_v1_peer_proto_msgTypes[13]
+	mi := &file_peer_v1_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -873,7 +962,7 @@ func (x *FormatResponse) String() string {
 func (*FormatResponse) ProtoMessage() {}
 
 func (x *FormatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[13]
+	mi := &file_peer_v1_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -886,7 +975,7 @@ func (x *FormatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormatResponse.ProtoReflect.Descriptor instead.
 func (*FormatResponse) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{13}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *FormatResponse) GetNewest() uint32 {
@@ -894,6 +983,130 @@ func (x *FormatResponse) GetNewest() uint32 {
 		return x.Newest
 	}
 	return 0
+}
+
+type ForwardStreamRequest_Item struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Unique within the stream.
+	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	// Absent if the item cancels the earlier request with this ID.
+	Request *ForwardRequest `protobuf:"bytes,2,opt,name=request,proto3" json:"request,omitempty"`
+	// 0 if the request has no deadline.
+	TimeoutNanos  int64 `protobuf:"varint,3,opt,name=timeout_nanos,json=timeoutNanos,proto3" json:"timeout_nanos,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ForwardStreamRequest_Item) Reset() {
+	*x = ForwardStreamRequest_Item{}
+	mi := &file_peer_v1_peer_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ForwardStreamRequest_Item) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ForwardStreamRequest_Item) ProtoMessage() {}
+
+func (x *ForwardStreamRequest_Item) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_v1_peer_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ForwardStreamRequest_Item.ProtoReflect.Descriptor instead.
+func (*ForwardStreamRequest_Item) Descriptor() ([]byte, []int) {
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{1, 0}
+}
+
+func (x *ForwardStreamRequest_Item) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *ForwardStreamRequest_Item) GetRequest() *ForwardRequest {
+	if x != nil {
+		return x.Request
+	}
+	return nil
+}
+
+func (x *ForwardStreamRequest_Item) GetTimeoutNanos() int64 {
+	if x != nil {
+		return x.TimeoutNanos
+	}
+	return 0
+}
+
+type ForwardStreamResponse_Item struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	// A ForwardResponse, or a conclave.v1.Error if the request failed.
+	Result        []byte `protobuf:"bytes,2,opt,name=result,proto3" json:"result,omitempty"`
+	Failed        bool   `protobuf:"varint,3,opt,name=failed,proto3" json:"failed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ForwardStreamResponse_Item) Reset() {
+	*x = ForwardStreamResponse_Item{}
+	mi := &file_peer_v1_peer_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ForwardStreamResponse_Item) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ForwardStreamResponse_Item) ProtoMessage() {}
+
+func (x *ForwardStreamResponse_Item) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_v1_peer_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ForwardStreamResponse_Item.ProtoReflect.Descriptor instead.
+func (*ForwardStreamResponse_Item) Descriptor() ([]byte, []int) {
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{2, 0}
+}
+
+func (x *ForwardStreamResponse_Item) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *ForwardStreamResponse_Item) GetResult() []byte {
+	if x != nil {
+		return x.Result
+	}
+	return nil
+}
+
+func (x *ForwardStreamResponse_Item) GetFailed() bool {
+	if x != nil {
+		return x.Failed
+	}
+	return false
 }
 
 type Call_Op struct {
@@ -910,7 +1123,7 @@ type Call_Op struct {
 
 func (x *Call_Op) Reset() {
 	*x = Call_Op{}
-	mi := &file_peer_v1_peer_proto_msgTypes[14]
+	mi := &file_peer_v1_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -922,7 +1135,7 @@ func (x *Call_Op) String() string {
 func (*Call_Op) ProtoMessage() {}
 
 func (x *Call_Op) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[14]
+	mi := &file_peer_v1_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -935,7 +1148,7 @@ func (x *Call_Op) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Call_Op.ProtoReflect.Descriptor instead.
 func (*Call_Op) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{1, 0}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{3, 0}
 }
 
 func (x *Call_Op) GetVerb() string {
@@ -994,7 +1207,7 @@ type ForwardResponse_Result struct {
 
 func (x *ForwardResponse_Result) Reset() {
 	*x = ForwardResponse_Result{}
-	mi := &file_peer_v1_peer_proto_msgTypes[15]
+	mi := &file_peer_v1_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1006,7 +1219,7 @@ func (x *ForwardResponse_Result) String() string {
 func (*ForwardResponse_Result) ProtoMessage() {}
 
 func (x *ForwardResponse_Result) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[15]
+	mi := &file_peer_v1_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1019,7 +1232,7 @@ func (x *ForwardResponse_Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardResponse_Result.ProtoReflect.Descriptor instead.
 func (*ForwardResponse_Result) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{2, 0}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{4, 0}
 }
 
 func (x *ForwardResponse_Result) GetOutput() *anypb.Any {
@@ -1103,7 +1316,7 @@ type QuotaReport_Budget struct {
 
 func (x *QuotaReport_Budget) Reset() {
 	*x = QuotaReport_Budget{}
-	mi := &file_peer_v1_peer_proto_msgTypes[17]
+	mi := &file_peer_v1_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1115,7 +1328,7 @@ func (x *QuotaReport_Budget) String() string {
 func (*QuotaReport_Budget) ProtoMessage() {}
 
 func (x *QuotaReport_Budget) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[17]
+	mi := &file_peer_v1_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1128,7 +1341,7 @@ func (x *QuotaReport_Budget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaReport_Budget.ProtoReflect.Descriptor instead.
 func (*QuotaReport_Budget) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{3, 0}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{5, 0}
 }
 
 func (x *QuotaReport_Budget) GetNamespace() string {
@@ -1208,7 +1421,19 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\x12peer/v1/peer.proto\x12\apeer.v1\x1a\x17conclave/v1/quota.proto\x1a\x19google/protobuf/any.proto\x1a\x15peer/v1/records.proto\x1a\x15peer/v1/restart.proto\":\n" +
 	"\x0eForwardRequest\x12\x12\n" +
 	"\x04call\x18\x01 \x01(\fR\x04call\x12\x14\n" +
-	"\x05proof\x18\x02 \x01(\fR\x05proof\"\xc1\x05\n" +
+	"\x05proof\x18\x02 \x01(\fR\x05proof\"\xc0\x01\n" +
+	"\x14ForwardStreamRequest\x128\n" +
+	"\x05items\x18\x01 \x03(\v2\".peer.v1.ForwardStreamRequest.ItemR\x05items\x1an\n" +
+	"\x04Item\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x121\n" +
+	"\arequest\x18\x02 \x01(\v2\x17.peer.v1.ForwardRequestR\arequest\x12#\n" +
+	"\rtimeout_nanos\x18\x03 \x01(\x03R\ftimeoutNanos\"\x9a\x01\n" +
+	"\x15ForwardStreamResponse\x129\n" +
+	"\x05items\x18\x01 \x03(\v2#.peer.v1.ForwardStreamResponse.ItemR\x05items\x1aF\n" +
+	"\x04Item\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
+	"\x06result\x18\x02 \x01(\fR\x06result\x12\x16\n" +
+	"\x06failed\x18\x03 \x01(\bR\x06failed\"\xc1\x05\n" +
 	"\x04Call\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04edge\x18\x02 \x01(\tR\x04edge\x12\x16\n" +
@@ -1304,9 +1529,10 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\rFormatRequest\x12\x14\n" +
 	"\x05adopt\x18\x01 \x01(\rR\x05adopt\"(\n" +
 	"\x0eFormatResponse\x12\x16\n" +
-	"\x06newest\x18\x01 \x01(\rR\x06newest2\xb5\x03\n" +
+	"\x06newest\x18\x01 \x01(\rR\x06newest2\x89\x04\n" +
 	"\x04Peer\x12<\n" +
-	"\aForward\x12\x17.peer.v1.ForwardRequest\x1a\x18.peer.v1.ForwardResponse\x12?\n" +
+	"\aForward\x12\x17.peer.v1.ForwardRequest\x1a\x18.peer.v1.ForwardResponse\x12R\n" +
+	"\rForwardStream\x12\x1d.peer.v1.ForwardStreamRequest\x1a\x1e.peer.v1.ForwardStreamResponse(\x010\x01\x12?\n" +
 	"\bHandover\x12\x18.peer.v1.HandoverRequest\x1a\x19.peer.v1.HandoverResponse\x126\n" +
 	"\x05Renew\x12\x15.peer.v1.RenewRequest\x1a\x16.peer.v1.RenewResponse\x129\n" +
 	"\x06Format\x12\x16.peer.v1.FormatRequest\x1a\x17.peer.v1.FormatResponse\x12<\n" +
@@ -1326,60 +1552,69 @@ func file_peer_v1_peer_proto_rawDescGZIP() []byte {
 	return file_peer_v1_peer_proto_rawDescData
 }
 
-var file_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_peer_v1_peer_proto_goTypes = []any{
-	(*ForwardRequest)(nil),         // 0: peer.v1.ForwardRequest
-	(*Call)(nil),                   // 1: peer.v1.Call
-	(*ForwardResponse)(nil),        // 2: peer.v1.ForwardResponse
-	(*QuotaReport)(nil),            // 3: peer.v1.QuotaReport
-	(*HandoverRequest)(nil),        // 4: peer.v1.HandoverRequest
-	(*HandoverResponse)(nil),       // 5: peer.v1.HandoverResponse
-	(*RenewRequest)(nil),           // 6: peer.v1.RenewRequest
-	(*RenewResponse)(nil),          // 7: peer.v1.RenewResponse
-	(*PositionRequest)(nil),        // 8: peer.v1.PositionRequest
-	(*PositionResponse)(nil),       // 9: peer.v1.PositionResponse
-	(*NextKeyRequest)(nil),         // 10: peer.v1.NextKeyRequest
-	(*NextKeyResponse)(nil),        // 11: peer.v1.NextKeyResponse
-	(*FormatRequest)(nil),          // 12: peer.v1.FormatRequest
-	(*FormatResponse)(nil),         // 13: peer.v1.FormatResponse
-	(*Call_Op)(nil),                // 14: peer.v1.Call.Op
-	(*ForwardResponse_Result)(nil), // 15: peer.v1.ForwardResponse.Result
-	nil,                            // 16: peer.v1.ForwardResponse.Result.ErrorDetailsEntry
-	(*QuotaReport_Budget)(nil),     // 17: peer.v1.QuotaReport.Budget
-	(*v1.TopTalkers_Talker)(nil),   // 18: conclave.v1.TopTalkers.Talker
-	(*MemberRecord)(nil),           // 19: peer.v1.MemberRecord
-	(*anypb.Any)(nil),              // 20: google.protobuf.Any
-	(*RestartRequest)(nil),         // 21: peer.v1.RestartRequest
-	(*RestartResponse)(nil),        // 22: peer.v1.RestartResponse
+	(*ForwardRequest)(nil),             // 0: peer.v1.ForwardRequest
+	(*ForwardStreamRequest)(nil),       // 1: peer.v1.ForwardStreamRequest
+	(*ForwardStreamResponse)(nil),      // 2: peer.v1.ForwardStreamResponse
+	(*Call)(nil),                       // 3: peer.v1.Call
+	(*ForwardResponse)(nil),            // 4: peer.v1.ForwardResponse
+	(*QuotaReport)(nil),                // 5: peer.v1.QuotaReport
+	(*HandoverRequest)(nil),            // 6: peer.v1.HandoverRequest
+	(*HandoverResponse)(nil),           // 7: peer.v1.HandoverResponse
+	(*RenewRequest)(nil),               // 8: peer.v1.RenewRequest
+	(*RenewResponse)(nil),              // 9: peer.v1.RenewResponse
+	(*PositionRequest)(nil),            // 10: peer.v1.PositionRequest
+	(*PositionResponse)(nil),           // 11: peer.v1.PositionResponse
+	(*NextKeyRequest)(nil),             // 12: peer.v1.NextKeyRequest
+	(*NextKeyResponse)(nil),            // 13: peer.v1.NextKeyResponse
+	(*FormatRequest)(nil),              // 14: peer.v1.FormatRequest
+	(*FormatResponse)(nil),             // 15: peer.v1.FormatResponse
+	(*ForwardStreamRequest_Item)(nil),  // 16: peer.v1.ForwardStreamRequest.Item
+	(*ForwardStreamResponse_Item)(nil), // 17: peer.v1.ForwardStreamResponse.Item
+	(*Call_Op)(nil),                    // 18: peer.v1.Call.Op
+	(*ForwardResponse_Result)(nil),     // 19: peer.v1.ForwardResponse.Result
+	nil,                                // 20: peer.v1.ForwardResponse.Result.ErrorDetailsEntry
+	(*QuotaReport_Budget)(nil),         // 21: peer.v1.QuotaReport.Budget
+	(*v1.TopTalkers_Talker)(nil),       // 22: conclave.v1.TopTalkers.Talker
+	(*MemberRecord)(nil),               // 23: peer.v1.MemberRecord
+	(*anypb.Any)(nil),                  // 24: google.protobuf.Any
+	(*RestartRequest)(nil),             // 25: peer.v1.RestartRequest
+	(*RestartResponse)(nil),            // 26: peer.v1.RestartResponse
 }
 var file_peer_v1_peer_proto_depIdxs = []int32{
-	14, // 0: peer.v1.Call.ops:type_name -> peer.v1.Call.Op
-	15, // 1: peer.v1.ForwardResponse.results:type_name -> peer.v1.ForwardResponse.Result
-	17, // 2: peer.v1.QuotaReport.budgets:type_name -> peer.v1.QuotaReport.Budget
-	18, // 3: peer.v1.QuotaReport.talkers:type_name -> conclave.v1.TopTalkers.Talker
-	19, // 4: peer.v1.RenewRequest.place:type_name -> peer.v1.MemberRecord
-	20, // 5: peer.v1.Call.Op.input:type_name -> google.protobuf.Any
-	20, // 6: peer.v1.ForwardResponse.Result.output:type_name -> google.protobuf.Any
-	16, // 7: peer.v1.ForwardResponse.Result.error_details:type_name -> peer.v1.ForwardResponse.Result.ErrorDetailsEntry
-	0,  // 8: peer.v1.Peer.Forward:input_type -> peer.v1.ForwardRequest
-	4,  // 9: peer.v1.Peer.Handover:input_type -> peer.v1.HandoverRequest
-	6,  // 10: peer.v1.Peer.Renew:input_type -> peer.v1.RenewRequest
-	12, // 11: peer.v1.Peer.Format:input_type -> peer.v1.FormatRequest
-	10, // 12: peer.v1.Peer.NextKey:input_type -> peer.v1.NextKeyRequest
-	8,  // 13: peer.v1.Peer.Position:input_type -> peer.v1.PositionRequest
-	21, // 14: peer.v1.Peer.Restart:input_type -> peer.v1.RestartRequest
-	2,  // 15: peer.v1.Peer.Forward:output_type -> peer.v1.ForwardResponse
-	5,  // 16: peer.v1.Peer.Handover:output_type -> peer.v1.HandoverResponse
-	7,  // 17: peer.v1.Peer.Renew:output_type -> peer.v1.RenewResponse
-	13, // 18: peer.v1.Peer.Format:output_type -> peer.v1.FormatResponse
-	11, // 19: peer.v1.Peer.NextKey:output_type -> peer.v1.NextKeyResponse
-	9,  // 20: peer.v1.Peer.Position:output_type -> peer.v1.PositionResponse
-	22, // 21: peer.v1.Peer.Restart:output_type -> peer.v1.RestartResponse
-	15, // [15:22] is the sub-list for method output_type
-	8,  // [8:15] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	16, // 0: peer.v1.ForwardStreamRequest.items:type_name -> peer.v1.ForwardStreamRequest.Item
+	17, // 1: peer.v1.ForwardStreamResponse.items:type_name -> peer.v1.ForwardStreamResponse.Item
+	18, // 2: peer.v1.Call.ops:type_name -> peer.v1.Call.Op
+	19, // 3: peer.v1.ForwardResponse.results:type_name -> peer.v1.ForwardResponse.Result
+	21, // 4: peer.v1.QuotaReport.budgets:type_name -> peer.v1.QuotaReport.Budget
+	22, // 5: peer.v1.QuotaReport.talkers:type_name -> conclave.v1.TopTalkers.Talker
+	23, // 6: peer.v1.RenewRequest.place:type_name -> peer.v1.MemberRecord
+	0,  // 7: peer.v1.ForwardStreamRequest.Item.request:type_name -> peer.v1.ForwardRequest
+	24, // 8: peer.v1.Call.Op.input:type_name -> google.protobuf.Any
+	24, // 9: peer.v1.ForwardResponse.Result.output:type_name -> google.protobuf.Any
+	20, // 10: peer.v1.ForwardResponse.Result.error_details:type_name -> peer.v1.ForwardResponse.Result.ErrorDetailsEntry
+	0,  // 11: peer.v1.Peer.Forward:input_type -> peer.v1.ForwardRequest
+	1,  // 12: peer.v1.Peer.ForwardStream:input_type -> peer.v1.ForwardStreamRequest
+	6,  // 13: peer.v1.Peer.Handover:input_type -> peer.v1.HandoverRequest
+	8,  // 14: peer.v1.Peer.Renew:input_type -> peer.v1.RenewRequest
+	14, // 15: peer.v1.Peer.Format:input_type -> peer.v1.FormatRequest
+	12, // 16: peer.v1.Peer.NextKey:input_type -> peer.v1.NextKeyRequest
+	10, // 17: peer.v1.Peer.Position:input_type -> peer.v1.PositionRequest
+	25, // 18: peer.v1.Peer.Restart:input_type -> peer.v1.RestartRequest
+	4,  // 19: peer.v1.Peer.Forward:output_type -> peer.v1.ForwardResponse
+	2,  // 20: peer.v1.Peer.ForwardStream:output_type -> peer.v1.ForwardStreamResponse
+	7,  // 21: peer.v1.Peer.Handover:output_type -> peer.v1.HandoverResponse
+	9,  // 22: peer.v1.Peer.Renew:output_type -> peer.v1.RenewResponse
+	15, // 23: peer.v1.Peer.Format:output_type -> peer.v1.FormatResponse
+	13, // 24: peer.v1.Peer.NextKey:output_type -> peer.v1.NextKeyResponse
+	11, // 25: peer.v1.Peer.Position:output_type -> peer.v1.PositionResponse
+	26, // 26: peer.v1.Peer.Restart:output_type -> peer.v1.RestartResponse
+	19, // [19:27] is the sub-list for method output_type
+	11, // [11:19] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_peer_v1_peer_proto_init() }
@@ -1395,7 +1630,7 @@ func file_peer_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peer_v1_peer_proto_rawDesc), len(file_peer_v1_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   18,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

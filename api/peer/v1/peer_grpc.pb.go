@@ -21,13 +21,14 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Peer_Forward_FullMethodName  = "/peer.v1.Peer/Forward"
-	Peer_Handover_FullMethodName = "/peer.v1.Peer/Handover"
-	Peer_Renew_FullMethodName    = "/peer.v1.Peer/Renew"
-	Peer_Format_FullMethodName   = "/peer.v1.Peer/Format"
-	Peer_NextKey_FullMethodName  = "/peer.v1.Peer/NextKey"
-	Peer_Position_FullMethodName = "/peer.v1.Peer/Position"
-	Peer_Restart_FullMethodName  = "/peer.v1.Peer/Restart"
+	Peer_Forward_FullMethodName       = "/peer.v1.Peer/Forward"
+	Peer_ForwardStream_FullMethodName = "/peer.v1.Peer/ForwardStream"
+	Peer_Handover_FullMethodName      = "/peer.v1.Peer/Handover"
+	Peer_Renew_FullMethodName         = "/peer.v1.Peer/Renew"
+	Peer_Format_FullMethodName        = "/peer.v1.Peer/Format"
+	Peer_NextKey_FullMethodName       = "/peer.v1.Peer/NextKey"
+	Peer_Position_FullMethodName      = "/peer.v1.Peer/Position"
+	Peer_Restart_FullMethodName       = "/peer.v1.Peer/Restart"
 )
 
 // PeerClient is the client API for Peer service.
@@ -38,6 +39,8 @@ const (
 type PeerClient interface {
 	// Forward carries a whole request to the leader, which judges it again.
 	Forward(ctx context.Context, in *ForwardRequest, opts ...grpc.CallOption) (*ForwardResponse, error)
+	// ForwardStream is Forward for many concurrent requests. The first response is empty, and confirms that the member serves the stream.
+	ForwardStream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ForwardStreamRequest, ForwardStreamResponse], error)
 	// Handover gives the root key to a member that has restarted, sealed to a key in the member's memory.
 	Handover(ctx context.Context, in *HandoverRequest, opts ...grpc.CallOption) (*HandoverResponse, error)
 	// Renew issues a new certificate for the calling member.
@@ -70,6 +73,19 @@ func (c *peerClient) Forward(ctx context.Context, in *ForwardRequest, opts ...gr
 	}
 	return out, nil
 }
+
+func (c *peerClient) ForwardStream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ForwardStreamRequest, ForwardStreamResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Peer_ServiceDesc.Streams[0], Peer_ForwardStream_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[ForwardStreamRequest, ForwardStreamResponse]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Peer_ForwardStreamClient = grpc.BidiStreamingClient[ForwardStreamRequest, ForwardStreamResponse]
 
 func (c *peerClient) Handover(ctx context.Context, in *HandoverRequest, opts ...grpc.CallOption) (*HandoverResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
@@ -139,6 +155,8 @@ func (c *peerClient) Restart(ctx context.Context, in *RestartRequest, opts ...gr
 type PeerServer interface {
 	// Forward carries a whole request to the leader, which judges it again.
 	Forward(context.Context, *ForwardRequest) (*ForwardResponse, error)
+	// ForwardStream is Forward for many concurrent requests. The first response is empty, and confirms that the member serves the stream.
+	ForwardStream(grpc.BidiStreamingServer[ForwardStreamRequest, ForwardStreamResponse]) error
 	// Handover gives the root key to a member that has restarted, sealed to a key in the member's memory.
 	Handover(context.Context, *HandoverRequest) (*HandoverResponse, error)
 	// Renew issues a new certificate for the calling member.
@@ -163,6 +181,9 @@ type UnimplementedPeerServer struct{}
 
 func (UnimplementedPeerServer) Forward(context.Context, *ForwardRequest) (*ForwardResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Forward not implemented")
+}
+func (UnimplementedPeerServer) ForwardStream(grpc.BidiStreamingServer[ForwardStreamRequest, ForwardStreamResponse]) error {
+	return status.Error(codes.Unimplemented, "method ForwardStream not implemented")
 }
 func (UnimplementedPeerServer) Handover(context.Context, *HandoverRequest) (*HandoverResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Handover not implemented")
@@ -219,6 +240,13 @@ func _Peer_Forward_Handler(srv interface{}, ctx context.Context, dec func(interf
 	}
 	return interceptor(ctx, in, info, handler)
 }
+
+func _Peer_ForwardStream_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(PeerServer).ForwardStream(&grpc.GenericServerStream[ForwardStreamRequest, ForwardStreamResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Peer_ForwardStreamServer = grpc.BidiStreamingServer[ForwardStreamRequest, ForwardStreamResponse]
 
 func _Peer_Handover_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(HandoverRequest)
@@ -364,6 +392,13 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Peer_Restart_Handler,
 		},
 	},
-	Streams:  []grpc.StreamDesc{},
+	Streams: []grpc.StreamDesc{
+		{
+			StreamName:    "ForwardStream",
+			Handler:       _Peer_ForwardStream_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
+		},
+	},
 	Metadata: "peer/v1/peer.proto",
 }
