@@ -27,8 +27,15 @@ import (
 	"github.com/conclave-secrets/conclave/transport/status"
 )
 
-// maxMessage fits the largest request that clients may send.
-const maxMessage = 6 << 20
+const (
+	// maxMessage fits the largest request that clients may send.
+	maxMessage = 6 << 20
+	// maxConcurrent bounds the requests in progress for one connection, and for one stream.
+	maxConcurrent = 4096
+	// Fixed windows spare the pings with which gRPC sizes them, one for each message on a quiet
+	// connection. The connection's is the largest that gRPC would choose.
+	streamWindow, connectionWindow = maxMessage, 16 << 20
+)
 
 // Server answers members.
 type Server struct {
@@ -43,7 +50,8 @@ type Server struct {
 // Run serves the gRPC streams of a network until ctx ends.
 func (s *Server) Run(ctx context.Context, streams <-chan cluster.Stream) error {
 	g := grpc.NewServer(append(status.Options(s.Logger),
-		grpc.Creds(greeted{}), grpc.MaxRecvMsgSize(maxMessage), grpc.MaxConcurrentStreams(4096))...)
+		grpc.Creds(greeted{}), grpc.MaxRecvMsgSize(maxMessage), grpc.MaxConcurrentStreams(maxConcurrent),
+		grpc.StaticStreamWindowSize(streamWindow), grpc.StaticConnWindowSize(connectionWindow))...)
 	status.Register(g, peerv1.Peer_ServiceDesc, s)
 	stop := context.AfterFunc(ctx, g.Stop)
 	defer stop()
@@ -70,10 +78,22 @@ func (s *Server) caller(ctx context.Context) (ca.Subject, error) {
 
 // Forward implements peerv1.PeerServer.
 func (s *Server) Forward(ctx context.Context, in *peerv1.ForwardRequest) (*peerv1.ForwardResponse, error) {
-	if _, err := s.caller(ctx); err != nil {
-		return nil, fault.Wrap(err, fault.Unavailable, "%s; try another node", err) // it is not the client who is refused
+	if err := s.mayForward(ctx); err != nil {
+		return nil, err
 	}
 	return s.Core.Forwarded(ctx, in)
+}
+
+// ForwardStream implements peerv1.PeerServer.
+func (s *Server) ForwardStream(stream peerv1.Peer_ForwardStreamServer) error {
+	return (&streamServer{admit: s.mayForward, handle: s.Core.Forwarded, logger: s.Logger}).serve(stream)
+}
+
+func (s *Server) mayForward(ctx context.Context) error {
+	if _, err := s.caller(ctx); err != nil {
+		return fault.Wrap(err, fault.Unavailable, "%s; try another node", err) // it is not the client who is refused
+	}
+	return nil
 }
 
 // Handover implements peerv1.PeerServer.
@@ -135,19 +155,19 @@ type Client struct {
 	Net *raftnet.Net
 	mu  sync.Mutex
 	// connections by server id; a replaced member has another id
-	connections map[string]*grpc.ClientConn
+	connections map[string]*connection
 }
 
-func (c *Client) dial(ctx context.Context, server string) (peerv1.PeerClient, error) {
+func (c *Client) dial(ctx context.Context, server string) (*connection, error) {
 	c.mu.Lock()
 	conn := c.connections[server]
 	if conn == nil {
-		var err error
-		conn, err = grpc.NewClient("passthrough:///"+server, grpc.WithTransportCredentials(greeted{}),
+		opened, err := grpc.NewClient("passthrough:///"+server, grpc.WithTransportCredentials(greeted{}),
 			grpc.WithContextDialer(func(ctx context.Context, server string) (net.Conn, error) {
 				return c.Net.Dial(ctx, server, raftnet.GRPC)
 			}),
 			grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessage)),
+			grpc.WithStaticStreamWindowSize(streamWindow), grpc.WithStaticConnWindowSize(connectionWindow),
 			grpc.WithConnectParams(grpc.ConnectParams{
 				// Without a delay a member that is down would be dialled all the time.
 				Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.3, MaxDelay: 250 * time.Millisecond},
@@ -158,7 +178,7 @@ func (c *Client) dial(ctx context.Context, server string) (peerv1.PeerClient, er
 			return nil, err
 		}
 		if c.connections == nil {
-			c.connections = map[string]*grpc.ClientConn{}
+			c.connections = map[string]*connection{}
 		}
 		for other, old := range c.connections {
 			if len(c.Net.Addresses(other)) == 0 { // it is no member any more
@@ -166,6 +186,7 @@ func (c *Client) dial(ctx context.Context, server string) (peerv1.PeerClient, er
 				_ = old.Close()
 			}
 		}
+		conn = &connection{ClientConn: opened}
 		c.connections[server] = conn
 	}
 	c.mu.Unlock()
@@ -176,7 +197,7 @@ func (c *Client) dial(ctx context.Context, server string) (peerv1.PeerClient, er
 			return nil, fault.New(fault.Unavailable, "the leader cannot be reached; try again")
 		}
 	}
-	return peerv1.NewPeerClient(conn), nil
+	return conn, nil
 }
 
 // Close ends all connections.
@@ -191,7 +212,11 @@ func (c *Client) Close() {
 
 // Forward implements core.Peers.
 func (c *Client) Forward(ctx context.Context, server string, in *peerv1.ForwardRequest) (*peerv1.ForwardResponse, error) {
-	return call(ctx, c, server, in, peerv1.PeerClient.Forward)
+	conn, err := c.dial(ctx, server)
+	if err != nil {
+		return nil, err
+	}
+	return conn.forward(ctx, in)
 }
 
 // Handover implements core.Peers.
@@ -233,11 +258,11 @@ func (c *Client) Renew(ctx context.Context, server string, in *peerv1.RenewReque
 func call[In, Out any](ctx context.Context, c *Client, server string, in In,
 	method func(peerv1.PeerClient, context.Context, In, ...grpc.CallOption) (Out, error),
 ) (out Out, err error) {
-	client, err := c.dial(ctx, server)
+	conn, err := c.dial(ctx, server)
 	if err != nil {
 		return out, err
 	}
-	out, err = method(client, ctx, in)
+	out, err = method(peerv1.NewPeerClient(conn), ctx, in)
 	return out, status.Fault(err)
 }
 
