@@ -123,8 +123,9 @@ func TestOverviewsReportADamagedRecord(t *testing.T) {
 		tx.Put(m.Prefix+"k1", &engine.Record{Index: engine.Index{Version: 1}, Value: []byte{0xff}})
 		return nil
 	})
-	stranger := s.By(s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"default"}}).Token)
-	for path, input := range map[string]string{"inventory": `{"owner": "shop"}`, "rotation/report": "", "search": `{"query": "is:overdue"}`, "checklist": ""} {
+	s.Policy("list", `path "secret/*" { capabilities = ["list"] }`)
+	stranger := s.By(s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"list"}}).Token)
+	for path, input := range map[string]string{"inventory": `{"owner": "shop"}`, "rotation/report": "", "search": `{"query": "owner:shop"}`, "checklist": ""} {
 		if out := fmt.Sprint(s.Op(engine.Read, "sys/"+path, input)); !strings.Contains(out, "cannot be read") {
 			t.Errorf("%s does not mention the damage", path)
 		}

@@ -215,7 +215,7 @@ func TestFirstPagesOfAMillionSecrets(t *testing.T) {
 		}
 		for _, page := range []string{
 			"sys/inventory?limit=100", "sys/inventory?limit=100&owner=nobody", "sys/rotation/report?limit=100", "sys/checklist?fresh=true",
-			"ui/", "ui/secrets", "ui/secrets?order=changed", "ui/secrets?q=env:prod", "ui/rotation", "ui/secrets?q=zzzz",
+			"ui/", "ui/secrets", "ui/secrets?order=changed", "ui/secrets?q=env:prod", "ui/rotation", "ui/secrets?q=zzzz", "ui/secrets?q=key-1",
 		} {
 			if caller == "reader" && strings.HasPrefix(page, "sys/checklist") {
 				continue

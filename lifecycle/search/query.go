@@ -169,6 +169,9 @@ func containing(word, start string) inventory.Selector {
 		if found || g.Count > 1 && inPath(strings.ToValidUTF8(g.Prefix(), "")) { // the prefix can end inside a character
 			return inventory.All
 		}
+		if !g.MayContain(word) && !slices.ContainsFunc(rests, g.MayContain) {
+			return inventory.None
+		}
 		return g.Each(func(r *inventory.Row) bool { return inPath(r.Name) || slices.ContainsFunc(r.Names(), has) })
 	}
 }

@@ -108,7 +108,7 @@ func (f *results) collect(m *mountSearch) {
 			found.key = f.key(&inventory.Group{Traits: g.Traits, Changed: inventory.Never, Due: inventory.Never, Expires: inventory.Never})
 		}
 		found.key.Path = m.start + g.First.Name
-		if g.Traits.Unassessed || f.after != nil && found.key.compare(*f.after) <= 0 {
+		if g.Traits.Unassessed && !found.listed || f.after != nil && found.key.compare(*f.after) <= 0 {
 			continue
 		}
 		if f.page = append(f.page, found); len(f.page) > 2*f.limit {
@@ -130,7 +130,7 @@ func (f *results) isOffPage(start string, g *inventory.Group) bool {
 
 func (f *results) count(g *inventory.Group, listed bool) {
 	n := uint32(g.Count)
-	if g.Traits.Unassessed {
+	if g.Traits.Unassessed && !listed {
 		f.unreadable += n
 		return
 	}

@@ -76,6 +76,7 @@ func (s *Store) refresh(namespace string, summarize bool) error {
 			}
 			if summarize {
 				t.root.groups()
+				t.root.trigrams()
 			}
 		}
 		return nil

@@ -17,6 +17,8 @@ type Group struct {
 	Changed, Due, Expires int64
 	// DueDays and ExpiryDays are sorted by day.
 	DueDays, ExpiryDays []DayCount
+	// in is the node whose summary has the group, if any.
+	in *node
 }
 
 // DayCount counts the rows with a time on one day since 1970, in UTC.

@@ -24,9 +24,10 @@ type node struct {
 	// from and until are the latest and the earliest of the rows.
 	from, until int64
 
-	// The summary is computed on first use, so that writes do not pay for it.
-	summarized sync.Once
-	summary    []Group
+	// These are computed on first use, so that writes do not pay for them.
+	summarized, filtered sync.Once
+	filter               *trigrams
+	summary              []Group
 }
 
 func newLeaf(rows []Row) *node {
@@ -141,7 +142,7 @@ func (n *node) groups() []Group {
 			i, known := positions[g.Traits]
 			if !known {
 				i, positions[g.Traits] = len(all), len(all)
-				all = append(all, Group{Traits: g.Traits, First: g.First, Changed: Never, Due: Never, Expires: Never})
+				all = append(all, Group{Traits: g.Traits, First: g.First, Changed: Never, Due: Never, Expires: Never, in: n})
 			}
 			all[i].add(g)
 			return len(all)*rowsPerGroup <= n.count

@@ -75,3 +75,20 @@ func TestTallyVisitsFewGroups(t *testing.T) {
 		t.Errorf("found %d rows in %d steps, want 1 in at most 200", count, visited)
 	}
 }
+
+func TestTrigramsRuleOutBranches(t *testing.T) {
+	t.Parallel()
+	rows, usual := make([]Row, 100_000), new(Traits)
+	for i := range rows {
+		rows[i] = Row{Name: fmt.Sprintf("%06d", i), Traits: usual}
+	}
+	rows[777].Name += "/Stripe"
+	rows[77_777].details = &details{names: []string{"STRIPE.example"}}
+	var left []string
+	for g := range (&Table{root: newLeaf(nil).with(rows)}).Rows("", func(g *Group) Match { return AllIf(g.MayContain("stripe")) }) {
+		left = append(left, g.First.Name)
+	}
+	if !slices.Contains(left, "000777/Stripe") || !slices.Contains(left, "077777") || len(left) > 2*fanout*leafSize {
+		t.Errorf("%d rows are left, want those of the two branches with a match", len(left))
+	}
+}
