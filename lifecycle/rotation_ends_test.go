@@ -144,3 +144,45 @@ func TestAStragglerHoldsUpOneRotation(t *testing.T) {
 		}
 	})
 }
+
+// A sidecar signs off at SIGTERM, also when Kubernetes restarts it without its program. The
+// rotation then deleted the value that the program still used.
+func TestRotationWaitsForARestartingReader(t *testing.T) {
+	t.Parallel()
+	coretest.InVirtualTime(t, func(t *testing.T) {
+		const readers = "sys/readers/secret/data/db"
+		s := setUpGenerated(t)
+		s.Policy("app", `path "secret/data/*" { capabilities = ["read"] }`)
+		program := func() *scenario.Stage {
+			return s.By(s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"app"}}).Token)
+		}
+		sidecar, updated := program(), program()
+		staysValid := func(d time.Duration) {
+			t.Helper()
+			s.Advance(d)
+			defer s.RunJobs()()
+			time.Sleep(10 * time.Second)
+			if _, err := s.PasswordAt("db", "previous"); err != nil {
+				t.Fatalf("after %v: %v", d, err)
+			}
+		}
+		sidecar.Op(engine.Write, readers, `{"version": 1}`)
+		s.Op(engine.Write, "sys/rotation/rotate/secret/db", "")
+		s.AwaitStep("db", "grace")
+		updated.Op(engine.Write, readers, `{"version": 2}`)
+		sidecar.Op(engine.Delete, readers, "")
+		sidecar.Op(engine.Delete, readers, "") // as after a lost response
+		staysValid(5 * time.Minute)
+		if impact := fmt.Sprint(s.Op(engine.Read, "sys/rotation/impact/secret/db", "")); !strings.Contains(impact, "signed off") {
+			t.Errorf("nothing explains the wait: %s", impact)
+		}
+		sidecar.Op(engine.Write, readers, `{"version": 1}`)
+		staysValid(10 * time.Minute)
+		sidecar.Op(engine.Delete, readers, "")
+		s.Advance(7 * time.Minute)
+		s.AwaitStep("db", "")
+		if strings.Contains(s.AuditText(), "sys/rotation/stragglers") {
+			t.Error("a program that has stopped is reported as outdated")
+		}
+	})
+}

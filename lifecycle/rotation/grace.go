@@ -100,7 +100,11 @@ func (t *turn) waits() (bool, error) {
 		return t.heldByCopies()
 	}
 	late, complete, err := t.behind()
-	return !complete || len(late) > 0, err
+	if err != nil || !complete || len(late) > 0 {
+		return true, err
+	}
+	restarting, err := t.readers.Restarting(t.tx.View, t.Mount.Prefix, t.Name)
+	return slices.ContainsFunc(restarting, func(r readers.Reader) bool { return r.Version < t.r.Version }), err
 }
 
 // glance looks again later whether the former value can end, ever more rarely. Once half of its
@@ -122,7 +126,11 @@ func (t *turn) glance() error {
 	if left <= 0 { // see heldByCopies
 		return t.plan(t.now.Add(min(max(glances, -left/20), cached)))
 	}
-	if !complete && len(late) == 0 {
+	restarting, err := t.readers.Restarting(t.tx.View, t.Mount.Prefix, t.Name)
+	if err != nil {
+		return err
+	}
+	if !complete && len(late)+len(restarting) == 0 {
 		return t.plan(until)
 	}
 	return t.plan(t.now.Add(min(max(glances, (grace-left)/20), left)))

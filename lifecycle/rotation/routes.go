@@ -133,6 +133,10 @@ func (s *Store) impactOf(x *secret, compromised bool) (*conclavev1.RotationImpac
 	if err != nil {
 		return nil, err
 	}
+	restarting, err := s.readers.Restarting(x.tx.View, x.Mount.Prefix, x.Name)
+	if err != nil {
+		return nil, err
+	}
 	known, err := s.readers.Of(x.tx.View, x.Mount.Prefix, x.Name)
 	for _, c := range copied {
 		known = append(known, asReader(c))
@@ -171,6 +175,9 @@ func (s *Store) impactOf(x *secret, compromised bool) (*conclavev1.RotationImpac
 		say("No client is known to have read the secret recently. The previous value remains readable until " + graceText(x.rule) + " after the rotation.")
 	default:
 		say("The previous value remains readable until all of these clients have read the new value, for at most " + graceText(x.rule) + ".")
+		if len(restarting) > 0 {
+			say("A client that signed off with the previous value may be restarting, so a rotation waits for it for " + span.String(readers.RestartTime) + ".")
+		}
 	}
 	if compromised && x.Can&engine.EndSessions != 0 {
 		say("The open sessions of the account are closed.")

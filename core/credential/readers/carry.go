@@ -18,8 +18,8 @@ func Carry(tx *state.Tx, now time.Time, from, to string, versions []uint32, move
 	}
 	for _, x := range r.Readers {
 		x.Version = uint32(slices.Index(versions, x.Version) + 1)
-		if !moved && x.SignedOff == 0 {
-			x.SignedOff = now.Unix()
+		if !moved {
+			x.SignedOff = now.Add(-RestartTime).Unix()
 		}
 	}
 	return storeFor(tx, to, r, int64(len(versions)), now)

@@ -3,6 +3,7 @@ package readers
 import (
 	"context"
 	"slices"
+	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
@@ -51,7 +52,7 @@ func (s *Store) confirmedBy(ctx context.Context, call *engine.Call, instance str
 		return ""
 	}
 	r, err := load(tx, secret, call.Now)
-	if err != nil || !slices.ContainsFunc(r.Readers, func(x *peerv1.Reader) bool { return x.Id == caller.Id && x.Confirms }) {
+	if err != nil || !slices.ContainsFunc(r.Readers, func(x *peerv1.Reader) bool { return x.Id == caller.Id && x.Confirms && x.SignedOff == 0 }) {
 		return ""
 	}
 	return secret
@@ -64,5 +65,21 @@ func depart(r *peerv1.ReadersRecord, caller *peerv1.Reader) {
 	if i < 0 {
 		i, r.Readers = len(r.Readers), append(r.Readers, caller)
 	}
-	r.Readers[i].SignedOff, r.Readers[i].Confirms = caller.Last, false
+	r.Readers[i].SignedOff = caller.Last
+}
+
+// RestartTime exceeds the kubelet's longest pause before it restarts a container.
+const RestartTime = 6 * time.Minute
+
+// Restarting returns the programs that confirmed a version, and signed off within RestartTime. An
+// agent that is stopped cannot tell whether its program stops too.
+func (s *Store) Restarting(v *state.View, mountPrefix, path string) ([]Reader, error) {
+	now := s.host.Node().Now()
+	r, err := load(v.Begin(false), mountPrefix+path, now)
+	if err != nil {
+		return nil, err
+	}
+	return exported(slices.DeleteFunc(r.Readers, func(x *peerv1.Reader) bool {
+		return !x.Confirms || x.Kind == Person || x.SignedOff <= now.Add(-RestartTime).Unix()
+	})), nil
 }
