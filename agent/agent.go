@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -252,6 +253,9 @@ func (a *agent) start() (err error) {
 	if a.folder != nil {
 		err = a.folder.write(a.wanted)
 	} else {
+		if runtime.GOOS == "windows" {
+			a.warnOfSteering(a.wanted)
+		}
 		for name, value := range a.wanted {
 			environment = append(environment, name+"="+value)
 		}

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"path/filepath"
 	"slices"
+	"strings"
 )
 
 const memoryFile = "..confirmed"
@@ -17,6 +18,9 @@ type programState struct {
 	Versions map[string]uint32 `json:"versions"`
 	// Behind are the keys of the outputs whose current files the program may not have.
 	Behind []string `json:"behind,omitempty"`
+	// Stopped says that an operator or a shutdown stopped the agent, and that it has written no
+	// files since.
+	Stopped bool `json:"stopped,omitempty"`
 }
 
 // key identifies an output across restarts. Blocks of fields can share a name.
@@ -34,10 +38,11 @@ func (d *daemon) recall() {
 	if lost {
 		d.log("cannot read %s, so the program's versions are unknown: %v", d.memoryPath(), err)
 	}
-	d.inUse = map[string]use{}
+	d.inUse, d.stopped = map[string]use{}, m.Stopped && !d.config.isSidecar()
 	for at, version := range m.Versions {
-		d.inUse[at] = use{version: version}
+		d.inUse[at] = use{version: version, unknown: version == 0}
 	}
+	d.using(d.inUse) // or the reads of this process would count as those of the program
 	for _, o := range d.outputs {
 		if lost || slices.Contains(m.Behind, o.key()) {
 			d.inherited = d.inherited || len(o.actions) > 0
@@ -46,11 +51,28 @@ func (d *daemon) recall() {
 	}
 }
 
+// isSidecar reports whether a container runtime may restart the agent without its program.
+func (c *Config) isSidecar() bool {
+	return c.SharedDirectory || slices.ContainsFunc(c.Environment, func(v string) bool { return strings.HasPrefix(v, "KUBERNETES_SERVICE_HOST=") })
+}
+
+// rememberStop lets the next process confirm the current files. Without on_change, a restart is how
+// an operator says that the program has them.
+func (d *daemon) rememberStop() {
+	if d.config.Once || d.config.isSidecar() {
+		return
+	}
+	d.stopped = true
+	if err := d.remember(); err != nil {
+		d.log("failed to write %s: %v", d.memoryPath(), err)
+	}
+}
+
 func (d *daemon) memoryPath() string { return filepath.Join(d.config.Directory, memoryFile) }
 
 // remember writes the memory if it has changed.
 func (d *daemon) remember() error {
-	m := programState{Versions: map[string]uint32{}}
+	m := programState{Versions: map[string]uint32{}, Stopped: d.stopped}
 	for at, u := range d.inUse {
 		m.Versions[at] = u.version
 	}
@@ -72,6 +94,10 @@ func (d *daemon) remember() error {
 // withhold stops confirming the secrets of a changed output, if nothing tells the program.
 func (d *daemon) withhold(o *output) {
 	if len(o.actions) > 0 || d.config.ProgramRereads || o.unannounced {
+		return
+	}
+	if d.stopped {
+		d.log("%s has changed, and the agent was restarted, so the new version is confirmed: restart the program too, if you have not", o.Name)
 		return
 	}
 	if o.unannounced = true; !d.config.Once {

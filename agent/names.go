@@ -105,11 +105,26 @@ func (m Mapping) check() error {
 	switch {
 	case !dotenv.IsName(m.Name):
 		return fmt.Errorf("%s is not a valid variable name: add %s", m.source(), m.flag(suggest(m.Field)))
-	case Steers(m.Name):
+	case Steers(m.Name), runtime.GOOS == "windows" && Steers(strings.ToUpper(m.Name)):
 		return fmt.Errorf("%s would set %s, which changes how the command runs: add %s to allow that, or %s to rename it",
 			m.source(), m.Name, m.flag(m.Name), m.flag(m.longerName()))
 	}
 	return nil
+}
+
+// warnOfSteering names the variables that steer Windows programs, unless a mapping asks for them.
+func (o *Options) warnOfSteering(values map[string]string) {
+	seen := map[string]bool{}
+	for _, m := range o.Mappings {
+		seen[strings.ToUpper(m.Name)] = true
+	}
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		if name = strings.ToUpper(name); dotenv.SteersWindows(name) && !seen[name] {
+			seen[name] = true
+			o.Log("a field sets %s, so anyone who can write its secret can change how %s runs: rename the field, or add %s if that is intended",
+				name, o.Program, mapFlag("windows", name, "PATH#FIELD"))
+		}
+	}
 }
 
 func (m Mapping) collision(other Mapping) error {

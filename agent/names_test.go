@@ -140,3 +140,12 @@ func TestAdviceIsQuotedForTheShell(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyUnmappedSteeringCausesAWarning(t *testing.T) {
+	t.Parallel()
+	var names []any
+	o := Options{Mappings: []Mapping{{Name: "PathExt"}}, Log: func(_ string, args ...any) { names = append(names, args[0]) }}
+	if o.warnOfSteering(map[string]string{"ComSpec": "", "COMSPEC": "", "PathExt": "", "USER": ""}); len(names) != 1 || names[0] != "COMSPEC" {
+		t.Errorf("the warnings name %v", names)
+	}
+}

@@ -94,7 +94,7 @@ func (d *daemon) publish(p *plan) error {
 			}
 		}
 	}
-	d.written, d.current, d.started = contents, true, true
+	d.written, d.current, d.started, d.stopped = contents, true, true, false
 	return nil
 }
 

@@ -33,6 +33,7 @@ type daemon struct {
 	former        []*client.Lease // the program may still use what they cover
 	inUse         map[string]use
 	remembered    string // the memory, as last written
+	stopped       bool   // see programState
 
 	written map[string]string // the files, at first those of an earlier process
 	started bool              // this process has written files
@@ -93,6 +94,7 @@ func Serve(ctx context.Context, cluster *client.Client, c Config) (err error) {
 		d.workers.Go(func() { d.confirm(ctx) })
 	}
 	err = d.loop(ctx)
+	d.rememberStop()
 	for _, problem := range d.recordLocalChanges() {
 		d.log("%v", problem)
 	}

@@ -76,7 +76,9 @@ func (s server) cli() {
 
 func (s server) run() {
 	s.put("secret/steer", "ComSpec=other.exe")
-	s.expect(2, `--map "COMSPEC=secret/steer#ComSpec"`, conclave, "run", "--path", "secret/steer", "--", "cmd", "/c", "exit")
+	s.expect(0, "a field sets COMSPEC", conclave, "run", "--path", "secret/steer", "--", "cmd", "/c", "exit")
+	s.put("secret/path", "Path=other")
+	s.expect(2, `--map "Path=secret/path#Path"`, conclave, "run", "--keep-case", "--path", "secret/path", "--", "cmd", "/c", "exit")
 	s.save("advice.cmd", conclave+` run --path secret/steer --map "STEER_COMSPEC=secret/steer#ComSpec" -- cmd /c set STEER`+"\r\n")
 	s.expect(0, "STEER_COMSPEC=other.exe", "cmd", "/c", "advice.cmd")
 

@@ -2,7 +2,6 @@ package dotenv
 
 import (
 	"fmt"
-	"runtime"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
@@ -14,15 +13,11 @@ var steeringWindows = lazyregexp.New(`^(COMSPEC|PATHEXT|PSMODULEPATH|(COR|CORECL
 
 // Steers reports whether a variable would let somebody who may only write a secret run their own
 // code in its program.
-func Steers(name string) bool { return steersOn(runtime.GOOS, name) }
+func Steers(name string) bool { return steering.MatchString(name) }
 
-func steersOn(system, name string) bool {
-	if system != "windows" {
-		return steering.MatchString(name)
-	}
-	name = strings.ToUpper(name)
-	return steering.MatchString(name) || steeringWindows.MatchString(name)
-}
+// SteersWindows reports the same for the variables that matter only on Windows. Version 0.3.0
+// accepted them, so they cause a warning and no error.
+func SteersWindows(name string) bool { return steeringWindows.MatchString(strings.ToUpper(name)) }
 
 var evaluated = lazyregexp.New(`^(PS\d|R?PROMPT.*|RPS\d|SPROMPT|ENV|ZDOTDIR|HOME|BASH.*|OPTIND|S?RANDOM|SECONDS|LINENO|HISTCMD|MAIL(CHECK|PATH))$`)
 
