@@ -146,6 +146,19 @@ func (c *Core) forgetClosed() {
 // Status answers without identity, also while sealed. Only an operator is told more than a client
 // needs to connect.
 func (c *Core) Status(ctx context.Context, r *Request) (*conclavev1.StatusResponse, error) {
+	return c.status(ctx, r, false)
+}
+
+// LocalStatus is the operator's status for the owner of the node's data directory.
+func (c *Core) LocalStatus(ctx context.Context) (*conclavev1.StatusResponse, error) {
+	out, err := c.status(ctx, new(Request), true)
+	if err == nil {
+		out.NodeId, out.FirstRootToken = c.cfg.ID, ""
+	}
+	return out, err
+}
+
+func (c *Core) status(ctx context.Context, r *Request, local bool) (*conclavev1.StatusResponse, error) {
 	if c.cluster() == "" {
 		return nil, errNoState
 	}
@@ -180,7 +193,7 @@ func (c *Core) Status(ctx context.Context, r *Request) (*conclavev1.StatusRespon
 		call.identity = id
 	}
 	call.recorded.idle = err != nil || !id.May(policy.Read, "sys/status", now) // they are told what anybody is
-	if !call.recorded.idle {
+	if local || !call.recorded.idle {
 		out.ClusterId, out.NodeId, out.LeaderId = c.cluster(), c.cfg.ID, member.NodeID(c.node.Leader())
 		c.ceremonies.RaiseAlarm() // Run may not have seen the last change yet
 		out.Shares, out.AlarmDetails = uint32(params.Shares), health.Alarms(c.node, v)

@@ -28,6 +28,17 @@ func (l *local) RequestRestart(ctx context.Context, _ *conclavev1.RequestRestart
 	return new(conclavev1.RequestRestartResponse), l.node.core.Restarts.Request(ctx)
 }
 
+// localSys serves only the status on the node's own socket.
+type localSys struct {
+	conclavev1.UnimplementedSysServer
+	node *node
+}
+
+// Status implements conclavev1.SysServer.
+func (l *localSys) Status(ctx context.Context, _ *conclavev1.StatusRequest) (*conclavev1.StatusResponse, error) {
+	return l.node.core.LocalStatus(ctx)
+}
+
 // endRestart tells the cluster that this node serves again, so that others may restart.
 func (n *node) endRestart(ctx context.Context) error {
 	for !n.ready() {
@@ -40,7 +51,10 @@ func (n *node) endRestart(ctx context.Context) error {
 
 // serveLocal serves the node's own socket until stop is called.
 func (n *node) serveLocal() (stop func(), err error) {
-	return serveSocket(filepath.Join(n.cfg.DataDir, LocalSocket), n.logger, conclavev1.Local_ServiceDesc, &local{node: n})
+	return serveSocket(filepath.Join(n.cfg.DataDir, LocalSocket), n.logger, func(g *grpc.Server) {
+		status.Register(g, conclavev1.Local_ServiceDesc, &local{node: n})
+		status.Register(g, conclavev1.Sys_ServiceDesc, &localSys{node: n})
+	})
 }
 
 // stopPatience is how long calls on a socket may go on once it is to end.
@@ -48,7 +62,7 @@ const stopPatience = 5 * time.Second
 
 // serveSocket serves a socket in the data directory until stop is called, which lets calls that are
 // under way end first.
-func serveSocket(path string, logger *slog.Logger, d grpc.ServiceDesc, service any) (stop func(), err error) {
+func serveSocket(path string, logger *slog.Logger, register func(*grpc.Server)) (stop func(), err error) {
 	for _, old := range []string{path, path + ".new"} { // after a crash
 		if err := os.Remove(old); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return nil, err
@@ -59,7 +73,7 @@ func serveSocket(path string, logger *slog.Logger, d grpc.ServiceDesc, service a
 		return nil, err
 	}
 	g := grpc.NewServer(status.Options(logger)...)
-	status.Register(g, d, service)
+	register(g)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)

@@ -68,7 +68,7 @@ type birth struct {
 
 // serve serves the socket until stop is called.
 func (s *setup) serve() (stop func(), err error) {
-	return serveSocket(filepath.Join(s.cfg.DataDir, SetupSocket), s.logger, conclavev1.Setup_ServiceDesc, s)
+	return serveSocket(filepath.Join(s.cfg.DataDir, SetupSocket), s.logger, func(g *grpc.Server) { status.Register(g, conclavev1.Setup_ServiceDesc, s) })
 }
 
 // listen opens a socket in a folder that nobody else can enter. It has its name only once it

@@ -3,6 +3,7 @@
 package kubernetes
 
 import (
+	"fmt"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -27,8 +28,16 @@ func TestInitThroughACommand(t *testing.T) {
 	initialize("/missing/kubectl exec", "cannot run")
 	initialize(`ssh "n 1"`, "without quotes")
 
+	status := func(want string) {
+		t.Helper()
+		if out, err := c.Try("", "operator", "status", "--data-dir", c.Nodes[0].Dir); !strings.Contains(fmt.Sprint(out, err), want) || strings.Contains(out, "token revoke") {
+			t.Errorf("the local status: %s%v", out, err)
+		}
+	}
+	status("belongs to no cluster yet")
 	c.Init("--unseal", "--exec", through)
 	c.AwaitReady()
+	status("Leader")
 	c.Run("value", "kv", "put", "secret/app", "key=-")
 	initialize(through, "already belongs to a cluster")
 }

@@ -17,7 +17,7 @@ const statusHelp = "\n\nThe command exits with code 2 if the cluster is sealed o
 
 // StatusCommand returns "conclave status".
 func StatusCommand() *cobra.Command {
-	return &cobra.Command{
+	return withLocalStatus(&cobra.Command{
 		Use: "status", Short: "Show the seal and leader status of the cluster", Args: cli.Positional(),
 		Long: "Show the seal and leader status of the cluster. No login is required." + statusHelp,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -34,11 +34,11 @@ func StatusCommand() *cobra.Command {
 			view.Role = passiveRole(c, cluster, status)
 			return notServing(status, cli.Show(c, view, statusFacts(c, status, view.Role)))
 		},
-	}
+	})
 }
 
 func operatorStatus() *cobra.Command {
-	return &cobra.Command{
+	return withLocalStatus(&cobra.Command{
 		Use: "status", Short: "Show the status of the cluster and its nodes", Args: cli.Positional(),
 		Long: "Show the status of the cluster and its nodes." + statusHelp,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -73,7 +73,7 @@ func operatorStatus() *cobra.Command {
 			}
 			return notServing(status, cli.Show(c, view, cli.Sections{facts, layout.text()}))
 		},
-	}
+	})
 }
 
 type statusView struct {
