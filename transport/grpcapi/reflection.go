@@ -37,6 +37,7 @@ type reflectionStream struct {
 }
 
 func (s reflectionStream) RecvMsg(in any) error {
+	expectRequest(s.Context())
 	if err := s.ServerStream.RecvMsg(in); err != nil {
 		return err
 	}

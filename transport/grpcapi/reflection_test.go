@@ -7,6 +7,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
+	"errors"
 	"net/http/httptest"
 	"strings"
 	"testing"
@@ -26,6 +27,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client/clienttest"
+	"github.com/conclave-secrets/conclave/internal/testwait"
 	"github.com/conclave-secrets/conclave/transport/vaulthttp"
 )
 
@@ -138,6 +140,23 @@ func TestReflection(t *testing.T) {
 		c.must(err)
 		expect("a revoked token", stream, codes.Unauthenticated)
 	}
+
+	// Only the first message of a stream counted toward the limit of unfinished requests.
+	closed := make(chan error, 100)
+	for range cap(closed) {
+		stream := c.reflection(t.Context(), "v1")
+		_, err := filesOfKV(stream)
+		c.must(err)
+		go func() { closed <- stream.RecvMsg(new(reflectionv1.ServerReflectionResponse)) }()
+	}
+	testwait.Eventually(t, func() error {
+		if len(closed) == 0 {
+			return errors.New("all streams are still open")
+		}
+		return nil
+	})
+	c.call("Put", `{"path": "app/later", "value": {"binary": "b25l"}}`)("version")
+	watch(`"app/later"`)
 }
 
 // The HTTP port returned a bare 404.

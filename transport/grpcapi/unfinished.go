@@ -53,10 +53,23 @@ var errCrowd = fault.New(fault.Unavailable, "too many concurrent requests; try a
 // admit is called for each request, before any of its message is read.
 func (u *unfinished) admit(ctx context.Context, _ *tap.Info) (context.Context, error) {
 	ctx, end := context.WithCancelCause(ctx)
-	r := &receipt{of: u, holder: u.holder(ctx), began: time.Now(), end: end}
+	r := &receipt{of: u, holder: u.holder(ctx), end: end}
+	u.add(ctx, r)
+	return context.WithValue(ctx, receiptOf{}, r), nil
+}
+
+// expectRequest counts a stream as unfinished until its next message has arrived.
+func expectRequest(ctx context.Context) {
+	if r, ok := ctx.Value(receiptOf{}).(*receipt); ok {
+		r.done()
+		r.of.add(ctx, r)
+	}
+}
+
+func (u *unfinished) add(ctx context.Context, r *receipt) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	r.forget = context.AfterFunc(ctx, r.done)
+	r.began, r.forget = time.Now(), context.AfterFunc(ctx, r.done)
 	u.receipts[r.holder] = append(u.receipts[r.holder], r)
 	if len(u.receipts[r.holder]) > maxUnfinished {
 		after := haste
@@ -69,7 +82,6 @@ func (u *unfinished) admit(ctx context.Context, _ *tap.Info) (context.Context, e
 			u.thin(r.holder, after)
 		})
 	}
-	return context.WithValue(ctx, receiptOf{}, r), nil
 }
 
 // holder names the certificate of a caller, "" without one.
