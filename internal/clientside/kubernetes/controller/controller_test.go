@@ -269,8 +269,18 @@ func (s *site) leases() {
 	if err := login(third); err != nil {
 		s.Fatal(err)
 	}
+
+	// A restored copy took over the lease, and its deletion revoked the account of the original.
+	s.stop()
+	s.set(secretPath, object{"metadata": object{"ownerReferences": nil}})
+	s.start()
+	s.finish(4)
+	restored := get[secret](s, secretPath)
 	s.set(resourcePath, nil)
-	awaitLockout(third)
+	awaitLockout(restored)
+	if err := login(third); err != nil {
+		s.Errorf("the original has lost its account: %v", err)
+	}
 }
 
 // Two resources of one service account have one identity and one address, but their own rollouts.

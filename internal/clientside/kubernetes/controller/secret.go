@@ -75,7 +75,10 @@ func (w *worker) load(ctx context.Context) error {
 	switch m := s.Metadata; {
 	case slices.ContainsFunc(m.OwnerReferences, func(o kubeapi.Owner) bool { return o.UID == w.Metadata.UID }):
 	case hasState && len(m.OwnerReferences) == 0 && m.Labels[managerLabel] == manager: // backup tools restore no owners
-		patch := object{"metadata": object{"resourceVersion": m.ResourceVersion, "ownerReferences": w.owners()}}
+		// The original may still exist elsewhere, so the copy must never revoke its leases.
+		stored.Lease, stored.Former = "", nil
+		text, _ := json.Marshal(stored) // strings and numbers always encode
+		patch := object{"metadata": object{"resourceVersion": m.ResourceVersion, "ownerReferences": w.owners(), "annotations": object{stateAnnotation: string(text)}}}
 		if err := w.Kubernetes.Merge(ctx, w.secretRef(), patch, s); err != nil {
 			return explain("adopt the restored Secret", err)
 		}
