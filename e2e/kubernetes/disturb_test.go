@@ -24,11 +24,17 @@ func (r *release) pods() (string, error) {
 
 // kill kills the container of a pod, and waits until Kubernetes has noticed.
 func (r *release) kill(pod string) error {
-	const script = `status() { kubectl get -n conclave "pod/$0" --ignore-not-found -o "jsonpath={.status.containerStatuses[0].$1}"; }
+	return r.signal("conclave", pod, "containerStatuses", "KILL")
+}
+
+// signal stops the first container in a list of a pod's status.
+func (r *release) signal(namespace, pod, list, signal string) error {
+	const script = `namespace=$1 list=$2
+status() { kubectl get -n "$namespace" "pod/$0" --ignore-not-found -o "jsonpath={.status.${list}[0].$1}"; }
 id=$(status containerID) started=$(status state.running)
-ctr -n k8s.io tasks kill --signal KILL "${id#*//}"
+ctr -n k8s.io tasks kill --signal "$3" "${id#*//}"
 while [[ $(status state.running) == "$started" ]]; do sleep 1; done`
-	_, err := r.Try("", "timeout", "--foreground", "5m", "bash", "-ec", script, pod)
+	_, err := r.Try("", "timeout", "--foreground", "5m", "bash", "-ec", script, pod, namespace, list, signal)
 	return err
 }
 

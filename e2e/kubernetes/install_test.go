@@ -32,6 +32,9 @@ func TestInstall(t *testing.T) {
 		if _, err := n.Try("", "kubectl", "exec", "-n", "conclave", "conclave-0", "--", "/bin/sh", "-c", ":"); err == nil {
 			t.Error("the image has a shell")
 		}
+		if out := n.Kubectl(t, "exec", "-n", "conclave", "conclave-1", "--", "conclave", "operator", "status"); !strings.Contains(out, "conclave-1") {
+			t.Errorf("the status inside a pod is\n%s", out)
+		}
 		follow(t, n, operatePage, "Automatic join")
 		share, err := os.ReadFile(filepath.Join(n.Home, "shares", "share-1"))
 		check(t, err)
@@ -77,6 +80,11 @@ func (r *release) testNeighbors(t *testing.T) {
 			}
 			return err
 		})
+	}
+	// An upgrade that omitted the value took Vault's pods.
+	_, err := r.Try("", "helm", "upgrade", "conclave", kube.Chart(), "-n", "conclave", "--dry-run=server", "--set", "injector.enabled=true")
+	if !strings.Contains(fmt.Sprint(err), "Set injector.vaultAnnotations") {
+		t.Errorf("an upgrade without the earlier values: %v", err)
 	}
 	second("sync.enabled=true", "such as default-conclave-system")
 	second("sync.enabled=true,systemNamespace.name=default-conclave-system", "")

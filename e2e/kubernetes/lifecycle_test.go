@@ -177,6 +177,7 @@ func TestLifecycle(t *testing.T) {
 		n.Upgrade(t, "--set", "extraConfig=") // as Argo CD rolls back, with the hook
 		unchanged(t)
 	})
+	step("restarted sidecar", r.restartSidecar)
 	step("changed value", func(t *testing.T) {
 		r.killDuring(t, "conclave-1", func() { follow(t, n, operatePage, "Upgrade") })
 		unchanged(t)
@@ -213,6 +214,7 @@ func TestLifecycle(t *testing.T) {
 		check(t, r.kill("conclave-1"))
 		r.await(t, 3, members, "conclave-2")
 	})
+	r.checkSidecar(t)
 	verify()
 	r.checkTraces(t, "conclave-0")
 }

@@ -50,7 +50,7 @@ func (u *Upgrade) Check(now *Installation) error {
 	} else if rolls && shrinks {
 		add("restarting pods while others are scaled away would lose the quorum; change replicas in a separate upgrade")
 	}
-	if rolls || shrinks {
+	if (rolls || shrinks) && now.replicas > 1 {
 		for i := range min(u.Replicas, now.replicas) {
 			if pod := fmt.Sprint(u.Name, "-", i); !now.ready[pod] {
 				add("the pod %s is not ready, so stopping another could lose the quorum; wait for it, or if this upgrade repairs it, %s", pod, HowToSkip)

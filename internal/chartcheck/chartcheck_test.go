@@ -44,6 +44,7 @@ func TestCheck(t *testing.T) {
 		{"uuu", "id", `"checksum": "new"`, "c-0 is not ready"},
 		{"urr", "", `"checksum": "new"`, "c-0 is not ready"},
 		{"uuu", "", `"checksum": "new"`, ""},
+		{"u", "id", `"checksum": "new", "replicas": 1`, ""},
 		{"", "id", `"checksum": "new"`, ""},
 		{"uuu", "id", `"checksum": "earlier"`, ""},
 		{"urr", "id", `"replicas": 5`, ""},

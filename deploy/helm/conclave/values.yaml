@@ -123,7 +123,7 @@ injector:
   enabled: false
   replicas: 2
   # Also serves the pods that have vault.hashicorp.com/agent-inject. Set it to false while Vault's
-  # injector serves them. Unset means true, but a new injector beside Vault's requires a value.
+  # injector serves them. Unset means true, but taking pods from Vault's requires a value.
   vaultAnnotations: null
   # The port of the injector's pods. By default, private GKE clusters need 10250.
   port: 8443

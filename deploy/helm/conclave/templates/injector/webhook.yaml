@@ -5,7 +5,8 @@
 {{- $vault := .Values.injector.vaultAnnotations }}
 {{- if kindIs "invalid" $vault }}
 {{- $vault = true }}
-{{- if not (lookup "admissionregistration.k8s.io/v1" "MutatingWebhookConfiguration" "" (include "conclave.component.clusterName" $this)) }}
+{{- $own := lookup "admissionregistration.k8s.io/v1" "MutatingWebhookConfiguration" "" (include "conclave.component.clusterName" $this) }}
+{{- if not (contains "vault.hashicorp.com/agent-inject" (toJson $own.webhooks)) }}
 {{- range $other := (lookup "admissionregistration.k8s.io/v1" "MutatingWebhookConfiguration" "" "").items }}
 {{- range .webhooks }}
 {{- if eq .name "vault.hashicorp.com" }}
