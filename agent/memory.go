@@ -101,7 +101,11 @@ func (d *daemon) withhold(o *output) {
 		return
 	}
 	if o.unannounced = true; !d.config.Once {
-		d.log("%s has changed, but nothing tells the program, so the new version is not confirmed: add on_change, or set program_rereads = true", o.Name)
+		advice := "add on_change, or set program_rereads = true"
+		if d.config.isSidecar() {
+			advice += "; in an injected pod, use the annotations signal and pid-file, or program-rereads"
+		}
+		d.log("%s has changed, but nothing tells the program, so the new version is not confirmed: %s", o.Name, advice)
 	}
 }
 

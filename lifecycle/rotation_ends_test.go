@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/sleep"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -161,7 +162,7 @@ func TestRotationWaitsForARestartingReader(t *testing.T) {
 			t.Helper()
 			s.Advance(d)
 			defer s.RunJobs()()
-			time.Sleep(10 * time.Second)
+			sleep.For(t.Context(), 10*time.Second) // in virtual time, so the jobs finish first
 			if _, err := s.PasswordAt("db", "previous"); err != nil {
 				t.Fatalf("after %v: %v", d, err)
 			}

@@ -188,6 +188,10 @@ func TestChartChecksUpgrades(t *testing.T) {
 	if want := (chartcheck.Upgrade{Release: "prod", Name: "prod-conclave", CAConfigMap: "prod-conclave-ca", Replicas: 3, Checksum: m[checksum], StorageSize: "10Gi"}); got != want {
 		t.Errorf("the hook checks %+v, want %+v", got, want)
 	}
+	render(t, "--set", "seal.keySecret=k").expect(t, map[string]string{
+		job + "spec/containers/0/volumeMounts/1/mountPath": filepath.Dir(chartcheck.SealKeyFile),
+		job + "spec/volumes/1/secret/optional":             "true",
+	})
 	render(t, "--set", "upgradeCheck=false").expect(t, map[string]string{hook + "kind": ""})
 }
 

@@ -157,7 +157,7 @@ func TestLifecycle(t *testing.T) {
 		n.Kubectl(t, "wait", "-n", "conclave", "--for=condition=Ready", "--timeout=5m", "pod/conclave-1", "pod/conclave-0")
 	}
 	step("typo and rollback to the release", func(t *testing.T) {
-		r.reject(t, typo, "is not expected here")
+		r.reject(t, typo, "is not expected here", "seal.config and extraConfig")
 		forceTypo(t)
 		n.Run(t, "helm", "rollback", "conclave", "1", "-n", "conclave")
 		unchanged(t)

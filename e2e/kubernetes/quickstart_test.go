@@ -14,6 +14,7 @@ func TestQuickStart(t *testing.T) {
 	n := start(t)
 	follow(t, n, "get-started/kubernetes.md", "")
 	follow(t, n, backupPage, "Schedule snapshots")
+	(&release{Node: n}).reject(t, "seal.keySecret=typo", "keep seal.keySecret=conclave-seal")
 
 	// A snapshot of the interval, not the extra one of a new schedule, must have the secret.
 	scheduled := func() int { return strings.Count(n.Run(t, "conclave", "operator", "snapshot", "list"), "scheduled") }

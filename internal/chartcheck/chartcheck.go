@@ -22,7 +22,13 @@ type Upgrade struct {
 	Checksum     string `json:"checksum"`
 	StorageSize  string `json:"storage_size"`
 	StorageClass string `json:"storage_class"`
+	SealSecret   string `json:"seal_secret"`
+	// HasSealKey says that SealKeyFile exists.
+	HasSealKey bool `json:"-"`
 }
+
+// SealKeyFile is where the chart mounts the key of the new SealSecret.
+const SealKeyFile = "/var/run/secrets/conclave-seal/key"
 
 // HowToSkip ends the errors that an operator may override.
 const HowToSkip = "skip the check with --no-hooks or upgradeCheck=false"
@@ -45,6 +51,10 @@ func (u *Upgrade) Check(now *Installation) error {
 	}
 	// A known template is either the current one or a rollback.
 	rolls, shrinks := !slices.Contains(now.checksums, u.Checksum), u.Replicas < now.replicas
+	// Pods start without the Secret, and their peers unseal them, so the rollout would succeed.
+	if rolls && now.sealSecret != "" && u.SealSecret != "" && u.SealSecret != now.sealSecret && !u.HasSealKey {
+		add("the Secret %s does not exist or has no entry named key, so auto-unseal would stop working; create it first, or keep seal.keySecret=%s", u.SealSecret, now.sealSecret)
+	}
 	if 2*u.Replicas <= now.replicas {
 		add("scaling from %d to %d replicas would lose the quorum; more than half of the pods must remain in each step", now.replicas, u.Replicas)
 	} else if rolls && shrinks {

@@ -23,7 +23,7 @@ func cluster(pods, id string) Getter {
 	objects := map[string]string{
 		"statefulsets": fmt.Sprintf(`{"items": [{"metadata": {"name": "c", "uid": "1"}, "spec": {"replicas": %d,
 			"selector": {"matchLabels": {"app.kubernetes.io/name": "conclave", "app.kubernetes.io/instance": "prod"}},
-			"template": {"metadata": {"annotations": {"checksum/pod": "current"}}},
+			"template": {"metadata": {"annotations": {"checksum/pod": "current"}}, "spec": {"volumes": [{"name": "seal", "secret": {"secretName": "lost"}}]}},
 			"volumeClaimTemplates": [{"spec": {"resources": {"requests": {"storage": "1536Mi"}}}}]}}]}`, len(pods)),
 		"controllerrevisions": `{"items": [{"data": {"spec": {"template": {"metadata": {"annotations": {"checksum/pod": "earlier"}}}}}}]}`,
 		"configmaps":          `{"data": {"cluster-id": "` + id + `"}}`,
@@ -45,6 +45,10 @@ func TestCheck(t *testing.T) {
 		{"urr", "", `"checksum": "new"`, "c-0 is not ready"},
 		{"uuu", "", `"checksum": "new"`, ""},
 		{"u", "id", `"checksum": "new", "replicas": 1`, ""},
+		{"rrr", "id", `"checksum": "new", "seal_secret": "typo"`, "keep seal.keySecret=lost"},
+		{"rrr", "id", `"checksum": "new", "seal_secret": "present"`, ""},
+		{"rrr", "id", `"checksum": "new", "seal_secret": "lost"`, ""},
+		{"rrr", "id", `"checksum": "earlier", "seal_secret": "typo"`, ""},
 		{"", "id", `"checksum": "new"`, ""},
 		{"uuu", "id", `"checksum": "earlier"`, ""},
 		{"urr", "id", `"replicas": 5`, ""},
@@ -62,6 +66,7 @@ func TestCheck(t *testing.T) {
 		if err := json.Unmarshal([]byte("{"+c.change+"}"), &u); err != nil {
 			t.Fatal(err)
 		}
+		u.HasSealKey = u.SealSecret == "present"
 		now, err := u.Find(t.Context(), cluster(c.pods, c.id), "vault")
 		if err != nil {
 			t.Fatal(err)

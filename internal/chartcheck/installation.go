@@ -12,6 +12,7 @@ import (
 // Installation is the state of a release before an upgrade.
 type Installation struct {
 	name, storageSize, storageClass string
+	sealSecret                      string
 	replicas                        int
 	initialized                     bool
 	// checksums identify the current pod template and the earlier ones.
@@ -25,9 +26,12 @@ type Getter func(ctx context.Context, r kubeapi.Ref, out any) error
 type statefulSet struct {
 	Metadata kubeapi.Meta
 	Spec     struct {
-		Replicas             int
-		Selector             struct{ MatchLabels map[string]string }
-		Template             struct{ Metadata kubeapi.Meta }
+		Replicas int
+		Selector struct{ MatchLabels map[string]string }
+		Template struct {
+			Metadata kubeapi.Meta
+			Spec     struct{ Volumes []volume }
+		}
 		VolumeClaimTemplates []struct {
 			Spec struct {
 				StorageClassName string
@@ -38,6 +42,11 @@ type statefulSet struct {
 }
 
 func (s *statefulSet) checksum() string { return s.Spec.Template.Metadata.Annotations["checksum/pod"] }
+
+type volume struct {
+	Name   string
+	Secret struct{ SecretName string }
+}
 
 type condition struct{ Type, Status string }
 
@@ -71,6 +80,11 @@ func (u *Upgrade) Find(ctx context.Context, get Getter, namespace string) (*Inst
 	now := &Installation{name: set.Metadata.Name, replicas: set.Spec.Replicas, checksums: []string{set.checksum()}, ready: map[string]bool{}}
 	for _, claim := range set.Spec.VolumeClaimTemplates {
 		now.storageSize, now.storageClass = claim.Spec.Resources.Requests.Storage, claim.Spec.StorageClassName
+	}
+	for _, v := range set.Spec.Template.Spec.Volumes {
+		if v.Name == "seal" {
+			now.sealSecret = v.Secret.SecretName
+		}
 	}
 	for _, r := range revisions.Items { // a checksum covers the StatefulSet's name
 		now.checksums = append(now.checksums, r.Data.checksum())

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
 
 	"github.com/spf13/cobra"
 
@@ -36,6 +37,11 @@ func checkChartUpgrade(c *cobra.Command, description, file string) error {
 	result := "Nothing is installed yet."
 	if now != nil {
 		_, invalid := server.ReadConfig(file)
+		if invalid != nil {
+			invalid = fmt.Errorf("%w\nthe chart generates this file, and appends the values seal.config and extraConfig; check those first", invalid)
+		}
+		_, missing := os.Stat(chartcheck.SealKeyFile)
+		upgrade.HasSealKey = missing == nil
 		if err := errors.Join(invalid, upgrade.Check(now)); err != nil {
 			return fmt.Errorf("the upgrade was rejected, and nothing has changed:\n%w", err)
 		}

@@ -208,7 +208,7 @@ func authPath(path string) string {
 // check returns all problems of the annotations and of the request that was read from them.
 func (a *annotations) check(r *request) error {
 	for _, name := range a.suffixes("") {
-		a.problem(name, "this annotation is not supported, or no file has its name; see docs/deliver/kubernetes-injector.md")
+		a.problem(name, "this annotation is not supported, or no file has its name; see docs/reference/kubernetes.md")
 	}
 	if r.role == "" {
 		a.problem("role", "this annotation is required")

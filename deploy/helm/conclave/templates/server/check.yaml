@@ -18,6 +18,7 @@ annotations:
 {{- $node := first $pod.containers }}
 {{- /* The configuration can name a proxy's password file. A claim might be attached to a node's machine. */}}
 {{- $volumes := dict "config" (first $pod.volumes) }}
+{{- range $pod.volumes }}{{ if and $.Values.seal.keySecret (eq .name "seal") }}{{ $_ := set $volumes .name . }}{{ end }}{{ end }}
 {{- range $volume := deepCopy (default list .Values.extraVolumes) }}
 {{- range default (list $volume) ($volume.projected).sources }}
 {{- range pick . "secret" "configMap" }}
@@ -71,7 +72,7 @@ spec:
             - {name: POD_NAME, value: {{ $name }}-0}
             - {name: POD_ZONE, value: ""}
             - name: CONCLAVE_CHART_UPGRADE
-              value: {{ dict "release" .Release.Name "name" $name "ca_config_map" (include "conclave.caConfigMap" .) "replicas" (int .Values.replicas) "checksum" (include "conclave.podChecksum" .) "storage_size" .Values.storage.size "storage_class" .Values.storage.className | toJson | quote }}
+              value: {{ dict "release" .Release.Name "name" $name "ca_config_map" (include "conclave.caConfigMap" .) "replicas" (int .Values.replicas) "checksum" (include "conclave.podChecksum" .) "storage_size" .Values.storage.size "storage_class" .Values.storage.className "seal_secret" .Values.seal.keySecret | toJson | quote }}
             {{- /* The same sync may create what a variable refers to. */}}
             {{- range deepCopy (default list .Values.extraEnv) }}
             {{- range pick (default dict .valueFrom) "secretKeyRef" "configMapKeyRef" }}{{ $_ := set . "optional" true }}{{ end }}
