@@ -157,7 +157,7 @@ func TestLifecycle(t *testing.T) {
 		n.Kubectl(t, "wait", "-n", "conclave", "--for=condition=Ready", "--timeout=5m", "pod/conclave-1", "pod/conclave-0")
 	}
 	step("typo and rollback to the release", func(t *testing.T) {
-		r.reject(t, typo, "is not expected here", "seal.config and extraConfig")
+		r.reject(t, typo, "is not expected here")
 		forceTypo(t)
 		n.Run(t, "helm", "rollback", "conclave", "1", "-n", "conclave")
 		unchanged(t)
@@ -170,7 +170,7 @@ func TestLifecycle(t *testing.T) {
 		r.leaveTrace(t, "conclave-0")
 	})
 	step("typo and revert", func(t *testing.T) {
-		r.reject(t, typo+",storage.size=20Gi", "is not expected here", "storage.size cannot change")
+		r.reject(t, typo+",storage.size=20Gi", "is not expected here", "seal.config and extraConfig", "storage.size cannot change")
 		r.reject(t, "fullnameOverride=other", "renaming")
 		forceTypo(t)
 		r.reject(t, "extraConfig=,datacenter=east", "conclave-2 is not ready")
