@@ -170,13 +170,14 @@ func TestLifecycle(t *testing.T) {
 		r.leaveTrace(t, "conclave-0")
 	})
 	step("typo and revert", func(t *testing.T) {
-		r.reject(t, typo+",storage.size=20Gi", "is not expected here", "storage.size cannot change")
+		r.reject(t, typo+",storage.size=20Gi", "is not expected here", "seal.config and extraConfig", "storage.size cannot change")
 		r.reject(t, "fullnameOverride=other", "renaming")
 		forceTypo(t)
 		r.reject(t, "extraConfig=,datacenter=east", "conclave-2 is not ready")
 		n.Upgrade(t, "--set", "extraConfig=") // as Argo CD rolls back, with the hook
 		unchanged(t)
 	})
+	step("restarted sidecar", r.restartSidecar)
 	step("changed value", func(t *testing.T) {
 		r.killDuring(t, "conclave-1", func() { follow(t, n, operatePage, "Upgrade") })
 		unchanged(t)
@@ -213,6 +214,7 @@ func TestLifecycle(t *testing.T) {
 		check(t, r.kill("conclave-1"))
 		r.await(t, 3, members, "conclave-2")
 	})
+	r.checkSidecar(t)
 	verify()
 	r.checkTraces(t, "conclave-0")
 }
