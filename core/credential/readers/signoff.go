@@ -65,7 +65,8 @@ func depart(r *peerv1.ReadersRecord, caller *peerv1.Reader) {
 	if i < 0 {
 		i, r.Readers = len(r.Readers), append(r.Readers, caller)
 	}
-	r.Readers[i].SignedOff = caller.Last
+	x := r.Readers[i]
+	x.SignedOff, x.Confirms = caller.Last, x.Confirms && x.Kind != Person // see Restarting
 }
 
 // RestartTime exceeds the kubelet's longest pause before it restarts a container.
@@ -80,6 +81,6 @@ func (s *Store) Restarting(v *state.View, mountPrefix, path string) ([]Reader, e
 		return nil, err
 	}
 	return exported(slices.DeleteFunc(r.Readers, func(x *peerv1.Reader) bool {
-		return !x.Confirms || x.Kind == Person || x.SignedOff <= now.Add(-RestartTime).Unix()
+		return !x.Confirms || x.SignedOff <= now.Add(-RestartTime).Unix()
 	})), nil
 }
