@@ -30,10 +30,8 @@ func (c *call) authenticate(ctx context.Context, at *state.Chain, now time.Time)
 			return nil, "", hold.ErrHeld
 		}
 		id, from, err = c.recognise(ctx, at, now)
-	} else if id, from, err = c.core.authenticate(at, c.request, now); err == nil {
-		if c.boundCertificate, err = c.core.bondOf(id, at.Views[0], c.request, now); err == nil {
-			err = c.core.restoreHold.Admit(at.Views[0], id, c.request.Certificate)
-		}
+	} else if id, from, c.boundCertificate, err = c.core.authenticate(at, c.request, now); err == nil {
+		err = c.core.restoreHold.Admit(at.Views[0], id, c.request.Certificate)
 	}
 	if at.Closed != nil {
 		err = c.refuseClosed(at, id, from, err, now)
@@ -80,7 +78,7 @@ func (c *Core) localCaller(r *Request) *access.Caller {
 	if err != nil {
 		return nil
 	}
-	id, _, err := c.authenticate(at, r, c.node.Now())
+	id, _, _, err := c.authenticate(at, r, c.node.Now())
 	if err != nil {
 		return nil
 	}
@@ -128,8 +126,15 @@ func (c *Core) bondOf(id *access.Caller, root *state.View, r *Request, now time.
 
 // authenticate finds the identity of a request: in the namespace of the request, or in one above
 // it. From is the way from there to the namespace of the request, by which the identity's policies
-// know its paths. A token counts before a certificate.
-func (c *Core) authenticate(at *state.Chain, r *Request, now time.Time) (id *access.Caller, from string, err error) {
+// know its paths. A token counts before a certificate. Bond is the result of bondOf.
+func (c *Core) authenticate(at *state.Chain, r *Request, now time.Time) (id *access.Caller, from, bond string, err error) {
+	if id, from, err = c.holderOf(at, r, now); err == nil {
+		bond, err = c.bondOf(id, at.Views[0], r, now)
+	}
+	return id, from, bond, err
+}
+
+func (c *Core) holderOf(at *state.Chain, r *Request, now time.Time) (id *access.Caller, from string, err error) {
 	if r.held.requester != nil {
 		return c.authenticateRequester(at, r, now)
 	}

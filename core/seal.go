@@ -188,7 +188,7 @@ func (c *Core) status(ctx context.Context, r *Request, local bool) (*conclavev1.
 	if err != nil {
 		return nil, err
 	}
-	id, _, err := c.authenticate(at, r, now)
+	id, _, _, err := c.authenticate(at, r, now)
 	if err == nil {
 		call.identity = id
 	}

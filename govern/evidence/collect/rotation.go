@@ -46,7 +46,7 @@ func (it *item) checkAges() int {
 func (it *item) rotation() {
 	it.listRotations()
 	it.notCovered("Leases and issued certificates, which expire instead. Issuers are in the cryptographic inventory.",
-		"The list of rotations has those by a rotator, except in drills. Manual changes and an engine's own schedule show only in the age and generation.")
+		"The list of rotations has those by a rotator whose grace period is over, except in drills. Manual changes and an engine's own schedule show only in the age and generation.")
 }
 
 // maxAge is the framework's limit for a class of secrets or a kind of credentials.
