@@ -138,6 +138,9 @@ func (e *estate) toggleSeal() {
 			e.Fatal(err)
 		}
 	}
+	for !viewOf(e.Stage).Complete() { // a running node opens a large namespace in pieces
+		e.Node.FSM.Continue()
+	}
 }
 
 // holdRevocations has the effect of a failover that may have lost some.
