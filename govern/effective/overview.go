@@ -48,7 +48,9 @@ func (g *Graph) byMount() ([]mountSecrets, error) {
 
 func (g *Graph) secretsOf(in *Space, m *mount.Mount, path string) (x mountSecrets, err error) {
 	if x = (mountSecrets{in: in, mount: m, start: path + "/"}); inventory.IsKV(m) {
-		x.table, err = g.store.Inventory.Table(in.View, m, path, g.Now)
+		if x.table, err = g.store.Inventory.Table(in.View, m, path, g.Now); err == nil {
+			x.table = x.table.WithPlanned()
+		}
 		return x, err
 	}
 	for name := range namesIn(in, m, "") {

@@ -22,6 +22,7 @@ func TestOverviewEqualsAllSecrets(t *testing.T) {
 				w.Secret(fmt.Sprint(start, i), owner, environment)
 			}
 		}
+		w.Write("secret/metadata/r0/planned", `{"environment": "staging"}`)
 		for _, name := range slices.Sorted(maps.Keys(w.callers)) {
 			_, _ = w.callers[name]().Try(engine.Read, "secret/data/"+w.pick("r0/7", "x/7", "y/7"), "") // some are denied
 		}

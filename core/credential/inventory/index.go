@@ -96,7 +96,7 @@ func (s *Store) RecentTable(v *state.View, m *mount.Mount, path string, now time
 }
 
 func newTable(root *node, m *mount.Mount, path string) *Table {
-	return &Table{root, source{Credentials: m.Engine.Credentials, mount: m, path: path}}
+	return &Table{root: root, source: source{Credentials: m.Engine.Credentials, mount: m, path: path}}
 }
 
 func (s *Store) table(v *state.View, m *mount.Mount, path string, now time.Time, postpones func() bool) (*Table, error) {

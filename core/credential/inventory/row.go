@@ -36,6 +36,8 @@ type Traits struct {
 	// Marked says that the value is compromised. Unreadable says that its record is damaged, so
 	// that only the labels are known. Unassessed says that Status is unknown.
 	Marked, Unreadable, Unassessed bool
+	// Planned says that a KV path has metadata but never had a value. See Table.WithPlanned.
+	Planned bool
 	// Named says that the rows have Names.
 	Named bool
 }

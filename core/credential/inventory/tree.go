@@ -198,21 +198,35 @@ func (w *walk) parts(n *node) (more bool) {
 
 // Table is the index of a mount at one moment. It never changes.
 type Table struct {
-	root   *node
-	source source
+	root    *node
+	source  source
+	planned bool
+}
+
+// WithPlanned returns a table that also has the paths without a value. They are no credentials, but
+// policies already give access to them.
+func (t *Table) WithPlanned() *Table { return &Table{t.root, t.source, true} }
+
+func (t *Table) restrict(selects Selector) Selector {
+	return func(g *Group) Match {
+		if g.Traits.Planned && !t.planned {
+			return None
+		}
+		return selects(g)
+	}
 }
 
 // Rows yields the selected rows behind a name in order, each as a group of one. The selector may
 // become stricter while it runs.
 func (t *Table) Rows(after string, selects Selector) iter.Seq[*Group] {
 	return func(yield func(*Group) bool) {
-		(&walk{selects: selects, visit: yield, oneByOne: true, after: after}).whole(t.root)
+		(&walk{selects: t.restrict(selects), visit: yield, oneByOne: true, after: after}).whole(t.root)
 	}
 }
 
 // Groups yields groups that together have each selected row once.
 func (t *Table) Groups(selects Selector) iter.Seq[*Group] {
-	return func(yield func(*Group) bool) { (&walk{selects: selects, visit: yield}).whole(t.root) }
+	return func(yield func(*Group) bool) { (&walk{selects: t.restrict(selects), visit: yield}).whole(t.root) }
 }
 
 // Tally counts the rows that have a property, and returns the first of them.

@@ -196,6 +196,11 @@ func (u *update) load(name string) (row Row) {
 	switch item, err := u.source.get(u.traced, u.now, name); {
 	case err != nil:
 		return u.unreadable(name)
+	case item == nil && u.source.isKV() && u.view.Index(u.source.prefix()+name) != nil:
+		row, traits := u.labeled(name)
+		traits.Planned, traits.Deleted = true, u.view.Index(u.source.prefix()+name).Gone
+		row.Traits, row.until = u.traits.intern(&traits), Never
+		return row
 	case item == nil:
 		return Row{Name: name}
 	default:
@@ -203,15 +208,19 @@ func (u *update) load(name string) (row Row) {
 	}
 }
 
-// unreadable has the labels that are known without the record, because they decide who may learn
-// of the damage.
-func (u *update) unreadable(name string) Row {
+// labeled returns a row with the labels that are known without opening the record.
+func (u *update) labeled(name string) (Row, Traits) {
 	item := &Item{Name: name}
 	if x := u.view.Index(u.source.prefix() + name); x != nil && u.source.pinnable() {
 		item.Exact = x.Labels()
 	}
 	item.Labels = item.Exact.Or(u.basis.inherited)
-	row, traits := pack(item, Assessment{})
+	return pack(item, Assessment{})
+}
+
+// unreadable has labels, because they decide who may learn of the damage.
+func (u *update) unreadable(name string) Row {
+	row, traits := u.labeled(name)
 	traits.Unreadable, traits.Unassessed = true, true
 	row.Traits, row.from, row.until = u.traits.intern(&traits), u.now.Unix(), u.now.Unix()+retryDamaged
 	return row
