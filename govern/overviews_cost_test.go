@@ -124,12 +124,12 @@ func TestOverviewsReportADamagedRecord(t *testing.T) {
 		return nil
 	})
 	s.Policy("list", `path "secret/*" { capabilities = ["list"] }`)
-	stranger := s.By(s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"list"}}).Token)
+	lister := s.By(s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"list"}}).Token)
 	for path, input := range map[string]string{"inventory": `{"owner": "shop"}`, "rotation/report": "", "search": `{"query": "owner:shop"}`, "checklist": ""} {
 		if out := fmt.Sprint(s.Op(engine.Read, "sys/"+path, input)); !strings.Contains(out, "cannot be read") {
 			t.Errorf("%s does not mention the damage", path)
 		}
-		if out, _ := stranger.As("", engine.Read, "sys/"+path, input); strings.Contains(fmt.Sprint(out), "cannot be read") {
+		if out, _ := lister.As("", engine.Read, "sys/"+path, input); strings.Contains(fmt.Sprint(out), "cannot be read") {
 			t.Errorf("%s mentions the damage to a caller who may not see the secret", path)
 		}
 	}
