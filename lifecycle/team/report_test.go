@@ -101,6 +101,9 @@ func TestAdminsRotateStaticRoles(t *testing.T) {
 		check(lead, engine.Read, "sys/rotation/why/"+roles+"/web.prod.db", fault.NotFound)
 		check(lead, engine.Write, "sys/rotation/rotate/"+roles+"/pay.prod.db", fault.Denied)
 		check(ann, engine.Write, "sys/rotation/rotate/"+roles+"/web.prod.db", fault.Denied)
+		check(ann, engine.Read, roles+"/web.prod.db", fault.NotFound)
+		check(ann, engine.Read, roles+"/pay.prod.db", fault.Denied)
+		check(ann, engine.Write, roles+"/web.prod.db", fault.Denied)
 	}
 	check(ann, engine.Read, "aws/static-creds/web.prod.db", fault.NotFound)
 }

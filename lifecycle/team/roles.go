@@ -109,9 +109,9 @@ func (r *request) policyText(t *team, x role) string {
 	mounts, own := r.staticMounts(), names.Replace("TEAM.ENV.*")
 	for _, at := range slices.Sorted(maps.Keys(mounts)) {
 		write(at+mounts[at].credentials+own, false, "read")
+		static := at + mounts[at].role + own
+		write(static, false, "read") // the inventory and the rotation report require it
 		if x.level == teams.Admin {
-			static := at + mounts[at].role + own
-			write(static, false, "read")
 			write(at+"/rotate-role/"+own, false, "update")
 			write("sys/rotation/rotate/"+static, false, "update")
 			write("sys/rotation/why/"+static, false, "read")
