@@ -83,7 +83,7 @@ func (g *Group) Each(test func(*Row) bool) Match {
 // setRow makes g the group of one row, and reuses its slices.
 func (g *Group) setRow(r *Row) {
 	g.Traits, g.First, g.Last, g.Count = r.Traits, r, r, 1
-	g.Changed, g.Due, g.Expires = secondsOf(r.oldest), secondsOf(r.due), secondsOf(r.expires)
+	g.Changed, g.Due, g.Expires = secondsOf(r.oldest), secondsOf(r.due), secondsOf(r.expires())
 	g.DueDays, g.ExpiryDays = appendDay(g.DueDays[:0], g.Due), appendDay(g.ExpiryDays[:0], g.Expires)
 }
 

@@ -19,12 +19,13 @@ type Row struct {
 	details *details
 
 	// These are Unix milliseconds.
-	made, oldest, expires, due int64
+	made, oldest, due int64
 	// The row was assessed at from, and is outdated at until. Both are Unix seconds.
-	from, until int64
+	until int64
+	from  uint32
 
-	generation uint64
 	version    uint32
+	generation uint64
 }
 
 // Traits are the properties that many rows have in common, and share in memory.
@@ -44,6 +45,7 @@ type Traits struct {
 
 type details struct {
 	starts, scheduled time.Time
+	expires           int64
 	holder            string
 	names             []string
 	mark              *conclavev1.CompromiseMark
@@ -65,6 +67,16 @@ func (r *Row) Exception() *conclavev1.RotationException {
 	}
 	return r.details.exception
 }
+
+func (r *Row) expires() int64 {
+	if r.details == nil {
+		return Never
+	}
+	return r.details.expires
+}
+
+// assessedAt saturates, so that a row from a clock beyond 2106 is outdated by its correction too.
+func assessedAt(now time.Time) uint32 { return uint32(min(max(now.Unix(), 0), math.MaxUint32)) }
 
 // Due returns that of the row's Assessment.
 func (r *Row) Due() time.Time { return timeOf(r.due) }
@@ -90,11 +102,11 @@ func timeOf(millis int64) time.Time {
 func pack(item *Item, a Assessment) (Row, Traits) {
 	e := item.Entry
 	r := Row{
-		Name: item.Name, made: millis(e.Made), oldest: millis(e.Oldest), expires: millis(e.Expires), due: millis(a.Due),
+		Name: item.Name, made: millis(e.Made), oldest: millis(e.Oldest), due: millis(a.Due),
 		generation: e.Generation, version: e.Version,
 	}
-	if !e.Starts.IsZero() || !e.Scheduled.IsZero() || e.Holder != "" || e.Names != nil || item.Compromised != nil || a.Exception != nil {
-		r.details = &details{e.Starts, e.Scheduled, e.Holder, e.Names, item.Compromised, a.Exception}
+	if !e.Starts.IsZero() || !e.Scheduled.IsZero() || !e.Expires.IsZero() || e.Holder != "" || e.Names != nil || item.Compromised != nil || a.Exception != nil {
+		r.details = &details{e.Starts, e.Scheduled, millis(e.Expires), e.Holder, e.Names, item.Compromised, a.Exception}
 	}
 	var none time.Time
 	e.Made, e.Oldest, e.Starts, e.Expires, e.Scheduled = none, none, none, none, none
@@ -109,7 +121,7 @@ func (src source) unpack(r *Row) *Item {
 		Entry: t.Entry, Own: t.Own, Exact: t.Exact,
 		Path: src.path + "/" + r.Name, Name: r.Name, Mount: src.mount, Key: src.prefix() + cmp.Or(t.Record, r.Name), source: src,
 	}
-	item.Made, item.Oldest, item.Expires = timeOf(r.made), timeOf(r.oldest), timeOf(r.expires)
+	item.Made, item.Oldest, item.Expires = timeOf(r.made), timeOf(r.oldest), timeOf(r.expires())
 	item.Generation, item.Version = r.generation, r.version
 	if d := r.details; d != nil {
 		item.Starts, item.Scheduled, item.Holder, item.Names, item.Compromised = d.starts, d.scheduled, d.holder, d.names, d.mark

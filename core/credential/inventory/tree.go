@@ -22,7 +22,8 @@ type node struct {
 	count int
 	last  string
 	// from and until are the latest and the earliest of the rows.
-	from, until int64
+	from  uint32
+	until int64
 
 	// These are computed on first use, so that writes do not pay for them.
 	summarized, filtered sync.Once
@@ -114,7 +115,7 @@ func firstAfter(rows []Row, name string) int {
 // clock that has been corrected since.
 const clockSlack = 120
 
-func isValid(from, until, now int64) bool { return from <= now+clockSlack && now < until }
+func isValid(from uint32, until, now int64) bool { return int64(from) <= now+clockSlack && now < until }
 
 // appendOutdated appends the names of the rows that are not valid at a time.
 func (n *node) appendOutdated(names []string, now int64) []string {

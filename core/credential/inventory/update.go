@@ -222,7 +222,7 @@ func (u *update) labeled(name string) (Row, Traits) {
 func (u *update) unreadable(name string) Row {
 	row, traits := u.labeled(name)
 	traits.Unreadable, traits.Unassessed = true, true
-	row.Traits, row.from, row.until = u.traits.intern(&traits), u.now.Unix(), u.now.Unix()+retryDamaged
+	row.Traits, row.from, row.until = u.traits.intern(&traits), assessedAt(u.now), u.now.Unix()+retryDamaged
 	return row
 }
 
@@ -241,7 +241,7 @@ func (u *update) assess(item *Item) (row Row) {
 	}
 	row, u.scratch = pack(item, a)
 	u.scratch.Unassessed = err != nil
-	row.Traits, row.from, row.until = u.traits.intern(&u.scratch), u.now.Unix(), a.ValidUntil
+	row.Traits, row.from, row.until = u.traits.intern(&u.scratch), assessedAt(u.now), a.ValidUntil
 	for _, at := range [...]time.Time{item.Recheck, item.Expires} {
 		if at.After(u.now) {
 			row.until = min(row.until, at.Unix())
