@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/accessreport"
 	"github.com/conclave-secrets/conclave/web/internal/view"
 )
 
@@ -162,7 +163,7 @@ func (r *request) reachCard(name string) view.Block {
 			return err
 		}
 		t := view.NewTable("Secret", "Access", "Policy", "Through").Or("No access to existing secrets was found", "", "")
-		for _, g := range mergeRules(out.Grants) {
+		for _, g := range accessreport.MergeRules(out.Grants) {
 			t.Add(view.Cell{view.Path(g.Path), view.Tag(g.Environment)}, append(each(g.Access, view.Tag), badge("indirect").If(g.Indirect)), g.Policy,
 				view.Cell{view.Muted(g.Through), view.Detail(g.Login), view.Detail(g.Condition)})
 		}

@@ -2,10 +2,10 @@ package web
 
 import (
 	"cmp"
-	"slices"
 	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/accessreport"
 	"github.com/conclave-secrets/conclave/web/internal/view"
 )
 
@@ -39,7 +39,7 @@ func (r *request) grantsCard(s *secret) view.Block {
 	return r.card("Who has access", "read "+path, func(c *view.Card) error {
 		out, err := read[conclavev1.AccessWho](r, path, fields{"after": r.query.Get("identity"), "limit": pageSize})
 		t := view.NewTable("Identity", "Access", "Policy", "Through")
-		for _, g := range mergeRules(out.Grants) {
+		for _, g := range accessreport.MergeRules(out.Grants) {
 			t.Add(view.Cell{view.Path(g.Identity), view.Tag(g.Namespace), view.Muted(g.Name).If(!strings.HasSuffix(g.Identity, g.Name))},
 				append(each(g.Access, view.Tag), badge("indirect").If(g.Indirect)), g.Policy, view.Cell{view.Muted(g.Through), view.Detail(g.Condition)})
 		}
@@ -49,22 +49,6 @@ func (r *request) grantsCard(s *secret) view.Block {
 		c.Add(t, view.Notes(append(prefixed("Also readable outside Conclave: ", out.Copies), out.NotCovered...)))
 		return err
 	})
-}
-
-// mergeRules joins neighboring grants that differ only in the rule, which the tables do not show.
-func mergeRules(grants []*conclavev1.AccessGrant) (merged []*conclavev1.AccessGrant) {
-	key := func(g *conclavev1.AccessGrant) [8]any {
-		return [...]any{g.Path, g.Identity, g.Namespace, g.Login, g.Policy, g.Through, g.Condition, g.Indirect}
-	}
-	for _, g := range grants {
-		if len(merged) == 0 || key(merged[len(merged)-1]) != key(g) {
-			merged = append(merged, g)
-			continue
-		}
-		last := merged[len(merged)-1]
-		last.Access = append(last.Access, slices.DeleteFunc(g.Access, func(a string) bool { return slices.Contains(last.Access, a) })...)
-	}
-	return merged
 }
 
 const mayCopies = "read sys/copies"

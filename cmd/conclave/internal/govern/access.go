@@ -10,6 +10,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/accessreport"
 )
 
 // AccessCommand returns "conclave access".
@@ -85,7 +86,7 @@ shares, and identities that can obtain the access indirectly.`,
 				cli.Warn(c, "no secret, key or role is stored at "+r.Path+"; the list applies to this exact path, and to nothing below it")
 			}
 			t := cli.NewTable(append([]string{"IDENTITY", "NAME", "NAMESPACE"}, grantColumns...)...)
-			for _, g := range r.Grants {
+			for _, g := range accessreport.MergeRules(r.Grants) {
 				t.Add(append([]string{g.Identity, g.Name, g.Namespace}, grantCells(g)...)...)
 			}
 			return cli.ShowMessage(c, r, cli.Sections{
@@ -112,7 +113,7 @@ if it is unambiguous.`,
 				return err
 			}
 			t := cli.NewTable(append([]string{"PATH", "ENVIRONMENT"}, grantColumns...)...)
-			for _, g := range r.Grants {
+			for _, g := range accessreport.MergeRules(r.Grants) {
 				t.Add(append([]string{g.Path, g.Environment}, grantCells(g)...)...)
 			}
 			return cli.ShowMessage(c, r, cli.Sections{
