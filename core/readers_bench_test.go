@@ -39,7 +39,6 @@ func BenchmarkReaders(b *testing.B) {
 		slices.Sort(rounds)
 		return float64(rounds[len(rounds)/2].Nanoseconds()) / (2 * turn)
 	}
-	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(each(with), "ns/read")
 	b.ReportMetric(each(without), "ns/read-without")
 	b.ReportMetric(each(more), "ns/readers")
