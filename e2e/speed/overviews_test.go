@@ -168,10 +168,10 @@ func TestCostOfOverviews(t *testing.T) {
 	for _, command := range []string{"inventory", "rotation report"} {
 		harness.Figure(t, "one run", "none", "the whole %s: %s", command, milliseconds(c.cpu(func() { c.cluster.Run("", strings.Fields(command)...) })))
 	}
-	c.readsDuringEvidence()
+	c.readsDuringEvidence("compliant")
 }
 
-func (c *company) readsDuringEvidence() {
+func (c *company) readsDuringEvidence(kind string) {
 	p99 := func(during func()) time.Duration {
 		reads := load.Start(1, func(ctx context.Context, _, _ int) error {
 			_, err := c.reader.send(ctx, request{"GET", "secret/data/" + oneSecret, nil}, 0)
@@ -191,8 +191,8 @@ func (c *company) readsDuringEvidence() {
 		}
 	})
 	harness.Figure(c.t, "one HTTP client reads from the leader without pauses, for 5 s and then during one pack", "none",
-		"%d secrets: an evidence pack %s in %.1f s; the p99 of reads is %s instead of %s, %.1f times; the leader then has %d MiB",
-		c.size, result, time.Since(began).Seconds(), milliseconds(busy), milliseconds(idle), busy.Seconds()/idle.Seconds(), memory(c.t, c.cluster)>>20)
+		"%d %s secrets: an evidence pack %s in %.1f s; the p99 of reads is %s instead of %s, %.1f times; the leader then has %d MiB",
+		c.size, kind, result, time.Since(began).Seconds(), milliseconds(busy), milliseconds(idle), busy.Seconds()/idle.Seconds(), memory(c.t, c.cluster)>>20)
 }
 
 func TestFirstPagesOfAMillionSecrets(t *testing.T) {
@@ -236,11 +236,14 @@ func TestFirstPagesOfAMillionSecrets(t *testing.T) {
 	harness.Figure(t, "two single nodes; the median latency of 15 alternating requests over TLS, each after a write; the reader has one of 100 teams", "3", "see the table")
 
 	large := companies[1]
-	large.readsDuringEvidence()
+	large.readsDuringEvidence("compliant")
 	large.cluster.Nodes[0].Stop()
 	large.cluster.Nodes[0].Start()
 	testwait.Within(t, 3*time.Minute, large.cluster.TryUnseal)
 	began := time.Now()
 	large.awaitIndex()
 	harness.Figure(t, "one restart", "none", "the index of 1,000,000 secrets is complete %.1f s after the unseal", time.Since(began).Seconds())
+	large.must("DELETE", "sys/rotation/policies/all", "")
+	large.must("GET", "sys/search?query=zzzz", "") // waits for the index
+	large.readsDuringEvidence("noncompliant")
 }
