@@ -44,6 +44,34 @@ func populate(s stage, identities int) {
 	}
 }
 
+func TestPackCoversEveryPageOfTheRotationReport(t *testing.T) {
+	t.Parallel()
+	const identities, last = 21, "secret/app-9/99"
+	s := newStage(t)
+	populate(s, identities)
+	s.person("requester").write("sys/rotation/exceptions/"+last, `{"reason": "a test", "expires": %q}`, s.Node.Clock.Add(200*day).Format(time.RFC3339))
+	s.person("approver").write("sys/rotation/approve/"+last, `{}`)
+	s.Policy("no-pages", `
+path "*" { capabilities = ["create", "read", "update", "list", "sudo"] }
+path "sys/rotation/report" {
+  capabilities      = ["read"]
+  denied_parameters = { "after" = [] }
+}`)
+	for name, author := range map[string]stage{"in pages": s, "in one page": {s.Person("author", "no-pages")}} {
+		p, paths := author.create("iso27001", day), map[string]bool{}
+		rotation := p.item("rotation")
+		for _, row := range rotation.Tables[0].Rows {
+			paths[row[1]] = true
+		}
+		if rows, examined := len(rotation.Tables[0].Rows), rotation.Criteria[0].Examined; len(paths) != 100*identities || rows != len(paths) || examined != rows {
+			t.Errorf("%s: %d secrets in %d rows, %d examined; %v", name, len(paths), rows, examined, rotation.Gaps)
+		}
+		if !strings.Contains(p.file("items/accepted-risks/exceptions.csv"), last) {
+			t.Errorf("%s: the exception of the last secret is missing", name)
+		}
+	}
+}
+
 // packTime is the median of five times to create, download and verify a pack with all items.
 func packTime(b *testing.B, identities int) (median time.Duration, size uint32) {
 	s := newStage(b)

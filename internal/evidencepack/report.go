@@ -60,8 +60,13 @@ type cell struct {
 
 // excerptOf keeps the first rows, and the columns that have content in them.
 func excerptOf(t *Table, file string) excerpt {
-	rows := t.Rows[:min(len(t.Rows), printedRows)]
-	e := excerpt{Title: t.Title, File: file, Total: len(t.Rows), Rows: make([][]cell, len(rows))}
+	var rows [][]string
+	for row := range t.all {
+		if rows = append(rows, row); len(rows) == printedRows {
+			break
+		}
+	}
+	e := excerpt{Title: t.Title, File: file, Total: t.Len(), Rows: make([][]cell, len(rows))}
 	for i, name := range t.Columns[:len(t.Columns)-t.Unprinted] {
 		if !slices.ContainsFunc(rows, func(row []string) bool { return row[i] != "" }) {
 			continue

@@ -2,6 +2,8 @@ package evidencepack
 
 import (
 	"io"
+	"iter"
+	"slices"
 	"strconv"
 
 	"github.com/conclave-secrets/conclave/internal/rotationreport"
@@ -16,6 +18,10 @@ type Table struct {
 	Rows    [][]string `json:"rows"`
 	// Unprinted is how many of the last columns the report leaves out, such as signatures.
 	Unprinted int `json:"-"`
+
+	// generated are the rows that follow Rows, and generatedCount is their number.
+	generated      []iter.Seq[[]string]
+	generatedCount int
 }
 
 // NewTable returns a table without rows.
@@ -26,7 +32,26 @@ func NewTable(name, title string, columns ...string) *Table {
 // Add appends a row with one cell for each column.
 func (t *Table) Add(cells ...string) { t.Rows = append(t.Rows, cells) }
 
-func (t *Table) writeCSV(w io.Writer) error { return rotationreport.TableCSV(w, t.Columns, t.Rows) }
+// Generate appends count rows that are made while the pack is written, so that they take no memory.
+// The sequence must yield the same rows each time.
+func (t *Table) Generate(count int, rows iter.Seq[[]string]) {
+	t.generated, t.generatedCount = append(t.generated, rows), t.generatedCount+count
+}
+
+// Len returns the number of rows, including the generated ones.
+func (t *Table) Len() int { return len(t.Rows) + t.generatedCount }
+
+func (t *Table) all(yield func([]string) bool) {
+	for _, rows := range append([]iter.Seq[[]string]{slices.Values(t.Rows)}, t.generated...) {
+		for row := range rows {
+			if !yield(row) {
+				return
+			}
+		}
+	}
+}
+
+func (t *Table) writeCSV(w io.Writer) error { return rotationreport.TableCSV(w, t.Columns, t.all) }
 
 // resultTable has a row for each violation and gap of an item, or one row that says met.
 func (it *Item) resultTable() *Table {

@@ -108,7 +108,7 @@ func canonical(v any) []byte {
 func (p *Pack) addFiles(w *writer) {
 	w.add("report.html", p.writeReport)
 	for _, it := range append(slices.Clone(p.Items), p.Changes) {
-		w.add("items/"+it.Name+".json", func(w io.Writer) error { return json.NewEncoder(w).Encode(it) })
+		w.add("items/"+it.Name+".json", it.writeJSON)
 		w.add("items/"+it.Name+".csv", it.resultTable().writeCSV)
 		for _, t := range it.Tables {
 			w.add(it.fileOf(t), t.writeCSV)

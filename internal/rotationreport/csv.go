@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/csv"
 	"io"
+	"iter"
 	"strconv"
 	"strings"
 	"time"
@@ -55,13 +56,13 @@ func InventoryCSV(w io.Writer, all *conclavev1.Inventory) error {
 }
 
 // TableCSV writes any table in the same way, so that no cell becomes a formula.
-func TableCSV(w io.Writer, header []string, rows [][]string) error {
+func TableCSV(w io.Writer, header []string, rows iter.Seq[[]string]) error {
 	if err := writeRows(w, [][]string{header}); err != nil {
 		return err
 	}
 	out := csv.NewWriter(w)
 	var cells []string
-	for _, row := range rows {
+	for row := range rows {
 		cells = cells[:0]
 		for _, text := range row {
 			cells = append(cells, cell(text))

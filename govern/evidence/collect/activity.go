@@ -57,7 +57,7 @@ func (it *item) checkEntities() int {
 	for _, namespace := range it.namespaces() {
 		it.checkActivity(namespace, t, searchUntil)
 	}
-	return len(t.Rows)
+	return t.Len()
 }
 
 // checkActivity finds inactive entities. The cluster stores no time of the last login, so it looks

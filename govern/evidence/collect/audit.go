@@ -117,7 +117,7 @@ func (it *item) checkLogs() int {
 			it.checkLog(l, t)
 		}
 	}
-	return len(t.Rows)
+	return t.Len()
 }
 
 func (it *item) audit() {

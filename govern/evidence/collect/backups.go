@@ -37,7 +37,7 @@ func (it *item) checkRehearsals() int {
 	if limit := it.want.RehearsalIntervalSeconds; it.olderThan(last, limit) {
 		it.violation("", "restore rehearsal", "No rehearsal was recorded within "+duration(limit)+".", "operator snapshot rehearse --record")
 	}
-	return len(t.Rows)
+	return t.Len()
 }
 
 func (it *item) backups() {

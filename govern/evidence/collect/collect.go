@@ -8,6 +8,7 @@ package collect
 import (
 	"context"
 	"fmt"
+	"iter"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -144,6 +145,19 @@ func (it *item) table(name, title string, columns ...string) *evidencepack.Table
 	t := evidencepack.NewTable(name, title, columns...)
 	it.Tables = append(it.Tables, t)
 	return t
+}
+
+// checkEach checks objects, and gives each a row that is made only when a pack is written. It is
+// for tables that grow with the number of secrets.
+func checkEach[T any](t *evidencepack.Table, objects iter.Seq[T], check func(T), row func(T) []string) {
+	examined := 0
+	for object := range objects {
+		check(object)
+		examined++
+	}
+	t.Generate(examined, func(yield func([]string) bool) {
+		objects(func(object T) bool { return yield(row(object)) })
+	})
 }
 
 // violation notes an object that fails a check. Fix is a command without "conclave".

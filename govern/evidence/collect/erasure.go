@@ -66,10 +66,10 @@ func (it *item) checkReceipts() int {
 			}
 		}
 	}
-	if len(e.receipts.Rows)+len(it.Gaps) == 0 {
+	if e.receipts.Len()+len(it.Gaps) == 0 {
 		it.gap("", "No key has been destroyed.")
 	}
-	return len(e.receipts.Rows)
+	return e.receipts.Len()
 }
 
 func (e *erasures) findSnapshots(root *state.View) error {

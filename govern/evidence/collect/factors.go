@@ -34,7 +34,7 @@ func (it *item) checkSecondFactors() (examined int) {
 		after, lasts := describeLockout(m)
 		methods.Add(m.namespace, m.path, m.Engine.Type, after, lasts, factor)
 	}
-	return examined + len(users.Rows) + it.checkCertificates()
+	return examined + users.Len() + it.checkCertificates()
 }
 
 func describeLockout(m method) (after, lasts string) {

@@ -39,16 +39,15 @@ func (it *item) checkAllLabels() int {
 	stored := it.table("credentials", "Credentials", "namespace", "path", "kind", "class", "owner", "environment", "sensitivity", "changed", "expires")
 	outside := it.table("copies", "Copies in other stores, readable outside and not audited here", "namespace", "path", "store", "location", "name", "sync", "state")
 	for _, namespace := range it.namespaces() {
-		for c := range it.credentials(namespace) {
-			stored.Add(namespace, c.Path, c.Kind, c.Values()[0], c.Owner, c.Environment, c.Sensitivity, evidencepack.Stamp(c.Oldest), evidencepack.Stamp(c.Expires))
-			it.checkLabels(namespace, c)
-		}
+		checkEach(stored, it.credentials(namespace), func(c *inventory.Item) { it.checkLabels(namespace, c) }, func(c *inventory.Item) []string {
+			return []string{namespace, c.Path, c.Kind, c.Values()[0], c.Owner, c.Environment, c.Sensitivity, evidencepack.Stamp(c.Oldest), evidencepack.Stamp(c.Expires)}
+		})
 		it.listCopies(namespace, outside)
 	}
-	if len(stored.Rows)+len(it.Gaps) == 0 {
+	if stored.Len()+len(it.Gaps) == 0 {
 		it.gap("", "The cluster stores no credentials.")
 	}
-	return len(stored.Rows)
+	return stored.Len()
 }
 
 func (it *item) checkAllSources() int {
@@ -56,10 +55,10 @@ func (it *item) checkAllSources() int {
 	for _, namespace := range it.namespaces() {
 		it.checkSources(namespace, t)
 	}
-	if len(t.Rows)+len(it.Gaps) == 0 {
+	if t.Len()+len(it.Gaps) == 0 {
 		it.gap("", "No source is registered, so secrets outside the cluster are unknown; see 'conclave findings source create'.")
 	}
-	return len(t.Rows)
+	return t.Len()
 }
 
 func (it *item) checkAllFindings() int {
@@ -67,7 +66,7 @@ func (it *item) checkAllFindings() int {
 	for _, namespace := range it.namespaces() {
 		it.checkFindings(namespace, t)
 	}
-	return len(t.Rows)
+	return t.Len()
 }
 
 func (it *item) inventory() {

@@ -123,7 +123,7 @@ func (it *item) checkAllRotationPolicies() int {
 	for _, namespace := range it.namespaces() {
 		it.checkRotationPolicies(namespace, t)
 	}
-	return len(t.Rows)
+	return t.Len()
 }
 
 func (it *item) checkRotationPolicies(namespace string, t *evidencepack.Table) {
@@ -150,7 +150,7 @@ func (it *item) checkAllPasswordPolicies() int {
 	for _, namespace := range it.namespaces() {
 		it.checkPasswordPolicies(namespace, t)
 	}
-	return len(t.Rows)
+	return t.Len()
 }
 
 func (it *item) checkPasswordPolicies(namespace string, t *evidencepack.Table) {

@@ -48,18 +48,24 @@ func (it *item) failed(namespace, what string, err error) bool {
 	return true
 }
 
-// request sends a request as the author. The input may be nil.
+// send sends a request as the author.
+func send[Out proto.Message](it *item, namespace string, verb engine.Verb, path string, in proto.Message) (Out, error) {
+	response, err := it.Read(it.ctx, it.Caller, namespace, verb, path, in)
+	out, expected := response.(Out)
+	if err == nil && !expected {
+		return out, fault.New(fault.Denied, "the request needs an approval")
+	}
+	return out, err
+}
+
+// request is send for a whole response, which the run keeps. The input may be nil.
 func request[Out proto.Message](it *item, namespace string, verb engine.Verb, path string, in proto.Message) (Out, error) {
 	if in == nil {
 		in = new(conclavev1.CallRequest)
 	}
 	return once(it, fmt.Sprintln(namespace, verb, path, in), func() (Out, error) {
-		response, err := it.Read(it.ctx, it.Caller, namespace, verb, path, in)
-		out, expected := response.(Out)
-		if err == nil && !expected {
-			return out, fault.New(fault.Denied, "the request needs an approval")
-		}
-		if page, ok := response.(interface{ GetNextAfter() string }); ok && page.GetNextAfter() != "" {
+		out, err := send[Out](it, namespace, verb, path, in)
+		if page, ok := any(out).(interface{ GetNextAfter() string }); ok && page.GetNextAfter() != "" {
 			return out, fault.New(fault.Denied, "a policy limits the length of the list")
 		}
 		return out, err

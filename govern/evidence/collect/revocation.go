@@ -78,7 +78,7 @@ func (it *item) checkOrders() int {
 			it.violation("", "order "+s.Id, fmt.Sprintf("The order for %s of %s is still %s.", s.Incident, date(proposed), state), "breakglass status "+s.Id)
 		}
 	}
-	return len(t.Rows)
+	return t.Len()
 }
 
 func (it *item) revocation() {

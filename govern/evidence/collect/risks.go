@@ -65,10 +65,8 @@ func (it *item) checkExceptions() int {
 				it.violation(namespace, object, fmt.Sprintf("Its exception lasts until %s, more than %s from now.", date(e.expires), duration(limit)), fix)
 			}
 		}
-		for _, s := range it.rotationStates(namespace) {
-			if e := rotationException(s); e != nil {
-				check("rotation", s.Path, "rotation except "+quote(s.Path)+" --end", e)
-			}
+		for _, s := range it.rotationReport(namespace).exempt {
+			check("rotation", s.Path, "rotation except "+quote(s.Path)+" --end", rotationException(s))
 		}
 		for _, f := range it.findings(namespace).GetFindings() {
 			if e := it.findingException(f); e != nil {
@@ -79,7 +77,7 @@ func (it *item) checkExceptions() int {
 			check("environments", e.Identity, "delete sys/access/exceptions/"+e.Id, exceptionOf(e, true))
 		}
 	}
-	return len(t.Rows)
+	return t.Len()
 }
 
 func (it *item) acceptedRisks() {

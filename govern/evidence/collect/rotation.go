@@ -20,27 +20,17 @@ var rotationItem = definition{"rotation", "Rotation", (*item).rotation, []criter
 	},
 }}
 
-// rotationStates returns the rotation report of a namespace.
-func (it *item) rotationStates(namespace string) []*conclavev1.RotationState {
-	it.credentials(namespace) // the report leaves out what the author may not see, without saying so
-	return read[*conclavev1.RotationReport](it, namespace, "sys/rotation/report", nil).GetSecrets()
-}
-
 func (it *item) checkAges() int {
 	t := it.table("ages", "Age against policy", "namespace", "path", "kind", "policy", "last_changed", "age_in_days", "due", "generation", "notes")
 	for _, namespace := range it.namespaces() {
-		for _, s := range it.rotationStates(namespace) {
-			if isIssued(s.Kind) || s.Kind == engine.KindIssuer {
-				continue
-			}
-			t.Add(namespace, s.Path, s.Kind, s.Policy, stamp(cmp.Or(s.Oldest, s.Rotated)), it.ageInDays(timeOf(cmp.Or(s.Oldest, s.Rotated))), stamp(s.Due), fmt.Sprint(s.Generation), list(s.Notes))
-			it.checkRotation(namespace, s)
-		}
+		checkEach(t, it.rotationReport(namespace).rotatable, func(s *conclavev1.RotationState) { it.checkRotation(namespace, s) }, func(s *conclavev1.RotationState) []string {
+			return []string{namespace, s.Path, s.Kind, s.Policy, stamp(cmp.Or(s.Oldest, s.Rotated)), it.ageInDays(timeOf(cmp.Or(s.Oldest, s.Rotated))), stamp(s.Due), fmt.Sprint(s.Generation), list(s.Notes)}
+		})
 	}
-	if len(t.Rows)+len(it.Gaps) == 0 {
+	if t.Len()+len(it.Gaps) == 0 {
 		it.gap("", "The cluster stores nothing to rotate.")
 	}
-	return len(t.Rows)
+	return t.Len()
 }
 
 func (it *item) rotation() {
