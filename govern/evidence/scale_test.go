@@ -55,7 +55,7 @@ func TestPackCoversEveryPageOfTheRotationReport(t *testing.T) {
 path "*" { capabilities = ["create", "read", "update", "list", "sudo"] }
 path "sys/rotation/report" {
   capabilities      = ["read"]
-  denied_parameters = { "after" = [] }
+  denied_parameters = { "after" = ["secret/*"] }
 }`)
 	for name, author := range map[string]stage{"in pages": s, "in one page": {s.Person("author", "no-pages")}} {
 		p, paths := author.create("iso27001", day), map[string]bool{}

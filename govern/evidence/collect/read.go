@@ -48,12 +48,14 @@ func (it *item) failed(namespace, what string, err error) bool {
 	return true
 }
 
+var errNeedsApproval = fault.New(fault.Denied, "the request needs an approval")
+
 // send sends a request as the author.
 func send[Out proto.Message](it *item, namespace string, verb engine.Verb, path string, in proto.Message) (Out, error) {
 	response, err := it.Read(it.ctx, it.Caller, namespace, verb, path, in)
 	out, expected := response.(Out)
 	if err == nil && !expected {
-		return out, fault.New(fault.Denied, "the request needs an approval")
+		return out, errNeedsApproval
 	}
 	return out, err
 }

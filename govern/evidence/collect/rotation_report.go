@@ -1,13 +1,13 @@
 package collect
 
 import (
-	"path"
+	"errors"
 
 	"google.golang.org/protobuf/proto"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
-	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 const (
@@ -40,15 +40,22 @@ func (r rotationReport) rotatable(yield func(*conclavev1.RotationState) bool) {
 // rotationReport returns an empty report after it has noted a gap.
 func (it *item) rotationReport(namespace string) rotationReport {
 	it.credentials(namespace) // the report leaves out what the author may not see, without saying so
-	r, err := once(it, "rotation report "+namespace, func() (rotationReport, error) { return it.readReport(namespace) })
+	r, err := once(it, "rotation report "+namespace, func() (rotationReport, error) {
+		r, err := it.readReport(namespace, reportPage)
+		if fault.Is(err, fault.Denied) && !errors.Is(err, errNeedsApproval) { // a policy may deny only the parameters
+			return it.readReport(namespace, 0)
+		}
+		return r, err
+	})
 	if it.failed(namespace, reportPath, err) {
 		return rotationReport{}
 	}
 	return r
 }
 
-func (it *item) readReport(namespace string) (r rotationReport, err error) {
-	for after, limit := "", it.pageSize(namespace); ; {
+// readReport reads a single page if the limit is 0.
+func (it *item) readReport(namespace string, limit uint32) (r rotationReport, err error) {
+	for after := ""; ; {
 		page, err := send[*conclavev1.RotationReport](it, namespace, engine.Read, reportPath, &conclavev1.RotationReportRequest{After: after, Limit: limit})
 		if err != nil {
 			return r, err
@@ -67,15 +74,4 @@ func (it *item) readReport(namespace string) (r rotationReport, err error) {
 			return r, nil
 		}
 	}
-}
-
-// pageSize is 0, for a single page, if the author's policies deny the parameters of a page.
-func (it *item) pageSize(namespace string) uint32 {
-	q := &policy.Question{Path: path.Join(namespace, reportPath), Capability: policy.Read, Now: it.Now, Parameters: func() []engine.Parameter {
-		return []engine.Parameter{{Names: []string{"after"}}, {Names: []string{"limit"}}}
-	}}
-	if !it.Caller.ACL.Decide(q).Allowed {
-		return 0
-	}
-	return reportPage
 }
