@@ -17,7 +17,14 @@ type Importer struct {
 	Remove func(ctx context.Context, call *Call, record string) error
 	// Reserve keeps the credential in Call.Path from being generated.
 	Reserve func(call *Call) error
+	// Probe returns the test of the mount's server, or nil if it has none. In a mount with several
+	// servers, Call.Path names the settings of one.
+	Probe func(call *Call) (Probe, error)
 }
+
+// Probe contacts a server that Vault still uses, and changes nothing there. It must not use the
+// transaction. NotCovered says what a success does not show.
+type Probe func(ctx context.Context) (notCovered string, err error)
 
 // ErrNotImportable rejects an item that belongs in another type of mount.
 var ErrNotImportable = fault.New(fault.Invalid, "this type of mount does not accept this kind of item")
