@@ -173,7 +173,7 @@ func (b *birth) awaitHolders(ctx context.Context) error {
 	select {
 	case <-b.held:
 		return nil
-	case <-time.After(time.Minute):
+	case <-time.After(time.Duration(min(max(b.init.ConfirmSeconds, 60), 3600)) * time.Second):
 		return errors.New("receipt of the key shares was not confirmed, so the new cluster is discarded; restart the node and run 'conclave operator init' again")
 	case <-ctx.Done():
 		return nil

@@ -341,7 +341,9 @@ type StartRootRequest struct {
 	// The age recipient or SSH public key to which the token is encrypted.
 	Recipient string `protobuf:"bytes,4,opt,name=recipient,proto3" json:"recipient,omitempty"`
 	// A key share that authenticates the request if no operator can. It does not count toward the threshold.
-	Key           string `protobuf:"bytes,5,opt,name=key,proto3" json:"key,omitempty"`
+	Key string `protobuf:"bytes,5,opt,name=key,proto3" json:"key,omitempty"`
+	// Cancels an attempt that a key holder started for another recipient. For the same recipient, it returns the progress.
+	Replace       bool `protobuf:"varint,6,opt,name=replace,proto3" json:"replace,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -409,6 +411,13 @@ func (x *StartRootRequest) GetKey() string {
 		return x.Key
 	}
 	return ""
+}
+
+func (x *StartRootRequest) GetReplace() bool {
+	if x != nil {
+		return x.Replace
+	}
+	return false
 }
 
 type RootStatus struct {
@@ -663,13 +672,14 @@ const file_conclave_v1_ceremony_proto_rawDesc = "" +
 	"\astarter\x18\r \x01(\tB\x04\xa8\xb2\x19\x01R\astarter\x12$\n" +
 	"\n" +
 	"recipients\x18\x0e \x03(\tB\x04\xa8\xb2\x19\x01R\n" +
-	"recipients\"\xa7\x01\n" +
+	"recipients\"\xc1\x01\n" +
 	"\x10StartRootRequest\x12\x16\n" +
 	"\x03otp\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x03otp\x12\x1d\n" +
 	"\apgp_key\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x06pgpKey\x12 \n" +
 	"\boperator\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\boperator\x12\"\n" +
 	"\trecipient\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\trecipient\x12\x16\n" +
-	"\x03key\x18\x05 \x01(\tB\x04\x88\xb2\x19\x01R\x03key\"\xc1\x03\n" +
+	"\x03key\x18\x05 \x01(\tB\x04\x88\xb2\x19\x01R\x03key\x12\x18\n" +
+	"\areplace\x18\x06 \x01(\bR\areplace\"\xc1\x03\n" +
 	"\n" +
 	"RootStatus\x12\x1a\n" +
 	"\x05nonce\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05nonce\x12\x18\n" +

@@ -4075,9 +4075,11 @@ type InitRequest struct {
 	// The names of seals in the node's configuration. They are added to the cluster and unseal it.
 	Seals []string `protobuf:"bytes,20,rep,name=seals,proto3" json:"seals,omitempty"`
 	// Leaves the new cluster unsealed.
-	Unseal        bool `protobuf:"varint,30,opt,name=unseal,proto3" json:"unseal,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Unseal bool `protobuf:"varint,30,opt,name=unseal,proto3" json:"unseal,omitempty"`
+	// How long the node waits for ConfirmInit, from a minute to an hour. Other values select the nearest limit.
+	ConfirmSeconds uint64 `protobuf:"varint,40,opt,name=confirm_seconds,json=confirmSeconds,proto3" json:"confirm_seconds,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *InitRequest) Reset() {
@@ -4157,6 +4159,13 @@ func (x *InitRequest) GetUnseal() bool {
 		return x.Unseal
 	}
 	return false
+}
+
+func (x *InitRequest) GetConfirmSeconds() uint64 {
+	if x != nil {
+		return x.ConfirmSeconds
+	}
+	return 0
 }
 
 type InitResponse struct {
@@ -4787,7 +4796,7 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\x06mounts\x18\x01 \x03(\v2\x12.conclave.v1.MountR\x06mounts\x12(\n" +
 	"\n" +
 	"next_after\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\tnextAfter\x88\x01\x01B\r\n" +
-	"\v_next_after\"\x90\x02\n" +
+	"\v_next_after\"\xb9\x02\n" +
 	"\vInitRequest\x12\x1d\n" +
 	"\x06shares\x18\x01 \x01(\rB\x05\xba\xb2\x19\x015R\x06shares\x12#\n" +
 	"\tthreshold\x18\x02 \x01(\rB\x05\xba\xb2\x19\x013R\tthreshold\x12$\n" +
@@ -4798,7 +4807,8 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\aprofile\x18\x05 \x01(\tB\x12\xa8\xb2\x19\x01²\x19\n" +
 	"productionR\aprofile\x12\x1a\n" +
 	"\x05seals\x18\x14 \x03(\tB\x04\xa8\xb2\x19\x01R\x05seals\x12\x16\n" +
-	"\x06unseal\x18\x1e \x01(\bR\x06unseal\"\xdc\x02\n" +
+	"\x06unseal\x18\x1e \x01(\bR\x06unseal\x12'\n" +
+	"\x0fconfirm_seconds\x18( \x01(\x04R\x0econfirmSeconds\"\xdc\x02\n" +
 	"\fInitResponse\x12#\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\tclusterId\x12\x1c\n" +

@@ -721,8 +721,8 @@ const (
 type SetupClient interface {
 	// Init creates a cluster with this node as its only member. The response contains the only copy of the key shares.
 	Init(ctx context.Context, in *InitRequest, opts ...grpc.CallOption) (*InitResponse, error)
-	// ConfirmInit confirms that the key shares are stored. The node discards a cluster that is not confirmed within a
-	// minute.
+	// ConfirmInit confirms that the key shares are stored. The node discards a cluster that is not confirmed within
+	// confirm_seconds.
 	ConfirmInit(ctx context.Context, in *ConfirmInitRequest, opts ...grpc.CallOption) (*ConfirmInitResponse, error)
 	// UseJoinToken makes this node join the cluster that issued the token.
 	UseJoinToken(ctx context.Context, in *UseJoinTokenRequest, opts ...grpc.CallOption) (*UseJoinTokenResponse, error)
@@ -774,8 +774,8 @@ func (c *setupClient) UseJoinToken(ctx context.Context, in *UseJoinTokenRequest,
 type SetupServer interface {
 	// Init creates a cluster with this node as its only member. The response contains the only copy of the key shares.
 	Init(context.Context, *InitRequest) (*InitResponse, error)
-	// ConfirmInit confirms that the key shares are stored. The node discards a cluster that is not confirmed within a
-	// minute.
+	// ConfirmInit confirms that the key shares are stored. The node discards a cluster that is not confirmed within
+	// confirm_seconds.
 	ConfirmInit(context.Context, *ConfirmInitRequest) (*ConfirmInitResponse, error)
 	// UseJoinToken makes this node join the cluster that issued the token.
 	UseJoinToken(context.Context, *UseJoinTokenRequest) (*UseJoinTokenResponse, error)

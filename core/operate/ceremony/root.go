@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"crypto/subtle"
 	"encoding/base64"
+	"slices"
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -53,7 +54,8 @@ func (s *Store) startRoot(ctx context.Context, call *engine.Call, in *conclavev1
 		}
 		r.Pad, out.Otp = []byte(pad), pad
 	}
-	if err := begin(ctx, call, rootPath, "a root token", r); err != nil {
+	r, err := s.beginRoot(ctx, call, r, in.Replace)
+	if err != nil {
 		return nil, err
 	}
 	h, err := s.holders(state.Whole(call.Tx))
@@ -63,6 +65,24 @@ func (s *Store) startRoot(ctx context.Context, call *engine.Call, in *conclavev1
 	described := s.describeRoot(r, h)
 	described.Otp = out.Otp
 	return described, nil
+}
+
+// beginRoot returns the attempt in progress. Key holders can neither read nor cancel one, so
+// without replace, a lost recipient key would block recovery until the attempt expires.
+func (s *Store) beginRoot(ctx context.Context, call *engine.Call, r *peerv1.CeremonyRecord, replace bool) (*peerv1.CeremonyRecord, error) {
+	before, err := read(state.Whole(call.Tx), rootPath, call.Now)
+	if err != nil {
+		return nil, err
+	}
+	if replace && before.Starter == "" {
+		if len(r.Recipients) > 0 && slices.Equal(r.Recipients, before.Recipients) {
+			return before, nil
+		}
+		if _, err := s.cancel(call, rootPath); err != nil {
+			return nil, err
+		}
+	}
+	return r, begin(ctx, call, rootPath, "a root token", r)
 }
 
 // startRootAsHolder is for the day on which no operator has an identity any more.

@@ -168,6 +168,8 @@ type JoinToken struct {
 	Addresses []string `json:"a"`
 	Node      string   `json:"n"`
 	Secret    string   `json:"s"`
+	// Seals are the names of the approved seals, for "conclave operator setup --join".
+	Seals []string `json:"u,omitempty"`
 }
 
 const joinTokenPrefix = "cjt_"
@@ -212,6 +214,14 @@ func (s *Store) createJoinToken(_ context.Context, call *engine.Call, in *concla
 	token := JoinToken{Cluster: state.Cluster(s.host.State()), CA: fingerprint[:], Node: in.NodeId, Secret: rand.Text()}
 	for _, m := range s.List(tx.View) {
 		token.Addresses = append(token.Addresses, m.ApiAddress)
+	}
+	listed, _ := tx.Open(state.OpenSeals)
+	seals := new(peerv1.SealsRecord)
+	if err := proto.Unmarshal(listed, seals); err != nil {
+		return nil, err
+	}
+	for _, approved := range seals.Seals {
+		token.Seals = append(token.Seals, approved.Name)
 	}
 	expires := call.Now.Add(life)
 	if err := state.Write(tx, joinPath(token.Secret), &peerv1.JoinTokenRecord{NodeId: in.NodeId}, expires.Unix()); err != nil {
