@@ -15,9 +15,12 @@ type Login func(context.Context) (token string, expires time.Time, err error)
 // Bearer keeps the token of one service. The zero value is ready to use.
 type Bearer struct{ cache Cache[string] }
 
-// Send calls send with a token. After status 401, it logs in again and repeats the request once,
-// because a token can be revoked or used up before it expires.
-func (b *Bearer) Send(ctx context.Context, login Login, send func(token string) (*Response, error)) (*Response, error) {
+// Unauthorized reports whether a response has status 401, with which most services reject a token.
+func Unauthorized(r *Response) bool { return r.Status == http.StatusUnauthorized }
+
+// Send calls send with a token. If the token is invalid, it logs in again and repeats the request
+// once, because a token can be revoked or used up before it expires.
+func (b *Bearer) Send(ctx context.Context, login Login, send func(token string) (*Response, error), invalid func(*Response) bool) (*Response, error) {
 	for repeated := false; ; repeated = true {
 		token, err := b.cache.Get(ctx, func(ctx context.Context) (token string, expires time.Time, err error) {
 			err = Retry(ctx, func() (err error) {
@@ -30,7 +33,7 @@ func (b *Bearer) Send(ctx context.Context, login Login, send func(token string) 
 			return nil, err
 		}
 		response, err := send(token)
-		if err != nil || response.Status != http.StatusUnauthorized || repeated {
+		if err != nil || !invalid(response) || repeated {
 			return response, err
 		}
 		b.cache.Drop()

@@ -81,7 +81,7 @@ func (v *Vault) send(r *http.Request) (*cloud.Response, error) {
 		}
 		r.Header.Set("Authorization", "Bearer "+token)
 		return cloud.Do(v.Transport, r, maxResponse)
-	})
+	}, cloud.Unauthorized)
 	if err == nil && response.Status != http.StatusOK {
 		return nil, rejection(response)
 	}

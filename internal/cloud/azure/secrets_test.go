@@ -5,8 +5,10 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/conclave-secrets/conclave/internal/cloud"
 	"github.com/conclave-secrets/conclave/internal/cloud/azure"
 	"github.com/conclave-secrets/conclave/internal/cloud/azure/azuretest"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -104,5 +106,28 @@ func TestIdentityEndpoint(t *testing.T) {
 		if denied := header != s.Credential; fault.Is(err, fault.Denied) != denied || expires.IsZero() != denied {
 			t.Errorf("%s: %v, %v", header, expires, err)
 		}
+	}
+}
+
+func TestMetadataServiceIsRetriedDuringAnUpdate(t *testing.T) {
+	t.Setenv("IDENTITY_ENDPOINT", "http://127.0.0.1/msi/token")
+	t.Setenv("IDENTITY_HEADER", "test")
+	for status, lasts := range map[int]time.Duration{http.StatusNotFound: 1, http.StatusGone: 70 * time.Second, http.StatusBadRequest: 1} {
+		synctest.Test(t, func(t *testing.T) {
+			until := time.Now().Add(lasts)
+			tokens := azure.Managed(cloud.Sender(func(*http.Request) (*cloud.Response, error) {
+				if time.Now().Before(until) {
+					return &cloud.Response{Status: status}, nil
+				}
+				return &cloud.Response{Status: http.StatusOK, Body: []byte(`{"access_token": "t", "expires_in": "3600"}`)}, nil
+			}), "")
+			err := cloud.Retry(t.Context(), func() error {
+				_, _, err := tokens(t.Context(), "https://vault.azure.net")
+				return err
+			})
+			if final := status == http.StatusBadRequest; (err != nil) != final {
+				t.Errorf("after status %d: %v", status, err)
+			}
+		})
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/Azure/azure-sdk-for-go/sdk/azidentity"
 
 	"github.com/conclave-secrets/conclave/internal/cloud"
+	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 // PublicAuthority is the login service of the public cloud.
@@ -76,6 +77,27 @@ func (a Application) options(client *http.Client) azcore.ClientOptions {
 // Managed uses the managed identity of a virtual machine, or the one that IDENTITY_ENDPOINT names.
 // ClientID selects a user-assigned identity. Never use it for settings from the API.
 func Managed(transport http.RoundTripper, clientID string) Source {
+	return func(ctx context.Context, resource string) (string, time.Time, error) {
+		var status int
+		token, expires, err := managed(cloud.Sender(func(r *http.Request) (*cloud.Response, error) {
+			response, err := cloud.Do(transport, r, maxResponse)
+			if err == nil {
+				status = response.Status
+			}
+			return response, err
+		}), clientID)(ctx, resource)
+		if pause, temporary := updating[status]; temporary && err != nil {
+			err = &fault.Error{Kind: fault.Unavailable, Msg: fault.From(err).Msg, After: pause}
+		}
+		return token, expires, err
+	}
+}
+
+// updating has the statuses of a metadata service that is being updated, with the pause between
+// attempts. Status 410 can last for 70 seconds.
+var updating = map[int]time.Duration{http.StatusNotFound: 0, http.StatusGone: 5 * time.Second}
+
+func managed(transport http.RoundTripper, clientID string) Source {
 	// Claims bypass the library's global cache, which would hide a removed identity for a day.
 	return source(transport, "{}", func(client *http.Client) (azcore.TokenCredential, error) {
 		o := &azidentity.ManagedIdentityCredentialOptions{ClientOptions: options(client.Transport)}

@@ -70,7 +70,7 @@ func (k *KMS) call(ctx context.Context, operation string, in message) (out messa
 		return cloud.Do(k.Transport, r, 1<<20)
 	}
 	err = cloud.Retry(ctx, func() error {
-		response, err := k.bearer.Send(ctx, k.Tokens, send)
+		response, err := k.bearer.Send(ctx, k.Tokens, send, cloud.Unauthorized)
 		if err != nil {
 			return err
 		}

@@ -114,7 +114,7 @@ func (c *Client) send(ctx context.Context, method, target string, in fields, out
 	if c.Tokens == nil { // a login, which must not be repeated after status 401: that would lock the identity sooner
 		response, err = request("")
 	} else {
-		response, err = c.bearer.Send(ctx, c.Tokens, request)
+		response, err = c.bearer.Send(ctx, c.Tokens, request, invalidToken)
 	}
 	if err != nil {
 		return err
@@ -127,6 +127,13 @@ func (c *Client) send(ctx context.Context, method, target string, in fields, out
 		return cloud.Malformed(response.Host)
 	}
 	return nil
+}
+
+// invalidToken tells an expired token from a missing permission. Both have status 403.
+func invalidToken(response *cloud.Response) bool {
+	var e struct{ Error string }
+	return cloud.Unauthorized(response) ||
+		response.Status == http.StatusForbidden && json.Unmarshal(response.Body, &e) == nil && e.Error == "TokenError"
 }
 
 func rejected(response *cloud.Response) error {

@@ -106,13 +106,14 @@ func TestRateLimit(t *testing.T) {
 // A token was kept for five minutes, regardless of its TTL and of status 401.
 func TestTokenIsReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		logins, revoked := 0, false
+		logins := 0
+		var rejection *cloud.Response
 		server := cloud.Sender(func(r *http.Request) (*cloud.Response, error) {
 			if r.Method == http.MethodPost {
-				logins, revoked = logins+1, false
+				logins, rejection = logins+1, nil
 			}
-			if revoked {
-				return &cloud.Response{Status: http.StatusUnauthorized}, nil
+			if rejection != nil {
+				return rejection, nil
 			}
 			return &cloud.Response{Status: http.StatusOK, Body: []byte(`{"accessToken": "t", "expiresIn": 10, "secrets": []}`)}, nil
 		})
@@ -127,7 +128,13 @@ func TestTokenIsReplaced(t *testing.T) {
 		expect(1)
 		time.Sleep(9 * time.Second)
 		expect(2)
-		revoked = true
+		rejection = &cloud.Response{Status: http.StatusUnauthorized}
 		expect(3)
+		rejection = &cloud.Response{Status: http.StatusForbidden, Body: []byte(`{"error": "TokenError"}`)}
+		expect(4)
+		rejection = &cloud.Response{Status: http.StatusForbidden, Body: []byte(`{"error": "PermissionDenied"}`)}
+		if _, err := c.List(t.Context(), "/"); err == nil || logins != 4 {
+			t.Errorf("%d logins after a missing permission, want 4: %v", logins, err)
+		}
 	})
 }
