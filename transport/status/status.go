@@ -2,6 +2,8 @@
 package status
 
 import (
+	"context"
+	"errors"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -63,5 +65,9 @@ func Fault(err error) error {
 	if status.Code(err) == codes.Unimplemented {
 		return fault.Wrap(err, fault.Unimplemented, "the other node's version does not support this request: upgrade all nodes to the same version")
 	}
-	return fault.Wrap(err, fault.Unknown, "the connection to the leader was lost; the request may or may not have taken effect: check before you retry it")
+	cause := "the connection to the leader was lost"
+	if errors.Is(err, context.DeadlineExceeded) || status.Code(err) == codes.DeadlineExceeded {
+		cause = "the leader did not finish in time"
+	}
+	return fault.Wrap(err, fault.Unknown, "%s; the request may or may not have taken effect: check before you retry it", cause)
 }

@@ -15,8 +15,6 @@ import (
 // The pauses between attempts grow.
 const firstPause, longestPause = 50 * time.Millisecond, time.Second
 
-var errUnread = fault.New(fault.Unavailable, "the leader was lost during the request; try again")
-
 // unsettled has a status that clients of Vault do not repeat.
 func unsettled(last error) error {
 	if fault.Is(last, fault.Unknown) { // says itself what is unknown
@@ -36,7 +34,7 @@ func (x *exchange) do(ctx context.Context, r *core.Request) ([]core.Result, erro
 		results, err = x.settle(ctx, r, err)
 	}
 	if fault.Is(err, fault.Unknown) && r.WrapTTL == 0 && !r.Ops[0].Verb.Changes() {
-		err = errUnread
+		err = fault.Wrap(err, fault.Unavailable, "the read did not finish; try again (%s)", fault.From(err).Msg)
 	}
 	if r.Age > 0 {
 		x.w.Header().Set("X-Conclave-Stale-Age", stale.Seconds(r.Age))
@@ -65,12 +63,14 @@ func (x *exchange) settle(ctx context.Context, r *core.Request, last error) ([]c
 		if err == nil {
 			return results, nil
 		}
-		last, wait = err, max(pauses.After(failures), fault.From(err).After)
 		switch kind := fault.KindOf(err); {
 		case kind.Final():
 			return nil, err
 		case kind == fault.Unauthenticated, kind == fault.Denied, kind == fault.Internal: // waiting does not help
 			return nil, unsettled(err)
+		case ctx.Err() != nil: // the interrupted attempt does not explain the delay
+			return nil, unsettled(last)
 		}
+		last, wait = err, max(pauses.After(failures), fault.From(err).After)
 	}
 }

@@ -98,7 +98,7 @@ func newEdge(t testing.TB) *edge {
 	f := fsm.New(fsm.Options{Logger: quiet})
 	n := &losing{Node: &coretest.Node{FSM: f, Clock: time.Now()}}
 	c := core.New(core.Config{
-		ID: "n1", Incarnation: 1, FSM: f, Audit: log, Engines: []engine.Engine{kv.Engine(), lender(), responder()}, Logger: quiet, Peers: &n.peers,
+		ID: "n1", Incarnation: 1, FSM: f, Audit: log, Engines: []engine.Engine{kv.Engine(), lender(), responder(), stoppedTarget()}, Logger: quiet, Peers: &n.peers,
 		Features: features.Config{}.Build,
 	})
 	n.peers.core = c

@@ -91,7 +91,7 @@ func (s *Store) settle(ctx context.Context, at state.Key, wanted bool) (effect *
 	if err != nil {
 		return nil, err
 	}
-	turn, err := s.queues.Wait(ctx, t, c)
+	turn, err := s.awaitTurn(ctx, t, c, r.Failure)
 	if err != nil && creates(r) {
 		return nil, s.giveUp(ctx, at, err)
 	}
@@ -107,6 +107,25 @@ func (s *Store) settle(ctx context.Context, at state.Key, wanted bool) (effect *
 	}
 	s.confirmed(at, made)
 	return made.call, nil
+}
+
+// awaitTurn waits in the queue of a target. If the target or the change has failed, it stops before
+// the deadline, so that the caller learns the cause instead of a timeout.
+func (s *Store) awaitTurn(ctx context.Context, t target, c queue.Change, failure string) (*queue.Turn, error) {
+	if err := s.queues.Down(t); err != nil {
+		failure = reason(err)
+	}
+	deadline, limited := ctx.Deadline()
+	if failure == "" || !limited {
+		return s.queues.Wait(ctx, t, c)
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Until(deadline)/10*9)
+	defer cancel()
+	turn, err := s.queues.Wait(ctx, t, c)
+	if err == context.DeadlineExceeded {
+		err = fault.New(fault.Unavailable, "%s", failure)
+	}
+	return turn, err
 }
 
 // attempt uses a turn to make a change, and returns what is to be confirmed.
