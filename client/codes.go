@@ -37,6 +37,9 @@ const (
 	ErrLabelsMissing = Code(fault.LabelsMissing)
 	// ErrLeasesEnding means that a revocation continues, with remaining leases left.
 	ErrLeasesEnding = Code(fault.LeasesEnding)
+	// ErrLoginPending means that the user has not confirmed a device login yet. Its status is
+	// authorization_pending or slow_down.
+	ErrLoginPending = Code(fault.LoginPending)
 	// ErrNoRoute means that no mount or endpoint serves path.
 	ErrNoRoute = Code(fault.NoRoute)
 	// ErrNotPrimary means that the cluster is a follower, is fenced or is handing over.

@@ -83,6 +83,7 @@ const (
 	FeatureVerifiedTime     Feature = 4 // detection of clock jumps by every leader
 	FeatureVersion1CRLs     Feature = 4 // version 1 CRLs in the cert method
 
+	FeatureDeviceLogin     Feature = 5 // OIDC roles with the device flow
 	FeatureInstances       Feature = 5 // records of running programs, which rotations wait for
 	FeatureMongoDB         Feature = 5 // MongoDB connections
 	FeatureProposals       Feature = 5 // approval requests that a reviewer applies

@@ -18,6 +18,7 @@ const (
 	KeyNotFound          Code = "key_not_found"
 	LabelsMissing        Code = "labels_missing" // labels
 	LeasesEnding         Code = "leases_ending"  // remaining
+	LoginPending         Code = "login_pending"  // status
 	NoRoute              Code = "no_route"       // path
 	NotPrimary           Code = "not_primary"
 	PolicyInvalid        Code = "policy_invalid" // line

@@ -242,6 +242,9 @@ type JWTRole struct {
 	AllowedRedirectUris []string `protobuf:"bytes,14,rep,name=allowed_redirect_uris,json=allowedRedirectUris,proto3" json:"allowed_redirect_uris,omitempty"`
 	// The maximum time since the user last authenticated with the provider. 0 sets no limit.
 	MaxAge uint64 `protobuf:"varint,15,opt,name=max_age,json=maxAge,proto3" json:"max_age,omitempty"`
+	// "client" redirects the user's browser to the client. "device" has the user confirm a code in any browser
+	// (RFC 8628). Such codes can be phished.
+	CallbackMode *string `protobuf:"bytes,16,opt,name=callback_mode,json=callbackMode,proto3,oneof" json:"callback_mode,omitempty"`
 	// The initial TTL of issued tokens. 0 uses the default of the auth method.
 	TokenTtl uint64 `protobuf:"varint,30,opt,name=token_ttl,json=tokenTtl,proto3" json:"token_ttl,omitempty"`
 	// The maximum lifetime of issued tokens, including renewals. 0 uses the maximum of the auth method.
@@ -400,6 +403,13 @@ func (x *JWTRole) GetMaxAge() uint64 {
 		return x.MaxAge
 	}
 	return 0
+}
+
+func (x *JWTRole) GetCallbackMode() string {
+	if x != nil && x.CallbackMode != nil {
+		return *x.CallbackMode
+	}
+	return ""
 }
 
 func (x *JWTRole) GetTokenTtl() uint64 {
@@ -649,7 +659,7 @@ type OIDCAuthURLRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The role to log in with. Empty uses default_role.
 	Role string `protobuf:"bytes,1,opt,name=role,proto3" json:"role,omitempty"`
-	// The URI that the provider redirects to. It must be in the role's allowed_redirect_uris.
+	// The URI that the provider redirects to. It must be in the role's allowed_redirect_uris. A device login ignores it.
 	RedirectUri string `protobuf:"bytes,2,opt,name=redirect_uri,json=redirectUri,proto3" json:"redirect_uri,omitempty"`
 	// A random string that the client must repeat in the callback.
 	ClientNonce   string `protobuf:"bytes,3,opt,name=client_nonce,json=clientNonce,proto3" json:"client_nonce,omitempty"`
@@ -711,7 +721,13 @@ func (x *OIDCAuthURLRequest) GetClientNonce() string {
 type OIDCAuthURLResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The provider URL at which the user authenticates. It contains the state of the login.
-	AuthUrl       string `protobuf:"bytes,1,opt,name=auth_url,json=authUrl,proto3" json:"auth_url,omitempty"`
+	AuthUrl string `protobuf:"bytes,1,opt,name=auth_url,json=authUrl,proto3" json:"auth_url,omitempty"`
+	// The state to send to oidc/poll. Only a device login has it.
+	State *string `protobuf:"bytes,2,opt,name=state,proto3,oneof" json:"state,omitempty"`
+	// The code that the user enters or confirms at auth_url.
+	UserCode *string `protobuf:"bytes,3,opt,name=user_code,json=userCode,proto3,oneof" json:"user_code,omitempty"`
+	// The seconds to wait before each poll, as a decimal string.
+	PollInterval  *string `protobuf:"bytes,4,opt,name=poll_interval,json=pollInterval,proto3,oneof" json:"poll_interval,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -753,6 +769,82 @@ func (x *OIDCAuthURLResponse) GetAuthUrl() string {
 	return ""
 }
 
+func (x *OIDCAuthURLResponse) GetState() string {
+	if x != nil && x.State != nil {
+		return *x.State
+	}
+	return ""
+}
+
+func (x *OIDCAuthURLResponse) GetUserCode() string {
+	if x != nil && x.UserCode != nil {
+		return *x.UserCode
+	}
+	return ""
+}
+
+func (x *OIDCAuthURLResponse) GetPollInterval() string {
+	if x != nil && x.PollInterval != nil {
+		return *x.PollInterval
+	}
+	return ""
+}
+
+// OIDCPollRequest completes a device login. Until the user confirms, it fails with authorization_pending or slow_down.
+type OIDCPollRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The state that oidc/auth_url returned.
+	State string `protobuf:"bytes,1,opt,name=state,proto3" json:"state,omitempty"`
+	// The client_nonce that started the login.
+	ClientNonce   string `protobuf:"bytes,2,opt,name=client_nonce,json=clientNonce,proto3" json:"client_nonce,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OIDCPollRequest) Reset() {
+	*x = OIDCPollRequest{}
+	mi := &file_conclave_v1_auth_jwt_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OIDCPollRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OIDCPollRequest) ProtoMessage() {}
+
+func (x *OIDCPollRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_auth_jwt_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OIDCPollRequest.ProtoReflect.Descriptor instead.
+func (*OIDCPollRequest) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_auth_jwt_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *OIDCPollRequest) GetState() string {
+	if x != nil {
+		return x.State
+	}
+	return ""
+}
+
+func (x *OIDCPollRequest) GetClientNonce() string {
+	if x != nil {
+		return x.ClientNonce
+	}
+	return ""
+}
+
 // OIDCCallbackRequest completes a browser login with the parameters of the provider's redirect.
 type OIDCCallbackRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -768,7 +860,7 @@ type OIDCCallbackRequest struct {
 
 func (x *OIDCCallbackRequest) Reset() {
 	*x = OIDCCallbackRequest{}
-	mi := &file_conclave_v1_auth_jwt_proto_msgTypes[8]
+	mi := &file_conclave_v1_auth_jwt_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -780,7 +872,7 @@ func (x *OIDCCallbackRequest) String() string {
 func (*OIDCCallbackRequest) ProtoMessage() {}
 
 func (x *OIDCCallbackRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_auth_jwt_proto_msgTypes[8]
+	mi := &file_conclave_v1_auth_jwt_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -793,7 +885,7 @@ func (x *OIDCCallbackRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OIDCCallbackRequest.ProtoReflect.Descriptor instead.
 func (*OIDCCallbackRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_auth_jwt_proto_rawDescGZIP(), []int{8}
+	return file_conclave_v1_auth_jwt_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *OIDCCallbackRequest) GetState() string {
@@ -841,8 +933,7 @@ const file_conclave_v1_auth_jwt_proto_rawDesc = "" +
 	"\x13oidc_response_types\x18\x0f \x03(\tB\x04\xa8\xb2\x19\x01R\x11oidcResponseTypes\x12-\n" +
 	"\x10allow_own_issuer\x18\x10 \x01(\bH\x01R\x0eallowOwnIssuer\x88\x01\x01:\x13\x9a\xb2\x19\x0fprovider_configB\x15\n" +
 	"\x13_namespace_in_stateB\x13\n" +
-	"\x11_allow_own_issuer\"\xad\n" +
-	"\n" +
+	"\x11_allow_own_issuer\"\x9b\v\n" +
 	"\aJWTRole\x125\n" +
 	"\trole_type\x18\x01 \x01(\tB\x18\xa8\xb2\x19\x01\xba\xb2\x19\x04oidc²\x19\bjwt oidcR\broleType\x12'\n" +
 	"\n" +
@@ -861,7 +952,8 @@ const file_conclave_v1_auth_jwt_proto_rawDesc = "" +
 	"\voidc_scopes\x18\r \x03(\tB\x04\xa8\xb2\x19\x01R\n" +
 	"oidcScopes\x128\n" +
 	"\x15allowed_redirect_uris\x18\x0e \x03(\tB\x04\xa8\xb2\x19\x01R\x13allowedRedirectUris\x12\x17\n" +
-	"\amax_age\x18\x0f \x01(\x04R\x06maxAge\x12\x1b\n" +
+	"\amax_age\x18\x0f \x01(\x04R\x06maxAge\x12I\n" +
+	"\rcallback_mode\x18\x10 \x01(\tB\x1f\xa8\xb2\x19\x01\xba\xb2\x19\x06client²\x19\rclient deviceH\x00R\fcallbackMode\x88\x01\x01\x12\x1b\n" +
 	"\ttoken_ttl\x18\x1e \x01(\x04R\btokenTtl\x12\"\n" +
 	"\rtoken_max_ttl\x18\x1f \x01(\x04R\vtokenMaxTtl\x123\n" +
 	"\x16token_explicit_max_ttl\x18  \x01(\x04R\x13tokenExplicitMaxTtl\x12!\n" +
@@ -875,7 +967,8 @@ const file_conclave_v1_auth_jwt_proto_rawDesc = "" +
 	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05given\x1a@\n" +
 	"\x12ClaimMappingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01:*\x9a\xb2\x19\x14verbose_oidc_logging\x9a\xb2\x19\x0ealias_metadata\"\f\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01:;\x9a\xb2\x19\x14verbose_oidc_logging\x9a\xb2\x19\x0ealias_metadata\x9a\xb2\x19\rpoll_intervalB\x10\n" +
+	"\x0e_callback_mode\"\f\n" +
 	"\n" +
 	"JWTRequest\"\n" +
 	"\n" +
@@ -884,13 +977,23 @@ const file_conclave_v1_auth_jwt_proto_rawDesc = "" +
 	"\x04keys\x18\x01 \x03(\tB\x04\xa8\xb2\x19\x01R\x04keys\"G\n" +
 	"\x0fJWTLoginRequest\x12\x18\n" +
 	"\x04role\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04role\x12\x1a\n" +
-	"\x03jwt\x18\x02 \x01(\tB\b\x88\xb2\x19\x01\xb0\xb2\x19\x01R\x03jwt\"\x84\x01\n" +
+	"\x03jwt\x18\x02 \x01(\tB\b\x88\xb2\x19\x01\xb0\xb2\x19\x01R\x03jwt\"\x80\x01\n" +
 	"\x12OIDCAuthURLRequest\x12\x18\n" +
-	"\x04role\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04role\x12+\n" +
-	"\fredirect_uri\x18\x02 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\vredirectUri\x12'\n" +
-	"\fclient_nonce\x18\x03 \x01(\tB\x04\x88\xb2\x19\x01R\vclientNonce\"6\n" +
+	"\x04role\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04role\x12'\n" +
+	"\fredirect_uri\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\vredirectUri\x12'\n" +
+	"\fclient_nonce\x18\x03 \x01(\tB\x04\x88\xb2\x19\x01R\vclientNonce\"\xd9\x01\n" +
 	"\x13OIDCAuthURLResponse\x12\x1f\n" +
-	"\bauth_url\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\aauthUrl\"|\n" +
+	"\bauth_url\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\aauthUrl\x12\x1f\n" +
+	"\x05state\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01H\x00R\x05state\x88\x01\x01\x12&\n" +
+	"\tuser_code\x18\x03 \x01(\tB\x04\x88\xb2\x19\x01H\x01R\buserCode\x88\x01\x01\x12.\n" +
+	"\rpoll_interval\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01H\x02R\fpollInterval\x88\x01\x01B\b\n" +
+	"\x06_stateB\f\n" +
+	"\n" +
+	"_user_codeB\x10\n" +
+	"\x0e_poll_interval\"Z\n" +
+	"\x0fOIDCPollRequest\x12\x1e\n" +
+	"\x05state\x18\x01 \x01(\tB\b\x88\xb2\x19\x01\xb0\xb2\x19\x01R\x05state\x12'\n" +
+	"\fclient_nonce\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\vclientNonce\"|\n" +
 	"\x13OIDCCallbackRequest\x12\x1e\n" +
 	"\x05state\x18\x01 \x01(\tB\b\x88\xb2\x19\x01\xb0\xb2\x19\x01R\x05state\x12\x1c\n" +
 	"\x04code\x18\x02 \x01(\tB\b\x88\xb2\x19\x01\xb0\xb2\x19\x01R\x04code\x12'\n" +
@@ -909,7 +1012,7 @@ func file_conclave_v1_auth_jwt_proto_rawDescGZIP() []byte {
 	return file_conclave_v1_auth_jwt_proto_rawDescData
 }
 
-var file_conclave_v1_auth_jwt_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_conclave_v1_auth_jwt_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_conclave_v1_auth_jwt_proto_goTypes = []any{
 	(*JWTConfig)(nil),           // 0: conclave.v1.JWTConfig
 	(*JWTRole)(nil),             // 1: conclave.v1.JWTRole
@@ -919,13 +1022,14 @@ var file_conclave_v1_auth_jwt_proto_goTypes = []any{
 	(*JWTLoginRequest)(nil),     // 5: conclave.v1.JWTLoginRequest
 	(*OIDCAuthURLRequest)(nil),  // 6: conclave.v1.OIDCAuthURLRequest
 	(*OIDCAuthURLResponse)(nil), // 7: conclave.v1.OIDCAuthURLResponse
-	(*OIDCCallbackRequest)(nil), // 8: conclave.v1.OIDCCallbackRequest
-	nil,                         // 9: conclave.v1.JWTRole.ClaimMappingsEntry
-	(*structpb.Struct)(nil),     // 10: google.protobuf.Struct
+	(*OIDCPollRequest)(nil),     // 8: conclave.v1.OIDCPollRequest
+	(*OIDCCallbackRequest)(nil), // 9: conclave.v1.OIDCCallbackRequest
+	nil,                         // 10: conclave.v1.JWTRole.ClaimMappingsEntry
+	(*structpb.Struct)(nil),     // 11: google.protobuf.Struct
 }
 var file_conclave_v1_auth_jwt_proto_depIdxs = []int32{
-	10, // 0: conclave.v1.JWTRole.bound_claims:type_name -> google.protobuf.Struct
-	9,  // 1: conclave.v1.JWTRole.claim_mappings:type_name -> conclave.v1.JWTRole.ClaimMappingsEntry
+	11, // 0: conclave.v1.JWTRole.bound_claims:type_name -> google.protobuf.Struct
+	10, // 1: conclave.v1.JWTRole.claim_mappings:type_name -> conclave.v1.JWTRole.ClaimMappingsEntry
 	2,  // [2:2] is the sub-list for method output_type
 	2,  // [2:2] is the sub-list for method input_type
 	2,  // [2:2] is the sub-list for extension type_name
@@ -940,6 +1044,8 @@ func file_conclave_v1_auth_jwt_proto_init() {
 	}
 	file_conclave_v1_options_proto_init()
 	file_conclave_v1_auth_jwt_proto_msgTypes[0].OneofWrappers = []any{}
+	file_conclave_v1_auth_jwt_proto_msgTypes[1].OneofWrappers = []any{}
+	file_conclave_v1_auth_jwt_proto_msgTypes[7].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
@@ -947,7 +1053,7 @@ func file_conclave_v1_auth_jwt_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_auth_jwt_proto_rawDesc), len(file_conclave_v1_auth_jwt_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   10,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
