@@ -3,6 +3,9 @@ package engine
 import (
 	"context"
 	"errors"
+	"time"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 )
 
 // Auth holds the hooks of an auth method: an engine with a route that is marked with
@@ -21,6 +24,8 @@ type Auth struct {
 	Authenticate func(ctx context.Context, call *Call, role, proof string) (*Login, error)
 	// TrustRules describes the roles of a method that accepts client certificates.
 	TrustRules func(call *Call) ([]*TrustRule, error)
+	// Invitations is set if invited people can choose their own credentials.
+	Invitations Invitations
 	// UserNames normalizes aliases with [UserName]. DirectoryNames instead lowercases them, and
 	// allows spaces. Both lowercase group names. By default, names are compared exactly.
 	UserNames, DirectoryNames bool
@@ -59,4 +64,19 @@ type Roles struct {
 	// segment is the display name. EndProof revokes one. Both are nil if the method issues none.
 	Proofs   func(tx Tx, role string) ([]string, error)
 	EndProof func(tx Tx, record string) error
+}
+
+// Invitations is an auth method's part of an invitation. Call.Path is the username. The caller has
+// authorized each step.
+type Invitations interface {
+	// Implied returns the requests, relative to the mount, that have the effect of an invitation.
+	Implied(call *Call) ([]ImpliedRequest, error)
+	// Invite creates the user if necessary, and replaces the user's earlier invitation.
+	Invite(call *Call, id string) error
+	// Status reports whether the user awaits the invitation, or else when it was accepted, if ever.
+	Status(call *Call, id string) (awaited bool, accepted time.Time, err error)
+	// Begin returns a new second factor. It checks the password, unless that is empty.
+	Begin(ctx context.Context, call *Call, password string) (*conclavev1.UserpassTOTPResponse, error)
+	// Accept sets the password and that factor. See Login.Creators.
+	Accept(ctx context.Context, call *Call, password, passcode string, creators []string) error
 }

@@ -85,6 +85,7 @@ const (
 
 	FeatureDeviceLogin     Feature = 5 // OIDC roles with the device flow
 	FeatureInstances       Feature = 5 // records of running programs, which rotations wait for
+	FeatureInvitations     Feature = 5 // enrollment tokens for people, and the renewal of operator certificates
 	FeatureMongoDB         Feature = 5 // MongoDB connections
 	FeatureProposals       Feature = 5 // approval requests that a reviewer applies
 	FeaturePreviews        Feature = 5 // KV secrets that core deletes at a time, and the identities that write them

@@ -2,6 +2,8 @@
 // find the cluster, verify it and authenticate once:
 //
 //	"cv-enroll." base64url(EnrollmentInvitation, CRC-32 of it)
+//
+// The invitation of a person also has a username, and starts with "cv-invite." instead.
 package enrolltoken
 
 import (
@@ -19,36 +21,61 @@ import (
 )
 
 const (
-	prefix = "cv-enroll."
+	prefix           = "cv-enroll."
+	invitationPrefix = "cv-invite."
 	// SecretSize is the number of random bytes in a token.
 	SecretSize = 32
 	maxLength  = 16 << 10
 )
 
-var errDamaged = fault.New(fault.Invalid, "the enrollment token is incomplete or mistyped; copy it again")
-
 // Encode returns the token.
 func Encode(in *conclavev1.EnrollmentInvitation) (string, error) {
 	b, err := proto.Marshal(in)
-	return prefix + base64.RawURLEncoding.EncodeToString(binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b))), err
+	return prefixOf(in) + base64.RawURLEncoding.EncodeToString(binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b))), err
 }
 
-// Parse decodes a token. It ignores whitespace, which mail and terminals add to long lines.
+func prefixOf(in *conclavev1.EnrollmentInvitation) string {
+	if in.Username != "" {
+		return invitationPrefix
+	}
+	return prefix
+}
+
+// IsInvitation reports whether a text starts like the invitation of a person.
+func IsInvitation(text string) bool {
+	return strings.HasPrefix(strings.TrimSpace(text), invitationPrefix)
+}
+
+// Parse decodes the token of a server.
 func Parse(token string) (*conclavev1.EnrollmentInvitation, error) {
+	if IsInvitation(token) {
+		return nil, fault.New(fault.Invalid, "this is not an enrollment token, but an invitation; paste it into 'conclave login'")
+	}
+	return parse(token, prefix, "enrollment token")
+}
+
+// ParseInvitation decodes the invitation of a person.
+func ParseInvitation(token string) (*conclavev1.EnrollmentInvitation, error) {
+	return parse(token, invitationPrefix, "invitation")
+}
+
+// parse ignores whitespace, which mail and terminals add to long lines.
+func parse(token, prefix, kind string) (*conclavev1.EnrollmentInvitation, error) {
 	if len(token) > maxLength {
-		return nil, fault.New(fault.Invalid, "this is not an enrollment token: it is longer than 16 KiB")
+		return nil, fault.New(fault.Invalid, "this is not an %s: it is longer than 16 KiB", kind)
 	}
 	text, ok := strings.CutPrefix(strings.Join(strings.Fields(token), ""), prefix)
 	if !ok {
-		return nil, fault.New(fault.Invalid, "this is not an enrollment token, which starts with %q", prefix)
+		return nil, fault.New(fault.Invalid, "this is not an %s, which starts with %q", kind, prefix)
 	}
+	errDamaged := fault.New(fault.Invalid, "the %s is incomplete or mistyped; copy it again", kind)
 	b, err := base64.RawURLEncoding.DecodeString(text)
 	end := len(b) - crc32.Size
 	if err != nil || end < 0 || binary.BigEndian.Uint32(b[end:]) != crc32.ChecksumIEEE(b[:end]) {
 		return nil, errDamaged
 	}
 	in := new(conclavev1.EnrollmentInvitation)
-	if proto.Unmarshal(b[:end], in) != nil || len(in.Secret) != SecretSize {
+	if proto.Unmarshal(b[:end], in) != nil || len(in.Secret) != SecretSize || prefixOf(in) != prefix {
 		return nil, errDamaged
 	}
 	return in, nil

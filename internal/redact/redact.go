@@ -19,7 +19,7 @@ const (
 )
 
 var (
-	ownToken = lazyregexp.New(`(cv[sbpa]_|cjt_|cv-enroll\.|conclave-g\d+-s\d+-)[\w-]{30,}|(whsec_)[\w+/=]{30,}|(hvs\.)[\w-]{24,}`)
+	ownToken = lazyregexp.New(`(cv[sbpa]_|cjt_|cv-enroll\.|cv-invite\.|conclave-g\d+-s\d+-)[\w-]{30,}|(whsec_)[\w+/=]{30,}|(hvs\.)[\w-]{24,}`)
 	// Cleaning a path leaves one slash after the scheme. A password with an unescaped slash is
 	// recognized unless it starts like a port.
 	userPassword = lazyregexp.New(`(://?[^/:\s\[]*:)([^/\s]+|(?:/|\d*[^\d/\s",])[^\s"@]*)@`)

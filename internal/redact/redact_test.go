@@ -36,7 +36,7 @@ func TestText(t *testing.T) {
 	} {
 		cases[`a "`+form+`" b`] = `a "` + keyDigest(form) + `" b`
 	}
-	for _, prefix := range []string{"hvs.", "cvs_", "cvb_", "cvp_", "cva_", "cjt_", "cv-enroll.", "whsec_", "conclave-g1-s2-"} {
+	for _, prefix := range []string{"hvs.", "cvs_", "cvb_", "cvp_", "cva_", "cjt_", "cv-enroll.", "cv-invite.", "whsec_", "conclave-g1-s2-"} {
 		cases["a/"+prefix+secret] = "a/" + prefix + digest(prefix+secret)
 	}
 	for _, form := range []string{"https://u:$@h/x", "redis://:$@h", "a/https:/u:$@h", "pg://u@server:$@h:1/x", "pg://h/x?password=$&a=b", "u:$@tcp(h:1)/"} {

@@ -144,7 +144,9 @@ type EnrollmentToken struct {
 	// The app that the token belongs to, as OWNER/NAME/ENVIRONMENT.
 	App string `protobuf:"bytes,9,opt,name=app,proto3" json:"app,omitempty"`
 	// The caller who created the token.
-	CreatedBy     string `protobuf:"bytes,10,opt,name=created_by,json=createdBy,proto3" json:"created_by,omitempty"`
+	CreatedBy string `protobuf:"bytes,10,opt,name=created_by,json=createdBy,proto3" json:"created_by,omitempty"`
+	// Set if the token is an invitation for a person, whose username is in name.
+	Invitee       *Invitee `protobuf:"bytes,11,opt,name=invitee,proto3" json:"invitee,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -249,6 +251,360 @@ func (x *EnrollmentToken) GetCreatedBy() string {
 	return ""
 }
 
+func (x *EnrollmentToken) GetInvitee() *Invitee {
+	if x != nil {
+		return x.Invitee
+	}
+	return nil
+}
+
+// CreateInvitationRequest creates a one-time token with which a person chooses a password and a second factor.
+type CreateInvitationRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The username.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The path of the userpass method, below auth/.
+	AuthPath string `protobuf:"bytes,2,opt,name=auth_path,json=authPath,proto3" json:"auth_path,omitempty"`
+	// Also issues an operator certificate with full access.
+	Operator bool `protobuf:"varint,3,opt,name=operator,proto3" json:"operator,omitempty"`
+	// Allows a name that is in use. Acceptance then replaces the user's password and second factor, and revokes their
+	// tokens and enrolled certificates.
+	Replace bool `protobuf:"varint,4,opt,name=replace,proto3" json:"replace,omitempty"`
+	// How long the invitation can be accepted, at most 7 days.
+	TtlSeconds uint64 `protobuf:"varint,5,opt,name=ttl_seconds,json=ttlSeconds,proto3" json:"ttl_seconds,omitempty"`
+	// The validity period of the operator certificate and of each renewal, from 1 minute to 1 year.
+	CertificateTtlSeconds uint64 `protobuf:"varint,6,opt,name=certificate_ttl_seconds,json=certificateTtlSeconds,proto3" json:"certificate_ttl_seconds,omitempty"`
+	// The gRPC addresses at which the person reaches the cluster. Empty uses the addresses of the nodes.
+	Addresses     []string `protobuf:"bytes,7,rep,name=addresses,proto3" json:"addresses,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CreateInvitationRequest) Reset() {
+	*x = CreateInvitationRequest{}
+	mi := &file_conclave_v1_enrollment_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CreateInvitationRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CreateInvitationRequest) ProtoMessage() {}
+
+func (x *CreateInvitationRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_enrollment_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CreateInvitationRequest.ProtoReflect.Descriptor instead.
+func (*CreateInvitationRequest) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_enrollment_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *CreateInvitationRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *CreateInvitationRequest) GetAuthPath() string {
+	if x != nil {
+		return x.AuthPath
+	}
+	return ""
+}
+
+func (x *CreateInvitationRequest) GetOperator() bool {
+	if x != nil {
+		return x.Operator
+	}
+	return false
+}
+
+func (x *CreateInvitationRequest) GetReplace() bool {
+	if x != nil {
+		return x.Replace
+	}
+	return false
+}
+
+func (x *CreateInvitationRequest) GetTtlSeconds() uint64 {
+	if x != nil {
+		return x.TtlSeconds
+	}
+	return 0
+}
+
+func (x *CreateInvitationRequest) GetCertificateTtlSeconds() uint64 {
+	if x != nil {
+		return x.CertificateTtlSeconds
+	}
+	return 0
+}
+
+func (x *CreateInvitationRequest) GetAddresses() []string {
+	if x != nil {
+		return x.Addresses
+	}
+	return nil
+}
+
+// Invitee describes the person that an invitation is for.
+type Invitee struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The path of the userpass method, below auth/.
+	AuthPath string `protobuf:"bytes,1,opt,name=auth_path,json=authPath,proto3" json:"auth_path,omitempty"`
+	// The ID of the person's entity.
+	EntityId string `protobuf:"bytes,2,opt,name=entity_id,json=entityId,proto3" json:"entity_id,omitempty"`
+	// Whether acceptance issues an operator certificate.
+	Operator bool `protobuf:"varint,3,opt,name=operator,proto3" json:"operator,omitempty"`
+	// Whether acceptance replaces the credentials of an existing person.
+	Replace bool `protobuf:"varint,4,opt,name=replace,proto3" json:"replace,omitempty"`
+	// The identities that could have a copy of the invitation, ending with the inviter.
+	Creators []string `protobuf:"bytes,5,rep,name=creators,proto3" json:"creators,omitempty"`
+	// Whether the inviter had full access, which replacing an operator's credentials requires.
+	ByFullAccess  bool `protobuf:"varint,6,opt,name=by_full_access,json=byFullAccess,proto3" json:"by_full_access,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Invitee) Reset() {
+	*x = Invitee{}
+	mi := &file_conclave_v1_enrollment_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Invitee) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Invitee) ProtoMessage() {}
+
+func (x *Invitee) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_enrollment_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Invitee.ProtoReflect.Descriptor instead.
+func (*Invitee) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_enrollment_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Invitee) GetAuthPath() string {
+	if x != nil {
+		return x.AuthPath
+	}
+	return ""
+}
+
+func (x *Invitee) GetEntityId() string {
+	if x != nil {
+		return x.EntityId
+	}
+	return ""
+}
+
+func (x *Invitee) GetOperator() bool {
+	if x != nil {
+		return x.Operator
+	}
+	return false
+}
+
+func (x *Invitee) GetReplace() bool {
+	if x != nil {
+		return x.Replace
+	}
+	return false
+}
+
+func (x *Invitee) GetCreators() []string {
+	if x != nil {
+		return x.Creators
+	}
+	return nil
+}
+
+func (x *Invitee) GetByFullAccess() bool {
+	if x != nil {
+		return x.ByFullAccess
+	}
+	return false
+}
+
+// AcceptInvitationRequest accepts an invitation in two requests, and needs no other credential. The first has no
+// passcode, and returns a new second factor. The second confirms that factor, and sets the password.
+type AcceptInvitationRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The invitation.
+	Token string `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	// The new password. In the first request it is optional, and only checked against the password rules.
+	Password string `protobuf:"bytes,2,opt,name=password,proto3" json:"password,omitempty"`
+	// A code generated from the new second factor. It stays valid for one login.
+	Passcode string `protobuf:"bytes,3,opt,name=passcode,proto3" json:"passcode,omitempty"`
+	// A PKCS #10 request for the operator certificate, in PEM format.
+	Csr string `protobuf:"bytes,4,opt,name=csr,proto3" json:"csr,omitempty"`
+	// The host name of the person's computer, which is shown in lists. It is not verified and grants nothing.
+	Host          string `protobuf:"bytes,5,opt,name=host,proto3" json:"host,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AcceptInvitationRequest) Reset() {
+	*x = AcceptInvitationRequest{}
+	mi := &file_conclave_v1_enrollment_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AcceptInvitationRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AcceptInvitationRequest) ProtoMessage() {}
+
+func (x *AcceptInvitationRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_enrollment_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AcceptInvitationRequest.ProtoReflect.Descriptor instead.
+func (*AcceptInvitationRequest) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_enrollment_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *AcceptInvitationRequest) GetToken() string {
+	if x != nil {
+		return x.Token
+	}
+	return ""
+}
+
+func (x *AcceptInvitationRequest) GetPassword() string {
+	if x != nil {
+		return x.Password
+	}
+	return ""
+}
+
+func (x *AcceptInvitationRequest) GetPasscode() string {
+	if x != nil {
+		return x.Passcode
+	}
+	return ""
+}
+
+func (x *AcceptInvitationRequest) GetCsr() string {
+	if x != nil {
+		return x.Csr
+	}
+	return ""
+}
+
+func (x *AcceptInvitationRequest) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+type AcceptInvitationResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The new second factor, in the response to the first request.
+	Totp *UserpassTOTPResponse `protobuf:"bytes,1,opt,name=totp,proto3" json:"totp,omitempty"`
+	// Whether this request has set the password.
+	Accepted bool `protobuf:"varint,2,opt,name=accepted,proto3" json:"accepted,omitempty"`
+	// When an earlier request accepted the invitation. If this is set, nothing was changed.
+	AlreadyAccepted *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=already_accepted,json=alreadyAccepted,proto3" json:"already_accepted,omitempty"`
+	// The operator certificate, in PEM format. For 7 days, a request with the same key returns it again.
+	Certificate   string `protobuf:"bytes,4,opt,name=certificate,proto3" json:"certificate,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AcceptInvitationResponse) Reset() {
+	*x = AcceptInvitationResponse{}
+	mi := &file_conclave_v1_enrollment_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AcceptInvitationResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AcceptInvitationResponse) ProtoMessage() {}
+
+func (x *AcceptInvitationResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_enrollment_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AcceptInvitationResponse.ProtoReflect.Descriptor instead.
+func (*AcceptInvitationResponse) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_enrollment_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *AcceptInvitationResponse) GetTotp() *UserpassTOTPResponse {
+	if x != nil {
+		return x.Totp
+	}
+	return nil
+}
+
+func (x *AcceptInvitationResponse) GetAccepted() bool {
+	if x != nil {
+		return x.Accepted
+	}
+	return false
+}
+
+func (x *AcceptInvitationResponse) GetAlreadyAccepted() *timestamppb.Timestamp {
+	if x != nil {
+		return x.AlreadyAccepted
+	}
+	return nil
+}
+
+func (x *AcceptInvitationResponse) GetCertificate() string {
+	if x != nil {
+		return x.Certificate
+	}
+	return ""
+}
+
 type ListEnrollmentTokensRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Returns the entries after this key. Use next_after from the previous page.
@@ -261,7 +617,7 @@ type ListEnrollmentTokensRequest struct {
 
 func (x *ListEnrollmentTokensRequest) Reset() {
 	*x = ListEnrollmentTokensRequest{}
-	mi := &file_conclave_v1_enrollment_proto_msgTypes[2]
+	mi := &file_conclave_v1_enrollment_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -273,7 +629,7 @@ func (x *ListEnrollmentTokensRequest) String() string {
 func (*ListEnrollmentTokensRequest) ProtoMessage() {}
 
 func (x *ListEnrollmentTokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_enrollment_proto_msgTypes[2]
+	mi := &file_conclave_v1_enrollment_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -286,7 +642,7 @@ func (x *ListEnrollmentTokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEnrollmentTokensRequest.ProtoReflect.Descriptor instead.
 func (*ListEnrollmentTokensRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_enrollment_proto_rawDescGZIP(), []int{2}
+	return file_conclave_v1_enrollment_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ListEnrollmentTokensRequest) GetAfter() string {
@@ -315,7 +671,7 @@ type ListEnrollmentTokensResponse struct {
 
 func (x *ListEnrollmentTokensResponse) Reset() {
 	*x = ListEnrollmentTokensResponse{}
-	mi := &file_conclave_v1_enrollment_proto_msgTypes[3]
+	mi := &file_conclave_v1_enrollment_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -327,7 +683,7 @@ func (x *ListEnrollmentTokensResponse) String() string {
 func (*ListEnrollmentTokensResponse) ProtoMessage() {}
 
 func (x *ListEnrollmentTokensResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_enrollment_proto_msgTypes[3]
+	mi := &file_conclave_v1_enrollment_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -340,7 +696,7 @@ func (x *ListEnrollmentTokensResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEnrollmentTokensResponse.ProtoReflect.Descriptor instead.
 func (*ListEnrollmentTokensResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_enrollment_proto_rawDescGZIP(), []int{3}
+	return file_conclave_v1_enrollment_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ListEnrollmentTokensResponse) GetTokens() []*EnrollmentToken {
@@ -372,7 +728,7 @@ type EnrollRequest struct {
 
 func (x *EnrollRequest) Reset() {
 	*x = EnrollRequest{}
-	mi := &file_conclave_v1_enrollment_proto_msgTypes[4]
+	mi := &file_conclave_v1_enrollment_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -384,7 +740,7 @@ func (x *EnrollRequest) String() string {
 func (*EnrollRequest) ProtoMessage() {}
 
 func (x *EnrollRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_enrollment_proto_msgTypes[4]
+	mi := &file_conclave_v1_enrollment_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -397,7 +753,7 @@ func (x *EnrollRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnrollRequest.ProtoReflect.Descriptor instead.
 func (*EnrollRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_enrollment_proto_rawDescGZIP(), []int{4}
+	return file_conclave_v1_enrollment_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *EnrollRequest) GetToken() string {
@@ -432,7 +788,7 @@ type RenewCertificateRequest struct {
 
 func (x *RenewCertificateRequest) Reset() {
 	*x = RenewCertificateRequest{}
-	mi := &file_conclave_v1_enrollment_proto_msgTypes[5]
+	mi := &file_conclave_v1_enrollment_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -444,7 +800,7 @@ func (x *RenewCertificateRequest) String() string {
 func (*RenewCertificateRequest) ProtoMessage() {}
 
 func (x *RenewCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_enrollment_proto_msgTypes[5]
+	mi := &file_conclave_v1_enrollment_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -457,7 +813,7 @@ func (x *RenewCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewCertificateRequest.ProtoReflect.Descriptor instead.
 func (*RenewCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_enrollment_proto_rawDescGZIP(), []int{5}
+	return file_conclave_v1_enrollment_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *RenewCertificateRequest) GetCsr() string {
@@ -492,7 +848,7 @@ type EnrolledCertificate struct {
 
 func (x *EnrolledCertificate) Reset() {
 	*x = EnrolledCertificate{}
-	mi := &file_conclave_v1_enrollment_proto_msgTypes[6]
+	mi := &file_conclave_v1_enrollment_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -504,7 +860,7 @@ func (x *EnrolledCertificate) String() string {
 func (*EnrolledCertificate) ProtoMessage() {}
 
 func (x *EnrolledCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_enrollment_proto_msgTypes[6]
+	mi := &file_conclave_v1_enrollment_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -517,7 +873,7 @@ func (x *EnrolledCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnrolledCertificate.ProtoReflect.Descriptor instead.
 func (*EnrolledCertificate) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_enrollment_proto_rawDescGZIP(), []int{6}
+	return file_conclave_v1_enrollment_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *EnrolledCertificate) GetCertificate() string {
@@ -584,7 +940,7 @@ type EnrollmentEmpty struct {
 
 func (x *EnrollmentEmpty) Reset() {
 	*x = EnrollmentEmpty{}
-	mi := &file_conclave_v1_enrollment_proto_msgTypes[7]
+	mi := &file_conclave_v1_enrollment_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -596,7 +952,7 @@ func (x *EnrollmentEmpty) String() string {
 func (*EnrollmentEmpty) ProtoMessage() {}
 
 func (x *EnrollmentEmpty) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_enrollment_proto_msgTypes[7]
+	mi := &file_conclave_v1_enrollment_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -609,7 +965,7 @@ func (x *EnrollmentEmpty) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnrollmentEmpty.ProtoReflect.Descriptor instead.
 func (*EnrollmentEmpty) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_enrollment_proto_rawDescGZIP(), []int{7}
+	return file_conclave_v1_enrollment_proto_rawDescGZIP(), []int{11}
 }
 
 // EnrollmentInvitation is the content of an enrollment token.
@@ -620,14 +976,22 @@ type EnrollmentInvitation struct {
 	// The cluster's CA certificate, in DER format.
 	Ca []byte `protobuf:"bytes,2,opt,name=ca,proto3" json:"ca,omitempty"`
 	// The gRPC addresses of the cluster.
-	Addresses     []string `protobuf:"bytes,3,rep,name=addresses,proto3" json:"addresses,omitempty"`
+	Addresses []string `protobuf:"bytes,3,rep,name=addresses,proto3" json:"addresses,omitempty"`
+	// The username. It is set only in the invitation of a person, as are the following fields.
+	Username string `protobuf:"bytes,4,opt,name=username,proto3" json:"username,omitempty"`
+	// The path of the userpass method, below auth/.
+	AuthPath string `protobuf:"bytes,5,opt,name=auth_path,json=authPath,proto3" json:"auth_path,omitempty"`
+	// The path of the method's namespace.
+	Namespace string `protobuf:"bytes,6,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	// Whether acceptance issues an operator certificate.
+	Operator      bool `protobuf:"varint,7,opt,name=operator,proto3" json:"operator,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *EnrollmentInvitation) Reset() {
 	*x = EnrollmentInvitation{}
-	mi := &file_conclave_v1_enrollment_proto_msgTypes[8]
+	mi := &file_conclave_v1_enrollment_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -639,7 +1003,7 @@ func (x *EnrollmentInvitation) String() string {
 func (*EnrollmentInvitation) ProtoMessage() {}
 
 func (x *EnrollmentInvitation) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_enrollment_proto_msgTypes[8]
+	mi := &file_conclave_v1_enrollment_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -652,7 +1016,7 @@ func (x *EnrollmentInvitation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnrollmentInvitation.ProtoReflect.Descriptor instead.
 func (*EnrollmentInvitation) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_enrollment_proto_rawDescGZIP(), []int{8}
+	return file_conclave_v1_enrollment_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *EnrollmentInvitation) GetSecret() []byte {
@@ -676,6 +1040,34 @@ func (x *EnrollmentInvitation) GetAddresses() []string {
 	return nil
 }
 
+func (x *EnrollmentInvitation) GetUsername() string {
+	if x != nil {
+		return x.Username
+	}
+	return ""
+}
+
+func (x *EnrollmentInvitation) GetAuthPath() string {
+	if x != nil {
+		return x.AuthPath
+	}
+	return ""
+}
+
+func (x *EnrollmentInvitation) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *EnrollmentInvitation) GetOperator() bool {
+	if x != nil {
+		return x.Operator
+	}
+	return false
+}
+
 // CertificateRenewal is a certificate that an enrolled server received in place of an earlier one.
 type CertificateRenewal struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -695,7 +1087,7 @@ type CertificateRenewal struct {
 
 func (x *CertificateRenewal) Reset() {
 	*x = CertificateRenewal{}
-	mi := &file_conclave_v1_enrollment_proto_msgTypes[9]
+	mi := &file_conclave_v1_enrollment_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -707,7 +1099,7 @@ func (x *CertificateRenewal) String() string {
 func (*CertificateRenewal) ProtoMessage() {}
 
 func (x *CertificateRenewal) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_enrollment_proto_msgTypes[9]
+	mi := &file_conclave_v1_enrollment_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -720,7 +1112,7 @@ func (x *CertificateRenewal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertificateRenewal.ProtoReflect.Descriptor instead.
 func (*CertificateRenewal) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_enrollment_proto_rawDescGZIP(), []int{9}
+	return file_conclave_v1_enrollment_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *CertificateRenewal) GetSerial() string {
@@ -762,7 +1154,7 @@ var File_conclave_v1_enrollment_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_enrollment_proto_rawDesc = "" +
 	"\n" +
-	"\x1cconclave/v1/enrollment.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xba\x02\n" +
+	"\x1cconclave/v1/enrollment.proto\x12\vconclave.v1\x1a\x1fconclave/v1/auth_userpass.proto\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xba\x02\n" +
 	"\x1cCreateEnrollmentTokenRequest\x12\x1c\n" +
 	"\x04name\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x04name\x12$\n" +
 	"\bpolicies\x18\x02 \x03(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\bpolicies\x12)\n" +
@@ -771,7 +1163,7 @@ const file_conclave_v1_enrollment_proto_rawDesc = "" +
 	"\x17certificate_ttl_seconds\x18\x04 \x01(\x04B\v\xba\xb2\x19\a2592000R\x15certificateTtlSeconds\x12\x1a\n" +
 	"\x05owner\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\x05owner\x12&\n" +
 	"\venvironment\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\venvironment\x12\"\n" +
-	"\taddresses\x18\a \x03(\tB\x04\xa8\xb2\x19\x01R\taddresses\"\xee\x02\n" +
+	"\taddresses\x18\a \x03(\tB\x04\xa8\xb2\x19\x01R\taddresses\"\x9e\x03\n" +
 	"\x0fEnrollmentToken\x12\x1a\n" +
 	"\x05token\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x05token\x12\x14\n" +
 	"\x02id\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12\x18\n" +
@@ -784,7 +1176,36 @@ const file_conclave_v1_enrollment_proto_rawDesc = "" +
 	"\x03app\x18\t \x01(\tB\x04\xa8\xb2\x19\x01R\x03app\x12#\n" +
 	"\n" +
 	"created_by\x18\n" +
-	" \x01(\tB\x04\xa8\xb2\x19\x01R\tcreatedBy\"O\n" +
+	" \x01(\tB\x04\xa8\xb2\x19\x01R\tcreatedBy\x12.\n" +
+	"\ainvitee\x18\v \x01(\v2\x14.conclave.v1.InviteeR\ainvitee\"\xb3\x02\n" +
+	"\x17CreateInvitationRequest\x12\x1c\n" +
+	"\x04name\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x04name\x12-\n" +
+	"\tauth_path\x18\x02 \x01(\tB\x10\xa8\xb2\x19\x01\xba\xb2\x19\buserpassR\bauthPath\x12\x1a\n" +
+	"\boperator\x18\x03 \x01(\bR\boperator\x12\x18\n" +
+	"\areplace\x18\x04 \x01(\bR\areplace\x12+\n" +
+	"\vttl_seconds\x18\x05 \x01(\x04B\n" +
+	"\xba\xb2\x19\x06259200R\n" +
+	"ttlSeconds\x12D\n" +
+	"\x17certificate_ttl_seconds\x18\x06 \x01(\x04B\f\xba\xb2\x19\b31536000R\x15certificateTtlSeconds\x12\"\n" +
+	"\taddresses\x18\a \x03(\tB\x04\xa8\xb2\x19\x01R\taddresses\"\xcd\x01\n" +
+	"\aInvitee\x12!\n" +
+	"\tauth_path\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\bauthPath\x12!\n" +
+	"\tentity_id\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\bentityId\x12\x1a\n" +
+	"\boperator\x18\x03 \x01(\bR\boperator\x12\x18\n" +
+	"\areplace\x18\x04 \x01(\bR\areplace\x12 \n" +
+	"\bcreators\x18\x05 \x03(\tB\x04\xa8\xb2\x19\x01R\bcreators\x12$\n" +
+	"\x0eby_full_access\x18\x06 \x01(\bR\fbyFullAccess\"\xaf\x01\n" +
+	"\x17AcceptInvitationRequest\x12\x1e\n" +
+	"\x05token\x18\x01 \x01(\tB\b\x88\xb2\x19\x01\xb0\xb2\x19\x01R\x05token\x12 \n" +
+	"\bpassword\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\bpassword\x12 \n" +
+	"\bpasscode\x18\x03 \x01(\tB\x04\x88\xb2\x19\x01R\bpasscode\x12\x16\n" +
+	"\x03csr\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\x03csr\x12\x18\n" +
+	"\x04host\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\x04host\"\xdc\x01\n" +
+	"\x18AcceptInvitationResponse\x125\n" +
+	"\x04totp\x18\x01 \x01(\v2!.conclave.v1.UserpassTOTPResponseR\x04totp\x12\x1a\n" +
+	"\baccepted\x18\x02 \x01(\bR\baccepted\x12E\n" +
+	"\x10already_accepted\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x0falreadyAccepted\x12&\n" +
+	"\vcertificate\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\vcertificate\"O\n" +
 	"\x1bListEnrollmentTokensRequest\x12\x1a\n" +
 	"\x05after\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05after\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\rR\x05limit\"\x8d\x01\n" +
@@ -809,11 +1230,15 @@ const file_conclave_v1_enrollment_proto_rawDesc = "" +
 	"\vrenewal_due\x18\a \x01(\bR\n" +
 	"renewalDue\x12.\n" +
 	"\x13check_after_seconds\x18\b \x01(\x04R\x11checkAfterSeconds\"\x11\n" +
-	"\x0fEnrollmentEmpty\"n\n" +
+	"\x0fEnrollmentEmpty\"\xf3\x01\n" +
 	"\x14EnrollmentInvitation\x12\x1c\n" +
 	"\x06secret\x18\x01 \x01(\fB\x04\x88\xb2\x19\x01R\x06secret\x12\x14\n" +
 	"\x02ca\x18\x02 \x01(\fB\x04\xa8\xb2\x19\x01R\x02ca\x12\"\n" +
-	"\taddresses\x18\x03 \x03(\tB\x04\xa8\xb2\x19\x01R\taddresses\"\xf6\x01\n" +
+	"\taddresses\x18\x03 \x03(\tB\x04\xa8\xb2\x19\x01R\taddresses\x12 \n" +
+	"\busername\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\busername\x12!\n" +
+	"\tauth_path\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\bauthPath\x12\"\n" +
+	"\tnamespace\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\tnamespace\x12\x1a\n" +
+	"\boperator\x18\a \x01(\bR\boperator\"\xf6\x01\n" +
 	"\x12CertificateRenewal\x12\x1c\n" +
 	"\x06serial\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x06serial\x12&\n" +
 	"\vfingerprint\x18\x02 \x01(\fB\x04\xa8\xb2\x19\x01R\vfingerprint\x122\n" +
@@ -834,31 +1259,39 @@ func file_conclave_v1_enrollment_proto_rawDescGZIP() []byte {
 	return file_conclave_v1_enrollment_proto_rawDescData
 }
 
-var file_conclave_v1_enrollment_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_conclave_v1_enrollment_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_conclave_v1_enrollment_proto_goTypes = []any{
 	(*CreateEnrollmentTokenRequest)(nil), // 0: conclave.v1.CreateEnrollmentTokenRequest
 	(*EnrollmentToken)(nil),              // 1: conclave.v1.EnrollmentToken
-	(*ListEnrollmentTokensRequest)(nil),  // 2: conclave.v1.ListEnrollmentTokensRequest
-	(*ListEnrollmentTokensResponse)(nil), // 3: conclave.v1.ListEnrollmentTokensResponse
-	(*EnrollRequest)(nil),                // 4: conclave.v1.EnrollRequest
-	(*RenewCertificateRequest)(nil),      // 5: conclave.v1.RenewCertificateRequest
-	(*EnrolledCertificate)(nil),          // 6: conclave.v1.EnrolledCertificate
-	(*EnrollmentEmpty)(nil),              // 7: conclave.v1.EnrollmentEmpty
-	(*EnrollmentInvitation)(nil),         // 8: conclave.v1.EnrollmentInvitation
-	(*CertificateRenewal)(nil),           // 9: conclave.v1.CertificateRenewal
-	(*timestamppb.Timestamp)(nil),        // 10: google.protobuf.Timestamp
+	(*CreateInvitationRequest)(nil),      // 2: conclave.v1.CreateInvitationRequest
+	(*Invitee)(nil),                      // 3: conclave.v1.Invitee
+	(*AcceptInvitationRequest)(nil),      // 4: conclave.v1.AcceptInvitationRequest
+	(*AcceptInvitationResponse)(nil),     // 5: conclave.v1.AcceptInvitationResponse
+	(*ListEnrollmentTokensRequest)(nil),  // 6: conclave.v1.ListEnrollmentTokensRequest
+	(*ListEnrollmentTokensResponse)(nil), // 7: conclave.v1.ListEnrollmentTokensResponse
+	(*EnrollRequest)(nil),                // 8: conclave.v1.EnrollRequest
+	(*RenewCertificateRequest)(nil),      // 9: conclave.v1.RenewCertificateRequest
+	(*EnrolledCertificate)(nil),          // 10: conclave.v1.EnrolledCertificate
+	(*EnrollmentEmpty)(nil),              // 11: conclave.v1.EnrollmentEmpty
+	(*EnrollmentInvitation)(nil),         // 12: conclave.v1.EnrollmentInvitation
+	(*CertificateRenewal)(nil),           // 13: conclave.v1.CertificateRenewal
+	(*timestamppb.Timestamp)(nil),        // 14: google.protobuf.Timestamp
+	(*UserpassTOTPResponse)(nil),         // 15: conclave.v1.UserpassTOTPResponse
 }
 var file_conclave_v1_enrollment_proto_depIdxs = []int32{
-	10, // 0: conclave.v1.EnrollmentToken.expires:type_name -> google.protobuf.Timestamp
-	1,  // 1: conclave.v1.ListEnrollmentTokensResponse.tokens:type_name -> conclave.v1.EnrollmentToken
-	10, // 2: conclave.v1.EnrolledCertificate.expires:type_name -> google.protobuf.Timestamp
-	10, // 3: conclave.v1.CertificateRenewal.issued:type_name -> google.protobuf.Timestamp
-	10, // 4: conclave.v1.CertificateRenewal.expires:type_name -> google.protobuf.Timestamp
-	5,  // [5:5] is the sub-list for method output_type
-	5,  // [5:5] is the sub-list for method input_type
-	5,  // [5:5] is the sub-list for extension type_name
-	5,  // [5:5] is the sub-list for extension extendee
-	0,  // [0:5] is the sub-list for field type_name
+	14, // 0: conclave.v1.EnrollmentToken.expires:type_name -> google.protobuf.Timestamp
+	3,  // 1: conclave.v1.EnrollmentToken.invitee:type_name -> conclave.v1.Invitee
+	15, // 2: conclave.v1.AcceptInvitationResponse.totp:type_name -> conclave.v1.UserpassTOTPResponse
+	14, // 3: conclave.v1.AcceptInvitationResponse.already_accepted:type_name -> google.protobuf.Timestamp
+	1,  // 4: conclave.v1.ListEnrollmentTokensResponse.tokens:type_name -> conclave.v1.EnrollmentToken
+	14, // 5: conclave.v1.EnrolledCertificate.expires:type_name -> google.protobuf.Timestamp
+	14, // 6: conclave.v1.CertificateRenewal.issued:type_name -> google.protobuf.Timestamp
+	14, // 7: conclave.v1.CertificateRenewal.expires:type_name -> google.protobuf.Timestamp
+	8,  // [8:8] is the sub-list for method output_type
+	8,  // [8:8] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_enrollment_proto_init() }
@@ -866,8 +1299,9 @@ func file_conclave_v1_enrollment_proto_init() {
 	if File_conclave_v1_enrollment_proto != nil {
 		return
 	}
+	file_conclave_v1_auth_userpass_proto_init()
 	file_conclave_v1_options_proto_init()
-	file_conclave_v1_enrollment_proto_msgTypes[3].OneofWrappers = []any{}
+	file_conclave_v1_enrollment_proto_msgTypes[7].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
@@ -875,7 +1309,7 @@ func file_conclave_v1_enrollment_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_enrollment_proto_rawDesc), len(file_conclave_v1_enrollment_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   10,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

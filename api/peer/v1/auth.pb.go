@@ -196,9 +196,16 @@ type UserRecord struct {
 	// Made, but not shown to work yet.
 	Pending *SecondFactor `protobuf:"bytes,4,opt,name=pending,proto3" json:"pending,omitempty"`
 	// The lineage of the administrator who last set the password. It stays when the password is changed with the old one.
-	Creators      []string `protobuf:"bytes,5,rep,name=creators,proto3" json:"creators,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Creators []string `protobuf:"bytes,5,rep,name=creators,proto3" json:"creators,omitempty"`
+	// The ID of the only invitation that can set the password.
+	Invitation string `protobuf:"bytes,6,opt,name=invitation,proto3" json:"invitation,omitempty"`
+	// The factor that awaits its acceptance. Unlike pending, the old password cannot replace it.
+	InvitedFactor *SecondFactor `protobuf:"bytes,7,opt,name=invited_factor,json=invitedFactor,proto3" json:"invited_factor,omitempty"`
+	// The ID of the invitation that was accepted last, and when, in Unix seconds.
+	AcceptedInvitation string `protobuf:"bytes,8,opt,name=accepted_invitation,json=acceptedInvitation,proto3" json:"accepted_invitation,omitempty"`
+	Accepted           int64  `protobuf:"varint,9,opt,name=accepted,proto3" json:"accepted,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *UserRecord) Reset() {
@@ -264,6 +271,34 @@ func (x *UserRecord) GetCreators() []string {
 		return x.Creators
 	}
 	return nil
+}
+
+func (x *UserRecord) GetInvitation() string {
+	if x != nil {
+		return x.Invitation
+	}
+	return ""
+}
+
+func (x *UserRecord) GetInvitedFactor() *SecondFactor {
+	if x != nil {
+		return x.InvitedFactor
+	}
+	return nil
+}
+
+func (x *UserRecord) GetAcceptedInvitation() string {
+	if x != nil {
+		return x.AcceptedInvitation
+	}
+	return ""
+}
+
+func (x *UserRecord) GetAccepted() int64 {
+	if x != nil {
+		return x.Accepted
+	}
+	return 0
 }
 
 // PasswordHash is argon2id of a password.
@@ -436,14 +471,20 @@ const file_peer_v1_auth_proto_rawDesc = "" +
 	"\bmetadata\x18\b \x03(\v2%.peer.v1.SecretIDRecord.MetadataEntryR\bmetadata\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xea\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x95\x03\n" +
 	"\n" +
 	"UserRecord\x12-\n" +
 	"\x04user\x18\x01 \x01(\v2\x19.conclave.v1.UserpassUserR\x04user\x121\n" +
 	"\bpassword\x18\x02 \x01(\v2\x15.peer.v1.PasswordHashR\bpassword\x12-\n" +
 	"\x06factor\x18\x03 \x01(\v2\x15.peer.v1.SecondFactorR\x06factor\x12/\n" +
 	"\apending\x18\x04 \x01(\v2\x15.peer.v1.SecondFactorR\apending\x12\x1a\n" +
-	"\bcreators\x18\x05 \x03(\tR\bcreators\"\x83\x01\n" +
+	"\bcreators\x18\x05 \x03(\tR\bcreators\x12\x1e\n" +
+	"\n" +
+	"invitation\x18\x06 \x01(\tR\n" +
+	"invitation\x12<\n" +
+	"\x0einvited_factor\x18\a \x01(\v2\x15.peer.v1.SecondFactorR\rinvitedFactor\x12/\n" +
+	"\x13accepted_invitation\x18\b \x01(\tR\x12acceptedInvitation\x12\x1a\n" +
+	"\baccepted\x18\t \x01(\x03R\baccepted\"\x83\x01\n" +
 	"\fPasswordHash\x12\x1d\n" +
 	"\n" +
 	"memory_kib\x18\x01 \x01(\rR\tmemoryKib\x12\x16\n" +
@@ -487,11 +528,12 @@ var file_peer_v1_auth_proto_depIdxs = []int32{
 	3, // 3: peer.v1.UserRecord.password:type_name -> peer.v1.PasswordHash
 	4, // 4: peer.v1.UserRecord.factor:type_name -> peer.v1.SecondFactor
 	4, // 5: peer.v1.UserRecord.pending:type_name -> peer.v1.SecondFactor
-	6, // [6:6] is the sub-list for method output_type
-	6, // [6:6] is the sub-list for method input_type
-	6, // [6:6] is the sub-list for extension type_name
-	6, // [6:6] is the sub-list for extension extendee
-	0, // [0:6] is the sub-list for field type_name
+	4, // 6: peer.v1.UserRecord.invited_factor:type_name -> peer.v1.SecondFactor
+	7, // [7:7] is the sub-list for method output_type
+	7, // [7:7] is the sub-list for method input_type
+	7, // [7:7] is the sub-list for extension type_name
+	7, // [7:7] is the sub-list for extension extendee
+	0, // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_peer_v1_auth_proto_init() }
