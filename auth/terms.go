@@ -48,7 +48,7 @@ func CheckTerms(t Terms) error {
 		return fault.New(fault.Invalid, "auth methods cannot grant the root policy")
 	}
 	if slices.ContainsFunc(t.GetTokenPolicies(), func(name string) bool { return !engine.IsPolicyName(strings.ToLower(name)) }) {
-		return fault.New(fault.Invalid, "token_policies contains an invalid policy name: a name must have at most %d letters, digits and - _ . : @ /, and start with a letter or digit", engine.MaxPolicyName)
+		return fault.New(fault.Invalid, "token_policies contains an invalid policy name: a name must have at most %d letters, digits and - _ . : @ /, and start with a letter, digit or underscore", engine.MaxPolicyName)
 	}
 	if max(t.GetTokenTtl(), t.GetTokenMaxTtl(), t.GetTokenExplicitMaxTtl(), t.GetTokenPeriod()) > engine.Century {
 		return fault.New(fault.Invalid, "a token TTL must be at most 100 years")

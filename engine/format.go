@@ -87,6 +87,7 @@ const (
 	FeatureInstances       Feature = 5 // records of running programs, which rotations wait for
 	FeatureInvitations     Feature = 5 // enrollment tokens for people, and the renewal of operator certificates
 	FeatureMongoDB         Feature = 5 // MongoDB connections
+	FeaturePolicyNames     Feature = 5 // policies whose name starts with an underscore
 	FeatureProposals       Feature = 5 // approval requests that a reviewer applies
 	FeaturePreviews        Feature = 5 // KV secrets that core deletes at a time, and the identities that write them
 	FeatureSchedules       Feature = 5 // teams' rotation schedules, and the steps of their workers

@@ -10,7 +10,7 @@ func IsPolicyName(name string) bool {
 	valid := name != "" && len(name) <= MaxPolicyName && !strings.Contains(name, "..") && !strings.Contains(name+"/", "//")
 	for i, c := range []byte(name) {
 		letter := c >= 'a' && c <= 'z' || c >= '0' && c <= '9'
-		valid = valid && (letter || i > 0 && strings.IndexByte("-_.:@/", c) >= 0)
+		valid = valid && (letter || c == '_' || i > 0 && strings.IndexByte("-.:@/", c) >= 0)
 	}
 	return valid
 }

@@ -239,7 +239,7 @@ func CheckPolicies(names []string) error {
 	}
 	for _, name := range names {
 		if err := policy.CheckName(name); err != nil && name != Root {
-			return fault.New(fault.Invalid, "a policy name must have at most 128 lowercase letters, digits and - _ . : @ /, and start with a letter or digit")
+			return fault.New(fault.Invalid, "a policy name must have at most 128 lowercase letters, digits and - _ . : @ /, and start with a letter, digit or underscore")
 		}
 	}
 	return nil

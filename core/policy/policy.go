@@ -94,7 +94,7 @@ func CheckName(name string) error {
 		return fault.New(fault.Invalid, "the policy name root is reserved for the root token")
 	}
 	if !engine.IsPolicyName(name) {
-		return fault.New(fault.Invalid, "%.140q is not a valid policy name: it must have at most %d lowercase letters, digits and - _ . : @ /, and start with a letter or digit",
+		return fault.New(fault.Invalid, "%.140q is not a valid policy name: it must have at most %d lowercase letters, digits and - _ . : @ /, and start with a letter, digit or underscore",
 			name, engine.MaxPolicyName)
 	}
 	return nil

@@ -123,7 +123,7 @@ func TestManyMistakesAreToldInPart(t *testing.T) {
 
 func TestNames(t *testing.T) {
 	t.Parallel()
-	for _, name := range []string{"default", "app-prod_1.ro", "7", "team:a@b", "team/app"} {
+	for _, name := range []string{"default", "app-prod_1.ro", "7", "_base", "team:a@b", "team/app"} {
 		if err := CheckName(name); err != nil {
 			t.Error(err)
 		}

@@ -684,8 +684,10 @@ func (x *LockoutRecord) GetNames() []*LockoutRecord_Name {
 
 // PolicyRecord is the text as it was written.
 type PolicyRecord struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Text          string                 `protobuf:"bytes,1,opt,name=text,proto3" json:"text,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Text  string                 `protobuf:"bytes,1,opt,name=text,proto3" json:"text,omitempty"`
+	// An import from Vault created the policy, so its wildcards cover only the paths that Vault has.
+	Imported      bool `protobuf:"varint,2,opt,name=imported,proto3" json:"imported,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -725,6 +727,13 @@ func (x *PolicyRecord) GetText() string {
 		return x.Text
 	}
 	return ""
+}
+
+func (x *PolicyRecord) GetImported() bool {
+	if x != nil {
+		return x.Imported
+	}
+	return false
 }
 
 // ShareChecks says when shares of a generation were last found to count, by their numbers, in Unix seconds.
@@ -2096,9 +2105,10 @@ const file_peer_v1_records_proto_rawDesc = "" +
 	"\x04Name\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\bfailures\x18\x02 \x01(\rR\bfailures\x12\x12\n" +
-	"\x04last\x18\x03 \x01(\x03R\x04last\"\"\n" +
+	"\x04last\x18\x03 \x01(\x03R\x04last\">\n" +
 	"\fPolicyRecord\x12\x12\n" +
-	"\x04text\x18\x01 \x01(\tR\x04text\"\xcf\x01\n" +
+	"\x04text\x18\x01 \x01(\tR\x04text\x12\x1a\n" +
+	"\bimported\x18\x02 \x01(\bR\bimported\"\xcf\x01\n" +
 	"\vShareChecks\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x01 \x01(\rR\n" +

@@ -24,6 +24,9 @@ func (s *Store) writePolicy(ctx context.Context, call *engine.Call, in *conclave
 	if err != nil {
 		return nil, err
 	}
+	if name[0] == '_' && !call.Tx.Supports(engine.FeaturePolicyNames) { // an earlier version would ignore its denies for entities
+		return nil, fault.New(fault.Precondition, "a policy name that starts with an underscore requires all nodes to be upgraded")
+	}
 	if p.PinsRules && !call.Tx.Supports(engine.FeatureRuleEnvironments) { // an earlier version could not read the policy
 		return nil, fault.New(fault.Precondition, "environment in a rule requires all nodes to be upgraded; until then, set it at the top level")
 	}

@@ -50,7 +50,7 @@ func (s *Store) listTokenRoles(_ context.Context, call *engine.Call, in *conclav
 func (s *Store) writeTokenRole(_ context.Context, call *engine.Call, in *conclavev1.TokenRole) (*conclavev1.TokenRoleEmpty, error) {
 	tx := state.Whole(call.Tx)
 	if err := policy.CheckName(call.Path); err != nil {
-		return nil, fault.New(fault.Invalid, "a role name must consist of lowercase letters, digits and - _ . : @, and start with a letter or digit")
+		return nil, fault.New(fault.Invalid, "a role name must consist of lowercase letters, digits and - _ . : @, and start with a letter, digit or underscore")
 	}
 	role, err := state.Read(tx, rolesPrefix+call.Path, new(conclavev1.TokenRole))
 	if err != nil {
