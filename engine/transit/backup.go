@@ -31,9 +31,21 @@ func backUpKey(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*co
 	if err != nil {
 		return nil, err
 	}
+	data, err := k.backup(call.Tx, numbers)
+	if err != nil {
+		return nil, err
+	}
+	if len(data) > maxBackup {
+		return nil, precondition("the backup would exceed 3 MiB; trim the key, or export single versions")
+	}
+	k.countExport(call, numbers)
+	return &conclavev1.TransitBackup{Backup: base64.StdEncoding.EncodeToString(data)}, nil
+}
+
+func (k *key) backup(tx engine.Tx, numbers []uint32) ([]byte, error) {
 	p := k.backupPolicy()
 	for _, number := range numbers {
-		r, err := k.record(call.Tx, number)
+		r, err := k.record(tx, number)
 		if err != nil {
 			return nil, err
 		}
@@ -45,11 +57,17 @@ func backUpKey(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*co
 	if err != nil {
 		return nil, corrupt(err)
 	}
-	if len(data) > maxBackup {
-		return nil, precondition("the backup would exceed 3 MiB; trim the key, or export single versions")
+	return data, nil
+}
+
+// Backup returns the key at Call.Path in Vault's backup format, for an offline export. It ignores
+// the key's restrictions, so no route may call it.
+func Backup(call *engine.Call) ([]byte, error) {
+	k, err := loadKey(call, call.Path)
+	if err != nil {
+		return nil, err
 	}
-	k.countExport(call, numbers)
-	return &conclavev1.TransitBackup{Backup: base64.StdEncoding.EncodeToString(data)}, nil
+	return k.backup(call.Tx, slices.Collect(k.numbers(call.Tx, versionPrefix, k.MinAvailable)))
 }
 
 type versions = map[uint32]*peerv1.TransitVersionRecord
