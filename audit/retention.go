@@ -53,6 +53,25 @@ func (l *Log) Tidy(ctx context.Context, r Retention) error {
 	return errors.Join(byAge, l.finishClosed(ctx, r.Compress), l.prune(ctx, r), l.removeOrphanedIndexes())
 }
 
+// ShortenedTo returns when the log begins if MaxBytes has displaced records that MaxAge would have
+// kept. Otherwise it returns the zero time.
+func (l *Log) ShortenedTo(r Retention) time.Time {
+	files, _ := segments(l.dir) // Tidy reports the error
+	if r.MaxAge == 0 || r.MaxBytes == 0 || len(files) == 0 {
+		return time.Time{}
+	}
+	total := int64(0)
+	for _, path := range files {
+		total += storedSize(path)
+	}
+	// Far below the limit, the old files were moved away, or the limit has been raised since.
+	first, _ := segmentFirst(files[0])
+	if began := begins(files[0]); first > 0 && total > r.MaxBytes/2 && time.Since(began) < r.MaxAge {
+		return began
+	}
+	return time.Time{}
+}
+
 // closeIfOld starts a new file if the newest one is old.
 func (l *Log) closeIfOld(ctx context.Context) error {
 	files, err := segments(l.dir)

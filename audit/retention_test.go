@@ -175,3 +175,20 @@ func TestRetentionWithWrongClocks(t *testing.T) {
 		}
 	})
 }
+
+func TestSizeShortensRetention(t *testing.T) {
+	t.Parallel()
+	l, r := newSigning(t, 6).logs[0], Retention{MaxAge: 400 * 24 * time.Hour, MaxBytes: 1}
+	if at := l.ShortenedTo(r); !at.IsZero() {
+		t.Errorf("a whole log is shortened to %v", at)
+	}
+	tidy(t, l, r)
+	if l.ShortenedTo(r).IsZero() {
+		t.Error("the displaced records are not reported")
+	}
+	for _, other := range []Retention{{MaxAge: r.MaxAge, MaxBytes: 1 << 30}, {MaxAge: 1, MaxBytes: 1}, {MaxBytes: 1}, {MaxAge: r.MaxAge}} {
+		if at := l.ShortenedTo(other); !at.IsZero() {
+			t.Errorf("%+v shortens the log to %v", other, at)
+		}
+	}
+}

@@ -104,6 +104,8 @@ type Config struct {
 	Network *outbound.Network
 	// Expirations returns those of the node's certificates; nil means none.
 	Expirations func() []*conclavev1.Expiration
+	// Facts may be nil.
+	Facts func() NodeFacts
 	// ReviewPod verifies the tokens of pods that join; nil means that the node is not in
 	// Kubernetes.
 	ReviewPod joinrule.Review

@@ -10,7 +10,6 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core/iam/token"
-	"github.com/conclave-secrets/conclave/core/operate/backup"
 	"github.com/conclave-secrets/conclave/core/operate/ceremony"
 	"github.com/conclave-secrets/conclave/core/operate/health"
 	"github.com/conclave-secrets/conclave/core/operate/member"
@@ -154,7 +153,7 @@ func (c *Core) Status(ctx context.Context, r *Request) (*conclavev1.StatusRespon
 func (c *Core) LocalStatus(ctx context.Context) (*conclavev1.StatusResponse, error) {
 	out, err := c.status(ctx, new(Request), true)
 	if err == nil {
-		out.NodeId, out.FirstRootToken = c.cfg.ID, ""
+		out.NodeId = c.cfg.ID
 	}
 	return out, err
 }
@@ -203,13 +202,16 @@ func (c *Core) status(ctx context.Context, r *Request, local bool) (*conclavev1.
 		c.ceremonies.RaiseAlarm() // Run may not have seen the last change yet
 		out.Shares, out.AlarmDetails = uint32(params.Shares), health.Alarms(c.node, v)
 		out.Revision, out.Format = &conclavev1.Revision{Epoch: s.Epoch(), Index: s.Index()}, state.FormatOf(v)
-		out.ShareChecks, out.FirstRootToken = ceremony.ShareChecks(v, params), token.First(v)
+		out.ShareChecks = ceremony.ShareChecks(v, params)
+		if !local {
+			out.FirstRootToken = token.First(v)
+		}
 		for _, alarm := range out.AlarmDetails {
 			out.Alarms = append(out.Alarms, alarm.Message)
 		}
 		out.AuditSinks = c.sinks.Progress()
 		out.Seals, out.WaitingForFollower = c.seals.Health(), state.InColdWait(s)
-		out.Advice = backup.Advice(v)
+		out.Advice = c.advice(v, out, now)
 	}
 	if r.lacksCredentials() {
 		return out, nil

@@ -89,6 +89,8 @@ func (n *node) tidyAudit(ctx context.Context) error {
 			alarm = fmt.Sprintf("%s cannot compress, index or delete old audit log files: %v", n.identity.ID, err)
 		}
 		n.cluster.Alarm("audit-retention", alarm)
+		begins := n.audit.ShortenedTo(retention)
+		n.auditShortened.Store(&begins)
 	}
 	return nil
 }

@@ -8,7 +8,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -25,7 +24,7 @@ import (
 
 // Finding is one result of Diagnose.
 type Finding struct {
-	// Check is "configuration", "disk", "tls", "ports", "clock", "peers" or "seals".
+	// Check is "configuration", "disk", "tls", "ports", "clock", "peers", "seals" or "memory".
 	Check  string `json:"check"`
 	Result Result `json:"result"`
 	Detail string `json:"detail"`
@@ -59,6 +58,8 @@ type diagnosis struct {
 	identity   *identity
 	unreadable error
 	running    bool
+	// pid is that of the running server, or 0 if it is unknown.
+	pid int
 }
 
 // Diagnose checks a node from its own machine, whether it is running, sealed or stopped. It needs
@@ -80,7 +81,8 @@ func Diagnose(ctx context.Context, configFile string) []Finding {
 	for _, warning := range cfg.Warnings() {
 		config.add(Warning, "%s", warning)
 	}
-	d := &diagnosis{cfg: cfg, running: isRunning(cfg.DataDir)}
+	d := &diagnosis{cfg: cfg}
+	d.pid, d.running = findServer(cfg.DataDir)
 	d.identity, d.unreadable = loadIdentity(cfg.DataDir)
 	if d.identity != nil && d.identity.ID != cfg.NodeID {
 		config.add(Failed, "node_id is %s, but the data directory belongs to %s", cfg.NodeID, d.identity.ID)
@@ -96,6 +98,7 @@ func Diagnose(ctx context.Context, configFile string) []Finding {
 		{findings{check: "clock"}, d.checkClock},
 		{findings{check: "peers"}, d.checkPeers},
 		{findings{check: "seals"}, d.checkSeals},
+		{findings{check: "memory"}, d.checkMemory},
 	}
 	var running sync.WaitGroup
 	for i := range checks {
@@ -108,17 +111,22 @@ func Diagnose(ctx context.Context, configFile string) []Finding {
 	return config.all
 }
 
-// isRunning asks the node's sockets. Taking the directory's lock could keep a server from starting.
-func isRunning(dataDir string) bool {
+// findServer asks the node's sockets. Taking the directory's lock could keep a server from
+// starting.
+func findServer(dataDir string) (pid int, running bool) {
 	dir, err := os.Open(dataDir)
 	if err != nil {
-		return false
+		return 0, false
 	}
 	defer dir.Close()
-	return slices.ContainsFunc([]string{LocalSocket, SetupSocket}, func(name string) bool {
-		c, err := net.DialTimeout("unix", fmt.Sprintf("/proc/self/fd/%d/%s", dir.Fd(), name), time.Second) // the path of a socket is limited
-		return err == nil && c.Close() == nil
-	})
+	for _, name := range []string{LocalSocket, SetupSocket} {
+		// The length of a socket's path is limited.
+		if c, err := net.DialTimeout("unix", fmt.Sprintf("/proc/self/fd/%d/%s", dir.Fd(), name), time.Second); err == nil {
+			defer c.Close()
+			return peerPID(c.(*net.UnixConn)), true
+		}
+	}
+	return 0, false
 }
 
 // slowSync is the duration of an fsync from which writes are noticeably slow.

@@ -25,6 +25,9 @@ import (
 // dialPatience is how long Diagnose waits for a connection.
 const dialPatience = 5 * time.Second
 
+// diagnoseAgent tells the node that a request for its metrics is not from a monitor.
+const diagnoseAgent = "conclave-diagnose"
+
 const noCluster = "the node belongs to no cluster yet, or its identity is unreadable"
 
 func (d *diagnosis) checkTLS(_ context.Context, f *findings) {
@@ -101,7 +104,7 @@ func (d *diagnosis) checkClock(ctx context.Context, f *findings) {
 		f.add(Passed, "the clock differs from the cluster time by %+.3fs", offset)
 	}
 	if !clockIsSynchronized() {
-		f.add(Warning, "the kernel reports that the clock is not synchronized; enable NTP")
+		f.add(Warning, "the kernel reports that the clock is not synchronized; enable NTP, for example with 'timedatectl set-ntp true'")
 	}
 }
 
@@ -115,6 +118,7 @@ func (d *diagnosis) clockOffset(ctx context.Context) (seconds float64, err error
 	if err != nil {
 		return 0, err
 	}
+	r.Header.Set("User-Agent", diagnoseAgent)
 	_, metrics, err := cloud.Send(cloud.Direct(), r)
 	if err != nil {
 		return 0, err

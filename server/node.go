@@ -109,6 +109,10 @@ type node struct {
 	survivor survivor
 	// current is set once the node has caught up with its leader.
 	current atomic.Bool
+	// scraped is when a monitor last read /metrics, in Unix seconds.
+	scraped atomic.Int64
+	// auditShortened is the last result of audit.Log.ShortenedTo.
+	auditShortened atomic.Pointer[time.Time]
 	// leaving is set once the node is to end.
 	leaving atomic.Bool
 	// certifying is held by whoever changes what tls shows.
@@ -165,7 +169,7 @@ func newNode(cfg *Config, id *identity, metrics prometheus.Gatherer, logger *slo
 	n.core = core.New(core.Config{
 		ID: id.ID, Incarnation: id.Incarnation, APIAddress: cfg.reach(cfg.Listen.API), Version: Version,
 		FSM: n.state, Audit: n.audit, Engines: engines(), Methods: methods(), Peers: n.peers, Logger: logger, CertificateTTL: cfg.certificateTTL,
-		Checkpoints: checkpoints, Sinks: cfg.sinks, Seals: cfg.sealsConfig(), ReviewPod: cfg.Kubernetes.review(), Expirations: n.expirations,
+		Checkpoints: checkpoints, Sinks: cfg.sinks, Seals: cfg.sealsConfig(), ReviewPod: cfg.Kubernetes.review(), Expirations: n.expirations, Facts: n.facts,
 		Features: features.Config{TokenFiles: cfg.syncTokenFiles(), AuditRetention: cfg.audit.retention}.Build,
 		Network:  &outbound.Network{Proxy: cfg.outboundProxy},
 		Scratch:  snapshot.Scratch{Dir: cfg.DataDir, Free: func() int64 { free, _, _ := n.reserve.space(); return free }},

@@ -38,7 +38,13 @@ func serveTelemetry(cfg *Config, registry prometheus.Gatherer, current *atomic.P
 	}
 
 	mux := http.NewServeMux()
-	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
+	metrics := promhttp.HandlerFor(registry, promhttp.HandlerOpts{})
+	mux.HandleFunc("GET /metrics", func(w http.ResponseWriter, r *http.Request) {
+		if n := current.Load(); n != nil && r.UserAgent() != diagnoseAgent {
+			n.scraped.Store(time.Now().Unix())
+		}
+		metrics.ServeHTTP(w, r)
+	})
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { _, _ = fmt.Fprintln(w, "ok") })
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {
 		maxAge, err := stale.ParseBound("stale", r.URL.Query().Get("stale"))

@@ -24,19 +24,21 @@ func clusterPage(r *request) (*view.Page, error) {
 	r.prefetch(mayAlarms, "read sys/upgrade-check", "read sys/snapshots/schedule")
 	facts := view.Facts{}.With("Cluster ID", view.Mono(status.ClusterId)).With("Version", status.Version).With("Storage format", status.Format).
 		With("Key shares", fmt.Sprintf("%d of %d unseal it", status.Threshold, status.Shares))
-	backups := r.card("Backups", "", func(c *view.Card) error {
+	var main []view.Block
+	if len(status.Advice) > 0 {
+		var items view.Items
 		for _, text := range status.Advice {
-			c.Add(view.Items{{Tone: view.Warn, Title: view.CellOf(capitalize(text))}})
+			items = append(items, view.Item{Tone: view.Warn, Title: view.CellOf(capitalize(text))})
 		}
-		return nil
-	})
-	if r.may("read sys/snapshots/schedule") { // all advice is about the schedule
-		backups = r.card("Backups", "", r.fillBackups)
+		main = append(main, view.NewCard("Production readiness", items))
+	}
+	if r.may("read sys/snapshots/schedule") {
+		main = append(main, r.card("Backups", "", r.fillBackups))
 	}
 	nodes := r.card("Nodes", "", func(c *view.Card) error { return r.fillNodes(c, members) })
 	page := &view.Page{Title: "Cluster", Lead: "Nodes, datacenters and backups."}
 	return page.Add(r.alarmsCard(), nodes, view.Columns{
-		Main: []view.Block{backups}, Side: []view.Block{view.NewCard("Details", facts)},
+		Main: main, Side: []view.Block{view.NewCard("Details", facts)},
 	}), nil
 }
 

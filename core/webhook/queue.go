@@ -115,6 +115,17 @@ func (*Store) Wanted(v *state.View, event string) bool {
 	return false
 }
 
+// ReceivesAlarms reports whether an alarm would be sent to a webhook now.
+func (*Store) ReceivesAlarms(root *state.View) bool {
+	for path := range root.Scan(prefix, "") {
+		r, err := state.Read(root.Begin(false), path, new(peerv1.WebhookRecord))
+		if err == nil && subscribes(r.Webhook.GetEvents(), "alarm.raised") && passes(r.Webhook, nil) && !r.Gone && len(r.SuspendedBy) == 0 {
+			return true
+		}
+	}
+	return false
+}
+
 // subjectOf returns what an event is about. Events with the same subject are delivered in order.
 func subjectOf(data map[string]any) string {
 	for _, field := range []string{"path", "order", "finding", "alarm"} {

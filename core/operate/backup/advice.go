@@ -7,10 +7,17 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 )
 
-// Advice is what 'conclave status' tells operators. A missing schedule is not an alarm, because
-// alarms stop 'conclave operator upgrade-check' and snapshots may be saved by other means.
-func Advice(root *state.View) []string {
-	if r, err := read(root.Begin(false)); err == nil && r.Schedule == nil && r.Paused == nil {
+// Advice names the weaknesses of the cluster's backups.
+func Advice(root *state.View, now time.Time) []string {
+	switch r, err := load(root.Begin(false)); {
+	case err != nil:
+	case r.Schedule != nil:
+		advice := scheduleAdvice(r, now)
+		for i := range advice {
+			advice[i] += "; see 'conclave operator snapshot schedule set --help'"
+		}
+		return advice
+	case r.Paused == nil:
 		return []string{"no snapshots are scheduled; run 'conclave operator snapshot schedule set'"}
 	}
 	return nil

@@ -16,9 +16,9 @@ func DiagnoseCommand() *cobra.Command {
 	var file string
 	c := &cobra.Command{
 		Use: "diagnose", Short: "Check the local node and list all problems", Args: cli.Positional(),
-		Long: `Check the configuration, disk, TLS certificate, ports, clock, peers and seals of
-the local node, and list all problems. The node can be running, sealed or
-stopped. No login is required.
+		Long: `Check the configuration, disk, TLS certificate, ports, clock, peers, seals and
+memory locking of the local node, and list all problems. The node can be
+running, sealed or stopped. No login is required.
 
 Run the command as the server's user and with the server's environment. It
 exits with code 2 if a check fails.`,

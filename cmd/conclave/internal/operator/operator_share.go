@@ -62,7 +62,7 @@ type shareView struct {
 // checkedShares tells when each share was last checked.
 func checkedShares(v statusView) string {
 	if len(v.Checked) == 0 {
-		return "none; each key holder should run `conclave operator share verify`"
+		return "none"
 	}
 	seen := make([]string, len(v.Checked))
 	for i, s := range v.Checked {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -60,6 +61,8 @@ func operatorStatus() *cobra.Command {
 					view.ColdStart = seals.coldStart()
 					facts = append(facts, [2]string{"Cold start", view.ColdStart})
 				}
+			} else if len(view.Seals) == 0 && view.Cluster != "" {
+				facts = append(facts, [2]string{"Cold start", sealsView{}.coldStart()})
 			}
 			if !view.Sealed && reachesLeader(status) {
 				view.expirationsView = readExpirations(c, cluster)
@@ -168,8 +171,9 @@ func statusFacts(c *cobra.Command, s *conclavev1.StatusResponse, passiveRole str
 	if v.Format > 0 {
 		f = append(f, [2]string{"Storage format", fmt.Sprint(v.Format)})
 	}
-	if v.RootToken != "" && passiveRole == "" { // only the primary revokes it
-		f = append(f, [2]string{"Initial root token", "still valid; `conclave operator generate-root` can create a new one. Once every operator can log in, run: conclave token revoke " + v.RootToken})
+	// Nodes before 0.5.0 leave the token out of their advice. Only the primary can revoke it.
+	if v.RootToken != "" && passiveRole == "" && !strings.Contains(strings.Join(v.Advice, " "), v.RootToken) {
+		v.Advice = append(v.Advice, "the initial root token is still valid; once every operator can log in, run 'conclave token revoke "+v.RootToken+"'")
 	}
 	for _, h := range v.Seals {
 		f = append(f, [2]string{"Seal", h.String()})

@@ -2,4 +2,8 @@
 
 package server
 
+import "net"
+
+func peerPID(*net.UnixConn) int { return 0 }
+
 func clockIsSynchronized() bool { return true }
