@@ -59,6 +59,8 @@ type Engine struct {
 	Restorer *Restorer
 	// Importer is set by engines that take material from a Vault snapshot.
 	Importer *Importer
+	// Suggest lists the settings that could be stricter, for the rollout checklist.
+	Suggest func(tx Tx) ([]Suggestion, error)
 	// Auth is set only by auth methods.
 	Auth Auth
 	// Plugins are the names of the engine's database drivers in Vault's plugin catalog.
@@ -410,6 +412,8 @@ type Login struct {
 	CIDRs []string
 	// Certificate binds the token to the client certificate with this SHA-256, unless it is empty.
 	Certificate []byte
+	// RenewalCertificate is like Certificate, but only a renewal requires it.
+	RenewalCertificate []byte
 	// Batch issues a token that is not stored. AnyType lets the mount's settings choose the type.
 	Batch, AnyType bool
 	// Until is when the proof expires, and with it an identity without a token. Zero means never.

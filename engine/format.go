@@ -96,4 +96,5 @@ const (
 	FeatureTeamChanges     Feature = 5 // limited roles, environments that admins manage, and webhook filters
 	FeatureVariableHistory Feature = 5 // versions that are kept for a variable's history, and notes
 	FeatureVariableLeaks   Feature = 5 // leak marks on single variables
+	FeatureVaultDefaults   Feature = 5 // settings that keep the behavior of imported items, and TTLs of auth/token
 )

@@ -31,3 +31,19 @@ var ErrNotImportable = fault.New(fault.Invalid, "this type of mount does not acc
 
 // ErrOnHold rejects what only Vault may do during a rehearsal.
 var ErrOnHold = fault.New(fault.Precondition, "this was imported from Vault, and is on hold until the cut-over; use Vault, or see 'conclave import status'")
+
+// Suggestion is a setting that could be stricter.
+type Suggestion struct {
+	// Path is that of the item in its mount. Detail continues a sentence that begins with it.
+	Path, Detail string
+	// Fix has the arguments of "conclave write", or is empty if there is no general fix.
+	Fix string
+}
+
+// CheckVaultDefault rejects a setting of FeatureVaultDefaults that some nodes would ignore.
+func CheckVaultDefault(tx Tx, name string, set bool) error {
+	if set && !tx.Supports(FeatureVaultDefaults) {
+		return fault.New(fault.Precondition, "%s requires that all nodes are upgraded; run 'conclave operator members' to list their versions", name)
+	}
+	return nil
+}

@@ -59,6 +59,13 @@ func checklistPage(r *request) (*view.Page, error) {
 		}
 		columns.Main = append(columns.Main, card.Add(view.Notes(s.Notes)))
 	}
+	if len(list.Suggestions) > 0 {
+		card := &view.Card{Title: "Settings that could be stricter", Note: number(len(list.Suggestions)) + " of " + number(list.SuggestionCount)}
+		for _, s := range list.Suggestions {
+			card.Add(view.Code{Label: s.Detail, Text: s.Next})
+		}
+		columns.Main = append(columns.Main, card)
+	}
 	page := &view.Page{Title: "Rollout checklist", Lead: "As of " + span.Date(list.Time.AsTime()) + ".", Crumbs: crumb("Overview", ".")}
 	page.Actions = view.Cell{view.Post("Check again", r.here(), "check")}
 	return page.Add(columns), err

@@ -7,12 +7,15 @@
 package cert
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
 	"sync"
 	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/auth"
@@ -66,6 +69,7 @@ func Engine() engine.Engine {
 	crl.Exists = crls.Exists
 	return engine.Engine{
 		Type: "cert", Summary: "authenticates clients, such as SPIFFE workloads, with TLS certificates",
+		Suggest: suggest,
 		Records: engine.Declare(engine.RestoreWithCluster, configPath, rolePrefix+"*", crlPrefix+"*", outdatedPrefix+"*", editionPath),
 		Reapply: reapply,
 		Routes: engine.Administering(impact.Either,
@@ -153,8 +157,11 @@ func (f *match) grant(config *conclavev1.CertConfig, until time.Time) (*engine.L
 	if l.Name = f.role.DisplayName; l.Name == "" {
 		l.Name = auth.Display(l.Alias)
 	}
-	if !config.DisableBinding {
-		sum := sha256.Sum256(leaf.Raw)
+	switch sum := sha256.Sum256(leaf.Raw); {
+	case config.DisableBinding:
+	case config.GetBindOnlyRenewal():
+		l.RenewalCertificate = sum[:]
+	default:
 		l.Certificate = sum[:]
 	}
 	l.Metadata = map[string]string{
@@ -177,7 +184,25 @@ func writeConfig(_ context.Context, call *engine.Call, in *conclavev1.CertConfig
 	if err := engine.CheckLoopback(call, in.AllowLoopback); err != nil {
 		return nil, err
 	}
+	before, _, err := engine.Load(call.Tx, configPath, new(conclavev1.CertConfig))
+	if err := cmp.Or(err, engine.CheckVaultDefault(call.Tx, "bind_only_renewal", in.GetBindOnlyRenewal())); err != nil {
+		return nil, err
+	}
+	in = proto.CloneOf(in)
+	in.BindOnlyRenewal = cmp.Or(in.BindOnlyRenewal, before.BindOnlyRenewal) // Vault's clients never send it
 	return new(conclavev1.CertEmpty), engine.Store(call.Tx, configPath, in)
+}
+
+func suggest(tx engine.Tx) ([]engine.Suggestion, error) {
+	c, _, err := engine.Load(tx, configPath, new(conclavev1.CertConfig))
+	if err != nil || !c.GetBindOnlyRenewal() && !c.DisableBinding {
+		return nil, err
+	}
+	fix := "bind_only_renewal=false"
+	if c.AllowLoopback { // a write replaces the other settings
+		fix += " allow_loopback=true"
+	}
+	return []engine.Suggestion{{Path: "config", Detail: "lets tokens work without their certificate", Fix: fix}}, nil
 }
 
 // newEdition marks the set of roles and lists as changed. Its mark is random, so that no other set

@@ -46,6 +46,7 @@ func named(kind string) engine.Engine {
 	role.Write.Exists = roles.Exists
 	return engine.Engine{
 		Type: kind, Summary: "authenticates clients with a JWT from an identity provider, and users with OpenID Connect",
+		Suggest: suggest,
 		Records: engine.Declare(engine.RestoreWithCluster, configPath, rolePrefix+"*", stateKeyPath),
 		Routes: engine.Administering(impact.Either,
 			anonymous(engine.Handle(engine.Write, "login", "log in with a JWT", m.login).LoggingIn()),
@@ -162,6 +163,10 @@ func (m *method) readConfig(_ context.Context, call *engine.Call, _ *conclavev1.
 }
 
 func (m *method) writeConfig(ctx context.Context, call *engine.Call, in *conclavev1.JWTConfig) (*conclavev1.JWTEmpty, error) {
+	in, err := withAllowHTTP(call, in)
+	if err != nil {
+		return nil, err
+	}
 	if err := cmp.Or(checkConfig(in), engine.CheckLoopback(call, in.AllowLoopback)); err != nil {
 		return nil, err
 	}

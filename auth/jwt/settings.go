@@ -66,9 +66,39 @@ func checkConfig(c *conclavev1.JWTConfig) error {
 
 func sourceOf(c *conclavev1.JWTConfig) source {
 	if c.OidcDiscoveryUrl != "" {
-		return source{discovery: c.OidcDiscoveryUrl, terms: outbound.Terms{CA: c.OidcDiscoveryCaPem, Loopback: c.AllowLoopback}}
+		return source{discovery: c.OidcDiscoveryUrl, terms: outbound.Terms{CA: c.OidcDiscoveryCaPem, Loopback: c.AllowLoopback, Signed: usesHTTP(c)}}
 	}
-	return source{jwks: c.JwksUrl, terms: outbound.Terms{CA: c.JwksCaPem, Loopback: c.AllowLoopback}}
+	return source{jwks: c.JwksUrl, terms: outbound.Terms{CA: c.JwksCaPem, Loopback: c.AllowLoopback, Signed: usesHTTP(c)}}
+}
+
+// usesHTTP is false for an https:// provider, whose discovery document must not name http:// keys.
+func usesHTTP(c *conclavev1.JWTConfig) bool {
+	return c.GetAllowHttp() && strings.HasPrefix(strings.ToLower(c.OidcDiscoveryUrl+c.JwksUrl), "http://")
+}
+
+const httpRisk = "fetches signing keys without TLS, so anybody who can alter that traffic can log in; give it an https:// address"
+
+// withAllowHTTP keeps allow_http for an unchanged address, because Vault's clients never send it.
+func withAllowHTTP(call *engine.Call, in *conclavev1.JWTConfig) (*conclavev1.JWTConfig, error) {
+	before, _, err := engine.Load(call.Tx, configPath, new(conclavev1.JWTConfig))
+	if err != nil {
+		return nil, err
+	}
+	if in = proto.CloneOf(in); in.AllowHttp == nil && sourceOf(in).address() == sourceOf(before).address() {
+		in.AllowHttp = before.AllowHttp
+	}
+	if usesHTTP(in) {
+		call.Warn("The auth method %s", httpRisk)
+	}
+	return in, engine.CheckVaultDefault(call.Tx, "allow_http", in.GetAllowHttp())
+}
+
+func suggest(tx engine.Tx) ([]engine.Suggestion, error) {
+	c, _, err := engine.Load(tx, configPath, new(conclavev1.JWTConfig))
+	if err != nil || !usesHTTP(c) {
+		return nil, err
+	}
+	return []engine.Suggestion{{Path: "config", Detail: httpRisk}}, nil
 }
 
 // checkRole returns the role with its defaults.

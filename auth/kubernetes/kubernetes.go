@@ -35,6 +35,7 @@ func Engine() engine.Engine {
 	role := engine.RoutesWith[*conclavev1.KubernetesRequest, *conclavev1.KubernetesEmpty](&roles)
 	return engine.Engine{
 		Type: "kubernetes", Summary: "authenticates pods with their service account tokens",
+		Suggest: suggest,
 		Records: engine.Declare(engine.RestoreWithCluster, configPath, rolePrefix+"*"),
 		Routes: engine.Administering(impact.Either,
 			login,
@@ -159,17 +160,36 @@ func writeConfig(_ context.Context, call *engine.Call, in *conclavev1.Kubernetes
 	return new(conclavev1.KubernetesEmpty), engine.Store(call.Tx, configPath, in)
 }
 
-func checkRole(_ context.Context, _ *engine.Call, r, _ *conclavev1.KubernetesRole) error {
+func checkRole(_ context.Context, call *engine.Call, r, _ *conclavev1.KubernetesRole) error {
 	names, namespaces := r.BoundServiceAccountNames, r.BoundServiceAccountNamespaces
 	switch {
 	case len(names) == 0 || len(namespaces) == 0:
-		return fault.New(fault.Invalid, `a role requires bound_service_account_names and bound_service_account_namespaces; "*" in one of them matches all`)
-	case among(names, "") && among(namespaces, ""): // only a pattern of nothing but stars takes the empty name
-		return fault.New(fault.Invalid, `bound_service_account_names and bound_service_account_namespaces cannot both be "*": every pod in the cluster could log in`)
+		return fault.New(fault.Invalid, `a role requires bound_service_account_names and bound_service_account_namespaces; "*" matches all`)
 	case r.AliasNameSource != "serviceaccount_uid" && r.AliasNameSource != "serviceaccount_name":
 		return fault.New(fault.Invalid, `alias_name_source must be "serviceaccount_uid" or "serviceaccount_name"`)
 	}
+	if admitsEveryPod(r) {
+		call.Warn("Every pod in the Kubernetes cluster can log in with this role; limit its policies with templates")
+	}
 	return auth.CheckTerms(r)
+}
+
+// admitsEveryPod relies on the empty name matching only a pattern of nothing but stars.
+func admitsEveryPod(r *conclavev1.KubernetesRole) bool {
+	return among(r.BoundServiceAccountNames, "") && among(r.BoundServiceAccountNamespaces, "")
+}
+
+func suggest(tx engine.Tx) (all []engine.Suggestion, err error) {
+	for _, name := range roles.Names(tx) {
+		r, err := roles.Get(tx, name)
+		if err != nil {
+			return nil, err
+		}
+		if admitsEveryPod(r) {
+			all = append(all, engine.Suggestion{Path: "role/" + name, Detail: "lets every pod log in", Fix: "bound_service_account_namespaces=NAMESPACES"})
+		}
+	}
+	return all, nil
 }
 
 func termsIn(r *conclavev1.KubernetesRole) auth.Terms { return r }

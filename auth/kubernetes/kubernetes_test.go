@@ -200,7 +200,6 @@ func TestBadSettings(t *testing.T) {
 	for _, r := range []*conclavev1.KubernetesRole{
 		{},
 		{BoundServiceAccountNames: []string{"a"}},
-		{BoundServiceAccountNames: []string{"*"}, BoundServiceAccountNamespaces: []string{"a", "**"}},
 		{BoundServiceAccountNames: []string{"a"}, BoundServiceAccountNamespaces: []string{"a"}, AliasNameSource: "x"},
 	} {
 		if _, err := m.Call(engine.Write, "role/app", r); !fault.Is(err, fault.Invalid) {

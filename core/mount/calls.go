@@ -240,7 +240,7 @@ func (s *Router) tuneMount(_ context.Context, call *engine.Call, in *conclavev1.
 			return nil, err
 		}
 	}
-	if err := s.configure(e.Mount, in.Config); err != nil {
+	if err := cmp.Or(s.configure(e.Mount, in.Config), checkSystemTTLs(call.Tx, in.Config)); err != nil {
 		return nil, err
 	}
 	return new(conclavev1.EnableMountResponse), state.Write(tx, TablePath, table, 0)
@@ -270,7 +270,7 @@ func checkTTLs(before, after *conclavev1.MountConfig) error {
 	if usual == before.GetDefaultLeaseTtl() && most == before.GetMaxLeaseTtl() {
 		return nil
 	}
-	if most = cmp.Or(most, usualLease); usual > most && usual != usualLease { // reads show that for "not set", and tools write it back
+	if most = cmp.Or(EffectiveMax(after), usualLease); usual > most && usual != after.GetSystemDefaultLeaseTtl() && usual != usualLease { // reads show that for "not set", and tools write it back
 		return fault.New(fault.Invalid, "default_lease_ttl is greater than max_lease_ttl, which is %s; lower default_lease_ttl or raise max_lease_ttl",
 			span.String(time.Duration(most)*time.Second))
 	}

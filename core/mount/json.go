@@ -48,6 +48,8 @@ type leasesForm struct {
 	DefaultLeaseTTL  uint64   `json:"default_lease_ttl"`
 	ForceNoCache     bool     `json:"force_no_cache"`
 	MaxLeaseTTL      uint64   `json:"max_lease_ttl"`
+	SystemDefault    uint64   `json:"system_default_lease_ttl,omitempty"`
+	SystemMax        uint64   `json:"system_max_lease_ttl,omitempty"`
 	Visibility       string   `json:"listing_visibility,omitempty"`
 	RequestKeys      []string `json:"audit_non_hmac_request_keys,omitempty"`
 	ResponseKeys     []string `json:"audit_non_hmac_response_keys,omitempty"`
@@ -72,6 +74,7 @@ func formOf(m *conclavev1.Mount) *mountForm {
 func leasesOf(c *conclavev1.MountConfig) leasesForm {
 	return leasesForm{
 		DefaultLeaseTTL: c.GetDefaultLeaseTtl(), ForceNoCache: c.GetForceNoCache(), MaxLeaseTTL: c.GetMaxLeaseTtl(), Visibility: c.GetListingVisibility(),
+		SystemDefault: c.GetSystemDefaultLeaseTtl(), SystemMax: c.GetSystemMaxLeaseTtl(),
 		RequestKeys: c.GetAuditNonHmacRequestKeys(), ResponseKeys: c.GetAuditNonHmacResponseKeys(),
 		PassedHeaders: c.GetPassthroughRequestHeaders(), AllowedResponses: c.GetAllowedResponseHeaders(),
 	}
@@ -126,11 +129,7 @@ func encodeTuned(m proto.Message) ([]byte, error) {
 		Options map[string]string `json:"options"`
 	}{Description: in.Config.Description, leasesForm: leasesOf(in.Config)}
 	_, f.Options = vaultType(in.Type)
-	for _, ttl := range []*uint64{&f.DefaultLeaseTTL, &f.MaxLeaseTTL} {
-		if *ttl == 0 {
-			*ttl = usualLease
-		}
-	}
+	f.DefaultLeaseTTL, f.MaxLeaseTTL = cmp.Or(EffectiveDefault(in.Config), usualLease), cmp.Or(EffectiveMax(in.Config), usualLease)
 	return json.Marshal(f)
 }
 

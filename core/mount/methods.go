@@ -87,7 +87,7 @@ func checkMethod(m *conclavev1.Mount, c *conclavev1.AuthMethodConfig) error {
 
 func (s *Router) tuneMethod(_ context.Context, call *engine.Call, in *conclavev1.AuthMethodConfig) (*conclavev1.AuthMethodEmpty, error) {
 	tx := state.Whole(call.Tx)
-	table, e, err := methodAt(tx, call.Path)
+	table, e, err := s.tunableAt(tx, call.Path)
 	if err != nil {
 		return nil, err
 	}
@@ -98,7 +98,7 @@ func (s *Router) tuneMethod(_ context.Context, call *engine.Call, in *conclavev1
 	before := mountConfigOf(e.Config)
 	engine.Update(e.Config, in)
 	e.Mount.Description, e.Config.Description = e.Config.Description, ""
-	if err := cmp.Or(checkMethod(e.Mount, e.Config), checkTTLs(before, mountConfigOf(e.Config))); err != nil {
+	if err := cmp.Or(checkMethod(e.Mount, e.Config), checkTTLs(before, mountConfigOf(e.Config)), checkSystemTTLs(call.Tx, in), checkTokenSettings(table.Tokens)); err != nil {
 		return nil, err
 	}
 	return new(conclavev1.AuthMethodEmpty), state.Write(tx, TablePath, table, 0)
@@ -139,11 +139,13 @@ func (s *Router) readMethod(_ context.Context, call *engine.Call, _ *conclavev1.
 }
 
 func (s *Router) readMethodConfig(_ context.Context, call *engine.Call, _ *conclavev1.AuthMethodRequest) (*conclavev1.AuthMethodConfig, error) {
-	_, e, err := methodAt(state.Whole(call.Tx), call.Path)
+	_, e, err := s.tunableAt(state.Whole(call.Tx), call.Path)
 	if err != nil {
 		return nil, err
 	}
-	return describeMethod(e).Config, nil
+	config := cmp.Or(e.Config, new(conclavev1.AuthMethodConfig))
+	config.Description = e.Mount.Description
+	return config, nil
 }
 
 func (s *Router) listMethods(_ context.Context, call *engine.Call, in *conclavev1.NamesRequest) (*conclavev1.AuthMethods, error) {
@@ -151,7 +153,7 @@ func (s *Router) listMethods(_ context.Context, call *engine.Call, in *conclavev
 	if err != nil {
 		return nil, err
 	}
-	out := new(conclavev1.AuthMethods)
+	out := &conclavev1.AuthMethods{TokenConfig: table.Tokens}
 	for _, e := range table.Entries {
 		if strings.HasPrefix(e.Mount.Path, Auth) {
 			out.Methods = append(out.Methods, describeMethod(e))

@@ -46,6 +46,7 @@ func formOfMethod(m *conclavev1.AuthMethod) *methodForm {
 func mountConfigOf(c *conclavev1.AuthMethodConfig) *conclavev1.MountConfig {
 	return &conclavev1.MountConfig{
 		DefaultLeaseTtl: c.DefaultLeaseTtl, MaxLeaseTtl: c.MaxLeaseTtl, ListingVisibility: c.ListingVisibility, ForceNoCache: c.ForceNoCache,
+		SystemDefaultLeaseTtl: c.SystemDefaultLeaseTtl, SystemMaxLeaseTtl: c.SystemMaxLeaseTtl,
 		Local: c.Local, SealWrap: c.SealWrap, ExternalEntropyAccess: c.ExternalEntropyAccess,
 		AuditNonHmacRequestKeys: c.AuditNonHmacRequestKeys, AuditNonHmacResponseKeys: c.AuditNonHmacResponseKeys,
 		PassthroughRequestHeaders: c.PassthroughRequestHeaders, AllowedResponseHeaders: c.AllowedResponseHeaders,
@@ -69,7 +70,7 @@ func (s *Router) encodeMethods(m proto.Message) ([]byte, error) {
 	const token = "token"
 	about := DescribeBuiltIn(Auth+token, s.BuiltIn[Auth+token])
 	all := map[string]*methodForm{token + "/": formOfMethod(&conclavev1.AuthMethod{
-		Type: token, Description: about.Description, Accessor: "auth_" + about.Accessor, Uuid: about.Uuid,
+		Type: token, Description: about.Description, Accessor: "auth_" + about.Accessor, Uuid: about.Uuid, Config: m.(*conclavev1.AuthMethods).TokenConfig,
 	})}
 	for _, m := range m.(*conclavev1.AuthMethods).Methods {
 		all[m.Path+"/"] = formOfMethod(m)
@@ -85,7 +86,7 @@ func encodeMethodConfig(m proto.Message) ([]byte, error) {
 		*lockoutForm
 	}{Description: c.Description, methodConfigForm: formOfMethodConfig(c)}
 	f.lockoutForm, f.UserLockout = f.UserLockout, nil // here its fields stand among the others
-	f.DefaultLeaseTTL, f.MaxLeaseTTL = cmp.Or(f.DefaultLeaseTTL, usualLease), cmp.Or(f.MaxLeaseTTL, usualLease)
+	f.DefaultLeaseTTL, f.MaxLeaseTTL = cmp.Or(EffectiveDefault(c), usualLease), cmp.Or(EffectiveMax(c), usualLease)
 	return json.Marshal(f)
 }
 

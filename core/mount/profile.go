@@ -36,7 +36,7 @@ func ProfileTTL(e *peerv1.MountTable_Entry) uint64 {
 // DefaultTTL returns the default TTL that is set for a mount or auth method, or 0. Reads show 32
 // days for "not set", and tools write that back.
 func DefaultTTL(e *peerv1.MountTable_Entry) uint64 {
-	if ttl := cmp.Or(e.Config.GetDefaultLeaseTtl(), e.Mount.Config.GetDefaultLeaseTtl()); ttl != usualLease {
+	if ttl := cmp.Or(EffectiveDefault(e.Config), EffectiveDefault(e.Mount.Config)); ttl != usualLease {
 		return ttl
 	}
 	return 0
@@ -51,10 +51,10 @@ func SetProfileTTL(e *peerv1.MountTable_Entry) bool {
 	}
 	if strings.HasPrefix(e.Mount.Path, Auth) {
 		e.Config = cmp.Or(e.Config, new(conclavev1.AuthMethodConfig))
-		e.Config.DefaultLeaseTtl = min(ttl, cmp.Or(e.Config.MaxLeaseTtl, ttl))
+		e.Config.DefaultLeaseTtl = min(ttl, cmp.Or(EffectiveMax(e.Config), ttl))
 	} else {
 		e.Mount.Config = cmp.Or(e.Mount.Config, new(conclavev1.MountConfig))
-		e.Mount.Config.DefaultLeaseTtl = min(ttl, cmp.Or(e.Mount.Config.MaxLeaseTtl, ttl))
+		e.Mount.Config.DefaultLeaseTtl = min(ttl, cmp.Or(EffectiveMax(e.Mount.Config), ttl))
 	}
 	return true
 }
@@ -68,16 +68,17 @@ func (s *Router) CanRequireLabels(m *conclavev1.Mount) bool {
 // addNew adds a mount or auth method that a caller enables, with the defaults of the profile.
 func (s *Router) addNew(ctx context.Context, call *engine.Call, e *peerv1.MountTable_Entry) error {
 	tx := state.Whole(call.Tx)
+	if err := cmp.Or(checkSystemTTLs(call.Tx, e.Config), checkSystemTTLs(call.Tx, e.Mount.Config)); err != nil {
+		return err
+	}
 	_, production, err := tx.In(tx.Root()).Get(ProfilePath)
 	if err != nil {
 		return err
 	}
-	if !production {
+	if !production || access.CalledBy(ctx).Kept != nil { // the clients of an imported mount rely on its TTLs, and send no labels
 		return addMount(tx, e)
 	}
-	if access.CalledBy(ctx).Kept == nil { // the clients of an imported mount rely on its TTLs
-		SetProfileTTL(e)
-	}
+	SetProfileTTL(e)
 	switch m := e.Mount; {
 	case s.CanRequireLabels(m):
 		required := slices.Concat(ProfileLabels, slices.DeleteFunc(slices.Clone(m.RequiredMetadata), func(name string) bool { return slices.Contains(ProfileLabels, name) }))

@@ -323,12 +323,12 @@ func (s *Router) mounted(v *state.View, e *peerv1.MountTable_Entry) *Mount {
 		}
 	}
 	m := &Mount{
-		UsualTTL: time.Duration(e.Mount.Config.GetDefaultLeaseTtl()) * time.Second,
-		MaxTTL:   time.Duration(e.Mount.Config.GetMaxLeaseTtl()) * time.Second,
+		UsualTTL: time.Duration(EffectiveDefault(e.Mount.Config)) * time.Second,
+		MaxTTL:   time.Duration(EffectiveMax(e.Mount.Config)) * time.Second,
 		Engine:   eng, Prefix: e.Id + "/", Method: method, Accessor: AccessorOf(e), Config: e.Config,
 		Options: engine.Options{
 			RequiredMetadata: e.Mount.RequiredMetadata, Labels: e.Mount.Labels, Tenant: v.Namespace() != "", Directory: directory, References: s.References,
-			DefaultTTL: time.Duration(e.Mount.Config.GetDefaultLeaseTtl()) * time.Second, MaxTTL: time.Duration(e.Mount.Config.GetMaxLeaseTtl()) * time.Second,
+			DefaultTTL: time.Duration(EffectiveDefault(e.Mount.Config)) * time.Second, MaxTTL: time.Duration(EffectiveMax(e.Mount.Config)) * time.Second,
 		},
 	}
 	if m.Options.Trust = (trust{s}); m.Authority() != nil {

@@ -32,6 +32,9 @@ func (d *databases) writeConfig(ctx context.Context, call *engine.Call, in *conc
 	if in.TlsCa == noCA && !call.Tx.Supports(engine.FeatureDatabaseOptions) { // nodes of earlier releases could not use the connection
 		in.TlsCa = ""
 	}
+	if err := engine.CheckVaultDefault(call.Tx, "allow_insecure", in.GetAllowInsecure()); err != nil {
+		return nil, err
+	}
 	before := proto.CloneOf(c.DatabaseConnectionRecord)
 	if err := c.update(in); err != nil {
 		return nil, err

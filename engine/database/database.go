@@ -48,6 +48,7 @@ func newEngine(drivers []*driver.Driver) engine.Engine {
 		Summary:     "dynamic database credentials and password rotation",
 		Routes:      d.routes(),
 		Importer:    &engine.Importer{Put: d.importLease},
+		Suggest:     d.suggest,
 		Plugins:     plugins,
 		Records:     recordKinds,
 		Due:         d.due,

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -60,4 +61,37 @@ func keepRotationTime(call *engine.Call, r *peerv1.DatabaseStaticRecord, last st
 	}
 	r.Rotated = max(min(at.Unix(), call.Now.Unix()), 0)
 	return nil
+}
+
+// NeedsAllowInsecure reports whether a connection would verify more here than in Vault.
+func NeedsAllowInsecure(c *conclavev1.DatabaseConfig) bool {
+	return (&databases{drivers: drivers}).needsAllowInsecure(c)
+}
+
+func (d *databases) needsAllowInsecure(c *conclavev1.DatabaseConfig) bool {
+	kind := d.driverOf(c.PluginName)
+	// Vault's API hides the key of a client certificate, which has no part in verifying the server.
+	c = &conclavev1.DatabaseConfig{ConnectionUrl: c.ConnectionUrl, TlsCa: c.TlsCa, TlsServerName: c.TlsServerName, TlsSkipVerify: c.TlsSkipVerify}
+	s, err := settingsOf(c, &peerv1.DatabaseLogin{Username: "any"}, engine.Options{})
+	if kind == nil || err != nil {
+		return false
+	}
+	here, err := kind.Check(s)
+	s.AllowInsecure = true
+	inVault, other := kind.Check(s)
+	return err == nil && other == nil && !inVault.Within(here)
+}
+
+func (d *databases) suggest(tx engine.Tx) (all []engine.Suggestion, err error) {
+	for path := range tx.Scan(configPath, "") {
+		name := strings.TrimPrefix(path, configPath)
+		c, err := connectionNamed(tx, name)
+		if err != nil {
+			return nil, err
+		}
+		if c.Config.GetAllowInsecure() && d.needsAllowInsecure(c.Config) {
+			all = append(all, engine.Suggestion{Path: "config/" + name, Detail: "sends passwords without verified TLS", Fix: "allow_insecure=false"})
+		}
+	}
+	return all, nil
 }

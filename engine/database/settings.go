@@ -27,6 +27,7 @@ func settingsOf(c *conclavev1.DatabaseConfig, login *peerv1.DatabaseLogin, optio
 	s := &driver.Settings{
 		URL: c.ConnectionUrl, Username: login.Username, Password: login.Password, Fields: map[string]string{}, TLS: secure,
 		SendPasswords: c.PasswordAuthentication == sendPassword,
+		AllowInsecure: c.GetAllowInsecure(),
 		Dial:          outbound.Terms{Loopback: !options.Tenant}.Dial,
 		MaxOpen:       int(c.MaxOpenConnections), MaxIdle: int(c.MaxIdleConnections), MaxLifetime: time.Duration(c.MaxConnectionLifetime) * time.Second,
 	}

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -126,6 +127,9 @@ func (s *Store) compute(root *state.View, now time.Time, nodes observed) (*concl
 	}
 	for _, in := range g.Spaces {
 		r.namespaces = append(r.namespaces, in.Namespace())
+		if err := c.suggest(r.Checklist, in.View, strings.TrimSuffix(in.Prefix, "/")); err != nil {
+			return nil, err
+		}
 	}
 	s.last.Store(r)
 	return r.Checklist, nil

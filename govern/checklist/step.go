@@ -103,11 +103,15 @@ func (s step) lack(command, format string, args ...any) {
 	if s.MissingCount++; s.MissingCount > maxMissing {
 		return
 	}
-	text := fmt.Sprintf(format, args...)
-	if s.namespace != "" {
-		text, command = text+" (namespace "+s.namespace+")", command+" --namespace "+word(s.namespace)
-	}
+	text, command := inNamespace(s.namespace, fmt.Sprintf(format, args...), command)
 	s.Missing, s.Next = append(s.Missing, text), cmp.Or(s.Next, command)
+}
+
+func inNamespace(namespace, text, command string) (string, string) {
+	if namespace == "" {
+		return text, command
+	}
+	return text + " (namespace " + namespace + ")", command + " --namespace " + word(namespace)
 }
 
 func (s step) note(format string, args ...any) {

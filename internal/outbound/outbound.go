@@ -47,7 +47,7 @@ type Terms struct {
 	// Loopback permits servers on this machine, which need no TLS.
 	Loopback bool
 	// Signed says that answers prove themselves, as revocation lists do, so that no server needs
-	// TLS.
+	// TLS. It is also set where an operator has accepted plain HTTP.
 	Signed bool
 }
 

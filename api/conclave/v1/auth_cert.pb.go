@@ -316,8 +316,10 @@ type CertConfig struct {
 	DisableBinding bool `protobuf:"varint,1,opt,name=disable_binding,json=disableBinding,proto3" json:"disable_binding,omitempty"`
 	// Allows OCSP servers and CRL URLs at a loopback address. Other local addresses are always rejected.
 	AllowLoopback bool `protobuf:"varint,2,opt,name=allow_loopback,json=allowLoopback,proto3" json:"allow_loopback,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// Requires the certificate only to renew a token, as Vault does. An import sets it.
+	BindOnlyRenewal *bool `protobuf:"varint,3,opt,name=bind_only_renewal,json=bindOnlyRenewal,proto3,oneof" json:"bind_only_renewal,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *CertConfig) Reset() {
@@ -360,6 +362,13 @@ func (x *CertConfig) GetDisableBinding() bool {
 func (x *CertConfig) GetAllowLoopback() bool {
 	if x != nil {
 		return x.AllowLoopback
+	}
+	return false
+}
+
+func (x *CertConfig) GetBindOnlyRenewal() bool {
+	if x != nil && x.BindOnlyRenewal != nil {
+		return *x.BindOnlyRenewal
 	}
 	return false
 }
@@ -708,11 +717,13 @@ const file_conclave_v1_auth_cert_proto_rawDesc = "" +
 	"\x0etoken_num_uses\x18% \x01(\rR\ftokenNumUses\x12<\n" +
 	"\n" +
 	"token_type\x18& \x01(\tB\x1d\xa8\xb2\x19\x01²\x19\x15default service batchR\ttokenType\x12\x1a\n" +
-	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05given:\x12\x9a\xb2\x19\x0ealias_metadata\"\xc5\x01\n" +
+	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05given:\x12\x9a\xb2\x19\x0ealias_metadata\"\x8c\x02\n" +
 	"\n" +
 	"CertConfig\x12'\n" +
 	"\x0fdisable_binding\x18\x01 \x01(\bR\x0edisableBinding\x12%\n" +
-	"\x0eallow_loopback\x18\x02 \x01(\bR\rallowLoopback:g\x9a\xb2\x19\x1eenable_identity_alias_metadata\x9a\xb2\x19\x1benable_metadata_on_failures\x9a\xb2\x19\x0focsp_cache_size\x9a\xb2\x19\x0frole_cache_size\"\r\n" +
+	"\x0eallow_loopback\x18\x02 \x01(\bR\rallowLoopback\x12/\n" +
+	"\x11bind_only_renewal\x18\x03 \x01(\bH\x00R\x0fbindOnlyRenewal\x88\x01\x01:g\x9a\xb2\x19\x1eenable_identity_alias_metadata\x9a\xb2\x19\x1benable_metadata_on_failures\x9a\xb2\x19\x0focsp_cache_size\x9a\xb2\x19\x0frole_cache_sizeB\x14\n" +
+	"\x12_bind_only_renewal\"\r\n" +
 	"\vCertRequest\"\v\n" +
 	"\tCertEmpty\"$\n" +
 	"\bCertKeys\x12\x18\n" +
@@ -773,6 +784,7 @@ func file_conclave_v1_auth_cert_proto_init() {
 		return
 	}
 	file_conclave_v1_options_proto_init()
+	file_conclave_v1_auth_cert_proto_msgTypes[1].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -53,6 +53,9 @@ type JWTConfig struct {
 	DefaultRole string `protobuf:"bytes,10,opt,name=default_role,json=defaultRole,proto3" json:"default_role,omitempty"`
 	// Allows a provider at a loopback address, with or without TLS. Other local addresses are always rejected.
 	AllowLoopback bool `protobuf:"varint,11,opt,name=allow_loopback,json=allowLoopback,proto3" json:"allow_loopback,omitempty"`
+	// Allows an http:// address of the provider, so that anybody who can alter that traffic can log in. An import sets
+	// it. If it is omitted, it is kept while the address is unchanged.
+	AllowHttp *bool `protobuf:"varint,30,opt,name=allow_http,json=allowHttp,proto3,oneof" json:"allow_http,omitempty"`
 	// Whether oidc_client_secret is set.
 	HasClientSecret bool `protobuf:"varint,12,opt,name=has_client_secret,json=hasClientSecret,proto3" json:"has_client_secret,omitempty"`
 	// Stored and returned for compatibility with Vault. It has no effect.
@@ -170,6 +173,13 @@ func (x *JWTConfig) GetDefaultRole() string {
 func (x *JWTConfig) GetAllowLoopback() bool {
 	if x != nil {
 		return x.AllowLoopback
+	}
+	return false
+}
+
+func (x *JWTConfig) GetAllowHttp() bool {
+	if x != nil && x.AllowHttp != nil {
+		return *x.AllowHttp
 	}
 	return false
 }
@@ -913,7 +923,7 @@ var File_conclave_v1_auth_jwt_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_auth_jwt_proto_rawDesc = "" +
 	"\n" +
-	"\x1aconclave/v1/auth_jwt.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1cgoogle/protobuf/struct.proto\"\xcb\x06\n" +
+	"\x1aconclave/v1/auth_jwt.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1cgoogle/protobuf/struct.proto\"\xfe\x06\n" +
 	"\tJWTConfig\x122\n" +
 	"\x12oidc_discovery_url\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x10oidcDiscoveryUrl\x127\n" +
 	"\x15oidc_discovery_ca_pem\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x12oidcDiscoveryCaPem\x12*\n" +
@@ -926,12 +936,15 @@ const file_conclave_v1_auth_jwt_proto_rawDesc = "" +
 	"\x12jwt_supported_algs\x18\t \x03(\tB\x04\xa8\xb2\x19\x01R\x10jwtSupportedAlgs\x12'\n" +
 	"\fdefault_role\x18\n" +
 	" \x01(\tB\x04\xa8\xb2\x19\x01R\vdefaultRole\x12%\n" +
-	"\x0eallow_loopback\x18\v \x01(\bR\rallowLoopback\x120\n" +
+	"\x0eallow_loopback\x18\v \x01(\bR\rallowLoopback\x12\"\n" +
+	"\n" +
+	"allow_http\x18\x1e \x01(\bH\x00R\tallowHttp\x88\x01\x01\x120\n" +
 	"\x11has_client_secret\x18\f \x01(\bB\x04Ȳ\x19\x01R\x0fhasClientSecret\x121\n" +
-	"\x12namespace_in_state\x18\r \x01(\bH\x00R\x10namespaceInState\x88\x01\x01\x122\n" +
+	"\x12namespace_in_state\x18\r \x01(\bH\x01R\x10namespaceInState\x88\x01\x01\x122\n" +
 	"\x12oidc_response_mode\x18\x0e \x01(\tB\x04\xa8\xb2\x19\x01R\x10oidcResponseMode\x124\n" +
 	"\x13oidc_response_types\x18\x0f \x03(\tB\x04\xa8\xb2\x19\x01R\x11oidcResponseTypes\x12-\n" +
-	"\x10allow_own_issuer\x18\x10 \x01(\bH\x01R\x0eallowOwnIssuer\x88\x01\x01:\x13\x9a\xb2\x19\x0fprovider_configB\x15\n" +
+	"\x10allow_own_issuer\x18\x10 \x01(\bH\x02R\x0eallowOwnIssuer\x88\x01\x01:\x13\x9a\xb2\x19\x0fprovider_configB\r\n" +
+	"\v_allow_httpB\x15\n" +
 	"\x13_namespace_in_stateB\x13\n" +
 	"\x11_allow_own_issuer\"\x9b\v\n" +
 	"\aJWTRole\x125\n" +

@@ -150,7 +150,7 @@ type KubernetesRole struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The service accounts that can log in, or "*" for all.
 	BoundServiceAccountNames []string `protobuf:"bytes,1,rep,name=bound_service_account_names,json=boundServiceAccountNames,proto3" json:"bound_service_account_names,omitempty"`
-	// The Kubernetes namespaces that can log in, or "*" for all. The names and the namespaces cannot both be "*".
+	// The Kubernetes namespaces that can log in, or "*" for all.
 	BoundServiceAccountNamespaces []string `protobuf:"bytes,2,rep,name=bound_service_account_namespaces,json=boundServiceAccountNamespaces,proto3" json:"bound_service_account_namespaces,omitempty"`
 	// The required audience of the token. Empty requires the audience of the Kubernetes API.
 	Audience string `protobuf:"bytes,3,opt,name=audience,proto3" json:"audience,omitempty"`

@@ -255,7 +255,9 @@ type AuthMethods struct {
 	// The enabled auth methods.
 	Methods []*AuthMethod `protobuf:"bytes,1,rep,name=methods,proto3" json:"methods,omitempty"`
 	// The value of after for the next page. Empty or absent on the last page.
-	NextAfter     *string `protobuf:"bytes,2,opt,name=next_after,json=nextAfter,proto3,oneof" json:"next_after,omitempty"`
+	NextAfter *string `protobuf:"bytes,2,opt,name=next_after,json=nextAfter,proto3,oneof" json:"next_after,omitempty"`
+	// The settings of the built-in method auth/token, if it has any.
+	TokenConfig   *AuthMethodConfig `protobuf:"bytes,10,opt,name=token_config,json=tokenConfig,proto3" json:"token_config,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -304,6 +306,13 @@ func (x *AuthMethods) GetNextAfter() string {
 	return ""
 }
 
+func (x *AuthMethods) GetTokenConfig() *AuthMethodConfig {
+	if x != nil {
+		return x.TokenConfig
+	}
+	return nil
+}
+
 // AuthMethodConfig holds the token defaults and lockout settings of an auth method.
 type AuthMethodConfig struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -338,6 +347,10 @@ type AuthMethodConfig struct {
 	PassthroughRequestHeaders []string `protobuf:"bytes,16,rep,name=passthrough_request_headers,json=passthroughRequestHeaders,proto3" json:"passthrough_request_headers,omitempty"`
 	// Stored and returned for compatibility with Vault. It has no effect.
 	AllowedResponseHeaders []string `protobuf:"bytes,17,rep,name=allowed_response_headers,json=allowedResponseHeaders,proto3" json:"allowed_response_headers,omitempty"`
+	// Applies while default_lease_ttl is 0. An import sets it to the server-wide default of Vault.
+	SystemDefaultLeaseTtl *uint64 `protobuf:"varint,20,opt,name=system_default_lease_ttl,json=systemDefaultLeaseTtl,proto3,oneof" json:"system_default_lease_ttl,omitempty"`
+	// Applies while max_lease_ttl is 0. An import sets it to the server-wide maximum of Vault.
+	SystemMaxLeaseTtl *uint64 `protobuf:"varint,21,opt,name=system_max_lease_ttl,json=systemMaxLeaseTtl,proto3,oneof" json:"system_max_lease_ttl,omitempty"`
 	// The names of the fields that the request sets, including empty ones. If the list is empty, the request sets its
 	// non-empty fields.
 	Given         []string `protobuf:"bytes,100,rep,name=given,proto3" json:"given,omitempty"`
@@ -478,6 +491,20 @@ func (x *AuthMethodConfig) GetAllowedResponseHeaders() []string {
 		return x.AllowedResponseHeaders
 	}
 	return nil
+}
+
+func (x *AuthMethodConfig) GetSystemDefaultLeaseTtl() uint64 {
+	if x != nil && x.SystemDefaultLeaseTtl != nil {
+		return *x.SystemDefaultLeaseTtl
+	}
+	return 0
+}
+
+func (x *AuthMethodConfig) GetSystemMaxLeaseTtl() uint64 {
+	if x != nil && x.SystemMaxLeaseTtl != nil {
+		return *x.SystemMaxLeaseTtl
+	}
+	return 0
 }
 
 func (x *AuthMethodConfig) GetGiven() []string {
@@ -713,12 +740,14 @@ const file_conclave_v1_auth_method_proto_rawDesc = "" +
 	"\vdescription\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\vdescription\x12 \n" +
 	"\baccessor\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\baccessor\x125\n" +
 	"\x06config\x18\x05 \x01(\v2\x1d.conclave.v1.AuthMethodConfigR\x06config\x12\x18\n" +
-	"\x04uuid\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\x04uuid:c\x9a\xb2\x19\x12deprecation_status\x9a\xb2\x19\vplugin_name\x9a\xb2\x19\x0eplugin_version\x9a\xb2\x19\x16running_plugin_version\x9a\xb2\x19\x0erunning_sha256\"y\n" +
+	"\x04uuid\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\x04uuid:c\x9a\xb2\x19\x12deprecation_status\x9a\xb2\x19\vplugin_name\x9a\xb2\x19\x0eplugin_version\x9a\xb2\x19\x16running_plugin_version\x9a\xb2\x19\x0erunning_sha256\"\xbb\x01\n" +
 	"\vAuthMethods\x121\n" +
 	"\amethods\x18\x01 \x03(\v2\x17.conclave.v1.AuthMethodR\amethods\x12(\n" +
 	"\n" +
-	"next_after\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\tnextAfter\x88\x01\x01B\r\n" +
-	"\v_next_after\"\xed\a\n" +
+	"next_after\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\tnextAfter\x88\x01\x01\x12@\n" +
+	"\ftoken_config\x18\n" +
+	" \x01(\v2\x1d.conclave.v1.AuthMethodConfigR\vtokenConfigB\r\n" +
+	"\v_next_after\"\x97\t\n" +
 	"\x10AuthMethodConfig\x12*\n" +
 	"\x11default_lease_ttl\x18\x01 \x01(\x04R\x0fdefaultLeaseTtl\x12\"\n" +
 	"\rmax_lease_ttl\x18\x02 \x01(\x04R\vmaxLeaseTtl\x12&\n" +
@@ -736,8 +765,12 @@ const file_conclave_v1_auth_method_proto_rawDesc = "" +
 	"\x1baudit_non_hmac_request_keys\x18\x0e \x03(\tB\x04\xa8\xb2\x19\x01R\x17auditNonHmacRequestKeys\x12D\n" +
 	"\x1caudit_non_hmac_response_keys\x18\x0f \x03(\tB\x04\xa8\xb2\x19\x01R\x18auditNonHmacResponseKeys\x12D\n" +
 	"\x1bpassthrough_request_headers\x18\x10 \x03(\tB\x04\xa8\xb2\x19\x01R\x19passthroughRequestHeaders\x12>\n" +
-	"\x18allowed_response_headers\x18\x11 \x03(\tB\x04\xa8\xb2\x19\x01R\x16allowedResponseHeaders\x12\x1a\n" +
-	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05given:\x8c\x01\x9a\xb2\x19\vplugin_name\x9a\xb2\x19\x0eplugin_version\x9a\xb2\x19\x12identity_token_key\x9a\xb2\x19\x14allowed_managed_keys\x9a\xb2\x19\x18delegated_auth_accessors\x9a\xb2\x19\x1dtrim_request_trailing_slashes\"\xf2\x01\n" +
+	"\x18allowed_response_headers\x18\x11 \x03(\tB\x04\xa8\xb2\x19\x01R\x16allowedResponseHeaders\x12<\n" +
+	"\x18system_default_lease_ttl\x18\x14 \x01(\x04H\x00R\x15systemDefaultLeaseTtl\x88\x01\x01\x124\n" +
+	"\x14system_max_lease_ttl\x18\x15 \x01(\x04H\x01R\x11systemMaxLeaseTtl\x88\x01\x01\x12\x1a\n" +
+	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05given:\x8c\x01\x9a\xb2\x19\vplugin_name\x9a\xb2\x19\x0eplugin_version\x9a\xb2\x19\x12identity_token_key\x9a\xb2\x19\x14allowed_managed_keys\x9a\xb2\x19\x18delegated_auth_accessors\x9a\xb2\x19\x1dtrim_request_trailing_slashesB\x1b\n" +
+	"\x19_system_default_lease_ttlB\x17\n" +
+	"\x15_system_max_lease_ttl\"\xf2\x01\n" +
 	"\x11UserLockoutConfig\x122\n" +
 	"\x11lockout_threshold\x18\x01 \x01(\rB\x05\xba\xb2\x19\x015R\x10lockoutThreshold\x122\n" +
 	"\x10lockout_duration\x18\x02 \x01(\x04B\a\xba\xb2\x19\x03900R\x0flockoutDuration\x12L\n" +
@@ -786,14 +819,15 @@ var file_conclave_v1_auth_method_proto_depIdxs = []int32{
 	5, // 0: conclave.v1.EnableAuthMethodRequest.config:type_name -> conclave.v1.AuthMethodConfig
 	5, // 1: conclave.v1.AuthMethod.config:type_name -> conclave.v1.AuthMethodConfig
 	3, // 2: conclave.v1.AuthMethods.methods:type_name -> conclave.v1.AuthMethod
-	6, // 3: conclave.v1.AuthMethodConfig.user_lockout_config:type_name -> conclave.v1.UserLockoutConfig
-	8, // 4: conclave.v1.LockedUsers.users:type_name -> conclave.v1.LockedUser
-	9, // 5: conclave.v1.LockedUser.until:type_name -> google.protobuf.Timestamp
-	6, // [6:6] is the sub-list for method output_type
-	6, // [6:6] is the sub-list for method input_type
-	6, // [6:6] is the sub-list for extension type_name
-	6, // [6:6] is the sub-list for extension extendee
-	0, // [0:6] is the sub-list for field type_name
+	5, // 3: conclave.v1.AuthMethods.token_config:type_name -> conclave.v1.AuthMethodConfig
+	6, // 4: conclave.v1.AuthMethodConfig.user_lockout_config:type_name -> conclave.v1.UserLockoutConfig
+	8, // 5: conclave.v1.LockedUsers.users:type_name -> conclave.v1.LockedUser
+	9, // 6: conclave.v1.LockedUser.until:type_name -> google.protobuf.Timestamp
+	7, // [7:7] is the sub-list for method output_type
+	7, // [7:7] is the sub-list for method input_type
+	7, // [7:7] is the sub-list for extension type_name
+	7, // [7:7] is the sub-list for extension extendee
+	0, // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_auth_method_proto_init() }
@@ -803,6 +837,7 @@ func file_conclave_v1_auth_method_proto_init() {
 	}
 	file_conclave_v1_options_proto_init()
 	file_conclave_v1_auth_method_proto_msgTypes[4].OneofWrappers = []any{}
+	file_conclave_v1_auth_method_proto_msgTypes[5].OneofWrappers = []any{}
 	file_conclave_v1_auth_method_proto_msgTypes[7].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -77,9 +77,13 @@ type Checklist struct {
 	// The nine steps, in order.
 	Steps []*ChecklistStep `protobuf:"bytes,2,rep,name=steps,proto3" json:"steps,omitempty"`
 	// The number of steps that are done.
-	Done          uint32 `protobuf:"varint,3,opt,name=done,proto3" json:"done,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Done uint32 `protobuf:"varint,3,opt,name=done,proto3" json:"done,omitempty"`
+	// The first 100 settings that could be stricter, such as those imported from Vault. They affect no step.
+	Suggestions []*ChecklistSuggestion `protobuf:"bytes,4,rep,name=suggestions,proto3" json:"suggestions,omitempty"`
+	// How many settings could be stricter.
+	SuggestionCount uint32 `protobuf:"varint,5,opt,name=suggestion_count,json=suggestionCount,proto3" json:"suggestion_count,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Checklist) Reset() {
@@ -129,6 +133,20 @@ func (x *Checklist) GetSteps() []*ChecklistStep {
 func (x *Checklist) GetDone() uint32 {
 	if x != nil {
 		return x.Done
+	}
+	return 0
+}
+
+func (x *Checklist) GetSuggestions() []*ChecklistSuggestion {
+	if x != nil {
+		return x.Suggestions
+	}
+	return nil
+}
+
+func (x *Checklist) GetSuggestionCount() uint32 {
+	if x != nil {
+		return x.SuggestionCount
 	}
 	return 0
 }
@@ -260,17 +278,74 @@ func (x *ChecklistStep) GetNotes() []string {
 	return nil
 }
 
+// ChecklistSuggestion is a setting that could be stricter.
+type ChecklistSuggestion struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The item, and what its setting allows.
+	Detail string `protobuf:"bytes,1,opt,name=detail,proto3" json:"detail,omitempty"`
+	// The command that addresses it.
+	Next          string `protobuf:"bytes,2,opt,name=next,proto3" json:"next,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChecklistSuggestion) Reset() {
+	*x = ChecklistSuggestion{}
+	mi := &file_conclave_v1_checklist_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChecklistSuggestion) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChecklistSuggestion) ProtoMessage() {}
+
+func (x *ChecklistSuggestion) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_checklist_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChecklistSuggestion.ProtoReflect.Descriptor instead.
+func (*ChecklistSuggestion) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_checklist_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ChecklistSuggestion) GetDetail() string {
+	if x != nil {
+		return x.Detail
+	}
+	return ""
+}
+
+func (x *ChecklistSuggestion) GetNext() string {
+	if x != nil {
+		return x.Next
+	}
+	return ""
+}
+
 var File_conclave_v1_checklist_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_checklist_proto_rawDesc = "" +
 	"\n" +
 	"\x1bconclave/v1/checklist.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"(\n" +
 	"\x10ChecklistRequest\x12\x14\n" +
-	"\x05fresh\x18\x01 \x01(\bR\x05fresh\"\x81\x01\n" +
+	"\x05fresh\x18\x01 \x01(\bR\x05fresh\"\xf0\x01\n" +
 	"\tChecklist\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x120\n" +
 	"\x05steps\x18\x02 \x03(\v2\x1a.conclave.v1.ChecklistStepR\x05steps\x12\x12\n" +
-	"\x04done\x18\x03 \x01(\rR\x04done\"\x9a\x02\n" +
+	"\x04done\x18\x03 \x01(\rR\x04done\x12B\n" +
+	"\vsuggestions\x18\x04 \x03(\v2 .conclave.v1.ChecklistSuggestionR\vsuggestions\x12)\n" +
+	"\x10suggestion_count\x18\x05 \x01(\rR\x0fsuggestionCount\"\x9a\x02\n" +
 	"\rChecklistStep\x12\x18\n" +
 	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12\x1a\n" +
 	"\x05title\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x05title\x12\x12\n" +
@@ -282,7 +357,10 @@ const file_conclave_v1_checklist_proto_rawDesc = "" +
 	"\rmissing_count\x18\b \x01(\rR\fmissingCount\x12\x18\n" +
 	"\x04next\x18\t \x01(\tB\x04\xa8\xb2\x19\x01R\x04next\x12\x1a\n" +
 	"\x05notes\x18\n" +
-	" \x03(\tB\x04\xa8\xb2\x19\x01R\x05notesB\x7f\n" +
+	" \x03(\tB\x04\xa8\xb2\x19\x01R\x05notes\"M\n" +
+	"\x13ChecklistSuggestion\x12\x1c\n" +
+	"\x06detail\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x06detail\x12\x18\n" +
+	"\x04next\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04nextB\x7f\n" +
 	"\x1cio.github.conclavesecrets.v1B\x0eChecklistProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
@@ -297,21 +375,23 @@ func file_conclave_v1_checklist_proto_rawDescGZIP() []byte {
 	return file_conclave_v1_checklist_proto_rawDescData
 }
 
-var file_conclave_v1_checklist_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
+var file_conclave_v1_checklist_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
 var file_conclave_v1_checklist_proto_goTypes = []any{
 	(*ChecklistRequest)(nil),      // 0: conclave.v1.ChecklistRequest
 	(*Checklist)(nil),             // 1: conclave.v1.Checklist
 	(*ChecklistStep)(nil),         // 2: conclave.v1.ChecklistStep
-	(*timestamppb.Timestamp)(nil), // 3: google.protobuf.Timestamp
+	(*ChecklistSuggestion)(nil),   // 3: conclave.v1.ChecklistSuggestion
+	(*timestamppb.Timestamp)(nil), // 4: google.protobuf.Timestamp
 }
 var file_conclave_v1_checklist_proto_depIdxs = []int32{
-	3, // 0: conclave.v1.Checklist.time:type_name -> google.protobuf.Timestamp
+	4, // 0: conclave.v1.Checklist.time:type_name -> google.protobuf.Timestamp
 	2, // 1: conclave.v1.Checklist.steps:type_name -> conclave.v1.ChecklistStep
-	2, // [2:2] is the sub-list for method output_type
-	2, // [2:2] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	3, // 2: conclave.v1.Checklist.suggestions:type_name -> conclave.v1.ChecklistSuggestion
+	3, // [3:3] is the sub-list for method output_type
+	3, // [3:3] is the sub-list for method input_type
+	3, // [3:3] is the sub-list for extension type_name
+	3, // [3:3] is the sub-list for extension extendee
+	0, // [0:3] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_checklist_proto_init() }
@@ -327,7 +407,7 @@ func file_conclave_v1_checklist_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_checklist_proto_rawDesc), len(file_conclave_v1_checklist_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   3,
+			NumMessages:   4,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -70,6 +70,9 @@ type DatabaseConfig struct {
 	TlsServerName string `protobuf:"bytes,24,opt,name=tls_server_name,json=tlsServerName,proto3" json:"tls_server_name,omitempty"`
 	// Disables verification of the server's certificate.
 	TlsSkipVerify bool `protobuf:"varint,25,opt,name=tls_skip_verify,json=tlsSkipVerify,proto3" json:"tls_skip_verify,omitempty"`
+	// Gives a connection_url without a TLS mode the meaning that it has in Vault: sslmode=prefer for PostgreSQL, and no
+	// TLS for MySQL. An import sets it.
+	AllowInsecure *bool `protobuf:"varint,26,opt,name=allow_insecure,json=allowInsecure,proto3,oneof" json:"allow_insecure,omitempty"`
 	// The host of a Redis server, instead of connection_url.
 	Host string `protobuf:"bytes,30,opt,name=host,proto3" json:"host,omitempty"`
 	// The port of a Redis server.
@@ -264,6 +267,13 @@ func (x *DatabaseConfig) GetTlsServerName() string {
 func (x *DatabaseConfig) GetTlsSkipVerify() bool {
 	if x != nil {
 		return x.TlsSkipVerify
+	}
+	return false
+}
+
+func (x *DatabaseConfig) GetAllowInsecure() bool {
+	if x != nil && x.AllowInsecure != nil {
+		return *x.AllowInsecure
 	}
 	return false
 }
@@ -1205,7 +1215,7 @@ var File_conclave_v1_database_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_database_proto_rawDesc = "" +
 	"\n" +
-	"\x1aconclave/v1/database.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\"\x87\f\n" +
+	"\x1aconclave/v1/database.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\"\xc6\f\n" +
 	"\x0eDatabaseConfig\x12)\n" +
 	"\vplugin_name\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\n" +
 	"pluginName\x12+\n" +
@@ -1230,16 +1240,18 @@ const file_conclave_v1_database_proto_rawDesc = "" +
 	"privateKey\x128\n" +
 	"\x13tls_certificate_key\x18\x17 \x01(\tB\b\x88\xb2\x19\x01в\x19\x01R\x11tlsCertificateKey\x12,\n" +
 	"\x0ftls_server_name\x18\x18 \x01(\tB\x04\xa8\xb2\x19\x01R\rtlsServerName\x128\n" +
-	"\x0ftls_skip_verify\x18\x19 \x01(\bB\x10\x92\xb2\x19\finsecure_tlsR\rtlsSkipVerify\x12\x18\n" +
+	"\x0ftls_skip_verify\x18\x19 \x01(\bB\x10\x92\xb2\x19\finsecure_tlsR\rtlsSkipVerify\x12*\n" +
+	"\x0eallow_insecure\x18\x1a \x01(\bH\x01R\rallowInsecure\x88\x01\x01\x12\x18\n" +
 	"\x04host\x18\x1e \x01(\tB\x04\xa8\xb2\x19\x01R\x04host\x12\x12\n" +
 	"\x04port\x18\x1f \x01(\rR\x04port\x12\x10\n" +
 	"\x03tls\x18  \x01(\bR\x03tls\x12)\n" +
 	"\rwrite_concern\x18! \x01(\tB\x04\xa8\xb2\x19\x01R\fwriteConcern\x12\x1f\n" +
-	"\x05owner\x182 \x01(\tB\x04\xa8\xb2\x19\x01H\x01R\x05owner\x88\x01\x01\x12+\n" +
-	"\venvironment\x183 \x01(\tB\x04\xa8\xb2\x19\x01H\x02R\venvironment\x88\x01\x01\x12+\n" +
-	"\vsensitivity\x184 \x01(\tB\x04\xa8\xb2\x19\x01H\x03R\vsensitivity\x88\x01\x01\x12\x1a\n" +
+	"\x05owner\x182 \x01(\tB\x04\xa8\xb2\x19\x01H\x02R\x05owner\x88\x01\x01\x12+\n" +
+	"\venvironment\x183 \x01(\tB\x04\xa8\xb2\x19\x01H\x03R\venvironment\x88\x01\x01\x12+\n" +
+	"\vsensitivity\x184 \x01(\tB\x04\xa8\xb2\x19\x01H\x04R\vsensitivity\x88\x01\x01\x12\x1a\n" +
 	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05given:W\x9a\xb2\x19\x12connection_details\x9a\xb2\x19\x0esocket_timeout\x9a\xb2\x19\x0fconnect_timeout\x9a\xb2\x19\x18server_selection_timeoutB\x14\n" +
-	"\x12_verify_connectionB\b\n" +
+	"\x12_verify_connectionB\x11\n" +
+	"\x0f_allow_insecureB\b\n" +
 	"\x06_ownerB\x0e\n" +
 	"\f_environmentB\x0e\n" +
 	"\f_sensitivity\"\xfa\x06\n" +

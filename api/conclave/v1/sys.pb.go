@@ -3472,6 +3472,10 @@ type MountConfig struct {
 	PassthroughRequestHeaders []string `protobuf:"bytes,16,rep,name=passthrough_request_headers,json=passthroughRequestHeaders,proto3" json:"passthrough_request_headers,omitempty"`
 	// Stored and returned for compatibility with Vault. It has no effect.
 	AllowedResponseHeaders []string `protobuf:"bytes,17,rep,name=allowed_response_headers,json=allowedResponseHeaders,proto3" json:"allowed_response_headers,omitempty"`
+	// Applies while default_lease_ttl is 0. An import sets it to the server-wide default of Vault.
+	SystemDefaultLeaseTtl *uint64 `protobuf:"varint,20,opt,name=system_default_lease_ttl,json=systemDefaultLeaseTtl,proto3,oneof" json:"system_default_lease_ttl,omitempty"`
+	// Applies while max_lease_ttl is 0. An import sets it to the server-wide maximum of Vault.
+	SystemMaxLeaseTtl *uint64 `protobuf:"varint,21,opt,name=system_max_lease_ttl,json=systemMaxLeaseTtl,proto3,oneof" json:"system_max_lease_ttl,omitempty"`
 	// The names of the fields that the request sets, including empty ones. If the list is empty, the request sets its
 	// non-empty fields.
 	Given         []string `protobuf:"bytes,100,rep,name=given,proto3" json:"given,omitempty"`
@@ -3591,6 +3595,20 @@ func (x *MountConfig) GetAllowedResponseHeaders() []string {
 		return x.AllowedResponseHeaders
 	}
 	return nil
+}
+
+func (x *MountConfig) GetSystemDefaultLeaseTtl() uint64 {
+	if x != nil && x.SystemDefaultLeaseTtl != nil {
+		return *x.SystemDefaultLeaseTtl
+	}
+	return 0
+}
+
+func (x *MountConfig) GetSystemMaxLeaseTtl() uint64 {
+	if x != nil && x.SystemMaxLeaseTtl != nil {
+		return *x.SystemMaxLeaseTtl
+	}
+	return 0
 }
 
 func (x *MountConfig) GetGiven() []string {
@@ -4757,7 +4775,7 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\baccessor\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\baccessor\x12\x18\n" +
 	"\x04uuid\x18\a \x01(\tB\x04\xa8\xb2\x19\x01R\x04uuid\x12'\n" +
 	"\x0fversion_omitted\x18\b \x01(\bR\x0eversionOmitted\x120\n" +
-	"\x06labels\x18\t \x01(\v2\x18.conclave.v1.MountLabelsR\x06labels:c\x9a\xb2\x19\x12deprecation_status\x9a\xb2\x19\vplugin_name\x9a\xb2\x19\x0eplugin_version\x9a\xb2\x19\x16running_plugin_version\x9a\xb2\x19\x0erunning_sha256\"\xab\x06\n" +
+	"\x06labels\x18\t \x01(\v2\x18.conclave.v1.MountLabelsR\x06labels:c\x9a\xb2\x19\x12deprecation_status\x9a\xb2\x19\vplugin_name\x9a\xb2\x19\x0eplugin_version\x9a\xb2\x19\x16running_plugin_version\x9a\xb2\x19\x0erunning_sha256\"\xd5\a\n" +
 	"\vMountConfig\x12&\n" +
 	"\vdescription\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\vdescription\x12*\n" +
 	"\x11default_lease_ttl\x18\x02 \x01(\x04R\x0fdefaultLeaseTtl\x12\"\n" +
@@ -4771,9 +4789,13 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\x1baudit_non_hmac_request_keys\x18\x0e \x03(\tB\x04\xa8\xb2\x19\x01R\x17auditNonHmacRequestKeys\x12D\n" +
 	"\x1caudit_non_hmac_response_keys\x18\x0f \x03(\tB\x04\xa8\xb2\x19\x01R\x18auditNonHmacResponseKeys\x12D\n" +
 	"\x1bpassthrough_request_headers\x18\x10 \x03(\tB\x04\xa8\xb2\x19\x01R\x19passthroughRequestHeaders\x12>\n" +
-	"\x18allowed_response_headers\x18\x11 \x03(\tB\x04\xa8\xb2\x19\x01R\x16allowedResponseHeaders\x12\x1a\n" +
+	"\x18allowed_response_headers\x18\x11 \x03(\tB\x04\xa8\xb2\x19\x01R\x16allowedResponseHeaders\x12<\n" +
+	"\x18system_default_lease_ttl\x18\x14 \x01(\x04H\x00R\x15systemDefaultLeaseTtl\x88\x01\x01\x124\n" +
+	"\x14system_max_lease_ttl\x18\x15 \x01(\x04H\x01R\x11systemMaxLeaseTtl\x88\x01\x01\x12\x1a\n" +
 	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05given:\xb1\x01\x9a\xb2\x19\vplugin_name\x9a\xb2\x19\x0eplugin_version\x9a\xb2\x19\x12identity_token_key\x9a\xb2\x19\x14allowed_managed_keys\x9a\xb2\x19\x18delegated_auth_accessors\x9a\xb2\x19\x1dtrim_request_trailing_slashes\x9a\xb2\x19\n" +
-	"token_type\x9a\xb2\x19\x13user_lockout_config\"\x12\n" +
+	"token_type\x9a\xb2\x19\x13user_lockout_configB\x1b\n" +
+	"\x19_system_default_lease_ttlB\x17\n" +
+	"\x15_system_max_lease_ttl\"\x12\n" +
 	"\x10ReadMountRequest\"^\n" +
 	"\x10TuneMountRequest\x120\n" +
 	"\x06config\x18\x01 \x01(\v2\x18.conclave.v1.MountConfigR\x06config\x12\x18\n" +
@@ -5046,6 +5068,7 @@ func file_conclave_v1_sys_proto_init() {
 	file_conclave_v1_snapshot_proto_init()
 	file_conclave_v1_sys_proto_msgTypes[23].OneofWrappers = []any{}
 	file_conclave_v1_sys_proto_msgTypes[40].OneofWrappers = []any{}
+	file_conclave_v1_sys_proto_msgTypes[44].OneofWrappers = []any{}
 	file_conclave_v1_sys_proto_msgTypes[54].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

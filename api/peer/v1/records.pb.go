@@ -259,7 +259,9 @@ type MountTable struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Entries []*MountTable_Entry    `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
 	// Mounts that were removed, and whose leases have not all ended. Nothing but that reaches them.
-	Removed       []*MountTable_Entry `protobuf:"bytes,2,rep,name=removed,proto3" json:"removed,omitempty"`
+	Removed []*MountTable_Entry `protobuf:"bytes,2,rep,name=removed,proto3" json:"removed,omitempty"`
+	// The TTLs of auth/token, which has no entry. Since format 5.
+	Tokens        *v1.AuthMethodConfig `protobuf:"bytes,3,opt,name=tokens,proto3" json:"tokens,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -304,6 +306,13 @@ func (x *MountTable) GetEntries() []*MountTable_Entry {
 func (x *MountTable) GetRemoved() []*MountTable_Entry {
 	if x != nil {
 		return x.Removed
+	}
+	return nil
+}
+
+func (x *MountTable) GetTokens() *v1.AuthMethodConfig {
+	if x != nil {
+		return x.Tokens
 	}
 	return nil
 }
@@ -388,6 +397,8 @@ type TokenRecord struct {
 	Listed bool `protobuf:"varint,22,opt,name=listed,proto3" json:"listed,omitempty"`
 	// The origin of the token that the binding to a certificate comes from, if that is another one.
 	CertifiedBy string `protobuf:"bytes,23,opt,name=certified_by,json=certifiedBy,proto3" json:"certified_by,omitempty"`
+	// The certificate that only a renewal requires. Since format 5.
+	RenewalCertificateSha256 []byte `protobuf:"bytes,60,opt,name=renewal_certificate_sha256,json=renewalCertificateSha256,proto3" json:"renewal_certificate_sha256,omitempty"`
 	// The address that asked for it, 4 or 16 bytes.
 	Address []byte `protobuf:"bytes,24,opt,name=address,proto3" json:"address,omitempty"`
 	// That of its token role when it was made.
@@ -593,6 +604,13 @@ func (x *TokenRecord) GetCertifiedBy() string {
 		return x.CertifiedBy
 	}
 	return ""
+}
+
+func (x *TokenRecord) GetRenewalCertificateSha256() []byte {
+	if x != nil {
+		return x.RenewalCertificateSha256
+	}
+	return nil
 }
 
 func (x *TokenRecord) GetAddress() []byte {
@@ -2051,18 +2069,19 @@ const file_peer_v1_records_proto_rawDesc = "" +
 	"\vauthorities\x18\x01 \x03(\v2\x1c.conclave.v1.FormerAuthorityR\vauthorities\"E\n" +
 	"\rRemovedRecord\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12\x12\n" +
-	"\x04time\x18\x02 \x01(\x03R\x04time\"\x8d\x02\n" +
+	"\x04time\x18\x02 \x01(\x03R\x04time\"\xc4\x02\n" +
 	"\n" +
 	"MountTable\x123\n" +
 	"\aentries\x18\x01 \x03(\v2\x19.peer.v1.MountTable.EntryR\aentries\x123\n" +
-	"\aremoved\x18\x02 \x03(\v2\x19.peer.v1.MountTable.EntryR\aremoved\x1a\x94\x01\n" +
+	"\aremoved\x18\x02 \x03(\v2\x19.peer.v1.MountTable.EntryR\aremoved\x125\n" +
+	"\x06tokens\x18\x03 \x01(\v2\x1d.conclave.v1.AuthMethodConfigR\x06tokens\x1a\x94\x01\n" +
 	"\x05Entry\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12(\n" +
 	"\x05mount\x18\x02 \x01(\v2\x12.conclave.v1.MountR\x05mount\x125\n" +
 	"\x06config\x18\x03 \x01(\v2\x1d.conclave.v1.AuthMethodConfigR\x06config\x12\x1a\n" +
 	"\brestored\x18\x14 \x01(\x03R\brestored\"*\n" +
 	"\x0fJoinTokenRecord\x12\x17\n" +
-	"\anode_id\x18\x01 \x01(\tR\x06nodeId\"\xc5\a\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\"\x83\b\n" +
 	"\vTokenRecord\x12!\n" +
 	"\fdisplay_name\x18\x01 \x01(\tR\vdisplayName\x12\x1a\n" +
 	"\bpolicies\x18\x02 \x03(\tR\bpolicies\x12\x18\n" +
@@ -2089,7 +2108,8 @@ const file_peer_v1_records_proto_rawDesc = "" +
 	"\x10explicit_max_ttl\x18\x14 \x01(\x04R\x0eexplicitMaxTtl\x12\x18\n" +
 	"\arenewed\x18\x15 \x01(\x03R\arenewed\x12\x16\n" +
 	"\x06listed\x18\x16 \x01(\bR\x06listed\x12!\n" +
-	"\fcertified_by\x18\x17 \x01(\tR\vcertifiedBy\x12\x18\n" +
+	"\fcertified_by\x18\x17 \x01(\tR\vcertifiedBy\x12<\n" +
+	"\x1arenewal_certificate_sha256\x18< \x01(\fR\x18renewalCertificateSha256\x12\x18\n" +
 	"\aaddress\x18\x18 \x01(\fR\aaddress\x12\x1f\n" +
 	"\vpath_suffix\x18\x19 \x01(\tR\n" +
 	"pathSuffix\x12\x16\n" +
@@ -2266,42 +2286,43 @@ var file_peer_v1_records_proto_goTypes = []any{
 	(*NamespaceSealRecord_Restored)(nil), // 25: peer.v1.NamespaceSealRecord.Restored
 	nil,                                  // 26: peer.v1.QuotaTable.WrittenPathsEntry
 	(*v1.FormerAuthority)(nil),           // 27: conclave.v1.FormerAuthority
-	(*LoginRecord)(nil),                  // 28: peer.v1.LoginRecord
-	(*anypb.Any)(nil),                    // 29: google.protobuf.Any
-	(*v1.RateLimitQuota)(nil),            // 30: conclave.v1.RateLimitQuota
-	(*v1.QuotaConfig)(nil),               // 31: conclave.v1.QuotaConfig
-	(*v1.LeaseCountQuota)(nil),           // 32: conclave.v1.LeaseCountQuota
-	(*v1.Mount)(nil),                     // 33: conclave.v1.Mount
-	(*v1.AuthMethodConfig)(nil),          // 34: conclave.v1.AuthMethodConfig
+	(*v1.AuthMethodConfig)(nil),          // 28: conclave.v1.AuthMethodConfig
+	(*LoginRecord)(nil),                  // 29: peer.v1.LoginRecord
+	(*anypb.Any)(nil),                    // 30: google.protobuf.Any
+	(*v1.RateLimitQuota)(nil),            // 31: conclave.v1.RateLimitQuota
+	(*v1.QuotaConfig)(nil),               // 32: conclave.v1.QuotaConfig
+	(*v1.LeaseCountQuota)(nil),           // 33: conclave.v1.LeaseCountQuota
+	(*v1.Mount)(nil),                     // 34: conclave.v1.Mount
 }
 var file_peer_v1_records_proto_depIdxs = []int32{
 	27, // 0: peer.v1.FormerAuthorities.authorities:type_name -> conclave.v1.FormerAuthority
 	20, // 1: peer.v1.MountTable.entries:type_name -> peer.v1.MountTable.Entry
 	20, // 2: peer.v1.MountTable.removed:type_name -> peer.v1.MountTable.Entry
-	21, // 3: peer.v1.TokenRecord.metadata:type_name -> peer.v1.TokenRecord.MetadataEntry
-	28, // 4: peer.v1.TokenRecord.login:type_name -> peer.v1.LoginRecord
-	22, // 5: peer.v1.LockoutRecord.names:type_name -> peer.v1.LockoutRecord.Name
-	23, // 6: peer.v1.ShareChecks.checked:type_name -> peer.v1.ShareChecks.CheckedEntry
-	11, // 7: peer.v1.AnswerRecord.spent_token:type_name -> peer.v1.SpentToken
-	5,  // 8: peer.v1.SpentToken.token:type_name -> peer.v1.TokenRecord
-	12, // 9: peer.v1.IntentRecord.intent:type_name -> peer.v1.Intent
-	12, // 10: peer.v1.LeaseRecord.end:type_name -> peer.v1.Intent
-	24, // 11: peer.v1.NamespaceRecord.custom_metadata:type_name -> peer.v1.NamespaceRecord.CustomMetadataEntry
-	16, // 12: peer.v1.NamespaceSealRecord.unconfirmed:type_name -> peer.v1.NamespaceSealRecord
-	17, // 13: peer.v1.NamespaceSealRecord.rekey:type_name -> peer.v1.UnconfirmedRekey
-	25, // 14: peer.v1.NamespaceSealRecord.restored:type_name -> peer.v1.NamespaceSealRecord.Restored
-	29, // 15: peer.v1.WrappedRecord.answer:type_name -> google.protobuf.Any
-	30, // 16: peer.v1.QuotaTable.rate_limits:type_name -> conclave.v1.RateLimitQuota
-	31, // 17: peer.v1.QuotaTable.config:type_name -> conclave.v1.QuotaConfig
-	32, // 18: peer.v1.QuotaTable.lease_counts:type_name -> conclave.v1.LeaseCountQuota
-	26, // 19: peer.v1.QuotaTable.written_paths:type_name -> peer.v1.QuotaTable.WrittenPathsEntry
-	33, // 20: peer.v1.MountTable.Entry.mount:type_name -> conclave.v1.Mount
-	34, // 21: peer.v1.MountTable.Entry.config:type_name -> conclave.v1.AuthMethodConfig
-	22, // [22:22] is the sub-list for method output_type
-	22, // [22:22] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	28, // 3: peer.v1.MountTable.tokens:type_name -> conclave.v1.AuthMethodConfig
+	21, // 4: peer.v1.TokenRecord.metadata:type_name -> peer.v1.TokenRecord.MetadataEntry
+	29, // 5: peer.v1.TokenRecord.login:type_name -> peer.v1.LoginRecord
+	22, // 6: peer.v1.LockoutRecord.names:type_name -> peer.v1.LockoutRecord.Name
+	23, // 7: peer.v1.ShareChecks.checked:type_name -> peer.v1.ShareChecks.CheckedEntry
+	11, // 8: peer.v1.AnswerRecord.spent_token:type_name -> peer.v1.SpentToken
+	5,  // 9: peer.v1.SpentToken.token:type_name -> peer.v1.TokenRecord
+	12, // 10: peer.v1.IntentRecord.intent:type_name -> peer.v1.Intent
+	12, // 11: peer.v1.LeaseRecord.end:type_name -> peer.v1.Intent
+	24, // 12: peer.v1.NamespaceRecord.custom_metadata:type_name -> peer.v1.NamespaceRecord.CustomMetadataEntry
+	16, // 13: peer.v1.NamespaceSealRecord.unconfirmed:type_name -> peer.v1.NamespaceSealRecord
+	17, // 14: peer.v1.NamespaceSealRecord.rekey:type_name -> peer.v1.UnconfirmedRekey
+	25, // 15: peer.v1.NamespaceSealRecord.restored:type_name -> peer.v1.NamespaceSealRecord.Restored
+	30, // 16: peer.v1.WrappedRecord.answer:type_name -> google.protobuf.Any
+	31, // 17: peer.v1.QuotaTable.rate_limits:type_name -> conclave.v1.RateLimitQuota
+	32, // 18: peer.v1.QuotaTable.config:type_name -> conclave.v1.QuotaConfig
+	33, // 19: peer.v1.QuotaTable.lease_counts:type_name -> conclave.v1.LeaseCountQuota
+	26, // 20: peer.v1.QuotaTable.written_paths:type_name -> peer.v1.QuotaTable.WrittenPathsEntry
+	34, // 21: peer.v1.MountTable.Entry.mount:type_name -> conclave.v1.Mount
+	28, // 22: peer.v1.MountTable.Entry.config:type_name -> conclave.v1.AuthMethodConfig
+	23, // [23:23] is the sub-list for method output_type
+	23, // [23:23] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_peer_v1_records_proto_init() }

@@ -2,10 +2,14 @@ package token
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/mount"
+	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 )
 
@@ -15,7 +19,7 @@ import (
 // permitted is how old tokens of a login may become. Periodic ones may become older, but have to be
 // renewed as often.
 func permitted(l *engine.Login, c *conclavev1.AuthMethodConfig) time.Duration {
-	if c.GetMaxLeaseTtl() > 0 { // which may be more than the cluster's
+	if mount.EffectiveMax(c) > 0 { // which may be more than the cluster's
 		return l.MaxTTL
 	}
 	return lowest(l.MaxTTL, MaxTTL)
@@ -65,8 +69,22 @@ func Typed(l *engine.Login, c *conclavev1.AuthMethodConfig) {
 // tuned fills in what the role has left to its method, whose own longest time holds for every role.
 func tuned(l *engine.Login, c *conclavev1.AuthMethodConfig) *engine.Login {
 	if l.TTL == 0 {
-		l.TTL = time.Duration(c.GetDefaultLeaseTtl()) * time.Second
+		l.TTL = time.Duration(mount.EffectiveDefault(c)) * time.Second
 	}
-	l.MaxTTL = lowest(l.MaxTTL, time.Duration(c.GetMaxLeaseTtl())*time.Second)
+	l.MaxTTL = lowest(l.MaxTTL, time.Duration(mount.EffectiveMax(c))*time.Second)
 	return l
+}
+
+// createdTTLs returns the settings of auth/token: its default TTL in seconds or 0, and its maximum.
+func (s *Store) createdTTLs(v *state.View) (usual uint64, most time.Duration, err error) {
+	table, err := s.mounts.Table(v)
+	if err != nil {
+		return 0, 0, err
+	}
+	c := table.Record.GetTokens()
+	return mount.EffectiveDefault(c), cmp.Or(duration(mount.EffectiveMax(c)), MaxTTL), nil
+}
+
+func neverExpires(r *peerv1.TokenRecord) bool {
+	return slices.Contains(r.Policies, access.Root) && max(r.TtlSeconds, r.PeriodSeconds, r.ExplicitMaxTtl) == 0
 }

@@ -99,12 +99,16 @@ var errChanged = fault.New(fault.Precondition, "policies have changed, not renew
 // fails if they have other policies or networks than this one.
 func (s *Store) termsNow(tx *state.Tx, origin string, r *peerv1.TokenRecord) (*engine.Login, time.Duration, error) {
 	l := &engine.Login{TTL: duration(r.TtlSeconds), Period: duration(r.PeriodSeconds)}
+	_, most, err := s.createdTTLs(tx.View)
+	if err != nil {
+		return nil, 0, err
+	}
 	if name, ok := strings.CutPrefix(origin, rolesPrefix); ok {
-		return l, MaxTTL, applyRoleNow(tx, name, r, l)
+		return l, most, applyRoleNow(tx, name, r, l)
 	}
 	m, role, err := s.methodOf(tx.View, origin)
 	if err != nil || m == nil {
-		return l, MaxTTL, err
+		return l, most, err
 	}
 	if m.Engine.Auth.Terms != nil {
 		if l, err = m.Engine.Auth.Terms(tx.Below(m.Prefix), role); err != nil {
@@ -159,7 +163,11 @@ func (s *Store) methodOf(v *state.View, origin string) (*mount.Mount, string, er
 // recheckCertificate lets an auth method look anew at the certificate that it has bound a token to,
 // as at a login: by now it may be revoked. So nobody renews the token without the certificate.
 func (s *Store) recheckCertificate(ctx context.Context, call *engine.Call, tx *state.Tx, id *access.Caller) error {
-	if len(id.Certificate) == 0 || strings.HasPrefix(id.Certifier, created) { // chosen by the maker of a token
+	bound := id.Certificate
+	if len(bound) == 0 {
+		bound = id.Token.GetRenewalCertificateSha256()
+	}
+	if len(bound) == 0 || strings.HasPrefix(id.Certifier, created) { // chosen by the maker of a token
 		return nil
 	}
 	m, record, err := s.methodOf(tx.View, id.Certifier)
@@ -169,7 +177,7 @@ func (s *Store) recheckCertificate(ctx context.Context, call *engine.Call, tx *s
 	if m == nil || m.Engine.Auth.Authenticate == nil {
 		return fault.New(fault.Precondition, "cannot renew the token: the auth method that bound it to a certificate was disabled; log in again")
 	}
-	if len(call.Certificates) == 0 || !bytes.Equal(id.Certificate, sha256Of(call.Certificates[0])) {
+	if len(call.Certificates) == 0 || !bytes.Equal(bound, sha256Of(call.Certificates[0])) {
 		return fault.New(fault.Denied, "renewing the token requires a connection with its client certificate, so that revocation can be checked")
 	}
 	_, role, _ := strings.Cut(record, "/")

@@ -223,7 +223,14 @@ func (s *Store) makeToken(ctx context.Context, call *engine.Call, in *conclavev1
 	if batch {
 		issue = s.issueBatch
 	}
-	out, err := issue(tx, call.Now, record, MaxTTL)
+	usual, most, err := s.createdTTLs(tx.View)
+	if err != nil {
+		return nil, err
+	}
+	if !neverExpires(record) {
+		record.TtlSeconds = cmp.Or(record.TtlSeconds, usual)
+	}
+	out, err := issue(tx, call.Now, record, most)
 	if err == nil && in.Id != "" {
 		out.Token, err = in.Id, s.choose(tx, call.Now, in.Id, out.Accessor)
 		call.Warn("A custom token ID may be easier to guess, and secret scanners do not recognize it")
@@ -304,7 +311,7 @@ func (s *Store) Issue(tx *state.Tx, now time.Time, record *peerv1.TokenRecord, m
 		return nil, err
 	}
 	var expires int64 // never
-	if !slices.Contains(record.Policies, access.Root) || max(record.TtlSeconds, record.PeriodSeconds, record.ExplicitMaxTtl) > 0 {
+	if !neverExpires(record) {
 		expires = lifetime(record, record.TtlSeconds, most, now)
 		record.TtlSeconds = uint64(expires - now.Unix())
 	}
@@ -436,7 +443,7 @@ func (s *Store) Recognised(tx *state.Tx, now time.Time, m *mount.Mount, path str
 	record := &peerv1.TokenRecord{
 		DisplayName: l.Name, Policies: access.Lower(l.Policies), TtlSeconds: uint64(l.TTL / time.Second), PeriodSeconds: uint64(l.Period / time.Second),
 		Uses: uint32(l.Uses), Renewable: true, Metadata: l.Metadata, BoundCidrs: l.CIDRs, Path: path, Origin: m.Prefix + l.Role,
-		CertificateSha256: l.Certificate, ExplicitMaxTtl: uint64(l.ExplicitMaxTTL / time.Second),
+		CertificateSha256: l.Certificate, RenewalCertificateSha256: l.RenewalCertificate, ExplicitMaxTtl: uint64(l.ExplicitMaxTTL / time.Second),
 	}
 	if !l.NoDefaultPolicy {
 		record.Policies = append(record.Policies, access.Default)

@@ -73,6 +73,8 @@ type Settings struct {
 	// TLS holds the authorities, the name of the server and the client's certificate. Nil leaves
 	// all that to the URL.
 	TLS *tls.Config
+	// AllowInsecure gives a URL without a TLS mode the default of Vault instead of verified TLS.
+	AllowInsecure bool
 	// Dial reaches the server by the rules for addresses in settings. Drivers use nothing else.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// MaxOpen and MaxIdle limit the connections, and MaxLifetime how long one lives; 0 is the

@@ -62,7 +62,7 @@ func configure(s *driver.Settings) (*mysql.Config, error) {
 		return nil, errPlain
 	case s.TLS != nil:
 		c.TLS, c.AllowFallbackToPlaintext = s.TLS.Clone(), false
-	case mode == "" && !driver.Loopback(host):
+	case mode == "" && !s.AllowInsecure && !driver.Loopback(host):
 		c.TLS = &tls.Config{MinVersion: tls.VersionTLS12}
 	}
 	if c.TLS != nil && c.TLS.ServerName == "" {

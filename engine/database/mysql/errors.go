@@ -128,7 +128,8 @@ func unreachable(err error) error {
 		return fault.New(fault.Precondition, "MySQL: the server's certificate is not trusted; set tls_ca to the CA that issued it")
 	}
 	if errors.Is(err, mysql.ErrNoTLS) {
-		return fault.New(fault.Precondition, "MySQL: the server does not support TLS; add ?tls=false to connection_url if the network is trusted")
+		return fault.New(fault.Precondition, "MySQL: the server does not support TLS; add ?tls=false to connection_url if the network is trusted. "+
+			"That change must include the password; if it is unknown, set a new one in the database first")
 	}
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
 		return fault.From(err)

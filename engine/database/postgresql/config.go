@@ -67,9 +67,14 @@ func configure(s *driver.Settings) (*pgx.ConnConfig, error) {
 	}
 	c, err := pgx.ParseConfig(with(text, more))
 	if err == nil && !given(text, "sslmode") {
-		more["sslmode"] = "verify-full"
-		if s.TLS == nil && !slices.ContainsFunc(hosts(c), func(host string) bool { return !driver.Loopback(host) }) {
+		remote := slices.ContainsFunc(hosts(c), func(host string) bool { return !driver.Loopback(host) })
+		switch {
+		case s.TLS == nil && (s.AllowInsecure || !remote):
 			more["sslmode"] = "prefer"
+		case s.AllowInsecure: // a given CA is still verified
+			more["sslmode"] = "require"
+		default:
+			more["sslmode"] = "verify-full"
 		}
 		c, err = pgx.ParseConfig(with(text, more))
 	}

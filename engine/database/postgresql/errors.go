@@ -141,7 +141,8 @@ func unreachable(err error) error {
 		return fault.New(fault.Precondition, "PostgreSQL: the server's certificate is not trusted; set tls_ca to the CA that issued it")
 	}
 	if strings.Contains(err.Error(), "refused TLS") { // pgx has no name for it
-		return fault.New(fault.Precondition, "PostgreSQL: the server does not support TLS; add sslmode=disable to connection_url if the network is trusted")
+		return fault.New(fault.Precondition, "PostgreSQL: the server does not support TLS; add sslmode=disable to connection_url if the network is trusted. "+
+			"That change must include the password; if it is unknown, set a new one in the database first")
 	}
 	if e, ok := errors.AsType[*net.OpError](err); ok {
 		return fault.Wrap(e, fault.Unavailable, "PostgreSQL: cannot connect to the server")

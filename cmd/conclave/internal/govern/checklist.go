@@ -47,5 +47,12 @@ func checklistText(r *conclavev1.Checklist) fmt.Stringer {
 			notes.lines = append(notes.lines, fmt.Sprint(i+1, ": ", note))
 		}
 	}
-	return cli.Sections{t, details, notes, cli.Linef("%d of %d steps are done.", r.Done, len(r.Steps))}
+	stricter := list{heading: "Settings that could be stricter"}
+	for _, s := range r.Suggestions {
+		stricter.lines = append(stricter.lines, s.Detail, "  "+s.Next)
+	}
+	if more := int(r.SuggestionCount) - len(r.Suggestions); more > 0 {
+		stricter.lines = append(stricter.lines, fmt.Sprintf("and %d more", more))
+	}
+	return cli.Sections{t, details, stricter, notes, cli.Linef("%d of %d steps are done.", r.Done, len(r.Steps))}
 }
