@@ -146,6 +146,9 @@ func (n *node) leaveForProvider(r *request, a attempt) error {
 	if err != nil {
 		return err
 	}
+	if out.State != nil {
+		return fault.New(fault.Precondition, "this role is for device logins with the CLI; sign in with a role that has callback_mode=client")
+	}
 	if !strings.HasPrefix(out.AuthUrl, "https://") && !strings.HasPrefix(out.AuthUrl, "http://") {
 		return fault.New(fault.Precondition, "the auth method returned no web address; check its oidc_discovery_url")
 	}

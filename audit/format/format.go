@@ -95,7 +95,8 @@ func action(r *audit.Record) string {
 
 func isLogin(r *audit.Record) bool {
 	rest, ok := strings.CutPrefix(r.Path, r.Mount)
-	return ok && strings.HasPrefix(r.Mount, "auth/") && (rest == "login" || strings.HasPrefix(rest, "login/") || rest == "oidc/callback")
+	device := rest == "oidc/poll" && r.Error != "invalid" // a pending poll is not a failed login
+	return ok && strings.HasPrefix(r.Mount, "auth/") && (rest == "login" || strings.HasPrefix(rest, "login/") || rest == "oidc/callback" || device)
 }
 
 // user is the name of the caller, or the name with which a login was tried.

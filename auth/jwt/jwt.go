@@ -40,7 +40,8 @@ func named(kind string) engine.Engine {
 		return r
 	}
 	callback := anonymous(engine.Handle(engine.Write, "oidc/callback", "complete an OIDC login", m.callback).LoggingIn())
-	callback.People = true
+	poll := anonymous(engine.Handle(engine.Write, "oidc/poll", "complete an OIDC device login", m.poll).LoggingIn())
+	callback.People, poll.People = true, true
 	role := engine.RoutesWith[*conclavev1.JWTRequest, *conclavev1.JWTEmpty](&roles)
 	role.Write = engine.Handle(engine.Write, "role/*", "create or update a role", m.writeRole)
 	role.Write.Exists = roles.Exists
@@ -53,6 +54,7 @@ func named(kind string) engine.Engine {
 			anonymous(engine.Handle(engine.Write, "oidc/auth_url", "start an OIDC login", m.authURL)),
 			// It makes a token, although browsers and clients ask for it by GET.
 			callback.InVault(engine.Vault{Also: []engine.Spelling{{Verb: engine.Read, Pattern: "oidc/callback"}}}),
+			poll,
 			engine.Handle(engine.Read, "config", "read the identity provider configuration", m.readConfig).Shaped(engine.Changed(configForm, configSchema)),
 			engine.Handle(engine.Write, "config", "configure the identity provider", m.writeConfig).Accepts(schema.OneOf("jwks_url", "oidc_discovery_url", "jwt_validation_pubkeys")).
 				Affecting(impact.Send).WithAccess(impact.Either).
@@ -210,6 +212,9 @@ func (m *method) writeRole(_ context.Context, call *engine.Call, in *conclavev1.
 	engine.Update(role, in)
 	if role, err = checkRole(role); err != nil {
 		return nil, err
+	}
+	if usesDevice(role) && !call.Tx.Supports(engine.FeatureDeviceLogin) {
+		return nil, fault.New(fault.Precondition, "callback_mode=device requires that all nodes are upgraded; run 'conclave operator members' to list their versions")
 	}
 	return new(conclavev1.JWTEmpty), engine.Store(call.Tx, rolePrefix+call.Path, role)
 }

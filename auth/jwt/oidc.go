@@ -10,6 +10,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -40,6 +41,8 @@ type visit struct {
 	// Client is the hash of the nonce by which the command line proves that it began the login.
 	Client  []byte `json:"c,omitempty"`
 	Expires int64  `json:"e"`
+	// DeviceCode replaces Redirect in a device login.
+	DeviceCode string `json:"d,omitempty"`
 	// random makes the secrets of this login, see secret.
 	random []byte
 }
@@ -136,7 +139,8 @@ func (m *method) authURL(ctx context.Context, call *engine.Call, in *conclavev1.
 	if err != nil {
 		return nil, err
 	}
-	if len(in.RedirectUri) > 1024 || !slices.ContainsFunc(role.AllowedRedirectUris, func(a string) bool { return redirects(a, in.RedirectUri) }) {
+	allowed := len(in.RedirectUri) <= 1024 && slices.ContainsFunc(role.AllowedRedirectUris, func(a string) bool { return redirects(a, in.RedirectUri) })
+	if !allowed && !usesDevice(role) {
 		return nil, fault.New(fault.Denied, "redirect_uri is not in the role's allowed_redirect_uris")
 	}
 	key, err := stateKey(call)
@@ -147,7 +151,7 @@ func (m *method) authURL(ctx context.Context, call *engine.Call, in *conclavev1.
 	if err != nil {
 		return nil, err
 	}
-	v := &visit{Role: name, Redirect: in.RedirectUri, Expires: call.Now.Add(loginTime).Unix()}
+	v := &visit{Role: name, Expires: call.Now.Add(loginTime).Unix()}
 	if v.random, err = engine.Ask(ctx, call, "random", random(xaes.NonceSize)); err != nil {
 		return nil, err
 	}
@@ -155,6 +159,10 @@ func (m *method) authURL(ctx context.Context, call *engine.Call, in *conclavev1.
 		sum := sha256.Sum256([]byte(in.ClientNonce))
 		v.Client = sum[:]
 	}
+	if usesDevice(role) {
+		return v.startDevice(ctx, call, p, config, role, key)
+	}
+	v.Redirect = in.RedirectUri
 	address, err := v.address(p, config, role, key)
 	return &conclavev1.OIDCAuthURLResponse{AuthUrl: address}, err
 }
@@ -172,16 +180,22 @@ func (v *visit) address(p *provider, config *conclavev1.JWTConfig, role *conclav
 	q := u.Query()
 	for name, value := range map[string]string{
 		"response_type": "code", "client_id": config.OidcClientId, "redirect_uri": v.Redirect, "state": state,
-		"scope": strings.Join(append([]string{"openid"}, role.OidcScopes...), " "), "nonce": v.secret(key, "nonce"),
-		"code_challenge_method": "S256", "code_challenge": base64.RawURLEncoding.EncodeToString(challenge[:]),
+		"nonce": v.secret(key, "nonce"), "code_challenge_method": "S256", "code_challenge": base64.RawURLEncoding.EncodeToString(challenge[:]),
 	} {
 		q.Set(name, value)
 	}
+	maps.Copy(q, roleParameters(role))
+	u.RawQuery = q.Encode()
+	return u.String(), nil
+}
+
+// roleParameters returns what a role adds to an authorization request.
+func roleParameters(role *conclavev1.JWTRole) url.Values {
+	q := url.Values{"scope": {strings.Join(append([]string{"openid"}, role.OidcScopes...), " ")}}
 	if role.MaxAge > 0 {
 		q.Set("max_age", fmt.Sprint(role.MaxAge))
 	}
-	u.RawQuery = q.Encode()
-	return u.String(), nil
+	return q
 }
 
 // redirects reports whether an address is the allowed one. The port of a listener on the person's
@@ -198,24 +212,53 @@ func redirects(allowed, given string) bool {
 	return a.Hostname() == g.Hostname() && a.EscapedPath() == g.EscapedPath() && a.RawQuery == g.RawQuery && a.Fragment == g.Fragment
 }
 
-func (m *method) callback(ctx context.Context, call *engine.Call, in *conclavev1.OIDCCallbackRequest) (*conclavev1.JWTEmpty, error) {
-	key, err := stateKey(call)
-	if err != nil {
-		return nil, err
+// resume decrypts the state of a login, and verifies that this client started it recently.
+func resume(call *engine.Call, state, clientNonce string) (v *visit, key []byte, err error) {
+	if key, err = stateKey(call); err != nil {
+		return nil, nil, err
 	}
-	v, err := openVisit(key, in.State)
-	if err != nil {
-		return nil, err
+	if v, err = openVisit(key, state); err != nil {
+		return nil, nil, err
 	}
-	client := sha256.Sum256([]byte(in.ClientNonce))
+	client := sha256.Sum256([]byte(clientNonce))
 	if call.Now.Unix() >= v.Expires || len(v.Client) > 0 && subtle.ConstantTimeCompare(client[:], v.Client) != 1 {
+		return nil, nil, errVisit
+	}
+	return v, key, nil
+}
+
+func (m *method) callback(ctx context.Context, call *engine.Call, in *conclavev1.OIDCCallbackRequest) (*conclavev1.JWTEmpty, error) {
+	v, key, err := resume(call, in.State, in.ClientNonce)
+	if err != nil {
+		return nil, err
+	}
+	if v.DeviceCode != "" {
 		return nil, errVisit
 	}
+	return m.complete(ctx, call, v, v.secret(key, "nonce"), func(ctx context.Context, p *provider, config *conclavev1.JWTConfig) (*tokens, error) {
+		t, err := p.exchange(ctx, config, url.Values{
+			"grant_type": {"authorization_code"}, "code": {in.Code}, "redirect_uri": {v.Redirect}, "code_verifier": {v.secret(key, "verifier")},
+		})
+		if err != nil {
+			return nil, fault.Wrap(err, fault.Unauthenticated, "the identity provider did not confirm the login; log in again")
+		}
+		return t, nil
+	})
+}
+
+// redeemer exchanges an authorization code or a device code.
+type redeemer func(context.Context, *provider, *conclavev1.JWTConfig) (*tokens, error)
+
+// complete logs the user in. The ID token must have the nonce, which is empty in a device login.
+func (m *method) complete(ctx context.Context, call *engine.Call, v *visit, nonce string, redeem redeemer) (*conclavev1.JWTEmpty, error) {
 	config, role, name, err := person(call, v.Role)
 	if err != nil {
 		return nil, err
 	}
-	c, err := m.exchange(ctx, call, config, v, key, in.Code)
+	if usesDevice(role) != (v.DeviceCode != "") {
+		return nil, fault.New(fault.Unauthenticated, "the role's callback_mode changed during the login; log in again")
+	}
+	c, err := m.exchange(ctx, call, config, nonce, redeem)
 	if err != nil {
 		return nil, err
 	}
@@ -236,20 +279,12 @@ type tokens struct {
 }
 
 // exchange gets the provider's token for a code and checks that it was made for this login.
-func (m *method) exchange(ctx context.Context, call *engine.Call, config *conclavev1.JWTConfig, v *visit, key []byte, code string) (claims, error) {
+func (m *method) exchange(ctx context.Context, call *engine.Call, config *conclavev1.JWTConfig, nonce string, redeem redeemer) (claims, error) {
 	p, err := m.provider(ctx, call, config, "")
 	if err != nil {
 		return nil, err
 	}
-	t, err := engine.Ask(ctx, call, "tokens", func(ctx context.Context) (*tokens, error) {
-		t, err := p.exchange(ctx, sourceOf(config).terms, config, url.Values{
-			"grant_type": {"authorization_code"}, "code": {code}, "redirect_uri": {v.Redirect}, "code_verifier": {v.secret(key, "verifier")},
-		})
-		if err != nil {
-			return nil, fault.Wrap(err, fault.Unauthenticated, "the identity provider did not confirm the login; log in again")
-		}
-		return t, nil
-	})
+	t, err := engine.Ask(ctx, call, "tokens", func(ctx context.Context) (*tokens, error) { return redeem(ctx, p, config) })
 	if err != nil {
 		return nil, err
 	}
@@ -259,9 +294,9 @@ func (m *method) exchange(ctx context.Context, call *engine.Call, config *concla
 	}
 	audiences, _ := texts(c["aud"])
 	party, given := c["azp"].(string)
-	nonce, _ := c["nonce"].(string)
+	signedNonce, _ := c["nonce"].(string)
 	if !slices.Contains(audiences, config.OidcClientId) || given && party != config.OidcClientId ||
-		subtle.ConstantTimeCompare([]byte(nonce), []byte(v.secret(key, "nonce"))) != 1 {
+		nonce != "" && subtle.ConstantTimeCompare([]byte(signedNonce), []byte(nonce)) != 1 {
 		return nil, fault.New(fault.Unauthenticated, "the identity provider's token was issued for another login")
 	}
 	if t.partial {
@@ -277,7 +312,29 @@ func (m *method) exchange(ctx context.Context, call *engine.Call, config *concla
 	return c, nil
 }
 
-func (p *provider) exchange(ctx context.Context, terms outbound.Terms, config *conclavev1.JWTConfig, form url.Values) (*tokens, error) {
+var errNoIDToken = errors.New("the identity provider returned no id_token")
+
+func (p *provider) exchange(ctx context.Context, config *conclavev1.JWTConfig, form url.Values) (*tokens, error) {
+	t := new(tokens)
+	err := p.post(ctx, config, p.Token, form, t)
+	if err != nil {
+		return nil, err
+	}
+	if t.ID == "" {
+		return nil, errNoIDToken
+	}
+	t.person, err = p.about(ctx, sourceOf(config).terms, t.Access)
+	t.partial = err != nil
+	return t, nil
+}
+
+// oauthError is the error code in a provider's response.
+type oauthError string
+
+func (e oauthError) Error() string { return fmt.Sprintf("%.64s", string(e)) }
+
+// post sends a form with the client's credentials, and decodes the response into out.
+func (p *provider) post(ctx context.Context, config *conclavev1.JWTConfig, endpoint string, form url.Values, out any) error {
 	inBody := len(p.AuthMethods) > 0 && !slices.Contains(p.AuthMethods, "client_secret_basic")
 	if inBody || config.OidcClientSecret == "" {
 		form.Set("client_id", config.OidcClientId)
@@ -285,26 +342,27 @@ func (p *provider) exchange(ctx context.Context, terms outbound.Terms, config *c
 	if inBody && config.OidcClientSecret != "" {
 		form.Set("client_secret", config.OidcClientSecret)
 	}
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, p.Token, strings.NewReader(form.Encode()))
+	r, err := http.NewRequestWithContext(ctx, http.MethodPost, endpoint, strings.NewReader(form.Encode()))
 	if err != nil {
-		return nil, err
+		return err
 	}
 	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	r.Header.Set("Accept", "application/json")
 	if !inBody && config.OidcClientSecret != "" {
 		r.SetBasicAuth(url.QueryEscape(config.OidcClientId), url.QueryEscape(config.OidcClientSecret))
 	}
-	answer, err := terms.Do(r)
+	response, err := sourceOf(config).terms.Do(r)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	t := new(tokens)
-	if answer.Status != http.StatusOK || json.Unmarshal(answer.Body, t) != nil || t.ID == "" {
-		return nil, fmt.Errorf("the code exchange returned status %d and no id_token", answer.Status)
+	var failure struct{ Error oauthError }
+	if json.Unmarshal(response.Body, &failure) == nil && failure.Error != "" {
+		return failure.Error
 	}
-	t.person, err = p.about(ctx, terms, t.Access)
-	t.partial = err != nil
-	return t, nil
+	if response.Status != http.StatusOK || json.Unmarshal(response.Body, out) != nil {
+		return fmt.Errorf("the identity provider returned status %d and no valid response", response.Status)
+	}
+	return nil
 }
 
 // about asks who the person is, because many providers tell groups only here.

@@ -40,6 +40,7 @@ type document struct {
 	Issuer      string   `json:"issuer"`
 	Keys        string   `json:"jwks_uri"`
 	Login       string   `json:"authorization_endpoint"`
+	Device      string   `json:"device_authorization_endpoint"`
 	Token       string   `json:"token_endpoint"`
 	Person      string   `json:"userinfo_endpoint"`
 	AuthMethods []string `json:"token_endpoint_auth_methods_supported"`

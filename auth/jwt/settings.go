@@ -119,7 +119,11 @@ func checkRole(in *conclavev1.JWTRole) (*conclavev1.JWTRole, error) {
 		return nil, fault.New(fault.Invalid, "user_claim must name the claim that uniquely identifies the user, such as sub")
 	case r.RoleType == "jwt" && len(r.BoundAudiences) == 0 && r.BoundSubject == "" && len(r.BoundClaims.GetFields()) == 0:
 		return nil, fault.New(fault.Invalid, "a role must set at least one of bound_audiences, bound_subject and bound_claims; otherwise it would accept every token from the provider")
-	case r.RoleType == "oidc" && len(r.AllowedRedirectUris) == 0:
+	case !slices.Contains([]string{"", "client", "device"}, r.GetCallbackMode()):
+		return nil, fault.New(fault.Invalid, `callback_mode must be "client" or "device"`)
+	case r.RoleType != "oidc" && usesDevice(r):
+		return nil, fault.New(fault.Invalid, "callback_mode=device requires role_type=oidc")
+	case r.RoleType == "oidc" && !usesDevice(r) && len(r.AllowedRedirectUris) == 0:
 		return nil, fault.New(fault.Invalid, "an OIDC role requires allowed_redirect_uris; the CLI uses http://localhost:8250/oidc/callback")
 	case min(r.ClockSkewLeeway, r.ExpirationLeeway, r.NotBeforeLeeway) < -1 || max(r.ClockSkewLeeway, r.ExpirationLeeway, r.NotBeforeLeeway) > 24*3600:
 		return nil, fault.New(fault.Invalid, "a leeway must be at most one day; -1 disables it")

@@ -34,6 +34,7 @@ type Provider struct {
 	mu       sync.Mutex
 	keys     []jose.JSONWebKey
 	logins   map[string]url.Values // by code
+	devices  map[string]string     // the token endpoint's error by device code, or "" once confirmed
 	down     bool
 	asked    int
 }
@@ -41,13 +42,15 @@ type Provider struct {
 // New starts a provider that ends with the test.
 func New(t testing.TB) *Provider {
 	p := &Provider{t: t, Client: "conclave", Secret: "client-secret", Person: map[string]any{"sub": "alice"}, logins: map[string]url.Values{}}
-	p.UserInfo = map[string]any{}
+	p.UserInfo, p.devices = map[string]any{}, map[string]string{}
 	p.Rotate()
 	mux := http.NewServeMux()
 	mux.HandleFunc("/.well-known/openid-configuration", p.discovery)
 	mux.HandleFunc("/keys", p.published)
 	mux.HandleFunc("/authorize", p.authorize)
 	mux.HandleFunc("/token", p.token)
+	mux.HandleFunc("/device", p.authorizeDevice)
+	mux.HandleFunc("/confirm", p.confirmDevice)
 	mux.HandleFunc("/userinfo", p.userInfo)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		p.mu.Lock()
@@ -133,7 +136,7 @@ func answer(w http.ResponseWriter, v any) {
 func (p *Provider) discovery(w http.ResponseWriter, _ *http.Request) {
 	answer(w, map[string]any{
 		"issuer": p.URL, "jwks_uri": p.URL + "/keys", "authorization_endpoint": p.URL + "/authorize", "token_endpoint": p.URL + "/token",
-		"userinfo_endpoint": p.URL + "/userinfo",
+		"userinfo_endpoint": p.URL + "/userinfo", "device_authorization_endpoint": p.URL + "/device",
 	})
 }
 
@@ -166,6 +169,10 @@ func (p *Provider) authorize(w http.ResponseWriter, r *http.Request) {
 
 // token gives a token for a code, once.
 func (p *Provider) token(w http.ResponseWriter, r *http.Request) {
+	if r.FormValue("grant_type") == "urn:ietf:params:oauth:grant-type:device_code" {
+		p.deviceToken(w, r)
+		return
+	}
 	client, secret, _ := r.BasicAuth()
 	p.mu.Lock()
 	q := p.logins[r.FormValue("code")]
@@ -177,7 +184,11 @@ func (p *Provider) token(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, `{"error":"invalid_grant"}`, http.StatusBadRequest)
 		return
 	}
-	claims := map[string]any{"aud": p.Client, "nonce": q.Get("nonce"), "auth_time": time.Now().Unix()}
+	p.issue(w, q.Get("nonce"))
+}
+
+func (p *Provider) issue(w http.ResponseWriter, nonce any) {
+	claims := map[string]any{"aud": p.Client, "nonce": nonce, "auth_time": time.Now().Unix()}
 	maps.Copy(claims, p.Person)
 	answer(w, map[string]any{"id_token": p.Sign(claims), "access_token": "access", "token_type": "Bearer"})
 }

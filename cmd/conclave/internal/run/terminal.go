@@ -48,5 +48,5 @@ func isPerson(c *cobra.Command, cluster *client.Client, cached bool) bool {
 	if err != nil && cached { // a missed restart prints a notice, but a repeated migration does damage
 		return true
 	}
-	return strings.Contains(token.GetPath(), "/login/") || strings.HasSuffix(token.GetPath(), "/oidc/callback")
+	return strings.Contains(token.GetPath(), "/login/") || strings.HasSuffix(token.GetPath(), "/oidc/callback") || strings.HasSuffix(token.GetPath(), "/oidc/poll")
 }
