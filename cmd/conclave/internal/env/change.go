@@ -129,6 +129,9 @@ func (t *target) write(in *conclavev1.ChangeVariablesRequest) error {
 			cli.Warn(t.c, "`conclave run` exports "+name+" in uppercase unless you pass --keep-case")
 		}
 	}
+	if t.summary != nil {
+		return cli.ShowMessage(t.c, out, cli.Line(t.summary(out)))
+	}
 	text := changeview.Summary(out)
 	if in.Rollback != 0 {
 		text = fmt.Sprintf("restored version %d; %s", in.Rollback, text)

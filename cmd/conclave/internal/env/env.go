@@ -41,6 +41,8 @@ type target struct {
 	c       *cobra.Command
 	cluster *client.Client
 	stored  *conclavev1.ServiceEnvironment
+	// summary, if set, replaces the usual result of a change.
+	summary func(*conclavev1.VariableChanges) string
 }
 
 func connect(c *cobra.Command) (t *target, err error) {

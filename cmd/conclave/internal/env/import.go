@@ -1,11 +1,14 @@
 package env
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
 
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/project"
 	"github.com/conclave-secrets/conclave/internal/dotenv"
 )
 
@@ -16,35 +19,55 @@ func importCommand() *cobra.Command {
 standard input. Variables that are not in the file are kept. The .env and JSON
 exports of Doppler and Infisical are accepted. Decrypt an encrypted file first.
 
+At a terminal, the first import in a checkout asks for a service and creates it.
+
 An import creates and replaces no references. It skips names that change how
 programs run, such as NODE_OPTIONS, with a warning. A value with $ or # that
 programs interpret differently is rejected: put it in single quotes.`,
 		Example: "  conclave env import .env\n  conclave env import secrets.json --env prod --dry-run",
 	}
-	expand := c.Flags().Bool("expand", false, "replace $NAME and ${NAME} with the value from an earlier line")
+	c.Flags().Bool("expand", false, "replace $NAME and ${NAME} with the value from an earlier line")
 	changeFlags(c)
-	return onTarget(cli.WithYes(c), func(t *target, args []string) error {
-		text, err := cli.ReadAll(cli.WithSmallInput(c), args[0])
+	onService := onTarget(cli.WithYes(c), func(t *target, args []string) error {
+		in, err := readImport(c, args[0])
 		if err != nil {
 			return err
 		}
-		values, warnings, err := dotenv.Import(text, *expand)
-		for _, warning := range warnings {
-			cli.Warn(c, warning)
+		return t.change(in)
+	}).RunE
+	c.RunE = func(c *cobra.Command, args []string) error {
+		err := onService(c, args)
+		if errors.Is(err, project.ErrNoFile) && offersInit(c) {
+			return initAndImport(c, args[0])
 		}
-		if err != nil {
-			return fmt.Errorf("%s was not imported: %w", cli.Printable(args[0]), err)
-		}
-		if advice := dotenv.Encrypted(text); advice != "" {
-			if cli.Warn(c, advice); cli.Interactive() && !t.dryRun() {
-				if err := ask(c, "Store the ciphertext as the values?"); err != nil {
-					return err
-				}
+		return err
+	}
+	return c
+}
+
+func readImport(c *cobra.Command, file string) (*conclavev1.ChangeVariablesRequest, error) {
+	text, err := cli.ReadAll(cli.WithSmallInput(c), file)
+	if err != nil {
+		return nil, err
+	}
+	expand, _ := c.Flags().GetBool("expand")
+	values, warnings, err := dotenv.Import(text, expand)
+	for _, warning := range warnings {
+		cli.Warn(c, warning)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s was not imported: %w", cli.Printable(file), err)
+	}
+	if advice := dotenv.Encrypted(text); advice != "" {
+		cli.Warn(c, advice)
+		if dryRun, _ := c.Flags().GetBool("dry-run"); cli.Interactive() && !dryRun {
+			if err := ask(c, "Store the ciphertext as the values?"); err != nil {
+				return nil, err
 			}
 		}
-		warnOfText(c, values)
-		in := setting(values, false)
-		in.KeepReferences = true // importing an export must not freeze a rotated password
-		return t.change(in)
-	})
+	}
+	warnOfText(c, values)
+	in := setting(values, false)
+	in.KeepReferences = true // importing an export must not freeze a rotated password
+	return in, nil
 }

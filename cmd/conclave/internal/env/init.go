@@ -36,7 +36,11 @@ a prompt, name its service as OWNER/NAME.`,
 			if err != nil {
 				return err
 			}
-			return t.initialize(in)
+			done, err := t.initialize(in)
+			if err != nil {
+				return err
+			}
+			return cli.Show(c, done, cli.Line(done.text))
 		},
 	}
 	project.AddAppFlag(c)
@@ -45,14 +49,21 @@ a prompt, name its service as OWNER/NAME.`,
 	return cli.WithYes(c)
 }
 
-func (t *target) initialize(in *conclavev1.CreateServiceRequest) error {
+type initResult struct {
+	App     string   `json:"app"`
+	Created []string `json:"created"`
+	File    string   `json:"file"`
+	text    string
+}
+
+func (t *target) initialize(in *conclavev1.CreateServiceRequest) (*initResult, error) {
 	file, writes, err := t.projectFile()
 	if err != nil {
-		return err
+		return nil, err
 	}
 	text, created, err := t.create(in)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if writes {
 		err, text = file.Write(), text+" Commit "+project.FileName+"."
@@ -61,9 +72,9 @@ func (t *target) initialize(in *conclavev1.CreateServiceRequest) error {
 		err = file.Bind(t.c)
 	}
 	if err != nil {
-		return fmt.Errorf("%s exists, but this directory was not bound to it; use --app: %w", t.Service, err)
+		return nil, fmt.Errorf("%s exists, but this directory was not bound to it; use --app: %w", t.Service, err)
 	}
-	return cli.Show(t.c, map[string]any{"app": t.Service, "created": append([]string{}, created...), "file": file.Path()}, cli.Line(text))
+	return &initResult{t.Service, append([]string{}, created...), file.Path(), text}, nil
 }
 
 func (t *target) projectFile() (file project.File, writes bool, err error) {
