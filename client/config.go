@@ -47,6 +47,8 @@ type Config struct {
 	OnFallback func(address string) `json:"-"`
 	// Token is the caller's identity if it has no certificate.
 	Token string `json:"token,omitempty"`
+	// Login is set if Token is from a person's login.
+	Login *SavedLogin `json:"login,omitempty"`
 	// TokenSource is asked for the token at each call, for one that another program renews and
 	// replaces. See TokenFile. Token, and the token of a Login, go before it.
 	TokenSource func() (string, error) `json:"-"`
@@ -161,7 +163,7 @@ func (c *Config) overlay(env func(string) string) error {
 		return nil
 	}
 	c.Certificate, c.Key, c.Token, c.Method, c.Role, c.Proof = nil, nil, token, method, env("CONCLAVE_ROLE"), nil
-	c.Enrollment = ""
+	c.Enrollment, c.Login = "", nil
 	if tokenFile != "" {
 		c.TokenSource = TokenFile(tokenFile)
 	}

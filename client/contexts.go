@@ -164,6 +164,7 @@ func RemoveContext(name string) error {
 	}
 	_ = os.Remove(file + nodesSuffix) // these have no credentials
 	_ = os.Remove(file + pairSuffix)
+	_ = os.Remove(file + renewedSuffix)
 	return os.RemoveAll(file + cacheSuffix)
 }
 

@@ -87,7 +87,7 @@ func learnNodes(ctx context.Context, config Config) {
 // WithoutIdentity returns the config without its credentials, to connect as another caller.
 func (c Config) WithoutIdentity() Config {
 	c.Certificate, c.Key, c.Identity, c.Enrollment = nil, nil, nil, ""
-	c.previous, c.onRejection = nil, nil
+	c.previous, c.onRejection, c.Login = nil, nil, nil
 	c.Token, c.TokenSource, c.Method, c.Role, c.Proof = "", nil, "", "", nil
 	return c
 }

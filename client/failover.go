@@ -70,8 +70,17 @@ func (n *nodes) clusterID() string {
 	return cmp.Or(n.config.Cluster, ca.ClusterOf(n.trust.Load().Authorities()[0]))
 }
 
-// Invoke sends a request, and repeats it at the new primary after a failover.
+// Invoke implements grpc.ClientConnInterface.
 func (n *nodes) Invoke(ctx context.Context, method string, in, out any, options ...grpc.CallOption) error {
+	err := n.invokeAtPrimary(ctx, method, in, out, options...)
+	if err == nil && method != conclavev1.Auth_RenewToken_FullMethodName {
+		n.renewLogin(ctx)
+	}
+	return err
+}
+
+// invokeAtPrimary sends a request, and repeats it at the new primary after a failover.
+func (n *nodes) invokeAtPrimary(ctx context.Context, method string, in, out any, options ...grpc.CallOption) error {
 	p := n.pair
 	if p == nil || p.known.Load().Primary == nil || !followsFailover(method, in) {
 		return n.invoke(ctx, nil, method, in, out, options...)

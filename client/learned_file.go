@@ -24,6 +24,7 @@ const pairSuffix = ".pair"
 type savedContext struct {
 	file      string
 	cluster   string
+	token     string
 	addresses []string
 	first     *string // in the slice that the config got
 }
@@ -38,7 +39,7 @@ type nodesFile struct {
 // savedAs makes clients of the config learn nodes for a context file.
 func (c *Config) savedAs(file string) {
 	if len(c.Addresses) > 0 {
-		c.saved = &savedContext{file: file, cluster: c.Cluster, addresses: slices.Clone(c.Addresses), first: &c.Addresses[0]}
+		c.saved = &savedContext{file: file, cluster: c.Cluster, token: c.Token, addresses: slices.Clone(c.Addresses), first: &c.Addresses[0]}
 	}
 }
 

@@ -30,6 +30,7 @@ type nodes struct {
 	pair    *pair                          // set if learned is
 
 	learned *learned // nil unless the addresses are those of a saved context
+	login   loginRenewal
 
 	names   []srvName            // of the SRV records among the addresses
 	current atomic.Pointer[node] // in list; nil until the first call has chosen

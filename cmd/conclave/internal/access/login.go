@@ -2,6 +2,7 @@ package access
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"strings"
 
@@ -27,7 +28,10 @@ cluster's other nodes, and uses them while its own addresses are unavailable.
 
 Log in with a client certificate (--cert and --key), with an auth method
 (--method), or with a token, which the command prompts for. The oidc method
-opens a browser. Other methods take their fields as arguments.
+opens a browser or shows a code. Other methods take their fields as arguments.
+
+Commands renew a userpass, ldap or oidc login while you use it. At a terminal,
+"conclave login" repeats that login; --method token prompts for a token instead.
 
 If the login requires MFA, the command prompts for a passcode, or takes it from
 the field mfa_passcode.
@@ -55,7 +59,7 @@ pass --ca.`,
 	f.StringVar(&l.certificate, "cert", "", "client certificate `file`")
 	f.StringVar(&l.key, "key", "", "client key `file`")
 	f.StringVar(&l.namespace, "namespace", "", "namespace to save in the context")
-	f.StringVar(&l.method, "method", "", "auth method `type`: "+strings.Join(mounttypes.Methods, ", "))
+	f.StringVar(&l.method, "method", "", "auth method `type`: "+strings.Join(mounttypes.Methods, ", ")+", token")
 	f.StringVar(&l.path, "path", "", "mount path under auth/ (default: the type)")
 	return cli.WithIdempotencyKey(cli.WithYes(c))
 }
@@ -70,41 +74,77 @@ func (l *login) run(c *cobra.Command, args []string) error {
 	if l.method == "" && (len(args) > 0 || l.path != "") {
 		return cli.Usagef("key/value arguments require --method")
 	}
+	if l.method == "token" && (len(args) > 0 || l.path != "" || l.certificate != "") {
+		return cli.Usagef("--method token reads a prompt or standard input, and takes no arguments, --path or --cert")
+	}
 	if (l.certificate == "") != (l.key == "") {
 		return cli.Usagef("--cert and --key must be used together")
 	}
 	name := cli.ContextName(c)
 	config, err := l.config(c, name)
-	if err != nil {
+	switch bare := l.method == "" && l.certificate == "" && !l.keeps(config); {
+	case bare && err == nil && config.Login != nil && cli.Interactive():
+		return l.repeat(c, name, config)
+	case bare || l.method == "token":
+		return l.byToken(c, name, config, err)
+	case err != nil:
+		return err
+	case l.method == "":
+		return l.finish(c, name, config, nil, nil)
+	}
+	if l.certificate == "" {
+		config.Certificate, config.Key = nil, nil
+	}
+	path := "auth/" + strings.TrimPrefix(cli.TrimSlash(cmp.Or(l.path, l.method)), "auth/")
+	return l.finish(c, name, config, &client.SavedLogin{Method: l.method, Path: path}, args)
+}
+
+// repeat keeps a client certificate, because the token can be bound to it.
+func (l *login) repeat(c *cobra.Command, name string, config client.Config) error {
+	how := config.Login
+	text := "Logging in to " + config.Addresses[0] + " with " + how.Path
+	if who := cmp.Or(how.Username, how.Role); who != "" {
+		text += " as " + who
+	}
+	c.PrintErrln(cli.Printable(text) + ". For an invitation or a token, use --method token.")
+	return l.finish(c, name, config, how, nil)
+}
+
+// byToken gets the error of login.config in noCluster, because an invitation names its own cluster.
+func (l *login) byToken(c *cobra.Command, name string, config client.Config, noCluster error) error {
+	if noCluster != nil && (len(l.addresses) > 0 || l.ca != "") {
+		return noCluster
+	}
+	secret, err := cli.ReadSecret(c, "Invitation or token")
+	if err := cmp.Or(noCluster, err); err != nil {
 		return err
 	}
-	if l.method != "" {
-		if l.certificate == "" { // who logs in is nobody yet
-			config.Certificate, config.Key = nil, nil
-		}
-		config.Token, config.Method, config.Role, config.Proof, config.Identity, config.TokenSource = "", "", "", nil, nil, nil
-	} else if l.certificate == "" && !l.keeps(config) {
-		token, err := cli.ReadSecret(c, "Token")
-		if err != nil {
-			return err
-		}
-		config.Certificate, config.Key, config.Token = nil, nil, string(token)
-	}
+	config.Certificate, config.Key, config.Token, config.Login = nil, nil, string(secret), nil
+	return l.finish(c, name, config, nil, nil)
+}
+
+// finish logs in unless how is nil, and saves the context.
+func (l *login) finish(c *cobra.Command, name string, config client.Config, how *client.SavedLogin, args []string) error {
 	if l.certificate != "" || len(config.Certificate) == 0 {
 		config.Enrollment = ""
 	}
 	if err := spareKey(c, name, config); err != nil {
 		return err
 	}
-	if l.method != "" {
-		if err := l.byMethod(c, &config, args); err != nil {
+	if how != nil {
+		given, err := cli.ReadFields(c, args)
+		if err != nil {
+			return err
+		}
+		config.Method, config.Role, config.Proof, config.Identity, config.TokenSource = "", "", nil, nil, nil
+		if err := Authenticate(c, &config, *how, given.Values); err != nil {
 			return err
 		}
 	}
 	file, err := keepLogin(c, name, config)
 	switch {
 	case err == nil:
-	case l.method == "" || l.method == "oidc":
+	case how == nil || how.Method == "oidc":
 		return err
 	default:
 		return cli.UndeliveredError{Err: err} // the proof may have been good for one login
@@ -166,7 +206,7 @@ func (l *login) config(c *cobra.Command, name string) (client.Config, error) {
 	config, err := client.ReadContext(name)
 	if err != nil {
 		config, _ = client.FromEnvironment() // the flags may hold all that is needed
-		config.Certificate, config.Key, config.Token, config.Identity, config.TokenSource = nil, nil, "", nil, nil
+		config.Certificate, config.Key, config.Token, config.Identity, config.TokenSource, config.Login = nil, nil, "", nil, nil, nil
 	}
 	previous := config
 	if l.ca != "" || l.byURL() {

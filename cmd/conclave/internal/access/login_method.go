@@ -2,7 +2,8 @@ package access
 
 import (
 	"encoding/json"
-	"strings"
+	"maps"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -11,16 +12,19 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 )
 
-// byMethod logs in by an auth method and makes its token the identity of the context.
-func (l *login) byMethod(c *cobra.Command, config *client.Config, args []string) error {
-	given, err := cli.ReadFields(c, args)
-	if err != nil {
-		return err
+// Authenticate logs in with an auth method, and sets the Token and Login of config. The fields
+// take precedence over how. It prompts for a missing password, and for second factors.
+func Authenticate(c *cobra.Command, config *client.Config, how client.SavedLogin, given map[string]any) error {
+	fields := map[string]any{}
+	maps.Copy(fields, given)
+	for name, saved := range map[string]*string{"username": &how.Username, "role": &how.Role, "port": &how.Port} {
+		if text, ok := fields[name].(string); ok {
+			*saved = text
+		} else if *saved != "" {
+			fields[name] = *saved
+		}
 	}
-	at := "auth/" + l.method
-	if l.path != "" {
-		at = "auth/" + strings.TrimPrefix(cli.TrimSlash(l.path), "auth/")
-	}
+	config.Token, config.Login = "", nil
 	cli.ApplyTimeout(c, config)
 	cluster, err := client.New(*config)
 	if err != nil {
@@ -28,43 +32,51 @@ func (l *login) byMethod(c *cobra.Command, config *client.Config, args []string)
 	}
 	defer cluster.Close()
 	cli.Spinner.Start("waiting for the cluster")
-	if !cli.Interactive() {
-		c.SetIn(unbuffered{c.InOrStdin()})
-	}
-	passcode, _ := given.Values["mfa_passcode"].(string)
-	delete(given.Values, "mfa_passcode")
-	token, err := l.exchange(c, cluster, at, given.Values)
+	defer cli.Spinner.Stop()
+	passcode, _ := fields["mfa_passcode"].(string)
+	delete(fields, "mfa_passcode")
+	token, err := exchange(c, cluster, how.Method, how.Path, fields)
 	if required := token.GetMfaRequirement(); required != nil {
 		token, err = completeMFA(c, cluster, required, passcode)
 	}
 	if err != nil {
 		return err
 	}
-	config.Token = token.Token
+	config.Token, config.Login = token.Token, remember(how, token)
 	return nil
 }
 
-func (l *login) exchange(c *cobra.Command, cluster *client.Client, at string, fields map[string]any) (*conclavev1.LoginResponse, error) {
-	if l.method == "oidc" {
+// remember returns nil for the methods of machines, which a prompt could not repeat.
+func remember(how client.SavedLogin, token *conclavev1.LoginResponse) *client.SavedLogin {
+	if !usesPassword(how.Method) && how.Method != "oidc" {
+		return nil
+	}
+	how.Time, how.TTLSeconds = time.Now(), token.TtlSeconds
+	if !token.Renewable || token.NumUses > 0 { // a renewal would spend uses
+		how.TTLSeconds = 0
+	}
+	return &how
+}
+
+func usesPassword(method string) bool { return method == "userpass" || method == "ldap" }
+
+func exchange(c *cobra.Command, cluster *client.Client, method, at string, fields map[string]any) (*conclavev1.LoginResponse, error) {
+	if method == "oidc" {
 		return loginByBrowser(c, cluster, at, fields)
 	}
-	if l.method == "aws" {
+	if method == "aws" {
 		var err error
 		if fields, err = signAWS(c, fields); err != nil {
 			return nil, err
 		}
 	}
 	path := loginPath(at, fields)
-	if l.method == "userpass" || l.method == "ldap" {
+	if usesPassword(method) {
 		if path == at+"/login" {
-			return nil, cli.Usagef("the %s method requires username=NAME", l.method)
+			return nil, cli.Usagef("the %s method requires username=NAME", method)
 		}
-		if fields["password"] == nil {
-			password, err := cli.ReadSecret(c, "Password")
-			if err != nil {
-				return nil, err
-			}
-			fields["password"] = string(password)
+		if err := askPassword(c, method, fields); err != nil {
+			return nil, err
 		}
 	}
 	input, err := json.Marshal(fields)
@@ -72,6 +84,24 @@ func (l *login) exchange(c *cobra.Command, cluster *client.Client, at string, fi
 		return nil, err
 	}
 	return cluster.Auth().Login(cli.IdempotentContext(c), &conclavev1.LoginRequest{Path: path, Input: input, AcceptMfa: true})
+}
+
+// askPassword asks every userpass user for a passcode, because the server does not reveal who needs
+// one, and an attempt without it would count toward a lockout.
+func askPassword(c *cobra.Command, method string, fields map[string]any) error {
+	if fields["password"] != nil {
+		return nil
+	}
+	password, err := cli.ReadSecret(c, "Password")
+	fields["password"] = string(password)
+	if err != nil || method != "userpass" || fields["passcode"] != nil || !cli.Interactive() {
+		return err
+	}
+	passcode, err := cli.PromptSecret(c, "Passcode, or Enter if none", "")
+	if len(passcode) > 0 {
+		fields["passcode"] = string(passcode)
+	}
+	return err
 }
 
 // loginPath takes the user name out of the fields: methods that have one want it in the path.

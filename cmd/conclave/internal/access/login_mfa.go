@@ -3,7 +3,6 @@ package access
 import (
 	"encoding/json"
 	"fmt"
-	"io"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -58,8 +57,3 @@ func selfEnroll(c *cobra.Command, cluster *client.Client, request, method string
 	fmt.Fprintf(c.ErrOrStderr(), "This login requires MFA. Add this key to your authenticator app:\n\n  %s\n\n", enrollment.URL)
 	return nil
 }
-
-// unbuffered keeps the prompt for the password from consuming the next line, which is the passcode.
-type unbuffered struct{ io.Reader }
-
-func (u unbuffered) Read(b []byte) (int, error) { return u.Reader.Read(b[:min(len(b), 1)]) }

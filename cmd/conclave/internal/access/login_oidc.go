@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"os"
 	"strings"
 	"time"
 
@@ -41,25 +42,24 @@ func loginByBrowser(c *cobra.Command, cluster *client.Client, at string, fields 
 		return nil, err
 	}
 	_, port, _ = net.SplitHostPort(listener.Addr().String())
-	nonce := rand.Text()
-	output, err := cluster.Call(c.Context(), "write", at+"/oidc/auth_url", map[string]string{
-		"role": role, "redirect_uri": "http://localhost:" + port + "/oidc/callback", "client_nonce": nonce,
-	})
-	if err != nil {
+	nonce, page := rand.Text(), new(conclavev1.OIDCAuthURLResponse)
+	request := &conclavev1.OIDCAuthURLRequest{Role: role, RedirectUri: "http://localhost:" + port + "/oidc/callback", ClientNonce: nonce}
+	if err := cli.Request(c.Context(), cluster, "write", at+"/oidc/auth_url", request, page); err != nil {
 		return nil, errors.Join(err, listener.Close())
 	}
-	var page struct {
-		Address string `json:"auth_url"`
+	if page.State != nil { // the role selects the flow
+		_ = listener.Close()
+		return loginByDevice(c, cluster, at, nonce, page)
 	}
-	if err := json.Unmarshal(output, &page); err != nil {
-		return nil, errors.Join(err, listener.Close())
+	fmt.Fprintf(c.ErrOrStderr(), "Complete the login in your browser. If it does not open, visit:\n\n    %s\n\n", page.AuthUrl)
+	if os.Getenv("SSH_CONNECTION") != "" || fields["skip_browser"] == "true" {
+		fmt.Fprintf(c.ErrOrStderr(), "If the browser is on another machine, forward port %s, or use a role with callback_mode=device.\n", port)
 	}
-	fmt.Fprintf(c.ErrOrStderr(), "Complete the login in your browser. If it does not open, visit:\n\n    %s\n\n", page.Address)
-	if fields["skip_browser"] != "true" && (strings.HasPrefix(page.Address, "https://") || strings.HasPrefix(page.Address, "http://")) {
-		cli.OpenBrowser(page.Address)
+	if fields["skip_browser"] != "true" && (strings.HasPrefix(page.AuthUrl, "https://") || strings.HasPrefix(page.AuthUrl, "http://")) {
+		cli.OpenBrowser(page.AuthUrl)
 	}
 	cli.Spinner.Start("waiting for your browser")
-	code, state, err := comeBack(c.Context(), listener, page.Address)
+	code, state, err := comeBack(c.Context(), listener, page.AuthUrl)
 	if err != nil {
 		return nil, err
 	}

@@ -6,11 +6,13 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"path"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/access"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/internal/clientside/adopt"
 )
@@ -24,7 +26,7 @@ func withHost(c *cobra.Command, run func(h *adopt.Host, args []string) (*adopt.R
 	f := c.Flags()
 	f.StringVar(&h.Service, "app", "", "the service, as `OWNER/NAME`")
 	f.StringVarP(&h.Environment, "env", "e", "", "`name` of the environment")
-	f.StringVar(&login, "login", "", "log in with a password as `[METHOD:]USER`, and save nothing")
+	f.StringVar(&login, "login", "", "log in as `[METHOD:]USER` or with oidc:[PATH/]ROLE, and save nothing")
 	f.StringVar(&h.Root, "root", "/", "keep Conclave's files in etc, run and var below this `directory`")
 	if c.Name() == "adopt" { // the subcommands default to the server's only adoption
 		cli.Must(c.MarkFlagRequired("app"))
@@ -42,9 +44,7 @@ func withHost(c *cobra.Command, run func(h *adopt.Host, args []string) (*adopt.R
 		}
 		defer h.Cluster.Close()
 		if login != "" {
-			if err := logIn(c, h.Cluster, login); err != nil {
-				return err
-			}
+			_ = h.Cluster.KeepToken(c.Context()) // most commands finish within one TTL
 			defer func() { _, _ = h.Cluster.Call(c.Context(), "write", "auth/token/revoke-self", nil) }()
 		}
 		r, err := run(h, args)
@@ -83,6 +83,9 @@ func connect(c *cobra.Command, h *adopt.Host, login string) error {
 	if login != "" {
 		config = config.WithoutIdentity()
 		config.Context = ""
+		if err := logIn(c, &config, login); err != nil {
+			return err
+		}
 	}
 	h.Addresses, h.Wait = config.Addresses, config.Timeout
 	h.Cluster, err = client.New(config)
@@ -131,16 +134,36 @@ func readToken(c *cobra.Command) (string, error) {
 	return string(token), err
 }
 
-func logIn(c *cobra.Command, cluster *client.Client, login string) error {
-	method, name, found := strings.Cut(login, ":")
+func logIn(c *cobra.Command, config *client.Config, login string) error {
+	mount, name, found := strings.Cut(login, ":")
 	if !found {
-		method, name = "userpass", login
+		mount, name = "userpass", login
 	}
-	password, err := readValue(c, "Password of "+name+" (not saved)")
-	if err != nil {
-		return err
+	if mount == "oidc" {
+		dir, role := path.Split(name)
+		how := client.SavedLogin{Method: "oidc", Path: path.Join("auth", cmp.Or(dir, mount)), Role: role}
+		return access.Authenticate(c, config, how, map[string]any{"skip_browser": "true"}) // not as root
 	}
-	return cluster.Login(c.Context(), "auth/"+method+"/login/"+name, map[string]string{"password": strings.TrimRight(string(password), "\r\n")})
+	fields := map[string]any{}
+	if cli.Interactive() {
+		c.PrintErrf("Logging in as %s. The login is not saved.\n", cli.Printable(name))
+	} else {
+		input, err := cli.ReadBytes(c, "-")
+		if err != nil {
+			return err
+		}
+		password, passcode, _ := strings.Cut(string(input), "\n")
+		fields["password"] = strings.TrimRight(password, "\r")
+		if passcode = strings.TrimSpace(passcode); passcode != "" {
+			fields["passcode"], fields["mfa_passcode"] = passcode, passcode
+		}
+	}
+	how := client.SavedLogin{Method: "userpass", Path: "auth/" + mount, Username: name}
+	if mount == "ldap" { // an anonymous caller cannot read a mount's type
+		how.Method = mount
+		delete(fields, "passcode")
+	}
+	return access.Authenticate(c, config, how, fields)
 }
 
 func readValue(c *cobra.Command, question string) ([]byte, error) {
