@@ -54,7 +54,7 @@ func named(kind string) engine.Engine {
 			anonymous(engine.Handle(engine.Write, "oidc/auth_url", "start an OIDC login", m.authURL)),
 			// It makes a token, although browsers and clients ask for it by GET.
 			callback.InVault(engine.Vault{Also: []engine.Spelling{{Verb: engine.Read, Pattern: "oidc/callback"}}}),
-			poll,
+			poll.InVault(engine.Vault{Also: []engine.Spelling{{Verb: engine.Read, Pattern: "oidc/poll"}}}),
 			engine.Handle(engine.Read, "config", "read the identity provider configuration", m.readConfig).Shaped(engine.Changed(configForm, configSchema)),
 			engine.Handle(engine.Write, "config", "configure the identity provider", m.writeConfig).Accepts(schema.OneOf("jwks_url", "oidc_discovery_url", "jwt_validation_pubkeys")).
 				Affecting(impact.Send).WithAccess(impact.Either).

@@ -32,7 +32,6 @@ type missingPath struct {
 var missingPaths = []missingPath{
 	{paths: "aws/config/rotate-root", why: "rotation of the auth method's access key; use role_arn, which needs no key"},
 	{paths: "jwt/cel oidc/cel", why: "roles in CEL"},
-	{paths: "jwt/oidc/poll oidc/oidc/poll", why: "the device flow"},
 	{paths: "pki/cel", why: "PKI roles in CEL"},
 	{paths: "pki/certs/detailed", why: "details in the list of certificates; use 'conclave inventory'"},
 	{paths: "identity/mfa/method/duo identity/mfa/method/okta identity/mfa/method/pingid", why: "MFA by push notification; use identity/mfa/method/totp"},

@@ -30,10 +30,11 @@ func (p *Provider) authorizeDevice(w http.ResponseWriter, r *http.Request) {
 }
 
 // confirmDevice confirms a code, or makes its polls fail with the parameter "error".
-func (p *Provider) confirmDevice(_ http.ResponseWriter, r *http.Request) {
+func (p *Provider) confirmDevice(w http.ResponseWriter, r *http.Request) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.devices["device-"+r.FormValue("user_code")] = r.FormValue("error")
+	http.Redirect(w, r, "/done", http.StatusFound)
 }
 
 func (p *Provider) deviceToken(w http.ResponseWriter, r *http.Request) {

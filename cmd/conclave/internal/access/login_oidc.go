@@ -10,7 +10,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"os"
 	"strings"
 	"time"
 
@@ -52,10 +51,9 @@ func loginByBrowser(c *cobra.Command, cluster *client.Client, at string, fields 
 		return loginByDevice(c, cluster, at, nonce, page)
 	}
 	fmt.Fprintf(c.ErrOrStderr(), "Complete the login in your browser. If it does not open, visit:\n\n    %s\n\n", page.AuthUrl)
-	if os.Getenv("SSH_CONNECTION") != "" || fields["skip_browser"] == "true" {
+	if fields["skip_browser"] == "true" {
 		fmt.Fprintf(c.ErrOrStderr(), "If the browser is on another machine, forward port %s, or use a role with callback_mode=device.\n", port)
-	}
-	if fields["skip_browser"] != "true" && (strings.HasPrefix(page.AuthUrl, "https://") || strings.HasPrefix(page.AuthUrl, "http://")) {
+	} else if strings.HasPrefix(page.AuthUrl, "https://") || strings.HasPrefix(page.AuthUrl, "http://") {
 		cli.OpenBrowser(page.AuthUrl)
 	}
 	cli.Spinner.Start("waiting for your browser")
