@@ -134,7 +134,7 @@ func (c *Core) writeFirst(ctx context.Context, f InitConfig, out *conclavev1.Ini
 	}
 	out.RootToken = token.Token
 	mounts := &peerv1.MountTable{Entries: []*peerv1.MountTable_Entry{{
-		Id: state.NewID(), Mount: &conclavev1.Mount{Path: "secret", Type: "kv", Description: "versioned secrets"},
+		Id: state.NewID(), Mount: mount.Initial(),
 	}}}
 	if err := state.Write(tx, authority.CertificatePath(cert.Serial, cert.Fingerprint), cert, cert.Expires.Seconds); err != nil {
 		return err

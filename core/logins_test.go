@@ -23,6 +23,7 @@ import (
 	"github.com/conclave-secrets/conclave/auth/kubernetes"
 	"github.com/conclave-secrets/conclave/auth/userpass"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/coretest"
 	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
@@ -279,6 +280,29 @@ func TestTokensOfEveryMethodEndWithTheirRole(t *testing.T) {
 			if err := look(); !fault.Is(err, fault.Unauthenticated) {
 				t.Errorf("after %s %s its token is judged with %v", act.verb, act.path, err)
 			}
+		}
+	}
+}
+
+// Vault Agent hands its token to an application, which has no certificate.
+func TestCertificateThatOnlyARenewalRequires(t *testing.T) {
+	t.Parallel()
+	s, ca := coretest.New(t, coretest.Options{Methods: []engine.Engine{cert.Engine()}}).Unseal(), testca.New(t, "ca")
+	s.Write("sys/auth/cert", `{"type": "cert"}`)
+	s.Write("auth/cert/config", `{"bind_only_renewal": true}`)
+	s.Write("auth/cert/config", `{"disable_binding": false}`)
+	s.Write("auth/cert/certs/app", `{"certificate": %q}`, ca.PEM())
+	agent := *s
+	agent.Operator = ca.SPIFFE("spiffe://a/app").Certificate
+	app := s.WithToken(agent.Must(engine.Write, "auth/cert/login", new(conclavev1.CertLoginRequest)).(*conclavev1.LoginResponse).Token)
+	if _, err := app.Try(engine.Read, "auth/token/lookup-self", "{}"); err != nil {
+		t.Fatal(err)
+	}
+	for _, shown := range []*x509.Certificate{nil, ca.SPIFFE("spiffe://a/other").Certificate, agent.Operator} {
+		r := app.Request(engine.Write, "auth/token/renew-self", new(conclavev1.RenewTokenRequest))
+		r.Certificate = shown
+		if _, err := app.Do(r); (err == nil) != (shown == agent.Operator) {
+			t.Errorf("renewal with the login's certificate (%v): %v", shown == agent.Operator, err)
 		}
 	}
 }

@@ -521,3 +521,20 @@ func FuzzToken(f *testing.F) {
 		}
 	})
 }
+
+func TestAllowHTTPStaysWithItsAddress(t *testing.T) {
+	t.Parallel()
+	idp := testidp.New(t)
+	m := mount(t, idp, &conclavev1.JWTConfig{OidcDiscoveryUrl: idp.URL, AllowHttp: new(true)})
+	for _, address := range []string{idp.URL, testidp.New(t).URL} {
+		enginetest.Call[*conclavev1.JWTEmpty](t, m, engine.Write, "config", &conclavev1.JWTConfig{OidcDiscoveryUrl: address, AllowLoopback: true})
+		if got := enginetest.Call[*conclavev1.JWTConfig](t, m, engine.Read, "config", new(conclavev1.JWTRequest)); got.GetAllowHttp() != (address == idp.URL) {
+			t.Errorf("allow_http is %v for %s", got.GetAllowHttp(), address)
+		}
+	}
+	for _, allowed := range []bool{false, true} {
+		if err := checkConfig(&conclavev1.JWTConfig{JwksUrl: "http://nomad.invalid/jwks", AllowHttp: &allowed}); (err == nil) != allowed {
+			t.Errorf("with allow_http=%v: %v", allowed, err)
+		}
+	}
+}

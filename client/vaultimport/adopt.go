@@ -68,6 +68,7 @@ func (i *importer) adopt(ctx context.Context, t thing) (outcome, error) {
 		return behind, nil
 	}
 	it := item{kind: t.kind, path: t.path, form: t.form, source: []any{known, t.hidden["role_id"]}, exists: ours != nil, proven: t.proven}
+	switches := i.keepBehavior(t.path, theirs, found)
 	it.equal = it.exists && !t.otherHidden && proto.Equal(expanded(ours), expanded(unlabeled(plain(theirs))))
 	it.write = func(ctx context.Context, replace bool) (bool, error) {
 		if name := i.lacks(theirs); name != "" {
@@ -76,6 +77,7 @@ func (i *importer) adopt(ctx context.Context, t thing) (outcome, error) {
 		}
 		input := clearing(known, nil)
 		maps.Copy(input, t.hidden)
+		maps.Copy(input, switches)
 		if t.of != nil {
 			if err := refusal(ctx, t.of, engine.Options{}, t.within, encode(input)); err != nil {
 				i.rejected(t.path, err)

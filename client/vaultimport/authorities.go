@@ -159,18 +159,20 @@ func (i *importer) copyItem(ctx context.Context, t thing) (outcome, error) {
 		return behind, err
 	}
 	unset, _ := asStored(ctx, t, nil)
-	ours := unset
+	ours, stored := unset, json.RawMessage(nil)
 	if exists {
+		stored = encode(found)
 		dropUnset(t.route, found)
 		ours, _ = asStored(ctx, t, found)
 	}
 	if proto.Equal(theirs, unset) && i.ledger.get(t.path) == nil {
 		return behind, nil
 	}
-	equal := proto.Equal(theirs, ours)
+	equal, input := proto.Equal(theirs, ours), i.keepBehavior(t.path, theirs, stored)
+	maps.Copy(input, known)
 	return i.reconcile(ctx, item{
 		kind: t.kind, path: t.path, source: known, exists: equal || exists && (unset == nil || !proto.Equal(ours, unset)), equal: equal,
-		write: i.writing(t.path, encode(known)),
+		write: i.writing(t.path, encode(input)),
 	})
 }
 

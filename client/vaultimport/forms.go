@@ -31,6 +31,7 @@ const (
 	keyForm         = "transit"
 	mountForm       = "mount"
 	tokenIssuerForm = "token-issuer" // has no entry, so it is never removed
+	tokenMethodForm = "token-method"
 	policyForm      = "policy"
 	valueForm       = "value"
 	versionsForm    = "versions"
@@ -46,6 +47,7 @@ func (i *importer) apiForms() map[string]form {
 		groupForm:       {state: i.groupState},
 		keyForm:         {state: i.only("type", "keys", "min_decryption_version", "min_encryption_version"), remove: i.removeKey},
 		mountForm:       {state: i.mountState, gone: i.mountGone},
+		tokenMethodForm: {state: i.mountState, gone: i.mountGone},
 		policyForm:      {state: i.only("policy")},
 		valueForm:       {state: i.have},
 		versionsForm:    {state: i.versionsState},
@@ -60,7 +62,7 @@ func (i *importer) stateOf(ctx context.Context, r *record) (json.RawMessage, err
 }
 
 // localFields are set in the cluster to complete an import, so they do not count as a change.
-var localFields = []string{"class", "owner", "environment", "sensitivity", "password_unset", "last_bind_password_rotation"}
+var localFields = append([]string{"class", "owner", "environment", "sensitivity", "password_unset", "last_bind_password_rotation"}, vaultSwitches...)
 
 func dropLocal(fields object) {
 	for _, name := range localFields {

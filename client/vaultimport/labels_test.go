@@ -3,7 +3,6 @@
 package vaultimport_test
 
 import (
-	"strings"
 	"testing"
 
 	"github.com/conclave-secrets/conclave/client"
@@ -39,16 +38,16 @@ func TestImportUnderTheProductionProfile(t *testing.T) {
 
 	write(to, "sys/profile", map[string]any{"name": "production"})
 	for _, dry := range []bool{true, false} {
-		if r := run(dry); r.Copied["secrets"] != 1 || len(r.Left) != 0 || len(r.Notes) != 1 || !strings.Contains(r.Notes[0].Reason, "unlabeled") {
+		if r := run(dry); r.Copied["secrets"] != 1 || len(r.Left) != 0 || len(r.Notes) != 0 {
 			t.Errorf("with DryRun %v, the import reports %+v", dry, r)
 		}
 	}
-	if _, err := to.KV("team").Put(t.Context(), "new", client.Bytes([]byte("a"))); err == nil {
-		t.Error("the mount requires no labels after the import")
+	if _, err := to.KV("team").Put(t.Context(), "new", client.Bytes([]byte("a"))); err != nil {
+		t.Errorf("a write without labels: %v", err)
 	}
 }
 
-// An import without a ledger is subject to the labels, but the profile must not shorten its TTLs.
+// Without a ledger, the cluster does not know that a new mount is imported.
 func TestProductionProfileWithoutALedger(t *testing.T) {
 	t.Parallel()
 	to := clienttest.New(t)
@@ -63,13 +62,7 @@ func TestProductionProfileWithoutALedger(t *testing.T) {
 		"team/metadata/db":          `{"versions": {"1": {"created_time": "2025-01-01T00:00:00Z"}}}`,
 		"team/data/db":              `{"data": {"a": "b"}}`,
 	})
-	if left := run(t, from, to).Left; len(left) != 2 || !strings.Contains(left[0].Reason, "`conclave mount labels team --require ''`") {
-		t.Errorf("the import reports %v", left)
-	}
-	if _, err := to.Call(t.Context(), "write", "sys/labels/team", map[string]any{"required": []string{}}); err != nil {
-		t.Fatal(err)
-	}
 	if r := run(t, from, to); r.Copied["secrets"] != 1 || len(r.Left) != 0 {
-		t.Errorf("after following the advice, the import reports %+v", r)
+		t.Errorf("the import reports %+v", r)
 	}
 }

@@ -27,6 +27,8 @@ const (
 	noteFound = "found"
 	// noteID is the cluster's ID of an item whose path has the source's ID.
 	noteID = "id"
+	// noteInitial marks the mount that has replaced the initial mount of the cluster.
+	noteInitial = "initial"
 	// noteName is the path in reports, if it is not that of the record.
 	noteName = "name"
 )

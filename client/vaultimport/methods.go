@@ -55,6 +55,7 @@ type method struct {
 	Local       bool   `json:"local"`
 	SealWrap    bool   `json:"seal_wrap"`
 	Config      struct {
+		ownTTLs
 		ImportedFrom string `json:"imported_from"`
 	} `json:"config"`
 
@@ -154,17 +155,27 @@ func (i *importer) authMethod(ctx context.Context, at string, m *method, ours ma
 		i.left(at, "its path overlaps the cluster's auth method %s", above)
 		return nil
 	}
-	it := i.mountItem(at, m.Accessor, map[string]any{"type": m.Type, "description": m.Description, "local": m.Local, "seal_wrap": m.SealWrap}, config, tuned)
+	it := i.mountItem(at, m.Accessor, map[string]any{"type": m.Type, "description": m.Description, "local": m.Local, "seal_wrap": m.SealWrap}, config, tuned, m.Config.ownTTLs)
+	if at == "auth/token" {
+		it.form, it.builtIn = tokenMethodForm, i.newCluster && i.keepsDefaults && len(tuned) == 0
+	}
 	m.imported = there != nil && m.Accessor != "" && there.Config.ImportedFrom == m.Accessor
 	it.proven = m.imported
 	became, err := i.reconcile(ctx, it)
 	if became != behind || there != nil {
 		i.methods[at] = m
 	}
-	for _, name := range []string{"default_lease_ttl", "max_lease_ttl"} {
+	for _, name := range ttlNames {
 		if became == behind && seconds(config[name]) < seconds(tuned[name]) {
-			m.stays = fmt.Sprintf("tokens would have a longer TTL than at the source: set %s in sys/%s/tune and run the import again", name, at)
+			m.stays = fmt.Sprintf("tokens would have a longer TTL than at the source: run `conclave write sys/%s/tune default_lease_ttl=%d max_lease_ttl=%d` and import again",
+				at, seconds(config["default_lease_ttl"]), seconds(config["max_lease_ttl"]))
+			if at == "auth/token" && !i.keepsDefaults {
+				m.stays = "tokens would have a longer TTL than at the source: " + needsUpgrade
+			}
 		}
+	}
+	if err == nil && m.Type == "cert" && i.methods[at] != nil {
+		return i.keepBinding(ctx, at, became == made)
 	}
 	return err
 }
@@ -198,6 +209,12 @@ func overlap(at string, ours map[string]*method) string {
 func chosen(data json.RawMessage) object {
 	var all object
 	_ = json.Unmarshal(data, &all) // what is no object has no settings
+	for _, name := range ttlNames {
+		if system := all["system_"+name]; system != nil && string(all[name]) == "0" {
+			all[name] = system
+		}
+		delete(all, "system_"+name)
+	}
 	if most := seconds(all["max_lease_ttl"]); seconds(all["default_lease_ttl"]) > most && seconds(all["default_lease_ttl"]) != usualLease {
 		all["default_lease_ttl"] = fmt.Append(nil, most) // a greater one is refused
 	}

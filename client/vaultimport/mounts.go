@@ -13,43 +13,81 @@ import (
 )
 
 // mountItem returns the item of a mount or an auth method. Ours is nil if the cluster has none.
-func (i *importer) mountItem(at, accessor string, input map[string]any, theirs, ours object) item {
+func (i *importer) mountItem(at, accessor string, input map[string]any, theirs, ours object, own ownTTLs) item {
 	it := item{kind: "mounts", path: "sys/mounts/" + at, form: mountForm, notes: map[string]string{noteName: at}, source: theirs, exists: ours != nil}
 	isMethod := strings.HasPrefix(at, "auth/")
 	if isMethod {
 		it.kind, it.path = "methods", "sys/"+at
 	}
+	if note := i.ledger.get(it.path).GetNotes()[noteInitial]; note != "" {
+		it.notes[noteInitial] = note
+	}
 	other := differences(ours, theirs)
 	it.equal, it.conflict = len(other) == 0, differs+": "+strings.Join(other, ", ")
 	it.write = func(ctx context.Context, replace bool) (bool, error) {
 		if replace {
-			return i.put(ctx, it.path+"/tune", retuned(theirs, ours))
+			return i.put(ctx, it.path+"/tune", i.withSystemTTLs(retuned(theirs, ours), own))
 		}
-		config := object{}
-		maps.Copy(config, theirs)
+		config := i.withSystemTTLs(theirs, own)
 		if input["config"] = config; isMethod && accessor != "" {
 			config["imported_from"] = asJSON(accessor)
 		}
 		_, ok, err := i.create(ctx, it.path, accessor, input)
-		if ok && !i.DryRun && theirs["default_lease_ttl"] == nil {
-			err = i.keepDefaultTTL(ctx, at, it.path)
+		if ok && !i.DryRun {
+			err = i.undoProfile(ctx, at, it.path, theirs)
 		}
 		return ok, err
 	}
 	return it
 }
 
-// keepDefaultTTL removes the TTL that the production profile gives a new mount.
-func (i *importer) keepDefaultTTL(ctx context.Context, at, path string) error {
-	m, err := i.ourMount(ctx, path)
-	if err != nil || chosen(m.Config)["default_lease_ttl"] == nil {
-		return err
+var ttlNames = []string{"default_lease_ttl", "max_lease_ttl"}
+
+// ownTTLs are those that sys/mounts and sys/auth list. They are 0 where the server's apply.
+type ownTTLs struct {
+	Default int64 `json:"default_lease_ttl"`
+	Max     int64 `json:"max_lease_ttl"`
+}
+
+// withSystemTTLs splits effective TTLs into the mount's and the server's, so that both read back as
+// in Vault.
+func (i *importer) withSystemTTLs(effective object, own ownTTLs) object {
+	input := maps.Clone(effective)
+	for name, ttl := range map[string]int64{"default_lease_ttl": own.Default, "max_lease_ttl": own.Max} {
+		switch {
+		case ttl == usualLease: // chosen has removed it
+			input[name] = asJSON(ttl)
+		case ttl != 0, input[name] == nil, !i.keepsDefaults:
+		case seconds(input[name]) == usualLease:
+			input["system_"+name] = asJSON(0)
+		default:
+			input["system_"+name], input[name] = input[name], asJSON("system")
+		}
 	}
-	if _, err = i.put(ctx, path+"/tune", object{"default_lease_ttl": asJSON("system")}); errors.Is(err, client.ErrDenied) {
-		i.left(at, "the production profile has shortened its default TTL: write default_lease_ttl=system to %s/tune", path)
-		return nil
+	return input
+}
+
+// undoProfile removes what the production profile gives a new mount if the run has no ledger, or
+// the cluster has an earlier version.
+func (i *importer) undoProfile(ctx context.Context, at, path string, theirs object) error {
+	m, err := i.ourMount(ctx, path)
+	if err == nil && theirs["default_lease_ttl"] == nil && chosen(m.Config)["default_lease_ttl"] != nil {
+		if _, err = i.put(ctx, path+"/tune", object{"default_lease_ttl": asJSON("system")}); errors.Is(err, client.ErrDenied) {
+			i.left(at, "the production profile has shortened its default TTL: write default_lease_ttl=system to %s/tune", path)
+			err = nil
+		}
+	}
+	if err == nil && len(m.Required) > 0 {
+		if _, err = i.put(ctx, "sys/labels/"+at, object{"required": json.RawMessage("[]")}); errors.Is(err, client.ErrDenied) {
+			i.noteLabels(at)
+			err = nil
+		}
 	}
 	return err
+}
+
+func (i *importer) noteLabels(at string) {
+	i.remark(at, "new items need labels, which Vault clients do not send: if they create items here, run `conclave mount labels %s --require ''`", at)
 }
 
 // retuned returns the request that turns our settings into theirs.

@@ -32,6 +32,7 @@ func (i *importer) policies(ctx context.Context) error {
 				i.note(i.denies, name)
 			}
 			if err == nil {
+				i.noteIdentityGuard(path, text, p)
 				err = i.checkIDs(ctx, path, p)
 			}
 			return text, err
@@ -88,8 +89,10 @@ func (i *importer) policy(ctx context.Context, path string, read func(text strin
 		i.left(path, "%s", unreadable)
 		i.lose(name)
 		return nil
-	case found && !it.equal && name == "default" && isUsualDefault(text):
-		return nil
+	case found && !it.equal && path == defaultPolicy && isUsualDefault(text) && !owned(i.ledger.get(path)):
+		i.remark(path, "Vault has its built-in policy, so the cluster keeps its own; a token that reads its entity at identity/entity needs a rule for that")
+		i.met.Store(path, present)
+		return i.confirm(ctx, it, i.ledger.get(path))
 	case isACL && literalID.MatchString(text):
 		return i.policyWithIDs(ctx, path, text, ours.Policy, found)
 	}
@@ -110,7 +113,14 @@ func (i *importer) storePolicy(ctx context.Context, it item, theirs, ours string
 	if more {
 		it.conflict += ", which may allow more"
 	}
+	if it.path == defaultPolicy {
+		it.builtIn = i.newCluster && isOurDefault(ours)
+		it.conflict += ", so tokens have other permissions than in Vault: to change it for all of the cluster's tokens, run `vault policy read default | conclave policy write default -`"
+	}
 	became, err := i.reconcile(ctx, it)
+	if it.path == defaultPolicy && became != behind && !strings.Contains(theirs, "sys/inventory") {
+		i.remark(it.path, "it lacks the rules for Conclave's inventory, rotations and `policy why`: `conclave policy history default` has the built-in version")
+	}
 	if became == behind && (more || !it.exists) {
 		i.lose(name)
 	}
@@ -167,35 +177,4 @@ var idTemplate = lazyregexp.New(`{{\s*identity\.[^}]*\.id\s*}}|identity\.groups\
 // themselves have the new ids.
 func speaksOfIDs(r *policy.Rule) bool {
 	return idTemplate.MatchString(r.Path) && !strings.HasPrefix(r.Path, "identity/")
-}
-
-// Paths of the policy default as Vault makes it: those of all versions, and those that newer ones
-// have.
-var (
-	always = []string{
-		"auth/token/lookup-self", "auth/token/renew-self", "auth/token/revoke-self", "cubbyhole/*", "sys/capabilities-self",
-		"sys/internal/ui/resultant-acl", "sys/wrapping/lookup", "sys/wrapping/unwrap", "sys/wrapping/wrap",
-	}
-	sometimes = []string{
-		"identity/entity/id/{{identity.entity.id}}", "identity/entity/name/{{identity.entity.name}}",
-		"identity/oidc/provider/+/authorize", "sys/control-group/request", "sys/leases/lookup", "sys/leases/renew", "sys/renew",
-		"sys/tools/hash", "sys/tools/hash/*",
-	}
-)
-
-// isUsualDefault reports whether nobody has changed the policy default of the source. The cluster
-// has one for the same.
-func isUsualDefault(text string) bool {
-	p, err := policy.Parse("default", []byte(text))
-	if err != nil {
-		return false
-	}
-	var paths []string
-	for _, r := range p.Rules {
-		if denies(r) || !slices.Contains(always, r.Path) && !slices.Contains(sometimes, r.Path) {
-			return false
-		}
-		paths = append(paths, r.Path)
-	}
-	return !slices.ContainsFunc(always, func(path string) bool { return !slices.Contains(paths, path) })
 }

@@ -169,6 +169,9 @@ func (i *importer) remove(ctx context.Context, r *record) error {
 		i.prunedIDs.Store(r.Notes[noteID], true)
 		return nil
 	}
+	if isBuiltIn, err := i.restoreBuiltIn(ctx, r); isBuiltIn {
+		return err
+	}
 	if remove := i.forms[r.Form].remove; remove != nil {
 		return remove(ctx, placeOf(r))
 	}

@@ -30,6 +30,8 @@ type item struct {
 	opaque bool
 	// proven says that an equal item comes from an import, even if that import had no ledger.
 	proven bool
+	// builtIn says that the cluster is new, and has the item as every new cluster does.
+	builtIn bool
 	// additive says that the write only adds versions, which needs no flag.
 	additive bool
 	// uncounted says that an earlier write of this run has counted it.
@@ -91,6 +93,7 @@ func (i *importer) reconcile(ctx context.Context, it item) (became outcome, err 
 	resumed := owned(r) && r.Pending && (it.opaque || it.additive)
 	untouched = untouched || resumed || it.proven && i.ledger != nil && !owned(r) && (it.opaque || it.additive || it.change != nil)
 	untouched = untouched || it.equal && owned(r) // only a password can differ
+	untouched = untouched || it.builtIn && !owned(r)
 	c := cmp.Or(it.change, &change{what: "it has changed at the source", update: true})
 	switch {
 	case it.opaque && sameSource && !resumed:
@@ -102,7 +105,7 @@ func (i *importer) reconcile(ctx context.Context, it item) (became outcome, err 
 		}
 		i.copied(it.kind, 1)
 		return made, nil
-	case it.additive, resumed:
+	case it.additive, resumed, it.builtIn && (r == nil || r.Pending):
 		return i.apply(ctx, it, r, made)
 	case !untouched && !sameSource && mustBeCurrent(r):
 		i.blockingConflict(r, changedOnBothSides)
@@ -223,7 +226,7 @@ func (i *importer) create(ctx context.Context, path, id string, input any) (ours
 		if i.Progress != nil {
 			i.Progress(path)
 		}
-		err := i.ledger.call(ctx, "write", "/create", &conclavev1.ImportCreateRequest{Run: i.ledger.run, Target: path, Body: string(asJSON(input)), Id: id}, nil)
+		err := i.createWithID(ctx, path, id, input)
 		if !refused(err) && !errors.Is(err, client.ErrDenied) { // otherwise the ordinary write succeeds, or tells why not
 			return id, err == nil, err
 		}
@@ -238,4 +241,8 @@ func (i *importer) create(ctx context.Context, path, id string, input any) (ours
 	}
 	_ = json.Unmarshal(response, &created) // a new mount has no response
 	return cmp.Or(created.ID, created.Method), ok, err
+}
+
+func (i *importer) createWithID(ctx context.Context, path, id string, input any) error {
+	return i.ledger.call(ctx, "write", "/create", &conclavev1.ImportCreateRequest{Run: i.ledger.run, Target: path, Body: string(asJSON(input)), Id: id}, nil)
 }

@@ -48,11 +48,6 @@ func (i *importer) rolesOf(ctx context.Context, at string, m *method) error {
 			return err
 		}
 	}
-	if m.Type == "cert" {
-		if err := i.noteBinding(ctx, at); err != nil {
-			return err
-		}
-	}
 	folder := at + "/" + kind.roles
 	if m.stays != "" {
 		names, err := i.from.list(ctx, folder)
@@ -176,17 +171,6 @@ func (i *importer) appRoleState(ctx context.Context, path string) (json.RawMessa
 	return asJSON([]any{role, id["role_id"]}), err
 }
 
-// noteBinding leaves the choice to the operator: Vault checks the certificate only at renewal, and
-// without the binding, Conclave does not check it then either.
-func (i *importer) noteBinding(ctx context.Context, at string) error {
-	ours, err := i.have(ctx, at+"/config")
-	if err == nil && fieldOf(ours, "disable_binding") != "true" {
-		i.remark(at, "its tokens work only together with the client certificate, unlike in Vault: "+
-			"if a client hands its token to an application, run `conclave write %s/config disable_binding=true`", at)
-	}
-	return err
-}
-
 // user gives a user a password that nobody knows.
 func (t *thing) user(factor bool) {
 	if factor || string(t.fields["totp_enabled"]) == "true" { // it stays behind like the password, and is set up anew before the next login
@@ -232,7 +216,7 @@ func (i *importer) config(ctx context.Context, at string, e *engine.Engine) (sam
 	if e.Type == "ldap" {
 		dropIgnored(t.fields, new(conclavev1.LDAPAuthConfig))
 	}
-	if string(set["disable_binding"]) == "true" && !owned(i.ledger.get(path)) { // as noteBinding advises
+	if string(set["disable_binding"]) == "true" && !owned(i.ledger.get(path)) { // as keepBinding advises
 		t.fields["disable_binding"] = set["disable_binding"]
 	}
 	became, err := i.adopt(ctx, t)

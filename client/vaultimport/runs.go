@@ -132,7 +132,7 @@ func (i *importer) abandon(ctx context.Context, source string) error {
 		return err
 	}
 	i.ledger, l.run = l, i.status.Run
-	if err = i.readVerdicts(ctx); err == nil {
+	if err = cmp.Or(i.inspectFormat(ctx), i.readVerdicts(ctx)); err == nil {
 		err = i.prune(ctx)
 	}
 	if err := cmp.Or(err, i.finish(ctx, false)); err != nil {

@@ -38,6 +38,8 @@ type mount struct {
 	SealWrap    bool              `json:"seal_wrap"`
 	// Required is the metadata that new secrets need.
 	Required []string `json:"required_metadata"`
+
+	own ownTTLs
 }
 
 func (m mount) version() string {
@@ -62,7 +64,6 @@ func (i *importer) engines(ctx context.Context) error {
 			if err := i.engine(ctx, name, m, ours[path]); err != nil {
 				return err
 			}
-			i.adviseOnLabels(ctx, name)
 		}
 	}
 	return nil
@@ -72,7 +73,11 @@ func (i *importer) wants(path string, m mount) bool {
 	if len(i.Mounts) > 0 {
 		return slices.ContainsFunc(i.Mounts, func(s string) bool { return strings.Trim(s, "/")+"/" == path })
 	}
-	return !slices.Contains([]string{"system", "identity", "cubbyhole", "agent_registry"}, strings.TrimPrefix(m.Type, "ns_"))
+	return !m.isSystem()
+}
+
+func (m mount) isSystem() bool {
+	return slices.Contains([]string{"system", "identity", "cubbyhole", "agent_registry"}, strings.TrimPrefix(m.Type, "ns_"))
 }
 
 func (i *importer) engine(ctx context.Context, path string, m, ours mount) error {
@@ -88,7 +93,11 @@ func (i *importer) engine(ctx context.Context, path string, m, ours mount) error
 		i.left(path, "secrets engines of type %.64q are not supported yet", m.Type)
 		return nil
 	}
-	if keepsType && m.Type != "transit" && m.Type != "totp" { // only this shows the TTLs that come from the server's configuration
+	_ = json.Unmarshal(m.Config, &m.own) // then it has none
+	// Clients of KV 1 read a secret again after its TTL. Earlier releases imported only the mount's
+	// own.
+	refreshes := !keepsType && m.version() == "1" && i.keepsDefaults && (ours.Type == "" || ours.version() == "2" || bytes.Contains(ours.Config, []byte(`"system_`)))
+	if refreshes || keepsType && m.Type != "transit" && m.Type != "totp" { // only this shows the TTLs that come from the server's configuration
 		effective, err := i.from.read(ctx, "sys/mounts/"+path+"/tune", "")
 		if errors.Is(err, errForbidden) {
 			i.remark(path, "the source token cannot read sys/mounts/%s/tune, so TTLs from the server's configuration are not imported", path)
@@ -108,6 +117,12 @@ func (i *importer) engine(ctx context.Context, path string, m, ours mount) error
 	} else if m.Options["version"] != "" {
 		input["options"] = map[string]string{"version": m.version()}
 	}
+	if replaced, err := i.replaceInitialMount(ctx, path, m, ours, input, config); err != nil {
+		return err
+	} else if replaced {
+		i.mounts[path] = m
+		return i.contents(ctx, path, m, mount{})
+	}
 	var tuned object
 	if ours.Type != "" {
 		if ours.Type != input["type"] || !keepsType && ours.version() != m.version() {
@@ -116,11 +131,16 @@ func (i *importer) engine(ctx context.Context, path string, m, ours mount) error
 		}
 		tuned = chosen(ours.Config)
 	}
-	if became, err := i.reconcile(ctx, i.mountItem(path, m.Accessor, input, config, tuned)); err != nil || became == behind && ours.Type == "" {
+	if became, err := i.reconcile(ctx, i.mountItem(path, m.Accessor, input, config, tuned, m.own)); err != nil || became == behind && ours.Type == "" {
 		return err
 	}
 	i.mounts[path] = m
-	ours.Required = i.requiredLabels(ctx, path, m, ours)
+	if len(ours.Required) > 0 {
+		i.noteLabels(path)
+	}
+	if i.ledger != nil { // the writes of its run need no labels
+		ours.Required = nil
+	}
 	return i.contents(ctx, path, m, ours)
 }
 

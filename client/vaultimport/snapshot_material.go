@@ -124,6 +124,10 @@ func (t *transfer) add(ctx context.Context, item *conclavev1.ImportItem) error {
 			return err
 		}
 	}
+	if m := t.methods[item.Mount]; m != nil && m.stays != "" {
+		t.skip(item.Key, m.stays)
+		return nil
+	}
 	item = proto.CloneOf(item)
 	if missing := t.attach(item); missing != "" {
 		t.skip(item.Key, missing+" is not imported: fix what is reported for it, and run the import again")

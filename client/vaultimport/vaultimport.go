@@ -4,6 +4,9 @@
 // is missing, so an interrupted import continues when it is run again. It replaces or removes only
 // items that nobody else has written.
 //
+// An imported item behaves as it did in Vault. Where the cluster keeps a guard, the report names
+// the item.
+//
 // What the cluster would refuse is found out here, by the same code, so a dry run reports what the
 // import will. Nobody gets more rights than at the source: what would lose a limit on its way stays
 // behind.
@@ -24,7 +27,6 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 // Options say what is copied.
@@ -126,6 +128,9 @@ type importer struct {
 	// partial says that the run does not allow a cut-over.
 	partial    atomic.Bool
 	abandoning bool
+	// keepsDefaults says that the cluster supports engine.FeatureVaultDefaults, and newCluster that
+	// its built-in items can be replaced.
+	keepsDefaults, newCluster bool
 
 	// theirMounts and ourMounts are the responses of sys/mounts. Mounts are those of the source
 	// that the cluster has or gets, by their paths without a slash.
@@ -159,8 +164,6 @@ type importer struct {
 	report Report
 	// afterIDs are steps that wait until the IDs of all identities are known.
 	afterIDs []func(context.Context) error
-	// missingLabels are the labels that an item of the current mount was rejected for.
-	missingLabels []string
 }
 
 func (i *importer) run(ctx context.Context) error {
@@ -168,7 +171,7 @@ func (i *importer) run(ctx context.Context) error {
 	if i.Snapshot != nil {
 		steps = append(steps, i.checkSnapshot)
 	}
-	steps = append(steps, i.begin)
+	steps = append(steps, i.begin, i.inspectFormat, i.inspectUse)
 	if len(i.Mounts) == 0 { // restrictions are imported before the logins that they apply to
 		steps = append(steps, i.authMethods, i.pruneIdentities, i.readGroups, i.policies, i.findStrangers, i.identities, i.secondFactors, i.policyIDs,
 			i.roles, i.quotas, i.identityTokens, i.others, i.omissions)
@@ -255,11 +258,6 @@ func (i *importer) left(path, format string, args ...any) {
 // from a local engine instead of the cluster.
 func (i *importer) rejected(path string, err error) {
 	i.left(path, "%s", err)
-	if labels := append(client.MissingLabels(err), fault.MissingLabels(err)...); labels != nil {
-		i.mu.Lock()
-		defer i.mu.Unlock()
-		i.missingLabels = labels
-	}
 }
 
 // open notes that somebody whom the source has disabled can log in, which prevents a cut-over.

@@ -481,12 +481,12 @@ func TestImportGivesNobodyMore(t *testing.T) {
 	}
 	r := run(t, vault(t, answers), to)
 	if d := cmp.Diff([]string{
-		"auth/devices/certs", "auth/long", "auth/long/role", "auth/pods/role/a", "auth/second/role", "auth/short/role/both", "auth/strange", "auth/token", "auth/token/roles",
+		"auth/devices/certs", "auth/long", "auth/long/role", "auth/pods/role/a", "auth/second/role", "auth/short/role/both", "auth/strange",
 		"identity/entity/name/ann", "identity/entity/name/eve", "identity/group/name/payers", "identity/mfa/login-enforcement/two", "sys/policies/acl/consent",
 	}, paths(r)); d != "" {
 		t.Errorf("what stays behind: %v\n%s", r.Left, d)
 	}
-	if r.Copied["roles"] != 1 || read(t, to, "sys/auth/short/tune")["max_lease_ttl"] != 3600.0 {
+	if r.Copied["roles"] != 2 || read(t, to, "sys/auth/short/tune")["max_lease_ttl"] != 3600.0 {
 		t.Errorf("it copied %v", r.Copied)
 	}
 	for _, name := range []string{"ann", "bob", "eve"} {

@@ -2,6 +2,7 @@ package mount
 
 import (
 	"context"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -74,4 +75,29 @@ func (s *Router) EnableImported(ctx context.Context, call *engine.Call, input pr
 		return s.enableMethod(ctx, call, in)
 	}
 	return s.enableMount(ctx, call, input.(*conclavev1.EnableMountRequest))
+}
+
+// Initial returns the mount that a new cluster has.
+func Initial() *conclavev1.Mount {
+	return &conclavev1.Mount{Path: "secret", Type: versioned, Description: "versioned secrets"}
+}
+
+// addImported lets a KV mount replace the initial mount, if nobody has used that. It keeps the ID,
+// so no record is ever deleted.
+func addImported(tx *state.Tx, e *peerv1.MountTable_Entry) error {
+	table, old, err := mountAt(tx, e.Mount.Path)
+	if err != nil || e.Mount.Type != versioned && e.Mount.Type != plain || !isUnused(tx, old) {
+		return addMount(tx, e)
+	}
+	old.Mount = e.Mount
+	return state.Write(tx, TablePath, table, 0)
+}
+
+func isUnused(tx *state.Tx, e *peerv1.MountTable_Entry) bool {
+	for range tx.Below(e.Id+"/").Scan("", "") {
+		return false
+	}
+	m, initial := e.Mount, Initial()
+	return m.Path == initial.Path && m.Type == initial.Type && m.Description == initial.Description && proto.Size(m.Config)+proto.Size(m.Labels) == 0 &&
+		(len(m.RequiredMetadata) == 0 || slices.Equal(m.RequiredMetadata, ProfileLabels))
 }

@@ -75,7 +75,10 @@ func (s *Router) addNew(ctx context.Context, call *engine.Call, e *peerv1.MountT
 	if err != nil {
 		return err
 	}
-	if !production || access.CalledBy(ctx).Kept != nil { // the clients of an imported mount rely on its TTLs, and send no labels
+	if access.CalledBy(ctx).Kept != nil { // the clients of an imported mount rely on its TTLs, and send no labels
+		return addImported(tx, e)
+	}
+	if !production {
 		return addMount(tx, e)
 	}
 	SetProfileTTL(e)

@@ -269,12 +269,9 @@ func TestDefaultsAndDebtsUnderTheProductionProfile(t *testing.T) {
 	}
 	for _, dry := range []bool{true, false, false} {
 		r := m.run(vaultimport.Options{DryRun: dry}, "database/config/pg: password", "secret/data/a?version=1: deleted", "transit/keys/orders: cannot be read")
-		m.lists(r.Notes, false, "auth/cert: disable_binding", "sys/audit: not imported", "auth/token: live tokens", "pki: unlabeled")
+		m.lists(r.Notes, false, "auth/cert: as in Vault", "sys/audit: not imported", "auth/token: live tokens")
 	}
 	mustBeAlike(t, m.from, m.to, "sys/auth/cert/tune", "sys/mounts/database/tune")
-	for _, mount := range []string{"pki", "ssh", "transit"} {
-		m.to.must(t, "POST", "sys/labels/"+mount, fields{"required": []string{}})
-	}
 	if _, err := m.to.try("POST", "transit/encrypt/orders", fields{"plaintext": "eA=="}); err == nil {
 		t.Error("a request has created a twin of the skipped key")
 	}

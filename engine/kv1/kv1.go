@@ -4,6 +4,7 @@
 package kv1
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"strings"
@@ -55,15 +56,15 @@ func get(_ context.Context, call *engine.Call, _ *conclavev1.Kv1ReadRequest) (*c
 	if !ok {
 		return nil, engine.ErrNoSecret
 	}
-	return &conclavev1.Kv1Object{Object: r.Value, LeaseDuration: uint64(ttl(r.Value) / time.Second)}, nil
+	return &conclavev1.Kv1Object{Object: r.Value, LeaseDuration: uint64(ttl(r.Value, cmp.Or(call.Options.DefaultTTL, usualTTL)) / time.Second)}, nil
 }
 
 // ttl is how often the writer wants the object to be read again, by its field "ttl", or "lease" in
 // old ones.
-func ttl(object []byte) time.Duration {
+func ttl(object []byte, usual time.Duration) time.Duration {
 	var fields struct{ TTL, Lease any }
 	if json.Unmarshal(object, &fields) != nil {
-		return usualTTL
+		return usual
 	}
 	for _, value := range []any{fields.TTL, fields.Lease} {
 		switch v := value.(type) {
@@ -77,7 +78,7 @@ func ttl(object []byte) time.Duration {
 			}
 		}
 	}
-	return usualTTL
+	return usual
 }
 
 func put(_ context.Context, call *engine.Call, in *conclavev1.Json) (*conclavev1.Kv1Empty, error) {

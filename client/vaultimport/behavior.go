@@ -1,0 +1,110 @@
+package vaultimport
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/policy"
+	"github.com/conclave-secrets/conclave/engine/database"
+)
+
+// vaultSwitches are boolean settings that Vault lacks. An import sets one only when it creates an
+// item, and never compares them, so a repeated import cannot undo a stricter choice.
+var vaultSwitches = []string{"allow_http", "allow_insecure", "allow_loopback", "bind_only_renewal", "default_extensions_required"}
+
+const (
+	seeChecklist = ", as in Vault; after the cut-over, `conclave checklist` suggests the stricter setting"
+	needsUpgrade = "Vault's behavior needs version 0.5.0 on all nodes, and read on " + tokenSettings
+)
+
+// keepBehavior returns the switches to write with an item, and reports how the item will behave.
+// Found is the cluster's item, or nil.
+func (i *importer) keepBehavior(path string, theirs proto.Message, found json.RawMessage) object {
+	switches := object{}
+	for _, name := range vaultSwitches {
+		if fieldOf(found, name) == "true" {
+			switches[name] = asJSON(true)
+		}
+	}
+	enable := func(name string, supported bool) bool {
+		if found == nil && supported {
+			switches[name] = asJSON(true)
+		}
+		return switches[name] != nil
+	}
+	switch m := theirs.(type) {
+	case *conclavev1.DatabaseConfig:
+		const strict = "it requires verified TLS here, unlike in Vault: if the database has none, add sslmode or tls to its connection_url in Vault, and import with --update"
+		switch {
+		case !database.NeedsAllowInsecure(m):
+		case enable("allow_insecure", i.keepsDefaults):
+			i.remark(path, "it connects without verified TLS"+seeChecklist)
+		case found == nil:
+			i.left(path, strict+"; otherwise, "+needsUpgrade)
+		default:
+			i.remark(path, strict)
+		}
+	case *conclavev1.JWTConfig:
+		if !m.AllowLoopback && strings.HasPrefix(strings.ToLower(m.OidcDiscoveryUrl+m.JwksUrl), "http://") && enable("allow_http", i.keepsDefaults) {
+			i.remark(path, "it fetches signing keys without TLS"+seeChecklist)
+		}
+	case *conclavev1.KubernetesRole:
+		if slices.Contains(m.BoundServiceAccountNames, "*") && slices.Contains(m.BoundServiceAccountNamespaces, "*") {
+			i.remark(path, "every pod can log in"+seeChecklist)
+		}
+	case *conclavev1.SSHRole:
+		if m.DefaultExtensionsTemplate {
+			enable("default_extensions_required", i.ledger != nil) // both came with format 4
+		}
+	}
+	return switches
+}
+
+// keepBinding lets the tokens of a new cert method work without the certificate, such as those that
+// Vault Agent hands to an application.
+func (i *importer) keepBinding(ctx context.Context, at string, isNew bool) error {
+	path, unbound := at+"/config", isNew && i.keepsDefaults
+	if unbound {
+		if ok, err := i.put(ctx, path, object{"bind_only_renewal": asJSON(true)}); !ok {
+			return err
+		}
+	}
+	ours, err := i.have(ctx, path)
+	switch {
+	case err != nil, fieldOf(ours, "disable_binding") == "true":
+	case unbound, fieldOf(ours, "bind_only_renewal") == "true":
+		i.remark(at, "its tokens work without the client certificate"+seeChecklist)
+	default:
+		i.remark(at, "its tokens work only together with the client certificate, unlike in Vault: "+
+			"if a client hands its token to an application, write bind_only_renewal=true to %s, or disable_binding=true before version 0.5.0", path)
+	}
+	return err
+}
+
+// guardedIdentityPaths stand for the routes that access.Change guards.
+var guardedIdentityPaths = []string{"identity/entity", "identity/entity-alias", "identity/group", "identity/group-alias"}
+
+// noteIdentityGuard names a policy that can administer identities in Vault, but only partly here.
+// Adding sudo would change the text that Terraform reads back.
+func (i *importer) noteIdentityGuard(path, text string, p *policy.Policy) {
+	paths, _ := probePaths(p.Name, text)
+	for _, at := range guardedIdentityPaths {
+		paths = append(paths, at, at+"/id/x", at+"/name/x")
+	}
+	acl := policy.New([]*policy.Policy{p}, nil)
+	for _, at := range paths {
+		c := acl.Capabilities(at, time.Now())
+		guarded := slices.ContainsFunc(guardedIdentityPaths, func(prefix string) bool { return strings.HasPrefix(at+"/", prefix+"/") })
+		if guarded && c&(policy.Create|policy.Update|policy.Delete) != 0 && c&policy.Sudo == 0 {
+			i.remark(path, "unlike in Vault, it needs sudo on its identity/ paths to grant a policy that the caller lacks, to remove a policy or member, "+
+				"or to enable an entity: if its holders do that, add sudo in Vault, and import with --update")
+			return
+		}
+	}
+}

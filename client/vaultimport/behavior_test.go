@@ -1,0 +1,169 @@
+package vaultimport_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/client/clienttest"
+	"github.com/conclave-secrets/conclave/client/vaultimport"
+)
+
+const (
+	serverTTLs    = `{"default_lease_ttl": 3600, "max_lease_ttl": 86400}`
+	narrowDefault = `path "auth/token/lookup-self" { capabilities = ["read"] }`
+)
+
+func post(t *testing.T, c *client.Client, path, input string) (out map[string]any) {
+	t.Helper()
+	data, err := c.Call(t.Context(), "write", path, json.RawMessage(input))
+	if err != nil {
+		t.Fatalf("%s: %v", path, err)
+	}
+	_ = json.Unmarshal(data, &out) // most writes have no response
+	return out
+}
+
+func update(t *testing.T, from *vaultimport.Source, to *client.Client) *vaultimport.Report {
+	t.Helper()
+	r, err := vaultimport.Run(t.Context(), from, to, vaultimport.Options{Update: true, Prune: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return r
+}
+
+func changedBuiltIns() map[string]string {
+	return map[string]string{
+		"sys/mounts":                 `{"secret/": {"type": "kv", "accessor": "kv_0123abcd", "config": {}}}`,
+		"sys/mounts/secret/tune":     serverTTLs,
+		"secret/a":                   `{"b": "c"}`,
+		"sys/auth":                   `{"token/": {"type": "token"}, "apps/": {"type": "approle", "config": {"default_lease_ttl": 3600}}}`,
+		"sys/mounts/auth/token/tune": serverTTLs,
+		"sys/mounts/auth/apps/tune":  serverTTLs,
+		"sys/policies/acl/default":   fmt.Sprintf(`{"policy": %q}`, narrowDefault),
+	}
+}
+
+func builtIns(t *testing.T, c *client.Client) string {
+	return fmt.Sprint(read(t, c, "sys/policies/acl/default"), read(t, c, "sys/auth/token/tune"), read(t, c, "sys/mounts/secret/tune"))
+}
+
+// The built-in items of a new cluster counted as somebody's edits.
+func TestBuiltInItemsAreReplacedInANewCluster(t *testing.T) {
+	t.Parallel()
+	to, answers := clienttest.New(t), changedBuiltIns()
+	from, before := vault(t, answers), builtIns(t, to)
+	for range 2 {
+		if r := run(t, from, to); len(r.Left) > 0 {
+			t.Fatal(r.Left)
+		}
+	}
+	if read(t, to, "sys/policies/acl/default")["policy"] != narrowDefault || read(t, to, "secret/a")["b"] != "c" {
+		t.Errorf("the cluster has %s", builtIns(t, to))
+	}
+	if c := read(t, to, "sys/auth/apps")["config"].(map[string]any); c["default_lease_ttl"] != 3600.0 || c["max_lease_ttl"] != 0.0 {
+		t.Errorf("Terraform reads %v", c)
+	}
+	lasts := func(path, input string, most float64) map[string]any {
+		t.Helper()
+		out := post(t, to, path, input)
+		if ttl, _ := out["lease_duration"].(float64); ttl > most || ttl < most/2 {
+			t.Errorf("%s gives a TTL of %v, want %v", path, ttl, most)
+		}
+		return out
+	}
+	const create, long = "auth/token/create-orphan", `{"policies": ["default"], "ttl": "8760h"}`
+	token := lasts(create, `{"policies": ["default"]}`, 3600)["client_token"]
+	lasts("auth/token/renew", fmt.Sprintf(`{"token": %q, "increment": "8760h"}`, token), 86400)
+	lasts(create, long, 86400)
+
+	answers["sys/mounts/auth/token/tune"] = `{"default_lease_ttl": 2764800, "max_lease_ttl": 31536000}`
+	run(t, from, to)
+	lasts(create, long, 86400)
+	update(t, from, to)
+	lasts(create, long, 31536000)
+	lasts(create, `{"policies": ["default"]}`, 2764800)
+
+	if r, err := vaultimport.Abandon(t.Context(), to, "5f0c1d52-7a39-4be1-9c64-0d8e2f6a7b13"); err != nil || len(r.Left) > 0 || builtIns(t, to) != before {
+		t.Errorf("abandoning leaves %s: %v, %v", builtIns(t, to), r.Left, err)
+	}
+}
+
+func TestBuiltInItemsStayInAClusterInUse(t *testing.T) {
+	t.Parallel()
+	to, from := clienttest.New(t), vault(t, changedBuiltIns())
+	post(t, to, "secret/data/mine", `{"data": {"a": "b"}}`)
+	before := builtIns(t, to)
+	for range 2 { // the second run sees only imported items, as after an import by an earlier release
+		if got := paths(update(t, from, to)); !slices.Equal(got, []string{"auth/token", "secret", "sys/policies/acl/default"}) || builtIns(t, to) != before {
+			t.Errorf("the import lists %v, and the cluster has %s", got, builtIns(t, to))
+		}
+		_, _ = to.Call(t.Context(), "delete", "secret/metadata/mine", nil) // it is gone the second time
+	}
+}
+
+// The import copied text that means something stricter here. No database is contacted.
+func TestItemsBehaveAsInVaultUntilTheyAreMadeStricter(t *testing.T) {
+	t.Parallel()
+	to := clienttest.New(t)
+	post(t, to, "sys/profile", `{"name": "production"}`)
+	answers := map[string]string{
+		"sys/mounts":                `{"db/": {"type": "database", "accessor": "database_0123abcd"}, "ssh/": {"type": "ssh"}}`,
+		"sys/auth":                  `{"pods/": {"type": "kubernetes"}, "cert/": {"type": "cert"}}`,
+		"sys/mounts/auth/pods/tune": serverTTLs,
+		"sys/mounts/auth/cert/tune": serverTTLs,
+		"auth/pods/role/any":        `{"bound_service_account_names": ["*"], "bound_service_account_namespaces": ["*"]}`,
+		"ssh/roles/a":               `{"key_type": "ca", "allow_user_certificates": true, "default_extensions_template": true}`,
+		"sys/policies/acl/pipeline": fmt.Sprintf(`{"policy": %q}`, `path "identity/group/name/team-*" { capabilities = ["update"] }`),
+		"sys/policies/acl/admin":    fmt.Sprintf(`{"policy": %q}`, `path "*" { capabilities = ["update", "sudo"] }`),
+	}
+	connect := func(role string) {
+		for name, url := range map[string]string{
+			"postgresql": "postgresql://db.invalid/a", "postgresql-words": "host=db.invalid", "mysql": "tcp(db.invalid)/",
+			"postgresql-verified": "postgresql://db.invalid/a?sslmode=verify-full", "mysql-local": "tcp(localhost)/",
+		} {
+			plugin, _, _ := strings.Cut(name, "-")
+			answers["db/config/"+name] = fmt.Sprintf(`{"plugin_name": %q, "allowed_roles": [%q], "connection_details": {"username": "u", "connection_url": %q}}`, plugin, role, url)
+		}
+	}
+	connect("a")
+	from := vault(t, answers)
+	if notes := fmt.Sprint(run(t, from, to).Notes); !strings.Contains(notes, "acl/pipeline unlike in Vault") || strings.Contains(notes, "acl/admin") {
+		t.Errorf("the notes are %s", notes)
+	}
+	suggests := func(want ...string) {
+		t.Helper()
+		list, err := to.Checklist(t.Context())
+		var got []string
+		for _, s := range list.GetSuggestions() {
+			if !strings.HasPrefix(s.Detail, "s") { // secret/ and ssh/
+				got = append(got, strings.TrimPrefix(s.Next, "conclave "))
+			}
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("the checklist suggests %q: %v", got, err)
+		}
+	}
+	const pods, words, ttl = "write auth/pods/role/any bound_service_account_namespaces=NAMESPACES", "write db/config/postgresql-words allow_insecure=false", "write sys/mounts/db/tune default_lease_ttl=15m"
+	suggests("write auth/cert/config bind_only_renewal=false", pods, "write db/config/mysql allow_insecure=false", "write db/config/postgresql allow_insecure=false",
+		words, "mount labels db --require class,owner,environment", ttl)
+
+	for _, name := range []string{"mysql", "postgresql"} {
+		post(t, to, "db/config/"+name, `{"password": "p", "verify_connection": false}`)
+		post(t, to, "db/config/"+name, `{"allow_insecure": false, "verify_connection": false}`)
+		if _, err := to.Call(t.Context(), "write", "db/config/"+name, json.RawMessage(`{"allow_insecure": true, "verify_connection": false}`)); err == nil {
+			t.Errorf("%s gave up TLS without its password", name)
+		}
+	}
+	post(t, to, "auth/cert/config", `{"bind_only_renewal": false}`)
+	post(t, to, "sys/labels/db", `{"required": ["owner"]}`)
+	connect("b")
+	if r := update(t, from, to); r.Updated["connections"] != 5 || read(t, to, "ssh/roles/a")["default_extensions_required"] != true {
+		t.Errorf("the update reports %+v", r)
+	}
+	suggests(pods, words, ttl)
+}
