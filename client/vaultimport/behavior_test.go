@@ -167,3 +167,13 @@ func TestItemsBehaveAsInVaultUntilTheyAreMadeStricter(t *testing.T) {
 	}
 	suggests(pods, words, ttl)
 }
+
+// Setting up a cluster creates a team, whose mount must keep its versions.
+func TestAFirstTeamIsNoUse(t *testing.T) {
+	t.Parallel()
+	to := clienttest.New(t)
+	post(t, to, "sys/teams/web", `{"environments": ["dev"]}`)
+	if got := paths(run(t, vault(t, changedBuiltIns()), to)); !slices.Equal(got, []string{"secret"}) {
+		t.Errorf("the import lists %v", got)
+	}
+}

@@ -36,16 +36,16 @@ func (i *importer) inspectFormat(ctx context.Context) error {
 	return err
 }
 
-// inspectUse sets newCluster.
+// inspectUse sets newCluster. Users and teams do not count, because setting up a cluster adds some.
 func (i *importer) inspectUse(ctx context.Context) error {
 	if i.ledger == nil || i.status.CutOver != 0 || len(i.ledger.records) > 0 && i.ledger.get(newClusterRecord) == nil {
 		return nil
 	}
-	lists := map[string]string{"sys/namespaces": "list", "sys/teams": "read", "sys/apps": "read"}
+	lists := map[string]string{"sys/namespaces": "list", "sys/apps": "read"}
 	for path, m := range i.ourMounts {
 		switch at := strings.TrimSuffix(path, "/"); {
 		case m.isSystem(), owned(i.ledger.get("sys/mounts/" + at)):
-		case at == initialMount && m.version() == "2":
+		case m.version() == "2":
 			lists[at+"/metadata"] = "list"
 		default:
 			return nil
@@ -76,6 +76,11 @@ func (i *importer) replaceInitialMount(ctx context.Context, at string, theirs, o
 	if r := i.ledger.get(it.path); at != initialMount || !i.newCluster || !i.keepsDefaults || r != nil && !r.Pending ||
 		input["type"] != "kv" || ours.Description != coremount.Initial().Description || theirs.Accessor == "" {
 		return false, nil
+	}
+	if theirs.version() != "2" { // teams need versions
+		if none, err := i.isEmpty(ctx, "read", "sys/teams"); !none {
+			return false, err
+		}
 	}
 	it.notes[noteInitial] = "true"
 	it.write = func(ctx context.Context, _ bool) (bool, error) {

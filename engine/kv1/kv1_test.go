@@ -2,6 +2,7 @@ package kv1_test
 
 import (
 	"testing"
+	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
@@ -26,5 +27,16 @@ func TestHowLongReadersMayWait(t *testing.T) {
 		if out := enginetest.Call[*conclavev1.Kv1Object](t, m, engine.Read, "a", new(conclavev1.Kv1ReadRequest)); out.LeaseDuration != want || string(out.Object) != object {
 			t.Errorf("%s reads as %v, want %d", object, out, want)
 		}
+	}
+}
+
+// Vault Agent read a secret again only after 32 days, whatever the mount's default TTL was.
+func TestReadersGetTheTTLOfTheMount(t *testing.T) {
+	t.Parallel()
+	m := enginetest.New(kv1.Engine())
+	m.Options.DefaultTTL = time.Minute
+	enginetest.Call[*conclavev1.Kv1Empty](t, m, engine.Write, "a", &conclavev1.Json{Object: []byte(`{"a": 1}`)})
+	if out := enginetest.Call[*conclavev1.Kv1Object](t, m, engine.Read, "a", new(conclavev1.Kv1ReadRequest)); out.LeaseDuration != 60 {
+		t.Errorf("lease_duration is %d", out.LeaseDuration)
 	}
 }
