@@ -39,8 +39,9 @@ func New(network awsaccount.Network) engine.Engine {
 	login.Anonymous = true
 	return engine.Engine{
 		Type: "aws", Summary: "authenticates AWS workloads with their IAM identity",
-		Records: engine.Declare(engine.RestoreWithCluster, "config/*", rolePrefix+"*", roleIDPrefix+"*"),
-		Routes:  engine.Administering(impact.Either, slices.Concat([]engine.Route{login}, configRoutes(), accounts.Routes().All(), m.roleRoutes())...),
+		Records:  engine.Declare(engine.RestoreWithCluster, "config/*", rolePrefix+"*", roleIDPrefix+"*"),
+		Routes:   engine.Administering(impact.Either, slices.Concat([]engine.Route{login}, configRoutes(), accounts.Routes().All(), m.roleRoutes())...),
+		Importer: &engine.Importer{Probe: m.probe},
 		Auth: engine.Auth{
 			Authenticate: m.recognize,
 			Roles:        &engine.Roles{Prefix: rolePrefix, Metadata: "role", AnyCase: true, Detach: auth.DetachOf(termsIn)},

@@ -32,6 +32,8 @@ func (m *method) recognize(ctx context.Context, call *engine.Call, role, proof s
 	return m.authenticate(ctx, call, in)
 }
 
+var errNoConfig = fault.New(fault.Precondition, "the auth method is not configured; an operator must write its config/client")
+
 // errNotBound is also the error for an unknown role: every customer of AWS gets this far.
 var errNotBound = rejected("there is no such role, or its bound_iam_principal_arn does not allow this IAM principal; " +
 	"if the principal was created again, write the role again")
@@ -39,7 +41,7 @@ var errNotBound = rejected("there is no such role, or its bound_iam_principal_ar
 func (m *method) authenticate(ctx context.Context, call *engine.Call, in *conclavev1.AWSAuthLoginRequest) (*engine.Login, error) {
 	c, ok, err := engine.Load(call.Tx, clientPath, new(config))
 	if err != nil || !ok {
-		return nil, cmp.Or[error](err, fault.New(fault.Precondition, "the auth method is not configured; an operator must write its config/client"))
+		return nil, cmp.Or[error](err, errNoConfig)
 	}
 	request, err := parseRequest(c, in, call.Now)
 	if err != nil {

@@ -64,6 +64,7 @@ func named(kind string) engine.Engine {
 			role.Write,
 			role.Delete,
 		),
+		Importer: &engine.Importer{Probe: probe},
 		Auth: engine.Auth{
 			Authenticate: m.recognise,
 			Roles:        &engine.Roles{Prefix: rolePrefix, Metadata: "role", Detach: auth.DetachOf(termsIn)},

@@ -44,6 +44,7 @@ func Engine() engine.Engine {
 				Disclosing("Sends the reviewer token to the configured Kubernetes API."),
 			role.List, role.Read.Shaped(auth.Shape), role.Write, role.Delete,
 		),
+		Importer: &engine.Importer{Probe: probe},
 		Auth: engine.Auth{
 			Authenticate: recognise,
 			Roles:        &engine.Roles{Prefix: rolePrefix, Metadata: "role", Detach: auth.DetachOf(termsIn)},
@@ -61,13 +62,18 @@ func login(ctx context.Context, call *engine.Call, in *conclavev1.KubernetesLogi
 	return new(conclavev1.KubernetesEmpty), nil
 }
 
+func loadConfig(tx engine.Tx) (*conclavev1.KubernetesConfig, error) {
+	config, ok, err := engine.Load(tx, configPath, new(conclavev1.KubernetesConfig))
+	if err == nil && !ok {
+		err = fault.New(fault.Precondition, "the auth method is not configured; an operator must write its config endpoint")
+	}
+	return config, err
+}
+
 func recognise(ctx context.Context, call *engine.Call, name, token string) (*engine.Login, error) {
-	config, ok, err := engine.Load(call.Tx, configPath, new(conclavev1.KubernetesConfig))
+	config, err := loadConfig(call.Tx)
 	if err != nil {
 		return nil, err
-	}
-	if !ok {
-		return nil, fault.New(fault.Precondition, "the auth method is not configured; an operator must write its config endpoint")
 	}
 	if err := engine.CheckItemName(name); err != nil {
 		return nil, err

@@ -50,7 +50,8 @@ func plausible(token string, now time.Time) (audience string, err error) {
 	return audience, nil
 }
 
-func review(ctx context.Context, config *conclavev1.KubernetesConfig, audience, token string) (*account, error) {
+// reviewerOf returns how to reach the API, and the reviewer token if there is one.
+func reviewerOf(config *conclavev1.KubernetesConfig) (outbound.Terms, string) {
 	terms := outbound.Terms{CA: config.KubernetesCaCert, Loopback: config.AllowLoopback}
 	reviewer := config.TokenReviewerJwt
 	// The pod's own token is for the API of its own cluster alone: whoever sets up the method in a
@@ -60,6 +61,11 @@ func review(ctx context.Context, config *conclavev1.KubernetesConfig, audience, 
 		ownToken, _ := podFiles.Token()
 		terms.CA, reviewer = own, cmp.Or(reviewer, ownToken)
 	}
+	return terms, reviewer
+}
+
+func review(ctx context.Context, config *conclavev1.KubernetesConfig, audience, token string) (*account, error) {
+	terms, reviewer := reviewerOf(config)
 	reviewer = cmp.Or(reviewer, token)
 	api := kubeapi.Client{URL: strings.TrimSuffix(config.KubernetesHost, "/"), Transport: transport{terms}, Token: kubeapi.StaticToken(reviewer)}
 	s, err := api.ReviewToken(ctx, token, audience)

@@ -108,10 +108,10 @@ func StartVault(t testing.TB, nodes int) *Vault {
 const VaultName = "vault.test"
 
 // StartSourceVault starts an empty node to import from. Seal is a seal block, or empty for unseal
-// keys.
-func StartSourceVault(t testing.TB, seal string) *Vault {
+// keys. Settings are more lines of its configuration.
+func StartSourceVault(t testing.TB, seal string, settings ...string) *Vault {
 	v, authority := newVault(t)
-	v.Address = v.startNode(authority, testnet.Reserve()+".1", "performance_multiplier = 1", seal)
+	v.Address = v.startNode(authority, testnet.Reserve()+".1", "performance_multiplier = 1", strings.Join(append(settings, seal), "\n"))
 	shares := map[string]int{"secret_shares": 5, "secret_threshold": 3}
 	if seal != "" {
 		shares = map[string]int{"recovery_shares": 1, "recovery_threshold": 1}

@@ -63,6 +63,7 @@ func New(network awsaccount.Network) engine.Engine {
 		),
 		Due:         due,
 		Credentials: b.inventory(),
+		Importer:    &engine.Importer{Probe: b.probe},
 		External: engine.External{
 			Effects: map[string]engine.Effect{
 				createUser: b.leaseEffect((*leased).createUser), deleteUser: b.deleteUser,

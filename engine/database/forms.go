@@ -25,7 +25,7 @@ func readConfig(_ context.Context, call *engine.Call, _ *conclavev1.DatabaseRequ
 	if call.VaultAPI {
 		out.VerifyConnection = new(c.Config.VerifyConnection == nil || *c.Config.VerifyConnection)
 	}
-	if !call.VaultAPI && out.Username != "" && c.Current.GetPassword()+c.Config.PrivateKey+c.Config.TlsCertificateKey == "" { // imports ask for this
+	if !call.VaultAPI && c.lacksPassword() { // imports ask for this
 		call.Warn("The connection has no password")
 	}
 	showStatements(call, &out.RootRotationStatements)

@@ -42,7 +42,11 @@ func writeStatic(ctx context.Context, call *engine.Call, in *conclavev1.LDAPStat
 	before := cmp.Or(r.Role, new(conclavev1.LDAPStaticRole))
 	r.Role = proto.CloneOf(before)
 	engine.Update(r.Role, in)
-	r.Role.SkipImportRotation, r.Role.LastVaultRotation = nil, ""
+	r.Role.SkipImportRotation, r.Role.LastVaultRotation, r.Role.Password = nil, "", nil
+	imported := !exists && in.GetSkipImportRotation() && call.Tx.OnHold("")
+	if in.Password != nil && !imported {
+		return nil, fault.New(fault.Invalid, "only an import from Vault can set password; omit it")
+	}
 	if exists && (r.Role.Username != before.Username || r.Role.Dn != before.Dn) {
 		return nil, fault.New(fault.Invalid, "username and dn of a static role cannot be changed; delete the role and create it again")
 	}
@@ -52,6 +56,9 @@ func writeStatic(ctx context.Context, call *engine.Call, in *conclavev1.LDAPStat
 	path := staticPrefix + call.Path
 	if r.Role.RotationPeriod != before.RotationPeriod {
 		schedule(call.Tx, path, r, cmp.Or(r.Rotated, call.Now.Unix())+int64(r.Role.RotationPeriod))
+	}
+	if imported {
+		return new(conclavev1.Nothing), t.takeOver(ctx, call, r, in)
 	}
 	if !exists {
 		if r.Dn, err = t.claim(ctx, call, r.Role); err != nil {

@@ -38,7 +38,7 @@ func unreachable(err error) error {
 	if strings.Contains(err.Error(), "x509:") { // the library does not wrap the error of StartTLS
 		return fault.Wrap(err, fault.Precondition, "cannot verify the directory's TLS certificate; check its expiration, the host name in url, and the CA in certificate")
 	}
-	return fault.Wrap(err, fault.Unavailable, "cannot connect to the directory; check url and the TLS settings, and see the server log")
+	return fault.Wrap(err, fault.Unavailable, "cannot connect to the directory; check url and the TLS settings"+seeLog)
 }
 
 func connectTimeout(s Settings) time.Duration {

@@ -341,6 +341,8 @@ type LDAPStaticRole struct {
 	Environment string `protobuf:"bytes,7,opt,name=environment,proto3" json:"environment,omitempty"`
 	// The sensitivity, such as high.
 	Sensitivity string `protobuf:"bytes,8,opt,name=sensitivity,proto3" json:"sensitivity,omitempty"`
+	// The current password. Only an import from Vault can set it.
+	Password *string `protobuf:"bytes,9,opt,name=password,proto3,oneof" json:"password,omitempty"`
 	// The names of the fields that the request sets, including empty ones. If the list is empty, the request sets its
 	// non-empty fields.
 	Given         []string `protobuf:"bytes,100,rep,name=given,proto3" json:"given,omitempty"`
@@ -430,6 +432,13 @@ func (x *LDAPStaticRole) GetEnvironment() string {
 func (x *LDAPStaticRole) GetSensitivity() string {
 	if x != nil {
 		return x.Sensitivity
+	}
+	return ""
+}
+
+func (x *LDAPStaticRole) GetPassword() string {
+	if x != nil && x.Password != nil {
+		return *x.Password
 	}
 	return ""
 }
@@ -775,7 +784,7 @@ const file_conclave_v1_ldap_proto_rawDesc = "" +
 	"discoverdn\x9a\xb2\x19\x1benable_samaccountname_login\x9a\xb2\x19\tgroupattr\x9a\xb2\x19\agroupdn\x9a\xb2\x19\vgroupfilter\x9a\xb2\x19\rmax_page_size\x9a\xb2\x19\x1cuse_pre111_group_cn_behavior\x9a\xb2\x19\x10use_token_groups\x9a\xb2\x19\n" +
 	"userfilter\x9a\xb2\x19\x11username_as_alias\">\n" +
 	"\x15LDAPRotateRootRequest\x12%\n" +
-	"\x0ewithout_backup\x18\x01 \x01(\bR\rwithoutBackup\"\x93\x03\n" +
+	"\x0ewithout_backup\x18\x01 \x01(\bR\rwithoutBackup\"\xcb\x03\n" +
 	"\x0eLDAPStaticRole\x12$\n" +
 	"\busername\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\busername\x12\x14\n" +
 	"\x02dn\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x02dn\x12-\n" +
@@ -784,9 +793,11 @@ const file_conclave_v1_ldap_proto_rawDesc = "" +
 	"\x13last_vault_rotation\x18\x05 \x01(\tB\b\xa8\xb2\x19\x01Ȳ\x19\x01R\x11lastVaultRotation\x12\x1a\n" +
 	"\x05owner\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\x05owner\x12&\n" +
 	"\venvironment\x18\a \x01(\tB\x04\xa8\xb2\x19\x01R\venvironment\x12&\n" +
-	"\vsensitivity\x18\b \x01(\tB\x04\xa8\xb2\x19\x01R\vsensitivity\x12\x1a\n" +
+	"\vsensitivity\x18\b \x01(\tB\x04\xa8\xb2\x19\x01R\vsensitivity\x12)\n" +
+	"\bpassword\x18\t \x01(\tB\b\x88\xb2\x19\x01в\x19\x01H\x01R\bpassword\x88\x01\x01\x12\x1a\n" +
 	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05givenB\x17\n" +
-	"\x15_skip_import_rotation\"\xd8\x02\n" +
+	"\x15_skip_import_rotationB\v\n" +
+	"\t_password\"\xd8\x02\n" +
 	"\x15LDAPStaticCredentials\x12 \n" +
 	"\busername\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\busername\x12\x14\n" +
 	"\x02dn\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x02dn\x12 \n" +

@@ -67,6 +67,7 @@ func (s *Store) Domain() domain.Domain {
 			route(s, engine.Write, one+"/records", "update the ledger of an import", (*request).writeRecords),
 			route(s, engine.Write, one+"/compare", "compare digests with the ledger", (*request).compare).AsReadOnly().Affecting(impact.Probe).
 				Disclosing("Compares digests with those of imported items. A KV secret must be readable by the caller without approval."),
+			route(s, engine.Read, one+"/check", "contact the server of an imported connection or auth method", (*request).check).ByLeader().Affecting(impact.Use),
 			route(s, engine.Write, one+"/create", "create a mount or an identity with its ID from Vault", (*request).create).
 				AffectingFound(impact.None, s.impliedCreation).WithAccess(impact.Grants),
 			route(s, engine.Write, one+"/hold", "put mounts and keys on hold until the cut-over", (*request).hold).AffectingFound(impact.Configure, s.namedInHold),

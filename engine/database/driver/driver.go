@@ -140,6 +140,12 @@ type Server interface {
 // ErrOtherHosts is the cause of a login that the server rejected without looking at the password.
 var ErrOtherHosts = errors.New("the account cannot log in from this host")
 
+// Previewer is a Server whose Check makes changes.
+type Previewer interface {
+	// Preview is the part of Check that makes none.
+	Preview(ctx context.Context) (problems []string, notCovered string, err error)
+}
+
 // Replicated is a Server whose replicas can have sessions that a revocation does not close.
 type Replicated interface {
 	// HasReplicas reports whether a replica is connected now.

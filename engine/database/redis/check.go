@@ -60,13 +60,26 @@ func (s *server) Check(ctx context.Context) (problems []string, err error) {
 	return problems, err
 }
 
-// check finds the problems of one server. Only ACL SAVE shows whether it can write an aclfile.
-func check(ctx context.Context, c *redis.Client) (problems []string, err error) {
+// Preview neither saves the ACL file nor records replicas.
+func (s *server) Preview(ctx context.Context) (problems []string, notCovered string, err error) {
+	if s.cluster {
+		return nil, "", errCluster
+	}
+	return checkPermissions(ctx, s.client(s.address)), "replicas and the ACL file are not tested; run 'conclave database health' after the cut-over", nil
+}
+
+func checkPermissions(ctx context.Context, c *redis.Client) (problems []string) {
 	for _, command := range commands {
-		if err := c.Do(ctx, command...).Err(); denied(err) {
-			problems = []string{noPermission}
+		if denied(c.Do(ctx, command...).Err()) {
+			return []string{noPermission}
 		}
 	}
+	return nil
+}
+
+// check finds the problems of one server. Only ACL SAVE shows whether it can write an aclfile.
+func check(ctx context.Context, c *redis.Client) (problems []string, err error) {
+	problems = checkPermissions(ctx, c)
 	switch err := c.Do(ctx, "ACL", "SAVE").Err(); {
 	case lacksFile(err):
 		problems = append(problems, noFile)
