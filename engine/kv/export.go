@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/reference"
 )
@@ -13,6 +14,8 @@ type Exported struct {
 	Metadata *metadataForm      `json:"metadata"`
 	Versions []*ExportedVersion `json:"versions"`
 	Pending  *ExportedVersion   `json:"pending,omitempty"`
+	// Drafts are the values of the AWS API that were never current, by version ID.
+	Drafts map[string]*ExportedVersion `json:"drafts,omitempty"`
 }
 
 // ExportedVersion has no Data if it was destroyed. The caller fills in Resolved.
@@ -56,11 +59,25 @@ func Export(call *engine.Call) (*Exported, error) {
 			return nil, err
 		}
 	}
+	if out.Drafts, err = exportDrafts(call); err != nil {
+		return nil, err
+	}
 	if exists, err := loadPending(call, &pending); err != nil || !exists {
 		return out, err
 	}
 	out.Pending = new(ExportedVersion)
 	return out, out.Pending.set(pending.newest.kind, pending.value, nil)
+}
+
+func exportDrafts(call *engine.Call) (map[string]*ExportedVersion, error) {
+	stored, _, err := engine.Load(call.Tx, draftsPath(call.Path), new(peerv1.KvDrafts))
+	drafts := map[string]*ExportedVersion{}
+	for id, value := range stored.Values {
+		k, content := contentOf(value)
+		drafts[id] = new(ExportedVersion)
+		err = cmp.Or(err, drafts[id].set(k, content, nil))
+	}
+	return drafts, err
 }
 
 func (v *ExportedVersion) set(k kind, value, encodedReferences []byte) error {
