@@ -51,6 +51,13 @@ func (b BreakGlass) Propose(ctx context.Context, s *conclavev1.OrderStatement) (
 // Approve signs the statement of an order with the key of the client's certificate. If that is the
 // last approval which it needs, it is in force on all nodes when Approve returns.
 func (b BreakGlass) Approve(ctx context.Context, s *conclavev1.OrderStatement) (*conclavev1.Order, error) {
+	if r := b.cluster.renewal; r != nil { // the connection must present the certificate of the key that signs
+		select {
+		case <-r.checked:
+		case <-ctx.Done():
+		}
+		b.cluster.RefreshCertificate()
+	}
 	identity, err := b.cluster.nodes.identity()
 	if err != nil {
 		return nil, err

@@ -58,7 +58,7 @@ var unprobed = map[string][]string{
 	"only key holders can decrypt it":        {"read sys/snapshot/save", "write sys/snapshots/schedule", "read sys/snapshot/fetch"},
 	"a follower has the keys, like a node":   {"write sys/dr/token"},
 	"it returns only counts or keyed hashes": {"write sys/snapshot/verify", "write sys/audit-hash/*", "write sys/audit-sinks/+", "write sys/audit/*"},
-	"it opens nothing in a secrets engine":   {"read sys/apps/+/+/+", "write sys/apps/+/+/+", "read sys/apps/+/+/+/identities/+", "write sys/apps/+/+/+/identities/+", "write sys/mfa/validate"},
+	"it opens nothing in a secrets engine":   {"read sys/apps/+/+/+", "write sys/apps/+/+/+", "read sys/apps/+/+/+/identities/+", "write sys/apps/+/+/+/identities/+", "write sys/mfa/validate", "write sys/enrollment/accept"},
 	"probeVariables tests previews":          {"read sys/variables/+/+/+/previews", "write sys/variables/+/+/+/previews/+", "delete sys/variables/+/+/+/previews/+"},
 	"probeVariables tests it":                {"read sys/variables", "read sys/variables/+/+", "read sys/variables/+/+/+", "read sys/variables/+/+/+/variables/+", "read sys/variables/+/+/+/history", "write sys/variables/+/+/+/leaked", "write sys/variables/+/+/+/annotate"},
 }

@@ -142,6 +142,13 @@ func TestCredentialsOfFormat2WaitForIt(t *testing.T) {
 	}
 }
 
+func TestInvitationsWaitForFormat5(t *testing.T) {
+	t.Parallel()
+	s := scenario.New(t).Unseal()
+	setFormat(s, 4)
+	s.Rejects(engine.Write, "sys/enrollment/invitations", `{"name": "sam"}`, "all nodes to be upgraded")
+}
+
 func TestProtectionAndMovesWaitForFormat4(t *testing.T) {
 	t.Parallel()
 	s := scenario.NewIncident(t)

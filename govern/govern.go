@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/govern/machine"
 	"github.com/conclave-secrets/conclave/govern/replay"
 	"github.com/conclave-secrets/conclave/govern/review"
+	"github.com/conclave-secrets/conclave/lifecycle/enrollment"
 	"github.com/conclave-secrets/conclave/lifecycle/rotation"
 )
 
@@ -26,7 +27,7 @@ type Features struct {
 }
 
 // New builds the features. The retention is that of this node's audit log, for evidence packs.
-func New(s *core.Services, rotations *rotation.Store, managers effective.Managers, retention audit.Retention) Features {
+func New(s *core.Services, rotations *rotation.Store, enrollments *enrollment.Store, managers effective.Managers, retention audit.Retention) Features {
 	leaks := findings.New(findings.Parts{
 		Guard: s.Guard, Host: s.Host, Mounts: s.Mounts, Identities: s.Identities, Tokens: s.Tokens, Inventory: s.Inventory,
 		Rotations: rotations, LeastTerm: s.Cutoffs.LeastTerm,
@@ -35,7 +36,7 @@ func New(s *core.Services, rotations *rotation.Store, managers effective.Manager
 		Host: s.Host, Log: s.Audit, Gate: s.Cutoffs, Mounts: s.Mounts, Policies: s.Policies, Identities: s.Identities,
 		Tokens: s.Tokens, Readers: s.Readers, Intents: s.Intents, Rotations: rotations, Inventory: s.Inventory,
 		Members: s.Members, Authority: s.Authority, Terms: s.Terms, Findings: leaks, Searches: s.Searches,
-		Backups: s.Backups, JoinRule: s.JoinRule, Variables: s.Variables,
+		Backups: s.Backups, JoinRule: s.JoinRule, Variables: s.Variables, Enrolled: enrollments,
 	})
 	grants := &effective.Store{
 		Mounts: s.Mounts, Policies: s.Policies, Identities: s.Identities, Tokens: s.Tokens, Sharing: s.Sharing,

@@ -19,11 +19,12 @@ import (
 
 // Features are the domains of this group, and the stores that others use.
 type Features struct {
-	Domains   []domain.Domain
-	Profile   *profile.Store
-	Rotations *rotation.Store
-	Teams     *team.Store
-	Apps      *app.Store
+	Domains     []domain.Domain
+	Profile     *profile.Store
+	Rotations   *rotation.Store
+	Teams       *team.Store
+	Apps        *app.Store
+	Enrollments *enrollment.Store
 }
 
 // New builds the features. The token files are those that the node offers to syncs, by name.
@@ -31,7 +32,7 @@ func New(s *core.Services, tokenFiles map[string]secretsync.TokenFile) Features 
 	rotations := rotation.New(s.Host, s.Mounts, s.Inventory, s.Intents, s.Webhooks, s.Readers)
 	rotations.Variables, rotations.Feed, rotations.Snapshots = s.Variables, s.Feed, s.Backups
 	rotations.Servers = &servers.Store{Services: s}
-	enrollments := enrollment.New(s.Host, s.Authority, s.Cutoffs)
+	enrollments := enrollment.New(s)
 	apps := app.New(s.Mounts, s.Policies, s.Tokens, s.Identities, enrollments, s.Variables)
 	apps.StopSchedules = rotation.StopSchedules
 	services := variables.New(s, apps, rotations)
@@ -42,7 +43,7 @@ func New(s *core.Services, tokenFiles map[string]secretsync.TokenFile) Features 
 	})
 	teams := &team.Store{Services: s, Apps: apps}
 	apps.FollowGrants, s.Policies.MissingRole = teams.FollowGrants, teams.MissingRole
-	return Features{Profile: profiles, Teams: teams, Apps: apps, Rotations: rotations, Domains: []domain.Domain{
+	return Features{Profile: profiles, Teams: teams, Apps: apps, Enrollments: enrollments, Rotations: rotations, Domains: []domain.Domain{
 		rotations.Domain(),
 		enrollments.Domain(),
 		apps.Domain(),

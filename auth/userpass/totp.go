@@ -76,24 +76,31 @@ func (m *method) enrol(ctx context.Context, call *engine.Call, in *conclavev1.Us
 	if err := call.VerifyMFA(loginOf(name, u), in.MfaPasscode); err != nil {
 		return nil, err
 	}
-	f, err := engine.Ask(ctx, call, "second factor", newFactor)
+	factor, out, err := offerFactor(ctx, call, name)
 	if err != nil {
 		return nil, err
+	}
+	u.Pending, out.Enabled = factor, u.Factor != nil
+	return out, save(call, name, u)
+}
+
+// offerFactor returns a new factor, and what the user needs to set it up.
+func offerFactor(ctx context.Context, call *engine.Call, name string) (*peerv1.SecondFactor, *conclavev1.UserpassTOTPResponse, error) {
+	f, err := engine.Ask(ctx, call, "second factor", newFactor)
+	if err != nil {
+		return nil, nil, err
 	}
 	config, err := readConfig(ctx, call, nil)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	f.factor.Made = call.Now.Unix()
-	u.Pending = f.factor
 	secret := base32.StdEncoding.WithPadding(base32.NoPadding).EncodeToString(f.factor.Secret)
 	label := url.URL{ // apps do not know "+" for a space
 		Scheme: "otpauth", Host: "totp", Path: "/" + config.TotpIssuer + ":" + name,
 		RawQuery: strings.ReplaceAll(url.Values{"secret": {secret}, "issuer": {config.TotpIssuer}}.Encode(), "+", "%20"),
 	}
-	return &conclavev1.UserpassTOTPResponse{
-		Url: label.String(), Secret: secret, RecoveryCodes: f.codes, Enabled: u.Factor != nil,
-	}, save(call, name, u)
+	return f.factor, &conclavev1.UserpassTOTPResponse{Url: label.String(), Secret: secret, RecoveryCodes: f.codes}, nil
 }
 
 // confirm needs no passcode of the factor before: who began has shown one, a short while ago.

@@ -69,7 +69,7 @@ func newEngine(h *hasher) engine.Engine {
 			engine.Handle(engine.Write, "config", "update the password rules", writeConfig),
 		),
 		Auth: engine.Auth{
-			UserNames: true,
+			UserNames: true, Invitations: invitations{m},
 			Roles: &engine.Roles{
 				Prefix: userPrefix, Metadata: "username", Detach: auth.DetachOf(termsIn),
 				Alias: aliasOf, Credentials: []string{"/password"},

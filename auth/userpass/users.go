@@ -70,6 +70,7 @@ func (m *method) writeUser(ctx context.Context, call *engine.Call, in *conclavev
 
 func (m *method) setPassword(ctx context.Context, call *engine.Call, u *peerv1.UserRecord, password, hash string) (err error) {
 	u.User.PasswordUnset, u.Creators = false, call.Lineage()
+	u.Invitation, u.InvitedFactor = "", nil
 	switch {
 	case hash != "" && password != "":
 		return fault.New(fault.Invalid, "password and password_hash cannot be supplied together")

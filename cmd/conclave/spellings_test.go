@@ -135,8 +135,8 @@ func TestCommandsAreRegular(t *testing.T) {
 			}
 		})
 	}
-	if leaves > 339 || len(cli.Overview) > 20 {
-		t.Errorf("the help has %d commands, and %d on its first page; want at most 339 and 20", leaves, len(cli.Overview))
+	if leaves > 340 || len(cli.Overview) > 20 {
+		t.Errorf("the help has %d commands, and %d on its first page; want at most 340 and 20", leaves, len(cli.Overview))
 	}
 }
 

@@ -24,7 +24,7 @@ func TestOperatorPath(t *testing.T) {
 	s.write("etc/nginx/shop.key", testca.New(t, "shop").KeyPEM(), 0, 0o600)
 	s.install("nginx.service", func() error { _, err := s.as(0, "openssl pkey -noout -in etc/nginx/shop.key"); return err })
 	s.install("shop.service", func() error { _, err := s.as(shop, strings.Replace(psql, "db.env", ".env", 1)); return err })
-	const password = "correct-horse-battery-staple" // Lena's, from docs/access/teams.md
+	const password = "correct-horse-battery-staple"
 
 	c.Follow("Operator", map[string]company.Page{
 		// This page builds a cluster of its own. The company's has also completed the checklist.
@@ -37,6 +37,7 @@ func TestOperatorPath(t *testing.T) {
 			Reader: c.Alice,
 			Omit:   map[string]string{"conclave auth enable userpass": "the company has this auth method"},
 			After: func(string) {
+				c.Alice.Run("write", "auth/userpass/users/lena", "password="+password, "totp_required=false") // the next page logs in more often than TOTP allows
 				if team := c.Bob.Run("team", "show", "web"); !strings.Contains(team, "lena") || strings.Contains(team, "sam") {
 					t.Errorf("want Lena as the only member:\n%s", team)
 				}

@@ -92,6 +92,7 @@ var once = []struct {
 	{command: "webhook create", args: "$N https://hooks.example/", shows: `whsec_\S+`},
 	{command: "webhook rotate", args: "$N", shows: `whsec_\S+`, before: "conclave webhook create $N https://hooks.example/"},
 	{command: "enroll token create", args: "$N --policy default", shows: `\S{40,}`},
+	{command: "auth invite", args: "$N --reset --path $N", shows: `cv-invite\.\S{40,}`, before: "conclave auth enable userpass --path $N"},
 	{command: "app credential", args: "$N --env dev", shows: `\S{40,}`, before: "conclave app create $N --owner team --env dev --identity cert"},
 	{command: "operator join-token", args: "$N", shows: `^\S{40,}\n$`},
 	{

@@ -159,7 +159,7 @@ func (s *Store) signerOf(e *entry, a *conclavev1.OrderApproval) *access.Caller {
 		return nil
 	}
 	sum := sha256.Sum256(c.Raw)
-	record := authority.CertificatePath(ca.Serial(c), sum[:])
+	record := access.CertificateRecord(e.tx.View, authority.CertificatePath(ca.Serial(c), sum[:]))
 	e.tx.Guard(record)
 	signer, err := s.Tokens.Caller(e.tx.View, record)
 	if err != nil || signer == nil || !signer.Stands(e.tx.View, e.now) {

@@ -36,6 +36,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/engine/schema"
 	"github.com/conclave-secrets/conclave/govern/findings"
+	"github.com/conclave-secrets/conclave/lifecycle/enrollment"
 	"github.com/conclave-secrets/conclave/lifecycle/rotation"
 )
 
@@ -51,6 +52,7 @@ type Parts struct {
 	Readers    *readers.Store
 	Intents    *intent.Store
 	Rotations  *rotation.Store
+	Enrolled   *enrollment.Store
 	Inventory  *inventory.Store
 	Variables  *variables.Store
 	Members    *member.Store

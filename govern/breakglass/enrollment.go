@@ -1,6 +1,8 @@
 package breakglass
 
 import (
+	"slices"
+
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/iam/cutoff"
@@ -9,7 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/lifecycle/enrollment"
 )
 
-// findEnrollmentTokens finds the unused tokens whose certificates the scope would select. They
+// findEnrollmentTokens finds the unused tokens and invitations that the scope selects. They
 // would work again once the order is done.
 func (f *search) findEnrollmentTokens(in *space) error {
 	if !f.has(order.Revoke) {
@@ -20,7 +22,14 @@ func (f *search) findEnrollmentTokens(in *space) error {
 		if err != nil {
 			return err
 		}
-		if access.Lives(x, f.now) && f.scope.HasCaller(f.root, &cutoff.Who{Certificate: t.Name, Serial: t.Id}) {
+		parties, err := f.Enrolled.Parties(in.Begin(false), t)
+		if err != nil {
+			return err
+		}
+		if access.Lives(x, f.now) && slices.ContainsFunc(parties, func(c *access.Caller) bool {
+			who := cutoff.WhoIs(f.root, c)
+			return f.scope.HasCaller(f.root, &who)
+		}) {
 			f.add(in, kindEnrollment, record, t.Id, t.Name)
 		}
 	}

@@ -43,3 +43,30 @@ func QRCode(text string, pixels uint32) (string, error) {
 	err = png.Encode(&b, picture)
 	return base64.StdEncoding.EncodeToString(b.Bytes()), err
 }
+
+// TerminalQRCode draws a QR code with two rows in each line. It sets black on white, because some
+// scanners cannot read the inverse.
+func TerminalQRCode(text string) (string, error) {
+	code, err := qr.Encode(text, qr.L, qr.Unicode)
+	if err != nil {
+		return "", err
+	}
+	dark := func(x, y int) int {
+		if image.Pt(x, y).In(code.Bounds()) {
+			if gray, _, _, _ := code.At(x, y).RGBA(); gray == 0 {
+				return 1
+			}
+		}
+		return 0
+	}
+	var b bytes.Buffer
+	end := code.Bounds().Dx() + quietZone
+	for y := -quietZone; y < end; y += 2 {
+		b.WriteString("\x1b[30;107m")
+		for x := -quietZone; x < end; x++ {
+			b.WriteString([]string{" ", "▀", "▄", "█"}[dark(x, y)+2*dark(x, y+1)])
+		}
+		b.WriteString("\x1b[0m\n")
+	}
+	return b.String(), nil
+}

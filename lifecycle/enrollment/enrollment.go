@@ -1,5 +1,5 @@
 // Package enrollment gives servers without a platform identity a client certificate in exchange for
-// a one-time token, and renews it.
+// a one-time token, and renews it. An invitation is such a token for a person.
 //
 // A renewal is not a new caller. It extends the record of the first certificate, so leases, tokens,
 // shares, revocations and break-glass orders apply to it unchanged
@@ -8,26 +8,21 @@ package enrollment
 
 import (
 	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/domain"
-	"github.com/conclave-secrets/conclave/core/iam/cutoff"
-	"github.com/conclave-secrets/conclave/core/operate/authority"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/impact"
 )
 
-// Store enrolls servers. Make it with New.
+// Store enrolls servers and people. Make it with New.
 type Store struct {
-	host      domain.Host
-	authority *authority.Store
-	orders    *cutoff.Gate
+	*core.Services
 	metrics
 }
 
 // New returns a store.
-func New(host domain.Host, a *authority.Store, orders *cutoff.Gate) *Store {
-	return &Store{host, a, orders, newMetrics()}
-}
+func New(s *core.Services) *Store { return &Store{s, newMetrics()} }
 
 // Domain returns the routes, records and job of enrollment.
 func (s *Store) Domain() domain.Domain {
@@ -44,15 +39,24 @@ func (s *Store) Domain() domain.Domain {
 	for i := range own {
 		own[i].Open, own[i].RootNamespace = true, true
 	}
+	accept := engine.Handle(engine.Write, "enrollment/accept", "accept an invitation", s.accept).Issuing().Affecting(impact.Probe).
+		Disclosing("Returns the secret and the recovery codes of a new second factor. Requires an invitation.")
+	accept.Anonymous, accept.Vault.Bearer = true, true
+	// The requests that an invitation implies authorize it.
+	invite := engine.Handle(engine.Write, "enrollment/invitations", "invite a person", s.invite).Issuing().
+		WithAccess(impact.Grants).AffectingFound(impact.None, s.impliedByInvitation)
+	invite.Open = true
+	// Every namespace can have invitations.
+	list := engine.Handle(engine.Read, "enrollment/tokens", "list unused enrollment tokens and invitations", s.listTokens)
+	revoke := engine.Handle(engine.Delete, "enrollment/tokens/{id}", "revoke an unused enrollment token or invitation", revokeToken).Withdrawing()
+	list.Sudo, revoke.Sudo = true, true
 	return domain.Domain{
 		Metrics: s,
-		Records: engine.Declare(engine.RestoreNever, TokensPrefix+"*", access.RenewalsPrefix+"*", fencesPrefix+"*", noticesPrefix+"*"),
+		Records: engine.Declare(engine.RestoreNever, TokensPrefix+"*", access.RenewalsPrefix+"*", fencesPrefix+"*", noticesPrefix+"*", acceptedPrefix+"*"),
 		Jobs:    []cluster.Job{{Name: "certificate-expiry", Run: s.announceExpiry}},
-		Sys: engine.Administering(impact.Grants, append(append(own, enroll), domain.ForOperators(
+		Sys: engine.Administering(impact.Grants, append(append(own, enroll, invite, accept, list, revoke), domain.ForOperators(
 			engine.Handle(engine.Write, "enrollment/tokens", "create a one-time enrollment token", s.createToken).Issuing().
 				Assigning(engine.Assignment{Field: "policies", Sudo: true}),
-			engine.Handle(engine.Read, "enrollment/tokens", "list unused enrollment tokens", listTokens),
-			engine.Handle(engine.Delete, "enrollment/tokens/{id}", "revoke an unused enrollment token", revokeToken).Withdrawing(),
 		)...)...),
 	}
 }

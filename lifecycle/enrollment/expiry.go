@@ -53,8 +53,8 @@ func (s *Store) announceExpiry(ctx context.Context, _ uint64) error {
 	defer s.overdue.Set(0)
 	for pause := time.Second; sleep.About(ctx, pause); {
 		var a *announcer
-		revision, err := domain.Try(ctx, s.host, func(tx *state.Tx) error {
-			a = &announcer{Store: s, tx: tx, now: s.host.Node().Now()}
+		revision, err := domain.Try(ctx, s.Host, func(tx *state.Tx) error {
+			a = &announcer{Store: s, tx: tx, now: s.Host.Node().Now()}
 			if err := a.settle(); err != nil {
 				return err
 			}
@@ -63,7 +63,7 @@ func (s *Store) announceExpiry(ctx context.Context, _ uint64) error {
 		if pause = time.Minute; revision != 0 {
 			pause = time.Second // the transaction may have been full
 			for _, e := range a.events {
-				if err := s.host.Note(e[0], audit.Field{Name: "path", Value: e[1]}); err != nil {
+				if err := s.Host.Note(e[0], audit.Field{Name: "path", Value: e[1]}); err != nil {
 					return err
 				}
 			}
@@ -80,7 +80,7 @@ func (a *announcer) full() bool { return a.tx.Touched() > state.Piece }
 func (a *announcer) announce(phase, record string, notice *engine.Index, expires int64) error {
 	path := "sys/certificates/" + access.FirstSerial(record, nil)
 	a.events = append(a.events, [2]string{"secret/" + phase, path})
-	return a.host.Raise(a.tx, a.now, "secret."+phase, map[string]any{
+	return a.Host.Raise(a.tx, a.now, "secret."+phase, map[string]any{
 		"path": path, "owner": notice.Owner, "environment": notice.Environment, "time": time.Unix(expires, 0).UTC().Format(time.RFC3339),
 	})
 }
@@ -117,7 +117,7 @@ func (a *announcer) warn() error {
 		}
 		path := noticesPrefix + record[len(access.CertificatesPrefix):]
 		notice := engine.Index{Owner: c.Owner, Environment: c.Environment, Description: strconv.FormatInt(x.Expires, 10), Version: alertsReached(c, a.now)}
-		if notice.Version > 0 && c.RenewalTtlSeconds != 0 {
+		if notice.Version > 0 && c.RenewalTtlSeconds != 0 && !isOperator(c) {
 			overdue++
 		}
 		if old := a.tx.View.Index(path); notice.Version == 0 || old != nil && old.Description == notice.Description && old.Version >= notice.Version {

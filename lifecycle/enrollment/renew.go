@@ -67,7 +67,7 @@ func (s *Store) renew(ctx context.Context, call *engine.Call, in *conclavev1.Ren
 	if err != nil {
 		return nil, err
 	}
-	der, next, err := s.sign(tx, call.Now, cert.Name, in.Csr, cert.RenewalTtlSeconds, cert.Serial)
+	der, next, err := s.sign(tx, call.Now, cert.Role, cert.Name, in.Csr, cert.RenewalTtlSeconds, cert.Serial)
 	if err != nil {
 		return nil, err
 	}
@@ -96,18 +96,22 @@ func renewalPath(r *conclavev1.CertificateRenewal) string {
 	return access.RenewalsPrefix + r.Serial + "/" + hex.EncodeToString(r.Fingerprint)
 }
 
-// sign issues a client certificate. Only the public key comes from the request.
-func (s *Store) sign(tx *state.Tx, now time.Time, name, csr string, ttlSeconds uint64, renews string) ([]byte, *conclavev1.Certificate, error) {
+// sign issues a client or operator certificate. Only the public key comes from the request.
+func (s *Store) sign(tx *state.Tx, now time.Time, role conclavev1.Role, name, csr string, ttlSeconds uint64, renews string) ([]byte, *conclavev1.Certificate, error) {
 	block, _ := pem.Decode([]byte(csr))
 	if block == nil {
 		return nil, nil, fault.New(fault.Invalid, "csr must be a certificate request in PEM format")
 	}
-	a, err := s.authority.Load(tx)
+	a, err := s.Authority.Load(tx)
 	if err != nil {
 		return nil, nil, err
 	}
-	request := &conclavev1.IssueCertificateRequest{Name: name, Role: conclavev1.Role_ROLE_CLIENT, CertificateRequest: block.Bytes}
-	return authority.Renew(a, request, ca.Client, now, time.Duration(ttlSeconds)*time.Second, renews)
+	request := &conclavev1.IssueCertificateRequest{Name: name, Role: role, CertificateRequest: block.Bytes}
+	subject := ca.Client
+	if role == conclavev1.Role_ROLE_OPERATOR {
+		subject = ca.Operator
+	}
+	return authority.Renew(a, request, subject, now, time.Duration(ttlSeconds)*time.Second, renews)
 }
 
 // describe describes one of the certificates of a record.
@@ -122,12 +126,16 @@ func describe(tx *state.Tx, now time.Time, record *conclavev1.Certificate, der [
 		return nil, err
 	}
 	ttl := time.Duration(record.RenewalTtlSeconds) * time.Second
+	dueAge := ttl / 2
+	if record.Role == conclavev1.Role_ROLE_OPERATOR { // it may not be used again for months
+		dueAge = ttl / 365 * 30
+	}
 	// No renewal can outlast the CA.
 	extensible := cert.NotAfter.Before(issuer.NotAfter)
 	return &conclavev1.EnrolledCertificate{
 		Certificate: string(ca.EncodeCertificates(der)), Name: record.Name, Id: record.Serial, Serial: ca.Serial(cert), Policies: record.Policies,
 		Expires:           timestamppb.New(cert.NotAfter),
-		RenewalDue:        extensible && cert.NotAfter.Sub(now) < ttl/2 || cert.NotBefore.After(now) || cert.CheckSignatureFrom(issuer) != nil,
+		RenewalDue:        extensible && cert.NotAfter.Sub(now) < ttl-dueAge || cert.NotBefore.After(now) || cert.CheckSignatureFrom(issuer) != nil,
 		CheckAfterSeconds: uint64(min(checkInterval, ttl/20) / time.Second),
 	}, nil
 }

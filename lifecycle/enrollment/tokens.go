@@ -31,15 +31,23 @@ const (
 	maxAddresses = 16
 )
 
-// TokenIndex is the index of an enrollment token. Creator is an access.Caller.Self, and is empty in
-// the tokens of 0.3.0.
-type TokenIndex struct{ App, Creator string }
+// TokenIndex is the index of an enrollment token.
+type TokenIndex struct {
+	// Creator is an access.Caller.Self, and is empty in the tokens of 0.3.0.
+	App, Creator string
+	// Invitee is the entity ID of an invited person.
+	Invitee string
+	// inviter is the namespace ID and the record of the inviter's credential, separated by a space.
+	inviter string
+}
 
 // TokenIndexOf decodes the index of an enrollment token.
-func TokenIndexOf(x *engine.Index) TokenIndex { return TokenIndex{x.Description, x.Owner} }
+func TokenIndexOf(x *engine.Index) TokenIndex {
+	return TokenIndex{x.Description, x.Owner, x.Environment, x.Sensitivity}
+}
 
 func (x TokenIndex) encode(expires int64) engine.Index {
-	return engine.Index{Description: x.App, Owner: x.Creator, Expires: expires}
+	return engine.Index{Description: x.App, Owner: x.Creator, Environment: x.Invitee, Sensitivity: x.inviter, Expires: expires}
 }
 
 // address is a host name, SRV name or IP address with an optional port. It needs no escaping in
@@ -89,21 +97,11 @@ func (s *Store) CreateToken(ctx context.Context, call *engine.Call, in *conclave
 	if err := checkToken(in); err != nil {
 		return nil, err
 	}
-	ttl, err := engine.TTL(in.TtlSeconds, time.Hour, 7*day)
+	t, invitation, err := newToken(ctx, call, in, time.Hour, 30*day)
 	if err != nil {
-		return nil, fault.New(fault.Invalid, "the TTL of an enrollment token must be at most 7d")
+		return nil, err
 	}
-	life, err := engine.TTL(in.CertificateTtlSeconds, 30*day, 366*day)
-	if err != nil || life < time.Minute {
-		return nil, fault.New(fault.Invalid, "the TTL of an enrolled certificate must be between 1m and 366d")
-	}
-	invitation := &conclavev1.EnrollmentInvitation{Secret: make([]byte, enrolltoken.SecretSize), Addresses: Addresses(tx.View, in.Addresses)}
-	_, _ = rand.Read(invitation.Secret)
-	invitation.Ca, _ = tx.Open(state.OpenCA)
-	t := &conclavev1.EnrollmentToken{
-		Id: enrolltoken.ID(invitation), Name: in.Name, Policies: withDefault(in.Policies), Owner: in.Owner, Environment: in.Environment, App: app,
-		Expires: timestamppb.New(call.Now.Add(ttl).Truncate(time.Second)), CertificateTtlSeconds: uint64(life / time.Second), CreatedBy: access.CallerOf(ctx).Name,
-	}
+	t.Policies, t.Owner, t.Environment, t.App = withDefault(in.Policies), in.Owner, in.Environment, app
 	for _, name := range in.Policies {
 		if name != access.Default && tx.View.RevisionOf(access.PoliciesPrefix+name) == 0 {
 			call.Warn("The policy %s does not exist", name)
@@ -118,6 +116,34 @@ func (s *Store) CreateToken(ctx context.Context, call *engine.Call, in *conclave
 	return t, err
 }
 
+// tokenRequest is what the requests for a token and for an invitation have in common.
+type tokenRequest interface {
+	GetName() string
+	GetTtlSeconds() uint64
+	GetCertificateTtlSeconds() uint64
+	GetAddresses() []string
+}
+
+// newToken returns the record and the content of a token.
+func newToken(ctx context.Context, call *engine.Call, in tokenRequest, defaultTTL, defaultLife time.Duration) (*conclavev1.EnrollmentToken, *conclavev1.EnrollmentInvitation, error) {
+	ttl, err := engine.TTL(in.GetTtlSeconds(), defaultTTL, 7*day)
+	if err != nil {
+		return nil, nil, fault.New(fault.Invalid, "the TTL of an enrollment token or invitation must be at most 7d")
+	}
+	life, err := engine.TTL(in.GetCertificateTtlSeconds(), defaultLife, 366*day)
+	if err != nil || life < time.Minute {
+		return nil, nil, fault.New(fault.Invalid, "the TTL of an enrolled certificate must be between 1m and 366d")
+	}
+	tx := state.Whole(call.Tx)
+	content := &conclavev1.EnrollmentInvitation{Secret: make([]byte, enrolltoken.SecretSize), Addresses: Addresses(tx.View, in.GetAddresses())}
+	_, _ = rand.Read(content.Secret)
+	content.Ca, _ = tx.Open(state.OpenCA)
+	return &conclavev1.EnrollmentToken{
+		Id: enrolltoken.ID(content), Name: in.GetName(), CreatedBy: access.CallerOf(ctx).Name,
+		Expires: timestamppb.New(call.Now.Add(ttl).Truncate(time.Second)), CertificateTtlSeconds: uint64(life / time.Second),
+	}, content, CheckAddresses(in.GetAddresses())
+}
+
 func withDefault(policies []string) []string {
 	return access.Sorted(append(slices.Clip(policies), access.Default))
 }
@@ -127,7 +153,7 @@ func checkToken(in *conclavev1.CreateEnrollmentTokenRequest) error {
 		return fault.New(fault.Invalid, "an enrolled certificate cannot have the root policy")
 	}
 	for _, err := range []error{
-		access.CheckPolicies(in.Policies), CheckAddresses(in.Addresses),
+		access.CheckPolicies(in.Policies),
 		engine.CheckLine("the owner", in.Owner, 128), engine.CheckLine("the environment", in.Environment, 128),
 	} {
 		if err != nil {
@@ -137,7 +163,7 @@ func checkToken(in *conclavev1.CreateEnrollmentTokenRequest) error {
 	return nil
 }
 
-func listTokens(_ context.Context, call *engine.Call, in *conclavev1.ListEnrollmentTokensRequest) (*conclavev1.ListEnrollmentTokensResponse, error) {
+func (s *Store) listTokens(_ context.Context, call *engine.Call, in *conclavev1.ListEnrollmentTokensRequest) (*conclavev1.ListEnrollmentTokensResponse, error) {
 	tx, out := state.Whole(call.Tx), new(conclavev1.ListEnrollmentTokensResponse)
 	for path, x := range tx.View.Scan(TokensPrefix, "") {
 		if !access.Lives(x, call.Now) {
@@ -147,7 +173,9 @@ func listTokens(_ context.Context, call *engine.Call, in *conclavev1.ListEnrollm
 		if err != nil {
 			return nil, err
 		}
-		out.Tokens = append(out.Tokens, t)
+		if t.Invitee == nil || s.isAwaited(call, t) {
+			out.Tokens = append(out.Tokens, t)
+		}
 	}
 	out.Tokens, out.NextAfter = engine.Page(out.Tokens, in.After, in.Limit, (*conclavev1.EnrollmentToken).GetId)
 	return out, nil
@@ -156,7 +184,7 @@ func listTokens(_ context.Context, call *engine.Call, in *conclavev1.ListEnrollm
 func revokeToken(_ context.Context, call *engine.Call, _ *conclavev1.EnrollmentEmpty) (*conclavev1.EnrollmentEmpty, error) {
 	tx := state.Whole(call.Tx)
 	if _, ok, err := tx.Get(TokensPrefix + call.Path); err != nil || !ok {
-		return nil, fault.Wrap(err, fault.NotFound, "there is no unused enrollment token with this ID; if it was used, revoke the certificate with 'conclave operator cert revoke'")
+		return nil, fault.Wrap(err, fault.NotFound, "there is no unused enrollment token or invitation with this ID; if it was used, run 'conclave operator cert revoke' or 'conclave access offboard'")
 	}
 	tx.Delete(TokensPrefix + call.Path)
 	return new(conclavev1.EnrollmentEmpty), nil
@@ -178,10 +206,10 @@ func (s *Store) enroll(_ context.Context, call *engine.Call, in *conclavev1.Enro
 	if err != nil {
 		return nil, err
 	}
-	if !access.Lives(tx.View.Index(path), call.Now) {
+	if !access.Lives(tx.View.Index(path), call.Now) || t.Invitee != nil {
 		return nil, fault.New(fault.Unauthenticated, "the enrollment token was already used, has expired or was revoked; create a new one for each server")
 	}
-	der, cert, err := s.sign(tx, call.Now, t.Name, in.Csr, t.CertificateTtlSeconds, "")
+	der, cert, err := s.sign(tx, call.Now, conclavev1.Role_ROLE_CLIENT, t.Name, in.Csr, t.CertificateTtlSeconds, "")
 	if err != nil {
 		return nil, err
 	}
@@ -190,7 +218,7 @@ func (s *Store) enroll(_ context.Context, call *engine.Call, in *conclavev1.Enro
 	record := authority.CertificatePath(cert.Serial, cert.Fingerprint)
 	tx.GuardRights()
 	future := &access.Caller{Identity: audit.Identity{Kind: "certificate", Name: cert.Name, ID: cert.Serial}, Record: record}
-	if err := s.orders.Admit(cutoff.Call{View: tx.View, Now: call.Now, Caller: future, Remote: netip.AddrPortFrom(call.Remote, 0).String(), Verb: engine.Write}); err != nil {
+	if err := s.Cutoffs.Admit(cutoff.Call{View: tx.View, Now: call.Now, Caller: future, Remote: netip.AddrPortFrom(call.Remote, 0).String(), Verb: engine.Write}); err != nil {
 		return nil, err
 	}
 	tx.Delete(path)

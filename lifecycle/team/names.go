@@ -202,7 +202,7 @@ func (r *request) findPerson(text string, why purpose) (*member, error) {
 		return nil, fault.New(fault.NotFound, "nobody has the login name %q; %s", text, [...]string{
 			leaving:     "see 'conclave team show', and add --group for a group",
 			offboarding: "for somebody at an identity provider who has never logged in, write METHOD:NAME; for a certificate, run 'conclave operator cert revoke'",
-			joining:     "check the spelling, or ask an operator to create the login",
+			joining:     "check the spelling, or ask an operator to add the person with --invite",
 		}[why])
 	}
 	return r.reserve(possible, qualified)

@@ -89,7 +89,7 @@ func (p *report) revokesTokensOf(app string) bool {
 }
 
 // revokeEnrollmentTokens revokes or lists the unused tokens that the person, or a member of the
-// group, has created.
+// group, has created, and the person's own invitation.
 func (p *report) revokeEnrollmentTokens() error {
 	for path, x := range p.tx.View.Scan(enrollment.TokensPrefix, "") {
 		index := enrollment.TokenIndexOf(x)
@@ -97,7 +97,7 @@ func (p *report) revokeEnrollmentTokens() error {
 			continue
 		}
 		id := path[len(enrollment.TokensPrefix):]
-		switch own := p.includes(index.Creator); {
+		switch own := p.includes(index.Creator) || p.includes(index.Invitee); {
 		case own && p.revokesTokensOf(index.App) && p.RevokedEnrollmentTokens < maxRevoked:
 			p.tx.Delete(path)
 			p.RevokedEnrollmentTokens++

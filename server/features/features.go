@@ -25,7 +25,7 @@ type Config struct {
 // Build is the value for core.Config.Features.
 func (c Config) Build(s *core.Services) core.Features {
 	l := lifecycle.New(s, c.TokenFiles)
-	g := govern.New(s, l.Rotations, effective.Managers{Member: l.Teams.RemoveReviewed, Role: l.Apps.RemoveReviewed}, c.AuditRetention)
+	g := govern.New(s, l.Rotations, l.Enrollments, effective.Managers{Member: l.Teams.RemoveReviewed, Role: l.Apps.RemoveReviewed}, c.AuditRetention)
 	return core.Features{
 		Domains:      slices.Concat(l.Domains, g.Domains),
 		Callers:      g.Machines,

@@ -80,6 +80,9 @@ func (s *survey) addOperators(all []*conclavev1.Certificate) {
 			continue
 		}
 		e := &conclavev1.Expiration{Kind: kindOperator, Name: c.Name, Expires: c.Expires, Action: c.Name + " must run '" + issueCommand(c) + "', and log in with the result"}
+		if c.RenewalTtlSeconds != 0 {
+			e.Action = c.Name + " renews it by running any command with it, such as 'conclave operator status --context ops'"
+		}
 		switch life := c.Expires.AsTime().Sub(c.Issued.AsTime()); {
 		case !hasFull && len(c.Policies) == 0:
 			hasFull = true

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -12,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/crypto/ca"
+	"github.com/conclave-secrets/conclave/internal/enrolltoken"
 	"github.com/conclave-secrets/conclave/internal/mounttypes"
 	"github.com/conclave-secrets/conclave/internal/textfile"
 )
@@ -71,6 +73,9 @@ type login struct {
 }
 
 func (l *login) run(c *cobra.Command, args []string) error {
+	if slices.ContainsFunc(args, enrolltoken.IsInvitation) {
+		return cli.Usagef("arguments are visible in the shell history and process list; run `conclave login`, and paste the invitation at the prompt")
+	}
 	if l.method == "" && (len(args) > 0 || l.path != "") {
 		return cli.Usagef("key/value arguments require --method")
 	}
@@ -116,6 +121,9 @@ func (l *login) byToken(c *cobra.Command, name string, config client.Config, noC
 		return noCluster
 	}
 	secret, err := cli.ReadSecret(c, "Invitation or token")
+	if enrolltoken.IsInvitation(string(secret)) {
+		return acceptInvitation(c, name, string(secret))
+	}
 	if err := cmp.Or(noCluster, err); err != nil {
 		return err
 	}

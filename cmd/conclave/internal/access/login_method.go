@@ -10,6 +10,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/enrolltoken"
 )
 
 // Authenticate logs in with an auth method, and sets the Token and Login of config. The fields
@@ -93,6 +94,9 @@ func askPassword(c *cobra.Command, method string, fields map[string]any) error {
 		return nil
 	}
 	password, err := cli.ReadSecret(c, "Password")
+	if enrolltoken.IsInvitation(string(password)) {
+		return cli.Usagef("that is an invitation; paste it into `conclave login --method token`")
+	}
 	fields["password"] = string(password)
 	if err != nil || method != "userpass" || fields["passcode"] != nil || !cli.Interactive() {
 		return err

@@ -111,7 +111,7 @@ NAME. For the servers of an app, use "conclave app credential" instead.`,
 
 func tokenList() *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List unused enrollment tokens", Args: cli.Positional(),
+		Use: "list", Short: "List unused enrollment tokens and invitations", Args: cli.Positional(),
 		RunE: func(c *cobra.Command, _ []string) error {
 			r, err := cli.CallRoute(c, "read", "sys/enrollment/tokens", new(conclavev1.ListEnrollmentTokensRequest), new(conclavev1.ListEnrollmentTokensResponse))
 			if err != nil {
@@ -119,7 +119,13 @@ func tokenList() *cobra.Command {
 			}
 			table := cli.NewTable("NAME", "POLICIES", "CREATED BY", "EXPIRES", "ID")
 			for _, t := range r.Tokens {
-				table.Add(t.Name, strings.Join(t.Policies, ", "), t.CreatedBy, cli.FormatTime(t.Expires.AsTime()), t.Id)
+				grants := strings.Join(t.Policies, ", ")
+				if t.Invitee.GetOperator() {
+					grants = "(operator invitation)"
+				} else if t.Invitee != nil {
+					grants = "(invitation)"
+				}
+				table.Add(t.Name, grants, t.CreatedBy, cli.FormatTime(t.Expires.AsTime()), t.Id)
 			}
 			return cli.ShowMessage(c, r, table.Or(cli.Line("There are no unused enrollment tokens.")))
 		},
@@ -128,7 +134,7 @@ func tokenList() *cobra.Command {
 
 func tokenRevoke() *cobra.Command {
 	return &cobra.Command{
-		Use: "revoke ID", Short: "Revoke an unused enrollment token", Args: cli.Positional("ID"),
+		Use: "revoke ID", Short: "Revoke an unused enrollment token or invitation", Args: cli.Positional("ID"),
 		Example: "  conclave enroll token revoke 3f0c...",
 		RunE: func(c *cobra.Command, args []string) error {
 			if strings.Contains(args[0], ".") { // a token in the path would reach the audit log

@@ -40,7 +40,8 @@ func Config(c *cobra.Command) (client.Config, error) {
 	awsauth.FromEnvironment(&config)
 	ApplyTimeout(c, &config)
 	config.OnRenewal = func(_ time.Time, err error) {
-		if err != nil {
+		// Operators also use sealed clusters and followers, and have months to renew.
+		if err != nil && (operatorCertificate(config.Certificate) == nil || expirationWarning(config.Certificate, time.Now()) != "") {
 			Warn(c, "cannot check or renew the client certificate: "+err.Error())
 		}
 	}
@@ -91,7 +92,7 @@ func Connect(c *cobra.Command) (*client.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	if text := expirationWarning(config.Certificate, time.Now()); text != "" {
+	if text := expirationWarning(config.Certificate, time.Now()); text != "" && config.Enrollment == "" {
 		Warn(c, text)
 	}
 	Spinner.Start("waiting for the cluster")

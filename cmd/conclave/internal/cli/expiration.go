@@ -10,17 +10,28 @@ import (
 
 // expirationWarning tells an operator that their own certificate expires soon, or returns "".
 func expirationWarning(certificate []byte, now time.Time) string {
-	block, _ := pem.Decode(certificate)
-	if block == nil {
+	leaf := operatorCertificate(certificate)
+	if leaf == nil {
 		return ""
 	}
-	leaf, err := x509.ParseCertificate(block.Bytes)
-	if err != nil {
-		return ""
-	}
-	who, err := ca.Identify(leaf)
-	if left := leaf.NotAfter.Sub(now); err != nil || who.Role != ca.Operator || left < 0 || left > min(14*24*time.Hour, leaf.NotAfter.Sub(leaf.NotBefore)/3) {
+	if left := leaf.NotAfter.Sub(now); left < 0 || left > min(14*24*time.Hour, leaf.NotAfter.Sub(leaf.NotBefore)/3) {
 		return ""
 	}
 	return "your operator certificate expires at " + FormatTime(leaf.NotAfter) + "; get another with `conclave operator cert issue`, and log in with it"
+}
+
+// operatorCertificate returns nil for anything else.
+func operatorCertificate(certificate []byte) *x509.Certificate {
+	block, _ := pem.Decode(certificate)
+	if block == nil {
+		return nil
+	}
+	leaf, err := x509.ParseCertificate(block.Bytes)
+	if err != nil {
+		return nil
+	}
+	if who, err := ca.Identify(leaf); err != nil || who.Role != ca.Operator {
+		return nil
+	}
+	return leaf
 }

@@ -139,6 +139,13 @@ func renewLogin(c *cobra.Command, cluster *client.Client) (cli.Line, error) {
 	if err != nil || config.Context == "" || len(config.Certificate) == 0 {
 		return "", err
 	}
+	if config.Enrollment != "" { // a new client renews it, and Close waits for that
+		renewing, err := client.New(config)
+		if err != nil {
+			return "", err
+		}
+		return "Your certificate renews automatically.", renewing.Close()
+	}
 	own, err := ca.ParseCertificates(config.Certificate)
 	if err != nil {
 		return "", err

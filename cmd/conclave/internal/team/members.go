@@ -20,6 +20,7 @@ func chooseMember(c *cobra.Command, name *string, group bool) error {
 func addCommand() *cobra.Command {
 	in := new(conclavev1.AddTeamMemberRequest)
 	var service string
+	var invite bool
 	var ttl cli.Duration
 	c := &cobra.Command{
 		Use: "add TEAM NAME", Short: "Add a member, or change a member's role", Args: cli.Positional("TEAM", "NAME"),
@@ -32,21 +33,34 @@ and shares them, and manages apps and members.
 --app and --ttl limit the role of a viewer or developer. The member's other
 roles stay.`,
 		Example: "  conclave team add web bob --role developer --env dev --env staging\n  conclave team add web ldap:engineering --group --role viewer --env dev\n" +
-			"  conclave team add web carl --role developer --env dev --app orders --ttl 14d",
+			"  conclave team add web carl --role developer --env dev --app orders --ttl 14d\n  conclave team add web sam --role developer --env dev --invite",
 		RunE: onTeam(func(c *cobra.Command, path string, args []string) error {
 			if in.Member = args[1]; in.Role == "" {
 				return cli.Usagef("specify --role viewer, developer or admin")
 			}
+			limited := service != "" || c.Flags().Changed("ttl")
+			switch {
+			case limited && len(in.Environments) == 0:
+				return cli.Usagef("--app and --ttl require --env")
+			case c.Flags().Changed("ttl") && time.Duration(ttl) < time.Second:
+				return cli.Usagef("--ttl requires a duration, such as 14d")
+			}
+			add := func() (*conclavev1.MemberReport, error) {
+				if limited {
+					return addLimited(c, path, in, service, time.Duration(ttl))
+				}
+				if err := askBeforeWidening(c, path, in); err != nil {
+					return nil, err
+				}
+				return cli.CallRoute(c, "write", path+"/add", in, new(conclavev1.MemberReport))
+			}
+			if invite {
+				return inviteAndAdd(c, path, in, add)
+			}
 			if err := chooseMember(c, &in.Member, in.Group); err != nil {
 				return err
 			}
-			if service != "" || c.Flags().Changed("ttl") {
-				return addLimited(c, path, in, service, time.Duration(ttl))
-			}
-			if err := askBeforeWidening(c, path, in); err != nil {
-				return err
-			}
-			r, err := cli.CallRoute(c, "write", path+"/add", in, new(conclavev1.MemberReport))
+			r, err := add()
 			if err != nil {
 				return err
 			}
@@ -58,6 +72,8 @@ roles stay.`,
 	c.Flags().BoolVar(&in.Group, "group", false, "treat NAME as an LDAP or OIDC group")
 	c.Flags().StringVar(&service, "app", "", "limit the role to the service with this `name`")
 	c.Flags().Var(&ttl, "ttl", "let the role expire after this `duration`, such as 14d")
+	c.Flags().BoolVar(&invite, "invite", false, "create the user and print an invitation, like \"conclave auth invite\"")
+	c.MarkFlagsMutuallyExclusive("invite", "group")
 	return cli.WithYes(c)
 }
 
@@ -94,8 +110,8 @@ func OffboardCommand() *cobra.Command {
 	c := cli.WithYes(&cobra.Command{
 		Use: "offboard NAME", Short: "Disable a person, and list what they read", Args: cli.Positional("NAME"),
 		Long: `Disable a person's entity, remove their team roles, and revoke their tokens and
-unused enrollment tokens. The report lists the secrets that they read and that
-were not replaced since, and what remains.
+unused enrollment tokens and invitations. The report lists the secrets that they
+read and that were not replaced since, and what remains.
 
 NAME is a login name, METHOD:NAME, entity:NAME, or the name or ID of an entity.
 If somebody else with that name keeps access, the command exits with code 2.`,

@@ -54,13 +54,7 @@ func askBeforeWidening(c *cobra.Command, path string, in *conclavev1.AddTeamMemb
 	return nil
 }
 
-func addLimited(c *cobra.Command, path string, who *conclavev1.AddTeamMemberRequest, service string, ttl time.Duration) error {
-	switch {
-	case len(who.Environments) == 0:
-		return cli.Usagef("--app and --ttl require --env")
-	case c.Flags().Changed("ttl") && ttl < time.Second:
-		return cli.Usagef("--ttl requires a duration, such as 14d")
-	}
+func addLimited(c *cobra.Command, path string, who *conclavev1.AddTeamMemberRequest, service string, ttl time.Duration) (*conclavev1.MemberReport, error) {
 	add := func(dryRun bool) (*conclavev1.MemberReport, error) {
 		return cli.CallRoute(c, "write", path+"/add-limited", &conclavev1.AddLimitedMemberRequest{
 			Member: who.Member, Group: who.Group, Role: who.Role, Environments: who.Environments, Service: service, TtlSeconds: uint64(ttl / time.Second), DryRun: dryRun,
@@ -71,10 +65,7 @@ func addLimited(c *cobra.Command, path string, who *conclavev1.AddTeamMemberRequ
 		err = cli.Confirm(c, "%s", cli.Printable(fmt.Sprintf("%s can also read %s, which %s refers to.", who.Member, commas(r.Targets), service)))
 	}
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if r, err = add(false); err != nil {
-		return err
-	}
-	return cli.ShowMessage(c, r, reportText(r, nil, false))
+	return add(false)
 }

@@ -1,25 +1,32 @@
 password=a-test-password
+used=0
 
-# passcode prints Alice's TOTP code (RFC 6238), $1 time steps from now.
-passcode() {
-  local key counter mac
-  key=$(awk '$1 == "secret" { print $2 }' outputs | base32 -d | od -An -vtx1 | tr -d ' \n')
-  counter=$(printf %016x $(($(date +%s) / 30 + $1)) | sed 's/../\\x&/g')
-  mac=$(printf "$counter" | openssl dgst -sha1 -mac HMAC -macopt "hexkey:$key" -r)
-  printf %06d $(((0x${mac:2*0x${mac:39:1}:8} & 0x7fffffff) % 1000000))
+# answers types the invitation, Alice's password, and a passcode of the key that the login shows.
+answers() {
+  grep ^cv-invite outputs
+  echo "$password"
+  key=$(grep -m 1 -o 'secret=[A-Z2-7]*')
+  oathtool --totp --base32 "${key#secret=}"
+  grep -oE '\w{4}(-\w{4}){3}$' >recovery-codes
 }
 
 # conclave supplies the values that Alice types at the prompts.
 conclave() {
+  if [[ $1 == login ]]; then
+    mkfifo screen
+    # shellcheck disable=SC2094 # screen is a pipe
+    answers <screen | command conclave "$@" 2>&1 | tee screen
+    return
+  fi
   local arg args=() next=$password
   for arg; do
     case $arg in
     password) arg+="=$password" ;;
     new_password) next=another-test-password arg+="=$next" ;;
-    new_passcode) arg+="=$(passcode 0)" ;;
-    passcode) arg+="=$(passcode 1)" ;;
+    new_passcode) arg+="=$(oathtool --totp --base32 "$(awk '$1 == "secret" { print $2 }' outputs)")" ;;
+    passcode) used=$((used + 1)) arg+="=$(sed -n "${used}p" recovery-codes)" ;;
     esac
     args+=("$arg")
   done
-  command conclave "${args[@]}" <<<"$password" | tee -a outputs && password=$next
+  command conclave "${args[@]}" | tee -a outputs && password=$next
 }

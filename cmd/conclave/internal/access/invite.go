@@ -1,0 +1,61 @@
+package access
+
+import (
+	"errors"
+
+	"github.com/spf13/cobra"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+)
+
+func authInvite() *cobra.Command {
+	in := new(conclavev1.CreateInvitationRequest)
+	c := &cobra.Command{
+		Use: "invite NAME", Short: "Invite a person to choose a password and a second factor", Args: cli.Positional("NAME"),
+		Long: `Create a user, and print an invitation that works once, within 3 days. The
+person pastes it into "conclave login". To give a team role too, use
+"conclave team add --invite". "conclave enroll token" lists and revokes unused
+invitations.
+
+A name that is in use requires --reset. Acceptance then replaces the password
+and second factor, and revokes the person's tokens and enrolled certificates.`,
+		Example: "  conclave auth invite sam\n  conclave auth invite ben --operator\n  conclave auth invite sam --reset",
+		RunE: func(c *cobra.Command, args []string) error {
+			in.Name = args[0]
+			t, err := Invite(c, in)
+			if err != nil {
+				return err
+			}
+			return cli.ShowMessage(c, t, cli.Line(t.Token))
+		},
+	}
+	f := c.Flags()
+	f.BoolVar(&in.Operator, "operator", false, "also issue an operator certificate with full access")
+	f.BoolVar(&in.Replace, "reset", false, "replace the credentials or the invitation of an existing person")
+	f.StringVar(&in.AuthPath, "path", "", "`path` of the userpass method under auth/ (default userpass)")
+	f.StringSliceVar(&in.Addresses, "addr", nil, "where the person reaches the cluster, as `host:port` (default: the nodes)")
+	return c
+}
+
+// Invite creates an invitation, and explains it on standard error. The caller prints it.
+func Invite(c *cobra.Command, in *conclavev1.CreateInvitationRequest) (*conclavev1.EnrollmentToken, error) {
+	t, err := cli.CallRoute(c, "write", "sys/enrollment/invitations", in, new(conclavev1.EnrollmentToken))
+	switch {
+	case errors.Is(err, client.ErrNotFound):
+		return nil, cli.BlameOlderServer(c, err, "invitations")
+	case err != nil:
+		return nil, err
+	}
+	cli.Spinner.Stop()
+	name := cli.Printable(t.Name)
+	if t.Invitee.GetReplace() {
+		c.PrintErrf("Any present credentials of %s keep working until the invitation is accepted.\n", name)
+	} else {
+		c.PrintErrf("Created the user %s.\n", name)
+	}
+	c.PrintErrf("Send the invitation privately. It works once in 'conclave login', until %s.\n", cli.FormatTime(t.Expires.AsTime()))
+	c.PrintErrf("You could accept it yourself, so you and %s cannot approve each other's requests.\n", name)
+	return t, nil
+}

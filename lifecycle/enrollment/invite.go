@@ -1,0 +1,219 @@
+package enrollment
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strconv"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/credential/password"
+	"github.com/conclave-secrets/conclave/core/iam/identity"
+	"github.com/conclave-secrets/conclave/core/iam/people"
+	"github.com/conclave-secrets/conclave/core/mount"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/impact"
+	"github.com/conclave-secrets/conclave/internal/enrolltoken"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+// pastedAddresses keeps an invitation within the 1,024 bytes of a terminal line on macOS. A context
+// learns the other nodes.
+const pastedAddresses = 3
+
+// account is a user of an auth method that accepts invitations. The user may not exist yet.
+type account struct {
+	people.Login
+	engine.Invitations
+	// call is for the methods of Invitations.
+	call *engine.Call
+}
+
+func (s *Store) account(call *engine.Call, path, name string) (*account, error) {
+	tx, path := state.Whole(call.Tx), cmp.Or(strings.TrimPrefix(strings.Trim(path, "/"), mount.Auth), "userpass")
+	if canonical, err := engine.UserName(name); err != nil || canonical != name || strings.ContainsAny(name, "/:") || engine.CheckPlainPath(name) != nil {
+		return nil, fault.New(fault.Invalid, "a username must be lowercase, contain no space, slash, colon or percent sign, and not start or end with a dot")
+	}
+	m, rest := s.Mounts.Of(tx.View, mount.Auth+path)
+	if m == nil || rest != "" || m.Engine.Auth.Invitations == nil {
+		return nil, fault.New(fault.Precondition, "no userpass method is enabled at %.128q; run 'conclave auth enable userpass', or specify the method's path", mount.Auth+path)
+	}
+	inner := m.Call(tx, call.Now)
+	inner.Path, inner.Answers, inner.Passwords = name, call.Answers, password.For(tx, s.Mounts, m, name, false)
+	return &account{people.Login{Mount: m, Path: path, Name: name}, m.Engine.Auth.Invitations, inner}, nil
+}
+
+func (a *account) userPath() string {
+	return mount.Auth + a.Path + "/" + a.Engine.Auth.Roles.Prefix + a.Name
+}
+
+// isAwaited is false after the user was deleted or invited again, or got a password.
+func (s *Store) isAwaited(call *engine.Call, t *conclavev1.EnrollmentToken) bool {
+	a, err := s.account(call, t.Invitee.AuthPath, t.Name)
+	if err != nil {
+		return false
+	}
+	awaited, _, _ := a.Status(a.call, t.Id) // a damaged user cannot accept either
+	return awaited
+}
+
+func (s *Store) impliedByInvitation(call *engine.Call, input proto.Message) ([]engine.Subject, error) {
+	in := input.(*conclavev1.CreateInvitationRequest)
+	a, err := s.account(call, in.AuthPath, in.Name)
+	if err != nil {
+		return nil, nil // invite reports it
+	}
+	requests, err := a.Implied(a.call)
+	for i := range requests {
+		requests[i].Path = mount.Auth + a.Path + "/" + requests[i].Path
+	}
+	return []engine.Subject{{Action: impact.None, Path: a.userPath(), Implies: requests}}, err
+}
+
+func (s *Store) invite(ctx context.Context, call *engine.Call, in *conclavev1.CreateInvitationRequest) (*conclavev1.EnrollmentToken, error) {
+	tx, by := state.Whole(call.Tx), access.CallerOf(ctx)
+	if err := checkInviter(tx.View, by, in); err != nil {
+		return nil, err
+	}
+	a, err := s.account(call, in.AuthPath, in.Name)
+	if err != nil {
+		return nil, err
+	}
+	t, content, err := newToken(ctx, call, in, 3*day, 365*day)
+	if err != nil {
+		return nil, err
+	}
+	t.Invitee = &conclavev1.Invitee{AuthPath: a.Path, Operator: in.Operator, Creators: by.Lineage(), ByFullAccess: by.IsRoot()}
+	if err := s.claimName(call, a, t.Invitee, in.Replace); err != nil {
+		return nil, err
+	}
+	index := TokenIndex{Creator: by.Self(), Invitee: t.Invitee.EntityId, inviter: by.Namespace + " " + by.Record}
+	if err := cmp.Or(revokeEarlier(call, t.Invitee), a.Invite(a.call, t.Id), state.WriteIndexed(tx, TokensPrefix+t.Id, t, index.encode(t.Expires.Seconds))); err != nil {
+		return nil, err
+	}
+	if len(in.Addresses) == 0 {
+		content.Addresses = content.Addresses[:min(len(content.Addresses), pastedAddresses)]
+	}
+	content.Username, content.AuthPath, content.Operator = a.Name, a.Path, in.Operator
+	if content.Namespace, err = tx.View.Path(); err != nil {
+		return nil, err
+	}
+	call.Audit("enrollment_token_id", t.Id)
+	s.noteInvitation(call, "create", a, t.Invitee)
+	t.Token, err = enrolltoken.Encode(content)
+	return t, err
+}
+
+func checkInviter(v *state.View, by *access.Caller, in *conclavev1.CreateInvitationRequest) error {
+	switch {
+	case by == nil:
+		return access.ErrAnonymous
+	case !v.Supports(engine.FeatureInvitations):
+		return fault.New(fault.Precondition, "invitations require all nodes to be upgraded; until then, set the user's password")
+	case !in.Operator:
+		return nil
+	case v.Namespace() != "":
+		return fault.New(fault.Invalid, "operators belong to the root namespace; invite them there")
+	case !by.IsRoot():
+		return fault.New(fault.Denied, "permission denied: only a caller with full access can invite an operator")
+	}
+	return engine.CheckName("the name of an operator", in.Name)
+}
+
+var errOperator = fault.New(fault.Denied, "permission denied: this is an operator's name, so the inviter must have full access")
+
+// claimName finds or creates the invitee's entity. It never uses that of a namesake, whose
+// permissions the inviter would gain.
+func (s *Store) claimName(call *engine.Call, a *account, invitee *conclavev1.Invitee, replace bool) error {
+	tx := state.Whole(call.Tx)
+	matches, err := s.People.Find(tx, call.Now, a.Name)
+	if err != nil {
+		return err
+	}
+	if invitee.EntityId, err = identity.ByAlias(tx, a.Mount, a.Name); err != nil {
+		return err
+	}
+	invitee.Replace = invitee.EntityId != "" || identity.HasUser(tx.View, a.Mount, a.Name)
+	if len(matches) > 0 && !replace {
+		return fault.New(fault.AlreadyExists, "the name belongs to %s; choose another name, or run 'conclave auth invite %s --reset' for the same person", s.People.List(tx, call.Now, matches), a.Name)
+	}
+	certificates, err := s.Authority.Certificates(tx.View, call.Now)
+	if err != nil {
+		return err
+	}
+	for _, m := range matches {
+		operator := slices.ContainsFunc(certificates, func(c *conclavev1.Certificate) bool {
+			return isOperator(c) && (c.Name == a.Name || hasID(m.Entity, c.EntityId))
+		})
+		switch {
+		case operator && !invitee.ByFullAccess:
+			return errOperator
+		case !slices.ContainsFunc(m.Logins, a.Equal):
+			call.Warn("The invitation is for %s. It neither replaces nor inherits the access of %s", a.Login, s.People.List(tx, call.Now, []*people.Match{m}))
+		case !m.Enabled():
+			return fault.New(fault.Precondition, "%s was offboarded; if the person has returned, run 'conclave write identity/entity/id/%s disabled=false'", a.Login, m.ID)
+		default:
+			warnOfCertificates(call, m.Entity, certificates, invitee.Operator)
+		}
+	}
+	if invitee.EntityId == "" {
+		invitee.EntityId, err = identity.Reserve(tx, call.Now, a.Mount, a.Name)
+	}
+	return err
+}
+
+func warnOfCertificates(call *engine.Call, e *identity.Entity, all []*conclavev1.Certificate, operator bool) {
+	for _, c := range all {
+		switch {
+		case !hasID(e, c.EntityId):
+		case c.RenewalTtlSeconds == 0:
+			call.Warn("The person's certificate %s stays valid; to revoke it, run 'conclave operator cert revoke %s'", c.Name, c.Serial)
+		case !operator:
+			call.Warn("Acceptance revokes the person's operator certificate; to issue a new one, invite again with --operator")
+		}
+	}
+}
+
+// revokeEarlier leaves a person only the newest invitation.
+func revokeEarlier(call *engine.Call, invitee *conclavev1.Invitee) error {
+	tx := state.Whole(call.Tx)
+	for path, x := range tx.View.Scan(TokensPrefix, "") {
+		if TokenIndexOf(x).Invitee != invitee.EntityId || !access.Lives(x, call.Now) {
+			continue
+		}
+		t, err := state.Read(tx, path, new(conclavev1.EnrollmentToken))
+		if err != nil {
+			return err
+		}
+		if t.Invitee.Operator && !invitee.ByFullAccess {
+			return errOperator
+		}
+		deleteToken(call, t.Id)
+	}
+	return nil
+}
+
+func deleteToken(call *engine.Call, id string) {
+	state.Whole(call.Tx).Delete(TokensPrefix + id)
+	call.RepeatAs(engine.Delete, "/sys/enrollment/tokens/"+id)
+}
+
+func (s *Store) noteInvitation(call *engine.Call, operation string, a *account, invitee *conclavev1.Invitee) {
+	call.Audit("invitee", a.String())
+	call.Audit("invitee_entity_id", invitee.EntityId)
+	call.Audit("operator", strconv.FormatBool(invitee.Operator))
+	call.Audit("replace", strconv.FormatBool(invitee.Replace))
+	countAfterCommit(call, s.invitations, operation)
+}
+
+func isOperator(c *conclavev1.Certificate) bool { return c.Role == conclavev1.Role_ROLE_OPERATOR }
+
+// hasID reports whether an ID is the entity's, or was before a merge. The entity may be nil.
+func hasID(e *identity.Entity, id string) bool {
+	return e != nil && (e.ID == id || slices.Contains(e.Merged, id))
+}
