@@ -110,7 +110,7 @@ func TestCommandsAreRegular(t *testing.T) {
 	// Members and environments have add and remove. Values have get and set, or Vault's words.
 	irregular := regexp.MustCompile(`^((team|team env|app identity|operator|operator seals|access review) (add|remove)|(kv|kv metadata|env) (get|put)|policy write|read|write)$`)
 	// These flags mean something else than the flag that their name is an alias of.
-	distinct := []string{"format", "values", "version"}
+	distinct := []string{"format", "team", "values", "version"}
 	leaves := 0
 	for _, c := range allCommands()[1:] {
 		for _, name := range append([]string{c.Name()}, c.Aliases...) {
@@ -135,8 +135,8 @@ func TestCommandsAreRegular(t *testing.T) {
 			}
 		})
 	}
-	if leaves > 340 || len(cli.Overview) > 20 {
-		t.Errorf("the help has %d commands, and %d on its first page; want at most 340 and 20", leaves, len(cli.Overview))
+	if leaves > 341 || len(cli.Overview) > 20 {
+		t.Errorf("the help has %d commands, and %d on its first page; want at most 341 and 20", leaves, len(cli.Overview))
 	}
 }
 

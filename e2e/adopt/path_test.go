@@ -27,6 +27,7 @@ func TestOperatorPath(t *testing.T) {
 	const password = "correct-horse-battery-staple"
 
 	c.Follow("Operator", map[string]company.Page{
+		"get-started/setup.md": {Skip: "e2e/setup follows it under systemd"},
 		// This page builds a cluster of its own. The company's has also completed the checklist.
 		"operate/deploy.md": {
 			Reader: c.NewUser("installer").With("NET=" + testnet.Reserve()),

@@ -138,7 +138,7 @@ const again = `auth disable, auth enable, auth list, breakglass accept, breakgla
 	operator dr consent cancel, operator dr consent disable, operator dr consent enable, operator dr consent share, operator dr consent status,
 	operator dr follow, operator dr limit, operator dr promote cancel, operator dr promote share, operator dr promote start,
 	operator dr promote status, operator dr status, operator dr token, operator dr unpair, operator dr unreplicated,
-	operator diagnose, operator dr resume, operator seals add, operator seals cancel, operator seals check, operator seals list, operator seals remove,
+	operator setup, operator diagnose, operator dr resume, operator seals add, operator seals cancel, operator seals check, operator seals list, operator seals remove,
 	operator seals share, operator seals status,
 	kubernetes controller, kubernetes copy-binary, kubernetes injector,
 	audit search, import env, kv generate, kv history, share, whoami,

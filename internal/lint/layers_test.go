@@ -53,6 +53,7 @@ var layers = map[string]string{
 	"internal/clientside/cloudimport":   "client engine internal/clientside",
 	"internal/clientside/vaultsnapshot": "crypto",
 	"internal/clientside/adopt":         "client agent scan crypto engine core/policy internal/clientside/rotator",
+	"internal/clientside/setup":         "client server lifecycle core seal crypto deploy",
 	"internal/clientside/rotator":       "client",
 	"internal/clientside":               "client agent",
 	"deploy":                            "",
@@ -79,7 +80,7 @@ func groupOf(directory string) int {
 }
 
 // serverSide lists the command packages that may import each server-side layer.
-var serverSide = map[string][]string{"server": {"node"}, "audit": {"auditlog", "snapshot"}}
+var serverSide = map[string][]string{"server": {"node"}, "internal/clientside/setup": {"node"}, "audit": {"auditlog", "snapshot"}}
 
 // layerOf returns the name in layers that a folder belongs to.
 func layerOf(folder string) (string, bool) {

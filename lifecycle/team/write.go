@@ -24,6 +24,16 @@ var (
 	pathForm = lazyregexp.New(`^\w[\w.-]*(/\w[\w.-]*)*$`)
 )
 
+var errName = invalid("the name of a team or environment must have at most 24 lowercase letters, digits and hyphens, and start and end with a letter or digit")
+
+// CheckName rejects a name that a team cannot have.
+func CheckName(name string) error {
+	if !nameForm.MatchString(name) {
+		return errName
+	}
+	return nil
+}
+
 const (
 	maxEnvironments = 20
 	maxAdmins       = 20
@@ -82,7 +92,7 @@ func (r *request) specify(t *team, in *conclavev1.WriteTeamRequest) (added []str
 	case !r.tx.View.Supports(engine.FeatureTeams):
 		return nil, fault.New(fault.Precondition, "teams require all nodes to be upgraded; see 'conclave operator status'")
 	case !nameForm.MatchString(t.name) || slices.ContainsFunc(wanted, func(e string) bool { return !nameForm.MatchString(e) }):
-		return nil, invalid("the name of a team or environment must have at most 24 lowercase letters, digits and hyphens, and start and end with a letter or digit")
+		return nil, errName
 	case len(access.Sorted(slices.Concat(wanted, t.Environments))) > maxEnvironments:
 		return nil, invalid("a team can have at most %d environments; remove one with 'conclave team env remove', or use previews", maxEnvironments)
 	case len(in.Admins) > maxAdmins:

@@ -18,3 +18,8 @@ func DevCommand() *cobra.Command { return cli.LinuxOnly("dev", "Start a local de
 func DiagnoseCommand() *cobra.Command {
 	return cli.LinuxOnly("diagnose", "Check the local node and list all problems")
 }
+
+// SetupCommand returns a "conclave operator setup" that fails on this platform.
+func SetupCommand() *cobra.Command {
+	return cli.LinuxOnly("setup", "Set up this machine as a production node")
+}

@@ -15,10 +15,11 @@ import (
 	"github.com/conclave-secrets/conclave/internal/upgrade"
 )
 
-// Command returns "conclave operator". Diagnose comes from the package that may import the server.
-func Command(diagnose *cobra.Command) *cobra.Command {
+// Command returns "conclave operator". Its arguments are from the package that may import the
+// server.
+func Command(setup, diagnose *cobra.Command) *cobra.Command {
 	c := cli.Group("operator", "Initialize and operate a cluster",
-		operatorInit(), operatorUnseal(), operatorStatus(), diagnose, operatorMembers(), operatorJoinToken(), operatorJoin(), joinRuleCommand(), operatorSetupRelay(),
+		setup, operatorInit(), operatorUnseal(), operatorStatus(), diagnose, operatorMembers(), operatorJoinToken(), operatorJoin(), joinRuleCommand(), operatorSetupRelay(),
 		operatorRemove(), operatorRole(), operatorTransfer(), operatorPrefer(), operatorRestartGrant(), operatorUpgradeCheck(), operatorSetTimeBack(), operatorConfirmTime(), operatorSeal(), sealsCommand(), operatorRecover(), operatorConfirm(), rekeyCommand(), rootTokenCommand(), operatorRotate(), snapshot.Command(), snapshot.LostWritesCommand(), snapshot.RevocationsCommand(), drCommand(), certCommand(), caCommand(), profileCommand())
 	c.AddCommand(shareCommand(c))
 	return c

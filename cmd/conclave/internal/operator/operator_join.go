@@ -22,7 +22,7 @@ func operatorJoinToken() *cobra.Command {
 		Long: `Create a single-use join token for a new node. NODE is the node_id in the new
 node's configuration.`,
 		Example: `  conclave operator join-token n2
-  conclave operator join-token n2 | ssh n2 conclave operator join --data-dir /var/lib/conclave`,
+  conclave operator join-token n2 | ssh n2 sudo conclave operator setup --join`,
 		RunE: cli.WithClient(func(c *cobra.Command, cluster *client.Client, args []string) error {
 			r, err := cluster.Sys().CreateJoinToken(c.Context(), &conclavev1.CreateJoinTokenRequest{
 				NodeId: args[0], TtlSeconds: uint64(time.Duration(ttl) / time.Second),

@@ -1,0 +1,203 @@
+//go:build linux
+
+package setup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"slices"
+	"strings"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/client"
+)
+
+const repeatHint = "Repeat the command to continue; the cluster and its key shares are kept"
+
+func (s *setup) enableUserpass(ctx context.Context) error {
+	var methods map[string]struct{}
+	err := s.call(ctx, "read", "sys/auth", nil, &methods)
+	if _, enabled := methods["userpass/"]; err != nil || enabled {
+		return err
+	}
+	if err := s.call(ctx, "write", "sys/auth/userpass", map[string]string{"type": "userpass"}, nil); err != nil {
+		return err
+	}
+	s.Printf("Enabled logins with a password and a second factor.")
+	return nil
+}
+
+// scheduleSnapshots replaces only a schedule that has never worked.
+func (s *setup) scheduleSnapshots(ctx context.Context) error {
+	const path = "sys/snapshots/schedule"
+	var status struct {
+		Newest  *struct{ Location string }
+		Failure string
+	}
+	if err := s.call(ctx, "read", path, nil, &status); err != nil && !errors.Is(err, client.ErrNotFound) {
+		return err
+	}
+	if status.Newest != nil {
+		s.Printf("Kept the existing snapshot schedule, which saves to %s.", status.Newest.Location)
+		return nil
+	}
+	if s.schedule == nil {
+		if err := s.askBackup(); err != nil {
+			return err
+		}
+	}
+	err := s.prepareBackupDir(ctx)
+	if err == nil {
+		err = s.call(ctx, "write", path, s.schedule, nil)
+	}
+	if status.Failure = ""; err == nil {
+		err = s.await(ctx, s.Wait, func() error {
+			if err := s.call(ctx, "read", path, nil, &status); err != nil || status.Newest != nil || status.Failure != "" {
+				return err
+			}
+			return errors.New("the bucket or directory has not responded; check its address and the firewall")
+		})
+	}
+	if status.Newest == nil {
+		return fmt.Errorf("%w\n%s", cmp.Or(err, errors.New(status.Failure)), repeatHint)
+	}
+	s.Printf("Saved the first snapshot to %s. One follows every 6h, and is kept for 14d.", status.Newest.Location)
+	if dir := s.schedule.Directory; dir != "" && dir != defaultBackups {
+		s.Printf("Further nodes need that directory too: add --backup %s to --join.", dir)
+	}
+	return nil
+}
+
+// createWebhook deletes a webhook that fails its test, so that the next run asks again.
+func (s *setup) createWebhook(ctx context.Context) error {
+	const path = "sys/webhooks/setup-alarms"
+	err := s.call(ctx, "read", path, nil, nil)
+	if errors.Is(err, client.ErrNotFound) {
+		if err := s.askSlack(); err != nil || s.SlackURL == "" {
+			return err
+		}
+		err = s.call(ctx, "write", path, map[string]any{
+			"url": s.SlackURL, "format": "slack", "events": []string{"alarm.*"}, "allow_loopback": s.Bucket.AllowLoopback,
+		}, nil)
+	}
+	if err != nil {
+		return err
+	}
+	if err := s.call(ctx, "write", path+"/test", nil, nil); err != nil {
+		return fmt.Errorf("%w\n%s", errors.Join(err, s.call(ctx, "delete", path, nil, nil)), repeatHint)
+	}
+	s.Printf("Sent a test message to the webhook.")
+	return nil
+}
+
+// invite replaces unused invitations. It resets only the operator who is recovering access.
+func (s *setup) invite(ctx context.Context) error {
+	s.result.Invitations = map[string]string{}
+	for _, name := range s.Operators {
+		var user struct {
+			PasswordUnset bool `json:"password_unset"`
+		}
+		switch err := s.call(ctx, "read", "auth/userpass/users/"+name, nil, &user); {
+		case err == nil && !user.PasswordUnset && name != s.Recover:
+			s.Printf("%s has already accepted an invitation.", name)
+			continue
+		case err != nil && !errors.Is(err, client.ErrNotFound):
+			return err
+		}
+		var invitation struct{ Token string }
+		in := &conclavev1.CreateInvitationRequest{Name: name, Operator: true, Replace: user.PasswordUnset || name == s.Recover}
+		if err := s.call(ctx, "write", "sys/enrollment/invitations", in, &invitation); err != nil {
+			return err
+		}
+		s.result.Invitations[name] = invitation.Token
+	}
+	return nil
+}
+
+func (s *setup) createTeam(ctx context.Context) error {
+	path := "sys/teams/" + s.Team
+	if err := s.call(ctx, "read", path, nil, nil); !errors.Is(err, client.ErrNotFound) {
+		return err
+	}
+	if err := s.call(ctx, "write", path, &conclavev1.WriteTeamRequest{Admins: s.Operators}, nil); err != nil {
+		return err
+	}
+	s.Printf("Created the team %s, with the operators as admins.", s.Team)
+	return nil
+}
+
+func (s *setup) revokeRootToken(ctx context.Context) error {
+	status, err := s.cluster.Sys().Status(ctx, new(conclavev1.StatusRequest))
+	if err != nil || status.FirstRootToken == "" {
+		return err
+	}
+	if err := s.call(ctx, "write", "auth/token/revoke-accessor", map[string]string{"accessor": status.FirstRootToken}, nil); err != nil {
+		return err
+	}
+	s.Printf("Revoked the initial root token.")
+	return nil
+}
+
+func (s *setup) reportInvitations(ctx context.Context) error {
+	status, err := s.cluster.Sys().Status(ctx, new(conclavev1.StatusRequest))
+	if err != nil {
+		return err
+	}
+	_, port, _ := net.SplitHostPort(s.node.Listen.API)
+	s.result.Summary = "Serving. Open port " + port + " to clients."
+	s.result.HealthURL = s.node.VaultURL() + "/v1/sys/health"
+	if len(s.Operators) > 1 { // the cluster counts them once they have accepted
+		status.Advice = slices.DeleteFunc(status.Advice, func(text string) bool { return strings.Contains(text, "auth invite NAME --operator") })
+	}
+	s.result.Warnings = slices.Concat(s.result.Warnings, status.Advice)
+	return s.Report(s.result)
+}
+
+// finish gives up its certificate only after the invitations are delivered.
+func (s *setup) finish(ctx context.Context) error {
+	if err := s.revokeRootToken(ctx); err != nil {
+		return err
+	}
+	if err := s.reportInvitations(ctx); err != nil {
+		return err
+	}
+	_, err := s.cluster.Sys().RevokeCertificate(ctx, &conclavev1.RevokeCertificateRequest{Serial: s.journal.Serial})
+	if err != nil && !errors.Is(err, client.ErrNotFound) {
+		return err
+	}
+	return s.markDone()
+}
+
+func (s *setup) markDone() error {
+	s.journal.Done, s.journal.CA = true, ""
+	return cmp.Or(s.saveJournal(), os.RemoveAll(s.keyFile()))
+}
+
+func (s *setup) checkContext() error {
+	old, err := client.ReadContext(s.Context)
+	switch {
+	case errors.Is(err, client.ErrNotFound):
+		return nil
+	case err == nil && (old.Cluster == "" || old.Cluster != s.identity.Cluster):
+		return fmt.Errorf("your context points to %v; add --context NAME to keep both", old)
+	}
+	return err
+}
+
+func (s *setup) finishEmpty(ctx context.Context) error {
+	var operator client.Config
+	if err := cmp.Or(s.checkContext(), load(s.keyFile(), &operator), s.revokeRootToken(ctx)); err != nil {
+		return err
+	}
+	name, err := client.WriteContext(s.Context, operator)
+	if err != nil {
+		return err
+	}
+	s.result.Summary = "Serving an empty cluster. Next, run 'conclave operator snapshot restore' or 'conclave operator dr follow'."
+	s.warn("the context %s has an operator's key; move it off this server", name)
+	return cmp.Or(s.markDone(), s.Report(s.result))
+}
