@@ -68,6 +68,7 @@ func TestImportIntoAClusterThatHasOtherThings(t *testing.T) {
 func TestImportKeepsWhatThePolicyDefaultDenies(t *testing.T) {
 	t.Parallel()
 	to := clienttest.New(t)
+	post(t, to, "secret/data/mine", `{"data": {"a": "b"}}`) // so the cluster keeps its own policy
 	r := run(t, vault(t, map[string]string{
 		"sys/mounts":               `{}`,
 		"sys/auth":                 `{"new/": {"type": "approle"}}`,

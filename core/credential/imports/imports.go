@@ -69,7 +69,7 @@ func (s *Store) Domain() domain.Domain {
 				Disclosing("Compares digests with those of imported items. A KV secret must be readable by the caller without approval."),
 			route(s, engine.Read, one+"/check", "contact the server of an imported connection or auth method", (*request).check).ByLeader().Affecting(impact.Use),
 			route(s, engine.Write, one+"/create", "create a mount or an identity with its ID from Vault", (*request).create).
-				AffectingFound(impact.None, s.impliedCreation).WithAccess(impact.Grants),
+				AffectingFound(impact.Relabel, s.impliedCreation).WithAccess(impact.Grants),
 			route(s, engine.Write, one+"/hold", "put mounts and keys on hold until the cut-over", (*request).hold).AffectingFound(impact.Configure, s.namedInHold),
 			route(s, engine.List, one+"/material", "list what was imported from a snapshot", (*request).listMaterial),
 			route(s, engine.Write, one+"/material", "import or remove credentials and keys from a snapshot", (*request).writeMaterial).
