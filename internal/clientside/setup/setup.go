@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -92,12 +93,13 @@ func Run(ctx context.Context, o Options, p Person) error {
 	if err := s.loadConfig(); err != nil {
 		return err
 	}
-	if !s.DryRun {
+	if !s.DryRun && !s.Join && s.Recover == "" {
 		lock, err := s.lock()
 		if err != nil {
 			return err
 		}
 		defer lock.Close()
+		defer os.Remove(lock.Name()) // unless it has the key
 	}
 	defer s.disconnect()
 	steps, err := s.plan(ctx)

@@ -65,6 +65,7 @@ func (s *setup) keyFile() string {
 	return fmt.Sprintf("%s/conclave-setup-%x/operator.json", dir, node[:6])
 }
 
+// lock keeps a second run from discarding the cluster whose shares the first is handing out.
 func (s *setup) lock() (*os.File, error) {
 	name := filepath.Dir(s.keyFile())
 	if err := private.MkdirAll(name); err != nil {
