@@ -50,7 +50,7 @@ func (s *Store) creation(v *state.View, in *conclavev1.ImportCreateRequest) (t m
 func (s *Store) impliedCreation(call *engine.Call, message proto.Message) ([]engine.Subject, error) {
 	in := message.(*conclavev1.ImportCreateRequest)
 	_, input, err := s.creation(state.Whole(call.Tx).View, in)
-	all := []engine.Subject{{Action: impact.None, Path: in.Target, Implies: []engine.ImpliedRequest{{Verb: engine.Write, Path: in.Target, Input: input}}}}
+	all := []engine.Subject{{Action: impact.Relabel, Path: in.Target, Implies: []engine.ImpliedRequest{{Verb: engine.Write, Path: in.Target, Input: input}}}}
 	if at := mount.Initial().Path; in.Target == "sys/mounts/"+at { // it can replace that mount
 		all = append(all, engine.Subject{Action: impact.Relabel, Path: at, Tree: true})
 	}
