@@ -153,8 +153,9 @@ func TestDevWithTheProductionProfile(t *testing.T) {
 	for _, flags := range []string{"--profile production", ""} {
 		cluster := s.dev("conclave dev --data-dir strict " + flags)
 		cluster.await("Press Ctrl-C")
-		script := strings.Replace(suggested(cluster, "eval", "conclave kv", "export"), " password --class", " password=- <<<example --class", 1)
-		s.mentions(script+"conclave operator profile show", "The cluster has the production profile.")
+		s.interact("mkdir -p shop; cd shop; echo PORT=80 >.env\n"+
+			strings.Replace(suggested(cluster, "eval", "conclave env", "conclave run"), "YOUR-PROGRAM", "printenv PORT", 1), "\n")
+		s.mentions(suggested(cluster, "eval", "export")+"conclave operator profile show", "The cluster has the production profile.")
 		s.attach("").fails("conclave kv put secret/unlabeled user=app")
 		cluster.stop()
 	}

@@ -38,8 +38,8 @@ func followReadme(t *testing.T, s *shell) {
 	s.env = append(s.env, "PATH="+os.Getenv("PATH"))
 	s.dev(all[0])
 
-	// The script fails unless the output matches, including the password that is typed here.
-	if stdout := s.interact(all[1], "correct-horse\n"); !strings.Contains(stdout, "correct-horse") {
+	// The script fails unless the output matches. Enter accepts the suggested service.
+	if stdout := s.interact(all[1], "\n"); !strings.Contains(stdout, "correct-horse") {
 		t.Errorf("the second terminal did not print the password:\n%s", stdout)
 	}
 }

@@ -11,7 +11,6 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
-	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 type shareFlags struct {
@@ -105,10 +104,10 @@ func (s *shareFlags) run(c *cobra.Command, args []string) error {
 	}
 	get := "conclave kv get "
 	if config, _ := cli.Config(c); config.Namespace != "" {
-		get += "--namespace " + shellWord(config.Namespace) + " "
+		get += "--namespace " + cli.ShellWord(config.Namespace) + " "
 	}
 	return cli.ShowMessage(c, share, cli.Line(fmt.Sprintf("%s can read %s until %s. They can run this with their own login:\n\n  %s",
-		cli.Printable(share.With), cli.Printable(share.Path), cli.FormatTime(share.Expires.AsTime()), get+shellWord(share.Path))))
+		cli.Printable(share.With), cli.Printable(share.Path), cli.FormatTime(share.Expires.AsTime()), get+cli.ShellWord(share.Path))))
 }
 
 func listShares(c *cobra.Command, cluster *client.Client, path string) error {
@@ -121,14 +120,4 @@ func listShares(c *cobra.Command, cluster *client.Client, path string) error {
 		t.Add(s.Path, s.With, s.By, cli.FormatTime(s.Expires.AsTime()))
 	}
 	return cli.ShowMessage(c, &conclavev1.SharedSecrets{Shares: all}, t.Or(cli.Line("No shared secrets found.")))
-}
-
-var plainWord = lazyregexp.New(`^[\w./:@-]+$`)
-
-// shellWord quotes a text for a POSIX shell, if it needs that.
-func shellWord(text string) string {
-	if plainWord.MatchString(text) {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }

@@ -198,6 +198,9 @@ func completeMount(ctx context.Context, cluster *client.Client, typed string) []
 	return found
 }
 
+// DevContext is the context of the first running dev cluster, and the prefix of the others.
+const DevContext = "conclave-dev"
+
 // ContextName returns the context that --context or CONCLAVE_CONTEXT selects, if any.
 func ContextName(c *cobra.Command) string {
 	if name, _ := c.Flags().GetString("context"); name != "" {

@@ -68,6 +68,9 @@ func askForService(c *cobra.Command) error {
 		return err
 	}
 	owner, name := suggestOwner(teams.Teams), suggestName(dir)
+	if owner == "" && strings.HasPrefix(cli.ContextName(c), cli.DevContext) {
+		owner = "demo"
+	}
 	if owner == "" {
 		c.PrintErrf("Service, as TEAM/%s: ", name)
 	} else {

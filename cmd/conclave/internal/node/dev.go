@@ -79,13 +79,14 @@ func dev(c *cobra.Command, dir, profile string, example bool) (err error) {
 	ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
 	c.PrintErrln("Starting a three-node cluster...")
-	if dir == "" {
+	temporary := dir == ""
+	if temporary {
 		if dir, err = os.MkdirTemp("", "conclave-dev-"); err != nil {
 			return err
 		}
-		defer func(temporary string) {
+		defer func(dir string) {
 			if err == nil || ctx.Err() != nil {
-				_ = os.RemoveAll(temporary)
+				_ = os.RemoveAll(dir)
 			}
 		}(dir)
 	}
@@ -135,7 +136,7 @@ func dev(c *cobra.Command, dir, profile string, example bool) (err error) {
 	if err := publishDev(name, cluster.Config, dir, cluster.Vault[0]); err != nil {
 		return err
 	}
-	if err := greet(c.OutOrStdout(), cluster, name, adopted); err != nil {
+	if err := greet(c.OutOrStdout(), cluster, name, adopted, temporary); err != nil {
 		return err
 	}
 	ended := make(chan error, 1)
@@ -148,28 +149,30 @@ func dev(c *cobra.Command, dir, profile string, example bool) (err error) {
 	}
 }
 
-func greet(out io.Writer, c *devcluster.Cluster, context, profile string) error {
+func greet(out io.Writer, c *devcluster.Cluster, context, profile string, temporary bool) error {
 	nodes, choice := cli.NewTable("  NODE", "GRPC", "HTTP"), ""
 	for i, address := range c.Config.Addresses {
 		nodes.Add(fmt.Sprintf("  n%d", i+1), address, c.Vault[i])
 	}
-	if context != devContext {
+	if context != cli.DevContext {
 		choice = " --context " + context
 	}
-	rules, labels := "", ""
+	rules, warning := "", ""
 	if profile != "" {
-		rules = "It has the " + profile + " profile, so give each secret a class, an owner and an environment.\n\n"
-		labels = " --class password --owner platform --env dev"
+		rules = "It has the " + profile + " profile.\n\n"
+	}
+	if temporary {
+		warning = "Stopping deletes all data, so keep your .env files.\n"
 	}
 	_, err := fmt.Fprintf(out, `
 A three-node cluster is ready, with a KV mount at "secret/":
 
 %[1]s
-%[6]sIn a second terminal:
+%[6]sIn a second terminal, in the directory of a program with a .env file:
 
   eval "$(%[2]s dev --env%[3]s)"
-  %[2]s kv put secret/app/db user=app password%[7]s
-  %[2]s kv get secret/app/db
+  %[2]s env import .env
+  %[2]s run -- YOUR-PROGRAM
   %[2]s ui
 
 The first line also sets VAULT_ADDR and VAULT_CACERT. Vault clients also need a token:
@@ -179,16 +182,17 @@ The first line also sets VAULT_ADDR and VAULT_CACERT. Vault clients also need a 
 "conclave ui" opens the web console. It is also at %[5]s/ui/, with a token.
 
 Data and logs are in %[4]s. Press Ctrl-C to stop.
-`, nodes, program(), choice, c.Dir, c.Vault[0], rules, labels)
+%[7]s`, nodes, program(), choice, c.Dir, c.Vault[0], rules, warning)
 	return err
 }
 
-// program is how this command was called, so that the lines shown can be pasted.
+// program returns this command in a form that can be pasted in any directory.
 func program() string {
-	if strings.Contains(os.Args[0], "go-build") {
-		return "go run ./cmd/conclave"
+	path, err := filepath.Abs(os.Args[0])
+	if err != nil || !strings.Contains(os.Args[0], "/") {
+		return os.Args[0]
 	}
-	return os.Args[0]
+	return cli.ShellWord(path)
 }
 
 // devAddresses are the usual ports for the first node, and those 20 higher for each further one.

@@ -17,9 +17,6 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 )
 
-// devContext is the name under which the first running dev cluster can be found.
-const devContext = "conclave-dev"
-
 // publishDev writes the context of a dev cluster, and beside it what --env prints.
 func publishDev(name string, config client.Config, dir, vault string) error {
 	authority := filepath.Join(dir, "ca.crt")
@@ -41,12 +38,12 @@ func exportsFile(name string) string {
 }
 
 func devEnv(c *cobra.Command) error {
-	name := cmp.Or(c.Flag("context").Value.String(), devContext)
+	name := cmp.Or(c.Flag("context").Value.String(), cli.DevContext)
 	exports, err := os.ReadFile(exportsFile(name))
 	if err != nil || !devRuns(c, name) {
 		others, _ := client.ListContexts()
 		for _, other := range others {
-			if other != name && strings.HasPrefix(other, devContext) && devRuns(c, other) {
+			if other != name && strings.HasPrefix(other, cli.DevContext) && devRuns(c, other) {
 				return fmt.Errorf("no dev cluster has the context %s; for the one that is running, add --context %s", name, other)
 			}
 		}
@@ -65,8 +62,8 @@ func devRuns(c *cobra.Command, name string) bool {
 // claimDevContext takes the first name that no other running dev cluster has, until forget.
 func claimDevContext(c *cobra.Command, cluster string) (name string, forget func(), err error) {
 	for n := 1; ; n++ {
-		if name = devContext; n > 1 {
-			name = fmt.Sprintf("%s-%d", devContext, n)
+		if name = cli.DevContext; n > 1 {
+			name = fmt.Sprintf("%s-%d", cli.DevContext, n)
 		}
 		if _, err := client.ContextFile(name); err != nil {
 			return "", nil, err
