@@ -57,6 +57,7 @@ func TestEveryPage(t *testing.T) {
 	b.open(w.console(0))
 	b.inspect("sign-in")
 	b.click("Token").press(w.tokens["admin"] + kb.Enter).sees("What needs attention")
+	b.open(w.console(0) + "services/show?service=shop/storefront")
 	b.do(chromedp.EmulateViewport(wide, 742, chromedp.EmulateScale(1.5)))
 	b.save("readme", chromedp.CaptureScreenshot())
 	missing := web.Pages()
