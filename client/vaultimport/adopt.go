@@ -78,6 +78,11 @@ func (i *importer) adopt(ctx context.Context, t thing) (outcome, error) {
 		input := clearing(known, nil)
 		maps.Copy(input, t.hidden)
 		maps.Copy(input, switches)
+		for _, name := range inert {
+			if value := t.fields[name]; value != nil {
+				input[name] = value
+			}
+		}
 		if t.of != nil {
 			if err := refusal(ctx, t.of, engine.Options{}, t.within, encode(input)); err != nil {
 				i.rejected(t.path, err)
@@ -168,10 +173,11 @@ func plain(m proto.Message) proto.Message {
 var usual = map[string]string{
 	"name": "", "type": "", "inheritable": "true", "disable_iss_validation": "true",
 	"namespace_in_state": "true", "ocsp_cache_size": "100", "role_cache_size": "200",
+	"oidc_response_mode": `"query"`, "oidc_response_types": `["code"]`,
 }
 
-// inert are fields that the cluster stores, but that have no effect. They are neither imported nor
-// compared.
+// inert are fields that the cluster stores, but that have no effect. They are written, so that
+// Terraform reads them back, and are not compared.
 var inert = []string{"disable_iss_validation", "issuer", "pem_keys", "namespace_in_state", "oidc_response_mode", "oidc_response_types"}
 
 // known leaves out the fields that the cluster does not have. If one of them could be a limit, the
@@ -180,7 +186,7 @@ func (i *importer) known(t thing) (known object, ok bool) {
 	var limits, lost []string
 	for _, name := range slices.Sorted(maps.Keys(t.fields)) {
 		_, ignored, err := t.route.Known(encode(object{name: t.fields[name]}))
-		if slices.Contains(inert, name) {
+		if slices.Contains(inert, name) && (name != "issuer" || string(t.fields["disable_iss_validation"]) != "true") {
 			ignored = slices.Collect(maps.Keys(chosenOf(object{name: t.fields[name]})))
 		}
 		switch value, silent := usual[name]; {

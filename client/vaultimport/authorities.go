@@ -49,7 +49,7 @@ func (i *importer) authority(ctx context.Context, mount, kind string) error {
 	if err != nil {
 		return err
 	}
-	for _, within := range map[string][]string{"pki": {"config/cluster", "config/urls", "config/crl", "config/acme"}, "ssh": {"config/zeroaddress"}}[kind] {
+	for _, within := range map[string][]string{"pki": {"config/cluster", "config/urls", "config/crl", "config/acme", "config/auto-tidy"}, "ssh": {"config/zeroaddress"}}[kind] {
 		if err := i.authoritySettings(ctx, thing{kind: "settings", path: mount + "/" + within, within: within, of: e}); err != nil && !i.forbidden(mount+"/"+within, err) {
 			return err
 		}
@@ -119,6 +119,10 @@ func (i *importer) authoritySettings(ctx context.Context, t thing) (err error) {
 			i.left(t.path, "ACME accounts and their keys cannot be read: enable ACME here, and register the clients again")
 		}
 		return nil
+	case "config/auto-tidy":
+		if !bytes.Contains(encode(t.fields), []byte(":true")) && i.ledger.get(t.path) == nil { // nobody has configured it
+			return nil
+		}
 	case "config/crl": // the other fields are about when to build a list, and it is always current here
 		maps.DeleteFunc(t.fields, func(name string, _ json.RawMessage) bool {
 			return !slices.Contains([]string{"expiry", "disable", "ocsp_expiry", "ocsp_disable"}, name)

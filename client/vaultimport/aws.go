@@ -47,8 +47,8 @@ func (i *importer) awsItem(ctx context.Context, kind string, e *engine.Engine, m
 	return err
 }
 
-// awsConnection copies a configuration without its credentials. One that an operator has
-// completed is not compared.
+// awsConnection copies a configuration with the access key that a snapshot has. One that an
+// operator has completed is not compared.
 func (i *importer) awsConnection(ctx context.Context, e *engine.Engine, mount, within string) error {
 	path := mount + "/" + within
 	theirs, err := i.settings(ctx, path)
@@ -64,14 +64,23 @@ func (i *importer) awsConnection(ctx context.Context, e *engine.Engine, mount, w
 		return err
 	}
 	hasCredentials := func(o object) bool { return chosenOf(o)["access_key"] != nil || o["role_arn"] != nil }
-	if (hasCredentials(theirs) || e == awsEngine()) && !hasCredentials(ours) {
-		i.left(path, "its AWS credentials cannot be read: write role_arn, or access_key and secret_key, to %s", path)
+	unreadable := []string{"role_arn", "identity_token_audience", "identity_token_ttl"}
+	hasKey := i.Snapshot != nil && i.Snapshot.contents.Hidden[path] != nil
+	if !hasKey {
+		unreadable = append(unreadable, "access_key")
+	} else if !same(theirs["access_key"], asJSON(i.Snapshot.contents.Hidden[path]["access_key"])) {
+		i.newerThanSnapshot(path)
+		return nil
 	}
 	_, untouched, err := i.sinceImport(ctx, i.ledger.get(path), nil)
 	if err != nil {
 		return err
 	}
-	if found && !untouched {
+	keep := found && (!untouched || !hasKey && hasCredentials(ours)) // a run without a snapshot must not erase the key
+	if (hasCredentials(theirs) || e == awsEngine()) && !hasCredentials(ours) && (keep || !hasKey) {
+		i.left(path, "its AWS credentials cannot be read: write role_arn, or access_key and secret_key, to %s", path)
+	}
+	if keep {
 		i.present("settings", 1)
 		i.met.Store(path, present)
 		return nil
@@ -84,7 +93,7 @@ func (i *importer) awsConnection(ctx context.Context, e *engine.Engine, mount, w
 		i.left(path, lesser, "a rotation schedule in this configuration")
 	}
 	maps.DeleteFunc(theirs, func(name string, _ json.RawMessage) bool {
-		return slices.Contains([]string{"access_key", "role_arn", "identity_token_audience", "identity_token_ttl"}, name) || strings.HasPrefix(name, "rotation_")
+		return slices.Contains(unreadable, name) || strings.HasPrefix(name, "rotation_")
 	})
 	if theirs != nil {
 		_, err = i.adopt(ctx, thing{kind: "settings", path: path, within: within, of: e, fields: theirs})

@@ -124,10 +124,14 @@ func (i *importer) ldapMount(ctx context.Context, mount string) error {
 		}
 	}
 	i.noteLeases(ctx, mount)
-	for folder, reason := range map[string]string{
+	omitted := map[string]string{
 		mount + "/static-role": "the source rotates its password, and only one system can do that: delete the role at the source, then create it here",
 		mount + "/library":     "Conclave does not check out shared accounts: use a dynamic or static role",
-	} {
+	}
+	if i.Snapshot != nil {
+		delete(omitted, mount+"/static-role")
+	}
+	for folder, reason := range omitted {
 		err := i.all(ctx, folder, 1, func(_ context.Context, name string) error {
 			i.left(folder+"/"+name, "%s", reason)
 			return nil

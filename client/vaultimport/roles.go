@@ -255,6 +255,7 @@ func (i *importer) quotas(ctx context.Context) error {
 		}
 		var at string
 		if json.Unmarshal(t.fields["path"], &at) == nil {
+			t.hidden = object{"path": t.fields["path"]}                     // HTTP returns it as written, and gRPC without the slash
 			t.fields["path"], _ = json.Marshal(strings.TrimSuffix(at, "/")) // text always encodes
 		}
 		_, err = i.adopt(ctx, t)

@@ -35,8 +35,11 @@ func (i *importer) addSnapshotForms() {
 
 // snapshotKeys imports the keys and static roles of a mount through its ordinary routes.
 func (i *importer) snapshotKeys(ctx context.Context, m *vaultsnapshot.Mount) error {
-	if m.Type == "database" {
-		return i.all(ctx, m.Path+"/static-roles", atOnce, func(ctx context.Context, name string) error { return i.staticRole(ctx, m.Path, name) })
+	switch m.Type {
+	case "database":
+		return i.staticRoles(ctx, databaseEngine(), m.Path, "static-roles")
+	case "ldap", "openldap":
+		return i.staticRoles(ctx, ldapEngine(), m.Path, "static-role")
 	}
 	return inParallel(ctx, slices.Sorted(maps.Keys(m.Keys)), func(ctx context.Context, path string) error {
 		if m.Type != "transit" {
@@ -68,9 +71,19 @@ func (i *importer) recreate(ctx context.Context, it item) error {
 	return err
 }
 
-func (i *importer) staticRole(ctx context.Context, mount, name string) error {
-	t := thing{path: mount + "/static-roles/" + name}
-	t.route, _ = routeAt(databaseEngine(), "static-roles/"+name)
+func (i *importer) staticRoles(ctx context.Context, e *engine.Engine, mount, folder string) error {
+	return i.all(ctx, mount+"/"+folder, atOnce, func(ctx context.Context, name string) error {
+		t := thing{path: mount + "/" + folder + "/" + name}
+		if strings.Contains(name, "/") {
+			i.left(t.path, "a role name cannot contain a slash")
+			return nil
+		}
+		t.route, _ = routeAt(e, folder+"/"+name)
+		return i.staticRole(ctx, mount, t)
+	})
+}
+
+func (i *importer) staticRole(ctx context.Context, mount string, t thing) error {
 	var err error
 	if t.fields, err = i.settings(ctx, t.path); err != nil || t.fields == nil || t.route == nil {
 		return err
@@ -87,7 +100,7 @@ func (i *importer) staticRole(ctx context.Context, mount, name string) error {
 		i.newerThanSnapshot(t.path)
 		return nil
 	}
-	if !i.settled(mount + "/config/" + live.Connection) {
+	if !i.settled(strings.TrimSuffix(mount+"/config/"+live.Connection, "/")) {
 		i.left(t.path, "its connection is not imported: fix what is reported for it, and run the import again")
 		return nil
 	}

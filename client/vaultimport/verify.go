@@ -22,17 +22,23 @@ type Verification struct {
 	Different []Left `json:"different"`
 	// NotCovered is what a verification does not compare.
 	NotCovered []Left `json:"not_covered"`
+	// Connected are the database connections and mounts whose servers the cluster can use.
+	Connected []string `json:"connected"`
+	// NotConnected are those that failed or could not be tested.
+	NotConnected []Left `json:"not_connected"`
 }
 
 // Verify compares what both servers respond: values, keys, and each policy's capabilities. The
 // ledger only tells it which items came from the source. On both servers it creates a batch token
 // for each policy, which is not stored and is valid for a minute, and it uses each symmetric
-// transit key once.
+// transit key once. The cluster contacts each database, directory and identity provider, and
+// changes nothing there.
 func Verify(ctx context.Context, from *Source, to *client.Client) (*Verification, error) {
-	v := verifier{newImporter(from, to, Options{DryRun: true}), newImporter(from, to, Options{DryRun: true})}
+	v := verifier{newImporter(from, to, Options{DryRun: true}), newImporter(from, to, Options{DryRun: true}), &connections{connected: []string{}, failed: []Left{}}}
 	var err error
 	for _, step := range []func(context.Context) error{
 		from.checkNamespace, v.readMounts, v.readLedger, v.compareMounts, v.compareMethods, v.compareTokenKeys, v.comparePolicies, v.findRemoved,
+		v.checkConnections,
 	} {
 		if err == nil {
 			err = step(ctx)
@@ -42,13 +48,17 @@ func Verify(ctx context.Context, from *Source, to *client.Client) (*Verification
 	v.remark("credentials", "passwords, secret IDs, MFA and TOTP secrets, tokens, leases and revocations are not compared")
 	sortLeft(v.report.Left)
 	sortLeft(v.report.Notes)
-	return &Verification{Equal: v.report.Present, Different: v.report.Left, NotCovered: v.report.Notes}, err
+	return &Verification{
+		Equal: v.report.Present, Different: v.report.Left, NotCovered: v.report.Notes,
+		Connected: v.connections.connected, NotConnected: v.connections.failed,
+	}, err
 }
 
 type verifier struct {
 	*importer
 	// imported has the ledger, which the comparisons must not rely on.
-	imported *importer
+	imported    *importer
+	connections *connections
 }
 
 const (
@@ -156,6 +166,9 @@ func (v verifier) compareMethods(ctx context.Context) error {
 }
 
 func (v verifier) compareMount(ctx context.Context, at string, m mount) error {
+	if err := v.findConnections(ctx, at, m); err != nil {
+		return err
+	}
 	for _, folder := range foldersOf(at, m) {
 		err := v.compareFolder(ctx, at+"/"+folder, func(ctx context.Context, name string) error {
 			switch {

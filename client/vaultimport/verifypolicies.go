@@ -89,17 +89,44 @@ func (v verifier) compareCapabilities(ctx context.Context, name string, paths []
 			return "", err
 		}
 		for _, path := range some {
-			if a, b := capabilitiesAt(theirs.Data, path), capabilitiesAt(ours, path); a != b || a == "" {
-				return fmt.Sprintf("at %s, it has [%s] at the source and [%s] here", path, a, b), nil
+			a, b := capabilitiesAt(theirs.Data, path), capabilitiesAt(ours, path)
+			if equal, err := v.equivalent(ctx, theirToken.Auth.Token, path, a, b); !equal {
+				return fmt.Sprintf("at %s, it has %s at the source and %s here", path, a, b), err
 			}
 		}
 	}
 	return "", nil
 }
 
-func capabilitiesAt(response json.RawMessage, path string) string {
+// otherPaths maps the second name of an endpoint to its main name. Conclave also reports the main
+// name's capabilities at the second one.
+var otherPaths = map[string]string{
+	"auth/token/lookup": "auth/token/lookup-self", "sys/policy": "sys/policies/acl", "sys/mounts/auth": "sys/auth",
+	"sys/renew": "sys/leases/renew", "sys/revoke": "sys/leases/revoke",
+	"sys/revoke-prefix": "sys/leases/revoke-prefix", "sys/revoke-force": "sys/leases/revoke-force",
+}
+
+// equivalent accepts additional capabilities that the source grants under the endpoint's main name.
+func (v verifier) equivalent(ctx context.Context, token, path string, theirs, ours []string) (bool, error) {
+	if len(theirs) == 0 || slices.Equal(theirs, ours) {
+		return len(theirs) > 0, nil
+	}
+	within := func(some, all []string) bool {
+		return !slices.ContainsFunc(some, func(c string) bool { return c != "deny" && !slices.Contains(all, c) })
+	}
+	for second, main := range otherPaths {
+		if strings.HasPrefix(path+"/", second+"/") && within(theirs, ours) {
+			main += path[len(second):]
+			there, err := v.from.request(ctx, "sys/capabilities", "", map[string]any{"token": token, "paths": []string{main}})
+			return err == nil && within(ours, slices.Concat(theirs, capabilitiesAt(there.Data, main))), err
+		}
+	}
+	return false, nil
+}
+
+func capabilitiesAt(response json.RawMessage, path string) []string {
 	var names []string
 	_ = json.Unmarshal([]byte(fieldOf(response, path)), &names) // then it has none, not even deny
 	slices.Sort(names)
-	return strings.Join(names, " ")
+	return names
 }

@@ -35,14 +35,14 @@ func TestProvider(t *testing.T) {
 	testsize.FullOnly(t, "it runs OpenTofu")
 	t.Run("conclave", func(t *testing.T) {
 		t.Parallel()
-		w, c := newWorkspace(t, true), clienttest.Start(t, 3)
+		w, c := newWorkspace(t, true, loopback), clienttest.Start(t, 3)
 		w.env = append(w.env, "VAULT_ADDR="+c.Vault[1], "VAULT_TOKEN="+c.RootToken, "VAULT_CACERT="+w.write("ca.pem", string(c.Config.CA)))
 		w.converge()
 		w.destroy()
 	})
 	t.Run("vault", func(t *testing.T) {
 		t.Parallel()
-		w, v := newWorkspace(t, false), harness.StartDevVault(t)
+		w, v := newWorkspace(t, false, loopback), harness.StartDevVault(t)
 		w.env = append(w.env, "VAULT_ADDR="+v.Address, "VAULT_TOKEN="+v.Token)
 		w.converge()
 		checkImport(t, v)
@@ -68,19 +68,31 @@ type workspace struct {
 	t            *testing.T
 	program, dir string
 	env          []string
+	// host is the address at which the configuration reaches the databases and the directory.
+	host      string
+	databases map[string]*dbtest.Server
+	directory *ldaptest.Directory
+	aws       *iamtest.Server
 }
 
-func newWorkspace(t *testing.T, conclave bool) *workspace {
+const loopback = "127.0.0.1"
+
+func findTofu(t *testing.T) (program, mirror string) {
 	const needs = "needs OpenTofu and the Vault provider (conda-forge packages opentofu and terraform-provider-vault)"
 	program, err := exec.LookPath("tofu")
 	if err != nil {
 		t.Skip(needs)
 	}
-	mirror := filepath.Join(filepath.Dir(program), "../plugins")
+	mirror = filepath.Join(filepath.Dir(program), "../plugins")
 	if _, err := os.Stat(filepath.Join(mirror, "registry.terraform.io/hashicorp/vault")); err != nil {
 		t.Skip(needs)
 	}
-	w := &workspace{t: t, program: program, dir: t.TempDir()}
+	return program, mirror
+}
+
+func newWorkspace(t *testing.T, conclave bool, host string) *workspace {
+	program, mirror := findTofu(t)
+	w := &workspace{t: t, program: program, dir: t.TempDir(), host: host, aws: iamtest.New(t)}
 	if err := os.CopyFS(w.dir, os.DirFS("testdata")); err != nil {
 		t.Fatal(err)
 	}
@@ -90,16 +102,17 @@ func newWorkspace(t *testing.T, conclave bool) *workspace {
 
 	w.env = append(w.env, "TF_LOG_PROVIDER=debug", "TF_LOG_PATH=provider.log") // only there is the cause of a crash
 
-	account := iamtest.New(t)
-	account.Add("user", "/", "billing")
-	connection, _ := json.Marshal(account.Config())
+	w.aws.Add("user", "/", "billing")
+	connection, _ := json.Marshal(w.aws.Config())
 	w.env = append(w.env, "TF_VAR_aws="+string(connection), "AWS_EC2_METADATA_DISABLED=true")
 
-	postgresql, mariadb, redis := dbtest.PostgreSQL(t), dbtest.MariaDB(t), dbtest.Redis(t)
+	postgresql, mariadb, redis := dbtest.PostgreSQL(t, dbtest.TLS), dbtest.MariaDB(t), dbtest.Redis(t)
 	postgresql.Exec("CREATE ROLE billing LOGIN", "CREATE ROLE reports LOGIN", "CREATE ROLE keywords LOGIN CREATEROLE PASSWORD 'unescaped'")
 	databases := map[string]any{}
-	for name, s := range map[string]*dbtest.Server{"postgresql": postgresql, "mysql": mariadb, "redis": redis} {
-		databases[name] = map[string]any{"host": s.Host, "port": s.Port, "username": s.User, "password": s.Password}
+	w.databases = map[string]*dbtest.Server{"postgresql": postgresql, "mysql": mariadb, "redis": redis}
+	for name, s := range w.databases {
+		w.relay(s.Address())
+		databases[name] = map[string]any{"host": host, "port": s.Port, "username": s.User, "password": s.Password}
 	}
 	w.addDirectory()
 	request, err := x509.CreateCertificateRequest(rand.Reader, new(x509.CertificateRequest), testca.New(t, "request").Key)
@@ -118,7 +131,11 @@ func newWorkspace(t *testing.T, conclave bool) *workspace {
 func (w *workspace) addDirectory() {
 	d := ldaptest.OpenLDAP(w.t)
 	d.AddUser("billing", ldaptest.Password())
-	variables, _ := json.Marshal(map[string]any{"ldap": d.AuthConfig()}) // strings always encode
+	config := d.AuthConfig()
+	if w.directory = d; w.host != loopback { // its certificate is for loopback
+		config["url"] = w.relay(d.PlainURL)
+	}
+	variables, _ := json.Marshal(map[string]any{"ldap": config}) // strings always encode
 	w.write("ldap.auto.tfvars.json", string(variables))
 }
 

@@ -48,6 +48,24 @@ func (c *Contents) readLDAPEngine(m *Mount) {
 		m.data.take("config", &config)
 		c.hideConfig(m, config.LDAP)
 	}
+	c.readStaticRoles(m, "/static-role/")
+}
+
+// readAWSKeys reads the configuration of the secrets engine or of the auth method.
+func (c *Contents) readAWSKeys(m *Mount) {
+	for _, name := range []string{"config/root", "config/client"} {
+		if !m.data.has(name) {
+			continue
+		}
+		var key struct {
+			ID     string `json:"access_key"`
+			Secret string `json:"secret_key"`
+		}
+		if m.data.take(name, &key); key.ID != "" && key.Secret != "" {
+			c.hide(m.Path+"/"+name, "access_key", key.ID)
+			c.hide(m.Path+"/"+name, "secret_key", key.Secret)
+		}
+	}
 }
 
 func (c *Contents) readDatabase(m *Mount) {
@@ -62,6 +80,11 @@ func (c *Contents) readDatabase(m *Mount) {
 		address, _ := stored.Details["connection_url"].(string)
 		maps.Copy(c.Hidden[m.Path+"/config/"+name], splitCredentials(address))
 	}
+	c.readStaticRoles(m, "/static-roles/")
+}
+
+// readStaticRoles reads the passwords of the roles that the API has in a directory.
+func (c *Contents) readStaticRoles(m *Mount, roles string) {
 	type staticRole struct {
 		Account struct {
 			Password string
@@ -69,12 +92,12 @@ func (c *Contents) readDatabase(m *Mount) {
 		} `json:"static_account"`
 	}
 	for name, role := range takeAll[staticRole](m.data.sub("static-role/")) {
-		path := m.Path + "/static-roles/" + name
+		path := m.Path + roles + name
 		if c.hide(path, "password", role.Account.Password); !role.Account.Rotated.IsZero() {
 			c.hide(path, "last_vault_rotation", role.Account.Rotated.UTC().Format(time.RFC3339))
 		}
 	}
-	c.readRotations(m)
+	c.readRotations(m, roles)
 }
 
 // splitCredentials moves the credentials of a URL or a MySQL DSN into their own fields, as Conclave
@@ -103,7 +126,7 @@ func splitCredentials(address string) map[string]string {
 
 // readRotations reports write-ahead entries. Only the database knows whether such a rotation has
 // changed the password.
-func (c *Contents) readRotations(m *Mount) {
+func (c *Contents) readRotations(m *Mount, roles string) {
 	log := m.data.sub("wal/")
 	for _, id := range log.names() {
 		var entry struct {
@@ -114,12 +137,12 @@ func (c *Contents) readRotations(m *Mount) {
 		log.read(id, &entry)
 		path := m.Path + "/config"
 		if role := entry.Data.Role; role != "" {
-			if path = m.Path + "/static-roles/" + role; !m.data.has("static-role/" + role) {
+			if path = m.Path + roles + role; !m.data.has("static-role/" + role) {
 				log.mark(Obsolete, id)
 				continue
 			}
 		}
 		log.mark(Unsupported, id)
-		c.Omissions[Omission{path, "a rotation is unfinished, so the stored password can be wrong: let the rotation succeed in Vault, and save a new snapshot", true}] = 1
+		c.Omissions[Omission{path, "a rotation is unfinished, so the stored password can be wrong: let the rotation succeed in Vault, and save a new snapshot", m.Type == "database"}] = 1
 	}
 }

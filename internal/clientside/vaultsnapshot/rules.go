@@ -62,17 +62,17 @@ func layoutOf(m *Mount) (l layout, supported bool) {
 		l = layout{read: (*Contents).readSSH, api: "roles/* config/zeroaddress", derived: "salt", unsupported: "otp/*"}
 	case "pki":
 		l = layout{
-			read: (*Contents).readPKI, api: "role/* urls config/issuers config/keys config/crl config/cluster config/acme",
+			read: (*Contents).readPKI, api: "role/* urls config/issuers config/keys config/crl config/cluster config/acme config/auto-tidy",
 			derived:     "crls/* unified-crls/* delta-wal/* ca crl config/ca_bundle",
-			server:      "config/auto-tidy config/auto-tidy-last-run config/legacyMigrationBundleLog",
+			server:      "config/auto-tidy-last-run config/legacyMigrationBundleLog",
 			unsupported: "acme/*",
 		}
 	case "database":
 		l = layout{read: (*Contents).readDatabase, api: "role/*"}
 	case "ldap", "openldap":
-		l = layout{read: (*Contents).readLDAPEngine, api: "role/*", unsupported: "static-role/* library/* checkout/* password/* managed-user/* wal/*"}
+		l = layout{read: (*Contents).readLDAPEngine, api: "role/*", unsupported: "library/* checkout/* password/* managed-user/*"}
 	case "aws":
-		l = layout{api: "config/root config/lease role/*", unsupported: "static-roles/* static-creds/* wal/*"}
+		l = layout{read: (*Contents).readAWSKeys, api: "config/lease role/*", unsupported: "static-roles/* static-creds/* wal/*"}
 	default:
 		return l, false
 	}
@@ -93,7 +93,7 @@ func methodLayout(kind string) (l layout, supported bool) {
 	case "cert":
 		l = layout{api: "config cert/*", unsupported: "crls/*"}
 	case "aws":
-		l = layout{api: "config/* role/*", unsupported: "whitelist/* blacklist/*"}
+		l = layout{read: (*Contents).readAWSKeys, api: "config/* role/*", unsupported: "whitelist/* blacklist/*"}
 	default:
 		return l, false
 	}

@@ -132,12 +132,16 @@ imported, and whether a cut-over is possible. SOURCE is Vault's cluster ID.`,
 
 func importVerifyCommand() *cobra.Command {
 	var from vaultSource
+	var requireConnections bool
 	c := &cobra.Command{
 		Use:   "verify",
 		Short: "Compare the cluster with a running Vault",
 		Long: `Compare secret values, keys, the names of roles and users, and each policy's
 capabilities on both servers. The command exits with code 2 if an item differs
 or cannot be compared. It prints no values.
+
+The leader also contacts each database, directory and identity provider with the
+imported settings, and changes nothing there.
 
 On both servers, it creates a batch token for each policy, which is valid for a
 minute, and uses each symmetric transit key once. The source token comes from
@@ -158,13 +162,24 @@ VAULT_TOKEN, a prompt or standard input.`,
 			if err != nil {
 				return err
 			}
-			text := importCounts("Equal", v.Equal) + importItems("Different", v.Different) + importItems("Not covered", v.NotCovered)
-			if err := cli.Show(c, v, bytes.NewBufferString(text)); err != nil || len(v.Different) == 0 {
-				return err
+			text := importCounts("Equal", v.Equal)
+			if len(v.Connected) > 0 {
+				text += "Connected: " + cli.Printable(strings.Join(v.Connected, ", ")) + "\n"
 			}
-			return fmt.Errorf("some items differ or cannot be compared (%d); see the list above", len(v.Different))
+			text += importItems("Different", v.Different) + importItems("Not covered", v.NotCovered) +
+				importItems("Not connected (fix these before the cut-over)", v.NotConnected)
+			switch err := cli.Show(c, v, bytes.NewBufferString(text)); {
+			case err != nil:
+				return err
+			case len(v.Different) > 0:
+				return fmt.Errorf("some items differ or cannot be compared (%d); see the list above", len(v.Different))
+			case requireConnections && len(v.NotConnected) > 0:
+				return fmt.Errorf("some connections fail or cannot be tested (%d); see the list above", len(v.NotConnected))
+			}
+			return nil
 		},
 	}
+	c.Flags().BoolVar(&requireConnections, "require-connections", false, "also exit with code 2 if a connection fails or cannot be tested")
 	from.addFlags(c)
 	return c
 }
