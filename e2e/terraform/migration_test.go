@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 
@@ -132,7 +133,7 @@ func (m *migration) verify(c *harness.Cluster) {
 	before := m.accounts()
 	var v vaultimport.Verification
 	if err := m.runImport(c, &v, "verify", "--require-connections"); err != nil {
-		m.t.Errorf("different: %q\nnot connected: %q", v.Different, v.NotConnected)
+		m.t.Errorf("different: %v\nnot connected: %v", v.Different, v.NotConnected)
 	}
 	want := strings.Fields(`auth/aws auth/kubernetes-full auth/kubernetes-minimal auth/nomad auth/staff aws combined/config/shop
 		database/config/keywords database/config/minimal database/config/mysql database/config/postgresql database/config/redis
@@ -161,7 +162,7 @@ func (m *migration) accounts() map[string][][]string {
 
 // behavior returns what a job gets that logs in and creates a secret.
 func (m *migration) behavior(server harness.Caller, secret string) fields {
-	login := server.Must(m.t, "POST", "auth/nomad/login", fields{"role": "job", "jwt": m.idp.Sign(fields{"sub": "job", "aud": "vault"})}).Fields()
+	login := server.Must(m.t, "POST", "auth/nomad/login", fields{"role": "job", "jwt": m.idp.Sign(fields{"sub": "job", "aud": "vault", "iat": time.Now().Unix()})}).Fields()
 	job := server.As(login["client_token"].(string))
 	job.Must(m.t, "POST", "secret/"+secret, fields{"name": "value"})
 	if r, _ := job.Try(m.t.Context(), "POST", "cubbyhole/note", fields{"name": "value"}); r.Status != http.StatusForbidden {

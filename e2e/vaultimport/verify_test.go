@@ -46,7 +46,7 @@ func TestVerificationUsesTheConnections(t *testing.T) {
 		}
 		for i, failed := range v.NotConnected {
 			if failed.Path != failures[2*i] || !strings.Contains(failed.Reason, failures[2*i+1]) {
-				t.Errorf("got %q, want %q", failed, failures[2*i:][:2])
+				t.Errorf("got %v, want %v", failed, failures[2*i:][:2])
 			}
 		}
 		return v
@@ -97,6 +97,6 @@ func TestVerificationOfEndpointsWithTwoNames(t *testing.T) {
 	v, err := vaultimport.Verify(t.Context(), &vaultimport.Source{Address: from.URL, Token: from.Token, HTTP: from.HTTP}, c.Client())
 	noError(t, err)
 	if len(v.Different) != 1 || v.Different[0].Path != "sys/policies/acl/widened" {
-		t.Errorf("the differences are %q", v.Different)
+		t.Errorf("the differences are %v", v.Different)
 	}
 }
