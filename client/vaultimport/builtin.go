@@ -106,7 +106,7 @@ func (i *importer) restoreBuiltIn(ctx context.Context, r *record) (isBuiltIn boo
 	case r.Form == tokenMethodForm:
 		var ours json.RawMessage
 		if ours, err = i.have(ctx, tokenSettings); err == nil {
-			_, err = i.to.Call(ctx, "write", tokenSettings, i.withSystemTTLs(retuned(nil, chosen(ours)), ownTTLs{}))
+			_, err = i.to.Call(ctx, "write", tokenSettings, i.withSystemTTLs(retuned(nil, chosen(ours)), ownSettings{}))
 		}
 	case r.Notes[noteInitial] != "":
 		if _, err = i.to.Call(ctx, "delete", r.Path, nil); err == nil {

@@ -55,7 +55,7 @@ type method struct {
 	Local       bool   `json:"local"`
 	SealWrap    bool   `json:"seal_wrap"`
 	Config      struct {
-		ownTTLs
+		ownSettings
 		ImportedFrom string `json:"imported_from"`
 	} `json:"config"`
 
@@ -155,7 +155,7 @@ func (i *importer) authMethod(ctx context.Context, at string, m *method, ours ma
 		i.left(at, "its path overlaps the cluster's auth method %s", above)
 		return nil
 	}
-	it := i.mountItem(at, m.Accessor, map[string]any{"type": m.Type, "description": m.Description, "local": m.Local, "seal_wrap": m.SealWrap}, config, tuned, m.Config.ownTTLs)
+	it := i.mountItem(at, m.Accessor, map[string]any{"type": m.Type, "description": m.Description, "local": m.Local, "seal_wrap": m.SealWrap}, config, tuned, m.Config.ownSettings)
 	if at == "auth/token" {
 		it.form, it.builtIn = tokenMethodForm, i.newCluster && i.keepsDefaults && len(tuned) == 0
 	}

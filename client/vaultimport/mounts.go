@@ -13,7 +13,7 @@ import (
 )
 
 // mountItem returns the item of a mount or an auth method. Ours is nil if the cluster has none.
-func (i *importer) mountItem(at, accessor string, input map[string]any, theirs, ours object, own ownTTLs) item {
+func (i *importer) mountItem(at, accessor string, input map[string]any, theirs, ours object, own ownSettings) item {
 	it := item{kind: "mounts", path: "sys/mounts/" + at, form: mountForm, notes: map[string]string{noteName: at}, source: theirs, exists: ours != nil}
 	isMethod := strings.HasPrefix(at, "auth/")
 	if isMethod {
@@ -43,16 +43,21 @@ func (i *importer) mountItem(at, accessor string, input map[string]any, theirs, 
 
 var ttlNames = []string{"default_lease_ttl", "max_lease_ttl"}
 
-// ownTTLs are those that sys/mounts and sys/auth list. They are 0 where the server's apply.
-type ownTTLs struct {
+// ownSettings are those that sys/mounts and sys/auth list. TTLs are 0 where the server's apply.
+type ownSettings struct {
 	Default int64 `json:"default_lease_ttl"`
 	Max     int64 `json:"max_lease_ttl"`
+	// Visibility tells an explicit "hidden" from the default, which means the same.
+	Visibility string `json:"listing_visibility"`
 }
 
 // withSystemTTLs splits effective TTLs into the mount's and the server's, so that both read back as
 // in Vault.
-func (i *importer) withSystemTTLs(effective object, own ownTTLs) object {
+func (i *importer) withSystemTTLs(effective object, own ownSettings) object {
 	input := maps.Clone(effective)
+	if own.Visibility == "hidden" {
+		input["listing_visibility"] = asJSON(own.Visibility)
+	}
 	for name, ttl := range map[string]int64{"default_lease_ttl": own.Default, "max_lease_ttl": own.Max} {
 		switch {
 		case ttl == usualLease: // chosen has removed it

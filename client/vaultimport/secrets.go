@@ -39,7 +39,7 @@ type mount struct {
 	// Required is the metadata that new secrets need.
 	Required []string `json:"required_metadata"`
 
-	own ownTTLs
+	own ownSettings
 }
 
 func (m mount) version() string {

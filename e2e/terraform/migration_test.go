@@ -95,8 +95,8 @@ func configureVault(t *testing.T) *migration {
 	m.standInCA = m.write("standin.pem", ca)
 	m.env = append(m.env, "VAULT_ADDR="+v.Address, "VAULT_TOKEN="+v.Token, "VAULT_CACERT="+m.write("vault.pem", v.CA),
 		"TF_VAR_standin_url="+url, "TF_VAR_standin_ca="+ca, "TF_VAR_jwks_url="+m.relay(m.idp.URL)+"/keys", "TF_VAR_first_password="+password)
-	m.must("init")
-	m.must("apply", "-auto-approve", "-var=updated=true")
+	m.converge()
+	m.from.Must(t, "PUT", "sys/leases/revoke-prefix/directory", fields{"sync": true}) // only database leases are imported
 	m.rotateRoots(m.from)
 	return m
 }
