@@ -46,7 +46,7 @@ func rootCommand() *cobra.Command {
 	cli.AddGroup(root, cli.APIGroup, append(generic.Commands(), generic.PathHelpCommand(), generic.UnwrapCommand())...)
 	cli.AddGroup(root, "Secrets", engines.MountCommand(), engines.DatabaseCommand(), pki.Command(), transit.Command(), engines.LeaseCommand(), engines.InventoryCommand(), engines.RotationCommand(run.RotatorCommands()...), access.ShareCommand(), kv.ImportCommand(), awsapi.Command(), sync.Command(), engines.WebhookCommand(), scan.Command(), adopt.Command(), findings.Command())
 	cli.AddGroup(root, "Access control", govern.AccessCommand(team.OffboardCommand()), team.Command(), app.Command(), access.AuthCommand(), access.PolicyCommand(), access.ApprovalCommand(), access.TokenCommand(), namespace.Command())
-	cli.AddGroup(root, "Operations", node.ServerCommand(), operator.Command(node.SetupCommand(), node.DiagnoseCommand()), govern.ChecklistCommand(), auditlog.Command(), evidence.Command(), breakglass.Command(), kubernetes.Command())
+	cli.AddGroup(root, "Operations", node.ServerCommand(), operator.Command(node.SetupCommand(), node.DiagnoseCommand(), node.ExportCommand()), govern.ChecklistCommand(), auditlog.Command(), evidence.Command(), breakglass.Command(), kubernetes.Command())
 	root.Long = `Conclave is a secrets manager that runs as a replicated, encrypted cluster.
 
 Get started:

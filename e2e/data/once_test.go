@@ -130,7 +130,7 @@ const again = `auth disable, auth enable, auth list, breakglass accept, breakgla
 	operator generate-root share, operator generate-root start, operator generate-root status, operator init, operator join, operator members,
 	operator prefer, operator recover, operator rekey cancel, operator rekey share, operator rekey start, operator rekey status, operator rekey verify,
 	operator remove, operator restart-grant, operator role, operator rotate, operator seal, operator set-time-back, operator confirm-time, operator share verify,
-	operator snapshot fetch, operator snapshot list, operator snapshot rehearse, operator snapshot restore, operator snapshot save, operator snapshot schedule delete,
+	operator snapshot export, operator snapshot fetch, operator snapshot list, operator snapshot rehearse, operator snapshot restore, operator snapshot save, operator snapshot schedule delete,
 	operator snapshot schedule set, operator snapshot schedule show, operator snapshot verify, operator status, operator transfer,
 	operator unseal, operator upgrade-check, policy delete, policy list, policy paths, policy show, policy why, policy write, rotation approve,
 	rotation calendar, rotation except, rotation impact, rotation now, rotation pause, rotation policy, rotation report, rotation resume,

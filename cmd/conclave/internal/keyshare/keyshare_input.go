@@ -67,6 +67,23 @@ func (u *Input) Read(c *cobra.Command) (*secret.Bytes, error) {
 	}
 }
 
+// ReadAll reads a threshold of shares. The caller wipes them, also after an error.
+func (u *Input) ReadAll(c *cobra.Command, threshold uint32) (shares [][]byte, err error) {
+	u.TooFew = TooFewAtOnce
+	for u.Given, u.Needed = 0, threshold; u.Given < threshold; u.Given++ {
+		share, err := u.Read(c)
+		if err != nil {
+			return shares, err
+		}
+		if share == nil {
+			return shares, fmt.Errorf(TooFewAtOnce, u.Given, threshold)
+		}
+		shares = append(shares, append([]byte(nil), share.Expose()...))
+		share.Wipe()
+	}
+	return shares, nil
+}
+
 // NewInput returns an Input for the key shares of a cluster, namespace or snapshot.
 func NewInput(c *cobra.Command, of string) Input {
 	s := Input{of: of, TooFew: "the " + of + " is still sealed: %d of %d key shares provided; other key holders can add theirs"}

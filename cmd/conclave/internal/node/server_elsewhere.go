@@ -23,3 +23,8 @@ func DiagnoseCommand() *cobra.Command {
 func SetupCommand() *cobra.Command {
 	return cli.LinuxOnly("setup", "Set up this machine as a production node")
 }
+
+// ExportCommand returns a "conclave operator snapshot export" that fails on this platform.
+func ExportCommand() *cobra.Command {
+	return cli.LinuxOnly("export", "Convert a snapshot to JSON, encrypted with age")
+}

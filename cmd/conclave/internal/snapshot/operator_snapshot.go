@@ -13,8 +13,8 @@ import (
 )
 
 // Command returns "conclave operator snapshot".
-func Command() *cobra.Command {
-	return cli.Group("snapshot", "Back up and restore the cluster", snapshotSave(), snapshotVerify(), snapshotRestore(), snapshotRehearse(), snapshotList(), snapshotFetch(), scheduleCommand())
+func Command(export *cobra.Command) *cobra.Command {
+	return cli.Group("snapshot", "Back up and restore the cluster", snapshotSave(), snapshotVerify(), snapshotRestore(), snapshotRehearse(), snapshotList(), snapshotFetch(), export, scheduleCommand())
 }
 
 func snapshotSave() *cobra.Command {

@@ -90,19 +90,7 @@ func verifyLocally(c *cobra.Command, path string, open bool, cause error) error 
 // askShares reads the key shares of a snapshot. The caller wipes them, also after an error.
 func askShares(c *cobra.Command, threshold uint32) (shares [][]byte, err error) {
 	input := keyshare.NewInput(c, "snapshot")
-	input.TooFew = keyshare.TooFewAtOnce
-	for input.Needed = threshold; input.Given < threshold; input.Given++ {
-		share, err := input.Read(c)
-		if err != nil {
-			return shares, err
-		}
-		if share == nil {
-			return shares, fmt.Errorf("the snapshot needs %d key shares, and %d were given", threshold, input.Given)
-		}
-		shares = append(shares, append([]byte(nil), share.Expose()...))
-		share.Wipe()
-	}
-	return shares, nil
+	return input.ReadAll(c, threshold)
 }
 
 func wipeShares(shares [][]byte) {
