@@ -69,6 +69,7 @@ lint-other: ## check the example clients, the console's scripts, the release scr
 	cd examples/python && ./generate && ruff check && ruff format --check && mypy
 	cd examples/node && npm ci --ignore-scripts --no-audit --no-fund && npm run -s lint
 	ruff check --no-cache --config examples/python/pyproject.toml e2e/stores/testdata
+	cd examples/vault && ruff check --no-cache --config ../python/pyproject.toml && mypy --strict --cache-dir /dev/null *.py
 	cd examples/rotators && ruff check --no-cache --config ../python/pyproject.toml *.py *-* && mypy --strict --scripts-are-modules --cache-dir /dev/null *.py *-*
 	cd e2e/vaulthttp/testdata/hvac_calls && ruff check --no-cache && ruff format --no-cache --check && mypy
 	examples/node/node_modules/.bin/eslint --config examples/node/eslint.config.mjs e2e/stores/testdata

@@ -49,6 +49,7 @@ contents:
   - {src: "examples/ansible/*", dst: /usr/share/doc/conclave/examples/ansible/, file_info: {mode: 0644}}
   - {src: "examples/rotators/*-*", dst: /usr/share/doc/conclave/examples/rotators/, file_info: {mode: 0755}}
   - {src: examples/rotators/recipe.py, dst: /usr/share/doc/conclave/examples/rotators/recipe.py, file_info: {mode: 0644}}
+  - {src: examples/vault/load-export.py, dst: /usr/share/doc/conclave/examples/vault/load-export.py, file_info: {mode: 0755}}
   - {src: examples/python/client.py, dst: /usr/share/doc/conclave/examples/python/client.py, file_info: {mode: 0644}}
   - {src: "examples/oauth-rotator/*.go", dst: /usr/share/doc/conclave/examples/oauth-rotator/, file_info: {mode: 0644}}
   - {src: examples/node/client.mjs, dst: /usr/share/doc/conclave/examples/node/client.mjs, file_info: {mode: 0644}}

@@ -17,7 +17,6 @@ import (
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/access"
-	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/server/features"
@@ -111,7 +110,7 @@ func (w *writer) writeNamespace(v *state.View, name string) error {
 	if v.Index(access.PoliciesPrefix+access.Default) == nil {
 		err = r.in("sys").copyRead("policies/acl/" + access.Default)
 	}
-	if err := cmp.Or(err, r.in("sys").copyRead(mount.Tokens), r.writeAll("core/", w.core.Kinds(), coreRules)); err != nil {
+	if err := cmp.Or(err, r.writeAll("core/", w.core.Kinds(), coreRules)); err != nil {
 		return err
 	}
 	for _, e := range table.Record.Entries {

@@ -23,7 +23,11 @@ func main() {
 	case keygen && len(args) == 2 && args[0] == "-y":
 		fmt.Println(identity(args[1]).Recipient())
 	case !keygen && len(args) == 4 && args[0] == "--decrypt" && args[1] == "-i":
-		encrypted := armor.NewReader(bytes.NewReader(must(os.ReadFile(args[3]))))
+		file := must(os.ReadFile(args[3]))
+		var encrypted io.Reader = bytes.NewReader(file)
+		if bytes.Contains(file, []byte(armor.Header)) {
+			encrypted = armor.NewReader(encrypted)
+		}
 		must(io.Copy(os.Stdout, must(age.Decrypt(encrypted, identity(args[2])))))
 	default:
 		log.Fatalf("unsupported arguments: %q", os.Args)
