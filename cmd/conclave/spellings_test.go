@@ -135,8 +135,8 @@ func TestCommandsAreRegular(t *testing.T) {
 			}
 		})
 	}
-	if leaves > 341 || len(cli.Overview) > 20 {
-		t.Errorf("the help has %d commands, and %d on its first page; want at most 341 and 20", leaves, len(cli.Overview))
+	if leaves > 342 || len(cli.Overview) > 20 {
+		t.Errorf("the help has %d commands, and %d on its first page; want at most 342 and 20", leaves, len(cli.Overview))
 	}
 }
 

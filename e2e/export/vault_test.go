@@ -54,6 +54,7 @@ func TestLeaveForVault(t *testing.T) {
 	from, to := api{t, c.HTTP(c.Nodes[0])}, api{t, vault.Caller()}
 	to.Must(t, "delete", "sys/mounts/secret", nil)
 	must(c.Client().KV("secret").Put(t.Context(), "binary", client.Bytes([]byte{0, 0xff})))
+	from.write("sys/auth/token/tune", fields{"max_lease_ttl": "24h"})
 	checks := []func(api){secrets(from), passcodes(from), ciphertexts(from), certificates(from), sshCertificates(from), databases(from)}
 
 	dir, age := t.TempDir(), harness.Age(t)
@@ -90,6 +91,7 @@ func TestLeaveForVault(t *testing.T) {
 			t.Errorf("%s is exported, or listed as %q", path, plain.omitted[path])
 		}
 	}
+	to.same("the limit of tokens", 86400.0, plain.items["sys/auth/token/tune"]["max_lease_ttl"])
 	to.same("private keys without the flag", 0, strings.Count(plain.text, "PRIVATE KEY"))
 	to.same("transit keys without the flag", 1, strings.Count(plain.text, `"backup"`))
 }

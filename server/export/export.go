@@ -110,6 +110,9 @@ func (w *writer) writeNamespace(v *state.View, name string) error {
 	if v.Index(access.PoliciesPrefix+access.Default) == nil {
 		err = r.in("sys").copyRead("policies/acl/" + access.Default)
 	}
+	if table.Record.Tokens != nil {
+		err = cmp.Or(err, r.in("sys").copyRead("auth/token/tune"))
+	}
 	if err := cmp.Or(err, r.writeAll("core/", w.core.Kinds(), coreRules)); err != nil {
 		return err
 	}
