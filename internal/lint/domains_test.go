@@ -63,14 +63,14 @@ func checkAsks(t tree) {
 // secrets engine (docs/internals/design/access.md#apps). lifecycle/move runs only requests that
 // core authorizes for it (docs/internals/design/access.md#route-impact). core/credential/variables
 // returns only values that the policies and guards let its caller read. lifecycle/servers runs
-// only metadata routes.
+// only metadata routes. server/export serves no request: it reads a snapshot with its key shares.
 func TestRoutesRunInOnePlace(t *testing.T) { checkHandlers(repository(t)) }
 
 func checkHandlers(t tree) {
 	var places []string
 	t.files(func(path string, file *ast.File, set *token.FileSet) {
 		if !aboveDomain(path) || path == "lifecycle/app/app.go" || path == "lifecycle/move/plan.go" || path == "lifecycle/variables/request.go" || path == "core/credential/variables/open.go" ||
-			path == "lifecycle/servers/metadata.go" {
+			path == "lifecycle/servers/metadata.go" || path == "server/export/record.go" {
 			return
 		}
 		for n := range ast.Preorder(file) {
