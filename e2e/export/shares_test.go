@@ -54,6 +54,8 @@ func TestNamespacesNeedTheirOwnShares(t *testing.T) {
 	fill(t, c.GRPC().In("hr").SDK, "kv", 0, 600) // a large namespace is unsealed in steps
 	root.In("hr/inner").Must(t, "write", "sys/namespaces-seal/pay", fields{})
 	root.Must(t, "write", "sys/namespaces-seal/hr", fields{})
+	root.Must(t, "write", "sys/mounts/pki", fields{"type": "pki"})
+	root.Must(t, "write", "pki/root/generate/internal", fields{"common_name": "Root", "key_type": "ec"})
 	file, cluster := save(t, c), c.Shares[:3]
 
 	check := func(r *result, included []string, listed ...string) {
@@ -85,7 +87,10 @@ func TestNamespacesNeedTheirOwnShares(t *testing.T) {
 	restored := harness.Start(t, harness.Options{Nodes: 1, Shares: 2, Threshold: 2})
 	restored.Run(strings.Join(cluster, "\n"), "operator", "snapshot", "restore", file)
 	file = save(t, restored)
-	check(must(export(t, file, slices.Concat(restored.Shares, shares["open"]), include, "open")), all[:2], "hr")
+	after := must(export(t, file, slices.Concat(restored.Shares, shares["open"]), include, "open"))
+	if check(after, all[:2], "hr"); r.omitted["pki"] != "" || !strings.Contains(after.omitted["pki"], "may have lost") {
+		t.Errorf("the omissions of a CA are %q before the restore, and %q after it", r.omitted["pki"], after.omitted["pki"])
+	}
 	rejects(t, "unseal it once", file, slices.Concat(restored.Shares, shares["hr"]), include, "hr")
 }
 

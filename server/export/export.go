@@ -122,6 +122,9 @@ func (w *writer) writeNamespace(v *state.View, name string) error {
 			r.omit(at, unknown)
 			continue
 		}
+		if m.Held(v.Begin(false)) {
+			r.omit(at, "revocations that a restore or a failover may have lost")
+		}
 		settings, rules := "mounts/"+at, engineRules
 		if m.Method {
 			settings, rules = at, methodRules

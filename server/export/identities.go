@@ -28,14 +28,6 @@ func awsAuthConfig(r record) error {
 	return asRead(r)
 }
 
-func certCRL(r record) error {
-	crl := new(conclavev1.CertCRL)
-	if err := r.load(crl); err != nil {
-		return err
-	}
-	return r.writeMessage(r.path, crl)
-}
-
 func user(r record) error {
 	u := new(peerv1.UserRecord)
 	if err := r.load(u); err != nil {

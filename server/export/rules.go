@@ -46,6 +46,16 @@ func builtIn(mount, path string) rule {
 	return func(r record) error { return r.in(mount).copyRead(path + r.name) }
 }
 
+// asStored is for a record of type T that a read summarizes, or whose name need not fit a route.
+func asStored[T proto.Message](r record) error {
+	var none T
+	stored := none.ProtoReflect().New().Interface()
+	if err := r.load(stored); err != nil {
+		return err
+	}
+	return r.writeMessage(r.path, stored)
+}
+
 // withCredentials is asRead for a record of type T with fields that a read omits.
 func withCredentials[T proto.Message](r record) error {
 	var none T
@@ -92,11 +102,11 @@ var jwtRules = rules{"config": withCredentials[*conclavev1.JWTConfig], "role/*":
 var methodRules = map[string]rules{
 	"approle":    rules{"role/*": appRole, "secret/*": omitted("SecretIDs")}.with(internal, "id/* accessor/*"),
 	"aws":        rules{"config/*": awsAuthConfig, "role/*": asRead}.with(internal, "~role-id/*"),
-	"cert":       rules{"config": asRead, "certs/*": asRead, "crls/*": certCRL}.with(internal, "outdated/* ~edition"),
+	"cert":       rules{"config": asRead, "certs/*": asRead, "crls/*": asStored[*conclavev1.CertCRL]}.with(internal, "outdated/* ~edition"),
 	"jwt":        jwtRules,
 	"oidc":       jwtRules,
 	"kubernetes": {"config": withCredentials[*conclavev1.KubernetesConfig], "role/*": asRead},
-	"ldap":       rules{"config": withCredentials[*conclavev1.LDAPAuthConfig]}.with(asRead, "groups/* users/* accounts/*"),
+	"ldap":       rules{"config": withCredentials[*conclavev1.LDAPAuthConfig], "accounts/*": asStored[*conclavev1.LDAPAccount]}.with(asRead, "groups/* users/*"),
 	"userpass":   {"config": asRead, "users/*": user},
 }
 
