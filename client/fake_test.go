@@ -165,6 +165,7 @@ func (f *fakeCluster) nodeAs(subject ca.Subject, handle func(ctx context.Context
 	conclavev1.RegisterKVServer(n.server, n)
 	conclavev1.RegisterSysServer(n.server, n)
 	conclavev1.RegisterGenericServer(n.server, n)
+	conclavev1.RegisterAuthServer(n.server, conclavev1.UnimplementedAuthServer{})
 	healthv1.RegisterHealthServer(n.server, n.health)
 	served := make(chan struct{})
 	go func() {

@@ -76,6 +76,9 @@ func TestMappings(t *testing.T) {
 	denied.Decision, denied.Error = "denied", "denied"
 	missing.Verb, missing.Error = "list", "not_found"
 	intent.Kind = audit.Request
+	poll := audit.Record{Kind: audit.Response, Verb: "write", Path: "auth/sso/oidc/poll", Mount: "auth/sso/"}
+	pending := poll
+	pending.Error = "invalid"
 	login := audit.Record{Kind: audit.Response, Verb: "write", Path: "auth/up/login/eve", Mount: "auth/up/", Decision: "denied", Error: "unauthenticated"}
 	job := audit.Record{Kind: audit.Event, Path: "sys/jobs/leases"}
 	failed := audit.Record{Kind: audit.Event, Path: "sys/rotation/failed"}
@@ -95,6 +98,8 @@ func TestMappings(t *testing.T) {
 		{format.OCSF, login, `{"type_uid": 300201, "status_id": 2, "user.name": "eve", "service.name": "auth/up/", "severity_id": 3}`},
 		{format.OCSF, job, `{"type_uid": 600399, "src_endpoint.name": "n1", "actor.app_name": "conclave", "api.operation": "sys/jobs/leases"}`},
 		{format.ECS, write, `{"event.duration": 2500000, "event.sequence": 7, "event.type": ["creation", "allowed"], "conclave.fields": "{\"x\":\"1,2\"}"}`},
+		{format.ECS, poll, `{"event.category": ["authentication"]}`},
+		{format.ECS, pending, `{"event.category": ["api"]}`},
 		{format.ECS, login, `{"event.category": ["authentication"], "event.outcome": "failure", "user.name": "eve"}`},
 		{format.CEF, denied, `{"src": "192.0.2.7", "spt": "4711", "act": "create", "outcome": "failure", "cs3": "a,b", "rt": "1800000000123"}`},
 		{format.CEF, failed, `{"outcome": "failure", "suser": "conclave"}`},

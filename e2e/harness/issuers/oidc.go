@@ -25,15 +25,22 @@ provider.use((ctx, next) => ctx.path === "/clients" ? ctx.body = [...clients.val
 provider.listen(issuer.port, issuer.hostname);
 `
 
-// OIDC downloads and starts oidc-provider, with one registered client. Stop loses its clients.
-func OIDC(t testing.TB) *Issuer {
-	node, s, initial := find(t, "node", "nodejs"), newServer(t), rand.Text()
+// startProvider downloads oidc-provider, and runs a script that uses it.
+func startProvider(t testing.TB, script, variable string) *Server {
+	node, s := find(t, "node", "nodejs"), newServer(t)
 	install := exec.Command(find(t, "npm", "npm"), "install", "--prefix", s.Dir, "--ignore-scripts", "--no-audit", "--no-fund", "oidc-provider@9.16.1")
 	if out, err := install.CombinedOutput(); err != nil {
 		t.Fatalf("npm: %v\n%s", err, out)
 	}
-	s.env, s.command = append(s.env, "ISSUER=http://"+s.Address, "INITIAL="+initial), []string{node, s.write("provider.mjs", provider)}
+	s.env, s.command = append(s.env, "ISSUER=http://"+s.Address, variable), []string{node, s.write("provider.mjs", script)}
 	s.Start()
+	return s
+}
+
+// OIDC downloads and starts oidc-provider, with one registered client. Stop loses its clients.
+func OIDC(t testing.TB) *Issuer {
+	initial := rand.Text()
+	s := startProvider(t, provider, "INITIAL="+initial)
 	var registration json.RawMessage
 	s.must(s.request("POST", "/reg", "", initial, `{"client_name": "shop", "grant_types": ["client_credentials"], "response_types": [], "redirect_uris": []}`, &registration))
 	s.must(os.Mkdir(s.path("registrations"), 0o700))
