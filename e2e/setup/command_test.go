@@ -77,7 +77,7 @@ func TestSetupResumesAfterEachStep(t *testing.T) {
 	m.fails("its key shares are void; restart the node", "", args...)
 
 	output := ""
-	for _, step := range []string{"Initialized ", "Enabled ", "Saved ", "Sent ", "Created ", "Revoked ", "cv-invite."} {
+	for _, step := range []string{"Initialized ", "Enabled ", "Created ", "Saved ", "Sent ", "Revoked ", "cv-invite."} {
 		m.reboot() // also ends the request of the killed command
 		if output == "" {
 			m.node.AwaitSetup()
@@ -92,7 +92,7 @@ func TestSetupResumesAfterEachStep(t *testing.T) {
 	}
 	m.reboot()
 	output += m.Run("", args...)
-	m.contains(output, "are void", "Its key shares stay valid")
+	m.contains(output, "are void", "Its key shares stay valid", "verified its checksums")
 	m.contains(m.Run("", args...), "already set up")
 
 	m.node.Stop()
@@ -109,7 +109,7 @@ func TestSetupResumesAfterEachStep(t *testing.T) {
 	elsewhere.Run("", elsewhere.args("--empty", "--seal", "shares", "--out", elsewhere.usb)...)
 	snapshots, _ := filepath.Glob(m.Dir + "/backups/*.archive")
 	elsewhere.Run(m.share(1)+m.share(3), "operator", "snapshot", "restore", snapshots[len(snapshots)-1], "--yes")
-	m.contains(elsewhere.Run("", "auth", "list"), "userpass")
+	m.contains(elsewhere.Run("", "team", "show", "web"), "ada")
 
 	token, n2 := m.Run("", "operator", "join-token", "n2", "--context", "ops"), newMachine(t)
 	elsewhere.fails("already belongs to the cluster", token, elsewhere.args("--join")...)
@@ -132,7 +132,7 @@ func TestSetupMistakesLoseNothing(t *testing.T) {
 	occupied := t.TempDir()
 	m.must(os.WriteFile(occupied+"/share-1", []byte("kept"), 0o600))
 	for flags, want := range map[string]string{
-		"--operator Ada":                    "not a valid login name",
+		"--operator ada@example.com":        "the operator name",
 		"--operator ada":                    "different names",
 		"--team a/b":                        "lowercase letters",
 		"--threshold 4":                     "threshold",
@@ -182,6 +182,7 @@ func TestSetupMistakesLoseNothing(t *testing.T) {
 	m.fails("status 404", "", with(store.URL, "/wrong")...)
 	m.accept("ben", m.Run("", with(store.URL, "/valid")...))
 	m.contains(strings.Join(store.Versions(), " "), "prod/conclave-")
+	m.contains(m.Output.String(), "verified its checksums")
 	if messages.Load() == 0 {
 		t.Error("the webhook was not tested")
 	}

@@ -53,7 +53,7 @@ var layers = map[string]string{
 	"internal/clientside/cloudimport":   "client engine internal/clientside",
 	"internal/clientside/vaultsnapshot": "crypto",
 	"internal/clientside/adopt":         "client agent scan crypto engine core/policy internal/clientside/rotator",
-	"internal/clientside/setup":         "client server lifecycle core seal crypto deploy",
+	"internal/clientside/setup":         "client server lifecycle core engine seal crypto deploy",
 	"internal/clientside/rotator":       "client",
 	"internal/clientside":               "client agent",
 	"deploy":                            "",

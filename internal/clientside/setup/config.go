@@ -88,7 +88,10 @@ func (s *setup) planNode(ctx context.Context, id string, seals []string) ([]step
 		return nil, err
 	}
 	steps := []step{{"prepare the node's directories and seal keys", func(ctx context.Context) error {
-		return cmp.Or(s.prepareBackupDir(ctx), s.createSealKeys(ctx, seals))
+		if err := s.prepareBackupDir(ctx); err != nil {
+			return err
+		}
+		return s.createSealKeys(ctx, seals)
 	}}}
 	if s.managed() {
 		steps = []step{{"install conclave.service", s.install}, steps[0], {"start the node with " + defaultConfig, s.start}}

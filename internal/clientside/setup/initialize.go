@@ -80,7 +80,7 @@ func (s *setup) keep(ctx context.Context, r *conclavev1.InitResponse, key *secre
 	operator := client.Config{
 		Addresses: []string{r.ApiAddress}, Cluster: r.ClusterId, CA: ca.EncodeCertificates(r.Ca), Certificate: ca.EncodeCertificates(r.Certificate), Key: key.Expose(),
 	}
-	s.journal = journal{Cluster: r.ClusterId, CA: string(operator.CA), Serial: ca.Serial(certificate), Seal: s.Seal, Empty: s.Empty}
+	s.journal = journal{Cluster: r.ClusterId, CA: string(operator.CA), Serial: ca.Serial(certificate), Operators: s.Operators, Team: s.Team, Seal: s.Seal, Empty: s.Empty}
 	if err := cmp.Or(save(s.keyFile(), operator), s.saveJournal()); err != nil || s.Out == "" {
 		return err
 	}

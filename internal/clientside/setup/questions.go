@@ -14,7 +14,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/operate/backup"
 	"github.com/conclave-secrets/conclave/crypto/ca"
-	"github.com/conclave-secrets/conclave/internal/lazyregexp"
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/outbound"
 	"github.com/conclave-secrets/conclave/lifecycle/team"
 	"github.com/conclave-secrets/conclave/seal"
@@ -62,13 +62,11 @@ func (s *setup) askAddress() error {
 	})
 }
 
-var loginName = lazyregexp.New(`^[a-z0-9]([a-z0-9._@-]{0,61}[a-z0-9])?$`)
-
 func checkOperator(name string) error {
-	if !loginName.MatchString(name) || name == "first-operator" {
-		return fmt.Errorf("%q is not a valid login name; use lowercase letters, digits and . _ @ -, and commas between names", name)
+	if name == "first-operator" {
+		return errors.New("the name first-operator is reserved")
 	}
-	return nil
+	return engine.CheckName(fmt.Sprintf("the operator name %q", name), name)
 }
 
 func (s *setup) askPeople() error {
@@ -77,7 +75,7 @@ func (s *setup) askPeople() error {
 		for name := range strings.SplitSeq(names, ",") {
 			name = strings.TrimSpace(name)
 			if err := checkOperator(name); err != nil {
-				return err
+				return fmt.Errorf("%w; separate names with commas", err)
 			}
 			if slices.Contains(s.Operators, name) || len(s.Operators) == 10 {
 				return errors.New("specify up to 10 different names")

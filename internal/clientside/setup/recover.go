@@ -29,8 +29,8 @@ func (s *setup) planRecovery() ([]step, error) {
 	unfinished := s.journal.Cluster == s.identity.Cluster && !s.journal.Done
 	if unfinished {
 		s.recallAnswers()
-	} else if s.Backup+s.SlackURL+s.Team != "" {
-		return nil, UsageError{errors.New("this cluster is set up, so --recover only invites an operator; omit --backup, --slack-file and --team")}
+	} else if s.Backup+s.SlackURL != "" {
+		return nil, UsageError{errors.New("this cluster is set up, so --recover only invites an operator; omit --backup and --slack-file")}
 	}
 	if !slices.Contains(s.Operators, s.Recover) {
 		s.Operators = append(s.Operators, s.Recover)

@@ -153,7 +153,10 @@ func (s *setup) prepareBackupDir(ctx context.Context) error {
 	case dir == "" || !s.managed() && exists(dir):
 		return nil
 	case !s.managed():
-		return cmp.Or(makePublicDir(filepath.Dir(dir)), os.Mkdir(dir, 0o700), s.giveToNode(dir))
+		if err := cmp.Or(makePublicDir(filepath.Dir(dir)), os.Mkdir(dir, 0o700)); err != nil {
+			return err
+		}
+		return s.giveToNode(dir)
 	}
 	if err := makeServiceDir(ctx, dir); err != nil {
 		return err

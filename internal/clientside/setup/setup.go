@@ -174,18 +174,16 @@ func (s *setup) planRest() ([]step, error) {
 	differs := cmp.Or(s.Seal, j.Seal) != j.Seal || s.Empty && !j.Empty || cmp.Or(s.Advertise, s.node.Advertise) != s.node.Advertise
 	s.recallAnswers()
 	switch {
-	case differs, j.Done && (s.Team != j.Team || !slices.Equal(s.Operators, j.Operators)):
-		return nil, fmt.Errorf("these answers differ from those of the first run: %w", s.errMember())
+	case differs, s.Team != j.Team, strings.ReplaceAll(strings.Join(s.Operators, ","), " ", "") != strings.Join(j.Operators, ","):
+		return nil, errors.New("this node's cluster was initialized with other answers, and nothing was changed; omit --advertise, --operator, --team, --seal and --empty")
 	case j.Done:
 		return nil, errDone
 	case !exists(s.keyFile()):
 		return nil, errors.New("setup is unfinished, and its temporary certificate is gone, as after a reboot; " + recoverHint)
 	}
 	s.Printf("Resuming the setup of the cluster %s. Its key shares stay valid.", j.Cluster)
-	if s.Empty {
-		return s.afterInit(), nil
-	}
-	return s.afterInit(), s.askPeople()
+	s.Operators = j.Operators
+	return s.afterInit(), nil
 }
 
 func (s *setup) recallAnswers() {
@@ -209,14 +207,15 @@ func (s *setup) afterInit() []step {
 func (s *setup) teamSteps() []step {
 	steps := []step{
 		{"enable userpass", s.enableUserpass},
-		{"save the first scheduled snapshot", s.scheduleSnapshots},
-		{"test the webhook", s.createWebhook},
 		{"invite " + strings.Join(s.Operators, ", "), s.invite},
 	}
 	if !s.NoTeam {
 		steps = append(steps, step{"create the team " + s.Team, s.createTeam})
 	}
-	return append(steps, step{"print the invitations, and revoke setup's credentials", s.finish})
+	return append(steps,
+		step{"save the first scheduled snapshot", s.scheduleSnapshots},
+		step{"test the webhook", s.createWebhook},
+		step{"print the invitations, and revoke setup's credentials", s.finish})
 }
 
 func (s *setup) warn(format string, args ...any) {

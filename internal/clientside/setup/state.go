@@ -42,7 +42,6 @@ func (s *setup) loadState() error {
 }
 
 func (s *setup) saveJournal() error {
-	s.journal.Operators, s.journal.Team = s.Operators, s.Team
 	return cmp.Or(save(s.inDataDir("setup.json"), s.journal), s.giveToNode(s.inDataDir("setup.json")))
 }
 

@@ -31,47 +31,6 @@ func (s *setup) enableUserpass(ctx context.Context) error {
 	return nil
 }
 
-// scheduleSnapshots replaces only a schedule that has never worked.
-func (s *setup) scheduleSnapshots(ctx context.Context) error {
-	const path = "sys/snapshots/schedule"
-	var status struct {
-		Newest  *struct{ Location string }
-		Failure string
-	}
-	if err := s.call(ctx, "read", path, nil, &status); err != nil && !errors.Is(err, client.ErrNotFound) {
-		return err
-	}
-	if status.Newest != nil {
-		s.Printf("Kept the existing snapshot schedule, which saves to %s.", status.Newest.Location)
-		return nil
-	}
-	if s.schedule == nil {
-		if err := s.askBackup(); err != nil {
-			return err
-		}
-	}
-	err := s.prepareBackupDir(ctx)
-	if err == nil {
-		err = s.call(ctx, "write", path, s.schedule, nil)
-	}
-	if status.Failure = ""; err == nil {
-		err = s.await(ctx, s.Wait, func() error {
-			if err := s.call(ctx, "read", path, nil, &status); err != nil || status.Newest != nil || status.Failure != "" {
-				return err
-			}
-			return errors.New("the bucket or directory has not responded; check its address and the firewall")
-		})
-	}
-	if status.Newest == nil {
-		return fmt.Errorf("%w\n%s", cmp.Or(err, errors.New(status.Failure)), repeatHint)
-	}
-	s.Printf("Saved the first snapshot to %s. One follows every 6h, and is kept for 14d.", status.Newest.Location)
-	if dir := s.schedule.Directory; dir != "" && dir != defaultBackups {
-		s.Printf("Further nodes need that directory too: add --backup %s to --join.", dir)
-	}
-	return nil
-}
-
 // createWebhook deletes a webhook that fails its test, so that the next run asks again.
 func (s *setup) createWebhook(ctx context.Context) error {
 	const path = "sys/webhooks/setup-alarms"
@@ -174,7 +133,10 @@ func (s *setup) finish(ctx context.Context) error {
 
 func (s *setup) markDone() error {
 	s.journal.Done, s.journal.CA = true, ""
-	return cmp.Or(s.saveJournal(), os.RemoveAll(s.keyFile()))
+	if err := s.saveJournal(); err != nil {
+		return err
+	}
+	return os.RemoveAll(s.keyFile())
 }
 
 func (s *setup) checkContext() error {
@@ -190,14 +152,20 @@ func (s *setup) checkContext() error {
 
 func (s *setup) finishEmpty(ctx context.Context) error {
 	var operator client.Config
-	if err := cmp.Or(s.checkContext(), load(s.keyFile(), &operator), s.revokeRootToken(ctx)); err != nil {
+	if err := cmp.Or(s.checkContext(), load(s.keyFile(), &operator)); err != nil {
+		return err
+	}
+	if err := s.revokeRootToken(ctx); err != nil {
 		return err
 	}
 	name, err := client.WriteContext(s.Context, operator)
 	if err != nil {
 		return err
 	}
+	if err := s.markDone(); err != nil {
+		return err
+	}
 	s.result.Summary = "Serving an empty cluster. Next, run 'conclave operator snapshot restore' or 'conclave operator dr follow'."
 	s.warn("the context %s has an operator's key; move it off this server", name)
-	return cmp.Or(s.markDone(), s.Report(s.result))
+	return s.Report(s.result)
 }

@@ -82,7 +82,7 @@ func readSetupFlags(c *cobra.Command, o *setup.Options) (err error) {
 		name, excludes string
 	}{
 		{o.Join, "join", "recover empty operator team shares threshold recipient out slack-file key-id"},
-		{o.Recover != "", "recover", "empty advertise operator shares threshold recipient out seal"},
+		{o.Recover != "", "recover", "empty advertise operator team shares threshold recipient out seal"},
 		{o.Empty, "empty", "operator team backup slack-file"},
 	} {
 		for name := range strings.FieldsSeq(mode.excludes) {
