@@ -103,6 +103,7 @@ func TestInvitedOperatorsRunTheCluster(t *testing.T) {
 	printed := strings.Fields(run("team add web sam --role developer --env dev --invite --context ada-ops"))
 	acceptInContext(t, c, "sam", printed[len(printed)-1])
 	run("team show web --context sam")
+	rejects("", "team add web sam --role viewer --invite --context ada-ops", "omit --invite")
 
 	// A new CA makes renewals due, so Ben's certificate is renewed while he approves.
 	run("breakglass setup --approvers ada,ben --threshold 2 --yes --context ada-ops")

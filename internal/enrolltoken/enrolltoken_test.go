@@ -35,7 +35,7 @@ func FuzzParse(f *testing.F) {
 	_, token := sample(f)
 	f.Add(token)
 	f.Fuzz(func(t *testing.T, token string) {
-		if in, err := ParseInvitation(invitationPrefix + token[min(len(token), len(prefix)):]); err == nil && in.Username == "" {
+		if in, err := parse(invitationPrefix+token[min(len(token), len(prefix)):], invitationPrefix, "invitation"); err == nil && in.Username == "" {
 			t.Error("an invitation without a username was accepted")
 		}
 		if in, err := Parse(token); err == nil && len(in.Secret) != SecretSize {

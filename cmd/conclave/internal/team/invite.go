@@ -27,9 +27,12 @@ func inviteAndAdd(c *cobra.Command, path string, in *conclavev1.AddTeamMemberReq
 		request.AuthPath, request.Name = method, name
 	}
 	t, err := access.Invite(c, request)
-	if errors.Is(err, client.ErrDenied) {
+	switch {
+	case errors.Is(err, client.ErrAlreadyExists):
+		return fmt.Errorf("omit --invite to add a person who has a login: %w", err)
+	case errors.Is(err, client.ErrDenied):
 		return fmt.Errorf("a team role does not allow inviting; ask an operator, or if you are one, add --context ops: %w", err)
-	} else if err != nil {
+	case err != nil:
 		return err
 	}
 	in.Member = t.Invitee.GetAuthPath() + ":" + t.Name
