@@ -2,6 +2,7 @@ package enrolltoken
 
 import (
 	"bytes"
+	"strings"
 	"testing"
 
 	"google.golang.org/protobuf/proto"
@@ -35,6 +36,9 @@ func FuzzParse(f *testing.F) {
 	_, token := sample(f)
 	f.Add(token)
 	f.Fuzz(func(t *testing.T, token string) {
+		if _, err := ParseInvitation(token); err == nil && strings.HasPrefix(token, prefix) {
+			t.Error("a server's token was accepted as an invitation")
+		}
 		if in, err := parse(invitationPrefix+token[min(len(token), len(prefix)):], invitationPrefix, "invitation"); err == nil && in.Username == "" {
 			t.Error("an invitation without a username was accepted")
 		}
