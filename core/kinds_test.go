@@ -21,7 +21,7 @@ const declareIt = "declare in Domain.Records what a restore and a promotion do w
 func literalsIn(t *testing.T, source fs.FS, prefix string) map[string]string {
 	found, literal := map[string]string{}, regexp.MustCompile(`(?m)^[^/\n]*"(`+prefix+`[a-z][^"]*)"`)
 	err := fs.WalkDir(source, ".", func(file string, d fs.DirEntry, err error) error {
-		if err == nil && d.IsDir() && slices.Contains([]string{".git", "bin", "dist", "e2e", "node_modules", "testdata", "vaultsnapshot"}, d.Name()) { // the last has Vault's paths
+		if err == nil && d.IsDir() && slices.Contains([]string{".git", "bin", "dist", "e2e", "node_modules", "testdata", "export", "vaultsnapshot"}, d.Name()) { // the last two have lists of patterns, and Vault's paths
 			return fs.SkipDir
 		}
 		if err != nil || !strings.HasSuffix(file, ".go") || strings.HasSuffix(file, "_test.go") || strings.HasSuffix(file, ".pb.go") {
