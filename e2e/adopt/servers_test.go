@@ -112,7 +112,7 @@ func TestLeadAdoptsTwoServers(t *testing.T) {
 	}
 	web1.adopt(3, adoption+" --yes", "shop.key is adopted", "is exposed")
 	visitor := web2.user.With("CONCLAVE_ADDR="+strings.Join(c.Cluster.Config().Addresses, ","), "CONCLAVE_CACERT="+c.Cluster.Dir+"/ca.crt")
-	if out := web2.adoptAs(visitor.Input(c.Lead.Password), 3, adoption+" --yes --login lead"); strings.Contains(out, "stored ") {
+	if out := web2.adoptAs(visitor.Input(c.Lead.Password+"\n"+c.Lead.Passcode()), 3, adoption+" --yes --login lead"); strings.Contains(out, "stored ") {
 		t.Error("the second server stored a value again")
 	}
 	web1.verifyUnits()

@@ -40,7 +40,7 @@ type aging struct {
 
 func TestCompanyRunsForTwoYears(t *testing.T) {
 	t.Parallel()
-	c := &aging{Company: company.StartBuild(t, harness.Build{Instrumented: true}), t: t}
+	c := &aging{Company: company.StartByHand(t, harness.Build{Instrumented: true}), t: t}
 	c.Lead.Input("WEEK=0").Run("import", "env", "-", company.Prod+"/config")
 	c.Lead.Input("WEEK=0").Run("import", "env", "-", company.Deploy+"/config")
 	c.Lead.Input(strings.Repeat("ab", 32)).Run("kv", "put", signingKey, "key=-", "--class", "encryption-key")

@@ -12,12 +12,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/company"
 )
 
 func TestOffboardingALoginAndAnOperatorWithOneName(t *testing.T) {
 	t.Parallel()
-	c := company.Start(t)
+	c := company.StartByHand(t, harness.Build{})
 	contains := func(text string, patterns ...string) {
 		t.Helper()
 		for _, p := range patterns {

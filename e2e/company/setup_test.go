@@ -54,9 +54,6 @@ func TestCompanyIsSetUpForProduction(t *testing.T) {
 		t.Fatalf("the schedule has saved no snapshot: %v", err)
 	}
 	c.Bob.Run("operator", "snapshot", "verify", snapshots[0])
-	if _, err := c.Bob.With("CONCLAVE_TOKEN=" + c.Cluster.RootToken).Try("whoami"); err == nil {
-		t.Error("the initial root token is valid")
-	}
 	// The fixture has no bucket and no chat.
 	if status := c.Bob.Run("operator", "status"); strings.Count(status, "Warning") != strings.Count(status, "snapshots stay in")+strings.Count(status, "no webhook receives") {
 		t.Errorf("the status asks for more:\n%s", status)

@@ -204,15 +204,8 @@ func (c *Cluster) Init(flags ...string) {
 	c.Run("", append([]string{
 		"operator", "init", "--data-dir", c.Nodes[0].Dir, "--out", out, "--shares", fmt.Sprint(c.options.Shares), "--threshold", fmt.Sprint(c.options.Threshold),
 	}, flags...)...)
-	for i := range c.options.Shares {
-		c.Shares = append(c.Shares, c.read(filepath.Join(out, fmt.Sprintf("share-%d", i+1))))
-	}
 	c.RootToken = c.read(filepath.Join(out, "root-token"))
-	c.threshold = c.options.Threshold
-	// What is read from here on was written by the nodes or the tests.
-	if err := os.RemoveAll(out); err != nil {
-		c.t.Fatal(err)
-	}
+	c.takeShares(out)
 }
 
 func (c *Cluster) read(path string) string {

@@ -22,14 +22,22 @@ var (
 )
 
 // Passcode returns the current code of a userpass TOTP secret.
-func Passcode(secret string) string {
+func Passcode(secret string) string { return passcodeAhead(secret, 0) }
+
+func passcodeAhead(secret string, ahead time.Duration) string {
 	key, _ := base32.StdEncoding.WithPadding(base32.NoPadding).DecodeString(secret)
-	return otp.Key{Secret: key, Algorithm: "SHA1", Digits: 6, Period: 30}.Code(time.Now().Unix() / 30)
+	return otp.Key{Secret: key, Algorithm: "SHA1", Digits: 6, Period: 30}.Code(time.Now().Add(ahead).Unix() / 30)
 }
 
 // AcceptInvitation runs "conclave login", replacing its standard input and error. Each recovery
 // code is the passcode for one later login.
 func AcceptInvitation(t testing.TB, login *exec.Cmd, invitation, password string) (totpSecret string, recoveryCodes []string) {
+	t.Helper()
+	return AcceptInvitationAhead(t, 0, login, invitation, password)
+}
+
+// AcceptInvitationAhead is AcceptInvitation for a cluster whose clocks were moved.
+func AcceptInvitationAhead(t testing.TB, ahead time.Duration, login *exec.Cmd, invitation, password string) (totpSecret string, recoveryCodes []string) {
 	t.Helper()
 	login.Stdin, login.Stderr = nil, nil
 	input, inputErr := login.StdinPipe()
@@ -44,7 +52,7 @@ func AcceptInvitation(t testing.TB, login *exec.Cmd, invitation, password string
 		fmt.Fprintln(&shown, lines.Text())
 		if key := totpKey.FindStringSubmatch(lines.Text()); key != nil {
 			totpSecret = key[1]
-			fmt.Fprintln(input, Passcode(totpSecret))
+			fmt.Fprintln(input, passcodeAhead(totpSecret, ahead))
 		}
 		if totpSecret != "" || strings.Contains(lines.Text(), "already used") {
 			_ = input.Close() // no answers are left

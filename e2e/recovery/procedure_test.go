@@ -21,6 +21,8 @@ type procedure struct {
 	prepare func(t *testing.T, c *harness.Cluster)
 	// fail causes the situation that the section is about.
 	fail func(t *testing.T, w *world)
+	// finish, if set, does what the section asks for in prose.
+	finish func(t *testing.T, w *world)
 	// restartBefore is a part of the command before which the short size restarts the nodes.
 	restartBefore string
 	// resume returns the steps that follow a restart before steps[next]. Nil means steps[next:].
@@ -107,6 +109,9 @@ func (p procedure) follow(t *testing.T, steps []step, point int, unseal []step) 
 		}
 	}
 	w.follow(steps, point != noRestart)
+	if p.finish != nil {
+		p.finish(t, w)
+	}
 	w.serves()
 }
 

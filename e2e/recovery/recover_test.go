@@ -4,10 +4,12 @@ package recovery
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -36,7 +38,7 @@ func TestRecoverPage(t *testing.T) {
 		"The cluster is sealed":      {{fail: func(_ *testing.T, w *world) { w.restart() }, restartBefore: "operator unseal"}},
 		"All disks are lost":         {{fail: loseAllDisks, restartBefore: "operator confirm"}},
 		"All addresses have changed": {{fail: stopAll, restartBefore: "conclave login"}},
-		"Certificates have expired":  {{options: clock, fail: restartInAYear, restartBefore: "cert issue"}},
+		"Certificates have expired":  {{options: clock, fail: restartInAYear, finish: acceptInvitation, restartBefore: "setup --recover"}},
 		"A disk is full":             {{prepare: shrinkDisk, fail: fillDisk, restartBefore: "mkdir"}},
 		"Cluster time is ahead":      {{options: clock, fail: goAhead, restartBefore: "grep", resume: lastStep}},
 	})
@@ -112,11 +114,20 @@ func storeFlags(t *testing.T, store *tests3.Store) string {
 		store.URL, tests3.Region, tests3.Bucket, tests3.KeyID, dir)
 }
 
+const downtime = 400 * 24 * time.Hour
+
+func acceptInvitation(t *testing.T, w *world) {
+	login := exec.Command(harness.Binary(t, harness.Build{Instrumented: true}), "login", "--context", "alice")
+	login.Env = append(w.Environment(), w.Nodes[0].Clock())
+	harness.AcceptInvitationAhead(t, downtime, login, strings.TrimSpace(w.run(`grep -o 'cv-invite[^ ]*' "$DIR/invitation"`)), rand.Text())
+	w.exports += "export CONCLAVE_CONTEXT=alice-ops\n"
+}
+
 func restartInAYear(t *testing.T, w *world) {
-	w.exports += "PATH=" + harness.Age(t) + ":$PATH\n"
+	w.exports += "export XDG_RUNTIME_DIR=$DIR\n"
 	stopAll(t, w)
 	for _, n := range w.Nodes {
-		n.SetClock(400 * 24 * time.Hour)
+		n.SetClock(downtime)
 		n.Start()
 	}
 }

@@ -188,7 +188,6 @@ func (c *crashing) rotate(strike string, crash func()) {
 	if err := os.WriteFile(c.strike, []byte(strike), 0o600); err != nil {
 		c.t.Fatal(err)
 	}
-	c.Lead.LogIn()
 	version := decoded[keyStatus](c.t, c.Lead.Input(c.request).Run("write", keySchedule, "-", "-o", "json")).Version
 	crashed := false
 	testwait.Within(c.t, 3*time.Minute, func() error {

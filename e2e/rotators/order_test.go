@@ -132,7 +132,7 @@ func (c incident) checkCertificate(env map[string]string) error {
 
 // signedTables returns two tables of a verified evidence pack.
 func (c incident) signedTables() (remaining, proofs string) {
-	c.Alice.Run("evidence", "create", "--framework", "soc2", "--since", "1d", "--signer", "entity:bob", "--out", "pack.zip")
+	c.Alice.Run("evidence", "create", "--framework", "soc2", "--since", "1d", "--signer", "bob", "--out", "pack.zip")
 	c.Alice.Run("evidence", "verify", "pack.zip", "--key", c.Alice.WriteFile("audit.pub", c.Alice.Run("audit", "key")))
 	pack, err := zip.OpenReader(filepath.Join(c.Alice.Home, "pack.zip"))
 	if err != nil {

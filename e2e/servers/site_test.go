@@ -7,11 +7,7 @@ package servers
 import (
 	"crypto/rand"
 	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
@@ -36,18 +32,10 @@ type site struct {
 	layers map[string]string
 }
 
-// currentPackage builds what make package builds, unless CONCLAVE_TEST_PACKAGE names a file.
-var currentPackage = sync.OnceValues(func() (string, error) {
-	if file := os.Getenv("CONCLAVE_TEST_PACKAGE"); file != "" {
-		return file, nil
-	}
-	return buildPackage(harness.Root(), filepath.Join(harness.Root(), "bin", "e2e", "package"), `deploy/package/build "$0"`)
-})
-
 // releasedPackage has the binary, units and scripts of 0.4.0.
 func releasedPackage(t *testing.T) string {
 	const commit = "0a475844"
-	file, err := buildPackage(harness.Source(t, commit), t.TempDir(), `SOURCE_DATE_EPOCH=1; source deploy/package/common.sh
+	file, err := harness.BuildPackage(harness.Source(t, commit), t.TempDir(), `SOURCE_DATE_EPOCH=1; source deploy/package/common.sh
 		cp "$1" "$STAGE/conclave"; touch "$STAGE"/{conclave-pkcs11,THIRD-PARTY-NOTICES}; package "$(go env GOARCH)" deb "$0"`,
 		harness.Binary(t, harness.Build{Commit: commit}))
 	if err != nil {
@@ -56,21 +44,9 @@ func releasedPackage(t *testing.T) string {
 	return file
 }
 
-func buildPackage(source, target, script string, args ...string) (string, error) {
-	c := exec.Command("bash", append([]string{"-ec", `rm -f "$0"/*.deb; ` + script + `; mv "$0"/*.deb "$0/conclave.deb"`, target}, args...)...)
-	c.Dir = source
-	if out, err := c.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("building the package: %w\n%s", err, out)
-	}
-	return filepath.Join(target, "conclave.deb"), nil
-}
-
 func newSite(t *testing.T, nodes int) *site {
 	s := &site{t: t, image: image(t), network: hosts.NewNetwork(t), password: newPassword(), layers: map[string]string{}}
-	var err error
-	if s.deb, err = currentPackage(); err != nil {
-		t.Fatal(err)
-	}
+	s.deb = harness.Package(t)
 	sealKey := fmt.Sprintf("%.32x", rand.Text()+rand.Text())
 	for i := range nodes {
 		n := s.host(fmt.Sprint("n", i+1), s.deb)

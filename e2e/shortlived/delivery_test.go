@@ -153,7 +153,7 @@ func (w *team) browseVariables() {
 		w.require(errors.Join(err, r.Body.Close()))
 		return string(text)
 	}
-	console, form := node.HTTP()+"/ui/", url.Values{"mount": {"userpass"}, "username": {w.Lead.Name}, "password": {w.Lead.Password}}
+	console, form := node.HTTP()+"/ui/", url.Values{"mount": {"userpass"}, "username": {w.Lead.Name}, "password": {w.Lead.Password}, "passcode": {w.Lead.Passcode()}}
 	signIn := console + "sign-in?method=userpass"
 	for _, field := range regexp.MustCompile(`type="hidden" name="([^"]*)" value="([^"]*)"`).FindAllStringSubmatch(read(browser.Get(signIn)), -1) {
 		form.Set(field[1], html.UnescapeString(field[2]))

@@ -36,13 +36,13 @@ const (
 type Company struct {
 	// Alice and Bob are operators with entities of their own, and the break-glass approvers.
 	Alice, Bob *User
-	// Lead and Developer log in with passwords, and have leadPolicy and developerPolicy.
+	// Lead and Developer were invited, and have leadPolicy and developerPolicy.
 	Lead, Developer *User
 	// Server is enrolled as the app of Prod, and CI is a GitHub job that logs in as the app of
 	// Deploy.
 	Server, CI *User
 
-	// Cluster has the nodes and the key shares. Its commands run as the first operator, who only
+	// Cluster has the nodes and the key shares. Its commands run as a third operator, who only
 	// creates the credentials of people.
 	Cluster *harness.Cluster
 	// Sink is the syslog receiver of every node.
@@ -52,9 +52,10 @@ type Company struct {
 	// GitHub issues the tokens that auth/github accepts.
 	GitHub *testidp.Provider
 
-	t     testing.TB
-	build harness.Build
-	ahead time.Duration
+	t      testing.TB
+	build  harness.Build
+	byHand bool
+	ahead  time.Duration
 	// ca is the file with the cluster's CA, and addresses are those of all nodes.
 	ca, addresses string
 }
@@ -68,9 +69,25 @@ func Start(t testing.TB) *Company {
 // StartBuild is Start with another build. With an instrumented one, Advance moves the clocks.
 func StartBuild(t testing.TB, build harness.Build) *Company {
 	t.Helper()
-	c := &Company{t: t, build: build, Sink: sinktest.Start(t, "syslog"), GitHub: testidp.New(t), Backups: t.TempDir()}
-	c.deploy()
-	c.Alice, c.Bob = c.addOperator("alice"), c.addOperator("bob")
+	return start(t, build, build.Commit != "")
+}
+
+// StartByHand is StartBuild with the setup commands of 0.4.0. Nobody has a second factor, and
+// operators have no password and must renew their certificates.
+func StartByHand(t testing.TB, build harness.Build) *Company {
+	t.Helper()
+	return start(t, build, true)
+}
+
+func start(t testing.TB, build harness.Build, byHand bool) *Company {
+	t.Helper()
+	c := &Company{t: t, build: build, byHand: byHand, Sink: sinktest.Start(t, "syslog"), GitHub: testidp.New(t), Backups: t.TempDir()}
+	c.startNodes()
+	if byHand {
+		c.setUpByHand()
+	} else {
+		c.setUp()
+	}
 	c.secure()
 	c.addTeam()
 	c.addApps()
@@ -114,8 +131,7 @@ func (c *Company) Restart(n *harness.Node) {
 	n.AwaitReady()
 }
 
-// deploy follows docs/operate/deploy.md.
-func (c *Company) deploy() {
+func (c *Company) startNodes() {
 	sinkCA := c.write(filepath.Join(c.t.TempDir(), "logs-ca.crt"), c.Sink.Settings.Ca)
 	c.Cluster = harness.New(c.t, harness.Options{Build: c.build, Configure: func(n *harness.Node) {
 		n.Configure(fmt.Sprintf(`zone = "zone-%s"
@@ -129,21 +145,19 @@ audit_sink "soc" {
 	if c.build.Instrumented {
 		c.Cluster.CommandEnv = []string{c.Cluster.Nodes[0].Clock()}
 	}
-	c.Cluster.Init("--profile", "production")
-	c.Cluster.Unseal()
-	c.Cluster.Join()
+}
+
+func (c *Company) saveCA() {
 	config := c.Cluster.Config()
 	c.ca, c.addresses = c.write(filepath.Join(c.Cluster.Dir, "ca.crt"), string(config.CA)), strings.Join(config.Addresses, ",")
 }
 
-// secure follows docs/operate/production-checklist.md, as far as one machine allows.
+// secure does what setup leaves to people.
 func (c *Company) secure() {
-	c.Alice.Run("operator", "snapshot", "schedule", "set", "--every", "6h", "--keep", "28", "--dir", c.Backups)
 	for _, share := range c.Cluster.Shares {
 		c.Alice.Input(share).Run("operator", "share", "verify")
 	}
 	c.Alice.Run("breakglass", "setup", "--approvers", "alice,bob", "--threshold", "2")
-	c.Alice.Input(c.Cluster.RootToken).Run("token", "revoke", "-")
 }
 
 func (c *Company) write(path, content string) string {

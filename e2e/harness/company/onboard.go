@@ -2,24 +2,52 @@
 
 package company
 
-import "path/filepath"
+import (
+	"os"
+	"path/filepath"
+	"strings"
 
-// addOperator follows docs/govern/rollout.md. Neither operator creates the other's credential, so
-// each can approve the other's requests.
-func (c *Company) addOperator(name string) *User {
-	u := c.NewUser(name)
-	c.Cluster.Run("", "write", "identity/entity", "name="+name)
-	c.certify(u, func(args ...string) string { return c.Cluster.Run("", append(args, "--entity", name)...) })
+	"github.com/conclave-secrets/conclave/e2e/harness"
+)
+
+// setUp follows docs/get-started/setup.md.
+func (c *Company) setUp() {
+	invitations := c.Cluster.SetUp("--operator", "olga,alice,bob", "--team", "platform", "--backup", c.Backups)
+	c.acceptOperator(c.newUser("olga", c.Cluster.Home()), invitations)
+	c.Cluster.SetUpOthers()
+	c.saveCA()
+	c.Alice, c.Bob = c.acceptOperator(c.NewUser("alice"), invitations), c.acceptOperator(c.NewUser("bob"), invitations)
+}
+
+// acceptOperator makes the context ops the default, so that tests need no --context.
+func (c *Company) acceptOperator(u *User, invitations map[string]string) *User {
+	u.Password = "silver bucket under the stairs"
+	u.accept(invitations[u.Name])
+	contexts := filepath.Join(u.Home, ".config", "conclave")
+	if err := os.Rename(filepath.Join(contexts, "ops.json"), filepath.Join(contexts, "default.json")); err != nil {
+		c.t.Fatal(err)
+	}
 	return u
 }
 
-// Renew has an operator issue their next certificate, and log in with it.
-func (u *User) Renew() { u.company.certify(u, u.Run) }
+func (u *User) accept(invitation string) {
+	t := u.company.t
+	_, codes := harness.AcceptInvitation(t, u.command(t.Context(), []string{"login", "--timeout", "2m"}), strings.TrimSpace(invitation), u.Password)
+	u.recoveryCodes = make(chan string, len(codes))
+	for _, code := range codes {
+		u.recoveryCodes <- code
+	}
+}
 
-func (c *Company) certify(u *User, run func(...string) string) {
-	out := filepath.Join(c.t.TempDir(), "certificate")
-	run("operator", "cert", "issue", u.Name, "--operator", "--out", out)
-	u.Run("login", "--addr", c.addresses, "--ca", c.ca, "--cert", out+"/client.crt", "--key", out+"/client.key")
+// Passcode uses up a recovery code, because an app has only one passcode in 30 seconds. It is empty
+// if the user has none.
+func (u *User) Passcode() string {
+	select {
+	case code := <-u.recoveryCodes:
+		return code
+	default:
+		return ""
+	}
 }
 
 // The team payments has handwritten roles. Tests of generated roles create their own team.
@@ -46,7 +74,6 @@ path "secret/undelete/payments/+/dev/*" { capabilities = ["update"] }
 
 // addTeam follows docs/access/userpass.md.
 func (c *Company) addTeam() {
-	c.Alice.Run("auth", "enable", "userpass")
 	c.Lead = c.AddPerson("lead", "violet sofa in the rain", "payments", leadPolicy)
 	c.Developer = c.AddPerson("developer", "green kettle on the roof", "payments-dev", developerPolicy)
 }
@@ -56,14 +83,24 @@ func (c *Company) AddPerson(name, password, policy, rules string) *User {
 	c.Alice.Input(rules).Run("policy", "write", policy, "-")
 	u := c.NewUser(name)
 	u.Password = password
-	c.Cluster.Run(u.Password, "write", "auth/userpass/users/"+name, "token_policies="+policy, "password=-")
-	u.LogIn()
+	if c.byHand {
+		c.Cluster.Run(u.Password, "write", "auth/userpass/users/"+name, "token_policies="+policy, "password=-")
+		u.LogIn()
+		return u
+	}
+	invitation := c.Cluster.Run("", "auth", "invite", name)
+	c.Cluster.Run("", "write", "auth/userpass/users/"+name, "token_policies="+policy)
+	u.accept(invitation)
 	return u
 }
 
 // LogIn logs in with the user's password.
 func (u *User) LogIn() {
-	u.Input(u.Password).Run("login", "--addr", u.company.addresses, "--ca", u.company.ca, "--method", "userpass", "username="+u.Name, "password=-")
+	args := []string{"login", "--addr", u.company.addresses, "--ca", u.company.ca, "--method", "userpass", "username=" + u.Name, "password=-"}
+	if code := u.Passcode(); code != "" {
+		args = append(args, "passcode="+code)
+	}
+	u.Input(u.Password).Run(args...)
 }
 
 // addApps follows docs/get-started/onboard.md and docs/access/jwt.md.

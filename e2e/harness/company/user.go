@@ -25,16 +25,21 @@ type User struct {
 	// Password is set for a userpass user.
 	Password string
 
-	company  *Company
-	env      []string
-	input    string
-	terminal *os.File
+	company       *Company
+	env           []string
+	input         string
+	terminal      *os.File
+	recoveryCodes chan string
 }
 
 // NewUser returns a user who has no login yet.
 func (c *Company) NewUser(name string) *User {
 	c.t.Helper()
-	u := &User{Name: name, Home: filepath.Join(c.Cluster.Dir, "home", name), company: c}
+	return c.newUser(name, filepath.Join(c.Cluster.Dir, "home", name))
+}
+
+func (c *Company) newUser(name, home string) *User {
+	u := &User{Name: name, Home: home, company: c}
 	if err := os.MkdirAll(u.Home, 0o700); err != nil {
 		c.t.Fatal(err)
 	}
