@@ -55,10 +55,21 @@ func newSealKey() []byte {
 }
 
 // newTPMKey binds the key to no PCRs, so that a firmware update cannot keep the node from starting.
-func newTPMKey(ctx context.Context) ([]byte, error) {
+// systemd 252 encrypts such a key but cannot decrypt it, so it gets PCR 16, which no boot changes.
+func newTPMKey(ctx context.Context) (encrypted []byte, err error) {
 	key := newSealKey()
 	defer secret.Wipe(key)
-	return command(ctx, key, "systemd-creds", "encrypt", "--with-key=tpm2", "--tpm2-pcrs=", "--name=tpm", "-", "-")
+	for _, pcrs := range []string{"", "16"} {
+		if encrypted, err = command(ctx, key, "systemd-creds", "encrypt", "--with-key=tpm2", "--tpm2-pcrs="+pcrs, "--name=tpm", "-", "-"); err != nil {
+			return nil, err
+		}
+		var decrypted []byte
+		decrypted, err = command(ctx, encrypted, "systemd-creds", "decrypt", "--name=tpm", "-", "-")
+		if secret.Wipe(decrypted); err == nil {
+			return encrypted, nil
+		}
+	}
+	return nil, err
 }
 
 func (s *setup) checkTPM(seals []string) error {
