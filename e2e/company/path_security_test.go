@@ -27,7 +27,7 @@ echo '[{"RuleID": "jwt", "File": "app.py", "StartLine": 7, "Secret": "w8Dt1Mi4Qa
 
 func TestSecurityPath(t *testing.T) {
 	t.Parallel()
-	c := company.StartBuild(t, harness.Build{Instrumented: true}) // for the allowance of its drills
+	c := company.StartByHand(t, harness.Build{Instrumented: true}) // for the allowance of its drills
 	siem := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { _, _ = io.Copy(io.Discard, r.Body) }))
 	t.Cleanup(siem.Close)
 	policies := testguide.Blocks(testguide.Document(t, "govern/findings.md"), "hcl")

@@ -54,6 +54,7 @@ func TestCompanyIsSetUpForProduction(t *testing.T) {
 		t.Fatalf("the schedule has saved no snapshot: %v", err)
 	}
 	c.Bob.Run("operator", "snapshot", "verify", snapshots[0])
+	c.Alice.Run("evidence", "create", "--framework", "soc2", "--since", "1d", "--signer", "bob", "--out", "pack.zip")
 	// The fixture has no bucket and no chat.
 	if status := c.Bob.Run("operator", "status"); strings.Count(status, "Warning") != strings.Count(status, "snapshots stay in")+strings.Count(status, "no webhook receives") {
 		t.Errorf("the status asks for more:\n%s", status)

@@ -58,7 +58,7 @@ func TestStatusNamesEachGapUntilItIsClosed(t *testing.T) {
 	expect("on the leader's machine", true)
 
 	issue := func(args string) { run("operator cert issue " + args + " --out " + filepath.Join(t.TempDir(), "out")) }
-	issue("limited --operator --policy default")
+	issue("client --policy default")
 	expect("two operators", true)
 	run("write identity/entity name=ben")
 	issue("ben --operator --entity ben")

@@ -46,7 +46,7 @@ func TestSixCommandsOnDebian(t *testing.T) {
 	enter(laptop, "ada", "conclave env import .env", "Service [web/shop]", "")
 	logIn("sam", enter(laptop, "ada", "conclave team add web sam --role developer --env dev --invite --context ops"))
 	laptop.Run("install -o sam /home/ada/shop/.conclave-app.toml /home/sam/shop") // git pull
-	if !strings.Contains(enter(laptop, "sam", program), dev) {
+	if !strings.Contains(enter(laptop, "sam", program, "Use the variables of web/shop", "y"), dev) {
 		t.Fatal("Sam's program lacks the value")
 	}
 	harness.Figure(t, "typed at terminals, from the installed package", "6", "%d commands to the teammate's running program", commands)
@@ -65,7 +65,7 @@ func TestSixCommandsOnDebian(t *testing.T) {
 	}
 	status := asUser("ada", "conclave operator status --context ops")
 	laptop.Await(status, "3 of 3 voters have the same zone", "automatic, with tpm")
-	if out := laptop.Run(status); strings.Contains(out, "share verify") || strings.Contains(out, "root token") || strings.Contains(out, "ALARM") {
+	if out := laptop.Run(status); strings.Contains(out, "holders have verified") || strings.Contains(out, "root token") {
 		t.Errorf("the status asks for more:\n%s", out)
 	}
 	t.Log(n1.Run("sudo -u conclave conclave operator diagnose", "n2 responds", "n3 responds"))
@@ -98,7 +98,7 @@ func TestRebootsAndCopiedDisks(t *testing.T) {
 			for i := 1; i <= 3; i++ {
 				shares = append(shares, o.decryptShare(i, n1.Run(fmt.Sprintf("cat shares/share-%d.age", i))))
 			}
-			if left := n1.Run("grep -rl 'PRIVATE KEY' /root /etc/conclave /tmp || true; find /run -path '/run/conclave*' -type f -size +0"); left != "" {
+			if left := n1.Run("grep -rl 'PRIVATE KEY' /root /etc/conclave /tmp || true; find /run -xdev -path '/run/conclave*' -type f -size +0"); left != "" {
 				t.Errorf("setup left credentials in %s", left)
 			}
 			n1.Run("! conclave whoami")

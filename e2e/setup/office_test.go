@@ -67,9 +67,9 @@ func (o *office) attachTPM(h *hosts.Host) (powerOn func(state string)) {
 				--server type=tcp,port=2321,bindaddr=%[2]s`, state, chip.Address))
 	}
 	powerOn("own")
-	h.Upload("testdata/tpm.pl", "/opt/tpm.pl")
-	h.Write("/opt/tpm", "#!/bin/sh\nexec /usr/bin/perl /opt/tpm.pl "+chip.Address+":2321\n")
-	h.Run(`chmod +x /opt/tpm; device=SYSTEMD_TPM2_DEVICE=cmd:/opt/tpm
+	chip.Upload("testdata/tpm.pl", "/opt/tpm.pl")
+	chip.Run("systemd-run --service-type forking perl /opt/tpm.pl " + chip.Address)
+	h.Run("device=SYSTEMD_TPM2_DEVICE=swtpm:host=" + chip.Address + `
 		echo ManagerEnvironment=$device >>/etc/systemd/system.conf; systemctl daemon-reexec
 		echo $device >/etc/tpm.env; echo Defaults env_file=/etc/tpm.env >/etc/sudoers.d/tpm`)
 	return powerOn
@@ -94,7 +94,7 @@ const authenticatorApp = `[exec oathtool --totp -b [lindex [regexp -inline {secr
 func typeAt(h *hosts.Host, user, command string, dialog ...string) string {
 	script := fmt.Sprintf("set timeout 180; match_max -d 100000; spawn -noecho su --pty - %s -c {cd shop; %s}\n", user, command)
 	for pair := range slices.Chunk(dialog, 2) {
-		script += fmt.Sprintf("expect -ex {%s} {send -- \"%s\\r\"} default {exit 99}\n", pair[0], pair[1])
+		script += fmt.Sprintf("expect -ex {%s} {send -- \"%s\\r\"} -re {Try again.*\\n} {exit 99} default {exit 99}\n", pair[0], pair[1])
 	}
 	h.Write("/run/dialog", script+"expect timeout {exit 99} eof; exit [lindex [wait] 3]")
 	return strings.ReplaceAll(h.Run("expect /run/dialog"), "\r", "")

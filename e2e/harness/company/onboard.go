@@ -12,7 +12,7 @@ import (
 
 // setUp follows docs/get-started/setup.md.
 func (c *Company) setUp() {
-	invitations := c.Cluster.SetUp("--operator", "olga,alice,bob", "--team", "platform", "--backup", c.Backups)
+	invitations := c.Cluster.SetUp("--operator", "olga,alice,bob", "--team=", "--backup", c.Backups)
 	c.acceptOperator(c.newUser("olga", c.Cluster.Home()), invitations)
 	c.Cluster.SetUpOthers()
 	c.saveCA()

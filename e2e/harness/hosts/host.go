@@ -57,6 +57,7 @@ func (n *Network) add(name, root string) *Host {
 	n.hosts++
 	h := &Host{Name: name, Address: fmt.Sprintf("10.77.0.%d", n.hosts), network: n, root: root}
 	run(n.t, n.step("configure", root, name, h.Address))
+	run(n.t, n.step("chown", "--reference", root, root+"/etc/hosts"))
 	n.t.Cleanup(func() {
 		if n.t.Failed() && h.pid != 0 {
 			out, _ := h.Try("systemctl --failed --no-legend; journalctl --boot --no-hostname | sed -n '/ conclave\\[\\|fail/Ip' | tail -n 40")
