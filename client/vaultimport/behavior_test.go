@@ -99,7 +99,7 @@ func TestBuiltInItemsStayInAClusterInUse(t *testing.T) {
 	post(t, to, "secret/data/mine", `{"data": {"a": "b"}}`)
 	before := builtIns(t, to)
 	for range 2 { // the second run sees only imported items, as after an import by an earlier release
-		if got := paths(update(t, from, to)); !slices.Equal(got, []string{"auth/token", "secret", "sys/policies/acl/default"}) || builtIns(t, to) != before {
+		if got := paths(update(t, from, to)); strings.Join(got, " ") != "auth/token secret sys/policies/acl/default" || builtIns(t, to) != before {
 			t.Errorf("the import lists %v, and the cluster has %s", got, builtIns(t, to))
 		}
 		_, _ = to.Call(t.Context(), "delete", "secret/metadata/mine", nil) // it is gone the second time
