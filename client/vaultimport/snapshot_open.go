@@ -27,8 +27,8 @@ type SnapshotOptions struct {
 	// UnsealKey returns the nth of the needed keys, counted from 1, or io.EOF. If that key is
 	// malformed, the function is called again with the reason. The result is wiped.
 	UnsealKey func(n, needed int, rejected error) ([]byte, error)
-	// SealConfig is the server configuration of a source with a transit seal. SealToken, if set,
-	// supplies the seal's token when the configuration has none.
+	// SealConfig is the server configuration of a source with a transit or AWS KMS seal. SealToken,
+	// if set, supplies a transit seal's token when the configuration has none.
 	SealConfig []byte
 	SealToken  func() ([]byte, error)
 }
@@ -43,8 +43,8 @@ func OpenSnapshot(ctx context.Context, file io.Reader, o SnapshotOptions) (*Snap
 	keys := new(vaultsnapshot.UnsealKeys)
 	defer keys.Wipe()
 	var seal vaultsnapshot.Seal = keys
-	if archive.SealType == "transit" {
-		seal, err = o.transitSeal()
+	if archive.SealType != "shamir" {
+		seal, err = o.autoSeal(archive.SealType)
 	} else {
 		err = o.collect(keys, archive.Threshold)
 	}
@@ -64,7 +64,7 @@ func OpenSnapshot(ctx context.Context, file io.Reader, o SnapshotOptions) (*Snap
 
 func (o SnapshotOptions) collect(keys *vaultsnapshot.UnsealKeys, needed int) error {
 	if o.SealConfig != nil || o.UnsealKey == nil {
-		return errors.New("the snapshot needs unseal keys, not a transit seal; omit --seal-config")
+		return errors.New("the snapshot needs unseal keys; omit --seal-config")
 	}
 	var rejected error
 	for keys.Len() < needed {
@@ -83,11 +83,14 @@ func (o SnapshotOptions) collect(keys *vaultsnapshot.UnsealKeys, needed int) err
 	return nil
 }
 
-func (o SnapshotOptions) transitSeal() (vaultsnapshot.Seal, error) {
+func (o SnapshotOptions) autoSeal(sealType string) (vaultsnapshot.Seal, error) {
 	if o.SealConfig == nil {
-		return nil, errors.New("the snapshot has a transit seal, so recovery keys cannot decrypt it; specify Vault's server configuration with --seal-config")
+		return nil, fmt.Errorf("the snapshot has a seal of type %s, so recovery keys cannot decrypt it; specify Vault's server configuration with --seal-config", sealType)
 	}
-	seal, err := vaultsnapshot.ParseSealConfig(o.SealConfig)
+	if sealType == "awskms" {
+		return vaultsnapshot.ParseKMSSeal(o.SealConfig)
+	}
+	seal, err := vaultsnapshot.ParseTransitSeal(o.SealConfig)
 	if err != nil {
 		return nil, fmt.Errorf("--seal-config: %w", err)
 	}

@@ -38,13 +38,17 @@ func unsupported(layout, advice string) error {
 	return fmt.Errorf("the snapshot has an unsupported layout: %s; %s", layout, advice)
 }
 
-const withoutSnapshot = "import without --snapshot"
+const (
+	withoutSnapshot = "import without --snapshot"
+	migrateSeal     = "recovery keys cannot decrypt it, so migrate Vault to unseal keys: set disabled = \"true\" in its seal block, restart it, " +
+		"enter the recovery keys with `vault operator unseal -migrate`, and save a new snapshot, which those keys then decrypt"
+)
 
 // Archive is a snapshot whose entries are still encrypted.
 type Archive struct {
 	// Time is when the snapshot was saved.
 	Time time.Time
-	// SealType is "shamir" or "transit". Threshold is the number of unseal keys for "shamir".
+	// SealType is "shamir", "transit" or "awskms". Threshold is the number of unseal keys.
 	SealType  string
 	Threshold int
 
@@ -169,8 +173,8 @@ func (a *Archive) readSealConfig() error {
 	switch {
 	case json.Unmarshal(a.entries["core/seal-config"], &config) != nil:
 		return unsupported("it has no seal configuration", withoutSnapshot)
-	case config.Type != "shamir" && config.Type != "transit":
-		return unsupported(fmt.Sprintf("a seal of type %.32q", config.Type), "recovery keys cannot decrypt it, so migrate Vault to unseal keys or a transit seal, and save a new snapshot")
+	case config.Type != "shamir" && config.Type != "transit" && config.Type != "awskms":
+		return unsupported(fmt.Sprintf("a seal of type %.32q", config.Type), migrateSeal)
 	case a.entries[rootKeyPath] == nil:
 		return unsupported("unseal keys that are shares of the root key", "run `vault operator rekey`, and save a new snapshot")
 	case config.Threshold < 1 || config.Threshold > 255:

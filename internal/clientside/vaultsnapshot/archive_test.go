@@ -121,7 +121,7 @@ func TestDamagedFiles(t *testing.T) {
 func TestUnsupportedLayoutsAreNamed(t *testing.T) {
 	r := recorded(t)
 	for want, edit := range map[string]func(snapshottest.Entries){
-		`type "awskms"`:          func(e snapshottest.Entries) { e["core/seal-config"] = []byte(`{"type":"awskms"}`) },
+		`type "gcpckms"`:         func(e snapshottest.Entries) { e["core/seal-config"] = []byte(`{"type":"gcpckms"}`) },
 		"shares of the root key": func(e snapshottest.Entries) { delete(e, "core/hsm/barrier-unseal-keys") },
 		"encryption version 1":   func(e snapshottest.Entries) { e["core/mounts"][4] = 1 },
 		"seal wrapping":          func(e snapshottest.Entries) { e["core/keyring"][0] = 10 },
@@ -156,24 +156,39 @@ func TestSealConfig(t *testing.T) {
 		strings.Replace(sealBlock, "canary", "env://TOKEN", 1):                                                     "",
 		`{"seal":[{"transit":{"address":"http://127.0.0.1:1","mount_path":"t","key_name":"k","token":"canary"}}]}`: "canary",
 	} {
-		if seal, err := vaultsnapshot.ParseSealConfig([]byte(text)); err != nil || seal.Token != token {
+		if seal, err := vaultsnapshot.ParseTransitSeal([]byte(text)); err != nil || seal.Token != token {
 			t.Errorf("%s: %v, %v", text, seal, err)
 		}
 	}
 	for want, edit := range map[string][2]string{
 		"cannot be parsed": {`"canary"`, "hvs.canary"}, "key_name": {"key_name", "name"}, "must be a URL": {"http://", ""}, "no enabled": {"disable_renewal = false", "disabled = true"},
 	} {
-		_, err := vaultsnapshot.ParseSealConfig([]byte(strings.Replace(sealBlock, edit[0], edit[1], 1)))
+		_, err := vaultsnapshot.ParseTransitSeal([]byte(strings.Replace(sealBlock, edit[0], edit[1], 1)))
 		if wantError(t, err, want); strings.Contains(fmt.Sprint(err), "canary") {
 			t.Error("the error contains the token")
 		}
 	}
 }
 
+const kmsBlock = `seal "awskms" { region = "eu-west-1", endpoint = "http://127.0.0.1:1", access_key = "id", secret_key = "canary" }`
+
+func TestKMSSealConfig(t *testing.T) {
+	for want, edit := range map[string][2]string{
+		"no valid region": {"eu-west-1", "a/b"}, "must be a URL": {"http:", "ftp:"}, "only one of": {`"id"`, `"env://ID"`}, `no enabled seal "awskms"`: {"awskms", "transit"},
+	} {
+		_, err := vaultsnapshot.ParseKMSSeal([]byte(strings.Replace(kmsBlock, edit[0], edit[1], 1)))
+		wantError(t, err, want)
+	}
+}
+
 func FuzzSealConfig(f *testing.F) {
 	f.Add([]byte(sealBlock))
+	f.Add([]byte(kmsBlock))
 	f.Add([]byte(`{"seal":{"transit":{"token":null}}}`))
-	f.Fuzz(func(_ *testing.T, text []byte) { _, _ = vaultsnapshot.ParseSealConfig(text) })
+	f.Fuzz(func(_ *testing.T, text []byte) {
+		_, _ = vaultsnapshot.ParseTransitSeal(text)
+		_, _ = vaultsnapshot.ParseKMSSeal(text)
+	})
 }
 
 // The input is also packed with valid checksums, which a fuzzer would not find.

@@ -28,8 +28,13 @@ type Storage interface {
 
 // Seal decrypts what Vault's seal has encrypted.
 type Seal interface {
-	Decrypt(ctx context.Context, ciphertext []byte) ([]byte, error)
+	Decrypt(ctx context.Context, value Encrypted) ([]byte, error)
 }
+
+// Encrypted is a value under Vault's seal. Only a KMS seal has a nonce and an encrypted data key.
+type Encrypted struct{ Ciphertext, Nonce, DataKey []byte }
+
+func encryptedIn(m message) Encrypted { return Encrypted{m.field(1), m.field(2), m.field(5).field(5)} }
 
 // barrier decrypts an entry each time that it is read.
 type barrier struct {
@@ -39,7 +44,7 @@ type barrier struct {
 
 // Unseal verifies that the holder of the seal saved the snapshot, and opens its keyring.
 func (a *Archive) Unseal(ctx context.Context, seal Seal) (Storage, error) {
-	sums, err := seal.Decrypt(ctx, message(a.sealedSums).field(1))
+	sums, err := seal.Decrypt(ctx, encryptedIn(a.sealedSums))
 	if err != nil {
 		return nil, err
 	}
@@ -47,7 +52,7 @@ func (a *Archive) Unseal(ctx context.Context, seal Seal) (Storage, error) {
 	if !slices.Equal(slices.Sorted(strings.Lines(string(sums))), slices.Sorted(strings.Lines(string(a.sums)))) {
 		return nil, errDamaged
 	}
-	stored, err := seal.Decrypt(ctx, message(a.entries[rootKeyPath]).field(1))
+	stored, err := seal.Decrypt(ctx, encryptedIn(a.entries[rootKeyPath]))
 	if err != nil {
 		return nil, err
 	}

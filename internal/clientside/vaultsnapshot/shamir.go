@@ -48,12 +48,12 @@ func (k *UnsealKeys) Wipe() {
 }
 
 // Decrypt implements Seal. Wrong shares combine to a wrong key, which only GCM detects.
-func (k *UnsealKeys) Decrypt(_ context.Context, ciphertext []byte) ([]byte, error) {
+func (k *UnsealKeys) Decrypt(_ context.Context, value Encrypted) ([]byte, error) {
 	key, err := consumeKey(k.combine())
 	if err != nil {
 		return nil, err
 	}
-	plaintext, err := key.Open(nil, nil, ciphertext, nil)
+	plaintext, err := key.Open(nil, nil, value.Ciphertext, nil)
 	if err != nil {
 		return nil, errWrongKeys
 	}

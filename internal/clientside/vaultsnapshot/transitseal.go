@@ -8,13 +8,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"slices"
-	"strconv"
-	"strings"
 	"time"
-
-	"github.com/hashicorp/hcl/v2"
-	"github.com/hashicorp/hcl/v2/hclsyntax"
 
 	"github.com/conclave-secrets/conclave/crypto/secret"
 	"github.com/conclave-secrets/conclave/internal/cloud"
@@ -29,53 +23,11 @@ type TransitSeal struct {
 	tls                 cloud.TLSFiles
 }
 
-// ParseSealConfig finds the transit seal in Vault's server configuration. It only scans the words,
-// because Vault accepts JSON and a version of HCL that today's parser rejects.
-func ParseSealConfig(text []byte) (*TransitSeal, error) {
-	words := wordsOf(text)
-	for n := 2; n < len(words); n++ {
-		if words[n-2] != "seal" || words[n-1] != "transit" {
-			continue
-		}
-		length := slices.Index(words[n:], "}")
-		if length < 0 || length%2 != 0 {
-			return nil, errors.New(`the seal block cannot be parsed; write each setting as name = "value"`)
-		}
-		settings := map[string]string{}
-		for pair := range slices.Chunk(words[n:n+length], 2) {
-			settings[pair[0]] = pair[1]
-		}
-		if disabled, _ := strconv.ParseBool(settings["disabled"]); !disabled {
-			return newTransitSeal(settings)
-		}
-	}
-	return nil, errors.New(`it has no enabled seal "transit" block; specify Vault's server configuration`)
-}
-
-// wordsOf returns the names, values and closing braces of a configuration.
-func wordsOf(text []byte) (words []string) {
-	tokens, _ := hclsyntax.LexConfig(text, "", hcl.InitialPos) // other blocks need not be valid
-	var quoted []byte
-	for _, t := range tokens {
-		switch {
-		case t.Type == hclsyntax.TokenCQuote:
-			var word string
-			_ = json.Unmarshal(append(quoted, '"'), &word) // a malformed value is reported as missing
-			words, quoted = append(words, word), nil
-		case t.Type == hclsyntax.TokenOQuote, quoted != nil:
-			quoted = append(quoted, t.Bytes...)
-		case t.Type == hclsyntax.TokenIdent, t.Type == hclsyntax.TokenNumberLit, t.Type == hclsyntax.TokenCBrace:
-			words = append(words, string(t.Bytes))
-		}
-	}
-	return words
-}
-
-func newTransitSeal(settings map[string]string) (*TransitSeal, error) {
-	for name, value := range settings {
-		if strings.HasPrefix(value, "env://") || strings.HasPrefix(value, "file://") {
-			delete(settings, name) // it refers to Vault's host
-		}
+// ParseTransitSeal finds the transit seal in Vault's server configuration.
+func ParseTransitSeal(text []byte) (*TransitSeal, error) {
+	settings, err := sealSettings(text, "transit")
+	if err != nil {
+		return nil, err
 	}
 	for _, name := range []string{"address", "mount_path", "key_name"} {
 		if settings[name] == "" {
@@ -94,8 +46,8 @@ func newTransitSeal(settings map[string]string) (*TransitSeal, error) {
 }
 
 // Decrypt implements Seal.
-func (s *TransitSeal) Decrypt(ctx context.Context, ciphertext []byte) ([]byte, error) {
-	plaintext, err := s.request(ctx, ciphertext)
+func (s *TransitSeal) Decrypt(ctx context.Context, value Encrypted) ([]byte, error) {
+	plaintext, err := s.request(ctx, value.Ciphertext)
 	if err != nil {
 		return nil, fmt.Errorf("the transit seal cannot decrypt the snapshot: %w; check the seal's address, key and token", err)
 	}

@@ -20,7 +20,7 @@ type snapshotFlags struct {
 func (f *snapshotFlags) register(c *cobra.Command) {
 	flags := c.Flags()
 	flags.StringVar(&f.file, "snapshot", "", "also import keys and credentials from this Raft snapshot `file`; reads the unseal keys from prompts or standard input")
-	flags.StringVar(&f.sealConfig, "seal-config", "", "decrypt the snapshot with the transit seal in this Vault configuration `file`")
+	flags.StringVar(&f.sealConfig, "seal-config", "", "decrypt the snapshot with the transit or awskms seal in this Vault configuration `file`")
 	flags.BoolVar(&f.tokens, "tokens", false, "also import the snapshot's live tokens, except root tokens")
 }
 
