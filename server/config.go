@@ -109,8 +109,9 @@ type Listen struct {
 	// TLSKeyFile is the absolute path of the private key for `tls_cert_file`. Default: the same
 	// file.
 	TLSKeyFile string `hcl:"tls_key_file,optional"`
-	// TLSNames are the hostnames for which `tls_cert_file` is served. Other names and IP addresses
-	// get the node certificate. Default: the hostnames in `names`.
+	// TLSNames are the hostnames and IP addresses for which `tls_cert_file` is served. One IP
+	// address selects it for all clients that connect by address. Other clients get the node
+	// certificate. Default: the hostnames in `names`.
 	TLSNames *[]string `hcl:"tls_names,optional"` // a pointer keeps Listen comparable, as released
 	// API is the address of the gRPC API, which the CLI and the Go SDK use. Default: `":8210"`.
 	API string `hcl:"api,optional"`

@@ -22,7 +22,7 @@ const (
 	// A replacement has this many reloads, a second apart, to write both files before an alarm.
 	ownCertificateGrace = 3
 
-	noTLSNames = "listen.tls_cert_file is never served, because neither names nor listen.tls_names has a hostname; add the one that clients use"
+	noTLSNames = "listen.tls_cert_file is never served, because names has no hostname; add the hostname or IP address that clients use to listen.tls_names"
 )
 
 func (l *Listen) tlsNames() []string { return *cmp.Or(l.TLSNames, new([]string)) }
@@ -37,9 +37,7 @@ func (c *Config) checkTLSSettings(add func(format string, args ...any)) {
 	case l.TLSCertFile != "" && (!filepath.IsAbs(l.TLSCertFile) || l.TLSKeyFile != "" && !filepath.IsAbs(l.TLSKeyFile)):
 		add("listen.tls_cert_file and listen.tls_key_file must be absolute paths")
 	}
-	if slices.ContainsFunc(c.Listen.tlsNames(), isAddress) {
-		add("listen.tls_names must be hostnames; clients that connect to an IP address get the node certificate")
-	} else if err := ca.CheckHosts(c.Listen.tlsNames()); err != nil {
+	if err := ca.CheckHosts(c.Listen.tlsNames()); err != nil {
 		add("listen.tls_names: %w", err)
 	}
 }
@@ -52,12 +50,10 @@ func (c *Config) ownCertificate() *owncert.Source {
 	}
 	s, names := &owncert.Source{CertFile: l.TLSCertFile, KeyFile: cmp.Or(l.TLSKeyFile, l.TLSCertFile)}, l.tlsNames()
 	if len(names) == 0 {
-		names = c.Names
+		names = slices.DeleteFunc(slices.Clone(c.Names), isAddress)
 	}
 	for _, name := range names {
-		if !isAddress(name) {
-			s.Names = append(s.Names, strings.ToLower(strings.TrimSuffix(name, ".")))
-		}
+		s.Names = append(s.Names, strings.ToLower(strings.TrimSuffix(name, ".")))
 	}
 	return s
 }

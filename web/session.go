@@ -62,12 +62,12 @@ func (n *node) acceptsHost(host string) bool {
 }
 
 func (n *node) public(page string) handler {
-	switch page {
-	case "sign-in":
+	switch {
+	case page == "sign-in":
 		return n.signInPage
-	case codePage:
+	case page == codePage:
 		return n.codePage
-	case oidcCallback:
+	case page == oidcCallback, strings.HasPrefix(page, "vault/auth/") && strings.HasSuffix(page, "/"+oidcCallback):
 		return n.oidcCallbackPage
 	}
 	return nil

@@ -140,9 +140,15 @@ func (n *node) start(r *request, a attempt, token string, own bool) error {
 // leaveForProvider ties the login to this browser with a nonce.
 func (n *node) leaveForProvider(r *request, a attempt) error {
 	a.Nonce = rand.Text()
-	out, err := call[conclavev1.OIDCAuthURLResponse](r, "write", a.Mount+"/oidc/auth_url", fields{
-		"role": r.field("role"), "client_nonce": a.Nonce, "redirect_uri": "https://" + r.in.Host + root + oidcCallback,
-	})
+	begin := func(page string) (*conclavev1.OIDCAuthURLResponse, error) {
+		return call[conclavev1.OIDCAuthURLResponse](r, "write", a.Mount+"/oidc/auth_url", fields{
+			"role": r.field("role"), "client_nonce": a.Nonce, "redirect_uri": "https://" + r.in.Host + root + page,
+		})
+	}
+	out, err := begin(oidcCallback)
+	if fault.Is(err, fault.Denied) { // a role from Vault, like its provider, allows the URI of Vault's UI
+		out, err = begin("vault/" + a.Mount + "/" + oidcCallback)
+	}
 	if err != nil {
 		return err
 	}

@@ -44,4 +44,8 @@ func TestSingleSignOn(t *testing.T) {
 
 	started := w.visitor(w.console(0)).get("sign-in").submit("Continue to your identity provider")
 	w.visitor(w.console(0)).get(attribute(started.control("a", "Continue"), "href")).shows("not started in this browser")
+
+	// A role from Vault allows only the URI of Vault's UI.
+	w.write("auth/company/role/staff", fields{"user_claim": "sub", "allowed_redirect_uris": w.console(0) + "vault/auth/company/oidc/callback"})
+	b.open(w.console(0) + "sign-in?next=access").click("Continue to your identity provider").sees("Check a permission")
 }

@@ -128,11 +128,14 @@ func (s *raftSource) handOver(t *testing.T, c *harness.Cluster) {
 	n.Stop()
 	config, err := os.ReadFile(n.ConfigFile())
 	noError(t, err)
-	listener := fmt.Sprintf("%q\ntls_cert_file = %q\ntls_key_file = %[2]q\ntls_names = [%q]", strings.TrimPrefix(s.URL, "https://"), s.vault.CertFile, harness.VaultName)
+	address := strings.TrimPrefix(s.URL, "https://")
+	listener := fmt.Sprintf("%q\ntls_cert_file = %q\ntls_key_file = %[2]q\ntls_names = [%q, %q]", address, s.vault.CertFile, harness.VaultName, strings.TrimSuffix(address, ":8200"))
 	noError(t, os.WriteFile(n.ConfigFile(), []byte(strings.Replace(string(config), `"`+n.Address+`:8200"`, listener, 1)), 0o600))
 	n.Start()
 	c.Unseal()
 	s.Token = c.RootToken
+	byAddress := harness.Caller{URL: s.URL, HTTP: harness.HTTPS(t, s.vault.CA)}
+	byAddress.Must(t, "read", "sys/seal-status", nil)
 }
 
 // connect mounts a database engine whose password only Vault knows.

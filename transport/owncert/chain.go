@@ -62,7 +62,8 @@ func (p *pair) checkPurpose(names []string) error {
 	}
 	for _, name := range names {
 		if p.Leaf.VerifyHostname(name) != nil {
-			return fmt.Errorf("the certificate is not valid for %s, because its DNS alternative names are %q; request another, or change listen.tls_names", name, p.Leaf.DNSNames)
+			return fmt.Errorf("the certificate is not valid for %s, because its DNS alternative names are %q and its IP addresses are %s; request another, or change listen.tls_names",
+				name, p.Leaf.DNSNames, p.Leaf.IPAddresses)
 		}
 	}
 	return nil

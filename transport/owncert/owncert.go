@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"crypto/tls"
 	"fmt"
+	"net"
 	"os"
 	"slices"
 	"strings"
@@ -25,7 +26,7 @@ const (
 // Source has the last usable content of the files. Only one goroutine may call Reload.
 type Source struct {
 	CertFile, KeyFile string
-	// Names are the lowercase hostnames for which the certificate is served.
+	// Names are the lowercase hostnames and the IP addresses for which the certificate is served.
 	Names []string
 
 	served atomic.Pointer[pair]
@@ -35,11 +36,15 @@ type Source struct {
 	invalid error
 }
 
-// For returns the certificate for the server name of a handshake, or nil.
+// For returns the certificate for the server name of a handshake, or nil. A client that connects to
+// an IP address sends no name, and a load balancer or NAT hides which address it has used.
 func (s *Source) For(serverName string) *tls.Certificate {
 	name := strings.ToLower(serverName)
 	_, parent, _ := strings.Cut(name, ".")
-	if p := s.served.Load(); p != nil && (slices.Contains(s.Names, name) || slices.Contains(s.Names, "*."+parent)) {
+	matches := func(own string) bool {
+		return own == name || own == "*."+parent || name == "" && net.ParseIP(own) != nil
+	}
+	if p := s.served.Load(); p != nil && slices.ContainsFunc(s.Names, matches) {
 		return &p.Certificate
 	}
 	return nil

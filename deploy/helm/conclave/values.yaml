@@ -29,7 +29,7 @@ names: []
 tls:
   # A Secret with the entries tls.crt and tls.key.
   secretName: ""
-  # The hostnames for which it is served. Other names get the node certificate.
+  # The hostnames and IP addresses for which it is served. Other names get the node certificate.
   names: []
 # The datacenter label of the nodes.
 datacenter: ""
