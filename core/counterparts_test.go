@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/coretest"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/kv"
@@ -122,6 +123,32 @@ path "secret/metadata/*" { capabilities = ["read", "list"] }`)
 	for _, path := range []string{"secret/search/app", "secret/detailed-metadata/app"} {
 		if out, err := caller.Try(engine.List, path, "{}"); !strings.Contains(fmt.Sprint(out), "owner-dev") || strings.Contains(fmt.Sprint(out), "owner-prod") {
 			t.Errorf("%s: %v, %v", path, out, err)
+		}
+	}
+}
+
+// The list of policy texts and directory watches were authorized by their own path alone.
+func TestPolicyTextsAndWatchesObeyDenies(t *testing.T) {
+	t.Parallel()
+	s := coretest.New(t, coretest.Options{}).Unseal()
+	s.Policy("hr", `path "hidden" { capabilities = ["read"] }`)
+	texts := fmt.Sprint(allowedExcept(s, "sys/policies/acl/hr", "deny").JSON(engine.List, "sys/policies/detailed/acl", "{}"))
+	if strings.Contains(texts, "hidden") || !strings.Contains(texts, "cubbyhole") {
+		t.Errorf("policy texts: %s", texts)
+	}
+
+	for denied, want := range map[string]string{"secret/+/hr/*": "open", "secret/metadata/hr/*": "hr/pay"} {
+		watch := &core.Watch{Request: allowedExcept(s, denied, "deny").Request(engine.List, "secret/metadata", new(conclavev1.WatchRequest)), Prefix: true}
+		err := s.Core.Watch(t.Context(), watch, func(c *core.Change) error {
+			if c.Path != "" {
+				return fmt.Errorf("saw %s", c.Path)
+			}
+			s.Write("secret/data/hr/pay", `{"data": {"a": "b"}}`)
+			s.Write("secret/data/open", `{"data": {"a": "b"}}`)
+			return nil
+		})
+		if fmt.Sprint(err) != "saw "+want {
+			t.Errorf("a watch with a deny for %s: %v", denied, err)
 		}
 	}
 }

@@ -121,9 +121,23 @@ func (c *call) veiled(a *attempt, t mount.Target, op *Op, tx engine.Tx) engine.T
 		return tx
 	}
 	list, _ := op.message().(*conclavev1.ListRequest)
-	return access.Listing{
+	return c.listing(a, t, op, t.Route.Pattern == "search/*" || list.GetRecursive()).Redact(tx)
+}
+
+// listing describes a list or a directory watch in a KV mount.
+func (c *call) listing(a *attempt, t mount.Target, op *Op, recursive bool) access.Listing {
+	at := a.from + strings.TrimSuffix(strings.TrimSuffix(op.Path, t.Route.Path(t.Rest)), "/") + "/"
+	l := access.Listing{
 		ACL: c.identity.ACL, Question: policy.Question{Path: a.from + op.Path, Capability: access.CapabilityOf(op.Verb), Now: a.now},
-		Metadata: a.from + strings.TrimSuffix(op.Path, t.Route.Path(t.Rest)) + "metadata/", Recursive: t.Route.Pattern == "search/*" || list.GetRecursive(),
-		Counterpart: t.StandsFor(a.from + op.Path),
-	}.Redact(tx)
+		Metadata: at, Data: at, Directory: t.Rest, Recursive: recursive, Counterpart: t.StandsFor(a.from + op.Path),
+	}
+	if t.Mount.Engine.Type == "kv" {
+		l.Metadata, l.Data = at+"metadata/", at+"data/"
+	}
+	q := l.Question
+	if l.Counterpart != "" {
+		q.Added = strings.TrimSuffix(t.Route.Pattern, "/*")
+	}
+	l.AsInVault = op.Verb == engine.List && l.ACL.LimitedToVault(&q) // a rule with scan is not from Vault
+	return l
 }

@@ -183,10 +183,15 @@ type watchGrant struct {
 	target       *mount.Target
 	// sees is nil if the caller sees the secrets of all environments.
 	sees func(environment string) bool
+	// listing is set for a directory in a KV mount.
+	listing *access.Listing
 }
 
-// hides reports whether the caller may see only the name of the secret.
+// hides reports whether the caller may see at most the name of the secret.
 func (g *watchGrant) hides(e state.Event) bool {
+	if g.listing != nil && g.listing.HidesChange(e.Path[len(g.target.Mount.Prefix):]) {
+		return true
+	}
 	if g.sees == nil {
 		return false
 	}
@@ -213,6 +218,9 @@ func (w *watcher) authorize(ctx context.Context) (*watchGrant, error) {
 		}
 		if g.target = t; op.Verb.Lists() {
 			g.sees = c.identity.Sees(a.from+op.Path, access.CapabilityOf(op.Verb), a.now)
+			if t.Mount.IsKV() {
+				g.listing = new(c.listing(a, *t, op, true))
+			}
 		}
 		record := t.Mount.Prefix + t.Rest
 		if g.view.RevisionOf(record); w.Prefix { // the lookup makes the record a dependency

@@ -117,8 +117,11 @@ func (c *Caller) IsDisabled() bool {
 // answer of a call is left aside: it is judged once, for the call itself. A capability that
 // requires approval is available only to the approved request.
 func (c *Caller) May(capability policy.Capability, path string, now time.Time) bool {
-	return c.ACL.Capabilities(path, now)&capability == capability &&
-		!c.ACL.NeedsApproval(&policy.Question{Path: path, Capability: capability, Now: now}, c.Approved)
+	q := policy.Question{Path: path, Capability: capability, Now: now}
+	if inside, ok := strings.CutPrefix(path, "sys/"); ok && c.ACL.HasImported() {
+		q.Added = AddedSegment("sys", inside)
+	}
+	return c.ACL.Capabilities(path, now)&capability == capability && !c.ACL.NeedsApproval(&q, c.Approved) && (q.Added == "" || !c.ACL.LimitedToVault(&q))
 }
 
 // Lives reports whether a record is there and counts.

@@ -82,17 +82,20 @@ func (s *Policies) policy(v *state.View, name string) (*policy.Policy, error) {
 	if p, ok := s.policies.Get(v.Key(path), at); ok {
 		return p, nil
 	}
-	text := DefaultText
+	text, imported := DefaultText, false
 	if at.Index != 0 {
 		record, err := state.Read(v.Begin(false), path, new(peerv1.PolicyRecord))
 		if err != nil {
 			return nil, err
 		}
-		text = record.Text
+		text, imported = record.Text, record.Imported
 	}
 	p, err := policy.Parse(name, []byte(text))
 	if err != nil {
 		return nil, err
+	}
+	if imported {
+		p.MarkImported()
 	}
 	s.policies.Put(v.Key(path), at, p)
 	return p, nil

@@ -94,6 +94,13 @@ func (s *Router) Question(acl *policy.ACL, r Request, environments func() ([]str
 	if route.Sudo {
 		r.Capability |= policy.Sudo
 	}
+	if acl.HasImported() && (r.Alias == nil || r.Alias.Path == "") { // an alias is a path of Vault
+		mountType := r.Target.Mount.Engine.Type
+		if r.Target.Mount.BuiltIn {
+			mountType, _, _ = strings.Cut(r.Path[len(r.From):], "/")
+		}
+		r.Added = access.AddedSegment(mountType, route.Path(r.Target.Rest))
+	}
 	switch {
 	case r.Environments != nil || !r.isPinned(acl):
 	case environments != nil:

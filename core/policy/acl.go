@@ -13,6 +13,7 @@ type ACL struct {
 	pinned bool
 	// controlled says that some rules have a control_group.
 	controlled bool
+	imported   bool
 	// places has every path with rules, for explanations and lists.
 	places []*place
 	// idle are rules without effect, because the subject lacks what their templates ask for.
@@ -79,6 +80,7 @@ func (a *ACL) add(r *Rule, s *Subject) {
 	p := *at
 	p.rules = append(p.rules, r)
 	a.pinned = a.pinned || r.Environments != nil
+	a.imported = a.imported || r.imported
 	a.controlled = a.controlled || r.Controlled()
 	if r.limits == nil && r.Expires.IsZero() && r.Environments == nil {
 		p.simple |= r.Capabilities

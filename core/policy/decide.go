@@ -29,6 +29,8 @@ type Question struct {
 	// Approvable allows what requires approval. The caller must then enforce or report
 	// ACL.Controls.
 	Approvable bool
+	// Added is the segment that makes Path one that Vault lacks, or empty.
+	Added string
 }
 
 // Setting returns Question.Parameters for an input that sets some fields to one value.
@@ -74,6 +76,7 @@ const (
 	ParameterNotAllowed Reason = "parameter_not_allowed"
 	PageLimit           Reason = "pagination_limit"
 	ApprovalRequired    Reason = "approval_required"
+	NotInVault          Reason = "not_in_vault"
 )
 
 const (
@@ -100,6 +103,8 @@ func (a *ACL) Decide(q *Question) Decision {
 		if all, _ := p.at(q.Now, nil); q.Capability != 0 && all&q.Capability == q.Capability {
 			d.Reason = OtherEnvironment
 		}
+	case q.Added != "" && a.LimitedToVault(q):
+		d.Reason = NotInVault
 	case len(p.special) > 0:
 		p.terms(q).judge(q, &d)
 		if d.Reason == Granted && !q.Approvable && len(p.controls(q)) > 0 {
@@ -157,6 +162,7 @@ func (p *place) decisive(q *Question, why Reason) *Rule {
 			return r
 		case !r.holds(q.Now):
 		case why == NotGranted,
+			why == NotInVault && allows && r.imported,
 			why == ApprovalRequired && r.Controlled(),
 			why == Denied && r.Capabilities&Deny != 0,
 			why == OtherEnvironment && allows && !r.fits(q.Environments),

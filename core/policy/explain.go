@@ -94,6 +94,8 @@ func (a *ACL) explain(q *Question, rules int) string {
 		return rule + " denies everything" + a.overruled(q)
 	case NotGranted:
 		return fmt.Sprintf("%s allows %s, not %s", rule, allowed, q.Capability&^allowed) + a.overruled(q)
+	case NotInVault:
+		return fmt.Sprintf("%s was imported from Vault, and covers only paths that Vault has; add a rule for %q", rule, q.Path)
 	case UnsafeTemplate:
 		return rule + " has a template value that contains one of * + / , and therefore denies everything"
 	case ApprovalRequired:

@@ -25,6 +25,8 @@ type Policy struct {
 	Rules []*Rule
 	// PinsRules says that a rule has its own environment, which needs storage format 4.
 	PinsRules bool
+	// Imported says that the policy was written for Vault.
+	Imported bool
 	// Warnings tell of rules that are valid and yet unlikely to do what their author wants.
 	Warnings []Warning
 }
@@ -52,6 +54,7 @@ type Rule struct {
 	Environments []string
 
 	template template
+	imported bool
 	// limits is nil when there are none.
 	limits *limits
 	// unsafe is the template whose value has turned the rule into a denial.

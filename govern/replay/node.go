@@ -101,6 +101,9 @@ func (e *evaluator) prepare(root *state.View) (err error) {
 	if e.proposed, err = proposalOf(e.query); err != nil {
 		return err
 	}
+	if e.proposed != nil && e.stored != nil && e.stored.Imported {
+		e.proposed.MarkImported()
+	}
 	e.namespace, err = home.Path()
 	return err
 }

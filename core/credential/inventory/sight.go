@@ -53,15 +53,19 @@ func (s *Sight) Sees(g *Group) Match {
 	q := question{g.Traits.Kind, g.Traits.Exact.Environment}
 	allowed, known := s.decided[q]
 	if !known {
-		allowed = s.sees(g.First)
+		path, capability := s.source.permission(g.First.Name)
+		allowed = s.viewer.allows(path, capability, q.environment)
 		s.decided[q] = allowed
+	}
+	if allowed && s.viewer.acl.HasImported() && s.Lists(g) != All {
+		return g.Each(s.sees)
 	}
 	return AllIf(allowed)
 }
 
 func (s *Sight) sees(r *Row) bool {
 	path, capability := s.source.permission(r.Name)
-	return s.viewer.allows(path, capability, r.Traits.Exact.Environment)
+	return s.viewer.finds(path, capability, r.Traits.Exact.Environment)
 }
 
 func (s *Sight) enter(g *Group) (whole bool) {

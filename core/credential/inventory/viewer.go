@@ -58,7 +58,21 @@ func (w *Viewer) allows(path string, capability policy.Capability, environment s
 	if capability == policy.Update {
 		q.Parameters = policy.Setting("", "data")
 	}
+	if inside, ok := strings.CutPrefix(path, sysPath+"/"); ok && w.acl.HasImported() {
+		q.Added = access.AddedSegment(sysPath, inside)
+	}
 	return w.acl.Decide(&q).Allowed
+}
+
+// finds is allows for a caller who has not named the credential. In Vault, a wildcard with read
+// disclosed no names without list.
+func (w *Viewer) finds(path string, capability policy.Capability, environment string) bool {
+	if allowed := w.allows(path, capability, environment); !allowed || capability != policy.Read || !w.acl.HasImported() {
+		return allowed
+	}
+	q := policy.Question{Path: w.from + path, Capability: capability, Now: w.now, Environments: []string{environment}}
+	directory := path[:max(strings.LastIndexByte(path, '/'), 0)]
+	return w.allows(directory, policy.List, environment) || !w.acl.LimitedToVault(&q) || w.acl.Decide(&q).Rule == q.Path
 }
 
 // reaches reports whether the caller has any capability below a path.
@@ -74,7 +88,7 @@ func (w *Viewer) seesName(v *state.View, src source, name string) bool {
 		labels, _ = src.Labels(v.Begin(false).Below(src.prefix()), name) // without them, no pinned policy applies
 	}
 	path, capability := src.permission(name)
-	return w.allows(path, capability, labels.Environment)
+	return w.finds(path, capability, labels.Environment)
 }
 
 // Placeholder returns the item that a credential at a path would have, without an entry. It lets a

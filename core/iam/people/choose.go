@@ -119,5 +119,7 @@ func maySeeNamesakes(by *access.Caller, from string, now time.Time) bool {
 	if by.ACL.Decide(&policy.Question{Path: path, Capability: policy.Read, Now: now}).Reason == policy.Denied {
 		return false
 	}
-	return by.May(policy.Read, path, now) || by.ACL.Reaches(from+"sys/sharing", now) || by.May(policy.Update|policy.Sudo, from+"sys/access/offboard", now)
+	anything := policy.Question{Path: from + "sys/sharing/", Capability: policy.Deny - 1, Now: now, Added: "sharing"}
+	shares := by.ACL.Reaches(from+"sys/sharing", now) && !by.ACL.LimitedToVault(&anything)
+	return by.May(policy.Read, path, now) || shares || by.May(policy.Update|policy.Sudo, from+"sys/access/offboard", now)
 }

@@ -53,7 +53,11 @@ func (s *Store) writePolicy(ctx context.Context, call *engine.Call, in *conclave
 	if n := access.RulesWithin(tx.View, name) + rules; n > access.MaxRulesWithin {
 		return nil, fault.New(fault.Exhausted, "the policies of the namespace would have %d rules in total, and the limit is %d; delete or combine rules", n, access.MaxRulesWithin)
 	}
-	text, err := proto.Marshal(&peerv1.PolicyRecord{Text: in.Policy})
+	imported, err := s.isImported(tx, name)
+	if err != nil {
+		return nil, err
+	}
+	text, err := proto.Marshal(&peerv1.PolicyRecord{Text: in.Policy, Imported: imported})
 	if err != nil {
 		return nil, err
 	}
@@ -62,6 +66,16 @@ func (s *Store) writePolicy(ctx context.Context, call *engine.Call, in *conclave
 	}
 	tx.Put(access.PoliciesPrefix+name, &engine.Record{Index: engine.Index{Version: uint32(rules)}, Value: text})
 	return out, nil
+}
+
+// isImported is decided when a policy is created, so that no edit changes what its other rules
+// mean.
+func (s *Store) isImported(tx *state.Tx, name string) (bool, error) {
+	if tx.View.RevisionOf(access.PoliciesPrefix+name) == 0 {
+		return s.importing(tx, "sys/policies/acl/"+name)
+	}
+	record, err := state.Read(tx, access.PoliciesPrefix+name, new(peerv1.PolicyRecord))
+	return record.GetImported(), err
 }
 
 // checkControlGroup warns of groups that do not exist.

@@ -51,8 +51,11 @@ func (s *Store) listPolicyTexts(ctx context.Context, call *engine.Call, in *conc
 		return nil, err
 	}
 	info, one := map[string]about{}, *call
+	acl, called := access.CallerOf(ctx).ACL, access.CalledBy(ctx)
+	list := policy.Question{Path: called.From + called.Path, Capability: policy.List, Now: call.Now}
 	for _, name := range all.Names {
-		if name == access.Root {
+		read := policy.Question{Path: called.From + "sys/policies/acl/" + name, Capability: policy.Read, Now: call.Now}
+		if name == access.Root || acl.Overrides(&read, &list) && !acl.Excepts(&list, &read) {
 			continue
 		}
 		one.Path = name
