@@ -196,7 +196,7 @@ var variables = []struct {
 		{"CONCLAVE_ROLE", "Role of the auth method in `CONCLAVE_AUTH`."},
 		{"CONCLAVE_AWS_SERVER_ID", "Server ID of the AWS auth method. With `CONCLAVE_AUTH`, each request is authenticated by the IAM identity of the process."},
 		{"CONCLAVE_AWS_REGION", "Region of STS that AWS logins are signed for. The default is the global endpoint."},
-		{"AWS_REGION", "Region of STS at which an AWS login exchanges a web identity token for credentials."},
+		{"AWS_REGION", "Region of STS at which an AWS login exchanges a web identity token for credentials, and the default region of a Vault snapshot's KMS seal."},
 		{"CONCLAVE_JWT_FILE", "File with the JWT for `CONCLAVE_AUTH`. It is read again, so it can be replaced at run time."},
 	}},
 	{"Import from Vault", "Only `conclave import vault` and `conclave import verify` read these variables. They describe the source server.", cli.Facts{

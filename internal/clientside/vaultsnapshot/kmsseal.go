@@ -25,7 +25,7 @@ func ParseKMSSeal(text []byte) (Seal, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := aws.Client{Service: "kms", Target: "TrentService", Region: cmp.Or(settings["region"], os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"))}
+	c := aws.Client{Service: "kms", Target: "TrentService", Region: cmp.Or(settings["region"], os.Getenv("AWS_REGION"))}
 	if !aws.IsRegion(c.Region) {
 		return nil, errors.New("the seal block has no valid region; add it to a copy of the file, or set AWS_REGION")
 	}
@@ -43,7 +43,7 @@ func ParseKMSSeal(text []byte) (Seal, error) {
 	default:
 		c.Credentials = aws.Cached(ambient.Default(c.Region))
 	}
-	c.Transport, err = cloud.TLSFiles{CA: os.Getenv("AWS_CA_BUNDLE")}.Transport()
+	c.Transport, err = cloud.TLSFiles{}.Transport()
 	return &kmsSeal{c}, err
 }
 
