@@ -2,6 +2,7 @@ package database
 
 import (
 	"context"
+	"errors"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/engine"
@@ -36,6 +37,9 @@ func (d *databases) probeImported(call *engine.Call) (engine.Probe, error) {
 			}
 			return err
 		})
+		if errors.Is(err, context.DeadlineExceeded) {
+			err = fault.Wrap(err, fault.Unavailable, "%s does not respond; check that the firewall admits the cluster's nodes", strings.Join(t.addresses(), ", "))
+		}
 		return notCovered, err
 	}, nil
 }

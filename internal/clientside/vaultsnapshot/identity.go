@@ -56,6 +56,7 @@ func (c *Contents) readSigningKeys(d directory) {
 			Current  *json.RawMessage `json:"signing_key"`
 			Next     *json.RawMessage `json:"next_signing_key"`
 			Rotation time.Time        `json:"next_rotation"`
+			Valid    time.Duration    `json:"verification_ttl"`
 			Ring     []struct {
 				ID    string    `json:"key_id"`
 				Until time.Time `json:"expire_at"`
@@ -70,6 +71,11 @@ func (c *Contents) readSigningKeys(d directory) {
 			key.Next = &conclavev1.ImportKeyVersion{Jwk: string(*k.Next)}
 		}
 		for _, version := range k.Ring {
+			// After a change of the algorithm, Vault publishes the former versions without an
+			// expiration.
+			if version.Until.IsZero() && !strings.Contains(key.Current.Jwk+key.Next.GetJwk(), version.ID) && d.has("public_keys/"+version.ID) {
+				version.Until = k.Rotation.Add(k.Valid)
+			}
 			if version.Until.After(d.now) {
 				var public json.RawMessage
 				d.take("public_keys/"+version.ID, &public)
