@@ -6,6 +6,7 @@
 It uses VAULT_ADDR, VAULT_TOKEN and VAULT_CACERT. It prints each item that it skips, and exits with code 1 if Vault rejects one.
 """
 
+import base64
 import json
 import os
 import re
@@ -21,6 +22,7 @@ TLS = ssl.create_default_context(cafile=os.environ.get("VAULT_CACERT"))
 HEADERS = {"X-Vault-Token": os.environ.get("VAULT_TOKEN", ""), "Content-Type": "application/json"}
 mounted = {"sys"}
 issuers: dict[str, str] = {}  # Vault's ID for each exported one
+revoked_issuers: set[tuple[str, str]] = set()  # by mount and certificate
 
 
 class Number(str):
@@ -66,8 +68,28 @@ def load_secret(mount: str, name: str, secret: dict[str, Any]) -> None:
             send(f"{mount}/{'destroy' if v['data'] is None else 'delete'}/{name}", {"versions": [n]})
         elif lost := sorted(v.get("references", {}).keys() - v.get("resolved", {}).keys()):
             print(f"check {mount}/data/{name}: version {n} lacks {', '.join(lost)}")
+        if copied := v.get("resolved"):
+            print(f"check {mount}/data/{name}: its readers get copies instead of the references {', '.join(copied)}")
     if pick(secret, "pending drafts"):
         print(f"check {mount}/data/{name}: a pending value is not loaded")
+
+
+def differences(engine: str, kind: str, d: dict[str, Any]) -> list[str]:
+    """Lists the settings that Vault accepts, but applies differently."""
+    if engine.startswith("kv"):
+        return []
+    policy, text = d.get("policy", ""), encode(d)
+    unlimited = engine == "pki" and d.get("no_store") and not d.get("max_ttl")
+    found = {
+        "its identity templates do not match in Vault, even to deny": re.search(r"identity\.(caller|entity\.aliases|groups\.ids)\.", text),
+        "in Vault, a restriction does not cover an endpoint's aliases": re.search("sys/(auth|leader|leases|policies|rotate|snapshot)", policy)
+        and re.search(r'"(deny|(sys/)?\*)"', policy),
+        "in Vault, a caller can replace default_critical_options": d.get("default_critical_options"),
+        "Vault allows the mount's whole TTL": kind == "roles" and (d.get("key_type") == "otp" or unlimited),
+        "Vault does not renew this CA": d.get("auto_renew") and "issuing" in d["usage"],
+        "its manual_chain is not loaded": d.get("manual_chain"),
+    }
+    return [line for line, applies in found.items() if applies]
 
 
 def load(engine: str, mount: str, path: str, d: dict[str, Any]) -> bool:
@@ -77,26 +99,36 @@ def load(engine: str, mount: str, path: str, d: dict[str, Any]) -> bool:
             ttls = {n: str(d["config"].get(n) or d["config"].get(f"system_{n}", 0)) for n in ("default_lease_ttl", "max_lease_ttl")}
             send(f"sys/{path}", pick(d, "type description options") | {"config": ttls})
             mounted.add(name)
-        case "sys", "policies" if re.search(r'\benvironment"?\s*[=:]', d["policy"]):
-            return False  # Vault has no such restriction
+            if d["type"] == "pki":  # or its CRLs expire after three days
+                send(f"{name}/config/crl", {"auto_rebuild": True})
+        case "sys", "policies" if re.search(r'(?i)\benvironment"?\s*[=:]|\bcontrol_group\b', d["policy"]):
+            return False  # Vault rejects the first, and its free edition ignores the second
         case "sys", "policies":
             send(f"sys/{path}", pick(d, "policy"))
         case "kv", "data":
             load_secret(mount, name, d)
         case "transit", "keys" if not d["disabled"]:
+            if json.loads(base64.b64decode(d["backup"]))["policy"]["type"] > 1000:  # Vault would store a key that it cannot use
+                raise ValueError(f"Vault cannot use this {d['type']} key; move its data to another key before you stop Conclave")
             send(f"{mount}/restore/{name}", pick(d, "backup"))
         case "pki", "key":
             send(f"{mount}/keys/import", {"pem_bundle": d["private_key"]} | pick(d, "key_name"))
-        case "pki", "issuer" if not d["revoked"]:
+        case "pki", "issuer":
             [issuers[name]] = send(f"{mount}/issuers/import/cert", {"pem_bundle": d["certificate"]})["mapping"]
             send(f"{mount}/issuers/import/cert", {"pem_bundle": "\n".join(d["ca_chain"])})
             settings = "issuer_name usage leaf_not_after_behavior issuing_certificates crl_distribution_points ocsp_servers"
             send(f"{mount}/issuer/{issuers[name]}", pick(d, settings + " enable_aia_url_templating"))
+            if d["revoked"]:
+                send(f"{mount}/issuer/{issuers[name]}/revoke", {})
+                revoked_issuers.add((mount, d["certificate"].strip()))
+        case "pki", "config" if name == "crl":
+            send(f"{mount}/{path}", d | {"auto_rebuild": True})
         case "pki", "config" | "roles" if d.get("default") != "":
             d = {field: v for field, v in d.items() if v != ""}
             send(f"{mount}/{path}", d | {field: issuers.get(ref, ref) for field, ref in pick(d, "default issuer_ref").items()})
         case "pki", "revoked" if d["certificate"]:
-            send(f"{mount}/revoke", pick(d, "certificate"))
+            if (mount, d["certificate"].strip()) not in revoked_issuers:
+                send(f"{mount}/revoke", pick(d, "certificate"))
         case "ssh", "issuer" if d["is_default"] and "private_key" in d and not d["revoked"]:
             send(f"{mount}/config/ca", pick(d, "private_key public_key"))
         case "database", "config":
@@ -104,7 +136,9 @@ def load(engine: str, mount: str, path: str, d: dict[str, Any]) -> bool:
             send(f"{mount}/{path}", {field: v for field, v in d.items() if v and field != "pending"} | {"verify_connection": False})
             if d["connection_url"] and not re.search("sslmode=|tls=", d["connection_url"]):
                 print(f"check {mount}/{path}: Vault does not verify TLS unless connection_url sets a mode")
-        case ("kv-v1" | "totp", _) | ("kv" | "transit", "config") | ("database" | "ssh", "roles"):
+        case "ssh", "roles":  # in Conclave, every certificate has a principal
+            send(f"{mount}/{path}", d | {"allow_empty_principals": False})
+        case ("kv-v1" | "totp", _) | ("kv" | "transit", "config") | ("database", "roles"):
             send(f"{mount}/{path}", d)
         case _:
             return False
@@ -112,6 +146,8 @@ def load(engine: str, mount: str, path: str, d: dict[str, Any]) -> bool:
         stored = send(f"{mount}/{path}")
         if lost := [field for field, v in d.items() if v and v != "default" and field not in stored]:
             print(f"check {mount}/{path}: Vault ignores {', '.join(lost)}")
+    for text in differences(engine, kind, d):
+        print(f"check {mount}/{path}: {text}")
     return True
 
 
@@ -122,17 +158,26 @@ def order(item: dict[str, Any]) -> int:
 
 
 def main() -> bool:
-    export, namespace, failed = json.load(sys.stdin.buffer, parse_float=Number), "".join(sys.argv[1:2]).strip("/"), False
+    try:
+        export = json.load(sys.stdin.buffer, parse_float=Number)
+    except ValueError:
+        sys.exit("the input is not a complete, decrypted export; nothing was loaded")
+    namespace, failed = "".join(sys.argv[1:2]).strip("/"), False
     items = [item for item in export["items"] if item["namespace"] == namespace]
     if export["format"] != 1 or not items:
         sys.exit("the export has another format than 1, or lacks this namespace")
     for item in sorted(items, key=order):
         try:
-            if item["mount"] not in mounted or not load(item["type"], item["mount"], item["path"], item["data"]):
+            if item.get("guarded"):
+                print(f"skipped {item['mount']}/{item['path']}: Vault would not enforce its approval requirement or break-glass order")
+            elif item["mount"] not in mounted or not load(item["type"], item["mount"], item["path"], item["data"]):
                 print(f"skipped {item['mount']}/{item['path']}")
         except ValueError as e:
             print(f"failed {item['mount']}/{item['path']}: {e}")
             failed = True
+    for mount in sorted(mounted & {item["mount"] for item in items if item["type"] == "pki"}):
+        send(f"{mount}/crl/rotate")
+        print(f"check {mount}/config/crl: auto_rebuild delays new entries; read {mount}/crl/rotate after each revocation")
     return failed
 
 

@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"encoding/json"
 	"encoding/pem"
+	"slices"
 	"strings"
 
 	"golang.org/x/crypto/ssh"
@@ -12,6 +13,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/iam/guard"
+	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/kv"
 	"github.com/conclave-secrets/conclave/engine/pki"
@@ -42,13 +44,19 @@ func resolve(r record) (map[string]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	values := map[string]string{}
+	guarded := func(from reference.Source) bool {
+		read := r.services.Mounts.Request(r.view, "", from.APIPath(), policy.Read, r.file.Made)
+		return r.guards(read.Target.AppendSubjects(nil, r.view))
+	}
+	values, open := map[string]string{}, !guarded(reference.Source{Place: s.Place})
 	for _, v := range q.Resolve(s.Place, s.Content) {
 		switch {
 		case v.Issued():
 			r.omit(r.path+"#"+v.Name, "values of variables that a role issues")
 		case v.Err != nil:
 			r.omit(r.path+"#"+v.Name, "values of broken references")
+		case v.Reference && open && slices.ContainsFunc(v.Sources, guarded):
+			r.omit(r.path+"#"+v.Name, "values of references to guarded secrets")
 		case v.Reference:
 			values[v.Name] = v.Value
 		}

@@ -48,6 +48,8 @@ type Item struct {
 	Type      string `json:"type"`
 	Path      string `json:"path"`
 	Data      any    `json:"data"`
+	// Guarded means that a policy alone did not give access to it.
+	Guarded bool `json:"guarded,omitempty"`
 }
 
 // Omission counts what was left out of a namespace, a mount or an item.

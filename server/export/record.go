@@ -12,6 +12,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/iam/cutoff"
+	"github.com/conclave-secrets/conclave/core/iam/guard"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
@@ -103,7 +105,8 @@ func (r record) writeEncoded(path string, encode func(proto.Message) ([]byte, er
 }
 
 func (r record) write(path string, data any) error {
-	text, err := engine.Marshal(Item{r.namespace, r.mountPath, r.mount.Engine.Type, path, data})
+	guarded := !r.mount.BuiltIn && r.guards(guard.Reading(r.view, r.mount, r.path))
+	text, err := engine.Marshal(Item{r.namespace, r.mountPath, r.mount.Engine.Type, path, data, guarded})
 	if err != nil {
 		return errors.New("it is not valid JSON") // the cause would quote it
 	}
@@ -114,6 +117,11 @@ func (r record) write(path string, data any) error {
 	_, _ = r.out.WriteString(separator)
 	_, err = r.out.Write(text)
 	return err
+}
+
+// guards reports whether a read needs approval, or a break-glass order denies it to any caller.
+func (r record) guards(subjects []mount.Subject) bool {
+	return r.services.Variables.Guard.CheckRead(cutoff.Call{View: r.view, Now: r.file.Made, Subjects: subjects}) != nil
 }
 
 // omit reports something at a path in the mount as left out.

@@ -35,6 +35,22 @@ func omitted(what string) rule {
 	return func(r record) error { r.omit("", what); return nil }
 }
 
+// omittedFor is omitted for a record of core about a mount or credential, which it names.
+func omittedFor(what string) rule {
+	return func(r record) error {
+		table, err := r.services.Mounts.Table(r.view)
+		if err != nil {
+			return err
+		}
+		for at, m := range table.ByPath {
+			if name, found := strings.CutPrefix(r.name+"/", m.Prefix); found && !m.BuiltIn {
+				r.omit(at+"/"+name, what)
+			}
+		}
+		return nil
+	}
+}
+
 // asRead is for a record that a read of its own path returns completely.
 func asRead(r record) error { return r.copyRead(r.path) }
 
@@ -135,16 +151,19 @@ var coreRules = rules{
 	with(omitted("the cluster's own keys and settings"), `core/authority core/gossip core/audit-signer core/audit-keys/* core/key-term core/auto-unseal
 		core/replication core/backup core/join-rule core/joins/* core/profile core/cors core/aws-api core/entity-cleanup/*`).
 	with(omitted("teams, apps and servers, except their policies, roles and secrets"), "core/teams/* core/apps/* core/app-servers/* core/app-cache-settings/* core/app-caches/*").
-	with(omitted("approval requirements and requests"), "core/approvals/required/* core/approvals/requests/* core/approvals/config").
+	with(omittedFor("approval requirements"), "core/approvals/required/*").
+	with(omitted("approval requests and settings"), "core/approvals/requests/* core/approvals/config").
 	with(omitted("break-glass orders"), "core/breakglass/orders/* core/breakglass/drill").
 	with(omitted("grants of shared secrets"), "core/sharing/*").
 	with(omitted("quotas and lockouts"), "core/quotas core/lockout/*").
 	with(omitted("policy history"), "core/policy-history/*").
-	with(omitted("rotation policies and schedules"), "core/rotation-policies/* core/rotation-terms/* core/rotations/* core/rotation-plans/* core/rotation-schedules/*").
+	with(omitted("rotation policies and their state"), "core/rotation-policies/* core/rotation-terms/* core/rotations/* core/rotation-plans/*").
+	with(omittedFor("rotation schedules"), "core/rotation-schedules/*").
 	with(omitted("syncs and records of copies"), "core/syncs/* core/copies/*").
 	with(omitted("webhooks and audit sinks"), "core/webhooks/* core/webhook-events/* core/audit-sinks/*").
 	with(omitted("records of imports"), "core/imports/sources/* core/imports/ledger/* core/imports/material/*").
-	with(omitted(leaks), "core/compromised/* core/findings/id/* core/findings/sources/* core/findings/reports/*").
+	with(omittedFor(leaks), "core/compromised/*").
+	with(omitted(leaks), "core/findings/id/* core/findings/sources/* core/findings/reports/*").
 	with(omitted(usage), "core/readers/* core/instances/* core/shared-credentials/*").
 	with(omitted(evidence), `core/evidence/packs/* core/evidence/days/* core/evidence/schedules/* core/evidence/frameworks/* core/evidence/journal/*
 		core/access-reviews/* core/access-exceptions/* core/namespace-receipts/*`).
