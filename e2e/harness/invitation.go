@@ -52,7 +52,9 @@ func AcceptInvitationAhead(t testing.TB, ahead time.Duration, login *exec.Cmd, i
 		fmt.Fprintln(&shown, lines.Text())
 		if key := totpKey.FindStringSubmatch(lines.Text()); key != nil {
 			totpSecret = key[1]
-			fmt.Fprintln(input, passcodeAhead(totpSecret, ahead))
+			// The code must outlast two password hashes under load, and a node accepts it 30 s
+			// early.
+			fmt.Fprintln(input, passcodeAhead(totpSecret, ahead+25*time.Second))
 		}
 		if totpSecret != "" || strings.Contains(lines.Text(), "already used") {
 			_ = input.Close() // no answers are left
