@@ -45,7 +45,7 @@ func TestSixCommandsOnDebian(t *testing.T) {
 	logIn("ada", screen)
 	enter(laptop, "ada", "conclave env import .env", "Service [web/shop]", "")
 	logIn("sam", enter(laptop, "ada", "conclave team add web sam --role developer --env dev --invite --context ops"))
-	laptop.Run("install -o sam /home/ada/shop/.conclave-app.toml /home/sam/shop") // git pull
+	laptop.Run("install -o sam ~ada/shop/.conclave-app.toml ~sam/shop") // git pull
 	if !strings.Contains(enter(laptop, "sam", program, "Use the variables of web/shop", "y"), dev) {
 		t.Fatal("Sam's program lacks the value")
 	}
@@ -98,7 +98,7 @@ func TestRebootsAndCopiedDisks(t *testing.T) {
 			for i := 1; i <= 3; i++ {
 				shares = append(shares, o.decryptShare(i, n1.Run(fmt.Sprintf("cat shares/share-%d.age", i))))
 			}
-			if left := n1.Run("grep -rl 'PRIVATE KEY' /root /etc/conclave /tmp || true; find /run -xdev -path '/run/conclave*' -type f -size +0"); left != "" {
+			if left := n1.Run("grep -rl 'PRIVATE KEY' . /etc/conclave /tmp || true; find /run -xdev -path '/run/conclave*' -type f -size +0"); left != "" {
 				t.Errorf("setup left credentials in %s", left)
 			}
 			n1.Run("! conclave whoami")
@@ -113,7 +113,7 @@ func TestRebootsAndCopiedDisks(t *testing.T) {
 			n1.Boot()
 			if choice == "shares" {
 				n1.Await(debianSealed, "sealed, 2 key shares required")
-				o.laptop.Write("/root/ca.crt", n1.Run("cat shares/ca.crt"))
+				o.laptop.Write("ca.crt", n1.Run("cat shares/ca.crt"))
 				o.laptop.Run("CONCLAVE_ADDR=n1 CONCLAVE_CACERT=ca.crt conclave operator unseal <<<'" + strings.Join(shares[1:], "\n") + "'")
 			}
 			n1.Await(debianReady)

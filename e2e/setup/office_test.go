@@ -18,7 +18,7 @@ const debianPackages = "sudo expect oathtool age nftables openssh-client swtpm l
 type office struct {
 	network *hosts.Network
 	image   string
-	// laptop has the SSH keys of three key holders, as /root/holderN.
+	// laptop has the SSH keys of three key holders, as holderN in the home of root.
 	laptop *hosts.Host
 	all    []*hosts.Host
 }
@@ -29,7 +29,7 @@ func newOffice(t *testing.T) *office {
 	o.image = o.network.Layer(debian, func(h *hosts.Host) {
 		h.Upload(harness.Package(t), "/run/conclave.deb")
 		h.Run(`dpkg --install /run/conclave.deb
-			for user in ada sam; do useradd -m -s /bin/bash $user; install -d -o $user /home/$user/shop; done
+			for user in ada sam; do useradd -m -s /bin/bash $user; su - $user -c "mkdir shop"; done
 			echo 'ada ALL=NOPASSWD: ALL' >/etc/sudoers.d/ada`)
 	})
 	o.laptop = o.add("laptop")
