@@ -118,12 +118,21 @@ func newServer(t testing.TB, opts []Option) (*Server, *options) {
 }
 
 // FreePort returns a port outside of the range that the kernel hands out, so that nobody gets it by
-// chance before the server has it.
+// chance before the server has it. A UDP socket with the same number keeps other callers, in any
+// process, from choosing it while its server is not running.
 func FreePort(t testing.TB) int {
 	t.Helper()
+	syscall.ForkLock.RLock() // a child would keep the trial listener open until its exec
+	defer syscall.ForkLock.RUnlock()
 	for range 100 {
 		port := 10000 + rand.IntN(20000)
-		if l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port)); err == nil {
+		address := fmt.Sprintf("127.0.0.1:%d", port)
+		reservation, err := net.ListenPacket("udp", address)
+		if err != nil {
+			continue
+		}
+		t.Cleanup(func() { _ = reservation.Close() })
+		if l, err := net.Listen("tcp", address); err == nil {
 			_ = l.Close()
 			return port
 		}

@@ -38,3 +38,14 @@ func TestServers(t *testing.T) {
 		})
 	}
 }
+
+func TestFreePortsAreReserved(t *testing.T) {
+	seen := map[int]bool{}
+	for range 800 {
+		port := dbtest.FreePort(t)
+		if seen[port] {
+			t.Fatalf("port %d was chosen twice", port)
+		}
+		seen[port] = true
+	}
+}
