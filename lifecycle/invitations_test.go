@@ -167,6 +167,16 @@ func TestStaleInvitationIsRejected(t *testing.T) {
 		"revoked invitee":    ordered("alias=sam", order.Revoke),
 		"revoked inviter":    ordered("certificate=ada", order.Revoke),
 		"read-only":          ordered("all", order.ReadOnly),
+		"revoked certificate": func(r *scenario.Incident, sam *guest) {
+			for _, c := range r.Must(engine.Read, "sys/certificates", new(conclavev1.ListCertificatesRequest)).(*conclavev1.ListCertificatesResponse).Certificates {
+				if c.Name == "ada" {
+					r.Op(engine.Delete, "sys/certificates/"+c.Serial, "")
+				}
+			}
+			if strings.Contains(fmt.Sprint(r.Op(engine.Read, "sys/enrollment/tokens", "")), sam.invitation.Id) {
+				r.Error("the invitation is still listed")
+			}
+		},
 		"lost writes": func(r *scenario.Incident, _ *guest) {
 			r.CommitDirectly(func(tx *state.Tx) error {
 				return hold.BeginTimelineIn(tx, hold.Loss{LostWrites: new(conclavev1.LostWrites)}, r.Node.Now())
@@ -296,6 +306,48 @@ func TestAcceptedResetRevokesCredentials(t *testing.T) {
 	after.csr = newCSR(r.Stage)
 	if again, err := after.send(after.passcode()); err != nil || again.Certificate != "" || again.Accepted || again.AlreadyAccepted == nil {
 		t.Errorf("a retry with another key: %v, %v", again, err)
+	}
+}
+
+func TestInvitationOutlastsARenewalOfItsInviter(t *testing.T) {
+	t.Parallel()
+	ada := renewedAfter(invited(withUserpass(t).Stage, "ada", "operator").accepted().operator, 0)
+	sam := invited(ada, "sam", "")
+	renewedAfter(ada, fullDay)
+	sam.accepted()
+}
+
+func TestAcceptanceEndsOnlyTheInviteesLockout(t *testing.T) {
+	t.Parallel()
+	r := withUserpass(t)
+	sam, kim, early := invited(r.Stage, "sam", "").accepted(), invited(r.Stage, "kim", "").accepted(), invited(r.Stage, "lee", "")
+	for range 5 {
+		for _, g := range []*guest{sam, kim, early} {
+			g.token("forgotten")
+		}
+	}
+	for g, want := range map[*guest]bool{invited(r.Stage, "sam", "reset").accepted(): true, early.accepted(): true, kim: false} {
+		if isValid(r.Stage, g.token(g.passcode())) != want {
+			t.Errorf("%s logs in: %v", g.invitation.Name, !want)
+		}
+	}
+}
+
+func TestInvitationByAnOperatorNamesTheEntity(t *testing.T) {
+	t.Parallel()
+	r := withUserpass(t)
+	r.Op(engine.Write, "identity/entity", `{"name": "Kim"}`)
+	r.Policy("desk", `path "auth/userpass/users/*" { capabilities = ["create", "update"] }`)
+	for g, want := range map[*guest]string{
+		invited(r.Stage, "sam", ""):                                  "sam",
+		invited(r.Stage, "ann@example.com", ""):                      "ann@example.com",
+		invited(r.Stage, "kim", "reset"):                             "",
+		invited(r.By(r.NamedToken("desk", "desk").Token), "lee", ""): "",
+	} {
+		id := g.invitation.Invitee.EntityId
+		if got := r.Op(engine.Read, "identity/entity/name/"+cmp.Or(want, "entity_"+id), "").Text("id"); got != id {
+			t.Errorf("%s has the entity %s, want %s", g.invitation.Name, got, id)
+		}
 	}
 }
 

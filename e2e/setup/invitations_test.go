@@ -118,3 +118,39 @@ func TestInvitedOperatorsRunTheCluster(t *testing.T) {
 	run("operator ca finish --yes --context ben-ops")
 	run("read sys/enrollment/self --context ada-ops")
 }
+
+func TestLostLaptopOfAnInvitedOperator(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Nodes: 1})
+	run := func(line string) string { t.Helper(); return c.Run("", strings.Fields(line)...) }
+	says := func(input, line string, want ...string) string {
+		t.Helper()
+		command := exec.Command(harness.Binary(t, harness.Build{}), strings.Fields(line)...)
+		command.Env, command.Stdin = c.Environment(), strings.NewReader(input)
+		out, _ := command.CombinedOutput()
+		for _, text := range want {
+			if !strings.Contains(string(out), text) {
+				t.Errorf("%s: want %q in:\n%s", line, text, out)
+			}
+		}
+		return string(out)
+	}
+	serial := func(context string) string { return run("read sys/enrollment/self --field id --context " + context) }
+	run("auth enable userpass")
+	invitation := run("auth invite ada --operator")
+	codes := acceptInContext(t, c, "ada", invitation)
+	acceptInContext(t, c, "ben", run("auth invite ben --operator"))
+	run("breakglass setup --approvers ada,ben --threshold 2 --yes")
+	says("", "operator members --context ada", "add --context ada-ops")
+	says(invitation+chosenPassword+"\n"+codes[0], "login --context desktop", "has no operator certificate")
+	if out := says("", "operator members --context desktop", "permission denied"); strings.Contains(out, "--context") {
+		t.Errorf("a context that does not exist is suggested: %s", out)
+	}
+
+	says("", "auth invite ada --operator --reset --context ben-ops", "break-glass approver", "--recover ada", "token revoke --path auth/userpass/users/ada")
+	run("enroll token create web --policy default --context ada-ops")
+	says("", "operator cert revoke --yes "+serial("ada-ops"), "logins of ada stay valid", "enroll token revoke")
+	run("token revoke --path auth/userpass/users/ada --yes")
+	says("", "whoami --context ada", "revoked")
+	says("", "logout --context ben", "stays valid", "ben-ops")
+}
