@@ -8,6 +8,7 @@ import (
 	"encoding/pem"
 	"net/netip"
 	"strings"
+	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -17,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/iam/cutoff"
 	"github.com/conclave-secrets/conclave/core/iam/identity"
+	"github.com/conclave-secrets/conclave/core/iam/lockout"
 	"github.com/conclave-secrets/conclave/core/iam/token"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/operate/authority"
@@ -57,7 +59,7 @@ func (s *Store) accept(ctx context.Context, call *engine.Call, in *conclavev1.Ac
 		return out, err
 	}
 	t, err := state.Read(tx, TokensPrefix+id, new(conclavev1.EnrollmentToken))
-	if err != nil || !awaited || !access.Lives(tx.View.Index(TokensPrefix+id), call.Now) {
+	if err != nil || !awaited || !isUsable(tx, id, call.Now) {
 		return nil, cmp.Or(err, error(errNoInvitation))
 	}
 	call.Identify("invitation", a.String(), id)
@@ -77,7 +79,24 @@ func (s *Store) accept(ctx context.Context, call *engine.Call, in *conclavev1.Ac
 	s.noteInvitation(call, "accept", a, t.Invitee)
 	deleteToken(call, id)
 	out.Accepted = true
-	return out, s.revokeCredentials(call, a, t.Invitee)
+	return out, cmp.Or(lockout.Clear(tx, call.Now, a.Mount, a.Name), s.revokeCredentials(call, a, t.Invitee))
+}
+
+// isUsable reports whether a token has neither expired nor lost the certificate of the person who
+// invited with it. A certificate without an entity is exempt, because setup revokes its own.
+func isUsable(tx *state.Tx, id string, now time.Time) bool {
+	x := tx.View.Index(TokensPrefix + id)
+	if !access.Lives(x, now) {
+		return false
+	}
+	index := TokenIndexOf(x)
+	_, record, _ := strings.Cut(index.inviter, " ")
+	if !access.IsCertificate(record) || !strings.HasPrefix(index.Creator, access.EntityIdentity) {
+		return true
+	}
+	root := tx.In(tx.Root())
+	root.Guard(record)
+	return access.Lives(root.View.Index(record), now)
 }
 
 // admit rejects an invitation if either person was disabled or is subject to a break-glass order.
@@ -125,7 +144,7 @@ func (s *Store) Parties(tx *state.Tx, t *conclavev1.EnrollmentToken) ([]*access.
 	return []*access.Caller{login, inviter}, err
 }
 
-// inviterOf falls back to the entity, because an invitation outlasts the inviter's credential.
+// inviterOf falls back to the entity, because an invitation can outlast the inviter's credential.
 func (s *Store) inviterOf(tx *state.Tx, x TokenIndex) (*access.Caller, error) {
 	namespace, record, _ := strings.Cut(x.inviter, " ")
 	home, _ := tx.View.In(namespace) // it is the invitation's namespace, or one above

@@ -12,6 +12,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/credential/password"
+	"github.com/conclave-secrets/conclave/core/iam/cutoff"
 	"github.com/conclave-secrets/conclave/core/iam/identity"
 	"github.com/conclave-secrets/conclave/core/iam/people"
 	"github.com/conclave-secrets/conclave/core/mount"
@@ -158,16 +159,26 @@ func (s *Store) claimName(call *engine.Call, a *account, invitee *conclavev1.Inv
 		case !m.Enabled():
 			return fault.New(fault.Precondition, "%s was offboarded; if the person has returned, run 'conclave write identity/entity/id/%s disabled=false'", a.Login, m.ID)
 		default:
-			warnOfCertificates(call, m.Entity, certificates, invitee.Operator)
+			if err := warnOfCertificates(call, m.Entity, certificates, invitee.Operator); err != nil {
+				return err
+			}
 		}
 	}
-	if invitee.EntityId == "" {
+	switch {
+	case invitee.EntityId != "":
+	case invitee.ByFullAccess && len(matches) == 0:
+		invitee.EntityId, err = identity.ReserveNamed(tx, call.Now, a.Mount, a.Name)
+	default:
 		invitee.EntityId, err = identity.Reserve(tx, call.Now, a.Mount, a.Name)
 	}
 	return err
 }
 
-func warnOfCertificates(call *engine.Call, e *identity.Entity, all []*conclavev1.Certificate, operator bool) {
+func warnOfCertificates(call *engine.Call, e *identity.Entity, all []*conclavev1.Certificate, operator bool) error {
+	orders, err := cutoff.Load(state.Whole(call.Tx).Root().Begin(false))
+	if err != nil {
+		return err
+	}
 	for _, c := range all {
 		switch {
 		case !hasID(e, c.EntityId):
@@ -176,7 +187,11 @@ func warnOfCertificates(call *engine.Call, e *identity.Entity, all []*conclavev1
 		case !operator:
 			call.Warn("Acceptance revokes the person's operator certificate; to issue a new one, invite again with --operator")
 		}
+		if hasID(e, c.EntityId) && c.RenewalTtlSeconds != 0 && orders.IsApprover(c.Serial) {
+			call.Warn("Acceptance revokes the certificate of a break-glass approver; afterward, name the approvers again with 'conclave breakglass setup --approvers NAMES'")
+		}
 	}
+	return nil
 }
 
 // revokeEarlier leaves a person only the newest invitation.

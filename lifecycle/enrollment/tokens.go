@@ -165,8 +165,8 @@ func checkToken(in *conclavev1.CreateEnrollmentTokenRequest) error {
 
 func (s *Store) listTokens(_ context.Context, call *engine.Call, in *conclavev1.ListEnrollmentTokensRequest) (*conclavev1.ListEnrollmentTokensResponse, error) {
 	tx, out := state.Whole(call.Tx), new(conclavev1.ListEnrollmentTokensResponse)
-	for path, x := range tx.View.Scan(TokensPrefix, "") {
-		if !access.Lives(x, call.Now) {
+	for path := range tx.View.Scan(TokensPrefix, "") {
+		if !isUsable(tx, path[len(TokensPrefix):], call.Now) {
 			continue
 		}
 		t, err := state.Read(tx, path, new(conclavev1.EnrollmentToken))

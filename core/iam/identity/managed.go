@@ -124,14 +124,31 @@ func (s *Store) Unnest(tx *state.Tx, now time.Time, memberID, groupID string) er
 // Reserve creates the entity that the first login of a name would create. ByAlias must have found
 // none in the same transaction.
 func Reserve(tx *state.Tx, now time.Time, m *mount.Mount, name string) (string, error) {
+	return reserve(tx, now, m, name, "")
+}
+
+// ReserveNamed is Reserve, but names the entity after the login, unless that name is taken or
+// invalid. Policy templates can use the name, so the caller must be allowed to choose it.
+func ReserveNamed(tx *state.Tx, now time.Time, m *mount.Mount, name string) (string, error) {
+	taken, err := IDOf(tx, name)
+	if err != nil {
+		return "", err
+	}
+	if taken != "" || CheckNamed(name, nil, nil) != nil {
+		return Reserve(tx, now, m, name)
+	}
+	return reserve(tx, now, m, name, name)
+}
+
+func reserve(tx *state.Tx, now time.Time, m *mount.Mount, name, entityName string) (string, error) {
 	name, err := aliasName(m.Engine, name)
 	if err != nil {
 		return "", err
 	}
 	id := state.NewID()
 	alias := &peerv1.AliasRecord{Id: state.NewID(), Accessor: m.Accessor, Name: name, Created: now.Unix(), Updated: now.Unix()}
-	record := &peerv1.EntityRecord{Name: "entity_" + id, Created: now.Unix(), Aliases: []*peerv1.AliasRecord{alias}}
-	refer(tx, entityNamesPrefix+record.Name, id)
+	record := &peerv1.EntityRecord{Name: cmp.Or(entityName, "entity_"+id), Created: now.Unix(), Aliases: []*peerv1.AliasRecord{alias}}
+	refer(tx, entityNamesPrefix+nameKey(record.Name), id)
 	refer(tx, aliasIDsPrefix+alias.Id, id)
 	referAlias(tx, id, alias)
 	return id, cmp.Or(claimSpellings(tx, now.Unix(), m.Accessor, name), putEntity(tx, now.Unix(), id, record))

@@ -212,6 +212,27 @@ func unlockUser(_ context.Context, call *engine.Call, _ *conclavev1.AuthMethodRe
 	return new(conclavev1.AuthMethodEmpty), locked.Save()
 }
 
+// Clear forgets the failed logins of a name whose credentials were replaced. It searches without
+// guards, so that failures of other names cause no conflict.
+func Clear(tx *state.Tx, now time.Time, m *mount.Mount, name string) error {
+	unguarded := tx.View.Begin(false)
+	for path := range tx.View.Scan(prefix+m.Prefix, "") {
+		l := &Failures{tx: unguarded, path: path, name: name, now: now.Unix(), config: m.Config.GetUserLockoutConfig()}
+		if err := l.load(); err != nil {
+			return err
+		}
+		if !l.Forget() {
+			continue
+		}
+		l.tx = tx
+		tx.Guard(path)
+		if err := l.Save(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // encodeLockedUsers groups the names by method, as Vault does.
 func encodeLockedUsers(m proto.Message) ([]byte, error) {
 	type method struct {

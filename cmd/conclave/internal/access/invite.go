@@ -49,13 +49,25 @@ func Invite(c *cobra.Command, in *conclavev1.CreateInvitationRequest) (*conclave
 		return nil, err
 	}
 	cli.Spinner.Stop()
-	name := cli.Printable(t.Name)
+	name, login := cli.Printable(t.Name), "conclave login"
 	if t.Invitee.GetReplace() {
 		c.PrintErrf("Any present credentials of %s keep working until the invitation is accepted.\n", name)
+		revoke := "token revoke --path " + cli.ShellWord("auth/"+t.Invitee.GetAuthPath()+"/users/"+t.Name)
+		if f := c.Flag("namespace"); f != nil && f.Changed {
+			revoke += " --namespace " + cli.ShellWord(f.Value.String())
+		}
+		c.PrintErrf("If a computer was lost, run '%s' now, and revoke its certificates.\n", cli.Printable(cli.CommandLine(c, revoke)))
+		login += " --method token" // a remembered login would ask for the lost password
 	} else {
 		c.PrintErrf("Created the user %s.\n", name)
 	}
-	c.PrintErrf("Send the invitation privately. It works once in 'conclave login', until %s.\n", cli.FormatTime(t.Expires.AsTime()))
+	c.PrintErrf("Send the invitation privately. It works once in '%s', until %s.\n", login, cli.FormatTime(t.Expires.AsTime()))
+	if t.CreatedBy == t.Name {
+		return t, nil
+	}
 	c.PrintErrf("You could accept it yourself, so you and %s cannot approve each other's requests.\n", name)
+	if t.Invitee.GetOperator() && t.Invitee.GetAuthPath() == "userpass" {
+		c.PrintErrf("To avoid that, the key holders can invite instead, with 'conclave operator setup --recover %s' on a node.\n", name)
+	}
 	return t, nil
 }

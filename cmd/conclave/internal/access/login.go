@@ -275,5 +275,11 @@ func deleteContext(c *cobra.Command, name string) error {
 	if len(old.Certificate) > 0 {
 		text += " Its certificate is still valid; revoke it with `conclave operator cert revoke`."
 	}
+	if old.Login != nil {
+		text += " A copy of its token stays valid until it expires."
+	}
+	if cli.HasOperatorContext(name, old) {
+		text += " Your operator key remains in the context " + cli.OperatorContextOf(name) + "."
+	}
 	return cli.Show(c, map[string]string{"context": file}, cli.Line(text))
 }

@@ -46,7 +46,7 @@ func acceptInvitation(c *cobra.Command, name, text string) error {
 	if err != nil {
 		return cli.Usagef("the invitation contains no CA certificate; ask for a new one")
 	}
-	a := &acceptance{c: c, invitation: in, operatorContext: operatorContextOf(name)}
+	a := &acceptance{c: c, invitation: in, operatorContext: cli.OperatorContextOf(name)}
 	a.config = client.Config{Addresses: in.Addresses, CA: ca.EncodeCertificates(in.Ca), Cluster: ca.ClusterOf(authority), Namespace: in.Namespace}
 	a.request.Token = text
 	a.request.Host, _ = os.Hostname() // only for display
@@ -64,17 +64,6 @@ func acceptInvitation(c *cobra.Command, name, text string) error {
 		return err
 	}
 	return a.logIn(name, out)
-}
-
-// operatorContextOf keeps the certificates of several clusters apart.
-func operatorContextOf(name string) string {
-	switch {
-	case name == "" || name == "default":
-		return "ops"
-	case filepath.IsAbs(name):
-		return strings.TrimSuffix(name, ".json") + "-ops.json"
-	}
-	return name + "-ops"
 }
 
 // confirmReplacement asks unless the context is new, or of this cluster and without another's key.
@@ -151,7 +140,7 @@ func (a *acceptance) sendAnswer(field *string, ask func() ([]byte, error)) (*con
 		out, err := a.send()
 		switch {
 		case out.AlreadyAccepted != nil:
-			return nil, errors.New("another request has just used the invitation; run 'conclave login' with it again, and if your password fails, tell an operator immediately")
+			return nil, errors.New("another request has just used the invitation; run 'conclave login --method token' with it again, and if your password fails, tell an operator immediately")
 		case !errors.Is(err, client.ErrInvalid) || !cli.Interactive():
 			return out, err
 		}
@@ -211,7 +200,7 @@ func saveNewKey(file string) ([]byte, error) {
 
 // logIn saves the operator's context first, so that it does not depend on the login.
 func (a *acceptance) logIn(name string, out *conclavev1.AcceptInvitationResponse) (err error) {
-	const unfinished = "the invitation is accepted, but %s failed; run 'conclave login' with it again: %w"
+	const unfinished = "the invitation is accepted, but %s failed; run 'conclave login --method token' with it again: %w"
 	shown, advice := map[string]any{"addresses": a.config.Addresses}, ""
 	if a.invitation.Operator && out.Certificate != "" {
 		config := a.config
@@ -221,6 +210,9 @@ func (a *acceptance) logIn(name string, out *conclavev1.AcceptInvitationResponse
 		}
 		learnNodes(a.c, a.operatorContext)
 		advice = " For operator commands, add --context " + a.operatorContext + "."
+	} else if a.invitation.Operator && !cli.HasOperatorContext(name, a.config) {
+		advice = cli.Printable(fmt.Sprintf(" This computer has no operator certificate. On your first one, run 'conclave operator cert issue %s --operator --ttl 365d --out DIR',"+
+			" and log in here with those files and --context %s.", a.invitation.Username, a.operatorContext))
 	}
 	_ = os.Remove(a.keyFile) // only an operator has one
 	var fields map[string]any

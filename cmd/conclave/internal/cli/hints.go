@@ -1,11 +1,14 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/client"
 )
 
 // CommandHints are commands that people look for under another name, such as Vault's.
@@ -46,6 +49,17 @@ var CommandHints = map[string]string{
 var deniedHints = map[string]string{
 	"conclave token create": "To give a service or a CI job access, a team admin runs `conclave app identity add`.",
 	"conclave audit search": "An operator can allow searches. Team members can use `conclave env history` and `conclave kv readers`.",
+}
+
+// deniedHint returns what else to try if no policy allows a command.
+func deniedHint(c *cobra.Command, err error) string {
+	if !errors.Is(err, client.ErrDenied) || !strings.Contains(err.Error(), "no policy allows") {
+		return ""
+	}
+	if config, _ := Config(c); HasOperatorContext(ContextName(c), config) {
+		return "To act as an operator, add --context " + OperatorContextOf(ContextName(c)) + "."
+	}
+	return deniedHints[c.CommandPath()]
 }
 
 // noCommand answers words that a group has no command for.

@@ -136,7 +136,7 @@ func markFailures(c *cobra.Command) {
 			if err == nil || errors.As(err, new(usageError)) {
 				return err
 			}
-			if hint := deniedHints[c.CommandPath()]; hint != "" && errors.Is(err, client.ErrDenied) && strings.Contains(err.Error(), "no policy allows") {
+			if hint := deniedHint(c, err); hint != "" {
 				err = fmt.Errorf("%w\n%s", err, hint)
 			}
 			return failure{explainOlderServer(c, err)}

@@ -319,7 +319,24 @@ and all its renewals.`,
 			if _, err := cluster.Sys().RevokeCertificate(c.Context(), &conclavev1.RevokeCertificateRequest{Serial: v.Serial}); err != nil {
 				return err
 			}
+			if v.Role == "operator" {
+				warnOfRemainingAccess(c, v)
+			}
 			return cli.Show(c, map[string]string{"revoked": v.Serial}, cli.Linef("Revoked the certificate %s of %s.", v.Serial, cli.Printable(v.Name)))
 		}),
 	})
+}
+
+// warnOfRemainingAccess names what the thief of an operator's laptop could still use.
+func warnOfRemainingAccess(c *cobra.Command, v certificateView) {
+	if v.EntityID != "" {
+		cli.Warn(c, "any logins of "+cli.Printable(v.Name)+" stay valid; if a computer was lost, also run `"+cli.CommandLine(c, "token revoke --path auth/METHOD/users/NAME")+"`")
+	}
+	// This fails for a caller who has revoked their own certificate.
+	unused, _ := cli.CallRoute(c, "read", "sys/enrollment/tokens", new(conclavev1.ListEnrollmentTokensRequest), new(conclavev1.ListEnrollmentTokensResponse))
+	for _, t := range unused.GetTokens() {
+		if t.CreatedBy == v.Name {
+			cli.Warn(c, cli.Printable(fmt.Sprintf("the invitation or enrollment token that %s created for %s stays valid; to revoke it, run `%s`", v.Name, t.Name, cli.CommandLine(c, "enroll token revoke "+t.Id))))
+		}
+	}
 }
