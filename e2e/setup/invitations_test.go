@@ -147,9 +147,9 @@ func TestLostLaptopOfAnInvitedOperator(t *testing.T) {
 		t.Errorf("a context that does not exist is suggested: %s", out)
 	}
 
-	says("", "auth invite ada --operator --reset --context ben-ops", "break-glass approver", "--recover ada", "token revoke --path auth/userpass/users/ada")
 	run("enroll token create web --policy default --context ada-ops")
 	says("", "operator cert revoke --yes "+serial("ada-ops"), "logins of ada stay valid", "enroll token revoke")
+	says("", "auth invite ada --operator --reset --context ben-ops", "break-glass approver", "--recover ada", "token revoke --path auth/userpass/users/ada")
 	run("token revoke --path auth/userpass/users/ada --yes")
 	says("", "whoami --context ada", "revoked")
 	says("", "logout --context ben", "stays valid", "ben-ops")

@@ -94,7 +94,7 @@ func (s *Store) invite(ctx context.Context, call *engine.Call, in *conclavev1.Cr
 		return nil, err
 	}
 	index := TokenIndex{Creator: by.Self(), Invitee: t.Invitee.EntityId, inviter: by.Namespace + " " + by.Record}
-	if err := cmp.Or(revokeEarlier(call, t.Invitee), a.Invite(a.call, t.Id), state.WriteIndexed(tx, TokensPrefix+t.Id, t, index.encode(t.Expires.Seconds))); err != nil {
+	if err := cmp.Or(warnOfApprover(call, a.Name), revokeEarlier(call, t.Invitee), a.Invite(a.call, t.Id), state.WriteIndexed(tx, TokensPrefix+t.Id, t, index.encode(t.Expires.Seconds))); err != nil {
 		return nil, err
 	}
 	if len(in.Addresses) == 0 {
@@ -159,9 +159,7 @@ func (s *Store) claimName(call *engine.Call, a *account, invitee *conclavev1.Inv
 		case !m.Enabled():
 			return fault.New(fault.Precondition, "%s was offboarded; if the person has returned, run 'conclave write identity/entity/id/%s disabled=false'", a.Login, m.ID)
 		default:
-			if err := warnOfCertificates(call, m.Entity, certificates, invitee.Operator); err != nil {
-				return err
-			}
+			warnOfCertificates(call, m.Entity, certificates, invitee.Operator)
 		}
 	}
 	switch {
@@ -174,11 +172,7 @@ func (s *Store) claimName(call *engine.Call, a *account, invitee *conclavev1.Inv
 	return err
 }
 
-func warnOfCertificates(call *engine.Call, e *identity.Entity, all []*conclavev1.Certificate, operator bool) error {
-	orders, err := cutoff.Load(state.Whole(call.Tx).Root().Begin(false))
-	if err != nil {
-		return err
-	}
+func warnOfCertificates(call *engine.Call, e *identity.Entity, all []*conclavev1.Certificate, operator bool) {
 	for _, c := range all {
 		switch {
 		case !hasID(e, c.EntityId):
@@ -187,11 +181,17 @@ func warnOfCertificates(call *engine.Call, e *identity.Entity, all []*conclavev1
 		case !operator:
 			call.Warn("Acceptance revokes the person's operator certificate; to issue a new one, invite again with --operator")
 		}
-		if hasID(e, c.EntityId) && c.RenewalTtlSeconds != 0 && orders.IsApprover(c.Serial) {
-			call.Warn("Acceptance revokes the certificate of a break-glass approver; afterward, name the approvers again with 'conclave breakglass setup --approvers NAMES'")
-		}
 	}
-	return nil
+}
+
+// warnOfApprover compares names, because the approver's certificate may be revoked already. The
+// table is empty in a child namespace.
+func warnOfApprover(call *engine.Call, name string) error {
+	orders, err := cutoff.Load(state.Whole(call.Tx).View.Begin(false))
+	if slices.ContainsFunc(orders.Settings.GetApprovers(), func(a *conclavev1.BreakGlassSettings_Approver) bool { return a.Name == name }) {
+		call.Warn("%s is a break-glass approver, but a new certificate cannot approve; after the acceptance, run 'conclave breakglass setup --approvers NAMES' again", name)
+	}
+	return err
 }
 
 // revokeEarlier leaves a person only the newest invitation.
