@@ -1,0 +1,1 @@
+conclave team create web
