@@ -148,7 +148,7 @@ func (c *Core) buildOperate() {
 	c.authority = authority.New(c.host)
 	c.members = member.New(c.host, c.authority, member.Config{
 		ID: cfg.ID, Incarnation: cfg.Incarnation, Version: cfg.Version,
-		CertificateTTL: cfg.CertificateTTL, AdoptFormat: cfg.AdoptFormat, Peers: cfg.Peers,
+		CertificateTTL: cfg.CertificateTTL, AdoptFormat: cfg.AdoptFormat, Peers: cfg.Peers, BackupDirectory: backup.Directory,
 	})
 	c.Restarts = member.NewRestarts(c.host, member.RestartConfig{Sealed: c.Sealed, Peers: cfg.Peers})
 	c.backups = backup.New(c.host, cfg.ID, c.saveArchive)

@@ -22,6 +22,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/enrolltoken"
 	"github.com/conclave-secrets/conclave/internal/tests3"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
@@ -114,6 +115,9 @@ func TestSetupResumesAfterEachStep(t *testing.T) {
 	token, n2 := m.Run("", "operator", "join-token", "n2", "--context", "ops"), newMachine(t)
 	elsewhere.fails("already belongs to the cluster", token, elsewhere.args("--join")...)
 	n2.fails("the key holders approved", token, n2.args("--join", "--seal", "disk-key")...)
+	m.must(os.Rename(m.Dir+"/backups", m.Dir+"/unmounted"))
+	n2.fails("every node needs that directory", token, n2.args("--join")...)
+	m.must(os.Rename(m.Dir+"/unmounted", m.Dir+"/backups"))
 	n2.fails(`node_id = "n2"`, token, n2.args("--join")...)
 	n2.addDiskKey(token, n2.args("--join")...)
 	m.must(os.WriteFile(n2.node.ConfigFile(), []byte(strings.Replace(m.read(n2.node.ConfigFile()), `"n1"`, `"n2"`, 1)), 0o600))
@@ -122,6 +126,7 @@ func TestSetupResumesAfterEachStep(t *testing.T) {
 	for range 2 {
 		m.contains(n2.Run(token, n2.args("--join")...), "n2 joined")
 	}
+	n2.fails(`set advertise = "localhost"`, token, n2.args("--join", "--advertise", "localhost")...)
 	m.contains(n2.Output.String(), "two nodes cannot yet survive")
 	m.Run("", "operator", "seals", "check", "--context", "ops")
 }
@@ -188,9 +193,44 @@ func TestSetupMistakesLoseNothing(t *testing.T) {
 	}
 
 	m.fails("nothing was changed", "", m.scripted("--operator", "eve")...)
+	m.fails(`set advertise = "localhost"`, "", m.args("--advertise", "localhost")...)
 	m.must(os.Remove(m.node.Dir + "/setup.json")) // as after 'operator init'
 	m.fails("already belongs to the cluster", "", m.scripted()...)
 	m.Run(share, "operator", "share", "verify")
+}
+
+func TestInterruptHidesTheShare(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t)
+	c := m.atTerminal(m.args("--empty", "--seal", "shares", "--shares", "1")...)
+	c.reply("holder 1", "")
+	c.until("has saved it")
+	m.must(c.process.Process.Signal(os.Interrupt))
+	m.contains(c.until("\x00"), "\x1b[2J\x1b[?1049l", "key shares are void")
+	_ = c.process.Wait()
+}
+
+func TestRebootAndNewAddressBeforeTheFirstLogin(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t)
+	invitations := m.Run("", m.scripted()...)
+	m.contains(m.Output.String(), "export CONCLAVE_ADDR=")
+	m.CommandEnv = regexp.MustCompile(`export (\S+) (\S+)`).FindStringSubmatch(m.Output.String())[1:]
+	m.reboot()
+	testwait.Eventually(t, func() error {
+		_, err := m.Try(m.share(1)+m.share(2), "operator", "unseal")
+		return err
+	})
+	m.Run(m.share(3), "operator", "share", "verify")
+
+	invitation, err := enrolltoken.ParseInvitation(regexp.MustCompile(`cv-invite\.\S+`).FindString(invitations))
+	m.must(err)
+	invitation.Addresses, m.CommandEnv = []string{m.node.Address + ":1"}, m.CommandEnv[:1]
+	unreachable, err := enrolltoken.Encode(invitation)
+	m.must(err)
+	m.accept("ada", "ada "+unreachable)
+	m.CommandEnv = nil
+	m.Run("", "whoami")
 }
 
 func TestSetupAtATerminalAndRecovery(t *testing.T) {

@@ -23,6 +23,13 @@ func Advice(root *state.View, now time.Time) []string {
 	return nil
 }
 
+// Directory returns the directory of the schedule. It is empty for a bucket or an unreadable
+// schedule.
+func Directory(root *state.View) string {
+	r, _ := read(root.Begin(false))
+	return r.GetSchedule().GetDirectory()
+}
+
 // scheduleAdvice names the weaknesses of a schedule.
 func scheduleAdvice(r *record, now time.Time) (advice []string) {
 	if a := newest(r); a != nil && !inBucket(a.Location) && !a.Remote {

@@ -62,6 +62,8 @@ type Config struct {
 	// AdoptFormat makes sure that only versions that know a format of records start on the data of
 	// this node from now on.
 	AdoptFormat func(format uint32) error
+	// BackupDirectory returns the directory of scheduled snapshots, if any.
+	BackupDirectory func(*state.View) string
 }
 
 // Peers carries what the store asks other members.
@@ -170,6 +172,8 @@ type JoinToken struct {
 	Secret    string   `json:"s"`
 	// Seals are the names of the approved seals, for "conclave operator setup --join".
 	Seals []string `json:"u,omitempty"`
+	// Backup is the directory that the node needs for scheduled snapshots once it leads.
+	Backup string `json:"b,omitempty"`
 }
 
 const joinTokenPrefix = "cjt_"
@@ -215,6 +219,7 @@ func (s *Store) createJoinToken(_ context.Context, call *engine.Call, in *concla
 	for _, m := range s.List(tx.View) {
 		token.Addresses = append(token.Addresses, m.ApiAddress)
 	}
+	token.Backup = s.cfg.BackupDirectory(tx.View)
 	listed, _ := tx.Open(state.OpenSeals)
 	seals := new(peerv1.SealsRecord)
 	if err := proto.Unmarshal(listed, seals); err != nil {

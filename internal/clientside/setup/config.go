@@ -47,6 +47,17 @@ func (s *setup) loadConfig() (err error) {
 	return nil
 }
 
+// publishCA is for those without a login. Nobody can log in to a sealed cluster.
+func (s *setup) publishCA() {
+	name := filepath.Join(filepath.Dir(s.configFile()), "cluster-ca.crt")
+	if err := writePublic(name, s.identity.CA); err != nil {
+		s.warn("cannot save the CA certificate (%v); key holders without a login need the output of 'conclave read sys/ca --field ca'", err)
+		return
+	}
+	_, port, _ := net.SplitHostPort(s.node.Listen.API)
+	s.Printf("Saved the CA certificate for monitors and key holders. Without a login, holders first run:\n  export CONCLAVE_ADDR=%s CONCLAVE_CACERT=%s", net.JoinHostPort(s.node.Advertise, port), name)
+}
+
 // withChecksum lets a later run tell that nobody has edited the settings.
 func withChecksum(settings string) string {
 	sum := sha256.Sum256([]byte(settings))

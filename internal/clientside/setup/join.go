@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -37,21 +38,44 @@ func (s *setup) planJoin(ctx context.Context) ([]step, error) {
 	verify := step{"verify the node " + token.Node, func(ctx context.Context) error { return s.verifyJoin(ctx, token.Seals) }}
 	switch {
 	case s.identity.Cluster == token.Cluster && s.identity.ID == token.Node:
-		return []step{verify}, nil
+		if filepath.IsAbs(s.Backup) && !exists(s.Backup) {
+			s.warn("the node had already joined, so %s was not created; see 'conclave operator snapshot schedule set --help'", s.Backup)
+		}
+		return []step{verify}, s.checkSameAddress()
 	case s.identity.Cluster != "":
 		return nil, s.errMember()
 	}
 	if err := s.checkTPM(token.Seals); err != nil {
 		return nil, fmt.Errorf("%w\nTo join without the cluster's seals, add --seal shares", err)
 	}
-	if s.Backup != "" {
-		err = s.askBackup()
+	if err := s.askClusterBackup(token.Backup); err != nil {
+		return nil, err
 	}
-	if err = errors.Join(err, s.askAddress(), member.CheckNodeID(token.Node), reachAny(ctx, token.Addresses)); err != nil {
+	if err := errors.Join(s.askAddress(), member.CheckNodeID(token.Node), reachAny(ctx, token.Addresses)); err != nil {
 		return nil, err
 	}
 	steps, err := s.planNode(ctx, token.Node, token.Seals)
 	return append(steps, step{"join the cluster " + token.Cluster, func(ctx context.Context) error { return s.join(ctx, text) }}, verify), err
+}
+
+// askClusterBackup does not simply use the token's directory, because root would then create a path
+// that an operator chose, perhaps below a file system that is not mounted yet.
+func (s *setup) askClusterBackup(dir string) error {
+	ready := dir == "" || s.managed() && dir == defaultBackups || !s.managed() && exists(dir)
+	switch {
+	case s.Backup != "":
+	case ready:
+		return nil
+	case !s.AtTerminal():
+		return fmt.Errorf("the leader saves snapshots to %q, so every node needs that directory; mount it if it is shared, and specify it with --backup. The token is unused", dir)
+	}
+	if err := s.askBackupWith(dir); err != nil {
+		return err
+	}
+	if !ready && s.schedule.Directory != filepath.Clean(dir) {
+		s.warn("the cluster saves snapshots to %q, which setup has not prepared; they may fail while this node leads", dir)
+	}
+	return nil
 }
 
 func reachAny(ctx context.Context, addresses []string) (problems error) {
@@ -101,6 +125,7 @@ func (s *setup) verifyJoin(ctx context.Context, seals []string) error {
 	if len(peers) == 1 {
 		s.warn("two nodes cannot yet survive the loss of one; join a third")
 	}
+	s.publishCA()
 	s.result.Summary = fmt.Sprintf("%s joined the cluster %s, and is serving.", s.identity.ID, s.identity.Cluster)
 	return s.Report(s.result)
 }

@@ -51,7 +51,7 @@ func (s *setup) ask(flag, value, question, preset string, accept func(string) er
 }
 
 func (s *setup) askAddress() error {
-	if !s.ownsConfig() || !s.AtTerminal() {
+	if !s.managed() || !s.AtTerminal() {
 		s.Advertise = cmp.Or(s.Advertise, s.node.Advertise)
 	}
 	return s.ask("advertise", s.Advertise, "Address for clients", s.node.Advertise, func(host string) error {
@@ -60,6 +60,15 @@ func (s *setup) askAddress() error {
 		}
 		return nil
 	})
+}
+
+// checkSameAddress is for a node that already belongs to its cluster.
+func (s *setup) checkSameAddress() error {
+	if cmp.Or(s.Advertise, s.node.Advertise) == s.node.Advertise {
+		return nil
+	}
+	return fmt.Errorf("the node has the address %s, and nothing was changed; set advertise = %q in %s, and restart the node.\n"+
+		"Earlier invitations then work with 'CONCLAVE_ADDR=%[2]s conclave login'", s.node.Advertise, s.Advertise, s.configFile())
 }
 
 func checkOperator(name string) error {
@@ -150,8 +159,10 @@ func (s *setup) askSeal() error {
 	})
 }
 
-func (s *setup) askBackup() error {
-	return s.ask("backup", s.Backup, "Backup bucket or directory", defaultBackups, func(place string) (err error) {
+func (s *setup) askBackup() error { return s.askBackupWith(defaultBackups) }
+
+func (s *setup) askBackupWith(preset string) error {
+	return s.ask("backup", s.Backup, "Backup bucket or directory", preset, func(place string) (err error) {
 		s.schedule = &conclavev1.BackupSchedule{IntervalSeconds: 6 * 3600, Keep: 56}
 		if filepath.IsAbs(place) {
 			s.schedule.Directory = filepath.Clean(place)

@@ -170,12 +170,15 @@ func (s *setup) planCluster(ctx context.Context) ([]step, error) {
 
 // planRest continues on a cluster that setup has initialized.
 func (s *setup) planRest() ([]step, error) {
+	if err := s.checkSameAddress(); err != nil {
+		return nil, err
+	}
 	j := s.journal
-	differs := cmp.Or(s.Seal, j.Seal) != j.Seal || s.Empty && !j.Empty || cmp.Or(s.Advertise, s.node.Advertise) != s.node.Advertise
+	differs := cmp.Or(s.Seal, j.Seal) != j.Seal || s.Empty && !j.Empty
 	s.recallAnswers()
 	switch {
 	case differs, s.Team != j.Team, strings.ReplaceAll(strings.Join(s.Operators, ","), " ", "") != strings.Join(j.Operators, ","):
-		return nil, errors.New("this node's cluster was initialized with other answers, and nothing was changed; omit --advertise, --operator, --team, --seal and --empty")
+		return nil, errors.New("this node's cluster was initialized with other answers, and nothing was changed; omit --operator, --team, --seal and --empty")
 	case j.Done:
 		return nil, errDone
 	case !exists(s.keyFile()):

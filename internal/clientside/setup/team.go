@@ -106,6 +106,7 @@ func (s *setup) reportInvitations(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	s.publishCA()
 	_, port, _ := net.SplitHostPort(s.node.Listen.API)
 	s.result.Summary = "Serving. Open port " + port + " to clients."
 	s.result.HealthURL = s.node.VaultURL() + "/v1/sys/health"
@@ -165,7 +166,15 @@ func (s *setup) finishEmpty(ctx context.Context) error {
 	if err := s.markDone(); err != nil {
 		return err
 	}
-	s.result.Summary = "Serving an empty cluster. Next, run 'conclave operator snapshot restore' or 'conclave operator dr follow'."
+	s.publishCA()
+	command := "conclave"
+	if os.Getenv("SUDO_USER") != "" { // the context is root's
+		command = "sudo conclave"
+	}
+	if s.Context != "" {
+		command += " --context " + s.Context
+	}
+	s.result.Summary = fmt.Sprintf("Serving an empty cluster. Next, run '%s operator snapshot restore FILE' or '%[1]s operator dr follow'.", command)
 	s.warn("the context %s has an operator's key; move it off this server", name)
 	return s.Report(s.result)
 }

@@ -49,6 +49,10 @@ func acceptInvitation(c *cobra.Command, name, text string) error {
 	a := &acceptance{c: c, invitation: in, operatorContext: cli.OperatorContextOf(name)}
 	a.config = client.Config{Addresses: in.Addresses, CA: ca.EncodeCertificates(in.Ca), Cluster: ca.ClusterOf(authority), Namespace: in.Namespace}
 	a.request.Token = text
+	// As with a context, only the addresses change. CONCLAVE_CACERT may describe another cluster.
+	if list := strings.Fields(strings.ReplaceAll(os.Getenv("CONCLAVE_ADDR"), ",", " ")); len(list) > 0 && os.Getenv("CONCLAVE_CACERT") == "" {
+		a.config.Addresses = list
+	}
 	a.request.Host, _ = os.Hostname() // only for display
 	c.PrintErrln(cli.Printable(fmt.Sprintf("Joining %s as %s.", strings.Join(a.config.Addresses, ", "), in.Username)))
 	if err := a.confirmReplacement(name, ""); err != nil {

@@ -10,9 +10,11 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"os/signal"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -154,10 +156,21 @@ func (t setupTerminal) ShowOnce(number int, share []byte) error {
 	if !term.IsTerminal(int(os.Stderr.Fd())) {
 		return errors.New("key shares are not written to a pipe or log in plaintext; enter public keys, or use --out DIR")
 	}
+	ctx, stop := signal.NotifyContext(t.c.Context(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
 	t.c.PrintErrf("\x1b[?1049h\x1b[HShare %d:\n%s\n\n", number, bytes.TrimSpace(share))
 	defer t.c.PrintErr("\x1b[2J\x1b[?1049l")
-	_, err := t.Ask("Press Enter once the holder has saved it")
-	return err
+	answered := make(chan error, 1)
+	go func() {
+		_, err := t.Ask("Press Enter once the holder has saved it")
+		answered <- err
+	}()
+	select {
+	case err := <-answered:
+		return err
+	case <-ctx.Done(): // Ctrl-C is also how people try to copy
+		return errors.New("the command was interrupted")
+	}
 }
 
 func (t setupTerminal) Deliver(shares [][]byte) error {
@@ -175,7 +188,7 @@ func (t setupTerminal) Deliver(shares [][]byte) error {
 		if share == nil {
 			continue
 		}
-		t.Printf("Send this only copy to holder %d, who opens it with: age --decrypt -i KEY FILE", i+1)
+		t.Printf("Send this only copy, from BEGIN to END, to holder %d, who opens it with: age --decrypt -i KEY FILE", i+1)
 		if _, err := fmt.Fprintf(t.c.OutOrStdout(), "Share %d:\n%s\n", i+1, share); err != nil {
 			return err
 		}
