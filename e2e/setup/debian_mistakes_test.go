@@ -38,7 +38,7 @@ func TestSetupMistakesOnDebian(t *testing.T) {
 	n2.Run(untouched)
 	n1.Run("nft flush ruleset")
 	n2.Run("nft add rule inet f in tcp dport 8211 drop")
-	n2.Run("! "+join+" --timeout 10s", "ports 8211 (TCP) and 8212")
+	n2.Run("! "+join+" --timeout 10s", "no contact with a leader", "ports 8211 (TCP) and 8212")
 	o.laptop.Run(asUser("ada", "conclave team create shop --context ops")) // the blocked node has no vote
 	n2.Run("nft flush ruleset; "+join+" --timeout 2m", "n2 joined", "two nodes cannot")
 	n2.Run("conclave operator setup --recover ben <<<'"+n1.Run("cat shares/share-[12]")+"'", "ben  cv-invite.")

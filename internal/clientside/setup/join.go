@@ -103,6 +103,9 @@ func (s *setup) join(ctx context.Context, token string) error {
 
 func (s *setup) verifyJoin(ctx context.Context, seals []string) error {
 	err := s.awaitServing(ctx)
+	if errors.Is(err, client.ErrUnavailable) { // the node's own message suggests recovering the quorum
+		err = errNoLeader
+	}
 	peers := slices.DeleteFunc(server.Diagnose(ctx, s.configFile()), func(f server.Finding) bool { return f.Check != "peers" })
 	for _, f := range peers {
 		if f.Result == server.Failed && err != nil {

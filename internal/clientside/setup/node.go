@@ -21,6 +21,8 @@ import (
 // startPatience is how long a node that was just started has to create its socket.
 const startPatience = 5 * time.Second
 
+var errNoLeader = errors.New("the node has no contact with a leader")
+
 // await repeats check until it succeeds, and otherwise returns its last error.
 func (s *setup) await(ctx context.Context, limit time.Duration, check func() error) error {
 	for end := time.Now().Add(min(limit, s.Wait)); ; {
@@ -54,7 +56,7 @@ func (s *setup) localStatus(ctx context.Context) (*conclavev1.StatusResponse, er
 		return nil, client.FromStatus(err)
 	}
 	if status.Leaderless || status.NotReady {
-		return nil, errors.New("the node has no contact with a leader")
+		return nil, errNoLeader
 	}
 	return status, nil
 }
