@@ -52,7 +52,7 @@ func (a *attempt) Cost(operation int) int {
 	if !found || t.Route.Cost == nil {
 		return 1
 	}
-	if path := a.from + op.Path; !c.identity.May(policy.Update, path, a.now) && !c.identity.May(policy.Create, path, a.now) {
+	if path := a.from + op.Path; !c.identity.Has(policy.Update, path, a.now) && !c.identity.Has(policy.Create, path, a.now) {
 		return 1
 	}
 	input, err := op.decode(t.Route)
@@ -65,7 +65,7 @@ func (a *attempt) Cost(operation int) int {
 // Mends implements quota.Request.
 func (a *attempt) Mends() bool {
 	c, op := a.call, &a.call.request.Ops[0]
-	if len(c.request.Ops) > 1 || c.identity == nil || !c.identity.May(access.CapabilityOf(op.Verb), a.from+op.Path, a.now) {
+	if len(c.request.Ops) > 1 || c.identity == nil || !c.identity.Has(access.CapabilityOf(op.Verb), a.from+op.Path, a.now) {
 		return false
 	}
 	t, found := c.core.mounts.Resolve(a.tx.View, op.Verb, op.Path, op.fits)

@@ -108,3 +108,27 @@ func (i *importer) noteIdentityGuard(path, text string, p *policy.Policy) {
 		}
 	}
 }
+
+// marksPolicies reports whether every node limits a new policy to what it allowed in Vault.
+func (i *importer) marksPolicies() bool { return i.keepsDefaults && i.ledger != nil }
+
+func (i *importer) noteUnlimitedWildcards() {
+	if !i.marksPolicies() {
+		i.remark("sys/policies/acl", "wildcards such as sys/* can also grant Conclave's own features, and show names and metadata that Vault hides: "+
+			needsUpgrade+", as well as access to sys/imports/; then delete the imported policies, and import with --update")
+	}
+}
+
+// noteHiddenDirectory names a list that older versions of Vault allow.
+func (i *importer) noteHiddenDirectory(path, text string, p *policy.Policy) {
+	p.MarkImported()
+	acl := policy.New([]*policy.Policy{p}, nil)
+	paths, _ := probePaths(p.Name, text)
+	for _, at := range paths {
+		q := policy.Question{Path: at[:max(strings.LastIndexByte(at, '/'), 0)], Capability: policy.List, Now: time.Now()}
+		if i.marksPolicies() && acl.Decide(&q).Reason == policy.NotInVault {
+			i.remark(path, "as in Vault 2.0.1, it cannot list %s: %s", q.Path, acl.Explain(&q))
+			return
+		}
+	}
+}

@@ -177,3 +177,13 @@ func TestAFirstTeamIsNoUse(t *testing.T) {
 		t.Errorf("the import lists %v", got)
 	}
 }
+
+func TestReportNamesAListThatVaultRejects(t *testing.T) {
+	t.Parallel()
+	const text = `path "kv/*" { capabilities = ["deny"] }
+path "kv/hr/*" { capabilities = ["list"] }`
+	from := vault(t, map[string]string{"sys/mounts": "{}", "sys/auth": "{}", "sys/policies/acl/hr": fmt.Sprintf(`{"policy": %q}`, text)})
+	if notes := fmt.Sprint(run(t, from, clienttest.New(t)).Notes); !strings.Contains(notes, "cannot list kv/hr:") || strings.Contains(notes, "wildcards") {
+		t.Error(notes)
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/policy"
@@ -20,6 +21,7 @@ func (i *importer) policies(ctx context.Context) error {
 	if _, err := i.from.list(ctx, "sys/policies/acl"); errors.Is(err, errForbidden) {
 		i.lose("*")
 	}
+	noteWildcards := sync.OnceFunc(i.noteUnlimitedWildcards)
 	err := i.all(ctx, "sys/policies/acl", atOnce, func(ctx context.Context, name string) error {
 		if slices.Contains(serverPolicies, name) {
 			return nil
@@ -30,6 +32,10 @@ func (i *importer) policies(ctx context.Context) error {
 			p, err := policy.Parse(name, []byte(text))
 			if err == nil && slices.ContainsFunc(p.Rules, denies) {
 				i.note(i.denies, name)
+			}
+			if err == nil && strings.ContainsAny(text, "*+") && !isUsualDefault(text) {
+				noteWildcards()
+				i.noteHiddenDirectory(path, text, p)
 			}
 			if err == nil {
 				i.noteIdentityGuard(path, text, p)

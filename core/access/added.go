@@ -12,11 +12,11 @@ var vaultSystem = strings.Fields(`audit audit-hash auth capabilities capabilitie
 	generate-root ha-status host-info internal key-status leader leases locked-users metrics mfa mounts namespaces plugins policies policy
 	quotas rekey remount renew replication revoke revoke-force revoke-prefix rotate seal step-down storage tools version-history wrapping`)
 
-// addedPaths begin the other paths that Vault lacks, and that return data. The first segment is the
-// type of the mount. KV lists are filtered instead; see Listing.
+// addedPaths begin the other paths that Vault lacks, and that return or restore data. The first
+// segment is the type of the mount. KV lists are filtered instead; see Listing.
 var addedPaths = strings.Fields(`sys/policies/detailed sys/policies/history sys/policies/paths sys/policies/unused sys/policies/what-if
 	sys/policies/why sys/leases/top sys/quotas/top identity/oidc/issue database/health ldap/accounts pki/issuer/*/rotation
-	ssh/cert ssh/certs transit/deleted transit/keys/*/usage transit/receipts`)
+	ssh/cert ssh/certs ssh/revoke transit/deleted transit/keys/*/undelete transit/keys/*/usage transit/receipts`)
 
 // AddedSegment returns policy.Question.Added for a path in a mount of some type.
 func AddedSegment(mountType, inside string) string {

@@ -113,15 +113,28 @@ func (c *Caller) IsDisabled() bool {
 	return c != nil && (c.Entity != nil && c.Entity.Disabled || c.Maker.IsDisabled())
 }
 
-// May reports whether the caller has capabilities on a path. What rules demand of the input and the
-// answer of a call is left aside: it is judged once, for the call itself. A capability that
+// Has reports whether the caller has capabilities on a path in any mount. It ignores a rule's
+// limits on the input and the response, which apply to the request itself. A capability that
 // requires approval is available only to the approved request.
+func (c *Caller) Has(capability policy.Capability, path string, now time.Time) bool {
+	return c.ACL.Capabilities(path, now)&capability == capability &&
+		!c.ACL.NeedsApproval(&policy.Question{Path: path, Capability: capability, Now: now}, c.Approved)
+}
+
+// May is Has for a path in a built-in mount, with the limits of imported policies.
 func (c *Caller) May(capability policy.Capability, path string, now time.Time) bool {
-	q := policy.Question{Path: path, Capability: capability, Now: now}
-	if inside, ok := strings.CutPrefix(path, "sys/"); ok && c.ACL.HasImported() {
-		q.Added = AddedSegment("sys", inside)
+	return c.Has(capability, path, now) && !c.LimitedToVault(capability, path, now)
+}
+
+// LimitedToVault reports whether only an imported wildcard grants a path below sys/ that Vault
+// lacks. The path can begin with namespaces, which are never called "sys".
+func (c *Caller) LimitedToVault(capability policy.Capability, path string, now time.Time) bool {
+	if !c.ACL.HasImported() {
+		return false
 	}
-	return c.ACL.Capabilities(path, now)&capability == capability && !c.ACL.NeedsApproval(&q, c.Approved) && (q.Added == "" || !c.ACL.LimitedToVault(&q))
+	_, inside, _ := strings.Cut("/"+path, "/sys/")
+	q := policy.Question{Path: path, Capability: capability, Now: now, Added: AddedSegment("sys", inside)}
+	return q.Added != "" && c.ACL.LimitedToVault(&q)
 }
 
 // Lives reports whether a record is there and counts.

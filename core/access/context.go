@@ -71,7 +71,7 @@ func CalledBy(ctx context.Context) Called {
 // hasSudo reports whether the caller has the capability sudo on the path that was called.
 func hasSudo(ctx context.Context, now time.Time) bool {
 	c := CalledBy(ctx)
-	return CallerOf(ctx).May(policy.Sudo, c.From+c.Path, now)
+	return CallerOf(ctx).Has(policy.Sudo, c.From+c.Path, now)
 }
 
 // Actor is an engine.Identity that tells core's own hooks who makes a call to a secrets engine.

@@ -181,7 +181,11 @@ func (s *Router) withAlias(v *state.View, acl *policy.ACL, t Target, from string
 
 // IsOpenTo reports whether the route itself authorizes a caller, who may be nil, at a path.
 func (t Target) IsOpenTo(c *access.Caller, from, path string, now time.Time) bool {
-	return t.Route.Open && (!t.Route.UnlessGranted || c == nil || c.ACL.Capabilities(from+path, now)&access.CapabilityOf(t.Route.Verb) == 0)
+	if !t.Route.Open || !t.Route.UnlessGranted || c == nil {
+		return t.Route.Open
+	}
+	needed := access.CapabilityOf(t.Route.Verb)
+	return c.ACL.Capabilities(from+path, now)&needed == 0 || c.LimitedToVault(needed, from+path, now)
 }
 
 // StandsFor returns the path whose rules also apply to a request for the target at a path, or "".

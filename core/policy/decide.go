@@ -103,7 +103,7 @@ func (a *ACL) Decide(q *Question) Decision {
 		if all, _ := p.at(q.Now, nil); q.Capability != 0 && all&q.Capability == q.Capability {
 			d.Reason = OtherEnvironment
 		}
-	case q.Added != "" && a.LimitedToVault(q):
+	case q.Added != "" && a.LimitedToVault(q), a.hidingDirectory(p, q) != nil:
 		d.Reason = NotInVault
 	case len(p.special) > 0:
 		p.terms(q).judge(q, &d)

@@ -95,6 +95,9 @@ func (a *ACL) explain(q *Question, rules int) string {
 	case NotGranted:
 		return fmt.Sprintf("%s allows %s, not %s", rule, allowed, q.Capability&^allowed) + a.overruled(q)
 	case NotInVault:
+		if r := a.hidingDirectory(p, q); r != nil {
+			return fmt.Sprintf("%s was imported from Vault, where %q (policy %s, line %d) decides this list; add a rule for %q", rule, r.Path, r.Policy, r.Line, q.Path+"/")
+		}
 		return fmt.Sprintf("%s was imported from Vault, and covers only paths that Vault has; add a rule for %q", rule, q.Path)
 	case UnsafeTemplate:
 		return rule + " has a template value that contains one of * + / , and therefore denies everything"

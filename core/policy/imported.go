@@ -27,7 +27,7 @@ func (a *ACL) LimitedToVault(q *Question) bool {
 	for _, r := range a.Governing(q) {
 		switch {
 		case !r.holds(q.Now) || !r.fits(q.Environments):
-		case !r.imported, r.names(q.Added),
+		case !r.imported, r.namesAdded(q),
 			a.Decide(&Question{Path: "sys/policies/acl/" + r.Policy, Capability: Update, Now: q.Now, Parameters: Setting("", "policy")}).Allowed:
 			exempt |= r.Capabilities
 		default:
@@ -37,6 +37,32 @@ func (a *ACL) LimitedToVault(q *Question) bool {
 	return q.Capability&limited&^exempt != 0
 }
 
-func (r *Rule) names(segment string) bool {
-	return segment != "" && slices.Contains(strings.Split(strings.TrimSuffix(r.Path, "*"), "/"), segment)
+// namesAdded compares by position, because a namespace or a mount can be called "apps" or "search".
+func (r *Rule) namesAdded(q *Question) bool {
+	if q.Added == "" {
+		return false
+	}
+	path, segment := q.Path+"/", "/"+q.Added+"/"
+	before, _, found := strings.Cut(path, segment)
+	if namespace, _, ok := strings.Cut(path, "/sys"+segment); ok {
+		before = namespace + "/sys"
+	}
+	at, own := strings.Count(before, "/")+1, strings.Split(strings.Trim(r.Path, "/*"), "/")
+	return found && at < len(own) && own[at] == q.Added
+}
+
+// hidingDirectory returns the imported rule by which Vault rejects a list that p allows, or nil.
+// Vault tries a wildcard such as "app/*" on the list of "app" only if no other one matches "app".
+func (a *ACL) hidingDirectory(p *place, q *Question) *Rule {
+	if !a.imported || q.Capability&List == 0 || p.isExact() {
+		return nil
+	}
+	general, allowed := a.find(&Question{Path: q.Path, Now: q.Now, Environments: q.Environments}, 0)
+	if needed := q.Capability &^ Stale; general == nil || allowed&(needed|Deny) == needed {
+		return nil
+	}
+	if i := slices.IndexFunc(general.rules, func(r *Rule) bool { return r.imported }); i >= 0 && a.LimitedToVault(q) {
+		return general.rules[i]
+	}
+	return nil
 }

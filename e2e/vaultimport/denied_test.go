@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
-	"net/http"
 	"net/url"
 	"regexp"
 	"slices"
@@ -29,7 +28,8 @@ var (
 	markedSecrets = []string{"zmarkertop", "hr/zmarkerpay", "hr/old/zmarkerbonus", "app/zmarkerdb", "app/web/prod/config"}
 )
 
-var vaultLists = regexp.MustCompile(`^(kv/metadata|old|transit/keys|sys/policies/acl)`)
+// referenced has no marker in its name, which the readers of the reference see.
+const referenced = "app/shared/prod/target"
 
 // markers says where a caller has seen each marker.
 type markers map[string]string
@@ -64,17 +64,6 @@ func (p probe) send(t *testing.T, c harness.Caller, seen markers) {
 	seen.add(fmt.Sprint(p), []any{r.Body, r.Data, err})
 }
 
-// isGrantedBelow reports whether p is one of Vault's lists, and Vault allows lists below its path.
-// A rule for DIRECTORY/* decides about listing DIRECTORY here, while Vault 2.0.1 prefers any more
-// general wildcard.
-func (p probe) isGrantedBelow(t *testing.T, vault *server) bool {
-	if p.verb != "list" || !vaultLists.MatchString(p.path) {
-		return false
-	}
-	r, _ := vault.Try(t.Context(), "list", p.path+"/none", nil)
-	return r.Status == http.StatusNotFound || r.Status == http.StatusMethodNotAllowed
-}
-
 func plantMarkers(t *testing.T, vault *server) {
 	vault.must(t, "DELETE", "sys/mounts/secret", nil)
 	for path, kind := range map[string]string{"kv": "kv-v2", "old": "kv", "transit": "transit"} {
@@ -89,6 +78,7 @@ func plantMarkers(t *testing.T, vault *server) {
 		vault.post(t, "kv/metadata/"+name, fields{"custom_metadata": fields{"note": fmt.Sprint("zmarkernote", i)}})
 		vault.post(t, "old/"+name+"v1", fields{"a": fmt.Sprint("zmarkerold", i)})
 	}
+	vault.post(t, "kv/data/"+referenced, fields{"data": fields{"a": "zmarkertarget"}})
 	vault.post(t, "transit/keys/zmarkerkey", fields{"exportable": true, "allow_plaintext_backup": true})
 	vault.post(t, "sys/policies/acl/zmarkerpolicy", fields{"policy": `path "kv/*" { capabilities = ["read"] }
 path "zmarkerrule" { capabilities = ["read"] }`})
@@ -99,12 +89,12 @@ path "zmarkerrule" { capabilities = ["read"] }`})
 func randomPolicy(random *rand.Rand) string {
 	pick := func(words string) string { all := strings.Fields(words); return all[random.IntN(len(all))] }
 	const allow = "read list read,list read,list,sudo read,list,update,sudo"
-	rules := map[string]string{"kv/metadata/last": "read", "sys/policies/acl/random*": "deny"}
+	rules := map[string]string{"kv/metadata/last": "read", "kv/data/copy": "create", "kv/metadata/copy": "create,update", "sys/policies/acl/random*": "deny"}
 	for range 1 + random.IntN(3) {
 		rules[pick("* * +/* kv/* kv/* kv/d* kv/+/* kv/metadata/* kv/metadata/ kv/data/* old/* transit/* sys/* sys/* sys/policies/* identity/*")] = pick(allow)
 	}
 	for range random.IntN(6) {
-		path := pick("kv/data/ kv/metadata/ kv/metadata/ kv/+/ old/") + pick("* + hr hr/ hr/* hr* hr/+ hr/z* +/old/* app/*")
+		path := pick("kv/data/ kv/metadata/ kv/metadata/ kv/+/ old/") + pick("* + hr hr/ hr/* hr* hr/+ hr/z* +/old/* app/* app/shared/*")
 		if random.IntN(3) == 0 {
 			path = pick("kv/* transit/keys transit/keys/* sys/policies/acl/* sys/policies/acl/z* identity/* identity/entity/*")
 		}
@@ -125,6 +115,7 @@ func disclosingProbes(t *testing.T, root *server) []probe {
 		{"read", "sys/access/what", fields{"identity": "zmarkerann"}},
 		{"read", "sys/policies/paths", fields{"entity_id": entity}},
 		{"read", "sys/policies/why", fields{"entity_id": entity, "capability": "read", "path": "kv/data/a"}},
+		{"read", "kv/data/" + referenced, nil},
 		{"read", "sys/variables/app/web", nil},
 		{"read", "sys/variables/app/web/prod", nil},
 		{"read", "sys/variables/app/web/prod/history", nil},
@@ -183,6 +174,28 @@ func probeKVService(t *testing.T, sdk *client.Client, since *conclavev1.Revision
 	}
 }
 
+// probeSubscription also receives the target of the reference.
+func probeSubscription(t *testing.T, sdk *client.Client, seen markers) {
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	in := &conclavev1.SubscribeRequest{Secrets: []*conclavev1.SubscribedSecret{{Path: "kv/app/web/prod/config"}, {Path: "kv/hr/zmarkerpay"}, {Path: "old/hr/zmarkerpayv1"}}}
+	stream, err := conclavev1.NewSubscriptionsClient(sdk.Conn()).Subscribe(ctx, in)
+	noError(t, err)
+	for more := true; more; {
+		out, err := stream.Recv()
+		seen.add(fmt.Sprint("subscription ", in), []any{out, err})
+		more = out.GetMore()
+	}
+}
+
+// probeCopy counts all of a copy as seen.
+func probeCopy(t *testing.T, caller, root *server, seen markers) {
+	if _, err := caller.try("POST", "sys/move", fields{"from": "kv/hr/zmarkerpay", "to": "kv/copy", "copy": true}); err == nil {
+		seen.add("copy", []any{root.get(t, "kv/data/copy")})
+		root.must(t, "DELETE", "kv/metadata/copy", nil)
+	}
+}
+
 func TestAddedRoutesShowNothingThatVaultDenied(t *testing.T) {
 	t.Parallel()
 	vault, _ := startVault(t)
@@ -198,8 +211,17 @@ func TestAddedRoutesShowNothingThatVaultDenied(t *testing.T) {
 	noError(t, err)
 	run(t, c, vault)
 	root.post(t, "sys/services/app/web", fields{"mount": "kv", "environments": []string{"prod"}})
+	for _, name := range []string{referenced, "app/web/prod/config"} {
+		root.post(t, "kv/metadata/"+name, fields{"owner": "app", "environment": "prod"})
+	}
+	root.post(t, "sys/variables/app/web/prod", fields{"grant": true, "set": []fields{{"name": "A", "reference": true, "value": "${kv/" + referenced + "#a}"}}})
 	root.post(t, "kv/data/last", fields{"data": fields{"a": "b"}})
 	probes, shown := disclosingProbes(t, root), 0
+	pushed, copied := markers{}, markers{}
+	probeSubscription(t, operator.SDK, pushed)
+	if probeCopy(t, root, root, copied); pushed["zmarkertarget"] == "" || len(copied) == 0 {
+		t.Fatalf("an operator receives %v, and copies %v", pushed, copied)
+	}
 
 	for i, text := range policies {
 		login := fields{"policies": []string{fmt.Sprint("random", i)}}
@@ -207,13 +229,12 @@ func TestAddedRoutesShowNothingThatVaultDenied(t *testing.T) {
 		overGRPC, allowed, seen := operator.As(here.Token), markers{}, markers{}
 		for _, p := range probes {
 			p.send(t, there.Caller, allowed)
-			if p.isGrantedBelow(t, there) {
-				p.send(t, here.Caller, allowed)
-			}
 			p.send(t, here.Caller, seen)
 			p.send(t, overGRPC, seen)
 		}
 		probeKVService(t, overGRPC.SDK, before.Revision, seen)
+		probeSubscription(t, overGRPC.SDK, seen)
+		probeCopy(t, here, root, seen)
 		noError(t, overGRPC.SDK.Close())
 		for marker, request := range allowed {
 			// Lists and the alias sys/policy can be stricter here.

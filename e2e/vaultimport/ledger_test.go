@@ -220,7 +220,7 @@ func TestIDsKeepTheirMeaning(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m.lists(r.Notes, false, "sys/imports: no ledger")
+	m.lists(r.Notes, false, "sys/imports: no ledger", "sys/policies/acl: wildcards")
 	add("late")
 	add("taken")
 	m.to.must(t, "POST", "identity/group", fields{"name": "taken", "policies": "admin"})

@@ -32,7 +32,8 @@ func (r *request) describe(t *team) *conclavev1.Team {
 	out, held := &conclavev1.Team{Name: t.name, Mount: t.Mount, ShortLived: t.ShortLived}, r.by.AllPolicies()
 	for _, environment := range t.Environments {
 		e := &conclavev1.TeamEnvironment{Name: environment}
-		e.Manageable = r.by.ACL.Capabilities(r.from+routeOf(t.name, environment, "add"), r.call.Now)&policy.Update != 0
+		add := r.from + routeOf(t.name, environment, "add")
+		e.Manageable = r.by.ACL.Capabilities(add, r.call.Now)&policy.Update != 0 && !r.by.LimitedToVault(policy.Update, add, r.call.Now)
 		for _, x := range t.roles(environment) {
 			if r.from == "" && slices.Contains(held, x.name) && !x.expired(r.call.Now) && rank(x.level) > rank(e.Role) {
 				e.Role = x.level

@@ -35,6 +35,7 @@ func TestImportedWildcardsCoverOnlyVaultsPaths(t *testing.T) {
 	}
 	s.Policy("own", most)
 	s.Write("sys/mounts/db", `{"type": "database"}`)
+	s.Write("sys/mounts/transit", `{"type": "transit"}`)
 	s.NewNamespace("team")
 	check := func(caller *scenario.Stage, limited bool, requests string) {
 		t.Helper()
@@ -47,7 +48,7 @@ func TestImportedWildcardsCoverOnlyVaultsPaths(t *testing.T) {
 	}
 	const added = "write:sys/webhooks/a write:sys/rotation/policies/a write:sys/certificates write:identity/oidc/issue/a read:db/health/a read:sys/policies/history/own"
 	caller := holderOf(s, "most")
-	check(caller, true, added+" read:sys/access/crossings")
+	check(caller, true, added+" read:sys/access/crossings write:transit/keys/a/undelete")
 	check(caller.In("team"), true, "read:sys/access/crossings")
 	check(caller, false, "read:sys/mounts read:sys/inventory read:sys/policies/paths-self read:secret/data/sys/access read:db/config/health")
 	caller.Rejects(engine.Read, "sys/namesakes", `{"name": "ann"}`, "permission")
@@ -58,6 +59,59 @@ func TestImportedWildcardsCoverOnlyVaultsPaths(t *testing.T) {
 	s.Policy("most", most+"\n"+`path "sys/access/*" { capabilities = ["read"] }`)
 	caller.Op(engine.Read, "sys/access/crossings", "{}")
 	check(caller, true, added)
+}
+
+func rule(path, capability string) string {
+	return fmt.Sprintf("path %q { capabilities = [%q] }\n", path, capability)
+}
+
+func TestImportedWildcardsInAChildNamespace(t *testing.T) {
+	t.Parallel()
+	s := newStage(t)
+	r := begin(s, 0)
+	s.NewNamespace("teams")
+	s.In("teams").Write("sys/mounts/kv", `{"type": "kv-v2"}`)
+	s.In("teams").Write("sys/teams/payroll", `{"mount": "kv"}`)
+	for i, path := range []string{"*", "+/sys/*", "teams/*", "teams/sys/teams/*"} {
+		r.policy(fmt.Sprint(i), rule(path, "read"))
+		caller := holderOf(s, fmt.Sprint(i)).In("teams")
+		if got := fmt.Sprint(caller.Op(engine.Read, "sys/teams", "{}")); strings.Contains(got, "payroll") != (i == 3) {
+			t.Errorf("%s lists %s", path, got)
+		}
+		caller.Rejects(engine.Read, "sys/namesakes", `{"name": "ann"}`, "permission")
+	}
+}
+
+func TestImportedPoliciesTakeNothingFromOthers(t *testing.T) {
+	t.Parallel()
+	s := newStage(t)
+	s.Write("sys/teams/web", "{}")
+	s.Policy("reviewer", rule("sys/access/reviews/*", "read"))
+	begin(s, 0).policy("auditor", rule("*", "read"))
+	caller := holderOf(s, "auditor", "reviewer", "team.web.prod.admin")
+	caller.Op(engine.Read, "sys/namesakes", `{"name": "ann"}`)
+	caller.Op(engine.Read, "sys/access/reviews", "{}")
+}
+
+func TestImportedPoliciesListNoMoreThanInVault(t *testing.T) {
+	t.Parallel()
+	s := newStage(t)
+	s.Store("hr/old/pay", "a")
+	below, r := rule("secret/metadata/hr/*", "list"), begin(s, 0)
+	r.policy("below", below)
+	r.policy("denied", rule("secret/*", "deny"))
+	r.policy("read", rule("secret/metadata/+", "read"))
+	r.policy("exact", rule("secret/metadata/hr/", "list"))
+	s.Policy("own-below", below)
+	s.Policy("own-read", rule("secret/*", "read"))
+	for _, general := range []string{"denied", "read"} {
+		caller := holderOf(s, "below", general)
+		caller.Rejects(engine.List, "secret/metadata/hr", "{}", `add a rule for "secret/metadata/hr/"`)
+		caller.Op(engine.List, "secret/metadata/hr/old", "{}")
+	}
+	for _, policies := range []string{"below", "below denied exact", "own-below denied", "below own-read"} {
+		holderOf(s, strings.Fields(policies)...).Op(engine.List, "secret/metadata/hr", "{}")
+	}
 }
 
 // Vault accepts such names. A node of 0.4.0 would ignore the policy of an entity, with its denies.

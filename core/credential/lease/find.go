@@ -101,7 +101,7 @@ func mayCallAt(ctx context.Context, call *engine.Call, way, id, there string) bo
 	if called.Alias != "" {
 		q = caller.ACL.Deciding(q, question(called.Alias), false)
 	}
-	return caller.May(policy.Update, q.Path, call.Now)
+	return caller.Has(policy.Update, q.Path, call.Now)
 }
 
 // enter goes into the namespaces that a path begins with, as far as they are open.

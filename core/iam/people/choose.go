@@ -119,6 +119,11 @@ func maySeeNamesakes(by *access.Caller, from string, now time.Time) bool {
 	if by.ACL.Decide(&policy.Question{Path: path, Capability: policy.Read, Now: now}).Reason == policy.Denied {
 		return false
 	}
+	for pattern, grant := range by.ACL.All(now) { // an imported wildcard takes nothing from a team role
+		if strings.HasPrefix(pattern, from+"sys/sharing/") && grant.Capabilities != 0 && grant.Capabilities&policy.Deny == 0 {
+			return true
+		}
+	}
 	anything := policy.Question{Path: from + "sys/sharing/", Capability: policy.Deny - 1, Now: now, Added: "sharing"}
 	shares := by.ACL.Reaches(from+"sys/sharing", now) && !by.ACL.LimitedToVault(&anything)
 	return by.May(policy.Read, path, now) || shares || by.May(policy.Update|policy.Sudo, from+"sys/access/offboard", now)

@@ -108,7 +108,8 @@ func readEach[Out proto.Message](it *item, namespace, directory string) iter.Seq
 // permitted authorizes what an item reads directly from the state, by the endpoint that shows the
 // same. It notes a gap if the author lacks the permission.
 func (it *item) permitted(namespace string, capability policy.Capability, endpoint string) bool {
-	allowed := it.Caller.ACL.Decide(&policy.Question{Path: path.Join(namespace, endpoint), Capability: capability, Now: it.Now}).Allowed
+	q := policy.Question{Path: path.Join(namespace, endpoint), Capability: capability, Now: it.Now}
+	allowed := it.Caller.ACL.Decide(&q).Allowed && !it.Caller.LimitedToVault(capability, q.Path, it.Now)
 	if !allowed {
 		it.gap(namespace, "The author lacks the permission %s on %s.", strings.Join(capability.Words(), " and "), endpoint)
 	}
