@@ -230,6 +230,7 @@ func TestInvitationGrantsNoMoreThanSettingThePassword(t *testing.T) {
 	} {
 		desk.Rejects(engine.Write, invitationsPath, input, want)
 	}
+	r.Rejects(engine.Write, invitationsPath, `{"name": "kim", "operator": true}`, "kim --reset --operator")
 	invited(desk, "lee", "").accepted()
 	lee := invited(desk, "lee", "reset")
 	r.BoundApprover("lee", lee.invitation.Invitee.EntityId)

@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"io/fs"
 	"math"
 	"net"
 	"net/http"
@@ -27,6 +28,8 @@ const dialPatience = 5 * time.Second
 
 // diagnoseAgent tells the node that a request for its metrics is not from a monitor.
 const diagnoseAgent = "conclave-diagnose"
+
+var errNoAccess = errors.New("cannot tell whether the server is running; run the command as its user")
 
 const noCluster = "the node belongs to no cluster yet, or its identity is unreadable"
 
@@ -75,6 +78,10 @@ func (d *diagnosis) checkPorts(ctx context.Context, f *findings) {
 		f.add(Skipped, "the server is running and has its ports")
 		return
 	}
+	if errors.Is(d.unreadable, fs.ErrPermission) {
+		f.add(Skipped, "%v", errNoAccess)
+		return
+	}
 	l := d.cfg.Listen
 	addresses := []string{l.HTTP, l.API, l.Peer, l.Gossip, l.Telemetry}
 	if l.Public != "" {
@@ -109,6 +116,9 @@ func (d *diagnosis) checkClock(ctx context.Context, f *findings) {
 }
 
 func (d *diagnosis) clockOffset(ctx context.Context) (seconds float64, err error) {
+	if errors.Is(d.unreadable, fs.ErrPermission) {
+		return 0, errNoAccess
+	}
 	if !d.running {
 		return 0, errors.New("the server is not running")
 	}

@@ -141,7 +141,11 @@ func (s *Store) claimName(call *engine.Call, a *account, invitee *conclavev1.Inv
 	}
 	invitee.Replace = invitee.EntityId != "" || identity.HasUser(tx.View, a.Mount, a.Name)
 	if len(matches) > 0 && !replace {
-		return fault.New(fault.AlreadyExists, "the name belongs to %s; choose another name, or run 'conclave auth invite %s --reset' for the same person", s.People.List(tx, call.Now, matches), a.Name)
+		command := "conclave auth invite " + a.Name + " --reset"
+		if invitee.Operator {
+			command += " --operator"
+		}
+		return fault.New(fault.AlreadyExists, "the name belongs to %s; choose another name, or run '%s' for the same person", s.People.List(tx, call.Now, matches), command)
 	}
 	certificates, err := s.Authority.Certificates(tx.View, call.Now)
 	if err != nil {
