@@ -130,6 +130,7 @@ func TestItemsBehaveAsInVaultUntilTheyAreMadeStricter(t *testing.T) {
 			answers["db/config/"+name] = fmt.Sprintf(`{"plugin_name": %q, "allowed_roles": [%q], "connection_details": {"username": "u", "connection_url": %q}}`, plugin, role, url)
 		}
 	}
+	post(t, to, "sys/auth/ldap", `{"type": "ldap"}`) // unlike the engine of this name, it has no labels
 	connect("a")
 	from := vault(t, answers)
 	if notes := fmt.Sprint(run(t, from, to).Notes); !strings.Contains(notes, "acl/pipeline unlike in Vault") || strings.Contains(notes, "acl/admin") {
@@ -168,13 +169,109 @@ func TestItemsBehaveAsInVaultUntilTheyAreMadeStricter(t *testing.T) {
 	suggests(pods, words, ttl)
 }
 
-// Setting up a cluster creates a team, whose mount must keep its versions.
+// follow runs the `conclave write` that a report suggests for a path.
+func follow(t *testing.T, to *client.Client, listed []vaultimport.Left, path string) {
+	t.Helper()
+	for _, l := range listed {
+		if _, command, ok := strings.Cut(l.Reason, "`conclave write "); ok && l.Path == path {
+			words, input := strings.Fields(command[:strings.Index(command, "`")]), map[string]string{}
+			for _, word := range words[1:] {
+				name, value, _ := strings.Cut(word, "=")
+				input[name] = value
+			}
+			if _, err := to.Call(t.Context(), "write", words[0], input); err != nil {
+				t.Fatal(err)
+			}
+			return
+		}
+	}
+	t.Fatalf("no command for %s in %v", path, listed)
+}
+
+// Setting up a cluster enables userpass, and creates a team, whose mount must keep its versions.
 func TestAFirstTeamIsNoUse(t *testing.T) {
 	t.Parallel()
+	to, answers := clienttest.New(t), changedBuiltIns()
+	post(t, to, "sys/auth/userpass", `{"type": "userpass"}`)
+	post(t, to, "sys/enrollment/invitations", `{"name": "ada"}`)
+	post(t, to, "sys/teams/web", `{"environments": ["dev"], "admins": ["ada"]}`)
+	answers["sys/auth"] = `{"token/": {"type": "token"}, "userpass/": {"type": "userpass", "accessor": "auth_userpass_0123abcd"}}`
+	answers["sys/mounts/auth/userpass/tune"], answers["auth/userpass/users/ada"] = serverTTLs, `{"token_ttl": 60}`
+	answers["sys/policies/acl/app"] = fmt.Sprintf(`{"policy": %q}`, `path "secret/web/*" { capabilities = ["read"] }`)
+	from := vault(t, answers)
+	r, err := vaultimport.Run(client.WithWarnings(t.Context(), func(warning string) { t.Error(warning) }), from, to, vaultimport.Options{})
+	if err != nil || strings.Join(paths(r), " ") != "auth/userpass auth/userpass/users secret" || !strings.Contains(fmt.Sprint(r.Left), "its teams (web)") {
+		t.Fatalf("the import lists %v: %v", r.Left, err)
+	}
+	follow(t, to, r.Left, "auth/userpass/users")
+	if _, err := to.Call(t.Context(), "delete", "sys/teams/web", nil); err != nil {
+		t.Fatal(err)
+	}
+	r = update(t, from, to)
+	if read(t, to, "auth/userpass/users/ada")["token_ttl"] != 60.0 || read(t, to, "secret/a")["b"] != "c" {
+		t.Errorf("the import lists %v", r.Left)
+	}
+}
+
+func TestATeamsDirectoryIsNoted(t *testing.T) {
+	t.Parallel()
+	_, from := source(t)
 	to := clienttest.New(t)
-	post(t, to, "sys/teams/web", `{"environments": ["dev"]}`)
-	if got := paths(run(t, vault(t, changedBuiltIns()), to)); !slices.Equal(got, []string{"secret"}) {
-		t.Errorf("the import lists %v", got)
+	for _, team := range []string{"app", "web"} {
+		post(t, to, "sys/teams/"+team, `{"environments": ["dev"]}`)
+	}
+	r, err := vaultimport.Run(t.Context(), from, to, vaultimport.Options{DryRun: true})
+	if notes := fmt.Sprint(r.Notes); err != nil || !strings.Contains(notes, "team app owns") || strings.Contains(notes, "team web") {
+		t.Errorf("the notes are %s: %v", notes, err)
+	}
+}
+
+// The cut-over shows what Unresolved returns before it asks.
+func TestTheCutOverNamesWiderAccess(t *testing.T) {
+	t.Parallel()
+	to, answers := clienttest.New(t), changedBuiltIns()
+	post(t, to, "secret/data/mine", `{"data": {"a": "b"}}`)
+	post(t, to, "sys/policies/acl/default", fmt.Sprintf(`{"policy": %q}`, `path "secret/*" { capabilities = ["read"] }`))
+	usual := narrowDefault + `
+		path "sys/internal/ui/resultant-acl" { capabilities = ["read"] }
+		path "cubbyhole/*" { capabilities = ["create", "read", "update", "delete", "list"] }`
+	for path := range strings.FieldsSeq(`auth/token/renew-self auth/token/revoke-self sys/capabilities-self sys/leases/lookup sys/leases/renew
+		sys/renew sys/tools/hash sys/tools/hash/* sys/wrapping/lookup sys/wrapping/unwrap sys/wrapping/wrap`) {
+		usual += fmt.Sprintf("\npath %q { capabilities = [\"update\"] }", path)
+	}
+	from := vault(t, answers)
+	for _, c := range [][2]string{{narrowDefault, serverTTLs}, {usual, `{"default_lease_ttl": 2764800, "max_lease_ttl": 7200}`}} {
+		answers["sys/policies/acl/default"], answers["sys/mounts/auth/token/tune"] = fmt.Sprintf(`{"policy": %q}`, c[0]), c[1]
+		update(t, from, to)
+		listed, err := vaultimport.Unresolved(t.Context(), to, "5f0c1d52-7a39-4be1-9c64-0d8e2f6a7b13")
+		if text := fmt.Sprint(listed); !strings.Contains(text, "clients can gain") || !strings.Contains(text, "longer TTL") {
+			t.Errorf("the cut-over shows %s: %v", text, err)
+		}
+		follow(t, to, listed, "auth/token")
+		if r := update(t, from, to); slices.Contains(paths(r), "auth/token") {
+			t.Errorf("after its advice, the import lists %v", r.Left)
+		}
+	}
+}
+
+// An invited operator often has an entity in Vault too, whose name selects paths in templates.
+func TestAnEntityGetsItsNameOnceThatIsFree(t *testing.T) {
+	t.Parallel()
+	const id = "0b0e7a52-1c39-4be1-9c64-0d8e2f6a7b13"
+	to, answers := clienttest.New(t), changedBuiltIns()
+	ours := post(t, to, "identity/entity", `{"name": "ada", "policies": ["ours"]}`)["id"].(string)
+	answers["sys/auth"] = `{"apps/": {"type": "userpass", "accessor": "auth_userpass_0123abcd"}}`
+	answers["identity/entity/id/"+id] = `{"id": "` + id + `", "name": "ada", "aliases": [{"id": "1` + id[1:] + `", "name": "ada", "mount_accessor": "auth_userpass_0123abcd"}]}`
+	answers["identity/entity-alias/id/1"+id[1:]] = `{"name": "ada"}`
+	from := vault(t, answers)
+	for range 2 {
+		if r := update(t, from, to); !strings.Contains(fmt.Sprint(r.Left, r.Notes), "already in use") {
+			t.Errorf("the import reports %+v", r)
+		}
+	}
+	post(t, to, "identity/entity/id/"+ours, `{"name": "ada-conclave"}`)
+	if r := update(t, from, to); read(t, to, "identity/entity/id/"+id)["name"] != "ada" {
+		t.Errorf("the import reports %+v", r)
 	}
 }
 

@@ -42,8 +42,9 @@ func (i *importer) otherCallers(ctx context.Context, at string, m, there *method
 		if there.Config.ImportedFrom == m.Accessor {
 			return "", nil
 		}
-		return fmt.Sprintf("%s was not imported from this source, so the same name may identify somebody else: if the names match, write imported_from=%q to sys/%s/tune and run the import again",
-			at, m.Accessor, at), nil
+		return fmt.Sprintf("%s was not imported from this source, so the same name may identify somebody else: "+
+			"move the cluster's method and its logins with `conclave write sys/remount from=%[1]s to=%[1]s-conclave`, "+
+			"or merge the two by writing imported_from=%[2]q to sys/%[1]s/tune; then run the import again with --update", at, m.Accessor), nil
 	case "aws":
 		reason, err := i.awsMethod(ctx, at)
 		if errors.Is(err, errForbidden) {

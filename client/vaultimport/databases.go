@@ -58,11 +58,12 @@ func (i *importer) databases(ctx context.Context, mount string) error {
 	if err != nil || i.Snapshot != nil {
 		return err
 	}
-	i.noteLeases(ctx, mount)
-	return i.all(ctx, mount+"/static-roles", 1, func(_ context.Context, name string) error {
-		i.left(mount+"/static-roles/"+name, "the source rotates its password, and only one system can do that: delete the role at the source, then create it here")
-		return nil
-	})
+	if i.status.Rehearsal {
+		i.remark(mount, "its leases are compared only with --snapshot")
+	} else {
+		i.noteLeases(ctx, mount)
+	}
+	return i.omitStaticRoles(ctx, mount+"/static-roles")
 }
 
 // restoreURL undoes how Vault shows a connection_url that is not a URL, such as "host=db

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/core/iam/identity"
 	"github.com/conclave-secrets/conclave/engine"
 )
@@ -113,6 +114,9 @@ func (i *importer) reconcileCopy(ctx context.Context, it item) (outcome, error) 
 	return i.reconcile(ctx, it)
 }
 
+const nameTaken = "its original name is already in use, so policy templates give its paths to the other entity; " +
+	"before the cut-over, write a new name to that one at identity/entity/id/ID, and import with --update"
+
 // refreshEntity reconciles and returns the copy of an entity, if only imports have written it.
 func (i *importer) refreshEntity(ctx context.Context, path string, theirs *entity, doubt string) (*entity, error) {
 	r := i.ledger.get(entityFolder + "/" + theirs.ID)
@@ -126,8 +130,18 @@ func (i *importer) refreshEntity(ctx context.Context, path string, theirs *entit
 	if found, _, err := i.find(ctx, placeOf(r), ours); !found || err != nil {
 		return nil, err
 	}
-	if ours.Name == "entity_"+theirs.ID { // its own name was taken
-		wanted.Name = ours.Name
+	if ours.Name == "entity_"+theirs.ID && ours.Name != theirs.Name { // its own name was taken or invalid
+		taken, err := i.lookUp(ctx, "entity", map[string]any{"name": theirs.Name}, new(entity))
+		if err != nil {
+			return nil, err
+		}
+		live := i.status.CutOver != 0
+		if taken && !live {
+			i.caution(path, "it is imported as "+ours.Name+": "+nameTaken)
+		}
+		if taken || live || !i.Update || identity.CheckNamed(theirs.Name, nil, nil) != nil {
+			wanted.Name = ours.Name
+		}
 	}
 	if valid := identity.CheckNamed(wanted.Name, wanted.Metadata, wanted.Policies) == nil; !valid {
 		return nil, nil
@@ -238,12 +252,16 @@ func (i *importer) settle(ctx context.Context, path string, theirs *entity, free
 		bare.Name, fresh = "", bare
 	}
 	ours := *fresh
+	quiet := ctx
+	if free > 0 { // the warning about an entity without aliases would suggest offboarding a namesake
+		quiet = client.WithWarnings(ctx, nil)
+	}
 	it := i.entityItem(path, fresh, new(entity))
-	if became, err := i.reconcileCopy(ctx, it); err != nil || became == behind {
+	if became, err := i.reconcileCopy(quiet, it); err != nil || became == behind {
 		return nil, err
 	}
 	ours.ID, ours.Aliases = it.notes[noteID], nil
-	switch reason := cmp.Or(refusal, "its original name is already in use"); {
+	switch reason := cmp.Or(refusal, nameTaken); {
 	case bareOnly: // the caller reports it, each time
 	case fresh == &renamed:
 		i.left(path, "it is imported as %s: %s", fresh.Name, reason)

@@ -124,21 +124,15 @@ func (i *importer) ldapMount(ctx context.Context, mount string) error {
 		}
 	}
 	i.noteLeases(ctx, mount)
-	omitted := map[string]string{
-		mount + "/static-role": "the source rotates its password, and only one system can do that: delete the role at the source, then create it here",
-		mount + "/library":     "Conclave does not check out shared accounts: use a dynamic or static role",
+	err = i.all(ctx, mount+"/library", 1, func(_ context.Context, name string) error {
+		i.left(mount+"/library/"+name, "Conclave does not check out shared accounts: use a dynamic or static role")
+		return nil
+	})
+	if err == nil && i.Snapshot == nil {
+		err = i.omitStaticRoles(ctx, mount+"/static-role")
 	}
-	if i.Snapshot != nil {
-		delete(omitted, mount+"/static-role")
-	}
-	for folder, reason := range omitted {
-		err := i.all(ctx, folder, 1, func(_ context.Context, name string) error {
-			i.left(folder+"/"+name, "%s", reason)
-			return nil
-		})
-		if err != nil {
-			return err
-		}
+	if err != nil {
+		return err
 	}
 	return i.all(ctx, mount+"/role", atOnce, func(ctx context.Context, name string) (err error) {
 		t := thing{kind: "roles", path: mount + "/role/" + name, within: "role/" + name, of: ldapEngine()}

@@ -161,23 +161,37 @@ func (i *importer) authMethod(ctx context.Context, at string, m *method, ours ma
 	}
 	m.imported = there != nil && m.Accessor != "" && there.Config.ImportedFrom == m.Accessor
 	it.proven = m.imported
+	longer := i.longerTTL(at, config, tuned)
+	if at == "auth/token" && longer != "" { // it needs no role, so skipping its roles is not enough
+		it.conflict = "the cluster keeps its own settings, so after a cut-over, " + longer
+	}
 	became, err := i.reconcile(ctx, it)
 	if became != behind || there != nil {
 		i.methods[at] = m
 	}
-	for _, name := range ttlNames {
-		if became == behind && seconds(config[name]) < seconds(tuned[name]) {
-			m.stays = fmt.Sprintf("tokens would have a longer TTL than at the source: run `conclave write sys/%s/tune default_lease_ttl=%d max_lease_ttl=%d` and import again",
-				at, seconds(config["default_lease_ttl"]), seconds(config["max_lease_ttl"]))
-			if at == "auth/token" && !i.keepsDefaults {
-				m.stays = "tokens would have a longer TTL than at the source: " + needsUpgrade
-			}
-		}
+	if became == behind {
+		m.stays = longer
 	}
 	if err == nil && m.Type == "cert" && i.methods[at] != nil {
 		return i.keepBinding(ctx, at, became == made)
 	}
 	return err
+}
+
+// longerTTL says what to do if the cluster's method gives longer TTLs, or returns "".
+func (i *importer) longerTTL(at string, theirs, ours object) string {
+	const longer = "tokens would have a longer TTL than at the source: "
+	switch {
+	case !slices.ContainsFunc(ttlNames, func(name string) bool { return seconds(theirs[name]) < seconds(ours[name]) }):
+		return ""
+	case at == "auth/token" && !i.keepsDefaults:
+		return longer + needsUpgrade
+	}
+	usual := "system" // a number above the maximum is rejected
+	if ttl := theirs["default_lease_ttl"]; ttl != nil {
+		usual = string(ttl)
+	}
+	return fmt.Sprintf(longer+"run `conclave write sys/%s/tune default_lease_ttl=%s max_lease_ttl=%d` and import again", at, usual, seconds(theirs["max_lease_ttl"]))
 }
 
 // matchAccessors finds the auth methods of earlier imports, for the role templates of a run that

@@ -23,7 +23,7 @@ func (i *importer) mountItem(at, accessor string, input map[string]any, theirs, 
 		it.notes[noteInitial] = note
 	}
 	other := differences(ours, theirs)
-	it.equal, it.conflict = len(other) == 0, differs+": "+strings.Join(other, ", ")
+	it.equal, it.conflict = len(other) == 0, differs+": "+strings.Join(other, ", ")+"; to get Vault's behavior, copy them from its "+it.path+"/tune"
 	it.write = func(ctx context.Context, replace bool) (bool, error) {
 		if replace {
 			return i.put(ctx, it.path+"/tune", i.withSystemTTLs(retuned(theirs, ours), own))

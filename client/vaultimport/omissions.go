@@ -25,6 +25,19 @@ func (i *importer) noteLeases(ctx context.Context, mount string) {
 	}
 }
 
+// omitStaticRoles is for a run without a snapshot. Deleting a role at the source would let --prune
+// remove the copy that a snapshot has brought.
+func (i *importer) omitStaticRoles(ctx context.Context, folder string) error {
+	return i.all(ctx, folder, 1, func(_ context.Context, name string) error {
+		if path := folder + "/" + name; owned(i.ledger.get(path)) {
+			i.remark(path, "it came from a snapshot, and is compared only with --snapshot")
+		} else {
+			i.left(path, "the source rotates its password, and only one system can do that: delete the role at the source, then create it here")
+		}
+		return nil
+	})
+}
+
 // owePassword lists a connection until it has a password. The advice takes the path.
 func (i *importer) owePassword(ctx context.Context, path string, became outcome, advice string) (err error) {
 	if i.Snapshot != nil {

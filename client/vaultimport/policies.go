@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
@@ -22,6 +23,9 @@ func (i *importer) policies(ctx context.Context) error {
 		i.lose("*")
 	}
 	noteWildcards := sync.OnceFunc(i.noteUnlimitedWildcards)
+	if m, ok := i.theirMounts[initialMount+"/"]; ok && m.version() == "1" && i.ourMounts[initialMount+"/"].version() == "2" {
+		ctx = client.WithWarnings(ctx, nil) // they would suggest data/ for a mount that is replaced later
+	}
 	err := i.all(ctx, "sys/policies/acl", atOnce, func(ctx context.Context, name string) error {
 		if slices.Contains(serverPolicies, name) {
 			return nil
@@ -97,6 +101,9 @@ func (i *importer) policy(ctx context.Context, path string, read func(text strin
 		return nil
 	case found && !it.equal && path == defaultPolicy && isUsualDefault(text) && !owned(i.ledger.get(path)):
 		i.remark(path, "Vault has its built-in policy, so the cluster keeps its own; a token that reads its entity at identity/entity needs a rule for that")
+		if !isOurDefault(ours.Policy) {
+			i.caution(path, "the cluster's policy was edited, so Vault's clients can gain permissions: review `conclave policy show default`")
+		}
 		i.met.Store(path, present)
 		return i.confirm(ctx, it, i.ledger.get(path))
 	case isACL && literalID.MatchString(text):
@@ -121,11 +128,11 @@ func (i *importer) storePolicy(ctx context.Context, it item, theirs, ours string
 	}
 	if it.path == defaultPolicy {
 		it.builtIn = i.newCluster && isOurDefault(ours)
-		it.conflict += ", so tokens have other permissions than in Vault: to change it for all of the cluster's tokens, run `vault policy read default | conclave policy write default -`"
+		it.conflict += ", so Vault's clients can gain or lose permissions: to change it for all of the cluster's tokens, run `vault policy read default | conclave policy write default -`"
 	}
 	became, err := i.reconcile(ctx, it)
 	if it.path == defaultPolicy && became != behind && !strings.Contains(theirs, "sys/inventory") {
-		i.remark(it.path, "it lacks the rules for Conclave's inventory, rotations and `policy why`: `conclave policy history default` has the built-in version")
+		i.remark(it.path, "it lacks the rules for Conclave's inventory, rotations and `policy why`: after the cut-over, you can add them from `conclave policy diff default --from 1`")
 	}
 	if became == behind && (more || !it.exists) {
 		i.lose(name)

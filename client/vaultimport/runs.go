@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -85,7 +86,7 @@ func (i *importer) storeReport() {
 	for _, r := range i.ledger.matching(func(r *record) bool { return r.Form == reportForm && i.inScope(nameOf(r)) }) {
 		i.ledger.set(r.Path, nil)
 	}
-	for _, l := range i.report.Left {
+	for _, l := range slices.Concat(i.report.Left, i.cautions) {
 		path := "sys/imports/" + digest(l)
 		i.ledger.set(path, &record{
 			Path: path, Form: reportForm, Owed: []string{fmt.Sprintf("%.1000s", l.Reason)}, Notes: map[string]string{noteName: fmt.Sprintf("%.500s", l.Path)},

@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -117,6 +118,13 @@ func (i *importer) engine(ctx context.Context, path string, m, ours mount) error
 	} else if m.Options["version"] != "" {
 		input["options"] = map[string]string{"version": m.version()}
 	}
+	teams, err := i.teamsIn(ctx, path, ours)
+	if err != nil {
+		return err
+	}
+	if m.version() == "2" {
+		i.noteTeamDirectories(ctx, path, teams)
+	}
 	if replaced, err := i.replaceInitialMount(ctx, path, m, ours, input, config); err != nil {
 		return err
 	} else if replaced {
@@ -126,7 +134,11 @@ func (i *importer) engine(ctx context.Context, path string, m, ours mount) error
 	var tuned object
 	if ours.Type != "" {
 		if ours.Type != input["type"] || !keepsType && ours.version() != m.version() {
-			i.left(path, "the cluster has a different type of mount at this path; disable it if it is empty, or move it")
+			advice := "disable it if it is empty, or move it"
+			if len(teams) > 0 {
+				advice = fmt.Sprintf("its teams (%s) need KV version 2: run `conclave team delete NAME` for each, and later create them with --mount; if the mount is still listed then, %s", strings.Join(teams, ", "), advice)
+			}
+			i.left(path, "the cluster has a different type of mount at this path; %s", advice)
 			return nil
 		}
 		tuned = chosen(ours.Config)

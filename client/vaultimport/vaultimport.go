@@ -160,8 +160,9 @@ type importer struct {
 	held        sync.Map
 	authorities map[string]bool
 
-	mu     sync.Mutex
-	report Report
+	mu       sync.Mutex
+	report   Report
+	cautions []Left
 	// afterIDs are steps that wait until the IDs of all identities are known.
 	afterIDs []func(context.Context) error
 }
@@ -220,7 +221,9 @@ func (i *importer) readMounts(ctx context.Context) error {
 			return fmt.Errorf("the source has no mount %s", path)
 		}
 	}
-	if data, err = i.to.Call(ctx, "read", "sys/mounts", nil); err != nil {
+	if data, err = i.to.Call(ctx, "read", "sys/mounts", nil); errors.Is(err, client.ErrDenied) {
+		return fmt.Errorf("use an operator's context for Conclave, such as --context ops: %w", err)
+	} else if err != nil {
 		return err
 	}
 	return json.Unmarshal(data, &i.ourMounts)
@@ -246,6 +249,14 @@ func (i *importer) remark(path, format string, args ...any) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	i.report.Notes = append(i.report.Notes, Left{Path: path, Reason: fmt.Sprintf(format, args...)})
+}
+
+// caution is a note that the status and the cut-over repeat.
+func (i *importer) caution(path, reason string) {
+	i.remark(path, "%s", reason)
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	i.cautions = append(i.cautions, Left{Path: path, Reason: reason})
 }
 
 func (i *importer) left(path, format string, args ...any) {

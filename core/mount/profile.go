@@ -62,7 +62,8 @@ func SetProfileTTL(e *peerv1.MountTable_Entry) bool {
 // CanRequireLabels reports whether the credentials of a mount have labels of their own.
 func (s *Router) CanRequireLabels(m *conclavev1.Mount) bool {
 	e := s.Engines[m.Type]
-	return e != nil && e.Credentials != nil && e.Credentials.Labels != nil
+	isMethod := strings.HasPrefix(m.Path, Auth) // the types aws and ldap name both
+	return !isMethod && e != nil && e.Credentials != nil && e.Credentials.Labels != nil
 }
 
 // addNew adds a mount or auth method that a caller enables, with the defaults of the profile.

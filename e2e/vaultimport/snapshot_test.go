@@ -83,6 +83,10 @@ func TestSnapshotReplacesARunningVault(t *testing.T) {
 	if out, err := c.Try(s.Token, "import", "verify", "--addr", s.URL, "--ca-cert", s.caFile()); err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}
+	// The verification suggests this run, which advised deleting static roles and revoking leases.
+	if out, _ := c.Try(s.Token, "import", "vault", "--dry-run", "--addr", s.URL, "--ca-cert", s.caFile()); !strings.Contains(out, "reports: it came from a snapshot") || strings.Contains(out, "-prefix database/") {
+		t.Errorf("a dry run without the snapshot reports:\n%s", out)
+	}
 	s.post(t, "sys/rotate", nil) // later entries have another key
 	for _, name := range slices.Sorted(maps.Keys(kinds)) {
 		t.Run("rehearsal/"+name, func(t *testing.T) {

@@ -49,6 +49,36 @@ func (s *Store) account(call *engine.Call, path, name string) (*account, error) 
 	return &account{people.Login{Mount: m, Path: path, Name: name}, m.Engine.Auth.Invitations, inner}, nil
 }
 
+// invitedAccount lets a reset without a path find a person whose method was moved, as before an
+// import from Vault. An operator's reset must not go to a namesake, or a lost key would stay valid.
+func (s *Store) invitedAccount(call *engine.Call, in *conclavev1.CreateInvitationRequest) (*account, error) {
+	if in.AuthPath != "" || !in.Replace {
+		return s.account(call, in.AuthPath, in.Name)
+	}
+	matches, err := s.People.Find(state.Whole(call.Tx), call.Now, in.Name)
+	if err != nil {
+		return nil, err
+	}
+	var paths, certified []string
+	for _, m := range matches {
+		for _, l := range m.Logins {
+			if l.Engine.Auth.Invitations == nil {
+				continue
+			}
+			if paths = append(paths, l.Path); m.ByCertificate && in.Operator {
+				certified = append(certified, l.Path)
+			}
+		}
+	}
+	switch {
+	case len(certified) == 1:
+		return s.account(call, certified[0], in.Name)
+	case len(paths) == 1:
+		return s.account(call, paths[0], in.Name)
+	}
+	return s.account(call, "", in.Name)
+}
+
 func (a *account) userPath() string {
 	return mount.Auth + a.Path + "/" + a.Engine.Auth.Roles.Prefix + a.Name
 }
@@ -65,7 +95,7 @@ func (s *Store) isAwaited(call *engine.Call, t *conclavev1.EnrollmentToken) bool
 
 func (s *Store) impliedByInvitation(call *engine.Call, input proto.Message) ([]engine.Subject, error) {
 	in := input.(*conclavev1.CreateInvitationRequest)
-	a, err := s.account(call, in.AuthPath, in.Name)
+	a, err := s.invitedAccount(call, in)
 	if err != nil {
 		return nil, nil // invite reports it
 	}
@@ -81,7 +111,7 @@ func (s *Store) invite(ctx context.Context, call *engine.Call, in *conclavev1.Cr
 	if err := checkInviter(tx.View, by, in); err != nil {
 		return nil, err
 	}
-	a, err := s.account(call, in.AuthPath, in.Name)
+	a, err := s.invitedAccount(call, in)
 	if err != nil {
 		return nil, err
 	}

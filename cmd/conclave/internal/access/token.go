@@ -162,6 +162,10 @@ func tokenExplain() *cobra.Command {
 				return err
 			}
 			paths, text, err := listPaths(c, cluster, &conclavev1.PathsRequest{Accessor: whose.accessor})
+			if errors.Is(err, client.ErrDenied) && whose.accessor == "" { // Vault's default policy lacks the rule
+				cli.Warn(c, "the capabilities are not shown, because that requires read on sys/policies/paths-self")
+				return cli.Show(c, tokenView(t, nil), cli.Sections{tokenFacts(t), cli.Line(t.GetEnd())})
+			}
 			if err != nil {
 				return err
 			}

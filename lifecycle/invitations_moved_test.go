@@ -1,0 +1,24 @@
+package lifecycle_test
+
+import (
+	"testing"
+
+	"github.com/conclave-secrets/conclave/engine"
+)
+
+// After Vault's userpass took the path, a reset went to Vault's user and left the lost key valid.
+func TestResetFollowsAMovedMethod(t *testing.T) {
+	t.Parallel()
+	r := withUserpass(t)
+	invited(r.Stage, "ada", "operator").accepted()
+	invited(r.Stage, "sam", "").accepted()
+	invited(r.Stage, "ben", "operator")
+	r.Op(engine.Write, "sys/remount", `{"from": "auth/userpass", "to": "auth/moved"}`)
+	r.Op(engine.Write, "sys/auth/userpass", `{"type": "userpass"}`)
+	r.Op(engine.Write, "auth/userpass/users/ada", `{"password": "violet sofa in the rain"}`)
+	for name, options := range map[string]string{"ada": "operator reset", "sam": "reset", "ben": "operator reset"} {
+		if path := invited(r.Stage, name, options).accepted().invitation.Invitee.AuthPath; path != "moved" {
+			t.Errorf("%s was reset at %s", name, path)
+		}
+	}
+}
