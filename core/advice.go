@@ -24,8 +24,9 @@ func (c *Core) advice(v *state.View, s *conclavev1.StatusResponse, now time.Time
 		}
 	}
 	warn(v.Index(mount.ProfilePath) == nil, "the cluster does not have the production profile; run 'conclave operator profile show'")
-	warn(len(s.ShareChecks) < int(s.Shares),
-		fmt.Sprintf("holders have verified %d of %d key shares; each holder must run 'conclave operator share verify'", len(s.ShareChecks), s.Shares))
+	if len(s.ShareChecks) < int(s.Shares) { // a follower cluster has its own shares
+		all = append(all, fmt.Sprintf("holders have verified %d of %d key shares; each holder must run 'conclave operator share verify'", len(s.ShareChecks), s.Shares))
+	}
 	if operators, err := c.countOperators(v, now); err != nil {
 		warn(true, "cannot count the operators: "+fault.From(err).Msg+"; run 'conclave operator cert list'")
 	} else {

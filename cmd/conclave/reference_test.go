@@ -215,7 +215,8 @@ var variables = []struct {
 	{"Other variables", "Conclave also honors these variables.", cli.Facts{
 		{"RUNTIME_DIRECTORY", "Set by systemd. `conclave run` prefers it to `XDG_RUNTIME_DIR` for variables that are files."},
 		{"XDG_CONFIG_HOME", "Contexts are saved in its `conclave` subdirectory. The default is `~/.config`."},
-		{"XDG_RUNTIME_DIR", "In-memory directory for the files of `conclave run` and `conclave kv edit`. The fallback is `/dev/shm`."},
+		{"SUDO_USER", "Set by sudo. `conclave operator setup` then suggests commands with `sudo`."},
+		{"XDG_RUNTIME_DIR", "In-memory directory for the files of `conclave run` and `conclave kv edit`. The fallback is `/dev/shm`. `conclave operator setup --config` keeps its temporary key there, or in `/run`."},
 		{"NOTIFY_SOCKET", "Socket at which `conclave agent` tells systemd that its files exist."},
 		{"KUBERNETES_SERVICE_HOST", "Host of the Kubernetes API, for the `conclave kubernetes` commands."},
 		{"KUBERNETES_SERVICE_PORT", "Port of the Kubernetes API."},

@@ -210,10 +210,12 @@ func TestProductionProfileAcceptsOldData(t *testing.T) {
 	if self, err := r.By(r.AppRole("web").Bearer).Lookup(); err != nil || self.TtlSeconds != 32*24*3600 {
 		t.Errorf("a login got %v, %v", self, err)
 	}
-	r.Write("old/data/a", value)
-	r.Person("dana").Rejects(engine.Write, "old/data/b", value, "owner")
+	r.Write("sys/mounts/own", `{"type": "kv-v2"}`)
+	r.Write("own/data/a", value)
+	r.Person("dana").Rejects(engine.Write, "own/data/b", value, "owner")
 	r.finish()
-	r.Rejects(engine.Write, "old/data/b", value, "owner")
+	r.Rejects(engine.Write, "own/data/b", value, "owner")
+	r.Write("old/data/b", value) // Vault's clients send no labels
 }
 
 func TestCutOverConditions(t *testing.T) {
