@@ -197,6 +197,7 @@ func (s *Store) rotate(ctx context.Context, call *engine.Call, in *conclavev1.Ro
 		return nil, err
 	}
 	marks, rotator := in.Compromised && !in.DryRun, t.rotator()
+	onHold := t.tx.View.OnHold(t.Mount.Prefix, "")
 	if marks {
 		if err := s.inventory.Mark(t.tx, t.now, t.Item, "", access.CallerOf(ctx).Name); err != nil {
 			return nil, err
@@ -214,12 +215,19 @@ func (s *Store) rotate(ctx context.Context, call *engine.Call, in *conclavev1.Ro
 		return nil, fault.New(fault.Precondition, "no rotation policy specifies a rotator for this secret: create one (see 'conclave rotation policy --help'), or write the new value yourself")
 	case rotator.Name == "":
 		return nil, fault.New(fault.Precondition, "%s", rotator.Obstacle)
+	case onHold && !marks:
+		return nil, engine.ErrOnHold
 	case !in.DryRun:
 		t.r.Requested = true
 		if err := t.begin(in.Compromised); err != nil {
 			return nil, err
 		}
 		t.tx.After(func(context.Context) error { return t.note() })
+		if onHold {
+			t.tx.Await(func(context.Context) ([]string, error) {
+				return nil, fault.New(fault.Precondition, "the secret is marked as compromised, but its rotation is on hold until the cut-over; rotate it in Vault now")
+			})
+		}
 	}
 	return s.impactOf(t.secret, in.Compromised)
 }

@@ -67,6 +67,17 @@ func TestDatabaseWaitsForTheCutOver(t *testing.T) {
 	})
 }
 
+func TestRequestedRotationNamesTheHold(t *testing.T) {
+	rehearseDatabase(t, func(r *run) {
+		const role = "db/static-roles/app"
+		r.Rejects(engine.Write, "sys/rotation/rotate/"+role, `{"dry_run": true}`, onHold)
+		r.Rejects(engine.Write, "sys/rotation/rotate/"+role, "{}", onHold)
+		r.Rejects(engine.Write, "sys/rotation/cancel/"+role, `{"reason": "none has begun"}`, "no rotation")
+		r.Rejects(engine.Write, "sys/rotation/rotate/"+role, `{"compromised": true}`, onHold)
+		r.shows("sys/rotation/why/"+role, "step:create")
+	})
+}
+
 func TestOrderSaysThatItDoesNotReachVault(t *testing.T) {
 	rehearseDatabase(t, func(r *run) {
 		i := &scenario.Incident{Stage: r.Stage, Alice: r.NewApprover("alice"), Bob: r.NewApprover("bob")}
