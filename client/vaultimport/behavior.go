@@ -119,6 +119,14 @@ func (i *importer) noteUnlimitedWildcards() {
 	}
 }
 
+// noteUnmarkedPolicy takes a policy that the cluster already has. No route shows the mark, so the
+// ledger decides.
+func (i *importer) noteUnmarkedPolicy(path, text string) {
+	if i.marksPolicies() && path != defaultPolicy && !owned(i.ledger.get(path)) && strings.ContainsAny(text, "*+") {
+		i.remark(path, "the cluster already had this policy, so its wildcards may also cover paths that Vault lacks: to limit them, delete it here and import again")
+	}
+}
+
 // noteHiddenDirectory names a list that older versions of Vault allow.
 func (i *importer) noteHiddenDirectory(path, text string, p *policy.Policy) {
 	p.MarkImported()

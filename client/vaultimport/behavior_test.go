@@ -284,3 +284,18 @@ path "kv/hr/*" { capabilities = ["list"] }`
 		t.Error(notes)
 	}
 }
+
+func TestReportNamesAnExistingPolicyWithWildcards(t *testing.T) {
+	t.Parallel()
+	wide := fmt.Sprintf(`{"policy": %q}`, `path "sys/*" { capabilities = ["read"] }`)
+	exact := strings.Replace(wide, "*", "mounts", 1)
+	from := vault(t, map[string]string{"sys/mounts": "{}", "sys/auth": "{}", "sys/policies/acl/old": wide, "sys/policies/acl/new": wide, "sys/policies/acl/exact": exact})
+	to := clienttest.New(t)
+	post(t, to, "sys/policies/acl/old", wide)
+	post(t, to, "sys/policies/acl/exact", exact)
+	for range 2 {
+		if notes := fmt.Sprint(run(t, from, to).Notes); !strings.Contains(notes, "acl/old the cluster already had") || strings.Count(notes, "wildcards") != 1 {
+			t.Error(notes)
+		}
+	}
+}

@@ -82,6 +82,9 @@ func (i *importer) policy(ctx context.Context, path string, read func(text strin
 	}
 	text, unreadable := read(theirs.Policy)
 	it := i.policyItem(path, text, ours.Policy, found)
+	if isACL && found && it.equal {
+		i.noteUnmarkedPolicy(path, text)
+	}
 	switch {
 	case unreadable != nil && found && !it.equal: // the policy cannot be parsed, so somebody has rewritten it here
 		i.left(path, "the cluster has a different policy with this name")
