@@ -59,7 +59,7 @@ func (s *Store) invitedAccount(call *engine.Call, in *conclavev1.CreateInvitatio
 	if err != nil {
 		return nil, err
 	}
-	var paths, certified []string
+	var paths, certified, native []string
 	for _, m := range matches {
 		for _, l := range m.Logins {
 			if l.Engine.Auth.Invitations == nil {
@@ -68,6 +68,9 @@ func (s *Store) invitedAccount(call *engine.Call, in *conclavev1.CreateInvitatio
 			if paths = append(paths, l.Path); m.ByCertificate && in.Operator {
 				certified = append(certified, l.Path)
 			}
+			if l.Config.GetImportedFrom() == "" {
+				native = append(native, l.Path)
+			}
 		}
 	}
 	switch {
@@ -75,6 +78,10 @@ func (s *Store) invitedAccount(call *engine.Call, in *conclavev1.CreateInvitatio
 		return s.account(call, certified[0], in.Name)
 	case len(paths) == 1:
 		return s.account(call, paths[0], in.Name)
+	case in.Operator && len(native) == 1: // the certificate has expired or was revoked
+		return s.account(call, native[0], in.Name)
+	case !in.Operator && len(native) < len(paths):
+		return nil, fault.New(fault.Precondition, "several auth methods have this user; specify --path %s", strings.Join(paths, " or --path "))
 	}
 	return s.account(call, "", in.Name)
 }
