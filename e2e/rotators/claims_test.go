@@ -255,8 +255,8 @@ func TestARestoreReportsOrRecoversThePassword(t *testing.T) {
 	for _, n := range c.Cluster.Nodes {
 		n.Kill()
 	}
+	automatic, _ := filepath.Glob(filepath.Join(c.Backups, "*.archive")) // before a restored cluster adds its own
 	c.restore(old, func(s keyStatus) bool { return strings.Contains(s.State.Failure, "rejects the current value") })
-	automatic, _ := filepath.Glob(filepath.Join(c.Backups, "*.archive"))
 	c.restore(slices.Max(automatic), func(s keyStatus) bool { return s.State.Proof.Version == 2 && s.State.Failure == "" })
 }
 
