@@ -1,14 +1,14 @@
 # make lists the targets.
 
 GO    ?= go
-TOOL  := $(GO) tool -modfile=internal/tools/go.mod
+TOOL  := $(GO) tool -modfile=tools/pinned/go.mod
 # Building buf takes minutes, so one that is installed goes first.
-BUF   ?= $(or $(shell command -v buf),$(GO) run -modfile=$(CURDIR)/internal/tools/buf/go.mod github.com/bufbuild/buf/cmd/buf)
+BUF   ?= $(or $(shell command -v buf),$(GO) run -modfile=$(CURDIR)/tools/pinned/buf/go.mod github.com/bufbuild/buf/cmd/buf)
 RELEASES := 36c3223b 0a475844
 # These releases had no package options for Java and C#.
 EARLY_RELEASES := 197258b 5b0ef9c
 OURS   = $(shell git ls-files --cached --others --exclude-standard '*.go' ':!*.pb.go')
-CHECKS := $(GO) run ./internal/checks
+CHECKS := $(GO) run ./tools/checks
 
 # All targets, and the builds that tests start, use the same settings and so share one build cache.
 # To save CPU time, they omit debug information, compile each package in one thread, and let the
@@ -59,7 +59,7 @@ race: ## run the package tests with the race detector [P=packages]
 
 lint: contract generated ## check format, modules, generated code and common mistakes
 	@unformatted=$$($(TOOL) gofumpt -l $(OURS)) && test -z "$$unformatted" || { echo "Run make fmt for: $$unformatted"; exit 1; }
-	@unwrapped=$$($(GO) run ./internal/comments -l $(OURS)) && test -z "$$unwrapped" || { echo "Run make fmt for: $$unwrapped"; exit 1; }
+	@unwrapped=$$($(GO) run ./tools/comments -l $(OURS)) && test -z "$$unwrapped" || { echo "Run make fmt for: $$unwrapped"; exit 1; }
 	$(GO) mod tidy -diff
 	$(GO) vet -tags accept,faults ./...
 	$(GO) vet ./internal/inject
@@ -78,7 +78,7 @@ lint-other: ## check the example clients, the console's scripts, the release scr
 	actionlint
 
 fmt: ## format the code and wrap its comments
-	@$(GO) run ./internal/comments $(OURS)
+	@$(GO) run ./tools/comments $(OURS)
 	@$(TOOL) gofumpt -w $(OURS)
 
 contract: ## check the API against its style and against the releases
@@ -90,12 +90,12 @@ GENERATE_INTO := api
 DESCRIPTIONS  := internal/apidoc/descriptions.tsv
 generate: ## regenerate the Go code of the API
 	@mkdir -p bin
-	$(GO) build -modfile=internal/tools/go.mod -o bin/ google.golang.org/protobuf/cmd/protoc-gen-go google.golang.org/grpc/cmd/protoc-gen-go-grpc
+	$(GO) build -modfile=tools/pinned/go.mod -o bin/ google.golang.org/protobuf/cmd/protoc-gen-go google.golang.org/grpc/cmd/protoc-gen-go-grpc
 	cd api && PATH="$(CURDIR)/bin:$$PATH" $(BUF) generate -o "$(CURDIR)/$(GENERATE_INTO)"
 	@# The options stay out of protobuf's global registry, see api/conclave/v1/registry.go.
 	perl -pi -e 's/^(\t+)GoPackagePath:/$$1TypeResolver:  options,\n$$&/; s/^(\t+)ExtensionInfos:/$$1TypeRegistry:      typeRegistry,\n$$&/' $(GENERATE_INTO)/conclave/v1/*.pb.go
 	cd api && $(BUF) build -o ../bin/api.binpb
-	$(GO) run ./internal/apidoc/extract <bin/api.binpb >$(DESCRIPTIONS)
+	$(GO) run ./tools/apidoc <bin/api.binpb >$(DESCRIPTIONS)
 
 generated: ## check that the Go code of the API is current
 	@rm -rf bin/.generated

@@ -20,7 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/client/clienttest"
 	"github.com/conclave-secrets/conclave/internal/krl"
 	"github.com/conclave-secrets/conclave/internal/sshkey"
-	"github.com/conclave-secrets/conclave/internal/testwait"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 func TestCertificatesWithACluster(t *testing.T) {

@@ -15,9 +15,9 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/agent/internal/volume"
+	"github.com/conclave-secrets/conclave/internal/codec"
 	"github.com/conclave-secrets/conclave/internal/editbox"
 	"github.com/conclave-secrets/conclave/internal/private"
-	"github.com/conclave-secrets/conclave/scan/codec"
 )
 
 // These begin the names of private files in the directory.

@@ -2,7 +2,7 @@ package agent
 
 import (
 	"github.com/conclave-secrets/conclave/agent/internal/render"
-	"github.com/conclave-secrets/conclave/scan/codec"
+	"github.com/conclave-secrets/conclave/internal/codec"
 )
 
 // execute runs the template. The first values of an adopted file narrow its quotings, which

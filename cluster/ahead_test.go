@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/cluster/clustertest"
-	"github.com/conclave-secrets/conclave/internal/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 // A write waited until the last message to the followers was answered, though that only told of a

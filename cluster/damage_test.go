@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/cluster/clustertest"
-	"github.com/conclave-secrets/conclave/internal/testwait"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 func modified(t *testing.T, path string) time.Time {

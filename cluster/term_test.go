@@ -10,8 +10,8 @@ import (
 	"github.com/conclave-secrets/conclave/cluster/wire/wiretest"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
-	"github.com/conclave-secrets/conclave/internal/testsize"
-	"github.com/conclave-secrets/conclave/internal/testwait"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 // A node took writes from the moment of its election. What its predecessor had acknowledged was in

@@ -14,8 +14,8 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/bucket"
 	"github.com/conclave-secrets/conclave/internal/fault"
-	"github.com/conclave-secrets/conclave/internal/tests3"
-	"github.com/conclave-secrets/conclave/internal/testwait"
+	"github.com/conclave-secrets/conclave/internal/testsupport/tests3"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 // scheduleTo sets an hourly schedule that keeps one snapshot in a store. More are further fields.

@@ -25,7 +25,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/webhook"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
-	"github.com/conclave-secrets/conclave/internal/testwait"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 func deliveryID(r scenario.Delivery) string { return r.Header.Get("webhook-id") }

@@ -12,7 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
-	"github.com/conclave-secrets/conclave/internal/testidp"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testidp"
 )
 
 func wrapResponse(s *scenario.Stage, ttl time.Duration) *conclavev1.WrapInfo {

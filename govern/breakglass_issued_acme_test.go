@@ -22,9 +22,9 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/pki"
 	"github.com/conclave-secrets/conclave/engine/pki/acme"
-	"github.com/conclave-secrets/conclave/internal/dnstest"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/order"
+	"github.com/conclave-secrets/conclave/internal/testsupport/dnstest"
 )
 
 // acmeSite is a cluster whose default ACME directory has the role web.

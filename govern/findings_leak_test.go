@@ -13,7 +13,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine/pki"
 	"github.com/conclave-secrets/conclave/engine/ssh"
-	"github.com/conclave-secrets/conclave/scan/codec"
+	"github.com/conclave-secrets/conclave/internal/codec"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 

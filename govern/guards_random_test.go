@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/core/coretest"
-	"github.com/conclave-secrets/conclave/internal/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 // escapes create a credential, which takes the following steps.

@@ -14,7 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/iam/wrapping"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/testca"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testca"
 )
 
 // releasedIndexes was recorded with the writers of 0.4.0. Nodes of every release must find each

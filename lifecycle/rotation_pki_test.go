@@ -16,7 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/order"
-	"github.com/conclave-secrets/conclave/internal/testca"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testca"
 )
 
 const pkiPolicy = `{"path": "secret/tls/*", "renew_before": "30d", "rotator": "pki", "role": "pki/issue/web"}`

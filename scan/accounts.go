@@ -6,8 +6,8 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/conclave-secrets/conclave/internal/codec"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
-	"github.com/conclave-secrets/conclave/scan/codec"
 	"github.com/conclave-secrets/conclave/scan/internal/credfile"
 )
 

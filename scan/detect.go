@@ -8,7 +8,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/conclave-secrets/conclave/scan/codec"
+	"github.com/conclave-secrets/conclave/internal/codec"
 	"github.com/conclave-secrets/conclave/scan/internal/credfile"
 	"github.com/conclave-secrets/conclave/scan/internal/match"
 	"github.com/conclave-secrets/conclave/scan/internal/rules"

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/conclave-secrets/conclave/scan/codec"
+	"github.com/conclave-secrets/conclave/internal/codec"
 )
 
 // setExact adds the values that the program which reads the file sees. Detectors can cut a value at

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/conclave-secrets/conclave/scan/codec"
+	"github.com/conclave-secrets/conclave/internal/codec"
 	"github.com/conclave-secrets/conclave/scan/internal/credfile"
 )
 

@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/ldaptest"
 	"github.com/conclave-secrets/conclave/internal/otp/otptest"
-	"github.com/conclave-secrets/conclave/internal/testidp"
-	"github.com/conclave-secrets/conclave/internal/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/ldaptest"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testidp"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 func TestLDAPSignInWithASecondFactor(t *testing.T) {

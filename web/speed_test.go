@@ -13,7 +13,7 @@ import (
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
-	"github.com/conclave-secrets/conclave/internal/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 var largeSize = flag.Int("secrets", 100_000, "the number of secrets in the large cluster of TestPageTimes")

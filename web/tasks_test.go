@@ -18,8 +18,8 @@ import (
 
 	"github.com/conclave-secrets/conclave/e2e/harness/company"
 	"github.com/conclave-secrets/conclave/internal/dotenv"
-	"github.com/conclave-secrets/conclave/internal/testsize"
-	"github.com/conclave-secrets/conclave/internal/testwait"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 	"github.com/conclave-secrets/conclave/server/devcluster"
 )
 

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/audit"
-	"github.com/conclave-secrets/conclave/internal/testca"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testca"
 )
 
 func sendTest(t *testing.T, settings *Settings, scope Scope) (rejected int, err error) {

@@ -20,7 +20,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
-	"github.com/conclave-secrets/conclave/internal/testca"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testca"
 )
 
 func critical(id asn1.ObjectIdentifier, der ...byte) []pkix.Extension {

@@ -17,8 +17,8 @@ import (
 	"github.com/conclave-secrets/conclave/engine/enginetest"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/kubeapi"
-	"github.com/conclave-secrets/conclave/internal/testca"
-	"github.com/conclave-secrets/conclave/internal/testidp"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testca"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testidp"
 )
 
 // api is a Kubernetes API that knows some tokens, each made for one audience.

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/internal/testnet"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testnet"
 	"github.com/conclave-secrets/conclave/server"
 	"github.com/conclave-secrets/conclave/server/devcluster"
 )

@@ -9,8 +9,8 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/client/clienttest"
-	"github.com/conclave-secrets/conclave/internal/testidp"
-	"github.com/conclave-secrets/conclave/internal/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testidp"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 // Nothing is kept while a person is at their identity provider, so the node that sent them there

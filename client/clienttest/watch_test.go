@@ -13,7 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/client/clienttest"
 	"github.com/conclave-secrets/conclave/crypto/ca"
-	"github.com/conclave-secrets/conclave/internal/testidp"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testidp"
 )
 
 // issue returns a new certificate for a program with a policy, and what revokes it.

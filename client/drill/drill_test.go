@@ -16,7 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/client/drill"
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/internal/drilltime"
-	"github.com/conclave-secrets/conclave/internal/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 func init() { drilltime.Allowance = testsize.Deadline(0) }

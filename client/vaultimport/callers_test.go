@@ -15,7 +15,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client/clienttest"
 	"github.com/conclave-secrets/conclave/client/vaultimport"
-	"github.com/conclave-secrets/conclave/internal/testca"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testca"
 )
 
 // Aliases and external groups went to the auth method with the same path, whomever that trusts. So

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
-	"github.com/conclave-secrets/conclave/internal/clientside/vaultsnapshot"
+	"github.com/conclave-secrets/conclave/importer/vaultsnapshot"
 	"github.com/conclave-secrets/conclave/internal/span"
 )
 

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/clientside/vaultsnapshot"
+	"github.com/conclave-secrets/conclave/importer/vaultsnapshot"
 )
 
 // checkSnapshot verifies, before any write, that the snapshot has the source's present mounts and

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/conclave-secrets/conclave/internal/clientside/vaultsnapshot"
+	"github.com/conclave-secrets/conclave/importer/vaultsnapshot"
 )
 
 var (

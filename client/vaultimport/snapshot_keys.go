@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/clientside/vaultsnapshot"
+	"github.com/conclave-secrets/conclave/importer/vaultsnapshot"
 )
 
 // The forms of items that only a snapshot supplies.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/crypto/secret"
-	"github.com/conclave-secrets/conclave/internal/clientside/vaultsnapshot"
+	"github.com/conclave-secrets/conclave/importer/vaultsnapshot"
 )
 
 // Snapshot is a decrypted Raft snapshot of the source. It exists only in memory.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cluster/wire"
 	"github.com/conclave-secrets/conclave/cluster/wire/wiretest"
-	"github.com/conclave-secrets/conclave/internal/testwait"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 )

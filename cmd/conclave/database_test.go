@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/conclave-secrets/conclave/internal/dbtest"
+	"github.com/conclave-secrets/conclave/internal/testsupport/dbtest"
 )
 
 // The tutorial of docs/secrets/databases.md works as it stands there, with a PostgreSQL server of

@@ -13,7 +13,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/conclave-secrets/conclave/client/clienttest"
-	"github.com/conclave-secrets/conclave/internal/testguide"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testguide"
 )
 
 // The commands of each page that names no test of its own work in order on a new cluster, and print

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/cloud/aws/iamtest"
-	"github.com/conclave-secrets/conclave/internal/testguide"
-	"github.com/conclave-secrets/conclave/internal/testidp"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testguide"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testidp"
 )
 
 // mustContain makes sure that a page is run with its stand-in.

@@ -12,7 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/cloud/aws/secretsmanager/smtest"
 	"github.com/conclave-secrets/conclave/internal/cloud/azure/azuretest"
 	"github.com/conclave-secrets/conclave/internal/cloud/infisical/infisicaltest"
-	"github.com/conclave-secrets/conclave/internal/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 func TestImportFromStores(t *testing.T) {

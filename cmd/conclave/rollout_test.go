@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/internal/drilltime"
-	"github.com/conclave-secrets/conclave/internal/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 // Scripts run this binary as conclave, so their drills get the allowance too.

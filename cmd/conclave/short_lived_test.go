@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/conclave-secrets/conclave/internal/dbtest"
+	"github.com/conclave-secrets/conclave/internal/testsupport/dbtest"
 )
 
 func TestShortLivedVariables(t *testing.T) {

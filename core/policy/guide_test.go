@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/testguide"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testguide"
 )
 
 // The guide's example is a company of 20 policies and 50 identities, and its answers are those that

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 // draw makes rules and questions of the same few words, so that most questions fall to a rule and

@@ -41,7 +41,7 @@ package() {
   local conclave=("$STAGE/conclave")
   [[ $(go env GOHOSTOS)/$(go env GOHOSTARCH) == "linux/$1" ]] || conclave=(go run ./cmd/conclave)
   [[ -e $STAGE/completion.bash ]] || "${conclave[@]}" completion bash >"$STAGE/completion.bash"
-  ARCH=$1 go tool -modfile=internal/tools/go.mod nfpm package --config deploy/package/nfpm.yaml --packager "$2" --target "$3/"
+  ARCH=$1 go tool -modfile=tools/pinned/go.mod nfpm package --config deploy/package/nfpm.yaml --packager "$2" --target "$3/"
 }
 
 # add_to_image ARCH sets the Linux binary in STAGE aside for the image.
@@ -52,5 +52,5 @@ add_to_image() {
 
 # image DIRECTORY writes the OCI image of those binaries, and prints its name and digest.
 image() {
-  go run ./internal/image/build "$1/conclave_${VERSION}_image.tar" "$VERSION" "$SOURCE_DATE_EPOCH" "$STAGE"/image/*
+  go run ./tools/image/build "$1/conclave_${VERSION}_image.tar" "$VERSION" "$SOURCE_DATE_EPOCH" "$STAGE"/image/*
 }

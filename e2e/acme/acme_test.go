@@ -31,9 +31,9 @@ import (
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/engine/pki"
-	"github.com/conclave-secrets/conclave/internal/dnstest"
-	"github.com/conclave-secrets/conclave/internal/testnet"
-	"github.com/conclave-secrets/conclave/internal/testwait"
+	"github.com/conclave-secrets/conclave/internal/testsupport/dnstest"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testnet"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 const prefix = "/v1/pki/roles/web/acme/"

@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/testsize"
-	"github.com/conclave-secrets/conclave/internal/testwait"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 // Each client listens only on the site's loopback address, and knows only the site's directory.

@@ -22,10 +22,10 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/conclave-secrets/conclave/internal/dnstest"
-	"github.com/conclave-secrets/conclave/internal/testca"
-	"github.com/conclave-secrets/conclave/internal/testsize"
-	"github.com/conclave-secrets/conclave/internal/testwait"
+	"github.com/conclave-secrets/conclave/internal/testsupport/dnstest"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testca"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 // manualBlocks returns the code blocks of a section of the manual.

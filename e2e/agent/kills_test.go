@@ -22,8 +22,8 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/internal/sleep"
-	"github.com/conclave-secrets/conclave/internal/testsize"
-	"github.com/conclave-secrets/conclave/internal/testwait"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 // Each file repeats the number of its version, so that a partial file shows.

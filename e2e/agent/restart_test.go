@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/conclave-secrets/conclave/internal/testwait"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 // Kubernetes restarts a sidecar without its program. The new agent confirmed the files that it

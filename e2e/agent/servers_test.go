@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/sshkey"
-	"github.com/conclave-secrets/conclave/internal/testwait"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 // program returns the path of a server from Debian, and skips the test without it.

@@ -18,7 +18,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
-	"github.com/conclave-secrets/conclave/internal/testwait"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 // gossiper says in gossip what it likes.

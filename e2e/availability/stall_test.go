@@ -15,8 +15,8 @@ import (
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/history"
 	"github.com/conclave-secrets/conclave/e2e/harness/load"
-	"github.com/conclave-secrets/conclave/internal/testsize"
-	"github.com/conclave-secrets/conclave/internal/testwait"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 // A write that took 10 s stopped the node, so a pause of shared storage sealed the cluster.

@@ -19,7 +19,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/e2e/harness/company"
-	"github.com/conclave-secrets/conclave/internal/testwait"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 func TestProposalIsAppliedInABrowserWhileTheLeaderDies(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
-	"github.com/conclave-secrets/conclave/internal/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 // TestEverydayClients runs the flows of Vault's command line, Vault Agent and vault-client-go.

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/e2e/harness/company"
-	"github.com/conclave-secrets/conclave/internal/dbtest"
+	"github.com/conclave-secrets/conclave/internal/testsupport/dbtest"
 )
 
 // A value is stored as a literal, in the text of a reference, and in a target.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/e2e/harness/company"
-	"github.com/conclave-secrets/conclave/internal/testguide"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testguide"
 )
 
 func TestDeveloperPath(t *testing.T) {

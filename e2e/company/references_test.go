@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/e2e/harness/company"
-	"github.com/conclave-secrets/conclave/internal/dbtest"
+	"github.com/conclave-secrets/conclave/internal/testsupport/dbtest"
 )
 
 // databaseClient prints how many different URLs it has logged in with.

@@ -23,7 +23,7 @@ import (
 	"golang.org/x/crypto/acme"
 
 	"github.com/conclave-secrets/conclave/crypto/ca"
-	"github.com/conclave-secrets/conclave/internal/dnstest"
+	"github.com/conclave-secrets/conclave/internal/testsupport/dnstest"
 )
 
 // acmeClient returns a client whose account has the key of a kept certificate. It connects to this

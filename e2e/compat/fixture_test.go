@@ -23,7 +23,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
-	"github.com/conclave-secrets/conclave/internal/testwait"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 var rewrite = flag.String("rewrite", "", "make the fixture of the release with this `commit` again")

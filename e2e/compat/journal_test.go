@@ -11,7 +11,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	traffic "github.com/conclave-secrets/conclave/e2e/harness/load"
-	"github.com/conclave-secrets/conclave/internal/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 // The first release does not read the journal. So it refuses a node that was killed, and takes one

@@ -14,8 +14,8 @@ import (
 	"golang.org/x/crypto/bcrypt"
 
 	"github.com/conclave-secrets/conclave/crypto/ca"
-	"github.com/conclave-secrets/conclave/internal/testca"
-	"github.com/conclave-secrets/conclave/internal/testidp"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testca"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testidp"
 )
 
 // outside has what the contents of a cluster come from: an identity provider, a trust domain with a

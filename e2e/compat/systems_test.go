@@ -24,9 +24,9 @@ import (
 	"github.com/conclave-secrets/conclave/internal/cloud/aws/secretsmanager/smtest"
 	"github.com/conclave-secrets/conclave/internal/cloud/azure/azuretest"
 	"github.com/conclave-secrets/conclave/internal/cloud/infisical/infisicaltest"
-	"github.com/conclave-secrets/conclave/internal/dbtest"
-	"github.com/conclave-secrets/conclave/internal/ldaptest"
-	"github.com/conclave-secrets/conclave/internal/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/dbtest"
+	"github.com/conclave-secrets/conclave/internal/testsupport/ldaptest"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/lifecycle/secretsync/destination/destinationtest"
 )
 

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
-	"github.com/conclave-secrets/conclave/internal/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 func TestCostOfAnExport(t *testing.T) {

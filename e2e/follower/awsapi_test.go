@@ -9,7 +9,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/internal/cloud/aws"
 	"github.com/conclave-secrets/conclave/internal/cloud/aws/secretsmanager"
-	"github.com/conclave-secrets/conclave/internal/testwait"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 // Only the primary serves AWS clients. Their sessions and version IDs stay valid after a failover.

@@ -9,7 +9,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/socket"
-	"github.com/conclave-secrets/conclave/internal/testwait"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 	"github.com/conclave-secrets/conclave/server"
 )
 

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/conclave-secrets/conclave/internal/testwait"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 // A follower has the keyring of its primary, and could make batch tokens with it permanently.

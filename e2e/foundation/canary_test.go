@@ -14,7 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/canary"
 	"github.com/conclave-secrets/conclave/e2e/harness/load"
-	"github.com/conclave-secrets/conclave/internal/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 // planted are texts that exist nowhere else.

@@ -34,8 +34,8 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/e2e/harness/lossyfs"
 	"github.com/conclave-secrets/conclave/e2e/harness/wan"
-	"github.com/conclave-secrets/conclave/internal/testnet"
-	"github.com/conclave-secrets/conclave/internal/testwait"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testnet"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 // Options say what kind of cluster a test needs.

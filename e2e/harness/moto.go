@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/testnet"
-	"github.com/conclave-secrets/conclave/internal/testwait"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testnet"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 // StartMoto runs an emulator of AWS on loopback until the test ends, and returns its URL.

@@ -18,8 +18,8 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/e2e/harness/lossyfs"
-	"github.com/conclave-secrets/conclave/internal/testsize"
-	"github.com/conclave-secrets/conclave/internal/testwait"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 // Node is a `conclave server` process with a data directory and an address of its own.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/kube"
-	"github.com/conclave-secrets/conclave/internal/testguide"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testguide"
 )
 
 func check(t testing.TB, err error) {

@@ -13,10 +13,10 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/e2e/harness"
-	"github.com/conclave-secrets/conclave/internal/dbtest"
 	"github.com/conclave-secrets/conclave/internal/sleep"
-	"github.com/conclave-secrets/conclave/internal/testsize"
-	"github.com/conclave-secrets/conclave/internal/testwait"
+	"github.com/conclave-secrets/conclave/internal/testsupport/dbtest"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 // TestDatabaseLeases follows leases and rotations on real servers that fail or reject changes.

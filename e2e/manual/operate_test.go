@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conclave-secrets/conclave/internal/testnet"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testnet"
 )
 
 // The commands of docs/operate/deploy.md, and no others, turn three processes into a cluster. The

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
-	"github.com/conclave-secrets/conclave/internal/testguide"
-	"github.com/conclave-secrets/conclave/internal/testwait"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testguide"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 // shell is a user's terminal. It has a private home directory, so its commands know only the

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
-	"github.com/conclave-secrets/conclave/internal/tests3"
-	"github.com/conclave-secrets/conclave/internal/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/tests3"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 // Each loss of docs/operate/backup-and-restore.md happens, and the commands of its section undo it.

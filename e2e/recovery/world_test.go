@@ -20,8 +20,8 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/e2e/harness"
-	"github.com/conclave-secrets/conclave/internal/testnet"
-	"github.com/conclave-secrets/conclave/internal/testwait"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testnet"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 // world is a cluster as docs/operate/deploy.md makes it, with an application and its operator's

@@ -12,10 +12,10 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/e2e/harness/issuers"
-	"github.com/conclave-secrets/conclave/internal/clientside/rotator"
-	"github.com/conclave-secrets/conclave/internal/clientside/rotator/script"
 	"github.com/conclave-secrets/conclave/internal/sshkey"
-	"github.com/conclave-secrets/conclave/internal/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
+	"github.com/conclave-secrets/conclave/rotator"
+	"github.com/conclave-secrets/conclave/rotator/script"
 )
 
 // recipe is an issuer's script, run without a cluster.

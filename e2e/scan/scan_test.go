@@ -20,7 +20,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
-	"github.com/conclave-secrets/conclave/internal/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 // outcome is what a program has printed and used, including its child processes.

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
-	"github.com/conclave-secrets/conclave/internal/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/seal"
 	"github.com/conclave-secrets/conclave/seal/pkcs11"
 	"github.com/conclave-secrets/conclave/seal/sealtest"

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/crypto/secret"
-	"github.com/conclave-secrets/conclave/internal/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/seal"
 	"github.com/conclave-secrets/conclave/seal/sealtest"
 	"github.com/conclave-secrets/conclave/seal/transit"

@@ -23,8 +23,8 @@ import (
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/internal/enrolltoken"
-	"github.com/conclave-secrets/conclave/internal/tests3"
-	"github.com/conclave-secrets/conclave/internal/testwait"
+	"github.com/conclave-secrets/conclave/internal/testsupport/tests3"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 // accept accepts the last invitation for an operator, and checks that setup has kept no access.

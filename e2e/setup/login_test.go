@@ -18,9 +18,9 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/e2e/harness/company"
 	"github.com/conclave-secrets/conclave/e2e/harness/issuers"
-	"github.com/conclave-secrets/conclave/internal/testidp"
-	"github.com/conclave-secrets/conclave/internal/testsize"
-	"github.com/conclave-secrets/conclave/internal/testwait"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testidp"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 // logins is a company whose team "web" has the admin lena, with a password and no second factor.

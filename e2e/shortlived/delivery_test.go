@@ -25,8 +25,8 @@ import (
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/internal/sleep"
-	"github.com/conclave-secrets/conclave/internal/testsize"
-	"github.com/conclave-secrets/conclave/internal/testwait"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 const prodConfig = "secret/web/orders/prod/config"

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/e2e/harness/company"
-	"github.com/conclave-secrets/conclave/internal/dbtest"
+	"github.com/conclave-secrets/conclave/internal/testsupport/dbtest"
 )
 
 // team is the team web, which uses short-lived credentials for its service orders. Lead is its

@@ -12,7 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/e2e/harness/history"
 	"github.com/conclave-secrets/conclave/e2e/harness/load"
 	"github.com/conclave-secrets/conclave/internal/sleep"
-	"github.com/conclave-secrets/conclave/internal/testwait"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 // users are the clients of a cluster that meets faults, some for each guarantee. They call at a

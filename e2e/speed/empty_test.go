@@ -28,8 +28,8 @@ import (
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/load"
 	"github.com/conclave-secrets/conclave/internal/admission"
-	"github.com/conclave-secrets/conclave/internal/testca"
-	"github.com/conclave-secrets/conclave/internal/testwait"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testca"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 	"github.com/conclave-secrets/conclave/transport/grpcapi"
 	"github.com/conclave-secrets/conclave/transport/mtls"
 )

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
-	"github.com/conclave-secrets/conclave/internal/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 // TestForwardedWrites uses HTTP, because the SDK sends its writes to the leader.

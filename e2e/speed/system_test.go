@@ -21,7 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/load"
-	"github.com/conclave-secrets/conclave/internal/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
-	"github.com/conclave-secrets/conclave/internal/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 // transitRequests mounts the engine, and returns an encryption of 1 KiB, a signature and a batch of

@@ -11,10 +11,10 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/client/clienttest"
 	"github.com/conclave-secrets/conclave/e2e/harness"
-	"github.com/conclave-secrets/conclave/internal/clientside/cloudimport"
+	"github.com/conclave-secrets/conclave/importer/cloudimport"
 	sm "github.com/conclave-secrets/conclave/internal/cloud/aws/secretsmanager"
 	"github.com/conclave-secrets/conclave/internal/cloud/aws/secretsmanager/smtest"
-	"github.com/conclave-secrets/conclave/internal/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 func TestImportTime(t *testing.T) {

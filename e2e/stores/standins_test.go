@@ -13,7 +13,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/internal/cloud/azure/azuretest"
 	"github.com/conclave-secrets/conclave/internal/cloud/infisical/infisicaltest"
-	"github.com/conclave-secrets/conclave/internal/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 func TestKeyVaultStandInWithTheSDK(t *testing.T) {

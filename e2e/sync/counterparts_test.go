@@ -15,7 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/cloud/aws"
 	sm "github.com/conclave-secrets/conclave/internal/cloud/aws/secretsmanager"
 	"github.com/conclave-secrets/conclave/internal/cloud/aws/secretsmanager/smtest"
-	"github.com/conclave-secrets/conclave/internal/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	toaws "github.com/conclave-secrets/conclave/lifecycle/secretsync/destination/aws"
 	"github.com/conclave-secrets/conclave/lifecycle/secretsync/destination/destinationtest"
 )

@@ -20,8 +20,8 @@ import (
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	sm "github.com/conclave-secrets/conclave/internal/cloud/aws/secretsmanager"
 	"github.com/conclave-secrets/conclave/internal/cloud/aws/secretsmanager/smtest"
-	"github.com/conclave-secrets/conclave/internal/testsize"
-	"github.com/conclave-secrets/conclave/internal/testwait"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 	"github.com/conclave-secrets/conclave/lifecycle/secretsync/destination/destinationtest"
 )
 

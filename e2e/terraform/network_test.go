@@ -16,7 +16,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/conclave-secrets/conclave/internal/testca"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testca"
 )
 
 // otherHost stands for another machine. It exists only in the network namespace of a test.

@@ -23,7 +23,7 @@ import (
 	kwp "github.com/tink-crypto/tink-go/v2/kwp/subtle"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
-	"github.com/conclave-secrets/conclave/internal/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 type hexBytes []byte

@@ -20,7 +20,7 @@ import (
 	difference "github.com/google/go-cmp/cmp"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
-	"github.com/conclave-secrets/conclave/internal/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 // step is a request as both edges are to make it. Names in braces stand for what the cluster itself

@@ -16,7 +16,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
-	"github.com/conclave-secrets/conclave/internal/testca"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testca"
 )
 
 // The scripts in testdata are the commands of Vault's tutorials.

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
-	"github.com/conclave-secrets/conclave/internal/ldaptest"
 	"github.com/conclave-secrets/conclave/internal/otp/otptest"
+	"github.com/conclave-secrets/conclave/internal/testsupport/ldaptest"
 )
 
 // Vault and the cluster use one directory, so the same login must get the same policies from both.

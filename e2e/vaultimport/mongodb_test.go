@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
-	"github.com/conclave-secrets/conclave/internal/dbtest"
-	"github.com/conclave-secrets/conclave/internal/testwait"
+	"github.com/conclave-secrets/conclave/internal/testsupport/dbtest"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 func TestMongoDBMovesFromVault(t *testing.T) {

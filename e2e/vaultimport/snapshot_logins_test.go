@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/dbtest"
-	"github.com/conclave-secrets/conclave/internal/ldaptest"
-	"github.com/conclave-secrets/conclave/internal/testwait"
+	"github.com/conclave-secrets/conclave/internal/testsupport/dbtest"
+	"github.com/conclave-secrets/conclave/internal/testsupport/ldaptest"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 const (

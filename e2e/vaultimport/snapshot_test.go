@@ -20,9 +20,9 @@ import (
 
 	"github.com/conclave-secrets/conclave/client/vaultimport"
 	"github.com/conclave-secrets/conclave/e2e/harness"
-	"github.com/conclave-secrets/conclave/internal/dbtest"
-	"github.com/conclave-secrets/conclave/internal/testsize"
-	"github.com/conclave-secrets/conclave/internal/testwait"
+	"github.com/conclave-secrets/conclave/internal/testsupport/dbtest"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 var rewrite = flag.Bool("rewrite", false, "record the snapshot that the reader's tests use")
@@ -124,7 +124,7 @@ func TestSnapshotReplacesARunningVault(t *testing.T) {
 
 func record(t *testing.T, snapshot []byte, keys []string) {
 	if *rewrite {
-		dir := filepath.Join(harness.Root(), "internal/clientside/vaultsnapshot/testdata")
+		dir := filepath.Join(harness.Root(), "importer/vaultsnapshot/testdata")
 		noError(t, os.WriteFile(dir+"/vault.snap", snapshot, 0o600))
 		noError(t, os.WriteFile(dir+"/shares.txt", []byte(strings.Join(keys, "\n")+"\n"), 0o600))
 	}

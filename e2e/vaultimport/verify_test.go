@@ -12,8 +12,8 @@ import (
 
 	"github.com/conclave-secrets/conclave/client/vaultimport"
 	"github.com/conclave-secrets/conclave/e2e/harness"
-	"github.com/conclave-secrets/conclave/internal/dbtest"
-	"github.com/conclave-secrets/conclave/internal/ldaptest"
+	"github.com/conclave-secrets/conclave/internal/testsupport/dbtest"
+	"github.com/conclave-secrets/conclave/internal/testsupport/ldaptest"
 )
 
 // A verification compared only stored data, so a connection first failed after Vault had stopped.

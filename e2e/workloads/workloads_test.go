@@ -12,8 +12,8 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/e2e/harness/kube"
-	"github.com/conclave-secrets/conclave/internal/dbtest"
-	"github.com/conclave-secrets/conclave/internal/testguide"
+	"github.com/conclave-secrets/conclave/internal/testsupport/dbtest"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testguide"
 )
 
 const (

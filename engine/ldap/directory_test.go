@@ -23,8 +23,8 @@ import (
 	"github.com/conclave-secrets/conclave/engine/ldap"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
-	"github.com/conclave-secrets/conclave/internal/ldaptest"
-	"github.com/conclave-secrets/conclave/internal/testwait"
+	"github.com/conclave-secrets/conclave/internal/testsupport/ldaptest"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 type fields = map[string]any

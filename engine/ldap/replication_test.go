@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/ldaptest"
+	"github.com/conclave-secrets/conclave/internal/testsupport/ldaptest"
 )
 
 func TestReplication(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/ldaptest"
+	"github.com/conclave-secrets/conclave/internal/testsupport/ldaptest"
 )
 
 // policy returns the DN of a new password policy with a lockout and one more setting.

@@ -19,7 +19,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/pki"
-	"github.com/conclave-secrets/conclave/internal/testca"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testca"
 )
 
 // outsideRoot returns a root as OpenSSL writes it, with its name as a UTF8String.

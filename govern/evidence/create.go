@@ -10,6 +10,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/audit/evidencepack"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/auditlog/checkpoint"
 	"github.com/conclave-secrets/conclave/core/domain"
@@ -17,7 +18,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/govern/evidence/framework"
-	"github.com/conclave-secrets/conclave/internal/evidencepack"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 

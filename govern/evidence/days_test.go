@@ -7,7 +7,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
-	"github.com/conclave-secrets/conclave/internal/evidencepack"
+	"github.com/conclave-secrets/conclave/audit/evidencepack"
 )
 
 func TestRepeatedEvaluationOnlyFillsGaps(t *testing.T) {

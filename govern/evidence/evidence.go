@@ -1,7 +1,7 @@
 // Package evidence creates signed evidence packs for auditors, and records each item's result
 // daily.
 //
-// The leader evaluates the items (package collect), writes the pack (internal/evidencepack) and
+// The leader evaluates the items (package collect), writes the pack (audit/evidencepack) and
 // stores it in parts, from where the author and the person who signs off download it. See
 // docs/internals/design/governance.md#evidence.
 package evidence

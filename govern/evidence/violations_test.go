@@ -15,9 +15,9 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/audit/evidencepack"
 	"github.com/conclave-secrets/conclave/govern/evidence/collect"
-	"github.com/conclave-secrets/conclave/internal/evidencepack"
-	"github.com/conclave-secrets/conclave/internal/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 // unverifiable has no evidence, because operators authenticate with certificates.

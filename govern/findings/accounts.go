@@ -10,8 +10,8 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/credential/inventory"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/codec"
 	"github.com/conclave-secrets/conclave/internal/exposure/logins"
-	"github.com/conclave-secrets/conclave/scan/codec"
 )
 
 type account = conclavev1.FindingAccount

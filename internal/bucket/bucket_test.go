@@ -13,7 +13,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/stall"
-	"github.com/conclave-secrets/conclave/internal/tests3"
+	"github.com/conclave-secrets/conclave/internal/testsupport/tests3"
 )
 
 func bucketAt(t *testing.T, endpoint, secret string) *Bucket {

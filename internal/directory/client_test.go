@@ -7,7 +7,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/directory"
-	"github.com/conclave-secrets/conclave/internal/ldaptest"
+	"github.com/conclave-secrets/conclave/internal/testsupport/ldaptest"
 )
 
 func TestFailover(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conclave-secrets/conclave/internal/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 var ordinaryValues = []string{"", "it's", "pa$$word#1", `C:\dir\new`, `{"a":"b=","c":"d\n"}`, "postgres://db/a?b=c&d=%20", " é ", "$(true)"}

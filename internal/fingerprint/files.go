@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"strings"
 
+	"github.com/conclave-secrets/conclave/internal/codec"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
-	"github.com/conclave-secrets/conclave/scan/codec"
 )
 
 // A stored file has no name, so it is decoded under each name whose sign it has.

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/conclave-secrets/conclave/internal/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 func TestReadersStayTheSame(t *testing.T) {

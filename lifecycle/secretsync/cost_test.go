@@ -12,7 +12,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/cloud/aws/secretsmanager/smtest"
-	"github.com/conclave-secrets/conclave/internal/testwait"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 	"github.com/conclave-secrets/conclave/lifecycle/secretsync/destination/destinationtest"
 )
 

@@ -23,7 +23,7 @@ import (
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/cloud/content"
 	"github.com/conclave-secrets/conclave/internal/fault"
-	"github.com/conclave-secrets/conclave/internal/testwait"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 	"github.com/conclave-secrets/conclave/lifecycle/secretsync/destination"
 	toaws "github.com/conclave-secrets/conclave/lifecycle/secretsync/destination/aws"
 	toazure "github.com/conclave-secrets/conclave/lifecycle/secretsync/destination/azure"

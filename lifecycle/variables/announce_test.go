@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/testwait"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 func TestChangesAreAnnounced(t *testing.T) {

@@ -16,10 +16,10 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/engine/kv/class"
+	"github.com/conclave-secrets/conclave/internal/codec"
 	"github.com/conclave-secrets/conclave/internal/dotenv"
 	"github.com/conclave-secrets/conclave/internal/reference"
 	"github.com/conclave-secrets/conclave/lifecycle/rotation"
-	"github.com/conclave-secrets/conclave/scan/codec"
 )
 
 // The fields of a secret that a credential has moved to.

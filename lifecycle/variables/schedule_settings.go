@@ -13,11 +13,11 @@ import (
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/codec"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/lifecycle/app"
 	"github.com/conclave-secrets/conclave/lifecycle/rotation"
-	"github.com/conclave-secrets/conclave/scan/codec"
 )
 
 const maxArguments, maxArgument, minPeriodSeconds = 32, 4096, 15 * 60

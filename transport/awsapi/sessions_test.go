@@ -15,7 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/iam/awssession"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/cloud/aws"
-	"github.com/conclave-secrets/conclave/internal/testidp"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testidp"
 )
 
 const getDB = `{"SecretId": "db"}`

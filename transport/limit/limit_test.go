@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/connlimit"
-	"github.com/conclave-secrets/conclave/internal/testwait"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 func TestListen(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/client/clienttest"
-	"github.com/conclave-secrets/conclave/internal/testca"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testca"
 	"github.com/conclave-secrets/conclave/server/devcluster"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/client/clienttest"
-	"github.com/conclave-secrets/conclave/internal/testca"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testca"
 )
 
 // The exchanges follow Vault's documentation. Its clients send more fields, and omit others.

@@ -15,10 +15,10 @@ import (
 
 	"github.com/conclave-secrets/conclave/client/awsauth"
 	"github.com/conclave-secrets/conclave/internal/cloud/aws/iamtest"
-	"github.com/conclave-secrets/conclave/internal/dbtest"
-	"github.com/conclave-secrets/conclave/internal/ldaptest"
-	"github.com/conclave-secrets/conclave/internal/testca"
-	"github.com/conclave-secrets/conclave/internal/testidp"
+	"github.com/conclave-secrets/conclave/internal/testsupport/dbtest"
+	"github.com/conclave-secrets/conclave/internal/testsupport/ldaptest"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testca"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testidp"
 )
 
 // outside is what exchanges can name besides what they keep: {{idp}}, an identity provider with a

@@ -31,7 +31,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/ssh"
 	"github.com/conclave-secrets/conclave/engine/totp"
 	"github.com/conclave-secrets/conclave/engine/transit"
-	"github.com/conclave-secrets/conclave/internal/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 var methodOf = map[engine.Verb]string{engine.Read: "GET", engine.List: "LIST", engine.Scan: "SCAN", engine.Write: "POST", engine.Patch: "PATCH", engine.Delete: "DELETE"}

@@ -21,8 +21,8 @@ import (
 	"golang.org/x/text/cases"
 	"golang.org/x/text/language"
 
+	"github.com/conclave-secrets/conclave/internal/codec"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
-	"github.com/conclave-secrets/conclave/scan/codec"
 )
 
 // helpers returns the functions without state. Their names, the order of their arguments and their

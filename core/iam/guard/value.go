@@ -13,7 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 )
 
-// Features get stored values only through this file; internal/lint checks that.
+// Features get stored values only through this file; tools/lint checks that.
 
 // Value returns the current value of a KV secret, unless an order denies it to the caller or it
 // requires approval.

@@ -16,7 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/iam/idtoken"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/testwait"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 // stage has the role "app" with the key "k", and a caller who can use it.

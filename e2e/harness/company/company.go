@@ -22,7 +22,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/audit/sink/sinktest"
 	"github.com/conclave-secrets/conclave/e2e/harness"
-	"github.com/conclave-secrets/conclave/internal/testidp"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testidp"
 )
 
 // The directories of the team's apps. They have no secrets yet.

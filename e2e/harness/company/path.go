@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/testguide"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testguide"
 )
 
 // Page says how a test follows a page of the manual.

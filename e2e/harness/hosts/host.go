@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/testwait"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 // patience bounds a boot, a shutdown and Await.

@@ -17,7 +17,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/conclave-secrets/conclave/internal/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 //go:embed hosts.sh

@@ -9,7 +9,7 @@ import (
 	"net/url"
 	"testing"
 
-	"github.com/conclave-secrets/conclave/internal/dbtest"
+	"github.com/conclave-secrets/conclave/internal/testsupport/dbtest"
 )
 
 // Gitea starts a server whose user "bot" has an access token and an OAuth application.

@@ -10,8 +10,8 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/conclave-secrets/conclave/internal/dbtest"
-	"github.com/conclave-secrets/conclave/internal/testwait"
+	"github.com/conclave-secrets/conclave/internal/testsupport/dbtest"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 // RabbitMQ starts a server with a user who has no management tag.

@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
-	"github.com/conclave-secrets/conclave/internal/image"
+	"github.com/conclave-secrets/conclave/tools/image"
 )
 
 const (

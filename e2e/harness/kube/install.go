@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
-	"github.com/conclave-secrets/conclave/internal/image"
+	"github.com/conclave-secrets/conclave/tools/image"
 )
 
 // Service is the address of the gRPC API of the release that Install makes.

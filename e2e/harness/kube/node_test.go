@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/e2e/harness/kube"
-	"github.com/conclave-secrets/conclave/internal/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 // host describes what a kubelet, a container runtime or a network plugin would change.

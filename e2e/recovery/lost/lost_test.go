@@ -19,10 +19,10 @@ import (
 
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/e2e/harness"
-	"github.com/conclave-secrets/conclave/internal/dbtest"
 	"github.com/conclave-secrets/conclave/internal/span"
-	"github.com/conclave-secrets/conclave/internal/testca"
-	"github.com/conclave-secrets/conclave/internal/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/dbtest"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testca"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 // route is a line of the route table.

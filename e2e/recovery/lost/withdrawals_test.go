@@ -21,7 +21,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/conclave-secrets/conclave/crypto/ca"
-	"github.com/conclave-secrets/conclave/internal/testca"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testca"
 	"github.com/conclave-secrets/conclave/lifecycle/secretsync/destination/destinationtest"
 )
 

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/engine/database/statement"
-	"github.com/conclave-secrets/conclave/internal/dbtest"
-	"github.com/conclave-secrets/conclave/internal/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/dbtest"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 // texts puts names that are hard to quote into templates, and asks the server what it has got.

@@ -16,8 +16,8 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine/database/driver"
 	"github.com/conclave-secrets/conclave/engine/database/driver/drivertest"
-	"github.com/conclave-secrets/conclave/internal/dbtest"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/testsupport/dbtest"
 )
 
 func kind(s *dbtest.Server) *drivertest.Kind {

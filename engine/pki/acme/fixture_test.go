@@ -31,7 +31,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/enginetest"
 	"github.com/conclave-secrets/conclave/engine/pki"
-	"github.com/conclave-secrets/conclave/internal/dnstest"
+	"github.com/conclave-secrets/conclave/internal/testsupport/dnstest"
 )
 
 const (

@@ -15,7 +15,7 @@ import (
 
 	client "golang.org/x/crypto/acme"
 
-	"github.com/conclave-secrets/conclave/internal/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 func TestFinalizeTakesOnlyTheKeyFromTheCSR(t *testing.T) {

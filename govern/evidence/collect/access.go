@@ -9,12 +9,12 @@ import (
 	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/audit/evidencepack"
 	"github.com/conclave-secrets/conclave/core/credential/inventory"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/govern/effective"
 	"github.com/conclave-secrets/conclave/govern/review"
-	"github.com/conclave-secrets/conclave/internal/evidencepack"
 )
 
 var accessItem = definition{"access", "Access and reviews", (*item).access, []criterion{

@@ -7,7 +7,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/audit"
-	"github.com/conclave-secrets/conclave/internal/evidencepack"
+	"github.com/conclave-secrets/conclave/audit/evidencepack"
 )
 
 // The nodes of a test cluster share a clock and have no old files, so this member is simulated.

@@ -9,11 +9,11 @@ import (
 	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/audit/evidencepack"
 	"github.com/conclave-secrets/conclave/core/auditlog/auditsink"
 	"github.com/conclave-secrets/conclave/core/iam/policyhistory"
 	"github.com/conclave-secrets/conclave/core/journal"
 	"github.com/conclave-secrets/conclave/core/policy"
-	"github.com/conclave-secrets/conclave/internal/evidencepack"
 	"github.com/conclave-secrets/conclave/internal/span"
 )
 

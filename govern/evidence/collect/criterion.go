@@ -3,7 +3,7 @@ package collect
 import (
 	"strings"
 
-	"github.com/conclave-secrets/conclave/internal/evidencepack"
+	"github.com/conclave-secrets/conclave/audit/evidencepack"
 )
 
 // criterion is a statement that a pack prints, and the check that supports it.

@@ -3,7 +3,7 @@ package collect
 import (
 	"testing"
 
-	"github.com/conclave-secrets/conclave/internal/evidencepack"
+	"github.com/conclave-secrets/conclave/audit/evidencepack"
 )
 
 // An item used to be met unless a check had found something.

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/audit/evidencepack"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/iam/identity"
 	"github.com/conclave-secrets/conclave/core/iam/lockout"
@@ -14,7 +15,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/govern/effective"
-	"github.com/conclave-secrets/conclave/internal/evidencepack"
 )
 
 // checkSecondFactors examines each way in which people authenticate.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/audit/evidencepack"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/copies"
 	"github.com/conclave-secrets/conclave/core/credential/inventory"
@@ -17,7 +18,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/govern/findings"
-	"github.com/conclave-secrets/conclave/internal/evidencepack"
 )
 
 var inventoryItem = definition{"inventory", "Inventory", (*item).inventory, []criterion{

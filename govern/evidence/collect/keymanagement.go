@@ -6,8 +6,8 @@ import (
 	"strconv"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/audit/evidencepack"
 	"github.com/conclave-secrets/conclave/core/policy"
-	"github.com/conclave-secrets/conclave/internal/evidencepack"
 )
 
 var keyManagementItem = definition{evidencepack.PolicyItem, "Key management policy", (*item).keyManagement, []criterion{

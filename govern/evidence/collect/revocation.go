@@ -7,8 +7,8 @@ import (
 	"strconv"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/audit/evidencepack"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/evidencepack"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/order"
 )

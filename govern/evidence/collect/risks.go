@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
-	"github.com/conclave-secrets/conclave/internal/evidencepack"
+	"github.com/conclave-secrets/conclave/audit/evidencepack"
 )
 
 var acceptedRisksItem = definition{"accepted-risks", "Accepted risks", (*item).acceptedRisks, []criterion{

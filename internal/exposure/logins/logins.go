@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
-	"github.com/conclave-secrets/conclave/scan/codec"
+	"github.com/conclave-secrets/conclave/internal/codec"
 )
 
 // Account says where a password is used.

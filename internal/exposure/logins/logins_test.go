@@ -3,7 +3,7 @@ package logins
 import (
 	"testing"
 
-	"github.com/conclave-secrets/conclave/scan/codec"
+	"github.com/conclave-secrets/conclave/internal/codec"
 )
 
 func TestHostWithoutPortMeansTheDefaultPort(t *testing.T) {

@@ -9,9 +9,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/conclave-secrets/conclave/adopt"
 	"github.com/conclave-secrets/conclave/agent"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
-	"github.com/conclave-secrets/conclave/internal/clientside/adopt"
 )
 
 func statusCommand() *cobra.Command {

@@ -12,10 +12,10 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
-	"github.com/conclave-secrets/conclave/internal/clientside/rotator"
-	"github.com/conclave-secrets/conclave/internal/clientside/rotator/script"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 	"github.com/conclave-secrets/conclave/internal/span"
+	"github.com/conclave-secrets/conclave/rotator"
+	"github.com/conclave-secrets/conclave/rotator/script"
 )
 
 // watchTime exceeds the two minutes for which a lost worker keeps its claim.

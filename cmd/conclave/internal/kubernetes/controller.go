@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
-	"github.com/conclave-secrets/conclave/internal/clientside/kubernetes/controller"
+	"github.com/conclave-secrets/conclave/kubernetes/controller"
 )
 
 func controllerCommand() *cobra.Command {

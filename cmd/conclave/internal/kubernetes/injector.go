@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
-	"github.com/conclave-secrets/conclave/internal/clientside/kubernetes/injector"
+	"github.com/conclave-secrets/conclave/kubernetes/injector"
 )
 
 func injectorCommand() *cobra.Command {

@@ -20,7 +20,7 @@ func TestAgentAcceptsTheInjectedConfigurations(t *testing.T) {
 	t.Parallel()
 	checked := 0
 	for _, name := range []string{"conclave.txt", "vault.txt"} {
-		cases, err := os.ReadFile("../../../../internal/clientside/kubernetes/injector/testdata/" + name)
+		cases, err := os.ReadFile("../../../../kubernetes/injector/testdata/" + name)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
-	"github.com/conclave-secrets/conclave/internal/clientside/cloudimport"
+	"github.com/conclave-secrets/conclave/importer/cloudimport"
 )
 
 const storeHelp = `

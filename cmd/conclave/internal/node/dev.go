@@ -19,9 +19,9 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
-	"github.com/conclave-secrets/conclave/internal/clientside/demo"
 	"github.com/conclave-secrets/conclave/server"
 	"github.com/conclave-secrets/conclave/server/devcluster"
+	"github.com/conclave-secrets/conclave/setup/demo"
 )
 
 const productionProfile = "production"

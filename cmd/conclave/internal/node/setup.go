@@ -23,8 +23,8 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/keyshare"
-	"github.com/conclave-secrets/conclave/internal/clientside/setup"
 	"github.com/conclave-secrets/conclave/internal/textfile"
+	"github.com/conclave-secrets/conclave/setup"
 )
 
 // SetupCommand returns "conclave operator setup".

@@ -11,7 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/agent"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
-	"github.com/conclave-secrets/conclave/internal/clientside/rotator"
+	"github.com/conclave-secrets/conclave/rotator"
 )
 
 // AgentCommand returns "conclave agent".

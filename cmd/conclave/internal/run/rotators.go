@@ -10,8 +10,8 @@ import (
 
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/project"
-	"github.com/conclave-secrets/conclave/internal/clientside/rotator"
-	"github.com/conclave-secrets/conclave/internal/clientside/rotator/script"
+	"github.com/conclave-secrets/conclave/rotator"
+	"github.com/conclave-secrets/conclave/rotator/script"
 )
 
 // RotatorCommands returns "conclave rotation serve" and "conclave rotation test".

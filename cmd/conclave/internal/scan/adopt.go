@@ -14,8 +14,8 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/conclave-secrets/conclave/internal/codec"
 	"github.com/conclave-secrets/conclave/internal/exposure"
-	"github.com/conclave-secrets/conclave/scan/codec"
 
 	"github.com/spf13/cobra"
 

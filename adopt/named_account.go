@@ -1,0 +1,55 @@
+//go:build linux
+
+package adopt
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/conclave-secrets/conclave/internal/codec"
+)
+
+// nameAccount applies --account in memory.
+func (x *Rotation) nameAccount(s *secret) error {
+	if x.options.Account == "" {
+		return nil
+	}
+	given, password := codec.AccountIn(x.options.Account)
+	a := accountAt(codec.Field{Account: &given}, x.host.name)
+	switch {
+	case !given.IsDatabase() || given.User == "" || given.Host+given.Socket == "" || password != "":
+		return errors.New("--account must be postgresql://USER@HOST[:PORT][/DATABASE] or mysql://USER@HOST[:PORT], without a password")
+	case s.whole || s.margins != [2]int{}:
+		return fmt.Errorf("%s is more than a password; undo its file, give the password its own key, and adopt the file again", s.name())
+	case s.account != nil && !a.Same(s.account):
+		return fmt.Errorf("%s already belongs to %s; omit --account", s.name(), s.account)
+	case a.Machine != "" && slices.ContainsFunc(s.servers(), func(other server) bool { return other.Host != x.host.name }):
+		return fmt.Errorf("other servers use %s too; name the database by the address that all of them use", s.name())
+	}
+	s.account = a
+	return nil
+}
+
+// storeAccount records --account once logins have shown that the password belongs to it.
+func (x *Rotation) storeAccount(ctx context.Context, s *secret) error {
+	text, _ := json.Marshal(s.account)
+	if x.options.Account == "" || s.custom[accountKey] == string(text) {
+		return nil
+	}
+	if err := x.preflight(ctx, s); err != nil {
+		return err
+	}
+	return x.host.mark(ctx, s, map[string]string{accountKey: string(text)})
+}
+
+// sameAccount also accepts the same place in a file if only one side knows the account, because a
+// person has named it, or an earlier release did not recognize it.
+func (e *entry) sameAccount(found *secret, machine string) bool {
+	if (e.account == nil) == (found.account == nil) {
+		return e.account.Same(found.account)
+	}
+	return e.custom[purposeKey] == found.purpose && (e.account == nil || e.account.Machine == "" || e.account.Machine == machine)
+}

@@ -1,0 +1,216 @@
+//go:build linux
+
+package adopt
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/exposure"
+	"github.com/conclave-secrets/conclave/internal/exposure/logins"
+	"github.com/conclave-secrets/conclave/rotator/account"
+)
+
+// serverPrefix and a certificate's serial number form the metadata key of a server. The list of
+// readers is not enough, because an agent that stops signs off.
+const serverPrefix = exposure.ServerPrefix
+
+// silentAfter allows for the agent's daily confirmation.
+const silentAfter = 36 * time.Hour
+
+// server is what other servers must know before they rotate a secret.
+type server struct {
+	exposure.Files
+	App string `json:"app"`
+	// Blocker says why a program there would keep the old value.
+	Blocker string `json:"blocker,omitempty"`
+	Public  bool   `json:"world_readable,omitempty"`
+	// NoReload says that nothing tells the programs of a change.
+	NoReload  bool              `json:"no_reload,omitempty"`
+	Addresses []account.Address `json:"addresses,omitempty"`
+	// Linked has the leftoverID of each file, because a server cannot update its leftovers itself.
+	Linked []string `json:"linked,omitempty"`
+	serial string
+}
+
+func (s server) String() string { return fmt.Sprintf("%s [%.8s]", s.Host, s.serial) }
+
+func (s *secret) servers() (all []server) {
+	for _, key := range slices.Sorted(maps.Keys(s.custom)) {
+		if serial, ok := strings.CutPrefix(key, serverPrefix); ok && s.custom[key] != "" {
+			x := server{serial: serial}
+			if json.Unmarshal([]byte(s.custom[key]), &x) != nil {
+				x.Blocker = "its metadata is damaged"
+			}
+			if r := s.recordOf(serial); r.GetHolding() {
+				x.Blocker = cmp.Or(x.Blocker, "the restart with a new value failed")
+			}
+			all = append(all, x)
+		}
+	}
+	return all
+}
+
+// keeping names the files of this server that would keep a secret's old value.
+func (h *Host) keeping(at location) (all []string) {
+	for _, f := range h.journal.Files {
+		if slices.Contains(f.Holds, at) && f.whole() {
+			all = append(all, f.Path+" was adopted whole (see `conclave adopt status`)")
+		} else if slices.Contains(f.Holds, at) {
+			all = append(all, f.Path+" has a copy in its text (use `conclave adopt edit`)")
+		}
+	}
+	for _, f := range h.journal.Skipped {
+		if slices.Contains(f.Holds, at) && exists(f.Path) {
+			all = append(all, f.Path+" was skipped")
+		}
+	}
+	return all
+}
+
+// self describes this server's use of a secret in at most limit bytes. It is empty if there is
+// none.
+func (h *Host) self(at location, limit int) string {
+	j, blockers := &h.journal, h.keeping(at)
+	s, used := server{Files: exposure.Files{Host: h.name, Quotings: h.quotings(at)}, App: h.app(), NoReload: j.Reload == "" && len(j.Units) == 0, Addresses: h.addresses(at)}, blockers != nil
+	s.Addresses = slices.DeleteFunc(s.Addresses, func(a account.Address) bool { return !logins.IsLocal(cmp.Or(a.Socket, a.Host)) })
+	for _, f := range j.Files {
+		if slices.Contains(secretsOf(f), at) {
+			used, s.Public = true, s.Public || f.Readers.Public()
+			if limit > maxMetadata && len(s.Linked) < maxLinked && h.linked(f) {
+				s.Linked = append(s.Linked, leftoverID(h.leftoverPath(), f.Path))
+			}
+		}
+	}
+	if !used || len(j.Files) == 0 {
+		return ""
+	}
+	if len(h.unchecked()) > 0 {
+		blockers = append(blockers, "the adoption is unfinished")
+	}
+	s.Blocker = strings.Join(blockers, ", and ")
+	text, _ := json.Marshal(s)
+	if len(text) > limit {
+		s.Blocker, s.Addresses, s.Quotings = "there are too many files or addresses to list (run `conclave adopt rotate` there)", nil, nil
+		text, _ = json.Marshal(s)
+	}
+	return string(text)
+}
+
+// maxMetadata is the limit of a metadata value.
+const maxMetadata = 512
+
+// maxLinked leaves most of maxRecorded to the blockers.
+const maxLinked = 50
+
+// register saves the journal, and updates this server's entry in each secret.
+func (h *Host) register(ctx context.Context) error {
+	j := &h.journal
+	for _, f := range j.Files {
+		j.Registered = distinct(j.Registered, secretsOf(f), f.Holds)
+	}
+	for _, f := range j.Skipped {
+		j.Registered = distinct(j.Registered, f.Holds)
+	}
+	if err := h.save(); err != nil || j.Serial == "" {
+		return err
+	}
+	for _, at := range j.Registered {
+		if err := h.writeMetadata(ctx, at); err != nil && !errors.Is(err, client.ErrNotFound) {
+			return fmt.Errorf("cannot record this server in %s: %w", at, err)
+		}
+	}
+	// With a login, the metadata suffices for an older cluster, or while the identity is invalid.
+	if err := h.writeRecord(ctx); err != nil && (h.AsServer || !lacksRecords(err) && !errors.Is(err, client.ErrUnauthenticated)) {
+		return fmt.Errorf("cannot record this server in the cluster: %w", err)
+	}
+	h.Log("updated the secrets' lists of servers")
+	return nil
+}
+
+// writeMetadata updates the entry that version 0.4.0 reads.
+func (h *Host) writeMetadata(ctx context.Context, at location) error {
+	if h.AsServer {
+		return nil
+	}
+	d, err := h.Cluster.KV(at.Mount).Describe(ctx, at.Path)
+	if err != nil {
+		return err
+	}
+	key := serverPrefix + h.journal.Serial
+	const crowded = 40 // of 64 fields
+	if len(d.Custom) >= crowded && d.Custom[key] == "" {
+		if _, err := h.Cluster.App(h.app()).Servers(ctx, at.dataPath()); !lacksRecords(err) {
+			return err
+		}
+	}
+	fields := map[string]string{key: h.self(at, maxMetadata)}
+	for _, serial := range h.journal.Former {
+		fields[serverPrefix+serial] = ""
+	}
+	if maps.DeleteFunc(fields, func(key, text string) bool { return d.Custom[key] == text }); len(fields) == 0 {
+		return nil
+	}
+	return h.Cluster.KV(at.Mount).SetMetadata(ctx, at.Path, client.SetCustom(fields))
+}
+
+// confirmed fails unless the agent of every server has confirmed the current version.
+func (h *Host) confirmed(ctx context.Context, s *secret) error {
+	r, err := h.Cluster.KV(s.Mount).Readers(ctx, s.Path)
+	if err != nil {
+		return err
+	}
+	silent := slices.DeleteFunc(s.servers(), func(x server) bool {
+		return slices.ContainsFunc(r.Readers, func(r client.Reader) bool {
+			return r.ID == x.serial && r.Confirms && r.Version == s.version && time.Since(r.Last) < silentAfter
+		})
+	})
+	if len(silent) > 0 && s.recordOf(silent[0].serial) != nil {
+		return fmt.Errorf("version %d is not confirmed by %s; run `conclave adopt status` there, or if %s no longer exists, `conclave delete sys/apps/%s/servers/%s`",
+			s.version, names(silent), silent[0].Host, s.recordOf(silent[0].serial).App, silent[0].serial)
+	}
+	if len(silent) > 0 {
+		return fmt.Errorf("version %d is not confirmed by %s; run `conclave adopt status` there", s.version, names(silent))
+	}
+	return nil
+}
+
+func (h *Host) awaitAgents(ctx context.Context, s *secret, r *Report) {
+	var err error
+	for before := "-"; ctx.Err() == nil; { // servers restart in turn, so each result extends the wait
+		err = await(ctx, h.Wait, func() error {
+			if err := h.readRecords(ctx, s); err != nil || s.failedRestart() != "" {
+				return err
+			}
+			return h.confirmed(ctx, s)
+		})
+		if now := strings.Join(s.restarted(), " "); err != nil && now != "" && now != before {
+			before = now
+			continue
+		}
+		break
+	}
+	if failure := s.failedRestart(); failure != "" {
+		r.remains("%s. Version %d of %s has passed the check on %d of %d servers; store another value, or use `conclave kv rollback`.", failure, s.version, s.name(), len(s.restarted()), len(s.servers()))
+	} else if err = cmp.Or(err, ctx.Err()); err != nil {
+		r.remains("%s: %v.", s.name(), err)
+	} else {
+		r.did("%s: version %d is confirmed by %s.", s.name(), s.version, names(s.servers()))
+	}
+}
+
+func names(servers []server) string {
+	var all []string
+	for _, s := range servers {
+		all = append(all, s.String())
+	}
+	return strings.Join(all, ", ")
+}

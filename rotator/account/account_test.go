@@ -1,0 +1,68 @@
+package account
+
+import (
+	"crypto/rand"
+	"errors"
+	"strconv"
+	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/testsupport/dbtest"
+)
+
+func TestAccountChangesItsPassword(t *testing.T) {
+	for kind, db := range map[string]struct {
+		start          func(testing.TB, ...dbtest.Option) *dbtest.Server
+		create, socket string
+		// forbid makes the server reject a change, and allow leaves its default rules.
+		forbid, allow []string
+	}{
+		"postgresql": {
+			dbtest.PostgreSQL, "CREATE ROLE shop LOGIN PASSWORD 'old'", "",
+			[]string{"ALTER ROLE shop SET default_transaction_read_only = on"},
+			[]string{"ALTER ROLE shop RESET ALL"},
+		},
+		"mysql": {
+			dbtest.MariaDB, "CREATE USER shop IDENTIFIED BY 'old'", "/socket",
+			[]string{"INSTALL SONAME 'simple_password_check'", "SET GLOBAL simple_password_check_minimal_length = 99"},
+			[]string{"SET GLOBAL simple_password_check_minimal_length = DEFAULT"},
+		},
+	} {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			s, ctx := db.start(t, dbtest.TLS), t.Context()
+			next := "a-1" + rand.Text()
+			s.Exec(db.create)
+			a := Account{Kind: kind, Socket: s.Dir + db.socket, Port: strconv.Itoa(s.Port), User: s.User}
+			if f, err := a.LogIn(ctx, s.Password); err != nil || !f.Administrative {
+				t.Errorf("the administrator: %+v, %v", f, err)
+			}
+			a.User = "shop"
+			for _, mode := range []string{"verify-ca", "verify-full"} {
+				if _, err := a.At(Address{Host: s.Host, TLS: mode}).LogIn(ctx, "old"); !errors.Is(err, errUnknownCA) {
+					t.Errorf("%s with a private CA: %v", mode, err)
+				}
+			}
+			if a.Change(ctx, "old", next+"''") == nil {
+				t.Error("a password with quotes was set")
+			}
+			s.Exec(db.forbid...)
+			if err := a.Change(ctx, "old", next); !errors.Is(err, ErrUnchanged) {
+				t.Errorf("a forbidden change: %v", err)
+			}
+			s.Exec(db.allow...)
+			if err := a.Change(ctx, "old", next); err != nil {
+				t.Fatal(err)
+			}
+			if f, err := a.LogIn(ctx, next); err != nil || f.Administrative {
+				t.Errorf("the new password: %+v, %v", f, err)
+			}
+			if _, err := a.LogIn(ctx, "old"); !errors.Is(err, ErrRejected) {
+				t.Errorf("the old password: %v", err)
+			}
+			s.Kill()
+			if _, err := a.LogIn(ctx, "old"); err == nil || errors.Is(err, ErrRejected) {
+				t.Errorf("an outage: %v", err)
+			}
+		})
+	}
+}

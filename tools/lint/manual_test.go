@@ -1,0 +1,123 @@
+package lint
+
+import (
+	"os"
+	"path"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/testsupport/testguide"
+)
+
+var (
+	fenced  = regexp.MustCompile("(?ms)^ *```(\\S*)\n(.*?)^ *```$")
+	link    = regexp.MustCompile(`\]\(([^):\s]+)\)`)
+	heading = regexp.MustCompile(`(?m)^#+ (.*)`)
+	notSlug = regexp.MustCompile(`[^\pL\pN _-]`)
+)
+
+// Each command block runs in a test or says why it cannot. cmd/conclave.TestManual runs the pages
+// that name no other test.
+func TestManualCommandsAreTested(t *testing.T) {
+	t.Parallel()
+	run, marked := 0, 0
+	for _, page := range testguide.Pages(t) {
+		fences := 0
+		for _, m := range fenced.FindAllStringSubmatch(page.Text, -1) {
+			switch m[1] {
+			case "sh", "console":
+				fences++
+			case "", "bash", "shell":
+				t.Errorf("%s: a block has the type %q; use sh or console for commands, and text for other text", page.Path, m[1])
+			}
+		}
+		blocks := testguide.CommandBlocks(page.Text)
+		if len(blocks) != fences {
+			t.Errorf("%s: tests do not find indented command blocks", page.Path)
+		}
+		for _, b := range blocks {
+			if b.NotRun != "" {
+				marked++
+			} else {
+				run++
+			}
+		}
+		if test := page.TestedBy(); test != "" && !readsPage(t, test, page.Path) {
+			t.Errorf("%s: the test %s does not exist, or its package does not read this page", page.Path, test)
+		}
+	}
+	if run == 0 {
+		t.Error("no command blocks were found")
+	}
+	t.Logf("%d command blocks run in tests, and %d are marked with the reason why they cannot", run, marked)
+}
+
+func readsPage(t *testing.T, test, page string) bool {
+	directory, name, _ := strings.Cut(test, ".")
+	sources, _ := filepath.Glob(filepath.Join(root(t), directory, "*_test.go"))
+	var exists, reads bool
+	for _, source := range sources {
+		text, err := os.ReadFile(source)
+		if err != nil {
+			t.Fatal(err)
+		}
+		exists = exists || strings.Contains(string(text), "func "+name+"(")
+		reads = reads || strings.Contains(string(text), strings.TrimPrefix(page, "docs/")+`"`)
+	}
+	return exists && reads
+}
+
+// Each link leads to a file and a heading that exist, and the index lists each page.
+func TestManualLinksResolve(t *testing.T) {
+	t.Parallel()
+	pages, indexed := append(testguide.Pages(t), changelog(t)), map[string]bool{"docs/README.md": true}
+	for _, page := range pages {
+		for _, m := range link.FindAllStringSubmatch(fenced.ReplaceAllString(page.Text, ""), -1) {
+			file, anchor, _ := strings.Cut(m[1], "#")
+			target := page.Path
+			if file != "" {
+				target = path.Join(path.Dir(page.Path), file)
+			}
+			indexed[target] = indexed[target] || page.Path == "docs/README.md"
+			if _, err := os.Stat(filepath.Join(root(t), target)); err != nil {
+				t.Errorf("%s links to %s, which does not exist", page.Path, m[1])
+			} else if anchor != "" && !hasAnchor(t, target, anchor) {
+				t.Errorf("%s links to %s, which has no such heading", page.Path, m[1])
+			}
+		}
+	}
+	for _, page := range pages {
+		if strings.HasPrefix(page.Path, "docs/") && !indexed[page.Path] && !indexed[path.Dir(page.Path)] {
+			t.Errorf("docs/README.md does not list %s", page.Path)
+		}
+	}
+}
+
+func changelog(t *testing.T) testguide.Page {
+	return testguide.Page{Path: "CHANGELOG.md", Text: testguide.Document(t, "../CHANGELOG.md")}
+}
+
+func TestReleasesBeginWithTenHighlightsAtMost(t *testing.T) {
+	t.Parallel()
+	for _, release := range strings.Split(changelog(t).Text, "\n## ")[1:] {
+		sections := strings.Split(release, "\n### ")
+		if len(sections) < 2 || !strings.HasPrefix(sections[1], "Highlights\n") || strings.Count(sections[1], "\n- ") > 10 {
+			t.Errorf("%s must begin with at most ten highlights", strings.Fields(release)[0])
+		}
+	}
+}
+
+func hasAnchor(t *testing.T, page, anchor string) bool {
+	text, err := os.ReadFile(filepath.Join(root(t), page))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, m := range heading.FindAllStringSubmatch(fenced.ReplaceAllString(string(text), ""), -1) {
+		if strings.ReplaceAll(notSlug.ReplaceAllString(strings.ToLower(m[1]), ""), " ", "-") == anchor {
+			return true
+		}
+	}
+	return false
+}
