@@ -200,3 +200,21 @@ func TestEveryGuaranteeIsCheckedInCI(t *testing.T) {
 		}
 	}
 }
+
+func TestChosenTests(t *testing.T) {
+	project(t, "t.Fail()", "", map[string]string{
+		"bare/bare.go":       "package bare\n",
+		"both/plain_test.go": "package both\nimport \"testing\"\nvar tagged bool\nfunc TestUntagged(t *testing.T) { if tagged { t.Fail() } }\n",
+		"both/off_test.go":   "//go:build faults\n\npackage both\nimport \"testing\"\nfunc init() { tagged = true }\nfunc TestOff(t *testing.T) {}\n",
+	})
+	expect(t, "test-chosen Flow ./e2e/flow", true, "1 passed, 0 failed, 0 skipped")
+	expect(t, "test-chosen Unit ./...", false, "--- FAIL: unit.TestUnit")
+	expect(t, "test-chosen Untagged ./both", true, "1 passed")
+	expect(t, "test-chosen Off ./both", true, "1 passed")
+	expect(t, "test-chosen Typo ./both", false, `no test in ./both matches "Typo"`)
+	expect(t, "test-chosen . ./bare", false, "./bare has no tests")
+	expect(t, "test-chosen Unit", false, "RUN needs a package")
+	if _, err := os.Stat(logFile("test")); err == nil {
+		t.Error("a partial run wrote the log that make verdicts reads")
+	}
+}

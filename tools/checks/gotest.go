@@ -17,8 +17,8 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
-// All runs use the same tags, so that each package is compiled once. make lint runs vet. The empty
-// filters override any in GOFLAGS.
+// All suites use the same tags, so that each package is compiled once. make lint runs vet. The
+// empty filters override any in GOFLAGS.
 var commonFlags = []string{"test", "-tags=accept,faults", "-vet=off", "-run=", "-skip="}
 
 // uncached makes go test run a package even if it has a cached result.

@@ -3,6 +3,8 @@
 //
 //	checks test            the package tests, except the heavy ones
 //	checks test-changed    the same, except in packages whose result Go has cached
+//	checks test-chosen REGEXP PACKAGE...
+//	                       the matching tests of some packages
 //	checks accept [TOPIC]  the heavy and the end-to-end tests, or all tests of a topic
 //	checks verdicts        judge test and accept together; a missing or skipped test fails
 //	checks soak [TOPIC]    the gates at full size
@@ -28,8 +30,11 @@ func main() {
 }
 
 func run(out io.Writer, args []string) error {
+	if len(args) >= 2 && args[0] == "test-chosen" {
+		return runChosenTests(out, args[2:], args[1])
+	}
 	if len(args) == 0 || len(args) > 2 {
-		return errors.New("usage: checks test|test-changed|accept|verdicts|soak|bench [TOPIC]")
+		return errors.New("usage: checks test|test-changed|accept|verdicts|soak|bench [TOPIC], or checks test-chosen REGEXP PACKAGE...")
 	}
 	all, heavy, err := findTests(os.DirFS("."))
 	if err != nil {
