@@ -4,7 +4,7 @@ GO    ?= go
 TOOL  := $(GO) tool -modfile=tools/pinned/go.mod
 # Building buf takes minutes, so one that is installed goes first.
 BUF   ?= $(or $(shell command -v buf),$(GO) run -modfile=$(CURDIR)/tools/pinned/buf/go.mod github.com/bufbuild/buf/cmd/buf)
-RELEASES := 36c3223b 0a475844
+RELEASES := 36c3223b 0a475844 500d2d18
 # These releases had no package options for Java and C#.
 EARLY_RELEASES := 197258b 5b0ef9c
 OURS   = $(shell git ls-files --cached --others --exclude-standard '*.go' ':!*.pb.go')
@@ -16,7 +16,7 @@ CHECKS := $(GO) run ./tools/checks
 export CGO_ENABLED := 0
 export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath '-gcflags=all=-dwarf=false -c=1' -ldflags=-w '-toolexec=env GOGC=off GOMEMLIMIT=2GiB'
 
-.PHONY: help dev build portable test test-changed accept compat verdicts soak bench fuzz race cover lint fmt contract generate generated lint-other package image release demo-datacenters screenshots
+.PHONY: help dev build portable test test-changed accept compat verdicts soak bench fuzz race cover lint conditions fmt contract generate generated lint-other package image release demo-datacenters screenshots
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -32,8 +32,8 @@ portable: ## check that the CLI, the SDK and their tests compile for macOS and W
 	for os in darwin windows; do export GOOS=$$os; \
 	  $(GO) build -o /dev/null ./cmd/conclave && $(GO) vet ./client ./crypto/... && .ci/portable-tests vet || exit 1; done
 
-test: ## run the package tests, except those that start several nodes or a browser
-	@$(CHECKS) test
+test: ## run the package tests, except those that start several nodes or a browser; or chosen tests [P=./dir RUN=Name]
+	@$(CHECKS) $(if $(P)$(value RUN),test-chosen '$(value RUN)' $(P),test)
 
 test-changed: ## like make test, but only for packages that changed since they last passed
 	@$(CHECKS) test-changed
@@ -57,13 +57,16 @@ bench: ## measure speed, and print each figure with its method [T=topic]
 race: ## run the package tests with the race detector [P=packages]
 	CGO_ENABLED=1 $(GO) test -race -vet=off $(or $(P),$$($(GO) list ./... | grep -v /e2e))
 
-lint: contract generated ## check format, modules, generated code and common mistakes
+lint: conditions contract generated ## check format, modules, generated code and common mistakes
 	@unformatted=$$($(TOOL) gofumpt -l $(OURS)) && test -z "$$unformatted" || { echo "Run make fmt for: $$unformatted"; exit 1; }
 	@unwrapped=$$($(GO) run ./tools/comments -l $(OURS)) && test -z "$$unwrapped" || { echo "Run make fmt for: $$unwrapped"; exit 1; }
 	$(GO) mod tidy -diff
 	$(GO) vet -tags accept,faults ./...
 	$(GO) vet ./internal/inject
 	$(TOOL) staticcheck -tags accept,faults ./...
+
+conditions: ## check the conditions in Go code that is new or changed since the newest release
+	@$(GO) run ./tools/conditions $(lastword $(RELEASES))
 
 lint-other: ## check the example clients, the console's scripts, the release scripts and the workflows
 	cd examples/python && ./generate && ruff check && ruff format --check && mypy

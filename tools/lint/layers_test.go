@@ -116,6 +116,13 @@ func engineOf(path string) string {
 	return ""
 }
 
+// isOtherEngine reports whether a file imports an engine or auth method that it is not part of.
+func isOtherEngine(path, imported string) bool {
+	return engineOf(imported) != "" && engineOf(imported) != engineOf(path)
+}
+
+var mayImportEngines = []string{"server", "client/vaultimport", "importer/cloudimport"}
+
 func TestImportsGoDownOnly(t *testing.T) { checkLayers(repository(t)) }
 
 func checkLayers(t tree) {
@@ -141,7 +148,7 @@ func checkLayers(t tree) {
 			case strings.HasSuffix(path, "_test.go") && testMayImport(path, folder):
 			case from == "cmd/conclave" && serverSide[to] != nil && !slices.Contains(serverSide[to], filepath.Base(filepath.Dir(path))):
 				t.Errorf("%s imports %s: only the command packages %v may", path, folder, serverSide[to])
-			case !forTests(path) && from != "server" && from != "client/vaultimport" && from != "importer/cloudimport" && engineOf(folder) != "" && engineOf(folder) != engineOf(path):
+			case isOtherEngine(path, folder) && !forTests(path) && !slices.Contains(mayImportEngines, from):
 				t.Errorf("%s imports %s: only the list in server and the import know the engines", path, folder)
 			case !allowed(from, to), !forTests(path) && within(path, "core") && groupOf(folder) > group:
 				t.Errorf("%s imports %s, which is not below it", path, folder)
