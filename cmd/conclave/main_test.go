@@ -11,9 +11,10 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 )
 
-func TestMain(m *testing.M) {
-	testscript.Main(m, map[string]func(){"conclave": main, "browser": browser, "console-browser": consoleBrowser})
-}
+// programs are what scripts can run.
+var programs = map[string]func(){"conclave": main, "browser": browser, "console-browser": consoleBrowser}
+
+func TestMain(m *testing.M) { testscript.Main(m, programs) }
 
 // browser follows an address through all redirects, as the one of a person who is logged in at
 // their identity provider does.

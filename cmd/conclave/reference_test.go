@@ -225,6 +225,7 @@ var variables = []struct {
 		{"VISUAL", "Editor for `conclave kv edit`."},
 		{"EDITOR", "Editor if `VISUAL` is not set. The default is `vi`."},
 		{"BROWSER", "Browser for `conclave ui` and `conclave login --method oidc`."},
+		{"CI", "Any value turns off [optional questions](contexts.md#questions)."},
 		{"NO_COLOR", "Any value turns off colored output."},
 		{"TERM", "Output has no color if it is empty or `dumb`."},
 		{"GOGC", "If it is set, the server does not tune the garbage collector."},

@@ -3,16 +3,14 @@
 package manual
 
 import (
-	"fmt"
 	"io"
 	"os"
 	"slices"
 	"strings"
 	"testing"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testterminal"
 )
 
 // The README's commands run as written and print what it shows.
@@ -44,11 +42,21 @@ func followReadme(t *testing.T, s *shell) {
 	}
 }
 
+// typedImport gives "env import" a terminal and a process group of its own, because it asks no
+// question in a script.
+const typedImport = `conclave() {
+	if [[ $1 == env && $2 == import ]]; then CI= NO_COLOR=1 script -qec "exec conclave $*" /dev/null; else command conclave "$@"; fi
+}
+`
+
 // interact runs a script on a terminal at which some input is typed, and returns its standard
 // output. That output is not the terminal, so it has no echo of the input.
 func (s *shell) interact(script, typed string) string {
 	s.t.Helper()
-	keyboard, terminal := openTerminal(s.t)
+	keyboard, terminal, err := testterminal.Open()
+	if err != nil {
+		s.t.Fatal(err)
+	}
 	defer keyboard.Close()
 	screen := make(chan []byte, 1)
 	go func() {
@@ -59,31 +67,12 @@ func (s *shell) interact(script, typed string) string {
 		s.t.Fatal(err)
 	}
 	var stdout strings.Builder
-	c := s.command(script)
+	c := s.command(typedImport + script)
 	c.Stdin, c.Stdout, c.Stderr = terminal, &stdout, terminal
-	err := c.Run()
+	err = c.Run()
 	_ = terminal.Close()
 	if err != nil {
 		s.t.Fatalf("%s: %v\n%s%s", script, err, &stdout, <-screen)
 	}
 	return stdout.String()
-}
-
-func openTerminal(t *testing.T) (keyboard, terminal *os.File) {
-	t.Helper()
-	keyboard, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
-	if err == nil {
-		err = unix.IoctlSetPointerInt(int(keyboard.Fd()), unix.TIOCSPTLCK, 0)
-	}
-	var n uint32
-	if err == nil {
-		n, err = unix.IoctlGetUint32(int(keyboard.Fd()), unix.TIOCGPTN)
-	}
-	if err == nil {
-		terminal, err = os.OpenFile(fmt.Sprint("/dev/pts/", n), os.O_RDWR|unix.O_NOCTTY, 0)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	return keyboard, terminal
 }

@@ -31,19 +31,20 @@ func (u *User) Start(args ...string) *Process {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer log.Close()
 	ctx, cancel := context.WithCancel(context.Background())
 	p := &Process{t: t, log: log.Name(), cancel: cancel, exited: make(chan struct{})}
 	x := u.command(ctx, args)
 	x.Stdout, x.Stderr, x.WaitDelay = log, log, time.Minute
 	x.Cancel = func() error { return x.Process.Signal(syscall.SIGTERM) }
-	if err := x.Start(); err != nil {
+	wait, err := u.start(x)
+	if err != nil {
 		t.Fatal(err)
 	}
 	p.process = x.Process
 	go func() {
 		defer close(p.exited)
-		_ = x.Wait()
+		defer log.Close()
+		_ = wait()
 	}()
 	t.Cleanup(p.Stop)
 	return p

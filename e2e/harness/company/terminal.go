@@ -3,33 +3,31 @@
 package company
 
 import (
-	"fmt"
-	"os"
+	"os/exec"
 
-	"golang.org/x/sys/unix"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testterminal"
 )
 
-// AtTerminal returns the user with a terminal as the standard input of commands. The text of Input
-// is typed there once.
+// AtTerminal returns the user who types commands at a terminal. The text of Input is typed there
+// once.
 func (u *User) AtTerminal() *User {
 	t, other := u.company.t, *u
-	check := func(err error) {
-		if err != nil {
-			t.Fatal(err)
-		}
+	keyboard, terminal, err := testterminal.Open()
+	if err != nil {
+		t.Fatal(err)
 	}
-	open := func(name string) *os.File {
-		f, err := os.OpenFile(name, os.O_RDWR|unix.O_NOCTTY, 0)
-		check(err)
-		t.Cleanup(func() { _ = f.Close() })
-		return f
+	t.Cleanup(func() { _, _ = keyboard.Close(), terminal.Close() })
+	if _, err := keyboard.WriteString(u.input); err != nil {
+		t.Fatal(err)
 	}
-	keyboard := open("/dev/ptmx")
-	check(unix.IoctlSetPointerInt(int(keyboard.Fd()), unix.TIOCSPTLCK, 0))
-	n, err := unix.IoctlGetUint32(int(keyboard.Fd()), unix.TIOCGPTN)
-	check(err)
-	other.terminal = open(fmt.Sprint("/dev/pts/", n))
-	_, err = keyboard.WriteString(u.input)
-	check(err)
+	other.terminal = terminal
 	return &other
+}
+
+// start starts one of the user's commands.
+func (u *User) start(x *exec.Cmd) (wait func() error, err error) {
+	if u.terminal != nil {
+		return testterminal.StartTyped(x)
+	}
+	return x.Wait, x.Start()
 }

@@ -76,7 +76,10 @@ func (u *User) Try(args ...string) (string, error) {
 	var stdout, stderr bytes.Buffer
 	x := u.command(ctx, args)
 	x.Stdout, x.Stderr = &stdout, &stderr
-	err := x.Run()
+	wait, err := u.start(x)
+	if err == nil {
+		err = wait()
+	}
 	if err != nil {
 		err = fmt.Errorf("%s: conclave %s: %w\n%s", u.Name, strings.Join(args, " "), err, stderr.Bytes())
 	}

@@ -123,8 +123,8 @@ func approveUnknown(c *cobra.Command, id string, notFound error) error {
 		c.PrintErrln("To approve by a name, such as an incident, or what you cannot list, add --kind.")
 		return err
 	}
-	if yes, _ := c.Flags().GetBool("yes"); yes || !cli.Interactive() {
-		return fmt.Errorf("%s is of the kind %s; with --yes or without a terminal, add --kind %[2]s", cli.Printable(id), x.Kind)
+	if !cli.MayAsk(c) {
+		return fmt.Errorf("%s is of the kind %s; with --yes or in a script, add --kind %[2]s", cli.Printable(id), x.Kind)
 	}
 	return approveOther(c, x.Kind, id)
 }

@@ -1,7 +1,9 @@
 package access
 
 import (
+	"cmp"
 	"encoding/json"
+	"errors"
 	"maps"
 	"time"
 
@@ -76,10 +78,14 @@ func exchange(c *cobra.Command, cluster *client.Client, method, at string, field
 		if path == at+"/login" {
 			return nil, cli.Usagef("the %s method requires username=NAME", method)
 		}
-		if err := askPassword(c, method, fields); err != nil {
-			return nil, err
+		if fields["password"] == nil {
+			return loginWithPrompts(c, cluster, method, path, fields)
 		}
 	}
+	return sendLogin(c, cluster, path, fields)
+}
+
+func sendLogin(c *cobra.Command, cluster *client.Client, path string, fields map[string]any) (*conclavev1.LoginResponse, error) {
 	input, err := json.Marshal(fields)
 	if err != nil {
 		return nil, err
@@ -87,25 +93,37 @@ func exchange(c *cobra.Command, cluster *client.Client, method, at string, field
 	return cluster.Auth().Login(cli.IdempotentContext(c), &conclavev1.LoginRequest{Path: path, Input: input, AcceptMfa: true})
 }
 
-// askPassword asks every userpass user for a passcode, because the server does not reveal who needs
-// one, and an attempt without it would count toward a lockout.
-func askPassword(c *cobra.Command, method string, fields map[string]any) error {
-	if fields["password"] != nil {
-		return nil
-	}
+// loginWithPrompts asks a person for a userpass passcode in advance, because the server does not
+// reveal who needs one, and an attempt without it counts toward a lockout. A script may answer only
+// the prompt for the password, so it is asked for a passcode only after that attempt has failed.
+func loginWithPrompts(c *cobra.Command, cluster *client.Client, method, path string, fields map[string]any) (*conclavev1.LoginResponse, error) {
 	password, err := cli.ReadSecret(c, "Password")
+	if err != nil {
+		return nil, err
+	}
 	if enrolltoken.IsInvitation(string(password)) {
-		return cli.Usagef("that is an invitation; paste it into `conclave login --method token`")
+		return nil, cli.Usagef("that is an invitation; paste it into `conclave login --method token`")
 	}
 	fields["password"] = string(password)
-	if err != nil || method != "userpass" || fields["passcode"] != nil || !cli.Interactive() {
-		return err
+	if method != "userpass" || fields["passcode"] != nil || !cli.Interactive() {
+		return sendLogin(c, cluster, path, fields)
+	}
+	var rejected error
+	if !cli.MayAsk(c) {
+		token, err := sendLogin(c, cluster, path, fields)
+		if !errors.Is(err, client.ErrUnauthenticated) {
+			return token, err
+		}
+		rejected = err
 	}
 	passcode, err := cli.PromptSecret(c, "Passcode, or Enter if none", "")
-	if len(passcode) > 0 {
+	switch {
+	case len(passcode) > 0:
 		fields["passcode"] = string(passcode)
+	case rejected != nil || err != nil:
+		return nil, cmp.Or(rejected, err)
 	}
-	return err
+	return sendLogin(c, cluster, path, fields)
 }
 
 // loginPath takes the user name out of the fields: methods that have one want it in the path.

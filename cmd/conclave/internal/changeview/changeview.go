@@ -108,9 +108,14 @@ func Summary(v *conclavev1.VariableChanges) string {
 	return cmp.Or(strings.Join(parts, "; "), "no changes")
 }
 
-// Warns reports whether a variable has a warning of one of the kinds.
-func Warns(v *conclavev1.VariableChanges, kinds ...string) bool {
-	return slices.ContainsFunc(v.View.GetEntries(), func(e *conclavev1.ChangeEntry) bool {
-		return slices.ContainsFunc(e.Warnings, func(w *conclavev1.ChangeWarning) bool { return slices.Contains(kinds, w.Kind) })
-	})
+// Warnings returns the warnings of some kinds, each after its variable's name and without values.
+func Warnings(v *conclavev1.VariableChanges, kinds ...string) (texts []string) {
+	for _, e := range v.View.GetEntries() {
+		for _, w := range e.Warnings {
+			if slices.Contains(kinds, w.Kind) {
+				texts = append(texts, e.Name+": "+w.Text)
+			}
+		}
+	}
+	return texts
 }

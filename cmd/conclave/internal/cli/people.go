@@ -1,11 +1,10 @@
 package cli
 
 import (
-	"bufio"
 	"cmp"
 	"errors"
+	"fmt"
 	"strconv"
-	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -38,10 +37,10 @@ func choosePeople(c *cobra.Command) (err error) {
 	return err
 }
 
-// ChoosePerson asks at a terminal who is meant if several people have a name, and replaces the
-// name. Otherwise the server chooses or rejects, as it does if the lookup fails.
+// ChoosePerson asks who is meant if several people have a name, and replaces the
+// name. In a script, or if the lookup fails, the server chooses or rejects.
 func ChoosePerson(c *cobra.Command, name *string) error {
-	if yes, _ := c.Flags().GetBool("yes"); yes || !Interactive() {
+	if !MayAsk(c) {
 		return nil
 	}
 	found, err := CallRoute(c, "read", "sys/namesakes", &conclavev1.NamesakesRequest{Name: *name}, new(conclavev1.Namesakes))
@@ -52,9 +51,8 @@ func ChoosePerson(c *cobra.Command, name *string) error {
 	for i, n := range found.Namesakes {
 		c.PrintErrf("  %d  %s\n", i+1, Printable(n.Name+" ("+n.Description+")"))
 	}
-	c.PrintErrf("Which one do you mean? [1-%d] ", len(found.Namesakes))
-	answer, _ := bufio.NewReader(c.InOrStdin()).ReadString('\n')
-	n, _ := strconv.Atoi(strings.TrimSpace(answer))
+	answer, _ := AskLine(c, fmt.Sprintf("Which one do you mean? [1-%d] ", len(found.Namesakes)))
+	n, _ := strconv.Atoi(answer)
 	if n < 1 || n > len(found.Namesakes) {
 		return errors.New("nobody was selected, and nothing was changed")
 	}

@@ -1,8 +1,6 @@
 package cli
 
 import (
-	"bufio"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -31,7 +29,7 @@ type spinner struct {
 
 func (s *spinner) Start(text string) {
 	s.Stop()
-	if !term.IsTerminal(int(os.Stderr.Fd())) {
+	if !stderrIsTerminal() {
 		return
 	}
 	s.mu.Lock()
@@ -156,34 +154,4 @@ func ReadSecret(c *cobra.Command, question string) ([]byte, error) {
 		return nil, Usagef("no %s on standard input", strings.ToLower(question))
 	}
 	return line, err
-}
-
-// Confirm shows what will be touched and asks. --yes answers for scripts.
-func Confirm(c *cobra.Command, format string, args ...any) error {
-	if yes, _ := c.Flags().GetBool("yes"); yes {
-		return nil
-	}
-	what := fmt.Sprintf(format, args...)
-	if !Interactive() {
-		return Usagef("%s\nCannot ask for confirmation without a terminal; add --yes to proceed", what)
-	}
-	yes, err := AskYesNo(c, what+"\nContinue?")
-	if err == nil && !yes {
-		err = errors.New("nothing was changed")
-	}
-	return err
-}
-
-// AskYesNo asks a question on the terminal. The default answer is no.
-func AskYesNo(c *cobra.Command, question string) (bool, error) {
-	fmt.Fprintf(c.ErrOrStderr(), "%s [y/N] ", question)
-	answer, err := bufio.NewReader(c.InOrStdin()).ReadString('\n')
-	answer = strings.ToLower(strings.TrimSpace(answer))
-	return err == nil && (answer == "y" || answer == "yes"), err
-}
-
-// WithYes adds the --yes flag, which skips Confirm.
-func WithYes(c *cobra.Command) *cobra.Command {
-	c.Flags().BoolP("yes", "y", false, "skip the confirmation prompt")
-	return c
 }

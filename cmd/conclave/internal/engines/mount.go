@@ -36,8 +36,8 @@ func mountEnable() *cobra.Command {
 		Long: `Mount a secrets engine at a path. The default engine is versioned KV.
 
 If PATH is the name of an engine, such as pki, and --type is omitted, the command
-asks at a terminal which one you mean. "conclave mount create pki" enables that
-engine without asking.`,
+asks which one you mean, and a script gets KV. "conclave mount create pki"
+enables that engine without asking.`,
 		Example: `  conclave mount enable team
   conclave mount enable payments --require class,owner --description "Card payments"
   conclave mount enable transit --type transit`,
@@ -81,7 +81,7 @@ func pathIsType(c *cobra.Command, path string, types []string) (bool, error) {
 	if c.CalledAs() != "enable" {
 		return true, nil
 	}
-	if !cli.Interactive() || !slices.Contains(types, path) {
+	if !cli.MayAsk(c) || !slices.Contains(types, path) {
 		return false, nil
 	}
 	return cli.AskYesNo(c, fmt.Sprintf("Without --type, this creates a KV mount. Enable the %s engine instead?", path))

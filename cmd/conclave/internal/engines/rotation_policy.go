@@ -104,7 +104,7 @@ New values:
 	return cli.WithYes(c)
 }
 
-// writeRotationPolicy asks before a policy rotates anything immediately, but only at a terminal.
+// writeRotationPolicy asks before a policy rotates anything immediately.
 func writeRotationPolicy(c *cobra.Command, cluster *client.Client, name string, input cli.Fields, dryRun bool) error {
 	path := rotationPolicies + "/" + cli.TrimSlash(name)
 	preview := new(conclavev1.RotationPreview)
@@ -114,14 +114,15 @@ func writeRotationPolicy(c *cobra.Command, cluster *client.Client, name string, 
 		return err
 	case dryRun:
 		return cli.ShowMessage(c, preview, append(previewed, cli.Linef("The policy would apply to %s. Nothing was changed.", cli.Plural(preview.GetApplies().GetCount(), "secret"))))
-	case err != nil && cli.Interactive():
-		err = cli.Confirm(c, "The effect of this policy cannot be previewed: %s. It may rotate secrets immediately.", err)
-	case preview.GetRotates().GetCount() > 0 && cli.Interactive():
+	case err != nil:
+		risk := fmt.Sprintf("The effect of this policy cannot be previewed: %s. It may rotate secrets immediately.", err)
+		err = cli.ConfirmOptional(c, risk, risk+"\nContinue?")
+	case preview.GetRotates().GetCount() > 0:
 		c.PrintErrln(previewed)
-		err = cli.Confirm(c, "Saving this policy replaces the values of %s.", cli.Plural(preview.GetRotates().GetCount(), "secret"))
+		risk := "Saving this policy replaces the values of " + cli.Plural(preview.GetRotates().GetCount(), "secret") + "."
+		err = cli.ConfirmOptional(c, risk, risk+"\nContinue?")
 	default:
 		c.PrintErr(previewed)
-		err = nil
 	}
 	if err != nil {
 		return err

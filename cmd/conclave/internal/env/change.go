@@ -68,16 +68,27 @@ func (t *target) change(in *conclavev1.ChangeVariablesRequest) error {
 	if !t.showsView() && !t.c.Flags().Changed("propose") {
 		return t.write(in)
 	}
-	return t.confirmChange(in, func(plan *conclavev1.VariableChanges) bool {
-		isImport := in.KeepReferences
-		return isImport && len(plan.Changed) > 0 || changeview.Warns(plan, "empty", "replaces-reference", "leaked")
+	return t.confirmChange(in, func(plan *conclavev1.VariableChanges) confirmation {
+		risks := changeview.Warnings(plan, "empty", "replaces-reference", "leaked")
+		if isImport := in.KeepReferences; isImport && len(plan.Changed) > 0 {
+			risks = append(risks, "the import replaces "+join(plan.Changed))
+		}
+		return confirmation{risks: risks}
 	})
 }
 
-func always(*conclavev1.VariableChanges) bool { return true }
+// confirmation is what a planned change needs before it is made.
+type confirmation struct {
+	// required means that a script must pass --yes.
+	required bool
+	// risks are the reasons for an optional question. A script gets them as a warning.
+	risks []string
+}
+
+func always(*conclavev1.VariableChanges) confirmation { return confirmation{required: true} }
 
 // confirmChange shows a change, and asks before it makes one that is risky or grants access.
-func (t *target) confirmChange(in *conclavev1.ChangeVariablesRequest, isRisky func(*conclavev1.VariableChanges) bool) error {
+func (t *target) confirmChange(in *conclavev1.ChangeVariablesRequest, assess func(*conclavev1.VariableChanges) confirmation) error {
 	if t.c.Flags().Changed("propose") {
 		return t.propose(in)
 	}
@@ -90,18 +101,31 @@ func (t *target) confirmChange(in *conclavev1.ChangeVariablesRequest, isRisky fu
 	}
 	in.Grant, in.RestoreVersion = len(plan.Granted) > 0, plan.GetValueVersion()
 	changes := len(plan.Added)+len(plan.Changed)+len(plan.Removed) > 0
-	if !t.dryRun() && (changes && isRisky(plan) || in.Grant) {
+	var needed confirmation
+	if changes && !t.dryRun() {
+		needed = assess(plan)
+	}
+	question := fmt.Sprintf("Changes to %s:\n%sApply?", t, changeview.Text(plan))
+	switch {
+	case !t.dryRun() && (needed.required || in.Grant):
 		in.BaseVersion = &plan.Version
-		if err := ask(t.c, fmt.Sprintf("Changes to %s:\n%sApply?", t, changeview.Text(plan))); err != nil {
-			return err
+		err = ask(t.c, question)
+	case len(needed.risks) > 0:
+		if cli.MayAsk(t.c) { // the answer applies only to the version that was shown
+			in.BaseVersion = &plan.Version
 		}
-		return t.write(in)
+		err = cli.ConfirmOptional(t.c, strings.Join(needed.risks, "; "), question)
+	default:
+		if !changes { // or a teammate's edit would be undone without a question
+			in.BaseVersion = &plan.Version
+		}
+		plan.Notes = nil // the result has the notes
+		if plan.View != nil && cli.Interactive() {
+			t.c.PrintErr(changeview.Text(plan))
+		}
 	}
-	if !changes { // or a teammate's edit would be undone without a question
-		in.BaseVersion = &plan.Version
-	}
-	if plan.Notes = nil; plan.View != nil && cli.Interactive() { // the result has the notes
-		t.c.PrintErr(changeview.Text(plan))
+	if err != nil {
+		return err
 	}
 	return t.write(in)
 }

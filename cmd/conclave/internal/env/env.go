@@ -2,7 +2,6 @@
 package env
 
 import (
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -41,6 +40,10 @@ type target struct {
 	c       *cobra.Command
 	cluster *client.Client
 	stored  *conclavev1.ServiceEnvironment
+	// environments names all environments of the service.
+	environments []string
+	// announced is the selection that the command has last named.
+	announced string
 	// summary, if set, replaces the usual result of a change.
 	summary func(*conclavev1.VariableChanges) string
 }
@@ -53,9 +56,14 @@ func connect(c *cobra.Command) (t *target, err error) {
 	return t, err
 }
 
-func (t *target) describe() (err error) {
+func (t *target) describe() error {
 	defer cli.Spinner.Stop()
-	t.stored, err = t.Describe(t.c.Context(), t.cluster)
+	service, err := t.cluster.Service(t.c.Context(), t.Service)
+	if err != nil {
+		return err
+	}
+	t.environments = project.Environments(service)
+	t.stored, err = project.Environment(service, t.Environment)
 	return err
 }
 
@@ -76,7 +84,27 @@ func onTarget(c *cobra.Command, run func(t *target, args []string) error) *cobra
 }
 
 // announce names the selection, for commands whose result does not.
-func (t *target) announce() { t.c.PrintErrln("conclave:", t.String()) }
+func (t *target) announce() {
+	if t.announced != t.String() {
+		t.announced = t.String()
+		t.c.PrintErrln("conclave:", t.announced)
+	}
+}
+
+// announceWrite tells a person where a write will go, because --env has a default.
+func (t *target) announceWrite() {
+	if cli.AtTerminal() {
+		t.announce()
+	}
+}
+
+// writingTarget is onTarget for a command that writes variables.
+func writingTarget(c *cobra.Command, run func(t *target, args []string) error) *cobra.Command {
+	return onTarget(c, func(t *target, args []string) error {
+		t.announceWrite()
+		return run(t, args)
+	})
+}
 
 // read returns an empty secret before the first write.
 func (t *target) read() (*client.Secret, error) {
@@ -95,11 +123,11 @@ func (t *target) read() (*client.Secret, error) {
 
 // ask is cli.Confirm for a text that is a question.
 func ask(c *cobra.Command, question string) error {
-	if yes, _ := c.Flags().GetBool("yes"); yes || !cli.Interactive() {
+	if cli.HasYes(c) || !cli.Interactive() {
 		return cli.Confirm(c, "%s", question)
 	}
 	if yes, _ := cli.AskYesNo(c, question); !yes {
-		return errors.New("nothing was changed")
+		return cli.ErrDeclined
 	}
 	return nil
 }

@@ -106,7 +106,7 @@ With a name, only that variable gets its previous value, or its value in
 	}
 	version := c.Flags().Uint32("version", 0, "`version` to restore (default: the previous one)")
 	c.Flags().Bool("dry-run", false, "name the changes without making them")
-	return onTarget(cli.WithYes(c), func(t *target, args []string) error {
+	return writingTarget(cli.WithYes(c), func(t *target, args []string) error {
 		if len(args) > 0 && !versionArgument.MatchString(args[0]) {
 			if c.Flags().Changed("version") && *version == 0 {
 				return cli.Usagef("versions begin at 1; see `conclave env history`")

@@ -20,6 +20,7 @@ standard input. Variables that are not in the file are kept. The .env and JSON
 exports of Doppler and Infisical are accepted. Decrypt an encrypted file first.
 
 At a terminal, the first import in a checkout asks for a service and creates it.
+An import also asks if the name of the file suggests another environment.
 
 An import creates and replaces no references. It skips names that change how
 programs run, such as NODE_OPTIONS, with a warning. A value with $ or # that
@@ -28,9 +29,12 @@ programs interpret differently is rejected: put it in single quotes.`,
 	}
 	c.Flags().Bool("expand", false, "replace $NAME and ${NAME} with the value from an earlier line")
 	changeFlags(c)
-	onService := onTarget(cli.WithYes(c), func(t *target, args []string) error {
+	onService := writingTarget(cli.WithYes(c), func(t *target, args []string) error {
 		in, err := readImport(c, args[0])
 		if err != nil {
+			return err
+		}
+		if err := t.confirmFileName(args[0]); err != nil {
 			return err
 		}
 		return t.change(in)
@@ -59,11 +63,10 @@ func readImport(c *cobra.Command, file string) (*conclavev1.ChangeVariablesReque
 		return nil, fmt.Errorf("%s was not imported: %w", cli.Printable(file), err)
 	}
 	if advice := dotenv.Encrypted(text); advice != "" {
-		cli.Warn(c, advice)
-		if dryRun, _ := c.Flags().GetBool("dry-run"); cli.Interactive() && !dryRun {
-			if err := ask(c, "Store the ciphertext as the values?"); err != nil {
-				return nil, err
-			}
+		if dryRun, _ := c.Flags().GetBool("dry-run"); dryRun {
+			cli.Warn(c, advice)
+		} else if err := cli.ConfirmOptional(c, advice, "Warning: "+advice+"\nStore the ciphertext as the values?"); err != nil {
+			return nil, err
 		}
 	}
 	warnOfText(c, values)

@@ -1,7 +1,6 @@
 package env
 
 import (
-	"bufio"
 	"cmp"
 	"errors"
 	"fmt"
@@ -20,7 +19,7 @@ import (
 
 // offersInit reports whether an import can ask for a service, and create it.
 func offersInit(c *cobra.Command) bool {
-	return cli.Interactive() && !slices.ContainsFunc([]string{"yes", "dry-run", "propose", "preview"}, c.Flags().Changed)
+	return cli.MayAsk(c) && !slices.ContainsFunc([]string{"dry-run", "propose", "preview"}, c.Flags().Changed)
 }
 
 // initAndImport is "env init" and "env import" in a checkout without a project file.
@@ -34,6 +33,13 @@ func initAndImport(c *cobra.Command, file string) error {
 	}
 	t, err := connect(c)
 	if err != nil {
+		return err
+	}
+	t.announceWrite()
+	if existing, err := t.cluster.Service(c.Context(), t.Service); err == nil { // initialize reports other errors
+		t.environments = project.Environments(existing)
+	}
+	if err := t.confirmFileName(file); err != nil {
 		return err
 	}
 	done, err := t.initialize(new(conclavev1.CreateServiceRequest))
@@ -71,13 +77,12 @@ func askForService(c *cobra.Command) error {
 	if owner == "" && strings.HasPrefix(cli.ContextName(c), cli.DevContext) {
 		owner = "demo"
 	}
+	prompt := fmt.Sprintf("Service [%s/%s]: ", cli.Printable(owner), name)
 	if owner == "" {
-		c.PrintErrf("Service, as TEAM/%s: ", name)
-	} else {
-		c.PrintErrf("Service [%s/%s]: ", cli.Printable(owner), name)
+		prompt = fmt.Sprintf("Service, as TEAM/%s: ", name)
 	}
-	answer, err := bufio.NewReader(c.InOrStdin()).ReadString('\n')
-	if answer = strings.TrimSpace(answer); err != nil || answer == "" && owner == "" {
+	answer, err := cli.AskLine(c, prompt)
+	if err != nil || answer == "" && owner == "" {
 		return project.ErrNoFile
 	}
 	if owner != "" && !strings.Contains(answer, "/") {

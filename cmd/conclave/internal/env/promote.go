@@ -38,6 +38,7 @@ func promoteCommand() *cobra.Command {
 			if err := t.describe(); err != nil {
 				return err
 			}
+			t.announceWrite()
 			return t.confirmChange(in, always)
 		},
 	}

@@ -45,13 +45,17 @@ func (t *target) setDelivered(args []string, ref bool) (err error) {
 			cli.Warn(t.c, "the contents of "+v.Name+" will be a path; write "+v.Name+"=@PATH to store the file at that path")
 		}
 	}
-	return t.confirmChange(in, func(plan *conclavev1.VariableChanges) bool {
+	return t.confirmChange(in, func(plan *conclavev1.VariableChanges) confirmation {
 		if from != "" {
 			cli.Warn(t.c, "only Conclave 0.5.0 or later delivers variables from roles; Vault clients do not get them")
 		} else if file {
 			cli.Warn(t.c, "files require `conclave run` or the agent of 0.5.0 or later; the Kubernetes sync controller rejects them, and Vault clients get the contents")
 		}
-		return len(plan.Roles) > 0 || cli.Interactive() && plan.View.GetRunning() > 0 && changeview.Warns(plan, "file")
+		needed := confirmation{required: len(plan.Roles) > 0}
+		if plan.View.GetRunning() > 0 {
+			needed.risks = changeview.Warnings(plan, "file")
+		}
+		return needed
 	})
 }
 

@@ -75,7 +75,7 @@ or to retry a failed step.`,
 		}
 		others = append(others, a.flag)
 	}
-	return onTarget(cli.WithYes(c), func(t *target, args []string) error {
+	return writingTarget(cli.WithYes(c), func(t *target, args []string) error {
 		x.target, x.name, in.EverySeconds, in.Arguments = t, args[0], every.Seconds(), map[string]string{}
 		for i, arg := range args {
 			name, text, isArgument := strings.Cut(arg, "=")

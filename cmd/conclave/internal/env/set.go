@@ -59,7 +59,7 @@ With --file, programs get the path of a file in memory that has the value.
 	c.MarkFlagsMutuallyExclusive("local", "unset")
 	c.MarkFlagsMutuallyExclusive("local", "ref")
 	c.MarkFlagsMutuallyExclusive("local", "dry-run")
-	return onTarget(cli.WithYes(c), func(t *target, args []string) error {
+	return writingTarget(cli.WithYes(c), func(t *target, args []string) error {
 		if c.Flags().Changed("from") || c.Flags().Changed("file") {
 			return t.setDelivered(args, *ref)
 		}
@@ -114,9 +114,7 @@ func (t *target) readValues(args []string) (map[string]string, error) {
 			return nil, cli.Usagef("argument %d has no =; write NAME=VALUE, with quotes around a value with spaces, or a single NAME to be prompted", i+1)
 		case !dotenv.IsName(name):
 			return nil, cli.Usagef("argument %d has no valid name; use letters, digits and underscores, or `conclave env import` for a file of variables", i+1)
-		case !assigns && cli.Interactive():
-			t.announce()
-		case !assigns:
+		case !assigns && !cli.Interactive():
 			args[i] += "=-"
 		}
 	}
@@ -124,30 +122,49 @@ func (t *target) readValues(args []string) (map[string]string, error) {
 	if failed, ok := errors.AsType[*fs.PathError](err); ok {
 		return nil, fmt.Errorf(`cannot read the file after @: %w; for a value that starts with @, write 'NAME=\@...'`, failed.Err)
 	}
+	if err != nil {
+		return nil, err
+	}
 	values := map[string]string{}
 	for name, value := range fields.Values {
 		values[name] = fmt.Sprint(value)
 	}
-	return values, err
+	return values, t.confirmValueFiles(args)
+}
+
+// confirmValueFiles applies confirmFileName to each NAME=@FILE, unless the value is an override.
+func (t *target) confirmValueFiles(args []string) error {
+	if local, _ := t.c.Flags().GetBool("local"); local {
+		return nil
+	}
+	for _, arg := range args {
+		_, value, _ := strings.Cut(arg, "=")
+		if file, isFile := strings.CutPrefix(value, "@"); isFile {
+			if err := t.confirmFileName(file); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // warnOfReaders names the programs that may not resolve references. Only some roles can see them.
-func (t *target) warnOfReaders(plan *conclavev1.VariableChanges) (found bool) {
+func (t *target) warnOfReaders(plan *conclavev1.VariableChanges) confirmation {
 	if plan.Version == 0 {
-		return false
+		return confirmation{}
 	}
 	const limit = "Vault clients, the AWS API, `kv get` and Conclave before 0.4.0 get only literal variables"
 	all, err := t.cluster.KV(t.stored.Mount).Readers(t.c.Context(), t.stored.Path)
 	if err != nil {
 		cli.Warn(t.c, limit+"; the recent readers could not be listed")
-		return false
+		return confirmation{}
 	}
 	names := withUnknownClients(all.Readers)
 	if len(names) == 0 {
-		return false
+		return confirmation{}
 	}
 	cli.Warn(t.c, limit+"; check which client these recent readers use: "+join(names))
-	return true
+	return confirmation{required: true}
 }
 
 // withUnknownClients omits instances, because run, the agent and the controller resolve references.
@@ -168,7 +185,7 @@ func unsetCommand() *cobra.Command {
 	}
 	local := c.Flags().Bool("local", false, "remove only your override")
 	cli.Must(cli.WithYes(c).Flags().MarkHidden("yes")) // other tools need it
-	return onTarget(c, func(t *target, names []string) error {
+	return writingTarget(c, func(t *target, names []string) error {
 		if *local {
 			return t.removeOverrides(names)
 		}

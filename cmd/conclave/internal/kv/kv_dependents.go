@@ -11,12 +11,12 @@ import (
 	"github.com/conclave-secrets/conclave/internal/reference"
 )
 
-// dependentsOf is for questions, and so returns none to a script. If the request fails, the server
-// still warns after the change.
+// dependentsOf is for questions, and so returns none without a terminal. If the request fails, the
+// server still warns after the change.
 func dependentsOf(c *cobra.Command, name string) *conclavev1.Readers {
 	out := new(conclavev1.Readers)
 	mount, rest := cli.SplitPath(c, name)
-	if yes, _ := c.Flags().GetBool("yes"); yes || !cli.Interactive() || strings.Count(rest, "/") < 3 {
+	if cli.HasYes(c) || !cli.Interactive() || strings.Count(rest, "/") < 3 {
 		return out
 	}
 	if cluster, err := cli.Connect(c); err == nil { // the command's context could request an approval
@@ -25,7 +25,7 @@ func dependentsOf(c *cobra.Command, name string) *conclavev1.Readers {
 	return out
 }
 
-// confirmLoss asks at a terminal before a secret loses fields that services refer to. A nil loses
+// confirmLoss asks before a secret loses fields that services refer to. A nil loses
 // selects all fields.
 func confirmLoss(c *cobra.Command, name string, loses func(field string) bool) error {
 	return confirmBreak(c, reference.WouldBreak(dependentsOf(c, name), loses))
@@ -35,7 +35,7 @@ func confirmBreak(c *cobra.Command, effect string) error {
 	if effect == "" {
 		return nil
 	}
-	return cli.Confirm(c, "%s", cli.Printable(effect))
+	return cli.ConfirmOptional(c, effect, cli.Printable(effect)+"\nContinue?")
 }
 
 // tellDependents names the services that need a secret, before a command's own question.

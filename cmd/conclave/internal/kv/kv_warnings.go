@@ -34,16 +34,18 @@ func isConfig(c *cobra.Command, name string) bool {
 	return strings.HasSuffix(rest, "/config")
 }
 
-// confirmRemoval asks at a terminal before a write removes variables of an app.
+// confirmRemoval asks before a write removes variables of an app. A script needs no request for
+// that, because warnOfRemoved follows the write.
 func confirmRemoval(c *cobra.Command, name string, kept map[string]any, merge string) error {
-	if !cli.Interactive() || !isConfig(c, name) {
+	if !cli.MayAsk(c) || !isConfig(c, name) {
 		return nil
 	}
 	removed, _, _ := removedFields(c, name, 0, kept) // the write or warnOfRemoved reports a failure
 	if len(removed) == 0 {
 		return nil
 	}
-	return cli.Confirm(c, "This removes %s from %s. To keep other variables, use %s.", cli.Printable(strings.Join(removed, ", ")), cli.Printable(name), merge)
+	effect := cli.Printable(fmt.Sprintf("This removes %s from %s. To keep other variables, use %s.", strings.Join(removed, ", "), name, merge))
+	return cli.ConfirmOptional(c, effect, effect+"\nContinue?")
 }
 
 // warnOfRemoved reports the fields that a write has dropped.

@@ -77,7 +77,7 @@ func (s *setup) check() error {
 	case len(s.export.recipients) > 0 && s.export.file == "":
 		return cli.Usagef("--recipient requires --export-root-key")
 	}
-	if s.export.file != "" || !cli.Interactive() || s.Flag("yes").Value.String() == "true" {
+	if s.export.file != "" || !cli.MayAsk(s.Command) {
 		return nil
 	}
 	file := s.domain + "-root.age"

@@ -60,7 +60,7 @@ func runAskingForDisk(c *cobra.Command, cluster *client.Client, o agent.Options)
 		o.AllowDisk = true
 	}
 	code, err := agent.Run(c.Context(), cluster, o)
-	if !errors.Is(err, agent.ErrNoTmpfs) || !cli.Interactive() || homeless != nil {
+	if !errors.Is(err, agent.ErrNoTmpfs) || !cli.MayAsk(c) || homeless != nil {
 		return code, err
 	}
 	cli.Spinner.Stop()

@@ -100,7 +100,7 @@ func offerPrune(c *cobra.Command, cluster *client.Client, s *scheduleStatus) (er
 	yes, _ := c.Flags().GetBool("yes")
 	switch {
 	case yes:
-	case cli.Interactive():
+	case cli.MayAsk(c):
 		yes, err = cli.AskYesNo(c, what+"\nDelete them according to the new schedule, the older ones immediately?")
 	default:
 		cli.Warn(c, what+" They keep their expiration dates; add --yes to delete them according to the new schedule.")

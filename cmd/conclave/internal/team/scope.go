@@ -13,10 +13,10 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 )
 
-// askBeforeWidening keeps a change of role at a terminal from also giving a member more
+// askBeforeWidening keeps a person's change of a role from also giving a member more
 // environments or services. Scripts get a warning from the server.
 func askBeforeWidening(c *cobra.Command, path string, in *conclavev1.AddTeamMemberRequest) error {
-	if yes, _ := c.Flags().GetBool("yes"); yes || !cli.Interactive() {
+	if !cli.MayAsk(c) {
 		return nil
 	}
 	t, err := cli.CallRoute(c, "read", path, new(conclavev1.TeamRequest), new(conclavev1.Team))
@@ -49,7 +49,8 @@ func askBeforeWidening(c *cobra.Command, path string, in *conclavev1.AddTeamMemb
 		}
 	}
 	if limited != "" {
-		return cli.Confirm(c, "%s has a role%s. This replaces it with a permanent role for all services.", cli.Printable(in.Member), limited)
+		effect := fmt.Sprintf("%s has a role%s. This replaces it with a permanent role for all services.", cli.Printable(in.Member), limited)
+		return cli.ConfirmOptional(c, effect, effect+"\nContinue?")
 	}
 	return nil
 }

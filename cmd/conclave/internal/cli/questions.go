@@ -1,0 +1,88 @@
+package cli
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+)
+
+// ErrDeclined means that the person answered a confirmation with no.
+var ErrDeclined = errors.New("nothing was changed")
+
+// Confirm asks for a required confirmation: without a terminal, the command fails unless it has
+// --yes. A released command must not gain one; see ConfirmOptional.
+func Confirm(c *cobra.Command, format string, args ...any) error {
+	if HasYes(c) {
+		return nil
+	}
+	what := fmt.Sprintf(format, args...)
+	if !Interactive() {
+		return Usagef("%s\nCannot ask for confirmation without a terminal; add --yes to proceed", what)
+	}
+	yes, err := AskYesNo(c, what+"\nContinue?")
+	if err == nil && !yes {
+		err = ErrDeclined
+	}
+	return err
+}
+
+// ConfirmOptional asks a question that must never block a script. Unless MayAsk allows the
+// question, it prints the warning, and the command proceeds.
+func ConfirmOptional(c *cobra.Command, warning, question string) error {
+	if !MayAsk(c) {
+		Warn(c, warning)
+		return nil
+	}
+	if yes, _ := AskYesNo(c, question); !yes {
+		return ErrDeclined
+	}
+	return nil
+}
+
+// MayAsk decides on every optional question. It reports whether a person typed the command, without
+// --yes. A terminal alone does not prove that: some CI runners provide one, and the lines of a
+// script inherit it. An interactive shell gives each command its own process group, and a script
+// does not.
+func MayAsk(c *cobra.Command) bool {
+	if HasYes(c) || os.Getenv("CI") != "" {
+		return false
+	}
+	return Interactive() && stderrIsTerminal() && leadsProcessGroup()
+}
+
+// AtTerminal reports whether a person may be watching, even if the input is a pipe.
+func AtTerminal() bool { return Interactive() || stderrIsTerminal() }
+
+func stderrIsTerminal() bool { return term.IsTerminal(int(os.Stderr.Fd())) }
+
+// AskYesNo asks a question on the terminal. The default answer is no. If the command can proceed
+// without an answer, check MayAsk first.
+func AskYesNo(c *cobra.Command, question string) (bool, error) {
+	answer, err := AskLine(c, question+" [y/N] ")
+	answer = strings.ToLower(answer)
+	return err == nil && (answer == "y" || answer == "yes"), err
+}
+
+// AskLine is AskYesNo for any answer.
+func AskLine(c *cobra.Command, prompt string) (string, error) {
+	c.PrintErr(prompt)
+	answer, err := bufio.NewReader(c.InOrStdin()).ReadString('\n') // a terminal returns one line at a time
+	return strings.TrimSpace(answer), err
+}
+
+// WithYes adds the --yes flag, which skips all confirmations.
+func WithYes(c *cobra.Command) *cobra.Command {
+	c.Flags().BoolP("yes", "y", false, "skip the confirmation prompt")
+	return c
+}
+
+// HasYes reports whether the command was given --yes.
+func HasYes(c *cobra.Command) bool {
+	yes, _ := c.Flags().GetBool("yes")
+	return yes
+}
