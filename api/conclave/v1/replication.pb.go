@@ -323,7 +323,7 @@ type ReplicationStatus struct {
 	EntriesBehind *uint64 `protobuf:"varint,7,opt,name=entries_behind,json=entriesBehind,proto3,oneof" json:"entries_behind,omitempty"`
 	// Whether a full copy is in progress.
 	Copying bool `protobuf:"varint,8,opt,name=copying,proto3" json:"copying,omitempty"`
-	// Whether the clusters communicated in the last few seconds.
+	// Whether the clusters communicated in the last few seconds, and no problem stops replication.
 	Connected bool `protobuf:"varint,9,opt,name=connected,proto3" json:"connected,omitempty"`
 	// Why the clusters are not connected.
 	Problem string `protobuf:"bytes,10,opt,name=problem,proto3" json:"problem,omitempty"`
@@ -340,8 +340,14 @@ type ReplicationStatus struct {
 	FormerDataKept bool `protobuf:"varint,15,opt,name=former_data_kept,json=formerDataKept,proto3" json:"former_data_kept,omitempty"`
 	// Whether pairing a follower requires the consent of key holders.
 	RequireConsent bool `protobuf:"varint,16,opt,name=require_consent,json=requireConsent,proto3" json:"require_consent,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The storage format of this cluster. 0 if it is not paired.
+	Format uint32 `protobuf:"varint,17,opt,name=format,proto3" json:"format,omitempty"`
+	// The storage format of the paired cluster. 0 if that cluster has not reported it in the last few seconds.
+	PartnerFormat uint32 `protobuf:"varint,18,opt,name=partner_format,json=partnerFormat,proto3" json:"partner_format,omitempty"`
+	// Why the storage format waits for the follower cluster, and how to continue.
+	FormatWait    string `protobuf:"bytes,19,opt,name=format_wait,json=formatWait,proto3" json:"format_wait,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReplicationStatus) Reset() {
@@ -484,6 +490,27 @@ func (x *ReplicationStatus) GetRequireConsent() bool {
 		return x.RequireConsent
 	}
 	return false
+}
+
+func (x *ReplicationStatus) GetFormat() uint32 {
+	if x != nil {
+		return x.Format
+	}
+	return 0
+}
+
+func (x *ReplicationStatus) GetPartnerFormat() uint32 {
+	if x != nil {
+		return x.PartnerFormat
+	}
+	return 0
+}
+
+func (x *ReplicationStatus) GetFormatWait() string {
+	if x != nil {
+		return x.FormatWait
+	}
+	return ""
 }
 
 // PairingConsentStatus is the progress of the key holders' consent.
@@ -961,7 +988,7 @@ const file_conclave_v1_replication_proto_rawDesc = "" +
 	"\bmax_rate\x18\x01 \x01(\x04H\x00R\amaxRate\x88\x01\x01\x12,\n" +
 	"\x0frequire_consent\x18\x02 \x01(\bH\x01R\x0erequireConsent\x88\x01\x01B\v\n" +
 	"\t_max_rateB\x12\n" +
-	"\x10_require_consent\"\xbe\x05\n" +
+	"\x10_require_consent\"\xa4\x06\n" +
 	"\x11ReplicationStatus\x12B\n" +
 	"\x04role\x18\x01 \x01(\tB.\xa8\xb2\x19\x01²\x19&none primary switching follower fencedR\x04role\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1e\n" +
@@ -980,7 +1007,11 @@ const file_conclave_v1_replication_proto_rawDesc = "" +
 	"\bmax_rate\x18\r \x01(\x04R\amaxRate\x12%\n" +
 	"\x0ereceived_bytes\x18\x0e \x01(\x04R\rreceivedBytes\x12(\n" +
 	"\x10former_data_kept\x18\x0f \x01(\bR\x0eformerDataKept\x12'\n" +
-	"\x0frequire_consent\x18\x10 \x01(\bR\x0erequireConsentB\x0e\n" +
+	"\x0frequire_consent\x18\x10 \x01(\bR\x0erequireConsent\x12\x16\n" +
+	"\x06format\x18\x11 \x01(\rR\x06format\x12%\n" +
+	"\x0epartner_format\x18\x12 \x01(\rR\rpartnerFormat\x12%\n" +
+	"\vformat_wait\x18\x13 \x01(\tB\x04\xa8\xb2\x19\x01R\n" +
+	"formatWaitB\x0e\n" +
 	"\f_lag_secondsB\x11\n" +
 	"\x0f_entries_behind\"\xe0\x01\n" +
 	"\x14PairingConsentStatus\x12\x1a\n" +

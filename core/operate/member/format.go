@@ -12,11 +12,12 @@ import (
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/sleep"
+	"github.com/conclave-secrets/conclave/internal/upgrade"
 )
 
 // NewestFormat is the newest storage format that this version supports. A cluster has the newest
-// format that all its members support. engine.Feature lists what each format adds.
-const NewestFormat = 5
+// format that all its members and its follower cluster support.
+const NewestFormat = upgrade.NewestFormat
 
 // CheckFormat refuses a node that would misread what is stored here. Versions of format 1 do not
 // say what they know.
@@ -32,24 +33,36 @@ func (s *Store) CheckFormat(v *state.View, node string, knows uint32) error {
 // know a later one.
 const formatPause = time.Second
 
-// raiseFormat is the leader's job that raises the format of the cluster to what all members know.
-// First each of them makes sure that no version without that knowledge starts on its data any more.
-// A member that does not answer may have gone back to such a version, so it is waited for.
+// raiseFormat is the leader's job that raises the format of the cluster to what all members and the
+// follower cluster support. First each member makes sure that no earlier version starts on its data
+// any more. A member that does not respond may have gone back to such a version, so the job waits
+// for it.
 func (s *Store) raiseFormat(ctx context.Context, _ uint64) error {
+	var loggedReason string
 	for sleep.About(ctx, formatPause) {
 		newest := s.host.State()
-		now, _ := newest.Get(fsm.Open(state.OpenFormat))
-		if state.FormatIn(now.Value) >= NewestFormat {
+		stored, _ := newest.Get(fsm.Open(state.OpenFormat))
+		current := state.FormatIn(stored.Value)
+		if current >= NewestFormat {
 			return nil
 		}
-		next, err := s.askFormat(ctx, newest, 0)
-		if err != nil || next <= state.FormatIn(now.Value) {
+		ofMembers, err := s.askFormat(ctx, newest, 0)
+		if err != nil || ofMembers <= current {
 			continue
 		}
+		ofFollower, reason := s.cfg.FollowerVote()
+		if ofFollower <= current {
+			if reason != loggedReason {
+				s.host.Logger().Warn("the storage format waits for the follower cluster", "reason", reason)
+				loggedReason = reason
+			}
+			continue
+		}
+		next := min(ofMembers, ofFollower)
 		if _, err := s.askFormat(ctx, newest, next); err != nil {
 			continue
 		}
-		if domain.SwapOpen(ctx, s.host, state.OpenFormat, now.Revision, state.EncodeFormat(next)) == nil { // a join changes the revision
+		if domain.SwapOpen(ctx, s.host, state.OpenFormat, stored.Revision, state.EncodeFormat(next)) == nil { // see RestartFormatVote
 			s.host.Logger().Info("all nodes support a newer storage format", "format", next)
 			if err := s.host.Note("format", audit.Field{Name: "format", Value: strconv.Itoa(int(next))}); err != nil {
 				return err
@@ -57,6 +70,13 @@ func (s *Store) raiseFormat(ctx context.Context, _ uint64) error {
 		}
 	}
 	return nil
+}
+
+// RestartFormatVote belongs in each transaction that adds a member or a follower cluster. It
+// changes the revision of the format, so that a vote which has not asked the newcomer fails.
+func RestartFormatVote(tx *state.Tx) {
+	format, _ := tx.Open(state.OpenFormat)
+	tx.PutOpen(state.OpenFormat, state.EncodeFormat(state.FormatIn(format)))
 }
 
 // askFormat returns the newest format that all members know. The one to adopt, unless it is 0, has

@@ -62,6 +62,9 @@ type Config struct {
 	// AdoptFormat makes sure that only versions that know a format of records start on the data of
 	// this node from now on.
 	AdoptFormat func(format uint32) error
+	// FollowerVote returns the newest format that a follower cluster allows, and why that is not
+	// NewestFormat.
+	FollowerVote func() (format uint32, reason string)
 	// BackupDirectory returns the directory of scheduled snapshots, if any.
 	BackupDirectory func(*state.View) string
 }
@@ -259,9 +262,7 @@ func (s *Store) admit(tx *state.Tx, m *peerv1.MemberRecord, request []byte, now 
 	if err := put(tx, m); err != nil {
 		return nil, err
 	}
-	format, _ := tx.Open(state.OpenFormat)
-	// Whoever is raising it has not asked this member.
-	tx.PutOpen(state.OpenFormat, state.EncodeFormat(state.FormatIn(format)))
+	RestartFormatVote(tx)
 	return der, nil
 }
 

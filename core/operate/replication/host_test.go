@@ -65,6 +65,8 @@ type fakeNode struct {
 }
 
 func (fakeNode) Now() time.Time { return time.Now() }
+func (fakeNode) IsLeader() bool { return true }
+func (fakeNode) Leader() string { return "n1.1" }
 
 func (n fakeNode) Propose(_ context.Context, txn fsm.Txn) (verdict fsm.Verdict, err error) {
 	h := n.host

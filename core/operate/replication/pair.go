@@ -22,6 +22,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/iam/hold"
 	"github.com/conclave-secrets/conclave/core/operate/ceremony"
+	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -145,6 +146,7 @@ func (s *Store) accept(ctx context.Context, key ed25519.PublicKey, in *peerv1.Li
 		}
 		r.Role, r.TokenSum, r.TokenExpires, r.Switches, r.CurrentAsOf, r.PartnerEpoch = primary, nil, 0, 0, 0, in.Standing.Epoch
 		r.Partner, r.PartnerKey, r.PartnerAddresses, r.PartnerApi, r.PartnerCa = in.Standing.Cluster, key, in.Standing.Addresses, in.Standing.Api, in.Standing.Ca
+		member.RestartFormatVote(tx)
 		creator, r.TokenCreator = r.TokenCreator, ""
 		r.Pairings = append(r.Pairings[max(0, len(r.Pairings)+1-maxPairings):], &peerv1.Pairing{
 			Time: s.host.Node().Now().Unix(), Partner: r.Partner, TokenCreator: creator,

@@ -59,6 +59,9 @@ type linkState struct {
 	// asOf and position are those of the follower's copy, as the primary has last heard.
 	asOf     int64
 	position uint64
+	// format is the storage format that the partner with the key formatOf has last reported.
+	format   uint32
+	formatOf []byte
 	// deleted is what a fenced cluster has deleted and its successor still has.
 	deleted  []state.Key
 	compared bool

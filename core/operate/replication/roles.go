@@ -57,6 +57,7 @@ func (s *Store) meet(ctx context.Context, key ed25519.PublicKey, theirs *peerv1.
 	if err == nil {
 		s.update(func(l *linkState) {
 			l.heard, l.asOf, l.position = time.Now(), asOf(theirs, now), theirs.Position
+			l.format, l.formatOf = theirs.Format, key
 		})
 	}
 	return err

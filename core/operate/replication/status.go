@@ -54,6 +54,7 @@ func (s *Store) describe(v *state.View, r *peerv1.PairRecord, now time.Time) *co
 		}
 		out.Connected, out.ReceivedBytes = link.problem == "" && time.Since(link.heard) < silence, link.received
 		out.Problem = link.problem
+		describeFormats(out, state.FormatOf(v), link.partnerFormat(r))
 		if r.Role == primary && link.asOf != 0 {
 			asOf = link.asOf
 			if state.PromotedIn(link.position) == state.PromotedIn(v.Position()) {

@@ -38,6 +38,10 @@ type drView struct {
 	Received  uint64     `json:"received_bytes"`
 	Kept      bool       `json:"former_data_kept"`
 	Consent   bool       `json:"require_consent"`
+
+	Format        uint32 `json:"format,omitempty"`
+	PartnerFormat uint32 `json:"partner_format,omitempty"`
+	FormatWait    string `json:"format_wait,omitempty"`
 }
 
 func readDR(ctx context.Context, cluster *client.Client) (v drView, err error) {
@@ -87,6 +91,11 @@ func (v drView) text(c *cobra.Command) fmt.Stringer {
 	}
 	if v.Behind != nil {
 		add("Entries behind", "%d", *v.Behind)
+	}
+	if v.FormatWait != "" && v.FormatWait != v.Problem {
+		add("Storage format", "%d: %s", v.Format, v.FormatWait)
+	} else if v.PartnerFormat != 0 && v.PartnerFormat != v.Format {
+		add("Storage format", "%d, and the partner has %d", v.Format, v.PartnerFormat)
 	}
 	if v.Copying {
 		add("Full copy", "in progress")

@@ -64,6 +64,7 @@ data that it has, and the former primary is fenced when the clusters reconnect.
 			} else {
 				warnOfLink(c, cluster)
 			}
+			warnOfOlderPrimary(c, cluster)
 			return cli.Show(c, v, cli.Sections{v.promotionFacts(c), cli.Linef("Next, %d key holders must run:\n  %s", v.Required, cli.CommandLine(c, "operator share submit promote --id "+v.ID))})
 		}),
 	}
@@ -181,6 +182,18 @@ func warnOfLink(c *cobra.Command, cluster *client.Client) {
 	if lag := time.Duration(*v.Lag) * time.Second; !v.Connected || lag > usualLag {
 		cli.Warn(c, fmt.Sprintf("the primary may be unreachable (lag %s, link %s), and a planned failover waits for it. If the primary is lost, run '%s' and then '%s'",
 			span.String(lag), v.link(), cli.CommandLine(c, "operator share cancel promote"), cli.CommandLine(c, "operator dr promote start --force")))
+	}
+}
+
+// warnOfOlderPrimary warns that the primary could not follow this cluster after a promotion.
+func warnOfOlderPrimary(c *cobra.Command, cluster *client.Client) {
+	v, err := readDR(c.Context(), cluster)
+	if err != nil || v.PartnerFormat == 0 {
+		return
+	}
+	if v.PartnerFormat < v.Format {
+		cli.Warn(c, fmt.Sprintf("the other cluster has storage format %d, and this one has %d. After the failover, it receives no writes until you upgrade all its nodes",
+			v.PartnerFormat, v.Format))
 	}
 }
 

@@ -40,7 +40,8 @@ func operatorUpgradeCheck() *cobra.Command {
 		Long: `Check whether the cluster is ready for an upgrade. All nodes must be serving and
 caught up, and no alarm may be raised, such as a full disk. The command shows
 the version and storage format of each node, and which nodes do not yet run the
-version of this binary.
+version of this binary. It warns if a follower cluster is older or absent,
+because a primary's storage format waits for its follower.
 
 It exits with code 2 if the cluster is not ready.`,
 		Example: "  conclave operator upgrade-check\n  conclave operator upgrade-check && apt-get install conclave",
@@ -53,7 +54,7 @@ It exits with code 2 if the cluster is not ready.`,
 				}
 			}
 			v := upgradeViewOf(check)
-			v.Warnings = approverWarnings(c.Context(), cluster)
+			v.Warnings = append(approverWarnings(c.Context(), cluster), followerWarnings(c, cluster)...)
 			if err := cli.Show(c, v, v.text()); err != nil || v.Ready {
 				return err
 			}
