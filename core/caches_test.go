@@ -64,8 +64,8 @@ func memoryOf(s *scenario.Stage) map[string]reflect.Value {
 }
 
 // useCaches makes calls for which a node works out all that it keeps.
-func (w *workload) useCaches(in *scenario.Stage) {
-	pair := w.ca.SPIFFE("spiffe://a.example/app")
+func useCaches(w *scenario.Workload, in *scenario.Stage) {
+	pair := w.CA.SPIFFE("spiffe://a.example/app")
 	in.Policy("desk", `path "secret/data/*" { capabilities = ["read"] } path "identity/*" { capabilities = ["update"] }`)
 	token := in.Must(engine.Write, "auth/token/create", &conclavev1.CreateTokenRequest{Policies: []string{"desk"}, NoParent: true}).(*conclavev1.LoginResponse).Token
 	in.Op(engine.Write, "auth/token/lookup", `{"token": "`+token+`"}`)
@@ -85,8 +85,8 @@ func (w *workload) useCaches(in *scenario.Stage) {
 // each cache had to be named where it is emptied. A new one fails here until that is done.
 func TestCachesAreEmptyOnASealedNode(t *testing.T) {
 	t.Parallel()
-	w := newWorkload(t, pki.Engine())
-	w.useCaches(w.Stage)
+	w := scenario.NewWorkload(t, pki.Engine())
+	useCaches(w, w.Stage)
 	if _, ok := memoryOf(w.Stage)["features.Callers.seen"]; !ok {
 		t.Error("the test does not reach the feature that observes callers")
 	}
@@ -110,7 +110,7 @@ func TestCachesAreEmptyOnASealedNode(t *testing.T) {
 // What was worked out from a sealed namespace goes, and what belongs to others stays.
 func TestCachesForgetASealedNamespace(t *testing.T) {
 	t.Parallel()
-	w := newWorkload(t, pki.Engine())
+	w := scenario.NewWorkload(t, pki.Engine())
 	w.Run()
 	team := w.NewNamespace("team")
 	api := team.NewNamespace("api")
@@ -120,7 +120,7 @@ func TestCachesForgetASealedNamespace(t *testing.T) {
 		ids = append(ids, s.Must(engine.Read, "sys/namespaces/"+path, new(conclavev1.NamespaceRequest)).(*conclavev1.Namespace).Id)
 	}
 	for _, s := range []*scenario.Stage{w.Stage, team, api} {
-		w.useCaches(s)
+		useCaches(w, s)
 	}
 	if kept := w.Core.Kept(); !slices.Contains(kept, ids[0]) || !slices.Contains(kept, ids[1]) {
 		t.Fatalf("nothing is kept of open namespaces: %q", kept)

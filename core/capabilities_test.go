@@ -27,7 +27,7 @@ func TestCapabilitiesOfEveryKindOfToken(t *testing.T) {
 			if path == "sys/capabilities-self" {
 				who = token.Token
 			}
-			if got, err := s.As(who, engine.Write, path, in); err != nil || !slices.Equal(listField(got, "capabilities"), []string{"read"}) {
+			if got, err := s.As(who, engine.Write, path, in); err != nil || !slices.Equal(scenario.ListField(got, "capabilities"), []string{"read"}) {
 				t.Errorf("%s of a %s token: %v, %v", path, kind, got, err)
 			}
 		}

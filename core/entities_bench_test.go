@@ -9,6 +9,7 @@ import (
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
 )
 
@@ -21,7 +22,7 @@ func heap() uint64 {
 
 // A big installation: 100,000 entities in 1,000 groups of 1,000 members each, and 100 policies.
 func BenchmarkManyEntities(b *testing.B) {
-	s := people(b)
+	s := scenario.NewWithPeople(b)
 	for i := range 100 {
 		s.Policy(fmt.Sprintf("p%d", i), fmt.Sprintf(`path "secret/data/p%d/*" { capabilities = ["read"] } path "secret/metadata/p%d/*" { capabilities = ["list"] }`, i, i))
 	}

@@ -135,7 +135,7 @@ func TestPinHoldsForWhatAWriteMakes(t *testing.T) {
 func TestPinHasNoSayElsewhere(t *testing.T) {
 	t.Parallel()
 	s, dev := pinned(t)
-	alive(dev, true, dev.Bearer)
+	dev.ExpectTokens(true, dev.Bearer)
 	dev.Must(engine.Write, "cubbyhole/x", &conclavev1.CallRequest{Input: []byte(`{"a": "b"}`)})
 	dev.Must(engine.Read, "cubbyhole/x", &conclavev1.CallRequest{})
 	dev.Must(engine.List, "sys/policies/acl", &conclavev1.ListPoliciesRequest{})

@@ -75,7 +75,7 @@ func TestErrorCodesOfApprovals(t *testing.T) {
 	t.Parallel()
 	s := scenario.New(t).Unseal()
 	s.Secret("app/db", "web", "prod")
-	requireApproval(s, "secret/app/db")
+	s.RequireApproval("secret/app/db")
 	_, err := s.Try(engine.Read, "secret/data/app/db", "")
 	checkCode(t, err, "approval_required map[approvers:1 of approver path:secret/data/app/db verb:read]")
 

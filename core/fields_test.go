@@ -15,15 +15,6 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testsupport/testca"
 )
 
-// asVault writes as clients of Vault's API do, and returns the warnings.
-func asVault(s *scenario.Stage, path, input string) ([]string, error) {
-	results, _, err := s.Core.Do(s.Context(), s.Request(engine.Write, path, &conclavev1.CallRequest{Input: []byte(input), IgnoreUnknown: true}))
-	if err != nil {
-		return nil, err
-	}
-	return results[0].Warnings, results[0].Err
-}
-
 // A limit with a name that was not known was dropped with a warning, and the role gave more than it
 // should. Older names are known, what else could be a limit is refused, and what is none is
 // ignored.
@@ -45,7 +36,7 @@ func TestNoLimitIsDropped(t *testing.T) {
 		{"auth/userpass/users/r", `"password": "violet sofa in the rain", `, older, newer, `"username": "other"`},
 		{"auth/token/roles/r", ``, `"period": 60, "explicit_max_ttl": "1h"`, `{"token_period": 60, "token_explicit_max_ttl": 3600}`, ``},
 	} {
-		if warnings, err := asVault(s, tt.path, "{"+tt.needs+tt.older+"}"); err != nil || len(warnings) > 0 {
+		if warnings, err := s.WriteAsVault(tt.path, "{"+tt.needs+tt.older+"}"); err != nil || len(warnings) > 0 {
 			t.Errorf("%s with older names: %v, %v", tt.path, fault.Detail(err), warnings)
 			continue
 		}
@@ -59,14 +50,14 @@ func TestNoLimitIsDropped(t *testing.T) {
 				t.Errorf("%s has %s %v, want %v", tt.path, field, role[field], want)
 			}
 		}
-		if _, err := asVault(s, tt.path, "{"+tt.needs+`"token_num_uses": 9, "allowed_countries": "nz"}`); !fault.Is(err, fault.Invalid) ||
+		if _, err := s.WriteAsVault(tt.path, "{"+tt.needs+`"token_num_uses": 9, "allowed_countries": "nz"}`); !fault.Is(err, fault.Invalid) ||
 			!strings.Contains(err.Error(), "allowed_countries") {
 			t.Errorf("%s with a limit that nobody knows: %v", tt.path, err)
 		}
 		if tt.ignorable == "" {
 			continue
 		}
-		if warnings, err := asVault(s, tt.path, "{"+tt.needs+tt.ignorable+"}"); err != nil || len(warnings) != 1 {
+		if warnings, err := s.WriteAsVault(tt.path, "{"+tt.needs+tt.ignorable+"}"); err != nil || len(warnings) != 1 {
 			t.Errorf("%s with %s: %v, %v", tt.path, tt.ignorable, fault.Detail(err), warnings)
 		}
 		if after := s.Op(engine.Read, tt.path, ""); fmt.Sprint(after) != fmt.Sprint(role) {
@@ -88,7 +79,7 @@ func TestSettingsCanBeWrittenAsTheyAreRead(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := asVault(s, path, string(text)); err != nil {
+		if _, err := s.WriteAsVault(path, string(text)); err != nil {
 			t.Errorf("%s %s: %v", path, text, fault.Detail(err))
 		}
 	}
@@ -106,9 +97,9 @@ func TestFieldsOfVaultsClients(t *testing.T) {
 		{"sys/leases/revoke-prefix/auth/userpass", `{"sync": true}`},
 		{"auth/userpass/users/ann/password", `{"username": "ann", "password": "violet sofa in the sun"}`},
 		{"auth/token/create", `{"id": "mine", "lease": "1h"}`},
-		{"identity/entity-alias", `{"name": "ann", "entity_id": "` + id + `", "mount_accessor": "` + accessorOf(s, "userpass") + `"}`},
+		{"identity/entity-alias", `{"name": "ann", "entity_id": "` + id + `", "mount_accessor": "` + s.MethodAccessor("userpass") + `"}`},
 	} {
-		if _, err := asVault(s, x[0], x[1]); err != nil {
+		if _, err := s.WriteAsVault(x[0], x[1]); err != nil {
 			t.Errorf("%s %s: %v", x[0], x[1], fault.Detail(err))
 		}
 	}
@@ -132,12 +123,12 @@ func TestNoSettingIsDropped(t *testing.T) {
 		"sys/mounts/secret/tune": {`{"max_ttl": "1h"}`},
 	} {
 		for _, input := range inputs {
-			if _, err := asVault(s, path, input); !fault.Is(err, fault.Invalid) {
+			if _, err := s.WriteAsVault(path, input); !fault.Is(err, fault.Invalid) {
 				t.Errorf("%s %s: %v", path, input, err)
 			}
 		}
 	}
-	if _, err := asVault(s, "sys/auth/approle/tune", `{"max_lease_ttl": "1h", "user_lockout_threshold": 3, "user_lockout_duration": 60, "token_type": "service", "imported_from": "auth_ldap_1", "plugin_version": "v1"}`); err != nil {
+	if _, err := s.WriteAsVault("sys/auth/approle/tune", `{"max_lease_ttl": "1h", "user_lockout_threshold": 3, "user_lockout_duration": 60, "token_type": "service", "imported_from": "auth_ldap_1", "plugin_version": "v1"}`); err != nil {
 		t.Fatal(fault.Detail(err))
 	}
 	got := s.Must(engine.Read, "sys/auth/approle/tune", new(conclavev1.CallRequest)).(*conclavev1.AuthMethodConfig)
@@ -149,7 +140,7 @@ func TestNoSettingIsDropped(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := asVault(s, path, string(text)); err != nil {
+		if _, err := s.WriteAsVault(path, string(text)); err != nil {
 			t.Errorf("%s %s: %v", path, text, fault.Detail(err))
 		}
 	}

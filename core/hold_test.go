@@ -35,11 +35,11 @@ func holdOf(s *scenario.Stage, why string) {
 // While the cluster is held, operators alone are served, however others call.
 func TestHeldClusterServesOperatorsAlone(t *testing.T) {
 	t.Parallel()
-	w := newWorkload(t)
+	w := scenario.NewWorkload(t)
 	token := w.Token(&conclavev1.CreateTokenRequest{Policies: []string{"app"}}).Token
 	root := w.Token(&conclavev1.CreateTokenRequest{Policies: []string{"root"}}).Token
 	w.Must(engine.Write, "secret/data/app", scenario.Put("app", "v"))
-	wrapped := wrapResponse(w.Stage, time.Minute).Token
+	wrapped := w.Stage.WrapResponse(time.Minute).Token
 	w.Op(engine.Write, "sys/namespaces/team", "")
 	w.Op(engine.Write, "team/sys/mounts/kv", `{"type": "kv"}`)
 	calls := map[string]func() error{
@@ -53,7 +53,7 @@ func TestHeldClusterServesOperatorsAlone(t *testing.T) {
 			return err
 		},
 		"a login": func() error {
-			_, err := w.TryLogin("jwt", `{"jwt": "`+w.idp.Sign(map[string]any{"sub": "app", "aud": "conclave"})+`"}`)
+			_, err := w.TryLogin("jwt", `{"jwt": "`+w.IDP.Sign(map[string]any{"sub": "app", "aud": "conclave"})+`"}`)
 			return err
 		},
 		"a wrapped answer": func() error { _, err := w.Unwrap(wrapped); return err },
@@ -62,7 +62,7 @@ func TestHeldClusterServesOperatorsAlone(t *testing.T) {
 			return w.Core.Watch(t.Context(), &core.Watch{Request: r}, func(*core.Change) error { return errSeen })
 		},
 	}
-	for name, call := range w.callers() {
+	for name, call := range w.Callers() {
 		calls["an inline proof by "+name] = func() error {
 			_, err := w.Do(call(engine.Read, "secret/data/app/db", &conclavev1.GetRequest{Path: "app/db"}))
 			return err
@@ -103,25 +103,25 @@ var errSeen = fault.New(fault.Internal, "the watch has begun")
 // Whoever confirms sees how other systems differ from the state that has come back.
 func TestConfirmationComparesTargets(t *testing.T) {
 	t.Parallel()
-	s, b := setUpBank(t)
+	s, b := scenario.NewWithBank(t)
 	for _, key := range []string{"a", "b"} {
-		if _, err := openAccount(s, key); err != nil {
+		if _, err := s.OpenAccount(key); err != nil {
 			t.Fatal(err)
 		}
 	}
-	b.mu.Lock()
-	for name := range b.accounts {
-		delete(b.accounts, name)
+	b.Mu.Lock()
+	for name := range b.Accounts {
+		delete(b.Accounts, name)
 		break
 	}
-	b.accounts["later"] = "open"
-	b.mu.Unlock()
+	b.Accounts["later"] = "open"
+	b.Mu.Unlock()
 	holdOf(s, "the cluster was restored")
-	notes := listField(s.Op(engine.Read, "sys/hold", ""), "notes")
+	notes := scenario.ListField(s.Op(engine.Read, "sys/hold", ""), "notes")
 	if len(notes) != 2 || notes[0] != "bank: no lease covers later" || !strings.HasPrefix(notes[1], "bank: there is no ") {
 		t.Errorf("the operator sees %q", notes)
 	}
-	if err := b.has(2); err != nil {
+	if err := b.Has(2); err != nil {
 		t.Error(err)
 	}
 }
@@ -130,21 +130,21 @@ func TestConfirmationComparesTargets(t *testing.T) {
 func TestHeldClusterEndsNoLeases(t *testing.T) {
 	t.Parallel()
 	coretest.InVirtualTime(t, func(t *testing.T) {
-		s, b := setUpBank(t)
-		if _, err := openAccount(s, "a"); err != nil {
+		s, b := scenario.NewWithBank(t)
+		if _, err := s.OpenAccount("a"); err != nil {
 			t.Fatal(err)
 		}
 		s.Must(engine.Write, "secret/data/app", scenario.Put("app", "v"))
-		wrapResponse(s, time.Minute)
+		s.WrapResponse(time.Minute)
 		s.Node.Clock = s.Node.Clock.Add(2 * time.Hour)
 		holdOf(s, "the cluster was restored")
 		stop := s.RunJobs()
 		testwait.Eventually(t, func() error { return s.HasBelow("core/wrapped/", 0) }) // by a job that runs less often
 		stop()
-		if err := b.has(1); err != nil {
+		if err := b.Has(1); err != nil {
 			t.Error(err)
 		}
 		s.Op(engine.Write, "sys/hold/confirm", "")
-		awaitSettled(s, b, 0)
+		s.AwaitSettled(b, 0)
 	})
 }

@@ -92,11 +92,11 @@ func TestRepeatedWriteIsAuthorisedAnew(t *testing.T) {
 // each leaves two audit records. Quotas were charged after all that.
 func TestRepeatedAndRefusedRequestsAreCharged(t *testing.T) {
 	t.Parallel()
-	s := people(t)
+	s := scenario.NewWithPeople(t)
 	s.Op(engine.Write, "sys/quotas/rate-limit/few", `{"path": "secret", "rate": 5, "interval": 3600}`)
 	s.Policy("writer", `path "secret/*" { capabilities = ["create", "update"] }`)
 	writer := s.By(s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"writer"}}).Token)
-	if n := passes(t, 10, func() error {
+	if n := scenario.CountAdmitted(t, 10, func() error {
 		r := writer.Request(engine.Write, "secret/data/app", scenario.Put("app", "v"))
 		r.IdempotencyKey = "key"
 		_, err := writer.Do(r)

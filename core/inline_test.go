@@ -23,98 +23,46 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testca"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testidp"
 )
-
-// workload is a stage with a secret, and with methods that take callers without a token.
-type workload struct {
-	*scenario.Stage
-	ca  *testca.Pair
-	idp *testidp.Provider
-}
-
-func newWorkload(t testing.TB, engines ...engine.Engine) *workload {
-	w := &workload{scenario.New(t, engines...).Unseal(), testca.New(t, "ca"), testidp.New(t)}
-	w.Must(engine.Write, "secret/data/app/db", scenario.Put("app/db", "v"))
-	w.Must(engine.Write, "sys/policies/acl/app", &conclavev1.WritePolicyRequest{Policy: `path "secret/data/app/*" { capabilities = ["create", "read", "update"] }`})
-	for _, kind := range []string{"cert", "jwt"} {
-		w.Must(engine.Write, "sys/auth/"+kind, &conclavev1.EnableAuthMethodRequest{Type: kind})
-	}
-	w.Must(engine.Write, "auth/cert/certs/app", &conclavev1.CertRole{Certificate: w.ca.PEM(), TokenPolicies: []string{"app"}})
-	w.Must(engine.Write, "auth/jwt/config", &conclavev1.JWTConfig{JwksUrl: w.idp.URL + "/keys", AllowLoopback: true, DefaultRole: "app"})
-	w.Must(engine.Write, "auth/jwt/role/app", &conclavev1.JWTRole{
-		RoleType: "jwt", UserClaim: "sub", BoundAudiences: []string{"conclave"}, TokenPolicies: []string{"app"},
-	})
-	return w
-}
-
-// caller makes requests without a token.
-type caller func(verb engine.Verb, path string, in proto.Message) *core.Request
-
-func (w *workload) callers() map[string]caller {
-	svid, token := w.ca.SPIFFE("spiffe://a.example/app").Certificate, w.idp.Sign(map[string]any{"sub": "app", "aud": "conclave"})
-	request := func(verb engine.Verb, path string, in proto.Message) *core.Request {
-		return &core.Request{ID: state.NewID(), Edge: "test", Remote: "10.0.0.1:1", Ops: []core.Op{{Verb: verb, Path: path, Input: in}}}
-	}
-	return map[string]caller{
-		"cert": func(verb engine.Verb, path string, in proto.Message) *core.Request {
-			r := request(verb, path, in)
-			r.Certificate = svid
-			return r
-		},
-		"jwt": func(verb engine.Verb, path string, in proto.Message) *core.Request {
-			r := request(verb, path, in)
-			r.Method, r.Token = "auth/jwt", token
-			return r
-		},
-	}
-}
-
-func (w *workload) want(kind fault.Kind, r *core.Request, when string) {
-	w.Helper()
-	if _, err := w.Do(r); kind == 0 && err != nil || kind != 0 && !fault.Is(err, kind) {
-		w.Errorf("%s: %v, want %v", when, fault.Detail(err), kind)
-	}
-}
 
 func TestCallsWithoutAToken(t *testing.T) {
 	t.Parallel()
-	for name := range newWorkload(t).callers() {
+	for name := range scenario.NewWorkload(t).Callers() {
 		t.Run(name, func(t *testing.T) {
-			w := newWorkload(t)
-			call := w.callers()[name]
+			w := scenario.NewWorkload(t)
+			call := w.Callers()[name]
 			read := func() *core.Request {
 				return call(engine.Read, "secret/data/app/db", &conclavev1.GetRequest{Path: "app/db"})
 			}
-			w.want(0, read(), "the first call")
+			w.Expect(0, read(), "the first call")
 			before := w.Node.Index()
-			w.want(0, read(), "the second")
+			w.Expect(0, read(), "the second")
 			if w.Node.Index() != before {
 				t.Error("a caller who is known changes the state by reading")
 			}
 			key := call(engine.Write, "secret/data/app/new", scenario.Put("app/new", "v"))
 			key.IdempotencyKey = "k"
-			w.want(0, key, "a write")
-			w.want(0, key, "the same write again")
-			w.want(fault.Denied, call(engine.Read, "secret/data/other", &conclavev1.GetRequest{Path: "other"}), "another secret")
-			w.want(fault.Precondition, call(engine.Read, "auth/token/lookup-self", &conclavev1.LookupTokenRequest{}), "a look at the token that there is not")
+			w.Expect(0, key, "a write")
+			w.Expect(0, key, "the same write again")
+			w.Expect(fault.Denied, call(engine.Read, "secret/data/other", &conclavev1.GetRequest{Path: "other"}), "another secret")
+			w.Expect(fault.Precondition, call(engine.Read, "auth/token/lookup-self", &conclavev1.LookupTokenRequest{}), "a look at the token that there is not")
 
 			w.Must(engine.Write, "sys/policies/acl/default", &conclavev1.WritePolicyRequest{Policy: `path "auth/token/create" { capabilities = ["update"] }`})
-			w.want(fault.Precondition, call(engine.Write, "auth/token/create", &conclavev1.CreateTokenRequest{}), "a token whose parent nobody could revoke")
+			w.Expect(fault.Precondition, call(engine.Write, "auth/token/create", &conclavev1.CreateTokenRequest{}), "a token whose parent nobody could revoke")
 
 			w.Must(engine.Write, "sys/policies/acl/app", &conclavev1.WritePolicyRequest{Policy: `path "secret/data/app/*" { capabilities = ["list"] }`})
-			w.want(fault.Denied, read(), "after the policy has changed")
+			w.Expect(fault.Denied, read(), "after the policy has changed")
 			w.Must(engine.Write, "sys/policies/acl/app", &conclavev1.WritePolicyRequest{Policy: `path "secret/data/app/*" { capabilities = ["read"] }`})
-			w.want(0, read(), "after it has changed back")
+			w.Expect(0, read(), "after it has changed back")
 
 			role, gone := "auth/cert/certs/app", proto.Message(&conclavev1.CertRequest{})
 			if name == "jwt" {
 				role, gone = "auth/jwt/role/app", &conclavev1.JWTRequest{}
 			}
 			w.Must(engine.Delete, role, gone)
-			w.want(fault.Unauthenticated, read(), "once the role is gone")
+			w.Expect(fault.Unauthenticated, read(), "once the role is gone")
 			w.Must(engine.Delete, "sys/auth/"+name, &conclavev1.AuthMethodRequest{})
-			w.want(fault.Unauthenticated, read(), "once the method is gone")
+			w.Expect(fault.Unauthenticated, read(), "once the method is gone")
 		})
 	}
 }
@@ -123,26 +71,26 @@ func TestCallsWithoutAToken(t *testing.T) {
 // ago has nothing. TLS checks no dates of certificates that others have issued.
 func TestTokenEndsWithItsCertificate(t *testing.T) {
 	t.Parallel()
-	w := newWorkload(t)
-	svid := w.callers()["cert"]
+	w := scenario.NewWorkload(t)
+	svid := w.Callers()["cert"]
 	out, err := w.Do(svid(engine.Write, "auth/cert/login", new(conclavev1.CertLoginRequest)))
 	if err != nil {
 		t.Fatal(err)
 	}
 	look := svid(engine.Read, "auth/token/lookup-self", new(conclavev1.LookupTokenRequest))
 	look.Token = out.(*conclavev1.LoginResponse).Token
-	w.want(0, look, "a bound token")
+	w.Expect(0, look, "a bound token")
 	w.Node.Clock = w.Node.Clock.Add(2 * time.Hour)
-	w.want(fault.Unauthenticated, look, "once the certificate has expired")
+	w.Expect(fault.Unauthenticated, look, "once the certificate has expired")
 }
 
 // A token of a certificate is not renewed when its method would refuse a login by now. The method
 // alone knows of revocations, and was not asked.
 func TestRevokedCertificateRenewsNothing(t *testing.T) {
 	t.Parallel()
-	w := newWorkload(t)
+	w := scenario.NewWorkload(t)
 	w.Policy("app", `path "auth/token/renew" { capabilities = ["update"] }`)
-	pair := w.ca.SPIFFE("spiffe://a.example/app")
+	pair := w.CA.SPIFFE("spiffe://a.example/app")
 	call := func(path, token string, in proto.Message) *core.Request {
 		return &core.Request{
 			ID: state.NewID(), Edge: "test", Remote: "10.0.0.1:1", Certificate: pair.Certificate, Token: token,
@@ -154,14 +102,14 @@ func TestRevokedCertificateRenewsNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	token := out.(*conclavev1.LoginResponse).Token
-	w.want(0, call("auth/token/renew-self", token, new(conclavev1.RenewTokenRequest)), "a renewal")
-	w.Must(engine.Write, "auth/cert/crls/ca", &conclavev1.CertCRL{Crl: w.ca.Revoke(1, pair)})
+	w.Expect(0, call("auth/token/renew-self", token, new(conclavev1.RenewTokenRequest)), "a renewal")
+	w.Must(engine.Write, "auth/cert/crls/ca", &conclavev1.CertCRL{Crl: w.CA.Revoke(1, pair)})
 	for _, path := range []string{"auth/token/renew-self", "auth/token/renew"} {
 		in := new(conclavev1.RenewTokenRequest)
 		if path == "auth/token/renew" {
 			in.Token = token
 		}
-		w.want(fault.Unauthenticated, call(path, token, in), "a renewal by a revoked certificate at "+path)
+		w.Expect(fault.Unauthenticated, call(path, token, in), "a renewal by a revoked certificate at "+path)
 	}
 }
 
@@ -169,10 +117,10 @@ func TestRevokedCertificateRenewsNothing(t *testing.T) {
 // renewed it after the certificate was revoked.
 func TestBindingToACertificateIsInherited(t *testing.T) {
 	t.Parallel()
-	w := newWorkload(t)
+	w := scenario.NewWorkload(t)
 	w.Policy("app", `path "secret/data/app/*" { capabilities = ["read"] } path "auth/token/*" { capabilities = ["create", "read", "update"] }`)
 	w.Op(engine.Write, "auth/token/roles/web", `{"allowed_policies": "app", "token_period": "1h"}`)
-	own, other := w.ca.SPIFFE("spiffe://a.example/app"), w.ca.SPIFFE("spiffe://a.example/app")
+	own, other := w.CA.SPIFFE("spiffe://a.example/app"), w.CA.SPIFFE("spiffe://a.example/app")
 	call := func(token string, by *testca.Pair, verb engine.Verb, path, in string) (scenario.Output, error) {
 		r := w.Request(verb, path, &conclavev1.CallRequest{Input: []byte(in)})
 		if r.Certificate, r.Token, r.Remote = nil, token, "10.0.0.1:1"; by != nil {
@@ -214,7 +162,7 @@ func TestBindingToACertificateIsInherited(t *testing.T) {
 	sum := sha256.Sum256(other.Certificate.Raw)
 	r := w.Request(engine.Write, "auth/token/create", &conclavev1.CreateTokenRequest{CertificateSha256: sum[:]})
 	r.Certificate, r.Token, r.Remote = own.Certificate, parent, "10.0.0.1:1"
-	w.want(fault.Denied, r, "a token for another certificate")
+	w.Expect(fault.Denied, r, "a token for another certificate")
 
 	renewals := func(want fault.Kind) {
 		t.Helper()
@@ -233,18 +181,18 @@ func TestBindingToACertificateIsInherited(t *testing.T) {
 		}
 	}
 	renewals(0)
-	w.Must(engine.Write, "auth/cert/crls/ca", &conclavev1.CertCRL{Crl: w.ca.Revoke(1, own)})
+	w.Must(engine.Write, "auth/cert/crls/ca", &conclavev1.CertCRL{Crl: w.CA.Revoke(1, own)})
 	renewals(fault.Unauthenticated)
 }
 
 func TestProofsEnd(t *testing.T) {
 	t.Parallel()
-	w := newWorkload(t)
-	for name, call := range w.callers() {
+	w := scenario.NewWorkload(t)
+	for name, call := range w.Callers() {
 		read := call(engine.Read, "secret/data/app/db", &conclavev1.GetRequest{Path: "app/db"})
-		w.want(0, read, name+" now")
+		w.Expect(0, read, name+" now")
 		w.Node.Clock = w.Node.Clock.Add(2 * time.Hour)
-		w.want(fault.Unauthenticated, read, name+" after its end")
+		w.Expect(fault.Unauthenticated, read, name+" after its end")
 		w.Node.Clock = w.Node.Clock.Add(-2 * time.Hour)
 	}
 }
@@ -252,17 +200,17 @@ func TestProofsEnd(t *testing.T) {
 // Audit knows who calls without a token as it knows who logs in.
 func TestAuditKnowsCallersWithoutAToken(t *testing.T) {
 	t.Parallel()
-	w := newWorkload(t)
+	w := scenario.NewWorkload(t)
 	who := map[string]bool{}
-	for name, call := range w.callers() {
+	for name, call := range w.Callers() {
 		in := proto.Message(&conclavev1.CertLoginRequest{})
 		if name == "jwt" {
 			in = &conclavev1.JWTLoginRequest{Jwt: call(engine.Read, "", nil).Token}
 		}
 		login := call(engine.Write, "auth/"+name+"/login", in)
 		login.Method, login.Token = "", ""
-		w.want(0, login, "login by "+name)
-		w.want(0, call(engine.Read, "secret/data/app/db", &conclavev1.GetRequest{Path: "app/db"}), "call by "+name)
+		w.Expect(0, login, "login by "+name)
+		w.Expect(0, call(engine.Read, "secret/data/app/db", &conclavev1.GetRequest{Path: "app/db"}), "call by "+name)
 	}
 	files, err := filepath.Glob(filepath.Join(w.AuditDir, "*.jsonl"))
 	if err != nil || len(files) == 0 {
@@ -288,25 +236,25 @@ func TestAuditKnowsCallersWithoutAToken(t *testing.T) {
 // whoever else is trusted.
 func TestForgedClusterCertificates(t *testing.T) {
 	t.Parallel()
-	w := newWorkload(t)
+	w := scenario.NewWorkload(t)
 	for _, uri := range append([]*url.URL{{Scheme: "CONCLAVE", Host: "testcluster", Path: "/operator/x"}}, w.Operator.URIs...) {
-		forged := w.ca.Issue(x509.Certificate{URIs: []*url.URL{uri}, SerialNumber: w.Operator.SerialNumber})
+		forged := w.CA.Issue(x509.Certificate{URIs: []*url.URL{uri}, SerialNumber: w.Operator.SerialNumber})
 		for _, method := range []string{"", "auth/cert"} {
 			r := w.Request(engine.Read, "secret/data/app/db", &conclavev1.GetRequest{Path: "app/db"})
 			r.Certificate, r.Method = forged.Certificate, method
-			w.want(fault.Unauthenticated, r, uri.String()+" by "+method)
+			w.Expect(fault.Unauthenticated, r, uri.String()+" by "+method)
 		}
 	}
 	r := w.Request(engine.Read, "secret/data/app/db", &conclavev1.GetRequest{Path: "app/db"})
 	r.Role = "app"
-	w.want(fault.Invalid, r, "a role without a method")
+	w.Expect(fault.Invalid, r, "a role without a method")
 	r.Method = "secret"
-	w.want(fault.Unauthenticated, r, "a method that is none")
+	w.Expect(fault.Unauthenticated, r, "a method that is none")
 }
 
 func BenchmarkInline(b *testing.B) {
-	w := newWorkload(b)
-	for name, call := range w.callers() {
+	w := scenario.NewWorkload(b)
+	for name, call := range w.Callers() {
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
@@ -322,9 +270,9 @@ func BenchmarkInline(b *testing.B) {
 // is not renewed for them either (RFC 8705).
 func TestTokenOfACertificateNeedsIt(t *testing.T) {
 	t.Parallel()
-	w := newWorkload(t)
-	own, other := w.ca.SPIFFE("spiffe://a.example/app"), w.ca.SPIFFE("spiffe://a.example/app")
-	call := w.callers()["cert"]
+	w := scenario.NewWorkload(t)
+	own, other := w.CA.SPIFFE("spiffe://a.example/app"), w.CA.SPIFFE("spiffe://a.example/app")
+	call := w.Callers()["cert"]
 	login := call(engine.Write, "auth/cert/login", &conclavev1.CertLoginRequest{})
 	login.Certificate = own.Certificate
 	out, err := w.Do(login)
@@ -341,7 +289,7 @@ func TestTokenOfACertificateNeedsIt(t *testing.T) {
 			call(engine.Write, "auth/token/renew-self", &conclavev1.RenewTokenRequest{}),
 		} {
 			r.Certificate, r.Token = tt.cert, out.(*conclavev1.LoginResponse).Token
-			w.want(tt.want, r, r.Ops[0].Path+" with "+tt.name)
+			w.Expect(tt.want, r, r.Ops[0].Path+" with "+tt.name)
 		}
 	}
 	token := out.(*conclavev1.LoginResponse)
@@ -350,7 +298,7 @@ func TestTokenOfACertificateNeedsIt(t *testing.T) {
 	} {
 		r := call(engine.Write, path, in)
 		r.Certificate = other.Certificate
-		w.want(fault.Denied, r, path+" by another one")
+		w.Expect(fault.Denied, r, path+" by another one")
 	}
 }
 
@@ -358,13 +306,13 @@ func TestTokenOfACertificateNeedsIt(t *testing.T) {
 // metadata of it. Neither must an address of two lines.
 func TestLongClaimsLogIn(t *testing.T) {
 	t.Parallel()
-	w := newWorkload(t)
+	w := scenario.NewWorkload(t)
 	w.Op(engine.Write, "auth/jwt/role/app", `{"claim_mappings": {"groups": "groups", "address": "address"}}`)
 	groups := make([]string, 200)
 	for i := range groups {
 		groups[i] = fmt.Sprintf("department-%03d-members", i)
 	}
-	r := w.Request(engine.Write, "auth/jwt/login", &conclavev1.JWTLoginRequest{Role: "app", Jwt: w.idp.Sign(map[string]any{
+	r := w.Request(engine.Write, "auth/jwt/login", &conclavev1.JWTLoginRequest{Role: "app", Jwt: w.IDP.Sign(map[string]any{
 		"sub": "app", "aud": "conclave", "groups": groups, "address": "1 High Street\nTown",
 	})})
 	r.Certificate, r.Remote = nil, "10.0.0.1:1"

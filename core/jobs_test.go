@@ -66,7 +66,7 @@ func jobCases(t *testing.T) map[string]jobCase {
 		<-time.After(5 * time.Second)
 	}
 	overdueBackup := func(r *scenario.Incident) {
-		setSchedule(r.Stage, r.TempDir(), 2)
+		r.Stage.ScheduleSnapshots(r.TempDir(), 2)
 		r.Advance(3 * time.Hour)
 	}
 	overdueSecret := func(r *scenario.Incident) { r.Advance(901 * 24 * time.Hour) }
@@ -151,7 +151,7 @@ func jobCases(t *testing.T) map[string]jobCase {
 			r.AddSource("repo", "web")
 			r.Report("repo", scenario.FilesReport(scenario.Found("a", "first")))
 		}},
-		"format": {1, func(r *scenario.Incident) { setFormat(r.Stage, 1) }},
+		"format": {1, func(r *scenario.Incident) { r.Stage.SetFormat(1) }},
 		"intents": {2, func(r *scenario.Incident) {
 			lease(r.Stage)
 			r.Advance(2 * time.Hour)
@@ -210,14 +210,14 @@ func jobCases(t *testing.T) map[string]jobCase {
 		}},
 		"webhooks": {1, func(r *scenario.Incident) {
 			r.AddWebhook("all", url, "rotation.finished")
-			lead(r.Stage).raise("rotation.finished")
+			r.Stage.LeadWebhooks().RaiseEvents("rotation.finished")
 		}},
 	}
 }
 
 // planningBank is a bank that also plans work for the job "rotations".
 func planningBank() engine.Engine {
-	e := (&bank{accounts: map[string]string{}}).engine()
+	e := (&scenario.Bank{Accounts: map[string]string{}}).Engine()
 	e.Routes = append(e.Routes, engine.Handle(engine.Write, "plan", "plan a task", func(_ context.Context, call *engine.Call, in *conclavev1.Nothing) (*conclavev1.Nothing, error) {
 		engine.Plan(call.Tx, call.Now.Add(-time.Second), "task")
 		return in, nil

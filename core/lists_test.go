@@ -138,9 +138,9 @@ func fillLists(r *scenario.Incident) map[string]string {
 		r.Must(engine.Write, "sys/imports/b/material", &conclavev1.ImportMaterialRequest{Run: run, Items: []*conclavev1.ImportItem{{Key: name, Wrapped: wrapped}}})
 		r.Op(engine.Write, "sys/copies/imported", `{"store": "aws", "location": "x", "originals": [{"path": "secret/ci/prod", "name": "`+name+`"}]}`)
 		group := r.Op(engine.Read, "identity/group/name/"+name, "").Text("id")
-		r.Op(engine.Write, "identity/group-alias", fmt.Sprintf(`{"name": %q, "canonical_id": %q, "mount_accessor": %q}`, name, group, accessorOf(r.Stage, name)))
+		r.Op(engine.Write, "identity/group-alias", fmt.Sprintf(`{"name": %q, "canonical_id": %q, "mount_accessor": %q}`, name, group, r.Stage.MethodAccessor(name)))
 		entity := r.Op(engine.Write, "identity/entity", fmt.Sprintf(`{"name": %q}`, name)).Text("id")
-		r.Op(engine.Write, "identity/entity-alias", fmt.Sprintf(`{"name": %q, "canonical_id": %q, "mount_accessor": %q}`, name, entity, accessorOf(r.Stage, name)))
+		r.Op(engine.Write, "identity/entity-alias", fmt.Sprintf(`{"name": %q, "canonical_id": %q, "mount_accessor": %q}`, name, entity, r.Stage.MethodAccessor(name)))
 		method := r.Op(engine.Write, "identity/mfa/method/totp", fmt.Sprintf(`{"issuer": %q}`, name)).Text("method_id")
 		r.Op(engine.Write, "identity/mfa/login-enforcement/"+name, fmt.Sprintf(`{"mfa_method_ids": [%q], "identity_entity_ids": [%q]}`, method, entity))
 		r.Op(engine.Write, "identity/oidc/key/"+name, `{"algorithm": "ES256"}`)
@@ -168,14 +168,14 @@ func fillLists(r *scenario.Incident) map[string]string {
 	r.SettleFindings()
 	r.Services.Readers.HandOver(r.Context())
 	directory := r.TempDir()
-	setSchedule(r.Stage, directory, 5)
-	runJobsAfter(r.Stage, 0, backupFiles(r.Stage, directory, 1, 0))
-	runJobsAfter(r.Stage, time.Hour, backupFiles(r.Stage, directory, 2, 0))
+	r.Stage.ScheduleSnapshots(directory, 5)
+	r.Stage.RunJobsAfter(0, r.Stage.HasSnapshotFiles(directory, 1, 0))
+	r.Stage.RunJobsAfter(time.Hour, r.Stage.HasSnapshotFiles(directory, 2, 0))
 	for _, name := range []string{"a", "b", "c"} {
 		r.EnrollmentToken(name)
 	}
 	for _, name := range slices.Repeat([]string{"a", "b"}, 5) {
-		(&door{r.Stage}).want(fault.Unauthenticated, name, "guess", "with a wrong secret")
+		(&scenario.Door{r.Stage}).ExpectError(fault.Unauthenticated, name, "guess", "with a wrong secret")
 	}
 	return map[string]string{
 		"auth/approle/role/+/secret-id": "b", "sys/breakglass/orders/+/targets": said.Id, "sys/plugins/catalog/+": "auth",

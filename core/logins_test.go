@@ -128,7 +128,7 @@ func TestFailedLoginsLeaveNothing(t *testing.T) {
 	s, proofs := gates(t)
 	tried := map[string]bool{}
 	records := func() map[string]uint64 {
-		all := revisions(s, "")
+		all := s.Revisions("")
 		maps.DeleteFunc(all, func(path string, _ uint64) bool { return strings.HasPrefix(path, "core/lockout/") })
 		return all
 	}

@@ -15,7 +15,6 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/auth/approle"
 	"github.com/conclave-secrets/conclave/core/coretest/scenario"
-	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -37,7 +36,7 @@ func TestIdsOfOneNamespaceAreWorthNothingInAnother(t *testing.T) {
 		n.Op(engine.Write, "sys/auth/approle", `{"type":"approle"}`)
 		n.Op(engine.Write, "auth/approle/role/app", `{"token_policies":"p"}`)
 	}
-	ids["method"] = accessorOf(&a, "approle")
+	ids["method"] = a.MethodAccessor("approle")
 	ids["role"] = a.Op(engine.Read, "auth/approle/role/app/role-id", "").Text("role_id")
 	made := a.Op(engine.Write, "auth/approle/role/app/secret-id", `{"metadata":"{\"k\":\"`+mark+`\"}"}`)
 	ids["secret id"], ids["its accessor"] = made.Text("secret_id"), made.Text("secret_id_accessor")
@@ -60,11 +59,11 @@ func TestIdsOfOneNamespaceAreWorthNothingInAnother(t *testing.T) {
 		}
 	}
 
-	before := revisions(&a, ids["namespace"])
+	before := a.Revisions(ids["namespace"])
 	for _, told := range tryAll(&b, ids) {
 		t.Errorf("%s tells of the other namespace", told)
 	}
-	if after := revisions(&a, ids["namespace"]); !maps.Equal(before, after) {
+	if after := a.Revisions(ids["namespace"]); !maps.Equal(before, after) {
 		t.Errorf("something has changed in the other namespace: %v", after)
 	}
 	// The same calls at home show that they would find something.
@@ -132,21 +131,4 @@ func inputs(r *engine.Route, id string) []proto.Message {
 		out = append(out, one)
 	}
 	return append(out, all)
-}
-
-// revisions are those of all records of a namespace.
-func revisions(s *scenario.Stage, id string) map[string]uint64 {
-	root, ok := state.From(s.Node.FSM.State())
-	if !ok {
-		s.Fatal("the node is sealed")
-	}
-	v, ok := root.In(id)
-	if !ok {
-		s.Fatal("there is no such namespace any more")
-	}
-	all := map[string]uint64{}
-	for path := range v.Scan("", "") {
-		all[path] = v.RevisionOf(path)
-	}
-	return all
 }

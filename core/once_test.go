@@ -67,7 +67,7 @@ func TestEdgeWritesAddNoAnswerRecords(t *testing.T) {
 		}
 	}
 	forward(1)
-	setFormat(s, 2) // a leader may not know about slots
+	s.SetFormat(2) // a leader may not know about slots
 	forward(1 + 5)
 	hasVersions(s, 15)
 }

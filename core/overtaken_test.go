@@ -7,9 +7,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/coretest/scenario"
-	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -82,7 +80,7 @@ func TestRepetitionWhoseAnswerCannotBeStoredIsNotFinal(t *testing.T) {
 		t.Errorf("on full disks: %v", err)
 	}
 	s.Node.Full = false
-	beginSwitch(s)
+	s.BeginSwitch()
 	if err := remove(false); !fault.Is(err, fault.Precondition) {
 		t.Errorf("a first attempt during a switch: %v", err)
 	}
@@ -95,7 +93,7 @@ func TestRepetitionWhoseAnswerCannotBeStoredIsNotFinal(t *testing.T) {
 // nothing expires, and passed for final.
 func TestRepetitionInAClosedNamespaceIsNotFinal(t *testing.T) {
 	t.Parallel()
-	s := people(t)
+	s := scenario.NewWithPeople(t)
 	s.NewNamespace("locked")
 	s.Op(engine.Write, "sys/namespaces-lock/locked", "{}")
 	for _, namespace := range []string{"locked", "missing"} {
@@ -104,11 +102,5 @@ func TestRepetitionInAClosedNamespaceIsNotFinal(t *testing.T) {
 		if _, err := s.Do(r); !fault.Is(err, fault.Unknown) || s.Node.Index() != before {
 			t.Errorf("the namespace that is %s answers %v, with %d commits", namespace, err, s.Node.Index()-before)
 		}
-	}
-}
-
-func beginSwitch(s *scenario.Stage) {
-	if _, err := s.Node.Propose(s.Context(), fsm.Txn{Changes: []fsm.Change{{Name: fsm.Open(state.OpenPassive), Value: []byte("it is switching")}}}); err != nil {
-		s.Fatal(err)
 	}
 }

@@ -17,7 +17,7 @@ import (
 // nothing was denied, and what was allowed was refused.
 func TestRulesNameTheFieldsOfCallers(t *testing.T) {
 	t.Parallel()
-	s := people(t)
+	s := scenario.NewWithPeople(t)
 	s.Op(engine.Write, "sys/mounts/plain", `{"type": "kv", "options": {"version": "1"}}`)
 	s.Op(engine.Write, "sys/auth/approle", `{"type": "approle"}`)
 	in := func(text string) proto.Message { return &conclavev1.CallRequest{Input: []byte(text)} }
@@ -108,7 +108,7 @@ func TestRulesNameTheFieldsOfCallers(t *testing.T) {
 // A rule that limits a parameter holds however the call writes its name and value.
 func TestLimitsHoldInEverySpelling(t *testing.T) {
 	t.Parallel()
-	s := people(t)
+	s := scenario.NewWithPeople(t)
 	s.Op(engine.Write, "sys/auth/approle", `{"type": "approle"}`)
 	s.Policy("admin", `path "secret/*" { capabilities = ["read"] }`)
 	s.Policy("desk", `path "auth/token/create" {
@@ -147,7 +147,7 @@ path "auth/approle/role/+" {
 // The limit was ignored for callers who name no number.
 func TestPoliciesLimitPages(t *testing.T) {
 	t.Parallel()
-	s := people(t)
+	s := scenario.NewWithPeople(t)
 	for i := range 5 {
 		s.Must(engine.Write, fmt.Sprintf("secret/data/a/%d", i), scenario.Put(fmt.Sprintf("a/%d", i), "v"))
 	}
@@ -157,7 +157,7 @@ func TestPoliciesLimitPages(t *testing.T) {
 		if out := by.Must(engine.List, "secret/metadata/a", &conclavev1.ListRequest{Limit: uint32(limit)}).(*conclavev1.ListResponse); len(out.Entries) != want || out.NextAfter == "" {
 			t.Errorf("for %d names: %v", limit, out)
 		}
-		if out, err := s.As(by.Bearer, engine.List, "secret/metadata/a", fmt.Sprintf(`{"limit": %d}`, limit)); err != nil || len(listField(out, "keys")) != want {
+		if out, err := s.As(by.Bearer, engine.List, "secret/metadata/a", fmt.Sprintf(`{"limit": %d}`, limit)); err != nil || len(scenario.ListField(out, "keys")) != want {
 			t.Errorf("for %d names in JSON: %v, %v", limit, out, err)
 		}
 	}

@@ -45,16 +45,13 @@ func TestGreaterLengthOfAPasswordHolds(t *testing.T) {
 	}
 }
 
-// someHash has the form of a bcrypt hash.
-var someHash = `{"password_hash": "$2a$04$` + strings.Repeat("a", 53) + `"}`
-
 // password_hash was judged by its own name alone, so it set passwords for those whom a rule on the
 // parameter password forbids that.
 func TestRulesOnPasswordsHoldForHashes(t *testing.T) {
 	t.Parallel()
 	s := scenario.New(t, userpass.WeakEngine()).Unseal()
 	s.Op(engine.Write, "sys/auth/userpass", `{"type": "userpass"}`)
-	s.Op(engine.Write, "auth/userpass/users/ann", someHash)
+	s.Op(engine.Write, "auth/userpass/users/ann", scenario.PasswordHashInput)
 	for limit, allowed := range map[string]bool{
 		`denied_parameters = { "password" = [] }`:                            false,
 		`denied_parameters = { "password" = ["weak*"] }`:                     false,
@@ -65,9 +62,9 @@ func TestRulesOnPasswordsHoldForHashes(t *testing.T) {
 		`allowed_parameters = { "password" = ["a*"], "password_hash" = [] }`: true,
 	} {
 		s.Policy("p", `path "auth/userpass/users/*" { capabilities = ["update"] `+limit+` }`)
-		token := made(s, "", "auth/token/create", `{"policies": ["p"]}`)
+		token := s.IssueToken("", "auth/token/create", `{"policies": ["p"]}`)
 		for _, path := range []string{"users/ann", "users/ann/password"} {
-			if _, err := s.As(token, engine.Write, "auth/userpass/"+path, someHash); (err == nil) != allowed || err != nil && !fault.Is(err, fault.Denied) {
+			if _, err := s.As(token, engine.Write, "auth/userpass/"+path, scenario.PasswordHashInput); (err == nil) != allowed || err != nil && !fault.Is(err, fault.Denied) {
 				t.Errorf("%s, %s: %v", limit, path, err)
 			}
 		}

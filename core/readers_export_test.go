@@ -2,9 +2,6 @@ package core
 
 import "github.com/conclave-secrets/conclave/engine"
 
-// ForgetReaders does what a crash does.
-func (c *Core) ForgetReaders() { c.readers.Domain().Keep(func(string) bool { return false }) }
-
 // Reveals returns what makes core note who reads versioned secrets, so that a benchmark can do
 // without it.
 func (c *Core) Reveals() **engine.Credential {

@@ -78,7 +78,7 @@ func TestReadOnlyWriteRunsOnceOnAFollower(t *testing.T) {
 	s.Policy("signs", `path "signer/*" { capabilities = ["update"] }`)
 	s.Policy("reads", `path "signer/*" { capabilities = ["read"] }`)
 	token := func(policy, uses string) string {
-		return made(s, "", "auth/token/create", `{"policies":["`+policy+`"],"num_uses":`+uses+`}`)
+		return s.IssueToken("", "auth/token/create", `{"policies":["`+policy+`"],"num_uses":`+uses+`}`)
 	}
 	signs, reads, counted := token("signs", "0"), token("reads", "0"), token("signs", "2")
 	forwarded := 0
@@ -148,7 +148,7 @@ func TestIssuingIsNeverStale(t *testing.T) {
 	s := mountSigner(scenario.New(t, new(signer).engine()).Unseal())
 	s.Policy("stale", `path "signer/*" { capabilities = ["update", "stale"] }`)
 	s.Policy("fresh", `path "signer/*" { capabilities = ["update"] }`)
-	stale, fresh := made(s, "", "auth/token/create", `{"policies":["stale"]}`), made(s, "", "auth/token/create", `{"policies":["fresh"]}`)
+	stale, fresh := s.IssueToken("", "auth/token/create", `{"policies":["stale"]}`), s.IssueToken("", "auth/token/create", `{"policies":["fresh"]}`)
 	lag(s).cut = true
 	for _, c := range []struct {
 		token, path string

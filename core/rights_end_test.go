@@ -18,11 +18,11 @@ import (
 // away makes changes that this node learns of by a snapshot.
 func away(s *scenario.Stage, change func()) {
 	own, leader := s.Node.FSM, fsm.New(fsm.Options{})
-	copyState(s, own, leader)
+	scenario.CopyState(s, own, leader)
 	s.Node.FSM = leader
 	change()
 	s.Node.FSM = own
-	copyState(s, leader, own)
+	scenario.CopyState(s, leader, own)
 }
 
 // What is kept of policies and groups belongs to the revision of their last change, and a deletion
@@ -31,7 +31,7 @@ func TestRightsEndByASnapshot(t *testing.T) {
 	t.Parallel()
 	for what, path := range map[string]string{"policy": "sys/policies/acl/dev", "group": "identity/group/name/developers"} {
 		t.Run(what, func(t *testing.T) {
-			s := people(t)
+			s := scenario.NewWithPeople(t)
 			token, id := s.Login("staff", `{"name": "alice"}`)
 			s.Op(engine.Write, "identity/group", fmt.Sprintf(`{"name": "developers", "policies": "dev", "member_entity_ids": %q}`, id))
 			s.Policy("last", `path "x" { capabilities = ["read"] }`)
@@ -75,7 +75,7 @@ func TestEndOfRightOvertakesWrite(t *testing.T) {
 		{"the entity is deleted", "person", "delete", "identity/entity/id/ENTITY", ""},
 	} {
 		t.Run(tt.what, func(t *testing.T) {
-			s := people(t)
+			s := scenario.NewWithPeople(t)
 			s.Policy("app", writes)
 			s.Policy("never", `path "secret/data/app" { capabilities = ["deny"] }`)
 			s.Policy("maker", `path "auth/token/create" { capabilities = ["update"] }`)
@@ -158,15 +158,15 @@ func TestTokensEndWithTheOriginOfTheirMakers(t *testing.T) {
 	parent := made()
 	child := s.By(parent.Token).Token(new(conclavev1.CreateTokenRequest))
 	batch := s.By(child.Token).Token(&conclavev1.CreateTokenRequest{Type: "batch"})
-	alive(s, true, parent.Token, child.Token, batch.Token)
+	s.ExpectTokens(true, parent.Token, child.Token, batch.Token)
 	s.Op(engine.Write, "sys/leases/revoke-prefix/auth/token/roles/ci", "")
-	alive(s, false, parent.Token, child.Token, batch.Token)
+	s.ExpectTokens(false, parent.Token, child.Token, batch.Token)
 
 	if _, err := s.As("", engine.Write, "auth/token/revoke-orphan", fmt.Sprintf(`{"accessor": %q}`, parent.Accessor)); !fault.Is(err, fault.NotFound) {
 		t.Errorf("a token that has ended lets others go: %v", err)
 	}
-	alive(s, false, child.Token, batch.Token)
-	alive(s, true, s.By(made().Token).Token(new(conclavev1.CreateTokenRequest)).Token)
+	s.ExpectTokens(false, child.Token, batch.Token)
+	s.ExpectTokens(true, s.By(made().Token).Token(new(conclavev1.CreateTokenRequest)).Token)
 }
 
 // What ends tokens is a mark, which was removed by its time alone. A namespace that had been sealed
@@ -177,7 +177,7 @@ func TestRevokedTokensDoNotComeBack(t *testing.T) {
 	team, shares := s.NewNamespace("team"), s.NamespaceShares("team")
 	team.Op(engine.Write, "sys/auth/approle", `{"type": "approle", "config": {"max_lease_ttl": "2160h"}}`)
 	made := func(terms string) string {
-		return service{team}.login(`{"role_id": "ci", "bind_secret_id": false, "secret_id_bound_cidrs": "10.0.0.0/8", ` + terms + `}`).Token
+		return scenario.Service{team}.LoginWithRole(`{"role_id": "ci", "bind_secret_id": false, "secret_id_bound_cidrs": "10.0.0.0/8", ` + terms + `}`).Token
 	}
 	sweep := func(jobs ...string) {
 		for _, job := range jobs {
@@ -187,9 +187,9 @@ func TestRevokedTokensDoNotComeBack(t *testing.T) {
 		}
 	}
 	token, batch := made(`"token_period": "2160h"`), made(`"token_period": 0, "token_type": "batch"`)
-	alive(team, true, token, batch)
+	team.ExpectTokens(true, token, batch)
 	team.Op(engine.Write, "sys/leases/revoke-prefix/auth/approle", "")
-	alive(team, false, token, batch)
+	team.ExpectTokens(false, token, batch)
 	s.SealNamespace("team")
 	s.Node.Clock = s.Node.Clock.Add(35 * 24 * time.Hour)
 	for _, share := range shares[:2] {
@@ -198,12 +198,12 @@ func TestRevokedTokensDoNotComeBack(t *testing.T) {
 		}
 	}
 	sweep("tidy")
-	alive(team, false, token, batch)
+	team.ExpectTokens(false, token, batch)
 	before := s.Node.FSM.State().Len()
 	sweep("tokens", "tidy")
-	alive(team, false, token, batch)
+	team.ExpectTokens(false, token, batch)
 	sweep("tokens", "tokens", "tidy")
-	alive(team, false, token, batch)
+	team.ExpectTokens(false, token, batch)
 	if left := before - s.Node.FSM.State().Len(); left != 2 {
 		t.Errorf("%d records are removed, want the token and the mark", left)
 	}
@@ -222,7 +222,7 @@ func TestMarkOutlivesBatchTokens(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		alive(s, false, batch)
+		s.ExpectTokens(false, batch)
 		s.Node.Clock = s.Node.Clock.Add(24 * time.Hour)
 	}
 }

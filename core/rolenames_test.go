@@ -31,7 +31,7 @@ func TestRoleNamesCountInOneCase(t *testing.T) {
 	t.Parallel()
 	s := roleStage(t)
 	s.Op(engine.Write, "auth/m/role/OLD", `{"token_ttl": 60}`)
-	if got := listField(s.Op(engine.List, "auth/m/role", ""), "keys"); !slices.Equal(got, []string{"Old", "Twin", "new", "twin"}) {
+	if got := scenario.ListField(s.Op(engine.List, "auth/m/role", ""), "keys"); !slices.Equal(got, []string{"Old", "Twin", "new", "twin"}) {
 		t.Errorf("the roles are %q", got)
 	}
 	for typed, want := range map[string]string{"NEW": "new", "new": "new", "old": "Old", "Old": "Old", "Twin": "Twin", "twin": "twin"} {
@@ -85,14 +85,14 @@ func TestNoCaseOfARoleNameEvadesARule(t *testing.T) {
 func TestRoleNamesStayAsWrittenInFormat1(t *testing.T) {
 	t.Parallel()
 	s := roleStage(t)
-	setFormat(s, 1)
+	s.SetFormat(1)
 	s.Op(engine.Write, "auth/m/role/Billing", `{}`)
 	s.Op(engine.Write, "auth/m/role/OLD", `{"token_ttl": 60}`)
-	if got := listField(s.Op(engine.List, "auth/m/role", ""), "keys"); !slices.Equal(got, []string{"Billing", "Old", "Twin", "new", "twin"}) {
+	if got := scenario.ListField(s.Op(engine.List, "auth/m/role", ""), "keys"); !slices.Equal(got, []string{"Billing", "Old", "Twin", "new", "twin"}) {
 		t.Errorf("the roles are %q", got)
 	}
 	s.Policy("p", `path "auth/m/role/*" { capabilities = ["create"] } path "auth/m/role/web" { capabilities = ["deny"] }`)
-	if _, err := s.As(made(s, "", "auth/token/create", `{"policies": ["p"]}`), engine.Write, "auth/m/role/WEB", `{}`); !fault.Is(err, fault.Denied) {
+	if _, err := s.As(s.IssueToken("", "auth/token/create", `{"policies": ["p"]}`), engine.Write, "auth/m/role/WEB", `{}`); !fault.Is(err, fault.Denied) {
 		t.Errorf("a new role in another case than its deny: %v", err)
 	}
 }
@@ -103,7 +103,7 @@ func TestNoCaseOfARoleNameEvadesADenyOfRevoking(t *testing.T) {
 	s := roleStage(t)
 	const below = "sys/leases/revoke-prefix/auth/m/role/"
 	s.Policy("p", `path "`+below+`*" { capabilities = ["update", "sudo"] } path "`+below+`new" { capabilities = ["deny"] }`)
-	token := made(s, "", "auth/token/create", `{"policies": ["p"]}`)
+	token := s.IssueToken("", "auth/token/create", `{"policies": ["p"]}`)
 	if _, err := s.As(token, engine.Write, below+"NEW", ""); !fault.Is(err, fault.Invalid) || !strings.Contains(err.Error(), "auth/m/role/new") {
 		t.Errorf("in another case: %v", err)
 	}

@@ -2,8 +2,6 @@ package core_test
 
 import (
 	"fmt"
-	"os"
-	"slices"
 	"testing"
 	"time"
 
@@ -49,16 +47,13 @@ func TestBothValuesAreKnownUntilAChangeIsSettled(t *testing.T) {
 	}
 }
 
-// tick lets time go on for the leader.
-func tick(s *scenario.Stage, d time.Duration) { s.Node.Clock = s.Node.Clock.Add(d) }
-
 func TestWhatIsDueIsDone(t *testing.T) {
 	t.Parallel()
 	coretest.InVirtualTime(t, func(t *testing.T) {
 		s, d := scenario.NewWithSafe(t)
 		s.Op(engine.Write, "safe/turn/now", "")
 		first := d.Code
-		tick(s, time.Hour)
+		s.Advance(time.Hour)
 		stop := s.RunJobs()
 		defer stop()
 		testwait.Eventually(t, func() error {
@@ -80,28 +75,16 @@ func TestArchiveIsSavedBeforeTheChange(t *testing.T) {
 	dir := t.TempDir()
 	s.Op(engine.Write, "sys/snapshots/schedule", fmt.Sprintf(`{"interval_seconds": "24h", "keep": 5, "directory": %q}`, dir))
 	var before []string
-	d.Before = func() { before = filesIn(t, dir) }
+	d.Before = func() { before = scenario.FilesIn(t, dir) }
 	s.Op(engine.Write, "safe/turn/saved", "")
 	if len(before) != 1 {
 		t.Errorf("the archives before the change are %v", before)
 	}
-	tick(s, time.Second) // archives are named by their time
+	s.Advance(time.Second) // archives are named by their time
 	s.Op(engine.Write, "safe/turn/saved", "")
 	if len(before) != 2 {
 		t.Errorf("the archives before the second change are %v", before)
 	}
-}
-
-func filesIn(t *testing.T, dir string) (names []string) {
-	entries, err := os.ReadDir(dir)
-	if err != nil {
-		t.Error(err)
-	}
-	for _, e := range entries {
-		names = append(names, e.Name())
-	}
-	slices.Sort(names)
-	return names
 }
 
 // The target holds to the end of a lease by itself, and so it has to know the new one. A target
@@ -110,7 +93,7 @@ func TestRenewalReachesTheTarget(t *testing.T) {
 	t.Parallel()
 	for _, jammed := range []string{"", "stay"} {
 		s, d := scenario.NewWithSafe(t)
-		l, err := issueLease(s, "safe/guest")
+		l, err := s.IssueLease("safe/guest")
 		if err != nil {
 			t.Fatal(fault.Detail(err))
 		}
@@ -118,7 +101,7 @@ func TestRenewalReachesTheTarget(t *testing.T) {
 		if left := d.Guests["guest"].Sub(began).Round(time.Minute); left != time.Hour {
 			t.Errorf("the safe lets a guest in for %v", left)
 		}
-		tick(s, 30*time.Minute)
+		s.Advance(30 * time.Minute)
 		d.Jammed = jammed
 		s.Op(engine.Write, "sys/leases/renew", fmt.Sprintf(`{"lease_id": %q}`, l.Id))
 		if until := d.Guests["guest"].Sub(began).Round(time.Minute); (until == 90*time.Minute) != (jammed == "") {

@@ -70,35 +70,12 @@ func TestOrderToSealInASnapshot(t *testing.T) {
 	s := scenario.New(t).Unseal()
 	s.Run()
 	leader := fsm.New(fsm.Options{})
-	copyState(t, s.Node.FSM, leader)
+	scenario.CopyState(t, s.Node.FSM, leader)
 	order, err := fsm.Encode([]fsm.Txn{{Changes: []fsm.Change{{Name: fsm.Open("seal/order"), Value: []byte("now")}}}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	leader.Apply(&raft.Log{Index: s.Node.Index() + 1, Type: raft.LogCommand, Data: order})
-	copyState(t, leader, s.Node.FSM)
+	scenario.CopyState(t, leader, s.Node.FSM)
 	s.AwaitSealed()
-}
-
-func copyState(t testing.TB, from, to *fsm.FSM) {
-	t.Helper()
-	snapshot, err := from.Snapshot()
-	if err != nil {
-		t.Fatal(err)
-	}
-	store := raft.NewInmemSnapshotStore()
-	sink, err := store.Create(raft.SnapshotVersionMax, from.State().Index(), 1, raft.Configuration{}, 0, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := snapshot.Persist(sink); err != nil {
-		t.Fatal(err)
-	}
-	_, content, err := store.Open(sink.ID())
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := to.Restore(content); err != nil {
-		t.Fatal(err)
-	}
 }

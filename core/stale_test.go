@@ -160,7 +160,7 @@ func TestStaleReadFallsBack(t *testing.T) {
 
 func TestWhatChangesTheStateIsNeverStale(t *testing.T) {
 	t.Parallel()
-	s, _ := setUpBank(t)
+	s, _ := scenario.NewWithBank(t)
 	s.Must(engine.Write, "secret/data/long", scenario.Put("long", "old"))
 	token, once := staleToken(s, ""), staleToken(s, `, "num_uses": 1`)
 	wrapped, write := staleRequest(s, token, time.Hour, "secret/data/long"), staleRequest(s, token, time.Hour, "secret/data/long")
@@ -227,7 +227,7 @@ func TestWhyTellsOfStaleReads(t *testing.T) {
 func TestStaleNeedsFormat2(t *testing.T) {
 	t.Parallel()
 	s := scenario.New(t).Unseal()
-	setFormat(s, 1)
+	s.SetFormat(1)
 	in := &conclavev1.WritePolicyRequest{Policy: `path "a" { capabilities = ["stale"] }`}
 	if _, err := s.Do(s.Request(engine.Write, "sys/policies/acl/near", in)); !fault.Is(err, fault.Precondition) {
 		t.Error(err)

@@ -110,17 +110,17 @@ func TestAnswersForEverybodyCannotFillTheLog(t *testing.T) {
 func TestGuessesCannotFillTheLog(t *testing.T) {
 	t.Parallel()
 	const guesses = 1000
-	d := newDoor(t, nil)
+	d := scenario.NewDoor(t, nil)
 	before := logSize(d.Stage)
 	for i := range guesses {
-		if err := d.login(fmt.Sprint("name", i), "guess"); err == nil {
+		if err := d.TrySecretID(fmt.Sprint("name", i), "guess"); err == nil {
 			t.Fatal("a guess lets in")
 		}
 	}
 	if size := logSize(d.Stage) - before; size > 100<<10 {
 		t.Errorf("%d guesses took %d bytes of the log", guesses, size)
 	}
-	d.open("after many guesses at other names")
+	d.ExpectOpen("after many guesses at other names")
 	mustPair(d.Stage)
 }
 

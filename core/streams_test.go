@@ -363,7 +363,7 @@ func TestIdleStreamClosesWhenItsProofExpires(t *testing.T) {
 
 // Every 32 clients that did not read delayed all other streams by 100 ms.
 func TestStuckClientsDelayNoOtherStream(t *testing.T) {
-	withProgram(t, func(s, app *scenario.Stage) {
+	scenario.WithProgram(t, func(s, app *scenario.Stage) {
 		stuckAfterStart := func(ctx context.Context, started *bool) error {
 			if *started {
 				<-ctx.Done()

@@ -39,7 +39,7 @@ func withGap(t *testing.T, test func(t *testing.T, s *scenario.Stage, pass func(
 		}
 		old := s.Token(&conclavev1.CreateTokenRequest{TtlSeconds: 3600})
 		pass(25 * gapDay)
-		alive(s, false, old.Token)
+		s.ExpectTokens(false, old.Token)
 		checkHistory(s, true)
 		test(t, s, pass)
 	})
@@ -97,9 +97,9 @@ func TestGapIsUndone(t *testing.T) {
 			if now := s.Node.Now(); now.Sub(before).Abs() > time.Minute || state.ClockOf(s.Node.FSM.State()).Unverified(now) != 0 {
 				t.Errorf("restarted %t: the time is %v or unverified, want %v", restarted, now, before)
 			}
-			alive(s, true, token)
+			s.ExpectTokens(true, token)
 			pass(11 * time.Minute)
-			alive(s, false, token)
+			s.ExpectTokens(false, token)
 			checkHistory(s, true)
 		})
 	}

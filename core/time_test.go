@@ -23,7 +23,7 @@ func TestNothingLivesLongerWhenTheTimeIsSetBack(t *testing.T) {
 	old := s.Token(&conclavev1.CreateTokenRequest{TtlSeconds: 3600})
 	s.Node.AheadBy = ahead
 	pass(ahead)
-	alive(s, false, old.Token)
+	s.ExpectTokens(false, old.Token)
 	lives := map[string]*conclavev1.CreateTokenRequest{
 		"service": {}, "batch": {Type: "batch"}, "limited": {NumUses: 100}, "periodic": {PeriodSeconds: uint64(ttl.Seconds())},
 		"bounded": {ExplicitMaxTtlSeconds: uint64(ttl.Seconds())},
@@ -50,7 +50,7 @@ func TestNothingLivesLongerWhenTheTimeIsSetBack(t *testing.T) {
 	if _, err := s.Do(s.Request(engine.Write, "sys/time", new(conclavev1.Nothing))); !fault.Is(err, fault.Precondition) {
 		t.Errorf("the time is set back again: %v", err)
 	}
-	alive(s, false, old.Token)
+	s.ExpectTokens(false, old.Token)
 	for name, token := range tokens {
 		for range 2 { // a use writes the record of a limited token anew
 			got, err := s.By(token).Lookup()

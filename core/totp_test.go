@@ -17,8 +17,8 @@ import (
 // passcodeOf returns the code that is valid so much later.
 func passcodeOf(s *scenario.Stage, later time.Duration) string {
 	s.Helper()
-	tick(s, later)
-	defer tick(s, -later)
+	s.Advance(later)
+	defer s.Advance(-later)
 	return s.Op(engine.Read, "totp/code/ann", "").Text("code")
 }
 
@@ -36,7 +36,7 @@ func accepts(s *scenario.Stage, key, code string) bool {
 func TestTOTPAfterRestoreOrPromotion(t *testing.T) {
 	t.Parallel()
 	for name, lose := range map[string]func(s *scenario.Stage) *scenario.Stage{
-		"new cluster": func(s *scenario.Stage) *scenario.Stage { return successorOf(s, "second").In("team") },
+		"new cluster": func(s *scenario.Stage) *scenario.Stage { return s.Successor("second").In("team") },
 		"deleted mount": func(s *scenario.Stage) *scenario.Stage {
 			file := s.Snapshot()
 			s.In("team").Op(engine.Delete, "sys/mounts/totp", "")
@@ -63,7 +63,7 @@ func TestTOTPAfterRestoreOrPromotion(t *testing.T) {
 				t.Error("a new key rejects its code")
 			}
 			old := passcodeOf(s, 30*time.Second)
-			tick(s, time.Minute)
+			s.Advance(time.Minute)
 			if accepts(s, "bob", old) || !accepts(s, "bob", passcodeOf(s, 0)) || !accepts(s, "ann", passcodeOf(s, 0)) {
 				t.Error("a minute later, the previous code is accepted or the current one is not")
 			}

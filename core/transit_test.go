@@ -59,16 +59,16 @@ func TestRotatedTransitKeysWaitForASnapshot(t *testing.T) {
 	t.Parallel()
 	coretest.InVirtualTime(t, func(t *testing.T) {
 		s := mountTransit(scenario.New(t).Unseal())
-		alarms, directory := activeAlarms(s), filepath.Join(t.TempDir(), "snapshots")
+		alarms, directory := s.WatchAlarms(), filepath.Join(t.TempDir(), "snapshots")
 		alarm := func(want bool) func() error {
 			return func() error {
-				if text := alarms.text("unsaved-keys"); (text != "") != want {
+				if text := alarms.Text("unsaved-keys"); (text != "") != want {
 					return fmt.Errorf("the alarm is %q", text)
 				}
 				return nil
 			}
 		}
-		setSchedule(s, directory, 5) // snapshots fail until it exists
+		s.ScheduleSnapshots(directory, 5) // snapshots fail until it exists
 		s.Op(engine.Write, "sys/rotation/policies/keys", `{"class": "encryption-key", "max_age": "90d", "rotator": "transit"}`)
 		s.Advance(91 * 24 * time.Hour)
 		defer s.RunJobs("unsaved-keys", "rotation-policies", "rotation-steps")()
@@ -89,7 +89,7 @@ func TestRotatedTransitKeysWaitForASnapshot(t *testing.T) {
 		testwait.Within(t, 10*time.Minute, keyVersions(s, "a", "2 0"))
 		testwait.Within(t, 10*time.Minute, alarm(false))
 
-		file, err := os.ReadFile(filepath.Join(directory, listArchives(s)[0].Name))
+		file, err := os.ReadFile(filepath.Join(directory, s.ScheduledSnapshots()[0].Name))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -139,7 +139,7 @@ func TestTransitReceiptNamesTheSnapshots(t *testing.T) {
 	t.Parallel()
 	coretest.InVirtualTime(t, func(t *testing.T) {
 		s := mountTransit(scenario.New(t).Unseal())
-		setSchedule(s, t.TempDir(), 100)
+		s.ScheduleSnapshots(t.TempDir(), 100)
 		s.Op(engine.Write, "transit/keys/a/config", `{"deletion_allowed": true}`)
 		s.Op(engine.Delete, "transit/keys/a", "")
 		defer s.RunJobs("unsaved-keys", "rotations")()
@@ -227,7 +227,7 @@ func TestPoliciesSpareDeterministicKeys(t *testing.T) {
 				t.Errorf("the warning for %s is %q", p[0], got)
 			}
 		}
-		setSchedule(s, filepath.Join(t.TempDir(), "missing"), 5)
+		s.ScheduleSnapshots(filepath.Join(t.TempDir(), "missing"), 5)
 		s.Advance(91 * 24 * time.Hour)
 		defer s.RunJobs("rotation-policies", "rotation-steps")()
 		for _, name := range []string{"a", "named", "legacy"} {

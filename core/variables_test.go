@@ -39,13 +39,13 @@ func TestVariablesWaitForFormat4(t *testing.T) {
 		"a rotation policy": operation(engine.Write, "sys/rotation/policies/env", `{"class": "variables", "max_age": "90d"}`),
 		"an order":          func() error { _, err := s.TryPropose(scenario.Statement("class=variables", "rotate")); return err },
 	}
-	setFormat(s.Stage, 3)
+	s.Stage.SetFormat(3)
 	for name, write := range writes {
 		if err := write(); !fault.Is(err, fault.Precondition) || !strings.Contains(err.Error(), "finish the upgrade") {
 			t.Errorf("%s in format 3: %v", name, err)
 		}
 	}
-	setFormat(s.Stage, 4)
+	s.Stage.SetFormat(4)
 	for name, write := range writes {
 		if err := write(); err != nil {
 			t.Errorf("%s in format 4: %v", name, err)
@@ -55,9 +55,9 @@ func TestVariablesWaitForFormat4(t *testing.T) {
 
 func TestRestoreWaitsForTheFormatOfTheSnapshot(t *testing.T) {
 	t.Parallel()
-	old, archive := saved(t)
+	old, archive := scenario.NewWithSnapshot(t)
 	s := scenario.New(t).Unseal()
-	setFormat(s, 3)
+	s.SetFormat(3)
 	if _, err := s.Restore(archive, false, old.Init.Shares...); !fault.Is(err, fault.Precondition) || !strings.Contains(err.Error(), "finish the upgrade") {
 		t.Errorf("a cluster with older nodes restores a newer snapshot: %v", err)
 	}

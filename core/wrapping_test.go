@@ -15,22 +15,11 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testsupport/testidp"
 )
 
-func wrapResponse(s *scenario.Stage, ttl time.Duration) *conclavev1.WrapInfo {
-	s.Helper()
-	r := s.Request(engine.Read, "secret/data/app", &conclavev1.GetRequest{Path: "app"})
-	r.WrapTTL = ttl
-	out, err := s.Do(r)
-	if err != nil {
-		s.Fatal(err)
-	}
-	return out.(*conclavev1.WrapInfo)
-}
-
 func TestWrappedAnswerIsReadOnce(t *testing.T) {
 	t.Parallel()
 	s := scenario.New(t).Unseal()
 	s.Must(engine.Write, "secret/data/app", scenario.Put("app", "v"))
-	info := wrapResponse(s, time.Minute)
+	info := s.WrapResponse(time.Minute)
 	if info.CreationPath != "secret/data/app" {
 		t.Fatalf("the answer says it comes from %q", info.CreationPath)
 	}
@@ -49,7 +38,7 @@ func TestWrappedAnswerIsReadOnce(t *testing.T) {
 	if successes.Load() != 1 {
 		t.Fatalf("%d of 8 callers have read the answer", successes.Load())
 	}
-	late := wrapResponse(s, time.Minute)
+	late := s.WrapResponse(time.Minute)
 	s.Node.Clock = s.Node.Clock.Add(2 * time.Minute)
 	if _, err := s.Unwrap(late.Token); !fault.Is(err, fault.NotFound) {
 		t.Fatalf("an expired answer: %v", err)
@@ -62,7 +51,7 @@ func TestUnwrappingInAnotherNamespace(t *testing.T) {
 	t.Parallel()
 	s := scenario.New(t).Unseal()
 	s.Must(engine.Write, "secret/data/app", scenario.Put("app", "v"))
-	token, team := wrapResponse(s, time.Minute).Token, s.NewNamespace("team")
+	token, team := s.WrapResponse(time.Minute).Token, s.NewNamespace("team")
 	if _, err := team.Unwrap(token); !fault.Is(err, fault.NotFound) || !strings.Contains(err.Error(), "or belongs to another namespace") {
 		t.Errorf("in another namespace: %v", err)
 	}
@@ -136,7 +125,7 @@ func TestOnlyAUsedWrappingTokenSuggestsInterception(t *testing.T) {
 	t.Parallel()
 	s := scenario.New(t).Unseal()
 	s.Must(engine.Write, "secret/data/app", scenario.Put("app", "v"))
-	used := wrapResponse(s, time.Minute).Token
+	used := s.WrapResponse(time.Minute).Token
 	if _, err := s.Unwrap(used); err != nil {
 		t.Fatal(err)
 	}

@@ -74,7 +74,7 @@ func TestNoDataRaces(t *testing.T) {
 	if _, err := exec.LookPath("gcc"); err != nil {
 		t.Skip("needs gcc (Debian package gcc)")
 	}
-	if passed := goTest(t, []string{"CGO_ENABLED=1"}, "-race", "-count=1", "-p=1", "./core", "./lifecycle", "./govern", "./fsm", "./cluster"); len(passed) == 0 {
+	if passed := goTest(t, []string{"CGO_ENABLED=1"}, "-race", "-count=1", "-p=1", "./core/...", "./lifecycle", "./govern", "./fsm", "./cluster"); len(passed) == 0 {
 		t.Error("no test passed")
 	}
 }

@@ -2,6 +2,7 @@ package scenario
 
 import (
 	"crypto/x509"
+	"strings"
 	"testing"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -106,4 +107,20 @@ func Certificate(t testing.TB, der []byte) *x509.Certificate {
 		t.Fatal(err)
 	}
 	return c
+}
+
+// CountAdmitted counts how many of n requests no quota rejects.
+func CountAdmitted(t *testing.T, n int, request func() error) (passed int) {
+	t.Helper()
+	for range n {
+		switch err := request(); {
+		case err == nil:
+			passed++
+		case !fault.Is(err, fault.Exhausted):
+			t.Fatal(fault.Detail(err))
+		case fault.From(err).After <= 0 || !strings.Contains(err.Error(), "try again in"):
+			t.Fatalf("nothing tells when to come back: %v", err)
+		}
+	}
+	return passed
 }

@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 )
 
@@ -47,4 +48,21 @@ func (s *Stage) UnsealNamespace(namespace, text string) (*conclavev1.UnsealNames
 		return nil, err
 	}
 	return out.(*conclavev1.UnsealNamespaceResponse), nil
+}
+
+// Revisions returns the revision of each record in a namespace.
+func (s *Stage) Revisions(id string) map[string]uint64 {
+	root, ok := state.From(s.Node.FSM.State())
+	if !ok {
+		s.Fatal("the node is sealed")
+	}
+	v, ok := root.In(id)
+	if !ok {
+		s.Fatal("there is no such namespace any more")
+	}
+	all := map[string]uint64{}
+	for path := range v.Scan("", "") {
+		all[path] = v.RevisionOf(path)
+	}
+	return all
 }

@@ -3,7 +3,9 @@ package scenario
 import (
 	"bytes"
 	"errors"
+	"testing"
 
+	"github.com/hashicorp/raft"
 	"google.golang.org/protobuf/proto"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -11,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/operate/snapshot"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
@@ -97,4 +100,70 @@ func (s *Stage) MustRestore(r *snapshot.Request, file []byte) *conclavev1.Restor
 		s.Fatal(fault.Detail(err))
 	}
 	return out
+}
+
+// BeginSwitch marks the cluster as switching to a follower cluster.
+func (s *Stage) BeginSwitch() {
+	if _, err := s.Node.Propose(s.Context(), fsm.Txn{Changes: []fsm.Change{{Name: fsm.Open(state.OpenPassive), Value: []byte("it is switching")}}}); err != nil {
+		s.Fatal(err)
+	}
+}
+
+// Successor restores a snapshot of the cluster into a new one, and confirms it.
+func (s *Stage) Successor(id string, changes ...*conclavev1.SnapshotChange) *Stage {
+	s.Helper()
+	next := NewWithID(s.TB, id).Unseal()
+	if out := next.MustRestore(&snapshot.Request{Shares: s.Init.Shares, Changes: changes}, s.Snapshot()); len(out.Left) > 0 {
+		s.Errorf("the restore leaves out %q", out.Left)
+	}
+	next.Op(engine.Write, "sys/hold/confirm", "")
+	next.ClearLost()
+	return next
+}
+
+// ClearLost removes the records that the leader takes for those of deleted namespaces.
+func (s *Stage) ClearLost() {
+	s.CommitDirectly(func(tx *state.Tx) error { tx.Drop(tx.View.Lost(state.Piece)); return nil })
+}
+
+// CopyState copies one state machine to another through a Raft snapshot.
+func CopyState(t testing.TB, from, to *fsm.FSM) {
+	t.Helper()
+	snapshot, err := from.Snapshot()
+	if err != nil {
+		t.Fatal(err)
+	}
+	store := raft.NewInmemSnapshotStore()
+	sink, err := store.Create(raft.SnapshotVersionMax, from.State().Index(), 1, raft.Configuration{}, 0, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := snapshot.Persist(sink); err != nil {
+		t.Fatal(err)
+	}
+	_, content, err := store.Open(sink.ID())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := to.Restore(content); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// NewWithSnapshot returns a cluster with secrets, mounts and a namespace, and its snapshot.
+func NewWithSnapshot(t *testing.T) (*Stage, []byte) {
+	s := NewWithID(t, "oldcluster").Unseal()
+	for _, value := range []string{"one", "two"} {
+		s.Must(engine.Write, "secret/data/app/db", Put("app/db", value))
+	}
+	s.Op(engine.Write, "sys/mounts/more", `{"type": "kv-v1", "description": "plain"}`)
+	s.Op(engine.Write, "more/x", `{"a": "b"}`)
+	s.Op(engine.Write, "sys/policies/acl/old", `{"policy": "path \"*\" { capabilities = [\"read\"] }"}`)
+	s.Op(engine.Write, "sys/namespaces/team", `{"description": "a tenant"}`)
+	s.Namespace = "team"
+	s.Op(engine.Write, "sys/mounts/own", `{"type": "kv", "options": {"version": "2"}}`)
+	s.Op(engine.Write, "own/data/deep", `{"data": {"c": "d"}}`)
+	s.Namespace = ""
+	s.Op(engine.Write, "sys/namespaces-lock/team", "")
+	return s, s.Snapshot()
 }

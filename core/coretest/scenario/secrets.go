@@ -3,9 +3,13 @@ package scenario
 import (
 	"bytes"
 	"fmt"
+	"slices"
+	"strings"
 	"sync/atomic"
+	"testing"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/coretest"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -115,4 +119,52 @@ func (s *Stage) MountTOTP() *Stage {
 		s.Op(engine.Write, "totp/keys/"+name, `{"key": "`+TOTPSecret+`", "digits": 8}`)
 	}
 	return s
+}
+
+// ForgetReaders drops the readers that the node has in memory, as a crash does.
+func (s *Stage) ForgetReaders() {
+	s.Services.Readers.Domain().Keep(func(string) bool { return false })
+}
+
+// ReadDB is a policy that allows reading secret/db.
+const ReadDB = `path "secret/data/db" { capabilities = ["read"] }`
+
+// NewProgram returns a caller with a new token that has the policy "app".
+func (s *Stage) NewProgram() *Stage {
+	return s.By(s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"app"}}).Token)
+}
+
+// WithProgram runs a parallel test in virtual time, with a program that may read secret/db.
+func WithProgram(t *testing.T, test func(s, app *Stage)) {
+	t.Parallel()
+	coretest.InVirtualTime(t, func(t *testing.T) {
+		s := New(t).Unseal()
+		s.Store("db", "first")
+		s.Policy("app", ReadDB)
+		test(s, s.NewProgram())
+	})
+}
+
+// ExpectValue fails the test unless secret/k has the value.
+func (s *Stage) ExpectValue(want string) {
+	s.Helper()
+	if got, err := s.Get("k"); err != nil || got != want {
+		s.Errorf("%s holds %q, %v; want %q", s.Namespace, got, err, want)
+	}
+}
+
+// ExpectReadError fails the test unless reading secret/k fails with this kind of error.
+func (s *Stage) ExpectReadError(kind fault.Kind) {
+	s.Helper()
+	if got, err := s.Get("k"); !fault.Is(err, kind) {
+		s.Errorf("%s answers %q, %v; want %v", s.Namespace, got, err, kind)
+	}
+}
+
+// ExpectReaders compares the readers of a secret.
+func (s *Stage) ExpectReaders(want ...string) {
+	s.Helper()
+	if got := s.Readers("secret/data/app/db"); !slices.Equal(got, want) {
+		s.Errorf("the readers are\n  %s\nand not\n  %s", strings.Join(got, "\n  "), strings.Join(want, "\n  "))
+	}
 }

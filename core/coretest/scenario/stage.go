@@ -3,6 +3,7 @@
 package scenario
 
 import (
+	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -23,7 +24,9 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/totp"
 	"github.com/conclave-secrets/conclave/engine/transit"
+	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 // Stage is a coretest.Stage on a node that can fail. A copy with other credentials or another
@@ -138,4 +141,39 @@ func (s *Stage) AuditText() string {
 		all.Write(text)
 	}
 	return all.String()
+}
+
+// RunJobsAfter advances the clock, and runs the jobs until a condition holds.
+func (s *Stage) RunJobsAfter(after time.Duration, holds func() error) {
+	s.Helper()
+	s.Node.Clock = s.Node.Clock.Add(after)
+	defer s.RunJobs()()
+	testwait.Eventually(s, holds)
+}
+
+// ListField returns a field that is a list of strings.
+func ListField(a Output, key string) (all []string) {
+	list, _ := a[key].([]any)
+	for _, v := range list {
+		all = append(all, v.(string))
+	}
+	return all
+}
+
+// WriteAsVault writes as clients of Vault's API do, and returns the warnings.
+func (s *Stage) WriteAsVault(path, input string) ([]string, error) {
+	results, _, err := s.Core.Do(s.Context(), s.Request(engine.Write, path, &conclavev1.CallRequest{Input: []byte(input), IgnoreUnknown: true}))
+	if err != nil {
+		return nil, err
+	}
+	return results[0].Warnings, results[0].Err
+}
+
+// SetFormat sets the cluster's storage format, as if it had a node of an earlier release.
+func (s *Stage) SetFormat(format uint64) {
+	s.Helper()
+	change := fsm.Change{Name: fsm.Open("format"), Value: binary.BigEndian.AppendUint64(nil, format)}
+	if verdict, err := s.Node.Propose(s.Context(), fsm.Txn{Changes: []fsm.Change{change}}); err != nil || !verdict.Committed() {
+		s.Fatal(verdict, err)
+	}
 }

@@ -1,9 +1,11 @@
 package scenario
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"io"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -11,8 +13,11 @@ import (
 	"testing"
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/core/webhook"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 // Receiver is a webhook endpoint that records its requests.
@@ -83,4 +88,56 @@ func (s *Stage) PendingEvents() (all []Event) {
 		all = append(all, e)
 	}
 	return all
+}
+
+// WebhookLeader delivers events like a leader, with its own state in memory.
+type WebhookLeader struct {
+	*Stage
+	*webhook.Store
+}
+
+// LeadWebhooks returns a leader that has not delivered anything yet.
+func (s *Stage) LeadWebhooks() *WebhookLeader {
+	return &WebhookLeader{s, webhook.New(unlogged{s.Services.Host})}
+}
+
+// unlogged lets a test raise events that the catalog does not describe.
+type unlogged struct{ domain.Host }
+
+func (unlogged) Logger() *slog.Logger { return slog.New(slog.DiscardHandler) }
+
+// During runs the job of the leader while a test does something.
+func (l *WebhookLeader) During(do func()) {
+	ctx, end := context.WithCancel(l.Context())
+	var job sync.WaitGroup
+	job.Go(func() {
+		if err := l.Domain().Jobs[0].Run(ctx, 1); err != nil {
+			l.Error(err)
+		}
+	})
+	defer job.Wait()
+	defer end()
+	do()
+}
+
+// RaiseEvents has events happen in the namespace of the stage.
+func (l *WebhookLeader) RaiseEvents(events ...string) {
+	l.Helper()
+	root, err := l.Services.Host.View()
+	if err != nil {
+		l.Fatal(err)
+	}
+	at, err := state.Within(root, l.Namespace)
+	if err != nil {
+		l.Fatal(err)
+	}
+	tx := at.View().Begin(true)
+	for _, e := range events {
+		if err := l.Raise(tx, l.Node.Now(), e, map[string]any{"path": "secret/data/app"}); err != nil {
+			l.Fatal(fault.Detail(err))
+		}
+	}
+	if verdict, err := l.Node.Propose(l.Context(), tx.Txn()); err != nil || !verdict.Committed() {
+		l.Fatalf("the events are not committed: %v", err)
+	}
 }
