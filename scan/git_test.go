@@ -3,6 +3,7 @@ package scan
 import (
 	"bytes"
 	"encoding/json"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -179,21 +180,48 @@ func TestThisRepositoryIsClean(t *testing.T) {
 			paths = append(paths, filepath.Join(root, name))
 		}
 	}
-	ignore := new(Ignore)
-	must(0, ignore.AddFile(filepath.Join(root, ".conclaveignore")))
+	unused := acceptedFindings(root, paths)
+	accepted := maps.Clone(unused)
 	r := must(defaults().Files(t.Context(), root, paths...))
 	if !r.Complete() || r.Files < 1000 {
 		t.Fatalf("scanned %d files, with the gaps %v", r.Files, r.Gaps)
 	}
 	for _, f := range r.Findings {
-		if !ignore.entries[f.Fingerprint] {
-			t.Errorf("%s:%d looks like a secret. Generate the value at run time. If it must be a fixture, add this line to .conclaveignore:\n%s", f.Path, f.Line, f.IgnoreEntry())
+		entry := acceptedFinding{ignoreFileFor(f.Path), f.Fingerprint}
+		if !accepted[entry] {
+			t.Errorf("%s:%d looks like a secret. Generate the value at run time. If it must be a fixture, add this line to %s:\n%s", f.Path, f.Line, entry.file, f.IgnoreEntry())
+		}
+		delete(unused, entry)
+	}
+	for entry := range unused {
+		t.Errorf("no fixture needs the entry %s in %s; remove its line", entry.fingerprint, entry.file)
+	}
+}
+
+// acceptedFinding is an entry of one of this repository's ignore files.
+type acceptedFinding struct{ file, fingerprint string }
+
+// ignoreFileFor returns the file that may accept the findings at a path: that of the path's
+// testdata directory, or else that of the root.
+func ignoreFileFor(path string) string {
+	if parent, _, isFixture := strings.Cut(path, "/testdata/"); isFixture {
+		return parent + "/testdata/.conclaveignore"
+	}
+	return ".conclaveignore"
+}
+
+// acceptedFindings reads the ignore files among the paths.
+func acceptedFindings(root string, paths []string) map[acceptedFinding]bool {
+	accepted := map[acceptedFinding]bool{}
+	for _, path := range paths {
+		if filepath.Base(path) != ".conclaveignore" {
+			continue
+		}
+		file, ignore := filepath.ToSlash(must(filepath.Rel(root, path))), new(Ignore)
+		must(0, ignore.AddFile(path))
+		for fingerprint := range ignore.entries {
+			accepted[acceptedFinding{file, fingerprint}] = true
 		}
 	}
-	for _, f := range r.Findings {
-		delete(ignore.entries, f.Fingerprint)
-	}
-	for entry := range ignore.entries {
-		t.Errorf("no fixture needs the entry %s; remove its line from .conclaveignore", entry)
-	}
+	return accepted
 }

@@ -157,6 +157,17 @@ func checkLayers(t tree) {
 	})
 }
 
+func TestInternalHasNoExceptions(t *testing.T) {
+	for directory, imports := range layers {
+		if strings.HasPrefix(directory, "internal/") {
+			t.Errorf("%s has its own entry in layers; if it needs another layer, move it out of internal", directory)
+		}
+		if within(directory, "api", "internal") && imports != "" {
+			t.Errorf("%s may import %s, although every layer may import %[1]s", directory, imports)
+		}
+	}
+}
+
 func TestCoreLinksNoFeatures(t *testing.T) {
 	out, err := exec.CommandContext(t.Context(), "go", "list", "-deps", module+"core").Output()
 	if err != nil || !strings.Contains(string(out), module+"core/state") {
