@@ -23,6 +23,7 @@ func (n *Node) answerProbes(ctx context.Context) {
 			}
 			streams.Go(func() {
 				if used := n.converse(ctx, s); used { // spares break along with it
+					n.comparisons.forgetLeader()
 					n.miss(ctx, s.Peer)
 				}
 			})
@@ -59,6 +60,9 @@ func (n *Node) converse(ctx context.Context, s Stream) (used bool) {
 }
 
 func (n *Node) answer(ctx context.Context, peer raft.ServerID, q *frame) (a frame, ok bool) {
+	if n.conflicts.has(string(peer)) { // a response would count toward its quorum
+		return a, false
+	}
 	a.kind, a.seq = q.kind, q.seq
 	switch q.kind {
 	case askTerm:

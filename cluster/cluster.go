@@ -46,6 +46,9 @@ type Config struct {
 	// Stay reports that a leader which is not ready keeps leading all the same, because soon no
 	// member will be. Default: never.
 	Stay func() bool
+	// Holder puts the cluster on hold when members have different histories. Default: the
+	// divergence is only recorded.
+	Holder Holder
 	// Jobs run on the leader while it is ready.
 	Jobs   []Job
 	Logger *slog.Logger

@@ -122,7 +122,7 @@ func (n *Node) awaitSilence(ctx context.Context) {
 
 // missLeader raises an alarm while nobody leads.
 func (n *Node) missLeader() {
-	if n.clock.alone() < longSilence || n.stalled() {
+	if n.clock.alone() < longSilence || n.stalled() || n.unrecordedDivergence() != nil {
 		n.alarms.clear("leader")
 		return
 	}

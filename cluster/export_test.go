@@ -59,3 +59,34 @@ func (n *Node) SnapshotSince(index uint64) error {
 	}
 	return nil
 }
+
+// ComparisonProtocol names the streams on which nodes compare their histories.
+const ComparisonProtocol = comparison
+
+// LogEntry returns the entry that the log has at an index.
+func (n *Node) LogEntry(index uint64) (entry raft.Log, found bool) {
+	found = n.store.GetLog(index, &entry) == nil
+	return entry, found
+}
+
+// SetVote makes a leader give a member a vote, or take it away.
+func (n *Node) SetVote(member string, votes bool) error {
+	what := demote
+	if votes {
+		what = promote
+	}
+	return n.change(context.Background(), change{what: what, id: raft.ServerID(member)})
+}
+
+// Admit passes a request of a member to a gate of this node.
+func (n *Node) Admit(ctx context.Context, member string, request any) error {
+	g := &gate{node: n, inst: n.instance.Load(), ctx: ctx, open: make(chan struct{})}
+	close(g.open)
+	_, err := g.Admit(member, request)
+	return err
+}
+
+// DeleteEntries deletes a part of the log as Raft does.
+func (n *Node) DeleteEntries(first, last uint64) error {
+	return sendingLog{keptLog{n.store, n.snapshots}, n, n.instance.Load()}.DeleteRange(first, last)
+}

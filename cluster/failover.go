@@ -35,7 +35,8 @@ func (n *Node) miss(ctx context.Context, peer string) {
 	}
 	term := inst.CurrentTerm()
 	orphaned := func() bool { return n.Leader() == peer && inst.CurrentTerm() == term && ctx.Err() == nil }
-	if sleep.For(ctx, afterBreak+n.distance()); !orphaned() || n.stillLeads(ctx, peer) {
+	sleep.For(ctx, afterBreak+n.distance())
+	if !orphaned() || n.stillLeads(ctx, peer) {
 		return
 	}
 	sleep.For(ctx, time.Duration(n.rank(inst, peer))*n.turn())

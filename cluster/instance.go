@@ -24,6 +24,8 @@ type instance struct {
 	log   *slog.Logger
 	wire  *sender
 	state *applier
+	// cancel ends what waits in the gate.
+	cancel context.CancelFunc
 	// users are waiting for the outcome of a call. One that Raft loses in a shutdown would never
 	// come.
 	users sync.WaitGroup
@@ -49,27 +51,46 @@ type applier struct {
 	installed chan struct{} // 1: a snapshot from the leader has replaced the state
 	volume    volume
 	outcomes  *outcomes
+	position  *appliedFile
+	// resumed is closed once the state has what an earlier process had applied.
+	resumed <-chan struct{}
+	// ahead is set while Raft sends entries that the state already has.
+	ahead bool
 }
 
 // ApplyBatch implements raft.BatchingFSM.
 func (a *applier) ApplyBatch(logs []*raft.Log) []any {
+	<-a.resumed
 	a.volume.add(logs)
 	seen, index := 0, a.State().Index()
 	for seen < len(logs) && logs[seen].Index <= index && !inject.Off("replay") {
 		seen++
 	}
+	a.ahead = logs[len(logs)-1].Index < index
 	if seen == len(logs) {
 		return make([]any, seen)
 	}
+	a.position.advance(idOf(logs[len(logs)-1]))
 	results := append(make([]any, seen, len(logs)), a.FSM.ApplyBatch(logs[seen:])...)
 	a.outcomes.applied(logs, results, a.State())
 	return results
+}
+
+// Snapshot implements raft.FSM. Raft would give a state that is ahead of it too low an index.
+func (a *applier) Snapshot() (raft.FSMSnapshot, error) {
+	if a.ahead {
+		return nil, raft.ErrNothingNewToSnapshot
+	}
+	return a.FSM.Snapshot()
 }
 
 // Restore implements raft.FSM.
 func (a *applier) Restore(snapshot io.ReadCloser) error {
 	a.outcomes.restored()
 	err := a.FSM.Restore(snapshot)
+	if err == nil {
+		a.ahead = false
+	}
 	select {
 	case a.installed <- struct{}{}:
 	default:
@@ -79,19 +100,25 @@ func (a *applier) Restore(snapshot io.ReadCloser) error {
 
 // begin starts Raft.
 func (n *Node) begin() (*instance, error) {
-	log := raftLogger(n.log)
+	log, resumed := raftLogger(n.log), make(chan struct{})
 	inst := &instance{
-		id: raft.ServerID(n.cfg.ID), began: time.Now(), log: n.log,
+		id: raft.ServerID(n.cfg.ID), log: n.log,
 		state: &applier{
 			FSM: n.cfg.FSM, installed: make(chan struct{}, 1), volume: volume{step: cmp.Or(n.cfg.logBytes, logBytes) / volumeMarks},
-			outcomes: &n.outcomes,
+			outcomes: &n.outcomes, position: n.applied, resumed: resumed,
 		},
 	}
 	logs := sendingLog{keptLog{n.store, n.snapshots}, n, inst}
-	inst.wire = &sender{distance: n.distance, stalled: n.stalled, sent: map[raft.ServerID][]time.Time{}, Transport: wire.New(wire.Options{
-		ID: n.cfg.ID, Network: n.cfg.Network, Dir: n.cfg.Dir, Prepare: n.cfg.FSM.Prepare, Term: n.store.Term, Logger: log,
-		Log: logs, Distant: n.cfg.Distant, CatchUpRate: n.cfg.CatchUpRate,
-	})}
+	gate := &gate{node: n, inst: inst, open: make(chan struct{})}
+	gate.ctx, inst.cancel = context.WithCancel(context.Background())
+	inst.wire = &sender{
+		distance: n.distance, stalled: n.stalled, sent: map[raft.ServerID][]time.Time{},
+		defers: func(own Position) bool { return !logs.running() || n.defersToNewerLog(inst, own) },
+		Transport: wire.New(wire.Options{
+			ID: n.cfg.ID, Network: n.cfg.Network, Dir: n.cfg.Dir, Prepare: n.cfg.FSM.Prepare, Term: n.store.Term, Logger: log,
+			Log: logs, Gate: gate, Distant: n.cfg.Distant, CatchUpRate: n.cfg.CatchUpRate,
+		}),
+	}
 	conf := n.raftConfig()
 	conf.Logger = log
 	if snapshots, err := n.snapshots.List(); err == nil && len(snapshots) > 0 {
@@ -99,14 +126,24 @@ func (n *Node) begin() (*instance, error) {
 		conf.NoSnapshotRestoreOnStart = n.cfg.FSM.State().Index() >= snapshots[0].Index
 	}
 	if err := inst.start(conf, logs, n); err != nil {
+		inst.cancel()
 		_ = inst.wire.Close()
+		return nil, err
+	}
+	err := n.resumeApplied()
+	close(resumed)
+	if err != nil {
+		n.end(inst)
 		return nil, err
 	}
 	select {
 	case <-inst.state.installed: // it was our own
 	default:
 	}
+	inst.began = time.Now()
 	n.instance.Store(inst)
+	close(gate.open)
+	n.comparisons.wakeUp()
 	return inst, nil
 }
 
@@ -176,6 +213,7 @@ func (n *Node) end(inst *instance) {
 	inst.mu.Unlock()
 	inst.users.Wait()
 	ended := inst.Shutdown()
+	inst.cancel()
 	_ = inst.wire.Close() // or Raft would wait for members that do not answer
 	_ = ended.Error()
 }

@@ -113,12 +113,14 @@ func (t *leadership) tend(ctx context.Context) error {
 	t.keepRoom(members)
 	t.listen(members)
 	if t.timed && n.leadership.Load() == nil {
-		if err := t.open(ctx); err != nil {
+		milestone := addMilestone(n.cfg.FSM.State(), t.term, n.endOfEarlierTerms(t.instance, t.term))
+		if err := t.open(ctx, milestone...); err != nil {
 			return err
 		}
 		n.leadership.Store(t)
 	}
 	if n.leadership.Load() != nil {
+		t.recordDivergence()
 		n.duty.set(duty{term: t.term, ready: n.mayLead()})
 	}
 	return t.transferIfUnfit(ctx, members)
@@ -134,8 +136,10 @@ func (t *leadership) stands() bool {
 // earlier leaders have acknowledged, and Raft's commit index covers it and never stands on an entry
 // that the state does not see. The time is known before: whoever sees the new term in the state
 // judges by its time.
-func (t *leadership) open(ctx context.Context) error {
-	first, err := fsm.Encode([]fsm.Txn{fsm.BeginTerm(t.term)})
+func (t *leadership) open(ctx context.Context, more ...fsm.Change) error {
+	txn := fsm.BeginTerm(t.term)
+	txn.Changes = append(txn.Changes, more...)
+	first, err := fsm.Encode([]fsm.Txn{txn})
 	if err != nil {
 		return err
 	}

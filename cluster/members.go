@@ -17,7 +17,7 @@ import (
 // keepMembers is the leader's job that changes Raft's configuration, one server at a time, until it
 // is what the roster says.
 func (n *Node) keepMembers(ctx context.Context, _ uint64) error {
-	past, troubles := history{}, troubles{}
+	past, troubles := memberHistory{}, troubles{}
 	var planned change
 	var plannedAt time.Time
 	for pause := beat; ctx.Err() == nil; sleep.About(ctx, pause) {

@@ -46,7 +46,7 @@ func TestNextChange(t *testing.T) {
 		for _, m := range strings.Fields(test.roster) {
 			roster = append(roster, Member{ID: m[:1], Replica: strings.HasSuffix(m, "r")})
 		}
-		c := nextChange(members, roster, history{}.observe(members, roster, 10_000))
+		c := nextChange(members, roster, memberHistory{}.observe(members, roster, 10_000))
 		got := strings.TrimSpace(fmt.Sprint(c.what, " ", c.id))
 		if c.hindered != "" {
 			got = string(c.id) + " is stuck"

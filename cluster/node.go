@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"math/rand/v2"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -25,6 +26,17 @@ type Node struct {
 	store     *store.Store
 	snapshots *snapshots
 	spares    *spares // also cfg.Network
+	applied   *appliedFile
+
+	process     uint64 // see summary
+	comparisons comparisons
+	conflicts   conflicts
+	// examining is held to change conflicts or divergence by the result of a comparison.
+	examining  sync.Mutex
+	divergence atomic.Pointer[Divergence] // the latest, which may be recorded by now
+	notices    sync.WaitGroup             // calls of Holder.Noticed
+	// savedDivergence is what divergenceFile has. It belongs to watchHistories.
+	savedDivergence *Divergence
 
 	instance   atomic.Pointer[instance]   // nil while Raft does not run
 	leadership atomic.Pointer[leadership] // nil unless this node leads and answers as the leader
@@ -68,6 +80,9 @@ func Open(cfg Config) (*Node, error) {
 		cfg: cfg, log: cfg.Logger, clock: clock{start: time.Now(), wall: cfg.Wall}, alarms: alarms{log: cfg.Logger},
 		recoveries: make(chan recovery), spares: spares,
 		queue: newQueue(), reads: reads{wake: make(chan struct{}, 1)},
+		process:     rand.Uint64() | 1, // never 0
+		comparisons: comparisons{wake: make(chan struct{}, 1), peers: map[string]comparedPeer{}},
+		conflicts:   conflicts{members: map[string]conflict{}},
 	}
 	n.brokenLinks.Store(new([]link))
 	var err error
@@ -79,6 +94,13 @@ func Open(cfg Config) (*Node, error) {
 	if n.snapshots, err = openSnapshots(cfg.Dir, raftLogger(n.log)); err != nil {
 		_ = n.store.Close()
 		return nil, fault.Wrap(err, fault.Internal, "cannot use %s for snapshots", cfg.Dir)
+	}
+	if err = n.loadDivergence(); err == nil {
+		n.applied, err = openApplied(cfg.Dir)
+	}
+	if err != nil {
+		_ = n.store.Close()
+		return nil, err
 	}
 	return n, nil
 }
@@ -92,6 +114,9 @@ func (c *Config) setDefaults() {
 	}
 	if c.SetBack == nil {
 		c.SetBack = func(*fsm.State) time.Duration { return 0 }
+	}
+	if c.Holder == nil {
+		c.Holder = noHolder{}
 	}
 	if c.Full == nil {
 		c.Full = func() bool { return false }
@@ -132,6 +157,8 @@ func (n *Node) Bootstrap() error {
 // Run takes part in the cluster until ctx ends; then it hands leadership over and stops.
 func (n *Node) Run(ctx context.Context) error {
 	defer n.store.Close()
+	defer n.applied.close()
+	defer n.notices.Wait()
 	work, stop := context.WithCancel(context.Background())
 	var group sync.WaitGroup
 	defer group.Wait()
@@ -150,6 +177,9 @@ func (n *Node) Run(ctx context.Context) error {
 	group.Go(func() { n.keepSpares(work) })
 	group.Go(func() { n.checkReads(work) })
 	group.Go(func() { n.checkLinks(work) })
+	group.Go(func() { n.syncApplied(work) })
+	group.Go(func() { n.watchHistories(work) })
+	group.Go(func() { n.answerComparisons(work) })
 	for _, job := range n.jobs() {
 		group.Go(func() { n.serveJob(work, job) })
 	}
@@ -224,11 +254,15 @@ func (n *Node) setBack() time.Duration { return n.cfg.SetBack(n.cfg.FSM.State())
 // Leader is the server id of the current leader, or empty. One that was just elected may not serve
 // yet, see IsLeader.
 func (n *Node) Leader() string {
-	if inst := n.instance.Load(); inst != nil && !n.stalled() { // Raft learns of no new leader while it waits for the disk
-		_, id := inst.LeaderWithID()
-		return string(id)
+	inst := n.instance.Load()
+	if inst == nil || n.stalled() { // Raft learns of no new leader while it waits for the disk
+		return ""
 	}
-	return ""
+	_, id := inst.LeaderWithID()
+	if n.conflicts.has(string(id)) { // Raft forgets it only after a timeout
+		return ""
+	}
+	return string(id)
 }
 
 // IsLeader reports whether this node leads and takes writes, as far as it knows. Its state has all
@@ -287,6 +321,9 @@ func (n *Node) Serving() error {
 	}
 	if why := n.doubts.Load(); why != nil {
 		return why
+	}
+	if n.unrecordedDivergence() != nil {
+		return errDiverged
 	}
 	return nil
 }

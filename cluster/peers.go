@@ -214,7 +214,7 @@ func (t *leadership) listen(members []member) {
 		}
 		key := "silence/" + string(m.ID)
 		switch {
-		case m.self || m.fresh():
+		case m.self || m.fresh() || t.node.conflicts.has(string(m.ID)): // a conflict has its own alarm
 			t.alarms.clear(key)
 		case time.Since(t.began) > longSilence:
 			t.alarms.raise(key, "%s is not responding; start it, or remove it if it is permanently lost. "+

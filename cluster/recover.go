@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -21,24 +22,14 @@ func (p Position) After(q Position) bool {
 }
 
 // Position returns how far the log of this node goes.
-func (n *Node) Position() (p Position, err error) {
-	if kept, err := n.snapshots.List(); err == nil && len(kept) > 0 {
-		p = Position{kept[0].Term, kept[0].Index}
-	}
-	last, err := n.store.LastIndex()
-	if err != nil || last <= p.Index {
-		return p, err
-	}
-	var entry raft.Log
-	if err := n.store.GetLog(last, &entry); err != nil {
-		return p, err
-	}
-	return Position{entry.Term, last}, nil
+func (n *Node) Position() (Position, error) {
+	last, err := n.lastEntry()
+	return Position{last.Term, last.Index}, err
 }
 
 // Replay returns the state that results from the whole log, committed or not, and the end of that
-// log. The node's own state does not change. It can be far older: a node that has restarted applies
-// nothing after its last snapshot until a leader tells it what is committed.
+// log. The node's own state does not change. It can be older, because a node applies only what it
+// knows to be committed.
 func (n *Node) Replay(ctx context.Context) (*fsm.State, Position, error) {
 	for n.instance.Load() == nil { // Raft loads the snapshot when it starts
 		if !sleep.For(ctx, minPause) {
@@ -50,29 +41,37 @@ func (n *Node) Replay(ctx context.Context) (*fsm.State, Position, error) {
 	if err != nil {
 		return nil, end, err
 	}
+	if err := n.applyLog(ctx, scratch, end.Index); err != nil {
+		return nil, end, err
+	}
+	return scratch.State(), end, nil
+}
+
+// applyLog applies the entries up to an index that a state machine does not have yet.
+func (n *Node) applyLog(ctx context.Context, machine *fsm.FSM, end uint64) error {
 	var batch []*raft.Log
-	for index := scratch.State().Index() + 1; index <= end.Index && ctx.Err() == nil; index++ {
+	for index := machine.State().Index() + 1; index <= end && ctx.Err() == nil; index++ {
 		entry := new(raft.Log)
 		if err := n.store.GetLog(index, entry); err != nil {
-			return nil, end, fault.Wrap(err, fault.Unavailable, "cannot read entry %d of the Raft log; try again", index)
+			return fault.Wrap(err, fault.Unavailable, "cannot read entry %d of the Raft log; try again", index)
 		}
-		if entry.Type == raft.LogCommand || entry.Type == raft.LogConfiguration {
+		if changesState(entry) {
 			batch = append(batch, entry)
 		}
-		if len(batch) < replayBatch && index < end.Index {
+		if len(batch) < replayBatch && index < end {
 			continue
 		}
-		for _, result := range scratch.ApplyBatch(batch) {
+		for _, result := range machine.ApplyBatch(batch) {
 			if err, failed := result.(error); failed {
-				return nil, end, err
+				return err
 			}
 		}
 		batch = batch[:0]
 	}
-	return scratch.State(), end, ctx.Err()
+	return ctx.Err()
 }
 
-// replayBatch is how many entries Replay holds in memory.
+// replayBatch is how many entries applyLog holds in memory.
 const replayBatch = 16
 
 // recovery is an order to go on alone.
@@ -85,8 +84,12 @@ type recovery struct {
 // Recover makes this node the only member, with all that its log has, and with a transaction after
 // that. It is for the day on which a majority of the voters is lost for good: what they alone had
 // is lost with them. Whoever calls it makes sure that they never come back. It fails unless the log
-// still ends at the position for which the transaction was computed.
+// still ends at the position for which the transaction was computed. A recovery settles the
+// divergence that the node knows of, if any.
 func (n *Node) Recover(ctx context.Context, after Position, txn fsm.Txn) error {
+	if d := n.unrecordedDivergence(); d != nil {
+		txn.Changes = append(slices.Clip(txn.Changes), d.record())
+	}
 	entry, err := fsm.Encode([]fsm.Txn{txn})
 	if err != nil {
 		return err

@@ -26,6 +26,9 @@ func (n *Node) tailDiverges() bool {
 	if err != nil || len(snapshots) == 0 {
 		return false
 	}
+	if snapshots[0].Index < n.applied.entry().Index { // the snapshot would not replace all that was applied
+		return false
+	}
 	var entry raft.Log
 	err = n.store.GetLog(snapshots[0].Index, &entry)
 	return err == nil && entry.Term != snapshots[0].Term
@@ -50,6 +53,7 @@ type sender struct {
 	*wire.Transport
 	distance func() time.Duration
 	stalled  func() bool
+	defers   func(own Position) bool // see defersToNewerLog
 	mu       sync.Mutex
 	sent     map[raft.ServerID][]time.Time
 

@@ -1,6 +1,8 @@
 package cluster_test
 
 import (
+	"os"
+	"path/filepath"
 	"testing"
 	"testing/synctest"
 
@@ -15,7 +17,8 @@ func TestReplayReadsWhatIsNotApplied(t *testing.T) {
 	testsize.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := clustertest.New(t, 2)
+		dirs := map[string]string{}
+		c := clustertest.New(t, 2, func(cfg *cluster.Config) { dirs[cfg.ID] = cfg.Dir })
 		for range 40 { // more than a batch
 			c.Write(put("x", "1"))
 		}
@@ -23,6 +26,9 @@ func TestReplayReadsWhatIsNotApplied(t *testing.T) {
 		want := node.FSM.State()
 		c.Kill(c.Followers()[0])
 		c.Kill(node)
+		if err := os.Remove(filepath.Join(dirs[node.ID], "applied")); err != nil { // as after an upgrade
+			t.Fatal(err)
+		}
 		c.Start(node)
 		whole, end, err := node.Replay(t.Context())
 		if err != nil || whole.Digest() != want.Digest() || end.Index < want.Index() {

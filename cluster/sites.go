@@ -30,8 +30,8 @@ const (
 	longestStay = 5 * time.Minute
 )
 
-// history is how the members have been in this term, by server id.
-type history map[string]health
+// memberHistory is how the members have been in this term, by server id.
+type memberHistory map[string]health
 
 type health struct {
 	answered time.Time // or was first asked
@@ -43,7 +43,7 @@ type health struct {
 }
 
 // observe notes how the members are now, and describes those that stay in the cluster.
-func (h history) observe(members []member, wanted []Member, commit uint64) (nodes []placement.Node) {
+func (h memberHistory) observe(members []member, wanted []Member, commit uint64) (nodes []placement.Node) {
 	now := time.Now()
 	for _, m := range members {
 		i := slices.IndexFunc(wanted, func(w Member) bool { return w.ID == string(m.ID) })
@@ -92,7 +92,7 @@ func (n *Node) Placement() []placement.Node {
 	if t == nil {
 		return nil
 	}
-	return history{}.observe(t.survey(), n.roster(), t.instance.CommitIndex())
+	return memberHistory{}.observe(t.survey(), n.roster(), t.instance.CommitIndex())
 }
 
 // preference is the last attempt of this node to move the lead to the preferred datacenter.

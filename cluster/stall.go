@@ -39,13 +39,3 @@ func (a *alarms) reportStall(id raft.ServerID, stalled bool) {
 		a.clear(key)
 	}
 }
-
-// RequestPreVote implements raft.WithPreVote. Raft could elect a node whose audit log is stalled.
-func (s *sender) RequestPreVote(
-	id raft.ServerID, target raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse,
-) error {
-	if s.stalled() {
-		return ErrStalled
-	}
-	return s.Transport.RequestPreVote(id, target, req, resp)
-}

@@ -125,7 +125,8 @@ func (n *Node) boundLog(ctx context.Context) {
 			continue
 		}
 		err := inst.Snapshot().Error()
-		if failed = err != nil && !errors.Is(err, raft.ErrRaftShutdown); failed {
+		failed = err != nil && !errors.Is(err, raft.ErrRaftShutdown)
+		if failed {
 			n.log.Warn("the log has grown, but no snapshot is available to compact it", "error", err)
 			pause = 10 * time.Second
 		}

@@ -177,6 +177,9 @@ func (c *Core) status(ctx context.Context, r *Request, local bool) (*conclavev1.
 	k, done, err := c.use()
 	if err != nil {
 		out.Seals = c.seals.WhySealed()
+		if local || hasOperatorCertificate(r) {
+			c.addAlarmsAgainstUnsealing(out)
+		}
 		return out, nil
 	}
 	defer done()
@@ -219,8 +222,7 @@ func (c *Core) status(ctx context.Context, r *Request, local bool) (*conclavev1.
 	return out, call.auditResponse(ctx, &attempt{results: []Result{{Output: out}}}, s.Index())
 }
 
-// errNoState is the answer of a node that has just started: it learns from the leader how far its
-// own log counts.
+// errNoState is the response of a node that has applied nothing yet.
 var errNoState = fault.New(fault.Unavailable, "this node has just started and has found no leader yet; "+
 	"a quorum of nodes must be running. If they are permanently lost, run 'conclave operator recover' on this node")
 

@@ -46,6 +46,15 @@ func (f *FSM) Prepare(snapshot io.Reader) (release func(), err error) {
 	}, nil
 }
 
+// Prepared returns the state of the snapshot that Prepare has built, until it is restored or
+// released. Otherwise it returns nil.
+func (f *FSM) Prepared() *State {
+	if p := f.prepared.Load(); p != nil {
+		return p.state
+	}
+	return nil
+}
+
 // Restore implements raft.FSM. The records become those of the snapshot and no others; on an error
 // nothing has changed.
 func (f *FSM) Restore(snapshot io.ReadCloser) error {

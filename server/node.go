@@ -161,7 +161,8 @@ func newNode(cfg *Config, id *identity, metrics prometheus.Gatherer, logger *slo
 		return nil, err
 	}
 	n.net = raftnet.New(raftnet.Options{
-		Identity: n.tls, Listener: listener, Addresses: n.addresses, Allowed: n.connects, Refused: n.refused, Logger: logger,
+		Identity: n.tls, Listener: listener, Addresses: n.addresses, RecordedAddress: n.recordedAddress,
+		Allowed: n.connects, Refused: n.refused, Logger: logger,
 		Counts: func() uint64 { return n.state.State().Epoch() },
 	})
 	n.peers = &peer.Client{Net: n.net}
@@ -178,7 +179,7 @@ func newNode(cfg *Config, id *identity, metrics prometheus.Gatherer, logger *slo
 	n.cluster, err = cluster.Open(cluster.Config{
 		ID: server, Dir: dir, FSM: n.state, Network: n.net, Roster: member.Roster, SetBack: state.SetBack, Verified: state.LastVerified,
 		Ready: func() bool { return !n.core.Sealed() }, Stay: n.core.Ordered, Jobs: n.core.Jobs(), Logger: logger, Fatal: fatal,
-		MakeRoom: n.reserve.release, Full: n.reserve.full.Load, Timing: cluster.Timing{Election: cfg.electionTimeout},
+		Holder: divergenceHolder{n}, MakeRoom: n.reserve.release, Full: n.reserve.full.Load, Timing: cluster.Timing{Election: cfg.electionTimeout},
 		Distant: n.distant, CatchUpRate: cfg.CatchUpMbps * 1e6 / 8, AuditLog: n.audit, OnSync: n.observeSyncs("raft"),
 	})
 	if err != nil {
@@ -272,6 +273,8 @@ func (n *node) run(ctx context.Context, api, web net.Listener, settle func(conte
 	inner.Go(func() error { return n.keepGossipKey(ctx) })
 	inner.Go(func() error { return n.keepMembers(ctx) })
 	inner.Go(func() error { return n.askMembers(ctx) })
+	inner.Go(func() error { return n.watchDuplicates(ctx) })
+	inner.Go(func() error { return n.announceAddress(ctx) })
 	inner.Go(func() error { return n.endRestart(ctx) })
 	inner.Go(func() error { return n.tidyAudit(ctx) })
 	inner.Go(func() error { return n.publishCA(ctx) })

@@ -82,6 +82,11 @@ func (n *node) hindrance(members []*conclavev1.RecoveryPlan_Member, own cluster.
 	if n.survivor.logs == nil {
 		n.survivor.logs = map[string]cluster.Position{}
 	}
+	otherHistory := map[string]bool{}
+	for _, s := range n.cluster.Servers() {
+		otherHistory[member.NodeID(s.ID)] = n.cluster.HasOtherHistory(s.ID)
+	}
+	_, diverged := n.cluster.Divergence()
 	newest, silent, answering := "", "", []string{}
 	for _, m := range members {
 		if m.NodeId == n.identity.ID {
@@ -93,6 +98,9 @@ func (n *node) hindrance(members []*conclavev1.RecoveryPlan_Member, own cluster.
 			n.survivor.logs[m.NodeId] = cluster.Position{Term: m.Term, Index: m.Index}
 			answering = append(answering, m.NodeId)
 		}
+		if otherHistory[m.NodeId] { // its log is neither newer nor older
+			continue
+		}
 		if at := n.survivor.logs[m.NodeId]; at.After(own) && (newest == "" || at.After(n.survivor.logs[newest])) {
 			newest = m.NodeId
 		}
@@ -102,6 +110,8 @@ func (n *node) hindrance(members []*conclavev1.RecoveryPlan_Member, own cluster.
 		return fmt.Sprintf("%s is running but does not report its log position, which may be newer: start it with the same version as this node and try again. If its data is lost, stop it", silent)
 	case newest != "":
 		return fmt.Sprintf("the log of %s is newer than this node's log: stop all nodes except %[1]s, and recover there. If %[1]s is also lost, restart this node first", newest)
+	case len(answering) > 0 && diverged:
+		return fmt.Sprintf("%s still responds: to keep the history of %s, stop all other nodes and try again", strings.Join(answering, ", "), n.identity.ID)
 	case len(answering) > 0:
 		return fmt.Sprintf("%s still responds: if quorum is permanently lost, stop it and try again", strings.Join(answering, ", "))
 	}
@@ -148,7 +158,12 @@ func (l *local) Recover(ctx context.Context, in *conclavev1.RecoverRequest) (*co
 	if index, at := n.cluster.LastEntry(func(time.Time) bool { return true }); index != 0 {
 		lost.Revision, lost.Since = index, timestamppb.New(at)
 	}
-	timeline, err := hold.BeginTimeline(whole, hold.Loss{LostWrites: lost, Hold: "quorum was lost, and " + n.identity.ID + " was recovered as a single-node cluster"}, time.Now())
+	loss := hold.Loss{LostWrites: lost, Hold: "quorum was lost, and " + n.identity.ID + " was recovered as a single-node cluster"}
+	if d, diverged := n.cluster.Divergence(); diverged {
+		loss.Hold = "the nodes had different histories, and " + n.identity.ID + " was recovered with its own as a single-node cluster"
+		includeDiscarded(&loss, d)
+	}
+	timeline, err := hold.BeginTimeline(whole, loss, time.Now())
 	if err != nil {
 		return nil, err
 	}

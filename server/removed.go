@@ -104,8 +104,8 @@ func (n *node) askMembers(ctx context.Context) error {
 	}
 }
 
-// known returns the other members. A node that restarts without a snapshot has no state until it
-// finds a leader, so it uses those that it remembers.
+// known returns the other members. A node that has applied nothing yet uses those that it
+// remembers.
 func (n *node) known() []neighbour {
 	if others := n.others(); len(others) > 0 {
 		return others

@@ -27,18 +27,22 @@ type Cluster struct {
 	t         testing.TB
 	began     time.Time
 	configure []func(*cluster.Config)
+	processes processes
 }
 
 // Node is a node and what a test needs around it. The embedded Node is replaced when it starts
 // again.
 type Node struct {
 	*cluster.Node
-	ID  string
-	FSM *fsm.FSM
+	ID string
+	// Address names the node in Cluster.Net. It is the ID, unless the node is a copy.
+	Address string
+	FSM     *fsm.FSM
 
-	dir  string
-	stop context.CancelFunc
-	done chan error // nil while the node is down
+	dir     string
+	process *process
+	stop    context.CancelFunc
+	done    chan error // nil while the node is down
 }
 
 // New starts n nodes, the first of which has founded the cluster, and waits until all have a vote.
@@ -49,7 +53,8 @@ func New(t testing.TB, n int, options ...func(*cluster.Config)) *Cluster {
 	t.TempDir() // registers the removal of all of them, which has to come after close
 	t.Cleanup(c.close)
 	for i := range n {
-		c.Nodes = append(c.Nodes, &Node{ID: fmt.Sprintf("n%d.1", i+1), dir: t.TempDir()})
+		id := fmt.Sprintf("n%d.1", i+1)
+		c.Nodes = append(c.Nodes, &Node{ID: id, Address: id, dir: t.TempDir()})
 		c.start(c.Nodes[i], i == 0)
 	}
 	for _, node := range c.Nodes {
@@ -73,23 +78,44 @@ func New(t testing.TB, n int, options ...func(*cluster.Config)) *Cluster {
 // Join starts a new node with an empty disk and admits it.
 func (c *Cluster) Join(id string) *Node {
 	c.t.Helper()
-	n := &Node{ID: id, dir: c.t.TempDir()}
-	c.Nodes = append(c.Nodes, n)
-	c.start(n, false)
+	n := c.StartEmpty(id)
 	c.Admit(id)
 	return n
 }
 
-// Admit writes a member into the state, as a join does.
-func (c *Cluster) Admit(id string) { c.roster(id, []byte(id)) }
-
-// Remove takes a member out of the state.
-func (c *Cluster) Remove(id string) { c.roster(id, nil) }
-
-func (c *Cluster) roster(id string, value []byte) {
+// StartEmpty starts a new node with an empty disk, which is no member yet.
+func (c *Cluster) StartEmpty(id string) *Node {
 	c.t.Helper()
-	c.Write(fsm.Txn{Changes: []fsm.Change{{Name: fsm.Open("members/" + id), Value: value}}})
+	n := &Node{ID: id, Address: id, dir: c.t.TempDir()}
+	c.Nodes = append(c.Nodes, n)
+	c.start(n, false)
+	return n
 }
+
+// Admit writes a member into the state, as a join does.
+func (c *Cluster) Admit(id string) { c.Write(fsm.Txn{Changes: Admission(id)}) }
+
+// Remove takes a member out of the state. The nodes that apply this reject its connections.
+func (c *Cluster) Remove(id string) { c.Write(fsm.Txn{Changes: Removal(id)}) }
+
+// Admission returns the changes of Admit.
+func Admission(id string) []fsm.Change {
+	return []fsm.Change{{Name: fsm.Open("members/" + id), Value: []byte(id)}, {Name: fsm.Open("removed/" + id)}}
+}
+
+// Removal returns the changes of Remove.
+func Removal(id string) []fsm.Change {
+	return []fsm.Change{{Name: fsm.Open("members/" + id)}, {Name: fsm.Open("removed/" + id), Value: []byte(id)}}
+}
+
+// IsRemoved reports whether a state has the removal of a member.
+func IsRemoved(s *fsm.State, id string) bool {
+	_, removed := s.Get(fsm.Open("removed/" + id))
+	return removed
+}
+
+// Running reports whether the node has been started and not stopped since.
+func (n *Node) Running() bool { return n.done != nil }
 
 func roster(s *fsm.State) (members []cluster.Member) {
 	for _, r := range s.Scan(fsm.Open("members/")) {
@@ -152,13 +178,13 @@ func (c *Cluster) Stop(n *Node) {
 		c.t.Errorf("%s: %s", n.ID, fault.Detail(err))
 	}
 	n.done = nil
-	c.Net.Leave(n.ID)
+	c.Net.Leave(n.Address)
 }
 
 // Kill ends a node without a word to the others.
 func (c *Cluster) Kill(n *Node) {
 	c.t.Helper()
-	c.Net.Leave(n.ID)
+	c.Net.Leave(n.Address)
 	c.Stop(n)
 }
 
@@ -173,7 +199,7 @@ func (c *Cluster) Start(n *Node) {
 // Pause holds everything that a node sends and is sent, as if its process were stopped, until
 // resume is called.
 func (c *Cluster) Pause(n *Node) (resume func()) {
-	from, to := c.Net.Hold(wiretest.Lane{From: n.ID}), c.Net.Hold(wiretest.Lane{To: n.ID})
+	from, to := c.Net.Hold(wiretest.Lane{From: n.Address}), c.Net.Hold(wiretest.Lane{To: n.Address})
 	return func() {
 		from()
 		to()
@@ -183,8 +209,9 @@ func (c *Cluster) Pause(n *Node) (resume func()) {
 func (c *Cluster) start(n *Node, found bool) {
 	c.t.Helper()
 	n.FSM = fsm.New(fsm.Options{Fatal: c.fatal(n)})
+	n.process = c.newProcess(n)
 	cfg := cluster.Config{
-		ID: n.ID, Dir: n.dir, FSM: n.FSM, Network: c.Net.Join(n.ID), Roster: roster, Fatal: c.fatal(n), Logger: logger(n),
+		ID: n.ID, Dir: n.dir, FSM: n.FSM, Network: n.process, Roster: roster, Fatal: c.fatal(n), Logger: logger(n),
 		Uptime: func() time.Duration { return time.Since(c.began) }, // follows virtual time
 	}
 	for _, f := range c.configure {
@@ -194,6 +221,7 @@ func (c *Cluster) start(n *Node, found bool) {
 	if n.Node, err = cluster.Open(cfg); err != nil {
 		c.t.Fatalf("%s: %s", n.ID, fault.Detail(err))
 	}
+	n.process.node.Store(n.Node)
 	if found {
 		if err := n.Bootstrap(); err != nil {
 			c.t.Fatalf("%s: %s", n.ID, fault.Detail(err))
@@ -219,20 +247,17 @@ func logger(n *Node) *slog.Logger {
 	if err != nil {
 		return nil
 	}
-	return slog.New(slog.NewTextHandler(f, &slog.HandlerOptions{Level: slog.LevelDebug})).With("node", n.ID)
+	return slog.New(slog.NewTextHandler(f, &slog.HandlerOptions{Level: slog.LevelDebug})).With("node", n.Address)
 }
 
 // close ends the followers first, so that nobody hands over.
 func (c *Cluster) close() {
-	var leader *Node
 	for _, n := range c.Nodes {
-		if n.done != nil && n.IsLeader() {
-			leader = n
-			continue
+		if n.Running() && !n.IsLeader() {
+			c.Stop(n)
 		}
-		c.Stop(n)
 	}
-	if leader != nil {
-		c.Stop(leader)
+	for _, n := range c.Nodes {
+		c.Stop(n)
 	}
 }

@@ -33,6 +33,7 @@ func (t *Transport) AppendEntries(
 		req = &raft.AppendEntriesRequest{RPCHeader: req.RPCHeader, Term: req.Term, PrevLogEntry: last.index, PrevLogTerm: last.term}
 	}
 	trim(req)
+	t.addPreviousTime(req)
 	began := time.Now()
 	if err = p.inner.AppendEntries(p.id, target, req, resp); err == nil && len(req.Entries) == 0 {
 		p.trip.Store(int64(time.Since(began)))

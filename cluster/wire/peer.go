@@ -63,6 +63,10 @@ func (t *Transport) forward(p *peer) {
 				rpc.Respond(nil, err)
 				continue
 			}
+			if response, err := t.options.Gate.Admit(string(p.id), rpc.Command); response != nil || err != nil {
+				rpc.Respond(response, err)
+				continue
+			}
 			select {
 			case t.rpcs <- rpc:
 			case <-p.streams.closed:

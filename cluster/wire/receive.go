@@ -42,6 +42,9 @@ func (t *Transport) take(
 	if err := t.checkSnapshot(peer, req); err != nil {
 		return nil, err
 	}
+	if _, err := t.options.Gate.Admit(peer, req); err != nil {
+		return nil, err
+	}
 	if t.outdated(req) {
 		return t.hand(req, strings.NewReader("")) // Raft answers with the newer term
 	}
@@ -64,6 +67,9 @@ func (t *Transport) take(
 			return nil, fault.Wrap(err, fault.Invalid, "the snapshot is not usable")
 		}
 		defer release()
+	}
+	if err := t.options.Gate.AdmitSnapshot(peer, req); err != nil {
+		return nil, err
 	}
 	if _, err := spool.Seek(0, io.SeekStart); err != nil {
 		return nil, err

@@ -35,6 +35,8 @@ type Options struct {
 	Term func() uint64
 	// Log lets the transport send entries ahead of Raft, see Offer. Optional.
 	Log Log
+	// Gate decides which requests reach Raft. Optional.
+	Gate Gate
 	// Distant reports whether a member is in another datacenter, and knows compressed streams.
 	// Default: none is.
 	Distant func(member string) bool
@@ -76,6 +78,9 @@ func New(o Options) *Transport {
 	}
 	if o.Logger == nil {
 		o.Logger = hclog.NewNullLogger()
+	}
+	if o.Gate == nil {
+		o.Gate = openGate{}
 	}
 	if o.Distant == nil {
 		o.Distant = func(string) bool { return false }

@@ -1,7 +1,6 @@
 package raftnet
 
 import (
-	"bytes"
 	"crypto/tls"
 	"errors"
 	"io"
@@ -10,27 +9,23 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/cluster/copies"
 )
 
-// Two processes with the identity of one node, such as a machine and its copy, would vote twice and
-// tell of entries that the other has. So both ends of a new stream say which process they are, and
-// a process is refused while another one is connected under its name.
+// Both ends of a new stream say which process they are, so that package copies can tell a node from
+// a copy of it.
 
-// boot is a random number of a process.
-type boot [16]byte
-
-// goneAfter is how long a connection to a machine that is gone counts as one. So long a node may be
-// kept out that comes back after a loss of power.
+// goneAfter is how long a connection to a machine that is gone counts as one. A node that returns
+// at another address after a power failure is rejected for that long.
 const goneAfter = 10 * time.Second
 
 // introduce tells the other end which process this is, and hears the same of it. In TLS 1.3 a
 // server judges the client's certificate after the client has done its part of the handshake, so
 // here is where a client hears of a refusal.
-func (n *Net) introduce(c *tls.Conn) (other boot, err error) {
+func (n *Net) introduce(c *tls.Conn) (other copies.Process, err error) {
 	watch(c)
 	_ = c.SetDeadline(time.Now().Add(handshakeTime))
-	_, err = c.Write(n.boot[:])
+	_, err = c.Write(n.process[:])
 	if _, failed := io.ReadFull(c, other[:]); failed != nil { // it says why a connection is closed on which nothing can be written
 		err = failed
 	}
@@ -44,17 +39,6 @@ func refuses(err error) bool {
 	const badCertificate = tls.AlertError(42)
 	alert := new(net.OpError)
 	return errors.As(err, &alert) && alert.Op == "remote error" && alert.Err.Error() == badCertificate.Error()
-}
-
-// checkDuplicate refuses a stream while another process is connected under the same name. It is
-// called with the lock held.
-func (n *Net) checkDuplicate(s *stream) error {
-	for other := range n.open {
-		if other.node == s.node && !bytes.Equal(other.boot[:], s.boot[:]) && established(other.Conn) {
-			return fault.New(fault.Denied, "node %s is already running elsewhere: one of the two has a copy of the other's data directory", s.node.Name)
-		}
-	}
-	return nil
 }
 
 // watch makes the kernel notice soon when the other machine is gone.

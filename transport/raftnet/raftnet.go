@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/cluster/copies"
 	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -46,6 +47,9 @@ type Options struct {
 	// Addresses tells where a member may listen, the likeliest first. Who answers there is proved
 	// by its certificate.
 	Addresses func(server string) []string
+	// RecordedAddress is the address that the cluster has on record for a member, or "". The
+	// process there takes precedence over its copies. Default: none is known.
+	RecordedAddress func(server string) string
 	// Allowed refuses nodes that are no members any more. It is asked at the handshake and every
 	// second after it.
 	Allowed mtls.Check
@@ -62,7 +66,8 @@ type Options struct {
 // Net implements cluster.Network.
 type Net struct {
 	Options
-	boot    boot
+	process copies.Process
+	copies  *copies.Registry
 	mu      sync.Mutex
 	greeted []net.Conn // whose handshake is in progress, the oldest first
 	accepts map[string]chan cluster.Stream
@@ -78,13 +83,19 @@ type stream struct {
 	net  *Net
 	node ca.Subject
 	cert *x509.Certificate
-	boot boot
+	// connection is registered once the stream is admitted.
+	connection copies.Connection
+	closed     bool // guarded by net.mu
 }
 
 // New returns a network that accepts once it runs and dials at any time.
 func New(o Options) *Net {
 	n := &Net{Options: o, accepts: map[string]chan cluster.Stream{}, open: map[*stream]bool{}, done: make(chan struct{})}
-	_, _ = rand.Read(n.boot[:])
+	if n.RecordedAddress == nil {
+		n.RecordedAddress = func(string) string { return "" }
+	}
+	n.copies = copies.New(n.identify)
+	_, _ = rand.Read(n.process[:])
 	return n
 }
 
@@ -173,6 +184,13 @@ func (n *Net) receive(ctx context.Context, c net.Conn, done func()) {
 	}
 	s, err := n.greet(ctx, conn)
 	done()
+	if err == nil && protocol == prefix+whereabouts {
+		n.answerAnnouncement(ctx, s)
+		return
+	}
+	if err == nil {
+		err = n.admit(ctx, s)
+	}
 	if err != nil {
 		n.Logger.Warn("rejected a peer connection", "remote", c.RemoteAddr().String(), "reason", fault.Detail(err))
 		return
@@ -190,6 +208,7 @@ func (n *Net) receive(ctx context.Context, c net.Conn, done func()) {
 	}
 }
 
+// greet authenticates the other end of a connection. The stream is not admitted yet.
 func (n *Net) greet(ctx context.Context, c *tls.Conn) (*stream, error) {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTime)
 	defer cancel()
@@ -199,7 +218,7 @@ func (n *Net) greet(ctx context.Context, c *tls.Conn) (*stream, error) {
 	}
 	state := c.ConnectionState()
 	node, err := n.Identity.Member(state)
-	var other boot
+	var other copies.Process
 	if err == nil {
 		other, err = n.introduce(c)
 		if refuses(err) && n.Refused != nil {
@@ -210,24 +229,42 @@ func (n *Net) greet(ctx context.Context, c *tls.Conn) (*stream, error) {
 		_ = c.Close()
 		return nil, err
 	}
-	s := &stream{Conn: c, net: n, node: node, cert: state.PeerCertificates[0], boot: other}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.closed {
-		err = net.ErrClosed
-	} else {
-		err = n.checkDuplicate(s)
+	s := &stream{Conn: c, net: n, node: node, cert: state.PeerCertificates[0]}
+	origin, _, _ := net.SplitHostPort(c.RemoteAddr().String())
+	s.connection = copies.Connection{
+		Member: member.ServerID(node.Name, node.Incarnation), Process: other, Origin: origin,
+		Established: func() bool { return established(c) },
+		Close:       func() { go func() { _ = s.Close() }() },
 	}
-	if err != nil {
-		_ = c.Close()
-		return nil, err
-	}
-	n.open[s] = true
 	return s, nil
 }
 
+// admit registers a stream, or closes it if another process has the member's place.
+func (n *Net) admit(ctx context.Context, s *stream) error {
+	err := n.copies.Admit(ctx, &s.connection)
+	if err == nil {
+		err = n.register(s)
+	}
+	if err != nil {
+		_ = s.Close()
+	}
+	return err
+}
+
+func (n *Net) register(s *stream) error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.closed || s.closed {
+		return net.ErrClosed
+	}
+	n.open[s] = true
+	return nil
+}
+
 func (s *stream) Close() error {
+	s.net.copies.Release(&s.connection)
 	s.net.mu.Lock()
+	s.closed = true
 	delete(s.net.open, s)
 	s.net.mu.Unlock()
 	return s.Conn.Close()
@@ -297,6 +334,18 @@ func (n *Net) Dial(ctx context.Context, server, protocol string) (net.Conn, erro
 }
 
 func (n *Net) dial(ctx context.Context, server, protocol, address string) (*stream, error) {
+	s, err := n.connect(ctx, server, protocol, address)
+	if err != nil {
+		return nil, err
+	}
+	if err := n.admit(ctx, s); err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+// connect opens a stream that is authenticated, but not admitted.
+func (n *Net) connect(ctx context.Context, server, protocol, address string) (*stream, error) {
 	c, err := (&net.Dialer{Timeout: 3 * time.Second}).DialContext(ctx, "tcp", address)
 	if err != nil {
 		return nil, err
@@ -309,5 +358,10 @@ func (n *Net) dial(ctx context.Context, server, protocol, address string) (*stre
 		}
 		return n.Allowed(node, cert)
 	})
-	return n.greet(ctx, tls.Client(c, config))
+	s, err := n.greet(ctx, tls.Client(c, config))
+	if err != nil {
+		return nil, err
+	}
+	s.connection.Address, s.connection.AtRecordedAddress = address, address == n.RecordedAddress(server)
+	return s, nil
 }

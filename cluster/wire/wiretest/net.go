@@ -10,6 +10,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"strings"
 	"sync"
 	"time"
 
@@ -63,7 +64,8 @@ func New() *Net {
 	}
 }
 
-// Join adds a member, or starts it again: streams of its earlier life break.
+// Join adds a member, or starts it again: streams of its earlier life break. A second process of a
+// member joins as "ID@ADDRESS", and is authenticated as ID.
 func (n *Net) Join(id string) wire.Network {
 	n.Leave(id)
 	n.mu.Lock()
@@ -96,6 +98,22 @@ func (n *Net) Cut(a, b string) {
 	defer n.mu.Unlock()
 	n.cut[[2]string{a, b}], n.cut[[2]string{b, a}] = true, true
 	n.breakStreams(func(from, to string) bool { return n.cut[[2]string{from, to}] })
+}
+
+// Uncut reverses Cut for two members.
+func (n *Net) Uncut(a, b string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	delete(n.cut, [2]string{a, b})
+	delete(n.cut, [2]string{b, a})
+	n.wake()
+}
+
+// Reaches reports whether two members have joined and are not cut from each other.
+func (n *Net) Reaches(from, to string) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.members[from] != nil && n.members[to] != nil && !n.cut[[2]string{from, to}]
 }
 
 // Isolate cuts a member from all others.
@@ -231,8 +249,9 @@ func (m *member) Dial(ctx context.Context, peer, protocol string) (net.Conn, err
 		return nil, fmt.Errorf("dial %s: %w", peer, errRefused)
 	}
 	near, far := n.stream(m.id, peer, protocol)
+	identity, _, _ := strings.Cut(m.id, "@")
 	select {
-	case to.listener(protocol) <- wire.Stream{Conn: far, Peer: m.id}:
+	case to.listener(protocol) <- wire.Stream{Conn: far, Peer: identity}:
 		return near, nil
 	default:
 		return nil, fmt.Errorf("dial %s: nobody accepts %s streams: %w", peer, protocol, errRefused)

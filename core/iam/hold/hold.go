@@ -20,6 +20,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/iam/token"
@@ -135,9 +136,20 @@ func (g *Gate) Admit(root *state.View, c *access.Caller, certificate *x509.Certi
 			return nil
 		}
 	case c.Namespace == "" && c.Record != "" && slices.Contains(c.Policies, access.Root):
-		return nil
+		return admitRootToken(root, c.Record)
 	}
 	return ErrHeld
+}
+
+var errEarlierRootToken = fault.New(fault.Precondition, "the nodes had different histories, and one of them may have revoked this root token; "+
+	"until 'conclave operator confirm', use an operator certificate, or a new token from 'conclave operator generate-root'")
+
+// admitRootToken rejects the tokens that the other side of a divergence may have revoked.
+func admitRootToken(root *state.View, record string) error {
+	if s := root.State(); IsForDivergence(s) && root.RevisionOf(record) <= cluster.DivergenceRevision(s) {
+		return errEarlierRootToken
+	}
+	return nil
 }
 
 // Open refuses routes that need no identity but those that operate the cluster or a namespace.

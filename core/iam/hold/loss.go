@@ -9,6 +9,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/span"
@@ -33,7 +34,9 @@ type Loss struct {
 func BeginTimeline(s *fsm.State, l Loss, now time.Time) (fsm.Txn, error) {
 	_, held := s.Get(fsm.Open(state.OpenHeld))
 	record := proto.CloneOf(l.LostWrites)
-	record.Until = timestamppb.New(now)
+	if record.Until == nil {
+		record.Until = timestamppb.New(now)
+	}
 	if earlier := LastLoss(s); earlier != nil && held {
 		record.Unknown = append(earlier.Unknown, "an earlier "+earlier.Cause+" lost the writes "+Period(earlier)+" and was not confirmed; --since includes them in a replay")
 	}
@@ -61,6 +64,13 @@ func BeginTimelineIn(tx *state.Tx, l Loss, now time.Time) error {
 		tx.PutStored(c)
 	}
 	return err
+}
+
+// IsForDivergence reports whether a state is on hold because nodes had different histories. The
+// record of a divergence is written together with its hold.
+func IsForDivergence(s *fsm.State) bool {
+	record, held := s.Get(fsm.Open(state.OpenHeld))
+	return held && cluster.DivergenceRevision(s) >= record.Revision
 }
 
 // LastLoss returns nil if the cluster has recorded no loss.

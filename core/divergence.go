@@ -1,0 +1,41 @@
+package core
+
+import (
+	"strconv"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/core/operate/member"
+	"github.com/conclave-secrets/conclave/crypto/ca"
+	"github.com/conclave-secrets/conclave/internal/alarmid"
+)
+
+// NoteDivergence writes the audit event of a rollback that two nodes have found by comparing their
+// histories. It needs no keys.
+func (c *Core) NoteDivergence(d cluster.Divergence) error {
+	return c.host.Note("audit/rollback",
+		audit.Field{Name: "shared_revision", Value: strconv.FormatUint(d.Fork, 10)},
+		audit.Field{Name: "compared", Value: member.NodeID(d.Sides[0].Member)},
+		audit.Field{Name: "compared", Value: member.NodeID(d.Sides[1].Member)})
+}
+
+// addAlarmsAgainstUnsealing tells the operator of a sealed node that it may be the wrong one to
+// unseal.
+func (c *Core) addAlarmsAgainstUnsealing(status *conclavev1.StatusResponse) {
+	for _, alarm := range c.node.ActiveAlarms() {
+		if kind := alarmid.Kind(alarm.ID); kind == "divergence" || kind == "duplicate" {
+			status.AlarmDetails = append(status.AlarmDetails, &conclavev1.Alarm{Id: alarm.ID, Message: alarm.Message})
+			status.Alarms = append(status.Alarms, alarm.Message)
+		}
+	}
+}
+
+// hasOperatorCertificate does not check for a revocation, which a sealed node cannot read.
+func hasOperatorCertificate(r *Request) bool {
+	if r.Certificate == nil {
+		return false
+	}
+	who, err := ca.Identify(r.Certificate)
+	return err == nil && who.Role == ca.Operator
+}
