@@ -175,7 +175,7 @@ func fillLists(r *scenario.Incident) map[string]string {
 		r.EnrollmentToken(name)
 	}
 	for _, name := range slices.Repeat([]string{"a", "b"}, 5) {
-		(&scenario.Door{r.Stage}).ExpectError(fault.Unauthenticated, name, "guess", "with a wrong secret")
+		(&scenario.Door{Stage: r.Stage}).ExpectError(fault.Unauthenticated, name, "guess", "with a wrong secret")
 	}
 	return map[string]string{
 		"auth/approle/role/+/secret-id": "b", "sys/breakglass/orders/+/targets": said.Id, "sys/plugins/catalog/+": "auth",

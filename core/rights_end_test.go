@@ -177,7 +177,7 @@ func TestRevokedTokensDoNotComeBack(t *testing.T) {
 	team, shares := s.NewNamespace("team"), s.NamespaceShares("team")
 	team.Op(engine.Write, "sys/auth/approle", `{"type": "approle", "config": {"max_lease_ttl": "2160h"}}`)
 	made := func(terms string) string {
-		return scenario.Service{team}.LoginWithRole(`{"role_id": "ci", "bind_secret_id": false, "secret_id_bound_cidrs": "10.0.0.0/8", ` + terms + `}`).Token
+		return scenario.Service{Stage: team}.LoginWithRole(`{"role_id": "ci", "bind_secret_id": false, "secret_id_bound_cidrs": "10.0.0.0/8", ` + terms + `}`).Token
 	}
 	sweep := func(jobs ...string) {
 		for _, job := range jobs {

@@ -15,7 +15,7 @@ import (
 const day = 24 * time.Hour
 
 func newService(t *testing.T) scenario.Service {
-	s := scenario.Service{scenario.New(t).Unseal()}
+	s := scenario.Service{Stage: scenario.New(t).Unseal()}
 	s.Op(engine.Write, "sys/auth/approle", `{"type": "approle"}`)
 	s.Op(engine.Write, "auth/approle/role/ci", `{"role_id": "ci", "bind_secret_id": false, "secret_id_bound_cidrs": "10.0.0.0/8"}`)
 	return s
