@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/pki"
 	"github.com/conclave-secrets/conclave/engine/ssh"
@@ -43,6 +44,9 @@ func (i *importer) authority(ctx context.Context, mount, kind string) error {
 			return err
 		}
 		i.keepMeaning(mount, name, fields)
+		if i.Snapshot != nil { // the cluster would warn that the issuer is missing, which is imported later
+			ctx = client.WithWarnings(ctx, nil)
+		}
 		_, err = i.copyItem(ctx, thing{kind: "roles", path: mount + "/roles/" + name, within: "roles/" + name, of: e, fields: fields})
 		return err
 	})
@@ -123,10 +127,15 @@ func (i *importer) authoritySettings(ctx context.Context, t thing) (err error) {
 		if !bytes.Contains(encode(t.fields), []byte(":true")) && i.ledger.get(t.path) == nil { // nobody has configured it
 			return nil
 		}
-	case "config/crl": // the other fields are about when to build a list, and it is always current here
-		maps.DeleteFunc(t.fields, func(name string, _ json.RawMessage) bool {
-			return !slices.Contains([]string{"expiry", "disable", "ocsp_expiry", "ocsp_disable"}, name)
-		})
+	case "config/crl":
+		others := object{}
+		for name, value := range t.fields {
+			if !slices.Contains([]string{"expiry", "disable", "ocsp_expiry", "ocsp_disable"}, name) {
+				others[name] = value
+				delete(t.fields, name)
+			}
+		}
+		i.noteChanged(t.path, others, crlDefaults)
 	}
 	became, err := i.copyItem(ctx, t)
 	switch {

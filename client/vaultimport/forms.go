@@ -25,6 +25,7 @@ type form struct {
 const (
 	aliasForm       = "alias"
 	appRoleForm     = "approle"
+	corsForm        = "cors"
 	enforcementForm = "enforcement"
 	entityForm      = "entity"
 	groupForm       = "group"
@@ -42,6 +43,7 @@ func (i *importer) apiForms() map[string]form {
 		"":              {},
 		aliasForm:       {state: i.only("name", "canonical_id", "mount_accessor", "custom_metadata"), gone: i.aliasGone},
 		appRoleForm:     {state: i.appRoleState},
+		corsForm:        {state: i.corsState, gone: i.corsGone},
 		enforcementForm: {},
 		entityForm:      {state: i.entityState, gone: i.entityGone},
 		groupForm:       {state: i.groupState},

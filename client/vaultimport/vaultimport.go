@@ -175,7 +175,7 @@ func (i *importer) run(ctx context.Context) error {
 	steps = append(steps, i.begin, i.inspectFormat, i.inspectUse)
 	if len(i.Mounts) == 0 { // restrictions are imported before the logins that they apply to
 		steps = append(steps, i.authMethods, i.pruneIdentities, i.readGroups, i.policies, i.findStrangers, i.identities, i.secondFactors, i.policyIDs,
-			i.roles, i.quotas, i.identityTokens, i.others, i.omissions)
+			i.roles, i.quotas, i.serverSettings, i.identityTokens, i.others, i.omissions)
 	} else {
 		steps = append(steps, i.matchAccessors)
 	}

@@ -44,7 +44,7 @@ func Verify(ctx context.Context, from *Source, to *client.Client) (*Verification
 			err = step(ctx)
 		}
 	}
-	v.remark("settings", "TTLs, roles, entities and groups are compared by `conclave import vault --dry-run`")
+	v.remark("settings", "TTLs, roles, entities, groups and server settings such as CORS are compared by `conclave import vault --dry-run`")
 	v.remark("credentials", "passwords, secret IDs, MFA and TOTP secrets, tokens, leases and revocations are not compared")
 	sortLeft(v.report.Left)
 	sortLeft(v.report.Notes)
