@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/failover"
 )
 
 // A client of a saved context learns the cluster's other nodes from response headers. It dials them
@@ -20,7 +21,7 @@ import (
 // requests.
 
 const (
-	listNodesHeader = "conclave-list-nodes"
+	listNodesHeader = failover.RequestHeader
 	nodesHeader     = "conclave-nodes"
 	// askEvery is how often a request asks for the list of nodes.
 	askEvery = time.Minute

@@ -39,7 +39,7 @@ func (i *Ignore) add(entries []string) {
 
 // AddFile adds the entries of a .conclaveignore, .gitleaksignore or .infisicalignore file.
 func (i *Ignore) AddFile(path string) error {
-	text, err := textfile.Read(path)
+	text, err := textfile.Unlimited.ReadLines(path)
 	if err != nil {
 		return err
 	}
@@ -72,7 +72,7 @@ func parseIgnore(text string) (entries []string, err error) {
 
 // AddBaseline adds the findings of a JSON report of Conclave, gitleaks or Infisical.
 func (i *Ignore) AddBaseline(path string) error {
-	text, err := textfile.Read(path)
+	text, err := textfile.Unlimited.ReadLines(path)
 	if err != nil {
 		return err
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/fsync"
 	"github.com/conclave-secrets/conclave/internal/sleep"
+	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
 var errNoCluster = errors.New("no cluster has published its CA yet; run 'conclave operator init' on one pod")
@@ -33,7 +34,7 @@ func (k *Kubernetes) joinToken(ctx context.Context, nodeID string) (member.JoinT
 	if current == nil {
 		return member.JoinToken{}, errNoCluster
 	}
-	secret, err := os.ReadFile(k.JoinTokenFile)
+	secret, err := textfile.MaxValue.ReadFile(k.JoinTokenFile)
 	fingerprint := sha256.Sum256(current.Bytes)
 	return member.JoinToken{
 		Cluster: m.Data[clusterEntry], CA: fingerprint[:], Addresses: []string{k.JoinAddress}, Node: nodeID, Secret: strings.TrimSpace(string(secret)),

@@ -9,6 +9,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/dotenv"
+	"github.com/conclave-secrets/conclave/internal/envimport"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/reference"
 	"github.com/conclave-secrets/conclave/web/internal/view"
@@ -19,7 +20,7 @@ var expandField = view.Field{Control: view.Checks, Name: "options", Label: "Opti
 // importedVariables parses the posted file.
 func (r *request) importedVariables() (set []assignment, warnings []string, err error) {
 	text, expand := r.envFile()
-	values, warnings, err := dotenv.Import(text, expand)
+	values, warnings, err := envimport.Import(text, expand)
 	if warnings = append(lines(dotenv.Encrypted(text)), warnings...); err != nil {
 		r.warn(warnings)
 		return nil, nil, notImported(err)
@@ -40,7 +41,7 @@ func importVariablesPage(r *request, e environment) (*view.Page, error) {
 		return r.reviewAndSave(e, form, change{in: fields{"set": set, "keep_references": true}, warnings: warnings})
 	})
 	page := e.actionPage("Import a .env file")
-	page.Lead = "A .env file, a flat JSON object or an export of Doppler or Infisical adds and replaces variables. References and all other variables are kept."
+	page.Lead = "A .env file, a flat JSON or YAML object or an export of Doppler or Infisical adds and replaces variables. References and all other variables are kept."
 	return page.Add(r.environmentChips(e), view.NewCard("", form)), nil
 }
 

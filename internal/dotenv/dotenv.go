@@ -2,6 +2,7 @@
 //
 //	# a comment
 //	export USER=app        # export is optional
+//	export A=1 B=2         # two variables, as in a shell
 //	PASSWORD='a $ and a #'
 //	KEY="two\nlines"
 //
@@ -64,10 +65,13 @@ func Parse(text string, expand bool) ([]Variable, error) {
 			rest, p.literal = rest[len(skip):], strings.TrimSpace(skip) == literalMark
 			continue
 		}
-		v, after, err := p.variable(rest)
+		variables, after, err := p.line(rest)
 		p.literal = false
-		if _, twice := p.defined[v.Name]; err == nil && twice {
-			err = fmt.Errorf("%s is defined twice", v.Name)
+		for _, v := range variables {
+			if _, twice := p.defined[v.Name]; err == nil && twice {
+				err = fmt.Errorf("%s is defined twice", v.Name)
+			}
+			p.defined[v.Name] = v.Value
 		}
 		if err != nil && len(problems) == maxProblems {
 			problems = append(problems, errors.New("more invalid lines follow"))
@@ -76,7 +80,7 @@ func Parse(text string, expand bool) ([]Variable, error) {
 		if err != nil {
 			problems = append(problems, fmt.Errorf("line %d: %w", 1+strings.Count(text[:len(text)-len(rest)], "\n"), err))
 		}
-		all, p.defined[v.Name], rest = append(all, v), v.Value, after
+		all, rest = append(all, variables...), after
 	}
 	if problems != nil {
 		return nil, errors.Join(problems...)
@@ -90,6 +94,14 @@ type parser struct {
 	literal  bool // the previous line is literalMark
 	defined  map[string]string
 	expanded int // bytes that references have added
+}
+
+func (p *parser) line(text string) (all []Variable, rest string, err error) {
+	if p.exportsSeveral(text) {
+		return p.exportedVariables(text)
+	}
+	v, rest, err := p.variable(text)
+	return []Variable{v}, rest, err
 }
 
 // variable parses one assignment. After an error, rest is where the next one can begin.
@@ -225,4 +237,11 @@ func Format(all []Variable) (string, error) {
 		}
 	}
 	return b.String(), nil
+}
+
+// fromDoppler recognizes a .env download by the three variables that Doppler adds. It puts every
+// value in double quotes, and has already resolved its references.
+func fromDoppler(text string) bool {
+	has := func(name string) bool { return strings.Contains("\n"+text, "\nDOPPLER_"+name+`="`) }
+	return has("PROJECT") && has("CONFIG") && has("ENVIRONMENT")
 }

@@ -41,9 +41,9 @@ func prefixOf(in *conclavev1.EnrollmentInvitation) string {
 	return prefix
 }
 
-// IsInvitation reports whether a text starts like the invitation of a person.
+// IsInvitation reports whether a text has the beginning of the invitation of a person.
 func IsInvitation(text string) bool {
-	return strings.HasPrefix(strings.TrimSpace(text), invitationPrefix)
+	return strings.Contains(text, invitationPrefix)
 }
 
 // Parse decodes the token of a server.

@@ -3,6 +3,8 @@
 package failover
 
 const (
+	// RequestHeader asks a node for Header, and for the addresses of its cluster.
+	RequestHeader = "conclave-list-nodes"
 	// Header is the gRPC response header with a Report in JSON.
 	Header = "conclave-pair-bin"
 	// MaxCA bounds Cluster.CA, and so the header.
@@ -16,7 +18,8 @@ type Cluster struct {
 	CA        []byte   `json:"ca"` // DER
 }
 
-// Report is a cluster's view of its pair. Only authenticated callers get Self and Partner.
+// Report is a cluster's view of its pair. Only authenticated callers get Self, and the Partner of a
+// cluster that serves.
 type Report struct {
 	Epoch   uint64 `json:"epoch"`
 	Serving bool   `json:"serving"`

@@ -1,13 +1,11 @@
-// Package textfile reads text as editors, shells and mail programs save it.
+// Package textfile reads text as editors, shells and mail programs save it, and bounds its size.
 package textfile
 
 import (
 	"bufio"
 	"bytes"
 	"errors"
-	"fmt"
 	"io"
-	"os"
 	"unicode/utf8"
 
 	"golang.org/x/text/encoding/unicode"
@@ -51,27 +49,21 @@ func IsUnmarked(file []byte) bool {
 	return true
 }
 
-// Read returns the Lines of a file whose line ends mean nothing, such as settings or PEM.
-func Read(name string) ([]byte, error) {
-	file, err := os.ReadFile(name)
-	if IsUnmarked(file) {
-		return nil, fmt.Errorf("%s: %w", name, ErrUnmarked)
-	}
-	return Lines(file), err
-}
+// Read is ReadLines with the limit MaxDocument.
+func Read(name string) ([]byte, error) { return MaxDocument.ReadLines(name) }
 
 // Words reads lines that hold one word each, such as key shares, as they arrive.
 type Words struct{ lines *bufio.Reader }
 
 // NewWords reads from files that may have been joined.
 func NewWords(r io.Reader) *Words {
-	return &Words{bufio.NewReader(transform.NewReader(r, unicode.BOMOverride(transform.Nop)))}
+	return &Words{bufio.NewReaderSize(transform.NewReader(r, unicode.BOMOverride(transform.Nop)), 8<<10)} // more than the decoder holds back
 }
 
 // Next returns the next line that is not empty, without what surrounds it, or io.EOF.
 func (w *Words) Next() ([]byte, error) {
 	for {
-		line, err := w.lines.ReadBytes('\n')
+		line, err := w.readLine()
 		if line = bytes.TrimSpace(bytes.TrimPrefix(line, []byte(mark))); len(line) > 0 && (err == nil || err == io.EOF) {
 			return line, nil
 		}
@@ -80,3 +72,19 @@ func (w *Words) Next() ([]byte, error) {
 		}
 	}
 }
+
+func (w *Words) readLine() (line []byte, err error) {
+	for {
+		part, err := w.lines.ReadSlice('\n')
+		if len(line)+len(part) > int(MaxValue) {
+			return nil, MaxValue.exceededBy("a line of the input")
+		}
+		line = append(line, part...)
+		if !errors.Is(err, bufio.ErrBufferFull) {
+			return line, err
+		}
+	}
+}
+
+// HasBuffered reports whether input has arrived that Next has not returned.
+func (w *Words) HasBuffered() bool { return w.lines.Buffered() > 0 }

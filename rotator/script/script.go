@@ -78,7 +78,7 @@ func (s *Script) Issue(ctx context.Context, r rotator.Request) (rotator.Credenti
 	issued, ok := parseIssued(out)
 	switch {
 	case !ok:
-		return rotator.Credential{}, errors.New(`issue must print nothing, or one JSON object with the string "value" and optionally "id"; send other output to standard error`)
+		return rotator.Credential{}, errors.New(`issue must print nothing, or one JSON object with the string "value" and optionally the string or number "id"; send other output to standard error`)
 	case issued.ID != "" && r.Current.ID == "":
 		return rotator.Credential{}, errors.New("issue printed an ID, but the credential has none; name its variable with `conclave env rotate --id`")
 	}
@@ -86,10 +86,26 @@ func (s *Script) Issue(ctx context.Context, r rotator.Request) (rotator.Credenti
 	return issued, nil
 }
 
+// parseIssued ignores other fields, because scripts pass on the response of an issuer, where the
+// key exists by now.
 func parseIssued(out string) (c rotator.Credential, ok bool) {
+	var issued struct {
+		Value string
+		ID    any
+	}
 	d := json.NewDecoder(strings.NewReader(out))
-	d.DisallowUnknownFields()
-	ok = d.Decode(&c) == nil && d.InputOffset() == int64(len(out))
+	d.UseNumber()
+	ok = d.Decode(&issued) == nil && d.InputOffset() == int64(len(out))
+	c.Value = issued.Value
+	switch id := issued.ID.(type) {
+	case nil:
+	case string:
+		c.ID = id
+	case json.Number:
+		c.ID = id.String()
+	default:
+		return c, false
+	}
 	// The decoder replaces invalid UTF-8, and a variable cannot have a NUL.
 	return c, ok && c.Value != "" && !strings.ContainsAny(c.Value+c.ID, "\x00"+string(utf8.RuneError))
 }

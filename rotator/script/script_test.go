@@ -37,7 +37,7 @@ func shell(t *testing.T, body string) *Script {
 func TestUnclearOutputIsAnErrorThatDoesNotQuoteIt(t *testing.T) {
 	for _, body := range []string{
 		"echo canary", "echo canary >&2; exit 1", "echo rejected; exit 1", "echo rejected canary", "echo accepted; echo rejected", "yes canary", "echo null",
-		`echo '{"value":"canary"}'; exit 1`, `echo '{"value":"canary"}{}'`, `echo '{"value":null}'`, `echo '{"value":1}'`, `echo '{"value":"a","canary":"b"}'`,
+		`echo '{"value":"canary"}'; exit 1`, `echo '{"value":"canary"}{}'`, `echo '{"value":null}'`, `echo '{"value":1}'`, `echo '{"canary":"b"}'`,
 		`echo '{"value":"a","id":"canary"}'`, `printf '{"value":"\377"}'`,
 	} {
 		s := shell(t, body)
@@ -100,6 +100,24 @@ func TestAStoppedScriptLeavesNoProcess(t *testing.T) {
 	}
 	_, err = io.ReadAll(pipe) // until the child is gone
 	must(t, err)
+}
+
+// A numeric ID or another field failed the rotation after the key was issued.
+func TestIssuedFields(t *testing.T) {
+	t.Parallel()
+	for out, want := range map[string]rotator.Credential{
+		`{"value": "v", "id": 12345678901234567890}`:  {Value: "v", ID: "12345678901234567890"},
+		`{"value": "v", "id": null, "scopes": ["a"]}`: {Value: "v"},
+	} {
+		if got, ok := parseIssued(out); !ok || got != want {
+			t.Errorf("%s is read as %v, %t", out, got, ok)
+		}
+	}
+	for _, out := range []string{`{"value": "v", "id": [1]}`, `{"token": "v"}`} {
+		if _, ok := parseIssued(out); ok {
+			t.Errorf("%s is accepted", out)
+		}
+	}
 }
 
 func FuzzIssued(f *testing.F) {

@@ -18,7 +18,7 @@ const maxListedNodes = 64
 // listNodes sends the addresses of the cluster's nodes to an authenticated client that asks for
 // them. A node that is not ready may have been removed, or may have missed changes.
 func (s *Server) listNodes(ctx context.Context, r *core.Request) {
-	if s.Nodes == nil || len(metadata.ValueFromIncomingContext(ctx, "conclave-list-nodes")) == 0 || !s.Ready() {
+	if s.Nodes == nil || len(metadata.ValueFromIncomingContext(ctx, failover.RequestHeader)) == 0 || !s.Ready() {
 		return
 	}
 	authenticated := s.Core.Authenticated(r)
@@ -31,14 +31,18 @@ func (s *Server) listNodes(ctx context.Context, r *core.Request) {
 }
 
 // describePair also tells other callers whether the cluster serves: a client whose token has
-// expired must find the cluster where it can log in.
+// expired must find the cluster where it can log in. A cluster that does not serve also names its
+// partner, as its errors do, so that an invitation can follow a failover.
 func (s *Server) describePair(ctx context.Context, authenticated bool) {
 	report := s.Core.Replication.ForClients()
 	if report == nil {
 		return
 	}
 	if !authenticated {
-		report.Self, report.Partner = nil, nil
+		report.Self = nil
+	}
+	if !authenticated && report.Serving {
+		report.Partner = nil
 	}
 	if text, err := json.Marshal(report); err == nil {
 		_ = grpc.SetHeader(ctx, metadata.Pairs(failover.Header, string(text)))

@@ -11,12 +11,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"time"
 
 	"filippo.io/age"
 
 	"github.com/conclave-secrets/conclave/agent/internal/render"
+	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
 const (
@@ -54,7 +54,7 @@ func NewKey() Key { return Key(rand.Text() + rand.Text()) }
 
 // ReadKey reads a key file.
 func ReadKey(name string) (Key, error) {
-	key, err := os.ReadFile(name)
+	key, err := textfile.MaxDocument.ReadFile(name)
 	if err == nil && len(key) < keySize {
 		return nil, fmt.Errorf("%s has fewer than %d bytes", name, keySize)
 	}

@@ -120,14 +120,17 @@ func (l *login) byToken(c *cobra.Command, name string, config client.Config, noC
 	if noCluster != nil && (len(l.addresses) > 0 || l.ca != "") {
 		return noCluster
 	}
-	secret, err := cli.ReadSecret(c, "Invitation or token")
-	if enrolltoken.IsInvitation(string(secret)) {
-		return acceptInvitation(c, name, string(secret))
+	secret, err := cli.ReadToken(c, "Invitation or token")
+	if enrolltoken.IsInvitation(secret) {
+		return acceptInvitation(c, name, secret)
+	}
+	if errors.Is(err, cli.ErrSeveralTokens) {
+		return err
 	}
 	if err := cmp.Or(noCluster, err); err != nil {
 		return err
 	}
-	config.Certificate, config.Key, config.Token, config.Login = nil, nil, string(secret), nil
+	config.Certificate, config.Key, config.Token, config.Login = nil, nil, secret, nil
 	return l.finish(c, name, config, nil, nil)
 }
 

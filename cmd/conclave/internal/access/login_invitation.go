@@ -22,6 +22,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/enrolltoken"
 	"github.com/conclave-secrets/conclave/internal/otp"
 	"github.com/conclave-secrets/conclave/internal/private"
+	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
 // acceptance is the state of "conclave login" with an invitation.
@@ -62,7 +63,7 @@ func acceptInvitation(c *cobra.Command, name, text string) error {
 	if a.cluster, err = client.New(a.config); err != nil {
 		return err
 	}
-	defer a.cluster.Close()
+	defer func() { _ = a.cluster.Close() }() // a failover replaces it
 	out, err := a.accept()
 	if err != nil {
 		return err
@@ -99,6 +100,9 @@ func (a *acceptance) send() (*conclavev1.AcceptInvitationResponse, error) {
 // accept sets the password and second factor, unless the invitation was used before.
 func (a *acceptance) accept() (*conclavev1.AcceptInvitationResponse, error) {
 	out, err := a.send()
+	if errors.Is(err, client.ErrNotPrimary) && a.followFailover() {
+		out, err = a.send()
+	}
 	if err == nil && a.invitation.Operator {
 		if err = a.prepareKey(); err == nil && out.AlreadyAccepted != nil {
 			out, err = a.send()
@@ -152,9 +156,23 @@ func (a *acceptance) sendAnswer(field *string, ask func() ([]byte, error)) (*con
 	}
 }
 
+// readPassword skips the lines that close the quotation of a piped invitation.
+func (a *acceptance) readPassword(question string) ([]byte, error) {
+	for {
+		password, err := cli.ReadSecret(a.c, question)
+		closesQuotation := len(password) <= len("> ```") && len(bytes.Trim(password, "`'\"> ")) == 0
+		switch {
+		case enrolltoken.IsInvitation(string(password)):
+			return nil, cli.ErrSeveralTokens
+		case err != nil, cli.Interactive(), !closesQuotation:
+			return password, err
+		}
+	}
+}
+
 func (a *acceptance) askNewPassword() ([]byte, error) {
 	for {
-		password, err := cli.ReadSecret(a.c, "New password")
+		password, err := a.readPassword("New password")
 		if err != nil || !cli.Interactive() {
 			return password, err
 		}
@@ -175,7 +193,7 @@ func (a *acceptance) prepareKey() error {
 	file, _ := client.ContextFile(a.operatorContext) // confirmReplacement has checked the name
 	a.keyFile = file + "." + enrolltoken.ID(a.invitation) + ".key"
 	var err error
-	if a.key, err = os.ReadFile(a.keyFile); errors.Is(err, fs.ErrNotExist) {
+	if a.key, err = textfile.MaxValue.ReadFile(a.keyFile); errors.Is(err, fs.ErrNotExist) {
 		a.key, err = saveNewKey(a.keyFile)
 	}
 	if err != nil {
@@ -223,7 +241,7 @@ func (a *acceptance) logIn(name string, out *conclavev1.AcceptInvitationResponse
 	if out.Accepted {
 		fields = map[string]any{"password": a.request.Password, "passcode": a.request.Passcode}
 	} else if !cli.Interactive() {
-		password, err := cli.ReadSecret(a.c, "Password")
+		password, err := a.readPassword("Password")
 		if err != nil {
 			return err
 		}

@@ -130,8 +130,7 @@ func readToken(c *cobra.Command) (string, error) {
 	} else if file == "" {
 		return "", errors.New("add --token-file or --login")
 	}
-	token, err := cli.ReadAll(c, file)
-	return string(token), err
+	return cli.ReadTokenFile(c, file)
 }
 
 func logIn(c *cobra.Command, config *client.Config, login string) error {

@@ -39,11 +39,11 @@ Repeating the command with the same token changes nothing.`,
 }
 
 func enroll(c *cobra.Command, file string, config client.Config) (err error) {
-	var token []byte
+	var token string
 	if file != "" {
-		token, err = cli.ReadAll(c, file)
+		token, err = cli.ReadTokenFile(c, file)
 	} else {
-		token, err = cli.ReadSecret(c, "Enrollment token")
+		token, err = cli.ReadToken(c, "Enrollment token")
 	}
 	if err != nil {
 		return err
@@ -59,7 +59,7 @@ func enroll(c *cobra.Command, file string, config client.Config) (err error) {
 	}
 	cli.ApplyTimeout(c, &config)
 	cli.Spinner.Start("waiting for the cluster")
-	saved, err := client.Enroll(c.Context(), string(token), config)
+	saved, err := client.Enroll(c.Context(), token, config)
 	if err != nil {
 		return err
 	}

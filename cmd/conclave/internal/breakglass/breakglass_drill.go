@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/client/drill"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/internal/span"
+	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
 func breakGlassDrill() *cobra.Command {
@@ -100,7 +101,7 @@ func breakGlassVerify() *cobra.Command {
 		Use: "verify FILE", Short: "Verify the signature of a drill report offline", Args: cli.Positional("FILE"),
 		Example: "  conclave breakglass verify drill-20270131-030000.000.html --ca ca.crt",
 		RunE: func(c *cobra.Command, args []string) error {
-			file, err := cli.ReadAll(c, args[0])
+			file, err := cli.ReadDocument(c, args[0], textfile.MaxDocument)
 			if err != nil {
 				return err
 			}

@@ -28,12 +28,18 @@ func explainOlderServer(c *cobra.Command, failed error) error {
 // BlameOlderServer replaces an error if the server is older than this program. The error must be
 // one that a server without the feature returns.
 func BlameOlderServer(c *cobra.Command, failed error, feature string) error {
+	return BlameServerBefore(c, failed, version.Number, feature)
+}
+
+// BlameServerBefore is BlameOlderServer for an error that a server also returns for other reasons,
+// from the version that introduced the feature on.
+func BlameServerBefore(c *cobra.Command, failed error, introduced, feature string) error {
 	cluster, err := Connect(c)
 	if err != nil {
 		return failed
 	}
 	status, err := cluster.Sys().Status(c.Context(), new(conclavev1.StatusRequest))
-	if err != nil || version.Compare(status.GetVersion(), version.Number) >= 0 {
+	if err != nil || version.Compare(status.GetVersion(), introduced) >= 0 {
 		return failed
 	}
 	return fmt.Errorf("the server (version %s) is older than this command (version %s) and does not support %s; upgrade the server",

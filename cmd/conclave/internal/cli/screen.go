@@ -106,25 +106,37 @@ func PromptSecret(c *cobra.Command, question, otherwise string) ([]byte, error) 
 	if err != nil {
 		return nil, err
 	}
+	release := exitOnInterrupt(fd, state)
+	answer, err := term.ReadPassword(fd)
+	release()
+	fmt.Fprintln(c.ErrOrStderr())
+	return answer, err
+}
+
+// exitOnInterrupt keeps an interrupt from leaving the terminal without echo, until release.
+func exitOnInterrupt(fd int, state *term.State) (release func()) {
 	interrupted, answered, done := make(chan os.Signal, 1), make(chan struct{}), make(chan struct{})
 	signal.Notify(interrupted, os.Interrupt)
 	go func() {
 		defer close(done)
 		select {
 		case <-answered:
-		case <-interrupted: // else the terminal would stay without echo
-			_ = term.Restore(fd, state)
-			fmt.Fprintln(os.Stderr)
-			OnInterrupt()
-			os.Exit(ExitFailed)
+		case <-interrupted:
+			exitInterrupted(fd, state)
 		}
 	}()
-	answer, err := term.ReadPassword(fd)
-	signal.Stop(interrupted)
-	close(answered)
-	<-done
-	fmt.Fprintln(c.ErrOrStderr())
-	return answer, err
+	return func() {
+		signal.Stop(interrupted)
+		close(answered)
+		<-done
+	}
+}
+
+func exitInterrupted(fd int, state *term.State) {
+	_ = term.Restore(fd, state)
+	fmt.Fprintln(os.Stderr)
+	OnInterrupt()
+	os.Exit(ExitFailed)
 }
 
 // lineInput is standard input after InputLines has begun to buffer it.

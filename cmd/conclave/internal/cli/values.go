@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"strings"
 	"time"
@@ -15,7 +14,6 @@ import (
 
 	jsonobject "github.com/conclave-secrets/conclave/internal/object"
 	"github.com/conclave-secrets/conclave/internal/span"
-	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
 // ValuesHelp describes the arguments of ReadFields in a help text.
@@ -75,11 +73,10 @@ func (f Fields) MarshalJSON() ([]byte, error) {
 
 // fieldReader turns arguments into the fields of an object.
 type fieldReader struct {
-	command *cobra.Command
-	fields  Fields
-	stdin   string // the argument that has taken standard input
-	quiet   bool   // the text is parsed and not stored as a value, so its encoding needs no notice
-	lists   bool   // a key that is given again makes a list
+	command   *cobra.Command
+	fields    Fields
+	readStdin bool // an argument has taken standard input
+	lists     bool // a key that is given again makes a list
 }
 
 // ReadFields parses the arguments that ValuesHelp describes.
@@ -175,55 +172,18 @@ func noValue(key string) error {
 	return fmt.Errorf("the value of %s is empty, so nothing was changed; use %s= to store an empty value", key, key)
 }
 
-// content reads a source: "-" or "@file".
-func (r *fieldReader) content(source string) ([]byte, error) {
-	if source != "-" {
-		f, err := os.Open(source[1:])
-		if err != nil {
-			return nil, err
-		}
-		defer f.Close()
-		return r.limited(f)
-	}
-	if r.stdin != "" {
+// decoded reads a source, "-" or "@file", as UTF-8 without a byte-order mark.
+func (r *fieldReader) decoded(source string) ([]byte, error) {
+	if source == "-" && r.readStdin {
 		return nil, Usagef("standard input can be read only once")
 	}
-	r.stdin = source
-	return r.limited(r.command.InOrStdin())
-}
-
-const smallInput = "small-input"
-
-// WithSmallInput makes a command reject a source that is far too large for one secret, before it
-// has read all of it. The limit allows for comments, escapes and UTF-16.
-func WithSmallInput(c *cobra.Command) *cobra.Command {
-	if c.Annotations == nil {
-		c.Annotations = map[string]string{}
+	r.readStdin = r.readStdin || source == "-"
+	content, err := ReadBytes(r.command, source)
+	if err != nil {
+		return nil, err
 	}
-	c.Annotations[smallInput] = "true"
-	return c
-}
-
-func (r *fieldReader) limited(source io.Reader) ([]byte, error) {
-	const limit = 16 << 20
-	if r.command.Annotations[smallInput] == "" {
-		return io.ReadAll(source)
-	}
-	content, err := io.ReadAll(io.LimitReader(source, limit+1))
-	if len(content) > limit {
-		return nil, fmt.Errorf("the input exceeds %d MiB, and a secret holds at most 1 MiB; check that it is the right file", limit>>20)
-	}
-	return content, err
-}
-
-// decoded is content as UTF-8, without a byte-order mark.
-func (r *fieldReader) decoded(source string) ([]byte, error) {
-	content, err := r.content(source)
-	if textfile.IsUnmarked(content) {
-		return nil, fmt.Errorf("%s: %w", source, textfile.ErrUnmarked)
-	}
-	text := textfile.UTF8(content)
-	if !r.quiet && !bytes.Equal(text, content) {
+	text, err := decodeText(source, content)
+	if err == nil && !bytes.Equal(text, content) {
 		fmt.Fprintf(r.command.ErrOrStderr(), "%s is stored as UTF-8 without its byte-order mark; `kv put --bytes` keeps every byte.\n", Printable(source))
 	}
 	return text, err
@@ -311,24 +271,6 @@ func StdTime(i Time) time.Time { return time.Time(i) }
 
 // TrimSlash removes a trailing slash.
 func TrimSlash(path string) string { return strings.TrimSuffix(path, "/") }
-
-// ReadAll returns the text of a file, or of standard input for "-".
-func ReadAll(c *cobra.Command, file string) ([]byte, error) {
-	if file != "-" {
-		file = "@" + file
-	}
-	return ReadText(c, file)
-}
-
-// ReadText reads a source, "-" or "@file", as UTF-8 without a byte-order mark.
-func ReadText(c *cobra.Command, source string) ([]byte, error) {
-	return (&fieldReader{command: c, quiet: true}).decoded(source)
-}
-
-// ReadBytes reads a source, "-" or "@file", unaltered.
-func ReadBytes(c *cobra.Command, source string) ([]byte, error) {
-	return (&fieldReader{command: c}).content(source)
-}
 
 // Seconds returns the duration in whole seconds.
 func (p Duration) Seconds() uint64 { return uint64(time.Duration(p) / time.Second) }

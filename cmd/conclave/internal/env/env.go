@@ -18,10 +18,10 @@ import (
 // Command returns "conclave env".
 func Command() *cobra.Command {
 	c := cli.Group("env", "Manage the variables of a service",
-		initCommand(), servicesCommand(), inspectCommand(), diffCommand(), previewsCommand(),
+		initCommand(), servicesCommand(), since050(inspectCommand()), diffCommand(), previewsCommand(),
 		project.AddPreviewFlag(listCommand()), project.AddPreviewFlag(getCommand()), project.AddPreviewFlag(exportCommand()),
 		writingPreviews(proposing(setCommand())), writingPreviews(proposing(unsetCommand())), writingPreviews(proposing(importCommand())),
-		proposing(promoteCommand()), findCommand(), historyCommand(), proposing(rollbackCommand()), annotateCommand(), leakedCommand(), rotateCommand())
+		proposing(promoteCommand()), findCommand(), historyCommand(), proposing(rollbackCommand()), since050(annotateCommand()), since050(leakedCommand()), since050(rotateCommand()))
 	c.Long = `Manage the variables of a service.
 
 The service is --app, or the one in the checkout's .conclave-app.toml. The

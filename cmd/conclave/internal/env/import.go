@@ -10,14 +10,16 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/project"
 	"github.com/conclave-secrets/conclave/internal/dotenv"
+	"github.com/conclave-secrets/conclave/internal/envimport"
 )
 
 func importCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "import FILE", Short: "Merge a .env, shell or JSON file into the variables", Args: cli.Positional("FILE"),
-		Long: `Merge a .env, shell or JSON file into the variables. Use - as FILE to read
-standard input. Variables that are not in the file are kept. The .env and JSON
-exports of Doppler and Infisical are accepted. Decrypt an encrypted file first.
+		Use: "import FILE", Short: "Merge a .env, shell, JSON or YAML file into the variables", Args: cli.Positional("FILE"),
+		Long: `Merge a .env, shell, JSON or YAML file into the variables. Use - as FILE to
+read standard input. Variables that are not in the file are kept. The .env and
+JSON exports of Doppler and Infisical are accepted. Decrypt an encrypted file
+first.
 
 At a terminal, the first import in a checkout asks for a service and creates it.
 An import also asks if the name of the file suggests another environment.
@@ -50,12 +52,12 @@ programs interpret differently is rejected: put it in single quotes.`,
 }
 
 func readImport(c *cobra.Command, file string) (*conclavev1.ChangeVariablesRequest, error) {
-	text, err := cli.ReadAll(cli.WithSmallInput(c), file)
+	text, err := cli.ReadAll(c, file)
 	if err != nil {
 		return nil, err
 	}
 	expand, _ := c.Flags().GetBool("expand")
-	values, warnings, err := dotenv.Import(text, expand)
+	values, warnings, err := envimport.Import(text, expand)
 	for _, warning := range warnings {
 		cli.Warn(c, warning)
 	}

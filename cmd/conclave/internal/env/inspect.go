@@ -36,7 +36,11 @@ be able to read the environment.`,
 		for i, line := range d.Omitted {
 			d.Omitted[i] = cli.Printable(line)
 		}
-		return cli.ShowMessage(c, d, append(text, cli.Line(strings.Join(d.Omitted, "\n"))))
+		notCovered := slices.Clone(d.Omitted)
+		if d.Variable.GetKind() == "credential" {
+			notCovered = append(notCovered, "Copies in earlier versions were not searched; `conclave env leaked --dry-run` finds them.")
+		}
+		return cli.ShowMessage(c, d, append(text, cli.Line(strings.Join(notCovered, "\n"))))
 	})
 }
 

@@ -61,7 +61,7 @@ With --file, programs get the path of a file in memory that has the value.
 	c.MarkFlagsMutuallyExclusive("local", "dry-run")
 	return writingTarget(cli.WithYes(c), func(t *target, args []string) error {
 		if c.Flags().Changed("from") || c.Flags().Changed("file") {
-			return t.setDelivered(args, *ref)
+			return blameServerBefore050(c, t.setDelivered(args, *ref), "--file and --from")
 		}
 		values, err := t.readValues(args)
 		if err != nil {
@@ -118,7 +118,7 @@ func (t *target) readValues(args []string) (map[string]string, error) {
 			args[i] += "=-"
 		}
 	}
-	fields, err := cli.ReadFields(cli.WithSmallInput(t.c), args)
+	fields, err := cli.ReadFields(t.c, args)
 	if failed, ok := errors.AsType[*fs.PathError](err); ok {
 		return nil, fmt.Errorf(`cannot read the file after @: %w; for a value that starts with @, write 'NAME=\@...'`, failed.Err)
 	}

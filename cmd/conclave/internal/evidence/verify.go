@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -20,16 +19,7 @@ import (
 const signOffSuffix = ".sign-off"
 
 func readFile(name string) ([]byte, error) {
-	f, err := os.Open(name)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	content, err := io.ReadAll(io.LimitReader(f, evidencepack.MaxSize+1))
-	if len(content) > evidencepack.MaxSize {
-		return nil, fmt.Errorf("%s is larger than an evidence pack can be (%d MiB)", name, evidencepack.MaxSize>>20)
-	}
-	return content, err
+	return textfile.Limit(evidencepack.MaxSize).ReadFile(name)
 }
 
 func verifyCommand() *cobra.Command {

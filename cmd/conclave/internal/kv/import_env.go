@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/internal/dotenv"
+	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
 func importEnvCommand() *cobra.Command {
@@ -34,11 +35,7 @@ outside of single quotes, is rejected.`,
   conclave import env --expand .env secret/app/env
   conclave run --path secret/app/env -- ./server`,
 		RunE: func(c *cobra.Command, args []string) error {
-			source := args[0]
-			if source != "-" {
-				source = "@" + source
-			}
-			text, err := cli.ReadText(c, source)
+			text, err := cli.ReadDocument(c, args[0], textfile.MaxDocument)
 			if err != nil {
 				return err
 			}

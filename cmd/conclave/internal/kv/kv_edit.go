@@ -119,5 +119,5 @@ func inEditor(name string, text []byte) ([]byte, error) {
 	if err := editor.Run(); err != nil {
 		return nil, fmt.Errorf("the editor failed; nothing was written: %w", err)
 	}
-	return os.ReadFile(file)
+	return textfile.MaxValue.ReadFile(file)
 }

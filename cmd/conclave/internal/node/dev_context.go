@@ -15,6 +15,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
 // publishDev writes the context of a dev cluster, and beside it what --env prints.
@@ -39,7 +40,7 @@ func exportsFile(name string) string {
 
 func devEnv(c *cobra.Command) error {
 	name := cmp.Or(c.Flag("context").Value.String(), cli.DevContext)
-	exports, err := os.ReadFile(exportsFile(name))
+	exports, err := textfile.MaxDocument.ReadFile(exportsFile(name))
 	if err != nil || !devRuns(c, name) {
 		others, _ := client.ListContexts()
 		for _, other := range others {

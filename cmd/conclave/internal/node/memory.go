@@ -7,13 +7,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"strconv"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/conclave-secrets/conclave/internal/sleep"
+	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
 // lockMemory keeps the process out of the swap, where its keys and secrets would outlive it.
@@ -39,7 +39,7 @@ func releaseFiles(ctx context.Context) {
 //
 //	7f0000000000-7f0040000000 r--s 00000000 fe:00 1234    /var/lib/conclave/raft/raft.db
 func releaseMapped() error {
-	maps, err := os.ReadFile("/proc/self/maps")
+	maps, err := textfile.Unlimited.ReadFile("/proc/self/maps")
 	if err != nil {
 		return err
 	}

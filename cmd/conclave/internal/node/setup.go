@@ -3,7 +3,6 @@
 package node
 
 import (
-	"bufio"
 	"bytes"
 	"cmp"
 	"errors"
@@ -133,12 +132,11 @@ func (t setupTerminal) Printf(format string, args ...any) {
 }
 
 func (t setupTerminal) Ask(question string) (string, error) {
-	t.c.PrintErr(question + ": ")
-	line, err := bufio.NewReader(t.c.InOrStdin()).ReadString('\n') // a terminal returns one line at a time
+	line, err := cli.AskLine(t.c, question+": ")
 	if err != nil {
 		return "", errors.New("the input has ended; repeat the command to continue")
 	}
-	return strings.TrimSpace(line), nil
+	return line, nil
 }
 
 func (t setupTerminal) AskSecret(question string) (_ string, err error) {

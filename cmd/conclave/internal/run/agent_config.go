@@ -266,7 +266,7 @@ func (r *configReader) text(b templateBlock) string {
 	if b.Source == "" {
 		return b.Contents
 	}
-	text, err := os.ReadFile(r.path(b.Source))
+	text, err := textfile.MaxDocument.ReadFile(r.path(b.Source))
 	if textfile.IsUnmarked(text) {
 		text, err = nil, fmt.Errorf("%s: %w", b.Source, textfile.ErrUnmarked)
 	}

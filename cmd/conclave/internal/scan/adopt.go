@@ -21,6 +21,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/textfile"
 	"github.com/conclave-secrets/conclave/scan"
 )
 
@@ -150,7 +151,7 @@ To convert whole files and rotate database passwords, use "conclave adopt".`, cl
 // exactValue returns what the file's program reads. A detector can cut a value, or keep its
 // escapes.
 func exactValue(file string, f *scan.Finding) ([]byte, error) {
-	data, err := os.ReadFile(file)
+	data, err := textfile.Unlimited.ReadFile(file)
 	if err != nil {
 		return nil, err
 	}

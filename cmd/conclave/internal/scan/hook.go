@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
 const (
@@ -87,7 +88,7 @@ func hookPath(repository string) (string, error) {
 }
 
 func hasMark(path, mark string) bool {
-	text, err := os.ReadFile(path)
+	text, err := textfile.Unlimited.ReadFile(path)
 	return err == nil && bytes.Contains(text, []byte(mark))
 }
 
@@ -114,7 +115,7 @@ func installHook(hook string) (message string, err error) {
 	if err != nil {
 		return "", err
 	}
-	current, err := os.ReadFile(hook)
+	current, err := textfile.Unlimited.ReadFile(hook)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return "", err
 	}
@@ -123,7 +124,7 @@ func installHook(hook string) (message string, err error) {
 		return "", fmt.Errorf("both %s and %s exist; merge them into the first, delete the second, and try again", hook, previous)
 	}
 	if !foreign {
-		current, _ = os.ReadFile(previous) // there may be none
+		current, _ = textfile.Unlimited.ReadFile(previous) // there may be none
 	}
 	script := fmt.Sprintf(hookScript, invocation(current), "'"+strings.ReplaceAll(filepath.ToSlash(program), "'", `'\''`)+"'")
 	if err := os.MkdirAll(filepath.Dir(hook), 0o755); err != nil {

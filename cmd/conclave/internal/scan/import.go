@@ -71,14 +71,7 @@ the report into this command, so that no file contains the values.`,
 
 // readReport also decodes the UTF-16 that a redirection in Windows PowerShell writes.
 func readReport(c *cobra.Command, file string) ([]byte, error) {
-	if file != "-" {
-		file = "@" + file
-	}
-	content, err := cli.ReadBytes(c, file)
-	if textfile.IsUnmarked(content) {
-		return nil, fmt.Errorf("the report: %w", textfile.ErrUnmarked)
-	}
-	return textfile.UTF8(content), err
+	return cli.ReadDocument(c, file, textfile.Unlimited)
 }
 
 var errFormat = errors.New("this is not a JSON report of gitleaks, trufflehog or infisical scan; use --report-format json, or --json for trufflehog")

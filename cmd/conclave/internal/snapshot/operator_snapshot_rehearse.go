@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -25,6 +24,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/crypto/secret"
+	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
 func snapshotRehearse() *cobra.Command {
@@ -279,7 +279,7 @@ func (s *sandbox) init() error {
 			break
 		}
 		if s.ctx.Err() != nil || time.Now().After(end) {
-			log, _ := os.ReadFile(filepath.Join(s.dir, "log"))
+			log, _ := textfile.MaxDocument.ReadFile(filepath.Join(s.dir, "log"))
 			return fmt.Errorf("the temporary node failed to start: %s", log)
 		}
 	}
@@ -292,7 +292,7 @@ func (s *sandbox) init() error {
 	}
 	share, err := age.Decrypt(armor.NewReader(strings.NewReader(strings.Join(made.Shares, ""))), holder)
 	if err == nil {
-		s.share, err = io.ReadAll(share)
+		s.share, err = textfile.MaxValue.ReadAll(share, "the key share")
 	}
 	if err != nil {
 		return err

@@ -1,4 +1,6 @@
-package dotenv
+// Package envimport reads the files that a service can import its variables from. It is apart from
+// dotenv, because the SDK must not link a YAML parser.
+package envimport
 
 import (
 	"bytes"
@@ -9,6 +11,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/conclave-secrets/conclave/internal/dotenv"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/object"
 )
@@ -16,11 +19,16 @@ import (
 // maxImport fits the 1,000 fields of a request, of which each variable takes two.
 const maxImport = 490
 
-// Import returns the variables that a service can take from a .env, shell or JSON file, and a
+var (
+	errNoVariables = errors.New("the file contains no variables to import")
+	errTooMany     = fmt.Errorf("the file has more than %d variables; split it, and import each part", maxImport)
+)
+
+// Import returns the variables that a service can take from a .env, shell, JSON or YAML file, and a
 // warning for each other one.
 func Import(text []byte, expand bool) (values map[string]string, warnings []string, err error) {
 	if values, warnings, err = variablesIn(text, expand); err != nil {
-		if advice := Encrypted(text); advice != "" {
+		if advice := dotenv.Encrypted(text); advice != "" {
 			err = errors.New(advice)
 		}
 		return nil, nil, err
@@ -29,7 +37,7 @@ func Import(text []byte, expand bool) (values map[string]string, warnings []stri
 		switch {
 		case values[name] == "<hidden-by-infisical>":
 			return nil, nil, fmt.Errorf("the export hides the value of %.80q; export as somebody who can read it", name)
-		case Steers(strings.ToUpper(name)):
+		case dotenv.Steers(strings.ToUpper(name)):
 			delete(values, name)
 			warnings = append(warnings, fmt.Sprintf("skipped %s, which changes how programs run; set it where you start the program: %[1]s=... conclave run -- COMMAND", name))
 		case escapedPEM.MatchString(values[name]):
@@ -37,9 +45,9 @@ func Import(text []byte, expand bool) (values map[string]string, warnings []stri
 		}
 	}
 	if len(values) == 0 {
-		err = errors.New("the file contains no variables to import")
+		err = errNoVariables
 	} else if len(values) > maxImport {
-		err = fmt.Errorf("the file has more than %d variables; split it, and import each part", maxImport)
+		err = errTooMany
 	}
 	return values, warnings, err
 }
@@ -47,7 +55,7 @@ func Import(text []byte, expand bool) (values map[string]string, warnings []stri
 // escapedPEM is how Infisical's .env export can write a key. Some programs expect that form.
 var escapedPEM = lazyregexp.New(`^-----BEGIN [A-Z0-9 ]+-----\\n`)
 
-var yamlOrCSV = lazyregexp.New(`^(---|Key,Value|\w+:)\s`)
+var csvHeader = lazyregexp.New(`^Key,Value\s`)
 
 func variablesIn(text []byte, expand bool) (values map[string]string, warnings []string, err error) {
 	switch start := bytes.TrimSpace(text); {
@@ -58,10 +66,13 @@ func variablesIn(text []byte, expand bool) (values map[string]string, warnings [
 	case bytes.HasPrefix(start, []byte("{")):
 		values, err = variablesInJSON(start)
 		return values, nil, err
-	case yamlOrCSV.Match(start):
-		return nil, nil, errors.New("expected NAME=VALUE or JSON, but the file is YAML or CSV; export it with --format json")
+	case yamlStart.Match(text):
+		values, err = variablesInYAML(text)
+		return values, nil, err
+	case csvHeader.Match(start):
+		return nil, nil, errors.New("expected NAME=VALUE, JSON or YAML, but the file is CSV; export it with --format json")
 	}
-	all, err := Parse(string(text), expand)
+	all, err := dotenv.Parse(string(text), expand)
 	values = map[string]string{}
 	for _, v := range all {
 		values[v.Name] = v.Value
@@ -74,7 +85,7 @@ func variablesInJSON(text []byte) (values map[string]string, err error) {
 	if err := object.CheckBatch(text); err != nil {
 		return nil, err
 	}
-	values = Fields(text)
+	values = dotenv.Fields(text)
 	for f := range object.Fields(text) {
 		if f.Value[0] == '{' && object.Get(f.Value, "computed") != nil {
 			if values[f.Name()], err = dopplerValue(f); err != nil {

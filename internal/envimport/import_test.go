@@ -1,10 +1,12 @@
-package dotenv
+package envimport
 
 import (
 	"fmt"
 	"maps"
 	"strings"
 	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/dotenv"
 )
 
 func TestImportOfOtherToolsExports(t *testing.T) {
@@ -38,7 +40,7 @@ func TestImportNamesTheCause(t *testing.T) {
 		"[section]\nA=1":                                    "expected",
 		"Key,Value\r\nA,1":                                  "CSV",
 		`[{"key":"A"},]`:                                    "at byte 14",
-		"A: 1":                                              "YAML",
+		"A: [1]":                                            "YAML",
 		"A='it's'":                                          "JSON",
 		"DOPPLER_CONFIG=\"dev\"\nA=\"$B\"":                  "--expand",
 		`{"A":"ENC[AES256_GCM,data:AA==]","sops":{}}`:       "sops decrypt",
@@ -68,13 +70,15 @@ func TestEncryptedValues(t *testing.T) {
 		"A=ENC[AES256_GCM,data:AA==]": true, `A="encrypted:` + noise + `"`: true, "DOTENV_VAULT_CI=" + noise: true, "eyJpdiI6" + noise + "=": true,
 		`{"A": "encrypted:` + noise + `"}`: true, "MODE=encrypted:yes": false, "DOTENV_PUBLIC_KEY=03\nA=decrypted": false,
 	} {
-		if got := Encrypted([]byte(text)); (got != "") != want {
+		if got := dotenv.Encrypted([]byte(text)); (got != "") != want {
 			t.Errorf("%q: got %q", text, got)
 		}
 	}
 }
 
 func FuzzImport(f *testing.F) {
+	f.Add([]byte("A: |\n  a\n\"B\": b"))
+	f.Add([]byte("export A=a B='b'"))
 	f.Add([]byte(`[{"key":"A","value":"1"}]`))
 	f.Add([]byte(`{"A":{"computed":"1"}}`))
 	f.Fuzz(func(t *testing.T, text []byte) {

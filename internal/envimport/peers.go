@@ -1,20 +1,12 @@
-package dotenv
+package envimport
 
 import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/conclave-secrets/conclave/internal/object"
 )
-
-// fromDoppler recognizes a .env download by the three variables that Doppler adds. It puts every
-// value in double quotes, and has already resolved its references.
-func fromDoppler(text string) bool {
-	has := func(name string) bool { return strings.Contains("\n"+text, "\nDOPPLER_"+name+`="`) }
-	return has("PROJECT") && has("CONFIG") && has("ENVIRONMENT")
-}
 
 // dopplerValue reads an entry of "doppler secrets --json".
 func dopplerValue(f object.Field) (string, error) {

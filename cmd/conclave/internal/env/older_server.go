@@ -1,0 +1,27 @@
+package env
+
+import (
+	"errors"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+)
+
+// since050 marks a command whose routes came with version 0.5.0. An older server denies them,
+// because policies decide on a route that it does not know.
+func since050(c *cobra.Command) *cobra.Command {
+	run := c.RunE
+	c.RunE = func(c *cobra.Command, args []string) error {
+		return blameServerBefore050(c, run(c, args), "`"+c.CommandPath()+"`")
+	}
+	return c
+}
+
+func blameServerBefore050(c *cobra.Command, failed error, feature string) error {
+	if errors.Is(failed, client.ErrDenied) || errors.Is(failed, client.ErrInvalid) {
+		return cli.BlameServerBefore(c, failed, "0.5.0-dev", feature)
+	}
+	return failed
+}

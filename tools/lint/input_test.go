@@ -1,0 +1,105 @@
+package lint
+
+import (
+	"go/ast"
+	"go/token"
+	"go/types"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+)
+
+const commands = "cmd/conclave/internal/"
+
+// rawReaders are the calls that read input of any size, or that open it for such a read.
+var rawReaders = []string{"os.ReadFile", "fs.ReadFile", "io.ReadAll", "bufio.NewReader", "bufio.NewScanner", "os.Open", "os.Stdin", "InOrStdin"}
+
+// readsRawInput lists the files that use one of rawReaders, with the reason.
+var readsRawInput = map[string]string{
+	"adopt/files.go":                        "passes the terminal to an editor",
+	"cli/files.go":                          "opens a directory",
+	"cli/input.go":                          "applies the limits",
+	"cli/paste.go":                          "bounds a paste",
+	"cli/questions.go":                      "the terminal bounds a line",
+	"cli/screen.go":                         "uses textfile.Words",
+	"cli/terminal_windows.go":               "reads nothing",
+	"keyshare/keyshare_input.go":            "uses textfile.Words",
+	"kubernetes/injector.go":                "copies the binary",
+	"kv/import_snapshot.go":                 "streams a snapshot",
+	"kv/kv_edit.go":                         "passes the terminal to an editor",
+	"node/export.go":                        "streams a snapshot",
+	"operator/operator_init_remote.go":      "relays a stream",
+	"scan/scan.go":                          "streams what it scans",
+	"snapshot/operator_snapshot_fetch.go":   "streams a snapshot",
+	"snapshot/operator_snapshot_restore.go": "streams a snapshot",
+	"snapshot/operator_snapshot_verify.go":  "streams a snapshot",
+	"snapshot/restore_cluster.go":           "streams a snapshot",
+	"transit/encrypt.go":                    "streams what exceeds one request",
+	"transit/sign.go":                       "hashes what exceeds one request",
+}
+
+// requiresAnswer lists the files that ask without cli.MayAsk, because the command was released with
+// the question and cannot proceed without an answer.
+var requiresAnswer = []string{"env/env.go", "env/leaked.go", "node/setup.go", "project/saved.go"}
+
+// Each command read its files in its own way, and a large one exhausted the memory.
+func TestCommandsReadThroughTheBoundedReader(t *testing.T) {
+	checkReaders(repository(t))
+	if !finds(t, checkReaders, commands+"env/planted.go", "func f() { os.ReadFile(name) }") {
+		t.Error("the lint accepts os.ReadFile")
+	}
+}
+
+func checkReaders(t tree) {
+	unused := maps.Clone(readsRawInput)
+	t.commandFiles(func(name string, uses map[string]bool) {
+		i := slices.IndexFunc(rawReaders, func(reader string) bool { return uses[reader] })
+		if i < 0 {
+			return
+		}
+		delete(unused, name)
+		if readsRawInput[name] == "" {
+			t.Errorf("%s%s uses %s; read with cli.ReadAll, cli.ReadSecret or a textfile.Limit", commands, name, rawReaders[i])
+		}
+	})
+	for name := range unused {
+		t.Errorf("%s needs no entry in readsRawInput", name)
+	}
+}
+
+// New questions of released commands blocked scripts that had a terminal.
+func TestNewQuestionsAreOptional(t *testing.T) {
+	checkQuestions(repository(t))
+	if !finds(t, checkQuestions, commands+"env/planted.go", `func f() { cli.AskYesNo(c, "Sure?") }`) {
+		t.Error("the lint accepts cli.AskYesNo")
+	}
+}
+
+func checkQuestions(t tree) {
+	t.commandFiles(func(name string, uses map[string]bool) {
+		asks := uses["cli.AskYesNo"] || uses["cli.AskLine"]
+		if asks && !uses["cli.MayAsk"] && !slices.Contains(requiresAnswer, name) {
+			t.Errorf("%s%s asks a question; use cli.ConfirmOptional, or check cli.MayAsk first", commands, name)
+		}
+	})
+}
+
+// commandFiles calls f with the selectors of each file of the CLI, such as both "os.Open" and
+// "Open".
+func (t tree) commandFiles(f func(name string, uses map[string]bool)) {
+	t.files(func(path string, file *ast.File, _ *token.FileSet) {
+		name, isCommand := strings.CutPrefix(path, commands)
+		if !isCommand || strings.HasSuffix(name, "_test.go") {
+			return
+		}
+		uses := map[string]bool{}
+		ast.Inspect(file, func(n ast.Node) bool {
+			if s, ok := n.(*ast.SelectorExpr); ok {
+				uses[types.ExprString(s)], uses[s.Sel.Name] = true, true
+			}
+			return true
+		})
+		f(name, uses)
+	})
+}
