@@ -177,7 +177,7 @@ func (c *Core) buildOperate() {
 		c.authority.Domain(),
 		c.namespaces.Domain(),
 		c.members.Domain(),
-		ceremony.ShareDomain(c.ceremonies.Shown),
+		c.ceremonies.ShareDomain(),
 		c.snapshots.Domain(),
 		lostwrites.Domain(c.host, c.mounts, c.senderFor),
 		c.backups.Domain(),

@@ -99,10 +99,10 @@ func (c *Ceremony) check(s *share) error {
 			"this share is of generation %d and was replaced by a rekey; enter one of generation %d", s.generation, known)
 	case s.generation > known:
 		return fault.New(fault.Invalid,
-			"this share is of generation %d, but the cluster is at %d: a rekey was not finished, or this node has old data",
+			"this share is of generation %d, but the cluster is at %d: a rekey was not finished, so its new shares are not valid, or this node has old data",
 			s.generation, known)
 	case !inject.Off("share-commitments") && !c.params.committed(c.cluster, s):
-		return fault.New(fault.Invalid, "this share is invalid: it was altered or does not belong to this cluster; compare it with the original")
+		return fault.New(fault.Invalid, "this share is invalid: it was altered or does not belong to this cluster, or it is from a rekey that was not finished; compare it with the original")
 	}
 	return nil
 }

@@ -20,6 +20,8 @@ const (
 	LeasesEnding = " leases are still ending"
 	// UnconfirmedShares is in the alarm of a rekey whose new shares are not verified.
 	UnconfirmedShares = "the key shares of generation "
+	// NothingToCancel is the warning for canceling a ceremony that is not in progress.
+	NothingToCancel = "there was nothing to cancel"
 )
 
 // fallback is the message that stands for a code. Its named groups are the details.

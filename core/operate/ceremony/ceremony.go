@@ -27,6 +27,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/engine/schema"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/phrase"
 	"github.com/conclave-secrets/conclave/seal"
 )
 
@@ -179,6 +180,19 @@ func (s *Store) cancel(call *engine.Call, path string) (*conclavev1.Nothing, err
 	return new(conclavev1.Nothing), nil
 }
 
+// cancelOnRequest warns if there is nothing to cancel. Vault's API does not, because a warning
+// would change its status 204.
+func (s *Store) cancelOnRequest(call *engine.Call, path string) (*conclavev1.Nothing, error) {
+	r, err := read(state.Whole(call.Tx), path, call.Now)
+	if err != nil {
+		return nil, err
+	}
+	if r.Id == "" && !call.VaultAPI {
+		call.Warn(phrase.NothingToCancel)
+	}
+	return s.cancel(call, path)
+}
+
 // holders are those of the cluster's shares, or of a namespace's.
 type holders struct {
 	scope  string
@@ -225,13 +239,17 @@ func (s *Store) agree(ctx context.Context, call *engine.Call, r *peerv1.Ceremony
 
 // take adds a share of the holders to a ceremony.
 func (s *Store) take(ctx context.Context, call *engine.Call, r *peerv1.CeremonyRecord, h holders, in *conclavev1.CeremonyShare) (tally, error) {
-	if err := named(r.Id, in.Nonce); err != nil {
+	v, err := s.evaluate(state.Whole(call.Tx), call.Now, []byte(in.Key))
+	if err != nil {
 		return tally{}, err
+	}
+	if err := named(r.Id, in.Nonce); err != nil {
+		return tally{}, v.addTo(err)
 	}
 	// A share counts once, however often the call is computed.
 	t, err := engine.Ask(ctx, call, "share", func(context.Context) (tally, error) {
 		if s.waits(r.Id) && r.Confirm {
-			return tally{}, fault.New(fault.Precondition, "the rekey is authorized, and the new key shares are waiting for verification")
+			return tally{}, v.addTo(fault.New(fault.Precondition, "the rekey is authorized, and the new key shares are waiting for verification"))
 		} else if s.waits(r.Id) {
 			s.drop(r.Id) // the commit has failed
 		}
@@ -244,6 +262,9 @@ func (s *Store) take(ctx context.Context, call *engine.Call, r *peerv1.CeremonyR
 		}
 		return tally{root != nil, former, progress, h.params.Generation}, err
 	})
+	if isWrongShare(err) {
+		return t, v.rejection()
+	}
 	if err == nil && (t.generation != h.params.Generation || t.former && h.unconfirmed == nil) {
 		err = fault.New(fault.Precondition, "a rekey has replaced the key shares; enter a share of generation %d", h.params.Generation)
 	}

@@ -67,7 +67,7 @@ func (s *Store) rekeyStatus(_ context.Context, call *engine.Call, _ *conclavev1.
 }
 
 func (s *Store) cancelRekey(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.Nothing, error) {
-	return s.cancel(call, rekeyPath)
+	return s.cancelOnRequest(call, rekeyPath)
 }
 
 // agreeToRekey answers the last share that it takes with the new ones.
@@ -112,9 +112,8 @@ func (s *Store) agreeToRekey(ctx context.Context, call *engine.Call, in *conclav
 
 // waits reports whether new shares are made, and not confirmed yet.
 func (s *Store) waits(id string) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.open[id] != nil && s.open[id].root != nil
+	_, ok := s.pendingParams(id)
+	return ok
 }
 
 // newShares are those that were made at a time, as their holders get them.
@@ -150,7 +149,7 @@ func (s *Store) split(r *peerv1.CeremonyRecord, h holders, byFormer bool) (made 
 	return made, nil
 }
 
-var errLost = fault.New(fault.Unavailable, "the rekey progress was lost because the leader changed or shares were resubmitted: submit the current key shares again; unconfirmed new shares are invalid")
+var errLost = fault.New(fault.Unavailable, "the rekey progress was lost because the leader changed or shares were resubmitted: submit your key share again")
 
 // next returns a copy of the root key of new shares, and what they are like.
 func (s *Store) next(ceremony, shares string) (*secret.Bytes, seal.Params, error) {
@@ -174,7 +173,7 @@ func (s *Store) restsOnFormer(id string) bool {
 // verified. It can be computed several times.
 func (s *Store) replace(ctx context.Context, call *engine.Call, r *peerv1.CeremonyRecord, h holders, shares string, rekey *peerv1.UnconfirmedRekey) error {
 	if h.unconfirmed == nil && s.restsOnFormer(r.Id) {
-		return fault.New(fault.Precondition, "replaced shares authorized this rekey, and the current shares have been confirmed since; run 'conclave operator rekey cancel' and destroy the new shares")
+		return fault.New(fault.Precondition, "replaced shares authorized this rekey, and the current shares have been confirmed since; the current shares stay active, so run 'conclave operator share cancel rekey'")
 	}
 	root, params, err := s.next(r.Id, shares)
 	if err != nil {
@@ -230,8 +229,17 @@ func (s *Store) confirmShare(ctx context.Context, call *engine.Call, in *conclav
 	if err != nil {
 		return nil, err
 	}
-	if h.unconfirmed != nil && in.Nonce == h.describeUnconfirmed().Nonce {
-		return s.confirmCurrent(tx, h, in, call.Now)
+	v, err := s.evaluate(tx, call.Now, []byte(in.Key))
+	if err != nil {
+		return nil, err
+	}
+	switch {
+	case h.unconfirmed != nil && in.Nonce == h.describeUnconfirmed().Nonce:
+		return s.confirmCurrent(tx, h, v, call.Now)
+	case !s.waits(r.Id):
+		return nil, v.addTo(errNothingToVerify)
+	case v.standing != pending:
+		return nil, v.addTo(errNotNew)
 	}
 	type outcome struct {
 		confirmed bool
@@ -241,9 +249,7 @@ func (s *Store) confirmShare(ctx context.Context, call *engine.Call, in *conclav
 		confirmed, progress, err := s.confirm(r.Id, in)
 		return outcome{confirmed, progress}, err
 	})
-	if fault.Is(err, fault.Precondition) && h.has(in.Key) {
-		return nil, fault.New(fault.Precondition, "this share is already active and needs no confirmation; keep it")
-	} else if err != nil {
+	if err != nil {
 		return nil, err
 	}
 	out := &conclavev1.RekeyStatus{Nonce: in.Nonce, Started: true, N: r.Shares, T: r.Threshold, Progress: uint32(o.progress), Required: r.Threshold}
@@ -254,20 +260,17 @@ func (s *Store) confirmShare(ctx context.Context, call *engine.Call, in *conclav
 	return out, s.replace(ctx, call, r, h, in.Nonce, nil)
 }
 
-// has reports whether a share is one of the present ones.
-func (h holders) has(text string) bool {
-	share := secret.Copy([]byte(text))
-	defer share.Wipe()
-	_, err := seal.Verify(h.scope, h.params, share)
-	return err == nil
-}
+var (
+	errNothingToVerify = fault.New(fault.Precondition, "no new shares await verification")
+	errNotNew          = fault.New(fault.Invalid, "this is not one of the new shares that await verification")
+)
 
 func (s *Store) confirm(id string, in *conclavev1.CeremonyShare) (confirmed bool, progress int, err error) {
 	s.mu.Lock()
 	g := s.open[id]
 	if id == "" || g == nil || g.root == nil {
 		s.mu.Unlock()
-		return false, 0, fault.New(fault.Precondition, "no new shares are waiting for confirmation; shares from a canceled rekey, or from one started under another leader, are invalid: destroy them")
+		return false, 0, errLost
 	}
 	ceremony, nonce, verified := g.confirmed, g.id, g.verified
 	s.mu.Unlock()

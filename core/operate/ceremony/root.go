@@ -87,14 +87,12 @@ func (s *Store) beginRoot(ctx context.Context, call *engine.Call, r *peerv1.Cere
 
 // startRootAsHolder is for the day on which no operator has an identity any more.
 func (s *Store) startRootAsHolder(ctx context.Context, call *engine.Call, in *conclavev1.StartRootRequest) (*conclavev1.RootStatus, error) {
-	h, err := s.holders(state.Whole(call.Tx))
+	v, err := s.evaluate(state.Whole(call.Tx), call.Now, []byte(in.Key))
 	if err != nil {
 		return nil, err
 	}
-	share := secret.Copy([]byte(in.Key))
-	defer share.Wipe()
-	if _, err := seal.Verify(h.scope, h.params, share); err != nil {
-		return nil, err
+	if v.standing != active {
+		return nil, v.rejection()
 	}
 	return s.startRoot(ctx, call, in)
 }
@@ -125,7 +123,7 @@ func (s *Store) rootStatus(_ context.Context, call *engine.Call, _ *conclavev1.N
 }
 
 func (s *Store) cancelRoot(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.Nothing, error) {
-	return s.cancel(call, rootPath)
+	return s.cancelOnRequest(call, rootPath)
 }
 
 // agreeToRoot answers the last share that it takes with the token, which only its operator can

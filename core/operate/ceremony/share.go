@@ -12,7 +12,6 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/state"
-	"github.com/conclave-secrets/conclave/crypto/secret"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/seal"
@@ -22,36 +21,31 @@ const shareChecksPath = "core/share-checks"
 
 var shareCheckKinds = engine.DeclareLocal(shareChecksPath)
 
-// ShareDomain has the route for holders, who need no identity: the share proves who they are. Shown
-// is told the number of each valid share.
-func ShareDomain(shown func(tx *state.Tx, number int) error) domain.Domain {
-	verify := engine.Handle(engine.Write, "share/verify", "check whether a key share is still valid", verifier{shown}.verify)
+// ShareDomain has the route for holders, who need no identity: the share proves who they are.
+func (s *Store) ShareDomain() domain.Domain {
+	verify := engine.Handle(engine.Write, "share/verify", "check whether a key share is still valid", s.verifyShare)
 	verify.Anonymous, verify.RootNamespace = true, true
 	return domain.Domain{Records: shareCheckKinds, Sys: engine.Administering(impact.Neutral, verify)}
 }
 
-type verifier struct {
-	shown func(tx *state.Tx, number int) error
-}
-
-func (v verifier) verify(_ context.Context, call *engine.Call, in *conclavev1.VerifyShareRequest) (*conclavev1.VerifyShareResponse, error) {
+func (s *Store) verifyShare(_ context.Context, call *engine.Call, in *conclavev1.VerifyShareRequest) (*conclavev1.VerifyShareResponse, error) {
 	tx := state.Whole(call.Tx)
-	b, _ := tx.Open(state.OpenParams)
-	params, err := seal.ParseParams(b)
+	v, err := s.evaluate(tx, call.Now, in.Share)
 	if err != nil {
 		return nil, err
 	}
-	piece := secret.Copy(in.Share)
-	defer piece.Wipe()
-	cluster, _ := tx.Open(state.OpenCluster)
-	number, err := seal.Verify(string(cluster), params, piece)
+	if v.standing != active {
+		return nil, v.rejection()
+	}
+	h, err := s.holders(tx)
 	if err != nil {
 		return nil, err
 	}
-	if err := v.shown(tx, number); err != nil {
+	if err := s.show(tx, h, v.number); err != nil {
 		return nil, err
 	}
-	out := &conclavev1.VerifyShareResponse{Number: uint32(number), Shares: uint32(params.Shares), Threshold: uint32(params.Threshold)}
+	params := h.params
+	out := &conclavev1.VerifyShareResponse{Number: uint32(v.number), Shares: uint32(params.Shares), Threshold: uint32(params.Threshold)}
 	checks, err := state.Read(tx, shareChecksPath, new(peerv1.ShareChecks))
 	if err != nil {
 		return nil, err

@@ -82,19 +82,11 @@ func (s *Store) putUnconfirmed(tx *state.Tx, h holders, r *peerv1.UnconfirmedRek
 	return err
 }
 
-// Shown notes that the current share with a number was shown. A threshold of them confirms the
-// last rekey.
-func (s *Store) Shown(tx *state.Tx, number int) error {
-	h, err := s.holders(tx)
-	if err != nil || h.unconfirmed == nil {
-		return err
-	}
-	return s.show(tx, h, number)
-}
-
+// show notes that the current share with a number was shown. A threshold of them confirms the last
+// rekey.
 func (s *Store) show(tx *state.Tx, h holders, number int) error {
 	r := h.unconfirmed
-	if slices.Contains(r.Shown, uint32(number)) {
+	if r == nil || slices.Contains(r.Shown, uint32(number)) {
 		return nil
 	}
 	if r.Shown = append(r.Shown, uint32(number)); len(r.Shown) >= h.params.Threshold {
@@ -113,14 +105,11 @@ func (h holders) describeUnconfirmed() *conclavev1.RekeyStatus {
 }
 
 // confirmCurrent takes a share of an unconfirmed rekey.
-func (s *Store) confirmCurrent(tx *state.Tx, h holders, in *conclavev1.CeremonyShare, now time.Time) (*conclavev1.RekeyStatus, error) {
-	share := secret.Copy([]byte(in.Key))
-	defer share.Wipe()
-	number, err := seal.Verify(h.scope, h.params, share)
-	if err != nil {
-		return nil, err
+func (s *Store) confirmCurrent(tx *state.Tx, h holders, v verdict, now time.Time) (*conclavev1.RekeyStatus, error) {
+	if v.standing != active {
+		return nil, v.rejection()
 	}
-	err = s.show(tx, h, number)
+	err := s.show(tx, h, v.number)
 	out := h.describeUnconfirmed()
 	if err == nil && out.Complete {
 		err = h.noteShown(tx, h.params.Generation, now)

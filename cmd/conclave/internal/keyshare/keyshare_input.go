@@ -25,7 +25,7 @@ type Input struct {
 // Accepted records and prints the progress that the server reported.
 func (u *Input) Accepted(c *cobra.Command, sealed bool, progress, threshold uint32) {
 	if sealed && progress <= u.Given {
-		fmt.Fprintln(c.ErrOrStderr(), "The leader changed, which reset the unseal progress. Enter the earlier shares again.")
+		fmt.Fprintln(c.ErrOrStderr(), "The progress was reset, for example by a change of the leader. Enter the earlier shares again.")
 	}
 	if u.Given, u.Needed = progress, threshold; sealed {
 		fmt.Fprintf(c.ErrOrStderr(), "Accepted: %d of %d shares.\n", u.Given, u.Needed)

@@ -1,11 +1,14 @@
 package operator
 
 import (
+	"errors"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/phrase"
 )
 
 // ceremonies are the groups of the operations that key holders approve. Each group has the hidden
@@ -85,4 +88,22 @@ func addIDFlag(c *cobra.Command) {
 
 func addOutFlag(c *cobra.Command) {
 	c.Flags().String("out", "", "output `directory` for the new key shares of a rekey, one file each")
+}
+
+// cancelCeremony prints one of two results. The server's warning decides, because the ceremony can
+// complete at any time. Servers before 0.6.0 send no warning, so its status is read first.
+func cancelCeremony(c *cobra.Command, path, canceled, nothingToCancel string) error {
+	before, unreadable := cli.CallRoute(c, "read", path, nil, new(ceremonyView))
+	if unreadable != nil && !errors.Is(unreadable, client.ErrDenied) {
+		return unreadable
+	}
+	warned := cli.InterceptWarning(c, phrase.NothingToCancel)
+	if err := cli.Call(c, "delete", path, nil, nil); err != nil {
+		return err
+	}
+	wasIdle := unreadable == nil && !before.Started
+	if *warned || wasIdle {
+		return cli.Show(c, map[string]bool{"started": false, "canceled": false}, cli.Line(nothingToCancel))
+	}
+	return cli.Show(c, map[string]bool{"started": false, "canceled": true}, cli.Line(canceled))
 }

@@ -77,7 +77,7 @@ rekey were lost, the holders of the previous shares can approve instead.`,
 			if err != nil {
 				return err
 			}
-			return cli.Show(c, v, cli.Sections{v.rekeyFacts(), cli.Linef("Next, %d current key holders must run:\n  %s", v.Required, cli.CommandLine(c, "operator share submit rekey --id "+v.ID))})
+			return cli.Show(c, v, cli.Sections{v.rekeyFacts(), cli.Linef("Next, %d current key holders must run:\n  %s", v.Required, holderCommand(c, "operator share submit rekey --id "+v.ID))})
 		},
 	}
 	h.CountFlags(c, "the cluster")
@@ -95,7 +95,7 @@ func (v ceremonyView) rekeyFacts() fmt.Stringer {
 	if v.Confirm != "" {
 		return append(f, [2]string{"State", "the new shares await verification, which has its own ID: conclave operator rekey verify --id " + v.Confirm})
 	}
-	return append(f, [2]string{"State", fmt.Sprintf("%d of %d key shares provided", v.Progress, v.Required)})
+	return append(f, [2]string{"State", fmt.Sprintf("%d of %d key shares provided; no new shares await verification", v.Progress, v.Required)})
 }
 
 // unconfirmedFacts describes the verification that is left after a rekey without one.
@@ -127,12 +127,33 @@ func rekeyCancel() *cobra.Command {
 	return &cobra.Command{
 		Use: "cancel", Short: "Cancel a rekey and keep the current key shares", Args: cli.Positional(), Example: "  conclave operator share cancel rekey",
 		RunE: func(c *cobra.Command, _ []string) error {
-			if err := cli.Call(c, "delete", "sys/rekey/init", nil, nil); err != nil {
-				return err
-			}
-			return cli.Show(c, map[string]bool{"started": false}, cli.Line("Canceled the rekey. The current key shares remain valid. Destroy any new shares."))
+			return cancelCeremony(c, "sys/rekey/init",
+				"Canceled the rekey. The key shares from before it stay active. Any shares that it generated are not valid.\n"+checkShareHint(c),
+				"No rekey is in progress, so there was nothing to cancel. No key share has changed.\n"+checkShareHint(c))
 		},
 	}
+}
+
+// checkShareHint names the command that gives the server's verdict on a share.
+func checkShareHint(c *cobra.Command) string {
+	command := cli.CommandLine(c, "operator share verify")
+	if namespaceOf(c) != "" {
+		command = holderCommand(c, "operator rekey verify")
+	}
+	return "To check whether a share is active, run `" + command + "`."
+}
+
+// holderCommand is a command for the holders of the cluster's or the namespace's shares.
+func holderCommand(c *cobra.Command, command string) string {
+	if namespace := namespaceOf(c); namespace != "" {
+		command += " --namespace " + cli.ShellWord(namespace)
+	}
+	return cli.CommandLine(c, command)
+}
+
+func namespaceOf(c *cobra.Command) string {
+	config, _ := cli.Config(c) // the request reports the error
+	return config.Namespace
 }
 
 // giving is a holder's part in a ceremony.
@@ -141,8 +162,9 @@ type giving struct {
 	status, update string
 	of             string
 	needed         func(v *ceremonyView) (id string, describe fmt.Stringer)
-	// late says that update also takes the shares of a rekey that took effect without verification.
-	late bool
+	// verifies says that update takes new shares. It also takes those of a rekey that took effect
+	// without verification, and reports the state of any other share.
+	verifies bool
 }
 
 // run takes shares until they are enough, or a holder has given the only one on their terminal.
@@ -151,13 +173,13 @@ func (g *giving) run(c *cobra.Command) (v *ceremonyView, err error) {
 	nonce, _ := c.Flags().GetString("id")
 	now, err := cli.CallRoute(c, "read", g.status, nil, new(ceremonyView))
 	id, text := g.needed(now)
-	if err == nil && id == "" && g.late {
+	if err == nil && id == "" && g.verifies {
 		now, err = cli.CallRoute(c, "read", g.update, nil, new(ceremonyView))
 		id, text = now.ID, now.unconfirmedFacts()
 	}
 	switch {
-	case err == nil && id == "" && g.late:
-		return v, fmt.Errorf("no new shares await verification; a leader restart or change discards them, so repeat `%s`", cli.CommandLine(c, "operator share submit rekey"))
+	case err == nil && id == "" && g.verifies:
+		return v, g.reportShares(c)
 	case err == nil && id == "":
 		return v, fmt.Errorf("no key share is needed now; see `%s`", cli.CommandLine(c, "operator share status "+cmp.Or(c.Flags().Arg(0), c.Parent().Name())))
 	case err == nil:
@@ -190,6 +212,29 @@ func (g *giving) run(c *cobra.Command) (v *ceremonyView, err error) {
 		input.Accepted(c, true, v.Progress, v.Required)
 	}
 }
+
+// reportShares is for a holder who comes when nothing awaits verification. Only the server knows
+// whether the rekey was completed or lost, so it gets the share, and rejects it with its verdict.
+func (g *giving) reportShares(c *cobra.Command) error {
+	input := keyshare.NewInput(c, g.of)
+	var verdicts []error
+	for {
+		share, err := input.Read(c)
+		if err != nil || share == nil {
+			break
+		}
+		err = cli.Call(c, "write", g.update, map[string]string{"key": string(share.Expose()), "nonce": noCeremony}, nil)
+		share.Wipe()
+		verdicts = append(verdicts, err)
+		if cli.Interactive() || !errors.Is(err, client.ErrPrecondition) {
+			break
+		}
+	}
+	return cmp.Or(errors.Join(verdicts...), errors.New("no new shares await verification; provide a key share to learn whether it is active"))
+}
+
+// noCeremony is an ID that no operation has, so that a share sent with it approves nothing.
+const noCeremony = "none"
 
 func rekeyShare() *cobra.Command {
 	g := giving{status: "sys/rekey/init", update: "sys/rekey/update", of: "current key holders", needed: func(v *ceremonyView) (string, fmt.Stringer) {
@@ -226,9 +271,9 @@ receives the new shares.`,
 
 // handOut gives the new shares to whoever has given the last of the present ones.
 func (v ceremonyView) handOut(c *cobra.Command, out string) error {
-	next := cli.Linef("Give each share to its new holder. The current shares stay valid until %d new shares are verified:\n  %s", v.Threshold, cli.CommandLine(c, "operator rekey verify --id "+v.Confirm))
+	next := cli.Linef("Give each share to its new holder. The current shares stay valid until %d new shares are verified:\n  %s", v.Threshold, holderCommand(c, "operator rekey verify --id "+v.Confirm))
 	if v.Confirm == "" { // the rekey was started without verification
-		next = cli.Linef("The new shares are now valid. Give each share to its new holder. Keep the old shares until %d new shares are verified:\n  %s", v.Threshold, cli.CommandLine(c, "operator rekey verify"))
+		next = cli.Linef("The new shares are now valid. Give each share to its new holder. Keep the old shares until %d new shares are verified:\n  %s", v.Threshold, holderCommand(c, "operator rekey verify"))
 	}
 	h := keyshare.Output{Out: out, Shares: v.Shares, Threshold: v.Threshold, Recipients: v.Recipients}
 	files, err := h.Prepare()
@@ -250,13 +295,16 @@ func (v ceremonyView) handOut(c *cobra.Command, out string) error {
 }
 
 func rekeyVerify() *cobra.Command {
-	g := giving{status: "sys/rekey/init", update: "sys/rekey/verify", of: "new key holders", late: true, needed: func(v *ceremonyView) (string, fmt.Stringer) { return v.Confirm, v.rekeyFacts() }}
+	g := giving{status: "sys/rekey/init", update: "sys/rekey/verify", of: "new key holders", verifies: true, needed: func(v *ceremonyView) (string, fmt.Stringer) { return v.Confirm, v.rekeyFacts() }}
 	c := &cobra.Command{
 		Use: "verify", Short: "Verify your new key share to complete a rekey", Args: cli.Positional(),
 		Long: `Verify your new key share to complete a rekey. Once the threshold number of new
 shares is verified, they replace the old shares. After a rekey without
 verification, the new shares are already valid, and verifying them clears the
 alarm.
+
+If no new shares await verification, the command reports whether your share is
+active, and exits with code 2.
 
 The command prompts for the share. In scripts, pass shares on standard input,
 one per line.`,

@@ -80,10 +80,9 @@ func rootCancel() *cobra.Command {
 	return &cobra.Command{
 		Use: "cancel", Short: "Cancel root token generation", Args: cli.Positional(), Example: "  conclave operator share cancel generate-root",
 		RunE: func(c *cobra.Command, _ []string) error {
-			if err := cli.Call(c, "delete", "sys/generate-root/attempt", nil, nil); err != nil {
-				return err
-			}
-			return cli.Show(c, map[string]bool{"started": false}, cli.Line("Canceled root token generation. No token was created."))
+			return cancelCeremony(c, "sys/generate-root/attempt",
+				"Canceled root token generation. No token was created.",
+				"No root token generation is in progress, so there was nothing to cancel. The token of a completed one stays valid.")
 		},
 	}
 }

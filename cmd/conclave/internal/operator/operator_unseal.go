@@ -82,6 +82,9 @@ func (u *unsealing) run(c *cobra.Command) error {
 		u.Given = r.GetProgress()
 	}
 	sealed, err := u.sealed(c, status)
+	if err == nil && !sealed {
+		fmt.Fprintf(c.ErrOrStderr(), "No key share was needed, so none was checked. To check one, run `%s`.\n", cli.CommandLine(c, "operator share verify"))
+	}
 	for sealed && err == nil {
 		sealed, err = u.next(c)
 	}
