@@ -49,7 +49,8 @@ func (b BreakGlass) Propose(ctx context.Context, s *conclavev1.OrderStatement) (
 }
 
 // Approve signs the statement of an order with the key of the client's certificate. If that is the
-// last approval which it needs, it is in force on all nodes when Approve returns.
+// last approval which it needs, it is in force when Approve returns. A partitioned node can
+// still serve stale reads; Order reports which nodes have confirmed.
 func (b BreakGlass) Approve(ctx context.Context, s *conclavev1.OrderStatement) (*conclavev1.Order, error) {
 	if r := b.cluster.renewal; r != nil { // the connection must present the certificate of the key that signs
 		select {

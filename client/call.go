@@ -132,6 +132,9 @@ func (n *nodes) invoke(ctx context.Context, follow *pair, method string, in, out
 		return err
 	}
 	w := ways[method]
+	if asksForConfirmation(in) {
+		w = once // a sealed node is silent while it waits for the others
+	}
 	ctx = n.outgoing(ctx, w)
 	ctx, stale, options := askStale(ctx, w, in, options)
 	var t *trace
@@ -169,7 +172,7 @@ func (n *nodes) invoke(ctx context.Context, follow *pair, method string, in, out
 			if t != nil && len(t.header[leaderHeader]) > 0 && node != n.besideStream(ctx) {
 				n.lead(t.header[leaderHeader][0])
 			}
-			if status, ok := out.(*conclavev1.StatusResponse); ok && (status.GetSealed() || n.lacksLeader(status)) {
+			if status, ok := out.(*conclavev1.StatusResponse); ok && n.shouldAskOthers(status) {
 				n.serving(attempt, node, in, status)
 			} else if !ok && stale == nil { // those succeed in an outage too
 				n.recovered()

@@ -15,6 +15,20 @@ func (n *nodes) lacksLeader(status *conclavev1.StatusResponse) bool {
 	return n.learned != nil && (status.GetLeaderless() || status.GetNotReady())
 }
 
+// shouldAskOthers reports whether another node may know the state of the cluster better. A status
+// with a confirmation already covers all nodes.
+func (n *nodes) shouldAskOthers(status *conclavev1.StatusResponse) bool {
+	if status.GetConfirmation() != nil {
+		return false
+	}
+	return status.GetSealed() || n.lacksLeader(status)
+}
+
+func asksForConfirmation(in any) bool {
+	r, _ := in.(*conclavev1.StatusRequest)
+	return r.GetConfirm()
+}
+
 // nodeStatus is the status that a node has reported.
 type nodeStatus struct {
 	from   *node

@@ -195,12 +195,19 @@ func admit(i *access.Caller, v *state.View, from string, r *Request, now time.Ti
 // mayReset takes only operators, or anybody could keep a cluster sealed. Their certificates are
 // judged by themselves: a sealed node cannot know which of them are revoked.
 func (c *Core) mayReset(r *Request) error {
-	if r.Certificate != nil {
-		if who, err := c.authority.Verify(r.Certificate, time.Now()); err == nil && who.Role == ca.Operator {
-			return nil
-		}
+	if !c.hasOperatorCertificate(r) {
+		return fault.New(fault.Denied, "only an operator can reset the unseal progress")
 	}
-	return fault.New(fault.Denied, "only an operator can reset the unseal progress")
+	return nil
+}
+
+// hasOperatorCertificate also works on a sealed node, which cannot read revocations.
+func (c *Core) hasOperatorCertificate(r *Request) bool {
+	if r.Certificate == nil {
+		return false
+	}
+	who, err := c.authority.Verify(r.Certificate, time.Now())
+	return err == nil && who.Role == ca.Operator
 }
 
 // placeOf finds the namespace of a request. Its path may begin with more of it, and a call about

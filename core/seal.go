@@ -146,7 +146,11 @@ func (c *Core) forgetClosed() {
 // Status answers without identity, also while sealed. Only an operator is told more than a client
 // needs to connect.
 func (c *Core) Status(ctx context.Context, r *Request) (*conclavev1.StatusResponse, error) {
-	return c.status(ctx, r, false)
+	out, err := c.status(ctx, r, false)
+	if err == nil && r.asksForConfirmation() {
+		out.Confirmation = c.confirmStatus(ctx, r, out)
+	}
+	return out, err
 }
 
 // LocalStatus is the operator's status for the owner of the node's data directory.

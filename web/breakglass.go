@@ -7,6 +7,7 @@ import (
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/confirmation"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/order"
 	"github.com/conclave-secrets/conclave/internal/span"
@@ -25,6 +26,7 @@ func orderBadges(o *conclavev1.Order) view.Cell {
 	return view.Cell{
 		badge(order.DisplayState(o)), view.Badge(view.Bad, "In force").If(o.InForce), badge("drill").If(o.Statement.Drill),
 		view.Badge(view.Bad, "Emergency").If(o.Statement.Emergency),
+		view.Badge(view.Bad, capitalize(confirmation.Summary(o.Confirmation))).If(len(o.Confirmation.GetUnconfirmed()) > 0),
 	}
 }
 

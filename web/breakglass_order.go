@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/confirmation"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/order"
 	"github.com/conclave-secrets/conclave/web/internal/view"
@@ -50,6 +51,9 @@ func orderPage(r *request) (*view.Page, error) {
 	var timeline view.Items
 	for _, e := range o.Timeline {
 		timeline = append(timeline, view.Item{Title: view.CellOf(labelOf(e.Event)), Detail: e.Detail, Aside: view.Cell{view.Time(e.Time)}})
+	}
+	if order.NeedsConfirmation(o) {
+		page.Add(warnings(confirmation.Warnings(o.Confirmation))...)
 	}
 	return page.Add(warnings(o.Warnings)...).Add(view.Columns{
 		Main: []view.Block{r.statementCard(o), r.targetsCard(o)}, Side: []view.Block{view.NewCard("Timeline", timeline)},

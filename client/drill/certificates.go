@@ -100,8 +100,11 @@ func parseCertificate(text string) (*x509.Certificate, error) {
 // checkLists follows the order, which is still in force.
 func (d *drill) checkLists(ctx context.Context, nodes []*node, certificates []*certificate) {
 	for _, c := range certificates {
-		var problems []error
+		problems := []error{checkPresent(nodes)}
 		for _, n := range nodes {
+			if n.absent != nil {
+				continue
+			}
 			listed, err := c.isListed(ctx, n.operator, d.name+"/")
 			if err == nil && !listed {
 				err = errors.New("the certificate is not listed")

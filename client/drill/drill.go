@@ -190,6 +190,7 @@ func (d *drill) rehearse(ctx context.Context) error {
 	if o, err = d.await(ctx, acknowledged, len(canary.leases)); err != nil {
 		return err
 	}
+	excludeUnconfirmed(nodes, o)
 	sleep.For(ctx, time.Until(acknowledged.Add(2*cutOffWithin)))
 	for _, n := range nodes {
 		n.awaitCutOff(ctx, acknowledged)
@@ -202,17 +203,13 @@ func (d *drill) rehearse(ctx context.Context) error {
 	d.checkLists(ctx, nodes, certificates)
 	d.judge("Logins", "are rejected", canary.refusesLogin(ctx), "login rejected")
 	d.judge("Outside the scope", "nothing is affected", errors.Join(d.checkTargets(ctx, canary), control.untouched(ctx)), "all targets belong to the drill, and the control namespace still works")
-	problem := checkAudit(ctx, nodes, o)
-	for left := allowed(auditWithin); problem != nil && left > 0 && sleep.For(ctx, time.Second); left -= time.Second { // the last event follows its commit
-		problem = checkAudit(ctx, nodes, o)
-	}
-	d.judge("Audit", "records every event, target and read", problem, "%d events and %d targets recorded", len(o.Timeline), order.Count(o.Counts))
+	d.judge("Audit", "records every event, target and read", awaitAudit(ctx, nodes, o), "%d events and %d targets recorded", len(o.Timeline), order.Count(o.Counts))
 	undone, err := d.askApprovers(ctx)
 	if err != nil {
 		return err
 	}
 	began := time.Now()
-	problem = d.recover(ctx, canary, undone)
+	problem := d.recover(ctx, canary, undone)
 	d.judge("Recovery", "after undo, a new login reads the rotated values within "+span.String(recoverWithin), problem, "access restored in %v", rounded(time.Since(began)))
 	return cmp.Or(d.checkSteps(ctx, canary), ctx.Err())
 }
@@ -249,6 +246,22 @@ func (d *drill) checkTargets(ctx context.Context, canary *scope) error {
 		}
 	}
 	return err
+}
+
+// awaitAudit repeats checkAudit, because the last event follows its commit.
+func awaitAudit(ctx context.Context, nodes []*node, o *conclavev1.Order) error {
+	if err := checkPresent(nodes); err != nil {
+		return err
+	}
+	for left := allowed(auditWithin); ; left -= time.Second {
+		problem := checkAudit(ctx, nodes, o)
+		if problem == nil || errors.Is(problem, client.ErrUnavailable) {
+			return problem
+		}
+		if left <= 0 || !sleep.For(ctx, time.Second) {
+			return problem
+		}
+	}
 }
 
 func checkAudit(ctx context.Context, nodes []*node, o *conclavev1.Order) error {

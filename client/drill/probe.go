@@ -37,6 +37,10 @@ type node struct {
 	operator *client.Client
 	calls    []*probe
 	watch    probe
+	// runs are the loops of the probes. Each calls tried after its first attempt.
+	runs []func(ctx context.Context, tried func())
+	// absent says why the node is not examined. Each request to it would wait for its timeout.
+	absent error
 }
 
 // probe has all callers of a scope read at each node until stop, and returns once each has tried.
@@ -45,7 +49,6 @@ func (d *drill) probe(ctx context.Context, s *scope) (nodes []*node, stop func()
 	if err != nil {
 		return nil, nil, err
 	}
-	var runs []func(ctx context.Context, tried func())
 	for _, m := range members.Members {
 		at := func(config client.Config) *client.Client {
 			config.Addresses, config.FailFast = []string{m.ApiAddress}, true
@@ -54,10 +57,10 @@ func (d *drill) probe(ctx context.Context, s *scope) (nodes []*node, stop func()
 			return c
 		}
 		n, watcher := &node{id: m.Id, operator: at(d.config), watch: probe{kind: "watch"}}, at(s.callers["token"])
-		runs = append(runs, func(ctx context.Context, tried func()) { n.watch.follow(ctx, watcher, tried) })
+		n.runs = append(n.runs, func(ctx context.Context, tried func()) { n.watch.follow(ctx, watcher, tried) })
 		for _, kind := range slices.Sorted(maps.Keys(s.callers)) {
 			p, c := &probe{kind: kind}, at(s.callers[kind])
-			n.calls, runs = append(n.calls, p), append(runs, func(ctx context.Context, tried func()) { p.repeat(ctx, c, tried) })
+			n.calls, n.runs = append(n.calls, p), append(n.runs, func(ctx context.Context, tried func()) { p.repeat(ctx, c, tried) })
 		}
 		nodes = append(nodes, n)
 	}
@@ -66,7 +69,7 @@ func (d *drill) probe(ctx context.Context, s *scope) (nodes []*node, stop func()
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	var running, ready sync.WaitGroup
-	for _, run := range runs {
+	for _, run := range runsOfServing(ctx, nodes) {
 		ready.Add(1)
 		running.Go(func() {
 			tried := sync.OnceFunc(ready.Done)
@@ -77,6 +80,21 @@ func (d *drill) probe(ctx context.Context, s *scope) (nodes []*node, stop func()
 	}
 	ready.Wait()
 	return nodes, func() { cancel(); running.Wait() }, nil
+}
+
+// runsOfServing checks all nodes concurrently, and returns the runs of those that serve.
+func runsOfServing(ctx context.Context, nodes []*node) (runs []func(context.Context, func())) {
+	var checking sync.WaitGroup
+	for _, n := range nodes {
+		checking.Go(func() { n.absent = n.checkServing(ctx) })
+	}
+	checking.Wait()
+	for _, n := range nodes {
+		if n.absent == nil {
+			runs = append(runs, n.runs...)
+		}
+	}
+	return runs
 }
 
 func (p *probe) repeat(ctx context.Context, c *client.Client, tried func()) {
@@ -129,6 +147,9 @@ func (p *probe) cutOff(acknowledged time.Time) (time.Duration, error) {
 }
 
 func (n *node) cutOff(acknowledged time.Time) (calls, watch time.Duration, problem error) {
+	if n.absent != nil {
+		return 0, 0, n.absent
+	}
 	for _, p := range n.calls {
 		after, err := p.cutOff(acknowledged)
 		calls, problem = max(calls, after), cmp.Or(problem, err)
@@ -146,6 +167,9 @@ func (p *probe) progress(acknowledged time.Time) (blocked, failed bool) {
 
 // awaitCutOff returns when all probes are blocked, one has failed, or the objective is missed.
 func (n *node) awaitCutOff(ctx context.Context, acknowledged time.Time) {
+	if n.absent != nil {
+		return
+	}
 	ctx, cancel := context.WithDeadline(ctx, acknowledged.Add(allowed(cutOffWithin)))
 	defer cancel()
 	for {

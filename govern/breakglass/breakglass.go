@@ -89,8 +89,8 @@ func (s *Store) Domain() domain.Domain {
 		engine.Handle(engine.Read, "breakglass/plan", "preview the targets of an order", s.plan).Affecting(impact.Describe),
 		engine.Handle(engine.Write, "breakglass/orders", "propose an order", s.propose).Accepts(schema.Requiring("incident", "reason", "actions")).
 			Affecting(impact.Describe),
-		engine.Handle(engine.Read, "breakglass/orders", "list orders", listOrders),
-		engine.Handle(engine.Read, "breakglass/orders/+", "read an order with its timeline", readOrder),
+		engine.Handle(engine.Read, "breakglass/orders", "list orders", s.listOrders),
+		engine.Handle(engine.Read, "breakglass/orders/+", "read an order with its timeline", s.readOrder),
 		engine.Handle(engine.Delete, "breakglass/orders/+", "withdraw an order that is not approved yet", s.withdraw),
 		engine.Handle(engine.Write, "breakglass/orders/+/approve", "approve an order with a signature", s.approve).Accepts(schema.Just("signature")).Approving(s.checkApprover).
 			Affecting(impact.Describe).WithAccess(impact.Withdraws),

@@ -111,15 +111,18 @@ func unfinished(root *state.View) iter.Seq[string] {
 	}
 }
 
-func readOrder(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.Order, error) {
+func (s *Store) readOrder(ctx context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.Order, error) {
 	e, err := named(call)
 	if err != nil {
 		return nil, err
 	}
-	return e.Order, nil
+	if lacksConfirmation(e.Order) {
+		err = s.confirmAgain(ctx, call, e.Order)
+	}
+	return e.Order, err
 }
 
-func listOrders(_ context.Context, call *engine.Call, in *conclavev1.NamesRequest) (*conclavev1.Orders, error) {
+func (s *Store) listOrders(ctx context.Context, call *engine.Call, in *conclavev1.NamesRequest) (*conclavev1.Orders, error) {
 	tx, out := state.Whole(call.Tx), new(conclavev1.Orders)
 	for id := range tx.Below(ordersPrefix).Scan("", "") {
 		e, err := load(tx, call.Now, id)
@@ -134,5 +137,8 @@ func listOrders(_ context.Context, call *engine.Call, in *conclavev1.NamesReques
 	out.Orders, out.NextAfter = engine.Page(out.Orders, in.After, in.Limit, func(o *conclavev1.Order) string {
 		return engine.NewestFirst(o.Timeline[0].Time.AsTime(), o.Statement.Id)
 	})
-	return out, nil
+	// Orders without any confirmation are left out, or each list would wait for a node that is
+	// down.
+	unconfirmed := slices.DeleteFunc(slices.Clone(out.Orders), func(o *conclavev1.Order) bool { return len(o.Confirmation.GetUnconfirmed()) == 0 })
+	return out, s.confirmAgain(ctx, call, unconfirmed...)
 }

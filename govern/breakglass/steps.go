@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/iam/token"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/confirmation"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/order"
 	"github.com/conclave-secrets/conclave/lifecycle/rotation"
@@ -116,7 +117,10 @@ func (s *Store) work(ctx context.Context, seen *entry) (went bool, failed error)
 			failed = cmp.Or(failed, err)
 		}
 	}
-	went, err := s.change(ctx, seen, "conclude", (*entry).conclude)
+	nodes, err := s.confirmIfFinished(ctx, seen.said.Id)
+	if err == nil {
+		went, err = s.change(ctx, seen, "conclude", func(e *entry) error { return e.conclude(nodes) })
+	}
 	return went, cmp.Or(failed, err)
 }
 
@@ -150,16 +154,21 @@ func (s *Store) workOn(e *entry, path string) error {
 	return cmp.Or(s.noteRevoked(e), p.save(e.tx))
 }
 
-// conclude takes the next of the steps that follow the targets.
-func (e *entry) conclude() error {
+// awaitsRelease reports whether the order still blocks the logins of the callers that it revokes.
+func (e *entry) awaitsRelease() bool { return e.has(order.Revoke) && e.Scope.Node == "" && !e.Revoked }
+
+func (e *entry) awaitsSeal() bool { return e.has(order.Seal) && !e.Sealed }
+
+// conclude takes the next of the steps that follow the targets. The last step requires nodes.
+func (e *entry) conclude(nodes *conclavev1.NodeConfirmation) error {
 	counts := e.Order.Counts
 	planned, waiting := order.Count(counts, order.Planned), order.Count(counts, order.Waiting)
 	switch {
-	case e.has(order.Revoke) && e.Scope.Node == "" && !e.Revoked && planned == 0:
+	case e.awaitsRelease() && planned == 0:
 		e.Revoked = true
 		e.event("revoked", "revocation is complete, and only the other actions of the order can still block logins")
 		return e.changeCutoff(e.release)
-	case e.has(order.Seal) && !e.Sealed && (planned+waiting == 0 || e.age() >= sealAfter):
+	case e.awaitsSeal() && (planned+waiting == 0 || e.age() >= sealAfter):
 		e.Sealed = true
 		e.event("sealed", "targets waiting for unseal: %d", planned+waiting)
 		return e.tx.OrderSeal(e.now)
@@ -172,12 +181,14 @@ func (e *entry) conclude() error {
 		}
 		e.Order.State, e.Step = order.Residual, stepResidual
 		return e.changeCutoff(e.noteLeftovers)
-	case planned+waiting == 0:
+	case planned+waiting == 0 && nodes != nil:
+		e.Order.Confirmation = nodes
 		e.AcceptedBy, e.Order.ResidualUntil = "", nil
 		if e.Order.State, e.Step = order.Done, ""; e.said.Emergency {
 			e.Step = stepReview
 		}
-		e.event("done", "done: %d, manual action required: %d, failed: %d", order.Count(counts, order.Done), order.Count(counts, order.Manual), order.Count(counts, order.Failed))
+		e.event("done", "done: %d, manual action required: %d, failed: %d; %s",
+			order.Count(counts, order.Done), order.Count(counts, order.Manual), order.Count(counts, order.Failed), confirmation.Summary(nodes))
 		return e.changeCutoff(e.noteLeftovers)
 	}
 	return nil
@@ -210,6 +221,7 @@ func (s *Store) resume(ctx context.Context, call *engine.Call, _ *conclavev1.Not
 	e.tx.After(func(context.Context) error { s.Intents.Retry(); return nil })
 	if order.Count(e.Order.Counts, order.Failed, order.Manual) > 0 {
 		e.Order.State, e.Step, e.AcceptedBy = order.Running, stepResume, ""
+		e.Order.Confirmation = nil
 		e.event("resumed", "by %s", access.CallerOf(ctx).Name)
 	}
 	return e.Order, s.hand(e)

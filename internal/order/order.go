@@ -93,6 +93,15 @@ func DisplayState(o *conclavev1.Order) string {
 	return o.State
 }
 
+// NeedsConfirmation reports whether a node that lacks an order could serve what the order forbids.
+func NeedsConfirmation(o *conclavev1.Order) bool {
+	actions := o.Statement.GetActions()
+	if slices.Contains(actions, Undo) || slices.Contains(actions, Configure) {
+		return false
+	}
+	return slices.Contains([]string{Running, Residual, Done}, o.State)
+}
+
 // Summary says in a line what an order does.
 func Summary(s *conclavev1.OrderStatement) string {
 	parts := append([]string{strings.Join(s.Actions, ",")}, s.Selector...)

@@ -28,7 +28,10 @@ func (s *sys) Unseal(ctx context.Context, in *conclavev1.UnsealRequest) (*concla
 }
 
 func (s *sys) Seal(ctx context.Context, in *conclavev1.SealRequest) (*conclavev1.SealResponse, error) {
-	return one[*conclavev1.SealResponse](ctx, s.Server, engine.Write, "sys/seal", in)
+	if _, err := one[*conclavev1.SealResponse](ctx, s.Server, engine.Write, "sys/seal", in); err != nil {
+		return nil, err
+	}
+	return &conclavev1.SealResponse{Confirmation: s.Core.ConfirmSealed(ctx)}, nil
 }
 
 func (s *sys) ListMembers(ctx context.Context, in *conclavev1.ListMembersRequest) (*conclavev1.ListMembersResponse, error) {

@@ -831,6 +831,9 @@ type Order struct {
 	Exclusions []*OrderExclusion `protobuf:"bytes,10,rep,name=exclusions,proto3" json:"exclusions,omitempty"`
 	// The latest residual_until of the residual targets.
 	ResidualUntil *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=residual_until,json=residualUntil,proto3" json:"residual_until,omitempty"`
+	// The nodes that have confirmed that they enforce the order. Reading an order that has taken effect returns it, except
+	// for undo and configure. Other responses have it only after the order has finished.
+	Confirmation  *NodeConfirmation `protobuf:"bytes,12,opt,name=confirmation,proto3" json:"confirmation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -938,6 +941,13 @@ func (x *Order) GetExclusions() []*OrderExclusion {
 func (x *Order) GetResidualUntil() *timestamppb.Timestamp {
 	if x != nil {
 		return x.ResidualUntil
+	}
+	return nil
+}
+
+func (x *Order) GetConfirmation() *NodeConfirmation {
+	if x != nil {
+		return x.Confirmation
 	}
 	return nil
 }
@@ -2151,7 +2161,7 @@ var File_conclave_v1_breakglass_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_breakglass_proto_rawDesc = "" +
 	"\n" +
-	"\x1cconclave/v1/breakglass.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xf8\x02\n" +
+	"\x1cconclave/v1/breakglass.proto\x12\vconclave.v1\x1a\x1econclave/v1/confirmation.proto\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xf8\x02\n" +
 	"\x12BreakGlassSettings\x12F\n" +
 	"\tapprovers\x18\x01 \x03(\v2(.conclave.v1.BreakGlassSettings.ApproverR\tapprovers\x12\x1c\n" +
 	"\tthreshold\x18\x02 \x01(\rR\tthreshold\x12:\n" +
@@ -2222,7 +2232,7 @@ const file_conclave_v1_breakglass_proto_rawDesc = "" +
 	"OrderEvent\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1a\n" +
 	"\x05event\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x05event\x12\x1c\n" +
-	"\x06detail\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x06detail\"\xeb\x03\n" +
+	"\x06detail\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x06detail\"\xae\x04\n" +
 	"\x05Order\x129\n" +
 	"\tstatement\x18\x01 \x01(\v2\x1b.conclave.v1.OrderStatementR\tstatement\x12\x1a\n" +
 	"\x05state\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x05state\x12\x1a\n" +
@@ -2237,7 +2247,8 @@ const file_conclave_v1_breakglass_proto_rawDesc = "" +
 	"exclusions\x18\n" +
 	" \x03(\v2\x1b.conclave.v1.OrderExclusionR\n" +
 	"exclusions\x12A\n" +
-	"\x0eresidual_until\x18\v \x01(\v2\x1a.google.protobuf.TimestampR\rresidualUntil\"m\n" +
+	"\x0eresidual_until\x18\v \x01(\v2\x1a.google.protobuf.TimestampR\rresidualUntil\x12A\n" +
+	"\fconfirmation\x18\f \x01(\v2\x1d.conclave.v1.NodeConfirmationR\fconfirmation\"m\n" +
 	"\x06Orders\x12*\n" +
 	"\x06orders\x18\x01 \x03(\v2\x12.conclave.v1.OrderR\x06orders\x12(\n" +
 	"\n" +
@@ -2378,6 +2389,7 @@ var file_conclave_v1_breakglass_proto_goTypes = []any{
 	(*DrillSteps_Request)(nil),          // 25: conclave.v1.DrillSteps.Request
 	(*DrillReport_Check)(nil),           // 26: conclave.v1.DrillReport.Check
 	(*timestamppb.Timestamp)(nil),       // 27: google.protobuf.Timestamp
+	(*NodeConfirmation)(nil),            // 28: conclave.v1.NodeConfirmation
 }
 var file_conclave_v1_breakglass_proto_depIdxs = []int32{
 	19, // 0: conclave.v1.BreakGlassSettings.approvers:type_name -> conclave.v1.BreakGlassSettings.Approver
@@ -2396,27 +2408,28 @@ var file_conclave_v1_breakglass_proto_depIdxs = []int32{
 	8,  // 13: conclave.v1.Order.timeline:type_name -> conclave.v1.OrderEvent
 	5,  // 14: conclave.v1.Order.exclusions:type_name -> conclave.v1.OrderExclusion
 	27, // 15: conclave.v1.Order.residual_until:type_name -> google.protobuf.Timestamp
-	9,  // 16: conclave.v1.Orders.orders:type_name -> conclave.v1.Order
-	4,  // 17: conclave.v1.OrderTargets.targets:type_name -> conclave.v1.OrderTarget
-	7,  // 18: conclave.v1.Plan.counts:type_name -> conclave.v1.OrderCount
-	4,  // 19: conclave.v1.Plan.targets:type_name -> conclave.v1.OrderTarget
-	21, // 20: conclave.v1.Plan.readers:type_name -> conclave.v1.Plan.Reader
-	23, // 21: conclave.v1.Plan.leases:type_name -> conclave.v1.Plan.LeasesEntry
-	5,  // 22: conclave.v1.Plan.exclusions:type_name -> conclave.v1.OrderExclusion
-	22, // 23: conclave.v1.Plan.recipients:type_name -> conclave.v1.Plan.Recipient
-	21, // 24: conclave.v1.Plan.stopped_readers:type_name -> conclave.v1.Plan.Reader
-	24, // 25: conclave.v1.DrillSteps.steps:type_name -> conclave.v1.DrillSteps.Step
-	26, // 26: conclave.v1.DrillReport.checks:type_name -> conclave.v1.DrillReport.Check
-	7,  // 27: conclave.v1.DrillReport.counts:type_name -> conclave.v1.OrderCount
-	27, // 28: conclave.v1.DrillReport.time:type_name -> google.protobuf.Timestamp
-	8,  // 29: conclave.v1.DrillReport.timeline:type_name -> conclave.v1.OrderEvent
-	17, // 30: conclave.v1.SignedDrillReport.report:type_name -> conclave.v1.DrillReport
-	25, // 31: conclave.v1.DrillSteps.Step.issue:type_name -> conclave.v1.DrillSteps.Request
-	32, // [32:32] is the sub-list for method output_type
-	32, // [32:32] is the sub-list for method input_type
-	32, // [32:32] is the sub-list for extension type_name
-	32, // [32:32] is the sub-list for extension extendee
-	0,  // [0:32] is the sub-list for field type_name
+	28, // 16: conclave.v1.Order.confirmation:type_name -> conclave.v1.NodeConfirmation
+	9,  // 17: conclave.v1.Orders.orders:type_name -> conclave.v1.Order
+	4,  // 18: conclave.v1.OrderTargets.targets:type_name -> conclave.v1.OrderTarget
+	7,  // 19: conclave.v1.Plan.counts:type_name -> conclave.v1.OrderCount
+	4,  // 20: conclave.v1.Plan.targets:type_name -> conclave.v1.OrderTarget
+	21, // 21: conclave.v1.Plan.readers:type_name -> conclave.v1.Plan.Reader
+	23, // 22: conclave.v1.Plan.leases:type_name -> conclave.v1.Plan.LeasesEntry
+	5,  // 23: conclave.v1.Plan.exclusions:type_name -> conclave.v1.OrderExclusion
+	22, // 24: conclave.v1.Plan.recipients:type_name -> conclave.v1.Plan.Recipient
+	21, // 25: conclave.v1.Plan.stopped_readers:type_name -> conclave.v1.Plan.Reader
+	24, // 26: conclave.v1.DrillSteps.steps:type_name -> conclave.v1.DrillSteps.Step
+	26, // 27: conclave.v1.DrillReport.checks:type_name -> conclave.v1.DrillReport.Check
+	7,  // 28: conclave.v1.DrillReport.counts:type_name -> conclave.v1.OrderCount
+	27, // 29: conclave.v1.DrillReport.time:type_name -> google.protobuf.Timestamp
+	8,  // 30: conclave.v1.DrillReport.timeline:type_name -> conclave.v1.OrderEvent
+	17, // 31: conclave.v1.SignedDrillReport.report:type_name -> conclave.v1.DrillReport
+	25, // 32: conclave.v1.DrillSteps.Step.issue:type_name -> conclave.v1.DrillSteps.Request
+	33, // [33:33] is the sub-list for method output_type
+	33, // [33:33] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_breakglass_proto_init() }
@@ -2424,6 +2437,7 @@ func file_conclave_v1_breakglass_proto_init() {
 	if File_conclave_v1_breakglass_proto != nil {
 		return
 	}
+	file_conclave_v1_confirmation_proto_init()
 	file_conclave_v1_options_proto_init()
 	file_conclave_v1_breakglass_proto_msgTypes[1].OneofWrappers = []any{}
 	file_conclave_v1_breakglass_proto_msgTypes[10].OneofWrappers = []any{}

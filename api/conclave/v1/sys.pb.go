@@ -211,7 +211,9 @@ func (x *RestoreClusterResponse) GetApiAddress() string {
 }
 
 type StatusRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Requests the confirmation of all nodes, which can take seconds.
+	Confirm       bool `protobuf:"varint,1,opt,name=confirm,proto3" json:"confirm,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -244,6 +246,13 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
 	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *StatusRequest) GetConfirm() bool {
+	if x != nil {
+		return x.Confirm
+	}
+	return false
 }
 
 type StatusResponse struct {
@@ -291,7 +300,10 @@ type StatusResponse struct {
 	// Whether the cluster is a primary that was unsealed by a seal, and serves only operators until its follower responds. Only operators receive it.
 	WaitingForFollower bool `protobuf:"varint,41,opt,name=waiting_for_follower,json=waitingForFollower,proto3" json:"waiting_for_follower,omitempty"`
 	// Whether the cluster serves no requests, because it is a follower or a former primary.
-	Passive       bool `protobuf:"varint,70,opt,name=passive,proto3" json:"passive,omitempty"`
+	Passive bool `protobuf:"varint,70,opt,name=passive,proto3" json:"passive,omitempty"`
+	// The response to confirm. A sealed node reports which nodes are sealed, and requires an operator certificate. An
+	// unsealed node reports which nodes have applied all earlier writes, and tells only operators.
+	Confirmation  *NodeConfirmation `protobuf:"bytes,60,opt,name=confirmation,proto3" json:"confirmation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -478,6 +490,13 @@ func (x *StatusResponse) GetPassive() bool {
 		return x.Passive
 	}
 	return false
+}
+
+func (x *StatusResponse) GetConfirmation() *NodeConfirmation {
+	if x != nil {
+		return x.Confirmation
+	}
+	return nil
 }
 
 // Alarm is a condition that needs an operator's attention.
@@ -1080,7 +1099,9 @@ func (*SealRequest) Descriptor() ([]byte, []int) {
 }
 
 type SealResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The nodes that have confirmed that they are sealed. Only the RPC Sys.Seal returns it.
+	Confirmation  *NodeConfirmation `protobuf:"bytes,1,opt,name=confirmation,proto3" json:"confirmation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1113,6 +1134,13 @@ func (x *SealResponse) ProtoReflect() protoreflect.Message {
 // Deprecated: Use SealResponse.ProtoReflect.Descriptor instead.
 func (*SealResponse) Descriptor() ([]byte, []int) {
 	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *SealResponse) GetConfirmation() *NodeConfirmation {
+	if x != nil {
+		return x.Confirmation
+	}
+	return nil
 }
 
 type SaveSnapshotRequest struct {
@@ -4496,7 +4524,7 @@ var File_conclave_v1_sys_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\n" +
-	"\x15conclave/v1/sys.proto\x12\vconclave.v1\x1a\x1cconclave/v1/audit_sink.proto\x1a\x1cconclave/v1/enrollment.proto\x1a\x1bconclave/v1/inventory.proto\x1a\x19conclave/v1/options.proto\x1a\x17conclave/v1/seals.proto\x1a\x1aconclave/v1/snapshot.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x86\x01\n" +
+	"\x15conclave/v1/sys.proto\x12\vconclave.v1\x1a\x1cconclave/v1/audit_sink.proto\x1a\x1econclave/v1/confirmation.proto\x1a\x1cconclave/v1/enrollment.proto\x1a\x1bconclave/v1/inventory.proto\x1a\x19conclave/v1/options.proto\x1a\x17conclave/v1/seals.proto\x1a\x1aconclave/v1/snapshot.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x86\x01\n" +
 	"\x15RestoreClusterRequest\x12\x18\n" +
 	"\x04data\x18\x01 \x01(\fB\x04\xa8\xb2\x19\x01R\x04data\x12\x1c\n" +
 	"\x06shares\x18\x02 \x03(\fB\x04\x88\xb2\x19\x01R\x06shares\x125\n" +
@@ -4507,8 +4535,9 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\vcertificate\x18\x02 \x01(\fB\x04\xa8\xb2\x19\x01R\vcertificate\x12\x14\n" +
 	"\x02ca\x18\x03 \x01(\fB\x04\xa8\xb2\x19\x01R\x02ca\x12%\n" +
 	"\vapi_address\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\n" +
-	"apiAddress\"\x0f\n" +
-	"\rStatusRequest\"\xc8\x06\n" +
+	"apiAddress\")\n" +
+	"\rStatusRequest\x12\x18\n" +
+	"\aconfirm\x18\x01 \x01(\bR\aconfirm\"\x8b\a\n" +
 	"\x0eStatusResponse\x12\x1e\n" +
 	"\aversion\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\aversion\x12 \n" +
 	"\vinitialized\x18\x02 \x01(\bR\vinitialized\x12\x16\n" +
@@ -4536,7 +4565,8 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"auditSinks\x12-\n" +
 	"\x05seals\x18( \x03(\v2\x17.conclave.v1.SealHealthR\x05seals\x120\n" +
 	"\x14waiting_for_follower\x18) \x01(\bR\x12waitingForFollower\x12\x18\n" +
-	"\apassive\x18F \x01(\bR\apassive\"=\n" +
+	"\apassive\x18F \x01(\bR\apassive\x12A\n" +
+	"\fconfirmation\x18< \x01(\v2\x1d.conclave.v1.NodeConfirmationR\fconfirmation\"=\n" +
 	"\x05Alarm\x12\x14\n" +
 	"\x02id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12\x1e\n" +
 	"\amessage\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\amessage\"7\n" +
@@ -4574,8 +4604,9 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\tthreshold\x18\x02 \x01(\rR\tthreshold\x12\x1a\n" +
 	"\bprogress\x18\x03 \x01(\rR\bprogress\x12\x1a\n" +
 	"\x05nonce\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\x05nonce\"\r\n" +
-	"\vSealRequest\"\x0e\n" +
-	"\fSealResponse\"\x15\n" +
+	"\vSealRequest\"Q\n" +
+	"\fSealResponse\x12A\n" +
+	"\fconfirmation\x18\x01 \x01(\v2\x1d.conclave.v1.NodeConfirmationR\fconfirmation\"\x15\n" +
 	"\x13SaveSnapshotRequest\"0\n" +
 	"\x14SaveSnapshotResponse\x12\x18\n" +
 	"\x04data\x18\x01 \x01(\fB\x04\xa8\xb2\x19\x01R\x04data\"\x92\x04\n" +
@@ -4967,12 +4998,13 @@ var file_conclave_v1_sys_proto_goTypes = []any{
 	(*Revision)(nil),                   // 62: conclave.v1.Revision
 	(*AuditSinkProgress)(nil),          // 63: conclave.v1.AuditSinkProgress
 	(*SealHealth)(nil),                 // 64: conclave.v1.SealHealth
-	(*timestamppb.Timestamp)(nil),      // 65: google.protobuf.Timestamp
-	(*SnapshotChange)(nil),             // 66: conclave.v1.SnapshotChange
-	(*ReplayedLog)(nil),                // 67: conclave.v1.ReplayedLog
-	(*SnapshotSecret)(nil),             // 68: conclave.v1.SnapshotSecret
-	(*CertificateRenewal)(nil),         // 69: conclave.v1.CertificateRenewal
-	(*MountLabels)(nil),                // 70: conclave.v1.MountLabels
+	(*NodeConfirmation)(nil),           // 65: conclave.v1.NodeConfirmation
+	(*timestamppb.Timestamp)(nil),      // 66: google.protobuf.Timestamp
+	(*SnapshotChange)(nil),             // 67: conclave.v1.SnapshotChange
+	(*ReplayedLog)(nil),                // 68: conclave.v1.ReplayedLog
+	(*SnapshotSecret)(nil),             // 69: conclave.v1.SnapshotSecret
+	(*CertificateRenewal)(nil),         // 70: conclave.v1.CertificateRenewal
+	(*MountLabels)(nil),                // 71: conclave.v1.MountLabels
 }
 var file_conclave_v1_sys_proto_depIdxs = []int32{
 	62, // 0: conclave.v1.StatusResponse.revision:type_name -> conclave.v1.Revision
@@ -4980,79 +5012,81 @@ var file_conclave_v1_sys_proto_depIdxs = []int32{
 	5,  // 2: conclave.v1.StatusResponse.alarm_details:type_name -> conclave.v1.Alarm
 	63, // 3: conclave.v1.StatusResponse.audit_sinks:type_name -> conclave.v1.AuditSinkProgress
 	64, // 4: conclave.v1.StatusResponse.seals:type_name -> conclave.v1.SealHealth
-	5,  // 5: conclave.v1.AlarmList.alarms:type_name -> conclave.v1.Alarm
-	5,  // 6: conclave.v1.NodeStatus.alarms:type_name -> conclave.v1.Alarm
-	7,  // 7: conclave.v1.UpgradeCheck.nodes:type_name -> conclave.v1.NodeStatus
-	65, // 8: conclave.v1.ShareCheck.time:type_name -> google.protobuf.Timestamp
-	66, // 9: conclave.v1.RestoreSnapshotRequest.changes:type_name -> conclave.v1.SnapshotChange
-	67, // 10: conclave.v1.RestoreSnapshotRequest.logs:type_name -> conclave.v1.ReplayedLog
-	65, // 11: conclave.v1.RestoreSnapshotResponse.made:type_name -> google.protobuf.Timestamp
-	68, // 12: conclave.v1.RestoreSnapshotResponse.secrets:type_name -> conclave.v1.SnapshotSecret
-	20, // 13: conclave.v1.ListMembersResponse.members:type_name -> conclave.v1.Member
-	21, // 14: conclave.v1.ListMembersResponse.sites:type_name -> conclave.v1.Site
-	65, // 15: conclave.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
-	20, // 16: conclave.v1.JoinResponse.members:type_name -> conclave.v1.Member
-	30, // 17: conclave.v1.JoinResponse.former:type_name -> conclave.v1.FormerAuthority
-	65, // 18: conclave.v1.FormerAuthority.ends:type_name -> google.protobuf.Timestamp
-	0,  // 19: conclave.v1.IssueCertificateRequest.role:type_name -> conclave.v1.Role
-	36, // 20: conclave.v1.IssueCertificateRequest.grants:type_name -> conclave.v1.Grant
-	65, // 21: conclave.v1.IssueCertificateResponse.expires:type_name -> google.protobuf.Timestamp
-	0,  // 22: conclave.v1.Certificate.role:type_name -> conclave.v1.Role
-	65, // 23: conclave.v1.Certificate.issued:type_name -> google.protobuf.Timestamp
-	65, // 24: conclave.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
-	36, // 25: conclave.v1.Certificate.grants:type_name -> conclave.v1.Grant
-	69, // 26: conclave.v1.Certificate.renewals:type_name -> conclave.v1.CertificateRenewal
-	39, // 27: conclave.v1.ListCertificatesResponse.certificates:type_name -> conclave.v1.Certificate
-	45, // 28: conclave.v1.Mount.config:type_name -> conclave.v1.MountConfig
-	70, // 29: conclave.v1.Mount.labels:type_name -> conclave.v1.MountLabels
-	45, // 30: conclave.v1.TuneMountRequest.config:type_name -> conclave.v1.MountConfig
-	44, // 31: conclave.v1.EnableMountRequest.mount:type_name -> conclave.v1.Mount
-	44, // 32: conclave.v1.ListMountsResponse.mounts:type_name -> conclave.v1.Mount
-	3,  // 33: conclave.v1.Sys.Status:input_type -> conclave.v1.StatusRequest
-	12, // 34: conclave.v1.Sys.Unseal:input_type -> conclave.v1.UnsealRequest
-	14, // 35: conclave.v1.Sys.Seal:input_type -> conclave.v1.SealRequest
-	16, // 36: conclave.v1.Sys.SaveSnapshot:input_type -> conclave.v1.SaveSnapshotRequest
-	18, // 37: conclave.v1.Sys.RestoreSnapshot:input_type -> conclave.v1.RestoreSnapshotRequest
-	23, // 38: conclave.v1.Sys.ListMembers:input_type -> conclave.v1.ListMembersRequest
-	26, // 39: conclave.v1.Sys.CreateJoinToken:input_type -> conclave.v1.CreateJoinTokenRequest
-	28, // 40: conclave.v1.Sys.Join:input_type -> conclave.v1.JoinRequest
-	32, // 41: conclave.v1.Sys.RemoveMember:input_type -> conclave.v1.RemoveMemberRequest
-	34, // 42: conclave.v1.Sys.TransferLeadership:input_type -> conclave.v1.TransferLeadershipRequest
-	37, // 43: conclave.v1.Sys.IssueCertificate:input_type -> conclave.v1.IssueCertificateRequest
-	40, // 44: conclave.v1.Sys.ListCertificates:input_type -> conclave.v1.ListCertificatesRequest
-	42, // 45: conclave.v1.Sys.RevokeCertificate:input_type -> conclave.v1.RevokeCertificateRequest
-	50, // 46: conclave.v1.Sys.EnableMount:input_type -> conclave.v1.EnableMountRequest
-	52, // 47: conclave.v1.Sys.DisableMount:input_type -> conclave.v1.DisableMountRequest
-	54, // 48: conclave.v1.Sys.ListMounts:input_type -> conclave.v1.ListMountsRequest
-	56, // 49: conclave.v1.Setup.Init:input_type -> conclave.v1.InitRequest
-	58, // 50: conclave.v1.Setup.ConfirmInit:input_type -> conclave.v1.ConfirmInitRequest
-	60, // 51: conclave.v1.Setup.UseJoinToken:input_type -> conclave.v1.UseJoinTokenRequest
-	1,  // 52: conclave.v1.SetupRestore.RestoreCluster:input_type -> conclave.v1.RestoreClusterRequest
-	4,  // 53: conclave.v1.Sys.Status:output_type -> conclave.v1.StatusResponse
-	13, // 54: conclave.v1.Sys.Unseal:output_type -> conclave.v1.UnsealResponse
-	15, // 55: conclave.v1.Sys.Seal:output_type -> conclave.v1.SealResponse
-	17, // 56: conclave.v1.Sys.SaveSnapshot:output_type -> conclave.v1.SaveSnapshotResponse
-	19, // 57: conclave.v1.Sys.RestoreSnapshot:output_type -> conclave.v1.RestoreSnapshotResponse
-	24, // 58: conclave.v1.Sys.ListMembers:output_type -> conclave.v1.ListMembersResponse
-	27, // 59: conclave.v1.Sys.CreateJoinToken:output_type -> conclave.v1.CreateJoinTokenResponse
-	29, // 60: conclave.v1.Sys.Join:output_type -> conclave.v1.JoinResponse
-	33, // 61: conclave.v1.Sys.RemoveMember:output_type -> conclave.v1.RemoveMemberResponse
-	35, // 62: conclave.v1.Sys.TransferLeadership:output_type -> conclave.v1.TransferLeadershipResponse
-	38, // 63: conclave.v1.Sys.IssueCertificate:output_type -> conclave.v1.IssueCertificateResponse
-	41, // 64: conclave.v1.Sys.ListCertificates:output_type -> conclave.v1.ListCertificatesResponse
-	43, // 65: conclave.v1.Sys.RevokeCertificate:output_type -> conclave.v1.RevokeCertificateResponse
-	51, // 66: conclave.v1.Sys.EnableMount:output_type -> conclave.v1.EnableMountResponse
-	53, // 67: conclave.v1.Sys.DisableMount:output_type -> conclave.v1.DisableMountResponse
-	55, // 68: conclave.v1.Sys.ListMounts:output_type -> conclave.v1.ListMountsResponse
-	57, // 69: conclave.v1.Setup.Init:output_type -> conclave.v1.InitResponse
-	59, // 70: conclave.v1.Setup.ConfirmInit:output_type -> conclave.v1.ConfirmInitResponse
-	61, // 71: conclave.v1.Setup.UseJoinToken:output_type -> conclave.v1.UseJoinTokenResponse
-	2,  // 72: conclave.v1.SetupRestore.RestoreCluster:output_type -> conclave.v1.RestoreClusterResponse
-	53, // [53:73] is the sub-list for method output_type
-	33, // [33:53] is the sub-list for method input_type
-	33, // [33:33] is the sub-list for extension type_name
-	33, // [33:33] is the sub-list for extension extendee
-	0,  // [0:33] is the sub-list for field type_name
+	65, // 5: conclave.v1.StatusResponse.confirmation:type_name -> conclave.v1.NodeConfirmation
+	5,  // 6: conclave.v1.AlarmList.alarms:type_name -> conclave.v1.Alarm
+	5,  // 7: conclave.v1.NodeStatus.alarms:type_name -> conclave.v1.Alarm
+	7,  // 8: conclave.v1.UpgradeCheck.nodes:type_name -> conclave.v1.NodeStatus
+	66, // 9: conclave.v1.ShareCheck.time:type_name -> google.protobuf.Timestamp
+	65, // 10: conclave.v1.SealResponse.confirmation:type_name -> conclave.v1.NodeConfirmation
+	67, // 11: conclave.v1.RestoreSnapshotRequest.changes:type_name -> conclave.v1.SnapshotChange
+	68, // 12: conclave.v1.RestoreSnapshotRequest.logs:type_name -> conclave.v1.ReplayedLog
+	66, // 13: conclave.v1.RestoreSnapshotResponse.made:type_name -> google.protobuf.Timestamp
+	69, // 14: conclave.v1.RestoreSnapshotResponse.secrets:type_name -> conclave.v1.SnapshotSecret
+	20, // 15: conclave.v1.ListMembersResponse.members:type_name -> conclave.v1.Member
+	21, // 16: conclave.v1.ListMembersResponse.sites:type_name -> conclave.v1.Site
+	66, // 17: conclave.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
+	20, // 18: conclave.v1.JoinResponse.members:type_name -> conclave.v1.Member
+	30, // 19: conclave.v1.JoinResponse.former:type_name -> conclave.v1.FormerAuthority
+	66, // 20: conclave.v1.FormerAuthority.ends:type_name -> google.protobuf.Timestamp
+	0,  // 21: conclave.v1.IssueCertificateRequest.role:type_name -> conclave.v1.Role
+	36, // 22: conclave.v1.IssueCertificateRequest.grants:type_name -> conclave.v1.Grant
+	66, // 23: conclave.v1.IssueCertificateResponse.expires:type_name -> google.protobuf.Timestamp
+	0,  // 24: conclave.v1.Certificate.role:type_name -> conclave.v1.Role
+	66, // 25: conclave.v1.Certificate.issued:type_name -> google.protobuf.Timestamp
+	66, // 26: conclave.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
+	36, // 27: conclave.v1.Certificate.grants:type_name -> conclave.v1.Grant
+	70, // 28: conclave.v1.Certificate.renewals:type_name -> conclave.v1.CertificateRenewal
+	39, // 29: conclave.v1.ListCertificatesResponse.certificates:type_name -> conclave.v1.Certificate
+	45, // 30: conclave.v1.Mount.config:type_name -> conclave.v1.MountConfig
+	71, // 31: conclave.v1.Mount.labels:type_name -> conclave.v1.MountLabels
+	45, // 32: conclave.v1.TuneMountRequest.config:type_name -> conclave.v1.MountConfig
+	44, // 33: conclave.v1.EnableMountRequest.mount:type_name -> conclave.v1.Mount
+	44, // 34: conclave.v1.ListMountsResponse.mounts:type_name -> conclave.v1.Mount
+	3,  // 35: conclave.v1.Sys.Status:input_type -> conclave.v1.StatusRequest
+	12, // 36: conclave.v1.Sys.Unseal:input_type -> conclave.v1.UnsealRequest
+	14, // 37: conclave.v1.Sys.Seal:input_type -> conclave.v1.SealRequest
+	16, // 38: conclave.v1.Sys.SaveSnapshot:input_type -> conclave.v1.SaveSnapshotRequest
+	18, // 39: conclave.v1.Sys.RestoreSnapshot:input_type -> conclave.v1.RestoreSnapshotRequest
+	23, // 40: conclave.v1.Sys.ListMembers:input_type -> conclave.v1.ListMembersRequest
+	26, // 41: conclave.v1.Sys.CreateJoinToken:input_type -> conclave.v1.CreateJoinTokenRequest
+	28, // 42: conclave.v1.Sys.Join:input_type -> conclave.v1.JoinRequest
+	32, // 43: conclave.v1.Sys.RemoveMember:input_type -> conclave.v1.RemoveMemberRequest
+	34, // 44: conclave.v1.Sys.TransferLeadership:input_type -> conclave.v1.TransferLeadershipRequest
+	37, // 45: conclave.v1.Sys.IssueCertificate:input_type -> conclave.v1.IssueCertificateRequest
+	40, // 46: conclave.v1.Sys.ListCertificates:input_type -> conclave.v1.ListCertificatesRequest
+	42, // 47: conclave.v1.Sys.RevokeCertificate:input_type -> conclave.v1.RevokeCertificateRequest
+	50, // 48: conclave.v1.Sys.EnableMount:input_type -> conclave.v1.EnableMountRequest
+	52, // 49: conclave.v1.Sys.DisableMount:input_type -> conclave.v1.DisableMountRequest
+	54, // 50: conclave.v1.Sys.ListMounts:input_type -> conclave.v1.ListMountsRequest
+	56, // 51: conclave.v1.Setup.Init:input_type -> conclave.v1.InitRequest
+	58, // 52: conclave.v1.Setup.ConfirmInit:input_type -> conclave.v1.ConfirmInitRequest
+	60, // 53: conclave.v1.Setup.UseJoinToken:input_type -> conclave.v1.UseJoinTokenRequest
+	1,  // 54: conclave.v1.SetupRestore.RestoreCluster:input_type -> conclave.v1.RestoreClusterRequest
+	4,  // 55: conclave.v1.Sys.Status:output_type -> conclave.v1.StatusResponse
+	13, // 56: conclave.v1.Sys.Unseal:output_type -> conclave.v1.UnsealResponse
+	15, // 57: conclave.v1.Sys.Seal:output_type -> conclave.v1.SealResponse
+	17, // 58: conclave.v1.Sys.SaveSnapshot:output_type -> conclave.v1.SaveSnapshotResponse
+	19, // 59: conclave.v1.Sys.RestoreSnapshot:output_type -> conclave.v1.RestoreSnapshotResponse
+	24, // 60: conclave.v1.Sys.ListMembers:output_type -> conclave.v1.ListMembersResponse
+	27, // 61: conclave.v1.Sys.CreateJoinToken:output_type -> conclave.v1.CreateJoinTokenResponse
+	29, // 62: conclave.v1.Sys.Join:output_type -> conclave.v1.JoinResponse
+	33, // 63: conclave.v1.Sys.RemoveMember:output_type -> conclave.v1.RemoveMemberResponse
+	35, // 64: conclave.v1.Sys.TransferLeadership:output_type -> conclave.v1.TransferLeadershipResponse
+	38, // 65: conclave.v1.Sys.IssueCertificate:output_type -> conclave.v1.IssueCertificateResponse
+	41, // 66: conclave.v1.Sys.ListCertificates:output_type -> conclave.v1.ListCertificatesResponse
+	43, // 67: conclave.v1.Sys.RevokeCertificate:output_type -> conclave.v1.RevokeCertificateResponse
+	51, // 68: conclave.v1.Sys.EnableMount:output_type -> conclave.v1.EnableMountResponse
+	53, // 69: conclave.v1.Sys.DisableMount:output_type -> conclave.v1.DisableMountResponse
+	55, // 70: conclave.v1.Sys.ListMounts:output_type -> conclave.v1.ListMountsResponse
+	57, // 71: conclave.v1.Setup.Init:output_type -> conclave.v1.InitResponse
+	59, // 72: conclave.v1.Setup.ConfirmInit:output_type -> conclave.v1.ConfirmInitResponse
+	61, // 73: conclave.v1.Setup.UseJoinToken:output_type -> conclave.v1.UseJoinTokenResponse
+	2,  // 74: conclave.v1.SetupRestore.RestoreCluster:output_type -> conclave.v1.RestoreClusterResponse
+	55, // [55:75] is the sub-list for method output_type
+	35, // [35:55] is the sub-list for method input_type
+	35, // [35:35] is the sub-list for extension type_name
+	35, // [35:35] is the sub-list for extension extendee
+	0,  // [0:35] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_sys_proto_init() }
@@ -5061,6 +5095,7 @@ func file_conclave_v1_sys_proto_init() {
 		return
 	}
 	file_conclave_v1_audit_sink_proto_init()
+	file_conclave_v1_confirmation_proto_init()
 	file_conclave_v1_enrollment_proto_init()
 	file_conclave_v1_inventory_proto_init()
 	file_conclave_v1_options_proto_init()

@@ -47,7 +47,7 @@ type SysClient interface {
 	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusResponse, error)
 	// Unseal takes one key share. Shares may go to any node; the threshold of them unseals all nodes.
 	Unseal(ctx context.Context, in *UnsealRequest, opts ...grpc.CallOption) (*UnsealResponse, error)
-	// Seal removes the keys from the memory of every node. Unsealing requires key shares.
+	// Seal orders every node to remove its keys from memory, and reports which nodes have confirmed. Unsealing requires key shares.
 	Seal(ctx context.Context, in *SealRequest, opts ...grpc.CallOption) (*SealResponse, error)
 	// SaveSnapshot streams an encrypted snapshot, which only the current key shares decrypt.
 	SaveSnapshot(ctx context.Context, in *SaveSnapshotRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SaveSnapshotResponse], error)
@@ -260,7 +260,7 @@ type SysServer interface {
 	Status(context.Context, *StatusRequest) (*StatusResponse, error)
 	// Unseal takes one key share. Shares may go to any node; the threshold of them unseals all nodes.
 	Unseal(context.Context, *UnsealRequest) (*UnsealResponse, error)
-	// Seal removes the keys from the memory of every node. Unsealing requires key shares.
+	// Seal orders every node to remove its keys from memory, and reports which nodes have confirmed. Unsealing requires key shares.
 	Seal(context.Context, *SealRequest) (*SealResponse, error)
 	// SaveSnapshot streams an encrypted snapshot, which only the current key shares decrypt.
 	SaveSnapshot(*SaveSnapshotRequest, grpc.ServerStreamingServer[SaveSnapshotResponse]) error

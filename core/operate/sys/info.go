@@ -200,7 +200,7 @@ var recordKinds = engine.Declare(engine.RestoreWithCluster, corsPath)
 
 // Domain tells of the node, and takes the orders that concern all of them.
 func (s *Store) Domain() domain.Domain {
-	seal := engine.Handle(engine.Write, "seal", "seal all nodes", s.sealAll).Freeing()
+	seal := engine.Handle(engine.Write, "seal", "seal all nodes", s.sealAll).Returns(returns()).Freeing() // only Sys.Seal adds the confirmation
 	seal.Unmetered = true
 	cluster := domain.ForOperators(
 		seal,

@@ -2,6 +2,7 @@ package breakglass
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -89,7 +90,24 @@ func (r responder) sign(o *conclavev1.Order) error {
 }
 
 func (r responder) show(o *conclavev1.Order) error {
-	return cli.ShowMessage(r.Command, o, append(orderText(o), nextSteps(o)))
+	text := orderText(o)
+	if order.NeedsConfirmation(o) {
+		r.addConfirmation(o)
+		text = append(orderText(o), cli.ConfirmationText(o.Confirmation))
+	}
+	return cli.ShowMessage(r.Command, o, append(text, nextSteps(o)))
+}
+
+// addConfirmation reads an order that came without a confirmation, as that of a write or a list
+// does. If the read fails, the order is shown as not verified.
+func (r responder) addConfirmation(o *conclavev1.Order) {
+	if o.Confirmation != nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), cli.ConfirmationTimeout)
+	defer cancel()
+	now, _ := r.Order(ctx, o.Statement.Id)
+	o.Confirmation = now.GetConfirmation()
 }
 
 // named returns the order with an id, or those of an incident, the newest first.

@@ -39,6 +39,11 @@ func breakGlassStatus() *cobra.Command {
 	var wait bool
 	c := &cobra.Command{
 		Use: "status ORDER|INCIDENT", Short: "Show the progress of an order", Args: oneOrder,
+		Long: `Show the progress of an order.
+
+A partitioned node does not learn of an order, and can serve stale reads. The
+command names each node that has not confirmed the order. Stop the process of
+each such node. These nodes do not change the exit code.`,
 		Example: "  conclave breakglass status INC-42 --wait",
 		RunE: withOrder(func(o *conclavev1.Order) bool { return isUnfinished(o) || isResidual(o) }, func(r responder, o *conclavev1.Order) error {
 			if wait {
@@ -70,7 +75,7 @@ func (r responder) await(o *conclavev1.Order) error {
 		case err == nil:
 			o = now
 		case errors.Is(err, client.ErrSealed) && slices.Contains(o.Statement.Actions, order.Seal):
-			return cli.ShowMessage(r.Command, o, cli.Line("The cluster is sealed. The order continues after `conclave operator unseal`."))
+			return r.showSealed(o)
 		default:
 			return err
 		}
@@ -79,6 +84,16 @@ func (r responder) await(o *conclavev1.Order) error {
 		return err
 	}
 	return cli.ErrReported
+}
+
+// showSealed replaces the order's last confirmation with that of the seal.
+func (r responder) showSealed(o *conclavev1.Order) error {
+	o.Confirmation = nil
+	if status := cli.ConfirmedStatus(r.Command); status.GetSealed() {
+		o.Confirmation = status.GetConfirmation()
+	}
+	headline := cli.Line("The cluster is sealed. The order continues after `conclave operator unseal`.")
+	return cli.ShowMessage(r.Command, o, cli.Sections{headline, cli.ConfirmationText(o.Confirmation)})
 }
 
 func breakGlassResume() *cobra.Command {

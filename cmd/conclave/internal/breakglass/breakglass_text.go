@@ -11,6 +11,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/confirmation"
 	"github.com/conclave-secrets/conclave/internal/order"
 	"github.com/conclave-secrets/conclave/internal/span"
 )
@@ -132,6 +133,9 @@ func orderState(o *conclavev1.Order) string {
 		if n := order.Count(o.Counts, status); n > 0 {
 			text += fmt.Sprintf(", %d %s", n, status)
 		}
+	}
+	if len(o.Confirmation.GetUnconfirmed()) > 0 {
+		text += ", " + confirmation.Summary(o.Confirmation)
 	}
 	return text
 }

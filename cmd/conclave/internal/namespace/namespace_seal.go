@@ -97,6 +97,8 @@ func namespaceSeal() *cobra.Command {
 
 Sealing removes the namespace's keys from the cluster. Its data is then
 unreadable, even to an operator who has every disk and the cluster's key shares.
+A partitioned node keeps the keys, and can serve stale reads. The command tells
+an operator of the cluster which nodes have not confirmed.
 
 Its leases, such as dynamic database credentials, are revoked first, and the
 command waits for that. With --force, they are revoked after the namespace is
@@ -126,7 +128,13 @@ unsealed.`,
 				return err
 			}
 			text := cli.Sections{cli.Linef("Sealed the namespace %s. Its key holders can unseal it with `conclave namespace unseal`.", cli.Printable(inside(c, name)))}
-			return cli.Show(c, n, append(text, ending.remains()...))
+			nodes := cli.ConfirmedStatus(c).GetConfirmation()
+			result := struct {
+				*namespaceView
+				Confirmation *cli.ConfirmationView `json:"confirmation,omitempty"`
+			}{n, cli.ViewConfirmation(nodes)}
+			text = append(text, cli.ConfirmationText(nodes))
+			return cli.Show(c, result, append(text, ending.remains()...))
 		},
 	}
 	c.Flags().BoolVar(&force, "force", false, "do not wait for lease revocation; list the accounts that remain until the namespace is unsealed")

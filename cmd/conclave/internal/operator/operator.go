@@ -10,7 +10,6 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/snapshot"
-	"github.com/conclave-secrets/conclave/internal/alarmid"
 	"github.com/conclave-secrets/conclave/internal/span"
 	"github.com/conclave-secrets/conclave/internal/upgrade"
 )
@@ -73,37 +72,6 @@ func operatorMembers() *cobra.Command {
 			return cli.Show(c, layout.Members, layout.text())
 		}),
 	}
-}
-
-func operatorSeal() *cobra.Command {
-	return cli.WithYes(&cobra.Command{
-		Use: "seal", Short: "Seal the cluster", Args: cli.Positional(),
-		Long: `Seal the cluster. Every node discards its encryption keys and stops serving
-requests. No data is lost. Run "conclave operator unseal" with the key shares to
-resume. Seals do not unseal the cluster until then, not even after a restart.`,
-		RunE: cli.WithClient(func(c *cobra.Command, cluster *client.Client, _ []string) error {
-			status, err := cluster.Sys().Status(c.Context(), new(conclavev1.StatusRequest))
-			if err != nil {
-				return err
-			}
-			if status.GetSealed() {
-				return cli.Show(c, statusOf(status), cli.Line("The cluster is already sealed."))
-			}
-			for _, alarm := range alarmid.InStatus(status) {
-				if alarm.Id == alarmid.Rekey || alarm.Id == alarmid.SharesUnverified { // every node raises them
-					cli.Warn(c, alarm.Message)
-				}
-			}
-			err = cli.Confirm(c, "This seals the cluster. All nodes stop serving requests until %d key shares are provided.", status.GetThreshold())
-			if err != nil {
-				return err
-			}
-			if _, err := cluster.Sys().Seal(c.Context(), new(conclavev1.SealRequest)); err != nil {
-				return err
-			}
-			return cli.Show(c, map[string]bool{"sealed": true}, cli.Line("Sealed the cluster. Run `conclave operator unseal` to unseal it."))
-		}),
-	})
 }
 
 func operatorRemove() *cobra.Command {
