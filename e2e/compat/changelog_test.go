@@ -3,7 +3,9 @@
 package compat
 
 import (
+	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -29,6 +31,28 @@ func TestExceptionsQuoteTheChangelog(t *testing.T) {
 		if !strings.Contains(sections(changelog, "Upgrade steps"), c.reason) {
 			t.Errorf("%s: the changelog lacks the upgrade step %q", brokenFile, c.reason)
 		}
+	}
+}
+
+// The manual named a tag that the repository never had, so the hook could not be installed.
+func TestPreCommitExampleNamesARelease(t *testing.T) {
+	t.Parallel()
+	example := regexp.MustCompile(`(?m)^ +rev: (\S+)`).FindStringSubmatch(readFile(t, filepath.Join(harness.Root(), "docs/govern/scan.md")))
+	if example == nil {
+		t.Fatal("docs/govern/scan.md has no pre-commit example")
+	}
+	revision := example[1]
+	// The framework fetches the revision, which an abbreviated hash does not allow.
+	changelog := readFile(t, filepath.Join(harness.Root(), "CHANGELOG.md"))
+	if len(revision) != 40 || !strings.Contains(changelog, " (commit "+revision[:8]+")\n") {
+		t.Fatalf("the example names %s; want the full hash of a release in the changelog", revision)
+	}
+	if exec.Command("git", "cat-file", "-e", newest().commit).Run() != nil {
+		t.Skipf("needs commit %s (git fetch --unshallow)", newest().commit)
+	}
+	hooks, err := exec.Command("git", "show", revision+":.pre-commit-hooks.yaml").CombinedOutput()
+	if err != nil || !strings.Contains(string(hooks), "id: conclave-scan") {
+		t.Errorf("%s has no hook conclave-scan: %v\n%s", revision, err, hooks)
 	}
 }
 

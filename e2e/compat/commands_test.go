@@ -125,6 +125,8 @@ type terminal struct {
 	dir  string
 	env  []string
 	own  *strings.Replacer // hides what is particular to this cluster
+	// shell runs a command line, and returns both of its outputs.
+	shell func(t testing.TB, dir string, env []string, line string) (string, error)
 
 	// A rehearsal runs a node of the CLI's version, which must not misread a newer storage format.
 	rejectsSnapshots bool
@@ -136,7 +138,7 @@ func newTerminal(t *testing.T, r release, cli, nodes harness.Build) *terminal {
 	if err != nil {
 		t.Fatal(err)
 	}
-	at := &terminal{t: t, dir: filepath.Join(c.Dir, "work"), name: "CLI " + version(cli) + ", nodes " + version(nodes)}
+	at := &terminal{t: t, shell: shell, dir: filepath.Join(c.Dir, "work"), name: "CLI " + version(cli) + ", nodes " + version(nodes)}
 	at.env = append(c.Environment(), "PATH="+filepath.Dir(harness.Binary(t, cli))+":"+os.Getenv("PATH"),
 		"IP1="+c.Nodes[0].Address, "SDK="+harness.Program(t, r.commit, "testdata/sdk.go"), "RECIPIENT="+key.Recipient().String())
 	for _, n := range c.Nodes {
@@ -176,7 +178,7 @@ func (at *terminal) runAll(lines []string, corrected []correction) (printed []st
 	for _, line := range lines {
 		line, fails := strings.CutPrefix(line, "! ")
 		line, varies := strings.CutPrefix(line, "~ ")
-		out, err := shell(at.t, at.dir, at.env, line)
+		out, err := at.shell(at.t, at.dir, at.env, line)
 		if at.rejectsSnapshots && strings.Contains(line, "snapshot rehearse") {
 			if err == nil || !strings.Contains(out, "the snapshot has storage format") {
 				at.t.Errorf("%s: %s: %v; want a rejection of the format:\n%s", at.name, line, err, out)

@@ -33,10 +33,15 @@ var releases = []release{
 	{commit: "197258b", format: 1, rejection: "run the newer version"},
 	{commit: "5b0ef9c", format: 2, rejection: "install version", host: "127.255.0.1"},
 	{commit: "36c3223b", format: 3, rejection: "supports formats up to 3: install version", host: "127.255.0.2", systems: true},
-	{commit: harness.NewestRelease, format: 4, rejection: "supports formats up to 4: install version", host: "127.255.0.3", systems: true},
+	{commit: harness.Release04, format: 4, rejection: "supports formats up to 4: install version", host: "127.255.0.3", systems: true},
 }
 
 func newest() release { return releases[len(releases)-1] }
+
+// since returns the release with a commit and all later ones.
+func since(commit string) []release {
+	return releases[slices.IndexFunc(releases, func(r release) bool { return r.commit == commit }):]
+}
 
 // built returns the releases whose programs run in this size of the tests.
 func built() []release {

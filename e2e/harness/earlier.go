@@ -16,6 +16,10 @@ import (
 // NewestRelease is the commit of the newest release. Short tests build no other release.
 const NewestRelease = "0a475844"
 
+// Release04 is the commit of 0.4.0, the last release without subscriptions, instances, schedules
+// and short-lived variables.
+const Release04 = "0a475844"
+
 // Source returns a directory with the files of an earlier commit. It skips the test in a shallow
 // clone.
 func Source(t testing.TB, commit string) string {
