@@ -91,7 +91,7 @@ func (c *Core) addDomains(domains ...domain.Domain) { c.domains = append(c.domai
 func (c *Core) requestDomain() domain.Domain {
 	return domain.Domain{
 		Records: engine.Declare(engine.RestoreNever, responsePrefix+"*"),
-		Tidy:    []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: surplusResponses}},
+		Tidy:    []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: surplusResponses, WhileHeld: true}},
 		Metrics: c.durations,
 	}
 }

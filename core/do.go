@@ -222,7 +222,7 @@ func (c *call) finish(ctx context.Context, a *attempt, revision uint64) outcome 
 		return outcomePending
 	}
 	if a.err == nil {
-		a.err = a.tx.RunAfter(ctx)
+		a.err = c.core.host.AfterCommit(ctx, a.tx)
 		if warnings := a.tx.Warnings(); len(warnings) > 0 {
 			a.results[0].Warnings = append(a.results[0].Warnings, warnings...)
 		}

@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/core/iam/hold"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/operate/tidy"
 	"github.com/conclave-secrets/conclave/engine"
@@ -58,7 +59,10 @@ func (c *Core) Kinds() (all engine.Kinds) {
 func (c *Core) Jobs() []cluster.Job {
 	jobs := tidy.Jobs(c.host, c.cfg.Full, c.domains)
 	for _, d := range c.domains {
-		jobs = append(jobs, d.Jobs...)
+		for _, job := range d.Jobs {
+			jobs = append(jobs, hold.Pausing(c.host, job))
+		}
+		jobs = append(jobs, d.JobsWhileHeld...)
 	}
 	for i, job := range jobs {
 		jobs[i].Run = func(ctx context.Context, term uint64) error { return job.Run(c.cfg.Network.Context(ctx), term) }

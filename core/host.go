@@ -10,11 +10,14 @@ import (
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/audit/format"
 	"github.com/conclave-secrets/conclave/core/domain"
+	"github.com/conclave-secrets/conclave/core/iam/hold"
 	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/core/operate/unseal"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/teams"
+	"github.com/conclave-secrets/conclave/core/trail"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -33,8 +36,11 @@ func (h host) Use() (done func(), err error) {
 	return done, err
 }
 
-// Finish logs its error, because a job may only retry.
-func (h host) Finish(tx *state.Tx) error {
+// Finish logs an unexpected error, because a job may only retry.
+func (h host) Finish(ctx context.Context, tx *state.Tx) error {
+	if err := hold.AdmitCommit(ctx, tx); err != nil {
+		return err
+	}
 	teams.FenceClaims(tx)
 	err := cmp.Or(h.core.variables.Announce(h.core.webhooks, tx, h.core.node.Now(), "", ""), h.core.guard.Verify(tx))
 	if err != nil {
@@ -43,7 +49,38 @@ func (h host) Finish(tx *state.Tx) error {
 	return err
 }
 
-func (h host) Note(what string, fields ...audit.Field) error { return h.core.note(what, fields...) }
+func (h host) AfterCommit(ctx context.Context, tx *state.Tx) error {
+	if err := h.writeEvents(tx.AuditEvents()...); err != nil {
+		return err
+	}
+	return tx.RunAfter(ctx)
+}
+
+func (h host) Note(what string, fields ...audit.Field) error { return h.NoteIn("", what, fields...) }
+
+func (h host) NoteIn(namespace, what string, fields ...audit.Field) error {
+	return h.writeEvents(state.AuditEvent{Namespace: namespace, What: what, Fields: fields})
+}
+
+// writeEvents syncs the log once, because one transaction of an order has hundreds of events.
+func (h host) writeEvents(events ...state.AuditEvent) (err error) {
+	if len(events) == 0 {
+		return nil
+	}
+	var end audit.Position
+	for _, event := range events {
+		r := event.Record()
+		r.Decision = "allowed"
+		if end, err = h.core.cfg.Audit.Append(trail.Redact(format.Rated(r))); err != nil {
+			return errAudit
+		}
+	}
+	// What has happened must be recorded even if the term or the request ends.
+	if err := h.core.cfg.Audit.Synced(context.Background(), end); err != nil {
+		return errAudit
+	}
+	return nil
+}
 
 func (h host) Raise(tx *state.Tx, now time.Time, event string, data map[string]any) error {
 	return h.core.webhooks.Raise(tx, now, event, data)

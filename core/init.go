@@ -13,7 +13,6 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/audit"
-	"github.com/conclave-secrets/conclave/audit/format"
 	"github.com/conclave-secrets/conclave/core/auditlog/checkpoint"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/operate/authority"
@@ -22,7 +21,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/core/operate/seals"
 	"github.com/conclave-secrets/conclave/core/state"
-	"github.com/conclave-secrets/conclave/core/trail"
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/crypto/keyring"
 	"github.com/conclave-secrets/conclave/engine"
@@ -167,7 +165,7 @@ func (c *Core) writeFirst(ctx context.Context, f InitConfig, out *conclavev1.Ini
 	for _, s := range f.Seals {
 		fields = append(fields, audit.Field{Name: "seal", Value: s.Name})
 	}
-	return c.note("init", fields...)
+	return c.host.Note("init", fields...)
 }
 
 // writeConfigured writes the settings from the node's configuration, and describes them.
@@ -186,17 +184,4 @@ func (f InitConfig) writeConfigured(tx *state.Tx, now time.Time) (applied []stri
 		applied = append(applied, fmt.Sprintf("Scheduled a snapshot every %s in %s.", span.String(time.Duration(s.IntervalSeconds)*time.Second), s.Directory))
 	}
 	return applied, nil
-}
-
-// note writes an audit event of the node's own.
-func (c *Core) note(what string, fields ...audit.Field) error {
-	r := &audit.Record{Kind: audit.Event, Time: time.Now(), ID: state.NewID(), Path: "sys/" + what, Decision: "allowed", Fields: fields}
-	p, err := c.cfg.Audit.Append(trail.Redact(format.Rated(r)))
-	if err == nil {
-		err = c.cfg.Audit.Synced(context.Background(), p) // what has happened is on record, also at the end of a term
-	}
-	if err != nil {
-		return errAudit
-	}
-	return nil
 }

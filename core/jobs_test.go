@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/credential/readers"
 	"github.com/conclave-secrets/conclave/core/iam/cutoff"
+	"github.com/conclave-secrets/conclave/core/iam/hold"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/impact"
@@ -79,6 +80,7 @@ func jobCases(t *testing.T) map[string]jobCase {
 		"audit-checkpoints": {1, func(*scenario.Incident) {}},
 		"clock":             {1, func(*scenario.Incident) {}},
 		"expirations":       {0, func(*scenario.Incident) {}},
+		"mounts":            {0, func(*scenario.Incident) {}},
 		"entity-cleanup": {1, func(r *scenario.Incident) {
 			r.Op(engine.Write, "sys/auth/jobs", `{"type": "staff"}`)
 			r.Op(engine.Write, "sys/entity-cleanup/jobs", `{"unused_for": "1d"}`)
@@ -276,6 +278,31 @@ func TestSealingCompletesWhileJobsPropose(t *testing.T) {
 	}
 	for name := range cases {
 		t.Errorf("jobCases lists %q, which is not a job", name)
+	}
+}
+
+// pausedByHold are the jobs that change external systems, or draw conclusions from missing records.
+var pausedByHold = []string{
+	"alarm-events", "entity-cleanup", "evidence", "findings", "intents", "lease-holders", "leases",
+	"rotation-policies", "rotation-steps", "rotations", "signing-keys", "sync", "unsaved-keys", "webhooks",
+}
+
+func TestJobsThatContinueDuringAHold(t *testing.T) {
+	t.Parallel()
+	for name, c := range jobCases(t) {
+		if c.proposals == 0 {
+			continue
+		}
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			coretest.InVirtualTime(t, func(t *testing.T) {
+				s := c.setUp(t).Stage
+				s.CommitDirectly(func(tx *state.Tx) error { return hold.PutOpen(tx, "rolled back", s.Node.Now()) })
+				if proposes := sealDuring(s, name, 0); proposes == slices.Contains(pausedByHold, name) {
+					t.Errorf("the job proposes during a hold: %t; see Domain.JobsWhileHeld", proposes)
+				}
+			})
+		})
 	}
 }
 

@@ -173,6 +173,6 @@ func (c *Core) ring() (*keyring.Keyring, error) {
 
 // NoteRestore writes the audit event of a node that continues a cluster from its snapshot.
 func (c *Core) NoteRestore(cluster string, saved time.Time, operator *conclavev1.Certificate) error {
-	return c.note("snapshot/restored", audit.Field{Name: "cluster", Value: cluster}, audit.Field{Name: "made", Value: saved.UTC().Format(time.RFC3339)},
+	return c.host.Note("snapshot/restored", audit.Field{Name: "cluster", Value: cluster}, audit.Field{Name: "made", Value: saved.UTC().Format(time.RFC3339)},
 		audit.Field{Name: "node", Value: c.cfg.ID}, audit.Field{Name: "operator_serial", Value: operator.Serial})
 }

@@ -62,6 +62,9 @@ type Credentials struct {
 	// OpenFields returns the fields of the newest value of the credential in Call.Path, even if
 	// that value is deleted. A compromised mark stores their digests.
 	OpenFields func(call *Call) ([]Field, error)
+	// OpenFieldsAt returns the fields of a version, even if it is deleted. It fails with NotFound
+	// if the version is destroyed or no longer kept.
+	OpenFieldsAt func(call *Call, version uint32) ([]Field, error)
 	// OpenVersions yields the fields of each version that is not destroyed, the newest first.
 	OpenVersions func(call *Call) iter.Seq2[[]Field, error]
 	// Issued is set by engines that issue certificates. They also use [Call.AuditIssued].
@@ -173,10 +176,11 @@ type Entry struct {
 	// but that another system has probably issued the value.
 	NotGenerable string
 	Foreign      bool
-	// IssuedElsewhere says that a new version revokes nothing. Only the values up to RetiredVersion
-	// are then known to be invalid.
+	// IssuedElsewhere says that a new version revokes nothing.
 	IssuedElsewhere bool
-	RetiredVersion  uint32
+	// RetiredVersion and SupersededVersion come from metadata that any writer can set. Only the
+	// inventory reads them; see its ValueStatus.
+	RetiredVersion, SupersededVersion uint32
 }
 
 // Action is a set of things that can be done to a credential.

@@ -53,6 +53,9 @@ func TestOrderForANodeSuspendsTheJoinRule(t *testing.T) {
 	r.Alice.Approve(said)
 	r.Bob.Approve(said)
 	join("p-1", "suspended")
+	if !strings.Contains(r.AuditText(), "sys/join-rule/suspended") { // the events of a job were dropped
+		t.Error("the audit log lacks the suspension")
+	}
 	if share(pending, 1) == nil {
 		t.Error("a ceremony from before the order can end the suspension")
 	}

@@ -76,6 +76,8 @@ type Options struct {
 	Seals seals.Config
 	// TokenFiles are those of the node's configuration.
 	TokenFiles map[string]secretsync.TokenFile
+	// Domains returns domains to register in addition to the features.
+	Domains func(*core.Services) []domain.Domain
 }
 
 // New returns a sealed cluster with a KV engine at "secret/". At the end of the test, it checks
@@ -101,6 +103,9 @@ func New(t testing.TB, o Options) *Stage {
 		AdoptFormat: func(uint32) error { return nil }, Full: o.Full, Sinks: o.Sinks, Seals: o.Seals,
 		Features: func(services *core.Services) core.Features {
 			s.Services, s.Features = services, features.Config{TokenFiles: o.TokenFiles}.Build(services)
+			if o.Domains != nil {
+				s.Features.Domains = append(s.Features.Domains, o.Domains(services)...)
+			}
 			return s.Features
 		},
 	})

@@ -33,7 +33,8 @@ func Read(host Host, do func(root *state.View) error) error {
 }
 
 // Change commits what do buffers in a transaction of the root namespace, and reports whether there
-// was something to commit. If a record changes that do has read, do is called again.
+// was something to commit. If a record changes that do has read, do is called again. The audit
+// events and effects of the transaction follow its commit, so an error can accompany a commit.
 func Change(ctx context.Context, host Host, do func(tx *state.Tx) error) (committed bool, err error) {
 	for range maxRaces {
 		revision, err := Try(ctx, host, func(tx *state.Tx) error {
@@ -53,16 +54,21 @@ func Change(ctx context.Context, host Host, do func(tx *state.Tx) error) (commit
 // revision is 0 unless something was committed. A change that a follower cluster may not make is a
 // conflict.
 func Try(ctx context.Context, host Host, do func(tx *state.Tx) error) (revision uint64, err error) {
-	return TryTxn(ctx, host, func(root *state.View) (fsm.Txn, error) {
-		tx := root.Begin(true)
+	var tx *state.Tx
+	revision, err = TryTxn(ctx, host, func(root *state.View) (fsm.Txn, error) {
+		tx = root.Begin(true)
 		if err := do(tx); err != nil || !tx.Changed() {
 			return fsm.Txn{}, err
 		}
-		if err := host.Finish(tx); err != nil {
+		if err := host.Finish(ctx, tx); err != nil {
 			return fsm.Txn{}, err
 		}
 		return tx.Txn(), nil
 	})
+	if revision == 0 {
+		return 0, err
+	}
+	return revision, host.AfterCommit(ctx, tx)
 }
 
 // TryTxn is Try for changes that are already encrypted, such as replicated records.

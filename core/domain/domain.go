@@ -33,8 +33,12 @@ type Domain struct {
 	Credentials *engine.Credentials
 	// Tidy finds the records that serve nothing any more. The leader removes them.
 	Tidy []Search
-	// Jobs run on the leader, for the length of its term.
+	// Jobs run on the leader, for the length of its term. They pause while the cluster is on hold
+	// after a restore or lost writes; see package hold.
 	Jobs []cluster.Job
+	// JobsWhileHeld are jobs that continue during a hold. They must tolerate a partly restored
+	// state, and must not change an external system because of it.
+	JobsWhileHeld []cluster.Job
 	// Run is background work for every node, sealed or not. It returns when ctx is canceled.
 	Run func(ctx context.Context)
 	// Metrics are exported by every node.
@@ -64,6 +68,9 @@ type Search struct {
 	Job   string
 	Every time.Duration
 	Find  func(v *state.View, now time.Time) []string
+	// WhileHeld lets the search continue during a hold. A restore writes records in batches, so a
+	// record can then lack the one that it belongs to.
+	WhileHeld bool
 }
 
 // Host gives a domain access to the node that it runs on.
@@ -77,10 +84,15 @@ type Host interface {
 	// Use keeps the keys until done is called.
 	Use() (done func(), err error)
 	// Finish adds the events and fences that a job's transaction implies. It rejects one that
-	// changes secrets without a decision; see guard.Verify.
-	Finish(tx *state.Tx) error
-	// Note writes an event to this node's audit log.
+	// changes secrets without a decision (see guard.Verify), or whose job must pause for a hold.
+	Finish(ctx context.Context, tx *state.Tx) error
+	// AfterCommit writes the audit events of a committed transaction, and runs its effects.
+	AfterCommit(ctx context.Context, tx *state.Tx) error
+	// Note writes an event of the cluster or this node to the audit log immediately. Use Tx.Audit
+	// for an event that describes a commit.
 	Note(what string, fields ...audit.Field) error
+	// NoteIn is Note for an event of the namespace with an ID.
+	NoteIn(namespace, what string, fields ...audit.Field) error
 	// Raise adds a webhook event to a transaction. It is delivered after the commit. The data must
 	// match the catalog in internal/events, and must not contain a secret value.
 	Raise(tx *state.Tx, now time.Time, event string, data map[string]any) error

@@ -73,7 +73,7 @@ func (s *Router) NoteRevoked(host domain.Host, mountPrefix string, call *engine.
 	}
 	where := []audit.Field{{Name: "path", Value: s.PathOf(v, mountPrefix)}}
 	if namespace != "" {
-		where = append(where, audit.Field{Name: "namespace_id", Value: v.Namespace()}, audit.Field{Name: "namespace", Value: namespace})
+		where = append(where, audit.Field{Name: "namespace", Value: namespace})
 	}
-	return host.Note("revocations/revoked", append(where, revoked...)...)
+	return host.NoteIn(v.Namespace(), "revocations/revoked", append(where, revoked...)...)
 }

@@ -69,7 +69,7 @@ func (s *Router) Domain() domain.Domain {
 	return domain.Domain{
 		Records: recordKinds,
 		Sys:     engine.Administering(impact.Neutral, slices.Concat(s.routes(), s.methodRoutes(), s.labelRoutes())...),
-		Tidy:    []domain.Search{{Job: "sweep", Every: 2 * time.Second, Find: s.orphans}, {Job: "stale", Every: 10 * time.Second, Find: s.garbage}},
+		Tidy:    []domain.Search{{Job: "sweep", Every: 2 * time.Second, Find: s.orphans, WhileHeld: true}, {Job: "stale", Every: 10 * time.Second, Find: s.garbage, WhileHeld: true}},
 		Keep: func(open func(string) bool) {
 			s.tables.Keep(open)
 			s.shared.Keep(open)

@@ -31,6 +31,8 @@ type buffer struct {
 	after  []func(context.Context) error
 	settle []Key
 	awaits bool
+	// audited are written before the functions in after run.
+	audited []AuditEvent
 	// warnings come from the function of Await.
 	warnings []string
 	// allowed and exempt are for guard.Verify.
@@ -75,14 +77,15 @@ func (t *Tx) Get(path string) (*engine.Record, bool, error) {
 // Reset forgets all changes and effects, but not what was read.
 func (t *Tx) Reset() {
 	t.writes, t.order, t.open, t.after, t.settle, t.awaits = nil, nil, nil, nil, nil, false
+	t.audited = nil
 }
 
-// Attempt runs do, and forgets the records that it has written if it fails.
+// Attempt runs do, and forgets the records and audit events that it has added if it fails.
 func (t *Tx) Attempt(do func() error) error {
-	writes, n := maps.Clone(t.writes), len(t.order)
+	writes, order, audited := maps.Clone(t.writes), t.order, t.audited
 	err := do()
 	if err != nil {
-		t.writes, t.order = writes, t.order[:n]
+		t.writes, t.order, t.audited = writes, order, audited
 	}
 	return err
 }
@@ -134,8 +137,8 @@ func (t *Tx) EndComputed() { t.open = append(t.open, t.View.state.EndComputed())
 // Touched is how many records the transaction guards and changes so far.
 func (t *Tx) Touched() int { return len(t.guards) + len(t.order) }
 
-// After asks for an effect that is no change of the state, once the transaction is committed or
-// known to change nothing.
+// After adds an effect that does not change the state. It runs after the commit, and also after a
+// request that changes nothing.
 func (t *Tx) After(effect func(context.Context) error) { t.after = append(t.after, effect) }
 
 // Await is After for a function whose error decides the response. The response is not stored, so a
@@ -154,8 +157,8 @@ func (t *Tx) Warnings() []string { return t.warnings }
 // Awaits reports whether Await was called.
 func (t *Tx) Awaits() bool { return t.awaits }
 
-// HasAfter reports whether there is such an effect.
-func (t *Tx) HasAfter() bool { return len(t.after) > 0 }
+// HasAfter reports whether an effect or an audit event follows the commit.
+func (t *Tx) HasAfter() bool { return len(t.after)+len(t.audited) > 0 }
 
 // RunAfter runs the effects in order, until one fails.
 func (t *Tx) RunAfter(ctx context.Context) error {

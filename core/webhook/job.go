@@ -55,7 +55,8 @@ func (s *Store) run(ctx context.Context, _ uint64) error {
 func (s *Store) warn(what string, err error) { s.host.Logger().Warn(what, "cause", fault.Detail(err)) }
 
 // open calls do with a view of the root namespace while the keys are in use. It does nothing while
-// the node is sealed, or the cluster is held.
+// the node is sealed. It also checks for a hold, because a delivery must not wait for the job to
+// pause.
 func (s *Store) open(do func(root *state.View)) {
 	done, err := s.host.Use()
 	if err != nil {

@@ -188,10 +188,7 @@ func (s *Store) report(to state.Key, lost []string, what, detail string) {
 	}
 	s.mu.Unlock()
 	fields := []audit.Field{{Name: "webhook", Value: nameOf(to)}, {Name: what, Value: detail}}
-	if to.Namespace != "" {
-		fields = append(fields, audit.Field{Name: "namespace_id", Value: to.Namespace})
-	}
-	_ = s.host.Note("jobs/webhooks", fields...) // a log that fails stops the node
+	_ = s.host.NoteIn(to.Namespace, "jobs/webhooks", fields...) // a log that fails stops the node
 }
 
 // watch forgets webhooks that were deleted, and raises alarms for those that have lost events or

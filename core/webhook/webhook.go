@@ -60,7 +60,7 @@ func (s *Store) Domain() domain.Domain {
 		Metrics: s,
 		Records: recordKinds,
 		Sys:     engine.Administering(impact.Either, s.routes()...),
-		Tidy:    []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: orphans}},
+		Tidy:    []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: orphans, WhileHeld: true}},
 		Jobs:    []cluster.Job{{Name: "webhooks", Run: s.run}},
 	}
 }

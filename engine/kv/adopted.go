@@ -29,9 +29,22 @@ func (s *secret) describeIssuer(out *engine.Entry) {
 	if s.issuedElsewhere() {
 		out.IssuedElsewhere, out.NotGenerable = true, onlyItsIssuer
 	}
-	if n, err := strconv.ParseUint(s.customField(exposure.RetiredVersion), 10, 32); err == nil && uint32(n) < out.Version {
-		out.RetiredVersion = uint32(n)
+	if n := s.customVersion(exposure.RetiredVersion); n < out.Version {
+		out.RetiredVersion = n
 	}
+	out.SupersededVersion = s.customVersion(exposure.DeadVersion)
+	if s.customField(exposure.Account) != "" { // a database account has one password
+		out.SupersededVersion = max(out.SupersededVersion, s.customVersion(exposure.ReplacedVersion))
+	}
+}
+
+// customVersion returns 0 unless a key of the custom metadata has a version number.
+func (s *secret) customVersion(key string) uint32 {
+	n, err := strconv.ParseUint(s.customField(key), 10, 32)
+	if err != nil {
+		return 0
+	}
+	return uint32(n)
 }
 
 // clearDeadline removes an expiration that only asked for the value to be replaced.

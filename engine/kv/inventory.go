@@ -16,7 +16,7 @@ import (
 func credentials() *engine.Credentials {
 	return &engine.Credentials{
 		Kinds: []string{engine.KindSecret},
-		Scan:  engine.NamesBelow(""), Get: inventoryEntry, OpenStored: held, OpenFields: secretFields, OpenVersions: versionFields, Labels: labelsOf,
+		Scan:  engine.NamesBelow(""), Get: inventoryEntry, OpenStored: held, OpenFields: secretFields, OpenFieldsAt: fieldsAt, OpenVersions: versionFields, Labels: labelsOf,
 		Describes: func(name string) engine.Permission {
 			return engine.Permission{Verb: engine.Read, Path: "metadata/" + name}
 		},
@@ -108,6 +108,21 @@ func secretFields(call *engine.Call) ([]engine.Field, error) {
 		}
 	}
 	return nil, nil
+}
+
+func fieldsAt(call *engine.Call, n uint32) ([]engine.Field, error) {
+	e, err := open(call)
+	if err != nil {
+		return nil, err
+	}
+	i, err := find(e.versions, e.index.Version, n)
+	if err != nil {
+		return nil, err
+	}
+	if e.versions[i].kind == none {
+		return nil, e.versions[i].readable(n, call.Now)
+	}
+	return e.markableFields(i)
 }
 
 func versionFields(call *engine.Call) iter.Seq2[[]engine.Field, error] {

@@ -110,11 +110,11 @@ func (s *Store) Domain() domain.Domain {
 	claim := engine.Handle(engine.Write, "breakglass/access/+", "claim the token for approved emergency access", s.claimAccess).Freeing().WithAccess(impact.Grants)
 	ask.RootNamespace, claim.RootNamespace = true, true
 	return domain.Domain{
-		Metrics: s,
-		Records: recordKinds,
-		Sys:     engine.Administering(impact.Neutral, append(routes, ask, claim)...),
-		Tidy:    []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: orphans}},
-		Jobs:    []cluster.Job{{Name: "breakglass", Run: s.run}, {Name: "breakglass-alarms", Run: s.watch}},
+		Metrics:       s,
+		Records:       recordKinds,
+		Sys:           engine.Administering(impact.Neutral, append(routes, ask, claim)...),
+		Tidy:          []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: orphans, WhileHeld: true}},
+		JobsWhileHeld: []cluster.Job{{Name: "breakglass", Run: s.run}, {Name: "breakglass-alarms", Run: s.watch}},
 		Keep: func(open func(namespace string) bool) {
 			if !open("") {
 				s.Gate.Forget()

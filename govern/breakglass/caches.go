@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/credential/inventory"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/order"
@@ -68,13 +69,23 @@ func (s *Store) followCache(e *entry, tx *state.Tx, t *target) (status, detail s
 	if err != nil {
 		return "", "", err
 	}
-	dead, replaced := true, !t.HolderSelected
+	dead, onlyStated, replaced := true, false, !t.HolderSelected
 	for secret, version := range t.Versions {
 		item, err := s.Inventory.FindKey(reads, e.now, secret)
 		sound := err == nil && item != nil && item.Compromised == nil
 		rotated := sound && version == 0 && item.Kind != engine.KindSecret && item.Made.Unix() >= e.Activated
-		if rotated && !item.Alternates || sound && version != 0 && version <= item.RetiredVersion {
+		if rotated && !item.Alternates {
 			continue
+		}
+		if sound {
+			value, _ := inventory.StatusOf(reads, e.now, item, version, "") // its validity is then unknown
+			if value.Validity == inventory.ProvenRevoked {
+				continue
+			}
+			if value.Validity == inventory.StatedRevoked {
+				onlyStated = true
+				continue
+			}
 		}
 		cached := c.Secrets[secret]
 		// A version between the selected one and the newest can still have the leaked field.
@@ -82,6 +93,8 @@ func (s *Store) followCache(e *entry, tx *state.Tx, t *target) (status, detail s
 		dead, replaced = false, replaced && (cached == nil || newest || rotated && c.Cache.CheckedIn.AsTime().After(item.Made))
 	}
 	switch t.Expires = max(t.Expires, c.Cache.GetExpires().GetSeconds()); {
+	case dead && onlyStated:
+		return order.Done, "according to retired_version, the cached values no longer work; this is not verified", nil
 	case dead:
 		return order.Done, "the cached values no longer work", nil
 	case t.Expires <= state.VerifiedTime(tx.View, e.now).Unix():

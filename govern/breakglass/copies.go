@@ -80,7 +80,11 @@ func (s *Store) followCopy(e *entry, tx *state.Tx, t *target) (status, detail st
 	if err != nil || !r.Exists {
 		return order.Done, "its sync deleted it, or an operator declared it deleted; the store may still be able to recover it", err
 	}
+	var copied inventory.ValueStatus
 	item, err := s.Inventory.FindKey(reads, e.now, r.Key)
+	if item != nil && err == nil {
+		copied, err = inventory.StatusOf(reads, e.now, item, 0, r.Field)
+	}
 	if err != nil {
 		return order.Failed, "the record of its secret cannot be read: " + fault.From(err).Msg, nil
 	}
@@ -89,7 +93,7 @@ func (s *Store) followCopy(e *entry, tx *state.Tx, t *target) (status, detail st
 		return order.Manual, "no sync updates it: delete it in its store, and run 'conclave sync forget " + r.ID + "'", nil
 	case status == copies.Pending:
 		return order.Waiting, detail, nil
-	case item != nil && item.Compromised != nil && !isFieldReplaced(item, r.Field):
+	case copied.HasLeaked():
 		return awaitSecret(e, tx.View, r.Key)
 	case status == copies.Current && !inventory.IsMarked(tx.View, r.Key):
 		return order.Skipped, "its secret is no longer marked as compromised", nil

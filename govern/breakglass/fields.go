@@ -2,7 +2,6 @@ package breakglass
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/credential/inventory"
@@ -22,7 +21,10 @@ func hasOtherFields(v *state.View, now time.Time, item *inventory.Item) bool {
 
 // fieldsCaveat ends the detail of a replaced secret or copy whose mark has no digests.
 func fieldsCaveat(v *state.View, now time.Time, item *inventory.Item) string {
-	if item == nil || item.MarksFields || !hasOtherFields(v, now, item) {
+	if item == nil || !hasOtherFields(v, now, item) {
+		return ""
+	}
+	if mark, err := inventory.MarkedValuesOf(v.Begin(false), item.Key); err == nil && mark.TracksFields() {
 		return ""
 	}
 	return otherFields
@@ -39,9 +41,4 @@ func remainingFields(item *inventory.Item) string {
 func fieldsWarning(paths []string) string {
 	return fmt.Sprintf("Secrets with other fields that a rotation does not cover: %d (%s). "+
 		"Replace every credential in them, or it stays exposed, also in copies.", len(paths), shortList(paths))
-}
-
-// isFieldReplaced reports whether only other fields keep the mark of a secret.
-func isFieldReplaced(item *inventory.Item, field string) bool {
-	return field != "" && item.PartlyReplaced && len(item.Leaked) > 0 && !slices.Contains(item.Leaked, field)
 }

@@ -81,12 +81,18 @@ func (s *Store) rotate(e *entry, tx *state.Tx, t *target) (status, detail string
 	case isRelated(t):
 		return order.Manual, onlyMarked, nil
 	}
-	if item.PartlyReplaced && t.Begun { // only an unsuccessful rotation is repeated
+	present, err := inventory.StatusOf(tx, e.now, item, 0, "")
+	if err != nil {
+		return "", "", err
+	}
+	isPartlyReplaced := present.Leak == inventory.PartlyLeaked
+	if isPartlyReplaced && t.Begun { // only an unsuccessful rotation is repeated
 		if r, err := rotation.StatusOf(tx.View, item.Key); err != nil || r.Failure+r.Canceled == "" {
 			return order.Manual, "rotated; " + remainingFields(item), err
 		}
 	}
-	if status, detail, err = s.beginRotation(e, tx, t, item); status == order.Manual && item.PartlyReplaced {
+	status, detail, err = s.beginRotation(e, tx, t, item)
+	if status == order.Manual && isPartlyReplaced {
 		detail = remainingFields(item)
 	}
 	return status, detail, err
@@ -155,7 +161,12 @@ func (s *Store) finishManual(e *entry, tx *state.Tx, t *target, item *inventory.
 
 // follow returns the status of a target whose rotation the order has begun.
 func (s *Store) follow(e *entry, tx *state.Tx, t *target, item *inventory.Item, replaced bool) (status, detail string, err error) {
+	present, err := inventory.StatusOf(tx, e.now, item, 0, "")
+	if err != nil {
+		return "", "", err
+	}
 	r, err := rotation.StatusOf(tx.View, item.Key)
+	isCanceled := r.Canceled != "" && r.Step == ""
 	// While an engine's own rotation is in progress, the new value may be its work.
 	overtaken := replaced && !r.Revoking && (item.Can&engine.Rotate == 0 || r.Step == "")
 	switch {
@@ -165,17 +176,17 @@ func (s *Store) follow(e *entry, tx *state.Tx, t *target, item *inventory.Item, 
 		return s.finishManual(e, tx, t, item)
 	case r.Step != "" && (r.Failure == "" || e.age() < day): // the rotation itself never gives up
 		return order.Waiting, r.Failure, nil
-	case r.Canceled != "" && r.Step == "" && r.Revoking && item.PartlyReplaced: // accepting a residual target would hide the fields
+	case isCanceled && r.Revoking && present.Leak == inventory.PartlyLeaked: // accepting a residual target would hide the fields
 		return order.Manual, "the rotation was canceled before it revoked the previous value; " + remainingFields(item), nil
-	case r.Canceled != "" && r.Step == "" && r.Revoking:
+	case isCanceled && r.Revoking:
 		return order.Residual, "the previous value or its sessions may still work, because the rotation was canceled: " + r.Canceled, nil
-	case r.Canceled != "" && r.Step == "":
+	case isCanceled:
 		return order.Failed, "the rotation was canceled: " + r.Canceled, nil
 	case r.Failure != "":
 		return order.Failed, r.Failure, nil
-	case item.PartlyReplaced:
+	case present.Leak == inventory.PartlyLeaked:
 		return order.Manual, "rotated; " + remainingFields(item), nil
-	case item.Compromised != nil:
+	case present.Leak == inventory.Leaked:
 		return order.Failed, "the rotation ended, but the value is still the compromised one", nil
 	case r.AcceptedUntil.After(e.now):
 		e.residualUntil(t, r.AcceptedUntil)

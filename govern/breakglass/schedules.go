@@ -84,12 +84,16 @@ func withoutWorker(r *peerv1.ScheduleRecord) string {
 
 // requireProof corrects the status of a secret that had a schedule when the order marked it.
 func (s *Store) requireProof(e *entry, tx *state.Tx, t *target, item *inventory.Item, status, detail string) (string, string, error) {
-	r, err := rotation.ScheduleOf(tx, item)
+	r, err := inventory.ScheduleOf(tx, item)
+	if err != nil {
+		return "", "", err
+	}
+	leaked, err := inventory.StatusOf(tx, e.now, item, t.Versions[t.Record], "")
 	if err != nil {
 		return "", "", err
 	}
 	now, err := rotation.StatusOf(tx.View, item.Key)
-	switch leaked := t.Versions[t.Record]; {
+	switch {
 	case err != nil || r == nil || status != order.Done && status != order.Waiting:
 		return status, detail, err
 	case r.Settings.Rotator == rotation.Random && r.Proof == nil:
@@ -102,7 +106,7 @@ func (s *Store) requireProof(e *entry, tx *state.Tx, t *target, item *inventory.
 			return order.Manual, withoutWorker(r), nil
 		}
 		return order.Waiting, cmp.Or(now.Failure, "a worker must rotate it; if none is running, "+rotateHere(r)), nil
-	case r.Proof == nil || r.Retired < leaked && r.Proof.Version != leaked:
+	case leaked.Validity != inventory.ProvenRevoked:
 		return order.Failed, "replaced, but nothing proves that its issuer rejects the leaked value; " + rotateHere(r), nil
 	}
 	return order.Residual, fmt.Sprintf("rotated; %s reported at %s that its issuer rejects the leaked value. Open sessions, and keys that were created with it, may still work",

@@ -58,7 +58,7 @@ func (s *Store) Domain() domain.Domain {
 		Metrics: s,
 		Sys: engine.Administering(impact.Neutral, domain.ForOperators(engine.Handle(engine.Read, "checklist", "show the rollout checklist", s.read).ByLeader().
 			Affecting(impact.Describe))...),
-		Jobs: []cluster.Job{{Name: "checklist", Run: s.run}},
+		JobsWhileHeld: []cluster.Job{{Name: "checklist", Run: s.run}},
 		Keep: func(open func(string) bool) {
 			if r := s.last.Load(); r != nil && slices.ContainsFunc(r.namespaces, func(id string) bool { return !open(id) }) {
 				s.last.Store(nil)

@@ -224,17 +224,14 @@ func (s *Store) settle(ctx context.Context, all []*peerv1.Detection, receipt *pe
 }
 
 func eventOf(d *peerv1.Detection) *audit.Record {
-	r := &audit.Record{Time: time.Now(), Kind: audit.Event, ID: state.NewID(), Path: eventsPath + strings.TrimPrefix(d.Type, "detection.")}
+	event := state.AuditEvent{Namespace: d.NamespaceId, What: strings.TrimPrefix(eventsPath, "sys/") + strings.TrimPrefix(d.Type, "detection.")}
 	for _, name := range slices.Sorted(maps.Keys(d.Data)) {
 		if name != "node" { // the record has that
-			r.Fields = append(r.Fields, audit.Field{Name: name, Value: d.Data[name]})
+			event.Fields = append(event.Fields, audit.Field{Name: name, Value: d.Data[name]})
 		}
 	}
-	if d.NamespaceId != "" {
-		r.Fields = append(r.Fields, audit.Field{Name: "namespace_id", Value: d.NamespaceId})
-	}
-	r.Fields = append(r.Fields, audit.Field{Name: "key", Value: d.Key})
-	return format.Rated(r)
+	event.Fields = append(event.Fields, audit.Field{Name: "key", Value: d.Key})
+	return format.Rated(event.Record())
 }
 
 // answer is the leader's: it remembers and raises in one transaction.

@@ -66,7 +66,7 @@ func (s *Store) Domain() domain.Domain {
 			engine.Handle(engine.Write, "evidence/rehearsals", "record a restore rehearsal", recordRehearsal),
 		)...)...),
 		Jobs:   []cluster.Job{{Name: "evidence", Run: s.run}},
-		Tidy:   []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: abandonedParts}},
+		Tidy:   []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: abandonedParts, WhileHeld: true}},
 		Answer: s.Answer,
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/domain"
-	"github.com/conclave-secrets/conclave/core/iam/hold"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/govern/evidence/framework"
@@ -46,7 +45,7 @@ func (s *Store) doDue(ctx context.Context) error {
 	now := s.Host.Node().Now()
 	err := domain.Read(s.Host, func(root *state.View) error {
 		created, err := s.Authority.Made()
-		if err != nil || checkFormat(root) != nil || hold.Of(root) != nil {
+		if err != nil || checkFormat(root) != nil {
 			return err
 		}
 		if schedules, err = allSchedules(root); err == nil && now.Sub(created) >= setupTime {

@@ -52,8 +52,9 @@ func (f *finding) openAccounts(known []*match) []*account {
 	return open
 }
 
-// replacedAt returns the accounts for which isDead holds.
+// replacedAt returns the accounts to which closesLeak applies.
 func (c *change) replacedAt(item *inventory.Item, m, earlier *match) (all []*account) {
+	isRetired := c.statusOf(item, m).Retired
 	o, err := observe(item, callTo(c.tx.View, c.now, item))
 	switch {
 	case err != nil:
@@ -62,12 +63,12 @@ func (c *change) replacedAt(item *inventory.Item, m, earlier *match) (all []*acc
 			all = o.logins
 		}
 		return all
-	case m.Version <= item.RetiredVersion && o.rejectedBy != "":
+	case isRetired && o.rejectedBy != "":
 		if json.Unmarshal([]byte(o.rejectedBy), &all) != nil || slices.Contains(all, nil) {
 			return nil
 		}
 		return withAccounts(nil, all)
-	case m.Version > item.RetiredVersion && o.versions[m.Version+1].Generated: // no server was told
+	case !isRetired && o.versions[m.Version+1].Generated: // no server was told
 		return nil
 	}
 	for _, h := range o.held {

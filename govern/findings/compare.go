@@ -12,6 +12,7 @@ import (
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/core/credential/inventory"
 	"github.com/conclave-secrets/conclave/core/iam/guard"
 	"github.com/conclave-secrets/conclave/core/iam/token"
 	"github.com/conclave-secrets/conclave/core/mount"
@@ -216,7 +217,7 @@ func (c *change) matchAt(keys chain, f *finding, source *peerv1.FindingSourceRec
 			m.ReplacedAt = earlier.GetReplacedAt()
 		}
 	default:
-		if m.ValidElsewhere = !c.isDead(f, source, item, values, m, earlier); !m.ValidElsewhere {
+		if m.ValidElsewhere = !c.closesLeak(f, source, item, values, m, earlier); !m.ValidElsewhere {
 			m.ReplacedAt = c.replacedAt(item, m, earlier)
 		}
 	}
@@ -247,7 +248,10 @@ func (c *change) matchAt(keys chain, f *finding, source *peerv1.FindingSourceRec
 // rotate marks a credential as compromised, and starts its rotation if it has a rotator.
 func (c *change) rotate(f *finding, key string) error {
 	item, err := c.Inventory.FindKey(c.tx, c.now, key)
-	if err != nil || item == nil || item.Compromised != nil && !item.PartlyReplaced {
+	if err != nil || item == nil {
+		return err
+	}
+	if status, err := inventory.StatusOf(c.tx, c.now, item, 0, ""); err != nil || status.Leak == inventory.Leaked {
 		return err
 	}
 	guard.Findings.Exempt(c.tx)
@@ -259,6 +263,6 @@ func (c *change) rotate(f *finding, key string) error {
 	if begun {
 		action = "rotated"
 	}
-	c.note(audit.Field{Name: "finding", Value: f.id}, audit.Field{Name: action, Value: item.Path})
+	c.tx.Audit("findings/state", audit.Field{Name: "finding", Value: f.id}, audit.Field{Name: action, Value: item.Path})
 	return err
 }

@@ -8,7 +8,6 @@
 package findings
 
 import (
-	"cmp"
 	"iter"
 	"slices"
 	"strings"
@@ -197,12 +196,11 @@ func (f *finding) stateWith(known []*match, now time.Time) string {
 	return stateOpen
 }
 
-// change is a transaction on findings, with the audit records that follow its commit.
+// change is a transaction on findings.
 type change struct {
 	*Store
-	tx    *state.Tx
-	now   time.Time
-	notes [][]audit.Field
+	tx  *state.Tx
+	now time.Time
 	// stated is loaded for the first finding that is past its retention.
 	stated *closures
 }
@@ -221,7 +219,7 @@ func (c *change) saveMoved(f *finding, moved bool) error {
 			event = "finding.created"
 		}
 		f.Announced = now
-		c.note(audit.Field{Name: "finding", Value: f.id}, audit.Field{Name: "class", Value: f.Class}, audit.Field{Name: "state", Value: now})
+		c.tx.Audit("findings/state", audit.Field{Name: "finding", Value: f.id}, audit.Field{Name: "class", Value: f.Class}, audit.Field{Name: "state", Value: now})
 		if err := c.Host.Raise(c.tx, c.now, event, map[string]any{"finding": f.id, "class": f.Class, "state": now}); err != nil {
 			return err
 		}
@@ -238,17 +236,3 @@ func (c *change) saveMoved(f *finding, moved bool) error {
 }
 
 func touch(tx *state.Tx) { tx.Put(changedPath, new(engine.Record)) }
-
-func (c *change) note(fields ...audit.Field) {
-	if id := c.tx.View.Namespace(); id != "" {
-		fields = append(fields, audit.Field{Name: "namespace_id", Value: id})
-	}
-	c.notes = append(c.notes, fields)
-}
-
-func (c *change) writeNotes() (err error) {
-	for _, fields := range c.notes {
-		err = cmp.Or(err, c.Host.Note("findings/state", fields...))
-	}
-	return err
-}

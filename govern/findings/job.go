@@ -8,7 +8,6 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/credential/inventory"
 	"github.com/conclave-secrets/conclave/core/domain"
-	"github.com/conclave-secrets/conclave/core/iam/hold"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/sleep"
@@ -35,7 +34,7 @@ func (s *Store) run(ctx context.Context, _ uint64) error {
 		var active []string
 		_ = domain.Read(s.Host, func(root *state.View) error { // a sealed node has no active namespaces
 			for in := range root.Namespaces() {
-				if in.RevisionOf(keysPath) != 0 && in.Count(findingPrefix)+in.Count(reportsPrefix) > 0 && hold.Of(root) == nil {
+				if in.RevisionOf(keysPath) != 0 && in.Count(findingPrefix)+in.Count(reportsPrefix) > 0 {
 					active = append(active, in.Namespace())
 				}
 			}
@@ -85,14 +84,13 @@ type step func(c *change) error
 // commit runs steps in order, in as many transactions as they need.
 func (s *Store) commit(ctx context.Context, namespace string, steps []step) error {
 	for len(steps) > 0 {
-		var c *change
 		taken := 0
 		_, err := domain.Change(ctx, s.Host, func(tx *state.Tx) error {
 			in, open := tx.View.In(namespace)
 			if !open {
 				return state.ErrSealed
 			}
-			c = &change{Store: s, tx: tx.In(in), now: s.Host.Node().Now()}
+			c := &change{Store: s, tx: tx.In(in), now: s.Host.Node().Now()}
 			for taken = 0; taken < min(len(steps), maxSteps) && tx.Touched() < maxTouched; taken++ {
 				if err := steps[taken](c); err != nil {
 					return err
@@ -100,9 +98,6 @@ func (s *Store) commit(ctx context.Context, namespace string, steps []step) erro
 			}
 			return nil
 		})
-		if err == nil {
-			err = c.writeNotes()
-		}
 		if err != nil {
 			return err
 		}

@@ -16,19 +16,20 @@ import (
 	"github.com/conclave-secrets/conclave/internal/exposure"
 	"github.com/conclave-secrets/conclave/internal/exposure/logins"
 	"github.com/conclave-secrets/conclave/internal/reference"
-	"github.com/conclave-secrets/conclave/lifecycle/rotation"
 )
 
-// isDead reports whether a value that a credential no longer has is known to be invalid. Anybody
-// who knows a value can store and replace a copy, so that alone proves nothing.
-func (c *change) isDead(f *finding, source *peerv1.FindingSourceRecord, item *inventory.Item, values []stored, m, earlier *match) bool {
+// closesLeak reports whether the replacement of a value is enough for a finding. Anybody who knows
+// a value can store and replace a copy, so it also matters who owns the secret and who wrote the
+// value.
+func (c *change) closesLeak(f *finding, source *peerv1.FindingSourceRecord, item *inventory.Item, values []stored, m, earlier *match) bool {
 	if item.Kind != engine.KindSecret || m.Version == 0 {
 		return item.Kind == engine.KindStaticAccount
 	}
 	call := callTo(c.tx.View, c.now, item)
 	own := speaksFor(call.DirectoryLabels(), source)
-	if own && m.Version <= item.RetiredVersion {
-		return wasDead(m, earlier) || !isUnverified(c.tx.View, item, call, m)
+	if status := c.statusOf(item, m); own && status.Retired {
+		isProven := status.Validity == inventory.ProvenRevoked && wasSeenAccepted(c.tx.View, item, call, m)
+		return wasDead(m, earlier) || isProven || status.Validity == inventory.StatedRevoked
 	}
 	var first uint32
 	for _, v := range values {
@@ -52,17 +53,26 @@ func (c *change) isDead(f *finding, source *peerv1.FindingSourceRecord, item *in
 	return o.versions[first].Generated && !item.IssuedElsewhere
 }
 
-// isUnverified reports whether a scheduled value is retired, but no worker saw it accepted. Every
-// issuer rejects the value of another one, which a developer could have stored.
-func isUnverified(v *state.View, item *inventory.Item, call *engine.Call, m *match) bool {
-	r, err := rotation.ScheduleOf(v.Begin(false), item)
-	if m.Version > r.GetRetired() { // any writer can set RetiredVersion
-		return err != nil || r != nil && !r.Stopped && r.Settings.Rotator != rotation.Random
+// statusOf returns an unknown status if a record cannot be read.
+func (c *change) statusOf(item *inventory.Item, m *match) inventory.ValueStatus {
+	status, _ := inventory.StatusOf(c.tx.View.Begin(false), c.now, item, m.Version, m.Field)
+	return status
+}
+
+// wasSeenAccepted reports whether a worker has seen the issuer accept a value. Every issuer rejects
+// the value of another one, which a developer could have stored.
+func wasSeenAccepted(v *state.View, item *inventory.Item, call *engine.Call, m *match) bool {
+	schedule, err := inventory.ScheduleOf(v.Begin(false), item)
+	if err != nil {
+		return false
 	}
 	o, err := observe(item, call)
-	checked := m.Field == r.Settings.Field || m.Field == r.Settings.IdField
+	if err != nil {
+		return false
+	}
 	// A later version that a worker has replaced may have been written during that rotation.
-	return err != nil || !checked || !o.versions[m.Version].ByWorker && m.Version != r.Proof.GetVersion() && (m.Version > 1 || !o.versions[2].ByWorker)
+	isReplacedFirstValue := m.Version == 1 && o.versions[2].ByWorker
+	return o.versions[m.Version].ByWorker || m.Version == schedule.GetProof().GetVersion() || isReplacedFirstValue
 }
 
 // followMoves applies the result for a scheduled secret to the literal that "env rotate" has left

@@ -154,7 +154,6 @@ func (s *Store) edit(ctx context.Context, call *engine.Call, do func(w *viewer, 
 		return nil, err
 	}
 	c := &change{Store: s, tx: state.Whole(call.Tx), now: call.Now}
-	c.tx.After(func(context.Context) error { return c.writeNotes() })
 	return cmp.Or(f.Acceptance, new(conclavev1.FindingAcceptance)), c.save(f)
 }
 

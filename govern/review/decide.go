@@ -114,7 +114,7 @@ func (s *Store) signOff(ctx context.Context, call *engine.Call, in *conclavev1.A
 	}
 	r.State, r.SignedOffBy, r.SignedOff = signedOff, twoperson.Of(caller).Name, timestamppb.New(e.now)
 	call.Audit("removed", fmt.Sprint(r.Removed))
-	e.tx.After(func(context.Context) error { return s.auditRemovals(e) })
+	e.auditRemovals()
 	return e.describe(), cmp.Or(e.save(), s.announce(e, "review.signed_off"))
 }
 
@@ -172,16 +172,15 @@ func (e *entry) checkReplaced(current []*effective.Assignment, removed map[strin
 }
 
 // auditRemovals writes an event for each, because the sign-off's own record names no role or group.
-func (s *Store) auditRemovals(e *entry) (err error) {
+func (e *entry) auditRemovals() {
 	for _, g := range e.grants {
 		if g.Decision == remove {
-			err = cmp.Or(err, s.Host.Note("access/removed",
+			e.tx.Audit("access/removed",
 				audit.Field{Name: "review", Value: e.Review.Id}, audit.Field{Name: "holder", Value: g.Identity},
 				audit.Field{Name: "through", Value: g.Through}, audit.Field{Name: "policies", Value: strings.Join(g.Policies, ",")},
-			))
+			)
 		}
 	}
-	return err
 }
 
 func forSigner(caller *access.Caller, call *engine.Call) (*entry, error) {

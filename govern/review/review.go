@@ -69,10 +69,10 @@ func (s *Store) Domain() domain.Domain {
 	all := engine.Handle(engine.Read, "access/reviews", "list access reviews", list)
 	all.Open, all.UnlessGranted, all.CheckApprover = true, true, checkLister
 	return domain.Domain{
-		Metrics: s,
-		Records: engine.Declare(engine.RestoreWithCluster, prefix+"*", grantsPrefix+"*", fence),
-		Jobs:    []cluster.Job{{Name: "access-reviews", Run: s.run}},
-		Tidy:    []domain.Search{{Job: "retention", Every: time.Minute, Find: orphans}},
+		Metrics:       s,
+		Records:       engine.Declare(engine.RestoreWithCluster, prefix+"*", grantsPrefix+"*", fence),
+		JobsWhileHeld: []cluster.Job{{Name: "access-reviews", Run: s.run}},
+		Tidy:          []domain.Search{{Job: "retention", Every: time.Minute, Find: orphans, WhileHeld: true}},
 		Sys: engine.Administering(impact.Neutral,
 			start, cancel, all,
 			engine.Handle(engine.Read, one, "read an access review with its grants", read),

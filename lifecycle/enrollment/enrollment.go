@@ -51,9 +51,9 @@ func (s *Store) Domain() domain.Domain {
 	revoke := engine.Handle(engine.Delete, "enrollment/tokens/{id}", "revoke an unused enrollment token or invitation", revokeToken).Withdrawing()
 	list.Sudo, revoke.Sudo = true, true
 	return domain.Domain{
-		Metrics: s,
-		Records: engine.Declare(engine.RestoreNever, TokensPrefix+"*", access.RenewalsPrefix+"*", fencesPrefix+"*", noticesPrefix+"*", acceptedPrefix+"*"),
-		Jobs:    []cluster.Job{{Name: "certificate-expiry", Run: s.announceExpiry}},
+		Metrics:       s,
+		Records:       engine.Declare(engine.RestoreNever, TokensPrefix+"*", access.RenewalsPrefix+"*", fencesPrefix+"*", noticesPrefix+"*", acceptedPrefix+"*"),
+		JobsWhileHeld: []cluster.Job{{Name: "certificate-expiry", Run: s.announceExpiry}},
 		Sys: engine.Administering(impact.Grants, append(append(own, enroll, invite, accept, list, revoke), domain.ForOperators(
 			engine.Handle(engine.Write, "enrollment/tokens", "create a one-time enrollment token", s.createToken).Issuing().
 				Assigning(engine.Assignment{Field: "policies", Sudo: true}),

@@ -43,30 +43,24 @@ func alertsReached(c *conclavev1.Certificate, now time.Time) (n uint32) {
 // announcer raises the events of one transaction.
 type announcer struct {
 	*Store
-	tx     *state.Tx
-	now    time.Time
-	events [][2]string // the audit path of each, and the certificate's
+	tx  *state.Tx
+	now time.Time
 }
 
 // announceExpiry raises expiry events for all client and operator certificates, enrolled or not.
 func (s *Store) announceExpiry(ctx context.Context, _ uint64) error {
 	defer s.overdue.Set(0)
 	for pause := time.Second; sleep.About(ctx, pause); {
-		var a *announcer
 		revision, err := domain.Try(ctx, s.Host, func(tx *state.Tx) error {
-			a = &announcer{Store: s, tx: tx, now: s.Host.Node().Now()}
+			a := &announcer{Store: s, tx: tx, now: s.Host.Node().Now()}
 			if err := a.settle(); err != nil {
 				return err
 			}
 			return a.warn()
 		})
-		if pause = time.Minute; revision != 0 {
+		pause = time.Minute
+		if revision != 0 {
 			pause = time.Second // the transaction may have been full
-			for _, e := range a.events {
-				if err := s.Host.Note(e[0], audit.Field{Name: "path", Value: e[1]}); err != nil {
-					return err
-				}
-			}
 		}
 		if err := domain.IgnoreTransient(err); err != nil {
 			return err
@@ -79,7 +73,7 @@ func (a *announcer) full() bool { return a.tx.Touched() > state.Piece }
 
 func (a *announcer) announce(phase, record string, notice *engine.Index, expires int64) error {
 	path := "sys/certificates/" + access.FirstSerial(record, nil)
-	a.events = append(a.events, [2]string{"secret/" + phase, path})
+	a.tx.Audit("secret/"+phase, audit.Field{Name: "path", Value: path})
 	return a.Host.Raise(a.tx, a.now, "secret."+phase, map[string]any{
 		"path": path, "owner": notice.Owner, "environment": notice.Environment, "time": time.Unix(expires, 0).UTC().Format(time.RFC3339),
 	})

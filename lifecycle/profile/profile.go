@@ -65,7 +65,7 @@ func (s *Store) Domain() domain.Domain {
 			engine.Handle(engine.Read, "profile", "compare the cluster with the production profile", s.read),
 			engine.Handle(engine.Write, "profile", "adopt the production profile", s.write),
 		)...),
-		Jobs: []cluster.Job{{Name: "profile", Run: s.coverNamespaces}},
+		JobsWhileHeld: []cluster.Job{{Name: "profile", Run: s.coverNamespaces}},
 	}
 }
 
@@ -210,7 +210,7 @@ func duration(seconds uint64) string { return span.String(time.Duration(seconds)
 // adoption.
 func (s *Store) coverNamespaces(ctx context.Context, _ uint64) error {
 	for sleep.About(ctx, 2*time.Second) {
-		revision, err := domain.Try(ctx, s.host, func(tx *state.Tx) error {
+		_, err := domain.Try(ctx, s.host, func(tx *state.Tx) error {
 			if tx.View.RevisionOf(mount.ProfilePath) == 0 {
 				return nil
 			}
@@ -221,12 +221,10 @@ func (s *Store) coverNamespaces(ctx context.Context, _ uint64) error {
 				if err := (&application{Store: s, tx: tx.In(v), out: new(conclavev1.ProfileStatus)}).apply(); err != nil {
 					return err
 				}
+				tx.In(v).Audit("jobs/profile")
 			}
 			return nil
 		})
-		if revision != 0 {
-			err = s.host.Note("jobs/profile")
-		}
 		if err := domain.IgnoreTransient(err); err != nil {
 			return err
 		}

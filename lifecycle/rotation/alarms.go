@@ -1,14 +1,32 @@
 package rotation
 
 import (
+	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
 // mountsAlarm is the ID of the alarm that reports those of engine.SetAlarms.
 const mountsAlarm = "mounts"
+
+// watchMounts raises the alarms of engines, and closes their connections when the term ends. It
+// continues during a hold, when a CA can expire and an operator's requests open connections.
+func (s *Store) watchMounts(ctx context.Context, _ uint64) error {
+	defer s.disconnect()
+	defer s.host.Node().Alarm(mountsAlarm, "")
+	raised := ""
+	for sleep.About(ctx, time.Second) {
+		if text := s.mountAlarms(); text != raised {
+			raised = text
+			s.host.Node().Alarm(mountsAlarm, text)
+		}
+	}
+	return nil
+}
 
 // mountAlarms returns the text of that alarm, or "".
 func (s *Store) mountAlarms() string {

@@ -259,5 +259,4 @@ func (t *turn) auditStep(call *engine.Call, host string) {
 	call.Audit("rotation_id", t.r.Id)
 	call.Audit("step", t.offeredStep())
 	call.Audit("host", host)
-	t.tx.After(func(context.Context) error { return t.note() })
 }

@@ -47,7 +47,7 @@ func AfterLeak(s *conclavev1.RotationSchedule, here bool) string {
 func (s *Store) Rotators(v *state.View) (func(*inventory.Item) Rotator, error) {
 	all, err := loadRules(v.Begin(false))
 	return func(item *inventory.Item) Rotator {
-		schedule, err := ScheduleOf(v.Begin(false), item)
+		schedule, err := inventory.ScheduleOf(v.Begin(false), item)
 		if err != nil {
 			return Rotator{Obstacle: "its schedule cannot be read"}
 		}
@@ -56,7 +56,7 @@ func (s *Store) Rotators(v *state.View) (func(*inventory.Item) Rotator, error) {
 }
 
 // Compromise begins a rotation without a grace period, and reports false if the secret has no
-// rotator. The caller marks the secret, and puts the rotation on record.
+// rotator. The caller marks the secret.
 func (s *Store) Compromise(tx *state.Tx, now time.Time, path string) (begun bool, err error) {
 	x, err := s.find(tx, now, path)
 	if err == errNoSecret {
@@ -90,7 +90,7 @@ func StatusOf(v *state.View, key string) (Status, error) {
 // SuspendSchedule withholds all steps of a secret's schedule until it is saved again. A later
 // rotation with "here" runs, and leaves it suspended.
 func SuspendSchedule(tx *state.Tx, item *inventory.Item, order string) error {
-	r, err := ScheduleOf(tx, item)
+	r, err := inventory.ScheduleOf(tx, item)
 	if r == nil || slices.Contains(r.SuspendedBy, order) {
 		return err
 	}
@@ -110,7 +110,7 @@ func SuspendSchedule(tx *state.Tx, item *inventory.Item, order string) error {
 
 // DiscardProof treats all former values of a secret as valid, because a worker may have lied.
 func DiscardProof(tx *state.Tx, now time.Time, item *inventory.Item) error {
-	r, err := ScheduleOf(tx, item)
+	r, err := inventory.ScheduleOf(tx, item)
 	if r == nil {
 		return err
 	}

@@ -12,7 +12,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/credential/password"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/iam/guard"
-	"github.com/conclave-secrets/conclave/core/iam/hold"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
@@ -48,18 +47,12 @@ type task struct {
 func (t *task) key() string { return t.mount.Prefix + t.what }
 
 func (s *Store) run(ctx context.Context, _ uint64) error {
-	defer s.disconnect()
-	defer s.host.Node().Alarm(mountsAlarm, "")
-	failed, alarm := map[string]time.Time{}, ""
+	failed := map[string]time.Time{}
 	dates := dateCheck{Store: s, checked: map[string]bool{}}
 	for sleep.About(ctx, time.Second) {
 		dates.run(ctx, failed)
-		if text := s.mountAlarms(); text != alarm {
-			alarm = text
-			s.host.Node().Alarm(mountsAlarm, text)
-		}
 		maps.DeleteFunc(failed, func(_ string, until time.Time) bool { return !time.Now().Before(until) })
-		done := 0
+		begun := map[string]int{} // by namespace
 		for _, t := range s.due(failed) {
 			if ctx.Err() != nil {
 				break
@@ -74,11 +67,11 @@ func (s *Store) run(ctx context.Context, _ uint64) error {
 				s.host.Logger().Warn("a scheduled rotation failed", "again_in", retry.String(), "cause", fault.Detail(err))
 			}
 			if committed {
-				done++
+				begun[t.namespace]++
 			}
 		}
-		if done > 0 {
-			if err := s.host.Note("jobs/rotations", audit.Field{Name: "begun", Value: strconv.Itoa(done)}); err != nil {
+		for namespace, n := range begun {
+			if err := s.host.NoteIn(namespace, "jobs/rotations", audit.Field{Name: "begun", Value: strconv.Itoa(n)}); err != nil {
 				return err
 			}
 		}
@@ -95,7 +88,7 @@ func (s *Store) due(failed map[string]time.Time) (found []task) {
 	}
 	defer done()
 	v, err := s.host.View()
-	if err != nil || hold.Of(v) != nil {
+	if err != nil {
 		return nil
 	}
 	now := s.host.Node().Now()

@@ -142,21 +142,21 @@ func withdrawn(tx *state.Tx, mountPrefix, intent, why string) error {
 
 // start commits a step of the engine, or why it has failed.
 func (s *Store) start(ctx context.Context, at place, o *order) error {
-	var t *turn
 	var reached string
-	committed, failure := s.commit(ctx, func(tx *state.Tx, answers *engine.Answers) (err error) {
+	committed, failure := s.commit(ctx, func(tx *state.Tx, answers *engine.Answers) error {
 		in, open := tx.View.In(at.namespace)
 		if !open {
 			return nil
 		}
-		if t, err = s.open(tx.In(in), at); t == nil || !o.isOf(t) {
+		t, err := s.open(tx.In(in), at)
+		if t == nil || !o.isOf(t) {
 			return err
 		}
 		defer func() { reached = t.r.Step }()
 		return t.perform(ctx, answers)
 	})
 	if committed {
-		return t.note()
+		return failure
 	}
 	if failure == nil || failure == domain.ErrMoved || reached == "" {
 		return failure

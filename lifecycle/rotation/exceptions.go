@@ -28,7 +28,6 @@ func exceptionData(e *conclavev1.RotationException) map[string]any {
 
 // announce buffers the record and an event, for a request.
 func (t *turn) announce(event string, data map[string]any) error {
-	t.tx.After(func(context.Context) error { return t.note() })
 	if err := t.tell(event, data); err != nil {
 		return err
 	}

@@ -7,7 +7,6 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/credential/inventory"
 	"github.com/conclave-secrets/conclave/core/domain"
-	"github.com/conclave-secrets/conclave/core/iam/hold"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/internal/sleep"
@@ -57,7 +56,7 @@ type survey struct {
 // look publishes the counts, and returns the secrets for which something is to be done.
 func (s *Store) look(ctx context.Context) []place {
 	root, err := s.host.View()
-	if err != nil || hold.Of(root) != nil {
+	if err != nil {
 		s.count(nil)
 		return nil
 	}

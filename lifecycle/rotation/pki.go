@@ -98,7 +98,7 @@ func (t *turn) issue() (*conclavev1.Value, error) {
 	if err != nil {
 		return nil, fault.Wrap(err, fault.KindOf(err), "%s: %s", t.r.Policy.GetRole(), fault.From(err).Msg)
 	}
-	t.told = append(t.told, t.issuedEvent(call.Facts))
+	t.auditIssued(call.Facts)
 	return t.values().WithKeyPair(t.call(), pair)
 }
 
@@ -164,13 +164,10 @@ func (t *turn) revoke(c *x509.Certificate) (bool, error) {
 	return signed, t.mounts.NoteRevoked(t.host, m.Prefix, call)
 }
 
-func (t *turn) issuedEvent(facts []engine.Fact) event {
+func (t *turn) auditIssued(facts []engine.Fact) {
 	fields := []audit.Field{{Name: "path", Value: t.Path}, {Name: "id", Value: t.r.Id}}
-	if id := t.tx.View.Namespace(); id != "" {
-		fields = append(fields, audit.Field{Name: "namespace_id", Value: id})
-	}
 	for _, fact := range facts {
 		fields = append(fields, audit.Field{Name: fact.Name, Value: fact.Value})
 	}
-	return event{"rotation/issued", fields}
+	t.tx.Audit("rotation/issued", fields...)
 }

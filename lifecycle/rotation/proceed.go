@@ -11,7 +11,6 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/iam/guard"
-	"github.com/conclave-secrets/conclave/core/iam/hold"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
@@ -129,7 +128,7 @@ func (s *Store) planned(free func(place) bool) (found []plan) {
 	}
 	defer done()
 	v, err := s.host.View()
-	if err != nil || hold.Of(v) != nil {
+	if err != nil {
 		return nil
 	}
 	now := s.host.Node().Now()

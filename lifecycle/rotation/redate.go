@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/domain"
-	"github.com/conclave-secrets/conclave/core/iam/hold"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
@@ -50,9 +49,6 @@ func (d *dateCheck) run(ctx context.Context, failed map[string]time.Time) {
 
 func (d *dateCheck) unchecked() (found []task) {
 	_ = domain.Read(d.host, func(root *state.View) error { // a sealed node has nothing to do
-		if hold.Of(root) != nil {
-			return nil
-		}
 		for in := range root.Namespaces() {
 			table, err := d.mounts.Table(in)
 			if err != nil {

@@ -66,14 +66,15 @@ func (s *Store) Domain() domain.Domain {
 		Records: recordKinds,
 		Sys:     engine.Administering(impact.Neutral, append(s.routes(), s.workerRoutes()...)...),
 		Tidy: []domain.Search{
-			{Job: "tidy", Every: 2 * time.Second, Find: s.inventory.Orphans(statesPrefix)},
-			{Job: "tidy", Every: 2 * time.Second, Find: s.inventory.Orphans(schedulesPrefix)},
+			{Job: "tidy", Every: 2 * time.Second, Find: s.inventory.Orphans(statesPrefix), WhileHeld: true},
+			{Job: "tidy", Every: 2 * time.Second, Find: s.inventory.Orphans(schedulesPrefix), WhileHeld: true},
 		},
 		Jobs: []cluster.Job{
 			{Name: "rotations", Run: s.run},
 			{Name: "rotation-policies", Run: s.follow},
 			{Name: "rotation-steps", Run: s.proceed},
 		},
+		JobsWhileHeld: []cluster.Job{{Name: "mounts", Run: s.watchMounts}},
 		Keep: func(open func(namespace string) bool) {
 			if !open("") {
 				s.disconnect()

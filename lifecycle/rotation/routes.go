@@ -222,7 +222,6 @@ func (s *Store) rotate(ctx context.Context, call *engine.Call, in *conclavev1.Ro
 		if err := t.begin(in.Compromised); err != nil {
 			return nil, err
 		}
-		t.tx.After(func(context.Context) error { return t.note() })
 		if onHold {
 			t.tx.Await(func(context.Context) ([]string, error) {
 				return nil, fault.New(fault.Precondition, "the secret is marked as compromised, but its rotation is on hold until the cut-over; rotate it in Vault now")

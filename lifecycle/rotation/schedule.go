@@ -1,7 +1,6 @@
 package rotation
 
 import (
-	"bytes"
 	"cmp"
 	"path"
 
@@ -20,7 +19,7 @@ const schedulesPrefix = state.SchedulesPrefix
 // The built-in rotators of a schedule. Any other name is a script.
 const (
 	Database = "database"
-	Random   = "random"
+	Random   = inventory.RandomRotator
 )
 
 // byWorker is the rotator of a rule for Database or a script. That for Random is byGenerate.
@@ -28,22 +27,6 @@ const byWorker = "worker"
 
 // scheduleName takes the place of a policy's name. No policy can have it.
 const scheduleName = "team schedule"
-
-// ScheduleOf returns the schedule of a secret, which may be stopped, or nil.
-func ScheduleOf(tx *state.Tx, item *inventory.Item) (*peerv1.ScheduleRecord, error) {
-	r, err := state.Read(tx, schedulesPrefix+item.Key, new(peerv1.ScheduleRecord))
-	if err != nil || r.Settings == nil {
-		return nil, err
-	}
-	entry := &item.Entry
-	if entry.Identity == nil { // the inventory's index omits it
-		entry, err = item.Mount.Engine.Credentials.Get((&secret{Item: item, tx: tx, now: item.Made}).call())
-	}
-	if entry == nil || err != nil || !bytes.Equal(r.Identity, entry.Identity) {
-		return nil, err
-	}
-	return r, nil
-}
 
 // Schedules returns those of a namespace that are not stopped, by inventory.Item.Key.
 func Schedules(v *state.View) (map[string]*peerv1.ScheduleRecord, error) {

@@ -84,7 +84,6 @@ func (s *Store) SaveSchedule(ctx context.Context, call *engine.Call, settings *c
 	} else if len(orders) > 0 {
 		preview = append(preview, "This lifts the suspension by a break-glass order. Check the arguments and the workers first.")
 	}
-	t.tx.After(func(context.Context) error { return t.note() })
 	if err := t.storeSchedule(); err != nil {
 		return nil, err
 	}

@@ -52,7 +52,7 @@ func (s *Store) find(tx *state.Tx, now time.Time, path string) (*secret, error) 
 // planned.
 func newSecret(tx *state.Tx, now time.Time, item *inventory.Item, all rules) (x *secret, err error) {
 	x = &secret{Item: item, tx: tx, rules: all, now: now}
-	if x.schedule, err = ScheduleOf(tx, item); err != nil {
+	if x.schedule, err = inventory.ScheduleOf(tx, item); err != nil {
 		return nil, err
 	}
 	x.rule = all.with(item, x.schedule)

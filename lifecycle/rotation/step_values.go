@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/credential/inventory"
 	"github.com/conclave-secrets/conclave/core/credential/variables"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/dotenv"
@@ -107,7 +108,9 @@ func (t *turn) unproven() (all []*conclavev1.IssuedCredential, complete bool, er
 	for n := t.schedule.Retired + 1; n < t.r.Former && err == nil; n++ {
 		switch c, failure := t.credentialAt(n); {
 		case isRefusal(failure):
-			complete = complete && n <= t.RetiredVersion
+			var status inventory.ValueStatus
+			status, err = inventory.StatusOf(t.tx, t.now, t.Item, n, "")
+			complete = complete && status.Retired
 		case !slices.ContainsFunc(all, func(other *conclavev1.IssuedCredential) bool { return proto.Equal(c, other) }):
 			all, err = append(all, c), failure
 		}

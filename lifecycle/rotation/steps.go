@@ -58,18 +58,12 @@ var retries = backoff.Pauses{First: 20 * time.Second, Max: time.Hour}
 type turn struct {
 	*Store
 	*secret
-	// notes go on record once the transaction is committed.
-	told []event
-}
-
-type event struct {
-	name   string
-	fields []audit.Field
 }
 
 func (s *Store) warn(what string, err error) { s.host.Logger().Warn(what, "cause", fault.Detail(err)) }
 
-// open returns a turn, nil while the cluster or the mount is held.
+// open returns a turn, or nil while the cluster or the mount is on hold. It precedes every request
+// to a webhook or an issuer, which must not wait for the job to pause.
 func (s *Store) open(tx *state.Tx, at place) (*turn, error) {
 	if hold.Of(tx.View) != nil || tx.View.OnHold(at.mount, "") {
 		return nil, nil
@@ -83,43 +77,28 @@ func (s *Store) open(tx *state.Tx, at place) (*turn, error) {
 
 // change commits what do changes of a secret and its rotation.
 func (s *Store) change(ctx context.Context, at place, do func(*turn) error) error {
-	var t *turn
-	committed, err := domain.ChangeIn(ctx, s.host, at.namespace, func(tx *state.Tx) (err error) {
+	_, err := domain.ChangeIn(ctx, s.host, at.namespace, func(tx *state.Tx) error {
 		guard.Rotation.Exempt(tx)
-		if t, err = s.open(tx, at); t == nil {
+		t, err := s.open(tx, at)
+		if t == nil {
 			return err
 		}
 		return do(t)
 	})
-	if !committed {
-		return err
-	}
-	return t.note()
+	return err
 }
 
-func (t *turn) note() error {
-	for _, e := range t.told {
-		if err := t.host.Note(e.name, e.fields...); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// tell puts an event about the secret on record, and brings it to the webhooks that want it.
+// tell sends an event about the secret to the audit log and to webhooks.
 func (t *turn) tell(name string, more map[string]any) error {
 	data := map[string]any{"path": t.Path, "owner": t.Owner, "environment": t.Environment}
 	fields := []audit.Field{{Name: "path", Value: t.Path}}
-	if id := t.tx.View.Namespace(); id != "" {
-		fields = append(fields, audit.Field{Name: "namespace_id", Value: id})
-	}
 	for _, key := range slices.Sorted(maps.Keys(more)) {
 		data[key] = more[key]
 		if text, ok := more[key].(string); ok {
 			fields = append(fields, audit.Field{Name: key, Value: text})
 		}
 	}
-	t.told = append(t.told, event{strings.ReplaceAll(name, ".", "/"), fields})
+	t.tx.Audit(strings.ReplaceAll(name, ".", "/"), fields...)
 	return t.host.Raise(t.tx, t.now, name, data)
 }
 

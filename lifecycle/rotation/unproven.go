@@ -10,10 +10,13 @@ func (x *secret) expectsProof() bool {
 	return x.rule != nil && x.rule.team != nil && x.rule.Rotator == byWorker
 }
 
-// previousMayWork reports whether no worker has retired the previous value. It ignores
-// RetiredVersion, which any writer of the secret can set.
+// previousMayWork reports whether the value before the present one lacks a worker's proof.
 func (x *secret) previousMayWork() bool {
-	return x.expectsProof() && uint64(x.schedule.Proof.GetVersion())+1 < x.Generation
+	if !x.expectsProof() || x.Generation <= 1 {
+		return false
+	}
+	status, err := inventory.StatusOf(x.tx, x.now, x.Item, uint32(x.Generation-1), "")
+	return err != nil || status.Validity != inventory.ProvenRevoked
 }
 
 // leakAwaitsProof reports whether a leaked value is replaced, but may still work at its issuer.
@@ -24,16 +27,22 @@ func (x *secret) leakAwaitsProof() bool {
 	if x.r.Id != "" && x.r.Compromised {
 		return true
 	}
-	m, err := inventory.MarkedValuesOf(x.tx, x.Key)
-	if err != nil || m.Mark() == nil {
+	values, err := inventory.ValuesOf(x.tx, x.now, x.Item)
+	if err != nil || values.Mark() == nil {
 		return err != nil
 	}
-	dead := x.schedule.Retired
-	if x.r.Failure == "" { // or an earlier value may have survived
-		dead = max(dead, x.schedule.Proof.GetVersion())
+	tested := x.schedule.Retired
+	if x.r.Failure == "" { // the last rotation has found no earlier value that works
+		tested = max(tested, x.schedule.Proof.GetVersion())
 	}
-	// The mark of a single value has no version.
-	return !m.Predates(dead+1) || x.schedule.Proof.GetTime().GetSeconds() < m.Mark().Time.GetSeconds()
+	for version := tested + 1; version < x.Version; version++ {
+		status, err := values.Status(version, "")
+		mayBeExposed := status.Leak != inventory.NotLeaked && status.Validity != inventory.ProvenRevoked
+		if err != nil || mayBeExposed {
+			return true
+		}
+	}
+	return false
 }
 
 // LeakAwaitsProof reports whether a leaked value of a secret may still work at its issuer.

@@ -278,7 +278,7 @@ func (w *worker) send(ctx context.Context, t *task, remote *destination.Remote) 
 }
 
 func (w *worker) note(t *task, action string) error {
-	return w.store.Host.Note("jobs/sync", []audit.Field{
+	return w.store.Host.NoteIn(w.namespace, "jobs/sync", []audit.Field{
 		{Name: "action", Value: action},
 		{Name: "namespace", Value: w.namespacePath},
 		{Name: "sync", Value: w.Name},

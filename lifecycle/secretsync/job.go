@@ -8,7 +8,6 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/copies"
 	"github.com/conclave-secrets/conclave/core/domain"
-	"github.com/conclave-secrets/conclave/core/iam/hold"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/sleep"
@@ -67,9 +66,6 @@ func (s *Store) run(ctx context.Context, _ uint64) error {
 func (j *supervisor) look(ctx context.Context) (behind int64) {
 	found := map[state.Key]supervised{}
 	_ = domain.Read(j.Host, func(root *state.View) error { // a sealed node has no workers
-		if hold.Of(root) != nil {
-			return nil
-		}
 		for in := range root.Namespaces() {
 			for path := range in.Scan(copies.SyncsPrefix, "") {
 				found[in.Key(path)] = j.supervise(ctx, in, path)

@@ -59,7 +59,7 @@ func (s *Store) Domain() domain.Domain {
 		Records:     append(engine.Declare(engine.RestoreWithCluster, copies.Prefix+"*", namesPrefix+"*", takeOversPrefix+"*"), syncs),
 		Sys:         engine.Administering(impact.Either, append(s.routes(), s.copyRoutes()...)...),
 		Credentials: s.credentials(),
-		Tidy:        []domain.Search{{Job: "readers", Every: time.Minute, Find: copies.Orphans}},
+		Tidy:        []domain.Search{{Job: "readers", Every: time.Minute, Find: copies.Orphans, WhileHeld: true}},
 		Jobs:        []cluster.Job{{Name: "sync", Run: s.run}},
 		Keep:        s.renewals.Keep,
 	}

@@ -56,7 +56,7 @@ func (s *Store) Domain() domain.Domain {
 		Sys: slices.Concat(open, engine.Administering(impact.Neutral,
 			teams.Removal(engine.Handle(engine.Delete, app+"/servers/{id}", "revoke the certificate of one of the app's servers, and delete its record", s.remove).StandingFor(app).Withdrawing()),
 			engine.Handle(engine.Write, app+"/cache", "set how long an app's programs can start from a cache", s.setCache).WithAccess(impact.Either))),
-		Tidy:    []domain.Search{{Job: "readers", Every: time.Minute, Find: expiredCaches}},
+		Tidy:    []domain.Search{{Job: "readers", Every: time.Minute, Find: expiredCaches, WhileHeld: true}},
 		Metrics: s,
 	}
 }

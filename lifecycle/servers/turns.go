@@ -1,22 +1,20 @@
 package servers
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"fmt"
 	"slices"
-	"strconv"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/credential/inventory"
 	"github.com/conclave-secrets/conclave/core/credential/readers"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/exposure"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -116,7 +114,7 @@ func (r *request) changesFor(x *peerv1.ServerRecord) (behind map[string]int64, u
 			rotated := item != nil && item.Kind != engine.KindSecret && !item.Alternates && item.Made.Unix() > x.Applied
 			urgent, err = urgent || rotated, cmp.Or(err, failure)
 		case version < newest.Version:
-			dead, failure := r.isDead(secret, version)
+			dead, failure := r.isUrgentToReplace(secret, version)
 			behind[secret], urgent, err = int64(newest.Version), urgent || dead, cmp.Or(err, failure)
 		}
 	}
@@ -165,8 +163,9 @@ func (r *request) obstacle(holder string, holds bool, behind map[string]int64) (
 	return "", err
 }
 
-// isDead reports whether a replaced version no longer works, or is compromised.
-func (r *request) isDead(secret string, version uint32) (bool, error) {
+// isUrgentToReplace reports whether a replaced version may no longer work, or has a leaked value
+// while the newest version has none.
+func (r *request) isUrgentToReplace(secret string, version uint32) (bool, error) {
 	if version == 0 || version >= r.tx.View.Index(secret).Version {
 		return false, nil
 	}
@@ -174,11 +173,8 @@ func (r *request) isDead(secret string, version uint32) (bool, error) {
 	if item == nil || err != nil {
 		return false, err
 	}
-	custom, err := r.custom(r.unguarded(), item.Mount, item.Name)
-	if replaced, _ := strconv.ParseUint(custom[exposure.ReplacedVersion], 10, 32); err != nil || custom[exposure.Account] != "" && uint64(version) <= replaced {
-		return err == nil, err // a database account has one password
-	}
-	mark, err := state.Read(r.unguarded(), state.CompromisedPrefix+item.Key, new(peerv1.CompromiseRecord))
-	leaked := item.Compromised == nil && uint64(version) <= mark.Generation && bytes.Equal(mark.Identity, item.Identity)
-	return leaked || custom[exposure.DeadVersion] == fmt.Sprint(version) || version <= item.RetiredVersion, err
+	status, err := inventory.StatusOf(r.unguarded(), r.call.Now, item, version, "")
+	fixesLeak := status.HasLeaked() && item.Compromised == nil
+	isRejected := status.Validity == inventory.ProvenRevoked || status.Retired || status.Superseded
+	return fixesLeak || isRejected, err
 }

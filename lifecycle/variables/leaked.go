@@ -254,10 +254,11 @@ func (l *leak) skips(i int) (string, error) {
 		return fmt.Sprintf("a request covers at most %d places", maxMarked), nil
 	}
 	m, err := l.query.MarkedAt(p.Place)
+	isMarkedAsWhole := p.Item.Compromised != nil && !m.TracksFields()
 	switch isSource := func(s resolver.Copy) bool { return s.Place == p.Place }; {
 	case err != nil:
 		return "", err
-	case l.in.Undo && (slices.ContainsFunc(p.Values, m.IsPermanent) || p.Item.Compromised != nil && !p.Item.MarksFields):
+	case l.in.Undo && (slices.ContainsFunc(p.Values, m.IsPermanent) || isMarkedAsWhole):
 		return "only an operator can remove this mark, with 'conclave inventory dismiss'", nil
 	case l.in.Undo && !hasUndoable(m, p.Values):
 		return "'conclave env leaked' has not marked this value", nil

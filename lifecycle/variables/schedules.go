@@ -57,7 +57,7 @@ func (r *request) scheduleAt(p reference.Place) (*peerv1.ScheduleRecord, error) 
 	if item == nil || err != nil {
 		return nil, err
 	}
-	return rotation.ScheduleOf(r.tx, item)
+	return inventory.ScheduleOf(r.tx, item)
 }
 
 // scheduledSource returns the readable source that a schedule changes, or nil. It prefers the

@@ -29,7 +29,7 @@ var layers = map[string]string{
 	"server/features": "govern lifecycle core audit",
 	"core/coretest":   "server/features lifecycle core engine auth audit cluster fsm crypto",
 	// coreGroups orders the rest of core. These packages are below all domains.
-	"core/state":  "engine seal fsm crypto",
+	"core/state":  "engine seal fsm crypto audit",
 	"core/policy": "engine crypto",
 	// The CLI imports it, so it must not import the rest of core.
 	"core/operate/snapshot/snapfile": "core/state engine seal fsm crypto",

@@ -69,7 +69,7 @@ func (s *Store) Domain() domain.Domain {
 	search.Sudo = true
 	return domain.Domain{
 		Sys: engine.Administering(impact.Neutral, search), Answer: s.answer,
-		Jobs: []cluster.Job{{Name: "audit-logs", Run: s.keepRegister}},
+		JobsWhileHeld: []cluster.Job{{Name: "audit-logs", Run: s.keepRegister}},
 	}
 }
 

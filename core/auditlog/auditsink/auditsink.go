@@ -74,7 +74,7 @@ func (s *Store) Domain() domain.Domain {
 		Run:     s.Run,
 		Records: engine.Declare(engine.RestoreWithCluster, prefix+"*", fence),
 		Sys:     engine.Administering(impact.Either, domain.ForOperators(slices.Concat(s.routes(), s.deviceRoutes())...)...),
-		Tidy:    []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: expired}},
+		Tidy:    []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: expired, WhileHeld: true}},
 		Answer:  s.answer,
 	}
 }

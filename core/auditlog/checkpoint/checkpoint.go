@@ -98,12 +98,12 @@ func (s *Store) Domain() domain.Domain {
 		public[i].RootNamespace = true
 	}
 	return domain.Domain{
-		Metrics: s,
-		Run:     s.Run,
-		Sys:     engine.Administering(impact.Neutral, append(public, domain.ForOperators(engine.Handle(engine.Write, "audit-checkpoint", "sign an audit checkpoint now", s.signNow))...)...),
-		Records: recordKinds,
-		Jobs:    []cluster.Job{{Name: "audit-checkpoints", Run: s.lead}},
-		Answer:  s.answer,
+		Metrics:       s,
+		Run:           s.Run,
+		Sys:           engine.Administering(impact.Neutral, append(public, domain.ForOperators(engine.Handle(engine.Write, "audit-checkpoint", "sign an audit checkpoint now", s.signNow))...)...),
+		Records:       recordKinds,
+		JobsWhileHeld: []cluster.Job{{Name: "audit-checkpoints", Run: s.lead}},
+		Answer:        s.answer,
 	}
 }
 

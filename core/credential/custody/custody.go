@@ -13,7 +13,6 @@ import (
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/iam/guard"
-	"github.com/conclave-secrets/conclave/core/iam/hold"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/operate/authority"
 	"github.com/conclave-secrets/conclave/core/operate/backup"
@@ -105,9 +104,6 @@ func (s *Store) run(ctx context.Context, _ uint64) error {
 
 func (s *Store) survey(saved uint64) (found survey, err error) {
 	err = domain.Read(s.Host, func(root *state.View) error {
-		if hold.Of(root) != nil { // the schedule of a restored cluster is paused
-			return nil
-		}
 		found.position = root.Position()
 		safe := sync.OnceValues(func() (uint64, error) { return s.safePosition(root.Begin(false), saved, &found) })
 		for in := range root.Namespaces() {

@@ -9,7 +9,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
-	"github.com/conclave-secrets/conclave/core/iam/hold"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
@@ -152,9 +151,6 @@ func (r *request) lift() {
 
 // orphanedHolds finds those that lift has kept.
 func (s *Store) orphanedHolds(v *state.View, _ time.Time) (found []string) {
-	if hold.Of(v) != nil { // a restore may not have written the mounts yet
-		return nil
-	}
 	for _, h := range s.holdsOf(v, "") {
 		if h.path == "" && h.mount == nil && !v.Rehearses(v.Index(h.record).Owner) {
 			found = append(found, h.record)

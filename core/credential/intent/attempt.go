@@ -190,8 +190,5 @@ func (s *Store) confirmed(at state.Key, made *step) {
 }
 
 func (s *Store) note(at state.Key, fields ...audit.Field) {
-	if at.Namespace != "" {
-		fields = append(fields, audit.Field{Name: "namespace_id", Value: at.Namespace})
-	}
-	_ = s.host.Note("jobs/intents", fields...) // a failed audit log stops the node
+	_ = s.host.NoteIn(at.Namespace, "jobs/intents", fields...) // a failed audit log stops the node
 }

@@ -124,9 +124,6 @@ func (s *Store) settleAll(ctx context.Context, _ uint64) error {
 
 // scan queues the intents that are due, and forgets those that are gone.
 func (j *job) scan(ctx context.Context, root *state.View) {
-	if hold.Of(root) != nil {
-		return
-	}
 	j.known.Lock()
 	j.scans++
 	now, clusterNow, retry := time.Now(), j.host.Node().Now(), j.retry.Swap(false)

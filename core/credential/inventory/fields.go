@@ -23,6 +23,8 @@ const maxDigests = 512
 
 const digestSize = 16
 
+func tracksFields(r *peerv1.CompromiseRecord) bool { return len(r.GetKey()) > 0 }
+
 func digestOf(r *peerv1.CompromiseRecord, value []byte) string {
 	mac := hmac.New(sha256.New, r.Key)
 	mac.Write(value)
@@ -36,6 +38,23 @@ func (item *Item) fields(tx *state.Tx, now time.Time) ([]engine.Field, error) {
 		return nil, nil
 	}
 	fields, err := read(item.source.call(tx, now, item.Name))
+	return withEmbeddedKeys(fields), err
+}
+
+// fieldsAt fails with NotFound if the version is not stored.
+func (item *Item) fieldsAt(tx *state.Tx, now time.Time, version uint32) ([]engine.Field, error) {
+	if version == item.Version {
+		return item.fields(tx, now)
+	}
+	read := guard.Bookkeeping.Readers(item.source.Credentials).FieldsAt
+	if read == nil {
+		return nil, engine.ErrNoSecret
+	}
+	fields, err := read(item.source.call(tx, now, item.Name), version)
+	return withEmbeddedKeys(fields), err
+}
+
+func withEmbeddedKeys(fields []engine.Field) []engine.Field {
 	for i, f := range fields {
 		var keys [][]byte
 		for _, value := range slices.Concat(f.Secret, f.Public) {
@@ -43,7 +62,7 @@ func (item *Item) fields(tx *state.Tx, now time.Time) ([]engine.Field, error) {
 		}
 		fields[i].Public = append(keys, f.Public...)
 	}
-	return fields, err
+	return fields
 }
 
 // CountSecrets returns how many values in a KV secret could grant access.

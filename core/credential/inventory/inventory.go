@@ -61,7 +61,7 @@ func (s *Store) Domain() domain.Domain {
 	return domain.Domain{
 		Records: engine.Declare(engine.RestoreWithCluster, state.CompromisedPrefix+"*"),
 		Sys:     engine.Administering(impact.Neutral, s.routes()...),
-		Tidy:    []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: s.Orphans(state.CompromisedPrefix)}},
+		Tidy:    []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: s.Orphans(state.CompromisedPrefix), WhileHeld: true}},
 		Run:     s.run,
 		Keep:    s.index.keep,
 		Metrics: prometheus.NewGaugeFunc(prometheus.GaugeOpts{
@@ -90,18 +90,18 @@ type Item struct {
 	// Own are the labels without inheritance. Exact are those that ACL policies and the rotation
 	// policies of earlier releases compare: the class, and the own labels of a versioned secret.
 	Own, Exact engine.Labels
-	// Compromised is nil unless the present value is marked.
+	// Compromised is nil unless the present value is marked, at least in part. The index keeps it.
+	// For a field or an earlier version, use Values.Status.
 	Compromised *conclavev1.CompromiseMark
 	// Leaked names the fields that still have a marked value. Responses must not show the names,
 	// because reading them requires a permission on the secret.
 	Leaked []string
-	// PartlyReplaced says that the main credential has changed, and only other fields keep the
-	// mark.
-	PartlyReplaced bool
-	// MarksFields says that the last mark has digests. Marks from before format 4 have none.
-	MarksFields bool
 
-	source source
+	// partlyReplaced says that only the digests of single values keep the mark.
+	partlyReplaced bool
+	// fromIndex says that the item lacks its Identity and the details of its mark.
+	fromIndex bool
+	source    source
 }
 
 // ParentPath is the path of the parent, or empty. A domain names a parent in a mount with a leading

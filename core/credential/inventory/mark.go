@@ -2,7 +2,6 @@ package inventory
 
 import (
 	"bytes"
-	"context"
 	"slices"
 	"strings"
 	"time"
@@ -35,7 +34,7 @@ func (item *Item) loadMark(tx *state.Tx, now time.Time) error {
 		return err
 	}
 	covered := item.isCoveredBy(r)
-	if item.MarksFields = len(r.Key) > 0; item.MarksFields {
+	if tracksFields(r) {
 		fields, err := item.fields(tx, now)
 		if err != nil {
 			return err
@@ -44,7 +43,7 @@ func (item *Item) loadMark(tx *state.Tx, now time.Time) error {
 		covered = covered && !item.hasStaleGeneration(r, fields)
 	}
 	if covered || len(item.Leaked) > 0 || r.Overflow {
-		item.Compromised, item.PartlyReplaced = r.Mark, !covered
+		item.Compromised, item.partlyReplaced = r.Mark, !covered
 	}
 	return nil
 }
@@ -108,14 +107,14 @@ func (s *Store) Mark(tx *state.Tx, now time.Time, item *Item, incident, by strin
 	if incident == "" && item.Compromised.GetIncident() != "" {
 		r.Mark.Incident, r.Mark.By = item.Compromised.Incident, item.Compromised.By
 	}
-	marked := item.Compromised != nil && !item.PartlyReplaced
+	marked := item.Compromised != nil && !item.partlyReplaced
 	if marked { // after a rollback, later values stay covered
 		r.Generation = max(r.Generation, before.Generation)
 		if incident == "" {
 			r.Mark = item.Compromised
 		}
 	}
-	item.Compromised, item.PartlyReplaced = r.Mark, false
+	item.Compromised, item.partlyReplaced = r.Mark, false
 	if err := state.Write(tx, item.markPath(), r, 0); err != nil || marked {
 		return err
 	}
@@ -128,8 +127,7 @@ func (s *Store) announceMark(tx *state.Tx, now time.Time, item *Item, incident, 
 	})
 }
 
-// announce sends an event to webhooks and, after the commit of a request, to the audit log.
-// Break-glass orders and findings write their own audit events.
+// announce sends an event to webhooks and the audit log.
 func (s *Store) announce(tx *state.Tx, now time.Time, event string, data map[string]any) error {
 	var fields []audit.Field
 	for _, name := range []string{"path", "incident", "by", "field", "reason"} {
@@ -137,10 +135,7 @@ func (s *Store) announce(tx *state.Tx, now time.Time, event string, data map[str
 			fields = append(fields, audit.Field{Name: name, Value: value})
 		}
 	}
-	if id := tx.View.Namespace(); id != "" {
-		fields = append(fields, audit.Field{Name: "namespace_id", Value: id})
-	}
-	tx.After(func(context.Context) error { return s.host.Note(strings.ReplaceAll(event, ".", "/"), fields...) })
+	tx.Audit(strings.ReplaceAll(event, ".", "/"), fields...)
 	return s.host.Raise(tx, now, event, data)
 }
 

@@ -119,7 +119,7 @@ func (src source) unpack(r *Row) *Item {
 	t := r.Traits
 	item := &Item{
 		Entry: t.Entry, Own: t.Own, Exact: t.Exact,
-		Path: src.path + "/" + r.Name, Name: r.Name, Mount: src.mount, Key: src.prefix() + cmp.Or(t.Record, r.Name), source: src,
+		Path: src.path + "/" + r.Name, Name: r.Name, Mount: src.mount, Key: src.prefix() + cmp.Or(t.Record, r.Name), source: src, fromIndex: true,
 	}
 	item.Made, item.Oldest, item.Expires = timeOf(r.made), timeOf(r.oldest), timeOf(r.expires())
 	item.Generation, item.Version = r.generation, r.version

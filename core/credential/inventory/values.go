@@ -51,11 +51,8 @@ func (m MarkedValues) Has(value []byte) (marked bool) {
 	return marked
 }
 
-// Predates reports whether a set of variables was last marked as a whole before a version. The time
-// of the mark cannot tell, because the leak of a single value renews it.
-func (m MarkedValues) Predates(version uint32) bool {
-	return !m.record.GetOverflow() && uint64(version) > m.record.GetGeneration()
-}
+// TracksFields reports whether the mark has digests. Marks from before format 4 have none.
+func (m MarkedValues) TracksFields() bool { return tracksFields(m.record) }
 
 // IsPermanent reports whether a value is marked, and only a dismissal can change that.
 func (m MarkedValues) IsPermanent(value []byte) bool {
@@ -94,7 +91,7 @@ func (s *Store) MarkValues(tx *state.Tx, now time.Time, item *Item, leak Leak) e
 	}
 	if item.Compromised == nil {
 		r.Mark = leak.markAt(now)
-	} else if len(r.Key) == 0 { // the mark predates digests
+	} else if !tracksFields(r) { // the mark predates digests
 		addDigests(r, secretsIn(fields), fields, false)
 	}
 	if r.Mark.Incident == "" && leak.Incident != "" {
@@ -125,7 +122,7 @@ func (s *Store) MarkEarlier(tx *state.Tx, now time.Time, key string, leak Leak) 
 	}
 	if r.Mark == nil {
 		r.Engine, r.Mark = item.engineType(), leak.markAt(now)
-	} else if item.Compromised != nil && len(r.Key) == 0 { // the mark predates digests
+	} else if item.Compromised != nil && !tracksFields(r) { // the mark predates digests
 		addDigests(r, secretsIn(fields), fields, false)
 	}
 	addDigests(r, leak.Values, fields, leak.Undoable)

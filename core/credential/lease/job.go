@@ -13,7 +13,6 @@ import (
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core/credential/intent"
 	"github.com/conclave-secrets/conclave/core/domain"
-	"github.com/conclave-secrets/conclave/core/iam/hold"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
@@ -101,7 +100,7 @@ func (s *Store) search() (f *search, done func()) {
 		return nil, nil
 	}
 	root, err := s.host.View()
-	if err != nil || hold.Of(root) != nil {
+	if err != nil {
 		done()
 		return nil, nil
 	}
@@ -210,9 +209,8 @@ func (s *Store) endAll(ctx context.Context, leases []state.Key) (ended int, err 
 // endPiece ends leases in one transaction, and returns how many it has looked at, and how many have
 // ended. Those whose last change is not settled yet are found again.
 func (s *Store) endPiece(ctx context.Context, leases []state.Key) (looked, n int, err error) {
-	ended := map[string]int{}
 	committed, err := s.intents.Commit(ctx, func(tx *state.Tx) (err error) {
-		looked, n, err = s.endIn(tx, leases, ended)
+		looked, n, err = s.endIn(tx, leases)
 		return err
 	})
 	switch {
@@ -221,15 +219,13 @@ func (s *Store) endPiece(ctx context.Context, leases []state.Key) (looked, n int
 	case !committed:
 		return looked, 0, nil
 	}
-	return looked, n, s.note(ended)
+	return looked, n, nil
 }
 
-// endIn buffers what endPiece commits, and counts the leases by namespace.
-func (s *Store) endIn(tx *state.Tx, leases []state.Key, ended map[string]int) (looked, n int, err error) {
+// endIn buffers what endPiece commits.
+func (s *Store) endIn(tx *state.Tx, leases []state.Key) (looked, n int, err error) {
 	root, now := tx.View, s.host.Node().Now()
-	if hold.Of(root) != nil {
-		return 0, 0, nil
-	}
+	ended := map[string]int{} // by namespace
 	reader, size := root.Begin(false), 0
 	for _, at := range leases {
 		if size > maxEnded {
@@ -261,21 +257,11 @@ func (s *Store) endIn(tx *state.Tx, leases []state.Key, ended map[string]int) (l
 	if n == 0 {
 		tx.Reset()
 	}
-	return looked, n, nil
-}
-
-// note puts on record how many leases have ended in each namespace.
-func (s *Store) note(ended map[string]int) error {
 	for _, namespace := range slices.Sorted(maps.Keys(ended)) {
-		fields := []audit.Field{{Name: "leases", Value: strconv.Itoa(ended[namespace])}}
-		if namespace != "" {
-			fields = append(fields, audit.Field{Name: "namespace_id", Value: namespace})
-		}
-		if err := s.host.Note("jobs/leases", fields...); err != nil {
-			return err
-		}
+		in, _ := root.In(namespace)
+		tx.In(in).Audit("jobs/leases", audit.Field{Name: "leases", Value: strconv.Itoa(ended[namespace])})
 	}
-	return nil
+	return looked, n, nil
 }
 
 // unmark removes marks whose leases have all ended, unless they were set again.
@@ -284,9 +270,6 @@ func (s *Store) unmark(ctx context.Context, marks []state.Key) error {
 		return nil
 	}
 	_, err := domain.Try(ctx, s.host, func(tx *state.Tx) error {
-		if hold.Of(tx.View) != nil {
-			return nil
-		}
 		for _, at := range marks[:min(len(marks), state.Piece)] {
 			in, open := tx.View.In(at.Namespace)
 			if !open || hasMarked(in, at.Path) {

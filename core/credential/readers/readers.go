@@ -142,14 +142,14 @@ var recordKinds = engine.Declare(engine.RestoreNever, Prefix+"*", gapsPath, Inst
 // Domain is what the store does for core.
 func (s *Store) Domain() domain.Domain {
 	return domain.Domain{
-		Run:     s.Run,
-		Records: recordKinds,
-		Sys:     engine.Administering(impact.Neutral, s.routes()...),
-		Tidy:    []domain.Search{{Job: "readers", Every: time.Minute, Find: orphans}},
-		Jobs:    []cluster.Job{{Name: "instances", Run: s.archiveInstances}},
-		Metrics: s,
-		Keep:    s.seen.keep,
-		Answer:  s.answer,
+		Run:           s.Run,
+		Records:       recordKinds,
+		Sys:           engine.Administering(impact.Neutral, s.routes()...),
+		Tidy:          []domain.Search{{Job: "readers", Every: time.Minute, Find: orphans, WhileHeld: true}},
+		JobsWhileHeld: []cluster.Job{{Name: "instances", Run: s.archiveInstances}},
+		Metrics:       s,
+		Keep:          s.seen.keep,
+		Answer:        s.answer,
 	}
 }
 

@@ -44,7 +44,7 @@ func (s *Store) Domain() domain.Domain {
 	for i := range routes {
 		routes[i].Sudo = true
 	}
-	return domain.Domain{Sys: engine.Administering(impact.Neutral, routes...), Jobs: []cluster.Job{{Name: "revocation-alarm", Run: s.watch}}}
+	return domain.Domain{Sys: engine.Administering(impact.Neutral, routes...), JobsWhileHeld: []cluster.Job{{Name: "revocation-alarm", Run: s.watch}}}
 }
 
 // heldIn returns the paths of the held mounts in a namespace.

@@ -15,10 +15,10 @@ import (
 	"github.com/conclave-secrets/conclave/internal/reference"
 )
 
-// marked is the mark of a secret. The item is nil if there is none.
+// marked is the mark of a secret. Its values are nil if there is none.
 type marked struct {
 	inventory.MarkedValues
-	item *inventory.Item
+	values *inventory.Values
 }
 
 // keyOf returns the key of a secret in the inventory, or "" for a role or a missing mount.
@@ -50,13 +50,23 @@ func (q *Query) markAt(p reference.Place) (m marked, err error) {
 		return m, nil
 	}
 	if key := q.keyOf(p); key != "" {
-		if m.MarkedValues, err = inventory.MarkedValuesOf(q.Tx, key); err == nil && m.Mark() != nil {
-			m.item, err = q.Inventory.FindKey(q.Tx, q.Now, key)
+		if m, err = q.loadMark(key); err != nil {
+			return m, err
 		}
 	}
-	if err == nil {
-		q.marks[p] = m
+	q.marks[p] = m
+	return m, nil
+}
+
+func (q *Query) loadMark(key string) (m marked, err error) {
+	if m.MarkedValues, err = inventory.MarkedValuesOf(q.Tx, key); err != nil || m.Mark() == nil {
+		return m, err
 	}
+	item, err := q.Inventory.FindKey(q.Tx, q.Now, key)
+	if item == nil || err != nil {
+		return m, err
+	}
+	m.values, err = inventory.ValuesOf(q.Tx, q.Now, item)
 	return m, err
 }
 
@@ -81,41 +91,32 @@ func piecesOf(v reference.Variable) [][]byte {
 // Leaked returns the mark, of a variable's environment or of a source, that has a value which the
 // variable resolves to. It returns nil if there is none, and skips the sources that failed.
 func (q *Query) Leaked(v reference.Variable) (*conclavev1.CompromiseMark, error) {
+	return q.leakedAt(v, func(reference.Place) uint32 { return 0 })
+}
+
+// leakedAt is Leaked for a variable that was resolved in other versions than the newest.
+func (q *Query) leakedAt(v reference.Variable, versionOf func(reference.Place) uint32) (*conclavev1.CompromiseMark, error) {
 	for _, s := range v.Sources {
-		if s.Err != nil {
+		isRoleSetting := s.Static && len(s.Credentials) == 0 // the mark of a role knows no fields
+		if s.Err != nil || isRoleSetting {
 			continue
 		}
 		m, err := q.markAt(s.Place)
 		if err != nil {
 			return nil, err
 		}
-		if m.item != nil && (q.covers(m.item, s) || slices.ContainsFunc(piecesOf(v), m.Has)) {
+		if m.values == nil {
+			continue
+		}
+		status, err := m.values.Status(versionOf(s.Place), s.Field, piecesOf(v)...)
+		if err != nil {
+			return nil, err
+		}
+		if status.HasLeaked() {
 			return m.Mark(), nil
 		}
 	}
 	return nil, nil
-}
-
-// covers includes the credentials that are marked without a digest, such as an earlier one that a
-// rollback has restored.
-func (q *Query) covers(item *inventory.Item, s reference.Source) bool {
-	switch {
-	case slices.Contains(item.Leaked, s.Field):
-		return true
-	case item.Compromised == nil || len(s.Credentials) == 0 || item.PartlyReplaced && len(item.Leaked) > 0:
-		return false
-	}
-	secret := q.opened[versionAt{s.Place, 0}]
-	if !item.MarksFields || secret == nil {
-		return !item.MarksFields
-	}
-	if item.Class == conclavev1.Class_CLASS_VARIABLES {
-		if o, err := q.origin(secret, s.Field); err == nil && !o.Uncertain && q.marks[s.Place].Predates(o.FirstVersion) {
-			return false
-		}
-	}
-	since, err := q.Since(secret, s.Field)
-	return err != nil || since.Before(item.Compromised.Time.AsTime())
 }
 
 // Exposed returns the sources whose credentials are known to anybody who knows a variable's value.

@@ -3,7 +3,6 @@ package variables
 import (
 	"cmp"
 	"fmt"
-	"slices"
 
 	"github.com/conclave-secrets/conclave/core/credential/readers"
 	"github.com/conclave-secrets/conclave/core/state"
@@ -63,10 +62,11 @@ func (s *runningSearch) markOf(p reference.Place) marked {
 }
 
 func (s *runningSearch) leakedIn(config reference.Place, program string) []string {
+	versionOf := func(p reference.Place) uint32 { return s.programsOf(p)[program].Version }
 	read := func(p reference.Place) (reference.Content, error) {
-		secret, err := s.Open(p, s.programsOf(p)[program].Version)
+		secret, err := s.Open(p, versionOf(p))
 		if err != nil {
-			s.out.Unknown = s.out.Unknown || fault.Is(err, fault.NotFound) && s.markOf(p).item != nil
+			s.out.Unknown = s.out.Unknown || fault.Is(err, fault.NotFound) && s.markOf(p).values != nil
 			return reference.Content{}, err
 		}
 		return secret.Content, nil
@@ -75,18 +75,18 @@ func (s *runningSearch) leakedIn(config reference.Place, program string) []strin
 	if err != nil {
 		return nil
 	}
-	versions := fmt.Sprint(s.programsOf(config)[program].Version)
+	versions := fmt.Sprint(versionOf(config))
 	for _, target := range reference.Others(own.References) {
-		versions += fmt.Sprint(" ", s.programsOf(reference.PlaceOf(target))[program].Version)
+		versions += fmt.Sprint(" ", versionOf(reference.PlaceOf(target)))
 	}
 	names, known := s.leaked[versions]
 	if known {
 		return names
 	}
 	for v := range reference.Resolve(config, own, nil, read) {
-		if slices.ContainsFunc(v.Sources, func(x reference.Source) bool {
-			return x.Err == nil && slices.ContainsFunc(piecesOf(v), s.markOf(x.Place).Has)
-		}) {
+		mark, err := s.leakedAt(v, versionOf)
+		s.err = cmp.Or(s.err, err)
+		if mark != nil {
 			names = append(names, v.Name)
 		}
 	}

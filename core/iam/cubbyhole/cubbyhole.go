@@ -48,7 +48,7 @@ func (s *Store) Domain() domain.Domain {
 	return domain.Domain{
 		Records: recordKinds,
 		Mounts:  map[string]*engine.Engine{"cubbyhole": s.cubbyholeEngine()},
-		Tidy:    []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: s.garbage}},
+		Tidy:    []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: s.garbage, WhileHeld: true}},
 	}
 }
 

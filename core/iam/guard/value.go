@@ -36,6 +36,7 @@ func (g *Guard) Value(tx *state.Tx, now time.Time, caller *access.Caller, m *mou
 type Readers struct {
 	Held          func(*engine.Call) ([]engine.Held, error)
 	Fields        func(*engine.Call) ([]engine.Field, error)
+	FieldsAt      func(call *engine.Call, version uint32) ([]engine.Field, error)
 	Versions      func(*engine.Call) iter.Seq2[[]engine.Field, error]
 	Value, Hidden func(call *engine.Call, version uint32) (*conclavev1.Value, error)
 	Pending       func(*engine.Call) (*conclavev1.Value, error)
@@ -43,7 +44,7 @@ type Readers struct {
 
 // Readers returns the functions that open an engine's values without a decision.
 func (*Exemption) Readers(c *engine.Credentials) Readers {
-	r := Readers{Held: c.OpenStored, Fields: c.OpenFields, Versions: c.OpenVersions}
+	r := Readers{Held: c.OpenStored, Fields: c.OpenFields, FieldsAt: c.OpenFieldsAt, Versions: c.OpenVersions}
 	if v := c.Values; v != nil {
 		r.Value, r.Hidden, r.Pending = v.OpenValue, v.OpenHidden, v.OpenPending
 	}

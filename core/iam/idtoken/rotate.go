@@ -7,7 +7,6 @@ import (
 
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/domain"
-	"github.com/conclave-secrets/conclave/core/iam/hold"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -53,11 +52,7 @@ func rotate(ctx context.Context, call *engine.Call, path string, k *keyRecord, l
 func (s *Store) rotateDue(ctx context.Context, _ uint64) error {
 	for pause := time.Duration(0); sleep.About(ctx, pause); pause = 10 * time.Second {
 		for _, at := range s.dueKeys() {
-			rotated, err := s.rotateIfDue(ctx, at)
-			if rotated {
-				err = s.Host.Note("jobs/"+jobName, audit.Field{Name: "rotated", Value: "identity/" + at.Path}, audit.Field{Name: "namespace_id", Value: at.Namespace})
-			}
-			if err != nil && ctx.Err() == nil {
+			if err := s.rotateIfDue(ctx, at); err != nil && ctx.Err() == nil {
 				s.Host.Logger().Warn("cannot rotate a signing key of identity tokens", "cause", fault.Detail(err))
 			}
 		}
@@ -72,9 +67,6 @@ func (s *Store) isDue(tx engine.Tx, path string) (*keyRecord, bool) {
 
 func (s *Store) dueKeys() (due []state.Key) {
 	_ = domain.Read(s.Host, func(root *state.View) error { // a sealed node has nothing to do
-		if hold.Of(root) != nil {
-			return nil
-		}
 		for in := range root.Namespaces() {
 			tx := recordsOf(in)
 			for path := range allKeys(tx, "") {
@@ -88,18 +80,19 @@ func (s *Store) dueKeys() (due []state.Key) {
 	return due
 }
 
-func (s *Store) rotateIfDue(ctx context.Context, at state.Key) (rotated bool, err error) {
+func (s *Store) rotateIfDue(ctx context.Context, at state.Key) error {
 	for answers := new(engine.Answers); ; {
-		rotated, err = domain.ChangeIn(ctx, s.Host, at.Namespace, func(tx *state.Tx) error {
+		_, err := domain.ChangeIn(ctx, s.Host, at.Namespace, func(tx *state.Tx) error {
 			call := &engine.Call{Now: s.Host.Node().Now(), Tx: tx.Below(corePrefix), Answers: answers}
 			if k, due := s.isDue(call.Tx, at.Path); due {
+				tx.Audit("jobs/"+jobName, audit.Field{Name: "rotated", Value: "identity/" + at.Path})
 				return rotate(ctx, call, at.Path, k, nil)
 			}
 			return nil
 		})
 		pending, ok := err.(*engine.Pending)
 		if !ok {
-			return rotated, err
+			return err
 		}
 		pending.Do(ctx)
 	}

@@ -55,7 +55,7 @@ func (s *Store) Domain() domain.Domain {
 			engine.Declare(engine.RestoreWithCluster, SettingsPath, enrollmentsPrefix+"*"),
 			engine.Declare(engine.RestoreNever, pendingPrefix+"*"),
 		),
-		Tidy: []domain.Search{{Job: "retention", Every: time.Minute, Find: orphanedEnrollments}},
+		Tidy: []domain.Search{{Job: "retention", Every: time.Minute, Find: orphanedEnrollments, WhileHeld: true}},
 	}
 }
 

@@ -26,7 +26,7 @@ func Domain() domain.Domain {
 	return domain.Domain{
 		Records: engine.Declare(engine.RestoreWithCluster, prefix+"*"),
 		Sys:     engine.Administering(impact.Neutral, engine.Handle(engine.Read, "policies/history/*", "list the versions of a policy, or read one with its changes", read)),
-		Tidy:    []domain.Search{{Job: "retention", Every: time.Minute, Find: outdated}},
+		Tidy:    []domain.Search{{Job: "retention", Every: time.Minute, Find: outdated, WhileHeld: true}},
 	}
 }
 

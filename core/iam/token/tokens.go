@@ -472,7 +472,7 @@ func (s *Store) Domain() domain.Domain {
 		Records: recordKinds,
 		Mounts:  map[string]*engine.Engine{mount.Tokens: s.engine()},
 		Sys:     engine.Administering(impact.Withdraws, revoke.Withdrawing()),
-		Tidy:    []domain.Search{{Job: "tokens", Every: 2 * time.Second, Find: s.dead}, {Job: "tokens", Every: time.Minute, Find: unchosen}},
+		Tidy:    []domain.Search{{Job: "tokens", Every: 2 * time.Second, Find: s.dead, WhileHeld: true}, {Job: "tokens", Every: time.Minute, Find: unchosen, WhileHeld: true}},
 		Keep: func(open func(namespace string) bool) {
 			s.callers.Keep(open)
 			s.paths.Keep(open)

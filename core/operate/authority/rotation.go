@@ -57,7 +57,7 @@ func (s *Store) Domain() domain.Domain {
 			engine.Handle(engine.Write, "ca/rotate", "rotate the CA; the previous CA remains trusted temporarily", s.rotateAuthority).Returns(rotatedSchema),
 			engine.Handle(engine.Write, "ca/finish", "stop trusting the previous CA", s.finishAuthority).Returns(finishedSchema),
 		)...),
-		Jobs: []cluster.Job{{Name: "authority", Run: s.endInTime}},
+		JobsWhileHeld: []cluster.Job{{Name: "authority", Run: s.endInTime}},
 		Keep: func(open func(namespace string) bool) {
 			s.holders.Keep(open)
 			s.issued.Keep(open)

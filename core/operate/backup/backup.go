@@ -73,7 +73,7 @@ func (s *Store) Domain() domain.Domain {
 			engine.Handle(engine.Read, "snapshot/fetch", "get a URL to download a snapshot from the bucket", presign).Affecting(impact.Send).
 				Disclosing("Returns a download URL for a snapshot in the bucket."),
 		)...),
-		Jobs: []cluster.Job{{Name: "backup", Run: s.follow}, {Name: "backup-age", Run: s.watchAge}, {Name: neededAlarm, Run: s.watchNeeded}},
+		JobsWhileHeld: []cluster.Job{{Name: "backup", Run: s.follow}, {Name: "backup-age", Run: s.watchAge}, {Name: neededAlarm, Run: s.watchNeeded}},
 	}
 }
 

@@ -65,7 +65,7 @@ func (s *Terms) Domain() domain.Domain {
 		InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "rotate/keyring/config"}}})
 	write := engine.Handle(engine.Write, "rotate/config", "configure automatic key rotation", s.configure).
 		InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "rotate/keyring/config"}}})
-	return domain.Domain{Records: termKinds, Sys: engine.Administering(impact.Neutral, append(domain.ForOperators(rotate, read, write), status)...), Jobs: []cluster.Job{{Name: "key-terms", Run: s.keep}}}
+	return domain.Domain{Records: termKinds, Sys: engine.Administering(impact.Neutral, append(domain.ForOperators(rotate, read, write), status)...), JobsWhileHeld: []cluster.Job{{Name: "key-terms", Run: s.keep}}}
 }
 
 // Begin begins a new key term in a transaction. A new root key takes the place of the present one

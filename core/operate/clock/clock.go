@@ -26,7 +26,7 @@ type keeper struct{ host domain.Host }
 func Domain(host domain.Host) domain.Domain {
 	k := keeper{host}
 	return domain.Domain{
-		Jobs: []cluster.Job{{Name: "clock", Run: k.run}},
+		JobsWhileHeld: []cluster.Job{{Name: "clock", Run: k.run}},
 		Metrics: prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "conclave_unverified_time_seconds", Help: "The gaps in cluster time that no operator has confirmed. Purges are postponed by this much.",
 		}, func() float64 {

@@ -43,7 +43,7 @@ type Watcher struct {
 func (w *Watcher) Domain() domain.Domain {
 	return domain.Domain{
 		Answer: w.respond, Metrics: w,
-		Jobs: []cluster.Job{{Name: "expirations", Run: w.announce}},
+		JobsWhileHeld: []cluster.Job{{Name: "expirations", Run: w.announce}},
 		Sys: engine.Administering(impact.Neutral, domain.ForOperators(
 			engine.Handle(engine.Read, "expirations", "read when the credentials that the cluster depends on expire", w.read),
 		)...),

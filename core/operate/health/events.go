@@ -9,7 +9,6 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/domain"
-	"github.com/conclave-secrets/conclave/core/iam/hold"
 	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/webhook"
@@ -40,14 +39,13 @@ type observation struct {
 func (r *Reporter) announce(ctx context.Context, _ uint64) error {
 	absentSince := map[string]time.Time{}
 	for sleep.About(ctx, pollInterval) {
-		var held, subscribed bool
+		var subscribed bool
 		err := domain.Read(r.Host, func(root *state.View) error {
-			held = hold.Of(root) != nil
 			hooks, err := webhook.All(root.Begin(false))
 			subscribed = slices.ContainsFunc(hooks, func(w *webhook.Info) bool { return w.Subscribes("alarm.raised") || w.Subscribes("alarm.cleared") })
 			return err
 		})
-		if err == nil && !held {
+		if err == nil {
 			var replies []statusReply
 			if subscribed {
 				replies = member.AskAll[*conclavev1.NodeStatus](ctx, r.Host, queryTimeout, new(peerv1.StatusQuery))

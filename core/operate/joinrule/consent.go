@@ -68,7 +68,7 @@ func (s *Store) agree(ctx context.Context, call *engine.Call, in *conclavev1.Cer
 		return describe(p, r), err
 	}
 	rule := r.GetProposed()
-	s.note(tx, "agreed",
+	tx.Audit("join-rule/agreed",
 		audit.Field{Name: "service_account", Value: rule.GetServiceAccountNamespace() + "/" + rule.GetServiceAccountName()},
 		audit.Field{Name: "nodes", Value: strings.Join(rule.GetNodeIds(), ",")})
 	return describe(p, r), save(tx, &peerv1.JoinRuleRecord{Rule: rule})

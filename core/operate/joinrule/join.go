@@ -192,7 +192,7 @@ func (s *Store) Retire(ctx context.Context, id string) error {
 		if err := saveNode(tx, id, &peerv1.JoinRuleNode{Admitted: n.member.Incarnation}); err != nil {
 			return err
 		}
-		s.note(tx, "retired", audit.Field{Name: "node", Value: id})
+		tx.Audit("join-rule/retired", audit.Field{Name: "node", Value: id})
 		return s.raise(tx, s.Host.Node().Now(), "node.retired", map[string]any{"node": id})
 	})
 	return err

@@ -134,7 +134,7 @@ func (s *Store) Suspend(tx *state.Tx, now time.Time, node string) error {
 		return err
 	}
 	r.SuspendedFor, r.Proposed = node, nil
-	s.note(tx, "suspended", audit.Field{Name: "node", Value: node})
+	tx.Audit("join-rule/suspended", audit.Field{Name: "node", Value: node})
 	// Shares from before the order must not count toward ending the suspension.
 	if err := s.consent.Cancel(&engine.Call{Now: now, Tx: tx.Below("core/")}); err != nil {
 		return err
@@ -161,8 +161,4 @@ func admit(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*concla
 		return nil, fault.New(fault.Precondition, "the node %s is a member, so it needs no admission", id)
 	}
 	return new(conclavev1.Nothing), saveNode(tx, id, &peerv1.JoinRuleNode{Admitted: n.removed})
-}
-
-func (s *Store) note(tx *state.Tx, what string, fields ...audit.Field) {
-	tx.After(func(context.Context) error { return s.Host.Note("join-rule/"+what, fields...) })
 }

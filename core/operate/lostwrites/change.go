@@ -225,7 +225,7 @@ func (c *change) reapply(ctx context.Context, restriction string) (note string, 
 			if note, err = c.mount.Engine.Reapply(ctx, call); err != nil || !tx.Changed() {
 				return err
 			}
-			return c.Host.Note(strings.TrimPrefix(withdrawal.Restricted, "sys/"), audit.Field{Name: "namespace", Value: c.Namespace},
+			return c.Host.NoteIn(in.Namespace(), strings.TrimPrefix(withdrawal.Restricted, "sys/"), audit.Field{Name: "namespace", Value: c.Namespace},
 				audit.Field{Name: "path", Value: c.Path}, audit.Field{Name: engine.FactRestriction, Value: restriction}, audit.Field{Name: "by", Value: call.Caller})
 		})
 		pending, asks := err.(*engine.Pending)

@@ -49,7 +49,7 @@ func Domain(host domain.Host, mounts *mount.Router, senderFor func(access.Called
 		})
 	}
 	return domain.Domain{
-		Tidy: []domain.Search{{Job: "tidy", Every: time.Minute, Find: superseded}},
+		Tidy: []domain.Search{{Job: "tidy", Every: time.Minute, Find: superseded, WhileHeld: true}},
 		Metrics: prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "conclave_lost_writes_timestamp_seconds", Help: "The time of the last restore, rollback, quorum recovery or forced promotion, or 0.",
 		}, func() float64 { return float64(hold.LastLoss(host.State()).GetUntil().GetSeconds()) }),

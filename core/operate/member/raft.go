@@ -168,7 +168,7 @@ func (s *Store) Domain() domain.Domain {
 			engine.Handle(engine.Delete, "leader-preference", "clear the leader's preferred datacenter", clearPreference).Freeing().WithAccess(impact.Neutral),
 			engine.Handle(engine.Write, "join-tokens", "create a join token", s.createJoinToken).WithAccess(impact.Grants),
 		)...)...),
-		Jobs: []cluster.Job{{Name: "format", Run: s.raiseFormat}, {Name: "recovery", Run: s.endRecovery}},
+		JobsWhileHeld: []cluster.Job{{Name: "format", Run: s.raiseFormat}, {Name: "recovery", Run: s.endRecovery}},
 	}
 }
 

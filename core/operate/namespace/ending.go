@@ -171,7 +171,7 @@ func (s *Store) finishOne(ctx context.Context, above, name string) error {
 	if !ended {
 		return err
 	}
-	return s.host.Note("jobs/namespaces", audit.Field{Name: "namespace_id", Value: id}, audit.Field{Name: "ended", Value: way})
+	return s.host.NoteIn(id, "jobs/namespaces", audit.Field{Name: "ended", Value: way})
 }
 
 // receiptOf returns the receipt of a namespace that the job has deleted, nil if there is none.

@@ -239,7 +239,7 @@ var recordKinds = slices.Concat(
 func (s *Store) Domain() domain.Domain {
 	reached := engine.Handle(engine.Read, "internal/ui/namespaces", "list the namespaces that the caller may use", s.listReached)
 	reached.Open = true
-	return domain.Domain{Records: recordKinds, Jobs: []cluster.Job{{Name: "namespaces", Run: s.finish}}, Sys: engine.Administering(impact.Either, append(s.namespaceSealRoutes(),
+	return domain.Domain{Records: recordKinds, JobsWhileHeld: []cluster.Job{{Name: "namespaces", Run: s.finish}}, Sys: engine.Administering(impact.Either, append(s.namespaceSealRoutes(),
 		reached,
 		engine.Handle(engine.List, "namespaces", "list child namespaces", s.listNamespaces).Shaped(engine.Shape{Encode: encodeNamespaces, Response: namespacesSchema}),
 		engine.Handle(engine.Read, "namespaces/*", "read a namespace", s.readNamespace).InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "namespaces/*/seal-status", Form: sealStatus, Response: sealStatusSchema}}}),

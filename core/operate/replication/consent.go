@@ -166,7 +166,5 @@ func (s *Store) cancelConsent(_ context.Context, call *engine.Call, _ *conclavev
 }
 
 func (s *Store) noteConsent(tx *state.Tx, what string) {
-	tx.After(func(context.Context) error {
-		return s.host.Note("dr/consent", audit.Field{Name: "consent", Value: what})
-	})
+	tx.Audit("dr/consent", audit.Field{Name: "consent", Value: what})
 }

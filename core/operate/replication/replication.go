@@ -107,7 +107,7 @@ func (s *Store) Domain() domain.Domain {
 			engine.Handle(engine.Write, "dr/resume", "let a primary serve after a cold start without waiting for its follower", s.resume),
 			engine.Handle(engine.Read, "dr/unreplicated", "list a fenced cluster's unreplicated changes", s.unreplicated).ByLeader(),
 		)...),
-		Jobs: []cluster.Job{{Name: jobName, Run: s.run}},
+		JobsWhileHeld: []cluster.Job{{Name: jobName, Run: s.run}},
 	}
 }
 

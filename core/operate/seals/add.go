@@ -213,7 +213,5 @@ func (s *Store) removeSeal(_ context.Context, call *engine.Call, in *conclavev1.
 }
 
 func (s *Store) note(tx *state.Tx, what string, a *peerv1.ApprovedSeal) {
-	tx.After(func(context.Context) error {
-		return s.Host.Note(what, audit.Field{Name: "seal", Value: a.Name}, audit.Field{Name: "type", Value: a.Type}, audit.Field{Name: "key", Value: a.Key})
-	})
+	tx.Audit(what, audit.Field{Name: "seal", Value: a.Name}, audit.Field{Name: "type", Value: a.Type}, audit.Field{Name: "key", Value: a.Key})
 }

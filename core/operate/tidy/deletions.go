@@ -52,7 +52,7 @@ func isDue(x *engine.Index, now time.Time) bool {
 // meanwhile is found again.
 func noteDeleted(ctx context.Context, host domain.Host, namespace string, paths []string) (noted int, err error) {
 	kinds := map[string]int{}
-	revision, err := domain.Try(ctx, host, func(tx *state.Tx) error {
+	_, err = domain.Try(ctx, host, func(tx *state.Tx) error {
 		v, open := tx.View.In(namespace)
 		if !open {
 			return state.ErrSealed
@@ -72,13 +72,11 @@ func noteDeleted(ctx context.Context, host domain.Host, namespace string, paths 
 				kinds[kindOf(path)]++
 			}
 		}
+		auditRemoved(tx, "deletions", kinds)
 		return nil
 	})
-	switch {
-	case err == state.ErrSealed:
+	if err == state.ErrSealed {
 		return len(paths), nil
-	case revision == 0:
-		return noted, domain.IgnoreTransient(err)
 	}
-	return noted, noteRemoved(host, "deletions", namespace, kinds)
+	return noted, domain.IgnoreTransient(err)
 }

@@ -13,15 +13,15 @@ import (
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/iam/guard"
+	"github.com/conclave-secrets/conclave/core/iam/hold"
 	"github.com/conclave-secrets/conclave/core/iam/token"
 	"github.com/conclave-secrets/conclave/core/state"
-	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
 // Jobs are the leader's: they remove what has expired, what the searches of the domains find, and
 // what deleted namespaces have left behind. Full reports whether the disks have no room for more;
-// nil means never.
+// nil means never. They continue during a hold, with the searches that allow it.
 func Jobs(host domain.Host, full func() bool, domains []domain.Domain) []cluster.Job {
 	jobs := []cluster.Job{
 		{Name: "clear", Run: func(ctx context.Context, _ uint64) error { return unreadable(ctx, host) }},
@@ -36,6 +36,9 @@ func Jobs(host domain.Host, full func() bool, domains []domain.Domain) []cluster
 // Searches are those of the domains, and that for what has expired: one for each job.
 func Searches(domains []domain.Domain) (all []domain.Search) {
 	add := func(s domain.Search) {
+		if !s.WhileHeld {
+			s.Find = unlessHeld(s.Find)
+		}
 		i := slices.IndexFunc(all, func(before domain.Search) bool { return before.Job == s.Job })
 		if i < 0 {
 			all = append(all, s)
@@ -44,13 +47,22 @@ func Searches(domains []domain.Domain) (all []domain.Search) {
 		before := all[i].Find
 		all[i].Find = func(v *state.View, now time.Time) []string { return append(before(v, now), s.Find(v, now)...) }
 	}
-	add(domain.Search{Job: "tidy", Every: 2 * time.Second, Find: expired})
+	add(domain.Search{Job: "tidy", Every: 2 * time.Second, Find: expired, WhileHeld: true})
 	for _, d := range domains {
 		for _, s := range d.Tidy {
 			add(s)
 		}
 	}
 	return all
+}
+
+func unlessHeld(find func(*state.View, time.Time) []string) func(*state.View, time.Time) []string {
+	return func(v *state.View, now time.Time) []string {
+		if hold.Of(v) != nil {
+			return nil
+		}
+		return find(v, now)
+	}
 }
 
 // every removes what a search finds, until the term ends. The longer it searches, the less often:
@@ -109,14 +121,14 @@ func search(host domain.Host, find func(*state.View, time.Time) []string) (found
 // Remove deletes the records that have not changed since they were found, and puts on record how
 // many there were of each kind.
 func Remove(ctx context.Context, host domain.Host, job string, found *state.View, paths []string) error {
-	kinds := map[string]int{}
-	revision, err := domain.Try(ctx, host, func(tx *state.Tx) error {
+	_, err := domain.Try(ctx, host, func(tx *state.Tx) error {
 		v, open := tx.View.In(found.Namespace())
 		if !open {
 			return nil
 		}
 		tx = tx.In(v)
 		guard.Expiration.Exempt(tx)
+		kinds := map[string]int{}
 		for _, path := range paths {
 			if v.RevisionOf(path) == found.RevisionOf(path) {
 				tx.Guard(path)
@@ -124,12 +136,10 @@ func Remove(ctx context.Context, host domain.Host, job string, found *state.View
 				kinds[kindOf(path)]++
 			}
 		}
+		auditRemoved(tx, job, kinds)
 		return nil
 	})
-	if revision == 0 {
-		return domain.IgnoreTransient(err)
-	}
-	return noteRemoved(host, job, found.Namespace(), kinds)
+	return domain.IgnoreTransient(err)
 }
 
 // kindOf is "core/tokens" for core's own records, such as core/tokens/ID, and the id of the mount
@@ -143,15 +153,12 @@ func kindOf(path string) string {
 	return kind
 }
 
-func noteRemoved(host domain.Host, job, namespace string, kinds map[string]int) error {
+func auditRemoved(tx *state.Tx, job string, kinds map[string]int) {
 	var fields []audit.Field
-	if namespace != "" {
-		fields = append(fields, audit.Field{Name: "namespace_id", Value: namespace})
-	}
 	for _, kind := range slices.Sorted(maps.Keys(kinds)) {
 		fields = append(fields, audit.Field{Name: kind, Value: strconv.Itoa(kinds[kind])})
 	}
-	return host.Note("jobs/"+job, fields...)
+	tx.Audit("jobs/"+job, fields...)
 }
 
 // unreadable removes what deleted namespaces have left behind, which no key opens any more.
@@ -159,16 +166,14 @@ func unreadable(ctx context.Context, host domain.Host) error {
 	tick := time.NewTicker(2 * time.Second)
 	defer tick.Stop()
 	for {
-		var names []fsm.Name
 		revision, err := domain.Try(ctx, host, func(tx *state.Tx) error {
-			names = tx.View.Lost(state.Piece)
+			names := tx.View.Lost(state.Piece)
 			tx.Drop(names)
+			auditRemoved(tx, "clear", map[string]int{"unreadable": len(names)})
 			return nil
 		})
-		if revision != 0 {
-			if err = noteRemoved(host, "clear", "", map[string]int{"unreadable": len(names)}); err == nil {
-				continue
-			}
+		if revision != 0 && err == nil {
+			continue
 		}
 		if err := domain.IgnoreTransient(err); err != nil {
 			return err

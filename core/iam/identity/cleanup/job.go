@@ -1,7 +1,6 @@
 package cleanup
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -51,9 +50,6 @@ func (c *cleaner) run(ctx context.Context, _ uint64) error {
 func (c *cleaner) sweep(ctx context.Context, verified time.Time) error {
 	found := map[string]unused{}
 	err := domain.Read(c.host, func(root *state.View) error {
-		if hold.Of(root) != nil { // a restore may not have written the references yet
-			return nil
-		}
 		for in := range root.Namespaces() {
 			if err := c.findUnused(in, verified, found); err != nil {
 				return err
@@ -95,8 +91,7 @@ func (c *cleaner) findUnused(v *state.View, verified time.Time, found map[string
 }
 
 func (c *cleaner) remove(ctx context.Context, entities []unused) error {
-	var removed []unused
-	revision, err := domain.Try(ctx, c.host, func(root *state.Tx) error {
+	_, err := domain.Try(ctx, c.host, func(root *state.Tx) error {
 		for _, e := range entities {
 			in, open := root.View.In(e.in.Namespace())
 			if !open {
@@ -113,17 +108,11 @@ func (c *cleaner) remove(ctx context.Context, entities []unused) error {
 			}
 			if unchanged(identity.EntitiesPrefix+e.ID) && unchanged(identity.CleanupPrefix+e.Aliases[0].Accessor) {
 				e.Delete(tx)
-				removed = append(removed, e)
+				tx.Audit("jobs/entity-cleanup", audit.Field{Name: "entity_id", Value: e.ID},
+					audit.Field{Name: "alias_name", Value: e.Aliases[0].Name}, audit.Field{Name: "alias_mount_accessor", Value: e.Aliases[0].Accessor})
 			}
 		}
 		return nil
 	})
-	if revision == 0 {
-		return err
-	}
-	for _, e := range removed {
-		err = cmp.Or(err, c.host.Note("jobs/entity-cleanup", audit.Field{Name: "namespace_id", Value: e.in.Namespace()}, audit.Field{Name: "entity_id", Value: e.ID},
-			audit.Field{Name: "alias_name", Value: e.Aliases[0].Name}, audit.Field{Name: "alias_mount_accessor", Value: e.Aliases[0].Accessor}))
-	}
 	return err
 }
