@@ -52,13 +52,28 @@ func TestRevertedDisks(t *testing.T) {
 		}
 	}
 	for _, r := range cases {
-		t.Run(fmt.Sprintf("%+v", r), func(t *testing.T) {
+		t.Run(r.name(), func(t *testing.T) {
 			t.Parallel()
 			clusters <- struct{}{}
 			defer func() { <-clusters }()
 			r.run(t)
 		})
 	}
+}
+
+// name is short, because it is part of the paths of sockets.
+func (r revert) name() string {
+	name := r.order
+	if r.paused {
+		name += "-paused"
+	}
+	if r.seal {
+		name += "-seal"
+	}
+	if r.keep == keepReverted {
+		name += "-confirm"
+	}
+	return name
 }
 
 func (r revert) run(t *testing.T) {
