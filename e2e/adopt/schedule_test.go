@@ -13,13 +13,15 @@ import (
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/company"
 	"github.com/conclave-secrets/conclave/internal/testsupport/dbtest"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 func TestInterruptedRotationOfTheReleaseGetsASchedule(t *testing.T) {
 	t.Parallel()
+	testsize.FullOnly(t, "it builds release 0.4.0")
 	needRoot(t)
-	c, first := company.StartBuild(t, harness.Build{Commit: harness.NewestRelease}), awkward("release")
+	c, first := company.StartBuild(t, harness.Build{Commit: harness.Release04}), awkward("release")
 	c.Alice.Run("team", "create", "web", "--admin", "lead")
 	pg, web1, web2 := postgreSQL(t, first), newServer(t, c, "web/shop"), newServer(t, c, "web/shop")
 	servers := []*server{web1, web2}

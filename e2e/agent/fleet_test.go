@@ -146,7 +146,8 @@ func TestRotationWaitsForOneProgramOfAFleet(t *testing.T) {
 
 func TestInstanceOutlivesTheUpgradeOfItsCluster(t *testing.T) {
 	t.Parallel()
-	s, config := fleetSite(t, harness.Options{Nodes: 1, Build: harness.Build{Commit: "0a475844"}})
+	testsize.FullOnly(t, "it builds release 0.4.0")
+	s, config := fleetSite(t, harness.Options{Nodes: 1, Build: harness.Build{Commit: harness.Release04}})
 	c, err := client.New(config)
 	s.must(err)
 	defer c.Close()
@@ -178,7 +179,8 @@ func TestInstanceOutlivesTheUpgradeOfItsCluster(t *testing.T) {
 // The stream stays open while the format rises. The programs remained one reader for a day.
 func TestRunningProgramsBecomeInstancesAfterAnUpgrade(t *testing.T) {
 	t.Parallel()
-	s, config := fleetSite(t, harness.Options{Nodes: 3, Build: harness.Build{Commit: "0a475844"}})
+	testsize.FullOnly(t, "it builds release 0.4.0")
+	s, config := fleetSite(t, harness.Options{Nodes: 3, Build: harness.Build{Commit: harness.Release04}})
 	upgrade := func(node *harness.Node) {
 		node.Stop()
 		node.Use(harness.Build{})

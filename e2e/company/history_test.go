@@ -34,11 +34,12 @@ print(kv.list_secrets("web/orders/prod")["data"]["keys"], sorted(values)[:2], kv
 // one.
 func TestLongHistory(t *testing.T) {
 	t.Parallel()
+	testsize.FullOnly(t, "it builds release 0.4.0")
 	harness.VaultProgram(t)
 	if exec.Command("/usr/bin/python3", "-c", "import hvac").Run() != nil {
 		t.Skip("needs hvac (Debian package python3-hvac)")
 	}
-	c := company.StartBuild(t, harness.Build{Commit: "0a475844"})
+	c := company.StartBuild(t, harness.Build{Commit: harness.Release04})
 	c.Alice.Run("team", "create", "web", "--admin", "lead")
 	c.Lead.Run("env", "init", "web/orders")
 	c.Lead.Run("team", "add", "web", "developer", "--role", "developer", "--env", "prod")

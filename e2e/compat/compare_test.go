@@ -97,7 +97,7 @@ var incidental = []correction{
 func (r release) corrections(t testing.TB) (all []correction) {
 	for _, name := range []string{"corrected.tsv", "grown.tsv"} {
 		all = append(all, readCorrections(t, filepath.Join("testdata", name))...)
-		for _, before := range releases[slices.Index(releases, r):] {
+		for _, before := range releases[slices.Index(releases, r) : len(releases)-1] {
 			all = append(all, readCorrections(t, before.file(name))...)
 		}
 	}

@@ -7,7 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -144,12 +146,32 @@ func (s *site) step(words []string) error {
 	case "vault-stop":
 		s.vault.Kill()
 		return nil
+	case "accept-invitation":
+		s.acceptInvitation(args[0])
+		return nil
 	case "database-login":
 		return s.services.databaseLogin(s, args[0])
 	default:
 		return s.services.step(name, args)
 	}
 }
+
+// acceptInvitation logs a person in with the file NAME.invitation, in the context NAME. It keeps
+// NAME_password and NAME_recovery_code.
+func (s *site) acceptInvitation(name string) {
+	const password = "silver sofa in the rain"
+	invitation := invitationText.FindString(readFile(s, filepath.Join(s.cluster.Home(), name+".invitation")))
+	// The node of a fixture has another address than its invitations.
+	login := exec.Command("bash", "-c", `CONCLAVE_ADDR=$IP1:8210 exec conclave login --context "$0"`, name)
+	login.Dir, login.Env = s.cluster.Home(), s.env
+	_, codes := harness.AcceptInvitationAhead(s, s.offset, login, invitation, password)
+	if len(codes) == 0 {
+		s.Fatalf("%s got no recovery codes", name)
+	}
+	s.kept[name+"_password"], s.kept[name+"_recovery_code"] = password, codes[0]
+}
+
+var invitationText = regexp.MustCompile(`cv-invite\.\S+`)
 
 // startVault starts an empty Vault, and writes its settings to vault.env and its unseal keys to
 // vault.keys.

@@ -62,7 +62,7 @@ type serviceState struct {
 type delivery struct{ signed, signature string }
 
 // newAccounts are the Redis users before a cluster manages them, in the format of ACL LIST.
-var newAccounts = []string{"user conclave on >initial ~* &* +@all", "user app on >initial ~app:* +@read"}
+var newAccounts = []string{"user conclave on >initial ~* &* +@all", "user app on >initial ~app:* +@read", "user mill on >initial ~* &* +@all"}
 
 // anyHost returns an address for services that no fixture names.
 func anyHost() string { return testnet.Reserve() + ".1" }

@@ -75,12 +75,7 @@ func testRollingUpgrade(t *testing.T, r release) {
 	m.work("after one has gone back")
 	m.formatIs(r.format)
 	m.change(n1, today, n1.AwaitReady)
-	testwait.Eventually(t, func() error {
-		if f := m.status().Format; f != member.NewestFormat {
-			return fmt.Errorf("the format is %d", f)
-		}
-		return nil
-	})
+	m.awaitNewestFormat()
 	m.work("upgraded")
 	m.reads(contents)
 	m.storeVariables(r, "")
@@ -171,6 +166,16 @@ func (m *mixed) formatIs(want uint32) {
 	if f := m.status().Format; f > want {
 		m.Errorf("the format is %d", f)
 	}
+}
+
+func (m *mixed) awaitNewestFormat() {
+	m.Helper()
+	testwait.Eventually(m, func() error {
+		if f := m.status().Format; f != member.NewestFormat {
+			return fmt.Errorf("the format is %d", f)
+		}
+		return nil
+	})
 }
 
 // work writes, logs in, renews and revokes at each node, and looks at the others for what has come

@@ -14,7 +14,7 @@ import (
 )
 
 // NewestRelease is the commit of the newest release. Short tests build no other release.
-const NewestRelease = "0a475844"
+const NewestRelease = "500d2d18"
 
 // Release04 is the commit of 0.4.0, the last release without subscriptions, instances, schedules
 // and short-lived variables.

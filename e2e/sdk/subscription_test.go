@@ -14,6 +14,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 // subscriber writes secrets, and waits for their updates.
@@ -135,7 +136,8 @@ func TestIsolatedNodeClosesIdleStreams(t *testing.T) {
 
 func TestSubscriptionAtAReleasedNode(t *testing.T) {
 	t.Parallel()
-	s := newSubscriber(t, harness.Start(t, harness.Options{Nodes: 1, Build: harness.Build{Commit: "0a475844"}}))
+	testsize.FullOnly(t, "it builds release 0.4.0")
+	s := newSubscriber(t, harness.Start(t, harness.Options{Nodes: 1, Build: harness.Build{Commit: harness.Release04}}))
 	missing := func(u client.Update) bool { return errors.Is(u.Err, client.ErrNotFound) }
 	var wanted []client.Wanted
 	for i := range 129 { // one more than the node's limit

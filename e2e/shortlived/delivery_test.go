@@ -169,12 +169,15 @@ func TestCertificateFilesAcrossRenewals(t *testing.T) {
 	w := startTeam(t)
 	oldClientFails := func(cause string) {
 		t.Helper()
-		old := exec.Command(harness.Binary(t, harness.Build{Commit: harness.NewestRelease}), "run", "--path", prodConfig, "--", "/bin/echo", "has started")
+		defer w.Lead.Run(orders("prod", "env unset --yes "+cause)...)
+		if testsize.Short() { // it builds only the newest release
+			return
+		}
+		old := exec.Command(harness.Binary(t, harness.Build{Commit: harness.Release04}), "run", "--path", prodConfig, "--", "/bin/echo", "has started")
 		old.Env = []string{"HOME=" + w.server.Home}
 		if out, err := old.CombinedOutput(); err == nil || !strings.Contains(string(out), cause+" refers to") || len(w.accounts()) > 0 {
 			t.Errorf("the released client has created %v, and exits with %v:\n%s", w.accounts(), err, out)
 		}
-		w.Lead.Run(orders("prod", "env unset --yes "+cause)...)
 	}
 	w.Lead.Run(orders("prod", "env set --yes PORT=0")...)
 	w.setDatabase("SHOP", "default_ttl=1h")

@@ -22,7 +22,7 @@ import (
 )
 
 // polling is 0.4.0, the last release whose watches poll.
-const polling = "0a475844"
+const polling = harness.Release04
 
 const (
 	smallFleet, largeFleet = 600, 5000
