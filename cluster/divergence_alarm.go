@@ -30,7 +30,7 @@ func (n *Node) divergenceText(inst *instance) string {
 	members := n.otherMembers(inst)
 	for peer, c := range n.conflicts.all() {
 		// A node can be a member only in the other history, and is reported while it runs.
-		if !slices.Contains(members, peer) && time.Since(c.compared) > longSilence {
+		if !slices.Contains(members, peer) && time.Since(c.compared) > 3*compareInterval {
 			continue
 		}
 		others = append(others, nameOf(peer))

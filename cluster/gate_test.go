@@ -35,7 +35,7 @@ func TestCompactedEntriesAreComparedWithTheLeader(t *testing.T) {
 		r := newRollback(t, frequentSnapshots)
 		for range 3 {
 			r.writeMany("replaced", 25)
-			time.Sleep(7 * time.Second)
+			<-time.After(7 * time.Second)
 		}
 		r.revert(1)
 		leader := r.Leader()

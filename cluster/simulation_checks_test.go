@@ -22,7 +22,7 @@ import (
 //     and no node serves clients before an operator has chosen one.
 func (s *simulation) check() bool {
 	var err error
-	for end := time.Now().Add(30 * time.Second); time.Now().Before(end); time.Sleep(500 * time.Millisecond) {
+	for end := time.Now().Add(30 * time.Second); time.Now().Before(end); <-time.After(500 * time.Millisecond) {
 		for _, n := range s.nodes((*clustertest.Node).Running) {
 			s.checkApplied(n)
 		}

@@ -35,14 +35,14 @@ func TestStaleVoterElectsNewMembers(t *testing.T) {
 		for i, old := range c.Nodes[:2] {
 			replacements = append(replacements, c.Join(fmt.Sprintf("n%d.1", 6+i)))
 			c.Remove(old.ID)
-			time.Sleep(20 * time.Second)
+			<-time.After(20 * time.Second)
 			c.Kill(old)
 		}
 		await(t, c, "n3.1", "n4.1", "n5.1", "n6.1", "n7.1")
 		c.Write(put("x", "1"))
 		c.Kill(c.Nodes[2])
 		c.Kill(c.Nodes[3])
-		time.Sleep(10 * time.Second)
+		<-time.After(10 * time.Second)
 		c.Start(stale)
 		expectLeaderAmong(t, stale, replacements[0], replacements[1])
 		expect(t, stale, "x", "1")
@@ -64,19 +64,19 @@ func TestDemotedVoterCompletesItsDemotion(t *testing.T) {
 			}
 		})
 		c.Join("n4.1")
-		time.Sleep(5 * time.Second)
+		<-time.After(5 * time.Second)
 		frozen.Store(true)
-		time.Sleep(time.Second)
+		<-time.After(time.Second)
 		leader, followers := c.Leader(), c.Followers()
 		if err := leader.SetVote("n4.1", true); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(time.Second)
+		<-time.After(time.Second)
 		leaving := followers[0]
 		c.Net.Hold(wiretest.Lane{From: leader.ID, To: followers[1].ID})
 		c.Net.Hold(wiretest.Lane{From: leader.ID, To: followers[2].ID})
 		go func() { _ = leader.SetVote(leaving.ID, false) }()
-		time.Sleep(500 * time.Millisecond)
+		<-time.After(500 * time.Millisecond)
 		c.Kill(leader)
 		if slices.Contains(votersOf(leaving), leaving.ID) || !slices.Contains(votersOf(followers[1]), leaving.ID) {
 			t.Fatalf("the voters are %v and %v", votersOf(leaving), votersOf(followers[1]))
@@ -96,11 +96,11 @@ func TestCopyDoesNotDisplaceItsOriginal(t *testing.T) {
 		c.Write(put("x", "1"))
 		c.Net.Cut(leader.ID, original.ID+"@copy3")
 		duplicate := c.StartCopy(backup)
-		time.Sleep(10 * time.Second) // the copy connects to the other follower
+		<-time.After(10 * time.Second) // the copy connects to the other follower
 		c.Start(original)
-		time.Sleep(10 * time.Second)
+		<-time.After(10 * time.Second)
 		c.Kill(leader)
-		time.Sleep(30 * time.Second)
+		<-time.After(30 * time.Second)
 		if original.Leader() == "" {
 			t.Fatal("the original has no leader")
 		}
@@ -110,7 +110,7 @@ func TestCopyDoesNotDisplaceItsOriginal(t *testing.T) {
 			t.Errorf("the duplicates are %v, not %v", got, want)
 		}
 		c.Kill(duplicate)
-		time.Sleep(20 * time.Second)
+		<-time.After(20 * time.Second)
 		if got := other.Duplicates(); len(got) > 0 {
 			t.Errorf("the copy has stopped, and the duplicates are %v", got)
 		}

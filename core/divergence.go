@@ -7,7 +7,6 @@ import (
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core/operate/member"
-	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/internal/alarmid"
 )
 
@@ -29,13 +28,4 @@ func (c *Core) addAlarmsAgainstUnsealing(status *conclavev1.StatusResponse) {
 			status.Alarms = append(status.Alarms, alarm.Message)
 		}
 	}
-}
-
-// hasOperatorCertificate does not check for a revocation, which a sealed node cannot read.
-func hasOperatorCertificate(r *Request) bool {
-	if r.Certificate == nil {
-		return false
-	}
-	who, err := ca.Identify(r.Certificate)
-	return err == nil && who.Role == ca.Operator
 }

@@ -181,7 +181,7 @@ func (c *Core) status(ctx context.Context, r *Request, local bool) (*conclavev1.
 	k, done, err := c.use()
 	if err != nil {
 		out.Seals = c.seals.WhySealed()
-		if local || hasOperatorCertificate(r) {
+		if local || c.hasOperatorCertificate(r) {
 			c.addAlarmsAgainstUnsealing(out)
 		}
 		return out, nil

@@ -342,7 +342,7 @@ type ReplicationStatus struct {
 	RequireConsent bool `protobuf:"varint,16,opt,name=require_consent,json=requireConsent,proto3" json:"require_consent,omitempty"`
 	// The storage format of this cluster. 0 if it is not paired.
 	Format uint32 `protobuf:"varint,17,opt,name=format,proto3" json:"format,omitempty"`
-	// The storage format of the paired cluster. 0 if that cluster has not reported it in the last few seconds.
+	// The storage format of the paired cluster. 0 if that cluster has not reported it recently.
 	PartnerFormat uint32 `protobuf:"varint,18,opt,name=partner_format,json=partnerFormat,proto3" json:"partner_format,omitempty"`
 	// Why the storage format waits for the follower cluster, and how to continue.
 	FormatWait    string `protobuf:"bytes,19,opt,name=format_wait,json=formatWait,proto3" json:"format_wait,omitempty"`
