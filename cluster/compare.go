@@ -151,7 +151,7 @@ func (n *Node) receiveSummary(conn net.Conn, peer string) (*summary, error) {
 }
 
 // watchHistories compares this node's history with those of other members whenever one of them may
-// have returned with an old disk. A cluster with a steady leader sends nothing.
+// have returned with an old disk. A healthy cluster with a steady leader sends nothing.
 func (n *Node) watchHistories(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -180,10 +180,27 @@ func (n *Node) membersToCompare(inst *instance) []string {
 	case leader == "" || n.unrecordedDivergence() != nil:
 		n.comparisons.forgetLeader()
 		return append(peers, others...)
-	case leader != n.cfg.ID && !n.comparisons.isDone(leaderTerm{leader, inst.CurrentTerm()}):
+	case leader == n.cfg.ID:
+		return append(peers, n.silentMembers()...)
+	case !n.comparisons.isDone(leaderTerm{leader, inst.CurrentTerm()}):
 		return append(peers, leader)
 	}
 	return peers
+}
+
+// silentMembers returns the members that do not respond to this leader's probes. One that has
+// rejected the leader's entries may not know its address, and then cannot tell it why.
+func (n *Node) silentMembers() (ids []string) {
+	t := n.leadership.Load()
+	if t == nil || inject.Off("compare-silent") {
+		return nil
+	}
+	for _, m := range t.survey() {
+		if !m.self && !m.fresh() {
+			ids = append(ids, string(m.ID))
+		}
+	}
+	return ids
 }
 
 func (n *Node) otherMembers(inst *instance) (ids []string) {

@@ -88,6 +88,20 @@ func (c *conflicts) toCompare(members []string) (peers []string) {
 // HasOtherHistory reports whether this node has found that a member's history differs from its own.
 func (n *Node) HasOtherHistory(member string) bool { return n.conflicts.has(member) }
 
+// OtherQuorum returns the running nodes that have another history and a leader, in order.
+func (n *Node) OtherQuorum() (names []string) {
+	for peer, c := range n.conflicts.all() {
+		if c.isRecent() && c.theirs.HasLeader {
+			names = append(names, nameOf(peer))
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// isRecent reports whether the member has just been compared, and so is running.
+func (c conflict) isRecent() bool { return time.Since(c.compared) < 3*compareInterval }
+
 // examine compares a member's summary with this node's history, and notes the result.
 func (n *Node) examine(peer string, theirs *summary) error {
 	inst := n.instance.Load()
@@ -105,6 +119,12 @@ func (n *Node) examine(peer string, theirs *summary) error {
 	d, err := n.describeDivergence(own, peer, theirs)
 	if err != nil {
 		return err
+	}
+	if theirs.Confirmed > d.Base && n.confirmedAt(n.cfg.FSM.State()) > d.Base {
+		// Operators have confirmed both sides while they were apart, which settles nothing.
+		again := *d
+		again.Base = DivergenceRevision(n.cfg.FSM.State())
+		n.learnOf(&again)
 	}
 	n.conflicts.set(peer, conflict{theirs, d, time.Now()})
 	n.observe(d)

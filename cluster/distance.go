@@ -108,13 +108,19 @@ func (n *Node) awaitSilence(ctx context.Context) {
 			rank = n.rank(inst, n.Leader())
 		}
 		limit := n.silence() + time.Duration(max(0, rank+1-len(all)/2))*n.turn()
-		inst.setTimeouts(limit, max(limit, n.election()))
-		if heard.IsZero() { // there may be no leader, and who stands without need is refused
-			heard, limit = inst.began, limit-n.silence()/2
+		left := limit - time.Since(heard)
+		if heard.IsZero() { // there may be no leader, and a needless candidate is rejected
+			left = limit - n.silence()/2 - time.Since(inst.began)
 		}
-		if left := limit - time.Since(heard); left > 0 {
+		if left > 0 {
 			pause = min(left, sleep.Rounded(beat))
-		} else if inst.State() == raft.Follower {
+		}
+		follows := inst.State() == raft.Follower
+		if heard.IsZero() && follows && n.postponesFirstElection(inst, left) {
+			continue
+		}
+		inst.setTimeouts(limit, max(limit, n.election()))
+		if left <= 0 && follows {
 			inst.judgeSilence()
 		}
 	}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 )
 
 // divergenceAlarm is the ID of the alarm about different histories.
@@ -30,7 +29,8 @@ func (n *Node) divergenceText(inst *instance) string {
 	members := n.otherMembers(inst)
 	for peer, c := range n.conflicts.all() {
 		// A node can be a member only in the other history, and is reported while it runs.
-		if !slices.Contains(members, peer) && time.Since(c.compared) > 3*compareInterval {
+		hasStopped := c.theirs != nil && !c.isRecent()
+		if hasStopped && !slices.Contains(members, peer) {
 			continue
 		}
 		others = append(others, nameOf(peer))
@@ -83,7 +83,7 @@ func (n *Node) otherSideHasLeader() bool {
 
 func howToKeep(hasLeader bool, node string) string {
 	if hasLeader {
-		return "run 'conclave operator confirm' with CONCLAVE_ADDR set to the address of " + node
+		return "stop the nodes with the other history and run 'conclave operator confirm' with CONCLAVE_ADDR set to the address of " + node
 	}
 	return "stop all other nodes and run 'conclave operator recover' on " + node
 }

@@ -182,14 +182,7 @@ func (r *rollback) awaitAlarm(n *clustertest.Node, parts ...string) {
 
 func (r *rollback) expectHold() {
 	r.t.Helper()
-	for _, n := range r.reverted {
-		testwait.Within(r.t, 30*time.Second, func() error {
-			if !isHeld(n.FSM.State()) {
-				return fmt.Errorf("%s is not on hold", n.ID)
-			}
-			return nil
-		})
-	}
+	awaitHold(r.t, r.reverted...)
 }
 
 func inVirtualTime(t *testing.T, test func(*testing.T)) {

@@ -91,7 +91,8 @@ func (n *Node) stand(ctx context.Context, inst *instance) {
 	}
 }
 
-// standAlone spares the only voter of a cluster the wait for others.
+// standAlone spares the only voter of a cluster the wait for others. After a restart it must wait
+// all the same: its disk can be a copy from before the other members joined.
 func (n *Node) standAlone(ctx context.Context, inst *instance) {
 	if len(voters(inst.servers())) == 1 {
 		n.stand(ctx, inst)

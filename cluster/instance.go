@@ -121,6 +121,8 @@ func (n *Node) begin() (*instance, error) {
 	}
 	conf := n.raftConfig()
 	conf.Logger = log
+	// awaitSilence decides when a starting node stands for election, by shortening these.
+	conf.HeartbeatTimeout, conf.ElectionTimeout = startingElections*n.election(), startingElections*n.election()
 	if snapshots, err := n.snapshots.List(); err == nil && len(snapshots) > 0 {
 		// The state of an earlier instance is as good as the snapshot, or newer.
 		conf.NoSnapshotRestoreOnStart = n.cfg.FSM.State().Index() >= snapshots[0].Index
@@ -222,7 +224,10 @@ func (n *Node) end(inst *instance) {
 // done between the two.
 func (n *Node) runInstance(ctx context.Context, inst *instance) (mend func() error) {
 	var look <-chan time.Time
-	n.standAlone(ctx, inst)
+	if n.current || inject.Off("sole-voter-waits") {
+		n.standAlone(ctx, inst)
+	}
+	n.current = true
 	for ctx.Err() == nil {
 		if term := inst.leads(); term != 0 {
 			if n.lead(ctx, inst, term) {

@@ -54,6 +54,10 @@ type Node struct {
 	toLeader line // these two belong to serveReads
 	asked    uint64
 
+	// current is set if the disk cannot be an old copy, because this process has founded the
+	// cluster or has already taken part in it. It belongs to Run.
+	current bool
+
 	preference preference // belongs to keepMembers
 
 	clock    clock
@@ -151,6 +155,7 @@ func (n *Node) Bootstrap() error {
 	if errors.Is(err, raft.ErrCantBootstrap) {
 		return fault.Wrap(err, fault.Precondition, "this node already belongs to a cluster; to start over, empty its data directory except for the audit directory")
 	}
+	n.current = true
 	return err
 }
 

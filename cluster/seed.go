@@ -34,5 +34,6 @@ func (n *Node) Seed(s *fsm.State) error {
 	if err := sink.Close(); err != nil {
 		return err
 	}
+	n.current = true
 	return n.store.SetUint64([]byte("CurrentTerm"), s.Term())
 }

@@ -66,6 +66,8 @@ func newSimulation(t *testing.T, seed uint64) *simulation {
 		options = append(options, frequentSnapshots)
 	}
 	s.Cluster = clustertest.New(t, 1, options...)
+	s.Write(put("founded", "v"))
+	s.backUp() // in which the founder is the only voter
 	for _, name := range layouts[seed%3] {
 		s.Join(name + ".1")
 	}
@@ -304,7 +306,7 @@ func (s *simulation) backUp() {
 
 // revertNodes gives some nodes, often a majority, their disks of one backup.
 func (s *simulation) revertNodes() {
-	number := max(len(s.backups)-1-s.random.IntN(2), 0)
+	number := max(len(s.backups)-1-s.random.IntN(3), 0)
 	reverted := s.nodes(func(n *clustertest.Node) bool { return s.backups[number][n].Of != "" && s.random.IntN(3) > 0 })
 	for _, n := range reverted {
 		s.kill(n)

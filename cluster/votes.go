@@ -81,6 +81,19 @@ func (n *Node) defersToNewerLog(inst *instance, candidate Position) bool {
 	return n.comparisons.knowsNewerVoter(candidate)
 }
 
+// postponesFirstElection reports whether a starting node must not become a candidate yet. A node
+// that is the only voter in its log would win without asking anybody.
+func (n *Node) postponesFirstElection(inst *instance, untilItsTurn time.Duration) bool {
+	if untilItsTurn > 0 {
+		return true
+	}
+	if n.isStarting(inst) && n.Leader() != "" { // the leader is looking for the end of this node's log
+		return true
+	}
+	own, err := n.Position()
+	return err == nil && n.defersToNewerLog(inst, own)
+}
+
 // awaitFirstComparisons gives the other members a moment to tell a starting node about their logs.
 // The node's own first election begins after the same time.
 func (g *gate) awaitFirstComparisons() {

@@ -122,7 +122,7 @@ func (c *Core) buildIAM() {
 		cubbyhole.New(c.tokens).Domain(),
 		c.wrapped.Domain(),
 		lockout.Domain(),
-		hold.Domain(c.mounts, backup.Resume, lostwrites.Describe),
+		hold.Domain(c.mounts, backup.Resume, lostwrites.Describe, c.cfg.OtherQuorum),
 		c.sharing.Domain(),
 		c.mfa.Domain(),
 		c.AWSSessions.Domain(),

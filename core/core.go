@@ -94,6 +94,8 @@ type Config struct {
 	// Full reports whether the cluster has no room for writes, apart from what its nodes have set
 	// aside; nil means never.
 	Full func() bool
+	// OtherQuorum is cluster.Node.OtherQuorum, or nil.
+	OtherQuorum func() []string
 	// Scratch is where snapshots are kept while they are verified or restored.
 	Scratch snapshot.Scratch
 	// Checkpoints configure the signed checkpoints of the audit logs.

@@ -1,6 +1,7 @@
 package core
 
 import (
+	"slices"
 	"strconv"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -23,7 +24,7 @@ func (c *Core) NoteDivergence(d cluster.Divergence) error {
 // unseal.
 func (c *Core) addAlarmsAgainstUnsealing(status *conclavev1.StatusResponse) {
 	for _, alarm := range c.node.ActiveAlarms() {
-		if kind := alarmid.Kind(alarm.ID); kind == "divergence" || kind == "duplicate" {
+		if slices.Contains([]string{"divergence", "duplicate", "removed"}, alarmid.Kind(alarm.ID)) {
 			status.AlarmDetails = append(status.AlarmDetails, &conclavev1.Alarm{Id: alarm.ID, Message: alarm.Message})
 			status.Alarms = append(status.Alarms, alarm.Message)
 		}

@@ -171,10 +171,11 @@ func newNode(cfg *Config, id *identity, metrics prometheus.Gatherer, logger *slo
 		ID: id.ID, Incarnation: id.Incarnation, APIAddress: cfg.reach(cfg.Listen.API), Version: Version,
 		FSM: n.state, Audit: n.audit, Engines: engines(), Methods: methods(), Peers: n.peers, Logger: logger, CertificateTTL: cfg.certificateTTL,
 		Checkpoints: checkpoints, Sinks: cfg.sinks, Seals: cfg.sealsConfig(), ReviewPod: cfg.Kubernetes.review(), Expirations: n.expirations, Facts: n.facts,
-		Features: features.Config{TokenFiles: cfg.syncTokenFiles(), AuditRetention: cfg.audit.retention}.Build,
-		Network:  &outbound.Network{Proxy: cfg.outboundProxy},
-		Scratch:  snapshot.Scratch{Dir: cfg.DataDir, Free: func() int64 { free, _, _ := n.reserve.space(); return free }},
-		Full:     func() bool { return n.cluster.Full() }, Metrics: metrics, AdoptFormat: func(format uint32) error { return id.adopt(cfg.DataDir, format) },
+		Features:    features.Config{TokenFiles: cfg.syncTokenFiles(), AuditRetention: cfg.audit.retention}.Build,
+		OtherQuorum: func() []string { return n.cluster.OtherQuorum() },
+		Network:     &outbound.Network{Proxy: cfg.outboundProxy},
+		Scratch:     snapshot.Scratch{Dir: cfg.DataDir, Free: func() int64 { free, _, _ := n.reserve.space(); return free }},
+		Full:        func() bool { return n.cluster.Full() }, Metrics: metrics, AdoptFormat: func(format uint32) error { return id.adopt(cfg.DataDir, format) },
 	})
 	n.cluster, err = cluster.Open(cluster.Config{
 		ID: server, Dir: dir, FSM: n.state, Network: n.net, Roster: member.Roster, SetBack: state.SetBack, Verified: state.LastVerified,

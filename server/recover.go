@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -54,6 +55,7 @@ func (n *node) planRecovery(ctx context.Context, whole *fsm.State, own cluster.P
 	plan := &conclavev1.RecoveryPlan{NodeId: n.identity.ID, Threshold: uint32(params.Threshold)}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
+	began := time.Now()
 	var asked sync.WaitGroup
 	for _, s := range n.cluster.Servers() {
 		m := &conclavev1.RecoveryPlan_Member{NodeId: member.NodeID(s.ID), Voter: s.Voter}
@@ -65,17 +67,26 @@ func (n *node) planRecovery(ctx context.Context, whole *fsm.State, own cluster.P
 		asked.Go(func() {
 			at, err := n.peers.Position(ctx, s.ID)
 			m.Answers, m.Term, m.Index = err == nil || fault.Is(err, fault.Unimplemented), at.Term, at.Index
+			if !m.Answers {
+				_, _ = n.net.Announce(ctx, s.ID, n.cfg.reach(n.cfg.Listen.Peer)) // a new connection, to see whether it is rejected
+				m.Answers = slices.Contains(n.refusals.since(began), m.NodeId)
+			}
 		})
 	}
 	asked.Wait()
-	plan.Hindrance = n.hindrance(plan.Members, own)
+	plan.Hindrance = n.hindrance(plan.Members, own, n.refusals.since(began))
 	return plan, nil
 }
 
 // hindrance says why this node must not go on alone.
-func (n *node) hindrance(members []*conclavev1.RecoveryPlan_Member, own cluster.Position) string {
+func (n *node) hindrance(members []*conclavev1.RecoveryPlan_Member, own cluster.Position, rejecting []string) string {
 	if leader := n.cluster.Leader(); leader != "" {
 		return fmt.Sprintf("the cluster has a leader, %s: there is nothing to recover", member.NodeID(leader))
+	}
+	if len(rejecting) > 0 {
+		return fmt.Sprintf("running nodes reject this node (%s), so the cluster has removed or replaced %s; "+
+			"a recovery here would create a second cluster with old secrets. Stop this node, and join it again with an empty data directory",
+			strings.Join(rejecting, ", "), n.identity.ID)
 	}
 	n.survivor.mu.Lock()
 	defer n.survivor.mu.Unlock()

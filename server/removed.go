@@ -62,15 +62,19 @@ func (n *node) checkHistory(ctx context.Context) {
 }
 
 // recent reports whether a member has refused this node lately.
-func (r *refusals) recent() bool {
+func (r *refusals) recent() bool { return len(r.since(time.Now().Add(-refusalCounts))) > 0 }
+
+// since returns the IDs of the nodes that have rejected this node after a time, in order.
+func (r *refusals) since(start time.Time) (nodes []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, at := range r.by {
-		if time.Since(at) < refusalCounts {
-			return true
+	for server, at := range r.by {
+		if at.After(start) {
+			nodes = append(nodes, member.NodeID(server))
 		}
 	}
-	return false
+	slices.Sort(nodes)
+	return nodes
 }
 
 // askMembers opens a connection to every member now and then, as long as there is no leader, so

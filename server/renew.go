@@ -24,7 +24,7 @@ func (n *node) renew(ctx context.Context) error {
 	renewals{
 		due: func() time.Time {
 			leaf := n.tls.Certificate().Leaf
-			if !n.current.Load() || n.moved() || !ca.Covers(leaf, n.cfg.Names) || leaf.CheckSignatureFrom(n.identity.authorities().Current) != nil {
+			if !n.current.Load() || n.isOutdated(leaf) {
 				return time.Time{}
 			}
 			now := n.cluster.Now()
@@ -49,6 +49,15 @@ func (n *node) renew(ctx context.Context) error {
 		},
 	}.run(ctx)
 	return nil
+}
+
+// isOutdated reports whether a certificate no longer fits this node or its cluster. A restored node
+// can have the certificate of an earlier address, although its record is current.
+func (n *node) isOutdated(leaf *x509.Certificate) bool {
+	if n.moved() || leaf.CheckSignatureFrom(n.identity.authorities().Current) != nil {
+		return true
+	}
+	return !ca.Covers(leaf, append([]string{n.cfg.Advertise}, n.cfg.Names...))
 }
 
 // renewals says when to renew something, and does so in time.

@@ -42,7 +42,7 @@ func replaceCluster(t *testing.T, w *world) {
 	loseDisks(t, w)
 	w.run(`mv "$DIR/shares" "$DIR/old-shares"`)
 	w.Shares = nil
-	initialize(t, w.Cluster)
+	initialize(t, w.Cluster, nil)
 }
 
 // loseDisks leaves uninitialized nodes, a snapshot, the shares and a copy of one audit log.

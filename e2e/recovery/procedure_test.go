@@ -19,6 +19,8 @@ type procedure struct {
 	options harness.Options
 	// prepare, if set, changes the nodes before they become a cluster.
 	prepare func(t *testing.T, c *harness.Cluster)
+	// beforeJoin, if set, runs while the first node is the only member.
+	beforeJoin func(c *harness.Cluster)
 	// fail causes the situation that the section is about.
 	fail func(t *testing.T, w *world)
 	// finish, if set, does what the section asks for in prose.

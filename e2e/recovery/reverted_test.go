@@ -133,7 +133,7 @@ func (r revert) backUp(w *world) {
 	}
 	for _, n := range w.Nodes[1:] {
 		n.Stop()
-		w.run(fmt.Sprintf(`rm "%s/reserve"; cp -a "%[1]s" "%[1]s.backup"`, n.Dir))
+		backUpDisk(w.terminal.t, n)
 		n.Start()
 		w.AwaitReady()
 	}

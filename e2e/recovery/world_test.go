@@ -44,7 +44,7 @@ func begin(t *testing.T, p procedure) *world {
 	if p.prepare != nil {
 		p.prepare(t, c)
 	}
-	initialize(t, c)
+	initialize(t, c, p.beforeJoin)
 	network := strings.TrimSuffix(c.Nodes[0].Address, ".1")
 	environment := append(c.Environment(), "DIR="+c.Dir, "NET="+network, "NEW="+testnet.Reserve())
 	if p.options.Build.Instrumented {
@@ -55,10 +55,13 @@ func begin(t *testing.T, p procedure) *world {
 
 // initialize makes a cluster of new nodes, and puts its shares where docs/operate/deploy.md has
 // them.
-func initialize(t *testing.T, c *harness.Cluster) {
+func initialize(t *testing.T, c *harness.Cluster, beforeJoin func(*harness.Cluster)) {
 	t.Helper()
 	c.Init()
 	c.Unseal()
+	if beforeJoin != nil {
+		beforeJoin(c)
+	}
 	c.Join()
 	shares := filepath.Join(c.Dir, "shares")
 	if err := os.Mkdir(shares, 0o700); err != nil {

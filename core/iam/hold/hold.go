@@ -163,10 +163,17 @@ func (g *Gate) Open(root *state.View, t *mount.Target) error {
 var recordKinds = engine.Declare(engine.RestoreNever, path, confirmedPath, Restoring+"*")
 
 // Domain has the routes by which operators look and confirm. Resume starts what a restore has
-// paused, in the transaction that confirms.
-func Domain(mounts *mount.Router, resume func(*state.Tx, time.Time) error, lost func(*state.Tx) (*conclavev1.LostWrites, error)) domain.Domain {
+// paused, in the transaction that confirms. OtherQuorum is cluster.Node.OtherQuorum, or nil.
+func Domain(
+	mounts *mount.Router, resume func(*state.Tx, time.Time) error, lost func(*state.Tx) (*conclavev1.LostWrites, error), otherQuorum func() []string,
+) domain.Domain {
 	release := func(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.Nothing, error) {
 		tx := state.Whole(call.Tx)
+		if otherQuorum != nil && IsForDivergence(tx.View.State()) {
+			if others := otherQuorum(); len(others) > 0 {
+				return nil, errTwoQuorums(others)
+			}
+		}
 		if err := confirm(tx); err != nil {
 			return nil, err
 		}
@@ -211,6 +218,12 @@ func (c *comparison) read(ctx context.Context, call *engine.Call, _ *conclavev1.
 	differences, err := c.targets(ctx, call, v)
 	out.Notes, out.NotCovered = slices.Concat(lost.Unknown, out.Notes, lost.Notes, differences), notCovered
 	return out, err
+}
+
+// errTwoQuorums keeps an operator from confirming whichever side their client reaches first.
+func errTwoQuorums(others []string) error {
+	return fault.New(fault.Precondition, "another history also has a quorum, with %s; a confirmation here would discard it. "+
+		"Read the alarm in 'conclave operator status', stop the nodes of the history that you discard, and confirm the other one", strings.Join(others, ", "))
 }
 
 func confirm(tx *state.Tx) error {

@@ -92,6 +92,10 @@ func (c *change) name() string {
 		return fmt.Sprintf("the removal of a reference to %s was lost, so %s can still read it: run 'conclave env unset NAME --app %s --env %s' for each variable that refers to it",
 			target, app, path.Dir(app), path.Base(app))
 	}
+	if c.Path == "sys/rekey/init" {
+		return describe(c.SnapshotChange) + " was lost, and is not repeated: a rekey that it began is undone, even if it was completed. " +
+			"Have the holders test their old and new shares with 'conclave operator share verify', and rekey again"
+	}
 	return describe(c.SnapshotChange) + " was lost, and is not repeated: repeat it if it withdrew access"
 }
 

@@ -58,7 +58,7 @@ changed.`,
 				return err
 			}
 			if yes, _ := c.Flags().GetBool("yes"); yes {
-				for _, note := range slices.Concat(v.Notes, v.NotCovered) {
+				for _, note := range slices.Concat([]string{v.Why}, v.Notes, v.NotCovered) {
 					c.PrintErrln("Note: " + cli.Printable(note))
 				}
 			}

@@ -85,7 +85,7 @@ func planTable(plan *conclavev1.RecoveryPlan) fmt.Stringer {
 	t := cli.NewTable("NODE", "VOTER", "REACHABLE", "TERM", "INDEX")
 	for _, m := range plan.GetMembers() {
 		term, index := "", ""
-		if m.GetAnswers() {
+		if m.GetIndex() > 0 {
 			term, index = fmt.Sprint(m.GetTerm()), fmt.Sprint(m.GetIndex())
 		}
 		t.Add(m.GetNodeId(), fmt.Sprint(m.GetVoter()), fmt.Sprint(m.GetAnswers()), term, index)

@@ -159,6 +159,8 @@ func statusFacts(c *cobra.Command, s *conclavev1.StatusResponse, passiveRole str
 		state = fmt.Sprintf("waiting for the follower after a cold start, serves only operators: see `%s`", cli.CommandLine(c, "operator dr resume --help"))
 	case passiveRole != "":
 		state = fmt.Sprintf("%s, serves no requests: see `%s`", passiveRole, cli.CommandLine(c, "operator dr status"))
+	case slices.ContainsFunc(s.GetAlarmDetails(), func(a *conclavev1.Alarm) bool { return a.GetId() == "hold" }):
+		state = "serving only operators: see the alarm"
 	}
 	if v.Sealed && leaderless(s) {
 		v.Leader = "none: unsealing requires a quorum; if quorum is permanently lost, see `conclave operator recover`"

@@ -152,6 +152,7 @@ func (l *lostWrites) add(cluster, node string, r *audit.Record) error {
 		l.addCheckpoint(log, r)
 	case r.Kind == audit.Event && !r.Time.Before(since):
 		l.keep(writeOfEvent(r))
+	case r.Identity.Kind == "node": // nodes repeat their own requests, such as for a certificate
 	case (r.Kind == audit.Request || r.Kind == audit.Response) && slices.Contains([]string{"write", "patch", "delete"}, r.Verb):
 		l.pair([2]string{node, r.ID}, r)
 	}

@@ -1,0 +1,128 @@
+//go:build accept && linux
+
+package recovery
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"net"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testnet"
+)
+
+// backUpDisk copies the data directory of a stopped node to DIR.backup, without the reserved space.
+func backUpDisk(t testing.TB, n *harness.Node) {
+	t.Helper()
+	if out, err := exec.Command("sh", "-ec", `rm "$0/reserve"; cp -a "$0" "$0.backup"`, n.Dir).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+}
+
+// fails waits until a script fails with a text.
+func (w *world) fails(script, text string) {
+	w.terminal.t.Helper()
+	eventually(w.terminal.t, func() error {
+		out, err := w.try(script)
+		if err == nil {
+			w.terminal.t.Fatalf("%s succeeds:\n%s", script, out)
+		}
+		if !strings.Contains(out, text) {
+			return err
+		}
+		return nil
+	})
+}
+
+// A confirmation went to whichever side the client reached, and then both served.
+func TestTwoQuorums(t *testing.T) {
+	t.Parallel()
+	w := begin(t, procedure{beforeJoin: func(c *harness.Cluster) {
+		n := c.Nodes[0]
+		n.Stop()
+		backUpDisk(t, n)
+		n.Start()
+		c.Unseal()
+	}})
+	founder, others := w.Nodes[0], w.Nodes[1:]
+	founder.Stop()
+	w.run(`printf new | conclave kv put secret/later v=-; rm -r "$DIR/n1"; mv "$DIR/n1.backup" "$DIR/n1"`)
+	for _, n := range others {
+		n.Pause()
+	}
+	founder.Start()
+	atFounder, atOthers := "CONCLAVE_ADDR="+founder.API()+" ", "CONCLAVE_ADDR="+others[0].API()+" "
+	eventually(t, func() error {
+		_, err := w.try(`cat "$DIR"/shares/share-[135] | ` + atFounder + "conclave operator unseal")
+		return err
+	})
+	for _, n := range others {
+		n.Resume()
+	}
+	for _, at := range []string{atFounder, atOthers} {
+		w.follow([]step{{script: at + "conclave operator status", shows: []string{"State serving only operators", "stop the nodes with the other history and run 'conclave operator confirm' ... stop the nodes with the other history"}}}, false)
+	}
+	w.fails(atFounder+"conclave operator confirm --yes", "another history also has a quorum")
+
+	founder.Stop()
+	eventually(t, func() error {
+		_, err := w.try(atOthers + "conclave operator confirm --yes")
+		return err
+	})
+	founder.Start()
+	w.follow([]step{{script: `conclave operator status --data-dir "$DIR/n1"`, shows: []string{"an operator has confirmed the history of"}}}, false)
+	w.follow([]step{{script: atOthers + "conclave operator confirm", shows: []string{"Nothing to confirm"}}}, false)
+}
+
+// The plan listed nodes that rejected the removed one as unreachable, and the recovery went ahead.
+func TestRemovedNodeCannotRecover(t *testing.T) {
+	t.Parallel()
+	w := begin(t, procedure{})
+	removed := w.Nodes[2]
+	removed.Stop()
+	eventually(t, func() error {
+		_, err := w.try("conclave operator remove n3 --yes")
+		return err
+	})
+	eventually(t, func() error { // until then, the others accept its connections
+		configuration, err := w.try("conclave read sys/storage/raft/configuration -o json")
+		if err == nil && strings.Contains(configuration, `"n3"`) {
+			err = fmt.Errorf("n3 is still a voter: %s", configuration)
+		}
+		return err
+	})
+	removed.Start()
+	w.follow([]step{{script: `conclave operator status --data-dir "$DIR/n3"`, shows: []string{"ALARM the other nodes reject this node"}}}, false)
+	w.fails(`cat "$DIR"/shares/share-[135] | conclave operator recover --data-dir "$DIR/n3" --yes`, "running nodes reject this node (n1, n2)")
+}
+
+// The node's record had the new address, so the node saw no reason to renew its old certificate.
+func TestMovedNodeWithAnOldDisk(t *testing.T) {
+	t.Parallel()
+	w := begin(t, procedure{})
+	n, address := w.Nodes[2], testnet.Reserve()+".3"
+	n.Stop()
+	backUpDisk(t, n)
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(w.Config().CA)
+	w.run(fmt.Sprintf(`sed -i 's/%s/%s/' "$DIR/n3.hcl"`, n.Address, address))
+	for range 2 {
+		w.run(`conclave server --config "$DIR/n3.hcl" 2>> "$DIR/n3.log" &`)
+		w.adoptNodes()
+		eventually(t, func() error {
+			c, err := tls.Dial("tcp", net.JoinHostPort(address, portOf(n.API())), &tls.Config{RootCAs: roots, NextProtos: []string{"h2"}})
+			if err != nil {
+				return err
+			}
+			return c.Close()
+		})
+		kill(t, w.typed[n])
+		w.run(`rm -r "$DIR/n3"; cp -a "$DIR/n3.backup" "$DIR/n3"`)
+	}
+}
+
+func portOf(address string) string { return address[strings.LastIndex(address, ":")+1:] }
