@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"io"
@@ -24,6 +25,8 @@ const (
 	maxSummary = 1 << 20
 	// compareInterval is the pause between two comparisons with the same member.
 	compareInterval = time.Second
+	// recentlyCompared is for how long a comparison shows that a member is running.
+	recentlyCompared = 3 * compareInterval
 )
 
 // summary describes the history of a node to another member.
@@ -38,8 +41,9 @@ type summary struct {
 	End   EntryID // of the log
 	Epoch uint64
 	Voter bool
-	// HasLeader is set if the node leads or follows, so its history has a quorum.
-	HasLeader bool
+	// HasQuorum is set if the node has a leader, or reaches enough voters of its history to elect
+	// one.
+	HasQuorum bool
 	// Rejects is set if the node has a conflict with the receiver. It is the receiver's Process, or
 	// 0 if the node has not learned that yet.
 	Rejects *uint64
@@ -55,7 +59,7 @@ func (n *Node) summarize(inst *instance, peer string) (*summary, error) {
 	s := &summary{
 		Process: n.process, Applied: n.history(), Epoch: state.Epoch(), Voter: slices.Contains(voters(inst.servers()), inst.id),
 		Rejects: n.conflicts.processOf(peer), Unrecorded: n.unrecordedDivergence(), Confirmed: n.confirmedAt(state),
-		HasLeader: n.Leader() != "",
+		HasQuorum: n.hasQuorum(inst),
 	}
 	oldest := max(n.newestSnapshot().Index, 1)
 	for back := uint64(0); back+oldest <= s.Applied.Index; back = max(2*back, 1) {
@@ -67,6 +71,18 @@ func (n *Node) summarize(inst *instance, peer string) (*summary, error) {
 	var err error
 	s.End, err = n.lastEntry()
 	return s, err
+}
+
+// hasQuorum stays true during an election, because a node without a leader compares with all
+// members.
+func (n *Node) hasQuorum(inst *instance) bool {
+	all, reached := voters(inst.servers()), 0
+	for _, id := range all {
+		if id == inst.id || n.comparisons.hasJustAgreed(string(id)) {
+			reached++
+		}
+	}
+	return n.Leader() != "" || reached > len(all)/2
 }
 
 // compareWith exchanges summaries with a member. If only this node finds a conflict, it exchanges
@@ -146,7 +162,7 @@ func (n *Node) receiveSummary(conn net.Conn, peer string) (*summary, error) {
 	if err := n.examine(peer, theirs); err != nil {
 		return nil, err
 	}
-	n.comparisons.noteLog(peer, theirs.End, theirs.Voter && !n.conflicts.has(peer))
+	n.comparisons.noteLog(peer, theirs, !n.conflicts.has(peer))
 	return theirs, nil
 }
 
@@ -225,9 +241,11 @@ type comparedPeer struct {
 	// tried is when the last attempt ended, and doneIn this node's term if it succeeded.
 	tried  time.Time
 	doneIn uint64
-	// end is where the member's log ended at the time seen, if this node could vote for it.
-	end  Position
-	seen time.Time
+	// seen is when the member last sent a summary. It agrees if it has this node's history.
+	seen   time.Time
+	agrees bool
+	voter  bool
+	end    Position
 }
 
 func (c *comparisons) wakeUp() {
@@ -286,13 +304,19 @@ func (c *comparisons) forgetLeader() {
 	}
 }
 
-func (c *comparisons) noteLog(peer string, end EntryID, electable bool) {
+func (c *comparisons) noteLog(peer string, theirs *summary, agrees bool) {
 	c.update(peer, func(p *comparedPeer) {
-		p.end, p.seen = Position{}, time.Now()
-		if electable {
-			p.end = Position{Term: end.Term, Index: end.Index}
-		}
+		p.seen, p.agrees, p.voter = time.Now(), agrees, theirs.Voter
+		p.end = Position{Term: theirs.End.Term, Index: theirs.End.Index}
 	})
+}
+
+func (p comparedPeer) hasJustAgreed() bool { return p.agrees && time.Since(p.seen) < recentlyCompared }
+
+func (c *comparisons) hasJustAgreed(peer string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.peers[peer].hasJustAgreed()
 }
 
 // triedAll reports whether each member has told of its log, or has failed to.
@@ -302,12 +326,36 @@ func (c *comparisons) triedAll(peers []string) bool {
 	return !slices.ContainsFunc(peers, func(id string) bool { return c.peers[id].tried.IsZero() && c.peers[id].seen.IsZero() })
 }
 
+// newestAgreeing returns the member with this node's history whose log was the newest when it was
+// last compared, if that is newer than a position. The member may have stopped since.
+func (c *comparisons) newestAgreeing(members []string, than Position) (newest string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, id := range members {
+		if p := c.peers[id]; p.agrees && p.end.After(than) {
+			newest, than = id, p.end
+		}
+	}
+	return newest
+}
+
+// NewestOfHistory returns the member, perhaps this one, that has the newest log of this node's
+// history, as far as this process has seen.
+func (n *Node) NewestOfHistory() string {
+	inst := n.instance.Load()
+	own, err := n.Position()
+	if inst == nil || err != nil {
+		return n.cfg.ID
+	}
+	return cmp.Or(n.comparisons.newestAgreeing(n.otherMembers(inst), own), n.cfg.ID)
+}
+
 // knowsNewerVoter reports whether a voter has just shown a log that is newer than a position.
 func (c *comparisons) knowsNewerVoter(than Position) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for p := range maps.Values(c.peers) {
-		if time.Since(p.seen) < 3*compareInterval && p.end.After(than) {
+		if p.hasJustAgreed() && p.voter && p.end.After(than) {
 			return true
 		}
 	}

@@ -54,6 +54,13 @@ func (c *conflicts) set(peer string, found conflict) {
 	c.members[peer] = found
 }
 
+// forgetAll is for a node that has removed all other members.
+func (c *conflicts) forgetAll() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	clear(c.members)
+}
+
 // endWithProcess forgets a conflict with an earlier process of a member.
 func (c *conflicts) endWithProcess(peer string, current uint64) {
 	c.mu.Lock()
@@ -88,10 +95,10 @@ func (c *conflicts) toCompare(members []string) (peers []string) {
 // HasOtherHistory reports whether this node has found that a member's history differs from its own.
 func (n *Node) HasOtherHistory(member string) bool { return n.conflicts.has(member) }
 
-// OtherQuorum returns the running nodes that have another history and a leader, in order.
+// OtherQuorum returns the running nodes that have another history and a quorum for it, in order.
 func (n *Node) OtherQuorum() (names []string) {
 	for peer, c := range n.conflicts.all() {
-		if c.isRecent() && c.theirs.HasLeader {
+		if c.isRecent() && c.theirs.HasQuorum {
 			names = append(names, nameOf(peer))
 		}
 	}
@@ -100,7 +107,7 @@ func (n *Node) OtherQuorum() (names []string) {
 }
 
 // isRecent reports whether the member has just been compared, and so is running.
-func (c conflict) isRecent() bool { return time.Since(c.compared) < 3*compareInterval }
+func (c conflict) isRecent() bool { return time.Since(c.compared) < recentlyCompared }
 
 // examine compares a member's summary with this node's history, and notes the result.
 func (n *Node) examine(peer string, theirs *summary) error {

@@ -77,9 +77,9 @@ func (d *Divergence) record() fsm.Change {
 // String names both histories.
 func (d Divergence) String() string {
 	a, b := d.Sides[0], d.Sides[1]
-	text := fmt.Sprintf("%s and %s have different histories after entry %d%s, because nodes were restored from old disks: "+
-		"%[1]s has entries up to %[5]d%[6]s, and %[2]s up to %[7]d%[8]s",
-		nameOf(a.Member), nameOf(b.Member), d.Fork, inParentheses(d.ForkTime), a.End.Index, inParentheses(a.End.Time()), b.End.Index, inParentheses(b.End.Time()))
+	text := fmt.Sprintf("%s and %s have different histories after entry %d, because nodes were restored from old disks: "+
+		"%[1]s has entries up to %[4]d%[5]s, and %[2]s up to %[6]d%[7]s",
+		nameOf(a.Member), nameOf(b.Member), d.Fork, a.End.Index, inParentheses(a.End.Time()), b.End.Index, inParentheses(b.End.Time()))
 	for _, pair := range [][2]Side{{a, b}, {b, a}} {
 		if later, earlier := pair[0], pair[1]; later.BeganAfter(earlier) {
 			text += fmt.Sprintf(". The history of %s began after that of %s had ended, so %[2]s has the writes from before the restore",

@@ -53,11 +53,11 @@ func (n *Node) divergenceText(inst *instance) string {
 			"remove %[2]s there, keep its audit directory, and join it again with an empty data directory", them, self)
 	case described != nil:
 		return fmt.Sprintf("%s. To keep the history of %s, %s. To keep that of %s, %s",
-			described, self, howToKeep(n.Leader() != "", self), them, howToKeep(n.otherSideHasLeader(), nameOf(described.Sides[1].Member)))
+			described, self, howToKeep(n.hasQuorum(inst), nameOf(n.NewestOfHistory())), them, howToKeep(n.otherSideHasQuorum(), nameOf(described.Sides[1].Member)))
 	}
 	if d := n.unrecordedDivergence(); d != nil {
 		return fmt.Sprintf("%s. This node serves no requests until it has a leader. If it cannot have one, "+
-			"stop all other nodes and run 'conclave operator recover' on the node whose history you keep", d)
+			"stop all other nodes and run 'conclave operator recover' on the node with the newest log of the history that you keep", d)
 	}
 	if len(others) > 0 {
 		return fmt.Sprintf("%s has rejected entries of %s that would replace its own, because nodes were restored from old disks. "+
@@ -68,21 +68,21 @@ func (n *Node) divergenceText(inst *instance) string {
 
 // isAhead orders the nodes of one history, so that the alarm names the same one each time.
 func isAhead(a, b Side) bool {
-	return cmp.Or(cmp.Compare(a.End.Index, b.End.Index), cmp.Compare(b.Member, a.Member)) > 0
+	return cmp.Or(cmp.Compare(a.End.Term, b.End.Term), cmp.Compare(a.End.Index, b.End.Index), cmp.Compare(b.Member, a.Member)) > 0
 }
 
-// otherSideHasLeader reports whether a member with another history has a leader.
-func (n *Node) otherSideHasLeader() bool {
+// otherSideHasQuorum reports whether a member with another history has had a quorum.
+func (n *Node) otherSideHasQuorum() bool {
 	for _, c := range n.conflicts.all() {
-		if c.theirs != nil && c.theirs.HasLeader {
+		if c.theirs != nil && c.theirs.HasQuorum {
 			return true
 		}
 	}
 	return false
 }
 
-func howToKeep(hasLeader bool, node string) string {
-	if hasLeader {
+func howToKeep(hasQuorum bool, node string) string {
+	if hasQuorum {
 		return "stop the nodes with the other history and run 'conclave operator confirm' with CONCLAVE_ADDR set to the address of " + node
 	}
 	return "stop all other nodes and run 'conclave operator recover' on " + node

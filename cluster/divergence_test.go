@@ -393,3 +393,24 @@ func TestDivergenceIsReportedAfterItsDisksAreGone(t *testing.T) {
 		}
 	})
 }
+
+// The alarm told each node without a quorum to recover itself, also one that lagged.
+func TestDivergenceAlarmNamesTheNewestLog(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		r := newRollback(t)
+		lagging := r.Join("n4.1")
+		r.Write(put("password", "changed"))
+		expect(t, lagging, "password", "changed")
+		r.Kill(lagging)
+		r.revert(3)
+		r.Leader()
+		r.Net.Heal()
+		r.Start(lagging)
+		r.awaitAlarm(lagging, "To keep the history of n4, stop all other nodes and run 'conclave operator recover' on n1")
+		r.Kill(r.good)
+		time.Sleep(time.Minute)
+		if newest := lagging.NewestOfHistory(); newest != r.good.ID {
+			t.Errorf("after n1 has stopped, the newest log is that of %s", newest)
+		}
+	})
+}

@@ -117,6 +117,9 @@ func (n *Node) recover(r recovery) error {
 			{Index: at.Index + 2, Term: term, Type: raft.LogCommand, Data: r.entry},
 		})
 	}
+	if err == nil {
+		n.conflicts.forgetAll()
+	}
 	r.done <- err
 	return nil
 }

@@ -15,6 +15,10 @@ import (
 	"github.com/conclave-secrets/conclave/internal/withdrawal"
 )
 
+// restoredLogs is what no replay of the nodes' directories can show after a divergence.
+const restoredLogs = "a node that was restored has also lost its audit records since its backup; " +
+	"lost writes that it executed as the leader before the restore are only in a sink, or in a copy of its log from before the restore"
+
 // divergenceHolder implements cluster.Holder with the hold of a detected rollback.
 type divergenceHolder struct{ node *node }
 
@@ -30,14 +34,15 @@ func (divergenceHolder) IsHeld(s *fsm.State) bool { return hold.IsForDivergence(
 func (divergenceHolder) Hold(s *fsm.State, d cluster.Divergence) (fsm.Txn, error) {
 	lost := &conclavev1.LostWrites{Cause: withdrawal.Rollback, Cluster: state.Cluster(s), Nodes: member.NodeIDs(s)}
 	lost.Revision, lost.Since = beginningOfDiscarded(d)
+	lost.Unknown = []string{restoredLogs}
 	why := d.String()
 	if d.Oriented {
 		kept, discarded := d.Sides[0], d.Sides[1]
 		if kept.BeganAfter(discarded) {
 			lost.Until = timestamppb.New(kept.Began)
 		}
-		why += fmt.Sprintf(". A confirmation discards the writes that only %s has. To keep those instead, stop all other nodes and run "+
-			"'conclave operator recover' on %[1]s. This cluster continues without them",
+		why += fmt.Sprintf(". A confirmation discards the writes that only the history of %s has. To keep those instead, follow the alarm in "+
+			"'conclave operator status' on %[1]s. This cluster continues without them",
 			member.NodeID(discarded.Member))
 	}
 	return hold.BeginTimeline(s, hold.Loss{LostWrites: lost, Hold: why}, time.Now())
@@ -62,6 +67,7 @@ func beginningOfDiscarded(d cluster.Divergence) (revision uint64, since *timesta
 func includeDiscarded(loss *hold.Loss, d cluster.Divergence) {
 	// Clients reject an earlier epoch, and the other side raises its own for its hold.
 	loss.Epoch = max(d.Sides[0].Epoch, d.Sides[1].Epoch) + 2
+	loss.Unknown = append(loss.Unknown, restoredLogs)
 	revision, since := beginningOfDiscarded(d)
 	if loss.Since == nil || since.AsTime().Before(loss.Since.AsTime()) {
 		loss.Revision, loss.Since = revision, since

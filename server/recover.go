@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -55,9 +56,11 @@ func (n *node) planRecovery(ctx context.Context, whole *fsm.State, own cluster.P
 	plan := &conclavev1.RecoveryPlan{NodeId: n.identity.ID, Threshold: uint32(params.Threshold)}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	began := time.Now()
+	began, servers := time.Now(), n.cluster.Servers()
+	// A member that takes this node for removed, or for a copy, tells it no position.
+	announced, rivals := make([]bool, len(servers)), make([]string, len(servers))
 	var asked sync.WaitGroup
-	for _, s := range n.cluster.Servers() {
+	for i, s := range servers {
 		m := &conclavev1.RecoveryPlan_Member{NodeId: member.NodeID(s.ID), Voter: s.Voter}
 		plan.Members = append(plan.Members, m)
 		if m.NodeId == n.identity.ID {
@@ -67,26 +70,38 @@ func (n *node) planRecovery(ctx context.Context, whole *fsm.State, own cluster.P
 		asked.Go(func() {
 			at, err := n.peers.Position(ctx, s.ID)
 			m.Answers, m.Term, m.Index = err == nil || fault.Is(err, fault.Unimplemented), at.Term, at.Index
-			if !m.Answers {
-				_, _ = n.net.Announce(ctx, s.ID, n.cfg.reach(n.cfg.Listen.Peer)) // a new connection, to see whether it is rejected
-				m.Answers = slices.Contains(n.refusals.since(began), m.NodeId)
-			}
+		})
+		asked.Go(func() {
+			rival, err := n.net.Announce(ctx, s.ID, n.cfg.reach(n.cfg.Listen.Peer))
+			announced[i], rivals[i] = err == nil, rival
 		})
 	}
 	asked.Wait()
-	plan.Hindrance = n.hindrance(plan.Members, own, n.refusals.since(began))
+	rejecting := n.refusals.since(began)
+	for i, m := range plan.Members {
+		m.Answers = m.Answers || announced[i] || slices.Contains(rejecting, m.NodeId)
+	}
+	plan.Hindrance = cmp.Or(n.whyRejected(rejecting, rivals), n.hindrance(plan.Members, own))
 	return plan, nil
 }
 
-// hindrance says why this node must not go on alone.
-func (n *node) hindrance(members []*conclavev1.RecoveryPlan_Member, own cluster.Position, rejecting []string) string {
-	if leader := n.cluster.Leader(); leader != "" {
-		return fmt.Sprintf("the cluster has a leader, %s: there is nothing to recover", member.NodeID(leader))
+// whyRejected says why running members do not take this process for a member, or returns "".
+func (n *node) whyRejected(rejecting, rivals []string) string {
+	const outcome = "a recovery here would create a second cluster with old secrets"
+	if i := slices.IndexFunc(rivals, func(address string) bool { return address != "" }); i >= 0 {
+		return fmt.Sprintf("this process is a copy of %s, which is running at %s; %s. Stop this process", n.identity.ID, rivals[i], outcome)
 	}
 	if len(rejecting) > 0 {
-		return fmt.Sprintf("running nodes reject this node (%s), so the cluster has removed or replaced %s; "+
-			"a recovery here would create a second cluster with old secrets. Stop this node, and join it again with an empty data directory",
-			strings.Join(rejecting, ", "), n.identity.ID)
+		return fmt.Sprintf("running nodes reject this node (%s), so the cluster has removed or replaced %s; %s. "+
+			"Stop this node, and join it again with an empty data directory", strings.Join(rejecting, ", "), n.identity.ID, outcome)
+	}
+	return ""
+}
+
+// hindrance says why this node must not go on alone.
+func (n *node) hindrance(members []*conclavev1.RecoveryPlan_Member, own cluster.Position) string {
+	if leader := n.cluster.Leader(); leader != "" {
+		return fmt.Sprintf("the cluster has a leader, %s: there is nothing to recover", member.NodeID(leader))
 	}
 	n.survivor.mu.Lock()
 	defer n.survivor.mu.Unlock()
@@ -116,10 +131,13 @@ func (n *node) hindrance(members []*conclavev1.RecoveryPlan_Member, own cluster.
 			newest = m.NodeId
 		}
 	}
+	if diverged && newest == "" { // the alarm asks to stop the other nodes before the recovery
+		newest = member.NodeID(n.cluster.NewestOfHistory())
+	}
 	switch {
 	case silent != "":
 		return fmt.Sprintf("%s is running but does not report its log position, which may be newer: start it with the same version as this node and try again. If its data is lost, stop it", silent)
-	case newest != "":
+	case newest != "" && newest != n.identity.ID:
 		return fmt.Sprintf("the log of %s is newer than this node's log: stop all nodes except %[1]s, and recover there. If %[1]s is also lost, restart this node first", newest)
 	case len(answering) > 0 && diverged:
 		return fmt.Sprintf("%s still responds: to keep the history of %s, stop all other nodes and try again", strings.Join(answering, ", "), n.identity.ID)

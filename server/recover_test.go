@@ -24,7 +24,7 @@ func TestHindrance(t *testing.T) {
 	} {
 		c.other.NodeId = "n2"
 		n := &node{identity: &identity{ID: "n1"}, cluster: new(cluster.Node)}
-		got := n.hindrance([]*conclavev1.RecoveryPlan_Member{{NodeId: "n1", Answers: true}, c.other}, own, nil)
+		got := n.hindrance([]*conclavev1.RecoveryPlan_Member{{NodeId: "n1", Answers: true}, c.other}, own)
 		if !strings.Contains(got, c.want) || c.want == "" && got != "" {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}

@@ -31,6 +31,8 @@ func TestCopyOfARunningNode(t *testing.T) {
 		{script: `conclave operator status --data-dir "$DIR/copy"`, shows: append([]string{"State sealed"}, alarm...)},
 	}, false)
 
+	w.fails(`cat "$DIR"/shares/share-[135] | conclave operator recover --data-dir "$DIR/copy" --yes`, "this process is a copy of n3")
+
 	w.Nodes[0].Stop()
 	for _, n := range w.Nodes[1:] {
 		eventually(t, func() error {

@@ -88,13 +88,11 @@ func TestRemovedNodeCannotRecover(t *testing.T) {
 		_, err := w.try("conclave operator remove n3 --yes")
 		return err
 	})
-	eventually(t, func() error { // until then, the others accept its connections
-		configuration, err := w.try("conclave read sys/storage/raft/configuration -o json")
-		if err == nil && strings.Contains(configuration, `"n3"`) {
-			err = fmt.Errorf("n3 is still a voter: %s", configuration)
-		}
+	eventually(t, func() error { // the others accept its connections as long as Raft counts its vote
+		_, err := w.try(`grep -q '"change":"remove"' "$DIR"/n[12].log`)
 		return err
 	})
+	w.run("conclave operator transfer") // which both have to take part in
 	removed.Start()
 	w.follow([]step{{script: `conclave operator status --data-dir "$DIR/n3"`, shows: []string{"ALARM the other nodes reject this node"}}}, false)
 	w.fails(`cat "$DIR"/shares/share-[135] | conclave operator recover --data-dir "$DIR/n3" --yes`, "running nodes reject this node (n1, n2)")

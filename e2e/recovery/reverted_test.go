@@ -236,6 +236,12 @@ func (r revert) settle(w *world) {
 			continue
 		}
 		t.Logf("$ %s\n%s", s.script, out)
+		if r.keep == keepReverted { // a restored log was taken for complete
+			notes := w.run(`conclave operator lost-writes replay --audit "$DIR/n1/audit" --audit "$DIR/n2/audit" --yes`)
+			if !strings.Contains(notes, "log of n2 has no write or checkpoint of the discarded history") || strings.Contains(notes, "log of n1 has no") {
+				t.Errorf("the replay must doubt the log of n2, and not that of n1:\n%s", notes)
+			}
+		}
 		if strings.HasSuffix(r.order, "1") && !strings.Contains(out, lost) || strings.Contains(out, kept) {
 			t.Errorf("the replay must list %s and not %s:\n%s", lost, kept, out)
 		}

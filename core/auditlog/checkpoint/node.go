@@ -98,7 +98,7 @@ func (s *Store) continues(h *audit.Head) (bool, error) {
 	}
 	s.broken, s.brokenAt = *h, time.Now()
 	text := fmt.Sprintf("the audit log of %s does not match checkpoint %d: records before number %d were lost or rewritten, "+
-		"for example by restoring an old disk; run 'conclave audit verify' on the logs of all nodes", s.Node, h.Sequence, h.Size)
+		"for example by restoring an old disk; run 'conclave audit verify --key' on the logs of all nodes, with the output of 'conclave audit key'", s.Node, h.Sequence, h.Size)
 	s.Host.Logger().Error(text)
 	s.Host.Node().Alarm("audit-log", text)
 	return false, s.Host.Note("audit/mismatch",

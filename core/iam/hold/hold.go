@@ -223,7 +223,7 @@ func (c *comparison) read(ctx context.Context, call *engine.Call, _ *conclavev1.
 // errTwoQuorums keeps an operator from confirming whichever side their client reaches first.
 func errTwoQuorums(others []string) error {
 	return fault.New(fault.Precondition, "another history also has a quorum, with %s; a confirmation here would discard it. "+
-		"Read the alarm in 'conclave operator status', stop the nodes of the history that you discard, and confirm the other one", strings.Join(others, ", "))
+		"Read the alarm in 'conclave operator status', stop the nodes of the history that you discard, and confirm the other one a few seconds later", strings.Join(others, ", "))
 }
 
 func confirm(tx *state.Tx) error {

@@ -2,6 +2,7 @@ package hold
 
 import (
 	"encoding/binary"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -39,6 +40,11 @@ func BeginTimeline(s *fsm.State, l Loss, now time.Time) (fsm.Txn, error) {
 	}
 	if earlier := LastLoss(s); earlier != nil && held {
 		record.Unknown = append(earlier.Unknown, "an earlier "+earlier.Cause+" lost the writes "+Period(earlier)+" and was not confirmed; --since includes them in a replay")
+		for _, note := range l.Unknown {
+			if !slices.Contains(record.Unknown, note) {
+				record.Unknown = append(record.Unknown, note)
+			}
+		}
 	}
 	encoded, err := proto.Marshal(record)
 	if err != nil {

@@ -42,6 +42,8 @@ type nodeLog struct {
 	reports        []audit.Report
 	// hasCheckpoint says that the log has the checkpoint whose loss revealed a rollback.
 	hasCheckpoint bool
+	// hasLostEntry says that the log has a write or a checkpoint that the cluster has lost.
+	hasLostEntry bool
 	// early are the changes that are lost by their revision, although their time is before the lost
 	// period. The node's clock was behind, or they are of an earlier timeline.
 	early []loggedWrite
@@ -166,6 +168,7 @@ func (l *lostWrites) addCheckpoint(log *nodeLog, r *audit.Record) {
 		return
 	}
 	log.hasCheckpoint = log.hasCheckpoint || c.Time.Equal(l.loss.Checkpoint.AsTime())
+	log.hasLostEntry = log.hasLostEntry || c.Time.After(l.loss.Since.AsTime())
 	for _, h := range c.Heads {
 		l.log(h.Node)
 	}
@@ -203,12 +206,16 @@ func (l *lostWrites) addRequest(log *nodeLog, request, response *audit.Record) {
 	lost := !response.Time.Before(since)
 	// A later request is lost despite its revision: the surviving log can end with entries that
 	// another leader had replaced.
-	if revision, _ := strconv.ParseUint(response.Revision, 10, 64); revision != 0 && l.loss.Revision != 0 {
+	revision, _ := strconv.ParseUint(response.Revision, 10, 64)
+	if revision != 0 && l.loss.Revision != 0 {
 		onlyCommitted := l.loss.Cause == withdrawal.Promotion || l.loss.FromSnapshot
 		lost = revision > l.loss.Revision || request.Time.After(since) && !onlyCommitted || request.Time.After(since.Add(clockMargin))
 		if !lost { // the cluster has this write, so the higher revisions before it were lost earlier
 			log.early = slices.DeleteFunc(log.early, func(e loggedWrite) bool { return e.time.Before(request.Time) })
 		}
+	}
+	if lost && revision > l.loss.Revision && tookEffect(response) {
+		log.hasLostEntry = true
 	}
 	switch {
 	case !lost || !tookEffect(response):
@@ -257,7 +264,7 @@ func (l *lostWrites) Logs() (all []*conclavev1.ReplayedLog) {
 		read := l.logs[node]
 		log := &conclavev1.ReplayedLog{Node: node, Gap: l.gapOf(node, read)}
 		// A log that was rolled back continues in the new timeline, so its end says nothing.
-		if !read.newest.IsZero() && (l.loss.Checkpoint == nil || read.hasCheckpoint) {
+		if !read.newest.IsZero() && l.signOfRollback(read) == "" {
 			log.Ends = timestamppb.New(read.newest)
 		}
 		all = append(all, log)
@@ -298,11 +305,23 @@ func (l *lostWrites) gapOf(node string, log *nodeLog) string {
 	case log.newest.IsZero():
 		return ""
 	}
-	if l.loss.Checkpoint != nil && !log.hasCheckpoint {
-		return "lacks the lost checkpoint, and was probably rolled back too"
+	if sign := l.signOfRollback(log); sign != "" {
+		return sign
 	}
 	if len(log.early) == 0 && log.newest.Before(l.loss.Since.AsTime().Add(-clockMargin)) { // an old copy, or an idle node
 		return "ends at " + span.Date(log.newest) + ", before the lost writes"
+	}
+	return ""
+}
+
+// signOfRollback says why a log may have been rolled back together with the cluster, or returns "".
+// A rollback without a lost checkpoint was found by comparing the nodes' histories.
+func (l *lostWrites) signOfRollback(log *nodeLog) string {
+	switch {
+	case l.loss.Checkpoint != nil && !log.hasCheckpoint:
+		return "lacks the lost checkpoint, and was probably rolled back too"
+	case l.loss.Checkpoint == nil && l.loss.Cause == withdrawal.Rollback && !log.hasLostEntry:
+		return "has no write or checkpoint of the discarded history, and may have been restored too"
 	}
 	return ""
 }
