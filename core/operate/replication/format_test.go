@@ -94,7 +94,7 @@ func (c *upgradedCluster) expect(format uint32, wait string) *conclavev1.Replica
 	})
 	ctx, cancel := context.WithTimeout(c.t.Context(), silence/2)
 	defer cancel()
-	for _, job := range members.Domain().Jobs {
+	for _, job := range members.Domain().JobsWhileHeld {
 		if job.Name == "format" {
 			check(c.t, job.Run(ctx, 1))
 		}
