@@ -24,7 +24,7 @@ func (c *Core) NoteDivergence(d cluster.Divergence) error {
 // unseal.
 func (c *Core) addAlarmsAgainstUnsealing(status *conclavev1.StatusResponse) {
 	for _, alarm := range c.node.ActiveAlarms() {
-		if slices.Contains([]string{"divergence", "duplicate", "removed"}, alarmid.Kind(alarm.ID)) {
+		if slices.Contains([]string{"divergence", "duplicate", "removed", "history"}, alarmid.Kind(alarm.ID)) {
 			status.AlarmDetails = append(status.AlarmDetails, &conclavev1.Alarm{Id: alarm.ID, Message: alarm.Message})
 			status.Alarms = append(status.Alarms, alarm.Message)
 		}

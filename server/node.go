@@ -163,7 +163,8 @@ func newNode(cfg *Config, id *identity, metrics prometheus.Gatherer, logger *slo
 	n.net = raftnet.New(raftnet.Options{
 		Identity: n.tls, Listener: listener, Addresses: n.addresses, RecordedAddress: n.recordedAddress,
 		Allowed: n.connects, Refused: n.refused, Logger: logger,
-		Counts: func() uint64 { return n.state.State().Epoch() },
+		Counts:  func() uint64 { return n.state.State().Epoch() },
+		Removed: func(who ca.Subject) bool { return member.IsRemoved(n.state.State(), who.Name, who.Incarnation) },
 	})
 	n.peers = &peer.Client{Net: n.net}
 	server := member.ServerID(id.ID, id.Incarnation)

@@ -6,7 +6,12 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	"github.com/conclave-secrets/conclave/core/operate/member"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/transport/raftnet"
 )
 
@@ -56,9 +61,40 @@ func (n *node) checkHistory(ctx context.Context) {
 	if n.refusals.recent() {
 		if err := n.core.Members().Superseded(ctx); err != nil {
 			text = err.Error()
+			n.sealIfRemoved(ctx)
 		}
 	}
 	n.cluster.Alarm("history", text)
+}
+
+// sealIfRemoved seals the nodes that this one leads, if a member has removed it in the same epoch.
+// They were restored from before their removal then, and reach the real cluster only now. A member
+// with a later epoch may have been recovered by mistake, which must not stop the cluster.
+func (n *node) sealIfRemoved(ctx context.Context) {
+	if !n.cluster.IsLeader() || n.core.Ordered() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, refusalCounts/3)
+	defer cancel()
+	rejecting := n.refusals.since(time.Now().Add(-refusalCounts))
+	for _, m := range n.others() {
+		if !slices.Contains(rejecting, member.NodeID(m.Server)) {
+			continue
+		}
+		epoch, removed, err := n.net.Standing(ctx, m.Server)
+		if err != nil || !removed {
+			continue
+		}
+		s, now, err := n.cluster.View(ctx) // it has the removal if this cluster has made it
+		if err != nil || s.Epoch() != epoch || member.IsRemoved(s, n.identity.ID, n.identity.Incarnation) {
+			continue
+		}
+		n.logger.Error("sealing, because a member has removed this node in a later state of the cluster", "member", member.NodeID(m.Server))
+		if when, err := proto.Marshal(timestamppb.New(now)); err == nil {
+			_, _ = n.cluster.Propose(ctx, fsm.Txn{Changes: []fsm.Change{{Name: state.SealOrder, Value: when}}}) // the next check repeats it
+		}
+		return
+	}
 }
 
 // recent reports whether a member has refused this node lately.

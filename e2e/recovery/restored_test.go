@@ -98,6 +98,52 @@ func TestRemovedNodeCannotRecover(t *testing.T) {
 	w.fails(`cat "$DIR"/shares/share-[135] | conclave operator recover --data-dir "$DIR/n3" --yes`, "running nodes reject this node (n1, n2)")
 }
 
+// Two nodes from before their removal elected each other, and served old secrets beside the cluster
+// that rejected their connections.
+func TestRestoredQuorumOfRemovedNodes(t *testing.T) {
+	t.Parallel()
+	w := begin(t, procedure{})
+	survivor, removed := w.Nodes[0], w.Nodes[1:]
+	for _, n := range removed {
+		n.Stop()
+		backUpDisk(t, n)
+		n.Start()
+		w.AwaitReady()
+	}
+	for _, n := range removed {
+		eventually(t, func() error {
+			_, err := w.try("CONCLAVE_ADDR=" + survivor.API() + " conclave operator remove " + n.ID + " --yes")
+			return err
+		})
+		eventually(t, func() error {
+			_, err := w.try(`grep -q '"change":"remove","member":"` + n.ID + `' "$DIR"/n?.log`)
+			return err
+		})
+	}
+	eventually(t, func() error {
+		_, err := w.try("printf new | CONCLAVE_ADDR=" + survivor.API() + " conclave kv put secret/later v=-")
+		return err
+	})
+	survivor.Pause()
+	for _, n := range removed {
+		n.Kill()
+		w.run(fmt.Sprintf(`rm -r "%s"; mv "%[1]s.backup" "%[1]s"`, n.Dir))
+	}
+	for _, n := range removed {
+		n.Start()
+	}
+	unseal := `cat "$DIR"/shares/share-[135] | CONCLAVE_ADDR=` + removed[0].API() + " conclave operator unseal"
+	eventually(t, func() error {
+		_, err := w.try(unseal)
+		return err
+	})
+	survivor.Resume()
+	for _, n := range removed {
+		w.follow([]step{{script: fmt.Sprintf("conclave operator status --data-dir %q", n.Dir), shows: []string{"State sealed", "ALARM n1 ... or has removed it"}}}, false)
+	}
+	w.fails(unseal, "or has removed it")
+}
+
 // The node's record had the new address, so the node saw no reason to renew its old certificate.
 func TestMovedNodeWithAnOldDisk(t *testing.T) {
 	t.Parallel()

@@ -58,7 +58,9 @@ type Options struct {
 	Refused func(server string)
 	// Counts is the epoch of this node's state, which whoever was a member once may know.
 	Counts func() uint64
-	Logger *slog.Logger
+	// Removed reports whether this node's state has the removal of another. It may be nil.
+	Removed func(ca.Subject) bool
+	Logger  *slog.Logger
 	// Guest may be nil. It is set before Run.
 	Guest Guest
 }

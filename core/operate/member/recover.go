@@ -139,7 +139,7 @@ func (s *Store) Superseded(ctx context.Context) error {
 	}
 	for range others {
 		if id := <-newer; id != "" {
-			return fault.New(fault.Precondition, "%s was recovered without this node ('conclave operator recover' or 'init --from-snapshot'), "+
+			return fault.New(fault.Precondition, "%s was recovered without this node ('conclave operator recover' or 'init --from-snapshot') or has removed it, "+
 				"so this node's data is outdated: stop it, and join it again with an empty data directory. Keep the old one, which can have lost writes and their audit log", id)
 		}
 	}
