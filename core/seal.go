@@ -251,6 +251,7 @@ func (c *Core) Unseal(ctx context.Context, r *Request) (*conclavev1.UnsealRespon
 
 func (c *Core) unseal(ctx context.Context, r *Request) (out *conclavev1.UnsealResponse, relayed bool, err error) {
 	in, ok := r.Ops[0].Input.(*conclavev1.UnsealRequest)
+	c.awaitOwnElection(ctx)
 	switch {
 	case !ok:
 		return nil, false, fault.New(fault.Invalid, "a key share is required")
@@ -276,6 +277,14 @@ func (c *Core) unseal(ctx context.Context, r *Request) (out *conclavev1.UnsealRe
 	}
 	out, err = c.unsealer.AddShare(ctx, in, unseal.Caller{MayReset: func() error { return c.mayReset(r) }, MayRepeat: r.overVaultAPI()})
 	return out, false, err
+}
+
+// awaitOwnElection lets a script unseal a single node right after its start. Such a node waits a
+// moment for other members before it elects itself.
+func (c *Core) awaitOwnElection(ctx context.Context) {
+	if len(c.node.Servers()) == 1 && c.node.Leader() == "" {
+		_, _, _ = c.node.View(ctx) // the caller reports that there is no leader
+	}
 }
 
 // openNamespaces reads the records of namespaces that have their keys again, piece by piece, while

@@ -21,8 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/server"
 )
 
-// A node that restarts without a leader applies nothing, and recovery read only the applied state.
-// Before the first Raft snapshot that state is empty.
+// A recovery read only the applied state, which can be far behind the log after a restart.
 func TestRecoverAfterRestart(t *testing.T) {
 	testsize.Heavy(t)
 	t.Parallel()
@@ -63,12 +62,9 @@ func TestRecoverAfterRestart(t *testing.T) {
 	config.Timeout = time.Second
 	impatient := clienttest.Connect(t, config)
 	testwait.Eventually(t, func() error {
-		_, err := impatient.Sys().Status(ctx, new(conclavev1.StatusRequest))
-		if err == nil {
-			t.Fatal("a node without a state reports a status")
-		}
-		if strings.Contains(err.Error(), "operator recover") {
-			return nil
+		status, err := impatient.Sys().Status(ctx, new(conclavev1.StatusRequest))
+		if err == nil && !status.Leaderless {
+			t.Fatalf("the status does not say that the node has no leader: %v", status)
 		}
 		return err
 	})

@@ -13,6 +13,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testnet"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 // backUpDisk copies the data directory of a stopped node to DIR.backup, without the reserved space.
@@ -142,6 +143,20 @@ func TestRestoredQuorumOfRemovedNodes(t *testing.T) {
 		w.follow([]step{{script: fmt.Sprintf("conclave operator status --data-dir %q", n.Dir), shows: []string{"State sealed", "ALARM n1 ... or has removed it"}}}, false)
 	}
 	w.fails(unseal, "or has removed it")
+}
+
+// A restarted single node waits before it elects itself, and clients of Vault's API may not retry.
+func TestSingleNodeTakesSharesAfterItsStart(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Nodes: 1})
+	n := c.Nodes[0]
+	n.Stop()
+	n.Start()
+	testwait.Eventually(t, func() error {
+		_, err := c.HTTP(n).As("").Try(t.Context(), "read", "sys/seal-status", nil)
+		return err
+	})
+	c.HTTP(n).As("").Must(t, "write", "sys/unseal", map[string]string{"key": c.Shares[0]})
 }
 
 // The node's record had the new address, so the node saw no reason to renew its old certificate.
