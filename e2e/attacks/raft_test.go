@@ -170,9 +170,9 @@ func (p *tape) Write(b []byte) (int, error) {
 func TestReplayOfRecordedStreams(t *testing.T) {
 	w := newWorld(t, start(t, 1), 0)
 	tap := record(t, w.peer(0))
-	n1 := w.member(t, 0)
-	n1.net.Addresses = func(string) []string { return []string{tap.Addr().String()} }
-	c, err := n1.net.Dial(soon(t), "n1.1", raftnet.GRPC)
+	n2 := w.traitor("n2")
+	n2.net.Addresses = func(string) []string { return []string{tap.Addr().String()} }
+	c, err := n2.net.Dial(soon(t), "n1.1", raftnet.GRPC)
 	if err != nil {
 		t.Fatal(err)
 	}
