@@ -34,7 +34,7 @@ func run(out io.Writer, args []string) error {
 		return runChosenTests(out, args[2:], args[1])
 	}
 	if len(args) == 0 || len(args) > 2 {
-		return errors.New("usage: checks test|test-changed|accept|verdicts|soak|bench [TOPIC], or checks test-chosen REGEXP PACKAGE...")
+		return errors.New("usage: checks test|test-changed|accept|verdicts|soak|bench [TOPIC], or checks test-chosen REGEXP PACKAGES")
 	}
 	all, heavy, err := findTests(os.DirFS("."))
 	if err != nil {

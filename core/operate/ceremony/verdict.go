@@ -15,8 +15,8 @@ import (
 type standing int
 
 const (
-	// invalid shares neither unseal nor will.
-	invalid standing = iota
+	// A share with the zero value is invalid: it does not unseal, and never will.
+	_ standing = iota
 	// active shares unseal.
 	active
 	// pending shares are new, and become active when their rekey is verified.
