@@ -114,6 +114,11 @@ func (c *Core) Refused() { c.unsealer.Refused() }
 // Ordered reports whether an operator has sealed the cluster.
 func (c *Core) Ordered() bool { return c.unsealer.Ordered() }
 
+// SealCluster commits an order to seal all nodes, without a request. It works on a sealed leader.
+func (c *Core) SealCluster(ctx context.Context, now time.Time) error {
+	return c.unsealer.SealCluster(ctx, now)
+}
+
 // Handover gives the root key to an authenticated member.
 func (c *Core) Handover(ctx context.Context, id string, incarnation uint64, r *peerv1.HandoverRequest) (*peerv1.HandoverResponse, error) {
 	return c.unsealer.Handover(ctx, id, incarnation, r)

@@ -6,12 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	"github.com/conclave-secrets/conclave/core/operate/member"
-	"github.com/conclave-secrets/conclave/core/state"
-	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/transport/raftnet"
 )
 
@@ -90,9 +85,7 @@ func (n *node) sealIfRemoved(ctx context.Context) {
 			continue
 		}
 		n.logger.Error("sealing, because a member has removed this node in a later state of the cluster", "member", member.NodeID(m.Server))
-		if when, err := proto.Marshal(timestamppb.New(now)); err == nil {
-			_, _ = n.cluster.Propose(ctx, fsm.Txn{Changes: []fsm.Change{{Name: state.SealOrder, Value: when}}}) // the next check repeats it
-		}
+		_ = n.core.SealCluster(ctx, now) // the next check repeats it
 		return
 	}
 }

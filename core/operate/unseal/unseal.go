@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
@@ -295,6 +296,15 @@ func (u *Unsealer) openByShares(ctx context.Context, root *secret.Bytes) error {
 // Ordered reports whether an operator has ordered the cluster to be sealed. Shares are then
 // gathered by the leader of that moment, so it had better stay the leader.
 func (u *Unsealer) Ordered() bool { return u.openValue(state.OpenSealed) != nil }
+
+// SealCluster commits the order to be sealed, unless there already is one.
+func (u *Unsealer) SealCluster(ctx context.Context, now time.Time) error {
+	when, err := proto.Marshal(timestamppb.New(now))
+	if err != nil {
+		return err
+	}
+	return domain.SwapOpen(ctx, u.host, state.OpenSealed, 0, when)
+}
 
 // liftOrder removes the order to be sealed, so that peers may have the keys. A later order stands.
 func (u *Unsealer) liftOrder(ctx context.Context) error {
