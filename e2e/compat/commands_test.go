@@ -89,6 +89,23 @@ func TestFirstReleaseAndTodaysCommands(t *testing.T) {
 	}
 }
 
+// A server of 0.4.0 denies the routes that it lacks, which today's CLI reported as a denial.
+func TestCommandsThatNeedANewerServer(t *testing.T) {
+	t.Parallel()
+	testsize.FullOnly(t, "it builds release 0.4.0")
+	c := harness.Start(t, harness.Options{Nodes: 1, Build: harness.Build{Commit: harness.Release04}})
+	env := append(c.Environment(), "PATH="+filepath.Dir(harness.Binary(t, harness.Build{}))+":"+os.Getenv("PATH"))
+	const app = " --app web/shop --env dev"
+	if out, err := shell(t, c.Dir, env, "conclave app create web/shop; conclave env set KEY=value"+app); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	for _, command := range []string{"leaked KEY --yes", "inspect KEY", "annotate KEY --setting", "set --file PEM=text"} {
+		if out, err := shell(t, c.Dir, env, "! conclave env "+command+app); err != nil || !strings.Contains(out, "upgrade the server") {
+			t.Errorf("env %s: %v\n%s", command, err, out)
+		}
+	}
+}
+
 // A route that exists only in the root namespace is no reason to upgrade the server.
 func TestCommandsInANamespaceOfTheRelease(t *testing.T) {
 	t.Parallel()

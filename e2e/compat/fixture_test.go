@@ -65,7 +65,7 @@ var replayed = []correction{
 	// The node has another address, and so a new certificate, which reorders the expirations.
 	{request: regexp.MustCompile(`^in \S+ GET identity/oidc/\.well-known/openid-configuration$`), field: regexp.MustCompile(`^(issuer|jwks_uri)$`)},
 	{request: regexp.MustCompile(`^GET sys/expirations$`), field: regexp.MustCompile(`^data\.expirations\.\d`)},
-	// The node deletes the former version of this rotated variable when it starts. uses.txt checks
+	// A node deletes the former version of this rotated variable, as 0.5.0 does. uses.txt checks
 	// that programs still get that value as the previous one.
 	{request: regexp.MustCompile(`^GET secret/data/mill/flour/dev/SESSION_KEY\?version=1$`), field: regexp.MustCompile(`^status$`)},
 	{request: regexp.MustCompile(`metadata/mill/flour/dev(/SESSION_KEY)?$`), field: regexp.MustCompile(`^data\.(key_info\.SESSION_KEY\.)?(updated_time|versions\.1\.deletion_time)$`)},
