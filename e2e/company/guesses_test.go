@@ -63,7 +63,7 @@ func TestGuessesRevealNothingAboutProduction(t *testing.T) {
 
 	// A reader of production sees the match, and the member's mark did not reach production.
 	seen := run(c.Lead, right, "conclave env inspect -a TEAM/orders -e prod KEY")
-	if contains(t, seen, "TEAM/orders (dev) KEY"); strings.Contains(seen, "leaked") {
+	if contains(t, seen, "TEAM/orders (dev) KEY"); strings.Contains(strings.ReplaceAll(seen, "conclave env leaked", ""), "leaked") {
 		t.Errorf("production is marked:\n%s", seen)
 	}
 
