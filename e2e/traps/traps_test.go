@@ -70,7 +70,7 @@ func spring(t *testing.T, traps []trap, size string) {
 	for _, x := range traps {
 		group.Go(func() error {
 			t.Run(x.cure, func(t *testing.T) {
-				if err := x.spring(t.Context(), filepath.Join(programs, filepath.Base(x.dir)+".test"), size, "TMPDIR="+t.TempDir()); err != nil {
+				if err := x.spring(t.Context(), programs[x.dir], size, "TMPDIR="+t.TempDir()); err != nil {
 					t.Error(err)
 				}
 			})
@@ -80,20 +80,22 @@ func spring(t *testing.T, traps []trap, size string) {
 	_ = group.Wait() // errors are reported by the subtests
 }
 
-// compile returns a directory with the test program of each package.
-func compile(t *testing.T, traps []trap) string {
-	dir := t.TempDir()
-	c := exec.CommandContext(t.Context(), "go", "test", "-c", "-tags=accept,faults", "-vet=off", "-ldflags=-s", "-o", dir+"/")
-	c.Dir = harness.Root()
+// compile returns the test program of each package, by its directory. One command cannot build them
+// all, because several packages have the same name.
+func compile(t *testing.T, traps []trap) map[string]string {
+	programs := map[string]string{}
 	for _, x := range traps {
-		if !slices.Contains(c.Args, "./"+x.dir) {
-			c.Args = append(c.Args, "./"+x.dir)
+		if programs[x.dir] != "" {
+			continue
+		}
+		programs[x.dir] = filepath.Join(t.TempDir(), "trap.test")
+		c := exec.CommandContext(t.Context(), "go", "test", "-c", "-tags=accept,faults", "-vet=off", "-ldflags=-s", "-o", programs[x.dir], "./"+x.dir)
+		c.Dir = harness.Root()
+		if out, err := c.CombinedOutput(); err != nil {
+			t.Fatalf("%v\n%s", err, out)
 		}
 	}
-	if out, err := c.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	return dir
+	return programs
 }
 
 // spring runs the test without its cure. It is not verbose, so only a failed test prints its
