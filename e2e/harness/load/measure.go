@@ -44,7 +44,8 @@ func (way Way) measure(t testing.TB, duration time.Duration) Measurement {
 	var group sync.WaitGroup
 	for w := range workers {
 		group.Go(func() {
-			for ctx.Err() == nil {
+			// On a busy machine, a short turn can end before a worker has started.
+			for len(took[w]) == 0 || ctx.Err() == nil {
 				start := time.Now()
 				if err := call(t.Context(), w); err != nil {
 					t.Error(err)
