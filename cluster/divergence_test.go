@@ -94,6 +94,9 @@ func newRollback(t *testing.T, options ...func(*cluster.Config)) *rollback {
 		expect(t, n, "password", "leaked")
 	}
 	r.fork = r.good.FSM.State().Index()
+	for _, n := range r.Nodes { // or two could elect a leader while the first is stopping
+		r.Net.Leave(n.Address)
+	}
 	for _, n := range r.Nodes {
 		r.Kill(n)
 	}
