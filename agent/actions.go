@@ -13,8 +13,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-secrets/conclave/agent/internal/health"
 	"github.com/conclave-secrets/conclave/internal/backoff"
 	"github.com/conclave-secrets/conclave/internal/child"
+	"github.com/conclave-secrets/conclave/internal/turn"
 )
 
 const (
@@ -68,7 +70,7 @@ func (d *daemon) announce(o *output, r *rendering) {
 	for _, a := range o.actions {
 		if a.first = !d.started; !a.due || a.err != nil && d.config.adopted() { // a new value can repair a failure
 			a.pause = backoff.State{}
-			if d.started {
+			if d.started && !d.turn.isTesting() {
 				a.pause.Until = time.Now().Add(rand.N(a.Jitter + 1))
 			}
 		}
@@ -113,6 +115,7 @@ func (d *daemon) finish(r result) {
 	default:
 		a.due = true
 		a.pause.Fail(retries, time.Now())
+		d.judge(health.Verdict{Result: turn.Failed, Detail: "failed in its on_change action"})
 	}
 }
 

@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/agent/internal/volume"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/child"
+	"github.com/conclave-secrets/conclave/internal/turn"
 )
 
 // Options say what to run, and with which values.
@@ -68,6 +69,12 @@ type Options struct {
 	RestartForVariables bool
 	// Mask replaces credentials in the program's output with ***. The program then writes to pipes.
 	Mask bool
+	// Check is a command and its arguments that exits with 0 while the program is healthy. It runs
+	// around each change, with the program's environment. Without one, the program is healthy if it
+	// listens on as many ports as before.
+	Check []string
+	// SignalProgramOnly sends signals to the program alone, instead of its process group.
+	SignalProgramOnly bool
 }
 
 type agent struct {
@@ -89,7 +96,14 @@ type agent struct {
 	dueAt      time.Time
 	late       <-chan time.Time // when the program has had its time to end
 	restarting bool
-	ending     bool // somebody has asked the program to end
+	// preparing says that a turn has begun, but the program still has its previous values.
+	preparing bool
+	// signaled says that the program got its current values by a signal, and not at its start.
+	signaled   bool
+	firstStart time.Time
+	// written has the program's files.
+	written map[string]string
+	ending  bool // somebody has asked the program to end
 }
 
 // Run runs the program until it ends, and returns its exit code. The error says why it could not be
@@ -123,6 +137,7 @@ func Run(ctx context.Context, cluster *client.Client, o Options) (code int, err 
 	var stop func()
 	a.signals, stop = child.Signals()
 	defer stop()
+	defer child.ReapOrphans()()
 	a.keeper = child.NewKeeper()
 	defer a.keeper.Close()
 	if o.Files != "" {
@@ -141,6 +156,7 @@ func Run(ctx context.Context, cluster *client.Client, o Options) (code int, err 
 	if a.set.variables = o.selection; o.IgnoreChanges && o.Files == "" {
 		a.set.frozen = o.Program
 	}
+	a.describe()
 	a.set.keepCache(o.Cache, o.Paths, nil)
 	// The process ID lets an operator find the program that a rotation waits for.
 	a.set.confirmAs(cluster.NewInstance(fmt.Sprintf("%s-pid%d", rand.Text()[:12], os.Getpid()), ""))
@@ -156,6 +172,7 @@ func Run(ctx context.Context, cluster *client.Client, o Options) (code int, err 
 	if err := a.start(); err != nil {
 		return child.FailedCode(err), err
 	}
+	a.firstStart = time.Now()
 	return a.supervise()
 }
 
@@ -169,6 +186,9 @@ func (a *agent) awaitValues() error {
 			return nil
 		}
 		if err := cmp.Or(append(a.set.failures(a.wanted), a.wanted.err)...); err != nil {
+			if a.set.dropStable() {
+				continue
+			}
 			return err
 		}
 		select {
@@ -194,65 +214,104 @@ func (a *agent) awaitValues() error {
 
 // supervise returns the exit code of the program once it has exited and is not restarted.
 func (a *agent) supervise() (int, error) {
-	for {
+	t := &a.set.turn
+	for a.update(); ; {
 		a.set.serveRotations()
+		a.set.sendStatus()
 		select {
 		case reports := <-a.set.reports:
-			a.take(reports...)
-			if a.set.frozen == "" {
-				a.set.want(a.render(a.set.newest))
-			} else {
-				a.set.want()
-			}
+			a.update(reports...)
 		case <-a.due:
 			a.due = nil
 			a.handOver()
 		case <-a.late:
 			a.late = nil
 			a.process.Kill()
+		case o := <-t.observed:
+			o.take()
+		case <-t.overdue:
+			a.schedule()
+		case <-t.unreadPoll():
+			if t.noticeOpens() && !t.isTesting() {
+				a.confirm()
+			}
 		case s := <-a.signals:
-			if child.Ends(s) { // it may take its time, and nothing new disturbs it
-				a.ending, a.due, a.late = true, nil, nil
+			if child.Ends(s) {
+				a.beginExit()
 			}
 			a.process.Relay(s)
 		case <-a.process.Done():
-			if !a.restarting || a.ending {
-				return a.process.Code(), nil
+			code := a.process.Code()
+			if a.ending || !a.restarting && !a.recovers(fmt.Sprint("exited with code ", code), code != 0) {
+				return code, nil
 			}
-			if err := a.start(); err != nil {
-				return child.FailedCode(err), err
+			for err := a.start(); err != nil; err = a.start() {
+				if !a.recovers("could not be started", true) {
+					return child.FailedCode(err), err
+				}
 			}
+			a.update()
 		}
 	}
 }
 
-// start starts the program with what is wanted.
+// update takes reports, and subscribes to what the newest values need.
+func (a *agent) update(reports ...*report) {
+	a.take(reports...)
+	if a.set.frozen == "" {
+		a.set.want(a.render(a.set.newest))
+	} else {
+		a.set.want()
+	}
+}
+
+// beginExit lets the program take its time to exit. Nothing new disturbs it.
+func (a *agent) beginExit() {
+	a.ending, a.due, a.late = true, nil, nil
+	// If it has untested values, the cluster must learn that it was stopped during its turn.
+	if isTrying := a.set.turn.isTesting() && !a.preparing && !a.restarting; !isTrying {
+		a.set.turn.leave()
+	}
+}
+
+// start starts the program with its target.
 func (a *agent) start() (err error) {
-	if err := a.write(a.wanted); err != nil {
+	r := a.target()
+	if t := &a.set.turn; a.current != nil && t.step() != turn.Restoring { // for the case that it fails
+		t.enter(turn.Updating, a.set.changesIn(r))
+	}
+	if err := a.write(r); err != nil {
 		return err
 	}
 	if a.temporary != nil {
 		_ = a.temporary.Prune() // the exit removes what is left
 	}
-	environment, added := slices.Clone(a.Environment), a.environment(a.wanted)
-	for name, value := range added {
-		environment = append(environment, name+"="+value)
-	}
-	a.warnOfSteering(added)
+	environment := a.fullEnvironment(r)
+	a.warnOfSteering(a.environment(r))
 	a.warnOfAWSKey(environment)
-	if a.process, err = child.StartWithOutput(a.Program, a.Args, environment, a.Grace, a.keeper, a.masking.stdout, a.masking.stderr); err != nil {
+	process, err := child.StartWith(a.Program, a.Args, environment, child.Options{
+		Grace: a.Grace, Keeper: a.keeper, Stdout: a.masking.stdout, Stderr: a.masking.stderr, SignalProgramOnly: a.SignalProgramOnly,
+	})
+	if err != nil {
 		return err
 	}
-	a.current, a.restarting, a.late = a.wanted, false, nil
-	a.confirm()
-	a.set.revokeUnused()
+	a.process, a.restarting, a.late = process, false, nil
+	a.delivered(r, false)
 	return nil
 }
 
-// confirm says that the program has what is wanted.
+func (a *agent) fullEnvironment(r *rendering) []string {
+	environment := slices.Clone(a.Environment)
+	for name, value := range a.environment(r) {
+		environment = append(environment, name+"="+value)
+	}
+	return environment
+}
+
+// confirm says that the program has its current values.
 func (a *agent) confirm() {
 	uses := map[string]use{}
-	for _, input := range a.wanted.inputs {
+	for _, input := range a.current.inputs {
 		if u, tracked := input.use(); tracked {
 			uses[input.content.at] = u
 		}

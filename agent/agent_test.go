@@ -25,6 +25,7 @@ func running(t *testing.T, jitter time.Duration, paths map[string]string) *agent
 	}
 	a.selectValues()
 	a.current = a.wanted
+	a.set.runWith(a.current)
 	return a
 }
 

@@ -1,11 +1,16 @@
 package agent
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"math/rand/v2"
 	"slices"
 	"time"
+
+	"github.com/conclave-secrets/conclave/agent/internal/health"
+	"github.com/conclave-secrets/conclave/internal/turn"
 )
 
 // take handles reports. If something is wrong with one, the program keeps what it has from that
@@ -24,9 +29,9 @@ func (a *agent) take(reports ...*report) {
 		a.logProblems(nil, a.wanted)
 		return
 	}
-	before := a.wanted
 	a.selectValues()
 	var problems []string
+	unusable := changes{}
 	for _, s := range a.set.heldBack() {
 		with := func(r *report) *rendering { return a.render(a.set.viewWith(map[*subscription]*report{s: r})) }
 		limited := *s.latest
@@ -37,16 +42,14 @@ func (a *agent) take(reports ...*report) {
 			a.Log("%v; %s does not get the new fields of %s", err, a.Program, nameOf(s.Query))
 			s.latest = &limited
 		default:
+			unusable[s] = s.latest
 			problems = append(problems, fmt.Sprintf("%v; %s keeps its current values from %s", err, a.Program, nameOf(s.Query)))
 		}
 	}
 	a.selectValues()
 	a.logProblems(problems, a.render(a.set.newest))
-	for q, input := range a.wanted.inputs {
-		if earlier := before.inputs[q]; earlier != nil && earlier != input {
-			a.schedule(input)
-		}
-	}
+	a.set.noteUnusable(unusable)
+	a.schedule()
 }
 
 // changedPart names fields only in a service's variables. Elsewhere, a name can be secret.
@@ -80,59 +83,116 @@ func (a *agent) logProblems(problems []string, newest *rendering) {
 	a.problems = problems
 }
 
-// schedule decides when the program gets the wanted values, which a report has changed.
-func (a *agent) schedule(r *report) {
-	pause := rand.N(a.Jitter + 1)
-	if r.replacesDead() {
-		pause = 0
-	} else if !r.deadline.IsZero() {
-		pause = min(pause, max(time.Until(r.deadline)/2, 0))
-	}
-	switch at := time.Now().Add(pause); {
-	case a.ending:
-	case a.restarting: // with what is wanted then
-	case maps.Equal(a.wanted.files, a.current.files) && a.keepsEnvironment(a.wanted):
-		a.current, a.due = a.wanted, nil
-		if !a.IgnoreChanges {
-			a.confirm()
-		}
+// hasWanted reports whether the wanted values would change nothing for the program.
+func (a *agent) hasWanted() bool {
+	return maps.Equal(a.wanted.files, a.current.files) && a.keepsEnvironment(a.wanted)
+}
+
+// schedule decides when the program gets the wanted values. It is called after each event.
+func (a *agent) schedule() {
+	t := &a.set.turn
+	switch {
+	case a.ending, t.step() == turn.Restoring:
+	case a.restarting, a.preparing: // with what is wanted then
+	case t.isTesting() && a.hasWanted():
+		a.current = a.wanted
+		t.enter(turn.Updating, a.set.changesIn(a.wanted))
+		a.set.retained = []*rendering{a.set.retained[0], a.wanted}
+	case t.isTesting(): // a correction must not wait until the value under test has failed
+		a.Log("the values changed again: %s in its turn", a.action(a.wanted))
+		a.handOver()
+	case a.hasWanted():
+		a.due = nil
+		t.endRequest()
+		a.takeSilently()
 	case a.IgnoreChanges:
 		a.handOver()
-	case a.due == nil, (!r.deadline.IsZero() || r.replacesDead()) && at.Before(a.dueAt):
-		a.Log("%s changed: %s in %v", nameOf(r.query), a.action(), pause.Round(time.Second))
-		a.due, a.dueAt = time.After(pause), at
+	default:
+		c := a.set.changesIn(a.wanted)
+		switch a.set.requestTurn(c, a.probe()) {
+		case mustWait:
+			a.due = nil
+		case inTurn:
+			a.due = nil
+			a.beginTurn(c)
+		case withoutTurn:
+			a.scheduleWithJitter(c)
+		}
 	}
 }
 
-func (a *agent) signalSuffices() bool {
-	return a.Signal != nil && (!a.RestartForVariables || a.keepsEnvironment(a.wanted))
+// takeSilently takes new versions that change nothing for the program.
+func (a *agent) takeSilently() {
+	if maps.Equal(a.current.inputs, a.wanted.inputs) {
+		return
+	}
+	a.current = a.wanted
+	a.set.runWith(a.current)
+	if !a.IgnoreChanges {
+		a.confirm()
+	}
 }
 
-func (a *agent) action() string {
-	if a.signalSuffices() {
+func (a *agent) scheduleWithJitter(c changes) {
+	pause := rand.N(a.Jitter + 1)
+	expiring, overdue := c.expiring()
+	if c.replaceDead() {
+		pause = 0
+	} else if expiring > 0 {
+		pause = min(pause, max(time.Until(overdue), 0))
+	}
+	mustHurry := c.replaceDead() && a.dueAt.After(time.Now()) || expiring > 0 && a.dueAt.After(overdue) && a.dueAt.After(time.Now())
+	if a.due == nil || mustHurry {
+		a.Log("%s changed: %s in %v", cmp.Or(c.String(), "a value"), a.action(a.wanted), pause.Round(time.Second))
+		a.due, a.dueAt = time.After(pause), time.Now().Add(pause)
+	}
+}
+
+func (a *agent) signalSuffices(r *rendering) bool {
+	return a.Signal != nil && (!a.RestartForVariables || a.keepsEnvironment(r))
+}
+
+func (a *agent) action(r *rendering) string {
+	if a.signalSuffices(r) {
 		return fmt.Sprintf("sending the signal %q to %s", a.Signal, a.Program)
 	}
 	return "restarting " + a.Program
 }
 
-// handOver gives the program what is wanted.
+// handOver gives the program its target.
 func (a *agent) handOver() {
 	if a.process.Exited() { // a job that has finished must not run again
 		return
 	}
-	if !a.signalSuffices() && !a.IgnoreChanges {
-		a.restarting, a.late = true, time.After(a.Grace)
-		a.process.Terminate()
+	t, r := &a.set.turn, a.target()
+	if !t.isTesting() && t.step() != turn.Updating && t.notice != nil {
+		t.baseline = health.Baseline{Ports: a.process.Ports()}
+	}
+	if !a.signalSuffices(r) && !a.IgnoreChanges {
+		a.restart()
 		return
 	}
-	if err := a.write(a.wanted); err != nil {
+	if err := a.write(r); err != nil {
 		a.Log("%v; %s keeps its current values", err, a.Program)
+		if t.isTesting() {
+			a.set.observe(func(context.Context) func() {
+				return func() { a.judge(health.Verdict{Result: turn.Failed, Detail: "could not get its files"}) }
+			})
+		}
 		return
 	}
-	a.current = a.wanted
-	a.set.expireUnused()
-	if !a.IgnoreChanges { // otherwise nothing says that the program reads the new files
-		a.process.Signal(a.Signal)
-		a.confirm()
+	if a.IgnoreChanges { // nothing says that the program reads the new files
+		a.current = r
+		a.set.runWith(r)
+		a.set.expireUnused()
+		return
 	}
+	a.process.Signal(a.Signal)
+	a.delivered(r, true)
+}
+
+func (a *agent) restart() {
+	a.set.turn.stopObserving()
+	a.restarting, a.late = true, time.After(a.Grace)
+	a.process.Terminate()
 }

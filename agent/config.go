@@ -32,6 +32,9 @@ type Config struct {
 	// ProgramRereads says that the program reads its files at each use, so that a version is in use
 	// as soon as it is written.
 	ProgramRereads bool
+	// HealthCheck is a command and its arguments that exits with 0 while the program is healthy. It
+	// runs around each change.
+	HealthCheck []string
 	// TrustInterval is the pause between two checks of each path in Output.Trust; 0 means 2
 	// seconds.
 	TrustInterval time.Duration
@@ -129,6 +132,9 @@ func (c *Config) outputs() (all []*output, err error) {
 	}
 	if len(c.Outputs) == 0 {
 		problems = append(problems, errors.New("no files are configured: add a template, file, fields, certificate or trust block"))
+	}
+	if len(c.HealthCheck) > 0 && c.HealthCheck[0] == "" {
+		problems = append(problems, errors.New("check must begin with a program"))
 	}
 	if c.TrustInterval != 0 && c.TrustInterval < time.Second {
 		problems = append(problems, errors.New("trust_interval must be at least 1s"))

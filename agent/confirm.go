@@ -5,7 +5,11 @@ import (
 	"maps"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/turn"
 )
 
 const (
@@ -23,18 +27,38 @@ type use struct {
 	value   string
 	// unknown means that the secret was read, but that the program may not have it yet.
 	unknown bool
+	// unread means that the program has not opened a changed file with the secret.
+	unread bool
 }
 
-// using replaces the secrets that the program uses. What was not confirmed yet is out of date.
-func (f *feed) using(uses map[string]use) {
-	select {
-	case <-f.uses:
-	default:
+// status is what the cluster is to know of the program.
+type status struct {
+	uses map[string]use
+	// program is nil until the cluster has offered to take it.
+	program *conclavev1.ProgramReport
+}
+
+func (s status) equal(other status) bool {
+	return maps.Equal(s.uses, other.uses) && proto.Equal(s.program, other.program)
+}
+
+// using replaces the secrets that the program uses. The next sendStatus confirms them.
+func (set *subscriptions) using(uses map[string]use) { set.uses = uses }
+
+// sendStatus is called before the loop waits. What was not sent yet is out of date.
+func (set *subscriptions) sendStatus() {
+	if set.uses == nil {
+		return
+	}
+	next := status{uses: set.turn.markUnread(set.uses)}
+	if set.turn.notice != nil {
+		next.program = proto.CloneOf(set.turn.report)
 	}
 	select {
-	case f.uses <- uses:
+	case <-set.statuses:
 	default:
 	}
+	set.statuses <- next
 }
 
 // confirmAgain is for a value that the cluster has pushed again. That happens after an upgrade, a
@@ -65,24 +89,25 @@ func (f *feed) confirm(ctx context.Context, instance *client.Instance) {
 		}
 	})()
 
-	var uses, confirmed map[string]use
+	var last status
+	var confirmed map[string]use
 	var repeat <-chan time.Time
 	poll, failures, logged := time.NewTicker(identityPoll), 0, ""
 	defer poll.Stop()
 	for replaced := f.cluster.WatchIdentity(); ctx.Err() == nil; {
 		select {
-		case next := <-f.uses:
-			if maps.Equal(next, uses) {
+		case next := <-f.statuses:
+			if next.equal(last) {
 				continue
 			}
-			uses = next
+			last = next
 		case <-repeat:
 		case <-f.reread:
-			if uses == nil {
+			if last.uses == nil {
 				continue
 			}
 		case <-poll.C:
-			if uses == nil || !replaced() {
+			if last.uses == nil || !replaced() {
 				continue
 			}
 			replaced, confirmed = f.cluster.WatchIdentity(), nil // which is another reader
@@ -90,28 +115,28 @@ func (f *feed) confirm(ctx context.Context, instance *client.Instance) {
 			continue
 		}
 		f.listed.Store(true)
-		err := instance.Confirm(calls, confirmation(uses, confirmed))
+		err := instance.Report(calls, last.report(confirmed))
 		if err == nil {
-			if len(uses) > 0 {
+			if len(last.uses) > 0 {
 				f.keeper.learnApp(instance)
 			}
-			confirmed, failures, logged, repeat = uses, 0, "", time.After(spread(daily))
+			confirmed, failures, logged, repeat = last.uses, 0, "", time.After(spread(last.interval()))
 			continue
 		}
 		if kindOf(err) != logged && ctx.Err() == nil {
 			f.log("failed to confirm the program's versions: %v", err)
 		}
 		failures, logged = failures+1, kindOf(err)
-		repeat = time.After(spread(clusterRetries.After(failures)))
+		repeat = time.After(spread(min(clusterRetries.After(failures), last.retryLimit())))
 	}
 	if f.keeper.isOffline() {
 		return
 	}
 	select {
-	case last := <-f.uses: // in a cluster without instances, the sign-off covers only confirmed paths
-		if len(last) > 0 && !maps.Equal(last, uses) {
+	case final := <-f.statuses: // in a cluster without instances, the sign-off covers only confirmed paths
+		if len(final.uses) > 0 && !final.equal(last) {
 			f.listed.Store(true)
-			if instance.Confirm(calls, confirmation(last, confirmed)) == nil { // the sign-off reports an outage
+			if instance.Report(calls, final.report(confirmed)) == nil { // the sign-off reports an outage
 				f.keeper.learnApp(instance)
 			}
 		}
@@ -123,6 +148,32 @@ func (f *feed) confirm(ctx context.Context, instance *client.Instance) {
 	if err := instance.SignOff(calls); err != nil {
 		f.log("failed to sign off, so the next rotations of the program's secrets wait for the whole grace period: %v", err)
 	}
+}
+
+// interval is the pause after which a status is sent again. That renews a turn.
+func (s status) interval() time.Duration {
+	if step := s.program.GetState(); step == turn.Ready || turn.IsDisturbed(step) {
+		return turn.RenewalTime()
+	}
+	return daily
+}
+
+// retryLimit keeps a program from counting as not responding after an outage.
+func (s status) retryLimit() time.Duration {
+	if s.program == nil {
+		return daily
+	}
+	return turn.RenewalTime()
+}
+
+func (s status) report(confirmed map[string]use) client.Report {
+	r := client.Report{Uses: confirmation(s.uses, confirmed), Program: s.program}
+	for path, u := range s.uses {
+		if u.unread && s.program != nil {
+			r.Unread = append(r.Unread, path)
+		}
+	}
+	return r
 }
 
 // confirmOnce is for a program that outlives the agent.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/agent/internal/render"
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 )
 
@@ -22,11 +23,11 @@ type feed struct {
 	// keeper is nil without a cache.
 	keeper *cacheKeeper
 
-	reports chan []*report
-	uses    chan map[string]use // by the path of the read
-	reread  chan struct{}       // see confirmAgain
-	listed  atomic.Bool         // the cluster may list the program as a reader
-	workers sync.WaitGroup
+	reports  chan []*report
+	statuses chan status
+	reread   chan struct{} // see confirmAgain
+	listed   atomic.Bool   // the cluster may list the program as a reader
+	workers  sync.WaitGroup
 }
 
 // report is the current response to a query, or why that is not known.
@@ -37,16 +38,26 @@ type report struct {
 	lease   *client.Lease
 	// deadline is when the previous lease of the path may stop working; zero without one.
 	deadline time.Time
-	err      error
+	// overdue is halfway from the report to its deadline.
+	overdue time.Time
+	err     error
 	// pushed is set for a value that arrived without polling.
 	pushed bool
 	// delegate is set in place of a response that the stream does not deliver.
 	delegate *follower
+	// stable is the version that a program gets instead if it is starting.
+	stable *report
+	// isNotice says that the report has only notice, which can be nil.
+	isNotice bool
+	notice   *conclavev1.RolloutNotice
 }
 
 // post returns false if ctx has ended, when nobody takes reports any more.
 func (f *feed) post(ctx context.Context, reports ...*report) bool {
 	for _, r := range reports {
+		if !r.deadline.IsZero() {
+			r.overdue = time.Now().Add(time.Until(r.deadline) / 2)
+		}
 		if _, tracked := r.use(); tracked && r.err == nil && r.delegate == nil {
 			f.listed.Store(true)
 		}

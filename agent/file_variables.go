@@ -103,12 +103,31 @@ func (r *rendering) variableFiles() map[string]volume.File {
 }
 
 // write replaces the program's files.
-func (a *agent) write(r *rendering) error {
+func (a *agent) write(r *rendering) (err error) {
 	a.maskValues(r)
-	if a.temporary != nil {
-		return a.temporary.Publish(r.variableFiles())
+	directory, files := "", map[string]string{}
+	switch {
+	case a.temporary != nil:
+		directory, err = a.temporary.Path, a.temporary.Publish(r.variableFiles())
+		for _, name := range r.paths {
+			files[name] = r.files[name]
+		}
+	case a.folder != nil:
+		directory, files, err = a.folder.path, r.files, a.folder.write(r.files)
 	}
-	return a.folder.write(r.files)
+	if err == nil && !a.IgnoreChanges {
+		a.set.turn.watchFiles(directory, files, a.changedFiles(r, files), a.set.changesIn(r))
+		a.written = files
+	}
+	return err
+}
+
+// changedFiles leaves out identity tokens, which the program reads when it needs them.
+func (a *agent) changedFiles(r *rendering, files map[string]string) []string {
+	if a.current != nil && r.differsOnlyInTokens(a.current) {
+		return nil
+	}
+	return differing(a.written, files)
 }
 
 // environment returns the variables that a rendering adds to the program's environment.
@@ -146,6 +165,7 @@ func (a *agent) refresh() {
 		} else if a.current = next; frozen {
 			a.wanted = next
 			a.set.deliver(next)
+			a.set.runWith(next)
 			a.set.expireUnused()
 		}
 	}

@@ -18,10 +18,15 @@ const revokeTimeout = 10 * time.Second
 func (set *subscriptions) unusedLeases() []*client.Lease {
 	unused := maps.Clone(set.leases)
 	for _, s := range set.all {
-		for _, r := range []*report{s.latest, s.applied} {
+		for _, r := range []*report{s.latest, s.applied, s.running} {
 			if r != nil {
 				delete(unused, r.lease)
 			}
+		}
+	}
+	for _, r := range set.retained {
+		for _, input := range r.inputs {
+			delete(unused, input.lease)
 		}
 	}
 	return slices.Collect(maps.Keys(unused))
@@ -55,9 +60,12 @@ func (set *subscriptions) abandonLeases() {
 
 // close stops all subscriptions, signs off and revokes all leases.
 func (set *subscriptions) close() {
+	set.sendStatus()
 	set.cancel()
 	set.workers.Wait() // an action can still be using a lease
 	clear(set.all)
+	set.retained = nil
+	set.turn.opens.Close()
 	set.revokeUnused()
 	set.workers.Wait()
 	set.keeper.flush(set.ctx)

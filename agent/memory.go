@@ -26,6 +26,8 @@ type programState struct {
 	// Stopped says that an operator or a shutdown stopped the agent, and that it has written no
 	// files since.
 	Stopped bool `json:"stopped,omitempty"`
+	// Opened are the files that something has opened.
+	Opened []string `json:"opened,omitempty"`
 }
 
 // key identifies an output across restarts. Blocks of fields can share a name.
@@ -48,6 +50,8 @@ func (d *daemon) recall() {
 		d.inUse[at] = use{version: version, unknown: version == 0}
 	}
 	d.using(d.inUse) // or the reads of this process would count as those of the program
+	d.sendStatus()
+	d.turn.opens.Recall(m.Opened)
 	for _, o := range d.outputs {
 		if lost || slices.Contains(m.Behind, o.key()) {
 			d.inherited = d.inherited || len(o.actions) > 0
@@ -95,7 +99,7 @@ func (d *daemon) memoryPath() string { return filepath.Join(d.config.Directory, 
 
 // remember writes the memory if it has changed.
 func (d *daemon) remember() error {
-	m := programState{Versions: map[string]uint32{}, Stopped: d.stopped}
+	m := programState{Versions: map[string]uint32{}, Stopped: d.stopped, Opened: d.turn.opens.Seen()}
 	for at, u := range d.inUse {
 		m.Versions[at] = u.version
 	}

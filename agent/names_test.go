@@ -33,12 +33,12 @@ func TestNames(t *testing.T) {
 			map[string]string{"USER": "app", "PASSWORD": "a", "USERNAME": "v-1", "RO_PASSWORD": "b"},
 			"",
 		},
-		{"one name for two", "secret/app database/creds/ro", "", nil, mapFlag(runtime.GOOS, "RO_PASSWORD", "database/creds/ro#password")},
+		{"one name for two", "secret/app database/creds/ro", "", nil, dotenv.MapFlag(runtime.GOOS, "RO_PASSWORD", "database/creds/ro#password")},
 		{"one name given twice", "", "X=secret/app#user X=secret/app#password", nil, "different names"},
-		{"no name for a shell", "secret/odd", "", nil, mapFlag(runtime.GOOS, "DB_HOST", "secret/odd#db-host")},
+		{"no name for a shell", "secret/odd", "", nil, dotenv.MapFlag(runtime.GOOS, "DB_HOST", "secret/odd#db-host")},
 		{"that mended", "secret/odd", "DB_HOST=secret/odd#db-host", map[string]string{"DB_HOST": "h"}, ""},
-		{"a name that steers the program", "secret/steer", "", nil, mapFlag(runtime.GOOS, "STEER_LD_PRELOAD", "secret/steer#ld_preload")},
-		{"the advice to allow it", "secret/steer", "", nil, mapFlag(runtime.GOOS, "LD_PRELOAD", "secret/steer#ld_preload")},
+		{"a name that steers the program", "secret/steer", "", nil, dotenv.MapFlag(runtime.GOOS, "STEER_LD_PRELOAD", "secret/steer#ld_preload")},
+		{"the advice to allow it", "secret/steer", "", nil, dotenv.MapFlag(runtime.GOOS, "LD_PRELOAD", "secret/steer#ld_preload")},
 		{"that on purpose", "", "LD_PRELOAD=secret/steer#ld_preload", map[string]string{"LD_PRELOAD": "x.so"}, ""},
 		{"no fields", "secret/certificate", "", nil, "--map CERTIFICATE=secret/certificate"},
 		{"no such field", "", "X=secret/app#pasword", nil, "its fields are: password, user"},
@@ -52,7 +52,7 @@ func TestNames(t *testing.T) {
 				}
 				mappings = append(mappings, m)
 			}
-			got, err := (&Options{Paths: strings.Fields(c.paths), Mappings: mappings}).variables(contents)
+			got, err := (&Options{Paths: strings.Fields(c.paths), Mappings: mappings}).variables(contents, nil)
 			if c.problem == "" && err != nil || c.problem != "" && (err == nil || !strings.Contains(err.Error(), c.problem)) {
 				t.Fatalf("the error is %v, and should have %q", err, c.problem)
 			}
@@ -93,7 +93,7 @@ func TestCaseAndPrefix(t *testing.T) {
 			continue // names are case-insensitive there
 		}
 		c.options.Paths = []string{"p"}
-		got, err := c.options.variables(map[string]content{"p": contentOfAnswer([]byte(c.fields))})
+		got, err := c.options.variables(map[string]content{"p": contentOfAnswer([]byte(c.fields))}, nil)
 		if (err == nil) != (c.problem == "") || err != nil && !strings.Contains(err.Error(), c.problem) || !cmp.Equal(got, c.want) {
 			t.Errorf("%s: got %v, %v", c.name, got, err)
 		}
@@ -135,7 +135,7 @@ func TestAdviceIsQuotedForTheShell(t *testing.T) {
 		{"windows", "a#b c", `--map "N=a#b c"`},
 		{"windows", "a#$b", `--map "N=PATH#FIELD"`},
 	} {
-		if got := mapFlag(c[0], "N", c[1]); got != c[2] {
+		if got := dotenv.MapFlag(c[0], "N", c[1]); got != c[2] {
 			t.Errorf("got %s, want %s", got, c[2])
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/agent/internal/render"
 	"github.com/conclave-secrets/conclave/agent/internal/volume"
+	"github.com/conclave-secrets/conclave/internal/dotenv"
 )
 
 // output is an Output with what the agent remembers of it.
@@ -112,7 +113,7 @@ func responseOf(r *report) *render.Response {
 
 func (o *output) filesOf(c content) (map[string]string, error) {
 	if !o.Fields {
-		value, err := c.value(Mapping{o.Name, o.Path, o.Field})
+		value, err := c.source().Value(dotenv.Mapping{Name: o.Name, Path: o.Path, Field: o.Field})
 		return map[string]string{o.Name: value}, err
 	}
 	if c.fields == nil {

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"errors"
+	"path"
 	"strings"
 )
 
@@ -13,7 +14,7 @@ func (r *rendering) inherit(c content, lookUp view) (content, error) {
 		return c, nil
 	}
 	q := literal(strings.TrimSuffix(c.at, "data/"+c.secret.Path) + c.secret.PreviewOf())
-	r.referrers[q] = "the preview " + lastPart(c.at)
+	r.referrers[q] = "the preview " + path.Base(c.at)
 	parent := lookUp(q)
 	if parent == nil {
 		return c, errUnread

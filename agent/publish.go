@@ -83,6 +83,7 @@ func (d *daemon) remove() error {
 }
 
 func (d *daemon) publish(p *plan) error {
+	p = d.admit(p)
 	contents := map[string]string{}
 	for name, file := range p.files {
 		contents[name] = file.Content
@@ -98,7 +99,8 @@ func (d *daemon) publish(p *plan) error {
 			d.withhold(o)
 		}
 	}
-	if len(changed) > 0 || !d.current || d.writeErr != nil || d.readersChanged() {
+	rewrites := len(changed) > 0 || !d.current || d.writeErr != nil || d.readersChanged()
+	if rewrites {
 		if (len(changed) > 0 || !d.started && d.inherited) && len(d.actions) > 0 { // in case this process is killed before the actions
 			if err := d.writeStatus(d.ready, d.problems, true); err != nil {
 				return err
@@ -121,6 +123,9 @@ func (d *daemon) publish(p *plan) error {
 		}
 	}
 	var kept, published []*rendering
+	announced := slices.DeleteFunc(slices.Clone(changed), func(name string) bool {
+		return !slices.ContainsFunc(d.outputs, func(o *output) bool { return affected[o] && o.Trust == nil && p.owns(o, name) })
+	})
 	for _, o := range d.outputs {
 		if r := p.renderings[o]; r != nil {
 			if !d.started && d.inherited || affected[o] {
@@ -133,6 +138,7 @@ func (d *daemon) publish(p *plan) error {
 	}
 	d.deliver(append(kept, published...)...)
 	d.written, d.current, d.started, d.stopped = contents, true, true, false
+	d.published(d.delivered, announced, rewrites)
 	return nil
 }
 

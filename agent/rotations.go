@@ -124,7 +124,7 @@ func (set *subscriptions) resume(ctx context.Context, app string, secrets []*sub
 	for _, s := range secrets {
 		mount, name, _ := strings.Cut(s.latest.content.at, "/data/")
 		stored, err := set.cluster.KV(mount).Get(ctx, name)
-		for err == nil && s.err == nil && s.latest.content.version < stored.Version {
+		for err == nil && s.err == nil && s.received().content.version < stored.Version {
 			select {
 			case reports := <-set.reports:
 				set.take(reports...)

@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/agent/internal/volume"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/backoff"
+	"github.com/conclave-secrets/conclave/internal/turn"
 )
 
 // linger is how long replaced files stay for readers that have just resolved ..data.
@@ -45,6 +46,11 @@ type daemon struct {
 	// inherited says that an earlier process may have changed the files without telling the
 	// program.
 	inherited bool
+
+	// preparing says that a turn has begun, but the files are still the previous ones.
+	preparing bool
+	// accepted is how many of the retained renderings the program is known to work with.
+	accepted int
 
 	writing  backoff.State
 	writeErr error
@@ -94,6 +100,7 @@ func Serve(ctx context.Context, cluster *client.Client, c Config) (err error) {
 		return err
 	}
 
+	d.describe()
 	d.recall()
 	d.keepCache(c.Cache, nil, d.inUse)
 	instance := d.instance()
@@ -127,6 +134,10 @@ func (d *daemon) loop(ctx context.Context) error {
 	}
 	for {
 		ready, problems := d.update(ctx)
+		if len(problems) > 0 && !d.started && d.dropStable() {
+			continue
+		}
+		d.sendStatus()
 		if d.config.Once && len(problems) > 0 {
 			return errors.Join(problems...)
 		}
@@ -141,6 +152,11 @@ func (d *daemon) loop(ctx context.Context) error {
 			d.take(d.withWaiting(reports)...)
 		case r := <-d.results:
 			d.finish(r)
+		case o := <-d.turn.observed:
+			o.take()
+		case <-d.turn.overdue:
+		case <-d.turn.unreadPoll():
+			d.turn.noticeOpens()
 		case <-d.cacheDue:
 			d.useCache()
 		case <-d.alarm():
@@ -182,12 +198,25 @@ func (d *daemon) alarm() <-chan time.Time {
 	return time.After(time.Until(slices.MinFunc(times, time.Time.Compare)))
 }
 
+// writeAndObserve writes until the step of the rollout settles, and returns the newest plan.
+func (d *daemon) writeAndObserve() *plan {
+	for {
+		newest, step, started := newPlan(d.outputs, d.newest), d.turn.step(), d.started
+		if d.writing.Ready(time.Now()) {
+			d.write(newest)
+		}
+		d.noteUnusable(d.unusableIn(newest))
+		d.observeProgram()
+		isUndone := d.turn.step() == turn.Restoring && step != turn.Restoring
+		if !isUndone && started == d.started { // a start releases the versions that were withheld
+			return newest
+		}
+	}
+}
+
 // update does everything that the reports and the time call for.
 func (d *daemon) update(ctx context.Context) (ready bool, problems []error) {
-	newest := newPlan(d.outputs, d.newest)
-	if d.writing.Ready(time.Now()) {
-		d.write(newest)
-	}
+	newest := d.writeAndObserve()
 	if !d.want(newest.inOrder...) {
 		newest.problems = append(newest.problems, errTooMany)
 	}

@@ -43,11 +43,11 @@ func (set *subscriptions) pushedTargets(used map[*subscription]bool) map[render.
 		if !used[s] || !s.direct || s.follower != nil || s.latest == nil || s.latest.content.secret == nil || s.err != nil && !isOutage(s.err) {
 			continue
 		}
-		w, skipped := set.wanted(s.Query, true), s.latest.content.secret.References()
+		w, skipped := set.wanted(s.Query, true), s.received().content.secret.References()
 		maps.DeleteFunc(skipped, func(name, _ string) bool {
 			return (len(w.Only) == 0 || slices.Contains(w.Only, name)) && !slices.Contains(w.Except, name)
 		})
-		for t := range s.latest.content.targets(skipped) {
+		for t := range s.received().content.targets(skipped) {
 			pushed[literal(t.String())] = true
 		}
 	}
@@ -91,16 +91,26 @@ func (set *subscriptions) openStream(reread string) *stream {
 	set.workers.Go(func() {
 		defer st.Close()
 		late := map[string]bool{}
-		for updates := range st.Updates() {
-			var reports []*report
+		for open := true; open; {
+			var updates []client.Update
+			select {
+			case updates, open = <-st.Updates():
+			case <-st.RolloutChanged():
+			}
+			notice := st.Rollout()
+			reports := []*report{{query: render.Query{Reread: reread}, isNotice: true, notice: notice}}
 			for _, u := range updates {
 				if u.Notice != "" && !late[u.Path] {
 					set.log("%s", u.Notice)
 				}
 				late[u.Path] = u.Notice != ""
-				reports = append(reports, set.reportOf(ctx, render.Query{Verb: "read", Path: u.Path, Literal: !u.APIPath, Reread: reread}, u))
+				r := set.reportOf(ctx, render.Query{Verb: "read", Path: u.Path, Literal: !u.APIPath, Reread: reread}, u)
+				r.stable = set.stableOf(ctx, notice, u, r)
+				reports = append(reports, r)
 			}
-			set.post(ctx, reports...)
+			if open {
+				set.post(ctx, reports...)
+			}
 		}
 	})
 	return st

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/agent/internal/render"
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 )
 
@@ -18,6 +19,10 @@ import (
 // rendered, and want what the newest one needs.
 type subscriptions struct {
 	feed
+	holds
+	turn turnState
+	// uses is nil until the program has values, by the path of the read.
+	uses   map[string]use
 	ctx    context.Context
 	cancel context.CancelFunc
 	// variables, if set, selects the variables of a path whose targets the cluster sends unasked.
@@ -48,16 +53,20 @@ type subscription struct {
 	stop     context.CancelFunc
 	// latest is the last good report, and applied the delivered one. Either can be nil.
 	latest, applied *report
-	err             error     // since latest
-	deniedAt        time.Time // since latest; an outage does not undo a denial
+	// running is the report that the program is known to work with. Withheld is a newer one than
+	// latest, which the program must not get. Either can be nil.
+	running, withheld *report
+	err               error     // since latest
+	deniedAt          time.Time // since latest; an outage does not undo a denial
 }
 
 func newSubscriptions(ctx context.Context, cluster *client.Client, log func(format string, args ...any)) *subscriptions {
 	set := &subscriptions{
-		feed: feed{cluster: cluster, log: log, reports: make(chan []*report), uses: make(chan map[string]use, 1), reread: make(chan struct{}, 1)},
+		feed: feed{cluster: cluster, log: log, reports: make(chan []*report), statuses: make(chan status, 1), reread: make(chan struct{}, 1)},
 		all:  map[render.Query]*subscription{}, streams: map[string]*stream{}, leases: map[*client.Lease]bool{},
 		rotating: map[string]context.CancelFunc{},
 	}
+	set.notices, set.turn.observed = map[string]*conclavev1.RolloutNotice{}, make(chan observation)
 	set.ctx, set.cancel = context.WithCancel(ctx)
 	return set
 }
@@ -67,7 +76,7 @@ func newSubscriptions(ctx context.Context, cluster *client.Client, log func(form
 func (set *subscriptions) want(newest ...*rendering) (fits bool) {
 	fits = true
 	used := map[*subscription]bool{}
-	for _, r := range slices.Concat(newest, set.delivered) {
+	for _, r := range slices.Concat(newest, set.delivered, set.retained) {
 		for q := range r.inputs {
 			if set.all[q] == nil && set.limit > 0 && len(set.all) >= set.limit {
 				fits = false
@@ -136,7 +145,13 @@ func (set *subscriptions) withWaiting(reports []*report) []*report {
 
 // take records reports, and owns their leases from then on.
 func (set *subscriptions) take(reports ...*report) {
+	var values []*report
 	for _, r := range reports {
+		if r.isNotice {
+			set.takeNotice(r.query.Reread, r.notice)
+			continue
+		}
+		values = append(values, r)
 		if r.lease != nil {
 			set.leases[r.lease] = true
 		}
@@ -144,7 +159,8 @@ func (set *subscriptions) take(reports ...*report) {
 			set.record(s, r)
 		}
 	}
-	set.heedForCache(reports)
+	set.heedForCache(values)
+	set.applyHolds()
 }
 
 // receiverOf returns the subscription for which a report is a result, or nil. The stream decides
@@ -188,13 +204,13 @@ func (set *subscriptions) record(s *subscription, r *report) {
 			set.all[s.Query] = twin
 			return
 		}
-	} else if r.lease == nil && s.latest.content.same(r.content) {
+	} else if r.lease == nil && s.received().content.same(r.content) {
 		if r.pushed {
 			set.confirmAgain()
 		}
 		return
 	}
-	s.latest = r
+	s.latest, s.withheld = r, nil
 }
 
 // twinOf finds the subscription that makes the same request, as for secret/app and secret/data/app.

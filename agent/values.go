@@ -52,6 +52,10 @@ type FollowOptions struct {
 	// Resume has the Lease, or the Leases and Stamp, of a value that the caller already has. New
 	// credentials are requested only when that value must be replaced.
 	Resume Value
+	// Rollouts, if set, makes the values obey the rollout of the caller's app: a version is sent
+	// only if it has not stopped the rollout, and is not under test in another program. It is
+	// called with whether the cluster accepts client.Report.Program, at least when that changes.
+	Rollouts func(reports bool)
 	// Log can be nil.
 	Log func(format string, args ...any)
 }
@@ -77,6 +81,7 @@ func FollowWith(ctx context.Context, cluster *client.Client, path string, o Foll
 	}
 	set, q := newSubscriptions(ctx, cluster, o.Log), render.Read(path)
 	defer set.close()
+	set.passive, set.exempt = true, o.Rollouts == nil
 	resumed, replace := context.WithCancel(ctx)
 	defer replace()
 	hold := func(path string, l *client.Lease) {
@@ -121,9 +126,13 @@ func FollowWith(ctx context.Context, cluster *client.Client, path string, o Foll
 		_, newest := o.valueOf(q, set.newest)
 		set.want(newest, best) // after a resumed value, best lacks its credentials
 		problem := cmp.Or(set.all[q].err, cmp.Or(set.failures(newest)...), newest.err)
+		if problem != nil && !changed && set.dropStable() {
+			continue
+		}
 		if changed || best.complete() && failed != nil && problem == nil {
 			send(value)
 			sent, failed = best, nil
+			set.runWith(best)
 			set.revokeUnused() // the receiver never saw them
 		}
 		if problem != nil && (failed == nil || failed.Error() != problem.Error()) {
@@ -136,6 +145,9 @@ func FollowWith(ctx context.Context, cluster *client.Client, path string, o Foll
 				at = cmp.Or(r.content.at, at)
 			}
 			set.take(reports...)
+			if o.Rollouts != nil {
+				o.Rollouts(set.turn.notice != nil)
+			}
 		case <-outdated:
 			if outdated, o.Resume = nil, (Value{}); ctx.Err() != nil {
 				return

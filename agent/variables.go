@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 )
 
 // paths returns those that Run reads directly, in order.
@@ -74,16 +73,12 @@ func (o *Options) render(v view) *rendering {
 	return r
 }
 
-const (
-	// maxVariable is what Linux takes at most for a variable with its name.
-	maxVariable = 128 << 10
-	// maxFileName leaves room for the suffix of a file that is being written.
-	maxFileName = 255 - len(".new")
-)
+// maxFileName leaves room for the suffix of a file that is being written.
+const maxFileName = 255 - len(".new")
 
 // values are those that the program is to have, if it can have them.
 func (o *Options) values(contents map[string]content, paths map[string]string) (map[string]string, error) {
-	values, err := o.variables(contents)
+	values, err := o.variables(contents, paths)
 	if err != nil {
 		return nil, err
 	}
@@ -95,12 +90,9 @@ func (o *Options) values(contents map[string]content, paths map[string]string) (
 			values[name] = text
 		}
 	}
-	for name, value := range values {
-		switch {
-		case o.Files != "" && len(name) > maxFileName:
+	for name := range values {
+		if o.Files != "" && len(name) > maxFileName {
 			return nil, fmt.Errorf("the name %.40s... is too long for a file: rename the field with --map", name)
-		case o.Files == "" && paths[name] == "" && (strings.Contains(value, "\x00") || len(name)+len(value)+2 > maxVariable):
-			return nil, fmt.Errorf("%s is too long for an environment variable or contains a zero byte: use --files", name)
 		}
 	}
 	return values, nil

@@ -65,24 +65,41 @@ func (in *Instance) Context(ctx context.Context) context.Context {
 // signs off from all others, and skips paths that are missing or denied. Call it after each change,
 // and once a day.
 func (in *Instance) Confirm(ctx context.Context, uses map[string]Use) error {
+	return in.Report(ctx, Report{Uses: uses})
+}
+
+// Report is the state of a running program.
+type Report struct {
+	// Uses are as in Confirm.
+	Uses map[string]Use
+	// Program says how the program takes changes. Unread has the paths of the secrets in changed
+	// files that it has not opened. Set them only after Subscription.Rollout has returned a notice,
+	// because a cluster before 0.6.0 rejects them.
+	Program *conclavev1.ProgramReport
+	Unread  []string
+}
+
+// Report is Confirm with the program's part in a rollout.
+func (in *Instance) Report(ctx context.Context, r Report) error {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	return in.fallBack(ctx, in.sendAll(ctx, uses), uses)
+	return in.fallBack(ctx, in.sendAll(ctx, r), r.Uses)
 }
 
 // ConfirmOnce is Confirm for a caller that will neither repeat it nor sign off. It does nothing in
 // a cluster without instances, where such a confirmation would hold rotations for 90 days.
 func (in *Instance) ConfirmOnce(ctx context.Context, uses map[string]Use) error {
-	if err := in.sendAll(ctx, uses); !isUnreachablePath(err) {
+	if err := in.sendAll(ctx, Report{Uses: uses}); !isUnreachablePath(err) {
 		return err
 	}
 	return nil
 }
 
-func (in *Instance) sendAll(ctx context.Context, uses map[string]Use) error {
-	request := &conclavev1.ConfirmInstanceRequest{Host: in.host}
-	for _, path := range slices.Sorted(maps.Keys(uses)) {
-		request.Secrets = append(request.Secrets, &conclavev1.ConfirmInstanceRequest_Secret{Path: path, Version: uses[path].Version, Pending: uses[path].Pending})
+func (in *Instance) sendAll(ctx context.Context, r Report) error {
+	request := &conclavev1.ConfirmInstanceRequest{Host: in.host, Program: r.Program}
+	for _, path := range slices.Sorted(maps.Keys(r.Uses)) {
+		u := r.Uses[path]
+		request.Secrets = append(request.Secrets, &conclavev1.ConfirmInstanceRequest_Secret{Path: path, Version: u.Version, Pending: u.Pending, Unread: slices.Contains(r.Unread, path)})
 	}
 	response, err := exchange(context.WithValue(ctx, backgroundKey{}, true), in.cluster, "write", "sys/instances/"+in.id, request, new(conclavev1.ConfirmInstanceResponse))
 	if err == nil {

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"google.golang.org/protobuf/proto"
+
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 )
 
@@ -56,6 +58,9 @@ type Subscription struct {
 	next    atomic.Pointer[map[secretKey]*Wanted]
 	changed chan struct{}
 	setting sync.Mutex // orders the calls of Want
+	rollout atomic.Pointer[conclavev1.RolloutNotice]
+	// noticed has a value if rollout has changed.
+	noticed chan struct{}
 
 	// Only run uses the rest.
 	wanted map[secretKey]*Wanted
@@ -91,7 +96,7 @@ type knownSecret struct {
 //	for updates := range s.Updates() { ... }
 func (c *Client) Subscribe(ctx context.Context) *Subscription {
 	s := &Subscription{
-		client: c, updates: make(chan []Update), changed: make(chan struct{}, 1),
+		client: c, updates: make(chan []Update), changed: make(chan struct{}, 1), noticed: make(chan struct{}, 1),
 		known: map[secretKey]knownSecret{}, watched: make(chan watchedUpdate),
 	}
 	s.next.Store(new(map[secretKey]*Wanted))
@@ -129,6 +134,23 @@ func (s *Subscription) Want(wanted ...Wanted) {
 // error of the whole stream is reported for every secret, an outage only after Config.Timeout. The
 // channel is closed when the subscription ends.
 func (s *Subscription) Updates() <-chan []Update { return s.updates }
+
+// Rollout returns the cluster's last notice about the app's rollout, which is at least as new as
+// the received updates. It is nil unless the subscription has the context of an Instance, the
+// caller is a program of an app, and the cluster has format 6.
+func (s *Subscription) Rollout() *conclavev1.RolloutNotice { return s.rollout.Load() }
+
+// RolloutChanged receives after the notice has changed. Updates can be waiting too.
+func (s *Subscription) RolloutChanged() <-chan struct{} { return s.noticed }
+
+func (s *Subscription) takeNotice(notice *conclavev1.RolloutNotice) {
+	if !proto.Equal(s.rollout.Swap(notice), notice) {
+		select {
+		case s.noticed <- struct{}{}:
+		default:
+		}
+	}
+}
 
 // Close ends the subscription.
 func (s *Subscription) Close() {

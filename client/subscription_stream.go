@@ -23,6 +23,7 @@ const (
 // streamEvent is a complete response, or the end of a stream.
 type streamEvent struct {
 	updates []*conclavev1.SecretUpdate
+	rollout *conclavev1.RolloutNotice
 	err     error
 }
 
@@ -74,6 +75,7 @@ func (s *Subscription) run(ctx context.Context) {
 			}
 			c.started, c.served, c.failures = true, true, 0
 			s.stopWatches()
+			s.takeNotice(e.rollout)
 			s.apply(e.updates)
 		}
 		s.syncWatches(ctx)
@@ -124,7 +126,7 @@ func (s *Subscription) receive(ctx context.Context, request *conclavev1.Subscrib
 			return err
 		}
 		if updates = append(updates, response.Updates...); !response.More {
-			send(streamEvent{updates: updates})
+			send(streamEvent{updates: updates, rollout: response.Rollout})
 			updates = nil
 		}
 	}

@@ -164,6 +164,13 @@ func jobCases(t *testing.T) map[string]jobCase {
 			r.ConfirmAs("a", "ci/prod", 1)
 			r.Advance(readers.SilenceLimit)
 		}},
+		"rollouts": {1, func(r *scenario.Incident) {
+			r.Op(engine.Write, "sys/apps/web/shop/prod", `{"identity": "cert", "turns": true}`)
+			r.CommitDirectly(func(tx *state.Tx) error {
+				gone := &peerv1.RolloutRecord{Secrets: map[string]*peerv1.RolloutRecord_Secret{"gone": {Stable: 1}}}
+				return state.WriteIndexed(tx, readers.RolloutsPrefix+"web/shop/prod", gone, engine.Index{Version: 1})
+			})
+		}},
 		"key-terms": {2, func(r *scenario.Incident) { r.Advance(400 * 24 * time.Hour) }},
 		"lease-holders": {1, func(r *scenario.Incident) {
 			lease(r.Stage)

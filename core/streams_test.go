@@ -47,7 +47,8 @@ func (o *openStream) run(s *scenario.Stage, serve func(context.Context) error) *
 func subscribeTo(s *scenario.Stage, secrets ...*conclavev1.SubscribedSecret) *openStream {
 	o := new(openStream)
 	return o.run(s, func(ctx context.Context) error {
-		return s.Core.Subscribe(ctx, s.Request(engine.Read, "", nil), &conclavev1.SubscribeRequest{Secrets: secrets}, func(updates []core.Update, _ bool) error {
+		return s.Core.Subscribe(ctx, s.Request(engine.Read, "", nil), &conclavev1.SubscribeRequest{Secrets: secrets}, func(response core.Updates) error {
+			updates := response.Secrets
 			for _, u := range updates {
 				if o.updates = append(o.updates, u); u.Secret != nil {
 					o.values++
@@ -347,7 +348,7 @@ func TestIdleStreamClosesWhenItsProofExpires(t *testing.T) {
 			request.Method = "auth/staff"
 			in := &conclavev1.SubscribeRequest{Secrets: []*conclavev1.SubscribedSecret{{Path: "secret/web/prod"}}}
 			return new(openStream).run(r.Stage, func(ctx context.Context) error {
-				return r.Core.Subscribe(ctx, request, in, func([]core.Update, bool) error { return nil })
+				return r.Core.Subscribe(ctx, request, in, func(core.Updates) error { return nil })
 			})
 		}
 		first, cached := open(), open()
@@ -375,7 +376,7 @@ func TestStuckClientsDelayNoOtherStream(t *testing.T) {
 			var subscribed, watching bool
 			new(openStream).run(s, func(ctx context.Context) error {
 				in := &conclavev1.SubscribeRequest{Secrets: []*conclavev1.SubscribedSecret{{Path: "secret/other"}}}
-				return s.Core.Subscribe(ctx, s.Request(engine.Read, "", nil), in, func([]core.Update, bool) error { return stuckAfterStart(ctx, &subscribed) })
+				return s.Core.Subscribe(ctx, s.Request(engine.Read, "", nil), in, func(core.Updates) error { return stuckAfterStart(ctx, &subscribed) })
 			})
 			new(openStream).run(s, func(ctx context.Context) error {
 				w := &core.Watch{Request: s.Request(engine.Read, "secret/data/other", new(conclavev1.WatchRequest))}

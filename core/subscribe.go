@@ -34,10 +34,18 @@ type Update struct {
 	Err error
 }
 
+// Updates is one response of a subscription.
+type Updates struct {
+	Secrets []Update
+	// More says that the next response belongs to the same change. Only the last has Rollout.
+	More    bool
+	Rollout *conclavev1.RolloutNotice
+}
+
 type subscription struct {
 	slot    streamSlot
 	call    call
-	send    func(updates []Update, more bool) error
+	send    func(Updates) error
 	waiter  *state.Waiter
 	wanted  []*subscribed
 	secrets map[subscribedKey]*subscribed
@@ -46,6 +54,8 @@ type subscription struct {
 	place, share streams.Claim
 	// audited is set once the stream has caused an audit record.
 	started, audited bool
+	// notice is the last one that was sent.
+	notice *conclavev1.RolloutNotice
 }
 
 type subscribedKey struct {
@@ -63,14 +73,14 @@ type subscribed struct {
 
 // Subscribe sends the values of secrets and of their targets, and then their changes. It returns
 // nil when ctx ends or every secret is denied. The request has no operations.
-func (c *Core) Subscribe(ctx context.Context, r *Request, in *conclavev1.SubscribeRequest, send func(updates []Update, more bool) error) error {
+func (c *Core) Subscribe(ctx context.Context, r *Request, in *conclavev1.SubscribeRequest, send func(Updates) error) error {
 	if c.stalled() {
 		return cluster.ErrStalled
 	}
 	s := &subscription{call: call{core: c, request: r, began: time.Now()}, waiter: c.feed.NewWaiter()}
-	s.send = func(updates []Update, more bool) error {
+	s.send = func(u Updates) error {
 		s.slot.free()
-		return send(updates, more)
+		return send(u)
 	}
 	defer s.waiter.Close()
 	defer c.streams.Release(&s.place)
@@ -131,11 +141,14 @@ type round struct {
 	unchecked    []*subscribed
 	unread       []*candidate
 	unsent       []Update
+	// paths has the API paths of the readable secrets, by the paths of their records.
+	paths      map[string]string
+	nextNotice *conclavev1.RolloutNotice
 }
 
 // refresh authorizes all secrets, and sends those that the client lacks.
 func (s *subscription) refresh(ctx context.Context) error {
-	r := &round{subscription: s, seen: map[*subscribed]bool{}, unchecked: slices.Clone(s.wanted)}
+	r := &round{subscription: s, seen: map[*subscribed]bool{}, paths: map[string]string{}, unchecked: slices.Clone(s.wanted)}
 	for _, x := range s.wanted {
 		r.seen[x] = true
 	}
@@ -152,7 +165,7 @@ func (s *subscription) refresh(ctx context.Context) error {
 	}
 	maps.DeleteFunc(s.secrets, func(_ subscribedKey, x *subscribed) bool { return !r.seen[x] })
 	s.waiter.Sleep(&r.dependencies)
-	if s.started && r.unsent == nil {
+	if s.started && r.unsent == nil && proto.Equal(s.notice, r.nextNotice) {
 		return nil
 	}
 	if s.started = true; !s.audited { // G5 also applies to a stream that only resumes
@@ -161,7 +174,8 @@ func (s *subscription) refresh(ctx context.Context) error {
 			return err
 		}
 	}
-	return s.send(r.unsent, false)
+	s.notice = r.nextNotice
+	return s.send(Updates{Secrets: r.unsent, Rollout: s.notice})
 }
 
 func (r *round) checkAll(ctx context.Context, a *attempt, in *state.Chain) error {
@@ -176,6 +190,10 @@ func (r *round) checkAll(ctx context.Context, a *attempt, in *state.Chain) error
 		if err := r.check(ctx, a, in, r.unchecked[0]); err != nil {
 			return err
 		}
+	}
+	var err error
+	if r.nextNotice, err = r.call.core.readers.Notice(a.tx.View, r.call.identity, r.call.request.Instance, r.paths); err != nil {
+		return err
 	}
 	return registry.Take(&r.share, who, streams.Secrets, max(len(r.seen), r.requestSize/bytesPerSecret))
 }
@@ -195,7 +213,7 @@ func (r *round) followTargets(of *subscribed) {
 // read runs ordinary reads, which authorize and audit each value.
 func (r *round) read(ctx context.Context, some []*candidate) error {
 	if len(r.unsent) >= readTogether {
-		if err := r.send(r.unsent, true); err != nil {
+		if err := r.send(Updates{Secrets: r.unsent, More: true}); err != nil {
 			return err
 		}
 		r.unsent = []Update{} // not nil, so that a last response follows

@@ -28,6 +28,7 @@ func isPushed(t *mount.Target) bool {
 type candidate struct {
 	*subscribed
 	mount, mountType, name string
+	record                 string
 	op                     Op
 	tag                    []byte
 	exists                 bool
@@ -51,6 +52,9 @@ func (r *round) check(ctx context.Context, shared *attempt, in *state.Chain, x *
 	err := one.authorizeSubscribed(a, c)
 	if closesStream(err) {
 		return err
+	}
+	if c.record != "" {
+		r.paths[c.record] = c.op.Path
 	}
 	x.denied = fault.Is(err, fault.Denied)
 	current := err == nil && bytes.Equal(c.tag, x.Tag)
@@ -129,7 +133,7 @@ func (c *call) authorizeSubscribed(a *attempt, x *candidate) error {
 	// follows. It covers the support for instances, so a program becomes one after an upgrade.
 	record := t.Mount.Prefix + t.Route.Reveals.Record + t.Rest
 	revision := v.RevisionOf(record)
-	x.exists = revision != 0
+	x.record, x.exists = record, revision != 0
 	x.tag = c.core.hash(fmt.Appendf(nil, "subscription %s %d %d %t %s %s",
 		state.Cluster(v.State()), v.Revision().Epoch, revision, v.Supports(engine.FeatureInstances), c.identity.ID, record))[:16]
 	return nil

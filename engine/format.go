@@ -97,4 +97,6 @@ const (
 	FeatureVariableHistory Feature = 5 // versions that are kept for a variable's history, and notes
 	FeatureVariableLeaks   Feature = 5 // leak marks on single variables
 	FeatureVaultDefaults   Feature = 5 // settings that keep the behavior of imported items, and TTLs of auth/token
+
+	FeatureRollouts Feature = 6 // apps with turns, and the reports of their programs
 )

@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/lifecycle/enrollment"
 	"github.com/conclave-secrets/conclave/lifecycle/move"
 	"github.com/conclave-secrets/conclave/lifecycle/profile"
+	"github.com/conclave-secrets/conclave/lifecycle/rollout"
 	"github.com/conclave-secrets/conclave/lifecycle/rotation"
 	"github.com/conclave-secrets/conclave/lifecycle/search"
 	"github.com/conclave-secrets/conclave/lifecycle/secretsync"
@@ -31,10 +32,11 @@ type Features struct {
 func New(s *core.Services, tokenFiles map[string]secretsync.TokenFile) Features {
 	rotations := rotation.New(s.Host, s.Mounts, s.Inventory, s.Intents, s.Webhooks, s.Readers)
 	rotations.Variables, rotations.Feed, rotations.Snapshots = s.Variables, s.Feed, s.Backups
-	rotations.Servers = &servers.Store{Services: s}
+	rollouts := &rollout.Store{Services: s}
+	rotations.Servers = &servers.Store{Services: s, Rollouts: rollouts}
 	enrollments := enrollment.New(s)
 	apps := app.New(s.Mounts, s.Policies, s.Tokens, s.Identities, enrollments, s.Variables)
-	apps.StopSchedules = rotation.StopSchedules
+	apps.StopSchedules, apps.Rollouts = rotation.StopSchedules, rollouts
 	services := variables.New(s, apps, rotations)
 	s.Mounts.DirectoryLabels, s.Mounts.References = variables.DirectoryLabels, services
 	profiles := profile.New(s.Host, s.Mounts, s.Replication)
@@ -48,6 +50,7 @@ func New(s *core.Services, tokenFiles map[string]secretsync.TokenFile) Features 
 		enrollments.Domain(),
 		apps.Domain(),
 		rotations.Servers.Domain(),
+		rollouts.Domain(),
 		services.Domain(),
 		teams.Domain(),
 		profiles.Domain(),

@@ -92,6 +92,9 @@ func changeView(c *conclavev1.VariableChanges, adjust func(*conclavev1.ChangeEnt
 	if n := c.View.GetRunning(); n > 0 && rows != nil {
 		notes = append(notes, "Using this environment, and not signed off: "+plural(n, "program")+".")
 	}
+	if forecast := c.View.GetRollout(); forecast != "" {
+		notes = append(notes, forecast)
+	}
 	return append(blocks, notes)
 }
 

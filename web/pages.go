@@ -31,6 +31,7 @@ var pages = map[string]handler{
 	"services/download":     withEnvironment(downloadPage),
 	"services/history":      withEnvironment(variableHistoryPage),
 	"services/rollback":     withEnvironment(rollbackVariablesPage),
+	"services/rollout":      withEnvironment(rolloutPage),
 	"services/readers":      withEnvironment(serviceReadersPage),
 	"services/identities":   withEnvironment(workloadsPage),
 	"services/identity":     withEnvironment(workloadPage),

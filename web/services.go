@@ -152,6 +152,7 @@ func (r *request) serviceFrame(s service) *view.Page {
 	page := &view.Page{Title: s.id(), Path: true, Production: r.page != "services/show" && isProduction(selected), Crumbs: crumb("Services", "services"), Tabs: r.tabs([]destination{
 		{"Variables", "services/show", ""},
 		{"History", "services/history", ""},
+		{"Rollout", "services/rollout", ""},
 		{"Previews", "services/previews", ""},
 		{"Readers", "services/readers", ""},
 		{"Identities", "services/identities", ""},

@@ -128,7 +128,10 @@ func newServicePage(r *request) (*view.Page, error) {
 			return fault.New(fault.Invalid, "enter a team and a name, each without a slash")
 		}
 		in := fields{"environments": strings.Fields(strings.ReplaceAll(r.field("environments"), ",", " ")), "mount": r.field("mount")}
-		out, err := call[conclavev1.CreateServiceResponse](r, "write", "sys/services/"+id, in)
+		out, err := call[conclavev1.CreateServiceResponse](r, "write", "sys/services/"+id, with(in, fields{"prefer_turns": true}))
+		if fault.Is(err, fault.Invalid) && strings.Contains(fault.From(err).Msg, `"prefer_turns"`) { // a server before 0.6.0
+			out, err = call[conclavev1.CreateServiceResponse](r, "write", "sys/services/"+id, in)
+		}
 		if err == nil && len(out.Created) == 0 {
 			return fault.New(fault.AlreadyExists, "%s already exists; choose another name, or add an environment under More options", id)
 		}

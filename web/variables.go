@@ -58,7 +58,7 @@ func gridPage(r *request, s service) (_ *view.Page, err error) {
 	card := view.NewCard("Variables", t)
 	card.Note = "Revealing and comparing are audited reads. Values hide after 30 seconds. Leaks show only where you can read the values."
 	card.Actions = view.Cell{view.Post("Compare values", s.link("show"), "compare").If(len(t.Rows) > 0 && len(s.Environments) > 1)}
-	page := r.serviceFrame(s).Add(variableChips(s, "")).Add(warnings(unchecked)...).Add(card, s.unknowns())
+	page := r.serviceFrame(s).Add(variableChips(s, "")).Add(warnings(unchecked)...).Add(s.failedRollouts()...).Add(card, s.unknowns())
 	page.Actions = r.gridActions(s)
 	return page, nil
 }
@@ -72,7 +72,7 @@ func (r *request) addStatuses(e environment) (unchecked []string) {
 	if err != nil {
 		return []string{"Leaks and empty values in " + e.Name + " are not shown. " + explain(err)}
 	}
-	e.Roles = assessed.Roles
+	e.Roles, e.Rollout = assessed.Roles, assessed.Rollout
 	for _, a := range assessed.Variables {
 		if v := e.variable(a.Name); v != nil {
 			v.Status, v.Empty = a.Status, a.Empty

@@ -32,8 +32,8 @@ func (s *Stage) CheckReferenceTo(path, field string) {
 func (s *Stage) checkPushed(target string) {
 	var last core.Update
 	in := &conclavev1.SubscribeRequest{Secrets: []*conclavev1.SubscribedSecret{{Path: "secret/web/orders/prod/config"}}}
-	err := s.Core.Subscribe(s.Context(), s.Request(engine.Read, "", nil), in, func(updates []core.Update, _ bool) error {
-		last = updates[len(updates)-1]
+	err := s.Core.Subscribe(s.Context(), s.Request(engine.Read, "", nil), in, func(updates core.Updates) error {
+		last = updates.Secrets[len(updates.Secrets)-1]
 		return io.EOF
 	})
 	if last.GetPath() != target || last.Data == nil || last.Tag == nil {

@@ -18,6 +18,16 @@ import (
 // namespace, it also means that the cluster has adopted the profile.
 const ProfilePath = "core/profile"
 
+// ProfileTurnsVersion is the Version in the index of that record if new apps get turns. A cluster
+// that adopted the profile before 0.6.0 keeps its behavior.
+const ProfileTurnsVersion = 1
+
+// ProfileHasTurns reports whether the profile gives new apps turns.
+func ProfileHasTurns(root *state.View) bool {
+	x := root.Index(ProfilePath)
+	return x != nil && x.Version == ProfileTurnsVersion
+}
+
 // ProfileLabels are the labels that the production profile requires.
 var ProfileLabels = []string{"class", "owner", "environment"}
 

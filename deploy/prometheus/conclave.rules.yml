@@ -86,6 +86,13 @@ groups:
         annotations:
           summary: "The certificate authority of the cluster expires in {{ $value | humanizeDuration }}"
           description: "Make a new one: `conclave operator ca rotate`."
+      - alert: ConclaveRolloutStopped
+        expr: max by (job) (conclave_rollouts_stopped) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A failure has stopped the rollout of {{ $value }} apps"
+          description: "The event rollout.stopped names each app. Run `conclave env rollout` for it, and roll back the change or store another value."
       - alert: ConclaveClockOff
         expr: abs(conclave_clock_offset_seconds) > 1
         for: 5m

@@ -21,6 +21,7 @@ type Process struct {
 	command  *exec.Cmd
 	done     chan struct{}
 	detached bool         // it leads a group even in a terminal
+	alone    bool         // see Options.SignalProgramOnly
 	err      error        // of Wait
 	exited   atomic.Bool  // the first process, not its group
 	asked    atomic.Int32 // the signal that has asked the group to exit, or 0
@@ -30,19 +31,29 @@ type Process struct {
 // this process is killed after Start has returned. It cannot be told the group before the program
 // runs. When the program exits, the rest of its group has the grace period to exit too.
 func Start(program string, args, environment []string, grace time.Duration, k *Keeper) (*Process, error) {
-	return StartWithOutput(program, args, environment, grace, k, os.Stdout, os.Stderr)
+	return StartWith(program, args, environment, Options{Grace: grace, Keeper: k, Stdout: os.Stdout, Stderr: os.Stderr})
 }
 
-// StartWithOutput is Start with other files for the program's output.
-func StartWithOutput(program string, args, environment []string, grace time.Duration, k *Keeper, stdout, stderr *os.File) (*Process, error) {
-	p := &Process{command: exec.Command(program, args...), done: make(chan struct{})}
+// Options are those of StartWith.
+type Options struct {
+	Grace          time.Duration
+	Keeper         *Keeper
+	Stdout, Stderr *os.File
+	// SignalProgramOnly sends signals to the program instead of its group, until the program has
+	// exited. SIGKILL still reaches the group.
+	SignalProgramOnly bool
+}
+
+// StartWith is Start with options.
+func StartWith(program string, args, environment []string, o Options) (*Process, error) {
+	p := &Process{command: exec.Command(program, args...), done: make(chan struct{}), alone: o.SignalProgramOnly}
 	if errors.Is(p.command.Err, exec.ErrDot) {
 		return nil, dotError{p.command.Err, p.command.Path}
 	}
 	p.command.Env = environment
-	p.command.Stdin, p.command.Stdout, p.command.Stderr = os.Stdin, stdout, stderr
+	p.command.Stdin, p.command.Stdout, p.command.Stderr = os.Stdin, o.Stdout, o.Stderr
 	p.command.SysProcAttr = attributes()
-	if err := p.start(grace, k); err != nil {
+	if err := p.start(o.Grace, o.Keeper); err != nil {
 		return nil, err
 	}
 	return p, nil
@@ -54,14 +65,14 @@ func (p *Process) start(grace time.Duration, k *Keeper) error {
 		// Linux ends the program with the thread that has started it, so that thread stays.
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
-		if err := p.command.Start(); err != nil {
+		if err := startOwned(p.command); err != nil {
 			started <- err
 			return
 		}
 		k.process(p.target())
 		endRest := p.hold()
 		started <- nil
-		p.err = p.command.Wait()
+		p.err = waitOwned(p.command)
 		p.exited.Store(true)
 		endRest(grace)
 		close(p.done)

@@ -82,6 +82,10 @@ func (p *Process) groupRuns() bool {
 // Signal sends a signal to the program.
 func (p *Process) Signal(s os.Signal) {
 	if n, ok := s.(syscall.Signal); ok {
+		if p.alone && n != syscall.SIGKILL && !p.Exited() {
+			_ = p.command.Process.Signal(n) // it may have ended
+			return
+		}
 		if Ends(s) && p.asked.Load() != int32(syscall.SIGTERM) {
 			p.asked.Store(int32(n))
 		}

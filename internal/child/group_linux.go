@@ -2,28 +2,36 @@ package child
 
 import (
 	"bytes"
+	"maps"
 	"os"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"syscall"
 )
 
 // The fields of /proc/PID/stat after the name, see proc_pid_stat(5).
-const statState, statGroup, statThreads, statIgnored = 0, 2, 17, 30
+const statState, statParent, statGroup, statThreads, statIgnored = 0, 1, 2, 17, 30
 
-// members returns those fields for each process of a group.
-func members(group int) map[int][]string {
+// processes returns those fields for each process.
+func processes() map[int][]string {
 	found := map[int][]string{}
-	files, _ := filepath.Glob("/proc/[0-9]*/stat")
-	for _, file := range files {
-		text, _ := os.ReadFile(file) // the process may be gone
-		fields := strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:]))
-		id, err := strconv.Atoi(filepath.Base(filepath.Dir(file)))
-		if err == nil && len(fields) > statIgnored && fields[statGroup] == strconv.Itoa(group) {
+	entries, _ := os.ReadDir("/proc")
+	for _, entry := range entries {
+		id, err := strconv.Atoi(entry.Name())
+		if err != nil {
+			continue
+		}
+		text, _ := os.ReadFile("/proc/" + entry.Name() + "/stat") // the process may be gone
+		if fields := strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:])); len(fields) > statIgnored {
 			found[id] = fields
 		}
 	}
+	return found
+}
+
+func members(group int) map[int][]string {
+	found := processes()
+	maps.DeleteFunc(found, func(_ int, fields []string) bool { return fields[statGroup] != strconv.Itoa(group) })
 	return found
 }
 

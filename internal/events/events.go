@@ -32,7 +32,7 @@ type Field struct {
 const Undocumented = "an event does not match the catalog in internal/events"
 
 // All lists every type.
-var All = slices.Concat(rotation, syncs, breakglass, approval, findings, evidence, reviews, detection, system, variables)
+var All = slices.Concat(rotation, syncs, breakglass, approval, findings, evidence, reviews, detection, system, variables, rollouts)
 
 // Find returns a type. An unknown type has only its name.
 func Find(name string) Type {

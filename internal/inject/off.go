@@ -2,9 +2,14 @@
 
 package inject
 
+import "time"
+
 // Off reports whether the named cure is switched off. It never is in this build.
 func Off(string) bool { return false }
 
 // Point marks a step of something at which tests kill or pause the process. It does nothing in this
 // build.
 func Point(_, _ string) {}
+
+// Shortened returns a waiting time that tests can shorten. It is unchanged in this build.
+func Shortened(d time.Duration) time.Duration { return d }

@@ -4,9 +4,12 @@ package inject
 
 import (
 	"os"
+	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
+	"time"
 )
 
 var off atomic.Pointer[map[string]bool]
@@ -60,3 +63,11 @@ func Point(step, of string) {
 	_ = syscall.Kill(os.Getpid(), syscall.SIGKILL)
 	select {}
 }
+
+// Shortened divides a waiting time by the number in CONCLAVE_SPEEDUP.
+func Shortened(d time.Duration) time.Duration { return d / speedup() }
+
+var speedup = sync.OnceValue(func() time.Duration {
+	n, _ := strconv.Atoi(os.Getenv("CONCLAVE_SPEEDUP"))
+	return time.Duration(max(n, 1))
+})

@@ -5,9 +5,16 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"slices"
+	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/reference"
+	"github.com/conclave-secrets/conclave/internal/turn"
 )
 
 // oldest returns the paths of both maps, each with its lower version.
@@ -44,13 +51,49 @@ func (w *worker) uses() map[string]client.Use {
 
 // confirm tells the cluster which versions the pods use, and signs off from all other secrets.
 func (w *worker) confirm(ctx context.Context) error {
-	uses := w.uses()
-	if maps.Equal(uses, w.confirmed) && (len(uses) == 0 || time.Since(w.confirmedAt) < daily) {
+	uses, program := w.uses(), w.program()
+	isKnown := maps.Equal(uses, w.confirmed) && proto.Equal(program, w.reported)
+	if isKnown && (len(uses) == 0 || time.Since(w.confirmedAt) < daily) {
 		return nil
 	}
-	if err := w.instance.Confirm(ctx, uses); err != nil {
+	if err := w.instance.Report(ctx, client.Report{Uses: uses, Program: program}); err != nil {
 		return fmt.Errorf("failed to confirm the versions of %s: %w", w.Spec.Path, err)
 	}
-	w.confirmed, w.confirmedAt = uses, time.Now()
+	w.confirmed, w.reported, w.confirmedAt = uses, program, time.Now()
 	return nil
+}
+
+// program describes the workloads for the rollout of their app, or returns nil if the cluster has
+// no rollouts. Kubernetes replaces the pods, so they ask for no turn.
+func (w *worker) program() *conclavev1.ProgramReport {
+	if !w.reports.Load() {
+		return nil
+	}
+	if len(w.Spec.Workloads) == 0 {
+		return &conclavev1.ProgramReport{Takes: turn.Never}
+	}
+	report := &conclavev1.ProgramReport{Takes: turn.Workload, Command: turn.Workload, Replicas: uint32(w.rollout.replicas)}
+	versions := maps.Clone(w.state.Targets)
+	if versions == nil {
+		versions = map[string]uint32{}
+	}
+	versions[w.state.Current.Path] = w.state.Current.Number
+	var changes []*conclavev1.ProgramChange
+	inUse, isComplete := w.uses(), w.state.RolledOut == w.state.Revision
+	for _, path := range slices.Sorted(maps.Keys(versions)) {
+		if number := versions[path]; number != 0 && (isComplete || number != inUse[path].Version) {
+			changes = append(changes, &conclavev1.ProgramChange{Path: path, Version: number})
+		}
+	}
+	// A pull request's pods must not stop the rollout of the environment that they inherit from.
+	isPreview := strings.Contains(w.state.Current.Path, "/"+reference.Previews+"/")
+	switch {
+	case isComplete:
+		report.Outcome = &conclavev1.ProgramOutcome{Result: turn.Passed, Detail: "pods available", Changes: changes}
+	case w.rollout.stalled && !isPreview:
+		report.Outcome = &conclavev1.ProgramOutcome{Result: turn.Failed, Detail: "exceeded its progress deadline in Kubernetes", Changes: changes}
+	default:
+		report.State, report.Changes = turn.Updating, changes
+	}
+	return report
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/kubeapi"
@@ -27,6 +28,7 @@ type workload struct {
 		Replicas, UpdatedReplicas, AvailableReplicas                    int
 		DesiredNumberScheduled, UpdatedNumberScheduled, NumberAvailable int
 		NumberMisscheduled                                              int
+		Conditions                                                      []struct{ Type, Reason string }
 	}
 }
 
@@ -45,6 +47,13 @@ func (l *workload) progress() (updated, wanted int, complete bool) {
 	return updated, wanted, updated == wanted && available >= wanted && others == 0
 }
 
+// isStalled reports whether Kubernetes has given up on the current template. Only Deployments say
+// so.
+func (l *workload) isStalled() bool {
+	return l.Status.ObservedGeneration >= l.Metadata.Generation &&
+		slices.ContainsFunc(l.Status.Conditions, func(c struct{ Type, Reason string }) bool { return c.Reason == "ProgressDeadlineExceeded" })
+}
+
 // rollout is the progress of a revision.
 type rollout struct {
 	// waiting says what the rollout waits for. It is empty once no pod can have older data.
@@ -52,6 +61,9 @@ type rollout struct {
 	// drained is when the last old pods have terminated, once all workloads are complete.
 	drained  time.Time
 	revision string
+	// replicas is the number of pods that the workloads should have.
+	replicas int
+	stalled  bool
 }
 
 // roll gives all workloads the revision, and updates w.rollout.
@@ -60,6 +72,7 @@ func (w *worker) roll(ctx context.Context) error {
 	var waiting string
 	var errs []error
 	var grace time.Duration
+	replicas, stalled := 0, false
 	for _, ref := range w.Spec.Workloads {
 		var l workload
 		err := w.Kubernetes.Get(ctx, w.workloadRef(ref), &l)
@@ -67,6 +80,7 @@ func (w *worker) roll(ctx context.Context) error {
 			err = w.restart(ctx, ref, key, &l)
 		}
 		updated, wanted, complete := l.progress()
+		replicas, stalled = replicas+wanted, stalled || !complete && l.isStalled()
 		if err != nil {
 			errs = append(errs, explain("roll the "+ref.String(), err))
 		} else if !complete && waiting == "" && w.state.RolledOut != revision {
@@ -80,10 +94,11 @@ func (w *worker) roll(ctx context.Context) error {
 	case waiting != "" || w.state.RolledOut == revision:
 		*r = rollout{waiting: waiting}
 	case r.revision != revision:
-		*r = rollout{"waiting for the old pods to terminate", time.Now().Add(grace), revision}
+		*r = rollout{waiting: "waiting for the old pods to terminate", drained: time.Now().Add(grace), revision: revision}
 	case !time.Now().Before(r.drained):
 		r.waiting = ""
 	}
+	w.rollout.replicas, w.rollout.stalled = replicas, stalled
 	return errors.Join(errs...)
 }
 

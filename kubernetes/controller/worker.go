@@ -10,9 +10,11 @@ import (
 	"net/http"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/conclave-secrets/conclave/agent"
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/kubeapi"
 )
@@ -50,6 +52,9 @@ type worker struct {
 	staticTargets []string
 	confirmed     map[string]client.Use
 	confirmedAt   time.Time
+	// reports says that the cluster accepts a ProgramReport, and reported is the last one.
+	reports  atomic.Bool
+	reported *conclavev1.ProgramReport
 }
 
 func newWorker(o *Options, r resource) *worker {
@@ -97,24 +102,25 @@ func (w *worker) run(ctx context.Context) {
 	}
 }
 
+func (w *worker) wakeUp() {
+	select {
+	case w.wake <- struct{}{}:
+	default:
+	}
+}
+
 // watch wakes the worker when an object changes. The worker reports errors from its own requests.
 func (w *worker) watch(ctx context.Context, ref kubeapi.Ref) {
-	wake := func() {
-		select {
-		case w.wake <- struct{}{}:
-		default:
-		}
-	}
 	failed := false
 	w.helpers.Go(func() {
 		kubeapi.Watch(ctx, w.Kubernetes, ref, kubeapi.Watcher[struct{}]{
-			Listed: func([]struct{}) { wake() }, Changed: func(struct{}, bool) { failed = false; wake() },
+			Listed: func([]struct{}) { w.wakeUp() }, Changed: func(struct{}, bool) { failed = false; w.wakeUp() },
 			Failed: func(err error) {
 				if !failed && kubeapi.HasCode(err, http.StatusForbidden) {
 					w.log.Warn("cannot watch an object, so its changes are noticed late", "error", err)
 				}
 				failed = true
-				wake()
+				w.wakeUp()
 			},
 		})
 	})
@@ -159,6 +165,11 @@ func (w *worker) sync(ctx context.Context) error {
 	if w.values == nil {
 		w.values = make(chan agent.Value)
 		o := agent.FollowOptions{Issue: true, Resume: w.held(), Log: func(format string, args ...any) { w.log.Info(fmt.Sprintf(format, args...)) }}
+		o.Rollouts = func(reports bool) {
+			if w.reports.Swap(reports) != reports {
+				w.wakeUp()
+			}
+		}
 		w.helpers.Go(func() { agent.FollowWith(w.instance.Context(ctx), w.cluster, w.Spec.Path, o, w.values) })
 	}
 	return w.write(ctx)

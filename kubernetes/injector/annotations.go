@@ -101,6 +101,11 @@ func (r *request) readVariables(a *annotations) {
 		}
 		r.variables = append(r.variables, "--map="+mapping)
 	}
+	if a.has("signal-program-only") && len(r.variables) == 0 {
+		a.problem("signal-program-only", "this annotation applies to variables, and the pod requests none")
+	} else if a.boolean("signal-program-only", false) {
+		r.variables = append(r.variables, "--signal-program-only")
+	}
 	if r.onChange = a.choice("on-change", "restart", "ignore"); r.onChange != "" && len(r.variables) == 0 {
 		a.problem("on-change", "this annotation applies to variables, and the pod requests none")
 	}

@@ -17,6 +17,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/credential/readers"
 	"github.com/conclave-secrets/conclave/core/credential/variables"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/iam/identity"
@@ -29,6 +30,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/lifecycle/enrollment"
+	"github.com/conclave-secrets/conclave/lifecycle/rollout"
 )
 
 // Prefix begins the records of apps, OWNER/NAME/ENVIRONMENT.
@@ -38,15 +40,20 @@ const Prefix = variables.AppsPrefix
 type Index struct {
 	Mount     string
 	Workloads []string
+	Turns     bool
 }
 
 // IndexOf decodes the index of an app.
 func IndexOf(x *engine.Index) Index {
-	return Index{x.Owner, strings.FieldsFunc(x.Description, func(r rune) bool { return r == '\n' })}
+	return Index{x.Owner, strings.FieldsFunc(x.Description, func(r rune) bool { return r == '\n' }), x.Version == readers.TurnsVersion}
 }
 
 func (x Index) encode() engine.Index {
-	return engine.Index{Owner: x.Mount, Description: strings.Join(x.Workloads, "\n")}
+	index := engine.Index{Owner: x.Mount, Description: strings.Join(x.Workloads, "\n")}
+	if x.Turns {
+		index.Version = readers.TurnsVersion
+	}
+	return index
 }
 
 // fencePath changes whenever an app gets a workload. A scan is not guarded, so concurrent requests
@@ -59,6 +66,8 @@ type Store struct {
 	StopSchedules func(tx *state.Tx, app string) ([]string, error)
 	// FollowGrants keeps other policies in step with an app's grants. It can be nil.
 	FollowGrants func(ctx context.Context, call *engine.Call, tx *state.Tx, app string) error
+	// Rollouts says how far changes have reached an app's programs.
+	Rollouts *rollout.Store
 
 	mounts      *mount.Router
 	policies    *access.Policies
@@ -70,7 +79,7 @@ type Store struct {
 
 // New returns a store.
 func New(mounts *mount.Router, policies *access.Policies, tokens *token.Store, entities *identity.Store, enrollments *enrollment.Store, variables *variables.Store) *Store {
-	return &Store{nil, nil, mounts, policies, tokens, entities, enrollments, variables}
+	return &Store{nil, nil, nil, mounts, policies, tokens, entities, enrollments, variables}
 }
 
 // Domain returns the routes and records of apps.
@@ -158,7 +167,7 @@ func (r *request) save() error {
 	if err != nil || proto.Equal(old, r.record) {
 		return err
 	}
-	err = state.WriteIndexed(r.tx, Prefix+r.id, r.record, Index{r.record.App.Mount, workloads}.encode())
+	err = state.WriteIndexed(r.tx, Prefix+r.id, r.record, Index{r.record.App.Mount, workloads, r.record.App.GetTurns()}.encode())
 	if err != nil || len(old.Grants)+len(r.record.Grants) == 0 {
 		return err
 	}
@@ -204,7 +213,7 @@ func (r *request) note(action, kind, name, detail string) {
 // auditChanges names the changed policy and role, because invoke leaves no audit records.
 func (r *request) auditChanges(policies []string) {
 	r.call.Audit("app_policies", strings.Join(policies, ","))
-	for _, kind := range []string{"policy", "role", "previews"} {
+	for _, kind := range []string{"policy", "role", "previews", "turns"} {
 		var changed []string
 		for _, x := range r.changes {
 			if x.Action != keep && x.Kind == kind {

@@ -72,9 +72,15 @@ func (s *Store) check(ctx context.Context, call *engine.Call, in *conclavev1.Che
 	if in.Certificate != "" {
 		r.checkSVID(&f, a, in.Certificate)
 	}
-	if err == nil {
-		err = r.checkVariables(&f, a)
+	if err != nil {
+		return nil, err
 	}
+	progress, err := s.Rollouts.Progress(r.tx.View, call.Now, r.id)
+	if err != nil {
+		return nil, err
+	}
+	err = r.checkVariables(&f, a, progress.Updated > 0)
+	f.checkRollout(progress)
 	return &conclavev1.CheckAppResponse{Findings: f}, err
 }
 

@@ -17,7 +17,7 @@ func (s *Store) CreateInNewEnvironment(ctx context.Context, call *engine.Call, i
 	if err := cmp.Or(err, r.load(id)); err != nil {
 		return err
 	}
-	return r.createWithoutIdentity(a)
+	return r.createWithoutIdentity(a, nil)
 }
 
 // Remove removes an app in the transaction of a call that implies the request to delete it.

@@ -122,7 +122,7 @@ func (r *request) saveWithout(a *conclavev1.App) error {
 		if err != nil {
 			return err
 		}
-		rest.Created, rest.CreatedBy = a.Created, a.CreatedBy
+		rest.Created, rest.CreatedBy, rest.Turns = a.Created, a.CreatedBy, a.Turns
 		r.setIdentity(&peerv1.AppRecord{App: rest})
 	}
 	return r.save()

@@ -74,13 +74,20 @@ func (s *Store) createService(ctx context.Context, call *engine.Call, in *concla
 		case err != nil:
 			return nil, err
 		case r.record.App == nil:
-			if err := r.createWithoutIdentity(a); err != nil {
+			turns := in.Turns
+			if turns == nil && in.PreferTurns && r.tx.View.Supports(engine.FeatureRollouts) {
+				turns = new(true)
+			}
+			if err := r.createWithoutIdentity(a, turns); err != nil {
 				return nil, err
 			}
 			out.Created, policies = append(out.Created, a.Environment), append(policies, policyName(a))
 		case in.Mount != "" && r.record.App.Mount != a.Mount:
 			return nil, errOtherMount(r.record.App)
 		default:
+			if err := r.changeTurns(in.Turns); err != nil {
+				return nil, err
+			}
 			restored, err := r.repairGrants()
 			if err != nil {
 				return nil, err
@@ -90,7 +97,8 @@ func (s *Store) createService(ctx context.Context, call *engine.Call, in *concla
 			}
 		}
 	}
-	if out.Changes = r.changes; !in.DryRun && policies != nil {
+	out.Changes = r.changes
+	if !in.DryRun && r.changes != nil {
 		r.auditChanges(policies)
 	}
 	return out, nil
@@ -100,7 +108,7 @@ func errOtherMount(a *conclavev1.App) error {
 	return fault.New(fault.AlreadyExists, "the app exists with the directory %s; to change its mount, run 'conclave app remove' first", a.Directory)
 }
 
-func (r *request) createWithoutIdentity(a *conclavev1.App) error {
+func (r *request) createWithoutIdentity(a *conclavev1.App, turns *bool) error {
 	if err := r.admit(a); err != nil {
 		return err
 	}
@@ -108,6 +116,9 @@ func (r *request) createWithoutIdentity(a *conclavev1.App) error {
 		return err
 	}
 	if err := r.writePolicy(a, false, false); err != nil {
+		return err
+	}
+	if err := r.setTurns(a, turns); err != nil {
 		return err
 	}
 	r.record.App = a

@@ -3,6 +3,7 @@ package app
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -21,20 +22,35 @@ func configOf(a *conclavev1.App) reference.Place {
 }
 
 // checkVariables resolves the variables as the identity in the request's path, or else as each one.
-func (r *request) checkVariables(f *findings, a *conclavev1.App) error {
+// InUse says that a program runs with their newest version.
+func (r *request) checkVariables(f *findings, a *conclavev1.App, inUse bool) error {
 	const check, fails = "variables", "`conclave run` would not start"
 	q, before := r.variables.For(r.call), len(*f)
 	names, err := q.Names(configOf(a))
 	if fault.Is(err, fault.NotFound) { // the directory's check reports it
 		return nil
 	}
-	if err := dotenv.CheckNames(names); err != nil {
-		f.add(check, failed, "%s: %s", fails, err)
+	unfit := func(err error) {
+		if inUse { // it has other flags, such as --files or --map
+			f.add(check, warning, "a program runs with this version, but a plain %s: %s", fails, err)
+		} else {
+			f.add(check, failed, "%s: %s", fails, err)
+		}
 	}
 	own, err := q.Receives(idOf(a))
 	if err != nil {
+		if err := dotenv.CheckNames(names); err != nil {
+			unfit(err)
+		}
 		f.add(check, warning, "not checked: the references in %s: %s", configOf(a), fault.From(err).Msg)
 		return nil
+	}
+	problems, err := q.Unfit(configOf(a), own)
+	if err != nil {
+		return err
+	}
+	for _, name := range slices.Sorted(maps.Keys(problems)) {
+		unfit(problems[name])
 	}
 	checked := map[string]bool{}
 	for _, v := range own {
@@ -43,8 +59,6 @@ func (r *request) checkVariables(f *findings, a *conclavev1.App) error {
 			f.add(check, warning, "not checked: %s", v.Err)
 		case v.Err != nil:
 			f.add(check, failed, "%s: %s", fails, v.Err)
-		case v.Reference && strings.ContainsRune(v.Value, 0):
-			f.add(check, failed, "%s: %s contains a NUL character", fails, v.Name)
 		default:
 			checked[v.Name] = true
 		}

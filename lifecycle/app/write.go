@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/lifecycle/enrollment"
+	"github.com/conclave-secrets/conclave/lifecycle/rollout"
 	"github.com/conclave-secrets/conclave/lifecycle/servers"
 )
 
@@ -71,6 +72,9 @@ func (s *Store) write(ctx context.Context, call *engine.Call, in *conclavev1.Wri
 	}
 	if old := r.previous(a); old != nil && !slices.Equal(old.Addresses, a.Addresses) {
 		r.note(update, "addresses", cmp.Or(strings.Join(a.Addresses, ","), "all nodes"), "for new snippets and enrollment tokens")
+	}
+	if err := r.setTurns(a, in.Turns); err != nil {
+		return nil, err
 	}
 	r.setIdentity(next)
 	r.recordIssuer(a)
@@ -356,6 +360,7 @@ func (s *Store) remove(ctx context.Context, call *engine.Call, in *conclavev1.Re
 	}
 	r.tx.Delete(Prefix + r.id)
 	servers.Forget(r.tx, r.id)
+	rollout.Forget(r.tx, r.id)
 	if !in.DryRun {
 		r.auditChanges(policiesOf(a))
 	}

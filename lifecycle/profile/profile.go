@@ -1,7 +1,7 @@
 // Package profile applies the production profile: the safe settings that are otherwise opt-in.
 //
 // The profile writes ordinary settings, which operators can read and change in the usual places.
-// Only the defaults of new mounts and namespaces depend on the profile afterward
+// Only the defaults of new mounts, apps and namespaces depend on the profile afterward
 // (docs/internals/design/access.md#the-production-profile).
 package profile
 
@@ -122,6 +122,9 @@ func (s *Store) Adopt(tx *state.Tx, now time.Time) (*conclavev1.ProfileStatus, e
 	if tx.View.RevisionOf(mount.ProfilePath) == 0 {
 		root.change("new mounts", "require class, owner and environment")
 		root.change("new auth methods and database mounts", "get the default TTLs of 1h and 15m")
+		if tx.View.Supports(engine.FeatureRollouts) {
+			root.change("new apps", "get turns, so that a change stops at the first program that fails")
+		}
 	}
 	required, err := s.replication.RequireConsent(tx, now)
 	if err != nil {
@@ -172,7 +175,11 @@ func (a *application) apply() error {
 		}
 	}
 	if a.tx.View.RevisionOf(mount.ProfilePath) == 0 {
-		a.tx.Put(mount.ProfilePath, &engine.Record{Value: []byte(Production)})
+		record := &engine.Record{Value: []byte(Production)}
+		if a.tx.View.Supports(engine.FeatureRollouts) {
+			record.Index.Version = mount.ProfileTurnsVersion
+		}
+		a.tx.Put(mount.ProfilePath, record)
 	}
 	return a.applyToMounts()
 }

@@ -57,7 +57,7 @@ func (t *turn) behind(oldest uint32) (l lag, err error) {
 			continue
 		}
 		l.complete = known.Complete(oldest) && len(copied) == 0 // the readers of a copy are unknown
-		if r.Version < t.r.Version {
+		if r.Version < t.r.Version || r.Unread {
 			l.late = append(l.late, r)
 		}
 	}

@@ -202,5 +202,19 @@ func (r *request) replace(changes map[string]*peerv1.ServerRecord) error {
 	for path, users := range files {
 		err = cmp.Or(err, r.noteServers(path, users, gone))
 	}
-	return err
+	return cmp.Or(err, r.forgetTurns(gone))
+}
+
+func (r *request) forgetTurns(ids []string) error {
+	if len(ids) == 0 {
+		return nil
+	}
+	servers, err := r.Rollouts.Servers(r.tx, r.call.Now, r.id)
+	if err != nil {
+		return err
+	}
+	for _, id := range ids {
+		servers.Forget(id)
+	}
+	return servers.Save()
 }

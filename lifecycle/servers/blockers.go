@@ -15,13 +15,14 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/exposure"
 	"github.com/conclave-secrets/conclave/internal/span"
+	"github.com/conclave-secrets/conclave/lifecycle/rollout"
 )
 
-// An agent confirms at least daily, and checks its cache in hourly.
-const silentServer, silentCache = 36 * time.Hour, 2 * time.Hour
+// An agent checks its cache in hourly.
+const silentCache = 2 * time.Hour
 
-// Blocker names a server that would keep the current value of a KV secret after a rotation, or
-// returns "".
+// Blocker names a server or program that would keep the current value of a KV secret after a
+// rotation, or returns "".
 func (s *Store) Blocker(v *state.View, now time.Time, item *inventory.Item) (string, error) {
 	r := &request{Store: s, ctx: context.Background(), call: &engine.Call{Now: now}, tx: v.Begin(false)}
 	users, err := r.usersOf(item)
@@ -38,7 +39,7 @@ func (s *Store) Blocker(v *state.View, now time.Time, item *inventory.Item) (str
 			return "on " + u.Host + ", " + u.Blocker, nil
 		}
 		if !slices.ContainsFunc(known.Current, func(x readers.Reader) bool {
-			return (x.ID == id || x.Who.GetSerial() == id) && x.Confirms && x.Version == item.Version && now.Sub(x.Last) < silentServer
+			return (x.ID == id || x.Who.GetSerial() == id) && x.Confirms && x.Version == item.Version && now.Sub(x.Last) < rollout.SilentAfter
 		}) {
 			return fmt.Sprintf("%s has not confirmed version %d; run 'conclave adopt status' there", u.Host, item.Version), nil
 		}
@@ -50,7 +51,10 @@ func (s *Store) Blocker(v *state.View, now time.Time, item *inventory.Item) (str
 			return fmt.Sprintf("%s was last seen at %s, and can start from its cache until %s; reconnect it", c.Cache.Host, span.Date(last), span.Date(c.Cache.Expires.AsTime())), nil
 		}
 	}
-	return "", err
+	if err != nil {
+		return "", err
+	}
+	return s.Rollouts.Blocker(v, now, item.Key)
 }
 
 type user struct{ Host, Blocker string }

@@ -123,7 +123,7 @@ func (r *request) admit(c Cache, listed []*conclavev1.CachedVersion) (*conclavev
 		}
 		v := cmp.Or(c.Secrets[secret], &peerv1.CacheRecord_Versions{Path: x.Path, Lowest: x.Version})
 		v.Lowest, v.Highest, c.Secrets[secret] = min(v.Lowest, x.Version), max(v.Highest, x.Version), v
-		if dead, err := r.isUrgentToReplace(secret, x.Version); err != nil {
+		if dead, err := r.Rollouts.IsUnfitForCache(r.tx.View, r.call.Now, secret, x.Version); err != nil {
 			return nil, err
 		} else if dead {
 			out.Dead = append(out.Dead, x)

@@ -1,10 +1,14 @@
 package servers
 
 import (
+	"slices"
+
 	"github.com/prometheus/client_golang/prometheus"
 
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
 )
 
 var (
@@ -23,11 +27,13 @@ func (s *Store) Collect(out chan<- prometheus.Metric) {
 	var held, caches int
 	err := domain.Read(s.Host, func(root *state.View) error {
 		for v := range root.Namespaces() {
-			all, err := holding(v, serversPrefix)
+			r := &request{Store: s, call: &engine.Call{Now: s.Host.Node().Now()}, tx: v.Begin(false)}
+			all, err := r.describe(serversPrefix)
 			if err != nil {
 				return err
 			}
-			held, caches = held+len(all), caches+v.Count(cachesPrefix)
+			held += len(slices.DeleteFunc(all, func(x *conclavev1.AppServer) bool { return !x.Holding }))
+			caches += v.Count(cachesPrefix)
 		}
 		return nil
 	})

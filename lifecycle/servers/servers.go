@@ -1,6 +1,7 @@
-// Package servers records an app's adopted servers, lets them restart in turn, and records who may
-// have an encrypted cache. These records outlast a program. Which version a program runs with is
-// known only to core/credential/readers. See docs/internals/design/secrets.md#servers-and-caches.
+// Package servers records an app's adopted servers, passes their turns to lifecycle/rollout, and
+// records who may have an encrypted cache. These records outlast a program. Which version a program
+// runs with is known only to core/credential/readers. See
+// docs/internals/design/secrets.md#servers-and-caches.
 package servers
 
 import (
@@ -22,19 +23,22 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/lifecycle/rollout"
 )
 
 // Each prefix is followed by the app, OWNER/NAME/ENVIRONMENT.
 const (
 	// serversPrefix continues with /SERIAL. The Version of the index is 1 after a failed restart.
 	serversPrefix = "core/app-servers/"
-	turnsPrefix   = "core/app-turns/"
 	// cachesPrefix continues with /HOLDER/ID.
 	cachesPrefix = "core/app-caches/"
 )
 
 // Store serves the routes.
-type Store struct{ *core.Services }
+type Store struct {
+	*core.Services
+	Rollouts *rollout.Store
+}
 
 // Domain returns the routes and records.
 func (s *Store) Domain() domain.Domain {
@@ -52,7 +56,7 @@ func (s *Store) Domain() domain.Domain {
 	return domain.Domain{
 		Records: slices.Concat(
 			engine.Declare(engine.RestoreWithCluster, readers.CacheSettingsPrefix+"*", serversPrefix+"*", cachesPrefix+"*"),
-			engine.Declare(engine.RestoreNever, turnsPrefix+"*", fencePath)),
+			engine.Declare(engine.RestoreNever, fencePath)),
 		Sys: slices.Concat(open, engine.Administering(impact.Neutral,
 			teams.Removal(engine.Handle(engine.Delete, app+"/servers/{id}", "revoke the certificate of one of the app's servers, and delete its record", s.remove).StandingFor(app).Withdrawing()),
 			engine.Handle(engine.Write, app+"/cache", "set how long an app's programs can start from a cache", s.setCache).WithAccess(impact.Either))),
@@ -66,10 +70,8 @@ func Forget(tx *state.Tx, app string) {
 	for path := range tx.View.Scan(serversPrefix+app+"/", "") {
 		tx.Delete(path)
 	}
-	for _, path := range []string{turnsPrefix + app, readers.CacheSettingsPrefix + app} {
-		if tx.View.RevisionOf(path) != 0 {
-			tx.Delete(path)
-		}
+	if tx.View.RevisionOf(readers.CacheSettingsPrefix+app) != 0 {
+		tx.Delete(readers.CacheSettingsPrefix + app)
 	}
 }
 
@@ -153,16 +155,20 @@ func (s *Store) list(ctx context.Context, call *engine.Call, in *conclavev1.AppS
 }
 
 func (r *request) describe(prefix string) (all []*conclavev1.AppServer, err error) {
+	rollouts := map[string]rollout.Servers{}
 	for path := range r.tx.View.Scan(prefix, "") {
 		x, err := state.Read(r.unguarded(), path, new(peerv1.ServerRecord))
 		if err != nil {
 			return nil, err
 		}
-		holder, err := r.turnHolder(r.unguarded(), x.Server.App)
-		if err != nil {
-			return nil, err
+		servers, loaded := rollouts[x.Server.App]
+		if !loaded {
+			if servers, err = r.rolloutOf(r.unguarded(), x.Server.App); err != nil {
+				return nil, err
+			}
+			rollouts[x.Server.App] = servers
 		}
-		x.Server.Holding, x.Server.Restarting = isHolding(r.tx.View, x), holder == x.Server.Id
+		x.Server.Holding, x.Server.Restarting = servers.IsHolding(x.Server.Id), servers.IsRestarting(x.Server.Id)
 		all = append(all, x.Server)
 	}
 	return all, nil

@@ -30,6 +30,8 @@ type change struct {
 	before, after set
 	// conflicts and leaked name variables.
 	conflicts, leaked []string
+	// unfit says why "conclave run" could not pass a changed variable to a program.
+	unfit map[string]error
 	// writes is false if the config already has the variables.
 	writes bool
 }
@@ -241,6 +243,9 @@ func (r *request) execute(p *change, in *conclavev1.ChangeVariablesRequest) (err
 	if err == nil && p.writes {
 		err = r.carryMarks(p, in)
 	}
+	if err == nil && p.writes {
+		err = r.findUnfit(p)
+	}
 	if err != nil {
 		return err
 	}
@@ -270,6 +275,9 @@ func (p *change) warningNotes(in *conclavev1.ChangeVariablesRequest) (notes []st
 	}
 	for _, name := range p.leaked {
 		notes = append(notes, name+" "+isLeaked)
+	}
+	for _, name := range slices.Sorted(maps.Keys(p.unfit)) {
+		notes = append(notes, name+" "+cannotStart+p.unfit[name].Error())
 	}
 	return notes
 }

@@ -45,7 +45,11 @@ func (s *Store) inspect(ctx context.Context, call *engine.Call, in *conclavev1.N
 	if err != nil {
 		return nil, err
 	}
-	d, err := assess(&rotation.Ages{Query: q}, v, running)
+	unfit, err := q.Unfit(c.place(), []reference.Variable{v})
+	if err != nil {
+		return nil, err
+	}
+	d, err := assess(&rotation.Ages{Query: q}, v, running, unfit[v.Name])
 	if err != nil {
 		return nil, err
 	}

@@ -29,6 +29,9 @@ func (s *Store) readEnvironment(_ context.Context, call *engine.Call, in *concla
 	if e.Roles, err = ages.Query.UsableRoles(reference.ScopeOf(c.name())); err != nil {
 		return nil, err
 	}
+	if e.Rollout, err = r.failedRollout(c); err != nil {
+		return nil, err
+	}
 	running, err := r.runningLeaks(ages.Query, c)
 	for _, name := range slices.Sorted(maps.Keys(running)) {
 		if !slices.ContainsFunc(e.Variables, func(v *conclavev1.VariableInfo) bool { return v.Name == name }) {
@@ -39,9 +42,13 @@ func (s *Store) readEnvironment(_ context.Context, call *engine.Call, in *concla
 		return e, err
 	}
 	all, err := ages.Query.Receives(c.app)
+	if err != nil {
+		return nil, err
+	}
+	unfit, err := ages.Query.Unfit(c.place(), all)
 	e.Variables = nil
 	for _, v := range all {
-		d, err := assess(ages, v, running)
+		d, err := assess(ages, v, running, unfit[v.Name])
 		if err != nil {
 			return nil, err
 		}
@@ -68,8 +75,9 @@ func (r *request) runningLeaks(q *variables.Query, c config) (map[string][]strin
 	return running.Holders, err
 }
 
-// assess returns the kind, age, status, mark and sources of a variable.
-func assess(ages *rotation.Ages, v reference.Variable, running map[string][]string) (*conclavev1.VariableDetails, error) {
+// assess returns the kind, age, status, mark and sources of a variable. Unfit is why a program
+// cannot get it, or nil.
+func assess(ages *rotation.Ages, v reference.Variable, running map[string][]string, unfit error) (*conclavev1.VariableDetails, error) {
 	q := ages.Query
 	own, err := q.Open(v.Sources[0].Place, 0)
 	if err != nil {
@@ -104,6 +112,8 @@ func assess(ages *rotation.Ages, v reference.Variable, running map[string][]stri
 		if status, info.Problem = "broken", new(v.Err.Error()); !q.SeesAll(v) {
 			status = "not-checked"
 		}
+	} else if unfit != nil {
+		status, info.Problem = "broken", new(unfit.Error())
 	}
 	if d.Leaked, err = q.Leaked(v); d.Leaked != nil {
 		status = "leaked"

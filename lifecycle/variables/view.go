@@ -21,6 +21,7 @@ const (
 	maxDescribed, maxDescribedBytes = 50, 2 << 20
 
 	replacesReference = "was a reference, and no longer follows the changes of its target"
+	cannotStart       = "keeps programs from starting, and running ones from taking changes: "
 	isLeaked          = "has a leaked value after this change; revoke it at its issuer, and store a new one"
 )
 
@@ -134,6 +135,11 @@ func (r *request) addView(p *change, in *conclavev1.ChangeVariablesRequest) erro
 	for _, e := range p.View.Entries {
 		p.addWarnings(e, k, users[e.Name])
 	}
+	if text, err := r.forecast(p); err != nil {
+		return err
+	} else if text != "" && p.writes {
+		p.View.Rollout = &text
+	}
 	if !r.may(policy.Read, p.in("metadata")) {
 		return nil
 	}
@@ -165,6 +171,7 @@ func (p *change) addWarnings(e *conclavev1.ChangeEntry, k kinds, users []string)
 	warn(after.isEmpty() && before.isSet() && !before.isEmpty(), "empty", "becomes empty")
 	warn(before.reference != nil && after.literal != nil, "replaces-reference", replacesReference)
 	warn(slices.Contains(p.leaked, e.Name), "leaked", isLeaked)
+	warn(p.unfit[e.Name] != nil, "broken", fmt.Sprint(cannotStart, p.unfit[e.Name]))
 	included := p.after.included(e.Name, "", k)
 	warn(included != "", "includes", "includes "+included)
 	for _, user := range users {

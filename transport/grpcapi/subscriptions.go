@@ -21,9 +21,9 @@ func (s *subscriptions) Subscribe(in *conclavev1.SubscribeRequest, out grpc.Serv
 		return err
 	}
 	send := s.sender(out, r)
-	return s.Core.Subscribe(out.Context(), r, in, func(updates []core.Update, more bool) error {
-		response := &conclavev1.SubscribeResponse{More: more}
-		for _, u := range updates {
+	return s.Core.Subscribe(out.Context(), r, in, func(updates core.Updates) error {
+		response := &conclavev1.SubscribeResponse{More: updates.More, Rollout: updates.Rollout}
+		for _, u := range updates.Secrets {
 			if u.Err != nil {
 				u.Error = status.Detail(u.Err)
 			}

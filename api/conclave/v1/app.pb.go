@@ -49,7 +49,9 @@ type WriteAppRequest struct {
 	// Reports the changes without making them.
 	DryRun bool `protobuf:"varint,10,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	// Lets the identity create, change and remove the app's previews.
-	Previews      bool `protobuf:"varint,11,opt,name=previews,proto3" json:"previews,omitempty"`
+	Previews bool `protobuf:"varint,11,opt,name=previews,proto3" json:"previews,omitempty"`
+	// Whether changes reach the app's programs in turns. Absent keeps the setting, or uses the cluster's default for a new app.
+	Turns         *bool `protobuf:"varint,12,opt,name=turns,proto3,oneof" json:"turns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -161,6 +163,13 @@ func (x *WriteAppRequest) GetPreviews() bool {
 	return false
 }
 
+func (x *WriteAppRequest) GetTurns() bool {
+	if x != nil && x.Turns != nil {
+		return *x.Turns
+	}
+	return false
+}
+
 // App is a service in one environment, with its directory, policy and role.
 type App struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -201,7 +210,9 @@ type App struct {
 	// The IDs of the app's further identities.
 	FurtherIdentities []string `protobuf:"bytes,18,rep,name=further_identities,json=furtherIdentities,proto3" json:"further_identities,omitempty"`
 	// Whether the identity can create, change and remove the app's previews. Absent if it cannot.
-	Previews      *bool `protobuf:"varint,19,opt,name=previews,proto3,oneof" json:"previews,omitempty"`
+	Previews *bool `protobuf:"varint,19,opt,name=previews,proto3,oneof" json:"previews,omitempty"`
+	// True if changes reach the app's programs in turns. Otherwise absent.
+	Turns         *bool `protobuf:"varint,20,opt,name=turns,proto3,oneof" json:"turns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -365,6 +376,13 @@ func (x *App) GetFurtherIdentities() []string {
 func (x *App) GetPreviews() bool {
 	if x != nil && x.Previews != nil {
 		return *x.Previews
+	}
+	return false
+}
+
+func (x *App) GetTurns() bool {
+	if x != nil && x.Turns != nil {
+		return *x.Turns
 	}
 	return false
 }
@@ -1047,7 +1065,11 @@ type CreateServiceRequest struct {
 	// The KV mount. The default is that of the service's other apps or of the team, or else "secret".
 	Mount string `protobuf:"bytes,2,opt,name=mount,proto3" json:"mount,omitempty"`
 	// Reports the changes without making them.
-	DryRun        bool `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	DryRun bool `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	// Whether changes reach the programs of these environments in turns. Absent keeps the setting, or uses the default for a new app.
+	Turns *bool `protobuf:"varint,4,opt,name=turns,proto3,oneof" json:"turns,omitempty"`
+	// Makes turns the default for the new apps, if the cluster supports them.
+	PreferTurns   bool `protobuf:"varint,5,opt,name=prefer_turns,json=preferTurns,proto3" json:"prefer_turns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1099,6 +1121,20 @@ func (x *CreateServiceRequest) GetMount() string {
 func (x *CreateServiceRequest) GetDryRun() bool {
 	if x != nil {
 		return x.DryRun
+	}
+	return false
+}
+
+func (x *CreateServiceRequest) GetTurns() bool {
+	if x != nil && x.Turns != nil {
+		return *x.Turns
+	}
+	return false
+}
+
+func (x *CreateServiceRequest) GetPreferTurns() bool {
+	if x != nil {
+		return x.PreferTurns
 	}
 	return false
 }
@@ -1179,7 +1215,7 @@ var File_conclave_v1_app_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_app_proto_rawDesc = "" +
 	"\n" +
-	"\x15conclave/v1/app.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xa9\x03\n" +
+	"\x15conclave/v1/app.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xce\x03\n" +
 	"\x0fWriteAppRequest\x12M\n" +
 	"\bidentity\x18\x01 \x01(\tB1\xa8\xb2\x19\x01\xb0\xb2\x19\x01²\x19%k8s github gitlab spiffe approle certR\bidentity\x12\x1e\n" +
 	"\asubject\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\asubject\x12\x1c\n" +
@@ -1192,7 +1228,9 @@ const file_conclave_v1_app_proto_rawDesc = "" +
 	"\toverwrite\x18\t \x01(\bR\toverwrite\x12\x17\n" +
 	"\adry_run\x18\n" +
 	" \x01(\bR\x06dryRun\x12\x1a\n" +
-	"\bpreviews\x18\v \x01(\bR\bpreviews\"\xa8\x05\n" +
+	"\bpreviews\x18\v \x01(\bR\bpreviews\x12\x19\n" +
+	"\x05turns\x18\f \x01(\bH\x00R\x05turns\x88\x01\x01B\b\n" +
+	"\x06_turns\"\xcd\x05\n" +
 	"\x03App\x12\x1a\n" +
 	"\x05owner\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05owner\x12\x18\n" +
 	"\x04name\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12&\n" +
@@ -1215,8 +1253,10 @@ const file_conclave_v1_app_proto_rawDesc = "" +
 	"\videntity_id\x18\x11 \x01(\tB\x04\xa8\xb2\x19\x01R\n" +
 	"identityId\x123\n" +
 	"\x12further_identities\x18\x12 \x03(\tB\x04\xa8\xb2\x19\x01R\x11furtherIdentities\x12\x1f\n" +
-	"\bpreviews\x18\x13 \x01(\bH\x00R\bpreviews\x88\x01\x01B\v\n" +
-	"\t_previews\"{\n" +
+	"\bpreviews\x18\x13 \x01(\bH\x00R\bpreviews\x88\x01\x01\x12\x19\n" +
+	"\x05turns\x18\x14 \x01(\bH\x01R\x05turns\x88\x01\x01B\v\n" +
+	"\t_previewsB\b\n" +
+	"\x06_turns\"{\n" +
 	"\tAppChange\x12\x1c\n" +
 	"\x06action\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x06action\x12\x18\n" +
 	"\x04kind\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04kind\x12\x18\n" +
@@ -1264,11 +1304,14 @@ const file_conclave_v1_app_proto_rawDesc = "" +
 	"\rAppIdentities\x120\n" +
 	"\n" +
 	"identities\x18\x01 \x03(\v2\x10.conclave.v1.AppR\n" +
-	"identities\"u\n" +
+	"identities\"\xbd\x01\n" +
 	"\x14CreateServiceRequest\x12(\n" +
 	"\fenvironments\x18\x01 \x03(\tB\x04\xa8\xb2\x19\x01R\fenvironments\x12\x1a\n" +
 	"\x05mount\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x05mount\x12\x17\n" +
-	"\adry_run\x18\x03 \x01(\bR\x06dryRun\"\xa7\x01\n" +
+	"\adry_run\x18\x03 \x01(\bR\x06dryRun\x12\x19\n" +
+	"\x05turns\x18\x04 \x01(\bH\x00R\x05turns\x88\x01\x01\x12!\n" +
+	"\fprefer_turns\x18\x05 \x01(\bR\vpreferTurnsB\b\n" +
+	"\x06_turns\"\xa7\x01\n" +
 	"\x15CreateServiceResponse\x12\x1a\n" +
 	"\x05mount\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05mount\x12\x1e\n" +
 	"\acreated\x18\x02 \x03(\tB\x04\xa8\xb2\x19\x01R\acreated\x12 \n" +
@@ -1330,8 +1373,10 @@ func file_conclave_v1_app_proto_init() {
 		return
 	}
 	file_conclave_v1_options_proto_init()
+	file_conclave_v1_app_proto_msgTypes[0].OneofWrappers = []any{}
 	file_conclave_v1_app_proto_msgTypes[1].OneofWrappers = []any{}
 	file_conclave_v1_app_proto_msgTypes[7].OneofWrappers = []any{}
+	file_conclave_v1_app_proto_msgTypes[14].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -27,7 +27,9 @@ type ChangeView struct {
 	// The variables, sorted by name.
 	Entries []*ChangeEntry `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
 	// The number of running programs that follow the environment. 0 in a history, or if the caller cannot list readers.
-	Running       uint32 `protobuf:"varint,2,opt,name=running,proto3" json:"running,omitempty"`
+	Running uint32 `protobuf:"varint,2,opt,name=running,proto3" json:"running,omitempty"`
+	// How the change would reach those programs. Absent if there are none.
+	Rollout       *string `protobuf:"bytes,3,opt,name=rollout,proto3,oneof" json:"rollout,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -74,6 +76,13 @@ func (x *ChangeView) GetRunning() uint32 {
 		return x.Running
 	}
 	return 0
+}
+
+func (x *ChangeView) GetRollout() string {
+	if x != nil && x.Rollout != nil {
+		return *x.Rollout
+	}
+	return ""
 }
 
 // ChangeEntry is the change of one variable.
@@ -179,7 +188,7 @@ func (x *ChangeEntry) GetReference() bool {
 // ChangeWarning is a consequence of changing a variable.
 type ChangeWarning struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One of empty, replaces-reference, leaked, grants, includes, used-by, file and conflict.
+	// One of empty, replaces-reference, leaked, grants, includes, used-by, file, broken and conflict.
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	// A phrase that follows the variable's name, such as "becomes empty". It can quote a reference.
 	Text          string `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
@@ -235,11 +244,14 @@ var File_conclave_v1_change_view_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_change_view_proto_rawDesc = "" +
 	"\n" +
-	"\x1dconclave/v1/change_view.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\"Z\n" +
+	"\x1dconclave/v1/change_view.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\"\x8b\x01\n" +
 	"\n" +
 	"ChangeView\x122\n" +
 	"\aentries\x18\x01 \x03(\v2\x18.conclave.v1.ChangeEntryR\aentries\x12\x18\n" +
-	"\arunning\x18\x02 \x01(\rR\arunning\"\x92\x02\n" +
+	"\arunning\x18\x02 \x01(\rR\arunning\x12#\n" +
+	"\arollout\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\arollout\x88\x01\x01B\n" +
+	"\n" +
+	"\b_rollout\"\x92\x02\n" +
 	"\vChangeEntry\x12\x18\n" +
 	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12\x1c\n" +
 	"\x06action\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x06action\x12!\n" +
@@ -289,6 +301,7 @@ func file_conclave_v1_change_view_proto_init() {
 		return
 	}
 	file_conclave_v1_options_proto_init()
+	file_conclave_v1_change_view_proto_msgTypes[0].OneofWrappers = []any{}
 	file_conclave_v1_change_view_proto_msgTypes[1].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -436,7 +436,9 @@ type ConfirmInstanceRequest struct {
 	// The name of the program's machine or pod.
 	Host string `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`
 	// The secrets in use. The instance signs off from all others.
-	Secrets       []*ConfirmInstanceRequest_Secret `protobuf:"bytes,2,rep,name=secrets,proto3" json:"secrets,omitempty"`
+	Secrets []*ConfirmInstanceRequest_Secret `protobuf:"bytes,2,rep,name=secrets,proto3" json:"secrets,omitempty"`
+	// How the program takes changes. Send it only after a subscription has delivered a rollout notice.
+	Program       *ProgramReport `protobuf:"bytes,3,opt,name=program,proto3" json:"program,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -481,6 +483,13 @@ func (x *ConfirmInstanceRequest) GetHost() string {
 func (x *ConfirmInstanceRequest) GetSecrets() []*ConfirmInstanceRequest_Secret {
 	if x != nil {
 		return x.Secrets
+	}
+	return nil
+}
+
+func (x *ConfirmInstanceRequest) GetProgram() *ProgramReport {
+	if x != nil {
+		return x.Program
 	}
 	return nil
 }
@@ -564,7 +573,9 @@ type Readers_Reader struct {
 	// The host name that the instance reported.
 	Host string `protobuf:"bytes,11,opt,name=host,proto3" json:"host,omitempty"`
 	// Whether a stopped instance may still run: it was silent for 7 days, exceeded a limit, or read the secret before a move.
-	Untracked     bool `protobuf:"varint,12,opt,name=untracked,proto3" json:"untracked,omitempty"`
+	Untracked bool `protobuf:"varint,12,opt,name=untracked,proto3" json:"untracked,omitempty"`
+	// True if the program has not opened a changed file with this secret, and may still use an earlier value. Otherwise absent.
+	Unread        *bool `protobuf:"varint,13,opt,name=unread,proto3,oneof" json:"unread,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -683,6 +694,13 @@ func (x *Readers_Reader) GetUntracked() bool {
 	return false
 }
 
+func (x *Readers_Reader) GetUnread() bool {
+	if x != nil && x.Unread != nil {
+		return *x.Unread
+	}
+	return false
+}
+
 type ConfirmInstanceRequest_Secret struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The API path at which the secret is read, such as secret/data/app/db.
@@ -690,7 +708,9 @@ type ConfirmInstanceRequest_Secret struct {
 	// The version that the program uses. 0 if the secret is not versioned.
 	Version uint32 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
 	// Whether the program may not have what it last read. If so, version is ignored, and an earlier confirmation stays.
-	Pending       bool `protobuf:"varint,3,opt,name=pending,proto3" json:"pending,omitempty"`
+	Pending bool `protobuf:"varint,3,opt,name=pending,proto3" json:"pending,omitempty"`
+	// Whether the program has not opened a changed file with this secret. Send it only with program.
+	Unread        bool `protobuf:"varint,4,opt,name=unread,proto3" json:"unread,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -746,14 +766,21 @@ func (x *ConfirmInstanceRequest_Secret) GetPending() bool {
 	return false
 }
 
+func (x *ConfirmInstanceRequest_Secret) GetUnread() bool {
+	if x != nil {
+		return x.Unread
+	}
+	return false
+}
+
 var File_conclave_v1_readers_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_readers_proto_rawDesc = "" +
 	"\n" +
-	"\x19conclave/v1/readers.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"B\n" +
+	"\x19conclave/v1/readers.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x19conclave/v1/rollout.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"B\n" +
 	"\x0eReadersRequest\x12\x1a\n" +
 	"\x05after\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05after\x12\x14\n" +
-	"\x05limit\x18\x02 \x01(\rR\x05limit\"\xfa\x05\n" +
+	"\x05limit\x18\x02 \x01(\rR\x05limit\"\xa2\x06\n" +
 	"\aReaders\x125\n" +
 	"\areaders\x18\x01 \x03(\v2\x1b.conclave.v1.Readers.ReaderR\areaders\x12\x1c\n" +
 	"\tforgotten\x18\x02 \x01(\x04R\tforgotten\x12'\n" +
@@ -765,7 +792,7 @@ const file_conclave_v1_readers_proto_rawDesc = "" +
 	"\n" +
 	"dependents\x18\a \x03(\v2\x16.conclave.v1.DependentR\n" +
 	"dependents\x12+\n" +
-	"\x11hidden_dependents\x18\b \x01(\rR\x10hiddenDependents\x1a\x81\x03\n" +
+	"\x11hidden_dependents\x18\b \x01(\rR\x10hiddenDependents\x1a\xa9\x03\n" +
 	"\x06Reader\x12\x18\n" +
 	"\x04kind\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04kind\x12\x14\n" +
 	"\x02id\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12\x18\n" +
@@ -779,7 +806,9 @@ const file_conclave_v1_readers_proto_rawDesc = "" +
 	"\binstance\x18\n" +
 	" \x01(\tB\x04\xa8\xb2\x19\x01R\binstance\x12\x18\n" +
 	"\x04host\x18\v \x01(\tB\x04\xa8\xb2\x19\x01R\x04host\x12\x1c\n" +
-	"\tuntracked\x18\f \x01(\bR\tuntrackedB\r\n" +
+	"\tuntracked\x18\f \x01(\bR\tuntracked\x12\x1b\n" +
+	"\x06unread\x18\r \x01(\bH\x00R\x06unread\x88\x01\x01B\t\n" +
+	"\a_unreadB\r\n" +
 	"\v_next_after\"\x91\x01\n" +
 	"\tDependent\x12\x1e\n" +
 	"\aservice\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\aservice\x12&\n" +
@@ -792,14 +821,16 @@ const file_conclave_v1_readers_proto_rawDesc = "" +
 	"\x16ConfirmVersionResponse\"2\n" +
 	"\x0eSignOffRequest\x12 \n" +
 	"\binstance\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\binstance\"\x11\n" +
-	"\x0fSignOffResponse\"\xd7\x01\n" +
+	"\x0fSignOffResponse\"\xa5\x02\n" +
 	"\x16ConfirmInstanceRequest\x12\x18\n" +
 	"\x04host\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04host\x12K\n" +
-	"\asecrets\x18\x02 \x03(\v2*.conclave.v1.ConfirmInstanceRequest.SecretB\x05ز\x19\xe8\aR\asecrets\x1aV\n" +
+	"\asecrets\x18\x02 \x03(\v2*.conclave.v1.ConfirmInstanceRequest.SecretB\x05ز\x19\xe8\aR\asecrets\x124\n" +
+	"\aprogram\x18\x03 \x01(\v2\x1a.conclave.v1.ProgramReportR\aprogram\x1an\n" +
 	"\x06Secret\x12\x18\n" +
 	"\x04path\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\x12\x18\n" +
-	"\apending\x18\x03 \x01(\bR\apending\"b\n" +
+	"\apending\x18\x03 \x01(\bR\apending\x12\x16\n" +
+	"\x06unread\x18\x04 \x01(\bR\x06unread\"b\n" +
 	"\x17ConfirmInstanceResponse\x12\x1e\n" +
 	"\askipped\x18\x01 \x03(\tB\x04\xa8\xb2\x19\x01R\askipped\x12'\n" +
 	"\fcaching_apps\x18\x02 \x03(\tB\x04\xa8\xb2\x19\x01R\vcachingAppsB}\n" +
@@ -830,20 +861,22 @@ var file_conclave_v1_readers_proto_goTypes = []any{
 	(*ConfirmInstanceResponse)(nil),       // 8: conclave.v1.ConfirmInstanceResponse
 	(*Readers_Reader)(nil),                // 9: conclave.v1.Readers.Reader
 	(*ConfirmInstanceRequest_Secret)(nil), // 10: conclave.v1.ConfirmInstanceRequest.Secret
-	(*timestamppb.Timestamp)(nil),         // 11: google.protobuf.Timestamp
+	(*ProgramReport)(nil),                 // 11: conclave.v1.ProgramReport
+	(*timestamppb.Timestamp)(nil),         // 12: google.protobuf.Timestamp
 }
 var file_conclave_v1_readers_proto_depIdxs = []int32{
 	9,  // 0: conclave.v1.Readers.readers:type_name -> conclave.v1.Readers.Reader
 	9,  // 1: conclave.v1.Readers.stopped:type_name -> conclave.v1.Readers.Reader
 	2,  // 2: conclave.v1.Readers.dependents:type_name -> conclave.v1.Dependent
 	10, // 3: conclave.v1.ConfirmInstanceRequest.secrets:type_name -> conclave.v1.ConfirmInstanceRequest.Secret
-	11, // 4: conclave.v1.Readers.Reader.first:type_name -> google.protobuf.Timestamp
-	11, // 5: conclave.v1.Readers.Reader.last:type_name -> google.protobuf.Timestamp
-	6,  // [6:6] is the sub-list for method output_type
-	6,  // [6:6] is the sub-list for method input_type
-	6,  // [6:6] is the sub-list for extension type_name
-	6,  // [6:6] is the sub-list for extension extendee
-	0,  // [0:6] is the sub-list for field type_name
+	11, // 4: conclave.v1.ConfirmInstanceRequest.program:type_name -> conclave.v1.ProgramReport
+	12, // 5: conclave.v1.Readers.Reader.first:type_name -> google.protobuf.Timestamp
+	12, // 6: conclave.v1.Readers.Reader.last:type_name -> google.protobuf.Timestamp
+	7,  // [7:7] is the sub-list for method output_type
+	7,  // [7:7] is the sub-list for method input_type
+	7,  // [7:7] is the sub-list for extension type_name
+	7,  // [7:7] is the sub-list for extension extendee
+	0,  // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_readers_proto_init() }
@@ -852,7 +885,9 @@ func file_conclave_v1_readers_proto_init() {
 		return
 	}
 	file_conclave_v1_options_proto_init()
+	file_conclave_v1_rollout_proto_init()
 	file_conclave_v1_readers_proto_msgTypes[1].OneofWrappers = []any{}
+	file_conclave_v1_readers_proto_msgTypes[9].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -170,7 +170,9 @@ type SubscribeResponse struct {
 	// The secrets that have changed. The first response is sent even if there are none.
 	Updates []*SecretUpdate `protobuf:"bytes,1,rep,name=updates,proto3" json:"updates,omitempty"`
 	// The next response belongs to the same change. Apply them together.
-	More          bool `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
+	More bool `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
+	// For an instance with an app's policy, the current notice. Absent in a response with more.
+	Rollout       *RolloutNotice `protobuf:"bytes,3,opt,name=rollout,proto3" json:"rollout,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -217,6 +219,13 @@ func (x *SubscribeResponse) GetMore() bool {
 		return x.More
 	}
 	return false
+}
+
+func (x *SubscribeResponse) GetRollout() *RolloutNotice {
+	if x != nil {
+		return x.Rollout
+	}
+	return nil
 }
 
 // SecretUpdate has one of secret, data, not_pushed and error.
@@ -359,7 +368,7 @@ var File_conclave_v1_subscription_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_subscription_proto_rawDesc = "" +
 	"\n" +
-	"\x1econclave/v1/subscription.proto\x12\vconclave.v1\x1a\x14conclave/v1/kv.proto\x1a\x19conclave/v1/options.proto\"K\n" +
+	"\x1econclave/v1/subscription.proto\x12\vconclave.v1\x1a\x14conclave/v1/kv.proto\x1a\x19conclave/v1/options.proto\x1a\x19conclave/v1/rollout.proto\"K\n" +
 	"\x10SubscribeRequest\x127\n" +
 	"\asecrets\x18\x01 \x03(\v2\x1d.conclave.v1.SubscribedSecretR\asecrets\"\xd8\x01\n" +
 	"\x10SubscribedSecret\x12\x18\n" +
@@ -370,10 +379,11 @@ const file_conclave_v1_subscription_proto_rawDesc = "" +
 	"\x03tag\x18\x05 \x01(\fB\x04\xa8\xb2\x19\x01R\x03tag\x12\x1e\n" +
 	"\atargets\x18\x06 \x03(\tB\x04\xa8\xb2\x19\x01R\atargets\x12\x1f\n" +
 	"\vtarget_only\x18\a \x01(\bR\n" +
-	"targetOnly\"\\\n" +
+	"targetOnly\"\x92\x01\n" +
 	"\x11SubscribeResponse\x123\n" +
 	"\aupdates\x18\x01 \x03(\v2\x19.conclave.v1.SecretUpdateR\aupdates\x12\x12\n" +
-	"\x04more\x18\x02 \x01(\bR\x04more\"\xf4\x02\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\x124\n" +
+	"\arollout\x18\x03 \x01(\v2\x1a.conclave.v1.RolloutNoticeR\arollout\"\xf4\x02\n" +
 	"\fSecretUpdate\x12\x18\n" +
 	"\x04path\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x19\n" +
 	"\bapi_path\x18\x02 \x01(\bR\aapiPath\x12\x1a\n" +
@@ -411,21 +421,23 @@ var file_conclave_v1_subscription_proto_goTypes = []any{
 	(*SubscribedSecret)(nil),  // 1: conclave.v1.SubscribedSecret
 	(*SubscribeResponse)(nil), // 2: conclave.v1.SubscribeResponse
 	(*SecretUpdate)(nil),      // 3: conclave.v1.SecretUpdate
-	(*GetResponse)(nil),       // 4: conclave.v1.GetResponse
-	(*Error)(nil),             // 5: conclave.v1.Error
+	(*RolloutNotice)(nil),     // 4: conclave.v1.RolloutNotice
+	(*GetResponse)(nil),       // 5: conclave.v1.GetResponse
+	(*Error)(nil),             // 6: conclave.v1.Error
 }
 var file_conclave_v1_subscription_proto_depIdxs = []int32{
 	1, // 0: conclave.v1.SubscribeRequest.secrets:type_name -> conclave.v1.SubscribedSecret
 	3, // 1: conclave.v1.SubscribeResponse.updates:type_name -> conclave.v1.SecretUpdate
-	4, // 2: conclave.v1.SecretUpdate.secret:type_name -> conclave.v1.GetResponse
-	5, // 3: conclave.v1.SecretUpdate.error:type_name -> conclave.v1.Error
-	0, // 4: conclave.v1.Subscriptions.Subscribe:input_type -> conclave.v1.SubscribeRequest
-	2, // 5: conclave.v1.Subscriptions.Subscribe:output_type -> conclave.v1.SubscribeResponse
-	5, // [5:6] is the sub-list for method output_type
-	4, // [4:5] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	4, // 2: conclave.v1.SubscribeResponse.rollout:type_name -> conclave.v1.RolloutNotice
+	5, // 3: conclave.v1.SecretUpdate.secret:type_name -> conclave.v1.GetResponse
+	6, // 4: conclave.v1.SecretUpdate.error:type_name -> conclave.v1.Error
+	0, // 5: conclave.v1.Subscriptions.Subscribe:input_type -> conclave.v1.SubscribeRequest
+	2, // 6: conclave.v1.Subscriptions.Subscribe:output_type -> conclave.v1.SubscribeResponse
+	6, // [6:7] is the sub-list for method output_type
+	5, // [5:6] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_subscription_proto_init() }
@@ -435,6 +447,7 @@ func file_conclave_v1_subscription_proto_init() {
 	}
 	file_conclave_v1_kv_proto_init()
 	file_conclave_v1_options_proto_init()
+	file_conclave_v1_rollout_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

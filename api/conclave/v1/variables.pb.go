@@ -1139,7 +1139,9 @@ type ServiceEnvironment struct {
 	// The roles that the caller can set variables from. Only a read of one environment lists them.
 	Roles []string `protobuf:"bytes,30,rep,name=roles,proto3" json:"roles,omitempty"`
 	// True if the caller cannot change the variables, but can propose changes. Otherwise absent.
-	Proposable    *bool `protobuf:"varint,40,opt,name=proposable,proto3,oneof" json:"proposable,omitempty"`
+	Proposable *bool `protobuf:"varint,40,opt,name=proposable,proto3,oneof" json:"proposable,omitempty"`
+	// The rollout, if a program has failed with the newest values. Only a read of one environment returns it.
+	Rollout       *Rollout `protobuf:"bytes,41,opt,name=rollout,proto3" json:"rollout,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1242,6 +1244,13 @@ func (x *ServiceEnvironment) GetProposable() bool {
 		return *x.Proposable
 	}
 	return false
+}
+
+func (x *ServiceEnvironment) GetRollout() *Rollout {
+	if x != nil {
+		return x.Rollout
+	}
+	return nil
 }
 
 // VariableInfo describes a variable without its value.
@@ -1402,7 +1411,7 @@ var File_conclave_v1_variables_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_variables_proto_rawDesc = "" +
 	"\n" +
-	"\x1bconclave/v1/variables.proto\x12\vconclave.v1\x1a\x1dconclave/v1/change_view.proto\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"k\n" +
+	"\x1bconclave/v1/variables.proto\x12\vconclave.v1\x1a\x1dconclave/v1/change_view.proto\x1a\x19conclave/v1/options.proto\x1a\x19conclave/v1/rollout.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"k\n" +
 	"\tReference\x12\x18\n" +
 	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x120\n" +
 	"\x05parts\x18\x02 \x03(\v2\x1a.conclave.v1.ReferencePartR\x05parts\x12\x12\n" +
@@ -1504,7 +1513,7 @@ const file_conclave_v1_variables_proto_rawDesc = "" +
 	"\x10ServiceVariables\x12\x1a\n" +
 	"\x05owner\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05owner\x12\x18\n" +
 	"\x04name\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12C\n" +
-	"\fenvironments\x18\x03 \x03(\v2\x1f.conclave.v1.ServiceEnvironmentR\fenvironments\"\xdf\x02\n" +
+	"\fenvironments\x18\x03 \x03(\v2\x1f.conclave.v1.ServiceEnvironmentR\fenvironments\"\x8f\x03\n" +
 	"\x12ServiceEnvironment\x12\x18\n" +
 	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12\x1a\n" +
 	"\x05mount\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x05mount\x12\x18\n" +
@@ -1517,7 +1526,8 @@ const file_conclave_v1_variables_proto_rawDesc = "" +
 	"\x05roles\x18\x1e \x03(\tB\x04\xa8\xb2\x19\x01R\x05roles\x12#\n" +
 	"\n" +
 	"proposable\x18( \x01(\bH\x00R\n" +
-	"proposable\x88\x01\x01B\r\n" +
+	"proposable\x88\x01\x01\x12.\n" +
+	"\arollout\x18) \x01(\v2\x14.conclave.v1.RolloutR\arolloutB\r\n" +
 	"\v_proposable\"\xa1\x04\n" +
 	"\fVariableInfo\x12\x18\n" +
 	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12\x1d\n" +
@@ -1575,6 +1585,7 @@ var file_conclave_v1_variables_proto_goTypes = []any{
 	(*VariableInfo)(nil),            // 14: conclave.v1.VariableInfo
 	(*timestamppb.Timestamp)(nil),   // 15: google.protobuf.Timestamp
 	(*ChangeView)(nil),              // 16: conclave.v1.ChangeView
+	(*Rollout)(nil),                 // 17: conclave.v1.Rollout
 }
 var file_conclave_v1_variables_proto_depIdxs = []int32{
 	1,  // 0: conclave.v1.Reference.parts:type_name -> conclave.v1.ReferencePart
@@ -1586,13 +1597,14 @@ var file_conclave_v1_variables_proto_depIdxs = []int32{
 	12, // 6: conclave.v1.ServiceList.services:type_name -> conclave.v1.ServiceVariables
 	13, // 7: conclave.v1.ServiceVariables.environments:type_name -> conclave.v1.ServiceEnvironment
 	14, // 8: conclave.v1.ServiceEnvironment.variables:type_name -> conclave.v1.VariableInfo
-	15, // 9: conclave.v1.VariableInfo.oldest:type_name -> google.protobuf.Timestamp
-	15, // 10: conclave.v1.VariableInfo.changed:type_name -> google.protobuf.Timestamp
-	11, // [11:11] is the sub-list for method output_type
-	11, // [11:11] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	17, // 9: conclave.v1.ServiceEnvironment.rollout:type_name -> conclave.v1.Rollout
+	15, // 10: conclave.v1.VariableInfo.oldest:type_name -> google.protobuf.Timestamp
+	15, // 11: conclave.v1.VariableInfo.changed:type_name -> google.protobuf.Timestamp
+	12, // [12:12] is the sub-list for method output_type
+	12, // [12:12] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_variables_proto_init() }
@@ -1602,6 +1614,7 @@ func file_conclave_v1_variables_proto_init() {
 	}
 	file_conclave_v1_change_view_proto_init()
 	file_conclave_v1_options_proto_init()
+	file_conclave_v1_rollout_proto_init()
 	file_conclave_v1_variables_proto_msgTypes[2].OneofWrappers = []any{}
 	file_conclave_v1_variables_proto_msgTypes[3].OneofWrappers = []any{}
 	file_conclave_v1_variables_proto_msgTypes[4].OneofWrappers = []any{}

@@ -25,7 +25,7 @@ const (
 type ServerRecord struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Server *v1.AppServer          `protobuf:"bytes,1,opt,name=server,proto3" json:"server,omitempty"`
-	// The versions that the server's last turn was to deliver, until it succeeds.
+	// The versions with which the server's last turn failed. Only format 5 writes them.
 	Attempted map[string]int64 `protobuf:"bytes,2,rep,name=attempted,proto3" json:"attempted,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// When the server last asked for a turn that was granted, and when it last began one that succeeded.
 	Began         int64 `protobuf:"varint,3,opt,name=began,proto3" json:"began,omitempty"`
@@ -92,67 +92,6 @@ func (x *ServerRecord) GetApplied() int64 {
 	return 0
 }
 
-type TurnRecord struct {
-	state   protoimpl.MessageState `protogen:"open.v1"`
-	Server  string                 `protobuf:"bytes,1,opt,name=server,proto3" json:"server,omitempty"`
-	Expires int64                  `protobuf:"varint,2,opt,name=expires,proto3" json:"expires,omitempty"`
-	// A restore or a failover voids the turn.
-	Epoch         string `protobuf:"bytes,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *TurnRecord) Reset() {
-	*x = TurnRecord{}
-	mi := &file_peer_v1_app_servers_proto_msgTypes[1]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *TurnRecord) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*TurnRecord) ProtoMessage() {}
-
-func (x *TurnRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_app_servers_proto_msgTypes[1]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use TurnRecord.ProtoReflect.Descriptor instead.
-func (*TurnRecord) Descriptor() ([]byte, []int) {
-	return file_peer_v1_app_servers_proto_rawDescGZIP(), []int{1}
-}
-
-func (x *TurnRecord) GetServer() string {
-	if x != nil {
-		return x.Server
-	}
-	return ""
-}
-
-func (x *TurnRecord) GetExpires() int64 {
-	if x != nil {
-		return x.Expires
-	}
-	return 0
-}
-
-func (x *TurnRecord) GetEpoch() string {
-	if x != nil {
-		return x.Epoch
-	}
-	return ""
-}
-
 type CacheSettingsRecord struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Settings *v1.AppCacheSettings   `protobuf:"bytes,1,opt,name=settings,proto3" json:"settings,omitempty"`
@@ -165,7 +104,7 @@ type CacheSettingsRecord struct {
 
 func (x *CacheSettingsRecord) Reset() {
 	*x = CacheSettingsRecord{}
-	mi := &file_peer_v1_app_servers_proto_msgTypes[2]
+	mi := &file_peer_v1_app_servers_proto_msgTypes[1]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -177,7 +116,7 @@ func (x *CacheSettingsRecord) String() string {
 func (*CacheSettingsRecord) ProtoMessage() {}
 
 func (x *CacheSettingsRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_app_servers_proto_msgTypes[2]
+	mi := &file_peer_v1_app_servers_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -190,7 +129,7 @@ func (x *CacheSettingsRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CacheSettingsRecord.ProtoReflect.Descriptor instead.
 func (*CacheSettingsRecord) Descriptor() ([]byte, []int) {
-	return file_peer_v1_app_servers_proto_rawDescGZIP(), []int{2}
+	return file_peer_v1_app_servers_proto_rawDescGZIP(), []int{1}
 }
 
 func (x *CacheSettingsRecord) GetSettings() *v1.AppCacheSettings {
@@ -226,7 +165,7 @@ type CacheRecord struct {
 
 func (x *CacheRecord) Reset() {
 	*x = CacheRecord{}
-	mi := &file_peer_v1_app_servers_proto_msgTypes[3]
+	mi := &file_peer_v1_app_servers_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -238,7 +177,7 @@ func (x *CacheRecord) String() string {
 func (*CacheRecord) ProtoMessage() {}
 
 func (x *CacheRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_app_servers_proto_msgTypes[3]
+	mi := &file_peer_v1_app_servers_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -251,7 +190,7 @@ func (x *CacheRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CacheRecord.ProtoReflect.Descriptor instead.
 func (*CacheRecord) Descriptor() ([]byte, []int) {
-	return file_peer_v1_app_servers_proto_rawDescGZIP(), []int{3}
+	return file_peer_v1_app_servers_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *CacheRecord) GetCache() *v1.AppCache {
@@ -286,7 +225,7 @@ type CacheRecord_Versions struct {
 
 func (x *CacheRecord_Versions) Reset() {
 	*x = CacheRecord_Versions{}
-	mi := &file_peer_v1_app_servers_proto_msgTypes[5]
+	mi := &file_peer_v1_app_servers_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -298,7 +237,7 @@ func (x *CacheRecord_Versions) String() string {
 func (*CacheRecord_Versions) ProtoMessage() {}
 
 func (x *CacheRecord_Versions) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_app_servers_proto_msgTypes[5]
+	mi := &file_peer_v1_app_servers_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -311,7 +250,7 @@ func (x *CacheRecord_Versions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CacheRecord_Versions.ProtoReflect.Descriptor instead.
 func (*CacheRecord_Versions) Descriptor() ([]byte, []int) {
-	return file_peer_v1_app_servers_proto_rawDescGZIP(), []int{3, 0}
+	return file_peer_v1_app_servers_proto_rawDescGZIP(), []int{2, 0}
 }
 
 func (x *CacheRecord_Versions) GetPath() string {
@@ -347,12 +286,7 @@ const file_peer_v1_app_servers_proto_rawDesc = "" +
 	"\aapplied\x18\x04 \x01(\x03R\aapplied\x1a<\n" +
 	"\x0eAttemptedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"T\n" +
-	"\n" +
-	"TurnRecord\x12\x16\n" +
-	"\x06server\x18\x01 \x01(\tR\x06server\x12\x18\n" +
-	"\aexpires\x18\x02 \x01(\x03R\aexpires\x12\x14\n" +
-	"\x05epoch\x18\x03 \x01(\tR\x05epoch\"\x84\x01\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\x84\x01\n" +
 	"\x13CacheSettingsRecord\x129\n" +
 	"\bsettings\x18\x01 \x01(\v2\x1d.conclave.v1.AppCacheSettingsR\bsettings\x12\x18\n" +
 	"\alongest\x18\x02 \x01(\x04R\alongest\x12\x18\n" +
@@ -381,33 +315,32 @@ func file_peer_v1_app_servers_proto_rawDescGZIP() []byte {
 	return file_peer_v1_app_servers_proto_rawDescData
 }
 
-var file_peer_v1_app_servers_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_peer_v1_app_servers_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_peer_v1_app_servers_proto_goTypes = []any{
 	(*ServerRecord)(nil),         // 0: peer.v1.ServerRecord
-	(*TurnRecord)(nil),           // 1: peer.v1.TurnRecord
-	(*CacheSettingsRecord)(nil),  // 2: peer.v1.CacheSettingsRecord
-	(*CacheRecord)(nil),          // 3: peer.v1.CacheRecord
-	nil,                          // 4: peer.v1.ServerRecord.AttemptedEntry
-	(*CacheRecord_Versions)(nil), // 5: peer.v1.CacheRecord.Versions
-	nil,                          // 6: peer.v1.CacheRecord.SecretsEntry
-	(*v1.AppServer)(nil),         // 7: conclave.v1.AppServer
-	(*v1.AppCacheSettings)(nil),  // 8: conclave.v1.AppCacheSettings
-	(*v1.AppCache)(nil),          // 9: conclave.v1.AppCache
-	(*Author)(nil),               // 10: peer.v1.Author
+	(*CacheSettingsRecord)(nil),  // 1: peer.v1.CacheSettingsRecord
+	(*CacheRecord)(nil),          // 2: peer.v1.CacheRecord
+	nil,                          // 3: peer.v1.ServerRecord.AttemptedEntry
+	(*CacheRecord_Versions)(nil), // 4: peer.v1.CacheRecord.Versions
+	nil,                          // 5: peer.v1.CacheRecord.SecretsEntry
+	(*v1.AppServer)(nil),         // 6: conclave.v1.AppServer
+	(*v1.AppCacheSettings)(nil),  // 7: conclave.v1.AppCacheSettings
+	(*v1.AppCache)(nil),          // 8: conclave.v1.AppCache
+	(*Author)(nil),               // 9: peer.v1.Author
 }
 var file_peer_v1_app_servers_proto_depIdxs = []int32{
-	7,  // 0: peer.v1.ServerRecord.server:type_name -> conclave.v1.AppServer
-	4,  // 1: peer.v1.ServerRecord.attempted:type_name -> peer.v1.ServerRecord.AttemptedEntry
-	8,  // 2: peer.v1.CacheSettingsRecord.settings:type_name -> conclave.v1.AppCacheSettings
-	9,  // 3: peer.v1.CacheRecord.cache:type_name -> conclave.v1.AppCache
-	10, // 4: peer.v1.CacheRecord.who:type_name -> peer.v1.Author
-	6,  // 5: peer.v1.CacheRecord.secrets:type_name -> peer.v1.CacheRecord.SecretsEntry
-	5,  // 6: peer.v1.CacheRecord.SecretsEntry.value:type_name -> peer.v1.CacheRecord.Versions
-	7,  // [7:7] is the sub-list for method output_type
-	7,  // [7:7] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	6, // 0: peer.v1.ServerRecord.server:type_name -> conclave.v1.AppServer
+	3, // 1: peer.v1.ServerRecord.attempted:type_name -> peer.v1.ServerRecord.AttemptedEntry
+	7, // 2: peer.v1.CacheSettingsRecord.settings:type_name -> conclave.v1.AppCacheSettings
+	8, // 3: peer.v1.CacheRecord.cache:type_name -> conclave.v1.AppCache
+	9, // 4: peer.v1.CacheRecord.who:type_name -> peer.v1.Author
+	5, // 5: peer.v1.CacheRecord.secrets:type_name -> peer.v1.CacheRecord.SecretsEntry
+	4, // 6: peer.v1.CacheRecord.SecretsEntry.value:type_name -> peer.v1.CacheRecord.Versions
+	7, // [7:7] is the sub-list for method output_type
+	7, // [7:7] is the sub-list for method input_type
+	7, // [7:7] is the sub-list for extension type_name
+	7, // [7:7] is the sub-list for extension extendee
+	0, // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_peer_v1_app_servers_proto_init() }
@@ -422,7 +355,7 @@ func file_peer_v1_app_servers_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peer_v1_app_servers_proto_rawDesc), len(file_peer_v1_app_servers_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -9,6 +9,7 @@
 package peerv1
 
 import (
+	v1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
@@ -51,7 +52,9 @@ type Reader struct {
 	// The highest version that a running instance read or confirmed.
 	Highest uint32 `protobuf:"varint,15,opt,name=highest,proto3" json:"highest,omitempty"`
 	// The instance did not sign off, and may still run.
-	Untracked     bool `protobuf:"varint,16,opt,name=untracked,proto3" json:"untracked,omitempty"`
+	Untracked bool `protobuf:"varint,16,opt,name=untracked,proto3" json:"untracked,omitempty"`
+	// See InstanceRecord.Use. It is never stored here.
+	Unread        bool `protobuf:"varint,17,opt,name=unread,proto3" json:"unread,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -198,13 +201,34 @@ func (x *Reader) GetUntracked() bool {
 	return false
 }
 
+func (x *Reader) GetUnread() bool {
+	if x != nil {
+		return x.Unread
+	}
+	return false
+}
+
 // InstanceRecord describes a running program. It needs format 5. Times are in Unix seconds.
 type InstanceRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The identity, ID and host. Its times are those of the whole instance, and its version is unused.
 	Caller *Reader `protobuf:"bytes,1,opt,name=caller,proto3" json:"caller,omitempty"`
 	// By the path of the secret's record.
-	Uses          map[string]*InstanceRecord_Use `protobuf:"bytes,2,rep,name=uses,proto3" json:"uses,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Uses map[string]*InstanceRecord_Use `protobuf:"bytes,2,rep,name=uses,proto3" json:"uses,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The app whose policy the caller has, as OWNER/NAME/ENVIRONMENT. It is also the Owner in the index.
+	App string `protobuf:"bytes,3,opt,name=app,proto3" json:"app,omitempty"`
+	// Absent for a client before 0.6.0. The paths of its changes are those of the secrets' records.
+	Program *v1.ProgramReport `protobuf:"bytes,4,opt,name=program,proto3" json:"program,omitempty"`
+	// When the record last changed by a report, or a turn was renewed.
+	Reported int64 `protobuf:"varint,5,opt,name=reported,proto3" json:"reported,omitempty"`
+	// When the program began to wait for a turn.
+	Asked int64 `protobuf:"varint,6,opt,name=asked,proto3" json:"asked,omitempty"`
+	// The turn of the program's current attempt, if it has one.
+	Grant *Grant `protobuf:"bytes,7,opt,name=grant,proto3" json:"grant,omitempty"`
+	// The position of the state at which the program's outcome was reported.
+	Finished uint64 `protobuf:"varint,8,opt,name=finished,proto3" json:"finished,omitempty"`
+	// The program is an adopted server, which takes turns at sys/apps/APP/turn.
+	Adopted       bool `protobuf:"varint,9,opt,name=adopted,proto3" json:"adopted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -251,6 +275,55 @@ func (x *InstanceRecord) GetUses() map[string]*InstanceRecord_Use {
 		return x.Uses
 	}
 	return nil
+}
+
+func (x *InstanceRecord) GetApp() string {
+	if x != nil {
+		return x.App
+	}
+	return ""
+}
+
+func (x *InstanceRecord) GetProgram() *v1.ProgramReport {
+	if x != nil {
+		return x.Program
+	}
+	return nil
+}
+
+func (x *InstanceRecord) GetReported() int64 {
+	if x != nil {
+		return x.Reported
+	}
+	return 0
+}
+
+func (x *InstanceRecord) GetAsked() int64 {
+	if x != nil {
+		return x.Asked
+	}
+	return 0
+}
+
+func (x *InstanceRecord) GetGrant() *Grant {
+	if x != nil {
+		return x.Grant
+	}
+	return nil
+}
+
+func (x *InstanceRecord) GetFinished() uint64 {
+	if x != nil {
+		return x.Finished
+	}
+	return 0
+}
+
+func (x *InstanceRecord) GetAdopted() bool {
+	if x != nil {
+		return x.Adopted
+	}
+	return false
 }
 
 // ReadersRecord lies below core/readers/, at the path of the record of the secret.
@@ -602,22 +675,85 @@ func (x *ReadersReceipt) GetStored() bool {
 	return false
 }
 
+// Grant is a turn. See conclave.v1.RolloutNotice.
+type Grant struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Time          int64                  `protobuf:"varint,1,opt,name=time,proto3" json:"time,omitempty"`
+	Urgent        bool                   `protobuf:"varint,2,opt,name=urgent,proto3" json:"urgent,omitempty"`
+	Listens       bool                   `protobuf:"varint,3,opt,name=listens,proto3" json:"listens,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Grant) Reset() {
+	*x = Grant{}
+	mi := &file_peer_v1_readers_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Grant) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Grant) ProtoMessage() {}
+
+func (x *Grant) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_v1_readers_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Grant.ProtoReflect.Descriptor instead.
+func (*Grant) Descriptor() ([]byte, []int) {
+	return file_peer_v1_readers_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *Grant) GetTime() int64 {
+	if x != nil {
+		return x.Time
+	}
+	return 0
+}
+
+func (x *Grant) GetUrgent() bool {
+	if x != nil {
+		return x.Urgent
+	}
+	return false
+}
+
+func (x *Grant) GetListens() bool {
+	if x != nil {
+		return x.Listens
+	}
+	return false
+}
+
 type InstanceRecord_Use struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The version that the program runs with, if it has confirmed one.
 	Version   uint32 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
 	Confirmed bool   `protobuf:"varint,2,opt,name=confirmed,proto3" json:"confirmed,omitempty"`
 	// The highest version that it read or confirmed.
-	Highest       uint32 `protobuf:"varint,3,opt,name=highest,proto3" json:"highest,omitempty"`
-	First         int64  `protobuf:"varint,4,opt,name=first,proto3" json:"first,omitempty"`
-	Stopped       int64  `protobuf:"varint,5,opt,name=stopped,proto3" json:"stopped,omitempty"`
+	Highest uint32 `protobuf:"varint,3,opt,name=highest,proto3" json:"highest,omitempty"`
+	First   int64  `protobuf:"varint,4,opt,name=first,proto3" json:"first,omitempty"`
+	Stopped int64  `protobuf:"varint,5,opt,name=stopped,proto3" json:"stopped,omitempty"`
+	// The program has not opened a changed file with this secret.
+	Unread        bool `protobuf:"varint,6,opt,name=unread,proto3" json:"unread,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *InstanceRecord_Use) Reset() {
 	*x = InstanceRecord_Use{}
-	mi := &file_peer_v1_readers_proto_msgTypes[8]
+	mi := &file_peer_v1_readers_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -629,7 +765,7 @@ func (x *InstanceRecord_Use) String() string {
 func (*InstanceRecord_Use) ProtoMessage() {}
 
 func (x *InstanceRecord_Use) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_readers_proto_msgTypes[8]
+	mi := &file_peer_v1_readers_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -680,6 +816,13 @@ func (x *InstanceRecord_Use) GetStopped() int64 {
 	return 0
 }
 
+func (x *InstanceRecord_Use) GetUnread() bool {
+	if x != nil {
+		return x.Unread
+	}
+	return false
+}
+
 type ReadersReport_Sighting struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The id of the namespace, and the path of the secret's record in it.
@@ -692,7 +835,7 @@ type ReadersReport_Sighting struct {
 
 func (x *ReadersReport_Sighting) Reset() {
 	*x = ReadersReport_Sighting{}
-	mi := &file_peer_v1_readers_proto_msgTypes[10]
+	mi := &file_peer_v1_readers_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -704,7 +847,7 @@ func (x *ReadersReport_Sighting) String() string {
 func (*ReadersReport_Sighting) ProtoMessage() {}
 
 func (x *ReadersReport_Sighting) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_readers_proto_msgTypes[10]
+	mi := &file_peer_v1_readers_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -745,7 +888,7 @@ var File_peer_v1_readers_proto protoreflect.FileDescriptor
 
 const file_peer_v1_readers_proto_rawDesc = "" +
 	"\n" +
-	"\x15peer/v1/readers.proto\x12\apeer.v1\x1a\x14peer/v1/author.proto\"\x92\x03\n" +
+	"\x15peer/v1/readers.proto\x12\apeer.v1\x1a\x19conclave/v1/rollout.proto\x1a\x14peer/v1/author.proto\"\xaa\x03\n" +
 	"\x06Reader\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x12\n" +
@@ -764,16 +907,25 @@ const file_peer_v1_readers_proto_rawDesc = "" +
 	"\binstance\x18\r \x01(\tR\binstance\x12\x12\n" +
 	"\x04host\x18\x0e \x01(\tR\x04host\x12\x18\n" +
 	"\ahighest\x18\x0f \x01(\rR\ahighest\x12\x1c\n" +
-	"\tuntracked\x18\x10 \x01(\bR\tuntracked\"\xd0\x02\n" +
+	"\tuntracked\x18\x10 \x01(\bR\tuntracked\x12\x16\n" +
+	"\x06unread\x18\x11 \x01(\bR\x06unread\"\xbe\x04\n" +
 	"\x0eInstanceRecord\x12'\n" +
 	"\x06caller\x18\x01 \x01(\v2\x0f.peer.v1.ReaderR\x06caller\x125\n" +
-	"\x04uses\x18\x02 \x03(\v2!.peer.v1.InstanceRecord.UsesEntryR\x04uses\x1a\x87\x01\n" +
+	"\x04uses\x18\x02 \x03(\v2!.peer.v1.InstanceRecord.UsesEntryR\x04uses\x12\x10\n" +
+	"\x03app\x18\x03 \x01(\tR\x03app\x124\n" +
+	"\aprogram\x18\x04 \x01(\v2\x1a.conclave.v1.ProgramReportR\aprogram\x12\x1a\n" +
+	"\breported\x18\x05 \x01(\x03R\breported\x12\x14\n" +
+	"\x05asked\x18\x06 \x01(\x03R\x05asked\x12$\n" +
+	"\x05grant\x18\a \x01(\v2\x0e.peer.v1.GrantR\x05grant\x12\x1a\n" +
+	"\bfinished\x18\b \x01(\x04R\bfinished\x12\x18\n" +
+	"\aadopted\x18\t \x01(\bR\aadopted\x1a\x9f\x01\n" +
 	"\x03Use\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1c\n" +
 	"\tconfirmed\x18\x02 \x01(\bR\tconfirmed\x12\x18\n" +
 	"\ahighest\x18\x03 \x01(\rR\ahighest\x12\x14\n" +
 	"\x05first\x18\x04 \x01(\x03R\x05first\x12\x18\n" +
-	"\astopped\x18\x05 \x01(\x03R\astopped\x1aT\n" +
+	"\astopped\x18\x05 \x01(\x03R\astopped\x12\x16\n" +
+	"\x06unread\x18\x06 \x01(\bR\x06unread\x1aT\n" +
 	"\tUsesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x121\n" +
 	"\x05value\x18\x02 \x01(\v2\x1b.peer.v1.InstanceRecord.UseR\x05value:\x028\x01\"\xdb\x01\n" +
@@ -804,7 +956,11 @@ const file_peer_v1_readers_proto_rawDesc = "" +
 	"\x06record\x18\x02 \x01(\tR\x06record\x12'\n" +
 	"\x06reader\x18\x03 \x01(\v2\x0f.peer.v1.ReaderR\x06reader\"(\n" +
 	"\x0eReadersReceipt\x12\x16\n" +
-	"\x06stored\x18\x01 \x01(\bR\x06storedB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
+	"\x06stored\x18\x01 \x01(\bR\x06stored\"M\n" +
+	"\x05Grant\x12\x12\n" +
+	"\x04time\x18\x01 \x01(\x03R\x04time\x12\x16\n" +
+	"\x06urgent\x18\x02 \x01(\bR\x06urgent\x12\x18\n" +
+	"\alistens\x18\x03 \x01(\bR\alistensB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
 
 var (
 	file_peer_v1_readers_proto_rawDescOnce sync.Once
@@ -818,7 +974,7 @@ func file_peer_v1_readers_proto_rawDescGZIP() []byte {
 	return file_peer_v1_readers_proto_rawDescData
 }
 
-var file_peer_v1_readers_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_peer_v1_readers_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_peer_v1_readers_proto_goTypes = []any{
 	(*Reader)(nil),                 // 0: peer.v1.Reader
 	(*InstanceRecord)(nil),         // 1: peer.v1.InstanceRecord
@@ -828,26 +984,30 @@ var file_peer_v1_readers_proto_goTypes = []any{
 	(*ReadersFlush)(nil),           // 5: peer.v1.ReadersFlush
 	(*ReadersReport)(nil),          // 6: peer.v1.ReadersReport
 	(*ReadersReceipt)(nil),         // 7: peer.v1.ReadersReceipt
-	(*InstanceRecord_Use)(nil),     // 8: peer.v1.InstanceRecord.Use
-	nil,                            // 9: peer.v1.InstanceRecord.UsesEntry
-	(*ReadersReport_Sighting)(nil), // 10: peer.v1.ReadersReport.Sighting
-	(*Author)(nil),                 // 11: peer.v1.Author
+	(*Grant)(nil),                  // 8: peer.v1.Grant
+	(*InstanceRecord_Use)(nil),     // 9: peer.v1.InstanceRecord.Use
+	nil,                            // 10: peer.v1.InstanceRecord.UsesEntry
+	(*ReadersReport_Sighting)(nil), // 11: peer.v1.ReadersReport.Sighting
+	(*Author)(nil),                 // 12: peer.v1.Author
+	(*v1.ProgramReport)(nil),       // 13: conclave.v1.ProgramReport
 }
 var file_peer_v1_readers_proto_depIdxs = []int32{
-	11, // 0: peer.v1.Reader.who:type_name -> peer.v1.Author
+	12, // 0: peer.v1.Reader.who:type_name -> peer.v1.Author
 	0,  // 1: peer.v1.InstanceRecord.caller:type_name -> peer.v1.Reader
-	9,  // 2: peer.v1.InstanceRecord.uses:type_name -> peer.v1.InstanceRecord.UsesEntry
-	0,  // 3: peer.v1.ReadersRecord.readers:type_name -> peer.v1.Reader
-	3,  // 4: peer.v1.ReadersGaps.gaps:type_name -> peer.v1.ReadersGap
-	10, // 5: peer.v1.ReadersReport.sightings:type_name -> peer.v1.ReadersReport.Sighting
-	3,  // 6: peer.v1.ReadersReport.gaps:type_name -> peer.v1.ReadersGap
-	8,  // 7: peer.v1.InstanceRecord.UsesEntry.value:type_name -> peer.v1.InstanceRecord.Use
-	0,  // 8: peer.v1.ReadersReport.Sighting.reader:type_name -> peer.v1.Reader
-	9,  // [9:9] is the sub-list for method output_type
-	9,  // [9:9] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	10, // 2: peer.v1.InstanceRecord.uses:type_name -> peer.v1.InstanceRecord.UsesEntry
+	13, // 3: peer.v1.InstanceRecord.program:type_name -> conclave.v1.ProgramReport
+	8,  // 4: peer.v1.InstanceRecord.grant:type_name -> peer.v1.Grant
+	0,  // 5: peer.v1.ReadersRecord.readers:type_name -> peer.v1.Reader
+	3,  // 6: peer.v1.ReadersGaps.gaps:type_name -> peer.v1.ReadersGap
+	11, // 7: peer.v1.ReadersReport.sightings:type_name -> peer.v1.ReadersReport.Sighting
+	3,  // 8: peer.v1.ReadersReport.gaps:type_name -> peer.v1.ReadersGap
+	9,  // 9: peer.v1.InstanceRecord.UsesEntry.value:type_name -> peer.v1.InstanceRecord.Use
+	0,  // 10: peer.v1.ReadersReport.Sighting.reader:type_name -> peer.v1.Reader
+	11, // [11:11] is the sub-list for method output_type
+	11, // [11:11] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_peer_v1_readers_proto_init() }
@@ -862,7 +1022,7 @@ func file_peer_v1_readers_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peer_v1_readers_proto_rawDesc), len(file_peer_v1_readers_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -149,3 +149,36 @@ func (v *Values) loadHistory() bool {
 	v.origins, err = stored.VariableOrigins(call)
 	return err == nil
 }
+
+// IsBeingRevoked reports whether the newest version replaces a value of an earlier one that an
+// order or a rotation with --compromised has marked. A mark from "env leaked" alone does not apply.
+func (v *Values) IsBeingRevoked(version uint32) (bool, error) {
+	if v.Mark() == nil || version >= v.item.Version {
+		return false, nil
+	}
+	if v.item.Compromised == nil && v.coversFormer(version) {
+		return true, nil
+	}
+	former, err := v.permanentAt(version)
+	if err != nil {
+		return false, err
+	}
+	present, err := v.permanentAt(v.item.Version)
+	return slices.ContainsFunc(former, func(value string) bool { return !slices.Contains(present, value) }), err
+}
+
+// permanentAt returns the values of a version that are marked permanently.
+func (v *Values) permanentAt(version uint32) (values []string, err error) {
+	fields, err := v.fieldsAt(version, "")
+	if fault.Is(err, fault.NotFound) {
+		return nil, nil
+	}
+	for _, f := range fields {
+		for _, value := range f.Secret {
+			if v.mark.IsPermanent(value) {
+				values = append(values, string(value))
+			}
+		}
+	}
+	return values, err
+}

@@ -20,6 +20,7 @@ import (
 func archive(r *peerv1.ReadersRecord, x *peerv1.Reader) bool {
 	x = proto.CloneOf(x)
 	x.Version, x.Highest, x.Confirms, x.SignedOff = max(x.Version, x.Highest), 0, false, cmp.Or(x.SignedOff, x.Last)
+	x.Unread = false
 	i := slices.IndexFunc(r.Readers, func(known *peerv1.Reader) bool {
 		return known.Instance != "" && known.Untracked == x.Untracked && sameCaller(known, x)
 	})

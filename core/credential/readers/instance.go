@@ -75,6 +75,10 @@ func loadInstance(tx *state.Tx, key string) (instance, error) {
 	}
 	if older := tx.Older(InstancesPrefix + key); older != 0 && r.Caller != nil {
 		setBack(older, &r.Caller.First, &r.Caller.Last, &r.Caller.Expires, &r.Caller.SignedOff)
+		setBack(older, &r.Reported, &r.Asked)
+		if r.Grant != nil {
+			setBack(older, &r.Grant.Time)
+		}
 		for _, u := range r.Uses {
 			setBack(older, &u.First, &u.Stopped)
 		}
@@ -122,7 +126,7 @@ func (in instance) save(tx *state.Tx) error {
 	for _, u := range in.Uses {
 		due = min(due, in.due(u))
 	}
-	return state.WriteIndexed(tx, InstancesPrefix+in.key, in.InstanceRecord, engine.Index{GoneAt: due})
+	return state.WriteIndexed(tx, InstancesPrefix+in.key, in.InstanceRecord, engine.Index{GoneAt: due, Owner: in.App})
 }
 
 func (in instance) stop(now int64) {
@@ -136,7 +140,7 @@ func (in instance) stop(now int64) {
 func (in instance) reader(u *peerv1.InstanceRecord_Use) *peerv1.Reader {
 	x := proto.CloneOf(in.Caller)
 	x.First, x.Last, x.SignedOff = u.First, cmp.Or(u.Stopped, x.Last), u.Stopped
-	x.Version, x.Highest, x.Confirms = u.Version, u.Highest, u.Confirmed
+	x.Version, x.Highest, x.Confirms, x.Unread = u.Version, u.Highest, u.Confirmed, u.Unread
 	return x
 }
 

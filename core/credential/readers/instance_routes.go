@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/redact"
+	"github.com/conclave-secrets/conclave/internal/turn"
 )
 
 const maxHost, maxAudited = 255, 4096
@@ -98,10 +99,15 @@ func (s *Store) confirmInstance(ctx context.Context, call *engine.Call, request 
 	}
 	caller.Host, caller.First, caller.Last = request.Host, in.Caller.First, in.Caller.Last
 	in.Caller, out.CachingApps = caller, cachingApps(tx.View, in)
-	if proto.Equal(before, in.InstanceRecord) && now-caller.Last < seconds(confirmAgain) {
+	in.App = AppOf(tx.View, access.CallerOf(ctx), caller.Kind)
+	if err := s.takeReport(ctx, call, in, request.Program); err != nil {
+		return nil, err
+	}
+	renews := turn.IsDisturbed(request.Program.GetState()) || request.Program.GetState() == turn.Ready
+	if !renews && proto.Equal(before, in.InstanceRecord) && now-caller.Last < seconds(confirmAgain) {
 		return out, nil
 	}
-	caller.Last = now
+	caller.Last, in.Reported = now, now
 	return out, in.save(tx)
 }
 
@@ -123,7 +129,8 @@ func (s *Store) confirmUse(ctx context.Context, call *engine.Call, in instance, 
 	if err != nil {
 		return "", false, err
 	}
-	if u.Stopped = 0; x.Pending {
+	u.Stopped, u.Unread = 0, x.Unread
+	if x.Pending {
 		return secret, true, nil
 	}
 	if checkVersion(tx.View, t, secret, x.Version) != nil { // such as one that a restore lost
@@ -161,6 +168,7 @@ func replaceNamed(call *engine.Call, secret string, caller *peerv1.Reader) error
 func (s *Store) keepFormerCaller(ctx context.Context, call *engine.Call, in instance) error {
 	tx, former := state.Whole(call.Tx), instance{proto.CloneOf(in.InstanceRecord), in.key + "~" + state.NewID()}
 	former.stop(call.Now.Unix())
+	former.App, former.Program = "", nil
 	for secret, u := range former.Uses {
 		u.Confirmed = false
 		tx.Put(linksOf(secret)+former.key, new(engine.Record))

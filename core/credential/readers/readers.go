@@ -7,7 +7,8 @@
 // recorded as gaps, see gaps.go.
 //
 // A program with an instance ID has its own record instead, see instance.go. When it stops, it
-// moves to the records of its secrets, see archive.go. Census and History combine both kinds.
+// moves to the records of its secrets, see archive.go. That record also has its part in a rollout,
+// see program.go and rollout.go. Census and History combine both kinds.
 package readers
 
 import (
@@ -78,6 +79,8 @@ type Reader struct {
 	// SignedOff is the zero time unless the reader has stopped. An Untracked one may still run.
 	SignedOff time.Time
 	Untracked bool
+	// Unread says that the program has not opened a changed file, and may use an earlier value.
+	Unread bool
 }
 
 // Latest is the latest time at which the reader may have read.
@@ -101,6 +104,9 @@ func Messages(all []Reader) (out []*conclavev1.Readers_Reader) {
 			Kind: r.Kind, Id: r.ID, Name: r.Name, First: timestamppb.New(r.First), Last: timestamppb.New(r.Last), Version: r.Version, Confirms: r.Confirms,
 			EntityId: r.Who.GetEntityId(), Wrapped: r.Wrapped, Instance: r.Instance, Host: r.Host, Untracked: r.Untracked,
 		})
+		if r.Unread {
+			out[len(out)-1].Unread = new(true)
+		}
 	}
 	return out
 }
@@ -116,12 +122,13 @@ type Store struct {
 	// Dependents returns the variables that refer to the secret with a record. Core sets it.
 	Dependents func(call *engine.Call, record string) (visible []*conclavev1.Dependent, hidden int, err error)
 
-	host   domain.Host
-	mounts *mount.Router
-	tokens *token.Store
-	log    *audit.Log
-	full   func() bool
-	seen   memory
+	host     domain.Host
+	mounts   *mount.Router
+	tokens   *token.Store
+	log      *audit.Log
+	full     func() bool
+	seen     memory
+	programs programCache
 	// writing makes the leader write one piece after the other.
 	writing sync.Mutex
 	// handing holds a value while this node hands over.
@@ -148,7 +155,7 @@ func (s *Store) Domain() domain.Domain {
 		Tidy:          []domain.Search{{Job: "readers", Every: time.Minute, Find: orphans, WhileHeld: true}},
 		JobsWhileHeld: []cluster.Job{{Name: "instances", Run: s.archiveInstances}},
 		Metrics:       s,
-		Keep:          s.seen.keep,
+		Keep:          func(open func(string) bool) { s.seen.keep(open); s.programs.clear() },
 		Answer:        s.answer,
 	}
 }
@@ -159,7 +166,7 @@ func exported(stored []*peerv1.Reader) []Reader {
 		all[i] = Reader{
 			Kind: x.Kind, ID: x.Id, Name: x.Name, First: time.Unix(x.First, 0), Last: time.Unix(x.Last, 0),
 			Version: x.Version, Confirms: x.Confirms, Wrapped: x.Wrapped, Who: x.Who,
-			Instance: x.Instance, Host: x.Host, SignedOff: engine.UnixTime(x.SignedOff), Untracked: x.Untracked,
+			Instance: x.Instance, Host: x.Host, SignedOff: engine.UnixTime(x.SignedOff), Untracked: x.Untracked, Unread: x.Unread,
 		}
 	}
 	slices.SortStableFunc(all, func(a, b Reader) int { return b.Last.Compare(a.Last) })

@@ -43,24 +43,6 @@ func (s *Store) Readable(ctx context.Context, call *engine.Call, path string) (s
 	return s.secretAt(ctx, call, path, false)
 }
 
-// ConfirmedBy returns the highest version of each secret that an identity's instances have
-// confirmed, or 0. A lower one can be that of a program that crashed.
-func ConfirmedBy(v *state.View, identity string) (map[string]uint32, error) {
-	versions := map[string]uint32{}
-	for path := range v.Scan(InstancesPrefix+identity+"/", "") {
-		in, err := loadInstance(v.Begin(false), path[len(InstancesPrefix):])
-		if err != nil {
-			return nil, err
-		}
-		for secret, u := range in.Uses {
-			if u.Stopped == 0 && u.Version >= versions[secret] && !isRemoved(v, secret, u) {
-				versions[secret] = u.Version
-			}
-		}
-	}
-	return versions, nil
-}
-
 // LastLoss returns when a restore or failover may last have lost records, in Unix seconds, or 0.
 func LastLoss(root *state.View, now time.Time) (last int64, err error) {
 	r, _, err := loadGaps(root.Begin(false), now)

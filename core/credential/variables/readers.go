@@ -90,7 +90,8 @@ func (q *Query) MaySeeReaders(s *Secret) bool {
 }
 
 // Outdated returns the running programs that use a version with another value of a field. Possible
-// are those with a version from before its last change that is no longer kept.
+// are those with a version from before its last change that is no longer kept, and those
+// that have not opened a changed file.
 func (q *Query) Outdated(s *Secret, field string) (certain, possible []readers.Reader, err error) {
 	o, err := q.origin(s, field)
 	if err != nil {
@@ -99,6 +100,8 @@ func (q *Query) Outdated(s *Secret, field string) (certain, possible []readers.R
 	census, err := q.Readers.Of(q.Tx.View, s.Record)
 	for _, r := range census.Current {
 		switch {
+		case r.Unread:
+			possible = append(possible, r)
 		case !r.Confirms:
 		case s.Static:
 			if r.Last.Unix() < o.Written.Unix() {

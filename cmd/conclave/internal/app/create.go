@@ -21,7 +21,7 @@ type creation struct {
 	tag                  string
 	dryRun, pullRequests bool
 	maxAge               time.Duration
-	cachePeople          bool
+	cachePeople, turns   bool
 	caching              *conclavev1.AppCacheSettings
 }
 
@@ -47,6 +47,7 @@ Identities and their subjects:
   spiffe   a workload with an X.509-SVID; its SPIFFE ID
   approle  a service with a RoleID and a SecretID`,
 		Example: `  conclave app create payments/billing
+  conclave app create payments/billing --env prod --turns
   conclave app create billing --owner payments --env prod --identity cert --out billing.token
   conclave app create billing --owner payments --env dev --identity k8s --dry-run
   conclave app create deploy --owner payments --env prod --identity github --subject acme/billing`,
@@ -56,6 +57,7 @@ Identities and their subjects:
 	c.Flags().StringVar(&x.in.Mount, "mount", "", "KV `mount` of the directory (default: the team's, or secret)")
 	c.Flags().Var((*cli.Duration)(&x.maxAge), "cache", "let programs start from an encrypted cache for this `duration` of an outage; 0 forbids it")
 	c.Flags().BoolVar(&x.cachePeople, "cache-people", false, "allow that cache on people's machines too")
+	c.Flags().BoolVar(&x.turns, "turns", false, "let a change reach the programs in turns, and stop at a failure; --turns=false undoes that")
 	return withName(x.identityFlags(c))
 }
 
@@ -88,6 +90,9 @@ func (x *creation) run(c *cobra.Command, name string) error {
 	if x.caching, err = x.cacheSettings(c); err != nil {
 		return err
 	}
+	if c.Flags().Changed("turns") {
+		x.in.Turns = &x.turns
+	}
 	if !slices.ContainsFunc(strings.Fields("identity subject branch tag pull-requests previews auth-path trust-bundle policy addr out overwrite"), c.Flags().Changed) {
 		return x.createService(c, name)
 	}
@@ -105,7 +110,7 @@ func (x *creation) createService(c *cobra.Command, name string) error {
 	if !isSegment(x.owner) || !isSegment(name) {
 		return cli.Usagef("specify the service as TEAM/NAME, or add --owner")
 	}
-	service, in := x.owner+"/"+name, &conclavev1.CreateServiceRequest{Environments: x.environments, Mount: x.in.Mount, DryRun: x.dryRun}
+	service, in := x.owner+"/"+name, &conclavev1.CreateServiceRequest{Environments: x.environments, Mount: x.in.Mount, DryRun: x.dryRun, Turns: x.in.Turns}
 	r, err := cli.CallRoute(c, "write", "sys/services/"+service, in, new(conclavev1.CreateServiceResponse))
 	if err != nil {
 		return err

@@ -41,6 +41,9 @@ func Text(v *conclavev1.VariableChanges) string {
 	if n := v.View.GetRunning(); n > 0 {
 		line("Programs that use this environment and have not signed off: %d", n)
 	}
+	if forecast := v.View.GetRollout(); forecast != "" {
+		line("%s", forecast)
+	}
 	return text.String() + Roles(v.Roles)
 }
 

@@ -69,7 +69,7 @@ func (t *target) change(in *conclavev1.ChangeVariablesRequest) error {
 		return t.write(in)
 	}
 	return t.confirmChange(in, func(plan *conclavev1.VariableChanges) confirmation {
-		risks := changeview.Warnings(plan, "empty", "replaces-reference", "leaked")
+		risks := changeview.Warnings(plan, "empty", "replaces-reference", "leaked", "broken")
 		if isImport := in.KeepReferences; isImport && len(plan.Changed) > 0 {
 			risks = append(risks, "the import replaces "+join(plan.Changed))
 		}
@@ -130,8 +130,31 @@ func (t *target) confirmChange(in *conclavev1.ChangeVariablesRequest, assess fun
 	return t.write(in)
 }
 
-// write makes a change, and names what it did.
+// write makes a change, and with --wait follows its rollout.
 func (t *target) write(in *conclavev1.ChangeVariablesRequest) error {
+	wait, _ := t.c.Flags().GetBool("wait")
+	if wait { // a server without rollouts must not get the change
+		if _, err := t.readRollout(); err != nil && !isOutage(err) {
+			return err
+		}
+	}
+	if err := t.store(in); err != nil || !wait {
+		return err
+	}
+	r, err := t.awaitRollout()
+	if err != nil {
+		return err
+	}
+	out := t.c.OutOrStdout()
+	if format := cli.Format(t.c); format == "json" || format == "yaml" { // standard output has the change
+		out = t.c.ErrOrStderr()
+	}
+	fmt.Fprintln(out, rolloutText(r))
+	return exitCodeOf(r)
+}
+
+// store makes a change, and names what it did.
+func (t *target) store(in *conclavev1.ChangeVariablesRequest) error {
 	out, err := t.send(in, t.dryRun())
 	if err != nil {
 		return err

@@ -20,8 +20,9 @@ func Command() *cobra.Command {
 	c := cli.Group("env", "Manage the variables of a service",
 		initCommand(), servicesCommand(), since050(inspectCommand()), diffCommand(), previewsCommand(),
 		project.AddPreviewFlag(listCommand()), project.AddPreviewFlag(getCommand()), project.AddPreviewFlag(exportCommand()),
-		writingPreviews(proposing(setCommand())), writingPreviews(proposing(unsetCommand())), writingPreviews(proposing(importCommand())),
-		proposing(promoteCommand()), findCommand(), historyCommand(), proposing(rollbackCommand()), since050(annotateCommand()), since050(leakedCommand()), since050(rotateCommand()))
+		waiting(writingPreviews(proposing(setCommand()))), waiting(writingPreviews(proposing(unsetCommand()))), waiting(writingPreviews(proposing(importCommand()))),
+		waiting(proposing(promoteCommand())), findCommand(), historyCommand(), waiting(proposing(rollbackCommand())), rolloutCommand(),
+		since050(annotateCommand()), since050(leakedCommand()), since050(rotateCommand()))
 	c.Long = `Manage the variables of a service.
 
 The service is --app, or the one in the checkout's .conclave-app.toml. The

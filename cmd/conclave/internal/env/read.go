@@ -98,6 +98,7 @@ func (t *target) assessed() map[string]listed {
 			cli.Warn(t.c, "kind, age and status are not shown (they require version 0.5.0 on the server): "+err.Error())
 		} else {
 			stored = e.Variables
+			warnOfRollout(t.c, e.Rollout)
 		}
 	}
 	all := map[string]listed{}

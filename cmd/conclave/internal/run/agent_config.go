@@ -25,13 +25,14 @@ import (
 
 // configFile is the configuration of the agent. docs/reference/agent.md describes each setting.
 type configFile struct {
-	Directory       string `hcl:"directory"`
-	PublishedIn     string `hcl:"published_in,optional"`
-	AllowDisk       bool   `hcl:"allow_disk,optional"`
-	SharedDirectory bool   `hcl:"shared_directory,optional"`
-	OnDenial        string `hcl:"on_denial,optional"`
-	ProgramRereads  bool   `hcl:"program_rereads,optional"`
-	TrustInterval   string `hcl:"trust_interval,optional"`
+	Directory       string   `hcl:"directory"`
+	PublishedIn     string   `hcl:"published_in,optional"`
+	AllowDisk       bool     `hcl:"allow_disk,optional"`
+	SharedDirectory bool     `hcl:"shared_directory,optional"`
+	OnDenial        string   `hcl:"on_denial,optional"`
+	ProgramRereads  bool     `hcl:"program_rereads,optional"`
+	TrustInterval   string   `hcl:"trust_interval,optional"`
+	Check           []string `hcl:"check,optional"`
 
 	Cluster      *clusterBlock      `hcl:"cluster,block"`
 	Cache        *cacheBlock        `hcl:"cache,block"`
@@ -185,6 +186,7 @@ func isVaultBlock(b *hclsyntax.Block) bool { return b.Type == "auto_auth" || b.T
 func (r *configReader) convert(f *configFile) agent.Config {
 	config := agent.Config{
 		Directory: f.Directory, PublishedIn: f.PublishedIn, AllowDisk: f.AllowDisk, SharedDirectory: f.SharedDirectory, RemoveOnDenial: f.OnDenial == "remove", ProgramRereads: f.ProgramRereads,
+		HealthCheck: f.Check,
 		// A command that notified systemd would speak for the agent.
 		Environment: slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "NOTIFY_SOCKET=") }),
 	}

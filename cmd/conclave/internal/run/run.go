@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -23,7 +24,7 @@ import (
 func Command() *cobra.Command {
 	o := agent.Options{Jitter: 10 * time.Second, Grace: 10 * time.Second}
 	var mappings, certificates []string
-	var onChange, signal string
+	var onChange, signal, check string
 	c := &cobra.Command{
 		Use:   "run [--path PATH]... [--map NAME=PATH#FIELD]... -- COMMAND [ARGUMENT]...",
 		Short: "Run a command with secrets in its environment",
@@ -44,6 +45,10 @@ run only once, use --on-change ignore. That is the default when a person runs a
 service at a terminal. Leases are renewed while the command runs and revoked
 when it exits. The exit code is that of the command.
 
+In an app with turns, instances take a change one after another. Each must
+listen on its ports again, or pass --check, and then stay up for 10 seconds.
+Otherwise it gets its previous values back. See "conclave env rollout".
+
 With --certificate, the command gets a TLS or SSH certificate and its key in
 the --files directory. Both are replaced before the certificate expires.`,
 		Example: `  conclave run -- npm start
@@ -61,7 +66,7 @@ the --files directory. Both are replaced before the certificate expires.`,
 				return cli.Usagef("%v", err)
 			}
 			o.Program, o.Args, o.Environment = args[0], args[1:], agent.WithoutCredentials(os.Environ())
-			o.Log = stderrLog(c)
+			o.Log, o.Check = stderrLog(c), shellCommand(check)
 			return runWithSecrets(c, o)
 		},
 	}
@@ -78,11 +83,24 @@ the --files directory. Both are replaced before the certificate expires.`,
 	flags.BoolVar(&o.AllowDisk, "allow-disk", false, "without a tmpfs, keep variables that are files in a private temporary directory")
 	flags.StringVar(&onChange, "on-change", "", "`action` when a value changes: restart, signal or ignore (default restart, or ignore for your service at a terminal)")
 	flags.StringVar(&signal, "signal", "", "`signal` to send when a value changes; implies --on-change signal (default HUP)")
+	flags.StringVar(&check, "check", "", "shell `command` that exits with 0 while the command is healthy; it runs around each change")
+	flags.BoolVar(&o.SignalProgramOnly, "signal-program-only", false, "send signals to the command alone, instead of its process group")
 	flags.DurationVar(&o.Jitter, "jitter", o.Jitter, "maximum random delay before a restart or signal, to stagger instances")
 	flags.DurationVar(&o.Grace, "grace", o.Grace, "time between SIGTERM and SIGKILL for the command's process group")
 	cli.Must(c.RegisterFlagCompletionFunc("on-change", cobra.FixedCompletions([]string{"restart", "signal", "ignore"}, cobra.ShellCompDirectiveNoFileComp)))
 	cli.Must(c.RegisterFlagCompletionFunc("path", cli.CompletePath))
 	return c
+}
+
+// shellCommand returns the arguments that run a command line, or nil for an empty one.
+func shellCommand(line string) []string {
+	switch {
+	case strings.TrimSpace(line) == "":
+		return nil
+	case runtime.GOOS == "windows":
+		return []string{"cmd.exe", "/c", line}
+	}
+	return []string{"/bin/sh", "-c", line}
 }
 
 func readCertificates(o *agent.Options, certificates []string) error {

@@ -1,0 +1,192 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"sync/atomic"
+
+	"github.com/conclave-secrets/conclave/agent/internal/render"
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/reference"
+)
+
+// A set withholds a version that the program must not get. The subscription's latest report is then
+// the one that the program runs with, or the stable one, so that all other code need not know.
+
+// holds is the part of a set that decides what is withheld.
+type holds struct {
+	// notices has the last notice of each stream, by Query.Reread.
+	notices map[string]*conclavev1.RolloutNotice
+	// hasValues says that the program has values.
+	hasValues atomic.Bool
+	// passive says that the program takes no turns, and so only gets versions that others have
+	// tested. Exempt says that something else decides when it gets a version.
+	passive, exempt bool
+	// retained are the renderings that the program has, or can get back.
+	retained []*rendering
+}
+
+func (s *subscription) received() *report { return cmp.Or(s.withheld, s.latest) }
+
+func holdOf(notice *conclavev1.RolloutNotice, r *report) *conclavev1.RolloutNotice_Hold {
+	for _, h := range notice.GetHolds() {
+		if h.Path == r.content.at && r.query.Input == "" && !r.replacesDead() {
+			return h
+		}
+	}
+	return nil
+}
+
+func isStopped(h *conclavev1.RolloutNotice_Hold, r *report) bool {
+	return h != nil && h.Stopped != 0 && h.Stopped == r.content.version
+}
+
+func isUntested(h *conclavev1.RolloutNotice_Hold, r *report) bool {
+	return h != nil && r.content.version > h.Cleared
+}
+
+// stableOf returns the stable version if a program that is starting must get it in place of a
+// report. If it cannot be read, the program gets the newest.
+func (set *subscriptions) stableOf(ctx context.Context, notice *conclavev1.RolloutNotice, u client.Update, r *report) *report {
+	h := holdOf(notice, r)
+	if set.exempt || set.hasValues.Load() || u.Secret == nil {
+		return nil
+	}
+	if isHeld := isStopped(h, r) || isUntested(h, r); !isHeld || h.Stable == 0 || h.Stable >= u.Secret.Version {
+		return nil
+	}
+	secret, err := set.cluster.KV(u.Mount).GetVersion(ctx, u.Secret.Path, h.Stable)
+	if err != nil {
+		set.log("cannot read the stable version %d of %s, so the program starts with version %d: %v", h.Stable, u.Path, u.Secret.Version, err)
+		return nil
+	}
+	stable := &report{query: r.query, content: contentOf(secret)}
+	stable.content.at = r.content.at
+	return stable
+}
+
+// substitute returns what the program gets in place of a subscription's newest report, or nil.
+func (set *subscriptions) substitute(s *subscription) *report {
+	newest := s.received()
+	isRunning := newest != nil && s.running != nil && s.running.isSameState(newest)
+	if set.exempt || newest == nil || isRunning {
+		return nil
+	}
+	h := holdOf(set.notices[s.Reread], newest)
+	switch {
+	case !set.hasValues.Load():
+		return newest.stable
+	case set.turn.rejected[s] != nil && set.turn.rejected[s].isSameState(newest):
+		return s.running
+	case set.turn.isTrying(s, newest): // its own result counts, although another program has failed
+		return nil
+	case isStopped(h, newest), set.passive && isUntested(h, newest):
+		return s.running
+	}
+	return nil
+}
+
+// isSameState ignores a change of metadata.
+func (r *report) isSameState(other *report) bool {
+	return r == other || r.content.version != 0 && r.content.version == other.content.version && r.content.all == other.content.all
+}
+
+// applyHolds is called after everything that substitute depends on.
+func (set *subscriptions) applyHolds() {
+	for _, s := range set.all {
+		newest, other := s.received(), set.substitute(s)
+		switch {
+		case other != nil && s.withheld == nil:
+			set.logHold(s, newest, other)
+			fallthrough
+		case other != nil:
+			s.latest, s.withheld = other, newest
+		case s.withheld != nil:
+			s.latest, s.withheld = newest, nil
+		}
+	}
+}
+
+func (set *subscriptions) logHold(s *subscription, newest, other *report) {
+	switch h := holdOf(set.notices[s.Reread], newest); {
+	case isStopped(h, newest):
+		set.log("version %d of %s has failed in a program and stopped the rollout; using version %d", newest.content.version, s.Path, other.content.version)
+	case set.turn.rejected[s] == nil:
+		set.log("version %d of %s has not passed in a running program yet; using version %d", newest.content.version, s.Path, other.content.version)
+	}
+}
+
+// dropStable makes a program start with the newest versions, because the stable ones do not work
+// any more, as after the removal of a reference. It reports whether any was in use.
+func (set *subscriptions) dropStable() (dropped bool) {
+	for _, s := range set.all {
+		if s.withheld != nil && !set.hasValues.Load() {
+			set.log("cannot use the stable version %d of %s, so the program starts with version %d", s.latest.content.version, s.Path, s.withheld.content.version)
+			s.withheld.stable, dropped = nil, true
+		}
+	}
+	set.applyHolds()
+	return dropped
+}
+
+// runWith records the renderings that the program is known to work with.
+func (set *subscriptions) runWith(renderings ...*rendering) {
+	set.hasValues.Store(true)
+	for _, s := range set.all {
+		s.running = nil
+	}
+	for _, r := range renderings {
+		for q, input := range r.inputs {
+			set.add(q).running = input
+		}
+	}
+	set.retained = renderings
+	set.applyHolds()
+}
+
+// isQuiet reports whether the files from a query are replaced without telling the program, or must
+// never be held back.
+func isQuiet(q render.Query) bool { return isRole(q, reference.Token) || q.Verb == verbFetch }
+
+// runningView is the view of what the program is known to work with.
+func (set *subscriptions) runningView(q render.Query) *report {
+	s := set.all[q]
+	switch {
+	case s == nil:
+		return nil
+	case isQuiet(q):
+		return s.latest
+	}
+	return cmp.Or(s.running, s.latest)
+}
+
+// changes are new reports for a running program.
+type changes map[*subscription]*report
+
+// changesIn returns the inputs of some renderings that the program is not known to work with.
+func (set *subscriptions) changesIn(renderings ...*rendering) changes {
+	all := changes{}
+	for _, r := range renderings {
+		for q, input := range r.inputs {
+			s := set.all[q]
+			if replaces := s != nil && s.running != nil && input != nil; replaces && !isQuiet(q) && !s.running.isSameState(input) {
+				all[s] = input
+			}
+		}
+	}
+	return all
+}
+
+// messages returns the changes of stored secrets, for a report.
+func (c changes) messages() (all []*conclavev1.ProgramChange) {
+	for _, r := range c {
+		if u, tracked := r.use(); tracked {
+			all = append(all, &conclavev1.ProgramChange{Path: r.content.at, Version: u.version})
+		}
+	}
+	slices.SortFunc(all, func(a, b *conclavev1.ProgramChange) int { return strings.Compare(a.Path, b.Path) })
+	return all
+}

@@ -1,0 +1,145 @@
+package agent
+
+import (
+	"context"
+	"os/exec"
+	"time"
+
+	"github.com/conclave-secrets/conclave/agent/internal/health"
+	"github.com/conclave-secrets/conclave/internal/child"
+	"github.com/conclave-secrets/conclave/internal/turn"
+)
+
+// checkTimeout is how long one run of a check may take.
+const checkTimeout = 10 * time.Second
+
+// checkWith returns a health check that runs a command without output, or nil.
+func checkWith(command, environment []string) func(context.Context) error {
+	if len(command) == 0 {
+		return nil
+	}
+	return func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+		defer cancel()
+		c := exec.Command(command[0], command[1:]...)
+		c.Env = environment
+		return child.Run(ctx, c)
+	}
+}
+
+func (a *agent) describe() {
+	takes := turn.Restart
+	switch {
+	case a.IgnoreChanges:
+		takes = turn.Never
+	case a.Signal != nil:
+		takes = turn.Reload
+	}
+	a.set.describe(takes, append([]string{a.Program}, a.Args...)...)
+}
+
+// probe observes the current process. A check has the program's environment.
+func (a *agent) probe() health.Probe {
+	return health.Probe{Ports: a.process.Ports, Check: checkWith(a.Check, a.fullEnvironment(a.current))}
+}
+
+// target is what the program gets at its next start or signal.
+func (a *agent) target() *rendering {
+	if a.set.turn.step() == turn.Restoring {
+		if previous := a.render(a.set.runningView); previous.complete() {
+			return previous
+		}
+		return a.set.retained[0]
+	}
+	return a.wanted
+}
+
+// beginTurn hands over the wanted values after a look at the program.
+func (a *agent) beginTurn(c changes) {
+	a.preparing = true
+	a.set.beginTurn(c, a.probe(), time.Since(a.firstStart) < turn.StartTime(), func() {
+		a.preparing = false
+		if a.hasWanted() { // the change was undone meanwhile
+			a.set.turn.leave()
+			a.schedule()
+			return
+		}
+		a.Log("%s changed: %s in its turn", c, a.action(a.wanted))
+		a.handOver()
+	})
+}
+
+// delivered is called when the program has been started or signaled with a rendering.
+func (a *agent) delivered(r *rendering, bySignal bool) {
+	t, first := &a.set.turn, a.current == nil
+	if t.step() != turn.Restoring && !first {
+		t.enter(turn.Updating, a.set.changesIn(r))
+	}
+	a.current, a.signaled = r, bySignal
+	if t.isTesting() {
+		a.set.retained = []*rendering{a.set.retained[0], r}
+	} else {
+		a.accept()
+	}
+	if t.isTesting() || !first && t.notice != nil {
+		a.set.observeHealth(a.probe(), a.judge)
+	} else {
+		t.leave()
+	}
+}
+
+// accept confirms the current values, and releases the credentials that they have replaced.
+func (a *agent) accept() {
+	a.set.runWith(a.current)
+	a.confirm()
+	if a.signaled {
+		a.set.expireUnused()
+	} else {
+		a.set.revokeUnused()
+	}
+}
+
+// judge takes the result of observing the program.
+func (a *agent) judge(v health.Verdict) {
+	t := &a.set.turn
+	switch {
+	case a.process.Exited(), a.ending: // supervise handles it
+		return
+	case t.step() == turn.Restoring:
+		a.set.finishRestore(v)
+		a.set.retained = a.set.retained[:1]
+	case !t.owned:
+		a.set.finishAttempt(v)
+	case v.Result == turn.Failed:
+		a.set.beginRestore(v)
+		a.handOver()
+	case a.signaled && len(t.opens.Unread()) > 0:
+		a.Log("%s has not opened %s after the signal: restarting it", a.Program, summary(t.opens.Unread()))
+		a.restart()
+	default:
+		a.accept()
+		a.set.finishAttempt(v)
+	}
+	a.update()
+}
+
+// recovers is called when the program has exited unasked, or could not start. It reports whether
+// the program starts again, with its previous values.
+func (a *agent) recovers(detail string, isFailure bool) bool {
+	t, v := &a.set.turn, health.Verdict{Result: turn.Failed, Detail: detail}
+	switch {
+	case t.step() != turn.Updating:
+	case a.preparing: // it still had its previous values
+		t.leave()
+	case t.owned:
+		a.set.beginRestore(v)
+		a.update()
+		return true
+	default:
+		if isFailure {
+			t.conclude(v, t.changes)
+		}
+		t.leave()
+	}
+	return false
+}

@@ -1,0 +1,159 @@
+package env
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/sleep"
+	"github.com/conclave-secrets/conclave/internal/turn"
+)
+
+// maxNamed is how many programs the text of a rollout names.
+const maxNamed = 20
+
+// waiting adds --wait to a command that has all its other flags.
+func waiting(c *cobra.Command) *cobra.Command {
+	c.Flags().Bool("wait", false, "wait until the running programs have the change; exit with code 2 if one fails")
+	for _, other := range []string{"local", "preview", "propose", "dry-run"} {
+		if c.Flags().Lookup(other) != nil {
+			c.MarkFlagsMutuallyExclusive("wait", other)
+		}
+	}
+	return c
+}
+
+func rolloutCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use: "rollout", Short: "Show how far a change has reached the running programs", Args: cli.Positional(),
+		Long: `Show how far a change has reached the running programs.
+
+In an app with turns (see "conclave app create --turns"), a program that fails
+with new values gets its previous ones back, and the rollout stops. Then store
+another value, or run "conclave env rollback". If the value was not the cause,
+use --retry.`,
+		Example: "  conclave env rollout --env prod\n  conclave env rollout --env prod --retry --wait",
+	}
+	retry := c.Flags().Bool("retry", false, "let the programs try the failed values again, in turns")
+	now := c.Flags().Bool("now", false, "skip the turns; a program that fails is not restored")
+	c.MarkFlagsMutuallyExclusive("retry", "now")
+	return onTarget(waiting(cli.WithYes(c)), func(t *target, _ []string) error {
+		t.announce()
+		r, err := t.readRollout()
+		switch {
+		case err != nil:
+		case *retry:
+			r, err = t.app().RetryRollout(c.Context())
+		case *now:
+			if err = cli.Confirm(c, "%s\nThis gives the newest values to all programs within seconds. If they fail, the service is down.", rolloutText(r)); err == nil {
+				r, err = t.app().SkipTurns(c.Context())
+			}
+		}
+		wait, _ := c.Flags().GetBool("wait")
+		if err == nil && wait {
+			r, err = t.awaitRollout()
+		}
+		if err != nil {
+			return err
+		}
+		if err := cli.ShowMessage(c, r, rolloutText(r)); err != nil || !wait {
+			return err
+		}
+		return exitCodeOf(r)
+	})
+}
+
+func (t *target) app() *client.App { return t.cluster.App(t.Service + "/" + t.Environment) }
+
+func (t *target) readRollout() (*conclavev1.Rollout, error) {
+	r, err := t.app().Rollout(t.c.Context())
+	if errors.Is(err, client.ErrDenied) || errors.Is(err, client.ErrNotFound) {
+		err = cli.BlameServerBefore(t.c, err, "0.6.0-dev", "rollouts")
+	}
+	return r, err
+}
+
+func isOutage(err error) bool {
+	return errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrSealed) || errors.Is(err, client.ErrUnknown)
+}
+
+// awaitRollout returns when no program is changing any more. It outlasts an outage of the cluster,
+// after which the programs get their full time to respond again.
+func (t *target) awaitRollout() (*conclavev1.Rollout, error) {
+	defer cli.Spinner.Stop()
+	var interrupted time.Time
+	for shown := ""; ; {
+		began := time.Now()
+		r, err := t.readRollout()
+		if err != nil && !isOutage(err) {
+			return nil, err
+		}
+		if err != nil || time.Since(began) > turn.ResponseTime()/4 {
+			interrupted = time.Now()
+		}
+		mayReturn := r.GetNotResponding() > 0 && time.Since(interrupted) < turn.ResponseTime()
+		if err == nil && !isChanging(r) && !mayReturn {
+			return r, nil
+		}
+		if text := progressText(r); text != shown {
+			shown = text
+			cli.Spinner.Start(text)
+		}
+		if !sleep.For(t.c.Context(), 500*time.Millisecond) {
+			return nil, t.c.Context().Err()
+		}
+	}
+}
+
+// isChanging includes the turns that had begun before a stop.
+func isChanging(r *conclavev1.Rollout) bool {
+	return r.State == turn.Running || slices.ContainsFunc(r.Programs, func(p *conclavev1.RolloutProgram) bool { return turn.IsDisturbed(p.Status) })
+}
+
+// progressText takes nil during an outage.
+func progressText(r *conclavev1.Rollout) string {
+	if r == nil {
+		return "waiting for the cluster"
+	}
+	text := fmt.Sprintf("%d of %d programs updated", r.Updated, r.Total)
+	if len(r.Programs) > 0 {
+		text += "; " + r.Programs[0].Host + " " + r.Programs[0].Detail
+	}
+	return fmt.Sprintf("%.70s", cli.Printable(text))
+}
+
+func rolloutText(r *conclavev1.Rollout) cli.Line {
+	var lines []string
+	for _, p := range r.Programs[:min(len(r.Programs), maxNamed)] {
+		lines = append(lines, p.Host+" "+p.Detail+".")
+	}
+	if rest := int(r.Total-r.Updated) - len(lines); rest > 0 {
+		lines = append(lines, fmt.Sprintf("%d more programs are not updated.", rest))
+	}
+	lines = append(append(lines, r.Summary), r.Notes...)
+	for i, line := range lines {
+		lines[i] = cli.Printable(line)
+	}
+	return cli.Line(strings.Join(lines, "\n"))
+}
+
+func exitCodeOf(r *conclavev1.Rollout) error {
+	if r.State != turn.Complete {
+		return cli.ExitCode(2)
+	}
+	return nil
+}
+
+// warnOfRollout takes nil if no program has failed.
+func warnOfRollout(c *cobra.Command, r *conclavev1.Rollout) {
+	if len(r.GetPrograms()) > 0 {
+		cli.Warn(c, fmt.Sprintf("%s %s %s; see `conclave env rollout`", r.Summary, r.Programs[0].Host, r.Programs[0].Detail))
+	}
+}

@@ -1,0 +1,43 @@
+package variables
+
+import (
+	"errors"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/internal/dotenv"
+	"github.com/conclave-secrets/conclave/internal/reference"
+)
+
+// maxUnfit bounds the work of Unfit, which builds the environment once for each problem.
+const maxUnfit = 20
+
+// Unfit returns why "conclave run" without flags could not pass resolved variables of a config to a
+// program, by variable. The caller must be able to read the config.
+func (q *Query) Unfit(config reference.Place, all []reference.Variable) (map[string]error, error) {
+	s, err := q.Open(config, 0)
+	if err != nil {
+		return nil, err
+	}
+	fields, isFile := map[string]string{}, map[string]bool{}
+	for _, v := range all {
+		fields[v.Name] = v.Value
+	}
+	for name, info := range s.Info {
+		isFile[strings.ToUpper(name)] = info.GetFile()
+	}
+	request := dotenv.Request{
+		Paths: []string{config.String()}, Sources: map[string]dotenv.Source{config.String(): {Fields: fields}},
+		IsFile: func(name string) bool { return isFile[strings.ToUpper(name)] },
+	}
+	problems := map[string]error{}
+	for range maxUnfit {
+		_, err := dotenv.Build(request)
+		problem, found := errors.AsType[*dotenv.FieldError](err)
+		if !found {
+			return problems, err
+		}
+		problems[problem.Field] = problem
+		delete(fields, problem.Field)
+	}
+	return problems, nil
+}

@@ -1,0 +1,140 @@
+//go:build accept && linux
+
+package rollouts
+
+import (
+	"fmt"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
+)
+
+// member logs when it goes down and comes up. It ignores "abc" only with a new TOKEN.
+const member = `trap 'echo "down $PPID" >>"$0"; exit' TERM
+[ "$POOL" != abc ] || [ "$TOKEN" = second-Zq81LmX7pW4v ] || exit 1
+sleep 0.3
+echo "up $PPID $POOL $TOKEN" >>"$0"
+sleep 3600 & wait`
+
+// replay returns the most programs that were down at once, and the last values of each.
+func replay(log string) (most int, values map[int]string) {
+	values, down := map[int]string{}, map[int]bool{}
+	for line := range strings.Lines(textOf(log)) {
+		fields := strings.Fields(line)
+		id, _ := strconv.Atoi(fields[1])
+		if fields[0] == "up" {
+			values[id] = strings.Join(fields[2:], " ")
+			delete(down, id)
+		} else {
+			down[id] = true
+		}
+		most = max(most, len(down))
+	}
+	return most, values
+}
+
+func TestAFleetOutlastsFaults(t *testing.T) {
+	t.Parallel()
+	size := testsize.Rounds(500, 15)
+	s := startShop(t, 3, testsize.Rounds(1, 8), "--turns")
+	s.env("set", "TOKEN=first-Hk29TbN5cR8y")
+	log, programs := filepath.Join(s.Dir, "fleet.log"), map[int]*process{}
+	for i := range size {
+		if i%50 == 49 {
+			s.awaitPrograms(i)
+			s.identity = s.enroll("web/shop")
+		}
+		p := s.run("--jitter", "1s", "--", "sh", "-c", member, log)
+		programs[p.Process.Pid] = p
+	}
+	s.awaitPrograms(size)
+	having := func(want string) (ids []int) {
+		_, values := replay(log)
+		for id := range programs {
+			if values[id] == want {
+				ids = append(ids, id)
+			}
+		}
+		return ids
+	}
+	await := func(want string, count int) {
+		t.Helper()
+		testwait.Within(t, time.Duration(testsize.Rounds(10, 2))*time.Minute, func() error {
+			if got := len(having(want)); got < count {
+				return fmt.Errorf("%d programs have %q, want %d", got, want, count)
+			}
+			return nil
+		})
+	}
+	await("10 first-Hk29TbN5cR8y", size)
+
+	// Nothing can tell this kill from one that the value has caused.
+	const wanted = "20 first-Hk29TbN5cR8y"
+	s.env("set", "POOL=20")
+	await(wanted, 1)
+	holder := having(wanted)[0]
+	programs[holder].kill()
+	delete(programs, holder)
+	s.awaitRollout(`stopped responding during its turn(?s:.*)The rollout stopped`)
+
+	s.env("rollout", "--retry")
+	waited := make(chan string, 1)
+	go func() {
+		out, code := s.try(envArgs("rollout", "--wait")...)
+		if behind := len(programs) - len(having(wanted)); code != 0 || behind > 0 {
+			t.Errorf("--wait has exit code %d, and %d programs are behind", code, behind)
+		}
+		waited <- out
+	}()
+	await(wanted, 2)
+	leader := s.Leader()
+	leader.Kill()
+	await(wanted, 4)
+	leader.Start()
+	s.Unseal()
+	s.AwaitReady()
+	s.Run("", "operator", "seal", "--yes")
+	<-time.After(3 * time.Minute / s.speedup)
+	s.Unseal()
+	s.AwaitReady()
+	if out := <-waited; !strings.Contains(out, "Not verified: programs that are not responding (1)") {
+		t.Errorf("--wait does not name the killed program:\n%s", out)
+	}
+	if most, _ := replay(log); most > size/5 {
+		t.Errorf("%d of %d programs were down at once", most, size)
+	}
+
+	s.expect(2, "The rollout stopped", envArgs("set", "POOL=abc", "--wait")...)
+	s.orderRotation()
+	s.env("set", "TOKEN=second-Zq81LmX7pW4v")
+	await("abc second-Zq81LmX7pW4v", len(programs))
+}
+
+// orderRotation activates a break-glass order for the app's variables.
+func (s *shop) orderRotation() {
+	s.t.Helper()
+	as := func(name string, args ...string) {
+		s.t.Helper()
+		s.Run("", append([]string{"--context", filepath.Join(s.Dir, name+".json")}, args...)...)
+	}
+	authority := s.write("ca.crt", string(s.Config().CA))
+	for _, name := range []string{"alice", "bob"} {
+		out := filepath.Join(s.Dir, name)
+		s.Run("", "operator", "cert", "issue", name, "--operator", "--out", out)
+		as(name, "login", "--addr", s.Nodes[0].API(), "--ca", authority, "--cert", out+"/client.crt", "--key", out+"/client.key")
+	}
+	s.Run("", "breakglass", "setup", "--approvers", "alice,bob", "--threshold", "2")
+	as("alice", "breakglass", "order", "path="+config, "--do", "rotate", "--incident", "INC-1", "--reason", "a leak", "--yes")
+	as("bob", "breakglass", "approve", "INC-1", "--yes")
+	testwait.Eventually(s.t, func() error {
+		if out := s.env("list"); !strings.Contains(out, "leaked") {
+			return fmt.Errorf("the order has not marked the token:\n%s", out)
+		}
+		return nil
+	})
+}

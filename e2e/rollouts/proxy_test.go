@@ -1,0 +1,148 @@
+//go:build accept && linux
+
+package rollouts
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
+)
+
+const nodeServer = `const pool = Number(process.env.POOL);
+if (Number.isNaN(pool)) throw new Error("POOL is not a number");
+const [host, port] = process.argv[2].split(":");
+const server = require("node:http").createServer((_, response) => response.end(String(pool))).listen(port, host);
+process.on("SIGTERM", () => server.close());
+`
+
+const pythonServer = `import os
+pool = str(int(os.environ["POOL"])).encode()
+def app(environ, start_response):
+    start_response("200 OK", [])
+    return [pool]
+`
+
+// instance is restarted after each exit, as by systemd.
+type instance struct {
+	address string
+	start   func() *process
+	*process
+}
+
+// startProxy runs nginx with its default retries, and returns its address for each service.
+func (s *shop) startProxy(services [][]*instance) (addresses []string) {
+	text := "daemon off; master_process off; pid nginx.pid; error_log stderr crit; events {}\nhttp { access_log off;\n"
+	for i, instances := range services {
+		addresses = append(addresses, s.address(100+i))
+		text += fmt.Sprintf("upstream s%d {\n", i)
+		for _, x := range instances { // by default, nginx avoids a restarted instance for 10 s, which is the hold of a turn
+			text += fmt.Sprintf("server %s fail_timeout=%ds;\n", x.address, 10/s.speedup)
+		}
+		text += fmt.Sprintf("}\nserver { listen %s; location / { proxy_pass http://s%d; } }\n", addresses[i], i)
+	}
+	s.spawn("", "nginx", "-p", s.Dir, "-c", s.write("nginx.conf", text+"}\n"))
+	return addresses
+}
+
+func TestRealServersBehindAProxy(t *testing.T) {
+	testsize.FullOnly(t, "it runs Node.js, gunicorn and nginx through 100 changes")
+	t.Parallel()
+	s, random := startShop(t, 3, 10, "--turns"), rand.New(rand.NewPCG(testsize.Seed(t), 0))
+	s.write("wsgi.py", pythonServer)
+	commands := [][]string{
+		{"node", s.write("server.js", nodeServer), "ADDRESS"},
+		{"gunicorn", "--chdir", s.Dir, "--bind", "ADDRESS", "wsgi:app"},
+		{os.Args[0], "serve", "ADDRESS", "0s"},
+	}
+	// Each service is an app of its own, and all refer to one value, so that they change
+	// concurrently.
+	const shared = "secret/web/shared/prod/pool"
+	change := func(value string) {
+		testwait.Within(t, time.Minute, func() error {
+			_, err := s.Try("", "kv", "put", shared, "size="+value, "--class", "variables", "--owner", "web", "--env", "prod")
+			return err
+		})
+	}
+	change("0")
+	services, flags := make([][]*instance, len(commands)), make([][]string, len(commands))
+	for i, command := range commands {
+		name := fmt.Sprint("web/s", i)
+		flags[i] = []string{"--app", name, "--env", "prod"}
+		s.Run("", "app", "create", name, "--env", "prod", "--identity", "cert", "--turns")
+		s.Run("", append([]string{"env", "set", "--yes", "--ref", "POOL=${" + shared + "#size}"}, flags[i]...)...)
+		for j := range 3 {
+			x, context := &instance{address: s.address(10*i + j)}, s.enroll(name)
+			args := slices.Concat([]string{"run"}, flags[i], []string{"--"}, command)
+			args[slices.Index(args, "ADDRESS")] = x.address
+			x.start = func() *process { return s.spawn(context, s.binary, args...) }
+			x.process, services[i] = x.start(), append(services[i], x)
+			awaitResponse(t, x.address, "0")
+		}
+	}
+	var clients []func() int
+	for _, address := range s.startProxy(services) {
+		awaitResponse(t, address, "0")
+		clients = append(clients, keepRequesting(t, address))
+		defer clients[len(clients)-1]()
+	}
+	good, retries := "0", 0
+	for round := 1; round <= 100 && !t.Failed(); round++ {
+		value, crashes := fmt.Sprint(round), round%10 == 5
+		if crashes {
+			value += "x"
+		} else {
+			good = value
+		}
+		change(value)
+		<-time.After(time.Duration(random.IntN(2500)) * time.Millisecond)
+		switch {
+		case round%8 == 0:
+			n := s.Nodes[random.IntN(len(s.Nodes))]
+			n.Kill()
+			n.Start()
+			s.Unseal()
+			s.AwaitReady()
+		case round%7 == 0:
+			for _, instances := range services {
+				x := instances[random.IntN(len(instances))]
+				x.kill()
+				awaitClosed(t, x.address)
+				x.process = x.start()
+			}
+		}
+		for i, instances := range services {
+			out, code := s.try(append([]string{"env", "rollout", "--wait"}, flags[i]...)...)
+			if !crashes && strings.Contains(out, "during its turn") { // a killed turn holder counts as a failure
+				retries++
+				out, code = s.try(append([]string{"env", "rollout", "--retry", "--wait"}, flags[i]...)...)
+			}
+			if (code == 2) != crashes {
+				t.Fatalf("change %d of service %d: exit code %d\n%s", round, i, code, out)
+			}
+			for _, x := range instances {
+				awaitResponse(t, x.address, good)
+			}
+		}
+	}
+	harness.Report(t, "no failed request", "%d requests during 100 changes; %d rollouts were retried after the kill of a turn holder", clients[0]()+clients[1]()+clients[2](), retries)
+}
+
+func awaitClosed(t *testing.T, address string) {
+	testwait.Eventually(t, func() error {
+		if c, err := net.Dial("tcp", address); err == nil {
+			_ = c.Close()
+			return errors.New("a killed instance still listens")
+		}
+		return nil
+	})
+}

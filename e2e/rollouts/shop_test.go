@@ -1,0 +1,185 @@
+//go:build accept && linux
+
+// Package rollouts tests that a change reaches real programs in turns.
+package rollouts
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testnet"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
+)
+
+const config = "secret/web/shop/prod/config"
+
+// shop is a cluster with the app web/shop in prod, and an enrolled identity of it.
+type shop struct {
+	*harness.Cluster
+	t *testing.T
+	// speedup divides all waiting times of rollouts.
+	speedup          time.Duration
+	binary, identity string
+	network          string
+	enrolled         int
+}
+
+func startShop(t *testing.T, nodes, speedup int, flags ...string) *shop {
+	t.Helper()
+	build, faster := harness.Build{Instrumented: true}, []string{fmt.Sprint("CONCLAVE_SPEEDUP=", speedup)}
+	s := &shop{t: t, speedup: time.Duration(speedup), binary: harness.Binary(t, build), network: testnet.Reserve()}
+	s.Cluster = harness.Start(t, harness.Options{Nodes: nodes, Build: build, Env: faster})
+	s.CommandEnv = append(s.CommandEnv, faster...)
+	s.Run("", "team", "create", "web", "--short-lived")
+	s.Run("", append([]string{"app", "create", "web/shop", "--env", "prod", "--identity", "cert"}, flags...)...)
+	s.identity = s.enroll("web/shop")
+	s.env("set", "POOL=10")
+	return s
+}
+
+// enroll returns the context of a new server of a service.
+func (s *shop) enroll(service string) string {
+	s.t.Helper()
+	s.enrolled++
+	token, context := filepath.Join(s.Dir, fmt.Sprint("token", s.enrolled)), filepath.Join(s.Dir, fmt.Sprintf("server%d.json", s.enrolled))
+	s.Run("", "app", "credential", service, "--env", "prod", "--out", token)
+	s.Run("", "enroll", "--token-file", token, "--context", context)
+	return context
+}
+
+// try runs a command as the operator, and returns all its output and its exit code.
+func (s *shop) try(args ...string) (string, int) {
+	x := exec.CommandContext(s.t.Context(), s.binary, args...)
+	x.Env = s.Environment()
+	out, _ := x.CombinedOutput()
+	return string(out), x.ProcessState.ExitCode()
+}
+
+func envArgs(command string, args ...string) []string {
+	return append([]string{"env", command, "--app", "web/shop", "--env", "prod"}, args...)
+}
+
+func (s *shop) env(command string, args ...string) string {
+	s.t.Helper()
+	return s.expect(0, "", envArgs(command, args...)...)
+}
+
+// expect runs a command that must exit with a code, and print something that matches a pattern.
+func (s *shop) expect(code int, pattern string, args ...string) string {
+	s.t.Helper()
+	out, got := s.try(args...)
+	if got != code || !regexp.MustCompile(pattern).MatchString(out) {
+		s.t.Fatalf("conclave %s: exit code %d, want %d and %q\n%s", strings.Join(args, " "), got, code, pattern, out)
+	}
+	return out
+}
+
+// awaitRollout waits until "env rollout" prints something that matches a pattern.
+func (s *shop) awaitRollout(pattern string) {
+	s.t.Helper()
+	testwait.Within(s.t, time.Duration(testsize.Rounds(5, 2))*time.Minute, func() error {
+		if out, _ := s.try(envArgs("rollout")...); !regexp.MustCompile(pattern).MatchString(out) {
+			return fmt.Errorf("the rollout lacks %q:\n%s", pattern, out)
+		}
+		return nil
+	})
+}
+
+func (s *shop) awaitPrograms(n int) {
+	s.t.Helper()
+	s.awaitRollout(fmt.Sprintf(`\b%d of %[1]d programs run`, n))
+}
+
+// process is a "conclave run" or an agent.
+type process struct {
+	*exec.Cmd
+	log  string
+	done chan struct{}
+}
+
+func (s *shop) spawn(context, binary string, args ...string) *process {
+	s.t.Helper()
+	log, err := os.CreateTemp(s.Dir, "program-*.log")
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	defer log.Close()
+	p := &process{exec.Command(binary, args...), log.Name(), make(chan struct{})}
+	p.Env, p.Stdout, p.Stderr = append(s.Environment(), "CONCLAVE_CONTEXT="+context), log, log
+	p.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	if err := p.Start(); err != nil {
+		s.t.Fatal(err)
+	}
+	go func() {
+		_ = p.Wait()
+		close(p.done)
+	}()
+	s.t.Cleanup(func() {
+		p.kill()
+		if lines := strings.Split(p.output(), "\n"); s.t.Failed() && len(lines) > 1 {
+			s.t.Logf("%v:\n%s", args, strings.Join(lines[max(len(lines)-15, 0):], "\n"))
+		}
+	})
+	return p
+}
+
+// run starts "conclave run" for the app.
+func (s *shop) run(args ...string) *process {
+	s.t.Helper()
+	return s.spawn(s.identity, s.binary, append([]string{"run", "--app", "web/shop", "--env", "prod"}, args...)...)
+}
+
+func (p *process) kill() {
+	_ = p.Process.Kill()
+	<-p.done
+}
+
+func (p *process) stop() {
+	_ = p.Process.Signal(syscall.SIGTERM)
+	<-p.done
+}
+
+func (p *process) output() string { return textOf(p.log) }
+
+func textOf(file string) string {
+	text, _ := os.ReadFile(file) // it may not exist yet
+	return string(text)
+}
+
+func awaitText(t *testing.T, file, text string) {
+	t.Helper()
+	testwait.Within(t, 2*time.Minute, func() error {
+		if got := textOf(file); !strings.Contains(got, text) {
+			return fmt.Errorf("%s lacks %q:\n%s", file, text, got)
+		}
+		return nil
+	})
+}
+
+// worker is a shell script that prints each POOL with which it starts, and crashes with "abc".
+const worker = `echo "started with $POOL"; [ "$POOL" != abc ] || exit 1; exec sleep 3600`
+
+func (p *process) starts() string {
+	var all []string
+	for _, match := range regexp.MustCompile(`started with (\S*)`).FindAllStringSubmatch(p.output(), -1) {
+		all = append(all, match[1])
+	}
+	return strings.Join(all, " ")
+}
+
+func (s *shop) write(name, text string) string {
+	file := filepath.Join(s.Dir, name)
+	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+		s.t.Fatal(err)
+	}
+	return file
+}

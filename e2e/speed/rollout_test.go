@@ -1,0 +1,85 @@
+//go:build accept && linux
+
+package speed
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
+)
+
+// oneApp makes all programs of a fleet belong to its first service.
+func (f *fleet) oneApp() *fleet {
+	var contexts []string
+	for i := 0; i < len(f.contexts); i += fleetServices {
+		contexts = append(contexts, f.contexts[i])
+	}
+	f.contexts, f.paths = contexts, slices.Repeat(f.paths[:1], fleetServices)
+	return f
+}
+
+// rollOut changes a variable, and returns the CPU time of all nodes and the duration until every
+// program has passed its turn.
+func (f *fleet) rollOut(programs int) (cpu, duration time.Duration) {
+	value := fmt.Sprint("rollout-", programs)
+	before, _ := scheduled(f.t, f.Cluster)
+	set := exec.Command(harness.Binary(f.t, harness.Profiled()), "env", "set", "--app", serviceOf(0), "--env", "prod", "--wait", "SETTING0="+value)
+	set.Env = f.Environment()
+	began := time.Now()
+	out, err := set.CombinedOutput()
+	duration = time.Since(began)
+	after, _ := scheduled(f.t, f.Cluster)
+	if err != nil || !strings.Contains(string(out), fmt.Sprintf("%d of %[1]d programs run", programs)) {
+		f.t.Fatalf("%v\n%s", err, out)
+	}
+	for _, file := range f.files {
+		if text, _ := os.ReadFile(file); !strings.Contains(string(text), value) {
+			f.t.Fatalf("%s lacks the new value", file)
+		}
+	}
+	return after - before, duration
+}
+
+// TestRollout follows docs/reference/performance.md#rollouts.
+func TestRollout(t *testing.T) {
+	testsize.FullOnly(t, "it is a measurement")
+	const source, tenth = "testdata/programs.go", largeFleet / 10
+	now, before := newFleet(t, harness.Profiled(), smallFleet).oneApp(), newFleet(t, harness.Build{Commit: harness.NewestRelease}, smallFleet).oneApp()
+	now.binary, before.binary = filepath.Join(t.TempDir(), "programs"), harness.Program(t, harness.NewestRelease, source)
+	if out, err := exec.Command("go", "build", "-o", now.binary, source).CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	now.Run("", "app", "create", serviceOf(0), "--env", "prod", "--turns")
+
+	now.start(tenth, false)
+	<-time.After(settleTime)
+	smallCPU, smallTime := now.rollOut(tenth)
+	now.stop()
+	<-time.After(settleTime)
+
+	now.start(largeFleet, false)
+	before.start(largeFleet, false)
+	<-time.After(3 * settleTime)
+	var idle [2]float64
+	for range 3 {
+		shares := idleShares(now, before)
+		idle[0], idle[1] = idle[0]+shares[0]/3, idle[1]+shares[1]/3
+	}
+	harness.Figure(t, "5,000 agents of one app with turns, against the nodes and agents of 0.5.0; the same idle minute, sums of three nodes",
+		"at most 1.1", "idle CPU %.2f (%.1f%% of a core against %.1f%%)", idle[0]/idle[1], 100*idle[0], 100*idle[1])
+	before.stop()
+	before.kill()
+
+	largeCPU, largeTime := now.rollOut(largeFleet)
+	harness.Figure(t, "CPU time of three nodes during `env set --wait` for 5,000 agents of one app, against 500",
+		"at most 12", "a rollout costs %.1f times as much (%.1f s against %.1f s), and takes %.0f s against %.0f s",
+		largeCPU.Seconds()/smallCPU.Seconds(), largeCPU.Seconds(), smallCPU.Seconds(), largeTime.Seconds(), smallTime.Seconds())
+}

@@ -1,0 +1,43 @@
+package controller
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/conclave-secrets/conclave/client/clienttest"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
+	"github.com/conclave-secrets/conclave/internal/turn"
+)
+
+func TestAStalledDeploymentStopsTheRollout(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, "turns", clienttest.Start(t, 1).Config)
+	set := func(value string) {
+		s.write("sys/variables/web/shop/prod", object{"set": []object{{"name": "POOL", "value": value}}})
+	}
+	await := func(state string, version uint32) {
+		t.Helper()
+		testwait.Eventually(t, func() error {
+			r, err := s.operator.App("web/shop/prod").Rollout(t.Context())
+			if r.GetState() != state || r.Version != version || r.Total != 1 {
+				return fmt.Errorf("want %s with version %d: %v, %v", state, version, r, err)
+			}
+			return err
+		})
+	}
+	s.write("sys/services/web/shop", object{"environments": []string{"prod"}, "turns": true})
+	s.write("auth/turns/role/app", object{"token_policies": "app.web.shop.prod"})
+	set("10")
+	s.create(resourcePath, object{"path": "secret/web/shop/prod/config"})
+	s.finish(1)
+	await(turn.Complete, 1)
+
+	set("abc")
+	s.awaitRolls(2)
+	s.progress(1, 2)
+	await(turn.Running, 2)
+	s.set(deploymentPath, object{"status": object{"conditions": []object{{"type": "Progressing", "reason": "ProgressDeadlineExceeded"}}}})
+	await(turn.Stopped, 2)
+	s.finish(2)
+	await(turn.Complete, 2)
+}

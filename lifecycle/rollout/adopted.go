@@ -1,0 +1,208 @@
+package rollout
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/credential/readers"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/turn"
+)
+
+// adoptedCommand is the command of all adopted servers of an app.
+const adoptedCommand = "adopted"
+
+// Servers is an app's rollout, for its adopted servers. They have no stream on which the job could
+// grant a turn, so each of their requests advances the rollout itself.
+type Servers struct{ f *fleet }
+
+// Servers loads the rollout of an app.
+func (s *Store) Servers(tx *state.Tx, now time.Time, app string) (Servers, error) {
+	f, err := s.load(tx, now, app)
+	if err == nil {
+		f.updateStops()
+	}
+	return Servers{f}, err
+}
+
+// Save buffers what the other methods have changed.
+func (s Servers) Save() error { return s.f.save() }
+
+// IsHolding reports whether a failure of a server makes the others wait.
+func (s Servers) IsHolding(id string) bool {
+	return slices.ContainsFunc(s.f.record.Stops, func(stop *peerv1.RolloutRecord_Stop) bool { return stop.Program == id })
+}
+
+// IsRestarting reports whether a server has a turn.
+func (s Servers) IsRestarting(id string) bool {
+	return s.format5Holder() == id || slices.ContainsFunc(s.f.programs, func(p readers.Program) bool { return p.Identity() == id && s.f.isBusy(p) })
+}
+
+// format5Holder returns the server to which a node of format 5 may have given the turn, or "".
+func (s Servers) format5Holder() string {
+	r, tx := s.f.record, s.f.tx
+	if r.Format5Epoch != fmt.Sprint(tx.View.Revision().Epoch) || r.Format5Expires-tx.Older(readers.RolloutsPrefix+s.f.app) <= s.f.now.Unix() {
+		return ""
+	}
+	return r.Format5Server
+}
+
+// AddStop takes over a failure that format 5 has stored in the record of a server.
+func (s Servers) AddStop(x *conclavev1.AppServer, versions map[string]int64) {
+	stop := &peerv1.RolloutRecord_Stop{Program: x.Id, Adopted: true, Host: x.Host, Detail: x.Detail, Time: x.Finished.GetSeconds()}
+	for _, secret := range slices.Sorted(maps.Keys(versions)) {
+		stop.Changes = append(stop.Changes, &conclavev1.ProgramChange{Path: secret, Version: uint32(versions[secret])})
+	}
+	if !s.IsHolding(x.Id) && s.f.areNewest(stop.Changes) {
+		s.f.record.Stops = append(s.f.record.Stops, stop)
+	}
+}
+
+// Forget drops the failure and the turn of a server that is removed or has succeeded.
+func (s Servers) Forget(id string) {
+	f := s.f
+	f.record.Stops = slices.DeleteFunc(f.record.Stops, func(stop *peerv1.RolloutRecord_Stop) bool { return stop.Program == id })
+	s.endTurn(id)
+	for i, p := range f.programs {
+		if p.Identity() == id && p.Program.GetOutcome() != nil {
+			f.edit(i).Program.Outcome = nil
+		}
+	}
+}
+
+func (s Servers) endTurn(id string) {
+	f := s.f
+	if f.record.Format5Server == id {
+		f.record.Format5Server, f.record.Format5Expires, f.record.Format5Epoch = "", 0, ""
+	}
+	for i, p := range f.programs {
+		if p.Identity() == id && p.Program.GetState() != "" {
+			report := f.edit(i).Program
+			report.State, report.Changes = "", nil
+		}
+	}
+}
+
+// Server is the caller of a request, with what only its own record and its caches know.
+type Server struct {
+	// Program is from readers.Store.OwnProgram.
+	readers.Program
+	Host string
+	// Cached has the versions that it runs with after a boot, before it confirms any.
+	Cached map[string]uint32
+	// Applied is when its last successful restart began.
+	Applied time.Time
+}
+
+// report stores the step of a server in its instance.
+func (s Servers) report(x Server, step string, all changes, outcome *conclavev1.ProgramOutcome) {
+	f := s.f
+	x.App, x.Adopted, x.Caller.Host = f.app, true, cmp.Or(x.Host, x.Caller.Host)
+	x.Report(f.tx.View, &conclavev1.ProgramReport{Takes: turn.Restart, Command: adoptedCommand, State: step, Changes: all, Outcome: outcome}, f.now)
+	i := slices.IndexFunc(f.programs, func(p readers.Program) bool { return p.Key == x.Key })
+	if i < 0 {
+		i, f.programs = len(f.programs), append(f.programs, x.Program)
+	}
+	f.programs[i], f.edited[i] = x.Program, true
+}
+
+// changesFor returns the newest versions that a server does not run with, and whether a value that
+// it runs with is dead.
+func (s Servers) changesFor(x Server) (all changes, urgent bool) {
+	running := maps.Clone(x.Cached)
+	for secret, u := range x.Uses {
+		if u.Stopped == 0 {
+			running[secret] = cmp.Or(u.Version, running[secret])
+		}
+	}
+	for _, secret := range slices.Sorted(maps.Keys(running)) {
+		switch version, newest := running[secret], s.f.newest(secret); {
+		case version == 0:
+			urgent = urgent || s.f.hasOnePassword(secret) && s.f.item(secret).Made.Unix() > x.Applied.Unix()
+		case version < newest:
+			all = append(all, &conclavev1.ProgramChange{Path: secret, Version: newest})
+			urgent = urgent || s.f.mustReplace(secret, version)
+		}
+	}
+	return all, urgent
+}
+
+// Take grants or renews a server's turn if it can. It also reports whether a new attempt begins.
+func (s Servers) Take(x Server) (t *conclavev1.Turn, begins bool) {
+	id, before := x.Identity(), x.InstanceRecord.Program
+	all, urgent := s.changesFor(x)
+	renews := s.IsRestarting(id)
+	if !urgent && !renews {
+		if reason := s.obstacle(x, all); reason != "" {
+			return &conclavev1.Turn{Reason: reason}, false
+		}
+	}
+	if renews && before.GetState() == turn.Updating {
+		all = before.Changes
+	}
+	s.report(x, turn.Updating, all, before.GetOutcome())
+	isExclusive := renews || !urgent
+	if isExclusive && !s.f.tx.View.Supports(engine.FeatureRollouts) {
+		r := s.f.record
+		r.Format5Server, r.Format5Expires, r.Format5Epoch = id, s.f.now.Add(turn.LossTime()).Unix(), fmt.Sprint(s.f.tx.View.Revision().Epoch)
+	}
+	return &conclavev1.Turn{Granted: true, Urgent: urgent}, !renews && !s.IsHolding(id)
+}
+
+// obstacle says why a server must wait. One that holds the others can try again.
+func (s Servers) obstacle(x Server, all changes) (reason string) {
+	f := s.f
+	asking := x.Edit()
+	asking.Program = &conclavev1.ProgramReport{Command: adoptedCommand, Changes: all}
+	holder := s.format5Holder()
+	for _, p := range f.programs {
+		if f.isBusy(p) || p.Identity() == holder {
+			reason = hostOf(p) + " is restarting"
+		}
+	}
+	if holder != "" {
+		return cmp.Or(reason, holder+" is restarting")
+	}
+	if !f.queue().admits(asking) {
+		isNoted := x.InstanceRecord.Program.GetState() == turn.Waiting && !f.hasPassed(turn.RenewalTime(), x.Reported)
+		if f.turns && !isNoted {
+			s.report(x, turn.Waiting, all, x.InstanceRecord.Program.GetOutcome())
+		}
+		return reason
+	}
+	if stop := f.stopFor(all); stop != nil && !s.IsHolding(x.Identity()) {
+		return "the new value failed on " + stop.Host + "; store another value, or repeat 'conclave adopt' there"
+	}
+	return ""
+}
+
+// End records the result of a server's restart, and returns the versions that have failed.
+func (s Servers) End(x Server, result, detail string) (failed map[string]int64) {
+	all := x.InstanceRecord.Program.GetChanges()
+	if x.InstanceRecord.Program.GetState() != turn.Updating { // its agent was restarted, or the turn was lost
+		all, _ = s.changesFor(x)
+	}
+	if result == turn.Failed {
+		s.endTurn(x.Identity())
+	} else {
+		s.Forget(x.Identity())
+	}
+	if result == turn.Passed {
+		detail = "restarted, and passed the server's check"
+	}
+	s.report(x, "", nil, &conclavev1.ProgramOutcome{Result: result, Detail: detail, Attempt: uint32(s.f.now.Unix()), Changes: all})
+	s.f.updateStops()
+	failed = map[string]int64{}
+	for _, c := range all {
+		if result == turn.Failed {
+			failed[c.Path] = int64(c.Version)
+		}
+	}
+	return failed
+}

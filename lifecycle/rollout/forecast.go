@@ -1,0 +1,52 @@
+package rollout
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/internal/turn"
+)
+
+// Forecast says how a change of its variables would reach the programs of an app. It is empty if
+// there is nothing to say.
+func (s *Store) Forecast(v *state.View, now time.Time, app string, change Change) (string, error) {
+	f, err := s.load(v.Begin(false), now, app)
+	if err != nil {
+		return "", err
+	}
+	f.updateStops()
+	inTurns, others := 0, 0
+	for _, p := range f.programs {
+		switch {
+		case p.HasStopped() || p.Program.GetTakes() == turn.Never || f.isSilent(p):
+		case takesTurns(p):
+			inTurns++
+		case p.Program == nil:
+			others++
+		}
+	}
+	var sentences []string
+	say := func(applies bool, format string, args ...any) {
+		if applies {
+			sentences = append(sentences, fmt.Sprintf(format, args...))
+		}
+	}
+	takeTurns := f.turns && inTurns > 0 && !change.Revokes
+	say(!f.turns && inTurns+others > 1, "The programs restart within seconds of each other, and none is restored after a failure; see 'conclave app create --turns'.")
+	say(f.turns && change.Revokes, "The old value is being revoked, so the change skips the turns, and no program is restored after a failure.")
+	say(takeTurns && inTurns > 1, "The programs take the change in turns.")
+	say(takeTurns && inTurns == 1, "Only one program takes turns, so the service can be down while it restarts. It is restored after a failure.")
+	say(takeTurns && change.FixesLeak, "To replace the leaked value without turns, run 'conclave env rollout --now' afterward.")
+	say(f.turns && others > 0, "Programs with a client before 0.6.0 restart without turns (%d).", others)
+	say(f.isStopped(f.config()), "Version %d has stopped a rollout; what this change does not undo of it is delivered too.", f.newest(f.config()))
+	return strings.Join(sentences, " "), f.err
+}
+
+// Change is what Forecast must know about a change of variables.
+type Change struct {
+	// FixesLeak says that it replaces a leaked value, and Revokes that an order or a rotation is
+	// revoking that value.
+	FixesLeak, Revokes bool
+}

@@ -1,0 +1,42 @@
+package rollout
+
+import (
+	"slices"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/credential/readers"
+	"github.com/conclave-secrets/conclave/core/domain"
+	"github.com/conclave-secrets/conclave/core/state"
+)
+
+var stoppedMetric = prometheus.NewDesc("conclave_rollouts_stopped", "apps whose rollout a failure has stopped", nil, nil)
+
+// Describe implements prometheus.Collector.
+func (s *Store) Describe(out chan<- *prometheus.Desc) { out <- stoppedMetric }
+
+// Collect implements prometheus.Collector. A sealed node reports nothing.
+func (s *Store) Collect(out chan<- prometheus.Metric) {
+	stopped := 0
+	err := domain.Read(s.Host, func(root *state.View) error {
+		for v := range root.Namespaces() {
+			for path, x := range v.Scan(readers.RolloutsPrefix, "") {
+				if x.Version == 0 {
+					continue
+				}
+				f, err := s.fleetOf(v.Begin(false), s.Host.Node().Now(), path[len(readers.RolloutsPrefix):], nil)
+				if err != nil {
+					return err
+				}
+				if slices.ContainsFunc(f.record.Stops, func(stop *peerv1.RolloutRecord_Stop) bool { return f.areNewest(stop.Changes) }) {
+					stopped++
+				}
+			}
+		}
+		return nil
+	})
+	if err == nil {
+		out <- prometheus.MustNewConstMetric(stoppedMetric, prometheus.GaugeValue, float64(stopped))
+	}
+}

@@ -1,0 +1,342 @@
+package lifecycle_test
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
+	"github.com/conclave-secrets/conclave/core/credential/readers"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/crypto/ca"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/order"
+	"github.com/conclave-secrets/conclave/internal/turn"
+)
+
+const shopConfig = "secret/data/web/shop/prod/config"
+
+// fleet has simulated programs of an app with turns.
+type fleet struct {
+	*scenario.Incident
+	server   *scenario.Stage
+	version  uint32
+	programs []*program
+}
+
+type program struct {
+	fleet   *fleet
+	id      string
+	version uint32
+	report  *conclavev1.ProgramReport
+}
+
+// withPrograms runs a test in virtual time, with a program for each command and the job running.
+func withPrograms(t *testing.T, commands []string, test func(f *fleet)) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f := &fleet{Incident: scenario.NewIncident(t)}
+		f.Op(engine.Write, shopApp, `{"identity": "cert", "turns": true}`)
+		var err error
+		if f.server, err = tryEnroll(f.Stage, f.Op(engine.Write, shopApp+"/credential", "").Text("credential")); err != nil {
+			t.Fatal(err)
+		}
+		f.set("API_TOKEN", "first-Hk29TbN5cR8y")
+		defer f.RunJobs("rollouts")()
+		for i, command := range commands {
+			p := &program{f, fmt.Sprint("p", i), f.version, &conclavev1.ProgramReport{Takes: turn.Restart, Command: command}}
+			p.send()
+			f.programs = append(f.programs, p)
+		}
+		f.settle()
+		test(f)
+	})
+}
+
+func (f *fleet) set(name, value string) {
+	f.version++
+	f.Write("sys/variables/web/shop/prod", `{"set": [{"name": %q, "value": %q}]}`, name, value)
+}
+
+// change writes a variable, and lets all programs ask for a turn.
+func (f *fleet) change(name, value string) {
+	f.set(name, value)
+	for _, p := range f.programs {
+		p.ask()
+	}
+	f.settle()
+}
+
+func (f *fleet) settle() {
+	<-time.After(5 * time.Second)
+	synctest.Wait()
+}
+
+func (f *fleet) progress() *conclavev1.Rollout {
+	return f.Must(engine.Read, shopApp+"/rollout", new(conclavev1.Nothing)).(*conclavev1.Rollout)
+}
+
+func (f *fleet) wantState(want string) {
+	f.Helper()
+	if r := f.progress(); r.State != want {
+		f.Fatalf("the rollout is not %s: %v", want, r)
+	}
+}
+
+// granted returns the programs that have a turn.
+func (f *fleet) granted() (all []*program) {
+	for _, p := range f.programs {
+		if p.report.State != "" && p.notice().Granted == p.report.Attempt {
+			all = append(all, p)
+		}
+	}
+	return all
+}
+
+func (p *program) send() {
+	p.fleet.server.Must(engine.Write, "sys/instances/"+p.id, &conclavev1.ConfirmInstanceRequest{
+		Host: p.id, Program: p.report, Secrets: []*conclavev1.ConfirmInstanceRequest_Secret{{Path: shopConfig, Version: p.version}},
+	})
+}
+
+func (p *program) ask() {
+	p.report.Attempt++
+	p.report.State, p.report.Changes = turn.Waiting, []*conclavev1.ProgramChange{{Path: shopConfig, Version: p.fleet.version}}
+	p.send()
+}
+
+func (p *program) accept() {
+	p.report.State = turn.Ready
+	p.send()
+}
+
+func (p *program) finish(result string) {
+	r := p.report
+	if result == turn.Passed {
+		p.version = r.Changes[0].Version
+	}
+	r.State, r.Changes, r.Outcome = "", nil, &conclavev1.ProgramOutcome{Result: result, Detail: result, Attempt: r.Attempt, Changes: r.Changes}
+	p.send()
+}
+
+func (p *program) notice() *conclavev1.RolloutNotice { return noticeFor(p.fleet.server, p.id) }
+
+func noticeFor(s *scenario.Stage, instance string) (n *conclavev1.RolloutNotice) {
+	request := s.Request(engine.Read, "", nil)
+	request.Instance = instance
+	in := &conclavev1.SubscribeRequest{Secrets: []*conclavev1.SubscribedSecret{{Path: shopConfig, ApiPath: true}}}
+	_ = s.Core.Subscribe(s.Context(), request, in, func(u core.Updates) error { n = u.Rollout; return io.EOF })
+	return n
+}
+
+func (f *fleet) wantHold(stable, cleared, stopped uint32) {
+	f.Helper()
+	want := &conclavev1.RolloutNotice_Hold{Path: shopConfig, Stable: stable, Cleared: cleared, Stopped: stopped}
+	if got := noticeFor(f.server, "new").Holds; len(got) != 1 || !proto.Equal(got[0], want) {
+		f.Fatalf("a new start gets %v, want %v", got, want)
+	}
+}
+
+func TestTurnsGrowWithThePasses(t *testing.T) {
+	withPrograms(t, slices.Repeat([]string{"web"}, 30), func(f *fleet) {
+		f.change("POOL", "20")
+		f.wantHold(1, 1, 0)
+		var rounds []int
+		for granted := f.granted(); len(granted) > 0; granted = f.granted() {
+			if len(rounds) == 1 {
+				f.wantHold(1, 2, 0)
+			}
+			rounds = append(rounds, len(granted))
+			for _, p := range granted {
+				p.finish(turn.Passed)
+			}
+			f.settle()
+		}
+		if want := []int{1, 1, 2, 4, 6, 6, 6, 4}; !slices.Equal(rounds, want) {
+			f.Errorf("rounds: %v, want %v", rounds, want)
+		}
+		f.wantState(turn.Complete)
+		f.wantHold(2, 2, 0)
+	})
+}
+
+func TestEachCommandHasItsOwnFirstTurn(t *testing.T) {
+	withPrograms(t, append(slices.Repeat([]string{"worker"}, 40), "web", "web"), func(f *fleet) {
+		f.change("POOL", "20")
+		for granted := f.granted(); len(granted) > 0; granted = f.granted() {
+			if slices.Contains(granted, f.programs[40]) && slices.Contains(granted, f.programs[41]) {
+				f.Fatal("both web servers have a turn")
+			}
+			for _, p := range granted {
+				p.finish(map[string]string{"worker": turn.Passed, "web": turn.Failed}[p.report.Command])
+			}
+			f.settle()
+		}
+		f.wantState(turn.Stopped)
+		f.wantHold(1, 1, 2)
+	})
+}
+
+func TestOneFlakeDoesNotStopALargeRollout(t *testing.T) {
+	for failing, want := range map[int]string{19: turn.Stopped, 20: turn.Incomplete} {
+		t.Run(want, func(t *testing.T) {
+			withPrograms(t, slices.Repeat([]string{"web"}, 25), func(f *fleet) {
+				f.change("POOL", "20")
+				for finished := 1; len(f.granted()) > 0 && f.progress().State != turn.Stopped; finished++ {
+					f.granted()[0].finish(map[bool]string{true: turn.Failed, false: turn.Passed}[finished == failing])
+					f.settle()
+				}
+				f.wantState(want)
+			})
+		})
+	}
+}
+
+func TestALostTurnIsAFailureUntilItsResultArrives(t *testing.T) {
+	withPrograms(t, []string{"web", "web"}, func(f *fleet) {
+		f.change("POOL", "20")
+		holder := f.granted()[0]
+		holder.accept()
+		if !holder.notice().Begun {
+			f.Fatal("the accepted turn has not begun")
+		}
+		f.Advance(turn.LossTime() + time.Second)
+		f.settle()
+		f.wantState(turn.Stopped)
+		holder.finish(turn.Passed)
+		f.settle()
+		if len(f.granted()) != 1 {
+			f.Errorf("the rollout does not continue: %v", f.progress())
+		}
+	})
+}
+
+func TestAKilledProgramGivesUpItsTurn(t *testing.T) {
+	withPrograms(t, []string{"web", "web"}, func(f *fleet) {
+		f.change("POOL", "20")
+		f.Advance(turn.ResponseTime() + time.Second)
+		f.settle()
+		killed, other := f.programs[0], f.programs[1]
+		other.accept()
+		other.finish(turn.Passed)
+		if r := f.progress(); r.State != turn.Complete || r.NotResponding != 1 {
+			f.Errorf("got %v", r)
+		}
+		killed.accept()
+		if killed.notice().Begun {
+			f.Error("a turn begins long after its grant")
+		}
+	})
+}
+
+func TestALeakAloneSkipsNoTurns(t *testing.T) {
+	withPrograms(t, []string{"web", "web"}, func(f *fleet) {
+		f.change("POOL", "abc")
+		f.granted()[0].finish(turn.Failed)
+		f.settle()
+		f.wantHold(1, 1, 2)
+
+		f.Write("sys/variables/web/shop/prod/leaked", `{"names": ["API_TOKEN"]}`)
+		f.change("API_TOKEN", "second-Zq81LmX7pW4v")
+		if granted := f.granted(); len(granted) != 1 || granted[0].notice().Urgent {
+			f.Fatalf("the replacement of a leaked value skips the turns: %v", f.progress())
+		}
+		f.granted()[0].finish(turn.Failed)
+		f.settle()
+		f.wantState(turn.Stopped)
+	})
+}
+
+func TestAnOrdersReplacementPassesAStop(t *testing.T) {
+	withPrograms(t, []string{"web", "web", "web"}, func(f *fleet) {
+		f.change("POOL", "abc")
+		f.granted()[0].finish(turn.Failed)
+		f.settle()
+		f.Activate(scenario.Statement("path=secret/web/shop/prod/config", order.Rotate))
+		defer f.RunJobs("breakglass")()
+		f.settle()
+		review := fmt.Sprint(f.Write("sys/variables/web/shop/prod", `{"set": [{"name": "API_TOKEN", "value": "x"}], "dry_run": true, "describe": true}`))
+		if !strings.Contains(review, "skips the turns") || !strings.Contains(review, "Version 2 has stopped a rollout") {
+			f.Errorf("the review says %s", review)
+		}
+		f.change("API_TOKEN", "second-Zq81LmX7pW4v")
+		for _, p := range f.programs {
+			if !p.notice().Urgent {
+				f.Errorf("%s waits for a turn", p.id)
+			}
+		}
+		f.wantHold(3, 3, 0)
+	})
+}
+
+func TestWhoCanStopAndResumeARollout(t *testing.T) {
+	withPrograms(t, []string{"web"}, func(f *fleet) {
+		f.set("POOL", "20")
+		changes := []*conclavev1.ProgramChange{{Path: shopConfig, Version: 2}}
+		failure := &conclavev1.ConfirmInstanceRequest{Program: &conclavev1.ProgramReport{Takes: turn.Restart, Outcome: &conclavev1.ProgramOutcome{Result: turn.Failed, Changes: changes}}}
+		f.Must(engine.Write, "sys/instances/laptop", failure)
+		changes[0].Version = 3
+		f.server.Must(engine.Write, "sys/instances/early", failure)
+		f.set("POOL", "30")
+		f.settle()
+		if r := f.progress(); r.State == turn.Stopped || noticeFor(f.Stage, "laptop") != nil {
+			f.Errorf("a person, or a report about a future version, has an effect: %v", r)
+		}
+		f.server.Rejects(engine.Write, shopApp+"/rollout", `{"action": "now"}`, "change the app's variables")
+		f.By(f.NamedToken("other", "ci").Token).Rejects(engine.Read, shopApp+"/rollout", "", "permission denied")
+	})
+}
+
+func TestTheTurnsSettingIsKept(t *testing.T) {
+	t.Parallel()
+	s := scenario.NewIncident(t)
+	want := func(app string, turns bool) {
+		t.Helper()
+		if got := s.Must(engine.Read, app+"/rollout", new(conclavev1.Nothing)).(*conclavev1.Rollout); got.Turns != turns {
+			t.Errorf("%s: turns is %t", app, got.Turns)
+		}
+	}
+	s.Op(engine.Write, shopApp, `{"identity": "cert"}`)
+	want(shopApp, false)
+	s.Op(engine.Write, "sys/services/web/shop", `{"environments": ["prod"], "turns": true}`)
+	s.Op(engine.Write, shopApp, `{"identity": "cert"}`)
+	s.Op(engine.Write, shopApp+"/identities/other", `{"identity": "cert"}`)
+	s.Op(engine.Delete, shopApp+"/identities/default", "")
+	want(shopApp, true)
+	s.Op(engine.Write, "sys/services/web/shop", `{"environments": ["prod"], "turns": false}`)
+	s.Op(engine.Write, "sys/profile", `{"name": "production"}`)
+	s.Op(engine.Write, "sys/services/web/shop", `{"environments": ["prod", "dev"]}`)
+	want(shopApp, false)
+	want("sys/apps/web/shop/dev", true)
+}
+
+// The failure that a node of 0.5.0 has stored must still hold the other servers.
+func TestAFailureOfFormat5StillHolds(t *testing.T) {
+	t.Parallel()
+	s := newShop(t)
+	a, b := s.adopt("web1", ""), s.adopt("web2", "")
+	s.put()
+	s.CommitDirectly(func(tx *state.Tx) error {
+		path := "core/app-servers/web/shop/prod/" + ca.Serial(a.Operator)
+		x, err := state.Read(tx, path, new(peerv1.ServerRecord))
+		for link := range tx.View.Scan(readers.LinksPrefix, "") {
+			secret, _, _ := strings.Cut(link[len(readers.LinksPrefix):], "//")
+			x.Server.Result, x.Attempted = "failed", map[string]int64{secret: 2}
+		}
+		return cmp.Or(err, state.WriteIndexed(tx, path, x, engine.Index{Version: 1}))
+	})
+	s.wantTurn(b, "failed on web1")
+	s.wantTurn(a, "granted")
+	endTurn(a, "ok")
+	s.wantTurn(b, "granted")
+}
