@@ -291,7 +291,7 @@ func TestSealingCompletesWhileJobsPropose(t *testing.T) {
 // pausedByHold are the jobs that change external systems, or draw conclusions from missing records.
 var pausedByHold = []string{
 	"alarm-events", "entity-cleanup", "evidence", "findings", "intents", "lease-holders", "leases",
-	"rotation-policies", "rotation-steps", "rotations", "signing-keys", "sync", "unsaved-keys", "webhooks",
+	"rollouts", "rotation-policies", "rotation-steps", "rotations", "signing-keys", "sync", "unsaved-keys", "webhooks",
 }
 
 func TestJobsThatContinueDuringAHold(t *testing.T) {

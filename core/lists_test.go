@@ -28,6 +28,7 @@ import (
 var whole = map[string]string{
 	"secret/metadata/*":               "the versions are a part of one secret",
 	"secret/data/*":                   "one version, in the form for the AWS API",
+	"sys/apps/+/+/+/rollout":          "one report, which names at most 100 programs",
 	"sys/access/crossings":            "one report, with at most one entry for each identity",
 	"sys/access/reviews/+":            "one review",
 	"sys/checklist":                   "nine steps",

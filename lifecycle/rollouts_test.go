@@ -2,6 +2,7 @@ package lifecycle_test
 
 import (
 	"cmp"
+	"crypto/rand"
 	"fmt"
 	"io"
 	"slices"
@@ -51,7 +52,7 @@ func withPrograms(t *testing.T, commands []string, test func(f *fleet)) {
 		if f.server, err = tryEnroll(f.Stage, f.Op(engine.Write, shopApp+"/credential", "").Text("credential")); err != nil {
 			t.Fatal(err)
 		}
-		f.set("API_TOKEN", "first-Hk29TbN5cR8y")
+		f.set("API_TOKEN", rand.Text())
 		defer f.RunJobs("rollouts")()
 		for i, command := range commands {
 			p := &program{f, fmt.Sprint("p", i), f.version, &conclavev1.ProgramReport{Takes: turn.Restart, Command: command}}
@@ -247,7 +248,7 @@ func TestALeakAloneSkipsNoTurns(t *testing.T) {
 		f.wantHold(1, 1, 2)
 
 		f.Write("sys/variables/web/shop/prod/leaked", `{"names": ["API_TOKEN"]}`)
-		f.change("API_TOKEN", "second-Zq81LmX7pW4v")
+		f.change("API_TOKEN", rand.Text())
 		if granted := f.granted(); len(granted) != 1 || granted[0].notice().Urgent {
 			f.Fatalf("the replacement of a leaked value skips the turns: %v", f.progress())
 		}
@@ -269,7 +270,7 @@ func TestAnOrdersReplacementPassesAStop(t *testing.T) {
 		if !strings.Contains(review, "skips the turns") || !strings.Contains(review, "Version 2 has stopped a rollout") {
 			f.Errorf("the review says %s", review)
 		}
-		f.change("API_TOKEN", "second-Zq81LmX7pW4v")
+		f.change("API_TOKEN", rand.Text())
 		for _, p := range f.programs {
 			if !p.notice().Urgent {
 				f.Errorf("%s waits for a turn", p.id)

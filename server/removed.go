@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/operate/member"
+	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/transport/raftnet"
 )
 
@@ -85,7 +86,9 @@ func (n *node) sealIfRemoved(ctx context.Context) {
 			continue
 		}
 		n.logger.Error("sealing, because a member has removed this node in a later state of the cluster", "member", member.NodeID(m.Server))
-		_ = n.core.SealCluster(ctx, now) // the next check repeats it
+		if err := n.core.SealCluster(ctx, now); err != nil {
+			n.logger.Warn("cannot seal the cluster yet; retrying", "error", fault.Detail(err))
+		}
 		return
 	}
 }

@@ -3,6 +3,7 @@
 package rollouts
 
 import (
+	"crypto/rand"
 	"fmt"
 	"path/filepath"
 	"strconv"
@@ -14,9 +15,9 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
-// member logs when it goes down and comes up. It ignores "abc" only with a new TOKEN.
+// member logs to $0 when it goes down and comes up. It accepts "abc" only with the TOKEN $1.
 const member = `trap 'echo "down $PPID" >>"$0"; exit' TERM
-[ "$POOL" != abc ] || [ "$TOKEN" = second-Zq81LmX7pW4v ] || exit 1
+[ "$POOL" != abc ] || [ "$TOKEN" = "$1" ] || exit 1
 sleep 0.3
 echo "up $PPID $POOL $TOKEN" >>"$0"
 sleep 3600 & wait`
@@ -42,14 +43,15 @@ func TestAFleetOutlastsFaults(t *testing.T) {
 	t.Parallel()
 	size := testsize.Rounds(500, 15)
 	s := startShop(t, 3, testsize.Rounds(1, 8), "--turns")
-	s.env("set", "TOKEN=first-Hk29TbN5cR8y")
+	first, second := rand.Text(), rand.Text()
+	s.env("set", "TOKEN="+first)
 	log, programs := filepath.Join(s.Dir, "fleet.log"), map[int]*process{}
 	for i := range size {
 		if i%50 == 49 {
 			s.awaitPrograms(i)
 			s.identity = s.enroll("web/shop")
 		}
-		p := s.run("--jitter", "1s", "--", "sh", "-c", member, log)
+		p := s.run("--jitter", "1s", "--", "sh", "-c", member, log, second)
 		programs[p.Process.Pid] = p
 	}
 	s.awaitPrograms(size)
@@ -71,10 +73,10 @@ func TestAFleetOutlastsFaults(t *testing.T) {
 			return nil
 		})
 	}
-	await("10 first-Hk29TbN5cR8y", size)
+	await("10 "+first, size)
 
 	// Nothing can tell this kill from one that the value has caused.
-	const wanted = "20 first-Hk29TbN5cR8y"
+	wanted := "20 " + first
 	s.env("set", "POOL=20")
 	await(wanted, 1)
 	holder := having(wanted)[0]
@@ -111,8 +113,8 @@ func TestAFleetOutlastsFaults(t *testing.T) {
 
 	s.expect(2, "The rollout stopped", envArgs("set", "POOL=abc", "--wait")...)
 	s.orderRotation()
-	s.env("set", "TOKEN=second-Zq81LmX7pW4v")
-	await("abc second-Zq81LmX7pW4v", len(programs))
+	s.env("set", "TOKEN="+second)
+	await("abc "+second, len(programs))
 }
 
 // orderRotation activates a break-glass order for the app's variables.

@@ -30,8 +30,7 @@ type job struct {
 }
 
 func (s *Store) run(ctx context.Context, _ uint64) error {
-	j, waiter := &job{Store: s}, s.Feed.NewWaiter()
-	defer waiter.Close()
+	j := &job{Store: s}
 	for {
 		began, dependencies := time.Now(), new(state.Dependencies)
 		due, active, err := j.survey(dependencies)
@@ -50,17 +49,15 @@ func (s *Store) run(ctx context.Context, _ uint64) error {
 			return nil
 		}
 		if err == nil && len(due) == 0 {
-			j.await(ctx, waiter, dependencies, active)
+			j.await(ctx, dependencies, active)
 		}
 	}
 }
 
 // await returns when a rollout may need attention. One in progress also depends on the time.
-func (j *job) await(ctx context.Context, waiter *state.Waiter, dependencies *state.Dependencies, active bool) {
-	select {
-	case <-waiter.Woken(): // an earlier sleep that ended by the clock
-	default:
-	}
+func (j *job) await(ctx context.Context, dependencies *state.Dependencies, active bool) {
+	waiter := j.Feed.NewWaiter()
+	defer waiter.Close()
 	waiter.Sleep(dependencies)
 	for {
 		select {
