@@ -99,8 +99,11 @@ type agent struct {
 	// preparing says that a turn has begun, but the program still has its previous values.
 	preparing bool
 	// signaled says that the program got its current values by a signal, and not at its start.
-	signaled   bool
-	firstStart time.Time
+	signaled                bool
+	firstStart, deliveredAt time.Time
+	// startedStable says that the program was started with older versions than the newest.
+	// LastResort says that it has failed with those, so that it keeps the newest in any case.
+	startedStable, lastResort bool
 	// written has the program's files.
 	written map[string]string
 	ending  bool // somebody has asked the program to end
@@ -172,7 +175,6 @@ func Run(ctx context.Context, cluster *client.Client, o Options) (code int, err 
 	if err := a.start(); err != nil {
 		return child.FailedCode(err), err
 	}
-	a.firstStart = time.Now()
 	return a.supervise()
 }
 
@@ -242,11 +244,11 @@ func (a *agent) supervise() (int, error) {
 			a.process.Relay(s)
 		case <-a.process.Done():
 			code := a.process.Code()
-			if a.ending || !a.restarting && !a.recovers(fmt.Sprint("exited with code ", code), code != 0) {
+			if a.ending || !a.restarting && !a.recovers(fmt.Sprint("exited with code ", code), code) {
 				return code, nil
 			}
 			for err := a.start(); err != nil; err = a.start() {
-				if !a.recovers("could not be started", true) {
+				if !a.recovers("could not be started", child.FailedCode(err)) {
 					return child.FailedCode(err), err
 				}
 			}
@@ -265,21 +267,13 @@ func (a *agent) update(reports ...*report) {
 	}
 }
 
-// beginExit lets the program take its time to exit. Nothing new disturbs it.
-func (a *agent) beginExit() {
-	a.ending, a.due, a.late = true, nil, nil
-	// If it has untested values, the cluster must learn that it was stopped during its turn.
-	if isTrying := a.set.turn.isTesting() && !a.preparing && !a.restarting; !isTrying {
-		a.set.turn.leave()
-	}
-}
-
 // start starts the program with its target.
 func (a *agent) start() (err error) {
 	r := a.target()
 	if t := &a.set.turn; a.current != nil && t.step() != turn.Restoring { // for the case that it fails
 		t.enter(turn.Updating, a.set.changesIn(r))
 	}
+	a.set.turn.history.Disturb()
 	if err := a.write(r); err != nil {
 		return err
 	}

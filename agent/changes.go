@@ -187,6 +187,7 @@ func (a *agent) handOver() {
 		a.set.expireUnused()
 		return
 	}
+	t.history.Disturb()
 	a.process.Signal(a.Signal)
 	a.delivered(r, true)
 }

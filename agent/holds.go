@@ -180,6 +180,17 @@ func (set *subscriptions) changesIn(renderings ...*rendering) changes {
 	return all
 }
 
+// withheldChanges returns the reports that the program must not get.
+func (set *subscriptions) withheldChanges() changes {
+	all := changes{}
+	for _, s := range set.all {
+		if s.withheld != nil {
+			all[s] = s.withheld
+		}
+	}
+	return all
+}
+
 // messages returns the changes of stored secrets, for a report.
 func (c changes) messages() (all []*conclavev1.ProgramChange) {
 	for _, r := range c {

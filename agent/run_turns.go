@@ -40,7 +40,7 @@ func (a *agent) describe() {
 
 // probe observes the current process. A check has the program's environment.
 func (a *agent) probe() health.Probe {
-	return health.Probe{Ports: a.process.Ports, Check: checkWith(a.Check, a.fullEnvironment(a.current))}
+	return health.Probe{Ports: a.process.Ports, Check: checkWith(a.Check, a.fullEnvironment(a.current)), History: &a.set.turn.history}
 }
 
 // target is what the program gets at its next start or signal.
@@ -75,7 +75,14 @@ func (a *agent) delivered(r *rendering, bySignal bool) {
 	if t.step() != turn.Restoring && !first {
 		t.enter(turn.Updating, a.set.changesIn(r))
 	}
-	a.current, a.signaled = r, bySignal
+	a.current, a.signaled, a.deliveredAt = r, bySignal, time.Now()
+	if first {
+		a.firstStart, a.startedStable = time.Now(), len(a.set.withheldChanges()) > 0
+		if !a.IgnoreChanges {
+			p := a.probe()
+			a.set.workers.Go(func() { p.Learn(a.set.ctx, true) })
+		}
+	}
 	if t.isTesting() {
 		a.set.retained = []*rendering{a.set.retained[0], r}
 	} else {
@@ -110,36 +117,19 @@ func (a *agent) judge(v health.Verdict) {
 		a.set.retained = a.set.retained[:1]
 	case !t.owned:
 		a.set.finishAttempt(v)
-	case v.Result == turn.Failed:
-		a.set.beginRestore(v)
+	case v.Result == turn.Failed && !a.lastResort:
+		a.set.beginRestore(t.blame(v))
 		a.handOver()
 	case a.signaled && len(t.opens.Unread()) > 0:
 		a.Log("%s has not opened %s after the signal: restarting it", a.Program, summary(t.opens.Unread()))
 		a.restart()
 	default:
+		if v.Result == turn.Failed {
+			v = t.blame(v)
+		}
+		a.startedStable, a.lastResort = false, false
 		a.accept()
 		a.set.finishAttempt(v)
 	}
 	a.update()
-}
-
-// recovers is called when the program has exited unasked, or could not start. It reports whether
-// the program starts again, with its previous values.
-func (a *agent) recovers(detail string, isFailure bool) bool {
-	t, v := &a.set.turn, health.Verdict{Result: turn.Failed, Detail: detail}
-	switch {
-	case t.step() != turn.Updating:
-	case a.preparing: // it still had its previous values
-		t.leave()
-	case t.owned:
-		a.set.beginRestore(v)
-		a.update()
-		return true
-	default:
-		if isFailure {
-			t.conclude(v, t.changes)
-		}
-		t.leave()
-	}
-	return false
 }

@@ -24,10 +24,14 @@ func (d *daemon) describe() {
 		command = append(command, o.Name)
 	}
 	d.subscriptions.describe(takes, command...)
+	if takes != turn.Never {
+		ctx, p := d.ctx, d.probe()
+		d.workers.Go(func() { p.Learn(ctx, false) })
+	}
 }
 
 func (d *daemon) probe() health.Probe {
-	return health.Probe{Check: checkWith(d.config.HealthCheck, WithoutCredentials(d.config.Environment))}
+	return health.Probe{Check: checkWith(d.config.HealthCheck, WithoutCredentials(d.config.Environment)), History: &d.turn.history}
 }
 
 // admit returns the plan to publish now. That is the previous one while the program waits for its
@@ -115,7 +119,7 @@ func (d *daemon) judge(v health.Verdict) {
 	case t.step() == turn.Restoring:
 		d.finishRestore(v)
 	case t.owned && v.Result == turn.Failed:
-		d.beginRestore(v)
+		d.beginRestore(t.blame(v))
 		d.writing = backoff.State{}
 	default:
 		d.runWith(d.delivered...)

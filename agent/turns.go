@@ -29,6 +29,7 @@ type turnState struct {
 	// it fails.
 	owned    bool
 	baseline health.Baseline
+	history  health.History
 	// rejected have failed here, and unusable cannot be rendered.
 	rejected, unusable changes
 	// postponed has credentials that have failed, and are taken only when they are overdue.
@@ -96,6 +97,9 @@ func (set *subscriptions) takeNotice(reread string, notice *conclavev1.RolloutNo
 			t.report.Outcome = nil
 		}
 		t.rejected = nil
+		if t.notice.GetTurns() { // the values may just need a slower start
+			t.history.ForgetStartup()
+		}
 	}
 	set.notices[reread], t.notice = notice, notice
 }
@@ -141,7 +145,7 @@ func (set *subscriptions) requestTurn(c changes, p health.Probe) permit {
 	if t.step() != turn.Waiting && t.step() != turn.Ready {
 		t.leaveObservation()
 		if p.Ports != nil {
-			t.report.Ports = uint32(p.Ports())
+			t.report.Ports = uint32(len(p.Ports()))
 		}
 		set.log("%s changed: waiting for a turn", c)
 	}
@@ -205,8 +209,8 @@ func (set *subscriptions) beginTurn(c changes, p health.Probe, isStarting bool, 
 	mustListen := isStarting && t.notice.GetListens() && p.Ports != nil
 	set.observe(func(ctx context.Context) func() {
 		baseline := p.Before(ctx)
-		if mustListen && baseline.Ports == 0 { // it has not finished its start
-			baseline = health.Baseline{Ports: 1}
+		if mustListen && len(baseline.Ports) == 0 { // it has not finished its start
+			baseline = health.Baseline{Ports: []int{0}}
 		}
 		return func() {
 			t.baseline = baseline
@@ -249,8 +253,21 @@ func (set *subscriptions) observeHealth(p health.Probe, then func(health.Verdict
 func (t *turnState) conclude(v health.Verdict, c changes) {
 	// The failure that the program still suffers from matters more than a later account.
 	if v.Result == turn.Failed || !t.hasRejection() {
-		t.report.Outcome = &conclavev1.ProgramOutcome{Result: v.Result, Detail: v.Detail, Attempt: t.report.Attempt, Changes: c.messages()}
+		t.report.Outcome = t.outcome(v, c)
 	}
+}
+
+func (t *turnState) outcome(v health.Verdict, c changes) *conclavev1.ProgramOutcome {
+	return &conclavev1.ProgramOutcome{Result: v.Result, Detail: v.Detail, Attempt: t.report.Attempt, Changes: c.messages()}
+}
+
+// blame returns a verdict of the probe as the cluster is to know it. If the check failed before the
+// change too, only the restore can show whether the new values are the cause.
+func (t *turnState) blame(v health.Verdict) health.Verdict {
+	if t.baseline.Failing {
+		v.Result = turn.Unhealthy
+	}
+	return v
 }
 
 func (t *turnState) hasRejection() bool {
@@ -283,7 +300,7 @@ func (set *subscriptions) beginRestore(v health.Verdict) {
 	t := &set.turn
 	set.log("the program %s with the new values; restoring its previous ones", v.Detail)
 	t.stopObserving()
-	t.conclude(v, t.changes)
+	t.report.Outcome = t.outcome(v, t.changes)
 	if t.rejected == nil {
 		t.rejected = changes{}
 	}
@@ -304,6 +321,8 @@ func (set *subscriptions) finishRestore(v health.Verdict) {
 	t, result := &set.turn, "runs with its previous values again"
 	if v.Result == turn.Failed {
 		result = "does not work with its previous values either"
+	} else {
+		t.report.Outcome.Result = turn.Failed
 	}
 	set.log("the program %s", result)
 	t.report.Outcome.Detail += ", and " + result

@@ -4,6 +4,9 @@ package rollouts
 
 import (
 	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -11,29 +14,27 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
-// checked passes the check unless POOL is "sick".
-const checked = `[ "$POOL" != sick ]`
-
-// A correction waited behind the five minutes that a failing check has, and a program that started
-// meanwhile got the untested value.
+// A correction waited behind the five minutes that a program has to start, and a program that
+// started meanwhile got the untested value.
 func TestACorrectionInterruptsAFailingTurn(t *testing.T) {
 	t.Parallel()
 	s := startShop(t, 1, 8, "--turns")
-	start := func() *process { return s.run("--check", checked, "--", "sh", "-c", worker) }
-	programs := []*process{start(), start()}
+	programs := []*process{s.server(0), s.server(1)}
 	s.awaitPrograms(2)
-	s.env("set", "POOL=sick")
+	awaitResponse(t, s.address(0), "10")
+	awaitResponse(t, s.address(1), "10")
+	s.env("set", "POOL=hang")
 	testwait.Eventually(t, func() error {
-		if !strings.Contains(programs[0].starts()+programs[1].starts(), "sick") {
+		if !strings.Contains(programs[0].starts()+programs[1].starts(), "hang") {
 			return errors.New("no turn has begun")
 		}
 		return nil
 	})
-	programs = append(programs, start())
+	programs = append(programs, s.server(2))
 	awaitText(t, programs[2].log, "started with")
-	s.expect(0, `3 of 3 programs run with version 3 \(check passed\)`, envArgs("set", "POOL=30", "--wait")...)
+	s.expect(0, "3 of 3 programs run with version 3", envArgs("set", "POOL=30", "--wait")...)
 	got := []string{programs[0].starts(), programs[1].starts(), programs[2].starts()}
-	if slices.Sort(got); !slices.Equal(got, []string{"10 30", "10 30", "10 sick 30"}) {
+	if slices.Sort(got); !slices.Equal(got, []string{"10 30", "10 30", "10 hang 30"}) {
 		t.Errorf("the programs started with %q", got)
 	}
 }
@@ -42,22 +43,22 @@ func TestACorrectionInterruptsAFailingTurn(t *testing.T) {
 func TestARestartDuringATurnStopsTheRollout(t *testing.T) {
 	t.Parallel()
 	s := startShop(t, 1, 8, "--turns")
-	start := func() *process { return s.run("--check", checked, "--", "sh", "-c", worker) }
-	first := start()
+	first := s.server(0)
 	s.awaitPrograms(1)
-	s.env("set", "POOL=sick")
-	awaitText(t, first.log, "started with sick")
+	awaitResponse(t, s.address(0), "10")
+	s.env("set", "POOL=hang")
+	awaitText(t, first.log, "started with hang")
 	first.stop()
-	awaitText(t, start().log, "started with 10")
+	awaitText(t, s.server(0).log, "started with 10")
 	s.awaitRollout(`was stopped during its turn(?s:.*)The rollout stopped`)
 }
 
-func TestACheckThatAlreadyFailsExcusesNoCrash(t *testing.T) {
+func TestACheckThatNeverPassedExcusesNoCrash(t *testing.T) {
 	t.Parallel()
 	s := startShop(t, 1, 8, "--turns")
 	p := s.run("--check", "false", "--", "sh", "-c", worker)
 	s.awaitPrograms(1)
-	s.expect(2, "failed its check before and after the change, and keeps the new values", envArgs("set", "POOL=20", "--wait")...)
+	s.expect(2, "has never passed its check, and keeps the new values", envArgs("set", "POOL=20", "--wait")...)
 	s.expect(2, "exited with code 1(?s:.*)The rollout stopped", envArgs("set", "POOL=abc", "--wait")...)
 	if got := p.starts(); got != "10 20 abc 20" {
 		t.Errorf("the program started with %s", got)
@@ -68,7 +69,7 @@ func TestACheckThatAlreadyFailsExcusesNoCrash(t *testing.T) {
 	if got := p.starts(); got != "10 20 abc 20 abc 20 abc" {
 		t.Errorf("after --retry and --now, the program has started with %s", got)
 	}
-	s.awaitRollout("exited with code 1, and is not running")
+	s.awaitRollout("exited with code 1, and has not been healthy since")
 }
 
 // The restored program needs a target that its newest variables no longer refer to.
@@ -85,4 +86,79 @@ func TestARemovedReferenceIsRestored(t *testing.T) {
 	}
 	late := s.run("--", "sh", "-c", worker) // the grant is gone, and must not be prolonged
 	awaitText(t, late.log, "cannot use the stable version 2")
+}
+
+// During a stop, code that needs the new variable got the stable values at every start.
+func TestNewCodeGetsItsVariable(t *testing.T) {
+	t.Parallel()
+	s := startShop(t, 1, 8, "--turns")
+	const script = `echo "started with ${KEY:-none}"; [ "${KEY:-none}" = "$(cat "$0")" ] || exit 1; exec sleep 3600`
+	needs := s.write("needs", "none")
+	old := s.run("--", "sh", "-c", script, needs)
+	s.awaitPrograms(1)
+	s.expect(2, "The rollout stopped", envArgs("set", "KEY=x", "--wait")...)
+	old.stop()
+	s.write("needs", "x")
+	deployed := s.run("--", "sh", "-c", script, needs)
+	s.awaitRollout("1 of 1 programs run with version 2")
+	if got := deployed.starts(); got != "none x" {
+		t.Errorf("the new code started with %s", got)
+	}
+
+	// A program in a restart loop was missing from the report.
+	s.write("needs", "y")
+	deployed.stop()
+	for range 3 {
+		<-s.run("--", "sh", "-c", script, needs).done
+	}
+	s.expect(2, "exited with code 1 soon after its start(?s:.*)0 of 1 programs", envArgs("rollout", "--wait")...)
+}
+
+// A check that failed just before the change let a wrong value stay, and reach the next program.
+func TestAFailingDependencyExcusesNoValue(t *testing.T) {
+	t.Parallel()
+	s := startShop(t, 1, 4, "--turns")
+	down := filepath.Join(t.TempDir(), "down")
+	check := fmt.Sprintf(`[ "$POOL" != wrong ] || rm -f %s; [ "$POOL" != wrong ] && [ ! -e %[1]s ]`, down)
+	programs := []*process{s.run("--check", check, "--", "sh", "-c", worker), s.run("--check", check, "--", "sh", "-c", worker)}
+	s.awaitPrograms(2)
+	s.expect(0, "check passed", envArgs("set", "POOL=20", "--wait")...)
+	if err := os.WriteFile(down, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s.expect(2, "did not pass its check within .*, and runs with its previous values again(?s:.*)The rollout stopped", envArgs("set", "POOL=wrong", "--wait")...)
+	got := []string{programs[0].starts(), programs[1].starts()}
+	if slices.Sort(got); !slices.Equal(got, []string{"10 20", "10 20 wrong 20"}) {
+		t.Errorf("the programs started with %q", got)
+	}
+}
+
+// A program that crashed after its turn vanished from the report, and the rollout continued.
+func TestACrashAfterTheTurnStopsTheRollout(t *testing.T) {
+	t.Parallel()
+	s := startShop(t, 1, 4, "--turns")
+	// The first program with the new value crashes when the second gets it.
+	const script = `echo "started with $POOL"
+[ "$POOL" = 10 ] && exec sleep 3600
+mkdir "$0/first" || { touch "$0/second"; exec sleep 3600; }
+until [ -e "$0/second" ]; do sleep 0.05; done; exit 1`
+	dir := t.TempDir()
+	for range 4 {
+		s.run("--", "sh", "-c", script, dir)
+	}
+	s.awaitPrograms(4)
+	s.expect(2, "exited with code 1 soon after the change(?s:.*)The rollout stopped: . of 4", envArgs("set", "POOL=20", "--wait")...)
+	awaitText(t, s.run("--", "sh", "-c", script, dir).log, "started with 10")
+}
+
+func TestAFinishedJobDoesNotRunAgain(t *testing.T) {
+	t.Parallel()
+	s := startShop(t, 1, 8, "--turns")
+	job := s.run("--", "sh", "-c", `echo "started with $POOL"; [ "$POOL" != 10 ] || exec sleep 3600`)
+	s.awaitPrograms(1)
+	s.expect(0, "", envArgs("set", "POOL=20", "--wait")...)
+	<-job.done
+	if got := job.starts(); got != "10 20" || !job.ProcessState.Success() {
+		t.Errorf("the job started with %s, and run ended with %v", got, job.ProcessState)
+	}
 }

@@ -60,7 +60,7 @@ func TestWithoutTurnsProgramsRestartAsReleased(t *testing.T) {
 	s.awaitPrograms(2)
 	s.expect(0, "see 'conclave app create --turns'|with 'conclave app create --turns'", "app", "check", "web/shop", "--env", "prod")
 	s.expect(0, "2 of 2 programs run with version 2", envArgs("set", "POOL=20", "--wait")...)
-	s.expect(2, "exited with code 1, and is not running|exited with code 1", envArgs("set", "POOL=abc", "--wait")...)
+	s.expect(2, "exited with code 1", envArgs("set", "POOL=abc", "--wait")...)
 	for _, p := range programs {
 		<-p.done
 		if got := p.starts(); got != "10 20 abc" || p.ProcessState.ExitCode() != 1 {

@@ -2,15 +2,17 @@ package child
 
 import (
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 )
 
-// Ports returns the number of TCP ports on which the program and its descendants listen. It misses
+// Ports returns the TCP ports on which the program and its descendants listen, in order. It misses
 // processes of other users, and ports that a container runtime opens for the program.
-func (p *Process) Ports() int {
+func (p *Process) Ports() []int {
 	sockets := map[string]bool{}
 	for _, id := range p.family() {
 		directory := fmt.Sprintf("/proc/%d/fd/", id)
@@ -23,20 +25,21 @@ func (p *Process) Ports() int {
 		}
 	}
 	if len(sockets) == 0 {
-		return 0
+		return nil
 	}
 	const local, state, inode, listening = 1, 3, 9, "0A" // see proc_pid_net(5)
-	ports := map[string]bool{}
+	ports := map[int]bool{}
 	for _, table := range []string{"tcp", "tcp6"} {
 		text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/net/%s", p.command.Process.Pid, table))
 		for line := range strings.Lines(string(text)) {
 			if fields := strings.Fields(line); len(fields) > inode && fields[state] == listening && sockets[fields[inode]] {
 				_, port, _ := strings.Cut(fields[local], ":")
-				ports[port] = true
+				number, _ := strconv.ParseUint(port, 16, 16)
+				ports[int(number)] = true
 			}
 		}
 	}
-	return len(ports)
+	return slices.Sorted(maps.Keys(ports))
 }
 
 // family returns the program and its descendants.

@@ -2,5 +2,5 @@
 
 package child
 
-// Ports returns 0, because these systems have no /proc that shows sockets.
-func (*Process) Ports() int { return 0 }
+// Ports returns none, because these systems have no /proc that shows sockets.
+func (*Process) Ports() []int { return nil }

@@ -175,7 +175,8 @@ func (f *fleet) outcomeOf(p readers.Program) *conclavev1.ProgramOutcome {
 	if o == nil || !f.areNewest(o.Changes) {
 		return nil
 	}
-	if o.Result == turn.Failed && p.Finished < f.record.Retry && !hasAll(p, o.Changes) {
+	canTryAgain := p.HasStopped() || !hasAll(p, o.Changes)
+	if o.Result == turn.Failed && p.Finished < f.record.Retry && canTryAgain {
 		return nil
 	}
 	return o

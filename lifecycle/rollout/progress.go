@@ -53,9 +53,10 @@ func (f *fleet) config() string {
 func (f *fleet) progress() *conclavev1.Rollout {
 	out := &conclavev1.Rollout{Turns: f.turns, Version: f.newest(f.config())}
 	counts, observed := map[string]uint32{}, map[string]int{}
+	restarted := f.restartedAfterCrash()
 	for _, p := range f.programs {
 		status, detail := f.statusOf(p)
-		if status == "" {
+		if status == "" || restarted[p.Key] {
 			continue
 		}
 		out.Total++
@@ -92,13 +93,15 @@ func (f *fleet) statusOf(p readers.Program) (status, detail string) {
 	o, step := f.outcomeOf(p), p.Program.GetState()
 	lacking := slices.Collect(f.lacks(p))
 	switch {
-	case o.GetResult() == turn.Failed && p.HasStopped():
-		return turn.Failed, o.Detail + ", and is not running"
+	case hasCrashed(p):
+		return f.statusOfCrashed(p)
+	case p.HasStopped():
+		return "", ""
 	case o.GetResult() == turn.Failed && step == turn.Restoring && !f.isSilent(p):
 		return turn.Restoring, o.Detail + ", and is getting its previous values back"
 	case o.GetResult() == turn.Failed && step != turn.Updating:
 		return turn.Failed, cmp.Or(o.Detail, "failed")
-	case p.HasStopped(), len(p.Uses) == 0 && step == "":
+	case len(p.Uses) == 0 && step == "":
 		return "", ""
 	case f.isSilent(p) && p.Program.GetTakes() != turn.Never:
 		return notResponding, "is not responding"
@@ -180,8 +183,11 @@ func (f *fleet) notes(r *conclavev1.Rollout, counts map[string]uint32) (notes []
 	for _, stop := range f.record.Stops {
 		note(!hasVersion(stop.Changes, f.config()), "The failed change is that of a secret which the programs also read, and not of the variables.")
 	}
-	hasFailed := r.State == turn.Stopped || counts[turn.Failed] > 0
-	note(hasFailed, "Store another value, or undo the change with 'conclave env rollback %s'.", flags)
+	hasFailed, rollback := r.State == turn.Stopped || counts[turn.Failed]+counts[turn.Unhealthy] > 0, flags
+	if stable := f.record.Secrets[f.config()].GetStable(); stable != 0 && stable < r.Version {
+		rollback += fmt.Sprint(" --version ", stable)
+	}
+	note(hasFailed, "Store another value, or undo the change with 'conclave env rollback %s'.", rollback)
 	note(hasFailed && f.turns, "If the value was not the cause, run 'conclave env rollout --retry %s'.", flags)
 	note(r.NotResponding > 0, "Not verified: programs that are not responding (%d). They may have been killed, or cannot reach the cluster.", r.NotResponding)
 	note(counts[keeps] > 0, "Not verified: programs that take no changes (%d).", counts[keeps])

@@ -63,6 +63,10 @@ func (f *fleet) retry() {
 func (f *fleet) updateStops() {
 	f.failLostTurns()
 	before := len(f.record.Stops)
+	if slices.ContainsFunc(f.record.Stops, f.isOvertaken) { // or its failure would stop the rollout again
+		f.record.Stops = slices.DeleteFunc(f.record.Stops, f.isOvertaken)
+		f.retry()
+	}
 	f.record.Stops = slices.DeleteFunc(f.record.Stops, f.hasEnded)
 	if len(f.record.Stops) < before {
 		f.record.Resumed = f.now.Unix()
@@ -79,7 +83,11 @@ func (f *fleet) updateStops() {
 			finished[g]++
 		}
 		switch {
-		case o.Result != turn.Failed || hasAll(p, o.Changes):
+		case o.Result != turn.Failed:
+		case hasAll(p, o.Changes): // it has crashed after its turn, or has skipped it
+			if f.turns && p.HasStopped() && !f.areStable(o.Changes) {
+				failed[g] = append(failed[g], p)
+			}
 		case !f.isUrgent(p, o.Changes):
 			failed[g] = append(failed[g], p)
 		case f.turns && !p.HasStopped(): // it has restored a value that is now dead
@@ -130,6 +138,28 @@ func (f *fleet) hasEnded(stop *peerv1.RolloutRecord_Stop) bool {
 		hasSucceeded := o != nil && o.Result != turn.Failed && f.stopFor(o.Changes) == stop
 		return hasSucceeded || !takesTurns(p) && hasAll(p, stop.Changes)
 	})
+}
+
+// areStable reports whether the rollout of some changes is complete.
+func (f *fleet) areStable(all changes) bool {
+	return !slices.ContainsFunc(all, func(c *conclavev1.ProgramChange) bool { return f.record.Secrets[c.Path].GetStable() < c.Version })
+}
+
+// isOvertaken reports whether all programs have passed with the versions of a stop after it began,
+// as they do when their code was replaced meanwhile.
+func (f *fleet) isOvertaken(stop *peerv1.RolloutRecord_Stop) bool {
+	passed := false
+	for _, p := range f.programs {
+		usesIt := slices.ContainsFunc(stop.Changes, func(c *conclavev1.ProgramChange) bool { return p.Uses[c.Path] != nil })
+		if p.HasStopped() || !takesTurns(p) || !usesIt {
+			continue
+		}
+		if !hasAll(p, stop.Changes) {
+			return false
+		}
+		passed = passed || p.Caller.First >= stop.Time && f.outcomeOf(p).GetResult() == turn.Passed
+	}
+	return passed
 }
 
 // stop keeps the versions of a program's failure from the others.

@@ -2,6 +2,8 @@ package rollout
 
 import (
 	"cmp"
+	"maps"
+	"slices"
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/credential/readers"
@@ -13,8 +15,8 @@ type users struct {
 	// tested has each command whose programs take turns. It is true once one has the newest
 	// version.
 	tested map[string]bool
-	// pending has the commands of those that have yet to try the newest version.
-	pending map[string]bool
+	// pending says that one of those has yet to try the newest version.
+	pending bool
 	// rolling says that a workload has yet to confirm the newest version.
 	rolling bool
 	highest uint32
@@ -27,13 +29,13 @@ func (f *fleet) usersBySecret() map[string]*users {
 		if p.HasStopped() || !takesTurns(p) && !isWorkload {
 			continue
 		}
-		silent, tried := f.isSilent(p), f.outcomeOf(p).GetChanges()
+		silent, o := f.isSilent(p), f.outcomeOf(p)
 		for secret, use := range p.Uses {
 			if silent || use.Stopped != 0 || use.Version == 0 {
 				continue
 			}
 			if all[secret] == nil {
-				all[secret] = &users{tested: map[string]bool{}, pending: map[string]bool{}}
+				all[secret] = &users{tested: map[string]bool{}}
 			}
 			u, isBehind := all[secret], f.isOutdated(secret, use)
 			u.highest = max(u.highest, use.Version)
@@ -41,23 +43,17 @@ func (f *fleet) usersBySecret() map[string]*users {
 				u.rolling = u.rolling || isBehind
 				continue
 			}
-			u.tested[p.Program.Command] = u.tested[p.Program.Command] || !isBehind
-			if isBehind && !hasVersion(tried, secret) {
-				u.pending[p.Program.Command] = true
-			}
+			hasTried := hasVersion(o.GetChanges(), secret)
+			u.tested[p.Program.Command] = u.tested[p.Program.Command] || !isBehind || hasTried && o.Result == turn.Unread
+			u.pending = u.pending || isBehind && !hasTried
 		}
 	}
 	return all
 }
 
-// isTested reports whether the newest version has passed with each command that can still try it.
+// isTested reports whether the newest version has passed with each command.
 func (u *users) isTested() bool {
-	for command := range u.pending {
-		if !u.tested[command] {
-			return false
-		}
-	}
-	return true
+	return !slices.Contains(slices.Collect(maps.Values(u.tested)), false)
 }
 
 // advanceVersions decides which versions programs get when they start.
@@ -83,9 +79,10 @@ func (f *fleet) advanceVersions() {
 	for secret, x := range f.record.Secrets {
 		u, newest := cmp.Or(used[secret], new(users)), f.newest(secret)
 		x.Guarded = len(u.tested) > 0
+		isComplete := u.isTested() && !u.pending && !u.rolling
 		switch {
 		case f.isStopped(secret), used[secret] == nil:
-		case f.mustReplace(secret, x.Stable), len(u.pending) == 0 && !u.rolling:
+		case f.mustReplace(secret, x.Stable), isComplete:
 			x.Stable, x.Cleared = newest, newest
 		case u.isTested():
 			x.Cleared = newest

@@ -3,6 +3,8 @@ package health
 
 import (
 	"context"
+	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/sleep"
@@ -10,17 +12,38 @@ import (
 	"github.com/conclave-secrets/conclave/internal/turn"
 )
 
-// Probe has the means of observation. Both can be nil.
+// Probe has the means of observation.
 type Probe struct {
-	// Ports returns the number of TCP ports that the program listens on.
-	Ports func() int
-	// Check runs the operator's command, and replaces the rule about ports.
-	Check func(ctx context.Context) error
+	// Ports returns the TCP ports that the program listens on, in order. It can be nil.
+	Ports func() []int
+	// Check runs the operator's command, and replaces the rule about ports. It can be nil.
+	Check   func(ctx context.Context) error
+	History *History
 }
+
+// History is what earlier observations of a program have shown. It is safe for concurrent use.
+type History struct {
+	// startup is the longest time that the program has needed to pass its check, or 0.
+	startup atomic.Int64
+	// passed says that the check has ever passed, and healthy is the result of the last look.
+	passed, healthy atomic.Bool
+}
+
+// IsHealthy reports whether the program has been healthy at the last look since a change.
+func (h *History) IsHealthy() bool { return h.healthy.Load() }
+
+// Disturb is called when the program gets other values.
+func (h *History) Disturb() { h.healthy.Store(false) }
+
+// ForgetStartup gives the next start its full time.
+func (h *History) ForgetStartup() { h.startup.Store(0) }
+
+func (h *History) noteStartup(d time.Duration) { h.startup.Store(max(h.startup.Load(), int64(d), 1)) }
 
 // Baseline is how a program was before a change.
 type Baseline struct {
-	Ports int
+	// Ports has a 0 for a port whose number is unknown.
+	Ports []int
 	// Failing says that its check already failed.
 	Failing bool
 }
@@ -28,58 +51,102 @@ type Baseline struct {
 // Verdict has a result of internal/turn, and what was observed.
 type Verdict struct{ Result, Detail string }
 
-// Before observes a program that is about to get new values.
-func (p Probe) Before(ctx context.Context) Baseline {
-	return Baseline{Ports: p.ports(), Failing: p.Check != nil && p.Check(ctx) != nil}
+// Learn runs the check until it passes for the first time. If the program has just been started,
+// that shows how long it needs.
+func (p Probe) Learn(ctx context.Context, justStarted bool) {
+	for began := time.Now(); p.Check != nil && time.Since(began) < turn.StartTime(); {
+		if p.passes(ctx) {
+			if justStarted {
+				p.History.noteStartup(time.Since(began))
+			}
+			return
+		}
+		if !sleep.For(ctx, turn.HoldTime()/10) {
+			return
+		}
+	}
 }
 
-func (p Probe) ports() int {
+func (p Probe) passes(ctx context.Context) bool {
+	if p.Check(ctx) != nil {
+		return false
+	}
+	p.History.passed.Store(true)
+	return true
+}
+
+// Before observes a program that is about to get new values.
+func (p Probe) Before(ctx context.Context) Baseline {
+	return Baseline{Ports: p.ports(), Failing: p.Check != nil && !p.passes(ctx)}
+}
+
+func (p Probe) ports() []int {
 	if p.Ports == nil {
-		return 0
+		return nil
 	}
 	return p.Ports()
 }
 
-// After waits until the program has been healthy for turn.HoldTime, or until it has had
-// turn.StartTime to become so. The caller notices an exit, and cancels ctx.
+// After waits until the program has been healthy for turn.HoldTime, or until its time to become so
+// is over. The caller notices an exit, and cancels ctx.
 func (p Probe) After(ctx context.Context, before Baseline) Verdict {
-	deadline, pause := time.Now().Add(turn.StartTime()), turn.HoldTime()/10
 	var healthySince time.Time
-	for {
+	for began := time.Now(); ; {
 		v := p.look(ctx, before)
-		switch {
-		case v.Result == turn.Failed && time.Now().After(deadline):
-			v.Detail += " within " + span.String(turn.StartTime())
-			return v
-		case v.Result == turn.Failed:
-			healthySince = time.Time{}
-		case healthySince.IsZero():
-			healthySince = time.Now()
-		case time.Since(healthySince) >= turn.HoldTime():
-			return v
-		}
-		if !sleep.For(ctx, pause) {
+		if ctx.Err() != nil {
 			return Verdict{}
 		}
+		p.History.healthy.Store(v.Result == turn.Passed)
+		switch {
+		case v.Result == turn.Failed:
+			healthySince = time.Time{}
+			if limit := p.limit(before); time.Since(began) > limit {
+				return Verdict{turn.Failed, v.Detail + " within " + span.String(limit.Round(time.Second))}
+			}
+		case healthySince.IsZero():
+			healthySince = time.Now()
+		case time.Since(healthySince) < turn.HoldTime():
+		case v.Result == turn.Passed:
+			p.History.noteStartup(healthySince.Sub(began))
+			return v
+		default:
+			return v
+		}
+		sleep.For(ctx, turn.HoldTime()/10)
 	}
 }
 
+// limit returns how long the program may take to become healthy. One that listens while its check
+// fails is serving errors, so it gets little more time than it has needed before.
+func (p Probe) limit(before Baseline) time.Duration {
+	const slowdown = 3
+	startup := time.Duration(p.History.startup.Load())
+	if p.Check == nil || startup == 0 || len(p.ports()) < len(before.Ports) {
+		return turn.StartTime()
+	}
+	return min(turn.StartTime(), turn.HoldTime()+slowdown*startup)
+}
+
 func (p Probe) look(ctx context.Context, before Baseline) Verdict {
-	if p.Check != nil {
-		err := p.Check(ctx)
-		switch {
-		case err == nil:
-			return Verdict{turn.Passed, "check passed"}
-		case !before.Failing:
-			return Verdict{turn.Failed, "did not pass its check"}
-		}
+	switch {
+	case p.Check == nil:
+	case p.passes(ctx):
+		return Verdict{turn.Passed, "check passed"}
+	case p.History.passed.Load(): // otherwise the check itself may be wrong
+		return Verdict{turn.Failed, "did not pass its check"}
+	}
+	var ports []int
+	if len(before.Ports) > 0 {
+		ports = p.ports()
 	}
 	switch {
-	case before.Ports > 0 && p.ports() < before.Ports:
+	case len(ports) < len(before.Ports):
 		return Verdict{turn.Failed, "did not listen on all its ports again"}
 	case p.Check != nil:
-		return Verdict{turn.Unhealthy, "failed its check before and after the change, and keeps the new values"}
-	case before.Ports > 0:
+		return Verdict{turn.Unhealthy, "has never passed its check, and keeps the new values"}
+	case slices.ContainsFunc(before.Ports, func(port int) bool { return port != 0 && !slices.Contains(ports, port) }):
+		return Verdict{turn.Passed, "listening, but on other ports than before; no --check"}
+	case len(ports) > 0:
 		return Verdict{turn.Passed, "listening; no --check"}
 	case p.Ports != nil:
 		return Verdict{turn.Passed, "still running; no port seen, and no --check"}

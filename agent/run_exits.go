@@ -1,0 +1,92 @@
+package agent
+
+import (
+	"maps"
+	"time"
+
+	"github.com/conclave-secrets/conclave/agent/internal/health"
+	"github.com/conclave-secrets/conclave/internal/turn"
+)
+
+// recovers is called when the program has exited unasked, or could not start. It reports whether
+// the program starts again, with other values.
+func (a *agent) recovers(detail string, code int) bool {
+	t, failure := &a.set.turn, health.Verdict{Result: turn.Failed, Detail: detail}
+	isTrying := t.step() == turn.Updating && !a.preparing
+	switch {
+	case t.step() == turn.Restoring:
+		return false
+	case code == 0 && (!isTrying || a.hasFinished()):
+	case isTrying && a.lastResort:
+		t.conclude(health.Verdict{Result: turn.Unhealthy, Detail: detail + " with the previous and the new values"}, t.changes)
+	case isTrying && t.owned:
+		a.set.beginRestore(failure)
+		a.update()
+		return true
+	case isTrying:
+		t.conclude(failure, t.changes)
+	case a.IgnoreChanges || time.Since(a.deliveredAt) > turn.StartTime():
+	case a.tryNewest(detail):
+		return true
+	default:
+		a.reportEarlyExit(detail)
+	}
+	t.leave()
+	return false
+}
+
+// hasFinished reports whether an exit with code 0 during an attempt is that of a job. A server can
+// also exit that way when its configuration is wrong.
+func (a *agent) hasFinished() bool {
+	t := &a.set.turn
+	return len(t.baseline.Ports) == 0 && (len(a.Check) == 0 || t.history.IsHealthy())
+}
+
+// tryNewest gives the newest values to a program that has failed with the stable ones, as code does
+// that was deployed together with a new variable. It is down anyway, so it needs no turn.
+func (a *agent) tryNewest(detail string) bool {
+	t, c := &a.set.turn, a.set.withheldChanges()
+	maps.Copy(c, a.set.changesIn(a.wanted))
+	if !a.startedStable || len(c) == 0 {
+		return false
+	}
+	t.leave()
+	t.enter(turn.Updating, c)
+	a.startedStable, a.preparing, a.due, t.rejected = false, true, nil, nil
+	a.update()
+	a.preparing = false
+	if a.hasWanted() {
+		return false
+	}
+	a.Log("%s %s with the previous values; starting it with the newest", a.Program, detail)
+	t.owned, t.baseline, a.lastResort = true, health.Baseline{Failing: true}, true
+	return true
+}
+
+// reportEarlyExit reports a crash soon after the program got its values, which a report of the
+// rollout must not leave out. After a turn, it also stops a rollout that is still running.
+func (a *agent) reportEarlyExit(detail string) {
+	t := &a.set.turn
+	switch o := t.report.Outcome; {
+	case o.GetResult() == turn.Passed:
+		o.Result, o.Detail = turn.Failed, detail+" soon after the change"
+	case o == nil && t.notice.GetTurns():
+		current := changes{}
+		for q, input := range a.current.inputs {
+			current[a.set.all[q]] = input
+		}
+		t.conclude(health.Verdict{Result: turn.Unhealthy, Detail: detail + " soon after its start"}, current)
+	}
+}
+
+// beginExit lets the program take its time to exit. Nothing new disturbs it.
+func (a *agent) beginExit() {
+	t := &a.set.turn
+	a.ending, a.due, a.late = true, nil, nil
+	// A program that is not healthy with untested values may be stopped because of them. It keeps
+	// its step, so that the cluster takes the sign-off for a failure.
+	hasUntested := t.isTesting() && !a.preparing && !a.restarting && !a.lastResort
+	if !hasUntested || t.history.IsHealthy() {
+		t.leave()
+	}
+}
