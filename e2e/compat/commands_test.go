@@ -145,7 +145,8 @@ type terminal struct {
 	// shell runs a command line, and returns both of its outputs.
 	shell func(t testing.TB, dir string, env []string, line string) (string, error)
 
-	// A rehearsal runs a node of the CLI's version, which must not misread a newer storage format.
+	// A rehearsal or an export opens a snapshot with the CLI's version, which must not misread a
+	// newer storage format.
 	rejectsSnapshots bool
 }
 
@@ -196,7 +197,7 @@ func (at *terminal) runAll(lines []string, corrected []correction) (printed []st
 		line, fails := strings.CutPrefix(line, "! ")
 		line, varies := strings.CutPrefix(line, "~ ")
 		out, err := at.shell(at.t, at.dir, at.env, line)
-		if at.rejectsSnapshots && strings.Contains(line, "snapshot rehearse") {
+		if at.rejectsSnapshots && (strings.Contains(line, "snapshot rehearse") || strings.Contains(line, "snapshot export")) {
 			if err == nil || !strings.Contains(out, "the snapshot has storage format") {
 				at.t.Errorf("%s: %s: %v; want a rejection of the format:\n%s", at.name, line, err, out)
 			}

@@ -25,7 +25,7 @@ const (
 // RolloutRecord has what must outlast an app's programs. Times are in Unix seconds, and paths are those of the secrets' records.
 type RolloutRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The turn of an adopted server, as nodes of format 5 read and write it.
+	// The turn of an adopted server, as nodes of format 5 read and write it. See TurnRecord.
 	Format5Server  string                           `protobuf:"bytes,1,opt,name=format5_server,json=format5Server,proto3" json:"format5_server,omitempty"`
 	Format5Expires int64                            `protobuf:"varint,2,opt,name=format5_expires,json=format5Expires,proto3" json:"format5_expires,omitempty"`
 	Format5Epoch   string                           `protobuf:"bytes,3,opt,name=format5_epoch,json=format5Epoch,proto3" json:"format5_epoch,omitempty"`
