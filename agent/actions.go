@@ -13,7 +13,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/conclave-secrets/conclave/agent/internal/health"
 	"github.com/conclave-secrets/conclave/internal/backoff"
 	"github.com/conclave-secrets/conclave/internal/child"
 	"github.com/conclave-secrets/conclave/internal/turn"
@@ -107,6 +106,7 @@ func (d *daemon) startActions(ctx context.Context) {
 func (d *daemon) finish(r result) {
 	a := r.action
 	a.running, a.err = false, r.err
+	isExpectedDown := d.turn.isTesting() && d.turn.baseline.Down
 	switch {
 	case r.err == nil:
 		d.log("%s: done", a)
@@ -116,10 +116,13 @@ func (d *daemon) finish(r result) {
 	case a.first && (errors.Is(r.err, os.ErrProcessDone) || a.Signal != nil && errors.Is(r.err, fs.ErrNotExist)):
 		a.err = nil
 		d.log("%s: not sent, because the program is not running yet", a)
+	case isExpectedDown && a.Signal != nil && isNotRunning(r.err):
+		a.err = nil
+		d.log("%s: not sent, because the program is not running; it reads the files when it starts", a)
 	default:
 		a.due = true
 		a.pause.Fail(retries, time.Now())
-		d.judge(health.Verdict{Result: turn.Failed, Detail: actionFailed})
+		d.actionHasFailed()
 	}
 }
 

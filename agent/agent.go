@@ -101,9 +101,9 @@ type agent struct {
 	// signaled says that the program got its current values by a signal, and not at its start.
 	signaled                bool
 	firstStart, deliveredAt time.Time
-	// startedStable says that the program was started with older versions than the newest.
-	// LastResort says that it has failed with those, so that it keeps the newest in any case.
-	startedStable, lastResort bool
+	// lastResort says that the program was started with versions that a hold applies to. GaveUp
+	// says that it is being stopped, because it has failed with them.
+	lastResort, gaveUp bool
 	// written has the program's files.
 	written map[string]string
 	ending  bool // somebody has asked the program to end
@@ -244,6 +244,9 @@ func (a *agent) supervise() (int, error) {
 			a.process.Relay(s)
 		case <-a.process.Done():
 			code := a.process.Code()
+			if a.gaveUp {
+				return max(code, 1), nil
+			}
 			if a.ending || !a.restarting && !a.recovers(fmt.Sprint("exited with code ", code), code) {
 				return code, nil
 			}

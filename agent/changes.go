@@ -91,6 +91,9 @@ func (a *agent) hasWanted() bool {
 // schedule decides when the program gets the wanted values. It is called after each event.
 func (a *agent) schedule() {
 	t := &a.set.turn
+	if t.step() == turn.Restoring && !a.ending && !a.restarting {
+		t.abandonRestore(a.set.changesIn(a.wanted))
+	}
 	switch {
 	case a.ending, t.step() == turn.Restoring:
 	case a.restarting, a.preparing: // with what is wanted then
@@ -98,6 +101,7 @@ func (a *agent) schedule() {
 		a.current = a.wanted
 		t.enter(turn.Updating, a.set.changesIn(a.wanted))
 		a.set.retained = []*rendering{a.set.retained[0], a.wanted}
+	case t.isTesting() && a.deferCredentials():
 	case t.isTesting(): // a correction must not wait until the value under test has failed
 		a.Log("the values changed again: %s in its turn", a.action(a.wanted))
 		a.handOver()

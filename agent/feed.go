@@ -47,6 +47,9 @@ type report struct {
 	delegate *follower
 	// stable is the version that a program gets instead if it is starting.
 	stable *report
+	// lastResort says that a hold applies, but that the program keeps crashing with the stable
+	// version.
+	lastResort bool
 	// isNotice says that the report has only notice, which can be nil.
 	isNotice bool
 	notice   *conclavev1.RolloutNotice

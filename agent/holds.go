@@ -25,6 +25,8 @@ type holds struct {
 	// passive says that the program takes no turns, and so only gets versions that others have
 	// tested. Exempt says that something else decides when it gets a version.
 	passive, exempt bool
+	// place is how a notice names the program. It is empty if it reports none.
+	place string
 	// retained are the renderings that the program has, or can get back.
 	retained []*rendering
 }
@@ -56,6 +58,11 @@ func (set *subscriptions) stableOf(ctx context.Context, notice *conclavev1.Rollo
 		return nil
 	}
 	if isHeld := isStopped(h, r) || isUntested(h, r); !isHeld || h.Stable == 0 || h.Stable >= u.Secret.Version {
+		return nil
+	}
+	if slices.Contains(notice.Looping, set.place) {
+		set.log("the program keeps crashing with version %d of %s; trying version %d", h.Stable, u.Path, u.Secret.Version)
+		r.lastResort = true
 		return nil
 	}
 	secret, err := set.cluster.KV(u.Mount).GetVersion(ctx, u.Secret.Path, h.Stable)
@@ -175,17 +182,6 @@ func (set *subscriptions) changesIn(renderings ...*rendering) changes {
 			if replaces := s != nil && s.running != nil && input != nil; replaces && !isQuiet(q) && !s.running.isSameState(input) {
 				all[s] = input
 			}
-		}
-	}
-	return all
-}
-
-// withheldChanges returns the reports that the program must not get.
-func (set *subscriptions) withheldChanges() changes {
-	all := changes{}
-	for _, s := range set.all {
-		if s.withheld != nil {
-			all[s] = s.withheld
 		}
 	}
 	return all

@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"maps"
 	"time"
 
 	"github.com/conclave-secrets/conclave/agent/internal/health"
@@ -18,7 +17,7 @@ func (a *agent) recovers(detail string, code int) bool {
 		return false
 	case code == 0 && (!isTrying || a.hasFinished()):
 	case isTrying && a.lastResort:
-		t.conclude(health.Verdict{Result: turn.Unhealthy, Detail: detail + " with the previous and the new values"}, t.changes)
+		t.conclude(health.Verdict{Result: turn.Crashed, Detail: detail + " with the previous and the new values"}, t.changes)
 	case isTrying && t.owned:
 		a.set.beginRestore(failure)
 		a.update()
@@ -26,8 +25,6 @@ func (a *agent) recovers(detail string, code int) bool {
 	case isTrying:
 		t.conclude(failure, t.changes)
 	case a.IgnoreChanges || time.Since(a.deliveredAt) > turn.StartTime():
-	case a.tryNewest(detail):
-		return true
 	default:
 		a.reportEarlyExit(detail)
 	}
@@ -42,25 +39,34 @@ func (a *agent) hasFinished() bool {
 	return len(t.baseline.Ports) == 0 && (len(a.Check) == 0 || t.history.IsHealthy())
 }
 
-// tryNewest gives the newest values to a program that has failed with the stable ones, as code does
-// that was deployed together with a new variable. It is down anyway, so it needs no turn.
-func (a *agent) tryNewest(detail string) bool {
-	t, c := &a.set.turn, a.set.withheldChanges()
-	maps.Copy(c, a.set.changesIn(a.wanted))
-	if !a.startedStable || len(c) == 0 {
-		return false
+// beginLastResort makes the first start an attempt if it ignores a hold. That is for code that was
+// deployed together with a variable that it needs. The program is down anyway, so it takes no turn.
+func (a *agent) beginLastResort() {
+	t, c := &a.set.turn, changes{}
+	for q, input := range a.current.inputs {
+		if input.lastResort {
+			c[a.set.all[q]] = input
+		}
 	}
-	t.leave()
+	if len(c) == 0 {
+		return
+	}
 	t.enter(turn.Updating, c)
-	a.startedStable, a.preparing, a.due, t.rejected = false, true, nil, nil
-	a.update()
-	a.preparing = false
-	if a.hasWanted() {
-		return false
+	a.lastResort, t.baseline = true, health.Baseline{Unproven: true}
+	if len(a.Check) > 0 { // it serves no errors before it listens
+		t.baseline.Ports = []int{0}
 	}
-	a.Log("%s %s with the previous values; starting it with the newest", a.Program, detail)
-	t.owned, t.baseline, a.lastResort = true, health.Baseline{Failing: true}, true
-	return true
+}
+
+// giveUp stops a program that fails its check in its last resort. Its next start gets the stable
+// versions again, which may have failed for another reason.
+func (a *agent) giveUp(v health.Verdict) {
+	t := &a.set.turn
+	a.Log("%s %s with the newest values either: stopping it", a.Program, v.Detail)
+	t.conclude(health.Verdict{Result: turn.Crashed, Detail: v.Detail + " with the new values, and crashed with the previous ones"}, t.changes)
+	a.beginExit()
+	a.gaveUp, a.late = true, time.After(a.Grace)
+	a.process.Terminate()
 }
 
 // reportEarlyExit reports a crash soon after the program got its values, which a report of the
@@ -75,7 +81,7 @@ func (a *agent) reportEarlyExit(detail string) {
 		for q, input := range a.current.inputs {
 			current[a.set.all[q]] = input
 		}
-		t.conclude(health.Verdict{Result: turn.Unhealthy, Detail: detail + " soon after its start"}, current)
+		t.conclude(health.Verdict{Result: turn.Crashed, Detail: detail + " soon after its start"}, current)
 	}
 }
 
@@ -85,7 +91,7 @@ func (a *agent) beginExit() {
 	a.ending, a.due, a.late = true, nil, nil
 	// A program that is not healthy with untested values may be stopped because of them. It keeps
 	// its step, so that the cluster takes the sign-off for a failure.
-	hasUntested := t.isTesting() && !a.preparing && !a.restarting && !a.lastResort
+	hasUntested := t.isTesting() && !a.preparing && !a.restarting
 	if !hasUntested || t.history.IsHealthy() {
 		t.leave()
 	}

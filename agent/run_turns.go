@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"maps"
 	"os/exec"
 	"time"
 
@@ -69,6 +70,19 @@ func (a *agent) beginTurn(c changes) {
 	})
 }
 
+// deferCredentials reports whether the wanted values differ from those under test only in
+// credentials that can wait until the turn has ended.
+func (a *agent) deferCredentials() bool {
+	c := a.set.changesIn(a.wanted)
+	maps.DeleteFunc(c, func(s *subscription, r *report) bool { return a.set.turn.isTrying(s, r) })
+	expiring, overdue := c.expiring()
+	if expiring == 0 || expiring < len(c) || !time.Now().Before(overdue) {
+		return false
+	}
+	a.set.turn.overdue = time.After(time.Until(overdue))
+	return true
+}
+
 // delivered is called when the program has been started or signaled with a rendering.
 func (a *agent) delivered(r *rendering, bySignal bool) {
 	t, first := &a.set.turn, a.current == nil
@@ -77,7 +91,8 @@ func (a *agent) delivered(r *rendering, bySignal bool) {
 	}
 	a.current, a.signaled, a.deliveredAt = r, bySignal, time.Now()
 	if first {
-		a.firstStart, a.startedStable = time.Now(), len(a.set.withheldChanges()) > 0
+		a.firstStart = time.Now()
+		a.beginLastResort()
 		if !a.IgnoreChanges {
 			p := a.probe()
 			a.set.workers.Go(func() { p.Learn(a.set.ctx, true) })
@@ -88,7 +103,9 @@ func (a *agent) delivered(r *rendering, bySignal bool) {
 	} else {
 		a.accept()
 	}
-	if t.isTesting() || !first && t.notice != nil {
+	isChange := !first && t.notice != nil
+	a.lastResort = a.lastResort && first
+	if t.isTesting() || isChange || a.lastResort {
 		a.set.observeHealth(a.probe(), a.judge)
 	} else {
 		t.leave()
@@ -115,19 +132,18 @@ func (a *agent) judge(v health.Verdict) {
 	case t.step() == turn.Restoring:
 		a.set.finishRestore(v)
 		a.set.retained = a.set.retained[:1]
+	case a.lastResort && v.Result == turn.Failed:
+		a.giveUp(v)
 	case !t.owned:
+		a.lastResort = false
 		a.set.finishAttempt(v)
-	case v.Result == turn.Failed && !a.lastResort:
+	case v.Result == turn.Failed:
 		a.set.beginRestore(t.blame(v))
 		a.handOver()
 	case a.signaled && len(t.opens.Unread()) > 0:
 		a.Log("%s has not opened %s after the signal: restarting it", a.Program, summary(t.opens.Unread()))
 		a.restart()
 	default:
-		if v.Result == turn.Failed {
-			v = t.blame(v)
-		}
-		a.startedStable, a.lastResort = false, false
 		a.accept()
 		a.set.finishAttempt(v)
 	}

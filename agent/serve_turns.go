@@ -1,11 +1,16 @@
 package agent
 
 import (
+	"errors"
+	"io/fs"
 	"maps"
+	"os"
 	"slices"
+	"syscall"
 
 	"github.com/conclave-secrets/conclave/agent/internal/health"
 	"github.com/conclave-secrets/conclave/internal/backoff"
+	"github.com/conclave-secrets/conclave/internal/child"
 	"github.com/conclave-secrets/conclave/internal/turn"
 )
 
@@ -30,8 +35,26 @@ func (d *daemon) describe() {
 	}
 }
 
+// probe knows of a process only if an action signals one.
 func (d *daemon) probe() health.Probe {
-	return health.Probe{Check: checkWith(d.config.HealthCheck, WithoutCredentials(d.config.Environment)), History: &d.turn.history}
+	p := health.Probe{Check: checkWith(d.config.HealthCheck, WithoutCredentials(d.config.Environment)), History: &d.turn.history}
+	var files []string
+	for _, a := range d.actions {
+		if a.Signal != nil && !child.Ends(a.Signal) {
+			files = append(files, a.PIDFile)
+		}
+	}
+	if files != nil {
+		p.Running = func() bool {
+			return !slices.ContainsFunc(files, func(file string) bool { return isNotRunning(child.SignalPIDFile(file, syscall.Signal(0))) })
+		}
+	}
+	return p
+}
+
+// isNotRunning takes the result of a signal.
+func isNotRunning(err error) bool {
+	return errors.Is(err, os.ErrProcessDone) || errors.Is(err, fs.ErrNotExist)
 }
 
 // admit returns the plan to publish now. That is the previous one while the program waits for its
@@ -42,6 +65,7 @@ func (d *daemon) admit(p *plan) *plan {
 		return p
 	}
 	c := d.changesIn(p.inOrder...)
+	t.abandonRestore(c)
 	if len(c) == 0 && t.step() != turn.Restoring {
 		t.endRequest()
 		return p
@@ -104,16 +128,33 @@ func (d *daemon) observeProgram() {
 	if !turn.IsDisturbed(t.step()) || d.preparing || isObserving {
 		return
 	}
+	// The actions of a program that is down fail until something starts it with its files.
+	mayBeDown := t.isTesting() && (t.baseline.Failing || t.step() == turn.Restoring)
 	if d.writeErr != nil {
 		d.judge(health.Verdict{Result: turn.Failed, Detail: "could not get its files"})
-	} else if !d.announcing() {
+	} else if !d.announcing() || mayBeDown && d.hasFailedAction() {
 		d.observeHealth(d.probe(), d.judge)
+	}
+}
+
+func (d *daemon) hasFailedAction() bool {
+	return slices.ContainsFunc(d.actions, func(a *action) bool { return a.err != nil })
+}
+
+// actionHasFailed fails a turn, unless the program is expected to be down.
+func (d *daemon) actionHasFailed() {
+	t := &d.turn
+	if !t.isTesting() || t.step() == turn.Updating && !t.baseline.Failing {
+		d.judge(health.Verdict{Result: turn.Failed, Detail: actionFailed})
 	}
 }
 
 // judge takes the result of observing the program, or the failure of an action.
 func (d *daemon) judge(v health.Verdict) {
 	t := &d.turn
+	if v.Result == turn.Passed && d.hasFailedAction() {
+		v = health.Verdict{Result: turn.Failed, Detail: actionFailed}
+	}
 	switch {
 	case !turn.IsDisturbed(t.step()), d.preparing:
 	case t.step() == turn.Restoring:

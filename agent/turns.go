@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -78,7 +79,8 @@ func (set *subscriptions) describe(takes string, command ...string) {
 		return r
 	}, strings.Join(command, "\x00"))
 	set.turn.report = &conclavev1.ProgramReport{Takes: takes, Command: fmt.Sprintf("%.6x", sha256.Sum256([]byte(text))), Attempt: rand.Uint32N(1 << 30)}
-	set.passive = takes == turn.Never
+	host, _ := os.Hostname() // as in client.NewInstance
+	set.passive, set.place = takes == turn.Never, turn.Place(host, set.turn.report.Command)
 }
 
 func (t *turnState) step() string { return t.report.GetState() }
@@ -300,6 +302,7 @@ func (set *subscriptions) beginRestore(v health.Verdict) {
 	t := &set.turn
 	set.log("the program %s with the new values; restoring its previous ones", v.Detail)
 	t.stopObserving()
+	t.history.Disturb()
 	t.report.Outcome = t.outcome(v, t.changes)
 	if t.rejected == nil {
 		t.rejected = changes{}
@@ -312,8 +315,20 @@ func (set *subscriptions) beginRestore(v health.Verdict) {
 	if expiring, _ := t.changes.expiring(); expiring == len(t.changes) {
 		t.postponed = t.changes
 	}
-	t.report.State = turn.Restoring
+	t.report.State, t.baseline.Down = turn.Restoring, true
 	set.applyHolds()
+}
+
+// abandonRestore continues a turn with newer versions, or after a retry, unless the previous values
+// have proven to work. A correction must not wait for a program that fails with both.
+func (t *turnState) abandonRestore(c changes) {
+	hasVersion := slices.ContainsFunc(c.messages(), func(x *conclavev1.ProgramChange) bool { return x.Version != 0 })
+	if t.step() == turn.Restoring && hasVersion && !t.history.IsHealthy() {
+		t.stopObserving()
+		t.report.Outcome, t.baseline.Failing = nil, true
+		t.report.Attempt++
+		t.enter(turn.Updating, c)
+	}
 }
 
 // finishRestore takes the verdict about the previous values.

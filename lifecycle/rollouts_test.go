@@ -171,6 +171,22 @@ func TestTurnsGrowWithThePasses(t *testing.T) {
 	})
 }
 
+// The age of the credentials was taken for that of the version, so after a quiet minute all
+// programs were not responding as soon as a setting changed.
+func TestIdleProgramsGetTimeToRespond(t *testing.T) {
+	withPrograms(t, []string{"web", "web"}, func(f *fleet) {
+		f.Advance(time.Hour)
+		f.set("POOL", "20")
+		f.settle()
+		f.wantState(turn.Running)
+		f.wantHold(1, 1, 0)
+		f.Advance(turn.ResponseTime() + time.Second)
+		if r := f.progress(); r.NotResponding != 2 {
+			f.Errorf("got %v", r)
+		}
+	})
+}
+
 func TestEachCommandHasItsOwnFirstTurn(t *testing.T) {
 	withPrograms(t, append(slices.Repeat([]string{"worker"}, 40), "web", "web"), func(f *fleet) {
 		f.change("POOL", "20")

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
@@ -99,11 +100,8 @@ func TestNewCodeGetsItsVariable(t *testing.T) {
 	s.expect(2, "The rollout stopped", envArgs("set", "KEY=x", "--wait")...)
 	old.stop()
 	s.write("needs", "x")
-	deployed := s.run("--", "sh", "-c", script, needs)
+	deployed := s.restartUntil("started with x", "--", "sh", "-c", script, needs)
 	s.awaitRollout("1 of 1 programs run with version 2")
-	if got := deployed.starts(); got != "none x" {
-		t.Errorf("the new code started with %s", got)
-	}
 
 	// A program in a restart loop was missing from the report.
 	s.write("needs", "y")
@@ -161,4 +159,49 @@ func TestAFinishedJobDoesNotRunAgain(t *testing.T) {
 	if got := job.starts(); got != "10 20" || !job.ProcessState.Success() {
 		t.Errorf("the job started with %s, and run ended with %v", got, job.ProcessState)
 	}
+}
+
+// restartUntil starts a program after each exit, as a supervisor does, until it prints a text.
+func (s *shop) restartUntil(text string, args ...string) *process {
+	s.t.Helper()
+	p := s.run(args...)
+	testwait.Within(s.t, 2*time.Minute, func() error {
+		select {
+		case <-p.done:
+			if !strings.Contains(p.output(), text) {
+				p = s.run(args...)
+			}
+		default:
+		}
+		if !strings.Contains(p.output(), text) {
+			return fmt.Errorf("no start has printed %q", text)
+		}
+		return nil
+	})
+	return p
+}
+
+// After any crash with the stable values, run started the program again with those that had failed.
+// That repeated a job, and left a server with them.
+func TestAFailedVersionIsALastResort(t *testing.T) {
+	t.Parallel()
+	s := startShop(t, 1, 8, "--turns")
+	s.server(0)
+	s.awaitPrograms(1)
+	awaitResponse(t, s.address(0), "10")
+	s.expect(2, "The rollout stopped", envArgs("set", "POOL=abc", "--wait")...)
+	job := s.run("--", "sh", "-c", `echo "started with $POOL"; exit 3`)
+	<-job.done
+	if out := s.env("rollout"); job.starts() != "10" || strings.Contains(out, "code 3") {
+		t.Errorf("the job started with %s, and the report says:\n%s", job.starts(), out)
+	}
+
+	down := s.write("down", "")
+	args := []string{"--check", `[ "$POOL" = 10 ]`, "--", "sh", "-c", `echo "started with $POOL"; [ "$POOL" = 10 ] && [ -e "$0" ] && exit 1; POOL=1 exec "$1" serve "$2" 0s`, down, os.Args[0], s.address(1)}
+	tried := s.restartUntil("started with abc", args...)
+	<-tried.done
+	if err := os.Remove(down); err != nil || tried.ProcessState.Success() {
+		t.Fatal(err, tried.ProcessState)
+	}
+	s.restartUntil("started with 10", args...)
 }

@@ -87,3 +87,22 @@ func TestAnUnreadFileIsNotVerified(t *testing.T) {
 		})
 	}
 }
+
+// The agent passed a value that made the signaled program exit, and took the fix back from a
+// program that was down, because the signal failed.
+func TestTheAgentWatchesTheSignaledProcess(t *testing.T) {
+	t.Parallel()
+	s, pidFile := startShop(t, 1, 8, "--turns"), filepath.Join(t.TempDir(), "pid")
+	_, file := s.agent(poolFile + fmt.Sprintf("on_change {\nsignal = \"HUP\"\npid_file = %q\n}\n}", pidFile))
+	awaitText(t, file, "10")
+	const program = `load() { [ "$(cat "$0")" != abc ] || { rm -f "$1"; exit 1; }; }
+load "$1"; trap 'load "$1"' HUP; echo $$ >"$1.new"; mv "$1.new" "$1"; while [ -e /proc/$PPID ]; do sleep 0.1; done`
+	s.spawn("", "sh", "-c", `while :; do sh -c "$0" "$1" "$2"; sleep 0.3; done`, program, file, pidFile)
+	awaitText(t, pidFile, "\n")
+	s.awaitPrograms(1)
+	s.expect(2, "exited, and runs with its previous values again", envArgs("set", "POOL=abc", "--wait")...)
+	s.env("rollout", "--now", "--yes")
+	awaitText(t, file, "abc")
+	s.awaitRollout(`exited\.`)
+	s.expect(0, `1 of 1 programs run with version 3 \(signaled, and still running`, envArgs("set", "POOL=20", "--wait")...)
+}

@@ -55,6 +55,9 @@ func (w *team) setDatabase(variable string, settings ...string) {
 func TestTwoRolesAcrossTheirTTLs(t *testing.T) {
 	t.Parallel()
 	w, ttl := startTeam(t), time.Duration(testsize.Rounds(90, 3))*time.Second
+	if testsize.Short() { // no turn can finish within that TTL
+		w.Lead.Run("app", "create", "web/orders", "--env", "prod", "--turns=false")
+	}
 	w.setDatabase("SHOP", fmt.Sprint("default_ttl=", ttl*2/3), fmt.Sprint("max_ttl=", ttl))
 	w.setDatabase("REPORTS", "default_ttl=1h")
 	w.Lead.Run(orders("prod", "env set --yes LOG_LEVEL=info")...)

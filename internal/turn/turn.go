@@ -30,6 +30,8 @@ const (
 	Failed    = "failed"
 	Unhealthy = "unhealthy"
 	Unread    = "unread"
+	// Crashed is for an exit soon after a start, which no change has caused.
+	Crashed = "crashed"
 )
 
 // The states of a rollout.
@@ -39,6 +41,9 @@ const (
 	Stopped    = "stopped"
 	Incomplete = "incomplete"
 )
+
+// Place identifies a program across its restarts.
+func Place(host, command string) string { return host + "/" + command }
 
 // IsDisturbed reports whether a program may be down during a step.
 func IsDisturbed(step string) bool { return step == Updating || step == Restoring }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/credential/readers"
 	"github.com/conclave-secrets/conclave/internal/turn"
 )
@@ -14,8 +15,42 @@ import (
 // once, although none of them is running at most times.
 
 func hasCrashed(p readers.Program) bool {
-	result := p.Program.GetOutcome().GetResult()
-	return p.HasStopped() && (result == turn.Failed || result == turn.Unhealthy)
+	o := p.Program.GetOutcome()
+	return p.HasStopped() && (o.GetResult() == turn.Crashed || o.GetResult() == turn.Failed && hasAll(p, o.Changes))
+}
+
+func placeOf(p readers.Program) string { return turn.Place(hostOf(p), p.Program.GetCommand()) }
+
+// crashesByPlace returns the instances that have crashed, the earliest first.
+func (f *fleet) crashesByPlace() map[string][]readers.Program {
+	all := map[string][]readers.Program{}
+	for _, p := range f.programs {
+		if hasCrashed(p) {
+			all[placeOf(p)] = append(all[placeOf(p)], p)
+		}
+	}
+	for _, crashes := range all {
+		slices.SortFunc(crashes, func(a, b readers.Program) int { return cmp.Compare(a.Finished, b.Finished) })
+	}
+	return all
+}
+
+// maxLooping bounds the notice that every program gets.
+const maxLooping = 100
+
+// looping returns the places at which a program has crashed repeatedly, and last with versions that
+// a hold has given it. A single crash says nothing, and can be that of a job.
+func (f *fleet) looping() (places []string) {
+	for place, crashes := range f.crashesByPlace() {
+		isHeldBack := slices.ContainsFunc(crashes[len(crashes)-1].Program.Outcome.Changes, func(c *conclavev1.ProgramChange) bool {
+			return c.Version < f.newest(c.Path) && (f.isStopped(c.Path) || f.record.Secrets[c.Path].GetCleared() < f.newest(c.Path))
+		})
+		if len(crashes) > 1 && isHeldBack {
+			places = append(places, place)
+		}
+	}
+	slices.Sort(places)
+	return places[:min(len(places), maxLooping)]
 }
 
 func (f *fleet) statusOfCrashed(p readers.Program) (status, detail string) {
@@ -33,13 +68,16 @@ func (f *fleet) statusOfCrashed(p readers.Program) (status, detail string) {
 // crash stands for it instead.
 func (f *fleet) restartedAfterCrash() map[string]bool {
 	hidden := map[string]bool{}
-	if !slices.ContainsFunc(f.programs, hasCrashed) {
+	all, crashed := f.crashesByPlace(), map[string][]readers.Program{}
+	if len(all) == 0 {
 		return hidden
 	}
-	type place struct{ host, command string }
-	crashed := map[place][]readers.Program{}
 	for _, p := range slices.SortedStableFunc(slices.Values(f.programs), inOrderOfStart) {
-		at := place{hostOf(p), p.Program.GetCommand()}
+		at := placeOf(p)
+		if hasCrashed(p) && p.Program.Outcome.Result == turn.Crashed && len(all[at]) == 1 { // such as a job
+			hidden[p.Key] = true
+			continue
+		}
 		i := slices.IndexFunc(crashed[at], func(c readers.Program) bool { return c.Caller.SignedOff <= p.Caller.First })
 		if i >= 0 {
 			former := crashed[at][i]

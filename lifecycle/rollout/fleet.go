@@ -12,6 +12,8 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/credential/inventory"
 	"github.com/conclave-secrets/conclave/core/credential/readers"
+	"github.com/conclave-secrets/conclave/core/credential/variables"
+	"github.com/conclave-secrets/conclave/core/iam/guard"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/turn"
@@ -37,6 +39,7 @@ type fleet struct {
 
 	versions map[string]uint32
 	items    map[string]*inventory.Item
+	written  map[string]int64
 	dead     map[versionOf]bool
 	// err is the first failure to read a secret. It prevents save.
 	err error
@@ -66,6 +69,7 @@ func (s *Store) fleetOf(tx *state.Tx, now time.Time, app string, programs []read
 	f := &fleet{
 		Store: s, tx: tx, now: now, app: app, turns: readers.HasTurns(tx.View, app), programs: programs, stored: stored, record: proto.CloneOf(stored),
 		edited: map[int]bool{}, versions: map[string]uint32{}, items: map[string]*inventory.Item{}, dead: map[versionOf]bool{},
+		written: map[string]int64{},
 	}
 	if f.record.Secrets == nil {
 		f.record.Secrets = map[string]*peerv1.RolloutRecord_Secret{}
@@ -140,6 +144,20 @@ func (f *fleet) item(secret string) *inventory.Item {
 		f.items[secret], f.err = item, cmp.Or(f.err, err)
 	}
 	return item
+}
+
+// writtenAt returns when the newest version of a secret was written, in Unix seconds. The age of
+// its credentials, which the inventory has, can be much greater.
+func (f *fleet) writtenAt(secret string) int64 {
+	at, known := f.written[secret]
+	if item := f.item(secret); !known && item != nil {
+		versions, err := f.Variables.Exempt(f.tx.View.Begin(false), f.now, guard.Bookkeeping).Versions(variables.PlaceOf(item))
+		for _, v := range versions {
+			at = max(at, v.Created.GetSeconds())
+		}
+		f.written[secret], f.err = at, cmp.Or(f.err, err)
+	}
+	return at
 }
 
 // areNewest reports whether no later version has replaced one of the changes.
@@ -226,7 +244,7 @@ func (f *fleet) isSilent(p readers.Program) bool {
 			continue
 		}
 		missedAnother := p.Uses[secret].Version < f.stored.Secrets[secret].GetStable() && f.outcomeIsOlder(p, secret)
-		if item := f.item(secret); missedAnother || item != nil && f.hasPassed(turn.ResponseTime(), item.Made.Unix()) {
+		if missedAnother || f.hasPassed(turn.ResponseTime(), f.writtenAt(secret)) {
 			return true
 		}
 	}

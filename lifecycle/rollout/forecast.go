@@ -36,7 +36,7 @@ func (s *Store) Forecast(v *state.View, now time.Time, app string, change Change
 	takeTurns := f.turns && inTurns > 0 && !change.Revokes
 	say(!f.turns && inTurns+others > 1, "The programs restart within seconds of each other, and none is restored after a failure; see 'conclave app create --turns'.")
 	say(f.turns && change.Revokes, "The old value is being revoked, so the change skips the turns, and no program is restored after a failure.")
-	say(takeTurns && inTurns > 1, "The programs take the change in turns.")
+	say(takeTurns && inTurns > 1, "The programs take the change in turns. Jobs get it after the first turns have passed; see --wait.")
 	say(takeTurns && inTurns == 1, "Only one program takes turns, so the service can be down while it restarts. It is restored after a failure.")
 	say(takeTurns && change.FixesLeak, "To replace the leaked value without turns, run 'conclave env rollout --now' afterward.")
 	say(f.turns && others > 0, "Programs with a client before 0.6.0 restart without turns (%d).", others)

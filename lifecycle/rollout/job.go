@@ -165,6 +165,7 @@ func (j *job) advance(ctx context.Context, app state.Key) error {
 func (f *fleet) advance() {
 	f.updateStops()
 	f.advanceVersions()
+	f.record.Looping = f.looping()
 	f.grantTurns()
 }
 

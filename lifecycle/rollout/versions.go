@@ -44,7 +44,7 @@ func (f *fleet) usersBySecret() map[string]*users {
 				continue
 			}
 			hasTried := hasVersion(o.GetChanges(), secret)
-			u.tested[p.Program.Command] = u.tested[p.Program.Command] || !isBehind || hasTried && o.Result == turn.Unread
+			u.tested[p.Program.Command] = u.tested[p.Program.Command] || !isBehind && p.Program.State != turn.Updating || hasTried && o.Result == turn.Unread
 			u.pending = u.pending || isBehind && !hasTried
 		}
 	}

@@ -17,7 +17,9 @@ type Probe struct {
 	// Ports returns the TCP ports that the program listens on, in order. It can be nil.
 	Ports func() []int
 	// Check runs the operator's command, and replaces the rule about ports. It can be nil.
-	Check   func(ctx context.Context) error
+	Check func(ctx context.Context) error
+	// Running reports whether a program exists whose exit the caller cannot notice. It can be nil.
+	Running func() bool
 	History *History
 }
 
@@ -46,6 +48,10 @@ type Baseline struct {
 	Ports []int
 	// Failing says that its check already failed.
 	Failing bool
+	// Down says that it may not be running, and that something else starts it.
+	Down bool
+	// Unproven says that only passing its check can show that it works, although it never has.
+	Unproven bool
 }
 
 // Verdict has a result of internal/turn, and what was observed.
@@ -77,8 +83,11 @@ func (p Probe) passes(ctx context.Context) bool {
 
 // Before observes a program that is about to get new values.
 func (p Probe) Before(ctx context.Context) Baseline {
-	return Baseline{Ports: p.ports(), Failing: p.Check != nil && !p.passes(ctx)}
+	down := p.isDown()
+	return Baseline{Ports: p.ports(), Failing: down || p.Check != nil && !p.passes(ctx), Down: down}
 }
+
+func (p Probe) isDown() bool { return p.Running != nil && !p.Running() }
 
 func (p Probe) ports() []int {
 	if p.Ports == nil {
@@ -90,18 +99,29 @@ func (p Probe) ports() []int {
 // After waits until the program has been healthy for turn.HoldTime, or until its time to become so
 // is over. The caller notices an exit, and cancels ctx.
 func (p Probe) After(ctx context.Context, before Baseline) Verdict {
-	var healthySince time.Time
-	for began := time.Now(); ; {
+	var healthySince, servingSince time.Time
+	for began, misses := time.Now(), 0; ; {
 		v := p.look(ctx, before)
 		if ctx.Err() != nil {
 			return Verdict{}
 		}
 		p.History.healthy.Store(v.Result == turn.Passed)
+		if v.Detail == notRunning && !before.Down {
+			misses++
+		}
 		switch {
+		case misses > 1: // one can be a program that replaces its PID file
+			return Verdict{turn.Failed, "exited"}
 		case v.Result == turn.Failed:
 			healthySince = time.Time{}
-			if limit := p.limit(before); time.Since(began) > limit {
-				return Verdict{turn.Failed, v.Detail + " within " + span.String(limit.Round(time.Second))}
+			if !p.isServing(before) {
+				servingSince = time.Time{}
+			} else if servingSince.IsZero() {
+				servingSince = time.Now()
+			}
+			isServingErrors := !servingSince.IsZero() && time.Since(servingSince) > p.patience(before)
+			if isServingErrors || time.Since(began) > turn.StartTime() {
+				return Verdict{turn.Failed, v.Detail + " within " + span.String(time.Since(began).Round(time.Second))}
 			}
 		case healthySince.IsZero():
 			healthySince = time.Now()
@@ -116,23 +136,31 @@ func (p Probe) After(ctx context.Context, before Baseline) Verdict {
 	}
 }
 
-// limit returns how long the program may take to become healthy. One that listens while its check
-// fails is serving errors, so it gets little more time than it has needed before.
-func (p Probe) limit(before Baseline) time.Duration {
+const notRunning = "was not started again"
+
+// isServing reports whether a program that fails its check is probably getting requests.
+func (p Probe) isServing(before Baseline) bool {
+	return p.Check != nil && !p.isDown() && len(p.ports()) >= len(before.Ports)
+}
+
+// patience is how long such a program may fail: little more than it has needed before.
+func (p Probe) patience(before Baseline) time.Duration {
 	const slowdown = 3
 	startup := time.Duration(p.History.startup.Load())
-	if p.Check == nil || startup == 0 || len(p.ports()) < len(before.Ports) {
+	if startup == 0 && !before.Unproven {
 		return turn.StartTime()
 	}
-	return min(turn.StartTime(), turn.HoldTime()+slowdown*startup)
+	return turn.HoldTime() + slowdown*startup
 }
 
 func (p Probe) look(ctx context.Context, before Baseline) Verdict {
 	switch {
+	case p.isDown():
+		return Verdict{turn.Failed, notRunning}
 	case p.Check == nil:
 	case p.passes(ctx):
 		return Verdict{turn.Passed, "check passed"}
-	case p.History.passed.Load(): // otherwise the check itself may be wrong
+	case p.History.passed.Load(), before.Unproven: // otherwise the check itself may be wrong
 		return Verdict{turn.Failed, "did not pass its check"}
 	}
 	var ports []int
@@ -151,5 +179,8 @@ func (p Probe) look(ctx context.Context, before Baseline) Verdict {
 	case p.Ports != nil:
 		return Verdict{turn.Passed, "still running; no port seen, and no --check"}
 	}
-	return Verdict{turn.Passed, "files written and actions done; no check"}
+	if p.Running != nil {
+		return Verdict{turn.Passed, "signaled, and still running; no check"}
+	}
+	return Verdict{turn.Passed, "files written and actions done; health not verified, because there is no check"}
 }

@@ -19,10 +19,10 @@ func TestAfter(t *testing.T) {
 		want                   string
 	}{
 		"as fast as before":             {5 * time.Second, 5 * time.Second, 0, 80, "check passed"},
-		"serves errors":                 {2 * time.Second, never, 0, 80, "did not pass its check within 16s"},
+		"serves errors":                 {2 * time.Second, never, 0, 80, "did not pass its check within 17s"},
 		"slow, but not listening":       {2 * time.Second, time.Minute, time.Minute, 80, "check passed"},
 		"a check that has never passed": {never, never, 0, 80, "has never passed its check, and keeps the new values"},
-		"no check, and no port":         {-1, 0, never, 80, "did not listen on all its ports again within 5m"},
+		"no check, and no port":         {-1, 0, never, 80, "did not listen on all its ports again within 5m1s"},
 		"no check, and another port":    {-1, 0, 0, 81, "listening, but on other ports than before; no --check"},
 	} {
 		t.Run(name, func(t *testing.T) {

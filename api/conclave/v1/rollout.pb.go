@@ -190,6 +190,7 @@ func (x *ProgramChange) GetVersion() uint32 {
 type ProgramOutcome struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The result. An unhealthy program failed its check before the change too. An unread one has not opened a changed file.
+	// A crashed one has exited soon after its start, and changes has the versions that it started with.
 	Result string `protobuf:"bytes,1,opt,name=result,proto3" json:"result,omitempty"`
 	// What was observed, without any output of the program.
 	Detail string `protobuf:"bytes,2,opt,name=detail,proto3" json:"detail,omitempty"`
@@ -275,7 +276,9 @@ type RolloutNotice struct {
 	// A number that changes when programs must try failed versions again.
 	Retry uint64 `protobuf:"varint,6,opt,name=retry,proto3" json:"retry,omitempty"`
 	// The subscribed secrets that have a hold.
-	Holds         []*RolloutNotice_Hold `protobuf:"bytes,7,rep,name=holds,proto3" json:"holds,omitempty"`
+	Holds []*RolloutNotice_Hold `protobuf:"bytes,7,rep,name=holds,proto3" json:"holds,omitempty"`
+	// The programs that keep crashing with older versions, as HOST/COMMAND. Their next start ignores the holds.
+	Looping       []string `protobuf:"bytes,8,rep,name=looping,proto3" json:"looping,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -355,6 +358,13 @@ func (x *RolloutNotice) GetRetry() uint64 {
 func (x *RolloutNotice) GetHolds() []*RolloutNotice_Hold {
 	if x != nil {
 		return x.Holds
+	}
+	return nil
+}
+
+func (x *RolloutNotice) GetLooping() []string {
+	if x != nil {
+		return x.Looping
 	}
 	return nil
 }
@@ -694,12 +704,12 @@ const file_conclave_v1_rollout_proto_rawDesc = "" +
 	"\aoutcome\x18\b \x01(\v2\x1b.conclave.v1.ProgramOutcomeR\aoutcome\"C\n" +
 	"\rProgramChange\x12\x18\n" +
 	"\x04path\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x18\n" +
-	"\aversion\x18\x02 \x01(\rR\aversion\"\xc5\x01\n" +
-	"\x0eProgramOutcome\x12>\n" +
-	"\x06result\x18\x01 \x01(\tB&\xa8\xb2\x19\x01²\x19\x1epassed failed unhealthy unreadR\x06result\x12\x1c\n" +
+	"\aversion\x18\x02 \x01(\rR\aversion\"\xcd\x01\n" +
+	"\x0eProgramOutcome\x12F\n" +
+	"\x06result\x18\x01 \x01(\tB.\xa8\xb2\x19\x01²\x19&passed failed unhealthy unread crashedR\x06result\x12\x1c\n" +
 	"\x06detail\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x06detail\x12\x18\n" +
 	"\aattempt\x18\x03 \x01(\rR\aattempt\x12;\n" +
-	"\achanges\x18\x04 \x03(\v2\x1a.conclave.v1.ProgramChangeB\x05ز\x19\xe8\aR\achanges\"\xc2\x02\n" +
+	"\achanges\x18\x04 \x03(\v2\x1a.conclave.v1.ProgramChangeB\x05ز\x19\xe8\aR\achanges\"\xe2\x02\n" +
 	"\rRolloutNotice\x12\x14\n" +
 	"\x05turns\x18\x01 \x01(\bR\x05turns\x12\x18\n" +
 	"\agranted\x18\x02 \x01(\rR\agranted\x12\x14\n" +
@@ -707,7 +717,8 @@ const file_conclave_v1_rollout_proto_rawDesc = "" +
 	"\x06urgent\x18\x04 \x01(\bR\x06urgent\x12\x18\n" +
 	"\alistens\x18\x05 \x01(\bR\alistens\x12\x14\n" +
 	"\x05retry\x18\x06 \x01(\x04R\x05retry\x125\n" +
-	"\x05holds\x18\a \x03(\v2\x1f.conclave.v1.RolloutNotice.HoldR\x05holds\x1al\n" +
+	"\x05holds\x18\a \x03(\v2\x1f.conclave.v1.RolloutNotice.HoldR\x05holds\x12\x1e\n" +
+	"\alooping\x18\b \x03(\tB\x04\xa8\xb2\x19\x01R\alooping\x1al\n" +
 	"\x04Hold\x12\x18\n" +
 	"\x04path\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x16\n" +
 	"\x06stable\x18\x02 \x01(\rR\x06stable\x12\x18\n" +

@@ -34,7 +34,9 @@ type RolloutRecord struct {
 	// The position of the state at the last retry. Earlier failures no longer apply.
 	Retry uint64 `protobuf:"varint,6,opt,name=retry,proto3" json:"retry,omitempty"`
 	// When a stop last ended, or programs were told to retry.
-	Resumed       int64 `protobuf:"varint,7,opt,name=resumed,proto3" json:"resumed,omitempty"`
+	Resumed int64 `protobuf:"varint,7,opt,name=resumed,proto3" json:"resumed,omitempty"`
+	// See conclave.v1.RolloutNotice.
+	Looping       []string `protobuf:"bytes,8,rep,name=looping,proto3" json:"looping,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -116,6 +118,13 @@ func (x *RolloutRecord) GetResumed() int64 {
 		return x.Resumed
 	}
 	return 0
+}
+
+func (x *RolloutRecord) GetLooping() []string {
+	if x != nil {
+		return x.Looping
+	}
+	return nil
 }
 
 type RolloutRecord_Secret struct {
@@ -279,7 +288,7 @@ var File_peer_v1_rollout_proto protoreflect.FileDescriptor
 
 const file_peer_v1_rollout_proto_rawDesc = "" +
 	"\n" +
-	"\x15peer/v1/rollout.proto\x12\apeer.v1\x1a\x19conclave/v1/rollout.proto\"\xa8\x05\n" +
+	"\x15peer/v1/rollout.proto\x12\apeer.v1\x1a\x19conclave/v1/rollout.proto\"\xc2\x05\n" +
 	"\rRolloutRecord\x12%\n" +
 	"\x0eformat5_server\x18\x01 \x01(\tR\rformat5Server\x12'\n" +
 	"\x0fformat5_expires\x18\x02 \x01(\x03R\x0eformat5Expires\x12#\n" +
@@ -287,7 +296,8 @@ const file_peer_v1_rollout_proto_rawDesc = "" +
 	"\asecrets\x18\x04 \x03(\v2#.peer.v1.RolloutRecord.SecretsEntryR\asecrets\x121\n" +
 	"\x05stops\x18\x05 \x03(\v2\x1b.peer.v1.RolloutRecord.StopR\x05stops\x12\x14\n" +
 	"\x05retry\x18\x06 \x01(\x04R\x05retry\x12\x18\n" +
-	"\aresumed\x18\a \x01(\x03R\aresumed\x1ar\n" +
+	"\aresumed\x18\a \x01(\x03R\aresumed\x12\x18\n" +
+	"\alooping\x18\b \x03(\tR\alooping\x1ar\n" +
 	"\x06Secret\x12\x16\n" +
 	"\x06stable\x18\x01 \x01(\rR\x06stable\x12\x18\n" +
 	"\acleared\x18\x02 \x01(\rR\acleared\x12\x18\n" +

@@ -50,7 +50,7 @@ func (s *Store) Notice(v *state.View, who *access.Caller, instanceID string, sec
 	if err != nil {
 		return nil, err
 	}
-	n := &conclavev1.RolloutNotice{Turns: true, Retry: r.Retry, Holds: holdsOf(r, secrets)}
+	n := &conclavev1.RolloutNotice{Turns: true, Retry: r.Retry, Holds: holdsOf(r, secrets), Looping: r.Looping}
 	if g := in.Grant; g != nil {
 		n.Granted, n.Begun, n.Urgent, n.Listens = in.Program.GetAttempt(), in.Program.GetState() == turn.Updating, g.Urgent, g.Listens
 	}
