@@ -187,6 +187,20 @@ func TestIdleProgramsGetTimeToRespond(t *testing.T) {
 	})
 }
 
+// Programs that read their files only later were served one at a time.
+func TestUnreadTurnsDoNotSlowARollout(t *testing.T) {
+	withPrograms(t, slices.Repeat([]string{"cron"}, 10), func(f *fleet) {
+		f.change("POOL", "20")
+		for range 2 {
+			f.granted()[0].finish(turn.Unread)
+			f.settle()
+		}
+		if n := len(f.granted()); n != 2 {
+			f.Errorf("%d programs have a turn", n)
+		}
+	})
+}
+
 func TestEachCommandHasItsOwnFirstTurn(t *testing.T) {
 	withPrograms(t, append(slices.Repeat([]string{"worker"}, 40), "web", "web"), func(f *fleet) {
 		f.change("POOL", "20")

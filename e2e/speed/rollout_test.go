@@ -3,16 +3,19 @@
 package speed
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/sleep"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
@@ -30,6 +33,17 @@ func (f *fleet) oneApp() *fleet {
 // program has passed its turn.
 func (f *fleet) rollOut(programs int) (cpu, duration time.Duration) {
 	value := fmt.Sprint("rollout-", programs)
+	ctx, cancel := context.WithCancel(f.t.Context())
+	var reader sync.WaitGroup
+	defer reader.Wait()
+	defer cancel()
+	reader.Go(func() { // in place of the programs, whose turns pass only if they open their files
+		for sleep.For(ctx, 3*time.Second) {
+			for _, file := range f.files {
+				_, _ = os.ReadFile(file)
+			}
+		}
+	})
 	before, _ := scheduled(f.t, f.Cluster)
 	set := exec.Command(harness.Binary(f.t, harness.Profiled()), "env", "set", "--app", serviceOf(0), "--env", "prod", "--wait", "SETTING0="+value)
 	set.Env = f.Environment()

@@ -67,7 +67,8 @@ func (f *fleet) queue() *queue {
 			if p.Program.State != "" || o != nil {
 				q.asked[cohort{s, key}]++
 			}
-			if p.Program.State == "" && o.GetResult() == turn.Passed {
+			// Nothing is gained by serving one at a time programs that do not read in their turns.
+			if p.Program.State == "" && (o.GetResult() == turn.Passed || o.GetResult() == turn.Unread) {
 				q.passed[cohort{s, key}]++
 			}
 		}
