@@ -90,6 +90,11 @@ func TestServiceCommandsHaveAllFields(t *testing.T) {
 	v.get(orders).follow("Identities").follow("Add identity").shows("[--auth-path AUTH_PATH]")
 }
 
+func TestANewServiceHasTurns(t *testing.T) {
+	t.Parallel()
+	newWorld(t, 1).withService().get(orders).follow("Rollout").shows("In turns", "No program of the app is running, so nothing has verified version 1.")
+}
+
 // The columns came from the secrets, so an environment that lacked all of them was left out.
 func TestComparisonHasEmptyEnvironments(t *testing.T) {
 	t.Parallel()

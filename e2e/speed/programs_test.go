@@ -106,11 +106,11 @@ func (f *fleet) createService(i int) {
 	f.Run("", referring...)
 }
 
-// start returns when the programs have their values.
+// start adds programs, and returns when they have their values.
 func (f *fleet) start(programs int, children bool) {
 	var process *json.Encoder
-	for i := range programs {
-		if i%programsInAProcess == 0 {
+	for i, end := len(f.files), len(f.files)+programs; i < end; i++ {
+		if process == nil || i%programsInAProcess == 0 {
 			process = f.startProcess()
 		}
 		dir, err := os.MkdirTemp(f.dir, "program-")

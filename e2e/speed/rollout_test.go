@@ -66,34 +66,36 @@ func (f *fleet) rollOut(programs int) (cpu, duration time.Duration) {
 func TestRollout(t *testing.T) {
 	testsize.FullOnly(t, "it is a measurement")
 	const source, tenth = "testdata/programs.go", largeFleet / 10
-	now, before := newFleet(t, harness.Profiled(), smallFleet).oneApp(), newFleet(t, harness.Build{Commit: harness.NewestRelease}, smallFleet).oneApp()
-	now.binary, before.binary = filepath.Join(t.TempDir(), "programs"), harness.Program(t, harness.NewestRelease, source)
+	now := newFleet(t, harness.Profiled(), smallFleet).oneApp()
+	now.binary = filepath.Join(t.TempDir(), "programs")
 	if out, err := exec.Command("go", "build", "-o", now.binary, source).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	now.Run("", "app", "create", serviceOf(0), "--env", "prod", "--turns")
-
 	now.start(tenth, false)
 	<-time.After(settleTime)
 	smallCPU, smallTime := now.rollOut(tenth)
-	now.stop()
-	<-time.After(settleTime)
 
-	now.start(largeFleet, false)
-	before.start(largeFleet, false)
-	<-time.After(3 * settleTime)
-	var idle [2]float64
-	for range 3 {
-		shares := idleShares(now, before)
-		idle[0], idle[1] = idle[0]+shares[0]/3, idle[1]+shares[1]/3
-	}
-	harness.Figure(t, "5,000 agents of one app with turns, against the nodes and agents of 0.5.0; the same idle minute, sums of three nodes",
-		"at most 1.1", "idle CPU %.2f (%.1f%% of a core against %.1f%%)", idle[0]/idle[1], 100*idle[0], 100*idle[1])
-	before.stop()
-	before.kill()
-
+	now.start(largeFleet-tenth, false)
+	ours := now.idleShare()
 	largeCPU, largeTime := now.rollOut(largeFleet)
 	harness.Figure(t, "CPU time of three nodes during `env set --wait` for 5,000 agents of one app, against 500",
 		"at most 12", "a rollout costs %.1f times as much (%.1f s against %.1f s), and takes %.0f s against %.0f s",
 		largeCPU.Seconds()/smallCPU.Seconds(), largeCPU.Seconds(), smallCPU.Seconds(), largeTime.Seconds(), smallTime.Seconds())
+	now.stop()
+	now.kill()
+
+	// Two cores cannot serve both fleets at once.
+	before := newFleet(t, harness.Build{Commit: harness.NewestRelease}, smallFleet).oneApp()
+	before.binary = harness.Program(t, harness.NewestRelease, source)
+	before.start(largeFleet, false)
+	theirs := before.idleShare()
+	harness.Figure(t, "5,000 agents of one app with turns, and then the nodes and agents of 0.5.0; 40 s each, sums of three nodes",
+		"at most 1.1", "idle CPU %.2f (%.1f%% of a core against %.1f%%)", ours/theirs, 100*ours, 100*theirs)
+}
+
+// idleShare returns the share of a core that the cluster uses once its programs have settled.
+func (f *fleet) idleShare() float64 {
+	<-time.After(2 * settleTime)
+	return (idleShares(f)[0] + idleShares(f)[0]) / 2
 }
