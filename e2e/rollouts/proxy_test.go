@@ -61,7 +61,8 @@ func TestRealServersBehindAProxy(t *testing.T) {
 	s.write("wsgi.py", pythonServer)
 	commands := [][]string{
 		{"node", s.write("server.js", nodeServer), "ADDRESS"},
-		{"gunicorn", "--chdir", s.Dir, "--bind", "ADDRESS", "wsgi:app"},
+		// Otherwise it listens before it loads the app, which can take longer than the shortened hold.
+		{"gunicorn", "--preload", "--chdir", s.Dir, "--bind", "ADDRESS", "wsgi:app"},
 		{os.Args[0], "serve", "ADDRESS", "0s"},
 	}
 	// Each service is an app of its own, and all refer to one value, so that they change

@@ -148,10 +148,11 @@ func (f *fleet) vanishedFailures(listed []*conclavev1.RolloutProgram) (all []*co
 	return all
 }
 
+func (f *fleet) isStoppedByAnotherSecret() bool { return len(f.record.Stops) > 0 && !f.isStopped(f.config()) }
+
 func (f *fleet) summary(r *conclavev1.Rollout, observed map[string]int) string {
 	values := "the newest values"
-	isOtherSecret := r.State == turn.Stopped && !f.isStopped(f.config())
-	if r.Version != 0 && !isOtherSecret {
+	if r.Version != 0 && !f.isStoppedByAnotherSecret() {
 		values = fmt.Sprint("version ", r.Version)
 	}
 	programs := fmt.Sprintf("%d of %d programs", r.Updated, r.Total)
@@ -180,14 +181,13 @@ func (f *fleet) notes(r *conclavev1.Rollout, counts map[string]uint32) (notes []
 		}
 	}
 	flags := fmt.Sprintf("--app %s --env %s", path.Dir(f.app), path.Base(f.app))
-	for _, stop := range f.record.Stops {
-		note(!hasVersion(stop.Changes, f.config()), "The failed change is that of a secret which the programs also read, and not of the variables.")
-	}
+	isOtherSecret := f.isStoppedByAnotherSecret()
 	hasFailed, rollback := r.State == turn.Stopped || counts[turn.Failed]+counts[turn.Unhealthy] > 0, flags
 	if stable := f.record.Secrets[f.config()].GetStable(); stable != 0 && stable < r.Version {
 		rollback += fmt.Sprint(" --version ", stable)
 	}
-	note(hasFailed, "Store another value, or undo the change with 'conclave env rollback %s'.", rollback)
+	note(isOtherSecret, "The failed change is that of another secret, such as the target of a reference. Correct it, or undo it with 'conclave kv rollback'.")
+	note(hasFailed && !isOtherSecret, "Store another value, or undo the change with 'conclave env rollback %s'.", rollback)
 	note(hasFailed && f.turns, "If the value was not the cause, run 'conclave env rollout --retry %s'.", flags)
 	note(r.NotResponding > 0, "Not verified: programs that are not responding (%d). They may have been killed, or cannot reach the cluster.", r.NotResponding)
 	note(counts[keeps] > 0, "Not verified: programs that take no changes (%d).", counts[keeps])
