@@ -201,6 +201,23 @@ func TestUnreadTurnsDoNotSlowARollout(t *testing.T) {
 	})
 }
 
+// With a killed program and a change every minute, no rollout was ever complete, so new starts got
+// a version that was long outdated.
+func TestFrequentChangesAdvanceTheStableVersion(t *testing.T) {
+	withPrograms(t, []string{"web", "web"}, func(f *fleet) {
+		f.programs = f.programs[:1]
+		for i := range 3 {
+			f.change("POOL", fmt.Sprint(i))
+			f.programs[0].finish(turn.Passed)
+			f.Advance(turn.ResponseTime() * 2 / 3)
+		}
+		f.change("POOL", "abc")
+		f.programs[0].finish(turn.Failed)
+		f.settle()
+		f.wantHold(4, 4, 5)
+	})
+}
+
 func TestEachCommandHasItsOwnFirstTurn(t *testing.T) {
 	withPrograms(t, append(slices.Repeat([]string{"worker"}, 40), "web", "web"), func(f *fleet) {
 		f.change("POOL", "20")

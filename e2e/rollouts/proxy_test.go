@@ -45,8 +45,10 @@ func (s *shop) startProxy(services [][]*instance) (addresses []string) {
 	for i, instances := range services {
 		addresses = append(addresses, s.address(100+i))
 		text += fmt.Sprintf("upstream s%d {\n", i)
-		for _, x := range instances { // by default, nginx avoids a restarted instance for 10 s, which is the hold of a turn
-			text += fmt.Sprintf("server %s fail_timeout=%ds;\n", x.address, 10/s.speedup)
+		// By default, nginx avoids a failed instance for 10 s, which is as long as the hold of a
+		// turn. It counts whole seconds, so that time cannot be shortened with the hold.
+		for _, x := range instances {
+			text += fmt.Sprintf("server %s max_fails=0;\n", x.address)
 		}
 		text += fmt.Sprintf("}\nserver { listen %s; location / { proxy_pass http://s%d; } }\n", addresses[i], i)
 	}
@@ -61,7 +63,8 @@ func TestRealServersBehindAProxy(t *testing.T) {
 	s.write("wsgi.py", pythonServer)
 	commands := [][]string{
 		{"node", s.write("server.js", nodeServer), "ADDRESS"},
-		// Otherwise it listens before it loads the app, which can take longer than the shortened hold.
+		// Otherwise it listens before it loads the app, which can take longer than the shortened
+		// hold.
 		{"gunicorn", "--preload", "--chdir", s.Dir, "--bind", "ADDRESS", "wsgi:app"},
 		{os.Args[0], "serve", "ADDRESS", "0s"},
 	}

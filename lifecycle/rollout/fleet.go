@@ -37,10 +37,10 @@ type fleet struct {
 	// begun are the stops to announce.
 	begun []*peerv1.RolloutRecord_Stop
 
-	versions map[string]uint32
-	items    map[string]*inventory.Item
-	written  map[string]int64
-	dead     map[versionOf]bool
+	versions  map[string]uint32
+	items     map[string]*inventory.Item
+	histories map[string][]*conclavev1.Version
+	dead      map[versionOf]bool
 	// err is the first failure to read a secret. It prevents save.
 	err error
 }
@@ -69,7 +69,7 @@ func (s *Store) fleetOf(tx *state.Tx, now time.Time, app string, programs []read
 	f := &fleet{
 		Store: s, tx: tx, now: now, app: app, turns: readers.HasTurns(tx.View, app), programs: programs, stored: stored, record: proto.CloneOf(stored),
 		edited: map[int]bool{}, versions: map[string]uint32{}, items: map[string]*inventory.Item{}, dead: map[versionOf]bool{},
-		written: map[string]int64{},
+		histories: map[string][]*conclavev1.Version{},
 	}
 	if f.record.Secrets == nil {
 		f.record.Secrets = map[string]*peerv1.RolloutRecord_Secret{}
@@ -146,18 +146,21 @@ func (f *fleet) item(secret string) *inventory.Item {
 	return item
 }
 
-// writtenAt returns when the newest version of a secret was written, in Unix seconds. The age of
-// its credentials, which the inventory has, can be much greater.
-func (f *fleet) writtenAt(secret string) int64 {
-	at, known := f.written[secret]
+// writtenAfter returns when the oldest retained successor of a version was written, in Unix
+// seconds, or 0. The age of a secret's credentials, which the inventory has, can be much greater.
+func (f *fleet) writtenAfter(secret string, version uint32) int64 {
+	history, known := f.histories[secret]
 	if item := f.item(secret); !known && item != nil {
-		versions, err := f.Variables.Exempt(f.tx.View.Begin(false), f.now, guard.Bookkeeping).Versions(variables.PlaceOf(item))
-		for _, v := range versions {
-			at = max(at, v.Created.GetSeconds())
-		}
-		f.written[secret], f.err = at, cmp.Or(f.err, err)
+		var err error
+		history, err = f.Variables.Exempt(f.tx.View.Begin(false), f.now, guard.Bookkeeping).Versions(variables.PlaceOf(item))
+		f.histories[secret], f.err = history, cmp.Or(f.err, err)
 	}
-	return at
+	for _, v := range history {
+		if v.Version > version {
+			return v.Created.GetSeconds()
+		}
+	}
+	return 0
 }
 
 // areNewest reports whether no later version has replaced one of the changes.
@@ -243,18 +246,22 @@ func (f *fleet) isSilent(p readers.Program) bool {
 		if f.isStopped(secret) || hasVersion(f.outcomeOf(p).GetChanges(), secret) {
 			continue
 		}
-		missedAnother := p.Uses[secret].Version < f.stored.Secrets[secret].GetStable() && f.outcomeIsOlder(p, secret)
-		if missedAnother || f.hasPassed(turn.ResponseTime(), f.writtenAt(secret)) {
+		if f.hasPassed(turn.ResponseTime(), f.writtenAfter(secret, lastTried(p, secret))) {
 			return true
 		}
 	}
 	return false
 }
 
-// outcomeIsOlder reports whether a program has not even tried the stable version of a secret.
-func (f *fleet) outcomeIsOlder(p readers.Program, secret string) bool {
-	stable := f.stored.Secrets[secret].GetStable()
-	return !slices.ContainsFunc(p.Program.GetOutcome().GetChanges(), func(c *conclavev1.ProgramChange) bool { return c.Path == secret && c.Version >= stable })
+// lastTried returns the newest version of a secret that a program has reacted to.
+func lastTried(p readers.Program, secret string) uint32 {
+	version := p.Uses[secret].GetVersion()
+	for _, c := range p.Program.GetOutcome().GetChanges() {
+		if c.Path == secret {
+			version = max(version, c.Version)
+		}
+	}
+	return version
 }
 
 func hasVersion(all changes, secret string) bool {

@@ -148,7 +148,9 @@ func (f *fleet) vanishedFailures(listed []*conclavev1.RolloutProgram) (all []*co
 	return all
 }
 
-func (f *fleet) isStoppedByAnotherSecret() bool { return len(f.record.Stops) > 0 && !f.isStopped(f.config()) }
+func (f *fleet) isStoppedByAnotherSecret() bool {
+	return len(f.record.Stops) > 0 && !f.isStopped(f.config())
+}
 
 func (f *fleet) summary(r *conclavev1.Rollout, observed map[string]int) string {
 	values := "the newest values"

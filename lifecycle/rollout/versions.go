@@ -18,8 +18,8 @@ type users struct {
 	// pending says that one of those has yet to try the newest version.
 	pending bool
 	// rolling says that a workload has yet to confirm the newest version.
-	rolling bool
-	highest uint32
+	rolling         bool
+	lowest, highest uint32
 }
 
 func (f *fleet) usersBySecret() map[string]*users {
@@ -38,7 +38,7 @@ func (f *fleet) usersBySecret() map[string]*users {
 				all[secret] = &users{tested: map[string]bool{}}
 			}
 			u, isBehind := all[secret], f.isOutdated(secret, use)
-			u.highest = max(u.highest, use.Version)
+			u.lowest, u.highest = min(cmp.Or(u.lowest, use.Version), use.Version), max(u.highest, use.Version)
 			if isWorkload {
 				u.rolling = u.rolling || isBehind
 				continue
@@ -79,6 +79,9 @@ func (f *fleet) advanceVersions() {
 	for secret, x := range f.record.Secrets {
 		u, newest := cmp.Or(used[secret], new(users)), f.newest(secret)
 		x.Guarded = len(u.tested) > 0
+		if u.lowest < newest { // the next change can come before this job has seen the last complete
+			x.Stable, x.Cleared = max(x.Stable, u.lowest), max(x.Cleared, u.lowest)
+		}
 		isComplete := u.isTested() && !u.pending && !u.rolling
 		switch {
 		case f.isStopped(secret), used[secret] == nil:
