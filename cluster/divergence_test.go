@@ -189,7 +189,6 @@ func (r *rollback) expectHold() {
 }
 
 func inVirtualTime(t *testing.T, test func(*testing.T)) {
-	testsize.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, test)
 }
@@ -225,6 +224,7 @@ func TestRevertedMajorityIsHeld(t *testing.T) {
 }
 
 func TestAppliedEntriesAreNotReplaced(t *testing.T) {
+	testsize.Heavy(t)
 	inVirtualTime(t, func(t *testing.T) {
 		r := newRollback(t)
 		r.revert(10)
@@ -235,6 +235,7 @@ func TestAppliedEntriesAreNotReplaced(t *testing.T) {
 
 // Raft takes entries with the same index and term for the same entry, and appended to them.
 func TestEntriesOfAReusedTermAreRejected(t *testing.T) {
+	testsize.Heavy(t)
 	inVirtualTime(t, func(t *testing.T) {
 		r := newRollback(t)
 		r.revert(3)
@@ -252,6 +253,7 @@ func TestEntriesOfAReusedTermAreRejected(t *testing.T) {
 
 // A node that had restarted took all entries after its snapshot for uncommitted.
 func TestAppliedPositionSurvivesARestart(t *testing.T) {
+	testsize.Heavy(t)
 	inVirtualTime(t, func(t *testing.T) {
 		r := newRollback(t)
 		r.revert(10)
@@ -265,6 +267,7 @@ func TestAppliedPositionSurvivesARestart(t *testing.T) {
 
 // A snapshot replaces the state without deleting a single entry.
 func TestSnapshotOfAnotherHistoryIsRejected(t *testing.T) {
+	testsize.Heavy(t)
 	inVirtualTime(t, func(t *testing.T) {
 		r := newRollback(t, frequentSnapshots)
 		r.revert(3)
@@ -279,6 +282,7 @@ func TestSnapshotOfAnotherHistoryIsRejected(t *testing.T) {
 
 // The reverted side sends nothing to a node that joined after the backups.
 func TestNodeUnknownToTheRevertedSideReportsIt(t *testing.T) {
+	testsize.Heavy(t)
 	inVirtualTime(t, func(t *testing.T) {
 		r := newRollback(t)
 		r.Kill(r.good)
@@ -292,6 +296,7 @@ func TestNodeUnknownToTheRevertedSideReportsIt(t *testing.T) {
 
 // The reverted nodes won about half of the elections against a running node with the whole log.
 func TestStartingVotersDeferToANewerLog(t *testing.T) {
+	testsize.Heavy(t)
 	inVirtualTime(t, func(t *testing.T) {
 		r := newRollback(t)
 		r.revert(3)
@@ -311,6 +316,7 @@ func TestStartingVotersDeferToANewerLog(t *testing.T) {
 
 // A voter with a newer log that cannot win must not keep the others from electing a leader.
 func TestStartingVotersDoNotDeferForLong(t *testing.T) {
+	testsize.Heavy(t)
 	inVirtualTime(t, func(t *testing.T) {
 		r := newRollback(t)
 		r.revert(3)
@@ -321,6 +327,7 @@ func TestStartingVotersDoNotDeferForLong(t *testing.T) {
 }
 
 func TestConfirmationSettlesADivergence(t *testing.T) {
+	testsize.Heavy(t)
 	inVirtualTime(t, func(t *testing.T) {
 		r := newRollback(t)
 		r.revert(3)
@@ -350,6 +357,7 @@ func TestConfirmationSettlesADivergence(t *testing.T) {
 }
 
 func TestRecoverySettlesADivergence(t *testing.T) {
+	testsize.Heavy(t)
 	inVirtualTime(t, func(t *testing.T) {
 		r := newRollback(t)
 		r.revert(3)
@@ -382,6 +390,7 @@ func TestRecoverySettlesADivergence(t *testing.T) {
 // The operator gives the reverted nodes other disks again. The writes of their history are lost all
 // the same.
 func TestDivergenceIsReportedAfterItsDisksAreGone(t *testing.T) {
+	testsize.Heavy(t)
 	inVirtualTime(t, func(t *testing.T) {
 		r := newRollback(t)
 		r.revert(3)
@@ -399,6 +408,7 @@ func TestDivergenceIsReportedAfterItsDisksAreGone(t *testing.T) {
 
 // The alarm told each node without a quorum to recover itself, also one that lagged.
 func TestDivergenceAlarmNamesTheNewestLog(t *testing.T) {
+	testsize.Heavy(t)
 	inVirtualTime(t, func(t *testing.T) {
 		r := newRollback(t)
 		lagging := r.Join("n4.1")

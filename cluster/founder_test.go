@@ -8,6 +8,7 @@ import (
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/cluster/clustertest"
 	"github.com/conclave-secrets/conclave/cluster/wire/wiretest"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
@@ -40,6 +41,7 @@ func awaitHold(t *testing.T, nodes ...*clustertest.Node) {
 
 // The only voter of a log elected itself as it started, before its cluster could reach it.
 func TestFounderWithItsFirstDiskCatchesUp(t *testing.T) {
+	testsize.Heavy(t)
 	inVirtualTime(t, func(t *testing.T) {
 		c, founder := revertFounder(t)
 		c.Net.Delay(wiretest.Lane{}, 20*time.Millisecond)
@@ -54,6 +56,7 @@ func TestFounderWithItsFirstDiskCatchesUp(t *testing.T) {
 
 // The founder rejected the leader's entries, but had no address at which to tell it why.
 func TestLeaderComparesWithASilentMember(t *testing.T) {
+	testsize.Heavy(t)
 	inVirtualTime(t, func(t *testing.T) {
 		c, founder := revertFounder(t)
 		for range 2 { // a founder with a higher term would depose the leader, which then compares anyway
@@ -73,6 +76,7 @@ func TestLeaderComparesWithASilentMember(t *testing.T) {
 
 // Each side took the other for discarded, and both served.
 func TestDivergenceWithTwoConfirmationsIsHeldAgain(t *testing.T) {
+	testsize.Heavy(t)
 	inVirtualTime(t, func(t *testing.T) {
 		c, founder := revertFounder(t)
 		separate := func() { c.Net.Partition([]string{founder.ID}, []string{"n2.1", "n3.1"}) }

@@ -7,10 +7,12 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/conclave-secrets/conclave/cluster/clustertest"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 // An entry can be committed after the gate has admitted the request that replaces it.
 func TestRaftCannotDeleteAppliedEntries(t *testing.T) {
+	testsize.Heavy(t)
 	inVirtualTime(t, func(t *testing.T) {
 		c := clustertest.New(t, 3)
 		follower := c.Followers()[0]
@@ -31,6 +33,7 @@ func TestRaftCannotDeleteAppliedEntries(t *testing.T) {
 
 // The log cannot contradict an entry that it no longer has.
 func TestCompactedEntriesAreComparedWithTheLeader(t *testing.T) {
+	testsize.Heavy(t)
 	inVirtualTime(t, func(t *testing.T) {
 		r := newRollback(t, frequentSnapshots)
 		for range 3 {

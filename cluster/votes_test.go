@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/cluster/copies"
 	"github.com/conclave-secrets/conclave/cluster/wire/wiretest"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
@@ -27,6 +28,7 @@ func expectLeaderAmong(t *testing.T, nodes ...*clustertest.Node) {
 
 // Raft denies its vote to a candidate that is no voter in the receiver's stale configuration.
 func TestStaleVoterElectsNewMembers(t *testing.T) {
+	testsize.Heavy(t)
 	inVirtualTime(t, func(t *testing.T) {
 		c := clustertest.New(t, 5)
 		stale := c.Nodes[4]
@@ -52,6 +54,7 @@ func TestStaleVoterElectsNewMembers(t *testing.T) {
 // Only the voter that was losing its vote had the entry. It denied its vote to the shorter logs of
 // the others, and Raft did not let it stand for election.
 func TestDemotedVoterCompletesItsDemotion(t *testing.T) {
+	testsize.Heavy(t)
 	inVirtualTime(t, func(t *testing.T) {
 		var frozen atomic.Bool
 		c := clustertest.New(t, 3, func(cfg *cluster.Config) {
@@ -87,6 +90,7 @@ func TestDemotedVoterCompletesItsDemotion(t *testing.T) {
 
 // A follower that had accepted a copy rejected the real node, so two running voters elected nobody.
 func TestCopyDoesNotDisplaceItsOriginal(t *testing.T) {
+	testsize.Heavy(t)
 	inVirtualTime(t, func(t *testing.T) {
 		c := clustertest.New(t, 3)
 		leader, followers := c.Leader(), c.Followers()
@@ -118,6 +122,7 @@ func TestCopyDoesNotDisplaceItsOriginal(t *testing.T) {
 }
 
 func TestNodeMovesToAnotherAddress(t *testing.T) {
+	testsize.Heavy(t)
 	inVirtualTime(t, func(t *testing.T) {
 		c := clustertest.New(t, 3)
 		old := c.Followers()[0]
