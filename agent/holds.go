@@ -57,7 +57,8 @@ func (set *subscriptions) stableOf(ctx context.Context, notice *conclavev1.Rollo
 	if set.exempt || set.hasValues.Load() || u.Secret == nil {
 		return nil
 	}
-	if isHeld := isStopped(h, r) || isUntested(h, r); !isHeld || h.Stable == 0 || h.Stable >= u.Secret.Version {
+	isHeld := isStopped(h, r) || isUntested(h, r)
+	if !isHeld || h.Stable == 0 || h.Stable >= u.Secret.Version {
 		return nil
 	}
 	if slices.Contains(notice.Looping, set.place) {
@@ -179,7 +180,8 @@ func (set *subscriptions) changesIn(renderings ...*rendering) changes {
 	for _, r := range renderings {
 		for q, input := range r.inputs {
 			s := set.all[q]
-			if replaces := s != nil && s.running != nil && input != nil; replaces && !isQuiet(q) && !s.running.isSameState(input) {
+			replaces := s != nil && s.running != nil && input != nil
+			if replaces && !isQuiet(q) && !s.running.isSameState(input) {
 				all[s] = input
 			}
 		}

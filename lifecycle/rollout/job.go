@@ -134,7 +134,8 @@ func (j *job) fleetsIn(plain, tracked *state.View, now time.Time) (all []*fleet,
 	}
 	for app := range apps {
 		x := plain.Index(readers.RolloutsPrefix + app)
-		if hasHolds := x != nil && (x.Version > 0 || x.Description == guardedMark); !hasHolds && programs[app] == nil {
+		hasHolds := x != nil && (x.Version > 0 || x.Description == guardedMark)
+		if !hasHolds && programs[app] == nil {
 			continue
 		}
 		f, err := j.fleetOf(tracked.Begin(false), now, app, programs[app])
