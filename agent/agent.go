@@ -62,6 +62,10 @@ type Options struct {
 	// Worker, if set, is called for each app, OWNER/NAME/ENVIRONMENT, that rotates one of the
 	// secrets.
 	Worker func(app string) Worker
+	// AwaitLogin, if set, is called for each variable with a new account from a database role,
+	// before the program gets it. It returns when a replica that the variable names has the
+	// account. Primary is HOST:PORT of the server that has created it, if the role returns that.
+	AwaitLogin func(ctx context.Context, value, primary string) error
 	// AllowDisk lets variables that are files use a private temporary directory if there is no
 	// tmpfs.
 	AllowDisk bool
@@ -171,6 +175,7 @@ func Run(ctx context.Context, cluster *client.Client, o Options) (code int, err 
 		return 0, err
 	}
 	a.readDeclarations()
+	a.awaitReplicas(a.target())
 	o.Ready()
 	if err := a.start(); err != nil {
 		return child.FailedCode(err), err

@@ -169,6 +169,7 @@ func (a *agent) handOver() {
 		return
 	}
 	t, r := &a.set.turn, a.target()
+	a.awaitReplicas(r)
 	if !t.isTesting() && t.step() != turn.Updating && t.notice != nil {
 		t.baseline = health.Baseline{Ports: a.process.Ports()}
 	}

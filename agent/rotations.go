@@ -25,6 +25,13 @@ type Worker interface {
 	Resume(ctx context.Context) (bool, error)
 }
 
+// OverlapWorker is a Worker that can rotate a password without invalidating the old one.
+type OverlapWorker interface {
+	// TakeOverlapping takes the steps of such rotations that are due, and reports whether there was
+	// one. It runs before a program that takes no changes starts.
+	TakeOverlapping(ctx context.Context) (bool, error)
+}
+
 // resumeLimit outlasts the claim of a crashed worker.
 const resumeLimit = 150 * time.Second
 
@@ -117,8 +124,14 @@ func (a *agent) resumeRotations() error {
 }
 
 func (set *subscriptions) resume(ctx context.Context, app string, secrets []*subscription) error {
-	interrupted, failure := set.newWorker(app).Resume(ctx)
-	if !interrupted {
+	worker := set.newWorker(app)
+	changed, failure := worker.Resume(ctx)
+	if overlapping, ok := worker.(OverlapWorker); ok && set.frozen != "" && failure == nil {
+		var took bool
+		took, failure = overlapping.TakeOverlapping(ctx)
+		changed = changed || took
+	}
+	if !changed {
 		return failure
 	}
 	for _, s := range secrets {

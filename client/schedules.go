@@ -2,6 +2,8 @@ package client
 
 import (
 	"context"
+	"slices"
+	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 )
@@ -37,4 +39,39 @@ func (a *App) ClaimStep(ctx context.Context, in *conclavev1.ClaimStepRequest) (*
 func (a *App) ReportStep(ctx context.Context, in *conclavev1.ReportStepRequest) error {
 	_, err := exchange(ctx, a.cluster, "write", a.path+"/steps/report", in, new(conclavev1.Nothing))
 	return err
+}
+
+// SaveSchedule saves the schedule of a variable, and has a worker check it. It changes no value. A
+// new database schedule has overlap, unless its rotator is "database".
+func (a *App) SaveSchedule(ctx context.Context, name string, in *conclavev1.WriteScheduleRequest) (*conclavev1.ScheduleStatus, error) {
+	return exchange(ctx, a.cluster, "write", a.path+"/rotations/"+name+"/schedule", in, new(conclavev1.ScheduleStatus))
+}
+
+// ScheduleSQL returns the script with which an administrator prepares the database of a schedule.
+func (a *App) ScheduleSQL(ctx context.Context, name string) (string, error) {
+	setup, err := exchange(ctx, a.cluster, "write", a.path+"/rotations/"+name+"/setup", new(conclavev1.Nothing), new(conclavev1.ScheduleSetup))
+	return setup.GetSql(), err
+}
+
+// RotationOutcome returns running, waiting, done, failed or canceled, or "" for a secret without a
+// known rotation. It infers the outcome for a server before 0.6.0.
+func RotationOutcome(s *conclavev1.RotationState) string {
+	hasGrace := s.GetFormerUntil().GetSeconds() > s.GetRotated().GetSeconds()+1
+	switch {
+	case s.Outcome != nil:
+		return *s.Outcome
+	case s.Step == "undo":
+		return "running"
+	case s.Failure != "" && !strings.HasPrefix(s.Failure, "not ready"):
+		return "failed"
+	case s.Canceled != "":
+		return "canceled"
+	case s.Step == "grace" && hasGrace && !slices.Contains(s.Notes, "compromised"):
+		return "waiting"
+	case s.Step != "":
+		return "running"
+	case s.Proof != nil, s.GetRotator() == "random" && s.Generation > 1:
+		return "done"
+	}
+	return ""
 }

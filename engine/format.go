@@ -98,5 +98,6 @@ const (
 	FeatureVariableLeaks   Feature = 5 // leak marks on single variables
 	FeatureVaultDefaults   Feature = 5 // settings that keep the behavior of imported items, and TTLs of auth/token
 
+	FeatureOverlap  Feature = 6 // schedules with two valid passwords or saved addresses, and statements of revocation
 	FeatureRollouts Feature = 6 // apps with turns, and the reports of their programs
 )

@@ -35,6 +35,10 @@ type Rotation struct {
 	Compromised bool
 	// Requested says that a caller has asked for the rotation, and not a policy.
 	Requested bool
+	// OneField says that a schedule changes one credential, which can be in a set of variables.
+	OneField bool
+	// Restores says that the value is that of an earlier version, because the rotation is canceled.
+	Restores bool
 	// Unfit reports whether a place in an adopted file cannot hold a value. It is nil if the files
 	// are not checked. The engine does not import the codec, whose parsers the SDK would then link.
 	Unfit func(quoting, value string) bool

@@ -142,9 +142,14 @@ func TestWorkerSteps(t *testing.T) {
 			s.Errorf("after %v of virtual time: %v", time.Since(began), got)
 		}
 	})
-	withSchedule(t, "a canceled value is recovered", func(s *scheduled) {
+	withSchedule(t, "an abandoned value is recovered", func(s *scheduled) {
 		pending := s.take("create set", &stepReport{}).Pending.Value
-		s.Op(engine.Write, keySchedule+"/control", `{"action": "cancel"}`)
+		for range 2 {
+			s.Op(engine.Write, keySchedule+"/control", `{"action": "cancel"}`)
+			s.pass(0)
+			s.pass(3 * time.Minute)
+		}
+		s.want("", "no worker could tell", "")
 		s.request("")
 		s.request("")
 		s.take("create", &stepReport{Failure: "rejected", Permanent: true, CurrentRejected: true})

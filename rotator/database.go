@@ -1,22 +1,25 @@
 package rotator
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"time"
 
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/exposure/logins"
-	"github.com/conclave-secrets/conclave/internal/sleep"
 	"github.com/conclave-secrets/conclave/rotator/account"
 )
 
-// Database names the rotator with which an account changes its own password.
-const Database = "database"
-
-// restartTime allows for a database that restarts together with the programs of its server.
-const restartTime = 10 * time.Second
+// The built-in rotators, with which a database account changes its own password.
+const (
+	// Database changes the only password in place.
+	Database = "database"
+	// Overlap keeps the old password valid until it is revoked.
+	Overlap = "database/overlap"
+)
 
 // Arguments returns the arguments of the Database rotator for an account.
 func Arguments(a *account.Account) map[string]string {
@@ -34,12 +37,30 @@ func fieldsOf(a *account.Account) map[string]*string {
 	}
 }
 
-type database struct{ *account.Account }
+// database is a built-in rotator, for one step. Its Issue can be repeated without a Check.
+type database interface {
+	Rotator
+	// checkSetup fails if a rotation could not complete. The current value works.
+	checkSetup(context.Context, Request) error
+	// canDoWithoutCurrent reports whether a leaked value can be replaced whatever was done with it.
+	canDoWithoutCurrent(context.Context, Request) bool
+	// describeProof adds to the report of a revocation what it covers.
+	describeProof(*conclavev1.ReportStepRequest)
+	String() string
+}
 
-func newDatabase(arguments map[string]string, host string) (Rotator, error) {
+// How long a step waits for a replica, or for a database that restarts with its programs.
+const (
+	checkPatience   = 3 * time.Second
+	inPlacePatience = 10 * time.Second
+	// overlapPatience outlasts the server_login_retry of PgBouncer.
+	overlapPatience = 30 * time.Second
+)
+
+func newDatabase(s *conclavev1.RotationStep, host string) (database, error) {
 	var a account.Account
 	for name, field := range fieldsOf(&a) {
-		*field = arguments[name]
+		*field = s.Arguments[name]
 	}
 	if a.Machine == logins.AnyMachine {
 		a.Machine = ""
@@ -47,41 +68,41 @@ func newDatabase(arguments map[string]string, host string) (Rotator, error) {
 	if a.Machine != "" && a.Machine != host {
 		return nil, fmt.Errorf("only %s can log in to this account, and this is %s; run the worker there", a.Machine, host)
 	}
-	return database{a.On(host)}, nil
+	d := &addresses{all: []*account.Account{a.On(host)}, step: s.Step, isRetry: s.Attempts > 0, overlaps: s.Rotator == Overlap, second: s.Arguments["second_user"]}
+	for _, x := range s.Addresses {
+		other := account.Account{Kind: a.Kind, Host: x.Host, Port: x.Port, Socket: x.Socket, Database: x.Database, User: cmp.Or(x.User, a.User), TLS: x.Tls}
+		d.all = append(d.all, other.On(host))
+	}
+	patience := inPlacePatience
+	if s.Step == "check" || s.Step == "create" {
+		patience = checkPatience
+	} else if d.overlaps {
+		patience = overlapPatience
+	}
+	d.deadline = time.Now().Add(patience)
+	switch {
+	case !d.overlaps:
+		return inPlace{d, s.UnsavedAddresses}, nil
+	case a.Kind == "mysql":
+		return &twoPasswords{addresses: d}, nil
+	}
+	return twoAccounts{d}, nil
 }
 
-func (d database) Issue(ctx context.Context, r Request) (Credential, error) {
-	facts, err := d.LogIn(ctx, r.Current.Value)
-	if err != nil {
-		return Credential{}, err
+// runSetup is the advice for a database that lacks a part of the setup.
+const runSetup = "have an administrator run the output of 'conclave env schedule NAME --sql'"
+
+func unchangedIsPermanent(err error) error {
+	if errors.Is(err, account.ErrUnchanged) {
+		return permanent{err}
 	}
-	if facts.OnlyFrom != "" && d.Machine == "" {
-		return Credential{}, permanent{fmt.Errorf("the account is only for %s, so other servers would be locked out; if only one server uses the password, add machine=HOSTNAME", facts.OnlyFrom)}
-	}
-	if err = d.Add(ctx, r.Current.Value, r.Proposed.Value); errors.Is(err, account.ErrUnchanged) {
-		err = permanent{err}
-	}
-	return Credential{}, err
+	return err
 }
 
-func (d database) Check(ctx context.Context, r Request, c Credential) (bool, error) {
-	for began := time.Now(); ; {
-		_, err := d.LogIn(ctx, c.Value)
-		if err == nil || errors.Is(err, account.ErrRejected) {
-			return err == nil, nil
-		}
-		if r.Former.Value == "" || time.Since(began) > restartTime || !sleep.For(ctx, time.Second/2) {
-			return false, err
-		}
+// checkOnlyHost fails if other servers would log in to accounts that keep the old password.
+func checkOnlyHost(l login) error {
+	if l.facts.OnlyFrom != "" && l.Machine == "" {
+		return permanent{fmt.Errorf("the account is only for %s, so other servers would be locked out; if only one server uses the password, add machine=HOSTNAME", l.facts.OnlyFrom)}
 	}
-}
-
-func (d database) Revoke(ctx context.Context, r Request, c Credential) error {
-	if accepted, err := d.Check(ctx, r, c); !accepted {
-		return err
-	}
-	if c.Value == r.Proposed.Value {
-		return d.KeepOnly(ctx, r.Current.Value, c.Value)
-	}
-	return d.KeepOnly(ctx, r.Current.Value, r.Current.Value)
+	return nil
 }

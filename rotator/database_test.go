@@ -2,10 +2,10 @@ package rotator
 
 import (
 	"crypto/rand"
-	"errors"
 	"strconv"
 	"testing"
 
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/testsupport/dbtest"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
@@ -32,13 +32,17 @@ func TestDatabaseStepsCanBeRepeated(t *testing.T) {
 			t.Parallel()
 			db := p.start(t)
 			db.Exec(p.setup...)
-			with, _ := newDatabase(map[string]string{"kind": p.kind, "host": db.Host, "port": strconv.Itoa(db.Port), "user": "shop"}, "here")
+			with := func(step string) database {
+				arguments := map[string]string{"kind": p.kind, "host": db.Host, "port": strconv.Itoa(db.Port), "user": "shop"}
+				d, _ := newDatabase(&conclavev1.RotationStep{Rotator: Database, Step: step, Arguments: arguments}, "here")
+				return d
+			}
 			old, next := Credential{Value: "o'ld"}, Credential{Value: "a-1" + rand.Text()}
 			r := Request{Current: old, Proposed: next}
 			take := func(step string, oldWorks, nextWorks bool) {
 				t.Helper()
 				for range 2 {
-					o, err := Perform(t.Context(), with, step, r)
+					o, err := Perform(t.Context(), with(step), step, r)
 					_, oldErr := db.Query("shop", old.Value, "SELECT 1")
 					_, nextErr := db.Query("shop", next.Value, "SELECT 1")
 					if err != nil || (oldErr == nil) != oldWorks || (nextErr == nil) != nextWorks || o.OldRejected != (!oldWorks && step != "set") {
@@ -48,17 +52,13 @@ func TestDatabaseStepsCanBeRepeated(t *testing.T) {
 			}
 			take("create", true, false)
 			take("undo", true, false)
-			if take("set", p.dual, true); p.dual {
-				_, _ = with.Issue(t.Context(), r) // a late worker
-				take("undo", true, false)
-				take("set", true, true)
-			} else if _, err := Perform(t.Context(), with, "undo", r); !errors.Is(err, errCurrentRejected) {
-				t.Errorf("undoing the only password: %v", err)
-			}
+			take("set", p.dual, true)
+			take("undo", true, false)
+			take("set", p.dual, true)
 			take("test", p.dual, true)
 			r = Request{Current: next, Former: old}
 			take("finish", false, true)
-			if facts, err := with.(database).LogIn(t.Context(), next.Value); err != nil || facts.Administrative {
+			if facts, err := with("check").(inPlace).logIn(t.Context(), 0, next); err != nil || facts.Administrative {
 				t.Errorf("%+v, %v", facts, err)
 			}
 		})

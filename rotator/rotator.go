@@ -20,6 +20,11 @@ type Request struct {
 	// Current is what programs get. Proposed is its successor until that is promoted, and Former
 	// is its predecessor from then on.
 	Current, Proposed, Former Credential
+	// Idle has the other passwords that a database with overlap may have. A revocation sets the
+	// first.
+	Idle []string
+	// Compromised says that the value that is replaced has leaked.
+	Compromised bool
 }
 
 // Rotator talks to an issuer. Each verb can be repeated. Its errors are sent to the cluster, and

@@ -30,7 +30,7 @@ func Perform(ctx context.Context, with Rotator, name string, r Request) (o Outco
 	s := step{with, r}
 	switch name {
 	case "check":
-		err = s.checkCurrent(ctx)
+		err = s.check(ctx)
 	case "create":
 		err = s.create(ctx)
 	case "set":
@@ -55,7 +55,9 @@ type step struct {
 
 func (s step) accepts(ctx context.Context, which string, c Credential) (bool, error) {
 	accepted, err := s.Check(ctx, s.Request, c)
-	if err != nil {
+	if errors.Is(err, errCurrentRejected) {
+		return false, err
+	} else if err != nil {
 		return false, fmt.Errorf("cannot check the %s value: %w", which, err)
 	}
 	return accepted, nil
@@ -68,19 +70,39 @@ func (s step) checkCurrent(ctx context.Context) error {
 	return permanent{errCurrentRejected}
 }
 
-// create verifies that checks prove something.
+// check is create for a database, whose setup can be incomplete.
+func (s step) check(ctx context.Context) error {
+	if _, isDatabase := s.Rotator.(database); isDatabase {
+		return s.create(ctx)
+	}
+	return s.checkCurrent(ctx)
+}
+
+// create verifies that a rotation can succeed, and that its checks prove something.
 func (s step) create(ctx context.Context) error {
+	d, isDatabase := s.Rotator.(database)
+	if isDatabase && d.canDoWithoutCurrent(ctx, s.Request) {
+		return nil
+	}
 	if err := s.checkCurrent(ctx); err != nil {
 		return err
 	}
-	if accepted, err := s.accepts(ctx, "deliberately wrong", Credential{rand.Text(), s.Current.ID}); !accepted {
+	switch accepted, err := s.accepts(ctx, "deliberately wrong", Credential{rand.Text(), s.Current.ID}); {
+	case err != nil:
 		return err
+	case accepted:
+		return permanent{errors.New("a wrong value was not rejected, so a rotation would prove nothing; make the issuer require this credential")}
+	case isDatabase:
+		return d.checkSetup(ctx, s.Request)
 	}
-	return permanent{errors.New("a wrong value was not rejected, so a rotation would prove nothing; make the issuer require this credential")}
+	return nil
 }
 
 // set also issues after an unclear check, such as when only some hosts have the new value.
 func (s step) set(ctx context.Context) (Credential, error) {
+	if _, isDatabase := s.Rotator.(database); isDatabase { // one login says nothing about other hosts
+		return s.Issue(ctx, s.Request)
+	}
 	if accepted, _ := s.accepts(ctx, "new", s.Proposed); accepted {
 		return Credential{}, nil
 	}
@@ -127,6 +149,11 @@ func (s step) retire(ctx context.Context, which string, c Credential) error {
 func (s step) undo(ctx context.Context) error {
 	if s.Proposed.Value == "" {
 		return s.checkCurrent(ctx)
+	}
+	if d, changesInPlace := s.Rotator.(inPlace); changesInPlace {
+		if err := d.restore(ctx, s.Request); err != nil {
+			return fmt.Errorf("cannot set the current value again: %w", err)
+		}
 	}
 	return s.retire(ctx, "new", s.Proposed)
 }

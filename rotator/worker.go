@@ -42,6 +42,15 @@ type Worker struct {
 	ScriptNames []string
 	// Log never gets a value.
 	Log func(format string, args ...any)
+
+	onlyOverlap bool
+}
+
+func (w Worker) rotators() []string {
+	if w.onlyOverlap {
+		return []string{Overlap}
+	}
+	return append([]string{Overlap, Database}, w.ScriptNames...)
 }
 
 // Serve takes steps until ctx ends, or the cluster does not accept the caller as a worker.
@@ -72,7 +81,8 @@ func (w Worker) Once(ctx context.Context) (failures error) {
 		offer, err := w.wait(ctx, 2*time.Second) // the leader looks for due steps every second
 		secrets := slices.DeleteFunc(offer.GetSecrets(), func(secret string) bool { return failed[secret] })
 		if len(secrets) == 0 {
-			if offer.GetUnsettled() && failures == nil && time.Since(last) < claimTime { // the leader may be saving a snapshot
+			continues := offer.GetUnsettled() || offer.GetContinues()
+			if continues && failures == nil && time.Since(last) < claimTime { // the leader may be saving a snapshot
 				continue
 			}
 			return errors.Join(failures, err)
@@ -100,13 +110,29 @@ func (w Worker) Resume(ctx context.Context) (interrupted bool, err error) {
 	}
 }
 
+// TakeOverlapping takes the steps that are offered for schedules with overlap, and reports whether
+// there was one. It is for a program that cannot get a new value once it runs.
+func (w Worker) TakeOverlapping(ctx context.Context) (took bool, err error) {
+	w.onlyOverlap = true
+	for patience := time.Duration(0); ; patience = time.Second {
+		offer, err := w.wait(ctx, patience)
+		if err != nil || len(offer.Secrets) == 0 && !offer.Continues {
+			return took, err
+		}
+		took = true
+		if err := w.takeAll(ctx, offer.Secrets); err != nil {
+			return true, err
+		}
+	}
+}
+
 func hostname() string {
 	name, _ := os.Hostname() // without one, no step that is bound to a server is taken
 	return name
 }
 
 func (w Worker) wait(ctx context.Context, patience time.Duration, only ...string) (*conclavev1.WaitForStepsResponse, error) {
-	in := &conclavev1.WaitForStepsRequest{Rotators: append([]string{Database}, w.ScriptNames...), WaitSeconds: uint64(patience.Seconds()), Host: hostname(), Secrets: only}
+	in := &conclavev1.WaitForStepsRequest{Rotators: w.rotators(), WaitSeconds: uint64(patience.Seconds()), Host: hostname(), Secrets: only}
 	if in.Here = w.Secret != ""; in.Here {
 		in.Secrets = []string{w.Secret}
 	}
@@ -175,8 +201,8 @@ func (w Worker) take(ctx context.Context, secret string, patience time.Duration)
 	inject.Point("worker-after", s.Step)
 	if failure != nil {
 		report.Failure, report.CurrentRejected = fmt.Sprintf("%.500s", strings.Join(strings.Fields(failure.Error()), " ")), errors.Is(failure, errCurrentRejected)
-		report.Permanent = errors.As(failure, new(permanent))
-	} else {
+		report.Permanent, report.IdleRejected = errors.As(failure, new(permanent)), errors.Is(failure, errIdleRejected)
+	} else if s.Step != "check" {
 		w.Log("rotating %s: performed the step %q", secret, s.Step)
 	}
 	// The report can have the only copy of an issued value.
@@ -205,12 +231,14 @@ func (w Worker) perform(ctx context.Context, s *conclavev1.RotationStep, report 
 	if err != nil {
 		return err
 	}
-	if d, ok := with.(database); ok {
+	d, isDatabase := with.(database)
+	if isDatabase {
 		report.Address = d.String()
 	}
 	r := Request{
 		Rotation: s.RotationId, Arguments: s.Arguments, Environment: map[string]string{},
 		Current: credential(s.Current), Proposed: credential(s.Pending), Former: credential(s.Former),
+		Idle: s.Idle, Compromised: s.Compromised,
 	}
 	for _, variable := range s.Environment {
 		name, value, _ := strings.Cut(variable, "=")
@@ -223,6 +251,9 @@ func (w Worker) perform(ctx context.Context, s *conclavev1.RotationStep, report 
 	if report.OldRejected = o.OldRejected; o.Issued != (Credential{}) {
 		report.Issued = &conclavev1.IssuedCredential{Value: cmp.Or(o.Issued.Value, r.Proposed.Value), Id: o.Issued.ID}
 	}
+	if isDatabase && s.Step == "finish" {
+		d.describeProof(report)
+	}
 	// Earlier values are never revoked: any writer of the secret could have stored another key's
 	// ID.
 	report.EarlierRejected = s.Step == "finish" && !slices.ContainsFunc(s.Earlier, func(c *conclavev1.IssuedCredential) bool {
@@ -234,8 +265,8 @@ func (w Worker) perform(ctx context.Context, s *conclavev1.RotationStep, report 
 
 func (w Worker) rotator(s *conclavev1.RotationStep) (Rotator, error) {
 	switch {
-	case s.Rotator == Database:
-		return newDatabase(s.Arguments, hostname())
+	case s.Rotator == Database, s.Rotator == Overlap:
+		return newDatabase(s, hostname())
 	case w.Scripts == nil:
 		return nil, fmt.Errorf("this worker runs no scripts; start `conclave rotation serve` with %q", s.Rotator)
 	}

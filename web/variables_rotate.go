@@ -33,13 +33,22 @@ func scheduleCard(status *conclavev1.ScheduleStatus) view.Block {
 		arguments = append(arguments, name+"="+s.Arguments[name])
 	}
 	facts := view.Facts{}.With("Schedule", period).With("Starts at", s.At).With("Worker", s.Worker).With("Arguments", each(arguments, view.Detail))
+	if c := status.Check; c != nil && c.Problem == "" {
+		facts = facts.With("Last check", view.Cell{view.Date(c.Time), view.Detail("Ready, as checked on " + c.Host + ".")})
+	} else if c == nil && s.Worker != "" && status.State.Proof == nil {
+		facts = facts.With("Last check", view.Cell{view.Muted("Not verified: no worker has responded yet")})
+	}
 	return view.NewCard("Rotation", append(facts, rotationFacts(status.State)...))
 }
 
 func proofOf(s *conclavev1.RotationState) view.Cell {
 	switch p := s.Proof; {
 	case p != nil:
-		return view.Cell{view.Date(p.Time), view.Detail(fmt.Sprintf("%s reported that %s rejects version %d.", p.Worker, cmp.Or(p.Issuer, "the issuer"), p.Version))}
+		cell := view.Cell{view.Date(p.Time), view.Detail(fmt.Sprintf("%s reported that %s rejects version %d.", p.Worker, cmp.Or(p.Issuer, "the issuer"), p.Version))}
+		if len(p.RejectedAt) > 0 {
+			cell = append(cell, view.Detail("Rejected for "+strings.Join(p.RejectedAt, ", ")+"."))
+		}
+		return append(cell, each(p.NotCovered, view.Detail)...)
 	case s.GetRotator() == "random":
 		return view.Cell{view.Muted("None, because a random key has no issuer")}
 	case s.Rotator != nil:
@@ -57,68 +66,94 @@ func (r *request) scheduleOf(e environment, v *conclavev1.VariableInfo) (*concla
 	return status, unlessMissing(err)
 }
 
+// scheduleResults are the notices after the actions of the control route.
+var scheduleResults = map[string]string{
+	"pause": "Paused the schedule of %s.", "resume": "Resumed the schedule of %s.",
+	"finish": "The old value of %s is being revoked.", "cancel": "The rotation of %s is being canceled.",
+}
+
 func rotateVariablePage(r *request, e environment) (*view.Page, error) {
 	name, err := r.segment("key")
 	if err != nil {
 		return nil, err
 	}
 	route, back := e.schedulePath(name), e.link("inspect", "key", name)
-	switch action := r.action(); action {
-	case "stop":
+	if action := r.action(); action == "stop" {
 		return nil, r.finish(r.delete(route), back, "Stopped the schedule of %s.", name)
-	case "pause", "resume":
-		return nil, r.finish(r.write(route+"/control", fields{"action": action}), back, "%sd the schedule of %s.", capitalize(action), name)
+	} else if result := scheduleResults[action]; result != "" {
+		return nil, r.finish(r.write(route+"/control", fields{"action": action}), back, result, name)
 	}
 	status, err := r.scheduleOf(e, e.variable(name))
 	page, denial := e.actionPage("Rotate "+name), r.denial("update "+route)
-	if s := status.GetSchedule(); status.GetState().GetRotator() != "" && denial == "" {
-		page.Lead = "Blank fields keep their saved settings."
-		page.Actions = view.Cell{
-			view.Post("Pause", r.here(), "pause").If(!s.Paused), view.Post("Resume", r.here(), "resume").If(s.Paused), view.Post("Stop schedule", r.here(), "stop").Danger(),
-		}
+	page.Lead = "Saving a schedule changes no password. A database gets overlap: its old password works until all programs have the new one."
+	if status.GetState().GetRotator() != "" && denial == "" {
+		page.Lead, page.Actions = "Blank fields keep their saved settings.", r.scheduleActions(status)
 	}
 	form := scheduleForm()
-	form.Action, form.Cancel, form.Buttons = r.here(), back, []view.Submit{{Text: "Preview", Do: "preview", Denial: denial}}
-	r.submit(form, func() error {
-		in, err := r.scheduleRequest()
-		if err != nil {
-			return err
-		}
-		settings := fmt.Sprint(in)
-		if r.action() == "rotate" && r.text("previewed") == settings { // an edit needs another preview
-			in["basis"] = r.field("basis")
-			return r.finish(r.write(route, in), back, "Started the rotation of %s.", name)
-		}
-		in["dry_run"] = true
-		out, err := call[conclavev1.ScheduleStatus](r, "write", route, in)
-		if err != nil {
-			return err
-		}
-		preview := view.NewCard("What will happen")
-		for _, line := range out.Preview {
-			preview.Add(view.Paragraph{view.Text(line)})
-		}
-		page.Add(preview)
-		form.Fields = append(form.Fields, view.Field{Control: view.Hidden, Name: "basis", Value: out.Basis}, view.Field{Control: view.Hidden, Name: "previewed", Value: settings})
-		form.Buttons = []view.Submit{{Text: "Preview again", Do: "preview", Secondary: true}, {Text: "Rotate now", Do: "rotate"}}
-		return nil
-	})
-	return page.Add(view.NewCard("", form), scheduleCard(status)), err
+	form.Action, form.Cancel = r.here(), back
+	form.Buttons = []view.Submit{{Text: "Preview schedule", Do: "preview", Denial: denial}, {Text: "Preview a rotation now", Do: "preview-rotation", Denial: denial, Secondary: true}}
+	if r.action() != "sql" {
+		r.submit(form, func() error { return r.submitSchedule(page, form, route, back, name) })
+		return page.Add(view.NewCard("", form), scheduleCard(status)), err
+	}
+	setup, err := call[conclavev1.ScheduleSetup](r, "write", route+"/setup", fields{})
+	sql := view.Code{Label: "An administrator runs this once on the primary", Text: setup.GetSql(), Secret: true}
+	return page.Add(view.NewCard("Prepare the database", sql), scheduleCard(status)), err
+}
+
+func (r *request) scheduleActions(status *conclavev1.ScheduleStatus) view.Cell {
+	s, step := status.Schedule, status.State.Step
+	return view.Cell{
+		view.Post("Show setup SQL", r.here(), "sql").If(s.Rotator == "database/overlap"),
+		view.Post("Revoke old value now", r.here(), "finish").Danger().If(step == "grace"), view.Post("Cancel rotation", r.here(), "cancel").If(step != ""),
+		view.Post("Pause", r.here(), "pause").If(!s.Paused), view.Post("Resume", r.here(), "resume").If(s.Paused), view.Post("Stop schedule", r.here(), "stop").Danger(),
+	}
+}
+
+// submitSchedule shows a preview, or performs the request whose preview was shown.
+func (r *request) submitSchedule(page *view.Page, form *view.Form, route, back, name string) error {
+	in, err := r.scheduleRequest()
+	if err != nil {
+		return err
+	}
+	confirm, again, result := view.Submit{Text: "Rotate now", Do: "rotate"}, "preview-rotation", "Started the rotation of %s."
+	if action := r.action(); (action == "preview" || action == "save") && r.field("compromised") == "" {
+		confirm, again, result = view.Submit{Text: "Save schedule", Do: "save"}, "preview", "Saved the schedule of %s."
+		route += "/schedule"
+	}
+	settings := fmt.Sprint(route, in)
+	if r.action() == confirm.Do && r.text("previewed") == settings { // an edit needs another preview
+		in["basis"] = r.field("basis")
+		return r.finish(r.write(route, in), back, result, name)
+	}
+	in["dry_run"] = true
+	out, err := call[conclavev1.ScheduleStatus](r, "write", route, in)
+	if err != nil {
+		return err
+	}
+	preview := view.NewCard("What will happen")
+	for _, line := range out.Preview {
+		preview.Add(view.Paragraph{view.Text(line)})
+	}
+	page.Add(preview)
+	form.Fields = append(form.Fields, view.Field{Control: view.Hidden, Name: "basis", Value: out.Basis}, view.Field{Control: view.Hidden, Name: "previewed", Value: settings})
+	form.Buttons = []view.Submit{{Text: "Preview again", Do: again, Secondary: true}, confirm}
+	return nil
 }
 
 func scheduleForm() *view.Form {
 	return &view.Form{
 		Fields: []view.Field{
-			{Name: "every_seconds", Label: "Rotate every", Placeholder: "30d", Focus: true, Help: "If no period is given or saved, the value is rotated once."},
+			{Name: "every_seconds", Label: "Rotate every", Placeholder: "30d", Focus: true, Help: "Without a period, the value is rotated only on request."},
 			{Name: "rotator", Label: "Rotator", Help: "Leave it blank for a database URL. Enter random for a key that no other system knows, or the name of a script."},
 			{Name: "worker", Label: "Worker", Placeholder: "TEAM/SERVICE", Help: "For a script, the service that runs conclave rotation serve."},
 			{Control: view.Area, Name: "arguments", Label: "Arguments", Mono: true, Help: "One NAME=VALUE on each line. They must not be secret."},
-			{Control: view.Checks, Name: "compromised", Label: "Leak", Options: []string{"The value has leaked: revoke it without a grace period"}},
+			{Control: view.Checks, Name: "compromised", Label: "Leak", Options: []string{"The value has leaked: rotate it now, without a grace period"}},
 		},
 		More: []view.Field{
 			{Name: "at", Label: "Start at", Placeholder: "0 3 * * SUN", Mono: true, Help: "A cron schedule for later rotations."},
 			{Name: "identity", Label: "Worker identity", Help: "The identity of the worker's app that takes the steps."},
-			{Name: "id_variable", Label: "ID variable", Mono: true, Help: "A variable that changes with the value, such as an access key ID."},
+			{Name: "id_variable", Label: "ID variable", Mono: true, Help: "A variable that changes with the value, such as an access key ID or a username."},
 			{Name: "previous_variable", Label: "Previous value", Mono: true, Help: "For random, a variable that gets the previous key."},
 		},
 	}

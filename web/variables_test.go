@@ -141,11 +141,12 @@ func TestTeamSchedulesARotation(t *testing.T) {
 	w.write("sys/variables/web/orders/dev", fields{"set": []fields{{"name": "SESSION_KEY", "value": strings.Repeat("0123456789abcdef", 2)}}})
 	const page = "services/inspect?service=web/orders&env=dev&key=SESSION_KEY"
 	form := v.get(page).follow("Rotate")
-	form.submit("Preview", "arguments", "user").shows("NAME=VALUE")
-	preview := form.submit("Preview", "rotator", "random", "every_seconds", "30d").shows("becomes unreadable")
-	preview.submit("Rotate now", "previous_variable", "OLD_KEY").shows("What will happen")
+	form.submit("Preview schedule", "arguments", "user").shows("NAME=VALUE")
+	preview := form.submit("Preview schedule", "rotator", "random", "every_seconds", "30d").shows("becomes unreadable")
+	preview.submit("Save schedule", "previous_variable", "OLD_KEY").shows("What will happen")
 	v.get(page).hides("Last proof")
-	preview.submit("Rotate now").shows("Every 30d", "Next automatic rotation", "a random key has no issuer").
+	preview.submit("Save schedule").shows("Every 30d", "Next automatic rotation", "a random key has no issuer").hides("grace").
+		follow("Rotate").submit("Preview a rotation now").submit("Rotate now").shows("Started the rotation").
 		follow("Rotate").submit("Pause").shows("Paused the schedule").hides("Next automatic rotation").
 		follow("Rotate").submit("Stop schedule").shows("Stopped the schedule").hides("Every 30d", "On request")
 }

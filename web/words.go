@@ -49,8 +49,8 @@ func lines(text string) []string {
 // statesByTone has the states of all kinds of objects. Other states are neutral.
 var statesByTone = map[view.Tone][]string{
 	view.Bad: strings.Fields("compromised expired failed overdue live denied unauthenticated unreachable revoked disabled " +
-		"missing deny drifted conflict rejected removed remove leaked broken stopped unhealthy restoring"),
-	view.Warn: strings.Fields("expiring due unproven no-rotator weakened exception-requested open unmanaged outdated pending running " +
+		"missing deny drifted conflict rejected removed remove leaked broken rotation-failed stopped unhealthy restoring"),
+	view.Warn: strings.Fields("expiring due unproven rotation-postponed no-rotator weakened exception-requested open unmanaged outdated pending running " +
 		"residual incomplete manual waiting sealed changed stale unread updating held not-responding"),
 	view.Good: strings.Fields("ok done serving valid current passed added approved applied signed-off keep complete"),
 }

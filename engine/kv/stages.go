@@ -164,7 +164,7 @@ func propose(call *engine.Call, value *conclavev1.Value, r engine.Rotation) erro
 	if err != nil {
 		return err
 	}
-	if e.class() == conclavev1.Class_CLASS_VARIABLES || e.index.Purge { // the class was set during the rotation
+	if e.class() == conclavev1.Class_CLASS_VARIABLES && !r.OneField || e.index.Purge { // the class was set during the rotation
 		return fault.New(fault.Precondition, "%s", class.NoRotator)
 	}
 	if err := e.checkPlain(e.class(), class.Value{Object: kind == object, Data: b}); err != nil {
@@ -177,8 +177,10 @@ func propose(call *engine.Call, value *conclavev1.Value, r engine.Rotation) erro
 	if err := e.checkFiles(kind, b, r); err != nil {
 		return err
 	}
-	if err := e.checkNew(class.Value{Object: kind == object, Data: b}, r.Compromised); err != nil {
-		return err
+	if !r.Restores {
+		if err := e.checkNew(class.Value{Object: kind == object, Data: b}, r.Compromised); err != nil {
+			return err
+		}
 	}
 	s := secret{newest: version{kind: kind, created: call.Now.UnixMilli()}, value: b}
 	call.Tx.Put(pendingPath(call.Path), &engine.Record{Value: s.encode()})

@@ -71,7 +71,7 @@ func (s *Store) distrust(e *entry, tx *state.Tx, t *target) (status, detail stri
 	case t.Shown.Kind == kindProof:
 		return order.Done, "discarded; the next rotation checks the earlier values again", rotation.DiscardProof(tx, e.now, item)
 	}
-	return order.Done, "suspended until 'conclave env rotate' runs without --here", rotation.SuspendSchedule(tx, item, e.said.Id)
+	return order.Done, "suspended until 'conclave env schedule' saves it again", rotation.SuspendSchedule(tx, item, e.said.Id)
 }
 
 func rotateHere(r *peerv1.ScheduleRecord) string {
@@ -106,6 +106,10 @@ func (s *Store) requireProof(e *entry, tx *state.Tx, t *target, item *inventory.
 			return order.Manual, withoutWorker(r), nil
 		}
 		return order.Waiting, cmp.Or(now.Failure, "a worker must rotate it; if none is running, "+rotateHere(r)), nil
+	case leaked.Validity == inventory.PartlyRevoked:
+		return order.Residual, "rotated, but other hosts of its account may accept the leaked password; check mysql.user", nil
+	case leaked.Validity == inventory.StatedRevoked && r.Statement != nil:
+		return order.Residual, "replaced; " + r.Statement.By + " has stated, without a proof, that its issuer rejects the leaked value", nil
 	case leaked.Validity != inventory.ProvenRevoked:
 		return order.Failed, "replaced, but nothing proves that its issuer rejects the leaked value; " + rotateHere(r), nil
 	}

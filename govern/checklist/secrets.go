@@ -10,10 +10,12 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/credential/inventory"
+	"github.com/conclave-secrets/conclave/core/credential/variables"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/govern/effective"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
+	"github.com/conclave-secrets/conclave/internal/reference"
 	"github.com/conclave-secrets/conclave/internal/span"
 	"github.com/conclave-secrets/conclave/lifecycle/rotation"
 )
@@ -136,6 +138,11 @@ func (c *check) rotationIn(v *state.View, s step) error {
 			if problem == noSchedule {
 				command = "conclave rotation policy NAME path=" + word(path) + " max_age=90d"
 			}
+			if app := variables.AppOf(v, reference.Place{Mount: at, Path: r.Name}); app != "" && (problem == noSchedule || problem == isOverdue) {
+				end := strings.LastIndexByte(app, '/')
+				problem += "; schedule each of its credentials, or cover those that you replace manually with a rotation policy"
+				command = "conclave env schedule --app " + word(app[:end]) + " --env " + word(app[end+1:]) + " VARIABLE --every 30d"
+			}
 			s.fail(command, "%s %s", path, problem)
 		}
 		s.failUnnamed(failed - len(first))
@@ -144,7 +151,7 @@ func (c *check) rotationIn(v *state.View, s step) error {
 	return nil
 }
 
-const noSchedule = "has no rotation schedule"
+const noSchedule, isOverdue = "has no rotation schedule", "is overdue"
 
 // rotationProblem continues a sentence that begins with a path, or is empty.
 func rotationProblem(t *inventory.Traits) string {
@@ -160,7 +167,7 @@ func rotationProblem(t *inventory.Traits) string {
 	case t.MaxAge > limit:
 		return fmt.Sprintf("is rotated after %s, and the maximum is %s", span.String(t.MaxAge), span.String(limit))
 	case t.Late:
-		return "is overdue"
+		return isOverdue
 	}
 	return ""
 }

@@ -12,6 +12,7 @@ const (
 	mySQL      = "mysql"
 	// maxSibling bounds the values that are examined again for each password.
 	maxSibling = 1024
+	userKeys   = "user username userid uid"
 )
 
 // Account is the database account that a password belongs to. Kind and User are always set. Other
@@ -35,7 +36,7 @@ func (a *Account) parts() []accountPart {
 		{&a.Port, "port"},
 		{&a.Socket, "socket unixsocket socketpath"},
 		{&a.Database, "database dbname databasename db name"},
-		{&a.User, "user username userid uid"},
+		{&a.User, userKeys},
 		{&a.TLS, "sslmode tls ssl usessl"},
 	}
 }
@@ -142,12 +143,19 @@ type password struct {
 
 func (d *document) noteSibling(s *scope, key string, f Field) {
 	s.set(key, setting{value: f.Value, exact: f.Exact})
-	key = normalize(key)
+	if prefix, ok := passwordPrefix(key); ok && f.Value != "" {
+		d.passwords = append(d.passwords, password{len(d.fields), s, prefix})
+	}
+}
+
+// passwordPrefix returns what the normalized keys beside a password begin with.
+func passwordPrefix(key string) (prefix string, isPassword bool) {
 	for _, suffix := range []string{"password", "passwd", "pass", "pwd"} {
-		if prefix, ok := strings.CutSuffix(key, suffix); ok && f.Value != "" {
-			d.passwords = append(d.passwords, password{len(d.fields), s, prefix})
+		if prefix, ok := strings.CutSuffix(normalize(key), suffix); ok {
+			return prefix, true
 		}
 	}
+	return "", false
 }
 
 // sibling returns the first of the keys that is set. An absent key is exactly empty.

@@ -83,7 +83,29 @@ func urlConnection(scheme, authority, directory, query string) (c connection) {
 	if strings.HasPrefix(scheme, "jdbc:") && c.Kind == mySQL {
 		c.TLS = cmp.Or(jdbcTLS(scheme, query), c.TLS)
 	}
+	if c.IsDatabase() {
+		c.TLS = withDriverTLS(c.Account, query)
+	}
 	return c
+}
+
+// withDriverTLS returns the TLS mode of an account, after the settings that only some drivers have.
+func withDriverTLS(a Account, query string) string {
+	settings, _ := url.ParseQuery(dropSeparators(strings.ToLower(strings.TrimPrefix(query, "?"))))
+	on := func(key string) bool { return among(settings.Get(key), "true yes on 1") }
+	switch {
+	case among(strings.ToLower(a.TLS), "disable disabled false"):
+		return a.TLS
+	case on("sslverifyidentity"), on("sslcheckhostname"), settings.Get("sslaccept") == "strict":
+		return "verify-full"
+	case a.TLS != "":
+		return a.TLS
+	case on("sslverifycert"):
+		return "verify-ca"
+	case a.Kind == mySQL && (settings.Has("sslca") || settings.Has("sslaccept")):
+		return "require"
+	}
+	return ""
 }
 
 // jdbcTLS translates the settings that preceded sslMode. With useSSL=true alone, MySQL's driver

@@ -8,16 +8,21 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"fmt"
+
+	"golang.org/x/text/secure/precis"
 )
 
 // iterations is what PostgreSQL uses. A generated password would be as safe with one, but RFC 7677
 // asks for 4096, and the JDBC driver rejects fewer.
 const iterations = 4096
 
-// Verifier returns the value of pg_authid.rolpassword for a normalized password:
+// Verifier returns the value of pg_authid.rolpassword for a password:
 //
 //	SCRAM-SHA-256$4096:<salt>$<StoredKey>:<ServerKey>
 func Verifier(password string) (string, error) {
+	if normalized, err := precis.OpaqueString.String(password); err == nil { // as clients do
+		password = normalized
+	}
 	salt := make([]byte, 16)
 	_, _ = rand.Read(salt) // never fails
 	return verifierWith(password, salt)

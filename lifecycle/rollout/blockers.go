@@ -2,8 +2,11 @@ package rollout
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
+	"github.com/conclave-secrets/conclave/core/credential/readers"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/internal/turn"
 )
@@ -38,3 +41,54 @@ func (s *Store) Blocker(v *state.View, now time.Time, secret string) (string, er
 
 // SilentAfter is when a program without any report is taken for gone. Each confirms at least daily.
 const SilentAfter = 36 * time.Hour
+
+// Frozen returns the host of a running program that takes no changes, and has a secret in a version
+// below the given one, or "".
+func (s *Store) Frozen(v *state.View, now time.Time, secret string, below uint32) (string, error) {
+	programs, err := s.Readers.ProgramsOutside(v, secret, "")
+	for _, p := range programs {
+		isRunning := !p.HasStopped() && now.Sub(time.Unix(p.Caller.Last, 0)) <= SilentAfter
+		if isRunning && p.Program.GetTakes() == turn.Never && p.Uses[secret].Version < below {
+			return hostOf(p), nil
+		}
+	}
+	return "", err
+}
+
+// Holders says what could still give programs an earlier version of a secret. Obstacles need a
+// person, and rollouts end by themselves. It examines an app, and those of the secret's programs.
+func (s *Store) Holders(v *state.View, now time.Time, secret string, version uint32, app string) (obstacles, rollouts []string, err error) {
+	programs, err := s.Readers.ProgramsOutside(v, secret, "")
+	if err != nil {
+		return nil, nil, err
+	}
+	byApp := map[string][]readers.Program{app: nil}
+	for _, p := range programs {
+		byApp[p.App] = append(byApp[p.App], p)
+	}
+	for _, id := range slices.Sorted(maps.Keys(byApp)) {
+		f, err := s.fleetOf(v.Begin(false), now, id, byApp[id])
+		if err != nil {
+			return nil, nil, err
+		}
+		switch x := f.record.Secrets[secret]; {
+		case f.isStopped(secret) && f.areNewest(f.stopOf(secret).Changes):
+			obstacles = append(obstacles, "the rollout of "+id+", which has stopped; see 'conclave env rollout', or cancel the rotation")
+		case f.turns && x.GetGuarded() && x.Stable < version:
+			rollouts = append(rollouts, "the rollout of "+id)
+		}
+		if slices.ContainsFunc(f.programs, func(p readers.Program) bool { return f.staysBehind(p, secret, version) }) {
+			obstacles = append(obstacles, "programs of "+id+" that take no changes, or do not respond")
+		}
+	}
+	return obstacles, rollouts, nil
+}
+
+// staysBehind reports whether a running program lacks a version, and is not about to take it.
+func (f *fleet) staysBehind(p readers.Program, secret string, version uint32) bool {
+	use := p.Uses[secret]
+	if p.HasStopped() || f.now.Sub(time.Unix(p.Caller.Last, 0)) > SilentAfter {
+		return false
+	}
+	return use.Unread || use.Version < version && (p.Program.GetTakes() == turn.Never || f.isSilent(p))
+}

@@ -54,7 +54,7 @@ func isDead(v *state.View, now time.Time, item *inventory.Item, version uint32, 
 		return false, err
 	}
 	status, err := values.Status(version, "")
-	isRejected := status.Validity == inventory.ProvenRevoked || status.Retired || status.Superseded
+	isRejected := status.IsRevoked() || status.Retired || status.Superseded
 	switch {
 	case err != nil || isRejected:
 		return isRejected, err

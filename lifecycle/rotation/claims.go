@@ -53,7 +53,7 @@ type worker struct {
 	identity *conclavev1.App
 }
 
-var errNotWorker = fault.New(fault.Denied, "permission denied: only the app identity that a schedule names can take its steps; see 'conclave env rotate --help'")
+var errNotWorker = fault.New(fault.Denied, "permission denied: only the app identity that a schedule names can take its steps; see 'conclave env schedule --help'")
 
 func (s *Store) workerOf(call *engine.Call) (w *worker, err error) {
 	w = &worker{Store: s, q: s.Variables.For(call), app: call.Param("owner") + "/" + call.Param("name") + "/" + call.Param("environment")}
@@ -183,10 +183,11 @@ func (w *worker) survey(tracked *state.View, in *conclavev1.WaitForStepsRequest)
 			return nil, err
 		}
 		tracked.RevisionOf(t.record())
+		tracked.RevisionOf(schedulesPrefix + t.Key)
 		if out.Named = true; !slices.Contains(in.Rotators, t.settings().Rotator) || w.admit(t) != nil {
 			continue
 		}
-		out.Unsettled = out.Unsettled || t.isUnsettled()
+		out.Unsettled, out.Continues = out.Unsettled || t.isUnsettled(), out.Continues || t.continues()
 		if w.canClaim(t, in.Host, "") {
 			out.Secrets = append(out.Secrets, t.Path)
 		}
@@ -205,13 +206,17 @@ func (s *Store) claimStep(ctx context.Context, call *engine.Call, in *conclavev1
 	if !w.canClaim(t, in.Host, in.Instance) {
 		return new(conclavev1.RotationStep), nil
 	}
-	if t.r.Step == stepCreate {
-		t.r.Former = t.Version
-	} else if t.r.Step == stepSet && t.r.Attempts == 0 && t.Version != t.r.Former {
-		t.r.Step, t.r.Failure = stepUndo, "another value was written during the rotation"
+	if err := t.prepareClaim(); err != nil {
+		return nil, err
 	}
 	t.auditStep(call, in.Host)
 	step, err := t.describeStep()
+	if err == nil && IsDatabase(step.Rotator) {
+		var obstacle string
+		if obstacle, err = t.addDatabase(step); obstacle != "" {
+			return new(conclavev1.RotationStep), t.postpone(obstacle)
+		}
+	}
 	if err == nil && t.r.Step == stepCreate {
 		err = t.checkOtherMachines(in.Host)
 	}
@@ -219,7 +224,7 @@ func (s *Store) claimStep(ctx context.Context, call *engine.Call, in *conclavev1
 		step.Environment, err = w.environment(ctx, call, t)
 	}
 	if isRefusal(err) {
-		return new(conclavev1.RotationStep), t.fail(&conclavev1.ReportStepRequest{Failure: fault.From(err).Msg})
+		return new(conclavev1.RotationStep), t.accept(&conclavev1.ReportStepRequest{Failure: fault.From(err).Msg})
 	} else if err != nil {
 		return nil, err
 	}
@@ -233,10 +238,42 @@ func (s *Store) claimStep(ctx context.Context, call *engine.Call, in *conclavev1
 	return step, cmp.Or(err, s.readers.NoteWorker(ctx, call, t.Key, t.Version), t.keep())
 }
 
+// prepareClaim handles what has happened since the step was offered.
+func (t *turn) prepareClaim() error {
+	switch {
+	case t.r.Step == stepCreate:
+		t.r.Former = t.Version
+	case t.r.Step != stepSet:
+	case t.r.Cancellation != nil && t.r.Claim != nil: // its worker is lost
+		return t.proceed(onFailure, false)
+	case !mayHaveIssued(t.r) && t.Version != t.r.Former:
+		t.r.Failure = overwritten
+		return t.proceed(onOverwrite, false)
+	}
+	return nil
+}
+
+// postpone withholds the offered step.
+func (t *turn) postpone(obstacle string) error {
+	if t.offeredStep() == stepCheck {
+		return t.acceptCheck(&conclavev1.ReportStepRequest{Failure: obstacle})
+	}
+	if mayHaveIssued(t.r) {
+		t.r.Attempts++
+	}
+	t.r.Claim, t.r.OfferedAt = nil, 0
+	return t.giveUp(onObstacle, postponed+obstacle)
+}
+
 func (s *Store) reportStep(ctx context.Context, call *engine.Call, in *conclavev1.ReportStepRequest) (*conclavev1.Nothing, error) {
 	w, t, err := s.workOn(call, in.Secret)
 	if err = cmp.Or(err, engine.CheckLine("address", in.Address, 512)); err != nil {
 		return nil, err
+	}
+	for _, line := range slices.Concat(in.RejectedAt, in.NotCovered) {
+		if err := engine.CheckLine("a line of the proof", line, 512); err != nil {
+			return nil, err
+		}
 	}
 	// A worker can log in again during a step, but a rotation "here" accepts no other caller.
 	c := t.r.Claim

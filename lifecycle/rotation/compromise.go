@@ -36,7 +36,7 @@ func AfterLeak(s *conclavev1.RotationSchedule, here bool) string {
 	switch command := Command(s) + " --compromised"; {
 	case !here:
 		return command
-	case s.Rotator == Database:
+	case IsDatabase(s.Rotator):
 		return command + " --here"
 	default:
 		return command + " --here --scripts DIRECTORY"
@@ -96,7 +96,11 @@ func SuspendSchedule(tx *state.Tx, item *inventory.Item, order string) error {
 	}
 	running, err := state.Read(tx, statesPrefix+item.Key, new(peerv1.RotationRecord))
 	if err == nil && running.Id != "" {
-		if running.Here, running.Claim = "", nil; running.Compromised && running.Step != stepCreate { // the new value is known too
+		if running.Claim != nil { // see dropClaim
+			running.Attempts++
+		}
+		running.Here, running.Claim = "", nil
+		if running.Compromised && running.Step != stepCreate { // the new value is known too
 			running.Again = 1
 		}
 		err = state.Write(tx, statesPrefix+item.Key, running, 0)

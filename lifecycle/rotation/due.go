@@ -22,8 +22,8 @@ import (
 const (
 	// atOnce is how much of a mount is done before it is the turn of the others.
 	atOnce = 100
-	// retry is how long what has failed waits for the next attempt.
-	retry = 30 * time.Second
+	// restTime is how long a failed task waits for its next attempt.
+	restTime = 30 * time.Second
 )
 
 // disconnect closes what engines have opened for changes that this node makes no more.
@@ -61,10 +61,10 @@ func (s *Store) run(ctx context.Context, _ uint64) error {
 			if _, busy := err.(*intent.Pending); busy { // its last change is not settled yet
 				failed[t.key()] = time.Now().Add(intent.Patience)
 			} else if err == engine.ErrPostponed {
-				failed[t.key()] = time.Now().Add(retry)
+				failed[t.key()] = time.Now().Add(restTime)
 			} else if err != nil {
-				failed[t.key()] = time.Now().Add(retry)
-				s.host.Logger().Warn("a scheduled rotation failed", "again_in", retry.String(), "cause", fault.Detail(err))
+				failed[t.key()] = time.Now().Add(restTime)
+				s.host.Logger().Warn("a scheduled rotation failed", "again_in", restTime.String(), "cause", fault.Detail(err))
 			}
 			if committed {
 				begun[t.namespace]++

@@ -18,8 +18,6 @@ import (
 // An engine's own rotator supplies engine.Steps. A step and the record of the rotation change in
 // one transaction. If the step has an intent, the rotation waits until that is settled.
 
-var engineSteps = []string{stepCreate, stepSet, stepTest, stepPromote, stepGrace}
-
 // stepOf returns the engine's function for the present step, or nil. Of several rotations in a
 // row, only the last one retires: a failure must not keep the next account from its new password.
 func (t *turn) stepOf() engine.Step {
@@ -32,26 +30,11 @@ func (t *turn) stepOf() engine.Step {
 	}[t.r.Step]
 }
 
-// advance goes on after a step of the engine has succeeded.
-func (t *turn) advance() error {
-	switch t.r.Step {
-	case stepUndo:
-		return t.end(t.r.Failure)
-	case stepGrace:
-		if err := t.tell("rotation.finished", map[string]any{"id": t.r.Id}); err != nil {
-			return err
-		}
-		return t.end("")
-	}
-	t.r.Failure = ""
-	return t.enter(engineSteps[slices.Index(engineSteps, t.r.Step)+1])
-}
-
 // perform buffers the next step that the engine has, and what follows from it.
 func (t *turn) perform(ctx context.Context, answers *engine.Answers) error {
 	for t.stepOf() == nil {
 		id := t.r.Id
-		if err := t.advance(); err != nil || t.r.Id != id {
+		if err := t.handle(onSuccess); err != nil || t.r.Id != id {
 			return err
 		}
 	}
@@ -65,7 +48,7 @@ func (t *turn) perform(ctx context.Context, answers *engine.Answers) error {
 		return err
 	}
 	if call.Intent == nil {
-		return t.advance()
+		return t.handle(onSuccess)
 	}
 	r := &peerv1.IntentRecord{Intent: intent.ToPeer(call.Intent), Backup: call.Intent.Backup, Urgent: t.r.Compromised}
 	if err := t.intents.Begin(t.tx, t.now, t.Mount.Prefix, r); err != nil {
@@ -90,7 +73,7 @@ func (t *turn) await() error {
 		return err
 	}
 	if r.Intent == nil {
-		return t.advance()
+		return t.handle(onSuccess)
 	}
 	if t.r.Attempts++; r.Failure != "" && t.r.Step != stepUndo {
 		if t.r.Failure == "" {
@@ -113,7 +96,7 @@ func (t *turn) rejected() error {
 		return err
 	}
 	if t.r.Intent = ""; t.stepOf() == nil {
-		return t.advance()
+		return t.handle(onSuccess)
 	}
 	t.r.Failures++
 	return t.plan(t.now.Add(retries.Jittered(int(t.r.Failures))))
@@ -132,9 +115,7 @@ func withdrawn(tx *state.Tx, mountPrefix, intent, why string) error {
 			continue
 		}
 		tx.Guard(path)
-		if r.Failure, r.Attempts = why, 0; r.Step != stepGrace {
-			r.Step = stepUndo
-		}
+		r.Step, r.Failure, r.Attempts = next(r, engineTraits, onRefusal).step, why, 0
 		return state.Write(tx, path, r, 0)
 	}
 	return nil
@@ -142,7 +123,7 @@ func withdrawn(tx *state.Tx, mountPrefix, intent, why string) error {
 
 // start commits a step of the engine, or why it has failed.
 func (s *Store) start(ctx context.Context, at place, o *order) error {
-	var reached string
+	attempted := false
 	committed, failure := s.commit(ctx, func(tx *state.Tx, answers *engine.Answers) error {
 		in, open := tx.View.In(at.namespace)
 		if !open {
@@ -152,25 +133,29 @@ func (s *Store) start(ctx context.Context, at place, o *order) error {
 		if t == nil || !o.isOf(t) {
 			return err
 		}
-		defer func() { reached = t.r.Step }()
+		attempted = true
 		return t.perform(ctx, answers)
 	})
 	if committed {
 		return failure
 	}
-	if failure == nil || failure == domain.ErrMoved || reached == "" {
+	if failure == nil || failure == domain.ErrMoved || !attempted {
 		return failure
 	}
 	return s.change(ctx, at, func(t *turn) error {
 		if !o.isOf(t) {
 			return nil
 		}
-		t.r.Step = reached // the steps before it are nil
+		for t.stepOf() == nil && slices.Contains(engineTraits.steps, t.r.Step) {
+			if err := t.handle(onSuccess); err != nil {
+				return err
+			}
+		}
 		earlier, busy := failure.(*intent.Pending)
 		if !busy {
 			return t.stumble(fault.From(failure))
 		}
-		if t.r.Compromised && reached != stepGrace { // that change gives it a new value too, but readers have seen it as pending
+		if t.r.Compromised && t.r.Step != stepGrace { // that change gives it a new value too, but readers have seen it as pending
 			t.r.Again = t.accounts()
 		}
 		return t.awaitIntent(earlier.At.Path)

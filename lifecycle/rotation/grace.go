@@ -1,6 +1,7 @@
 package rotation
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -68,19 +69,28 @@ func (t *turn) behind(oldest uint32) (l lag, err error) {
 	return l, err
 }
 
-// waitingFor describes the lag for the status of a rotation.
-func (t *turn) waitingFor() ([]string, error) {
+// waitingFor describes the lag for the status of a rotation. RollingOut says that it should end
+// soon.
+func (t *turn) waitingFor() (names []string, rollingOut bool, err error) {
 	if t.r.Step != stepGrace || t.r.Hidden || t.r.OfferedAt != 0 {
-		return nil, nil
+		return nil, false, nil
 	}
-	const most = 20
+	if t.traits().overlaps {
+		h, err := t.holders(t.r.Oldest)
+		return h.describe(t.r.HeldBy), h.areRollingOut() && t.r.HeldBy == "", err
+	}
 	l, err := t.behind(t.r.Oldest) // a status request must not open values
-	names := describeReaders(append(l.late, l.restarting...), most)
+	names = describeReaders(append(l.late, l.restarting...), maxNamed)
 	if !l.complete {
-		names = append(names, "the end of the grace period, because there may be unknown readers")
+		names = append(names, unknownReaders)
 	}
-	return names, err
+	return names, false, err
 }
+
+const (
+	maxNamed       = 20
+	unknownReaders = "the end of the grace period, because there may be unknown readers"
+)
 
 func describeReaders(all []readers.Reader, most int) (names []string) {
 	for i, r := range all {
@@ -119,6 +129,9 @@ func (t *turn) hideFormer() error {
 
 // retire ends the rotation, once the target has revoked the former value.
 func (t *turn) retire() error {
+	if t.hasSteps() {
+		return cmp.Or(t.tell("rotation.finished", map[string]any{"id": t.r.Id}), t.end(""))
+	}
 	l, err := t.behind(t.oldestUsable())
 	if err != nil {
 		return err
@@ -154,21 +167,17 @@ func (t *turn) waits() (bool, error) {
 	return err != nil || !l.complete || len(l.late)+len(l.restarting) > 0, err
 }
 
-// glance looks again later whether the former value can end, ever more rarely. Once half of its
-// time has passed, those who have not read the new value are named.
+// glance looks again later whether the former value can end, ever more rarely.
 func (t *turn) glance() error {
 	until := time.Unix(t.r.Until, 0)
 	l, err := t.behind(t.oldestUsable())
 	if err != nil {
 		return err
 	}
-	w, grace := warning{"rotation.waiting", until, 0}, min(graceOf(t.r.Policy), until.Sub(t.Made))
-	if len(l.late) > 0 && !t.now.Before(until.Add(-grace/2)) && !slices.Contains(t.r.Warned, w.mark()) {
-		t.warned(&w)
-		if err := t.tell(w.event, map[string]any{"id": t.r.Id, "stragglers": namesOf(l.late), "until": until.UTC().Format(time.RFC3339)}); err != nil {
-			return err
-		}
+	if err := t.warnOfStragglers(namesOf(l.late)); err != nil {
+		return err
 	}
+	grace := t.gracePeriod()
 	left := until.Sub(t.now)
 	if left <= 0 { // see heldByCopies
 		return t.plan(t.now.Add(min(max(glances, -left/20), cached)))
@@ -177,4 +186,19 @@ func (t *turn) glance() error {
 		return t.plan(until)
 	}
 	return t.plan(t.now.Add(min(max(glances, (grace-left)/20), left)))
+}
+
+func (t *turn) gracePeriod() time.Duration {
+	return min(graceOf(t.r.Policy), time.Unix(t.r.Until, 0).Sub(t.Made))
+}
+
+// warnOfStragglers names those who lack the new value, once half of the grace period has passed.
+func (t *turn) warnOfStragglers(names string) error {
+	w := warning{"rotation.waiting", time.Unix(t.r.Until, 0), 0}
+	isEarly := t.now.Before(w.about.Add(-t.gracePeriod() / 2))
+	if names == "" || isEarly || slices.Contains(t.r.Warned, w.mark()) {
+		return nil
+	}
+	t.warned(&w)
+	return t.tell(w.event, map[string]any{"id": t.r.Id, "stragglers": names, "until": w.about.UTC().Format(time.RFC3339)})
 }

@@ -11,7 +11,7 @@ import (
 // isLoopback reports whether the address can lead to a different database on each machine.
 func (x *secret) isLoopback() bool {
 	s := x.settings()
-	return s.Rotator == Database && s.Arguments["machine"] != logins.AnyMachine && logins.IsLocal(cmp.Or(s.Arguments["socket"], s.Arguments["host"]))
+	return IsDatabase(s.Rotator) && s.Arguments["machine"] != logins.AnyMachine && logins.IsLocal(cmp.Or(s.Arguments["socket"], s.Arguments["host"]))
 }
 
 // checkOtherMachines fails if a worker would change the password of its local database, while a

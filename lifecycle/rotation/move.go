@@ -21,7 +21,7 @@ func Move(tx *state.Tx, now time.Time, source *inventory.Item, key string) (left
 		return nil, fault.New(fault.Precondition, "a rotation of %s is at the step %s; wait until it has finished, see 'conclave rotation why'", source.Path, x.r.Step)
 	}
 	if x.rule != nil {
-		return nil, fault.New(fault.Precondition, "a schedule rotates %s; an admin must first run '%s --stop'", source.Path, Command(x.schedule.Settings))
+		return nil, fault.New(fault.Precondition, "a schedule rotates %s; an admin must first run '%s --stop'", source.Path, ScheduleCommand(x.schedule.Settings))
 	}
 	if read := x.stored().Pending; read != nil {
 		if value, err := read(x.call()); err != nil {

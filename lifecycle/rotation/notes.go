@@ -1,6 +1,7 @@
 package rotation
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -34,9 +35,12 @@ const (
 	noPolicy    = "no-policy"
 )
 
-// failure is why the last rotation has failed, as long as the secret has the value that it was to
-// replace.
-func (x *secret) failure() string {
+// failure says why the secret does not rotate, or is empty.
+func (x *secret) failure() string { return cmp.Or(x.rotationFailure(), x.notReady()) }
+
+// rotationFailure is why the last rotation has failed, as long as the secret has the value that it
+// was to replace.
+func (x *secret) rotationFailure() string {
 	switch {
 	case x.rule != nil && x.rule.broken != nil:
 		return "the policy " + x.rule.Name + " must be written again: " + fault.From(x.rule.broken).Msg
@@ -209,8 +213,15 @@ func (s *Store) describe(x *secret) (*conclavev1.RotationState, error) {
 		Failure: x.failure(), Warning: x.Warning, Obstacle: x.obstacle(), Weakened: x.rules.weakening(x.Item, x.rule),
 		Step: x.r.Step, FormerUntil: stamp(engine.UnixTime(x.r.Until)), Canceled: x.r.Canceled,
 	}
-	if out.Proof = x.schedule.GetProof(); x.rule != nil && x.rule.team != nil {
+	out.Proof, out.Statement = x.schedule.GetProof(), x.schedule.GetStatement()
+	if x.rule != nil && x.rule.team != nil {
 		out.Rotator = &x.schedule.Settings.Rotator
+	}
+	if outcome := x.outcome(); outcome != "" {
+		out.Outcome = &outcome
+	}
+	if x.traits().overlaps {
+		out.FormerUntil = nil
 	}
 	if x.Oldest.Before(x.Made) {
 		out.Oldest = stamp(x.Oldest)
@@ -233,6 +244,9 @@ func (s *Store) describe(x *secret) (*conclavev1.RotationState, error) {
 	if len(h.Readers) > 0 {
 		out.LastRead = stamp(h.Readers[0].Last)
 	}
-	out.WaitingFor, err = (&turn{Store: s, secret: x}).waitingFor()
+	var rollingOut bool
+	if out.WaitingFor, rollingOut, err = (&turn{Store: s, secret: x}).waitingFor(); rollingOut {
+		out.RollingOut = &rollingOut
+	}
 	return out, err
 }

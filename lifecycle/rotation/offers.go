@@ -3,20 +3,13 @@ package rotation
 import (
 	"cmp"
 	"context"
-	"path"
-	"strings"
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/iam/guard"
-	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 // The leader offers each step of a worker's rotation by setting OfferedAt.
-
-// stepCheck asks whether the current value works after a restore or failover. It is no part of a
-// rotation.
-const stepCheck = "check"
 
 func (x *secret) hasWorker() bool { return x.r.Policy.GetRotator() == byWorker }
 
@@ -27,9 +20,20 @@ func (x *secret) settings() *conclavev1.RotationSchedule {
 	return cmp.Or(x.r.Schedule, x.schedule).GetSettings()
 }
 
-// isUnsettled reports whether the issuer may accept only the pending value.
+// isUnsettled reports whether the issuer may accept only the pending value. With overlap, that
+// takes a restore from before the rotation's end.
 func (x *secret) isUnsettled() bool {
+	return x.isIssuing() && (!x.traits().overlaps || x.wasRestored())
+}
+
+// isIssuing reports whether a worker's rotation has a pending value.
+func (x *secret) isIssuing() bool {
 	return x.hasWorker() && x.r.Step != stepCreate && x.r.Step != stepGrace
+}
+
+// continues reports whether the leader is about to offer a step.
+func (x *secret) continues() bool {
+	return x.hasWorker() && x.r.Step != stepGrace && x.r.OfferedAt == 0 && x.r.Attempts == 0
 }
 
 // isUnattended reports whether a schedule has begun a rotation that can still be postponed.
@@ -43,7 +47,7 @@ func (t *turn) offeredStep() string {
 	case t.isUnattended() && !t.isDue(): // it was paused, or its window has closed
 	case t.r.OfferedAt != 0:
 		return t.requestStep()
-	case t.Deleted || t.rotator().Name != byWorker || t.schedule.CheckedEpoch == 0 || t.schedule.CheckedEpoch == t.epoch():
+	case t.Deleted || t.rotator().Name != byWorker || !t.needsCheck():
 	case t.r.Id == "" || t.r.Step == stepGrace:
 		return stepCheck
 	}
@@ -59,10 +63,14 @@ func (t *turn) offerStep() error {
 func (t *turn) direct(o *order) (err error) {
 	switch o.local = (*turn).offerStep; {
 	case t.schedule == nil:
-		o.local = func(t *turn) error { return t.giveUp("the secret was removed and written again during the rotation") }
+		o.local = func(t *turn) error {
+			return t.giveUp(onLoss, "the secret was removed and written again during the rotation")
+		}
 	case t.r.OfferedAt != 0:
 		o.local = (*turn).awaitWorker
-	case t.r.Step == stepGrace:
+	case t.r.Step == stepGrace && t.traits().overlaps && t.r.Attempts == 0:
+		o.local = (*turn).awaitHolders
+	case t.r.Step == stepGrace && !t.traits().overlaps:
 		var waits bool
 		if waits, err = t.waits(); waits {
 			o.local = (*turn).glance
@@ -90,6 +98,8 @@ func (t *turn) awaitWorker() error {
 	switch {
 	case t.isClaimed():
 		return t.plan(time.Unix(t.r.Claim.Expires, 0))
+	case t.r.Claim != nil && t.r.Cancellation != nil && t.r.Step == stepSet:
+		return t.handle(onFailure)
 	case t.r.Claim != nil && t.r.Here == "" && t.r.Attempts == 0: // one crash is no failure
 		t.r.Attempts++
 		return t.offerStep()
@@ -97,14 +107,26 @@ func (t *turn) awaitWorker() error {
 		return t.plan(t.now.Add(claimTime - max(waited, 0)))
 	case t.r.Here != "" && t.r.Step != stepCreate && !t.r.Compromised && t.schedule.Settings.Worker != "": // after a leak, the worker may be the cause
 		t.r.Here = ""
+		t.dropClaim()
 		return t.offerStep()
 	case t.isUnattended() && t.isPaused():
-		return t.end("")
+		return t.giveUp(onObstacle, "")
 	case t.isUnattended() && !t.isDue(), t.r.Step == stepCreate && !t.r.Compromised && t.r.Here != "":
-		return t.giveUp(t.absence())
+		return t.giveUp(onObstacle, t.absence())
 	}
-	t.r.Claim = nil
+	t.dropClaim()
+	if t.r.Cancellation != nil { // another cancellation can now abandon the rotation
+		t.r.Attempts++
+	}
 	return cmp.Or(t.setFailure(t.absence()), t.plan(t.now.Add(min(waited, retries.Max))))
+}
+
+// dropClaim remembers that a worker may have performed the step.
+func (t *turn) dropClaim() {
+	if t.r.Claim != nil {
+		t.r.Claim = nil
+		t.r.Attempts++
+	}
 }
 
 // absence says why no worker takes the step.
@@ -126,32 +148,12 @@ func (t *turn) absence() string {
 	return "no worker has responded; start one that has the rotator " + t.settings().Rotator + " as " + who + ", or " + here
 }
 
-// giveUp ends a rotation that has not reached the issuer.
-func (t *turn) giveUp(why string) error { return cmp.Or(t.setFailure(why), t.end(why)) }
-
-// lockout says who would lose access through a rotation, or returns "". It names no secret of
-// another team or environment.
-func (t *turn) lockout() (string, error) {
-	current, err := t.credential(t.stored().Value(t.call(), 0))
-	if isRefusal(err) {
-		return fault.From(err).Msg, nil
-	} else if err != nil {
-		return "", err
+// giveUp handles an event that keeps a rotation from continuing. An empty reason is no failure.
+func (t *turn) giveUp(e event, why string) error {
+	if why == "" {
+		t.r.Failure = ""
+	} else if err := t.setFailure(why); err != nil {
+		return err
 	}
-	found, err := t.Variables.Exempt(t.tx, t.now, guard.Rotation).Copies(context.Background(), [][]byte{[]byte(current.Value)})
-	if err != nil {
-		return "some secrets cannot be searched for copies of the value; 'conclave checklist' names them", nil
-	}
-	app := t.settings().App
-	for _, c := range found {
-		parts := strings.Split(c.Path, "/")
-		switch {
-		case c.Item.Key == t.Key && (c.Field == t.settings().Field || c.Field == t.settings().PreviousField):
-		case c.Item.Mount.Prefix == t.Mount.Prefix && len(parts) > 3 && strings.HasPrefix(app, parts[0]+"/") && parts[2] == path.Base(app):
-			return strings.TrimSpace(c.Item.Path+" "+c.Field) + " has the same value, and would keep it; make it a reference, or remove it", nil
-		case !c.Guessable:
-			return "a secret outside this team's environment has the same value, and would keep it; give it its own credential", nil
-		}
-	}
-	return t.Servers.Blocker(t.tx.View, t.now, t.Item)
+	return t.handle(e)
 }

@@ -71,7 +71,7 @@ func (t *turn) renew() error {
 	if err := t.propose(value); err != nil {
 		return err
 	}
-	return t.promote()
+	return t.handle(onSuccess)
 }
 
 func (t *turn) issue() (*conclavev1.Value, error) {
@@ -125,7 +125,7 @@ func (t *turn) checkNames(m *mount.Mount, c *x509.Certificate) error {
 // other one is left to expire.
 func (t *turn) retireCertificate() error {
 	if !t.r.Compromised {
-		return t.retire()
+		return t.handle(onSuccess)
 	}
 	// The mark covers all earlier versions, and so does the revocation.
 	for version := t.r.Former; version > 0 && t.r.Former-version < maxRevoked; version-- {
@@ -144,7 +144,7 @@ func (t *turn) retireCertificate() error {
 			t.r.AcceptedUntil = max(t.r.AcceptedUntil, c.NotAfter.Unix())
 		}
 	}
-	return t.retire()
+	return t.handle(onSuccess)
 }
 
 // maxRevoked is how many versions of a compromised secret are revoked.

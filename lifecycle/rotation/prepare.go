@@ -51,12 +51,12 @@ func (s *Store) prepare(at place, final bool) (o *order, err error) {
 		}
 		var t *turn
 		if t, err = s.open(v.Begin(false), at); t != nil {
-			o, err = t.next()
+			o, err = t.nextOrder()
 		}
 		if final && err == nil && o != nil && t.isUnattended() {
 			var why string
 			if why, err = t.lockout(); why != "" {
-				o.local = func(t *turn) error { return t.giveUp("postponed: " + why) }
+				o.local = func(t *turn) error { return t.giveUp(onObstacle, postponed+why) }
 			}
 		}
 		return nil
@@ -64,7 +64,7 @@ func (s *Store) prepare(at place, final bool) (o *order, err error) {
 	return o, err
 }
 
-func (t *turn) next() (o *order, err error) {
+func (t *turn) nextOrder() (o *order, err error) {
 	if t.r.Id == "" || t.Deleted && t.r.Step != stepGrace {
 		return nil, errNoSecret
 	}
@@ -89,7 +89,7 @@ func (t *turn) next() (o *order, err error) {
 		}
 		return o, err
 	case t.values() == nil || rotator != byGenerate && rotator != byWebhook: // an earlier release began it
-		o.local = func(t *turn) error { return t.end("the " + rotator + " rotator cannot rotate this secret") }
+		o.local = func(t *turn) error { return t.giveUp(onLoss, "the "+rotator+" rotator cannot rotate this secret") }
 		return o, nil
 	case t.r.Step == stepGrace:
 		if waits, err := t.waits(); waits || err != nil {

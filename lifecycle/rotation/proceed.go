@@ -110,7 +110,7 @@ func (j *stepper) run(ctx context.Context, p plan, slot *queue.Turn) {
 	}
 	if err != nil && ctx.Err() == nil {
 		j.warn("a rotation step failed", err)
-		j.rests[p.place] = time.Now().Add(retry)
+		j.rests[p.place] = time.Now().Add(restTime)
 	}
 }
 

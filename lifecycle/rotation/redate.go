@@ -41,8 +41,8 @@ func (d *dateCheck) run(ctx context.Context, failed map[string]time.Time) {
 			return err
 		})
 		if err != nil && ctx.Err() == nil {
-			failed[t.key()] = time.Now().Add(retry)
-			d.host.Logger().Warn("cannot renew what is dated in the future", "again_in", retry.String(), "cause", fault.Detail(err))
+			failed[t.key()] = time.Now().Add(restTime)
+			d.host.Logger().Warn("cannot renew what is dated in the future", "again_in", restTime.String(), "cause", fault.Detail(err))
 		}
 	}
 }

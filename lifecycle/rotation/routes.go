@@ -3,7 +3,6 @@ package rotation
 import (
 	"context"
 	"slices"
-	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/access"
@@ -166,6 +165,8 @@ func (s *Store) impactOf(x *secret, compromised bool) (*conclavev1.RotationImpac
 		say("The target accepts only one password, so the previous password stops working immediately. With alternating accounts (alternate_username), it works until the next rotation.")
 	case compromised:
 		say("The previous value expires immediately, with no grace period.")
+	case x.expectsProof() && x.schedule.Settings.Rotator == Overlap:
+		say("The previous password works until all known programs have the new one. If there may be unknown readers, it works for at least " + graceText(x.rule) + ".")
 	case len(copied) > 0:
 		say("The readers of copies in other stores are unknown. The previous value remains readable until " + graceText(x.rule) + " after the rotation.")
 		say("It remains readable longer if a synced copy lacks the new value. A copy without a sync is not updated.")
@@ -245,72 +246,6 @@ func (s *Store) endGrace(ctx context.Context, call *engine.Call, _ *conclavev1.R
 	} else if held {
 		return nil, fault.New(fault.Precondition, "a synced copy lacks the new value, or got it too recently for its readers; check the sync, and try again later")
 	}
-	t.r.Until = min(t.r.Until, t.now.Unix())
+	t.r.Until, t.r.Finishing = min(t.r.Until, t.now.Unix()), true
 	return new(conclavev1.RotationEmpty), t.soon()
-}
-
-// cancel ends a rotation without asking its target. What the target may have stays readable.
-func (s *Store) cancel(ctx context.Context, call *engine.Call, in *conclavev1.RotationCancel) (*conclavev1.RotationEmpty, error) {
-	t, err := s.changed(ctx, call)
-	if err != nil {
-		return nil, err
-	}
-	if err := inventory.CheckReason(in.Reason); err != nil {
-		return nil, err
-	}
-	if t.r.Id == "" {
-		return nil, fault.New(fault.Precondition, "no rotation of this secret is in progress")
-	}
-	by, id, step := access.CallerOf(ctx).Name, t.r.Id, t.r.Step
-	if err := t.abandon(call); err != nil {
-		return nil, err
-	}
-	t.r.Again = 0
-	if err := t.end(""); err != nil {
-		return nil, err
-	}
-	t.r.Promoted = step == stepGrace
-	t.r.Canceled, t.r.Next = "by "+by+" at the step "+step+": "+in.Reason, t.now.Add(retries.Max).Unix()
-	return new(conclavev1.RotationEmpty), t.announce("rotation.canceled", map[string]any{"id": id, "step": step, "reason": in.Reason, "by": by})
-}
-
-// abandon removes what a canceled rotation no longer needs, and warns of what it leaves.
-func (t *turn) abandon(call *engine.Call) error {
-	switch {
-	case t.r.Step == stepGrace:
-		call.Warn("The previous value was not revoked at its target. Revoke it there if it is still valid")
-		if t.r.Intent != "" {
-			t.tx.Delete(t.r.Intent)
-		}
-	case t.r.Intent != "":
-		call.Warn("The change at the target may have been made, so the cluster keeps trying to complete it")
-	case t.hasSteps():
-	case t.r.Step == stepCreate:
-		return t.propose(nil)
-	default:
-		call.Warn("The target may have the new value. It stays readable with --stage pending until the next rotation")
-	}
-	return nil
-}
-
-func (s *Store) setPause(ctx context.Context, call *engine.Call, in *conclavev1.RotationPause) (*conclavev1.RotationEmpty, error) {
-	t, err := s.changed(ctx, call)
-	if err != nil {
-		return nil, err
-	}
-	if err := engine.CheckLine("the reason", in.Reason, 512); err != nil {
-		return nil, err
-	}
-	if in.Until != nil && (in.Until.CheckValid() != nil || !in.Until.AsTime().After(call.Now)) {
-		return nil, fault.New(fault.Invalid, "the end of a pause must be in the future")
-	}
-	if t.r.Paused, t.r.Pause = in.Paused, nil; !in.Paused {
-		return new(conclavev1.RotationEmpty), t.keep()
-	}
-	t.r.Pause = &conclavev1.RotationPause{Paused: true, Reason: in.Reason, Until: in.Until, PausedBy: access.CallerOf(ctx).Name}
-	data := map[string]any{"reason": in.Reason, "by": t.r.Pause.PausedBy}
-	if in.Until != nil {
-		data["until"] = in.Until.AsTime().UTC().Format(time.RFC3339)
-	}
-	return new(conclavev1.RotationEmpty), t.announce("rotation.paused", data)
 }

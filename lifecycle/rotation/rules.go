@@ -298,7 +298,7 @@ func (r *rule) obstacle(item *inventory.Item) string {
 		return "the secret is deleted"
 	case !own && (item.Mount == nil || item.Leased || item.Mount.Engine.Credentials.Values == nil):
 		return "Conclave cannot rotate this kind of credential: replace the value manually"
-	case item.Class == conclavev1.Class_CLASS_VARIABLES:
+	case item.Class == conclavev1.Class_CLASS_VARIABLES && (r == nil || r.team == nil):
 		return item.NotGenerable
 	case !r.rotates():
 		return "no rotation policy specifies a rotator: replace the value manually"

@@ -3,6 +3,7 @@ package rotation
 import (
 	"cmp"
 	"path"
+	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
@@ -19,10 +20,14 @@ const schedulesPrefix = state.SchedulesPrefix
 // The built-in rotators of a schedule. Any other name is a script.
 const (
 	Database = "database"
+	Overlap  = "database/overlap"
 	Random   = inventory.RandomRotator
 )
 
-// byWorker is the rotator of a rule for Database or a script. That for Random is byGenerate.
+// IsDatabase reports whether a rotator lets a database account change its own password.
+func IsDatabase(rotator string) bool { return rotator == Database || rotator == Overlap }
+
+// byWorker is the rotator of a rule for a database or a script. That for Random is byGenerate.
 const byWorker = "worker"
 
 // scheduleName takes the place of a policy's name. No policy can have it.
@@ -51,7 +56,7 @@ func Recipients(v *state.View, key, secret string) (map[string]*conclavev1.Rotat
 	for at, r := range all {
 		s := r.Settings
 		config, _ := variables.ConfigOf(v, s.Worker)
-		if s.Worker != "" && len(r.SuspendedBy) == 0 && (at == key || s.Rotator != Database && secret == config.Mount+"/"+s.Worker+scriptsSuffix) {
+		if s.Worker != "" && len(r.SuspendedBy) == 0 && (at == key || !IsDatabase(s.Rotator) && secret == config.Mount+"/"+s.Worker+scriptsSuffix) {
 			found[at] = s
 		}
 	}
@@ -67,26 +72,48 @@ func Command(s *conclavev1.RotationSchedule) string {
 	return "conclave env rotate --app " + path.Dir(s.App) + " --env " + path.Base(s.App) + " " + s.Name
 }
 
+// ScheduleCommand returns the command that saves a schedule again, and changes no value.
+func ScheduleCommand(s *conclavev1.RotationSchedule) string {
+	return "conclave env schedule --app " + path.Dir(s.App) + " --env " + path.Base(s.App) + " " + s.Name
+}
+
 // Changes reports whether a schedule, which may be nil, writes a field.
 func Changes(r *peerv1.ScheduleRecord, field string) bool {
 	s := r.GetSettings()
 	return s != nil && (field == s.Field || field == s.IdField || field == s.PreviousField)
 }
 
-// addUnmoved adds the programs that got the first value from the config, before it moved out.
-func (t *turn) addUnmoved(l *lag) error {
-	s := t.r.Schedule.GetSettings()
+// hasFirstValue reports whether the value that moved out of the config may still work.
+func (x *secret) hasFirstValue() bool { return x.schedule.GetRetired() == 0 }
+
+// movedFrom returns the record of the config that had the credential, and its first version with a
+// reference instead. That is 0 if there is no config.
+func (t *turn) movedFrom() (record string, version uint32, err error) {
 	call := t.call()
-	if call.Path = s.GetApp() + "/" + reference.Config; s == nil || t.r.Former != 1 || t.tx.View.RevisionOf(t.Mount.Prefix+call.Path) == 0 {
-		return nil
+	call.Path = t.settings().App + "/" + reference.Config
+	record = t.Mount.Prefix + call.Path
+	if t.tx.View.RevisionOf(record) == 0 {
+		return record, 0, nil
 	}
 	origins, err := t.values().VariableOrigins(call)
+	return record, origins[t.settings().Name].Version, err
+}
+
+// addUnmoved adds the programs that got the first value from the config, before it moved out.
+func (t *turn) addUnmoved(l *lag) error {
+	if t.r.Schedule == nil || t.r.Former != 1 && (!t.hasWorker() || !t.hasFirstValue()) {
+		return nil
+	}
+	config, moved, err := t.movedFrom()
 	if isRefusal(err) { // the config is deleted
 		l.complete, err = false, nil
 	}
-	known, failure := t.readers.Of(t.tx.View, t.Mount.Prefix+call.Path)
+	if t.tx.View.RevisionOf(config) == 0 {
+		return err
+	}
+	known, failure := t.readers.Of(t.tx.View, config)
 	for _, r := range append(known.Current, known.Restarting...) {
-		if r.Consumes() && r.Version < origins[s.Name].Version {
+		if r.Consumes() && r.Version < moved {
 			l.late = append(l.late, r)
 		}
 	}
@@ -127,7 +154,7 @@ func (all rules) with(item *inventory.Item, record *peerv1.ScheduleRecord) *rule
 		return policy
 	}
 	s := record.Settings
-	p := &conclavev1.RotationPolicy{Name: scheduleName, Path: item.Path, Rotator: byWorker, MaxAgeSeconds: s.EverySeconds, Schedule: s.At, Paused: s.Paused}
+	p := &conclavev1.RotationPolicy{Name: scheduleName, Path: item.Path, Rotator: byWorker, MaxAgeSeconds: s.EverySeconds, Schedule: s.At}
 	if s.Rotator == Random {
 		p.Rotator = byGenerate
 	}
@@ -136,11 +163,26 @@ func (all rules) with(item *inventory.Item, record *peerv1.ScheduleRecord) *rule
 			p.MaxAgeSeconds = min(limit, cmp.Or(s.EverySeconds, limit))
 		}
 		p.RenewBeforeSeconds, p.GraceSeconds, p.AlertsSeconds = policy.RenewBeforeSeconds, policy.GraceSeconds, policy.AlertsSeconds
-		p.Paused = p.Paused || policy.Paused
+		p.Paused = policy.Paused
 	}
 	r := newRule(p)
 	if r.team = record; len(record.SuspendedBy) > 0 {
-		r.suspended = "a break-glass order has suspended the schedule; review and save it with '" + Command(s) + "'"
+		r.suspended = "a break-glass order has suspended the schedule; review and save it with '" + ScheduleCommand(s) + "'"
 	}
 	return r
+}
+
+// MovedOut returns the secrets that schedules have moved out of a config, by inventory.Item.Key.
+// They need no class, because none describes a value with an ID or a predecessor.
+func MovedOut(v *state.View) (map[string]bool, error) {
+	keys := map[string]bool{}
+	for at := range v.Scan(schedulesPrefix, "") {
+		r, err := state.Read(v.Begin(false), at, new(peerv1.ScheduleRecord))
+		if err != nil {
+			return nil, err
+		}
+		key := at[len(schedulesPrefix):]
+		keys[key] = strings.HasSuffix(path.Dir(key), "/"+r.Settings.GetApp())
+	}
+	return keys, nil
 }

@@ -5,40 +5,93 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/redact"
 	"github.com/conclave-secrets/conclave/internal/span"
 )
 
-// previewSchedule names every setting that decides where a value goes, because its text is the
-// basis that the caller confirms.
-func (t *turn) previewSchedule(how Start) (lines []string) {
-	say := func(applies bool, format string, args ...any) {
-		if applies {
-			lines = append(lines, fmt.Sprintf(format, args...))
-		}
+type preview []string
+
+func (p *preview) say(applies bool, format string, args ...any) {
+	if applies {
+		*p = append(*p, fmt.Sprintf(format, args...))
 	}
+}
+
+// previewSchedule names every setting that decides where a value goes, because its text is the
+// basis that the caller confirms. Before are the settings that are replaced.
+func (t *turn) previewSchedule(how Start, before *conclavev1.RotationSchedule) ([]string, error) {
+	var p preview
 	s, a := t.schedule.Settings, t.schedule.Settings.Arguments
 	var arguments string
 	for _, name := range slices.Sorted(maps.Keys(a)) {
 		arguments += fmt.Sprintf(" %s=%q", name, a[name])
 	}
-	database, random := s.Rotator == Database, s.Rotator == Random
-	say(database, "The account %s at %s changes its own password.", a["user"], cmp.Or(a["socket"], a["host"], "localhost"))
-	say(random, "%s gets a random value of the same length and encoding. No issuer is told, and data that the old value has encrypted becomes unreadable.", s.Name)
-	say(!database && !random, "The script %s issues a new value, and revokes the old one.", s.Rotator)
-	say(true, "The value is stored in %s#%s.", t.Path, s.Field)
-	say(arguments != "", "Arguments:%s", arguments)
-	say(how.Here, "Your command takes the steps of this rotation.")
-	say(s.Worker != "", "The workers are the programs of %s with the identity %s.", s.Worker, cmp.Or(s.Identity, "default"))
-	say(database && a["kind"] == "mysql", "Unless it is a MySQL account with APPLICATION_PASSWORD_ADMIN, it has one password: new connections fail until your programs restart.")
-	say(database && a["kind"] != "mysql", "It has one password: new connections fail until your programs restart.")
-	say(database, "A static role with alternating accounts avoids that outage.")
-	say(t.r.Compromised, "The value has leaked, so it gets no grace period.")
-	say(t.r.Step != stepCreate, "A rotation is already in progress, and continues.")
-	say(t.rule.MaxAgeSeconds < s.EverySeconds, "An operator's policy shortens the period to %s.", span.String(seconds(t.rule.MaxAgeSeconds)))
-	blocker, _ := t.Servers.Blocker(t.tx.View, t.now, t.Item) // a damaged record must not prevent a requested rotation
-	say(blocker != "", "A server may keep the old value, which postpones scheduled rotations: %s.", blocker)
-	say(t.isPaused(), "Later rotations are paused.")
-	say(!random && !t.intents.CanBackUp(t.tx), "No snapshots are scheduled, so a restore can bring back a value that no longer works.")
-	return lines
+	random := s.Rotator == Random
+	if IsDatabase(s.Rotator) {
+		if err := t.previewDatabase(&p, before); err != nil {
+			return nil, err
+		}
+	}
+	p.say(random, "%s gets a random value of the same length and encoding. No issuer is told, and data that the old value has encrypted becomes unreadable.", s.Name)
+	p.say(!IsDatabase(s.Rotator) && !random, "The script %s issues a new value, and revokes the old one.", s.Rotator)
+	p.say(true, "The value is stored in %s#%s.", t.Path, s.Field)
+	p.say(arguments != "", "Arguments:%s", arguments)
+	p.say(how.Here, "Your command takes the steps of this rotation.")
+	p.say(s.Worker != "", "The workers are the programs of %s with the identity %s.", s.Worker, cmp.Or(s.Identity, "default"))
+	p.say(t.r.Compromised, "The value has leaked, so it gets no grace period: all programs restart at once, and their logins fail until then.")
+	p.say(how.OnlySave && t.Compromised != nil && t.r.Id == "", "The value has leaked, and saving does not replace it; run '%s' next.", Command(s))
+	p.say(t.r.Id != "" && t.r.Step != stepCreate, "A rotation is already in progress, and continues.")
+	p.say(how.OnlySave && t.r.Id == "" && t.r.Next != 0, "The value is already due, so the first rotation begins in %s.", span.String(firstRotationDelay))
+	p.say(t.rule.MaxAgeSeconds < s.EverySeconds, "An operator's policy shortens the period to %s.", span.String(seconds(t.rule.MaxAgeSeconds)))
+	blocker, _ := t.programBlocker() // a damaged record must not prevent a requested rotation
+	p.say(blocker != "", "Something may keep the old value, which postpones scheduled rotations: %s.", blocker)
+	p.say(t.isPaused(), "Later rotations are paused.")
+	p.say(!random && !t.intents.CanBackUp(t.tx), "No snapshots are scheduled, so a restore can bring back a value that no longer works.")
+	return p, nil
+}
+
+func (t *turn) previewDatabase(p *preview, before *conclavev1.RotationSchedule) error {
+	s := t.schedule.Settings
+	all, err := t.uses(s)
+	if err != nil {
+		return err
+	}
+	covered, err := t.coverage()
+	if err != nil {
+		return err
+	}
+	var places []string
+	for _, a := range append(permitted(s)[:1], covered.addresses...) {
+		var names []string
+		for _, u := range all {
+			if u.address != nil && findAddress([]*conclavev1.DatabaseAddress{a}, u.address) != nil {
+				names = append(names, u.name(s))
+			}
+		}
+		list, _ := redact.Truncate(strings.Join(names, ", "), 200)
+		places = append(places, strings.TrimSuffix(describeAddress(a)+" ("+list+")", " ()"))
+	}
+	at, user := strings.Join(places, " and "), s.Arguments["user"]
+	switch {
+	case Alternates(s):
+		p.say(true, "%s and %s take turns at %s.", user, s.Arguments["second_user"], at)
+	case s.Rotator == Overlap:
+		p.say(true, "%s keeps two passwords at %s.", user, at)
+	default:
+		p.say(true, "The account %s changes its only password in place, at %s.", user, at)
+		p.say(true, "All programs then restart at once: the service is down until they have started, and new connections fail before that.")
+		p.say(s.Arguments["kind"] == "mysql", "Other hosts of the account, such as %s@localhost, keep the old password.", user)
+		p.say(!t.isAdopted(), "'%s --overlap' avoids that outage.", ScheduleCommand(s))
+	}
+	p.say(s.Rotator == Overlap, "The old password works until all programs have the new one.")
+	p.say(len(covered.unverified) > 0, "%s", notVerified(covered.unverified))
+	p.say(covered.obstacle != "", "No rotation can begin, because %s.", covered.obstacle)
+	if IsDatabase(before.GetRotator()) {
+		old := mainAddress(before)
+		p.say(findAddress(permitted(s), old) == nil, "%s is no longer rotated or checked. If it is another server, it keeps the passwords that it has.", describeAddress(old))
+	}
+	return nil
 }

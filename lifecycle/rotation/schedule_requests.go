@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -25,26 +27,42 @@ import (
 // is that of the secret.
 
 // ErrNoSchedule is the error for a credential that no team has rotated.
-var ErrNoSchedule = fault.New(fault.NotFound, "there is no schedule for this name; create one with 'conclave env rotate'")
+var ErrNoSchedule = fault.New(fault.NotFound, "there is no schedule for this name; create one with 'conclave env schedule'")
 
-// ScheduleStatus also describes a stopped schedule, whose state has no rotator.
-func (s *Store) ScheduleStatus(call *engine.Call) (*conclavev1.ScheduleStatus, error) {
+// ErrOlderNodes is the error for what needs format 6.
+var ErrOlderNodes = fault.New(fault.Unimplemented, "some nodes run a version before 0.6.0; upgrade all nodes first, or use 'conclave env rotate'")
+
+func (s *Store) scheduled(call *engine.Call) (*turn, error) {
 	x, err := s.find(state.Whole(call.Tx), call.Now, call.Path)
 	if err != nil || x.schedule == nil {
 		return nil, cmp.Or[error](err, ErrNoSchedule)
 	}
-	out := &conclavev1.ScheduleStatus{Schedule: x.schedule.Settings, RotationId: x.r.Id, Version: x.Version}
-	out.State, err = s.describe(x)
+	return &turn{Store: s, secret: x}, nil
+}
+
+// ScheduleStatus also describes a stopped schedule, whose state has no rotator.
+func (s *Store) ScheduleStatus(call *engine.Call) (*conclavev1.ScheduleStatus, error) {
+	t, err := s.scheduled(call)
+	if err != nil {
+		return nil, err
+	}
+	out := &conclavev1.ScheduleStatus{Schedule: proto.CloneOf(t.schedule.Settings), RotationId: t.r.Id, Version: t.Version, Check: t.schedule.Check}
+	out.Schedule.Paused = t.pause() != nil
+	out.State, err = s.describe(t.secret)
 	return out, err
 }
 
-// SavedSettings returns a copy of the settings that a request keeps unless it has others.
-func (s *Store) SavedSettings(call *engine.Call) (*conclavev1.RotationSchedule, error) {
+// SavedSettings returns a copy of the settings that a request keeps unless it has others. Of a
+// stopped schedule, only the names of two accounts stay, because the database still has them.
+func (s *Store) SavedSettings(call *engine.Call) (saved, stopped *conclavev1.RotationSchedule, err error) {
 	x, err := s.find(state.Whole(call.Tx), call.Now, call.Path)
-	if err != nil || x.schedule == nil || x.schedule.Stopped && x.r.Id == "" {
-		return new(conclavev1.RotationSchedule), err
+	if err != nil || x.schedule == nil {
+		return new(conclavev1.RotationSchedule), nil, err
 	}
-	return proto.CloneOf(x.schedule.Settings), nil
+	if x.schedule.Stopped && x.r.Id == "" {
+		return new(conclavev1.RotationSchedule), x.schedule.Settings, nil
+	}
+	return proto.CloneOf(x.schedule.Settings), nil, nil
 }
 
 // Start says how SaveSchedule rotates.
@@ -52,6 +70,10 @@ type Start struct {
 	Here, Compromised bool
 	// Attended stops a new schedule immediately, so that not even a leak starts another rotation.
 	Attended bool
+	// OnlySave asks for a check instead of a rotation.
+	OnlySave bool
+	// SavesAddresses permits the addresses that the variables have now.
+	SavesAddresses bool
 }
 
 // SaveSchedule stores a schedule, and starts a rotation or retries the one in progress.
@@ -60,9 +82,10 @@ func (s *Store) SaveSchedule(ctx context.Context, call *engine.Call, settings *c
 	if err != nil {
 		return nil, err
 	}
-	t, record := &turn{Store: s, secret: x}, x.schedule
-	if record.GetSettings().GetField() != settings.Field { // a proof applies to one field
-		record = &peerv1.ScheduleRecord{Identity: x.Identity, Stopped: true, CheckedEpoch: t.epoch()}
+	t, before := &turn{Store: s, secret: x}, x.schedule.GetSettings()
+	record, err := t.recordFor(settings.Field)
+	if err != nil {
+		return nil, err
 	}
 	stopped, policies := how.Attended && record.Stopped, t.rules
 	if stopped {
@@ -75,12 +98,24 @@ func (s *Store) SaveSchedule(ctx context.Context, call *engine.Call, settings *c
 	if err := t.checkSchedule(); err != nil {
 		return nil, err
 	}
-	if err := t.request(how); err != nil {
+	if err := t.prepareDatabase(how); err != nil {
 		return nil, err
 	}
-	preview := t.previewSchedule(how)
-	if record.Stopped = stopped; len(orders) > 0 && how.Here && settings.Worker != "" {
-		record.SuspendedBy, preview = orders, append(preview, "A break-glass order has suspended the workers, until you rotate without --here.")
+	if how.OnlySave {
+		err = t.saveOnly()
+	} else {
+		err = t.request(how)
+	}
+	if err != nil {
+		return nil, err
+	}
+	preview, err := t.previewSchedule(how, before)
+	if err != nil {
+		return nil, err
+	}
+	record.Stopped = stopped
+	if len(orders) > 0 && how.Here && settings.Worker != "" {
+		record.SuspendedBy, preview = orders, append(preview, "A break-glass order has suspended the workers, until you save the schedule without --here.")
 	} else if len(orders) > 0 {
 		preview = append(preview, "This lifts the suspension by a break-glass order. Check the arguments and the workers first.")
 	}
@@ -92,6 +127,65 @@ func (s *Store) SaveSchedule(ctx context.Context, call *engine.Call, settings *c
 		out.Preview, out.Basis = preview, fmt.Sprintf("%.16x", sha256.Sum256(fmt.Append(nil, t.Path, t.Version, preview)))
 	}
 	return out, err
+}
+
+// recordFor returns a new record for another field, because a proof applies to one.
+func (t *turn) recordFor(field string) (*peerv1.ScheduleRecord, error) {
+	switch old := t.schedule.GetSettings(); {
+	case old.GetField() == field:
+		return t.schedule, nil
+	case old != nil && (t.previousMayWork() || t.leakAwaitsProof()):
+		return nil, fault.New(fault.Precondition, "an earlier value of the field %s may still work; %s", old.Field, t.unprovenAdvice())
+	}
+	return &peerv1.ScheduleRecord{Identity: t.Identity, Stopped: true, CheckedEpoch: t.epoch()}, nil
+}
+
+// prepareDatabase saves the addresses, and gives a schedule with overlap its first idle password.
+func (t *turn) prepareDatabase(how Start) error {
+	s := t.schedule.Settings
+	if !IsDatabase(s.Rotator) {
+		s.Addresses = nil
+		return nil
+	}
+	if how.SavesAddresses && t.tx.View.Supports(engine.FeatureOverlap) {
+		if err := t.saveAddresses(s); err != nil {
+			return err
+		}
+	}
+	if s.Rotator != Overlap || len(t.schedule.Idle) > 0 {
+		return nil
+	}
+	password, err := t.newPassword()
+	t.schedule.Idle = []string{password}
+	return err
+}
+
+// firstRotationDelay gives an admin time to prepare the database if the value is already due.
+const firstRotationDelay = time.Hour
+
+// saveOnly asks for a check. A rotation that has not reached the issuer ends, and any other
+// continues with the new settings.
+func (t *turn) saveOnly() error {
+	if t.r.Step == stepCreate && t.r.Schedule != nil && !t.r.Compromised {
+		if err := t.giveUp(onObstacle, ""); err != nil {
+			return err
+		}
+	}
+	t.schedule.Check, t.schedule.ResetIdle, t.schedule.ResetCurrent = nil, false, false
+	if t.expectsProof() {
+		t.requestCheck(0)
+	}
+	if t.r.Id != "" {
+		return t.continueWithSettings()
+	}
+	if !strings.HasPrefix(t.r.Failure, postponed) && t.previousMayWork() {
+		return nil // the failure says which value is left
+	}
+	t.r.Failure, t.r.Failures, t.r.Next, t.r.Claim, t.schedule.Server = "", 0, 0, nil, ""
+	if t.isDue() && t.rule.schedule == nil {
+		t.r.Next = t.now.Add(firstRotationDelay).Unix()
+	}
+	return t.keep()
 }
 
 func (t *turn) checkSchedule() error {
@@ -107,37 +201,72 @@ func (t *turn) checkSchedule() error {
 	return t.rule.broken
 }
 
-// request begins a rotation. One that may have reached the issuer continues with the new settings,
-// which can fix an address or replace a worker.
+// request begins a rotation, or retries one that may have reached the issuer.
 func (t *turn) request(how Start) error {
-	next, running, caller := t.schedule.Settings, t.r.Schedule.GetSettings(), t.schedule.Author.Id
-	if t.r.Here = ""; how.Here {
+	caller := t.schedule.Author.Id
+	isUnchanged := isSameSchedule(t.r.Schedule.GetSettings(), t.schedule.Settings)
+	if t.isWaiting() && isUnchanged && !how.Compromised && !how.Here {
+		return t.errWaiting()
+	}
+	t.r.Here = ""
+	if how.Here {
 		t.r.Here = caller
 	}
-	if t.r.Id == "" || t.r.Step == stepCreate && running != nil {
+	if t.r.Id == "" || t.r.Step == stepCreate && t.r.Schedule != nil {
 		t.unplan()
 		t.r.Id, t.r.Claim, t.r.Requested, t.schedule.Server = "", nil, true, ""
 		return t.begin(how.Compromised || t.r.Compromised)
 	}
-	if running.GetRotator() != next.Rotator || running.IdField != next.IdField || running.PreviousField != next.PreviousField {
-		return fault.New(fault.Precondition, "a rotation with other settings is at the step %s; wait for it, or run '%s --cancel'", t.r.Step, Command(next))
+	if t.r.Claim.GetWho().GetId() == caller { // their command was killed
+		t.dropClaim()
 	}
-	if t.r.Schedule.Settings = next; t.r.Claim.GetWho().GetId() == caller { // their command was killed
-		t.r.Claim = nil
-	}
-	if t.r.Step != stepUndo { // it keeps the failure that has caused it
-		t.r.Failure = ""
+	if err := t.continueWithSettings(); err != nil {
+		return err
 	}
 	if how.Compromised && (!t.r.Compromised || t.r.Step == stepGrace) {
 		return t.hurry()
 	}
+	return nil
+}
+
+func isSameSchedule(a, b *conclavev1.RotationSchedule) bool {
+	if a == nil {
+		return false
+	}
+	a = proto.CloneOf(a)
+	a.WrittenBy, a.Paused = b.WrittenBy, b.Paused
+	return proto.Equal(a, b)
+}
+
+func (t *turn) errWaiting() error {
+	return fault.New(fault.Precondition, "the value was not rotated again, because the last rotation still waits for programs; "+
+		"revoke its old value now with '%s --finish', and then rotate", Command(t.settings()))
+}
+
+// continueWithSettings retries the step in progress. The new settings can fix an address or replace
+// a worker.
+func (t *turn) continueWithSettings() error {
+	saved, running := t.schedule.Settings, t.r.Schedule.GetSettings()
+	isSameRotator := running.GetRotator() == saved.Rotator && running.IdField == saved.IdField && running.PreviousField == saved.PreviousField
+	isFresh := t.r.Step == stepCreate && running != nil
+	if !isFresh && (!isSameRotator || Alternates(saved) && !hasSameUsers(running, saved)) {
+		return fault.New(fault.Precondition, "a rotation with other settings is at the step %s; wait for it, or run '%s --cancel'", t.r.Step, Command(saved))
+	}
+	t.r.Schedule = &peerv1.ScheduleRecord{Settings: saved}
+	if t.r.Step != stepUndo { // it keeps the failure that has caused it
+		t.r.Failure = ""
+	}
 	return t.soon()
+}
+
+func hasSameUsers(a, b *conclavev1.RotationSchedule) bool {
+	return a.Arguments["user"] == b.Arguments["user"] && a.Arguments["second_user"] == b.Arguments["second_user"]
 }
 
 // storeSchedule also tells running programs whether to wait for steps.
 func (t *turn) storeSchedule() error {
 	s, custom := t.schedule.Settings, map[string]string{exposure.Worker: ""}
-	if s.Rotator == Database && (!t.schedule.Stopped || t.r.Id != "") {
+	if IsDatabase(s.Rotator) && (!t.schedule.Stopped || t.r.Id != "") {
 		custom[exposure.Worker] = s.Worker
 	}
 	if s.Rotator != Random {
@@ -146,14 +275,14 @@ func (t *turn) storeSchedule() error {
 	return cmp.Or(t.values().SetCustom(t.call(), custom), writeSchedule(t.tx, t.Key, t.schedule))
 }
 
-// ControlSchedule performs "stop" or the action of a ControlScheduleRequest. It leaves the pauses
-// and rotations of operators alone.
+// ControlSchedule performs "stop" or the action of a ControlScheduleRequest. It leaves the
+// rotations of operators alone.
 func (s *Store) ControlSchedule(ctx context.Context, call *engine.Call, action string) error {
-	x, err := s.find(state.Whole(call.Tx), call.Now, call.Path)
-	if err != nil || x.schedule == nil {
-		return cmp.Or[error](err, ErrNoSchedule)
+	t, err := s.scheduled(call)
+	if err != nil {
+		return err
 	}
-	t := &turn{Store: s, secret: x}
+	caller := access.CallerOf(ctx).Name
 	switch {
 	case (action == "finish" || action == "cancel") && t.r.Schedule == nil:
 		return fault.New(fault.Precondition, "no rotation of this schedule is in progress")
@@ -163,13 +292,20 @@ func (s *Store) ControlSchedule(ctx context.Context, call *engine.Call, action s
 		_, err = s.endGrace(ctx, call, nil)
 	case action == "cancel":
 		_, err = s.cancel(ctx, call, &conclavev1.RotationCancel{Reason: "canceled by the team"})
+	case action == "revoked":
+		err = t.stateRevoked(caller)
 	case t.schedule.Stopped:
 		return ErrNoSchedule
 	case action == "stop":
 		err = t.stop(call)
+	case action == "resume" && t.rule.team == nil:
+		return fault.New(fault.Precondition, "the schedule was not resumed, because the policy %s takes precedence", t.rule.Name)
+	case action == "resume":
+		err = t.resume(call)
 	default:
-		if t.schedule.Settings.Paused = action == "pause"; action == "pause" {
-			err = t.announce("rotation.paused", map[string]any{"reason": "paused by the team", "by": access.CallerOf(ctx).Name})
+		t.schedule.Settings.Paused = true
+		if t.rule.team != nil {
+			err = t.startPause(&conclavev1.RotationPause{Paused: true, Reason: teamPause, PausedBy: caller})
 		}
 		err = cmp.Or(err, t.storeSchedule())
 	}
@@ -177,15 +313,22 @@ func (s *Store) ControlSchedule(ctx context.Context, call *engine.Call, action s
 }
 
 func (t *turn) stop(call *engine.Call) error {
+	if t.r.Id == "" && t.previousMayWork() {
+		t.schedule.Owed = max(t.schedule.Owed, uint32(t.Generation-1))
+		call.Warn("Nothing proves that the issuer rejects the previous value, and the reports still say so")
+	}
+	if t.schedule.Settings.Paused && t.r.Pause.GetReason() == teamPause {
+		t.r.Paused, t.r.Pause = false, nil
+	}
 	stop(t.schedule)
 	if t.r.Schedule != nil && t.r.Step == stepCreate {
 		t.r.Again = 0
-		return cmp.Or(t.end(""), t.storeSchedule())
+		return cmp.Or(t.giveUp(onObstacle, ""), t.storeSchedule())
 	}
 	if t.r.Id != "" {
 		call.Warn("The rotation in progress continues, because the issuer may have its value")
 	}
-	return t.storeSchedule()
+	return cmp.Or(t.keep(), t.storeSchedule())
 }
 
 func stop(r *peerv1.ScheduleRecord) {

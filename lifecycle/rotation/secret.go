@@ -3,7 +3,6 @@ package rotation
 import (
 	"time"
 
-	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/credential/inventory"
 	"github.com/conclave-secrets/conclave/core/credential/password"
@@ -131,6 +130,9 @@ func (x *secret) planned() (at time.Time) {
 			from = x.r.Exception.Expires.AsTime()
 		}
 		at = x.rule.planned(madeOf(&x.Entry), x.due(), from)
+		if notBefore := time.Unix(x.r.Next, 0); x.r.Id == "" && x.rule.team != nil && notBefore.After(at) {
+			at = x.rule.planned(madeOf(&x.Entry), x.due(), notBefore)
+		}
 	}
 	if at.IsZero() || !x.Scheduled.IsZero() && x.Scheduled.Before(at) {
 		return x.Scheduled
@@ -149,19 +151,4 @@ func (x *secret) begins() bool { return x.r.Id == "" && x.r.Next <= x.now.Unix()
 func (x *secret) isExempt() bool {
 	e := x.r.Exception
 	return e.GetApprovedBy() != "" && e.Expires.AsTime().After(x.now)
-}
-
-// pause is that of the secret itself, nil if it has none or it is over.
-func (x *secret) pause() *conclavev1.RotationPause {
-	switch p := x.r.Pause; {
-	case !x.r.Paused, p.GetUntil() != nil && !p.Until.AsTime().After(x.now):
-		return nil
-	case p != nil:
-		return p
-	}
-	return &conclavev1.RotationPause{Paused: true}
-}
-
-func (x *secret) isPaused() bool {
-	return x.pause() != nil || x.rule != nil && (x.rule.Paused || x.rule.suspended != "")
 }

@@ -48,21 +48,53 @@ func (t *turn) credentialAt(version uint32) (*conclavev1.IssuedCredential, error
 	return t.credential(t.stored().Hidden(t.call(), version))
 }
 
-// proposeCredential keeps the other fields of the newest version, and its ID unless c has one.
 func (t *turn) proposeCredential(c *conclavev1.IssuedCredential) error {
-	newest, err := t.stored().Hidden(t.call(), t.Version)
+	value, err := t.withCredential(c)
 	if err != nil {
 		return err
+	}
+	return t.propose(value)
+}
+
+// withCredential keeps the other fields of the newest version, and its ID unless c has one.
+func (t *turn) withCredential(c *conclavev1.IssuedCredential) (*conclavev1.Value, error) {
+	newest, err := t.stored().Hidden(t.call(), t.Version)
+	if err != nil {
+		return nil, err
 	}
 	s := t.settings()
 	fields := map[string]string{s.Field: c.Value}
 	if c.Id != "" && s.IdField == "" {
-		return fault.New(fault.Precondition, "the script returned an ID, but the schedule has no variable for it; add --id VARIABLE")
+		return nil, fault.New(fault.Precondition, "the script returned an ID, but the schedule has no variable for it; add --id VARIABLE")
 	} else if c.Id != "" {
 		fields[s.IdField] = c.Id
 	}
 	patch, _ := json.Marshal(fields)
-	return t.propose(&conclavev1.Value{Kind: &conclavev1.Value_Object{Object: object.Merge(newest.GetObject(), patch)}})
+	return &conclavev1.Value{Kind: &conclavev1.Value_Object{Object: object.Merge(newest.GetObject(), patch)}}, nil
+}
+
+// addDatabase gives a step its addresses and idle passwords. A variable with another address stops
+// the steps that would deliver a password which nobody has tried there.
+func (t *turn) addDatabase(out *conclavev1.RotationStep) (obstacle string, err error) {
+	s := t.settings()
+	if _, err := idleUser(s, out.Current); err != nil {
+		return "", err
+	}
+	covered, err := t.coverage()
+	out.Addresses, out.UnsavedAddresses = covered.addresses, len(covered.addresses) > 0 && len(s.Addresses) == 0
+	isIdleInUse := out.Step == stepCheck && t.r.Id != ""
+	if s.Rotator == Overlap && !isIdleInUse {
+		out.Idle = t.schedule.Idle
+	}
+	switch out.Step {
+	case stepCheck, stepCreate:
+		return covered.obstacle, err
+	case stepSet, stepTest:
+		if s.Rotator == Overlap || !mayHaveIssued(t.r) { // in place, programs may be locked out by now
+			return covered.obstacle, err
+		}
+	}
+	return "", err
 }
 
 // describeStep uses the rotation's own versions, so that a later write cannot change what is
@@ -86,7 +118,7 @@ func (t *turn) describeStep() (out *conclavev1.RotationStep, err error) {
 		}
 		return out, err
 	}
-	if t.isUnsettled() {
+	if t.isIssuing() {
 		out.Pending, err = t.credential(t.stored().Pending(t.call()))
 		return out, err
 	}
@@ -101,28 +133,36 @@ func (t *turn) describeStep() (out *conclavev1.RotationStep, err error) {
 }
 
 // unproven returns the values before the former one that have no proof. It is not complete if one
-// was destroyed, unless a caller has declared it retired.
+// was destroyed, unless a caller has declared it retired, or if one is current again.
 func (t *turn) unproven() (all []*conclavev1.IssuedCredential, complete bool, err error) {
 	former, err := t.credentialAt(t.r.Former)
 	all, complete = append(all, former), true
+	current, _ := t.credentialAt(t.Version)
 	for n := t.schedule.Retired + 1; n < t.r.Former && err == nil; n++ {
 		switch c, failure := t.credentialAt(n); {
 		case isRefusal(failure):
 			var status inventory.ValueStatus
 			status, err = inventory.StatusOf(t.tx, t.now, t.Item, n, "")
 			complete = complete && status.Retired
-		case !slices.ContainsFunc(all, func(other *conclavev1.IssuedCredential) bool { return proto.Equal(c, other) }):
+		case failure == nil && c.Value == current.GetValue():
+			complete = false
+		case !slices.ContainsFunc(all, func(other *conclavev1.IssuedCredential) bool { return isSameCredential(c, other) }):
 			all, err = append(all, c), failure
 		}
 	}
 	return all[1:], complete, err
 }
 
+// isSameCredential allows for a version from before the secret had a field for the ID.
+func isSameCredential(earlier, later *conclavev1.IssuedCredential) bool {
+	return earlier.GetValue() == later.GetValue() && (earlier.GetId() == later.GetId() || earlier.GetId() == "")
+}
+
 // environment returns the variables of the worker's scripts.
 func (w *worker) environment(ctx context.Context, call *engine.Call, t *turn) (all []string, err error) {
 	app := cmp.Or(t.schedule.Settings.Worker, t.schedule.Settings.App)
 	at, exists := variables.ConfigOf(t.tx.View, app)
-	if at.Path = app + scriptsSuffix; !exists || t.settings().Rotator == Database || !w.isNamed(t.secret) && w.q.MayRead(at) != nil {
+	if at.Path = app + scriptsSuffix; !exists || IsDatabase(t.settings().Rotator) || !w.isNamed(t.secret) && w.q.MayRead(at) != nil {
 		return nil, nil
 	}
 	item, err := w.inventory.Find(t.tx, t.now, at.String())

@@ -25,8 +25,8 @@ import (
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
-// The steps of a rotation. Each is committed before the next begins, so whoever leads goes on with
-// it. What a service is asked for can be asked again, and it knows repetitions by the id.
+// The steps of a rotation. Each is committed before the next begins, so any leader can continue. A
+// request to a service can be repeated, and the service recognizes that by its ID.
 //
 //	create   the new value is made, and kept as the pending one
 //	set      the target gets it; from now on it may take either value
@@ -168,6 +168,9 @@ func (t *turn) begin(compromised bool) error {
 		t.r.Again = t.accounts() - 1
 	}
 	if t.r.Step == stepGrace {
+		if t.r.Schedule != nil {
+			return t.errWaiting()
+		}
 		return fault.New(fault.Precondition, "the last rotation is in progress until the previous value expires, at %s at the latest; --compromised expires it now",
 			time.Unix(t.r.Until, 0).UTC().Format("2006-01-02 15:04 UTC"))
 	}
@@ -189,13 +192,60 @@ func (t *turn) begin(compromised bool) error {
 	if err := t.tell("rotation.begun", map[string]any{"id": t.r.Id, "policy": policy.Name}); err != nil {
 		return err
 	}
-	return t.enter(stepCreate)
+	return t.handle(onBegin)
+}
+
+// handle makes the transition for an event. The record already has the failure, if there is one.
+func (t *turn) handle(e event) error { return t.apply(next(t.r, t.traits(), e)) }
+
+func (t *turn) apply(to transition) error {
+	switch to.action {
+	case advance:
+		t.r.Failure = ""
+		return t.enter(to.step)
+	case rollBack:
+		return t.enter(to.step)
+	case retry:
+		return t.plan(t.now.Add(t.retryPause()))
+	case reissue:
+		t.r.Step, t.r.Attempts = to.step, 1
+		return t.plan(t.now.Add(unsettledRetries.Max))
+	case await:
+		return t.keep()
+	case promote:
+		return t.promote(to.step)
+	case restore:
+		return t.restore(to.step)
+	case complete:
+		return t.retire()
+	case discard:
+		if err := t.propose(nil); err != nil {
+			return err
+		}
+		if t.r.Cancellation != nil { // the undo was asked for
+			t.r.Failure = ""
+		}
+		return t.end(t.r.Failure)
+	case giveUp:
+		return t.end(t.r.Failure)
+	case supersede:
+		return t.supersede()
+	}
+	return fault.New(fault.Precondition, "the rotation is already being canceled, or is revoking the previous value; see 'conclave rotation why %s'", t.Path)
+}
+
+func (t *turn) retryPause() time.Duration {
+	if t.hasWorker() && t.r.Step != stepCreate && t.r.Step != stepGrace {
+		return unsettledRetries.Jittered(int(t.r.Attempts))
+	}
+	return retries.Jittered(int(t.r.Attempts))
 }
 
 // enter plans another step.
 func (t *turn) enter(step string) error {
 	t.r.Step, t.r.Attempts, t.r.Intent = step, 0, ""
 	t.r.Claim, t.r.OfferedAt = nil, 0
+	t.r.Finishing, t.r.ClearSince, t.r.HeldBy = false, 0, ""
 	return t.soon()
 }
 
@@ -233,6 +283,9 @@ func (t *turn) end(why string) error {
 	if before.AcceptedUntil > t.now.Unix() {
 		t.r.AcceptedUntil = before.AcceptedUntil
 	}
+	if before.Cancellation != nil && before.Again == 0 {
+		return t.endCanceled(before)
+	}
 	if before.Again > 0 && why == "" && t.rotator().Name == "" {
 		why = "the secret needs another rotation, but " + t.rotator().Obstacle
 		t.r.Failure, before.Former = why, t.former()
@@ -254,12 +307,39 @@ func isRefusal(err error) bool {
 	return fault.Is(err, fault.Precondition) || fault.Is(err, fault.Invalid) || fault.Is(err, fault.NotFound)
 }
 
-// stumble notes that a step has failed. A target that rejects the new value gets the present one
-// back. Nothing ends the attempts to revoke the former value, but an operator or the next rotation,
-// whose finish step revokes all older values.
+// stumble notes that a step has failed. Nothing ends the attempts to revoke the former value, but a
+// cancellation or the next rotation, whose finish step revokes all older values.
 func (t *turn) stumble(why error) error {
-	text, refused := fault.From(why).Msg, isRefusal(why)
-	if refused && t.r.Policy.Rotator == byWebhook {
+	e, step := onFailure, t.r.Step
+	if isRefusal(why) {
+		e = onRefusal
+	}
+	if err := t.noteFailure(why); err != nil {
+		return err
+	}
+	// A worker's next rotation would not revoke the former value, unless it is one after a leak.
+	if step == stepGrace && !t.hasSteps() && (!t.hasWorker() || t.r.Again > 0) {
+		if err := t.hideFormer(); err != nil {
+			return err
+		}
+		if e == onRefusal && t.r.Compromised && t.isDue() {
+			t.r.Again = max(t.r.Again, 1)
+		}
+		if e == onRefusal && t.rotator().Name != "" && (t.r.Again > 0 || t.isDue()) {
+			e = onOvertake
+		}
+	}
+	to := next(t.r, t.traits(), e)
+	if asked := min(fault.From(why).After, retries.Max); to.action == retry && asked > 0 {
+		return t.plan(t.now.Add(max(t.retryPause(), asked)))
+	}
+	return t.apply(to)
+}
+
+// noteFailure counts a failed attempt, and stores its cause with advice.
+func (t *turn) noteFailure(why error) error {
+	text := fault.From(why).Msg
+	if isRefusal(why) && t.r.Policy.Rotator == byWebhook {
 		text = "step " + t.requestStep() + ": " + text
 		if t.r.Step == stepUndo {
 			text += "; the step is retried until a webhook named " + t.r.Policy.Webhook + " accepts it"
@@ -273,35 +353,7 @@ func (t *turn) stumble(why error) error {
 		text += "; the previous value may still work, so the step is retried until it succeeds or '" + cancel + "' stops it"
 	}
 	t.r.Attempts++
-	if err := t.setFailure(text); err != nil {
-		return err
-	}
-	switch {
-	case t.r.Step == stepGrace && t.hasWorker() && t.r.Again == 0: // a worker's next rotation would not revoke this value
-	case t.r.Step == stepGrace && !t.hasSteps():
-		if err := t.hideFormer(); err != nil {
-			return err
-		}
-		if refused && t.r.Compromised && t.isDue() {
-			t.r.Again = max(t.r.Again, 1)
-		}
-		if refused && t.rotator().Name != "" && (t.r.Again > 0 || t.isDue()) {
-			return t.supersede()
-		}
-	case !refused, t.r.Step == stepGrace, t.r.Step == stepUndo:
-	case t.r.Step == stepCreate && !t.hasSteps():
-		if err := t.propose(nil); err != nil {
-			return err
-		}
-		return t.end(text)
-	default:
-		return t.enter(stepUndo)
-	}
-	pause := retries.Jittered(int(t.r.Attempts))
-	if t.isUnsettled() {
-		pause = unsettledRetries.Jittered(int(t.r.Attempts))
-	}
-	return t.plan(t.now.Add(max(pause, min(fault.From(why).After, retries.Max))))
+	return t.setFailure(text)
 }
 
 // setFailure raises an event for the first of several failures.
@@ -326,22 +378,19 @@ func (t *turn) supersede() error {
 }
 
 func (t *turn) propose(value *conclavev1.Value) error {
-	values := t.values()
-	// A canceled rotation's pending value may be the only one that works; see proposeFirst.
-	if values == nil || value == nil && t.r.Step != stepUndo && (t.hasWorker() || t.r.Id == "" && t.rotator().Name == byWorker) {
+	if t.values() == nil {
 		return nil
 	}
-	r := engine.Rotation{Compromised: t.r.Compromised}
+	r := engine.Rotation{Compromised: t.r.Compromised, OneField: t.r.Schedule != nil}
 	if !r.Compromised { // metadata must not delay a revocation
 		r.Unfit = codec.Rejects
 	}
-	return values.Propose(t.call(), value, r)
+	return t.values().Propose(t.call(), value, r)
 }
 
-// take goes on after a step of the generate or webhook rotator has succeeded.
+// take continues after a step of the generate or webhook rotator has succeeded.
 func (t *turn) take(result response) error {
-	switch t.r.Step {
-	case stepCreate:
+	if t.r.Step == stepCreate {
 		if result.value == nil {
 			return t.stumble(fault.New(fault.Precondition, `there is no new value: the service must respond to the create step with {"pending": `+
 				"VALUE}, or the secret needs a class whose values can be generated, such as password"))
@@ -349,33 +398,25 @@ func (t *turn) take(result response) error {
 		if err := t.propose(result.value); err != nil {
 			return t.stumble(err)
 		}
-		if t.r.Policy.Rotator == byGenerate {
-			return t.promote()
-		}
-		return t.enter(stepSet)
-	case stepSet:
-		return t.enter(stepTest)
-	case stepTest:
-		return t.promote()
-	case stepUndo:
-		if err := t.propose(nil); err != nil {
-			return err
-		}
-		return t.end(t.r.Failure)
 	}
 	t.r.AcceptedUntil = max(t.r.AcceptedUntil, result.acceptedUntil)
-	return t.retire()
+	return t.handle(onSuccess)
 }
 
 // promote makes the pending value the current one, unless somebody has written another meanwhile.
-func (t *turn) promote() error {
+func (t *turn) promote(step string) error {
 	if t.Version != t.r.Former && !t.hasWorker() {
-		if t.r.Failure = "another value was written during the rotation"; t.r.Policy.Rotator != byWebhook {
-			t.r.Step = stepUndo
-			return t.take(response{})
-		}
-		return t.enter(stepUndo)
+		t.r.Failure = overwritten
+		return t.handle(onOverwrite)
 	}
+	t.r.Cancellation = nil // only the new value works
+	return t.makeCurrent(step)
+}
+
+const overwritten = "another value was written during the rotation"
+
+// makeCurrent stores the pending value as a version, and begins the grace period of the former one.
+func (t *turn) makeCurrent(step string) error {
 	call := t.call()
 	if t.hasWorker() {
 		call.Caller = exposure.WorkerWriter
@@ -398,7 +439,12 @@ func (t *turn) promote() error {
 	if err := t.tell("rotation.promoted", map[string]any{"id": t.r.Id, "version": strconv.FormatUint(uint64(t.r.Version), 10)}); err != nil {
 		return err
 	}
-	if err := t.enter(stepGrace); err != nil || t.r.Compromised {
+	if t.hasWorker() {
+		if err := t.noteReplacement(); err != nil {
+			return err
+		}
+	}
+	if err := t.enter(step); err != nil || t.r.Compromised || t.traits().overlaps {
 		return err
 	}
 	return t.plan(t.now.Add(min(glances, time.Unix(t.r.Until, 0).Sub(t.now))))

@@ -22,8 +22,9 @@ var ageStatuses = []string{expired, overdue, dueSoon}
 
 // Ages evaluates single fields under the policies of their secrets.
 type Ages struct {
-	Query   *variables.Query
-	secrets map[string]*secret
+	Query    *variables.Query
+	secrets  map[string]*secret
+	troubles map[string]Trouble
 }
 
 // Of returns when a field got its credential, and one of ageStatuses or "".

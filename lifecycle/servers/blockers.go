@@ -84,3 +84,23 @@ func (r *request) usersOf(item *inventory.Item) (map[string]user, error) {
 	}
 	return users, err
 }
+
+// Holders adds the caches that have an earlier version to rollout.Store.Holders.
+func (s *Store) Holders(v *state.View, now time.Time, secret string, version uint32, app string) (obstacles, rollouts []string, err error) {
+	caches, err := Caches(v, now)
+	if err != nil {
+		return nil, nil, err
+	}
+	obstacles, rollouts, err = s.Rollouts.Holders(v, now, secret, version, app)
+	for _, c := range caches {
+		if cached := c.Secrets[secret]; cached == nil || cached.Lowest >= version {
+			continue
+		}
+		if now.Sub(c.Cache.CheckedIn.AsTime()) > silentCache {
+			obstacles = append(obstacles, fmt.Sprintf("the cache on %s, which expires at %s", c.Cache.Host, span.Date(c.Cache.Expires.AsTime())))
+		} else {
+			rollouts = append(rollouts, "the cache on "+c.Cache.Host)
+		}
+	}
+	return obstacles, rollouts, err
+}

@@ -78,6 +78,9 @@ func (p *report) noteReads() error {
 		}
 	}
 	k.noteCopies()
+	if err := k.noteUnrevoked(); err != nil {
+		return err
+	}
 	for _, c := range k.incomplete {
 		k.noteOtherEnvironments(c)
 	}

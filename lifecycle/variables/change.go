@@ -244,7 +244,7 @@ func (r *request) execute(p *change, in *conclavev1.ChangeVariablesRequest) (err
 		err = r.carryMarks(p, in)
 	}
 	if err == nil && p.writes {
-		err = r.findUnfit(p)
+		err = cmp.Or(r.findUnfit(p), r.notePostponed(p))
 	}
 	if err != nil {
 		return err

@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/kv/class"
 	"github.com/conclave-secrets/conclave/internal/codec"
 	"github.com/conclave-secrets/conclave/internal/dotenv"
+	"github.com/conclave-secrets/conclave/internal/object"
 	"github.com/conclave-secrets/conclave/internal/reference"
 	"github.com/conclave-secrets/conclave/lifecycle/rotation"
 )
@@ -29,7 +30,12 @@ const valueField, idField, previousField = "value", "id", "previous"
 type schedulePlan struct {
 	credential
 	settings *conclavev1.RotationSchedule
-	attended bool
+	// stopped are the settings of a schedule that was stopped.
+	stopped *conclavev1.RotationSchedule
+	// These are passed on in rotation.Start.
+	attended, onlySave, savesAddresses bool
+	// fieldsNow are those of the secret that has the credential.
+	fieldsNow map[string]string
 	// secret is the credential without the URL around it, and target the secret that is rotated.
 	secret string
 	target reference.Place
@@ -39,29 +45,67 @@ type schedulePlan struct {
 	before set
 }
 
-func (r *request) planSchedule(in *conclavev1.WriteScheduleRequest) (p *schedulePlan, err error) {
-	p = &schedulePlan{fields: map[string]string{}, moved: map[string][]*conclavev1.ReferencePart{}}
+func (r *request) planRotation(in *conclavev1.WriteScheduleRequest) (*schedulePlan, error) {
+	return r.planSchedule(in, false)
+}
+
+func (r *request) planSaving(in *conclavev1.WriteScheduleRequest) (*schedulePlan, error) {
+	if in.Here || in.Compromised {
+		return nil, invalid("here and compromised apply only to a rotation; see 'conclave env rotate'")
+	}
+	return r.planSchedule(in, true)
+}
+
+func (r *request) planSchedule(in *conclavev1.WriteScheduleRequest, onlySave bool) (p *schedulePlan, err error) {
+	p = &schedulePlan{onlySave: onlySave, fields: map[string]string{}, moved: map[string][]*conclavev1.ReferencePart{}}
 	if p.credential, err = r.locate(); err != nil {
 		return nil, err
 	}
-	if p.settings, err = r.rotations.SavedSettings(r.callAbout(p.Place)); err != nil {
+	if (onlySave || in.Rotator == rotation.Overlap) && !r.tx.View.Supports(engine.FeatureOverlap) {
+		return nil, rotation.ErrOlderNodes
+	}
+	if p.settings, p.stopped, err = r.rotations.SavedSettings(r.callAbout(p.Place)); err != nil {
 		return nil, err
+	}
+	if source, err := r.query().Open(p.Place, 0); err == nil { // otherwise p.Err says why
+		p.fieldsNow = source.Fields
 	}
 	if err := cmp.Or(p.Err, p.merge(in), r.chooseWorker(p, in), r.planTarget(p)); err != nil {
 		return nil, err
 	}
-	if companion := in.IdVariable + in.PreviousVariable; companion != "" || len(p.moved) > 0 {
-		if err := r.permitRotation(p.home.place(), impact.Reveal|impact.Change, in.DryRun); err != nil {
-			return nil, err
-		}
-		if p.before, err = r.load(p.home, 0); err != nil {
-			return nil, err
-		}
-		if err := cmp.Or(p.addCompanion(in.IdVariable, idField, &p.settings.IdField), p.addCompanion(in.PreviousVariable, previousField, &p.settings.PreviousField)); err != nil {
+	links := rotation.IsDatabase(p.settings.Rotator) && !p.adopted && (onlySave || p.Place != p.target || in.Rotator == rotation.Overlap)
+	if in.IdVariable+in.PreviousVariable != "" || len(p.moved) > 0 || links {
+		if err := r.planVariables(p, in, links); err != nil {
 			return nil, err
 		}
 	}
 	return p, r.permitRotation(p.target, impact.Reveal|impact.Change|impact.Send, in.DryRun)
+}
+
+// planVariables finds those that become references.
+func (r *request) planVariables(p *schedulePlan, in *conclavev1.WriteScheduleRequest, links bool) (err error) {
+	if err := r.permitRotation(p.home.place(), impact.Reveal|impact.Change, in.DryRun); err != nil {
+		return err
+	}
+	if p.before, err = r.load(p.home, 0); err != nil {
+		return err
+	}
+	if links {
+		return p.linkAccount(in.IdVariable)
+	}
+	if rotation.Alternates(p.settings) {
+		return invalid("save the username's variable with '%s --id VARIABLE'", rotation.ScheduleCommand(p.settings))
+	}
+	return cmp.Or(p.addCompanion(in.IdVariable, idField, &p.settings.IdField), p.addCompanion(in.PreviousVariable, previousField, &p.settings.PreviousField))
+}
+
+// targetsText names the references that another variable needs.
+func (p *schedulePlan) targetsText() string {
+	text := "${" + reference.Target(p.part(p.settings.Field, false)) + "}"
+	if rotation.Alternates(p.settings) {
+		text += " and, for the username, ${" + reference.Target(p.part(p.settings.IdField, false)) + "}"
+	}
+	return text
 }
 
 func (p *schedulePlan) part(field string, inURL bool) *conclavev1.ReferencePart {
@@ -78,7 +122,7 @@ func (r *request) planTarget(p *schedulePlan) error {
 		return invalid("%s is a binary file; replace it with 'conclave adopt replace'", s.Name)
 	case password != "" && s.Rotator == rotation.Random:
 		return invalid("%s contains a password, whose issuer would not know a random one; use database or a script", s.Name)
-	case around.Ambiguous, around.Password == "" && strings.Contains(p.Value, "://") && s.Rotator == rotation.Database:
+	case around.Ambiguous, around.Password == "" && strings.Contains(p.Value, "://") && rotation.IsDatabase(s.Rotator):
 		return invalid("%s has no password that all programs read alike; percent-encode its special characters, or store it in a variable of its own", s.Name)
 	case p.Place != p.home.place() && around.Password != "":
 		return invalid("%s#%s is a whole connection string; store its password in a field of its own, and refer to that", p.Place, p.Field)
@@ -123,7 +167,10 @@ func (p *schedulePlan) addCompanion(name, field string, setting *string) error {
 // those to a moved variable get its parts.
 func (p *schedulePlan) after() set {
 	all := maps.Clone(p.before)
-	for name, v := range p.before {
+	for name, parts := range p.moved {
+		all[name] = value{reference: &conclavev1.Reference{Name: name, Parts: parts}, file: all[name].file}
+	}
+	for name, v := range all {
 		var parts []*conclavev1.ReferencePart
 		for _, part := range v.reference.GetParts() {
 			switch to := p.moved[part.Field]; {
@@ -134,11 +181,10 @@ func (p *schedulePlan) after() set {
 			default:
 				parts = append(parts, part)
 			}
+		}
+		if parts != nil {
 			all[name] = value{reference: &conclavev1.Reference{Name: name, Parts: parts}, file: v.file}
 		}
-	}
-	for name, parts := range p.moved {
-		all[name] = value{reference: &conclavev1.Reference{Name: name, Parts: parts}, file: all[name].file}
 	}
 	return all
 }
@@ -146,7 +192,7 @@ func (p *schedulePlan) after() set {
 // extract writes the moved fields to the target, and leaves references in the config.
 func (r *request) extract(ctx context.Context, p *schedulePlan) error {
 	if len(p.moved) == 0 {
-		return nil
+		return r.writeTarget(ctx, p)
 	}
 	for name := range p.moved {
 		users, hidden, err := r.query().Dependents(p.home.place(), name)
@@ -155,8 +201,10 @@ func (r *request) extract(ctx context.Context, p *schedulePlan) error {
 			return cmp.Or(err, invalid("%s is also used by %s; store it in a shared secret first, and refer to that", name, reference.Services(users, hidden)))
 		}
 	}
-	if err := r.rotations.CheckExtraction(r.tx.View, r.call.Now, p.home.place().String(), p.target.String()); err != nil {
-		return err
+	if len(p.fields) > 0 {
+		if err := r.rotations.CheckExtraction(r.tx.View, r.call.Now, p.home.place().String(), p.target.String()); err != nil {
+			return err
+		}
 	}
 	if err := r.writeTarget(ctx, p); err != nil {
 		return err
@@ -170,7 +218,9 @@ func (r *request) extract(ctx context.Context, p *schedulePlan) error {
 		return err
 	}
 	for _, name := range slices.Sorted(maps.Keys(p.moved)) {
-		r.notes = append(r.notes, name+" becomes a reference, which Vault clients do not get.")
+		if p.before[name].reference == nil {
+			r.notes = append(r.notes, name+" becomes a reference, which Vault clients do not get.")
+		}
 	}
 	r.call.AuditList("variables_changed", namesIn(c.VariableChanges))
 	return r.grant(inner, c, &conclavev1.ChangeVariablesRequest{Grant: true})
@@ -182,7 +232,11 @@ func putOf(object []byte, version uint32) *conclavev1.PutRequest {
 
 // writeTarget gives a new target the sensitivity, age and readers of the credential.
 func (r *request) writeTarget(ctx context.Context, p *schedulePlan) error {
-	q, values, to := r.query(), p.home.mount.Engine.Credentials.Values, r.callTo(p.home.mount, p.target.Path)
+	if len(p.fields) == 0 {
+		return nil
+	}
+	m, _ := r.Mounts.Of(r.tx.View, p.target.String())
+	q, values, to := r.query(), m.Engine.Credentials.Values, r.callTo(m, p.target.Path)
 	source, err := q.Open(p.Place, 0)
 	item, failure := q.ItemAt(p.Place)
 	if err = cmp.Or(err, failure); err != nil {
@@ -191,13 +245,23 @@ func (r *request) writeTarget(ctx context.Context, p *schedulePlan) error {
 	var version uint32
 	if p.Place == p.target {
 		version = item.Version
-		maps.Copy(p.fields, source.Fields)
 	}
-	object, _ := json.Marshal(p.fields) // strings always encode
-	put := putOf(object, version)
+	fields, _ := json.Marshal(p.fields) // strings always encode
+	if version != 0 {
+		stored, err := q.Guard.Value(r.tx, r.call.Now, r.caller, m, p.target.Path)
+		if err != nil {
+			return err
+		}
+		fields = object.Merge(stored.GetObject(), fields)
+	}
+	put := putOf(fields, version)
 	put.Metadata = &conclavev1.Metadata{Sensitivity: &item.Sensitivity}
 	if p.settings.IdField != "" {
-		put.Metadata.CustomMetadata = &conclavev1.CustomMetadata{Merge: true, Fields: map[string]string{class.PublicKey: idField}}
+		public := p.settings.IdField
+		if declared := source.Custom[class.PublicKey]; version != 0 && declared != "" {
+			public = declared + "," + public
+		}
+		put.Metadata.CustomMetadata = &conclavev1.CustomMetadata{Merge: true, Fields: map[string]string{class.PublicKey: public}}
 	}
 	// The credential had no class of its own, and none describes a value with an ID or a
 	// predecessor.

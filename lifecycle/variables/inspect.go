@@ -49,7 +49,7 @@ func (s *Store) inspect(ctx context.Context, call *engine.Call, in *conclavev1.N
 	if err != nil {
 		return nil, err
 	}
-	d, err := assess(&rotation.Ages{Query: q}, v, running, unfit[v.Name])
+	d, err := s.assess(&rotation.Ages{Query: q}, v, running, unfit[v.Name])
 	if err != nil {
 		return nil, err
 	}

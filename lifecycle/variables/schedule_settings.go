@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/policy"
@@ -24,54 +26,148 @@ const maxArguments, maxArgument, minPeriodSeconds = 32, 4096, 15 * 60
 
 var (
 	plainName         = lazyregexp.New(`^\w[\w.-]{0,63}$`)
-	databaseArguments = strings.Fields("kind host port socket database user tls machine")
+	databaseArguments = strings.Fields("kind host port socket database user second_user tls machine")
 )
 
-// merge applies a request to the saved settings. A saved account is never derived again, because
-// developers can edit what it came from.
+// merge applies a request to the saved settings.
 func (p *schedulePlan) merge(in *conclavev1.WriteScheduleRequest) error {
-	s := p.settings
-	if s.Rotator == "" || in.Rotator != "" && in.Rotator != s.Rotator {
-		s.Rotator, s.Arguments, s.Worker, s.Identity = cmp.Or(in.Rotator, rotation.Database), nil, "", ""
+	s, before := p.settings, proto.CloneOf(p.settings)
+	s.Rotator = p.chooseRotator(in)
+	keepsIssuer := s.Rotator == before.Rotator || rotation.IsDatabase(s.Rotator) && rotation.IsDatabase(before.Rotator)
+	if !keepsIssuer {
+		s.Arguments, s.Worker, s.Identity, s.Addresses = nil, "", "", nil
 	}
-	if s.Arguments == nil {
-		if s.Arguments = map[string]string{}; s.Rotator == rotation.Database {
-			s.Arguments = p.accountArguments()
+	if rotation.Alternates(before) && s.Rotator != rotation.Overlap {
+		s.IdField = ""
+	}
+	if rotation.IsDatabase(s.Rotator) {
+		p.mergeAccount(in, before)
+	} else {
+		s.Arguments = withArguments(s.Arguments, in.Arguments)
+	}
+	s.App, s.Name, s.EverySeconds, s.At = cmp.Or(s.App, p.home.app), cmp.Or(s.Name, p.variable.Name), cmp.Or(in.EverySeconds, s.EverySeconds), cmp.Or(in.At, s.At)
+	return p.checkSettings(in)
+}
+
+// chooseRotator never gives up overlap for a request that also rotates, which may be a script from
+// before the schedule was converted.
+func (p *schedulePlan) chooseRotator(in *conclavev1.WriteScheduleRequest) string {
+	saved := p.settings.Rotator
+	switch {
+	case in.Rotator == rotation.Database && saved == rotation.Overlap && !p.onlySave:
+		return saved
+	case p.onlySave && !p.adopted:
+		return cmp.Or(in.Rotator, saved, rotation.Overlap)
+	}
+	return cmp.Or(in.Rotator, saved, rotation.Database)
+}
+
+func withArguments(saved, given map[string]string) map[string]string {
+	all := map[string]string{}
+	maps.Copy(all, saved)
+	maps.Copy(all, given)
+	maps.DeleteFunc(all, func(_, text string) bool { return text == "" })
+	return all
+}
+
+// mergeAccount derives the account from the variables. Developers can edit those, so a request that
+// only rotates keeps the saved account.
+func (p *schedulePlan) mergeAccount(in *conclavev1.WriteScheduleRequest, before *conclavev1.RotationSchedule) {
+	s, isNew := p.settings, len(p.settings.Arguments) == 0
+	given := in.Arguments
+	a := p.findAccount(cmp.Or(given["kind"], s.Arguments["kind"]), given["host"]+given["socket"] == "" || p.onlySave)
+	derived := map[string]string{"host": a.Host, "port": a.Port, "socket": a.Socket, "database": a.Database, "tls": a.TLS}
+	switch hasAddress := a.Host+a.Socket != ""; {
+	case isNew:
+		derived["kind"], derived["user"] = a.Kind, a.User
+		if strings.HasPrefix(p.account, "{") {
+			_ = json.Unmarshal([]byte(p.account), &derived) // checkSettings names what is missing
+		}
+	case p.onlySave && hasAddress && !rotation.HasAddress(before, a): // the database has moved
+		if !rotation.Alternates(before) {
+			derived["user"] = a.User
+		}
+	case p.onlySave && s.Arguments["tls"] == "":
+		derived = map[string]string{"tls": a.TLS}
+	default:
+		derived = nil
+	}
+	if rotation.Alternates(before) && s.Rotator != rotation.Overlap {
+		derived = withArguments(derived, nil)
+		derived["user"], derived["second_user"] = p.fieldsNow[before.IdField], ""
+	}
+	s.Arguments = withArguments(withArguments(s.Arguments, derived), given)
+	if user := s.Arguments["user"]; rotation.Alternates(s) && s.Arguments["second_user"] == "" {
+		s.Arguments["second_user"] = user + "_b"
+		if pair := p.stopped.GetArguments(); rotation.Alternates(p.stopped) && (user == pair["user"] || user == pair["second_user"]) {
+			s.Arguments["user"], s.Arguments["second_user"], s.IdField = pair["user"], pair["second_user"], p.stopped.IdField
 		}
 	}
-	maps.Copy(s.Arguments, in.Arguments)
-	maps.DeleteFunc(s.Arguments, func(_, text string) bool { return text == "" })
-	s.App, s.Name, s.EverySeconds, s.At = cmp.Or(s.App, p.home.app), cmp.Or(s.Name, p.variable.Name), cmp.Or(in.EverySeconds, s.EverySeconds), cmp.Or(in.At, s.At)
-	database, random := s.Rotator == rotation.Database, s.Rotator == rotation.Random
-	for name, text := range s.Arguments {
-		if !plainName.MatchString(name) || engine.CheckLine("", text, maxArgument) != nil || len(s.Arguments) > maxArguments {
+	hasOtherAddress := slices.ContainsFunc([]string{"host", "port", "socket", "user"}, func(name string) bool { return s.Arguments[name] != before.Arguments[name] })
+	p.savesAddresses = isNew || p.onlySave || hasOtherAddress || s.Rotator != before.Rotator
+}
+
+// findAccount returns what the named variable says about its account. For a bare password, it can
+// also look at the other variables.
+func (p *schedulePlan) findAccount(kind string, looksBeside bool) codec.Account {
+	a, _ := codec.AccountIn(p.variable.Value)
+	if a.User != "" || !looksBeside {
+		return a.Hosts()[0]
+	}
+	siblings := codec.SiblingsOf(p.variable.Name, p.values(), kind).Accounts
+	if len(siblings) > 0 && siblings[0].Host+siblings[0].Socket != "" {
+		return siblings[0]
+	}
+	for _, v := range p.all {
+		if other, password := codec.AccountIn(v.Value); password == p.Value && other.IsDatabase() {
+			return other.Hosts()[0]
+		}
+	}
+	return append(siblings, a)[0]
+}
+
+func (x credential) values() map[string]string {
+	all := map[string]string{}
+	for _, v := range x.all {
+		all[v.Name] = v.Value
+	}
+	return all
+}
+
+// maxRoleName is PostgreSQL's limit in bytes. It truncates longer names.
+const maxRoleName = 63
+
+func (p *schedulePlan) checkSettings(in *conclavev1.WriteScheduleRequest) error {
+	s, a := p.settings, p.settings.Arguments
+	database, random, alternates := rotation.IsDatabase(s.Rotator), s.Rotator == rotation.Random, rotation.Alternates(s)
+	for name, text := range a {
+		if !plainName.MatchString(name) || engine.CheckLine("", text, maxArgument) != nil || len(a) > maxArguments {
 			return invalid("a rotator takes at most %d arguments, each a name and one line of at most %d bytes", maxArguments, maxArgument)
 		} else if database && !slices.Contains(databaseArguments, name) {
 			return invalid("the database rotator has no argument %s; it takes %s. To use a script, add --with", name, strings.Join(databaseArguments, ", "))
 		}
 	}
+	namesAccount := codec.Account{Kind: a["kind"]}.IsDatabase() && a["user"] != "" && !strings.Contains(a["host"], ",")
+	hasID := in.IdVariable+s.IdField != ""
 	switch {
-	case !plainName.MatchString(s.Rotator):
+	case !database && !plainName.MatchString(s.Rotator):
 		return invalid("the rotator must be database, random or the name of a script, without its directory")
 	case s.EverySeconds > engine.Century, s.EverySeconds < minPeriodSeconds && (s.EverySeconds != 0 || s.At != ""):
 		return invalid("--every must be between 15m and 100 years, such as 30d")
-	case database && (!codec.Account{Kind: s.Arguments["kind"]}.IsDatabase() || s.Arguments["user"] == "" || strings.Contains(s.Arguments["host"], ",")):
+	case database && !namesAccount:
 		return invalid("%s names no account on one PostgreSQL, MySQL or MariaDB host; add kind=postgresql (or mysql) host=HOST user=USER, or choose --with SCRIPT or --with random", s.Name)
-	case random && (in.Here || in.Worker+in.Identity != "" || len(s.Arguments) > 0):
+	case random && (in.Here || in.Worker+in.Identity != "" || len(a) > 0):
 		return invalid("random runs in the cluster, and takes no worker or arguments")
-	case !random && in.PreviousVariable+s.PreviousField != "", (random || database) && in.IdVariable+s.IdField != "":
-		return invalid("--previous applies only to random, and --id only to scripts")
+	case !random && in.PreviousVariable+s.PreviousField != "", hasID && (random || database && !alternates):
+		return invalid("--previous applies only to random, and --id only to scripts and to PostgreSQL with overlap")
+	case p.adopted && s.Rotator == rotation.Overlap:
+		return invalid("the password of an adopted file is rotated in place; omit --overlap")
+	case a["second_user"] != "" && !alternates:
+		return invalid("second_user applies only to PostgreSQL with overlap")
+	case alternates && (len(a["second_user"]) > maxRoleName || a["second_user"] == a["user"]):
+		return invalid("the second account needs a name of its own, of at most %d bytes; add second_user=NAME", maxRoleName)
 	}
 	return nil
-}
-
-func (x credential) accountArguments() map[string]string {
-	a, _ := codec.AccountIn(x.variable.Value)
-	all := map[string]string{"kind": a.Kind, "host": a.Host, "port": a.Port, "socket": a.Socket, "database": a.Database, "user": a.User, "tls": a.TLS}
-	if strings.HasPrefix(x.account, "{") {
-		_ = json.Unmarshal([]byte(x.account), &all) // merge names what is missing
-	}
-	return all
 }
 
 // chooseWorker never selects the identity of a CI job by default.
@@ -80,7 +176,7 @@ func (r *request) chooseWorker(p *schedulePlan, in *conclavev1.WriteScheduleRequ
 	id, wanted := s.Worker, in.Identity
 	if in.Worker != "" {
 		id = in.Worker + "/" + path.Base(p.home.app)
-	} else if id == "" && s.Rotator == rotation.Database {
+	} else if id == "" && rotation.IsDatabase(s.Rotator) {
 		id = p.home.app
 	}
 	switch p.attended = p.adopted && optional; {

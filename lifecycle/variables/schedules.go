@@ -3,7 +3,6 @@ package variables
 import (
 	"cmp"
 	"context"
-	"path"
 	"slices"
 	"strings"
 
@@ -27,12 +26,18 @@ func (s *Store) scheduleRoutes() []engine.Route {
 	const at = "apps/{owner}/{name}/{environment}/rotations/{variable}"
 	return []engine.Route{
 		engine.Handle(engine.Write, at, "save the schedule of a variable or adopted secret, and rotate it", s.writeSchedule).
-			AffectingFound(impact.Reveal|impact.Change|impact.Send, subjectsOf(s, (*request).planSchedule)).
+			AffectingFound(impact.Reveal|impact.Change|impact.Send, subjectsOf(s, (*request).planRotation)).
 			Disclosing("Gives the values of a secret to a worker of the same team and environment. Requires reading and writing the secret without approval."),
+		engine.Handle(engine.Write, at+"/schedule", "save and check the schedule of a variable, without rotating it", s.saveSchedule).
+			AffectingFound(impact.Reveal|impact.Change|impact.Send, subjectsOf(s, (*request).planSaving)).
+			Disclosing("Gives the values of a secret to a worker of the same team and environment. Requires reading and writing the secret without approval."),
+		engine.Handle(engine.Write, at+"/setup", "get the SQL that prepares a database for a schedule", s.setUpDatabase).
+			AffectingFound(impact.Reveal|impact.Change, subjectsOf(s, revealed)).
+			Disclosing("Returns SCRAM verifiers of a schedule's PostgreSQL passwords. Requires reading and writing the secret without approval."),
 		engine.Handle(engine.Read, at, "read the schedule, next rotation and last proof of a variable", s.readSchedule).Affecting(impact.Describe),
 		engine.Handle(engine.Delete, at, "stop the schedule of a variable", s.stopSchedule).
 			AffectingFound(impact.Change, subjectsOf(s, controlled[*conclavev1.Nothing])),
-		engine.Handle(engine.Write, at+"/control", "pause or resume a schedule, or finish or cancel its rotation", s.controlSchedule).
+		engine.Handle(engine.Write, at+"/control", "pause or resume a schedule, finish or cancel its rotation, or state a revocation", s.controlSchedule).
 			AffectingFound(impact.Change, subjectsOf(s, controlled[*conclavev1.ControlScheduleRequest])),
 	}
 }
@@ -46,6 +51,8 @@ type credential struct {
 	adopted  bool
 	// account is the JSON that adoption has stored.
 	account string
+	// all are the variables of the environment.
+	all []reference.Variable
 }
 
 // scheduleAt returns nil for a secret without a schedule. It authorizes nothing.
@@ -92,7 +99,7 @@ func (r *request) locate() (x credential, err error) {
 		}
 		return x, cmp.Or[error](unreadable, fault.New(fault.NotFound, "%s has no variable or adopted secret %.80q; see 'conclave env list'", x.home, name))
 	}
-	x.variable = all[i]
+	x.variable, x.all = all[i], all
 	sources := variables.Exposed(x.variable)
 	switch scheduled, err := r.scheduledSource(x.variable); {
 	case err != nil:
@@ -185,18 +192,46 @@ func (s *Store) stopSchedule(ctx context.Context, call *engine.Call, _ *conclave
 }
 
 func (s *Store) controlSchedule(ctx context.Context, call *engine.Call, in *conclavev1.ControlScheduleRequest) (*conclavev1.Nothing, error) {
-	if !slices.Contains([]string{"pause", "resume", "finish", "cancel"}, in.Action) {
-		return nil, invalid("action must be pause, resume, finish or cancel")
+	if !slices.Contains([]string{"pause", "resume", "finish", "cancel", "revoked"}, in.Action) {
+		return nil, invalid("action must be pause, resume, finish, cancel or revoked")
 	}
 	return s.control(ctx, call, in.Action)
 }
 
+func revealed(r *request, _ *conclavev1.Nothing) (*engine.Call, error) {
+	x, err := r.locate()
+	if err != nil {
+		return nil, err
+	}
+	return r.callAbout(x.Place), r.permitRotation(x.Place, impact.Reveal|impact.Change, false)
+}
+
+func (s *Store) setUpDatabase(_ context.Context, call *engine.Call, in *conclavev1.Nothing) (*conclavev1.ScheduleSetup, error) {
+	inner, err := revealed(s.begin(call), in)
+	if err != nil {
+		return nil, err
+	}
+	call.Audit("secret", inner.Path)
+	sql, err := s.rotations.SetupSQL(inner)
+	return &conclavev1.ScheduleSetup{Sql: sql}, err
+}
+
 func (s *Store) writeSchedule(ctx context.Context, call *engine.Call, in *conclavev1.WriteScheduleRequest) (*conclavev1.ScheduleStatus, error) {
+	return s.storeSchedule(ctx, call, in, (*request).planRotation)
+}
+
+func (s *Store) saveSchedule(ctx context.Context, call *engine.Call, in *conclavev1.WriteScheduleRequest) (*conclavev1.ScheduleStatus, error) {
+	return s.storeSchedule(ctx, call, in, (*request).planSaving)
+}
+
+type schedulePlanner func(*request, *conclavev1.WriteScheduleRequest) (*schedulePlan, error)
+
+func (s *Store) storeSchedule(ctx context.Context, call *engine.Call, in *conclavev1.WriteScheduleRequest, plan schedulePlanner) (*conclavev1.ScheduleStatus, error) {
 	r := s.begin(call)
 	if in.DryRun {
 		r.tx = r.tx.View.Begin(true)
 	}
-	p, err := r.planSchedule(in)
+	p, err := plan(r, in)
 	if err != nil {
 		return nil, err
 	}
@@ -205,8 +240,8 @@ func (s *Store) writeSchedule(ctx context.Context, call *engine.Call, in *concla
 	if err = cmp.Or(err, failure, r.extract(ctx, p)); err != nil {
 		return nil, err
 	}
-	how := rotation.Start{Here: in.Here, Compromised: in.Compromised || leaked != nil, Attended: p.attended}
-	if how.Compromised {
+	how := rotation.Start{Here: in.Here, Compromised: in.Compromised || leaked != nil, Attended: p.attended, OnlySave: p.onlySave, SavesAddresses: p.savesAddresses}
+	if how.Compromised && (!p.onlySave || p.Place != p.target) { // the mark moves with the value
 		item, err := r.query().ItemAt(p.target)
 		if err != nil {
 			return nil, err
@@ -230,6 +265,9 @@ func (s *Store) writeSchedule(ctx context.Context, call *engine.Call, in *concla
 	call.Audit("secret", p.target.String())
 	call.Audit("rotator", p.settings.Rotator)
 	call.Audit("worker", p.settings.Worker)
+	if p.savesAddresses {
+		call.AuditList("addresses", rotation.DescribeAddresses(p.settings))
+	}
 	if in.DryRun {
 		err = r.noteOtherUses(ctx, p)
 	}
@@ -245,9 +283,10 @@ func (r *request) noteOtherUses(ctx context.Context, p *schedulePlan) error {
 		r.notes = append(r.notes, "Some secrets could not be searched for copies of the value.")
 	}
 	for _, c := range copies {
-		if c.Place != p.target && (c.Place != p.Place || p.moved[c.Field] == nil) {
-			r.notes = append(r.notes, c.Item.Path+"#"+c.Field+" has the same value, and keeps the old one. "+
-				"If it is the same credential, it stops working: first store that separately, and refer to it from both with 'conclave env set --ref'.")
+		isMoved := c.Place == p.home.place() && p.moved[c.Field] != nil
+		if c.Place != p.target && !isMoved {
+			r.notes = append(r.notes, c.Item.Path+"#"+c.Field+" has the same value and would keep it, which postpones scheduled rotations. "+
+				"If it is the same credential, make it a reference with 'conclave env set --ref', using "+p.targetsText()+".")
 		}
 	}
 	users, hidden, err := q.Dependents(p.target, p.settings.Field)
@@ -255,33 +294,4 @@ func (r *request) noteOtherUses(ctx context.Context, p *schedulePlan) error {
 		r.notes = append(r.notes, "The value is used by "+reference.Services(users, hidden)+".")
 	}
 	return err
-}
-
-// keepScheduled stops a change from detaching a variable from its rotated secret.
-func (r *request) keepScheduled(c config, before, after set, in *conclavev1.ChangeVariablesRequest) error {
-	_, references := before.split()
-	for name, part := range reference.Others(references) {
-		if after[name].equal(before[name]) {
-			continue
-		}
-		record, err := r.scheduleAt(reference.PlaceOf(part))
-		if err != nil {
-			return err
-		}
-		s := record.GetSettings()
-		if !rotation.Changes(record, part.Field) {
-			continue
-		}
-		bound := !record.Stopped && s.App == c.app && (name == s.Name || name == path.Base(part.Path) || part.Field != s.Field)
-		follows := slices.ContainsFunc(after[name].reference.GetParts(), func(p *conclavev1.ReferencePart) bool { return p.Path == part.Path })
-		switch {
-		case in.Rollback != 0 && (bound || after[name].isSet() && !follows):
-			after[name], r.notes = before[name], append(r.notes, name+" keeps its reference, because a rotation replaces its earlier values")
-		case bound:
-			return fault.New(fault.Precondition, "a schedule rotates %s; an admin must first run '%s --stop'", name, rotation.Command(s))
-		case in.Restore != "" && !follows:
-			r.notes = append(r.notes, name+" had a schedule, so its issuer may reject the restored value")
-		}
-	}
-	return nil
 }

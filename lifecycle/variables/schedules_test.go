@@ -49,7 +49,7 @@ func TestScheduleMovesOnlyTheCredential(t *testing.T) {
 	s.ReadAs("aaaaaaaaaaaaaaaa", "web/orders/dev/config")
 	stored := s.Node.Now().UTC().Format(time.DateOnly)
 	s.Advance(48 * time.Hour)
-	s.expect(s.Write(rotations+"URL", `{"here": true, "dry_run": true}`), "shop at db.example", "becomes a reference", "!p@ss", "!p%40ss")
+	s.expect(s.Write(rotations+"URL", `{"here": true, "dry_run": true}`), "in place, at db.example:5432/shop (URL)", "becomes a reference", "!p@ss", "!p%40ss")
 	s.expect(s.referenceTexts(), "!URL=")
 	s.expect(s.Write(rotations+"URL", `{"here": true}`), "no grace period", "notes:[compromised", "rotated:"+stored)
 	s.expect(s.Write(rotations+"DSN", `{"here": true}`), "!no grace period")

@@ -48,7 +48,7 @@ func (s *Store) readEnvironment(_ context.Context, call *engine.Call, in *concla
 	unfit, err := ages.Query.Unfit(c.place(), all)
 	e.Variables = nil
 	for _, v := range all {
-		d, err := assess(ages, v, running, unfit[v.Name])
+		d, err := s.assess(ages, v, running, unfit[v.Name])
 		if err != nil {
 			return nil, err
 		}
@@ -77,7 +77,7 @@ func (r *request) runningLeaks(q *variables.Query, c config) (map[string][]strin
 
 // assess returns the kind, age, status, mark and sources of a variable. Unfit is why a program
 // cannot get it, or nil.
-func assess(ages *rotation.Ages, v reference.Variable, running map[string][]string, unfit error) (*conclavev1.VariableDetails, error) {
+func (s *Store) assess(ages *rotation.Ages, v reference.Variable, running map[string][]string, unfit error) (*conclavev1.VariableDetails, error) {
 	q := ages.Query
 	own, err := q.Open(v.Sources[0].Place, 0)
 	if err != nil {
@@ -88,25 +88,31 @@ func assess(ages *rotation.Ages, v reference.Variable, running map[string][]stri
 	if !v.Reference && v.Value == "" {
 		info.Empty = new(true)
 	}
-	unproven := false
-	for _, s := range storedSources(v) {
-		place := describePlace(q, s.Place, s.Field)
-		if d.Sources = append(d.Sources, place); len(s.Credentials) == 0 {
+	var trouble rotation.Trouble
+	for _, source := range storedSources(v) {
+		place := describePlace(q, source.Place, source.Field)
+		d.Sources = append(d.Sources, place)
+		if len(source.Credentials) == 0 {
 			continue
 		}
-		since, own, err := ages.Of(s.Place, s.Field)
+		since, own, err := ages.Of(source.Place, source.Field)
 		if err != nil {
 			return nil, err
 		}
-		if awaits, err := ages.LeakAwaitsProof(s.Place); err != nil {
+		found, err := s.rotations.TroubleOf(ages, source.Place, source.Field)
+		if err != nil {
 			return nil, err
-		} else if awaits {
-			unproven = true
+		}
+		if trouble.Status == "" || found.Status == "leaked" {
+			trouble = found
 		}
 		place.Changed, place.Status, status = inventory.Stamp(since), own, rotation.MostSevere(status, own)
 		if info.Oldest == nil || since.Before(info.Oldest.AsTime()) {
 			info.Oldest = cmp.Or(place.Changed, info.Oldest)
 		}
+	}
+	if trouble.Status != "" {
+		status, info.Problem = trouble.Status, new(v.Name+trouble.Problem)
 	}
 	if info.Kind = new(string(v.Kind())); v.Err != nil {
 		if status, info.Problem = "broken", new(v.Err.Error()); !q.SeesAll(v) {
@@ -115,11 +121,9 @@ func assess(ages *rotation.Ages, v reference.Variable, running map[string][]stri
 	} else if unfit != nil {
 		status, info.Problem = "broken", new(unfit.Error())
 	}
-	if d.Leaked, err = q.Leaked(v); d.Leaked != nil {
+	d.Leaked, err = q.Leaked(v)
+	if d.Leaked != nil || trouble.Status == "leaked" {
 		status = "leaked"
-	} else if unproven {
-		problem := v.Name + " was replaced, but nothing proves that its issuer rejects the leaked value; see 'conclave env inspect'"
-		status, info.Problem = "leaked", cmp.Or(info.Problem, &problem)
 	} else if len(running[v.Name]) > 0 {
 		problem := v.Name + " was replaced, but a running program still has its leaked value; restart the programs that 'conclave env inspect' names"
 		status, info.Problem = "leaked", cmp.Or(info.Problem, &problem)

@@ -23,6 +23,15 @@ var ErrRejected = errors.New("the database rejects the password")
 // ErrUnchanged means that the database has rejected a new password, and accepts the current one.
 var ErrUnchanged = errors.New("the password is unchanged")
 
+// Denial is a response to a login that a pooler or proxy gives for a wrong password, but also for
+// other causes.
+type Denial struct{ Response string }
+
+func (d Denial) Error() string { return d.Response }
+
+// ErrNoSetup means that the SQL of "conclave env schedule --sql" has not run.
+var ErrNoSetup = errors.New("the account cannot keep two passwords yet")
+
 var errUnknownCA = errors.New("the database's certificate is signed by an unknown authority; add its CA to the system's, or start conclave with SSL_CERT_FILE")
 
 // Account says where and as whom a program logs in.
@@ -89,11 +98,28 @@ type Facts struct {
 	Identity string
 	// OnlyFrom is the one client host of a MariaDB account. Other hosts log in to other accounts.
 	OnlyFrom string
+	// User is the server's name for the account, such as shop or shop@%. Role is the PostgreSQL
+	// role that it acts as.
+	User, Role string
+	// ReadOnly is set for a standby or a read-only replica, and Pooled for a login through a
+	// pooler.
+	ReadOnly, Pooled bool
+	IsMariaDB        bool
 }
+
+// retention says whether a MySQL account keeps its current password beside a new one.
+type retention int
+
+const (
+	retainNever retention = iota
+	retainIfAllowed
+	retainAlways
+)
 
 type session interface {
 	facts(context.Context) (Facts, error)
-	setPassword(ctx context.Context, current, password string, retain bool) error
+	setPassword(ctx context.Context, current, password string, keep retention) error
+	closeOthers(context.Context) error
 	close(context.Context)
 }
 
@@ -128,33 +154,46 @@ var generated = lazyregexp.New(`^[A-Za-z0-9-]{16,}$`)
 // refusal is a database's response that it has not executed a statement.
 type refusal struct{ error }
 
+// IsRefusal reports whether the database has declined a statement, as for a password rule.
+func IsRefusal(err error) bool { return errors.As(err, new(refusal)) }
+
 // Change logs in with the current password, and replaces it with a generated one.
 func (a *Account) Change(ctx context.Context, current, next string) error {
-	return a.change(ctx, current, next, false)
+	return a.change(ctx, current, next, retainNever)
 }
 
 // Add is like Change, but a MySQL account that may have two passwords retains the current one.
 func (a *Account) Add(ctx context.Context, current, next string) error {
-	return a.change(ctx, current, next, true)
+	return a.change(ctx, current, next, retainIfAllowed)
 }
 
-// KeepOnly leaves an account that has two passwords with one. Newest is the one that was added
-// last.
-func (a *Account) KeepOnly(ctx context.Context, password, newest string) error {
+// Remove leaves a MySQL account that has two passwords with the first.
+func (a *Account) Remove(ctx context.Context, password, other string) error {
 	return a.with(ctx, password, func(ctx context.Context, s session) error {
 		if s, ok := s.(mySQL); ok {
-			return s.keepOnly(ctx, password, newest)
+			return s.keepOnly(ctx, password, other)
 		}
 		return nil
 	})
 }
 
-func (a *Account) change(ctx context.Context, current, next string, retain bool) error {
+// Restore logs in with a password, and replaces it with an earlier one, which need not be
+// generated.
+func (a *Account) Restore(ctx context.Context, password, earlier string) error {
+	return a.with(ctx, password, func(ctx context.Context, s session) error { return s.setPassword(ctx, password, earlier, retainNever) })
+}
+
+// CloseSessions closes those of the account on the server at its address.
+func (a *Account) CloseSessions(ctx context.Context, password string) error {
+	return a.with(ctx, password, func(ctx context.Context, s session) error { return s.closeOthers(ctx) })
+}
+
+func (a *Account) change(ctx context.Context, current, next string, keep retention) error {
 	if !generated.MatchString(next) {
 		return errors.New("the new password must have at least 16 letters, digits and hyphens, and nothing else")
 	}
-	err := a.with(ctx, current, func(ctx context.Context, s session) error { return s.setPassword(ctx, current, next, retain) })
-	if errors.As(err, new(refusal)) {
+	err := a.with(ctx, current, func(ctx context.Context, s session) error { return s.setPassword(ctx, current, next, keep) })
+	if IsRefusal(err) {
 		if _, failed := a.LogIn(ctx, current); failed == nil { // or else a concurrent change was first
 			return fmt.Errorf("%w, because %w", ErrUnchanged, err)
 		}

@@ -13,13 +13,13 @@ func TestAccountChangesItsPassword(t *testing.T) {
 	for kind, db := range map[string]struct {
 		start          func(testing.TB, ...dbtest.Option) *dbtest.Server
 		create, socket string
-		// forbid makes the server reject a change, and allow leaves its default rules.
+		// forbid makes the server reject a change, as a standby does. After allow, it accepts one.
 		forbid, allow []string
 	}{
 		"postgresql": {
 			dbtest.PostgreSQL, "CREATE ROLE shop LOGIN PASSWORD 'old'", "",
+			nil,
 			[]string{"ALTER ROLE shop SET default_transaction_read_only = on"},
-			[]string{"ALTER ROLE shop RESET ALL"},
 		},
 		"mysql": {
 			dbtest.MariaDB, "CREATE USER shop IDENTIFIED BY 'old'", "/socket",
@@ -45,8 +45,13 @@ func TestAccountChangesItsPassword(t *testing.T) {
 			if a.Change(ctx, "old", next+"''") == nil {
 				t.Error("a password with quotes was set")
 			}
+			forbidding := a
 			s.Exec(db.forbid...)
-			if err := a.Change(ctx, "old", next); !errors.Is(err, ErrUnchanged) {
+			if kind == "postgresql" {
+				standby := s.Standby(0)
+				forbidding.Socket, forbidding.Port = standby.Dir, strconv.Itoa(standby.Port)
+			}
+			if err := forbidding.Change(ctx, "old", next); !errors.Is(err, ErrUnchanged) {
 				t.Errorf("a forbidden change: %v", err)
 			}
 			s.Exec(db.allow...)

@@ -15,7 +15,10 @@ import (
 	"github.com/go-sql-driver/mysql"
 )
 
-type mySQL struct{ db *sql.DB }
+type mySQL struct {
+	db   *sql.DB
+	user string
+}
 
 // mySQLTLS maps the settings of common clients to those of the driver. Any other one gets full
 // verification.
@@ -35,62 +38,100 @@ func (a *Account) connectMySQL(ctx context.Context, password string) (session, e
 	if c.TLSConfig == "verify-ca" {
 		c.TLSConfig, c.TLS = "", &tls.Config{InsecureSkipVerify: true, VerifyConnection: verifyCA}
 	}
-	c.InterpolateParams = true // SET PASSWORD takes no parameters
+	c.InterpolateParams = true                              // SET PASSWORD takes no parameters
+	c.Params = map[string]string{"lock_wait_timeout": "10"} // no statement completes after the worker has given up
 	connector, err := mysql.NewConnector(c)
 	if err != nil {
 		return nil, err
 	}
-	s := mySQL{sql.OpenDB(connector)}
+	s := mySQL{sql.OpenDB(connector), a.User}
 	if err = s.db.PingContext(ctx); err != nil {
 		s.close(ctx)
 	}
-	if e, ok := errors.AsType[*mysql.MySQLError](err); ok && (e.Number == 1045 || e.Number == 1698) {
+	switch {
+	case hasNumber(err, 1045, 1698):
 		return nil, ErrRejected
+	case errors.Is(err, mysql.ErrMalformPkt): // the driver follows only one request for another plugin
+		return nil, errors.New("the account has several authentication plugins, and only the first can be tested; give it one plugin, or use a script")
 	}
 	return s, err
+}
+
+func hasNumber(err error, numbers ...uint16) bool {
+	e, ok := errors.AsType[*mysql.MySQLError](err)
+	return ok && slices.Contains(numbers, e.Number)
 }
 
 func (s mySQL) facts(ctx context.Context) (f Facts, err error) {
 	// An account without global privileges sees only its own row, with USAGE.
 	err = s.db.QueryRowContext(ctx, `SELECT SUBSTRING_INDEX(CURRENT_USER(), '@', -1), CONCAT_WS(' ', CURRENT_USER(), @@hostname, @@port, @@datadir),
-		EXISTS (SELECT 1 FROM information_schema.user_privileges WHERE privilege_type NOT IN ('USAGE', 'APPLICATION_PASSWORD_ADMIN'))`).Scan(&f.OnlyFrom, &f.Identity, &f.Administrative)
+		CURRENT_USER(), CONCAT(@@read_only) NOT IN ('0', 'OFF'), VERSION() LIKE '%MariaDB%',
+		EXISTS (SELECT 1 FROM information_schema.user_privileges WHERE privilege_type NOT IN ('USAGE', 'APPLICATION_PASSWORD_ADMIN'))`).
+		Scan(&f.OnlyFrom, &f.Identity, &f.User, &f.ReadOnly, &f.IsMariaDB, &f.Administrative)
 	if strings.ContainsAny(f.OnlyFrom, "%/") {
 		f.OnlyFrom = ""
 	}
 	return f, err
 }
 
-func (s mySQL) setPassword(ctx context.Context, current, password string, retain bool) error {
+func (s mySQL) setPassword(ctx context.Context, current, password string, keep retention) error {
 	var version string
 	if err := s.db.QueryRowContext(ctx, "SELECT VERSION()").Scan(&version); err != nil {
 		return err
 	}
-	value := "'" + password + "'"
 	if strings.Contains(version, "MariaDB") {
-		value = "PASSWORD(" + value + ")"
-	} else if retain && !strings.HasPrefix(version, "5.") {
+		_, err := s.db.ExecContext(ctx, "SET PASSWORD = PASSWORD(?)", password)
+		return statementError("SET PASSWORD", err)
+	}
+	if keep != retainNever {
 		// REPLACE makes a repetition fail, which would otherwise drop the retained password.
-		_, err := s.db.ExecContext(ctx, "SET PASSWORD = "+value+" REPLACE ? RETAIN CURRENT PASSWORD", current)
-		if !errors.Is(err, &mysql.MySQLError{Number: 1227}) && !errors.Is(err, &mysql.MySQLError{Number: 1064}) { // the privilege, or the syntax
+		_, err := s.db.ExecContext(ctx, "SET PASSWORD = ? REPLACE ? RETAIN CURRENT PASSWORD", password, current)
+		if keep == retainAlways || !hasNumber(err, 1227, 1064) { // the privilege, or the syntax
 			return statementError("SET PASSWORD", err)
 		}
 	}
-	_, err := s.db.ExecContext(ctx, "SET PASSWORD = "+value)
-	if errors.Is(err, &mysql.MySQLError{Number: 3892}) { // PASSWORD REQUIRE CURRENT
-		_, err = s.db.ExecContext(ctx, "SET PASSWORD = "+value+" REPLACE ?", current)
+	_, err := s.db.ExecContext(ctx, "SET PASSWORD = ?", password)
+	if hasNumber(err, 3892) { // PASSWORD REQUIRE CURRENT
+		_, err = s.db.ExecContext(ctx, "SET PASSWORD = ? REPLACE ?", password, current)
 	}
 	return statementError("SET PASSWORD", err)
 }
 
-func (s mySQL) keepOnly(ctx context.Context, password, newest string) error {
-	if password != newest {
-		_, err := s.db.ExecContext(ctx, "SET PASSWORD = ? REPLACE ?", password, newest)
-		if err != nil {
-			return statementError("SET PASSWORD", err)
+// keepOnly first makes the password the primary one, because MySQL can only discard the secondary.
+func (s mySQL) keepOnly(ctx context.Context, password, other string) error {
+	_, err := s.db.ExecContext(ctx, "SET PASSWORD = ? REPLACE ?", password, other)
+	if err != nil && !hasNumber(err, 3891) { // the other is not the primary
+		return statementError("SET PASSWORD", err)
+	}
+	_, err = s.db.ExecContext(ctx, "ALTER USER USER() DISCARD OLD PASSWORD")
+	return statementError("DISCARD OLD PASSWORD", err)
+}
+
+func (s mySQL) closeOthers(ctx context.Context) error {
+	conn, err := s.db.Conn(ctx)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	rows, err := conn.QueryContext(ctx, "SELECT id FROM information_schema.processlist WHERE user = ? AND id <> CONNECTION_ID()", s.user)
+	if err != nil {
+		return statementError("listing the sessions", err)
+	}
+	defer rows.Close()
+	var ids []uint64
+	for rows.Next() {
+		var id uint64
+		if err := rows.Scan(&id); err != nil {
+			return err
+		}
+		ids = append(ids, id)
+	}
+	for _, id := range ids {
+		if _, err := conn.ExecContext(ctx, fmt.Sprint("KILL ", id)); err != nil && !hasNumber(err, 1094) { // it has closed
+			return statementError("KILL", err)
 		}
 	}
-	_, err := s.db.ExecContext(ctx, "ALTER USER USER() DISCARD OLD PASSWORD")
-	return statementError("DISCARD OLD PASSWORD", err)
+	return rows.Err()
 }
 
 func statementError(statement string, err error) error {

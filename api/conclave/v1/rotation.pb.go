@@ -620,7 +620,7 @@ type RotationState struct {
 	Failure string `protobuf:"bytes,12,opt,name=failure,proto3" json:"failure,omitempty"`
 	// The step in progress: create, set, test, promote, or grace while the previous value is readable.
 	Step string `protobuf:"bytes,13,opt,name=step,proto3" json:"step,omitempty"`
-	// The latest time at which the previous value is revoked.
+	// The latest time at which the previous value is revoked. Absent with overlap, which waits for known programs.
 	FormerUntil *timestamppb.Timestamp `protobuf:"bytes,14,opt,name=former_until,json=formerUntil,proto3" json:"former_until,omitempty"`
 	// The time of the next automatic rotation. With a schedule, it is before due.
 	Planned *timestamppb.Timestamp `protobuf:"bytes,15,opt,name=planned,proto3" json:"planned,omitempty"`
@@ -648,10 +648,17 @@ type RotationState struct {
 	Oldest *timestamppb.Timestamp `protobuf:"bytes,26,opt,name=oldest,proto3" json:"oldest,omitempty"`
 	// During the grace period, the clients that lack the new value. After 20 clients, one entry counts the rest.
 	WaitingFor []string `protobuf:"bytes,40,rep,name=waiting_for,json=waitingFor,proto3" json:"waiting_for,omitempty"`
-	// The rotator of the team's schedule, if that applies: database, random or the name of a script.
+	// The rotator of the team's schedule, if that applies: database/overlap, database, random or the name of a script.
 	Rotator *string `protobuf:"bytes,41,opt,name=rotator,proto3,oneof" json:"rotator,omitempty"`
 	// The last proof that the issuer rejects a replaced value.
-	Proof         *RotationProof `protobuf:"bytes,42,opt,name=proof,proto3" json:"proof,omitempty"`
+	Proof *RotationProof `protobuf:"bytes,42,opt,name=proof,proto3" json:"proof,omitempty"`
+	// The result of the present or last rotation: running, waiting, done, failed or canceled. A failed step can be retried
+	// automatically. Absent if the cluster has no record of a rotation.
+	Outcome *string `protobuf:"bytes,43,opt,name=outcome,proto3,oneof" json:"outcome,omitempty"`
+	// Whether the rotation waits only for programs that are taking the new value.
+	RollingOut *bool `protobuf:"varint,44,opt,name=rolling_out,json=rollingOut,proto3,oneof" json:"rolling_out,omitempty"`
+	// The last statement of an admin that the issuer rejects the earlier values.
+	Statement     *RevocationStatement `protobuf:"bytes,45,opt,name=statement,proto3" json:"statement,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -889,6 +896,91 @@ func (x *RotationState) GetProof() *RotationProof {
 	return nil
 }
 
+func (x *RotationState) GetOutcome() string {
+	if x != nil && x.Outcome != nil {
+		return *x.Outcome
+	}
+	return ""
+}
+
+func (x *RotationState) GetRollingOut() bool {
+	if x != nil && x.RollingOut != nil {
+		return *x.RollingOut
+	}
+	return false
+}
+
+func (x *RotationState) GetStatement() *RevocationStatement {
+	if x != nil {
+		return x.Statement
+	}
+	return nil
+}
+
+// RevocationStatement is an admin's word that an issuer rejects values. It is no proof.
+type RevocationStatement struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The newest version that it applies to.
+	Version uint32 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
+	// The admin.
+	By string `protobuf:"bytes,2,opt,name=by,proto3" json:"by,omitempty"`
+	// The time of the statement.
+	Time          *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=time,proto3" json:"time,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RevocationStatement) Reset() {
+	*x = RevocationStatement{}
+	mi := &file_conclave_v1_rotation_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RevocationStatement) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RevocationStatement) ProtoMessage() {}
+
+func (x *RevocationStatement) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_rotation_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RevocationStatement.ProtoReflect.Descriptor instead.
+func (*RevocationStatement) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_rotation_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *RevocationStatement) GetVersion() uint32 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *RevocationStatement) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+func (x *RevocationStatement) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
 // RotationProof is a worker's report that the issuer has rejected the old value and accepted the new one. It is as
 // trustworthy as that worker.
 type RotationProof struct {
@@ -906,14 +998,18 @@ type RotationProof struct {
 	// The time of the report.
 	Time *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=time,proto3" json:"time,omitempty"`
 	// The ID of the rotation.
-	RotationId    string `protobuf:"bytes,7,opt,name=rotation_id,json=rotationId,proto3" json:"rotation_id,omitempty"`
+	RotationId string `protobuf:"bytes,7,opt,name=rotation_id,json=rotationId,proto3" json:"rotation_id,omitempty"`
+	// For a database, each account and address that rejected the version.
+	RejectedAt []string `protobuf:"bytes,8,rep,name=rejected_at,json=rejectedAt,proto3" json:"rejected_at,omitempty"`
+	// What the proof does not cover, in sentences.
+	NotCovered    []string `protobuf:"bytes,9,rep,name=not_covered,json=notCovered,proto3" json:"not_covered,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RotationProof) Reset() {
 	*x = RotationProof{}
-	mi := &file_conclave_v1_rotation_proto_msgTypes[8]
+	mi := &file_conclave_v1_rotation_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -925,7 +1021,7 @@ func (x *RotationProof) String() string {
 func (*RotationProof) ProtoMessage() {}
 
 func (x *RotationProof) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_rotation_proto_msgTypes[8]
+	mi := &file_conclave_v1_rotation_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -938,7 +1034,7 @@ func (x *RotationProof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotationProof.ProtoReflect.Descriptor instead.
 func (*RotationProof) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_rotation_proto_rawDescGZIP(), []int{8}
+	return file_conclave_v1_rotation_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *RotationProof) GetVersion() uint32 {
@@ -990,6 +1086,20 @@ func (x *RotationProof) GetRotationId() string {
 	return ""
 }
 
+func (x *RotationProof) GetRejectedAt() []string {
+	if x != nil {
+		return x.RejectedAt
+	}
+	return nil
+}
+
+func (x *RotationProof) GetNotCovered() []string {
+	if x != nil {
+		return x.NotCovered
+	}
+	return nil
+}
+
 // RotationImpact describes which clients a rotation affects and what happens to the previous value.
 type RotationImpact struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1005,7 +1115,7 @@ type RotationImpact struct {
 
 func (x *RotationImpact) Reset() {
 	*x = RotationImpact{}
-	mi := &file_conclave_v1_rotation_proto_msgTypes[9]
+	mi := &file_conclave_v1_rotation_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1017,7 +1127,7 @@ func (x *RotationImpact) String() string {
 func (*RotationImpact) ProtoMessage() {}
 
 func (x *RotationImpact) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_rotation_proto_msgTypes[9]
+	mi := &file_conclave_v1_rotation_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1030,7 +1140,7 @@ func (x *RotationImpact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotationImpact.ProtoReflect.Descriptor instead.
 func (*RotationImpact) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_rotation_proto_rawDescGZIP(), []int{9}
+	return file_conclave_v1_rotation_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RotationImpact) GetState() *RotationState {
@@ -1077,7 +1187,7 @@ type RotationReport struct {
 
 func (x *RotationReport) Reset() {
 	*x = RotationReport{}
-	mi := &file_conclave_v1_rotation_proto_msgTypes[10]
+	mi := &file_conclave_v1_rotation_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1089,7 +1199,7 @@ func (x *RotationReport) String() string {
 func (*RotationReport) ProtoMessage() {}
 
 func (x *RotationReport) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_rotation_proto_msgTypes[10]
+	mi := &file_conclave_v1_rotation_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1102,7 +1212,7 @@ func (x *RotationReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotationReport.ProtoReflect.Descriptor instead.
 func (*RotationReport) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_rotation_proto_rawDescGZIP(), []int{10}
+	return file_conclave_v1_rotation_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RotationReport) GetTime() *timestamppb.Timestamp {
@@ -1169,7 +1279,7 @@ type RotationWhy struct {
 
 func (x *RotationWhy) Reset() {
 	*x = RotationWhy{}
-	mi := &file_conclave_v1_rotation_proto_msgTypes[11]
+	mi := &file_conclave_v1_rotation_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1181,7 +1291,7 @@ func (x *RotationWhy) String() string {
 func (*RotationWhy) ProtoMessage() {}
 
 func (x *RotationWhy) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_rotation_proto_msgTypes[11]
+	mi := &file_conclave_v1_rotation_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1194,7 +1304,7 @@ func (x *RotationWhy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotationWhy.ProtoReflect.Descriptor instead.
 func (*RotationWhy) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_rotation_proto_rawDescGZIP(), []int{11}
+	return file_conclave_v1_rotation_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RotationWhy) GetState() *RotationState {
@@ -1233,7 +1343,7 @@ type RotationReportRequest struct {
 
 func (x *RotationReportRequest) Reset() {
 	*x = RotationReportRequest{}
-	mi := &file_conclave_v1_rotation_proto_msgTypes[12]
+	mi := &file_conclave_v1_rotation_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1245,7 +1355,7 @@ func (x *RotationReportRequest) String() string {
 func (*RotationReportRequest) ProtoMessage() {}
 
 func (x *RotationReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_rotation_proto_msgTypes[12]
+	mi := &file_conclave_v1_rotation_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1258,7 +1368,7 @@ func (x *RotationReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotationReportRequest.ProtoReflect.Descriptor instead.
 func (*RotationReportRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_rotation_proto_rawDescGZIP(), []int{12}
+	return file_conclave_v1_rotation_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RotationReportRequest) GetAfter() string {
@@ -1293,7 +1403,7 @@ type RotationCancel struct {
 
 func (x *RotationCancel) Reset() {
 	*x = RotationCancel{}
-	mi := &file_conclave_v1_rotation_proto_msgTypes[13]
+	mi := &file_conclave_v1_rotation_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1305,7 +1415,7 @@ func (x *RotationCancel) String() string {
 func (*RotationCancel) ProtoMessage() {}
 
 func (x *RotationCancel) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_rotation_proto_msgTypes[13]
+	mi := &file_conclave_v1_rotation_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1318,7 +1428,7 @@ func (x *RotationCancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotationCancel.ProtoReflect.Descriptor instead.
 func (*RotationCancel) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_rotation_proto_rawDescGZIP(), []int{13}
+	return file_conclave_v1_rotation_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RotationCancel) GetReason() string {
@@ -1347,7 +1457,7 @@ type RotationPreview struct {
 
 func (x *RotationPreview) Reset() {
 	*x = RotationPreview{}
-	mi := &file_conclave_v1_rotation_proto_msgTypes[14]
+	mi := &file_conclave_v1_rotation_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1359,7 +1469,7 @@ func (x *RotationPreview) String() string {
 func (*RotationPreview) ProtoMessage() {}
 
 func (x *RotationPreview) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_rotation_proto_msgTypes[14]
+	mi := &file_conclave_v1_rotation_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1372,7 +1482,7 @@ func (x *RotationPreview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotationPreview.ProtoReflect.Descriptor instead.
 func (*RotationPreview) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_rotation_proto_rawDescGZIP(), []int{14}
+	return file_conclave_v1_rotation_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RotationPreview) GetApplies() *RotationPreview_Group {
@@ -1422,7 +1532,7 @@ type RotationWhy_Candidate struct {
 
 func (x *RotationWhy_Candidate) Reset() {
 	*x = RotationWhy_Candidate{}
-	mi := &file_conclave_v1_rotation_proto_msgTypes[15]
+	mi := &file_conclave_v1_rotation_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1434,7 +1544,7 @@ func (x *RotationWhy_Candidate) String() string {
 func (*RotationWhy_Candidate) ProtoMessage() {}
 
 func (x *RotationWhy_Candidate) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_rotation_proto_msgTypes[15]
+	mi := &file_conclave_v1_rotation_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1447,7 +1557,7 @@ func (x *RotationWhy_Candidate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotationWhy_Candidate.ProtoReflect.Descriptor instead.
 func (*RotationWhy_Candidate) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_rotation_proto_rawDescGZIP(), []int{11, 0}
+	return file_conclave_v1_rotation_proto_rawDescGZIP(), []int{12, 0}
 }
 
 func (x *RotationWhy_Candidate) GetPolicy() *RotationPolicy {
@@ -1476,7 +1586,7 @@ type RotationPreview_Secret struct {
 
 func (x *RotationPreview_Secret) Reset() {
 	*x = RotationPreview_Secret{}
-	mi := &file_conclave_v1_rotation_proto_msgTypes[16]
+	mi := &file_conclave_v1_rotation_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1488,7 +1598,7 @@ func (x *RotationPreview_Secret) String() string {
 func (*RotationPreview_Secret) ProtoMessage() {}
 
 func (x *RotationPreview_Secret) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_rotation_proto_msgTypes[16]
+	mi := &file_conclave_v1_rotation_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1501,7 +1611,7 @@ func (x *RotationPreview_Secret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotationPreview_Secret.ProtoReflect.Descriptor instead.
 func (*RotationPreview_Secret) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_rotation_proto_rawDescGZIP(), []int{14, 0}
+	return file_conclave_v1_rotation_proto_rawDescGZIP(), []int{15, 0}
 }
 
 func (x *RotationPreview_Secret) GetPath() string {
@@ -1530,7 +1640,7 @@ type RotationPreview_Group struct {
 
 func (x *RotationPreview_Group) Reset() {
 	*x = RotationPreview_Group{}
-	mi := &file_conclave_v1_rotation_proto_msgTypes[17]
+	mi := &file_conclave_v1_rotation_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1542,7 +1652,7 @@ func (x *RotationPreview_Group) String() string {
 func (*RotationPreview_Group) ProtoMessage() {}
 
 func (x *RotationPreview_Group) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_rotation_proto_msgTypes[17]
+	mi := &file_conclave_v1_rotation_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1555,7 +1665,7 @@ func (x *RotationPreview_Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotationPreview_Group.ProtoReflect.Descriptor instead.
 func (*RotationPreview_Group) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_rotation_proto_rawDescGZIP(), []int{14, 1}
+	return file_conclave_v1_rotation_proto_rawDescGZIP(), []int{15, 1}
 }
 
 func (x *RotationPreview_Group) GetCount() uint32 {
@@ -1626,7 +1736,7 @@ const file_conclave_v1_rotation_proto_rawDesc = "" +
 	"\x12RotationExceptions\x12>\n" +
 	"\n" +
 	"exceptions\x18\x01 \x03(\v2\x1e.conclave.v1.RotationExceptionR\n" +
-	"exceptions\"\xdd\t\n" +
+	"exceptions\"\x84\v\n" +
 	"\rRotationState\x12\x18\n" +
 	"\x04path\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x1a\n" +
 	"\x05class\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x05class\x12\x1a\n" +
@@ -1660,9 +1770,20 @@ const file_conclave_v1_rotation_proto_rawDesc = "" +
 	"\vwaiting_for\x18( \x03(\tB\x04\xa8\xb2\x19\x01R\n" +
 	"waitingFor\x12#\n" +
 	"\arotator\x18) \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\arotator\x88\x01\x01\x120\n" +
-	"\x05proof\x18* \x01(\v2\x1a.conclave.v1.RotationProofR\x05proofB\n" +
+	"\x05proof\x18* \x01(\v2\x1a.conclave.v1.RotationProofR\x05proof\x12#\n" +
+	"\aoutcome\x18+ \x01(\tB\x04\xa8\xb2\x19\x01H\x01R\aoutcome\x88\x01\x01\x12$\n" +
+	"\vrolling_out\x18, \x01(\bH\x02R\n" +
+	"rollingOut\x88\x01\x01\x12>\n" +
+	"\tstatement\x18- \x01(\v2 .conclave.v1.RevocationStatementR\tstatementB\n" +
 	"\n" +
-	"\b_rotator\"\xf6\x01\n" +
+	"\b_rotatorB\n" +
+	"\n" +
+	"\b_outcomeB\x0e\n" +
+	"\f_rolling_out\"u\n" +
+	"\x13RevocationStatement\x12\x18\n" +
+	"\aversion\x18\x01 \x01(\rR\aversion\x12\x14\n" +
+	"\x02by\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x02by\x12.\n" +
+	"\x04time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xc4\x02\n" +
 	"\rRotationProof\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1c\n" +
 	"\x06worker\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x06worker\x12\x18\n" +
@@ -1671,7 +1792,11 @@ const file_conclave_v1_rotation_proto_rawDesc = "" +
 	"\x06issuer\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\x06issuer\x12.\n" +
 	"\x04time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12%\n" +
 	"\vrotation_id\x18\a \x01(\tB\x04\xa8\xb2\x19\x01R\n" +
-	"rotationId\"\x97\x01\n" +
+	"rotationId\x12%\n" +
+	"\vrejected_at\x18\b \x03(\tB\x04\xa8\xb2\x19\x01R\n" +
+	"rejectedAt\x12%\n" +
+	"\vnot_covered\x18\t \x03(\tB\x04\xa8\xb2\x19\x01R\n" +
+	"notCovered\"\x97\x01\n" +
 	"\x0eRotationImpact\x120\n" +
 	"\x05state\x18\x01 \x01(\v2\x1a.conclave.v1.RotationStateR\x05state\x125\n" +
 	"\areaders\x18\x02 \x03(\v2\x1b.conclave.v1.Readers.ReaderR\areaders\x12\x1c\n" +
@@ -1726,7 +1851,7 @@ func file_conclave_v1_rotation_proto_rawDescGZIP() []byte {
 	return file_conclave_v1_rotation_proto_rawDescData
 }
 
-var file_conclave_v1_rotation_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_conclave_v1_rotation_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_conclave_v1_rotation_proto_goTypes = []any{
 	(*RotationPolicy)(nil),         // 0: conclave.v1.RotationPolicy
 	(*RotationRequest)(nil),        // 1: conclave.v1.RotationRequest
@@ -1736,55 +1861,58 @@ var file_conclave_v1_rotation_proto_goTypes = []any{
 	(*RotationException)(nil),      // 5: conclave.v1.RotationException
 	(*RotationExceptions)(nil),     // 6: conclave.v1.RotationExceptions
 	(*RotationState)(nil),          // 7: conclave.v1.RotationState
-	(*RotationProof)(nil),          // 8: conclave.v1.RotationProof
-	(*RotationImpact)(nil),         // 9: conclave.v1.RotationImpact
-	(*RotationReport)(nil),         // 10: conclave.v1.RotationReport
-	(*RotationWhy)(nil),            // 11: conclave.v1.RotationWhy
-	(*RotationReportRequest)(nil),  // 12: conclave.v1.RotationReportRequest
-	(*RotationCancel)(nil),         // 13: conclave.v1.RotationCancel
-	(*RotationPreview)(nil),        // 14: conclave.v1.RotationPreview
-	(*RotationWhy_Candidate)(nil),  // 15: conclave.v1.RotationWhy.Candidate
-	(*RotationPreview_Secret)(nil), // 16: conclave.v1.RotationPreview.Secret
-	(*RotationPreview_Group)(nil),  // 17: conclave.v1.RotationPreview.Group
-	(*timestamppb.Timestamp)(nil),  // 18: google.protobuf.Timestamp
-	(*CompromiseMark)(nil),         // 19: conclave.v1.CompromiseMark
-	(*Readers_Reader)(nil),         // 20: conclave.v1.Readers.Reader
+	(*RevocationStatement)(nil),    // 8: conclave.v1.RevocationStatement
+	(*RotationProof)(nil),          // 9: conclave.v1.RotationProof
+	(*RotationImpact)(nil),         // 10: conclave.v1.RotationImpact
+	(*RotationReport)(nil),         // 11: conclave.v1.RotationReport
+	(*RotationWhy)(nil),            // 12: conclave.v1.RotationWhy
+	(*RotationReportRequest)(nil),  // 13: conclave.v1.RotationReportRequest
+	(*RotationCancel)(nil),         // 14: conclave.v1.RotationCancel
+	(*RotationPreview)(nil),        // 15: conclave.v1.RotationPreview
+	(*RotationWhy_Candidate)(nil),  // 16: conclave.v1.RotationWhy.Candidate
+	(*RotationPreview_Secret)(nil), // 17: conclave.v1.RotationPreview.Secret
+	(*RotationPreview_Group)(nil),  // 18: conclave.v1.RotationPreview.Group
+	(*timestamppb.Timestamp)(nil),  // 19: google.protobuf.Timestamp
+	(*CompromiseMark)(nil),         // 20: conclave.v1.CompromiseMark
+	(*Readers_Reader)(nil),         // 21: conclave.v1.Readers.Reader
 }
 var file_conclave_v1_rotation_proto_depIdxs = []int32{
-	18, // 0: conclave.v1.RotationPause.until:type_name -> google.protobuf.Timestamp
-	18, // 1: conclave.v1.RotationException.expires:type_name -> google.protobuf.Timestamp
+	19, // 0: conclave.v1.RotationPause.until:type_name -> google.protobuf.Timestamp
+	19, // 1: conclave.v1.RotationException.expires:type_name -> google.protobuf.Timestamp
 	5,  // 2: conclave.v1.RotationExceptions.exceptions:type_name -> conclave.v1.RotationException
-	18, // 3: conclave.v1.RotationState.expires:type_name -> google.protobuf.Timestamp
-	18, // 4: conclave.v1.RotationState.rotated:type_name -> google.protobuf.Timestamp
-	18, // 5: conclave.v1.RotationState.last_read:type_name -> google.protobuf.Timestamp
-	18, // 6: conclave.v1.RotationState.due:type_name -> google.protobuf.Timestamp
+	19, // 3: conclave.v1.RotationState.expires:type_name -> google.protobuf.Timestamp
+	19, // 4: conclave.v1.RotationState.rotated:type_name -> google.protobuf.Timestamp
+	19, // 5: conclave.v1.RotationState.last_read:type_name -> google.protobuf.Timestamp
+	19, // 6: conclave.v1.RotationState.due:type_name -> google.protobuf.Timestamp
 	5,  // 7: conclave.v1.RotationState.exception:type_name -> conclave.v1.RotationException
-	18, // 8: conclave.v1.RotationState.former_until:type_name -> google.protobuf.Timestamp
-	18, // 9: conclave.v1.RotationState.planned:type_name -> google.protobuf.Timestamp
-	19, // 10: conclave.v1.RotationState.compromised:type_name -> conclave.v1.CompromiseMark
+	19, // 8: conclave.v1.RotationState.former_until:type_name -> google.protobuf.Timestamp
+	19, // 9: conclave.v1.RotationState.planned:type_name -> google.protobuf.Timestamp
+	20, // 10: conclave.v1.RotationState.compromised:type_name -> conclave.v1.CompromiseMark
 	4,  // 11: conclave.v1.RotationState.pause:type_name -> conclave.v1.RotationPause
-	18, // 12: conclave.v1.RotationState.accepted_until:type_name -> google.protobuf.Timestamp
-	18, // 13: conclave.v1.RotationState.oldest:type_name -> google.protobuf.Timestamp
-	8,  // 14: conclave.v1.RotationState.proof:type_name -> conclave.v1.RotationProof
-	18, // 15: conclave.v1.RotationProof.time:type_name -> google.protobuf.Timestamp
-	7,  // 16: conclave.v1.RotationImpact.state:type_name -> conclave.v1.RotationState
-	20, // 17: conclave.v1.RotationImpact.readers:type_name -> conclave.v1.Readers.Reader
-	18, // 18: conclave.v1.RotationReport.time:type_name -> google.protobuf.Timestamp
-	7,  // 19: conclave.v1.RotationReport.secrets:type_name -> conclave.v1.RotationState
-	7,  // 20: conclave.v1.RotationWhy.state:type_name -> conclave.v1.RotationState
-	15, // 21: conclave.v1.RotationWhy.policies:type_name -> conclave.v1.RotationWhy.Candidate
-	17, // 22: conclave.v1.RotationPreview.applies:type_name -> conclave.v1.RotationPreview.Group
-	17, // 23: conclave.v1.RotationPreview.rotates:type_name -> conclave.v1.RotationPreview.Group
-	17, // 24: conclave.v1.RotationPreview.takes:type_name -> conclave.v1.RotationPreview.Group
-	17, // 25: conclave.v1.RotationPreview.skips:type_name -> conclave.v1.RotationPreview.Group
-	17, // 26: conclave.v1.RotationPreview.weakens:type_name -> conclave.v1.RotationPreview.Group
-	0,  // 27: conclave.v1.RotationWhy.Candidate.policy:type_name -> conclave.v1.RotationPolicy
-	16, // 28: conclave.v1.RotationPreview.Group.secrets:type_name -> conclave.v1.RotationPreview.Secret
-	29, // [29:29] is the sub-list for method output_type
-	29, // [29:29] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	19, // 12: conclave.v1.RotationState.accepted_until:type_name -> google.protobuf.Timestamp
+	19, // 13: conclave.v1.RotationState.oldest:type_name -> google.protobuf.Timestamp
+	9,  // 14: conclave.v1.RotationState.proof:type_name -> conclave.v1.RotationProof
+	8,  // 15: conclave.v1.RotationState.statement:type_name -> conclave.v1.RevocationStatement
+	19, // 16: conclave.v1.RevocationStatement.time:type_name -> google.protobuf.Timestamp
+	19, // 17: conclave.v1.RotationProof.time:type_name -> google.protobuf.Timestamp
+	7,  // 18: conclave.v1.RotationImpact.state:type_name -> conclave.v1.RotationState
+	21, // 19: conclave.v1.RotationImpact.readers:type_name -> conclave.v1.Readers.Reader
+	19, // 20: conclave.v1.RotationReport.time:type_name -> google.protobuf.Timestamp
+	7,  // 21: conclave.v1.RotationReport.secrets:type_name -> conclave.v1.RotationState
+	7,  // 22: conclave.v1.RotationWhy.state:type_name -> conclave.v1.RotationState
+	16, // 23: conclave.v1.RotationWhy.policies:type_name -> conclave.v1.RotationWhy.Candidate
+	18, // 24: conclave.v1.RotationPreview.applies:type_name -> conclave.v1.RotationPreview.Group
+	18, // 25: conclave.v1.RotationPreview.rotates:type_name -> conclave.v1.RotationPreview.Group
+	18, // 26: conclave.v1.RotationPreview.takes:type_name -> conclave.v1.RotationPreview.Group
+	18, // 27: conclave.v1.RotationPreview.skips:type_name -> conclave.v1.RotationPreview.Group
+	18, // 28: conclave.v1.RotationPreview.weakens:type_name -> conclave.v1.RotationPreview.Group
+	0,  // 29: conclave.v1.RotationWhy.Candidate.policy:type_name -> conclave.v1.RotationPolicy
+	17, // 30: conclave.v1.RotationPreview.Group.secrets:type_name -> conclave.v1.RotationPreview.Secret
+	31, // [31:31] is the sub-list for method output_type
+	31, // [31:31] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_rotation_proto_init() }
@@ -1797,7 +1925,7 @@ func file_conclave_v1_rotation_proto_init() {
 	file_conclave_v1_readers_proto_init()
 	file_conclave_v1_rotation_proto_msgTypes[0].OneofWrappers = []any{}
 	file_conclave_v1_rotation_proto_msgTypes[7].OneofWrappers = []any{}
-	file_conclave_v1_rotation_proto_msgTypes[10].OneofWrappers = []any{}
+	file_conclave_v1_rotation_proto_msgTypes[11].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
@@ -1805,7 +1933,7 @@ func file_conclave_v1_rotation_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_rotation_proto_rawDesc), len(file_conclave_v1_rotation_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   18,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

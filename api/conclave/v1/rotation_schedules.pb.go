@@ -9,6 +9,7 @@ package conclavev1
 import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
@@ -21,24 +22,25 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// WriteScheduleRequest saves how a variable or an adopted secret is rotated, and starts a rotation. Empty fields keep
-// the saved settings. Another rotator discards the saved arguments and worker.
+// WriteScheduleRequest saves how a variable or an adopted secret is rotated. Empty fields keep the saved settings.
+// Another kind of rotator discards the saved arguments and worker.
 type WriteScheduleRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The age at which the value is rotated. Without one, it is rotated only on request.
 	EverySeconds uint64 `protobuf:"varint,1,opt,name=every_seconds,json=everySeconds,proto3" json:"every_seconds,omitempty"`
 	// A cron schedule for starting rotations, such as "0 3 * * SUN".
 	At string `protobuf:"bytes,2,opt,name=at,proto3" json:"at,omitempty"`
-	// "database", "random" or the name of a script. The default for a database URL is "database".
+	// "database/overlap", "database", "random" or the name of a script. "database" changes the only password in place. It
+	// is the default of the route that also rotates, and "database/overlap" is that of the route that only saves.
 	Rotator string `protobuf:"bytes,3,opt,name=rotator,proto3" json:"rotator,omitempty"`
-	// The rotator's arguments, which must not be secret. Those of "database" are kind, host, port, socket, database, user,
-	// tls and machine, and default to the parts of the URL.
+	// The rotator's arguments, which must not be secret. Those for a database are kind, host, port, socket, database, user,
+	// second_user, tls and machine, and default to what the variables say.
 	Arguments map[string]string `protobuf:"bytes,4,rep,name=arguments,proto3" json:"arguments,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// The service whose programs take the steps, as OWNER/NAME. The default for "database" is the variable's service.
+	// The service whose programs take the steps, as OWNER/NAME. The default for a database is the variable's service.
 	Worker string `protobuf:"bytes,5,opt,name=worker,proto3" json:"worker,omitempty"`
 	// The ID of that app's identity, or "default".
 	Identity string `protobuf:"bytes,6,opt,name=identity,proto3" json:"identity,omitempty"`
-	// A variable that changes together with the credential, such as an access key ID.
+	// A variable that changes together with the credential, such as an access key ID or a username.
 	IdVariable string `protobuf:"bytes,7,opt,name=id_variable,json=idVariable,proto3" json:"id_variable,omitempty"`
 	// For "random", a variable that gets the previous value.
 	PreviousVariable string `protobuf:"bytes,8,opt,name=previous_variable,json=previousVariable,proto3" json:"previous_variable,omitempty"`
@@ -185,7 +187,7 @@ type RotationSchedule struct {
 	EverySeconds uint64 `protobuf:"varint,6,opt,name=every_seconds,json=everySeconds,proto3" json:"every_seconds,omitempty"`
 	// A cron schedule for starting rotations.
 	At string `protobuf:"bytes,7,opt,name=at,proto3" json:"at,omitempty"`
-	// "database", "random" or the name of a script.
+	// "database/overlap", "database", "random" or the name of a script.
 	Rotator string `protobuf:"bytes,8,opt,name=rotator,proto3" json:"rotator,omitempty"`
 	// The rotator's arguments.
 	Arguments map[string]string `protobuf:"bytes,9,rep,name=arguments,proto3" json:"arguments,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
@@ -196,7 +198,9 @@ type RotationSchedule struct {
 	// Whether automatic rotations are paused.
 	Paused bool `protobuf:"varint,12,opt,name=paused,proto3" json:"paused,omitempty"`
 	// The caller who last saved it.
-	WrittenBy     string `protobuf:"bytes,13,opt,name=written_by,json=writtenBy,proto3" json:"written_by,omitempty"`
+	WrittenBy string `protobuf:"bytes,13,opt,name=written_by,json=writtenBy,proto3" json:"written_by,omitempty"`
+	// The addresses of a database that workers may contact. Empty if a release before 0.6.0 has saved the schedule.
+	Addresses     []*DatabaseAddress `protobuf:"bytes,14,rep,name=addresses,proto3" json:"addresses,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -322,6 +326,214 @@ func (x *RotationSchedule) GetWrittenBy() string {
 	return ""
 }
 
+func (x *RotationSchedule) GetAddresses() []*DatabaseAddress {
+	if x != nil {
+		return x.Addresses
+	}
+	return nil
+}
+
+// DatabaseAddress is where programs log in to a database.
+type DatabaseAddress struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The host name or IP address.
+	Host string `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`
+	// The port.
+	Port string `protobuf:"bytes,2,opt,name=port,proto3" json:"port,omitempty"`
+	// The path of a Unix socket.
+	Socket string `protobuf:"bytes,3,opt,name=socket,proto3" json:"socket,omitempty"`
+	// The name of the database.
+	Database string `protobuf:"bytes,4,opt,name=database,proto3" json:"database,omitempty"`
+	// The username, if it is not that of the schedule.
+	User string `protobuf:"bytes,5,opt,name=user,proto3" json:"user,omitempty"`
+	// The TLS mode.
+	Tls           string `protobuf:"bytes,6,opt,name=tls,proto3" json:"tls,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DatabaseAddress) Reset() {
+	*x = DatabaseAddress{}
+	mi := &file_conclave_v1_rotation_schedules_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DatabaseAddress) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DatabaseAddress) ProtoMessage() {}
+
+func (x *DatabaseAddress) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_rotation_schedules_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DatabaseAddress.ProtoReflect.Descriptor instead.
+func (*DatabaseAddress) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_rotation_schedules_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *DatabaseAddress) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *DatabaseAddress) GetPort() string {
+	if x != nil {
+		return x.Port
+	}
+	return ""
+}
+
+func (x *DatabaseAddress) GetSocket() string {
+	if x != nil {
+		return x.Socket
+	}
+	return ""
+}
+
+func (x *DatabaseAddress) GetDatabase() string {
+	if x != nil {
+		return x.Database
+	}
+	return ""
+}
+
+func (x *DatabaseAddress) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *DatabaseAddress) GetTls() string {
+	if x != nil {
+		return x.Tls
+	}
+	return ""
+}
+
+// ScheduleCheck is a worker's report on whether a schedule can rotate. A check changes nothing at the issuer.
+type ScheduleCheck struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The time of the report.
+	Time *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=time,proto3" json:"time,omitempty"`
+	// The host name that the worker reported.
+	Host string `protobuf:"bytes,2,opt,name=host,proto3" json:"host,omitempty"`
+	// Why the schedule is not ready. Empty if it is.
+	Problem       string `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ScheduleCheck) Reset() {
+	*x = ScheduleCheck{}
+	mi := &file_conclave_v1_rotation_schedules_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ScheduleCheck) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ScheduleCheck) ProtoMessage() {}
+
+func (x *ScheduleCheck) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_rotation_schedules_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ScheduleCheck.ProtoReflect.Descriptor instead.
+func (*ScheduleCheck) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_rotation_schedules_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ScheduleCheck) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+func (x *ScheduleCheck) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *ScheduleCheck) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+// ScheduleSetup prepares a database for rotations with overlap.
+type ScheduleSetup struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The script that an administrator runs with psql, mariadb or mysql. It has password verifiers, and no password.
+	Sql           string `protobuf:"bytes,1,opt,name=sql,proto3" json:"sql,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ScheduleSetup) Reset() {
+	*x = ScheduleSetup{}
+	mi := &file_conclave_v1_rotation_schedules_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ScheduleSetup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ScheduleSetup) ProtoMessage() {}
+
+func (x *ScheduleSetup) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_rotation_schedules_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ScheduleSetup.ProtoReflect.Descriptor instead.
+func (*ScheduleSetup) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_rotation_schedules_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *ScheduleSetup) GetSql() string {
+	if x != nil {
+		return x.Sql
+	}
+	return ""
+}
+
 // ScheduleStatus is a schedule with the state of its secret.
 type ScheduleStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -336,14 +548,16 @@ type ScheduleStatus struct {
 	// The ID of the rotation in progress, if any.
 	RotationId string `protobuf:"bytes,5,opt,name=rotation_id,json=rotationId,proto3" json:"rotation_id,omitempty"`
 	// The current version of the secret.
-	Version       uint32 `protobuf:"varint,6,opt,name=version,proto3" json:"version,omitempty"`
+	Version uint32 `protobuf:"varint,6,opt,name=version,proto3" json:"version,omitempty"`
+	// The last check. Absent until a worker has checked the saved settings.
+	Check         *ScheduleCheck `protobuf:"bytes,7,opt,name=check,proto3" json:"check,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ScheduleStatus) Reset() {
 	*x = ScheduleStatus{}
-	mi := &file_conclave_v1_rotation_schedules_proto_msgTypes[2]
+	mi := &file_conclave_v1_rotation_schedules_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -355,7 +569,7 @@ func (x *ScheduleStatus) String() string {
 func (*ScheduleStatus) ProtoMessage() {}
 
 func (x *ScheduleStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_rotation_schedules_proto_msgTypes[2]
+	mi := &file_conclave_v1_rotation_schedules_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -368,7 +582,7 @@ func (x *ScheduleStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleStatus.ProtoReflect.Descriptor instead.
 func (*ScheduleStatus) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_rotation_schedules_proto_rawDescGZIP(), []int{2}
+	return file_conclave_v1_rotation_schedules_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ScheduleStatus) GetSchedule() *RotationSchedule {
@@ -413,10 +627,18 @@ func (x *ScheduleStatus) GetVersion() uint32 {
 	return 0
 }
 
+func (x *ScheduleStatus) GetCheck() *ScheduleCheck {
+	if x != nil {
+		return x.Check
+	}
+	return nil
+}
+
 // ControlScheduleRequest pauses or resumes a schedule, or ends its rotation.
 type ControlScheduleRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What to do. "finish" ends the grace period without waiting for readers.
+	// What to do. "finish" ends the grace period without waiting for readers. "revoked" states that the issuer rejects all
+	// earlier values, where no worker can prove it.
 	Action        string `protobuf:"bytes,1,opt,name=action,proto3" json:"action,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -424,7 +646,7 @@ type ControlScheduleRequest struct {
 
 func (x *ControlScheduleRequest) Reset() {
 	*x = ControlScheduleRequest{}
-	mi := &file_conclave_v1_rotation_schedules_proto_msgTypes[3]
+	mi := &file_conclave_v1_rotation_schedules_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -436,7 +658,7 @@ func (x *ControlScheduleRequest) String() string {
 func (*ControlScheduleRequest) ProtoMessage() {}
 
 func (x *ControlScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_rotation_schedules_proto_msgTypes[3]
+	mi := &file_conclave_v1_rotation_schedules_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -449,7 +671,7 @@ func (x *ControlScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ControlScheduleRequest.ProtoReflect.Descriptor instead.
 func (*ControlScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_rotation_schedules_proto_rawDescGZIP(), []int{3}
+	return file_conclave_v1_rotation_schedules_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ControlScheduleRequest) GetAction() string {
@@ -478,7 +700,7 @@ type WaitForStepsRequest struct {
 
 func (x *WaitForStepsRequest) Reset() {
 	*x = WaitForStepsRequest{}
-	mi := &file_conclave_v1_rotation_schedules_proto_msgTypes[4]
+	mi := &file_conclave_v1_rotation_schedules_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -490,7 +712,7 @@ func (x *WaitForStepsRequest) String() string {
 func (*WaitForStepsRequest) ProtoMessage() {}
 
 func (x *WaitForStepsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_rotation_schedules_proto_msgTypes[4]
+	mi := &file_conclave_v1_rotation_schedules_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -503,7 +725,7 @@ func (x *WaitForStepsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitForStepsRequest.ProtoReflect.Descriptor instead.
 func (*WaitForStepsRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_rotation_schedules_proto_rawDescGZIP(), []int{4}
+	return file_conclave_v1_rotation_schedules_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *WaitForStepsRequest) GetRotators() []string {
@@ -548,14 +770,16 @@ type WaitForStepsResponse struct {
 	// Whether a schedule names the caller as its worker.
 	Named bool `protobuf:"varint,2,opt,name=named,proto3" json:"named,omitempty"`
 	// Whether an issuer may have a value that is not yet the current one, even if no step can be claimed now.
-	Unsettled     bool `protobuf:"varint,3,opt,name=unsettled,proto3" json:"unsettled,omitempty"`
+	Unsettled bool `protobuf:"varint,3,opt,name=unsettled,proto3" json:"unsettled,omitempty"`
+	// Whether the leader is about to offer the next step of a rotation.
+	Continues     bool `protobuf:"varint,4,opt,name=continues,proto3" json:"continues,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WaitForStepsResponse) Reset() {
 	*x = WaitForStepsResponse{}
-	mi := &file_conclave_v1_rotation_schedules_proto_msgTypes[5]
+	mi := &file_conclave_v1_rotation_schedules_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -567,7 +791,7 @@ func (x *WaitForStepsResponse) String() string {
 func (*WaitForStepsResponse) ProtoMessage() {}
 
 func (x *WaitForStepsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_rotation_schedules_proto_msgTypes[5]
+	mi := &file_conclave_v1_rotation_schedules_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -580,7 +804,7 @@ func (x *WaitForStepsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitForStepsResponse.ProtoReflect.Descriptor instead.
 func (*WaitForStepsResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_rotation_schedules_proto_rawDescGZIP(), []int{5}
+	return file_conclave_v1_rotation_schedules_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *WaitForStepsResponse) GetSecrets() []string {
@@ -604,6 +828,13 @@ func (x *WaitForStepsResponse) GetUnsettled() bool {
 	return false
 }
 
+func (x *WaitForStepsResponse) GetContinues() bool {
+	if x != nil {
+		return x.Continues
+	}
+	return false
+}
+
 // ClaimStepRequest reserves the next step of a rotation for two minutes.
 type ClaimStepRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -621,7 +852,7 @@ type ClaimStepRequest struct {
 
 func (x *ClaimStepRequest) Reset() {
 	*x = ClaimStepRequest{}
-	mi := &file_conclave_v1_rotation_schedules_proto_msgTypes[6]
+	mi := &file_conclave_v1_rotation_schedules_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -633,7 +864,7 @@ func (x *ClaimStepRequest) String() string {
 func (*ClaimStepRequest) ProtoMessage() {}
 
 func (x *ClaimStepRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_rotation_schedules_proto_msgTypes[6]
+	mi := &file_conclave_v1_rotation_schedules_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -646,7 +877,7 @@ func (x *ClaimStepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimStepRequest.ProtoReflect.Descriptor instead.
 func (*ClaimStepRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_rotation_schedules_proto_rawDescGZIP(), []int{6}
+	return file_conclave_v1_rotation_schedules_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ClaimStepRequest) GetSecret() string {
@@ -690,7 +921,7 @@ type IssuedCredential struct {
 
 func (x *IssuedCredential) Reset() {
 	*x = IssuedCredential{}
-	mi := &file_conclave_v1_rotation_schedules_proto_msgTypes[7]
+	mi := &file_conclave_v1_rotation_schedules_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -702,7 +933,7 @@ func (x *IssuedCredential) String() string {
 func (*IssuedCredential) ProtoMessage() {}
 
 func (x *IssuedCredential) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_rotation_schedules_proto_msgTypes[7]
+	mi := &file_conclave_v1_rotation_schedules_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -715,7 +946,7 @@ func (x *IssuedCredential) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuedCredential.ProtoReflect.Descriptor instead.
 func (*IssuedCredential) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_rotation_schedules_proto_rawDescGZIP(), []int{7}
+	return file_conclave_v1_rotation_schedules_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *IssuedCredential) GetValue() string {
@@ -743,7 +974,7 @@ type RotationStep struct {
 	Step string `protobuf:"bytes,3,opt,name=step,proto3" json:"step,omitempty"`
 	// The secret, as MOUNT/PATH.
 	Secret string `protobuf:"bytes,4,opt,name=secret,proto3" json:"secret,omitempty"`
-	// "database" or the name of a script.
+	// "database/overlap", "database" or the name of a script.
 	Rotator string `protobuf:"bytes,5,opt,name=rotator,proto3" json:"rotator,omitempty"`
 	// The rotator's arguments.
 	Arguments map[string]string `protobuf:"bytes,6,rep,name=arguments,proto3" json:"arguments,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
@@ -760,14 +991,20 @@ type RotationStep struct {
 	// The script's environment variables, as NAME=VALUE.
 	Environment []string `protobuf:"bytes,12,rep,name=environment,proto3" json:"environment,omitempty"`
 	// How often the step has failed.
-	Attempts      uint32 `protobuf:"varint,13,opt,name=attempts,proto3" json:"attempts,omitempty"`
+	Attempts uint32 `protobuf:"varint,13,opt,name=attempts,proto3" json:"attempts,omitempty"`
+	// The addresses at which programs use the value, besides that of the arguments.
+	Addresses []*DatabaseAddress `protobuf:"bytes,14,rep,name=addresses,proto3" json:"addresses,omitempty"`
+	// Whether no admin has saved those addresses. They must then lead to the same server, or to a standby.
+	UnsavedAddresses bool `protobuf:"varint,15,opt,name=unsaved_addresses,json=unsavedAddresses,proto3" json:"unsaved_addresses,omitempty"`
+	// With overlap, the passwords that the database may have besides the current one. A revocation sets the first.
+	Idle          []string `protobuf:"bytes,16,rep,name=idle,proto3" json:"idle,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RotationStep) Reset() {
 	*x = RotationStep{}
-	mi := &file_conclave_v1_rotation_schedules_proto_msgTypes[8]
+	mi := &file_conclave_v1_rotation_schedules_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -779,7 +1016,7 @@ func (x *RotationStep) String() string {
 func (*RotationStep) ProtoMessage() {}
 
 func (x *RotationStep) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_rotation_schedules_proto_msgTypes[8]
+	mi := &file_conclave_v1_rotation_schedules_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -792,7 +1029,7 @@ func (x *RotationStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotationStep.ProtoReflect.Descriptor instead.
 func (*RotationStep) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_rotation_schedules_proto_rawDescGZIP(), []int{8}
+	return file_conclave_v1_rotation_schedules_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RotationStep) GetClaim() string {
@@ -886,6 +1123,27 @@ func (x *RotationStep) GetAttempts() uint32 {
 	return 0
 }
 
+func (x *RotationStep) GetAddresses() []*DatabaseAddress {
+	if x != nil {
+		return x.Addresses
+	}
+	return nil
+}
+
+func (x *RotationStep) GetUnsavedAddresses() bool {
+	if x != nil {
+		return x.UnsavedAddresses
+	}
+	return false
+}
+
+func (x *RotationStep) GetIdle() []string {
+	if x != nil {
+		return x.Idle
+	}
+	return nil
+}
+
 // ReportStepRequest ends a claim.
 type ReportStepRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -906,14 +1164,22 @@ type ReportStepRequest struct {
 	// Whether the issuer rejects the current value.
 	CurrentRejected bool `protobuf:"varint,8,opt,name=current_rejected,json=currentRejected,proto3" json:"current_rejected,omitempty"`
 	// The address at which the issuer was checked, if the rotator knows it.
-	Address       string `protobuf:"bytes,9,opt,name=address,proto3" json:"address,omitempty"`
+	Address string `protobuf:"bytes,9,opt,name=address,proto3" json:"address,omitempty"`
+	// After a revocation, each account and address that rejects the replaced value.
+	RejectedAt []string `protobuf:"bytes,10,rep,name=rejected_at,json=rejectedAt,proto3" json:"rejected_at,omitempty"`
+	// What that proof does not cover, in sentences.
+	NotCovered []string `protobuf:"bytes,11,rep,name=not_covered,json=notCovered,proto3" json:"not_covered,omitempty"`
+	// Whether it covers all hosts of a MariaDB account.
+	AllHosts bool `protobuf:"varint,12,opt,name=all_hosts,json=allHosts,proto3" json:"all_hosts,omitempty"`
+	// Whether the idle PostgreSQL account accepts none of its known passwords.
+	IdleRejected  bool `protobuf:"varint,13,opt,name=idle_rejected,json=idleRejected,proto3" json:"idle_rejected,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReportStepRequest) Reset() {
 	*x = ReportStepRequest{}
-	mi := &file_conclave_v1_rotation_schedules_proto_msgTypes[9]
+	mi := &file_conclave_v1_rotation_schedules_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -925,7 +1191,7 @@ func (x *ReportStepRequest) String() string {
 func (*ReportStepRequest) ProtoMessage() {}
 
 func (x *ReportStepRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_rotation_schedules_proto_msgTypes[9]
+	mi := &file_conclave_v1_rotation_schedules_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -938,7 +1204,7 @@ func (x *ReportStepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportStepRequest.ProtoReflect.Descriptor instead.
 func (*ReportStepRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_rotation_schedules_proto_rawDescGZIP(), []int{9}
+	return file_conclave_v1_rotation_schedules_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ReportStepRequest) GetSecret() string {
@@ -1004,11 +1270,39 @@ func (x *ReportStepRequest) GetAddress() string {
 	return ""
 }
 
+func (x *ReportStepRequest) GetRejectedAt() []string {
+	if x != nil {
+		return x.RejectedAt
+	}
+	return nil
+}
+
+func (x *ReportStepRequest) GetNotCovered() []string {
+	if x != nil {
+		return x.NotCovered
+	}
+	return nil
+}
+
+func (x *ReportStepRequest) GetAllHosts() bool {
+	if x != nil {
+		return x.AllHosts
+	}
+	return false
+}
+
+func (x *ReportStepRequest) GetIdleRejected() bool {
+	if x != nil {
+		return x.IdleRejected
+	}
+	return false
+}
+
 var File_conclave_v1_rotation_schedules_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_rotation_schedules_proto_rawDesc = "" +
 	"\n" +
-	"$conclave/v1/rotation_schedules.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1aconclave/v1/rotation.proto\"\x8a\x04\n" +
+	"$conclave/v1/rotation_schedules.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1aconclave/v1/rotation.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x8a\x04\n" +
 	"\x14WriteScheduleRequest\x12#\n" +
 	"\revery_seconds\x18\x01 \x01(\x04R\feverySeconds\x12\x14\n" +
 	"\x02at\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x02at\x12\x1e\n" +
@@ -1026,7 +1320,7 @@ const file_conclave_v1_rotation_schedules_proto_rawDesc = "" +
 	"\x05basis\x18\f \x01(\tB\x04\xa8\xb2\x19\x01R\x05basis\x1a<\n" +
 	"\x0eArgumentsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x96\x04\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd2\x04\n" +
 	"\x10RotationSchedule\x12\x16\n" +
 	"\x03app\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x03app\x12\x18\n" +
 	"\x04name\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12\x1a\n" +
@@ -1042,10 +1336,24 @@ const file_conclave_v1_rotation_schedules_proto_rawDesc = "" +
 	"\bidentity\x18\v \x01(\tB\x04\xa8\xb2\x19\x01R\bidentity\x12\x16\n" +
 	"\x06paused\x18\f \x01(\bR\x06paused\x12#\n" +
 	"\n" +
-	"written_by\x18\r \x01(\tB\x04\xa8\xb2\x19\x01R\twrittenBy\x1a<\n" +
+	"written_by\x18\r \x01(\tB\x04\xa8\xb2\x19\x01R\twrittenBy\x12:\n" +
+	"\taddresses\x18\x0e \x03(\v2\x1c.conclave.v1.DatabaseAddressR\taddresses\x1a<\n" +
 	"\x0eArgumentsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xfa\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb7\x01\n" +
+	"\x0fDatabaseAddress\x12\x18\n" +
+	"\x04host\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04host\x12\x18\n" +
+	"\x04port\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04port\x12\x1c\n" +
+	"\x06socket\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x06socket\x12 \n" +
+	"\bdatabase\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\bdatabase\x12\x18\n" +
+	"\x04user\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\x04user\x12\x16\n" +
+	"\x03tls\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\x03tls\"y\n" +
+	"\rScheduleCheck\x12.\n" +
+	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x18\n" +
+	"\x04host\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04host\x12\x1e\n" +
+	"\aproblem\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\aproblem\"'\n" +
+	"\rScheduleSetup\x12\x16\n" +
+	"\x03sql\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x03sql\"\xac\x02\n" +
 	"\x0eScheduleStatus\x129\n" +
 	"\bschedule\x18\x01 \x01(\v2\x1d.conclave.v1.RotationScheduleR\bschedule\x120\n" +
 	"\x05state\x18\x02 \x01(\v2\x1a.conclave.v1.RotationStateR\x05state\x12\x1e\n" +
@@ -1053,19 +1361,21 @@ const file_conclave_v1_rotation_schedules_proto_rawDesc = "" +
 	"\x05basis\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\x05basis\x12%\n" +
 	"\vrotation_id\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\n" +
 	"rotationId\x12\x18\n" +
-	"\aversion\x18\x06 \x01(\rR\aversion\"X\n" +
-	"\x16ControlScheduleRequest\x12>\n" +
-	"\x06action\x18\x01 \x01(\tB&\xa8\xb2\x19\x01\xb0\xb2\x19\x01²\x19\x1apause resume finish cancelR\x06action\"\xb2\x01\n" +
+	"\aversion\x18\x06 \x01(\rR\aversion\x120\n" +
+	"\x05check\x18\a \x01(\v2\x1a.conclave.v1.ScheduleCheckR\x05check\"`\n" +
+	"\x16ControlScheduleRequest\x12F\n" +
+	"\x06action\x18\x01 \x01(\tB.\xa8\xb2\x19\x01\xb0\xb2\x19\x01²\x19\"pause resume finish cancel revokedR\x06action\"\xb2\x01\n" +
 	"\x13WaitForStepsRequest\x12%\n" +
 	"\brotators\x18\x01 \x03(\tB\t\xa8\xb2\x19\x01ز\x19\xe8\aR\brotators\x12#\n" +
 	"\asecrets\x18\x02 \x03(\tB\t\xa8\xb2\x19\x01ز\x19\xe8\aR\asecrets\x12\x12\n" +
 	"\x04here\x18\x03 \x01(\bR\x04here\x12!\n" +
 	"\fwait_seconds\x18\x04 \x01(\x04R\vwaitSeconds\x12\x18\n" +
-	"\x04host\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\x04host\"j\n" +
+	"\x04host\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\x04host\"\x88\x01\n" +
 	"\x14WaitForStepsResponse\x12\x1e\n" +
 	"\asecrets\x18\x01 \x03(\tB\x04\xa8\xb2\x19\x01R\asecrets\x12\x14\n" +
 	"\x05named\x18\x02 \x01(\bR\x05named\x12\x1c\n" +
-	"\tunsettled\x18\x03 \x01(\bR\tunsettled\"\x84\x01\n" +
+	"\tunsettled\x18\x03 \x01(\bR\tunsettled\x12\x1c\n" +
+	"\tcontinues\x18\x04 \x01(\bR\tcontinues\"\x84\x01\n" +
 	"\x10ClaimStepRequest\x12 \n" +
 	"\x06secret\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x06secret\x12\x18\n" +
 	"\x04host\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04host\x12 \n" +
@@ -1073,7 +1383,7 @@ const file_conclave_v1_rotation_schedules_proto_rawDesc = "" +
 	"\x04here\x18\x04 \x01(\bR\x04here\"D\n" +
 	"\x10IssuedCredential\x12\x1a\n" +
 	"\x05value\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x05value\x12\x14\n" +
-	"\x02id\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\x02id\"\x81\x05\n" +
+	"\x02id\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\x02id\"\x88\x06\n" +
 	"\fRotationStep\x12\x1a\n" +
 	"\x05claim\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05claim\x12%\n" +
 	"\vrotation_id\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\n" +
@@ -1089,10 +1399,13 @@ const file_conclave_v1_rotation_schedules_proto_rawDesc = "" +
 	" \x01(\v2\x1d.conclave.v1.IssuedCredentialR\x06former\x127\n" +
 	"\aearlier\x18\v \x03(\v2\x1d.conclave.v1.IssuedCredentialR\aearlier\x12*\n" +
 	"\venvironment\x18\f \x03(\tB\b\x88\xb2\x19\x01\xa0\xb2\x19\x01R\venvironment\x12\x1a\n" +
-	"\battempts\x18\r \x01(\rR\battempts\x1a<\n" +
+	"\battempts\x18\r \x01(\rR\battempts\x12:\n" +
+	"\taddresses\x18\x0e \x03(\v2\x1c.conclave.v1.DatabaseAddressR\taddresses\x12+\n" +
+	"\x11unsaved_addresses\x18\x0f \x01(\bR\x10unsavedAddresses\x12\x1c\n" +
+	"\x04idle\x18\x10 \x03(\tB\b\x88\xb2\x19\x01\xa0\xb2\x19\x01R\x04idle\x1a<\n" +
 	"\x0eArgumentsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe3\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xfb\x03\n" +
 	"\x11ReportStepRequest\x12 \n" +
 	"\x06secret\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x06secret\x12\x1e\n" +
 	"\x05claim\x18\x02 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x05claim\x12\x1e\n" +
@@ -1102,7 +1415,14 @@ const file_conclave_v1_rotation_schedules_proto_rawDesc = "" +
 	"\fold_rejected\x18\x06 \x01(\bR\voldRejected\x12)\n" +
 	"\x10earlier_rejected\x18\a \x01(\bR\x0fearlierRejected\x12)\n" +
 	"\x10current_rejected\x18\b \x01(\bR\x0fcurrentRejected\x12\x1e\n" +
-	"\aaddress\x18\t \x01(\tB\x04\xa8\xb2\x19\x01R\aaddressB\x87\x01\n" +
+	"\aaddress\x18\t \x01(\tB\x04\xa8\xb2\x19\x01R\aaddress\x12)\n" +
+	"\vrejected_at\x18\n" +
+	" \x03(\tB\b\xa8\xb2\x19\x01ز\x19\x14R\n" +
+	"rejectedAt\x12)\n" +
+	"\vnot_covered\x18\v \x03(\tB\b\xa8\xb2\x19\x01ز\x19\x14R\n" +
+	"notCovered\x12\x1b\n" +
+	"\tall_hosts\x18\f \x01(\bR\ballHosts\x12#\n" +
+	"\ridle_rejected\x18\r \x01(\bR\fidleRejectedB\x87\x01\n" +
 	"\x1cio.github.conclavesecrets.v1B\x16RotationSchedulesProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
@@ -1117,39 +1437,47 @@ func file_conclave_v1_rotation_schedules_proto_rawDescGZIP() []byte {
 	return file_conclave_v1_rotation_schedules_proto_rawDescData
 }
 
-var file_conclave_v1_rotation_schedules_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_conclave_v1_rotation_schedules_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_conclave_v1_rotation_schedules_proto_goTypes = []any{
 	(*WriteScheduleRequest)(nil),   // 0: conclave.v1.WriteScheduleRequest
 	(*RotationSchedule)(nil),       // 1: conclave.v1.RotationSchedule
-	(*ScheduleStatus)(nil),         // 2: conclave.v1.ScheduleStatus
-	(*ControlScheduleRequest)(nil), // 3: conclave.v1.ControlScheduleRequest
-	(*WaitForStepsRequest)(nil),    // 4: conclave.v1.WaitForStepsRequest
-	(*WaitForStepsResponse)(nil),   // 5: conclave.v1.WaitForStepsResponse
-	(*ClaimStepRequest)(nil),       // 6: conclave.v1.ClaimStepRequest
-	(*IssuedCredential)(nil),       // 7: conclave.v1.IssuedCredential
-	(*RotationStep)(nil),           // 8: conclave.v1.RotationStep
-	(*ReportStepRequest)(nil),      // 9: conclave.v1.ReportStepRequest
-	nil,                            // 10: conclave.v1.WriteScheduleRequest.ArgumentsEntry
-	nil,                            // 11: conclave.v1.RotationSchedule.ArgumentsEntry
-	nil,                            // 12: conclave.v1.RotationStep.ArgumentsEntry
-	(*RotationState)(nil),          // 13: conclave.v1.RotationState
+	(*DatabaseAddress)(nil),        // 2: conclave.v1.DatabaseAddress
+	(*ScheduleCheck)(nil),          // 3: conclave.v1.ScheduleCheck
+	(*ScheduleSetup)(nil),          // 4: conclave.v1.ScheduleSetup
+	(*ScheduleStatus)(nil),         // 5: conclave.v1.ScheduleStatus
+	(*ControlScheduleRequest)(nil), // 6: conclave.v1.ControlScheduleRequest
+	(*WaitForStepsRequest)(nil),    // 7: conclave.v1.WaitForStepsRequest
+	(*WaitForStepsResponse)(nil),   // 8: conclave.v1.WaitForStepsResponse
+	(*ClaimStepRequest)(nil),       // 9: conclave.v1.ClaimStepRequest
+	(*IssuedCredential)(nil),       // 10: conclave.v1.IssuedCredential
+	(*RotationStep)(nil),           // 11: conclave.v1.RotationStep
+	(*ReportStepRequest)(nil),      // 12: conclave.v1.ReportStepRequest
+	nil,                            // 13: conclave.v1.WriteScheduleRequest.ArgumentsEntry
+	nil,                            // 14: conclave.v1.RotationSchedule.ArgumentsEntry
+	nil,                            // 15: conclave.v1.RotationStep.ArgumentsEntry
+	(*timestamppb.Timestamp)(nil),  // 16: google.protobuf.Timestamp
+	(*RotationState)(nil),          // 17: conclave.v1.RotationState
 }
 var file_conclave_v1_rotation_schedules_proto_depIdxs = []int32{
-	10, // 0: conclave.v1.WriteScheduleRequest.arguments:type_name -> conclave.v1.WriteScheduleRequest.ArgumentsEntry
-	11, // 1: conclave.v1.RotationSchedule.arguments:type_name -> conclave.v1.RotationSchedule.ArgumentsEntry
-	1,  // 2: conclave.v1.ScheduleStatus.schedule:type_name -> conclave.v1.RotationSchedule
-	13, // 3: conclave.v1.ScheduleStatus.state:type_name -> conclave.v1.RotationState
-	12, // 4: conclave.v1.RotationStep.arguments:type_name -> conclave.v1.RotationStep.ArgumentsEntry
-	7,  // 5: conclave.v1.RotationStep.current:type_name -> conclave.v1.IssuedCredential
-	7,  // 6: conclave.v1.RotationStep.pending:type_name -> conclave.v1.IssuedCredential
-	7,  // 7: conclave.v1.RotationStep.former:type_name -> conclave.v1.IssuedCredential
-	7,  // 8: conclave.v1.RotationStep.earlier:type_name -> conclave.v1.IssuedCredential
-	7,  // 9: conclave.v1.ReportStepRequest.issued:type_name -> conclave.v1.IssuedCredential
-	10, // [10:10] is the sub-list for method output_type
-	10, // [10:10] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	13, // 0: conclave.v1.WriteScheduleRequest.arguments:type_name -> conclave.v1.WriteScheduleRequest.ArgumentsEntry
+	14, // 1: conclave.v1.RotationSchedule.arguments:type_name -> conclave.v1.RotationSchedule.ArgumentsEntry
+	2,  // 2: conclave.v1.RotationSchedule.addresses:type_name -> conclave.v1.DatabaseAddress
+	16, // 3: conclave.v1.ScheduleCheck.time:type_name -> google.protobuf.Timestamp
+	1,  // 4: conclave.v1.ScheduleStatus.schedule:type_name -> conclave.v1.RotationSchedule
+	17, // 5: conclave.v1.ScheduleStatus.state:type_name -> conclave.v1.RotationState
+	3,  // 6: conclave.v1.ScheduleStatus.check:type_name -> conclave.v1.ScheduleCheck
+	15, // 7: conclave.v1.RotationStep.arguments:type_name -> conclave.v1.RotationStep.ArgumentsEntry
+	10, // 8: conclave.v1.RotationStep.current:type_name -> conclave.v1.IssuedCredential
+	10, // 9: conclave.v1.RotationStep.pending:type_name -> conclave.v1.IssuedCredential
+	10, // 10: conclave.v1.RotationStep.former:type_name -> conclave.v1.IssuedCredential
+	10, // 11: conclave.v1.RotationStep.earlier:type_name -> conclave.v1.IssuedCredential
+	2,  // 12: conclave.v1.RotationStep.addresses:type_name -> conclave.v1.DatabaseAddress
+	10, // 13: conclave.v1.ReportStepRequest.issued:type_name -> conclave.v1.IssuedCredential
+	14, // [14:14] is the sub-list for method output_type
+	14, // [14:14] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_rotation_schedules_proto_init() }
@@ -1166,7 +1494,7 @@ func file_conclave_v1_rotation_schedules_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_rotation_schedules_proto_rawDesc), len(file_conclave_v1_rotation_schedules_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   13,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1260,9 +1260,10 @@ type VariableInfo struct {
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Either setting or credential. This and the next three fields are absent unless the caller can read the values.
 	Kind *string `protobuf:"bytes,20,opt,name=kind,proto3,oneof" json:"kind,omitempty"`
-	// The first that applies of leaked, broken, not-checked, expired, overdue and due. Absent if none does.
+	// The first that applies of leaked, broken, not-checked, rotation-failed, rotation-postponed, unproven, expired,
+	// overdue and due. Absent if none does.
 	Status *string `protobuf:"bytes,21,opt,name=status,proto3,oneof" json:"status,omitempty"`
-	// Why a reference is broken or was not checked.
+	// The reason for a status other than expired, overdue and due.
 	Problem *string `protobuf:"bytes,22,opt,name=problem,proto3,oneof" json:"problem,omitempty"`
 	// When its oldest credential was first stored, here or in a target.
 	Oldest *timestamppb.Timestamp `protobuf:"bytes,23,opt,name=oldest,proto3" json:"oldest,omitempty"`

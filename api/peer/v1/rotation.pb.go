@@ -85,7 +85,15 @@ type RotationRecord struct {
 	// The issuer rejected the former value as soon as it had the new one.
 	FormerDead bool `protobuf:"varint,73,opt,name=former_dead,json=formerDead,proto3" json:"former_dead,omitempty"`
 	// The ID of the caller who alone takes the steps.
-	Here          string `protobuf:"bytes,74,opt,name=here,proto3" json:"here,omitempty"`
+	Here string `protobuf:"bytes,74,opt,name=here,proto3" json:"here,omitempty"`
+	// Since format 6: a caller has ended the grace period, so no program is waited for.
+	Finishing bool `protobuf:"varint,75,opt,name=finishing,proto3" json:"finishing,omitempty"`
+	// Since when no known program has the former value.
+	ClearSince int64 `protobuf:"varint,76,opt,name=clear_since,json=clearSince,proto3" json:"clear_since,omitempty"`
+	// Another secret that has the former value.
+	HeldBy string `protobuf:"bytes,77,opt,name=held_by,json=heldBy,proto3" json:"held_by,omitempty"`
+	// Set while a worker completes a cancellation.
+	Cancellation  *Cancellation `protobuf:"bytes,78,opt,name=cancellation,proto3" json:"cancellation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -358,6 +366,95 @@ func (x *RotationRecord) GetHere() string {
 	return ""
 }
 
+func (x *RotationRecord) GetFinishing() bool {
+	if x != nil {
+		return x.Finishing
+	}
+	return false
+}
+
+func (x *RotationRecord) GetClearSince() int64 {
+	if x != nil {
+		return x.ClearSince
+	}
+	return 0
+}
+
+func (x *RotationRecord) GetHeldBy() string {
+	if x != nil {
+		return x.HeldBy
+	}
+	return ""
+}
+
+func (x *RotationRecord) GetCancellation() *Cancellation {
+	if x != nil {
+		return x.Cancellation
+	}
+	return nil
+}
+
+// Cancellation is a request to cancel a rotation at a step.
+type Cancellation struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	By            string                 `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"`
+	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	Step          string                 `protobuf:"bytes,3,opt,name=step,proto3" json:"step,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Cancellation) Reset() {
+	*x = Cancellation{}
+	mi := &file_peer_v1_rotation_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Cancellation) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Cancellation) ProtoMessage() {}
+
+func (x *Cancellation) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_v1_rotation_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Cancellation.ProtoReflect.Descriptor instead.
+func (*Cancellation) Descriptor() ([]byte, []int) {
+	return file_peer_v1_rotation_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Cancellation) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+func (x *Cancellation) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *Cancellation) GetStep() string {
+	if x != nil {
+		return x.Step
+	}
+	return ""
+}
+
 // StepClaim reserves a step for one worker.
 type StepClaim struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -374,7 +471,7 @@ type StepClaim struct {
 
 func (x *StepClaim) Reset() {
 	*x = StepClaim{}
-	mi := &file_peer_v1_rotation_proto_msgTypes[1]
+	mi := &file_peer_v1_rotation_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -386,7 +483,7 @@ func (x *StepClaim) String() string {
 func (*StepClaim) ProtoMessage() {}
 
 func (x *StepClaim) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_rotation_proto_msgTypes[1]
+	mi := &file_peer_v1_rotation_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -399,7 +496,7 @@ func (x *StepClaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepClaim.ProtoReflect.Descriptor instead.
 func (*StepClaim) Descriptor() ([]byte, []int) {
-	return file_peer_v1_rotation_proto_rawDescGZIP(), []int{1}
+	return file_peer_v1_rotation_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *StepClaim) GetId() string {
@@ -466,14 +563,29 @@ type ScheduleRecord struct {
 	Dead         string `protobuf:"bytes,11,opt,name=dead,proto3" json:"dead,omitempty"`
 	DeadVersion  uint32 `protobuf:"varint,12,opt,name=dead_version,json=deadVersion,proto3" json:"dead_version,omitempty"`
 	// The workers that have received values.
-	Workers       []*Author `protobuf:"bytes,13,rep,name=workers,proto3" json:"workers,omitempty"`
+	Workers []*Author `protobuf:"bytes,13,rep,name=workers,proto3" json:"workers,omitempty"`
+	// Since format 6: see RotationStep.idle. Only a claim returns them.
+	Idle  []string          `protobuf:"bytes,14,rep,name=idle,proto3" json:"idle,omitempty"`
+	Check *v1.ScheduleCheck `protobuf:"bytes,15,opt,name=check,proto3" json:"check,omitempty"`
+	// When a check is due, and when a caller last asked for one, in Unix seconds.
+	CheckAfter     int64 `protobuf:"varint,16,opt,name=check_after,json=checkAfter,proto3" json:"check_after,omitempty"`
+	CheckRequested int64 `protobuf:"varint,17,opt,name=check_requested,json=checkRequested,proto3" json:"check_requested,omitempty"`
+	// The accounts that have rejected their passwords, and the ID with which the setup SQL resets them once.
+	ResetIdle    bool   `protobuf:"varint,18,opt,name=reset_idle,json=resetIdle,proto3" json:"reset_idle,omitempty"`
+	ResetCurrent bool   `protobuf:"varint,19,opt,name=reset_current,json=resetCurrent,proto3" json:"reset_current,omitempty"`
+	ResetId      string `protobuf:"bytes,20,opt,name=reset_id,json=resetId,proto3" json:"reset_id,omitempty"`
+	// The version up to which values need a proof or an admin's statement, also after the schedule is stopped.
+	Owed uint32 `protobuf:"varint,21,opt,name=owed,proto3" json:"owed,omitempty"`
+	// The version up to which proofs cover only one host of a MariaDB or MySQL account.
+	Partial       uint32                  `protobuf:"varint,22,opt,name=partial,proto3" json:"partial,omitempty"`
+	Statement     *v1.RevocationStatement `protobuf:"bytes,23,opt,name=statement,proto3" json:"statement,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ScheduleRecord) Reset() {
 	*x = ScheduleRecord{}
-	mi := &file_peer_v1_rotation_proto_msgTypes[2]
+	mi := &file_peer_v1_rotation_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -485,7 +597,7 @@ func (x *ScheduleRecord) String() string {
 func (*ScheduleRecord) ProtoMessage() {}
 
 func (x *ScheduleRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_rotation_proto_msgTypes[2]
+	mi := &file_peer_v1_rotation_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -498,7 +610,7 @@ func (x *ScheduleRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleRecord.ProtoReflect.Descriptor instead.
 func (*ScheduleRecord) Descriptor() ([]byte, []int) {
-	return file_peer_v1_rotation_proto_rawDescGZIP(), []int{2}
+	return file_peer_v1_rotation_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ScheduleRecord) GetSettings() *v1.RotationSchedule {
@@ -592,6 +704,76 @@ func (x *ScheduleRecord) GetWorkers() []*Author {
 	return nil
 }
 
+func (x *ScheduleRecord) GetIdle() []string {
+	if x != nil {
+		return x.Idle
+	}
+	return nil
+}
+
+func (x *ScheduleRecord) GetCheck() *v1.ScheduleCheck {
+	if x != nil {
+		return x.Check
+	}
+	return nil
+}
+
+func (x *ScheduleRecord) GetCheckAfter() int64 {
+	if x != nil {
+		return x.CheckAfter
+	}
+	return 0
+}
+
+func (x *ScheduleRecord) GetCheckRequested() int64 {
+	if x != nil {
+		return x.CheckRequested
+	}
+	return 0
+}
+
+func (x *ScheduleRecord) GetResetIdle() bool {
+	if x != nil {
+		return x.ResetIdle
+	}
+	return false
+}
+
+func (x *ScheduleRecord) GetResetCurrent() bool {
+	if x != nil {
+		return x.ResetCurrent
+	}
+	return false
+}
+
+func (x *ScheduleRecord) GetResetId() string {
+	if x != nil {
+		return x.ResetId
+	}
+	return ""
+}
+
+func (x *ScheduleRecord) GetOwed() uint32 {
+	if x != nil {
+		return x.Owed
+	}
+	return 0
+}
+
+func (x *ScheduleRecord) GetPartial() uint32 {
+	if x != nil {
+		return x.Partial
+	}
+	return 0
+}
+
+func (x *ScheduleRecord) GetStatement() *v1.RevocationStatement {
+	if x != nil {
+		return x.Statement
+	}
+	return nil
+}
+
 // RotationTerms is what is known of a rotation policy besides its settings. A policy of release 0.2.0 has no author.
 type RotationTerms struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -608,7 +790,7 @@ type RotationTerms struct {
 
 func (x *RotationTerms) Reset() {
 	*x = RotationTerms{}
-	mi := &file_peer_v1_rotation_proto_msgTypes[3]
+	mi := &file_peer_v1_rotation_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -620,7 +802,7 @@ func (x *RotationTerms) String() string {
 func (*RotationTerms) ProtoMessage() {}
 
 func (x *RotationTerms) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_rotation_proto_msgTypes[3]
+	mi := &file_peer_v1_rotation_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -633,7 +815,7 @@ func (x *RotationTerms) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotationTerms.ProtoReflect.Descriptor instead.
 func (*RotationTerms) Descriptor() ([]byte, []int) {
-	return file_peer_v1_rotation_proto_rawDescGZIP(), []int{3}
+	return file_peer_v1_rotation_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *RotationTerms) GetAuthor() *Author {
@@ -688,7 +870,7 @@ type CompromiseRecord struct {
 
 func (x *CompromiseRecord) Reset() {
 	*x = CompromiseRecord{}
-	mi := &file_peer_v1_rotation_proto_msgTypes[4]
+	mi := &file_peer_v1_rotation_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -700,7 +882,7 @@ func (x *CompromiseRecord) String() string {
 func (*CompromiseRecord) ProtoMessage() {}
 
 func (x *CompromiseRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_rotation_proto_msgTypes[4]
+	mi := &file_peer_v1_rotation_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -713,7 +895,7 @@ func (x *CompromiseRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompromiseRecord.ProtoReflect.Descriptor instead.
 func (*CompromiseRecord) Descriptor() ([]byte, []int) {
-	return file_peer_v1_rotation_proto_rawDescGZIP(), []int{4}
+	return file_peer_v1_rotation_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *CompromiseRecord) GetMark() *v1.CompromiseMark {
@@ -783,7 +965,7 @@ var File_peer_v1_rotation_proto protoreflect.FileDescriptor
 
 const file_peer_v1_rotation_proto_rawDesc = "" +
 	"\n" +
-	"\x16peer/v1/rotation.proto\x12\apeer.v1\x1a\x1aconclave/v1/approval.proto\x1a\x1bconclave/v1/inventory.proto\x1a\x1aconclave/v1/rotation.proto\x1a$conclave/v1/rotation_schedules.proto\x1a\x14peer/v1/author.proto\"\xc3\b\n" +
+	"\x16peer/v1/rotation.proto\x12\apeer.v1\x1a\x1aconclave/v1/approval.proto\x1a\x1bconclave/v1/inventory.proto\x1a\x1aconclave/v1/rotation.proto\x1a$conclave/v1/rotation_schedules.proto\x1a\x14peer/v1/author.proto\"\xd6\t\n" +
 	"\x0eRotationRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\tR\x04step\x123\n" +
@@ -821,14 +1003,23 @@ const file_peer_v1_rotation_proto_rawDesc = "" +
 	"offered_at\x18H \x01(\x03R\tofferedAt\x12\x1f\n" +
 	"\vformer_dead\x18I \x01(\bR\n" +
 	"formerDead\x12\x12\n" +
-	"\x04here\x18J \x01(\tR\x04here\"\x9e\x01\n" +
+	"\x04here\x18J \x01(\tR\x04here\x12\x1c\n" +
+	"\tfinishing\x18K \x01(\bR\tfinishing\x12\x1f\n" +
+	"\vclear_since\x18L \x01(\x03R\n" +
+	"clearSince\x12\x17\n" +
+	"\aheld_by\x18M \x01(\tR\x06heldBy\x129\n" +
+	"\fcancellation\x18N \x01(\v2\x15.peer.v1.CancellationR\fcancellation\"J\n" +
+	"\fCancellation\x12\x0e\n" +
+	"\x02by\x18\x01 \x01(\tR\x02by\x12\x16\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x12\n" +
+	"\x04step\x18\x03 \x01(\tR\x04step\"\x9e\x01\n" +
 	"\tStepClaim\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
 	"\x03who\x18\x02 \x01(\v2\x0f.peer.v1.AuthorR\x03who\x12\x12\n" +
 	"\x04host\x18\x03 \x01(\tR\x04host\x12\x1a\n" +
 	"\binstance\x18\x04 \x01(\tR\binstance\x12\x18\n" +
 	"\aexpires\x18\x05 \x01(\x03R\aexpires\x12\x14\n" +
-	"\x05epoch\x18\x06 \x01(\x04R\x05epoch\"\xe1\x03\n" +
+	"\x05epoch\x18\x06 \x01(\x04R\x05epoch\"\xbe\x06\n" +
 	"\x0eScheduleRecord\x129\n" +
 	"\bsettings\x18\x01 \x01(\v2\x1d.conclave.v1.RotationScheduleR\bsettings\x12'\n" +
 	"\x06author\x18\x02 \x01(\v2\x0f.peer.v1.AuthorR\x06author\x12!\n" +
@@ -843,7 +1034,19 @@ const file_peer_v1_rotation_proto_rawDesc = "" +
 	" \x01(\x04R\fcheckedEpoch\x12\x12\n" +
 	"\x04dead\x18\v \x01(\tR\x04dead\x12!\n" +
 	"\fdead_version\x18\f \x01(\rR\vdeadVersion\x12)\n" +
-	"\aworkers\x18\r \x03(\v2\x0f.peer.v1.AuthorR\aworkers\"\xa8\x01\n" +
+	"\aworkers\x18\r \x03(\v2\x0f.peer.v1.AuthorR\aworkers\x12\x12\n" +
+	"\x04idle\x18\x0e \x03(\tR\x04idle\x120\n" +
+	"\x05check\x18\x0f \x01(\v2\x1a.conclave.v1.ScheduleCheckR\x05check\x12\x1f\n" +
+	"\vcheck_after\x18\x10 \x01(\x03R\n" +
+	"checkAfter\x12'\n" +
+	"\x0fcheck_requested\x18\x11 \x01(\x03R\x0echeckRequested\x12\x1d\n" +
+	"\n" +
+	"reset_idle\x18\x12 \x01(\bR\tresetIdle\x12#\n" +
+	"\rreset_current\x18\x13 \x01(\bR\fresetCurrent\x12\x19\n" +
+	"\breset_id\x18\x14 \x01(\tR\aresetId\x12\x12\n" +
+	"\x04owed\x18\x15 \x01(\rR\x04owed\x12\x18\n" +
+	"\apartial\x18\x16 \x01(\rR\apartial\x12>\n" +
+	"\tstatement\x18\x17 \x01(\v2 .conclave.v1.RevocationStatementR\tstatement\"\xa8\x01\n" +
 	"\rRotationTerms\x12'\n" +
 	"\x06author\x18\x01 \x01(\v2\x0f.peer.v1.AuthorR\x06author\x12\x18\n" +
 	"\abinding\x18\x02 \x01(\tR\abinding\x12!\n" +
@@ -876,42 +1079,48 @@ func file_peer_v1_rotation_proto_rawDescGZIP() []byte {
 	return file_peer_v1_rotation_proto_rawDescData
 }
 
-var file_peer_v1_rotation_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_peer_v1_rotation_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_peer_v1_rotation_proto_goTypes = []any{
-	(*RotationRecord)(nil),       // 0: peer.v1.RotationRecord
-	(*StepClaim)(nil),            // 1: peer.v1.StepClaim
-	(*ScheduleRecord)(nil),       // 2: peer.v1.ScheduleRecord
-	(*RotationTerms)(nil),        // 3: peer.v1.RotationTerms
-	(*CompromiseRecord)(nil),     // 4: peer.v1.CompromiseRecord
-	(*v1.RotationPolicy)(nil),    // 5: conclave.v1.RotationPolicy
-	(*v1.RotationException)(nil), // 6: conclave.v1.RotationException
-	(*v1.Actor)(nil),             // 7: conclave.v1.Actor
-	(*v1.RotationPause)(nil),     // 8: conclave.v1.RotationPause
-	(*Author)(nil),               // 9: peer.v1.Author
-	(*v1.RotationSchedule)(nil),  // 10: conclave.v1.RotationSchedule
-	(*v1.RotationProof)(nil),     // 11: conclave.v1.RotationProof
-	(*v1.CompromiseMark)(nil),    // 12: conclave.v1.CompromiseMark
+	(*RotationRecord)(nil),         // 0: peer.v1.RotationRecord
+	(*Cancellation)(nil),           // 1: peer.v1.Cancellation
+	(*StepClaim)(nil),              // 2: peer.v1.StepClaim
+	(*ScheduleRecord)(nil),         // 3: peer.v1.ScheduleRecord
+	(*RotationTerms)(nil),          // 4: peer.v1.RotationTerms
+	(*CompromiseRecord)(nil),       // 5: peer.v1.CompromiseRecord
+	(*v1.RotationPolicy)(nil),      // 6: conclave.v1.RotationPolicy
+	(*v1.RotationException)(nil),   // 7: conclave.v1.RotationException
+	(*v1.Actor)(nil),               // 8: conclave.v1.Actor
+	(*v1.RotationPause)(nil),       // 9: conclave.v1.RotationPause
+	(*Author)(nil),                 // 10: peer.v1.Author
+	(*v1.RotationSchedule)(nil),    // 11: conclave.v1.RotationSchedule
+	(*v1.RotationProof)(nil),       // 12: conclave.v1.RotationProof
+	(*v1.ScheduleCheck)(nil),       // 13: conclave.v1.ScheduleCheck
+	(*v1.RevocationStatement)(nil), // 14: conclave.v1.RevocationStatement
+	(*v1.CompromiseMark)(nil),      // 15: conclave.v1.CompromiseMark
 }
 var file_peer_v1_rotation_proto_depIdxs = []int32{
-	5,  // 0: peer.v1.RotationRecord.policy:type_name -> conclave.v1.RotationPolicy
-	6,  // 1: peer.v1.RotationRecord.exception:type_name -> conclave.v1.RotationException
-	7,  // 2: peer.v1.RotationRecord.exception_requester:type_name -> conclave.v1.Actor
-	8,  // 3: peer.v1.RotationRecord.pause:type_name -> conclave.v1.RotationPause
-	2,  // 4: peer.v1.RotationRecord.schedule:type_name -> peer.v1.ScheduleRecord
-	1,  // 5: peer.v1.RotationRecord.claim:type_name -> peer.v1.StepClaim
-	9,  // 6: peer.v1.StepClaim.who:type_name -> peer.v1.Author
-	10, // 7: peer.v1.ScheduleRecord.settings:type_name -> conclave.v1.RotationSchedule
-	9,  // 8: peer.v1.ScheduleRecord.author:type_name -> peer.v1.Author
-	11, // 9: peer.v1.ScheduleRecord.proof:type_name -> conclave.v1.RotationProof
-	9,  // 10: peer.v1.ScheduleRecord.prover:type_name -> peer.v1.Author
-	9,  // 11: peer.v1.ScheduleRecord.workers:type_name -> peer.v1.Author
-	9,  // 12: peer.v1.RotationTerms.author:type_name -> peer.v1.Author
-	12, // 13: peer.v1.CompromiseRecord.mark:type_name -> conclave.v1.CompromiseMark
-	14, // [14:14] is the sub-list for method output_type
-	14, // [14:14] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	6,  // 0: peer.v1.RotationRecord.policy:type_name -> conclave.v1.RotationPolicy
+	7,  // 1: peer.v1.RotationRecord.exception:type_name -> conclave.v1.RotationException
+	8,  // 2: peer.v1.RotationRecord.exception_requester:type_name -> conclave.v1.Actor
+	9,  // 3: peer.v1.RotationRecord.pause:type_name -> conclave.v1.RotationPause
+	3,  // 4: peer.v1.RotationRecord.schedule:type_name -> peer.v1.ScheduleRecord
+	2,  // 5: peer.v1.RotationRecord.claim:type_name -> peer.v1.StepClaim
+	1,  // 6: peer.v1.RotationRecord.cancellation:type_name -> peer.v1.Cancellation
+	10, // 7: peer.v1.StepClaim.who:type_name -> peer.v1.Author
+	11, // 8: peer.v1.ScheduleRecord.settings:type_name -> conclave.v1.RotationSchedule
+	10, // 9: peer.v1.ScheduleRecord.author:type_name -> peer.v1.Author
+	12, // 10: peer.v1.ScheduleRecord.proof:type_name -> conclave.v1.RotationProof
+	10, // 11: peer.v1.ScheduleRecord.prover:type_name -> peer.v1.Author
+	10, // 12: peer.v1.ScheduleRecord.workers:type_name -> peer.v1.Author
+	13, // 13: peer.v1.ScheduleRecord.check:type_name -> conclave.v1.ScheduleCheck
+	14, // 14: peer.v1.ScheduleRecord.statement:type_name -> conclave.v1.RevocationStatement
+	10, // 15: peer.v1.RotationTerms.author:type_name -> peer.v1.Author
+	15, // 16: peer.v1.CompromiseRecord.mark:type_name -> conclave.v1.CompromiseMark
+	17, // [17:17] is the sub-list for method output_type
+	17, // [17:17] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_peer_v1_rotation_proto_init() }
@@ -926,7 +1135,7 @@ func file_peer_v1_rotation_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peer_v1_rotation_proto_rawDesc), len(file_peer_v1_rotation_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -33,8 +33,11 @@ const (
 	Current
 	// MayWork is for any earlier version without a statement or proof.
 	MayWork
-	// StatedRevoked rests on the word of a writer of the secret. It is never the result where a
-	// worker is expected to provide a proof.
+	// PartlyRevoked means that a worker has seen one host of a MariaDB or MySQL account reject the
+	// value, and could not see the others.
+	PartlyRevoked
+	// StatedRevoked rests on the word of a writer of the secret. Where a worker is expected to
+	// provide a proof, it needs the word of an admin.
 	StatedRevoked
 	// ProvenRevoked means that a worker has seen the issuer reject the value.
 	ProvenRevoked
@@ -49,6 +52,13 @@ type ValueStatus struct {
 	// the metadata, its issuer has only one value and got a later one. Any writer of the secret can
 	// cause both, so they can make a delivery urgent, but prove nothing.
 	Retired, Superseded bool
+	// AwaitsProof says that a worker has replaced the value or was to, and that it may still work.
+	AwaitsProof bool
+}
+
+// IsRevoked reports whether the value is proven or stated to work nowhere.
+func (s ValueStatus) IsRevoked() bool {
+	return s.Validity == ProvenRevoked || s.Validity == StatedRevoked
 }
 
 // HasLeaked reports whether at least a part of the value is known to have leaked.
@@ -101,7 +111,7 @@ func (v *Values) Status(version uint32, field string, resolved ...[]byte) (statu
 	case version < v.item.Version:
 		status.Retired = version <= v.item.RetiredVersion
 		status.Superseded = version <= v.item.SupersededVersion
-		status.Validity, err = v.formerValidity(version, field, status.Retired)
+		err = v.addValidity(&status, version, field)
 	}
 	return status, err
 }

@@ -29,17 +29,27 @@ func ScheduleOf(tx *state.Tx, item *Item) (*peerv1.ScheduleRecord, error) {
 	return r, nil
 }
 
-func (v *Values) formerValidity(version uint32, field string, retired bool) (Validity, error) {
+func (v *Values) addValidity(status *ValueStatus, version uint32, field string) error {
 	schedule, err := ScheduleOf(v.tx, v.item)
-	switch {
-	case err != nil:
-		return ValidityUnknown, err
-	case hasProof(schedule, version) && isProvable(schedule, field):
-		return ProvenRevoked, nil
-	case retired && !requiresProof(schedule, version):
-		return StatedRevoked, nil
+	if err != nil {
+		return err
 	}
-	return MayWork, nil
+	isScheduled := schedule != nil && isProvable(schedule, field)
+	isProven := isScheduled && hasProof(schedule, version)
+	switch {
+	case isProven && version > schedule.Partial:
+		status.Validity = ProvenRevoked
+	case isScheduled && version <= schedule.Statement.GetVersion():
+		status.Validity = StatedRevoked
+	case isProven:
+		status.Validity = PartlyRevoked
+	case status.Retired && !requiresProof(schedule, version):
+		status.Validity = StatedRevoked
+	default:
+		status.Validity = MayWork
+	}
+	status.AwaitsProof = isScheduled && requiresProof(schedule, version) && !status.IsRevoked()
+	return nil
 }
 
 func hasProof(schedule *peerv1.ScheduleRecord, version uint32) bool {
@@ -58,5 +68,5 @@ func requiresProof(schedule *peerv1.ScheduleRecord, version uint32) bool {
 		return false
 	}
 	hasWorker := !schedule.Stopped && schedule.Settings.Rotator != RandomRotator
-	return hasWorker || version <= schedule.Retired
+	return hasWorker || version <= max(schedule.Retired, schedule.Owed)
 }

@@ -18,11 +18,12 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/govern/findings"
+	"github.com/conclave-secrets/conclave/lifecycle/rotation"
 )
 
 var inventoryItem = definition{"inventory", "Inventory", (*item).inventory, []criterion{
 	{
-		text:  "Every stored credential has an owner and an environment, and every versioned secret a class.",
+		text:  "Every stored credential has an owner and an environment, and every versioned secret a class, unless a schedule has moved it out of a set of variables.",
 		check: (*item).checkAllLabels,
 	},
 	{
@@ -139,6 +140,11 @@ func isIssued(kind string) bool {
 	return kind == engine.KindCertificate || kind == engine.KindSSHCertificate
 }
 
+func (it *item) wasMovedOut(namespace string, c *inventory.Item) bool {
+	keys, err := viewOnce(it, "scheduled secrets", namespace, rotation.MovedOut)
+	return !it.failed(namespace, "the schedules", err) && keys[c.Key]
+}
+
 func (it *item) checkLabels(namespace string, c *inventory.Item) {
 	versioned := c.Kind == engine.KindSecret && c.Version != 0
 	var missing, flags []string
@@ -149,7 +155,7 @@ func (it *item) checkLabels(namespace string, c *inventory.Item) {
 	}
 	require(c.Owner == "", "owner", "--owner OWNER")
 	require(c.Environment == "", "environment", "--env ENVIRONMENT")
-	require(c.Class == 0 && versioned, "class", "--class CLASS")
+	require(c.Class == 0 && versioned && !it.wasMovedOut(namespace, c), "class", "--class CLASS")
 	if len(missing) == 0 || isIssued(c.Kind) {
 		return
 	}

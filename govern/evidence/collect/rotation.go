@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -49,7 +50,16 @@ func (it *item) listProofs() {
 			if p != nil {
 				result = fmt.Sprintf("version %d is rejected", p.Version)
 			}
-			t.Add(namespace, s.Path, s.GetRotator(), result, stamp(p.GetTime()), p.GetWorker(), p.GetAddress(), p.GetIssuer())
+			if len(p.GetRejectedAt()) > 0 {
+				result += " for " + strings.Join(p.RejectedAt, ", ")
+			}
+			if len(p.GetNotCovered()) > 0 {
+				result += ". " + strings.Join(p.NotCovered, " ")
+			}
+			if x := s.Statement; x != nil {
+				result = fmt.Sprintf("%s stated on %s, without a proof, that versions up to %d are revoked; last proof: %s", x.By, date(timeOf(x.Time)), x.Version, result)
+			}
+			t.Add(namespace, s.Path, cmp.Or(s.GetRotator(), "stopped"), result, stamp(p.GetTime()), p.GetWorker(), p.GetAddress(), p.GetIssuer())
 		}
 	}
 	it.notCovered("Whether an issuer rejects a replaced value, unless a proof is listed. A proof is as trustworthy as its worker.")

@@ -2,6 +2,7 @@ package collect
 
 import (
 	"errors"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -66,7 +67,7 @@ func (it *item) readReport(namespace string, limit uint32) (r rotationReport, er
 		}
 		r.pages = append(r.pages, encoded)
 		for _, s := range page.Secrets {
-			if s.Rotator != nil {
+			if s.Rotator != nil || s.Proof != nil || s.Statement != nil || slices.Contains(s.Notes, "unproven") { // also a stopped one
 				r.scheduled = append(r.scheduled, s)
 			}
 			if rotationException(s) != nil {

@@ -15,6 +15,9 @@ type Account = conclavev1.FindingAccount
 
 var defaultPorts = map[string]string{"postgresql": "5432", "mysql": "3306"}
 
+// DefaultPort returns that of a kind of database.
+func DefaultPort(kind string) string { return defaultPorts[kind] }
+
 // AnyMachine replaces the name of a machine if a local address leads to one database everywhere.
 const AnyMachine = "any"
 

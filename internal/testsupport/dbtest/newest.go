@@ -2,10 +2,8 @@ package dbtest
 
 import (
 	"cmp"
-	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 )
 
@@ -37,24 +35,6 @@ func MySQL(t testing.TB) *Server {
 	s.program, s.hello, s.login = program, "SELECT 1", s.loginMySQL
 	s.run(program, "--no-defaults", "--initialize-insecure", "--datadir="+s.path("data"))
 	s.args = append(s.mysqlArguments(), "--mysqlx=off", "--performance-schema=off", "--skip-log-bin")
-	s.Start()
-	return s
-}
-
-// PgBouncer starts a pooler in transaction mode for the database "postgres" of a server. It asks
-// that server for the passwords of its clients.
-func PgBouncer(t testing.TB, backend *Server) *Server {
-	t.Helper()
-	program := find(t, "pgbouncer", "pgbouncer", "/usr/sbin/pgbouncer")
-	s, _ := newServer(t, nil)
-	s.program, s.hello, s.login = program, "SELECT 1", s.loginPostgreSQL
-	s.write("users", fmt.Sprintf("%q %q\n", s.User, s.Password))
-	s.write("pgbouncer.ini", strings.Join([]string{
-		"[databases]", fmt.Sprintf("postgres = host=%s port=%d", backend.Host, backend.Port),
-		"[pgbouncer]", "listen_addr = " + s.Host, fmt.Sprintf("listen_port = %d", s.Port), "unix_socket_dir =", "pool_mode = transaction", "query_wait_timeout = 10",
-		"auth_type = scram-sha-256", "auth_file = " + s.path("users"), "auth_user = " + s.User, "",
-	}, "\n"))
-	s.args, s.end = []string{s.path("pgbouncer.ini")}, os.Kill
 	s.Start()
 	return s
 }

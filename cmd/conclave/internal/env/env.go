@@ -22,7 +22,7 @@ func Command() *cobra.Command {
 		project.AddPreviewFlag(listCommand()), project.AddPreviewFlag(getCommand()), project.AddPreviewFlag(exportCommand()),
 		waiting(writingPreviews(proposing(setCommand()))), waiting(writingPreviews(proposing(unsetCommand()))), waiting(writingPreviews(proposing(importCommand()))),
 		waiting(proposing(promoteCommand())), findCommand(), historyCommand(), waiting(proposing(rollbackCommand())), rolloutCommand(),
-		since050(annotateCommand()), since050(leakedCommand()), since050(rotateCommand()))
+		since050(annotateCommand()), since050(leakedCommand()), since060(scheduleCommand()), since050(rotateCommand()))
 	c.Long = `Manage the variables of a service.
 
 The service is --app, or the one in the checkout's .conclave-app.toml. The

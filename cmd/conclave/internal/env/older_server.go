@@ -25,3 +25,16 @@ func blameServerBefore050(c *cobra.Command, failed error, feature string) error 
 	}
 	return failed
 }
+
+// since060 is since050 for the next version, whose servers have no route for the command.
+func since060(c *cobra.Command) *cobra.Command {
+	run := c.RunE
+	c.RunE = func(c *cobra.Command, args []string) error {
+		err := run(c, args)
+		if errors.Is(err, client.ErrDenied) || errors.Is(err, client.ErrNotFound) || errors.Is(err, client.ErrUnimplemented) {
+			return cli.BlameServerBefore(c, err, "0.6.0-dev", "`"+c.CommandPath()+"`")
+		}
+		return err
+	}
+	return c
+}

@@ -38,8 +38,9 @@ func listCommand() *cobra.Command {
 		Use: "list", Short: "List variables with their kind, age and status", Args: cli.Positional(),
 		Long: `List variables with their kind, age and status, but without their values.
 
-The status is leaked, broken, not-checked, expired, overdue or due. Kind, age and
-status are shown only if you can read the environment.`,
+The status is leaked, broken, not-checked, rotation-failed, rotation-postponed,
+unproven, expired, overdue or due. Kind, age and status are shown only if you can
+read the environment.`,
 		Example: "  conclave env list\n  conclave env list --env prod --show",
 	}
 	show := c.Flags().Bool("show", false, "also print the values, and the text of references")

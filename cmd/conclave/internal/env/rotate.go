@@ -3,6 +3,7 @@ package env
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,112 +12,81 @@ import (
 	"github.com/spf13/cobra"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/internal/sleep"
-	"github.com/conclave-secrets/conclave/internal/span"
 	"github.com/conclave-secrets/conclave/rotator"
 	"github.com/conclave-secrets/conclave/rotator/script"
 )
 
-// watchTime exceeds the two minutes for which a lost worker keeps its claim.
-const watchTime = 5 * time.Minute
+const (
+	// watchTime exceeds the two minutes for which a lost worker keeps its claim.
+	watchTime = 5 * time.Minute
+	// cancelTime is how long --cancel waits for a worker.
+	cancelTime = 45 * time.Second
+)
 
-var scheduleActions = []struct{ flag, help, done string }{
-	{"stop", "end the schedule; the variable stays a reference", "Stopped the schedule"},
-	{"pause", "start no scheduled rotations", "Paused the schedule"},
-	{"resume", "undo --pause", "Resumed the schedule"},
-	{"cancel", "abandon the rotation in progress", "Canceled the rotation"},
-	{"finish", "revoke the old value without waiting for programs", ""},
-}
+var rotationActions = append([]action{
+	{"cancel", "abandon the rotation in progress, and keep a value that works", "Canceled the rotation"},
+	{flag: "finish", help: "revoke the old value without waiting for programs"},
+	{"revoked", "state that the issuer rejects the old values that lack a proof", "Recorded your statement on the earlier values"},
+}, scheduleActions...)
 
 // rotation is one run of "env rotate".
 type rotation struct {
-	*target
-	in            *conclavev1.WriteScheduleRequest
-	name, scripts string
-	worker        rotator.Worker
+	schedule
+	scripts string
+	worker  rotator.Worker
 }
 
 func rotateCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "rotate NAME [ARGUMENT=VALUE...]", Short: "Rotate a credential at its issuer, now and on a schedule", Args: cli.Positional("NAME", "[ARGUMENT=VALUE...]"),
-		Long: `Rotate a credential at its issuer, now and on a schedule. You must be an admin
-of the environment. The variable becomes a reference to a secret of its own.
+		Use: "rotate NAME [ARGUMENT=VALUE...]", Short: "Rotate a credential at its issuer now", Args: cli.Positional("NAME", "[ARGUMENT=VALUE...]"),
+		Long: `Rotate a credential at its issuer now, as "conclave env schedule" has saved it.
+You must be an admin of the environment. Repeat the command to retry a failed step.
 
-A PostgreSQL, MySQL or MariaDB account changes its own password, from the
-service's "conclave run" or agent. Scripts run in "conclave rotation serve".
-Arguments go to the rotator, and must not be secret.
-
-The settings are saved. Repeat the command to rotate again, to change a setting,
-or to retry a failed step.`,
-		Example: `  conclave env rotate -e prod DATABASE_URL --every 30d --at '0 3 * * SUN'
-  conclave env rotate -e prod SESSION_KEY --with random --previous OLD_KEY
-  conclave env rotate GIT_TOKEN --with gitea-token --on web/rotator user=bot`,
+The command also accepts the settings of a schedule, and saves them first. A
+database without a schedule then has its only password changed in place, and the
+service is down while its programs restart.`,
+		Example: `  conclave env rotate -e prod DATABASE_URL
+  conclave env rotate -e prod DATABASE_URL --compromised
+  conclave env rotate -e prod SESSION_KEY --with random --previous OLD_KEY`,
 	}
-	var every cli.Duration
-	in, f := new(conclavev1.WriteScheduleRequest), c.Flags()
-	x := &rotation{in: in}
-	f.Var(&every, "every", "rotate again at this age, such as 30d")
-	f.StringVar(&in.At, "at", "", "`cron` schedule for starting later rotations")
-	f.StringVar(&in.Rotator, "with", "", "`rotator`: database, random or the name of a script")
-	f.StringVar(&in.Worker, "on", "", "`TEAM/SERVICE` whose programs take the steps")
-	f.StringVar(&in.Identity, "identity", "", "`ID` of the identity of those programs")
-	f.StringVar(&in.IdVariable, "id", "", "`variable` with the credential's ID, which changes too")
-	f.StringVar(&in.PreviousVariable, "previous", "", "`variable` that gets the previous random value")
-	f.BoolVar(&in.Compromised, "compromised", false, "mark the value as leaked, and allow no grace period")
-	f.BoolVar(&in.Here, "here", false, "take the steps in this command")
+	x, f := new(rotation), c.Flags()
+	settings := x.addFlags(c)
+	f.BoolVar(&x.in.Compromised, "compromised", false, "mark the value as leaked, and allow no grace period")
+	f.BoolVar(&x.in.Here, "here", false, "take the steps in this command")
 	f.StringVar(&x.scripts, "scripts", "", "`directory` of the script, for --here")
-	f.Bool("dry-run", false, "show the preview without changing anything")
-	others := strings.Fields("every at with on identity id previous compromised dry-run")
-	for _, a := range scheduleActions {
-		f.Bool(a.flag, false, a.help)
-		for _, other := range others {
-			c.MarkFlagsMutuallyExclusive(a.flag, other)
-		}
-		others = append(others, a.flag)
-	}
+	addActions(c, rotationActions, append(settings, "compromised"))
 	return writingTarget(cli.WithYes(c), func(t *target, args []string) error {
-		x.target, x.name, in.EverySeconds, in.Arguments = t, args[0], every.Seconds(), map[string]string{}
-		for i, arg := range args {
-			name, text, isArgument := strings.Cut(arg, "=")
-			if name == "" || strings.Contains(name, "/") || isArgument != (i > 0) { // a value must not reach the audit log in a path
-				return cli.Usagef("specify the name of one variable, and then any arguments as NAME=VALUE")
-			} else if isArgument {
-				in.Arguments[name] = text
+		if err := x.parse(t, args); err != nil {
+			return err
+		}
+		switch a := chosenAction(c, rotationActions); a.flag {
+		case "":
+			return x.start()
+		case "finish":
+			return x.finish()
+		case "cancel":
+			return x.cancel(a)
+		case "revoked":
+			if err := ask(c, "Does the issuer reject all earlier values of "+x.name+", everywhere? Reports then rely on your word."); err != nil {
+				return err
 			}
+			fallthrough
+		default:
+			return x.control(a)
 		}
-		if f.Changed("every") && in.EverySeconds == 0 {
-			return cli.Usagef("--every must be at least 15m; to end a schedule, use --stop")
-		}
-		t.announce()
-		for _, a := range scheduleActions {
-			if chosen, _ := f.GetBool(a.flag); chosen {
-				return x.control(a.flag, a.done)
-			}
-		}
-		return x.start()
 	})
-}
-
-func (x *rotation) app() string  { return x.Service + "/" + x.Environment }
-func (x *rotation) path() string { return "sys/apps/" + x.app() + "/rotations/" + x.name }
-
-func (x *rotation) command() string {
-	return cli.CommandLine(x.c, "env rotate --app "+x.Service+" --env "+x.Environment+" "+x.name)
-}
-
-func (x *rotation) write(dry bool) (*conclavev1.ScheduleStatus, error) {
-	x.in.DryRun = dry
-	return cli.CallRoute(x.c, "write", x.path(), x.in, new(conclavev1.ScheduleStatus))
 }
 
 // preview also finds the script for --here, before anything changes.
 func (x *rotation) preview() (*conclavev1.ScheduleStatus, error) {
-	s, err := x.write(true)
+	s, err := x.write(x.path(), true)
 	if err != nil {
 		return nil, err
 	}
-	if x.in.Basis = s.Basis; !x.in.Here || s.Schedule.Rotator == rotator.Database {
+	if with := s.Schedule.Rotator; !x.in.Here || with == rotator.Database || with == rotator.Overlap {
 		return s, nil
 	} else if x.scripts == "" {
 		return nil, cli.Usagef("--here needs the directory of the script %s; add --scripts DIRECTORY", s.Schedule.Rotator)
@@ -132,46 +102,79 @@ func (x *rotation) start() error {
 	if err != nil {
 		return err
 	}
-	var text string
-	for _, line := range s.Preview {
-		text += cli.Printable(line) + "\n"
+	if client.RotationOutcome(s.State) == "waiting" {
+		return fmt.Errorf("%s was not rotated again, because its last rotation still waits for programs; revoke the old value now with `%s`, and then rotate", x.name, x.finishCommand(s))
 	}
-	if x.dryRun() {
-		return cli.ShowMessage(x.c, s, cli.Line(text+"Dry run: nothing was changed."))
-	}
-	x.c.PrintErr(text)
-	if err := ask(x.c, "Rotate now, and "+period(s.Schedule)+"?"); err != nil {
+	if confirmed, err := x.confirm(s, "Rotate now, and "+period(s.Schedule)+"?"); !confirmed {
 		return err
 	}
-	if s, err = x.write(false); err != nil {
+	if s, err = x.write(x.path(), false); err != nil {
 		return err
 	}
 	return x.watch(s, false)
 }
 
-func (x *rotation) control(action, done string) error {
-	s, err := x.cluster.App(x.app()).Schedule(x.c.Context(), x.name)
-	if err == nil && action == "finish" && x.in.Here && s.State.Step == "grace" {
-		if s, err = x.preview(); err == nil && s.State.Step == "grace" {
-			s, err = x.write(false)
-		}
+// takeOver makes this command the worker of the rotation in progress, if --here asks for that.
+func (x *rotation) takeOver() (*conclavev1.ScheduleStatus, error) {
+	s, err := x.status(x.c.Context())
+	if err != nil || !x.in.Here || s.State.Step == "" {
+		return s, err
 	}
-	if err == nil && action == "stop" {
-		err = cli.Call(x.c, "delete", x.path(), new(conclavev1.Nothing), new(conclavev1.Nothing))
-	} else if err == nil {
-		err = cli.Call(x.c, "write", x.path()+"/control", &conclavev1.ControlScheduleRequest{Action: action}, new(conclavev1.Nothing))
+	if s, err = x.preview(); err != nil {
+		return nil, err
+	}
+	return x.write(x.path(), false)
+}
+
+func (x *rotation) finish() error {
+	s, err := x.status(x.c.Context())
+	if err == nil && s.State.Step == "grace" {
+		s, err = x.takeOver()
 	}
 	if err != nil {
 		return err
-	} else if action == "finish" {
-		return x.watch(s, true)
 	}
-	return cli.ShowMessage(x.c, new(conclavev1.Nothing), cli.Linef("%s of %s.", done, x.name))
+	if err := x.request("finish"); err != nil {
+		return err
+	}
+	return x.watch(s, true)
 }
 
-// watch returns when the rotation has ended or failed, or waits for programs.
-func (x *rotation) watch(first *conclavev1.ScheduleStatus, finishing bool) error {
-	ctx, cancel := context.WithTimeout(x.c.Context(), watchTime)
+func (x *rotation) cancel(a action) error {
+	first, err := x.status(x.c.Context())
+	if err == nil && first.State.Step != "grace" {
+		first, err = x.takeOver()
+	}
+	if err != nil {
+		return err
+	}
+	if err := x.request("cancel"); err != nil {
+		return err
+	}
+	s, err := x.follow(first, cancelTime, func(s *conclavev1.ScheduleStatus) bool {
+		return client.RotationOutcome(s.State) != "running"
+	})
+	if err != nil {
+		return err
+	}
+	text := fmt.Sprintf("%s of %s.", a.done, x.name)
+	switch outcome := client.RotationOutcome(s.State); {
+	case outcome == "canceled":
+	case outcome == "waiting":
+		text = fmt.Sprintf("%s has its previous value again, as version %d. The canceled value is revoked when no program has it.", x.name, s.Version)
+	case s.Version > first.Version:
+		text = "It was too late to cancel: the issuer accepts only the new value of " + x.name + ", so programs get that."
+	default:
+		text = "The cancellation is not complete, because no worker has settled which value works. It is retried.\n" +
+			"To settle it from this command, add --here. To give up, repeat --cancel after a failure."
+	}
+	return cli.ShowMessage(x.c, new(conclavev1.Nothing), cli.Sections{cli.Line(text), cli.Facts{{"Failure", s.State.Failure}}})
+}
+
+// follow returns the status that is final, or the last one within a time. With --here, it takes the
+// steps meanwhile.
+func (x *rotation) follow(first *conclavev1.ScheduleStatus, limit time.Duration, isFinal func(*conclavev1.ScheduleStatus) bool) (*conclavev1.ScheduleStatus, error) {
+	ctx, cancel := context.WithTimeout(x.c.Context(), limit)
 	served := make(chan error, 1)
 	if w := &x.worker; x.in.Here {
 		w.Cluster, w.App, w.Secret, w.Log = x.cluster, x.app(), first.State.Path, func(string, ...any) {}
@@ -179,84 +182,91 @@ func (x *rotation) watch(first *conclavev1.ScheduleStatus, finishing bool) error
 		defer func() { <-served }()
 	}
 	defer cancel()
-	slow := time.After(10 * time.Second)
-	for undoing := 0; sleep.For(ctx, time.Second/4); {
-		s, err := x.cluster.App(x.app()).Schedule(ctx, x.name)
-		if len(served) > 0 {
-			err = cmp.Or(<-served, err)
-		}
-		select {
-		case <-slow:
-			if s.GetState().GetStep() == "create" && !x.in.Here && s.Schedule.Worker != "" {
-				x.c.PrintErrln(cli.Printable("Waiting for a worker of " + s.Schedule.Worker + " that has the rotator " + s.Schedule.Rotator + "."))
-			}
-		default:
-		}
-		switch state := s.GetState(); {
+	last := first
+	for sleep.For(ctx, time.Second/4) {
+		s, err := x.status(ctx)
+		switch {
 		case ctx.Err() != nil:
-		case err != nil:
-			return fmt.Errorf("the result is unknown; see `conclave env inspect`: %w", err)
-		case state.Step == "undo" && undoing < 40: // it has the failure of the step before it
-			undoing++
-		case state.Failure != "":
-			return fmt.Errorf("the rotation has failed: %s. Repeat the command to retry, or give up with --cancel or --stop", cli.Printable(state.Failure))
-		case state.Canceled != "":
-			return fmt.Errorf("the rotation was canceled %s", cli.Printable(state.Canceled))
-		case state.Step == "" && s.Version == first.Version && first.State.Step != "grace":
-			return fmt.Errorf("the schedule was stopped before %s got a new value", x.name)
-		case state.Step == "", state.Step == "grace" && !finishing && !slices.Contains(state.Notes, "compromised") && state.FormerUntil.GetSeconds() > state.Rotated.GetSeconds()+1:
-			return cli.ShowMessage(x.c, s, cli.Sections{cli.Line(x.outcome(s)), scheduleFacts(s)})
+		case err == nil && isFinal(s):
+			return s, nil
+		case err == nil && len(served) == 0:
+			last = s
+		default:
+			if len(served) > 0 {
+				err = cmp.Or(<-served, err)
+			}
+			return nil, fmt.Errorf("the result is unknown; see `conclave env inspect`: %w", cmp.Or(err, errors.New("the command has stopped taking steps")))
 		}
 	}
-	return fmt.Errorf("the rotation is still in progress; watch it with `%s`, and add --here if no worker runs", x.command())
+	return last, nil
 }
 
-func (x *rotation) outcome(s *conclavev1.ScheduleStatus) string {
+// watch returns when the rotation has ended or failed, or waits for something that takes long.
+func (x *rotation) watch(first *conclavev1.ScheduleStatus, finishing bool) error {
+	began, said := time.Now(), map[string]bool{}
+	sayOnce := func(applies bool, text string) {
+		if applies && !said[text] {
+			said[text] = true
+			x.c.PrintErrln(cli.Printable(text))
+		}
+	}
+	s, err := x.follow(first, watchTime, func(s *conclavev1.ScheduleStatus) bool {
+		isSlow := s.State.Step == "create" && time.Since(began) > 10*time.Second
+		sayOnce(isSlow && !x.in.Here && s.Schedule.Worker != "", "Waiting for a worker of "+s.Schedule.Worker+" that has the rotator "+s.Schedule.Rotator+".")
+		switch client.RotationOutcome(s.State) {
+		case "running":
+			return false
+		case "waiting":
+			sayOnce(s.State.GetRollingOut(), fmt.Sprintf("Version %d works at each address. Waiting for the programs to take it.", s.Version))
+			return !finishing && !s.State.GetRollingOut()
+		}
+		return true
+	})
+	if err != nil {
+		return err
+	}
+	switch outcome, state := client.RotationOutcome(s.State), s.State; {
+	case outcome == "failed" && state.Step == "":
+		return fmt.Errorf("the rotation has failed: %s. Repeat the command to retry", cli.Printable(state.Failure))
+	case outcome == "failed":
+		return fmt.Errorf("the rotation has failed: %s. The step is retried; repeat the command to retry it now, or give up with --cancel", cli.Printable(state.Failure))
+	case outcome == "canceled" && finishing:
+		return cli.ShowMessage(x.c, s, cli.Sections{cli.Line("The rotation is canceled, and " + x.name + " keeps its previous value."), scheduleFacts(s)})
+	case outcome == "canceled":
+		return fmt.Errorf("the rotation was canceled %s", cli.Printable(state.Canceled))
+	case outcome == "running", outcome == "waiting" && finishing:
+		return fmt.Errorf("the rotation is still in progress; watch it with `%s`, and add --here if no worker runs", x.command("rotate"))
+	case s.Version == first.Version && first.State.Step != "grace":
+		return fmt.Errorf("the schedule was stopped or changed before %s got a new value", x.name)
+	}
+	return cli.ShowMessage(x.c, s, cli.Sections{cli.Line(x.result(s, finishing)), scheduleFacts(s)})
+}
+
+func (x *rotation) finishCommand(s *conclavev1.ScheduleStatus) string {
+	command := x.command("rotate") + " --finish"
+	if x.in.Here || s.Schedule.Worker == "" && s.Schedule.Rotator != "random" {
+		command += strings.TrimSuffix(" --here --scripts "+x.scripts, " --scripts ")
+	}
+	return command
+}
+
+func (x *rotation) result(s *conclavev1.ScheduleStatus, finishing bool) string {
 	switch proof := s.State.Proof; {
+	case s.Schedule.Rotator == "random" && finishing:
+		return "The grace period of " + x.name + " has ended."
 	case s.Schedule.Rotator == "random":
 		return x.name + " has a new value. Programs get it when they restart."
 	case s.State.Step != "" && s.Schedule.Worker == "":
-		return "The new value works. The old one stays valid until you run: " + x.command() +
-			strings.TrimSuffix(" --finish --here --scripts "+x.scripts, " --scripts ")
+		return "The new value works. The old one stays valid until you run: " + x.finishCommand(s)
+	case s.State.Step != "" && s.State.FormerUntil == nil:
+		return "The new value works. The old one stays valid until nothing has it.\nTo revoke it now, which locks out what still has it, run: " + x.finishCommand(s)
 	case s.State.Step != "":
 		return "The new value works. The old one is revoked at " + cli.FormatTime(s.State.FormerUntil.AsTime()) +
-			", or earlier if all its readers are known and have the new one.\nTo revoke it now, run: " + x.command() + " --finish"
-	case proof.GetVersion()+1 == s.Version:
-		return cli.Printable(cmp.Or(proof.Host, proof.Worker)) + ": the new value works, and the old one is rejected."
+			", or earlier if all its readers are known and have the new one.\nTo revoke it now, run: " + x.finishCommand(s)
+	case proof.GetVersion()+1 != s.Version:
+		return x.name + " has a new value, but there is no proof that the old one is rejected."
+	case slices.Contains(s.State.Notes, "compromised"):
+		return x.name + " has a new value, but a leaked one may still work; see `conclave env list`."
 	}
-	return x.name + " has a new value, but there is no proof that the old one is rejected."
-}
-
-func period(s *conclavev1.RotationSchedule) string {
-	if s.Worker == "" && s.Rotator != "random" {
-		return "later only with --here"
-	} else if s.EverySeconds == 0 {
-		return "later on request"
-	}
-	return "every " + span.String(time.Duration(s.EverySeconds)*time.Second)
-}
-
-func scheduleFacts(s *conclavev1.ScheduleStatus) cli.Facts {
-	if s == nil {
-		return nil
-	}
-	state, how, next, proof := s.State, "stopped", "", "none"
-	if state.Rotator != nil {
-		how = strings.TrimSuffix(s.Schedule.Rotator+" on "+s.Schedule.Worker, " on ") + ", " + period(s.Schedule)
-	} else if state.Policy != "" {
-		how = "by the policy " + state.Policy
-	}
-	if state.Planned != nil {
-		next = cli.FormatTime(state.Planned.AsTime())
-	} else if slices.Contains(state.Notes, "paused") {
-		next = cmp.Or(state.Obstacle, "paused")
-	}
-	if p := state.Proof; p != nil {
-		proof = fmt.Sprintf("version %d was rejected at %s, as seen by %s on %s", p.Version, cli.FormatTime(p.Time.AsTime()), p.Worker, cmp.Or(p.Host, p.Address))
-	}
-	facts := cli.Facts{{"Rotation", how}, {"Next rotation", next}, {"Last proof", proof}, {"Step", state.Step}, {"Failure", state.Failure}, {"Canceled", state.Canceled}}
-	for _, reader := range state.WaitingFor {
-		facts = append(facts, [2]string{"Waiting for", reader})
-	}
-	return facts
+	return cli.Printable(cmp.Or(s.State.Proof.Host, s.State.Proof.Worker)) + ": the new value works, and the old one is rejected."
 }

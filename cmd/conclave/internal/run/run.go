@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/project"
 	"github.com/conclave-secrets/conclave/internal/child"
 	"github.com/conclave-secrets/conclave/internal/dotenv"
+	"github.com/conclave-secrets/conclave/rotator"
 )
 
 // Command returns "conclave run".
@@ -190,7 +191,7 @@ func runWithSecrets(c *cobra.Command, o agent.Options) (err error) {
 	if err := cmp.Or(tokenErr, err); err != nil {
 		return err
 	}
-	o.Ready, o.Worker = cli.Spinner.Stop, databaseWorker(cluster, o.Log)
+	o.Ready, o.Worker, o.AwaitLogin = cli.Spinner.Stop, databaseWorker(cluster, o.Log), rotator.AwaitLogin
 	code, err := runAskingForDisk(c, cluster, o)
 	if err != nil && code != 0 {
 		o.Log("%v", err)

@@ -1,0 +1,136 @@
+// Package setupsql writes the SQL with which an administrator prepares a database for two valid
+// passwords. It runs with an administrator's privileges, so names appear only in literals that
+// neither a server nor a client can take for anything else.
+package setupsql
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
+	"github.com/conclave-secrets/conclave/internal/pgscram"
+)
+
+// Role is a PostgreSQL account.
+type Role struct {
+	Name, Password string
+	// Reset gives an existing role the password. InUse says that programs have that password.
+	Reset, InUse bool
+}
+
+// PostgreSQL returns a script that makes second an equivalent of first. It can be repeated: a reset
+// is made only once for each ID.
+func PostgreSQL(first, second Role, resetID string) (string, error) {
+	verifier, err := pgscram.Verifier(second.Password)
+	if err != nil {
+		return "", err
+	}
+	var resets string
+	for i, role := range []Role{first, second} {
+		if !role.Reset {
+			continue
+		}
+		own, err := pgscram.Verifier(role.Password)
+		if err != nil {
+			return "", err
+		}
+		fill := strings.NewReplacer("{role}", []string{"first_role", "second_role"}[i], "{verifier}", pgLiteral(own))
+		if !role.InUse {
+			resets += fill.Replace(pgRequireIdle)
+		}
+		resets += fill.Replace(pgReset)
+	}
+	if resets != "" {
+		resets = pgOnceBegin + resets + pgOnceEnd
+	}
+	return strings.NewReplacer(
+		"{first}", pgLiteral(first.Name), "{second}", pgLiteral(second.Name), "{verifier}", pgLiteral(verifier), "{id}", pgLiteral(resetID), "{resets}", resets,
+	).Replace(pgScript), nil
+}
+
+var (
+	plainName     = lazyregexp.New(`^[\w.@-]*$`)
+	plainVerifier = lazyregexp.New(`^SCRAM-SHA-256\$\d+:[\w+/=]+\$[\w+/=]+:[\w+/=]+$`)
+)
+
+// pgLiteral escapes every character that could end a literal or the block around it.
+func pgLiteral(text string) string {
+	if plainName.MatchString(text) || plainVerifier.MatchString(text) {
+		return "'" + text + "'"
+	}
+	var escaped strings.Builder
+	for _, r := range text {
+		fmt.Fprintf(&escaped, `\U%08X`, r)
+	}
+	return "E'" + escaped.String() + "'"
+}
+
+// The first role can edit its own settings, so none is copied as SQL. A list such as search_path
+// has no literal, and is copied through the session.
+const pgScript = `-- Run this with psql on the primary, as an administrator.
+-- It creates a second account that acts as the first. You can run it again.
+DO $setup_block$
+DECLARE
+  first_role constant text := {first};
+  second_role constant text := {second};
+  reset_id constant text := {id};
+  first_id oid;
+  second_id oid;
+  setting record;
+  command text;
+  saved text;
+BEGIN
+  PERFORM pg_catalog.set_config('search_path', 'pg_catalog, pg_temp', true);
+  SELECT oid INTO first_id FROM pg_roles WHERE rolname::text = first_role;
+  SELECT oid INTO second_id FROM pg_roles WHERE rolname::text = second_role;
+  IF first_id IS NULL THEN
+    RAISE 'this server has no role %', first_role;
+  ELSIF second_id IS NULL THEN
+    EXECUTE format('CREATE ROLE %I LOGIN PASSWORD %L IN ROLE %I', second_role, {verifier}, first_role);
+    SELECT oid INTO STRICT second_id FROM pg_roles WHERE rolname::text = second_role;
+  ELSIF NOT EXISTS (SELECT FROM pg_auth_members WHERE roleid = first_id AND member = second_id) THEN
+    RAISE 'the role % exists and is no member of %; save the schedule with second_user=NAME', second_role, first_role;
+  END IF;
+{resets}
+  EXECUTE format('ALTER ROLE %I CONNECTION LIMIT %s', second_role, (SELECT rolconnlimit FROM pg_roles WHERE oid = first_id));
+  FOR setting IN SELECT datname FROM pg_db_role_setting LEFT JOIN pg_database d ON d.oid = setdatabase WHERE setrole = second_id LOOP
+    EXECUTE format('ALTER ROLE %I %s RESET ALL', second_role, 'IN DATABASE ' || quote_ident(setting.datname));
+  END LOOP;
+  EXECUTE format('ALTER ROLE %I SET role = %L', second_role, first_role);
+  FOR setting IN
+    SELECT datname, split_part(entry, '=', 1) AS name, substr(entry, strpos(entry, '=') + 1) AS value
+    FROM pg_db_role_setting LEFT JOIN pg_database d ON d.oid = setdatabase, unnest(setconfig) AS entry
+    WHERE setrole = first_id
+  LOOP
+    command := format('ALTER ROLE %I %s SET %I ', second_role, 'IN DATABASE ' || quote_ident(setting.datname), setting.name);
+    IF setting.name IN ('search_path', 'temp_tablespaces', 'session_preload_libraries', 'local_preload_libraries') THEN
+      command := command || 'FROM CURRENT';
+      saved := current_setting(setting.name);
+      PERFORM pg_catalog.set_config(setting.name, setting.value, true);
+      EXECUTE command;
+      PERFORM pg_catalog.set_config(setting.name, saved, true);
+    ELSE
+      EXECUTE command || format('= %L', setting.value);
+    END IF;
+  END LOOP;
+END
+$setup_block$;
+`
+
+const pgOnceBegin = `
+  -- A worker could not log in. The comment keeps a repetition from resetting a later password.
+  saved := coalesce(shobj_description(second_id, 'pg_authid'), 'Rotated by Conclave. Resets:');
+  IF strpos(saved, reset_id) = 0 THEN
+`
+
+const pgRequireIdle = `    IF EXISTS (SELECT FROM pg_stat_activity WHERE usename::text = {role}) THEN
+      RAISE 'the role % has open sessions; if no program uses it, close them and run this again', {role};
+    END IF;
+`
+
+const pgReset = `    EXECUTE format('ALTER ROLE %I LOGIN PASSWORD %L', {role}, {verifier});
+`
+
+const pgOnceEnd = `    EXECUTE format('COMMENT ON ROLE %I IS %L', second_role, saved || ' ' || reset_id);
+  END IF;
+`

@@ -1,0 +1,93 @@
+package rotation
+
+import (
+	"cmp"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/state"
+)
+
+// stepCheck asks whether the current value works, and whether a rotation could succeed. It changes
+// nothing, and is no part of a rotation. It follows a restore, a failover and a saved schedule.
+const stepCheck = "check"
+
+// A check that fails is repeated, ever more rarely.
+const minCheckPause, maxCheckPause = 15 * time.Second, 10 * time.Minute
+
+func (x *secret) wasRestored() bool {
+	checked := x.schedule.GetCheckedEpoch()
+	return checked != 0 && checked != x.epoch()
+}
+
+func (x *secret) needsCheck() bool {
+	if after := x.schedule.CheckAfter; after != 0 {
+		return x.now.Unix() >= after
+	}
+	return x.wasRestored()
+}
+
+func (t *turn) requestCheck(after time.Duration) {
+	t.schedule.CheckRequested, t.schedule.CheckAfter = t.now.Unix(), t.now.Add(after).Unix()
+}
+
+// notReady says why the last check of the schedule has failed, or is empty.
+func (x *secret) notReady() string {
+	if problem := x.schedule.GetCheck().GetProblem(); problem != "" && x.expectsProof() {
+		return "not ready: " + problem
+	}
+	return ""
+}
+
+// noteCheck stores the result of a check, or of the create step, which includes one.
+func (t *turn) noteCheck(host, problem string) error {
+	s := t.schedule
+	s.Check, s.CheckAfter = &conclavev1.ScheduleCheck{Time: timestamppb.New(t.now), Host: host, Problem: problem}, 0
+	if problem == "" {
+		s.CheckedEpoch, s.ResetIdle, s.ResetCurrent = t.epoch(), false, false
+	} else {
+		pause := t.now.Sub(time.Unix(s.CheckRequested, 0)) / 4
+		s.CheckAfter = t.now.Add(min(max(pause, minCheckPause), maxCheckPause)).Unix()
+	}
+	return writeSchedule(t.tx, t.Key, s)
+}
+
+// noteRejections lets the setup SQL reset the accounts whose passwords are lost. It resets the
+// current one first, because after a restore, programs can still use the other.
+func (t *turn) noteRejections(in *conclavev1.ReportStepRequest) error {
+	s := t.schedule
+	if !Alternates(t.settings()) || !in.IdleRejected && !in.CurrentRejected {
+		return nil
+	}
+	if in.IdleRejected != s.ResetIdle || in.CurrentRejected != s.ResetCurrent {
+		s.ResetId = state.NewID()
+	}
+	s.ResetIdle, s.ResetCurrent = in.IdleRejected, in.CurrentRejected
+	return writeSchedule(t.tx, t.Key, s)
+}
+
+const restoredDeadValue = "the issuer rejects the current value, which a restore or failover may have brought back; "
+
+func (t *turn) acceptCheck(in *conclavev1.ReportStepRequest) error {
+	host, problem := t.r.Claim.GetHost(), ""
+	t.r.Claim = nil
+	if in.Failure != "" || in.CurrentRejected {
+		problem = t.describeFailure(in)
+	}
+	if problem == "" && strings.HasPrefix(t.r.Failure, restoredDeadValue) {
+		t.r.Failure = ""
+	}
+	if in.CurrentRejected && t.wasRestored() {
+		if t.r.Id == "" {
+			t.r.Former = t.former()
+		}
+		t.r.Failure, t.schedule.CheckedEpoch = restoredDeadValue+t.resetAdvice(), t.epoch()
+		if err := t.announceFailure(stepCheck); err != nil {
+			return err
+		}
+	}
+	return cmp.Or(t.noteRejections(in), t.noteCheck(host, problem), t.keep())
+}

@@ -1,0 +1,143 @@
+package rotation
+
+import (
+	"slices"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/credential/inventory"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/setupsql"
+)
+
+// ScheduleRecord.Idle has every password that the database may have besides the current one. The
+// first is the one that a revocation gives to the idle account. It is stored before a worker learns
+// it, so no crash loses it.
+
+// maxIdle bounds the list, which grows only with abandoned rotations.
+const maxIdle = 8
+
+func (t *turn) newPassword() (string, error) {
+	generate, err := engine.PasswordsBy(t.call(), t.r.Policy.GetPasswordPolicy())
+	if err != nil {
+		return "", err
+	}
+	return generate()
+}
+
+// keepIdle stores the passwords, without repetitions.
+func (t *turn) keepIdle(passwords ...string) error {
+	var all []string
+	for _, password := range passwords {
+		if !slices.Contains(all, password) && len(all) < maxIdle {
+			all = append(all, password)
+		}
+	}
+	t.schedule.Idle = all
+	return writeSchedule(t.tx, t.Key, t.schedule)
+}
+
+// settleIdle follows a revocation, after which the idle account has the first password.
+func (t *turn) settleIdle() error {
+	if !t.traits().overlaps || len(t.schedule.Idle) == 0 {
+		return nil
+	}
+	return t.keepIdle(t.schedule.Idle[0])
+}
+
+// idleUser returns the name of the account that programs do not get, or "" if there is only one. A
+// developer can write the secret's username, but cannot make it another account's.
+func idleUser(s *conclavev1.RotationSchedule, current *conclavev1.IssuedCredential) (string, error) {
+	first, second := s.Arguments["user"], s.Arguments["second_user"]
+	switch {
+	case !Alternates(s):
+		return "", nil
+	case current.Id == first:
+		return second, nil
+	case current.Id == second:
+		return first, nil
+	}
+	return "", fault.New(fault.Precondition, "the secret's field %s must be %s or %s; correct it, or return to an earlier version with 'conclave kv rollback'", s.IdField, first, second)
+}
+
+// proposeOverlapping stores the pending password and the next idle one together.
+func (t *turn) proposeOverlapping() error {
+	current, err := t.credentialAt(t.r.Former)
+	if err != nil {
+		return err
+	}
+	pending := new(conclavev1.IssuedCredential)
+	if pending.Id, err = idleUser(t.settings(), current); err != nil {
+		return err
+	}
+	if pending.Value, err = t.newPassword(); err != nil {
+		return err
+	}
+	nextIdle, err := t.newPassword()
+	if err != nil {
+		return err
+	}
+	if err := t.proposeCredential(pending); err != nil {
+		return err
+	}
+	return t.keepIdle(append([]string{nextIdle, pending.Value}, t.schedule.Idle...)...)
+}
+
+// restore makes the former value current again, and the canceled one the value to revoke.
+func (t *turn) restore(step string) error {
+	former, err := t.credentialAt(t.r.Former)
+	if err != nil {
+		return err
+	}
+	if status, err := inventory.StatusOf(t.tx, t.now, t.Item, t.r.Former, ""); err != nil {
+		return err
+	} else if status.HasLeaked() {
+		return fault.New(fault.Precondition, "the previous value has leaked, so it cannot be restored; revoke it with '%s --finish'", Command(t.settings()))
+	}
+	value, err := t.withCredential(former)
+	if err != nil {
+		return err
+	}
+	if err := t.values().Propose(t.call(), value, engine.Rotation{Restores: true, OneField: true}); err != nil {
+		return err
+	}
+	t.r.Former = t.r.Version
+	return t.makeCurrent(step)
+}
+
+// SetupSQL returns the script that prepares the database of a schedule, and has a worker check the
+// result soon.
+func (s *Store) SetupSQL(call *engine.Call) (string, error) {
+	t, err := s.scheduled(call)
+	if err != nil {
+		return "", err
+	}
+	settings, record := t.schedule.Settings, t.schedule
+	if record.Stopped || settings.Rotator != Overlap {
+		return "", fault.New(fault.Precondition, "only a database schedule with overlap needs SQL; save one with '%s --overlap'", ScheduleCommand(settings))
+	}
+	t.requestCheck(minCheckPause)
+	if err := writeSchedule(t.tx, t.Key, record); err != nil {
+		return "", err
+	}
+	if !Alternates(settings) {
+		return setupsql.MySQL(settings.Arguments["user"]), nil
+	}
+	current, err := t.credentialAt(t.Version)
+	if err != nil {
+		return "", err
+	}
+	idleName, err := idleUser(settings, current)
+	if err != nil {
+		return "", err
+	}
+	inUse := setupsql.Role{Name: current.Id, Password: current.Value, Reset: record.ResetCurrent, InUse: true}
+	idle := setupsql.Role{Name: idleName, Password: record.Idle[0], Reset: record.ResetIdle}
+	if t.r.Step == stepGrace && t.r.Attempts == 0 { // programs may still use it
+		idle.Password, idle.Reset = record.Idle[len(record.Idle)-1], false
+	}
+	if idleName == settings.Arguments["user"] {
+		return setupsql.PostgreSQL(idle, inUse, record.ResetId)
+	}
+	return setupsql.PostgreSQL(inUse, idle, record.ResetId)
+}

@@ -1,0 +1,94 @@
+package rotator
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/conclave-secrets/conclave/rotator/account"
+)
+
+// inPlace changes the only password of an account.
+type inPlace struct {
+	*addresses
+	// unsaved says that the addresses after the first come from variables that no admin has seen.
+	unsaved bool
+}
+
+func (d inPlace) checkSetup(ctx context.Context, r Request) error {
+	_, err := d.logInToChange(ctx, r, r.Current)
+	return err
+}
+
+func (d inPlace) logInToChange(ctx context.Context, r Request, candidates ...Credential) (login, error) {
+	if err := d.checkUnsaved(ctx, r); err != nil {
+		return login{}, err
+	}
+	l, err := d.awaitWritable(ctx, candidates...)
+	if err != nil {
+		return l, err
+	}
+	return l, checkOnlyHost(l)
+}
+
+// checkUnsaved fails if a variable leads to another server, whose password would stay.
+func (d inPlace) checkUnsaved(ctx context.Context, r Request) error {
+	if !d.unsaved {
+		return nil
+	}
+	candidates := []Credential{r.Current, r.Proposed}
+	saved, err := d.firstLogin(ctx, 0, candidates)
+	for i := 1; i < len(d.all) && err == nil; i++ {
+		other, failure := d.firstLogin(ctx, i, candidates)
+		isStandby := other.facts.ReadOnly && other.User == saved.User
+		switch {
+		case failure != nil && !r.Compromised:
+			err = fmt.Errorf("a variable has the address %s: %w", where(d.all[i]), failure)
+		case failure == nil && other.facts.Identity != saved.facts.Identity && !isStandby:
+			err = permanent{fmt.Errorf("a variable has %s at %s, which is neither the schedule's account nor a standby; check it, and run 'conclave env schedule NAME'", other.User, where(other.Account))}
+		}
+	}
+	return err
+}
+
+func (d inPlace) Issue(ctx context.Context, r Request) (Credential, error) {
+	l, err := d.logInToChange(ctx, r, r.Proposed, r.Current)
+	if err != nil || l.password == r.Proposed.Value {
+		return Credential{}, err
+	}
+	return Credential{}, unchangedIsPermanent(l.Add(ctx, r.Current.Value, r.Proposed.Value))
+}
+
+// restore gives the account its current password back. A pooler that accepts that password can have
+// it from its own list, while the server has the new one.
+func (d inPlace) restore(ctx context.Context, r Request) error {
+	l, err := d.awaitWritable(ctx, r.Current, r.Proposed)
+	switch {
+	case isDenied(err): // the next check reports that
+		return nil
+	case err != nil:
+		return err
+	case l.password == r.Proposed.Value:
+		if err := l.Restore(ctx, l.password, r.Current.Value); account.IsRefusal(err) {
+			return nil // a rule against old passwords: the next check finds that only the new one works
+		} else if err != nil {
+			return err
+		}
+	case l.facts.Pooled:
+		if err := l.Restore(ctx, l.password, l.password); !account.IsRefusal(err) {
+			return err
+		}
+	}
+	return nil
+}
+
+// Revoke has something to do only for a MySQL account that has kept two passwords.
+func (d inPlace) Revoke(ctx context.Context, r Request, c Credential) error {
+	if d.all[0].Kind != "mysql" {
+		return nil
+	}
+	l, err := d.awaitWritable(ctx, c, r.Current)
+	if err != nil || l.password != c.Value || l.facts.IsMariaDB {
+		return err
+	}
+	return l.Remove(ctx, r.Current.Value, c.Value)
+}

@@ -1,0 +1,145 @@
+package rotator
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/conclave-secrets/conclave/rotator/account"
+)
+
+// twoAccounts alternates between two PostgreSQL accounts. Only the one that programs do not get is
+// ever changed. The second is a member of the first, and acts as it.
+type twoAccounts struct{ *addresses }
+
+var errIdleRejected = errors.New("cannot log in")
+
+func (d twoAccounts) first() string { return d.all[0].User }
+
+func (d twoAccounts) idleUser(r Request) string {
+	if r.Current.ID == d.second {
+		return d.first()
+	}
+	return d.second
+}
+
+// logInIdle finds the password that the idle account has.
+func (d twoAccounts) logInIdle(ctx context.Context, r Request) (login, error) {
+	user := d.idleUser(r)
+	l, err := d.awaitWritable(ctx, d.known(r, Credential{ID: user})...)
+	if isDenied(err) {
+		return l, fmt.Errorf("%s %w (%w); %s", user, errIdleRejected, err, runSetup)
+	}
+	return l, err
+}
+
+// canReset reports whether the idle account gets its password through the current one. Whoever has
+// a leaked password of the second account can have changed that of the first.
+func (d twoAccounts) canReset(r Request) bool { return r.Compromised && r.Current.ID == d.second }
+
+func (d twoAccounts) canDoWithoutCurrent(ctx context.Context, r Request) bool {
+	if !r.Compromised {
+		return false
+	}
+	l, err := d.logInIdle(ctx, r)
+	if err != nil {
+		return false
+	}
+	_, err = l.LogIn(ctx, rand.Text())
+	return isDenied(err)
+}
+
+func (d twoAccounts) checkSetup(ctx context.Context, r Request) error {
+	if len(r.Idle) == 0 || d.canReset(r) { // programs may still use the other account
+		return nil
+	}
+	l, err := d.logInIdle(ctx, r)
+	if err != nil {
+		return err
+	}
+	idle := Credential{l.password, l.User}
+	if accepted, err := d.Check(ctx, r, idle); !accepted {
+		return fmt.Errorf("%s cannot log in at each address: %w; pg_hba.conf needs +%s instead of %[3]s, and a pooler needs auth_query", idle.ID, cmp.Or(err, account.ErrRejected), d.first())
+	}
+	if _, err := l.LogIn(ctx, rand.Text()); !isDenied(err) {
+		return cmp.Or(err, fmt.Errorf("%s logs in with a wrong password, so a rotation would prove nothing; correct pg_hba.conf", idle.ID))
+	}
+	return d.checkEquivalent(ctx, r.Current, idle)
+}
+
+// checkEquivalent fails if a program could tell the accounts apart by anything but session_user.
+func (d twoAccounts) checkEquivalent(ctx context.Context, current, idle Credential) error {
+	roles, profiles := map[string]string{}, map[string]account.Profile{}
+	for _, c := range []Credential{current, idle} {
+		a := d.as(d.primary, c)
+		facts, err := a.LogIn(ctx, c.Value)
+		if err != nil {
+			return err
+		}
+		if facts.User != c.ID {
+			return fmt.Errorf("%s logs %s in as %s, so two accounts cannot alternate there; save the schedule with --in-place", where(a), c.ID, facts.User)
+		}
+		if profiles[c.ID], err = a.Profile(ctx, c.Value); err != nil {
+			return err
+		}
+		roles[c.ID] = facts.Role
+	}
+	first, second := profiles[d.first()], profiles[d.second]
+	switch {
+	case second.OwnsObjects:
+		return fmt.Errorf("%s owns objects that %s cannot use; run REASSIGN OWNED BY %[1]s TO %[2]s in each database", d.second, d.first())
+	case roles[d.first()] != roles[d.second]:
+		return fmt.Errorf("%s acts as the role %s, and %s as %s; %s", d.first(), roles[d.first()], d.second, roles[d.second], runSetup)
+	case !slices.Equal(first.Settings, second.Settings) || first.ConnectionLimit != second.ConnectionLimit:
+		return fmt.Errorf("%s and %s have different settings or connection limits; %s", d.first(), d.second, runSetup)
+	}
+	return nil
+}
+
+// changeIdle gives the account of a credential a password, unless programs get that account.
+func (d twoAccounts) changeIdle(ctx context.Context, r Request, c Credential, password string) error {
+	if c.ID != d.idleUser(r) {
+		return permanent{errors.New("programs get the account that this step would change; restore the secret's username with 'conclave kv rollback'")}
+	}
+	l, err := d.logInIdle(ctx, r)
+	if errors.Is(err, errIdleRejected) && d.canReset(r) {
+		if l, err = d.awaitWritable(ctx, r.Current); err == nil {
+			return l.ChangeRole(ctx, l.password, d.first(), password)
+		}
+	}
+	if err != nil || l.password == password {
+		return err
+	}
+	return unchangedIsPermanent(l.Change(ctx, l.password, password))
+}
+
+func (d twoAccounts) Issue(ctx context.Context, r Request) (Credential, error) {
+	if err := d.changeIdle(ctx, r, r.Proposed, r.Proposed.Value); err != nil || !r.Compromised {
+		return Credential{}, err
+	}
+	for i := range d.all { // an intruder may have used this account too, and no program has it yet
+		if l, err := d.firstLogin(ctx, i, d.known(r, r.Proposed)); err == nil {
+			_ = l.CloseSessions(ctx, l.password) // a failing server must not keep the leaked password valid
+		}
+	}
+	return Credential{}, nil
+}
+
+func (d twoAccounts) Revoke(ctx context.Context, r Request, c Credential) error {
+	if len(r.Idle) == 0 {
+		return errors.New("the cluster has sent no password for the idle account")
+	}
+	err := d.changeIdle(ctx, r, c, r.Idle[0])
+	switch {
+	case c == r.Proposed && errors.Is(err, errIdleRejected): // it never got the new password
+		return nil
+	case c == r.Proposed && errors.Is(err, account.ErrUnchanged): // the next check shows whether it did
+		return nil
+	case err != nil || !r.Compromised || c == r.Proposed:
+		return err
+	}
+	return d.closeSessions(ctx, r, Credential{r.Idle[0], c.ID}, c)
+}
