@@ -71,7 +71,7 @@ conditions: ## check the conditions in Go code that is new or changed since the 
 lint-other: ## check the example clients, the console's scripts, the release scripts and the workflows
 	cd examples/python && ./generate && ruff check && ruff format --check && mypy
 	cd examples/node && npm ci --ignore-scripts --no-audit --no-fund && npm run -s lint
-	ruff check --no-cache --config examples/python/pyproject.toml e2e/stores/testdata
+	ruff check --no-cache --config examples/python/pyproject.toml e2e/stores/testdata e2e/rotators/testdata
 	cd examples/vault && ruff check --no-cache --config ../python/pyproject.toml && mypy --strict --cache-dir /dev/null *.py
 	cd examples/rotators && ruff check --no-cache --config ../python/pyproject.toml *.py *-* && mypy --strict --scripts-are-modules --cache-dir /dev/null *.py *-*
 	cd e2e/vaulthttp/testdata/hvac_calls && ruff check --no-cache && ruff format --no-cache --check && mypy

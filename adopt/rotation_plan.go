@@ -92,7 +92,7 @@ func (x *Rotation) consider(ctx context.Context, s *secret) error {
 		return fmt.Errorf("%s was not stored as a password, so its files cannot follow a static role; omit --connection", s.name())
 	}
 	if s.scheduled() && x.options.Connection != "" {
-		return fmt.Errorf("a schedule rotates %s; first run `conclave env rotate %[1]s --stop`", s.name())
+		return fmt.Errorf("a schedule rotates %s; first run `conclave env schedule %[1]s --stop`", s.name())
 	}
 	named := len(x.options.Names) > 0
 	if s.account == nil {

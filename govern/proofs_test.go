@@ -169,3 +169,18 @@ func TestOrderSuspendsTheSchedulesOfItsCallers(t *testing.T) {
 		}
 	})
 }
+
+func TestAStopProvesNothing(t *testing.T) {
+	withSchedule(t, func(s proofStage) {
+		s.work(s.worker(), false)
+		s.Write(shopSchedule+"/control", `{"action": "cancel"}`)
+		s.Op(engine.Delete, shopSchedule, "")
+		s.Op(engine.Patch, "secret/metadata/web/shop/prod/API_KEY", `{"custom_metadata": {"retired_version": "1"}}`)
+		s.says(s.Op(engine.Read, "sys/checklist", ""), "API_KEY has no proof")
+		s.says(s.Op(engine.Read, shop+"prod", ""), "status:unproven", "--revoked")
+		s.leaks("key:open")
+		s.Write(shopSchedule+"/control", `{"action": "revoked"}`)
+		s.says(s.Op(engine.Read, shop+"prod", ""), "!unproven")
+		s.leaks("key:closed")
+	})
+}

@@ -135,8 +135,8 @@ func TestCommandsAreRegular(t *testing.T) {
 			}
 		})
 	}
-	if leaves > 343 || len(cli.Overview) > 20 {
-		t.Errorf("the help has %d commands, and %d on its first page; want at most 343 and 20", leaves, len(cli.Overview))
+	if leaves > 344 || len(cli.Overview) > 20 {
+		t.Errorf("the help has %d commands, and %d on its first page; want at most 344 and 20", leaves, len(cli.Overview))
 	}
 }
 

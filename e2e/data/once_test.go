@@ -120,7 +120,7 @@ const again = `auth disable, auth enable, auth list, breakglass accept, breakgla
 	breakglass plan, breakglass resume, breakglass setup, breakglass status, breakglass targets, breakglass timeline, breakglass undo,
 	breakglass verify, breakglass withdraw, completion bash, completion fish, completion powershell, completion zsh, database config,
 	database creds, database health, database reset, database role, database rotate, database rotate-root, database static-role, dev, help,
-	env annotate, env inspect, env leaked, env previews, env rotate,
+	env annotate, env inspect, env leaked, env previews, env rotate, env schedule,
 	env diff, env export, env find, env get, env history, env import, env init, env list, env promote, env rollback, env rollout, env services, env set, env unset,
 	import vault, kv copy, kv delete, kv destroy, kv diff, kv edit, kv get, kv list, kv metadata get, kv metadata purge, kv metadata put,
 	kv move, kv patch, kv put, kv readers, kv restore, kv rollback, kv search, kv undelete, kv watch, lease list, lease show, lease renew,

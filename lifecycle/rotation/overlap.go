@@ -116,7 +116,9 @@ func (s *Store) SetupSQL(call *engine.Call) (string, error) {
 	if record.Stopped || settings.Rotator != Overlap {
 		return "", fault.New(fault.Precondition, "only a database schedule with overlap needs SQL; save one with '%s --overlap'", ScheduleCommand(settings))
 	}
-	t.requestCheck(minCheckPause)
+	if !t.needsCheck() {
+		t.requestCheck(minCheckPause)
+	}
 	if err := writeSchedule(t.tx, t.Key, record); err != nil {
 		return "", err
 	}

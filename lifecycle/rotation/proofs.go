@@ -171,5 +171,6 @@ func (t *turn) stateRevoked(by string) error {
 	t.schedule.Statement = &conclavev1.RevocationStatement{Version: version, By: by, Time: timestamppb.New(t.now)}
 	t.tx.Audit("rotation/stated-revoked", audit.Field{Name: "path", Value: t.Path}, audit.Field{Name: "version", Value: fmt.Sprint(version)}, audit.Field{Name: "by", Value: by})
 	retired := map[string]string{exposure.RetiredVersion: fmt.Sprint(max(version, t.RetiredVersion))}
-	return cmp.Or(t.values().SetCustom(t.call(), retired), writeSchedule(t.tx, t.Key, t.schedule))
+	t.r.Promoted = false
+	return cmp.Or(t.values().SetCustom(t.call(), retired), writeSchedule(t.tx, t.Key, t.schedule), t.keep())
 }

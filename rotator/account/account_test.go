@@ -3,7 +3,9 @@ package account
 import (
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/conclave-secrets/conclave/internal/testsupport/dbtest"
@@ -69,5 +71,15 @@ func TestAccountChangesItsPassword(t *testing.T) {
 				t.Errorf("an outage: %v", err)
 			}
 		})
+	}
+}
+
+func TestSeveralPluginsAreNamed(t *testing.T) {
+	t.Parallel()
+	s := dbtest.MariaDB(t)
+	s.Exec("INSTALL SONAME 'auth_ed25519'", "CREATE USER shop IDENTIFIED VIA ed25519 USING PASSWORD('old') OR mysql_native_password USING PASSWORD('older')")
+	a := Account{Kind: "mysql", Host: s.Host, Port: strconv.Itoa(s.Port), User: "shop"}
+	if _, err := a.LogIn(t.Context(), "older"); errors.Is(err, ErrRejected) || !strings.Contains(fmt.Sprint(err), "several authentication plugins") {
+		t.Errorf("a password that only the second plugin accepts: %v", err)
 	}
 }

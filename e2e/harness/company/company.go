@@ -72,6 +72,12 @@ func StartBuild(t testing.TB, build harness.Build) *Company {
 	return start(t, build, build.Commit != "")
 }
 
+// StartFaster is Start with an instrumented build, whose rollouts divide their waiting times.
+func StartFaster(t testing.TB, speedup int) *Company {
+	t.Helper()
+	return start(t, harness.Build{Instrumented: true}, false, fmt.Sprint("CONCLAVE_SPEEDUP=", speedup))
+}
+
 // StartByHand is StartBuild with the setup commands of 0.4.0. Nobody has a second factor, and
 // operators have no password and must renew their certificates.
 func StartByHand(t testing.TB, build harness.Build) *Company {
@@ -79,10 +85,10 @@ func StartByHand(t testing.TB, build harness.Build) *Company {
 	return start(t, build, true)
 }
 
-func start(t testing.TB, build harness.Build, byHand bool) *Company {
+func start(t testing.TB, build harness.Build, byHand bool, env ...string) *Company {
 	t.Helper()
 	c := &Company{t: t, build: build, byHand: byHand, Sink: sinktest.Start(t, "syslog"), GitHub: testidp.New(t), Backups: t.TempDir()}
-	c.startNodes()
+	c.startNodes(env)
 	if byHand {
 		c.setUpByHand()
 	} else {
@@ -131,9 +137,9 @@ func (c *Company) Restart(n *harness.Node) {
 	n.AwaitReady()
 }
 
-func (c *Company) startNodes() {
+func (c *Company) startNodes(env []string) {
 	sinkCA := c.write(filepath.Join(c.t.TempDir(), "logs-ca.crt"), c.Sink.Settings.Ca)
-	c.Cluster = harness.New(c.t, harness.Options{Build: c.build, Configure: func(n *harness.Node) {
+	c.Cluster = harness.New(c.t, harness.Options{Build: c.build, Env: env, Configure: func(n *harness.Node) {
 		n.Configure(fmt.Sprintf(`zone = "zone-%s"
 audit_sink "soc" {
   type    = "syslog"
@@ -143,7 +149,7 @@ audit_sink "soc" {
 }`, n.ID, c.Sink.Settings.Address, sinkCA))
 	}})
 	if c.build.Instrumented {
-		c.Cluster.CommandEnv = []string{c.Cluster.Nodes[0].Clock()}
+		c.Cluster.CommandEnv = append([]string{c.Cluster.Nodes[0].Clock()}, env...)
 	}
 }
 

@@ -97,3 +97,9 @@ func (p *Process) Stop() {
 	p.cancel()
 	<-p.exited
 }
+
+// Paused reports whether a signal has stopped the process.
+func (p *Process) Paused() bool {
+	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.process.Pid))
+	return strings.Contains(string(status), "State:\tT")
+}

@@ -4,6 +4,7 @@ package company
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -26,6 +27,7 @@ type User struct {
 	Password string
 
 	company       *Company
+	build         *harness.Build
 	env           []string
 	input         string
 	terminal      *os.File
@@ -52,6 +54,13 @@ func (c *Company) newUser(name, home string) *User {
 func (u *User) With(variables ...string) *User {
 	other := *u
 	other.env = slices.Concat(u.env, variables)
+	return &other
+}
+
+// Using returns the user with another build of the CLI.
+func (u *User) Using(build harness.Build) *User {
+	other := *u
+	other.build = &build
 	return &other
 }
 
@@ -106,7 +115,7 @@ func (u *User) Denied(args ...string) {
 }
 
 func (u *User) command(ctx context.Context, args []string) *exec.Cmd {
-	x := exec.CommandContext(ctx, harness.Binary(u.company.t, u.company.build), args...)
+	x := exec.CommandContext(ctx, harness.Binary(u.company.t, *cmp.Or(u.build, &u.company.build)), args...)
 	x.Dir, x.Env, x.Stdin = u.Home, u.env, strings.NewReader(u.input)
 	if u.terminal != nil {
 		x.Stdin = u.terminal

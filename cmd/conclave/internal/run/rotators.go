@@ -23,7 +23,7 @@ func rotationServe() *cobra.Command {
 		Use: "serve DIRECTORY", Short: "Run a team's rotator scripts", Args: cli.Positional("DIRECTORY"),
 		Long: `Run a team's rotator scripts.
 
-Log in as the app that "conclave env rotate --on" names. This command takes the
+Log in as the app that "conclave env schedule --on" names. This command takes the
 rotation steps of that app with the executables in DIRECTORY, or with the
 built-in database rotator. Restart it after adding a script.
 

@@ -1,0 +1,273 @@
+//go:build accept && linux
+
+package rotators
+
+import (
+	"crypto/rand"
+	"fmt"
+	mathrand "math/rand/v2"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/testsupport/dbtest"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
+)
+
+// survivesCrashes has the schedule rotate while three instances are busy. The worker or the leader
+// is killed at each step.
+func (s *busyShop) survivesCrashes(migration func(n int) []string) (former []account) {
+	for range 3 {
+		s.runBusy(s.server)
+	}
+	worker := s.startStriker()
+	s.schedule("--every", "15m", "--on", "web/rotator")
+	strikes := [][2]string{{"worker-after", "kill"}, {"worker-after", "pause"}, {"worker-before", "kill"}, {"worker-before", "pause"}}
+	for n, strike := range strikes[:testsize.Rounds(4, 2)] {
+		var points []string
+		for _, step := range []string{"create", "set", "test", "finish"} {
+			points = append(points, strike[0]+" "+step+" "+strike[1])
+		}
+		former = append(former, s.current())
+		worker.arm(points...)
+		s.Advance(15 * time.Minute)
+		for _, point := range points {
+			worker.recover(point)
+		}
+		if proof := s.awaitProof(n + 1).State.Proof; len(proof.RejectedAt) != len(s.servers) {
+			s.t.Errorf("the proof does not name each address: %+v", proof)
+		}
+		now := s.current()
+		for _, statement := range migration(n) {
+			if _, err := s.servers[0].Query(now.user, now.password, statement); err != nil {
+				s.t.Errorf("%s as %s: %v", statement, now.user, err)
+			}
+		}
+	}
+	for _, a := range former {
+		s.wantLogin(a, false)
+	}
+	s.wantLogin(s.current(), true)
+	s.wantNoFailures(anyError, "go")
+	return former
+}
+
+// migrationIn changes the table that the other account has created.
+func migrationIn(schema string) func(int) []string {
+	return func(n int) []string {
+		previous := "orders"
+		if n > 0 {
+			previous = fmt.Sprint("added", n-1)
+		}
+		return []string{fmt.Sprintf("CREATE TABLE %sadded%d (id int)", schema, n), "ALTER TABLE " + schema + previous + " ADD COLUMN note text"}
+	}
+}
+
+func TestOverlapOnPostgreSQL(t *testing.T) {
+	t.Parallel()
+	s := startShop(t, 5)
+	s.usePostgreSQL(2 * time.Second)
+	if former := s.survivesCrashes(migrationIn("")); former[0].user != "shop" || former[1].user != "shop_b" {
+		t.Error("the accounts do not alternate")
+	}
+}
+
+func TestOverlapOnMariaDB(t *testing.T) {
+	t.Parallel()
+	s := startShop(t, 5)
+	s.useMariaDB(2 * time.Second)
+	for _, a := range s.survivesCrashes(migrationIn("test.")) {
+		if err := s.primary.LoginOnSocket(a.user, a.password); !passwordError.MatchString(fmt.Sprint(err)) {
+			t.Errorf("a former password of shop@localhost: %v", err)
+		}
+	}
+	if err := s.primary.LoginOnSocket("shop", s.current().password); err != nil {
+		t.Errorf("the current password of shop@localhost: %v", err)
+	}
+}
+
+func TestOverlapOnMySQL(t *testing.T) {
+	testsize.FullOnly(t, "it needs MySQL")
+	t.Parallel()
+	s := startShop(t, 5)
+	s.primary = dbtest.MySQL(t)
+	s.primary.Exec("CREATE TABLE test.orders (id int)", "CREATE USER shop IDENTIFIED BY '"+s.first+"'", "GRANT ALL ON test.* TO shop")
+	s.use("mysql", "test", s.primary)
+	s.survivesCrashes(migrationIn("test."))
+}
+
+func TestAStoppedRolloutKeepsBothPasswords(t *testing.T) {
+	t.Parallel()
+	s := startShop(t, 10)
+	s.use("postgresql", "postgres", s.startPostgreSQL())
+	s.runBusy(s.server)
+	s.runBusy(s.server.With("REJECT=shop_b"))
+	s.schedule("--every", "30d")
+	dump := s.run(s.server, "--on-change", "ignore", "--", "sleep", "3600")
+	// A policy shortens the grace period, because logins do not last a day.
+	s.Alice.Run("rotation", "policy", "create", "short", "path=secret/web/shop/prod/DATABASE_URL", "max_age=30d", "grace=10m")
+	former := s.current()
+	wantText(t, s.env("rotate DATABASE_URL --yes"), "stays valid", "Waiting for")
+	canceled := s.current()
+	s.await("a stopped rollout", func(x shopStatus) bool { return strings.Contains(fmt.Sprint(x.State.WaitingFor), "has stopped") })
+	wantText(t, outputOf(s.Lead, shopArgs("env rotate DATABASE_URL --yes")...), "not rotated again", "--finish")
+	s.Advance(11 * time.Minute)
+	s.awaitListed("rotation-postponed")
+
+	wantText(t, s.env("rotate DATABASE_URL --cancel"), "previous value again")
+	if s.current() != former {
+		t.Fatal("the former value is not current again")
+	}
+	s.await("only the dump", func(x shopStatus) bool { return len(x.State.WaitingFor) == 2 && x.State.Outcome == "waiting" })
+	s.Advance(11 * time.Minute)
+	s.awaitListed("rotation-postponed")
+	s.wantLogin(former, true)
+	s.wantLogin(canceled, true)
+	dump.Stop()
+	s.Advance(10 * time.Minute)
+	s.await("the end", func(x shopStatus) bool { return x.State.Outcome == "canceled" })
+	s.wantLogin(former, true)
+	s.wantLogin(canceled, false)
+	wantText(t, s.env("list"), "!rotation-", "!unproven")
+	s.wantNoFailures(anyError, "go")
+}
+
+func TestOnlyAnAdminMovesASchedule(t *testing.T) {
+	t.Parallel()
+	s := startShop(t, 10)
+	old := s.startPostgreSQL()
+	s.use("postgresql", "postgres", old)
+	program := s.runBusy(s.server)
+	s.schedule("--every", "30d")
+	moved := old.Clone()
+	passwords := func(server *dbtest.Server) string {
+		rows, err := server.Query(server.User, server.Password, "SELECT md5(rolpassword) FROM pg_authid WHERE rolname LIKE 'shop%' ORDER BY rolname")
+		return fmt.Sprint(rows, err)
+	}
+	before := passwords(old)
+	const target = "secret/web/shop/prod/DATABASE_URL"
+	edit := fmt.Sprintf("DATABASE_URL=postgresql://${%s#id|url}:${%[1]s#value|url}@%s/postgres", target, moved.Address())
+	s.Developer.Run(shopArgs("env set --yes --ref", edit)...)
+	wantText(t, s.env("list"), "rotation-postponed")
+	s.Developer.Denied(shopArgs("env schedule DATABASE_URL --yes")...)
+	s.Developer.Denied(shopArgs("env schedule DATABASE_URL --sql")...)
+	s.Developer.Run("write", "sys/rotation/rotate/"+target, "compromised=false")
+	s.await("a postponement", func(x shopStatus) bool { return strings.Contains(x.State.Failure, moved.Address()) })
+	wantText(t, outputOf(s.Lead, shopArgs("env rotate DATABASE_URL --yes")...), "the schedule does not have", "env schedule")
+	if passwords(old) != before || passwords(moved) != before || strings.Contains(moved.Log(), "authentication failed") {
+		t.Error("a server was changed or contacted before an admin saved the address")
+	}
+
+	wantText(t, s.env("schedule DATABASE_URL --yes"), "Ready")
+	program.Stop()
+	released := s.server.Using(harness.Build{Commit: harness.NewestRelease})
+	s.Lead.Run("write", shopSchedule, "dry_run=false")
+	for range 2 { // each waits two seconds for a step
+		released.Run(shopArgs("rotation serve --once", t.TempDir())...)
+	}
+	if passwords(old) != before || passwords(moved) != before {
+		t.Error("a worker of 0.5.0 has changed a password")
+	}
+
+	// A job is the only worker, and starts with the new password.
+	user := s.server.Run(shopArgs("run --on-change ignore", "--", "sh", "-c", `psql -XAt "$DATABASE_URL" -c 'SELECT session_user'`)...)
+	if strings.TrimSpace(user) != "shop_b" || passwords(old) != before || passwords(moved) == before {
+		t.Errorf("the job ran as %q, or the wrong server was rotated", user)
+	}
+}
+
+func TestALeakReplacesBothAccounts(t *testing.T) {
+	t.Parallel()
+	s := startShop(t, 10)
+	s.usePostgreSQL(0)
+	s.runBusy(s.server)
+	s.schedule()
+	wantText(t, s.env("rotate DATABASE_URL --yes"), "the old one is rejected")
+	leaked, planted := s.current(), account{"shop", rand.Text()}
+	intruder, err := s.primary.Login(leaked.user, leaked.password)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := intruder.Query("ALTER ROLE shop PASSWORD '" + planted.password + "'"); err != nil {
+		t.Fatal(err)
+	}
+	other, err := s.primary.Login(planted.user, planted.password)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.env("leaked DATABASE_URL --yes")
+	wantText(t, s.env("rotate DATABASE_URL --yes"), "the old one is rejected", "connected to the pooler")
+	s.wantLogin(leaked, false)
+	s.wantLogin(planted, false)
+	s.wantLogin(s.current(), true)
+	for _, session := range []*dbtest.Session{intruder, other} {
+		if _, err := session.Query("SELECT 1"); err == nil {
+			t.Error("a session of the intruder is still open")
+		}
+	}
+}
+
+func TestHundredsOfRotationsOnPostgreSQL(t *testing.T) {
+	testsize.FullOnly(t, "it takes many minutes")
+	t.Parallel()
+	s := startShop(t, 20)
+	s.usePostgreSQL(300 * time.Millisecond)
+	s.rotateUnderFaults(func() { // the pooler's are the only old ones
+		s.primary.Exec("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename LIKE 'shop%' AND backend_start < now() - interval '1.5 s'")
+	})
+}
+
+func TestHundredsOfRotationsOnMariaDB(t *testing.T) {
+	testsize.FullOnly(t, "it takes many minutes")
+	t.Parallel()
+	s := startShop(t, 20)
+	s.useMariaDB(0)
+	s.rotateUnderFaults(func() { s.primary.Exec("KILL USER shop") })
+}
+
+func (s *busyShop) rotateUnderFaults(killConnections func()) {
+	const python, rotations = "/usr/bin/python3", 200
+	if exec.Command(python, "-c", "import sqlalchemy, psycopg2, pymysql").Run() != nil {
+		s.t.Skip("needs the Debian packages python3-sqlalchemy, python3-psycopg2 and python3-pymysql")
+	}
+	client, _ := filepath.Abs("testdata/busy.py")
+	s.runBusy(s.server)
+	s.run(s.server, "--", python, client, s.log)
+	worker, random := s.startStriker(), mathrand.New(mathrand.NewPCG(testsize.Seed(s.t), 0))
+	s.schedule("--every", "30d", "--on", "web/rotator")
+	var former []account
+	faults := map[string]int{}
+	for n := 1; n <= rotations; n++ {
+		former = append(former, s.current())
+		fault := []string{"kill", "pause", "connections", "connections", "none", "none", "none", "none"}[random.IntN(8)]
+		point := []string{"worker-before ", "worker-after "}[random.IntN(2)] + []string{"create ", "set ", "test ", "finish "}[random.IntN(4)] + fault
+		strikes := fault == "kill" || fault == "pause"
+		if strikes {
+			worker.arm(point)
+		}
+		faults[fault]++
+		s.Lead.Run("write", shopSchedule, "dry_run=false")
+		if strikes {
+			worker.recover(point)
+		}
+		s.await(fmt.Sprint("a proof for version ", n, " after ", point), func(x shopStatus) bool {
+			if fault == "connections" && random.IntN(4) == 0 {
+				killConnections()
+			}
+			if x.State.Outcome == "failed" { // instead of waiting for the automatic retry
+				faults["failed step"]++
+				_, _ = s.Lead.Try("write", shopSchedule, "dry_run=false")
+			}
+			return x.State.Proof.Version >= n
+		})
+	}
+	s.t.Logf("%d rotations: %v", rotations, faults)
+	for _, a := range former {
+		s.wantLogin(a, false)
+	}
+	s.wantLogin(s.current(), true)
+	s.wantNoFailures(passwordError, "go", "python")
+}
