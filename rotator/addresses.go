@@ -175,7 +175,9 @@ func (d *addresses) Check(ctx context.Context, r Request, c Credential) (bool, e
 		s := d.survey(ctx, indexes, r, c)
 		denied := len(s.rejecting) + len(s.denials)
 		switch {
-		case len(s.accepting) == len(indexes), isLockedOut && len(s.accepting) > 0 && denied == 0:
+		case len(s.accepting) == len(indexes):
+			return true, nil
+		case isLockedOut && len(s.accepting) > 0 && denied == 0: // the others are down
 			return true, nil
 		case len(s.rejecting) == len(indexes):
 			d.noteRejection(r, c)

@@ -59,7 +59,9 @@ func inspectVariablePage(r *request, e environment) (*view.Page, error) {
 	}
 	if card := scheduleCard(schedule); card != nil {
 		columns.Main = slices.Insert(columns.Main, 0, card)
-		if s := schedule.State; !r.posted() && s.Step != "" && s.Failure == "" && (len(s.WaitingFor) == 0 || s.GetRollingOut()) {
+		s := schedule.State
+		changesSoon := s.Step != "" && s.Failure == "" && (len(s.WaitingFor) == 0 || s.GetRollingOut())
+		if changesSoon && !r.posted() {
 			page.Poll = r.here()
 		}
 	}

@@ -44,7 +44,8 @@ func openPool(address string) (*sql.DB, error) {
 		return nil, err
 	}
 	driver, source := "pgx", address+"?default_query_exec_mode=simple_protocol"
-	if password, _ := u.User.Password(); u.Scheme == "mysql" {
+	if u.Scheme == "mysql" {
+		password, _ := u.User.Password()
 		driver, source = "mysql", fmt.Sprintf("%s:%s@tcp(%s)%s", u.User.Username(), password, u.Host, u.Path)
 	}
 	pool, err := sql.Open(driver, source)
@@ -259,7 +260,8 @@ func (s *busyShop) wantLogin(a account, works bool) {
 	s.t.Helper()
 	for _, server := range s.servers {
 		_, err := server.Query(a.user, a.password, "SELECT 1")
-		if works && err != nil || !works && !passwordError.MatchString(fmt.Sprint(err)) {
+		isRejected := !works && passwordError.MatchString(fmt.Sprint(err))
+		if !isRejected && (!works || err != nil) {
 			s.t.Errorf("%s at %s: want a login: %t, got %v", a.user, server.Address(), works, err)
 		}
 	}

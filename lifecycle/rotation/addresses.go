@@ -72,7 +72,8 @@ func mainAddress(s *conclavev1.RotationSchedule) *conclavev1.DatabaseAddress {
 func findAddress(all []*conclavev1.DatabaseAddress, a *conclavev1.DatabaseAddress) *conclavev1.DatabaseAddress {
 	for _, x := range all {
 		isSameServer := x.Host == a.Host && x.Port == a.Port && x.Socket == a.Socket
-		if isSameServer && x.User == a.User && (x.Database == a.Database || a.Database == "") {
+		isSameDatabase := x.Database == a.Database || a.Database == ""
+		if isSameServer && isSameDatabase && x.User == a.User {
 			return x
 		}
 	}

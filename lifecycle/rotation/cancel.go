@@ -51,7 +51,8 @@ func (t *turn) abandon(call *engine.Call) {
 		}
 	case t.r.Intent != "":
 		call.Warn("The change at the target may have been made, so the cluster keeps trying to complete it")
-	case t.hasSteps(), t.r.Step == stepCreate, t.hasWorker() && !mayHaveIssued(t.r):
+	case t.hasSteps(), t.r.Step == stepCreate:
+	case t.hasWorker() && !mayHaveIssued(t.r):
 	case t.hasWorker():
 		t.r.Failure = "no worker could tell whether the issuer has the canceled value; run '" + Command(t.settings()) + "' to settle that"
 		call.Warn("The issuer may have the new value, and may reject the current one. The next rotation tries both")

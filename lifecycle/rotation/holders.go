@@ -59,11 +59,11 @@ func (t *turn) holders(oldest uint32) (h holders, err error) {
 	}
 	isInGrace := t.now.Unix() < t.r.Until
 	for _, r := range l.late {
-		isRunning := r.Instance != "" && r.SignedOff.IsZero()
+		isRunning := r.Instance != "" && r.SignedOff.IsZero() || r.Instance == "" && r.Confirms
 		switch {
 		case r.Kind == copies.Kind:
 			h.obstacles = append(h.obstacles, "the copy "+r.Name)
-		case (isRunning || r.Confirms && r.Instance == "") && t.now.Sub(r.Last) < rollout.SilentAfter:
+		case isRunning && t.now.Sub(r.Last) < rollout.SilentAfter:
 			h.programs = append(h.programs, r)
 		case isInGrace:
 			h.others = append(h.others, r)
@@ -102,8 +102,8 @@ func (t *turn) awaitHolders() error {
 		t.r.ClearSince = t.now.Unix()
 		return t.plan(t.now.Add(margin))
 	}
-	former, err := t.credentialAt(t.r.Former)
-	if t.r.HeldBy = ""; err == nil {
+	t.r.HeldBy = ""
+	if former, err := t.credentialAt(t.r.Former); err == nil {
 		t.r.HeldBy = t.copyOf(former.Value)
 	}
 	if t.r.HeldBy != "" {

@@ -70,12 +70,13 @@ func (t *turn) copyOf(value string) string {
 		return "some secrets cannot be searched for copies of the value; 'conclave checklist' names them"
 	}
 	s := t.settings()
+	isAlsoAName := IsDatabase(s.Rotator) && (value == s.Arguments["user"] || value == s.Arguments["database"])
 	for _, c := range found {
 		parts := strings.Split(c.Path, "/")
 		isNearby := c.Item.Mount.Prefix == t.Mount.Prefix && len(parts) > 3
 		switch {
 		case c.Item.Key == t.Key && (c.Field == s.Field || c.Field == s.PreviousField):
-		case IsDatabase(s.Rotator) && (value == s.Arguments["user"] || value == s.Arguments["database"]) && !t.mayBePassword(c):
+		case isAlsoAName && !t.mayBePassword(c):
 		case isNearby && strings.HasPrefix(s.App, parts[0]+"/") && parts[2] == path.Base(s.App):
 			return strings.TrimSpace(c.Item.Path+" "+c.Field) + " has the same value, and would keep it; make it a reference, or remove it"
 		case !c.Guessable:

@@ -223,7 +223,9 @@ func afterCancel(r *peerv1.RotationRecord, k traits) transition {
 		return transition{"", discard}
 	case k.takenBy != aWorker, !mayHaveIssued(r):
 		return transition{"", giveUp}
-	case r.Step == stepGrace && (!k.overlaps || isStuck), r.Cancellation != nil && isStuck:
+	case r.Step == stepGrace && !k.overlaps:
+		return transition{"", giveUp}
+	case isStuck && (r.Step == stepGrace || r.Cancellation != nil):
 		return transition{"", giveUp}
 	case r.Cancellation != nil:
 		return transition{r.Step, reject}

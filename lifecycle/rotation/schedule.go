@@ -56,7 +56,8 @@ func Recipients(v *state.View, key, secret string) (map[string]*conclavev1.Rotat
 	for at, r := range all {
 		s := r.Settings
 		config, _ := variables.ConfigOf(v, s.Worker)
-		if s.Worker != "" && len(r.SuspendedBy) == 0 && (at == key || !IsDatabase(s.Rotator) && secret == config.Mount+"/"+s.Worker+scriptsSuffix) {
+		getsIt := at == key || !IsDatabase(s.Rotator) && secret == config.Mount+"/"+s.Worker+scriptsSuffix
+		if s.Worker != "" && len(r.SuspendedBy) == 0 && getsIt {
 			found[at] = s
 		}
 	}
@@ -101,7 +102,8 @@ func (t *turn) movedFrom() (record string, version uint32, err error) {
 
 // addUnmoved adds the programs that got the first value from the config, before it moved out.
 func (t *turn) addUnmoved(l *lag) error {
-	if t.r.Schedule == nil || t.r.Former != 1 && (!t.hasWorker() || !t.hasFirstValue()) {
+	replacesFirstValue := t.r.Former == 1 || t.hasWorker() && t.hasFirstValue()
+	if t.r.Schedule == nil || !replacesFirstValue {
 		return nil
 	}
 	config, moved, err := t.movedFrom()

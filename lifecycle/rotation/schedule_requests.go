@@ -204,8 +204,8 @@ func (t *turn) checkSchedule() error {
 // request begins a rotation, or retries one that may have reached the issuer.
 func (t *turn) request(how Start) error {
 	caller := t.schedule.Author.Id
-	isUnchanged := isSameSchedule(t.r.Schedule.GetSettings(), t.schedule.Settings)
-	if t.isWaiting() && isUnchanged && !how.Compromised && !how.Here {
+	changesNothing := isSameSchedule(t.r.Schedule.GetSettings(), t.schedule.Settings) && !how.Compromised && !how.Here
+	if t.isWaiting() && changesNothing {
 		return t.errWaiting()
 	}
 	t.r.Here = ""
@@ -249,7 +249,8 @@ func (t *turn) continueWithSettings() error {
 	saved, running := t.schedule.Settings, t.r.Schedule.GetSettings()
 	isSameRotator := running.GetRotator() == saved.Rotator && running.IdField == saved.IdField && running.PreviousField == saved.PreviousField
 	isFresh := t.r.Step == stepCreate && running != nil
-	if !isFresh && (!isSameRotator || Alternates(saved) && !hasSameUsers(running, saved)) {
+	canContinue := isSameRotator && (!Alternates(saved) || hasSameUsers(running, saved))
+	if !isFresh && !canContinue {
 		return fault.New(fault.Precondition, "a rotation with other settings is at the step %s; wait for it, or run '%s --cancel'", t.r.Step, Command(saved))
 	}
 	t.r.Schedule = &peerv1.ScheduleRecord{Settings: saved}

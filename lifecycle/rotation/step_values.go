@@ -162,7 +162,11 @@ func isSameCredential(earlier, later *conclavev1.IssuedCredential) bool {
 func (w *worker) environment(ctx context.Context, call *engine.Call, t *turn) (all []string, err error) {
 	app := cmp.Or(t.schedule.Settings.Worker, t.schedule.Settings.App)
 	at, exists := variables.ConfigOf(t.tx.View, app)
-	if at.Path = app + scriptsSuffix; !exists || IsDatabase(t.settings().Rotator) || !w.isNamed(t.secret) && w.q.MayRead(at) != nil {
+	at.Path = app + scriptsSuffix
+	if !exists || IsDatabase(t.settings().Rotator) {
+		return nil, nil
+	}
+	if !w.isNamed(t.secret) && w.q.MayRead(at) != nil {
 		return nil, nil
 	}
 	item, err := w.inventory.Find(t.tx, t.now, at.String())

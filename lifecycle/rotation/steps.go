@@ -318,14 +318,16 @@ func (t *turn) stumble(why error) error {
 		return err
 	}
 	// A worker's next rotation would not revoke the former value, unless it is one after a leak.
-	if step == stepGrace && !t.hasSteps() && (!t.hasWorker() || t.r.Again > 0) {
+	nextRevokes := !t.hasSteps() && (!t.hasWorker() || t.r.Again > 0)
+	if step == stepGrace && nextRevokes {
 		if err := t.hideFormer(); err != nil {
 			return err
 		}
 		if e == onRefusal && t.r.Compromised && t.isDue() {
 			t.r.Again = max(t.r.Again, 1)
 		}
-		if e == onRefusal && t.rotator().Name != "" && (t.r.Again > 0 || t.isDue()) {
+		isNextDue := t.rotator().Name != "" && (t.r.Again > 0 || t.isDue())
+		if e == onRefusal && isNextDue {
 			e = onOvertake
 		}
 	}

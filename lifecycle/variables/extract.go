@@ -115,14 +115,16 @@ func (p *schedulePlan) part(field string, inURL bool) *conclavev1.ReferencePart 
 func (r *request) planTarget(p *schedulePlan) error {
 	s, around := p.settings, codec.AroundPassword(p.Value)
 	_, password := codec.AccountIn(p.variable.Value)
-	switch p.target, p.secret = p.Place, p.Value; {
+	lacksPassword := around.Password == "" && strings.Contains(p.Value, "://") && rotation.IsDatabase(s.Rotator)
+	p.target, p.secret = p.Place, p.Value
+	switch {
 	case s.Field != "" && s.Field != p.Field:
 		return invalid("%s already has the schedule of %s, and a secret can have only one; rotate that, or store this credential separately", p.Place, s.Name)
 	case p.adopted && p.Field == "base64":
 		return invalid("%s is a binary file; replace it with 'conclave adopt replace'", s.Name)
 	case password != "" && s.Rotator == rotation.Random:
 		return invalid("%s contains a password, whose issuer would not know a random one; use database or a script", s.Name)
-	case around.Ambiguous, around.Password == "" && strings.Contains(p.Value, "://") && rotation.IsDatabase(s.Rotator):
+	case around.Ambiguous, lacksPassword:
 		return invalid("%s has no password that all programs read alike; percent-encode its special characters, or store it in a variable of its own", s.Name)
 	case p.Place != p.home.place() && around.Password != "":
 		return invalid("%s#%s is a whole connection string; store its password in a field of its own, and refer to that", p.Place, p.Field)

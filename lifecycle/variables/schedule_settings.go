@@ -97,7 +97,8 @@ func (p *schedulePlan) mergeAccount(in *conclavev1.WriteScheduleRequest, before 
 		derived["user"], derived["second_user"] = p.fieldsNow[before.IdField], ""
 	}
 	s.Arguments = withArguments(withArguments(s.Arguments, derived), given)
-	if user := s.Arguments["user"]; rotation.Alternates(s) && s.Arguments["second_user"] == "" {
+	if rotation.Alternates(s) && s.Arguments["second_user"] == "" {
+		user := s.Arguments["user"]
 		s.Arguments["second_user"] = user + "_b"
 		if pair := p.stopped.GetArguments(); rotation.Alternates(p.stopped) && (user == pair["user"] || user == pair["second_user"]) {
 			s.Arguments["user"], s.Arguments["second_user"], s.IdField = pair["user"], pair["second_user"], p.stopped.IdField
@@ -148,7 +149,8 @@ func (p *schedulePlan) checkSettings(in *conclavev1.WriteScheduleRequest) error 
 		}
 	}
 	namesAccount := codec.Account{Kind: a["kind"]}.IsDatabase() && a["user"] != "" && !strings.Contains(a["host"], ",")
-	hasID := in.IdVariable+s.IdField != ""
+	namesWorker := in.Here || in.Worker+in.Identity != ""
+	hasStrayID := in.IdVariable+s.IdField != "" && (random || database && !alternates)
 	switch {
 	case !database && !plainName.MatchString(s.Rotator):
 		return invalid("the rotator must be database, random or the name of a script, without its directory")
@@ -156,9 +158,9 @@ func (p *schedulePlan) checkSettings(in *conclavev1.WriteScheduleRequest) error 
 		return invalid("--every must be between 15m and 100 years, such as 30d")
 	case database && !namesAccount:
 		return invalid("%s names no account on one PostgreSQL, MySQL or MariaDB host; add kind=postgresql (or mysql) host=HOST user=USER, or choose --with SCRIPT or --with random", s.Name)
-	case random && (in.Here || in.Worker+in.Identity != "" || len(a) > 0):
+	case random && (namesWorker || len(a) > 0):
 		return invalid("random runs in the cluster, and takes no worker or arguments")
-	case !random && in.PreviousVariable+s.PreviousField != "", hasID && (random || database && !alternates):
+	case !random && in.PreviousVariable+s.PreviousField != "", hasStrayID:
 		return invalid("--previous applies only to random, and --id only to scripts and to PostgreSQL with overlap")
 	case p.adopted && s.Rotator == rotation.Overlap:
 		return invalid("the password of an adopted file is rotated in place; omit --overlap")

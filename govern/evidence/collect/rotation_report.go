@@ -67,7 +67,8 @@ func (it *item) readReport(namespace string, limit uint32) (r rotationReport, er
 		}
 		r.pages = append(r.pages, encoded)
 		for _, s := range page.Secrets {
-			if s.Rotator != nil || s.Proof != nil || s.Statement != nil || slices.Contains(s.Notes, "unproven") { // also a stopped one
+			hadSchedule := s.Proof != nil || s.Statement != nil || slices.Contains(s.Notes, "unproven")
+			if s.Rotator != nil || hadSchedule {
 				r.scheduled = append(r.scheduled, s)
 			}
 			if rotationException(s) != nil {

@@ -71,8 +71,9 @@ not be secret. Repeat the command to change a setting, or after a database moves
 		default:
 			return x.control(a)
 		}
-		switch with := x.in.Rotator; {
-		case (*overlap || *inPlace) && with != "" && with != rotator.Database:
+		with, choosesMode := x.in.Rotator, *overlap || *inPlace
+		switch {
+		case choosesMode && with != "" && with != rotator.Database:
 			return cli.Usagef("--overlap and --in-place apply only to a database")
 		case *inPlace:
 			x.in.Rotator = rotator.Database
