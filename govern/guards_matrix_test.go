@@ -82,6 +82,7 @@ func TestGuardMatrixReachesSecrets(t *testing.T) {
 		harmless = append(harmless, "write sys/variables/+/+/+/proposals", "read sys/variables/+/+/+/proposals/+", "write sys/variables/+/+/+/proposals/+/apply")
 		// No secret here has a schedule. TestGuardsWithholdSteps covers these.
 		harmless = append(harmless, "write sys/apps/+/+/+/steps/claim", "write sys/apps/+/+/+/steps/report")
+		harmless = append(harmless, "write sys/apps/+/+/+/rotations/+/setup") // probeSetup in core/approval covers it
 		for at, r := range newWorld(t, o).routes {
 			name, x := coretest.RouteName(at, r), r.Impact
 			hasSubjects := len(x.Names) > 0 || x.Subjects != nil || x.WholeMount

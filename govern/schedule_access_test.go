@@ -121,6 +121,8 @@ func TestMetadataIsNoProof(t *testing.T) {
 		s.leaks("key:open")
 		s.says(s.Op(engine.Read, shopSchedule, ""), "compromised", "unproven")
 		s.Op(engine.Delete, shopSchedule, "")
+		s.leaks("key:open")
+		s.Write(shopSchedule+"/control", `{"action": "revoked"}`)
 		s.leaks("key:closed")
 	})
 }

@@ -229,10 +229,10 @@ func TestOnlyAWorkerProvesThatAValueIsRevoked(t *testing.T) {
 	}{
 		"nothing":   {func(proofStage) {}, inventory.MayWork, "open", order.Residual},
 		"statement": {retire, inventory.MayWork, "open", order.Residual},
-		"statement without a schedule": {func(s proofStage) {
+		"statement of an admin": {func(s proofStage) {
 			s.Write(shopSchedule+"/control", `{"action": "cancel"}`)
 			s.Op(engine.Delete, shopSchedule, "")
-			retire(s)
+			s.Write(shopSchedule+"/control", `{"action": "revoked"}`)
 		}, inventory.StatedRevoked, "closed", order.Done},
 		"proof": {func(s proofStage) {
 			s.Advance(time.Minute)

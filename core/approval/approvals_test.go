@@ -1,6 +1,7 @@
 package approval_test
 
 import (
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"maps"
@@ -39,7 +40,9 @@ var approvalProbes = map[string]func(*testing.T){
 	"write sys/snapshot/restore":    probeRestore,
 	"write sys/variables/+/+/+":     probeVariables,
 
-	"write sys/apps/+/+/+/rotations/+": probeSchedule,
+	"write sys/apps/+/+/+/rotations/+":          probeSchedule,
+	"write sys/apps/+/+/+/rotations/+/schedule": probeSchedule,
+	"write sys/apps/+/+/+/rotations/+/setup":    probeSetup,
 }
 
 // unprobed has the other such routes below sys/, by reason. SECURITY.md names those that approvals
@@ -144,7 +147,19 @@ func probeSchedule(t *testing.T) {
 		}
 		s.RequireApproval("secret/web/orders/prod/" + name)
 		s.Rejects(engine.Write, "sys/apps/web/orders/prod/rotations/KEY", `{"rotator": "script", "here": true}`, "requires approval")
+		s.Rejects(engine.Write, "sys/apps/web/orders/prod/rotations/KEY/schedule", `{"rotator": "random"}`, "approval")
 	}
+}
+
+func probeSetup(t *testing.T) {
+	const schedule = "sys/apps/web/orders/prod/rotations/URL"
+	s := scenario.New(t).Unseal()
+	s.Write("sys/apps/web/orders/prod", `{"identity": "cert"}`)
+	s.Write("sys/variables/web/orders/prod", `{"set": [{"name": "URL", "value": %q}]}`, "postgres://shop:"+rand.Text()+"@db/shop")
+	s.Write(schedule+"/schedule", `{}`)
+	s.Write(schedule+"/setup", `{}`)
+	s.RequireApproval("secret/web/orders/prod/URL")
+	s.Rejects(engine.Write, schedule+"/setup", `{}`, "approval")
 }
 
 func probeSharing(t *testing.T) {
