@@ -98,7 +98,8 @@ func (t *turn) restore(step string) error {
 	if err != nil {
 		return err
 	}
-	if err := t.values().Propose(t.call(), value, engine.Rotation{Restores: true, OneField: true}); err != nil {
+	values := t.values()
+	if err := values.Propose(t.call(), value, engine.Rotation{Restores: true, OneField: true}); err != nil {
 		return err
 	}
 	t.r.Former = t.r.Version

@@ -170,7 +170,11 @@ func (t *turn) stateRevoked(by string) error {
 	}
 	t.schedule.Statement = &conclavev1.RevocationStatement{Version: version, By: by, Time: timestamppb.New(t.now)}
 	t.tx.Audit("rotation/stated-revoked", audit.Field{Name: "path", Value: t.Path}, audit.Field{Name: "version", Value: fmt.Sprint(version)}, audit.Field{Name: "by", Value: by})
-	retired := map[string]string{exposure.RetiredVersion: fmt.Sprint(max(version, t.RetiredVersion))}
+	if !status.Retired {
+		if err := t.values().SetCustom(t.call(), map[string]string{exposure.RetiredVersion: fmt.Sprint(version)}); err != nil {
+			return err
+		}
+	}
 	t.r.Promoted = false
-	return cmp.Or(t.values().SetCustom(t.call(), retired), writeSchedule(t.tx, t.Key, t.schedule), t.keep())
+	return cmp.Or(writeSchedule(t.tx, t.Key, t.schedule), t.keep())
 }

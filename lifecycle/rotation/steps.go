@@ -380,14 +380,15 @@ func (t *turn) supersede() error {
 }
 
 func (t *turn) propose(value *conclavev1.Value) error {
-	if t.values() == nil {
+	values := t.values()
+	if values == nil {
 		return nil
 	}
 	r := engine.Rotation{Compromised: t.r.Compromised, OneField: t.r.Schedule != nil}
 	if !r.Compromised { // metadata must not delay a revocation
 		r.Unfit = codec.Rejects
 	}
-	return t.values().Propose(t.call(), value, r)
+	return values.Propose(t.call(), value, r)
 }
 
 // take continues after a step of the generate or webhook rotator has succeeded.

@@ -69,7 +69,7 @@ func (a *Account) CheckRetention(ctx context.Context, password string) error {
 	return a.withMySQL(ctx, password, func(ctx context.Context, s mySQL) error {
 		var allowed bool
 		err := s.db.QueryRowContext(ctx, `SELECT EXISTS (SELECT 1 FROM information_schema.user_privileges
-			WHERE privilege_type = 'APPLICATION_PASSWORD_ADMIN' AND REPLACE(grantee, , ) = REPLACE(CURRENT_USER(), , ''))`).Scan(&allowed)
+			WHERE privilege_type = 'APPLICATION_PASSWORD_ADMIN' AND REPLACE(grantee, '''', '') = REPLACE(CURRENT_USER(), '''', ''))`).Scan(&allowed)
 		if err == nil && !allowed {
 			return ErrNoSetup
 		}
