@@ -162,7 +162,7 @@ func (c *Core) buildOperate() {
 	c.ceremonies = ceremony.New(c.host, c.terms, c.namespaces, c.tokens,
 		func(ctx context.Context, root *secret.Bytes) error { return c.unsealer.Offer(ctx, root) })
 	c.Replication = replication.New(c.host, c.mounts, c.ceremonies,
-		func() replication.Keys { return c.unsealer.Keys() }, c.snapshots.Holds)
+		func() replication.Keys { return c.unsealer.Keys() }, c.snapshots.Holds, cfg.DialPartner)
 	c.unsealer = c.newUnsealer()
 	c.seals = seals.New(seals.Parts{
 		Config: cfg.Seals, Host: c.host, Unsealer: c.unsealer, Node: cfg.ID,

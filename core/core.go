@@ -104,6 +104,8 @@ type Config struct {
 	Seals seals.Config
 	// Network carries the HTTP requests of routes and jobs; nil means direct connections.
 	Network *outbound.Network
+	// DialPartner opens the connections to the other cluster of a pair.
+	DialPartner replication.Dial
 	// Expirations returns those of the node's certificates; nil means none.
 	Expirations func() []*conclavev1.Expiration
 	// Facts may be nil.

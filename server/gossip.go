@@ -16,7 +16,7 @@ import (
 func (n *node) runGossip(ctx context.Context) error {
 	id, cfg := n.identity, n.cfg
 	for {
-		port := cfg.reserved.takeGossip()
+		port := n.machine.GossipPort()
 		g, err := gossip.New(gossip.Options{
 			Name: member.ServerID(id.ID, id.Incarnation), Bind: cfg.Listen.Gossip, Advertise: cfg.reach(cfg.Listen.Gossip), Key: id.GossipKey, Seeds: n.seeds,
 			Meta:   gossip.Meta{ID: id.ID, Incarnation: id.Incarnation, Peer: cfg.reach(cfg.Listen.Peer), API: cfg.reach(cfg.Listen.API)},

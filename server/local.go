@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/govern/machine"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 	"github.com/conclave-secrets/conclave/transport/status"
 )
@@ -51,7 +52,7 @@ func (n *node) endRestart(ctx context.Context) error {
 
 // serveLocal serves the node's own socket until stop is called.
 func (n *node) serveLocal() (stop func(), err error) {
-	return serveSocket(filepath.Join(n.cfg.DataDir, LocalSocket), n.logger, func(g *grpc.Server) {
+	return serveSocket(n.machine, filepath.Join(n.cfg.DataDir, LocalSocket), n.logger, func(g *grpc.Server) {
 		status.Register(g, conclavev1.Local_ServiceDesc, &local{node: n})
 		status.Register(g, conclavev1.Sys_ServiceDesc, &localSys{node: n})
 	})
@@ -62,13 +63,13 @@ const stopPatience = 5 * time.Second
 
 // serveSocket serves a socket in the data directory until stop is called, which lets calls that are
 // under way end first.
-func serveSocket(path string, logger *slog.Logger, register func(*grpc.Server)) (stop func(), err error) {
+func serveSocket(m machine.Machine, path string, logger *slog.Logger, register func(*grpc.Server)) (stop func(), err error) {
 	for _, old := range []string{path, path + ".new"} { // after a crash
 		if err := os.Remove(old); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return nil, err
 		}
 	}
-	l, err := listen(path)
+	l, err := m.ListenLocally(path)
 	if err != nil {
 		return nil, err
 	}

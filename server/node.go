@@ -42,6 +42,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/totp"
 	"github.com/conclave-secrets/conclave/engine/transit"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/govern/machine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/fsync"
 	"github.com/conclave-secrets/conclave/internal/outbound"
@@ -92,6 +93,7 @@ type node struct {
 	ownCert     *owncert.Source
 	connections struct{ api, http, public limit.Stats }
 
+	machine  machine.Machine
 	cfg      *Config
 	logger   *slog.Logger
 	identity *identity
@@ -121,8 +123,8 @@ type node struct {
 	succeeded chan struct{}
 }
 
-func newNode(cfg *Config, id *identity, metrics prometheus.Gatherer, logger *slog.Logger, fatal func(error)) (n *node, err error) {
-	n = &node{cfg: cfg, identity: id, logger: logger, ownCert: cfg.ownCertificate(), syncs: newSyncHistogram(), succeeded: make(chan struct{}, 1)}
+func newNode(m machine.Machine, cfg *Config, id *identity, metrics prometheus.Gatherer, logger *slog.Logger, fatal func(error)) (n *node, err error) {
+	n = &node{machine: m, cfg: cfg, identity: id, logger: logger, ownCert: cfg.ownCertificate(), syncs: newSyncHistogram(), succeeded: make(chan struct{}, 1)}
 	certificate, err := id.tls()
 	if err != nil {
 		return nil, err
@@ -131,7 +133,7 @@ func newNode(cfg *Config, id *identity, metrics prometheus.Gatherer, logger *slo
 	if err != nil {
 		return nil, err
 	}
-	if n.reserve, err = openReserve(id.ID, cfg.DataDir, logger); err != nil {
+	if n.reserve, err = openReserve(m, id.ID, cfg.DataDir, logger); err != nil {
 		return nil, err
 	}
 	n.tls = mtls.New(id.succession.Current, certificate)
@@ -144,9 +146,10 @@ func newNode(cfg *Config, id *identity, metrics prometheus.Gatherer, logger *slo
 	if err != nil {
 		return nil, err
 	}
+	observeAudit := n.observeSyncs("audit")
 	n.audit, err = audit.Open(audit.Options{
 		Dir: filepath.Join(cfg.DataDir, "audit"), Node: id.ID, Cluster: id.Cluster, MakeRoom: n.reserve.release, Logger: logger,
-		SegmentBytes: cfg.audit.segmentBytes(), OnSync: n.observeSyncs("audit"),
+		SegmentBytes: cfg.audit.segmentBytes(), OnSync: func(d time.Duration) { m.AwaitDisk(); observeAudit(d) },
 	})
 	if err != nil {
 		return nil, err
@@ -156,12 +159,12 @@ func newNode(cfg *Config, id *identity, metrics prometheus.Gatherer, logger *slo
 			_ = opened.Close()
 		}
 	}(n.audit)
-	listener, err := cfg.reserved.open(cfg.Listen.Peer)
+	listener, err := m.Listen(cfg.Listen.Peer)
 	if err != nil {
 		return nil, err
 	}
 	n.net = raftnet.New(raftnet.Options{
-		Identity: n.tls, Listener: listener, Addresses: n.addresses, RecordedAddress: n.recordedAddress,
+		Identity: n.tls, Listener: listener, DialTCP: m.Dial, Addresses: n.addresses, RecordedAddress: n.recordedAddress,
 		Allowed: n.connects, Refused: n.refused, Logger: logger,
 		Counts:  func() uint64 { return n.state.State().Epoch() },
 		Removed: func(who ca.Subject) bool { return member.IsRemoved(n.state.State(), who.Name, who.Incarnation) },
@@ -170,11 +173,12 @@ func newNode(cfg *Config, id *identity, metrics prometheus.Gatherer, logger *slo
 	server := member.ServerID(id.ID, id.Incarnation)
 	n.core = core.New(core.Config{
 		ID: id.ID, Incarnation: id.Incarnation, APIAddress: cfg.reach(cfg.Listen.API), Version: Version,
-		FSM: n.state, Audit: n.audit, Engines: engines(), Methods: methods(), Peers: n.peers, Logger: logger, CertificateTTL: cfg.certificateTTL,
+		FSM: n.state, Audit: n.audit, Engines: slices.Concat(engines(), m.Engines()), Methods: methods(), Peers: n.peers, Logger: logger, CertificateTTL: cfg.certificateTTL,
 		Checkpoints: checkpoints, Sinks: cfg.sinks, Seals: cfg.sealsConfig(), ReviewPod: cfg.Kubernetes.review(), Expirations: n.expirations, Facts: n.facts,
 		Features:    features.Config{TokenFiles: cfg.syncTokenFiles(), AuditRetention: cfg.audit.retention}.Build,
 		OtherQuorum: func() []string { return n.cluster.OtherQuorum() },
 		Network:     &outbound.Network{Proxy: cfg.outboundProxy},
+		DialPartner: m.Dial,
 		Scratch:     snapshot.Scratch{Dir: cfg.DataDir, Free: func() int64 { free, _, _ := n.reserve.space(); return free }},
 		Full:        func() bool { return n.cluster.Full() }, Metrics: metrics, AdoptFormat: func(format uint32) error { return id.adopt(cfg.DataDir, format) },
 	})
@@ -183,6 +187,7 @@ func newNode(cfg *Config, id *identity, metrics prometheus.Gatherer, logger *slo
 		Ready: func() bool { return !n.core.Sealed() }, Stay: n.core.Ordered, Jobs: n.core.Jobs(), Logger: logger, Fatal: fatal,
 		Holder: divergenceHolder{n}, MakeRoom: n.reserve.release, Full: n.reserve.full.Load, Timing: cluster.Timing{Election: cfg.electionTimeout},
 		Distant: n.distant, CatchUpRate: cfg.CatchUpMbps * 1e6 / 8, AuditLog: n.audit, OnSync: n.observeSyncs("raft"),
+		Wall: m.Wall, Uptime: m.Uptime, BeforeWrite: m.AwaitDisk,
 	})
 	if err != nil {
 		return nil, errors.Join(err, listener.Close())

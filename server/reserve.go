@@ -13,8 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
-
+	"github.com/conclave-secrets/conclave/govern/machine"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
@@ -22,12 +21,13 @@ import (
 // disk is full it gives the space back piece by piece, so that what must be written still can be:
 // the audit records of reads, and deletions. Everything else is refused until there is room again.
 type reserve struct {
-	node   string
-	dir    string
-	logger *slog.Logger
-	mu     sync.Mutex
-	left   int64
-	full   atomic.Bool
+	machine machine.Machine
+	node    string
+	dir     string
+	logger  *slog.Logger
+	mu      sync.Mutex
+	left    int64
+	full    atomic.Bool
 }
 
 const (
@@ -41,8 +41,8 @@ const (
 )
 
 // openReserve sets the space aside, as far as there is any. It comes before all that writes.
-func openReserve(node, dir string, logger *slog.Logger) (*reserve, error) {
-	r := &reserve{node: node, dir: dir, logger: logger}
+func openReserve(m machine.Machine, node, dir string, logger *slog.Logger) (*reserve, error) {
+	r := &reserve{machine: m, node: node, dir: dir, logger: logger}
 	info, err := os.Lstat(r.path())
 	switch {
 	case err == nil && info.Mode().IsRegular():
@@ -58,16 +58,13 @@ func openReserve(node, dir string, logger *slog.Logger) (*reserve, error) {
 
 func (r *reserve) path() string { return filepath.Join(r.dir, "reserve") }
 
-// fill takes the space from the disk. A file system that cannot do this keeps nothing.
+// fill takes the space from the disk.
 func (r *reserve) fill() error {
 	f, err := os.OpenFile(r.path(), os.O_CREATE|os.O_WRONLY|syscall.O_NOFOLLOW, 0o600)
 	if err != nil {
 		return err
 	}
-	if err = unix.Fallocate(int(f.Fd()), 0, 0, reserveBytes); errors.Is(err, unix.EOPNOTSUPP) {
-		err = nil
-	}
-	return errors.Join(err, f.Close())
+	return errors.Join(r.machine.Allocate(f, reserveBytes), f.Close())
 }
 
 // release gives some space back to the disk, or reports that none is left.
@@ -87,11 +84,7 @@ func (r *reserve) release() bool {
 }
 
 // space returns the bytes that the disk has left, and all that it has.
-func (r *reserve) space() (free, size int64, err error) {
-	var disk unix.Statfs_t
-	err = unix.Statfs(r.dir, &disk)
-	return int64(disk.Bavail) * disk.Bsize, int64(disk.Blocks) * disk.Bsize, err
-}
+func (r *reserve) space() (free, size int64, err error) { return r.machine.Space(r.dir) }
 
 // look finds out how full the disk is, sets the space aside again when there is enough, and returns
 // what an operator should know.

@@ -5,12 +5,12 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"os"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/govern/machine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/redact"
 	"github.com/conclave-secrets/conclave/internal/sleep"
@@ -23,6 +23,11 @@ var Version = version.String()
 // Run runs a node until ctx ends. A node that belongs to no cluster waits for an operator on its
 // setup socket first.
 func Run(ctx context.Context, cfg *Config, logger *slog.Logger) error {
+	return RunOn(ctx, thisMachine{cfg.reserved}, cfg, logger)
+}
+
+// RunOn is Run for this module's simulation. It is not part of the stable API.
+func RunOn(ctx context.Context, m machine.Machine, cfg *Config, logger *slog.Logger) error {
 	logger = redact.Logger(logger).With("node", cfg.NodeID)
 	release, err := openDir(cfg.DataDir)
 	if err != nil {
@@ -32,13 +37,13 @@ func Run(ctx context.Context, cfg *Config, logger *slog.Logger) error {
 
 	var current atomic.Pointer[node]
 	registry := newRegistry(&current)
-	stopTelemetry, err := serveTelemetry(cfg, registry, &current)
+	stopTelemetry, err := serveTelemetry(m, cfg, registry, &current)
 	if err != nil {
 		return err
 	}
 	defer stopTelemetry()
 
-	b, stopSetup, err := awaitBirth(ctx, cfg, logger)
+	b, stopSetup, err := awaitBirth(ctx, m, cfg, logger)
 	if b == nil || err != nil {
 		return err
 	}
@@ -48,23 +53,23 @@ func Run(ctx context.Context, cfg *Config, logger *slog.Logger) error {
 			return b.fail(err)
 		}
 	}
-	n, err := newNode(cfg, b.identity, registry, logger, func(err error) {
+	n, err := newNode(m, cfg, b.identity, registry, logger, func(err error) {
 		logger.Error("fatal error, stopping the node", "reason", fault.Detail(err))
-		os.Exit(3)
+		m.Abort()
 	})
 	if err != nil {
 		return b.fail(err)
 	}
-	api, err := cfg.reserved.open(cfg.Listen.API)
+	api, err := m.Listen(cfg.Listen.API)
 	if err != nil {
 		return b.fail(err)
 	}
-	web, err := cfg.reserved.open(cfg.Listen.HTTP)
+	web, err := m.Listen(cfg.Listen.HTTP)
 	if err != nil {
 		return b.fail(err)
 	}
 	if cfg.Listen.Public != "" {
-		if n.public, err = cfg.reserved.open(cfg.Listen.Public); err != nil {
+		if n.public, err = m.Listen(cfg.Listen.Public); err != nil {
 			return b.fail(err)
 		}
 	}
@@ -96,7 +101,7 @@ func Run(ctx context.Context, cfg *Config, logger *slog.Logger) error {
 }
 
 // awaitBirth returns the node's identity, once it has one. It returns nil when ctx ends before.
-func awaitBirth(ctx context.Context, cfg *Config, logger *slog.Logger) (*birth, func(), error) {
+func awaitBirth(ctx context.Context, m machine.Machine, cfg *Config, logger *slog.Logger) (*birth, func(), error) {
 	if err := finishRejoin(cfg.DataDir); err != nil {
 		return nil, nil, err
 	}
@@ -110,7 +115,7 @@ func awaitBirth(ctx context.Context, cfg *Config, logger *slog.Logger) (*birth, 
 	if err := setLog(cfg.DataDir); err != nil {
 		return nil, nil, err
 	}
-	s := &setup{cfg: cfg, born: make(chan *birth, 1), logger: logger}
+	s := &setup{machine: m, cfg: cfg, born: make(chan *birth, 1), logger: logger}
 	stop, err := s.serve()
 	if err != nil {
 		return nil, nil, err

@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -28,9 +27,9 @@ import (
 	"github.com/conclave-secrets/conclave/core/operate/authority"
 	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/crypto/ca"
+	"github.com/conclave-secrets/conclave/govern/machine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/private"
-	"github.com/conclave-secrets/conclave/internal/socket"
 	"github.com/conclave-secrets/conclave/lifecycle/profile"
 	"github.com/conclave-secrets/conclave/transport/status"
 )
@@ -41,9 +40,10 @@ const SetupSocket = "setup.sock"
 
 // setup waits for an operator to say which cluster the node belongs to.
 type setup struct {
-	cfg    *Config
-	born   chan *birth
-	logger *slog.Logger
+	machine machine.Machine
+	cfg     *Config
+	born    chan *birth
+	logger  *slog.Logger
 	// deciding is held by the call that decides about the node, and given back only if it fails.
 	deciding sync.Mutex
 	decided  atomic.Pointer[birth]
@@ -70,20 +70,10 @@ type birth struct {
 
 // serve serves the socket until stop is called.
 func (s *setup) serve() (stop func(), err error) {
-	return serveSocket(filepath.Join(s.cfg.DataDir, SetupSocket), s.logger, func(g *grpc.Server) {
+	return serveSocket(s.machine, filepath.Join(s.cfg.DataDir, SetupSocket), s.logger, func(g *grpc.Server) {
 		status.Register(g, conclavev1.Setup_ServiceDesc, s)
 		status.Register(g, conclavev1.SetupRestore_ServiceDesc, s)
 	})
-}
-
-// listen opens a socket in a folder that nobody else can enter. It has its name only once it
-// answers: who finds it can connect.
-func listen(path string) (net.Listener, error) {
-	l, err := socket.Listen(path + ".new")
-	if err != nil {
-		return nil, err
-	}
-	return l, os.Rename(path+".new", path)
 }
 
 // Init implements conclavev1.SetupServer.
@@ -286,7 +276,7 @@ func (s *setup) ask(ctx context.Context, token member.JoinToken, in *conclavev1.
 	var err error
 	for _, address := range token.Addresses {
 		var conn *grpc.ClientConn
-		conn, err = grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(credentials.NewTLS(trust(token))))
+		conn, err = grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(credentials.NewTLS(trust(token))), grpc.WithContextDialer(s.machine.Dial))
 		if err != nil {
 			return nil, err
 		}

@@ -20,7 +20,7 @@ import (
 // The address of a socket has room for 107 bytes, and the folder's name was part of it.
 func TestSetupInALongFolder(t *testing.T) {
 	t.Parallel()
-	s := &setup{cfg: &Config{DataDir: filepath.Join(t.TempDir(), strings.Repeat("long", 50))}, logger: slog.New(slog.DiscardHandler)}
+	s := &setup{machine: thisMachine{}, cfg: &Config{DataDir: filepath.Join(t.TempDir(), strings.Repeat("long", 50))}, logger: slog.New(slog.DiscardHandler)}
 	if err := os.Mkdir(s.cfg.DataDir, 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -43,7 +43,7 @@ func TestSetupInALongFolder(t *testing.T) {
 // The mask for new files belongs to the whole process. Other nodes in it, and its tests, make
 // folders meanwhile.
 func TestSetupLeavesTheUmaskAlone(t *testing.T) {
-	s := &setup{cfg: &Config{DataDir: t.TempDir()}, logger: slog.New(slog.DiscardHandler)}
+	s := &setup{machine: thisMachine{}, cfg: &Config{DataDir: t.TempDir()}, logger: slog.New(slog.DiscardHandler)}
 	other, done := t.TempDir(), make(chan struct{})
 	go func() {
 		defer close(done)

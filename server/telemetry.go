@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/core/stale"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/govern/machine"
 	"github.com/conclave-secrets/conclave/internal/alarmid"
 	"github.com/conclave-secrets/conclave/internal/connlimit"
 	"github.com/conclave-secrets/conclave/transport/limit"
@@ -31,8 +32,8 @@ func newRegistry(current *atomic.Pointer[node]) *prometheus.Registry {
 
 // serveTelemetry answers /healthz (the process lives), /readyz (the node answers requests; with
 // ?stale=10m, or at least stale reads of that age) and /metrics.
-func serveTelemetry(cfg *Config, registry prometheus.Gatherer, current *atomic.Pointer[node]) (stop func(), err error) {
-	l, err := cfg.reserved.open(cfg.Listen.Telemetry)
+func serveTelemetry(m machine.Machine, cfg *Config, registry prometheus.Gatherer, current *atomic.Pointer[node]) (stop func(), err error) {
+	l, err := m.Listen(cfg.Listen.Telemetry)
 	if err != nil {
 		return nil, err
 	}

@@ -9,7 +9,13 @@ import (
 )
 
 // Port is a port that is open for TCP and UDP, and that a Gossip can take over.
-type Port struct{ transport *memberlist.NetTransport }
+type Port struct {
+	transport memberlist.Transport
+	number    int
+}
+
+// PortOf returns a port on another network than the machine's.
+func PortOf(transport memberlist.Transport, number int) *Port { return &Port{transport, number} }
 
 // OpenPort opens host:port. Port 0 chooses one that is free for TCP, which can fail for UDP.
 func OpenPort(address string) (*Port, error) {
@@ -23,11 +29,11 @@ func OpenPort(address string) (*Port, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Port{t}, nil
+	return PortOf(t, t.GetAutoBindPort()), nil
 }
 
 // Number returns the port number.
-func (p *Port) Number() int { return p.transport.GetAutoBindPort() }
+func (p *Port) Number() int { return p.number }
 
 // Close closes a port that no Gossip is using.
 func (p *Port) Close() error {

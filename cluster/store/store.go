@@ -49,6 +49,8 @@ type Options struct {
 	MakeRoom func() bool
 	// OnSync, if set, receives the duration of each append, including its sync.
 	OnSync func(time.Duration)
+	// BeforeWrite, if set, is called before each write, and counts as part of it.
+	BeforeWrite func()
 }
 
 // Store is a raft.LogStore and a raft.StableStore.
@@ -59,10 +61,11 @@ type Store struct {
 	room  func() bool
 	err   atomic.Pointer[error] // why nothing works any more
 
-	writing lock         // of bolt
-	reading sync.RWMutex // held by readers, and by who must have none
-	monitor stall.Monitor
-	onSync  func(time.Duration)
+	writing     lock         // of bolt
+	reading     sync.RWMutex // held by readers, and by who must have none
+	monitor     stall.Monitor
+	onSync      func(time.Duration)
+	beforeWrite func()
 
 	recent  cache
 	stable  stable
@@ -138,7 +141,7 @@ func openBolt(path string, readOnly bool) (disk, error) {
 func journalPath(path string) string { return strings.TrimSuffix(path, ".db") + ".journal" }
 
 func open(d disk, r ring, o Options) (*Store, error) {
-	s := &Store{disk: d, path: o.Path, fatal: o.Fatal, room: o.MakeRoom, onSync: o.OnSync, writing: make(lock, 1)}
+	s := &Store{disk: d, path: o.Path, fatal: o.Fatal, room: o.MakeRoom, onSync: o.OnSync, beforeWrite: o.BeforeWrite, writing: make(lock, 1)}
 	s.journal = journal{appending: make(lock, 1), ring: r, piece: pieceSectors}
 	if err := s.attempt(s.load); err != nil {
 		return nil, err
@@ -240,6 +243,9 @@ func (s *Store) watch(change func() error) error {
 func (s *Store) attempt(change func() error) error {
 	if !inject.Off("hung-disk") {
 		defer s.monitor.Begin()()
+	}
+	if s.beforeWrite != nil {
+		s.beforeWrite()
 	}
 	err := protect(change)
 	for fault.NoSpace(err) && s.room != nil && s.room() {

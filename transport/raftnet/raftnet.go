@@ -44,6 +44,8 @@ const (
 type Options struct {
 	Identity *mtls.Identity
 	Listener net.Listener
+	// DialTCP opens the connections to other members. Default: net.Dialer.
+	DialTCP func(ctx context.Context, address string) (net.Conn, error)
 	// Addresses tells where a member may listen, the likeliest first. Who answers there is proved
 	// by its certificate.
 	Addresses func(server string) []string
@@ -95,6 +97,11 @@ func New(o Options) *Net {
 	n := &Net{Options: o, accepts: map[string]chan cluster.Stream{}, open: map[*stream]bool{}, done: make(chan struct{})}
 	if n.RecordedAddress == nil {
 		n.RecordedAddress = func(string) string { return "" }
+	}
+	if n.DialTCP == nil {
+		n.DialTCP = func(ctx context.Context, address string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, "tcp", address)
+		}
 	}
 	n.copies = copies.New(n.identify)
 	_, _ = rand.Read(n.process[:])
@@ -348,7 +355,9 @@ func (n *Net) dial(ctx context.Context, server, protocol, address string) (*stre
 
 // connect opens a stream that is authenticated, but not admitted.
 func (n *Net) connect(ctx context.Context, server, protocol, address string) (*stream, error) {
-	c, err := (&net.Dialer{Timeout: 3 * time.Second}).DialContext(ctx, "tcp", address)
+	dialing, cancel := context.WithTimeout(ctx, 3*time.Second)
+	defer cancel()
+	c, err := n.DialTCP(dialing, address)
 	if err != nil {
 		return nil, err
 	}

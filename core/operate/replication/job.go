@@ -182,7 +182,7 @@ func (l *session) ask(ctx context.Context, in *peerv1.LinkRequest) (*peerv1.Link
 	}
 	if l.conn == nil || !bytes.Equal(l.key, r.Key) || time.Since(l.used) > silence/2 { // the other side ends idle links
 		l.hangUp()
-		c, first, err := dial(ctx, r.Key, r.PartnerKey, r.PartnerAddresses, &peerv1.LinkRequest{Standing: mine})
+		c, first, err := l.store.dial(ctx, r.Key, r.PartnerKey, r.PartnerAddresses, &peerv1.LinkRequest{Standing: mine})
 		if err != nil {
 			return nil, err
 		}

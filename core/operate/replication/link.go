@@ -146,8 +146,29 @@ func (c *conn) ask(ctx context.Context, in *peerv1.LinkRequest) (*peerv1.LinkRes
 	return out, nil
 }
 
+// Dial opens a TCP connection.
+type Dial func(ctx context.Context, address string) (net.Conn, error)
+
+// connect opens a TLS connection to a node of the other cluster.
+func (s *Store) connect(ctx context.Context, address string, config *tls.Config) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, silence)
+	defer cancel()
+	raw, err := s.dialTCP(ctx, address)
+	if err != nil {
+		return nil, err
+	}
+	config = config.Clone()
+	config.ServerName, _, _ = net.SplitHostPort(address) // a load balancer may route by it
+	c := tls.Client(raw, config)
+	if err := c.HandshakeContext(ctx); err != nil {
+		_ = raw.Close()
+		return nil, err
+	}
+	return c, nil
+}
+
 // dial asks all addresses at once, and returns the link to the first that answers: the leader.
-func dial(ctx context.Context, seed []byte, pinned ed25519.PublicKey, addresses []string, hello *peerv1.LinkRequest) (*conn, *peerv1.LinkResponse, error) {
+func (s *Store) dial(ctx context.Context, seed []byte, pinned ed25519.PublicKey, addresses []string, hello *peerv1.LinkRequest) (*conn, *peerv1.LinkResponse, error) {
 	config, err := tlsConfig(seed, func(key ed25519.PublicKey) bool { return key.Equal(pinned) })
 	if err != nil {
 		return nil, nil, err
@@ -164,7 +185,7 @@ func dial(ctx context.Context, seed []byte, pinned ed25519.PublicKey, addresses 
 		go func() {
 			var a attempt
 			defer func() { attempts <- a }()
-			c, err := (&tls.Dialer{NetDialer: &net.Dialer{Timeout: silence}, Config: config}).DialContext(ctx, "tcp", address)
+			c, err := s.connect(ctx, address, config)
 			if a.err = err; err == nil {
 				a.conn = &conn{Conn: c}
 				a.out, a.err = a.ask(ctx, hello)

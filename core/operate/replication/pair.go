@@ -236,7 +236,7 @@ func (s *Store) pair(ctx context.Context, call *engine.Call, r *peerv1.PairRecor
 	replaces := r.Role == follower && isWhole(r)
 	p, err := engine.Ask(ctx, call, "pair", func(ctx context.Context) (p pairing, err error) {
 		p.key = random(ed25519.SeedSize)
-		c, first, err := dial(ctx, p.key, t.Key, t.Addresses, &peerv1.LinkRequest{Standing: mine})
+		c, first, err := s.dial(ctx, p.key, t.Key, t.Addresses, &peerv1.LinkRequest{Standing: mine})
 		if err != nil {
 			return p, fault.Wrap(err, fault.Precondition, "cannot reach the primary with this token: %s", explain(err))
 		}

@@ -41,6 +41,7 @@ type Store struct {
 	keys      func() Keys
 	// holds names the data that a cluster has, "" for an empty one.
 	holds   func(*state.View) string
+	dialTCP Dial
 	changes window
 	// guests counts the connections of keys that are not the partner's.
 	guests atomic.Int32
@@ -72,9 +73,9 @@ type linkState struct {
 }
 
 // New returns a store. Keys are asked for while they are in use.
-func New(host domain.Host, mounts *mount.Router, c *ceremony.Store, keys func() Keys, holds func(*state.View) string) *Store {
+func New(host domain.Host, mounts *mount.Router, c *ceremony.Store, keys func() Keys, holds func(*state.View) string, dial Dial) *Store {
 	return &Store{
-		host: host, mounts: mounts, keys: keys, holds: holds,
+		host: host, mounts: mounts, keys: keys, holds: holds, dialTCP: dial,
 		promotion: c.Consent("promotion", "a promotion"), consent: c.Consent("pairing", "a request for the key holders' consent"),
 	}
 }
