@@ -193,6 +193,15 @@ func (d *addresses) Check(ctx context.Context, r Request, c Credential) (bool, e
 	}
 }
 
+func (d *addresses) acceptedAt(ctx context.Context, r Request) (places []string) {
+	for i, a := range d.all {
+		if _, err := d.logIn(ctx, i, r.Former); err == nil && !slices.Contains(places, where(a)) {
+			places = append(places, where(a))
+		}
+	}
+	return places
+}
+
 func (d *addresses) noteRejection(r Request, c Credential) {
 	if c != r.Former {
 		return

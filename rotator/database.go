@@ -44,6 +44,8 @@ type database interface {
 	checkSetup(context.Context, Request) error
 	// canDoWithoutCurrent reports whether a leaked value can be replaced whatever was done with it.
 	canDoWithoutCurrent(context.Context, Request) bool
+	// acceptedAt returns the addresses at which the former value works.
+	acceptedAt(context.Context, Request) []string
 	// describeProof adds to the report of a revocation what it covers.
 	describeProof(*conclavev1.ReportStepRequest)
 	String() string

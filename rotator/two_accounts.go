@@ -54,10 +54,13 @@ func (d twoAccounts) canDoWithoutCurrent(ctx context.Context, r Request) bool {
 
 func (d twoAccounts) checkSetup(ctx context.Context, r Request) error {
 	if len(r.Idle) == 0 || d.canReset(r) { // programs may still use the other account
-		return nil
+		_, err := d.awaitWritable(ctx, r.Current)
+		return err
 	}
 	l, err := d.logInIdle(ctx, r)
-	if err != nil {
+	if err != nil && !errors.Is(err, errIdleRejected) && !errors.As(err, new(permanent)) { // a pooler can report an unknown account as its own error
+		return fmt.Errorf("%s cannot log in (%w); if it does not exist, %s", d.idleUser(r), err, runSetup)
+	} else if err != nil {
 		return err
 	}
 	idle := Credential{l.password, l.User}

@@ -244,6 +244,10 @@ func (w Worker) perform(ctx context.Context, s *conclavev1.RotationStep, report 
 		name, value, _ := strings.Cut(variable, "=")
 		r.Environment[name] = value
 	}
+	if isDatabase && s.Step == "check" && r.Former.Value != "" {
+		report.FormerAcceptedAt = d.acceptedAt(ctx, r)
+		r.Former = Credential{} // no other part of the check may take it for a password that works
+	}
 	o, err := Perform(ctx, with, s.Step, r)
 	if err != nil {
 		return err

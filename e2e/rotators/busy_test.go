@@ -214,9 +214,15 @@ func (s *busyShop) await(what string, wanted func(shopStatus) bool) (status shop
 // awaitListed waits for a status in "env list", such as one that needs the clocks to have moved.
 func (s *busyShop) awaitListed(status string) {
 	s.t.Helper()
+	s.awaitText("list", status)
+}
+
+// awaitText waits for a text in the output of an env command.
+func (s *busyShop) awaitText(command, text string) {
+	s.t.Helper()
 	testwait.Eventually(s.t, func() error {
-		if out := outputOf(s.Lead, shopArgs("env list")...); !strings.Contains(out, status) {
-			return fmt.Errorf("want %s in:\n%s", status, out)
+		if out := outputOf(s.Lead, shopArgs("env "+command)...); !strings.Contains(out, text) {
+			return fmt.Errorf("want %s in:\n%s", text, out)
 		}
 		return nil
 	})

@@ -271,3 +271,41 @@ func (s *busyShop) rotateUnderFaults(killConnections func()) {
 	s.wantLogin(s.current(), true)
 	s.wantNoFailures(passwordError, "go", "python")
 }
+
+func TestAMigrationAndACopyKeepTheOldPassword(t *testing.T) {
+	t.Parallel()
+	s := startShop(t, 10)
+	s.primary = dbtest.MariaDB(t)
+	s.primary.Exec("CREATE USER shop IDENTIFIED BY '"+s.first+"'", "GRANT ALL ON test.* TO shop")
+	s.use("mysql", "test", s.primary)
+	s.run(s.server, "--", "sleep", "3600")
+	s.schedule()
+	migration := s.Developer.Start(shopArgs("run --on-change ignore", "--", "sleep", "3600")...)
+	s.awaitText("inspect DATABASE_URL", "running on")
+	former := s.current()
+	s.Lead.Run("write", shopSchedule, "dry_run=false")
+	waitsOnlyForThePerson := func(x shopStatus) bool {
+		return len(x.State.WaitingFor) == 1 && strings.HasPrefix(x.State.WaitingFor[0], "person ")
+	}
+	s.await("only the migration", waitsOnlyForThePerson)
+	s.wantLogin(former, true)
+
+	copied := dbtest.MariaDB(t)
+	const via = "mysql_native_password USING PASSWORD('%s')"
+	copied.Exec(fmt.Sprintf("CREATE USER shop IDENTIFIED VIA "+via+" OR "+via, former.password, s.current().password), "GRANT ALL ON test.* TO shop")
+	migration.Stop()
+	s.awaitProof(1)
+
+	s.primary, s.servers = copied, []*dbtest.Server{copied}
+	if err := copied.Script(s.env("schedule DATABASE_URL --sql")); err != nil {
+		t.Fatal(err)
+	}
+	s.env("set --yes --ref", "DATABASE_URL=mysql://shop:${secret/web/shop/prod/DATABASE_URL#value|url}@"+copied.Address()+"/test")
+	wantText(t, s.env("schedule DATABASE_URL --dry-run"), "no longer rotated")
+	wantText(t, s.env("schedule DATABASE_URL --yes"), "Not ready: version 1 was revoked, but works at "+copied.Address(), "!was rejected")
+	s.awaitListed("rotation-failed")
+	s.Lead.Run("write", shopSchedule, "dry_run=false")
+	s.awaitProof(2)
+	s.wantLogin(former, false)
+	wantText(t, s.env("list"), "!rotation-", "!unproven")
+}

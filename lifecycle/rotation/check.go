@@ -2,6 +2,7 @@ package rotation
 
 import (
 	"cmp"
+	"fmt"
 	"strings"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/internal/redact"
 )
 
 // stepCheck asks whether the current value works, and whether a rotation could succeed. It changes
@@ -89,5 +91,37 @@ func (t *turn) acceptCheck(in *conclavev1.ReportStepRequest) error {
 			return err
 		}
 	}
+	if len(in.FormerAcceptedAt) > 0 && t.schedule.Proof != nil && t.r.Id == "" {
+		if err := t.withdrawProof(in.FormerAcceptedAt); err != nil {
+			return err
+		}
+		problem = cmp.Or(problem, t.r.Failure)
+	}
 	return cmp.Or(t.noteRejections(in), t.noteCheck(host, problem), t.keep())
+}
+
+// lastRevoked returns the value of the last proof, or nil. A database that was copied or restored
+// can accept it again.
+func (t *turn) lastRevoked(current *conclavev1.IssuedCredential) *conclavev1.IssuedCredential {
+	if t.schedule.Proof == nil || t.r.Id != "" {
+		return nil
+	}
+	revoked, err := t.credentialAt(t.schedule.Proof.Version)
+	if err != nil || revoked.Value == current.Value {
+		return nil
+	}
+	return revoked
+}
+
+// withdrawProof makes the value of the last proof one that may work. The next rotation tests it.
+func (t *turn) withdrawProof(acceptedAt []string) error {
+	s, version := t.schedule, t.schedule.Proof.Version
+	s.Proof, s.Prover, s.Retired, s.Owed = nil, nil, min(s.Retired, version-1), max(s.Owed, version)
+	if s.Statement.GetVersion() >= version {
+		s.Statement = nil
+	}
+	at, _ := redact.Truncate(strings.Join(acceptedAt, " and "), 200)
+	t.r.Former = t.former()
+	t.r.Failure = fmt.Sprintf("version %d was revoked, but works at %s; run '%s' to revoke it there", version, at, Command(s.Settings))
+	return t.announceFailure(stepCheck)
 }

@@ -93,7 +93,7 @@ func (t *turn) trouble() (Trouble, error) {
 	command := Command(t.schedule.Settings)
 	switch t.leakedValidity() {
 	case inventory.MayWork:
-		return Trouble{"leaked", " was replaced, but nothing proves that its issuer rejects the leaked value; see 'conclave env inspect'"}, nil
+		return Trouble{"leaked", " was replaced, but nothing proves that its issuer rejects the leaked value; " + t.leakAdvice()}, nil
 	case inventory.PartlyRevoked:
 		return Trouble{"leaked", " was replaced, but other hosts of its account may accept the leaked password; check mysql.user, and then run '" + command + " --revoked'"}, nil
 	}
@@ -123,4 +123,14 @@ func (t *turn) unprovenAdvice() string {
 		command += " --revoked"
 	}
 	return "revoke it there, and run '" + command + "'"
+}
+
+func (t *turn) leakAdvice() string {
+	switch why := t.failure(); {
+	case why != "":
+		return why
+	case t.r.Id != "":
+		return "its rotation is in progress"
+	}
+	return t.unprovenAdvice()
 }

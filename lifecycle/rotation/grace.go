@@ -22,8 +22,8 @@ func (t *turn) nextExpiry() int64 {
 
 // lag says who still needs the previous value.
 type lag struct {
-	// late are the programs and copies that lack the new version. People are not waited for, nor
-	// programs whose version an earlier rotation has retired.
+	// late are the programs and copies that lack the new version, except for programs whose version
+	// an earlier rotation has retired.
 	late []readers.Reader
 	// restarting have just signed off without the new version.
 	restarting []readers.Reader
@@ -54,10 +54,12 @@ func (t *turn) behind(oldest uint32) (l lag, err error) {
 	}
 	known, err := t.readers.Of(t.tx.View, t.Mount.Prefix+t.Name)
 	for _, r := range known.Current {
-		if !r.Consumes() || r.Version < oldest && !r.Confirms && r.Instance == "" {
+		if !t.waitsFor(r) || r.Version < oldest && !r.Confirms && r.Instance == "" {
 			continue
 		}
-		l.complete = known.Complete(oldest) && len(copied) == 0 // the readers of a copy are unknown
+		if r.Consumes() {
+			l.complete = known.Complete(oldest) && len(copied) == 0 // the readers of a copy are unknown
+		}
 		if r.Version < t.r.Version || r.Unread {
 			l.late = append(l.late, r)
 		}
@@ -67,6 +69,13 @@ func (t *turn) behind(oldest uint32) (l lag, err error) {
 		err = t.addUnmoved(&l)
 	}
 	return l, err
+}
+
+// waitsFor reports whether a reader can delay the revocation. With overlap, that includes a program
+// that a person has started, such as a migration.
+func (t *turn) waitsFor(r readers.Reader) bool {
+	isRunning := r.Instance != "" && r.SignedOff.IsZero() && !r.Wrapped
+	return r.Consumes() || isRunning && t.traits().overlaps
 }
 
 // waitingFor describes the lag for the status of a rotation. RollingOut says that it should end

@@ -115,7 +115,7 @@ func (t *turn) addUnmoved(l *lag) error {
 	}
 	known, failure := t.readers.Of(t.tx.View, config)
 	for _, r := range append(known.Current, known.Restarting...) {
-		if r.Consumes() && r.Version < moved {
+		if t.waitsFor(r) && r.Version < moved {
 			l.late = append(l.late, r)
 		}
 	}

@@ -90,8 +90,13 @@ func (t *turn) previewDatabase(p *preview, before *conclavev1.RotationSchedule) 
 	p.say(len(covered.unverified) > 0, "%s", notVerified(covered.unverified))
 	p.say(covered.obstacle != "", "No rotation can begin, because %s.", covered.obstacle)
 	if IsDatabase(before.GetRotator()) {
-		old := mainAddress(before)
-		p.say(findAddress(permitted(s), old) == nil, "%s is no longer rotated or checked. If it is another server, it keeps the passwords that it has.", describeAddress(old))
+		var dropped []string
+		for _, old := range permitted(before) {
+			if text := describeAddress(old); findAddress(permitted(s), old) == nil && !slices.Contains(dropped, text) {
+				dropped = append(dropped, text)
+				p.say(true, "%s is no longer rotated or checked. If it is another server, it keeps the passwords that it has.", text)
+			}
+		}
 	}
 	return nil
 }

@@ -87,7 +87,10 @@ func (t *turn) addDatabase(out *conclavev1.RotationStep) (obstacle string, err e
 		out.Idle = t.schedule.Idle
 	}
 	switch out.Step {
-	case stepCheck, stepCreate:
+	case stepCheck:
+		out.Former = t.lastRevoked(out.Current)
+		return covered.obstacle, err
+	case stepCreate:
 		return covered.obstacle, err
 	case stepSet, stepTest:
 		if s.Rotator == Overlap || !mayHaveIssued(t.r) { // in place, programs may be locked out by now

@@ -1172,9 +1172,11 @@ type ReportStepRequest struct {
 	// Whether it covers all hosts of a MariaDB account.
 	AllHosts bool `protobuf:"varint,12,opt,name=all_hosts,json=allHosts,proto3" json:"all_hosts,omitempty"`
 	// Whether the idle PostgreSQL account accepts none of its known passwords.
-	IdleRejected  bool `protobuf:"varint,13,opt,name=idle_rejected,json=idleRejected,proto3" json:"idle_rejected,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	IdleRejected bool `protobuf:"varint,13,opt,name=idle_rejected,json=idleRejected,proto3" json:"idle_rejected,omitempty"`
+	// After a check, the addresses that accept the step's former value, although it was revoked.
+	FormerAcceptedAt []string `protobuf:"bytes,14,rep,name=former_accepted_at,json=formerAcceptedAt,proto3" json:"former_accepted_at,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ReportStepRequest) Reset() {
@@ -1298,6 +1300,13 @@ func (x *ReportStepRequest) GetIdleRejected() bool {
 	return false
 }
 
+func (x *ReportStepRequest) GetFormerAcceptedAt() []string {
+	if x != nil {
+		return x.FormerAcceptedAt
+	}
+	return nil
+}
+
 var File_conclave_v1_rotation_schedules_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_rotation_schedules_proto_rawDesc = "" +
@@ -1405,7 +1414,7 @@ const file_conclave_v1_rotation_schedules_proto_rawDesc = "" +
 	"\x04idle\x18\x10 \x03(\tB\b\x88\xb2\x19\x01\xa0\xb2\x19\x01R\x04idle\x1a<\n" +
 	"\x0eArgumentsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xfb\x03\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb3\x04\n" +
 	"\x11ReportStepRequest\x12 \n" +
 	"\x06secret\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x06secret\x12\x1e\n" +
 	"\x05claim\x18\x02 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x05claim\x12\x1e\n" +
@@ -1422,7 +1431,8 @@ const file_conclave_v1_rotation_schedules_proto_rawDesc = "" +
 	"\vnot_covered\x18\v \x03(\tB\b\xa8\xb2\x19\x01ز\x19\x14R\n" +
 	"notCovered\x12\x1b\n" +
 	"\tall_hosts\x18\f \x01(\bR\ballHosts\x12#\n" +
-	"\ridle_rejected\x18\r \x01(\bR\fidleRejectedB\x87\x01\n" +
+	"\ridle_rejected\x18\r \x01(\bR\fidleRejected\x126\n" +
+	"\x12former_accepted_at\x18\x0e \x03(\tB\b\xa8\xb2\x19\x01ز\x19\x14R\x10formerAcceptedAtB\x87\x01\n" +
 	"\x1cio.github.conclavesecrets.v1B\x16RotationSchedulesProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (

@@ -108,7 +108,7 @@ func (t *target) leakSteps(in *conclavev1.LeakRequest, r *conclavev1.LeakReport)
 	for _, p := range r.Places {
 		line := "\n  " + cli.Printable(cli.CommandLine(t.c, strings.TrimPrefix(p.Command, "conclave ")))
 		if p.Skipped == "" && p.Scheduled {
-			scheduled = append(scheduled, line)
+			scheduled = append(scheduled, "\n  "+cli.Printable(p.Command)) // the admin has another context
 		} else if p.Skipped == "" {
 			marked = append(marked, line)
 		} else {
