@@ -16,7 +16,7 @@ CHECKS := $(GO) run ./tools/checks
 export CGO_ENABLED := 0
 export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath '-gcflags=all=-dwarf=false -c=1' -ldflags=-w '-toolexec=env GOGC=off GOMEMLIMIT=2GiB'
 
-.PHONY: help dev build portable test test-changed accept compat verdicts soak bench fuzz race cover lint conditions fmt contract generate generated lint-other package image release demo-datacenters screenshots
+.PHONY: help dev build portable test test-changed accept compat verdicts soak simulate bench fuzz race cover lint conditions fmt contract generate generated lint-other package image release demo-datacenters screenshots
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -50,6 +50,9 @@ verdicts: ## after make test and make accept: print all verdicts, and fail if a 
 soak: ## run the gates at full size, tests with heavy servers, and fuzzing [T=topic, T=fuzz]
 	@$(if $(filter fuzz,$(T)),:,$(CHECKS) soak $(T))
 	@$(if $(filter-out fuzz,$(T)),:,$(MAKE) --no-print-directory fuzz)
+
+simulate: ## run whole clusters in virtual time under random faults, and print what was checked [FOR=20m]
+	CONCLAVE_TEST_FULL=1 CONCLAVE_SIMULATE=$(FOR) $(GO) test -tags accept,faults -count=1 -timeout=0 -v -run '^TestRandomHistories$$' ./e2e/simulation
 
 bench: ## measure speed, and print each figure with its method [T=topic]
 	@$(CHECKS) bench $(T)

@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/inject"
 	"github.com/conclave-secrets/conclave/internal/redact"
 )
 
@@ -153,6 +154,9 @@ func (c *call) auditResponse(ctx context.Context, a *attempt, revision uint64) e
 	}
 	// The caller may be gone, but what happened is written all the same.
 	ctx = context.WithoutCancel(ctx)
+	if inject.Off("audit-before-response") {
+		return nil
+	}
 	if c.recorded.tookEffect || issued || c.request.writes() && (a.err == nil || fault.Is(a.err, fault.Unknown)) {
 		return c.auditError(c.core.cfg.Audit.Synced(ctx, p))
 	}

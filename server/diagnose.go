@@ -153,7 +153,7 @@ func (d *diagnosis) checkDisk(ctx context.Context, f *findings) {
 	if owner := info.Sys().(*syscall.Stat_t).Uid; !isOwn(info) && !isOfFSGroup(info) {
 		f.add(Warning, "%s belongs to the user %d; run the server and this command as that user, or the checks of permissions are meaningless", dir, owner)
 	}
-	switch free, size, err := (&reserve{dir: dir}).space(); {
+	switch free, size, err := (thisMachine{}).Space(dir); {
 	case err != nil:
 		f.add(Failed, "cannot determine the free space: %v", err)
 	case free < reserveBytes+margin:

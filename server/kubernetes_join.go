@@ -104,7 +104,7 @@ func (n *node) rejoin(ctx context.Context) error {
 			if err := os.MkdirAll(cfg.DataDir, 0o700); err != nil {
 				return err
 			}
-			_, err = (&setup{cfg: &cfg}).joinWith(ctx, token)
+			_, err = (&setup{machine: n.machine, cfg: &cfg}).joinWith(ctx, token)
 			joined = err == nil
 			return err
 		})

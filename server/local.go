@@ -11,8 +11,8 @@ import (
 	"google.golang.org/grpc"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
-	"github.com/conclave-secrets/conclave/govern/machine"
 	"github.com/conclave-secrets/conclave/internal/sleep"
+	"github.com/conclave-secrets/conclave/server/machine"
 	"github.com/conclave-secrets/conclave/transport/status"
 )
 

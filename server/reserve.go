@@ -13,8 +13,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/conclave-secrets/conclave/govern/machine"
 	"github.com/conclave-secrets/conclave/internal/sleep"
+	"github.com/conclave-secrets/conclave/server/machine"
 )
 
 // reserve is disk space that a node has set aside: DIR/reserve, a file without content. When the

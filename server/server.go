@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/core"
-	"github.com/conclave-secrets/conclave/govern/machine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/redact"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 	"github.com/conclave-secrets/conclave/internal/version"
+	"github.com/conclave-secrets/conclave/server/machine"
 )
 
 // Version is what a node reports as its version.

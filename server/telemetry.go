@@ -18,9 +18,9 @@ import (
 	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/core/stale"
 	"github.com/conclave-secrets/conclave/core/state"
-	"github.com/conclave-secrets/conclave/govern/machine"
 	"github.com/conclave-secrets/conclave/internal/alarmid"
 	"github.com/conclave-secrets/conclave/internal/connlimit"
+	"github.com/conclave-secrets/conclave/server/machine"
 	"github.com/conclave-secrets/conclave/transport/limit"
 )
 

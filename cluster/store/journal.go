@@ -217,7 +217,7 @@ func (s *Store) replay() error {
 	if err != nil {
 		return err
 	}
-	if len(logs) > 0 {
+	if len(logs) > 0 && !inject.Off("journal-replay") {
 		// A killed process may not have synced the newest record, and bolt must not get ahead.
 		if err := s.attempt(s.journal.ring.sync); err != nil {
 			return err

@@ -26,9 +26,12 @@ type Build struct {
 	ARM64 bool
 }
 
+const product = "./cmd/conclave"
+
 var (
-	plain        = sync.OnceValues(func() (string, error) { return compile("plain", nil) })
-	instrumented = sync.OnceValues(func() (string, error) { return compile("instrumented", instrument) })
+	plain        = sync.OnceValues(func() (string, error) { return compile("plain", product, nil) })
+	instrumented = sync.OnceValues(func() (string, error) { return compile("instrumented", product, instrument) })
+	simulation   = sync.OnceValues(func() (string, error) { return compile("instrumented", "./e2e/simulation/history", instrument) })
 )
 
 // Binary returns the path of a build, which is brought up to date once in each process.
@@ -51,6 +54,16 @@ func Binary(t testing.TB, b Build) string {
 	return path
 }
 
+// Simulation returns the program that runs one simulated history. It shares the instrumented build.
+func Simulation(t testing.TB) string {
+	t.Helper()
+	path, err := simulation()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
 // Age returns a directory with stand-ins for the programs age and age-keygen, which the manual uses
 // to decrypt root tokens.
 func Age(t testing.TB) string {
@@ -67,14 +80,14 @@ func Age(t testing.TB) string {
 
 // compile builds the binary in a directory below bin/ that all test packages share. Prepare, if
 // set, may write files there and returns more flags for go build.
-func compile(name string, prepare func(dir string) ([]string, error), env ...string) (string, error) {
+func compile(name, program string, prepare func(dir string) ([]string, error), env ...string) (string, error) {
 	dir := filepath.Join(Root(), "bin", "e2e", name)
 	unlock, err := lock(dir)
 	if err != nil {
 		return "", err
 	}
 	defer unlock()
-	path := filepath.Join(dir, "conclave")
+	path := filepath.Join(dir, filepath.Base(program))
 	args := []string{"build", "-o", path}
 	if prepare != nil {
 		flags, err := prepare(dir)
@@ -83,7 +96,7 @@ func compile(name string, prepare func(dir string) ([]string, error), env ...str
 		}
 		args = append(args, flags...)
 	}
-	build := command("go", append(args, "./cmd/conclave")...)
+	build := command("go", append(args, program)...)
 	build.Env = append(build.Environ(), env...)
 	if out, err := build.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("the %s binary does not build: %w\n%s", name, err, out)
@@ -108,7 +121,7 @@ func lock(dir string) (unlock func(), err error) {
 
 func instrument(dir string) (flags []string, err error) {
 	replace := map[string]string{}
-	if err := errors.Join(replaceClock(dir, replace), addTrials(dir, replace)); err != nil {
+	if err := errors.Join(replaceClock(dir, replace), replaceMutexWaits(dir, replace), addTrials(dir, replace)); err != nil {
 		return nil, err
 	}
 	overlay, err := writeOverlay(dir, replace)

@@ -5,7 +5,6 @@ package harness
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 )
@@ -13,20 +12,16 @@ import (
 // replaceClock makes a copy of package time whose Now is moved by the nanoseconds in a file that
 // the process maps. Timers use the monotonic clock, which stays true, as when NTP sets the clock.
 func replaceClock(dir string, replace map[string]string) error {
-	out, err := exec.Command("go", "env", "GOROOT").Output()
+	original, source, err := standardSource("time", "time.go")
 	if err != nil {
 		return err
 	}
-	std := filepath.Join(strings.TrimSpace(string(out)), "src", "time")
-	source, err := os.ReadFile(filepath.Join(std, "time.go"))
-	if err != nil {
-		return err
-	}
+	std := filepath.Dir(original)
 	const line = "func Now() Time {\n\tsec, nsec, mono := runtimeNow()\n"
-	if !strings.Contains(string(source), line) {
+	if !strings.Contains(source, line) {
 		return fmt.Errorf("time.Now of this Go version is not the one that the clock of the tests replaces")
 	}
-	moved := strings.Replace(string(source), line, line+"\tsec, nsec = moved(sec, nsec)\n", 1)
+	moved := strings.Replace(source, line, line+"\tsec, nsec = moved(sec, nsec)\n", 1)
 	for name, text := range map[string]string{"time.go": moved, "moved_linux.go": movedSource} {
 		path := filepath.Join(dir, name+".txt")
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {

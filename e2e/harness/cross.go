@@ -13,9 +13,9 @@ import (
 )
 
 var (
-	arm64   = sync.OnceValues(func() (string, error) { return compile("arm64", nil, "GOARCH=arm64", "CGO_ENABLED=0") })
+	arm64   = sync.OnceValues(func() (string, error) { return compile("arm64", product, nil, "GOARCH=arm64", "CGO_ENABLED=0") })
 	windows = sync.OnceValues(func() (string, error) {
-		return compile("wine", adaptToWine, "GOOS=windows", "GOARCH=amd64", "CGO_ENABLED=0")
+		return compile("wine", product, adaptToWine, "GOOS=windows", "GOARCH=amd64", "CGO_ENABLED=0")
 	})
 )
 

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/internal/inject"
 )
 
 // The state machine of a rotation. Only next chooses a step, and handle in steps.go carries its
@@ -138,6 +139,9 @@ func next(r *peerv1.RotationRecord, k traits, e event) transition {
 			return transition{r.Step, retry}
 		}
 	case onCancel:
+		if inject.Off("cancel-asks-issuer") {
+			return transition{"", discard}
+		}
 		return afterCancel(r, k)
 	}
 	return transition{"", giveUp}

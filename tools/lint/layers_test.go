@@ -27,6 +27,7 @@ var layers = map[string]string{
 	"lifecycle":       "core engine audit seal cluster fsm crypto",
 	"govern":          "lifecycle core engine audit seal cluster fsm crypto",
 	"server/features": "govern lifecycle core audit",
+	"server/machine":  "cluster engine",
 	"core/coretest":   "server/features lifecycle core engine auth audit cluster fsm crypto",
 	// coreGroups orders the rest of core. These packages are below all domains.
 	"core/state":  "engine seal fsm crypto audit",

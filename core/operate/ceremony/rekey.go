@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/crypto/secret"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/inject"
 	"github.com/conclave-secrets/conclave/seal"
 )
 
@@ -101,7 +102,7 @@ func (s *Store) agreeToRekey(ctx context.Context, call *engine.Call, in *conclav
 	out := s.describeRekey(r, h)
 	out.Complete, out.Progress, out.Keys, out.KeysBase64 = true, 0, made.texts, made.texts
 	switch {
-	case !r.Confirm:
+	case !r.Confirm || inject.Off("rekey-verification"):
 		rekey := &peerv1.UnconfirmedRekey{Generation: h.params.Generation + 1, FormerParams: authorizing.Marshal()}
 		return out, s.replace(ctx, call, r, h, made.id, rekey)
 	case t.former:

@@ -1,0 +1,31 @@
+name: Nightly simulation
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  simulate:
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v5
+        with:
+          go-version: "1.26.x"
+          check-latest: true
+      - run: make simulate FOR=1h
+      - name: Keep the history and the logs of a failure
+        if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: histories
+          path: |
+            /dev/shm/conclave-simulation-*/history.txt
+            /dev/shm/conclave-simulation-*/*.log

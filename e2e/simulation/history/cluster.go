@@ -1,0 +1,206 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/crypto/ca"
+	"github.com/conclave-secrets/conclave/server"
+)
+
+// cluster is the primary or its follower. Their roles can change.
+type cluster struct {
+	w           *world
+	number      int
+	datacenters []string
+	// config has the CA, and the certificate of the first operator.
+	config client.Config
+	keys   keys
+	// voters is their number when the cluster was last healthy, or less.
+	voters atomic.Int32
+	// hasSkew is set while a clock is wrong. G4 allows for one.
+	hasSkew atomic.Bool
+
+	mu      sync.Mutex
+	members []*node
+	created int
+	// formerDisks are those of removed and reverted nodes.
+	formerDisks []string
+}
+
+func (c *cluster) String() string { return string(rune('a' + c.number)) }
+
+func (c *cluster) nodes() []*node {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.Clone(c.members)
+}
+
+func (c *cluster) anyNode() *node { return pick(c.w, c.nodes()) }
+
+func (c *cluster) keepDisk(disk string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.formerDisks = append(c.formerDisks, disk)
+}
+
+// disks returns all that the cluster has written, apart from backups. The nodes must be stopped.
+func (c *cluster) disks() []string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	all := slices.Clone(c.formerDisks)
+	for _, n := range c.members {
+		all = append(all, n.disk)
+	}
+	return all
+}
+
+// requestTime is how long a client waits for a response, with its own retries.
+const requestTime = 8 * time.Second
+
+// connect returns a client of some nodes.
+func (c *cluster) connect(from *host, as client.Config, nodes ...*node) *client.Client {
+	as.CA, as.Cluster, as.Dial, as.Addresses = c.config.CA, c.config.Cluster, from.Dial, nil
+	as.FailFast = true
+	if as.RequestTimeout == 0 {
+		as.RequestTimeout = requestTime
+	}
+	for _, n := range nodes {
+		as.Addresses = append(as.Addresses, n.address())
+	}
+	return mustHave(client.New(as))
+}
+
+// newNode starts a machine with an empty disk.
+func (c *cluster) newNode() *node {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.created++
+	n := &node{
+		w: c.w, cluster: c, name: fmt.Sprint(c.String(), c.created), ip: fmt.Sprintf("127.0.%d.%d", c.number+1, c.created),
+		datacenter: c.datacenters[c.created%len(c.datacenters)], disk: c.w.newDisk(), writing: make(chan struct{}),
+	}
+	n.log = slog.New(slog.NewTextHandler(mustHave(os.Create(filepath.Join(c.w.dir, n.name+".log"))), nil))
+	for _, other := range c.members {
+		if other.datacenter != n.datacenter {
+			c.w.network.delay(link{n.ip, other.ip}, c.w.distance)
+			c.w.network.delay(link{other.ip, n.ip}, c.w.distance)
+		}
+	}
+	n.isJoining.Store(true)
+	n.start()
+	return n
+}
+
+func (c *cluster) add(n *node) {
+	n.operator = c.connect(c.w.office, c.config, n)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.members = append(c.members, n)
+}
+
+// newKey returns a client's key, and a request for its certificate.
+func newKey() (text client.PEM, request []byte) {
+	key := mustHave(ca.NewKey())
+	return bytes.Clone(mustHave(ca.EncodeKey(key)).Expose()), mustHave(ca.Request(key))
+}
+
+// newCluster initializes, unseals and joins as operators do.
+func (w *world) newCluster(size int, datacenters []string) *cluster {
+	c := &cluster{w: w, number: len(w.clusters), datacenters: datacenters}
+	w.clusters = append(w.clusters, c)
+	first := c.newNode()
+	key, request := newKey()
+	w.insist("initialize "+first.name, func() error {
+		return first.onSocket(server.SetupSocket, func(ctx context.Context, conn *grpc.ClientConn) error {
+			setup := conclavev1.NewSetupClient(conn)
+			r, err := setup.Init(ctx, &conclavev1.InitRequest{CertificateRequest: request})
+			if err != nil {
+				return err
+			}
+			c.config = client.Config{Cluster: r.ClusterId, CA: ca.EncodeCertificates(r.Ca), Certificate: ca.EncodeCertificates(r.Certificate), Key: key}
+			c.keys.possible = []*generation{w.newGeneration(r.Shares)}
+			w.plant(r.RootToken)
+			_, err = setup.ConfirmInit(ctx, &conclavev1.ConfirmInitRequest{ClusterId: r.ClusterId})
+			return err
+		})
+	})
+	c.add(first)
+	first.isJoining.Store(false)
+	w.insist("unseal "+first.name, func() error { return first.unseal(c.keys.possible[0]) })
+	for range size - 1 {
+		c.join()
+	}
+	return c
+}
+
+// call sends a request to a node. Input and output are JSON or messages.
+func (n *node) call(verb, path string, input any, output proto.Message) error {
+	if m, ok := input.(proto.Message); ok {
+		input = json.RawMessage(mustHave(protojson.MarshalOptions{UseProtoNames: true}.Marshal(m)))
+	}
+	text, err := n.operator.Call(context.Background(), verb, path, input)
+	if err == nil && output != nil {
+		must(protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(text, output))
+	}
+	return err
+}
+
+type fields = map[string]any
+
+// write insists on a request that can be repeated.
+func (c *cluster) write(path string, input any) {
+	c.w.insist("write "+path, func() error { return c.anyNode().call("write", path, input, nil) })
+}
+
+func (c *cluster) listMembers() ([]*conclavev1.Member, error) {
+	r, err := c.anyNode().operator.Sys().ListMembers(context.Background(), new(conclavev1.ListMembersRequest))
+	return r.GetMembers(), err
+}
+
+// leader returns the one that some node knows of, or else any node.
+func (c *cluster) leader() *node {
+	for _, n := range shuffled(c.w, c.nodes()) {
+		if status, _ := n.status(); status.GetLeaderId() != "" {
+			return cmp.Or(c.named(status.LeaderId), n)
+		}
+	}
+	return c.anyNode()
+}
+
+func (c *cluster) named(name string) *node {
+	for _, n := range c.nodes() {
+		if n.name == name {
+			return n
+		}
+	}
+	return nil
+}
+
+func (c *cluster) killAll() {
+	for _, n := range c.nodes() {
+		n.kill()
+	}
+}
+
+func (c *cluster) startAll() {
+	for _, n := range c.nodes() {
+		n.start()
+	}
+}

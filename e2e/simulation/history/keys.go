@@ -1,0 +1,214 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/client"
+)
+
+// G8: exactly one generation of key shares unseals, and it is the one that the ceremony reported.
+
+const threshold = 3
+
+type generation struct {
+	name   string
+	shares [][]byte
+}
+
+func (w *world) newGeneration(shares [][]byte) *generation {
+	w.plant(string(shares[0]))
+	return &generation{"the shares of " + stamp(time.Now()), shares[:threshold]}
+}
+
+// keys are what the key holders of a cluster have.
+type keys struct {
+	// holders is locked by whoever has their attention.
+	holders sync.Mutex
+
+	mu sync.Mutex
+	// possible has two generations after a verification without a response.
+	possible []*generation
+	// invalid has those that were replaced or abandoned, the oldest first.
+	invalid  []*generation
+	unsealed time.Time
+}
+
+func (k *keys) update(change func()) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	change()
+}
+
+func (k *keys) candidates() (all []*generation) {
+	k.update(func() { all = k.possible })
+	return all
+}
+
+func (k *keys) wasJustUnsealed() (is bool) {
+	k.update(func() { is = time.Since(k.unsealed) < electionTime })
+	return is
+}
+
+var errStaysSealed = errors.New("the node stays sealed")
+
+func (n *node) unseal(g *generation) error {
+	sys, ctx := n.operator.Sys(), context.Background()
+	if _, err := sys.Unseal(ctx, &conclavev1.UnsealRequest{Reset_: true}); err != nil {
+		return err
+	}
+	for _, share := range g.shares {
+		if r, err := sys.Unseal(ctx, &conclavev1.UnsealRequest{Share: share}); err != nil || !r.Sealed {
+			return err
+		}
+	}
+	return errStaysSealed
+}
+
+// keepUnsealed has the key holders come when no node serves and some have been sealed for a while.
+// Otherwise the cluster must unseal its nodes itself.
+func (c *cluster) keepUnsealed() {
+	var sealedBefore bool
+	for range time.Tick(6 * time.Second) {
+		if c.w.weather.healthyFor() > 0 {
+			sealedBefore = false
+			continue
+		}
+		c.keys.holders.Lock()
+		sealed := c.sealedInOutage()
+		if len(sealed) > 0 && sealedBefore {
+			n := pick(c.w, sealed)
+			for _, g := range c.keys.candidates() {
+				c.w.note(topicOperator, "unseal %s with %s: %s", n, g.name, result(n.unseal(g)))
+			}
+			c.keys.update(func() { c.keys.unsealed = time.Now() })
+		}
+		sealedBefore = len(sealed) > 0
+		c.keys.holders.Unlock()
+	}
+}
+
+func (c *cluster) sealedInOutage() (sealed []*node) {
+	for _, n := range c.nodes() {
+		if !n.isRunning() || n.isLeaving.Load() {
+			continue
+		}
+		switch status, err := n.status(); {
+		case err != nil:
+		case status.Sealed:
+			sealed = append(sealed, n)
+		case !status.NotReady && !status.Leaderless:
+			return nil
+		}
+	}
+	return sealed
+}
+
+func (w *world) seal() (afterward func()) {
+	c := pick(w, w.clusters)
+	end := w.weather.beginOutage()
+	n := c.anyNode()
+	_, err := n.operator.Sys().Seal(context.Background(), new(conclavev1.SealRequest))
+	w.note(topicOperator, "seal through %s: %s", n, result(err))
+	if err == nil {
+		w.count("work", "seal")
+	}
+	return end
+}
+
+func (w *world) rotateKey() (afterward func()) {
+	w.primary.Load().write("sys/rotate", nil)
+	w.count("work", "key rotation")
+	return nil
+}
+
+func (w *world) rekey() (afterward func()) {
+	c := pick(w, w.clusters)
+	c.rekey(w.chance(0.75))
+	return c.checkGenerations
+}
+
+// submit sends shares to a ceremony until it is complete.
+func (c *cluster) submit(path, nonce string, g *generation) (*conclavev1.RekeyStatus, error) {
+	for _, share := range g.shares {
+		c.w.pause()
+		status, n := new(conclavev1.RekeyStatus), c.anyNode()
+		err := n.call("write", path, &conclavev1.CeremonyShare{Key: string(share), Nonce: nonce}, status)
+		c.w.note(topicOperator, "submit one of %s to %s at %s: %s, complete: %t", g.name, path, n, result(err), status.Complete)
+		if err != nil || status.Complete {
+			return status, err
+		}
+	}
+	return nil, errors.New("the ceremony is not complete")
+}
+
+// rekey gives up at the first failure, and cancels what is left.
+func (c *cluster) rekey(verifies bool) {
+	w, k := c.w, &c.keys
+	cancel := func() error { return c.anyNode().call("delete", "sys/rekey/init", nil, nil) }
+	defer w.insist("cancel the rekey of "+c.String(), cancel)
+	started := new(conclavev1.RekeyStatus)
+	w.insist("start a rekey of "+c.String(), func() error {
+		if err := cancel(); err != nil {
+			return err
+		}
+		return c.anyNode().call("write", "sys/rekey/init", &conclavev1.StartRekeyRequest{SecretShares: 5, SecretThreshold: threshold, RequireVerification: true}, started)
+	})
+	old := k.candidates()[0]
+	made, err := c.submit("sys/rekey/update", started.Nonce, old)
+	if err != nil {
+		return
+	}
+	var shares [][]byte
+	for _, text := range made.Keys {
+		shares = append(shares, []byte(text))
+	}
+	next := w.newGeneration(shares)
+	if !verifies {
+		k.update(func() { k.invalid = append(k.invalid, next) })
+		w.count("work", "canceled rekey")
+		return
+	}
+	k.update(func() { k.possible = []*generation{old, next} })
+	if _, err := c.submit("sys/rekey/verify", made.VerificationNonce, next); err == nil {
+		k.update(func() { k.possible, k.invalid = []*generation{next}, append(k.invalid, old) })
+		w.count("work", "rekey")
+	}
+}
+
+// checkGenerations restarts all nodes, and tries the newest generations.
+func (c *cluster) checkGenerations() {
+	w, k := c.w, &c.keys
+	defer w.awaitHealth()
+	defer w.weather.beginOutage()()
+	k.holders.Lock()
+	defer k.holders.Unlock()
+	var working []*generation
+	needsRestart := true
+	for _, g := range slices.Concat(k.invalid[max(len(k.invalid)-2, 0):], k.possible) {
+		if needsRestart {
+			w.note(topicFault, "kill of all nodes of %s", c)
+			c.killAll()
+			c.startAll()
+			time.Sleep(5 * time.Second)
+		}
+		var verdict error
+		w.insist("try "+g.name, func() error {
+			if verdict = c.anyNode().unseal(g); errors.Is(verdict, client.ErrInvalid) || verdict == errStaysSealed {
+				return nil
+			}
+			return verdict
+		})
+		w.note("G8", "unseal %s with %s: %s", c, g.name, result(verdict))
+		if needsRestart = verdict == nil; needsRestart {
+			w.check("G8", slices.Contains(k.possible, g), "%s unseal %s, although the ceremony has reported otherwise", g.name, c)
+			working = append(working, g)
+		}
+	}
+	w.check("G8", len(working) == 1, "%d generations of shares unseal %s", len(working), c)
+	k.update(func() { k.possible = working })
+}

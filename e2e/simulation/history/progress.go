@@ -1,0 +1,208 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/conclave-secrets/conclave/client"
+)
+
+const (
+	// electionTime is how long a connected quorum may need to serve.
+	electionTime = 30 * time.Second
+	// recoveryTime is how long anything may keep failing without a fault. It includes the key
+	// holders, and the claim of a rotation step that was lost.
+	recoveryTime = 5 * time.Minute
+)
+
+// weather is what the checkers know of the faults.
+type weather struct {
+	mu sync.Mutex
+	// changed is when a fault has last begun or ended.
+	changed time.Time
+	// calmSince is when the last fault ended, and healthySince when all nodes served after that.
+	// Each is zero until then.
+	calmSince, healthySince time.Time
+	// outages counts the procedures that stop the service by design.
+	outages int
+}
+
+func (x *weather) update(change func()) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	change()
+}
+
+func (x *weather) disturb() {
+	x.update(func() { x.calmSince, x.healthySince, x.changed = time.Time{}, time.Time{}, time.Now() })
+}
+
+func (x *weather) change() { x.update(func() { x.changed = time.Now() }) }
+func (x *weather) calm()   { x.update(func() { x.calmSince = time.Now() }) }
+
+// beginOutage tells the checkers that no request has to succeed.
+func (x *weather) beginOutage() (end func()) {
+	x.update(func() { x.outages, x.healthySince = x.outages+1, time.Time{} })
+	return func() { x.update(func() { x.outages, x.changed = x.outages-1, time.Now() }) }
+}
+
+// healthyFor is 0 while the clusters are not healthy.
+func (x *weather) healthyFor() (d time.Duration) {
+	x.update(func() { d = since(x.healthySince) })
+	return d
+}
+
+func (x *weather) calmFor() (d time.Duration) {
+	x.update(func() { d = since(x.calmSince) })
+	return d
+}
+
+// steadySince returns when the present faults began, or zero if there are none or requests need not
+// succeed.
+func (x *weather) steadySince() (t time.Time) {
+	x.update(func() {
+		if x.calmSince.IsZero() && x.outages == 0 {
+			t = x.changed
+		}
+	})
+	return t
+}
+
+func since(t time.Time) time.Duration {
+	if t.IsZero() {
+		return 0
+	}
+	return time.Since(t)
+}
+
+// insist repeats something until it succeeds, which it must once the faults have ended.
+func (w *world) insist(what string, attempt func() error) {
+	w.insistFor(progress, what, attempt)
+}
+
+func (w *world) insistFor(checker, what string, attempt func() error) {
+	began, last := time.Now(), ""
+	for {
+		err := attempt()
+		if text := result(err); text != last {
+			w.note(topicOperator, "%s: %s", what, text)
+			last = text
+		}
+		if isOverdue := min(w.weather.calmFor(), time.Since(began)) > recoveryTime; err == nil || isOverdue {
+			w.check(checker, err == nil, "cannot %s for %v without a fault: %v", what, recoveryTime, err)
+			return
+		}
+		time.Sleep(w.between(time.Second/2, 2*time.Second))
+	}
+}
+
+// awaitHealth returns when each node serves.
+func (w *world) awaitHealth() {
+	for _, c := range w.clusters {
+		w.insist("see each node of "+c.String()+" serve", c.checkHealth)
+	}
+	w.weather.update(func() {
+		if w.weather.healthySince.IsZero() {
+			w.weather.healthySince = time.Now()
+		}
+	})
+}
+
+func (c *cluster) checkHealth() error {
+	for _, n := range c.nodes() {
+		probe := n.probe
+		if c != c.w.primary.Load() {
+			probe = n.checkFollowing
+		}
+		if n.isLeaving.Load() {
+			continue
+		} else if err := probe(); err != nil {
+			return fmt.Errorf("%s: %w", n, err)
+		}
+	}
+	voters, err := c.listVoters()
+	if err == nil && (len(voters) < minNodes || len(voters)%2 == 0) {
+		return fmt.Errorf("the voters are %v", voters)
+	} else if err == nil {
+		c.voters.Store(int32(len(voters)))
+	}
+	return err
+}
+
+func (c *cluster) listVoters() (voters []*node, err error) {
+	members, err := c.listMembers()
+	for _, m := range members {
+		if n := c.named(m.Id); m.Voter && n != nil {
+			voters = append(voters, n)
+		}
+	}
+	return voters, err
+}
+
+func (n *node) probe() error {
+	_, err := n.operator.KV("").Put(context.Background(), "probe", client.Object(fields{"value": n.w.newValue()}))
+	return err
+}
+
+// watchProgress requires that a connected and unsealed quorum accepts writes, whatever else fails.
+func (w *world) watchProgress() {
+	var checked time.Time
+	w.repeat(2*time.Second, func() {
+		began, c := w.weather.steadySince(), w.primary.Load()
+		if since(began) < electionTime || began.Equal(checked) {
+			return
+		}
+		checked = began
+		quorum := c.connectedQuorum()
+		var failures error
+		for _, n := range quorum {
+			if err := n.probe(); err != nil {
+				failures = errors.Join(failures, fmt.Errorf("%s: %w", n, err))
+				continue
+			}
+			w.count("check", "progress under faults")
+			return
+		}
+		if failures != nil && w.weather.steadySince().Equal(began) {
+			w.violate(progress, "%v are connected and unsealed since %s, but accept no write:\n%v", quorum, stamp(began), failures)
+		}
+	})
+}
+
+// connectedQuorum returns nodes that are a quorum whichever members vote, or nil.
+func (c *cluster) connectedQuorum() []*node {
+	members := slices.DeleteFunc(c.nodes(), func(n *node) bool { return n.isJoining.Load() })
+	usable := slices.DeleteFunc(slices.Clone(members), func(n *node) bool {
+		if !n.isRunning() || n.stalls.Load() > 0 || n.fills.Load() > 0 || n.isLeaving.Load() {
+			return true
+		}
+		status, err := n.status()
+		return err == nil && status.Sealed || c.keys.wasJustUnsealed()
+	})
+	tolerated := int(c.voters.Load()-1) / 2
+	for choice := 1<<len(usable) - 1; choice > 0; choice-- {
+		var group []*node
+		for i, n := range usable {
+			if choice&(1<<i) != 0 {
+				group = append(group, n)
+			}
+		}
+		if len(members)-len(group) <= tolerated && c.w.areConnected(group) {
+			return group
+		}
+	}
+	return nil
+}
+
+func (w *world) areConnected(group []*node) bool {
+	for _, a := range group {
+		if slices.ContainsFunc(group, func(b *node) bool { return w.network.isBroken(a.ip, b.ip) }) {
+			return false
+		}
+	}
+	return true
+}
