@@ -309,3 +309,32 @@ func TestAMigrationAndACopyKeepTheOldPassword(t *testing.T) {
 	s.wantLogin(former, false)
 	wantText(t, s.env("list"), "!rotation-", "!unproven")
 }
+
+func TestALeakOvertakesARotationWithoutItsReplica(t *testing.T) {
+	t.Parallel()
+	s := startShop(t, 10)
+	primary := s.startPostgreSQL()
+	replica := primary.Standby(0)
+	s.use("postgresql", "postgres", primary, replica)
+	s.run(s.server, "--", "sleep", "3600")
+	s.schedule()
+	s.run(s.server, "--on-change", "ignore", "--", "sleep", "3600")
+	first := s.current()
+	s.Lead.Run("write", shopSchedule, "dry_run=false")
+	s.await("the overlap", func(x shopStatus) bool { return x.State.Step == "grace" })
+	leaked := s.current()
+	replica.Stop()
+	s.servers = s.servers[:1]
+
+	s.Lead.Run("write", shopSchedule, "compromised=true")
+	s.awaitText("inspect DATABASE_URL", "is not replaced yet")
+	s.await("the third password, and a failed proof", func(x shopStatus) bool { return x.Version == 3 && x.State.Failure != "" })
+	s.wantLogin(first, false)
+	s.wantLogin(leaked, false)
+	s.wantLogin(s.current(), true)
+	s.awaitListed("leaked")
+
+	replica.Start()
+	s.awaitProof(2)
+	wantText(t, s.env("list"), "!leaked", "!rotation-", "!unproven")
+}

@@ -91,6 +91,9 @@ func (s *Store) TroubleOf(a *Ages, p reference.Place, field string) (Trouble, er
 
 func (t *turn) trouble() (Trouble, error) {
 	command := Command(t.schedule.Settings)
+	if t.r.Id != "" && t.r.Compromised && (t.r.Step != stepGrace || t.r.Again > 0) {
+		return Trouble{"leaked", " has leaked, and is not replaced yet; " + t.leakAdvice()}, nil
+	}
 	switch t.leakedValidity() {
 	case inventory.MayWork:
 		return Trouble{"leaked", " was replaced, but nothing proves that its issuer rejects the leaked value; " + t.leakAdvice()}, nil

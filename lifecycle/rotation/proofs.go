@@ -57,6 +57,9 @@ func (t *turn) prove(in *conclavev1.ReportStepRequest) error {
 	if len(in.RejectedAt) == 0 {
 		covered.addresses = nil
 	}
+	if t.r.Compromised && t.traits().overlaps { // programs that still have it stop waiting
+		_ = t.markFormer(exposure.DeadVersion, map[string]string{}) // only a hint
+	}
 	survivor := len(earlier) > 0 && !in.EarlierRejected
 	if complete && !survivor {
 		s.Retired = t.r.Former

@@ -3,11 +3,13 @@ package rotation
 import (
 	"cmp"
 	"path"
+	"slices"
 	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/credential/inventory"
+	"github.com/conclave-secrets/conclave/core/credential/readers"
 	"github.com/conclave-secrets/conclave/core/credential/variables"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
@@ -115,7 +117,8 @@ func (t *turn) addUnmoved(l *lag) error {
 	}
 	known, failure := t.readers.Of(t.tx.View, config)
 	for _, r := range append(known.Current, known.Restarting...) {
-		if t.waitsFor(r) && r.Version < moved {
+		isListed := slices.ContainsFunc(l.late, func(x readers.Reader) bool { return x.ID == r.ID && x.Instance == r.Instance })
+		if t.waitsFor(r) && r.Version < moved && !isListed {
 			l.late = append(l.late, r)
 		}
 	}

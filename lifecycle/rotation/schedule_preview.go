@@ -64,6 +64,7 @@ func (t *turn) previewDatabase(p *preview, before *conclavev1.RotationSchedule) 
 		return err
 	}
 	var places []string
+	var isMainUnused bool
 	for _, a := range append(permitted(s)[:1], covered.addresses...) {
 		var names []string
 		for _, u := range all {
@@ -71,6 +72,7 @@ func (t *turn) previewDatabase(p *preview, before *conclavev1.RotationSchedule) 
 				names = append(names, u.name(s))
 			}
 		}
+		isMainUnused = isMainUnused || len(places) == 0 && len(names) == 0 && len(covered.addresses) > 0
 		list, _ := redact.Truncate(strings.Join(names, ", "), 200)
 		places = append(places, strings.TrimSuffix(describeAddress(a)+" ("+list+")", " ()"))
 	}
@@ -86,7 +88,8 @@ func (t *turn) previewDatabase(p *preview, before *conclavev1.RotationSchedule) 
 		p.say(s.Arguments["kind"] == "mysql", "Other hosts of the account, such as %s@localhost, keep the old password.", user)
 		p.say(!t.isAdopted(), "'%s --overlap' avoids that outage.", ScheduleCommand(s))
 	}
-	p.say(s.Rotator == Overlap, "The old password works until all programs have the new one.")
+	p.say(s.Rotator == Overlap && !t.r.Compromised, "The old password works until all programs have the new one.")
+	p.say(isMainUnused, "No variable has %s. If another server is the primary now, run '%s host=HOST port=PORT'.", describeAddress(mainAddress(s)), ScheduleCommand(s))
 	p.say(len(covered.unverified) > 0, "%s", notVerified(covered.unverified))
 	p.say(covered.obstacle != "", "No rotation can begin, because %s.", covered.obstacle)
 	if IsDatabase(before.GetRotator()) {

@@ -327,7 +327,8 @@ func (t *turn) stumble(why error) error {
 			t.r.Again = max(t.r.Again, 1)
 		}
 		isNextDue := t.rotator().Name != "" && (t.r.Again > 0 || t.isDue())
-		if e == onRefusal && isNextDue {
+		replacesLeak := t.traits().overlaps && t.r.Again > 0 // that needs only the primary
+		if (e == onRefusal || replacesLeak) && isNextDue {
 			e = onOvertake
 		}
 	}
@@ -371,7 +372,7 @@ func (t *turn) announceFailure(step string) error {
 	return t.tell("rotation.failed", map[string]any{"id": cmp.Or(t.r.Id, t.schedule.GetProof().GetRotationId()), "step": step, "reason": t.r.Failure})
 }
 
-// supersede replaces a rotation whose finish step is rejected with the next one.
+// supersede replaces a rotation whose finish step has failed with the next one.
 func (t *turn) supersede() error {
 	if err := t.end(""); err != nil || t.r.Id != "" {
 		return err

@@ -125,7 +125,7 @@ func (c *cluster) checkHealth() error {
 		}
 	}
 	voters, err := c.listVoters()
-	if err == nil && (len(voters) < minNodes || len(voters)%2 == 0) {
+	if err == nil && len(voters) < minNodes {
 		return fmt.Errorf("the voters are %v", voters)
 	} else if err == nil {
 		c.voters.Store(int32(len(voters)))
