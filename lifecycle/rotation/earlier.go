@@ -91,7 +91,8 @@ func (s *Store) TroubleOf(a *Ages, p reference.Place, field string) (Trouble, er
 
 func (t *turn) trouble() (Trouble, error) {
 	command := Command(t.schedule.Settings)
-	if t.r.Id != "" && t.r.Compromised && (t.r.Step != stepGrace || t.r.Again > 0) {
+	isReplaced := t.r.Step == stepGrace && t.r.Again == 0
+	if t.r.Id != "" && t.r.Compromised && !isReplaced {
 		return Trouble{"leaked", " has leaked, and is not replaced yet; " + t.leakAdvice()}, nil
 	}
 	switch t.leakedValidity() {

@@ -54,7 +54,8 @@ func (t *turn) behind(oldest uint32) (l lag, err error) {
 	}
 	known, err := t.readers.Of(t.tx.View, t.Mount.Prefix+t.Name)
 	for _, r := range known.Current {
-		if !t.waitsFor(r) || r.Version < oldest && !r.Confirms && r.Instance == "" {
+		missedEarlier := r.Version < oldest && !r.Confirms && r.Instance == ""
+		if !t.waitsFor(r) || missedEarlier {
 			continue
 		}
 		if r.Consumes() {

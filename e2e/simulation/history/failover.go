@@ -28,7 +28,9 @@ func (n *node) replication() (*conclavev1.ReplicationStatus, error) {
 
 func (n *node) checkFollowing() error {
 	s, err := n.replication()
-	if err == nil && (s.Role != "follower" || !s.Connected || s.Copying || s.LagSeconds == nil || *s.LagSeconds > 10) {
+	isLinked := s.Role == "follower" && s.Connected
+	isCurrent := !s.Copying && s.LagSeconds != nil && *s.LagSeconds <= 10
+	if err == nil && (!isLinked || !isCurrent) {
 		return fmt.Errorf("its role is %s, connected: %t, copying: %t, lag: %ds, problem: %q", s.Role, s.Connected, s.Copying, s.GetLagSeconds(), s.Problem)
 	}
 	return err

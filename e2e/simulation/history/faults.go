@@ -121,7 +121,8 @@ func (w *world) separate(some, others []*node) (how string, repair func()) {
 			}
 		}
 	}
-	if how = fmt.Sprint(some, " | ", others); !isSilent {
+	how = fmt.Sprint(some, " | ", others)
+	if !isSilent {
 		how += " with resets"
 	}
 	return how, all(repairs)

@@ -64,7 +64,8 @@ func (j *journal) tick(isServing bool) {
 	j.beats.Add(1)
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if j.outcome.Seconds++; isServing {
+	j.outcome.Seconds++
+	if isServing {
 		j.outcome.Serving++
 	}
 }

@@ -177,7 +177,8 @@ func (w *world) watchProgress() {
 func (c *cluster) connectedQuorum() []*node {
 	members := slices.DeleteFunc(c.nodes(), func(n *node) bool { return n.isJoining.Load() })
 	usable := slices.DeleteFunc(slices.Clone(members), func(n *node) bool {
-		if !n.isRunning() || n.stalls.Load() > 0 || n.fills.Load() > 0 || n.isLeaving.Load() {
+		hasBadDisk := n.stalls.Load() > 0 || n.fills.Load() > 0
+		if !n.isRunning() || hasBadDisk || n.isLeaving.Load() {
 			return true
 		}
 		status, err := n.status()
