@@ -102,6 +102,10 @@ func (d *twoPasswords) remove(ctx context.Context, r Request, c Credential) erro
 
 func (d *twoPasswords) describeProof(report *conclavev1.ReportStepRequest) {
 	d.addresses.describeProof(report)
+	if d.closedSessions && len(d.hosts) != 1 { // an account can close only its own, and MySQL lists no hosts
+		user := d.all[0].User
+		report.NotCovered = append(report.NotCovered, "Sessions of other hosts of the account, such as "+user+"@localhost, stay open; have an administrator close all sessions of "+user+".")
+	}
 	hasUnknownPassword := func(h account.Host) bool {
 		return slices.ContainsFunc(h.Plugins, func(plugin string) bool { return plugin != "unix_socket" })
 	}

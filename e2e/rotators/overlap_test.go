@@ -338,3 +338,17 @@ func TestALeakOvertakesARotationWithoutItsReplica(t *testing.T) {
 	s.awaitProof(2)
 	wantText(t, s.env("list"), "!leaked", "!rotation-", "!unproven")
 }
+
+func TestAProofNamesTheSessionsOfOtherHosts(t *testing.T) {
+	t.Parallel()
+	s := startShop(t, 10)
+	s.primary = dbtest.MariaDB(t)
+	s.primary.Exec("CREATE USER shop@'%' IDENTIFIED BY '"+s.first+"', shop@localhost IDENTIFIED BY '"+s.first+"'", "GRANT ALL ON test.* TO shop@'%'")
+	s.use("mysql", "test", s.primary, s.primary)
+	s.run(s.server, "--", "sleep", "3600")
+	s.schedule()
+	wantText(t, s.env("rotate DATABASE_URL --compromised --yes"), "the old one is rejected", "such as shop@localhost, stay open")
+	wantText(t, outputOf(s.Lead, shopArgs("env rollback DIRECT_URL --yes")...), "revokes its earlier values")
+	s.primary.Exec("DROP USER shop@localhost")
+	wantText(t, s.env("rotate DATABASE_URL --compromised --yes"), "the old one is rejected", "!stay open")
+}

@@ -89,7 +89,8 @@ func InText(r *conclavev1.Reference, declared Kind) (credentials [][]byte) {
 		return credentials
 	}
 	for _, match := range word.FindAllSubmatch(text, maxParts) {
-		if declared == Credential || !readable.Match(match[0]) {
+		isScheme := bytes.Contains(text, []byte(string(match[0])+"://")) // such as postgresql+psycopg2
+		if !isScheme && (declared == Credential || !readable.Match(match[0])) {
 			credentials = append(credentials, match[0])
 		}
 	}

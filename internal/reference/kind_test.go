@@ -58,6 +58,7 @@ func TestCredentialsInTheTextOfAReference(t *testing.T) {
 		"postgres://app:${PASSWORD|url}@db-1.internal.example:5432/db": "",
 		"postgres://app:${PASSWORD}@db/db?application_name=orders":     "",
 		"https://${HOST}/hooks/exampleexample0001":                     "exampleexample0001",
+		"postgresql+psycopg2://app:${PASSWORD}@db/db":                  "",
 		"Bearer ${TOKEN}": "",
 	} {
 		parts, err := Parse(text)

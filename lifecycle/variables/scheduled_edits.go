@@ -10,6 +10,8 @@ import (
 	"github.com/conclave-secrets/conclave/lifecycle/rotation"
 )
 
+const hadSchedule = " had a schedule, so its issuer may reject the restored value"
+
 // keepScheduled stops a change from detaching a variable from its rotated secret. It allows edits
 // that keep the references.
 func (r *request) keepScheduled(c config, before, after set, in *conclavev1.ChangeVariablesRequest) error {
@@ -31,14 +33,17 @@ func (r *request) keepScheduled(c config, before, after set, in *conclavev1.Chan
 		s := record.Settings
 		isCompanion := part.Field != s.Field && len(before[name].reference.Parts) == 1
 		isBound := !record.Stopped && s.App == c.app && (name == s.Name || name == path.Base(part.Path) || isCompanion)
+		overlaps := !record.Stopped && s.Rotator == rotation.Overlap
 		switch {
 		case in.Rollback != 0 && (isBound || after[name].isSet()):
 			after[name], r.notes = before[name], append(r.notes, name+" keeps its reference, because a rotation replaces its earlier values")
 		case isBound:
 			return fault.New(fault.Precondition, "a schedule rotates %s. To edit it, keep ${%s} and its other references: 'conclave env list --show' prints the text for 'conclave env set --ref'. "+
 				"To replace it, an admin must first run '%s --stop'", name, reference.Target(part), rotation.ScheduleCommand(s))
-		case in.Restore != "":
-			r.notes = append(r.notes, name+" had a schedule, so its issuer may reject the restored value")
+		case in.Restore != "" && overlaps && after[name].reference == nil:
+			return fault.New(fault.Precondition, "a schedule rotates the password in %s, and revokes its earlier values. To edit it, keep its references: 'conclave env list --show' prints the text for 'conclave env set --ref'", name)
+		case in.Restore != "" && !slices.Contains(r.notes, name+hadSchedule):
+			r.notes = append(r.notes, name+hadSchedule)
 		}
 	}
 	return nil
