@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+	"google.golang.org/grpc"
 
 	"github.com/conclave-secrets/conclave/cluster/gossip"
 	"github.com/conclave-secrets/conclave/engine"
@@ -33,6 +34,8 @@ func (m thisMachine) GossipPort() *gossip.Port { return m.reserved.takeGossip() 
 func (thisMachine) Dial(ctx context.Context, address string) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, "tcp", address)
 }
+
+func (thisMachine) JoinOptions() []grpc.DialOption { return nil }
 
 func (thisMachine) Wall() time.Time { return time.Now() }
 

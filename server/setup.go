@@ -276,7 +276,7 @@ func (s *setup) ask(ctx context.Context, token member.JoinToken, in *conclavev1.
 	var err error
 	for _, address := range token.Addresses {
 		var conn *grpc.ClientConn
-		conn, err = grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(credentials.NewTLS(trust(token))), grpc.WithContextDialer(s.machine.Dial))
+		conn, err = grpc.NewClient("passthrough:///"+address, append(s.machine.JoinOptions(), grpc.WithTransportCredentials(credentials.NewTLS(trust(token))))...)
 		if err != nil {
 			return nil, err
 		}

@@ -38,7 +38,7 @@ func run(t *testing.T, off string, args ...string) (h history, err error) {
 		return h, err
 	}
 	command := exec.CommandContext(t.Context(), harness.Simulation(t), append(args, "-dir", h.dir)...)
-	command.Env = append(os.Environ(), "CONCLAVE_OFF="+off, "GOMAXPROCS=1", "GOGC=400")
+	command.Env = append(os.Environ(), "CONCLAVE_OFF="+off, "GOMAXPROCS=1", "GOGC=1600", "GOMEMLIMIT=1GiB")
 	var stderr bytes.Buffer
 	command.Stderr = &stderr
 	out, err := command.Output()

@@ -8,6 +8,8 @@ import (
 	"os"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"github.com/conclave-secrets/conclave/cluster/gossip"
 	"github.com/conclave-secrets/conclave/engine"
 )
@@ -22,6 +24,8 @@ type Machine interface {
 	GossipPort() *gossip.Port
 	// Dial connects to another node, of this cluster or of its partner.
 	Dial(ctx context.Context, address string) (net.Conn, error)
+	// JoinOptions are for the gRPC connection of a join, which otherwise honors HTTPS_PROXY.
+	JoinOptions() []grpc.DialOption
 
 	// Wall is the clock that a node contributes to the cluster time.
 	Wall() time.Time

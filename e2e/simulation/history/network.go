@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+	"google.golang.org/grpc"
 
 	"github.com/conclave-secrets/conclave/cluster/wire"
 	"github.com/conclave-secrets/conclave/cluster/wire/wiretest"
@@ -126,6 +127,10 @@ func (h *host) Dial(ctx context.Context, address string) (net.Conn, error) {
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: syscall.ECONNREFUSED}
 	}
 	return connection{c, tcpAddress(h.ip, clientPort), tcpAddress(ip, port)}, nil
+}
+
+func (h *host) JoinOptions() []grpc.DialOption {
+	return []grpc.DialOption{grpc.WithContextDialer(h.Dial)}
 }
 
 func (h *host) isOpen(port string) bool {

@@ -100,14 +100,14 @@ func (p *process) Abort() {
 	}
 }
 
-// Enabled, with the rest of logHandler, keeps what a dead process says out of its node's log.
-func (h logHandler) Enabled(ctx context.Context, level slog.Level) bool {
-	return !h.process.isDead.Load() && h.Handler.Enabled(ctx, level)
-}
-
+// logHandler keeps what a dead process says out of its node's log.
 type logHandler struct {
 	slog.Handler
 	process *process
+}
+
+func (h logHandler) Enabled(ctx context.Context, level slog.Level) bool {
+	return !h.process.isDead.Load() && h.Handler.Enabled(ctx, level)
 }
 
 func (h logHandler) WithAttrs(attributes []slog.Attr) slog.Handler {

@@ -120,7 +120,7 @@ func (x *rotation) takeOver() (*conclavev1.ScheduleStatus, error) {
 	if err != nil || !x.in.Here || s.State.Step == "" {
 		return s, err
 	}
-	if s, err = x.preview(); err != nil {
+	if _, err = x.preview(); err != nil {
 		return nil, err
 	}
 	return x.write(x.path(), false)
