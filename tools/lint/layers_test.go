@@ -35,7 +35,7 @@ var layers = map[string]string{
 	// The CLI imports it, so it must not import the rest of core.
 	"core/operate/snapshot/snapfile": "core/state engine seal fsm crypto",
 	"transport":                      "core engine audit seal cluster fsm crypto",
-	"server":                         "server/features lifecycle transport core engine auth audit seal cluster fsm crypto client web",
+	"server":                         "server/features server/machine lifecycle transport core engine auth audit seal cluster fsm crypto client web",
 	"client":                         "crypto",
 	"client/clienttest":              "client server crypto",
 	"client/faketest":                "client engine transport crypto",
