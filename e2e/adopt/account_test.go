@@ -21,11 +21,12 @@ func nameAnAccount(t *testing.T, c *company.Company) {
 	s.adopt(3, "rotate store-password --yes", "--account")
 	s.adopt(3, "rotate store-password --yes --account postgresql://other@"+pg.Address(), "not rotated")
 	pg.Exec("ALTER ROLE shop SET default_transaction_read_only = on")
-	s.adopt(3, "rotate store-password --yes --account postgresql://shop@"+pg.Address(), "the password is unchanged")
+	pg = pg.Standby(0)
+	s.adopt(3, "rotate store-password --yes --account postgresql://shop@"+pg.Address(), "read-only")
 	if out := s.adopt(3, "status"); strings.Contains(out, "locked out") {
 		t.Errorf("a rejected change is pending:\n%s", out)
 	}
-	pg.Exec("ALTER ROLE shop RESET ALL")
+	pg.Exec("SELECT pg_promote()")
 	s.adopt(0, "rotate store-password --yes", "the old one is rejected")
 	next := s.stored("store-password", "password")
 	_, err := pg.Query("shop", next, "SELECT 1")

@@ -27,7 +27,11 @@ func (s *Store) cancel(ctx context.Context, call *engine.Call, in *conclavev1.Ro
 	if t.r.Step == stepGrace && t.r.OfferedAt == 0 { // only a check can be claimed
 		t.r.Claim = nil
 	}
-	to := next(t.r, t.traits(), onCancel)
+	e := onCancel
+	if t.wasSetByHand() {
+		e = onTakeover
+	}
+	to := next(t.r, t.traits(), e)
 	t.r.Cancellation = &peerv1.Cancellation{By: access.CallerOf(ctx).Name, Reason: in.Reason, Step: t.r.Step}
 	t.r.Again, t.r.Failure = 0, ""
 	switch {
@@ -39,6 +43,17 @@ func (s *Store) cancel(ctx context.Context, call *engine.Call, in *conclavev1.Ro
 		t.abandon(call)
 	}
 	return new(conclavev1.RotationEmpty), t.apply(to)
+}
+
+// wasSetByHand reports whether somebody has stored another credential during a worker's rotation in
+// place.
+func (t *turn) wasSetByHand() bool {
+	if !t.hasWorker() || t.traits().overlaps || t.r.Step == stepGrace {
+		return false
+	}
+	former, err := t.credentialAt(t.r.Former)
+	newest, failure := t.credentialAt(t.Version)
+	return err == nil && failure == nil && former.Value != newest.Value
 }
 
 // abandon warns of what a rotation leaves if it ends without asking its target.

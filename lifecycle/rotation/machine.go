@@ -72,13 +72,15 @@ const (
 	onCurrentRejected
 	// onOverwrite says that a caller has written another value since the rotation began.
 	onOverwrite
-	// onOvertake is a refused revocation, while the next rotation is due.
+	// onOvertake is a failed revocation, while the next rotation is due.
 	onOvertake
 	// onObstacle says that the rotation must not begin after all.
 	onObstacle
 	// onLoss says that the secret or its rotator is gone.
 	onLoss
 	onCancel
+	// onTakeover is a cancellation after somebody has replaced the credential by hand.
+	onTakeover
 )
 
 // action is what a transition does besides changing the step.
@@ -132,6 +134,8 @@ func next(r *peerv1.RotationRecord, k traits, e event) transition {
 			return transition{stepUndo, rollBack}
 		}
 		return transition{"", discard}
+	case onTakeover:
+		return transition{"", giveUp}
 	case onOvertake:
 		return transition{"", supersede}
 	case onObstacle:
