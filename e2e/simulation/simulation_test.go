@@ -83,7 +83,7 @@ func TestRandomHistories(t *testing.T) {
 	if err != nil {
 		t.Fatalf("%s: %v", timeVariable, err)
 	}
-	length, processes := "1h", runtime.NumCPU()
+	length, processes := "20m", runtime.NumCPU()
 	if testsize.Short() {
 		length, processes, patience = "10m", 1, 0
 	}

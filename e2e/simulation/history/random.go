@@ -19,7 +19,7 @@ var procedures = []procedure{
 
 // runRandom alternates between episodes of faults and calm.
 func (w *world) runRandom(length time.Duration) {
-	w.build(pick(w, []int{3, 3, 3, 4, 5, 5, 6, 7}), 1+w.below(3), w.chance(0.3))
+	w.build(pick(w, []int{3, 3, 3, 4, 5, 5, 6, 7}), 1+w.below(3), w.seed%3 == 0) // each run has some with a follower
 	w.openShop()
 	w.beginWork()
 	var backups map[*node]string

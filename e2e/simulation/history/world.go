@@ -17,6 +17,7 @@ import (
 type world struct {
 	*journal
 	dir     string
+	seed    uint64
 	network *network
 	// office is the machine of operators and clients. Its links never fail, so it can ask a node
 	// that is cut off.
@@ -50,7 +51,7 @@ type world struct {
 }
 
 func newWorld(j *journal, dir string, seed uint64) *world {
-	w := &world{journal: j, dir: dir, network: newNetwork(), random: rand.New(rand.NewPCG(seed, 0))}
+	w := &world{journal: j, dir: dir, seed: seed, network: newNetwork(), random: rand.New(rand.NewPCG(seed, 0))}
 	w.office, w.accounts = w.network.attach("127.0.9.1"), newAccounts(w)
 	w.distance = w.between(2*time.Millisecond, 20*time.Millisecond)
 	w.canary = fmt.Sprintf("canary%x", w.random.Uint64())
