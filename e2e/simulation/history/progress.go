@@ -102,8 +102,9 @@ func (w *world) insistFor(checker, what string, attempt func() error) {
 
 // awaitHealth returns when each node serves.
 func (w *world) awaitHealth() {
-	for _, c := range w.clusters {
-		w.insist("see each node of "+c.String()+" serve", c.checkHealth)
+	w.insist("see each node of the primary serve", w.primary.Load().checkHealth)
+	if len(w.clusters) > 1 {
+		w.insist("see each node of the follower follow", w.follower().checkHealth)
 	}
 	w.weather.update(func() {
 		if w.weather.healthySince.IsZero() {
