@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -139,7 +140,8 @@ func (c *cluster) submit(path, nonce string, g *generation) (*conclavev1.RekeySt
 		status, n := new(conclavev1.RekeyStatus), c.anyNode()
 		err := n.call("write", path, &conclavev1.CeremonyShare{Key: string(share), Nonce: nonce}, status)
 		c.w.note(topicOperator, "submit one of %s to %s at %s: %s, complete: %t", g.name, path, n, result(err), status.Complete)
-		if err != nil || status.Complete {
+		isRepeated := err != nil && strings.Contains(err.Error(), "already entered") // by an earlier attempt
+		if err != nil && !isRepeated || status.Complete {
 			return status, err
 		}
 	}
