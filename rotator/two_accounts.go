@@ -36,8 +36,8 @@ func (d twoAccounts) logInIdle(ctx context.Context, r Request) (login, error) {
 	return l, err
 }
 
-// canReset reports whether the idle account gets its password through the current one. Whoever has
-// a leaked password of the second account can have changed that of the first.
+// canReset reports whether the idle account gets its password through the current one. A client
+// with a leaked password of the second account can have changed that of the first.
 func (d twoAccounts) canReset(r Request) bool { return r.Compromised && r.Current.ID == d.second }
 
 func (d twoAccounts) canDoWithoutCurrent(ctx context.Context, r Request) bool {

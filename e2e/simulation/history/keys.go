@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -28,7 +27,7 @@ func (w *world) newGeneration(shares [][]byte) *generation {
 
 // keys are what the key holders of a cluster have.
 type keys struct {
-	// holders is locked by whoever has their attention.
+	// holders is locked while a procedure needs the key holders.
 	holders sync.Mutex
 
 	mu sync.Mutex
@@ -140,8 +139,8 @@ func (c *cluster) submit(path, nonce string, g *generation) (*conclavev1.RekeySt
 		status, n := new(conclavev1.RekeyStatus), c.anyNode()
 		err := n.call("write", path, &conclavev1.CeremonyShare{Key: string(share), Nonce: nonce}, status)
 		c.w.note(topicOperator, "submit one of %s to %s at %s: %s, complete: %t", g.name, path, n, result(err), status.Complete)
-		isRepeated := err != nil && strings.Contains(err.Error(), "already entered") // by an earlier attempt
-		if err != nil && !isRepeated || status.Complete {
+		mayBeRepeated := errors.Is(err, client.ErrInvalid) // an earlier attempt can have entered it
+		if err != nil && !mayBeRepeated || status.Complete {
 			return status, err
 		}
 	}
