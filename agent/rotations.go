@@ -52,16 +52,6 @@ func (r *report) replacesDead() bool {
 	return r.custom(exposure.DeadVersion) == fmt.Sprint(r.content.version-1)
 }
 
-// undoesRotation reports whether a restore or a forced promotion has brought back an earlier
-// database password than the one in use, and no worker has found since that it works.
-func (r *report) undoesRotation(inUse *report) bool {
-	if r.custom(exposure.Worker) == "" || inUse.custom(exposure.Worker) == "" {
-		return false
-	}
-	isEarlier := r.content.version < inUse.content.version && r.content.secret.Created.Before(inUse.content.secret.Created)
-	return isEarlier && r.custom(exposure.Verified) <= inUse.custom(exposure.Verified)
-}
-
 // scheduled returns the subscriptions whose secrets name a worker, by its app.
 func (set *subscriptions) scheduled() map[string][]*subscription {
 	if set.newWorker == nil || set.keeper.isOffline() {
@@ -78,6 +68,7 @@ func (set *subscriptions) scheduled() map[string][]*subscription {
 
 // serveRotations runs a worker for each app that a secret names.
 func (set *subscriptions) serveRotations() {
+	set.returnPasswords()
 	apps := set.scheduled()
 	for app, stop := range set.rotating {
 		if apps[app] == nil {
@@ -91,15 +82,20 @@ func (set *subscriptions) serveRotations() {
 		}
 		ctx, stop := context.WithCancel(set.ctx)
 		set.rotating[app] = stop
-		set.workers.Go(func() {
-			for failures := 1; ctx.Err() == nil; failures++ {
-				if err := set.newWorker(app).Serve(ctx); isWorkerFailure(err) {
-					set.log("%v", err)
-				}
-				sleep.For(ctx, workerRetries.Jittered(failures))
-			}
-		})
+		set.keepWorking(ctx, func() error { return set.newWorker(app).Serve(ctx) })
 	}
+}
+
+// keepWorking repeats a worker's job in the background until ctx ends.
+func (set *subscriptions) keepWorking(ctx context.Context, job func() error) {
+	set.workers.Go(func() {
+		for failures := 1; ctx.Err() == nil; failures++ {
+			if err := job(); isWorkerFailure(err) {
+				set.log("%v", err)
+			}
+			sleep.For(ctx, workerRetries.Jittered(failures))
+		}
+	})
 }
 
 // resumeRotations keeps the program from starting with a password that an interrupted rotation has

@@ -37,6 +37,8 @@ type subscriptions struct {
 	// newWorker can be nil. Rotating stops the running workers, by app.
 	newWorker func(app string) Worker
 	rotating  map[string]context.CancelFunc
+	// returning stops the workers that offer the cluster a lost password.
+	returning map[*subscription]context.CancelFunc
 
 	all       map[render.Query]*subscription
 	streams   map[string]*stream // by Query.Reread
@@ -67,7 +69,7 @@ func newSubscriptions(ctx context.Context, cluster *client.Client, log func(form
 	set := &subscriptions{
 		feed: feed{cluster: cluster, log: log, reports: make(chan []*report), statuses: make(chan status, 1), reread: make(chan struct{}, 1)},
 		all:  map[render.Query]*subscription{}, streams: map[string]*stream{}, leases: map[*client.Lease]bool{},
-		rotating: map[string]context.CancelFunc{},
+		rotating: map[string]context.CancelFunc{}, returning: map[*subscription]context.CancelFunc{},
 	}
 	set.notices, set.turn.observed = map[string]*conclavev1.RolloutNotice{}, make(chan observation)
 	set.ctx, set.cancel = context.WithCancel(ctx)

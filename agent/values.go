@@ -75,6 +75,9 @@ type FollowOptions struct {
 	Restores bool
 	// TryStopped, if set, receives whether to send stopped versions all the same.
 	TryStopped <-chan bool
+	// Worker, if set, returns a ReturningWorker for an app. It gives the cluster the passwords of
+	// lost rotations back, and takes no other steps.
+	Worker func(app string) Worker
 	// Log can be nil.
 	Log func(format string, args ...any)
 }
@@ -100,7 +103,7 @@ func FollowWith(ctx context.Context, cluster *client.Client, path string, o Foll
 	}
 	set, q := newSubscriptions(ctx, cluster, o.Log), render.Read(path)
 	defer set.close()
-	set.passive, set.exempt = true, o.Rollouts == nil
+	set.passive, set.exempt, set.newWorker = true, o.Rollouts == nil, o.Worker
 	resumed, replace := context.WithCancel(ctx)
 	defer replace()
 	hold := func(path string, l *client.Lease) {
@@ -160,6 +163,7 @@ func FollowWith(ctx context.Context, cluster *client.Client, path string, o Foll
 			send(Value{Path: at, Err: problem})
 			failed = problem
 		}
+		set.returnPasswords()
 		select {
 		case reports := <-set.reports:
 			for _, r := range reports {

@@ -48,6 +48,8 @@ type Worker struct {
 	Shared *Shared
 
 	onlyOverlap bool
+	// kept is the value that Return offers.
+	kept string
 }
 
 // Shared restricts a worker whose place in the network is not that of its app.
@@ -148,6 +150,19 @@ func (w Worker) TakeOverlapping(ctx context.Context) (took bool, err error) {
 	}
 }
 
+// Return offers the cluster a value of MOUNT/PATH that it has lost, and waits until one check has
+// tested it. The cluster stores its password if the database accepts only that one.
+func (w Worker) Return(ctx context.Context, secret string, value []byte) error {
+	w.kept = string(value)
+	for attempts := 1; ctx.Err() == nil; attempts++ {
+		if taken, err := w.take(context.WithoutCancel(ctx), secret, requestTime); taken != "" || err != nil && !isOutage(err) {
+			return err
+		}
+		sleep.For(ctx, retries.Jittered(attempts))
+	}
+	return nil
+}
+
 func hostname() string {
 	name, _ := os.Hostname() // without one, no step that is bound to a server is taken
 	return name
@@ -206,7 +221,10 @@ func (w Worker) take(ctx context.Context, secret string, patience time.Duration)
 	claiming, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	app := w.Cluster.App(w.App)
-	claim := &conclavev1.ClaimStepRequest{Secret: secret, Host: hostname(), Instance: instance, Here: w.Secret != ""}
+	claim := &conclavev1.ClaimStepRequest{Secret: secret, Host: hostname(), Instance: instance, Here: w.Secret != "", Kept: w.kept}
+	if w.kept != "" { // Serve must not take this claim over
+		claim.Instance += "-kept"
+	}
 	if w.Shared != nil {
 		claim.Instance += "-" + w.Shared.Instance
 		performing = account.WithDialer(performing, w.Shared.Dial)
@@ -274,7 +292,18 @@ func (w Worker) perform(ctx context.Context, s *conclavev1.RotationStep, report 
 		report.FormerAcceptedAt = d.acceptedAt(ctx, r)
 		r.Former = Credential{} // no other part of the check may take it for a password that works
 	}
+	var kept Credential
+	if s.Step == "check" {
+		kept, r.Proposed = r.Proposed, Credential{} // the cluster does not have it
+	}
 	o, err := Perform(ctx, with, s.Step, r)
+	if errors.Is(err, errCurrentRejected) && kept.Value != "" {
+		if accepted, _ := with.Check(ctx, r, kept); accepted { // otherwise the first error is the one to act on
+			w.Log("the database rejects the stored password of %s; returning the one that works", s.Secret)
+			report.Issued = s.Pending
+			return nil
+		}
+	}
 	if err != nil {
 		return err
 	}

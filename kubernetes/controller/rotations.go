@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-secrets/conclave/agent"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/backoff"
 	"github.com/conclave-secrets/conclave/internal/outbound"
@@ -33,7 +34,7 @@ func (w *worker) serveRotations(ctx context.Context, apps []string) {
 		}
 		ctx, stop := context.WithCancel(ctx)
 		w.rotating[app] = stop
-		steps := rotator.Worker{Cluster: w.cluster, App: app, Log: w.logf, Shared: &rotator.Shared{Instance: fmt.Sprintf("%.8s", w.Metadata.UID), Dial: w.dial}}
+		steps := w.stepsOf(app)
 		w.helpers.Go(func() {
 			for failures := 1; ctx.Err() == nil; failures++ {
 				if err := steps.Serve(ctx); err != nil && !errors.Is(err, client.ErrDenied) { // other apps can read the secret too
@@ -43,6 +44,10 @@ func (w *worker) serveRotations(ctx context.Context, apps []string) {
 			}
 		})
 	}
+}
+
+func (w *worker) stepsOf(app string) agent.Worker {
+	return rotator.Worker{Cluster: w.cluster, App: app, Log: w.logf, Shared: &rotator.Shared{Instance: fmt.Sprintf("%.8s", w.Metadata.UID), Dial: w.dial}}
 }
 
 // dial connects as a pod in the resource's namespace would, but never to the controller's own pod

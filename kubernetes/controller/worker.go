@@ -201,6 +201,9 @@ func (w *worker) sync(ctx context.Context) error {
 				w.wakeUp()
 			}
 		}
+		if w.Rotate {
+			o.Worker = w.stepsOf
+		}
 		w.helpers.Go(func() { agent.FollowWith(w.instance.Context(ctx), w.cluster, w.Spec.Path, o, w.values) })
 	}
 	w.restoreInOutage()

@@ -10,7 +10,6 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/state"
-	"github.com/conclave-secrets/conclave/internal/exposure"
 	"github.com/conclave-secrets/conclave/internal/redact"
 )
 
@@ -82,10 +81,12 @@ func (t *turn) acceptCheck(in *conclavev1.ReportStepRequest) error {
 	}
 	works := !in.CurrentRejected && (problem == "" || in.IdleRejected)
 	isNews := t.wasRestored() || t.schedule.Check == nil || t.schedule.Check.Problem != problem
-	if works && isNews { // programs that kept a later value can now take this one
-		t.tellPrograms(map[string]string{exposure.Verified: t.now.UTC().Format(time.RFC3339), exposure.RejectedVersion: ""})
+	if works && isNews {
+		if err := t.noteVerified(); err != nil {
+			return err
+		}
 	}
-	if problem == "" && strings.HasPrefix(t.r.Failure, restoredDeadValue) {
+	if works && t.isRepaired(problem) {
 		t.r.Failure = ""
 	}
 	if in.CurrentRejected && t.wasRestored() {
@@ -93,8 +94,7 @@ func (t *turn) acceptCheck(in *conclavev1.ReportStepRequest) error {
 			t.r.Former = t.former()
 		}
 		t.r.Failure, t.schedule.CheckedEpoch = restoredDeadValue+t.resetAdvice(), t.epoch()
-		t.tellPrograms(map[string]string{exposure.RejectedVersion: fmt.Sprint(t.Version)})
-		if err := t.announceFailure(stepCheck); err != nil {
+		if err := cmp.Or(t.noteRejected(), t.announceFailure(stepCheck)); err != nil {
 			return err
 		}
 	}
@@ -107,9 +107,11 @@ func (t *turn) acceptCheck(in *conclavev1.ReportStepRequest) error {
 	return cmp.Or(t.noteRejections(in), t.noteCheck(host, problem), t.keep())
 }
 
-// tellPrograms stores the result of a check as custom metadata, which subscriptions deliver.
-func (t *turn) tellPrograms(fields map[string]string) {
-	_ = t.values().SetCustom(t.call(), fields) // full metadata must not fail the check
+// isRepaired reports whether a check in which the current value works disproves the last failure.
+// For a database, a check tests all that the create step does.
+func (t *turn) isRepaired(problem string) bool {
+	hasFailedToCreate := t.r.Id == "" && strings.HasPrefix(t.r.Failure, failureOf(stepCreate)) && IsDatabase(t.settings().Rotator)
+	return strings.HasPrefix(t.r.Failure, restoredDeadValue) || hasFailedToCreate && problem == ""
 }
 
 // lastRevoked returns the value of the last proof, or nil. A database that was copied or restored

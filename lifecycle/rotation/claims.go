@@ -214,6 +214,12 @@ func (s *Store) claimStep(ctx context.Context, call *engine.Call, in *conclavev1
 	if err = cmp.Or(err, engine.CheckLine("host", in.Host, 255), engine.CheckLine("instance", in.Instance, 255)); err != nil {
 		return nil, err
 	}
+	var kept *conclavev1.IssuedCredential
+	if in.Kept != "" {
+		if kept, err = t.offerCheckOf(in.Kept); kept == nil {
+			return new(conclavev1.RotationStep), err
+		}
+	}
 	if !w.canClaim(t, in.Host, in.Instance) {
 		return new(conclavev1.RotationStep), nil
 	}
@@ -238,6 +244,12 @@ func (s *Store) claimStep(ctx context.Context, call *engine.Call, in *conclavev1
 		return new(conclavev1.RotationStep), t.accept(&conclavev1.ReportStepRequest{Failure: fault.From(err).Msg})
 	} else if err != nil {
 		return nil, err
+	}
+	if kept != nil {
+		step.Pending = kept
+		if err := writeSchedule(t.tx, t.Key, t.schedule); err != nil { // the report needs the offer
+			return nil, err
+		}
 	}
 	who := cutoff.AuthorOf(ctx, call)
 	step.Claim = state.NewID()

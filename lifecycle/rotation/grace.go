@@ -20,7 +20,7 @@ import (
 // with the same expiry it would be due again and again, and then never. Otherwise it is 0.
 func (t *turn) nextExpiry() int64 {
 	life := t.Expires.Unix() - t.Made.Unix()
-	if t.r.Policy.RenewBeforeSeconds == 0 || life <= 0 {
+	if t.r.Policy.GetRenewBeforeSeconds() == 0 || life <= 0 {
 		return 0
 	}
 	return t.now.Unix() + life

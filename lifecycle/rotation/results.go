@@ -20,6 +20,8 @@ var unsettledRetries = backoff.Pauses{First: 2 * time.Second, Max: time.Minute}
 func (t *turn) accept(in *conclavev1.ReportStepRequest) error {
 	step := t.offeredStep()
 	switch {
+	case in.Issued.GetValue() != "" && step == stepCheck && t.mayHaveLostPassword():
+		return t.acceptKept(in.Issued)
 	case in.Issued.GetValue() != "" && (step != stepSet || IsDatabase(t.settings().Rotator)):
 		return fault.New(fault.Invalid, "only the set step of a script can return a value")
 	case step == stepCheck:
@@ -40,6 +42,11 @@ func (t *turn) acceptSuccess(in *conclavev1.ReportStepRequest) error {
 	case stepCreate:
 		if t.isLoopback() && t.r.Here == "" {
 			t.schedule.Server = t.r.Claim.Host
+		}
+		if IsDatabase(t.settings().Rotator) && !t.r.Compromised { // after a leak, the step may not test the current value
+			if err := t.noteVerified(); err != nil {
+				return err
+			}
 		}
 		if err := cmp.Or(t.noteCheck(t.r.Claim.Host, ""), t.proposeFirst()); err != nil {
 			return err
@@ -86,9 +93,12 @@ func (t *turn) describeFailure(in *conclavev1.ReportStepRequest) string {
 	return text
 }
 
+// failureOf begins the failure of a worker's step.
+func failureOf(step string) string { return "step " + step + ": " }
+
 func (t *turn) fail(in *conclavev1.ReportStepRequest) error {
 	problem, host := t.describeFailure(in), t.r.Claim.GetHost()
-	text := "step " + t.requestStep() + ": " + problem
+	text := failureOf(t.requestStep()) + problem
 	pending, err := t.stored().Pending(t.call())
 	if err = cmp.Or(err, t.noteRejections(in)); err != nil {
 		return err

@@ -854,7 +854,9 @@ type ClaimStepRequest struct {
 	// The ID of the running program.
 	Instance string `protobuf:"bytes,3,opt,name=instance,proto3" json:"instance,omitempty"`
 	// Whether the caller has started the rotation with "here".
-	Here          bool `protobuf:"varint,4,opt,name=here,proto3" json:"here,omitempty"`
+	Here bool `protobuf:"varint,4,opt,name=here,proto3" json:"here,omitempty"`
+	// A later value of the secret, which a program still uses and the cluster has lost. The step is then a check with that password as its pending value.
+	Kept          string `protobuf:"bytes,5,opt,name=kept,proto3" json:"kept,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -915,6 +917,13 @@ func (x *ClaimStepRequest) GetHere() bool {
 		return x.Here
 	}
 	return false
+}
+
+func (x *ClaimStepRequest) GetKept() string {
+	if x != nil {
+		return x.Kept
+	}
+	return ""
 }
 
 // IssuedCredential is a value that an issuer accepts or has accepted.
@@ -1173,7 +1182,7 @@ type ReportStepRequest struct {
 	Failure string `protobuf:"bytes,3,opt,name=failure,proto3" json:"failure,omitempty"`
 	// Whether the step would fail again.
 	Permanent bool `protobuf:"varint,4,opt,name=permanent,proto3" json:"permanent,omitempty"`
-	// The new value, if the issuer has chosen it.
+	// The new value, if the issuer has chosen it. After a check, the pending value if only that one works.
 	Issued *IssuedCredential `protobuf:"bytes,5,opt,name=issued,proto3" json:"issued,omitempty"`
 	// Whether the issuer rejects the replaced value while it accepts the new one.
 	OldRejected bool `protobuf:"varint,6,opt,name=old_rejected,json=oldRejected,proto3" json:"old_rejected,omitempty"`
@@ -1548,12 +1557,13 @@ const file_conclave_v1_rotation_schedules_proto_rawDesc = "" +
 	"\asecrets\x18\x01 \x03(\tB\x04\xa8\xb2\x19\x01R\asecrets\x12\x14\n" +
 	"\x05named\x18\x02 \x01(\bR\x05named\x12\x1c\n" +
 	"\tunsettled\x18\x03 \x01(\bR\tunsettled\x12\x1c\n" +
-	"\tcontinues\x18\x04 \x01(\bR\tcontinues\"\x84\x01\n" +
+	"\tcontinues\x18\x04 \x01(\bR\tcontinues\"\xa2\x01\n" +
 	"\x10ClaimStepRequest\x12 \n" +
 	"\x06secret\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x06secret\x12\x18\n" +
 	"\x04host\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04host\x12 \n" +
 	"\binstance\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\binstance\x12\x12\n" +
-	"\x04here\x18\x04 \x01(\bR\x04here\"D\n" +
+	"\x04here\x18\x04 \x01(\bR\x04here\x12\x1c\n" +
+	"\x04kept\x18\x05 \x01(\tB\b\x88\xb2\x19\x01\xa0\xb2\x19\x01R\x04kept\"D\n" +
 	"\x10IssuedCredential\x12\x1a\n" +
 	"\x05value\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x05value\x12\x14\n" +
 	"\x02id\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\x02id\"\xb6\x06\n" +

@@ -614,10 +614,12 @@ type ScheduleRecord struct {
 	// The version up to which values need a proof or an admin's statement, also after the schedule is stopped.
 	Owed uint32 `protobuf:"varint,21,opt,name=owed,proto3" json:"owed,omitempty"`
 	// The version up to which proofs cover only one host of a MariaDB or MySQL account.
-	Partial       uint32                  `protobuf:"varint,22,opt,name=partial,proto3" json:"partial,omitempty"`
-	Statement     *v1.RevocationStatement `protobuf:"bytes,23,opt,name=statement,proto3" json:"statement,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Partial   uint32                  `protobuf:"varint,22,opt,name=partial,proto3" json:"partial,omitempty"`
+	Statement *v1.RevocationStatement `protobuf:"bytes,23,opt,name=statement,proto3" json:"statement,omitempty"`
+	// The version that a restore or failover has made current again, and that the issuer rejects.
+	RejectedVersion uint32 `protobuf:"varint,24,opt,name=rejected_version,json=rejectedVersion,proto3" json:"rejected_version,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ScheduleRecord) Reset() {
@@ -809,6 +811,13 @@ func (x *ScheduleRecord) GetStatement() *v1.RevocationStatement {
 		return x.Statement
 	}
 	return nil
+}
+
+func (x *ScheduleRecord) GetRejectedVersion() uint32 {
+	if x != nil {
+		return x.RejectedVersion
+	}
+	return 0
 }
 
 // RotationTerms is what is known of a rotation policy besides its settings. A policy of release 0.2.0 has no author.
@@ -1061,7 +1070,7 @@ const file_peer_v1_rotation_proto_rawDesc = "" +
 	"\x04host\x18\x03 \x01(\tR\x04host\x12\x1a\n" +
 	"\binstance\x18\x04 \x01(\tR\binstance\x12\x18\n" +
 	"\aexpires\x18\x05 \x01(\x03R\aexpires\x12\x14\n" +
-	"\x05epoch\x18\x06 \x01(\x04R\x05epoch\"\xbe\x06\n" +
+	"\x05epoch\x18\x06 \x01(\x04R\x05epoch\"\xe9\x06\n" +
 	"\x0eScheduleRecord\x129\n" +
 	"\bsettings\x18\x01 \x01(\v2\x1d.conclave.v1.RotationScheduleR\bsettings\x12'\n" +
 	"\x06author\x18\x02 \x01(\v2\x0f.peer.v1.AuthorR\x06author\x12!\n" +
@@ -1088,7 +1097,8 @@ const file_peer_v1_rotation_proto_rawDesc = "" +
 	"\breset_id\x18\x14 \x01(\tR\aresetId\x12\x12\n" +
 	"\x04owed\x18\x15 \x01(\rR\x04owed\x12\x18\n" +
 	"\apartial\x18\x16 \x01(\rR\apartial\x12>\n" +
-	"\tstatement\x18\x17 \x01(\v2 .conclave.v1.RevocationStatementR\tstatement\"\xa8\x01\n" +
+	"\tstatement\x18\x17 \x01(\v2 .conclave.v1.RevocationStatementR\tstatement\x12)\n" +
+	"\x10rejected_version\x18\x18 \x01(\rR\x0frejectedVersion\"\xa8\x01\n" +
 	"\rRotationTerms\x12'\n" +
 	"\x06author\x18\x01 \x01(\v2\x0f.peer.v1.AuthorR\x06author\x12\x18\n" +
 	"\abinding\x18\x02 \x01(\tR\abinding\x12!\n" +
