@@ -46,3 +46,30 @@ func TestOrderFindsACopyOfAReplacedValue(t *testing.T) {
 		s.says(s.PlanOf("token="+accessor, order.Rotate), "select path=secret/pay/key")
 	})
 }
+
+// Only a reader's highest version was compared, and the order did not say that it can miss readers.
+func TestOrderCoversReadersOfSeveralVersionsOfTheConfig(t *testing.T) {
+	withShop(t, func(s leakStage) {
+		const config, selector = "secret/data/web/shop/prod/config", "read=" + scheduledKey + " since=1999-01-01"
+		s.Policy("viewer", `path "secret/data/web/*" { capabilities = ["read"] }`)
+		s.set("prod", "API_KEY", exposed)
+		s.set("prod", "COPY", exposed)
+		s.Write(shopSchedule+"/schedule", `{"rotator": "random", "every": "30d"}`)
+		returning := s.By(s.NamedToken("returning", "viewer").Token)
+		returning.Op(engine.Read, config, "")
+		s.Advance(2 * time.Hour)
+		s.Write(shop+"prod", `{"unset": "COPY"}`)
+		s.Advance(2 * time.Hour)
+		returning.Op(engine.Read, config, "")
+		s.readConfig("newcomer", "")
+
+		const gap = "Earlier versions of " + shopConfig
+		s.says(s.Write(shop+"prod/leaked", `{"names": "API_KEY", "dry_run": true}`), "returning", "!newcomer", gap)
+		s.says(s.LeftOut(selector, "incomplete-readers", order.Revoke), gap)
+		s.says(s.PlanOf("read="+scheduledKey+" since="+s.Node.Now().Add(-time.Hour).UTC().Format(time.RFC3339), order.Revoke), "!returning")
+		said := s.Activate(scenario.Statement(selector, order.Revoke))
+		s.Finish(said)
+		s.says(s.TargetsOf(said), "returning", "!newcomer")
+		s.says(scenario.ExclusionsIn(s.Alice.Op(engine.Read, scenario.OrdersPath+"/"+said.Id, ""), "incomplete-readers"), gap)
+	})
+}

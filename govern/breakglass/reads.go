@@ -46,7 +46,8 @@ func (f *search) findReaders() error {
 	return nil
 }
 
-// readersInConfig returns those who have read a scheduled credential in a version of its config.
+// readersInConfig returns those who may have read a scheduled credential in a version of its
+// config.
 func (f *search) readersInConfig(in *space, record string) []readers.Reader {
 	if in.Index(state.SchedulesPrefix+record) == nil {
 		return nil
@@ -57,11 +58,14 @@ func (f *search) readersInConfig(in *space, record string) []readers.Reader {
 		return nil
 	}
 	fields, unreadable := q.FieldsOfAllVersions(m, name)
-	found, err := q.ReadersInConfig(m, name, fields)
+	found, err := q.ReadersInConfig(m, name, fields, time.Unix(f.scope.Since, 0))
 	if err = cmp.Or(unreadable, err); err != nil { // it must not stop the order
 		f.omit(whyReaders, in, kindReaders, f.pathOf(in, record), "the readers of its config are unknown: "+fault.From(err).Msg)
 	}
-	return found
+	for _, gap := range found.Gaps {
+		f.omit(whyReaders, in, kindReaders, f.pathOf(in, record), gap)
+	}
+	return append(found.Certain, found.Possible...)
 }
 
 func droppedReaders(h readers.History) string {

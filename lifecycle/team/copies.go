@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/access"
@@ -30,27 +29,19 @@ func (k *knowledge) remember(c *contact, values [][]byte, uncertain bool) {
 	}
 }
 
-// wasRead reports whether the person may have read a version, which was replaced by a time.
-func (c *contact) wasRead(version uint32, written, replaced time.Time) (read, uncertain bool) {
-	certain, possible := readers.History{Readers: c.reads}.Since(version, written)
-	inTime := func(r readers.Reader) bool { return r.Version == version || !r.First.After(replaced) }
-	uncertain = !slices.ContainsFunc(certain, inTime)
-	return !uncertain || slices.ContainsFunc(possible, inTime), uncertain
-}
-
 // rememberVersions collects the credentials of the versions that the person read, and those that
 // the person added. A value that was replaced here can be current elsewhere.
 func (k *knowledge) rememberVersions(c *contact) {
-	previous := new(conclavev1.Version)
+	previous, reads := new(conclavev1.Version), readers.History{Readers: c.reads}
 	for i, v := range c.versions {
 		written, replaced := v.Created.AsTime(), k.call.Now
 		if i+1 < len(c.versions) {
 			replaced = c.versions[i+1].Created.AsTime()
 		}
-		if read, _ := c.wasRead(previous.Version+1, previous.Created.AsTime(), written); read && previous.Version+1 < v.Version {
+		if read, _ := reads.WasRead(previous.Version+1, previous.Created.AsTime(), written); read && previous.Version+1 < v.Version {
 			c.goneUntil = written
 		}
-		if read, uncertain := c.wasRead(v.Version, written, replaced); read && !k.rememberChanges(c, 0, v.Version, uncertain) {
+		if read, uncertain := reads.WasRead(v.Version, written, replaced); read && !k.rememberChanges(c, 0, v.Version, uncertain) {
 			c.goneUntil = replaced
 		}
 		if k.hasName(v.CreatedBy) {

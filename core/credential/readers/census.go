@@ -105,3 +105,11 @@ func (h History) Since(version uint32, written time.Time) (certain, possible []R
 	}
 	return certain, possible
 }
+
+// WasRead reports whether one of the readers may have read a version, which was replaced by a time.
+func (h History) WasRead(version uint32, written, replaced time.Time) (read, uncertain bool) {
+	certain, possible := h.Since(version, written)
+	inTime := func(r Reader) bool { return r.Version == version || !r.First.After(replaced) }
+	uncertain = !slices.ContainsFunc(certain, inTime)
+	return !uncertain || slices.ContainsFunc(possible, inTime), uncertain
+}
