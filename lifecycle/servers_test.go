@@ -8,6 +8,7 @@ import (
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/auth/userpass"
 	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/engine"
@@ -23,7 +24,7 @@ type shop struct {
 }
 
 func newShop(t *testing.T) *shop {
-	s := &shop{Incident: scenario.NewIncident(t)}
+	s := &shop{Incident: scenario.NewIncident(t, userpass.Engine())}
 	s.Op(engine.Write, shopApp, `{"identity": "cert"}`)
 	s.Op(engine.Write, shopApp+"/identities/adopted", `{"identity": "cert"}`)
 	s.put()

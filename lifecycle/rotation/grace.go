@@ -86,9 +86,14 @@ func (t *turn) waitsFor(r readers.Reader) bool {
 }
 
 // isDenied is true for a person whose login can no longer read the secret, as after their removal
-// from its team. A login that has merely expired says nothing about that.
+// from its team. If the token is gone, their next login decides. The rotation keeps waiting if the
+// result is unknown.
 func (t *turn) isDenied(r readers.Reader) bool {
 	caller, err := t.Tokens.Caller(t.tx.View, token.Prefix+r.Caller())
+	isLocal := r.Who.GetNamespace() == t.tx.View.Namespace()
+	if caller == nil && err == nil && isLocal {
+		caller, err = t.Tokens.NextLogin(t.tx.View, r.Who.GetOrigin(), r.Who.GetEntityId())
+	}
 	if caller == nil || err != nil {
 		return false
 	}

@@ -40,6 +40,30 @@ func (s *Store) Caller(v *state.View, record string) (*access.Caller, error) {
 	return id, nil
 }
 
+// NextLogin returns the caller that an entity would be after another login at an origin, with the
+// groups of its last login. It returns nil if the origin is not in an auth method.
+func (s *Store) NextLogin(v *state.View, origin, entityID string) (*access.Caller, error) {
+	m, role, err := s.methodOf(v, origin)
+	if err != nil || m == nil {
+		return nil, err
+	}
+	tx := v.Begin(false)
+	e, err := s.identities.Find(tx, entityID)
+	if err != nil {
+		return nil, err
+	}
+	id := &access.Caller{Policies: []string{access.Default}, Namespace: v.Namespace(), Origin: origin, Entity: e.Access()}
+	if m.Engine.Auth.Terms != nil && v.Index(origin) != nil {
+		l, err := m.Engine.Auth.Terms(tx.Below(m.Prefix), role)
+		if err != nil {
+			return nil, err
+		}
+		id.Policies = append(id.Policies, access.Lower(l.Policies)...)
+	}
+	id.ACL, err = s.access.ACL(v, id, nil)
+	return id, err
+}
+
 // isCurrent reports whether a caller who was worked out before is still the same in what the stamp
 // does not cover: the entity, and the maker in a namespace above.
 func (s *Store) isCurrent(v *state.View, id *access.Caller) bool {
