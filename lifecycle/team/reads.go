@@ -19,6 +19,8 @@ import (
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/kv/class"
+	"github.com/conclave-secrets/conclave/internal/codec"
 	"github.com/conclave-secrets/conclave/internal/reference"
 )
 
@@ -201,7 +203,7 @@ func (k *knowledge) noteFields(c *contact) error {
 		return nil
 	}
 	var settings []string
-	for _, field := range fieldsOf(s) {
+	for _, field := range k.fieldsOf(s) {
 		a, err := k.q.ReadersOf(c.Place, field)
 		if err != nil {
 			return err
@@ -224,14 +226,21 @@ func (k *knowledge) noteFields(c *contact) error {
 	return nil
 }
 
-// fieldsOf omits the references whose text only separates targets. Raw bytes have the empty name.
-func fieldsOf(s *variables.Secret) []string {
+// fieldsOf omits the fields that have nothing to replace, such as references whose text only
+// separates targets. Raw bytes have the empty name.
+func (k *knowledge) fieldsOf(s *variables.Secret) []string {
 	if s.Info == nil {
 		return []string{""}
 	}
 	fields := slices.Collect(maps.Keys(s.Fields))
+	if k.tx.View.Index(state.SchedulesPrefix+s.Record) != nil { // an alternating username returns with every second rotation
+		public := class.Public(s.Custom[class.PublicKey])
+		fields = slices.DeleteFunc(fields, func(name string) bool {
+			return public.Declared(name, "") == reference.Setting && len(s.Credentials[name]) == 0
+		})
+	}
 	for _, r := range s.References {
-		if reference.Roles(r) != nil && len(s.Credentials[r.Name]) == 0 { // there is nothing to replace
+		if len(s.Credentials[r.Name]) == 0 && (reference.Roles(r) != nil || refersToPassword(r)) {
 			continue
 		}
 		if slices.ContainsFunc(r.Parts, func(p *conclavev1.ReferencePart) bool { return strings.Trim(p.Text, ":/@, ") != "" }) {
@@ -239,6 +248,20 @@ func fieldsOf(s *variables.Secret) []string {
 		}
 	}
 	return access.Sorted(fields)
+}
+
+// refersToPassword reports whether a reference is a connection string whose whole password comes
+// from a target, as after "env schedule".
+func refersToPassword(r *conclavev1.Reference) bool {
+	const target = "TARGET"
+	var text strings.Builder
+	for _, p := range r.Parts {
+		text.WriteString(p.Text)
+		if p.Field != "" {
+			text.WriteString(target)
+		}
+	}
+	return codec.AroundPassword(text.String()).Password == target
 }
 
 // serviceOf returns OWNER/NAME if a KV secret holds variables.
