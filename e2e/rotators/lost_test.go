@@ -92,7 +92,7 @@ func TestAProgramReturnsThePasswordOfALostRotation(t *testing.T) {
 			program := s.runNamed(s.server)
 			s.forcePromotion()
 			s.awaitReturnedPassword()
-			s.runNamed(s.server)
+			later := s.runNamed(s.server)
 			wantText(t, program.Output(), "has lost a rotation")
 
 			s.await("a check", func(x shopStatus) bool { return x.Check != nil })
@@ -100,7 +100,14 @@ func TestAProgramReturnsThePasswordOfALostRotation(t *testing.T) {
 				t.Fatal(err)
 			}
 			s.awaitOutput("Ready", func() string { return s.env("schedule DATABASE_URL --yes") })
+			if n := strings.Count(program.Output(), "started as"); n != 1 {
+				t.Errorf("the program was started %d times with one password", n)
+			}
 			s.env("rotate DATABASE_URL --yes")
+			for _, p := range []*company.Process{program, later} {
+				s.awaitOutput("starts: 2", func() string { return fmt.Sprint("starts: ", strings.Count(p.Output(), "started as")) })
+			}
+			s.env("rotate DATABASE_URL --finish --yes") // after a promotion, readers can be unknown
 			s.awaitProof(2)
 			s.wantLogin(s.lost, false)
 			s.wantNoFailures(anyError, "go")
