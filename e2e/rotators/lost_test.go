@@ -75,7 +75,7 @@ func (s laggingPair) runNamed(as *company.User) *company.Process {
 
 func (s laggingPair) awaitReturnedPassword() {
 	s.t.Helper()
-	s.await("the returned password", func(x shopStatus) bool { return x.Version == 2 && x.State.Failure == "" })
+	s.await("the returned password", func(x shopStatus) bool { return x.Version == 2 })
 	if s.current() != s.lost {
 		s.t.Fatal("the new version is not the lost password")
 	}
@@ -95,7 +95,8 @@ func TestAProgramReturnsThePasswordOfALostRotation(t *testing.T) {
 			later := s.runNamed(s.server)
 			wantText(t, program.Output(), "has lost a rotation")
 
-			s.await("a check", func(x shopStatus) bool { return x.Check != nil })
+			checked := s.await("a check", func(x shopStatus) bool { return x.Check != nil })
+			wantText(t, checked.State.Failure, "!rejects the current value")
 			if err := s.primary.Script(s.env("schedule DATABASE_URL --sql")); err != nil { // for the idle password
 				t.Fatal(err)
 			}
