@@ -111,11 +111,14 @@ func TestRefusingFollowerCatchesUp(t *testing.T) {
 	play(t, b, func(rpc raft.RPC) { reply(b, rpc) })
 	var newest atomic.Uint64
 	var calm atomic.Bool
-	count := 0
+	applied, count := make(chan struct{}), 0
 	play(t, c, func(rpc raft.RPC) {
 		req, ok := rpc.Command.(*raft.AppendEntriesRequest)
 		if count++; ok && len(req.Entries) > 0 {
 			if count%5 == 0 && !calm.Load() {
+				for range 3 { // a pipeline blocks only if more entries wait behind the rejected ones
+					<-applied
+				}
 				rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: header("c"), Term: req.Term, NoRetryBackoff: true}, nil)
 				return
 			}
@@ -124,12 +127,19 @@ func TestRefusingFollowerCatchesUp(t *testing.T) {
 		reply(c, rpc)
 	})
 	node, _ := lead(t, a, b)
-	for range 3000 {
-		if err := node.Apply([]byte("x"), time.Minute).Error(); err != nil {
-			t.Fatal(err)
+	var err error
+	for i := 0; i < 3000 && err == nil; i++ {
+		err = node.Apply([]byte("x"), time.Minute).Error()
+		select {
+		case applied <- struct{}{}:
+		default:
 		}
 	}
 	calm.Store(true)
+	close(applied)
+	if err != nil {
+		t.Fatal(err)
+	}
 	testwait.Within(t, 20*time.Second, func() error {
 		if got, want := newest.Load(), node.LastIndex(); got != want {
 			return fmt.Errorf("the follower has %d of %d entries", got, want)
