@@ -111,6 +111,7 @@ func (y *year) play(length int) {
 		}
 		y.compare()
 	}
+	y.who = pick(y, y.members) // the last step can have removed its own member
 	// The deck may never deal this step while an order is open.
 	if y.placeOrder() {
 		y.compare() // which lets the order mark the present values
