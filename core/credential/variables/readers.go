@@ -15,7 +15,8 @@ import (
 // the secret's readers since the value first appeared, and the value's writers.
 type Audience struct {
 	engine.VariableOrigin
-	// Possible readers have read a version that is unknown, or no longer kept.
+	// Possible readers have read a version that is unknown or no longer kept, or wrote some field
+	// before the secret was moved.
 	Certain, Possible []readers.Reader
 	// Gaps say which readers can be missing.
 	Gaps []string
@@ -66,6 +67,8 @@ func (q *Query) ReadersOf(p reference.Place, field string) (a Audience, err erro
 	for _, r := range history.Readers {
 		certain, possible := readers.History{Readers: []readers.Reader{r}}.Since(max(a.FirstVersion, 1), since)
 		switch {
+		case r.Kind == readers.Writer && len(certain) > 0: // its record does not say which fields it wrote
+			a.Possible = append(a.Possible, r)
 		case a.FirstVersion > 0 && len(certain) > 0, a.FirstVersion == 0 && !a.Uncertain && r.Last.After(since):
 			a.Certain = append(a.Certain, r)
 		case !a.Uncertain && r.ReadOnlyBefore(since):
