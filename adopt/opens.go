@@ -22,8 +22,11 @@ import (
 // docs/internals/design/scanning.md#observation.
 
 const (
-	// firstOpenTime is how long the restart before linking may take to open a file.
-	firstOpenTime = 20 * time.Second
+	// The restart before linking has firstOpenTime to open a file, or longestStart while it is
+	// busy.
+	firstOpenTime, longestStart = 20 * time.Second, 3 * time.Minute
+	// Units are busy if they use busyCPUTime within busyPeriod.
+	busyCPUTime, busyPeriod = 500 * time.Millisecond, 5 * time.Second
 	// openMargin is added to twice the time that it took.
 	openMargin = 10 * time.Second
 )
@@ -65,6 +68,25 @@ func (j *journal) awaitOpens(ctx context.Context, w *opens.Directories, paths []
 		return errors.New("a file is unopened")
 	})
 	return slices.DeleteFunc(unopened, w.WasOpened), took
+}
+
+// awaitFirstOpens is awaitOpens for a start of unknown length. It waits longer for busy units,
+// because without --check only a missing open shows that a program has lost its file.
+func (h *Host) awaitFirstOpens(ctx context.Context, w *opens.Directories, paths []string) (unopened []string, took time.Duration) {
+	j, began, limit := &h.journal, time.Now(), firstOpenTime
+	unopened = paths
+	for len(unopened) > 0 && ctx.Err() == nil && time.Since(began) < limit {
+		elapsed, cpuBefore := time.Since(began), h.cpuTimeOf(j.Running)
+		left, after := j.awaitOpens(ctx, w, unopened, busyPeriod)
+		if len(left) < len(unopened) {
+			unopened, took = left, elapsed+after
+		}
+		limit = firstOpenTime
+		if j.Check == "" && h.cpuTimeOf(j.Running)-cpuBefore >= busyCPUTime {
+			limit = longestStart
+		}
+	}
+	return unopened, took
 }
 
 // skippedFiles returns those of some files that a start has opened before, but nothing opens now.
@@ -124,7 +146,7 @@ func (p *Plan) observeOriginals(ctx context.Context) error {
 			h.Log("warning: with the original files, %v", err)
 		}
 		var took time.Duration
-		unopened, took = j.awaitOpens(ctx, w, paths, firstOpenTime)
+		unopened, took = h.awaitFirstOpens(ctx, w, paths)
 		j.OpenTime = max(j.OpenTime, took.Round(time.Second))
 		h.Log("restarted the programs with the original files, and saw %d of %d opened", len(paths)-len(unopened), len(paths))
 	}

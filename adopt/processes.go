@@ -22,8 +22,10 @@ import (
 // process is a running program outside a login session.
 type process struct {
 	// unit is its service or, for a container, its scope. It can be empty.
-	unit, name  string
-	started     time.Time
+	unit, name string
+	started    time.Time
+	// cpuTime includes that of the children that have ended.
+	cpuTime     time.Duration
 	environment []string
 }
 
@@ -48,12 +50,16 @@ func (h *Host) processes() (all []process) {
 		stat, _ := os.ReadFile(directory + "/stat")
 		open, end := bytes.IndexByte(stat, '('), bytes.LastIndexByte(stat, ')')
 		fields := strings.Fields(string(stat[end+1:]))
-		const startField = 19
+		const firstCPUField, lastCPUField, startField = 11, 14, 19
 		if len(environment) == 0 || len(fields) <= startField {
 			continue
 		}
 		ticks, _ := strconv.ParseInt(fields[startField], 10, 64)
 		p := process{name: fmt.Sprintf("process %s, %q", filepath.Base(directory), stat[open+1:end]), started: boot.Add(time.Duration(ticks) * clockTick)}
+		for _, field := range fields[firstCPUField : lastCPUField+1] {
+			used, _ := strconv.ParseInt(field, 10, 64)
+			p.cpuTime += time.Duration(used) * clockTick
+		}
 		if match := unitOfCgroup.FindSubmatch(cgroups); match != nil {
 			p.unit = string(match[1])
 		}
@@ -67,6 +73,15 @@ func (h *Host) processes() (all []process) {
 		}
 	}
 	return all
+}
+
+func (h *Host) cpuTimeOf(units []string) (sum time.Duration) {
+	for _, p := range h.processes() {
+		if slices.Contains(units, p.unit) {
+			sum += p.cpuTime
+		}
+	}
+	return sum
 }
 
 // has accepts a short secret only as a whole variable or as the password of a URL, because it can

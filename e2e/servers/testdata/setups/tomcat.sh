@@ -14,12 +14,17 @@ install() {
 EOF
   deploy
   systemctl enable --now tomcat10
+  for _ in {1..60}; do ! ask || break; sleep 1; done
+  # The next start computes for 25 seconds before it opens the file.
+  touch /var/log/tomcat10/slow
 }
 
 deploy() {
   cat >$root/index.jsp <<'EOF'
 <%! java.util.Properties p = new java.util.Properties();
-public void jspInit() { try { p.load(getClass().getResourceAsStream("/application.properties")); } catch (Exception e) {} }
+public void jspInit() {
+  if (new java.io.File("/var/log/tomcat10/slow").delete()) for (long end = System.nanoTime() + 25_000_000_000L; System.nanoTime() < end;);
+  try { p.load(getClass().getResourceAsStream("/application.properties")); } catch (Exception e) {} }
 String get(String name) { return p.getProperty("spring.datasource." + name); } %><%
 Class.forName("org.postgresql.Driver");
 try (java.sql.Connection c = java.sql.DriverManager.getConnection(get("url"), get("username"), get("password"))) { out.println(c.getCatalog()); } %>
