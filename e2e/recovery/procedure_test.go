@@ -119,7 +119,9 @@ func (p procedure) follow(t *testing.T, steps []step, point int, unseal []step) 
 
 // takesShares reports whether a step unseals the cluster itself.
 func takesShares(s step) bool {
-	return strings.Contains(s.script, "| conclave operator unseal") || strings.Contains(s.script, "| conclave operator recover")
+	return slices.ContainsFunc([]string{"unseal", "recover", "init --from-snapshot"}, func(command string) bool {
+		return strings.Contains(s.script, "| conclave operator "+command)
+	})
 }
 
 // follow runs steps. Each must succeed at its first attempt, with two exceptions: an output may

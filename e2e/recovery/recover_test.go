@@ -68,7 +68,7 @@ func loseQuorum(t *testing.T, w *world) {
 	if left == 2 {
 		eventually(t, func() error {
 			_, err := w.try(`cat "$DIR"/shares/share-[135] | conclave operator recover --data-dir "$DIR/n1" --yes`)
-			if err == nil || !strings.Contains(err.Error(), "n2 still answers") {
+			if err == nil || !strings.Contains(err.Error(), "n2 still responds") {
 				return fmt.Errorf("while another node is left: %v", err)
 			}
 			return nil
