@@ -73,10 +73,13 @@ func (f *feed) confirmAgain() {
 }
 
 // confirmAs attributes the set's reads to an instance, and confirms its versions until the set is
-// closed. It must precede the first call of want.
+// closed, because the program can outlive the set's context. It must precede the first call of
+// want.
 func (set *subscriptions) confirmAs(instance *client.Instance) {
 	set.ctx = instance.Context(set.ctx)
-	set.workers.Go(func() { set.confirm(set.ctx, instance) })
+	untilClosed, signOff := context.WithCancel(context.WithoutCancel(set.ctx))
+	set.signOff = signOff
+	set.workers.Go(func() { set.confirm(untilClosed, instance) })
 }
 
 // confirm tells the cluster which versions the program uses, so that a rotation knows when nobody

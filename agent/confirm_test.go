@@ -117,10 +117,33 @@ func (s *shop) shortJob(t *testing.T) {
 	cancel()
 	set := newSubscriptions(exited, cluster, t.Logf)
 	set.using(map[string]use{"secret/data/short": {version: 1}})
+	set.sendStatus()
+	set.confirm(exited, cluster.NewInstance("", ""))
+	s.expectStopped(t, "short")
+}
+
+// The end of the context signed the program off while it still ran, and lost its later statuses.
+func (s *shop) canceledContext(t *testing.T) {
+	cluster := s.agentFor(t, "canceled").cluster
+	ctx, cancel := context.WithCancel(t.Context())
+	set := newSubscriptions(ctx, cluster, t.Logf)
 	set.confirmAs(cluster.NewInstance("", ""))
+	cancel()
+	set.using(map[string]use{"secret/data/canceled": {version: 1}})
+	set.sendStatus()
+	s.awaitConfirmed(t, "canceled", 1)
+	put(t, s.operator, "canceled", "key", "2")
+	set.using(map[string]use{"secret/data/canceled": {version: 2}})
+	set.sendStatus()
+	s.awaitConfirmed(t, "canceled", 2)
 	set.close()
-	if r, err := s.operator.KV("secret").Readers(t.Context(), "short"); err != nil || len(r.Readers) != 0 || len(r.Stopped) != 1 {
-		t.Errorf("the job is not a stopped reader: %+v, %v", r, err)
+	s.expectStopped(t, "canceled")
+}
+
+func (s *shop) expectStopped(t *testing.T, path string) {
+	t.Helper()
+	if r, err := s.operator.KV("secret").Readers(t.Context(), path); err != nil || len(r.Readers) != 0 || len(r.Stopped) != 1 {
+		t.Errorf("the program is not a stopped reader: %+v, %v", r, err)
 	}
 }
 

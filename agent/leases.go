@@ -62,6 +62,9 @@ func (set *subscriptions) abandonLeases() {
 func (set *subscriptions) close() {
 	set.sendStatus()
 	set.cancel()
+	if set.signOff != nil {
+		set.signOff()
+	}
 	set.workers.Wait() // an action can still be using a lease
 	clear(set.all)
 	set.retained = nil

@@ -28,7 +28,7 @@ func TestServeWithACluster(t *testing.T) {
 	for name, test := range map[string]func(*testing.T){
 		"confirmation": s.confirmation, "denial": s.denial, "lists and metadata": s.listsAndMetadata, "signal": s.signal, "hanging command": s.hangingCommand,
 		"restart": s.restart, "once": s.once, "clone": s.clone, "short job": s.shortJob, "regained access": s.regainedAccess,
-		"foreign sign-off": s.foreignSignOff,
+		"foreign sign-off": s.foreignSignOff, "canceled context": s.canceledContext,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

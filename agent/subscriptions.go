@@ -28,6 +28,8 @@ type subscriptions struct {
 	uses   map[string]use
 	ctx    context.Context
 	cancel context.CancelFunc
+	// signOff ends the confirmations. It is nil before confirmAs.
+	signOff context.CancelFunc
 	// variables, if set, selects the variables of a path whose targets the cluster sends unasked.
 	variables func(path string) (only, except []string)
 	// limit is the maximum number of queries, or 0.
