@@ -26,6 +26,11 @@ func (n *Node) ReadFailure() error {
 	return nil
 }
 
+// LeaderOverdue reports whether this node has had no leader for longer than an election may take.
+// Until then, it holds requests for the next leader. Every node is briefly without a leader during
+// a leadership transfer, so that alone must not make a node unready.
+func (n *Node) LeaderOverdue() bool { return n.Leader() == "" && n.clock.alone() > n.election() }
+
 // checkReads keeps ReadFailure current until ctx is done.
 func (n *Node) checkReads(ctx context.Context) {
 	for pause := readCheckInterval; !n.cfg.noReadChecks && sleep.About(ctx, pause); {

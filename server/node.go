@@ -211,7 +211,7 @@ func (n *node) whyNotReady() string {
 		return "sealed"
 	case errors.Is(failure, cluster.ErrStalled):
 		return "disk stalled"
-	case n.leaving.Load() || !n.current.Load() || n.cluster.Leader() == "":
+	case n.leaving.Load() || !n.current.Load() || n.cluster.LeaderOverdue():
 		return "no leader"
 	case failure != nil:
 		return fault.From(failure).Msg

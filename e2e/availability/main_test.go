@@ -1,7 +1,7 @@
 //go:build accept && linux
 
-// Package availability tests real nodes with stalled disks, damaged files and one-way network
-// faults.
+// Package availability tests real nodes with stalled disks, damaged files, one-way network faults
+// and leadership transfers.
 package availability
 
 import (
