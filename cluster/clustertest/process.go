@@ -96,7 +96,12 @@ func (p *process) Dial(ctx context.Context, member, protocol string) (net.Conn, 
 			return p.dialProcess(ctx, other, protocol)
 		}
 	}
-	return p.Network.Dial(ctx, member, protocol) // fails as the network does
+	conn, err := p.Network.Dial(ctx, member, protocol) // fails as the network does
+	if err == nil && p.cluster.processes.at(member) != nil {
+		_ = conn.Close() // the member became reachable during the handshake, and has not admitted it
+		return p.Dial(ctx, member, protocol)
+	}
+	return conn, err
 }
 
 func (p *process) dialProcess(ctx context.Context, other *process, protocol string) (net.Conn, error) {
@@ -119,6 +124,10 @@ func (p *process) dialProcess(ctx context.Context, other *process, protocol stri
 		return nil, err
 	}
 	s.open(conn)
+	if p.cluster.processes.at(other.address) != other {
+		_ = s.Close()
+		return nil, fmt.Errorf("%s restarted during the handshake", other.id)
+	}
 	return s, nil
 }
 
