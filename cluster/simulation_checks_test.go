@@ -19,7 +19,7 @@ import (
 //   - No node has replaced an entry that it had applied.
 //   - Within 30 seconds, each connected quorum has a leader, unless an alarm says why not.
 //   - Within 30 seconds, connected nodes have the same history, or an alarm says that they differ
-//     and no node serves clients before an operator has chosen one.
+//     and no node serves clients before an operator has chosen one. See mayCompare for removed nodes.
 func (s *simulation) check() bool {
 	var err error
 	for end := time.Now().Add(30 * time.Second); time.Now().Before(end); <-time.After(500 * time.Millisecond) {
@@ -131,10 +131,19 @@ func isElectable(candidate *clustertest.Node, group []*clustertest.Node) bool {
 }
 
 func mayConnect(a, b *clustertest.Node) bool {
-	accepts := func(n, other *clustertest.Node) bool {
-		return !clustertest.IsRemoved(n.FSM.State(), other.ID) || slices.Contains(votersOf(n), other.ID)
-	}
-	return a == b || accepts(a, b) && accepts(b, a)
+	return a == b || accepts(a, b.ID) && accepts(b, a.ID)
+}
+
+func accepts(n *clustertest.Node, member string) bool {
+	return !clustertest.IsRemoved(n.FSM.State(), member) || slices.Contains(votersOf(n), member)
+}
+
+// mayCompare reports whether a, or its leader on its behalf, compares histories with b. If b has
+// removed that leader, package server seals the leader and its followers instead, which
+// e2e/recovery.TestRemovedLeaderSealsANewFollower checks.
+func mayCompare(a, b *clustertest.Node) bool {
+	leader := a.Leader()
+	return hasMember(a, b.ID) && mayConnect(a, b) && (leader == "" || accepts(b, leader))
 }
 
 func votersOf(n *clustertest.Node) (ids []string) {
@@ -149,7 +158,7 @@ func votersOf(n *clustertest.Node) (ids []string) {
 func checkAgreement(group []*clustertest.Node) error {
 	for _, a := range group {
 		for _, b := range group {
-			if !hasMember(a, b.ID) || !mayConnect(a, b) || haveSameHistory(a.FSM.State(), b.FSM.State()) {
+			if !mayCompare(a, b) || haveSameHistory(a.FSM.State(), b.FSM.State()) {
 				continue
 			}
 			if !slices.ContainsFunc(group, hasDivergenceAlarm) {

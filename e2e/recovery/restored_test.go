@@ -99,12 +99,11 @@ func TestRemovedNodeCannotRecover(t *testing.T) {
 	w.fails(`cat "$DIR"/shares/share-[135] | conclave operator recover --data-dir "$DIR/n3" --yes`, "running nodes reject this node (n1, n2)")
 }
 
-// Two nodes from before their removal elected each other, and served old secrets beside the cluster
-// that rejected their connections.
-func TestRestoredQuorumOfRemovedNodes(t *testing.T) {
-	t.Parallel()
-	w := begin(t, procedure{})
-	survivor, removed := w.Nodes[0], w.Nodes[1:]
+// restoreRemovedQuorum removes n2 and n3, pauses n1, and unseals the two with their disks from
+// before the removal.
+func restoreRemovedQuorum(t *testing.T) (w *world, survivor *harness.Node, removed []*harness.Node) {
+	w = begin(t, procedure{})
+	survivor, removed = w.Nodes[0], w.Nodes[1:]
 	for _, n := range removed {
 		n.Stop()
 		backUpDisk(t, n)
@@ -133,16 +132,53 @@ func TestRestoredQuorumOfRemovedNodes(t *testing.T) {
 	for _, n := range removed {
 		n.Start()
 	}
-	unseal := `cat "$DIR"/shares/share-[135] | CONCLAVE_ADDR=` + removed[0].API() + " conclave operator unseal"
-	eventually(t, func() error {
-		_, err := w.try(unseal)
+	w.succeeds(unsealAt(removed[0]))
+	return w, survivor, removed
+}
+
+func unsealAt(n *harness.Node) string {
+	return `cat "$DIR"/shares/share-[135] | CONCLAVE_ADDR=` + n.API() + " conclave operator unseal"
+}
+
+// succeeds repeats a script until it succeeds.
+func (w *world) succeeds(script string) {
+	w.terminal.t.Helper()
+	eventually(w.terminal.t, func() error {
+		_, err := w.try(script)
 		return err
 	})
+}
+
+// awaitStatus waits until the status of a node shows some lines.
+func (w *world) awaitStatus(n *harness.Node, lines ...string) {
+	w.terminal.t.Helper()
+	w.follow([]step{{script: fmt.Sprintf("conclave operator status --data-dir %q", n.Dir), shows: lines}}, false)
+}
+
+// Two nodes from before their removal elected each other, and served old secrets beside the cluster
+// that rejected their connections.
+func TestRestoredQuorumOfRemovedNodes(t *testing.T) {
+	t.Parallel()
+	w, survivor, removed := restoreRemovedQuorum(t)
 	survivor.Resume()
 	for _, n := range removed {
-		w.follow([]step{{script: fmt.Sprintf("conclave operator status --data-dir %q", n.Dir), shows: []string{"State sealed", "ALARM n1 ... or has removed it"}}}, false)
+		w.awaitStatus(n, "State sealed", "ALARM n1 ... or has removed it")
 	}
-	w.fails(unseal, "or has removed it")
+	w.fails(unsealAt(removed[0]), "or has removed it")
+}
+
+// The survivor does not reject a node that joined the restored nodes, but a follower compares its
+// history only with its leader. cluster.TestRandomHistories relies on the leader to stop it.
+func TestRemovedLeaderSealsANewFollower(t *testing.T) {
+	t.Parallel()
+	w, survivor, removed := restoreRemovedQuorum(t)
+	joined := w.Add(harness.Build{})
+	w.succeeds(fmt.Sprintf("CONCLAVE_ADDR=%s conclave operator join-token %s | conclave operator join --data-dir %q", removed[0].API(), joined.ID, joined.Dir))
+	joined.AwaitReady()
+	survivor.Resume()
+	w.awaitStatus(joined, "State sealed")
+	w.fails(unsealAt(joined), "or has removed it")
+	w.succeeds("CONCLAVE_ADDR=" + survivor.API() + " conclave kv get secret/later")
 }
 
 // A restarted single node waits before it elects itself, and clients of Vault's API may not retry.
