@@ -146,3 +146,19 @@ func TestRecordsAreBounded(t *testing.T) {
 		t.Errorf("%d readers have read a version that the secret never had", len(r.Readers))
 	}
 }
+
+// The writer of a moved secret was dropped as a stopped program, although they know its value.
+func TestWritersOutlastStoppedPrograms(t *testing.T) {
+	t.Parallel()
+	writer := &peerv1.Reader{Kind: Writer, Id: "writer", Last: start.Unix(), SignedOff: start.Unix(), Version: 1}
+	r := &peerv1.ReadersRecord{Readers: []*peerv1.Reader{writer}}
+	for i := range Most {
+		later := start.Unix() + 1 + int64(i)
+		r.Readers = append(r.Readers, &peerv1.Reader{Kind: Token, Id: fmt.Sprint(i), Last: later, SignedOff: later, Version: 1})
+	}
+	expire(r, 1, start)
+	trim(nil, r, start)
+	if oldest := r.Readers[len(r.Readers)-1]; oldest != writer || r.Forgotten != 1 {
+		t.Errorf("%d readers were dropped, and the oldest is %v", r.Forgotten, oldest)
+	}
+}

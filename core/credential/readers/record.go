@@ -103,8 +103,8 @@ func expire(r *peerv1.ReadersRecord, newest int64, now time.Time) {
 
 func lastFirst(a, b *peerv1.Reader) int { return cmp.Compare(b.Last, a.Last) }
 
-// trim drops what exceeds Most: first finished programs, then people who signed off, then current
-// readers. In each group, the least recent go first.
+// trim drops what exceeds Most: first finished programs, then writers and people who signed off,
+// then current readers. In each group, the least recent go first.
 func trim(v *state.View, r *peerv1.ReadersRecord, now time.Time) {
 	if len(r.Readers) <= Most {
 		return
@@ -116,7 +116,9 @@ func trim(v *state.View, r *peerv1.ReadersRecord, now time.Time) {
 	const finished, people, anyone = 0, 1, 2
 	for group := finished; group <= anyone; group++ {
 		for i := len(r.Readers) - 1; i >= 0 && len(r.Readers) > Most; i-- {
-			if x := r.Readers[i]; group == anyone || !isCurrent[x] && (x.Kind != Person || group == people) {
+			x := r.Readers[i]
+			isProgram := x.Kind != Person && x.Kind != Writer
+			if group == anyone || !isCurrent[x] && (isProgram || group == people) {
 				r.Forgotten, r.ForgottenLast = r.Forgotten+1, max(r.ForgottenLast, x.Last)
 				if !isRestarting(x, now) && (!isCurrent[x] || x.Kind == Person || x.Wrapped) {
 					r.ForgottenInactive++
