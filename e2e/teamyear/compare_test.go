@@ -123,15 +123,18 @@ func (y *year) compareDetails(v variable) {
 func (y *year) compareReaders(report string, s *secret, credential string, readers, notes []string) {
 	for _, who := range keys(s.lastUse) {
 		if at, knows := s.contacts[contact{who, credential}]; knows {
-			y.expect(mentions(readers, who) || y.disclaimed(at, notes),
+			y.expect(mentions(readers, who) || y.disclaimed(s, credential, at, notes),
 				report+" omits %s, who had %s in %s %d days ago: %v %q", who, credential, s.path, y.now().Sub(at)/day, readers, notes)
 		}
 	}
 }
 
-// disclaimed reports whether a contact is too old to be remembered, and the report says so.
-func (y *year) disclaimed(at time.Time, notes []string) bool {
-	return y.now().Sub(at) >= memory && mentions(notes, "90 days")
+// disclaimed reports whether a contact is too old to be remembered, or was with a version that a
+// move has discarded, and the report says so.
+func (y *year) disclaimed(s *secret, credential string, at time.Time, notes []string) bool {
+	isOld, isGone := y.now().Sub(at) >= memory, at.Before(s.leftBehind[credential])
+	namesGone := mentions(notes, "their version is no longer retained") || mentions(notes, "versions that are gone")
+	return isOld && mentions(notes, "90 days") || isGone && namesGone
 }
 
 func (y *year) compareDependents(s *secret) {
@@ -194,7 +197,7 @@ func (y *year) compareLeaver(got *conclavev1.MemberReport) {
 				listed := slices.ContainsFunc(got.Read, func(k *conclavev1.KnownSecret) bool {
 					return k.Path == path && (len(k.Fields) == 0 || slices.Contains(k.Fields, field))
 				})
-				y.expect(listed || y.disclaimed(at, got.NotCovered), "%s had %s in %s %d days ago, but the report omits %s: %v", y.who, credential, s.path, y.now().Sub(at)/day, place, got)
+				y.expect(listed || y.disclaimed(s, credential, at, got.NotCovered), "%s had %s in %s %d days ago, but the report omits %s: %v", y.who, credential, s.path, y.now().Sub(at)/day, place, got)
 				y.saw("leaver knew a value", listed)
 			}
 		}

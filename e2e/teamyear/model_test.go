@@ -71,12 +71,15 @@ type secret struct {
 	contacts map[contact]time.Time
 	// lastUse is by person or app, and firstStored by credential.
 	lastUse, firstStored map[string]time.Time
+	// leftBehind is when a move last discarded the versions that had a credential.
+	leftBehind map[string]time.Time
 }
 
 func newSecret(path string) *secret {
 	return &secret{
 		path: path, history: map[string][]change{}, marked: map[string]bool{}, markedEarlier: map[string]bool{},
 		contacts: map[contact]time.Time{}, lastUse: map[string]time.Time{}, firstStored: map[string]time.Time{},
+		leftBehind: map[string]time.Time{},
 	}
 }
 
@@ -121,6 +124,20 @@ func (s *secret) write(by string, now time.Time, after fields) {
 			}
 		}
 	}
+}
+
+// move takes only the current values along, and none of them is marked.
+func (s *secret) move(now time.Time) {
+	for _, version := range s.versions {
+		for _, v := range version {
+			if !s.current().has(v.credential) {
+				s.leftBehind[v.credential] = now
+			}
+		}
+	}
+	s.versions = []fields{s.current()}
+	clear(s.marked)
+	clear(s.markedEarlier)
 }
 
 func (s *secret) read(by string, now time.Time) {

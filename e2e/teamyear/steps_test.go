@@ -225,10 +225,8 @@ func (y *year) moveTarget() bool {
 		out, err := y.sdk(lead).MoveSecret(ctx, "", &conclavev1.MoveSecretRequest{From: "secret/" + from.path, To: "secret/" + to.path})
 		y.ok(err)
 		y.ok(y.sdk(lead).KV("secret").Purge(y.Context(), from.path))
-		// Only the current values move, and none of them is marked.
-		from.path, to.path, from.versions = to.path, from.path, []fields{from.current()}
-		clear(from.marked)
-		clear(from.markedEarlier)
+		from.path, to.path = to.path, from.path
+		from.move(y.now())
 		return strings.Join(out.Notes, "\n")
 	})
 	return true
