@@ -118,7 +118,8 @@ func trim(v *state.View, r *peerv1.ReadersRecord, now time.Time) {
 		for i := len(r.Readers) - 1; i >= 0 && len(r.Readers) > Most; i-- {
 			x := r.Readers[i]
 			isProgram := x.Kind != Person && x.Kind != Writer
-			if group == anyone || !isCurrent[x] && (isProgram || group == people) {
+			hasItsTurn := isProgram || group == people
+			if group == anyone || !isCurrent[x] && hasItsTurn {
 				r.Forgotten, r.ForgottenLast = r.Forgotten+1, max(r.ForgottenLast, x.Last)
 				if !isRestarting(x, now) && (!isCurrent[x] || x.Kind == Person || x.Wrapped) {
 					r.ForgottenInactive++
