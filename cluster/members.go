@@ -121,8 +121,8 @@ func departure(members []member, m *member, wanted []Member) change {
 	case stays && (!wanted[i].Replica || !m.votes()):
 		return change{}
 	case m.self:
-		if _, err := successor(members, ""); err != nil {
-			return change{id: m.ID, hindered: err.Error()}
+		if _, err := successor(staying(members, wanted), ""); err != nil {
+			return change{id: m.ID, hindered: "no other member can become leader: each is sealed, unreachable, leaving or not a voter"}
 		}
 		return change{what: resign, id: m.ID}
 	case m.votes() && !majorityWithout(members, m.ID, time.Time{}):
@@ -131,6 +131,13 @@ func departure(members []member, m *member, wanted []Member) change {
 		return change{what: demote, id: m.ID}
 	}
 	return change{what: remove, id: m.ID}
+}
+
+// staying returns the members that may keep a vote. Any other would resign again as the leader.
+func staying(members []member, wanted []Member) []member {
+	return slices.DeleteFunc(slices.Clone(members), func(m member) bool {
+		return !slices.ContainsFunc(wanted, func(w Member) bool { return w.ID == string(m.ID) && !w.Replica })
+	})
 }
 
 // majorityWithout reports whether the other voters could go on without a member, counting those

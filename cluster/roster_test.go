@@ -10,6 +10,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cluster/clustertest"
 	"github.com/conclave-secrets/conclave/cluster/wire/wiretest"
+	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
@@ -111,5 +112,27 @@ func TestRemovalRightAfterAVoterIsLost(t *testing.T) {
 		c.Remove(lost.ID)
 		await(t, c, leader.ID)
 		c.Write(put("x", "2"))
+	})
+}
+
+// Two removed voters handed the leadership to each other about 50 times a second. That deleted the
+// milestones by which histories are compared.
+func TestRemovedVotersDoNotResignToEachOther(t *testing.T) {
+	testsize.Heavy(t)
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, 3)
+		leader, other, lost := c.Leader(), c.Followers()[0], c.Followers()[1]
+		c.Net.Delay(wiretest.Lane{}, 2*time.Millisecond) // or endless transfers would stop virtual time
+		c.Kill(lost)
+		<-time.After(10 * time.Second)
+		term := leader.Term()
+		c.Write(fsm.Txn{Changes: append(clustertest.Removal(leader.ID), clustertest.Removal(other.ID)...)})
+		<-time.After(3 * time.Second)
+		if elections := leader.Term() - term; elections > 0 {
+			t.Fatalf("%d elections, although no voter that stays can lead", elections)
+		}
+		c.Start(lost)
+		await(t, c, lost.ID)
 	})
 }

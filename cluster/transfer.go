@@ -130,14 +130,17 @@ func (t *leadership) resume(ctx context.Context, failed error) error {
 // named reports whether a member is meant by its server id or by its name.
 func named(id, name string) bool { return id == name || strings.HasPrefix(id, name+".") }
 
-// successor looks in the preferred datacenter first, so that leadership need not move twice.
+// successor looks in the preferred datacenter first, and then among the voters that stay, so that
+// leadership need not move twice.
 func (n *Node) successor(members []member, name string) (raft.Server, error) {
 	wanted := n.roster()
 	preferred := slices.DeleteFunc(slices.Clone(members), func(m member) bool {
 		return m.full || !slices.ContainsFunc(wanted, func(w Member) bool { return w.Preferred && w.ID == string(m.ID) })
 	})
-	if to, err := successor(preferred, name); err == nil {
-		return to, nil
+	for _, group := range [][]member{staying(preferred, wanted), staying(members, wanted)} {
+		if to, err := successor(group, name); err == nil {
+			return to, nil
+		}
 	}
 	return successor(members, name)
 }
