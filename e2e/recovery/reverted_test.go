@@ -106,9 +106,14 @@ func (r revert) run(t *testing.T) {
 			t.Errorf("%s has the password %q, not %q", n.ID, got, want)
 		}
 	}
-	if status := w.run("conclave operator status"); strings.Contains(status, "histor") {
-		t.Errorf("an alarm remains:\n%s", status)
-	}
+	// A discarded node counts as running for some seconds after its last comparison.
+	eventually(t, func() error {
+		status, err := w.try("conclave operator status")
+		if strings.Contains(status, "histor") {
+			return fmt.Errorf("an alarm remains:\n%s", status)
+		}
+		return err
+	})
 	expectDelivery(w, want)
 }
 
