@@ -197,7 +197,9 @@ func (y *year) compareLeaver(got *conclavev1.MemberReport) {
 				listed := slices.ContainsFunc(got.Read, func(k *conclavev1.KnownSecret) bool {
 					return k.Path == path && (len(k.Fields) == 0 || slices.Contains(k.Fields, field))
 				})
-				y.expect(listed || y.disclaimed(s, credential, at, got.NotCovered), "%s had %s in %s %d days ago, but the report omits %s: %v", y.who, credential, s.path, y.now().Sub(at)/day, place, got)
+				// The report cannot open a deleted version to look for its copies.
+				isUnknown := s.deletedAfter(credential, at) && !s.current().has(credential) && mentions(got.NotCovered, "versions that are gone")
+				y.expect(listed || isUnknown || y.disclaimed(s, credential, at, got.NotCovered), "%s had %s in %s %d days ago, but the report omits %s: %v", y.who, credential, s.path, y.now().Sub(at)/day, place, got)
 				y.saw("leaver knew a value", listed)
 			}
 		}
