@@ -129,11 +129,14 @@ func (y *year) compareReaders(report string, s *secret, credential string, reade
 	}
 }
 
+// goneValuesNote is in a leaver's report only if a version that the leaver read cannot be opened.
+const goneValuesNote = "Values of versions that are gone"
+
 // disclaimed reports whether a contact is too old to be remembered, or was with a version that a
 // move has discarded, and the report says so.
 func (y *year) disclaimed(s *secret, credential string, at time.Time, notes []string) bool {
 	isOld, isGone := y.now().Sub(at) >= memory, at.Before(s.leftBehind[credential])
-	namesGone := mentions(notes, "their version is no longer retained") || mentions(notes, "versions that are gone")
+	namesGone := mentions(notes, "their version is no longer retained") || mentions(notes, goneValuesNote)
 	return isOld && mentions(notes, "90 days") || isGone && namesGone
 }
 
@@ -198,7 +201,7 @@ func (y *year) compareLeaver(got *conclavev1.MemberReport) {
 					return k.Path == path && (len(k.Fields) == 0 || slices.Contains(k.Fields, field))
 				})
 				// The report cannot open a deleted version to look for its copies.
-				isUnknown := s.deletedAfter(credential, at) && !s.current().has(credential) && mentions(got.NotCovered, "versions that are gone")
+				isUnknown := s.deletedAfter(credential, at) && !s.current().has(credential) && mentions(got.NotCovered, goneValuesNote)
 				y.expect(listed || isUnknown || y.disclaimed(s, credential, at, got.NotCovered), "%s had %s in %s %d days ago, but the report omits %s: %v", y.who, credential, s.path, y.now().Sub(at)/day, place, got)
 				y.saw("leaver knew a value", listed)
 			}
