@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
@@ -150,6 +152,13 @@ func (m *model) checkPlan(o *modelOrder) (targets []*modelCredential) {
 	return targets
 }
 
+// propose counts the approval deadline from the advanced clock, which Incident.Propose cannot see.
+func (m *model) propose(o *modelOrder) *conclavev1.OrderStatement {
+	s := o.statement()
+	s.Incident, s.Reason, s.Expires = "INC-7", "a test", timestamppb.New(m.clock.Now().Add(time.Hour))
+	return m.Alice.Must(engine.Write, scenario.OrdersPath, s).(*conclavev1.Order).Statement
+}
+
 // carryOut gives an order, and acts as its operator until every target is done. A target must never
 // be done while its leaked value works.
 func (m *model) carryOut(o *modelOrder) {
@@ -160,10 +169,7 @@ func (m *model) carryOut(o *modelOrder) {
 		}
 	}
 	m.vendor.misbehave(m.Uint64())
-	said, err := m.TryPropose(o.statement())
-	if err != nil {
-		m.Fatal(err)
-	}
+	said := m.propose(o)
 	m.Alice.Approve(said)
 	m.Bob.Approve(said)
 	verified := map[string]bool{}
@@ -219,6 +225,7 @@ func TestOrdersAgainstAModel(t *testing.T) {
 		t.Run(fmt.Sprint(round), func(t *testing.T) {
 			m := &model{Incident: scenario.NewIncident(t, database.Engine()), Rand: rand.New(rand.NewPCG(seed, uint64(round))), pg: pg, seen: seen}
 			m.clock = &hurried{Node: m.Node}
+			m.clock.ahead.Store(int64(time.Hour)) // as after slow orders, since each poll advances the clock
 			m.Core.Join(m.clock)
 			m.stop = m.RunJobs()
 			defer func() { m.stop() }()
