@@ -14,6 +14,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -64,13 +65,17 @@ func TestRandomHistoriesNoticeAMissingCure(t *testing.T) {
 }
 
 func spring(t *testing.T, traps []trap, size string) {
-	programs := compile(t, traps)
+	programs := compileOnDemand(t, traps)
 	var group errgroup.Group
 	group.SetLimit(testsize.Rounds(2, 8)) // whatever -parallel says: several wait a minute for what never comes
 	for _, x := range traps {
 		group.Go(func() error {
 			t.Run(x.cure, func(t *testing.T) {
-				if err := x.spring(t.Context(), programs[x.dir], size, "TMPDIR="+t.TempDir()); err != nil {
+				program, err := programs[x.dir]()
+				if err != nil {
+					t.Fatal(err)
+				}
+				if err := x.spring(t.Context(), program, size, "TMPDIR="+t.TempDir()); err != nil {
 					t.Error(err)
 				}
 			})
@@ -80,20 +85,27 @@ func spring(t *testing.T, traps []trap, size string) {
 	_ = group.Wait() // errors are reported by the subtests
 }
 
-// compile returns the test program of each package, by its directory. One command cannot build them
-// all, because several packages have the same name.
-func compile(t *testing.T, traps []trap) map[string]string {
-	programs := map[string]string{}
+// compileOnDemand returns, by directory, a function that builds the package's test program once, so
+// that selecting one subtest links one program. One command cannot build them all, because several
+// packages have the same name.
+func compileOnDemand(t *testing.T, traps []trap) map[string]func() (string, error) {
+	programs := map[string]func() (string, error){}
+	var compiler sync.Mutex // a linker can use 2 GiB
 	for _, x := range traps {
-		if programs[x.dir] != "" {
+		if programs[x.dir] != nil {
 			continue
 		}
-		programs[x.dir] = filepath.Join(t.TempDir(), "trap.test")
-		c := exec.CommandContext(t.Context(), "go", "test", "-c", "-tags=accept,faults", "-vet=off", "-ldflags=-s", "-o", programs[x.dir], "./"+x.dir)
-		c.Dir = harness.Root()
-		if out, err := c.CombinedOutput(); err != nil {
-			t.Fatalf("%v\n%s", err, out)
-		}
+		program := filepath.Join(t.TempDir(), "trap.test")
+		programs[x.dir] = sync.OnceValues(func() (string, error) {
+			compiler.Lock()
+			defer compiler.Unlock()
+			c := exec.CommandContext(t.Context(), "go", "test", "-c", "-tags=accept,faults", "-vet=off", "-ldflags=-s", "-o", program, "./"+x.dir)
+			c.Dir = harness.Root()
+			if out, err := c.CombinedOutput(); err != nil {
+				return "", fmt.Errorf("%w\n%s", err, out)
+			}
+			return program, nil
+		})
 	}
 	return programs
 }
