@@ -5,7 +5,9 @@ import (
 	"path"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/conclave-secrets/conclave/internal/testsupport/testguide"
@@ -109,15 +111,25 @@ func TestReleasesBeginWithTenHighlightsAtMost(t *testing.T) {
 	}
 }
 
+// anchorsByPage caches the results of readAnchors, because most pages have many links to them.
+var anchorsByPage sync.Map
+
 func hasAnchor(t *testing.T, page, anchor string) bool {
+	anchors, cached := anchorsByPage.Load(page)
+	if !cached {
+		anchors = readAnchors(t, page)
+		anchorsByPage.Store(page, anchors)
+	}
+	return slices.Contains(anchors.([]string), anchor)
+}
+
+func readAnchors(t *testing.T, page string) (anchors []string) {
 	text, err := os.ReadFile(filepath.Join(root(t), page))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, m := range heading.FindAllStringSubmatch(fenced.ReplaceAllString(string(text), ""), -1) {
-		if strings.ReplaceAll(notSlug.ReplaceAllString(strings.ToLower(m[1]), ""), " ", "-") == anchor {
-			return true
-		}
+		anchors = append(anchors, strings.ReplaceAll(notSlug.ReplaceAllString(strings.ToLower(m[1]), ""), " ", "-"))
 	}
-	return false
+	return anchors
 }
