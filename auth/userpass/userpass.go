@@ -31,10 +31,18 @@ type method struct {
 }
 
 // Engine returns the method.
-func Engine() engine.Engine { return newEngine(newHasher(memoryKiB, rounds)) }
+func Engine() engine.Engine { return newEngine(defaultHasher()) }
+
+var defaultHasher = func() *hasher { return newHasher(memoryKiB, rounds) }
 
 // WeakEngine is Engine with a password hash that costs almost nothing. It is for tests only.
-func WeakEngine() engine.Engine { return newEngine(newHasher(8, 1)) }
+func WeakEngine() engine.Engine { return newEngine(weakHasher()) }
+
+// Weaken makes Engine return WeakEngine in this process. It is for the TestMain of a package that
+// starts whole servers. The product does not call it, so the linker omits it.
+func Weaken() { defaultHasher = weakHasher }
+
+func weakHasher() *hasher { return newHasher(8, 1) }
 
 func newEngine(h *hasher) engine.Engine {
 	m := &method{h}
