@@ -9,6 +9,9 @@ RELEASES := 36c3223b 0a475844 500d2d18
 EARLY_RELEASES := 197258b 5b0ef9c
 OURS   = $(shell git ls-files --cached --others --exclude-standard '*.go' ':!*.pb.go')
 CHECKS := $(GO) run ./tools/checks
+# A target is a directory of e2e, a guarantee such as G4, or packages such as ./govern/...; P is an alias of T.
+T     ?= $(P)
+SELECTED = '-run=$(value RUN)' $(T)
 
 # All targets, and the builds that tests start, use the same settings and so share one build cache.
 # To save CPU time, they omit debug information, compile each package in one thread, and let the
@@ -16,7 +19,7 @@ CHECKS := $(GO) run ./tools/checks
 export CGO_ENABLED := 0
 export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath '-gcflags=all=-dwarf=false -c=1' -ldflags=-w '-toolexec=env GOGC=off GOMEMLIMIT=2GiB'
 
-.PHONY: help dev build portable test test-changed accept compat verdicts soak simulate bench fuzz race cover lint conditions fmt contract generate generated lint-other package image release demo-datacenters screenshots
+.PHONY: help dev build portable test compat soak stress simulate bench fuzz race cover lint conditions fmt contract generate generated lint-other package image release demo-datacenters screenshots
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -32,41 +35,36 @@ portable: ## check that the CLI, the SDK and their tests compile for macOS and W
 	for os in darwin windows; do export GOOS=$$os; \
 	  $(GO) build -o /dev/null ./cmd/conclave && $(GO) vet ./client ./crypto/... && .ci/portable-tests vet || exit 1; done
 
-test: ## run the package tests, except those that start several nodes or a browser; or chosen tests [P=./dir RUN=Name]
-	@$(CHECKS) $(if $(P)$(value RUN),test-chosen '$(value RUN)' $(P),test)
-
-test-changed: ## like make test, but only for packages that changed since they last passed
-	@$(CHECKS) test-changed
-
-accept: ## run all other tests, or all tests of a topic in e2e/promises.tsv [T=topic]
-	@$(CHECKS) accept $(T)
+test: ## run the tests that need only Go; LEVEL=ci adds servers, databases and the browser [T=target RUN=Name]
+	@$(CHECKS) $(or $(LEVEL),$(if $(T)$(value RUN),ci,unit)) $(SELECTED)
 
 compat: ## check this version against the data, programs and nodes of the releases
-	@$(CHECKS) accept compat
+	@$(CHECKS) ci compat
 
-verdicts: ## after make test and make accept: print all verdicts, and fail if a test was missing or skipped
-	@$(CHECKS) verdicts
+soak: ## run all tests at full size, and fuzz; it resumes after a kill [T=target RUN=Name, T=fuzz]
+	@$(if $(filter fuzz,$(T)),:,$(CHECKS) soak $(SELECTED))
+	@$(if $(filter-out fuzz,$(T))$(value RUN),:,$(MAKE) --no-print-directory fuzz)
 
-soak: ## run the gates at full size, tests with heavy servers, and fuzzing [T=topic, T=fuzz]
-	@$(if $(filter fuzz,$(T)),:,$(CHECKS) soak $(T))
-	@$(if $(filter-out fuzz,$(T)),:,$(MAKE) --no-print-directory fuzz)
+stress: ## repeat make test and the tests that have been flaky, while one core is busy [RUN=Name]
+	@$(CHECKS) stress $(SELECTED)
 
 simulate: ## run whole clusters in virtual time under random faults, and print what was checked [FOR=20m]
-	CONCLAVE_TEST_FULL=1 CONCLAVE_SIMULATE=$(FOR) $(GO) test -tags accept,faults -count=1 -timeout=0 -v -run '^TestRandomHistories$$' ./e2e/simulation
+	CONCLAVE_TEST_LEVEL=soak CONCLAVE_SIMULATE=$(FOR) $(GO) test -tags accept -count=1 -timeout=0 -v -run '^TestRandomHistories$$' ./e2e/simulation
 
-bench: ## measure speed, and print each figure with its method [T=topic]
-	@$(CHECKS) bench $(T)
+bench: ## measure speed, and print each figure with its method [T=target RUN=Name]
+	@$(CHECKS) bench $(SELECTED)
 
-race: ## run the package tests with the race detector [P=packages]
-	CGO_ENABLED=1 $(GO) test -race -vet=off $(or $(P),$$($(GO) list ./... | grep -v /e2e))
+race: ## run the package tests with the race detector [T=./packages]
+	CONCLAVE_TEST_LEVEL=ci CGO_ENABLED=1 $(GO) test -race -vet=off $(or $(T),$$($(GO) list ./... | grep -v /e2e))
 
 lint: conditions contract generated ## check format, modules, generated code and common mistakes
 	@unformatted=$$($(TOOL) gofumpt -l $(OURS)) && test -z "$$unformatted" || { echo "Run make fmt for: $$unformatted"; exit 1; }
 	@unwrapped=$$($(GO) run ./tools/comments -l $(OURS)) && test -z "$$unwrapped" || { echo "Run make fmt for: $$unwrapped"; exit 1; }
 	$(GO) mod tidy -diff
-	$(GO) vet -tags accept,faults ./...
-	$(GO) vet ./internal/inject
-	$(TOOL) staticcheck -tags accept,faults ./...
+	$(GO) vet -tags accept,lint ./...
+	$(GO) vet -tags faults ./internal/inject
+	$(TOOL) staticcheck -tags accept,lint ./...
+	$(TOOL) staticcheck -tags faults ./internal/inject
 
 conditions: ## check the conditions in Go code that is new or changed since the newest release
 	@$(GO) run ./tools/conditions $(lastword $(RELEASES))
@@ -80,7 +78,7 @@ lint-other: ## check the example clients, the console's scripts, the release scr
 	cd e2e/vaulthttp/testdata/hvac_calls && ruff check --no-cache && ruff format --no-cache --check && mypy
 	examples/node/node_modules/.bin/eslint --config examples/node/eslint.config.mjs e2e/stores/testdata
 	cd web && npm ci --ignore-scripts --no-audit --no-fund && npm run -s lint
-	cd deploy/package && shellcheck -x build image release install.sh.in postinst prerm postrm ../../e2e/harness/kube/node.sh ../../e2e/harness/hosts/hosts.sh ../../examples/python/generate ../../.ci/portable-tests
+	cd deploy/package && shellcheck -x build image release install.sh.in postinst prerm postrm ../../e2e/harness/kube/node.sh ../../e2e/harness/hosts/hosts.sh ../../examples/python/generate ../../.ci/portable-tests ../../.ci/run
 	actionlint
 
 fmt: ## format the code and wrap its comments
@@ -117,15 +115,15 @@ fuzz: ## run each fuzz target for TIME (default 10s)
 	    [ $$code = 0 ] || printf '%s\n' "$$out" | grep -qx ' *context deadline exceeded' || exit 1; done; done
 
 demo-datacenters: ## run three sites with real delays on this machine, and lose one (Linux, root)
-	@cd e2e/sites && CONCLAVE_TEST_FULL=1 $(GO) test -tags accept -count=1 -run '^TestDemo$$'
+	@cd e2e/sites && CONCLAVE_TEST_LEVEL=soak $(GO) test -tags accept -count=1 -run '^TestDemo$$'
 
 screenshots: ## save every console page in bin/screenshots, and update the image in the manual (Chromium)
-	CONCLAVE_TEST_FULL=1 $(GO) test -count=1 -timeout 30m -run '^TestEveryPage$$' ./web -screenshots $(CURDIR)/bin/screenshots
+	CONCLAVE_TEST_LEVEL=soak $(GO) test -count=1 -timeout 30m -run '^TestEveryPage$$' ./web -screenshots $(CURDIR)/bin/screenshots
 	cp bin/screenshots/readme.png docs/get-started/console.png
 
 cover: ## show how much of the code the tests reach
 	@mkdir -p bin
-	$(GO) test -coverprofile=bin/cover.out ./... && $(GO) tool cover -func=bin/cover.out | tail -n 1
+	CONCLAVE_TEST_LEVEL=ci $(GO) test -coverprofile=bin/cover.out ./... && $(GO) tool cover -func=bin/cover.out | tail -n 1
 
 package: ## build the Debian package in dist/
 	deploy/package/build

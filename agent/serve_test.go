@@ -14,6 +14,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/client/faketest"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
@@ -23,7 +24,7 @@ import (
 // the file calls in a directory, and fails while the file fail exists there.
 func TestMain(m *testing.M) {
 	if len(os.Args) != 3 || os.Args[1] != "reload" {
-		os.Exit(m.Run())
+		os.Exit(testsize.HeavyPackage(m))
 	}
 	_, err := os.Stat(filepath.Join(os.Args[2], "fail"))
 	if err == nil || os.Getenv("CONCLAVE_TOKEN") != "" {

@@ -51,7 +51,9 @@ func closedBytes(b *testing.B, l *Log) (size int64) {
 	return size
 }
 
-// BenchmarkOldestDay searches two compressed logs of which one has ten times as many days.
+// BenchmarkOldestDay searches two compressed logs of which one has ten times as many days. The
+// figures are medians of 11 alternating searches. The targets are a ratio of at most 2 between the
+// logs, and a compression by at least 5.
 func BenchmarkOldestDay(b *testing.B) {
 	var searches []func() time.Duration
 	var plain, compressed int64

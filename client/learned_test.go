@@ -21,6 +21,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 // blackHole is an address that never responds.
@@ -416,6 +417,7 @@ func TestNodesAreRememberedIfTheyCannotBeSaved(t *testing.T) {
 }
 
 func TestRootSavesNoNodesForAnotherUser(t *testing.T) {
+	testsize.Heavy(t)
 	if os.Geteuid() != 0 {
 		t.Skip("needs root")
 	}

@@ -68,6 +68,7 @@ path "secret/data/+/shared%d" { capabilities = ["read"] }`, i, i))
 
 // What a token costs in memory, and how long others wait to write while 100,000 of them expire at
 // once. There are a million tokens at full size.
+// The targets are 1,536 bytes of live heap for a token, and 200 ms for the longest write.
 func BenchmarkTokens(b *testing.B) {
 	const expiring = 100_000
 	tokens := testsize.Rounds(1_000_000, expiring)

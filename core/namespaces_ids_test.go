@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 // mark stands in whatever a tenant has.
@@ -26,6 +27,7 @@ const mark = "belongs-to-a"
 // every route of core, and of an auth method, in another. The caller may do everything there.
 // Nothing of the first may show or change.
 func TestIdsOfOneNamespaceAreWorthNothingInAnother(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	s := scenario.New(t).Unseal()
 	ids := map[string]string{"namespace": s.Op(engine.Write, "sys/namespaces/a", "").Text("id")}

@@ -15,6 +15,7 @@ import (
 // decides who begins: in a fixed order, two equal reads differ by some 200 ns. The figures are
 // medians, since one stall of the audit log's disk adds more to a sum than all that is to be
 // measured.
+// The target is 2% of a read.
 func BenchmarkReaders(b *testing.B) {
 	s := scenario.New(b).Unseal()
 	s.Must(engine.Write, "secret/data/app/db", scenario.Put("app/db", string(make([]byte, 256))))

@@ -109,6 +109,7 @@ func opensslAccepts(t *testing.T, dir string, chain []*modelCertificate, crls st
 
 func TestCertificateStatusAgreesWithOpenSSL(t *testing.T) {
 	t.Parallel()
+	testsize.Heavy(t)
 	if _, err := exec.LookPath("openssl"); err != nil {
 		t.Skip("needs openssl")
 	}

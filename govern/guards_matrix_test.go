@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/internal/order"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 // beyondPolicies are the ways that policies do not close, because they evaluate the requested path.
@@ -69,6 +70,7 @@ func TestGuardMatrix(t *testing.T) {
 
 // Without a guard, the matrix must get through, or its closed cells would prove nothing.
 func TestGuardMatrixReachesSecrets(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	o := startOutside(t)
 	coretest.InVirtualTime(t, func(t *testing.T) {

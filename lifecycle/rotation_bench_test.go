@@ -15,6 +15,7 @@ import (
 
 // What a write pays for policies. Writes to a namespace with policies and to one without take
 // turns, and their medians count, as each waits for the disk.
+// The target is a difference of 3,000 ns with 100 policies.
 func BenchmarkWriteUnderPolicy(b *testing.B) {
 	b.Setenv("TMPDIR", "/dev/shm") // for the audit log: a disk varies by more than is to be measured
 	s := scenario.New(b).Unseal()

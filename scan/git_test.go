@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"golang.org/x/text/encoding/unicode"
+
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 type testRepository struct {
@@ -19,6 +21,7 @@ type testRepository struct {
 }
 
 func newRepository(t *testing.T) testRepository {
+	testsize.Heavy(t)
 	r := testRepository{t, t.TempDir()}
 	r.git("init", "-q", "-b", "main")
 	return r
@@ -169,6 +172,7 @@ func TestSARIFFingerprintsSurviveARebase(t *testing.T) {
 
 // TestThisRepositoryIsClean scans every tracked file with the default rules.
 func TestThisRepositoryIsClean(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	root := must(filepath.Abs(".."))
 	if _, err := os.Stat(filepath.Join(root, ".git")); err != nil {

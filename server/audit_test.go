@@ -16,7 +16,6 @@ import (
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/client/clienttest"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 	"github.com/conclave-secrets/conclave/server"
 	"github.com/conclave-secrets/conclave/server/devcluster"
@@ -113,7 +112,6 @@ func (c *restartable) expectSigma(node string, want ...string) {
 }
 
 func TestRollbackOfAllDisksIsNoticed(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	c, backup, all := newRestartable(t), t.TempDir(), []string{"n1", "n2", "n3"}
 	_, err := c.operator.KV("").Put(t.Context(), "app", client.Bytes([]byte("old")))

@@ -19,7 +19,6 @@ import (
 	"github.com/conclave-secrets/conclave/client/clienttest"
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/internal/socket"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 	"github.com/conclave-secrets/conclave/server"
 	"github.com/conclave-secrets/conclave/server/devcluster"
@@ -57,7 +56,6 @@ func shows(ctx context.Context, config client.Config, address string) error {
 // its key. One that ends in the middle goes on, and a new one that has never seen the old
 // authorities gets the state, though some of it was signed by them.
 func TestNodesThatMissANewAuthority(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	cluster := start(t, t.TempDir(), 3)
 	config := client.Config{Addresses: cluster.Config.Addresses, CA: cluster.Config.CA, Token: cluster.RootToken}

@@ -25,14 +25,12 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/client/clienttest"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 // The leader serves the suspicious requests and stops at once, and the webhook accepts nothing
 // until then. Another node serves more of them under the next leader.
 func TestDetectionsReachWebhooksAcrossAFailover(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	c := start(t, t.TempDir(), 3)
 	operator := clienttest.Connect(t, c.Config)

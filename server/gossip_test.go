@@ -19,7 +19,6 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client/clienttest"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 	"github.com/conclave-secrets/conclave/server/devcluster"
 )
@@ -43,7 +42,6 @@ func gossipKey(t *testing.T, dir, node string) []byte {
 // A removed node keeps its disk, and with it the key of the gossip. So the others change theirs,
 // and who was down does so when it is back.
 func TestRemovalChangesTheKeyOfTheGossip(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	dir := t.TempDir()
 	c := start(t, dir, 5)

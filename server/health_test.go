@@ -9,12 +9,10 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client/clienttest"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 func TestUpgradeCheckQueriesEveryNode(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	k := clienttest.Connect(t, start(t, t.TempDir(), 2).Config)
 	testwait.Eventually(t, func() error {

@@ -17,7 +17,6 @@ import (
 	"github.com/conclave-secrets/conclave/client/clienttest"
 	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/internal/socket"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/server"
 )
 
@@ -65,7 +64,6 @@ func lossy(t *testing.T, to string, cut func() bool) string {
 // A node whose join was answered into a broken connection was a member that could never start, and
 // its token was used.
 func TestLostAnswerToAJoin(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	k := clienttest.Connect(t, start(t, t.TempDir(), 1).Config)
 	members := func() int {

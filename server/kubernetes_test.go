@@ -25,7 +25,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/coretest"
 	"github.com/conclave-secrets/conclave/internal/kubeapi"
 	"github.com/conclave-secrets/conclave/internal/kubeapi/kubeapitest"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 	"github.com/conclave-secrets/conclave/server"
 	"github.com/conclave-secrets/conclave/server/devcluster"
@@ -118,7 +117,6 @@ func (s *statefulSet) publishedCA(namespace string, certificates int) (text stri
 }
 
 func TestPodsJoinLeaveAndReturn(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	s := &statefulSet{T: t, api: kubeapitest.Start(t), dir: t.TempDir(), addresses: clienttest.Addresses(5)}
 	s.api.Replicas.Store(4)

@@ -15,7 +15,6 @@ import (
 	"github.com/conclave-secrets/conclave/client/clienttest"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/socket"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 	"github.com/conclave-secrets/conclave/server"
 	"github.com/conclave-secrets/conclave/transport/status"
@@ -54,7 +53,6 @@ func TestNodeHasASocketForAsLongAsItRuns(t *testing.T) {
 
 // Neither of two nodes can lead alone, and the one that has stayed still has the keys.
 func TestOneOfTwoNodesRestarts(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	dir := t.TempDir()
 	c := start(t, dir, 2)
@@ -72,7 +70,6 @@ func TestOneOfTwoNodesRestarts(t *testing.T) {
 // Machines that updated at the same time restarted all nodes at once. Then nobody had the keys, and
 // the cluster stayed sealed.
 func TestNodesRestartOneAtATime(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	dir := t.TempDir()
 	c := start(t, dir, 3)

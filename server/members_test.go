@@ -19,7 +19,6 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/client/clienttest"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 	"github.com/conclave-secrets/conclave/server"
 	"github.com/conclave-secrets/conclave/server/devcluster"
@@ -46,7 +45,6 @@ func remembered(t *testing.T, dir string) (peers []string) {
 // The addresses of a member were those of the day it joined, and the first node never wrote down
 // any. So nodes that had moved did not find each other after all had stopped.
 func TestMovedNodesFindEachOther(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	dir, to := t.TempDir(), clienttest.Addresses(3)
 	c, err := devcluster.Start(t.Context(), devcluster.Options{Dir: dir, Nodes: clienttest.Addresses(3), Logger: slog.New(slog.DiscardHandler)})
@@ -144,7 +142,6 @@ func open(t *testing.T, k *client.Client, shares [][]byte) error {
 
 // When all nodes have new addresses at once, each knows only where the others were.
 func TestAllNodesMoveAtOnce(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	o := devcluster.Options{Dir: t.TempDir(), Nodes: clienttest.Addresses(3), Logger: slog.New(slog.DiscardHandler)}
 	c, err := devcluster.Start(t.Context(), o)
@@ -168,7 +165,6 @@ func TestAllNodesMoveAtOnce(t *testing.T) {
 // Nodes went on to call the address of a member that was removed, which may be somebody else's by
 // now.
 func TestRemovedMembersAreForgotten(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	dir := t.TempDir()
 	c := start(t, dir, 3)

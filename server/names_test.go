@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/client/clienttest"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 	"github.com/conclave-secrets/conclave/server"
 	"github.com/conclave-secrets/conclave/server/devcluster"
@@ -19,7 +18,6 @@ import (
 // A load balancer has come in front of a cluster that is years old: its name is written into the
 // configuration of a node, and is in the certificate soon after.
 func TestNameThatIsConfiguredLater(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	dir, nodes := t.TempDir(), clienttest.Addresses(3)
 	c, err := devcluster.Start(t.Context(), devcluster.Options{Dir: dir, Nodes: nodes, Logger: slog.New(slog.DiscardHandler)})

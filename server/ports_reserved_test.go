@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/client/clienttest"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/server"
 	"github.com/conclave-secrets/conclave/server/devcluster"
 )
@@ -56,7 +55,6 @@ func TestReservedPortsStayTaken(t *testing.T) {
 
 // After the restart, another cluster has all former ports, so the nodes need gossip to meet.
 func TestClustersThatWantTheSamePorts(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()

@@ -165,7 +165,6 @@ func (p *proxied) check() {
 }
 
 func TestClientAddressBehindProxies(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	p := startProxied(t)
 	for _, host := range p.hosts {
@@ -212,7 +211,6 @@ func (p *proxied) relay(from, to string, version byte) {
 }
 
 func TestClientAddressBehindHAProxy(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	testsize.FullOnly(t, "it runs HAProxy")
 	program, err := exec.LookPath("haproxy")

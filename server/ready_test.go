@@ -17,14 +17,12 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/client/clienttest"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 // A node that had been away called itself ready as soon as it was unsealed. Load balancers sent it
 // calls, whose reads then waited for all that it had missed.
 func TestNodeIsReadyOnceItHasCaughtUp(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	dir := t.TempDir()
 	c := start(t, dir, 3)

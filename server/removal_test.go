@@ -1,4 +1,4 @@
-//go:build linux && faults
+//go:build linux && (faults || lint)
 
 package server_test
 
@@ -12,13 +12,11 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/client/clienttest"
 	"github.com/conclave-secrets/conclave/internal/inject"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 // For five seconds, a stopped voter counted as reachable. The operator was then told to stop a node
 // that the quorum needed.
 func TestRemovalRightAfterAVoterStops(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	c := start(t, t.TempDir(), 3)
 	sys := clienttest.Connect(t, c.Config).Sys()
@@ -34,7 +32,6 @@ func TestRemovalRightAfterAVoterStops(t *testing.T) {
 // A voter can also stop just after the removal of another was accepted. The cluster must then go on
 // with the removed one until the lost one is gone.
 func TestRemovalOfTheWrongNode(t *testing.T) {
-	testsize.Heavy(t)
 	inject.Set("removal-wait")
 	defer inject.Set()
 	c := start(t, t.TempDir(), 3)

@@ -12,7 +12,6 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client/clienttest"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 	"github.com/conclave-secrets/conclave/server/devcluster"
 )
@@ -72,7 +71,6 @@ func forward(t *testing.T, from, to string) (cut func()) {
 // others refuse its connections, and did not recognise the refusal, or opened none, as one without
 // a vote has no reason to.
 func TestNodeRemovedWhileCutOffForgetsTheKeys(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	for _, tt := range []struct {
 		name  string
@@ -123,7 +121,6 @@ func TestNodeRemovedWhileCutOffForgetsTheKeys(t *testing.T) {
 // Each removal was judged by who voted, and those that were leaving still did: so all nodes could
 // be removed in a row, and nobody could open the cluster again.
 func TestTheLastNodeStays(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	c, err := devcluster.Start(t.Context(), devcluster.Options{Dir: t.TempDir(), Nodes: clienttest.Addresses(3), Logger: slog.New(slog.NewJSONHandler(t.Output(), nil))})
 	if err != nil {

@@ -15,12 +15,10 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/client/clienttest"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 func TestReplicaAnswersStaleReadsAlone(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	c := start(t, t.TempDir(), 2)
 	k := clienttest.Connect(t, c.Config)

@@ -14,7 +14,6 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/client/clienttest"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
@@ -111,7 +110,6 @@ func TestFullDisk(t *testing.T) {
 
 // The cluster refused all writes when the disk of its leader was full.
 func TestLeadersFullDisk(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	dir := t.TempDir()
 	fill := smallDisk(t, filepath.Join(dir, "n1"))

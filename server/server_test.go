@@ -19,7 +19,6 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/client/clienttest"
 	"github.com/conclave-secrets/conclave/internal/socket"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/server"
 	"github.com/conclave-secrets/conclave/server/devcluster"
 )
@@ -47,7 +46,6 @@ func start(t *testing.T, dir string, nodes int) *devcluster.Cluster {
 // could elect a leader that lacks it too. Its identity is in another file, which has to say that
 // there was a log.
 func TestNodeWithoutItsLog(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	dir := t.TempDir()
 	c := start(t, dir, 3)

@@ -14,8 +14,6 @@ import (
 
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
-
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 const devEditor, devVariables = "services/variable?service=web/orders&env=dev", "sys/variables/web/orders/dev"
@@ -75,7 +73,6 @@ func (w *world) recordedConsole() (origin string, responses func() string) {
 }
 
 func TestEditorByKeyboard(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	needChromium(t)
 	w := newWorld(t, 1)

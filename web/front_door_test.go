@@ -77,7 +77,6 @@ func (b *browser) signInHere(name string) *browser {
 }
 
 func TestATeammateJoinsByKeyboard(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	needChromium(t)
 	w := newWorldWithURL(t).withShop()
@@ -171,7 +170,6 @@ func TestBadInvitationsChangeNothing(t *testing.T) {
 }
 
 func TestLinksInChatLeadToApprovalsOnAPhone(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	needChromium(t)
 	w, messages := newWorldWithURL(t).withShop(), make(chan string, 10)
@@ -249,7 +247,7 @@ func TestGridShowsSettingsAndNoCredential(t *testing.T) {
 }
 
 func TestOverviewTime(t *testing.T) {
-	testsize.FullOnly(t, "it is a measurement")
+	testsize.Bench(t)
 	const rounds = 21
 	t.Attr("target", "at most 2")
 	t.Attr("method", "two single-node clusters whose one team has 20 and 200 services, each with 13 variables in three environments; "+

@@ -36,7 +36,6 @@ var tour = []string{
 }
 
 func TestEveryPage(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	needChromium(t)
 	axe, err := os.ReadFile("node_modules/axe-core/axe.min.js")

@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 	"github.com/conclave-secrets/conclave/web"
 )
@@ -119,7 +118,6 @@ func TestForeignRequestsAreRejected(t *testing.T) {
 }
 
 func TestSessionSurvivesAFailover(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	w := newWorld(t, 3)
 	w.addPerson("ann", allow("secret/*", everything))

@@ -7,7 +7,6 @@ import (
 
 	"github.com/conclave-secrets/conclave/internal/testsupport/ldaptest"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testidp"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 func TestLDAPSignInWithASecondFactor(t *testing.T) {
@@ -27,7 +26,6 @@ func TestLDAPSignInWithASecondFactor(t *testing.T) {
 }
 
 func TestSingleSignOn(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	needChromium(t)
 	w, provider := newWorld(t, 1), testidp.New(t)

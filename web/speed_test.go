@@ -19,7 +19,7 @@ import (
 var largeSize = flag.Int("secrets", 100_000, "the number of secrets in the large cluster of TestPageTimes")
 
 func TestPageTimes(t *testing.T) {
-	testsize.FullOnly(t, "it is a measurement")
+	testsize.Bench(t)
 	const rounds, small, secret = 9, 1000, "secret/team07/app0/prod/key0"
 	t.Attr("target", "each page at most 5 times its time with 1,000 secrets, about 100 ms at most, and under 150 KB")
 	t.Attr("method", "two single-node clusters with the example company and 100 equal teams; the median of 9 alternating GETs over TLS on loopback "+
@@ -57,7 +57,7 @@ func TestPageTimes(t *testing.T) {
 }
 
 func TestGridTime(t *testing.T) {
-	testsize.FullOnly(t, "it is a measurement")
+	testsize.Bench(t)
 	const rounds, page = 21, "services/show?service=web/orders"
 	t.Attr("target", "at most 2")
 	t.Attr("method", "two single-node clusters with 1,000 and 100,000 secrets; the median of 21 alternating GETs over TLS on loopback "+

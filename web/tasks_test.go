@@ -18,7 +18,6 @@ import (
 
 	"github.com/conclave-secrets/conclave/e2e/harness/company"
 	"github.com/conclave-secrets/conclave/internal/dotenv"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 	"github.com/conclave-secrets/conclave/server/devcluster"
 )
@@ -36,7 +35,6 @@ func (b *browser) consoleOf(u *company.User) string {
 // The tasks that a browser cannot do are running a program, overriding a value for it, and
 // delivering files. Nobody has more than a team role in web.
 func TestEverydayTasks(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	needChromium(t)
 	c := company.Start(t)

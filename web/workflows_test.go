@@ -16,13 +16,11 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 // TestWorkflows uses only the mouse and the keyboard, and checks each result through the API.
 func TestWorkflows(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	needChromium(t)
 	w := newWorld(t, 1).withExampleCompany()

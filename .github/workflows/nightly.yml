@@ -1,4 +1,4 @@
-name: Nightly simulation
+name: Nightly
 
 on:
   schedule:
@@ -9,6 +9,26 @@ permissions:
   contents: read
 
 jobs:
+  soak:
+    strategy:
+      fail-fast: false
+      matrix:
+        tests:
+          - T=traps RUN=TestTrapsSpringWithoutTheirCure
+          - T=suite RUN=TestNoDataRaces/small
+          - T=suite RUN=TestCompilesForMacOSAndWindows
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v5
+        with:
+          go-version: "1.26.x"
+          check-latest: true
+      - run: make soak ${{ matrix.tests }}
+
   simulate:
     runs-on: ubuntu-latest
     timeout-minutes: 90

@@ -32,4 +32,8 @@ jobs:
           "$CONDA/bin/conda" create -q -y -p "$RUNNER_TEMP/tools" --override-channels -c conda-forge \
             buf=1.66.0 actionlint=1.7.12 shellcheck=0.11.0 grpcio-tools=1.71.0 mypy=2.3.0 ruff=0.16.9 types-protobuf
           echo "$RUNNER_TEMP/tools/bin" >> "$GITHUB_PATH"
-      - run: make ${{ matrix.target }}
+      - if: matrix.target != 'test'
+        run: make ${{ matrix.target }}
+      - name: Run the package tests of CI, and the test of the main job
+        if: matrix.target == 'test'
+        run: make test T="mainjob $(go list ./... | grep -v /e2e | xargs)"

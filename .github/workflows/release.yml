@@ -42,7 +42,8 @@ jobs:
           go-version: "1.26.x"
           check-latest: true
           cache: false
-      - run: make test
+      - name: Run the package tests of CI, and the test of the main job
+        run: make test T="mainjob $(go list ./... | grep -v /e2e | xargs)"
       - run: make release VERSION="$GITHUB_REF_NAME"
         env:
           DOWNLOADS: ${{ github.server_url }}/${{ github.repository }}/releases/download/${{ github.ref_name }}

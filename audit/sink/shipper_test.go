@@ -269,6 +269,7 @@ func TestLongEventsAreShortenedAndMarked(t *testing.T) {
 }
 
 // BenchmarkDrain reads, parses and formats a backlog for a sink that discards it.
+// The target is 50,000 records per second.
 func BenchmarkDrain(b *testing.B) {
 	l, records := newLog(b, 0), testsize.Rounds(1_000_000, 20_000)
 	for range records / 10_000 {

@@ -11,10 +11,12 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testca"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 func TestCRLOfOpenSSLWithoutANumber(t *testing.T) {
 	t.Parallel()
+	testsize.Heavy(t)
 	if _, err := exec.LookPath("openssl"); err != nil {
 		t.Skip("it needs openssl")
 	}

@@ -80,7 +80,6 @@ func (a *approving) run(path string) int32 {
 }
 
 func TestApprovalWorksOnce(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	cluster := clienttest.Start(t, 3)
 	connect := func(token string, addresses ...string) *client.Client {

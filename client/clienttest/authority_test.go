@@ -23,7 +23,6 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/client/clienttest"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 	"github.com/conclave-secrets/conclave/server/devcluster"
 )
@@ -153,7 +152,6 @@ func awaitRenewal(t testing.TB, c *client.Client) {
 // the former one has ended, what it has signed is refused on all nodes and ports, also on
 // connections that stand.
 func TestAuthorityRotatesUnderLoad(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	cluster := clienttest.Start(t, 3)
 	old := cluster.Config

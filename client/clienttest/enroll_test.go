@@ -15,7 +15,6 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/client/clienttest"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
@@ -39,7 +38,6 @@ func enrollmentToken(t *testing.T, operator *client.Client) string {
 }
 
 func TestEnrollmentTokenWorksOnce(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	cluster := clienttest.Start(t, 3)
 	token, nodes := enrollmentToken(t, clienttest.Connect(t, cluster.Config)), cluster.Config.Addresses

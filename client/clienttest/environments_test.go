@@ -10,13 +10,11 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/client/clienttest"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 // An identity of development reaches no secret of production, by none of the ways that there are,
 // although its policy names all paths.
 func TestDevelopmentNeverReadsProduction(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	cluster := clienttest.Start(t, 3)
 	operator := clienttest.Connect(t, cluster.Config)

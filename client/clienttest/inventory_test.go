@@ -128,6 +128,7 @@ func staticPassword(t *testing.T, c *client.Client) string {
 // The CPU time of an idle cluster of three nodes in this process, first empty and then with secrets
 // under policies. Each window is as long as the runtime's pause between two forced garbage
 // collections, so each has one.
+// The target is a ratio of 1.2.
 func BenchmarkIdleUnderPolicies(b *testing.B) {
 	secrets, window := testsize.Rounds(100_000, 2000), time.Duration(testsize.Rounds(125, 5))*time.Second
 	c := clienttest.Connect(b, clienttest.Start(b, 3).Config)

@@ -16,7 +16,6 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/client/clienttest"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/server/devcluster"
 )
 
@@ -82,7 +81,6 @@ func failOver(t *testing.T, cluster *devcluster.Cluster, operator *client.Client
 }
 
 func TestAppRoleAndLockoutSurviveFailover(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	cluster := clienttest.Start(t, 3)
 	operator, nodes := clienttest.Connect(t, cluster.Config), strangers(t, cluster)
@@ -148,7 +146,6 @@ func passcode(t *testing.T, secret string, steps int64) string {
 }
 
 func TestPasscodeCountsOnceOnAllNodesAndAfterFailover(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	cluster := clienttest.Start(t, 3)
 	operator, nodes := clienttest.Connect(t, cluster.Config), strangers(t, cluster)

@@ -10,13 +10,11 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/client/clienttest"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testidp"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 // Nothing is kept while a person is at their identity provider, so the node that sent them there
 // may be gone when they come back.
 func TestPeopleComeBackAfterAFailover(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	const back = "http://localhost:8250/oidc/callback"
 	cluster, idp := clienttest.Start(t, 3), testidp.New(t)

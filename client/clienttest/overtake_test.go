@@ -10,12 +10,10 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/client/clienttest"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 // The leader must hear that a call overtakes another, whichever node gets it.
 func TestOvertakenAttemptIsShutOutThroughEachNode(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	config := clienttest.Start(t, 3).Config
 	for i, address := range config.Addresses {

@@ -28,7 +28,6 @@ func near(passed, may float64) bool { return passed >= .9*may && passed <= 1.1*m
 // TestNodesShareAQuota asks three nodes at once for much more than a quota allows, and counts what
 // passes.
 func TestNodesShareAQuota(t *testing.T) {
-	testsize.Heavy(t)
 	testsize.FullOnly(t, "it measures a rate in real time")
 	cluster := clienttest.Start(t, 3)
 	operator := clienttest.Connect(t, cluster.Config)
@@ -81,7 +80,6 @@ func TestNodesShareAQuota(t *testing.T) {
 // Followers learn through the leader that a budget is spent, and it stays spent under the next
 // leader. The budget is so large that no follower can use it up alone while the test waits.
 func TestQuotaSurvivesFailover(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	cluster := clienttest.Start(t, 3)
 	operator := clienttest.Connect(t, cluster.Config)

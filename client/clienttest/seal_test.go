@@ -9,14 +9,12 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/client/clienttest"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 // The first node to be sealed handed leadership to one that was about to be, so key shares went to
 // two leaders.
 func TestSealAndUnsealEverywhere(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	cluster := clienttest.Start(t, 3)
 	nodes := make([]*client.Client, 3)
@@ -60,7 +58,6 @@ func TestSealAndUnsealEverywhere(t *testing.T) {
 
 // The others closed its connections before it could learn of its removal.
 func TestRemovedNodeForgetsTheKeys(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	cluster := clienttest.Start(t, 3)
 	config := cluster.Config

@@ -10,7 +10,6 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/client/clienttest"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 // validateAtOnce sends a code 64 times concurrently, and counts the outcomes.
@@ -40,7 +39,6 @@ func validateAtOnce(t *testing.T, nodes []*client.Client, key, code string) map[
 }
 
 func TestTOTPCodeIsValidOnce(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	cluster := clienttest.Start(t, 3)
 	operator := clienttest.Connect(t, cluster.Config)

@@ -19,7 +19,6 @@ import (
 	"github.com/conclave-secrets/conclave/client/clienttest"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testca"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testidp"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 // call writes what an operator would with 'conclave write'.
@@ -52,7 +51,6 @@ func svid(t *testing.T, authority *testca.Pair, id string) func() (certificate, 
 // token is made. One of the development environment is denied what belongs to production, and the
 // audit log tells why.
 func TestWorkloadsNeedNoToken(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	cluster := clienttest.Start(t, 3)
 	operator := clienttest.Connect(t, cluster.Config)

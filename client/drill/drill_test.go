@@ -19,7 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
-func init() { drilltime.Allowance = testsize.Deadline(0) }
+func init() { drilltime.Allowance = testsize.Allowance }
 
 func must[T any](t *testing.T) func(T, error) T {
 	return func(v T, err error) T {

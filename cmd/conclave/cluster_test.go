@@ -23,7 +23,6 @@ import (
 	"github.com/conclave-secrets/conclave/client/clienttest"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testca"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testidp"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 	"github.com/conclave-secrets/conclave/server/devcluster"
 )
@@ -126,7 +125,6 @@ func revoke(c *client.Client, name string) error {
 // RECIPIENT is that of a holder of shares, and "expand FILE" fills in variables. "await PATTERN
 // ARGUMENT..." repeats a command of conclave until its output matches.
 func TestSetup(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	holder, err := age.GenerateX25519Identity()
 	if err != nil {

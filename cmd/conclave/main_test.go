@@ -9,12 +9,24 @@ import (
 	"testing"
 
 	"github.com/rogpeppe/go-internal/testscript"
+
+	"github.com/conclave-secrets/conclave/auth/userpass"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 // programs are what scripts can run.
 var programs = map[string]func(){"conclave": main, "browser": browser, "console-browser": consoleBrowser}
 
-func TestMain(m *testing.M) { testscript.Main(m, programs) }
+func TestMain(m *testing.M) {
+	userpass.Weaken()
+	testscript.Main(heavyPackage{m}, programs)
+}
+
+// heavyPackage runs the tests, after testscript has found that this process is none of the
+// programs.
+type heavyPackage struct{ m *testing.M }
+
+func (p heavyPackage) Run() int { return testsize.HeavyPackage(p.m) }
 
 // browser follows an address through all redirects, as the one of a person who is logged in at
 // their identity provider does.

@@ -12,19 +12,16 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/conclave-secrets/conclave/client/clienttest"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 // A replica that had kept the keys while all voters restarted was taken for the cluster: the status
 // was "serving", and unseal sent no share. And votes were taken without a question.
 func TestReplicaOutlivesTheVoters(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	playWithReplica(t, "testdata/script/replica/restart.txtar")
 }
 
 func TestReplicaReportsASealedLeader(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	playWithReplica(t, "testdata/script/replica/alarms.txtar")
 }

@@ -15,7 +15,7 @@ import (
 )
 
 // Scripts run this binary as conclave, so their drills get the allowance too.
-func init() { drilltime.Allowance = testsize.Deadline(0) }
+func init() { drilltime.Allowance = testsize.Allowance }
 
 // The script in testdata/manual/govern/rollout.after.sh then undoes each step, and tries the
 // shortcuts.

@@ -45,6 +45,7 @@ func TestMutantsAreCaught(t *testing.T) {
 		}
 		return
 	}
+	testsize.Heavy(t)
 	t.Parallel()
 	program := buildMutants(t)
 	run := func(mutant string) string {
@@ -104,8 +105,7 @@ func mutate(name string, right, wrong bool) bool { return mutant == name && wron
 		t.Fatal(err)
 	}
 	program = filepath.Join(dir, "policy.test")
-	// With the tag of make test, the build cache has all other packages.
-	if out, err := exec.Command("go", "test", "-c", "-tags", "faults", "-vet", "off", "-overlay", filepath.Join(dir, "overlay.json"), "-o", program, ".").CombinedOutput(); err != nil {
+	if out, err := exec.Command("go", "test", "-c", "-vet", "off", "-overlay", filepath.Join(dir, "overlay.json"), "-o", program, ".").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	return program

@@ -31,7 +31,7 @@ func (s *site) memoryOf(x *exec.Cmd, line string) float64 {
 }
 
 func TestBesideVaultAgent(t *testing.T) {
-	testsize.FullOnly(t, "a measurement")
+	testsize.Bench(t)
 	harness.VaultProgram(t)
 	const writes = 31
 	s := newSite(t)

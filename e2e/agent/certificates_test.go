@@ -131,7 +131,7 @@ certificate "host" {
 }
 
 func TestOrderLocksAHolderOutOfSSHDAndNginx(t *testing.T) {
-	t.Parallel()
+	testsize.Alone(t)
 	s := newSite(t)
 	roots := s.mountPKI()
 	s.newHostKey()
@@ -184,7 +184,7 @@ trust "crl.pem" {
 	s.run("--context first breakglass order alias=ada --do revoke --incident lost --reason laptop --yes")
 	s.run("--context second breakglass approve lost --yes")
 	approved := time.Now()
-	testwait.Within(t, testsize.Deadline(5*time.Second), state("ada", rejected))
+	testwait.Within(t, testsize.Deadline(t, 5*time.Second), state("ada", rejected))
 	took := time.Since(approved)
 	s.must(state("bob", accepted)())
 	harness.Report(t, "within 5 s", "sshd and nginx rejected the holder %v after the order was approved", took.Round(100*time.Millisecond))
@@ -256,7 +256,7 @@ func TestNginxServesTheRotatedCertificate(t *testing.T) {
 
 func TestNginxNeverServesAnExpiredCertificate(t *testing.T) {
 	testsize.FullOnly(t, "each renewal has only five seconds")
-	t.Parallel()
+	testsize.Alone(t)
 	s := newSite(t)
 	roots := s.mountPKI()
 	s.runNginx("tls.crt", "tls.key", "", "--certificate", "tls=pki/issue/web?common_name=web.example&ttl=15s")

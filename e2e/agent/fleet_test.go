@@ -96,7 +96,7 @@ func (s *site) awaitSubscriptions(want int) {
 
 // All programs have one identity and one address.
 func TestRotationWaitsForOneProgramOfAFleet(t *testing.T) {
-	t.Parallel()
+	testsize.Alone(t)
 	n := testsize.Rounds(1000, 200)
 	s, config := fleetSite(t, harness.Options{Nodes: 3})
 	s.runAgent(config, "job", false)

@@ -227,7 +227,7 @@ var floods = map[string]func(t testing.TB, at edge, who identity, much int) erro
 
 // Whatever one connection does, the node's memory stays as it was and others are served.
 func TestFloods(t *testing.T) {
-	t.Parallel()
+	testsize.Alone(t)
 	c := harness.Start(t, harness.Options{Nodes: 1})
 	g, n := processes(t, c), c.Nodes[0]
 	honest := clienttest.Connect(t, g.Config).KV("secret")

@@ -24,6 +24,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/client/clienttest"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/server/devcluster"
 )
 
@@ -185,3 +186,5 @@ func (w *world) changedBy(t testing.TB, prepare, attempt func()) bool {
 	}
 	return true
 }
+
+func TestMain(m *testing.M) { testsize.HeavyPackage(m) }

@@ -17,7 +17,7 @@ import (
 // A follower that received heartbeats was ready, although it could not connect to the leader.
 // cluster.TestEveryOneWayCut combines the cuts in virtual time.
 func TestOneWayCuts(t *testing.T) {
-	t.Parallel()
+	testsize.Alone(t)
 	network, err := wan.New("a", "b", "c")
 	if err != nil {
 		t.Skipf("needs root: %v", err)

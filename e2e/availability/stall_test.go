@@ -21,7 +21,7 @@ import (
 
 // A write that took 10 s stopped the node, so a pause of shared storage sealed the cluster.
 func TestStalledDisks(t *testing.T) {
-	t.Parallel()
+	testsize.Alone(t)
 	c := harness.Start(t, harness.Options{Lossy: true})
 	c.Run("before", "kv", "put", "secret/app", "VALUE=-")
 	received := startProgram(t, c)

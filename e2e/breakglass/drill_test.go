@@ -12,6 +12,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/internal/order"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 // drill runs the command of the README, and returns its output and its report in both forms.
@@ -29,7 +30,7 @@ func (s *site) drill() (output string, files []string, err error) {
 }
 
 func TestDrill(t *testing.T) {
-	t.Parallel()
+	testsize.Alone(t)
 	s := newSite(t, harness.Options{Build: faults}).withDatabase().withApprovers()
 	output, passed, err := s.drill()
 	if err != nil || !regexp.MustCompile(`Database accounts +pass`).MatchString(output) {

@@ -162,7 +162,7 @@ func (s *site) hammer(c *crowd, n *harness.Node) *hammer {
 }
 
 func TestLargeScope(t *testing.T) {
-	t.Parallel()
+	testsize.Alone(t)
 	n := sizes{10_000, 5_000, 200, 50, 1_000, 100_000}
 	if testsize.Short() {
 		n = sizes{300, 150, 5, 5, 30, 1_000}
@@ -202,7 +202,7 @@ func TestLargeScope(t *testing.T) {
 		cutOff, refused = max(cutOff, h.ended.Sub(acknowledged)), refused+h.refused
 	}
 	testwait.Eventually(t, func() error { return c.compare(before, s.revisions()) })
-	if cutOff > testsize.Deadline(time.Second) {
+	if cutOff > testsize.Deadline(t, time.Second) {
 		t.Errorf("the last response came %v after the order was acknowledged", cutOff)
 	}
 	harness.Figure(t, "one order on three nodes with PostgreSQL, while its targets send requests to all nodes", "plan 2 s, cut-off 1 s, accounts 60 s",

@@ -31,7 +31,7 @@ exec tail -f /dev/null
 `
 
 func TestEnvFileReachesTheServer(t *testing.T) {
-	t.Parallel()
+	testsize.Alone(t)
 	const config = company.Prod + "/config"
 	started := func(round int) string {
 		return fmt.Sprintf("started with [3000] [made up #%d] [made-up] [] [first line\nsecond line]", round)

@@ -56,7 +56,7 @@ func TestConcurrentRequests(t *testing.T) {
 
 func TestConcurrentRequestsOnOtherServers(t *testing.T) {
 	testsize.FullOnly(t, "it needs servers that CI does not install")
-	t.Parallel()
+	testsize.Alone(t)
 	newest, pooled := dbtest.NewestPostgreSQL(t), dbtest.PostgreSQL(t)
 	requestTogether(t, documentedPostgreSQL("postgresql", newest, newest), documentedMySQL("mysql", dbtest.MySQL(t), "CONNECTION_ADMIN"),
 		documentedPostgreSQL("pgbouncer", pooled, dbtest.PgBouncer(t, pooled)))

@@ -43,7 +43,7 @@ func commitFile(t *testing.T, name, content string) (dir string) {
 }
 
 func TestCommittedPasswordIsFoundAndRotated(t *testing.T) {
-	t.Parallel()
+	testsize.Alone(t)
 	pg := dbtest.PostgreSQL(t)
 	pg.Exec("CREATE ROLE shop LOGIN")
 	c := harness.Start(t, harness.Options{Profile: harness.Production})

@@ -24,7 +24,7 @@ import (
 // TestDown takes a database away while leases on its accounts end, and brings it back. Meanwhile
 // others use another database and static secrets.
 func TestDown(t *testing.T) {
-	t.Parallel()
+	testsize.Alone(t)
 	lost, other := dbtest.PostgreSQL(t), dbtest.PostgreSQL(t)
 	c := harness.Start(t, harness.Options{Profile: harness.Production})
 	k := c.GRPC()

@@ -28,7 +28,7 @@ type passwords struct {
 // TestRotationsWhileLeadersChange has many passwords rotated while the leader changes all the time
 // and its clock jumps.
 func TestRotationsWhileLeadersChange(t *testing.T) {
-	t.Parallel()
+	testsize.Alone(t)
 	pg := dbtest.PostgreSQL(t)
 	c := harness.Start(t, harness.Options{Profile: harness.Production, Build: harness.Build{Instrumented: true}})
 	k := &kept{t: t, Cluster: c, db: product{server: pg, may: "SELECT 1"}, api: c.GRPC(), ended: map[*account]bool{}}

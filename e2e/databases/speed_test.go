@@ -21,7 +21,7 @@ const revocation = `DROP ROLE IF EXISTS "{{name}}"`
 
 // TestCredentialSpeed follows docs/reference/performance.md#postgresql-accounts.
 func TestCredentialSpeed(t *testing.T) {
-	testsize.FullOnly(t, "it is a measurement")
+	testsize.Bench(t)
 	harness.VaultProgram(t)
 	const clients = 16
 	pg := dbtest.PostgreSQL(t, dbtest.With("max_connections=200"))

@@ -12,7 +12,7 @@ import (
 )
 
 func TestCostOfAnExport(t *testing.T) {
-	testsize.FullOnly(t, "a measurement")
+	testsize.Bench(t)
 	c, stored := harness.Start(t, harness.Options{Nodes: 1}), 0
 	var medians []float64
 	for _, n := range []int{10_000, 100_000} {

@@ -325,7 +325,7 @@ func force(a, b remote, l *link, d *accounts) (lost int, lag float64) {
 }
 
 func TestFollowerCluster(t *testing.T) {
-	t.Parallel()
+	testsize.Alone(t)
 	l := newLink(t)
 	a, b := startRemote(t, l), startRemote(t, l)
 	d := newAccounts(a)

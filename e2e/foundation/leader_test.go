@@ -14,7 +14,7 @@ import (
 
 func TestLossOfTheLeader(t *testing.T) {
 	testsize.FullOnly(t, "in CI, the simulation checks this")
-	t.Parallel()
+	testsize.Alone(t)
 	c := harness.Start(t, harness.Options{})
 	w := load.NewWrites(c.Client().KV(""))
 	l := load.Start(8, w.Do)

@@ -3,14 +3,17 @@
 package harness
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/testsupport/instrument"
 )
 
 // Build selects a binary. The zero value is the product as it is shipped.
@@ -30,8 +33,8 @@ const product = "./cmd/conclave"
 
 var (
 	plain        = sync.OnceValues(func() (string, error) { return compile("plain", product, nil) })
-	instrumented = sync.OnceValues(func() (string, error) { return compile("instrumented", product, instrument) })
-	simulation   = sync.OnceValues(func() (string, error) { return compile("instrumented", "./e2e/simulation/history", instrument) })
+	instrumented = sync.OnceValues(func() (string, error) { return compile("instrumented", product, instrumentedFlags) })
+	simulation   = sync.OnceValues(func() (string, error) { return compile("instrumented", "./e2e/simulation/history", instrumentedFlags) })
 )
 
 // Binary returns the path of a build, which is brought up to date once in each process.
@@ -119,13 +122,23 @@ func lock(dir string) (unlock func(), err error) {
 	return func() { _ = f.Close() }, nil
 }
 
-func instrument(dir string) (flags []string, err error) {
+func instrumentedFlags(dir string) ([]string, error) {
 	replace := map[string]string{}
-	if err := errors.Join(replaceClock(dir, replace), replaceMutexWaits(dir, replace), addTrials(dir, replace)); err != nil {
+	if err := addTrials(dir, replace); err != nil {
 		return nil, err
 	}
-	overlay, err := writeOverlay(dir, replace)
-	return []string{"-tags", "faults,profile", "-overlay", overlay}, err
+	return instrument.Flags(dir, replace)
+}
+
+// HasTest reports whether a directory of the module has the test that a name or a subtest's name
+// begins with.
+func HasTest(dir, name string) bool {
+	function, _, _ := strings.Cut(name, "/")
+	files, _ := filepath.Glob(filepath.Join(Root(), dir, "*_test.go"))
+	return slices.ContainsFunc(files, func(file string) bool {
+		source, _ := os.ReadFile(file)
+		return strings.Contains(string(source), "\nfunc "+function+"(")
+	})
 }
 
 // Root is the folder of the module.
@@ -138,13 +151,4 @@ func Root() string {
 		dir = filepath.Dir(dir)
 	}
 	panic("the tests run outside the module")
-}
-
-func writeOverlay(dir string, replace map[string]string) (file string, err error) {
-	b, err := json.Marshal(map[string]any{"Replace": replace})
-	if err != nil {
-		return "", err
-	}
-	file = filepath.Join(dir, "overlay.json")
-	return file, os.WriteFile(file, b, 0o600)
 }

@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/testsupport/instrument"
 )
 
 var (
@@ -54,7 +56,7 @@ func adaptToWine(dir string) (flags []string, err error) {
 	if err := os.WriteFile(adapted, bytes.ReplaceAll(source, []byte("svc.IsWindowsService()"), []byte("isWineService()")), 0o600); err != nil {
 		return nil, err
 	}
-	overlay, err := writeOverlay(dir, map[string]string{
+	overlay, err := instrument.WriteOverlay(dir, map[string]string{
 		original:                      adapted,
 		filepath.Join(run, "wine.go"): filepath.Join(Root(), "e2e/harness/testdata/wine/wine.go"),
 	})

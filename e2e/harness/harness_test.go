@@ -7,27 +7,27 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/testsupport/instrument"
 )
 
 // The clock of a program built with the overlay is where the file says.
 func TestClock(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	replace := map[string]string{}
-	if err := replaceClock(dir, replace); err != nil {
-		t.Fatal(err)
-	}
-	overlay, err := writeOverlay(dir, replace)
+	flags, err := instrument.Flags(dir, map[string]string{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	program := `package main
-import "time"
+import (
+	"time"
+)
 func main() { println(time.Now().Year()) }`
 	if err := os.WriteFile(filepath.Join(dir, "main.go"), []byte(program), 0o600); err != nil {
 		t.Fatal(err)
@@ -37,8 +37,8 @@ func main() { println(time.Now().Year()) }`
 		t.Fatal(err)
 	}
 	n.SetClock(100 * 365 * 24 * time.Hour)
-	c := exec.Command("go", "run", "-overlay", overlay, filepath.Join(dir, "main.go"))
-	c.Env = append(os.Environ(), clockVariable+"="+n.clock)
+	c := exec.Command("go", slices.Concat([]string{"run"}, flags, []string{filepath.Join(dir, "main.go")})...)
+	c.Env = append(os.Environ(), instrument.ClockVariable+"="+n.clock)
 	out, err := c.CombinedOutput()
 	if want := time.Now().AddDate(100, 0, -25).Format("2006"); err != nil || strings.TrimSpace(string(out)) != want {
 		t.Errorf("%v: %s, want the year %s", err, out, want)

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/e2e/harness/lossyfs"
+	"github.com/conclave-secrets/conclave/internal/testsupport/instrument"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
@@ -128,7 +129,7 @@ func (n *Node) Start() {
 func environment() []string {
 	var env []string
 	for _, v := range os.Environ() {
-		if strings.HasPrefix(v, testsize.Variable+"=") || !strings.HasPrefix(v, "CONCLAVE_") && !strings.HasPrefix(v, "XDG_") {
+		if strings.HasPrefix(v, testsize.AloneVariable+"=") || !strings.HasPrefix(v, "CONCLAVE_") && !strings.HasPrefix(v, "XDG_") {
 			env = append(env, v)
 		}
 	}
@@ -229,7 +230,7 @@ func (n *Node) SetClock(offset time.Duration) {
 }
 
 // Clock is the variable that gives a command the clock of the node.
-func (n *Node) Clock() string { return clockVariable + "=" + n.clock }
+func (n *Node) Clock() string { return instrument.ClockVariable + "=" + n.clock }
 
 // Dial opens a TCP connection from where the node is. It fits http.Transport.
 func (n *Node) Dial(ctx context.Context, _, address string) (net.Conn, error) {
@@ -238,7 +239,7 @@ func (n *Node) Dial(ctx context.Context, _, address string) (net.Conn, error) {
 
 // Get reads a page of the telemetry listener, such as "/readyz".
 func (n *Node) Get(path string) (status int, body string, err error) {
-	c := http.Client{Timeout: testsize.Deadline(5 * time.Second), Transport: &http.Transport{DialContext: n.Dial, DisableKeepAlives: true}}
+	c := http.Client{Timeout: 5*time.Second + testsize.Allowance, Transport: &http.Transport{DialContext: n.Dial, DisableKeepAlives: true}}
 	r, err := c.Get(n.Telemetry() + path)
 	if err != nil {
 		return 0, "", err

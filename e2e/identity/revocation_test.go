@@ -18,7 +18,7 @@ import (
 // TestRevocation revokes tokens at one node and uses them at all nodes from the moment of the
 // answer (G3).
 func TestRevocation(t *testing.T) {
-	t.Parallel()
+	testsize.Alone(t)
 	c := harness.Start(t, harness.Options{})
 	nodes, root := edges(t, c), c.RootToken
 	n := testsize.Rounds(10_000, 100)
@@ -35,7 +35,7 @@ func TestRevocation(t *testing.T) {
 	})
 	slowest := streamsEnd(t, nodes, root)
 	answered := cutOff(t, c, nodes, root)
-	if slowest > testsize.Deadline(time.Second) || answered > 0 {
+	if slowest > testsize.Deadline(t, time.Second) || answered > 0 {
 		t.Errorf("a stream has ended %v after the revocation; a node that was cut off has answered %d calls", slowest, answered)
 	}
 	harness.Report(t, "none", "%d rounds without a success after a revocation; a node cut off for 2 s served %d requests", n, answered)

@@ -17,6 +17,7 @@ import (
 )
 
 func TestInstall(t *testing.T) {
+	testsize.Alone(t)
 	n := start(t)
 	user := 1_000_000_000 + rand.N(1_000_000)
 	began := time.Now()
@@ -26,7 +27,7 @@ func TestInstall(t *testing.T) {
 	r.await(t, 3, nil)
 
 	t.Run("install", func(t *testing.T) {
-		if t.Logf("three nodes served after %v", took); took > testsize.Deadline(time.Minute) {
+		if t.Logf("three nodes served after %v", took); took > testsize.Deadline(t, time.Minute) {
 			t.Error("the installation took more than a minute")
 		}
 		if _, err := n.Try("", "kubectl", "exec", "-n", "conclave", "conclave-0", "--", "/bin/sh", "-c", ":"); err == nil {

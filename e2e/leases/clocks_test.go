@@ -16,7 +16,7 @@ import (
 // TestClocks has clocks jump by an hour, and one go back and forth all the time, on the leader and
 // on a follower. The test's own clock stays true.
 func TestClocks(t *testing.T) {
-	t.Parallel()
+	testsize.Alone(t)
 	l := newLibrary(t)
 	type loan struct {
 		thing string
@@ -60,7 +60,7 @@ func TestClocks(t *testing.T) {
 	if worstEarly > 0 {
 		t.Errorf("a lease has ended %v early", worstEarly)
 	}
-	if worstLate > testsize.Deadline(5*time.Second) {
+	if worstLate > testsize.Deadline(t, 5*time.Second) {
 		t.Errorf("a lease has ended %v late", worstLate)
 	}
 	harness.Figure(t, "15 leases for each way in which a clock jumps by an hour, on the leader and on a follower", "5 s",

@@ -21,7 +21,7 @@ import (
 
 // TestDatabaseLeases follows leases and rotations on real servers that fail or reject changes.
 func TestDatabaseLeases(t *testing.T) {
-	t.Parallel()
+	testsize.Alone(t)
 	s := &servers{cluster: harness.Start(t, harness.Options{Profile: harness.Production, Nodes: 1}), pg: dbtest.PostgreSQL(t), maria: dbtest.MariaDB(t), redis: dbtest.Redis(t)}
 	s.Caller, s.web = s.cluster.GRPC(), s.cluster.HTTP(s.cluster.Nodes[0])
 	for name, test := range map[string]func(*mount){
@@ -29,7 +29,7 @@ func TestDatabaseLeases(t *testing.T) {
 		"changed-role": changedRole, "rejected-rotation": rejectedRotation, "removed-mount": removedMount,
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+			testsize.Alone(t)
 			m := &mount{t, s, name}
 			m.Must(m, "write", "sys/mounts/"+name, fields{"type": "database"})
 			test(m)
@@ -75,7 +75,7 @@ func outage(m *mount) {
 		}
 	}
 	load.Wait()
-	if latest > testsize.Deadline(5*time.Second) {
+	if latest > testsize.Deadline(m, 5*time.Second) {
 		m.Errorf("an account on a healthy server outlived its lease by %v", latest)
 	}
 	attempts, returned := l.set(false), time.Now()
@@ -84,7 +84,7 @@ func outage(m *mount) {
 			m.Fatalf("21 logins to the failing server within %v", span)
 		}
 	}
-	m.awaitNoLeases(testsize.Deadline(time.Minute))
+	m.awaitNoLeases(testsize.Deadline(m, time.Minute))
 	took := time.Since(returned)
 	for _, a := range stranded {
 		if err := m.gone(a); err != nil {

@@ -20,7 +20,7 @@ import (
 
 // Very many leases expire in one second, and the leader is killed in the middle.
 func TestLeasesExpireTogether(t *testing.T) {
-	t.Parallel()
+	testsize.Alone(t)
 	l := newLibrary(t)
 	n := testsize.Rounds(100_000, 2_000)
 	end := time.Now().Add(10*time.Second + time.Duration(n/2)*time.Millisecond/2).Truncate(time.Second)
@@ -104,7 +104,7 @@ func (l *library) watchOthers() func(moment time.Time) (slowest time.Duration, c
 
 // Leases expire at the highest steady rate for which G4 holds.
 func TestLeasesExpireSteadily(t *testing.T) {
-	t.Parallel()
+	testsize.Alone(t)
 	l := newLibrary(t)
 	const rate = 1000
 	seconds := testsize.Rounds(60, 2)
@@ -123,7 +123,7 @@ func TestLeasesExpireSteadily(t *testing.T) {
 		late[i] = at.Sub(end(i))
 	}
 	latest := slices.Max(late)
-	if latest > testsize.Deadline(5*time.Second) {
+	if latest > testsize.Deadline(t, 5*time.Second) {
 		t.Errorf("a lease was revoked %v late, at the rate up to which G4 holds", latest)
 	}
 	harness.Figure(t, fmt.Sprintf("%d leases expire each second for %d s on three nodes; times are taken at the target", rate, seconds), "p99.9 2 s, maximum 5 s",
@@ -141,7 +141,7 @@ func (l *library) heap() float64 {
 
 // A new leader revokes what is due although very many other leases are live.
 func TestFailoverWithManyLeases(t *testing.T) {
-	t.Parallel()
+	testsize.Alone(t)
 	l := newLibrary(t)
 	n := testsize.Rounds(1_000_000, 5_000)
 	leader := l.Leader()
@@ -171,7 +171,7 @@ func TestFailoverWithManyLeases(t *testing.T) {
 		}
 	}
 	l.mu.Unlock()
-	if late := first.Sub(elected); late > testsize.Deadline(5*time.Second) {
+	if late := first.Sub(elected); late > testsize.Deadline(t, 5*time.Second) {
 		t.Errorf("the next leader revoked the first lease %v after its election", late)
 	}
 	if each > 1500 && !testsize.Short() { // with few leases, fixed costs dominate

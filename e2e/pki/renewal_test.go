@@ -36,7 +36,7 @@ func handshake(ctx context.Context, roots *x509.CertPool, server, client data) e
 
 func TestIntermediateRenewsUnderLoad(t *testing.T) {
 	testsize.FullOnly(t, "it takes three renewals in real time")
-	t.Parallel()
+	testsize.Alone(t)
 	c := startCA(t, 3)
 	csr := c.write("pki/intermediate/generate/internal", fields{"common_name": "Minute", "key_type": "ec"}).CSR
 	signed := c.write("pki/root/sign-intermediate", fields{"csr": csr, "ttl": "1m"})

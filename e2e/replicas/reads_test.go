@@ -19,7 +19,7 @@ import (
 // equal shares. The nodes share this machine's cores, so rates say nothing; on machines of their
 // own, the node that spends most CPU for each read of the cluster would be the limit.
 func TestReadsScale(t *testing.T) {
-	testsize.FullOnly(t, "it is a measurement")
+	testsize.Bench(t)
 	const readers = 64 // of each node that is read at
 	c := harness.Start(t, harness.Options{})
 	leader := c.Leader()

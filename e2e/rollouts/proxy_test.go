@@ -58,7 +58,7 @@ func (s *shop) startProxy(services [][]*instance) (addresses []string) {
 
 func TestRealServersBehindAProxy(t *testing.T) {
 	testsize.FullOnly(t, "it runs Node.js, gunicorn and nginx through 100 changes")
-	t.Parallel()
+	testsize.Alone(t)
 	s, random := startShop(t, 3, 10, "--turns"), rand.New(rand.NewPCG(testsize.Seed(t), 0))
 	s.write("wsgi.py", pythonServer)
 	commands := [][]string{

@@ -212,7 +212,7 @@ func TestALeakReplacesBothAccounts(t *testing.T) {
 
 func TestHundredsOfRotationsOnPostgreSQL(t *testing.T) {
 	testsize.FullOnly(t, "it takes many minutes")
-	t.Parallel()
+	testsize.Alone(t)
 	s := startShop(t, 20)
 	s.usePostgreSQL(300 * time.Millisecond)
 	s.rotateUnderFaults(func() { // the pooler's are the only old ones
@@ -222,7 +222,7 @@ func TestHundredsOfRotationsOnPostgreSQL(t *testing.T) {
 
 func TestHundredsOfRotationsOnMariaDB(t *testing.T) {
 	testsize.FullOnly(t, "it takes many minutes")
-	t.Parallel()
+	testsize.Alone(t)
 	s := startShop(t, 20)
 	s.useMariaDB(0)
 	s.rotateUnderFaults(func() { s.primary.Exec("KILL USER shop") })

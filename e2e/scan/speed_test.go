@@ -43,7 +43,7 @@ func measure(t *testing.T, code int, dir string, command ...string) outcome {
 }
 
 func TestSpeedupOnTwoCores(t *testing.T) {
-	testsize.FullOnly(t, "it measures time")
+	testsize.Bench(t)
 	conclave, tree := harness.Binary(t, harness.Build{}), dependencies(t)
 	var one, two []outcome
 	for range 5 {
@@ -74,7 +74,7 @@ func history(t *testing.T, commits int) string {
 }
 
 func TestLongHistory(t *testing.T) {
-	testsize.FullOnly(t, "it measures time")
+	testsize.Bench(t)
 	conclave, short, long := harness.Binary(t, harness.Build{}), history(t, 1000), history(t, 10_000)
 	var shortRuns, longRuns []outcome
 	for range 3 {
@@ -87,7 +87,7 @@ func TestLongHistory(t *testing.T) {
 }
 
 func TestHookLatency(t *testing.T) {
-	testsize.FullOnly(t, "it measures time")
+	testsize.Bench(t)
 	repo := history(t, 200)
 	write(t, filepath.Join(repo, ".env"), newSetting())
 	expect(t, 0, repo, "sh", "-c", `git reset -q --hard && "$0" scan install-hook && for f in dir1/*; do echo >> $f; done && git add .`, harness.Binary(t, harness.Build{}))

@@ -163,7 +163,7 @@ func (c *cluster) coldStart() {
 	elected := time.Now()
 	c.serves()
 	took := time.Since(elected)
-	if c.t.Logf("%d nodes served %v after the election", len(c.Nodes), took); took > testsize.Deadline(5*time.Second) {
+	if c.t.Logf("%d nodes served %v after the election", len(c.Nodes), took); took > testsize.Deadline(c.t, 5*time.Second) {
 		c.t.Errorf("the cold start took %v", took)
 	}
 }

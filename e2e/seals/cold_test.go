@@ -17,7 +17,7 @@ import (
 )
 
 func TestColdStartWithKeyFile(t *testing.T) {
-	t.Parallel()
+	testsize.Alone(t)
 	c := start(t, 3, map[string]string{"file": keyFile(t, "file")})
 	c.says("operator status", "Cold start automatic, with file", "Seal file: working", "was not verified in the last 180 days")
 	c.coldStart()
@@ -62,9 +62,10 @@ func TestInitWithASealThatDoesNotWork(t *testing.T) {
 }
 
 func TestAnotherSealOpens(t *testing.T) {
+	testsize.Alone(t)
 	for name, mode := range map[string]sealtest.Mode{"hangs": sealtest.Hanging, "denies": sealtest.Denying, "garbles": sealtest.Garbling, "lies": sealtest.Lying} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+			testsize.Alone(t)
 			broken := sealtest.NewKMS(t)
 			c := start(t, 1, map[string]string{"a": broken.Block("a"), "b": keyFile(t, "b")})
 			broken.Set(mode)
@@ -75,7 +76,6 @@ func TestAnotherSealOpens(t *testing.T) {
 			}
 		})
 	}
-	t.Parallel()
 }
 
 func TestAllSealsGone(t *testing.T) {
@@ -112,7 +112,7 @@ func TestAllSealsGone(t *testing.T) {
 }
 
 func TestOrderToSealWins(t *testing.T) {
-	t.Parallel()
+	testsize.Alone(t)
 	c := start(t, 3, map[string]string{"file": keyFile(t, "file")})
 	absent := c.Others(c.Leader())[0]
 	absent.Kill() // it keeps its file, and its own log lacks the order
@@ -160,7 +160,7 @@ func TestRemovedNodeStaysSealed(t *testing.T) {
 }
 
 func TestSealsChangeUnderLoad(t *testing.T) {
-	t.Parallel()
+	testsize.Alone(t)
 	c := start(t, 3, nil)
 	kv, done := c.Client().KV("secret"), make(chan struct{})
 	var load sync.WaitGroup

@@ -22,7 +22,7 @@ const softHSM = "/usr/lib/softhsm/libsofthsm2.so"
 
 func TestSoftHSM(t *testing.T) {
 	testsize.FullOnly(t, "it needs SoftHSM")
-	t.Parallel()
+	testsize.Alone(t)
 	if _, err := exec.LookPath("pkcs11-tool"); err != nil {
 		t.Skip("needs pkcs11-tool (Debian package opensc)")
 	}

@@ -110,11 +110,11 @@ func (c *cluster) killInRekey(kms *sealtest.KMS, generation, step int, random *r
 }
 
 func TestRekeyKilledWhileAKMSIsDown(t *testing.T) {
-	t.Parallel()
+	testsize.Alone(t)
 	seed, clusters := testsize.Seed(t), testsize.Rounds(5, 1)
 	for i := range clusters {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
-			t.Parallel()
+			testsize.Alone(t)
 			steps := []int{responded, committing}
 			if !testsize.Short() {
 				steps = slices.Repeat([]int{1, 2, 3, 4, 5, lastRequest, filesWritten, committing, responded, tidying}, 2)
@@ -181,7 +181,7 @@ func rekeyRounds(t *testing.T, steps []int, random *rand.Rand) {
 }
 
 func TestCapturedSeedOpensNoLaterFile(t *testing.T) {
-	t.Parallel()
+	testsize.Alone(t)
 	up, down := sealtest.NewKMS(t), sealtest.NewKMS(t)
 	c := start(t, 1, map[string]string{"up": up.Block("up"), "down": down.Block("down")})
 	n, captured := c.Nodes[0], slices.Concat(up.Seeds(), down.Seeds())
@@ -230,7 +230,7 @@ func TestCapturedSeedOpensNoLaterFile(t *testing.T) {
 }
 
 func TestBadFilesAreRejectedByName(t *testing.T) {
-	t.Parallel()
+	testsize.Alone(t)
 	kms := sealtest.NewKMS(t)
 	blocks := map[string]string{}
 	for _, name := range []string{"altered", "cut", "foreign", "planted", "public"} {

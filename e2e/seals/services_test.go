@@ -63,7 +63,7 @@ path "transit/decrypt/unseal" { capabilities = ["update"] }
 path "transit/+/other" { capabilities = ["update"] }`
 
 func TestVaultTransit(t *testing.T) {
-	t.Parallel()
+	testsize.Alone(t)
 	v := harness.StartDevVault(t)
 	vault := func(stdin, line string) string {
 		return strings.TrimSpace(run(t, v.Env, stdin, append([]string{harness.VaultProgram(t)}, strings.Fields(line)...)...))
@@ -115,7 +115,7 @@ func TestVaultTransit(t *testing.T) {
 }
 
 func TestConclaveTransit(t *testing.T) {
-	t.Parallel()
+	testsize.Alone(t)
 	kms := start(t, 1, nil)
 	kms.Run("", "mount", "enable", "transit", "--type", "transit")
 	kms.must("write", "transit/keys/unseal", fields{})
@@ -141,7 +141,7 @@ func TestConclaveTransit(t *testing.T) {
 
 func TestAWSKMS(t *testing.T) {
 	testsize.FullOnly(t, "it needs moto")
-	t.Parallel()
+	testsize.Alone(t)
 	endpoint := harness.StartMoto(t)
 	post := func(path, contentType, body string) string {
 		r, _ := http.NewRequestWithContext(t.Context(), http.MethodPost, endpoint+path, strings.NewReader(body))
@@ -204,7 +204,7 @@ func TestAWSKMS(t *testing.T) {
 }
 
 func TestAzureKeyVault(t *testing.T) {
-	t.Parallel()
+	testsize.Alone(t)
 	azure := azuretest.Start(t)
 	first := azure.Rotate(t, "unseal")
 	c := start(t, 1, block("azurekeyvault", "vault_url", azure.URL, "key_name", "unseal", "authority_url", azure.URL, "tls_ca_cert", azure.CAFile,
@@ -216,7 +216,7 @@ func TestAzureKeyVault(t *testing.T) {
 }
 
 func TestGoogleCloudKMS(t *testing.T) {
-	t.Parallel()
+	testsize.Alone(t)
 	google := googletest.Start(t)
 	c := start(t, 1, block("gcpckms", "project", googletest.Project, "region", googletest.Region, "key_ring", googletest.KeyRing,
 		"crypto_key", "unseal", "endpoint", google.URL, "credentials_file", sealtest.File(t, google.Key)))

@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 func (c *cluster) shell(script string, args ...string) {
@@ -20,7 +22,7 @@ func (c *cluster) shell(script string, args ...string) {
 }
 
 func TestRolledBackDiskNeedsShares(t *testing.T) {
-	t.Parallel()
+	testsize.Alone(t)
 	c := start(t, 1, map[string]string{"file": keyFile(t, "file")})
 	n, checkpoint, old := c.Nodes[0], filepath.Join(t.TempDir(), "checkpoint"), filepath.Join(t.TempDir(), "old")
 	n.Stop()

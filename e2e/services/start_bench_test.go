@@ -16,6 +16,7 @@ const roundTrip = 400 * time.Millisecond
 
 // BenchmarkStartWithSets reports how many round trips three sets add to a start, as the difference
 // of the fastest of five starts over a slow link. Each set refers to another secret.
+// The target is at most one round trip.
 func BenchmarkStartWithSets(b *testing.B) {
 	c := startTeam(b, "plain", "including")
 	for i := range 3 {

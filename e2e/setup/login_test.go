@@ -215,7 +215,7 @@ func (l logins) byDevice(issuer, secret string, confirm func(page, user string))
 
 func TestOnlyIdleLoginsExpire(t *testing.T) {
 	testsize.FullOnly(t, "it depends on real time")
-	t.Parallel()
+	testsize.Alone(t)
 	l := startLogins(t)
 	l.Alice.Run("write", "auth/userpass/users/lena", "token_ttl=30s")
 	active, idle := l.lena, l.laptop("idle")

@@ -53,7 +53,7 @@ func (w *team) setDatabase(variable string, settings ...string) {
 // SHOP reaches its maximum TTL three times. REPORTS lasts an hour, so only a revocation removes it.
 // In a short run, SHOP's TTL is less than a failover may take, so its logins may fail.
 func TestTwoRolesAcrossTheirTTLs(t *testing.T) {
-	t.Parallel()
+	testsize.Alone(t)
 	w, ttl := startTeam(t), time.Duration(testsize.Rounds(90, 3))*time.Second
 	if testsize.Short() { // no turn can finish within that TTL
 		w.Lead.Run("app", "create", "web/orders", "--env", "prod", "--turns=false")

@@ -47,7 +47,7 @@ func metric(t *testing.T, n *harness.Node, name string) float64 {
 }
 
 func TestHungSinkStopsNothing(t *testing.T) {
-	t.Parallel()
+	testsize.Alone(t)
 	r := sinktest.Start(t, "http")
 	r.Hang()
 	c, reads := reading(t, r.Settings)
@@ -96,7 +96,7 @@ func lagOf(t *testing.T, n *harness.Node) float64 {
 }
 
 func TestCostOfSinks(t *testing.T) {
-	testsize.FullOnly(t, "it measures")
+	testsize.Bench(t)
 	hung, arrivals := sinktest.Start(t, "http"), make(chan time.Time, 1)
 	hung.Hang()
 	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {

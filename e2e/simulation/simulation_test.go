@@ -77,7 +77,7 @@ func TestEachCheckerCanFail(t *testing.T) {
 const timeVariable = "CONCLAVE_SIMULATE"
 
 func TestRandomHistories(t *testing.T) {
-	t.Parallel()
+	testsize.Alone(t)
 	harness.Simulation(t)
 	patience, err := time.ParseDuration(cmp.Or(os.Getenv(timeVariable), "20m"))
 	if err != nil {
@@ -167,7 +167,7 @@ func (h history) checkCoverage(t *testing.T, isLong bool) {
 
 // It reports how long they need, and fails only if that is more than a nightly run has for each.
 func TestRandomHistoriesNoticeAMissingProtection(t *testing.T) {
-	testsize.FullOnly(t, "it takes many minutes")
+	testsize.Bench(t)
 	const maxHistories = 12
 	for _, checker := range slices.Sorted(maps.Keys(protections)) {
 		t.Run(checker, func(t *testing.T) {

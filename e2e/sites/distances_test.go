@@ -61,7 +61,7 @@ func (b *bed) elections() (count int) {
 // TestDistances prints the table of docs/reference/performance.md: the longest gap between two
 // writes.
 func TestDistances(t *testing.T) {
-	t.Parallel()
+	testsize.Alone(t)
 	needsNamespaces(t)
 	names := []string{"50ms", "100ms", "150ms", "300ms", "500ms"}[:testsize.Rounds(5, 1)]
 	rounds := testsize.Rounds(2, 1)

@@ -127,7 +127,7 @@ func (u *users) judgeLeases() (count int, late time.Duration) {
 		over := at.Sub(l.until) - u.leaderless(span{l.until, at})
 		if at.Before(l.from) {
 			u.violated("G4: a lease was revoked at %s, %v early", at.Format("15:04:05.000"), l.from.Sub(at))
-		} else if over > testsize.Deadline(5*time.Second) {
+		} else if over > testsize.Deadline(u.t, 5*time.Second) {
 			u.violated("G4: a lease was revoked at %s, %v late besides elections", at.Format("15:04:05.000"), over)
 		}
 		late = max(late, over)

@@ -17,7 +17,7 @@ import (
 // TestLayouts prints the tables of the three layouts in docs/operate/multi-datacenter.md. The
 // leader is in east.
 func TestLayouts(t *testing.T) {
-	testsize.FullOnly(t, "it is a measurement")
+	testsize.Bench(t)
 	needsNamespaces(t)
 	home := threeSites
 	home.voters, home.replicas = [3]int{3, 0, 0}, [3]int{0, 1, 1}

@@ -17,7 +17,7 @@ import (
 
 // TestLossOfASite times the loss of each site while it has the leader.
 func TestLossOfASite(t *testing.T) {
-	testsize.FullOnly(t, "it times eight nodes on an idle machine")
+	testsize.Bench(t)
 	needsNamespaces(t)
 	var gaps, equal []time.Duration
 	w := newWriters(newBed(t, threeSites, harness.Build{}))
@@ -36,7 +36,7 @@ func TestLossOfASite(t *testing.T) {
 
 // TestThreeSites checks G1 to G7 while clusters meet random faults.
 func TestThreeSites(t *testing.T) {
-	t.Parallel()
+	testsize.Alone(t)
 	needsNamespaces(t)
 	seed := testsize.Seed(t)
 	if testsize.Short() {

@@ -40,7 +40,7 @@ func (s samples) String() string {
 
 // TestStaleReadLatency times stale reads in a site that is cut off.
 func TestStaleReadLatency(t *testing.T) {
-	testsize.FullOnly(t, "it is a measurement")
+	testsize.Bench(t)
 	needsNamespaces(t)
 	w := newWriters(newBed(t, threeSites, harness.Build{}))
 	times := w.readWhileCutOff(w.Sites[2])

@@ -18,7 +18,7 @@ import (
 // TestRoundTripsOfAWrite compares the writes of one client beside the leader with and without a
 // distance to the other voters. Without one, a write costs the syncs and the computing alone.
 func TestRoundTripsOfAWrite(t *testing.T) {
-	t.Parallel()
+	testsize.Alone(t)
 	needsNamespaces(t)
 	const distance = 80 * time.Millisecond
 	b := newBed(t, layout{voters: threeSites.voters}, harness.Build{})

@@ -61,7 +61,7 @@ func mutexSeconds(profile string) float64 {
 
 // TestCostsOfRequests counts what requests cost the three nodes besides CPU time.
 func TestCostsOfRequests(t *testing.T) {
-	testsize.FullOnly(t, "it is a measurement")
+	testsize.Bench(t)
 	c := harness.Start(t, harness.Options{Build: harness.Build{Instrumented: true}})
 	c.AwaitVoters()
 	s := conclave(t, c, c.Leader())
@@ -83,7 +83,7 @@ func TestCostsOfRequests(t *testing.T) {
 
 // TestCostsOfRestarts restarts a follower of a cluster with 50,000 secrets.
 func TestCostsOfRestarts(t *testing.T) {
-	testsize.FullOnly(t, "it is a measurement")
+	testsize.Bench(t)
 	const stored = 50_000
 	c := startCluster(t, harness.Options{})
 	c.AwaitVoters()
@@ -117,7 +117,7 @@ func TestCostsOfRestarts(t *testing.T) {
 
 // TestMemoryAfterHTTPWrites is the first half of TestScale, with writes that store no responses.
 func TestMemoryAfterHTTPWrites(t *testing.T) {
-	testsize.FullOnly(t, "it is a measurement")
+	testsize.Bench(t)
 	const stored = 100_000
 	c := startCluster(t, harness.Options{})
 	s := &system{t: t, web: harness.HTTPS(t, string(c.Config().CA)), token: c.RootToken, urls: []string{c.Leader().HTTP()}}

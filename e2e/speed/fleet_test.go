@@ -34,7 +34,7 @@ const (
 
 // TestFleet follows docs/reference/performance.md#fleets.
 func TestFleet(t *testing.T) {
-	testsize.FullOnly(t, "it is a measurement")
+	testsize.Bench(t)
 	current, released := buildPrograms(t), harness.Program(t, polling, programsSource)
 	now, before := newFleet(t, harness.Profiled(), smallFleet), newFleet(t, harness.Build{Commit: polling}, smallFleet)
 	now.binary, before.binary = current, released

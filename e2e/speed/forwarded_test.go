@@ -14,7 +14,7 @@ import (
 
 // TestForwardedWrites uses HTTP, because the SDK sends its writes to the leader.
 func TestForwardedWrites(t *testing.T) {
-	testsize.FullOnly(t, "it is a measurement")
+	testsize.Bench(t)
 	c := startCluster(t, harness.Options{})
 	c.AwaitVoters()
 	leader := c.Leader()

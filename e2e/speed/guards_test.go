@@ -15,7 +15,7 @@ import (
 const beforeGuards = "c9f1a8b6"
 
 func TestCostOfGuards(t *testing.T) {
-	testsize.FullOnly(t, "it is a measurement")
+	testsize.Bench(t)
 	start := func(build harness.Build) *system {
 		c := harness.Start(t, harness.Options{Build: build})
 		c.AwaitVoters()

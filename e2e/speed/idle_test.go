@@ -35,7 +35,7 @@ func scheduled(t *testing.T, c *harness.Cluster) (cpu time.Duration, runs int64)
 
 // Three unsealed nodes that nobody calls.
 func TestIdle(t *testing.T) {
-	testsize.FullOnly(t, "it is a measurement")
+	testsize.Bench(t)
 	c := harness.Start(t, harness.Options{})
 	c.AwaitVoters()
 	tick := time.NewTicker(10 * time.Second)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/load"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 // syncs appends 512 bytes to a file in a folder and syncs it.
@@ -64,7 +65,7 @@ func roundTrips(t *testing.T) load.Way {
 // TestLatency measures writes over HTTP at the leader, in turns with what its disk and the network
 // take.
 func TestLatency(t *testing.T) {
-	t.Parallel()
+	testsize.Alone(t)
 	const (
 		usualSync, usualWrite = 300 * time.Microsecond, time.Millisecond
 		delay, allowance      = 2 * time.Millisecond, 300 * time.Microsecond

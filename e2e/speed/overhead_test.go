@@ -38,7 +38,7 @@ func measureOverheads(t *testing.T, c *harness.Cluster, edge string, calls ...ov
 
 // TestOverheadOfGRPC has the SDK call all nodes with a client certificate.
 func TestOverheadOfGRPC(t *testing.T) {
-	testsize.FullOnly(t, "it is a measurement")
+	testsize.Bench(t)
 	c := startCluster(t, harness.Options{})
 	full, pids := c.Client().KV(""), pidsOf(c)
 	empty, emptyPIDs := startEmpty(t, len(c.Nodes))
@@ -53,7 +53,7 @@ func TestOverheadOfGRPC(t *testing.T) {
 
 // TestOverheadOfHTTP spreads clients with a token over all nodes.
 func TestOverheadOfHTTP(t *testing.T) {
-	testsize.FullOnly(t, "it is a measurement")
+	testsize.Bench(t)
 	c := startCluster(t, harness.Options{})
 	s, echo := conclave(t, c, c.Nodes...), startEcho(t)
 	beside := func(name string, x request, most float64) overhead {

@@ -135,7 +135,7 @@ func (s *system) signIn() (visit func(page string)) {
 }
 
 func TestCostOfOverviews(t *testing.T) {
-	testsize.FullOnly(t, "it is a measurement")
+	testsize.Bench(t)
 	const method = "three nodes with 100,000 labeled secrets, a minute after a load in batches; CPU time of all nodes; medians of 7 turns, but one sign-in"
 	c := newCompany(t, 3, 100_000)
 	<-time.After(time.Minute)
@@ -196,7 +196,7 @@ func (c *company) readsDuringEvidence(kind string) {
 }
 
 func TestFirstPagesOfAMillionSecrets(t *testing.T) {
-	testsize.FullOnly(t, "it is a measurement")
+	testsize.Bench(t)
 	companies := [2]*company{newCompany(t, 1, 100_000), newCompany(t, 1, 1_000_000)}
 	<-time.After(20 * time.Second)
 	table := "| page | caller | 100,000 | 1,000,000 | ratio |\n|---|---|--:|--:|--:|"

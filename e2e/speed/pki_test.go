@@ -55,7 +55,7 @@ func bareCertificate(t *testing.T) load.Way {
 }
 
 func TestCostOfACertificate(t *testing.T) {
-	testsize.FullOnly(t, "it is a measurement")
+	testsize.Bench(t)
 	v := harness.StartVault(t, 3)
 	vault := &system{t: t, pids: v.PIDs, web: harness.HTTPS(t, v.CA), urls: []string{v.Address}, token: v.Token}
 	vault.must("PUT", "sys/audit/file", `{"type": "file", "options": {"file_path": %q}}`, filepath.Join(v.Dir, "audit.log"))
@@ -123,7 +123,7 @@ func inParallel(t *testing.T, n int, do func(i int) error) time.Duration {
 }
 
 func TestManyRevocations(t *testing.T) {
-	testsize.FullOnly(t, "it is a measurement")
+	testsize.Bench(t)
 	const many, sample = 100_000, 300
 	c := startCluster(t, harness.Options{})
 	s, stored, _ := issuingTLS(*conclave(t, c, c.Leader()), c.RootToken)

@@ -18,7 +18,7 @@ import (
 var newestRelease = harness.Build{Commit: harness.NewestRelease}
 
 func TestKVAgainstTheRelease(t *testing.T) {
-	testsize.FullOnly(t, "it is a measurement")
+	testsize.Bench(t)
 	current, released := startCluster(t, harness.Options{}), harness.Start(t, harness.Options{Build: newestRelease})
 	now, before := conclave(t, current, current.Leader()), conclave(t, released, released.Leader())
 	for _, x := range []struct {
@@ -40,7 +40,7 @@ func compared(m []load.Measurement) string {
 }
 
 func TestSlowDiskAgainstTheRelease(t *testing.T) {
-	testsize.FullOnly(t, "it is a measurement")
+	testsize.Bench(t)
 	var writes, reads []load.Way
 	for _, build := range []harness.Build{harness.Profiled(), newestRelease} {
 		c := harness.Start(t, harness.Options{Build: build, Lossy: true})
@@ -92,7 +92,7 @@ func (f *fleet) measureChanges() changeCost {
 
 // Two cores cannot serve both fleets at once.
 func TestChangeAgainstTheRelease(t *testing.T) {
-	testsize.FullOnly(t, "it is a measurement")
+	testsize.Bench(t)
 	current, released := buildPrograms(t), harness.Program(t, harness.NewestRelease, programsSource)
 	now := newFleet(t, harness.Profiled(), smallFleet)
 	now.binary = current

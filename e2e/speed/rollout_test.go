@@ -63,7 +63,7 @@ func (f *fleet) rollOut(programs int) (cpu, duration time.Duration) {
 
 // TestRollout follows docs/reference/performance.md#rollouts.
 func TestRollout(t *testing.T) {
-	testsize.FullOnly(t, "it is a measurement")
+	testsize.Bench(t)
 	const tenth = largeFleet / 10
 	now := newFleet(t, harness.Profiled(), smallFleet).oneApp()
 	now.binary = buildPrograms(t)

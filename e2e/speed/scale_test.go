@@ -178,7 +178,7 @@ func (f footprint) String() string {
 // TestScale fills a cluster with 100,000 secrets by single writes and with 900,000 more by batches,
 // and restarts it a minute after each load.
 func TestScale(t *testing.T) {
-	t.Parallel()
+	testsize.Alone(t)
 	few, many := testsize.Rounds(100_000, 500), testsize.Rounds(1_000_000, 3000)
 	c := startCluster(t, harness.Options{})
 	loaded := fill(t, c, 0, few, 256, 1)

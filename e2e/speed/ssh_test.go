@@ -62,7 +62,7 @@ func bareSSHSignature(t *testing.T) float64 {
 }
 
 func TestCostOfAnSSHSignature(t *testing.T) {
-	testsize.FullOnly(t, "it is a measurement")
+	testsize.Bench(t)
 	bare := bareSSHSignature(t)
 	v := harness.StartVault(t, 3)
 	vault := &system{t: t, pids: v.PIDs, web: harness.HTTPS(t, v.CA), urls: []string{v.Address}, token: v.Token}

@@ -30,7 +30,7 @@ path "transit/sign/ed" { capabilities = ["update"] }`)
 }
 
 func TestTransitAgainstVault(t *testing.T) {
-	testsize.FullOnly(t, "it is a measurement")
+	testsize.Bench(t)
 	vault := startVault(t)
 	c := startCluster(t, harness.Options{})
 	ours := conclave(t, c, c.Leader())

@@ -15,7 +15,7 @@ import (
 )
 
 func TestCostOfVariableHistory(t *testing.T) {
-	testsize.FullOnly(t, "it is a measurement")
+	testsize.Bench(t)
 	const (
 		variables, rounds = 200, 21
 		method            = `One node has three services with 200 variables of 26 bytes: after 10 edits, after 1,500 edits of one variable,

@@ -43,7 +43,7 @@ func snapshotsOf(t *testing.T, n *harness.Node) []string {
 // TestAgainstVault sends the same requests to the leaders of both, then to all their nodes, and
 // prints the table of docs/reference/performance.md.
 func TestAgainstVault(t *testing.T) {
-	testsize.FullOnly(t, "it is a measurement")
+	testsize.Bench(t)
 	vault := startVault(t)
 	c := startCluster(t, harness.Options{})
 	leader := c.Leader()

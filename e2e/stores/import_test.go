@@ -18,7 +18,7 @@ import (
 )
 
 func TestImportTime(t *testing.T) {
-	testsize.FullOnly(t, "it is a measurement")
+	testsize.Bench(t)
 	const secrets = 1000
 	store, to, value := smtest.Start(t), clienttest.Connect(t, clienttest.Start(t, 3).Config), strings.Repeat("x", 256)
 	for i := range secrets {

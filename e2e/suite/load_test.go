@@ -28,9 +28,11 @@ func occupyCore(t *testing.T) {
 }
 
 func TestMakeTestUnderLoad(t *testing.T) {
-	testsize.FullOnly(t, "it runs make test")
+	testsize.Stress(t)
 	occupyCore(t)
-	if out, err := command(t, "make", "test").CombinedOutput(); err != nil {
+	c := command(t, "make", "test", "LEVEL=unit", "T=", "RUN=")
+	c.Env = append(c.Env, "GOFLAGS="+os.Getenv("GOFLAGS")+" -count=1")
+	if out, err := c.CombinedOutput(); err != nil {
 		t.Errorf("make test: %v\n%s", err, out)
 	}
 }
@@ -58,13 +60,8 @@ func flakyTests(t *testing.T) map[string][]string {
 
 func TestFlakyTestsExist(t *testing.T) {
 	for dir, names := range flakyTests(t) {
-		files, _ := filepath.Glob(filepath.Join(harness.Root(), dir, "*_test.go"))
 		for _, name := range names {
-			function, _, _ := strings.Cut(name, "/")
-			if !slices.ContainsFunc(files, func(file string) bool {
-				source, _ := os.ReadFile(file)
-				return strings.Contains(string(source), "\nfunc "+function+"(")
-			}) {
+			if !harness.HasTest(dir, name) {
 				t.Errorf("e2e/flaky.tsv lists %s.%s, which does not exist; give it the test's new name", dir, name)
 			}
 		}
@@ -72,7 +69,7 @@ func TestFlakyTestsExist(t *testing.T) {
 }
 
 func TestFlakyTestsUnderLoad(t *testing.T) {
-	testsize.FullOnly(t, "it repeats many tests")
+	testsize.Stress(t)
 	const times = 10
 	occupyCore(t)
 	tests := flakyTests(t)
@@ -84,7 +81,11 @@ func TestFlakyTestsUnderLoad(t *testing.T) {
 			for _, name := range tests[dir] {
 				patterns = append(patterns, "^"+strings.ReplaceAll(regexp.QuoteMeta(name), "/", "$/^")+"$")
 			}
-			passed := goTest(t, nil, "-count="+strconv.Itoa(times), "-run="+strings.Join(patterns, "|"), "./"+dir)
+			var env []string
+			if dir == "e2e/traps" { // its tests have no short form
+				env = []string{testsize.Variable + "=" + string(testsize.LevelSoak)}
+			}
+			passed := goTest(t, env, "-tags=accept,faults", "-count="+strconv.Itoa(times), "-run="+strings.Join(patterns, "|"), "./"+dir)
 			for _, name := range tests[dir] {
 				if passed[name] != times {
 					t.Errorf("%s.%s passed %d of %d times", dir, name, passed[name], times)

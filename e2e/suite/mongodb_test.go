@@ -14,7 +14,7 @@ import (
 
 // Two cold builds can differ by more than the driver costs, so this adds the driver to one.
 func TestCostOfTheMongoDBDriver(t *testing.T) {
-	testsize.FullOnly(t, "it is a measurement")
+	testsize.Bench(t)
 	with, without := filepath.Join(t.TempDir(), "conclave"), filepath.Join(t.TempDir(), "conclave")
 	const link = "rm bin/conclave && make build"
 	seconds := cpuSeconds(t, "HEAD",

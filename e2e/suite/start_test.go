@@ -38,7 +38,7 @@ func TestCommandsAllocateLittleAtTheirStart(t *testing.T) {
 }
 
 func TestCostOfACommandsStart(t *testing.T) {
-	testsize.FullOnly(t, "it is a measurement")
+	testsize.Bench(t)
 	const release = "5b0ef9c"
 	commands := [2][]string{
 		{harness.Binary(t, harness.Build{}), "version"},

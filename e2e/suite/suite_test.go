@@ -1,7 +1,7 @@
 //go:build accept && linux
 
 // Package suite checks the test suite itself: that it passes under load and with the race
-// detector, and what it costs.
+// detector, that it compiles for other systems, and what it costs.
 package suite
 
 import (
@@ -21,7 +21,7 @@ import (
 // command runs in the repository, with tests at their short size.
 func command(t *testing.T, args ...string) *exec.Cmd {
 	c := exec.CommandContext(t.Context(), args[0], args[1:]...)
-	c.Dir, c.Env = harness.Root(), append(os.Environ(), testsize.Variable+"=")
+	c.Dir, c.Env = harness.Root(), append(os.Environ(), testsize.Variable+"="+string(testsize.LevelCI))
 	c.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	return c
 }
@@ -29,7 +29,7 @@ func command(t *testing.T, args ...string) *exec.Cmd {
 // goTest runs go test and returns how often each test passed. It reports every failure, with the
 // output of that run.
 func goTest(t *testing.T, env []string, args ...string) (passed map[string]int) {
-	c := command(t, append([]string{"go", "test", "-json", "-tags=accept,faults", "-vet=off", "-parallel=4", "-timeout=1h"}, args...)...)
+	c := command(t, append([]string{"go", "test", "-json", "-vet=off", "-parallel=4", "-timeout=1h"}, args...)...)
 	c.Env, c.Stderr = append(c.Env, env...), t.Output()
 	events, err := c.Output()
 	if err != nil {
@@ -74,7 +74,22 @@ func TestNoDataRaces(t *testing.T) {
 	if _, err := exec.LookPath("gcc"); err != nil {
 		t.Skip("needs gcc (Debian package gcc)")
 	}
-	if passed := goTest(t, []string{"CGO_ENABLED=1"}, "-race", "-count=1", "-p=1", "./core/...", "./lifecycle", "./govern", "./fsm", "./cluster"); len(passed) == 0 {
-		t.Error("no test passed")
+	for name, packages := range map[string]string{
+		"small": "./audit ./cluster/gossip ./cluster/wire ./core/iam/quota ./transport/limit",
+		"large": "./core/... ./lifecycle ./govern ./fsm ./cluster",
+	} {
+		t.Run(name, func(t *testing.T) {
+			args := append([]string{"-race", "-count=1", "-p=1"}, strings.Fields(packages)...)
+			if passed := goTest(t, []string{"CGO_ENABLED=1"}, args...); len(passed) == 0 {
+				t.Error("no test passed")
+			}
+		})
+	}
+}
+
+func TestCompilesForMacOSAndWindows(t *testing.T) {
+	testsize.FullOnly(t, "it compiles everything twice more")
+	if out, err := command(t, "make", "portable").CombinedOutput(); err != nil {
+		t.Errorf("make portable: %v\n%s", err, out)
 	}
 }

@@ -146,8 +146,7 @@ func TestLeaderKills(t *testing.T) {
 }
 
 func TestDeliveryTime(t *testing.T) {
-	t.Parallel()
-	testsize.FullOnly(t, "it is a measurement")
+	testsize.Bench(t)
 	store := destinationtest.AWS(t)
 	store.Reliable()
 	c := startCounters(t, store)

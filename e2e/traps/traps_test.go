@@ -17,7 +17,6 @@ import (
 	"sync"
 	"syscall"
 	"testing"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -48,9 +47,18 @@ func readTraps(t *testing.T) (traps []trap) {
 	return traps
 }
 
+// The traps run only in make soak, so CI would not otherwise notice that a test has moved.
+func TestTrapsNameExistingTests(t *testing.T) {
+	for _, x := range readTraps(t) {
+		if !harness.HasTest(x.dir, x.test) {
+			t.Errorf("traps.tsv: %s has no test %s, which the trap %s needs", x.dir, x.test, x.cure)
+		}
+	}
+}
+
 func TestTrapsSpringWithoutTheirCure(t *testing.T) {
-	t.Parallel()
-	spring(t, readTraps(t), testsize.Variable+"=")
+	testsize.FullOnly(t, "it links many test programs")
+	spring(t, readTraps(t), testsize.LevelCI)
 }
 
 // The random histories of cluster.TestLinearizable reach these cases only after many operations.
@@ -61,13 +69,13 @@ func TestRandomHistoriesNoticeAMissingCure(t *testing.T) {
 		{"read-index", "cluster", "TestLinearizable", regexp.MustCompile("the reads cannot be explained")},
 		{"age-applied", "cluster", "TestLinearizable", tooOld},
 		{"age-from-before", "cluster", "TestLinearizable", tooOld},
-	}, testsize.Variable+"=1")
+	}, testsize.LevelSoak)
 }
 
-func spring(t *testing.T, traps []trap, size string) {
+func spring(t *testing.T, traps []trap, level testsize.Level) {
 	programs := compileOnDemand(t, traps)
 	var group errgroup.Group
-	group.SetLimit(testsize.Rounds(2, 8)) // whatever -parallel says: several wait a minute for what never comes
+	group.SetLimit(4) // whatever -parallel says: several wait a minute for what never comes
 	for _, x := range traps {
 		group.Go(func() error {
 			t.Run(x.cure, func(t *testing.T) {
@@ -75,7 +83,7 @@ func spring(t *testing.T, traps []trap, size string) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				if err := x.spring(t.Context(), program, size, "TMPDIR="+t.TempDir()); err != nil {
+				if err := x.spring(t.Context(), program, testsize.Variable+"="+string(level), "TMPDIR="+t.TempDir()); err != nil {
 					t.Error(err)
 				}
 			})
@@ -113,8 +121,7 @@ func compileOnDemand(t *testing.T, traps []trap) map[string]func() (string, erro
 // spring runs the test without its cure. It is not verbose, so only a failed test prints its
 // messages; a timeout or another failure lacks the expected one.
 func (x trap) spring(ctx context.Context, program string, env ...string) error {
-	limit := time.Duration(testsize.Rounds(20, 5)) * time.Minute
-	c := exec.CommandContext(ctx, program, "-test.run=^"+x.test+"$", "-test.failfast", "-test.timeout="+limit.String())
+	c := exec.CommandContext(ctx, program, "-test.run=^"+x.test+"$", "-test.failfast", "-test.timeout=20m")
 	c.Dir = filepath.Join(harness.Root(), x.dir)
 	c.Env = slices.Concat(os.Environ(), env, []string{"CONCLAVE_OFF=" + x.cure})
 	c.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}

@@ -34,7 +34,7 @@ import (
 // three alternating rounds, and compare the medians. Time is the CPU time of the command and the
 // node during the import. Memory is the sum of their peak resident sizes. Nothing is subtracted.
 func TestSnapshotScale(t *testing.T) {
-	testsize.FullOnly(t, "it imports 100,000 entries")
+	testsize.Bench(t)
 	s := startRaftSource(t, "")
 	s.enableBasics(t)
 	s.connect(t, dbtest.PostgreSQL(t))

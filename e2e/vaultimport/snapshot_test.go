@@ -62,7 +62,7 @@ path "auth/token/create" { capabilities = ["update"] }`})
 }
 
 func TestSnapshotReplacesARunningVault(t *testing.T) {
-	t.Parallel()
+	testsize.Alone(t)
 	s, db := startRaftSource(t, ""), dbtest.PostgreSQL(t)
 	s.enableBasics(t)
 	agentRenders := s.startAgent(t)
@@ -115,7 +115,7 @@ func TestSnapshotReplacesARunningVault(t *testing.T) {
 		t.Run(name, kinds[name].after)
 	}
 	t.Run("break-glass order", func(t *testing.T) { revokeByOrder(t, s, c, leaked) })
-	expiring.awaitRemoval(t, db, max(time.Until(expires), 0)+testsize.Deadline(5*time.Second))
+	expiring.awaitRemoval(t, db, max(time.Until(expires), 0)+testsize.Deadline(t, 5*time.Second))
 	if time.Now().Before(expires) {
 		t.Error("the account was removed before its lease expired")
 	}

@@ -57,8 +57,7 @@ const idleWorkload = `---
 `
 
 func TestRequestsOfTheIdleController(t *testing.T) {
-	testsize.FullOnly(t, "it is a measurement")
-	t.Parallel()
+	testsize.Bench(t)
 	s := site{T: t, node: kube.Start(t)}
 	s.node.InstallRelease(t, harness.NewestRelease, "--set", "replicas=1,sync.enabled=true")
 	s.conclave("auth enable kubernetes")
@@ -118,8 +117,7 @@ func (s site) controllerRequests() int {
 
 // A port forward takes the place of a load balancer, and the commands that only wait do not count.
 func TestCommandsToATeammatesDeployment(t *testing.T) {
-	testsize.FullOnly(t, "it is a measurement")
-	t.Parallel()
+	testsize.Bench(t)
 	s := site{T: t, node: kube.Start(t)}
 	s.node.Run(t, "ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", "holder")
 	key, err := os.ReadFile(filepath.Join(s.node.Home, "holder.pub"))

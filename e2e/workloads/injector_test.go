@@ -103,7 +103,7 @@ auto_auth {
 	lines.Scan()
 	s.conclave("kv patch secret/billing/api key=changed")
 	written := time.Now()
-	if lines.Scan(); lines.Text() != "seen" || time.Since(written) > testsize.Deadline(2*time.Second) {
+	if lines.Scan(); lines.Text() != "seen" || time.Since(written) > testsize.Deadline(s, 2*time.Second) {
 		s.Errorf("after %v, the pod reports %q", time.Since(written), lines.Text())
 	}
 	s.Logf("the change arrived %v after the write", time.Since(written))

@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/e2e/harness/kube"
 	"github.com/conclave-secrets/conclave/internal/testsupport/dbtest"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testguide"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 const (
@@ -35,6 +36,7 @@ type site struct {
 }
 
 func TestWorkloads(t *testing.T) {
+	testsize.Alone(t)
 	s := site{T: t, node: kube.Start(t)}
 	s.node.Install(t, "--set", "replicas=1,injector.enabled=true,injector.replicas=1,sync.enabled=true,sync.files=true")
 	s.awaitRollout(system, "conclave-injector")

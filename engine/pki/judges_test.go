@@ -111,6 +111,7 @@ func eachIssuerType(t *testing.T, leaves int, judge func(*testing.T, *samples)) 
 
 func TestOpenSSLVerifiesAllKeyTypes(t *testing.T) {
 	t.Parallel()
+	testsize.Heavy(t)
 	if _, err := exec.LookPath("openssl"); err != nil {
 		t.Skip("needs openssl (Debian package openssl)")
 	}

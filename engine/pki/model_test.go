@@ -194,7 +194,7 @@ func (m model) identity() *enginetest.Caller {
 func TestNamesAgainstAModel(t *testing.T) {
 	t.Parallel()
 	g := generator{rand.New(rand.NewPCG(testsize.Seed(t), 0))}
-	pairs, allowed := 100_000, 0
+	pairs, allowed := testsize.Rounds(100_000, 20_000), 0
 	for range pairs {
 		m, n := g.model(), g.names()
 		err := (&pki.Role{PKIRole: m.PKIRole}).CheckNames(&engine.Call{Identity: m.identity()}, n)

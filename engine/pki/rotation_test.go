@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/pki"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testca"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 const rootRotation = "issuer/root/rotation"
@@ -97,6 +98,7 @@ func TestAlarmUntilAnOfflineRootListsARevokedIssuer(t *testing.T) {
 
 func TestOpenSSLAcceptsTheCAChainWithEitherRoot(t *testing.T) {
 	t.Parallel()
+	testsize.Heavy(t)
 	if _, err := exec.LookPath("openssl"); err != nil {
 		t.Skip("needs openssl")
 	}

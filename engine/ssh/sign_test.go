@@ -16,6 +16,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/sshkey"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 func TestPrincipals(t *testing.T) {
@@ -139,6 +140,7 @@ func TestUnstoredCertificates(t *testing.T) {
 // keygen runs ssh-keygen in a directory, with files given as names and contents in turns.
 func keygen(t *testing.T, dir, args string, files ...string) (string, error) {
 	t.Helper()
+	testsize.Heavy(t)
 	if _, err := exec.LookPath("ssh-keygen"); err != nil {
 		t.Skip("needs ssh-keygen (Debian package openssh-client)")
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/enginetest"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 type request = conclavev1.TOTPKeyRequest
@@ -95,6 +96,7 @@ func TestVectorsOfTheRFC(t *testing.T) {
 
 func run(t *testing.T, program, debian string, args ...string) string {
 	t.Helper()
+	testsize.Heavy(t)
 	if _, err := exec.LookPath(program); err != nil {
 		t.Skipf("needs %s (Debian package %s)", program, debian)
 	}

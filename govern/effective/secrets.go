@@ -138,6 +138,19 @@ func newSecret(in *Space, path string, m *mount.Mount, name string) (*Secret, er
 	return s, err
 }
 
+// IgnoreIndex makes the graph evaluate each of its secrets, so that a test can compare that result
+// with the indexed one.
+func (g *Graph) IgnoreIndex() error {
+	g.inventories = make([]mountSecrets, 1)
+	for s, err := range g.secretsAfter("") {
+		if err != nil {
+			return err
+		}
+		g.inventories[0].secrets = append(g.inventories[0].secrets, s)
+	}
+	return nil
+}
+
 // secretsAfter yields the secrets whose paths follow the given one, in order.
 func (g *Graph) secretsAfter(after string) iter.Seq2[*Secret, error] {
 	spaces := map[string]*Space{} // by the path of a mount in the graph, with a slash

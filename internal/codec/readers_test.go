@@ -32,6 +32,7 @@ func check(t *testing.T, err error) {
 // output runs a program in a directory that has the text as the file f.
 func output(t *testing.T, text string, argv ...string) string {
 	t.Helper()
+	testsize.Heavy(t)
 	if _, err := exec.LookPath(argv[0]); err != nil {
 		t.Skipf("%s is not installed", argv[0])
 	}

@@ -28,7 +28,8 @@ const (
 	checks = time.Hour
 )
 
-var retries = backoff.Pauses{First: time.Second, Max: time.Minute}
+// Retries are the pauses after a failed delivery. Tests shorten them.
+var Retries = backoff.Pauses{First: time.Second, Max: time.Minute}
 
 // line is a queue of secrets with its own share of the concurrent attempts, so that a new value
 // never waits for a backlog.
@@ -161,7 +162,7 @@ func (w *worker) finish(r result) {
 	}
 	t := cmp.Or(w.troubles[r.name], new(trouble))
 	if w.troubles[r.name], t.outcome = t, r.outcome; r.failed {
-		t.pause.Fail(retries, time.Now())
+		t.pause.Fail(Retries, time.Now())
 	}
 }
 

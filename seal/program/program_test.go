@@ -11,6 +11,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/crypto/secret"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 	"github.com/conclave-secrets/conclave/seal"
 	"github.com/conclave-secrets/conclave/seal/program"
@@ -90,6 +91,7 @@ func TestProgramIsKilledWithItsChildren(t *testing.T) {
 // The recipes of the manual have this shape: a command for each direction, with binary data.
 func TestWithOpenSSL(t *testing.T) {
 	t.Parallel()
+	testsize.Heavy(t)
 	if _, err := exec.LookPath("openssl"); err != nil {
 		t.Skip("needs OpenSSL (Debian package openssl)")
 	}

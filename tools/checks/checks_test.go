@@ -1,116 +1,80 @@
 package main
 
 import (
-	"fmt"
 	"os"
-	"path/filepath"
-	"slices"
+	"os/exec"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 )
 
-// project makes a module with two packages and changes into it. The bodies are those of
-// unit.TestUnit and e2e/flow.TestFlow; TestLong is left to make soak.
-func project(t *testing.T, unit, flow string, more map[string]string) {
-	t.Chdir(t.TempDir())
-	files := map[string]string{
-		"go.mod":            "module " + strings.TrimSuffix(module, "/") + "\n\ngo 1.26\n",
-		"unit/unit_test.go": "package unit\nimport \"testing\"\nfunc TestUnit(t *testing.T) {" + unit + "}\n",
-		"e2e/flow/flow_test.go": "package flow\nimport (\"os\"; \"testing\")\nfunc TestFlow(t *testing.T) {" + flow + "}\n" +
-			"func TestLong(t *testing.T) { if os.Getenv(\"CONCLAVE_TEST_FULL\") == \"\" { t.Skip(\"long\") }; t.Attr(\"figure\", \"3 s\") }\n",
-		tablePath: "a\tboth\tG1\tci\tBoth work.\tunit.TestUnit e2e/flow.TestFlow\n" +
-			"a\tlong\t-\tsoak\tIt lasts.\te2e/flow.TestLong\n" +
-			"b\tspeed\t-\tbench\tIts speed.\te2e/flow.TestLong\n",
-	}
-	for _, set := range []map[string]string{files, more} {
-		for name, text := range set {
-			if err := os.MkdirAll(filepath.Dir(name), 0o700); err != nil {
-				t.Fatal(err)
-			}
-			if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
-				t.Fatal(err)
-			}
-		}
-	}
-}
-
-func expect(t *testing.T, command string, succeeds bool, texts ...string) string {
-	t.Helper()
-	var out strings.Builder
-	err := run(&out, strings.Fields(command))
-	if (err == nil) != succeeds {
-		t.Errorf("%s: error %v, want success: %v\n%s", command, err, succeeds, &out)
-	}
-	for _, text := range texts {
-		if !strings.Contains(fmt.Sprint(&out, err), text) {
-			t.Errorf("%s does not print %q:\n%s%v", command, text, &out, err)
-		}
-	}
-	return out.String()
-}
-
 func TestPassingProject(t *testing.T) {
-	project(t, "", "", nil)
-	expect(t, "verdicts", false, "run make test and make accept first")
-	expect(t, "test", true, "1 passed, 0 failed, 0 skipped")
-	expect(t, "accept", true, "PASS    a/both  Both work. (Without its 1 tests in make test.)")
-	expect(t, "verdicts", true, "PASS    a/both  Both work.\n", "a/long  Runs only in make soak.", "2 passed, 0 failed, 1 skipped")
-	expect(t, "soak a/long", true, "PASS    a/long", "figure: 3 s")
-	if out := expect(t, "bench", true, "FIGURE  b/speed", "figure: 3 s"); strings.Contains(out, "PASS") {
-		t.Errorf("a measurement passes:\n%s", out)
-	}
-	expect(t, "accept b", false, `nothing to run for "b"`, "one of: a")
+	project(t, "", "", map[string]string{
+		"unit/speed_test.go": testFile("unit", `func BenchmarkUnit(b *testing.B) { b.Skip() }`),
+	})
+	expect(t, "unit", true, "1 passed, 0 failed, 0 skipped")
+	expect(t, "ci", true, "PASS  G1  Both work.", "SOAK  G1  It lasts.", "More tests run in: make bench, make soak", "2 passed, 0 failed, 0 skipped")
+	expect(t, "soak G1", true, "PASS  G1  It lasts.", "result: 9 rounds", "3 passed")
+	expect(t, "bench flow", true, "figure: 3 s", "1 passed")
+	expect(t, "bench ./unit", false, "--- FAIL: unit.BenchmarkUnit")
+	expect(t, "stress", false, "make stress has no test")
+	expect(t, "nightly", false, "the level must be")
 }
 
 func TestSkippedTestsFailOnlyInCI(t *testing.T) {
 	project(t, `t.Run("part", func(t *testing.T) { t.Log("first"); t.Skip("needs x (Debian package y)") })`, "", nil)
-	expect(t, "test", true, "Skipped: needs x (Debian package y)\n  unit.TestUnit/part")
-	expect(t, "accept", true)
-	expect(t, "verdicts", false, "SKIP    a/both", "FAIL  unit.TestUnit/part was skipped: needs x")
-	expect(t, "soak G1", false, "incomplete")
-}
-
-// heavyProject adds a package with the real testsize.Heavy and a test with the given body.
-func heavyProject(t *testing.T, body string) {
-	source, err := os.ReadFile("../../internal/testsupport/testsize/testsize.go")
-	if err != nil {
-		t.Fatal(err)
+	expect(t, "unit", true, "Skipped: needs x (Debian package y)\n  unit.TestUnit/part")
+	expect(t, "ci ./unit", true, "0 passed, 0 failed, 1 skipped")
+	expect(t, "ci", false, "SKIP  G1  Both work.", "Incomplete:\n  unit.TestUnit/part was skipped: needs x")
+	for range 2 { // the first result must not be kept
+		expect(t, "soak ./unit", false, "unit.TestUnit/part was skipped")
 	}
+}
+
+func TestHeavyTestsRunInCI(t *testing.T) {
 	project(t, "", "", map[string]string{
-		"internal/testsupport/testsize/testsize.go": string(source),
-		"nodes/nodes_test.go": "package nodes\nimport (\"testing\"; \"" + module + "internal/testsupport/testsize\")\n" +
-			"func TestNodes(t *testing.T) {\n" + body + "\n}\n",
+		"nodes/nodes_test.go": testFile("nodes", `func TestNodes(t *testing.T) { t.Parallel(); testsize.Heavy(t); t.Error("no quorum") }`),
+		"web/web_test.go": testFile("web", "func TestMain(m *testing.M) { testsize.HeavyPackage(m) }\n"+
+			`func TestPage(t *testing.T) { t.Error("no page") }`),
 	})
+	if out := expect(t, "unit", true, "More tests run in: make test LEVEL=ci", "1 passed, 0 failed, 0 skipped"); strings.Contains(out, "web") {
+		t.Errorf("the first level has linked a heavy package:\n%s", out)
+	}
+	expect(t, "ci", false, "--- FAIL: nodes.TestNodes", "no quorum", "--- FAIL: web.TestPage", "2 passed, 2 failed")
+
+	// Plain go test must say that it ran nothing, and must not cache that as a success.
+	for _, tt := range []struct{ command, want string }{
+		{"CONCLAVE_TEST_LEVEL= go test ./web", "[no tests to run]"},
+		{"CONCLAVE_TEST_LEVEL=ci go test ./web", "no page"},
+		{"CONCLAVE_TEST_LEVEL= go test ./web -run Page", "no page"},
+	} {
+		if out, _ := exec.Command("sh", "-c", tt.command+" -vet=off").CombinedOutput(); !strings.Contains(string(out), tt.want) {
+			t.Errorf("%s does not print %q:\n%s", tt.command, tt.want, out)
+		}
+	}
 }
 
-func TestHeavyTestsRunInAccept(t *testing.T) {
-	heavyProject(t, `testsize.Heavy(t); t.Error("no quorum")`)
-	expect(t, "test", true, "Skipped: runs in make accept", "1 in nodes", "1 passed, 0 failed, 1 skipped")
-	expect(t, "accept", false, "--- FAIL: nodes.TestNodes", "no quorum", "[1/2] FAIL")
-	expect(t, "verdicts", false, "nodes.TestNodes failed")
+func TestMisplacedBenchMarkFailsInCI(t *testing.T) {
+	project(t, `t.Parallel(); testsize.Bench(t)`, "", nil)
+	expect(t, "ci", false, "unit.TestUnit never runs")
 }
 
-func TestMisplacedHeavyMarkFailsInCI(t *testing.T) {
-	heavyProject(t, `t.Parallel(); testsize.Heavy(t)`)
-	expect(t, "test", true)
-	expect(t, "accept", true)
-	expect(t, "verdicts", false, "FAIL  nodes.TestNodes was skipped")
+func TestGuaranteeWithoutATestInCIFails(t *testing.T) {
+	project(t, "", "", map[string]string{tablePath: "G1\tIt works.\tunit.TestUnit\nG2\tIt lasts.\te2e/flow.TestLong\n"})
+	expect(t, "ci", false, "no test of G2 passed")
 }
 
 func TestOnlyChangedPackagesRunAgain(t *testing.T) {
-	const other = "package other\nimport \"testing\"\nfunc TestOther(t *testing.T) { %s }\n"
-	project(t, "", "", map[string]string{"other/other_test.go": fmt.Sprintf(other, "")})
+	project(t, "", "", map[string]string{"other/other_test.go": testFile("other", "func TestOther(t *testing.T) {}")})
+	expect(t, "unit", true, "2 passed")
+	write(t, "other/other_test.go", testFile("other", "func TestOther(t *testing.T) { t.Fail() }"))
+	expect(t, "unit", false, "unit  unchanged", "--- FAIL: other.TestOther")
 	for range 2 {
-		if out := expect(t, "test", true, "[2/2] ok"); strings.Contains(out, "unchanged") {
-			t.Errorf("make test used a cached result:\n%s", out)
+		if out := expect(t, "ci ./unit", true); strings.Contains(out, "unchanged") {
+			t.Errorf("CI used a cached result:\n%s", out)
 		}
 	}
-	if err := os.WriteFile("other/other_test.go", fmt.Appendf(nil, other, "t.Fail()"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	expect(t, "test-changed", false, "unit  unchanged", "--- FAIL: other.TestOther")
 }
 
 func TestProgressWhileNothingEnds(t *testing.T) {
@@ -133,17 +97,17 @@ func TestProgressWhileNothingEnds(t *testing.T) {
 }
 
 func TestTestThatNoRunCompilesFails(t *testing.T) {
-	project(t, "", "", map[string]string{"unit/hidden_test.go": "//go:build never\n\npackage unit\nfunc TestHidden(t *testing.T) {}\n"})
-	expect(t, "test", false, "unit.TestHidden did not run")
-	expect(t, "accept", true)
-	expect(t, "verdicts", false, "FAIL  unit.TestHidden did not run")
+	project(t, "", "", map[string]string{
+		"unit/hidden_test.go":   "//go:build never\n\npackage unit\nfunc TestHidden(t *testing.T) {}\n",
+		"hidden/hidden_test.go": "//go:build never\n\npackage hidden\nfunc TestHidden(t *testing.T) {}\n",
+	})
+	expect(t, "ci", false, "unit.TestHidden did not run", "hidden.TestHidden did not run")
 }
 
 func TestFailuresArePrinted(t *testing.T) {
 	project(t, `t.Error("wrong value")`, `go panic("crash"); select {}`, nil)
-	expect(t, "test", false, "--- FAIL: unit.TestUnit", "wrong value", "0 passed, 1 failed")
-	expect(t, "accept", false, "FAIL    a/both", "panic: crash")
-	expect(t, "verdicts", false, "unit.TestUnit failed", "e2e/flow.TestFlow failed", "e2e/flow.TestLong did not run")
+	expect(t, "unit", false, "--- FAIL: unit.TestUnit", "wrong value", "0 passed, 1 failed")
+	expect(t, "ci", false, "FAIL  G1  Both work.", "panic: crash", "unit.TestUnit failed", "e2e/flow.TestFlow failed", "e2e/flow.TestLong did not run")
 }
 
 func TestNoFilterHidesAFailure(t *testing.T) {
@@ -151,21 +115,20 @@ func TestNoFilterHidesAFailure(t *testing.T) {
 	project(t, `t.Run("bad", func(t *testing.T) { t.Fail() })`, "", map[string]string{
 		"example/example_test.go": "package example\nfunc Example() {\n// Output: something\n}\n",
 	})
-	expect(t, "test", false, "--- FAIL: unit.TestUnit/bad", "--- FAIL: example.Example")
+	expect(t, "unit", false, "--- FAIL: unit.TestUnit/bad", "--- FAIL: example.Example")
 }
 
 func TestBuildErrorsFail(t *testing.T) {
 	project(t, "nothing()", "", nil)
-	expect(t, "test", false, "undefined: nothing")
+	expect(t, "unit", false, "undefined: nothing")
 }
 
 func TestWrongRowsAreNamed(t *testing.T) {
-	const good = "a\tb\t-\tci\tText.\tunit.Test*\n"
+	const good = "G1\tText.\tunit.Test*\n"
 	for row, want := range map[string]string{
-		"a\tc\t-\tci\tText.\tunit.TestGone":     ":2: no test matches unit.TestGone",
-		"a\tc\t-\tsometimes\tText.\tunit.Test*": "use ci, soak or bench",
-		"a c - ci Text. unit.TestUnit":          "6 columns",
-		good:                                    "a/b is listed twice",
+		"G1\tText.\tunit.TestGone": ":2: no test matches unit.TestGone",
+		"-\tText.\tunit.Test*":     "lists only guarantees",
+		"G1 Text. unit.TestUnit":   "3 columns",
 	} {
 		if _, err := parseTable(good+row, []test{{"unit", "TestUnit"}}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", row, err, want)
@@ -173,48 +136,20 @@ func TestWrongRowsAreNamed(t *testing.T) {
 	}
 }
 
-func TestEveryGuaranteeIsCheckedInCI(t *testing.T) {
-	root := filepath.Join("..", "..")
-	all, _, err := findTests(os.DirFS(root))
-	if err != nil {
-		t.Fatal(err)
-	}
-	text, err := os.ReadFile(filepath.Join(root, tablePath))
-	if err != nil {
-		t.Fatal(err)
-	}
-	table, err := parseTable(string(text), all)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for i := 1; i <= 10; i++ {
-		if _, err := choose(table, fmt.Sprint("G", i), []schedule{inCI}); err != nil {
-			t.Errorf("no row checks G%d on every commit", i)
-		}
-	}
-	// make soak selects by the table, so a test that it lacks would never run at full size.
-	listed := testsOf(table)
-	for _, x := range all {
-		if x.endToEnd() && !x.benchmark() && !slices.Contains(listed, x) {
-			t.Errorf("%s is in no row of %s", x, tablePath)
-		}
-	}
-}
-
 func TestChosenTests(t *testing.T) {
-	project(t, "t.Fail()", "", map[string]string{
+	project(t, `t.Run("good", func(*testing.T) {}); t.Run("bad", func(t *testing.T) { t.Fail() })`, "", map[string]string{
 		"bare/bare.go":       "package bare\n",
-		"both/plain_test.go": "package both\nimport \"testing\"\nvar tagged bool\nfunc TestUntagged(t *testing.T) { if tagged { t.Fail() } }\n",
-		"both/off_test.go":   "//go:build faults\n\npackage both\nimport \"testing\"\nfunc init() { tagged = true }\nfunc TestOff(t *testing.T) {}\n",
+		"both/plain_test.go": testFile("both", "var tagged bool\nfunc TestUntagged(t *testing.T) { if tagged { t.Fail() } }"),
+		"both/off_test.go":   "//go:build faults\n\n" + testFile("both", "func init() { tagged = true }\nfunc TestOff(t *testing.T) {}"),
 	})
-	expect(t, "test-chosen Flow ./e2e/flow", true, "1 passed, 0 failed, 0 skipped")
-	expect(t, "test-chosen Unit ./...", false, "--- FAIL: unit.TestUnit")
-	expect(t, "test-chosen Untagged ./both", true, "1 passed")
-	expect(t, "test-chosen Off ./both", true, "1 passed")
-	expect(t, "test-chosen Typo ./both", false, `no test in ./both matches "Typo"`)
-	expect(t, "test-chosen . ./bare", false, "./bare has no tests")
-	expect(t, "test-chosen Unit", false, "RUN needs a package")
-	if _, err := os.Stat(logFile("test")); err == nil {
-		t.Error("a partial run wrote the log that make verdicts reads")
-	}
+	expect(t, "ci -run=Flow flow", true, "1 passed, 0 failed, 0 skipped")
+	expect(t, "ci -run=Unit", false, "--- FAIL: unit.TestUnit/bad")
+	expect(t, "ci -run=Unit/good ./...", true, "1 passed")
+	expect(t, "ci ./both", true, "2 passed")
+	expect(t, "unit ./both", true, "1 passed")
+	expect(t, "ci -run=Typo ./both", false, `has no test for T="./both" and RUN="Typo"`)
+	expect(t, "ci -run=Unit/typo", false, `no subtest matches "Unit/typo"`)
+	expect(t, "ci ./bare", false, "has no test")
+	expect(t, "ci G2", false, "has no guarantee G2")
+	expect(t, "ci unit", false, "there is no directory e2e/unit")
 }

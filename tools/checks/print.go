@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"os/exec"
+	"runtime"
 	"slices"
 	"strings"
 
@@ -31,65 +33,45 @@ func excerpt(lines []string) string {
 	return strings.Join(kept, "")
 }
 
-// printVerdicts prints a line for each promise, and reports whether all tests that were due passed.
-// Figures are printed only at full size, and a measurement is never a PASS.
-func printVerdicts(out io.Writer, table []promise, r *results, fullSize bool) (held bool) {
-	held = true
+// printPromises prints a line for each promise whose tests were all selected.
+func printPromises(out io.Writer, v verdict, table []promise, selected []test) {
 	fmt.Fprintln(out)
 	for _, p := range table {
-		if p.runs != inCI && !fullSize {
-			fmt.Fprintf(out, "%-6s  %s  Runs only in make %s.\n", "-", p.id(), p.runs)
+		if slices.ContainsFunc(p.tests, func(t test) bool { return !slices.Contains(selected, t) }) {
 			continue
 		}
-		worst, reasons := passed, []string(nil)
-		for _, t := range p.tests {
-			if outcome, why := r.outcome(t); outcome != passed {
-				worst, reasons = max(worst, outcome), append(reasons, why)
-			}
-		}
-		held = held && worst == passed
-		verdict := map[outcome]string{passed: "PASS", skipped: "SKIP", missing: "FAIL", failed: "FAIL"}[worst]
-		if worst == passed && p.runs == inBench {
-			verdict = "FIGURE"
-		}
-		fmt.Fprintf(out, "%-6s  %s  %s\n", verdict, p.id(), p.text)
+		word, reasons := v.ofPromise(p)
+		fmt.Fprintf(out, "%-4s  %s  %s\n", word, strings.Join(p.guarantees, " "), p.text)
 		for _, why := range reasons {
-			fmt.Fprintf(out, "          %s\n", why)
-		}
-		if fullSize {
-			printNotes(out, p, r)
+			fmt.Fprintf(out, "        %s\n", why)
 		}
 	}
-	return held
 }
 
-func printNotes(out io.Writer, p promise, r *results) {
-	for _, t := range p.tests {
-		x := r.byTest[t]
-		if x == nil {
-			continue
+// printNotes prints the figures and other attributes of each test.
+func printNotes(out io.Writer, r *results) {
+	for _, x := range r.inOrder {
+		var lines []string
+		for _, n := range x.notes {
+			lines = append(lines, n.key+": "+n.value)
 		}
-		for _, c := range append([]*result{x}, x.children...) {
-			for _, n := range c.notes {
-				fmt.Fprintf(out, "          %s: %s\n", n.key, n.value)
-			}
-		}
+		printList(out, x.String(), lines)
 	}
 }
 
 func printSlowest(out io.Writer, r *results) {
-	tests := slices.DeleteFunc(slices.Clone(r.inOrder), func(x *result) bool { return x.name == "" || x.top() != x.test })
+	tests := slices.DeleteFunc(slices.Clone(r.inOrder), func(x *result) bool { return x.name == "" || x.top() != x.test || x.seconds < 10 })
 	slices.SortStableFunc(tests, func(a, b *result) int { return cmp.Compare(b.seconds, a.seconds) })
-	fmt.Fprintln(out, "\nThe slowest tests:")
+	var lines []string
 	for _, x := range tests[:min(20, len(tests))] {
-		fmt.Fprintf(out, "%7.1fs  %s\n", x.seconds, x)
+		lines = append(lines, fmt.Sprintf("%7.1fs  %s", x.seconds, x))
 	}
-	fmt.Fprintln(out)
+	printList(out, "The slowest tests:", lines)
 }
 
-// finish lists the failed tests, and the skipped ones by what they need.
-func (r *results) finish(out io.Writer) error {
-	skips, heavy := map[string][]string{}, map[string]int{}
+// printSummary lists the skipped tests by what they need, then the gaps and the failed tests.
+func printSummary(out io.Writer, r *results, gaps []string) {
+	skips := map[string][]string{}
 	var failures []string
 	for _, x := range r.inOrder {
 		switch {
@@ -97,37 +79,52 @@ func (r *results) finish(out io.Writer) error {
 			failures = append(failures, "package "+x.dir)
 		case x.outcome == failed:
 			failures = append(failures, "  "+x.String())
-		case x.outcome == skipped && x.skipReason() == testsize.HeavyReason:
-			heavy[x.dir]++
 		case x.outcome == skipped && x.name != "":
 			skips[x.skipReason()] = append(skips[x.skipReason()], x.String())
 		}
 	}
-	for _, dir := range slices.Sorted(maps.Keys(heavy)) {
-		skips[testsize.HeavyReason] = append(skips[testsize.HeavyReason], fmt.Sprintf("%d in %s", heavy[dir], dir))
-	}
 	for _, reason := range slices.Sorted(maps.Keys(skips)) {
-		fmt.Fprintf(out, "\nSkipped: %s\n  %s\n", reason, strings.Join(skips[reason], "\n  "))
+		printList(out, "Skipped: "+reason, skips[reason])
 	}
-	if len(failures) > 0 {
-		fmt.Fprintf(out, "\nFailed:\n  %s\n", strings.Join(failures, "\n  "))
-	}
+	printList(out, "Incomplete:", gaps)
+	printList(out, "Failed:", failures)
 	fmt.Fprintln(out)
-	r.printTotals(out)
-	if r.failed() {
-		return errFailed
+	printTotals(out, r)
+}
+
+func printList(out io.Writer, title string, lines []string) {
+	if len(lines) > 0 {
+		fmt.Fprintf(out, "\n%s\n  %s\n", title, strings.Join(lines, "\n  "))
 	}
-	return nil
 }
 
 // printTotals counts top-level tests. One with a skipped subtest counts as skipped.
-func (r *results) printTotals(out io.Writer) {
-	counts := map[outcome]int{}
+func printTotals(out io.Writer, r *results) {
+	counts, later := map[outcome]int{}, map[testsize.Level]bool{}
 	for _, x := range r.inOrder {
 		if x.name != "" && x.top() == x.test {
 			outcome, _ := r.outcome(x.test)
 			counts[outcome]++
 		}
+		if x.outcome == deferred {
+			later[x.level] = true
+		}
+	}
+	var commands []string
+	for _, level := range slices.Sorted(maps.Keys(later)) {
+		commands = append(commands, level.Command())
+	}
+	if len(commands) > 0 {
+		fmt.Fprintf(out, "More tests run in: %s\n", strings.Join(commands, ", "))
 	}
 	fmt.Fprintf(out, "%d passed, %d failed, %d skipped\n", counts[passed], counts[failed], counts[skipped])
+}
+
+// printMachine says what the figures of a run were measured on.
+func printMachine(out io.Writer) {
+	commit, err := exec.Command("git", "describe", "--always", "--dirty").Output()
+	if err != nil {
+		commit = []byte("unknown")
+	}
+	fmt.Fprintf(out, "Commit %s, %s, %s/%s, %d cores\n", strings.TrimSpace(string(commit)), runtime.Version(), runtime.GOOS, runtime.GOARCH, runtime.NumCPU())
 }

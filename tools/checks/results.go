@@ -6,9 +6,10 @@ import (
 	"fmt"
 	"io"
 	"regexp"
-	"runtime"
 	"slices"
 	"strings"
+
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 const module = "github.com/conclave-secrets/conclave/"
@@ -18,6 +19,8 @@ type outcome int
 
 const (
 	passed outcome = iota + 1
+	// deferred is a skip from testsize, because the test belongs to another level.
+	deferred
 	skipped
 	missing
 	failed
@@ -35,6 +38,8 @@ type result struct {
 	seconds float64
 	output  []string
 	notes   []note
+	// level is the one that testsize named when it skipped the test.
+	level testsize.Level
 	// children are the subtests at any depth, on a top-level test.
 	children []*result
 }
@@ -70,36 +75,53 @@ var framing = regexp.MustCompile(`^(=== |\s*--- (PASS|FAIL|SKIP):)`)
 
 var cachedLine = regexp.MustCompile(`^ok\s.*\(cached\)`)
 
-// read adds events, and prints failures and the end of each package as they come.
-func (r *results) read(events io.Reader, out *progress) error {
+// read adds the events of a go test command, and returns those that are not output.
+func (r *results) read(events io.Reader, out *progress) (summary []event, err error) {
 	for d := json.NewDecoder(events); ; {
 		var e event
 		if err := d.Decode(&e); errors.Is(err, io.EOF) {
-			return nil
+			return summary, nil
 		} else if err != nil {
-			return fmt.Errorf("reading the output of go test: %w", err)
+			return nil, fmt.Errorf("reading the output of go test: %w", err)
 		}
-		if e.Package == "" { // the compiler's output
-			fmt.Fprint(out, e.Output)
-			continue
-		}
-		x := r.of(test{strings.TrimPrefix(e.Package, module), e.Test})
-		switch {
-		case x.outcome == failed: // a package that both make test and make accept run stays failed
-		case e.Action == "start":
-			x.output = nil
-			out.started(x.dir)
-		case e.Action == "run":
-			x.outcome, x.output = 0, nil
-		case e.Action == "output" && !framing.MatchString(e.Output):
-			x.output = append(x.output, e.Output)
-		case e.Action == "attr":
-			x.notes = append(x.notes, note{e.Key, e.Value})
-		case outcomes[e.Action] != 0:
-			x.outcome, x.seconds = outcomes[e.Action], e.Elapsed
-			r.ended(x, out)
+		r.add(e, out)
+		if e.Output == "" {
+			summary = append(summary, e)
 		}
 	}
+}
+
+// add records an event, and prints a failure or the end of a package.
+func (r *results) add(e event, out *progress) {
+	if e.Package == "" { // the compiler's output
+		fmt.Fprint(out, e.Output)
+		return
+	}
+	x := r.of(test{strings.TrimPrefix(e.Package, module), e.Test})
+	switch {
+	case e.Action == "start":
+		x.output = nil
+		out.started(x.dir)
+	case e.Action == "run" && x.outcome != failed:
+		x.outcome, x.output = 0, nil
+	case e.Action == "output" && !framing.MatchString(e.Output):
+		x.output = append(x.output, e.Output)
+	case e.Action == "attr" && e.Key == testsize.LevelAttribute:
+		x.level = testsize.Level(e.Value)
+	case e.Action == "attr":
+		x.notes = append(x.notes, note{e.Key, e.Value})
+	case outcomes[e.Action] != 0:
+		x.end(outcomes[e.Action], e.Elapsed)
+		r.ended(x, out)
+	}
+}
+
+// end sets the outcome. A package that runs in both builds keeps its failure from the first.
+func (x *result) end(o outcome, seconds float64) {
+	if o == skipped && x.level != "" {
+		o = deferred
+	}
+	x.outcome, x.seconds = max(x.outcome, o), seconds
 }
 
 func (r *results) ended(x *result, out *progress) {
@@ -126,7 +148,8 @@ func (r *results) ended(x *result, out *progress) {
 	}
 }
 
-// outcome returns the worst outcome of a test and its subtests, and describes it.
+// outcome returns the worst outcome of a test and its subtests, and describes it. A deferred
+// subtest does not change the outcome.
 func (r *results) outcome(t test) (worst outcome, why string) {
 	x := r.byTest[t]
 	if x == nil {
@@ -140,7 +163,7 @@ func (r *results) outcome(t test) (worst outcome, why string) {
 			worst, why = skipped, c.String()+" was skipped: "+c.skipReason()
 		}
 	}
-	return max(worst, passed), why
+	return max(worst, x.outcome), why
 }
 
 var logLine = regexp.MustCompile(`^\s+\w+\.go:\d+: `)
@@ -157,19 +180,4 @@ func (x *result) skipReason() string {
 
 func (r *results) failed() bool {
 	return slices.ContainsFunc(r.inOrder, func(x *result) bool { return x.outcome == failed || x.outcome == 0 })
-}
-
-// absent returns an error if tests did not run and no failure explains that. On other systems than
-// Linux, many tests are not compiled.
-func (r *results) absent(tests []test) error {
-	if r.failed() || runtime.GOOS != "linux" {
-		return nil
-	}
-	var problems []error
-	for _, t := range tests {
-		if outcome, why := r.outcome(t); outcome == missing && !t.benchmark() {
-			problems = append(problems, errors.New(why))
-		}
-	}
-	return errors.Join(problems...)
 }

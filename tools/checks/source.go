@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 // test names a test, fuzz target or benchmark by the directory of its package. A subtest has a
@@ -17,21 +19,34 @@ func (t test) String() string { return t.dir + "." + t.name }
 
 func (t test) benchmark() bool { return strings.HasPrefix(t.name, "Benchmark") }
 
-func (t test) endToEnd() bool { return t.dir == "e2e" || strings.HasPrefix(t.dir, "e2e/") }
-
 // top returns the test that a subtest belongs to.
 func (t test) top() test {
 	t.name, _, _ = strings.Cut(t.name, "/")
 	return t
 }
 
-var testFunction = regexp.MustCompile(`(?m)^func ((?:Test|Fuzz|Benchmark)\w*)\(\w* ?\*testing\.[TFB]\)( \{\s*testsize\.Heavy\()?`)
+// source is what the test files declare.
+type source struct {
+	tests []test
+	// levels has the tests that begin with testsize.Bench or testsize.Stress, and the benchmarks.
+	levels map[test]testsize.Level
+	// instrumented says of each test whether its file has the tag faults.
+	instrumented map[test]bool
+	// heavyDirs has the packages that call testsize.HeavyPackage.
+	heavyDirs map[string]bool
+}
 
-// findTests lists the tests of the module from its sources, and those of them that call
-// testsize.Heavy. It ignores build constraints on purpose: a test that no run compiles must show up
-// as missing.
-func findTests(root fs.FS) (all, heavy []test, err error) {
-	err = fs.WalkDir(root, ".", func(file string, d fs.DirEntry, err error) error {
+var (
+	testFunction     = regexp.MustCompile(`(?m)^func ((?:Test|Fuzz|Benchmark)\w*)\(\w* ?\*testing\.[TFB]\)(?: \{\s*testsize\.(Bench|Stress)\()?`)
+	faultsConstraint = regexp.MustCompile(`(?m)^//go:build (.*[ (])?faults\b`)
+	heavyPackageCall = regexp.MustCompile(`testsize\.HeavyPackage\(`)
+)
+
+// readSource finds the tests of the module. It ignores build constraints on purpose: a test that no
+// run compiles must show up as missing.
+func readSource(root fs.FS) (*source, error) {
+	s := &source{levels: map[test]testsize.Level{}, instrumented: map[test]bool{}, heavyDirs: map[string]bool{}}
+	return s, fs.WalkDir(root, ".", func(file string, d fs.DirEntry, err error) error {
 		switch {
 		case err != nil || file == ".":
 			return err
@@ -41,23 +56,36 @@ func findTests(root fs.FS) (all, heavy []test, err error) {
 			return nil
 		}
 		text, err := fs.ReadFile(root, file)
-		for _, m := range testFunction.FindAllSubmatch(text, -1) {
-			t := test{path.Dir(file), string(m[1])}
-			if slices.Contains(all, t) {
-				return fmt.Errorf("two tests are named %s, so one would hide the other's result; rename one", t)
-			}
-			all = append(all, t)
-			if m[2] != nil {
-				heavy = append(heavy, t)
-			}
+		if err != nil {
+			return err
 		}
-		return err
+		return s.addFile(path.Dir(file), text)
 	})
-	return all, heavy, err
+}
+
+func (s *source) addFile(dir string, text []byte) error {
+	if heavyPackageCall.Match(text) {
+		s.heavyDirs[dir] = true
+	}
+	needsFaults := faultsConstraint.Match(text)
+	for _, m := range testFunction.FindAllSubmatch(text, -1) {
+		t := test{dir, string(m[1])}
+		if _, found := s.instrumented[t]; found {
+			return fmt.Errorf("two tests are named %s, so one would hide the other's result; rename one", t)
+		}
+		s.tests = append(s.tests, t)
+		s.instrumented[t] = needsFaults
+		if t.benchmark() {
+			s.levels[t] = testsize.LevelBench
+		} else if m[2] != nil {
+			s.levels[t] = testsize.Level(strings.ToLower(string(m[2])))
+		}
+	}
+	return nil
 }
 
 func outsideModule(root fs.FS, dir string) bool {
 	_, err := fs.Stat(root, path.Join(dir, "go.mod"))
 	name := path.Base(dir)
-	return err == nil || name[0] == '.' || name[0] == '_' || slices.Contains([]string{"testdata", "bin", "dist"}, name)
+	return err == nil || name[0] == '.' || name[0] == '_' || slices.Contains([]string{"testdata", "bin", "dist", "node_modules"}, name)
 }

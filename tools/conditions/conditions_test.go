@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 func inFunction(statements string) string { return "package p\n\nfunc f() {\n" + statements + "\n}\n" }
@@ -65,6 +67,7 @@ func writeFile(t *testing.T, path, text string) {
 
 func runGit(t *testing.T, args ...string) {
 	t.Helper()
+	testsize.Heavy(t)
 	identity := []string{"-c", "user.name=Test", "-c", "user.email=test@example.com"}
 	if out, err := exec.Command("git", append(identity, args...)...).CombinedOutput(); err != nil {
 		t.Fatalf("git %v: %v\n%s", args, err, out)

@@ -71,7 +71,7 @@ var coreGroups = [][]string{
 	{"auditlog"},
 	{"credential"},
 	{""},
-	{"coretest"},
+	{"coretest", "scenarios"},
 }
 
 // groupOf returns the index of a directory in coreGroups, or -1.

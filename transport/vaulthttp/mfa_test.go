@@ -7,12 +7,10 @@ import (
 
 	"github.com/conclave-secrets/conclave/client/clienttest"
 	"github.com/conclave-secrets/conclave/internal/otp/otptest"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 // Each request goes to the next node, so followers forward the header and both phases.
 func TestMFAAcrossNodes(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	const login, password, team = "auth/userpass/login/ann", `{"password": "violet sofa in the rain"}`, "X-Vault-Namespace: team"
 	c := clienttest.Start(t, 3)

@@ -31,7 +31,6 @@ import (
 	"github.com/conclave-secrets/conclave/engine/ssh"
 	"github.com/conclave-secrets/conclave/engine/totp"
 	"github.com/conclave-secrets/conclave/engine/transit"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 var methodOf = map[engine.Verb]string{engine.Read: "GET", engine.List: "LIST", engine.Scan: "SCAN", engine.Write: "POST", engine.Patch: "PATCH", engine.Delete: "DELETE"}
@@ -219,7 +218,6 @@ func TestPoliciesApplyToTheRequestedPathOfEveryEndpoint(t *testing.T) {
 }
 
 func TestPoliciesApplyToBothNamesAtEveryNode(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	r := newProber(t, 3)
 	for _, p := range builtInProbes(t) {

@@ -9,7 +9,6 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client/clienttest"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testca"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
@@ -138,7 +137,6 @@ func TestMergedEntityIsGone(t *testing.T) {
 
 // Unseal scripts send every share to every node.
 func TestRepeatedUnsealShare(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	c := clienttest.Start(t, 2)
 	u, sdk := newUser(t, c, c.RootToken), clienttest.Connect(t, c.Config)

@@ -8,12 +8,10 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client/clienttest"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 // Only the leader accepted a restore, so it failed behind a load balancer two times in three.
 func TestAnyNodeAcceptsARestore(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	c := clienttest.Start(t, 3)
 	u := newUser(t, c, c.RootToken)

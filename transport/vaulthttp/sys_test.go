@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/client/clienttest"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
@@ -40,7 +39,6 @@ func (e *unexpected) Error() string {
 // A load balancer and a holder of a share know nothing but HTTP. Each share is given to another
 // node.
 func TestUnsealOverHTTP(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	c := clienttest.Start(t, 3)
 	u := newUser(t, c, c.RootToken)
@@ -79,7 +77,6 @@ func TestUnsealOverHTTP(t *testing.T) {
 
 // Every node tells the same leader, and one of them that it is it.
 func TestLeaderOverHTTP(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	c := clienttest.Start(t, 3)
 	u := newUser(t, c, c.RootToken)

@@ -12,7 +12,6 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/client/clienttest"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/server/devcluster"
 )
 
@@ -85,7 +84,6 @@ func at(answer any, path string) string {
 }
 
 func TestSecretsOverHTTP(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	c := clienttest.Start(t, 3)
 	u := newUser(t, c, c.RootToken)
@@ -137,7 +135,6 @@ func TestEveryAnswerHasAnID(t *testing.T) {
 
 // A follower passes writes on to the leader, and its answers are as whole as the leader's.
 func TestForwardedAnswersAreWhole(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	c := clienttest.Start(t, 3)
 	u := newUser(t, c, c.RootToken)
@@ -164,7 +161,6 @@ func TestForwardedAnswersAreWhole(t *testing.T) {
 // A path may begin with a namespace. Endpoints that are spelt differently here are found there,
 // too, and every node answers the same.
 func TestNamespacesInPaths(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	c := clienttest.Start(t, 3)
 	u := newUser(t, c, c.RootToken)
@@ -197,7 +193,6 @@ func TestNamespacesInPaths(t *testing.T) {
 // What is not there is no failure to Vault's clients, but a namespace that is not there is: nothing
 // was revoked or deleted in it.
 func TestMissingNamespaces(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	c := clienttest.Start(t, 3)
 	u := newUser(t, c, c.RootToken)
@@ -217,7 +212,6 @@ func TestMissingNamespaces(t *testing.T) {
 // Who asks for a wrapped answer never gets it open, however long it is to last and whichever node
 // they ask. Times went to the leader in whole seconds, and 0 means not to wrap.
 func TestWrappedForOddTimes(t *testing.T) {
-	testsize.Heavy(t)
 	t.Parallel()
 	c := clienttest.Start(t, 3)
 	u := newUser(t, c, c.RootToken)

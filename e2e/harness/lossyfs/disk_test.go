@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"go.etcd.io/bbolt"
+
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 func mount(t *testing.T) (*Disk, string) {
@@ -62,7 +64,7 @@ func TestMain(m *testing.M) {
 		}
 		return
 	}
-	os.Exit(m.Run())
+	os.Exit(testsize.HeavyPackage(m))
 }
 
 // useDB writes records until there are total of them and checks all.

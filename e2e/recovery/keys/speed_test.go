@@ -28,7 +28,7 @@ func (s speeds) String() string {
 // TestArchiveSpeed measures an archive of many secrets, beside one of Vault's. Both keep them in a
 // node of their own on the same disk, one after the other.
 func TestArchiveSpeed(t *testing.T) {
-	testsize.FullOnly(t, "it is a measurement")
+	testsize.Bench(t)
 	harness.VaultProgram(t)
 	const secrets = 100_000
 	ours := archiveOurs(t, secrets)

@@ -29,7 +29,7 @@ import (
 // while the command runs. The leader's figure is its peak minus its value just before the command,
 // garbage included. The CLI's figure is its whole peak.
 func TestMemoryOfVerifyAndRestore(t *testing.T) {
-	testsize.FullOnly(t, "it writes 100,000 secrets")
+	testsize.Bench(t)
 	c := harness.Start(t, harness.Options{Nodes: 1})
 	var figures []string
 	written := 0

@@ -11,11 +11,13 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine/kv/class"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 // A root that came first gave its own expiry, and what package x509 does not know was refused.
 func TestSamplesOfTools(t *testing.T) {
 	t.Parallel()
+	testsize.Heavy(t)
 	version, _ := exec.Command("openssl", "version").Output()
 	if !bytes.HasPrefix(version, []byte("OpenSSL 3")) {
 		t.Skip("needs OpenSSL 3 (Debian package openssl)")

@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/testsupport/testca"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
@@ -297,6 +298,7 @@ func (s *Server) Log() string {
 // find returns the path of a program, one in PATH before others, or skips the test.
 func find(t testing.TB, pkg string, names ...string) string {
 	t.Helper()
+	testsize.Heavy(t)
 	for _, name := range names {
 		found, _ := filepath.Glob(name)
 		if path, err := exec.LookPath(name); err == nil {

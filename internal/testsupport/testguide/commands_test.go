@@ -4,10 +4,13 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 func TestScriptsCompareOutput(t *testing.T) {
 	t.Parallel()
+	testsize.Heavy(t)
 	if _, err := exec.LookPath("bash"); err != nil {
 		t.Skip("needs bash (Debian package bash)")
 	}

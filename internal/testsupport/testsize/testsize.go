@@ -1,5 +1,5 @@
-// Package testsize lets one test serve as a short check on every commit and as a full-size run.
-// Tests are short unless `make soak` or `make bench` runs them.
+// Package testsize lets a test declare the level at which it runs, and serve both as a short check
+// and as a full-size run. docs/internals/testing.md describes the levels.
 package testsize
 
 import (
@@ -7,14 +7,10 @@ import (
 	"os"
 	"strconv"
 	"testing"
-	"time"
 )
 
-// Variable is the environment variable that selects the full size when it is not empty.
-const Variable = "CONCLAVE_TEST_FULL"
-
 // Short reports whether a test should use few rounds and fixed seeds.
-func Short() bool { return os.Getenv(Variable) == "" }
+func Short() bool { return !current().FullSize() }
 
 // Rounds returns the number for the current size.
 func Rounds(full, short int) int {
@@ -22,40 +18,6 @@ func Rounds(full, short int) int {
 		return short
 	}
 	return full
-}
-
-// FullOnly skips a test that has no short form, for a reason such as "it needs MinIO". The test
-// must be marked soak or bench in e2e/promises.tsv, or CI fails.
-func FullOnly(t testing.TB, reason string) {
-	t.Helper()
-	if Short() {
-		t.Skipf("runs only in make soak or make bench: %s", reason)
-	}
-}
-
-// LightVariable is the environment variable with which make test skips the heavy tests.
-const LightVariable = "CONCLAVE_TEST_LIGHT"
-
-// Heavy marks a package test that starts several nodes or a browser. make test leaves it to make
-// accept, which runs fewer tests at once. The call must be the first line of the test function,
-// where tools/checks looks for it.
-func Heavy(t testing.TB) {
-	t.Helper()
-	if os.Getenv(LightVariable) != "" {
-		t.Skip(HeavyReason)
-	}
-}
-
-// HeavyReason is the message with which Heavy skips a test.
-const HeavyReason = "runs in make accept: it starts several nodes or a browser"
-
-// Deadline returns a promised time bound at full size. A short test shares its machine with other
-// tests, so it gets half a minute more.
-func Deadline(bound time.Duration) time.Duration {
-	if Short() {
-		return bound + 30*time.Second
-	}
-	return bound
 }
 
 // Seed returns the seed of a random test: a fixed one when short, and a new one at full size. The

@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// A short run gets the allowance of testsize.Deadline. That package would link package testing.
+// A test that shares its machine gets testsize.Allowance. That package would link package testing.
 func init() {
-	if os.Getenv("CONCLAVE_TEST_FULL") == "" {
+	if os.Getenv("CONCLAVE_TEST_ALONE") == "" {
 		Allowance = 30 * time.Second
 	}
 }

@@ -1,0 +1,11 @@
+//go:build linux
+
+package harness
+
+import (
+	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
+)
+
+func TestMain(m *testing.M) { testsize.HeavyPackage(m) }
