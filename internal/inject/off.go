@@ -9,7 +9,11 @@ func Off(string) bool { return false }
 
 // Set exists in this build only so that make lint can check its callers without compiling
 // everything a third time. Those tests have the constraint "faults || lint".
-func Set(...string) { panic("inject.Set needs the build tag faults") }
+func Set(cures ...string) {
+	if len(cures) > 0 {
+		panic("inject.Set needs the build tag faults")
+	}
+}
 
 // Point marks a step of something at which tests kill or pause the process. It does nothing in this
 // build.

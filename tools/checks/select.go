@@ -93,7 +93,7 @@ func resolveTargets(q request, table []promise) (dirs []string, named []test, er
 		case isDirectory("e2e/" + target):
 			patterns = append(patterns, "./e2e/"+target+"/...")
 		default:
-			return nil, nil, fmt.Errorf("there is no directory e2e/%s; T takes a directory of e2e, a guarantee such as G4, or packages such as ./govern/...", target)
+			return nil, nil, fmt.Errorf("there is no directory e2e/%s; T takes a directory of e2e, a guarantee such as G4, or a package such as ./govern", target)
 		}
 	}
 	if len(q.targets) == 0 {
