@@ -300,7 +300,7 @@ var (
 	codeQuotes   = regexp.MustCompile(`(?m)(^| )'([a-z -]+)'`)
 	variableName = regexp.MustCompile(`"((?:CONCLAVE|VAULT|ACTIONS)_[A-Z0-9_]+)"|os\.(?:Getenv|LookupEnv)\("(\w+)"\)`)
 	// testSupport matches code that no release binary contains.
-	testSupport = regexp.MustCompile(`_test\.go$|^e2e/|(^|/)(test\w*|\w+test)/|^internal/(inject|tools)/`)
+	testSupport = regexp.MustCompile(`_test\.go$|^e2e/|(^|/)(test\w*|\w+test)/|^internal/inject/|^tools/`)
 )
 
 // variablesInSource maps each variable that the product reads to a file that reads it.
