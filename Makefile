@@ -15,9 +15,10 @@ SELECTED = '-run=$(value RUN)' $(T)
 
 # All targets, and the builds that tests start, use the same settings and so share one build cache.
 # To save CPU time, they omit debug information, compile each package in one thread, and let the
-# compiler and the linker collect garbage only near 2 GiB.
+# compiler and the linker collect garbage only near 2 GiB. Those run at a low priority, so that
+# a build does not delay the heartbeats of a test's nodes.
 export CGO_ENABLED := 0
-export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath '-gcflags=all=-dwarf=false -c=1' -ldflags=-w '-toolexec=env GOGC=off GOMEMLIMIT=2GiB'
+export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath '-gcflags=all=-dwarf=false -c=1' -ldflags=-w '-toolexec=nice env GOGC=off GOMEMLIMIT=2GiB'
 
 .PHONY: help dev build portable test compat soak stress simulate bench fuzz race cover lint conditions fmt contract generate generated lint-other package image release demo-datacenters screenshots
 

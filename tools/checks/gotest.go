@@ -19,6 +19,9 @@ import (
 // logDir keeps the JSON output of the last run of each level.
 const logDir = "bin/checks"
 
+// uncached makes go test run a package even if it has a cached result.
+const uncached = "-count=1"
+
 // tagsFlag adds the end-to-end tests above the first level. The tag changes only test files.
 func tagsFlag(level testsize.Level) string {
 	if level == testsize.LevelUnit {
@@ -31,13 +34,13 @@ func tagsFlag(level testsize.Level) string {
 // any in GOFLAGS.
 func goTest(level testsize.Level, args ...string) *exec.Cmd {
 	flags := []string{"test", tagsFlag(level), "-vet=off", "-run=", "-skip="}
-	if level.FullSize() {
-		flags = append(flags, "-timeout=6h", "-parallel=8")
-	} else { // short tests mostly wait, so there are more packages than cores
+	switch level {
+	case testsize.LevelUnit:
 		flags = append(flags, "-timeout=30m", "-parallel=4", "-p="+strconv.Itoa(runtime.GOMAXPROCS(0)+2))
-	}
-	if level != testsize.LevelUnit {
-		flags = append(flags, "-count=1") // no cached results
+	case testsize.LevelCI: // more packages than cores would make nodes miss their heartbeats
+		flags = append(flags, "-timeout=30m", "-parallel=4", uncached)
+	default:
+		flags = append(flags, "-timeout=6h", "-parallel=8", uncached)
 	}
 	c := exec.Command("go", append(flags, args...)...)
 	c.Stderr = os.Stderr
