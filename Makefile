@@ -4,7 +4,7 @@ GO    ?= go
 TOOL  := $(GO) tool -modfile=tools/pinned/go.mod
 # Building buf takes minutes, so one that is installed goes first.
 BUF   ?= $(or $(shell command -v buf),$(GO) run -modfile=$(CURDIR)/tools/pinned/buf/go.mod github.com/bufbuild/buf/cmd/buf)
-RELEASES := 36c3223b 0a475844 500d2d18
+RELEASES := 36c3223b 0a475844 500d2d18 1f66a7ac
 # These releases had no package options for Java and C#.
 EARLY_RELEASES := 197258b 5b0ef9c
 OURS   = $(shell git ls-files --cached --others --exclude-standard '*.go' ':!*.pb.go')

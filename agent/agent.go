@@ -313,7 +313,9 @@ func (a *agent) start() (err error) {
 	process, err := child.StartWith(a.Program, a.Args, environment, child.Options{
 		Grace: a.Grace, Keeper: a.keeper, Stdout: a.masking.stdout, Stderr: a.masking.stderr, SignalProgramOnly: a.SignalProgramOnly,
 	})
-	if err != nil {
+	if errors.Is(err, syscall.E2BIG) {
+		return fmt.Errorf("%w: the variables are too large together; store the largest with 'conclave env set --file', or run with --files", err)
+	} else if err != nil {
 		return err
 	}
 	a.process, a.restarting, a.late = process, false, nil

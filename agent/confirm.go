@@ -34,14 +34,12 @@ type use struct {
 // status is what the cluster is to know of the program.
 type status struct {
 	uses map[string]use
-	// program is nil until the cluster has offered to take it.
+	// program is nil in a cluster without rollouts.
 	program *conclavev1.ProgramReport
-	// takesUnread is false for a cluster that would reject that field.
-	takesUnread bool
 }
 
 func (s status) equal(other status) bool {
-	return maps.Equal(s.uses, other.uses) && s.takesUnread == other.takesUnread && proto.Equal(s.program, other.program)
+	return maps.Equal(s.uses, other.uses) && proto.Equal(s.program, other.program)
 }
 
 // using replaces the secrets that the program uses. The next sendStatus confirms them.
@@ -52,7 +50,7 @@ func (set *subscriptions) sendStatus() {
 	if set.uses == nil {
 		return
 	}
-	next := status{uses: set.adoptedOpens.markUnread(set.turn.markUnread(set.uses)), takesUnread: set.turn.notice != nil}
+	next := status{uses: set.adoptedOpens.markUnread(set.turn.markUnread(set.uses))}
 	if set.turn.notice != nil {
 		next.program = proto.CloneOf(set.turn.report)
 	}
@@ -174,7 +172,7 @@ func (s status) retryLimit() time.Duration {
 func (s status) report(confirmed map[string]use) client.Report {
 	r := client.Report{Uses: confirmation(s.uses, confirmed), Program: s.program}
 	for path, u := range s.uses {
-		if u.unread && s.takesUnread {
+		if u.unread {
 			r.Unread = append(r.Unread, path)
 		}
 	}

@@ -73,8 +73,7 @@ type Report struct {
 	// Uses are as in Confirm.
 	Uses map[string]Use
 	// Program says how the program takes changes. Unread has the paths of the secrets in changed
-	// files that it has not opened. Set them only after Subscription.Rollout has returned a notice,
-	// because a cluster before 0.6.0 rejects them.
+	// files that it has not opened. A cluster before 0.6.0 gets neither.
 	Program *conclavev1.ProgramReport
 	Unread  []string
 }

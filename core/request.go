@@ -195,21 +195,29 @@ func (op *Op) decode(r *engine.Route) (proto.Message, error) {
 	if err := r.CheckLimits(text); err != nil {
 		return nil, err
 	}
-	if in, ok := op.Input.(*conclavev1.CallRequest); ok && in.IgnoreUnknown {
-		known, ignored, err := r.KnownAt(op.Path, text)
-		if err != nil {
-			return nil, err
-		}
-		if text = known; len(ignored) > 0 {
-			op.warnings = append(op.warnings, "ignored unknown fields: "+strings.Join(ignored, ", "))
-		}
-	}
-	in, err := r.Decode(text)
+	in, ignored, err := op.decodeKnown(r, text)
 	if err != nil {
 		return nil, err
 	}
+	if len(ignored) > 0 {
+		op.warnings = append(op.warnings, "ignored unknown fields: "+strings.Join(ignored, ", "))
+	}
 	op.decoded = in
 	return in, nil
+}
+
+// decodeKnown also returns the unknown fields that it has ignored.
+func (op *Op) decodeKnown(r *engine.Route, text []byte) (in proto.Message, ignored []string, err error) {
+	if r.TakesReport() {
+		return r.DecodeReport(text)
+	}
+	if call, ok := op.Input.(*conclavev1.CallRequest); ok && call.IgnoreUnknown {
+		if text, ignored, err = r.KnownAt(op.Path, text); err != nil {
+			return nil, nil, err
+		}
+	}
+	in, err = r.Decode(text)
+	return in, ignored, err
 }
 
 // message is the best that is known of the input.

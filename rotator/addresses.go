@@ -19,6 +19,8 @@ import (
 // addresses are the ways in which programs reach one database. The first is that of the arguments.
 type addresses struct {
 	all []*account.Account
+	// optional are not among them until addOptional has logged in there.
+	optional []*optional
 	// second is the other name of an account that alternates.
 	second   string
 	step     string
@@ -305,6 +307,7 @@ func (d *addresses) canDoWithoutCurrent(context.Context, Request) bool { return 
 
 func (d *addresses) describeProof(report *conclavev1.ReportStepRequest) {
 	report.RejectedAt = d.rejectedAt
+	d.describeOptional(report)
 	if !d.closedSessions {
 		report.NotCovered = append(report.NotCovered, "Sessions that were already open stay open.")
 		return

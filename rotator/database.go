@@ -40,6 +40,8 @@ func fieldsOf(a *account.Account) map[string]*string {
 // database is a built-in rotator, for one step. Its Issue can be repeated without a Check.
 type database interface {
 	Rotator
+	// addOptional precedes the other methods.
+	addOptional(ctx context.Context, r Request, isShared bool)
 	// checkSetup fails if a rotation could not complete. The current value works.
 	checkSetup(context.Context, Request) error
 	// canDoWithoutCurrent reports whether a leaked value can be replaced whatever was done with it.
@@ -71,9 +73,19 @@ func newDatabase(s *conclavev1.RotationStep, host string) (database, error) {
 		return nil, fmt.Errorf("only %s can log in to this account, and this is %s; run the worker there", a.Machine, host)
 	}
 	d := &addresses{all: []*account.Account{a.On(host)}, step: s.Step, isRetry: s.Attempts > 0, overlaps: s.Rotator == Overlap, second: s.Arguments["second_user"]}
-	for _, x := range s.Addresses {
+	at := func(x *conclavev1.DatabaseAddress) *account.Account {
 		other := account.Account{Kind: a.Kind, Host: x.Host, Port: x.Port, Socket: x.Socket, Database: x.Database, User: cmp.Or(x.User, a.User), TLS: x.Tls}
-		d.all = append(d.all, other.On(host))
+		return other.On(host)
+	}
+	required, others := s.Addresses, s.OptionalAddresses
+	if s.UnsavedAddresses { // from a leader of 0.6.0
+		required, others = nil, s.Addresses
+	}
+	for _, x := range required {
+		d.all = append(d.all, at(x))
+	}
+	for _, x := range others {
+		d.optional = append(d.optional, &optional{Account: at(x), address: x})
 	}
 	patience := inPlacePatience
 	if s.Step == "check" || s.Step == "create" {
@@ -84,7 +96,7 @@ func newDatabase(s *conclavev1.RotationStep, host string) (database, error) {
 	d.deadline = time.Now().Add(patience)
 	switch {
 	case !d.overlaps:
-		return inPlace{d, s.UnsavedAddresses}, nil
+		return inPlace{d}, nil
 	case a.Kind == "mysql":
 		return &twoPasswords{addresses: d}, nil
 	}

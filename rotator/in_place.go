@@ -8,11 +8,7 @@ import (
 )
 
 // inPlace changes the only password of an account.
-type inPlace struct {
-	*addresses
-	// unsaved says that the addresses after the first come from variables that no admin has seen.
-	unsaved bool
-}
+type inPlace struct{ *addresses }
 
 func (d inPlace) checkSetup(ctx context.Context, r Request) error {
 	_, err := d.logInToChange(ctx, r, r.Current)
@@ -20,7 +16,7 @@ func (d inPlace) checkSetup(ctx context.Context, r Request) error {
 }
 
 func (d inPlace) logInToChange(ctx context.Context, r Request, candidates ...Credential) (login, error) {
-	if err := d.checkUnsaved(ctx, r); err != nil {
+	if err := d.checkOptional(ctx, r); err != nil {
 		return login{}, err
 	}
 	l, err := d.awaitWritable(ctx, candidates...)
@@ -30,9 +26,9 @@ func (d inPlace) logInToChange(ctx context.Context, r Request, candidates ...Cre
 	return l, checkOnlyHost(l)
 }
 
-// checkUnsaved fails if a variable leads to another server, whose password would stay.
-func (d inPlace) checkUnsaved(ctx context.Context, r Request) error {
-	if !d.unsaved {
+// checkOptional fails if an optional address leads to another server, whose password would stay.
+func (d inPlace) checkOptional(ctx context.Context, r Request) error {
+	if len(d.optional) == 0 || len(d.all) == 1 {
 		return nil
 	}
 	candidates := []Credential{r.Current, r.Proposed}

@@ -62,8 +62,6 @@ type Shared struct {
 // sharedDelay lets a worker of the app's own claim a step first.
 const sharedDelay = 2 * time.Second
 
-var errUnsaved = permanent{errors.New("a variable has an address that the schedule lacks; have an admin run 'conclave env schedule NAME'")}
-
 func (w Worker) rotators() []string {
 	if w.onlyOverlap {
 		return []string{Overlap}
@@ -244,7 +242,7 @@ func (w Worker) take(ctx context.Context, secret string, patience time.Duration)
 	failure := w.perform(performing, s, report)
 	inject.Point("worker-after", s.Step)
 	if failure != nil {
-		report.Failure, report.CurrentRejected = fmt.Sprintf("%.500s", strings.Join(strings.Fields(failure.Error()), " ")), errors.Is(failure, errCurrentRejected)
+		report.Failure, report.CurrentRejected = oneLine(failure.Error()), errors.Is(failure, errCurrentRejected)
 		report.Permanent, report.IdleRejected = errors.As(failure, new(permanent)), errors.Is(failure, errIdleRejected)
 	} else if s.Step != "check" {
 		w.Log("rotating %s: performed the step %q", secret, s.Step)
@@ -288,6 +286,9 @@ func (w Worker) perform(ctx context.Context, s *conclavev1.RotationStep, report 
 		name, value, _ := strings.Cut(variable, "=")
 		r.Environment[name] = value
 	}
+	if isDatabase {
+		d.addOptional(ctx, r, w.Shared != nil)
+	}
 	if isDatabase && s.Step == "check" && r.Former.Value != "" {
 		report.FormerAcceptedAt = d.acceptedAt(ctx, r)
 		r.Former = Credential{} // no other part of the check may take it for a password that works
@@ -324,8 +325,6 @@ func (w Worker) perform(ctx context.Context, s *conclavev1.RotationStep, report 
 
 func (w Worker) rotator(s *conclavev1.RotationStep) (Rotator, error) {
 	switch {
-	case w.Shared != nil && s.UnsavedAddresses:
-		return nil, errUnsaved
 	case s.Rotator == Database, s.Rotator == Overlap:
 		return newDatabase(s, hostname())
 	case w.Scripts == nil:

@@ -43,13 +43,14 @@ func notImported(cause error) error {
 
 func (r *request) importVariables() error {
 	text, expand := r.envFile()
-	variables, err := dotenv.Parse(string(text), expand)
+	variables, warnings, err := dotenv.Parse(string(text), expand)
 	if err != nil {
 		return notImported(err)
 	}
 	if len(variables) == 0 {
 		return fault.New(fault.Invalid, "the file has no variables")
 	}
+	r.warn(warnings)
 	values := changes{}
 	for _, v := range variables {
 		values[v.Name] = encode(v.Value)

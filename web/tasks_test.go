@@ -90,7 +90,7 @@ func TestEverydayTasks(t *testing.T) {
 	b.click("Download").click("Download orders.dev.env")
 	testwait.Eventually(t, func() error {
 		text, err := os.ReadFile(filepath.Join(downloads, "orders.dev.env"))
-		variables, invalid := dotenv.Parse(string(text), false)
+		variables, _, invalid := dotenv.Parse(string(text), false)
 		got := fields{}
 		for _, v := range variables {
 			got[v.Name] = v.Value

@@ -33,7 +33,9 @@ func scheduleCard(status *conclavev1.ScheduleStatus) view.Block {
 		arguments = append(arguments, name+"="+s.Arguments[name])
 	}
 	facts := view.Facts{}.With("Schedule", period).With("Starts at", s.At).With("Worker", s.Worker).With("Arguments", each(arguments, view.Detail))
-	if c := status.Check; c != nil && c.Problem == "" {
+	if c := status.Check; c != nil && c.NotVerified != nil {
+		facts = facts.With("Last check", view.Cell{view.Date(c.Time), view.Detail("Not verified: " + *c.NotVerified + ".")})
+	} else if c != nil && c.Problem == "" {
 		facts = facts.With("Last check", view.Cell{view.Date(c.Time), view.Detail("Ready, as checked on " + c.Host + ".")})
 	} else if c == nil && s.Worker != "" && status.State.Proof == nil {
 		facts = facts.With("Last check", view.Cell{view.Muted("Not verified: no worker has responded yet")})

@@ -17,7 +17,7 @@ func TestRunAcrossReleases(t *testing.T) {
 	t.Parallel()
 	commits := []string{harness.NewestRelease}
 	if !testsize.Short() {
-		commits = append(commits, harness.Release04)
+		commits = append(commits, harness.Release05, harness.Release04)
 	}
 	type combination struct{ node, client harness.Build }
 	combinations := map[string]combination{}

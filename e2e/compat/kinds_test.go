@@ -39,16 +39,8 @@ func (f *fixture) checkKinds(r release, s *site) {
 	if len(f.Kinds["core"]) == 0 {
 		s.Fatal("the fixture lacks the declarations of the release")
 	}
-	absent := map[string]bool{}
-	for _, row := range readLines(s, r.files("absent.tsv")...) {
-		parts := strings.Split(row, "\t")
-		if len(parts) != 3 {
-			s.Fatalf("absent.tsv: a line has an owner, patterns and a reason, not %q", row)
-		}
-		for _, pattern := range strings.Fields(parts[1]) {
-			absent[parts[0]+" "+pattern] = true
-		}
-	}
+	// This fixture can have a kind that an earlier one lacks.
+	absent, unused := absentKinds(s, r.files("absent.tsv")...), absentKinds(s, r.file("absent.tsv"))
 	s.play([]string{"? $ conclave operator snapshot save kinds.snapshot"}) // a node that has moved first renews its certificate
 	stored := stored.Paths(s, filepath.Join(s.cluster.Home(), "kinds.snapshot"), f.Shares)
 	for _, owner := range slices.Sorted(maps.Keys(f.Kinds)) {
@@ -63,11 +55,25 @@ func (f *fixture) checkKinds(r release, s *site) {
 				if !absent[name] {
 					s.Errorf("the fixture has no record of the kind %q; add one to %s", name, r.file("contents.txt"))
 				}
-				delete(absent, name)
+				delete(unused, name)
 			}
 		}
 	}
-	for name := range absent {
+	for name := range unused {
 		s.Errorf("%q is stored or not declared; remove it from %s", name, r.file("absent.tsv"))
 	}
+}
+
+func absentKinds(t testing.TB, files ...string) map[string]bool {
+	absent := map[string]bool{}
+	for _, row := range readLines(t, files...) {
+		parts := strings.Split(row, "\t")
+		if len(parts) != 3 {
+			t.Fatalf("absent.tsv: a line has an owner, patterns and a reason, not %q", row)
+		}
+		for _, pattern := range strings.Fields(parts[1]) {
+			absent[parts[0]+" "+pattern] = true
+		}
+	}
+	return absent
 }

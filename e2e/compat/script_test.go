@@ -149,6 +149,8 @@ func (s *site) step(words []string) error {
 	case "accept-invitation":
 		s.acceptInvitation(args[0])
 		return nil
+	case "postgresql":
+		return s.services.startPostgreSQL(filepath.Join(s.cluster.Home(), "postgresql.env"))
 	case "database-login":
 		return s.services.databaseLogin(s, args[0])
 	default:

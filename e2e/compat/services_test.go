@@ -36,6 +36,7 @@ const (
 	ldapPort       = "9389"
 	mysqlPort      = "9306"
 	postgreSQLPort = "9432"
+	overlapPort    = "9433"
 )
 
 // services are the external systems that a cluster's contents name.

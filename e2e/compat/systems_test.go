@@ -13,6 +13,7 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"os"
 	"os/exec"
 	"strings"
 	"sync"
@@ -39,6 +40,8 @@ type systems struct {
 	iam       *iamtest.Server
 	aws       *smtest.Server
 	stores    map[string]*destinationtest.Store
+	// postgreSQL is nil until a script starts it.
+	postgreSQL *dbtest.Server
 
 	mu            sync.Mutex
 	storeRequests []storeRequest
@@ -56,7 +59,7 @@ type storeRequest struct {
 }
 
 func (s *services) startSystems(saved *serviceState) {
-	for program, pkg := range map[string]string{"curl": "curl", "oathtool": "oathtool", "openssl": "openssl", "ssh-keygen": "openssh-client"} {
+	for program, pkg := range map[string]string{"curl": "curl", "jq": "jq", "oathtool": "oathtool", "openssl": "openssl", "ssh-keygen": "openssh-client"} {
 		if _, err := exec.LookPath(program); err != nil { // the scripts run these
 			s.t.Skipf("needs %s (Debian package %s)", program, pkg)
 		}
@@ -228,4 +231,14 @@ func (s *services) databaseLogin(at *site, role string) error {
 	}
 	_, err := server.Query(user, fmt.Sprint(dig(a, "data.password")), "SELECT 1")
 	return err
+}
+
+// startPostgreSQL starts a server unless one runs, and writes its settings for psql to a file.
+func (s *services) startPostgreSQL(file string) error {
+	if s.postgreSQL == nil {
+		s.postgreSQL = dbtest.PostgreSQL(s.t)
+		go forward(s.listen(overlapPort), s.postgreSQL.Address())
+	}
+	const settings = "export PGHOST=%s PGPORT=%s PGUSER=%s PGPASSWORD=%q PGDATABASE=postgres\n"
+	return os.WriteFile(file, fmt.Appendf(nil, settings, s.host, overlapPort, s.postgreSQL.User, s.postgreSQL.Password), 0o600)
 }

@@ -14,7 +14,10 @@ import (
 )
 
 // NewestRelease is the commit of the newest release. Short tests build no other release.
-const NewestRelease = "500d2d18"
+const NewestRelease = "1f66a7ac"
+
+// Release05 is the commit of 0.5.0, the last release without overlap, rollouts and shared sets.
+const Release05 = "500d2d18"
 
 // Release04 is the commit of 0.4.0, the last release without subscriptions, instances, schedules
 // and short-lived variables.

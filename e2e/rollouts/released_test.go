@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 // The write and "app check" accepted a CA bundle with which no program could start.
@@ -70,9 +71,10 @@ func TestWithoutTurnsProgramsRestartAsReleased(t *testing.T) {
 }
 
 func TestReleasedClientsTakeNoTurns(t *testing.T) {
+	testsize.FullOnly(t, "it builds release 0.5.0")
 	t.Parallel()
 	s := startShop(t, 1, 8, "--turns")
-	old := s.spawn(s.identity, harness.Binary(t, harness.Build{Commit: harness.NewestRelease}), "run", "--app", "web/shop", "--env", "prod", "--jitter", "0s", "--", "sh", "-c", worker)
+	old := s.spawn(s.identity, harness.Binary(t, harness.Build{Commit: harness.Release05}), "run", "--app", "web/shop", "--env", "prod", "--jitter", "0s", "--", "sh", "-c", worker)
 	s.awaitPrograms(1)
 	s.expect(0, `1 of 1 programs run with version 2 \(health not verified\)`, envArgs("set", "POOL=20", "--wait")...)
 	s.env("set", "POOL=abc")

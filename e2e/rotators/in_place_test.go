@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/company"
 	"github.com/conclave-secrets/conclave/internal/testsupport/dbtest"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
@@ -97,8 +98,9 @@ func TestALeakStaysOpenForOtherHosts(t *testing.T) {
 
 // Version 0.5.0 has changed the password, and its worker is lost before the report.
 func TestARotationOfTheReleaseCompletes(t *testing.T) {
+	testsize.FullOnly(t, "it builds release 0.5.0")
 	t.Parallel()
-	c := company.StartBuild(t, harness.Build{Commit: harness.NewestRelease})
+	c := company.StartBuild(t, harness.Build{Commit: harness.Release05})
 	pg, first := dbtest.PostgreSQL(t), rand.Text()
 	pg.Exec("CREATE ROLE shop LOGIN PASSWORD '" + first + "'")
 	args := func(words string, more ...string) []string {

@@ -163,10 +163,9 @@ func TestOnlyAnAdminMovesASchedule(t *testing.T) {
 
 	wantText(t, s.env("schedule DATABASE_URL --yes"), "Ready")
 	program.Stop()
-	released := s.server.Using(harness.Build{Commit: harness.NewestRelease})
 	s.Lead.Run("write", shopSchedule, "dry_run=false")
-	for range 2 { // each waits two seconds for a step
-		released.Run(shopArgs("rotation serve --once", t.TempDir())...)
+	for range testsize.Rounds(2, 0) { // each waits two seconds for a step
+		s.server.Using(harness.Build{Commit: harness.Release05}).Run(shopArgs("rotation serve --once", t.TempDir())...)
 	}
 	if passwords(old) != before || passwords(moved) != before {
 		t.Error("a worker of 0.5.0 has changed a password")

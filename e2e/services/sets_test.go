@@ -10,7 +10,9 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/e2e/harness/company"
 	"github.com/conclave-secrets/conclave/internal/testsupport/dbtest"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
@@ -62,18 +64,12 @@ func TestASetsPasswordRotatesInAllItsServices(t *testing.T) {
 	expect(t, do(c.Lead, "env export --format json"+refunds), `"REGION": "us"`, `"DATABASE_URL": "postgresql://shop_b:`, "!web/common")
 }
 
-func TestNoClientStartsWithoutItsSet(t *testing.T) {
-	t.Parallel()
-	c := startTeam(t, "orders")
-	do(c.Lead, "env init web/common --shared")
-	do(c.Lead, "env set --yes SENTRY_DSN="+rand.Text()+common)
-	do(c.Lead, "env set --yes PORT=8080"+orders)
-	do(c.Lead, "app identity add web/orders --identity cert --out server.token"+prod)
-	server := c.NewUser("old-server")
-	do(server, "enroll --token-file "+c.Lead.Home+"/server.token")
-	old := server.Using(harness.Build{Commit: harness.NewestRelease})
-	const run = "run --jitter 0s" + orders + " -- "
-	program := old.Start(append(strings.Fields(run), "sh", "-c", `echo "starts with $PORT"; exec sleep 600`)...)
+const runOrders = "run --jitter 0s" + orders + " -- "
+
+// includeUnderOlderClient includes web/common while a program of 0.5.0 runs.
+func includeUnderOlderClient(t *testing.T, c *company.Company, server *company.User) {
+	old := server.Using(harness.Build{Commit: harness.Release05})
+	program := old.Start(append(strings.Fields(runOrders), "sh", "-c", `echo "starts with $PORT"; exec sleep 600`)...)
 	program.Await("starts with 8080")
 	testwait.Eventually(t, func() error {
 		plan := do(c.Lead, "env include web/common --dry-run -o json"+orders)
@@ -85,19 +81,37 @@ func TestNoClientStartsWithoutItsSet(t *testing.T) {
 	do(c.Lead, "env include web/common --yes"+orders)
 	program.Await("needs Conclave 0.6.0")
 	expect(t, program.Output(), "!(?s)starts with.*starts with")
-	for _, line := range []string{run + "echo started", "run --path secret/web/orders/prod/config -- echo started", "env export" + orders} {
+	for _, line := range []string{runOrders + "echo started", "run --path secret/web/orders/prod/config -- echo started", "env export" + orders} {
 		expect(t, outputOf(old, line), "needs Conclave 0.6.0", "exit status 2", "!^started", "!PORT=")
 	}
+}
 
-	expect(t, outputOf(server, run+"printenv SENTRY_DSN"), `^\w{26}\n`)
+func TestNoClientStartsWithoutItsSet(t *testing.T) {
+	t.Parallel()
+	c := startTeam(t, "orders")
+	do(c.Lead, "env init web/common --shared")
+	do(c.Lead, "env set --yes SENTRY_DSN="+rand.Text()+common)
+	do(c.Lead, "env set --yes PORT=8080"+orders)
+	do(c.Lead, "app identity add web/orders --identity cert --out server.token"+prod)
+	server := c.NewUser("old-server")
+	do(server, "enroll --token-file "+c.Lead.Home+"/server.token")
+	if testsize.Short() {
+		do(c.Lead, "env include web/common --yes"+orders)
+	} else {
+		includeUnderOlderClient(t, c, server)
+	}
+
+	expect(t, outputOf(server, runOrders+"printenv SENTRY_DSN"), `^\w{26}\n`)
 	c.Lead.WriteFile(".env.example", "PORT=\nSENTRY_DSN\nMAIL_NAME=\"${APP_NAME}\" # shown in mail\n")
 	expect(t, outputOf(c.Lead, "app check web/orders --require .env.example"+prod), "MAIL_NAME is missing", "!SENTRY_DSN", "!PORT", "exit status 2")
 	do(c.Lead, "env set --yes MAIL_NAME=Shop"+common)
 	do(c.Lead, "app check web/orders --require .env.example"+prod)
+	c.Lead.WriteFile(".env.example", "NODE_OPTIONS=--inspect\nexport PORT=1 to 5 or x=7\n")
+	expect(t, do(c.Lead, "app check web/orders --require .env.example"+prod), "NODE_OPTIONS is not checked", "has all 1 names")
 
 	expect(t, outputOf(c.Lead, "app delete web/common --yes"+prod), "web/orders")
 	expect(t, outputOf(c.Lead, "kv delete secret/web/common/prod/config --yes"), "<nil>")
-	expect(t, outputOf(server, run+"echo started"), "web/common", "exit status 2", "!^started")
+	expect(t, outputOf(server, runOrders+"echo started"), "web/common", "exit status 2", "!^started")
 	expect(t, do(c.Lead, "env list"+orders), "web/common .*broken")
 	do(c.Lead, "env include --remove web/common --yes"+orders)
 	expect(t, outputOf(old, run+"echo started"), "^started")

@@ -15,11 +15,11 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
-var newestRelease = harness.Build{Commit: harness.NewestRelease}
+var release05 = harness.Build{Commit: harness.Release05}
 
 func TestKVAgainstTheRelease(t *testing.T) {
 	testsize.Bench(t)
-	current, released := startCluster(t, harness.Options{}), harness.Start(t, harness.Options{Build: newestRelease})
+	current, released := startCluster(t, harness.Options{}), harness.Start(t, harness.Options{Build: release05})
 	now, before := conclave(t, current, current.Leader()), conclave(t, released, released.Leader())
 	for _, x := range []struct {
 		clients int
@@ -42,7 +42,7 @@ func compared(m []load.Measurement) string {
 func TestSlowDiskAgainstTheRelease(t *testing.T) {
 	testsize.Bench(t)
 	var writes, reads []load.Way
-	for _, build := range []harness.Build{harness.Profiled(), newestRelease} {
+	for _, build := range []harness.Build{harness.Profiled(), release05} {
 		c := harness.Start(t, harness.Options{Build: build, Lossy: true})
 		s := conclave(t, c, c.Leader())
 		for _, n := range c.Nodes {
@@ -93,11 +93,11 @@ func (f *fleet) measureChanges() changeCost {
 // Two cores cannot serve both fleets at once.
 func TestChangeAgainstTheRelease(t *testing.T) {
 	testsize.Bench(t)
-	current, released := buildPrograms(t), harness.Program(t, harness.NewestRelease, programsSource)
+	current, released := buildPrograms(t), harness.Program(t, harness.Release05, programsSource)
 	now := newFleet(t, harness.Profiled(), smallFleet)
 	now.binary = current
 	ours := now.measureChanges()
-	before := newFleet(t, newestRelease, smallFleet)
+	before := newFleet(t, release05, smallFleet)
 	before.binary = released
 	theirs := before.measureChanges()
 	ratio := func(name, unit string, a, b float64) string {

@@ -82,8 +82,8 @@ func TestRollout(t *testing.T) {
 	now.kill()
 
 	// Two cores cannot serve both fleets at once.
-	before := newFleet(t, newestRelease, smallFleet).oneApp()
-	before.binary = harness.Program(t, harness.NewestRelease, programsSource)
+	before := newFleet(t, release05, smallFleet).oneApp()
+	before.binary = harness.Program(t, harness.Release05, programsSource)
 	before.start(largeFleet, false)
 	theirs := before.idleShare()
 	harness.Figure(t, "5,000 agents of one app with turns, and then the nodes and agents of 0.5.0; 40 s each, sums of three nodes",

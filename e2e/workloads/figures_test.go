@@ -59,7 +59,7 @@ const idleWorkload = `---
 func TestRequestsOfTheIdleController(t *testing.T) {
 	testsize.Bench(t)
 	s := site{T: t, node: kube.Start(t)}
-	s.node.InstallRelease(t, harness.NewestRelease, "--set", "replicas=1,sync.enabled=true")
+	s.node.InstallRelease(t, harness.Release05, "--set", "replicas=1,sync.enabled=true")
 	s.conclave("auth enable kubernetes")
 	s.conclave("write auth/kubernetes/config kubernetes_host=https://kubernetes.default.svc")
 	s.node.Run(t, "conclave", "write", "sys/policies/acl/shop", `policy=path "secret/data/shop" { capabilities = ["read"] }`)

@@ -96,7 +96,7 @@ func (s site) external() {
 func TestUpgradeStartsNoRotation(t *testing.T) {
 	const first = "first-password-of-the-test"
 	s := site{T: t, node: kube.Start(t)}
-	s.node.InstallRelease(t, "500d2d18", "--set", "replicas=1,sync.enabled=true")
+	s.node.InstallRelease(t, harness.Release05, "--set", "replicas=1,sync.enabled=true")
 	s.startDatabase()
 	s.database.Exec("CREATE ROLE shop LOGIN PASSWORD '" + first + "'")
 	s.conclave("operator profile adopt production --yes")

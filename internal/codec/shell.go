@@ -66,8 +66,8 @@ func readDotenv(d *document) bool {
 				quotings = []string{"env-double", "env-escaped", "env-lines"}
 			}
 		}
-		parsed, err := dotenv.Parse(strings.TrimSuffix(text[i:until(text, v.end, "\n")], "\r"), false)
-		if v.exact = err == nil && len(parsed) == 1; v.exact {
+		parsed, warnings, err := dotenv.Parse(strings.TrimSuffix(text[i:until(text, v.end, "\n")], "\r"), false)
+		if v.exact = err == nil && len(parsed) == 1 && warnings == nil; v.exact {
 			v.value = parsed[0].Value
 		}
 		d.add(top, m[1], v, quotings...)

@@ -59,6 +59,24 @@ func Build(o Request) (map[string]string, error) {
 	return values, nil
 }
 
+// maxEnvironment is the most that Linux accepts for all arguments and variables, with the default
+// stack limit of 8 MiB.
+const maxEnvironment = 2 << 20
+
+// CheckTotal fails if variables are too large together. Build does not, because a program can have
+// a higher limit.
+func CheckTotal(values map[string]string) error {
+	const overhead = len("=\x00") + 8 // and a pointer
+	total := 0
+	for name, value := range values {
+		total += len(name) + len(value) + overhead
+	}
+	if total > maxEnvironment {
+		return fmt.Errorf("the variables have %d KiB in total, and Linux accepts 2 MiB by default: store the largest with 'conclave env set --file', or run with --files", total>>10)
+	}
+	return nil
+}
+
 // blame returns an error about a variable, with its field if a path exports it.
 func (o *Request) blame(variable, format string) error {
 	err := fmt.Errorf(format, variable)

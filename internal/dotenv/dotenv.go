@@ -2,7 +2,7 @@
 //
 //	# a comment
 //	export USER=app        # export is optional
-//	export A=1 B=2         # two variables, as in a shell
+//	export A=1 B=2         # two variables, as in a shell, with a warning
 //	PASSWORD='a $ and a #'
 //	KEY="two\nlines"
 //
@@ -48,17 +48,18 @@ var (
 	errOperator  = errors.New("only $NAME and ${NAME} can be expanded, not forms such as ${NAME:-default}; write out the value, or put it in single quotes to store it literally")
 	errTooLarge  = errors.New("the expanded values exceed 1 MiB")
 	errOpen      = errors.New("a quote is not closed")
+	errTrailing  = errors.New("text follows the closing quote; if another tool wrote this file, export JSON instead")
 )
 
 // Parse returns the variables of a file in their order. With expand, $NAME and ${NAME} outside of
-// single quotes are replaced by the value from an earlier line, never from the environment.
-func Parse(text string, expand bool) ([]Variable, error) {
+// single quotes are replaced by the value from an earlier line, never from the environment. Each
+// line that has another reading gets a warning.
+func Parse(text string, expand bool) (all []Variable, warnings []string, err error) {
 	text = strings.ReplaceAll(text, "\r\n", "\n")
 	if before, _, found := strings.Cut(text, "\r"); found {
-		return nil, fmt.Errorf("line %d: carriage return without a line feed; save the file with LF or CRLF line endings", 1+strings.Count(before, "\n"))
+		return nil, nil, fmt.Errorf("line %d: carriage return without a line feed; save the file with LF or CRLF line endings", 1+strings.Count(before, "\n"))
 	}
 	p := parser{expand: expand, resolved: !expand && fromDoppler(text), defined: map[string]string{}}
-	var all []Variable
 	var problems []error
 	for rest := text; rest != "" && p.expanded <= maxExpansion; {
 		if skip := blank.FindString(rest); skip != "" {
@@ -83,36 +84,9 @@ func Parse(text string, expand bool) ([]Variable, error) {
 		all, rest = append(all, variables...), after
 	}
 	if problems != nil {
-		return nil, errors.Join(problems...)
+		return nil, nil, Explained(text, errors.Join(problems...))
 	}
-	return all, nil
-}
-
-// NamesIn returns the names in a file whose values are only examples. A line can also be just a
-// name.
-func NamesIn(text string) (names []string, err error) {
-	text = strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(text)
-	p := parser{defined: map[string]string{}}
-	for rest := text; rest != ""; {
-		if skip := blank.FindString(rest); skip != "" {
-			rest = rest[len(skip):]
-			continue
-		}
-		line, _, _ := strings.Cut(rest, "\n")
-		variables, after, err := p.line(rest)
-		if len(variables) == 1 && variables[0].Name == "" && IsName(strings.TrimSpace(line)) {
-			variables[0].Name, err = strings.TrimSpace(line), nil
-		}
-		if len(variables) == 0 || variables[0].Name == "" || errors.Is(err, errOpen) {
-			return nil, fmt.Errorf("line %d: %w", 1+strings.Count(text[:len(text)-len(rest)], "\n"), err)
-		}
-		for _, v := range variables {
-			names = append(names, v.Name)
-		}
-		rest = after
-	}
-	slices.Sort(names)
-	return slices.Compact(names), nil
+	return all, p.warnings, nil
 }
 
 type parser struct {
@@ -121,11 +95,14 @@ type parser struct {
 	literal  bool // the previous line is literalMark
 	defined  map[string]string
 	expanded int // bytes that references have added
+	// examples says that only the names matter, so $, `, \ and # are text.
+	examples bool
+	warnings []string
 }
 
 func (p *parser) line(text string) (all []Variable, rest string, err error) {
 	if p.exportsSeveral(text) {
-		return p.exportedVariables(text)
+		return p.exportLine(text)
 	}
 	v, rest, err := p.variable(text)
 	return []Variable{v}, rest, err
@@ -156,7 +133,7 @@ func (p *parser) variable(text string) (v Variable, rest string, err error) {
 	}
 	if !blank.MatchString(rest) {
 		_, rest, _ = strings.Cut(rest, "\n")
-		err = cmp.Or(err, errors.New("text follows the closing quote; if another tool wrote this file, export JSON instead"))
+		err = cmp.Or(err, errTrailing)
 	}
 	return v, rest, err
 }
@@ -210,7 +187,7 @@ func (p *parser) doubleQuoted(text string) (value, rest string, err error) {
 			return string(b), text[i+1:], err
 		case c == '\\' && i+1 < len(text):
 			i++
-			if c = escapes[text[i]]; c == 0 {
+			if c = escapes[text[i]]; c == 0 && !p.examples {
 				err = cmp.Or(err, errAmbiguous)
 			}
 		case err == nil && !p.resolved && (c == '$' || c == '`') && special.MatchString(text[i:]):
@@ -227,6 +204,9 @@ func (p *parser) doubleQuoted(text string) (value, rest string, err error) {
 
 // resolve returns the value and the length of the reference that text begins with.
 func (p *parser) resolve(text string) (value string, length int, err error) {
+	if p.examples {
+		return text[:1], 1, nil
+	}
 	m := reference.FindStringSubmatch(text)
 	switch {
 	case m == nil && strings.HasPrefix(text, "${"):

@@ -2,6 +2,7 @@ package dotenv
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
@@ -12,6 +13,12 @@ var (
 	wordAssignment = lazyregexp.New(`^([A-Za-z_]\w*)=`)
 	// laterAssignment matches the rest of a line that has another NAME= before any comment.
 	laterAssignment = lazyregexp.New(`^(?:[ \t]+[^\s#]\S*)*?[ \t]+[A-Za-z_]\w*=`)
+	// keyValueList matches a variable whose value begins with KEY=VALUE, as a connection string
+	// does.
+	keyValueList = lazyregexp.New(`^\w+=[A-Za-z_][\w.-]*=[^=\s]`)
+	// invalidInShell matches a variable that is followed by a word which export rejects.
+	invalidInShell = lazyregexp.New(`^\w+=[^'"#;&|\n]*[ \t][0-9-]`)
+	secondExport   = lazyregexp.New(`^.*[;&|][ \t]*export[ \t]`)
 
 	errSeveral = errors.New("a shell and a dotenv library read the words after export differently; " +
 		"put each variable on its own line, and a value with spaces in single quotes")
@@ -28,14 +35,35 @@ func (p parser) exportsSeveral(text string) bool {
 	return first.Name != "" && laterAssignment.MatchString(rest)
 }
 
-// exportedVariables splits such a line as a shell does. After an error, rest is the next line.
-func (p *parser) exportedVariables(text string) (all []Variable, rest string, err error) {
-	rest = text[len(exportKeyword.FindString(text)):]
+// exportLine reads such a line in one of the two ways, with a warning, or rejects it.
+func (p *parser) exportLine(text string) (all []Variable, rest string, err error) {
+	words := text[len(exportKeyword.FindString(text)):]
+	isOneValue := keyValueList.MatchString(words) || invalidInShell.MatchString(words)
+	if isOneValue && !secondExport.MatchString(words) {
+		v, rest, err := p.variable(text)
+		p.warn("%.80s has the whole rest of its line, as in dotenv libraries, but a shell would cut it at the first space; "+
+			"put the value in single quotes, or each variable on its own line", v.Name)
+		return []Variable{v}, rest, err
+	}
+	if all, rest, err = p.exportedVariables(words); err == nil {
+		p.warn("%.80s ends at the first space, and its line sets %d variables, as in a shell; "+
+			"if the line has one value, put that in single quotes", all[0].Name, len(all))
+	}
+	return all, rest, err
+}
+
+func (p *parser) warn(format string, args ...any) {
+	p.warnings = append(p.warnings, fmt.Sprintf(format, args...))
+}
+
+// exportedVariables splits the words as a shell does. After an error, rest is the next line.
+func (p *parser) exportedVariables(words string) (all []Variable, rest string, err error) {
+	rest = words
 	for err == nil && !blank.MatchString(rest) {
 		var v Variable
 		v, rest, err = p.exportedWord(strings.TrimLeft(rest, " \t"))
 		all = append(all, v)
-		if err == nil && looksLikeOneValue(all[0], v) {
+		if err == nil && mixesCases(all[0], v) {
 			err = errSeveral
 		}
 	}
@@ -43,8 +71,8 @@ func (p *parser) exportedVariables(text string) (all []Variable, rest string, er
 	return all, rest, err
 }
 
-// looksLikeOneValue recognizes a connection string, as in "export DSN=host=db user=app".
-func looksLikeOneValue(first, later Variable) bool {
+// mixesCases recognizes a line such as "export COMMAND=run mode=fast", which is rejected.
+func mixesCases(first, later Variable) bool {
 	return first.Name == strings.ToUpper(first.Name) && later.Name != strings.ToUpper(later.Name)
 }
 

@@ -41,14 +41,15 @@ func TestExportOfSeveralVariables(t *testing.T) {
 		"export A=Server=x;User=y":            {"A": "Server=x;User=y"},
 		"DSN=host=db user=app":                {"DSN": "host=db user=app"},
 	}, map[string]string{
-		"export DSN=host=db user=hunter2": ambiguous,
-		"export A=hunter2; export B=b":    ambiguous,
-		"export A=a && export B=hunter2":  ambiguous,
-		"export A=a B=hunter2 C":          ambiguous,
-		"export A=a B='hunter2'x":         ambiguous,
-		"export A=a B=$A":                 "reference",
-		"export A=a B=b A=c":              "A is defined twice",
-		"export A=a B=b\nB=c":             "line 2: B is defined twice",
+		"export RUN=now mode=hunter2":          ambiguous,
+		"export DSN=host=db; export B=hunter2": ambiguous,
+		"export A=hunter2; export B=b":         ambiguous,
+		"export A=a && export B=hunter2":       ambiguous,
+		"export A=a B=hunter2 C":               ambiguous,
+		"export A=a B='hunter2'x":              ambiguous,
+		"export A=a B=$A":                      "reference",
+		"export A=a B=b A=c":                   "A is defined twice",
+		"export A=a B=b\nB=c":                  "line 2: B is defined twice",
 	})
 }
 

@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -24,32 +23,74 @@ var (
 	errTooMany     = fmt.Errorf("the file has more than %d variables; split it, and import each part", maxImport)
 )
 
+// file is what a parser has found.
+type file struct {
+	// variables are in the file's order.
+	variables []dotenv.Variable
+	warnings  []string
+	// isDotenv says that the parser has handled references, because they depend on the quotes.
+	isDotenv, isCompose bool
+}
+
 // Import returns the variables that a service can take from a .env, shell, JSON or YAML file, and a
-// warning for each other one.
+// warning for each one that is skipped or may not be what the file means.
 func Import(text []byte, expand bool) (values map[string]string, warnings []string, err error) {
-	if values, warnings, err = variablesIn(text, expand); err != nil {
+	f, err := parse(text, expand)
+	if err != nil {
 		if advice := dotenv.Encrypted(text); advice != "" {
 			err = errors.New(advice)
 		}
 		return nil, nil, err
 	}
-	for _, name := range slices.Sorted(maps.Keys(values)) {
+	return f.check(expand)
+}
+
+// check applies the rules that all formats share.
+func (f file) check(expand bool) (values map[string]string, warnings []string, err error) {
+	unexpanded, err := f.expand(expand)
+	if err != nil {
+		return nil, nil, err
+	}
+	values, warnings = map[string]string{}, f.warnings
+	for _, v := range f.variables {
 		switch {
-		case values[name] == "<hidden-by-infisical>":
-			return nil, nil, fmt.Errorf("the export hides the value of %.80q; export as somebody who can read it", name)
-		case dotenv.Steers(strings.ToUpper(name)):
-			delete(values, name)
-			warnings = append(warnings, fmt.Sprintf("skipped %s, which changes how programs run; set it where you start the program: %[1]s=... conclave run -- COMMAND", name))
-		case escapedPEM.MatchString(values[name]):
-			warnings = append(warnings, fmt.Sprintf(`%.80q has the text \n instead of line breaks; if your program needs line breaks, put the value in double quotes, or import a JSON export`, name))
+		case v.Value == "<hidden-by-infisical>":
+			return nil, nil, fmt.Errorf("the export hides the value of %.80q; export as somebody who can read it", v.Name)
+		case dotenv.Steers(strings.ToUpper(v.Name)):
+			warnings = append(warnings, fmt.Sprintf("skipped %s, which changes how programs run; set it where you start the program: %[1]s=... conclave run -- COMMAND", v.Name))
+			continue
+		case escapedPEM.MatchString(v.Value):
+			warnings = append(warnings, fmt.Sprintf(`%.80q has the text \n instead of line breaks; if your program needs line breaks, put the value in double quotes, or import a JSON export`, v.Name))
+		}
+		values[v.Name] = v.Value
+	}
+	switch {
+	case len(values) == 0:
+		return values, warnings, errNoVariables
+	case len(values) > maxImport:
+		return nil, nil, errTooMany
+	}
+	if unexpanded = slices.DeleteFunc(unexpanded, func(name string) bool { return values[name] == "" }); len(unexpanded) > 0 {
+		warning := "what looks like a reference stays text in " + strings.Join(unexpanded, ", ") + "; only `conclave env set --ref` creates a reference"
+		if !expand && !f.isDotenv {
+			warning += ", and --expand inserts the values of earlier lines"
+		}
+		warnings = append(warnings, warning)
+	}
+	return values, warnings, nil
+}
+
+// expand returns the variables in which a reference stays text.
+func (f file) expand(expand bool) (unexpanded []string, err error) {
+	if !f.isDotenv {
+		return dotenv.Expansion{Expand: expand, Compose: f.isCompose}.Apply(f.variables)
+	}
+	for _, v := range f.variables {
+		if strings.Contains(v.Value, "${") {
+			unexpanded = append(unexpanded, v.Name)
 		}
 	}
-	if len(values) == 0 {
-		err = errNoVariables
-	} else if len(values) > maxImport {
-		err = errTooMany
-	}
-	return values, warnings, err
+	return unexpanded, nil
 }
 
 // escapedPEM is how Infisical's .env export can write a key. Some programs expect that form.
@@ -57,43 +98,45 @@ var escapedPEM = lazyregexp.New(`^-----BEGIN [A-Z0-9 ]+-----\\n`)
 
 var csvHeader = lazyregexp.New(`^Key,Value\s`)
 
-func variablesIn(text []byte, expand bool) (values map[string]string, warnings []string, err error) {
+func parse(text []byte, expand bool) (f file, err error) {
 	switch start := bytes.TrimSpace(text); {
 	case !utf8.Valid(text):
-		return nil, nil, errors.New("the file is not valid UTF-8; save it as UTF-8")
+		return f, errors.New("the file is not valid UTF-8; save it as UTF-8")
 	case bytes.HasPrefix(start, []byte("[")):
-		return infisicalVariables(start)
+		f, err = parseInfisical(start)
 	case bytes.HasPrefix(start, []byte("{")):
-		values, err = variablesInJSON(start)
-		return values, nil, err
+		f, err = parseJSON(start)
 	case yamlStart.Match(text):
-		values, err = variablesInYAML(text)
-		return values, nil, err
+		f, err = parseYAML(text)
 	case csvHeader.Match(start):
-		return nil, nil, errors.New("expected NAME=VALUE, JSON or YAML, but the file is CSV; export it with --format json")
+		return f, errors.New("expected NAME=VALUE, JSON or YAML, but the file is CSV; export it with --format json")
+	default:
+		f.isDotenv = true
+		f.variables, f.warnings, err = dotenv.Parse(string(text), expand)
+		return f, err
 	}
-	all, err := dotenv.Parse(string(text), expand)
-	values = map[string]string{}
-	for _, v := range all {
-		values[v.Name] = v.Value
+	if err != nil {
+		err = dotenv.Explained(string(text), err)
 	}
-	return values, nil, err
+	return f, err
 }
 
-// variablesInJSON rejects nested values, which are usually another tool's metadata.
-func variablesInJSON(text []byte) (values map[string]string, err error) {
+// parseJSON rejects nested values, which are usually another tool's metadata.
+func parseJSON(text []byte) (f file, err error) {
 	if err := object.CheckBatch(text); err != nil {
-		return nil, err
+		return f, err
 	}
-	values = dotenv.Fields(text)
-	for f := range object.Fields(text) {
-		if f.Value[0] == '{' && object.Get(f.Value, "computed") != nil {
-			if values[f.Name()], err = dopplerValue(f); err != nil {
-				return nil, err
+	values := dotenv.Fields(text)
+	for field := range object.Fields(text) {
+		v := dotenv.Variable{Name: field.Name(), Value: values[field.Name()]}
+		if field.Value[0] == '{' && object.Get(field.Value, "computed") != nil {
+			if v.Value, err = dopplerValue(field); err != nil {
+				return f, err
 			}
-		} else if bytes.ContainsAny(f.Value[:1], "{[n") {
-			return nil, fmt.Errorf("the value of %.80q must be a string, a number or a boolean; to store JSON in one variable, use `conclave env set NAME=@FILE`", f.Name())
+		} else if bytes.ContainsAny(field.Value[:1], "{[n") {
+			return f, fmt.Errorf("the value of %.80q must be a string, a number or a boolean; to store JSON in one variable, use `conclave env set NAME=@FILE`", v.Name)
 		}
+		f.variables = append(f.variables, v)
 	}
-	return values, nil
+	return f, nil
 }

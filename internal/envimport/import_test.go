@@ -22,7 +22,7 @@ func TestImportOfOtherToolsExports(t *testing.T) {
 	} {
 		got, warnings, err := Import([]byte(text), false)
 		maps.DeleteFunc(got, func(name, _ string) bool { return strings.HasPrefix(name, "DOPPLER_") })
-		if err != nil || !maps.Equal(got, want) || len(warnings) != strings.Count(text, "personal") {
+		if err != nil || !maps.Equal(got, want) || strings.Count(fmt.Sprint(warnings), "personal") != strings.Count(text, "personal") {
 			t.Errorf("%s: got %q, %q, %v", name, got, warnings, err)
 		}
 	}
@@ -79,11 +79,15 @@ func TestEncryptedValues(t *testing.T) {
 func FuzzImport(f *testing.F) {
 	f.Add([]byte("A: |\n  a\n\"B\": b"))
 	f.Add([]byte("export A=a B='b'"))
+	f.Add([]byte("  environment:\n  - A=a\n  - 'B=$A'"))
+	f.Add([]byte("environment:\n  A: a\n  B: ${A}"))
 	f.Add([]byte(`[{"key":"A","value":"1"}]`))
 	f.Add([]byte(`{"A":{"computed":"1"}}`))
 	f.Fuzz(func(t *testing.T, text []byte) {
-		if values, _, err := Import(text, false); err == nil && len(values) == 0 {
-			t.Error("an import without variables succeeded")
+		for _, expand := range []bool{false, true} {
+			if values, _, err := Import(text, expand); err == nil && len(values) == 0 {
+				t.Error("an import without variables succeeded")
+			}
 		}
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/conclave-secrets/conclave/internal/dotenv"
 	"github.com/conclave-secrets/conclave/internal/object"
 )
 
@@ -17,8 +18,8 @@ func dopplerValue(f object.Field) (string, error) {
 	return string(value), nil
 }
 
-// infisicalVariables reads the result of "infisical export --format json".
-func infisicalVariables(text []byte) (values map[string]string, warnings []string, err error) {
+// parseInfisical reads the result of "infisical export --format json".
+func parseInfisical(text []byte) (f file, err error) {
 	var entries []struct {
 		Key, Type string
 		Value     *string
@@ -26,24 +27,24 @@ func infisicalVariables(text []byte) (values map[string]string, warnings []strin
 	errShape := errors.New(`expected lines of NAME=VALUE, one JSON object such as {"NAME": "value"}, or the result of ` + "`infisical export --format json`")
 	err = json.Unmarshal(text, &entries)
 	if syntax, is := errors.AsType[*json.SyntaxError](err); is { // its text can quote a value
-		return nil, nil, fmt.Errorf("invalid JSON at byte %d: %w", syntax.Offset, errShape)
+		return f, fmt.Errorf("invalid JSON at byte %d: %w", syntax.Offset, errShape)
 	}
 	// Unmarshal alone would accept repeated fields and replace invalid escapes.
 	if err != nil || object.CheckBatch(fmt.Appendf(nil, `{"":%s}`, text)) != nil {
-		return nil, nil, errShape
+		return f, errShape
 	}
-	values = map[string]string{}
+	seen := map[string]bool{}
 	for _, e := range entries {
-		switch _, twice := values[e.Key]; {
+		switch {
 		case e.Key == "" || e.Value == nil:
-			return nil, nil, errShape
+			return f, errShape
 		case e.Type == "personal":
-			warnings = append(warnings, fmt.Sprintf("skipped the personal override of %.80q; export the team's value with --secret-overriding=false", e.Key))
-		case twice:
-			return nil, nil, fmt.Errorf("%.80q is defined twice; export one folder at a time", e.Key)
+			f.warnings = append(f.warnings, fmt.Sprintf("skipped the personal override of %.80q; export the team's value with --secret-overriding=false", e.Key))
+		case seen[e.Key]:
+			return f, fmt.Errorf("%.80q is defined twice; export one folder at a time", e.Key)
 		default:
-			values[e.Key] = *e.Value
+			seen[e.Key], f.variables = true, append(f.variables, dotenv.Variable{Name: e.Key, Value: *e.Value})
 		}
 	}
-	return values, warnings, nil
+	return f, nil
 }

@@ -100,3 +100,9 @@ func NoLeaderWithoutAdvice(message string) bool {
 
 // SealedNamespace reports whether a sealed error is about a namespace instead of a node.
 func SealedNamespace(message string) bool { return strings.Contains(message, "namespace") }
+
+// UnknownField reports whether an invalid error can mean that the server lacks a field. For a field
+// of a list's item, the server names only the list.
+func UnknownField(message string) bool {
+	return strings.Contains(message, "unknown field") || strings.Contains(message, "must be a list, each item a JSON object")
+}

@@ -57,9 +57,13 @@ func (s observed) setVariable(name, value string) {
 	s.write("sys/variables/"+s.app, object{"set": []object{{"name": name, "value": value}}})
 }
 
-// begin has pods that were created after the Secret, and so are not replaced.
 func (s observed) begin() {
 	s.start()
+	s.createWithPods()
+}
+
+// createWithPods has pods that were created after the Secret, and so are not replaced.
+func (s observed) createWithPods() {
 	s.create(resourcePath, object{"path": "secret/" + s.app + "/config"})
 	s.awaitCondition(resourcePath, "RolledOut=False", "0 of 2")
 	s.addPod("first-1", "ReplicaSet", s.running())

@@ -52,6 +52,11 @@ func (r *request) checkVariables(f *findings, a *conclavev1.App, inUse bool) err
 	for _, name := range slices.Sorted(maps.Keys(problems)) {
 		unfit(problems[name])
 	}
+	if problem, err := q.Oversized(own); err != nil {
+		return err
+	} else if problem != nil {
+		unfit(problem)
+	}
 	checked := map[string]bool{}
 	for _, v := range own {
 		switch {

@@ -17,9 +17,10 @@ import (
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
-// A database password is verified at each address that programs get. The addresses come from the
-// variables that refer to it, which developers can edit, so workers contact only those that an
-// admin has saved.
+// A database password is verified at the addresses that programs get. They come from the variables
+// that refer to it, which developers can edit. If an admin has saved addresses, each is required,
+// and workers contact no other. Otherwise only that of the arguments is required, and the rest are
+// optional.
 
 const maxAddresses = 10
 
@@ -210,14 +211,16 @@ func (t *turn) saveAddresses(s *conclavev1.RotationSchedule) error {
 type coverage struct {
 	// addresses are those to verify, besides that of the arguments.
 	addresses []*conclavev1.DatabaseAddress
+	// areOptional says that a worker skips those at which it cannot log in.
+	areOptional bool
+	// hasMore says that the variables have more optional addresses than a worker checks.
+	hasMore bool
 	// obstacle says why a rotation would break a variable.
 	obstacle string
 	// unverified are the variables without an address.
 	unverified []string
 }
 
-// coverage passes on the addresses that a schedule of 0.5.0 does not have, and a worker then checks
-// that they lead to the same server.
 func (t *turn) coverage() (c coverage, err error) {
 	s := t.settings()
 	if !IsDatabase(s.GetRotator()) {
@@ -225,6 +228,7 @@ func (t *turn) coverage() (c coverage, err error) {
 	}
 	all, err := t.uses(s)
 	known := permitted(s)
+	c.areOptional = len(s.Addresses) == 0
 	for _, u := range all {
 		if u.problem != "" {
 			c.obstacle = cmp.Or(c.obstacle, u.name(s)+" "+u.problem)
@@ -235,10 +239,12 @@ func (t *turn) coverage() (c coverage, err error) {
 			continue
 		}
 		saved := findAddress(known, u.address)
-		if saved == nil && len(s.Addresses) == 0 && len(known) < maxAddresses {
+		if saved == nil && c.areOptional && len(known) < maxAddresses {
 			saved, known = u.address, append(known, u.address)
 		}
 		switch {
+		case saved == nil && c.areOptional:
+			c.hasMore = true
 		case saved == nil:
 			c.obstacle = cmp.Or(c.obstacle, fmt.Sprintf("%s has the address %.200s, which the schedule does not have; an admin must check it and run '%s'", u.name(s), describeAddress(u.address), ScheduleCommand(s)))
 		case saved != known[0] && !slices.Contains(c.addresses, saved):
@@ -246,6 +252,22 @@ func (t *turn) coverage() (c coverage, err error) {
 		}
 	}
 	return c, err
+}
+
+// verifiedBy splits the addresses by what the report of a revocation says about them.
+func (c coverage) verifiedBy(in *conclavev1.ReportStepRequest) (verified, skipped []*conclavev1.DatabaseAddress) {
+	for _, a := range c.addresses {
+		isVerified := len(in.RejectedAt) > 0 // a worker of 0.5.0 knows only the arguments
+		if c.areOptional {
+			isVerified = findAddress(in.VerifiedAddresses, a) != nil
+		}
+		if isVerified {
+			verified = append(verified, a)
+		} else {
+			skipped = append(skipped, a)
+		}
+	}
+	return verified, skipped
 }
 
 func (t *turn) addressObstacle() (string, error) {

@@ -45,9 +45,12 @@ func (x *secret) notReady() string {
 }
 
 // noteCheck stores the result of a check, or of the create step, which includes one.
-func (t *turn) noteCheck(host, problem string) error {
+func (t *turn) noteCheck(in *conclavev1.ReportStepRequest, host, problem string) error {
 	s := t.schedule
 	s.Check, s.CheckAfter = &conclavev1.ScheduleCheck{Time: timestamppb.New(t.now), Host: host, Problem: problem}, 0
+	if problem == "" && in.Incomplete {
+		s.Check.NotVerified = new(incompleteReport)
+	}
 	if problem == "" {
 		s.CheckedEpoch, s.ResetIdle, s.ResetCurrent = t.epoch(), false, false
 	} else {
@@ -104,7 +107,7 @@ func (t *turn) acceptCheck(in *conclavev1.ReportStepRequest) error {
 		}
 		problem = cmp.Or(problem, t.r.Failure)
 	}
-	return cmp.Or(t.noteRejections(in), t.noteCheck(host, problem), t.keep())
+	return cmp.Or(t.noteRejections(in), t.noteCheck(in, host, problem), t.keep())
 }
 
 // isRepaired reports whether a check in which the current value works disproves the last failure.

@@ -54,16 +54,14 @@ func (t *turn) prove(in *conclavev1.ReportStepRequest) error {
 	if isPartial {
 		s.Partial = t.r.Former
 	}
-	if len(in.RejectedAt) == 0 {
-		covered.addresses = nil
-	}
 	if t.r.Compromised && t.traits().overlaps { // programs that still have it stop waiting
 		_ = t.markFormer(exposure.DeadVersion, map[string]string{}) // only a hint
 	}
 	survivor := len(earlier) > 0 && !in.EarlierRejected
 	if complete && !survivor {
+		verified, _ := covered.verifiedBy(in)
 		s.Retired = t.r.Former
-		err = t.markFormer(exposure.RetiredVersion, map[string]string{exposure.RejectedBy: t.rejectedBy(covered)})
+		err = t.markFormer(exposure.RetiredVersion, map[string]string{exposure.RejectedBy: t.rejectedBy(verified)})
 	}
 	if err = cmp.Or(err, t.settleIdle(), writeSchedule(t.tx, t.Key, s), t.handle(onFormerRejected)); err != nil || !survivor || t.r.Id != "" {
 		return err
@@ -97,10 +95,19 @@ func (t *turn) describeProof(in *conclavev1.ReportStepRequest, covered coverage,
 	if isPartial {
 		p.NotCovered = append(p.NotCovered, "Other hosts of the account, such as "+t.settings().Arguments["user"]+"@localhost, may have the same password.")
 	}
-	if len(in.RejectedAt) == 0 { // a worker of 0.5.0 knows only the arguments
-		for _, a := range covered.addresses {
-			p.NotCovered = append(p.NotCovered, describeAddress(a)+" was not checked, because the worker is older than 0.6.0.")
+	_, skipped := covered.verifiedBy(in)
+	for _, a := range skipped {
+		cause := "the worker is older than 0.6.0"
+		if covered.areOptional {
+			cause = "the schedule does not require that address, and the worker has skipped it"
 		}
+		p.NotCovered = append(p.NotCovered, "Not verified: "+describeAddress(a)+", because "+cause+".")
+	}
+	if covered.hasMore {
+		p.NotCovered = append(p.NotCovered, fmt.Sprintf("Not verified: all but the first %d addresses of the variables.", maxAddresses))
+	}
+	if in.Incomplete {
+		p.NotCovered = append(p.NotCovered, "Not verified: "+incompleteReport+".")
 	}
 	if len(covered.unverified) > 0 {
 		p.NotCovered = append(p.NotCovered, notVerified(covered.unverified))
@@ -108,6 +115,8 @@ func (t *turn) describeProof(in *conclavev1.ReportStepRequest, covered coverage,
 	p.NotCovered = append(p.NotCovered, in.NotCovered...)
 	return p
 }
+
+const incompleteReport = "the worker has reported something that this server does not understand; upgrade the server"
 
 func notVerified(variables []string) string {
 	names, _ := redact.Truncate(strings.Join(variables, ", "), 1024)
@@ -128,7 +137,7 @@ func (t *turn) isAdopted() bool {
 }
 
 // rejectedBy is empty for a script, whose issuer is unknown.
-func (t *turn) rejectedBy(covered coverage) string {
+func (t *turn) rejectedBy(verified []*conclavev1.DatabaseAddress) string {
 	s := t.settings()
 	if !IsDatabase(s.Rotator) {
 		return ""
@@ -140,7 +149,7 @@ func (t *turn) rejectedBy(covered coverage) string {
 	main := &conclavev1.DatabaseAddress{Host: cmp.Or(s.Arguments["host"], "localhost"), Socket: s.Arguments["socket"], Port: s.Arguments["port"]}
 	var all []*logins.Account
 	var text []byte
-	for _, a := range append([]*conclavev1.DatabaseAddress{main}, covered.addresses...) {
+	for _, a := range append([]*conclavev1.DatabaseAddress{main}, verified...) {
 		for _, user := range users {
 			all = append(all, logins.AccountOn(t.r.Claim.Host, codec.Account{Kind: s.Arguments["kind"], Host: a.Host, Socket: a.Socket, Port: a.Port, User: cmp.Or(a.User, user)}))
 			if longer, _ := json.Marshal(all); text == nil || len(longer) <= maxCustomValue {

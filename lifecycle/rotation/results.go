@@ -48,7 +48,7 @@ func (t *turn) acceptSuccess(in *conclavev1.ReportStepRequest) error {
 				return err
 			}
 		}
-		if err := cmp.Or(t.noteCheck(t.r.Claim.Host, ""), t.proposeFirst()); err != nil {
+		if err := cmp.Or(t.noteCheck(in, t.r.Claim.Host, ""), t.proposeFirst()); err != nil {
 			return err
 		}
 		return t.proceed(onSuccess, true)
@@ -114,7 +114,7 @@ func (t *turn) fail(in *conclavev1.ReportStepRequest) error {
 		}
 	}
 	if t.r.Step == stepCreate && t.traits().overlaps {
-		if err := t.noteCheck(host, problem); err != nil {
+		if err := t.noteCheck(in, host, problem); err != nil {
 			return err
 		}
 	}

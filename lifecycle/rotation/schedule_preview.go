@@ -90,13 +90,14 @@ func (t *turn) previewDatabase(p *preview, before *conclavev1.RotationSchedule) 
 		p.say(!t.isAdopted(), "'%s --overlap' avoids that outage.", ScheduleCommand(s))
 	}
 	p.say(s.Rotator == Overlap && !t.r.Compromised, "The old password works until all programs have the new one.")
+	p.say(covered.areOptional && len(covered.addresses) > 0, "Only %s is required. The proof names each other address at which the worker cannot log in.", describeAddress(mainAddress(s)))
 	p.say(isMainUnused, "No variable has %s. If another server is the primary now, run '%s host=HOST port=PORT'.", describeAddress(mainAddress(s)), ScheduleCommand(s))
 	p.say(len(covered.unverified) > 0, "%s", notVerified(covered.unverified))
 	p.say(covered.obstacle != "", "No rotation can begin, because %s.", covered.obstacle)
 	if IsDatabase(before.GetRotator()) {
 		var dropped []string
 		for _, old := range permitted(before) {
-			if text := describeAddress(old); findAddress(permitted(s), old) == nil && !slices.Contains(dropped, text) {
+			if text := describeAddress(old); findAddress(append(permitted(s), covered.addresses...), old) == nil && !slices.Contains(dropped, text) {
 				dropped = append(dropped, text)
 				p.say(true, "%s is no longer rotated or checked. If it is another server, it keeps the passwords that it has.", text)
 			}

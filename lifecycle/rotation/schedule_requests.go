@@ -239,8 +239,12 @@ func isSameSchedule(a, b *conclavev1.RotationSchedule) bool {
 }
 
 func (t *turn) errWaiting() error {
+	s, flags := t.settings(), "--finish"
+	if s.Worker == "" && s.Rotator != Random {
+		flags += " --here"
+	}
 	return fault.New(fault.Precondition, "the value was not rotated again, because the last rotation still waits for programs; "+
-		"revoke its old value now with '%s --finish', and then rotate", Command(t.settings()))
+		"revoke its old value now with '%s %s', and then rotate", Command(s), flags)
 }
 
 // continueWithSettings retries the step in progress. The new settings can fix an address or replace

@@ -95,7 +95,11 @@ func (t *turn) addDatabase(out *conclavev1.RotationStep) (obstacle string, err e
 		return "", err
 	}
 	covered, err := t.coverage()
-	out.Addresses, out.UnsavedAddresses = covered.addresses, len(covered.addresses) > 0 && len(s.Addresses) == 0
+	if covered.areOptional {
+		out.OptionalAddresses = covered.addresses
+	} else {
+		out.Addresses = covered.addresses
+	}
 	isIdleInUse := out.Step == stepCheck && t.r.Id != ""
 	if s.Rotator == Overlap && !isIdleInUse {
 		out.Idle = t.schedule.Idle

@@ -53,10 +53,15 @@ func (r *request) addEntries(out *conclavev1.TeamActivity, t *team, since time.T
 	isHidden := func(environment string) bool {
 		return !r.mayDescribe(t, t.name+"/+/"+environment+"/config", environment)
 	}
-	for _, kind := range []string{journal.Membership, journal.OfTeam(journal.Access, t.name), journal.OfTeam(journal.Control, t.name)} {
-		entries, err := journal.Since(r.tx.View, kind, since)
+	for _, x := range []struct{ kind, subject string }{
+		{journal.Membership, "members"}, {journal.OfTeam(journal.Access, t.name), "access"}, {journal.OfTeam(journal.Control, t.name), "controls"},
+	} {
+		entries, err := journal.Since(r.tx.View, x.kind, since)
 		if err != nil {
 			return err
+		}
+		if !journal.Complete(r.tx.View, x.kind, since) {
+			out.NotCovered = append(out.NotCovered, "The oldest changes of "+x.subject+" in this period, because only the newest are kept; the audit log has them.")
 		}
 		for _, e := range entries {
 			environments := e.Environments

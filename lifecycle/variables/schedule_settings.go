@@ -105,8 +105,23 @@ func (p *schedulePlan) mergeAccount(in *conclavev1.WriteScheduleRequest, before 
 			s.Arguments["user"], s.Arguments["second_user"], s.IdField = pair["user"], pair["second_user"], p.stopped.IdField
 		}
 	}
+	p.planAddresses(given, before)
+}
+
+// planAddresses decides which addresses a database schedule requires.
+func (p *schedulePlan) planAddresses(given map[string]string, before *conclavev1.RotationSchedule) {
+	s := p.settings
 	hasOtherAddress := slices.ContainsFunc([]string{"host", "port", "socket", "user"}, func(name string) bool { return s.Arguments[name] != before.Arguments[name] })
-	p.savesAddresses = isNew || p.onlySave || hasOtherAddress || s.Rotator != before.Rotator
+	requiredOnlyArguments := rotation.IsDatabase(before.Rotator) && len(before.Addresses) == 0
+	switch {
+	case p.onlySave:
+		p.savesAddresses = true
+	case !hasOtherAddress && s.Rotator == before.Rotator: // a repeated rotation must not approve a developer's edit
+	case s.Rotator == rotation.Database && (given["host"]+given["socket"] != "" || requiredOnlyArguments):
+		s.Addresses = nil
+	default:
+		p.savesAddresses = true
+	}
 }
 
 // findAccount returns what the named variable says about its account. For a bare password, it can

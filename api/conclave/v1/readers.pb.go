@@ -437,7 +437,7 @@ type ConfirmInstanceRequest struct {
 	Host string `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`
 	// The secrets in use. The instance signs off from all others.
 	Secrets []*ConfirmInstanceRequest_Secret `protobuf:"bytes,2,rep,name=secrets,proto3" json:"secrets,omitempty"`
-	// How the program takes changes. Send it only after a subscription has delivered a rollout notice.
+	// How the program takes changes. A cluster without rollouts ignores it.
 	Program       *ProgramReport `protobuf:"bytes,3,opt,name=program,proto3" json:"program,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -709,7 +709,7 @@ type ConfirmInstanceRequest_Secret struct {
 	Version uint32 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
 	// Whether the program may not have what it last read. If so, version is ignored, and an earlier confirmation stays.
 	Pending bool `protobuf:"varint,3,opt,name=pending,proto3" json:"pending,omitempty"`
-	// Whether the program has not opened a changed file with this secret. Send it only with program.
+	// Whether the program has not opened a changed file with this secret.
 	Unread        bool `protobuf:"varint,4,opt,name=unread,proto3" json:"unread,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -821,16 +821,16 @@ const file_conclave_v1_readers_proto_rawDesc = "" +
 	"\x16ConfirmVersionResponse\"2\n" +
 	"\x0eSignOffRequest\x12 \n" +
 	"\binstance\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\binstance\"\x11\n" +
-	"\x0fSignOffResponse\"\xa5\x02\n" +
+	"\x0fSignOffResponse\"\xc1\x02\n" +
 	"\x16ConfirmInstanceRequest\x12\x18\n" +
 	"\x04host\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04host\x12K\n" +
-	"\asecrets\x18\x02 \x03(\v2*.conclave.v1.ConfirmInstanceRequest.SecretB\x05ز\x19\xe8\aR\asecrets\x124\n" +
-	"\aprogram\x18\x03 \x01(\v2\x1a.conclave.v1.ProgramReportR\aprogram\x1an\n" +
+	"\asecrets\x18\x02 \x03(\v2*.conclave.v1.ConfirmInstanceRequest.SecretB\x05ز\x19\xe8\aR\asecrets\x12?\n" +
+	"\aprogram\x18\x03 \x01(\v2\x1a.conclave.v1.ProgramReportB\t\xe2\xb2\x19\x050.6.0R\aprogram\x1ay\n" +
 	"\x06Secret\x12\x18\n" +
 	"\x04path\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\x12\x18\n" +
-	"\apending\x18\x03 \x01(\bR\apending\x12\x16\n" +
-	"\x06unread\x18\x04 \x01(\bR\x06unread\"b\n" +
+	"\apending\x18\x03 \x01(\bR\apending\x12!\n" +
+	"\x06unread\x18\x04 \x01(\bB\t\xe2\xb2\x19\x050.6.0R\x06unread:\x04\xe8\xb2\x19\x01\"b\n" +
 	"\x17ConfirmInstanceResponse\x12\x1e\n" +
 	"\askipped\x18\x01 \x03(\tB\x04\xa8\xb2\x19\x01R\askipped\x12'\n" +
 	"\fcaching_apps\x18\x02 \x03(\tB\x04\xa8\xb2\x19\x01R\vcachingAppsB}\n" +

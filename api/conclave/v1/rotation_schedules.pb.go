@@ -199,7 +199,7 @@ type RotationSchedule struct {
 	Paused bool `protobuf:"varint,12,opt,name=paused,proto3" json:"paused,omitempty"`
 	// The caller who last saved it.
 	WrittenBy string `protobuf:"bytes,13,opt,name=written_by,json=writtenBy,proto3" json:"written_by,omitempty"`
-	// The addresses of a database that workers may contact. Empty if a release before 0.6.0 has saved the schedule.
+	// The addresses at which a database password must work. Empty if only the address of the arguments is required.
 	Addresses     []*DatabaseAddress `protobuf:"bytes,14,rep,name=addresses,proto3" json:"addresses,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -432,7 +432,9 @@ type ScheduleCheck struct {
 	// The host name that the worker reported.
 	Host string `protobuf:"bytes,2,opt,name=host,proto3" json:"host,omitempty"`
 	// Why the schedule is not ready. Empty if it is.
-	Problem       string `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`
+	Problem string `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`
+	// Why a check without a problem is not verified. Otherwise absent.
+	NotVerified   *string `protobuf:"bytes,4,opt,name=not_verified,json=notVerified,proto3,oneof" json:"not_verified,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -484,6 +486,13 @@ func (x *ScheduleCheck) GetHost() string {
 func (x *ScheduleCheck) GetProblem() string {
 	if x != nil {
 		return x.Problem
+	}
+	return ""
+}
+
+func (x *ScheduleCheck) GetNotVerified() string {
+	if x != nil && x.NotVerified != nil {
+		return *x.NotVerified
 	}
 	return ""
 }
@@ -1010,16 +1019,19 @@ type RotationStep struct {
 	Environment []string `protobuf:"bytes,12,rep,name=environment,proto3" json:"environment,omitempty"`
 	// How often the step has failed.
 	Attempts uint32 `protobuf:"varint,13,opt,name=attempts,proto3" json:"attempts,omitempty"`
-	// The addresses at which programs use the value, besides that of the arguments.
+	// The addresses at which the value must work, besides that of the arguments.
 	Addresses []*DatabaseAddress `protobuf:"bytes,14,rep,name=addresses,proto3" json:"addresses,omitempty"`
-	// Whether no admin has saved those addresses. They must then lead to the same server, or to a standby.
+	// Set only by 0.6.0, whose addresses are then the optional ones.
 	UnsavedAddresses bool `protobuf:"varint,15,opt,name=unsaved_addresses,json=unsavedAddresses,proto3" json:"unsaved_addresses,omitempty"`
 	// With overlap, the passwords that the database may have besides the current one. A revocation sets the first.
 	Idle []string `protobuf:"bytes,16,rep,name=idle,proto3" json:"idle,omitempty"`
 	// True if the pending value is the previous password, because programs fail with the current one. Otherwise absent.
-	Restores      *bool `protobuf:"varint,17,opt,name=restores,proto3,oneof" json:"restores,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Restores *bool `protobuf:"varint,17,opt,name=restores,proto3,oneof" json:"restores,omitempty"`
+	// The addresses that only variables name. The worker skips those at which it cannot log in. Any other must lead to
+	// the same server, or to a standby.
+	OptionalAddresses []*DatabaseAddress `protobuf:"bytes,18,rep,name=optional_addresses,json=optionalAddresses,proto3" json:"optional_addresses,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *RotationStep) Reset() {
@@ -1171,6 +1183,13 @@ func (x *RotationStep) GetRestores() bool {
 	return false
 }
 
+func (x *RotationStep) GetOptionalAddresses() []*DatabaseAddress {
+	if x != nil {
+		return x.OptionalAddresses
+	}
+	return nil
+}
+
 // ReportStepRequest ends a claim.
 type ReportStepRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1202,8 +1221,12 @@ type ReportStepRequest struct {
 	IdleRejected bool `protobuf:"varint,13,opt,name=idle_rejected,json=idleRejected,proto3" json:"idle_rejected,omitempty"`
 	// After a check, the addresses that accept the step's former value, although it was revoked.
 	FormerAcceptedAt []string `protobuf:"bytes,14,rep,name=former_accepted_at,json=formerAcceptedAt,proto3" json:"former_accepted_at,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// After a revocation, the step's optional addresses that reject the replaced value.
+	VerifiedAddresses []*DatabaseAddress `protobuf:"bytes,15,rep,name=verified_addresses,json=verifiedAddresses,proto3" json:"verified_addresses,omitempty"`
+	// Whether a part of the report was lost, so that its proof or check is not verified. The server sets it if it ignores a field.
+	Incomplete    bool `protobuf:"varint,16,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReportStepRequest) Reset() {
@@ -1332,6 +1355,20 @@ func (x *ReportStepRequest) GetFormerAcceptedAt() []string {
 		return x.FormerAcceptedAt
 	}
 	return nil
+}
+
+func (x *ReportStepRequest) GetVerifiedAddresses() []*DatabaseAddress {
+	if x != nil {
+		return x.VerifiedAddresses
+	}
+	return nil
+}
+
+func (x *ReportStepRequest) GetIncomplete() bool {
+	if x != nil {
+		return x.Incomplete
+	}
+	return false
 }
 
 // SavedSchedule has the settings of a schedule as a request writes them. Reading it needs no access to values.
@@ -1528,11 +1565,13 @@ const file_conclave_v1_rotation_schedules_proto_rawDesc = "" +
 	"\x06socket\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x06socket\x12 \n" +
 	"\bdatabase\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\bdatabase\x12\x18\n" +
 	"\x04user\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\x04user\x12\x16\n" +
-	"\x03tls\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\x03tls\"y\n" +
+	"\x03tls\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\x03tls\"\xb8\x01\n" +
 	"\rScheduleCheck\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x18\n" +
 	"\x04host\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04host\x12\x1e\n" +
-	"\aproblem\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\aproblem\"'\n" +
+	"\aproblem\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\aproblem\x12,\n" +
+	"\fnot_verified\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\vnotVerified\x88\x01\x01B\x0f\n" +
+	"\r_not_verified\"'\n" +
 	"\rScheduleSetup\x12\x16\n" +
 	"\x03sql\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x03sql\"\xd6\x02\n" +
 	"\x0eScheduleStatus\x129\n" +
@@ -1546,27 +1585,27 @@ const file_conclave_v1_rotation_schedules_proto_rawDesc = "" +
 	"\x05check\x18\a \x01(\v2\x1a.conclave.v1.ScheduleCheckR\x05check\x12(\n" +
 	"\rcopies_in_use\x18\b \x03(\tB\x04\xa8\xb2\x19\x01R\vcopiesInUse\"`\n" +
 	"\x16ControlScheduleRequest\x12F\n" +
-	"\x06action\x18\x01 \x01(\tB.\xa8\xb2\x19\x01\xb0\xb2\x19\x01²\x19\"pause resume finish cancel revokedR\x06action\"\xb2\x01\n" +
+	"\x06action\x18\x01 \x01(\tB.\xa8\xb2\x19\x01\xb0\xb2\x19\x01²\x19\"pause resume finish cancel revokedR\x06action\"\xb8\x01\n" +
 	"\x13WaitForStepsRequest\x12%\n" +
 	"\brotators\x18\x01 \x03(\tB\t\xa8\xb2\x19\x01ز\x19\xe8\aR\brotators\x12#\n" +
 	"\asecrets\x18\x02 \x03(\tB\t\xa8\xb2\x19\x01ز\x19\xe8\aR\asecrets\x12\x12\n" +
 	"\x04here\x18\x03 \x01(\bR\x04here\x12!\n" +
 	"\fwait_seconds\x18\x04 \x01(\x04R\vwaitSeconds\x12\x18\n" +
-	"\x04host\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\x04host\"\x88\x01\n" +
+	"\x04host\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\x04host:\x04\xe8\xb2\x19\x01\"\x88\x01\n" +
 	"\x14WaitForStepsResponse\x12\x1e\n" +
 	"\asecrets\x18\x01 \x03(\tB\x04\xa8\xb2\x19\x01R\asecrets\x12\x14\n" +
 	"\x05named\x18\x02 \x01(\bR\x05named\x12\x1c\n" +
 	"\tunsettled\x18\x03 \x01(\bR\tunsettled\x12\x1c\n" +
-	"\tcontinues\x18\x04 \x01(\bR\tcontinues\"\xa2\x01\n" +
+	"\tcontinues\x18\x04 \x01(\bR\tcontinues\"\xb1\x01\n" +
 	"\x10ClaimStepRequest\x12 \n" +
 	"\x06secret\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x06secret\x12\x18\n" +
 	"\x04host\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04host\x12 \n" +
 	"\binstance\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\binstance\x12\x12\n" +
-	"\x04here\x18\x04 \x01(\bR\x04here\x12\x1c\n" +
-	"\x04kept\x18\x05 \x01(\tB\b\x88\xb2\x19\x01\xa0\xb2\x19\x01R\x04kept\"D\n" +
+	"\x04here\x18\x04 \x01(\bR\x04here\x12%\n" +
+	"\x04kept\x18\x05 \x01(\tB\x11\x88\xb2\x19\x01\xa0\xb2\x19\x01\xe2\xb2\x19\x050.6.0R\x04kept:\x04\xe8\xb2\x19\x01\"D\n" +
 	"\x10IssuedCredential\x12\x1a\n" +
 	"\x05value\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x05value\x12\x14\n" +
-	"\x02id\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\x02id\"\xb6\x06\n" +
+	"\x02id\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\x02id\"\x83\a\n" +
 	"\fRotationStep\x12\x1a\n" +
 	"\x05claim\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05claim\x12%\n" +
 	"\vrotation_id\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\n" +
@@ -1586,11 +1625,12 @@ const file_conclave_v1_rotation_schedules_proto_rawDesc = "" +
 	"\taddresses\x18\x0e \x03(\v2\x1c.conclave.v1.DatabaseAddressR\taddresses\x12+\n" +
 	"\x11unsaved_addresses\x18\x0f \x01(\bR\x10unsavedAddresses\x12\x1c\n" +
 	"\x04idle\x18\x10 \x03(\tB\b\x88\xb2\x19\x01\xa0\xb2\x19\x01R\x04idle\x12\x1f\n" +
-	"\brestores\x18\x11 \x01(\bH\x00R\brestores\x88\x01\x01\x1a<\n" +
+	"\brestores\x18\x11 \x01(\bH\x00R\brestores\x88\x01\x01\x12K\n" +
+	"\x12optional_addresses\x18\x12 \x03(\v2\x1c.conclave.v1.DatabaseAddressR\x11optionalAddresses\x1a<\n" +
 	"\x0eArgumentsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\v\n" +
-	"\t_restores\"\xb3\x04\n" +
+	"\t_restores\"\xf1\x05\n" +
 	"\x11ReportStepRequest\x12 \n" +
 	"\x06secret\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x06secret\x12\x1e\n" +
 	"\x05claim\x18\x02 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x05claim\x12\x1e\n" +
@@ -1600,15 +1640,19 @@ const file_conclave_v1_rotation_schedules_proto_rawDesc = "" +
 	"\fold_rejected\x18\x06 \x01(\bR\voldRejected\x12)\n" +
 	"\x10earlier_rejected\x18\a \x01(\bR\x0fearlierRejected\x12)\n" +
 	"\x10current_rejected\x18\b \x01(\bR\x0fcurrentRejected\x12\x1e\n" +
-	"\aaddress\x18\t \x01(\tB\x04\xa8\xb2\x19\x01R\aaddress\x12)\n" +
+	"\aaddress\x18\t \x01(\tB\x04\xa8\xb2\x19\x01R\aaddress\x122\n" +
 	"\vrejected_at\x18\n" +
-	" \x03(\tB\b\xa8\xb2\x19\x01ز\x19\x14R\n" +
-	"rejectedAt\x12)\n" +
-	"\vnot_covered\x18\v \x03(\tB\b\xa8\xb2\x19\x01ز\x19\x14R\n" +
-	"notCovered\x12\x1b\n" +
-	"\tall_hosts\x18\f \x01(\bR\ballHosts\x12#\n" +
-	"\ridle_rejected\x18\r \x01(\bR\fidleRejected\x126\n" +
-	"\x12former_accepted_at\x18\x0e \x03(\tB\b\xa8\xb2\x19\x01ز\x19\x14R\x10formerAcceptedAt\"\xdc\x01\n" +
+	" \x03(\tB\x11\xa8\xb2\x19\x01ز\x19\x14\xe2\xb2\x19\x050.6.0R\n" +
+	"rejectedAt\x122\n" +
+	"\vnot_covered\x18\v \x03(\tB\x11\xa8\xb2\x19\x01ز\x19\x14\xe2\xb2\x19\x050.6.0R\n" +
+	"notCovered\x12&\n" +
+	"\tall_hosts\x18\f \x01(\bB\t\xe2\xb2\x19\x050.6.0R\ballHosts\x12.\n" +
+	"\ridle_rejected\x18\r \x01(\bB\t\xe2\xb2\x19\x050.6.0R\fidleRejected\x12?\n" +
+	"\x12former_accepted_at\x18\x0e \x03(\tB\x11\xa8\xb2\x19\x01ز\x19\x14\xe2\xb2\x19\x050.6.0R\x10formerAcceptedAt\x12Z\n" +
+	"\x12verified_addresses\x18\x0f \x03(\v2\x1c.conclave.v1.DatabaseAddressB\rز\x19\x14\xe2\xb2\x19\x050.7.0R\x11verifiedAddresses\x12)\n" +
+	"\n" +
+	"incomplete\x18\x10 \x01(\bB\t\xe2\xb2\x19\x050.7.0R\n" +
+	"incomplete:\x04\xe8\xb2\x19\x01\"\xdc\x01\n" +
 	"\rSavedSchedule\x12\x18\n" +
 	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12#\n" +
 	"\revery_seconds\x18\x02 \x01(\x04R\feverySeconds\x12\x14\n" +
@@ -1670,13 +1714,15 @@ var file_conclave_v1_rotation_schedules_proto_depIdxs = []int32{
 	10, // 10: conclave.v1.RotationStep.former:type_name -> conclave.v1.IssuedCredential
 	10, // 11: conclave.v1.RotationStep.earlier:type_name -> conclave.v1.IssuedCredential
 	2,  // 12: conclave.v1.RotationStep.addresses:type_name -> conclave.v1.DatabaseAddress
-	10, // 13: conclave.v1.ReportStepRequest.issued:type_name -> conclave.v1.IssuedCredential
-	13, // 14: conclave.v1.SavedSchedules.schedules:type_name -> conclave.v1.SavedSchedule
-	15, // [15:15] is the sub-list for method output_type
-	15, // [15:15] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	2,  // 13: conclave.v1.RotationStep.optional_addresses:type_name -> conclave.v1.DatabaseAddress
+	10, // 14: conclave.v1.ReportStepRequest.issued:type_name -> conclave.v1.IssuedCredential
+	2,  // 15: conclave.v1.ReportStepRequest.verified_addresses:type_name -> conclave.v1.DatabaseAddress
+	13, // 16: conclave.v1.SavedSchedules.schedules:type_name -> conclave.v1.SavedSchedule
+	17, // [17:17] is the sub-list for method output_type
+	17, // [17:17] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_rotation_schedules_proto_init() }
@@ -1686,6 +1732,7 @@ func file_conclave_v1_rotation_schedules_proto_init() {
 	}
 	file_conclave_v1_options_proto_init()
 	file_conclave_v1_rotation_proto_init()
+	file_conclave_v1_rotation_schedules_proto_msgTypes[3].OneofWrappers = []any{}
 	file_conclave_v1_rotation_schedules_proto_msgTypes[11].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -45,12 +45,20 @@ func checkRequired(c *cobra.Command, appPath, file string) error {
 		out.Findings = append(out.Findings, &conclavev1.AppFinding{Check: "required", Status: status, Detail: detail})
 		table.Add("required", status, detail)
 	}
-	missing := missingIn(e, required)
+	var storable []string
+	for _, name := range required {
+		if dotenv.Steers(strings.ToUpper(name)) {
+			add("warning", name+" is not checked, because it changes how programs run; set it where you start the program")
+		} else {
+			storable = append(storable, name)
+		}
+	}
+	missing := missingIn(e, storable)
 	for _, name := range missing {
 		add("failed", name+" is missing")
 	}
 	if len(missing) == 0 {
-		add("ok", fmt.Sprintf("%s has all %d names; their values were not checked", s, len(required)))
+		add("ok", fmt.Sprintf("%s has all %d names; their values were not checked", s, len(storable)))
 	}
 	if err := cli.ShowMessage(c, out, table); err != nil || len(missing) == 0 {
 		return err

@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/changeview"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/internal/dotenv"
+	"github.com/conclave-secrets/conclave/internal/phrase"
 	"github.com/conclave-secrets/conclave/internal/reference"
 )
 
@@ -53,7 +54,7 @@ func (t *target) plan(in *conclavev1.ChangeVariablesRequest) (*conclavev1.Variab
 
 // isUnknownField reads the message, because released servers send no code.
 func isUnknownField(err error) bool {
-	return errors.Is(err, client.ErrInvalid) && strings.Contains(err.Error(), "unknown field")
+	return errors.Is(err, client.ErrInvalid) && phrase.UnknownField(err.Error())
 }
 
 // showsView is false if an additional dry run could need an approval of its own.

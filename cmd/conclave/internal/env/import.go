@@ -18,15 +18,16 @@ func importCommand() *cobra.Command {
 		Use: "import FILE", Short: "Merge a .env, shell, JSON or YAML file into the variables", Args: cli.Positional("FILE"),
 		Long: `Merge a .env, shell, JSON or YAML file into the variables. Use - as FILE to
 read standard input. Variables that are not in the file are kept. The .env and
-JSON exports of Doppler and Infisical are accepted. Decrypt an encrypted file
-first.
+JSON exports of Doppler and Infisical are accepted, and so is the environment:
+block of a Compose file. Decrypt an encrypted file first.
 
 At a terminal, the first import in a checkout asks for a service and creates it.
 An import also asks if the name of the file suggests another environment.
 
 An import creates and replaces no references. It skips names that change how
-programs run, such as NODE_OPTIONS, with a warning. A value with $ or # that
-programs interpret differently is rejected: put it in single quotes.`,
+programs run, such as NODE_OPTIONS, with a warning. In a .env file, a value with
+$ or # that programs interpret differently is rejected: put it in single quotes.
+In JSON and YAML, $NAME stays text with a warning, unless you pass --expand.`,
 		Example: "  conclave env import .env\n  conclave env import secrets.json --env prod --dry-run",
 	}
 	c.Flags().Bool("expand", false, "replace $NAME and ${NAME} with the value from an earlier line")
@@ -71,7 +72,6 @@ func readImport(c *cobra.Command, file string) (*conclavev1.ChangeVariablesReque
 			return nil, err
 		}
 	}
-	warnOfText(c, values)
 	in := setting(values, false)
 	in.KeepReferences = true // importing an export must not freeze a rotated password
 	return in, nil

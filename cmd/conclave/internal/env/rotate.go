@@ -102,14 +102,16 @@ func (x *rotation) start() error {
 	if err != nil {
 		return err
 	}
-	if client.RotationOutcome(s.State) == "waiting" {
-		return fmt.Errorf("%s was not rotated again, because its last rotation still waits for programs; revoke the old value now with `%s`, and then rotate", x.name, x.finishCommand(s))
-	}
 	if confirmed, err := x.confirm(s, "Rotate now, and "+period(s.Schedule)+"?"); !confirmed {
 		return err
 	}
 	if s, err = x.write(x.path(), false); err != nil {
 		return err
+	}
+	if client.RotationOutcome(s.State) == "waiting" {
+		text := "Saved the settings. " + x.name + " was not rotated again, because its last rotation still waits for programs.\n" +
+			"To revoke the old value now, run: " + x.finishCommand(s)
+		return cli.ShowMessage(x.c, s, cli.Sections{cli.Line(text), scheduleFacts(s)})
 	}
 	return x.watch(s, false)
 }

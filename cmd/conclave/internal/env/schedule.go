@@ -210,6 +210,8 @@ func (x *schedule) readiness(s *conclavev1.ScheduleStatus) string {
 		return text
 	case s.Check.Problem != "":
 		return "Not ready: " + cli.Printable(s.Check.Problem) + "."
+	case s.Check.NotVerified != nil:
+		return "Not verified: " + cli.Printable(*s.Check.NotVerified) + "."
 	case s.State.Step != "":
 		return "The current value works. The last rotation is not complete yet."
 	}

@@ -10,6 +10,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/internal/span"
+	"github.com/conclave-secrets/conclave/rotator"
 )
 
 func period(s *conclavev1.RotationSchedule) string {
@@ -37,7 +38,12 @@ func scheduleFacts(s *conclavev1.ScheduleStatus) cli.Facts {
 		next = cmp.Or(state.Obstacle, "paused")
 	}
 	facts := append(cli.Facts{{"Rotation", how}, {"Next rotation", next}}, proofFacts(state)...)
-	if c := s.Check; c != nil && c.Problem == "" && state.Proof == nil {
+	if p := state.Proof; p != nil && lacksLimits(s.Schedule, p) {
+		facts = append(facts, [2]string{"Not covered", "Not verified: other addresses and open sessions, because a leader or worker before 0.6.0 has made the proof."})
+	}
+	if c := s.Check; c != nil && c.NotVerified != nil {
+		facts = append(facts, [2]string{"Not verified", *c.NotVerified})
+	} else if c != nil && c.Problem == "" && state.Proof == nil {
 		facts = append(facts, [2]string{"Checked", cli.FormatTime(c.Time.AsTime()) + " on " + c.Host})
 	}
 	facts = append(facts, cli.Facts{{"Step", state.Step}, {"Failure", state.Failure}, {"Canceled", state.Canceled}}...)
@@ -45,6 +51,12 @@ func scheduleFacts(s *conclavev1.ScheduleStatus) cli.Facts {
 		facts = append(facts, [2]string{"Waiting for", reader})
 	}
 	return facts
+}
+
+// lacksLimits reports whether the proof of a database omits what it covers.
+func lacksLimits(s *conclavev1.RotationSchedule, p *conclavev1.RotationProof) bool {
+	isDatabase := s.Rotator == rotator.Database || s.Rotator == rotator.Overlap
+	return isDatabase && len(p.RejectedAt) == 0
 }
 
 func proofFacts(state *conclavev1.RotationState) cli.Facts {

@@ -42,7 +42,7 @@ outside of single quotes, is rejected.`,
 			if advice := dotenv.Encrypted(text); advice != "" {
 				cli.Warn(c, advice)
 			}
-			variables, err := dotenv.Parse(string(text), expand)
+			variables, warnings, err := dotenv.Parse(string(text), expand)
 			switch {
 			case !utf8.Valid(text):
 				err = errors.New("the file is not valid UTF-8")
@@ -51,6 +51,9 @@ outside of single quotes, is rejected.`,
 			}
 			if err != nil {
 				return fmt.Errorf("%s was not imported: %w", cli.Printable(args[0]), err)
+			}
+			for _, warning := range warnings {
+				cli.Warn(c, warning)
 			}
 			all := cli.Fields{Values: map[string]any{}}
 			for _, v := range variables {
