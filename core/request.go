@@ -196,6 +196,9 @@ func (op *Op) decode(r *engine.Route) (proto.Message, error) {
 		return nil, err
 	}
 	in, ignored, err := op.decodeKnown(r, text)
+	if err != nil && r.TakesReport() {
+		in, ignored, err = r.DecodeReport(text)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -208,9 +211,6 @@ func (op *Op) decode(r *engine.Route) (proto.Message, error) {
 
 // decodeKnown also returns the unknown fields that it has ignored.
 func (op *Op) decodeKnown(r *engine.Route, text []byte) (in proto.Message, ignored []string, err error) {
-	if r.TakesReport() {
-		return r.DecodeReport(text)
-	}
 	if call, ok := op.Input.(*conclavev1.CallRequest); ok && call.IgnoreUnknown {
 		if text, ignored, err = r.KnownAt(op.Path, text); err != nil {
 			return nil, nil, err

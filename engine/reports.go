@@ -19,9 +19,6 @@ func (r *Route) TakesReport() bool {
 // DecodeReport is Decode for a route that takes a report. It ignores unknown fields at any depth,
 // and returns the names of those that were not empty.
 func (r *Route) DecodeReport(text []byte) (in proto.Message, ignored []string, err error) {
-	if in, err = r.Decode(text); err == nil {
-		return in, nil, nil
-	}
 	names := map[string]bool{}
 	if in, err = r.Decode(withoutUnknown(r.Input(), text, names)); err != nil {
 		return nil, nil, err

@@ -7,7 +7,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
-// pasteMarks are what a copy from a web page or a chat adds to a file, often invisibly.
+// pasteMarks are what a copy from a web page, a chat or an editor adds to a file, often invisibly.
 var pasteMarks = []struct {
 	pattern lazyregexp.Regexp
 	advice  string
@@ -15,6 +15,7 @@ var pasteMarks = []struct {
 	{lazyregexp.New("(?m)^[ \t]*(```|~~~)"), "is a Markdown code fence; remove both fences"},
 	{lazyregexp.New(`[\x{a0}\x{2007}\x{202f}]`), "has a no-break space; replace it with a space, unless it belongs to a value"},
 	{lazyregexp.New(`[\x{200b}-\x{200f}\x{2060}\x{feff}]`), "has an invisible character; remove it, unless it belongs to a value"},
+	{lazyregexp.New(`(?m)^[ \t]*/[/*]`), "is a comment, which neither JSON nor a .env file can have in this form; remove it"},
 }
 
 // Explained adds the first trace of pasting to the error of a file that cannot be parsed.

@@ -121,6 +121,7 @@ func TestEnvironmentOfAComposeFile(t *testing.T) {
 		{text: "- A=a\n- A=hunter2", says: "defined twice"},
 		{text: "environment:\n  <<: *common", says: "line 2: expected NAME: VALUE"},
 		{text: "```yaml\nA: hunter2\n```", says: "Markdown code fence"},
+		{text: "// settings\n{\"A\": \"hunter2\"}", says: "line 1 is a comment"},
 		{text: "A:\u00a0hunter2", says: "line 1 has a no-break space"},
 		{text: "environment:\n\u00a0\u00a0A: hunter2", says: "line 2 has a no-break space"},
 	}...))
