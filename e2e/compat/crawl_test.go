@@ -23,6 +23,9 @@ type answer struct {
 // stored, and those whose read creates an approval request or a snapshot.
 var unread = regexp.MustCompile(`^(sys/(host-info|metrics|internal/specs/openapi|quotas/top|snapshot/save|(audit-search|readers|rotation/impact)/.*|policies/password/.*/generate)|auth/token/lookup-self|totp/code/.*|secret/(data|subkeys)/(guarded|protected)|sys/storage/raft/snapshot)$`)
 
+// newRSAKey is not read, because its first read generates a key, which has no time limit.
+const newRSAKey = "moved-transit/wrapping_key"
+
 // readAll reads all that there is to read, in each namespace: what the node's own description of
 // its API names, with all names that lists have. Then it asks for each token what it may do.
 func (s *site) readAll() (all []answer) {
@@ -150,7 +153,7 @@ func (w *walk) expand(path string) {
 
 func (w *walk) read(path string) {
 	path = strings.ReplaceAll(path, "//", "/")
-	if unread.MatchString(path) {
+	if unread.MatchString(path) || path == newRSAKey {
 		return
 	}
 	if folder, ok := strings.CutSuffix(path, "/"); ok {

@@ -69,8 +69,6 @@ var replayed = []correction{
 	// that programs still get that value as the previous one.
 	{request: regexp.MustCompile(`^GET secret/data/mill/flour/dev/SESSION_KEY\?version=1$`), field: regexp.MustCompile(`^status$`)},
 	{request: regexp.MustCompile(`metadata/mill/flour/dev(/SESSION_KEY)?$`), field: regexp.MustCompile(`^data\.(key_info\.SESSION_KEY\.)?(updated_time|versions\.1\.deletion_time)$`)},
-	// The first read creates this key.
-	{request: regexp.MustCompile(`^GET moved-transit/wrapping_key$`), field: regexp.MustCompile(`^data\.public_key$`)},
 }
 
 func testData(t *testing.T, r release) {
@@ -106,7 +104,9 @@ func testData(t *testing.T, r release) {
 	}
 	corrected := append(r.corrections(t), replayed...)
 	for _, want := range f.Read {
-		compare(t, corrected, want, s.answer(want.request))
+		if want.Path != newRSAKey {
+			compare(t, corrected, want, s.answer(want.request))
+		}
 	}
 	f.checkKinds(r, s)
 	f.use(r, s)

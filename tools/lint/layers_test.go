@@ -101,10 +101,16 @@ func allowed(from, to string) bool {
 // components.
 func testMayImport(path, imported string) bool {
 	from, _ := layerOf(filepath.Dir(path))
-	return slices.Contains([]string{"core", "lifecycle", "govern", "web", "cmd/conclave"}, from) ||
-		within(imported, "client/clienttest", "client/awsauth", "server/devcluster", "lifecycle/secretsync/destination/destinationtest") ||
-		from == "transport" && within(imported, "auth", "server/features") ||
-		within(path, "auth/ldap", "engine/ldap") && within(imported, "core", "fsm") // lockouts and leases on real directories
+	switch {
+	case slices.Contains([]string{"core", "lifecycle", "govern", "web", "cmd/conclave"}, from):
+	case within(imported, "client/clienttest", "client/awsauth", "server/devcluster", "lifecycle/secretsync/destination/destinationtest"):
+	case from == "kubernetes" && imported == "e2e/harness": // builds the controller of a release
+	case from == "transport" && within(imported, "auth", "server/features"):
+	case within(path, "auth/ldap", "engine/ldap") && within(imported, "core", "fsm"): // lockouts and leases on real directories
+	default:
+		return false
+	}
+	return true
 }
 
 var sharedByEngines = []string{"engine/awsaccount", "engine/impact", "engine/kv/class", "engine/nametemplate", "engine/schema"}
