@@ -143,8 +143,7 @@ func (c combination) startCluster(t *testing.T) *company.Company {
 			co.Restart(n)
 		}
 	}
-	co.Cluster.Run("", "operator", "transfer", co.Cluster.Nodes[0].ID)
-	co.Cluster.AwaitReady()
+	lead(t, co.Cluster, co.Cluster.Nodes[0])
 	return co
 }
 
@@ -171,8 +170,7 @@ func TestRollingUpgradeDuringARotation(t *testing.T) {
 		n.Use(today)
 		n.Stop()
 		s.Restart(n)
-		s.Cluster.Run("", "operator", "transfer", n.ID)
-		s.Cluster.AwaitReady()
+		lead(t, s.Cluster, n)
 		s.awaitEnv("rollout -o json", `"state": "stopped"`)
 		s.env("inspect DATABASE_URL", "Waiting for")
 		s.awaitPrograms("10")

@@ -146,8 +146,21 @@ func (m *mixed) change(n *harness.Node, to harness.Build, ready func()) {
 
 func (m *mixed) lead(n *harness.Node) {
 	m.Helper()
-	m.cluster.Run("", "operator", "transfer", n.ID)
-	m.cluster.AwaitReady()
+	lead(m, m.cluster, n)
+}
+
+// lead waits until the leader accepts a successor. A restarted node serves requests before the
+// leader knows that it is unsealed.
+func lead(t testing.TB, c *harness.Cluster, n *harness.Node) {
+	t.Helper()
+	testwait.Eventually(t, func() error {
+		_, err := c.Try("", "operator", "transfer", n.ID)
+		if err != nil && !strings.Contains(err.Error(), "cannot become leader") {
+			t.Fatal(err)
+		}
+		return err
+	})
+	c.AwaitReady()
 }
 
 func (m *mixed) status() *conclavev1.StatusResponse {

@@ -114,7 +114,10 @@ func TestNoClientStartsWithoutItsSet(t *testing.T) {
 	expect(t, outputOf(server, runOrders+"echo started"), "web/common", "exit status 2", "!^started")
 	expect(t, do(c.Lead, "env list"+orders), "web/common .*broken")
 	do(c.Lead, "env include --remove web/common --yes"+orders)
-	expect(t, outputOf(old, run+"echo started"), "^started")
+	if !testsize.Short() {
+		server = server.Using(harness.Build{Commit: harness.Release05})
+	}
+	expect(t, outputOf(server, runOrders+"echo started"), "^started")
 }
 
 func TestRotationDoesNotWaitForALeaversProgram(t *testing.T) {
