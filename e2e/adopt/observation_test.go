@@ -210,6 +210,9 @@ func failOnOneOfTwo(t *testing.T, c *company.Company, app string) {
 	pg := postgreSQL(t, old)
 	failing, working := withHiddenCopy(t, c, app, pg, old), withHiddenCopy(t, c, app, pg, old)
 	working.sh("touch var/follows")
+	// Either server can get the first turn. This one is still restarting if the other has failed
+	// first.
+	working.runs("sleep 5; cat srv/shop/db.env >var/hidden")
 	lacks(t, failing.adopt(3, "rotate --yes", "--check failed", "the old one is rejected"), "is confirmed by")
 	requireLogin(t, pg, old, false)
 	working.sh(compiled("var/hidden"))

@@ -81,7 +81,10 @@ func (t *turn) awaitChecks() error {
 	if err != nil {
 		return err
 	}
-	if waited := t.now.Sub(t.Made); r.Missing != "" && !t.r.Finishing && waited < checkLimit {
+	// Finishing skips the wait only for the proof. A revert would lock out a server that is still
+	// restarting.
+	awaitsOthers := r.Missing != "" && (!t.r.Finishing || r.Failure != "")
+	if waited := t.now.Sub(t.Made); awaitsOthers && waited < checkLimit {
 		return t.lookAgain(waited)
 	}
 	if r.Failure == "" || t.Version != t.r.Version {
