@@ -39,7 +39,9 @@ func TestUpgradeOfAPair(t *testing.T) {
 
 func testPrimaryFirst(t *testing.T, r release) {
 	east, west := startPair(t, r)
-	east.warns("not verified")
+	if r.format < 6 { // such a leader does not report the format of its follower
+		east.warns("not verified")
+	}
 	east.upgrade(east.cluster.Nodes...)
 	east.replicatesTo(west)
 
