@@ -17,6 +17,7 @@ jobs:
           - T=traps RUN=TestTrapsSpringWithoutTheirCure
           - T=suite RUN=TestNoDataRaces/small
           - T=suite RUN=TestCompilesForMacOSAndWindows
+          - T=sdk RUN=TestProgramOutsideOfTheRepository
     runs-on: ubuntu-latest
     timeout-minutes: 90
     steps:

@@ -15,6 +15,7 @@ import (
 // The package installs and runs as shipped. An upgrade and a downgrade keep the data and the edited
 // configuration. A purge removes everything but the backups.
 func TestPackageLifecycle(t *testing.T) {
+	testsize.FullOnly(t, "it builds two packages")
 	t.Parallel()
 	needsRootAndTools(t)
 	s := boot(t, build(t, "0.0.1", "0.0.2"))

@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/client/clienttest"
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 const module = "github.com/conclave-secrets/conclave"
@@ -209,6 +210,9 @@ func TestProgramOutsideOfTheRepository(t *testing.T) {
 		})
 	}
 
+	if testsize.Short() { // each system needs a build of its own
+		return
+	}
 	for _, system := range []string{"darwin", "windows"} {
 		run(system, "build", "-o", os.DevNull, ".")
 		run(system, "test", "-c", "-vet=off", "-o", os.DevNull, ".")
