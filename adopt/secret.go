@@ -23,12 +23,12 @@ import (
 // The custom metadata of an adopted secret.
 const (
 	fieldKey    = exposure.Field
-	wholeKey    = "adopted_whole"
-	rawKey      = "adopted_raw"
-	purposeKey  = "adopted_purpose"
-	marginsKey  = "adopted_margins"
+	wholeKey    = exposure.Whole
+	rawKey      = exposure.Raw
+	purposeKey  = exposure.Purpose
+	marginsKey  = exposure.Margins
 	accountKey  = exposure.Account
-	exposedKey  = "exposed_version"        // the newest version that was in plaintext
+	exposedKey  = exposure.ExposedVersion
 	replacedKey = exposure.ReplacedVersion // the newest version that rotate or replace has superseded
 	retiredKey  = exposure.RetiredVersion  // all versions up to this one are dead
 )

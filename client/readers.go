@@ -33,6 +33,8 @@ type Reader struct {
 	Untracked bool `json:"untracked"`
 	// Unread says that the program has not opened a changed file, and may use an earlier value.
 	Unread bool `json:"unread,omitempty"`
+	// Person is METHOD:NAME. It is empty for a machine, and with a server before 0.7.0.
+	Person string `json:"person,omitempty"`
 }
 
 // Readers are those who have read a secret.

@@ -52,6 +52,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/operate/seals"
 	"github.com/conclave-secrets/conclave/core/operate/snapshot"
 	"github.com/conclave-secrets/conclave/core/operate/sys"
+	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/streams"
 	"github.com/conclave-secrets/conclave/core/trail"
 	"github.com/conclave-secrets/conclave/core/webhook"
@@ -212,7 +213,8 @@ func (c *Core) buildCredential() {
 	c.leases = lease.New(c.host, c.mounts, c.tokens, c.intents, c.quotas)
 	c.inventory = inventory.New(c.host, c.mounts, c.intents, &c.feed)
 	c.variables = &variables.Store{Mounts: c.mounts, Guard: c.guard, Inventory: c.inventory, Readers: c.readers}
-	c.readers.Dependents = c.variables.DependentsAt
+	c.readers.Dependents, c.readers.NewestBetween = c.variables.DependentsAt, c.variables.NewestBetween
+	c.readers.NameOfPerson = func(v *state.View, id string) string { return c.people().NameOfPerson(v, id) }
 	c.inventory.Referenced = c.variables.Referenced
 	keys := &custody.Store{Host: c.host, Mounts: c.mounts, Backups: c.backups, Replication: c.Replication, Authority: c.authority}
 	c.mounts.Attest, c.namespaces.Leases = keys.Attester, c.leases

@@ -102,4 +102,6 @@ const (
 	FeaturePeople   Feature = 6 // additive roles, and orders that select by the names of teams
 	FeatureServices Feature = 6 // shared sets, and the identities token and jwt
 	FeatureRollouts Feature = 6 // apps with turns, and the reports of their programs
+
+	FeatureReceived Feature = 7 // the versions that each reader received, and whether an idle password is in use
 )

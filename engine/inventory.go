@@ -182,6 +182,8 @@ type Entry struct {
 	// RetiredVersion and SupersededVersion come from metadata that any writer can set. Only the
 	// inventory reads them; see its ValueStatus.
 	RetiredVersion, SupersededVersion uint32
+	// Worker is what the metadata tells programs about the worker of a schedule.
+	Worker string
 }
 
 // Action is a set of things that can be done to a credential.

@@ -109,6 +109,9 @@ type Restorer struct {
 	// Parts lists the private records that can belong to a secret, such as its older versions.
 	// Nil means none.
 	Parts func(path string, saved *Record) ([]string, error)
+	// Pending returns the private record with the pending value of a secret's rotation. It can be
+	// nil.
+	Pending func(path string) string
 	// Compare tells what Apply would do to a secret that exists, and changes nothing. An error of
 	// kind fault.Invalid says that the secret cannot take the value.
 	Compare func(call *Call, saved *Record) (Difference, error)

@@ -81,6 +81,8 @@ type Values struct {
 	Variables func(call *Call) ([]*conclavev1.VariableInfo, error)
 	// VariableOrigins returns the origin of each variable of the newest version, by name.
 	VariableOrigins func(call *Call) (map[string]VariableOrigin, error)
+	// VariableSpans returns the known values of all fields, without their bytes.
+	VariableSpans func(call *Call) ([]VariableSpan, error)
 	// Declarations returns the declared kinds by name, also those of removed variables.
 	Declarations func(*Call) (map[string]string, error)
 	// VariableHistory returns the changes of one variable, or of all for "".

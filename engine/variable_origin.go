@@ -21,6 +21,24 @@ type VariableOrigin struct {
 // VariableWriter is the writer of a version. Versions from before storage format 5 have no Entity.
 type VariableWriter struct{ Name, Entity string }
 
+// VariableSpan is a run of versions in which a variable had one value. Some may be gone.
+type VariableSpan struct {
+	Name        string
+	First, Last uint32
+	// IsLogged says that each write was logged. Otherwise, a version that is gone can have
+	// differed.
+	IsLogged bool
+	// Origin is the first version with the value, or the password in it, under any name. It is 0 if
+	// that is unknown. Made is when the value first appeared, also in another secret.
+	Origin uint32
+	Made   time.Time
+	// Writers wrote version First at the time Written. Unless IsChange is set, the value can be
+	// older, and they may not know it.
+	Writers  []VariableWriter
+	Written  time.Time
+	IsChange bool
+}
+
 // Attribution says how a change of variables came about.
 type Attribution struct {
 	// Proposer is set if the caller applies a proposal as its reviewer.

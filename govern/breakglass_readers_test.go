@@ -63,10 +63,10 @@ func TestOrderCoversReadersOfSeveralVersionsOfTheConfig(t *testing.T) {
 		returning.Op(engine.Read, config, "")
 		s.readConfig("newcomer", "")
 
-		const gap = "Earlier versions of " + shopConfig
-		s.says(s.Write(shop+"prod/leaked", `{"names": "API_KEY", "dry_run": true}`), "returning", "!newcomer", gap)
+		s.says(s.Write(shop+"prod/leaked", `{"names": "API_KEY", "dry_run": true}`), "returning", "!newcomer", "!uncertain")
+		s.Write("secret/destroy/web/shop/prod/config", `{"versions": [1]}`)
+		const gap = "were not searched in " + shopConfig
 		s.says(s.LeftOut(selector, "incomplete-readers", order.Revoke), gap)
-		s.says(s.PlanOf("read="+scheduledKey+" since="+s.Node.Now().Add(-time.Hour).UTC().Format(time.RFC3339), order.Revoke), "!returning")
 		said := s.Activate(scenario.Statement(selector, order.Revoke))
 		s.Finish(said)
 		s.says(s.TargetsOf(said), "returning", "!newcomer")

@@ -205,7 +205,7 @@ func TestWritesCloseNoLeak(t *testing.T) {
 		hasLeaks(s, "copy:open field:open foreign:open generated:open metadata:closed retired:closed")
 		rotate()
 		s.Op(engine.Write, "secret/data/"+own+"field", `{"data": {"note": "oops"}}`)
-		s.Op(engine.Write, "secret/metadata/"+own+"metadata", `{"custom_metadata": {"a": "b"}}`)
+		s.Op(engine.Write, "secret/metadata/"+own+"metadata", `{"custom_metadata": {"retired_version": ""}}`)
 		hasLeaks(s, "copy:open field:open foreign:open generated:closed metadata:open retired:closed")
 	})
 }

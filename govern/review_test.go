@@ -283,3 +283,17 @@ func TestSignOffRevokesNoKeptToken(t *testing.T) {
 		s.expect(s.signOff(s.bob), "")
 	}
 }
+
+// A review derived its grants from the existing secrets.
+func TestReviewListsTheRolesOfAnEmptyEnvironment(t *testing.T) {
+	s := setUpReview(t)
+	s.Person("erin")
+	s.Write("sys/teams/web", `{"admins": "erin", "environments": ["prod", "staging"]}`)
+	s.start()
+	isErins := func(g *conclavev1.ReviewedGrant) bool { return strings.Contains(g.Identity, "erin") }
+	s.expect(s.decide(s.bob, isErins), "")
+	s.expect(s.signOff(s.bob), "")
+	if team := fmt.Sprint(s.JSON(engine.Read, "sys/teams/web", "")); strings.Contains(team, "erin") {
+		t.Errorf("erin keeps a role: %s", team)
+	}
+}

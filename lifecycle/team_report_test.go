@@ -124,9 +124,10 @@ func TestReportKeepsPromotionsOfPrunedVersions(t *testing.T) {
 	ann.reads("dev")
 	lead.write("sys/variables/web/shop/prod", `{"from": "dev", "promote": ["KEY"], "unset": ["A", "B"]}`)
 	set("dev", "new")
-	lead.reports(remove, annDryRun, "prod[KEY]?")
+	const gap = "their copies are not listed: secret/web/shop/dev/config (2)"
+	lead.reports(remove, annDryRun, gap)
 	ann.reads("dev")
-	lead.reports(remove, annDryRun, "prod[KEY]?")
+	lead.reports(remove, annDryRun, gap)
 	set("prod", "other")
 	lead.reports(remove, annDryRun, "!prod[")
 }
@@ -169,4 +170,19 @@ func TestUnopenedSecretIsChangedOnlyIfWrittenLater(t *testing.T) {
 		t.Fatal(err)
 	}
 	lead.reports(remove, annDryRun, "dev[", "!?")
+}
+
+// The report searched only the reads in the team's own directory.
+func TestReportCoversAValueThatWasReadInAnotherTeam(t *testing.T) {
+	operator, lead := setUpTeams(t, nil)
+	key := rand.Text()
+	lead.write(add, `{"member": "ann", "role": "viewer"}`)
+	lead.write("secret/data/web/shop/prod/mail", `{"data": {"token": "`+key+`"}}`)
+	operator.write("secret/data/pay/mail", `{"data": {"other": "`+key+`"}}`)
+	operator.policy("pay", `path "secret/data/pay/*" { capabilities = ["read"] }`)
+	if _, err := operator.login(`{"name": "ann", "policies": ["pay"]}`).try(engine.Read, "secret/data/pay/mail", ""); err != nil {
+		t.Fatal(err)
+	}
+	operator.reports(remove, annDryRun, "prod[token]", "![other]")
+	lead.reports(remove, annDryRun, "!prod[token]", "Secrets whose metadata you cannot read")
 }

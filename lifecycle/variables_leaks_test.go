@@ -99,8 +99,8 @@ func TestReturningValueNamesItsPrunedPast(t *testing.T) {
 	s.expect(s.Op(engine.Read, dev+"/variables/KEY", ""), "!early")
 	store("example")
 	s.expect(s.Op(engine.Read, dev+"/variables/KEY", ""), "early")
-	s.expect(s.Op(engine.Read, dev+"/variables/DB", ""), "their version is no longer retained", "90 days")
-	s.expect(s.Write(dev+"/leaked", `{"names": "DB"}`), "their version is no longer retained", "90 days")
+	s.expect(s.Op(engine.Read, dev+"/variables/DB", ""), "Versions that are gone", "!90 days")
+	s.expect(s.Write(dev+"/leaked", `{"names": "DB"}`), "Versions that are gone", "!90 days")
 }
 
 // The status described only what a new program would receive.

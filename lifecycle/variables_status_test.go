@@ -91,7 +91,9 @@ func TestInspectDerivesReadersFromVersions(t *testing.T) {
 	s.Write("sys/variables/web/shared/dev", setURL)
 	s.expect(inspect("URL").Users, "web/orders", "web/shared")
 	s.expect(inspect("URL").Sources, "secret/web/shared/dev/db", "!config")
-	s.expect(inspect("KEY").Omitted, "90 days")
+	s.expect(inspect("KEY").Omitted, "!90 days")
+	s.Advance(91 * 24 * time.Hour)
+	s.expect(inspect("KEY").Omitted, "90 days ago can be missing for secret/web/orders/dev/config")
 	s.Rejects(engine.Read, dev+"/variables/NONE", "", "has no variable")
 }
 

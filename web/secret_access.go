@@ -46,7 +46,7 @@ func readerTable(readers, stopped []*conclavev1.Readers_Reader, current uint32) 
 }
 
 func readerName(c *conclavev1.Readers_Reader) view.Cell {
-	return view.Cell{view.Text(cmp.Or(c.Name, c.Id)), view.Detail(strings.TrimSpace(c.Host + " " + c.Instance))}
+	return view.Cell{view.Text(cmp.Or(c.GetPerson(), c.Name, c.Id)), view.Detail(strings.TrimSpace(c.Host + " " + c.Instance))}
 }
 
 func (r *request) grantsCard(s *secret) view.Block {

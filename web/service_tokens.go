@@ -1,11 +1,13 @@
 package web
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/span"
 	"github.com/conclave-secrets/conclave/web/internal/view"
 )
 
@@ -21,7 +23,7 @@ func (r *request) tokensCard(e environment) view.Block {
 		Or("No service tokens in "+e.Name, "A token starts a container with one variable. Prefer an identity if the platform issues OIDC tokens.", "")
 	for _, x := range out.Tokens {
 		revoke := view.Button("Revoke", e.link("token/revoke", "id", x.Id)).About(x.Name).Unless(r.denial("delete " + e.tokens() + "/" + x.Id))
-		t.Add(view.Mono(x.Name), x.CreatedBy, lastUseOf(x), plural(len(x.Running), "program"), view.Date(x.Expires), revoke)
+		t.Add(view.Mono(x.Name), x.CreatedBy, lastUseOf(x), programsOf(x), view.Date(x.Expires), revoke)
 	}
 	card := view.NewCard("Service tokens", t)
 	card.Actions = view.Cell{view.Button("Create token", e.link("token/new")).Unless(r.denial("update " + e.tokens()))}
@@ -30,6 +32,8 @@ func (r *request) tokensCard(e environment) view.Block {
 
 func lastUseOf(t *conclavev1.ServiceToken) view.Span {
 	switch {
+	case t.LastUse != nil && t.Incomplete:
+		return view.Text(span.Date(t.LastUse.AsTime()) + " or later")
 	case t.LastUse != nil:
 		return view.Time(t.LastUse)
 	case t.Incomplete:
@@ -92,4 +96,12 @@ func revokeTokenPage(r *request, e environment) (*view.Page, error) {
 	facts := view.Facts{}.With("Last use", lastUseOf(t)).With("Running", each(t.Running, view.Tag))
 	effect := view.Paragraph{view.Text("Programs that run with this token keep their values, but get no changes and cannot start again.")}
 	return e.actionPage("Revoke the token " + t.Name).Add(view.NewCard("", facts, effect, form)), nil
+}
+
+func programsOf(t *conclavev1.ServiceToken) string {
+	text := plural(len(t.Running), "program")
+	if n := t.GetNotResponding(); n > 0 {
+		text += fmt.Sprintf(", and %d not responding", n)
+	}
+	return text
 }

@@ -113,7 +113,7 @@ func audienceCard(d *conclavev1.VariableDetails) view.Block {
 	t := view.NewTable("Name", "Host", "State", "Last seen").Or("No recorded readers", "", "")
 	for i, x := range slices.Concat(d.Outdated, d.Readers) {
 		state := view.Cell{view.Text(capitalize(x.State)), view.Badge(view.Warn, "Has an earlier value").If(i < len(d.Outdated)), badge("uncertain").If(x.Uncertain)}
-		t.Add(x.Name, x.Host, state, view.Time(x.Last))
+		t.Add(cmp.Or(x.GetPerson(), x.Name), x.Host, state, view.Time(x.Last))
 	}
 	return view.NewCard("Readers", t)
 }

@@ -38,6 +38,13 @@ func (n *Node) Index() uint64 {
 	return n.index
 }
 
+// Adopt continues the log after an index, for a state that was copied from another node.
+func (n *Node) Adopt(index uint64) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.index = max(n.index, index)
+}
+
 func (n *Node) Propose(_ context.Context, txn fsm.Txn) (fsm.Verdict, error) {
 	data, err := fsm.Encode([]fsm.Txn{txn})
 	if err != nil {

@@ -79,6 +79,7 @@ func TestInstancesWriteNothingAfterARestart(t *testing.T) {
 	scenario.WithProgram(t, func(s, app *scenario.Stage) {
 		app.ReadAs("a", "db")
 		app.ConfirmAs("a", "db", 1)
+		expectInstances(s, "a=1", "") // the reported read makes the confirmed version certain
 		before := s.Node.Index()
 		s.Advance(10 * time.Hour)
 		s.ForgetReaders()

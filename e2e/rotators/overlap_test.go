@@ -339,6 +339,39 @@ func TestALeakOvertakesARotationWithoutItsReplica(t *testing.T) {
 }
 
 // After a restore from before a leak, the database has neither password that the cluster knows.
+// Each password that PostgreSQL accepts is the current one, or is reported with its account.
+func TestReportsAgreeWithPostgreSQLAfterOverlap(t *testing.T) {
+	t.Parallel()
+	s := startShop(t, 10)
+	s.use("postgresql", "postgres", s.startPostgreSQL())
+	s.run(s.server, "--", "sleep", "3600")
+	s.schedule()
+	hasPassword := func() bool {
+		rows, err := s.primary.Query(s.primary.User, s.primary.Password, "SELECT 1 FROM pg_authid WHERE rolname = 'shop_b' AND rolpassword IS NOT NULL")
+		if err != nil {
+			t.Fatal(err)
+		}
+		return len(rows) > 0
+	}
+	leaked := s.current()
+	s.env("schedule DATABASE_URL --in-place --yes")
+	s.awaitListed("unproven")
+	s.env("leaked DATABASE_URL --yes")
+	wantText(t, outputOf(s.Lead, shopArgs("env rotate DATABASE_URL --compromised --yes")...), "idle account shop_b")
+	s.wantLogin(leaked, false)
+	s.awaitListed("leaked")
+	if !hasPassword() {
+		t.Error("the idle account has no password, but is reported")
+	}
+
+	s.primary.Exec("ALTER ROLE shop_b PASSWORD NULL")
+	s.env("rotate DATABASE_URL --revoked --yes")
+	s.wantLogin(s.current(), true)
+	if listed := s.env("list"); strings.Contains(listed, "leaked") || strings.Contains(listed, "unproven") {
+		t.Errorf("only the current password works, but env list says:\n%s", listed)
+	}
+}
+
 func TestSQLNeverRestoresALeakedPassword(t *testing.T) {
 	t.Parallel()
 	s := startShop(t, 10)

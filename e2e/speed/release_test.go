@@ -34,6 +34,15 @@ func TestKVAgainstTheRelease(t *testing.T) {
 	}
 }
 
+func TestReadsAgainstTheNewestRelease(t *testing.T) {
+	testsize.Bench(t)
+	current, released := startCluster(t, harness.Options{}), harness.Start(t, harness.Options{Build: harness.Build{Commit: harness.NewestRelease}})
+	now, before := conclave(t, current, current.Leader()), conclave(t, released, released.Leader())
+	reads := inTurns(t, 20, time.Second, now.way(now.read, mostClients), before.way(before.read, mostClients))
+	harness.Figure(t, "64 HTTP clients read from the leaders of two clusters of three nodes with 10,000 secrets; twenty turns each of 1 s",
+		"CPU at most 1.03", "against the newest release, a read has %s", compared(reads))
+}
+
 func compared(m []load.Measurement) string {
 	return fmt.Sprintf("server CPU %.3f (%.0f µs against %.0f µs) and p50 %.3f (%s against %s)",
 		m[0].CPU/m[1].CPU, m[0].CPU, m[1].CPU, float64(m[0].P50)/float64(m[1].P50), milliseconds(m[0].P50), milliseconds(m[1].P50))

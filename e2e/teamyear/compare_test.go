@@ -115,7 +115,8 @@ func (y *year) compareDetails(v variable) {
 	y.compareReaders("inspect", v.source, v.credential, readers, got.Omitted)
 	for _, who := range y.everyone {
 		listed := mentions(certain, who)
-		y.expect(!listed || !v.source.lastUse[who].Before(v.source.firstStored[v.credential]), "%s cannot know %v, but is among %v", who, v, got.Readers)
+		hasHad := slices.ContainsFunc(y.secrets(), func(s *secret) bool { return !s.contacts[contact{who, v.credential}].IsZero() })
+		y.expect(!listed || hasHad, "%s cannot know %v, but is among %v", who, v, got.Readers)
 		y.saw("person among readers", listed)
 	}
 }
@@ -129,15 +130,11 @@ func (y *year) compareReaders(report string, s *secret, credential string, reade
 	}
 }
 
-// goneValuesNote is in a leaver's report only if a version that the leaver read cannot be opened.
-const goneValuesNote = "Values of versions that are gone"
-
 // disclaimed reports whether a contact is too old to be remembered, or was with a version that a
 // move has discarded, and the report says so.
 func (y *year) disclaimed(s *secret, credential string, at time.Time, notes []string) bool {
 	isOld, isGone := y.now().Sub(at) >= memory, at.Before(s.leftBehind[credential])
-	namesGone := mentions(notes, "their version is no longer retained") || mentions(notes, goneValuesNote)
-	return isOld && mentions(notes, "90 days") || isGone && namesGone
+	return isOld && mentions(notes, "90 days") || isGone && mentions(notes, "a move has left behind")
 }
 
 func (y *year) compareDependents(s *secret) {
@@ -200,8 +197,7 @@ func (y *year) compareLeaver(got *conclavev1.MemberReport) {
 				listed := slices.ContainsFunc(got.Read, func(k *conclavev1.KnownSecret) bool {
 					return k.Path == path && (len(k.Fields) == 0 || slices.Contains(k.Fields, field))
 				})
-				// The report cannot open a deleted version to look for its copies.
-				isUnknown := s.deletedAfter(credential, at) && !s.current().has(credential) && mentions(got.NotCovered, goneValuesNote)
+				isUnknown := !s.retains(credential) && mentions(got.NotCovered, "gone", s.path)
 				y.expect(listed || isUnknown || y.disclaimed(s, credential, at, got.NotCovered), "%s had %s in %s %d days ago, but the report omits %s: %v", y.who, credential, s.path, y.now().Sub(at)/day, place, got)
 				y.saw("leaver knew a value", listed)
 			}

@@ -73,15 +73,13 @@ type secret struct {
 	lastUse, firstStored map[string]time.Time
 	// leftBehind is when a move last discarded the versions that had a credential.
 	leftBehind map[string]time.Time
-	// deletedAt has the versions that are deleted now, by number.
-	deletedAt map[int]time.Time
 }
 
 func newSecret(path string) *secret {
 	return &secret{
 		path: path, history: map[string][]change{}, marked: map[string]bool{}, markedEarlier: map[string]bool{},
 		contacts: map[contact]time.Time{}, lastUse: map[string]time.Time{}, firstStored: map[string]time.Time{},
-		leftBehind: map[string]time.Time{}, deletedAt: map[int]time.Time{},
+		leftBehind: map[string]time.Time{},
 	}
 }
 
@@ -140,17 +138,11 @@ func (s *secret) move(now time.Time) {
 	s.versions = []fields{s.current()}
 	clear(s.marked)
 	clear(s.markedEarlier)
-	clear(s.deletedAt)
 }
 
-// deletedAfter reports whether a version with a credential was deleted after a time, and still is.
-func (s *secret) deletedAfter(credential string, at time.Time) bool {
-	for number, deleted := range s.deletedAt {
-		if s.versions[number-1].has(credential) && at.Before(deleted) {
-			return true
-		}
-	}
-	return false
+// retains reports whether one of the newest versions has a credential.
+func (s *secret) retains(credential string) bool {
+	return slices.ContainsFunc(s.versions[max(len(s.versions)-retained, 0):], func(f fields) bool { return f.has(credential) })
 }
 
 func (s *secret) read(by string, now time.Time) {

@@ -194,7 +194,7 @@ func (y *year) deleteTarget() bool {
 		y.Logf("  delete %s", s.path)
 		y.breaking(func(ctx context.Context) string {
 			y.ok(y.sdk(y.who).KV("secret").Delete(ctx, s.path))
-			s.deleted, s.deletedAt[len(s.versions)] = true, y.now()
+			s.deleted = true
 			return ""
 		})
 	}
@@ -207,7 +207,6 @@ func (y *year) undeleteTarget() bool {
 		y.Logf("  undelete %s", s.path)
 		y.ok(y.sdk(lead).KV("secret").Undelete(y.Context(), s.path, uint32(len(s.versions))))
 		s.deleted = false
-		delete(s.deletedAt, len(s.versions))
 	}
 	return found
 }

@@ -32,7 +32,7 @@ func (s *secret) describeIssuer(out *engine.Entry) {
 	if n := s.customVersion(exposure.RetiredVersion); n < out.Version {
 		out.RetiredVersion = n
 	}
-	out.SupersededVersion = s.customVersion(exposure.DeadVersion)
+	out.SupersededVersion, out.Worker = s.customVersion(exposure.DeadVersion), s.customField(exposure.Worker)
 	if s.customField(exposure.Account) != "" { // a database account has one password
 		out.SupersededVersion = max(out.SupersededVersion, s.customVersion(exposure.ReplacedVersion))
 	}

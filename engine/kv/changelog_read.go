@@ -3,6 +3,7 @@ package kv
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -124,12 +125,8 @@ func variableOrigins(call *engine.Call) (map[string]engine.VariableOrigin, error
 	}
 	all, lineages, writers := map[string]engine.VariableOrigin{}, e.log.lineages(), map[uint64][]engine.VariableWriter{}
 	for s := range e.log.steps {
-		authors := []engine.VariableWriter{{Name: s.in.Writer, Entity: s.in.Entity}}
-		if s.in.Restored == 0 { // the proposer of a rollback supplies no value
-			authors = append(authors, engine.VariableWriter{Name: s.in.Proposer, Entity: s.in.ProposerEntity})
-		}
-		for _, w := range authors {
-			if s.Kind != peerv1.KvChange_KIND_UNSPECIFIED && w.Name != "" && !slices.Contains(writers[s.lineage()], w) {
+		for _, w := range s.authors() {
+			if s.Kind != peerv1.KvChange_KIND_UNSPECIFIED && !slices.Contains(writers[s.lineage()], w) {
 				writers[s.lineage()] = append(writers[s.lineage()], w)
 			}
 		}
@@ -143,6 +140,35 @@ func variableOrigins(call *engine.Call) (map[string]engine.VariableOrigin, error
 			o.Version, o.Written, o.Writer, o.Entity = s.in.Version, time.UnixMilli(s.in.Created), s.in.Writer, s.in.Entity
 		}
 		all[name] = o
+	}
+	return all, nil
+}
+
+func (s step) authors() []engine.VariableWriter {
+	all := []engine.VariableWriter{{Name: s.in.Writer, Entity: s.in.Entity}}
+	if s.in.Restored == 0 { // the proposer of a rollback supplies no value
+		all = append(all, engine.VariableWriter{Name: s.in.Proposer, Entity: s.in.ProposerEntity})
+	}
+	return slices.DeleteFunc(all, func(w engine.VariableWriter) bool { return w.Name == "" })
+}
+
+func variableSpans(call *engine.Call) (all []engine.VariableSpan, err error) {
+	e, err := logged(call)
+	if err != nil {
+		return nil, err
+	}
+	timelines := e.log.timelines()
+	for _, name := range slices.Sorted(maps.Keys(timelines)) {
+		last := e.index.Version
+		for _, s := range slices.Backward(timelines[name]) {
+			if !s.removes() {
+				all = append(all, engine.VariableSpan{
+					Name: name, First: s.in.Version, Last: last, IsLogged: len(e.changes) > 0, Origin: s.First, Made: time.UnixMilli(s.made()),
+					Writers: s.authors(), Written: time.UnixMilli(s.in.Created), IsChange: s.Kind != peerv1.KvChange_KIND_UNSPECIFIED,
+				})
+			}
+			last = s.in.Version - 1
+		}
 	}
 	return all, nil
 }

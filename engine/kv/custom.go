@@ -26,15 +26,15 @@ func (e *edit) setCustom(m *conclavev1.CustomMetadata) error {
 	if m == nil {
 		return nil
 	}
-	fields := map[string]string{}
-	if m.Merge {
-		before, err := decodeCustom(e.custom)
-		if err != nil {
-			return err
+	before, err := decodeCustom(e.custom)
+	if err != nil && m.Merge { // a replacement repairs damaged metadata
+		return err
+	}
+	fields, isAdopted := map[string]string{}, before.GetFields()[exposure.Field] != ""
+	for name, text := range before.GetFields() {
+		if m.Merge || exposure.IsControl(name, isAdopted) {
+			fields[name] = text
 		}
-		maps.Copy(fields, before.GetFields())
-	} else if e.issuedElsewhere() { // only a request that names the key removes this guard
-		fields[exposure.IssuedBy] = exposure.Elsewhere
 	}
 	for name, text := range m.Fields {
 		if name == "" || engine.CheckLine("the name", name, MaxCustomName) != nil || engine.CheckLine("the text", text, MaxCustomText) != nil {

@@ -24,7 +24,7 @@ func credentials() *engine.Credentials {
 		Values: &engine.Values{
 			OpenValue: versionValue, OpenHidden: hiddenValue, OpenPending: pending, Generate: generate, Propose: propose, Promote: promote, End: endVersion,
 			Certificate: certificateOf, WithKeyPair: withKeyPair, CopyAges: copyAges, Variables: describeVariables, PutReferences: putReferences,
-			Quotings: quotings, VariableOrigins: variableOrigins, Declarations: declarationsOf, VariableHistory: variableHistory, Annotate: annotate, SetCustom: mergeCustom, Backdate: backdate,
+			Quotings: quotings, VariableOrigins: variableOrigins, VariableSpans: variableSpans, Declarations: declarationsOf, VariableHistory: variableHistory, Annotate: annotate, SetCustom: mergeCustom, Backdate: backdate,
 			PutPreview: putPreview,
 		},
 		Drill: engine.Drill{Write: "data/canary", Body: `{"data": {"password": "` + engine.DrillSecret + `"}}`, Read: "data/canary"},

@@ -42,7 +42,7 @@ func (e *edit) noteDestroyed(n uint32) error {
 }
 
 func restorer() *engine.Restorer {
-	return &engine.Restorer{Parts: partsOf, Compare: compareSaved, Admit: admitSaved, Apply: applySaved, Request: requestFor}
+	return &engine.Restorer{Parts: partsOf, Pending: pendingPath, Compare: compareSaved, Admit: admitSaved, Apply: applySaved, Request: requestFor}
 }
 
 func partsOf(path string, saved *engine.Record) ([]string, error) {

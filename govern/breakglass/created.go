@@ -1,31 +1,30 @@
 package breakglass
 
 import (
-	"slices"
-
-	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
-	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
-	"github.com/conclave-secrets/conclave/core/access"
-	"github.com/conclave-secrets/conclave/core/iam/token"
-	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/internal/order"
+	"github.com/conclave-secrets/conclave/lifecycle/reach"
 )
 
-// findCreatedTokens lists the tokens that selected callers have created for others. They are no
-// targets, because services can depend on them.
-func (f *search) findCreatedTokens(in *space) error {
+// findCreated lists the credentials that selected callers have created for others. They are no
+// targets, because services can depend on them. findRest lists the certificates.
+func (f *search) findCreated(in *space) error {
 	if len(f.creators) == 0 {
 		return nil
 	}
-	for record, x := range in.Scan(token.Prefix, "") {
-		if f.selected[in.Key(record)] || !access.Lives(x, f.now) {
-			continue
+	reached := reach.Of(in.View, f.now, f.Tokens, reach.Subject{Is: func(name string) bool { return f.creators[name] }})
+	f.reaches[in] = reached
+	for _, c := range reached.Damaged {
+		if c.Kind != reach.Certificate {
+			f.omit(whyUnreadable, in, string(c.Kind), c.ID, "")
 		}
-		t, err := state.Read(in.Begin(false), record, new(peerv1.TokenRecord))
-		if err != nil {
-			f.omit(whyUnreadable, in, kindToken, token.AccessorOf(record), "")
-		} else if !t.Person && f.isBySelected(t.Creators) {
-			f.omit(whyCreated, in, kindToken, token.AccessorOf(record), t.DisplayName)
+	}
+	for _, c := range reached.Credentials {
+		switch key := in.Key(c.Record); {
+		case f.selected[key]:
+		case c.Kind == reach.Certificate:
+			f.created[key] = true
+		default:
+			f.omit(whyCreated, in, string(c.Kind), c.ID, c.Name)
 		}
 	}
 	return nil
@@ -36,17 +35,4 @@ func (f *search) noteCreator(name string) {
 	if f.scope.NamesCallers() && f.has(order.Revoke, order.Disable, order.Quarantine) {
 		f.creators[name] = true
 	}
-}
-
-func (f *search) isBySelected(creators []string) bool {
-	return slices.ContainsFunc(creators, func(name string) bool { return f.creators[name] })
-}
-
-// isCreatedCertificate takes any record. The inventory reports one that is damaged.
-func (f *search) isCreatedCertificate(in *space, record string) bool {
-	if len(f.creators) == 0 || !access.IsCertificate(record) {
-		return false
-	}
-	c, err := state.Read(in.Begin(false), record, new(conclavev1.Certificate))
-	return err == nil && f.isBySelected(c.Creators)
 }

@@ -30,6 +30,7 @@ func (f *search) findEnrollmentTokens(in *space) error {
 			who := cutoff.WhoIs(f.root, c)
 			return f.scope.HasCaller(f.root, &who)
 		}) {
+			f.selected[in.Key(record)] = true
 			f.add(in, kindEnrollment, record, t.Id, t.Name)
 		}
 	}

@@ -137,14 +137,14 @@ func (f *search) listPolicies(out *conclavev1.Plan) error {
 			}
 		}
 	}
-	reaches, found := map[*space]*reach{}, map[string]bool{}
+	reaches, found := map[*space]*readable{}, map[string]bool{}
 	for _, t := range f.targets {
 		if !isSecret(t) {
 			continue
 		}
 		in := f.spaceOf(t.Namespace)
 		if reaches[in] == nil {
-			reaches[in] = newReach(acls, in, f.now)
+			reaches[in] = newReadable(acls, in, f.now)
 		}
 		_, name := splitRecord(t.Record)
 		at := strings.TrimSuffix(t.Shown.Id, "/"+name)

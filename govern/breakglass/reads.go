@@ -2,7 +2,9 @@ package breakglass
 
 import (
 	"cmp"
+	"context"
 	"net/netip"
+	"path"
 	"slices"
 	"time"
 
@@ -17,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/order"
+	"github.com/conclave-secrets/conclave/internal/reference"
 )
 
 // kindReaders names the record of readers in exclusions.
@@ -33,7 +36,7 @@ func (f *search) findReaders() error {
 		if err != nil {
 			return err
 		}
-		for _, r := range append(h.Readers, f.readersInConfig(home, record)...) {
+		for _, r := range append(h.Readers, f.holdersInConfig(home, record)...) {
 			if r.Latest().Unix() >= f.scope.Since {
 				f.scope.Readers = append(f.scope.Readers, r.Caller())
 			}
@@ -46,26 +49,30 @@ func (f *search) findReaders() error {
 	return nil
 }
 
-// readersInConfig returns those who may have read a scheduled credential in a version of its
-// config.
-func (f *search) readersInConfig(in *space, record string) []readers.Reader {
-	if in.Index(state.SchedulesPrefix+record) == nil {
-		return nil
-	}
+// holdersInConfig returns those who have had a scheduled credential while its config had it.
+func (f *search) holdersInConfig(in *space, record string) (all []readers.Reader) {
 	prefix, name := splitRecord(record)
 	m, q := f.Mounts.ByPrefix(in.View, prefix), f.Variables.Exempt(in.Begin(false), f.now, guard.Orders)
-	if m == nil {
+	if m == nil || in.Index(state.SchedulesPrefix+record) == nil {
 		return nil
 	}
+	source := reference.Source{Place: reference.Place{Mount: f.Mounts.PathOf(in.View, prefix), Path: name}}
 	fields, unreadable := q.FieldsOfAllVersions(m, name)
-	found, err := q.ReadersInConfig(m, name, fields, time.Unix(f.scope.Since, 0))
+	for _, field := range fields {
+		source.Credentials = append(source.Credentials, field.Secret...)
+	}
+	config := reference.Place{Mount: source.Mount, Path: path.Join(path.Dir(name), reference.Config)}
+	found, err := q.WhoHad(context.Background(), variables.Wanted{Sources: []reference.Source{source}, Within: config})
 	if err = cmp.Or(unreadable, err); err != nil { // it must not stop the order
 		f.omit(whyReaders, in, kindReaders, f.pathOf(in, record), "the readers of its config are unknown: "+fault.From(err).Msg)
 	}
 	for _, gap := range found.Gaps {
 		f.omit(whyReaders, in, kindReaders, f.pathOf(in, record), gap)
 	}
-	return append(found.Certain, found.Possible...)
+	for _, h := range found.Holders {
+		all = append(all, h.Reader)
+	}
+	return all
 }
 
 func droppedReaders(h readers.History) string {
@@ -105,6 +112,8 @@ func (f *search) findReads(in *space) error {
 				if err := f.takeLoginOf(r); err != nil {
 					return err
 				}
+			case f.reaches[in].Knows(r) != readers.No:
+				f.doubts[in.Key(record)] = "a credential that a selected caller created has read it"
 			case r.Who == nil && (f.scope.NamesIdentities() || f.scope.Origin != "" || f.scope.Network != ""):
 				f.doubts[in.Key(record)] = "an earlier version recorded some of its readers without their entity, role and address"
 			}

@@ -92,6 +92,11 @@ func (s *Store) requireProof(e *entry, tx *state.Tx, t *target, item *inventory.
 	if err != nil {
 		return "", "", err
 	}
+	live, err := inventory.LiveValuesOf(tx, e.now, item)
+	if err != nil {
+		return "", "", err
+	}
+	idle := slices.IndexFunc(live, func(v inventory.LiveValue) bool { return v.Role == inventory.IdleValue && v.AwaitsProof })
 	now, err := rotation.StatusOf(tx.View, item.Key)
 	switch {
 	case err != nil || r == nil || status != order.Done && status != order.Waiting:
@@ -106,6 +111,8 @@ func (s *Store) requireProof(e *entry, tx *state.Tx, t *target, item *inventory.
 			return order.Manual, withoutWorker(r), nil
 		}
 		return order.Waiting, cmp.Or(now.Failure, "a worker must rotate it; if none is running, "+rotateHere(r)), nil
+	case idle >= 0:
+		return order.Failed, "replaced, but " + rotation.IdleAdvice(r.Settings, &live[idle]), nil
 	case leaked.Validity == inventory.PartlyRevoked:
 		return order.Residual, "rotated, but other hosts of its account may accept the leaked password; check mysql.user", nil
 	case leaked.Validity == inventory.StatedRevoked && r.Statement != nil:

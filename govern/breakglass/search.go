@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/order"
+	"github.com/conclave-secrets/conclave/lifecycle/reach"
 )
 
 // The kinds of targets.
@@ -105,6 +106,9 @@ type search struct {
 	ids map[string]bool
 	// creators are their names in the lineages of other credentials.
 	creators map[string]bool
+	// reaches has what they hold and have created, and created the certificates among that.
+	reaches map[*space]*reach.Reach
+	created map[state.Key]bool
 	// rights are the ACLs of the selected callers, with the namespace that each speaks of.
 	rights   map[*policy.ACL]*space
 	entities map[string]*access.Entity
@@ -175,6 +179,7 @@ func (s *Store) newSearch(root *state.View, q inquiry) (f *search, err error) {
 		rights: map[*policy.ACL]*space{}, entities: map[string]*access.Entity{}, read: map[state.Key]bool{}, doubts: map[state.Key]string{},
 		gaps: map[string]bool{}, taken: map[string]bool{}, outlets: map[state.Key]bool{}, recipients: map[state.Key]uint32{},
 		labels: map[engine.Labels]bool{}, unstored: q.unstored, matchedTerms: map[string]bool{},
+		reaches: map[*space]*reach.Reach{}, created: map[state.Key]bool{},
 		spared: map[string]string{}, renewing: map[string]bool{}, copies: map[state.Key]bool{},
 	}
 	if f.table, err = cutoff.Load(root.Begin(false)); err != nil {
@@ -194,7 +199,7 @@ func (s *Store) search(ctx context.Context, root *state.View, q inquiry) (*searc
 	if !root.Supports(engine.FeatureOrderGuards) {
 		f.omit(whyOlderNodes, f.spaces[0], kindNode, "", "see 'conclave operator members'")
 	}
-	steps := []func(*space) error{f.findCredentials, f.findEnrollmentTokens, f.findEntities, f.findRoles, f.findCreatedTokens, f.findReads, f.findWrites, f.findOutlets, f.findSchedules, f.findSyncs, f.findRequesters, f.findIssued, f.findLeases, f.findSessions, f.findWrapped, f.findSecrets, f.findCaches, f.findRest}
+	steps := []func(*space) error{f.findCredentials, f.findEnrollmentTokens, f.findEntities, f.findRoles, f.findCreated, f.findReads, f.findWrites, f.findOutlets, f.findSchedules, f.findSyncs, f.findRequesters, f.findIssued, f.findLeases, f.findSessions, f.findWrapped, f.findSecrets, f.findCaches, f.findRest}
 	if q.scope.Node != "" {
 		f.addNode()
 		steps = []func(*space) error{f.findIssued, f.findLeases, f.findSecrets, f.findCaches, f.findRest}

@@ -35,7 +35,7 @@ type secretSearch struct {
 	in *space
 	// acts says that the order does something to the secrets that it selects.
 	acts      bool
-	may       *reach
+	may       *readable
 	shared    map[string]bool
 	rotatorOf func(*inventory.Item) rotation.Rotator
 }
@@ -48,7 +48,7 @@ func (f *search) findSecrets(in *space) (err error) {
 		return nil
 	}
 	closes := f.has(order.Quarantine) && f.scope.NamesSecrets() || f.has(order.Quarantine, order.Disable) && !f.scope.NamesCallers()
-	s := &secretSearch{search: f, in: in, acts: closes || f.has(order.Rotate) || f.scope.Node != "", may: newReach(f.rights, in, f.now), shared: map[string]bool{}}
+	s := &secretSearch{search: f, in: in, acts: closes || f.has(order.Rotate) || f.scope.Node != "", may: newReadable(f.rights, in, f.now), shared: map[string]bool{}}
 	in.secrets = s
 	if s.rotatorOf, err = f.Rotations.Rotators(in.View); err != nil {
 		return err
@@ -196,7 +196,7 @@ func (f *search) findRest(in *space) error {
 		case f.copies[in.Key(item.Key)]:
 		case item.Kind == kindCopy && f.has(order.Lock, order.Seal):
 			f.omit(whyCopy, in, kindCopy, item.Holder, "a copy of "+item.ParentPath())
-		case !f.selected[in.Key(item.Key)] && f.isCreatedCertificate(in, item.Key):
+		case f.created[in.Key(item.Key)]:
 			f.omit(whyCreated, in, item.Kind, item.Path, "")
 		case !f.selected[in.Key(item.Key)]:
 			f.omit(whyNotSelected, in, item.Kind, item.Path, "")
@@ -213,25 +213,25 @@ type right struct {
 	from string
 }
 
-// reach tells which of many ACLs allow reading a secret. It asks only those that allow anything in
-// its folder.
-type reach struct {
+// readable tells which of many ACLs allow reading a secret. It asks only those that allow anything
+// in its folder.
+type readable struct {
 	view    *state.View
 	now     time.Time
 	folders map[string][]right
 }
 
-func newReach(acls map[*policy.ACL]*space, in *space, now time.Time) *reach {
+func newReadable(acls map[*policy.ACL]*space, in *space, now time.Time) *readable {
 	var all []right
 	for acl, home := range acls {
 		if in.Inside(home.Namespace()) {
 			all = append(all, right{acl, strings.TrimPrefix(in.path[len(home.path):]+"/", "/")})
 		}
 	}
-	return &reach{in.View, now, map[string][]right{".": all}}
+	return &readable{in.View, now, map[string][]right{".": all}}
 }
 
-func (r *reach) in(folder string) []right {
+func (r *readable) in(folder string) []right {
 	found, known := r.folders[folder]
 	if !known {
 		for _, x := range r.in(path.Dir(folder)) {
@@ -245,7 +245,7 @@ func (r *reach) in(folder string) []right {
 }
 
 // allowing yields the ACLs that allow reading a secret of the mount at a path.
-func (r *reach) allowing(at string, m *mount.Mount, name string, index *engine.Index) iter.Seq[*policy.ACL] {
+func (r *readable) allowing(at string, m *mount.Mount, name string, index *engine.Index) iter.Seq[*policy.ACL] {
 	return func(yield func(*policy.ACL) bool) {
 		for _, inside := range revealingPaths(r.view, m, name) {
 			whole := at + "/" + inside
@@ -268,7 +268,7 @@ func revealingPaths(v *state.View, m *mount.Mount, name string) (paths []string)
 	return paths
 }
 
-func (r *reach) allows(at string, m *mount.Mount, name string, index *engine.Index) bool {
+func (r *readable) allows(at string, m *mount.Mount, name string, index *engine.Index) bool {
 	for range r.allowing(at, m, name, index) {
 		return true
 	}

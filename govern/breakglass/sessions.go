@@ -42,7 +42,7 @@ func (f *search) findSessions(in *space) error {
 	if !endsCallers(f.scope, f.actions) || !f.scope.Covers(in.View) && !f.scope.NamesCallers() || !in.Reaches(idtoken.RolesPrefix, 1) && !in.Reaches(used, 1) {
 		return nil
 	}
-	may := newReach(f.rights, in, f.now)
+	may := newReadable(f.rights, in, f.now)
 	for record := range in.Scan(used, "") {
 		h, err := f.Readers.History(in.View, record[len(readers.Prefix):])
 		at, dropped := idtoken.IssuePath+path.Base(record), !h.ForgottenLast.IsZero()

@@ -58,7 +58,7 @@ func (f *search) findIdentityTokens(in *space) error {
 		return nil
 	}
 	roles, err := idtoken.Roles(in.View)
-	may := newReach(f.rights, in, f.now)
+	may := newReadable(f.rights, in, f.now)
 	for _, r := range roles {
 		allows := func(x right) bool { return x.from == "" && x.acl.Capabilities(r.Path, f.now)&policy.Read != 0 }
 		if f.scope.NamesTokens() && !slices.ContainsFunc(may.in(path.Dir(r.Path)), allows) {

@@ -71,7 +71,26 @@ func (g *Graph) Assignments(owner string) ([]*Assignment, error) {
 		}
 		return err
 	})
+	g.addTeamRoles(owner, found)
 	return slices.SortedFunc(maps.Values(found), func(a, b *Assignment) int { return CompareGrants(a.ReviewedGrant, b.ReviewedGrant) }), err
+}
+
+// addTeamRoles adds the roles of a team that give access to no secret yet.
+func (g *Graph) addTeamRoles(team string, found map[placedLink]*Assignment) {
+	for _, p := range g.Principals {
+		for _, s := range p.sources {
+			role, isRole := teams.RoleOf(p.home.View, s.policy)
+			isOfTeam := team == "" || engine.SameLabel(role.Team, team)
+			if !isRole || !isOfTeam || role.Expired(g.Now) {
+				continue
+			}
+			at := placedLink{p.home, s.link}
+			if found[at] == nil {
+				found[at] = newAssignment(at, s, p)
+			}
+			found[at].addHolder(p, s)
+		}
+	}
 }
 
 // CompareGrants sorts by identity.
@@ -112,15 +131,19 @@ func (a *Assignment) include(secrets []*Secret, h *hit, s source, lastRead time.
 		a.access |= h.access
 		a.Access = a.access.names()
 	}
+	a.addHolder(h.who, s)
+	if lastRead.After(a.LastUsed.AsTime()) {
+		a.LastUsed = timestamppb.New(lastRead)
+	}
+}
+
+func (a *Assignment) addHolder(p *Principal, s source) {
 	if s.policy != "" && !slices.Contains(a.Policies, s.policy) {
 		a.Policies = append(a.Policies, s.policy)
 	}
-	personal := s.identity == h.who.Identity || s.kind == membership || s.kind == entityPolicy
-	if id := h.who.entityID(); id != "" && personal && !slices.Contains(a.EntityIds, id) {
+	personal := s.identity == p.Identity || s.kind == membership || s.kind == entityPolicy
+	if id := p.entityID(); id != "" && personal && !slices.Contains(a.EntityIds, id) {
 		a.EntityIds = append(a.EntityIds, id)
-	}
-	if lastRead.After(a.LastUsed.AsTime()) {
-		a.LastUsed = timestamppb.New(lastRead)
 	}
 }
 

@@ -261,8 +261,11 @@ func (r *role) principal(e *access.Entity) *Principal {
 func (c *collector) addTokenRoles() error {
 	all, err := token.Grantable(c.in.View)
 	for _, name := range slices.Sorted(maps.Keys(all)) {
+		isOfApp := slices.ContainsFunc(all[name], func(policy string) bool {
+			return teams.IsAppPolicy(c.in.View, policy) && strings.HasPrefix(name, policy)
+		})
 		for _, given := range all[name] {
-			p := &Principal{Identity: tokenRoles + name, Person: true, Caller: &access.Caller{Policies: []string{given}}}
+			p := &Principal{Identity: tokenRoles + name, Person: !isOfApp, Caller: &access.Caller{Policies: []string{given}}}
 			p.sources = []source{{link: link{tokenRolePolicy, name, given}, identity: p.Identity, policy: given, through: "token role", actor: token.RoleOrigin(name)}}
 			err = cmp.Or(err, c.add(p))
 		}

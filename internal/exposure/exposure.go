@@ -1,6 +1,8 @@
 // Package exposure names the custom metadata of a KV secret whose value came from a plaintext file.
 package exposure
 
+import "strings"
+
 const (
 	// IssuedBy is Elsewhere if another system accepts the value, so that a new version revokes
 	// nothing.
@@ -14,6 +16,9 @@ const (
 	RejectedBy = "rejected_by"
 	// Field names the field that adopted files contain.
 	Field = "adopted_field"
+	// Whole, Raw, Purpose and Margins say how adopted files contain the value, and ExposedVersion
+	// is the newest version that was in plaintext.
+	Whole, Raw, Purpose, Margins, ExposedVersion = "adopted_whole", "adopted_raw", "adopted_purpose", "adopted_margins", "exposed_version"
 	// ServerPrefix and a certificate's serial number form the key of an adopted server. Its value
 	// is a JSON object that includes Files.
 	ServerPrefix = "server_"
@@ -38,6 +43,18 @@ const (
 	// RehearsalID asks the adopted servers to rehearse a rotation whenever it changes.
 	RehearsalID = "rotation_rehearsal"
 )
+
+// IsControl reports whether rotations or adopted servers depend on a key. Only a write that names
+// such a key changes it.
+func IsControl(key string, isAdopted bool) bool {
+	switch key {
+	case IssuedBy, RetiredVersion, RejectedBy, RecordedServers, Worker, DeadVersion, Verified, RejectedVersion, RehearsalID:
+		return true
+	case Field, Whole, Raw, Purpose, Margins, Exposed, ExposedVersion, Account, ReplacedVersion:
+		return isAdopted
+	}
+	return isAdopted && strings.HasPrefix(key, ServerPrefix)
+}
 
 // AttendedDatabase is what a worker offers instead of the rotator "database" if it changes a
 // password in place only on a request or after a leak. No script can have this name.

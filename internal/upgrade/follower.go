@@ -8,7 +8,7 @@ import (
 
 // NewestFormat is the newest storage format that this version supports. engine.Feature lists what
 // each format adds.
-const NewestFormat = 6
+const NewestFormat = 7
 
 // hasFollower reports whether the partner of a cluster receives its writes, or is meant to.
 func hasFollower(s *conclavev1.ReplicationStatus) bool {

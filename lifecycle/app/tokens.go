@@ -10,12 +10,15 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/credential/inventory"
 	"github.com/conclave-secrets/conclave/core/credential/lease"
 	"github.com/conclave-secrets/conclave/core/credential/readers"
+	"github.com/conclave-secrets/conclave/core/iam/idtoken"
 	"github.com/conclave-secrets/conclave/core/iam/token"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/span"
 	"github.com/conclave-secrets/conclave/lifecycle/enrollment"
 )
@@ -126,36 +129,88 @@ func (s *Store) describeToken(v *state.View, now time.Time, record string) (*con
 	}, nil
 }
 
-// usedTokens is serviceTokens with what the readers of the app's variables say of each.
+// usedTokens is serviceTokens with the last read and the programs of each.
 func (r *request) usedTokens() ([]*conclavev1.ServiceToken, error) {
 	all, err := r.serviceTokens()
-	m, _ := r.mounts.Of(r.tx.View, r.record.App.Mount)
-	if err != nil || len(all) == 0 || m == nil {
+	if err != nil || len(all) == 0 {
 		return all, err
 	}
-	v, config := r.tx.View, m.Prefix+configOf(r.record.App).Path
-	history, err := r.variables.Readers.History(v, config)
-	census, failure := r.variables.Readers.Of(v, config)
-	if err := cmp.Or(err, failure); err != nil {
+	lastReads, forgotten, err := r.lastReads()
+	if err != nil {
+		return nil, err
+	}
+	responding, others, err := r.programsByToken()
+	if err != nil {
 		return nil, err
 	}
 	for _, t := range all {
-		isOwn := func(reader readers.Reader) bool { return strings.HasPrefix(reader.ID, t.Id) }
-		if i := slices.IndexFunc(history.Readers, isOwn); i >= 0 {
-			t.LastUse = timestamppb.New(history.Readers[i].Last)
+		t.LastUse, t.Running = inventory.Stamp(lastReads[t.Id]), responding[t.Id]
+		if n := others[t.Id]; n > 0 {
+			t.NotResponding = &n
 		}
-		for _, reader := range census.Current {
-			if isOwn(reader) && reader.Instance != "" {
-				t.Running = append(t.Running, cmp.Or(reader.Host, reader.Instance))
-			}
-		}
-		gaps, err := readers.Gaps(v, r.call.Now, t.Created.AsTime())
-		t.Incomplete = len(gaps) > 0 || history.ForgottenLast.After(t.Created.AsTime())
+		gaps, err := readers.Gaps(r.tx.View, r.call.Now, t.Created.AsTime())
 		if err != nil {
 			return nil, err
 		}
+		isExpired := t.LastUse == nil && r.call.Now.Sub(t.Created.AsTime()) >= readers.Memory
+		t.Incomplete = len(gaps) > 0 || isExpired || forgotten.After(t.Created.AsTime())
 	}
 	return all, nil
+}
+
+// lastReads covers the secrets of the app's team, and those outside of KV mounts.
+func (r *request) lastReads() (map[string]time.Time, time.Time, error) {
+	table, err := r.mounts.Table(r.tx.View)
+	if err != nil {
+		return nil, time.Time{}, err
+	}
+	prefixes := []string{idtoken.RolesPrefix}
+	for _, m := range table.ByPath {
+		if m.IsKV() {
+			prefixes = append(prefixes, m.Prefix+r.record.App.Owner+"/")
+		} else if m.Secrets() {
+			prefixes = append(prefixes, m.Prefix)
+		}
+	}
+	return r.variables.Readers.LastReads(r.tx.View, prefixes...)
+}
+
+// programsByToken returns the hosts of the programs that respond, and counts those that neither do
+// nor have signed off.
+func (r *request) programsByToken() (responding map[string][]string, others map[string]uint32, err error) {
+	responding, others = map[string][]string{}, map[string]uint32{}
+	m, _ := r.mounts.Of(r.tx.View, r.record.App.Mount)
+	if m == nil {
+		return responding, others, nil
+	}
+	census, err := r.variables.Readers.Of(r.tx.View, m.Prefix+configOf(r.record.App).Path)
+	late, failure := r.Rollouts.NotResponding(r.tx.View, r.call.Now, r.id)
+	for _, p := range census.Current {
+		switch {
+		case p.Instance == "":
+		case p.State == readers.Running && !late[p.Instance]:
+			responding[p.Caller()] = append(responding[p.Caller()], cmp.Or(p.Host, p.Instance))
+		default:
+			others[p.Caller()]++
+		}
+	}
+	return responding, others, cmp.Or(err, failure)
+}
+
+// tokenCreation matches the journal's text for createToken.
+var tokenCreation = lazyregexp.New(`^created the service token \S+ \((\w+)\), valid until`)
+
+// EndOfToken continues the text of a change that has created a service token, if that is no longer
+// valid. A token can end in many ways, of which only some leave an entry.
+func (s *Store) EndOfToken(v *state.View, now time.Time, change string) string {
+	match := tokenCreation.FindStringSubmatch(change)
+	if match == nil {
+		return ""
+	}
+	if t, err := s.describeToken(v, now, token.Prefix+match[1]); t != nil || err != nil {
+		return ""
+	}
+	return "; it has since been revoked, or has expired"
 }
 
 func (s *Store) listTokens(ctx context.Context, call *engine.Call, _ *conclavev1.AppRequest) (*conclavev1.ServiceTokens, error) {

@@ -27,7 +27,7 @@ func (s *Store) Blocker(v *state.View, now time.Time, secret string) (string, er
 		}
 		f := fleets[p.App]
 		switch o := f.outcomeOf(p); {
-		case !f.turns || isGone(v, now, p):
+		case !f.turns || p.State(v, now) != readers.Running:
 		case p.Program.GetTakes() == turn.Never:
 			return fmt.Sprintf("a program on %s takes no changes; let it restart or reload, or stop it", hostOf(p)), nil
 		case p.Uses[secret].Unread:
@@ -39,12 +39,26 @@ func (s *Store) Blocker(v *state.View, now time.Time, secret string) (string, er
 	return "", nil
 }
 
-// SilentAfter is when a program without any report is taken for gone. Each confirms at least daily.
-const SilentAfter = 36 * time.Hour
+// NotResponding returns the instance IDs of an app's programs that have missed a change or a turn.
+func (s *Store) NotResponding(v *state.View, now time.Time, app string) (map[string]bool, error) {
+	all, err := s.Readers.Programs(v, func(id string) bool { return id == app })
+	if err != nil {
+		return nil, err
+	}
+	f, err := s.fleetOf(v.Begin(false), now, app, all[app])
+	if err != nil {
+		return nil, err
+	}
+	late := map[string]bool{}
+	for _, p := range f.programs {
+		late[p.Caller.Instance] = !p.HasStopped() && f.hasMissedChange(p)
+	}
+	return late, nil
+}
 
-// isGone reports whether it is useless to wait for a program.
-func isGone(v *state.View, now time.Time, p readers.Program) bool {
-	return p.HasStopped() || now.Sub(time.Unix(p.Caller.Last, 0)) > SilentAfter || p.IsCutOff(v, now)
+// hasMissedChange reports whether a program that promised to take changes has not responded to one.
+func (f *fleet) hasMissedChange(p readers.Program) bool {
+	return f.isSilent(p) && p.Program.GetTakes() != turn.Never
 }
 
 // Frozen returns the host of a running program that takes no changes, and has a secret in a version
@@ -52,7 +66,7 @@ func isGone(v *state.View, now time.Time, p readers.Program) bool {
 func (s *Store) Frozen(v *state.View, now time.Time, secret string, below uint32) (string, error) {
 	programs, err := s.Readers.ProgramsOutside(v, secret, "")
 	for _, p := range programs {
-		if !isGone(v, now, p) && p.Program.GetTakes() == turn.Never && p.Uses[secret].Version < below {
+		if p.State(v, now) == readers.Running && p.Program.GetTakes() == turn.Never && p.Uses[secret].Version < below {
 			return hostOf(p), nil
 		}
 	}
@@ -91,7 +105,7 @@ func (s *Store) Holders(v *state.View, now time.Time, secret string, version uin
 // staysBehind reports whether a running program lacks a version, and is not about to take it.
 func (f *fleet) staysBehind(p readers.Program, secret string, version uint32) bool {
 	use := p.Uses[secret]
-	if isGone(f.tx.View, f.now, p) {
+	if p.State(f.tx.View, f.now) != readers.Running {
 		return false
 	}
 	return use.Unread || use.Version < version && (p.Program.GetTakes() == turn.Never || f.isSilent(p))

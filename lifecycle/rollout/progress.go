@@ -112,7 +112,7 @@ func (f *fleet) statusOf(p readers.Program) (status, detail string) {
 		return f.statusOfCrashed(p)
 	case p.HasStopped():
 		return "", ""
-	case p.IsCutOff(f.tx.View, f.now):
+	case p.State(f.tx.View, f.now) == readers.CutOff:
 		return notResponding, "has lost its token, and may still run"
 	case o.GetResult() == turn.Failed && step == turn.Restoring && !f.isSilent(p):
 		return turn.Restoring, o.Detail + ", and is getting its previous values back"
@@ -120,7 +120,7 @@ func (f *fleet) statusOf(p readers.Program) (status, detail string) {
 		return turn.Failed, cmp.Or(o.Detail, "failed")
 	case len(p.Uses) == 0 && step == "":
 		return "", ""
-	case f.isSilent(p) && p.Program.GetTakes() != turn.Never:
+	case f.hasMissedChange(p):
 		return notResponding, "is not responding"
 	case turn.IsDisturbed(step):
 		return turn.Updating, "is updating"

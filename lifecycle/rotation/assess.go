@@ -83,7 +83,7 @@ func (set *policySet) Assess(tx *state.Tx, now time.Time, item *inventory.Item) 
 	a.MaxAge, a.Late = x.ageLimit()
 	a.Automatic = a.MaxAge > 0 && (x.isAutomatic() || !x.Scheduled.IsZero())
 	a.Monitored = x.rule != nil || !x.Expires.IsZero() || inventory.IsMarked(tx.View, x.Key) || tx.View.RevisionOf(x.record()) != 0
-	a.Pending = a.Monitored && (x.begins() || len(x.warnings()) > 0)
+	a.Pending = a.Monitored && (x.begins() || len(x.warnings()) > 0 || x.hasLostWorker())
 	return a, nil
 }
 

@@ -29,7 +29,7 @@ func (x *secret) needsCheck() bool {
 	if after := x.schedule.CheckAfter; after != 0 {
 		return x.now.Unix() >= after
 	}
-	return x.wasRestored()
+	return x.wasRestored() || x.revokedAs() != 0
 }
 
 func (t *turn) requestCheck(after time.Duration) {
@@ -53,6 +53,8 @@ func (t *turn) noteCheck(in *conclavev1.ReportStepRequest, host, problem string)
 	}
 	if problem == "" {
 		s.CheckedEpoch, s.ResetIdle, s.ResetCurrent = t.epoch(), false, false
+		s.IdleUnused = s.IdleUnused && !Alternates(t.settings()) // a restore can have lost the request for the SQL
+		t.noteIdleAccount(t.settings(), t.Version)
 	} else {
 		pause := t.now.Sub(time.Unix(s.CheckRequested, 0)) / 4
 		s.CheckAfter = t.now.Add(min(max(pause, minCheckPause), maxCheckPause)).Unix()
@@ -77,12 +79,15 @@ func (t *turn) noteRejections(in *conclavev1.ReportStepRequest) error {
 const restoredDeadValue = "the issuer rejects the current value, which a restore or failover may have brought back; "
 
 func (t *turn) acceptCheck(in *conclavev1.ReportStepRequest) error {
-	host, problem := t.r.Claim.GetHost(), ""
+	host, checked, problem := t.r.Claim.GetHost(), t.r.Claim.GetVersion(), ""
 	t.r.Claim = nil
 	if in.Failure != "" || in.CurrentRejected {
 		problem = t.describeFailure(in)
 	}
 	works := !in.CurrentRejected && (problem == "" || in.IdleRejected)
+	if works {
+		t.schedule.VerifiedVersion = checked
+	}
 	isNews := t.wasRestored() || t.schedule.Check == nil || t.schedule.Check.Problem != problem
 	if works && isNews {
 		if err := t.noteVerified(); err != nil {

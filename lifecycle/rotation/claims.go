@@ -10,6 +10,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/credential/readers"
 	"github.com/conclave-secrets/conclave/core/credential/variables"
 	"github.com/conclave-secrets/conclave/core/iam/cutoff"
 	"github.com/conclave-secrets/conclave/core/iam/guard"
@@ -253,12 +254,23 @@ func (s *Store) claimStep(ctx context.Context, call *engine.Call, in *conclavev1
 	}
 	who := cutoff.AuthorOf(ctx, call)
 	step.Claim = state.NewID()
-	t.r.Claim = &peerv1.StepClaim{Id: step.Claim, Who: who, Host: in.Host, Instance: in.Instance, Expires: t.now.Add(claimTime).Unix(), Epoch: t.epoch()}
+	t.r.Claim = &peerv1.StepClaim{Id: step.Claim, Who: who, Host: in.Host, Instance: in.Instance, Expires: t.now.Add(claimTime).Unix(), Epoch: t.epoch(), Version: t.Version}
 	if all := t.schedule.Workers; t.r.Here == "" && !slices.ContainsFunc(all, func(a *peerv1.Author) bool { return a.Id == who.Id }) {
 		t.schedule.Workers = append(all[max(0, len(all)+1-maxWorkers):], who)
 		err = writeSchedule(t.tx, t.Key, t.schedule)
 	}
-	return step, cmp.Or(err, s.readers.NoteWorker(ctx, call, t.Key, t.Version), t.keep())
+	return step, cmp.Or(err, s.readers.NoteWorker(ctx, call, t.Key, t.Version, t.otherVersionsIn(step)), t.keep())
+}
+
+// otherVersionsIn returns the versions besides the newest whose values a step can have.
+func (t *turn) otherVersionsIn(step *conclavev1.RotationStep) (v readers.Versions) {
+	if step.Former != nil || t.isIssuing() && t.r.Former < t.Version {
+		v = readers.Between(1, t.Version, readers.Possible)
+	}
+	if step.Pending != nil {
+		v = v.Union(readers.Between(t.Version+1, t.Version+1, readers.Possible))
+	}
+	return v
 }
 
 // prepareClaim handles what has happened since the step was offered.
@@ -309,7 +321,7 @@ func (s *Store) reportStep(ctx context.Context, call *engine.Call, in *conclavev
 		call.Audit("step_failure", in.Failure)
 	}
 	if err == nil && t.r.Version > t.Version { // the worker knows the value that was just promoted
-		err = s.readers.NoteWorker(ctx, call, t.Key, t.r.Version)
+		err = s.readers.NoteWorker(ctx, call, t.Key, t.r.Version, nil)
 	}
 	return new(conclavev1.Nothing), err
 }

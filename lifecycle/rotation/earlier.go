@@ -1,8 +1,11 @@
 package rotation
 
 import (
+	"cmp"
+	"fmt"
 	"strings"
 
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/credential/inventory"
 	"github.com/conclave-secrets/conclave/internal/reference"
 	"github.com/conclave-secrets/conclave/lifecycle/app"
@@ -15,52 +18,67 @@ func (x *secret) expectsProof() bool {
 	return x.rule != nil && x.rule.team != nil && x.rule.Rotator == byWorker
 }
 
-// previousMayWork reports whether the value before the present one, or the last that a worker has
-// replaced, lacks a proof.
-func (x *secret) previousMayWork() bool {
-	mayWork := func(version uint32) bool {
-		status, err := inventory.StatusOf(x.tx, x.now, x.Item, version, "")
-		return err != nil || status.AwaitsProof && status.Validity == inventory.MayWork
+// liveValues returns the values that the issuer may accept. If they cannot be read, an earlier one
+// may work.
+func (x *secret) liveValues() []inventory.LiveValue {
+	if x.schedule == nil {
+		return nil
 	}
-	if owed := x.schedule.GetOwed(); owed > 0 && mayWork(owed) {
-		return true
-	}
-	return x.expectsProof() && x.Generation > 1 && mayWork(uint32(x.Generation-1))
-}
-
-// leakedValidity is that of a leaked value which is replaced, but may still work at its issuer. It
-// is MayWork, PartlyRevoked, or else ProvenRevoked.
-func (x *secret) leakedValidity() inventory.Validity {
-	if x.schedule == nil || !x.expectsProof() && x.schedule.Owed == 0 {
-		return inventory.ProvenRevoked
-	}
-	if x.r.Id != "" && x.r.Compromised && x.schedule.Retired+1 < x.Version {
-		return inventory.MayWork
-	}
-	values, err := inventory.ValuesOf(x.tx, x.now, x.Item)
+	all, err := inventory.LiveValuesOf(x.tx, x.now, x.Item)
 	if err != nil {
-		return inventory.MayWork
-	} else if values.Mark() == nil {
-		return inventory.ProvenRevoked
+		status := inventory.ValueStatus{Leak: inventory.LeakUnknown, Validity: inventory.MayWork, AwaitsProof: true}
+		return []inventory.LiveValue{{Role: inventory.ReplacedValue, ValueStatus: status}}
 	}
-	tested := x.schedule.Retired
-	if x.r.Failure == "" { // the last rotation has found no earlier value that works
-		tested = max(tested, x.schedule.Proof.GetVersion())
-	}
-	for version := tested + 1; version < x.Version; version++ {
-		if status, err := values.Status(version, ""); err != nil || status.Leak != inventory.NotLeaked && status.AwaitsProof {
-			return inventory.MayWork
-		}
-	}
-	for version := x.schedule.Statement.GetVersion() + 1; version <= x.schedule.Partial; version++ {
-		if status, err := values.Status(version, ""); err != nil || status.HasLeaked() {
-			return inventory.PartlyRevoked
-		}
-	}
-	return inventory.ProvenRevoked
+	return all
 }
 
-func (x *secret) leakAwaitsProof() bool { return x.leakedValidity() != inventory.ProvenRevoked }
+// awaitingProof returns the first live value that needs a proof or a statement, and fits. While a
+// policy takes precedence, only the values that a worker has replaced need one.
+func (x *secret) awaitingProof(fits func(inventory.LiveValue) bool) *inventory.LiveValue {
+	for _, v := range x.liveValues() {
+		isOwed := v.Role == inventory.IdleValue || x.expectsProof() || v.Version <= x.schedule.Owed
+		if v.AwaitsProof && isOwed && fits(v) {
+			return &v
+		}
+	}
+	return nil
+}
+
+func mayWork(v inventory.LiveValue) bool { return v.Validity == inventory.MayWork }
+
+func isReplaced(v inventory.LiveValue) bool { return v.Role == inventory.ReplacedValue && mayWork(v) }
+
+func isIdle(v inventory.LiveValue) bool { return v.Role == inventory.IdleValue }
+
+func hasLeaked(v inventory.LiveValue) bool {
+	return v.HasLeaked() || mayWork(v) && v.Leak == inventory.LeakUnknown
+}
+
+// leakAwaitsProof reports whether a leaked value is replaced, but may still work at its issuer.
+func (x *secret) leakAwaitsProof() bool { return x.awaitingProof(hasLeaked) != nil }
+
+// revokedAs returns the version as which the current value was revoked, or 0.
+func (x *secret) revokedAs() uint32 {
+	if all := x.liveValues(); len(all) > 0 {
+		return all[0].RevokedAs
+	}
+	return 0
+}
+
+// writtenBack is the failure of a secret whose current value has a proof of its revocation.
+func (x *secret) writtenBack() string {
+	version := x.revokedAs()
+	if version == 0 {
+		return ""
+	}
+	return fmt.Sprintf("the current value is that of version %d, which its issuer has rejected; return to the working version with 'conclave kv rollback %s'", version, x.Path)
+}
+
+// IdleAdvice says how to revoke an idle password that no rotation will replace.
+func IdleAdvice(s *conclavev1.RotationSchedule, idle *inventory.LiveValue) string {
+	return "the idle account " + cmp.Or(idle.Account, "of its former overlap") + " still has a password that workers have received; " +
+		"have an administrator remove that password, and run '" + Command(s) + " --revoked'"
+}
 
 // Trouble is why a variable needs attention, because of the schedule of one of its sources.
 type Trouble struct {
@@ -92,19 +110,23 @@ func (s *Store) TroubleOf(a *Ages, p reference.Place, field string) (Trouble, er
 
 func (t *turn) trouble() (Trouble, error) {
 	command := Command(t.schedule.Settings)
-	isReplaced := t.r.Step == stepGrace && t.r.Again == 0
-	if t.r.Id != "" && t.r.Compromised && !isReplaced {
+	hasNewValue := t.r.Step == stepGrace && t.r.Again == 0
+	if t.r.Id != "" && t.r.Compromised && !hasNewValue {
 		return Trouble{"leaked", " has leaked, and is not replaced yet; " + t.leakAdvice()}, nil
 	}
-	validity := t.leakedValidity()
-	if t.Compromised != nil && validity != inventory.ProvenRevoked { // the current value has leaked too
-		return Trouble{"leaked", " has leaked, and is not replaced yet; run '" + AfterLeak(t.schedule.Settings, t.rotator().LacksWorker()) + "'"}, nil
-	}
-	switch validity {
-	case inventory.MayWork:
-		return Trouble{"leaked", " was replaced, but nothing proves that its issuer rejects the leaked value; " + t.leakAdvice()}, nil
-	case inventory.PartlyRevoked:
+	switch leaked := t.awaitingProof(hasLeaked); {
+	case leaked == nil:
+	case t.Compromised != nil: // the current value has leaked too
+		return Trouble{"leaked", " has leaked, and is not replaced yet; run '" + AfterLeak(t.schedule.Settings, t.rotator().LacksWorker()) + "'" + t.idleClause()}, nil
+	case isIdle(*leaked):
+		return Trouble{"leaked", " was replaced after a leak, but " + IdleAdvice(t.schedule.Settings, leaked)}, nil
+	case t.awaitingProof(func(v inventory.LiveValue) bool { return isReplaced(v) && hasLeaked(v) }) != nil:
+		return Trouble{"leaked", " was replaced, but nothing proves that its issuer rejects the leaked value; " + t.leakAdvice() + t.idleClause()}, nil
+	default:
 		return Trouble{"leaked", " was replaced, but other hosts of its account may accept the leaked password; check mysql.user, and then run '" + command + " --revoked'"}, nil
+	}
+	if why := t.writtenBack(); why != "" {
+		return Trouble{"rotation-failed", " probably does not work: " + why}, nil
 	}
 	isActive := t.r.Id != "" || t.rule != nil && t.rule.team != nil
 	if isActive {
@@ -120,14 +142,24 @@ func (t *turn) trouble() (Trouble, error) {
 		return Trouble{"rotation-failed", " is not rotated: " + why}, nil
 	case t.traits().overlaps && t.isWaiting() && t.now.Unix() >= t.r.Until:
 		return Trouble{"rotation-postponed", " still has two valid passwords, because something has the old one; see 'conclave env inspect'"}, nil
-	case t.r.Id == "" && t.previousMayWork():
-		return Trouble{"unproven", " was replaced, but nothing proves that its issuer rejects the previous value; " + t.unprovenAdvice()}, nil
+	case t.r.Id == "" && t.awaitingProof(isReplaced) != nil:
+		return Trouble{"unproven", " was replaced, but nothing proves that its issuer rejects the previous value; " + t.unprovenAdvice() + t.idleClause()}, nil
+	case t.r.Id == "" && t.awaitingProof(isIdle) != nil:
+		return Trouble{"unproven", " has no overlap any more, but " + IdleAdvice(t.schedule.Settings, t.awaitingProof(isIdle))}, nil
 	case isActive && t.heldBack() != "":
 		return Trouble{"rotation-postponed", " is not rotated: " + t.heldBack()}, nil
 	case isActive:
 		return t.workerTrouble()
 	}
 	return Trouble{}, nil
+}
+
+// idleClause continues another problem.
+func (t *turn) idleClause() string {
+	if idle := t.awaitingProof(isIdle); idle != nil {
+		return ". Also, " + IdleAdvice(t.schedule.Settings, idle)
+	}
+	return ""
 }
 
 // workerTrouble reports a removed worker before the next rotation needs it.

@@ -60,7 +60,7 @@ func (t *turn) behind(oldest uint32) (l lag, err error) {
 	}
 	known, err := t.readers.Of(t.tx.View, t.Mount.Prefix+t.Name)
 	for _, r := range known.Current {
-		missedEarlier := r.Version < oldest && !r.Confirms && r.Instance == ""
+		missedEarlier := r.Version < oldest && r.State == readers.Unconfirmed
 		if !t.waitsFor(r) || missedEarlier {
 			continue
 		}
@@ -81,8 +81,11 @@ func (t *turn) behind(oldest uint32) (l lag, err error) {
 // waitsFor reports whether a reader can delay the revocation. With overlap, that includes a program
 // that a person has started, such as a migration.
 func (t *turn) waitsFor(r readers.Reader) bool {
-	isRunning := r.Instance != "" && r.SignedOff.IsZero() && !r.Wrapped
-	return r.Consumes() || isRunning && t.traits().overlaps && !t.isDisabled(r.Who) && !t.isDenied(r)
+	if r.Consumes() {
+		return true
+	}
+	hasLostAccess := func() bool { return t.isDisabled(r.Who) || t.isDenied(r) }
+	return r.Instance != "" && t.traits().overlaps && !hasLostAccess()
 }
 
 // isDenied is true for a person whose login can no longer read the secret, as after their removal
@@ -148,10 +151,10 @@ func describeReaders(all []readers.Reader, most int) (names []string) {
 		if r.Host != "" {
 			name += " on " + r.Host
 		}
-		switch {
-		case !r.SignedOff.IsZero():
+		switch r.State {
+		case readers.Restarting:
 			name += ", possibly restarting"
-		case r.Untracked:
+		case readers.CutOff:
 			name += ", which has lost its token but may still run"
 		}
 		names = append(names, name+", last seen "+r.Last.UTC().Format("2006-01-02 15:04 UTC"))

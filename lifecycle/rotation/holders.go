@@ -10,7 +10,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/credential/readers"
 	"github.com/conclave-secrets/conclave/core/iam/guard"
 	rolloutturn "github.com/conclave-secrets/conclave/internal/turn"
-	"github.com/conclave-secrets/conclave/lifecycle/rollout"
 )
 
 // With overlap, the former password is revoked when nothing that is known has it. Only unknown
@@ -59,11 +58,10 @@ func (t *turn) holders(oldest uint32) (h holders, err error) {
 	}
 	isInGrace := t.now.Unix() < t.r.Until
 	for _, r := range l.late {
-		isRunning := r.Instance != "" && r.SignedOff.IsZero() || r.Instance == "" && r.Confirms
 		switch {
 		case r.Kind == copies.Kind:
 			h.obstacles = append(h.obstacles, "the copy "+r.Name)
-		case isRunning && !r.Untracked && t.now.Sub(r.Last) < rollout.SilentAfter:
+		case r.State == readers.Running:
 			h.programs = append(h.programs, r)
 		case isInGrace:
 			h.others = append(h.others, r)

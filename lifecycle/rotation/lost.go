@@ -77,9 +77,13 @@ func (t *turn) acceptKept(kept *conclavev1.IssuedCredential) error {
 	if err != nil {
 		return err
 	}
+	if err := t.keepAgeAndMark(); err != nil {
+		return err
+	}
 	t.r.Former, t.r.Version = t.Version, version
 	s := t.schedule
-	s.Check, s.CheckedEpoch, s.ResetCurrent = nil, t.epoch(), false
+	s.Check, s.CheckedEpoch, s.ResetCurrent, s.VerifiedVersion = nil, t.epoch(), false, version
+	t.noteIdleAccount(t.settings(), version)
 	t.requestCheck(0) // the idle password can be lost too
 	return cmp.Or(
 		t.noteVerified(),
@@ -88,4 +92,17 @@ func (t *turn) acceptKept(kept *conclavev1.IssuedCredential) error {
 		t.tell("rotation.promoted", map[string]any{"id": state.NewID(), "version": fmt.Sprint(version)}),
 		t.end(""),
 	)
+}
+
+// keepAgeAndMark follows the promotion of a returned password. Nothing shows when it was set or who
+// has had it, so it does not count as a replacement.
+func (t *turn) keepAgeAndMark() error {
+	if err := t.values().Backdate(t.call(), t.Made); err != nil || t.Compromised == nil {
+		return err
+	}
+	item, err := t.inventory.FindKey(t.tx, t.now, t.Key)
+	if err != nil {
+		return err
+	}
+	return t.inventory.Mark(t.tx, t.now, item, t.Compromised.Incident, t.Compromised.By)
 }

@@ -36,7 +36,7 @@ const (
 )
 
 // failure says why the secret does not rotate, or is empty.
-func (x *secret) failure() string { return cmp.Or(x.rotationFailure(), x.notReady()) }
+func (x *secret) failure() string { return cmp.Or(x.rotationFailure(), x.notReady(), x.writtenBack()) }
 
 // rotationFailure is why the last rotation has failed, as long as the secret has the value that it
 // was to replace.
@@ -109,7 +109,7 @@ func (x *secret) notes() (all []string) {
 	add(compromised, x.Compromised != nil || x.r.Id != "" && x.r.Compromised || x.leakAwaitsProof())
 	add(expired, !x.Expires.IsZero() && !x.Expires.After(x.now))
 	add(failed, x.failure() != "")
-	add(unproven, x.r.Id == "" && x.previousMayWork())
+	add(unproven, x.r.Id == "" && x.awaitingProof(mayWork) != nil)
 	add(overdue, x.isOverdue())
 	add(expiring, x.Expires.After(x.now) && nearExpiry)
 	add(dueSoon, !due.IsZero() && nearDue && x.isManual(due) && !x.isOverdue() && !x.isExempt())

@@ -1,11 +1,13 @@
 package rotation
 
 import (
+	"context"
 	"slices"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/credential/inventory"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/dotenv"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/setupsql"
 )
@@ -40,7 +42,20 @@ func (t *turn) settleIdle() error {
 	if !t.traits().overlaps || len(t.schedule.Idle) == 0 {
 		return nil
 	}
+	t.schedule.IdleVersion = t.Version
+	t.noteIdleAccount(t.settings(), t.Version)
 	return t.keepIdle(t.schedule.Idle[0])
+}
+
+// noteIdleAccount records the name of the account that a version does not use, once it exists.
+func (t *turn) noteIdleAccount(s *conclavev1.RotationSchedule, version uint32) {
+	if s == nil || !Alternates(s) || t.schedule.IdleUnused {
+		return
+	}
+	value, _ := t.stored().Hidden(t.call(), version) // without a valid username, the recorded name stays
+	if name, err := idleUser(s, &conclavev1.IssuedCredential{Id: dotenv.Fields(value.GetObject())[s.IdField]}); err == nil {
+		t.schedule.IdleAccount = name
+	}
 }
 
 // idleUser returns the name of the account that programs do not get, or "" if there is only one. A
@@ -106,7 +121,7 @@ func (t *turn) restore(step string) error {
 
 // SetupSQL returns the script that prepares the database of a schedule, and has a worker check the
 // result soon.
-func (s *Store) SetupSQL(call *engine.Call) (string, error) {
+func (s *Store) SetupSQL(ctx context.Context, call *engine.Call) (string, error) {
 	t, err := s.scheduled(call)
 	if err != nil {
 		return "", err
@@ -118,6 +133,8 @@ func (s *Store) SetupSQL(call *engine.Call) (string, error) {
 	if !t.needsCheck() {
 		t.requestCheck(minCheckPause)
 	}
+	record.IdleUnused = record.IdleUnused && !Alternates(settings)
+	t.noteIdleAccount(settings, t.Version)
 	if err := writeSchedule(t.tx, t.Key, record); err != nil {
 		return "", err
 	}
@@ -130,6 +147,9 @@ func (s *Store) SetupSQL(call *engine.Call) (string, error) {
 	}
 	idleName, err := idleUser(settings, current)
 	if err != nil {
+		return "", err
+	}
+	if err := s.readers.NoteWorker(ctx, call, t.Key, t.Version, nil); err != nil {
 		return "", err
 	}
 	inUse := setupsql.Role{Name: current.Id, Password: current.Value, Reset: record.ResetCurrent, InUse: true}

@@ -106,6 +106,9 @@ func (t *turn) describeProof(in *conclavev1.ReportStepRequest, covered coverage,
 	if covered.hasMore {
 		p.NotCovered = append(p.NotCovered, fmt.Sprintf("Not verified: all but the first %d addresses of the variables.", maxAddresses))
 	}
+	if idle := t.awaitingProof(isIdle); idle != nil && !t.traits().overlaps {
+		p.NotCovered = append(p.NotCovered, "Not revoked: "+IdleAdvice(t.settings(), idle)+".")
+	}
 	if in.Incomplete {
 		p.NotCovered = append(p.NotCovered, "Not verified: "+incompleteReport+".")
 	}
@@ -170,6 +173,8 @@ func (t *turn) stateRevoked(by string) error {
 		version = max(version, t.schedule.Owed)
 	}
 	status, err := inventory.StatusOf(t.tx, t.now, t.Item, max(version, 1), "")
+	idle := t.awaitingProof(isIdle)
+	hasVersions := version > 0 && (status.AwaitsProof || t.schedule.Partial > t.schedule.Statement.GetVersion())
 	switch {
 	case err != nil:
 		return err
@@ -177,8 +182,15 @@ func (t *turn) stateRevoked(by string) error {
 		return ErrOlderNodes
 	case t.r.Id != "":
 		return fault.New(fault.Precondition, "a rotation is in progress; wait for it, or cancel it")
-	case !status.AwaitsProof && t.schedule.Partial <= t.schedule.Statement.GetVersion(), version == 0:
+	case !hasVersions && idle == nil:
 		return fault.New(fault.Precondition, "no earlier value needs a statement; if one lacks a proof, revoke it at its issuer and run '%s'", Command(t.schedule.Settings))
+	}
+	if idle != nil {
+		t.tx.Audit("rotation/stated-revoked", audit.Field{Name: "path", Value: t.Path}, audit.Field{Name: "account", Value: idle.Account}, audit.Field{Name: "by", Value: by})
+		t.schedule.Idle, t.schedule.IdleAccount = nil, ""
+	}
+	if !hasVersions {
+		return writeSchedule(t.tx, t.Key, t.schedule)
 	}
 	t.schedule.Statement = &conclavev1.RevocationStatement{Version: version, By: by, Time: timestamppb.New(t.now)}
 	t.tx.Audit("rotation/stated-revoked", audit.Field{Name: "path", Value: t.Path}, audit.Field{Name: "version", Value: fmt.Sprint(version)}, audit.Field{Name: "by", Value: by})

@@ -148,7 +148,7 @@ func (s *Store) impactOf(x *secret, compromised bool) (*conclavev1.RotationImpac
 	for _, c := range copied {
 		known.Current = append(known.Current, asReader(c))
 	}
-	out.Readers = readers.Messages(known.Current)
+	out.Readers = s.readers.Messages(x.tx.View, known.Current)
 	say := func(text string) { out.Advice = append(out.Advice, text) }
 	switch {
 	case x.rotator().Name == "" && !x.rule.rotates():
@@ -203,6 +203,7 @@ func (s *Store) rotate(ctx context.Context, call *engine.Call, in *conclavev1.Ro
 		if err := s.inventory.Mark(t.tx, t.now, t.Item, "", access.CallerOf(ctx).Name); err != nil {
 			return nil, err
 		}
+		call.DescribeChange("marked %s as compromised", t.Path)
 		if t.KeepsSessions() {
 			call.Warn("%s", inventory.SessionsRemain)
 		}

@@ -22,7 +22,7 @@ const schedulesPrefix = state.SchedulesPrefix
 // The built-in rotators of a schedule. Any other name is a script.
 const (
 	Database = "database"
-	Overlap  = "database/overlap"
+	Overlap  = inventory.OverlapRotator
 	Random   = inventory.RandomRotator
 )
 

@@ -91,6 +91,9 @@ func (s *Store) SaveSchedule(ctx context.Context, call *engine.Call, settings *c
 	if stopped {
 		policies = nil
 	}
+	if record == t.schedule && record.IdleAccount == "" {
+		t.noteIdleAccount(before, t.Version) // the new settings can lack its name
+	}
 	orders := record.SuspendedBy
 	record.Settings, record.Author, record.SuspendedBy, record.Stopped = settings, cutoff.AuthorOf(ctx, call), nil, false
 	settings.WrittenBy = record.Author.Name
@@ -122,6 +125,9 @@ func (s *Store) SaveSchedule(ctx context.Context, call *engine.Call, settings *c
 	if err := t.storeSchedule(); err != nil {
 		return nil, err
 	}
+	if warning := t.idleWarning(); warning != "" {
+		preview = append(preview, warning)
+	}
 	out, err := s.ScheduleStatus(call)
 	if err == nil {
 		out.Preview, out.Basis = preview, fmt.Sprintf("%.16x", sha256.Sum256(fmt.Append(nil, t.Path, t.Version, preview)))
@@ -134,7 +140,7 @@ func (t *turn) recordFor(field string) (*peerv1.ScheduleRecord, error) {
 	switch old := t.schedule.GetSettings(); {
 	case old.GetField() == field:
 		return t.schedule, nil
-	case old != nil && (t.previousMayWork() || t.leakAwaitsProof()):
+	case old != nil && (t.awaitingProof(mayWork) != nil || t.leakAwaitsProof()):
 		return nil, fault.New(fault.Precondition, "an earlier value of the field %s may still work; %s", old.Field, t.unprovenAdvice())
 	}
 	return &peerv1.ScheduleRecord{Identity: t.Identity, Stopped: true, CheckedEpoch: t.epoch()}, nil
@@ -156,7 +162,7 @@ func (t *turn) prepareDatabase(how Start) error {
 		return nil
 	}
 	password, err := t.newPassword()
-	t.schedule.Idle = []string{password}
+	t.schedule.Idle, t.schedule.IdleUnused, t.schedule.IdleVersion = []string{password}, t.tx.View.Supports(engine.FeatureReceived), t.Version
 	return err
 }
 
@@ -178,7 +184,7 @@ func (t *turn) saveOnly() error {
 	if t.r.Id != "" {
 		return t.continueWithSettings()
 	}
-	if !strings.HasPrefix(t.r.Failure, postponed) && t.previousMayWork() {
+	if !strings.HasPrefix(t.r.Failure, postponed) && t.awaitingProof(isReplaced) != nil {
 		return nil // the failure says which value is left
 	}
 	t.r.Failure, t.r.Failures, t.r.Next, t.r.Claim, t.schedule.Server = "", 0, 0, nil, ""
@@ -268,6 +274,30 @@ func hasSameUsers(a, b *conclavev1.RotationSchedule) bool {
 	return a.Arguments["user"] == b.Arguments["user"] && a.Arguments["second_user"] == b.Arguments["second_user"]
 }
 
+// idleWarning is empty unless the stored schedule has left an idle password behind.
+func (t *turn) idleWarning() string {
+	if idle := t.awaitingProof(isIdle); idle != nil {
+		return "Without overlap, " + IdleAdvice(t.schedule.Settings, idle) + "."
+	}
+	return ""
+}
+
+// hasLostWorker reports whether a write has changed what tells programs to wait for steps.
+func (x *secret) hasLostWorker() bool {
+	isActive := x.schedule != nil && !x.schedule.Stopped && !x.Deleted
+	return isActive && IsDatabase(x.schedule.Settings.Rotator) && x.Worker != x.schedule.Settings.Worker
+}
+
+// restoreWorker also asks for a check, whose result programs need to keep a password through a
+// restore.
+func (t *turn) restoreWorker() error {
+	if t.schedule.Check.GetProblem() == "" {
+		t.schedule.Check = nil
+	}
+	t.requestCheck(0)
+	return t.storeSchedule()
+}
+
 // storeSchedule also tells running programs whether to wait for steps.
 func (t *turn) storeSchedule() error {
 	s, custom := t.schedule.Settings, map[string]string{exposure.Worker: ""}
@@ -302,7 +332,9 @@ func (s *Store) ControlSchedule(ctx context.Context, call *engine.Call, action s
 	case t.schedule.Stopped:
 		return ErrNoSchedule
 	case action == "stop":
-		err = t.stop(call)
+		if err = t.stop(call); err == nil && t.idleWarning() != "" {
+			call.Warn("%s", t.idleWarning())
+		}
 	case action == "resume" && t.rule.team == nil:
 		return fault.New(fault.Precondition, "the schedule was not resumed, because the policy %s takes precedence", t.rule.Name)
 	case action == "resume":
@@ -318,8 +350,12 @@ func (s *Store) ControlSchedule(ctx context.Context, call *engine.Call, action s
 }
 
 func (t *turn) stop(call *engine.Call) error {
-	if t.r.Id == "" && t.previousMayWork() {
-		t.schedule.Owed = max(t.schedule.Owed, uint32(t.Generation-1))
+	if t.r.Id == "" && t.awaitingProof(isReplaced) != nil {
+		for _, v := range t.liveValues() {
+			if isReplaced(v) {
+				t.schedule.Owed = max(t.schedule.Owed, v.Version)
+			}
+		}
 		call.Warn("Nothing proves that the issuer rejects the previous value, and the reports still say so")
 	}
 	if t.schedule.Settings.Paused && t.r.Pause.GetReason() == teamPause {

@@ -209,5 +209,5 @@ func (w *worker) environment(ctx context.Context, call *engine.Call, t *turn) (a
 		all = append(all, name+"="+fields[name])
 	}
 	call.Audit("scripts_environment", item.Path)
-	return all, w.readers.NoteWorker(ctx, call, item.Key, item.Version)
+	return all, w.readers.NoteWorker(ctx, call, item.Key, item.Version, nil)
 }

@@ -128,6 +128,11 @@ func (t *turn) keep() error {
 
 // heed gives the warnings that are due, and begins the rotation if the policy says so.
 func (t *turn) heed() error {
+	if t.hasLostWorker() {
+		if err := t.restoreWorker(); err != nil {
+			return err
+		}
+	}
 	all := t.warnings()
 	for _, w := range all {
 		more := map[string]any{"time": w.about.UTC().Format(time.RFC3339)}

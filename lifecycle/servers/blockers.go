@@ -16,7 +16,6 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/exposure"
 	"github.com/conclave-secrets/conclave/internal/span"
-	"github.com/conclave-secrets/conclave/lifecycle/rollout"
 )
 
 // An agent checks its cache in hourly.
@@ -38,7 +37,7 @@ func (s *Store) Blocker(v *state.View, now time.Time, item *inventory.Item) (str
 		if isOpen := u.AwaitsRehearsal() && v.Supports(engine.FeatureOverlap); u.Blocker != "" && !isOpen {
 			return "on " + u.Host + ", " + u.Blocker, nil
 		}
-		if !hasConfirmed(known.Current, id, item.Version, now) {
+		if !runsWith(known.Current, id, item.Version) {
 			return fmt.Sprintf("%s has not confirmed version %d; run 'conclave adopt status' there", u.Host, item.Version), nil
 		}
 	}
@@ -55,12 +54,11 @@ func (s *Store) Blocker(v *state.View, now time.Time, item *inventory.Item) (str
 	return s.Rollouts.Blocker(v, now, item.Key)
 }
 
-// hasConfirmed reports whether the agent of a server has recently confirmed a version.
-func hasConfirmed(all []readers.Reader, id string, version uint32, now time.Time) bool {
+// runsWith reports whether the agent of a server is running, and has confirmed a version.
+func runsWith(all []readers.Reader, id string, version uint32) bool {
 	return slices.ContainsFunc(all, func(x readers.Reader) bool {
 		isServer := x.ID == id || x.Who.GetSerial() == id
-		hasVersion := x.Confirms && x.Version == version
-		return isServer && hasVersion && now.Sub(x.Last) < rollout.SilentAfter
+		return isServer && x.State == readers.Running && x.Version == version
 	})
 }
 

@@ -42,14 +42,14 @@ func (s *Store) Rehearsal(v *state.View, now time.Time, item *inventory.Item, id
 // has read and confirmed it. A server whose rehearsal has failed was expected to fail.
 func (s *Store) Checks(v *state.View, now time.Time, item *inventory.Item) (r Responses, err error) {
 	known, err := s.Readers.Of(v, item.Key)
-	works := func(x readers.Reader) bool { return x.Confirms && x.Version == item.Version && !x.Unread }
+	works := func(x readers.Reader) bool { return x.HasConfirmed() && x.Version == item.Version && !x.Unread }
 	if err != nil || slices.ContainsFunc(known.Current, works) {
 		return r, err
 	}
 	users, err := s.usersOf(v, now, item)
 	for _, serial := range slices.Sorted(maps.Keys(users)) {
 		u := users[serial]
-		if u.Rehearsal == nil || u.record == nil || hasConfirmed(known.Current, serial, item.Version, now) {
+		if u.Rehearsal == nil || u.record == nil || runsWith(known.Current, serial, item.Version) {
 			continue
 		}
 		isOver := !u.record.Restarting && u.record.Finished.GetSeconds() >= item.Made.Unix()

@@ -10,7 +10,9 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/credential/readers"
 	"github.com/conclave-secrets/conclave/core/iam/guard"
+	"github.com/conclave-secrets/conclave/core/iam/hold"
 	"github.com/conclave-secrets/conclave/core/journal"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/engine"
@@ -32,8 +34,8 @@ func (s *Store) activity(ctx context.Context, call *engine.Call, in *conclavev1.
 		return nil, err
 	}
 	since := call.Now.Add(-time.Duration(min(cmp.Or(in.SinceSeconds, 7*86400), uint64(journal.Retention/time.Second))) * time.Second)
-	out := &conclavev1.TeamActivity{NotCovered: []string{"Reads, deletions, leak marks, approvals and their requirements, environments in which you have no role, versions that are no longer kept, and changes before 0.6.0."}}
-	if err := cmp.Or(r.addEntries(out, t, since), r.addVersions(out, t, since, int(in.Limit))); err != nil {
+	out := &conclavev1.TeamActivity{NotCovered: []string{"Reads, deletions, leak marks before 0.7.0, approvals and their requirements, environments in which you have no role, versions that are no longer kept, and changes before 0.6.0."}}
+	if err := cmp.Or(r.noteLoss(out, since), r.addEntries(out, t, since), r.addVersions(out, t, since, int(in.Limit))); err != nil {
 		return nil, err
 	}
 	slices.Reverse(out.Changes)
@@ -42,6 +44,16 @@ func (s *Store) activity(ctx context.Context, call *engine.Call, in *conclavev1.
 		out.Changes, out.NotCovered = out.Changes[:most], append(out.NotCovered, fmt.Sprintf("All but the newest %d changes.", most))
 	}
 	return out, nil
+}
+
+// noteLoss says if the period has a restore or failover. Only the records of readers have its time
+// by the cluster's clock, and they keep it for 90 days.
+func (r *request) noteLoss(out *conclavev1.TeamActivity, since time.Time) error {
+	noticed, err := readers.LastLoss(r.tx.Root(), r.call.Now)
+	if loss := hold.LastLoss(r.tx.View.State()); loss != nil && max(noticed, loss.Until.GetSeconds()) >= since.Unix() {
+		out.NotCovered = append(out.NotCovered, "Changes that a restore or failover has lost, most recently those "+hold.Period(loss)+". A replayed change has the time and the author of the replay.")
+	}
+	return err
 }
 
 func (r *request) mayDescribe(t *team, name, environment string) bool {
@@ -69,7 +81,7 @@ func (r *request) addEntries(out *conclavev1.TeamActivity, t *team, since time.T
 				environments = t.Environments
 			}
 			if e.Team == t.name && !slices.ContainsFunc(environments, isHidden) {
-				out.Changes = append(out.Changes, &conclavev1.TeamChange{Time: &timestamppb.Timestamp{Seconds: e.Time}, By: e.By, Object: e.Object, Detail: e.Detail})
+				out.Changes = append(out.Changes, &conclavev1.TeamChange{Time: &timestamppb.Timestamp{Seconds: e.Time}, By: e.By, Object: e.Object, Detail: e.Detail + r.Apps.EndOfToken(r.tx.View, r.call.Now, e.Detail)})
 			}
 		}
 	}

@@ -9,7 +9,6 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/access"
-	"github.com/conclave-secrets/conclave/core/iam/people"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/teams"
@@ -33,10 +32,9 @@ func describeIdentity(a *conclavev1.App) (name, advice string) {
 		fmt.Sprintf("replace the identity, and run 'conclave app identity remove %s --env %s --id %s'", service, a.Environment, id)
 }
 
-// noteAppCredentials lists all credentials of the identities that the member administered, because
-// SecretIDs and enrolled certificates do not record who requested them.
+// noteAppCredentials lists the workloads and SecretIDs of the identities that the member
+// administered, because SecretIDs and enrolled certificates do not record who requested them.
 func (p *report) noteAppCredentials() error {
-	administered := map[string]*conclavev1.App{}
 	for at, index := range p.tx.View.Scan(app.Prefix, "") {
 		id := at[len(app.Prefix):]
 		if !p.coversApp(id) && len(app.IndexOf(index).Workloads) == 0 {
@@ -49,14 +47,14 @@ func (p *report) noteAppCredentials() error {
 		for _, x := range append([]*peerv1.AppRecord{record}, record.Further...) {
 			p.noteAdminWorkload(x.App)
 			if p.coversApp(id) && p.administered(x.App) {
-				administered[path.Join(id, x.App.IdentityId)] = x.App
+				p.administeredApps[path.Join(id, x.App.IdentityId)] = x.App
 				if err := p.noteIdentity(x.App); err != nil {
 					return err
 				}
 			}
 		}
 	}
-	return p.noteServers(administered)
+	return nil
 }
 
 // noteAdminWorkload is for a job that applies a team's configuration. Conclave cannot tell who can
@@ -86,28 +84,4 @@ func (p *report) noteIdentity(a *conclavev1.App) error {
 		p.remain("secret-id", "SecretIDs of %s, which the member could issue: %d; %s", name, len(proofs), advice)
 	}
 	return err
-}
-
-// noteServers takes identities by the value of Certificate.App.
-func (p *report) noteServers(administered map[string]*conclavev1.App) error {
-	for record, x := range p.tx.View.Scan(access.CertificatesPrefix, "") {
-		switch c, err := state.Read(p.unguarded(), record, new(conclavev1.Certificate)); {
-		case err != nil:
-			return err
-		case !access.Lives(x, p.call.Now):
-		case administered[c.App] != nil:
-			name, advice := describeIdentity(administered[c.App])
-			p.remain("server", "the server %s (certificate %s) of %s, which the member could enroll; %s", c.Host, c.Serial, name, advice)
-		case p.member.entity != nil:
-			if err := p.noteCertificate(c); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-func (p *report) isNamedIn(c *conclavev1.Certificate) bool {
-	e := p.member.entity
-	return c.Name == e.Name && !p.member.is(c.EntityId) || slices.ContainsFunc(p.loginsOf(e), func(l people.Login) bool { return l.Name == c.Name })
 }

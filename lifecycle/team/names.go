@@ -36,11 +36,6 @@ func (m *member) pending() bool {
 // is reports whether an entity ID is the person's, or was before a merge.
 func (m *member) is(id string) bool { return id == m.id || slices.Contains(m.entity.Merged, id) }
 
-// isIn reports whether a lineage includes the person.
-func (m *member) isIn(lineage ...string) bool {
-	return slices.ContainsFunc(lineage, func(who string) bool { return m.is(strings.TrimPrefix(who, access.EntityIdentity)) })
-}
-
 func (m *member) in(t *team, environment, level string) *conclavev1.TeamMember {
 	return &conclavev1.TeamMember{
 		Name: m.name, Group: m.entity == nil, Team: t.name, Environment: environment, Role: level, Pending: m.pending(), Disabled: m.entity != nil && m.entity.Disabled,

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
@@ -13,10 +12,8 @@ import (
 	"github.com/conclave-secrets/conclave/core/iam/people"
 	"github.com/conclave-secrets/conclave/core/journal"
 	"github.com/conclave-secrets/conclave/core/state"
-	"github.com/conclave-secrets/conclave/core/teams"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
-	"github.com/conclave-secrets/conclave/lifecycle/enrollment"
 )
 
 // maxRevoked keeps the tokens of each kind within a transaction.
@@ -74,43 +71,8 @@ func (p *report) revokeTokens() error {
 			p.RevokedTokens++
 		case own:
 			p.remain("token", "more tokens, which are rejected while the entity is disabled; repeat the command to revoke them")
-		case p.member.isIn(t.Creators...) && !t.Person:
-			p.noteCreatedToken(path, t)
 		}
 	})
-}
-
-// revokesTokensOf takes an app that the report covers. A removal that finds no role fails, so its
-// dry run revokes nothing either.
-func (p *report) revokesTokensOf(app string) bool {
-	return p.team == nil || slices.ContainsFunc(p.Roles, func(x *conclavev1.TeamMember) bool {
-		return p.member.entity != nil && !limitsOf(x).Limited() || x.PreviousRole == teams.Admin && x.Environment == strings.Split(app, "/")[2]
-	})
-}
-
-// revokeEnrollmentTokens revokes or lists the unused tokens that the person, or a member of the
-// group, has created, and the person's own invitation.
-func (p *report) revokeEnrollmentTokens() error {
-	for path, x := range p.tx.View.Scan(enrollment.TokensPrefix, "") {
-		index := enrollment.TokenIndexOf(x)
-		if !access.Lives(x, p.call.Now) || !p.coversApp(index.App) {
-			continue
-		}
-		id := path[len(enrollment.TokensPrefix):]
-		switch own := p.includes(index.Creator) || p.includes(index.Invitee); {
-		case own && p.revokesTokensOf(index.App) && p.RevokedEnrollmentTokens < maxRevoked:
-			p.tx.Delete(path)
-			p.RevokedEnrollmentTokens++
-			p.repeatAs(engine.Delete, "sys/enrollment/tokens/"+id)
-		case own || index.Creator == "": // 0.3.0 stored only a display name
-			t, err := state.Read(p.unguarded(), path, new(conclavev1.EnrollmentToken))
-			if err != nil {
-				return err
-			}
-			p.remain("token", "an enrollment token by %s; an operator can run 'conclave delete sys/enrollment/tokens/%s'", t.CreatedBy, id)
-		}
-	}
-	return nil
 }
 
 // noteLogins names the person's accounts, and the namesakes who still have access.
@@ -147,7 +109,7 @@ func (p *report) noteNamesakes(name string) error {
 		}
 	}
 	for _, m := range p.others(all) {
-		if !m.IsBareCertificate() { // noteServers lists those
+		if !m.IsBareCertificate() { // noteCredentials lists those
 			p.remain("login", advice, p.People.Display(p.tx, p.call.Now, m))
 		}
 	}

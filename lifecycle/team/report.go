@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/teams"
 	"github.com/conclave-secrets/conclave/internal/span"
+	"github.com/conclave-secrets/conclave/lifecycle/reach"
 	"github.com/conclave-secrets/conclave/lifecycle/secretsync"
 	"github.com/conclave-secrets/conclave/lifecycle/servers"
 )
@@ -29,10 +30,17 @@ type report struct {
 	people []string
 	// stale are the places in which the member has lost a role that a configuration has declared.
 	stale []string
+	// administeredApps are the identities that the member could use, by the value of
+	// Certificate.App.
+	administeredApps map[string]*conclavev1.App
+	reached          *reach.Reach
 }
 
 func (r *request) newReport(m *member, t *team, scope []string) *report {
-	p := &report{r, &conclavev1.MemberReport{Name: m.name}, m, t, scope, r.peopleOf(m), nil}
+	p := &report{
+		request: r, MemberReport: &conclavev1.MemberReport{Name: m.name}, member: m, team: t, scope: scope, people: r.peopleOf(m),
+		administeredApps: map[string]*conclavev1.App{},
+	}
 	if m.entity != nil {
 		p.EntityId = m.id
 	}
@@ -89,10 +97,10 @@ func (p *report) coversSecret(path string) bool {
 func (p *report) complete() error {
 	if p.member.entity == nil {
 		p.omit("What the group's members read, created or keep. For one person, run 'conclave team remove " + p.team.name + " NAME --dry-run'.")
-		return cmp.Or(p.noteAppCredentials(), p.noteSessions(p.scope))
+		return cmp.Or(p.noteAppCredentials(), p.noteCredentials(), p.noteSessions(p.scope))
 	}
-	p.omit("Reads more than 90 days ago, settings viewed in the console or a history, values that the person read or wrote with another identity, and writes of versions that are gone.",
-		"References, rotation schedules and script environments that the person set up, and app identities and credentials from when the app had no team. They keep working; review them in the audit log.",
+	p.omit("Settings viewed in the console or a history, and values that the person got with another identity or through an app's identity, or wrote with a token that they created.",
+		"References, wrapped responses, webhooks, rotation policies and schedules, and script environments that the person set up, and app identities and credentials from when the app had no team. They keep working; review them in the audit log.",
 		"Values that the person revealed in a proposal without applying it; see variables_revealed in the audit log.")
 	if p.team == nil {
 		p.omit("Other namespaces, certificates of PKI and SSH engines, key shares, and passwords or other SecretIDs that the person issued. " +
@@ -101,7 +109,7 @@ func (p *report) complete() error {
 		p.omit("Other teams, and groups or roles that the identity provider gives at a later login.")
 	}
 	p.noteStale()
-	return cmp.Or(p.noteReads(), p.noteOperator(), p.notePolicies(), p.noteCreatedTokens(), p.noteAppCredentials(), p.noteShares(), p.noteSyncs(), p.noteCaches(), p.noteSessions(p.scope))
+	return cmp.Or(p.noteAppCredentials(), p.noteCredentials(), p.notePolicies(), p.noteKnown(), p.noteShares(), p.noteSyncs(), p.noteCaches(), p.noteSessions(p.scope))
 }
 
 // noteRoles lists the member's remaining roles in the team that are above a level.

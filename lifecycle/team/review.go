@@ -33,5 +33,9 @@ func (s *Store) RemoveReviewed(ctx context.Context, call *engine.Call, entityID,
 	}
 	p := r.newReport(m, t, []string{roles[i].environment})
 	call.Warn("To list the secrets and app credentials that %s may still have, a team admin runs 'conclave team remove %s %[1]s --dry-run'", m.name, t.name)
-	return true, cmp.Or(p.removeRole(t, roles[i]), p.revokeEnrollmentTokens(), p.revokeLeases(), p.audit())
+	err = cmp.Or(p.removeRole(t, roles[i]), p.revokeEnrollmentTokens(), p.revokeLeases(), p.audit())
+	for _, x := range p.Remains {
+		call.Warn("Still valid: %s", x.Detail)
+	}
+	return true, err
 }

@@ -219,7 +219,9 @@ func (p *report) noteSessions(environments []string) error {
 		switch h, err := p.Readers.History(p.tx.View, idtoken.RolesPrefix+name); {
 		case err != nil:
 			return err
-		case slices.ContainsFunc(h.Readers, func(r readers.Reader) bool { return p.includes(r.Who.GetEntityId()) }):
+		case slices.ContainsFunc(h.Readers, func(r readers.Reader) bool {
+			return p.includes(r.Who.GetEntityId()) || slices.ContainsFunc(r.Who.GetCreators(), p.includes)
+		}):
 			p.remain("session", "%s", idtoken.Residual(name))
 		case !h.ForgottenLast.IsZero():
 			p.omit(fmt.Sprintf("Earlier identity tokens of the role %s, which has had more than %d callers.", name, readers.Most))

@@ -2,6 +2,7 @@ package variables
 
 import (
 	"cmp"
+	"context"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -43,44 +44,59 @@ func (x exposure) openForReaders(p reference.Place) *variables.Secret {
 	return s
 }
 
-func (x exposure) addReaders(p reference.Place, field string) error {
-	if x.openForReaders(p) == nil {
+// addHolders adds who has had the values of some fields.
+func (x exposure) addHolders(ctx context.Context, sources []reference.Source) error {
+	sources = slices.DeleteFunc(slices.Clone(sources), func(s reference.Source) bool { return x.openForReaders(s.Place) == nil && len(s.Credentials) == 0 })
+	if len(sources) == 0 {
 		return nil
 	}
-	a, err := x.q.ReadersOf(p, field)
-	x.Readers = withReaders(x.Readers, a.Certain, a.Possible)
-	for _, w := range a.Writers {
-		x.Readers = withReader(x.Readers, &conclavev1.VariableReader{Name: w.Name, State: "wrote"})
-	}
+	a, err := x.q.WhoHad(ctx, variables.Wanted{Sources: sources})
+	x.Readers = x.rowsOf(a.Holders)
 	x.omit(a.Gaps...)
 	return err
 }
 
-func withReaders(list []*conclavev1.VariableReader, certain, possible []readers.Reader) []*conclavev1.VariableReader {
-	for i, r := range slices.Concat(certain, possible) {
-		one := &conclavev1.VariableReader{Name: cmp.Or(r.Name, r.ID), State: "read", Last: inventory.Stamp(r.Last), Host: r.Host, Uncertain: i >= len(certain)}
-		switch {
-		case r.Untracked, r.Instance == readers.WorkerInstance:
-		case !r.SignedOff.IsZero() && (r.Instance == "" || r.SignedOff.Before(r.Last)): // see readers.Carry
-		case !r.SignedOff.IsZero():
-			one.State, one.Last = "stopped", inventory.Stamp(r.SignedOff)
-		case r.Instance != "" || r.Confirms:
-			one.State = "running"
+// rowsOf merges the holders that would look the same, and lists writers last.
+func (x exposure) rowsOf(holders []readers.Holder) []*conclavev1.VariableReader {
+	var reads, writes []*conclavev1.VariableReader
+	for _, h := range holders {
+		row := &conclavev1.VariableReader{
+			Name: cmp.Or(h.Name, h.ID), Person: x.q.Readers.PersonOf(x.q.Tx.View, h.Reader), State: stateOf(h.Reader),
+			Last: inventory.Stamp(h.Last), Host: h.Host, Uncertain: h.Certainty != readers.Certain,
 		}
-		list = withReader(list, one)
+		if h.Kind == readers.Writer {
+			writes = append(writes, row)
+		} else {
+			reads = append(reads, row)
+		}
 	}
-	return list
+	return merged(append(reads, writes...))
 }
 
-// withReader merges the entries that would look the same.
-func withReader(list []*conclavev1.VariableReader, r *conclavev1.VariableReader) []*conclavev1.VariableReader {
-	for _, known := range list {
-		if known.Name == r.Name && known.State == r.State && known.Host == r.Host {
-			if known.Uncertain = known.Uncertain && r.Uncertain; r.Last.GetSeconds() > known.Last.GetSeconds() {
-				known.Last = r.Last
-			}
-			return list
+// stateOf returns the State of a VariableReader.
+func stateOf(r readers.Reader) string {
+	isProgram := r.Instance != "" && r.Instance != readers.WorkerInstance
+	switch {
+	case r.Kind == readers.Writer:
+		return "wrote"
+	case r.State == readers.Running:
+		return "running"
+	case isProgram && (r.State == readers.Stopped || r.State == readers.Restarting):
+		return "stopped"
+	}
+	return "read"
+}
+
+func merged(rows []*conclavev1.VariableReader) (all []*conclavev1.VariableReader) {
+	byLook := map[[4]string]*conclavev1.VariableReader{}
+	for _, r := range rows {
+		look := [4]string{r.Name, r.GetPerson(), r.State, r.Host}
+		known := byLook[look]
+		if known == nil {
+			byLook[look], all = r, append(all, r)
+		} else if known.Uncertain = known.Uncertain && r.Uncertain; r.Last.GetSeconds() > known.Last.GetSeconds() {
+			known.Last = r.Last
 		}
 	}
-	return append(list, r)
+	return all
 }

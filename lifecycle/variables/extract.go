@@ -9,7 +9,6 @@ import (
 	"path"
 	"slices"
 	"strings"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -296,11 +295,10 @@ func (r *request) writeTarget(ctx context.Context, p *schedulePlan) error {
 	if _, err := engine.Ask(ctx, r.call, "readers", func(ctx context.Context) ([]string, error) { return r.Readers.Flush(ctx), nil }); err != nil {
 		return err
 	}
-	audience, err := q.ReadersOf(p.Place, p.Field)
-	writers := map[engine.VariableWriter]time.Time{}
-	for _, w := range audience.Writers {
-		writers[w] = audience.Written
+	audience, err := q.WhoHad(r.context(), variables.Wanted{Sources: []reference.Source{{Place: p.Place, Field: p.Field, Credentials: source.Credentials[p.Field]}}, Within: p.Place})
+	if err != nil {
+		return err
 	}
-	return cmp.Or(err, values.Backdate(to, cmp.Or(audience.FirstWritten, item.Made)),
-		readers.CarryField(r.tx, r.call.Now, item.Key, p.home.mount.Prefix+p.target.Path, item.Version, writers, slices.Concat(audience.Certain, audience.Possible)))
+	made, err := q.Since(source, p.Field)
+	return cmp.Or(err, values.Backdate(to, cmp.Or(made, item.Made)), readers.CarryField(r.tx, r.call.Now, item.Key, p.home.mount.Prefix+p.target.Path, audience.Holders))
 }

@@ -5,14 +5,17 @@ import (
 	"context"
 	"path"
 	"slices"
+	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/credential/readers"
 	"github.com/conclave-secrets/conclave/core/credential/variables"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/reference"
+	"github.com/conclave-secrets/conclave/internal/span"
 	"github.com/conclave-secrets/conclave/lifecycle/rotation"
 )
 
@@ -59,7 +62,7 @@ func (s *Store) inspect(ctx context.Context, call *engine.Call, in *conclavev1.N
 	if err == nil && scheduled != nil && q.May(policy.Read, scheduled.Mount+"/metadata/"+scheduled.Path) {
 		d.Rotation, err = s.rotations.ScheduleStatus(r.callAbout(scheduled.Place))
 	}
-	if err := cmp.Or(err, x.addSources(), x.addCopies(ctx)); err != nil {
+	if err := cmp.Or(err, x.addSources(ctx), x.addCopies(ctx), x.noteLostMarks()); err != nil {
 		return nil, err
 	}
 	if v.Set != "" {
@@ -105,20 +108,20 @@ func (x inspection) addCopies(ctx context.Context) error {
 	if len(values) == 0 {
 		return nil
 	}
-	x.omit("Secrets that you cannot read were not searched.")
 	all, err := x.q.Copies(ctx, values)
 	for _, c := range all {
 		if !slices.ContainsFunc(x.v.Sources, func(s reference.Source) bool { return s.Place == c.Place && s.Field == c.Field }) {
 			place := describePlace(x.q, c.Place, c.Field)
 			place.Path, place.Guessable, x.Copies = c.Item.Path, c.Guessable, append(x.Copies, place)
-			x.omit("The readers of copies are not listed.")
 		}
 	}
 	return err
 }
 
 // addSources adds the users, readers and outdated programs of each source.
-func (x inspection) addSources() error {
+func (x inspection) addSources(ctx context.Context) error {
+	var outdated []readers.Holder
+	var secret []reference.Source
 	for _, source := range x.v.Sources {
 		if x.matters(source) {
 			if err := x.addUsers(source.Place, source.Field); err != nil {
@@ -137,14 +140,36 @@ func (x inspection) addSources() error {
 		if s == nil {
 			continue
 		}
-		certain, possible, err := x.q.Outdated(s, source.Field)
-		if x.Outdated = withReaders(x.Outdated, certain, possible); err == nil && x.matters(source) {
-			x.omit("Reads of the last 10 seconds can be missing.")
-			err = x.addReaders(source.Place, source.Field)
-		}
+		behind, err := x.q.Outdated(s, source.Field)
 		if err != nil {
 			return err
 		}
+		outdated = append(outdated, behind...)
+		if x.matters(source) {
+			secret = append(secret, x.withExposed(source))
+			x.omit("Reads of the last 10 seconds can be missing.")
+		}
 	}
-	return nil
+	x.Outdated = x.rowsOf(outdated)
+	return x.addHolders(ctx, secret)
+}
+
+// withExposed gives a source the credentials that "env leaked" would mark.
+func (x inspection) withExposed(s reference.Source) reference.Source {
+	for _, e := range variables.Exposed(x.v) {
+		if e.Place == s.Place && e.Field == s.Field {
+			return e
+		}
+	}
+	return s
+}
+
+// noteLostMarks says if a restore or failover can have lost the mark of the variable's value.
+func (x inspection) noteLostMarks() error {
+	root, _ := x.q.Tx.View.In("")
+	lost, err := readers.LastLoss(root, x.q.Now)
+	if made := x.Variable.GetOldest(); made != nil && made.Seconds <= lost {
+		x.omit("A leak mark from shortly before the restore or failover at " + span.Date(time.Unix(lost, 0)) + " can be missing; if the value had leaked, mark it again.")
+	}
+	return err
 }

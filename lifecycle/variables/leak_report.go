@@ -13,6 +13,7 @@ import (
 	resolver "github.com/conclave-secrets/conclave/core/credential/variables"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
+	"github.com/conclave-secrets/conclave/internal/reference"
 	"github.com/conclave-secrets/conclave/lifecycle/rotation"
 )
 
@@ -30,7 +31,6 @@ func (l *leak) report(ctx context.Context) error {
 		return err
 	}
 	reads := l.Variables.As(l.tx.View.Begin(false), l.call.Now, l.caller, l.from, l.remote()) // a new reader must not repeat the request
-	l.out.Notes = append(l.out.Notes, "Secrets that you cannot read were not searched.")
 	x := exposure{new(conclavev1.VariableDetails), reads}
 	for i, p := range l.places {
 		rotator := rotatorOf(p.Item)
@@ -55,9 +55,16 @@ func (l *leak) report(ctx context.Context) error {
 		if shown.App == "" || resolver.IsSet(l.tx.View, shown.App) {
 			err = x.addUsers(p.Place, p.Field)
 		}
-		if err := cmp.Or(err, x.addReaders(p.Place, p.Field)); err != nil {
+		if err != nil {
 			return err
 		}
+	}
+	var sources []reference.Source
+	for _, p := range l.places[:l.sources] {
+		sources = append(sources, reference.Source{Place: p.Place, Field: p.Field, Credentials: p.Values})
+	}
+	if err := x.addHolders(ctx, sources); err != nil {
+		return err
 	}
 	l.summarize(x)
 	return nil
@@ -71,17 +78,19 @@ func (l *leak) summarize(x exposure) {
 	if x.HiddenUsers > 0 {
 		x.omit(fmt.Sprintf("Services that use a value, and that you cannot read: at least %d.", x.HiddenUsers))
 	}
-	var merged []*conclavev1.VariableReader
 	certain, statuses := map[string]bool{}, map[string]string{"read": "stopped", "wrote": "writer"}
+	nameOf := func(r *conclavev1.VariableReader) string { return cmp.Or(r.GetPerson(), r.Name) }
 	for _, r := range x.Readers {
-		r.Host, r.State, certain[r.Name] = "", cmp.Or(statuses[r.State], r.State), certain[r.Name] || !r.Uncertain
-		merged = withReader(merged, r)
+		r.Host, r.State, certain[nameOf(r)] = "", cmp.Or(statuses[r.State], r.State), certain[nameOf(r)] || !r.Uncertain
 	}
-	for _, r := range merged {
-		if l.out.Readers = append(l.out.Readers, &conclavev1.LeakReport_Reader{Name: r.Name, Status: r.State, Last: r.Last}); !certain[r.Name] {
-			x.omit("It is uncertain whether " + r.Name + " has read this value or another version.")
+	var uncertain []string
+	for _, r := range merged(x.Readers) {
+		l.out.Readers = append(l.out.Readers, &conclavev1.LeakReport_Reader{Name: r.Name, Person: r.Person, Status: r.State, Last: r.Last})
+		if !certain[nameOf(r)] {
+			uncertain = append(uncertain, "It is uncertain whether "+nameOf(r)+" has read this value or another version.")
 		}
 	}
+	x.omit(uncertain...)
 	l.out.UsedBy, l.out.Notes = access.Sorted(l.out.UsedBy), access.Sorted(append(l.out.Notes, x.Omitted...))
 }
 

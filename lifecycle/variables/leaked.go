@@ -8,6 +8,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"slices"
+	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/access"
@@ -105,8 +106,10 @@ func (s *Store) leaked(ctx context.Context, call *engine.Call, in *conclavev1.Le
 	if in.Undo {
 		call.AuditList("variables_unmarked", in.Names)
 		call.Audit("dismissal_reason", in.Reason)
+		call.DescribeChange("removed the leak mark of %s", strings.Join(access.Sorted(in.Names), ", "))
 	} else {
 		call.AuditList("variables_leaked", in.Names)
+		call.DescribeChange("marked %s as leaked", strings.Join(access.Sorted(in.Names), ", "))
 	}
 	return l.out, l.commit(home)
 }

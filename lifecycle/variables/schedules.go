@@ -224,13 +224,13 @@ func revealed(r *request, _ *conclavev1.Nothing) (*engine.Call, error) {
 	return r.callAbout(x.Place), r.permitRotation(x.Place, impact.Reveal|impact.Change, false)
 }
 
-func (s *Store) setUpDatabase(_ context.Context, call *engine.Call, in *conclavev1.Nothing) (*conclavev1.ScheduleSetup, error) {
+func (s *Store) setUpDatabase(ctx context.Context, call *engine.Call, in *conclavev1.Nothing) (*conclavev1.ScheduleSetup, error) {
 	inner, err := revealed(s.begin(call), in)
 	if err != nil {
 		return nil, err
 	}
 	call.Audit("secret", inner.Path)
-	sql, err := s.rotations.SetupSQL(inner)
+	sql, err := s.rotations.SetupSQL(ctx, inner)
 	call.Warnings = append(call.Warnings, inner.Warnings...)
 	return &conclavev1.ScheduleSetup{Sql: sql}, err
 }

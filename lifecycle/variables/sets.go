@@ -226,7 +226,7 @@ func (r *request) noteOlderClients(c config) error {
 	census, err := r.Readers.Of(r.tx.View, c.mount.Prefix+c.name())
 	var older []string
 	for _, reader := range census.Current {
-		if reader.Confirms && !reports[reader.Instance] {
+		if reader.HasConfirmed() && !reports[reader.Instance] {
 			older = append(older, cmp.Or(reader.Host, reader.Name, reader.ID))
 		}
 	}

@@ -34,11 +34,10 @@ func (s *Store) readSettings(_ context.Context, call *engine.Call, in *conclavev
 	return e, err
 }
 
-// isPlainSetting ignores a declaration for a value that looks like a credential. Any developer can
-// declare one, and a page shows it without a click.
+// isPlainSetting reports whether a page can show a value without a click.
 func isPlainSetting(v reference.Variable, info *conclavev1.VariableInfo) bool {
-	credentials, recognized := reference.Classify(v.Name, []byte(v.Value), "")
-	return v.Kind() == reference.Setting && !v.Reference && !info.GetFile() && info.Status == nil && len(v.Value) <= maxShown && (len(credentials) == 0 || !recognized)
+	isLiteral := !v.Reference && !info.GetFile()
+	return isLiteral && v.Kind() == reference.Setting && info.Status == nil && variables.MayShow(v.Name, v.Value)
 }
 
 func (s *Store) assessEnvironment(call *engine.Call, in *conclavev1.Nothing, withSettings bool) (*conclavev1.ServiceEnvironment, error) {

@@ -8,6 +8,8 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/credential/readers"
+	"github.com/conclave-secrets/conclave/core/credential/variables"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/reference"
@@ -16,7 +18,7 @@ import (
 const (
 	// maxShown is the longest setting in a view. A longer one is hidden, because a shortened value
 	// could conceal the difference.
-	maxShown = 1024
+	maxShown = variables.MaxShown
 	// A history has the values of this many versions, up to this many bytes of opened variables.
 	maxDescribed, maxDescribedBytes = 50, 2 << 20
 
@@ -151,7 +153,7 @@ func (r *request) addView(p *change, in *conclavev1.ChangeVariablesRequest) erro
 	}
 	census, err := r.Readers.Of(r.tx.View, p.mount.Prefix+p.name())
 	for _, reader := range census.Current {
-		if reader.Confirms {
+		if reader.HasConfirmed() && reader.State == readers.Running {
 			p.View.Running++
 		}
 	}

@@ -1379,14 +1379,16 @@ type ServiceToken struct {
 	Created *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=created,proto3" json:"created,omitempty"`
 	// The expiration time.
 	Expires *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=expires,proto3" json:"expires,omitempty"`
-	// When the token last read the app's variables. Absent if no read is recorded. The last 10 seconds can be missing.
+	// When the token last read a secret. Absent if no read is recorded. The last 10 seconds can be missing.
 	LastUse *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=last_use,json=lastUse,proto3" json:"last_use,omitempty"`
 	// Whether the record of readers has a gap since the token was created, so that last_use and running can miss something.
 	Incomplete bool `protobuf:"varint,7,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
-	// The hosts of the programs that run with the token.
+	// The hosts of the programs that run with the token, and respond.
 	Running []string `protobuf:"bytes,8,rep,name=running,proto3" json:"running,omitempty"`
 	// The value of CONCLAVE_SERVICE. Only the response to the creation has it.
-	Service       *string `protobuf:"bytes,9,opt,name=service,proto3,oneof" json:"service,omitempty"`
+	Service *string `protobuf:"bytes,9,opt,name=service,proto3,oneof" json:"service,omitempty"`
+	// The number of other programs that have not signed off. They were killed, or cannot reach the cluster. Absent for none.
+	NotResponding *uint32 `protobuf:"varint,10,opt,name=not_responding,json=notResponding,proto3,oneof" json:"not_responding,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1482,6 +1484,13 @@ func (x *ServiceToken) GetService() string {
 		return *x.Service
 	}
 	return ""
+}
+
+func (x *ServiceToken) GetNotResponding() uint32 {
+	if x != nil && x.NotResponding != nil {
+		return *x.NotResponding
+	}
+	return 0
 }
 
 type ServiceTokens struct {
@@ -1653,7 +1662,7 @@ const file_conclave_v1_app_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x04name\x12\x1f\n" +
 	"\vttl_seconds\x18\x02 \x01(\x04R\n" +
 	"ttlSeconds\x12\"\n" +
-	"\taddresses\x18\x03 \x03(\tB\x04\xa8\xb2\x19\x01R\taddresses\"\xf7\x02\n" +
+	"\taddresses\x18\x03 \x03(\tB\x04\xa8\xb2\x19\x01R\taddresses\"\xb6\x03\n" +
 	"\fServiceToken\x12\x14\n" +
 	"\x02id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12\x18\n" +
 	"\x04name\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12#\n" +
@@ -1666,9 +1675,12 @@ const file_conclave_v1_app_proto_rawDesc = "" +
 	"incomplete\x18\a \x01(\bR\n" +
 	"incomplete\x12\x1e\n" +
 	"\arunning\x18\b \x03(\tB\x04\xa8\xb2\x19\x01R\arunning\x12#\n" +
-	"\aservice\x18\t \x01(\tB\x04\x88\xb2\x19\x01H\x00R\aservice\x88\x01\x01B\n" +
+	"\aservice\x18\t \x01(\tB\x04\x88\xb2\x19\x01H\x00R\aservice\x88\x01\x01\x12*\n" +
+	"\x0enot_responding\x18\n" +
+	" \x01(\rH\x01R\rnotResponding\x88\x01\x01B\n" +
 	"\n" +
-	"\b_service\"B\n" +
+	"\b_serviceB\x11\n" +
+	"\x0f_not_responding\"B\n" +
 	"\rServiceTokens\x121\n" +
 	"\x06tokens\x18\x01 \x03(\v2\x19.conclave.v1.ServiceTokenR\x06tokensBy\n" +
 	"\x1cio.github.conclavesecrets.v1B\bAppProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"

@@ -303,7 +303,9 @@ type LeakReport_Reader struct {
 	// The status: running, stopped or writer.
 	Status string `protobuf:"bytes,2,opt,name=status,proto3" json:"status,omitempty"`
 	// The time of its last access.
-	Last          *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=last,proto3" json:"last,omitempty"`
+	Last *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=last,proto3" json:"last,omitempty"`
+	// The person, as METHOD:NAME. Absent for a machine.
+	Person        *string `protobuf:"bytes,4,opt,name=person,proto3,oneof" json:"person,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -359,6 +361,13 @@ func (x *LeakReport_Reader) GetLast() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *LeakReport_Reader) GetPerson() string {
+	if x != nil && x.Person != nil {
+		return *x.Person
+	}
+	return ""
+}
+
 var File_conclave_v1_leaks_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_leaks_proto_rawDesc = "" +
@@ -369,7 +378,7 @@ const file_conclave_v1_leaks_proto_rawDesc = "" +
 	"\adry_run\x18\x02 \x01(\bR\x06dryRun\x12\x12\n" +
 	"\x04undo\x18\x03 \x01(\bR\x04undo\x12\x1c\n" +
 	"\x06reason\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\x06reason\x12\x1a\n" +
-	"\x05basis\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\x05basis\"\xae\x04\n" +
+	"\x05basis\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\x05basis\"\xdd\x04\n" +
 	"\n" +
 	"LeakReport\x125\n" +
 	"\x06places\x18\x01 \x03(\v2\x1d.conclave.v1.LeakReport.PlaceR\x06places\x12\x1d\n" +
@@ -385,11 +394,13 @@ const file_conclave_v1_leaks_proto_rawDesc = "" +
 	"\askipped\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\askipped\x12\x1e\n" +
 	"\acommand\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\acommand\x12\x1c\n" +
 	"\trotatable\x18\a \x01(\bR\trotatable\x12\x1c\n" +
-	"\tscheduled\x18\b \x01(\bR\tscheduled\x1ap\n" +
+	"\tscheduled\x18\b \x01(\bR\tscheduled\x1a\x9e\x01\n" +
 	"\x06Reader\x12\x18\n" +
 	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12\x1c\n" +
 	"\x06status\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x06status\x12.\n" +
-	"\x04last\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04lastB{\n" +
+	"\x04last\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04last\x12!\n" +
+	"\x06person\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\x06person\x88\x01\x01B\t\n" +
+	"\a_personB{\n" +
 	"\x1cio.github.conclavesecrets.v1B\n" +
 	"LeaksProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
@@ -430,6 +441,7 @@ func file_conclave_v1_leaks_proto_init() {
 		return
 	}
 	file_conclave_v1_options_proto_init()
+	file_conclave_v1_leaks_proto_msgTypes[3].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -575,7 +575,9 @@ type Readers_Reader struct {
 	// Whether it is unknown if the instance runs: it was silent for 7 days, lost its token, exceeded a limit, or read the secret before a move.
 	Untracked bool `protobuf:"varint,12,opt,name=untracked,proto3" json:"untracked,omitempty"`
 	// True if the program has not opened a changed file with this secret, and may still use an earlier value. Otherwise absent.
-	Unread        *bool `protobuf:"varint,13,opt,name=unread,proto3,oneof" json:"unread,omitempty"`
+	Unread *bool `protobuf:"varint,13,opt,name=unread,proto3,oneof" json:"unread,omitempty"`
+	// The person, as METHOD:NAME. Absent for a machine.
+	Person        *string `protobuf:"bytes,14,opt,name=person,proto3,oneof" json:"person,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -701,6 +703,13 @@ func (x *Readers_Reader) GetUnread() bool {
 	return false
 }
 
+func (x *Readers_Reader) GetPerson() string {
+	if x != nil && x.Person != nil {
+		return *x.Person
+	}
+	return ""
+}
+
 type ConfirmInstanceRequest_Secret struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The API path at which the secret is read, such as secret/data/app/db.
@@ -780,7 +789,7 @@ const file_conclave_v1_readers_proto_rawDesc = "" +
 	"\x19conclave/v1/readers.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x19conclave/v1/rollout.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"B\n" +
 	"\x0eReadersRequest\x12\x1a\n" +
 	"\x05after\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05after\x12\x14\n" +
-	"\x05limit\x18\x02 \x01(\rR\x05limit\"\xa2\x06\n" +
+	"\x05limit\x18\x02 \x01(\rR\x05limit\"\xd0\x06\n" +
 	"\aReaders\x125\n" +
 	"\areaders\x18\x01 \x03(\v2\x1b.conclave.v1.Readers.ReaderR\areaders\x12\x1c\n" +
 	"\tforgotten\x18\x02 \x01(\x04R\tforgotten\x12'\n" +
@@ -792,7 +801,7 @@ const file_conclave_v1_readers_proto_rawDesc = "" +
 	"\n" +
 	"dependents\x18\a \x03(\v2\x16.conclave.v1.DependentR\n" +
 	"dependents\x12+\n" +
-	"\x11hidden_dependents\x18\b \x01(\rR\x10hiddenDependents\x1a\xa9\x03\n" +
+	"\x11hidden_dependents\x18\b \x01(\rR\x10hiddenDependents\x1a\xd7\x03\n" +
 	"\x06Reader\x12\x18\n" +
 	"\x04kind\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04kind\x12\x14\n" +
 	"\x02id\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12\x18\n" +
@@ -807,8 +816,10 @@ const file_conclave_v1_readers_proto_rawDesc = "" +
 	" \x01(\tB\x04\xa8\xb2\x19\x01R\binstance\x12\x18\n" +
 	"\x04host\x18\v \x01(\tB\x04\xa8\xb2\x19\x01R\x04host\x12\x1c\n" +
 	"\tuntracked\x18\f \x01(\bR\tuntracked\x12\x1b\n" +
-	"\x06unread\x18\r \x01(\bH\x00R\x06unread\x88\x01\x01B\t\n" +
-	"\a_unreadB\r\n" +
+	"\x06unread\x18\r \x01(\bH\x00R\x06unread\x88\x01\x01\x12!\n" +
+	"\x06person\x18\x0e \x01(\tB\x04\xa8\xb2\x19\x01H\x01R\x06person\x88\x01\x01B\t\n" +
+	"\a_unreadB\t\n" +
+	"\a_personB\r\n" +
 	"\v_next_after\"\x91\x01\n" +
 	"\tDependent\x12\x1e\n" +
 	"\aservice\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\aservice\x12&\n" +

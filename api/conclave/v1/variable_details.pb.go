@@ -269,8 +269,10 @@ type VariableReader struct {
 	Last *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=last,proto3" json:"last,omitempty"`
 	// The host name that a program reported.
 	Host string `protobuf:"bytes,4,opt,name=host,proto3" json:"host,omitempty"`
-	// Whether the version that it read is unknown.
-	Uncertain     bool `protobuf:"varint,5,opt,name=uncertain,proto3" json:"uncertain,omitempty"`
+	// Whether it is only possible that the reader had the value.
+	Uncertain bool `protobuf:"varint,5,opt,name=uncertain,proto3" json:"uncertain,omitempty"`
+	// The person, as METHOD:NAME. Absent for a machine.
+	Person        *string `protobuf:"bytes,6,opt,name=person,proto3,oneof" json:"person,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -340,6 +342,13 @@ func (x *VariableReader) GetUncertain() bool {
 	return false
 }
 
+func (x *VariableReader) GetPerson() string {
+	if x != nil && x.Person != nil {
+		return *x.Person
+	}
+	return ""
+}
+
 var File_conclave_v1_variable_details_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_variable_details_proto_rawDesc = "" +
@@ -365,13 +374,15 @@ const file_conclave_v1_variable_details_proto_rawDesc = "" +
 	"\venvironment\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\venvironment\x124\n" +
 	"\achanged\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\achanged\x12\x1c\n" +
 	"\x06status\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\x06status\x12\x1c\n" +
-	"\tguessable\x18\a \x01(\bR\tguessable\"\xae\x01\n" +
+	"\tguessable\x18\a \x01(\bR\tguessable\"\xdc\x01\n" +
 	"\x0eVariableReader\x12\x18\n" +
 	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12\x1a\n" +
 	"\x05state\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x05state\x12.\n" +
 	"\x04last\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04last\x12\x18\n" +
 	"\x04host\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\x04host\x12\x1c\n" +
-	"\tuncertain\x18\x05 \x01(\bR\tuncertainB\x85\x01\n" +
+	"\tuncertain\x18\x05 \x01(\bR\tuncertain\x12!\n" +
+	"\x06person\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\x06person\x88\x01\x01B\t\n" +
+	"\a_personB\x85\x01\n" +
 	"\x1cio.github.conclavesecrets.v1B\x14VariableDetailsProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
@@ -427,6 +438,7 @@ func file_conclave_v1_variable_details_proto_init() {
 	file_conclave_v1_readers_proto_init()
 	file_conclave_v1_rotation_schedules_proto_init()
 	file_conclave_v1_variables_proto_init()
+	file_conclave_v1_variable_details_proto_msgTypes[2].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

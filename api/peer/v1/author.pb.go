@@ -42,7 +42,9 @@ type Author struct {
 	// The records of the token's ancestors.
 	Parents []string `protobuf:"bytes,10,rep,name=parents,proto3" json:"parents,omitempty"`
 	// In Unix seconds.
-	Time          int64 `protobuf:"varint,11,opt,name=time,proto3" json:"time,omitempty"`
+	Time int64 `protobuf:"varint,11,opt,name=time,proto3" json:"time,omitempty"`
+	// For a reader that is not a person's login, access.Caller.Creators. Releases before 0.7.0 did not record it.
+	Creators      []string `protobuf:"bytes,12,rep,name=creators,proto3" json:"creators,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -154,11 +156,18 @@ func (x *Author) GetTime() int64 {
 	return 0
 }
 
+func (x *Author) GetCreators() []string {
+	if x != nil {
+		return x.Creators
+	}
+	return nil
+}
+
 var File_peer_v1_author_proto protoreflect.FileDescriptor
 
 const file_peer_v1_author_proto_rawDesc = "" +
 	"\n" +
-	"\x14peer/v1/author.proto\x12\apeer.v1\"\x95\x02\n" +
+	"\x14peer/v1/author.proto\x12\apeer.v1\"\xb1\x02\n" +
 	"\x06Author\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x12\n" +
@@ -171,7 +180,8 @@ const file_peer_v1_author_proto_rawDesc = "" +
 	"\x04from\x18\t \x01(\fR\x04from\x12\x18\n" +
 	"\aparents\x18\n" +
 	" \x03(\tR\aparents\x12\x12\n" +
-	"\x04time\x18\v \x01(\x03R\x04timeB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
+	"\x04time\x18\v \x01(\x03R\x04time\x12\x1a\n" +
+	"\bcreators\x18\f \x03(\tR\bcreatorsB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
 
 var (
 	file_peer_v1_author_proto_rawDescOnce sync.Once

@@ -54,7 +54,9 @@ type Reader struct {
 	// The instance did not sign off, and may still run.
 	Untracked bool `protobuf:"varint,16,opt,name=untracked,proto3" json:"untracked,omitempty"`
 	// See InstanceRecord.Use. It is never stored here.
-	Unread        bool `protobuf:"varint,17,opt,name=unread,proto3" json:"unread,omitempty"`
+	Unread bool `protobuf:"varint,17,opt,name=unread,proto3" json:"unread,omitempty"`
+	// Stored since format 7.
+	Received      *ReceivedVersions `protobuf:"bytes,18,opt,name=received,proto3" json:"received,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -208,6 +210,59 @@ func (x *Reader) GetUnread() bool {
 	return false
 }
 
+func (x *Reader) GetReceived() *ReceivedVersions {
+	if x != nil {
+		return x.Received
+	}
+	return nil
+}
+
+// ReceivedVersions are the versions of a secret that a reader got.
+type ReceivedVersions struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// In ascending order.
+	Ranges        []*ReceivedVersions_Range `protobuf:"bytes,1,rep,name=ranges,proto3" json:"ranges,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReceivedVersions) Reset() {
+	*x = ReceivedVersions{}
+	mi := &file_peer_v1_readers_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReceivedVersions) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReceivedVersions) ProtoMessage() {}
+
+func (x *ReceivedVersions) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_v1_readers_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReceivedVersions.ProtoReflect.Descriptor instead.
+func (*ReceivedVersions) Descriptor() ([]byte, []int) {
+	return file_peer_v1_readers_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *ReceivedVersions) GetRanges() []*ReceivedVersions_Range {
+	if x != nil {
+		return x.Ranges
+	}
+	return nil
+}
+
 // InstanceRecord describes a running program. It needs format 5. Times are in Unix seconds.
 type InstanceRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -235,7 +290,7 @@ type InstanceRecord struct {
 
 func (x *InstanceRecord) Reset() {
 	*x = InstanceRecord{}
-	mi := &file_peer_v1_readers_proto_msgTypes[1]
+	mi := &file_peer_v1_readers_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -247,7 +302,7 @@ func (x *InstanceRecord) String() string {
 func (*InstanceRecord) ProtoMessage() {}
 
 func (x *InstanceRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_readers_proto_msgTypes[1]
+	mi := &file_peer_v1_readers_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -260,7 +315,7 @@ func (x *InstanceRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstanceRecord.ProtoReflect.Descriptor instead.
 func (*InstanceRecord) Descriptor() ([]byte, []int) {
-	return file_peer_v1_readers_proto_rawDescGZIP(), []int{1}
+	return file_peer_v1_readers_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *InstanceRecord) GetCaller() *Reader {
@@ -344,7 +399,7 @@ type ReadersRecord struct {
 
 func (x *ReadersRecord) Reset() {
 	*x = ReadersRecord{}
-	mi := &file_peer_v1_readers_proto_msgTypes[2]
+	mi := &file_peer_v1_readers_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -356,7 +411,7 @@ func (x *ReadersRecord) String() string {
 func (*ReadersRecord) ProtoMessage() {}
 
 func (x *ReadersRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_readers_proto_msgTypes[2]
+	mi := &file_peer_v1_readers_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -369,7 +424,7 @@ func (x *ReadersRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadersRecord.ProtoReflect.Descriptor instead.
 func (*ReadersRecord) Descriptor() ([]byte, []int) {
-	return file_peer_v1_readers_proto_rawDescGZIP(), []int{2}
+	return file_peer_v1_readers_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ReadersRecord) GetReaders() []*Reader {
@@ -423,7 +478,7 @@ type ReadersGap struct {
 
 func (x *ReadersGap) Reset() {
 	*x = ReadersGap{}
-	mi := &file_peer_v1_readers_proto_msgTypes[3]
+	mi := &file_peer_v1_readers_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -435,7 +490,7 @@ func (x *ReadersGap) String() string {
 func (*ReadersGap) ProtoMessage() {}
 
 func (x *ReadersGap) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_readers_proto_msgTypes[3]
+	mi := &file_peer_v1_readers_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -448,7 +503,7 @@ func (x *ReadersGap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadersGap.ProtoReflect.Descriptor instead.
 func (*ReadersGap) Descriptor() ([]byte, []int) {
-	return file_peer_v1_readers_proto_rawDescGZIP(), []int{3}
+	return file_peer_v1_readers_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ReadersGap) GetNamespace() string {
@@ -498,7 +553,7 @@ type ReadersGaps struct {
 
 func (x *ReadersGaps) Reset() {
 	*x = ReadersGaps{}
-	mi := &file_peer_v1_readers_proto_msgTypes[4]
+	mi := &file_peer_v1_readers_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -510,7 +565,7 @@ func (x *ReadersGaps) String() string {
 func (*ReadersGaps) ProtoMessage() {}
 
 func (x *ReadersGaps) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_readers_proto_msgTypes[4]
+	mi := &file_peer_v1_readers_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -523,7 +578,7 @@ func (x *ReadersGaps) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadersGaps.ProtoReflect.Descriptor instead.
 func (*ReadersGaps) Descriptor() ([]byte, []int) {
-	return file_peer_v1_readers_proto_rawDescGZIP(), []int{4}
+	return file_peer_v1_readers_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ReadersGaps) GetGaps() []*ReadersGap {
@@ -549,7 +604,7 @@ type ReadersFlush struct {
 
 func (x *ReadersFlush) Reset() {
 	*x = ReadersFlush{}
-	mi := &file_peer_v1_readers_proto_msgTypes[5]
+	mi := &file_peer_v1_readers_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -561,7 +616,7 @@ func (x *ReadersFlush) String() string {
 func (*ReadersFlush) ProtoMessage() {}
 
 func (x *ReadersFlush) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_readers_proto_msgTypes[5]
+	mi := &file_peer_v1_readers_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -574,7 +629,7 @@ func (x *ReadersFlush) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadersFlush.ProtoReflect.Descriptor instead.
 func (*ReadersFlush) Descriptor() ([]byte, []int) {
-	return file_peer_v1_readers_proto_rawDescGZIP(), []int{5}
+	return file_peer_v1_readers_proto_rawDescGZIP(), []int{6}
 }
 
 // ReadersReport tells the leader who has read what on its sender.
@@ -588,7 +643,7 @@ type ReadersReport struct {
 
 func (x *ReadersReport) Reset() {
 	*x = ReadersReport{}
-	mi := &file_peer_v1_readers_proto_msgTypes[6]
+	mi := &file_peer_v1_readers_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -600,7 +655,7 @@ func (x *ReadersReport) String() string {
 func (*ReadersReport) ProtoMessage() {}
 
 func (x *ReadersReport) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_readers_proto_msgTypes[6]
+	mi := &file_peer_v1_readers_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -613,7 +668,7 @@ func (x *ReadersReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadersReport.ProtoReflect.Descriptor instead.
 func (*ReadersReport) Descriptor() ([]byte, []int) {
-	return file_peer_v1_readers_proto_rawDescGZIP(), []int{6}
+	return file_peer_v1_readers_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ReadersReport) GetSightings() []*ReadersReport_Sighting {
@@ -640,7 +695,7 @@ type ReadersReceipt struct {
 
 func (x *ReadersReceipt) Reset() {
 	*x = ReadersReceipt{}
-	mi := &file_peer_v1_readers_proto_msgTypes[7]
+	mi := &file_peer_v1_readers_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -652,7 +707,7 @@ func (x *ReadersReceipt) String() string {
 func (*ReadersReceipt) ProtoMessage() {}
 
 func (x *ReadersReceipt) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_readers_proto_msgTypes[7]
+	mi := &file_peer_v1_readers_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -665,7 +720,7 @@ func (x *ReadersReceipt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadersReceipt.ProtoReflect.Descriptor instead.
 func (*ReadersReceipt) Descriptor() ([]byte, []int) {
-	return file_peer_v1_readers_proto_rawDescGZIP(), []int{7}
+	return file_peer_v1_readers_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ReadersReceipt) GetStored() bool {
@@ -687,7 +742,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_peer_v1_readers_proto_msgTypes[8]
+	mi := &file_peer_v1_readers_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -699,7 +754,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_readers_proto_msgTypes[8]
+	mi := &file_peer_v1_readers_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -712,7 +767,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_peer_v1_readers_proto_rawDescGZIP(), []int{8}
+	return file_peer_v1_readers_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Grant) GetTime() int64 {
@@ -736,6 +791,68 @@ func (x *Grant) GetListens() bool {
 	return false
 }
 
+type ReceivedVersions_Range struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Version 0 stands for those that a move has left behind.
+	First uint32 `protobuf:"varint,1,opt,name=first,proto3" json:"first,omitempty"`
+	Last  uint32 `protobuf:"varint,2,opt,name=last,proto3" json:"last,omitempty"`
+	// The reader may have got only some of them, or none.
+	Possible      bool `protobuf:"varint,3,opt,name=possible,proto3" json:"possible,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReceivedVersions_Range) Reset() {
+	*x = ReceivedVersions_Range{}
+	mi := &file_peer_v1_readers_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReceivedVersions_Range) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReceivedVersions_Range) ProtoMessage() {}
+
+func (x *ReceivedVersions_Range) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_v1_readers_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReceivedVersions_Range.ProtoReflect.Descriptor instead.
+func (*ReceivedVersions_Range) Descriptor() ([]byte, []int) {
+	return file_peer_v1_readers_proto_rawDescGZIP(), []int{1, 0}
+}
+
+func (x *ReceivedVersions_Range) GetFirst() uint32 {
+	if x != nil {
+		return x.First
+	}
+	return 0
+}
+
+func (x *ReceivedVersions_Range) GetLast() uint32 {
+	if x != nil {
+		return x.Last
+	}
+	return 0
+}
+
+func (x *ReceivedVersions_Range) GetPossible() bool {
+	if x != nil {
+		return x.Possible
+	}
+	return false
+}
+
 type InstanceRecord_Use struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The version that the program runs with, if it has confirmed one.
@@ -746,14 +863,16 @@ type InstanceRecord_Use struct {
 	First   int64  `protobuf:"varint,4,opt,name=first,proto3" json:"first,omitempty"`
 	Stopped int64  `protobuf:"varint,5,opt,name=stopped,proto3" json:"stopped,omitempty"`
 	// The program has not opened a changed file with this secret.
-	Unread        bool `protobuf:"varint,6,opt,name=unread,proto3" json:"unread,omitempty"`
+	Unread bool `protobuf:"varint,6,opt,name=unread,proto3" json:"unread,omitempty"`
+	// Stored since format 7.
+	Received      *ReceivedVersions `protobuf:"bytes,7,opt,name=received,proto3" json:"received,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *InstanceRecord_Use) Reset() {
 	*x = InstanceRecord_Use{}
-	mi := &file_peer_v1_readers_proto_msgTypes[9]
+	mi := &file_peer_v1_readers_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -765,7 +884,7 @@ func (x *InstanceRecord_Use) String() string {
 func (*InstanceRecord_Use) ProtoMessage() {}
 
 func (x *InstanceRecord_Use) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_readers_proto_msgTypes[9]
+	mi := &file_peer_v1_readers_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -778,7 +897,7 @@ func (x *InstanceRecord_Use) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstanceRecord_Use.ProtoReflect.Descriptor instead.
 func (*InstanceRecord_Use) Descriptor() ([]byte, []int) {
-	return file_peer_v1_readers_proto_rawDescGZIP(), []int{1, 0}
+	return file_peer_v1_readers_proto_rawDescGZIP(), []int{2, 0}
 }
 
 func (x *InstanceRecord_Use) GetVersion() uint32 {
@@ -823,6 +942,13 @@ func (x *InstanceRecord_Use) GetUnread() bool {
 	return false
 }
 
+func (x *InstanceRecord_Use) GetReceived() *ReceivedVersions {
+	if x != nil {
+		return x.Received
+	}
+	return nil
+}
+
 type ReadersReport_Sighting struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The id of the namespace, and the path of the secret's record in it.
@@ -835,7 +961,7 @@ type ReadersReport_Sighting struct {
 
 func (x *ReadersReport_Sighting) Reset() {
 	*x = ReadersReport_Sighting{}
-	mi := &file_peer_v1_readers_proto_msgTypes[11]
+	mi := &file_peer_v1_readers_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -847,7 +973,7 @@ func (x *ReadersReport_Sighting) String() string {
 func (*ReadersReport_Sighting) ProtoMessage() {}
 
 func (x *ReadersReport_Sighting) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_readers_proto_msgTypes[11]
+	mi := &file_peer_v1_readers_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -860,7 +986,7 @@ func (x *ReadersReport_Sighting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadersReport_Sighting.ProtoReflect.Descriptor instead.
 func (*ReadersReport_Sighting) Descriptor() ([]byte, []int) {
-	return file_peer_v1_readers_proto_rawDescGZIP(), []int{6, 0}
+	return file_peer_v1_readers_proto_rawDescGZIP(), []int{7, 0}
 }
 
 func (x *ReadersReport_Sighting) GetNamespace() string {
@@ -888,7 +1014,7 @@ var File_peer_v1_readers_proto protoreflect.FileDescriptor
 
 const file_peer_v1_readers_proto_rawDesc = "" +
 	"\n" +
-	"\x15peer/v1/readers.proto\x12\apeer.v1\x1a\x19conclave/v1/rollout.proto\x1a\x14peer/v1/author.proto\"\xaa\x03\n" +
+	"\x15peer/v1/readers.proto\x12\apeer.v1\x1a\x19conclave/v1/rollout.proto\x1a\x14peer/v1/author.proto\"\xe1\x03\n" +
 	"\x06Reader\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x12\n" +
@@ -908,7 +1034,14 @@ const file_peer_v1_readers_proto_rawDesc = "" +
 	"\x04host\x18\x0e \x01(\tR\x04host\x12\x18\n" +
 	"\ahighest\x18\x0f \x01(\rR\ahighest\x12\x1c\n" +
 	"\tuntracked\x18\x10 \x01(\bR\tuntracked\x12\x16\n" +
-	"\x06unread\x18\x11 \x01(\bR\x06unread\"\xbe\x04\n" +
+	"\x06unread\x18\x11 \x01(\bR\x06unread\x125\n" +
+	"\breceived\x18\x12 \x01(\v2\x19.peer.v1.ReceivedVersionsR\breceived\"\x9a\x01\n" +
+	"\x10ReceivedVersions\x127\n" +
+	"\x06ranges\x18\x01 \x03(\v2\x1f.peer.v1.ReceivedVersions.RangeR\x06ranges\x1aM\n" +
+	"\x05Range\x12\x14\n" +
+	"\x05first\x18\x01 \x01(\rR\x05first\x12\x12\n" +
+	"\x04last\x18\x02 \x01(\rR\x04last\x12\x1a\n" +
+	"\bpossible\x18\x03 \x01(\bR\bpossible\"\xf5\x04\n" +
 	"\x0eInstanceRecord\x12'\n" +
 	"\x06caller\x18\x01 \x01(\v2\x0f.peer.v1.ReaderR\x06caller\x125\n" +
 	"\x04uses\x18\x02 \x03(\v2!.peer.v1.InstanceRecord.UsesEntryR\x04uses\x12\x10\n" +
@@ -918,14 +1051,15 @@ const file_peer_v1_readers_proto_rawDesc = "" +
 	"\x05asked\x18\x06 \x01(\x03R\x05asked\x12$\n" +
 	"\x05grant\x18\a \x01(\v2\x0e.peer.v1.GrantR\x05grant\x12\x1a\n" +
 	"\bfinished\x18\b \x01(\x04R\bfinished\x12\x18\n" +
-	"\aadopted\x18\t \x01(\bR\aadopted\x1a\x9f\x01\n" +
+	"\aadopted\x18\t \x01(\bR\aadopted\x1a\xd6\x01\n" +
 	"\x03Use\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1c\n" +
 	"\tconfirmed\x18\x02 \x01(\bR\tconfirmed\x12\x18\n" +
 	"\ahighest\x18\x03 \x01(\rR\ahighest\x12\x14\n" +
 	"\x05first\x18\x04 \x01(\x03R\x05first\x12\x18\n" +
 	"\astopped\x18\x05 \x01(\x03R\astopped\x12\x16\n" +
-	"\x06unread\x18\x06 \x01(\bR\x06unread\x1aT\n" +
+	"\x06unread\x18\x06 \x01(\bR\x06unread\x125\n" +
+	"\breceived\x18\a \x01(\v2\x19.peer.v1.ReceivedVersionsR\breceived\x1aT\n" +
 	"\tUsesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x121\n" +
 	"\x05value\x18\x02 \x01(\v2\x1b.peer.v1.InstanceRecord.UseR\x05value:\x028\x01\"\xdb\x01\n" +
@@ -974,40 +1108,45 @@ func file_peer_v1_readers_proto_rawDescGZIP() []byte {
 	return file_peer_v1_readers_proto_rawDescData
 }
 
-var file_peer_v1_readers_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_peer_v1_readers_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_peer_v1_readers_proto_goTypes = []any{
 	(*Reader)(nil),                 // 0: peer.v1.Reader
-	(*InstanceRecord)(nil),         // 1: peer.v1.InstanceRecord
-	(*ReadersRecord)(nil),          // 2: peer.v1.ReadersRecord
-	(*ReadersGap)(nil),             // 3: peer.v1.ReadersGap
-	(*ReadersGaps)(nil),            // 4: peer.v1.ReadersGaps
-	(*ReadersFlush)(nil),           // 5: peer.v1.ReadersFlush
-	(*ReadersReport)(nil),          // 6: peer.v1.ReadersReport
-	(*ReadersReceipt)(nil),         // 7: peer.v1.ReadersReceipt
-	(*Grant)(nil),                  // 8: peer.v1.Grant
-	(*InstanceRecord_Use)(nil),     // 9: peer.v1.InstanceRecord.Use
-	nil,                            // 10: peer.v1.InstanceRecord.UsesEntry
-	(*ReadersReport_Sighting)(nil), // 11: peer.v1.ReadersReport.Sighting
-	(*Author)(nil),                 // 12: peer.v1.Author
-	(*v1.ProgramReport)(nil),       // 13: conclave.v1.ProgramReport
+	(*ReceivedVersions)(nil),       // 1: peer.v1.ReceivedVersions
+	(*InstanceRecord)(nil),         // 2: peer.v1.InstanceRecord
+	(*ReadersRecord)(nil),          // 3: peer.v1.ReadersRecord
+	(*ReadersGap)(nil),             // 4: peer.v1.ReadersGap
+	(*ReadersGaps)(nil),            // 5: peer.v1.ReadersGaps
+	(*ReadersFlush)(nil),           // 6: peer.v1.ReadersFlush
+	(*ReadersReport)(nil),          // 7: peer.v1.ReadersReport
+	(*ReadersReceipt)(nil),         // 8: peer.v1.ReadersReceipt
+	(*Grant)(nil),                  // 9: peer.v1.Grant
+	(*ReceivedVersions_Range)(nil), // 10: peer.v1.ReceivedVersions.Range
+	(*InstanceRecord_Use)(nil),     // 11: peer.v1.InstanceRecord.Use
+	nil,                            // 12: peer.v1.InstanceRecord.UsesEntry
+	(*ReadersReport_Sighting)(nil), // 13: peer.v1.ReadersReport.Sighting
+	(*Author)(nil),                 // 14: peer.v1.Author
+	(*v1.ProgramReport)(nil),       // 15: conclave.v1.ProgramReport
 }
 var file_peer_v1_readers_proto_depIdxs = []int32{
-	12, // 0: peer.v1.Reader.who:type_name -> peer.v1.Author
-	0,  // 1: peer.v1.InstanceRecord.caller:type_name -> peer.v1.Reader
-	10, // 2: peer.v1.InstanceRecord.uses:type_name -> peer.v1.InstanceRecord.UsesEntry
-	13, // 3: peer.v1.InstanceRecord.program:type_name -> conclave.v1.ProgramReport
-	8,  // 4: peer.v1.InstanceRecord.grant:type_name -> peer.v1.Grant
-	0,  // 5: peer.v1.ReadersRecord.readers:type_name -> peer.v1.Reader
-	3,  // 6: peer.v1.ReadersGaps.gaps:type_name -> peer.v1.ReadersGap
-	11, // 7: peer.v1.ReadersReport.sightings:type_name -> peer.v1.ReadersReport.Sighting
-	3,  // 8: peer.v1.ReadersReport.gaps:type_name -> peer.v1.ReadersGap
-	9,  // 9: peer.v1.InstanceRecord.UsesEntry.value:type_name -> peer.v1.InstanceRecord.Use
-	0,  // 10: peer.v1.ReadersReport.Sighting.reader:type_name -> peer.v1.Reader
-	11, // [11:11] is the sub-list for method output_type
-	11, // [11:11] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	14, // 0: peer.v1.Reader.who:type_name -> peer.v1.Author
+	1,  // 1: peer.v1.Reader.received:type_name -> peer.v1.ReceivedVersions
+	10, // 2: peer.v1.ReceivedVersions.ranges:type_name -> peer.v1.ReceivedVersions.Range
+	0,  // 3: peer.v1.InstanceRecord.caller:type_name -> peer.v1.Reader
+	12, // 4: peer.v1.InstanceRecord.uses:type_name -> peer.v1.InstanceRecord.UsesEntry
+	15, // 5: peer.v1.InstanceRecord.program:type_name -> conclave.v1.ProgramReport
+	9,  // 6: peer.v1.InstanceRecord.grant:type_name -> peer.v1.Grant
+	0,  // 7: peer.v1.ReadersRecord.readers:type_name -> peer.v1.Reader
+	4,  // 8: peer.v1.ReadersGaps.gaps:type_name -> peer.v1.ReadersGap
+	13, // 9: peer.v1.ReadersReport.sightings:type_name -> peer.v1.ReadersReport.Sighting
+	4,  // 10: peer.v1.ReadersReport.gaps:type_name -> peer.v1.ReadersGap
+	1,  // 11: peer.v1.InstanceRecord.Use.received:type_name -> peer.v1.ReceivedVersions
+	11, // 12: peer.v1.InstanceRecord.UsesEntry.value:type_name -> peer.v1.InstanceRecord.Use
+	0,  // 13: peer.v1.ReadersReport.Sighting.reader:type_name -> peer.v1.Reader
+	14, // [14:14] is the sub-list for method output_type
+	14, // [14:14] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_peer_v1_readers_proto_init() }
@@ -1022,7 +1161,7 @@ func file_peer_v1_readers_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peer_v1_readers_proto_rawDesc), len(file_peer_v1_readers_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   12,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -501,7 +501,9 @@ type StepClaim struct {
 	Instance string                 `protobuf:"bytes,4,opt,name=instance,proto3" json:"instance,omitempty"`
 	Expires  int64                  `protobuf:"varint,5,opt,name=expires,proto3" json:"expires,omitempty"`
 	// A restore or a failover voids the claim.
-	Epoch         uint64 `protobuf:"varint,6,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Epoch uint64 `protobuf:"varint,6,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// The secret's newest version at the time of the claim.
+	Version       uint32 `protobuf:"varint,7,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -578,6 +580,13 @@ func (x *StepClaim) GetEpoch() uint64 {
 	return 0
 }
 
+func (x *StepClaim) GetVersion() uint32 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
 // ScheduleRecord is how a team rotates a secret. It needs format 5.
 type ScheduleRecord struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -618,6 +627,14 @@ type ScheduleRecord struct {
 	Statement *v1.RevocationStatement `protobuf:"bytes,23,opt,name=statement,proto3" json:"statement,omitempty"`
 	// The version that a restore or failover has made current again, and that the issuer rejects.
 	RejectedVersion uint32 `protobuf:"varint,24,opt,name=rejected_version,json=rejectedVersion,proto3" json:"rejected_version,omitempty"`
+	// The PostgreSQL account that has an idle password. Releases before 0.7.0 did not record it.
+	IdleAccount string `protobuf:"bytes,25,opt,name=idle_account,json=idleAccount,proto3" json:"idle_account,omitempty"`
+	// Since format 7: nobody has asked for the setup SQL, so no account has an idle password.
+	IdleUnused bool `protobuf:"varint,26,opt,name=idle_unused,json=idleUnused,proto3" json:"idle_unused,omitempty"`
+	// The version that was current when the idle account last got a new password.
+	IdleVersion uint32 `protobuf:"varint,27,opt,name=idle_version,json=idleVersion,proto3" json:"idle_version,omitempty"`
+	// The last version that a worker's check has found to work.
+	VerifiedVersion uint32 `protobuf:"varint,28,opt,name=verified_version,json=verifiedVersion,proto3" json:"verified_version,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -816,6 +833,34 @@ func (x *ScheduleRecord) GetStatement() *v1.RevocationStatement {
 func (x *ScheduleRecord) GetRejectedVersion() uint32 {
 	if x != nil {
 		return x.RejectedVersion
+	}
+	return 0
+}
+
+func (x *ScheduleRecord) GetIdleAccount() string {
+	if x != nil {
+		return x.IdleAccount
+	}
+	return ""
+}
+
+func (x *ScheduleRecord) GetIdleUnused() bool {
+	if x != nil {
+		return x.IdleUnused
+	}
+	return false
+}
+
+func (x *ScheduleRecord) GetIdleVersion() uint32 {
+	if x != nil {
+		return x.IdleVersion
+	}
+	return 0
+}
+
+func (x *ScheduleRecord) GetVerifiedVersion() uint32 {
+	if x != nil {
+		return x.VerifiedVersion
 	}
 	return 0
 }
@@ -1063,14 +1108,15 @@ const file_peer_v1_rotation_proto_rawDesc = "" +
 	"\fCancellation\x12\x0e\n" +
 	"\x02by\x18\x01 \x01(\tR\x02by\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x12\n" +
-	"\x04step\x18\x03 \x01(\tR\x04step\"\x9e\x01\n" +
+	"\x04step\x18\x03 \x01(\tR\x04step\"\xb8\x01\n" +
 	"\tStepClaim\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
 	"\x03who\x18\x02 \x01(\v2\x0f.peer.v1.AuthorR\x03who\x12\x12\n" +
 	"\x04host\x18\x03 \x01(\tR\x04host\x12\x1a\n" +
 	"\binstance\x18\x04 \x01(\tR\binstance\x12\x18\n" +
 	"\aexpires\x18\x05 \x01(\x03R\aexpires\x12\x14\n" +
-	"\x05epoch\x18\x06 \x01(\x04R\x05epoch\"\xe9\x06\n" +
+	"\x05epoch\x18\x06 \x01(\x04R\x05epoch\x12\x18\n" +
+	"\aversion\x18\a \x01(\rR\aversion\"\xfb\a\n" +
 	"\x0eScheduleRecord\x129\n" +
 	"\bsettings\x18\x01 \x01(\v2\x1d.conclave.v1.RotationScheduleR\bsettings\x12'\n" +
 	"\x06author\x18\x02 \x01(\v2\x0f.peer.v1.AuthorR\x06author\x12!\n" +
@@ -1098,7 +1144,12 @@ const file_peer_v1_rotation_proto_rawDesc = "" +
 	"\x04owed\x18\x15 \x01(\rR\x04owed\x12\x18\n" +
 	"\apartial\x18\x16 \x01(\rR\apartial\x12>\n" +
 	"\tstatement\x18\x17 \x01(\v2 .conclave.v1.RevocationStatementR\tstatement\x12)\n" +
-	"\x10rejected_version\x18\x18 \x01(\rR\x0frejectedVersion\"\xa8\x01\n" +
+	"\x10rejected_version\x18\x18 \x01(\rR\x0frejectedVersion\x12!\n" +
+	"\fidle_account\x18\x19 \x01(\tR\vidleAccount\x12\x1f\n" +
+	"\vidle_unused\x18\x1a \x01(\bR\n" +
+	"idleUnused\x12!\n" +
+	"\fidle_version\x18\x1b \x01(\rR\vidleVersion\x12)\n" +
+	"\x10verified_version\x18\x1c \x01(\rR\x0fverifiedVersion\"\xa8\x01\n" +
 	"\rRotationTerms\x12'\n" +
 	"\x06author\x18\x01 \x01(\v2\x0f.peer.v1.AuthorR\x06author\x12\x18\n" +
 	"\abinding\x18\x02 \x01(\tR\abinding\x12!\n" +

@@ -10,6 +10,9 @@ import (
 // RandomRotator is the rotator of a schedule whose values have no issuer.
 const RandomRotator = "random"
 
+// OverlapRotator is the rotator of a database schedule with two valid passwords.
+const OverlapRotator = "database/overlap"
+
 // ScheduleOf returns the schedule of a secret, which may be stopped, or nil. The rotation feature
 // writes it, with the proofs of its workers.
 func ScheduleOf(tx *state.Tx, item *Item) (*peerv1.ScheduleRecord, error) {

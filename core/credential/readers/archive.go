@@ -30,11 +30,13 @@ func archive(r *peerv1.ReadersRecord, x *peerv1.Reader) bool {
 	}
 	known := r.Readers[i]
 	changed := x.Last > known.Last || x.Version > known.Version
+	received, hasMore := extended(known.Received, x.Received)
 	if x.Last > known.Last {
 		r.Readers[i] = x
 	}
+	r.Readers[i].Received = received
 	r.Readers[i].First, r.Readers[i].Version = min(known.First, x.First), max(known.Version, x.Version)
-	return changed
+	return changed || hasMore
 }
 
 // untrack archives an instance that may still be running. See Census.Complete.

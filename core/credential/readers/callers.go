@@ -23,6 +23,10 @@ func describe(v *state.View, c *access.Caller, from netip.Addr) *peerv1.Author {
 	if c.Entity != nil {
 		who.EntityId = c.Entity.ID
 	}
+	// The lineage of a person's login or certificate names who invited them.
+	if isPersonal := c.Token.GetPerson() || c.Token == nil && c.Entity != nil && c.IsRoot(); !isPersonal {
+		who.Creators = c.Creators
+	}
 	if root, open := v.In(""); open && access.IsCertificate(c.Record) {
 		who.Certificate, who.Serial = c.Name, access.FirstSerial(c.Record, root.Index(c.Record))
 	}

@@ -1,7 +1,6 @@
 package readers
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -14,8 +13,7 @@ type Census struct {
 	// Current are the running instances and the other readers that have neither signed off nor been
 	// replaced. Stopped are the rest. Both begin with the most recent.
 	Current, Stopped []Reader
-	// Restarting are the programs that confirmed a version, and signed off within RestartTime. An
-	// agent that is stopped cannot tell whether its program stops too.
+	// Restarting are those of Stopped that have this State, each instance separately.
 	Restarting []Reader
 
 	record *peerv1.ReadersRecord
@@ -35,24 +33,32 @@ func (s *Store) Of(v *state.View, secret string) (c Census, err error) {
 	if err != nil {
 		return c, err
 	}
-	c.Restarting = exported(slices.DeleteFunc(slices.Concat(r.Readers, instances), func(x *peerv1.Reader) bool { return !isRestarting(x, now) }))
 	all := slices.Concat(r.Readers, instances) // an instance can be the successor of a plain reader
-	slices.SortStableFunc(all, lastFirst)
-	live := slices.DeleteFunc(current(v, all, now), func(x *peerv1.Reader) bool { return x.Instance != "" })
-	newer := successorsAmong(all)
-	r.Readers = slices.DeleteFunc(r.Readers, func(x *peerv1.Reader) bool { return slices.Contains(live, x) })
-	for _, x := range instances {
-		if x.SignedOff != 0 || newer.replace(v, x, now) {
-			archive(r, x)
-			continue
-		}
-		x.Untracked = isCutOff(v, x, now)
-		live = append(live, x)
-		if x.Kind == Instance {
-			x.Id = namedID(x.Id, x.Instance)
+	replaced := replacedAmong(v, all, now)
+	isCurrent := func(x *peerv1.Reader) bool { return x.SignedOff == 0 && !replaced[x] }
+	for _, x := range all {
+		switch reader := export(v, x, now, replaced[x]); {
+		case reader.State == Restarting:
+			c.Restarting = append(c.Restarting, reader)
+		case !isCurrent(x):
+		case x.Kind == Instance && x.Instance != "":
+			reader.ID = namedID(x.Id, x.Instance)
+			fallthrough
+		default:
+			c.Current = append(c.Current, reader)
 		}
 	}
-	c.record, c.Current, c.Stopped = r, exported(live), exported(r.Readers)
+	r.Readers = slices.DeleteFunc(r.Readers, isCurrent)
+	for _, x := range slices.DeleteFunc(instances, isCurrent) {
+		archive(r, x)
+	}
+	for _, x := range r.Readers {
+		c.Stopped = append(c.Stopped, export(v, x, now, replaced[x]))
+	}
+	for _, list := range [][]Reader{c.Current, c.Restarting, c.Stopped} {
+		sortByLast(list)
+	}
+	c.record = r
 	c.gaps, err = Gaps(v, now, time.Time{})
 	return c, err
 }
@@ -81,35 +87,39 @@ func (s *Store) History(v *state.View, secret string) (History, error) {
 		return History{}, err
 	}
 	for _, x := range instances {
-		x.Version, x.Confirms, x.Untracked = x.Highest, false, isCutOff(v, x, now)
+		x.Version = x.Highest
 	}
-	h := History{Readers: exported(append(r.Readers, instances...))}
+	h, all := History{}, slices.Concat(r.Readers, instances)
+	replaced := replacedAmong(v, all, now)
+	for _, x := range all {
+		h.Readers = append(h.Readers, export(v, x, now, replaced[x]))
+	}
+	sortByLast(h.Readers)
 	if r.ForgottenLast != 0 {
 		h.ForgottenLast = time.Unix(r.ForgottenLast, 0).Add(Lag)
 	}
 	return h, nil
 }
 
-// Since returns the readers of a version or a later one, given the time at which that version was
-// written. Possible are those who read afterward, but whose highest version was not recorded.
-// Readers are missing if ForgottenLast is not before that time, or if there are Gaps since.
-func (h History) Since(version uint32, written time.Time) (certain, possible []Reader) {
-	for _, r := range h.Readers {
-		inexact := r.Version == 0 || r.Instance == "" && (r.Confirms || !r.SignedOff.IsZero())
-		switch {
-		case r.Version >= version:
-			certain = append(certain, r)
-		case inexact && max(cmp.Or(r.SignedOff, r.Latest()).Unix(), r.Last.Unix()) >= written.Unix(): // Carry backdates a sign-off
-			possible = append(possible, r)
+// LastReads returns when each caller last read one of the secrets whose records begin with some
+// prefixes, by Reader.Caller. Forgotten is the latest History.ForgottenLast.
+func (s *Store) LastReads(v *state.View, prefixes ...string) (last map[string]time.Time, forgotten time.Time, err error) {
+	last = map[string]time.Time{}
+	for _, prefix := range prefixes {
+		for record := range v.Scan(Prefix+prefix, "") {
+			h, err := s.History(v, record[len(Prefix):])
+			if err != nil {
+				return nil, forgotten, err
+			}
+			if h.ForgottenLast.After(forgotten) {
+				forgotten = h.ForgottenLast
+			}
+			for _, r := range h.Readers {
+				if r.Last.After(last[r.Caller()]) {
+					last[r.Caller()] = r.Last
+				}
+			}
 		}
 	}
-	return certain, possible
-}
-
-// WasRead reports whether one of the readers may have read a version, which was replaced by a time.
-func (h History) WasRead(version uint32, written, replaced time.Time) (read, uncertain bool) {
-	certain, possible := h.Since(version, written)
-	inTime := func(r Reader) bool { return r.Version == version || !r.First.After(replaced) }
-	uncertain = !slices.ContainsFunc(certain, inTime)
-	return !uncertain || slices.ContainsFunc(possible, inTime), uncertain
+	return last, forgotten, nil
 }

@@ -75,6 +75,11 @@ func loadInstance(tx *state.Tx, key string) (instance, error) {
 	if r.Uses == nil {
 		r.Uses = map[string]*peerv1.InstanceRecord_Use{}
 	}
+	for _, u := range r.Uses {
+		if u.Received == nil {
+			u.Received = encodeVersions(upTo(u.Highest))
+		}
+	}
 	if older := tx.Older(InstancesPrefix + key); older != 0 && r.Caller != nil {
 		setBack(older, &r.Caller.First, &r.Caller.Last, &r.Caller.Expires, &r.Caller.SignedOff)
 		setBack(older, &r.Reported, &r.Asked)
@@ -112,7 +117,7 @@ func (in instance) use(tx *state.Tx, secret string, first int64, now time.Time) 
 	if err != nil {
 		return nil, err
 	}
-	return in.Uses[secret], state.Write(tx, Prefix+secret, r, 0)
+	return in.Uses[secret], writeRecord(tx, secret, r, 0)
 }
 
 // due is when an entry moves to its secret's record. For nil, it is when the instance is deleted.
@@ -131,7 +136,14 @@ func (in instance) save(tx *state.Tx) error {
 	for _, u := range in.Uses {
 		due = min(due, in.due(u))
 	}
-	return state.WriteIndexed(tx, InstancesPrefix+in.key, in.InstanceRecord, engine.Index{GoneAt: due, Owner: in.App})
+	stored := in.InstanceRecord
+	if !tx.View.Supports(engine.FeatureReceived) {
+		stored = proto.CloneOf(stored)
+		for _, u := range stored.Uses {
+			u.Received = nil
+		}
+	}
+	return state.WriteIndexed(tx, InstancesPrefix+in.key, stored, engine.Index{GoneAt: due, Owner: in.App})
 }
 
 func (in instance) stop(now int64) {
@@ -146,6 +158,7 @@ func (in instance) reader(u *peerv1.InstanceRecord_Use) *peerv1.Reader {
 	x := proto.CloneOf(in.Caller)
 	x.First, x.Last, x.SignedOff = u.First, cmp.Or(u.Stopped, x.Last), u.Stopped
 	x.Version, x.Highest, x.Confirms, x.Unread = u.Version, u.Highest, u.Confirmed, u.Unread
+	x.Received = cmp.Or(u.Received, encodeVersions(nil))
 	return x
 }
 
@@ -171,7 +184,7 @@ func instancesOf(v *state.View, secret, suffix string) (all []*peerv1.Reader, er
 // addInstanceRead stores a read in the record of its instance, and returns how many bytes change.
 // What that record cannot take goes to r, the record of the secret.
 func addInstanceRead(tx *state.Tx, secret string, r *peerv1.ReadersRecord, seen *peerv1.Reader, now time.Time) (size int, archived bool, err error) {
-	// Most reads were confirmed in the meantime. Guarding them would conflict with confirmations.
+	// Most reads add nothing. Guarding them would conflict with confirmations.
 	in, err := loadInstance(tx.View.Begin(false), keyOf(seen))
 	if err != nil || in.covers(tx.View, secret, seen) && sameCaller(in.Caller, seen) {
 		return 0, false, err
@@ -186,6 +199,7 @@ func addInstanceRead(tx *state.Tx, secret string, r *peerv1.ReadersRecord, seen 
 		return 0, untrack(r, seen, versionOf(tx.View, secret)), nil
 	case in.Caller == nil:
 		in.Caller = proto.CloneOf(seen)
+		in.Caller.Received = nil // each use has its own
 	case !sameCaller(in.Caller, seen): // an order must find this token and address too
 		if archived = archive(r, seen); in.covers(tx.View, secret, seen) {
 			return 0, archived, nil
@@ -198,6 +212,7 @@ func addInstanceRead(tx *state.Tx, secret string, r *peerv1.ReadersRecord, seen 
 	if u.Stopped = cmp.Or(u.Stopped, in.Caller.SignedOff); seen.Last > max(u.Stopped, in.Caller.SignedOff) {
 		u.Stopped, in.Caller.SignedOff = 0, 0
 	}
+	u.Received, _ = extended(u.Received, seen.Received)
 	u.Highest, in.Caller.Last = max(u.Highest, seen.Version), max(in.Caller.Last, seen.Last)
 	return proto.Size(in.InstanceRecord), archived, in.save(tx)
 }
@@ -208,7 +223,11 @@ func (in instance) covers(v *state.View, secret string, seen *peerv1.Reader) boo
 	if u != nil && v.RevisionOf(linksOf(secret)+in.key) == 0 { // a node can report a read after the purge
 		return u.Confirmed && seen.Last <= u.First
 	}
-	return u != nil && !isRemoved(v, secret, u) && seen.Version <= u.Highest && seen.Last <= cmp.Or(u.Stopped, in.Caller.Last+seconds(readAgain))
+	if u == nil || isRemoved(v, secret, u) {
+		return false
+	}
+	_, hasMore := extended(u.Received, seen.Received)
+	return !hasMore && seen.Version <= u.Highest && seen.Last <= cmp.Or(u.Stopped, in.Caller.Last+seconds(readAgain))
 }
 
 // orphanedLinks finds the links of secrets that are gone.

@@ -113,7 +113,7 @@ func (s *Store) confirmInstance(ctx context.Context, call *engine.Call, request 
 
 // confirmUse changes nothing if the caller cannot read the secret. A program loses the grant of a
 // removed reference before it stops using the target, so an earlier confirmation stays.
-func (s *Store) confirmUse(ctx context.Context, call *engine.Call, in instance, x *conclavev1.ConfirmInstanceRequest_Secret) (secret string, confirmed bool, err error) {
+func (s *Store) confirmUse(ctx context.Context, call *engine.Call, in instance, x *conclavev1.ConfirmInstanceRequest_Secret) (secret string, isConfirmed bool, err error) {
 	if err := engine.CheckPath(x.GetPath()); err != nil {
 		return "", false, err
 	}
@@ -141,6 +141,7 @@ func (s *Store) confirmUse(ctx context.Context, call *engine.Call, in instance, 
 		err = replaceNamed(call, secret, in.Caller)
 	}
 	u.Version, u.Highest, u.Confirmed = x.Version, max(u.Highest, x.Version), true
+	u.Received, _ = extended(u.Received, confirmed(x.Version))
 	return secret, true, err
 }
 
@@ -160,7 +161,7 @@ func replaceNamed(call *engine.Call, secret string, caller *peerv1.Reader) error
 	}
 	tx.Guard(Prefix + secret)
 	r.Readers[i].SignedOff, r.Readers[i].Confirms = call.Now.Unix(), false
-	return state.Write(tx, Prefix+secret, r, 0)
+	return writeRecord(tx, secret, r, 0)
 }
 
 // keepFormerCaller stores a stopped copy of an instance whose token or address changes, so that

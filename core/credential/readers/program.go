@@ -28,8 +28,8 @@ func (p Program) Identity() string { return identityOf(p.Caller) }
 // HasStopped reports whether the program has signed off.
 func (p Program) HasStopped() bool { return p.Caller.SignedOff != 0 }
 
-// IsCutOff reports whether the program's token has ended before it signed off.
-func (p Program) IsCutOff(v *state.View, now time.Time) bool { return isCutOff(v, p.Caller, now) }
+// State says whether the program is alive.
+func (p Program) State(v *state.View, now time.Time) State { return StateOf(v, p.Caller, now) }
 
 // Edit returns a copy that can be changed and saved.
 func (p Program) Edit() Program { return Program{proto.CloneOf(p.InstanceRecord), p.Key} }

@@ -38,6 +38,8 @@ const Prefix = "core/readers/"
 const (
 	// Most is how many readers of a secret are kept, besides its instances.
 	Most = 100
+	// Memory is how long a reader is kept after its last read, unless it may still run.
+	Memory = 90 * 24 * time.Hour
 	// again is how often a reader that keeps reading the same version costs a write.
 	again = 15 * time.Minute
 	// Lag is how much earlier than the last read Reader.Last can be. A node and the leader each
@@ -64,46 +66,55 @@ type Reader struct {
 	ID, Name string
 	// Last can be earlier than the last read of the same version; see Latest.
 	First, Last time.Time
-	// Version is the newest that the reader has read, or the one that it has confirmed if it
-	// Confirms. It is 0 if the secret has no versions: then the reader has the present value if
-	// Last is not before its change.
-	Version  uint32
-	Confirms bool
+	// Version is the one that the reader uses: the one that it has confirmed, or else the newest
+	// that it has read. It is 0 if the secret has no versions.
+	Version uint32
+	// Received are all versions that it got. For a secret without versions, see ReceivedSince.
+	Received Versions
+	State    State
 	// Wrapped says that all of its reads were response-wrapped.
 	Wrapped bool
 	// Who has what the selectors of orders ask about. It is nil if a release recorded the reader.
 	Who *peerv1.Author
 	// Instance and Host are set for a program with an instance ID. While it runs, its Version is 0
-	// until it Confirms one.
+	// until it confirms one.
 	Instance, Host string
-	// SignedOff is the zero time unless the reader has stopped.
-	SignedOff time.Time
-	// Untracked says that nothing shows whether the instance still runs.
-	Untracked bool
 	// Unread says that the program has not opened a changed file, and may use an earlier value.
 	Unread bool
+
+	// The API shows these two. Everything else uses State.
+	confirms, untracked bool
 }
+
+// HasConfirmed reports whether Version is the reader's own word.
+func (r Reader) HasConfirmed() bool { return r.confirms }
 
 // Latest is the latest time at which the reader may have read.
 func (r Reader) Latest() time.Time {
-	if r.Instance != "" && (r.SignedOff.IsZero() || r.Untracked) {
+	if r.Instance != "" && r.State != Stopped && r.State != Restarting {
 		return r.Last.Add(readAgain + Lag)
 	}
 	return r.Last.Add(Lag)
 }
 
-// ReadOnlyBefore reports whether the reader cannot have read a value that was written at a time.
-// Reading a new value updates Last, except for the readers that are excluded here.
-func (r Reader) ReadOnlyBefore(written time.Time) bool {
-	return r.Instance == "" && !r.Confirms && !r.Wrapped && r.SignedOff.IsZero() && r.Last.Add(clockError).Before(written)
+// PersonOf names the person behind a reader as "team show" does. It returns nil for a machine.
+func (s *Store) PersonOf(v *state.View, r Reader) *string {
+	home, open := v.In(r.Who.GetNamespace())
+	if !open || r.Who.GetEntityId() == "" {
+		return nil
+	}
+	if name := s.NameOfPerson(home, r.Who.EntityId); name != "" {
+		return &name
+	}
+	return nil
 }
 
 // Messages returns readers as the API lists them.
-func Messages(all []Reader) (out []*conclavev1.Readers_Reader) {
+func (s *Store) Messages(v *state.View, all []Reader) (out []*conclavev1.Readers_Reader) {
 	for _, r := range all {
 		out = append(out, &conclavev1.Readers_Reader{
-			Kind: r.Kind, Id: r.ID, Name: r.Name, First: timestamppb.New(r.First), Last: timestamppb.New(r.Last), Version: r.Version, Confirms: r.Confirms,
-			EntityId: r.Who.GetEntityId(), Wrapped: r.Wrapped, Instance: r.Instance, Host: r.Host, Untracked: r.Untracked,
+			Kind: r.Kind, Id: r.ID, Name: r.Name, First: timestamppb.New(r.First), Last: timestamppb.New(r.Last), Version: r.Version, Confirms: r.confirms,
+			EntityId: r.Who.GetEntityId(), Wrapped: r.Wrapped, Instance: r.Instance, Host: r.Host, Untracked: r.untracked, Person: s.PersonOf(v, r),
 		})
 		if r.Unread {
 			out[len(out)-1].Unread = new(true)
@@ -122,6 +133,11 @@ func (r Reader) Caller() string { return callerOf(r.ID) }
 type Store struct {
 	// Dependents returns the variables that refer to the secret with a record. Core sets it.
 	Dependents func(call *engine.Call, record string) (visible []*conclavev1.Dependent, hidden int, err error)
+	// NewestBetween returns as possible the versions of a secret that were its newest at some time
+	// in a period. Core sets it.
+	NewestBetween func(v *state.View, m *mount.Mount, name string, from, until time.Time) Versions
+	// NameOfPerson returns "" unless an entity is a person's. Core sets it.
+	NameOfPerson func(v *state.View, entityID string) string
 
 	host     domain.Host
 	mounts   *mount.Router
@@ -161,17 +177,21 @@ func (s *Store) Domain() domain.Domain {
 	}
 }
 
-func exported(stored []*peerv1.Reader) []Reader {
-	all := make([]Reader, len(stored))
-	for i, x := range stored {
-		all[i] = Reader{
-			Kind: x.Kind, ID: x.Id, Name: x.Name, First: time.Unix(x.First, 0), Last: time.Unix(x.Last, 0),
-			Version: x.Version, Confirms: x.Confirms, Wrapped: x.Wrapped, Who: x.Who,
-			Instance: x.Instance, Host: x.Host, SignedOff: engine.UnixTime(x.SignedOff), Untracked: x.Untracked, Unread: x.Unread,
-		}
+func export(v *state.View, x *peerv1.Reader, now time.Time, isReplaced bool) Reader {
+	r := Reader{
+		Kind: x.Kind, ID: x.Id, Name: x.Name, First: time.Unix(x.First, 0), Last: time.Unix(x.Last, 0),
+		Version: x.Version, Received: decodeVersions(x.Received), Wrapped: x.Wrapped, Who: x.Who,
+		Instance: x.Instance, Host: x.Host, Unread: x.Unread, confirms: x.Confirms,
 	}
+	if !isReplaced {
+		r.State = StateOf(v, x, now)
+	}
+	r.untracked = x.Untracked || r.State == CutOff && x.Instance != ""
+	return r
+}
+
+func sortByLast(all []Reader) {
 	slices.SortStableFunc(all, func(a, b Reader) int { return b.Last.Compare(a.Last) })
-	return all
 }
 
 // orphans finds the readers of secrets that are gone.

@@ -125,8 +125,12 @@ func (s *Store) recollect(r *audit.Record, q request) {
 			version = x.Version
 		}
 	}
+	received := Between(max(version, 1), version, Certain)
+	if version == 0 && t.Route.Reveals.Version != nil {
+		received = s.NewestBetween(v, t.Mount, t.Rest, r.Time.Add(-clockError), r.Time.Add(clockError))
+	}
 	if q.wrapped || isPending(v, secret, version) {
-		version, made = 0, 0
+		received, version, made = received.AtMost(Possible), 0, 0
 	}
 	from, _ := netip.ParseAddrPort(r.Remote)
 	kind, who := s.named(at, r, q.entity, from.Addr())
@@ -142,7 +146,7 @@ func (s *Store) recollect(r *audit.Record, q request) {
 	}
 	s.seen.of(&k).recall(&k, &sighting{
 		secret: secret, kind: kind, name: r.Identity.Name, who: who, wrapped: q.wrapped,
-		version: version, made: made, first: when, last: when, fresh: true, recalled: true,
+		version: version, made: made, received: received, first: when, last: when, fresh: true, recalled: true,
 	})
 }
 

@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// silent is how many seconds a reader is kept after its last read, unless it mayStillRun.
-	silent = int64(90 * 24 * time.Hour / time.Second)
+	// silent is Memory in seconds.
+	silent = int64(Memory / time.Second)
 	// outdated is how many versions behind a silent program must be to be dropped. One would not
 	// do, because a change of any field makes a version.
 	outdated = 10
@@ -32,14 +32,16 @@ func load(tx *state.Tx, secret string, now time.Time) (*peerv1.ReadersRecord, er
 		return nil, err
 	}
 	older := tx.Older(Prefix + secret) // the time may have been set back since
+	newest := versionOf(tx.View, secret)
 	for _, x := range r.Readers {
 		setBack(older, &x.First, &x.Last, &x.Expires, &x.SignedOff)
+		deriveReceived(x, newest)
 	}
 	setBack(older, &r.ForgottenLast)
 	if n := len(r.Readers); r.Forgotten > 0 && r.ForgottenLast == 0 && n > 0 { // releases dropped the least recent
 		r.ForgottenLast = r.Readers[n-1].Last
 	}
-	expire(r, versionOf(tx.View, secret), now)
+	expire(r, newest, now)
 	return r, nil
 }
 
@@ -65,7 +67,7 @@ func storeFor(tx *state.Tx, secret string, r *peerv1.ReadersRecord, newest int64
 	if tx.View.Reaches(linksOf(secret), 1) || slices.ContainsFunc(r.Readers, func(x *peerv1.Reader) bool { return mayStillRun(x, newest) }) {
 		expires = 0
 	}
-	return state.Write(tx, Prefix+secret, r, expires)
+	return writeRecord(tx, secret, r, expires)
 }
 
 // versionOf is the newest version of a secret, -1 if it is gone.
@@ -180,6 +182,9 @@ func add(r *peerv1.ReadersRecord, seen *peerv1.Reader) bool {
 	}
 	known := r.Readers[i]
 	changed := seen.Last-known.Last >= int64(again/time.Second) || known.Wrapped && !seen.Wrapped || known.Who == nil && seen.Who != nil
+	if received, hasMore := extended(known.Received, seen.Received); hasMore {
+		known.Received, changed = received, true
+	}
 	if known.SignedOff != 0 && (seen.Confirms || seen.Last > known.SignedOff) {
 		known.SignedOff, known.Confirms, known.Untracked, changed = 0, false, false, true
 	}
@@ -187,13 +192,13 @@ func add(r *peerv1.ReadersRecord, seen *peerv1.Reader) bool {
 	case known.Confirms && !seen.Confirms: // only the time of the read counts
 	case seen.Confirms && (!known.Confirms || known.Version != seen.Version || known.Made != seen.Made), newer(seen.Version, seen.Made, known.Version, known.Made):
 		known.Version, known.Made, known.Confirms, changed = seen.Version, seen.Made, seen.Confirms, true
-	case known.Version == 0 && known.Made == 0 && !seen.Wrapped && !seen.Confirms && seen.Last > known.Last: // see ReadOnlyBefore
+	case known.Version == 0 && known.Made == 0 && !seen.Wrapped && !seen.Confirms && seen.Last > known.Last: // see ReceivedSince
 		changed = true
 	}
 	if changed {
 		known.Name, known.Last, known.Wrapped = seen.Name, max(known.Last, seen.Last), known.Wrapped && seen.Wrapped
 		// What a node recalls of a token that has ended has no origin or parents.
-		if known.Who == nil || seen.Who.GetOrigin() != "" || len(seen.Who.GetParents()) > 0 {
+		if known.Who == nil || seen.Who.GetOrigin() != "" || len(seen.Who.GetParents())+len(seen.Who.GetCreators()) > 0 {
 			known.Who = seen.Who
 		}
 	}

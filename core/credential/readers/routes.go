@@ -40,7 +40,7 @@ func (s *Store) list(ctx context.Context, call *engine.Call, in *conclavev1.Read
 	if err != nil {
 		return nil, err
 	}
-	out := &conclavev1.Readers{Readers: Messages(c.Current), Forgotten: c.record.Forgotten, Gaps: c.gaps}
+	out := &conclavev1.Readers{Readers: s.Messages(tx.View, c.Current), Forgotten: c.record.Forgotten, Gaps: c.gaps}
 	if t.Route.Reveals.Version != nil {
 		out.CurrentVersion = uint32(versionOf(tx.View, secret))
 	}
@@ -49,7 +49,7 @@ func (s *Store) list(ctx context.Context, call *engine.Call, in *conclavev1.Read
 		if err != nil {
 			return nil, err
 		}
-		out.Stopped, out.Dependents, out.HiddenDependents = Messages(c.Stopped), visible, uint32(hidden)
+		out.Stopped, out.Dependents, out.HiddenDependents = s.Messages(tx.View, c.Stopped), visible, uint32(hidden)
 	}
 	out.Readers, out.NextAfter = engine.Page(out.Readers, in.After, in.Limit, func(r *conclavev1.Readers_Reader) string {
 		return strings.TrimSpace(r.Kind + " " + r.Id + " " + r.Instance) // not by time: who reads between two pages would be missed
@@ -67,7 +67,7 @@ func (s *Store) confirm(ctx context.Context, call *engine.Call, in *conclavev1.C
 	if err != nil {
 		return nil, err
 	}
-	seen.Version, seen.Confirms = in.Version, true
+	seen.Version, seen.Confirms, seen.Received = in.Version, true, confirmed(in.Version)
 	if err := checkVersion(tx.View, t, secret, in.Version); err != nil {
 		return nil, err
 	}
@@ -85,6 +85,11 @@ func (s *Store) confirm(ctx context.Context, call *engine.Call, in *conclavev1.C
 		err = store(tx, secret, r, call.Now)
 	}
 	return new(conclavev1.ConfirmVersionResponse), err
+}
+
+// confirmed is what a confirmation adds to the received versions. It proves no read.
+func confirmed(version uint32) *peerv1.ReceivedVersions {
+	return encodeVersions(Between(max(version, 1), version, Possible))
 }
 
 func checkVersion(v *state.View, t mount.Target, secret string, version uint32) error {

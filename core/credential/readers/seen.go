@@ -66,8 +66,11 @@ type sighting struct {
 	who        *peerv1.Author
 	expires    int64
 	wrapped    bool
-	version    uint32
-	made       uint64
+	// version and made are those of the newest version, and received has all that the leader lacks.
+	// It is nil for a secret without versions.
+	version  uint32
+	made     uint64
+	received Versions
 	// first and last are Unix seconds. The leader gets both while fresh is set.
 	first, last int64
 	fresh       bool
@@ -95,18 +98,22 @@ func (s *Store) Saw(tx *state.Tx, now time.Time, who *access.Caller, remote, ins
 		made = tx.View.PositionOf(t.Mount.Prefix + t.Route.Reveals.Record + t.Rest)
 	}
 	at := s.seen.of(&k)
-	if at.knows(&k, version, made, wrapped, now.Unix()) {
+	if !wrapped && at.knows(&k, version, made, now.Unix()) {
 		return
 	}
 	secret := k.mount + t.Route.Reveals.Record + k.path
-	if isPending(tx.View, secret, version) {
-		version, made = 0, 0
+	received := Between(max(version, 1), version, Certain)
+	switch {
+	case wrapped && t.Route.Reveals.Version != nil: // the response does not show its version
+		received = Between(1, uint32(max(versionOf(tx.View, secret), 0)), Possible)
+	case isPending(tx.View, secret, version):
+		received, version, made = Between(version, version, Possible), 0, 0
 	}
 	k.path = strings.Clone(k.path) // or it would keep the whole request
 	from, _ := netip.ParseAddrPort(remote)
 	at.note(&k, &sighting{
 		secret: secret, kind: s.kindOf(tx.View, who), name: who.Name, who: describe(tx.View, who, from.Addr()), expires: batchExpiry(who), wrapped: wrapped,
-		version: version, made: made, first: now.Unix(), last: now.Unix(), fresh: true,
+		version: version, made: made, received: received, first: now.Unix(), last: now.Unix(), fresh: true,
 	})
 }
 
@@ -137,11 +144,14 @@ func (m *memory) of(k *key) *shard {
 }
 
 // knows reports whether a read says nothing new.
-func (s *shard) knows(k *key, version uint32, made uint64, wrapped bool, now int64) bool {
+func (s *shard) knows(k *key, version uint32, made uint64, now int64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	x := s.seen[*k]
-	return x != nil && !newer(version, made, x.version, x.made) && (wrapped || !x.wrapped) && now-x.last < int64(again/time.Second)
+	if x == nil || x.wrapped {
+		return false
+	}
+	return version == x.version && made == x.made && now-x.last < int64(again/time.Second)
 }
 
 // note takes a sighting, or counts it as lost if there is no room.
@@ -149,6 +159,9 @@ func (s *shard) note(k *key, x *sighting) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if known := s.seen[*k]; known != nil {
+		if isRecreated := x.made > known.made && x.version <= known.version; known.fresh && !isRecreated {
+			x.received = x.received.Union(known.received).bounded()
+		}
 		if !newer(x.version, x.made, known.version, known.made) {
 			x.version, x.made = known.version, known.made
 		}
@@ -229,7 +242,7 @@ func (m *memory) news(now time.Time) (found []news) {
 		s.mu.Lock()
 		for k, x := range s.seen {
 			if x.fresh {
-				found = append(found, news{k, *x})
+				found = append(found, news{k, *x, x})
 			} else if now.Unix()-x.last >= int64(again/time.Second) {
 				delete(s.seen, k)
 			}
@@ -243,13 +256,19 @@ func (m *memory) news(now time.Time) (found []news) {
 type news struct {
 	key
 	sighting
+	// original is replaced in its shard by each later read that adds something.
+	original *sighting
 }
 
-func (n *news) reader() *peerv1.Reader {
-	return &peerv1.Reader{
+func (n *news) reader(withVersions bool) *peerv1.Reader {
+	x := &peerv1.Reader{
 		Kind: n.kind, Id: idOf(n.id, n.address), Name: n.name, First: n.first, Last: n.last, Version: n.version, Made: n.made,
 		Who: n.who, Expires: n.expires, Wrapped: n.wrapped, Instance: n.instance,
 	}
+	if withVersions && n.received != nil {
+		x.Received = encodeVersions(n.received)
+	}
+	return x
 }
 
 // told notes that the leader knows a sighting, unless there is a newer one.
@@ -258,7 +277,7 @@ func (m *memory) told(n *news) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch x := s.seen[n.key]; {
-	case x == nil || *x != n.sighting:
+	case x != n.original:
 	case x.extra:
 		s.forget(&n.key, x)
 	default:

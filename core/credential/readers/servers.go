@@ -57,11 +57,11 @@ func LastLoss(root *state.View, now time.Time) (last int64, err error) {
 // WorkerInstance is the Reader.Instance of a caller that has taken rotation steps.
 const WorkerInstance = "rotation-worker"
 
-// NoteWorker records that the caller got a secret's newest version for a rotation step. The caller
-// counts as a stopped instance, so that no rotation waits for it.
-func (s *Store) NoteWorker(ctx context.Context, call *engine.Call, secret string, newest uint32) error {
+// NoteWorker records that the caller got a secret's newest version for a rotation step, and perhaps
+// others. The caller counts as a stopped instance, so that no rotation waits for it.
+func (s *Store) NoteWorker(ctx context.Context, call *engine.Call, secret string, newest uint32, others Versions) error {
 	tx, x := state.Whole(call.Tx), s.caller(ctx, call)
-	x.Instance, x.Version = WorkerInstance, newest
+	x.Instance, x.Version, x.Received = WorkerInstance, newest, encodeVersions(others.Union(Between(newest, newest, Certain)))
 	r, err := load(tx, secret, call.Now)
 	if err != nil || !archive(r, x) {
 		return err

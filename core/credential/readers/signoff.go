@@ -3,7 +3,6 @@ package readers
 import (
 	"context"
 	"slices"
-	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
@@ -75,16 +74,10 @@ func (s *Store) hasConfirmed(ctx context.Context, call *engine.Call, secret, ins
 func depart(r *peerv1.ReadersRecord, caller *peerv1.Reader) {
 	i := slices.IndexFunc(r.Readers, func(x *peerv1.Reader) bool { return x.Id == caller.Id && x.Instance == "" })
 	if i < 0 {
+		caller.Received = encodeVersions(nil)
 		i, r.Readers = len(r.Readers), append(r.Readers, caller)
 	}
 	x := r.Readers[i]
 	x.Untracked = false
-	x.SignedOff, x.Confirms = caller.Last, x.Confirms && x.Kind != Person // see Census.Restarting
-}
-
-// RestartTime exceeds the kubelet's longest pause before it restarts a container.
-const RestartTime = 6 * time.Minute
-
-func isRestarting(x *peerv1.Reader, now time.Time) bool {
-	return x.Confirms && x.Kind != Person && x.SignedOff > now.Add(-RestartTime).Unix()
+	x.SignedOff, x.Confirms = caller.Last, x.Confirms && x.Kind != Person // see Restarting
 }

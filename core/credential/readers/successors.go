@@ -23,17 +23,6 @@ func belongsToToken(x *peerv1.Reader) bool {
 	return x.Instance != "" && x.Kind == Token && x.Who != nil && x.Who.EntityId == ""
 }
 
-// isCutOff reports whether the token of a running instance has ended. The program can neither get a
-// change nor sign off, so nothing shows whether it still runs. A machine with an entity logs in
-// again automatically, but a person's program does not.
-func isCutOff(v *state.View, x *peerv1.Reader, now time.Time) bool {
-	return x.SignedOff == 0 && (belongsToToken(x) || hasPersonalToken(x)) && hasEnded(v, x, now)
-}
-
-func hasPersonalToken(x *peerv1.Reader) bool {
-	return x.Kind == Person && x.Who != nil && x.Who.Serial == ""
-}
-
 func successorsAmong(all []*peerv1.Reader) successors {
 	s := successors{}
 	for _, x := range all {

@@ -3,6 +3,7 @@ package variables
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"maps"
 	"slices"
 	"strings"
@@ -27,6 +28,8 @@ type Copy struct {
 	Values [][]byte
 	// Guessable says that the values can be equal by chance.
 	Guessable bool
+	// isInside says that no value is equal, and one only contains a match.
+	isInside bool
 }
 
 // Copies returns every field whose current value has one of the given values, in the KV secrets and
@@ -50,6 +53,16 @@ func Matching(values [][]byte) Matcher {
 		}
 	}
 	return func(value []byte) bool { return wanted[fingerprint.Digest(value)] }
+}
+
+// keysInside returns the generated words in a credential that is one line of text, such as JSON or
+// a list. Each can be the real credential, and outlast an edit of the text. The lines of a file are
+// omitted, because unrelated keys have the same header.
+func keysInside(credential []byte) [][]byte {
+	if bytes.Contains(credential, []byte("\n")) && !json.Valid(credential) {
+		return nil
+	}
+	return inventory.KeysIn(credential)
 }
 
 // tokenIn returns the generated word that ends a webhook URL or "Bearer TOKEN", or nil.
@@ -137,8 +150,9 @@ func (c *Copy) match(values [][]byte, wanted Matcher) {
 	if len(c.Values) > 0 {
 		return
 	}
+	c.isInside = true
 	for _, value := range values {
-		if !bytes.ContainsAny(value, " \n=:<@,;") {
+		if !bytes.ContainsAny(value, " \n=:<@,;\"'") {
 			continue
 		}
 		for _, p := range fingerprint.Parts(value) {

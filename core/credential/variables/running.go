@@ -31,7 +31,7 @@ func (q *Query) RunningLeaks(config reference.Place) (RunningLeaks, error) {
 	}
 	for program, r := range s.programsOf(config) {
 		for _, name := range s.leakedIn(config, program) {
-			if r.Untracked {
+			if r.State == readers.CutOff {
 				s.out.CutOff[name] = append(s.out.CutOff[name], cmp.Or(r.Name, r.ID)+" on "+cmp.Or(r.Host, "an unknown host"))
 			} else {
 				s.out.Holders[name] = append(s.out.Holders[name], cmp.Or(r.Name, r.ID))
@@ -55,7 +55,7 @@ func (s *runningSearch) programsOf(p reference.Place) map[string]readers.Reader 
 		census, err := s.Readers.Of(s.Tx.View, s.keyOf(p))
 		s.confirmed[p], s.err = map[string]readers.Reader{}, cmp.Or(s.err, err)
 		for _, r := range census.Current {
-			if r.Confirms {
+			if r.HasConfirmed() {
 				s.confirmed[p][r.ID+" "+r.Instance] = r
 			}
 		}

@@ -97,3 +97,16 @@ func UseRole(v *state.View, m *mount.Mount, record string) bool {
 	}
 	return UseMethod(v, m)
 }
+
+// NameOfPerson is NameOf for an entity ID. It returns "" unless the entity has a person's login.
+func (d Directory) NameOfPerson(v *state.View, id string) string {
+	e, _ := d.Identities.Find(v.Begin(false), id) // a report keeps the recorded name of a damaged entity
+	if e == nil {
+		return ""
+	}
+	logins := d.LoginsOf(v, e)
+	if !slices.ContainsFunc(logins, func(l Login) bool { return UseMethod(v, l.Mount) }) {
+		return ""
+	}
+	return logins[0].String()
+}

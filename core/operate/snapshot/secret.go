@@ -42,6 +42,13 @@ func (b *restoration) oneSecret(ctx context.Context, root *namespace) error {
 		return err
 	}
 	action, reason := m.decide(before, t, path, saved)
+	if pendingAt := t.engine.Restorer.Pending; pendingAt != nil && action != actionSkip {
+		if pending, err := n.get(entry.Id + "/" + pendingAt(path)); err != nil {
+			return err
+		} else if pending != nil {
+			reason = strings.TrimPrefix(reason+"; "+lacksPending, "; ")
+		}
+	}
 	if m.count(t.path+path, action, reason); r.Verify {
 		return nil
 	}
@@ -148,3 +155,6 @@ func (b *restoration) targetOf(n *namespace, saved *peerv1.MountTable_Entry, pat
 		saved: b.Mounts.Saved(now, saved), live: m,
 	}, nil
 }
+
+const lacksPending = "the snapshot also has the pending value of a rotation, which is not restored, and may be the only one that works; " +
+	"to get it, restore the snapshot into a new cluster, or have the account reset with 'conclave env schedule NAME --sql'"

@@ -58,9 +58,9 @@ func serviceTokenList() *cobra.Command {
 		if err != nil {
 			return blameOlderServer(c, err)
 		}
-		table := cli.NewTable("NAME", "CREATED BY", "LAST USE", "RUNNING", "EXPIRES", "ID")
+		table := cli.NewTable("NAME", "CREATED BY", "LAST USE", "RUNNING", "NOT RESPONDING", "EXPIRES", "ID")
 		for _, t := range r.Tokens {
-			table.Add(t.Name, t.CreatedBy, lastUse(t), fmt.Sprint(len(t.Running)), cli.FormatTime(t.Expires.AsTime()), t.Id)
+			table.Add(t.Name, t.CreatedBy, lastUse(t), fmt.Sprint(len(t.Running)), cli.FormatNonZero(t.GetNotResponding()), cli.FormatTime(t.Expires.AsTime()), t.Id)
 		}
 		return cli.ShowMessage(c, r, table.Or(cli.Line("The app has no valid service tokens. Create one with `conclave app token create`.")))
 	})
@@ -68,6 +68,8 @@ func serviceTokenList() *cobra.Command {
 
 func lastUse(t *conclavev1.ServiceToken) string {
 	switch {
+	case t.LastUse != nil && t.Incomplete:
+		return cli.FormatTime(t.LastUse.AsTime()) + " or later"
 	case t.LastUse != nil:
 		return cli.FormatTime(t.LastUse.AsTime())
 	case t.Incomplete:

@@ -78,13 +78,13 @@ func detailFacts(d *conclavev1.VariableDetails) cli.Facts {
 	}
 	for _, r := range d.Readers {
 		if r.State == "wrote" {
-			add("Written by", r.Name, "")
+			add("Written by", cmp.Or(r.GetPerson(), r.Name), map[bool]string{true: "uncertain"}[r.Uncertain])
 		} else {
-			add("Read by", r.Name, readerState(r))
+			add("Read by", cmp.Or(r.GetPerson(), r.Name), readerState(r))
 		}
 	}
 	for _, r := range d.Outdated {
-		add("Earlier value", r.Name, readerState(r))
+		add("Earlier value", cmp.Or(r.GetPerson(), r.Name), readerState(r))
 	}
 	return append(facts, scheduleFacts(d.Rotation)...)
 }

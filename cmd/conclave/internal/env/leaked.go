@@ -1,6 +1,7 @@
 package env
 
 import (
+	"cmp"
 	"fmt"
 	"path"
 	"slices"
@@ -91,7 +92,8 @@ func leakText(r *conclavev1.LeakReport) string {
 		if status == "stopped" {
 			status = "last at " + cli.FormatTime(x.Last.AsTime())
 		}
-		readers[x.Name] = append(readers[x.Name], status)
+		name := cmp.Or(x.GetPerson(), x.Name)
+		readers[name] = append(readers[name], status)
 	}
 	row("Used by", users...)
 	for _, name := range namesOf(readers) {

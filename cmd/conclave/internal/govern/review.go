@@ -127,7 +127,7 @@ func decide(decision, short string) *cobra.Command {
 	var rest bool
 	c := &cobra.Command{
 		Use: decision + " REVIEW [GRANT...]", Short: short, Args: cli.Positional("REVIEW", "[GRANT...]"),
-		Long:    short + ". GRANT is an ID, or an identity for all its grants.",
+		Long:    short + ". GRANT is an ID, or an identity or METHOD:NAME for all its grants.",
 		Example: "  conclave access review " + decision + " payments entity:ada",
 		RunE: onReview(func(c *cobra.Command, api client.Access, r *conclavev1.AccessReview, names []string) error {
 			ids, err := selectGrants(r, names, rest)
@@ -154,18 +154,30 @@ func selectGrants(r *conclavev1.AccessReview, names []string, undecided bool) (i
 	}
 	known := map[string]bool{}
 	for _, g := range r.Grants {
-		name := strings.TrimPrefix(g.Namespace+"/"+g.Identity, "/")
-		known[g.Id], known[name] = true, true
-		if undecided && g.Decision == "" || slices.Contains(names, g.Id) || slices.Contains(names, name) {
+		isSelected := undecided && g.Decision == ""
+		for _, name := range namesOfGrant(g) {
+			known[name], isSelected = true, isSelected || slices.Contains(names, name)
+		}
+		if isSelected {
 			ids = append(ids, g.Id)
 		}
 	}
 	for _, name := range names {
 		if !known[name] {
-			return nil, fmt.Errorf("the review has no grant or identity %q; run 'conclave access review show %s'", name, r.Id)
+			return nil, fmt.Errorf("the review has no grant or identity %q; write a person as METHOD:NAME, or run 'conclave access review show %s'", name, r.Id)
 		}
 	}
 	return ids, nil
+}
+
+// namesOfGrant returns what selects a grant: its ID, its identity, and the name that "team show"
+// has.
+func namesOfGrant(g *conclavev1.ReviewedGrant) []string {
+	names := []string{g.Id, strings.TrimPrefix(g.Namespace+"/"+g.Identity, "/")}
+	if g.Name != nil {
+		names = append(names, strings.TrimPrefix(g.Namespace+"/"+g.GetName(), "/"))
+	}
+	return names
 }
 
 func signOff() *cobra.Command {

@@ -1,6 +1,7 @@
 package kv
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -64,7 +65,7 @@ func readerTable(title string, all []client.Reader) cli.Table {
 		if r.Unread {
 			confirmed = "unread"
 		}
-		t.Add(r.Name, r.Kind, cli.FormatNonZero(r.Version), confirmed, cli.FormatTime(r.First), cli.FormatTime(r.Last), r.ID, r.Entity, yes[r.Wrapped],
+		t.Add(cmp.Or(r.Person, r.Name), r.Kind, cli.FormatNonZero(r.Version), confirmed, cli.FormatTime(r.First), cli.FormatTime(r.Last), r.ID, r.Entity, yes[r.Wrapped],
 			r.Host, r.Instance, yes[r.Untracked])
 	}
 	return t

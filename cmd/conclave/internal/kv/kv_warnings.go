@@ -88,8 +88,9 @@ func checkSameReferences(c *cobra.Command, kv *client.KV, old *client.Secret) er
 	} else {
 		cli.Warn(c, "the latest version cannot be read, and any references that it has may remain; `conclave env rollback` restores references too")
 	}
-	if !maps.Equal(current.References(), old.References()) || !slices.Equal(current.Files(), old.Files()) {
-		return fmt.Errorf("version %d has other references or files, which this command cannot restore; use `conclave env rollback %[1]d` with --app and --env", old.Version)
+	isSame := maps.Equal(current.References(), old.References()) && slices.Equal(current.Files(), old.Files())
+	if !isSame || !slices.Equal(current.Includes(), old.Includes()) {
+		return fmt.Errorf("version %d has other references, files or shared sets, which this command cannot restore; use `conclave env rollback %[1]d` with --app and --env", old.Version)
 	}
 	return nil
 }

@@ -1,0 +1,126 @@
+package lifecycle_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/iam/hold"
+	"github.com/conclave-secrets/conclave/core/operate/snapshot"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
+)
+
+func (m *model) expect(got any, parts ...string) {
+	m.Helper()
+	service{m.Stage}.expect(got, parts...)
+}
+
+func (m *model) listed() any { return m.Op(engine.Read, "sys/variables/web/shop/prod", "") }
+
+func (m *model) custom() any {
+	return m.Op(engine.Read, "secret/metadata/"+modelSecret, "")["metadata"]
+}
+
+func TestAnIdlePasswordOutlastsOverlap(t *testing.T) {
+	t.Parallel()
+	for name, end := range map[string]func(*model){
+		"in place": func(m *model) {
+			m.expect(m.Write(modelSchedule+"/schedule", `{"rotator": "database"}`), "idle account shop_b")
+		},
+		"stopped": func(m *model) { m.Op(engine.Delete, modelSchedule, "") },
+	} {
+		for _, format := range []uint64{6, 7} {
+			withSchedule(t, fmt.Sprint(name, format), func(s *scheduled) {
+				s.SetFormat(format)
+				m := newModel(s, "database/overlap", "first-password")
+				m.expect(m.listed(), "!unproven")
+				end(m)
+				m.expect(m.listed(), "status:unproven", "idle account shop_b", "--revoked")
+				m.expect(m.RotationState(modelSecret), "unproven")
+				m.Write(modelSchedule+"/control", `{"action": "revoked"}`)
+				m.expect(m.listed(), "!unproven")
+			})
+		}
+	}
+	withSchedule(t, "after a leak", func(s *scheduled) {
+		m := newModel(s, "database/overlap", "first-password")
+		m.Write(modelSchedule+"/schedule", `{"rotator": "database"}`)
+		m.issuer.rotator, m.issuer.accepted[""] = "database", "first-password"
+		m.happen("leak")
+		for m.work(true, true) {
+		}
+		m.expect(m.listed(), "status:leaked", "idle account shop_b")
+		m.expect(m.RotationState(modelSecret)["proof"], "Not revoked", "shop_b")
+	})
+	withSchedule(t, "without the SQL", func(s *scheduled) {
+		m := &model{scheduled: s}
+		s.Write("sys/variables/web/shop/prod", `{"set": [{"name": "URL", "value": %q}]}`, "postgres://shop:"+"first-password@db.example/shop")
+		s.Write(modelSchedule+"/schedule", `{"rotator": "database/overlap", "worker": "web/rotator"}`)
+		s.Op(engine.Delete, modelSchedule, "")
+		m.expect(m.listed(), "!unproven")
+	})
+}
+
+func TestAWrittenBackPasswordKeepsItsProofUntilACheck(t *testing.T) {
+	t.Parallel()
+	withSchedule(t, "kv rollback", func(s *scheduled) {
+		m := newModel(s, "database", "first-password")
+		m.settle()
+		m.Write("secret/data/"+modelSecret, `{"data": {"value": "first-password"}}`)
+		m.expect(m.listed(), "status:rotation-failed", "version 1, which its issuer has rejected")
+		m.issuer.accepted[""] = "first-password" // an administrator resets it
+		for m.work(true, true) {
+		}
+		m.expect(m.listed(), "!has rejected")
+	})
+}
+
+func TestRotationsSurviveMetadataWrites(t *testing.T) {
+	t.Parallel()
+	withSchedule(t, "database", func(s *scheduled) {
+		m := newModel(s, "database", "first-password")
+		m.settle()
+		m.Write("secret/metadata/"+modelSecret, `{"custom_metadata": {"rotation_period": "mine", "account": "mine"}}`)
+		m.Write("secret/metadata/"+modelSecret, `{"custom_metadata": {"ticket": "OPS-1"}}`)
+		m.expect(m.custom(), "rotation_worker:web/rotator/prod", "rotation_verified", "retired_version:1", "rejected_by", "OPS-1", "!mine")
+		m.Write("secret/metadata/"+modelSecret, `{"custom_metadata": {"rotation_worker": "", "rotation_verified": ""}}`)
+		m.expect(m.custom(), "!rotation_worker")
+		m.pass(time.Minute)
+		for m.work(true, true) {
+		}
+		m.expect(m.custom(), "rotation_worker:web/rotator/prod", "rotation_verified")
+	})
+}
+
+// The password that a program had kept passed for the replacement of a leaked one.
+func TestAReturnedPasswordIsNoReplacement(t *testing.T) {
+	t.Parallel()
+	withSchedule(t, "database", func(s *scheduled) {
+		m := newModel(s, "database", "first-password")
+		m.Write("sys/variables/web/shop/prod/leaked", `{"names": "URL"}`)
+		rotated := m.RotationState(modelSecret)["rotated"]
+		m.Advance(time.Hour)
+		m.CommitDirectly(func(tx *state.Tx) error {
+			return hold.BeginTimelineIn(tx, hold.Loss{LostWrites: new(conclavev1.LostWrites)}, m.Node.Now())
+		})
+		in := &conclavev1.ClaimStepRequest{Secret: "secret/" + modelSecret, Host: "w1", Kept: `{"value": "kept-password"}`}
+		step := m.worker.Must(engine.Write, workerSteps+"claim", in).(*conclavev1.RotationStep)
+		m.expect(m.report(step, &stepReport{Issued: step.Pending}), "<nil>")
+		m.expect(m.stored("current").Value, "kept-password")
+		m.expect(m.RotationState(modelSecret), fmt.Sprint("rotated:", rotated))
+		m.expect(m.listed(), "status:leaked", "is not replaced yet")
+		m.expect(m.Op(engine.Read, "sys/variables/web/shop/prod/variables/URL", ""), "A leak mark from shortly before")
+	})
+}
+
+func TestRestoreOfOneSecretNamesItsPendingValue(t *testing.T) {
+	t.Parallel()
+	withSchedule(t, "script", func(s *scheduled) {
+		s.take("create set", &stepReport{})
+		saved := s.Snapshot()
+		s.take("test finish", &stepReport{OldRejected: true})
+		service{s.Stage}.expect(s.MustRestore(&snapshot.Request{Secret: "secret/" + shopKey}, saved), "pending value", "--sql")
+	})
+}
