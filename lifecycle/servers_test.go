@@ -111,6 +111,21 @@ func TestABadValueReachesOneServer(t *testing.T) {
 	}
 }
 
+// An adoption restarts the programs before the cluster has heard of the agent.
+func TestATurnBeforeTheFirstConfirmationHidesNoFailure(t *testing.T) {
+	t.Parallel()
+	s := newShop(t)
+	a, b := s.enroll("adopted"), s.adopt("web2", "")
+	a.Must(engine.Write, shopApp+"/servers", &conclavev1.ReportServerRequest{Host: "web1", Secrets: []*conclavev1.ServerSecret{{Path: "secret/data/" + shopKey, Files: "{}"}}})
+	s.wantTurn(a, "granted")
+	endTurn(a, "ok")
+	a.ConfirmAs("AGENT", shopKey, s.version)
+	s.put()
+	s.wantTurn(a, "granted")
+	endTurn(a, "failed")
+	s.wantTurn(b, "failed on web1")
+}
+
 func TestReleasedClientsSeeThatServersJoined(t *testing.T) {
 	t.Parallel()
 	s := newShop(t)

@@ -140,13 +140,16 @@ func (s *Store) ProgramsOutside(v *state.View, secret, app string) (all []Progra
 	return all, nil
 }
 
-// OwnProgram returns a copy of the caller's most recent instance, or a new one with an ID. It is
-// for a caller that reports in place of its agent.
+// OwnProgram is for a caller that reports in place of its agent. It returns a copy of the agent's
+// most recent instance. While none is known, a placeholder with the given ID takes the reports.
 func (s *Store) OwnProgram(ctx context.Context, call *engine.Call, id string) (own Program, err error) {
 	v, caller := state.Whole(call.Tx).View, s.caller(ctx, call)
 	rank := func(p Program) int64 {
-		if p.HasStopped() {
+		switch {
+		case p.HasStopped():
 			return 0
+		case p.Caller.Instance == id: // it can be younger than the agent, whose reads are reported late
+			return 1
 		}
 		return p.Caller.First
 	}
