@@ -124,3 +124,21 @@ func TestRestoreOfOneSecretNamesItsPendingValue(t *testing.T) {
 		service{s.Stage}.expect(s.MustRestore(&snapshot.Request{Secret: "secret/" + shopKey}, saved), "pending value", "--sql")
 	})
 }
+
+// The new cluster had the epoch in which the old one had last checked the password.
+func TestARestoreAfterAFailoverAsksForACheck(t *testing.T) {
+	t.Parallel()
+	withSchedule(t, "script", func(s *scheduled) {
+		s.complete()
+		s.CommitDirectly(func(tx *state.Tx) error {
+			return hold.BeginTimelineIn(tx, hold.Loss{LostWrites: new(conclavev1.LostWrites)}, s.Node.Now())
+		})
+		s.take("check", &stepReport{})
+		next := s.Successor("newcluster")
+		var err error
+		if s.worker, err = tryEnroll(next, next.Op(engine.Write, "sys/apps/web/rotator/prod/identities/default/credential", "").Text("credential")); err != nil {
+			t.Fatal(err)
+		}
+		s.claim("check")
+	})
+}

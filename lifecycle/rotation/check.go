@@ -3,13 +3,17 @@ package rotation
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/redact"
 )
 
@@ -23,6 +27,18 @@ const minCheckPause, maxCheckPause = 15 * time.Second, 10 * time.Minute
 func (x *secret) wasRestored() bool {
 	checked := x.schedule.GetCheckedEpoch()
 	return checked != 0 && checked != x.epoch()
+}
+
+// uncheckRestored gives a schedule an epoch that no cluster reaches. A new cluster counts its own,
+// so it could otherwise have the one of the last check.
+func uncheckRestored(saved, _ *engine.Record) (*engine.Record, error) {
+	r := new(peerv1.ScheduleRecord)
+	if err := proto.Unmarshal(saved.Value, r); err != nil {
+		return nil, err
+	}
+	r.CheckedEpoch = math.MaxUint64
+	value, err := proto.Marshal(r)
+	return &engine.Record{Index: saved.Index, Value: value}, err
 }
 
 func (x *secret) needsCheck() bool {

@@ -59,7 +59,8 @@ func New(host domain.Host, mounts *mount.Router, inventory *inventory.Store, int
 	return &Store{host: host, mounts: mounts, inventory: inventory, intents: intents, webhooks: webhooks, readers: readers}
 }
 
-var recordKinds = engine.Declare(engine.RestoreWithCluster, policiesPrefix+"*", termsPrefix+"*", statesPrefix+"*", plansPrefix+"*", schedulesPrefix+"*")
+var recordKinds = append(engine.Declare(engine.RestoreWithCluster, policiesPrefix+"*", termsPrefix+"*", statesPrefix+"*", plansPrefix+"*"),
+	engine.Kind{Pattern: schedulesPrefix + "*", Restore: engine.RestoreWithCluster, Promotion: engine.Replicated, Adapt: uncheckRestored})
 
 // Domain has the routes of rotation and the leader's jobs.
 func (s *Store) Domain() domain.Domain {
