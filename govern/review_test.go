@@ -9,6 +9,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/auth/approle"
+	"github.com/conclave-secrets/conclave/auth/userpass"
 	"github.com/conclave-secrets/conclave/core/coretest"
 	"github.com/conclave-secrets/conclave/core/journal"
 	"github.com/conclave-secrets/conclave/crypto/ca"
@@ -24,7 +25,7 @@ type stage struct {
 }
 
 func setUpReview(t *testing.T) *stage {
-	s := &stage{Stage: coretest.New(t, coretest.Options{Methods: []engine.Engine{approle.Engine(), coretest.Directory("staff", true)}}).Unseal()}
+	s := &stage{Stage: coretest.New(t, coretest.Options{Methods: []engine.Engine{approle.Engine(), userpass.Engine(), coretest.Directory("staff", true)}}).Unseal()}
 	s.Write("sys/auth/approle", `{"type": "approle"}`)
 	s.Write("sys/auth/staff", `{"type": "staff"}`)
 	s.Secret("db", "web", "prod")
@@ -287,8 +288,9 @@ func TestSignOffRevokesNoKeptToken(t *testing.T) {
 // A review derived its grants from the existing secrets.
 func TestReviewListsTheRolesOfAnEmptyEnvironment(t *testing.T) {
 	s := setUpReview(t)
-	s.Person("erin")
-	s.Write("sys/teams/web", `{"admins": "erin", "environments": ["prod", "staging"]}`)
+	s.Write("sys/auth/userpass", `{"type": "userpass"}`)
+	s.Write("auth/userpass/users/erin", `{"password": "only-for-this-test"}`)
+	s.Write("sys/teams/web", `{"admins": "userpass:erin", "environments": ["prod", "staging"]}`)
 	s.start()
 	isErins := func(g *conclavev1.ReviewedGrant) bool { return strings.Contains(g.Identity, "erin") }
 	s.expect(s.decide(s.bob, isErins), "")
