@@ -24,7 +24,8 @@ func describe(v *state.View, c *access.Caller, from netip.Addr) *peerv1.Author {
 		who.EntityId = c.Entity.ID
 	}
 	// The lineage of a person's login or certificate names who invited them.
-	if isPersonal := c.Token.GetPerson() || c.Token == nil && c.Entity != nil && c.IsRoot(); !isPersonal {
+	isPersonalCertificate := c.Token == nil && c.Entity != nil && c.IsRoot()
+	if !c.Token.GetPerson() && !isPersonalCertificate {
 		who.Creators = c.Creators
 	}
 	if root, open := v.In(""); open && access.IsCertificate(c.Record) {

@@ -188,11 +188,13 @@ func add(r *peerv1.ReadersRecord, seen *peerv1.Reader) bool {
 	if known.SignedOff != 0 && (seen.Confirms || seen.Last > known.SignedOff) {
 		known.SignedOff, known.Confirms, known.Untracked, changed = 0, false, false, true
 	}
+	isUnversioned := known.Version == 0 && known.Made == 0
+	isLaterPlainRead := !seen.Wrapped && !seen.Confirms && seen.Last > known.Last
 	switch {
 	case known.Confirms && !seen.Confirms: // only the time of the read counts
 	case seen.Confirms && (!known.Confirms || known.Version != seen.Version || known.Made != seen.Made), newer(seen.Version, seen.Made, known.Version, known.Made):
 		known.Version, known.Made, known.Confirms, changed = seen.Version, seen.Made, seen.Confirms, true
-	case known.Version == 0 && known.Made == 0 && !seen.Wrapped && !seen.Confirms && seen.Last > known.Last: // see ReceivedSince
+	case isUnversioned && isLaterPlainRead: // see ReceivedSince
 		changed = true
 	}
 	if changed {
