@@ -15,6 +15,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/agent"
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/private"
 	"github.com/conclave-secrets/conclave/internal/span"
 )
@@ -59,7 +60,7 @@ func (p *Plan) chooseCache(ctx context.Context) error {
 		age = time.Duration(settings.GetMaxAgeSeconds()) * time.Second
 	}
 	if age == 0 && o.Cache {
-		return fmt.Errorf("the app allows no cache; a team admin can run `conclave app create %s --env %s --cache 14d`", h.Service, h.Environment)
+		return fmt.Errorf("the app allows no cache; a team admin can run `%s`", advice.For(h.Service, h.Environment, "").Command("app create --cache 14d"))
 	} else if age == 0 {
 		return nil
 	}

@@ -16,6 +16,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/crypto/ca"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 var errNoIdentity = errors.New("this server's certificate is missing, revoked or expired")
@@ -95,7 +96,7 @@ func (h *Host) ensureIdentity(ctx context.Context, token func() (string, error))
 		}
 	}
 	if err != nil {
-		return "", fmt.Errorf("cannot enroll this server: %w\nA team admin gets a new token with `conclave app credential %s --env %s --id adopted`", err, h.Service, h.Environment)
+		return "", fmt.Errorf("cannot enroll this server: %w\nA team admin gets a new token with `%s`", err, advice.For(h.Service, h.Environment, "").Command("app credential --id adopted"))
 	}
 	h.changed = true
 	h.Log("enrolled this server")

@@ -14,6 +14,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/rotator"
 	"github.com/conclave-secrets/conclave/scan"
 )
@@ -98,7 +99,7 @@ func (x *Rotation) consider(ctx context.Context, s *secret) error {
 		return fmt.Errorf("%s was not stored as a password, so its files cannot follow a static role; omit --connection", s.name())
 	}
 	if s.scheduled() && x.options.Connection != "" {
-		return fmt.Errorf("a schedule rotates %s; first run `conclave env schedule %[1]s --stop`", s.name())
+		return fmt.Errorf("a schedule rotates %s; first run `%s`", s.name(), advice.For(x.host.Service, x.host.Environment, "").Command("env schedule %s --stop", s.name()))
 	}
 	named := len(x.options.Names) > 0
 	if s.account == nil {

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/reference"
 )
 
@@ -23,7 +24,7 @@ func (h *Host) Changed() bool { return h.changed }
 func (p *Plan) addShared(ctx context.Context) error {
 	h, c := p.host, p.catalog
 	if !c.hasApp {
-		return fmt.Errorf("this server cannot read the secrets of %s; have a team admin run `conclave app check`", h.app())
+		return fmt.Errorf("this server cannot read the secrets of %s; have a team admin run `%s`", h.app(), advice.For(h.Service, h.Environment, "").Command("app check"))
 	}
 	config, err := h.Cluster.KV(c.mount).Get(ctx, h.app()+"/config")
 	if errors.Is(err, client.ErrNotFound) {

@@ -56,6 +56,9 @@ type Options struct {
 	// Overrides replace or add variables of the only secret in Paths, before its references are
 	// resolved.
 	Overrides map[string]string
+	// Only, if set, limits the fields of that secret to these names, in which * stands for any
+	// text. Each must match a field.
+	Only []string
 	// Cache, if set, lets the program start during an outage.
 	Cache *Cache
 	// Worker, if set, is called for each app, OWNER/NAME/ENVIRONMENT, that rotates one of the
@@ -129,6 +132,9 @@ func Run(ctx context.Context, cluster *client.Client, o Options) (code int, err 
 	}
 	if len(o.Overrides) > 0 && len(o.Paths) != 1 {
 		return 0, errors.New("overrides require exactly one path")
+	}
+	if len(o.Only) > 0 && (len(o.Paths) != 1 || len(o.Mappings) > 0) {
+		return 0, errors.New("a selection of variables requires exactly one path, and no mappings")
 	}
 	for i, c := range o.Certificates {
 		if slices.ContainsFunc(o.Certificates[:i], func(other Certificate) bool { return other.Name == c.Name && other.Path == c.Path }) {
@@ -314,7 +320,7 @@ func (a *agent) start() (err error) {
 		Grace: a.Grace, Keeper: a.keeper, Stdout: a.masking.stdout, Stderr: a.masking.stderr, SignalProgramOnly: a.SignalProgramOnly,
 	})
 	if errors.Is(err, syscall.E2BIG) {
-		return fmt.Errorf("%w: the variables are too large together; store the largest with 'conclave env set --file', or run with --files", err)
+		return fmt.Errorf("%w: the variables are too large together; make the largest a file (see --file in 'conclave env set --help'), or run with --files", err)
 	} else if err != nil {
 		return err
 	}

@@ -27,6 +27,7 @@ func (o *Options) fileVariables(contents map[string]content) (map[string]string,
 	for _, path := range o.paths() {
 		for _, field := range contents[path].fileFields() {
 			switch _, overridden := o.overridesOf(path)[field]; {
+			case len(o.Only) > 0 && !dotenv.MatchesAny(o.Only, field):
 			case overridden && o.Files != "":
 				return nil, fmt.Errorf("your override of %s is a path, but --files writes contents: omit --files, or remove the override", field)
 			case !overridden && o.Files == "":

@@ -10,6 +10,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/agent/internal/render"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/dotenv"
 )
 
 // errUnread is no problem of its own: the target's subscription reports a value or the reason.
@@ -40,12 +41,16 @@ func (c content) hasLiteral(field string) bool {
 // literal returns the query for MOUNT/NAME. A team can be named "data".
 func literal(path string) render.Query { return render.Query{Verb: "read", Path: path, Literal: true} }
 
-// include adds the variables of shared sets. Each set becomes an input, like a target.
-func (r *rendering) include(c content, lookUp view) (content, error) {
+// merge adds the other layers of an environment. Each set becomes an input, like a target.
+func (r *rendering) merge(c content, overrides map[string]string, lookUp view) (content, error) {
 	if c.secret == nil {
 		return c, nil
 	}
-	s, err := c.secret.Include(func(t client.ReferenceTarget) (*client.Secret, error) {
+	parent, err := r.parentOf(c, lookUp)
+	if err != nil {
+		return c, err
+	}
+	s, err := c.secret.Merge(parent, overrides, func(t client.ReferenceTarget) (*client.Secret, error) {
 		q := literal(t.String())
 		r.referrers[q] = "the shared set " + path.Dir(path.Dir(t.Path))
 		switch set := lookUp(q); {
@@ -65,16 +70,37 @@ func (r *rendering) include(c content, lookUp view) (content, error) {
 	return merged, nil
 }
 
+// withUnwanted adds an empty override for each reference that no pattern selects, so that its
+// targets are not read and its roles issue nothing.
+func (c content) withUnwanted(overrides map[string]string, patterns []string) map[string]string {
+	if len(patterns) == 0 || c.secret == nil {
+		return overrides
+	}
+	all := map[string]string{}
+	for name := range c.secret.References() {
+		if !dotenv.MatchesAny(patterns, name) {
+			all[name] = ""
+		}
+	}
+	for _, x := range c.secret.Response().References {
+		for _, p := range x.Parts {
+			if p.Path == "" && dotenv.MatchesAny(patterns, x.Name) { // it must fail, and not become empty
+				delete(all, p.Field)
+			}
+		}
+	}
+	maps.Copy(all, overrides)
+	return all
+}
+
 // resolve returns the content with references and overrides as fields. Its targets become inputs.
 // Roles issue credentials for the variables in only, or for all if it is empty.
 func (r *rendering) resolve(c content, overrides map[string]string, only []string, lookUp view) (content, error) {
-	c, err := r.inherit(c, lookUp)
-	if err == nil {
-		c, err = r.include(c, lookUp)
-	}
+	c, err := r.merge(c, overrides, lookUp)
 	if err != nil {
 		return c, err
 	}
+	overrides = c.withUnwanted(overrides, r.wanted)
 	for t, variable := range c.targets(overrides) {
 		r.referrers[literal(t.String())] = variable
 		lookUp(literal(t.String()))

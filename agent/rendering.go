@@ -25,6 +25,8 @@ type rendering struct {
 
 	roles       roleUse
 	rejectFiles bool
+	// wanted is Options.Only.
+	wanted []string
 }
 
 // roleUse says what a rendering does with references to roles that issue credentials.

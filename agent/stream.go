@@ -135,7 +135,7 @@ func (f *feed) reportOf(ctx context.Context, q render.Query, u client.Update) *r
 	return r
 }
 
-var errNoVariables = errors.New("if the service has no variables yet, add them with 'conclave env set' or 'conclave env import'")
+var errNoVariables = errors.New("if the service has no variables yet, add them; see 'conclave env set --help'")
 
 // withAdvice returns the error of an update, with the likely cause of a missing secret.
 func (f *feed) withAdvice(ctx context.Context, u client.Update) error {

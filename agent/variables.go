@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+
+	"github.com/conclave-secrets/conclave/internal/dotenv"
 )
 
 // paths returns those that Run reads directly, in order.
@@ -39,6 +41,7 @@ func (o *Options) selection(path string) (only, except []string) {
 // render computes the variables or files of Run.
 func (o *Options) render(v view) *rendering {
 	r, contents := newRendering(), map[string]content{}
+	r.wanted = o.Only
 	lookUp := r.recording(v)
 	for _, path := range o.paths() { // a missing one keeps all roles from issuing
 		lookUp(literal(path))
@@ -53,8 +56,12 @@ func (o *Options) render(v view) *rendering {
 		if only != nil && !slices.ContainsFunc(only, func(field string) bool { return !input.content.hasLiteral(field) }) {
 			continue
 		}
-		var err error
-		if contents[path], err = r.resolve(input.content, o.overridesOf(path), only, lookUp); err != nil && r.err == nil {
+		c, err := r.resolve(input.content, o.overridesOf(path), only, lookUp)
+		if err == nil && len(o.Only) > 0 {
+			c.fields, err = selectFields(c.fields, o.Only)
+		}
+		contents[path] = c
+		if err != nil && r.err == nil {
 			r.err = fmt.Errorf("%s: %w", path, err)
 		}
 	}
@@ -71,6 +78,15 @@ func (o *Options) render(v view) *rendering {
 		}
 	}
 	return r
+}
+
+func selectFields(fields map[string]string, patterns []string) (map[string]string, error) {
+	names, err := dotenv.Select(slices.Sorted(maps.Keys(fields)), patterns)
+	selected := map[string]string{}
+	for _, name := range names {
+		selected[name] = fields[name]
+	}
+	return selected, err
 }
 
 // maxFileName leaves room for the suffix of a file that is being written.

@@ -1,13 +1,9 @@
 package client
 
 import (
-	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 )
@@ -23,34 +19,28 @@ func (s *Secret) PreviewOf() string { return s.previewOf }
 
 // Inherit returns a preview with the other variables of its parent, which is nil if the environment
 // has none yet. The result has the parent's path, and its references are not resolved.
-func (s *Secret) Inherit(parent *Secret) (_ *Secret, err error) {
+func (s *Secret) Inherit(parent *Secret) (*Secret, error) {
+	if parent != nil {
+		return s.merge(parent, s, nil, nil)
+	}
 	merged := *s
-	if merged.Path, merged.previewOf = s.previewOf, ""; parent == nil {
-		return &merged, nil
-	}
-	var fields, overrides map[string]json.RawMessage
-	if err := cmp.Or(parent.Decode(&fields), s.Decode(&overrides)); err != nil {
-		return nil, err
-	}
-	maps.Copy(fields, overrides)
-	merged.references = slices.DeleteFunc(slices.Clone(parent.references), func(r *conclavev1.Reference) bool { return !r.File && overrides[r.Name] != nil })
-	merged.data, err = encode(fields)
-	return &merged, err
+	merged.Path, merged.previewOf = s.previewOf, ""
+	return &merged, nil
 }
 
-// withParent returns any secret but a preview as it is.
-func (c *Client) withParent(ctx context.Context, s *Secret) (*Secret, error) {
+// parentOf returns nil unless the secret is a preview whose environment has variables.
+func (c *Client) parentOf(ctx context.Context, s *Secret) (*Secret, error) {
 	if s.previewOf == "" {
-		return s, nil
+		return nil, nil
 	}
 	parent, err := c.KV(s.mount).Get(ctx, s.previewOf)
 	if errors.Is(err, ErrNotFound) {
 		if d, failure := c.KV(s.mount).Describe(ctx, s.previewOf); errors.Is(failure, ErrNotFound) || failure == nil && d.Current == 0 {
-			return s.Inherit(nil)
+			return nil, nil
 		}
 	}
 	if err != nil {
 		return nil, fmt.Errorf("the preview inherits from %s: %w", s.previewOf, err)
 	}
-	return s.Inherit(parent)
+	return parent, nil
 }

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -62,14 +63,14 @@ func (c *Client) Resolve(ctx context.Context, s *Secret) (map[string]string, err
 
 // complete adds the variables of a preview's parent, and of included sets.
 func (c *Client) complete(ctx context.Context, s *Secret) (*Secret, error) {
-	s, err := c.withParent(ctx, s)
+	parent, err := c.parentOf(ctx, s)
 	if err != nil {
 		return nil, err
 	}
-	if err := c.checkNamespace(ctx, s); err != nil {
+	if err := c.checkNamespace(ctx, cmp.Or(parent, s)); err != nil {
 		return nil, err
 	}
-	return s.Include(func(t ReferenceTarget) (*Secret, error) { return c.KV(t.Mount).Get(ctx, t.Path) })
+	return s.Merge(parent, nil, func(t ReferenceTarget) (*Secret, error) { return c.KV(t.Mount).Get(ctx, t.Path) })
 }
 
 // checkNamespace rejects a secret that was read through a child namespace in its mount's path. The
@@ -110,15 +111,15 @@ func (s *Secret) Resolve(overrides map[string]string, read func(ReferenceTarget)
 	if sets := s.Includes(); len(sets) > 0 {
 		return nil, invalid("%s includes the shared set %s: use Client.Resolve, or call Secret.Include first", s.Path, sets[0])
 	}
-	own := reference.Content{Fields: s.literals(), References: s.references}
-	values := map[string]string{}
-	for v := range reference.Resolve(reference.Place{Path: s.Path}, own, overrides, func(p reference.Place) (reference.Content, error) {
+	e := reference.EnvironmentOf(reference.Place{Path: s.Path}, reference.Layers{Overrides: overrides, Service: s.content()}, func(p reference.Place) (reference.Content, error) {
 		if p.Issued() {
 			return reference.Content{}, invalid("the role issues credentials only to running programs; use `conclave run`, or agent.FollowWith in Go")
 		}
 		content, err := read(ReferenceTarget{p.Mount, p.Path, p.Static})
 		return reference.Content{Fields: content.Fields, Owner: content.Owner, Environment: content.Environment}, err
-	}) {
+	})
+	values := map[string]string{}
+	for v := range e.Variables() {
 		if failure, failed := errors.AsType[*reference.Error](v.Err); failed {
 			failure.Err = resolverError(failure.Err)
 			return nil, failure

@@ -2,8 +2,8 @@ package client
 
 import (
 	"encoding/json"
+	"slices"
 
-	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/reference"
 )
 
@@ -19,37 +19,79 @@ func (s *Secret) Includes() (names []string) {
 // Include returns a secret with the variables that its shared sets supply, or s if it includes
 // none. It calls read for each set, also after an error. The references of the result are not
 // resolved.
-func (s *Secret) Include(read func(ReferenceTarget) (*Secret, error)) (_ *Secret, err error) {
+func (s *Secret) Include(read func(ReferenceTarget) (*Secret, error)) (*Secret, error) {
 	if len(s.Includes()) == 0 {
 		return s, nil
 	}
-	stored := map[reference.Place]*Secret{}
-	sets := reference.SetsOf(reference.Place{Path: s.Path}, s.content(), func(p reference.Place) (reference.Content, error) {
+	return s.merge(s, nil, nil, read)
+}
+
+// Merge is Inherit and Include in one step, with overrides that take precedence over all layers,
+// also within the references of a shared set. Parent applies only to a preview. A secret that is no
+// preview and includes no set is returned as it is, so pass the overrides to Resolve too.
+func (s *Secret) Merge(parent *Secret, overrides map[string]string, read func(ReferenceTarget) (*Secret, error)) (*Secret, error) {
+	switch {
+	case s.previewOf != "" && parent == nil:
+		return s.Inherit(nil)
+	case s.previewOf != "":
+		return s.merge(parent, s, overrides, read)
+	case len(s.Includes()) == 0:
+		return s, nil
+	}
+	return s.merge(s, nil, overrides, read)
+}
+
+// merge returns a copy of s with the entries of an environment. The preview can be nil. Without
+// read, the result still includes its sets.
+func (s *Secret) merge(service, preview *Secret, overrides map[string]string, read func(ReferenceTarget) (*Secret, error)) (_ *Secret, err error) {
+	merged := *s
+	merged.references = nil
+	layers := reference.Layers{Overrides: overrides, Service: service.content()}
+	stored := map[reference.Origin]*Secret{reference.FromService: service}
+	if preview != nil {
+		merged.Path, merged.previewOf = preview.previewOf, ""
+		layers.Preview, stored[reference.FromPreview] = preview.literals(), preview
+	}
+	if read == nil {
+		merged.references = reference.Inclusions(service.references)
+		layers.Service.References = slices.DeleteFunc(layers.Service.References, reference.IsInclusion)
+	}
+	sets := map[reference.Place]*Secret{}
+	e := reference.EnvironmentOf(reference.Place{Path: merged.Path}, layers, func(p reference.Place) (reference.Content, error) {
 		set, err := read(ReferenceTarget{Mount: p.Mount, Path: p.Path})
 		if err != nil {
 			return reference.Content{}, err
 		}
-		stored[p] = set
+		sets[p] = set
 		return set.content(), nil
 	})
-	merged := *s
-	merged.references = nil
-	for _, r := range s.references {
-		if !reference.IsInclusion(r) {
-			merged.references = append(merged.references, &conclavev1.Reference{Name: r.Name, File: r.File, Parts: sets.Expand(r.Parts)})
-		}
-	}
-	var fields map[string]json.RawMessage
-	if err := s.Decode(&fields); err != nil {
-		return nil, err
-	}
-	for _, set := range sets {
+	for _, set := range e.Sets {
 		if set.Err != nil {
 			set.Err = resolverError(set.Err)
 			return nil, set.Failure()
 		}
-		if err := merged.takeFrom(set, stored[set.Place], fields); err != nil {
+		stored[reference.Origin(set.Name)] = sets[set.Place]
+	}
+	literals := map[reference.Origin]map[string]json.RawMessage{} // they keep their JSON types
+	for origin, layer := range stored {
+		var fields map[string]json.RawMessage
+		if err := layer.Decode(&fields); err != nil {
 			return nil, err
+		}
+		literals[origin] = fields
+	}
+	fields := map[string]any{}
+	for _, x := range e.Entries {
+		switch {
+		case x.Reference != nil:
+			merged.references = append(merged.references, x.Reference)
+		case x.Origin == reference.FromOverride:
+			fields[x.Name] = x.Text
+		default:
+			fields[x.Name] = literals[x.Origin][x.Name]
+		}
+		if x.File {
+			merged.references = append(merged.references, reference.FileMark(x.Name))
 		}
 	}
 	merged.data, err = encode(fields)
@@ -57,24 +99,7 @@ func (s *Secret) Include(read func(ReferenceTarget) (*Secret, error)) (_ *Secret
 }
 
 func (s *Secret) content() reference.Content {
-	return reference.Content{Fields: s.literals(), References: s.references, Owner: s.Metadata.Owner, Environment: s.Metadata.Environment}
-}
-
-// takeFrom adds the references that a set supplies to the secret, and its literals to fields.
-func (s *Secret) takeFrom(set reference.Set, stored *Secret, fields map[string]json.RawMessage) error {
-	var literals map[string]json.RawMessage
-	if err := stored.Decode(&literals); err != nil {
-		return err
-	}
-	for name, value := range literals {
-		if set.Supplies[name] {
-			fields[name] = value
-		}
-	}
-	for _, r := range set.References {
-		if set.Supplies[r.Name] {
-			s.references = append(s.references, r)
-		}
-	}
-	return nil
+	c := reference.Content{Fields: s.literals(), Owner: s.Metadata.Owner, Environment: s.Metadata.Environment}
+	c.References, c.Files = reference.Split(s.references)
+	return c
 }

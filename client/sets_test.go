@@ -53,7 +53,7 @@ func TestOverridesApplyToTheReferencesOfASet(t *testing.T) {
 			return TargetContent{Fields: content.Fields, Owner: "web", Environment: "dev"}, err
 		})
 		onServer := ""
-		for v := range reference.Resolve(reference.Place{Path: own.Path}, own.content(), c.overrides, read) {
+		for v := range reference.EnvironmentOf(reference.Place{Path: own.Path}, reference.Layers{Overrides: c.overrides, Service: own.content()}, read).Variables() {
 			if v.Name == "URL" || v.Name == "REPORTS" {
 				onServer += v.Value + strings.TrimPrefix(fmt.Sprint(v.Err), "<nil>")
 			}

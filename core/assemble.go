@@ -212,7 +212,8 @@ func (c *Core) buildCredential() {
 	c.intents = intent.New(c.host, c.mounts, c.backups)
 	c.leases = lease.New(c.host, c.mounts, c.tokens, c.intents, c.quotas)
 	c.inventory = inventory.New(c.host, c.mounts, c.intents, &c.feed)
-	c.variables = &variables.Store{Mounts: c.mounts, Guard: c.guard, Inventory: c.inventory, Readers: c.readers}
+	c.variables = &variables.Store{Mounts: c.mounts, Guard: c.guard, Inventory: c.inventory, Readers: c.readers, Policies: &c.access}
+	c.guard.IncludersOf = c.variables.IncludersOf
 	c.readers.Dependents, c.readers.NewestBetween = c.variables.DependentsAt, c.variables.NewestBetween
 	c.readers.NameOfPerson = func(v *state.View, id string) string { return c.people().NameOfPerson(v, id) }
 	c.inventory.Referenced = c.variables.Referenced

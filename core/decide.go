@@ -1,6 +1,7 @@
 package core
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -12,10 +13,12 @@ import (
 	"github.com/conclave-secrets/conclave/core/approval"
 	"github.com/conclave-secrets/conclave/core/approval/required"
 	"github.com/conclave-secrets/conclave/core/credential/readers"
+	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/trail"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/impact"
+	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 // decide finds what an authorized operation affects, and returns its denial or what must be
@@ -35,6 +38,11 @@ func (c *call) decide(a *attempt, op *Op, call *engine.Call) (d approval.Decisio
 	if err := c.permitImplied(a, op, effects.Implied); err != nil {
 		return d, err
 	}
+	for _, s := range d.Subjects {
+		if err := c.inheritFromIncluders(a, op, s); err != nil {
+			return d, err
+		}
+	}
 	if len(d.Subjects) > 0 {
 		a.tx.Guard(required.Fence)
 	}
@@ -45,6 +53,38 @@ func (c *call) decide(a *attempt, op *Op, call *engine.Call) (d approval.Decisio
 	}
 	d.Requirements, err = c.core.guard.Decide(judged)
 	return d, err
+}
+
+// inheritFromIncluders applies to a change of a shared set the control groups and denies of each
+// service that includes it: those for writing its variables, and those for the same route. It
+// requires no capability there. See docs/internals/design/secrets.md#approvals-of-includers.
+func (c *call) inheritFromIncluders(a *attempt, op *Op, set mount.Subject) error {
+	if c.identity == nil || c.identity.IsRoot() {
+		return nil
+	}
+	includers, err := c.core.variables.IncludersOf(a.tx, a.now, set)
+	for _, s := range includers {
+		at := a.from + c.core.mounts.PathOf(s.View, s.Mount.Prefix) + "/"
+		q := policy.Question{Path: at + "data/" + s.Name, Capability: policy.Update | policy.Patch, Now: a.now}
+		q.Environments = []string{s.View.Index(s.Mount.Prefix + s.Name).Environment}
+		questions := []policy.Question{q}
+		if set.Route != nil && !set.Tree {
+			q.Path, q.Capability = at+set.Route.Path(s.Name), access.CapabilityOf(op.Verb)
+			questions = append(questions, q)
+		}
+		for _, q := range questions {
+			if c.identity.ACL.Decide(&q).Reason == policy.Denied {
+				return fault.Wrap(trail.Reason(c.identity.ACL.Reason(&q)), fault.Denied,
+					"permission denied: a policy denies you this change in a service that includes the shared set; ask another member of the team to make it")
+			}
+			for _, f := range c.identity.ACL.Controls(&q) {
+				if !slices.Contains(op.controls, f) {
+					op.controls = append(op.controls, f)
+				}
+			}
+		}
+	}
+	return err
 }
 
 // implied is an authorized engine.ImpliedRequest.

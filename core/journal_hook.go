@@ -49,7 +49,20 @@ func (c *call) journalChange(a *attempt, t mount.Target, op *Op, call *engine.Ca
 	if environment != "" {
 		e.Environments = []string{environment}
 	}
+	if team != "" {
+		e.Sentence = cmp.Or(call.Sentence, describeRoute(declared.Kind, e, t.Route, op.Path))
+	}
 	return journal.Add(a.tx, a.now, journal.OfTeam(declared.Kind, team), e)
+}
+
+// describeRoute is the sentence of a route whose handler has none.
+func describeRoute(kind string, e *journal.Entry, r *engine.Route, path string) string {
+	about := &journal.Entry{Team: e.Team, Environments: e.Environments}
+	namesService := strings.HasPrefix(path, "sys/apps/") || strings.HasPrefix(path, "sys/variables/")
+	if parts := strings.Split(path, "/"); namesService && len(parts) >= 5 {
+		about.Team += "/" + parts[3]
+	}
+	return journal.Describe(kind, about) + ": " + r.Summary
 }
 
 func summarize(r *engine.Route, facts []engine.Fact) string {

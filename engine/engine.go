@@ -366,6 +366,8 @@ type Call struct {
 	Warnings []string
 	// Facts are added by Audit.
 	Facts []Fact
+	// Sentence is set by Narrate.
+	Sentence string
 	// Permit authorizes an implied request before the route carries it out. Only open routes have
 	// it.
 	Permit func(ImpliedRequest) error

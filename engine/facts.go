@@ -80,6 +80,10 @@ func (c *Call) DescribeChange(format string, args ...any) {
 	c.Audit(FactChange, fmt.Sprintf(format, args...))
 }
 
+// Narrate says what a journaled request has done, for a team's activity. The sentence follows the
+// caller's name, and has no secret, path or ID.
+func (c *Call) Narrate(format string, args ...any) { c.Sentence = fmt.Sprintf(format, args...) }
+
 // SaysWhatChanged selects the facts that say what was granted to whom, or destroyed.
 func SaysWhatChanged(name string) bool {
 	return strings.HasSuffix(name, "_added") || strings.HasSuffix(name, "_removed") ||

@@ -40,7 +40,7 @@ func TestSetsSupplyWhatAServiceLacks(t *testing.T) {
 	s.expect(origins(), "HOST:web/extra>web/common")
 	s.expect(s.Op(engine.Read, dev+"/variables/URL", ""), "secret/web/extra/dev/config", "set:web/common")
 	s.expect(s.Write(extraSet, `{"set": [{"name": "HOST", "value": "other"}], "dry_run": true}`), "web/orders (dev), whose programs restart")
-	s.expect(s.Write(commonSet, `{"set": [{"name": "port", "value": "3"}]}`), "!web/orders")
+	s.expect(s.Write(commonSet, `{"set": [{"name": "port", "value": "3"}]}`), "!restart")
 
 	s.Rejects(engine.Write, dev, `{"unset": "HOST"}`, "comes from the shared set web/extra")
 	s.Rejects(engine.Write, dev, `{"set": [{"name": "A", "value": "${NONE}", "reference": true}]}`, "neither the service nor its sets")

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/exposure/logins"
 	"github.com/conclave-secrets/conclave/rotator/account"
 )
@@ -104,7 +105,7 @@ func newDatabase(s *conclavev1.RotationStep, host string) (database, error) {
 }
 
 // runSetup is the advice for a database that lacks a part of the setup.
-const runSetup = "have an administrator run the output of 'conclave env schedule NAME --sql'"
+const runSetup = "have an administrator run the output of '" + advice.AnySchedule + " --sql'"
 
 func unchangedIsPermanent(err error) error {
 	if errors.Is(err, account.ErrUnchanged) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/rotator/account"
 )
 
@@ -40,7 +41,7 @@ func (d inPlace) checkOptional(ctx context.Context, r Request) error {
 		case failure != nil && !r.Compromised:
 			err = fmt.Errorf("a variable has the address %s: %w", where(d.all[i]), failure)
 		case failure == nil && other.facts.Identity != saved.facts.Identity && !isStandby:
-			err = permanent{fmt.Errorf("a variable has %s at %s, which is neither the schedule's account nor a standby; check it, and run 'conclave env schedule NAME'", other.User, where(other.Account))}
+			err = permanent{fmt.Errorf("a variable has %s at %s, which is neither the schedule's account nor a standby; check it, and run '%s'", other.User, where(other.Account), advice.AnySchedule)}
 		}
 	}
 	return err

@@ -34,6 +34,9 @@ const (
 func (s *setup) askConsole() error {
 	isAnswering := s.asked && s.MayAsk()
 	if s.ConsoleURL != "" || !isAnswering || !s.ownsConfig() {
+		if s.asked && cmp.Or(s.ConsoleURL, s.node.UIURL) == "" {
+			s.Printf("Skipped the question for the console's address. To let people join in a browser, repeat this command later with --console-url.")
+		}
 		return s.checkConsole()
 	}
 	err := s.ask("console-url", "", "Console URL (needs a certificate that browsers trust; Enter for none)", "", func(text string) error {
@@ -159,6 +162,36 @@ install -m 640 -g conclave "$RENEWED_LINEAGE/fullchain.pem" %s
 `, s.ConsoleCert, consoleKeyFile, consoleCertFile)
 	s.Printf("Copied the console's certificate. %s copies each renewal.", certbotHook)
 	return cmp.Or(writePublic(certbotHook, hook), os.Chmod(certbotHook, 0o755))
+}
+
+// planLaterConsole gives a node that is already set up the console's address. It does not restart
+// the node, because that can seal the cluster.
+func (s *setup) planLaterConsole() ([]step, error) {
+	if origin, _ := consolelink.Parse(s.ConsoleURL); s.node.UIURL != "" && string(origin) == s.node.UIURL {
+		return nil, errDone
+	}
+	if err := s.checkConsole(); err != nil {
+		return nil, err
+	}
+	settings := s.consoleSettings(s.node)
+	if !s.ownsConfig() || s.node.UIURL != "" {
+		s.warn("setup does not change %s, because it is your own or has another address; put these settings in it, and restart the node:\n%s", s.configFile(), settings)
+		return nil, errDone
+	}
+	_, present, _ := strings.Cut(contents(defaultConfig), "\n")
+	s.newConfig = withChecksum(present + settings)
+	return []step{{"add the console's address to " + defaultConfig, func(ctx context.Context) error {
+		if err := s.installConsoleCertificate(ctx); err != nil {
+			return err
+		}
+		if err := os.WriteFile(defaultConfig, []byte(s.newConfig), 0o644); err != nil { // it keeps its owner and mode
+			return err
+		}
+		s.result.Summary = "Added the console's address to " + defaultConfig + ". It is not served or verified yet. Next:\n" +
+			"1. Run 'sudo systemctl restart conclave'. A node without a seal or an unsealed peer then needs key shares.\n" +
+			"2. To let operators invite people in the console, give them the policy " + invitePolicy + "; see docs/get-started/console.md."
+		return s.Report(s.result)
+	}}}, nil
 }
 
 // allowInvitations is for the operators' logins. A browser has no operator certificate.

@@ -189,6 +189,8 @@ func (s *setup) planRest() ([]step, error) {
 	switch {
 	case differs, s.Team != j.Team, strings.ReplaceAll(strings.Join(s.Operators, ","), " ", "") != strings.Join(j.Operators, ","):
 		return nil, errors.New("this node's cluster was initialized with other answers, and nothing was changed; omit --operator, --team, --seal and --empty")
+	case j.Done && s.ConsoleURL != "":
+		return s.planLaterConsole()
 	case j.Done:
 		return nil, errDone
 	case !exists(s.keyFile()):

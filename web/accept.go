@@ -169,7 +169,7 @@ func (n *node) completeInvitation(r *request, a acceptance, who *conclavev1.Enro
 		return err
 	}
 	mount := "auth/" + who.AuthPath
-	failure := n.logIn(r, attempt{Namespace: r.namespace, Mount: mount}, mount+"/login/"+who.Username, proof)
+	failure := n.logIn(r, attempt{Namespace: r.namespace, Mount: mount, Method: "userpass", Subject: who.Username}, mount+"/login/"+who.Username, proof)
 	if failure == nil { // also after a response was lost
 		return nil
 	}

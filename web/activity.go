@@ -2,31 +2,20 @@ package web
 
 import (
 	"cmp"
+	"path"
 	"slices"
-	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
-	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/web/internal/view"
 )
 
-var (
-	configPath = lazyregexp.New(`^.+?/([^/]+/[^/]+)/([^/]+)/config$`)
-	rolePolicy = lazyregexp.New(`\bteam\.[\w-]+\.([\w-]+)\.(viewer|developer|admin)(\.\w+)?`)
-)
-
-const maxHeadline = 60
-
 func activityItem(x *conclavev1.TeamChange) view.Item {
-	item := view.Item{Title: view.Cell{view.Text(x.By), view.Muted(x.Detail)}, Detail: x.Object, Aside: view.Cell{view.Time(x.Time)}}
-	if rolePolicy.MatchString(x.Detail) {
-		item.Title[1], item.Detail = view.Muted("changed the roles of "+x.Object), capitalize(rolePolicy.ReplaceAllString(x.Detail, "$2 in $1"))
-	} else if len(x.Detail) > maxHeadline {
+	item := view.Item{Title: view.Cell{view.Text(x.By), view.Muted(x.GetSentence())}, Aside: view.Cell{view.Time(x.Time)}}
+	if x.Sentence == nil { // a server before 0.7.0
 		item.Title[1], item.Detail = view.Muted("changed "+x.Object), capitalize(x.Detail)
 	}
-	if m := configPath.FindStringSubmatch(x.Object); m != nil && strings.HasPrefix(x.Detail, "wrote version") {
-		history := view.Text(appTitle(m[1] + "/" + m[2])).To(link("services/history", "service", m[1], "env", m[2]))
-		item.Title, item.Detail = view.Cell{view.Text(x.By), view.Muted("changed"), history}, ""
+	if app := x.GetApp(); app != "" {
+		item.Title[1] = view.Text(x.GetSentence()).To(link("services/history", "service", path.Dir(app), "env", path.Base(app)))
 	}
 	return item
 }

@@ -178,7 +178,7 @@ func (r *request) fillSinks(c *view.Card) error {
 		return err
 	}
 	t := view.NewTable("Sink", "Node", "Delivered", "Behind", "Rejected", "Missing", "Status").
-		Or("No sinks", "A sink delivers the audit log to a SIEM or a file.", r.command("audit sink add NAME TYPE ADDRESS"))
+		Or("No sinks", "A sink delivers the audit log to a SIEM or a file.", r.command("audit sink create NAME TYPE ADDRESS"))
 	for _, sink := range out.Sinks {
 		name := view.Cell{view.Text(sink.Name), view.Tag(sink.Settings.GetType())}
 		for _, p := range sink.Nodes {

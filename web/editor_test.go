@@ -96,19 +96,20 @@ func TestEditorByKeyboard(t *testing.T) {
 	w.expect(w.secret(ordersDev), want)
 	w.expect(w.read(devVariables)["version"], 4.0)
 	for _, value := range []string{untouched, old, theirs, "very-quiet", mine} {
-		w.expect(strings.Contains(responses(), value), value == mine)
+		w.expect(strings.Contains(responses(), value), value == mine || value == "very-quiet") // a setting
 	}
 
 	t.Log("Paste a file, add rows, undo an edit, and let a revealed value expire")
 	await[bool](b, `const clipboardData = new DataTransfer();
 		clipboardData.setData("text", "A=9\nexport PASTED='a b'");
 		return document.querySelector("#filter").dispatchEvent(new ClipboardEvent("paste", {clipboardData, bubbles: true, cancelable: true}))`)
-	b.sees("2 unsaved").click("Undo the edit of A").click("Add variable").press("X" + kb.Tab + "1").down(kb.Enter).press("Y" + kb.Tab + "2")
+	b.sees("Changes to web/orders (dev)").click("Save to dev").sees("added PASTED; changed A.")
+	b.fill("Value of A", "8").sees("1 unsaved").click("Undo the edit of A").click("Add variable").press("X" + kb.Tab + "1").down(kb.Enter).press("Y" + kb.Tab + "2")
 	w.expect(strings.Contains(b.click("Reveal STRIPE_KEY").source(), untouched), true)
 	await[bool](b, `elapse(30000); return true`)
 	w.expect(strings.Contains(b.source(), untouched), false)
-	b.press("suffix").saveTo("dev").sees("added PASTED, X, Y.")
-	want["PASTED"], want["X"], want["Y"] = "a b", "1", "2"
+	b.press("suffix").saveTo("dev").sees("added X, Y.")
+	want["A"], want["PASTED"], want["X"], want["Y"] = "9", "a b", "1", "2"
 	w.expect(w.secret(ordersDev), want)
 
 	t.Log("A file is stored exactly, or rejected")
@@ -132,8 +133,8 @@ func TestEditorSaysWhatHappens(t *testing.T) {
 	w := newWorld(t, 1)
 	lead := w.withService()
 	editor := lead.get(devEditor)
-	editor.submit("Add to the editor", "file", "K=ENC[AES256_GCM,data:a]").review().shows("encrypted with sops")
-	editor.review("file", `K="a\rb"`).shows("line breaks of K")
+	editor.submit("Review the import", "file", "K=ENC[AES256_GCM,data:a]").shows("encrypted with sops")
+	editor.review("file", "K=1", "Value of A", "x").shows("save or undo the edited rows first")
 	editor.review("Value of A", "x", "Type of A", "reference").shows("select the type Text")
 	long := editor.review("file", "B=\nA"+strings.Join(strings.Split("ABCDEFGHIJKLMN", ""), "=1\nA")+"=1")
 	w.expect(strings.Contains(textOf(elements(long.root, "ins")[0]), "empty"), true)
@@ -178,7 +179,7 @@ func TestVariableEditsLoseNothing(t *testing.T) {
 	v.get(devEditor).review("Value of C", "${secret/web/shared/dev/x#v}").shows("only the type Reference").save("Type of C", "reference").shows("confirm the new access").
 		submit("Save to dev", "grant", "Let web/orders (dev) read secret/data/web/shared/dev/x").follow("All environments").submit("Reveal C in dev").shows(w.password)
 	v.get(orders).follow("Import .env").save("file", "C=frozen\nD=4").shows("Skipped C", ": added D.")
-	v.get(devEditor).submit("Add to the editor", "file", "C=frozen\nD=").shows("Skipped C").review().shows("Becomes empty").submit("Save to dev").follow("All environments").shows("Empty")
+	v.get(devEditor).review("file", "C=frozen\nD=").shows("Skipped C", "Becomes empty").submit("Save to dev").follow("All environments").shows("Empty")
 	v.get(devEditor).save("file.0", "on", "Delete D", "on").shows("changed A; removed D").save("Name of A", "A_FILE")
 	v.get(orders).follow("Download").submit("Download orders.dev.env").shows("# A_FILE is a file", "second")
 	w.callAs(w.operator, "delete", "secret/data/web/shared/dev/x", nil)
@@ -209,7 +210,7 @@ func TestProposalInTheConsole(t *testing.T) {
 	lead.get("members").submit("Set role", "member", "dana", "environments", "dev")
 	w.setVariables("prod", fields{"LOG_LEVEL": "very-quiet", "MAIL_KEY": current})
 	dana := w.signIn("dana")
-	w.expect(strings.Fields(textOf(elements(dana.get(".").root, "nav")[0])), []string{"Overview", "Services", "Secrets", "Approvals", "Members"})
+	w.expect(strings.Fields(textOf(elements(dana.get(".").root, "nav")[0])), []string{"Overview", "Services", "Approvals", "Members"})
 	dana.get(orders).follow("History").follow("prod").shows("the viewer role in web (prod)", "lead")
 	dana.get(orders).follow("prod").shows("Production", "become a proposal").review("Value of LOG_LEVEL", "debug", "Value of MAIL_KEY", proposed).hides("very-quiet", current).
 		submit("Propose for prod", "reason", "New mailer").submit("Show changes").shows("MAIL_KEY", "Withdraw").hides("very-quiet", current, ">Apply<")

@@ -200,7 +200,7 @@ func TestLinksInChatLeadToApprovalsOnAPhone(t *testing.T) {
 		}
 		return nil
 	})
-	w.signIn("ada").get(".").shows("Recent activity", "changed web/shop (prod)", "staging · 2 missing", "prod · 2").hides("Needs attention")
+	w.signIn("ada").get(".").shows("Recent activity", "changed PORT in web/shop (prod)", "staging · not used", "prod · 2").hides("Needs attention")
 
 	laptop := w.browser().followLink(fixedURL + "/ui/services/show?service=web/shop").signInHere("ben").sees("3000")
 	laptop.activate("Request access to prod").sees("Reason").press(markup + kb.Enter).sees("Waiting for an admin")

@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/advice"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/turn"
 	"github.com/conclave-secrets/conclave/web/internal/view"
 )
@@ -30,7 +32,7 @@ func overviewPage(r *request) (*view.Page, error) {
 	columns := view.Columns{
 		Main: []view.Block{r.alarmsCard(), r.attentionCard(services), r.rolloutsCard(services), r.servicesCard(services, failure, teams)},
 	}
-	columns.Side = slices.DeleteFunc([]view.Block{r.ownRequestsCard(), r.activityCard(teams), r.checklistCard()}, func(b view.Block) bool { return b == nil })
+	columns.Side = slices.DeleteFunc([]view.Block{r.ownRequestsCard(), r.activityCard(teams), r.terminalCard(), r.checklistCard()}, func(b view.Block) bool { return b == nil })
 	return &view.Page{Title: "Overview", Lead: "What needs attention today.", Blocks: []view.Block{columns}}, nil
 }
 
@@ -55,6 +57,7 @@ func (r *request) attentionCard(services *conclavev1.ServiceList) view.Block {
 		waiting, _, problems, _ := r.waiting()
 		add(waiting, len(waiting), "approval", "approvals")
 		items = append(items, rolloutItems(services, turn.Stopped, turn.Incomplete)...)
+		items = append(items, problemItems(services)...)
 		if r.may(maySearch) {
 			found, failure := r.find(urgent, "due", overviewLines)
 			err = cmp.Or(err, failure)
@@ -77,6 +80,35 @@ func rolloutItems(services *conclavev1.ServiceList, states ...string) (items vie
 		}
 	}
 	return items
+}
+
+// problemItems omits the leaks and failed rotations, which the search finds in all services.
+func problemItems(services *conclavev1.ServiceList) (items view.Items) {
+	for _, listed := range services.Services {
+		for _, e := range (service{listed}).environments() {
+			if state, detail := e.problem(); state == "broken" || state == "rotation-postponed" {
+				items = append(items, view.Item{Tone: toneOf(state), Title: view.Cell{view.Text(e.title()).To(e.service.link("show"))}, Detail: detail, Aside: view.Cell{badge(state)}})
+			}
+		}
+	}
+	return items
+}
+
+// terminalCard is nil in "conclave ui", whose user already has a terminal.
+func (r *request) terminalCard() view.Block {
+	if r.session.Token == "" {
+		return nil
+	}
+	login := advice.Command("login --addr %s", "https://"+r.in.Host) + r.session.LoginFlags
+	if r.session.Namespace != "" {
+		login += " --namespace " + advice.Quote(r.session.Namespace)
+	}
+	card := view.NewCard("Use Conclave in a terminal",
+		view.Code{Label: "1. Install from a clone", Text: "go install ./cmd/conclave"},
+		view.Code{Label: "2. Log in", Text: login},
+		view.Code{Label: "3. Run in a checkout", Text: "conclave run -- COMMAND"})
+	card.Note = "Your team may provide a binary instead. If your browser warned about this site's certificate, get the CA file from an operator, and add --ca FILE to the login."
+	return card
 }
 
 func (r *request) rolloutsCard(services *conclavev1.ServiceList) view.Block {
@@ -106,6 +138,8 @@ func orEmpty(items view.Items, title, text string) view.Block {
 	}
 	return items
 }
+
+var configPath = lazyregexp.New(`^.+?/([^/]+/[^/]+)/([^/]+)/config$`)
 
 func urgentItems(found *conclavev1.FindResponse) (items view.Items) {
 	for _, c := range found.Credentials {

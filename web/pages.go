@@ -186,6 +186,10 @@ func (r *request) unusedSections() map[string]bool {
 		return d.page != "access" && d.page != "access/reviews" && r.may(d.permission)
 	})
 	unused := map[string]bool{"members": len(teams.Teams) == 0, "access": !access, "rotation": len(teams.Teams) > 0 && !admin && !access, "certificates": true, "mounts": true}
+	if len(teams.Teams) > 0 && r.may(maySearch) {
+		found, err := r.find(withoutServices, "path", 1)
+		unused["secrets"] = err == nil && found.Total == 0
+	}
 	for _, m := range listed.Secret {
 		switch m.Type {
 		case "kv", "cubbyhole", "identity", "system":

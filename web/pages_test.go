@@ -53,6 +53,14 @@ func TestEveryPage(t *testing.T) {
 	w.write("sys/access/reviews", fields{"owner": "shop", "reviewers": "entity:admin"})
 	w.write("sys/variables/shop/storefront/dev/previews/pr-42", fields{"set": []fields{{"name": "DB_NAME", "value": "pr42"}}})
 	w.write("sys/apps/shop/storefront/dev/tokens", fields{"name": "hosting"})
+	w.write("sys/services/shop/common", fields{"shared": true})
+	for _, environment := range []string{"dev", "staging", "prod"} {
+		for _, v := range []fields{{"name": "MAIL_HOST", "value": "mail.example.com"}, {"name": "MAIL_KEY", "value": w.password + environment}} {
+			w.write("sys/variables/shop/common/"+environment, fields{"set": []fields{v}, "sensitivity": "high"})
+		}
+		w.write("sys/variables/shop/storefront/"+environment, fields{"include": []string{"shop/common"}, "grant": true})
+	}
+	w.write("sys/variables/shop/storefront/dev/annotate", fields{"variable": "WEBHOOK_SECRET", "note": "Payment dashboard, Webhooks"})
 	b := inspector{w.browser(), string(axe)}
 	b.open(w.console(0))
 	b.inspect("sign-in")
@@ -87,8 +95,8 @@ func (b inspector) inspectStates() {
 	b.write("sys/teams/shop/add-limited", fields{"member": "dana", "role": "developer", "environments": "dev", "service": "storefront", "ttl_seconds": 86400})
 	b.write("sys/teams/shop/add", fields{"member": "admin", "role": "developer"})
 	proposal := b.world.signIn("dana").get("services/variable?service=shop/storefront&env=prod").
-		review("Value of METRICS_URL", "https://new.example.com", newName, "MAIL_KEY", newValue, b.password).submit("Propose for prod", "reason", "New mailer")
-	b.open(proposal.Request.URL.String()).sees("MAIL_KEY")
+		review("Value of METRICS_URL", "https://new.example.com", newName, "SMS_KEY", newValue, b.password).submit("Propose for prod", "reason", "New mailer")
+	b.open(proposal.Request.URL.String()).sees("SMS_KEY")
 	b.inspect("state-proposal")
 	b.click("Apply").sees("Applied the proposal").open(base + "services/team?team=shop")
 	b.inspect("state-limited")

@@ -3,7 +3,6 @@ package web
 import (
 	"context"
 	"encoding/base64"
-	"fmt"
 	"maps"
 	"net/http"
 	"net/url"
@@ -15,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/consolelink"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
@@ -133,20 +133,17 @@ func (r *request) paged(t *view.Table, nextAfter string) *view.Table {
 	return t
 }
 
-var plainWord = lazyregexp.New(`^[\w@%+=:,./-]+$`)
-
-// command returns a CLI command for this namespace, with its arguments quoted for a shell.
+// command returns a CLI command for this namespace. See advice.Command.
 func (r *request) command(format string, args ...string) string {
-	if r.namespace != "" {
-		format += " --namespace " + r.namespace
+	return r.addressed(advice.Command(format, args...))
+}
+
+// addressed adds the namespace to the commands that a text suggests.
+func (r *request) addressed(text string) string {
+	if r.namespace == "" {
+		return text
 	}
-	quoted := make([]any, len(args))
-	for i, arg := range args {
-		if quoted[i] = arg; !plainWord.MatchString(arg) {
-			quoted[i] = "'" + strings.ReplaceAll(arg, "'", `'\''`) + "'"
-		}
-	}
-	return "conclave " + fmt.Sprintf(format, quoted...)
+	return advice.WithFlag(text, "namespace", r.namespace)
 }
 
 func (r *request) cookieName(name string) string {

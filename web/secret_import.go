@@ -28,7 +28,7 @@ func importPage(r *request) (*view.Page, error) {
 		More: labelFields(nil), Buttons: []view.Submit{{Text: "Import"}}, Cancel: "secrets",
 	}
 	page := &view.Page{Title: "Import a .env file", Lead: "Each variable becomes a field of one secret.", Crumbs: crumb("Secrets", "secrets")}
-	return page.Add(view.NewCard("", r.submit(form, r.importVariables)), view.Notes{"In the CLI, conclave env import merges a file into a service's variables, and conclave kv patch changes single fields of any secret."}), nil
+	return page.Add(view.NewCard("", r.submit(form, r.importVariables)), view.Notes{"In the CLI, env import merges a file into a service's variables, and kv patch changes single fields of any secret."}), nil
 }
 
 var envFileField = view.Field{Control: view.File, Name: "file", Label: "Variables", Placeholder: "Paste NAME=value lines, or drop a .env file here", Required: true}

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/reference"
@@ -28,11 +29,16 @@ func (s service) environments() (all []environment) {
 	return all
 }
 
-// names returns the variables of all environments.
-func (s service) names() (all []string) {
+// names returns the variables of all environments, and sets the shared sets that any includes.
+func (s service) names() []string { return s.rows(false) }
+func (s service) sets() []string  { return s.rows(true) }
+
+func (s service) rows(inclusions bool) (all []string) {
 	for _, e := range s.Environments {
 		for _, v := range e.Variables {
-			all = append(all, v.Name)
+			if v.GetInclusion() == inclusions {
+				all = append(all, v.Name)
+			}
 		}
 	}
 	slices.Sort(all)
@@ -108,7 +114,7 @@ func (r *request) writeDenial(e environment) string {
 }
 
 func (r *request) envCommand(e environment, format string, args ...string) string {
-	return r.command("env "+format+" --app %s --env %s", append(args, e.service.id(), e.Name)...)
+	return r.addressed(advice.ForApp(e.app()).Command("env "+format, args...))
 }
 
 var serviceID = lazyregexp.New(`^[^/]+/[^/]+$`)
@@ -220,10 +226,10 @@ func serviceReadersPage(r *request, e environment) (*view.Page, error) {
 	return page.Add(r.readersCard("Recent readers", e.config()), r.grantsCard(e.config())), nil
 }
 
-// own returns the variables that the environment stores itself.
-func (e environment) own() []*conclavev1.VariableInfo {
-	return slices.DeleteFunc(slices.Clone(e.Variables), func(v *conclavev1.VariableInfo) bool { return !isOwn(v) })
+// view lists the variables with their origins.
+func (e environment) view() *reference.Environment {
+	return reference.Described(e.ServiceEnvironment, nil, nil)
 }
 
-// isOwn is false for nil, for a shared set, and for a variable from one.
-func isOwn(v *conclavev1.VariableInfo) bool { return v != nil && v.Set == nil && !v.GetInclusion() }
+// isUnused reports whether the environment was never written.
+func (e environment) isUnused() bool { return e.Version == 0 && e.Unknown == "" }

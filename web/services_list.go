@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -8,7 +9,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
-	"github.com/conclave-secrets/conclave/internal/reference"
+	"github.com/conclave-secrets/conclave/internal/turn"
 	"github.com/conclave-secrets/conclave/web/internal/view"
 )
 
@@ -57,16 +58,36 @@ func (r *request) servicesCard(list *conclavev1.ServiceList, failure error, team
 	})
 }
 
+// problemStatuses are those of a variable that give its environment a color, the worst first.
+var problemStatuses = []string{"leaked", "broken", "rotation-failed", "rotation-postponed"}
+
+// problem returns the state for which an environment needs attention, or "".
+func (e environment) problem() (state, detail string) {
+	for _, status := range problemStatuses {
+		if i := slices.IndexFunc(e.Variables, func(v *conclavev1.VariableInfo) bool { return v.GetStatus() == status }); i >= 0 {
+			return status, cmp.Or(e.Variables[i].GetProblem(), e.Variables[i].Name)
+		}
+	}
+	if state := e.Rollout.GetState(); state == turn.Stopped || state == turn.Incomplete {
+		return state, e.Rollout.Summary
+	}
+	return "", ""
+}
+
 // counts says how many variables each environment has, and how many of the others' it lacks.
 func (s service) counts() (cell view.Cell) {
-	all := slices.DeleteFunc(s.names(), reference.IsSetName)
+	all := s.names()
 	for _, e := range s.environments() {
 		missing := len(slices.DeleteFunc(slices.Clone(all), func(name string) bool { return e.variable(name) != nil }))
-		tag := environmentTag(e.Name).To(e.link("variable"))
-		switch {
+		tag := view.Tag(e.Name).To(e.link("variable"))
+		switch state, _ := e.problem(); {
+		case state != "":
+			tag.Text, tag.Class = e.Name+" · "+spaced.Replace(state), badge(state).Class
+		case e.isUnused():
+			tag.Text, tag.Class = e.Name+" · not used", view.Badge(view.Neutral, "").Class
 		case e.Unknown != "" || len(all) == 0:
 		case missing > 0:
-			tag.Text, tag.Class = e.Name+" · "+number(missing)+" missing", view.Badge(view.Warn, "").Class
+			tag.Text += " · " + number(missing) + " missing"
 		default:
 			tag.Text += " · " + number(len(all))
 		}

@@ -44,7 +44,9 @@ type node struct {
 type session struct {
 	Token, Namespace string
 	// Own says that the token was issued for this session. A pasted one can be in use elsewhere.
-	Own             bool
+	Own bool
+	// LoginFlags make "conclave login" repeat the sign-in. They are empty for a pasted token.
+	LoginFlags      string
 	Started, Active time.Time
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/consolelink"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/web/internal/view"
@@ -25,8 +26,27 @@ type attempt struct {
 	// Next is the page that the person wanted.
 	Next  string
 	Nonce string
+	// Method is the type of the auth method, and Subject the username, or the role for oidc.
+	Method, Subject string
 	// MFA is set while the login waits for a second factor.
 	MFA *mfaRequirement
+}
+
+func (a attempt) loginFlags() string {
+	if a.Method == "" || a.Method == "token" {
+		return ""
+	}
+	flags, key := " --method "+a.Method, "username="
+	if mount := strings.TrimPrefix(a.Mount, "auth/"); mount != a.Method {
+		flags += " --path " + advice.Quote(mount)
+	}
+	if a.Method == "oidc" {
+		key = "role="
+	}
+	if a.Subject != "" {
+		flags += " " + advice.Quote(key+a.Subject)
+	}
+	return flags
 }
 
 // login is the response of an auth method.
@@ -47,6 +67,7 @@ func (n *node) signInPage(r *request) (*view.Page, error) {
 	}
 	form := r.submit(signInForm(kind, mount, r.namespace), func() error {
 		a := attempt{Namespace: strings.Trim(r.field("namespace"), "/"), Mount: "auth/" + strings.Trim(r.field("mount"), "/"), Next: r.query.Get("next")}
+		a.Method, a.Subject = kind, cmp.Or(r.field("username"), r.field("role"))
 		if a.Namespace == "root" {
 			a.Namespace = ""
 		}
@@ -123,7 +144,7 @@ func (n *node) start(r *request, a attempt, token string, own bool) error {
 	if token == "" {
 		return fault.New(fault.Invalid, "a token is required")
 	}
-	r.session = session{Token: token, Namespace: a.Namespace, Own: own, Started: time.Now(), Active: time.Now()}
+	r.session = session{Token: token, Namespace: a.Namespace, Own: own, LoginFlags: a.loginFlags(), Started: time.Now(), Active: time.Now()}
 	if err := r.ask(maySearch); err != nil {
 		return err
 	}

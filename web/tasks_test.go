@@ -77,7 +77,7 @@ func TestEverydayTasks(t *testing.T) {
 	b.expect(b.secret(dev), fields{"PORT": "3000", "STRIPE_KEY": key, "CA": certificate})
 
 	t.Log("10. Share a value among services")
-	b.click("New shared secret").fill("Path", "secret/web/shared/dev/sentry").fill("Name of the new field", "key").
+	b.open(developer+"secrets/new?class=variables").fill("Path", "secret/web/shared/dev/sentry").fill("Name of the new field", "key").
 		fill("Value of the new field", shared).click("Create secret").sees("Saved version 1")
 	c.Lead.Run("app", "create", "web/cart")
 	for _, service := range []string{"web/cart", "web/orders"} {
@@ -105,10 +105,10 @@ func TestEverydayTasks(t *testing.T) {
 	b.click("Services").fill("Search", "stripe").click("STRIPE_KEY")
 
 	t.Log("13. Find missing variables")
-	b.click("web/orders").sees("4 variables, 8 gaps")
+	b.click("web/orders").sees("4 variables, 0 gaps")
 
 	t.Log("14. Promote one variable")
-	b.open(lead + grid).click("Promote PORT to prod").saveTo("prod").sees("7 gaps").click("Compare values").sees("Same as dev")
+	b.open(lead + grid).click("Promote PORT to prod").saveTo("prod").sees("3 gaps").click("Compare values").sees("Same as dev")
 	b.expect(b.secret(prod), fields{"PORT": "3000"})
 	c.Developer.Denied("kv", "get", "secret/"+prod)
 

@@ -3,11 +3,10 @@ package web
 import (
 	"cmp"
 	"encoding/json"
-	"slices"
+	"errors"
 	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
-	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/dotenv"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/reference"
@@ -36,27 +35,23 @@ func gridPage(r *request, s service) (_ *view.Page, err error) {
 	case r.action() == "reveal":
 		r.revealing()
 	}
-	t := view.NewTable(columns...).Or("No variables yet", "Add one, or import a .env file.", r.command("env import --app %s .env", s.id()))
+	t := view.NewTable(columns...).Or("No variables yet", "Add one, or import a .env file.", r.envCommand(s.environments()[0], "import .env"))
 	var unchecked []string
 	for i, e := range s.environments() {
-		unchecked, t.Columns[i+1].Production = append(unchecked, r.addStatuses(e)...), isProduction(e.Name)
+		unchecked = append(unchecked, r.addStatuses(e)...)
+		t.Columns[i+1].Production, t.Columns[i+1].Unused = isProduction(e.Name), e.isUnused()
 	}
 	gaps := 0
 	for _, name := range s.names() {
-		row, isSet := []any{view.Path(name).To(s.pageOfVariable(name))}, reference.IsSetName(name)
-		if isSet {
-			row[0] = view.Path(name).To(link("services/show", "service", name))
-		}
+		row := []any{view.Cell{view.Path(name).To(s.pageOfVariable(name)), view.Detail(s.noteOf(name))}}
 		for _, e := range s.environments() {
 			switch v := e.variable(name); {
-			case isSet && v != nil:
-				row = append(row, view.Cell{view.Badge(view.Neutral, "Shared set"), badge(v.GetStatus())})
-			case isSet && e.Unknown == "":
-				row = append(row, view.Muted("Not included"))
 			case v != nil:
 				row = append(row, r.variableCell(e, v, revealed))
 			case e.Unknown != "":
 				row = append(row, badge("unknown"))
+			case e.isUnused():
+				row = append(row, r.gapCell(e, name))
 			default:
 				row, gaps = append(row, r.gapCell(e, name)), gaps+1
 			}
@@ -64,12 +59,43 @@ func gridPage(r *request, s service) (_ *view.Page, err error) {
 		t.Add(row...)
 	}
 	t.Grid, t.Summary = true, plural(len(t.Rows), "variable")+", "+plural(gaps, "gap")
+	for _, name := range s.sets() {
+		row := []any{view.Cell{view.Path(name).To(link("services/show", "service", name)), view.Detail("Shared set")}}
+		for _, e := range s.environments() {
+			v := e.variable(name)
+			row = append(row, view.Cell{view.Muted("Included").If(v != nil), badge(v.GetStatus()), view.Muted("Not included").If(v == nil && e.Unknown == "" && !e.isUnused())})
+		}
+		t.Add(row...)
+	}
 	card := view.NewCard("Variables", t)
 	card.Note = "Credentials stay hidden. Revealing or comparing them is an audited read."
 	card.Actions = view.Cell{view.Post("Compare values", s.link("show"), "compare").If(len(t.Rows) > 0 && len(s.Environments) > 1)}
 	page := r.serviceFrame(s).Add(variableChips(s, "")).Add(warnings(unchecked)...).Add(s.failedRollouts()...).Add(card, r.unreadable(s), s.unknowns())
 	page.Actions = r.gridActions(s)
 	return page, nil
+}
+
+// noteOf returns the first note that a variable has in any environment.
+func (s service) noteOf(name string) (note string) {
+	for _, e := range s.environments() {
+		note = cmp.Or(note, e.variable(name).GetNote())
+	}
+	return note
+}
+
+// layerNote says where a variable comes from, unless it is simply the service's own.
+func layerNote(v *conclavev1.VariableInfo) string {
+	if v.Set != nil {
+		return "From " + *v.Set
+	}
+	if v.Overrides != nil {
+		return "Overrides " + *v.Overrides
+	}
+	return ""
+}
+
+func editInSet(e environment, v *conclavev1.VariableInfo) view.Span {
+	return view.Button("Edit in set", link("services/variable", "service", v.GetSet(), "env", e.Name, "key", v.GetName())).About(v.GetName() + " in " + e.Name)
 }
 
 // unreadable says which environments show only names.
@@ -129,13 +155,14 @@ func (r *request) variableCell(e environment, v *conclavev1.VariableInfo, reveal
 	about, target := v.Name+" in "+e.Name, e.link("show", "key", v.Name)
 	edit := view.Button("Edit", e.link("variable", "key", v.Name)).About(about).Quiet().If(r.saveDenial(e) == "")
 	if v.Set != nil {
-		edit = view.Button("Open the set", link("services/show", "service", *v.Set)).About(about).Quiet()
+		edit = editInSet(e, v).Quiet()
 	}
+	origin := view.Detail(layerNote(v))
 	if r.action() == "reveal" && r.query.Get("env") == e.Name && r.query.Get("key") == v.Name {
-		return view.Cell{view.Revealed(revealed), badge(v.GetStatus()), view.Post("Copy", target, "copy").Copying().About(about), edit}
+		return view.Cell{view.Revealed(revealed), badge(v.GetStatus()), view.Post("Copy", target, "copy").Copying().About(about), edit, origin}
 	}
 	if v.Setting != nil {
-		return view.Cell{view.Setting(*v.Setting), e.stateOf(v), edit}
+		return view.Cell{view.Setting(*v.Setting), e.stateOf(v), edit, origin}
 	}
 	reveal := view.Post("Reveal", target, "reveal").Quiet()
 	if r.readNeedsApproval(e) {
@@ -146,8 +173,8 @@ func (r *request) variableCell(e environment, v *conclavev1.VariableInfo, reveal
 	}
 	state := e.stateOf(v)
 	return view.Cell{
-		view.Dots().If(state.Text == "" || v.Set != nil && !v.GetEmpty()), state, view.Tag("file").If(v.GetFile()), badge(v.GetStatus()),
-		view.Time(v.Changed).If(v.GetStatus() == "overdue" || v.GetStatus() == "due"), reveal.About(about).If(r.readDenial(e) == ""), edit,
+		view.Dots().If(state.Text == ""), state, view.Tag("file").If(v.GetFile()), badge(v.GetStatus()),
+		view.Time(v.Changed).If(v.GetStatus() == "overdue" || v.GetStatus() == "due"), reveal.About(about).If(r.readDenial(e) == ""), edit, origin,
 	}
 }
 
@@ -166,8 +193,6 @@ func (e environment) stateOf(v *conclavev1.VariableInfo) view.Span {
 	switch {
 	case v.GetEmpty():
 		return view.Badge(view.Warn, "Empty")
-	case v.Set != nil:
-		return view.Badge(view.Neutral, "From "+*v.Set)
 	case len(same) > 1 && len(same) == len(e.service.Environments)-1:
 		return view.Badge(view.Warn, "Same in all")
 	case len(same) > 0:
@@ -184,22 +209,23 @@ func (e environment) stateOf(v *conclavev1.VariableInfo) view.Span {
 
 // gapCell offers a promotion from the nearest earlier environment that has the variable.
 func (r *request) gapCell(e environment, name string) view.Cell {
+	missing := view.Badge(view.Neutral, "Missing").If(!e.isUnused())
 	if r.saveDenial(e) != "" {
-		return view.Cell{badge("missing")}
+		return view.Cell{missing}
 	}
 	from := ""
 	for _, other := range e.service.environments() {
 		if other.Name == e.Name {
 			break
 		}
-		if other.Readable && isOwn(other.variable(name)) {
+		if v := other.variable(name); other.Readable && v != nil && v.Set == nil {
 			from = other.Name
 		}
 	}
 	return view.Cell{
-		badge("missing"),
-		view.Button("Promote", e.link("promote", "from", from, "key", name)).About(name + " to " + e.Name).If(from != ""),
-		view.Button("Add", e.link("variable", "key", name)).About(name + " to " + e.Name),
+		missing,
+		view.Button("Promote", e.link("promote", "from", from, "key", name)).About(name + " to " + e.Name).Quiet().If(from != ""),
+		view.Button("Add", e.link("variable", "key", name)).About(name + " to " + e.Name).Quiet(),
 	}
 }
 
@@ -211,54 +237,47 @@ func (r *request) selectedValue(s service) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	out, err := r.readConfig(e)
+	values, err := r.readEnvironment(e)
 	if err != nil {
 		return "", err
 	}
-	if out, err = r.withSets(e, out); err != nil {
-		return "", err
+	x := values.Entry(r.query.Get("key"))
+	if x == nil {
+		return "", errNoVariable
 	}
-	name := r.query.Get("key")
-	out.References = slices.DeleteFunc(out.References, func(x *conclavev1.Reference) bool { return x.Name != name })
-	values, err := r.resolve(e, out)
-	if _, exists := values[name]; !exists && err == nil {
-		err = errNoVariable
-	}
-	return values[name], err
+	v := values.Resolve(x)
+	return v.Value, unwrapped(v.Err)
 }
 
-// withSets adds the variables of the sets that a config includes.
-func (r *request) withSets(e environment, config *conclavev1.GetResponse) (*conclavev1.GetResponse, error) {
-	s, err := client.SecretOf(e.Path, config).Include(func(t client.ReferenceTarget) (*client.Secret, error) {
-		out, err := r.get(&secret{mount: t.Mount, name: t.Path}, 0)
-		return client.SecretOf(t.Path, out), err
-	})
-	if err != nil { // the wrapped fault alone would not name the set
-		return nil, fault.New(fault.Precondition, "%s", err)
+// readEnvironment returns the view of an environment with its stored values.
+func (r *request) readEnvironment(e environment) (*reference.Environment, error) {
+	out, err := r.readConfig(e)
+	if err != nil {
+		return nil, err
 	}
-	return s.Response(), nil
+	values := reference.EnvironmentOf(reference.Place{Mount: e.Mount, Path: e.Path}, reference.Layers{Service: reference.ContentOf(out)}, r.readPlace)
+	return values, unwrapped(values.Sets.Failure())
 }
 
-// resolve returns the values that a program would receive.
-func (r *request) resolve(e environment, config *conclavev1.GetResponse) (map[string]string, error) {
-	values, err := client.SecretOf(e.Path, config).Resolve(nil, func(t client.ReferenceTarget) (content client.TargetContent, err error) {
-		var object []byte
-		if t.Static {
-			var out *conclavev1.CallResponse
-			out, err = r.send("read", t.String(), nil)
-			object = out.GetOutput()
-		} else {
-			var out *conclavev1.GetResponse
-			out, err = r.get(&secret{mount: t.Mount, name: t.Path}, 0)
-			object, content.Owner, content.Environment = out.GetValue().GetObject(), out.GetMetadata().GetOwner(), out.GetMetadata().GetEnvironment()
-		}
-		if object != nil {
-			content.Fields = dotenv.Fields(object)
-		}
-		return content, err
-	})
-	if err != nil { // the wrapped fault alone would not name the variable
-		return nil, fault.New(fault.Precondition, "%s", err)
+func (r *request) readPlace(p reference.Place) (reference.Content, error) {
+	if p.Issued() {
+		return reference.Content{}, errors.New("the role issues credentials only to running programs; use `conclave run`")
 	}
-	return values, nil
+	if !p.Static {
+		out, err := r.get(&secret{mount: p.Mount, name: p.Path}, 0)
+		return reference.ContentOf(out), err
+	}
+	out, err := r.send("read", p.String(), nil)
+	if err != nil {
+		return reference.Content{}, err
+	}
+	return reference.Content{Fields: dotenv.Fields(out.Output)}, nil
+}
+
+// unwrapped keeps the whole text of a resolver's error. The fault in it names no variable.
+func unwrapped(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fault.New(fault.Precondition, "%s", err)
 }

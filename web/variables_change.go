@@ -71,6 +71,9 @@ func (r *request) reviewAndSave(e environment, form *view.Form, c change) error 
 	if err != nil {
 		return err
 	}
+	for i, note := range plan.Notes {
+		plan.Notes[i] = r.addressed(note)
+	}
 	digest := digestOf(c.typed, entriesOf(plan), plan.Granted)
 	review := &view.Review{
 		Title: "Changes to " + e.title(), Blocks: append(warnings(c.warnings), changeView(plan, nil)...), Button: "Save to " + e.Name,
@@ -172,6 +175,6 @@ func (r *request) saveChange(e environment, c change) error {
 
 func (r *request) warn(notes []string) {
 	for _, note := range notes {
-		r.frame.Warnings = append(r.frame.Warnings, capitalize(note))
+		r.frame.Warnings = append(r.frame.Warnings, capitalize(r.addressed(note)))
 	}
 }

@@ -13,14 +13,16 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/dotenv"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/reference"
 	"github.com/conclave-secrets/conclave/web/internal/view"
 )
 
 // editor keeps no draft: each request brings the edited rows, with the state that they began in.
 type editor struct {
 	*request
-	env  environment
-	rows []view.Variable
+	env    environment
+	layers *reference.Environment
+	rows   []view.Variable
 	// stored is one audited read. It has the text of each reference.
 	stored func() (map[string]assignment, error)
 }
@@ -39,13 +41,10 @@ type assignment struct {
 func editorPage(r *request, e environment) (*view.Page, error) {
 	page := r.serviceFrame(e.service).Add(variableChips(e.service, e.Name)).Add(warnings(r.addStatuses(e))...)
 	shared := path.Join(e.Mount, e.service.Owner, "shared", e.Name) + "/"
-	page.Actions = view.Cell{
-		view.Button("Download", e.link("download")).Unless(r.readDenial(e)),
-		view.Button("New shared secret", link("secrets/new", "path", shared, "class", "variables")).If(r.writeDenial(e) == ""),
-	}
+	page.Actions = view.Cell{view.Button("Download", e.link("download")).Unless(r.readDenial(e))}
 	form := r.changeForm(e, r.envCommand(e, "set NAME=VALUE --unset NAME"))
 	form.MoreTitle, form.More = "Paste a .env file", append([]view.Field{envFileField, expandField}, form.More...)
-	form.More[0].Required, form.MoreButton = false, view.Submit{Text: "Add to the editor", Do: "paste"}
+	form.More[0].Required, form.MoreButton = false, view.Submit{Text: "Review the import", Do: "review"}
 	if e.Version == 0 {
 		form.MoreTitle += ", or set the sensitivity"
 	}
@@ -63,21 +62,25 @@ func editorPage(r *request, e environment) (*view.Page, error) {
 			Control: view.Checks, Name: "replace", Label: "Existing variables", Options: []string{"Replace variables that exist"}, Help: "The names in " + e.Name + " are unknown: " + e.Unknown + ".",
 		})
 	}
-	ed := &editor{request: r, env: e}
+	ed := &editor{request: r, env: e, layers: e.view()}
 	ed.stored = sync.OnceValues(ed.readStored)
 	if err := ed.loadRows(); err != nil {
 		return nil, err
 	}
 	r.submit(form, func() error { return ed.act(form) })
-	form.Blocks = append(form.Blocks, &view.Variables{Rows: ed.shownRows(), Roles: e.Roles, Readable: e.Readable && len(e.Variables) > 0, ReadOnly: denial != ""})
+	form.Blocks = append(form.Blocks, &view.Variables{Rows: ed.shownRows(), Shared: ed.sharedRows(), Roles: e.Roles, Readable: e.Readable && len(e.Variables) > 0, ReadOnly: denial != ""})
 	return page.Add(view.NewCard("", form), help), nil
 }
 
 // loadRows lists the present variables, with the posted rows in their place, and then the new rows.
 func (ed *editor) loadRows() error {
 	existing, added := map[string]view.Variable{}, map[int]view.Variable{}
-	for _, v := range ed.env.own() {
+	for _, name := range ed.layers.From(reference.FromService) {
+		v := ed.layers.Entry(name).Info
 		state := view.VariableState{Name: v.Name, Type: typeOf(v.Reference), File: v.GetFile()}
+		if !strings.ContainsAny(v.GetSetting(), "\r\x00") { // a browser would change those
+			state.Value = v.GetSetting()
+		}
 		existing[v.Name] = view.Variable{VariableState: state, Was: state}
 	}
 	for key := range ed.in.PostForm {
@@ -134,7 +137,8 @@ func (ed *editor) shownRows() []view.Variable {
 	}
 	for i, row := range ed.rows {
 		if v := ed.env.variable(row.Was.Name); v != nil {
-			ed.rows[i].About = view.Cell{badge(v.GetStatus()), view.Tag("file").If(v.GetFile()), view.Muted(v.GetNote())}
+			ed.rows[i].About = view.Cell{badge(v.GetStatus()), view.Tag("file").If(v.GetFile()), view.Muted(layerNote(v)), view.Muted(v.GetNote())}
+			ed.rows[i].Setting = v.Setting != nil && *v.Setting == row.Was.Value
 			if ed.rows[i].Placeholder = cmp.Or(v.GetFrom(), view.Masked().Text); v.GetEmpty() {
 				ed.rows[i].Placeholder = "empty"
 			}
@@ -143,18 +147,43 @@ func (ed *editor) shownRows() []view.Variable {
 	return append(ed.rows, view.Variable{Focus: ed.query.Has("add") && !ed.posted()})
 }
 
+// sharedRows lists the variables of sets that no row overrides.
+func (ed *editor) sharedRows() (all []view.SharedVariable) {
+	hasRow := map[string]bool{}
+	for _, row := range ed.rows {
+		hasRow[row.Name] = true
+	}
+	for _, x := range ed.layers.Entries {
+		if x.Set() == "" || hasRow[x.Name] {
+			continue
+		}
+		value := view.Masked()
+		if v := x.Info; v.Setting != nil {
+			value = view.Setting(*v.Setting)
+		} else if v.GetEmpty() || v.From != nil {
+			value = view.Muted(cmp.Or(v.GetFrom(), "empty"))
+		}
+		all = append(all, view.SharedVariable{
+			Name: x.Name, Value: view.Cell{value, view.Tag("file").If(x.File), badge(x.Info.GetStatus()), view.Detail(layerNote(x.Info)), view.Detail(x.Info.GetNote())},
+			Edit: editInSet(ed.env, x.Info),
+		})
+	}
+	return all
+}
+
 func (ed *editor) act(form *view.Form) error {
 	if name, ok := strings.CutPrefix(ed.action(), "reveal:"); ok {
 		return ed.reveal(name)
 	}
-	if ed.field(envFileField.Name) != "" {
-		if err := ed.paste(); err != nil {
-			return err
-		}
-		form.More[0].Value = ""
-	}
-	if ed.action() == "paste" {
+	if name, ok := strings.CutPrefix(ed.action(), "override:"); ok {
+		ed.row(name).Focus = true
 		return nil
+	}
+	if ed.field(envFileField.Name) != "" {
+		if len(ed.edited()) > 0 {
+			return fault.New(fault.Invalid, "a pasted file is a change of its own; save or undo the edited rows first, or clear the file")
+		}
+		return ed.reviewImport(ed.env, form, ed.env.link("variable"))
 	}
 	c, err := ed.change()
 	if err != nil {
@@ -198,54 +227,27 @@ func (ed *editor) reveal(name string) error {
 		if text, crlf, ok := editable(v.Value); ok {
 			row.Value, row.Was.Value, row.CRLF, row.Was.CRLF, row.Focus = text, text, crlf, crlf, name != ""
 		} else {
-			err = fault.New(fault.Precondition, "a browser would change the line breaks of %s; enter a new value, or use 'conclave env set'", row.Was.Name)
+			err = fault.New(fault.Precondition, "a browser would change the line breaks of %s; enter a new value, or use '%s'", row.Was.Name, ed.envCommand(ed.env, "set %s", row.Was.Name))
 		}
 	}
 	return err
 }
 
-// maxPasted keeps the form below its limit of fields.
-const maxPasted = 1000
-
-// paste merges a file into the rows. Like an import, it keeps references.
-func (ed *editor) paste() error {
-	set, notes, err := ed.importedVariables()
-	if err != nil {
-		return err
-	}
-	const advice = "; use Import .env under All environments"
-	if len(set) > maxPasted {
-		return fault.New(fault.Invalid, "the editor takes at most %d variables at once"+advice, maxPasted)
-	}
-	for _, v := range set {
-		if _, _, ok := editable(v.Value); !ok {
-			return fault.New(fault.Invalid, "the editor would change the line breaks of %s"+advice, v.Name)
-		}
-	}
-	for _, v := range set {
-		row := ed.row(v.Name)
-		if row.Type != "" {
-			notes = append(notes, "skipped "+v.Name+", which is a reference; to replace it, select the type Text first")
-			continue
-		}
-		row.Value, row.CRLF, _ = editable(v.Value)
-		row.Empty, row.Remove = v.Value == "", false
-	}
-	ed.row(set[0].Name).Focus = notes == nil
-	ed.warn(notes)
-	return nil
+func (ed *editor) edited() []view.Variable {
+	return slices.DeleteFunc(slices.Clone(ed.rows), func(row view.Variable) bool { return row.VariableState == row.Was })
 }
 
 // change has only the edited rows.
 func (ed *editor) change() (change, error) {
 	c, set, unset := change{next: ed.env.link("variable")}, map[string]assignment{}, map[string]string{}
-	edited := slices.DeleteFunc(slices.Clone(ed.rows), func(row view.Variable) bool { return row.VariableState == row.Was })
+	edited := ed.edited()
 	if len(edited) == 0 {
 		return c, fault.New(fault.Invalid, "nothing was edited; enter a value, or add a variable")
 	}
 	var typed []view.VariableState
 	for _, row := range edited {
-		if typed = append(typed, row.Was, row.VariableState); (row.Remove || row.Name != row.Was.Name) && ed.env.variable(row.Was.Name) != nil {
+		typed = append(typed, row.Was, row.VariableState)
+		if (row.Remove || row.Name != row.Was.Name) && ed.layers.Entry(row.Was.Name).Is(reference.FromService) {
 			unset[row.Was.Name] = row.Was.Name
 		}
 	}
@@ -254,7 +256,7 @@ func (ed *editor) change() (change, error) {
 		if err != nil {
 			return c, err
 		}
-		replaces := row.Name != row.Was.Name && isOwn(ed.env.variable(row.Name)) && unset[row.Name] == ""
+		replaces := row.Name != row.Was.Name && ed.layers.Entry(row.Name).Is(reference.FromService) && unset[row.Name] == ""
 		if _, twice := set[row.Name]; twice || replaces && row.Was.Name != "" {
 			return c, fault.New(fault.AlreadyExists, "two rows have the name %s; rename or delete one", row.Name)
 		}

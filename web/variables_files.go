@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/dotenv"
 	"github.com/conclave-secrets/conclave/internal/envimport"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -31,15 +30,18 @@ func (r *request) importedVariables() (set []assignment, warnings []string, err 
 	return set, warnings, nil
 }
 
+// reviewImport is reviewAndSave for the posted file. See change.next.
+func (r *request) reviewImport(e environment, form *view.Form, next string) error {
+	set, warnings, err := r.importedVariables()
+	if err != nil {
+		return err
+	}
+	return r.reviewAndSave(e, form, change{in: fields{"set": set, "keep_references": true}, warnings: warnings, next: next})
+}
+
 func importVariablesPage(r *request, e environment) (*view.Page, error) {
 	form := r.changeForm(e, r.envCommand(e, "import{options?--expand} .env"), envFileField, expandField)
-	r.submit(form, func() error {
-		set, warnings, err := r.importedVariables()
-		if err != nil {
-			return err
-		}
-		return r.reviewAndSave(e, form, change{in: fields{"set": set, "keep_references": true}, warnings: warnings})
-	})
+	r.submit(form, func() error { return r.reviewImport(e, form, "") })
 	page := e.actionPage("Import a .env file")
 	page.Lead = "A .env file, a flat JSON or YAML object or an export of Doppler or Infisical adds and replaces variables. References and all other variables are kept."
 	return page.Add(r.environmentChips(e), view.NewCard("", form)), nil
@@ -70,30 +72,25 @@ func downloadPage(r *request, e environment) (*view.Page, error) {
 }
 
 func (r *request) export(e environment) (string, error) {
-	out, err := r.readConfig(e)
+	values, err := r.readEnvironment(e)
 	if err != nil {
-		return "", err
-	}
-	if out, err = r.withSets(e, out); err != nil {
 		return "", err
 	}
 	var notes []string
-	out.References = slices.DeleteFunc(out.References, func(x *conclavev1.Reference) bool {
-		issued := reference.Roles(x) != nil
-		if issued {
+	var all []dotenv.Variable
+	for _, x := range values.Entries {
+		if reference.Roles(x.Reference) != nil {
 			notes = append(notes, x.Name+" is omitted, because a role issues it to each program; use `conclave run`")
-		} else if x.File {
+			continue
+		}
+		if x.File {
 			notes = append(notes, x.Name+" is a file, and only `conclave run` gives a program its path")
 		}
-		return issued || x.File
-	})
-	values, err := r.resolve(e, out)
-	if err != nil {
-		return "", err
-	}
-	var all []dotenv.Variable
-	for _, name := range slices.Sorted(maps.Keys(values)) {
-		all = append(all, dotenv.Variable{Name: name, Value: values[name]})
+		v := values.Resolve(x)
+		if v.Err != nil {
+			return "", unwrapped(v.Err)
+		}
+		all = append(all, dotenv.Variable{Name: x.Name, Value: v.Value})
 	}
 	text, err := dotenv.ForLibrary(all)
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/reference"
 	"github.com/conclave-secrets/conclave/web/internal/view"
 )
 
@@ -27,10 +28,10 @@ func inspectVariablePage(r *request, e environment) (*view.Page, error) {
 		}
 		e.ServiceEnvironment = assessed
 	}
-	v, page := e.variable(name), e.actionPage(name)
+	v, page, isOwn := e.variable(name), e.actionPage(name), e.view().Entry(name).Is(reference.FromService)
 	page.Path, page.Badges = true, append(page.Badges, badge(v.GetStatus()))
-	page.Actions = view.Cell{view.Button("Edit", e.link("variable", "key", name)).Unless(r.saveDenial(e)).If(isOwn(v))}
-	if isOwn(v) && v.GetKind() != "setting" && v.From == nil {
+	page.Actions = view.Cell{view.Button("Edit", e.link("variable", "key", name)).Unless(r.saveDenial(e)).If(isOwn), editInSet(e, v).If(v.GetSet() != "")}
+	if isOwn && v.GetKind() != "setting" && v.From == nil {
 		page.Actions = append(page.Actions, view.Button("Rotate", e.link("rotate", "key", name)).Unless(r.denial("update "+e.schedulePath(name))))
 	}
 	page.Add(r.environmentChips(e, "key", name))
@@ -73,7 +74,7 @@ func (r *request) aboutVariable(e environment, v *conclavev1.VariableInfo) view.
 		return view.NewCard("About", view.Paragraph{view.Muted(capitalize(cmp.Or(e.Unknown, "not set in "+e.Name)) + ".")})
 	}
 	card := view.NewCard("About", view.Facts{}.With("Value", view.Mono(v.GetSetting())).With("Kind", view.Cell{view.Text(labelOf(v.GetKind())), badge("reference").If(v.Reference), view.Tag("file").If(v.GetFile())}).
-		With("Issued by", view.Mono(v.GetFrom())).
+		With("Shared set", v.GetSet()).With("Overrides", v.GetOverrides()).With("Issued by", view.Mono(v.GetFrom())).
 		With("First stored", view.Time(cmp.Or(v.Oldest, v.Changed))).With("Problem", v.GetProblem()).With("Note", v.GetNote()))
 	if !e.Readable {
 		card.Note = "Its kind and leak status are not shown, because you cannot read the values."

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/reference"
 	"github.com/conclave-secrets/conclave/web/internal/view"
 )
 
@@ -25,12 +26,12 @@ func promotePage(r *request, to environment) (*view.Page, error) {
 		return page.Add(view.NewCard("", view.Empty{Title: "Nothing to promote", Text: "Choose two different environments. The first must have variables."})), nil
 	}
 	groups := map[string][]string{}
-	for _, v := range from.own() {
+	for _, name := range from.view().From(reference.FromService) {
 		label := "Replace in " + to.Name
-		if to.variable(v.Name) == nil && to.Unknown == "" {
+		if to.variable(name) == nil && to.Unknown == "" {
 			label = "Add to " + to.Name
 		}
-		groups[label] = append(groups[label], v.Name)
+		groups[label] = append(groups[label], name)
 	}
 	form := r.changeForm(to, r.envCommand(from, "promote {names...} --to %s", to.Name))
 	for _, label := range slices.Sorted(maps.Keys(groups)) {

@@ -199,6 +199,8 @@ var variables = []struct {
 		{"AWS_REGION", "Region of STS at which an AWS login exchanges a web identity token for credentials, and the default region of a Vault snapshot's KMS seal."},
 		{"CONCLAVE_JWT_FILE", "File with the JWT for `CONCLAVE_AUTH` or `CONCLAVE_SERVICE`. It is read again, so it can be replaced at run time."},
 		{"CONCLAVE_SERVICE", "String that [starts a service](../deliver/platforms.md): addresses, CA, app and identity. It replaces the context."},
+		{"CONCLAVE_ENV", "Environment for `run` and for `env` commands that change nothing, if neither `--env` nor `CONCLAVE_SERVICE` names one."},
+		{"CONCLAVE_PREVIEW", "Preview for `run`, `env get`, `env list` and `env export`, if `--preview` names none."},
 		{"CONCLAVE_JWT", "The platform's JWT, for a `CONCLAVE_SERVICE` without a token."},
 		{"ACTIONS_ID_TOKEN_REQUEST_URL", "Set by GitHub Actions. The client requests the job's JWT there, for the `CONCLAVE_SERVICE` of a `github` identity."},
 		{"ACTIONS_ID_TOKEN_REQUEST_TOKEN", "Set by GitHub Actions, for that request."},

@@ -138,8 +138,8 @@ func TestCommandsAreRegular(t *testing.T) {
 			}
 		})
 	}
-	if leaves > 352 || len(cli.Overview) > 20 {
-		t.Errorf("the help has %d commands, and %d on its first page; want at most 352 and 20", leaves, len(cli.Overview))
+	if leaves > 356 || len(cli.Overview) > 20 {
+		t.Errorf("the help has %d commands, and %d on its first page; want at most 356 and 20", leaves, len(cli.Overview))
 	}
 }
 

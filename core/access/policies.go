@@ -119,6 +119,20 @@ func (s *Policies) Parsed(v *state.View, names []string) (all []*policy.Policy, 
 	return all, nil
 }
 
+// WithControlGroups returns an ACL for each policy of a namespace that has a control group.
+func (s *Policies) WithControlGroups(v *state.View) (all []*policy.ACL, err error) {
+	for path := range v.Scan(PoliciesPrefix, "") {
+		p, err := s.policy(v, path[len(PoliciesPrefix):])
+		if err != nil {
+			return nil, err
+		}
+		if p != nil && slices.ContainsFunc(p.Rules, (*policy.Rule).Controlled) {
+			all = append(all, policy.New([]*policy.Policy{p}, nil))
+		}
+	}
+	return all, nil
+}
+
 const (
 	// maxRules bounds what an identity costs each node that it calls: 500 bytes a rule, and 5 us at
 	// the first call after each change.

@@ -40,6 +40,7 @@ var approvalProbes = map[string]func(*testing.T){
 	"write sys/findings/report/+":   probeFindings,
 	"write sys/snapshot/restore":    probeRestore,
 	"write sys/variables/+/+/+":     probeVariables,
+	"read sys/teams/+/activity":     probeActivity,
 
 	"write sys/apps/+/+/+/rotations/+":          probeSchedule,
 	"write sys/apps/+/+/+/rotations/+/schedule": probeSchedule,
@@ -106,6 +107,23 @@ func probeReads(t *testing.T) {
 			s.Store("app/db", "second")
 			return nil
 		}))
+	}
+}
+
+func probeActivity(t *testing.T) {
+	s := scenario.New(t).Unseal()
+	s.Write("sys/teams/web", `{"environments": "prod"}`)
+	s.Write("sys/services/web/orders", `{"environments": "prod"}`)
+	s.Write("sys/variables/web/orders/prod", `{"set": [{"name": "KEY", "value": "guess"}]}`)
+	namesKey := func() bool {
+		return strings.Contains(fmt.Sprint(s.Op(engine.Read, "sys/teams/web/activity", "")), "KEY")
+	}
+	if !namesKey() {
+		t.Error("the activity does not name the variable")
+	}
+	s.RequireApproval("secret/web/orders/prod/config")
+	if namesKey() {
+		t.Error("the activity names a variable that requires approval")
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -33,9 +34,9 @@ func TestLeakLastsUntilNoServiceReceivesIt(t *testing.T) {
 		leaked, next := rand.Text(), rand.Text()
 		store := func(command []string, secret string) {
 			host := pg.Address()
-			if command[len(command)-1] == "--ref" {
+			if slices.Contains(command, "--ref") {
 				host, command = "${SERVER_HOST}", append(command, "--yes")
-			} else {
+			} else if command[0] == "kv" {
 				command[len(command)-1] += "=-" // instead of the prompt
 			}
 			admin.Input(fmt.Sprintf(round.format, host, secret)).Run(command...)

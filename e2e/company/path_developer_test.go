@@ -27,7 +27,7 @@ func TestDeveloperPath(t *testing.T) {
 		"get-started/install.md": {Reader: c.Developer},
 		"secrets/variables.md": {
 			Reader: c.Developer,
-			Others: map[string]*company.User{"conclave env init web/common": c.Lead},
+			Others: map[string]*company.User{"conclave env init web/common": c.Lead, "conclave app create web/orders-copy": c.Lead},
 			After: func(string) {
 				contains(t, c.Lead.Run("run", "--", "printenv", "PORT", "LOG_LEVEL", "SENTRY_DSN"), "3000\ndebug\nexample\n")
 				contains(t, c.Lead.Run("env", "get", "PORT", "--env", "prod"), "3000")

@@ -95,6 +95,7 @@ var once = []struct {
 	{command: "auth invite", args: "$N --reset --path $N", shows: `cv-invite\.\S{40,}`, before: "conclave auth enable userpass --path $N"},
 	{command: "app credential", args: "$N --env dev", shows: `\S{40,}`, before: "conclave app create $N --owner team --env dev --identity cert"},
 	{command: "app token create", args: "$N --env dev --name test", shows: `cv-service\.\S{40,}`, before: "conclave app create $N --owner team --env dev --identity token"},
+	{command: "env token create", args: "--app team/$N --env dev --name test", shows: `cv-service\.\S{40,}`, before: "conclave app create $N --owner team --env dev --identity token"},
 	{command: "operator join-token", args: "$N", shows: `^\S{40,}\n$`},
 	{
 		command: "audit verify", args: "$AUDIT --save $N", files: true, shows: "intact",
@@ -157,6 +158,7 @@ const again = `auth disable, auth enable, auth list, breakglass accept, breakgla
 	pki acme eab, pki acme enable,
 	mount tune, path-help, secrets disable, secrets enable, secrets list, secrets tune, version,
 	app identity add, app identity list, app identity remove, app token list, app token revoke,
+	env check, env token list, env token revoke,
 	agent ready, app check, app create, app list, app delete, app show, audit checkpoint, audit key, audit ship, audit sink acknowledge,
 	audit sink create, audit sink list, audit sink delete, audit sink template, audit sink test, audit tail, enroll token list, enroll token revoke,
 	findings accept, findings approve, findings close, findings list, findings reopen, findings show, findings source create, findings source delete, findings source list,

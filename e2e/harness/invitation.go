@@ -5,6 +5,7 @@ package harness
 import (
 	"bufio"
 	"cmp"
+	"crypto/rand"
 	"encoding/base32"
 	"fmt"
 	"os/exec"
@@ -65,3 +66,7 @@ func AcceptInvitationAhead(t testing.TB, ahead time.Duration, login *exec.Cmd, i
 	}
 	return totpSecret, recoveryCode.FindAllString(shown.String(), -1)
 }
+
+// NewPassword returns a random password without adjacent letters. It would otherwise sometimes
+// contain a short username, which userpass rejects.
+func NewPassword() string { return strings.Join(strings.Split(rand.Text(), ""), "-") }

@@ -4,7 +4,6 @@ package recovery
 
 import (
 	"context"
-	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -119,7 +118,7 @@ const downtime = 400 * 24 * time.Hour
 func acceptInvitation(t *testing.T, w *world) {
 	login := exec.Command(harness.Binary(t, harness.Build{Instrumented: true}), "login", "--context", "alice")
 	login.Env = append(w.Environment(), w.Nodes[0].Clock())
-	harness.AcceptInvitationAhead(t, downtime, login, strings.TrimSpace(w.run(`grep -o 'cv-invite[^ ]*' "$DIR/invitation"`)), rand.Text())
+	harness.AcceptInvitationAhead(t, downtime, login, strings.TrimSpace(w.run(`grep -o 'cv-invite[^ ]*' "$DIR/invitation"`)), harness.NewPassword())
 	w.exports += "export CONCLAVE_CONTEXT=alice-ops\n"
 }
 

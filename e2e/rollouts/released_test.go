@@ -33,7 +33,7 @@ func TestAppCheckFailsExactlyIfTheProgramCannotStart(t *testing.T) {
 		written := s.env("set", "CA=@"+bundle, fmt.Sprint("--file=", c.file))
 		_, run := s.try("--context", s.identity, "run", "--app", "web/shop", "--env", "prod", "--", "true")
 		_, check := s.try("app", "check", "web/shop", "--env", "prod")
-		got := []bool{run == 0, check == 0, !strings.Contains(written, "env set --file"), !strings.Contains(s.env("list"), "broken")}
+		got := []bool{run == 0, check == 0, !strings.Contains(written, "make it a file"), !strings.Contains(s.env("list"), "broken")}
 		if slices.Contains(got, !c.starts) {
 			t.Errorf("%+v: run, app check, the write and env list accept it: %v", c, got)
 		}
@@ -59,7 +59,7 @@ func TestWithoutTurnsProgramsRestartAsReleased(t *testing.T) {
 	s := startShop(t, 1, 8)
 	programs := []*process{s.run("--jitter", "0s", "--", "sh", "-c", worker), s.run("--jitter", "0s", "--", "sh", "-c", worker)}
 	s.awaitPrograms(2)
-	s.expect(0, "see 'conclave app create --turns'|with 'conclave app create --turns'", "app", "check", "web/shop", "--env", "prod")
+	s.expect(0, "with 'conclave app create web/shop --turns --env prod'", "app", "check", "web/shop", "--env", "prod")
 	s.expect(0, "2 of 2 programs run with version 2", envArgs("set", "POOL=20", "--wait")...)
 	s.expect(2, "exited with code 1", envArgs("set", "POOL=abc", "--wait")...)
 	for _, p := range programs {

@@ -10,6 +10,9 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/e2e/harness/company"
 )
 
 const roundTrip = 400 * time.Millisecond
@@ -30,15 +33,7 @@ func BenchmarkStartWithSets(b *testing.B) {
 	fastest := func(service string) time.Duration {
 		do(c.Lead, "env set --yes PORT=1 --app web/"+service+prod)
 		u, _ := container(c, service, "--name bench --addr "+link)
-		var times []time.Duration
-		for range 5 {
-			began := time.Now()
-			p := u.Start("run", "--", "sh", "-c", "echo started; exec sleep 60")
-			p.Await("started")
-			times = append(times, time.Since(began))
-			p.Stop()
-		}
-		return slices.Min(times)
+		return fastestStart(u)
 	}
 	for b.Loop() {
 		b.ReportMetric(float64(fastest("including")-fastest("plain"))/float64(roundTrip), "more-round-trips")
@@ -85,4 +80,29 @@ func delay(from io.Reader, to io.WriteCloser) {
 		}
 		packets <- packet{time.Now().Add(roundTrip / 2), data[:n]}
 	}
+}
+
+// BenchmarkStartAgainstTheRelease reports the round trips that a start of a service with a set
+// takes beyond those of the CLI of 0.6.0, from the fastest of five starts each. The target is none.
+func BenchmarkStartAgainstTheRelease(b *testing.B) {
+	c := startTeam(b, "orders")
+	do(c.Lead, "env init --shared web/common")
+	do(c.Lead, "env set --yes REGION=eu"+common)
+	do(c.Lead, "env include --yes web/common"+orders)
+	u, _ := container(c, "orders", "--name bench --addr "+slowLink(b, c.Cluster.Nodes[0].API()))
+	for b.Loop() {
+		b.ReportMetric(float64(fastestStart(u)-fastestStart(u.Using(harness.Build{Commit: harness.NewestRelease})))/float64(roundTrip), "more-round-trips")
+	}
+}
+
+func fastestStart(u *company.User) time.Duration {
+	var times []time.Duration
+	for range 5 {
+		began := time.Now()
+		p := u.Start("run", "--", "sh", "-c", "echo started; exec sleep 60")
+		p.Await("started")
+		times = append(times, time.Since(began))
+		p.Stop()
+	}
+	return slices.Min(times)
 }

@@ -3,7 +3,6 @@
 package setup
 
 import (
-	"crypto/rand"
 	"errors"
 	"io"
 	"net"
@@ -34,7 +33,7 @@ func (m *machine) accept(name, output string) {
 	if found == nil {
 		m.t.Fatalf("no invitation for %s in:\n%s", name, output)
 	}
-	harness.AcceptInvitation(m.t, m.command("login"), found[len(found)-1][1], rand.Text())
+	harness.AcceptInvitation(m.t, m.command("login"), found[len(found)-1][1], harness.NewPassword())
 	access := m.Run("", "operator", "cert", "list", "--context", "ops")
 	accessors := m.Run("", "list", "auth/token/accessors", "--context", "ops", "-o", "json")
 	if strings.Contains(access, "first-operator") || len(regexp.MustCompile(`"[\w.-]{16,}"`).FindAllString(accessors, -1)) != 1 {

@@ -3,7 +3,6 @@
 package setup
 
 import (
-	"crypto/rand"
 	"crypto/x509"
 	"fmt"
 	"net"
@@ -46,8 +45,19 @@ func TestSetupVerifiesTheConsole(t *testing.T) {
 			// The operator's login invites, and the CLI accepts the link.
 			link := m.Run("", "write", "sys/enrollment/invite-new", "name=sam", "--field", "link")
 			m.contains(link, origin+"/ui/accept#cv-invite.")
-			harness.AcceptInvitation(t, m.command("login", "--context", "sam"), strings.TrimSpace(link), rand.Text())
+			harness.AcceptInvitation(t, m.command("login", "--context", "sam"), strings.TrimSpace(link), harness.NewPassword())
 			m.contains(m.Run("", "whoami", "--context", "sam"), "sam")
+
+			out, err = m.command(m.args("--console-url", "https://localhost")...).CombinedOutput()
+			m.must(err)
+			m.contains(string(out), "put these settings in it")
+			if name == "trusted" { // the prompt accepts the address of any page
+				password := harness.NewPassword()
+				m.Run(password, "write", "auth/userpass/users/kim", "password=-", "--context", "ops")
+				login := m.atShell("login", "--context", "kim")
+				login.reply("Invitation or token", origin+"/ui/services", "Login method", "", "Username", "kim", "Password", password, "Passcode", "")
+				m.contains(login.finish(), "Logged in")
+			}
 		})
 	}
 }
@@ -72,10 +82,22 @@ func TestSetupInstallsTheConsoleOnDebian(t *testing.T) {
 	n1.Run("RENEWED_LINEAGE=/etc/letsencrypt/live/other /etc/letsencrypt/renewal-hooks/deploy/conclave && ! cmp -s /etc/conclave/tls.crt " + live + "/fullchain.pem")
 	n1.Run("RENEWED_LINEAGE="+live+" /etc/letsencrypt/renewal-hooks/deploy/conclave && sudo -u conclave cat /etc/conclave/tls.key", strings.Split(renewed.KeyPEM(), "\n")[1])
 
-	password := rand.Text()
+	password := harness.NewPassword()
 	typeAt(o.laptop, "ada", "conclave login", "Invitation", regexp.MustCompile(`cv-invite\.\S+`).FindString(screen), "New password", password, "Repeat", password, "Passcode", authenticatorApp)
 	token := o.laptop.Run(asUser("ada", "conclave operator join-token n2 --context ops 2>/dev/null"))
 	issue(n2)
 	n2.Run(asUser("ada", "sudo conclave operator setup --join --console-cert "+live+" <<<"+token), "Verified the console")
 	n2.Run("cat /etc/conclave/conclave.hcl", `ui_url = "https://n1:8200"`, "tls_cert_file")
+}
+
+func TestRepeatedSetupAddsTheConsoleOnDebian(t *testing.T) {
+	n1 := newOffice(t).addServer("n1")
+	screen := typeAt(n1, "ada", "sudo CI=true conclave operator setup --operator ada --team web --seal disk-key --shares 1 --out /media/usb --backup /var/backups/conclave",
+		"Address for clients [n1]", "", "Slack webhook", "")
+	if !strings.Contains(screen, "Skipped the question for the console's address") {
+		t.Fatalf("setup does not say what it has skipped:\n%s", screen)
+	}
+	n1.Run(asUser("ada", "sudo conclave operator setup --console-url https://n1:8200"), "not served or verified yet")
+	n1.Run("systemctl restart conclave && systemctl is-active conclave && cat /etc/conclave/conclave.hcl", `ui_url = "https://n1:8200"`, "audit {")
+	n1.Run(asUser("ada", "sudo conclave operator setup --console-url https://n1:8200"), "already set up")
 }

@@ -31,7 +31,7 @@ func TestSixCommandsOnDebian(t *testing.T) {
 		return screen
 	}
 	logIn := func(user, screen string) {
-		password, invitation := rand.Text(), regexp.MustCompile(`cv-invite\.\S+`).FindString(screen)
+		password, invitation := harness.NewPassword(), regexp.MustCompile(`cv-invite\.\S+`).FindString(screen)
 		enter(laptop, user, "conclave login", "Invitation", invitation, "New password", password, "Repeat", password, "Passcode", authenticatorApp)
 	}
 	const program = "conclave run -- printenv API_KEY"

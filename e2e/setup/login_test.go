@@ -3,7 +3,6 @@
 package setup
 
 import (
-	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -16,6 +15,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/company"
 	"github.com/conclave-secrets/conclave/e2e/harness/issuers"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testidp"
@@ -33,7 +33,7 @@ type logins struct {
 func startLogins(t *testing.T) logins {
 	l := logins{Company: company.Start(t), t: t}
 	l.lena = l.laptop("Web Shop")
-	l.lena.Password = rand.Text()
+	l.lena.Password = harness.NewPassword()
 	l.Alice.Input(l.lena.Password).Run("write", "auth/userpass/users/lena", "password=-", "token_ttl=1h")
 	l.Alice.Run("team", "create", "web", "--admin", "lena")
 	l.lena.Input(l.lena.Password).Run("login", "--method", "userpass", "username=lena")

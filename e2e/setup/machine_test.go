@@ -124,6 +124,18 @@ type conversation struct {
 }
 
 func (m *machine) atTerminal(args ...string) conversation {
+	return m.startAtTerminal(m.command(args...))
+}
+
+// atShell is atTerminal for a command that a person types: a shell gives it its own process group.
+func (m *machine) atShell(args ...string) conversation {
+	c := m.command(args...)
+	c.SysProcAttr = &unix.SysProcAttr{Setpgid: true}
+	c.Env = append(c.Env, "CI=")
+	return m.startAtTerminal(c)
+}
+
+func (m *machine) startAtTerminal(c *exec.Cmd) conversation {
 	keyboard, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
 	m.must(err)
 	m.t.Cleanup(func() { _ = keyboard.Close() })
@@ -133,7 +145,6 @@ func (m *machine) atTerminal(args ...string) conversation {
 	terminal, err := os.OpenFile(fmt.Sprint("/dev/pts/", n), os.O_RDWR|unix.O_NOCTTY, 0)
 	m.must(err)
 	defer terminal.Close()
-	c := m.command(args...)
 	c.Stdin, c.Stdout, c.Stderr = terminal, terminal, terminal
 	m.must(c.Start())
 	return conversation{m, c, keyboard, bufio.NewReader(keyboard)}

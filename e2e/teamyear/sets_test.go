@@ -24,6 +24,24 @@ type sharing struct {
 
 var sharedSets, includers = []string{"common", "extra"}, []string{"cart", "search"}
 
+// reviewed is the service whose changes need approval from those who have the policy "reviewed".
+const reviewed = "cart"
+
+// writeUnderReview changes a set without approval, which must work unless it reaches that service.
+func (y *year) writeUnderReview(set string) {
+	token := y.Token(&conclavev1.CreateTokenRequest{Policies: []string{"reviewed"}, TtlSeconds: 60}).Token
+	value, isGuarded := y.key().text, slices.Contains(y.sharing.includes[reviewed], set)
+	verb, path, input := engine.Write, "sys/variables/shop/"+set+"/prod", fmt.Sprintf(`{"set": [{"name": "HOST", "value": %q}]}`, value)
+	if y.random.IntN(2) == 0 {
+		verb, path, input = engine.Patch, "secret/data/shop/"+set+"/prod/config", fmt.Sprintf(`{"data": {"HOST": %q}}`, value)
+	}
+	_, err := y.As(token, verb, path, input)
+	y.expect(isGuarded == (err != nil) && (err == nil || strings.Contains(err.Error(), "requires approval")), "a write of %s under review: %v", set, err)
+	if y.saw("set needs approval", isGuarded); err == nil {
+		y.sharing.values[set]["HOST"] = value
+	}
+}
+
 func (y *year) startSharing() {
 	y.sharing = &sharing{map[string]map[string]string{}, map[string][]string{}, map[string]string{}, map[string]bool{}}
 	y.Write("sys/teams/shop", `{"admins": "owner", "environments": ["dev", "prod"]}`)
@@ -37,6 +55,14 @@ func (y *year) startSharing() {
 		y.as("owner").Write("sys/teams/shop/add-limited", `{"member": "of-%s", "role": "developer", "environments": "prod", "service": %[1]q}`, name)
 	}
 	y.as("owner").Write("sys/teams/shop/add", `{"member": "of-dev", "role": "developer", "environments": "dev"}`)
+	y.Write("identity/group/name/shop-leads", `{}`)
+	y.Policy("reviewed", `path "secret/data/shop/*" { capabilities = ["read", "update", "patch"] }
+path "secret/data/shop/`+reviewed+`/prod/*" {
+  capabilities = ["read", "update", "patch"]
+  control_group = { factor "leads" { controlled_capabilities = ["write"]
+    identity { group_names = ["shop-leads"]
+      approvals = 1 } } }
+}`)
 }
 
 func (y *year) shareValue(name, variable string) {
@@ -101,6 +127,9 @@ func (y *year) changeSharing(set, service string) {
 		m.includes[service] = append(m.includes[service], set)
 	default:
 		y.shareValue(set, variable)
+	}
+	if !m.deleted[set] {
+		y.writeUnderReview(set)
 	}
 }
 

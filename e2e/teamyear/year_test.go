@@ -40,7 +40,7 @@ type year struct {
 
 // situations must occur, or a comparison would have had nothing to find.
 var situations = []string{
-	"preview inherits", "preview expired", "set supplies a variable", "set is missing",
+	"preview inherits", "preview expired", "set supplies a variable", "set is missing", "set needs approval",
 	"failed start", "leaked literal", "leaked reference", "leak carried", "leak restored", "copy", "old change",
 	"person among readers", "order waits", "order done", "leaver knew a value",
 }

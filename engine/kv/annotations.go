@@ -3,9 +3,11 @@ package kv
 import (
 	"cmp"
 	"maps"
+	"path"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -36,7 +38,7 @@ func annotate(call *engine.Call, in *conclavev1.AnnotateVariableRequest) error {
 		return err
 	}
 	if _, exists := e.log.current()[in.Variable]; !exists {
-		return fault.New(fault.NotFound, "there is no variable %.80q; see 'conclave env list'", in.Variable)
+		return fault.New(fault.NotFound, "there is no variable %.80q; see '%s'", in.Variable, advice.ForApp(path.Dir(call.Path)).Command("env list"))
 	}
 	known := e.log.timelines() // a rollback brings a removed variable back with its note
 	update := func(stored *[]byte, text *string) error {

@@ -13,7 +13,7 @@ import (
 // A preview is a secret with Index.Purge. Core deletes only that record, so a preview must have no
 // private ones. See docs/internals/design/secrets.md#previews.
 
-var errPreview = fault.New(fault.Precondition, "this secret is a preview; change it with 'conclave env set --preview'")
+var errPreview = fault.New(fault.Precondition, "this secret is a preview; to change it, see --preview in 'conclave env set --help'")
 
 func putPreview(call *engine.Call, in *conclavev1.PutRequest, expires time.Time) error {
 	kind, value, err := checkValue(in.Value)

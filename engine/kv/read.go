@@ -76,7 +76,7 @@ func valueOf(call *engine.Call, in *conclavev1.GetRequest) (*conclavev1.GetRespo
 	if in.Version == 0 || in.Version == index.Version {
 		if err := s.newest.readable(index.Version, call.Now); err != nil {
 			if index.Purge {
-				err = fault.New(fault.NotFound, "the preview has expired or was deleted; create it with 'conclave env set --preview'")
+				err = fault.New(fault.NotFound, "the preview has expired or was deleted; to create it, see --preview in 'conclave env set --help'")
 			}
 			return nil, s.unreadable(err, index.Version, s.newest)
 		}

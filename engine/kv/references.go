@@ -103,13 +103,13 @@ func (e *edit) referencesFor(v version, value []byte) ([]byte, error) {
 }
 
 func errIsReference(name string) error {
-	return fault.New(fault.Invalid, "%s is a reference; change it with 'conclave env set', 'unset' or 'rollback'", name)
+	return fault.New(fault.Invalid, "%s is a reference; to change it, see 'conclave env --help'", name)
 }
 
 // checkFields keeps a value from freezing a reference, or from dropping a target or a file.
 func checkFields(k kind, value []byte, references []*conclavev1.Reference, files []string) error {
 	if k != object {
-		return fault.New(fault.Invalid, "a secret with references or files must be a JSON object; remove them with 'conclave env unset'")
+		return fault.New(fault.Invalid, "a secret with references or files must be a JSON object; to remove them, see 'conclave env unset --help'")
 	}
 	isReference, fields := map[string]bool{}, map[string]bool{}
 	for _, r := range references {
@@ -123,7 +123,7 @@ func checkFields(k kind, value []byte, references []*conclavev1.Reference, files
 	isFile := map[string]bool{}
 	for _, name := range files {
 		if isFile[name] = true; !fields[name] && !isReference[strings.ToUpper(name)] {
-			return fault.New(fault.Invalid, "%s is a file; remove it with 'conclave env unset'", name)
+			return fault.New(fault.Invalid, "%s is a file; to remove it, see 'conclave env unset --help'", name)
 		}
 	}
 	includesSets := reference.Inclusions(references) != nil // the variables route checks the names in those

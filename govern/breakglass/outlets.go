@@ -83,7 +83,7 @@ func (f *search) suspends(in *space, r rotation.Rotator) bool {
 
 func suspend(e *entry, tx *state.Tx, t *target) (status, detail string, err error) {
 	if t.Shown.Kind == kindSync {
-		return order.Done, "suspended until 'conclave sync add'", secretsync.Suspend(tx, t.Shown.Id, e.said.Id)
+		return order.Done, "suspended until 'conclave sync create'", secretsync.Suspend(tx, t.Shown.Id, e.said.Id)
 	}
 	if t.Shown.Kind == kindPolicy {
 		return order.Done, "suspended until the policy is written again", rotation.Suspend(tx, t.Shown.Id, e.said.Id)

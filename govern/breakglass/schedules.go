@@ -71,7 +71,7 @@ func (s *Store) distrust(e *entry, tx *state.Tx, t *target) (status, detail stri
 	case t.Shown.Kind == kindProof:
 		return order.Done, "discarded; the next rotation checks the earlier values again", rotation.DiscardProof(tx, e.now, item)
 	}
-	return order.Done, "suspended until 'conclave env schedule' saves it again", rotation.SuspendSchedule(tx, item, e.said.Id)
+	return order.Done, "suspended until an admin saves it again; see 'conclave env schedule --help'", rotation.SuspendSchedule(tx, item, e.said.Id)
 }
 
 func rotateHere(r *peerv1.ScheduleRecord) string {

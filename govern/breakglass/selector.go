@@ -294,7 +294,7 @@ func (r *resolver) certificate(name string) error {
 
 func (r *resolver) token(accessor string) error {
 	if r.scope.Token = accessor; !accessorForm.MatchString(accessor) {
-		return invalid("specify a token by its accessor; see 'conclave token lookup'")
+		return invalid("specify a token by its accessor; see 'conclave token show'")
 	}
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/credential/variables"
 	"github.com/conclave-secrets/conclave/core/iam/guard"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/order"
 	"github.com/conclave-secrets/conclave/internal/reference"
@@ -70,7 +71,7 @@ func (s *Store) stillReceived(tx *state.Tx, now time.Time, item *inventory.Item)
 	if n == 0 {
 		return ""
 	}
-	return fmt.Sprintf("variables that still have a leaked value: %d; 'conclave env list -a %s -e %s' names them", n, path.Dir(app), path.Base(app))
+	return fmt.Sprintf("variables that still have a leaked value: %d; '%s' names them", n, advice.ForApp(app).Command("env list"))
 }
 
 // replace is rotate, and keeps an environment manual while its service receives a leaked value.

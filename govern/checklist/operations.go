@@ -68,7 +68,7 @@ func (c *check) siem(s step) error {
 		case slices.Contains(c.sinks.UnreachableNodes, node):
 			s.fail(nodeStatus, "the node %s did not respond", node)
 		case !configured:
-			s.fail("conclave audit sink add --help", "the node %s has no unfiltered network sink", node)
+			s.fail("conclave audit sink create --help", "the node %s has no unfiltered network sink", node)
 		case !ok:
 			s.fail("conclave audit sink list", "the sink of the node %s fails, lags or lacks records", node)
 		default:

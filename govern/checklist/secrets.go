@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/govern/effective"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/reference"
 	"github.com/conclave-secrets/conclave/internal/span"
@@ -46,9 +47,9 @@ func (c *check) classify(s step) error {
 // labelCommand labels the mount of all but versioned secrets, which works for every engine.
 func labelCommand(x *effective.Secret, flags string) string {
 	if path, engineType := x.Mount(); engineType != "kv" {
-		return "conclave mount labels " + word(path) + " " + flags
+		return "conclave mount labels " + advice.Quote(path) + " " + flags
 	}
-	return "conclave kv metadata put " + word(x.Local()) + " " + flags
+	return "conclave kv metadata put " + advice.Quote(x.Local()) + " " + flags
 }
 
 var (
@@ -143,17 +144,15 @@ func (c *check) rotationIn(v *state.View, s step, counts *rotationCounts) error 
 		failed, first := table.Tally(func(t *inventory.Traits) bool { return needsRotation(t) && rotationProblem(t) != "" }, maxMissing-len(s.Missing))
 		for _, r := range first {
 			path, problem := at+"/"+r.Name, rotationProblem(r.Traits)
-			command := "conclave rotation why " + word(path)
+			command := "conclave rotation why " + advice.Quote(path)
 			if problem == noSchedule {
-				command = "conclave rotation policy NAME path=" + word(path) + " max_age=90d"
+				command = "conclave rotation policy NAME path=" + advice.Quote(path) + " max_age=90d"
 			}
 			if app := variables.AppOf(v, reference.Place{Mount: at, Path: r.Name}); app != "" {
-				end := strings.LastIndexByte(app, '/')
-				flags := "--app " + word(app[:end]) + " --env " + word(app[end+1:])
-				command = "conclave env list " + flags
+				command = advice.ForApp(app).Command("env list")
 				if problem == noSchedule || problem == isOverdue {
 					problem += "; schedule each of its credentials, or cover those that you replace manually with a rotation policy"
-					command = "conclave env schedule " + flags + " VARIABLE --every 30d"
+					command = advice.ForApp(app).Command("env schedule VARIABLE --every 30d")
 				}
 			}
 			s.fail(command, "%s %s", path, problem)

@@ -3,10 +3,9 @@ package checklist
 import (
 	"cmp"
 	"fmt"
-	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
-	"github.com/conclave-secrets/conclave/internal/lazyregexp"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 // maxMissing is how many missing things a step names.
@@ -111,19 +110,9 @@ func inNamespace(namespace, text, command string) (string, string) {
 	if namespace == "" {
 		return text, command
 	}
-	return text + " (namespace " + namespace + ")", command + " --namespace " + word(namespace)
+	return text + " (namespace " + namespace + ")", command + " --namespace " + advice.Quote(namespace)
 }
 
 func (s step) note(format string, args ...any) {
 	s.Notes = append(s.Notes, fmt.Sprintf(format, args...))
-}
-
-var plainWord = lazyregexp.New(`^[\w./:@,-]+$`)
-
-// word quotes a name for a shell, because operators paste the commands.
-func word(text string) string {
-	if plainWord.MatchString(text) {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }

@@ -12,6 +12,7 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/span"
 )
 
@@ -40,9 +41,9 @@ func (c *check) suggest(out *conclavev1.Checklist, v *state.View, namespace stri
 		}
 		for _, s := range all {
 			if path := at + "/" + s.Path; s.Fix == "" {
-				add(path+" "+s.Detail, "conclave read "+word(path))
+				add(path+" "+s.Detail, "conclave read "+advice.Quote(path))
 			} else {
-				add(path+" "+s.Detail, "conclave write "+word(path)+" "+s.Fix)
+				add(path+" "+s.Detail, "conclave write "+advice.Quote(path)+" "+s.Fix)
 			}
 		}
 	}
@@ -58,10 +59,10 @@ func (c *check) suggestProfile(e *peerv1.MountTable_Entry, add func(detail, comm
 	at := e.Mount.Path
 	if len(e.Mount.RequiredMetadata) == 0 && c.Effective.Mounts.CanRequireLabels(e.Mount) {
 		add(at+"/ requires no labels; keep that while Vault clients create items in it",
-			"conclave mount labels "+word(at)+" --require "+strings.Join(mount.ProfileLabels, ","))
+			"conclave mount labels "+advice.Quote(at)+" --require "+strings.Join(mount.ProfileLabels, ","))
 	}
 	if e = proto.CloneOf(e); mount.SetProfileTTL(e) {
 		add(at+"/ has no default TTL, so credentials last as long as its maximum allows",
-			"conclave write "+word("sys/mounts/"+at+"/tune")+" default_lease_ttl="+span.String(time.Duration(mount.DefaultTTL(e))*time.Second))
+			"conclave write "+advice.Quote("sys/mounts/"+at+"/tune")+" default_lease_ttl="+span.String(time.Duration(mount.DefaultTTL(e))*time.Second))
 	}
 }

@@ -37,7 +37,7 @@ func (g *Graph) Who(path string) (*conclavev1.AccessWho, error) {
 		return out, nil
 	}
 	if strings.Contains(s.Path, "/"+reference.Previews+"/") {
-		out.NotCovered = append(slices.Clip(out.NotCovered), "An app identity with --previews can also change previews; see 'conclave app identity list'.")
+		out.NotCovered = append(slices.Clip(out.NotCovered), "An app identity with --previews can also change previews; see 'conclave app identity list --help'.")
 	}
 	out.Exists = in.Index(s.record()) != nil
 	outside, err := copies.Of(in.View, s.record())

@@ -74,7 +74,7 @@ func (e *entry) noteScope(g *effective.Graph) error {
 	gaps, err := readers.Gaps(e.tx.View, e.now, time.Time{})
 	e.Review.NotCovered = slices.Concat(g.NotCovered, gaps, []string{
 		fmt.Sprintf("The last read covers 90 days and %d readers of each secret, but not writes, key operations or dynamic credentials.", readers.Most),
-		"An app identity with --previews can also change previews; see 'conclave app identity list'.",
+		"An app identity with --previews can also change previews; see 'conclave app identity list --help'.",
 	})
 	return err
 }

@@ -51,7 +51,7 @@ func Build(o Request) (map[string]string, error) {
 		switch value := values[name]; {
 		case o.IsFile(name):
 		case len(name)+len(value)+2 > maxVariable:
-			return nil, o.blame(name, "%s is too long for an environment variable, which can have 128 KiB: store it with 'conclave env set --file', or run with --files")
+			return nil, o.blame(name, "%s is too long for an environment variable, which can have 128 KiB: make it a file (see --file in 'conclave env set --help'), or run with --files")
 		case strings.Contains(value, "\x00"):
 			return nil, o.blame(name, "%s contains a NUL character (a zero byte), which no environment variable can hold: encode the value, or run with --files")
 		}
@@ -72,7 +72,7 @@ func CheckTotal(values map[string]string) error {
 		total += len(name) + len(value) + overhead
 	}
 	if total > maxEnvironment {
-		return fmt.Errorf("the variables have %d KiB in total, and Linux accepts 2 MiB by default: store the largest with 'conclave env set --file', or run with --files", total>>10)
+		return fmt.Errorf("the variables have %d KiB in total, and Linux accepts 2 MiB by default: make the largest a file (see --file in 'conclave env set --help'), or run with --files", total>>10)
 	}
 	return nil
 }

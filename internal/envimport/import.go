@@ -71,7 +71,7 @@ func (f file) check(expand bool) (values map[string]string, warnings []string, e
 		return nil, nil, errTooMany
 	}
 	if unexpanded = slices.DeleteFunc(unexpanded, func(name string) bool { return values[name] == "" }); len(unexpanded) > 0 {
-		warning := "what looks like a reference stays text in " + strings.Join(unexpanded, ", ") + "; only `conclave env set --ref` creates a reference"
+		warning := "what looks like a reference stays text in " + strings.Join(unexpanded, ", ") + "; only --ref creates a reference; see `conclave env set --help`"
 		if !expand && !f.isDotenv {
 			warning += ", and --expand inserts the values of earlier lines"
 		}
@@ -134,7 +134,7 @@ func parseJSON(text []byte) (f file, err error) {
 				return f, err
 			}
 		} else if bytes.ContainsAny(field.Value[:1], "{[n") {
-			return f, fmt.Errorf("the value of %.80q must be a string, a number or a boolean; to store JSON in one variable, use `conclave env set NAME=@FILE`", v.Name)
+			return f, fmt.Errorf("the value of %.80q must be a string, a number or a boolean; to store JSON in one variable, see NAME=@file in `conclave env set --help`", v.Name)
 		}
 		f.variables = append(f.variables, v)
 	}

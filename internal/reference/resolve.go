@@ -1,9 +1,9 @@
 package reference
 
 import (
+	"cmp"
 	"fmt"
 	"iter"
-	"maps"
 	"slices"
 	"strings"
 
@@ -40,8 +40,10 @@ func (p Place) APIPath() string {
 
 // Content is one version of a secret.
 type Content struct {
-	Fields             map[string]string
+	Fields map[string]string
+	// References include the inclusions of sets, and Files replace the marks of files.
 	References         []*conclavev1.Reference
+	Files              []string
 	Owner, Environment string
 	// Credentials are those in each field, and in the text of each reference. Clients omit them.
 	Credentials map[string][][]byte
@@ -116,33 +118,84 @@ type (
 
 func (NoFieldError) Error() string { return "the secret has no such field" }
 
-// Resolve yields the variables of the secret at a place: its fields by name, its references, and
-// then those of its sets. A set that fails is a variable with its name and an error. Overrides
-// replace variables first. It calls read at most once for each target.
-func Resolve(at Place, own Content, overrides map[string]string, read func(Place) (Content, error)) iter.Seq[Variable] {
-	fields := make(map[string]string, len(own.Fields))
-	maps.Copy(fields, own.Fields)
-	maps.Copy(fields, overrides)
-	own.Fields = fields
+// Variables resolves all variables by name. After them, a set that fails is a variable with its
+// name and an error.
+func (e *Environment) Variables() iter.Seq[Variable] {
 	return func(yield func(Variable) bool) {
-		shared := &reads{from: read, opened: map[Place]opened{}}
-		r := resolution{reads: shared, at: at, own: own, sets: SetsOf(at, own, shared.read)}
-		if !r.yieldAll(func(string) bool { return true }, overrides, yield) {
-			return
-		}
-		for _, set := range r.sets {
-			if set.Err != nil {
-				sources := []Source{{Place: at, Field: set.Name}, {Place: set.Place, Err: set.Err}}
-				if !yield(Variable{Name: set.Name, Reference: true, Sources: sources, Err: set.Failure()}) {
-					return
-				}
-				continue
-			}
-			inner := resolution{reads: shared, at: set.Place, own: set.Content, name: set.Name, includer: &r}
-			if !inner.yieldAll(func(name string) bool { return set.Supplies[name] }, nil, yield) {
+		for _, x := range e.Entries {
+			if !yield(e.Resolve(x)) {
 				return
 			}
 		}
+		for _, set := range e.Sets {
+			sources := []Source{{Place: e.at, Field: set.Name}, {Place: set.Place, Err: set.Err}}
+			if set.Err != nil && !yield(Variable{Name: set.Name, Reference: true, Sources: sources, Err: set.Failure()}) {
+				return
+			}
+		}
+	}
+}
+
+// Resolve returns the value of one variable.
+func (e *Environment) Resolve(x *Entry) Variable {
+	v := Variable{Name: x.Name, Value: x.Text, Set: x.Set(), UsesSet: x.usesSet, Sources: []Source{e.stored(x)}}
+	if v.Set != "" {
+		v.Includer = e.at
+	}
+	if x.Reference == nil {
+		return v
+	}
+	var value strings.Builder
+	for _, p := range x.Reference.Parts {
+		s := Source{Value: p.Text}
+		if p.Field != "" {
+			s = e.source(p)
+			v.Sources = append(v.Sources, s)
+		}
+		if v.Err != nil {
+			continue
+		}
+		if e.targets.size <= maxResolved {
+			n, _ := value.WriteString(Encode(p, s.Value))
+			e.targets.size += n
+		}
+		if e.targets.size > maxResolved {
+			s.Err = InvalidError{fmt.Errorf("the references add up to more than %d MiB", maxResolved>>20)}
+		}
+		if s.Err != nil {
+			v.Err = &Error{v.Name, Target(p), s.Err}
+		}
+	}
+	if v.Reference = true; v.Err == nil {
+		v.Value = value.String()
+	}
+	return v
+}
+
+// stored returns a variable as its layer has it.
+func (e *Environment) stored(x *Entry) Source {
+	if set := e.Sets.supplier(x.Name); set != nil {
+		return Source{Place: set.Place, Field: x.Name, Value: x.Text, Credentials: set.Credentials[x.Name]}
+	}
+	return Source{Place: e.at, Field: x.Name, Value: x.Text, Credentials: e.own.Credentials[x.Name]}
+}
+
+func (e *Environment) source(p *conclavev1.ReferencePart) Source {
+	if PlaceOf(p) != (Place{}) {
+		target, err := openTarget(e.at, p, e.targets.read)
+		value, has := target.Fields[p.Field]
+		if !has {
+			return Source{Place: PlaceOf(p), Field: p.Field, Err: cmp.Or[error](err, NoFieldError{})}
+		}
+		return Source{Place: PlaceOf(p), Field: p.Field, Value: value, Credentials: target.Credentials[p.Field]}
+	}
+	switch x := e.byName[p.Field]; {
+	case x == nil:
+		return Source{Place: e.at, Field: p.Field, Err: NoFieldError{}}
+	case x.Reference != nil:
+		return Source{Place: e.stored(x).Place, Field: p.Field, Err: NoFieldError{}}
+	default:
+		return e.stored(x)
 	}
 }
 
@@ -165,91 +218,6 @@ func (r *reads) read(p Place) (Content, error) {
 		r.opened[p] = target
 	}
 	return target.Content, target.err
-}
-
-// resolution is that of one secret: the service's own, or the set with a name.
-type resolution struct {
-	*reads
-	at   Place
-	own  Content
-	sets Sets
-	name string
-	// includer is nil for the service's own secret.
-	includer *resolution
-}
-
-func (r *resolution) yieldAll(wanted func(name string) bool, overrides map[string]string, yield func(Variable) bool) bool {
-	itself := func(name string) Variable {
-		value := r.own.Fields[name]
-		v := Variable{Name: name, Value: value, Set: r.name, Sources: []Source{{Place: r.at, Field: name, Value: value, Credentials: r.own.Credentials[name]}}}
-		if r.includer != nil {
-			v.Includer = r.includer.at
-		}
-		return v
-	}
-	for _, name := range slices.Sorted(maps.Keys(r.own.Fields)) {
-		if wanted(name) && !yield(itself(name)) {
-			return false
-		}
-	}
-	for _, x := range r.own.References {
-		isMark := x.File || IsInclusion(x)
-		if _, overridden := overrides[x.Name]; overridden || isMark || !wanted(x.Name) {
-			continue
-		}
-		if !yield(r.assemble(itself(x.Name), x.Parts)) {
-			return false
-		}
-	}
-	return true
-}
-
-func (r *resolution) assemble(v Variable, parts []*conclavev1.ReferencePart) Variable {
-	v.UsesSet = slices.ContainsFunc(parts, func(p *conclavev1.ReferencePart) bool { return p.Path == "" && r.sets.Supplier(p.Field) != nil })
-	var value strings.Builder
-	for _, p := range r.sets.Expand(parts) {
-		s := Source{Value: p.Text}
-		if p.Field != "" {
-			s = r.source(p)
-			v.Sources = append(v.Sources, s)
-		}
-		if v.Err != nil {
-			continue
-		}
-		if r.size <= maxResolved {
-			n, _ := value.WriteString(Encode(p, s.Value))
-			r.size += n
-		}
-		if r.size > maxResolved {
-			s.Err = InvalidError{fmt.Errorf("the references add up to more than %d MiB", maxResolved>>20)}
-		}
-		if s.Err != nil {
-			v.Err = &Error{v.Name, Target(p), s.Err}
-		}
-	}
-	if v.Reference = true; v.Err == nil {
-		v.Value = value.String()
-	}
-	return v
-}
-
-func (r *resolution) source(p *conclavev1.ReferencePart) Source {
-	if r.includer != nil {
-		return r.includer.source(p)
-	}
-	s, target := Source{Place: r.at, Field: p.Field}, r.own
-	if PlaceOf(p) != (Place{}) {
-		s.Place = PlaceOf(p)
-		target, s.Err = openTarget(r.at, p, r.read)
-	} else if set := r.sets.Supplier(p.Field); set != nil {
-		s.Place, target = set.Place, set.Content
-	}
-	if value, has := target.Fields[p.Field]; has {
-		s.Value, s.Credentials = value, target.Credentials[p.Field]
-	} else if s.Err == nil {
-		s.Err = NoFieldError{}
-	}
-	return s
 }
 
 // openTarget reads a target for the secret at a place, if it is within its scope.

@@ -60,33 +60,16 @@ type Sets []Set
 
 var errNested = InvalidError{errors.New("it includes a set itself, which a set cannot")}
 
-// SetsOf reads the sets that the secret at a place includes. A set supplies the names that the
-// secret and the earlier sets lack, ignoring case.
-func SetsOf(at Place, own Content, read func(Place) (Content, error)) (all Sets) {
-	inclusions := Inclusions(own.References)
-	if len(inclusions) == 0 {
-		return nil
-	}
-	taken := map[string]bool{}
-	take := func(names []string) {
-		for _, name := range names {
-			taken[strings.ToUpper(name)] = true
-		}
-	}
-	take(own.names())
-	for _, x := range inclusions {
-		set := Set{Name: x.Name, Place: SetOf(x), Supplies: map[string]bool{}}
+// openSets reads the sets that the secret at a place includes.
+func openSets(at Place, own Content, read func(Place) (Content, error)) (all Sets) {
+	for _, x := range Inclusions(own.References) {
+		set := Set{Name: x.Name, Place: SetOf(x)}
 		set.Content, set.Err = openTarget(at, x.Parts[1], read)
 		if set.Err == nil && Inclusions(set.References) != nil {
 			set.Content, set.Err = Content{}, errNested
 		}
-		for _, name := range set.names() {
-			set.Supplies[name] = !taken[strings.ToUpper(name)]
-		}
-		take(set.names())
 		all = append(all, set)
 	}
-	all.bind(own)
 	return all
 }
 
@@ -95,10 +78,11 @@ func (c Content) names() (all []string) {
 		all = append(all, name)
 	}
 	for _, r := range c.References {
-		if !r.File && !IsInclusion(r) {
+		if !IsInclusion(r) {
 			all = append(all, r.Name)
 		}
 	}
+	slices.Sort(all)
 	return all
 }
 
@@ -110,8 +94,8 @@ func (s Set) Failure() error {
 	return &Error{s.Name, s.Place.String(), s.Err}
 }
 
-// Supplier returns the set from which the service gets a variable, or nil.
-func (all Sets) Supplier(name string) *Set {
+// supplier returns the set from which the service gets a variable, or nil.
+func (all Sets) supplier(name string) *Set {
 	for i := range all {
 		if all[i].Supplies[name] {
 			return &all[i]
@@ -120,16 +104,14 @@ func (all Sets) Supplier(name string) *Set {
 	return nil
 }
 
-// Overridden returns the first set with a variable that the service does not get from it, or "".
-func (all Sets) Overridden(name string) string {
+// Failure returns why the first set that fails cannot be included, or nil.
+func (all Sets) Failure() error {
 	for _, set := range all {
-		for other, isSupplied := range set.Supplies {
-			if !isSupplied && strings.EqualFold(name, other) {
-				return set.Name
-			}
+		if set.Err != nil {
+			return set.Failure()
 		}
 	}
-	return ""
+	return nil
 }
 
 // bind makes the names in the sets' references mean what the service gets under them, so that an
@@ -139,12 +121,9 @@ func (all Sets) bind(own Content) {
 	for i, set := range stored {
 		all[i].References = nil
 		for _, r := range set.References {
-			bound := &conclavev1.Reference{Name: r.Name, File: r.File}
+			bound := &conclavev1.Reference{Name: r.Name}
 			for _, p := range set.withOverriddenNames(r.Parts) {
 				bound.Parts = append(bound.Parts, stored.bindPart(set, own, p)...)
-			}
-			if r.File {
-				bound = r
 			}
 			all[i].References = append(all[i].References, bound)
 		}
@@ -203,7 +182,7 @@ func (all Sets) bindPart(set Set, own Content, p *conclavev1.ReferencePart) []*c
 		return []*conclavev1.ReferencePart{p}
 	}
 	from := own
-	if supplier := all.Supplier(p.Field); supplier != nil {
+	if supplier := all.supplier(p.Field); supplier != nil {
 		from = supplier.Content
 	}
 	_, isLiteral := from.Fields[p.Field]
@@ -223,7 +202,7 @@ func (all Sets) bindPart(set Set, own Content, p *conclavev1.ReferencePart) []*c
 // partsOf returns nil unless a variable is a reference.
 func (c Content) partsOf(name string) []*conclavev1.ReferencePart {
 	for _, r := range c.References {
-		if r.Name == name && !r.File {
+		if r.Name == name {
 			return r.Parts
 		}
 	}
@@ -244,15 +223,15 @@ func inline(p *conclavev1.ReferencePart, inner []*conclavev1.ReferencePart) (all
 	return all
 }
 
-// Expand replaces each part that names an included reference with the parts of that reference. A
+// expand replaces each part that names an included reference with the parts of that reference. A
 // rotation can thus turn a set's variable into a reference without breaking a service that uses it.
-func (all Sets) Expand(parts []*conclavev1.ReferencePart) (expanded []*conclavev1.ReferencePart) {
+func (all Sets) expand(parts []*conclavev1.ReferencePart) (expanded []*conclavev1.ReferencePart) {
 	if len(all) == 0 {
 		return parts
 	}
 	for _, p := range parts {
 		var inner []*conclavev1.ReferencePart
-		if set := all.Supplier(p.Field); namesVariable(p) && set != nil {
+		if set := all.supplier(p.Field); namesVariable(p) && set != nil {
 			inner = set.partsOf(p.Field)
 		}
 		expanded = append(expanded, inline(p, inner)...)

@@ -41,7 +41,7 @@ func (w *worker) report(ctx context.Context, problem error) error {
 	case len(w.Spec.Workloads) == 0 && pods == nil:
 		rolled.Reason, rolled.Message = "NoWorkloads", "spec.workloads is empty and the Role does not grant pods, so new versions are not confirmed"
 	case w.state.Failure != nil:
-		rolled.Reason, rolled.Message = "Stopped", "the rollout has stopped, so the Secret has the stable values again; see 'conclave env rollout'"
+		rolled.Reason, rolled.Message = "Stopped", "the rollout has stopped, so the Secret has the stable values again; see 'conclave env rollout --help'"
 	case w.rollout.failure != "":
 		rolled.Message = "a workload " + w.rollout.failure + "; " + rolled.Message
 	case !isComplete:

@@ -30,6 +30,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/teams"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/impact"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/lifecycle/enrollment"
 	"github.com/conclave-secrets/conclave/lifecycle/rollout"
@@ -60,10 +61,6 @@ func (x Index) encode() engine.Index {
 	}
 	return index
 }
-
-// fencePath changes whenever an app gets a workload or includes a set. A scan is not guarded, so a
-// concurrent request could otherwise claim the same workload, or miss an includer.
-const fencePath = "core/apps-fence"
 
 // Store manages apps. Make it with New.
 type Store struct {
@@ -107,7 +104,7 @@ func (s *Store) Domain() domain.Domain {
 		return route
 	}
 	return domain.Domain{
-		Records:     engine.Declare(engine.RestoreWithCluster, Prefix+"*", issuersPrefix+"*", fencePath),
+		Records:     engine.Declare(engine.RestoreWithCluster, Prefix+"*", issuersPrefix+"*", variables.AppsFence),
 		Credentials: s.tokenInventory(),
 		Sys: engine.Administering(impact.Either,
 			all, service, write(one, "create or update an app with its directory, policy and role"),
@@ -208,7 +205,7 @@ func (s *Store) find(ctx context.Context, call *engine.Call, dryRun bool) (*requ
 	case r.record.App == nil:
 		err = errNoApp
 	case r.selected() == nil:
-		err = fault.New(fault.NotFound, "the app has no such identity; run 'conclave app identity list'")
+		err = fault.New(fault.NotFound, "the app has no such identity; run '%s'", r.scope().Command("app identity list"))
 	}
 	return r, err
 }
@@ -304,7 +301,7 @@ func (r *request) details(a *conclavev1.App) (*conclavev1.AppDetails, error) {
 		if id, ok := role.(*conclavev1.AppRoleID); ok {
 			out.RoleId = id.RoleId
 		} else {
-			r.call.Warn("The snippet has no RoleID, because the role cannot be read (%s); run 'conclave app check'", fault.From(err).Msg)
+			r.call.Warn("The snippet has no RoleID, because the role cannot be read (%s); run '%s'", fault.From(err).Msg, r.scope().Command("app check"))
 		}
 	}
 	out.SnippetKind = kinds[a.Identity].snippet
@@ -326,10 +323,10 @@ func (s *Store) credential(ctx context.Context, call *engine.Call, in *conclavev
 	}
 	a := r.selected()
 	if a.Identity == "" {
-		return nil, fault.New(fault.Precondition, "the app has no default identity; select another with --id, or run 'conclave app identity add'")
+		return nil, fault.New(fault.Precondition, "the app has no default identity; select another with --id, or run '%s'", r.scope().Command("app identity add --identity KIND"))
 	}
 	if a.Identity == serviceToken {
-		return nil, fault.New(fault.Invalid, "the token identity has service tokens; run 'conclave app token create'")
+		return nil, fault.New(fault.Invalid, "the token identity has service tokens; run '%s'", r.scope().Command("app token create --name LABEL"))
 	}
 	if a.Identity != appRole && a.Identity != certificate {
 		return nil, fault.New(fault.Invalid, "an app with the %s identity needs no credential from Conclave; its platform issues one", a.Identity)
@@ -349,3 +346,6 @@ func (s *Store) credential(ctx context.Context, call *engine.Call, in *conclavev
 	}
 	return &conclavev1.AppCredential{Credential: t.Token, Id: t.Id, Expires: t.Expires}, nil
 }
+
+// scope is for the commands that a message suggests.
+func (r *request) scope() advice.Scope { return advice.ForApp(r.id) }

@@ -50,7 +50,7 @@ func (s *Store) check(ctx context.Context, call *engine.Call, in *conclavev1.Che
 	case len(in.Jwt)+len(in.Certificate) > maxCredential:
 		return nil, invalid("the credential must be at most 64 KiB")
 	case a.Identity == "" && in.Jwt+in.Certificate != "":
-		return nil, invalid("the app has no default identity to compare the credential with; run 'conclave app identity list'")
+		return nil, invalid("the app has no default identity to compare the credential with; run '%s'", r.scope().Command("app identity list"))
 	case in.Jwt != "" && claimsOf(a) == nil, in.Certificate != "" && a.Identity != spiffe:
 		return nil, invalid("an app with the %s identity does not authenticate with this kind of credential", a.Identity)
 	}
@@ -83,7 +83,7 @@ func (s *Store) check(ctx context.Context, call *engine.Call, in *conclavev1.Che
 		return nil, err
 	}
 	err = r.checkVariables(&f, a, progress.Updated > 0)
-	f.checkRollout(progress)
+	f.checkRollout(r.scope(), progress)
 	return &conclavev1.CheckAppResponse{Findings: f}, err
 }
 
@@ -95,8 +95,8 @@ func (r *request) checkDirectory(f *findings, a *conclavev1.App) {
 	case len(unreadable) > 0:
 		f.add("directory", failed, "%s", unreadableText(a, unreadable))
 	case !isReadable(r.tx.View.Index(m.Prefix + idOf(a) + "/" + firstSecret)):
-		f.add("directory", warning, "%s/%s, which the snippet reads, does not exist; create it with 'conclave env set --app %s/%s --env %s NAME' or 'conclave env import FILE'",
-			a.Directory, firstSecret, a.Owner, a.Name, a.Environment)
+		f.add("directory", warning, "%s/%s, which the snippet reads, does not exist; create it with '%s' or '%s'",
+			a.Directory, firstSecret, r.scope().Command("env set NAME"), r.scope().Command("env import FILE"))
 	default:
 		f.add("directory", ok, "%s/ (secrets: %d)", a.Directory, secrets)
 	}
@@ -108,11 +108,11 @@ func (r *request) checkPolicies(f *findings, a *conclavev1.App, edited bool) {
 	for _, name := range policiesOf(a) {
 		switch missing := r.tx.View.RevisionOf(access.PoliciesPrefix+name) == 0; {
 		case missing && name == policyName(a):
-			f.add("policy", failed, "%s was deleted; repeat 'conclave app create' to restore it", name)
+			f.add("policy", failed, "%s was deleted; repeat '%s' to restore it", name, r.scope().Command("app create"))
 		case missing:
 			f.add("policy", failed, "%s was deleted", name)
 		case edited && name == policyName(a):
-			f.add("policy", warning, "%s was edited directly; 'conclave app create --overwrite' restores it", name)
+			f.add("policy", warning, "%s was edited directly; '%s' restores it", name, r.scope().Command("app create --overwrite"))
 		default:
 			f.add("policy", ok, "%s", name)
 		}
@@ -135,9 +135,9 @@ func (r *request) checkRole(f *findings, a *conclavev1.App, edited bool) error {
 	role, err := r.roleDigest(a)
 	switch {
 	case role == nil:
-		f.add("role", failed, "%s was deleted; repeat '%s' to restore it", rolePath(a), commandOf(a))
+		f.add("role", failed, "%s was deleted; repeat '%s' with the identity's flags to restore it", rolePath(a), commandOf(a))
 	case edited:
-		f.add("role", warning, "%s was edited directly; '%s --overwrite' restores it", rolePath(a), commandOf(a))
+		f.add("role", warning, "%s was edited directly; '%s --overwrite' with the identity's flags restores it", rolePath(a), commandOf(a))
 	default:
 		f.add("role", ok, "%s %s", rolePath(a), accepts(a))
 	}
@@ -151,7 +151,7 @@ func (r *request) checkServers(f *findings, a *conclavev1.App) error {
 		return err
 	}
 	if len(enrolled.Certificates) == 0 {
-		f.add("servers", warning, "no server has a valid certificate; issue a token with 'conclave app credential'")
+		f.add("servers", warning, "no server has a valid certificate; issue a token with '%s'", r.scope().Command("app credential"))
 	}
 	for _, c := range enrolled.Certificates {
 		expires := c.Expires.AsTime()

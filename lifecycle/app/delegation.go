@@ -8,9 +8,11 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/credential/variables"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/teams"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -58,7 +60,7 @@ func (r *request) permitDirectory(a *conclavev1.App) error {
 	case err != nil || r.authorized || r.isAdministrator(a):
 		return err
 	case policyEdited || roleEdited: // it may now grant anything
-		return denied("the app's policy or role was edited directly, so only a caller who can write both can manage the app; 'conclave app create --overwrite' restores them")
+		return denied("the app's policy or role was edited directly, so only a caller who can write both can manage the app; '%s' restores them", advice.ForApp(idOf(a)).Command("app create --overwrite"))
 	}
 	own, err := policy.Parse(policyName(a), []byte(policyText(a, access.CalledBy(r.ctx).From, nil)))
 	if err != nil {
@@ -100,8 +102,8 @@ func (r *request) checkWorkload(a *conclavev1.App) error {
 	if err := r.checkPattern(a); err != nil {
 		return err
 	}
-	r.tx.Guard(fencePath)
-	r.tx.Put(fencePath, new(engine.Record))
+	r.tx.Guard(variables.AppsFence)
+	r.tx.Put(variables.AppsFence, new(engine.Record))
 	for path, x := range r.tx.View.Scan(Prefix, "") {
 		if !slices.ContainsFunc(IndexOf(x).Workloads, func(other string) bool { return overlap(other, workload(a)) }) {
 			continue

@@ -66,7 +66,7 @@ func (s *Store) SetGrants(ctx context.Context, call *engine.Call, id string, gra
 		case i >= 0:
 			next = append(next, r.record.Grants[i])
 		case r.record.App == nil:
-			return fault.New(fault.NotFound, "the app %s does not exist; run 'conclave app create'", r.id)
+			return fault.New(fault.NotFound, "the app %s does not exist; run '%s'", r.id, r.scope().Command("app create"))
 		default:
 			x, err := r.newGrant(g)
 			if err != nil {
@@ -145,7 +145,7 @@ func (r *request) applyGrants() (applied bool, err error) {
 		return false, err
 	}
 	if text == nil || !slices.Equal(text, r.record.PolicyDigest) {
-		r.call.Warn("The app's access is unchanged, because its policy %s was edited directly or deleted; 'conclave app create --overwrite' restores it", policyName(a))
+		r.call.Warn("The app's access is unchanged, because its policy %s was edited directly or deleted; '%s' restores it", policyName(a), r.scope().Command("app create --overwrite"))
 		r.record.PolicyDigest = nil // the former text has other grants, so it must count as an edit too
 		return false, r.save()
 	}

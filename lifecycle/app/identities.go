@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 // defaultID names, in paths, the identity that the app's own fields describe. Its stored ID is
@@ -81,9 +82,9 @@ func enrolledAs(a *conclavev1.App) string { return strings.TrimSuffix(idOf(a)+"/
 // commandOf is the command that writes an identity.
 func commandOf(a *conclavev1.App) string {
 	if a.IdentityId == "" {
-		return "conclave app create"
+		return advice.ForApp(idOf(a)).Command("app create")
 	}
-	return "conclave app identity add"
+	return advice.ForApp(idOf(a)).Command("app identity add") + " --id " + advice.Quote(a.IdentityId)
 }
 
 func (s *Store) listIdentities(ctx context.Context, call *engine.Call, _ *conclavev1.AppRequest) (*conclavev1.AppIdentities, error) {

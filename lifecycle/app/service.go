@@ -3,6 +3,7 @@ package app
 import (
 	"cmp"
 	"context"
+	"path"
 	"slices"
 	"strings"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/teams"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/impact"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -110,7 +112,7 @@ func (s *Store) createService(ctx context.Context, call *engine.Call, in *concla
 }
 
 func errOtherMount(a *conclavev1.App) error {
-	return fault.New(fault.AlreadyExists, "the app exists with the directory %s; to change its mount, run 'conclave app remove' first", a.Directory)
+	return fault.New(fault.AlreadyExists, "the app exists with the directory %s; to change its mount, run '%s' first", a.Directory, advice.ForApp(idOf(a)).Command("app delete"))
 }
 
 func (r *request) createWithoutIdentity(a *conclavev1.App, turns *bool) error {
@@ -139,4 +141,8 @@ func (r *request) describeChanges() {
 		}
 	}
 	r.call.DescribeChange("%s", strings.Join(all, ", "))
+	r.call.Narrate("set up %s/%s", r.call.Param("owner"), r.call.Param("name"))
 }
+
+// titleOf returns "OWNER/NAME (ENVIRONMENT)".
+func titleOf(id string) string { return path.Dir(id) + " (" + path.Base(id) + ")" }

@@ -10,6 +10,7 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/credential/variables"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -37,7 +38,7 @@ func errNotShared(id string) error {
 }
 
 func (r *request) includersOf(set string) ([]string, error) {
-	r.tx.Guard(fencePath)
+	r.tx.Guard(variables.AppsFence)
 	return variables.Includers(r.tx, set)
 }
 
@@ -47,7 +48,7 @@ func (r *request) admitIncluder(set string) error {
 	if err == nil && len(others) >= maxIncluders {
 		return fault.New(fault.Exhausted, "at most %d services can include a shared set; create another set", maxIncluders)
 	}
-	r.tx.Put(fencePath, new(engine.Record))
+	r.tx.Put(variables.AppsFence, new(engine.Record))
 	return err
 }
 
@@ -91,6 +92,6 @@ func (r *request) checkUnused() error {
 	for i, id := range includers {
 		includers[i] = path.Dir(id)
 	}
-	return fault.New(fault.Precondition, "these services include the set, and would no longer start: %.500s; first run 'conclave env include --remove %s --env %s --app SERVICE' for each",
-		strings.Join(includers, ", "), path.Dir(r.id), path.Base(r.id))
+	return fault.New(fault.Precondition, "these services include the set, and would no longer start: %.500s; first run '%s' for each",
+		strings.Join(includers, ", "), advice.For("SERVICE", path.Base(r.id), "").Command("env include --remove %s", path.Dir(r.id)))
 }

@@ -61,7 +61,7 @@ func (s *Store) createToken(ctx context.Context, call *engine.Call, in *conclave
 	case err != nil:
 		return nil, err
 	case len(others) >= maxTokens:
-		return nil, fault.New(fault.Exhausted, "an app can have at most %d service tokens; revoke one that 'conclave app token list' shows as unused", maxTokens)
+		return nil, fault.New(fault.Exhausted, "an app can have at most %d service tokens; revoke one that '%s' shows as unused", maxTokens, r.scope().Command("app token list"))
 	}
 	issued, err := s.tokens.IssueForApp(r.tx, call, a.Role, in.Name, in.TtlSeconds)
 	if err != nil {
@@ -75,6 +75,7 @@ func (s *Store) createToken(ctx context.Context, call *engine.Call, in *conclave
 	}
 	text, err := r.serviceString(a, addresses, expires)
 	call.Audit("service_token", issued.Accessor)
+	call.Narrate("created the service token %s for %s", in.Name, titleOf(r.id))
 	call.DescribeChange("created the service token %s (%s), valid until %s", in.Name, issued.Accessor, span.Date(time.Unix(expires, 0)))
 	return &conclavev1.ServiceToken{
 		Id: issued.Accessor, Name: in.Name, CreatedBy: call.Author(), Created: &timestamppb.Timestamp{Seconds: created}, Expires: &timestamppb.Timestamp{Seconds: expires},
@@ -236,9 +237,9 @@ func (s *Store) revokeToken(ctx context.Context, call *engine.Call, in *conclave
 	case err != nil:
 		return nil, err
 	case len(all) == 0:
-		return nil, fault.New(fault.NotFound, "the app has no valid token with this ID or name; run 'conclave app token list'")
+		return nil, fault.New(fault.NotFound, "the app has no valid token with this ID or name; run '%s'", r.scope().Command("app token list"))
 	case len(all) > 1:
-		return nil, invalid("%d tokens have this name; specify an ID from 'conclave app token list', such as %s for the oldest", len(all), all[0].Id)
+		return nil, invalid("%d tokens have this name; specify an ID from '%s', such as %s for the oldest", len(all), r.scope().Command("app token list"), all[0].Id)
 	}
 	t := all[0]
 	if in.DryRun {
@@ -247,6 +248,7 @@ func (s *Store) revokeToken(ctx context.Context, call *engine.Call, in *conclave
 	r.tx.Delete(token.Prefix + t.Id)
 	call.RepeatAs(engine.Write, "/auth/token/revoke-accessor", "accessor", t.Id)
 	call.Audit("service_token", t.Id)
+	call.Narrate("revoked the service token %s of %s", t.Name, titleOf(r.id))
 	call.DescribeChange("revoked the service token %s (%s)", t.Name, t.Id)
 	// The leases would also expire with the token, but nobody would learn of a failure.
 	leases := &lease.Revocation{Store: s.Leases, Token: t.Id}
@@ -263,7 +265,7 @@ func (s *Store) revokeToken(ctx context.Context, call *engine.Call, in *conclave
 func (r *request) checkTokens(f *findings) error {
 	all, err := r.serviceTokens()
 	if len(all) == 0 && r.tokenIdentity() != nil {
-		f.add("token", warning, "the app has no valid service token; run 'conclave app token create'")
+		f.add("token", warning, "the app has no valid service token; run '%s'", r.scope().Command("app token create --name LABEL"))
 	}
 	for _, t := range all {
 		c, err := r.tokens.Caller(r.tx.View, token.Prefix+t.Id)
@@ -271,9 +273,9 @@ func (r *request) checkTokens(f *findings) error {
 		case err != nil:
 			return err
 		case token.IsFromElsewhere(r.tx.View, c.Token):
-			f.add("token", warning, "%s (%s) has the addresses and CA of another cluster; replace it with 'conclave app token create'", t.Name, t.Id)
+			f.add("token", warning, "%s (%s) has the addresses and CA of another cluster; replace it with '%s'", t.Name, t.Id, r.scope().Command("app token create --name LABEL"))
 		case expires.Sub(r.call.Now) < expiryWarning:
-			f.add("token", warning, "%s (%s) expires on %s; replace it with 'conclave app token create'", t.Name, t.Id, expires.Format(timeFormat))
+			f.add("token", warning, "%s (%s) expires on %s; replace it with '%s'", t.Name, t.Id, expires.Format(timeFormat), r.scope().Command("app token create --name LABEL"))
 		default:
 			f.add("token", ok, "%s (%s) is valid until %s", t.Name, t.Id, expires.Format(timeFormat))
 		}

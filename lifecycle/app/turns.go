@@ -8,6 +8,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/turn"
 	"github.com/conclave-secrets/conclave/lifecycle/rollout"
@@ -58,16 +59,16 @@ func (r *request) changeTurns(requested *bool) error {
 }
 
 // checkRollout reports a failed change, and suggests turns to an app with several programs.
-func (f *findings) checkRollout(r *conclavev1.Rollout) {
+func (f *findings) checkRollout(scope advice.Scope, r *conclavev1.Rollout) {
 	if r.GetRisks() != "" {
 		f.add("workloads", warning, "%s", r.GetRisks())
 	}
 	switch {
 	case r.State == turn.Stopped, r.State == turn.Incomplete:
-		f.add("rollout", warning, "%s %s %s; see 'conclave env rollout'", r.Summary, r.Programs[0].Host, r.Programs[0].Detail)
+		f.add("rollout", warning, "%s %s %s; see '%s'", r.Summary, r.Programs[0].Host, r.Programs[0].Detail, scope.Command("env rollout"))
 	case r.Turns:
 		f.add("rollout", ok, "%s", r.Summary)
 	case r.Total > 1:
-		f.add("rollout", ok, "a change restarts all %d programs within seconds; with 'conclave app create --turns', it reaches them in turns, and stops at a failure", r.Total)
+		f.add("rollout", ok, "a change restarts all %d programs within seconds; with '%s', it reaches them in turns, and stops at a failure", r.Total, scope.Command("app create --turns"))
 	}
 }

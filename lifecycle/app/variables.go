@@ -84,12 +84,20 @@ func (r *request) checkVariables(f *findings, a *conclavev1.App, inUse bool) err
 	if len(*f) == before {
 		f.add(check, ok, "the app can read all %d", len(own))
 	}
+	content, err := q.Content(configOf(a))
+	if err != nil {
+		return err
+	}
+	unguarded, err := q.UnguardedTargets(configOf(a), q.Environment(configOf(a), content).Entries)
+	for _, text := range unguarded {
+		f.add("approvals", warning, "%s", text)
+	}
 	for _, v := range own {
 		if i := slices.IndexFunc(v.Sources, reference.Source.Issued); i >= 0 && checked[v.Name] {
 			f.add(check, ok, "%s comes from the role %s, which exists; no credential was issued to test it", v.Name, v.Sources[i].Place)
 		}
 	}
-	return nil
+	return err
 }
 
 // denials says what an identity cannot read, among the variables that the caller could resolve.
@@ -108,14 +116,14 @@ func (r *request) denials(as *variables.Query, checked map[string]bool) (all []s
 		return slices.ContainsFunc(received, func(v reference.Variable) bool { return v.Name == name })
 	})
 	if len(missing) > 0 {
-		all = append(all, "it cannot read the shared set with "+missing[0]+"; repeat 'conclave env include' to restore the grant")
+		all = append(all, "it cannot read the shared set with "+missing[0]+"; repeat '"+r.scope().Command("env include SET")+"' to restore the grant")
 	}
 	for _, v := range received {
 		if i := slices.IndexFunc(v.Sources, func(s reference.Source) bool { return s.Err != nil }); i >= 0 && checked[v.Name] {
 			s := v.Sources[i]
 			text := explain(s.Place, s.Err) + ", which " + v.Name + " refers to"
 			if !r.hasGrant(s.Place) && v.Set == "" {
-				text += "; repeat 'conclave app create' to restore the grant"
+				text += "; repeat '" + r.scope().Command("app create") + "' to restore the grant"
 			}
 			all = append(all, text)
 		}

@@ -116,13 +116,13 @@ func (r *request) admit(a *conclavev1.App) error {
 	case r.record.App != nil && r.record.App.Mount != a.Mount:
 		return errOtherMount(r.record.App)
 	case old != nil && (old.Identity != a.Identity || old.AuthPath != a.AuthPath):
-		return fault.New(fault.AlreadyExists, "the app's identity %q is of the kind %s, and its kind and auth method cannot change; add another with 'conclave app identity add', or run 'conclave app identity remove' first", IdentityID(a), old.Identity)
+		return fault.New(fault.AlreadyExists, "the app's identity %q is of the kind %s, and its kind and auth method cannot change; add another with '%s', or run '%s' first", IdentityID(a), old.Identity, r.scope().Command("app identity add --id ID --identity KIND"), r.scope().Command("app identity remove --id ID"))
 	case (a.Identity == anyJWT || a.Identity == serviceToken) && !r.tx.View.Supports(engine.FeatureServices):
 		return fault.New(fault.Precondition, "the %s identity requires all nodes to be upgraded; see 'conclave operator members'", a.Identity)
 	case old == nil && a.Identity == serviceToken && r.tokenIdentity() != nil:
-		return fault.New(fault.AlreadyExists, "the app has the token identity %s, and needs no other; run 'conclave app token create'", IdentityID(r.tokenIdentity()))
+		return fault.New(fault.AlreadyExists, "the app has the token identity %s, and needs no other; run '%s'", IdentityID(r.tokenIdentity()), r.scope().Command("app token create --name LABEL"))
 	case old == nil && a.IdentityId != "" && len(r.record.Further) >= maxFurther:
-		return fault.New(fault.Exhausted, "an app can have at most %d further identities; run 'conclave app identity remove'", maxFurther)
+		return fault.New(fault.Exhausted, "an app can have at most %d further identities; run '%s'", maxFurther, r.scope().Command("app identity remove --id ID"))
 	case a.Identity == "" || a.IdentityId != "" || a.Tag != "" || a.PullRequests:
 		if err := r.needUpgrade("tags, pull requests, or apps with no or several identities"); err != nil {
 			return err
@@ -344,7 +344,7 @@ func (r *request) replaceRole(a, old *conclavev1.App, edited, narrows bool) erro
 	}
 	r.note(update, "role", rolePath(a), detail)
 	if a.Identity == serviceToken && !edited && !narrows {
-		r.call.Warn("Existing service tokens keep their policies; replace them with 'conclave app token create'")
+		r.call.Warn("Existing service tokens keep their policies; replace them with '%s'", r.scope().Command("app token create --name LABEL"))
 	}
 	if a.Identity == appRole && !edited {
 		return nil

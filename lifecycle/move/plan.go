@@ -92,10 +92,10 @@ func (p *plan) readVersions(ctx context.Context) error {
 			return err
 		}
 		if out.(*conclavev1.GetResponse).PreviewOf != nil {
-			return fault.New(fault.Precondition, "%s is a preview, and a copy would neither inherit nor expire; remove it with 'conclave env previews --remove'", p.from.path)
+			return fault.New(fault.Precondition, "%s is a preview, and a copy would neither inherit nor expire; to remove it, see 'conclave env previews --help'", p.from.path)
 		}
 		if len(out.(*conclavev1.GetResponse).References) > 0 {
-			return fault.New(fault.Precondition, "version %d of %s has references or files, which belong to its app; copy its variables with %s, and set those again with 'conclave env set'", n, p.from.path, p.copyCommand())
+			return fault.New(fault.Precondition, "version %d of %s has references or files, which belong to its app; copy its variables (see %s), and set those again", n, p.from.path, p.copyCommand())
 		}
 		p.values = append(p.values, out.(*conclavev1.GetResponse).Value)
 	}
@@ -105,9 +105,9 @@ func (p *plan) readVersions(ctx context.Context) error {
 // copyCommand says how to copy variables instead. A promotion stays within a service.
 func (p *plan) copyCommand() string {
 	if path.Dir(path.Dir(p.from.path)) == path.Dir(path.Dir(p.to.path)) {
-		return "'conclave env promote'"
+		return "'conclave env promote --help'"
 	}
-	return "'conclave env export' and 'conclave env import'"
+	return "'conclave env export --help' and 'conclave env import --help'"
 }
 
 func (p *plan) read(ctx context.Context, path string, input proto.Message) (_ proto.Message, err error) {

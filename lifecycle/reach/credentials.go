@@ -1,8 +1,6 @@
 package reach
 
 import (
-	"fmt"
-	"path"
 	"slices"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -12,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/lifecycle/app"
 	"github.com/conclave-secrets/conclave/lifecycle/enrollment"
 	"github.com/conclave-secrets/conclave/lifecycle/person"
@@ -74,7 +73,7 @@ func describeToken(tx *state.Tx, c *Credential, x *engine.Index) error {
 	}
 	c.Revocation = "conclave token revoke " + c.ID
 	if c.App = app.TokenOwner(tx.View, token.IndexOf(x).Origin); c.App != "" {
-		c.Revocation = fmt.Sprintf("conclave app token revoke %s %s --env %s", path.Dir(c.App), c.ID, path.Base(c.App))
+		c.Revocation = advice.ForApp(c.App).Command("app token revoke %s", c.ID)
 	}
 	return nil
 }

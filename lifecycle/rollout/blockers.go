@@ -8,6 +8,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/credential/readers"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/turn"
 )
 
@@ -33,7 +34,7 @@ func (s *Store) Blocker(v *state.View, now time.Time, secret string) (string, er
 		case p.Uses[secret].Unread:
 			return fmt.Sprintf("a program on %s has not read the last change; restart it", hostOf(p)), nil
 		case o.GetResult() == turn.Failed && hasVersion(o.Changes, secret):
-			return fmt.Sprintf("a program on %s failed with the last change; see 'conclave env rollout'", hostOf(p)), nil
+			return fmt.Sprintf("a program on %s failed with the last change; see '%s'", hostOf(p), advice.ForApp(p.App).Command("env rollout")), nil
 		}
 	}
 	return "", nil
@@ -91,7 +92,7 @@ func (s *Store) Holders(v *state.View, now time.Time, secret string, version uin
 		}
 		switch x := f.record.Secrets[secret]; {
 		case f.isStopped(secret) && f.areNewest(f.stopOf(secret).Changes):
-			obstacles = append(obstacles, "the rollout of "+id+", which has stopped; see 'conclave env rollout', or cancel the rotation")
+			obstacles = append(obstacles, "the rollout of "+id+", which has stopped; see '"+advice.ForApp(id).Command("env rollout")+"', or cancel the rotation")
 		case f.turns && x.GetGuarded() && x.Stable < version:
 			rollouts = append(rollouts, "the rollout of "+id)
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/turn"
 )
 
@@ -34,11 +35,11 @@ func (s *Store) Forecast(v *state.View, now time.Time, app string, change Change
 		}
 	}
 	takeTurns := f.turns && inTurns > 0 && !change.Revokes
-	say(!f.turns && inTurns+others > 1, "The programs restart within seconds of each other, and none is restored after a failure; see 'conclave app create --turns'.")
+	say(!f.turns && inTurns+others > 1, "The programs restart within seconds of each other, and none is restored after a failure; see '%s'.", advice.ForApp(app).Command("app create --turns"))
 	say(f.turns && change.Revokes, "The old value is being revoked, so the change skips the turns, and no program is restored after a failure.")
 	say(takeTurns && inTurns > 1, "The programs take the change in turns. Jobs get it after the first turns have passed; see --wait.")
 	say(takeTurns && inTurns == 1, "Only one program takes turns, so the service can be down while it restarts. It is restored after a failure.")
-	say(takeTurns && change.FixesLeak, "To replace the leaked value without turns, run 'conclave env rollout --now' afterward.")
+	say(takeTurns && change.FixesLeak, "To replace the leaked value without turns, run '%s' afterward.", advice.ForApp(app).Command("env rollout --now"))
 	say(f.turns && others > 0, "Programs with a client before 0.6.0 restart without turns (%d).", others)
 	say(f.isStopped(f.config()), "Version %d has stopped a rollout; what this change does not undo of it is delivered too.", f.newest(f.config()))
 	return strings.Join(sentences, " "), f.err

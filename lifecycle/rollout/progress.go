@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/credential/readers"
 	"github.com/conclave-secrets/conclave/core/credential/variables"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/turn"
 )
 
@@ -199,15 +200,16 @@ func (f *fleet) notes(r *conclavev1.Rollout, counts map[string]uint32) (notes []
 			notes = append(notes, fmt.Sprintf(format, args...))
 		}
 	}
-	flags := fmt.Sprintf("--app %s --env %s", path.Dir(f.app), path.Base(f.app))
+	scope := advice.ForApp(f.app)
 	isOtherSecret := f.isStoppedByAnotherSecret()
-	hasFailed, rollback := r.State == turn.Stopped || counts[turn.Failed]+counts[turn.Unhealthy] > 0, flags
+	hasFailed, rollback := r.State == turn.Stopped || counts[turn.Failed]+counts[turn.Unhealthy] > 0, scope.Command("env rollback")
 	if stable := f.record.Secrets[f.config()].GetStable(); stable != 0 && stable < r.Version {
 		rollback += fmt.Sprint(" --version ", stable)
 	}
-	note(isOtherSecret, "The failed change is that of another secret, such as a shared set or the target of a reference. Correct it, or undo it: a rotation with 'conclave env rotate NAME --cancel', a set's change with 'conclave env rollback --app SET --env ENV', and another with 'conclave kv rollback'.")
-	note(hasFailed && !isOtherSecret, "Store another value, or undo the change with 'conclave env rollback %s'.", rollback)
-	note(hasFailed && f.turns, "If the value was not the cause, run 'conclave env rollout --retry %s'.", flags)
+	note(isOtherSecret, "The failed change is that of another secret, such as a shared set or the target of a reference. Correct it, or undo it: a rotation with '%s', a set's change with '%s', and another with 'conclave kv rollback'.",
+		scope.Command("env rotate NAME --cancel"), advice.For("SET", path.Base(f.app), "").Command("env rollback"))
+	note(hasFailed && !isOtherSecret, "Store another value, or undo the change with '%s'.", rollback)
+	note(hasFailed && f.turns, "If the value was not the cause, run '%s'.", scope.Command("env rollout --retry"))
 	note(r.NotResponding > 0, "Not verified: programs that are not responding (%d). They may have been killed, or cannot reach the cluster.", r.NotResponding)
 	note(counts[keeps] > 0, "Not verified: programs that take no changes (%d).", counts[keeps])
 	outside, err := f.Readers.ProgramsOutside(f.tx.View, f.config(), f.app)

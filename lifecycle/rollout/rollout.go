@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/impact"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -97,7 +98,7 @@ func (s *Store) resume(_ context.Context, call *engine.Call, in *conclavev1.Resu
 		return nil, err
 	}
 	if !f.turns {
-		return nil, fault.New(fault.Precondition, "the app has no turns, so its programs take each change immediately; see 'conclave app create --turns'")
+		return nil, fault.New(fault.Precondition, "the app has no turns, so its programs take each change immediately; see '%s'", advice.ForApp(app).Command("app create --turns"))
 	}
 	call.Audit("rollout_action", in.Action)
 	f.failLostTurns() // or the job would find them after the retry

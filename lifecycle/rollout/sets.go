@@ -8,11 +8,17 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/credential/variables"
 	"github.com/conclave-secrets/conclave/core/policy"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/turn"
 )
 
 // severity orders the states of rollouts. One that is running goes first, so that --wait goes on.
 var severity = []string{turn.Running, turn.Stopped, turn.Incomplete, turn.Complete}
+
+// stateTexts replace the summary of an includer, whose version is not that of the set.
+var stateTexts = map[string]string{
+	turn.Running: "The rollout is running", turn.Stopped: "The rollout stopped", turn.Incomplete: "A program has failed", turn.Complete: "The rollout is complete",
+}
 
 // addIncluders adds the rollouts of the services that include a set to its own.
 func (s *Store) addIncluders(q *variables.Query, set string, out *conclavev1.Rollout) error {
@@ -38,10 +44,10 @@ func (s *Store) addIncluders(q *variables.Query, set string, out *conclavev1.Rol
 			out.Programs = append(out.Programs, p)
 		}
 		if r.State != turn.Complete || r.Updated < r.Total {
-			out.Notes = append(out.Notes, fmt.Sprintf("%s: %s See 'conclave env rollout --app %[1]s --env %[3]s'.", path.Dir(app), r.Summary, path.Base(app)))
+			out.Notes = append(out.Notes, fmt.Sprintf("%s: %s, and %d of %d programs are updated. See '%s'.", path.Dir(app), stateTexts[r.State], r.Updated, r.Total, advice.ForApp(app).Command("env rollout")))
 		}
 	}
-	out.Summary = fmt.Sprintf("%d of %d programs run with the newest values. Services that include the set: %d.", out.Updated, out.Total, covered)
+	out.Summary = fmt.Sprintf("%d of %d programs run with version %d of the set. Services that include it: %d.", out.Updated, out.Total, out.Version, covered)
 	if covered < len(includers) {
 		out.Notes = append(out.Notes, fmt.Sprintf("Not covered: %d services that you cannot read.", len(includers)-covered))
 	}

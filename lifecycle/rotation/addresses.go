@@ -12,6 +12,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/iam/guard"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/codec"
 	"github.com/conclave-secrets/conclave/internal/exposure/logins"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -120,7 +121,7 @@ func (t *turn) uses(s *conclavev1.RotationSchedule) (all []use, err error) {
 			if strings.Contains(values[name], probePassword) {
 				all = append(all, usesOf(s, use{app: r.App, variable: name}, values)...)
 			} else if Alternates(s) && mixesLogins(name, values) {
-				all = append(all, use{app: r.App, variable: name, problem: "combines the username, which alternates, with another password; give that service its own username with 'conclave env set'"})
+				all = append(all, use{app: r.App, variable: name, problem: "combines the username, which alternates, with another password; give that service its own username with '" + advice.ForApp(r.App).Command("env set NAME") + "'"})
 			}
 		}
 	}

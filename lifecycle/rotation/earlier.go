@@ -7,6 +7,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/credential/inventory"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/reference"
 	"github.com/conclave-secrets/conclave/lifecycle/app"
 )
@@ -141,7 +142,7 @@ func (t *turn) trouble() (Trouble, error) {
 	case why != "" && isActive:
 		return Trouble{"rotation-failed", " is not rotated: " + why}, nil
 	case t.traits().overlaps && t.isWaiting() && t.now.Unix() >= t.r.Until:
-		return Trouble{"rotation-postponed", " still has two valid passwords, because something has the old one; see 'conclave env inspect'"}, nil
+		return Trouble{"rotation-postponed", " still has two valid passwords, because something has the old one; see '" + advice.ForApp(t.settings().App).Command("env inspect %s", t.settings().Name) + "'"}, nil
 	case t.r.Id == "" && t.awaitingProof(isReplaced) != nil:
 		return Trouble{"unproven", " was replaced, but nothing proves that its issuer rejects the previous value; " + t.unprovenAdvice() + t.idleClause()}, nil
 	case t.r.Id == "" && t.awaitingProof(isIdle) != nil:

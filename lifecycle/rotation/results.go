@@ -7,6 +7,7 @@ import (
 	"unicode"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/backoff"
 	"github.com/conclave-secrets/conclave/internal/exposure"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -86,7 +87,7 @@ func (t *turn) proceed(e event, stored bool) error {
 func (t *turn) describeFailure(in *conclavev1.ReportStepRequest) string {
 	words := strings.FieldsFunc(cmp.Or(in.Failure, "the issuer rejects the current value"), func(r rune) bool { return !unicode.IsPrint(r) })
 	in.Failure, _ = redact.Truncate(strings.Join(words, " "), 1024)
-	text := strings.ReplaceAll(in.Failure, "conclave env schedule NAME", ScheduleCommand(t.settings()))
+	text := advice.CompleteSchedule(in.Failure, ScheduleCommand(t.settings()))
 	if in.CurrentRejected && (t.r.Step == stepCreate || t.r.Step == "") {
 		text += "; correct the arguments, or " + t.resetAdvice()
 	}

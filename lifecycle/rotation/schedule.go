@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/credential/variables"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/reference"
 )
 
@@ -72,12 +73,12 @@ func writeSchedule(tx *state.Tx, key string, r *peerv1.ScheduleRecord) error {
 
 // Command returns the command that saves a schedule again, and rotates its secret.
 func Command(s *conclavev1.RotationSchedule) string {
-	return "conclave env rotate --app " + path.Dir(s.App) + " --env " + path.Base(s.App) + " " + s.Name
+	return advice.ForApp(s.App).Command("env rotate %s", s.Name)
 }
 
 // ScheduleCommand returns the command that saves a schedule again, and changes no value.
 func ScheduleCommand(s *conclavev1.RotationSchedule) string {
-	return "conclave env schedule --app " + path.Dir(s.App) + " --env " + path.Base(s.App) + " " + s.Name
+	return advice.ForApp(s.App).Command("env schedule %s", s.Name)
 }
 
 // Changes reports whether a schedule, which may be nil, writes a field.

@@ -27,10 +27,10 @@ import (
 // is that of the secret.
 
 // ErrNoSchedule is the error for a credential that no team has rotated.
-var ErrNoSchedule = fault.New(fault.NotFound, "there is no schedule for this name; create one with 'conclave env schedule'")
+var ErrNoSchedule = fault.New(fault.NotFound, "there is no schedule for this name; to create one, see 'conclave env schedule --help'")
 
 // ErrOlderNodes is the error for what needs format 6.
-var ErrOlderNodes = fault.New(fault.Unimplemented, "some nodes run a version before 0.6.0; upgrade all nodes first, or use 'conclave env rotate'")
+var ErrOlderNodes = fault.New(fault.Unimplemented, "some nodes run a version before 0.6.0; upgrade all nodes first, or see 'conclave env rotate --help'")
 
 func (s *Store) scheduled(call *engine.Call) (*turn, error) {
 	x, err := s.find(state.Whole(call.Tx), call.Now, call.Path)

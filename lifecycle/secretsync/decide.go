@@ -99,7 +99,7 @@ func (y Sync) decideTakeOver(t *task, remote *destination.Remote) verdict {
 	case remote.Version != t.RemoteVersion:
 		return verdict{copies.Conflict, "the original has changed since it was recorded; import it again, and repeat the take-over"}
 	case !y.mayTakeOver(t.Record):
-		return verdict{copies.Conflict, "no plan has shown this original; run 'conclave sync add' with --take-over"}
+		return verdict{copies.Conflict, "no plan has shown this original; run 'conclave sync create' with --take-over"}
 	case !remote.Has(*t.value):
 		return verdict{takeOver, "its value will change"}
 	}

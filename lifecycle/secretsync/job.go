@@ -50,7 +50,7 @@ func (s *Store) run(ctx context.Context, _ uint64) error {
 		if behind := j.look(ctx); behind == 0 {
 			healthy = time.Now()
 		} else if time.Since(healthy) >= alarmAfter {
-			text = "synced copies are not current; run 'conclave sync status' in each namespace that has syncs"
+			text = "synced copies are not current; run 'conclave sync show' in each namespace that has syncs"
 		}
 		if text != raised {
 			raised = text

@@ -32,13 +32,13 @@ type scope struct {
 func (s *Store) scopeOf(tx *state.Tx, now time.Time, y Sync) (c *scope, err error) {
 	c = &scope{Sync: y, store: s, tx: tx, now: now, mountPath: s.Mounts.PathOf(tx.View, y.Mount)}
 	if c.mountPath == "" {
-		c.mountPath, c.stopped = copies.NoMount, "the mount of the sync was disabled; run 'conclave sync remove'"
+		c.mountPath, c.stopped = copies.NoMount, "the mount of the sync was disabled; run 'conclave sync delete'"
 		return c, nil
 	}
 	c.mount = s.Mounts.ByPrefix(tx.View, y.Mount)
 	c.authors, err = s.authors(tx.View, now, y)
 	if len(c.authors) == 0 {
-		c.stopped = "the author of the sync is disabled, or their credential is no longer valid; run 'conclave sync add' again"
+		c.stopped = "the author of the sync is disabled, or their credential is no longer valid; run 'conclave sync create' again"
 	}
 	return c, err
 }

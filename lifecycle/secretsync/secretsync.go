@@ -86,7 +86,7 @@ type Sync struct {
 	previewing bool
 }
 
-var errNone = fault.New(fault.NotFound, "there is no such sync; see 'conclave sync status'")
+var errNone = fault.New(fault.NotFound, "there is no such sync; see 'conclave sync show'")
 
 func load(tx *state.Tx, name string) (Sync, error) {
 	r, err := state.Read(tx, copies.SyncsPrefix+name, new(peerv1.SyncRecord))
@@ -112,7 +112,7 @@ func haltOf(r *peerv1.SyncRecord) string {
 	case r.Removal != nil:
 		return "the sync is being removed"
 	case r.SuspendedBy != "":
-		return "the break-glass order " + r.SuspendedBy + " suspended the sync; review its destination, and run 'conclave sync add' again"
+		return "the break-glass order " + r.SuspendedBy + " suspended the sync; review its destination, and run 'conclave sync create' again"
 	}
 	return r.Paused
 }

@@ -74,7 +74,7 @@ func (c *scope) summarize(found *survey, counts map[string]uint32) (summary, det
 	case c.stopped != "":
 		return "stopped", c.stopped
 	case found.denied():
-		return "stopped", whyPermission + "; grant it, or run 'conclave sync add' again"
+		return "stopped", whyPermission + "; grant it, or run 'conclave sync create' again"
 	case c.Paused != "":
 		return "paused", c.Paused
 	case counts[copies.Blocked]+counts[copies.Drifted]+counts[copies.Conflict]+counts[copies.Failed] > 0:

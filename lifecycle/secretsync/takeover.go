@@ -81,7 +81,7 @@ func (c *scope) confirmTakeOver(tx *state.Tx, selected []string) error {
 		return err
 	}
 	if shown.token() != c.Settings.TakeOver {
-		return fault.New(fault.Precondition, "the originals have changed since the plan; run 'conclave sync add' with --take-over again")
+		return fault.New(fault.Precondition, "the originals have changed since the plan; run 'conclave sync create' with --take-over again")
 	}
 	tx.Put(takeOversPrefix+c.Name, &engine.Record{Value: []byte(shown.encode())})
 	return nil
@@ -107,7 +107,7 @@ func (y Sync) holdBack(tasks []*task, records []copies.Record) []*task {
 	}
 	for _, t := range tasks {
 		if name := cmp.Or(unplanned[slot(t.Record)], unplanned[""]); name != "" && t.value != nil && !t.Exists {
-			t.verdict = &verdict{copies.Conflict, "no plan has shown the original " + name + "; run 'conclave sync add' with --take-over"}
+			t.verdict = &verdict{copies.Conflict, "no plan has shown the original " + name + "; run 'conclave sync create' with --take-over"}
 		}
 	}
 	return tasks

@@ -89,9 +89,9 @@ func (s *Store) checkIn(ctx context.Context, call *engine.Call, in *conclavev1.C
 	case err != nil:
 		return nil, err
 	case x.Settings.GetMaxAgeSeconds() == 0:
-		return &conclavev1.CheckInResponse{Reason: "the app allows no cache; see 'conclave app create --cache'"}, nil
+		return &conclavev1.CheckInResponse{Reason: "the app allows no cache; see --cache in 'conclave app create --help'"}, nil
 	case !x.Settings.GetPeople() && (reader.Kind == readers.Person || !r.isApp()), cutoff.AdmitDelegation(r.caller) != nil:
-		return &conclavev1.CheckInResponse{Reason: "the app allows no cache for this identity; see 'conclave app create --cache-people'"}, nil
+		return &conclavev1.CheckInResponse{Reason: "the app allows no cache for this identity; see --cache-people in 'conclave app create --help'"}, nil
 	case c.Cache == nil && r.tx.View.Reaches(own, maxCaches), len(c.Secrets) > 2*readers.MaxUses:
 		return &conclavev1.CheckInResponse{Reason: fmt.Sprintf("an identity can have %d caches of an app, with %d secrets each", maxCaches, 2*readers.MaxUses)}, nil
 	}

@@ -4,13 +4,16 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"path"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/credential/readers"
+	"github.com/conclave-secrets/conclave/core/credential/variables"
 	"github.com/conclave-secrets/conclave/core/iam/guard"
 	"github.com/conclave-secrets/conclave/core/iam/hold"
 	"github.com/conclave-secrets/conclave/core/journal"
@@ -65,8 +68,10 @@ func (r *request) addEntries(out *conclavev1.TeamActivity, t *team, since time.T
 	isHidden := func(environment string) bool {
 		return !r.mayDescribe(t, t.name+"/+/"+environment+"/config", environment)
 	}
-	for _, x := range []struct{ kind, subject string }{
-		{journal.Membership, "members"}, {journal.OfTeam(journal.Access, t.name), "access"}, {journal.OfTeam(journal.Control, t.name), "controls"},
+	for _, x := range []struct{ kind, class, subject string }{
+		{journal.Membership, journal.Membership, "members"},
+		{journal.OfTeam(journal.Access, t.name), journal.Access, "access"},
+		{journal.OfTeam(journal.Control, t.name), journal.Control, "controls"},
 	} {
 		entries, err := journal.Since(r.tx.View, x.kind, since)
 		if err != nil {
@@ -81,7 +86,11 @@ func (r *request) addEntries(out *conclavev1.TeamActivity, t *team, since time.T
 				environments = t.Environments
 			}
 			if e.Team == t.name && !slices.ContainsFunc(environments, isHidden) {
-				out.Changes = append(out.Changes, &conclavev1.TeamChange{Time: &timestamppb.Timestamp{Seconds: e.Time}, By: e.By, Object: e.Object, Detail: e.Detail + r.Apps.EndOfToken(r.tx.View, r.call.Now, e.Detail)})
+				end := r.Apps.EndOfToken(r.tx.View, r.call.Now, e.Detail)
+				out.Changes = append(out.Changes, &conclavev1.TeamChange{
+					Time: &timestamppb.Timestamp{Seconds: e.Time}, By: e.By, Object: e.Object, Detail: e.Detail + end,
+					Sentence: new(cmp.Or(e.Sentence, journal.Describe(x.class, e)) + end),
+				})
 			}
 		}
 	}
@@ -93,7 +102,7 @@ func (r *request) addVersions(out *conclavev1.TeamActivity, t *team, since time.
 	if m == nil {
 		return nil
 	}
-	q := r.Variables.Exempt(r.unguarded(), r.call.Now, guard.Bookkeeping)
+	q, caller := r.Variables.Exempt(r.unguarded(), r.call.Now, guard.Bookkeeping), r.Variables.For(r.call)
 	type written struct {
 		name, environment string
 		revision          uint64
@@ -117,11 +126,52 @@ func (r *request) addVersions(out *conclavev1.TeamActivity, t *team, since time.
 		if err != nil {
 			return err
 		}
+		versions = slices.DeleteFunc(versions, func(v *conclavev1.Version) bool { return v.Created.AsTime().Before(since) })
+		app, logged := variables.AppOf(r.tx.View, place), map[uint32]*conclavev1.VariableChanges{}
+		if app != "" && len(versions) > 0 && caller.MayRead(place) == nil { // whether a write changed a variable would confirm a guess
+			logged = q.LoggedChanges(place)
+		}
 		for _, v := range versions {
-			if !v.Created.AsTime().Before(since) {
-				out.Changes = append(out.Changes, &conclavev1.TeamChange{Time: v.Created, By: v.CreatedBy, Object: place.String(), Detail: fmt.Sprint("wrote version ", v.Version)})
+			change := &conclavev1.TeamChange{
+				Time: v.Created, By: v.CreatedBy, Object: place.String(), Detail: fmt.Sprint("wrote version ", v.Version), Sentence: new(describeVersion(x.name, app, logged[v.Version])),
 			}
+			if app != "" {
+				change.App = &app
+			}
+			out.Changes = append(out.Changes, change)
 		}
 	}
 	return nil
+}
+
+// describeVersion returns the sentence for a version of a team's secret. App is empty unless the
+// secret has its variables, and changes are nil unless the caller may know them.
+func describeVersion(name, app string, changes *conclavev1.VariableChanges) string {
+	parts := strings.Split(name, "/")
+	if len(parts) < 4 {
+		return "changed the secret " + path.Base(name)
+	}
+	where := parts[0] + "/" + parts[1] + " (" + parts[2] + ")"
+	switch {
+	case len(parts) == 5 && parts[3] == reference.Previews:
+		return "changed the preview " + parts[4] + " of " + where
+	case app == "":
+		return "changed the secret " + path.Base(name) + " of " + where
+	}
+	var done []string
+	add := func(verb string, names []string) {
+		const most = 3
+		if len(names) > most {
+			names = append(slices.Clone(names[:most]), fmt.Sprint(len(names)-most, " more"))
+		}
+		if len(names) > 0 {
+			done = append(done, verb+" "+strings.Join(names, ", "))
+		}
+	}
+	added := changes.GetAdded()
+	add("included", slices.DeleteFunc(slices.Clone(added), func(name string) bool { return !reference.IsSetName(name) }))
+	add("added", slices.DeleteFunc(slices.Clone(added), reference.IsSetName))
+	add("changed", changes.GetChanged())
+	add("removed", changes.GetRemoved())
+	return cmp.Or(strings.Join(done, " and "), "saved the variables") + " in " + where
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/teams"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/lifecycle/app"
 )
 
@@ -26,10 +27,10 @@ func (p *report) includes(who string) bool {
 }
 
 // describeIdentity names an identity, and says how to revoke its credentials.
-func describeIdentity(a *conclavev1.App) (name, advice string) {
+func describeIdentity(a *conclavev1.App) (name, next string) {
 	service, id := a.Owner+"/"+a.Name, app.IdentityID(a)
 	return fmt.Sprintf("%s (%s), identity %s", service, a.Environment, id),
-		fmt.Sprintf("replace the identity, and run 'conclave app identity remove %s --env %s --id %s'", service, a.Environment, id)
+		"replace the identity, and run '" + advice.For(service, a.Environment, "").Command("app identity remove") + " --id " + advice.Quote(id) + "'"
 }
 
 // noteAppCredentials lists the workloads and SecretIDs of the identities that the member

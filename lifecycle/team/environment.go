@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/teams"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/impact"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/reference"
 	"github.com/conclave-secrets/conclave/lifecycle/app"
@@ -54,7 +55,7 @@ func (s *Store) addEnvironment(ctx context.Context, call *engine.Call, in *concl
 		return nil, err
 	}
 	if slices.Contains(t.Environments, in.Environment) {
-		return nil, fault.New(fault.AlreadyExists, "the team already has the environment %s; add it to a service with 'conclave env init'", in.Environment)
+		return nil, fault.New(fault.AlreadyExists, "the team already has the environment %s; add it to a service with '%s'", in.Environment, advice.Command("env init OWNER/NAME --env %s", in.Environment))
 	}
 	out := &conclavev1.TeamEnvironmentChange{Mount: t.Mount, Services: servicesIn(r.tx.View, t.name, t.Environments...)}
 	if _, err := r.specify(t, &conclavev1.WriteTeamRequest{Environments: []string{in.Environment}}); err != nil {

@@ -166,7 +166,7 @@ func (r *request) findPerson(text string, why purpose) (*member, error) {
 		return nil, err
 	}
 	if why == joining && len(possible) == 1 && !people.UseMethod(r.tx.View, possible[0].Mount) {
-		return nil, invalid("people do not log in with auth/%s; give a service access with 'conclave app create'", possible[0].Path)
+		return nil, invalid("people do not log in with auth/%s; to give a service access, see 'conclave app create --help'", possible[0].Path)
 	}
 	byLogin := func(m *people.Match) bool {
 		return (m.ID != "" || why != leaving) && slices.ContainsFunc(m.Logins, func(l people.Login) bool { return slices.ContainsFunc(possible, l.Equal) })

@@ -183,7 +183,7 @@ func (p *report) noteShares() error {
 	shares, err := p.Sharing.Active(p.tx.View, p.call.Now)
 	for _, s := range shares {
 		if p.team != nil && p.member.is(s.Receiver) && p.coversSecret(s.Secret) {
-			p.remain("share", "a share by %s until %s; run 'conclave share %s --with %s --revoke'", s.Giver, span.Date(s.Expires), s.Secret, p.member.entity.Name)
+			p.remain("share", "a share by %s until %s; run 'conclave share delete %s --with %s'", s.Giver, span.Date(s.Expires), s.Secret, p.member.entity.Name)
 		}
 	}
 	return err
@@ -201,7 +201,7 @@ func (p *report) noteSyncs() error {
 				continue
 			}
 		}
-		p.remain("sync", "the copies made by the sync %s, which runs with the person's access; see 'conclave sync status'", y.Name)
+		p.remain("sync", "the copies made by the sync %s, which runs with the person's access; see 'conclave sync show'", y.Name)
 	}
 	return err
 }

@@ -36,7 +36,8 @@ func (s *Store) Domain() domain.Domain {
 		Sys: engine.Administering(impact.Grants, append([]engine.Route{
 			open(engine.Handle(engine.Read, "teams", "list the teams that the caller can read", s.list)),
 			engine.Handle(engine.Read, one, "read a team and its members", s.read),
-			open(engine.Handle(engine.Read, one+"/activity", "list a team's recent changes in the caller's environments", s.activity)),
+			open(engine.Handle(engine.Read, one+"/activity", "list a team's recent changes in the caller's environments", s.activity)).Affecting(impact.Probe).
+				Disclosing("Says which variables each version changed. Requires reading their secret without approval, and its metadata."),
 			sudo(engine.Handle(engine.Write, one, "create a team, or add environments and admins to it", s.write)).WithAccess(impact.Either),
 			sudo(teams.Removal(engine.Handle(engine.Delete, one, "delete a team and its roles; its secrets and apps are kept", s.delete).Withdrawing())),
 			engine.Handle(engine.Write, one+"/{environment}/add", "set a member's role in one environment", s.add),

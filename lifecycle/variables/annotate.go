@@ -39,12 +39,13 @@ func (s *Store) annotate(_ context.Context, call *engine.Call, in *conclavev1.An
 		return nil, err
 	}
 	if r.versionOf(c) == 0 {
-		return nil, fault.New(fault.NotFound, "%s has no variables yet; add one with 'conclave env set'", c)
+		return nil, fault.New(fault.NotFound, "%s has no variables yet; add one with '%s'", c, c.scope().Command("env set NAME"))
 	}
 	if err := c.mount.Engine.Credentials.Values.Annotate(r.callTo(c.mount, c.name()), in); err != nil {
 		return nil, err
 	}
 	call.Audit("variable_annotated", in.Variable)
+	call.Narrate("declared the kind of %s in %s as %s", in.Variable, c, cmp.Or(in.GetDeclared(), "unknown"))
 	if in.GetDeclared() == string(reference.Setting) {
 		call.DescribeChange("declared %s a setting, which is never due for rotation", in.Variable)
 	} else if in.Declared != nil {

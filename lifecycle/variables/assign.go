@@ -44,19 +44,19 @@ func (r *request) assign(c config, before, after set, in *conclavev1.ChangeVaria
 		case v.MustBeNew && old.isSet():
 			return fault.New(fault.AlreadyExists, "%s already has the variable %s; edit it, or choose another name", c, v.Name)
 		case in.KeepReferences && old.reference != nil:
-			r.notes = append(r.notes, "skipped "+v.Name+", which is a reference; 'conclave env set' replaces it")
+			r.notes = append(r.notes, "skipped "+v.Name+", which is a reference; '"+c.scope().Command("env set %s", v.Name)+"' replaces it")
 			continue
 		case in.KeepReferences && old.file:
-			r.notes = append(r.notes, "skipped "+v.Name+", which is a file; 'conclave env set' replaces its contents")
+			r.notes = append(r.notes, "skipped "+v.Name+", which is a file; '"+c.scope().Command("env set %s", v.Name)+"' replaces its contents")
 			continue
 		case scheduled != nil:
-			r.notes = append(r.notes, "skipped "+v.Name+", which "+shared.Set+" rotates; 'conclave env set' overrides it")
+			r.notes = append(r.notes, "skipped "+v.Name+", which "+shared.Set+" rotates; '"+c.scope().Command("env set %s", v.Name)+"' overrides it")
 			continue
 		case isIncluded && shared.Value == v.Value:
-			r.notes = append(r.notes, "skipped "+v.Name+", which has this value in a shared set; 'conclave env set' overrides it")
+			r.notes = append(r.notes, "skipped "+v.Name+", which has this value in a shared set; '"+c.scope().Command("env set %s", v.Name)+"' overrides it")
 			continue
 		case v.KeepValue && !old.isSet():
-			return fault.New(fault.NotFound, "%s has no variable %s; see 'conclave env list'", c, v.Name)
+			return fault.New(fault.NotFound, "%s has no variable %s; see '%s'", c, v.Name, c.scope().Command("env list"))
 		case v.KeepValue:
 			next = old
 		case v.Reference:
@@ -101,7 +101,7 @@ func (r *request) expand(v *conclavev1.VariableValue, old value) (all []*conclav
 	switch {
 	case kind == "":
 		return nil, invalid("%s can come from database/creds/ROLE, aws/creds/ROLE, pki/issue/ROLE?common_name=NAME or identity/oidc/issue/ROLE, "+
-			"where the first part is an existing mount; use --ref for a stored secret or a single field, and 'conclave env promote' for another environment", v.Name)
+			"where the first part is an existing mount; use --ref for a stored secret or a single field, and for another environment, see 'conclave env promote --help'", v.Name)
 	case kind == reference.Database:
 		text, err := withAccount(v, old)
 		text = r.withAuthSource(text, reference.Place{Mount: strings.TrimSuffix(v.From, "/"+rest), Path: rest, Kind: kind})

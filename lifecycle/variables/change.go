@@ -31,7 +31,8 @@ type change struct {
 	// conflicts and leaked name variables.
 	conflicts, leaked []string
 	// unfit says why "conclave run" could not pass a changed variable to a program.
-	unfit map[string]error
+	unfit   map[string]error
+	effects []effect
 	// writes is false if the config already has the variables.
 	writes bool
 }
@@ -82,7 +83,7 @@ func (r *request) plan(in *conclavev1.ChangeVariablesRequest) (*change, error) {
 	before, err := r.read(c, 0)
 	gone := fault.Is(err, fault.NotFound)
 	if gone && in.Rollback == 0 { // starting from nothing would drop the other variables
-		return nil, fault.New(fault.Precondition, "%s; or restore an earlier one with 'conclave env rollback'", fault.From(err).Msg)
+		return nil, fault.New(fault.Precondition, "%s; or restore an earlier one with '%s'", fault.From(err).Msg, c.scope().Command("env rollback"))
 	} else if err != nil && !gone {
 		return nil, err
 	}
@@ -135,7 +136,7 @@ func (r *request) apply(c config, before set, in *conclavev1.ChangeVariablesRequ
 	after = maps.Clone(before)
 	for _, name := range in.Unset {
 		if delete(after, name); !before[name].isSet() {
-			return nil, cmp.Or[error](r.errIncluded(c, name), fault.New(fault.NotFound, "%s has no variable or shared set %.80q; see 'conclave env list'", c, name))
+			return nil, cmp.Or[error](r.errIncluded(c, name), fault.New(fault.NotFound, "%s has no variable or shared set %.80q; see '%s'", c, name, c.scope().Command("env list")))
 		}
 	}
 	if err := r.assign(c, before, after, in); err != nil {
@@ -168,16 +169,16 @@ func (r *request) promote(to config, after set, in *conclavev1.ChangeVariablesRe
 	for _, name := range in.Promote {
 		v := source[name]
 		if !v.isSet() {
-			return cmp.Or[error](r.errIncluded(from, name), fault.New(fault.NotFound, "%s has no variable %s; see 'conclave env list'", from, name))
+			return cmp.Or[error](r.errIncluded(from, name), fault.New(fault.NotFound, "%s has no variable %s; see '%s'", from, name, from.scope().Command("env list")))
 		}
 		if i := slices.IndexFunc(v.reference.GetParts(), func(p *conclavev1.ReferencePart) bool { return p.Path != "" }); i >= 0 {
 			environment := path.Base(to.app)
 			target := strings.NewReplacer("/"+in.From+"/", "/"+environment+"/", "."+in.From+".", "."+environment+".").Replace(reference.Target(v.reference.Parts[i]))
 			if role, _, _ := strings.Cut(target, "#"); v.reference.Parts[i].Kind != "" {
-				return invalid("%s comes from a role of %s; run \"conclave env set %[1]s --app %[3]s --env %s --from '%s'\", or use that role with --ref", name, in.From, path.Dir(to.app), environment, role)
+				return invalid("%s comes from a role of %s; run \"%s\", or use that role with --ref", name, in.From, to.scope().Command("env set %s --from %s", name, role))
 			}
-			return invalid("%s refers to a secret of %s; write its text with the target ${%s}, and pass it to 'conclave env set --app %s --env %s --ref %[1]s'",
-				name, in.From, target, path.Dir(to.app), environment)
+			return invalid("%s refers to a secret of %s; write its text with the target ${%s}, and pass it to '%s'",
+				name, in.From, target, to.scope().Command("env set --ref %s", name))
 		}
 		after[name] = v
 	}
@@ -253,7 +254,10 @@ func (r *request) execute(p *change, in *conclavev1.ChangeVariablesRequest) (err
 		err = r.carryMarks(p, in)
 	}
 	if err == nil && p.writes {
-		err = cmp.Or(r.checkIncludedNames(p), r.checkIncluders(p), r.findUnfit(p), r.checkSchedules(p), r.noteSets(p))
+		err = cmp.Or(r.findUnfit(p), r.findEffects(p))
+	}
+	if err == nil && p.writes {
+		err = cmp.Or(r.checkEffects(p), r.checkSchedules(p))
 	}
 	if err != nil {
 		return err

@@ -22,6 +22,7 @@ func (r *request) failedRollout(c config) (*conclavev1.Rollout, error) {
 // findUnfit sets p.unfit to the problems that a buffered change causes for "conclave run".
 func (r *request) findUnfit(p *change) error {
 	q := r.query()
+	p.unfit = map[string]error{}
 	s, err := q.Open(p.place(), 0)
 	if err != nil { // such as a caller who needs an approval for each read
 		return nil

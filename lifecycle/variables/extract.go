@@ -53,7 +53,7 @@ func (r *request) planRotation(in *conclavev1.WriteScheduleRequest) (*schedulePl
 
 func (r *request) planSaving(in *conclavev1.WriteScheduleRequest) (*schedulePlan, error) {
 	if in.Here || in.Compromised {
-		return nil, invalid("here and compromised apply only to a rotation; see 'conclave env rotate'")
+		return nil, invalid("here and compromised apply only to a rotation; see 'conclave env rotate --help'")
 	}
 	return r.planSchedule(in, true)
 }
@@ -157,7 +157,7 @@ func (p *schedulePlan) addCompanion(name, field string, setting *string) error {
 	case v.reference != nil, p.moved[name] != nil, *setting != "", path.Dir(p.target.Path) != p.home.app, p.settings.Field != valueField:
 		return invalid("%.80s must refer to another field of %s; see 'conclave env set --help'", name, p.target)
 	case !v.isSet() && field == idField, dotenv.CheckNames([]string{name}) != nil:
-		return invalid("%s has no variable %.80q; see 'conclave env list'", p.home, name)
+		return invalid("%s has no variable %.80q; see '%s'", p.home, name, p.home.scope().Command("env list"))
 	default:
 		*setting, p.fields[field], p.moved[name] = field, string(v.text()), []*conclavev1.ReferencePart{p.part(field, false)}
 		if !v.isSet() {

@@ -56,7 +56,7 @@ func (r *request) restore(c config, before set, name string, version uint32) (af
 		return nil, err
 	}
 	if !earlier[name].isSet() {
-		return nil, fault.New(fault.NotFound, "version %d of %s has no variable %.80q; see 'conclave env history'", version, c, name)
+		return nil, fault.New(fault.NotFound, "version %d of %s has no variable %.80q; see '%s'", version, c, name, c.scope().Command("env history"))
 	}
 	after = maps.Clone(before)
 	after[name], r.restored = earlier[name], &version
@@ -80,10 +80,10 @@ func (r *request) versionToRestore(c config, name string, version uint32) (uint3
 		switch {
 		case i == 0 || slices.Contains(v.Removed, name):
 		case v.ValueVersion == nil:
-			return 0, fault.New(fault.NotFound, "the previous value of %s, from version %d, is deleted or no longer retained; choose a version from 'conclave env history %[1]s'", name, v.Version)
+			return 0, fault.New(fault.NotFound, "the previous value of %s, from version %d, is deleted or no longer retained; choose a version from '%s'", name, v.Version, c.scope().Command("env history %s", name))
 		default:
 			return *v.ValueVersion, nil
 		}
 	}
-	return 0, fault.New(fault.NotFound, "%s has no earlier value of %.80q; see 'conclave env history'", c, name)
+	return 0, fault.New(fault.NotFound, "%s has no earlier value of %.80q; see '%s'", c, name, c.scope().Command("env history"))
 }

@@ -27,7 +27,7 @@ func (r *request) inspected(*conclavev1.Nothing) (config, error) {
 	}
 	all, err := r.read(c, 0)
 	if name := r.call.Param("variable"); err == nil && !all[name].isSet() && r.errIncluded(c, name) == nil {
-		err = fault.New(fault.NotFound, "%s has no variable %.80q; see 'conclave env list'", c, name)
+		err = fault.New(fault.NotFound, "%s has no variable %.80q; see '%s'", c, name, c.scope().Command("env list"))
 	}
 	return c, err
 }
@@ -74,7 +74,7 @@ func (s *Store) inspect(ctx context.Context, call *engine.Call, in *conclavev1.N
 	}
 	if d.Leaked == nil {
 		for _, program := range access.Sorted(running[name]) {
-			d.Omitted = append(d.Omitted, program+" still runs with a leaked value; restart it, unless 'conclave env rollout' shows a stop.")
+			d.Omitted = append(d.Omitted, program+" still runs with a leaked value; restart it, unless '"+scopeOf(v).Command("env rollout")+"' shows a stop.")
 		}
 	}
 	history, err := c.mount.Engine.Credentials.Values.VariableHistory(r.callTo(c.mount, c.name()), name)

@@ -4,15 +4,13 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"path"
 	"slices"
-	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/access"
 	resolver "github.com/conclave-secrets/conclave/core/credential/variables"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/lazyregexp"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/reference"
 	"github.com/conclave-secrets/conclave/lifecycle/rotation"
 )
@@ -96,23 +94,15 @@ func (l *leak) summarize(x exposure) {
 
 // replacement returns the command that gives a place a new value. It prompts for the value.
 func replacement(shown *conclavev1.LeakReport_Place, p resolver.Copy, isReference bool) string {
-	words := []string{"kv", "patch", shown.Path, p.Field}
 	switch {
+	case shown.App != "" && isReference:
+		return advice.ForApp(shown.App).Command("env set %s --ref", p.Field)
 	case shown.App != "":
-		if words = []string{"env", "set", "-a", path.Dir(shown.App), "-e", path.Base(shown.App), p.Field}; isReference {
-			words = append(words, "--ref")
-		}
+		return advice.ForApp(shown.App).Command("env set %s", p.Field)
 	case shown.Rotatable:
-		words = []string{"rotation", "now", shown.Path, "--compromised"}
+		return advice.Command("rotation now %s --compromised", shown.Path)
 	case p.Field == "":
-		words = []string{"kv", "put", shown.Path, "--bytes", "FILE"}
+		return advice.Command("kv put %s --bytes FILE", shown.Path)
 	}
-	for i, word := range words {
-		if !shellWord.MatchString(word) {
-			words[i] = "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
-		}
-	}
-	return "conclave " + strings.Join(words, " ")
+	return advice.Command("kv patch %s %s", shown.Path, p.Field)
 }
-
-var shellWord = lazyregexp.New(`^[\w./@-]+$`)

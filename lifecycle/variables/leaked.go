@@ -106,9 +106,11 @@ func (s *Store) leaked(ctx context.Context, call *engine.Call, in *conclavev1.Le
 	if in.Undo {
 		call.AuditList("variables_unmarked", in.Names)
 		call.Audit("dismissal_reason", in.Reason)
+		call.Narrate("removed the leak mark of %s in %s", strings.Join(access.Sorted(in.Names), ", "), c)
 		call.DescribeChange("removed the leak mark of %s", strings.Join(access.Sorted(in.Names), ", "))
 	} else {
 		call.AuditList("variables_leaked", in.Names)
+		call.Narrate("marked %s in %s as leaked", strings.Join(access.Sorted(in.Names), ", "), c)
 		call.DescribeChange("marked %s as leaked", strings.Join(access.Sorted(in.Names), ", "))
 	}
 	return l.out, l.commit(home)
@@ -126,7 +128,7 @@ func (l *leak) findSources(c config) error {
 	for _, name := range access.Sorted(l.in.Names) {
 		i := slices.IndexFunc(all, func(v reference.Variable) bool { return v.Name == name })
 		if i < 0 { // it can be a pasted value
-			return fault.New(fault.NotFound, "name %d is not a variable of %s; see 'conclave env list'", slices.Index(l.in.Names, name)+1, c)
+			return fault.New(fault.NotFound, "name %d is not a variable of %s; see '%s'", slices.Index(l.in.Names, name)+1, c, c.scope().Command("env list"))
 		}
 		sources, err := leakedSources(all[i])
 		if err != nil {
@@ -264,7 +266,7 @@ func (l *leak) skips(i int) (string, error) {
 	case l.in.Undo && (slices.ContainsFunc(p.Values, m.IsPermanent) || isMarkedAsWhole):
 		return "only an operator can remove this mark, with 'conclave inventory dismiss'", nil
 	case l.in.Undo && !hasUndoable(m, p.Values):
-		return "'conclave env leaked' has not marked this value", nil
+		return "\"env leaked\" has not marked this value", nil
 	case p.Place != l.home && !l.allowMark(p.Item, l.in.Undo):
 		return "you cannot change it", nil
 	case p.Guessable && !l.in.Undo && !slices.ContainsFunc(l.places[:l.sources], isSource):

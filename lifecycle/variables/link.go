@@ -110,7 +110,7 @@ func (p *schedulePlan) linkAccount(userVariable string) error {
 		return nil
 	}
 	if userVariable != "" && values[userVariable] != user {
-		return invalid("%.80s is no variable with the username %s; see 'conclave env list'", userVariable, user)
+		return invalid("%.80s is no variable with the username %s; see '%s'", userVariable, user, p.home.scope().Command("env list"))
 	}
 	for _, v := range p.all {
 		if slices.Contains(userVariables, v.Name) && (v.Set != "" || v.UsesSet) {

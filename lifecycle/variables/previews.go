@@ -95,7 +95,7 @@ func (r *request) permitPreview(c config, verb engine.Verb, input proto.Message,
 	if !identity.GetPreviews() {
 		subject.Implies = []engine.ImpliedRequest{{Verb: verb, Path: c.in("data"), Input: input}}
 		if err = r.call.Permit(subject.Implies[0]); err != nil && identity != nil {
-			return fault.New(fault.Denied, "permission denied: this identity cannot write previews; an admin can repeat its 'conclave app identity add' with --previews")
+			return fault.New(fault.Denied, "permission denied: this identity cannot write previews; an admin can add it again with --previews; see 'conclave app identity add --help'")
 		}
 	}
 	if !dryRun || err != nil {
@@ -149,7 +149,7 @@ func (r *request) planPreview(in *conclavev1.ChangePreviewRequest) (p *change, e
 	maps.Copy(after, p.before)
 	for _, name := range in.Unset {
 		if delete(after, name); !p.before[name].isSet() {
-			return nil, fault.New(fault.NotFound, "the preview %s does not override %.80q; see 'conclave env previews'", p.preview, name)
+			return nil, fault.New(fault.NotFound, "the preview %s does not override %.80q; see '%s'", p.preview, name, p.scope().Command("env previews"))
 		}
 	}
 	for _, v := range in.Set {
@@ -169,7 +169,7 @@ func (r *request) planPreview(in *conclavev1.ChangePreviewRequest) (p *change, e
 
 func (r *request) admitPreview(c config) error {
 	if len(r.previewsOf(c)) >= maxPreviews {
-		return fault.New(fault.Precondition, "%s has %d previews, which is the limit; run 'conclave env previews --remove NAME', or use a shorter --ttl", c, maxPreviews)
+		return fault.New(fault.Precondition, "%s has %d previews, which is the limit; run '%s', or use a shorter --ttl", c, maxPreviews, c.scope().Command("env previews --remove NAME"))
 	}
 	users, _, err := r.Variables.Exempt(r.tx, r.call.Now, guard.Bookkeeping).Dependents(c.place(), "")
 	if len(users) > 0 {

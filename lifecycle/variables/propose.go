@@ -70,7 +70,7 @@ func (r *request) draft(request *conclavev1.ProposeVariablesRequest) (*change, e
 		return nil, err
 	}
 	if len(in.Include) > 0 {
-		return nil, invalid("a proposal cannot include a shared set; ask a developer of the environment to run 'conclave env include'")
+		return nil, invalid("a proposal cannot include a shared set; ask a developer of the environment to run '%s'", c.scope().Command("env include SET"))
 	}
 	p := &change{config: c}
 	if p.before, err = r.standIn(c); err != nil {
@@ -88,7 +88,7 @@ func (r *request) draft(request *conclavev1.ProposeVariablesRequest) (*change, e
 		return nil, err
 	}
 	if p.VariableChanges = compare(p.before, p.after); len(namesIn(p.VariableChanges)) == 0 {
-		return nil, invalid("there is nothing to propose, because nothing would change, or an import skips references and files; use 'conclave env set'")
+		return nil, invalid("there is nothing to propose, because nothing would change, or an import skips references and files; use '%s'", c.scope().Command("env set NAME --propose REASON"))
 	}
 	return p, checkCollisions(p.after, p.Added)
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/teams"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/impact"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/reference"
 	"github.com/conclave-secrets/conclave/lifecycle/app"
@@ -91,6 +92,9 @@ func (c config) in(area string) string { return c.mountPath + "/" + area + "/" +
 
 func (c config) place() reference.Place { return reference.Place{Mount: c.mountPath, Path: c.name()} }
 
+// scope is for the commands that a message suggests.
+func (c config) scope() advice.Scope { return advice.ForApp(c.app) }
+
 // String returns "OWNER/NAME (ENVIRONMENT)".
 func (c config) String() string { return path.Dir(c.app) + " (" + path.Base(c.app) + ")" }
 
@@ -123,7 +127,7 @@ func (r *request) find(environment string) (config, error) {
 			return c, err
 		}
 	}
-	return c, fault.New(fault.NotFound, "%s does not exist; create it with 'conclave env init %s --env %s'", c, path.Dir(id), environment)
+	return c, fault.New(fault.NotFound, "%s does not exist; create it with '%s'", c, advice.Command("env init %s --env %s", path.Dir(id), environment))
 }
 
 // sibling returns another environment of a config's service. It has no mount if it does not exist.

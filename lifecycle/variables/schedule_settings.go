@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/codec"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
@@ -226,7 +227,7 @@ func (r *request) chooseWorker(p *schedulePlan, in *conclavev1.WriteScheduleRequ
 	case !optional && variables.IsSet(r.tx.View, id):
 		return fault.New(fault.Precondition, "a shared set runs no program to take the steps; name a service that includes it with --on %s/SERVICE", r.call.Param("owner"))
 	case !optional && !(in.Here && id == s.Worker && in.Identity == ""): // an incident can have removed it
-		return fault.New(fault.Precondition, "%s has no such identity, or no single one outside CI, to take the steps; name one with --identity or --on, add one with 'conclave app create', or rotate once with --here", id)
+		return fault.New(fault.Precondition, "%s has no such identity, or no single one outside CI, to take the steps; name one with --identity or --on, add one with '%s', or rotate once with --here", id, advice.ForApp(id).Command("app identity add --identity KIND"))
 	}
 	return nil
 }

@@ -38,10 +38,10 @@ func (r *request) keepScheduled(c config, before, after set, in *conclavev1.Chan
 		case in.Rollback != 0 && (isBound || after[name].isSet()):
 			after[name], r.notes = before[name], append(r.notes, name+" keeps its reference, because a rotation replaces its earlier values")
 		case isBound:
-			return fault.New(fault.Precondition, "a schedule rotates %s. To edit it, keep ${%s} and its other references: 'conclave env list --show' prints the text for 'conclave env set --ref'. "+
-				"To replace it, an admin must first run '%s --stop'", name, reference.Target(part), rotation.ScheduleCommand(s))
+			return fault.New(fault.Precondition, "a schedule rotates %s. To edit it, keep ${%s} and its other references: %s. "+
+				"To replace it, an admin must first run '%s --stop'", name, reference.Target(part), c.editAdvice(name), rotation.ScheduleCommand(s))
 		case in.Restore != "" && overlaps && after[name].reference == nil:
-			return fault.New(fault.Precondition, "a schedule rotates the password in %s, and revokes its earlier values. To edit it, keep its references: 'conclave env list --show' prints the text for 'conclave env set --ref'", name)
+			return fault.New(fault.Precondition, "a schedule rotates the password in %s, and revokes its earlier values. To edit it, keep its references: %s", name, c.editAdvice(name))
 		case in.Restore != "" && !slices.Contains(r.notes, name+hadSchedule):
 			r.notes = append(r.notes, name+hadSchedule)
 		}
@@ -74,4 +74,8 @@ func (r *request) notePostponed(targets []reference.Place) error {
 		}
 	}
 	return nil
+}
+
+func (c config) editAdvice(name string) string {
+	return "'" + c.scope().Command("env list --show") + "' prints the text for '" + c.scope().Command("env set --ref %s", name) + "'"
 }

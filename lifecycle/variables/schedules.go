@@ -103,7 +103,7 @@ func (r *request) locate() (x credential, err error) {
 		if err := r.locateSecret(&x, name); !fault.Is(err, fault.NotFound) {
 			return x, err
 		}
-		return x, cmp.Or[error](unreadable, fault.New(fault.NotFound, "%s has no variable or adopted secret %.80q; see 'conclave env list'", x.home, name))
+		return x, cmp.Or[error](unreadable, fault.New(fault.NotFound, "%s has no variable or adopted secret %.80q; see '%s'", x.home, name, x.home.scope().Command("env list")))
 	}
 	x.variable, x.all = all[i], all
 	if x.variable.Set != "" {
@@ -307,7 +307,7 @@ func (r *request) noteOtherUses(ctx context.Context, p *schedulePlan) (copiesInU
 		}
 		name, advice := c.Item.Path+"#"+c.Field, "give it its own credential"
 		if reference.ScopeOf(c.Path) == reference.ScopeOf(p.target.Path) {
-			advice = "make it a reference with 'conclave env set --ref', using " + p.targetsText()
+			advice = "make it a reference to " + p.targetsText() + " (see --ref in 'conclave env set --help')"
 		}
 		r.notes = append(r.notes, name+" has the same value and would keep it, which postpones scheduled rotations. If it is the same credential, "+advice+".")
 		if inUse, err := r.isInUse(c); err != nil {

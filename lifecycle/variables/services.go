@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/credential/variables"
 	"github.com/conclave-secrets/conclave/core/iam/cutoff"
+	"github.com/conclave-secrets/conclave/core/iam/guard"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -79,11 +80,43 @@ func (r *request) describe(c config, withNames bool) *conclavev1.ServiceEnvironm
 		e.Unknown = fault.From(err).Msg
 	}
 	if slices.ContainsFunc(e.Variables, (*conclavev1.VariableInfo).GetInclusion) {
-		included, _ := r.query().Included(c.place()) // the environment's own route reports a set that fails
-		e.Variables = append(e.Variables, included...)
-		slices.SortFunc(e.Variables, func(a, b *conclavev1.VariableInfo) int { return strings.Compare(a.Name, b.Name) })
+		if err := r.describeLayers(c, e); err != nil {
+			e.Unknown, e.Variables = fault.From(err).Msg, nil
+		}
 	}
 	return e
+}
+
+// describeLayers adds the variables of the sets whose names the caller can see. The route of one
+// environment reports a set that fails.
+func (r *request) describeLayers(c config, e *conclavev1.ServiceEnvironment) error {
+	exempt, caller := r.Variables.Exempt(r.tx, r.call.Now, guard.Bookkeeping), r.query()
+	own, err := exempt.Open(c.place(), 0)
+	if err != nil {
+		return err
+	}
+	view, visible := exempt.Environment(c.place(), own.Content), map[string]*variables.Secret{"": own}
+	for _, set := range view.Sets {
+		if set.Err == nil && caller.MaySeeNames(set.Place) == nil {
+			visible[set.Name], _ = exempt.Open(set.Place, 0) // the view has opened it
+		}
+	}
+	e.Variables = slices.DeleteFunc(e.Variables, func(v *conclavev1.VariableInfo) bool { return !v.GetInclusion() })
+	for _, x := range view.Entries {
+		if visible[x.Set()] == nil {
+			continue
+		}
+		info := visible[x.Set()].Info[x.Name]
+		if set := x.Set(); set != "" {
+			info.Set = &set
+		}
+		if set := x.HiddenSet(); set != "" && visible[set] != nil {
+			info.Overrides = &set
+		}
+		e.Variables = append(e.Variables, info)
+	}
+	slices.SortFunc(e.Variables, func(a, b *conclavev1.VariableInfo) int { return strings.Compare(a.Name, b.Name) })
+	return nil
 }
 
 func (s *Store) readService(_ context.Context, call *engine.Call, in *conclavev1.ReadServiceRequest) (*conclavev1.ServiceVariables, error) {
@@ -102,11 +135,11 @@ func (r *request) service(in *conclavev1.ReadServiceRequest) (*conclavev1.Servic
 			continue
 		}
 		var err error
-		if compared[i], err = r.read(c, 0); err != nil {
+		if compared[i], err = r.readLayers(c); err != nil {
 			return nil, err
 		}
 		for _, v := range e.Variables {
-			if v.Set != nil { // its value is not read
+			if !compared[i][v.Name].isSet() { // an inclusion, or a variable of a set that the caller cannot read
 				continue
 			}
 			if compared[i][v.Name].isEmpty() {
@@ -116,6 +149,33 @@ func (r *request) service(in *conclavev1.ReadServiceRequest) (*conclavev1.Servic
 		}
 	}
 	return out, nil
+}
+
+// readLayers returns the variables of a config, and those that it gets from the sets which the
+// caller can read, as their layers store them.
+func (r *request) readLayers(c config) (set, error) {
+	own, err := r.read(c, 0)
+	if err != nil || len(own.includes()) == 0 {
+		return own, err
+	}
+	exempt := r.Variables.Exempt(r.tx, r.call.Now, guard.Bookkeeping)
+	content, err := exempt.Content(c.place())
+	if err != nil {
+		return nil, err
+	}
+	view, layers := exempt.Environment(c.place(), content), map[string]set{"": own}
+	for _, x := range view.Sets {
+		if x.Err == nil && r.query().MayRead(x.Place) == nil {
+			if layers[x.Name], err = r.read(r.configAt(path.Dir(x.Path), x.Mount), 0); err != nil {
+				return nil, err
+			}
+		}
+	}
+	all := set{}
+	for _, x := range view.Entries {
+		all[x.Name] = layers[x.Set()][x.Name]
+	}
+	return all, nil
 }
 
 func (s *Store) list(_ context.Context, call *engine.Call, in *conclavev1.ListServicesRequest) (*conclavev1.ServiceList, error) {
@@ -161,6 +221,9 @@ func (r *request) summarize(service *conclavev1.ServiceVariables) error {
 		service.Environments = append(service.Environments, e)
 		if !e.Readable || e.Unknown != "" {
 			continue
+		}
+		if err := r.addProblems(c, e); err != nil {
+			return err
 		}
 		progress, err := r.apps.Rollouts.Progress(r.tx.View, r.call.Now, c.app)
 		if err != nil {

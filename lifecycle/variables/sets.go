@@ -12,11 +12,10 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/credential/variables"
-	"github.com/conclave-secrets/conclave/core/iam/guard"
-	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/impact"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/reference"
 )
@@ -135,82 +134,26 @@ func (r *request) findSet(c config, name string) (reference.Place, error) {
 
 // checkInclusion is for a set that a request adds.
 func (r *request) checkInclusion(c config, x *conclavev1.Reference) error {
-	if r.requiresApproval(c) {
-		return fault.New(fault.Precondition, "changes of %s require approval, which a change of %s would bypass; store the values in the service instead", c, x.Name)
-	}
 	switch err := r.query().CheckTarget(c.place(), x.Parts[1]); {
 	case fault.Is(err, fault.NotFound):
-		return fault.New(fault.Precondition, "%s has no variables in %s; first run 'conclave env set --app %[1]s --env %[2]s NAME'", x.Name, path.Base(c.app))
+		return fault.New(fault.Precondition, "%s has no variables in %s; first run '%s'", x.Name, path.Base(c.app), advice.For(x.Name, path.Base(c.app), "").Command("env set NAME"))
 	case err != nil:
 		return naming(x.Name, x.Parts[1], err)
 	case !variables.IsSet(r.tx.View, variables.AppOf(r.tx.View, reference.SetOf(x))): // as after a rollback
-		return fault.New(fault.Precondition, "the shared set %s no longer exists; create it with 'conclave env init %[1]s --shared'", x.Name)
-	}
-	return nil
-}
-
-func (r *request) requiresApproval(c config) bool {
-	return len(guard.Requirements(r.tx.View, []mount.Subject{{View: r.tx.View, Mount: c.mount, Name: c.name(), Action: impact.Change}})) > 0
-}
-
-// checkIncludedNames rejects a written change after which a reference names a variable that no set
-// supplies. KV checks that for a secret without sets.
-func (r *request) checkIncludedNames(p *change) error {
-	if len(p.after.includes()) == 0 {
-		return nil
-	}
-	q := r.Variables.Exempt(r.tx, r.call.Now, guard.Bookkeeping)
-	s, err := q.Open(p.place(), 0)
-	if err != nil {
-		return err
-	}
-	sets, changed := q.Sets(p.place(), s.Content), namesIn(p.VariableChanges)
-	changesSets := slices.ContainsFunc(changed, reference.IsSetName)
-	for name, users := range p.after.users() {
-		matters := changesSets || slices.Contains(changed, name) || slices.ContainsFunc(users, func(user string) bool { return slices.Contains(changed, user) })
-		if matters && !p.after[name].isSet() && sets.Supplier(name) == nil {
-			return invalid("%s refers to %s, which neither the service nor its sets would have; set or unset them together", users[0], name)
-		}
+		return fault.New(fault.Precondition, "the shared set %s no longer exists; create it with '%s'", x.Name, advice.Command("env init %s --shared", x.Name))
 	}
 	return nil
 }
 
 // errIncluded returns nil unless a config gets a variable from a set.
 func (r *request) errIncluded(c config, name string) error {
-	all, _ := r.query().Receives(c.app)
-	i := slices.IndexFunc(all, func(v reference.Variable) bool { return v.Name == name && v.Set != "" })
-	if i < 0 {
-		return nil
-	}
-	return fault.New(fault.Precondition, "%s comes from the shared set %s; use --app %[2]s to change it for all services, or 'conclave env set' to override it here", name, all[i].Set)
-}
-
-// noteSets says what a written change means for sets and their includers.
-func (r *request) noteSets(p *change) error {
-	if variables.IsSet(r.tx.View, p.app) {
-		return r.noteIncluders(p)
-	}
 	q := r.query()
-	s, err := q.Open(p.place(), 0)
-	if err != nil || len(p.after.includes()) == 0 { // such as a caller who needs an approval for each read
+	own, _ := q.Content(c.place()) // a caller who cannot read it learns nothing
+	set := q.Environment(c.place(), own).Entry(name).Set()
+	if set == "" {
 		return nil
 	}
-	sets := q.Sets(p.place(), s.Content)
-	for _, name := range p.Removed {
-		if set := sets.Supplier(name); set != nil {
-			r.notes = append(r.notes, name+" now comes from "+set.Name)
-		}
-	}
-	includes := slices.ContainsFunc(p.Added, reference.IsSetName)
-	for _, name := range p.after.names() {
-		if set := sets.Overridden(name); set != "" && (includes || slices.Contains(p.Added, name)) {
-			r.notes = append(r.notes, name+" overrides the variable of "+set+"; 'conclave env unset "+name+"' uses that one")
-		}
-	}
-	if len(p.before.includes()) > 0 {
-		return nil
-	}
-	return r.noteOlderClients(p.config)
+	return fault.New(fault.Precondition, "%s comes from the shared set %s; use --app %[2]s to change it for all services, or '%s' to override it here", name, set, c.scope().Command("env set %s", name))
 }
 
 // noteOlderClients names the running programs that have not reported as clients of 0.6.0 do.
@@ -235,99 +178,4 @@ func (r *request) noteOlderClients(c config) error {
 		r.notes = append(r.notes, fmt.Sprintf("these programs may have an older client, which gets no further change and cannot start again: %.500s", strings.Join(access.Sorted(older), ", ")))
 	}
 	return err
-}
-
-func (r *request) noteIncluders(p *change) error {
-	all, hidden, err := r.query().Dependents(p.place(), "")
-	if err != nil {
-		return err
-	}
-	before, _, err := r.Variables.As(r.tx.View.Begin(false), r.call.Now, r.caller, r.from, r.remote()).Dependents(p.place(), "")
-	changed := namesIn(p.VariableChanges)
-	affected := slices.DeleteFunc(append(all, before...), func(d *conclavev1.Dependent) bool {
-		return d.Service == path.Dir(p.app) || !slices.Contains(changed, d.Field)
-	})
-	if services := reference.Services(affected, hidden); services != "" {
-		r.notes = append(r.notes, "this changes the variables of "+services+", whose programs restart")
-	}
-	return err
-}
-
-// receivers returns the variables of each app that a written change reaches through a set, and how
-// many apps the query cannot read.
-func (r *request) receivers(p *change, q *variables.Query) (all map[string][]reference.Variable, hidden int, err error) {
-	var apps []string
-	if len(p.after.includes()) > 0 {
-		apps = []string{p.app}
-	} else if variables.IsSet(r.tx.View, p.app) {
-		apps, err = variables.Includers(r.tx.View.Begin(false), p.app)
-	}
-	all = map[string][]reference.Variable{}
-	for _, app := range apps {
-		var failure error
-		if all[app], failure = q.Receives(app); failure != nil {
-			hidden++
-		}
-	}
-	return all, hidden, err
-}
-
-func usesField(v reference.Variable, at reference.Place, name string) bool {
-	return slices.ContainsFunc(v.Sources[1:], func(s reference.Source) bool { return s.Place == at && s.Field == name })
-}
-
-// checkIncluders rejects the removal of a variable that a service refers to, as its own secret
-// would.
-func (r *request) checkIncluders(p *change) error {
-	if len(p.Removed) == 0 || !variables.IsSet(r.tx.View, p.app) {
-		return nil
-	}
-	all, _, err := r.receivers(p, r.Variables.Exempt(r.tx, r.call.Now, guard.Bookkeeping))
-	isRemoved := func(s reference.Source) bool { return s.Err != nil && slices.Contains(p.Removed, s.Field) }
-	for _, app := range slices.Sorted(maps.Keys(all)) {
-		for _, v := range all[app] {
-			if i := slices.IndexFunc(v.Sources, isRemoved); i >= 0 {
-				return fault.New(fault.Precondition, "%s of %s refers to %s, and would keep it from starting; change that variable first", v.Name, path.Dir(app), v.Sources[i].Field)
-			}
-		}
-	}
-	return err
-}
-
-// warnOfSets adds the references in other secrets that use a changed variable. A changed host would
-// receive their credentials.
-func (r *request) warnOfSets(p *change) error {
-	all, hidden, err := r.receivers(p, r.query())
-	for _, e := range p.View.Entries {
-		if e.Action == "unchanged" {
-			continue
-		}
-		warn := func(text string) {
-			e.Warnings = append(e.Warnings, &conclavev1.ChangeWarning{Kind: "used-by", Text: text})
-		}
-		for _, app := range slices.Sorted(maps.Keys(all)) {
-			for _, v := range all[app] {
-				if v.Sources[0].Place != p.place() && usesField(v, p.place(), e.Name) {
-					warn("is used by " + v.Name + " of " + cmp.Or(v.Set, path.Dir(app)) + otherCredentials(v, e.Name))
-				}
-			}
-		}
-		if hidden > 0 {
-			warn(fmt.Sprintf("may be used by the references of services that you cannot read (%d)", hidden))
-		}
-	}
-	return err
-}
-
-func otherCredentials(v reference.Variable, except string) string {
-	var names []string
-	for _, s := range v.Sources {
-		if s.Field != except && (len(s.Credentials) > 0 || s.Issued()) {
-			names = append(names, s.Field)
-		}
-	}
-	if names == nil {
-		return ""
-	}
-	return ", which also includes the credential " + strings.Join(access.Sorted(names), ", ")
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/credential/inventory"
 	"github.com/conclave-secrets/conclave/core/credential/variables"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/reference"
 	"github.com/conclave-secrets/conclave/lifecycle/rotation"
 )
@@ -66,34 +67,60 @@ func (s *Store) assessEnvironment(call *engine.Call, in *conclavev1.Nothing, wit
 	if err != nil || len(e.Variables) == 0 {
 		return e, err
 	}
-	all, err := ages.Query.Receives(c.app)
-	if err != nil {
-		return nil, err
-	}
-	unfit, err := ages.Query.Unfit(c.place(), all)
-	if err != nil {
-		return nil, err
-	}
+	e.Variables, err = s.assessAll(ages, c, running, withSettings)
+	return e, err
+}
+
+// assessAll describes each variable of an environment that the caller can read, and its sets that
+// fail.
+func (s *Store) assessAll(ages *rotation.Ages, c config, running map[string][]string, withSettings bool) (all []*conclavev1.VariableInfo, err error) {
 	own, err := ages.Query.Open(c.place(), 0)
 	if err != nil {
 		return nil, err
 	}
-	sets := ages.Query.Sets(c.place(), own.Content)
-	e.Variables = nil
-	for _, v := range all {
+	view := ages.Query.Environment(c.place(), own.Content)
+	resolved := slices.SortedFunc(view.Variables(), func(a, b reference.Variable) int { return strings.Compare(a.Name, b.Name) })
+	unfit, err := ages.Query.Unfit(c.place(), resolved)
+	if err != nil {
+		return nil, err
+	}
+	for _, v := range resolved {
 		d, err := s.assess(ages, v, running, unfit[v.Name])
 		if err != nil {
 			return nil, err
 		}
-		if set := sets.Overridden(v.Name); set != "" {
+		if set := view.Entry(v.Name).HiddenSet(); set != "" {
 			d.Variable.Overrides = &set
 		}
 		if withSettings && isPlainSetting(v, d.Variable) {
 			d.Variable.Setting = &v.Value
 		}
-		e.Variables = append(e.Variables, d.Variable)
+		all = append(all, d.Variable)
 	}
-	return e, nil
+	return all, nil
+}
+
+// addProblems gives the described variables of a readable environment their statuses.
+func (r *request) addProblems(c config, e *conclavev1.ServiceEnvironment) error {
+	if len(e.Variables) == 0 {
+		return nil
+	}
+	ages := &rotation.Ages{Query: r.query()}
+	running, err := ages.Query.RunningLeaks(c.place())
+	if err != nil {
+		return err
+	}
+	assessed, err := r.assessAll(ages, c, running.Holders, false)
+	byName := map[string]*conclavev1.VariableInfo{}
+	for _, v := range assessed {
+		byName[v.Name] = v
+	}
+	for _, v := range e.Variables {
+		if a := byName[v.Name]; a != nil {
+			v.Status, v.Problem = a.Status, a.Problem
+		}
+	}
+	return err
 }
 
 // named returns the request's environment to a caller who can see the names in it.
@@ -170,13 +197,18 @@ func (s *Store) assess(ages *rotation.Ages, v reference.Variable, running map[st
 	if d.Leaked != nil || trouble.Status == "leaked" {
 		status = "leaked"
 	} else if len(running[v.Name]) > 0 {
-		problem := v.Name + " was replaced, but a running program still has its leaked value; restart the programs that 'conclave env inspect' names"
+		problem := v.Name + " was replaced, but a running program still has its leaked value; restart the programs that '" + scopeOf(v).Command("env inspect %s", v.Name) + "' names"
 		status, info.Problem = "leaked", cmp.Or(info.Problem, &problem)
 	}
 	if status != "" {
 		info.Status = &status
 	}
 	return d, err
+}
+
+// scopeOf returns the environment that receives a variable.
+func scopeOf(v reference.Variable) advice.Scope {
+	return advice.ForApp(path.Dir(cmp.Or(v.Includer, v.Sources[0].Place).Path))
 }
 
 // storedSources returns each source once, and the text of a reference only if it has a credential.

@@ -33,7 +33,7 @@ func (s *Store) Domain() domain.Domain {
 	const service, environment = "variables/{owner}/{name}", "variables/{owner}/{name}/{environment}"
 	routes := []engine.Route{
 		engine.Handle(engine.Read, "variables", "list the caller's services, or find variables by name", s.list).Affecting(impact.Probe).
-			Disclosing("Returns the names of variables. Requires reading their secret or its subkeys."),
+			Disclosing("Returns the names of variables. Requires reading their secret or its subkeys. Their status requires reading the secret without approval."),
 		engine.Handle(engine.Read, service, "list and compare the variables of a service's environments", s.readService).
 			AffectingFound(impact.Reveal|impact.Probe, subjectsOf(s, (*request).service)).
 			Disclosing("Returns the names of variables, and which values are equal. A comparison requires reading both secrets."),

@@ -140,9 +140,7 @@ func (r *request) addView(p *change, in *conclavev1.ChangeVariablesRequest) erro
 	for _, e := range p.View.Entries {
 		p.addWarnings(e, k, users[e.Name])
 	}
-	if err := r.warnOfSets(p); err != nil {
-		return err
-	}
+	p.warnOfUsers()
 	if text, err := r.forecast(p); err != nil {
 		return err
 	} else if text != "" && p.writes {

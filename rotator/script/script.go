@@ -18,6 +18,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/child"
 	"github.com/conclave-secrets/conclave/internal/dotenv"
 	"github.com/conclave-secrets/conclave/rotator"
@@ -80,7 +81,7 @@ func (s *Script) Issue(ctx context.Context, r rotator.Request) (rotator.Credenti
 	case !ok:
 		return rotator.Credential{}, errors.New(`issue must print nothing, or one JSON object with the string "value" and optionally the string or number "id"; send other output to standard error`)
 	case issued.ID != "" && r.Current.ID == "":
-		return rotator.Credential{}, errors.New("issue printed an ID, but the credential has none; name its variable with `conclave env schedule --id`")
+		return rotator.Credential{}, errors.New("issue printed an ID, but the credential has none; name its variable with `" + advice.AnySchedule + " --id VARIABLE`")
 	}
 	issued.ID = cmp.Or(issued.ID, r.Current.ID)
 	return issued, nil

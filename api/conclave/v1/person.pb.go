@@ -507,7 +507,11 @@ type TeamChange struct {
 	// The secret, API path or member.
 	Object string `protobuf:"bytes,3,opt,name=object,proto3" json:"object,omitempty"`
 	// What was done.
-	Detail        string `protobuf:"bytes,4,opt,name=detail,proto3" json:"detail,omitempty"`
+	Detail string `protobuf:"bytes,4,opt,name=detail,proto3" json:"detail,omitempty"`
+	// The same for people, without paths and IDs, such as "changed MAIL_KEY in web/api (prod)". It follows the name in by.
+	Sentence *string `protobuf:"bytes,5,opt,name=sentence,proto3,oneof" json:"sentence,omitempty"`
+	// The app whose variables were changed, as OWNER/NAME/ENVIRONMENT.
+	App           *string `protobuf:"bytes,6,opt,name=app,proto3,oneof" json:"app,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -570,6 +574,20 @@ func (x *TeamChange) GetDetail() string {
 	return ""
 }
 
+func (x *TeamChange) GetSentence() string {
+	if x != nil && x.Sentence != nil {
+		return *x.Sentence
+	}
+	return ""
+}
+
+func (x *TeamChange) GetApp() string {
+	if x != nil && x.App != nil {
+		return *x.App
+	}
+	return ""
+}
+
 var File_conclave_v1_person_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_person_proto_rawDesc = "" +
@@ -606,13 +624,17 @@ const file_conclave_v1_person_proto_rawDesc = "" +
 	"\fTeamActivity\x121\n" +
 	"\achanges\x18\x01 \x03(\v2\x17.conclave.v1.TeamChangeR\achanges\x12%\n" +
 	"\vnot_covered\x18\x02 \x03(\tB\x04\xa8\xb2\x19\x01R\n" +
-	"notCovered\"\x8e\x01\n" +
+	"notCovered\"\xe7\x01\n" +
 	"\n" +
 	"TeamChange\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x14\n" +
 	"\x02by\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x02by\x12\x1c\n" +
 	"\x06object\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x06object\x12\x1c\n" +
-	"\x06detail\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\x06detailB|\n" +
+	"\x06detail\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\x06detail\x12%\n" +
+	"\bsentence\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\bsentence\x88\x01\x01\x12\x1b\n" +
+	"\x03app\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01H\x01R\x03app\x88\x01\x01B\v\n" +
+	"\t_sentenceB\x06\n" +
+	"\x04_appB|\n" +
 	"\x1cio.github.conclavesecrets.v1B\vPersonProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
@@ -663,6 +685,7 @@ func file_conclave_v1_person_proto_init() {
 	}
 	file_conclave_v1_options_proto_init()
 	file_conclave_v1_team_proto_init()
+	file_conclave_v1_person_proto_msgTypes[7].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -936,7 +936,7 @@ type ListServicesRequest struct {
 	After string `protobuf:"bytes,2,opt,name=after,proto3" json:"after,omitempty"`
 	// The maximum number of services.
 	Limit uint32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
-	// Adds the names of all variables, and each rollout that is not complete. It requires a limit of at most 20.
+	// Adds the names of all variables, their statuses, and each rollout that is not complete. It requires a limit of at most 20.
 	Summary       bool `protobuf:"varint,4,opt,name=summary,proto3" json:"summary,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -278,9 +278,11 @@ type EvidenceEntry struct {
 	// Set for a deleted namespace.
 	Receipt *v1.DestructionReceipt `protobuf:"bytes,5,opt,name=receipt,proto3" json:"receipt,omitempty"`
 	// The team and its environments that the object belongs to, if any.
-	Team          string   `protobuf:"bytes,6,opt,name=team,proto3" json:"team,omitempty"`
-	Environments  []string `protobuf:"bytes,7,rep,name=environments,proto3" json:"environments,omitempty"`
-	RequestId     string   `protobuf:"bytes,8,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Team         string   `protobuf:"bytes,6,opt,name=team,proto3" json:"team,omitempty"`
+	Environments []string `protobuf:"bytes,7,rep,name=environments,proto3" json:"environments,omitempty"`
+	RequestId    string   `protobuf:"bytes,8,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// The change for a team's activity, without paths and IDs. It follows the name in by.
+	Sentence      string `protobuf:"bytes,9,opt,name=sentence,proto3" json:"sentence,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -367,6 +369,13 @@ func (x *EvidenceEntry) GetEnvironments() []string {
 func (x *EvidenceEntry) GetRequestId() string {
 	if x != nil {
 		return x.RequestId
+	}
+	return ""
+}
+
+func (x *EvidenceEntry) GetSentence() string {
+	if x != nil {
+		return x.Sentence
 	}
 	return ""
 }
@@ -614,7 +623,7 @@ const file_peer_v1_evidence_proto_rawDesc = "" +
 	"\x05items\x18\x02 \x03(\v2\x1b.conclave.v1.EvidenceResultR\x05items\x1aa\n" +
 	"\x0fFrameworksEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x128\n" +
-	"\x05value\x18\x02 \x01(\v2\".peer.v1.EvidenceDayRecord.ResultsR\x05value:\x028\x01\"\xf5\x01\n" +
+	"\x05value\x18\x02 \x01(\v2\".peer.v1.EvidenceDayRecord.ResultsR\x05value:\x028\x01\"\x91\x02\n" +
 	"\rEvidenceEntry\x12\x12\n" +
 	"\x04time\x18\x01 \x01(\x03R\x04time\x12\x16\n" +
 	"\x06object\x18\x02 \x01(\tR\x06object\x12\x0e\n" +
@@ -624,7 +633,8 @@ const file_peer_v1_evidence_proto_rawDesc = "" +
 	"\x04team\x18\x06 \x01(\tR\x04team\x12\"\n" +
 	"\fenvironments\x18\a \x03(\tR\fenvironments\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\b \x01(\tR\trequestId\"/\n" +
+	"request_id\x18\b \x01(\tR\trequestId\x12\x1a\n" +
+	"\bsentence\x18\t \x01(\tR\bsentence\"/\n" +
 	"\rEvidenceQuery\x12\x1e\n" +
 	"\n" +
 	"checkpoint\x18\x01 \x01(\tR\n" +

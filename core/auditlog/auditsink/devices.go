@@ -119,7 +119,7 @@ var deviceOptions = map[string][]string{"file": {"file_path", "path", "mode"}, "
 func settingsOf(call *engine.Call, d *conclavev1.AuditDevice) (*sink.Settings, error) {
 	own, known := deviceOptions[d.Type]
 	if !known {
-		return nil, fault.New(fault.Invalid, "the type of an audit device must be file, socket or syslog; for other receivers, use 'conclave audit sink add'")
+		return nil, fault.New(fault.Invalid, "the type of an audit device must be file, socket or syslog; for other receivers, use 'conclave audit sink create'")
 	}
 	if len(d.Options) > 32 || slices.ContainsFunc(slices.Collect(maps.Values(d.Options)), func(value string) bool { return len(value) > 2048 }) {
 		return nil, fault.New(fault.Invalid, "an audit device can have at most 32 options of 2048 bytes each")
@@ -160,10 +160,10 @@ func checkOption(call *engine.Call, name, value string) error {
 		return fault.New(fault.Invalid, "prefix is not supported, because it would let a caller write arbitrary text to a file or socket")
 	case "format":
 		if !strings.EqualFold(value, "json") {
-			return fault.New(fault.Invalid, "the format of an audit device must be json; for other formats, use 'conclave audit sink add'")
+			return fault.New(fault.Invalid, "the format of an audit device must be json; for other formats, use 'conclave audit sink create'")
 		}
 	case "filter", "exclude":
-		return fault.New(fault.Invalid, "%s is not supported; use 'conclave audit sink add' with --include or --exclude", name)
+		return fault.New(fault.Invalid, "%s is not supported; use 'conclave audit sink create' with --include or --exclude", name)
 	case "fallback":
 		if isTrue(value) {
 			return fault.New(fault.Invalid, "fallback is not supported; the built-in log always has every record")

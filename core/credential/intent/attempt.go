@@ -144,7 +144,7 @@ func (s *Store) attempt(ctx context.Context, turn *queue.Turn, at state.Key, wan
 	err = next.run(ctx)
 	if next.removed && fault.Is(err, fault.Precondition) {
 		err = fault.Wrap(err, fault.Precondition, "the mount was removed, so its settings cannot be changed; fix the cause at the target, "+
-			"or remove the credentials there and run `conclave lease revoke-force`. The cause: %s", reason(err))
+			"or remove the credentials there and run `conclave lease revoke --force`. The cause: %s", reason(err))
 	}
 	outcome := queue.Unknown
 	switch {

@@ -82,7 +82,7 @@ func (s *Store) Broken(tx *state.Tx, now time.Time, by access.Actor, remote stri
 			return after.CheckTarget(config, part) != nil && before.CheckTarget(config, part) == nil
 		})
 		if services := reference.Services(visible, hidden); services != "" {
-			warnings = append(warnings, reference.Broken+services+" can no longer start. Restore "+p.String()+", or change the references with 'conclave env set --ref'.")
+			warnings = append(warnings, reference.Broken+services+" can no longer start. Restore "+p.String()+", or change the references; see 'conclave env set --help'.")
 		}
 		visible, hidden = writer.disclose(before.adopters(p), func(_ reference.Place, d *conclavev1.Dependent) bool { return !after.hasField(p, d.Field) })
 		if services := reference.Services(visible, hidden); services != "" {
@@ -94,7 +94,7 @@ func (s *Store) Broken(tx *state.Tx, now time.Time, by access.Actor, remote stri
 }
 
 func (q *Query) isBroken(config reference.Place) bool {
-	content, err := q.content(config)
+	content, err := q.Content(config)
 	return err == nil && slices.ContainsFunc(q.Resolve(config, content), func(v reference.Variable) bool { return v.Err != nil })
 }
 
@@ -103,7 +103,7 @@ func (q *Query) CheckTarget(config reference.Place, target *conclavev1.Reference
 	only := reference.Content{References: []*conclavev1.Reference{{Parts: []*conclavev1.ReferencePart{target}}}}
 	if target.SharedSet {
 		only.References[0] = reference.Inclusion(reference.PlaceOf(target), 1)
-		return q.Sets(config, only)[0].Err
+		return q.Environment(config, only).Sets[0].Err
 	}
 	return q.Resolve(config, only)[0].Sources[1].Err
 }

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
-	"github.com/conclave-secrets/conclave/internal/dotenv"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/reference"
 )
@@ -60,11 +59,10 @@ func (q *Query) outline(config reference.Place) (reference.Content, error) {
 		return reference.Content{}, err
 	}
 	stored := out.(*conclavev1.GetResponse)
-	content := reference.Content{References: stored.References, Owner: stored.Metadata.GetOwner(), Environment: stored.Metadata.GetEnvironment()}
-	if len(stored.References) > 0 || q.isSet(config) {
-		content.Fields = dotenv.Fields(stored.Value.GetObject())
+	if len(stored.References) == 0 && !q.isSet(config) { // no reference can use its fields
+		stored = &conclavev1.GetResponse{Metadata: stored.Metadata}
 	}
-	return content, nil
+	return reference.ContentOf(stored), nil
 }
 
 func referrerOf(config reference.Place, content reference.Content, target reference.Place, read func(reference.Place) (reference.Content, error)) referrer {
@@ -72,7 +70,7 @@ func referrerOf(config reference.Place, content reference.Content, target refere
 	add := func(variable, field string) {
 		r.variables = append(r.variables, &conclavev1.Dependent{Service: path.Dir(app), Environment: path.Base(app), Variable: variable, Field: field})
 	}
-	for v := range reference.Resolve(config, content, nil, read) {
+	for v := range reference.EnvironmentOf(config, reference.Layers{Service: content}, read).Variables() {
 		sources, fields := v.Sources, []string{""}
 		if v.Set == "" {
 			sources = sources[1:]

@@ -104,7 +104,7 @@ func (s *Secret) setStatic(m protoreflect.Message) {
 func (q *Query) setStored(s *Secret, stored *conclavev1.GetResponse, newest bool) error {
 	about, value := stored.Metadata, class.Value{Object: true, Data: stored.Value.GetObject()}
 	references, files := reference.Split(stored.References)
-	s.Version, s.References, s.Owner, s.Environment = stored.Version, references, about.GetOwner(), about.GetEnvironment()
+	s.Version, s.References, s.Files, s.Owner, s.Environment = stored.Version, references, files, about.GetOwner(), about.GetEnvironment()
 	if s.Fields = dotenv.Fields(value.Data); value.Data == nil {
 		value = class.Value{Data: stored.Value.GetBinary()}
 	} else if newest {
@@ -167,4 +167,19 @@ func (q *Query) settingsAt(at, engineType string, missing error) (proto.Message,
 		}
 	}
 	return nil, missing
+}
+
+// LoggedChanges returns which variables each version of a config has changed, as far as its change
+// log says. It authorizes nothing.
+func (q *Query) LoggedChanges(config reference.Place) map[uint32]*conclavev1.VariableChanges {
+	all := map[uint32]*conclavev1.VariableChanges{}
+	t, found := q.Mounts.Resolve(q.Tx.View, engine.Read, config.APIPath(), func(*engine.Route) bool { return true })
+	if !found || t.Mount.Engine.Type != "kv" {
+		return all
+	}
+	history, _ := t.Mount.Engine.Credentials.Values.VariableHistory(q.callTo(t), "") // raw bytes have none
+	for _, v := range history.GetVersions() {
+		all[v.Version] = v
+	}
+	return all
 }

@@ -97,8 +97,8 @@ func (s *runningSearch) leakedIn(config reference.Place, program string) []strin
 		return nil
 	}
 	versions := fmt.Sprint(versionOf(config))
-	references := slices.Clone(own.References)
-	for _, set := range reference.SetsOf(config, own, read) {
+	references, e := slices.Clone(own.References), reference.EnvironmentOf(config, reference.Layers{Service: own}, read)
+	for _, set := range e.Sets {
 		references = append(references, set.References...)
 	}
 	for _, target := range reference.Others(references) {
@@ -108,7 +108,7 @@ func (s *runningSearch) leakedIn(config reference.Place, program string) []strin
 	if known {
 		return names
 	}
-	for v := range reference.Resolve(config, own, nil, read) {
+	for v := range e.Variables() {
 		mark, err := s.leakedAt(v, versionOf)
 		s.err = cmp.Or(s.err, err)
 		isWithdrawn := func(source reference.Source) bool {

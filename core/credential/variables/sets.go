@@ -5,11 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
-	"github.com/conclave-secrets/conclave/core/iam/guard"
 	"github.com/conclave-secrets/conclave/core/state"
-	"github.com/conclave-secrets/conclave/internal/reference"
 )
 
 // SharedMark is the Sensitivity in the index of an app that is a shared set.
@@ -58,39 +55,4 @@ func WithSets(tx *state.Tx, grants []*peerv1.AppGrant) ([]*peerv1.AppGrant, erro
 		}
 	}
 	return all, nil
-}
-
-// Sets returns the sets that the secret at a place includes with this content.
-func (q *Query) Sets(at reference.Place, content reference.Content) reference.Sets {
-	return reference.SetsOf(at, content, q.content)
-}
-
-// Included describes the variables that the sets of a config supply. The caller must be able to see
-// the config's names. It leaves out a set that fails, or whose names the caller cannot see, and
-// returns that error too.
-func (q *Query) Included(config reference.Place) (all []*conclavev1.VariableInfo, failed error) {
-	exempt := q.Exempt(q.Tx, q.Now, guard.Bookkeeping)
-	own, err := exempt.Open(config, 0)
-	if err != nil {
-		return nil, err
-	}
-	for _, set := range exempt.Sets(config, own.Content) {
-		if set.Err == nil {
-			set.Err = q.maySeeNames(set.Place)
-		}
-		if set.Err != nil {
-			failed = set.Failure()
-			continue
-		}
-		stored, err := exempt.Open(set.Place, 0)
-		if err != nil {
-			return nil, err
-		}
-		for name, info := range stored.Info {
-			if set.Supplies[name] {
-				info.Set, all = &set.Name, append(all, info)
-			}
-		}
-	}
-	return all, failed
 }

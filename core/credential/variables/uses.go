@@ -39,7 +39,7 @@ func (q *Query) Receivers(target reference.Place, fields map[string]string) (all
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, Receiver{path.Dir(r.config.Path), slices.Collect(reference.Resolve(r.config, config, nil, read))})
+		all = append(all, Receiver{path.Dir(r.config.Path), slices.Collect(reference.EnvironmentOf(r.config, reference.Layers{Service: config}, read).Variables())})
 	}
 	return all, nil
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/teams"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/reference"
 )
@@ -33,6 +34,7 @@ type Store struct {
 	Guard     *guard.Guard
 	Inventory *inventory.Store
 	Readers   *readers.Store
+	Policies  *access.Policies
 }
 
 // Query reads secrets for one caller. It keeps what it has opened, so make a new one after a write.
@@ -125,7 +127,7 @@ func AppOf(v *state.View, p reference.Place) string {
 func (q *Query) Receives(app string) ([]reference.Variable, error) {
 	config, exists := ConfigOf(q.Tx.View, app)
 	if !exists {
-		return nil, fault.New(fault.NotFound, "the app %s does not exist; run 'conclave app create'", app)
+		return nil, fault.New(fault.NotFound, "the app %s does not exist; run '%s'", app, advice.ForApp(app).Command("app create"))
 	}
 	s, err := q.Open(config, 0)
 	if err != nil {
@@ -134,13 +136,18 @@ func (q *Query) Receives(app string) ([]reference.Variable, error) {
 	return q.Resolve(config, s.Content), nil
 }
 
-// Resolve returns the variables that the secret at a place has with this content, sorted by name.
-func (q *Query) Resolve(at reference.Place, content reference.Content) []reference.Variable {
-	all := reference.Resolve(at, content, nil, q.content)
-	return slices.SortedFunc(all, func(a, b reference.Variable) int { return strings.Compare(a.Name, b.Name) })
+// Environment returns the view of the secret at a place with this content.
+func (q *Query) Environment(at reference.Place, content reference.Content) *reference.Environment {
+	return reference.EnvironmentOf(at, reference.Layers{Service: content}, q.Content)
 }
 
-func (q *Query) content(p reference.Place) (reference.Content, error) {
+// Resolve returns the variables that the secret at a place has with this content, sorted by name.
+func (q *Query) Resolve(at reference.Place, content reference.Content) []reference.Variable {
+	return slices.SortedFunc(q.Environment(at, content).Variables(), func(a, b reference.Variable) int { return strings.Compare(a.Name, b.Name) })
+}
+
+// Content is Open for the newest version, as the resolver needs it.
+func (q *Query) Content(p reference.Place) (reference.Content, error) {
 	s, err := q.Open(p, 0)
 	if err != nil {
 		return reference.Content{}, err
@@ -156,7 +163,7 @@ func (q *Query) SeesAll(v reference.Variable) bool {
 
 // Names returns the names of a config's own variables to a caller who can read it or its subkeys.
 func (q *Query) Names(config reference.Place) (names []string, err error) {
-	if err := q.maySeeNames(config); err != nil {
+	if err := q.MaySeeNames(config); err != nil {
 		return nil, err
 	}
 	s, err := q.Exempt(q.Tx, q.Now, guard.Bookkeeping).Open(config, 0)
@@ -166,7 +173,8 @@ func (q *Query) Names(config reference.Place) (names []string, err error) {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(s.Info)), func(name string) bool { return s.Info[name].GetInclusion() }), nil
 }
 
-func (q *Query) maySeeNames(config reference.Place) error {
+// MaySeeNames returns nil if the caller can read a config or its subkeys.
+func (q *Query) MaySeeNames(config reference.Place) error {
 	err := q.MayRead(config)
 	if err != nil && q.Caller != nil && q.Guard.MayRead(q.Caller, q.remote, q.predict(policy.Read, config.Mount+"/subkeys/"+config.Path)) == nil {
 		return nil

@@ -5,6 +5,7 @@ package guard
 
 import (
 	"slices"
+	"time"
 
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/approval/required"
@@ -21,6 +22,15 @@ import (
 type Guard struct {
 	Mounts *mount.Router
 	Orders *cutoff.Gate
+	// IncludersOf returns the services that a subject changes through a shared set.
+	IncludersOf func(tx *state.Tx, now time.Time, s mount.Subject) ([]mount.Subject, error)
+}
+
+// ReachesIncluders reports whether an action on a shared set can change what its includers receive.
+// KV's own routes can relabel the set, which takes it out of their scope. Other routes relabel only
+// marks and schedules.
+func ReachesIncluders(s mount.Subject) bool {
+	return s.Action.Has(impact.Change|impact.Destroy|impact.Relocate) || s.Route != nil && s.Action.Has(impact.Relabel)
 }
 
 // Decide returns the denial of a call by an order, or the records of the requirements whose
@@ -29,7 +39,19 @@ func (g *Guard) Decide(c cutoff.Call) (requirements []string, err error) {
 	if c.Subjects == nil {
 		c.Subjects = c.Target.AppendSubjects(nil, c.View)
 	}
-	return Requirements(c.View, c.Subjects), g.admit(c)
+	requirements = Requirements(c.View, c.Subjects)
+	for _, s := range c.Subjects {
+		if !ReachesIncluders(s) || c.View.RevisionOf(required.Fence) == 0 {
+			continue
+		}
+		// Orders are not inherited: one locked service must not block replacing a shared key.
+		includers, err := g.IncludersOf(c.View.Begin(false), c.Now, s)
+		if err != nil {
+			return nil, err
+		}
+		requirements = append(requirements, Requirements(c.View, includers)...)
+	}
+	return requirements, g.admit(c)
 }
 
 // The reasons of MayRead. The denial by an order has the code fault.BreakGlassOrder.
@@ -67,7 +89,7 @@ func (g *Guard) admit(c cutoff.Call) error {
 	return g.Orders.Admit(c)
 }
 
-// Requirements is the part of Decide that is the same for every caller. It ignores subjects in
+// Requirements returns those of the subjects themselves, for every caller. It ignores subjects in
 // other namespaces, whose approvers could not see the request.
 func Requirements(v *state.View, subjects []mount.Subject) (records []string) {
 	if len(subjects) == 0 || v.RevisionOf(required.Fence) == 0 {

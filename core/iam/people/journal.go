@@ -33,7 +33,7 @@ func (d Directory) JournalMembers(tx *state.Tx, now time.Time, by string) error 
 				if err != nil {
 					return err
 				}
-				entry := &journal.Entry{Team: e.Team, Environments: e.Environments, Detail: e.Detail, Object: name, By: by}
+				entry := &journal.Entry{Team: e.Team, Environments: e.Environments, Detail: e.Detail, Object: name, By: by, Sentence: strings.Replace(e.Sentence, theMember, name, 1)}
 				if err := journal.Add(tx, now, journal.Membership, entry); err != nil {
 					return err
 				}
@@ -45,6 +45,21 @@ func (d Directory) JournalMembers(tx *state.Tx, now time.Time, by string) error 
 	}
 	detail := fmt.Sprintf("%d more changes in the same request are not listed", count-maxMemberEntries)
 	return journal.Add(tx, now, journal.Membership, &journal.Entry{Object: "other members", By: by, Detail: detail})
+}
+
+// theMember stands for the name in the sentences of entriesOf.
+const theMember = "\x00"
+
+// RoleSentence says that a member has gained or lost a role in some environments.
+func RoleSentence(member string, gained bool, level, environments string, limits teams.Limits) string {
+	role := "the " + level + " role in " + environments
+	if limits.Service != "" {
+		role += " of " + limits.Service
+	}
+	if gained {
+		return "gave " + member + " " + role
+	}
+	return "removed " + role + " from " + member
 }
 
 // entriesOf returns an entry for each role, and one for the event.
@@ -59,7 +74,7 @@ func entriesOf(v *state.View, c identity.Change) (all []*journal.Entry) {
 			if c.Through != "" && c.Through != policy {
 				detail = append(detail, "through the group", c.Through)
 			}
-			all = append(all, &journal.Entry{Team: role.Team, Environments: []string{role.Environment}, Detail: strings.Join(detail, " ")})
+			all = append(all, &journal.Entry{Team: role.Team, Environments: []string{role.Environment}, Detail: strings.Join(detail, " "), Sentence: RoleSentence(theMember, verb == "added", role.Level, role.Environment, role.Limits)})
 		}
 	}
 	add("removed", c.Lost)

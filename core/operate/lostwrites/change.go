@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"path"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -18,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/impact"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/withdrawal"
 )
@@ -89,8 +89,8 @@ func (c *change) handle(ctx context.Context) (string, error) {
 func (c *change) name() string {
 	if target := c.Fields["unset_reference_to"]; target != "" {
 		app := strings.TrimPrefix(c.Path, "sys/apps/")
-		return fmt.Sprintf("the removal of a reference to %s was lost, so %s can still read it: run 'conclave env unset NAME --app %s --env %s' for each variable that refers to it",
-			target, app, path.Dir(app), path.Base(app))
+		return fmt.Sprintf("the removal of a reference to %s was lost, so %s can still read it: run '%s' for each variable that refers to it",
+			target, app, advice.ForApp(app).Command("env unset NAME"))
 	}
 	if c.Path == "sys/rekey/init" {
 		return describe(c.SnapshotChange) + " was lost, and is not repeated: a rekey that it began is undone, even if it was completed. " +

@@ -194,7 +194,7 @@ func (m *merger) decide(tx *state.Tx, t *target, path string, saved *engine.Reco
 	case !d.Deleted && !named && tx.View.RevisionOf(state.SchedulesPrefix+t.prefix+path) != 0:
 		return actionSkip, "a schedule manages it, and variables can refer to fields that the old value lacks; 'conclave kv restore' restores it"
 	case d.Rewired && !named:
-		return actionSkip, "its references have changed since, so its programs could get a revoked value or lose a grant; 'conclave env rollback' or 'conclave kv restore' restores it"
+		return actionSkip, "its references have changed since, so its programs could get a revoked value or lose a grant; 'conclave kv restore' restores it, and so does a rollback; see 'conclave env rollback --help'"
 	case d.Replaces && m.request.MissingOnly:
 		return actionSkip, "it keeps only one version, so its deleted value would be lost; use 'conclave kv undelete' or 'conclave kv restore'"
 	case reason != "" && !named:

@@ -157,4 +157,4 @@ func (b *restoration) targetOf(n *namespace, saved *peerv1.MountTable_Entry, pat
 }
 
 const lacksPending = "the snapshot also has the pending value of a rotation, which is not restored, and may be the only one that works; " +
-	"to get it, restore the snapshot into a new cluster, or have the account reset with 'conclave env schedule NAME --sql'"
+	"to get it, restore the snapshot into a new cluster, or have the account reset; see --sql in 'conclave env schedule --help'"

@@ -92,6 +92,9 @@ func (p *Process) Running() bool {
 	}
 }
 
+// Wait returns when the process has exited.
+func (p *Process) Wait() { <-p.exited }
+
 // Stop sends SIGTERM, and waits until the process has exited.
 func (p *Process) Stop() {
 	p.cancel()

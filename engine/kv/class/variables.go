@@ -19,7 +19,7 @@ const maxVariables = 10000
 
 func variables(v Value) (int64, error) {
 	if !v.Object {
-		return 0, invalid("a set of variables must be a JSON object; import a .env file with 'conclave import env'")
+		return 0, invalid("a set of variables must be a JSON object; to import a .env file, see 'conclave env import --help'")
 	}
 	count := 0
 	for f := range object.Fields(v.Data) {

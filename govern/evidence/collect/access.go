@@ -68,7 +68,7 @@ func (it *item) access() {
 		t.Add(a.Namespace, a.Identity, a.Through, list(a.Policies), list(a.Access), fmt.Sprint(a.Secrets), stamp(a.LastUsed), unused, a.GetName(), a.GetRole())
 	}
 	it.notCovered(all.notCovered...)
-	it.notCovered("An app identity that was added with previews=true can also write and remove the app's previews. The changes of access show that setting, and \"conclave app identity list\" does.")
+	it.notCovered("An app identity that was added with previews=true can also write and remove the app's previews. The changes of access show that setting, and so does the list of an app's identities.")
 	it.notCovered("A grant is marked as unused if no read was recorded within " + duration(it.want.MaxInactiveSeconds) + ". That is for a review to decide on, and is no violation.")
 }
 

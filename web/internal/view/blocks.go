@@ -101,6 +101,8 @@ type Table struct {
 type Column struct {
 	Name, Sort         string
 	Sorted, Production bool
+	// Unused collapses the column of a grid.
+	Unused bool
 }
 
 // NewTable returns a table without rows.

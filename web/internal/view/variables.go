@@ -4,7 +4,8 @@ import "encoding/json"
 
 // Variables edits an environment inside a Form.
 type Variables struct {
-	Rows []Variable
+	Rows   []Variable
+	Shared []SharedVariable
 	// Roles are the suggestions for VariableState.Role.
 	Roles []string
 	// Readable offers to reveal the stored values.
@@ -22,6 +23,15 @@ type Variable struct {
 	Placeholder string
 	About       Cell
 	Focus       bool
+	// Setting says that the value of Was is no secret, and stays visible.
+	Setting bool
+}
+
+// SharedVariable is a variable that the environment gets from a shared set.
+type SharedVariable struct {
+	Name  string
+	Value Cell
+	Edit  Span
 }
 
 // VariableState has the controls of a row, under their names.

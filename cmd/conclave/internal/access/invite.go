@@ -9,6 +9,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 func authInvite() *cobra.Command {
@@ -53,10 +54,7 @@ func Invite(c *cobra.Command, in *conclavev1.CreateInvitationRequest) (*conclave
 	name, login := cli.Printable(t.Name), "conclave login"
 	if t.Invitee.GetReplace() {
 		c.PrintErrf("Any present credentials of %s keep working until the invitation is accepted.\n", name)
-		revoke := "token revoke --path " + cli.ShellWord("auth/"+t.Invitee.GetAuthPath()+"/users/"+t.Name)
-		if f := c.Flag("namespace"); f != nil && f.Changed {
-			revoke += " --namespace " + cli.ShellWord(f.Value.String())
-		}
+		revoke := "token revoke --path " + advice.Quote("auth/"+t.Invitee.GetAuthPath()+"/users/"+t.Name)
 		c.PrintErrf("If a computer was lost, run '%s' now, and revoke its certificates.\n", cli.Printable(cli.CommandLine(c, revoke)))
 		login += " --method token" // a remembered login would ask for the lost password
 	} else {

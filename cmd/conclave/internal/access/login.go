@@ -29,7 +29,8 @@ addresses, the CA and your credentials for other commands. It learns the
 cluster's other nodes, and uses them while its own addresses are unavailable.
 
 Log in with a client certificate (--cert and --key), with an auth method
-(--method), or with a token, which the command prompts for. The oidc method
+(--method), or with an invitation, a token or the console's URL, which the
+command prompts for. The oidc method
 opens a browser or shows a code. Other methods take their fields as arguments.
 
 Commands renew a userpass, ldap or oidc login while you use it. At a terminal,
@@ -132,6 +133,9 @@ func (l *login) byToken(c *cobra.Command, name string, config client.Config, noC
 	}
 	if enrolltoken.IsInvitation(secret) {
 		return acceptInvitation(c, name, secret)
+	}
+	if isPastedURL(c, secret) {
+		return l.byConsoleURL(c, name, secret)
 	}
 	if errors.Is(err, cli.ErrSeveralTokens) {
 		return err

@@ -1,6 +1,7 @@
 package access
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -145,4 +146,35 @@ func reachesCluster(ctx context.Context, address string, trust *ca.Trust) bool {
 		_ = conn.Close()
 	}
 	return err == nil
+}
+
+// isPastedURL reports whether the answer at the token prompt is a URL from a person, who can
+// answer the questions that follow.
+func isPastedURL(c *cobra.Command, answer string) bool { return isURL(answer) && cli.MayAsk(c) }
+
+// byConsoleURL logs in a person who has pasted the address of a console page at the prompt.
+func (l *login) byConsoleURL(c *cobra.Command, name, address string) error {
+	l.addresses = []string{address}
+	if u, err := url.Parse(address); err == nil && l.namespace == "" {
+		if rest, isNamespaced := strings.CutPrefix(u.Path, "/ui/@"); isNamespaced {
+			dotted, _, _ := strings.Cut(rest, "/")
+			l.namespace = strings.ReplaceAll(dotted, ".", "/")
+		}
+	}
+	config, err := l.config(c, name)
+	if err != nil {
+		return err
+	}
+	method, err := cli.AskLine(c, "Login method (userpass, ldap or oidc) [userpass]: ")
+	how := &client.SavedLogin{Method: cmp.Or(method, "userpass")}
+	how.Path = "auth/" + how.Method
+	if err == nil && usesPassword(how.Method) {
+		how.Username, err = cli.AskLine(c, "Username: ")
+	} else if err == nil && how.Method != "oidc" {
+		err = cli.Usagef("for another method, use --addr URL and --method")
+	}
+	if err != nil {
+		return err
+	}
+	return l.finish(c, name, config, how, nil)
 }

@@ -11,6 +11,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 type shareFlags struct {
@@ -104,10 +105,10 @@ func (s *shareFlags) run(c *cobra.Command, args []string) error {
 	}
 	get := "conclave kv get "
 	if config, _ := cli.Config(c); config.Namespace != "" {
-		get += "--namespace " + cli.ShellWord(config.Namespace) + " "
+		get += "--namespace " + advice.Quote(config.Namespace) + " "
 	}
 	return cli.ShowMessage(c, share, cli.Line(fmt.Sprintf("%s can read %s until %s. They can run this with their own login:\n\n  %s",
-		cli.Printable(share.With), cli.Printable(share.Path), cli.FormatTime(share.Expires.AsTime()), get+cli.ShellWord(share.Path))))
+		cli.Printable(share.With), cli.Printable(share.Path), cli.FormatTime(share.Expires.AsTime()), get+advice.Quote(share.Path))))
 }
 
 func listShares(c *cobra.Command, cluster *client.Client, path string) error {

@@ -11,11 +11,12 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 // Command returns "conclave app".
 func Command() *cobra.Command {
-	return cli.Group("app", "Onboard services", createCommand(), listCommand(), showCommand(), identityCommand(), tokenCommand(), credentialCommand(), checkCommand(), removeCommand())
+	return cli.Group("app", "Onboard services", createCommand(), listCommand(), showCommand(), identityCommand(), tokenCommand(), credentialCommand(), withIdentity(checkCommand()), removeCommand())
 }
 
 // selector picks apps by their labels.
@@ -58,13 +59,18 @@ func (s *selector) list(c *cobra.Command) (*conclavev1.ListAppsResponse, error) 
 // path returns the API path of an app.
 func (s *selector) path(name string) (string, error) {
 	if len(s.environments) > 1 {
-		return "", cli.Usagef("specify one --env, and repeat the command for each environment; only `conclave app create` without --identity takes several")
+		return "", cli.Usagef("specify one --env, and repeat the command for each environment; only \"app create\" without --identity takes several")
 	}
 	parts := []string{s.owner, name, strings.Join(s.environments, "")}
 	if slices.ContainsFunc(parts, func(part string) bool { return !isSegment(part) }) {
 		return "", cli.Usagef("specify a name, --owner and --env, each without a slash")
 	}
 	return "sys/apps/" + strings.Join(parts, "/"), nil
+}
+
+// scopeOf returns that of sys/apps/OWNER/NAME/ENVIRONMENT, or of a path below it.
+func scopeOf(path string) advice.Scope {
+	return advice.ForApp(strings.Join(strings.Split(path, "/")[2:5], "/"))
 }
 
 // find returns the API path of the one app with a name.
@@ -137,7 +143,7 @@ func listCommand() *cobra.Command {
 			for _, a := range r.Apps {
 				table.Add(a.Name, a.Owner, a.Environment, identitiesOf(a), a.Subject, a.Directory+"/")
 			}
-			return cli.ShowMessage(c, r, table.Or(cli.Line("No apps found. Create one with `conclave app create`.")))
+			return cli.ShowMessage(c, r, table.Or(cli.Line("No apps found. To create one, see `conclave app create --help`.")))
 		},
 	}
 	s.flags(c)
@@ -157,7 +163,7 @@ func showCommand() *cobra.Command {
 			return err
 		}
 		if snippet && d.Snippet == "" {
-			return errors.New("the app has no default identity; select another with --id, or run `conclave app identity add`")
+			return errors.New("the app has no default identity; select another with --id, or run `" + scopeOf(path).Command("app identity add --identity KIND") + "`")
 		}
 		if snippet {
 			return cli.WriteValue(c, []byte(d.Snippet))

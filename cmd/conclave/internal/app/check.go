@@ -31,7 +31,7 @@ type trial struct {
 	jwt, cert, key, secretID []byte
 }
 
-func checkCommand() *cobra.Command {
+func checkCommand() (*cobra.Command, func(c *cobra.Command, path string) error) {
 	t := new(trial)
 	c := &cobra.Command{
 		Use: "check NAME", Short: "Check an app and try its login",
@@ -56,7 +56,7 @@ With --require, the command checks only that the app has each variable that a
 	f.StringVar(&t.keyFile, "key", "", "`file` with the key of the SVID")
 	f.StringVar(&t.secretIDFile, "secret-id-file", "", "`file` with a SecretID to try instead of a temporary one")
 	f.StringVar(&t.required, "require", "", "check only that the app has the variables that this .env `file` names")
-	return withIdentity(c, t.run)
+	return c, t.run
 }
 
 func (t *trial) read(c *cobra.Command) (err error) {
@@ -117,7 +117,7 @@ func (t *trial) run(c *cobra.Command, path string) error {
 	r.Findings = append(r.Findings, login)
 	table := cli.NewTable("CHECK", "STATUS", "DETAIL")
 	for _, f := range r.Findings {
-		table.Add(f.Check, f.Status, f.Detail)
+		table.Add(f.Check, f.Status, cli.Addressed(c, f.Detail))
 	}
 	if err := cli.ShowMessage(c, r, table); err != nil {
 		return err
@@ -183,7 +183,7 @@ func (t *trial) login(c *cobra.Command, path string, d *conclavev1.AppDetails) e
 	method, logout := strings.TrimPrefix(own.Namespace+"/auth/"+a.AuthPath, "/"), ""
 	switch {
 	case a.Identity == "":
-		return fmt.Errorf("%w; select an identity with --id, or run `conclave app identity add`", errNotTried)
+		return fmt.Errorf("%w; select an identity with --id, or run `%s`", errNotTried, scopeOf(path).Command("app identity add --identity KIND"))
 	case a.Identity == "token":
 		return fmt.Errorf("%w; set CONCLAVE_SERVICE, and run `conclave run -- true`", errNotTried)
 	case a.Identity == "cert":

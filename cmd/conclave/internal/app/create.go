@@ -10,6 +10,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 var identities = []string{"k8s", "github", "gitlab", "jwt", "spiffe", "approle", "cert", "token"}
@@ -133,13 +134,13 @@ func (x *creation) createService(c *cobra.Command, name string) error {
 	case len(r.Created) == 0:
 		return cli.ShowMessage(c, r, append(cli.Sections{cli.Linef("Updated the service %s.", service), table}, caching...))
 	}
-	flags := service + " --env " + r.Created[0]
-	next := storeAdvice(flags) + "\nAdd a workload:     conclave app identity add " + flags + " --identity KIND"
+	scope := advice.For(service, r.Created[0], "")
+	next := cli.Addressed(c, storeAdvice(scope)+"\nAdd a workload:     "+scope.Command("app identity add --identity KIND"))
 	return cli.ShowMessage(c, r, append(cli.Sections{cli.Linef("Created %s in %s.", service, strings.Join(r.Created, ", ")), table, cli.Line(next)}, caching...))
 }
 
-func storeAdvice(flags string) string {
-	return "Set a variable:     conclave env set --app " + flags + " NAME\nOr import a file:   conclave env import --app " + flags + " FILE"
+func storeAdvice(scope advice.Scope) string {
+	return "Set a variable:     " + scope.Command("env set NAME") + "\nOr import a file:   " + scope.Command("env import FILE")
 }
 
 // prepare completes the request from the flags of an identity.
@@ -200,19 +201,19 @@ func (x *creation) write(c *cobra.Command, path string) error {
 	if x.dryRun {
 		return cli.ShowMessage(c, d, cli.Sections{changes(d), lines(d.Policy), caching, cli.Line("Nothing was changed.")})
 	}
-	flags := fmt.Sprintf("%s/%s --env %s", a.Owner, a.Name, a.Environment)
-	next := storeAdvice(flags)
+	scope, identity := advice.For(a.Owner+"/"+a.Name, a.Environment, ""), ""
+	next := storeAdvice(scope)
 	if a.IdentityId != "" {
-		flags += " --id " + a.IdentityId
+		identity = " --id " + advice.Quote(a.IdentityId)
 	}
 	if x.out != "" {
 		r, err := save(x.out, func() (*conclavev1.AppCredential, error) { return issue(c, path, 0) })
 		if err != nil {
-			return fmt.Errorf("the app exists, but its credential is missing; run `conclave app credential %s`: %w", flags, err)
+			return fmt.Errorf("the app exists, but its credential is missing; run `%s`: %w", scope.Command("app credential")+identity, err)
 		}
 		next = saved(r, x.out).String() + "\n" + next
 	} else if issuesCredentials(a.Identity) {
-		next += "\nFor each server:    conclave app credential " + flags + " --out FILE"
+		next += "\nFor each server:    " + scope.Command("app credential") + identity + " --out FILE"
 	}
 	snippet := d.Snippet
 	if x.manifest != "" {
@@ -220,7 +221,7 @@ func (x *creation) write(c *cobra.Command, path string) error {
 			return fmt.Errorf("the app exists, but its manifest was not written: %w", err)
 		}
 	}
-	next += "\nVerify the setup:   conclave app check " + flags
+	next = cli.Addressed(c, next+"\nVerify the setup:   "+scope.Command("app check")+identity)
 	if caching == nil || has(d, "create") || has(d, "update") {
 		caching = append(cli.Sections{outcome(d)}, caching...)
 	}

@@ -16,16 +16,21 @@ func identityCommand() *cobra.Command {
 
 func identityPath(app, id string) (string, error) {
 	if !isSegment(id) {
-		return "", cli.Usagef("specify an identity with --id, without a slash; see `conclave app identity list`")
+		return "", cli.Usagef("specify an identity with --id, without a slash; see `%s`", scopeOf(app).Command("app identity list"))
 	}
 	return app + "/identities/" + id, nil
 }
 
 // withIdentity is withApp for a command that works on one identity.
 func withIdentity(c *cobra.Command, run func(c *cobra.Command, path string) error) *cobra.Command {
+	return withApp(onIdentity(c, run))
+}
+
+// onIdentity adds --id, and gives run the path of that identity instead of the app's.
+func onIdentity(c *cobra.Command, run func(c *cobra.Command, path string) error) (*cobra.Command, func(c *cobra.Command, path string) error) {
 	var id string
 	c.Flags().StringVar(&id, "id", "", "`ID` of the identity (default: the app's default or only identity)")
-	return withApp(c, func(c *cobra.Command, path string) (err error) {
+	return c, func(c *cobra.Command, path string) (err error) {
 		if id == "" {
 			id = onlyIdentity(c, path)
 		}
@@ -35,7 +40,7 @@ func withIdentity(c *cobra.Command, run func(c *cobra.Command, path string) erro
 			}
 		}
 		return run(c, path)
-	})
+	}
 }
 
 // onlyIdentity returns the ID of a further identity if the app has no other. It uses the list of
@@ -99,7 +104,7 @@ func identityList() *cobra.Command {
 			}
 			table.Add(a.IdentityId, a.Identity, a.Subject, jobs, strings.Join(a.Policies, ", "))
 		}
-		return cli.ShowMessage(c, r, table.Or(cli.Line("The app has no identities. Add one with `conclave app identity add`.")))
+		return cli.ShowMessage(c, r, table.Or(cli.Advicef(c, "The app has no identities. Add one with `%s`.", scopeOf(app).Command("app identity add --identity KIND"))))
 	})
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/project"
 	"github.com/conclave-secrets/conclave/internal/dotenv"
+	"github.com/conclave-secrets/conclave/internal/reference"
 )
 
 // checkRequired compares the names in a .env file with those that an app gets. It reads no values.
@@ -63,7 +64,7 @@ func checkRequired(c *cobra.Command, appPath, file string) error {
 	if err := cli.ShowMessage(c, out, table); err != nil || len(missing) == 0 {
 		return err
 	}
-	if slices.ContainsFunc(e.Variables, (*conclavev1.VariableInfo).GetInclusion) {
+	if len(reference.Described(e, nil, nil).Sets) > 0 {
 		c.PrintErrln("conclave: a shared set counts only if you can see its names")
 	}
 	return cli.ErrReported

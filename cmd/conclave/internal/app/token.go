@@ -11,10 +11,10 @@ import (
 )
 
 func tokenCommand() *cobra.Command {
-	return cli.Group("token", "Manage the strings that start a service on a hosting platform", serviceTokenCreate(), serviceTokenList(), serviceTokenRevoke())
+	return cli.Group("token", "Manage the strings that start a service on a hosting platform", withApp(serviceTokenCreate()), serviceTokenList(), serviceTokenRevoke())
 }
 
-func serviceTokenCreate() *cobra.Command {
+func serviceTokenCreate() (*cobra.Command, func(c *cobra.Command, app string) error) {
 	in := new(conclavev1.CreateServiceTokenRequest)
 	var ttl cli.Duration
 	c := &cobra.Command{
@@ -30,7 +30,7 @@ Store it in the platform's variable CONCLAVE_SERVICE, and start the program with
 	c.Flags().StringVar(&in.Name, "name", "", "`label` that says what the token is for")
 	c.Flags().Var(&ttl, "ttl", "how long the token is valid (default 90d, at most 366d)")
 	c.Flags().StringSliceVar(&in.Addresses, "addr", nil, "where the service reaches the cluster, as `host:port` (default: the cluster's address)")
-	return withApp(c, func(c *cobra.Command, app string) error {
+	return c, func(c *cobra.Command, app string) error {
 		in.TtlSeconds = ttl.Seconds()
 		if in.Name == "" {
 			return cli.Usagef("say what the token is for with --name, such as --name hosting")
@@ -44,7 +44,7 @@ Store it in the platform's variable CONCLAVE_SERVICE, and start the program with
 		}
 		c.PrintErrf("Set CONCLAVE_SERVICE to this string. It expires at %s. Prefer an OIDC identity if the platform has one.\n", cli.FormatTime(t.Expires.AsTime()))
 		return nil
-	})
+	}
 }
 
 func blameOlderServer(c *cobra.Command, err error) error {
@@ -60,10 +60,14 @@ func serviceTokenList() *cobra.Command {
 		}
 		table := cli.NewTable("NAME", "CREATED BY", "LAST USE", "RUNNING", "NOT RESPONDING", "EXPIRES", "ID")
 		for _, t := range r.Tokens {
-			table.Add(t.Name, t.CreatedBy, lastUse(t), fmt.Sprint(len(t.Running)), cli.FormatNonZero(t.GetNotResponding()), cli.FormatTime(t.Expires.AsTime()), t.Id)
+			table.Add(tokenRow(t)...)
 		}
-		return cli.ShowMessage(c, r, table.Or(cli.Line("The app has no valid service tokens. Create one with `conclave app token create`.")))
+		return cli.ShowMessage(c, r, table.Or(cli.Advicef(c, "The app has no valid service tokens. Create one with `%s`.", scopeOf(app).Command("app token create --name LABEL"))))
 	})
+}
+
+func tokenRow(t *conclavev1.ServiceToken) []string {
+	return []string{t.Name, t.CreatedBy, lastUse(t), fmt.Sprint(len(t.Running)), cli.FormatNonZero(t.GetNotResponding()), cli.FormatTime(t.Expires.AsTime()), t.Id}
 }
 
 func lastUse(t *conclavev1.ServiceToken) string {
@@ -95,22 +99,26 @@ next one and deploy it first.`,
 		if err != nil {
 			return err
 		}
-		if !isSegment(args[1]) || strings.Contains(args[1], "cvs_") {
-			return cli.Usagef("specify the label or the ID that `conclave app token list` shows, and not the token itself")
-		}
-		t, err := cli.CallRoute(c, "delete", app+"/tokens/"+args[1], &conclavev1.RemoveAppRequest{DryRun: true}, new(conclavev1.ServiceToken))
-		if err != nil {
-			return blameOlderServer(c, err)
-		}
-		if err := cli.Confirm(c, "This revokes the token %s. Its last use: %s.%s", t.Name, lastUse(t), runningText(t)); err != nil {
-			return err
-		}
-		if t, err = cli.CallRoute(c, "delete", app+"/tokens/"+t.Id, new(conclavev1.RemoveAppRequest), new(conclavev1.ServiceToken)); err != nil {
-			return err
-		}
-		return cli.ShowMessage(c, t, cli.Linef("Revoked the token %s. If it has leaked, so have the values that it could read; see `conclave env leaked`.%s", t.Name, runningText(t)))
+		return revokeToken(c, app, args[1])
 	}
 	return c
+}
+
+func revokeToken(c *cobra.Command, app, token string) error {
+	if !isSegment(token) || strings.Contains(token, "cvs_") {
+		return cli.Usagef("specify the label or the ID that `%s` shows, and not the token itself", scopeOf(app).Command("app token list"))
+	}
+	t, err := cli.CallRoute(c, "delete", app+"/tokens/"+token, &conclavev1.RemoveAppRequest{DryRun: true}, new(conclavev1.ServiceToken))
+	if err != nil {
+		return blameOlderServer(c, err)
+	}
+	if err := cli.Confirm(c, "This revokes the token %s. Its last use: %s.%s", t.Name, lastUse(t), runningText(t)); err != nil {
+		return err
+	}
+	if t, err = cli.CallRoute(c, "delete", app+"/tokens/"+t.Id, new(conclavev1.RemoveAppRequest), new(conclavev1.ServiceToken)); err != nil {
+		return err
+	}
+	return cli.ShowMessage(c, t, cli.Advicef(c, "Revoked the token %s. If it has leaked, so have the values that it could read; see `%s`.%s", t.Name, scopeOf(app).Command("env leaked NAME"), runningText(t)))
 }
 
 func runningText(t *conclavev1.ServiceToken) string {

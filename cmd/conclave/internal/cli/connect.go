@@ -107,15 +107,6 @@ func Connect(c *cobra.Command) (*client.Client, error) {
 	return cluster, nil
 }
 
-// CommandLine is a command line to recommend. It keeps the context, so that it reaches the same
-// cluster.
-func CommandLine(c *cobra.Command, command string) string {
-	if name := ContextName(c); name != "" {
-		command += " --context " + name
-	}
-	return "conclave " + command
-}
-
 // TrustedCA returns the CA certificate in the file, or that of the context if file is empty.
 func TrustedCA(c *cobra.Command, file string) (client.PEM, error) {
 	if file != "" {

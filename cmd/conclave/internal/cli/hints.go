@@ -47,8 +47,8 @@ var CommandHints = map[string]string{
 
 // deniedHints are the alternatives to commands that no role of a team allows.
 var deniedHints = map[string]string{
-	"conclave token create": "To give a service or a CI job access, a team admin runs `conclave app identity add`.",
-	"conclave audit search": "An operator can allow searches. Team members can use `conclave env history` and `conclave kv readers`.",
+	"conclave token create": "To give a service or a CI job access, a team admin adds an identity; see `conclave app identity add --help`.",
+	"conclave audit search": "An operator can allow searches. Team members can use `conclave kv readers`, and the history of variables; see `conclave env history --help`.",
 }
 
 // deniedHint returns what else to try if no policy allows a command.

@@ -241,7 +241,7 @@ func (t *Table) AddValue(name, value string) (below Sections) {
 
 // Warn prints a warning to standard error.
 func Warn(c *cobra.Command, text string) {
-	c.PrintErrln(yellow.on(os.Stderr, "Warning:"), Printable(text))
+	c.PrintErrln(yellow.on(os.Stderr, "Warning:"), Printable(Addressed(c, text)))
 }
 
 // Printable keeps stored text from steering the terminal or breaking the table.

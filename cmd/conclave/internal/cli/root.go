@@ -29,13 +29,13 @@ func Run(root *cobra.Command, args []string) int {
 		if code, ok := failed.error.(ExitCode); ok {
 			return int(code)
 		}
-		report(explainServiceToken(failed.error))
+		report(command, explainServiceToken(failed.error))
 		return ExitFailed
 	}
 	if hints := flagHints(command, args); len(hints) > 0 && !command.HasSubCommands() && (!errors.As(err, new(usageError)) || checkFormat(command) != nil) {
 		err = errors.New(strings.Join(hints, "\n")) // -orphan is parsed as -o rphan
 	}
-	fmt.Fprintf(os.Stderr, "%s %v\nSee `%s --help`.\n", red.on(os.Stderr, "conclave:"), err, command.CommandPath())
+	fmt.Fprintf(os.Stderr, "%s %v\nSee `%s --help`.\n", red.on(os.Stderr, "conclave:"), Addressed(command, err.Error()), command.CommandPath())
 	return ExitUsage
 }
 
@@ -156,7 +156,7 @@ var next = map[client.Reason]string{
 
 const denial = "permission denied"
 
-func report(err error) {
+func report(c *cobra.Command, err error) {
 	if errors.Is(err, ErrReported) {
 		return
 	}
@@ -164,14 +164,14 @@ func report(err error) {
 	if errors.Is(err, client.ErrDenied) && !strings.HasPrefix(text, denial) { // a command has wrapped it
 		text = denial + ": " + strings.Replace(text, denial+": ", "", 1)
 	}
-	fmt.Fprintln(os.Stderr, red.on(os.Stderr, "conclave:"), text)
+	fmt.Fprintln(os.Stderr, red.on(os.Stderr, "conclave:"), Addressed(c, text))
 	if e == nil || e.Code == client.ErrConnectionLimit || strings.Contains(e.Message, "conclave ") {
 		return
 	}
 	if e.Busy {
 		fmt.Fprintln(os.Stderr, "The cluster may still complete the request. To wait longer, raise --timeout.")
 	} else if step := next[e.Reason]; step != "" {
-		fmt.Fprintln(os.Stderr, step)
+		fmt.Fprintln(os.Stderr, Addressed(c, step))
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 // tokenWarning is how long before the expiration of a service token "run" warns of it.
@@ -14,7 +15,7 @@ const tokenWarning = 14 * 24 * time.Hour
 // ServiceTokenWarning returns "" unless the token in CONCLAVE_SERVICE expires soon.
 func ServiceTokenWarning(config client.Config) string {
 	if s := config.Service; s != nil && time.Until(s.Expires) > 0 && time.Until(s.Expires) < tokenWarning {
-		return "the token in CONCLAVE_SERVICE expires at " + FormatTime(s.Expires) + "; replace it with `conclave app token create`"
+		return "the token in CONCLAVE_SERVICE expires at " + FormatTime(s.Expires) + "; replace it with `" + advice.ForApp(s.App).Command("app token create --name LABEL") + "`"
 	}
 	return ""
 }
@@ -34,5 +35,5 @@ func explainServiceToken(err error) error {
 	} else if !expires.IsZero() {
 		cause = "expired at " + FormatTime(expires)
 	}
-	return &client.Error{Reason: client.ErrUnauthenticated, Message: "the token in CONCLAVE_SERVICE " + cause + "; a team admin creates another with `conclave app token create`"}
+	return &client.Error{Reason: client.ErrUnauthenticated, Message: "the token in CONCLAVE_SERVICE " + cause + "; a team admin creates another with `" + advice.ForApp(config.Service.App).Command("app token create --name LABEL") + "`"}
 }

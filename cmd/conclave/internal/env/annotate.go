@@ -7,6 +7,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/project"
 )
 
 func annotateCommand() *cobra.Command {
@@ -21,7 +22,7 @@ leak marks, and never who can read the value.`,
 	note := c.Flags().String("note", "", "one line of `text`, up to 256 bytes; '' removes the note")
 	setting := c.Flags().Bool("setting", false, "declare that the value grants no access")
 	credential := c.Flags().Bool("credential", false, "declare that the value grants access")
-	return onTarget(c, func(t *target, args []string) error {
+	return onEachTarget(c, project.ToWrite, func(t *target, args []string) error {
 		in := &conclavev1.AnnotateVariableRequest{Variable: args[0]}
 		var done []string
 		switch {

@@ -64,18 +64,21 @@ func (t *target) showsView() bool {
 
 // change makes a change that scripts do not confirm. A person confirms it if it is risky.
 func (t *target) change(in *conclavev1.ChangeVariablesRequest) error {
-	if t.Preview != "" {
-		return t.changePreview(in)
-	}
-	if !t.showsView() && !t.c.Flags().Changed("propose") {
-		return t.write(in)
-	}
-	return t.confirmChange(in, func(plan *conclavev1.VariableChanges) confirmation {
+	assess := func(_ *target, plan *conclavev1.VariableChanges) confirmation {
 		risks := changeview.Warnings(plan, "empty", "replaces-reference", "leaked", "broken")
 		if isImport := in.KeepReferences; isImport && len(plan.Changed) > 0 {
 			risks = append(risks, "the import replaces "+join(plan.Changed))
 		}
 		return confirmation{risks: risks}
+	}
+	return t.changeEach(in, assess, func(t *target, in *conclavev1.ChangeVariablesRequest) error {
+		if t.Preview != "" {
+			return t.changePreview(in)
+		}
+		if !t.showsView() && !t.c.Flags().Changed("propose") {
+			return t.write(in)
+		}
+		return t.confirmOne(in, assess)
 	})
 }
 
@@ -87,10 +90,16 @@ type confirmation struct {
 	risks []string
 }
 
-func always(*conclavev1.VariableChanges) confirmation { return confirmation{required: true} }
+type assessor func(*target, *conclavev1.VariableChanges) confirmation
+
+func always(*target, *conclavev1.VariableChanges) confirmation { return confirmation{required: true} }
 
 // confirmChange shows a change, and asks before it makes one that is risky or grants access.
-func (t *target) confirmChange(in *conclavev1.ChangeVariablesRequest, assess func(*conclavev1.VariableChanges) confirmation) error {
+func (t *target) confirmChange(in *conclavev1.ChangeVariablesRequest, assess assessor) error {
+	return t.changeEach(in, assess, func(t *target, in *conclavev1.ChangeVariablesRequest) error { return t.confirmOne(in, assess) })
+}
+
+func (t *target) confirmOne(in *conclavev1.ChangeVariablesRequest, assess assessor) error {
 	if t.c.Flags().Changed("propose") {
 		return t.propose(in)
 	}
@@ -105,8 +114,9 @@ func (t *target) confirmChange(in *conclavev1.ChangeVariablesRequest, assess fun
 	changes := len(plan.Added)+len(plan.Changed)+len(plan.Removed) > 0
 	var needed confirmation
 	if changes && !t.dryRun() {
-		needed = assess(plan)
+		needed = assess(t, plan)
 	}
+	t.address(plan)
 	question := fmt.Sprintf("Changes to %s:\n%sApply?", t, changeview.Text(plan))
 	switch {
 	case !t.dryRun() && (needed.required || in.Grant):
@@ -132,6 +142,13 @@ func (t *target) confirmChange(in *conclavev1.ChangeVariablesRequest, assess fun
 	return t.write(in)
 }
 
+// address prepares the notes of a plan, which a view prints beside values.
+func (t *target) address(plan *conclavev1.VariableChanges) {
+	for i, note := range plan.Notes {
+		plan.Notes[i] = cli.Addressed(t.c, note)
+	}
+}
+
 // write makes a change, and with --wait follows its rollout.
 func (t *target) write(in *conclavev1.ChangeVariablesRequest) error {
 	wait, _ := t.c.Flags().GetBool("wait")
@@ -151,7 +168,7 @@ func (t *target) write(in *conclavev1.ChangeVariablesRequest) error {
 	if format := cli.Format(t.c); format == "json" || format == "yaml" { // standard output has the change
 		out = t.c.ErrOrStderr()
 	}
-	fmt.Fprintln(out, rolloutText(r))
+	fmt.Fprintln(out, t.rolloutText(r))
 	return exitCodeOf(r)
 }
 
@@ -170,7 +187,7 @@ func (t *target) store(in *conclavev1.ChangeVariablesRequest) error {
 	overrides, _ := t.Overrides() // the change is made, and readers report a damaged file
 	for _, name := range slices.Concat(out.Added, out.Changed, out.Removed) {
 		if _, ok := overrides[name]; ok {
-			cli.Warn(t.c, "your override of "+name+" still applies; remove it with `conclave env unset --local`")
+			cli.Warn(t.c, "your override of "+name+" still applies; remove it with `"+t.suggest().Command("env unset --local %s", name)+"`")
 		}
 	}
 	for _, name := range out.Added {

@@ -10,6 +10,8 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/project"
+	"github.com/conclave-secrets/conclave/internal/advice"
+	"github.com/conclave-secrets/conclave/internal/reference"
 )
 
 func diffCommand() *cobra.Command {
@@ -22,17 +24,19 @@ dev, or with --env. Values are never printed, and are compared only where you
 can read them. References are compared by their text. Overrides are ignored.`,
 		Example: "  conclave env diff dev prod\n  conclave env diff", RunE: diff,
 	}
-	project.AddFlags(c)
+	project.AddPluralFlags(c)
 	return c
 }
 
 func diff(c *cobra.Command, names []string) error {
-	t, err := connect(c)
+	t, err := connect(c, project.ToRead)
 	if err != nil {
 		return err
 	}
-	if c.Flags().Changed("env") && !slices.Contains(names, t.Environment) {
-		names = append(names, t.Environment)
+	for _, name := range project.FlagEnvironments(c) {
+		if !slices.Contains(names, name) {
+			names = append(names, name)
+		}
 	}
 	switch len(names) {
 	case 0:
@@ -45,7 +49,7 @@ func diff(c *cobra.Command, names []string) error {
 		names = []string{"dev", names[0]}
 	}
 	if names = slices.Compact(names); len(names) < 2 {
-		return cli.Usagef("name two different environments, as in `conclave env diff dev prod`")
+		return cli.Usagef("name two different environments, as in `%s`", advice.Command("env diff dev prod --app %s", t.Service))
 	}
 	service, err := t.cluster.Service(c.Context(), t.Service, names...)
 	if err != nil {
@@ -87,10 +91,15 @@ func compare(environments []*conclavev1.ServiceEnvironment) comparison {
 		if known = append(known, e.Name); !e.Readable && len(e.Variables) > 0 {
 			out.NotCompared = append(out.NotCompared, "the values in "+e.Name+", which you cannot read")
 		}
-		if slices.ContainsFunc(e.Variables, (*conclavev1.VariableInfo).GetInclusion) {
-			out.NotCompared = append(out.NotCompared, "the values that "+e.Name+" gets from shared sets; compare the sets with --app")
+		view := reference.Described(e, nil, nil)
+		if e.Readable && slices.ContainsFunc(view.Entries, func(x *reference.Entry) bool { return x.Set() != "" && x.Info.SameAs == "" }) {
+			out.NotCompared = append(out.NotCompared, "some values that "+e.Name+" gets from shared sets; compare the sets with --app")
 		}
-		for _, v := range e.Variables {
+		for _, set := range view.Sets {
+			present[set.Name] = append(present[set.Name], e.Name)
+		}
+		for _, x := range view.Entries {
+			v := x.Info
 			if v.From != nil {
 				roles[v.Name] = append(roles[v.Name], *v.From+" in "+e.Name)
 			}

@@ -2,7 +2,6 @@
 package env
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -13,20 +12,25 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/project"
+	"github.com/conclave-secrets/conclave/internal/advice"
+	"github.com/conclave-secrets/conclave/internal/reference"
 )
 
 // Command returns "conclave env".
-func Command() *cobra.Command {
+func Command(deployment ...*cobra.Command) *cobra.Command {
 	c := cli.Group("env", "Manage the variables of a service",
 		initCommand(), servicesCommand(), since050(inspectCommand()), diffCommand(), previewsCommand(),
 		project.AddPreviewFlag(listCommand()), project.AddPreviewFlag(getCommand()), project.AddPreviewFlag(exportCommand()),
 		waiting(writingPreviews(proposing(setCommand()))), waiting(writingPreviews(proposing(unsetCommand()))), waiting(writingPreviews(proposing(importCommand()))),
 		waiting(includeCommand()), waiting(proposing(promoteCommand())), findCommand(), historyCommand(), waiting(proposing(rollbackCommand())), rolloutCommand(),
 		since050(annotateCommand()), since050(leakedCommand()), since060(scheduleCommand()), since050(rotateCommand()))
+	c.AddCommand(deployment...)
 	c.Long = `Manage the variables of a service.
 
 The service is --app, or the one in the checkout's .conclave-app.toml. The
-environment is dev unless --env names another. Writes keep all other variables.
+environment is dev unless --env names another; most commands accept several.
+Commands that change nothing also use CONCLAVE_ENV and CONCLAVE_PREVIEW. In a
+list of names, * stands for any text. Writes keep all other variables.
 
 Get started:
   conclave env init web/orders
@@ -43,15 +47,17 @@ type target struct {
 	stored  *conclavev1.ServiceEnvironment
 	// environments names all environments of the service.
 	environments []string
+	// all has a target for each --env of a command that accepts several, beginning with this one.
+	all []*target
 	// announced is the selection that the command has last named.
 	announced string
 	// summary, if set, replaces the usual result of a change.
 	summary func(*conclavev1.VariableChanges) string
 }
 
-func connect(c *cobra.Command) (t *target, err error) {
+func connect(c *cobra.Command, use project.Use) (t *target, err error) {
 	t = &target{c: c}
-	if t.Selection, err = project.Select(c); err == nil {
+	if t.Selection, err = project.Select(c, use); err == nil {
 		t.cluster, err = cli.Connect(c)
 	}
 	return t, err
@@ -64,15 +70,46 @@ func (t *target) describe() error {
 		return err
 	}
 	t.environments = project.Environments(service)
-	t.stored, err = project.Environment(service, t.Environment)
-	return err
+	if t.stored, err = project.Environment(service, t.Environment); err != nil {
+		return err
+	}
+	t.all = []*target{t}
+	names := project.FlagEnvironments(t.c)
+	for _, name := range names[min(1, len(names)):] {
+		other := *t
+		other.Environment = name
+		if other.stored, err = project.Environment(service, name); err != nil {
+			return err
+		}
+		t.all = append(t.all, &other)
+	}
+	for _, each := range t.all {
+		each.all = t.all
+	}
+	return nil
 }
 
-// onTarget gives a command --app and --env, and runs it on their selection.
-func onTarget(c *cobra.Command, run func(t *target, args []string) error) *cobra.Command {
-	project.AddFlags(c)
+// view returns the stored names with their origins.
+func (t *target) view() *reference.Environment { return reference.Described(t.stored, nil, nil) }
+
+// suggest returns a command for the selected environment, without its preview.
+func (t *target) suggest() advice.Scope { return advice.For(t.Service, t.Environment, "") }
+
+type runner func(t *target, args []string) error
+
+// changingFlags make a command write that otherwise only reads.
+var changingFlags = []string{"retry", "now", "remove"}
+
+// onTarget gives a command --app and --env, unless it has them, and runs it on their selection.
+func onTarget(c *cobra.Command, use project.Use, run runner) *cobra.Command {
+	if c.Flag("env") == nil {
+		project.AddFlags(c)
+	}
 	c.RunE = func(c *cobra.Command, args []string) error {
-		t, err := connect(c)
+		if slices.ContainsFunc(changingFlags, c.Flags().Changed) {
+			use = project.ToWrite
+		}
+		t, err := connect(c, use)
 		if err != nil {
 			return err
 		}
@@ -100,35 +137,13 @@ func (t *target) announceWrite() {
 }
 
 // writingTarget is onTarget for a command that writes variables.
-func writingTarget(c *cobra.Command, run func(t *target, args []string) error) *cobra.Command {
-	return onTarget(c, func(t *target, args []string) error {
-		t.announceWrite()
+func writingTarget(c *cobra.Command, run runner) *cobra.Command {
+	return onTarget(c, project.ToWrite, func(t *target, args []string) error {
+		for _, each := range t.all {
+			each.announceWrite()
+		}
 		return run(t, args)
 	})
-}
-
-// read returns the variables, with those of shared sets.
-func (t *target) read() (*client.Secret, error) {
-	s, err := t.readStored()
-	if err != nil {
-		return nil, err
-	}
-	return t.withSets(s)
-}
-
-// readStored returns an empty secret before the first write.
-func (t *target) readStored() (*client.Secret, error) {
-	if t.Preview != "" {
-		return t.readPreview()
-	}
-	if t.stored.Version == 0 && t.stored.Unknown == "" {
-		return new(client.Secret), nil
-	}
-	s, err := t.cluster.KV(t.stored.Mount).Get(t.c.Context(), t.stored.Path)
-	if err == nil && !s.IsObject() {
-		err = fmt.Errorf("%s/%s is raw bytes, and has no variables; move it with `conclave kv move`", t.stored.Mount, t.stored.Path)
-	}
-	return s, err
 }
 
 // ask is cli.Confirm for a text that is a question.

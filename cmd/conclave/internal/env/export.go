@@ -14,14 +14,15 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/project"
 	"github.com/conclave-secrets/conclave/internal/dotenv"
 	"github.com/conclave-secrets/conclave/internal/private"
+	"github.com/conclave-secrets/conclave/internal/reference"
 )
 
 func exportCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "export [FILE]", Short: "Write the values as a .env, shell, JSON or YAML file", Args: cli.Positional("[FILE]"),
 		Long: `Write the values as a .env, shell, JSON or YAML file, with mode 0600. Without
-FILE, they go to standard output. References are resolved, and overrides are
-ignored. Files and variables that come from roles are omitted.
+FILE, they go to standard output. References are resolved, and overrides apply
+only with --local. Files and variables that come from roles are omitted.
 
 Shells and dotenv libraries quote differently. Use only --format shell with
 "source" or "eval".`,
@@ -30,9 +31,10 @@ Shells and dotenv libraries quote differently. Use only --format shell with
 	var file project.Name
 	format := c.Flags().String("format", "", "`format`: dotenv, shell, json or yaml (default: by FILE's extension, or dotenv)")
 	c.Flags().Var(&file, "out", "`file` to write; the same as FILE")
+	local := c.Flags().Bool("local", false, "apply your overrides")
 	c.Flags().Bool("no-file", false, "accepted for scripts written for other tools")
 	cli.Must(c.Flags().MarkHidden("no-file"))
-	return onTarget(cli.WithYes(c), func(t *target, args []string) error {
+	return onTarget(cli.WithYes(c), project.ToRead, func(t *target, args []string) error {
 		if len(args) > 0 && file.Set(args[0]) != nil {
 			return cli.Usagef("specify one file")
 		}
@@ -44,11 +46,15 @@ Shells and dotenv libraries quote differently. Use only --format shell with
 			return cli.Usagef("choose the format with --format dotenv, shell, json or yaml; write a file with such a name as ./NAME")
 		}
 		t.announce()
-		s, err := t.read()
+		read := func() (*reference.Environment, error) { return t.read(nil) }
+		if *local {
+			read = t.readOwn
+		}
+		e, err := read()
 		if err != nil {
 			return err
 		}
-		values, err := t.resolveStored(s)
+		values, err := t.exported(e)
 		if err != nil {
 			return err
 		}
@@ -108,7 +114,7 @@ func asYAML(_ *cobra.Command, values map[string]string) (string, error) {
 func writeExport(c *cobra.Command, file, text string) error {
 	if file == "" || file == "-" {
 		if info, err := os.Stdout.Stat(); err == nil && info.Mode().IsRegular() && info.Mode().Perm()&0o044 != 0 {
-			cli.Warn(c, "other users may be able to read this file; `conclave env export FILE` writes a private one")
+			cli.Warn(c, "other users may be able to read this file; with FILE as an argument, this command writes a private one")
 		}
 		_, err := fmt.Fprint(c.OutOrStdout(), text)
 		return err

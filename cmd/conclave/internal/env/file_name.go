@@ -20,6 +20,15 @@ var usualEnvironments = map[string]string{
 // confirmFileName asks before values from a file such as .env.production reach another environment,
 // whose readers could then see them in its history even after a correction.
 func (t *target) confirmFileName(file string) error {
+	for _, other := range t.all[min(1, len(t.all)):] {
+		if err := other.confirmFileNameHere(file); err != nil {
+			return err
+		}
+	}
+	return t.confirmFileNameHere(file)
+}
+
+func (t *target) confirmFileNameHere(file string) error {
 	suggested := suggestedEnvironment(filepath.Base(file), t.Environment, t.environments)
 	if suggested == "" {
 		return nil

@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/changeview"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/project"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
@@ -24,7 +25,7 @@ func historyCommand() *cobra.Command {
 		Use: "history [NAME]", Short: "Show who changed which variables", Args: cli.Positional("[NAME]"),
 		Example: "  conclave env history\n  conclave env history STRIPE_KEY --env prod",
 	}
-	return onTarget(c, func(t *target, args []string) error {
+	return onEachTarget(c, project.ToRead, func(t *target, args []string) error {
 		t.announce()
 		name := strings.Join(args, "")
 		in := &conclavev1.VariableHistoryRequest{Variable: name, Describe: term.IsTerminal(int(os.Stdout.Fd())) && cli.Format(c) != "json" && cli.Format(c) != "yaml"}
@@ -109,18 +110,18 @@ With a name, only that variable gets its previous value, or its value in
 	return writingTarget(cli.WithYes(c), func(t *target, args []string) error {
 		if len(args) > 0 && !versionArgument.MatchString(args[0]) {
 			if c.Flags().Changed("version") && *version == 0 {
-				return cli.Usagef("versions begin at 1; see `conclave env history`")
+				return cli.Usagef("versions begin at 1; see `%s`", t.suggest().Command("env history"))
 			}
 			return t.restore(args[0], *version)
 		}
 		if len(args) > 0 && (c.Flags().Changed("version") || c.Flags().Set("version", strings.TrimPrefix(args[0], "v")) != nil) {
-			return cli.Usagef("specify one version number from `conclave env history`, or the name of a variable")
+			return cli.Usagef("specify one version number from `%s`, or the name of a variable", t.suggest().Command("env history"))
 		}
 		if !c.Flags().Changed("version") {
 			*version = max(t.stored.Version, 1) - 1
 		}
 		if *version == 0 {
-			return fmt.Errorf("cannot roll back %s: %s", t, cmp.Or(t.stored.Unknown, "there is no such earlier version; see `conclave env history`"))
+			return fmt.Errorf("cannot roll back %s: %s", t, cmp.Or(t.stored.Unknown, "there is no such earlier version; see `"+t.suggest().Command("env history")+"`"))
 		}
 		return t.confirmChange(&conclavev1.ChangeVariablesRequest{Rollback: *version}, always)
 	})

@@ -32,7 +32,7 @@ In JSON and YAML, $NAME stays text with a warning, unless you pass --expand.`,
 	}
 	c.Flags().Bool("expand", false, "replace $NAME and ${NAME} with the value from an earlier line")
 	changeFlags(c)
-	onService := writingTarget(cli.WithYes(c), func(t *target, args []string) error {
+	onService := writingTarget(plural(cli.WithYes(c)), func(t *target, args []string) error {
 		in, err := readImport(c, args[0])
 		if err != nil {
 			return err

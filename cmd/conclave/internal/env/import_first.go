@@ -19,7 +19,7 @@ import (
 
 // offersInit reports whether an import can ask for a service, and create it.
 func offersInit(c *cobra.Command) bool {
-	return cli.MayAsk(c) && !slices.ContainsFunc([]string{"dry-run", "propose", "preview"}, c.Flags().Changed)
+	return cli.MayAsk(c) && len(project.FlagEnvironments(c)) < 2 && !slices.ContainsFunc([]string{"dry-run", "propose", "preview"}, c.Flags().Changed)
 }
 
 // initAndImport is "env init" and "env import" in a checkout without a project file.
@@ -31,7 +31,7 @@ func initAndImport(c *cobra.Command, file string) error {
 	if err := askForService(c); err != nil {
 		return err
 	}
-	t, err := connect(c)
+	t, err := connect(c, project.ToWrite)
 	if err != nil {
 		return err
 	}

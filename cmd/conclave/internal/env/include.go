@@ -4,7 +4,6 @@ import (
 	"github.com/spf13/cobra"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
-	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/internal/reference"
 )
@@ -24,7 +23,7 @@ them, name all in the new order.`,
 	}
 	remove := c.Flags().Bool("remove", false, "stop including the sets")
 	changeFlags(c)
-	return writingTarget(cli.WithYes(c), func(t *target, sets []string) error {
+	return writingTarget(plural(cli.WithYes(c)), func(t *target, sets []string) error {
 		for _, name := range sets {
 			if !reference.IsSetName(name) {
 				return cli.Usagef("name each set as OWNER/NAME, such as web/common")
@@ -39,12 +38,5 @@ them, name all in the new order.`,
 			return cli.BlameServerBefore(c, err, "0.6.0-dev", "shared sets")
 		}
 		return err
-	})
-}
-
-// withSets adds the variables of the sets that a secret includes.
-func (t *target) withSets(s *client.Secret) (*client.Secret, error) {
-	return s.Include(func(set client.ReferenceTarget) (*client.Secret, error) {
-		return t.cluster.KV(set.Mount).Get(t.c.Context(), set.Path)
 	})
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/project"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 func initCommand() *cobra.Command {
@@ -38,7 +39,7 @@ can include, and writes no file. See "conclave env include".`,
 			if in.Shared && !c.Flags().Changed("app") {
 				return cli.Usagef("name the shared set as OWNER/NAME, such as web/common")
 			}
-			t, err := connect(c)
+			t, err := connect(c, project.ToWrite)
 			if err != nil {
 				return err
 			}
@@ -67,7 +68,8 @@ func (t *target) createSet(in *conclavev1.CreateServiceRequest) (*initResult, er
 	}
 	text := "The shared set " + t.Service + " exists."
 	if len(out.Created) > 0 {
-		text = fmt.Sprintf("Created the shared set %s with %s. Add variables with `conclave env set --app %[1]s`.", t.Service, join(out.Created))
+		text = fmt.Sprintf("Created the shared set %s with %s. Add variables with `%s`.", t.Service, join(out.Created), advice.For(t.Service, out.Created[0], "").Command("env set NAME"))
+		text = cli.Addressed(t.c, text)
 	}
 	return &initResult{App: t.Service, Created: append([]string{}, out.Created...), text: text}, nil
 }
@@ -132,11 +134,11 @@ func (t *target) create(in *conclavev1.CreateServiceRequest) (text string, creat
 	out, err := t.cluster.CreateService(t.c.Context(), "", t.Service, in)
 	switch {
 	case errors.Is(err, client.ErrDenied):
-		advice := "an admin of the team creates services, and `conclave env services` lists yours"
+		hint := "an admin of the team creates services, and `conclave env services` lists yours"
 		if len(in.Environments) > 0 {
-			advice += fmt.Sprintf("; if the team lacks the environment, an operator first runs `conclave team create %s --env %s --admin NAME`", path.Dir(t.Service), strings.Join(in.Environments, ","))
+			hint += fmt.Sprintf("; if the team lacks the environment, an operator first runs `conclave team create %s --env %s --admin NAME`", path.Dir(t.Service), strings.Join(in.Environments, ","))
 		}
-		return "", nil, fmt.Errorf("%w; %s", err, advice)
+		return "", nil, fmt.Errorf("%w; %s", err, hint)
 	case err != nil || len(out.Created) == 0:
 		return bound, nil, err
 	}

@@ -12,6 +12,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/project"
 	"github.com/conclave-secrets/conclave/internal/reference"
 )
 
@@ -23,9 +24,9 @@ still have an earlier value, and its history. No value is printed, but you must
 be able to read the environment.`,
 		Example: "  conclave env inspect STRIPE_KEY --env prod",
 	}
-	return onTarget(c, func(t *target, args []string) error {
+	return onEachTarget(c, project.ToRead, func(t *target, args []string) error {
 		if args[0] == "" || strings.ContainsAny(args[0], "=/") { // a value must not reach the audit log in a path
-			return cli.Usagef("specify only the name of a variable; see `conclave env list`")
+			return cli.Usagef("specify only the name of a variable; see `%s`", t.suggest().Command("env list"))
 		}
 		t.announce()
 		d, err := cli.CallRoute(c, "read", t.route()+"/variables/"+args[0], new(conclavev1.Nothing), new(conclavev1.VariableDetails))
@@ -38,9 +39,9 @@ be able to read the environment.`,
 		}
 		notCovered := slices.Clone(d.Omitted)
 		if d.Variable.GetKind() == "credential" {
-			notCovered = append(notCovered, "Copies in earlier versions were not searched; `conclave env leaked --dry-run` finds them.")
+			notCovered = append(notCovered, "Copies in earlier versions were not searched; `"+t.suggest().Command("env leaked %s --dry-run", args[0])+"` finds them.")
 		}
-		return cli.ShowMessage(c, d, append(text, cli.Line(strings.Join(notCovered, "\n"))))
+		return cli.ShowMessage(c, d, append(text, cli.Advicef(c, "%s", strings.Join(notCovered, "\n"))))
 	})
 }
 

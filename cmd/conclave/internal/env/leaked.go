@@ -2,6 +2,7 @@ package env
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"path"
 	"slices"
@@ -11,6 +12,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/project"
 )
 
 func leakedCommand() *cobra.Command {
@@ -29,7 +31,12 @@ that value, and a new value does not revoke it: do that at its issuer.`,
 	c.Flags().BoolVar(&in.Undo, "undo", false, "remove the marks that this command has set")
 	c.Flags().StringVar(&in.Reason, "reason", "", "why the values are no risk; required with --undo")
 	c.MarkFlagsRequiredTogether("undo", "reason")
-	return onTarget(cli.WithYes(c), func(t *target, names []string) error {
+	return onEachTarget(cli.WithYes(c), project.ToWrite, func(t *target, names []string) error {
+		names, _, err := expand(names, t.view().Names())
+		if err != nil {
+			return errors.New("a name with a * matches no variable; see `" + t.suggest().Command("env list") + "`") // it can be a pasted value
+		}
+		in.Basis = ""
 		yes, _ := c.Flags().GetBool("yes")
 		send := func(dry bool) (*conclavev1.LeakReport, error) {
 			in.Names, in.DryRun = names, dry

@@ -41,9 +41,16 @@ func (t *target) removeOverrides(names []string) error {
 	if err != nil {
 		return err
 	}
+	names, hasPattern, err := expand(names, namesOf(overrides))
+	if err == nil && hasPattern {
+		err = ask(t.c, "Remove your overrides of "+join(names)+" in "+t.String()+"?")
+	}
+	if err != nil {
+		return err
+	}
 	for _, name := range names {
 		if _, ok := overrides[name]; !ok {
-			return fmt.Errorf("you have no override of %q in %s; see `conclave env list`", name, t)
+			return fmt.Errorf("you have no override of %q in %s; see `%s`", name, t, t.suggest().Command("env list"))
 		}
 	}
 	maps.DeleteFunc(overrides, func(name, _ string) bool { return slices.Contains(names, name) })

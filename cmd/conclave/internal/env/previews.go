@@ -2,13 +2,11 @@ package env
 
 import (
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
-	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/changeview"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/project"
@@ -37,43 +35,27 @@ func previewTTL(c *cobra.Command) time.Duration {
 
 func (t *target) previewRoute() string { return t.route() + "/previews/" + t.Preview }
 
-func (t *target) changePreview(change *conclavev1.ChangeVariablesRequest) error {
-	in := &conclavev1.ChangePreviewRequest{Set: change.Set, Unset: change.Unset, TtlSeconds: uint64(previewTTL(t.c) / time.Second), DryRun: t.dryRun()}
+func (t *target) sendPreview(change *conclavev1.ChangeVariablesRequest, dry bool) (*conclavev1.PreviewChanges, error) {
+	in := &conclavev1.ChangePreviewRequest{Set: change.Set, Unset: change.Unset, TtlSeconds: uint64(previewTTL(t.c) / time.Second), DryRun: dry}
 	out, err := cli.CallRoute(t.c, "write", t.previewRoute(), in, new(conclavev1.PreviewChanges))
+	return out, project.PreviewError(err)
+}
+
+func (t *target) changePreview(change *conclavev1.ChangeVariablesRequest) error {
+	out, err := t.sendPreview(change, t.dryRun())
 	if err != nil {
-		return project.PreviewError(err)
+		return err
 	}
 	for _, note := range out.Changes.Notes {
 		cli.Warn(t.c, note)
 	}
 	text := fmt.Sprintf("%s: %s. It expires at %s.", t, changeview.Summary(out.Changes), cli.FormatTime(out.Preview.Expires.AsTime()))
-	if in.DryRun {
+	if t.dryRun() {
 		text = fmt.Sprintf("Dry run for %s: %s.", t, changeview.Summary(out.Changes))
 	} else if out.Created {
 		text = "Created " + text
 	}
 	return cli.ShowMessage(t.c, out, cli.Line(text))
-}
-
-// readPreview returns the selected preview with the other variables of its environment.
-func (t *target) readPreview() (*client.Secret, error) {
-	environment := *t
-	environment.Preview = ""
-	parent, err := environment.readStored()
-	if err != nil {
-		return nil, err
-	} else if parent.Version == 0 {
-		parent = nil
-	}
-	p, err := t.FindPreview(t.c.Context(), t.cluster)
-	if err != nil {
-		return nil, err
-	}
-	s, err := t.cluster.KV(t.stored.Mount).Get(t.c.Context(), strings.TrimPrefix(p.Path, t.stored.Mount+"/"))
-	if err != nil {
-		return nil, err
-	}
-	return s.Inherit(parent)
 }
 
 func previewsCommand() *cobra.Command {
@@ -88,7 +70,7 @@ seven days after the last write.`,
 	}
 	var removed project.Name
 	c.Flags().Var(&removed, "remove", "permanently remove the preview with this `name`")
-	return onTarget(c, func(t *target, _ []string) error {
+	return onEachTarget(c, project.ToRead, func(t *target, _ []string) error {
 		if t.Preview = string(removed); removed != "" {
 			if err := project.CheckPreview(t.Preview); err != nil {
 				return err
@@ -97,6 +79,9 @@ seven days after the last write.`,
 				return project.PreviewError(err)
 			}
 			return cli.Show(c, map[string]string{"removed": t.Preview}, cli.Linef("Removed %s. Running programs keep their values.", t))
+		}
+		if len(t.all) > 1 {
+			t.announce()
 		}
 		out, err := t.cluster.Previews(c.Context(), t.Service, t.Environment)
 		if err != nil {
@@ -109,6 +94,6 @@ seven days after the last write.`,
 		if out.Hidden > 0 {
 			cli.Warn(c, "the list omits "+cli.Plural(int(out.Hidden), "preview")+" that you cannot read")
 		}
-		return cli.ShowMessage(c, out, table.Or(cli.Linef("No previews to list in %s. Create one with `conclave env set --preview NAME`.", t)))
+		return cli.ShowMessage(c, out, table.Or(cli.Advicef(c, "No previews to list in %s. Create one with `%s`.", t, t.suggest().Command("env set VARIABLE --preview NAME"))))
 	})
 }

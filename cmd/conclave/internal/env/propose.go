@@ -23,18 +23,24 @@ func proposing(c *cobra.Command) *cobra.Command {
 	return c
 }
 
-func (t *target) propose(change *conclavev1.ChangeVariablesRequest) error {
+func (t *target) sendProposal(change *conclavev1.ChangeVariablesRequest, dry bool) (*conclavev1.VariableProposal, error) {
 	reason, _ := t.c.Flags().GetString("propose")
 	if name, _, assigns := strings.Cut(reason, "="); strings.TrimSpace(reason) == "" || strings.HasPrefix(reason, "-") || assigns && !strings.Contains(name, " ") {
-		return cli.Usagef("--propose requires a reason, such as --propose 'New mailer'; it must not begin with - or NAME=")
+		return nil, cli.Usagef("--propose requires a reason, such as --propose 'New mailer'; it must not begin with - or NAME=")
 	}
-	change.DryRun = t.dryRun()
+	change.DryRun = dry
 	change.Sensitivity, _ = t.c.Flags().GetString("sensitivity")
 	in := &conclavev1.ProposeVariablesRequest{Change: change, Reason: reason}
 	out, err := cli.CallRoute(t.c, "write", path.Join("sys/variables", t.Service, t.Environment, "proposals"), in, new(conclavev1.VariableProposal))
 	if errors.Is(err, client.ErrDenied) && strings.Contains(err.Error(), `/proposals"`) { // policies decide only on an unknown route
-		return errors.New("proposals require version 0.5.0 on the server; nothing was changed")
-	} else if err != nil {
+		err = errors.New("proposals require version 0.5.0 on the server; nothing was changed")
+	}
+	return out, err
+}
+
+func (t *target) propose(change *conclavev1.ChangeVariablesRequest) error {
+	out, err := t.sendProposal(change, t.dryRun())
+	if err != nil {
 		return err
 	}
 	if cli.Interactive() {

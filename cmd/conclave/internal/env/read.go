@@ -3,9 +3,7 @@ package env
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"os"
-	"slices"
 	"strings"
 	"time"
 
@@ -13,25 +11,26 @@ import (
 	"golang.org/x/term"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
-	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
-	"github.com/conclave-secrets/conclave/internal/dotenv"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/project"
+	"github.com/conclave-secrets/conclave/internal/reference"
 )
 
 type listed struct {
-	Name         string    `json:"name"`
-	Value        *string   `json:"value,omitempty"`
-	Reference    bool      `json:"reference"`
-	Override     bool      `json:"override"`
-	Kind         string    `json:"kind,omitempty"`
-	Oldest       time.Time `json:"oldest,omitzero"`
-	Status       string    `json:"status,omitempty"`
-	Problem      string    `json:"problem,omitempty"`
-	Note         string    `json:"note,omitempty"`
-	File         bool      `json:"file,omitempty"`
-	From         string    `json:"from,omitempty"`
-	Set          string    `json:"set,omitempty"`
-	Overrides    string    `json:"overrides,omitempty"`
+	Name         string           `json:"name"`
+	Value        *string          `json:"value,omitempty"`
+	Reference    bool             `json:"reference"`
+	Override     bool             `json:"override"`
+	Kind         string           `json:"kind,omitempty"`
+	Oldest       time.Time        `json:"oldest,omitzero"`
+	Status       string           `json:"status,omitempty"`
+	Problem      string           `json:"problem,omitempty"`
+	Note         string           `json:"note,omitempty"`
+	File         bool             `json:"file,omitempty"`
+	From         string           `json:"from,omitempty"`
+	Set          string           `json:"set,omitempty"`
+	Overrides    string           `json:"overrides,omitempty"`
+	Origin       reference.Origin `json:"origin,omitempty"`
 	changed, age string
 }
 
@@ -46,28 +45,22 @@ read the environment.`,
 		Example: "  conclave env list\n  conclave env list --env prod --show",
 	}
 	show := c.Flags().Bool("show", false, "also print the values, and the text of references")
-	return onTarget(c, func(t *target, _ []string) error {
+	return onEachTarget(c, project.ToRead, func(t *target, _ []string) error {
 		t.announce()
-		for _, v := range t.stored.Variables {
-			if v.GetInclusion() {
-				c.PrintErrln("conclave: includes", cli.Printable(v.Name))
-			}
+		for _, set := range t.view().Sets {
+			c.PrintErrln("conclave: includes", cli.Printable(set.Name))
 		}
-		byName, err := t.list(*show)
+		all, err := t.list(*show)
 		if err != nil {
 			return err
 		}
-		all := []listed{}
-		for _, name := range namesOf(byName) {
-			v := byName[name]
-			if v.Name = name; !*show {
-				v.Value = nil
-			}
-			if all = append(all, v); v.Problem != "" {
+		for _, v := range all {
+			if v.Problem != "" {
 				cli.Warn(c, v.Problem)
 			}
 		}
-		return cli.Show(c, all, listTable(all).Or(cli.Line("No variables yet. Add some with `conclave env set` or `conclave env import`.")))
+		none := cli.Advicef(c, "No variables yet. Add some with `%s` or `%s`.", t.suggest().Command("env set NAME"), t.suggest().Command("env import FILE"))
+		return cli.Show(c, all, listTable(all).Or(none))
 	})
 }
 
@@ -101,117 +94,127 @@ func listTable(all []listed) cli.Table {
 	return forScripts
 }
 
-// assessed returns the stored variables, with their status if the caller can learn it.
-func (t *target) assessed() map[string]listed {
-	stored := t.stored.Variables
-	if len(stored) > 0 && !t.stored.Readable {
+// assessed returns the description of the environment, with statuses if the caller can learn them.
+func (t *target) assessed() *conclavev1.ServiceEnvironment {
+	if len(t.stored.Variables) == 0 {
+		return t.stored
+	}
+	if !t.stored.Readable {
 		t.c.PrintErrln("conclave: kind, age and status are not shown, because you cannot read the values")
-	} else if len(stored) > 0 {
-		if e, err := cli.CallRoute(t.c, "read", t.route(), new(conclavev1.Nothing), new(conclavev1.ServiceEnvironment)); err != nil {
-			cli.Warn(t.c, "kind, age and status are not shown (they require version 0.5.0 on the server): "+err.Error())
-		} else {
-			stored = e.Variables
-			warnOfRollout(t.c, e.Rollout)
-		}
+		return t.stored
 	}
-	all := map[string]listed{}
-	for _, v := range stored {
-		if v.GetInclusion() && v.Status == nil {
-			continue
-		}
-		l := listed{Reference: v.Reference, Kind: v.GetKind(), Status: v.GetStatus(), Problem: v.GetProblem(), Note: v.GetNote(), age: daysSince(v.Oldest)}
-		l.File, l.From, l.Set, l.Overrides = v.GetFile(), v.GetFrom(), v.GetSet(), v.GetOverrides()
-		if v.Changed != nil && !v.Reference {
-			l.changed = cli.FormatTime(v.Changed.AsTime())
-		}
-		if v.Oldest != nil {
-			l.Oldest = v.Oldest.AsTime()
-		}
-		all[v.Name] = l
+	e, err := cli.CallRoute(t.c, "read", t.route(), new(conclavev1.Nothing), new(conclavev1.ServiceEnvironment))
+	if err != nil {
+		cli.Warn(t.c, "kind, age and status are not shown (they require version 0.5.0 on the server): "+err.Error())
+		return t.stored
 	}
-	return all
+	t.warnOfRollout(e.Rollout)
+	return e
 }
 
-func (t *target) list(withValues bool) (map[string]listed, error) {
+// describeRow takes nil for a variable that is not stored.
+func describeRow(name string, v *conclavev1.VariableInfo) listed {
+	l := listed{Name: name, Reference: v.GetReference(), Kind: v.GetKind(), Status: v.GetStatus(), Problem: v.GetProblem(), Note: v.GetNote(), From: v.GetFrom(), age: daysSince(v.GetOldest())}
+	if v.GetChanged() != nil && !v.Reference {
+		l.changed = cli.FormatTime(v.Changed.AsTime())
+	}
+	if v.GetOldest() != nil {
+		l.Oldest = v.Oldest.AsTime()
+	}
+	return l
+}
+
+// list returns a row for each variable, and for each set that cannot be included.
+func (t *target) list(withValues bool) ([]listed, error) {
 	stored := t.assessed()
-	if t.Preview != "" {
-		p, err := t.FindPreview(t.c.Context(), t.cluster)
-		if err != nil {
-			return nil, err
-		}
-		for _, name := range p.Variables {
-			stored[name] = listed{Note: "from the preview", File: stored[name].File}
-		}
-	}
-	all := maps.Clone(stored)
-	set := func(values map[string]string, reference, override bool) {
-		for name, value := range values {
-			l := stored[name]
-			if l.Value, l.Reference, l.Override = &value, reference, override; override {
-				l.changed = ""
-			}
-			all[name] = l
-		}
-	}
-	if withValues {
-		s, err := t.read()
-		if err != nil {
-			return nil, err
-		}
-		clear(all)
-		set(dotenv.Fields(s.Bytes()), false, false)
-		set(s.References(), true, false)
-	} else if t.stored.Unknown != "" {
-		return nil, fmt.Errorf("cannot list %s: %s", t, t.stored.Unknown)
-	}
 	overrides, err := t.Overrides()
-	set(overrides, false, true)
-	return all, err
+	if err != nil {
+		return nil, err
+	}
+	e, err := t.layers(stored, overrides, withValues)
+	if err != nil {
+		return nil, err
+	}
+	all, infos := []listed{}, map[string]*conclavev1.VariableInfo{}
+	for _, v := range stored.Variables {
+		infos[v.Name] = v
+		if v.GetInclusion() && v.Status != nil {
+			all = append(all, describeRow(v.Name, v))
+		}
+	}
+	for _, x := range e.Entries {
+		l := describeRow(x.Name, infos[x.Name])
+		switch x.Origin {
+		case reference.FromPreview:
+			l = listed{Name: x.Name, Note: "from the preview"}
+		case reference.FromOverride:
+			l.Override, l.Reference, l.changed = true, false, ""
+		}
+		l.Origin, l.Set, l.Overrides, l.File = x.Origin, x.Set(), x.HiddenSet(), x.File
+		if l.Override { // as released
+			l.Set = infos[x.Name].GetSet()
+		}
+		if withValues && x.Reference != nil {
+			l.Value, l.Reference = new(reference.Text(x.Reference)), true
+		} else if withValues {
+			l.Value, l.Reference = &x.Text, false
+		}
+		all = append(all, l)
+	}
+	return all, nil
+}
+
+// layers reads values only on request, because that is audited and needs more access.
+func (t *target) layers(stored *conclavev1.ServiceEnvironment, overrides map[string]string, withValues bool) (*reference.Environment, error) {
+	switch {
+	case withValues:
+		return t.read(overrides)
+	case t.stored.Unknown != "":
+		return nil, fmt.Errorf("cannot list %s: %s", t, t.stored.Unknown)
+	case t.Preview == "":
+		return reference.Described(stored, nil, overrides), nil
+	}
+	p, err := t.FindPreview(t.c.Context(), t.cluster)
+	return reference.Described(stored, p.GetVariables(), overrides), err
 }
 
 func getCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "get NAME...", Short: "Print the value that a variable has for you", Args: cli.Positional("NAME..."),
 		Long: `Print the value that a variable has for you. References are resolved, and your
-overrides apply. Several values are printed on separate lines.`,
+overrides apply. Several values are printed on separate lines. A name with a *
+prints a table of the variables that it matches.`,
 		Example: "  conclave env get STRIPE_KEY\n  conclave env get DATABASE_URL --env prod",
 	}
 	c.Flags().Bool("plain", true, "accepted for scripts written for other tools")
 	cli.Must(c.Flags().MarkHidden("plain"))
-	return onTarget(c, (*target).get)
+	return onTarget(c, project.ToRead, (*target).get)
 }
 
 func (t *target) get(names []string) error {
 	t.announce()
-	s, err := t.read()
+	e, err := t.readOwn()
 	if err != nil {
 		return err
 	}
-	overrides, err := t.Overrides()
+	names, hasPattern, err := expand(names, e.Names())
 	if err != nil {
-		return err
+		return fmt.Errorf("%s: %w", t, err)
 	}
-	if len(overrides) > 0 {
-		t.c.PrintErrln("conclave: your overrides apply:", join(namesOf(overrides)))
-	}
-	for name := range s.References() {
-		if _, overridden := overrides[name]; !overridden && !slices.Contains(names, name) {
-			overrides[name] = "" // its target is not read, and may be missing
-		}
-	}
-	values, err := s.Resolve(overrides, func(r client.ReferenceTarget) (client.TargetContent, error) {
-		return t.cluster.ReadTarget(t.c.Context(), r)
-	})
-	if err != nil {
-		return err
-	}
-	wanted, lines := map[string]string{}, []string{}
+	wanted, lines, table := map[string]string{}, []string{}, cli.NewTable("NAME", "VALUE")
 	for _, name := range names {
-		value, ok := values[name]
-		if !ok {
-			return fmt.Errorf("%s has no variable %q; see `conclave env list`", t, name)
+		if e.Entry(name) == nil {
+			return fmt.Errorf("%s has no variable %q; see `%s`", t, name, t.Scope().Command("env list"))
 		}
-		wanted[name], lines = value, append(lines, value)
+		v := e.Resolve(e.Entry(name))
+		if v.Err != nil {
+			return v.Err
+		}
+		wanted[name], lines = v.Value, append(lines, v.Value)
+		table.Add(name, v.Value)
+	}
+	if hasPattern {
+		return cli.Show(t.c, wanted, table)
 	}
 	if cli.Format(t.c) == "table" && len(lines) == 1 {
 		return cli.WriteValue(t.c, []byte(lines[0]))

@@ -6,12 +6,10 @@ import (
 	"github.com/spf13/cobra"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
-	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/changeview"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/project"
 	"github.com/conclave-secrets/conclave/internal/dotenv"
-	"github.com/conclave-secrets/conclave/internal/reference"
 )
 
 func deliveryFlags(c *cobra.Command) {
@@ -45,7 +43,7 @@ func (t *target) setDelivered(args []string, ref bool) (err error) {
 			cli.Warn(t.c, "the contents of "+v.Name+" will be a path; write "+v.Name+"=@PATH to store the file at that path")
 		}
 	}
-	return t.confirmChange(in, func(plan *conclavev1.VariableChanges) confirmation {
+	return t.confirmChange(in, func(_ *target, plan *conclavev1.VariableChanges) confirmation {
 		if from != "" {
 			cli.Warn(t.c, "only Conclave 0.5.0 or later delivers variables from roles; Vault clients do not get them")
 		} else if file {
@@ -57,25 +55,4 @@ func (t *target) setDelivered(args []string, ref bool) (err error) {
 		}
 		return needed
 	})
-}
-
-// resolveStored omits the variables that exist only while a program runs, with a warning.
-func (t *target) resolveStored(s *client.Secret) (map[string]string, error) {
-	omitted := map[string]string{}
-	for _, r := range s.Response().References {
-		if r.File || reference.Roles(r) != nil {
-			omitted[r.Name] = ""
-		}
-	}
-	if len(omitted) == 0 {
-		return t.cluster.Resolve(t.c.Context(), s)
-	}
-	cli.Warn(t.c, "omitted "+join(namesOf(omitted))+"; only `conclave run` and the agent deliver files and issue credentials")
-	values, err := s.Resolve(omitted, func(r client.ReferenceTarget) (client.TargetContent, error) {
-		return t.cluster.ReadTarget(t.c.Context(), r)
-	})
-	for name := range omitted {
-		delete(values, name)
-	}
-	return values, err
 }

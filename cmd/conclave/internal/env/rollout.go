@@ -12,6 +12,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/project"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 	"github.com/conclave-secrets/conclave/internal/turn"
 )
@@ -44,7 +45,7 @@ use --retry.`,
 	retry := c.Flags().Bool("retry", false, "let the programs try the failed values again, in turns")
 	now := c.Flags().Bool("now", false, "skip the turns; a program that fails is not restored")
 	c.MarkFlagsMutuallyExclusive("retry", "now")
-	return onTarget(waiting(cli.WithYes(c)), func(t *target, _ []string) error {
+	return onEachTarget(waiting(cli.WithYes(c)), project.ToRead, func(t *target, _ []string) error {
 		t.announce()
 		r, err := t.readRollout()
 		switch {
@@ -52,7 +53,7 @@ use --retry.`,
 		case *retry:
 			r, err = t.app().RetryRollout(c.Context())
 		case *now:
-			if err = cli.Confirm(c, "%s\nThis gives the newest values to all programs within seconds. If they fail, the service is down.", rolloutText(r)); err == nil {
+			if err = cli.Confirm(c, "%s\nThis gives the newest values to all programs within seconds. If they fail, the service is down.", t.rolloutText(r)); err == nil {
 				r, err = t.app().SkipTurns(c.Context())
 			}
 		}
@@ -63,7 +64,7 @@ use --retry.`,
 		if err != nil {
 			return err
 		}
-		if err := cli.ShowMessage(c, r, rolloutText(r)); err != nil || !wait {
+		if err := cli.ShowMessage(c, r, t.rolloutText(r)); err != nil || !wait {
 			return err
 		}
 		return exitCodeOf(r)
@@ -129,7 +130,7 @@ func progressText(r *conclavev1.Rollout) string {
 	return fmt.Sprintf("%.70s", cli.Printable(text))
 }
 
-func rolloutText(r *conclavev1.Rollout) cli.Line {
+func (t *target) rolloutText(r *conclavev1.Rollout) cli.Line {
 	var lines []string
 	for _, p := range r.Programs[:min(len(r.Programs), maxNamed)] {
 		lines = append(lines, p.Host+" "+p.Detail+".")
@@ -139,7 +140,7 @@ func rolloutText(r *conclavev1.Rollout) cli.Line {
 	}
 	lines = append(append(lines, r.Summary), r.Notes...)
 	for i, line := range lines {
-		lines[i] = cli.Printable(line)
+		lines[i] = cli.Printable(cli.Addressed(t.c, line))
 	}
 	return cli.Line(strings.Join(lines, "\n"))
 }
@@ -152,8 +153,8 @@ func exitCodeOf(r *conclavev1.Rollout) error {
 }
 
 // warnOfRollout takes nil if no program has failed.
-func warnOfRollout(c *cobra.Command, r *conclavev1.Rollout) {
+func (t *target) warnOfRollout(r *conclavev1.Rollout) {
 	if len(r.GetPrograms()) > 0 {
-		cli.Warn(c, fmt.Sprintf("%s %s %s; see `conclave env rollout`", r.Summary, r.Programs[0].Host, r.Programs[0].Detail))
+		cli.Warn(t.c, fmt.Sprintf("%s %s %s; see `%s`", r.Summary, r.Programs[0].Host, r.Programs[0].Detail, t.suggest().Command("env rollout")))
 	}
 }

@@ -197,7 +197,7 @@ func (x *rotation) follow(first *conclavev1.ScheduleStatus, limit time.Duration,
 			if len(served) > 0 {
 				err = cmp.Or(<-served, err)
 			}
-			return nil, fmt.Errorf("the result is unknown; see `conclave env inspect`: %w", cmp.Or(err, errors.New("the command has stopped taking steps")))
+			return nil, fmt.Errorf("the result is unknown; see `%s`: %w", x.command("inspect"), cmp.Or(err, errors.New("the command has stopped taking steps")))
 		}
 	}
 	return last, nil
@@ -268,7 +268,7 @@ func (x *rotation) result(s *conclavev1.ScheduleStatus, finishing bool) string {
 	case proof.GetVersion()+1 != s.Version:
 		return x.name + " has a new value, but there is no proof that the old one is rejected."
 	case slices.Contains(s.State.Notes, "compromised"):
-		return x.name + " has a new value, but a leaked one may still work; see `conclave env list`."
+		return x.name + " has a new value, but a leaked one may still work; see `" + x.command("inspect") + "`."
 	}
 	return cli.Printable(cmp.Or(s.State.Proof.Host, s.State.Proof.Worker)) + ": the new value works, and the old one is rejected."
 }

@@ -139,9 +139,9 @@ func (x *schedule) parse(t *target, args []string) error {
 func (x *schedule) app() string  { return x.Service + "/" + x.Environment }
 func (x *schedule) path() string { return "sys/apps/" + x.app() + "/rotations/" + x.name }
 
-// command returns "env rotate" or "env schedule" for the same variable.
+// command returns "env rotate", "env schedule" or "env inspect" for the same variable.
 func (x *schedule) command(verb string) string {
-	return cli.CommandLine(x.c, "env "+verb+" --app "+x.Service+" --env "+x.Environment+" "+x.name)
+	return cli.CommandLine(x.c, strings.TrimPrefix(x.suggest().Command("env %s %s", verb, x.name), "conclave "))
 }
 
 func (x *schedule) status(ctx context.Context) (*conclavev1.ScheduleStatus, error) {
@@ -201,9 +201,9 @@ func (x *schedule) readiness(s *conclavev1.ScheduleStatus) string {
 	case s.Schedule.Worker == "":
 		return "To rotate now, run: " + x.command("rotate")
 	case s.Check == nil && s.State.Step != "":
-		return "A rotation is in progress; see `conclave env inspect`."
+		return "A rotation is in progress; see `" + x.command("inspect") + "`."
 	case s.Check == nil:
-		text := "Not verified: no worker of " + cli.Printable(s.Schedule.Worker) + " has responded. The next one that starts checks it; see `conclave env inspect`."
+		text := "Not verified: no worker of " + cli.Printable(s.Schedule.Worker) + " has responded. The next one that starts checks it; see `" + x.command("inspect") + "`."
 		if s.Schedule.Rotator == rotator.Overlap && s.State.Proof == nil {
 			text += "\nAn administrator must first run the output of: " + x.command("schedule") + " --sql"
 		}

@@ -1,8 +1,8 @@
 package env
 
 import (
-	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -10,6 +10,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/project"
+	"github.com/conclave-secrets/conclave/internal/dotenv"
 )
 
 func servicesCommand() *cobra.Command {
@@ -52,21 +53,24 @@ func findCommand() *cobra.Command {
 		Use: "find TEXT", Short: "Find variables by name in all your services", Args: cli.Positional("TEXT"),
 		Example: "  conclave env find stripe", RunE: find,
 	}
-	project.AddFlags(c)
-	c.Flag("app").Usage, c.Flag("env").Usage = "search only the service `OWNER/NAME`", "search only the environment with this `name`"
+	project.AddPluralFlags(c)
+	c.Flag("app").Usage, c.Flag("env").Usage = "search only the service `OWNER/NAME`", "search only the environment with this `name`; can be repeated"
 	return c
 }
 
 func find(c *cobra.Command, args []string) error {
-	text := strings.Trim(args[0], "*")
-	if text == "" || strings.Contains(text, "*") {
-		return cli.Usagef("specify a part of a variable's name, without wildcards")
+	pattern := "*" + strings.ToUpper(args[0]) + "*"
+	text := slices.MaxFunc(strings.Split(args[0], "*"), func(a, b string) int { return len(a) - len(b) })
+	if text == "" {
+		return cli.Usagef("specify a part of a variable's name")
 	}
 	all, err := services(c, text)
 	if err != nil {
 		return err
 	}
-	selects := func(flag, name string) bool { return cmp.Or(c.Flag(flag).Value.String(), name) == name }
+	selects := func(flag, name string) bool {
+		return !c.Flag(flag).Changed || slices.Contains(strings.Split(c.Flag(flag).Value.String(), ","), name)
+	}
 	found, table := []map[string]string{}, cli.NewTable("NAME", "SERVICE", "ENVIRONMENT")
 	for _, s := range all {
 		service := s.Owner + "/" + s.Name
@@ -78,6 +82,9 @@ func find(c *cobra.Command, args []string) error {
 				cli.Warn(c, fmt.Sprintf("%s (%s) was not searched: %s", service, e.Name, e.Unknown))
 			}
 			for _, v := range e.Variables {
+				if !dotenv.Matches(pattern, strings.ToUpper(v.Name)) {
+					continue
+				}
 				found = append(found, map[string]string{"name": v.Name, "app": service, "environment": e.Name})
 				table.Add(v.Name, service, e.Name)
 			}

@@ -13,6 +13,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/dotenv"
 )
 
@@ -59,7 +60,10 @@ With --file, programs get the path of a file in memory that has the value.
 	c.MarkFlagsMutuallyExclusive("local", "unset")
 	c.MarkFlagsMutuallyExclusive("local", "ref")
 	c.MarkFlagsMutuallyExclusive("local", "dry-run")
-	return writingTarget(cli.WithYes(c), func(t *target, args []string) error {
+	return writingTarget(plural(cli.WithYes(c)), func(t *target, args []string) error {
+		if *local && t.stored.GetShared() {
+			return fmt.Errorf("%s is a shared set, and overrides belong to a service; run `%s` for each service that you run", t.Service, advice.For("SERVICE", t.Environment, "").Command("env set --local NAME"))
+		}
 		if c.Flags().Changed("from") || c.Flags().Changed("file") {
 			return blameServerBefore050(c, t.setDelivered(args, *ref), "--file and --from")
 		}
@@ -69,11 +73,11 @@ With --file, programs get the path of a file in memory that has the value.
 		}
 		in := setting(values, *ref)
 		if in.Unset = *unset; *ref {
-			return t.confirmChange(in, t.warnOfReaders)
+			return t.confirmChange(in, (*target).warnOfReaders)
 		}
 		warnOfText(c, values)
 		if *local {
-			return t.override(values)
+			return t.forEach(func(each *target) error { return each.override(values) })
 		}
 		return t.change(in)
 	})
@@ -89,7 +93,7 @@ func setting(values map[string]string, references bool) *conclavev1.ChangeVariab
 
 func warnOfText(c *cobra.Command, values map[string]string) {
 	if names := slices.DeleteFunc(namesOf(values), func(name string) bool { return !strings.Contains(values[name], "${") }); len(names) > 0 {
-		cli.Warn(c, "${...} stays text in "+join(names)+"; only `conclave env set --ref` creates a reference")
+		cli.Warn(c, "${...} stays text in "+join(names)+"; only --ref creates a reference")
 	}
 }
 
@@ -113,7 +117,7 @@ func (t *target) readValues(args []string) (map[string]string, error) {
 		case !assigns && len(args) > 1:
 			return nil, cli.Usagef("argument %d has no =; write NAME=VALUE, with quotes around a value with spaces, or a single NAME to be prompted", i+1)
 		case !dotenv.IsName(name):
-			return nil, cli.Usagef("argument %d has no valid name; use letters, digits and underscores, or `conclave env import` for a file of variables", i+1)
+			return nil, cli.Usagef("argument %d has no valid name; use letters, digits and underscores, or `%s` for a file of variables", i+1, t.Scope().Command("env import FILE"))
 		case !assigns && !cli.Interactive():
 			args[i] += "=-"
 		}
@@ -181,13 +185,13 @@ func withUnknownClients(readers []client.Reader) []string {
 func unsetCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "unset NAME...", Short: "Remove variables, and keep the others", Args: cli.Positional("NAME..."),
-		Example: "  conclave env unset OLD_KEY\n  conclave env unset --local PORT",
+		Example: "  conclave env unset OLD_KEY\n  conclave env unset 'OLD_*' --env dev --env prod\n  conclave env unset --local PORT",
 	}
 	local := c.Flags().Bool("local", false, "remove only your override")
-	cli.Must(cli.WithYes(c).Flags().MarkHidden("yes")) // other tools need it
-	return writingTarget(c, func(t *target, names []string) error {
+	cli.WithYes(c)
+	return writingTarget(plural(c), func(t *target, names []string) error {
 		if *local {
-			return t.removeOverrides(names)
+			return t.forEach(func(each *target) error { return each.removeOverrides(names) })
 		}
 		return t.change(&conclavev1.ChangeVariablesRequest{Unset: names})
 	})

@@ -63,13 +63,13 @@ outside of single quotes, is rejected.`,
 			if err != nil {
 				return err
 			}
-			if err := confirmRemoval(c, args[1], all.Values, "`conclave env import`"); err != nil {
+			if err := confirmRemoval(c, args[1], all.Values, "\"env import\""); err != nil {
 				return err
 			}
 			version, err := putVariables(c.Context(), kv, path, client.Object(all), metadata.put(c))
 			if err == nil {
 				warnOfNames(c, variables)
-				warnOfRemoved(c, args[1], version, all.Values, "`conclave env import` or `conclave kv patch`")
+				warnOfRemoved(c, args[1], version, all.Values, "\"env import\" or `conclave kv patch`")
 			}
 			return showVersion(c, args[1], version, err)
 		},

@@ -63,7 +63,7 @@ only some fields, use "conclave kv patch".
 			if err != nil {
 				return err
 			}
-			if err := confirmRemoval(c, args[0], fields, "`conclave env set` or `conclave kv patch`"); err != nil {
+			if err := confirmRemoval(c, args[0], fields, "\"env set\" or `conclave kv patch`"); err != nil {
 				return err
 			}
 			loses := absentFrom(fields)
@@ -208,7 +208,7 @@ func known(c *cobra.Command, kv *client.KV, name, path string, keys []string) er
 
 func noField(s *client.Secret, name, key string) error {
 	if _, ok := s.References()[key]; ok {
-		return fmt.Errorf("%s in %s is a reference, not a field; use `conclave env get` or `conclave env unset`", key, name)
+		return fmt.Errorf("%s in %s is a reference, not a field; see `conclave env get --help` or `conclave env unset --help`", key, name)
 	}
 	return fmt.Errorf("%s has no field %q; run `conclave kv get %s` to see its fields", name, key, name)
 }

@@ -41,7 +41,7 @@ func showEnv(c *cobra.Command, path string, s *client.Secret) error {
 	}
 	for _, v := range variables {
 		if !dotenv.Portable(v.Value) {
-			cli.Warn(c, v.Name+" is quoted for a shell, and dotenv libraries would read extra backslashes; for them, use `conclave env export` or -o json")
+			cli.Warn(c, v.Name+" is quoted for a shell, and dotenv libraries would read extra backslashes; for them, use -o json, or see `conclave env export --help`")
 		}
 	}
 	if info, err := os.Stdout.Stat(); err == nil && info.Mode().IsRegular() {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"path"
 	"slices"
 	"strings"
 
@@ -12,6 +13,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 // removedFields returns the fields of a version that kept lacks, and the number of all its fields.
@@ -86,11 +88,11 @@ func checkSameReferences(c *cobra.Command, kv *client.KV, old *client.Secret) er
 	if s, err := kv.Get(c.Context(), old.Path); err == nil {
 		current = s
 	} else {
-		cli.Warn(c, "the latest version cannot be read, and any references that it has may remain; `conclave env rollback` restores references too")
+		cli.Warn(c, "the latest version cannot be read, and any references that it has may remain; to restore references too, see `conclave env rollback --help`")
 	}
 	isSame := maps.Equal(current.References(), old.References()) && slices.Equal(current.Files(), old.Files())
 	if !isSame || !slices.Equal(current.Includes(), old.Includes()) {
-		return fmt.Errorf("version %d has other references, files or shared sets, which this command cannot restore; use `conclave env rollback %[1]d` with --app and --env", old.Version)
+		return fmt.Errorf("version %d has other references, files or shared sets, which this command cannot restore; use `%s`", old.Version, advice.ForApp(path.Dir(old.Path)).Command("env rollback %s", fmt.Sprint(old.Version)))
 	}
 	return nil
 }

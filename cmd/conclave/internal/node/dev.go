@@ -19,6 +19,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/server"
 	"github.com/conclave-secrets/conclave/server/devcluster"
 	"github.com/conclave-secrets/conclave/setup/demo"
@@ -192,7 +193,7 @@ func program() string {
 	if err != nil || !strings.Contains(os.Args[0], "/") {
 		return os.Args[0]
 	}
-	return cli.ShellWord(path)
+	return advice.Quote(path)
 }
 
 // devAddresses are the usual ports for the first node, and those 20 higher for each further one.

@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/keyshare"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 func rekeyCommand() *cobra.Command {
@@ -146,7 +147,7 @@ func checkShareHint(c *cobra.Command) string {
 // holderCommand is a command for the holders of the cluster's or the namespace's shares.
 func holderCommand(c *cobra.Command, command string) string {
 	if namespace := namespaceOf(c); namespace != "" {
-		command += " --namespace " + cli.ShellWord(namespace)
+		command += " --namespace " + advice.Quote(namespace)
 	}
 	return cli.CommandLine(c, command)
 }

@@ -11,6 +11,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 // AddPreviewFlag adds --preview.
@@ -48,7 +49,7 @@ func (s Selection) FindPreview(ctx context.Context, cluster *client.Client) (*co
 		}
 	}
 	if all.Hidden > 0 {
-		return nil, fmt.Errorf("%s does not exist, or you cannot read it; see `conclave env previews`", s)
+		return nil, fmt.Errorf("%s does not exist, or you cannot read it; see `%s`", s, advice.For(s.Service, s.Environment, "").Command("env previews"))
 	}
-	return nil, &client.Error{Reason: client.ErrNotFound, Message: s.String() + " does not exist or has expired; create it with `conclave env set --preview`"}
+	return nil, &client.Error{Reason: client.ErrNotFound, Message: s.String() + " does not exist or has expired; create it with `" + s.Scope().Command("env set NAME") + "`"}
 }

@@ -15,6 +15,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 // Selection is an environment of a service.
@@ -33,6 +34,9 @@ func (s Selection) String() string {
 	return s.Service + " (" + s.Environment + ")"
 }
 
+// Scope is for the commands that a message suggests.
+func (s Selection) Scope() advice.Scope { return advice.For(s.Service, s.Environment, s.Preview) }
+
 // Name is a flag that rejects an empty or a second value, either of which would silently select
 // something else.
 type Name string
@@ -45,9 +49,30 @@ func (*Name) Type() string { return "string" }
 // Set implements pflag.Value.
 func (n *Name) Set(text string) error {
 	if text == "" || *n != "" && string(*n) != text {
-		return errors.New("specify exactly one name")
+		return errors.New("this command takes exactly one name")
 	}
 	*n = Name(text)
+	return nil
+}
+
+// Names is a flag that can be repeated. It rejects an empty value, and keeps each name once.
+type Names []string
+
+func (n *Names) String() string { return strings.Join(*n, ",") }
+
+// Type implements pflag.Value.
+func (*Names) Type() string { return "string" }
+
+// Set implements pflag.Value.
+func (n *Names) Set(text string) error {
+	for name := range strings.SplitSeq(text, ",") {
+		if name == "" {
+			return errors.New("specify a name")
+		}
+		if !slices.Contains(*n, name) {
+			*n = append(*n, name)
+		}
+	}
 	return nil
 }
 
@@ -62,12 +87,58 @@ func AddFlags(c *cobra.Command) {
 	c.Flags().VarP(new(Name), "env", "e", "`name` of the environment (default dev)")
 }
 
-// Select applies the flags, or else CONCLAVE_SERVICE, or else the project file once the user has
-// confirmed it.
-func Select(c *cobra.Command) (s Selection, err error) {
+// AddPluralFlags is AddFlags for a command that works on each of several environments.
+func AddPluralFlags(c *cobra.Command) {
+	AddAppFlag(c)
+	c.Flags().VarP(new(Names), "env", "e", "`name` of the environment; can be repeated (default dev)")
+}
+
+// FlagEnvironments returns those that --env names.
+func FlagEnvironments(c *cobra.Command) []string {
+	switch value := c.Flag("env").Value.(type) {
+	case *Names:
+		return *value
+	case *Name:
+		if *value != "" {
+			return []string{value.String()}
+		}
+	}
+	return nil
+}
+
+// Use says what a command does with its selection.
+type Use bool
+
+// Only a command that changes nothing takes its environment and preview from CONCLAVE_ENV and
+// CONCLAVE_PREVIEW, because a forgotten variable must not direct a write to production.
+const (
+	ToRead  Use = true
+	ToWrite Use = false
+)
+
+// fromVariable returns the value of a variable that stands in for an absent flag.
+func fromVariable(c *cobra.Command, use Use, flag, variable string) string {
+	value := os.Getenv(variable)
+	if value == "" || c.Flag(flag) == nil || c.Flag(flag).Changed {
+		return ""
+	}
+	if use == ToWrite {
+		cli.Warn(c, "a change ignores "+variable+"; add --"+flag+" to select it")
+		return ""
+	}
+	return value
+}
+
+// Select takes each part from the flags, or else CONCLAVE_SERVICE, or else CONCLAVE_ENV and
+// CONCLAVE_PREVIEW, or else the project file once the user has confirmed it. Of several
+// environments, it returns the first.
+func Select(c *cobra.Command, use Use) (s Selection, err error) {
 	s.Service, _ = c.Flags().GetString("app")
-	s.Environment, _ = c.Flags().GetString("env")
+	if named := FlagEnvironments(c); len(named) > 0 {
+		s.Environment = named[0]
+	}
 	s.Preview, _ = c.Flags().GetString("preview")
+	s.Preview = cmp.Or(s.Preview, fromVariable(c, use, "preview", "CONCLAVE_PREVIEW"))
 	if err := CheckPreview(s.Preview); err != nil {
 		return s, err
 	}
@@ -77,6 +148,9 @@ func Select(c *cobra.Command) (s Selection, err error) {
 	}
 	if own := config.Service; own != nil && (s.Service == "" || s.Service == path.Dir(own.App)) {
 		s.Service, s.Environment = path.Dir(own.App), cmp.Or(s.Environment, path.Base(own.App))
+	}
+	if s.Environment == "" && c.Name() != "init" { // its --env names new environments
+		s.Environment = fromVariable(c, use, "env", "CONCLAVE_ENV")
 	}
 	s.Environment = cmp.Or(s.Environment, "dev")
 	if s.Service != "" {
@@ -108,8 +182,8 @@ func Environment(service *conclavev1.ServiceVariables, name string) (*conclavev1
 	if i := slices.Index(Environments(service), name); i >= 0 {
 		return service.Environments[i], nil
 	}
-	return nil, fmt.Errorf("%s/%s has no environment %q; use one of %s, or add it with `conclave env init %[1]s/%[2]s --env NAME`",
-		service.Owner, service.Name, name, strings.Join(Environments(service), ", "))
+	return nil, fmt.Errorf("%s/%s has no environment %q; use one of %s, or add it with `%s`",
+		service.Owner, service.Name, name, strings.Join(Environments(service), ", "), advice.Command("env init %s --env NAME", service.Owner+"/"+service.Name))
 }
 
 // Environments returns the names of a service's environments.

@@ -34,6 +34,9 @@ func cacheOf(c *cobra.Command, service *project.Selection, o agent.Options) *age
 		return nil
 	}
 	selection := fmt.Appendf(nil, "%q %q %v %q %q", ca.ClusterOf(authorities[0]), config.Namespace, service, o.Paths, o.Mappings)
+	if len(o.Only) > 0 { // it lacks the targets of the other variables
+		selection = fmt.Appendf(selection, " %q", o.Only)
+	}
 	name := filepath.Join(directory, fmt.Sprintf("%.12x", sha256.Sum256(selection)))
 	return &agent.Cache{File: name + ".age", KeyFile: name + ".key"}
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/agent"
-	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/internal/private"
@@ -31,16 +30,16 @@ func mayHaveFiles(o *agent.Options) bool {
 }
 
 // describeDelivery continues the sentence that counts a service's variables.
-func describeDelivery(variables []*conclavev1.VariableInfo, overrides map[string]string) (text string) {
+func describeDelivery(entries []*reference.Entry) (text string) {
 	files := 0
-	for _, v := range variables {
-		if _, overridden := overrides[v.Name]; overridden {
+	for _, x := range entries {
+		if x.Is(reference.FromOverride) {
 			continue
 		}
-		if v.GetFile() {
+		if x.File {
 			files++
 		}
-		if strings.Contains(v.GetFrom(), "/creds/") {
+		if !x.Is(reference.FromPreview) && strings.Contains(x.Info.GetFrom(), "/creds/") {
 			text = "; its leases end with this command"
 		}
 	}

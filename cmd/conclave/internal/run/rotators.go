@@ -31,7 +31,7 @@ Scripts get their variables from the secret MOUNT/OWNER/NAME/ENV.scripts.`,
 		Example: `  conclave rotation serve ./rotators --app web/rotator -e prod
   conclave rotation serve ./rotators --app web/rotator -e prod --once`,
 		RunE: func(c *cobra.Command, args []string) error {
-			app, err := project.Select(c)
+			app, err := project.Select(c, project.ToWrite)
 			if err != nil {
 				return err
 			}

@@ -56,6 +56,7 @@ the --files directory. Both are replaced before the certificate expires.`,
 		Example: `  conclave run -- npm start
   conclave run --app web/orders --env prod -- ./server
   conclave run --preview pr-42 --mask --on-change ignore -- ./test.sh
+  conclave run --only 'DB_*',SENTRY_DSN -- ./migrate
   conclave run --path secret/app -- ./server --port 8080
   conclave run --path database/creds/ro --prefix DB_ -- ./server
   conclave run --map API_KEY=secret/app#key --on-change ignore -- ./migrate
@@ -78,6 +79,7 @@ the --files directory. Both are replaced before the certificate expires.`,
 	flags.StringArrayVar(&o.Paths, "path", nil, "export all fields of the secret or credentials at this `path`; can be repeated")
 	flags.StringArrayVar(&mappings, "map", nil, "export one field as `NAME=PATH#FIELD`, or the whole value as NAME=PATH; can be repeated")
 	flags.StringArrayVar(&certificates, "certificate", nil, "request a certificate as `NAME=PATH?KEY=VALUE&...`; can be repeated")
+	flags.StringSliceVar(&o.Only, "only", nil, "pass only the service's variables with these `names`, in which * stands for any text")
 	flags.StringVar(&o.Prefix, "prefix", "", "prepend this `string` to the names of the variables from --path")
 	flags.BoolVar(&o.Mask, "mask", false, "replace credentials in the command's output with ***")
 	flags.BoolVar(&o.KeepCase, "keep-case", false, "export names only as written, such as http_proxy, instead of in uppercase")

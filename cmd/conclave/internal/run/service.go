@@ -13,6 +13,8 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/project"
+	"github.com/conclave-secrets/conclave/internal/dotenv"
+	"github.com/conclave-secrets/conclave/internal/reference"
 )
 
 // selectService returns nil if the flags name the secrets. Then no project file or override is
@@ -22,12 +24,15 @@ func selectService(c *cobra.Command, o agent.Options) (*project.Selection, error
 		if c.Flags().Changed("app") || c.Flags().Changed("env") {
 			return nil, cli.Usagef("--app and --env cannot be combined with --path, --map or --certificate; add --path MOUNT/OWNER/NAME/ENV/config instead")
 		}
+		if len(o.Only) > 0 {
+			return nil, cli.Usagef("--only selects variables of a service; with --path, use --map NAME=PATH#FIELD instead")
+		}
 		if c.Flags().Changed("preview") {
 			return nil, cli.Usagef("--preview cannot be combined with --path, --map or --certificate; add --path MOUNT/OWNER/NAME/ENV/previews/PREVIEW instead")
 		}
 		return nil, nil
 	}
-	s, err := project.Select(c)
+	s, err := project.Select(c, project.ToRead)
 	if errors.Is(err, project.ErrNoFile) {
 		err = cli.Usagef("no secrets specified: add --path PATH or --app OWNER/NAME, or run `conclave env init OWNER/NAME` in your checkout")
 	}
@@ -47,27 +52,22 @@ func useService(c *cobra.Command, cluster *client.Client, s project.Selection, c
 			return err
 		}
 		if e.Version == 0 && e.Unknown == "" && s.Preview == "" {
-			return fmt.Errorf("%s has no variables yet; add some with `conclave env set` or `conclave env import`", s)
+			return fmt.Errorf("%s has no variables yet; add some with `%s` or `%s`", s, s.Scope().Command("env set NAME"), s.Scope().Command("env import FILE"))
 		}
 		o.Paths = []string{e.Mount + "/" + e.Path}
-		all := maps.Clone(o.Overrides)
+		var inPreview []string
 		if s.Preview != "" {
 			p, err := s.FindPreview(c.Context(), cluster)
 			if err != nil {
 				return err
 			}
-			o.Paths = []string{p.Path}
-			for _, name := range p.Variables {
-				all[name] = ""
-			}
+			o.Paths, inPreview = []string{p.Path}, p.Variables
 		}
-		for _, v := range e.Variables {
-			if !v.GetInclusion() {
-				all[v.Name] = ""
-			}
-		}
+		entries := slices.DeleteFunc(reference.Described(e, inPreview, o.Overrides).Entries, func(x *reference.Entry) bool {
+			return len(o.Only) > 0 && !dotenv.MatchesAny(o.Only, x.Name)
+		})
 		if e.Unknown == "" {
-			text += ", " + cli.Plural(len(all), "variable") + describeDelivery(e.Variables, o.Overrides)
+			text += ", " + cli.Plural(len(entries), "variable") + describeDelivery(entries)
 		}
 	}
 	if names := slices.Sorted(maps.Keys(o.Overrides)); len(names) == 1 {

@@ -38,11 +38,15 @@ function undoEdits(row) {
 
 let filter = "";
 
+/** @param {string} name */
+const isFiltered = (name) => !name.toLowerCase().includes(filter.trim().toLowerCase());
+
 /** Edited rows and the blank one always stay visible. */
 function applyFilter() {
   for (const row of all(".variable:not(:last-child)")) {
-    row.hidden = !row.matches(".edited") && !control(row, "name").value.toLowerCase().includes(filter.trim().toLowerCase());
+    row.hidden = !row.matches(".edited") && isFiltered(control(row, "name").value);
   }
+  for (const row of all(".shared li")) row.hidden = isFiltered(row.dataset.name ?? "");
 }
 
 onContent(() => {
@@ -84,7 +88,9 @@ on("keydown", "#filter, .variable textarea", (current, event) => {
   if (value.includes("\n") && (event.key === "Enter" || selectionStart !== (step > 0 ? value.length : 0))) return;
   event.preventDefault();
   const stops = all("#filter, .variable:not([hidden], :last-child) textarea, .variable:last-child > [type=text]");
-  stops[stops.indexOf(current) + step]?.focus();
+  const next = stops[stops.indexOf(current) + step];
+  next?.focus();
+  if (next instanceof HTMLTextAreaElement && next.closest("[data-setting]:not(.edited)")) next.select();
 });
 
 on("paste", "#filter, .variable > [type=text]", (_, event) => {
@@ -92,12 +98,12 @@ on("paste", "#filter, .variable > [type=text]", (_, event) => {
   if (!/[={]/.test(text) || all(".readonly").length > 0) return;
   event.preventDefault();
   Object.assign(all("#field-file")[0], { value: text });
-  all("[value=paste]")[0].click();
+  all("details [value=review]")[0].click();
 });
 
 // A form has a limited number of fields, and the server knows the other rows.
 document.addEventListener("formdata", ({ formData }) => {
-  for (const row of all(".variable:not(.edited)").filter((row) => !control(row, "value").value)) {
+  for (const row of all(".variable:not(.edited)").filter((row) => row.matches("[data-setting]") || !control(row, "value").value)) {
     for (const input of all("[name]:not(button)", row)) formData.delete(input.getAttribute("name") ?? "");
   }
 });
@@ -106,7 +112,7 @@ addEventListener("beforeunload", (event) => all(".edited").length > 0 && !isRedi
 
 /** Removes the revealed values that were not edited. */
 export function hideUnedited() {
-  for (const row of all(".variable:not(.edited)")) {
+  for (const row of all(".variable:not(.edited, [data-setting])")) {
     const [was, area] = [control(row, "was"), control(row, "value")];
     if (area.value && area === document.activeElement) {
       area.blur(); // the next key would replace the value that the person meant to amend
