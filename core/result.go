@@ -29,31 +29,42 @@ type Result struct {
 	Warnings []string
 }
 
-// surplusResponses finds the stored answers that an identity has too many of.
+// surplusResponses finds the stored responses that an identity has too many of. It runs every two
+// seconds, so it only counts those of the other identities.
 func surplusResponses(v *state.View, now time.Time) (found []string) {
 	if v.Count(responsePrefix) <= maxResponses {
 		return nil
 	}
-	type answer struct {
-		path     string
-		revision uint64
-	}
-	answers := map[string][]answer{}
-	for path, index := range v.Scan(responsePrefix, "") {
-		if index.Expires > now.Unix() {
-			id, _, _ := strings.Cut(path[len(responsePrefix):], "/")
-			answers[id] = append(answers[id], answer{path, v.RevisionOf(path)})
-		}
-	}
-	for _, own := range answers {
-		if surplus := len(own) - maxResponses; surplus > 0 {
-			slices.SortFunc(own, func(a, b answer) int { return cmp.Compare(a.revision, b.revision) })
-			for _, a := range own[:surplus] {
-				found = append(found, a.path)
-			}
+	for prefix := nextResponsePrefix(v, ""); prefix != ""; prefix = nextResponsePrefix(v, prefix) {
+		if v.Count(prefix) > maxResponses {
+			found = append(found, oldestResponses(v, prefix, now)...)
 		}
 	}
 	return found
+}
+
+// nextResponsePrefix returns the prefix of the next identity's responses, or "" after the last.
+func nextResponsePrefix(v *state.View, previous string) string {
+	if previous != "" {
+		previous += "\xff"
+	}
+	for path := range v.Scan(responsePrefix, previous) {
+		id, _, _ := strings.Cut(path[len(responsePrefix):], "/")
+		return responsePrefix + id + "/"
+	}
+	return ""
+}
+
+// oldestResponses returns the unexpired responses of one identity that exceed the limit.
+func oldestResponses(v *state.View, prefix string, now time.Time) (paths []string) {
+	revisions := map[string]uint64{}
+	for path, index := range v.Scan(prefix, "") {
+		if index.Expires > now.Unix() {
+			paths, revisions[path] = append(paths, path), v.RevisionOf(path)
+		}
+	}
+	slices.SortFunc(paths, func(a, b string) int { return cmp.Compare(revisions[a], revisions[b]) })
+	return paths[:max(len(paths)-maxResponses, 0)]
 }
 
 // encodeResults encodes results.

@@ -37,7 +37,7 @@ func programOf(p readers.Program) turn.Program {
 		Listens: r.GetPorts() > 0, Health: r.GetHealth(), Round: r.GetRound(), Step: r.GetState(), Changes: versionsOf(r.GetChanges()),
 		Outcome: turn.Outcome{Result: o.GetResult(), Detail: o.GetDetail(), Changes: versionsOf(o.GetChanges()), Position: p.Finished, Time: p.FinishedAt},
 		Started: p.Caller.First, Reported: p.Reported, Asked: p.Asked, Granted: p.Grant.GetTime(), SignedOff: p.Caller.SignedOff,
-		UsesNothing: len(p.Uses) == 0, StartupSeconds: r.GetStartupSeconds(),
+		UsesNothing: len(p.Uses) == 0, StartupSeconds: r.GetStartupSeconds(), Has: make(turn.Versions, 0, len(p.Uses)),
 	}
 	if p.Adopted {
 		x.ID = p.Identity()

@@ -113,10 +113,16 @@ func (t *target) awaitRollout(ignoresStop bool) (*conclavev1.Rollout, error) {
 			lastNews = time.Now()
 			t.c.PrintErrln("still waiting: " + shown)
 		}
-		if !sleep.For(t.c.Context(), 500*time.Millisecond) {
+		if !sleep.For(t.c.Context(), pollInterval(r)) {
 			return nil, t.c.Context().Err()
 		}
 	}
+}
+
+// pollInterval grows with the number of programs, because the cluster evaluates all of them for
+// each report.
+func pollInterval(r *conclavev1.Rollout) time.Duration {
+	return min(max(time.Duration(r.GetTotal())*time.Millisecond, 500*time.Millisecond), 5*time.Second)
 }
 
 func stateOf(r *conclavev1.Rollout, ignoresStop bool) string {
