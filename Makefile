@@ -49,8 +49,8 @@ soak: ## run all tests at full size, and fuzz; it resumes after a kill [T=target
 stress: ## repeat make test and the tests that have been flaky, while one core is busy [RUN=Name]
 	@$(CHECKS) stress $(SELECTED)
 
-simulate: ## run whole clusters in virtual time under random faults, and print what was checked [FOR=20m]
-	CONCLAVE_TEST_LEVEL=soak CONCLAVE_SIMULATE=$(FOR) $(GO) test -tags accept -count=1 -timeout=0 -v -run '^TestRandomHistories$$' ./e2e/simulation
+simulate: ## run whole clusters in virtual time under random faults, and print what was checked [FOR=20m SEED=N]
+	CONCLAVE_TEST_LEVEL=soak CONCLAVE_SIMULATE=$(or $(FOR),$(if $(SEED),0)) $(GO) test -tags accept -count=1 -timeout=0 -v -run '^TestRandomHistories$$' ./e2e/simulation
 
 bench: ## measure speed, and print each figure with its method [T=target RUN=Name]
 	@$(CHECKS) bench $(SELECTED)

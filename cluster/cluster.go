@@ -66,8 +66,6 @@ type Config struct {
 	AuditLog Disk
 	// OnSync, if set, receives the duration of each synced append to the Raft log.
 	OnSync func(time.Duration)
-	// BeforeWrite, if set, is called before each write of the Raft log, and counts as part of it.
-	BeforeWrite func()
 	// Distant reports whether a member is in another datacenter and takes compressed streams.
 	// Default: none is.
 	Distant func(member string) bool

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/inject"
 )
 
 // Raft identifies an entry by its index and term. Nodes that return with old disks use both again
@@ -75,6 +76,8 @@ const (
 	keptMilestones = 256
 )
 
+func milestoneLimit() int { return inject.Size("milestones", keptMilestones) }
+
 func (m milestone) name() fsm.Name {
 	return fsm.Open(fmt.Sprintf("%s%d-%d", milestonePrefix, m.Term, m.After))
 }
@@ -104,7 +107,7 @@ func addMilestone(s *fsm.State, term, after uint64) []fsm.Change {
 	value = binary.BigEndian.AppendUint64(value, uint64(time.Now().UnixNano()))
 	changes := []fsm.Change{{Name: milestone{Term: term, After: after}.name(), Value: value}}
 	existing := milestonesOf(s)
-	for _, old := range existing[:max(0, len(existing)+1-keptMilestones)] {
+	for _, old := range existing[:max(0, len(existing)+1-milestoneLimit())] {
 		changes = append(changes, fsm.Change{Name: old.name()})
 	}
 	return changes
@@ -119,7 +122,7 @@ type history struct {
 
 // hasPassed reports whether the history must contain a milestone, unless the two have diverged.
 func (h history) hasPassed(m milestone) bool {
-	if len(h.Milestones) >= keptMilestones && m.Index < h.Milestones[0].Index {
+	if len(h.Milestones) >= milestoneLimit() && m.Index < h.Milestones[0].Index {
 		return false // it has been deleted
 	}
 	inAnotherTerm := h.Term != 0 && h.Term != m.Term

@@ -73,6 +73,7 @@ func (a *applier) ApplyBatch(logs []*raft.Log) []any {
 	a.position.advance(idOf(logs[len(logs)-1]))
 	results := append(make([]any, seen, len(logs)), a.FSM.ApplyBatch(logs[seen:])...)
 	a.outcomes.applied(logs, results, a.State())
+	inject.Reached("entries applied", logs[seen:])
 	return results
 }
 
@@ -81,6 +82,7 @@ func (a *applier) Snapshot() (raft.FSMSnapshot, error) {
 	if a.ahead {
 		return nil, raft.ErrNothingNewToSnapshot
 	}
+	inject.Reached("taking a snapshot")
 	return a.FSM.Snapshot()
 }
 
@@ -172,7 +174,9 @@ func (n *Node) raftConfig() *raft.Config {
 	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = n.silence(), n.election(), n.cfg.Election
 	c.ShutdownOnRemove = false
 	c.NoLegacyTelemetry = true
-	c.SnapshotThreshold, c.TrailingLogs = 1<<15, 1<<14
+	c.SnapshotThreshold = inject.Size[uint64]("snapshot threshold", 1<<15)
+	c.SnapshotInterval = inject.Size("snapshot interval", c.SnapshotInterval)
+	c.TrailingLogs = inject.Size[uint64]("trailing entries", 1<<14)
 	if n.cfg.tune != nil {
 		n.cfg.tune(c)
 	}
@@ -231,6 +235,7 @@ func (n *Node) runInstance(ctx context.Context, inst *instance) (mend func() err
 	for ctx.Err() == nil {
 		if term := inst.leads(); term != 0 {
 			if n.lead(ctx, inst, term) {
+				inject.Reached("Raft restart after a transfer")
 				return func() error { return nil }
 			}
 			continue
@@ -246,6 +251,7 @@ func (n *Node) runInstance(ctx context.Context, inst *instance) (mend func() err
 			return func() error { return n.recover(r) }
 		case <-look:
 			if look = nil; n.tailDiverges() {
+				inject.Reached("Raft restart after a snapshot")
 				return n.dropLog
 			}
 		}

@@ -67,6 +67,7 @@ func (n *Node) lead(ctx context.Context, inst *instance, term uint64) (stuck boo
 	defer n.leadership.Store(nil)
 	defer inst.wire.repeats.newest.set(0)
 	n.log.Info("elected", "term", term)
+	inject.Reached("elected", term)
 	t.inquire()
 	err := t.govern(ctx)
 	if ctx.Err() != nil {

@@ -121,7 +121,7 @@ func departure(members []member, m *member, wanted []Member) change {
 	case stays && (!wanted[i].Replica || !m.votes()):
 		return change{}
 	case m.self:
-		if _, err := successor(staying(members, wanted), ""); err != nil {
+		if _, err := successorOfLeaver(members, wanted); err != nil {
 			return change{id: m.ID, hindered: "no other member can become leader: each is sealed, unreachable, leaving or not a voter"}
 		}
 		return change{what: resign, id: m.ID}
@@ -131,6 +131,21 @@ func departure(members []member, m *member, wanted []Member) change {
 		return change{what: demote, id: m.ID}
 	}
 	return change{what: remove, id: m.ID}
+}
+
+// successorOfLeaver includes sealed voters if the leader is sealed too. A removed leader rejects
+// key shares, so nobody could unseal the cluster otherwise.
+func successorOfLeaver(members []member, wanted []Member) (raft.Server, error) {
+	others := staying(members, wanted)
+	to, err := successor(others, "")
+	isReady := slices.ContainsFunc(members, func(m member) bool { return m.self && m.ready })
+	if err == nil || isReady || inject.Off("sealed-successor") {
+		return to, err
+	}
+	for i := range others {
+		others[i].ready = true
+	}
+	return successor(others, "")
 }
 
 // staying returns the members that may keep a vote. Any other would resign again as the leader.

@@ -91,7 +91,7 @@ func Open(cfg Config) (*Node, error) {
 	n.brokenLinks.Store(new([]link))
 	var err error
 	// The log comes first: another process that uses it may be writing a snapshot.
-	n.store, err = store.Open(store.Options{Path: filepath.Join(cfg.Dir, "raft.db"), Fatal: cfg.Fatal, MakeRoom: cfg.MakeRoom, OnSync: cfg.OnSync, BeforeWrite: cfg.BeforeWrite})
+	n.store, err = store.Open(store.Options{Path: filepath.Join(cfg.Dir, "raft.db"), Fatal: cfg.Fatal, MakeRoom: cfg.MakeRoom, OnSync: cfg.OnSync})
 	if err != nil {
 		return nil, err
 	}

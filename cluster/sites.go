@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/cluster/placement"
 	"github.com/conclave-secrets/conclave/internal/backoff"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/inject"
 )
 
 // This file gives package placement what it has none of: the members' reports, and time.
@@ -54,7 +55,7 @@ func (h memberHistory) observe(members []member, wanted []Member, commit uint64)
 		w := wanted[i]
 		n := placement.Node{
 			ID: w.ID, Datacenter: w.Datacenter, Zone: w.Zone, Replica: w.Replica, Preferred: w.Preferred,
-			Voter: m.votes(), Leader: m.self, CaughtUp: m.fresh() && m.index+caughtUp >= commit,
+			Voter: m.votes(), Leader: m.self, CaughtUp: m.fresh() && m.index+inject.Size[uint64]("caught up", caughtUp) >= commit,
 		}
 		past, known := h[w.ID]
 		if m.fresh() || !known {

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/inject"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
@@ -61,6 +62,9 @@ func (n *Node) notLeading() error {
 // serveTransfer carries out a transfer that somebody has asked for.
 func (t *leadership) serveTransfer(ctx context.Context, req transfer) error {
 	to, err := t.node.successor(t.survey(), req.to)
+	if err != nil && req.to == "" {
+		to, err = successorOfLeaver(t.survey(), t.node.roster())
+	}
 	if err != nil {
 		req.result <- err
 		return nil
@@ -108,6 +112,7 @@ func (t *leadership) transferBeforeStop() {
 
 func (t *leadership) transferTo(to raft.Server) error {
 	t.node.log.Info("transferring leadership", "to", to.ID)
+	inject.Reached("transferring leadership", nameOf(to.ID))
 	// What is under way now would have an unknown outcome.
 	defer t.node.queue.hold(t.node.election() / 4)()
 	if err := t.instance.LeadershipTransferToServer(to.ID, to.Address).Error(); err != nil {

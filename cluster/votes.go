@@ -78,7 +78,11 @@ func (n *Node) defersToNewerLog(inst *instance, candidate Position) bool {
 	if !n.isStarting(inst) || inject.Off("newest-log-first") {
 		return false
 	}
-	return n.comparisons.knowsNewerVoter(candidate)
+	defers := n.comparisons.knowsNewerVoter(candidate)
+	if defers {
+		inject.Reached("deferral")
+	}
+	return defers
 }
 
 // postponesFirstElection reports whether a starting node must not become a candidate yet. A node
@@ -113,6 +117,7 @@ func (g *gate) standIfDemotionIsOpen() {
 		return
 	}
 	if g.inst.State() == raft.Follower && g.node.hasUnappliedConfiguration(g.inst) {
+		inject.Reached("demoted candidate")
 		g.inst.wire.Prompt(g.ctx, &raft.TimeoutNowRequest{RPCHeader: header(g.inst.id)})
 	}
 }

@@ -83,7 +83,7 @@ func (c *Core) Init(ctx context.Context, f InitConfig) (*conclavev1.InitResponse
 		Changes: []fsm.Change{
 			open(state.OpenEpoch, binary.BigEndian.AppendUint64(nil, 1)), open(state.OpenCluster, []byte(cluster)),
 			open(state.OpenCA, f.Authority.Certificate()), open(state.OpenParams, params.Marshal()), open(state.OpenKeyring, wrapped),
-			open(state.OpenMembers+f.Member.Id, first), open(state.OpenFormat, state.EncodeFormat(member.NewestFormat)),
+			open(state.OpenMembers+f.Member.Id, first), open(state.OpenFormat, state.EncodeFormat(member.OwnFormat())),
 		},
 	}
 	if verdict, err := c.node.Propose(ctx, begin); err != nil || !verdict.Committed() {

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"errors"
+	"io"
 	"net"
 	"os"
 	"time"
@@ -55,7 +56,11 @@ func (thisMachine) Allocate(f *os.File, size int64) error {
 	return nil
 }
 
-func (thisMachine) AwaitDisk() {}
+// Evict ignores the errors of file systems that take no advice.
+func (thisMachine) Evict(f *os.File) {
+	_ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED)
+	_, _ = io.Copy(io.Discard, f) // bbolt would read it back one page at a time
+}
 
 func (thisMachine) Engines() []engine.Engine { return nil }
 

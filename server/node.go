@@ -45,6 +45,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/consolelink"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/fsync"
+	"github.com/conclave-secrets/conclave/internal/inject"
 	"github.com/conclave-secrets/conclave/internal/outbound"
 	"github.com/conclave-secrets/conclave/server/features"
 	"github.com/conclave-secrets/conclave/server/machine"
@@ -137,6 +138,9 @@ func newNode(m machine.Machine, cfg *Config, id *identity, metrics prometheus.Ga
 	if n.reserve, err = openReserve(m, id.ID, cfg.DataDir, logger); err != nil {
 		return nil, err
 	}
+	if err := evictLogs(m, cfg.DataDir); err != nil {
+		return nil, err
+	}
 	n.tls = mtls.New(id.succession.Current, certificate)
 	n.tls.Trust(id.succession.Trusted()...)
 	n.state = fsm.New(fsm.Options{Signer: &signer{n.tls, id}, Logger: logger, Fatal: fatal})
@@ -147,10 +151,9 @@ func newNode(m machine.Machine, cfg *Config, id *identity, metrics prometheus.Ga
 	if err != nil {
 		return nil, err
 	}
-	observeAudit := n.observeSyncs("audit")
 	n.audit, err = audit.Open(audit.Options{
 		Dir: filepath.Join(cfg.DataDir, "audit"), Node: id.ID, Cluster: id.Cluster, MakeRoom: n.reserve.release, Logger: logger,
-		SegmentBytes: cfg.audit.segmentBytes(), OnSync: func(d time.Duration) { m.AwaitDisk(); observeAudit(d) },
+		SegmentBytes: inject.Size("audit segment", cfg.audit.segmentBytes()), OnSync: n.observeSyncs("audit"),
 	})
 	if err != nil {
 		return nil, err
@@ -188,7 +191,7 @@ func newNode(m machine.Machine, cfg *Config, id *identity, metrics prometheus.Ga
 		Ready: func() bool { return !n.core.Sealed() }, Stay: n.core.Ordered, Jobs: n.core.Jobs(), Logger: logger, Fatal: fatal,
 		Holder: divergenceHolder{n}, MakeRoom: n.reserve.release, Full: n.reserve.full.Load, Timing: cluster.Timing{Election: cfg.electionTimeout},
 		Distant: n.distant, CatchUpRate: cfg.CatchUpMbps * 1e6 / 8, AuditLog: n.audit, OnSync: n.observeSyncs("raft"),
-		Wall: m.Wall, Uptime: m.Uptime, BeforeWrite: m.AwaitDisk,
+		Wall: m.Wall, Uptime: m.Uptime,
 	})
 	if err != nil {
 		return nil, errors.Join(err, listener.Close())

@@ -150,7 +150,7 @@ func (s *setup) found(ctx context.Context, in *conclavev1.InitRequest) (*birth, 
 	b := &birth{
 		init: in, authority: a, member: s.cfg.place(),
 		identity: &identity{
-			Format: member.NewestFormat, Cluster: a.Cluster(), ID: s.cfg.NodeID, Incarnation: 1, GossipKey: member.NewGossipKey(),
+			Format: member.OwnFormat(), Cluster: a.Cluster(), ID: s.cfg.NodeID, Incarnation: 1, GossipKey: member.NewGossipKey(),
 		},
 	}
 	if b.seals, err = s.cfg.sealsConfig().TestForInit(ctx, a.Cluster(), s.cfg.NodeID, in.Seals); err != nil {
@@ -227,7 +227,7 @@ func (s *setup) joinWith(ctx context.Context, token member.JoinToken) (*birth, e
 	}
 	p := s.cfg.place()
 	out, err := s.ask(ctx, token, &conclavev1.JoinRequest{
-		Secret: token.Secret, NodeId: s.cfg.NodeID, CertificateRequest: request, Format: member.NewestFormat,
+		Secret: token.Secret, NodeId: s.cfg.NodeID, CertificateRequest: request, Format: member.OwnFormat(),
 		PeerAddress: p.PeerAddress, ApiAddress: p.ApiAddress, GossipAddress: p.GossipAddress, HttpAddress: p.HttpAddress,
 		Datacenter: p.Datacenter, Zone: p.Zone, Replica: s.cfg.Replica,
 	})

@@ -213,6 +213,7 @@ func (s *Store) replay() error {
 	if s.stable.mark == (mark{}) {
 		return nil
 	}
+	defer inject.During("replay")()
 	logs, err := s.readJournal()
 	if err != nil {
 		return err

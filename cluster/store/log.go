@@ -118,6 +118,7 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 		s.onSync(time.Since(began))
 	}
 	s.recent.add(logs) // not before: an entry that was never stored must not be found
+	inject.Reached("entries stored", logs)
 	return nil
 }
 
@@ -129,6 +130,7 @@ const deleteStep = 1000
 // leaves no hole in the log, on which Raft would not start: the newest entries go from the end,
 // others from the beginning.
 func (s *Store) DeleteRange(lo, hi uint64) error {
+	inject.Reached("deleting entries", lo, hi)
 	s.recent.clear()
 	for {
 		first, err := s.FirstIndex()

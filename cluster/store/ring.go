@@ -185,6 +185,7 @@ func (r *ring) append(rec record) error {
 	fits := min(count, r.sectors-place) * sectorSize
 	_, err := r.file.WriteAt(r.framed[:fits], int64(place*sectorSize))
 	if rest := r.framed[fits:]; err == nil && len(rest) > 0 {
+		inject.Reached("journal wrap")
 		_, err = r.file.WriteAt(rest, 0)
 	}
 	if err == nil {
@@ -275,6 +276,7 @@ func decodeRing(im image, m mark, term, stored uint64) ([]*raft.Log, error) {
 	}
 	end := newest + 1
 	if b, _ := im.before(end); b == nil {
+		inject.Reached("torn journal record")
 		_, number, _ := header(im.at(newest))
 		end = newest - min(number, newest)
 	}

@@ -123,6 +123,7 @@ func (s *Store) save() error {
 	err := s.write(s.putStable)
 	if err == nil {
 		s.stable.savedTerm.Store(s.stable.term)
+		inject.Reached("term stored", s.stable.term)
 	}
 	return err
 }
@@ -172,7 +173,12 @@ func (s *Store) Set(key, value []byte) error {
 	s.stable.mu.Lock()
 	defer s.stable.mu.Unlock()
 	s.stable.voteTerm, s.stable.candidate = s.stable.voting, append([]byte(nil), value...)
-	return s.save()
+	inject.Reached("voting", s.stable.voteTerm, value)
+	if err := s.save(); err != nil {
+		return err
+	}
+	inject.Reached("vote stored")
+	return nil
 }
 
 // GetUint64 returns the current term or the term of the last vote.

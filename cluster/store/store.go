@@ -49,8 +49,6 @@ type Options struct {
 	MakeRoom func() bool
 	// OnSync, if set, receives the duration of each append, including its sync.
 	OnSync func(time.Duration)
-	// BeforeWrite, if set, is called before each write, and counts as part of it.
-	BeforeWrite func()
 }
 
 // Store is a raft.LogStore and a raft.StableStore.
@@ -61,11 +59,10 @@ type Store struct {
 	room  func() bool
 	err   atomic.Pointer[error] // why nothing works any more
 
-	writing     lock         // of bolt
-	reading     sync.RWMutex // held by readers, and by who must have none
-	monitor     stall.Monitor
-	onSync      func(time.Duration)
-	beforeWrite func()
+	writing lock         // of bolt
+	reading sync.RWMutex // held by readers, and by who must have none
+	monitor stall.Monitor
+	onSync  func(time.Duration)
 
 	recent  cache
 	stable  stable
@@ -106,11 +103,12 @@ func Open(o Options) (*Store, error) {
 		_ = d.Close()
 		return nil, fmt.Errorf("open the Raft log: %w", err)
 	}
-	s, err := open(d, ring{file: dataFile{f}, sectors: ringSectors}, o)
+	s, err := open(d, ring{file: dataFile{f}, sectors: inject.Size[uint64]("journal", ringSectors)}, o)
 	if err != nil {
 		_, _ = f.Close(), d.Close()
 		return nil, err
 	}
+	inject.Reached("log opened", s)
 	return s, fsync.Dir(filepath.Dir(o.Path))
 }
 
@@ -141,8 +139,8 @@ func openBolt(path string, readOnly bool) (disk, error) {
 func journalPath(path string) string { return strings.TrimSuffix(path, ".db") + ".journal" }
 
 func open(d disk, r ring, o Options) (*Store, error) {
-	s := &Store{disk: d, path: o.Path, fatal: o.Fatal, room: o.MakeRoom, onSync: o.OnSync, beforeWrite: o.BeforeWrite, writing: make(lock, 1)}
-	s.journal = journal{appending: make(lock, 1), ring: r, piece: pieceSectors}
+	s := &Store{disk: d, path: o.Path, fatal: o.Fatal, room: o.MakeRoom, onSync: o.OnSync, writing: make(lock, 1)}
+	s.journal = journal{appending: make(lock, 1), ring: r, piece: inject.Size[uint64]("journal piece", pieceSectors)}
 	if err := s.attempt(s.load); err != nil {
 		return nil, err
 	}
@@ -244,12 +242,11 @@ func (s *Store) attempt(change func() error) error {
 	if !inject.Off("hung-disk") {
 		defer s.monitor.Begin()()
 	}
-	if s.beforeWrite != nil {
-		s.beforeWrite()
-	}
 	err := protect(change)
 	for fault.NoSpace(err) && s.room != nil && s.room() {
-		err = protect(change)
+		if err = protect(change); err == nil {
+			inject.Reached("ENOSPC recovered")
+		}
 	}
 	return cmp.Or(err, s.failed())
 }

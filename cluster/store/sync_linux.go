@@ -3,8 +3,7 @@ package store
 import (
 	"io/fs"
 	"os"
-
-	"golang.org/x/sys/unix"
+	"syscall"
 )
 
 // dataFile is a file whose syncs leave out the time of its last change.
@@ -12,10 +11,10 @@ type dataFile struct{ *os.File }
 
 func (f dataFile) Sync() error {
 	for {
-		switch err := unix.Fdatasync(int(f.Fd())); err {
+		switch err := syscall.Fdatasync(int(f.Fd())); err {
 		case nil:
 			return nil
-		case unix.EINTR:
+		case syscall.EINTR:
 		default:
 			return &fs.PathError{Op: "sync", Path: f.Name(), Err: err}
 		}

@@ -74,6 +74,7 @@ func (t *Transport) take(
 	if _, err := spool.Seek(0, io.SeekStart); err != nil {
 		return nil, err
 	}
+	defer inject.During("snapshot installation")()
 	return t.hand(req, spool)
 }
 
@@ -122,6 +123,9 @@ func (t *Transport) hand(req *raft.InstallSnapshotRequest, data io.Reader) (*raf
 	select {
 	case r := <-taken:
 		resp, _ := r.Response.(*raft.InstallSnapshotResponse)
+		if resp != nil && resp.Success {
+			inject.Reached("snapshot installed")
+		}
 		return resp, r.Error
 	case <-t.ctx.Done():
 		return nil, raft.ErrTransportShutdown

@@ -34,7 +34,7 @@ const product = "./cmd/conclave"
 var (
 	plain        = sync.OnceValues(func() (string, error) { return compile("plain", product, nil) })
 	instrumented = sync.OnceValues(func() (string, error) { return compile("instrumented", product, instrumentedFlags) })
-	simulation   = sync.OnceValues(func() (string, error) { return compile("instrumented", "./e2e/simulation/history", instrumentedFlags) })
+	simulation   = sync.OnceValues(func() (string, error) { return compile("instrumented", "./e2e/simulation/history", simulationFlags) })
 )
 
 // Binary returns the path of a build, which is brought up to date once in each process.
@@ -128,6 +128,11 @@ func instrumentedFlags(dir string) ([]string, error) {
 		return nil, err
 	}
 	return instrument.Flags(dir, replace)
+}
+
+func simulationFlags(dir string) ([]string, error) {
+	flags, err := instrumentedFlags(dir)
+	return append(flags, instrument.ReplayFlag), err
 }
 
 // HasTest reports whether a directory of the module has the test that a name or a subtest's name

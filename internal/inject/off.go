@@ -21,3 +21,15 @@ func Point(_, _ string) {}
 
 // Shortened returns a waiting time that tests can shorten. It is unchanged in this build.
 func Shortened(d time.Duration) time.Duration { return d }
+
+// Simulate exists in this build for the same reason as Set.
+func Simulate(Simulation) { panic("inject.Simulate needs the build tag faults") }
+
+// Size returns a constant that the simulation can change. It is unchanged in this build.
+func Size[T integer](_ string, shipped T) T { return shipped }
+
+// Reached tells the simulation of a transition. It does nothing in this build.
+func Reached(string, ...any) {}
+
+// During tells the simulation of an activity that it can interrupt. It does nothing in this build.
+func During(string) (end func()) { return func() {} }

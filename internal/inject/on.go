@@ -71,3 +71,31 @@ var speedup = sync.OnceValue(func() time.Duration {
 	n, _ := strconv.Atoi(os.Getenv("CONCLAVE_SPEEDUP"))
 	return time.Duration(max(n, 1))
 })
+
+var simulation Simulation
+
+// Simulate must be called before the first node starts.
+func Simulate(s Simulation) { simulation = s }
+
+// Size returns the simulation's value of a constant, or else the shipped one.
+func Size[T integer](name string, shipped T) T {
+	if simulation == nil {
+		return shipped
+	}
+	return T(simulation.Size(name, int64(shipped)))
+}
+
+// Reached tells the simulation of a transition, with the details that its checkers need.
+func Reached(transition string, details ...any) {
+	if simulation != nil {
+		simulation.Reached(transition, details)
+	}
+}
+
+// During tells the simulation of an activity that it can interrupt.
+func During(activity string) (end func()) {
+	if simulation == nil {
+		return func() {}
+	}
+	return simulation.During(activity)
+}

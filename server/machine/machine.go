@@ -36,9 +36,8 @@ type Machine interface {
 	Space(dir string) (free, size int64, err error)
 	// Allocate takes space from the disk for a file.
 	Allocate(f *os.File, size int64) error
-	// AwaitDisk is called with each write of the Raft log and each sync of the audit log. A real
-	// disk delays the system call instead.
-	AwaitDisk()
+	// Evict removes a synced file from the page cache.
+	Evict(f *os.File)
 
 	// Engines returns the kinds of mounts that the node has besides the built-in ones.
 	Engines() []engine.Engine

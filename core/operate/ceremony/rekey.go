@@ -216,6 +216,7 @@ func (s *Store) offerNext(ctx context.Context, id, shares string) error {
 		return err
 	}
 	defer root.Wipe()
+	defer inject.During("rekey")()
 	return s.offer(ctx, root)
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/inject"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 	"github.com/conclave-secrets/conclave/internal/upgrade"
 )
@@ -18,6 +19,9 @@ import (
 // NewestFormat is the newest storage format that this version supports. A cluster has the newest
 // format that all its members and its follower cluster support.
 const NewestFormat = upgrade.NewestFormat
+
+// OwnFormat returns NewestFormat. In the simulation, a node can stand in for an earlier version.
+func OwnFormat() uint32 { return inject.Size[uint32]("format", NewestFormat) }
 
 // CheckFormat refuses a node that would misread what is stored here. Versions of format 1 do not
 // say what they know.
@@ -43,7 +47,7 @@ func (s *Store) raiseFormat(ctx context.Context, _ uint64) error {
 		newest := s.host.State()
 		stored, _ := newest.Get(fsm.Open(state.OpenFormat))
 		current := state.FormatIn(stored.Value)
-		if current >= NewestFormat {
+		if current >= OwnFormat() {
 			return nil
 		}
 		ofMembers, err := s.askFormat(ctx, newest, 0)
@@ -82,7 +86,7 @@ func RestartFormatVote(tx *state.Tx) {
 // askFormat returns the newest format that all members know. The one to adopt, unless it is 0, has
 // been adopted by all when there is no error.
 func (s *Store) askFormat(ctx context.Context, newest *fsm.State, adopt uint32) (uint32, error) {
-	in, known := &peerv1.FormatRequest{Adopt: adopt}, uint32(NewestFormat)
+	in, known := &peerv1.FormatRequest{Adopt: adopt}, OwnFormat()
 	for server := range All(newest) {
 		ask := s.Format
 		if server != ServerID(s.cfg.ID, s.cfg.Incarnation) {
@@ -101,14 +105,15 @@ func (s *Store) askFormat(ctx context.Context, newest *fsm.State, adopt uint32) 
 
 // Format answers the leader, which asks what format this node knows.
 func (s *Store) Format(_ context.Context, leader string, in *peerv1.FormatRequest) (*peerv1.FormatResponse, error) {
-	out := &peerv1.FormatResponse{Newest: NewestFormat}
+	out := &peerv1.FormatResponse{Newest: OwnFormat()}
 	switch {
 	case in.Adopt == 0:
 		return out, nil
-	case in.Adopt > NewestFormat:
-		return nil, fault.New(fault.Precondition, "this version supports formats up to %d", NewestFormat)
+	case in.Adopt > out.Newest:
+		return nil, fault.New(fault.Precondition, "this version supports formats up to %d", out.Newest)
 	case leader != s.host.Node().Leader():
 		return nil, domain.ErrMoved
 	}
+	defer inject.During("format rise")()
 	return out, s.cfg.AdoptFormat(in.Adopt)
 }

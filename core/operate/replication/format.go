@@ -22,10 +22,10 @@ import (
 // continue if the format is not the newest.
 func (s *Store) FollowerVote() (format uint32, reason string) {
 	if _, paired := s.host.State().Get(fsm.Open(state.OpenPaired)); !paired {
-		return member.NewestFormat, ""
+		return member.OwnFormat(), ""
 	}
 	err := s.read(func(v *state.View, r *peerv1.PairRecord) error {
-		format = member.NewestFormat
+		format = member.OwnFormat()
 		if leads(r.Role) && len(r.PartnerKey) > 0 {
 			status := s.describe(v, r, s.host.Node().Now())
 			format, reason = status.PartnerFormat, status.FormatWait
@@ -53,7 +53,7 @@ func describeFormats(out *conclavev1.ReplicationStatus, own, partner uint32) {
 	if problem := upgrade.FormatProblem(out); problem != "" {
 		out.Connected, out.Problem = false, problem
 	}
-	if own < member.NewestFormat && out.Role != roleNames[follower] {
+	if own < member.OwnFormat() && out.Role != roleNames[follower] {
 		out.FormatWait = upgrade.FollowerWarning(out)
 	}
 }

@@ -31,7 +31,7 @@ func (u *Unsealer) RequestKeys(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	request := &peerv1.HandoverRequest{PublicKey: receiver.PublicKey(), Epoch: u.cfg.FSM.State().Epoch(), Format: member.NewestFormat}
+	request := &peerv1.HandoverRequest{PublicKey: receiver.PublicKey(), Epoch: u.cfg.FSM.State().Epoch(), Format: member.OwnFormat()}
 	answer, err := u.cfg.Peers.Handover(ctx, leader, request)
 	if fault.Is(err, fault.Sealed) {
 		u.leaderSealed.CompareAndSwap(nil, new(time.Now()))

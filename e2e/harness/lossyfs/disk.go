@@ -25,6 +25,8 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fs"
 	"github.com/hanwen/go-fuse/v2/fuse"
+
+	"github.com/conclave-secrets/conclave/e2e/harness/inode"
 )
 
 // Disk is a mounted file system.
@@ -35,7 +37,7 @@ type Disk struct {
 	alive  *os.File  // undo waits for its other end
 
 	mu      sync.RWMutex
-	root    *inode
+	root    *inode.Inode
 	lastIno uint64
 	pages   int64 // in use
 	limit   int64 // pages; 0 means no limit
@@ -77,7 +79,7 @@ func (d *Disk) mount() error {
 			ExplicitDataCacheControl: true, MaxWrite: 1 << 20,
 		},
 		EntryTimeout: &forever, AttrTimeout: &forever,
-		RootStableAttr: &fs.StableAttr{Ino: d.root.ino},
+		RootStableAttr: &fs.StableAttr{Ino: d.root.Number},
 	})
 	if err != nil {
 		return fmt.Errorf("mount a lossy disk: %w", err)
@@ -126,21 +128,21 @@ func (d *Disk) LosePower(survives func() bool) error {
 	}
 	d.mu.Lock()
 	d.pages = 0
-	d.revert(d.root, survives, map[*inode]bool{})
+	d.revert(d.root, survives, map[*inode.Inode]bool{})
 	d.mu.Unlock()
 	return d.mount()
 }
 
-func (d *Disk) revert(n *inode, survives func() bool, seen map[*inode]bool) {
-	n.links++
+func (d *Disk) revert(n *inode.Inode, survives func() bool, seen map[*inode.Inode]bool) {
+	n.Links++
 	if seen[n] {
 		return
 	}
 	seen[n] = true
-	n.links = 1
-	n.revert(survives)
-	d.pages += int64(len(n.seen.pages))
-	for _, child := range n.seen.entries {
+	n.Links = 1
+	n.LosePower(survives)
+	d.pages += int64(len(n.Seen.Pages))
+	for _, child := range n.Seen.Entries {
 		d.revert(child, survives, seen)
 	}
 }
@@ -167,7 +169,7 @@ func (d *Disk) Syncs() int64 { return d.syncs.Load() }
 func (d *Disk) Limit(bytes int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.limit = bytes / pageSize
+	d.limit = bytes / inode.PageSize
 }
 
 // Hang makes every read, write and sync wait for Resume. Even a killed process ends only then, as
@@ -198,21 +200,15 @@ func (d *Disk) wait() {
 	}
 }
 
-func (d *Disk) newInode(mode uint32) *inode {
+func (d *Disk) newInode(mode uint32) *inode.Inode {
 	d.lastIno++
-	n := &inode{ino: d.lastIno, mode: mode, links: 1, mtime: time.Now(), dirty: map[int64]bool{}}
-	for _, c := range []*content{&n.seen, &n.synced} {
-		if n.isDir() {
-			c.entries = map[string]*inode{}
-		} else {
-			c.pages = map[int64]*[pageSize]byte{}
-		}
-	}
+	n := inode.New(mode)
+	n.Number = d.lastIno
 	return n
 }
 
 // sync saves a file or directory, or loses the changes when syncs are to fail.
-func (d *Disk) sync(n *inode) syscall.Errno {
+func (d *Disk) sync(n *inode.Inode) syscall.Errno {
 	d.wait()
 	d.syncs.Add(1)
 	// The timers of Go are up to a millisecond late.
@@ -224,9 +220,9 @@ func (d *Disk) sync(n *inode) syscall.Errno {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if errno := syscall.Errno(d.syncError.Load()); errno != 0 {
-		clear(n.dirty)
+		n.FailSync()
 		return errno
 	}
-	n.sync()
+	n.Sync()
 	return 0
 }

@@ -11,13 +11,15 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fs"
 	"github.com/hanwen/go-fuse/v2/fuse"
+
+	"github.com/conclave-secrets/conclave/e2e/harness/inode"
 )
 
 // node shows an inode to FUSE.
 type node struct {
 	fs.Inode
 	disk  *Disk
-	inode *inode
+	inode *inode.Inode
 }
 
 // handle is an open file. Files opened for synchronous writing sync each write.
@@ -31,21 +33,21 @@ var _ = []any{
 	fs.NodeFsyncer(&node{}), fs.NodeFlusher(&node{}), fs.NodeAllocater(&node{}), fs.NodeStatfser(&node{}),
 }
 
-func (n *node) child(ctx context.Context, in *inode, out *fuse.EntryOut) *fs.Inode {
-	in.fill(&out.Attr)
-	return n.NewInode(ctx, &node{disk: n.disk, inode: in}, fs.StableAttr{Mode: in.kind(), Ino: in.ino})
+func (n *node) child(ctx context.Context, in *inode.Inode, out *fuse.EntryOut) *fs.Inode {
+	fill(in, &out.Attr)
+	return n.NewInode(ctx, &node{disk: n.disk, inode: in}, fs.StableAttr{Mode: in.Kind(), Ino: in.Number})
 }
 
-func (n *inode) fill(a *fuse.Attr) {
-	a.Ino, a.Mode, a.Nlink, a.Uid, a.Gid = n.ino, n.mode, n.links, n.uid, n.gid
-	a.Size, a.Blocks, a.Blksize = uint64(n.seen.size), uint64(len(n.seen.pages))*pageSize/512, pageSize
-	a.SetTimes(&n.mtime, &n.mtime, &n.mtime)
+func fill(n *inode.Inode, a *fuse.Attr) {
+	a.Ino, a.Mode, a.Nlink, a.Uid, a.Gid = n.Number, n.Mode, n.Links, n.UID, n.GID
+	a.Size, a.Blocks, a.Blksize = uint64(n.Seen.Size), uint64(len(n.Seen.Pages))*inode.PageSize/512, inode.PageSize
+	a.SetTimes(&n.Modified, &n.Modified, &n.Modified)
 }
 
 func (n *node) Lookup(ctx context.Context, name string, out *fuse.EntryOut) (*fs.Inode, syscall.Errno) {
 	n.disk.mu.RLock()
 	defer n.disk.mu.RUnlock()
-	in := n.inode.seen.entries[name]
+	in := n.inode.Seen.Entries[name]
 	if in == nil {
 		return nil, syscall.ENOENT
 	}
@@ -56,9 +58,9 @@ func (n *node) Readdir(context.Context) (fs.DirStream, syscall.Errno) {
 	n.disk.mu.RLock()
 	defer n.disk.mu.RUnlock()
 	var list []fuse.DirEntry
-	for _, name := range slices.Sorted(maps.Keys(n.inode.seen.entries)) {
-		in := n.inode.seen.entries[name]
-		list = append(list, fuse.DirEntry{Name: name, Ino: in.ino, Mode: in.kind()})
+	for _, name := range slices.Sorted(maps.Keys(n.inode.Seen.Entries)) {
+		in := n.inode.Seen.Entries[name]
+		list = append(list, fuse.DirEntry{Name: name, Ino: in.Number, Mode: in.Kind()})
 	}
 	return fs.NewListDirStream(list), 0
 }
@@ -66,7 +68,7 @@ func (n *node) Readdir(context.Context) (fs.DirStream, syscall.Errno) {
 func (n *node) Getattr(_ context.Context, _ fs.FileHandle, out *fuse.AttrOut) syscall.Errno {
 	n.disk.mu.RLock()
 	defer n.disk.mu.RUnlock()
-	n.inode.fill(&out.Attr)
+	fill(n.inode, &out.Attr)
 	return 0
 }
 
@@ -74,35 +76,35 @@ func (n *node) Setattr(_ context.Context, _ fs.FileHandle, in *fuse.SetAttrIn, o
 	n.disk.mu.Lock()
 	defer n.disk.mu.Unlock()
 	if mode, ok := in.GetMode(); ok {
-		n.inode.mode = n.inode.kind() | mode&0o7777
+		n.inode.Mode = n.inode.Kind() | mode&0o7777
 	}
 	if uid, ok := in.GetUID(); ok {
-		n.inode.uid = uid
+		n.inode.UID = uid
 	}
 	if gid, ok := in.GetGID(); ok {
-		n.inode.gid = gid
+		n.inode.GID = gid
 	}
 	if size, ok := in.GetSize(); ok {
-		before := len(n.inode.seen.pages)
-		n.inode.truncate(int64(size))
-		n.disk.pages += int64(len(n.inode.seen.pages) - before)
+		before := len(n.inode.Seen.Pages)
+		n.inode.Truncate(int64(size))
+		n.disk.pages += int64(len(n.inode.Seen.Pages) - before)
 	}
 	if mtime, ok := in.GetMTime(); ok {
-		n.inode.mtime = mtime
+		n.inode.Modified = mtime
 	}
-	n.inode.fill(&out.Attr)
+	fill(n.inode, &out.Attr)
 	return 0
 }
 
 // add makes a new inode under a name.
-func (n *node) add(ctx context.Context, name string, mode uint32, out *fuse.EntryOut) (*inode, *fs.Inode) {
+func (n *node) add(ctx context.Context, name string, mode uint32, out *fuse.EntryOut) (*inode.Inode, *fs.Inode) {
 	n.disk.mu.Lock()
 	defer n.disk.mu.Unlock()
 	in := n.disk.newInode(mode)
 	if caller, ok := fuse.FromContext(ctx); ok {
-		in.uid, in.gid = caller.Uid, caller.Gid
+		in.UID, in.GID = caller.Uid, caller.Gid
 	}
-	n.inode.seen.entries[name] = in
+	n.inode.Seen.Entries[name] = in
 	return in, n.child(ctx, in, out)
 }
 
@@ -126,18 +128,18 @@ func (n *node) Mknod(ctx context.Context, name string, mode, _ uint32, out *fuse
 
 func (n *node) Symlink(ctx context.Context, target, name string, out *fuse.EntryOut) (*fs.Inode, syscall.Errno) {
 	in, child := n.add(ctx, name, syscall.S_IFLNK|0o777, out)
-	in.link = target
+	in.Target = target
 	return child, 0
 }
 
-func (n *node) Readlink(context.Context) ([]byte, syscall.Errno) { return []byte(n.inode.link), 0 }
+func (n *node) Readlink(context.Context) ([]byte, syscall.Errno) { return []byte(n.inode.Target), 0 }
 
 func (n *node) Link(ctx context.Context, target fs.InodeEmbedder, name string, out *fuse.EntryOut) (*fs.Inode, syscall.Errno) {
 	n.disk.mu.Lock()
 	defer n.disk.mu.Unlock()
 	in := target.(*node).inode
-	in.links++
-	n.inode.seen.entries[name] = in
+	in.Links++
+	n.inode.Seen.Entries[name] = in
 	return n.child(ctx, in, out), 0
 }
 
@@ -149,20 +151,20 @@ func (n *node) Unlink(_ context.Context, name string) syscall.Errno {
 }
 
 func (n *node) unlink(name string) {
-	in := n.inode.seen.entries[name]
+	in := n.inode.Seen.Entries[name]
 	if in == nil {
 		return
 	}
-	delete(n.inode.seen.entries, name)
-	if in.links--; in.links == 0 {
-		n.disk.pages -= int64(len(in.seen.pages))
+	delete(n.inode.Seen.Entries, name)
+	if in.Links--; in.Links == 0 {
+		n.disk.pages -= int64(len(in.Seen.Pages))
 	}
 }
 
 func (n *node) Rmdir(_ context.Context, name string) syscall.Errno {
 	n.disk.mu.Lock()
 	defer n.disk.mu.Unlock()
-	if len(n.inode.seen.entries[name].seen.entries) > 0 {
+	if len(n.inode.Seen.Entries[name].Seen.Entries) > 0 {
 		return syscall.ENOTEMPTY
 	}
 	n.unlink(name)
@@ -175,7 +177,7 @@ func (n *node) Rename(_ context.Context, name string, to fs.InodeEmbedder, newNa
 	n.disk.mu.Lock()
 	defer n.disk.mu.Unlock()
 	target := to.(*node)
-	in, old := n.inode.seen.entries[name], target.inode.seen.entries[newName]
+	in, old := n.inode.Seen.Entries[name], target.inode.Seen.Entries[newName]
 	switch {
 	case flags&^renameNoReplace != 0:
 		return syscall.EINVAL
@@ -183,12 +185,12 @@ func (n *node) Rename(_ context.Context, name string, to fs.InodeEmbedder, newNa
 		return syscall.EEXIST
 	case in == old:
 		return 0
-	case old != nil && old.isDir() && len(old.seen.entries) > 0:
+	case old != nil && old.IsDir() && len(old.Seen.Entries) > 0:
 		return syscall.ENOTEMPTY
 	}
 	target.unlink(newName)
-	delete(n.inode.seen.entries, name)
-	target.inode.seen.entries[newName] = in
+	delete(n.inode.Seen.Entries, name)
+	target.inode.Seen.Entries[newName] = in
 	return 0
 }
 
@@ -206,7 +208,7 @@ func (n *node) Read(_ context.Context, _ fs.FileHandle, to []byte, offset int64)
 	}
 	n.disk.mu.RLock()
 	defer n.disk.mu.RUnlock()
-	return fuse.ReadResultData(to[:n.inode.read(to, offset)]), 0
+	return fuse.ReadResultData(to[:n.inode.Read(to, offset)]), 0
 }
 
 func (n *node) Write(_ context.Context, h fs.FileHandle, data []byte, offset int64) (uint32, syscall.Errno) {
@@ -226,19 +228,14 @@ func (n *node) write(data []byte, offset int64) syscall.Errno {
 	n.disk.mu.Lock()
 	defer n.disk.mu.Unlock()
 	if n.disk.limit > 0 {
-		wanted := int64(0)
-		for i := offset / pageSize; i*pageSize < offset+int64(len(data)); i++ {
-			if n.inode.seen.pages[i] == nil {
-				wanted++
-			}
-		}
+		wanted := n.inode.MissingPages(offset, len(data))
 		if wanted > 0 && n.disk.pages+wanted > n.disk.limit {
 			return syscall.ENOSPC
 		}
 	}
-	before := len(n.inode.seen.pages)
-	n.inode.write(data, offset)
-	n.disk.pages += int64(len(n.inode.seen.pages) - before)
+	before := len(n.inode.Seen.Pages)
+	n.inode.Write(data, offset)
+	n.disk.pages += int64(len(n.inode.Seen.Pages) - before)
 	return 0
 }
 
@@ -258,9 +255,9 @@ func (n *node) Allocate(_ context.Context, _ fs.FileHandle, offset, size uint64,
 	if mode&^keepSize != 0 {
 		return syscall.EOPNOTSUPP
 	}
-	if end := int64(offset + size); mode == 0 && end > n.inode.seen.size {
-		n.inode.seen.size = end
-		n.inode.mtime = time.Now()
+	if end := int64(offset + size); mode == 0 && end > n.inode.Seen.Size {
+		n.inode.Seen.Size = end
+		n.inode.Modified = time.Now()
 	}
 	return 0
 }
@@ -270,9 +267,9 @@ func (n *node) Statfs(_ context.Context, out *fuse.StatfsOut) syscall.Errno {
 	defer n.disk.mu.RUnlock()
 	total := n.disk.limit
 	if total == 0 {
-		total = 1 << 30 / pageSize * 1024
+		total = 1 << 30 / inode.PageSize * 1024
 	}
 	free := max(0, total-n.disk.pages)
-	*out = fuse.StatfsOut{Blocks: uint64(total), Bfree: uint64(free), Bavail: uint64(free), Bsize: pageSize, Frsize: pageSize, NameLen: 255}
+	*out = fuse.StatfsOut{Blocks: uint64(total), Bfree: uint64(free), Bavail: uint64(free), Bsize: inode.PageSize, Frsize: inode.PageSize, NameLen: 255}
 	return 0
 }

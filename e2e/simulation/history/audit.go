@@ -14,7 +14,7 @@ func (w *world) checkAudit() {
 	requested, answered := map[string]bool{}, map[request]bool{}
 	for _, c := range w.clusters {
 		for _, disk := range c.disks() {
-			dir := filepath.Join(disk, "audit")
+			dir := filepath.Join(disk.Dir, "audit")
 			report, err := audit.Read(dir, func(r *audit.Record) error {
 				switch {
 				case !strings.HasPrefix(r.Path, "secret/data/ledger/"):

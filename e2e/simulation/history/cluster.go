@@ -2,16 +2,12 @@ package main
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"log/slog"
 	"os"
-	"path/filepath"
 	"slices"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -21,6 +17,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/crypto/ca"
+	"github.com/conclave-secrets/conclave/e2e/simulation/disk"
 	"github.com/conclave-secrets/conclave/server"
 )
 
@@ -33,37 +30,34 @@ type cluster struct {
 	config client.Config
 	keys   keys
 	// voters is their number when the cluster was last healthy, or less.
-	voters atomic.Int32
-	// hasSkew is set while a clock is wrong. G4 allows for one.
-	hasSkew atomic.Bool
+	voters int
+	// leader is the node that was elected last.
+	leader  *node
+	leaders map[uint64]*node // by term
+	// applied is the highest index that any node has applied.
+	applied         uint64
+	hasTwoHistories bool
 
-	mu      sync.Mutex
 	members []*node
 	created int
 	// formerDisks are those of removed and reverted nodes.
-	formerDisks []string
+	formerDisks []*disk.Disk
 }
 
 func (c *cluster) String() string { return string(rune('a' + c.number)) }
 
 func (c *cluster) nodes() []*node {
-	c.mu.Lock()
-	defer c.mu.Unlock()
 	return slices.Clone(c.members)
 }
 
 func (c *cluster) anyNode() *node { return pick(c.w, c.nodes()) }
 
-func (c *cluster) keepDisk(disk string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.formerDisks = append(c.formerDisks, disk)
+func (c *cluster) keepDisk(d *disk.Disk) {
+	c.formerDisks = append(c.formerDisks, d)
 }
 
-// disks returns all that the cluster has written, apart from backups. The nodes must be stopped.
-func (c *cluster) disks() []string {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+// disks returns all that the cluster has written, apart from backups.
+func (c *cluster) disks() []*disk.Disk {
 	all := slices.Clone(c.formerDisks)
 	for _, n := range c.members {
 		all = append(all, n.disk)
@@ -89,29 +83,26 @@ func (c *cluster) connect(from *host, as client.Config, nodes ...*node) *client.
 
 // newNode starts a machine with an empty disk.
 func (c *cluster) newNode() *node {
-	c.mu.Lock()
-	defer c.mu.Unlock()
 	c.created++
 	n := &node{
 		w: c.w, cluster: c, name: fmt.Sprint(c.String(), c.created), ip: fmt.Sprintf("127.0.%d.%d", c.number+1, c.created),
-		datacenter: c.datacenters[c.created%len(c.datacenters)], disk: c.w.newDisk(), writing: make(chan struct{}),
+		datacenter: c.datacenters[c.created%len(c.datacenters)], format: c.w.plan.format,
 	}
-	n.log = slog.New(slog.NewTextHandler(mustHave(os.Create(filepath.Join(c.w.dir, n.name+".log"))), nil))
+	n.disk = mustHave(disk.New(c.w.nameDisk(n.name)))
+	n.log = slog.New(slog.NewTextHandler(mustHave(os.Create(n.name+".log")), nil))
 	for _, other := range c.members {
 		if other.datacenter != n.datacenter {
 			c.w.network.delay(link{n.ip, other.ip}, c.w.distance)
 			c.w.network.delay(link{other.ip, n.ip}, c.w.distance)
 		}
 	}
-	n.isJoining.Store(true)
+	n.isJoining = true
 	n.start()
 	return n
 }
 
 func (c *cluster) add(n *node) {
 	n.operator = c.connect(c.w.office, c.config, n)
-	c.mu.Lock()
-	defer c.mu.Unlock()
 	c.members = append(c.members, n)
 }
 
@@ -123,7 +114,7 @@ func newKey() (text client.PEM, request []byte) {
 
 // newCluster initializes, unseals and joins as operators do.
 func (w *world) newCluster(size int, datacenters []string) *cluster {
-	c := &cluster{w: w, number: len(w.clusters), datacenters: datacenters}
+	c := &cluster{w: w, number: len(w.clusters), datacenters: datacenters, leaders: map[uint64]*node{}}
 	w.clusters = append(w.clusters, c)
 	first := c.newNode()
 	key, request := newKey()
@@ -142,7 +133,7 @@ func (w *world) newCluster(size int, datacenters []string) *cluster {
 		})
 	})
 	c.add(first)
-	first.isJoining.Store(false)
+	first.isJoining = false
 	w.insist("unseal "+first.name, func() error { return first.unseal(c.keys.possible[0]) })
 	for range size - 1 {
 		c.join()
@@ -174,16 +165,6 @@ func (c *cluster) listMembers() ([]*conclavev1.Member, error) {
 	return r.GetMembers(), err
 }
 
-// leader returns the one that some node knows of, or else any node.
-func (c *cluster) leader() *node {
-	for _, n := range shuffled(c.w, c.nodes()) {
-		if status, _ := n.status(); status.GetLeaderId() != "" {
-			return cmp.Or(c.named(status.LeaderId), n)
-		}
-	}
-	return c.anyNode()
-}
-
 func (c *cluster) named(name string) *node {
 	for _, n := range c.nodes() {
 		if n.name == name {
@@ -193,14 +174,15 @@ func (c *cluster) named(name string) *node {
 	return nil
 }
 
-func (c *cluster) killAll() {
+func (c *cluster) each(do func(*node)) {
 	for _, n := range c.nodes() {
-		n.kill()
+		do(n)
 	}
 }
 
-func (c *cluster) startAll() {
-	for _, n := range c.nodes() {
-		n.start()
-	}
+// cyclePower is a short power loss of all nodes.
+func (c *cluster) cyclePower() {
+	c.w.note(topicFault, "power loss of all nodes of %s", c)
+	c.each((*node).losePower)
+	c.each((*node).start)
 }

@@ -19,7 +19,7 @@ func (w *world) pair(primary, follower *cluster) {
 	follower.write("sys/dr/follow", &conclavev1.FollowRequest{Token: token.Token})
 }
 
-func (w *world) follower() *cluster { return w.clusters[1-w.primary.Load().number] }
+func (w *world) follower() *cluster { return w.clusters[1-w.primary.number] }
 
 func (n *node) replication() (*conclavev1.ReplicationStatus, error) {
 	status := new(conclavev1.ReplicationStatus)
@@ -63,11 +63,11 @@ func (w *world) promote(c *cluster, force bool) (complete time.Time) {
 			complete = attempt.CurrentAsOf.AsTime()
 		}
 		if err == nil {
-			_, err = c.submit("sys/dr/promote/update", attempt.Nonce, c.keys.candidates()[0])
+			_, err = c.submit("sys/dr/promote/update", attempt.Nonce, c.keys.possible[0])
 		}
 		return cmp.Or(err, errors.New("the key holders have approved"))
 	})
-	w.primary.Store(c)
+	w.primary = c
 	return complete
 }
 
@@ -75,7 +75,7 @@ func (w *world) promote(c *cluster, force bool) (complete time.Time) {
 // return.
 func (w *world) promoteByForce() {
 	defer w.weather.beginOutage()()
-	old, next := w.primary.Load(), w.follower()
+	old, next := w.primary, w.follower()
 	appendFor := func(d time.Duration) {
 		for began := time.Now(); time.Since(began) < d; time.Sleep(w.between(0, time.Second/2)) {
 			w.appendToLedger(old.anyNode())

@@ -5,78 +5,46 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
-// fault begins, and returns its description and its repair. Repair is nil if it did not begin.
-type fault func(w *world, c *cluster) (what string, repair func())
-
-var faults = []struct {
-	name   string
-	weight int
-	begin  fault
-}{
-	{"kill", 5, killNode},
-	{"restart", 2, stopNode},
-	{"kill of all nodes", 1, killCluster},
-	{"partition", 4, partition},
-	{"one-way partition", 3, dropOneWay},
-	{"broken link", 2, breakOneLink},
-	{"delay", 2, delayNode},
-	{"clock jump", 2, skewClock},
-	{"stalled disk", 2, stallDisk},
-	{"full disk", 1, fillDisk},
-	{"broken follower link", 1, separateClusters},
-	{"hanging issuer", 1, func(w *world, _ *cluster) (string, func()) { return "", raise(&w.outside.hangs) }},
-	{"lost issuer responses", 1, func(w *world, _ *cluster) (string, func()) { return "", raise(&w.outside.losses) }},
+// fault strikes a node. Begin returns its description and its repair, which is nil if it did not
+// begin.
+type fault struct {
+	name  string
+	begin func(w *world, victim *node) (what string, repair func())
 }
 
-// injectFault has one random fault last for a while.
-func (w *world) injectFault() {
-	var choices []int
-	for i, f := range faults {
-		choices = append(choices, slices.Repeat([]int{i}, f.weight)...)
-	}
-	f, c := faults[pick(w, choices)], w.primary.Load()
-	if w.chance(0.25) {
-		c = pick(w, w.clusters)
-	}
-	what, repair := f.begin(w, c)
-	if repair == nil {
-		return
-	}
-	w.weather.change()
-	w.count("fault", f.name)
-	w.note(topicFault, "%s %s", f.name, what)
-	time.Sleep(w.between(0, pick(w, []time.Duration{2 * time.Second, 15 * time.Second, 90 * time.Second})))
-	w.weather.change()
-	repair()
-	w.note(topicFault, "repaired: %s %s", f.name, what)
+// Each history has some of the crashes, and some of the other faults.
+var crashes, otherFaults = []fault{
+	{"kill", ofNode((*node).kill)},
+	{"power loss", ofNode((*node).losePower)},
+	{"power loss", ofNode((*node).losePower)},
+	{"power loss of all nodes", ofCluster((*node).losePower)},
+}, []fault{
+	{"restart", ofNode((*node).stop)},
+	{"kill of all nodes", ofCluster((*node).kill)},
+	{"partition", partition},
+	{"partition", partition},
+	{"one-way partition", dropOneWay},
+	{"broken link", breakOneLink},
+	{"delay", delayNode},
+	{"clock jump", skewClock},
+	{"stalled disk", stallDisk},
+	{"slow disk", slowDisk},
+	{"failing disk", failDisk},
+	{"full disk", fillDisk},
+	{"damaged sector", damageSector},
+	{"broken follower link", separateClusters},
+	{"hanging issuer", func(w *world, _ *node) (string, func()) { return "", raise(&w.outside.hangs, 1) }},
+	{"lost issuer responses", func(w *world, _ *node) (string, func()) { return "", raise(&w.outside.losses, 1) }},
 }
 
-// victimIn prefers the leader.
-func (w *world) victimIn(c *cluster) *node {
-	if w.chance(0.5) {
-		return c.leader()
-	}
-	return c.anyNode()
-}
-
-// busyVictimIn is victimIn, but usually returns in the middle of a write.
-func (w *world) busyVictimIn(c *cluster) *node {
-	n := w.victimIn(c)
-	if w.chance(0.7) {
-		n.awaitWrite()
-	}
-	return n
-}
-
-func raise(count *atomic.Int32) (lower func()) {
-	count.Add(1)
-	return func() { count.Add(-1) }
+func raise[T int | time.Duration](value *T, by T) (lower func()) {
+	*value += by
+	return func() { *value -= by }
 }
 
 func all(repairs []func()) func() {
@@ -87,25 +55,18 @@ func all(repairs []func()) func() {
 	}
 }
 
-func killNode(w *world, c *cluster) (string, func()) {
-	n := w.busyVictimIn(c)
-	n.kill()
-	return n.name, n.start
+func ofNode(end func(*node)) func(*world, *node) (string, func()) {
+	return func(_ *world, n *node) (string, func()) {
+		end(n)
+		return "of " + n.name, n.start
+	}
 }
 
-func stopNode(w *world, c *cluster) (string, func()) {
-	n := w.busyVictimIn(c)
-	w.weather.change()
-	w.note(topicFault, "SIGTERM for %s", n)
-	defer w.weather.beginOutage()() // it counts as running until it has stopped
-	n.stop()
-	return n.name, n.start
-}
-
-func killCluster(w *world, c *cluster) (string, func()) {
-	w.busyVictimIn(c)
-	c.killAll()
-	return "of " + c.String(), c.startAll
+func ofCluster(end func(*node)) func(*world, *node) (string, func()) {
+	return func(_ *world, n *node) (string, func()) {
+		n.cluster.each(end)
+		return "of " + n.cluster.String(), func() { n.cluster.each((*node).start) }
+	}
 }
 
 // separate breaks all links between two groups, with or without their knowledge.
@@ -129,8 +90,8 @@ func (w *world) separate(some, others []*node) (how string, repair func()) {
 }
 
 // split returns a victim with none, some or the datacenter of the other nodes, and the rest.
-func (w *world) split(c *cluster) (some, others []*node) {
-	victim := w.busyVictimIn(c)
+func (w *world) split(victim *node) (some, others []*node) {
+	c := victim.cluster
 	isWith := pick(w, []func(*node) bool{
 		func(*node) bool { return false },
 		func(*node) bool { return w.chance(0.4) },
@@ -146,15 +107,15 @@ func (w *world) split(c *cluster) (some, others []*node) {
 	return some, others
 }
 
-func partition(w *world, c *cluster) (string, func()) {
-	if some, others := w.split(c); len(others) > 0 {
+func partition(w *world, n *node) (string, func()) {
+	if some, others := w.split(n); len(others) > 0 {
 		return w.separate(some, others)
 	}
 	return "", nil
 }
 
-func dropOneWay(w *world, c *cluster) (string, func()) {
-	from, to := w.split(c)
+func dropOneWay(w *world, n *node) (string, func()) {
+	from, to := w.split(n)
 	if len(to) == 0 {
 		return "", nil
 	} else if w.chance(0.5) {
@@ -169,24 +130,24 @@ func dropOneWay(w *world, c *cluster) (string, func()) {
 	return fmt.Sprint("from ", from, " to ", to), all(repairs)
 }
 
-func breakOneLink(w *world, c *cluster) (string, func()) {
-	if a, b := w.busyVictimIn(c), c.anyNode(); a != b {
+func breakOneLink(w *world, a *node) (string, func()) {
+	if b := a.cluster.anyNode(); a != b {
 		return w.separate([]*node{a}, []*node{b})
 	}
 	return "", nil
 }
 
-func separateClusters(w *world, _ *cluster) (string, func()) {
+func separateClusters(w *world, _ *node) (string, func()) {
 	if len(w.clusters) < 2 {
 		return "", nil
 	}
 	return w.separate(w.clusters[0].nodes(), w.clusters[1].nodes())
 }
 
-func delayNode(w *world, c *cluster) (string, func()) {
-	n, by := w.victimIn(c), w.between(time.Millisecond, pick(w, []time.Duration{harmlessDelay / 2, 2 * time.Second}))
+func delayNode(w *world, n *node) (string, func()) {
+	by := w.between(time.Millisecond, pick(w, []time.Duration{harmlessDelay / 2, 2 * time.Second}))
 	var repairs []func()
-	for _, other := range c.nodes() {
+	for _, other := range n.cluster.nodes() {
 		if other != n {
 			repairs = append(repairs, w.network.delay(link{n.ip, other.ip}, by), w.network.delay(link{other.ip, n.ip}, by))
 		}
@@ -194,40 +155,28 @@ func delayNode(w *world, c *cluster) (string, func()) {
 	return fmt.Sprint("of ", n, " by ", by.Round(time.Millisecond)), all(repairs)
 }
 
-func skewClock(w *world, c *cluster) (string, func()) {
-	n := w.victimIn(c)
-	if c.hasSkew.Swap(true) {
+func skewClock(w *world, n *node) (string, func()) {
+	if slices.ContainsFunc(n.cluster.members, func(other *node) bool { return other.skew != 0 }) { // G4 allows for one
 		return "", nil
 	}
 	most := pick(w, []time.Duration{10 * time.Second, time.Hour, 400 * 24 * time.Hour})
 	by := w.between(-most, most).Round(time.Second)
-	n.skew.Store(int64(by))
-	return fmt.Sprint("of ", n, " by ", by), func() { n.skew.Store(0); c.hasSkew.Store(false) }
-}
-
-func stallDisk(w *world, c *cluster) (string, func()) {
-	n := w.busyVictimIn(c)
-	return "of " + n.name, raise(&n.stalls)
-}
-
-func fillDisk(w *world, c *cluster) (string, func()) {
-	n := w.victimIn(c)
-	return "of " + n.name, raise(&n.fills)
+	return fmt.Sprint("of ", n, " by ", by), raise(&n.skew, by)
 }
 
 // outside has the faults of the systems that issue credentials.
-type outside struct{ hangs, losses atomic.Int32 }
+type outside struct{ hangs, losses int }
 
 // await returns when the issuer responds, or the caller gives up.
 func (o *outside) await(ctx context.Context) error {
-	for o.hangs.Load() > 0 && sleep.For(ctx, time.Second/2) {
+	for o.hangs > 0 && sleep.For(ctx, time.Second/2) {
 	}
 	return ctx.Err()
 }
 
 // respond follows a change that the issuer has made.
 func (o *outside) respond() error {
-	if o.losses.Load() > 0 {
+	if o.losses > 0 {
 		return errors.New("the issuer's response was lost")
 	}
 	return nil

@@ -48,6 +48,7 @@ func (t *gossipTransport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 func (t *gossipTransport) WriteTo(b []byte, address string) (time.Time, error) {
 	ip, _, err := net.SplitHostPort(address)
 	from, network := t.host, t.host.network
+	network.trace.add("gossip", address, b)
 	if to := network.host(ip); to != nil && network.host(from.ip) == from && !network.isBroken(from.ip, ip) {
 		select {
 		case to.packets <- &memberlist.Packet{Buf: bytes.Clone(b), From: &net.UDPAddr{IP: net.ParseIP(from.ip), Port: gossipPort}, Timestamp: time.Now()}:

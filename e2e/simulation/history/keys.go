@@ -30,7 +30,6 @@ type keys struct {
 	// holders is locked while a procedure needs the key holders.
 	holders sync.Mutex
 
-	mu sync.Mutex
 	// possible has two generations after a verification without a response.
 	possible []*generation
 	// invalid has those that were replaced or abandoned, the oldest first.
@@ -38,21 +37,7 @@ type keys struct {
 	unsealed time.Time
 }
 
-func (k *keys) update(change func()) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	change()
-}
-
-func (k *keys) candidates() (all []*generation) {
-	k.update(func() { all = k.possible })
-	return all
-}
-
-func (k *keys) wasJustUnsealed() (is bool) {
-	k.update(func() { is = time.Since(k.unsealed) < electionTime })
-	return is
-}
+func (k *keys) wasJustUnsealed() bool { return time.Since(k.unsealed) < electionTime }
 
 var errStaysSealed = errors.New("the node stays sealed")
 
@@ -82,10 +67,10 @@ func (c *cluster) keepUnsealed() {
 		sealed := c.sealedInOutage()
 		if len(sealed) > 0 && sealedBefore {
 			n := pick(c.w, sealed)
-			for _, g := range c.keys.candidates() {
+			for _, g := range c.keys.possible {
 				c.w.note(topicOperator, "unseal %s with %s: %s", n, g.name, result(n.unseal(g)))
 			}
-			c.keys.update(func() { c.keys.unsealed = time.Now() })
+			c.keys.unsealed = time.Now()
 		}
 		sealedBefore = len(sealed) > 0
 		c.keys.holders.Unlock()
@@ -94,7 +79,7 @@ func (c *cluster) keepUnsealed() {
 
 func (c *cluster) sealedInOutage() (sealed []*node) {
 	for _, n := range c.nodes() {
-		if !n.isRunning() || n.isLeaving.Load() {
+		if !n.isRunning() || n.isLeaving {
 			continue
 		}
 		switch status, err := n.status(); {
@@ -121,7 +106,7 @@ func (w *world) seal() (afterward func()) {
 }
 
 func (w *world) rotateKey() (afterward func()) {
-	w.primary.Load().write("sys/rotate", nil)
+	w.primary.write("sys/rotate", nil)
 	w.count("work", "key rotation")
 	return nil
 }
@@ -159,7 +144,7 @@ func (c *cluster) rekey(verifies bool) {
 		}
 		return c.anyNode().call("write", "sys/rekey/init", &conclavev1.StartRekeyRequest{SecretShares: 5, SecretThreshold: threshold, RequireVerification: true}, started)
 	})
-	old := k.candidates()[0]
+	old := k.possible[0]
 	made, err := c.submit("sys/rekey/update", started.Nonce, old)
 	if err != nil {
 		return
@@ -170,13 +155,13 @@ func (c *cluster) rekey(verifies bool) {
 	}
 	next := w.newGeneration(shares)
 	if !verifies {
-		k.update(func() { k.invalid = append(k.invalid, next) })
+		k.invalid = append(k.invalid, next)
 		w.count("work", "canceled rekey")
 		return
 	}
-	k.update(func() { k.possible = []*generation{old, next} })
+	k.possible = []*generation{old, next}
 	if _, err := c.submit("sys/rekey/verify", made.VerificationNonce, next); err == nil {
-		k.update(func() { k.possible, k.invalid = []*generation{next}, append(k.invalid, old) })
+		k.possible, k.invalid = []*generation{next}, append(k.invalid, old)
 		w.count("work", "rekey")
 	}
 }
@@ -192,9 +177,7 @@ func (c *cluster) checkGenerations() {
 	needsRestart := true
 	for _, g := range slices.Concat(k.invalid[max(len(k.invalid)-2, 0):], k.possible) {
 		if needsRestart {
-			w.note(topicFault, "kill of all nodes of %s", c)
-			c.killAll()
-			c.startAll()
+			c.cyclePower()
 			time.Sleep(5 * time.Second)
 		}
 		var verdict error
@@ -211,5 +194,5 @@ func (c *cluster) checkGenerations() {
 		}
 	}
 	w.check("G8", len(working) == 1, "%d generations of shares unseal %s", len(working), c)
-	k.update(func() { k.possible = working })
+	k.possible = working
 }

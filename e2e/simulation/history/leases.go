@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"errors"
-	"sync"
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -21,7 +20,6 @@ const accountsEngine = "accounts"
 // accounts is a database in memory. It rejects changes with an old fence.
 type accounts struct {
 	w      *world
-	mu     sync.Mutex
 	byName map[string]*account
 }
 
@@ -41,14 +39,11 @@ type change struct {
 
 func newAccounts(w *world) *accounts { return &accounts{w: w, byName: map[string]*account{}} }
 
-func (all *accounts) engine(isDead func() bool) engine.Engine {
+func (all *accounts) engine() engine.Engine {
 	effect := func(opens bool) engine.Effect {
 		return func(_ *engine.Call, data []byte) (func(context.Context, engine.Fence) error, error) {
 			var c change
 			return func(ctx context.Context, f engine.Fence) error {
-				if isDead() {
-					return context.Canceled
-				}
 				return all.send(ctx, c, opens, f)
 			}, json.Unmarshal(data, &c)
 		}
@@ -76,11 +71,11 @@ func openAccount(ctx context.Context, call *engine.Call, _ *conclavev1.Nothing) 
 // send makes a change even if the caller has given up by then.
 func (all *accounts) send(ctx context.Context, c change, opens bool, f engine.Fence) error {
 	done := make(chan error, 1)
-	go func() {
+	all.w.outsideProcesses(func() {
 		time.Sleep(2 * time.Millisecond)
 		_ = all.w.outside.await(context.Background())
 		done <- cmp.Or(all.apply(c, opens, f), all.w.outside.respond())
-	}()
+	})
 	select {
 	case err := <-done:
 		return err
@@ -90,8 +85,6 @@ func (all *accounts) send(ctx context.Context, c change, opens bool, f engine.Fe
 }
 
 func (all *accounts) apply(c change, opens bool, f engine.Fence) error {
-	all.mu.Lock()
-	defer all.mu.Unlock()
 	a := all.byName[c.Name]
 	if a == nil {
 		a = &account{ttl: c.TTL}
@@ -123,8 +116,6 @@ func (all *accounts) checkNotEarly(name string, a *account) {
 }
 
 func (all *accounts) update(name string, change func(*account)) {
-	all.mu.Lock()
-	defer all.mu.Unlock()
 	a := all.byName[name]
 	all.w.check("G4", a != nil && !a.opened.IsZero(), "a client has got the account %s, which was never opened", name)
 	change(a)
@@ -164,8 +155,6 @@ const (
 // checkExpired looks for accounts that a healthy cluster should have closed.
 func (all *accounts) checkExpired() {
 	healthy := all.w.weather.healthyFor()
-	all.mu.Lock()
-	defer all.mu.Unlock()
 	for name, a := range all.byName {
 		if a.opened.IsZero() || !a.closed.IsZero() {
 			continue
@@ -176,4 +165,10 @@ func (all *accounts) checkExpired() {
 			all.w.violate("G4", "the account %s is open, although its lease ended at %s and the cluster has been healthy for %v", name, stamp(expiry), healthy)
 		}
 	}
+}
+
+// checkLeasesEnd gives a healthy cluster the time for its retries, which episodes do not leave.
+func (w *world) checkLeasesEnd() {
+	time.Sleep(retryDelay + time.Second)
+	w.accounts.checkExpired()
 }

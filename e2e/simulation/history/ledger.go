@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
@@ -13,7 +12,6 @@ import (
 // ledger has secrets that are written once. G2 looks for them on each node, and G5 for the audit
 // records of their requests.
 type ledger struct {
-	mu      sync.Mutex
 	created int
 	entries []entry
 }
@@ -22,41 +20,48 @@ type ledger struct {
 type entry struct {
 	path, value  string
 	acknowledged time.Time
-	wasRead      bool
+	// wasRead is set if the audit records of a read must have been synced.
+	wasRead bool
 }
 
 func (l *ledger) all() []entry {
-	l.mu.Lock()
-	defer l.mu.Unlock()
 	return slices.Clone(l.entries)
 }
 
 func (w *world) appendToLedger(n *node) {
 	l := &w.ledger
-	l.mu.Lock()
 	l.created++
 	e := entry{path: fmt.Sprint("ledger/", l.created), value: w.newValue()}
-	l.mu.Unlock()
 	_, err := n.operator.KV("").Put(context.Background(), e.path, client.Object(fields{"value": e.value}))
 	w.note("G2", "write of %s at %s: %s", e.path, n, result(err))
 	if err != nil {
 		return
 	}
 	e.acknowledged = time.Now()
-	_, err = n.cluster.anyNode().operator.KV("").Get(context.Background(), e.path)
-	e.wasRead = err == nil
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	w.reach(n.cluster.leader, writeAcknowledged)
+	e.wasRead = n.cluster.anyNode().readAndAwaitAudit(e.path)
 	l.entries = append(l.entries, e)
 }
 
-// checkDurability kills all nodes, and then reads the ledger from each.
+// auditSyncTime is the 50 ms of G5, and the time of the syncs that can come before.
+const auditSyncTime = 50*time.Millisecond + 2*repairNoticed
+
+// readAndAwaitAudit reports whether a read has succeeded, and the node has then had time to sync.
+func (n *node) readAndAwaitAudit(path string) bool {
+	p, changes := n.process, n.device.changes
+	if _, err := n.operator.KV("").Get(context.Background(), path); err != nil || p == nil {
+		return false
+	}
+	time.Sleep(auditSyncTime)
+	hadHealthyDisk := n.device.faults == 0 && n.device.changes == changes
+	return hadHealthyDisk && !p.isDead
+}
+
+// checkDurability cuts the power of all nodes, and then reads the ledger from each.
 func (w *world) checkDurability() {
-	c := w.primary.Load()
+	c := w.primary
 	defer w.weather.beginOutage()()
-	w.note(topicFault, "kill of all nodes of %s", c)
-	c.killAll()
-	c.startAll()
+	c.cyclePower()
 	w.awaitHealth()
 	for _, n := range c.nodes() {
 		w.checkEntries("G2", n, w.ledger.all())

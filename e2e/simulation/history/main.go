@@ -1,5 +1,5 @@
-// History runs one history of a simulated cluster, and prints its outcome. It needs the runtime of
-// harness.Instrumented, in which a wait for a mutex does not stop virtual time.
+// History runs one history of a simulated cluster, and prints its outcome. It needs the build of
+// harness.Simulation. As package replay explains, its code is atomic until it blocks.
 package main
 
 import (
@@ -10,14 +10,17 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/conclave-secrets/conclave/e2e/simulation/replay"
+	"github.com/conclave-secrets/conclave/internal/inject"
 )
 
 var (
-	seed    = flag.Uint64("seed", 1, "selects the cluster, the faults and the work")
-	length  = flag.Duration("length", 30*time.Minute, "the simulated time of a random history")
-	script  = flag.String("script", "", "run the scripted history of a checker, such as G1")
+	seed    = flag.Uint64("seed", 1, "determines the whole history")
+	script  = flag.String("script", "", "run a scripted history, such as G1")
 	dir     = flag.String("dir", "", "an empty directory for disks, logs and the history")
 	profile = flag.String("profile", "", "write a CPU profile to this file")
+	events  = flag.String("events", "", "write each event of the trace to this file")
 )
 
 // start is after the dates that the product knows as its own.
@@ -28,21 +31,32 @@ func main() {
 	if *profile != "" {
 		must(pprof.StartCPUProfile(mustHave(os.Create(*profile))))
 	}
-	j := newJournal(*dir)
-	go j.watchVirtualTime()
+	must(os.Chdir(*dir)) // messages contain paths, which must be the same in each run
+	time.Local = time.UTC
+	j := newJournal(*events)
 	// Only a test can open a bubble. The journal ends the process.
 	testing.Main(func(string, string) (bool, error) { return true, nil }, []testing.InternalTest{{Name: "History", F: func(t *testing.T) {
-		synctest.Test(t, func(*testing.T) {
-			time.Sleep(time.Until(start))
-			w := newWorld(j, *dir, *seed)
-			if *script == "" {
-				w.runRandom(*length)
-			} else {
-				scripts[*script](w)
-			}
-			j.end("", "")
-		})
+		must(replay.Seed(*seed))
+		synctest.Test(t, func(*testing.T) { runHistory(j) })
 	}}}, nil, nil)
+}
+
+func runHistory(j *journal) {
+	time.Sleep(time.Until(start))
+	go func() {
+		for range time.Tick(30 * time.Second) {
+			replay.Collect()
+		}
+	}()
+	w := newWorld(j, *seed)
+	inject.Simulate(w)
+	if *script == "" {
+		w.runRandom()
+	} else {
+		scripts[*script](w)
+	}
+	w.checkModels()
+	j.end("", "")
 }
 
 // must is for failures of the simulation itself.

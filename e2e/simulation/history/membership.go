@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"google.golang.org/grpc"
@@ -17,12 +18,45 @@ const minNodes, maxNodes = 3, 7
 // changeMembers adds or removes a node.
 func (w *world) changeMembers() (afterward func()) {
 	c := pick(w, w.clusters)
-	c.voters.Store(minNodes)
+	c.voters = minNodes
 	if size := len(c.nodes()); size > minNodes && (size == maxNodes || w.chance(0.6)) {
 		return c.remove(w.victimIn(c))
 	}
 	c.join()
 	w.count("fault", "join")
+	return nil
+}
+
+// replaceMember adds a node, and removes another.
+func (w *world) replaceMember() (afterward func()) {
+	old := w.victim()
+	c := old.cluster
+	c.voters = minNodes
+	c.join()
+	w.count("fault", "join")
+	return c.remove(old)
+}
+
+// upgradeNodes restarts each node with a version that has the next storage format.
+func (w *world) upgradeNodes() (afterward func()) {
+	w.plan.format++
+	for _, c := range w.clusters {
+		for _, n := range shuffled(w, c.nodes()) {
+			n.format = w.plan.format
+			n.stop()
+			n.start()
+			w.note(topicOperator, "upgrade of %s", n)
+			w.pause()
+		}
+	}
+	w.insist("see the format rise", func() error {
+		status, err := w.primary.anyNode().status()
+		if err == nil && int64(status.Format) < w.plan.format {
+			return fmt.Errorf("it is %d", status.Format)
+		}
+		return err
+	})
+	w.count("work", "upgrade")
 	return nil
 }
 
@@ -32,7 +66,7 @@ func (c *cluster) join() {
 	c.add(n)
 	var token string
 	c.w.insist("join "+n.name, func() error {
-		if p := n.process.Load(); p != nil && p.isOpen(server.LocalSocket) { // it has its identity
+		if p := n.process; p != nil && p.isOpen(server.LocalSocket) { // it has its identity
 			return nil
 		}
 		if token == "" {
@@ -47,12 +81,12 @@ func (c *cluster) join() {
 			return err
 		})
 	})
-	n.isJoining.Store(false)
+	n.isJoining = false
 }
 
 // remove leaves the node running until the cluster is healthy, because it may need its vote.
 func (c *cluster) remove(n *node) (afterward func()) {
-	n.isLeaving.Store(true)
+	n.isLeaving = true
 	others := slices.DeleteFunc(c.nodes(), func(other *node) bool { return other == n })
 	c.w.insist("remove "+n.name, func() error {
 		_, err := pick(c.w, others).operator.Sys().RemoveMember(context.Background(), &conclavev1.RemoveMemberRequest{NodeId: n.name})
@@ -66,8 +100,9 @@ func (c *cluster) remove(n *node) (afterward func()) {
 		n.kill()
 		_ = n.operator.Close()
 		c.keepDisk(n.disk)
-		c.mu.Lock()
-		defer c.mu.Unlock()
 		c.members = others
+		if c.leader == n {
+			c.leader = c.anyNode()
+		}
 	}
 }

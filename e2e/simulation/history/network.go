@@ -19,8 +19,8 @@ import (
 // network connects machines by their IP addresses. No packet leaves the process.
 type network struct {
 	streams *wiretest.Net
+	trace   *trace
 
-	mu    sync.Mutex
 	hosts map[string]*host
 	// broken counts the faults of each link that can keep a cluster from working.
 	broken map[link]int
@@ -29,8 +29,8 @@ type network struct {
 
 type link struct{ from, to string }
 
-func newNetwork() *network {
-	return &network{streams: wiretest.New(), hosts: map[string]*host{}, broken: map[link]int{}, cuts: map[link]int{}}
+func newNetwork(t *trace) *network {
+	return &network{streams: wiretest.New(), trace: t, hosts: map[string]*host{}, broken: map[link]int{}, cuts: map[link]int{}}
 }
 
 // host is the network as one process sees it.
@@ -45,34 +45,24 @@ type host struct {
 // attach replaces the earlier process at an address, whose connections are reset.
 func (n *network) attach(ip string) *host {
 	h := &host{network: n, ip: ip, member: n.streams.Join(ip), packets: make(chan *memberlist.Packet, 64)}
-	n.mu.Lock()
-	defer n.mu.Unlock()
 	n.hosts[ip] = h
 	return h
 }
 
 func (n *network) detach(ip string) {
 	n.streams.Leave(ip)
-	n.mu.Lock()
-	defer n.mu.Unlock()
 	delete(n.hosts, ip)
 }
 
 func (n *network) host(ip string) *host {
-	n.mu.Lock()
-	defer n.mu.Unlock()
 	return n.hosts[ip]
 }
 
 func (n *network) isBroken(from, to string) bool {
-	n.mu.Lock()
-	defer n.mu.Unlock()
 	return n.broken[link{from, to}] > 0
 }
 
 func (n *network) markBroken(l link, change int) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
 	n.broken[l] += change
 }
 
@@ -82,6 +72,9 @@ func (n *network) drop(l link) (repair func()) {
 	release := n.streams.Hold(wiretest.Lane{From: l.from, To: l.to})
 	return func() { release(); n.markBroken(l, -1) }
 }
+
+// unplug lets the connections to a machine hang. What it has sent still arrives.
+func (n *network) unplug(ip string) (reconnect func()) { return n.streams.Hold(wiretest.Lane{To: ip}) }
 
 // harmlessDelay is the longest one with which a link still counts as connected.
 const harmlessDelay = 100 * time.Millisecond
@@ -101,8 +94,6 @@ func (n *network) cut(l link) (repair func()) {
 	change := func(by int) {
 		n.markBroken(l, by)
 		n.markBroken(link{l.to, l.from}, by)
-		n.mu.Lock()
-		defer n.mu.Unlock()
 		if n.cuts[l] += by; n.cuts[l] > 0 {
 			n.streams.Cut(l.from, l.to)
 		} else {
@@ -126,7 +117,7 @@ func (h *host) Dial(ctx context.Context, address string) (net.Conn, error) {
 		_ = c.Close()
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: syscall.ECONNREFUSED}
 	}
-	return connection{c, tcpAddress(h.ip, clientPort), tcpAddress(ip, port)}, nil
+	return connection{c, h, tcpAddress(h.ip, clientPort), tcpAddress(ip, port)}, nil
 }
 
 func (h *host) JoinOptions() []grpc.DialOption {
@@ -166,7 +157,7 @@ type listener struct {
 func (l *listener) Accept() (net.Conn, error) {
 	select {
 	case s := <-l.streams:
-		return connection{s.Conn, l.Addr(), tcpAddress(s.Peer, clientPort)}, nil
+		return connection{s.Conn, l.host, l.Addr(), tcpAddress(s.Peer, clientPort)}, nil
 	case <-l.closed:
 		return nil, net.ErrClosed
 	}
@@ -184,7 +175,13 @@ func tcpAddress(ip, port string) net.Addr {
 
 type connection struct {
 	net.Conn
+	host          *host
 	local, remote net.Addr
+}
+
+func (c connection) Write(b []byte) (int, error) {
+	c.host.network.trace.add("send", c.host.ip, b)
+	return c.Conn.Write(b)
 }
 
 func (c connection) LocalAddr() net.Addr  { return c.local }

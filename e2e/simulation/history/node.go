@@ -2,19 +2,11 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io"
-	"io/fs"
 	"log/slog"
 	"net"
-	"os"
-	"path/filepath"
+	"runtime"
 	"strconv"
-	"strings"
-	"sync"
-	"sync/atomic"
-	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -22,7 +14,8 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/e2e/simulation/disk"
+	"github.com/conclave-secrets/conclave/e2e/simulation/replay"
 	"github.com/conclave-secrets/conclave/server"
 )
 
@@ -35,127 +28,103 @@ type node struct {
 	operator *client.Client
 	log      *slog.Logger
 
-	// writing gets a value with each write of the disk, if somebody waits for it.
-	writing chan struct{}
 	// skew is how far the wall clock is ahead.
-	skew atomic.Int64
-	// stalls and fills count the faults of the disk.
-	stalls, fills atomic.Int32
+	skew time.Duration
+	// format is the newest storage format of the installed version.
+	format int64
 	// isJoining and isLeaving are set while it is unknown whether the node is a member.
-	isJoining, isLeaving atomic.Bool
+	isJoining, isLeaving bool
 
-	// mu is held while the node starts or stops.
-	mu      sync.Mutex
-	process atomic.Pointer[process]
-	disk    string
+	process *process
+	// restart is pending after a process has failed.
+	restart *time.Timer
+	// reconnect is set while the machine is off, and its connections hang.
+	reconnect func()
+
+	disk     *disk.Disk
+	device   device
+	promised promises
 }
 
 func (n *node) String() string  { return n.name }
 func (n *node) address() string { return n.ip + ":8210" }
-func (n *node) isRunning() bool { return n.process.Load() != nil }
-
-// process implements machine.Machine for one start of a node.
-type process struct {
-	*host
-	node   *node
-	began  time.Time
-	cancel context.CancelFunc
-	ended  chan struct{}
-	// isDead is set by a kill. The goroutines then end unseen: without a network, on a disk that
-	// the node no longer has.
-	isDead atomic.Bool
-}
-
-func (p *process) Wall() time.Time       { return time.Now().Add(time.Duration(p.node.skew.Load())) }
-func (p *process) Uptime() time.Duration { return time.Hour + time.Since(p.began) }
-
-func (p *process) Space(string) (free, size int64, err error) {
-	if p.node.fills.Load() > 0 {
-		return 1 << 20, 100 << 30, nil
-	}
-	return 50 << 30, 100 << 30, nil
-}
-
-func (p *process) Allocate(f *os.File, size int64) error { return f.Truncate(size) }
-
-// AwaitDisk takes time, so that a fault can come between two writes.
-func (p *process) AwaitDisk() {
-	select {
-	case p.node.writing <- struct{}{}:
-	default:
-	}
-	time.Sleep(time.Millisecond)
-	for p.node.stalls.Load() > 0 && !p.isDead.Load() {
-		time.Sleep(200 * time.Millisecond)
-	}
-}
-
-func (p *process) Engines() []engine.Engine {
-	return []engine.Engine{p.node.w.accounts.engine(p.isDead.Load)}
-}
-
-func (p *process) Abort() {
-	if !p.isDead.Load() {
-		p.node.w.violate(progress, "%s has stopped with a fatal error; see its log", p.node)
-	}
-}
-
-// logHandler keeps what a dead process says out of its node's log.
-type logHandler struct {
-	slog.Handler
-	process *process
-}
-
-func (h logHandler) Enabled(ctx context.Context, level slog.Level) bool {
-	return !h.process.isDead.Load() && h.Handler.Enabled(ctx, level)
-}
-
-func (h logHandler) WithAttrs(attributes []slog.Attr) slog.Handler {
-	return logHandler{h.Handler.WithAttrs(attributes), h.process}
-}
+func (n *node) isRunning() bool { return n.process != nil }
 
 // start does nothing if the node is running.
 func (n *node) start() {
-	n.mu.Lock()
-	defer n.mu.Unlock()
 	if n.isRunning() {
 		return
 	}
 	cfg := &server.Config{
-		NodeID: n.name, DataDir: n.disk, Advertise: n.ip, Datacenter: n.datacenter,
+		NodeID: n.name, DataDir: "/" + n.disk.Dir, Advertise: n.ip, Datacenter: n.datacenter,
 		Listen: &server.Listen{Gossip: net.JoinHostPort(n.ip, strconv.Itoa(gossipPort))},
 	}
 	must(cfg.Check())
+	cfg.DataDir = n.disk.Dir // Check rejects a relative path
 	ctx, cancel := context.WithCancel(context.Background())
-	p := &process{host: n.w.network.attach(n.ip), node: n, began: time.Now(), cancel: cancel, ended: make(chan struct{})}
-	n.process.Store(p)
+	p := &process{
+		host: n.w.network.attach(n.ip), node: n, began: time.Now(), format: n.format, cancel: cancel, ended: make(chan struct{}),
+		activities: map[string]int{}, applied: map[uint64]entryID{}, hasDamage: n.device.damages > 0,
+	}
+	p.Files = n.disk.Attach(p.beforeDiskOperation)
+	n.process = p
+	if n.reconnect != nil {
+		n.reconnect()
+		n.reconnect = nil
+	}
 	go func() {
-		defer close(p.ended)
-		err := server.RunOn(ctx, p, cfg, slog.New(logHandler{n.log.Handler(), p}))
-		if ctx.Err() == nil && !p.isDead.Load() {
-			n.w.violate(progress, "%s has stopped by itself: %v", n, err)
+		replay.SetOwner(p, &p.isDead)
+		runtime.Gosched() // it may be dead already
+		if err := server.RunOn(ctx, p, cfg, n.log); ctx.Err() == nil {
+			p.fail(err)
+		} else {
+			n.kill()
 		}
 	}()
 }
 
-// kill ends the process as SIGKILL does.
-func (n *node) kill() {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	p := n.process.Load()
+// halt stops all goroutines of the process where they are, and counts what that interrupts.
+func (n *node) halt() {
+	if n.restart != nil {
+		n.restart.Stop()
+	}
+	p := n.process
 	if p == nil {
 		return
 	}
-	abandoned := n.disk
-	n.disk = n.w.copyDisk(n.disk)
-	p.isDead.Store(true)
-	n.process.Store(nil)
+	for activity, open := range p.activities {
+		if open > 0 {
+			n.w.count("state", "interrupted "+activity)
+		}
+	}
+	p.isDead = true
+	p.Unlock()
+	close(p.ended)
+	n.process = nil
+}
+
+// kill ends the process as SIGKILL does. What it has not synced stays unsynced.
+func (n *node) kill() {
+	n.halt()
 	n.w.network.detach(n.ip)
-	p.cancel()
-	go func() {
-		<-p.ended
-		must(os.RemoveAll(abandoned))
-	}()
+}
+
+// losePower keeps none, a random part or all of what was not synced.
+func (n *node) losePower() {
+	w := n.w
+	if n.isRunning() && n.process.activities["replay"] > 0 {
+		w.count("state", "power loss during replay")
+	}
+	n.halt()
+	if n.reconnect == nil && w.chance(0.5) {
+		n.reconnect = w.network.unplug(n.ip)
+	} else {
+		w.network.detach(n.ip)
+	}
+	share := pick(w, []float64{0, 0, 0.5, 0.5, 1})
+	err := n.disk.LosePower(func() bool { return w.chance(share) })
+	w.check(diskModel, err == nil, "%v", err)
+	w.count("total", "power losses")
 }
 
 // stopTimeout is when systemd sends SIGKILL.
@@ -163,44 +132,30 @@ const stopTimeout = 30 * time.Second
 
 // stop ends the process as systemd does.
 func (n *node) stop() {
-	if p := n.process.Load(); p != nil {
+	defer n.w.weather.beginOutage()() // it counts as running until it has stopped
+	if p := n.process; p != nil {
 		p.cancel()
 		select {
 		case <-p.ended:
 		case <-time.After(stopTimeout):
+			n.kill()
 		}
-		n.kill()
 	}
 }
 
 // backUp returns a copy of the disk, as a snapshot of the virtual machine does.
-func (n *node) backUp() string {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.w.copyDisk(n.disk)
-}
+func (n *node) backUp() *disk.Disk { return mustHave(n.disk.BackUp(n.w.nameDisk(n.name))) }
 
 // revert kills the node, and gives it an earlier disk. The audit log of the other one is kept.
-func (n *node) revert(backup string) {
+func (n *node) revert(backup *disk.Disk) {
 	n.kill()
-	n.mu.Lock()
-	defer n.mu.Unlock()
 	n.cluster.keepDisk(n.disk)
-	n.disk = backup
-}
-
-// awaitWrite returns shortly before or after the node writes to its disk.
-func (n *node) awaitWrite() {
-	select {
-	case <-n.writing:
-		time.Sleep(n.w.between(0, 3*time.Millisecond))
-	case <-time.After(3 * time.Second):
-	}
+	n.disk, n.promised = backup, promises{}
 }
 
 // onSocket connects to a socket in the data directory.
 func (n *node) onSocket(name string, use func(context.Context, *grpc.ClientConn) error) error {
-	p := n.process.Load()
+	p := n.process
 	if p == nil || !p.isOpen(name) {
 		return fmt.Errorf("%s does not listen on %s", n, name)
 	}
@@ -215,41 +170,3 @@ func (n *node) onSocket(name string, use func(context.Context, *grpc.ClientConn)
 func (n *node) status() (*conclavev1.StatusResponse, error) {
 	return n.operator.Sys().Status(context.Background(), new(conclavev1.StatusRequest))
 }
-
-// copyDisk copies a data directory while no other goroutine runs.
-func (w *world) copyDisk(from string) (to string) {
-	to = w.newDisk()
-	w.stillness.Lock()
-	defer w.stillness.Unlock()
-	synctest.Wait()
-	must(filepath.WalkDir(from, func(path string, entry fs.DirEntry, err error) error {
-		target := filepath.Join(to, strings.TrimPrefix(path, from))
-		switch {
-		case err != nil || entry.Name() == reserveFile:
-			return err
-		case entry.IsDir():
-			return os.MkdirAll(target, 0o700)
-		}
-		return copyFile(path, target)
-	}))
-	return to
-}
-
-// reserveFile has no content, and a node creates it again.
-const reserveFile = "reserve"
-
-func copyFile(from, to string) error {
-	in, err := os.Open(from)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = in.Close() }()
-	out, err := os.OpenFile(to, os.O_CREATE|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = io.Copy(out, in)
-	return errors.Join(err, out.Close())
-}
-
-func (w *world) newDisk() string { return mustHave(os.MkdirTemp(w.dir, "disk-")) }

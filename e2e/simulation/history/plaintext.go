@@ -13,22 +13,25 @@ const maxPlanted = 24
 
 // plant notes a secret that no file may contain.
 func (w *world) plant(secret string) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
 	if len(w.planted) < maxPlanted {
 		w.planted = append(w.planted, secret)
 	}
 }
 
+// reserveFile is a large hole.
+const reserveFile = "reserve"
+
 // checkPlaintext is G6, for all disks and logs.
 func (w *world) checkPlaintext() {
-	roots := mustHave(filepath.Glob(filepath.Join(w.dir, "*.log")))
+	roots := mustHave(filepath.Glob("*.log"))
 	for _, c := range w.clusters {
-		roots = append(roots, c.disks()...)
+		for _, d := range c.disks() {
+			roots = append(roots, d.Dir)
+		}
 	}
 	for _, root := range roots {
 		must(filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
-			if err == nil && !entry.IsDir() {
+			if err == nil && !entry.IsDir() && entry.Name() != reserveFile {
 				w.checkContent(path, mustHave(os.ReadFile(path)))
 			}
 			return err
@@ -37,9 +40,6 @@ func (w *world) checkPlaintext() {
 }
 
 func (w *world) checkContent(name string, content []byte) {
-	w.mu.Lock()
-	planted := slices.Clone(w.planted)
-	w.mu.Unlock()
-	found := slices.IndexFunc(planted, func(secret string) bool { return bytes.Contains(content, []byte(secret)) })
+	found := slices.IndexFunc(w.planted, func(secret string) bool { return bytes.Contains(content, []byte(secret)) })
 	w.check("G6", found < 0, "%s contains planted secret number %d", name, found)
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
@@ -21,7 +20,6 @@ const (
 
 // weather is what the checkers know of the faults.
 type weather struct {
-	mu sync.Mutex
 	// changed is when a fault has last begun or ended.
 	changed time.Time
 	// calmSince is when the last fault ended, and healthySince when all nodes served after that.
@@ -31,45 +29,35 @@ type weather struct {
 	outages int
 }
 
-func (x *weather) update(change func()) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	change()
-}
-
 func (x *weather) disturb() {
-	x.update(func() { x.calmSince, x.healthySince, x.changed = time.Time{}, time.Time{}, time.Now() })
+	x.calmSince, x.healthySince, x.changed = time.Time{}, time.Time{}, time.Now()
 }
 
-func (x *weather) change() { x.update(func() { x.changed = time.Now() }) }
-func (x *weather) calm()   { x.update(func() { x.calmSince = time.Now() }) }
+func (x *weather) change() { x.changed = time.Now() }
+func (x *weather) calm()   { x.calmSince = time.Now() }
 
 // beginOutage tells the checkers that no request has to succeed.
 func (x *weather) beginOutage() (end func()) {
-	x.update(func() { x.outages, x.healthySince = x.outages+1, time.Time{} })
-	return func() { x.update(func() { x.outages, x.changed = x.outages-1, time.Now() }) }
+	x.outages++
+	x.healthySince = time.Time{}
+	return func() {
+		x.outages--
+		x.change()
+	}
 }
 
 // healthyFor is 0 while the clusters are not healthy.
-func (x *weather) healthyFor() (d time.Duration) {
-	x.update(func() { d = since(x.healthySince) })
-	return d
-}
+func (x *weather) healthyFor() time.Duration { return since(x.healthySince) }
 
-func (x *weather) calmFor() (d time.Duration) {
-	x.update(func() { d = since(x.calmSince) })
-	return d
-}
+func (x *weather) calmFor() time.Duration { return since(x.calmSince) }
 
 // steadySince returns when the present faults began, or zero if there are none or requests need not
 // succeed.
-func (x *weather) steadySince() (t time.Time) {
-	x.update(func() {
-		if x.calmSince.IsZero() && x.outages == 0 {
-			t = x.changed
-		}
-	})
-	return t
+func (x *weather) steadySince() time.Time {
+	if x.calmSince.IsZero() && x.outages == 0 {
+		return x.changed
+	}
+	return time.Time{}
 }
 
 func since(t time.Time) time.Duration {
@@ -102,24 +90,22 @@ func (w *world) insistFor(checker, what string, attempt func() error) {
 
 // awaitHealth returns when each node serves.
 func (w *world) awaitHealth() {
-	w.insist("see each node of the primary serve", w.primary.Load().checkHealth)
+	w.insist("see each node of the primary serve", w.primary.checkHealth)
 	if len(w.clusters) > 1 {
 		w.insist("see each node of the follower follow", w.follower().checkHealth)
 	}
-	w.weather.update(func() {
-		if w.weather.healthySince.IsZero() {
-			w.weather.healthySince = time.Now()
-		}
-	})
+	if w.weather.healthySince.IsZero() {
+		w.weather.healthySince = time.Now()
+	}
 }
 
 func (c *cluster) checkHealth() error {
 	for _, n := range c.nodes() {
-		probe := n.probe
-		if c != c.w.primary.Load() {
+		probe := n.checkServing
+		if c != c.w.primary {
 			probe = n.checkFollowing
 		}
-		if n.isLeaving.Load() {
+		if n.isLeaving {
 			continue
 		} else if err := probe(); err != nil {
 			return fmt.Errorf("%s: %w", n, err)
@@ -129,7 +115,7 @@ func (c *cluster) checkHealth() error {
 	if err == nil && len(voters) < minNodes {
 		return fmt.Errorf("the voters are %v", voters)
 	} else if err == nil {
-		c.voters.Store(int32(len(voters)))
+		c.voters = len(voters)
 	}
 	return err
 }
@@ -144,6 +130,14 @@ func (c *cluster) listVoters() (voters []*node, err error) {
 	return voters, err
 }
 
+// checkServing also reads, because the client sends writes to the leader once it knows that.
+func (n *node) checkServing() error {
+	if err := n.probe(); err != nil {
+		return err
+	}
+	return readProbe(n.operator)
+}
+
 func (n *node) probe() error {
 	_, err := n.operator.KV("").Put(context.Background(), "probe", client.Object(fields{"value": n.w.newValue()}))
 	return err
@@ -153,7 +147,7 @@ func (n *node) probe() error {
 func (w *world) watchProgress() {
 	var checked time.Time
 	w.repeat(2*time.Second, func() {
-		began, c := w.weather.steadySince(), w.primary.Load()
+		began, c := w.weather.steadySince(), w.primary
 		if since(began) < electionTime || began.Equal(checked) {
 			return
 		}
@@ -176,16 +170,15 @@ func (w *world) watchProgress() {
 
 // connectedQuorum returns nodes that are a quorum whichever members vote, or nil.
 func (c *cluster) connectedQuorum() []*node {
-	members := slices.DeleteFunc(c.nodes(), func(n *node) bool { return n.isJoining.Load() })
+	members := slices.DeleteFunc(c.nodes(), func(n *node) bool { return n.isJoining })
 	usable := slices.DeleteFunc(slices.Clone(members), func(n *node) bool {
-		hasBadDisk := n.stalls.Load() > 0 || n.fills.Load() > 0
-		if !n.isRunning() || hasBadDisk || n.isLeaving.Load() {
+		if !n.isRunning() || n.device.faults > 0 || n.isLeaving {
 			return true
 		}
 		status, err := n.status()
 		return err == nil && status.Sealed || c.keys.wasJustUnsealed()
 	})
-	tolerated := int(c.voters.Load()-1) / 2
+	tolerated := (c.voters - 1) / 2
 	for choice := 1<<len(usable) - 1; choice > 0; choice-- {
 		var group []*node
 		for i, n := range usable {

@@ -2,10 +2,13 @@ package main
 
 import (
 	"context"
-	"sync"
+	"errors"
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/upgrade"
 )
 
 // procedure is an operator's work during faults. Afterward, if not nil, runs once the clusters are
@@ -13,34 +16,50 @@ import (
 type procedure func(w *world) (afterward func())
 
 var procedures = []procedure{
-	(*world).changeMembers, (*world).changeMembers, (*world).rekey, (*world).rekey, (*world).seal, (*world).rotateKey,
-	(*world).order, (*world).restore, (*world).rollOut, (*world).failOver, (*world).failOver, (*world).transferLeadership,
+	(*world).changeMembers, (*world).replaceMember, (*world).rekey, (*world).seal, (*world).rotateKey,
+	(*world).order, (*world).restore, (*world).transferLeadership,
 }
 
-// runRandom alternates between episodes of faults and calm.
-func (w *world) runRandom(length time.Duration) {
-	w.build(pick(w, []int{3, 3, 3, 4, 5, 5, 6, 7}), 1+w.below(3), w.seed%3 == 0) // each run has some with a follower
-	w.openShop()
+// historyLength is how long new episodes begin.
+const historyLength = 3 * time.Minute
+
+// runRandom runs one episode after the other.
+func (w *world) runRandom() {
+	w.plan = w.drawPlan()
+	hasFollower := w.chance(0.15)
+	w.build(pick(w, []int{3, 3, 3, 3, 4, 4, 5, 5, 6, 7}), 1+w.below(3), hasFollower)
+	if hasFollower {
+		w.plan.procedures = append(w.plan.procedures, (*world).failOver, (*world).failOver)
+	}
+	if w.chance(0.3) {
+		w.openShop()
+		w.plan.procedures = append(w.plan.procedures, (*world).rollOut)
+		w.repeat(10*time.Second, w.rotate)
+		w.repeat(3*time.Second, func() { w.checkIssuer(pick(w, w.shop.issuers)) })
+	}
 	w.beginWork()
-	var backups map[*node]string
-	for time.Since(start) < length {
-		switch {
-		case len(backups) == 0:
-			backups = w.backUpOneNode()
-		case w.chance(0.1):
-			w.revertNodes(backups)
-			backups = nil
+	revert, reverting := w.backUpNode(), pick(w, []float64{0, 0, 0.4})
+	for time.Since(start) < historyLength {
+		if w.plan.format < upgrade.NewestFormat && w.chance(0.5) {
+			w.episode((*world).upgradeNodes)
+		} else {
+			w.episode(pick(w, w.plan.procedures))
 		}
-		w.episode()
-		time.Sleep(w.between(5*time.Second, time.Minute))
+		if w.chance(reverting) {
+			revert()
+			revert = w.backUpNode()
+		}
 	}
 	w.checkRotationsEnd()
 	w.stopWork()
 	w.checkDurability()
+	if w.chance(0.25) {
+		w.checkLeasesEnd()
+	}
 	// G1 to G4 do not hold across these two, so they come last.
-	if len(w.clusters) > 1 {
+	if hasFollower {
 		w.promoteByForce()
-	} else {
+	} else if w.chance(0.4) {
 		w.revertQuorum()
 	}
 	w.checkDisks()
@@ -50,13 +69,11 @@ func (w *world) beginWork() {
 	for range 2 {
 		w.repeat(2*time.Second, func() { w.writeRegister(w.anyNode(), pick(w, registerNames)) })
 		w.repeat(time.Second, func() { w.readRegister(w.anyNode(), pick(w, registerNames)) })
+		w.repeat(2*time.Second, func() { w.appendToLedger(w.anyNode()) })
 	}
-	w.repeat(4*time.Second, func() { w.appendToLedger(w.anyNode()) })
-	w.repeat(30*time.Second, w.revokeToken)
-	w.repeat(6*time.Second, func() { w.leaseAccount(w.anyNode(), w.between(3*time.Second, time.Minute)) })
+	w.repeat(20*time.Second, w.revokeToken)
+	w.repeat(4*time.Second, func() { w.leaseAccount(w.anyNode(), w.between(3*time.Second, 30*time.Second)) })
 	w.repeat(time.Second, w.accounts.checkExpired)
-	w.repeat(40*time.Second, w.rotate)
-	w.repeat(3*time.Second, func() { w.checkIssuer(pick(w, w.shop.issuers)) })
 	w.watchProgress()
 }
 
@@ -65,38 +82,21 @@ func (w *world) stopWork() {
 	w.workers.Wait()
 }
 
-// episode has up to three faults overlap with each other, and with a procedure.
-func (w *world) episode() {
-	w.weather.disturb()
-	var operator, faulting sync.WaitGroup
-	var afterward func()
-	if w.chance(0.8) {
-		operator.Go(func() {
-			time.Sleep(w.between(0, 6*time.Second))
-			afterward = pick(w, procedures)(w)
-		})
-	}
-	for range 1 + w.below(3) {
-		faulting.Go(func() {
-			time.Sleep(w.between(0, 10*time.Second))
-			w.injectFault()
-		})
-	}
-	faulting.Wait()
-	w.weather.calm()
-	operator.Wait()
-	w.awaitHealth()
-	if afterward != nil {
-		afterward()
-	}
-}
-
+// transferLeadership moves the leadership a few times, and repeats a request that has failed.
 func (w *world) transferLeadership() (afterward func()) {
-	n := pick(w, w.clusters).anyNode()
-	_, err := n.operator.Sys().TransferLeadership(context.Background(), new(conclavev1.TransferLeadershipRequest))
-	w.note(topicOperator, "transfer the leadership through %s: %s", n, result(err))
-	if err == nil {
-		w.count("work", "transfer of leadership")
+	c := pick(w, w.clusters)
+	var to string // the cluster chooses
+	for range 1 + w.below(8) {
+		n := c.anyNode()
+		_, err := n.operator.Sys().TransferLeadership(context.Background(), &conclavev1.TransferLeadershipRequest{NodeId: to})
+		w.note(topicOperator, "transfer the leadership to %q through %s: %s", to, n, result(err))
+		if err == nil {
+			w.count("work", "transfer of leadership")
+		}
+		if err == nil || errors.Is(err, client.ErrPrecondition) {
+			to = c.anyNode().name
+			w.pause()
+		}
 	}
 	return nil
 }
@@ -104,7 +104,7 @@ func (w *world) transferLeadership() (afterward func()) {
 // checkDisks ends the nodes without warning, and reads what they leave.
 func (w *world) checkDisks() {
 	for _, c := range w.clusters {
-		c.killAll()
+		c.each((*node).kill)
 	}
 	w.checkAudit()
 	w.checkPlaintext()

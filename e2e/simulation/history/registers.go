@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
@@ -18,7 +17,6 @@ import (
 var registerNames = []string{"register/x", "register/y", "register/z"}
 
 type registers struct {
-	mu     sync.Mutex
 	byName map[string]*register
 	// acknowledged is the time of the last successful write.
 	acknowledged time.Time
@@ -34,8 +32,6 @@ type register struct {
 }
 
 func (all *registers) with(name string, use func(*register)) {
-	all.mu.Lock()
-	defer all.mu.Unlock()
 	if all.byName == nil {
 		all.byName = map[string]*register{}
 	}
@@ -46,8 +42,6 @@ func (all *registers) with(name string, use func(*register)) {
 }
 
 func (all *registers) isServing() bool {
-	all.mu.Lock()
-	defer all.mu.Unlock()
 	return time.Since(all.acknowledged) <= 5*time.Second
 }
 

@@ -12,7 +12,7 @@ import (
 
 // restore brings a secret back from a snapshot. It leaves other mounts alone, which G1 sees.
 func (w *world) restore() (afterward func()) {
-	c, ctx := w.primary.Load(), context.Background()
+	c, ctx := w.primary, context.Background()
 	put := func(value string) {
 		once := client.WithIdempotencyKey(ctx, w.short(value))
 		w.insist("write "+w.short(value)+" to the archive", func() error {

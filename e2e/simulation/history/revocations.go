@@ -53,7 +53,7 @@ func readProbe(c *client.Client) error {
 }
 
 func (w *world) newFamily() (f family, err error) {
-	n, in := w.primary.Load().anyNode(), &conclavev1.CreateTokenRequest{Policies: []string{"reader"}}
+	n, in := w.primary.anyNode(), &conclavev1.CreateTokenRequest{Policies: []string{"reader"}}
 	parent, err := n.operator.Auth().CreateToken(context.Background(), in)
 	if err != nil {
 		return f, err
@@ -90,7 +90,7 @@ func (w *world) revokeToken() {
 func (w *world) checkRejected(f family) {
 	var asking sync.WaitGroup
 	defer asking.Wait()
-	for _, n := range w.primary.Load().nodes() {
+	for _, n := range w.primary.nodes() {
 		which, token := "the token", f.parent
 		if w.chance(0.5) {
 			which, token = "the child of", f.child
@@ -109,7 +109,7 @@ func (w *world) checkRejected(f family) {
 func (w *world) order() (afterward func()) {
 	var f family
 	w.insist("create tokens", func() (err error) { f, err = w.newFamily(); return err })
-	c, ctx := w.primary.Load(), context.Background()
+	c, ctx := w.primary, context.Background()
 	var o *conclavev1.Order
 	w.insist("propose an order", func() error {
 		return c.anyNode().as(w.approvers[0], func(alice *client.Client) (err error) {

@@ -7,25 +7,22 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/e2e/simulation/disk"
 )
 
 // G9: an old disk ends in catching up, or in a hold.
 
-func (w *world) backUpOneNode() map[*node]string {
-	n := w.victimIn(pick(w, w.clusters))
+// backUpNode returns a function that reverts the node. That follows the manual: one node at a time,
+// in a healthy cluster, and none that was removed.
+func (w *world) backUpNode() (revert func()) {
+	n := w.victim()
 	w.note(topicFault, "backup of %s", n)
-	return map[*node]string{n: n.backUp()}
-}
-
-// revertNodes follows the manual: one node at a time, in a healthy cluster, and none that was
-// removed.
-func (w *world) revertNodes(backups map[*node]string) {
-	for n, backup := range backups {
-		if n.isLeaving.Load() {
-			continue
+	backup := n.backUp()
+	return func() {
+		if n.isLeaving {
+			return
 		}
 		w.weather.disturb()
-		n.awaitWrite()
 		n.revert(backup)
 		w.count("fault", "reverted disk")
 		w.note(topicFault, "reverted disk of %s", n)
@@ -40,14 +37,14 @@ func (w *world) revertNodes(backups map[*node]string) {
 // revertQuorum lets a quorum with old disks start a second history, and then meet the first.
 func (w *world) revertQuorum() {
 	defer w.weather.beginOutage()()
-	c := w.primary.Load()
+	c := w.primary
 	var f family
 	var voters []*node
 	w.insist("create tokens", func() (err error) { f, err = w.newFamily(); return err })
 	w.insist("list the voters", func() (err error) { voters, err = c.listVoters(); return err })
 	quorum := shuffled(w, voters)[:len(voters)/2+1]
 	others := slices.DeleteFunc(c.nodes(), func(n *node) bool { return slices.Contains(quorum, n) })
-	backups := map[*node]string{}
+	backups := map[*node]*disk.Disk{}
 	for _, n := range quorum {
 		backups[n] = n.backUp()
 	}
@@ -59,12 +56,13 @@ func (w *world) revertQuorum() {
 	for _, n := range quorum {
 		n.revert(backups[n])
 	}
-	c.startAll()
+	c.hasTwoHistories = true
+	c.each((*node).start)
 	w.count("fault", "reverted quorum")
 	w.note(topicFault, "reverted disks of %v, and partition %s", quorum, how)
 	w.insist("begin a second history", func() error {
 		n := pick(w, quorum)
-		return errors.Join(n.unseal(c.keys.candidates()[0]), n.probe())
+		return errors.Join(n.unseal(c.keys.possible[0]), n.probe())
 	})
 	c.keys.holders.Unlock()
 	time.Sleep(w.between(0, 20*time.Second))

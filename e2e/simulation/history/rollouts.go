@@ -5,7 +5,6 @@ import (
 	"errors"
 	"maps"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -20,7 +19,7 @@ type program struct {
 	w    *world
 	name string
 	// setting is the value of SETTING that it runs with.
-	setting atomic.Value
+	setting string
 
 	running, offered map[string]uint32
 	offeredSetting   string
@@ -93,7 +92,7 @@ func (p *program) restart() {
 	p.w.note(progress, "%s restarts in its turn", p.name)
 	time.Sleep(2 * time.Second)
 	p.running = maps.Clone(p.offered)
-	p.setting.Store(p.offeredSetting)
+	p.setting = p.offeredSetting
 	r.State, r.Changes, r.Outcome = "", nil, &conclavev1.ProgramOutcome{Result: turn.Passed, Attempt: r.Attempt, Changes: r.Changes}
 	p.w.count("work", "turn")
 }
@@ -108,12 +107,15 @@ func (p *program) send(ctx context.Context, instance *client.Instance) error {
 
 // rollOut changes a variable, which each program must get.
 func (w *world) rollOut() (afterward func()) {
+	if len(w.shop.programs) == 0 {
+		return nil
+	}
 	value := w.newValue()
 	w.setVariable("SETTING", value)
 	return func() {
 		w.insist("see the rollout complete", func() error {
 			for _, p := range w.shop.programs {
-				if p.setting.Load() != value {
+				if p.setting != value {
 					return errors.New(p.name + " has an earlier setting")
 				}
 			}

@@ -9,7 +9,6 @@ import (
 	"hash/crc32"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -35,14 +34,11 @@ type issuer struct {
 	// keepsOne says that a new value replaces the old one.
 	keepsOne bool
 
-	mu      sync.Mutex
 	valid   []string
 	changes int
 }
 
 func (i *issuer) state() (valid []string, changes int) {
-	i.mu.Lock()
-	defer i.mu.Unlock()
 	return i.valid, i.changes
 }
 
@@ -51,10 +47,8 @@ func (i *issuer) change(ctx context.Context, to func(valid []string) []string) e
 	if err := i.w.outside.await(ctx); err != nil {
 		return err
 	}
-	i.mu.Lock()
 	i.valid, i.changes = to(slices.Clone(i.valid)), i.changes+1
 	i.w.note("G7", "the issuer of %s accepts %s", i.variable, fingerprints(i.valid...))
-	i.mu.Unlock()
 	time.Sleep(i.w.between(0, time.Second))
 	return i.w.outside.respond()
 }
@@ -90,7 +84,7 @@ func (i *issuer) Revoke(ctx context.Context, _ rotator.Request, c rotator.Creden
 func (i *issuer) script() string { return strings.ToLower(i.variable) }
 
 func (w *world) openShop() {
-	c, s := w.primary.Load(), &w.shop
+	c, s := w.primary, &w.shop
 	ofPrograms, ofWorker := c.enroll(shopApp), c.enroll(workerApp)
 	c.write("sys/rotation/policies/shop", fields{"path": "secret/" + shopSecrets + "*", "max_age": "90d", "grace": "1m"})
 	s.issuers = []*issuer{{w: w, variable: "PASSWORD", keepsOne: true}, {w: w, variable: "API_KEY"}}
@@ -131,19 +125,19 @@ func (c *cluster) enroll(app string) (identity client.Config) {
 }
 
 func (w *world) setVariable(name, value string) {
-	w.primary.Load().write("sys/variables/"+shopApp, fields{"set": []fields{{"name": name, "value": value}}})
+	w.primary.write("sys/variables/"+shopApp, fields{"set": []fields{{"name": name, "value": value}}})
 }
 
 // runServer runs a process until the work ends. It connects again when the primary
 // or its nodes have changed.
 func (w *world) runServer(identity client.Config, run func(context.Context, *client.Client)) {
 	w.repeat(time.Second, func() {
-		nodes := w.primary.Load().nodes()
+		nodes := w.primary.nodes()
 		ctx, cancel := context.WithCancel(w.working)
 		defer cancel()
 		go func() {
 			defer cancel()
-			for sleep.For(ctx, 5*time.Second) && slices.Equal(nodes, w.primary.Load().nodes()) {
+			for sleep.For(ctx, 5*time.Second) && slices.Equal(nodes, w.primary.nodes()) {
 			}
 		}()
 		c := nodes[0].cluster.connect(w.office, identity, nodes...)
@@ -214,12 +208,12 @@ func (w *world) checkRotationsEnd() {
 	for _, i := range w.shop.issuers {
 		before, _ := i.state()
 		w.insist("replace "+i.variable, func() error {
-			current, err := w.primary.Load().anyNode().operator.KV("").Get(context.Background(), shopSecrets+i.variable)
+			current, err := w.primary.anyNode().operator.KV("").Get(context.Background(), shopSecrets+i.variable)
 			if err != nil || !slices.Contains(before, current.Field("value")) {
 				return err
 			}
 			time.Sleep(10 * time.Second)
-			status, err := w.primary.Load().anyNode().operator.App(shopApp).Schedule(context.Background(), i.variable)
+			status, err := w.primary.anyNode().operator.App(shopApp).Schedule(context.Background(), i.variable)
 			if state := status.GetState(); err != nil || state.Step != "" {
 				return cmp.Or(err, fmt.Errorf("it is at the step %q, and waits for %v: %s", state.GetStep(), state.GetWaitingFor(), state.GetFailure()))
 			}

@@ -2,8 +2,13 @@ package main
 
 import (
 	"errors"
+	"os"
+	"path/filepath"
 	"slices"
 	"time"
+
+	"github.com/conclave-secrets/conclave/e2e/simulation/disk"
+	"github.com/conclave-secrets/conclave/internal/inject"
 )
 
 // scripts are short histories in which one checker fails unless the product has a certain
@@ -11,11 +16,11 @@ import (
 var scripts = map[string]func(*world){
 	"G1": func(w *world) {
 		c := w.buildSmall()
-		w.writeRegister(c.leader(), registerNames[0])
+		w.writeRegister(c.leader, registerNames[0])
 		time.Sleep(time.Second)
 		lagging := w.isolateFollower(c)
-		w.insist("write", c.leader().probe)
-		w.writeRegister(c.leader(), registerNames[0])
+		w.insist("write", c.leader.probe)
+		w.writeRegister(c.leader, registerNames[0])
 		w.readRegister(lagging, registerNames[0])
 	},
 	"G2": func(w *world) {
@@ -26,8 +31,9 @@ var scripts = map[string]func(*world){
 			w.awaitHealth()
 		}
 		for range 20 {
-			w.appendToLedger(c.leader())
+			w.appendToLedger(c.leader)
 		}
+		c.each(func(n *node) { n.promised = promises{} }) // that checker would fail first
 		w.checkDurability()
 	},
 	"G3": func(w *world) {
@@ -41,29 +47,31 @@ var scripts = map[string]func(*world){
 		w.leaseAccount(c.anyNode(), time.Minute)
 		w.leaseAccount(c.anyNode(), time.Minute)
 		w.leaseAccount(c.anyNode(), 3*time.Second) // the leader looks at all leases when it ends
-		c.leader().skew.Store(int64(time.Hour))
+		c.leader.skew = time.Hour
 		time.Sleep(time.Minute + 2*expiryDelay)
 		w.accounts.checkExpired()
 	},
 	"G5": func(w *world) {
-		w.appendToLedger(w.buildSmall().leader())
+		c := w.buildSmall()
+		go func() { w.await(w.working, trigger{transition: writeAcknowledged}).kill() }()
+		w.appendToLedger(c.leader)
 		w.checkDisks()
 	},
 	"G6": func(w *world) {
-		w.appendToLedger(w.buildSmall().leader())
+		w.appendToLedger(w.buildSmall().leader)
 		w.checkDisks()
 	},
 	"G7": func(w *world) {
 		w.buildSmall()
 		w.openShop()
 		i := w.shop.issuers[0]
-		restore := raise(&w.outside.losses)
+		restore := raise(&w.outside.losses, 1)
 		w.insist("rotate", func() error { return w.beginRotation(i) })
 		w.insist("see the issuer change", func() error {
 			if _, changes := i.state(); changes == 0 {
 				return errors.New("not yet")
 			}
-			defer raise(&w.outside.hangs)()
+			defer raise(&w.outside.hangs, 1)()
 			w.cancelRotation(i)
 			w.checkIssuer(i)
 			return nil
@@ -83,17 +91,58 @@ var scripts = map[string]func(*world){
 		w.buildSmall()
 		w.revertQuorum()
 	},
+	durability: func(w *world) {
+		c := w.buildSmall()
+		c.leader.kill()
+		w.await(w.working, trigger{transition: "voting"})
+		w.checkDurability()
+	},
+	// In the next two, the script itself breaks an assumption.
+	election: func(w *world) {
+		c := w.buildSmall()
+		time.Sleep(time.Second)
+		backups := map[*node]*disk.Disk{}
+		c.each(func(n *node) { backups[n] = n.backUp() })
+		c.leader.stop()
+		time.Sleep(time.Second)
+		c.each((*node).kill)
+		for _, n := range c.followers() {
+			if inject.Off("kept-votes") {
+				n.revert(backups[n])
+			}
+			n.start()
+		}
+		time.Sleep(electionTime)
+	},
+	diskModel: func(w *world) {
+		if n := w.buildSmall().leader; inject.Off("modeled-writes") {
+			mustHave(mustHave(os.OpenFile(filepath.Join(n.disk.Dir, journalFile), os.O_WRONLY, 0)).WriteString("bypass"))
+		}
+	},
+
+	"removed leader":    removeLeaderBeforeColdStart,
+	"failed audit sync": restartAfterFailedAuditSync,
 }
 
 func (w *world) buildSmall() *cluster {
 	w.build(minNodes, 1, false)
-	return w.primary.Load()
+	return w.primary
+}
+
+func (c *cluster) followers() []*node {
+	return slices.DeleteFunc(c.nodes(), func(n *node) bool { return n == c.leader })
+}
+
+// expectLeader waits for the next election, which a script has arranged.
+func (w *world) expectLeader(n *node) {
+	if elected := w.await(w.working, trigger{transition: "elected"}); elected != n {
+		w.violate("script", "%s was elected instead of %s", elected, n)
+	}
 }
 
 func (w *world) isolateFollower(c *cluster) *node {
-	leader := c.leader()
-	followers := slices.DeleteFunc(c.nodes(), func(n *node) bool { return n == leader })
-	how, _ := w.separate(followers[:1], append(followers[1:], leader))
+	followers := c.followers()
+	how, _ := w.separate(followers[:1], append(followers[1:], c.leader))
 	w.note(topicFault, "partition %s", how)
 	return followers[0]
 }

@@ -6,7 +6,6 @@ import (
 	"math/rand/v2"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
@@ -16,9 +15,9 @@ import (
 // world has the clusters, and what surrounds them.
 type world struct {
 	*journal
-	dir     string
-	seed    uint64
-	network *network
+	plan     plan
+	triggers []*trigger
+	network  *network
 	// office is the machine of operators and clients. Its links never fail, so it can ask a node
 	// that is cut off.
 	office *host
@@ -26,9 +25,7 @@ type world struct {
 	distance time.Duration
 	// clusters do not change once the work has begun.
 	clusters []*cluster
-	primary  atomic.Pointer[cluster]
-	// stillness is held for synctest.Wait.
-	stillness sync.Mutex
+	primary  *cluster
 
 	weather   weather
 	outside   outside
@@ -42,16 +39,16 @@ type world struct {
 	working context.Context
 	endWork context.CancelFunc
 	workers sync.WaitGroup
-	mu      sync.Mutex
 	random  *rand.Rand
 	planted []string
 	// canary begins each secret value.
 	canary string
-	values int
+	// values and disks count those that were created.
+	values, disks int
 }
 
-func newWorld(j *journal, dir string, seed uint64) *world {
-	w := &world{journal: j, dir: dir, seed: seed, network: newNetwork(), random: rand.New(rand.NewPCG(seed, 0))}
+func newWorld(j *journal, seed uint64) *world {
+	w := &world{journal: j, plan: scriptPlan, network: newNetwork(j.trace), random: rand.New(rand.NewPCG(seed, 0))}
 	w.office, w.accounts = w.network.attach("127.0.9.1"), newAccounts(w)
 	w.distance = w.between(2*time.Millisecond, 20*time.Millisecond)
 	w.canary = fmt.Sprintf("canary%x", w.random.Uint64())
@@ -69,7 +66,7 @@ func newWorld(j *journal, dir string, seed uint64) *world {
 // build creates the clusters and their mounts.
 func (w *world) build(size, datacenters int, withFollower bool) {
 	c := w.newCluster(size, []string{"east", "north", "south"}[:datacenters])
-	w.primary.Store(c)
+	w.primary = c
 	w.note(topicOperator, "the cluster has %d nodes in %d datacenters, which are %v apart", size, datacenters, w.distance)
 	c.write("sys/mounts/accounts", fields{"type": accountsEngine})
 	c.write("sys/mounts/archive", fields{"type": "kv", "options": fields{"version": "2"}})
@@ -88,8 +85,6 @@ func (w *world) between(least, most time.Duration) time.Duration {
 }
 
 func (w *world) below(n int) int {
-	w.mu.Lock()
-	defer w.mu.Unlock()
 	return w.random.IntN(n)
 }
 
@@ -98,16 +93,12 @@ func (w *world) chance(p float64) bool { return float64(w.below(1000)) < p*1000 
 func pick[T any](w *world, from []T) T { return from[w.below(len(from))] }
 
 func shuffled[T any](w *world, all []T) []T {
-	w.mu.Lock()
-	defer w.mu.Unlock()
 	w.random.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 	return all
 }
 
 // newValue returns a secret value that no other request has.
 func (w *world) newValue() string {
-	w.mu.Lock()
-	defer w.mu.Unlock()
 	w.values++
 	return fmt.Sprint(w.canary, "-", w.values)
 }
@@ -120,7 +111,7 @@ func (w *world) anyNode() *node {
 	if w.chance(0.1) {
 		return pick(w, w.clusters).anyNode()
 	}
-	return w.primary.Load().anyNode()
+	return w.primary.anyNode()
 }
 
 // repeat does some work at random intervals, until the work ends.

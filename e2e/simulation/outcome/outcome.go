@@ -8,7 +8,9 @@ type Outcome struct {
 	Seconds, Serving int
 	// Counts has keys such as "fault kill", "work write" and "check G1".
 	Counts map[string]int
-	// Violated names the checker that has failed: G1 to G9, or progress. Account tells how.
+	// Trace is a hash of all messages and disk operations, with their times.
+	Trace string
+	// Violated names the checker that has failed, such as G1 or progress. Account tells how.
 	Violated, Account string
 }
 

@@ -5,7 +5,6 @@ package instrument
 
 import (
 	"encoding/json"
-	"errors"
 	"os"
 	"path/filepath"
 )
@@ -13,7 +12,14 @@ import (
 // Flags writes an overlay to a directory, and returns the flags of the go command for the
 // instrumented build. The overlay also has the given replacements, by the path of the original.
 func Flags(dir string, replace map[string]string) ([]string, error) {
-	if err := errors.Join(replaceClock(dir, replace), replaceMutexWaits(dir, replace)); err != nil {
+	l, err := openLibrary()
+	if err != nil {
+		return nil, err
+	}
+	if err := l.patch(); err != nil {
+		return nil, err
+	}
+	if err := l.write(dir, replace); err != nil {
 		return nil, err
 	}
 	overlay, err := WriteOverlay(dir, replace)

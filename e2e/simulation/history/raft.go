@@ -1,0 +1,107 @@
+package main
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/hashicorp/raft"
+)
+
+// These checkers watch each node directly, because a quorum hides what one node forgets:
+//
+//   - election: a term has one leader.
+//   - durability: a node starts with the term, the vote and the entries that it has stored.
+//   - G9: a process replaces no entry that it has applied.
+
+// promises is what the Raft log of a node has reported as stored.
+type promises struct {
+	// entries is nil until a process has opened this disk.
+	entries map[uint64]entryID
+	term    uint64
+	// pendingVote may or may not have reached the disk.
+	vote, pendingVote vote
+	// last and configuration are the indexes of the latest such entries.
+	last, configuration uint64
+}
+
+type vote struct {
+	term      uint64
+	candidate string
+}
+
+// entryID has the time too, because reverted disks use a term again.
+type entryID struct {
+	term     uint64
+	appended int64
+}
+
+func idOf(entry *raft.Log) entryID { return entryID{entry.Term, entry.AppendedAt.UnixNano()} }
+
+func (p *promises) release(first, last uint64) {
+	maps.DeleteFunc(p.entries, func(index uint64, _ entryID) bool { return first <= index && index <= last })
+}
+
+type raftStore interface {
+	raft.LogStore
+	raft.StableStore
+}
+
+func (p *process) checkPromises(s raftStore) {
+	n, promised := p.node, &p.node.promised
+	term := mustHave(s.GetUint64([]byte("CurrentTerm")))
+	found := vote{mustHave(s.GetUint64([]byte("LastVoteTerm"))), string(mustHave(s.Get([]byte("LastVoteCand"))))}
+	if promised.entries == nil {
+		promised.entries, promised.vote = map[uint64]entryID{}, found
+	}
+	n.w.check(durability, term >= promised.term, "%s had stored term %d, and starts with %d", n, promised.term, term)
+	n.w.check(durability, found == promised.vote || found == promised.pendingVote, "%s had stored the vote %v, and starts with %v", n, promised.vote, found)
+	for _, index := range slices.Sorted(maps.Keys(promised.entries)) {
+		var entry raft.Log
+		if err := s.GetLog(index, &entry); err != nil || idOf(&entry) != promised.entries[index] {
+			n.w.violate(durability, "%s had stored entry %d, and starts without it: %v", n, index, err)
+		}
+	}
+	promised.term, promised.vote, promised.pendingVote = term, found, found
+}
+
+func (p *process) noteStored(entries []*raft.Log) {
+	n, promised := p.node, &p.node.promised
+	if p.hasLostWrite {
+		n.w.violate(durability, "%s acknowledges entry %d after a sync of its log has failed", n, entries[0].Index)
+	}
+	if entries[0].Index <= promised.last {
+		n.w.count("state", "truncated tail")
+	}
+	var hasConfiguration bool
+	for _, entry := range entries {
+		if applied, ok := p.applied[entry.Index]; ok && applied != idOf(entry) {
+			n.w.violate("G9", "%s has replaced entry %d, which it had applied", n, entry.Index)
+		}
+		promised.entries[entry.Index], promised.last = idOf(entry), entry.Index
+		if entry.Type == raft.LogConfiguration {
+			promised.configuration, hasConfiguration = entry.Index, true
+		}
+	}
+	if hasConfiguration {
+		n.w.reach(n, configurationStored)
+	}
+}
+
+func (p *process) noteApplied(entries []*raft.Log) {
+	for _, entry := range entries {
+		p.applied[entry.Index] = idOf(entry)
+		p.node.cluster.applied = max(p.node.cluster.applied, entry.Index)
+	}
+}
+
+func (n *node) noteElection(term uint64) {
+	w, c := n.w, n.cluster
+	w.note(election, "%s leads in term %d", n, term)
+	w.count("total", "elections")
+	other := c.leaders[term]
+	w.check(election, other == nil || other == n || c.hasTwoHistories, "%s and %s both lead in term %d", other, n, term)
+	c.leaders[term], c.leader = n, n
+	if c.applied > 0 && n.promised.configuration > c.applied {
+		w.count("state", "uncommitted configuration at an election")
+	}
+}

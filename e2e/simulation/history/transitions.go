@@ -1,0 +1,124 @@
+package main
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/conclave-secrets/conclave/e2e/simulation/replay"
+)
+
+// Transitions that the simulation sees itself. The others are named in calls of package inject.
+const (
+	diskSync            = "disk sync"
+	writeAcknowledged   = "write acknowledged"
+	configurationStored = "configuration stored"
+)
+
+// transitions are those at which a fault can begin or end.
+var transitions = []string{
+	diskSync, writeAcknowledged, configurationStored,
+	"term stored", "voting", "vote stored", "elected", "transferring leadership", "entries stored", "deleting entries", "journal wrap",
+	"taking a snapshot", "snapshot installation", "snapshot installed", "replay", "format rise", "rekey",
+}
+
+// trigger waits for a transition.
+type trigger struct {
+	transition string
+	// skips is how many times it lets the transition pass.
+	skips int
+	// node is the only one that counts, or nil.
+	node  *node
+	fired chan *node
+}
+
+// await returns the node that has reached a transition, or nil if ctx ends first. The node's
+// goroutine is paused there until time passes.
+func (w *world) await(ctx context.Context, t trigger) *node {
+	t.fired = make(chan *node, 1)
+	w.triggers = append(w.triggers, &t)
+	defer func() { w.triggers = slices.DeleteFunc(w.triggers, func(other *trigger) bool { return other == &t }) }()
+	select {
+	case n := <-t.fired:
+		return n
+	case <-ctx.Done():
+		return nil
+	}
+}
+
+func (w *world) reach(n *node, transition string) {
+	var hasFired bool
+	for _, t := range w.triggers {
+		if t.transition != transition || t.node != nil && t.node != n {
+			continue
+		}
+		if t.skips == 0 {
+			t.fired <- n
+			hasFired = true
+		}
+		t.skips--
+	}
+	if hasFired {
+		time.Sleep(time.Nanosecond)
+	}
+}
+
+func callingProcess() *process { return replay.Owner().(*process) }
+
+// outsideProcesses starts a goroutine that no kill stops.
+func (w *world) outsideProcesses(run func()) {
+	p := callingProcess()
+	replay.Disown()
+	go run()
+	replay.SetOwner(p, &p.isDead)
+}
+
+// Size implements inject.Simulation.
+func (w *world) Size(name string, shipped int64) int64 {
+	if name == "format" {
+		return callingProcess().format
+	}
+	if size, isChanged := w.plan.sizes[name]; isChanged {
+		return size
+	}
+	return shipped
+}
+
+// During implements inject.Simulation.
+func (w *world) During(activity string) (end func()) {
+	p := callingProcess()
+	p.activities[activity]++
+	w.reach(p.node, activity)
+	return func() { p.activities[activity]-- }
+}
+
+// Reached implements inject.Simulation.
+func (w *world) Reached(transition string, details []any) {
+	p := callingProcess()
+	switch promised := &p.node.promised; transition {
+	case "log opened":
+		p.checkPromises(details[0].(raftStore))
+	case "term stored":
+		promised.term = details[0].(uint64)
+	case "voting":
+		promised.pendingVote = vote{details[0].(uint64), string(details[1].([]byte))}
+	case "vote stored":
+		promised.vote = promised.pendingVote
+		defer w.During("unsent vote")()
+	case "entries stored":
+		p.noteStored(details[0].([]*raft.Log))
+	case "deleting entries":
+		promised.release(details[0].(uint64), details[1].(uint64))
+	case "entries applied":
+		p.noteApplied(details[0].([]*raft.Log))
+	case "elected":
+		p.node.noteElection(details[0].(uint64))
+	case "snapshot installed":
+		w.count("total", "installed snapshots")
+	default:
+		w.count("state", transition)
+	}
+	w.reach(p.node, transition)
+}
