@@ -112,7 +112,7 @@ func (n *Node) appliedIndex() uint64 {
 
 // resumeApplied applies the log up to the entry that an earlier process had applied. Raft itself
 // would wait for a leader, and that leader can have another history.
-func (n *Node) resumeApplied() error {
+func (n *Node) resumeApplied(inst *instance) error {
 	remembered := n.applied.read()
 	if remembered.Index <= n.cfg.FSM.State().Index() || inject.Off("applied-position") {
 		return nil
@@ -120,7 +120,7 @@ func (n *Node) resumeApplied() error {
 	if !n.contains(remembered) { // the file was copied later than the log
 		return nil
 	}
-	if err := n.applyLog(context.Background(), n.cfg.FSM, remembered.Index); err != nil {
+	if err := n.applyLog(context.Background(), n.cfg.FSM, inst.snapshotIndex(), remembered.Index); err != nil {
 		return fault.Wrap(err, fault.Internal, "cannot apply the log in %s again", n.cfg.Dir)
 	}
 	n.applied.advance(remembered)

@@ -90,3 +90,6 @@ func (n *Node) Admit(ctx context.Context, member string, request any) error {
 func (n *Node) DeleteEntries(first, last uint64) error {
 	return sendingLog{keptLog{n.store, n.snapshots}, n, n.instance.Load()}.DeleteRange(first, last)
 }
+
+// Barrier commits an entry that does not change the state, as a leader does after a cold start.
+func (n *Node) Barrier() error { return n.instance.Load().Barrier(0).Error() }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"strconv"
 	"sync"
 	"time"
 
@@ -34,6 +35,13 @@ type instance struct {
 }
 
 func (inst *instance) servers() []raft.Server { return inst.GetConfiguration().Configuration().Servers }
+
+// snapshotIndex returns the index of the last snapshot that Raft has taken or loaded. The directory
+// can have a newer one, which is damaged or still being installed.
+func (inst *instance) snapshotIndex() uint64 {
+	index, _ := strconv.ParseUint(inst.Stats()["last_snapshot_index"], 10, 64)
+	return index
+}
 
 // leads returns the term in which this node leads now, or 0.
 func (inst *instance) leads() uint64 {
@@ -134,7 +142,7 @@ func (n *Node) begin() (*instance, error) {
 		_ = inst.wire.Close()
 		return nil, err
 	}
-	err := n.resumeApplied()
+	err := n.resumeApplied(inst)
 	close(resumed)
 	if err != nil {
 		n.end(inst)

@@ -31,26 +31,30 @@ func (n *Node) Position() (Position, error) {
 // log. The node's own state does not change. It can be older, because a node applies only what it
 // knows to be committed.
 func (n *Node) Replay(ctx context.Context) (*fsm.State, Position, error) {
-	for n.instance.Load() == nil { // Raft loads the snapshot when it starts
+	inst := n.instance.Load()
+	for ; inst == nil; inst = n.instance.Load() { // Raft loads the snapshot when it starts
 		if !sleep.For(ctx, minPause) {
 			return nil, Position{}, fault.From(ctx.Err())
 		}
 	}
+	snapshot := inst.snapshotIndex() // before the fork, which must include it
 	scratch := n.cfg.FSM.Fork()
 	end, err := n.Position()
 	if err != nil {
 		return nil, end, err
 	}
-	if err := n.applyLog(ctx, scratch, end.Index); err != nil {
+	if err := n.applyLog(ctx, scratch, snapshot, end.Index); err != nil {
 		return nil, end, err
 	}
 	return scratch.State(), end, nil
 }
 
-// applyLog applies the entries up to an index that a state machine does not have yet.
-func (n *Node) applyLog(ctx context.Context, machine *fsm.FSM, end uint64) error {
+// applyLog applies the entries up to an index that a state machine does not have yet. The state
+// includes a snapshot, but has a lower index if that ends with entries that change nothing. The
+// log may lack those, or have uncommitted ones in their place.
+func (n *Node) applyLog(ctx context.Context, machine *fsm.FSM, snapshot, end uint64) error {
 	var batch []*raft.Log
-	for index := machine.State().Index() + 1; index <= end && ctx.Err() == nil; index++ {
+	for index := max(machine.State().Index(), snapshot) + 1; index <= end && ctx.Err() == nil; index++ {
 		entry := new(raft.Log)
 		if err := n.store.GetLog(index, entry); err != nil {
 			return fault.Wrap(err, fault.Unavailable, "cannot read entry %d of the Raft log; try again", index)

@@ -1,10 +1,13 @@
 package cluster_test
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
 	"testing/synctest"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/cluster/clustertest"
@@ -41,5 +44,26 @@ func TestReplayReadsWhatIsNotApplied(t *testing.T) {
 		if err := node.Recover(t.Context(), cluster.Position{Term: end.Term, Index: end.Index - 1}, txn); !fault.Is(err, fault.Precondition) {
 			t.Errorf("a recovery that was computed for a shorter log: %v", err)
 		}
+	})
+}
+
+// The state of a snapshot that ends with a barrier has a lower index than the snapshot. A start and
+// a recovery looked for the entries in between, which the log no longer had.
+func TestReplayAfterASnapshotThatEndsWithABarrier(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		c := clustertest.New(t, 1, func(cfg *cluster.Config) {
+			cfg.Tune(func(r *raft.Config) { r.TrailingLogs = 0 })
+		})
+		n := c.Leader()
+		if err := errors.Join(n.Barrier(), n.Snapshot()); err != nil {
+			t.Fatal(err)
+		}
+		if _, _, err := n.Replay(t.Context()); err != nil {
+			t.Errorf("a recovery fails: %v", err)
+		}
+		c.Write(put("x", "1"))
+		c.Kill(n)
+		c.Start(n)
+		expect(t, n, "x", "1")
 	})
 }

@@ -112,7 +112,7 @@ func (t *leadership) transferBeforeStop() {
 
 func (t *leadership) transferTo(to raft.Server) error {
 	t.node.log.Info("transferring leadership", "to", to.ID)
-	inject.Reached("transferring leadership", nameOf(to.ID))
+	inject.Reached("transferring leadership")
 	// What is under way now would have an unknown outcome.
 	defer t.node.queue.hold(t.node.election() / 4)()
 	if err := t.instance.LeadershipTransferToServer(to.ID, to.Address).Error(); err != nil {

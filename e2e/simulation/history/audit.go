@@ -2,7 +2,9 @@ package main
 
 import (
 	"path/filepath"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/conclave-secrets/conclave/audit"
 )
@@ -11,7 +13,7 @@ import (
 // records. The nodes are stopped.
 func (w *world) checkAudit() {
 	type request struct{ verb, path string }
-	requested, answered := map[string]bool{}, map[request]bool{}
+	requested, answered := map[string]bool{}, map[request][]time.Time{}
 	for _, c := range w.clusters {
 		for _, disk := range c.disks() {
 			dir := filepath.Join(disk.Dir, "audit")
@@ -21,7 +23,8 @@ func (w *world) checkAudit() {
 				case r.Kind == audit.Request:
 					requested[r.ID] = true
 				case r.Kind == audit.Response && r.Error == "" && requested[r.ID]:
-					answered[request{r.Verb, strings.TrimPrefix(r.Path, "secret/data/")}] = true
+					key := request{r.Verb, strings.TrimPrefix(r.Path, "secret/data/")}
+					answered[key] = append(answered[key], r.Time)
 				}
 				return nil
 			})
@@ -29,9 +32,9 @@ func (w *world) checkAudit() {
 		}
 	}
 	for _, e := range w.ledger.all() {
-		w.check("G5", answered[request{"write", e.path}], "no audit log has both records of the write of %s, which was acknowledged at %s", e.path, stamp(e.acknowledged))
-		if e.wasRead {
-			w.check("G5", answered[request{"read", e.path}], "no audit log has both records of the read of %s, which began at %s", e.path, stamp(e.acknowledged))
+		w.check("G5", len(answered[request{"write", e.path}]) > 0, "no audit log has both records of the write of %s, which was acknowledged at %s", e.path, stamp(e.acknowledged))
+		if !e.read.IsZero() { // G2 reads the entry again later
+			w.check("G5", slices.ContainsFunc(answered[request{"read", e.path}], e.read.After), "no audit log has both records of the read of %s, which began at %s", e.path, stamp(e.acknowledged))
 		}
 	}
 }

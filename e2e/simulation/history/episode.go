@@ -19,7 +19,7 @@ func (w *world) episode(work procedure) {
 	var afterward func()
 	operator.Go(func() {
 		time.Sleep(w.between(0, 3*time.Second))
-		afterward = work(w)
+		afterward = work.run(w)
 	})
 	causes.Go(operator.Wait)
 	for range 1 + w.below(2) {
@@ -32,8 +32,11 @@ func (w *world) episode(work procedure) {
 			}
 		})
 	}
-	for range w.below(5) {
-		faulting.Go(func() { w.injectAtTransition(armed) })
+	for range w.below(4) {
+		faulting.Go(func() { w.injectAtTransition(armed, pick(w, w.plan.transitions)) })
+	}
+	if work.transition != "" && w.chance(0.8) {
+		faulting.Go(func() { w.injectAtTransition(armed, work.transition) })
 	}
 	go func() {
 		causes.Wait()
@@ -48,22 +51,21 @@ func (w *world) episode(work procedure) {
 	}
 }
 
-func (w *world) drawTrigger() trigger {
-	return trigger{transition: pick(w, w.plan.transitions), skips: int(w.logUniform(1, 5)) - 1}
+func (w *world) drawTrigger(transition string) trigger {
+	return trigger{transition: transition, skips: int(w.logUniform(1, 5)) - 1}
 }
 
 // injectAtTransition strikes at a transition, or in one of the node's next syncs.
-func (w *world) injectAtTransition(armed context.Context) {
-	t := w.drawTrigger()
-	n := w.await(armed, t)
-	if n != nil && w.chance(0.4) {
+func (w *world) injectAtTransition(armed context.Context, transition string) {
+	n := w.await(armed, w.drawTrigger(transition))
+	if n != nil && w.chance(0.3) {
 		n = w.await(armed, trigger{transition: diskSync, skips: w.below(6), node: n})
 	}
 	if n == nil {
 		return
 	}
-	w.note(topicFault, "%s has reached %q", n, t.transition)
-	if w.chance(0.25) {
+	w.note(topicFault, "%s has reached %q", n, transition)
+	if w.chance(0.35) {
 		n = n.cluster.leader
 	}
 	w.injectFault(pick(w, w.plan.faults), n)
@@ -82,7 +84,7 @@ func (w *world) injectFault(f fault, n *node) {
 	lasting, end := context.WithTimeout(context.Background(), w.between(longest/8, longest))
 	defer end()
 	if w.chance(0.3) {
-		w.await(lasting, w.drawTrigger())
+		w.await(lasting, w.drawTrigger(pick(w, w.plan.transitions)))
 	} else {
 		<-lasting.Done()
 	}

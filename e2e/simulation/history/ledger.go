@@ -20,8 +20,8 @@ type ledger struct {
 type entry struct {
 	path, value  string
 	acknowledged time.Time
-	// wasRead is set if the audit records of a read must have been synced.
-	wasRead bool
+	// read is when the audit records of a read must have been synced, or zero.
+	read time.Time
 }
 
 func (l *ledger) all() []entry {
@@ -39,7 +39,9 @@ func (w *world) appendToLedger(n *node) {
 	}
 	e.acknowledged = time.Now()
 	w.reach(n.cluster.leader, writeAcknowledged)
-	e.wasRead = n.cluster.anyNode().readAndAwaitAudit(e.path)
+	if n.cluster.anyNode().readAndAwaitAudit(e.path) {
+		e.read = time.Now()
+	}
 	l.entries = append(l.entries, e)
 }
 

@@ -11,13 +11,24 @@ import (
 	"github.com/conclave-secrets/conclave/internal/upgrade"
 )
 
-// procedure is an operator's work during faults. Afterward, if not nil, runs once the clusters are
-// healthy again.
-type procedure func(w *world) (afterward func())
+// procedure is an operator's work during faults.
+type procedure struct {
+	// run can return a function that runs once the clusters are healthy again.
+	run func(w *world) (afterward func())
+	// transition is one that only such work reaches, or "".
+	transition string
+}
 
 var procedures = []procedure{
-	(*world).changeMembers, (*world).replaceMember, (*world).rekey, (*world).seal, (*world).rotateKey,
-	(*world).order, (*world).restore, (*world).transferLeadership,
+	{(*world).changeMembers, configurationStored},
+	{(*world).replaceMember, configurationStored},
+	{(*world).rekey, "rekey"},
+	{(*world).transferLeadership, successorChosen},
+	{(*world).transferLeadership, successorChosen},
+	{run: (*world).seal},
+	{run: (*world).rotateKey},
+	{run: (*world).order},
+	{run: (*world).restore},
 }
 
 // historyLength is how long new episodes begin.
@@ -29,11 +40,11 @@ func (w *world) runRandom() {
 	hasFollower := w.chance(0.15)
 	w.build(pick(w, []int{3, 3, 3, 3, 4, 4, 5, 5, 6, 7}), 1+w.below(3), hasFollower)
 	if hasFollower {
-		w.plan.procedures = append(w.plan.procedures, (*world).failOver, (*world).failOver)
+		w.plan.procedures = append(w.plan.procedures, procedure{run: (*world).failOver})
 	}
 	if w.chance(0.3) {
 		w.openShop()
-		w.plan.procedures = append(w.plan.procedures, (*world).rollOut)
+		w.plan.procedures = append(w.plan.procedures, procedure{run: (*world).rollOut})
 		w.repeat(10*time.Second, w.rotate)
 		w.repeat(3*time.Second, func() { w.checkIssuer(pick(w, w.shop.issuers)) })
 	}
@@ -41,7 +52,7 @@ func (w *world) runRandom() {
 	revert, reverting := w.backUpNode(), pick(w, []float64{0, 0, 0.4})
 	for time.Since(start) < historyLength {
 		if w.plan.format < upgrade.NewestFormat && w.chance(0.5) {
-			w.episode((*world).upgradeNodes)
+			w.episode(procedure{(*world).upgradeNodes, "format rise"})
 		} else {
 			w.episode(pick(w, w.plan.procedures))
 		}
@@ -82,20 +93,22 @@ func (w *world) stopWork() {
 	w.workers.Wait()
 }
 
-// transferLeadership moves the leadership a few times, and repeats a request that has failed.
+// transferLeadership moves the leadership a few times, and repeats a request that has timed out.
 func (w *world) transferLeadership() (afterward func()) {
 	c := pick(w, w.clusters)
-	var to string // the cluster chooses
-	for range 1 + w.below(8) {
-		n := c.anyNode()
-		_, err := n.operator.Sys().TransferLeadership(context.Background(), &conclavev1.TransferLeadershipRequest{NodeId: to})
-		w.note(topicOperator, "transfer the leadership to %q through %s: %s", to, n, result(err))
-		if err == nil {
-			w.count("work", "transfer of leadership")
-		}
-		if err == nil || errors.Is(err, client.ErrPrecondition) {
-			to = c.anyNode().name
-			w.pause()
+	for range 1 + w.below(3) {
+		to := pick(w, c.followers())
+		w.reach(to, successorChosen)
+		w.pause()
+		for range 3 {
+			_, err := c.leader.operator.Sys().TransferLeadership(context.Background(), &conclavev1.TransferLeadershipRequest{NodeId: to.name})
+			w.note(topicOperator, "transfer the leadership to %s: %s", to, result(err))
+			if err == nil {
+				w.count("work", "transfer of leadership")
+			}
+			if err == nil || errors.Is(err, client.ErrPrecondition) {
+				break
+			}
 		}
 	}
 	return nil

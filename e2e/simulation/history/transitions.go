@@ -15,13 +15,14 @@ const (
 	diskSync            = "disk sync"
 	writeAcknowledged   = "write acknowledged"
 	configurationStored = "configuration stored"
+	successorChosen     = "chosen as the successor"
 )
 
-// transitions are those at which a fault can begin or end.
+// transitions are those at which a fault can begin or end. Procedures add their own.
 var transitions = []string{
 	diskSync, writeAcknowledged, configurationStored,
 	"term stored", "voting", "vote stored", "elected", "transferring leadership", "entries stored", "deleting entries", "journal wrap",
-	"taking a snapshot", "snapshot installation", "snapshot installed", "replay", "format rise", "rekey",
+	"taking a snapshot", "snapshot installation", "snapshot installed", "replay",
 }
 
 // trigger waits for a transition.
