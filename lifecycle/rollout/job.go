@@ -17,7 +17,7 @@ const (
 	// minPause collects reports, so that grants are written in batches.
 	minPause = 100 * time.Millisecond
 	// restRatio limits the share of a core that the job takes, however many programs report.
-	restRatio = 20
+	restRatio = 50
 )
 
 // job advances the rollouts of all apps with turns. It sleeps while none is in progress.
