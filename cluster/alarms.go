@@ -60,7 +60,7 @@ type Alarm struct{ ID, Message string }
 // the replicated state, and those that heartbeats carry.
 func (a Alarm) isLocal() bool {
 	kind, _, _ := strings.Cut(a.ID, "/")
-	return !slices.Contains([]string{"shares-unverified", "rekey", "disk-stall", "link", divergenceAlarm, "duplicate"}, kind)
+	return !slices.Contains([]string{"shares-unverified", "rekey", "disk-stall", "fitness", "link", divergenceAlarm, "duplicate"}, kind)
 }
 
 func (a *alarms) list() (all []Alarm) {

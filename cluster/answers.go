@@ -44,6 +44,9 @@ func (n *Node) converse(ctx context.Context, s Stream) (used bool) {
 		if _, err := io.ReadFull(s, buf[:]); err != nil {
 			return used
 		}
+		if !n.Fitness(s.Peer).MayProbe { // a response would count toward its quorum
+			continue // on a closed stream, it would try again immediately
+		}
 		q.get(&buf)
 		a, ok := n.answer(ctx, raft.ServerID(s.Peer), &q)
 		if !ok {
@@ -60,9 +63,6 @@ func (n *Node) converse(ctx context.Context, s Stream) (used bool) {
 }
 
 func (n *Node) answer(ctx context.Context, peer raft.ServerID, q *frame) (a frame, ok bool) {
-	if n.conflicts.has(string(peer)) { // a response would count toward its quorum
-		return a, false
-	}
 	a.kind, a.seq = q.kind, q.seq
 	switch q.kind {
 	case askTerm:
@@ -99,6 +99,10 @@ func (n *Node) describe(a *frame, checkpoint uint64) {
 	if n.cfg.Ready() && n.ReadFailure() != nil {
 		a.health |= healthUnavailable
 	}
+	if n.hasYielded() {
+		a.health |= healthYielded
+	}
+	a.sync = encodeSyncTime(n.cfg.SyncTime())
 	a.wall, a.time = n.cfg.Wall().UnixNano(), n.clock.unix()
 	for _, c := range n.cfg.FSM.State().Checkpoints() {
 		if c.Index == checkpoint {
@@ -110,10 +114,8 @@ func (n *Node) describe(a *frame, checkpoint uint64) {
 // report is describe for the leader itself.
 func (n *Node) report(checkpoint uint64) report {
 	var a frame
-	var p peer
 	n.describe(&a, checkpoint)
-	p.note(&n.clock, &a, time.Now())
-	return p.said
+	return reportOf(&n.clock, &a, time.Now())
 }
 
 // followLeader takes over what the leader says: the time, and whether this node's state is sound.

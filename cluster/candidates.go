@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/conclave-secrets/conclave/cluster/fitness"
 )
 
 // candidates are the voters that answer while the leader is silent, with how far their logs go.
@@ -22,20 +24,14 @@ type candidates struct {
 	asking sync.WaitGroup
 
 	mu      sync.Mutex
-	answers map[raft.ServerID]candidate
-}
-
-type candidate struct {
-	id    raft.ServerID
-	index uint64
-	ready bool
+	answers map[raft.ServerID]fitness.Candidate
 }
 
 // askCandidates asks all other voters but the leader, and returns at once.
 func (n *Node) askCandidates(ctx context.Context, inst *instance, since time.Time) *candidates {
-	c := &candidates{since: since, answers: map[raft.ServerID]candidate{}}
+	c := &candidates{since: since, answers: map[raft.ServerID]fitness.Candidate{}}
 	ctx, c.cancel = context.WithCancel(ctx)
-	c.answers[inst.id] = candidate{inst.id, inst.LastIndex(), n.mayLead()}
+	c.answers[inst.id] = n.self().candidate(nil)
 	for _, id := range voters(inst.servers()) {
 		if id == inst.id || string(id) == n.Leader() {
 			continue
@@ -44,9 +40,10 @@ func (n *Node) askCandidates(ctx context.Context, inst *instance, since time.Tim
 			l := line{network: n.cfg.Network, peer: string(id)}
 			defer l.hangUp()
 			if a, err := l.ask(ctx, &frame{kind: askBeat}); err == nil {
+				m := member{Server: raft.Server{ID: id}, report: reportOf(&n.clock, &a, l.sent), known: n.factsOf(string(id))}
 				c.mu.Lock()
 				defer c.mu.Unlock()
-				c.answers[id] = candidate{id, a.index, a.flags&flagReady != 0}
+				c.answers[id] = m.candidate(nil)
 			}
 		})
 	}
@@ -71,16 +68,9 @@ func (c *candidates) rank(id raft.ServerID, voters int) (rank int, known bool) {
 	if len(c.answers) <= voters/2 {
 		return 0, false
 	}
-	order := slices.SortedFunc(maps.Values(c.answers), func(a, b candidate) int {
-		return cmp.Or(cmp.Compare(b.index, a.index), cmp.Compare(a.unready(), b.unready()), cmp.Compare(a.id, b.id))
+	order := slices.SortedFunc(maps.Values(c.answers), func(a, b fitness.Candidate) int {
+		return cmp.Or(cmp.Compare(b.Index, a.Index), fitness.Compare(a, b))
 	})
 	order[0], order[voters/2] = order[voters/2], order[0]
-	return slices.IndexFunc(order, func(m candidate) bool { return m.id == id }), true
-}
-
-func (c candidate) unready() int {
-	if c.ready {
-		return 0
-	}
-	return 1
+	return slices.IndexFunc(order, func(m fitness.Candidate) bool { return m.ID == string(id) }), true
 }

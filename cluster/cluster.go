@@ -66,6 +66,11 @@ type Config struct {
 	AuditLog Disk
 	// OnSync, if set, receives the duration of each synced append to the Raft log.
 	OnSync func(time.Duration)
+	// SyncTime returns how long a sync usually takes in the slower of the two logs. Default: 0.
+	SyncTime func() time.Duration
+	// Formats, if set, returns the newest storage format that a member has declared, and the one
+	// that this node's state has.
+	Formats func(member string) (supported, committed uint32)
 	// Distant reports whether a member is in another datacenter and takes compressed streams.
 	// Default: none is.
 	Distant func(member string) bool
@@ -134,6 +139,8 @@ type Server struct {
 	ID     string
 	Voter  bool
 	Leader bool
+	// Outdated is set if its version lacks the committed storage format.
+	Outdated bool
 	// The rest is known to the leader alone.
 	Ready bool // unsealed, and its state, clock and disk are in order
 	// Unavailable is set if the member is unsealed, but its reads fail.

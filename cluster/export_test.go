@@ -75,7 +75,7 @@ func (n *Node) SetVote(member string, votes bool) error {
 	if votes {
 		what = promote
 	}
-	return n.change(context.Background(), change{what: what, id: raft.ServerID(member)})
+	return n.change(change{what: what, id: raft.ServerID(member)})
 }
 
 // Admit passes a request of a member to a gate of this node.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/conclave-secrets/conclave/cluster/fitness"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
@@ -46,15 +47,40 @@ func (n *Node) miss(ctx context.Context, peer string) {
 	}
 }
 
-// rank returns how many voters stand for election before this one when a leader is gone. Those that
-// may not lead are the last.
-func (n *Node) rank(inst *instance, gone string) (rank int) {
+// deposeIfOutdated stands for election against an outdated leader, which would lead forever without
+// serving. The node first needs an entry of that leader's term, or its log could not win.
+func (n *Node) deposeIfOutdated(ctx context.Context, inst *instance) {
+	_, leader := inst.LeaderWithID()
+	if !n.isOutdated(leader) {
+		return
+	}
+	term := inst.CurrentTerm()
+	if own, err := n.Position(); err != nil || own.Term != term {
+		return
+	}
+	sleep.For(ctx, time.Duration(n.votersBefore(inst, string(leader)))*n.turn())
+	if inst.CurrentTerm() == term && n.isOutdated(leader) {
+		n.stand(ctx, inst)
+	}
+}
+
+// votersBefore returns this node's place in an order that needs no reports of the other voters.
+func (n *Node) votersBefore(inst *instance, gone string) (count int) {
+	own := fitness.Candidate{ID: n.cfg.ID}
 	for _, id := range voters(inst.servers()) {
-		if id < inst.id && string(id) != gone {
-			rank++
+		other := fitness.Candidate{ID: string(id), Facts: n.factsOf(string(id))}
+		if other.ID != gone && fitness.Compare(other, own) < 0 {
+			count++
 		}
 	}
-	if !n.mayLead() {
+	return count
+}
+
+// rank returns how many turns this node waits when a leader is gone. Unless it is fit, it lets all
+// others go first.
+func (n *Node) rank(inst *instance, gone string) int {
+	rank := n.votersBefore(inst, gone)
+	if fitness.Of(n.self().candidate(nil).Facts).Reason != fitness.Fit {
 		rank += len(inst.servers())
 	}
 	return rank

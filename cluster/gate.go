@@ -42,7 +42,7 @@ func (g *gate) Admit(peer string, request any) (response any, err error) {
 	case <-g.ctx.Done():
 		return nil, raft.ErrTransportShutdown
 	}
-	if g.node.conflicts.has(peer) {
+	if !g.node.Fitness(peer).MayReplicate {
 		return nil, errOtherHistory
 	}
 	switch req := request.(type) {
@@ -102,7 +102,7 @@ func (g *gate) compareOnce(l leaderTerm) error {
 	ctx, cancel := context.WithTimeout(g.ctx, answerWithin)
 	defer cancel()
 	_ = g.node.compareWith(ctx, l.leader)
-	if g.node.conflicts.has(l.leader) {
+	if !g.node.Fitness(l.leader).MayReplicate {
 		return errOtherHistory
 	}
 	g.compared.Store(&l)

@@ -39,7 +39,10 @@ func (n *Node) keepMembers(ctx context.Context, _ uint64) error {
 			planned, plannedAt = c, time.Now()
 		}
 		if c.what == "" {
-			t.leadWherePreferred(ctx, nodes)
+			t.leadWherePreferred(ctx, members, wanted, nodes)
+			continue
+		}
+		if c.what == resign { // transferIfUnfit does that
 			continue
 		}
 		pause = beat / 2 // more changes may follow
@@ -47,7 +50,7 @@ func (n *Node) keepMembers(ctx context.Context, _ uint64) error {
 			continue // a voter that has just stopped still has a fresh report
 		}
 		n.log.Info("changing cluster membership", "change", c.what, "member", c.id)
-		if err := n.change(ctx, c); err != nil && ctx.Err() == nil {
+		if err := n.change(c); err != nil && ctx.Err() == nil {
 			n.log.Warn("the membership change failed; retrying", "change", c.what, "member", c.id, "error", fault.Detail(err))
 		}
 	}
@@ -121,7 +124,7 @@ func departure(members []member, m *member, wanted []Member) change {
 	case stays && (!wanted[i].Replica || !m.votes()):
 		return change{}
 	case m.self:
-		if _, err := successorOfLeaver(members, wanted); err != nil {
+		if to, _ := betterLeader(members, wanted); to == "" {
 			return change{id: m.ID, hindered: "no other member can become leader: each is sealed, unreachable, leaving or not a voter"}
 		}
 		return change{what: resign, id: m.ID}
@@ -131,28 +134,6 @@ func departure(members []member, m *member, wanted []Member) change {
 		return change{what: demote, id: m.ID}
 	}
 	return change{what: remove, id: m.ID}
-}
-
-// successorOfLeaver includes sealed voters if the leader is sealed too. A removed leader rejects
-// key shares, so nobody could unseal the cluster otherwise.
-func successorOfLeaver(members []member, wanted []Member) (raft.Server, error) {
-	others := staying(members, wanted)
-	to, err := successor(others, "")
-	isReady := slices.ContainsFunc(members, func(m member) bool { return m.self && m.ready })
-	if err == nil || isReady || inject.Off("sealed-successor") {
-		return to, err
-	}
-	for i := range others {
-		others[i].ready = true
-	}
-	return successor(others, "")
-}
-
-// staying returns the members that may keep a vote. Any other would resign again as the leader.
-func staying(members []member, wanted []Member) []member {
-	return slices.DeleteFunc(slices.Clone(members), func(m member) bool {
-		return !slices.ContainsFunc(wanted, func(w Member) bool { return w.ID == string(m.ID) && !w.Replica })
-	})
 }
 
 // majorityWithout reports whether the other voters could go on without a member, counting those
@@ -171,11 +152,7 @@ func majorityWithout(members []member, id raft.ServerID, since time.Time) bool {
 	return alive > voters/2 || inject.Off("removal-majority")
 }
 
-func (n *Node) change(ctx context.Context, c change) error {
-	if c.what == resign {
-		_, err := n.Transfer(ctx, "")
-		return err
-	}
+func (n *Node) change(c change) error {
 	inst, done := n.use()
 	if inst == nil {
 		return errStopped

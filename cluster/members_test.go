@@ -35,7 +35,8 @@ func TestNextChange(t *testing.T) {
 		{"1L 2V 3Vx", "1 2 4", "remove 3"},
 		{"1L 2V 3V", "2 3", "resign 1"},
 		{"1L 2Vs 3V", "2 3", "resign 1"},
-		{"1L 2Vs 3Vx", "2 3", "1 is stuck"},
+		{"1L 2Vs 3Vx", "1r 2 3", "1 is stuck"},
+		{"1L 2Vx 3Vx", "2 3", "1 is stuck"},
 		{"1Ls 2Vs 3Vs", "2 3", "resign 1"},
 		{"1L", "2", "1 is stuck"},
 	} {

@@ -60,6 +60,9 @@ type Node struct {
 
 	preference preference // belongs to keepMembers
 
+	// yielded is when a slow disk last made this node hand over.
+	yielded atomic.Pointer[time.Time]
+
 	clock    clock
 	clockOff atomic.Bool
 	cramped  atomic.Bool                 // see keepRoom
@@ -125,6 +128,9 @@ func (c *Config) setDefaults() {
 	if c.Full == nil {
 		c.Full = func() bool { return false }
 	}
+	if c.SyncTime == nil {
+		c.SyncTime = func() time.Duration { return 0 }
+	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -179,6 +185,7 @@ func (n *Node) Run(ctx context.Context) error {
 	group.Go(func() { n.answerProbes(work) })
 	group.Go(func() { n.boundLog(work) })
 	group.Go(func() { n.awaitSilence(work) })
+	group.Go(func() { n.watchFitness(work) })
 	group.Go(func() { n.keepSpares(work) })
 	group.Go(func() { n.checkReads(work) })
 	group.Go(func() { n.checkLinks(work) })
@@ -264,7 +271,7 @@ func (n *Node) Leader() string {
 		return ""
 	}
 	_, id := inst.LeaderWithID()
-	if n.conflicts.has(string(id)) { // Raft forgets it only after a timeout
+	if id != inst.id && !n.Fitness(string(id)).MayProbe { // Raft forgets it only after a timeout
 		return ""
 	}
 	return string(id)
@@ -287,12 +294,12 @@ func (n *Node) Servers() []Server {
 	var servers []Server
 	if t == nil {
 		for _, s := range inst.servers() {
-			servers = append(servers, Server{ID: string(s.ID), Voter: s.Suffrage == raft.Voter, Leader: string(s.ID) == leader, Seen: -1})
+			servers = append(servers, Server{ID: string(s.ID), Voter: s.Suffrage == raft.Voter, Leader: string(s.ID) == leader, Outdated: n.isOutdated(s.ID), Seen: -1})
 		}
 		return servers
 	}
 	for _, m := range t.survey() {
-		s := Server{ID: string(m.ID), Voter: m.votes(), Leader: m.self, Ready: m.ready && m.fresh(), Unavailable: m.unavailable, Index: m.index, Seen: -1}
+		s := Server{ID: string(m.ID), Voter: m.votes(), Leader: m.self, Outdated: n.isOutdated(m.ID), Ready: m.ready && m.fresh(), Unavailable: m.unavailable, Index: m.index, Seen: -1}
 		if !m.heard.IsZero() {
 			s.Seen = time.Since(m.heard)
 		}

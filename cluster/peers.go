@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/conclave-secrets/conclave/cluster/fitness"
 	"github.com/conclave-secrets/conclave/internal/backoff"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
@@ -47,8 +48,9 @@ type report struct {
 	full    bool // its disk has no room for writes
 	index   uint64
 	// See frame.health and frame.network.
-	stalled, unavailable bool
-	unreachable          uint32
+	stalled, unavailable, yielded bool
+	syncTime                      time.Duration
+	unreachable                   uint32
 	// How far its clock, and the cluster's time as it knows it, are ahead of the time that clock
 	// counts.
 	wall, time time.Duration
@@ -68,7 +70,9 @@ func (r *report) fresh() bool {
 type member struct {
 	raft.Server
 	report
-	self bool
+	// known is what this node knows besides the report.
+	known fitness.Facts
+	self  bool
 }
 
 func (m *member) votes() bool { return m.Suffrage == raft.Voter }
@@ -136,7 +140,9 @@ func (t *leadership) ask(p *peer) error {
 	if p.due.Swap(false) {
 		q.kind, q.flags = askBeat, uint8(p.orders.Load())
 		q.time, q.check, q.network = t.node.clock.unix(), t.check.index.Load(), uint32(t.node.distance()/time.Microsecond)
-		p.tellAge(&q)
+		if t.node.Fitness(p.line.peer).MayProbe {
+			p.tellAge(&q)
+		}
 	}
 	a, err := p.line.ask(p.ctx, &q)
 	if err != nil {
@@ -158,21 +164,25 @@ func (t *leadership) ask(p *peer) error {
 	return nil
 }
 
-func (p *peer) note(c *clock, a *frame, sent time.Time) {
+func reportOf(c *clock, a *frame, sent time.Time) report {
 	now := time.Now()
 	slack := now.Sub(sent) / 2
-	r := report{
+	return report{
 		heard: now, asked: sent, ready: a.flags&flagReady != 0, alarmed: a.flags&flagAlarmed != 0,
-		full: a.flags&flagFull != 0, index: a.index,
+		full: a.flags&flagFull != 0, index: a.index, syncTime: decodeSyncTime(a.sync), yielded: a.health&healthYielded != 0,
 		stalled: a.health&healthStalled != 0, unavailable: a.health&healthUnavailable != 0, unreachable: a.network,
 		wall: c.ahead(a.wall, sent.Add(slack)), slack: slack,
 		// The moment of arrival makes the time of the member a little early, never late.
 		time: c.ahead(a.time, now), timeKnown: a.time != 0,
 		checkpoint: a.check, digest: a.digest,
 	}
+}
+
+func (p *peer) note(c *clock, a *frame, sent time.Time) {
+	r := reportOf(c, a, sent)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	r.trip = p.trips.add(now.Sub(sent))
+	r.trip = p.trips.add(r.heard.Sub(sent))
 	p.said = r
 }
 
@@ -192,7 +202,8 @@ func (t *leadership) survey() []member {
 			p.mu.Lock()
 			m.report = p.said
 			p.mu.Unlock()
-			m.ready = m.ready && !p.clockOff.Load()
+			m.known = t.node.factsOf(string(s.ID))
+			m.ready = m.ready && !p.clockOff.Load() && fitness.Of(m.known).MayServe
 		} else if m.self {
 			m.report = t.node.report(t.check.index.Load())
 		}
@@ -214,7 +225,7 @@ func (t *leadership) listen(members []member) {
 		}
 		key := "silence/" + string(m.ID)
 		switch {
-		case m.self || m.fresh() || t.node.conflicts.has(string(m.ID)): // a conflict has its own alarm
+		case m.self || m.fresh() || m.known.HasOtherHistory: // a conflict has its own alarm
 			t.alarms.clear(key)
 		case time.Since(t.began) > longSilence:
 			t.alarms.raise(key, "%s is not responding; start it, or remove it if it is permanently lost. "+

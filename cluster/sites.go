@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-secrets/conclave/cluster/fitness"
 	"github.com/conclave-secrets/conclave/cluster/placement"
 	"github.com/conclave-secrets/conclave/internal/backoff"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -117,15 +118,24 @@ func (p *preference) due(datacenter string) bool {
 	return true
 }
 
-// leadWherePreferred hands over to a steady voter in the preferred datacenter, unless this node is
+// leadWherePreferred hands over to a fit, steady voter in the preferred datacenter, unless this node is
 // there. A new leader first watches the members for a while.
-func (t *leadership) leadWherePreferred(ctx context.Context, nodes []placement.Node) {
+func (t *leadership) leadWherePreferred(ctx context.Context, members []member, wanted []Member, nodes []placement.Node) {
 	n := t.node
-	i := slices.IndexFunc(nodes, func(m placement.Node) bool { return m.Preferred && m.Voter && m.Steady })
-	if i < 0 || !misplaced(nodes) || time.Since(t.began) < steadyAfter || !n.preference.due(nodes[i].Datacenter) {
+	if !misplaced(nodes) || time.Since(t.began) < steadyAfter {
 		return
 	}
-	if _, err := n.Transfer(ctx, nodes[i].ID); err != nil && ctx.Err() == nil {
+	placed := map[string]placement.Node{}
+	for _, m := range nodes {
+		placed[m.ID] = m
+	}
+	to := successor(members, wanted, func(c fitness.Candidate) bool {
+		return c.IsPreferred && placed[c.ID].Steady && fitness.Of(c.Facts).Reason == fitness.Fit
+	})
+	if to == "" || !n.preference.due(placed[to].Datacenter) {
+		return
+	}
+	if _, err := n.Transfer(ctx, to); err != nil && ctx.Err() == nil {
 		n.log.Warn("the leader remains outside the preferred datacenter for now", "error", fault.Detail(err))
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/conclave-secrets/conclave/cluster/fitness"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/inject"
 	"github.com/conclave-secrets/conclave/internal/sleep"
@@ -61,10 +62,7 @@ func (n *Node) notLeading() error {
 
 // serveTransfer carries out a transfer that somebody has asked for.
 func (t *leadership) serveTransfer(ctx context.Context, req transfer) error {
-	to, err := t.node.successor(t.survey(), req.to)
-	if err != nil && req.to == "" {
-		to, err = successorOfLeaver(t.survey(), t.node.roster())
-	}
+	to, err := requestedSuccessor(t.survey(), t.node.roster(), req.to)
 	if err != nil {
 		req.result <- err
 		return nil
@@ -74,49 +72,45 @@ func (t *leadership) serveTransfer(ctx context.Context, req transfer) error {
 	return t.resume(ctx, err)
 }
 
-// transferIfUnfit hands over when this node may not lead and another one may, or has no room for
-// writes and another one has.
+// transferIfUnfit hands over if another voter would be a better leader.
 func (t *leadership) transferIfUnfit(ctx context.Context, members []member) error {
 	n := t.node
-	if n.mayLead() {
-		if !n.cfg.Full() {
-			return nil
-		}
-		members = slices.DeleteFunc(members, func(m member) bool { return m.full })
-	}
-	if n.cfg.Stay() || n.stalled() || time.Since(t.offered) < 3*t.node.election() {
+	if n.stalled() || time.Since(t.offered) < 3*n.election() {
 		return nil
 	}
-	to, err := n.successor(members, "")
-	if err != nil {
+	var wanted []Member
+	if n.leadership.Load() == t { // until then, the state can lack members
+		wanted = n.roster()
+	}
+	to, reason := betterLeader(members, wanted)
+	// A removed leader rejects key shares, so it must not stay to collect them.
+	if stays := n.cfg.Stay() && reason != fitness.Removed; stays || to == "" {
 		return nil
 	}
 	t.offered = time.Now()
+	if reason == fitness.SlowDisk {
+		n.log.Warn("this node has a slow disk, and avoids the leadership for a while", "sync", n.cfg.SyncTime(), "for", fitness.YieldTime)
+		n.yielded.Store(new(time.Now()))
+		inject.Reached("slow leader")
+	}
 	return t.resume(ctx, t.transferTo(to))
 }
 
-// transferBeforeStop hands over before this node stops: to one that may lead, or else to any that
-// answers.
+// transferBeforeStop hands over before this node stops, if need be to a sealed voter.
 func (t *leadership) transferBeforeStop() {
-	members := t.survey()
-	to, err := t.node.successor(members, "")
-	for _, m := range members {
-		if err != nil && !m.self && m.votes() && m.fresh() {
-			to, err = m.Server, nil
-		}
-	}
-	if err == nil && t.stands() {
+	to := successor(t.survey(), t.node.roster(), func(c fitness.Candidate) bool { return fitness.Of(c.Facts).MayServe })
+	if to != "" && t.stands() {
 		_ = t.transferTo(to)
 	}
 }
 
-func (t *leadership) transferTo(to raft.Server) error {
-	t.node.log.Info("transferring leadership", "to", to.ID)
+func (t *leadership) transferTo(to string) error {
+	t.node.log.Info("transferring leadership", "to", to)
 	inject.Reached("transferring leadership")
 	// What is under way now would have an unknown outcome.
 	defer t.node.queue.hold(t.node.election() / 4)()
-	if err := t.instance.LeadershipTransferToServer(to.ID, to.Address).Error(); err != nil {
-		return fault.Wrap(err, fault.Unavailable, "%s did not take over in time; this node is still the leader", to.ID)
+	if err := t.instance.LeadershipTransferToServer(raft.ServerID(to), raft.ServerAddress(to)).Error(); err != nil {
+		return fault.Wrap(err, fault.Unavailable, "%s did not take over in time; this node is still the leader", to)
 	}
 	return nil
 }
@@ -135,41 +129,47 @@ func (t *leadership) resume(ctx context.Context, failed error) error {
 // named reports whether a member is meant by its server id or by its name.
 func named(id, name string) bool { return id == name || strings.HasPrefix(id, name+".") }
 
-// successor looks in the preferred datacenter first, and then among the voters that stay, so that
-// leadership need not move twice.
-func (n *Node) successor(members []member, name string) (raft.Server, error) {
-	wanted := n.roster()
-	preferred := slices.DeleteFunc(slices.Clone(members), func(m member) bool {
-		return m.full || !slices.ContainsFunc(wanted, func(w Member) bool { return w.Preferred && w.ID == string(m.ID) })
-	})
-	for _, group := range [][]member{staying(preferred, wanted), staying(members, wanted)} {
-		if to, err := successor(group, name); err == nil {
-			return to, nil
+// successor returns the best acceptable one of the other voters that respond, or "".
+func successor(members []member, wanted []Member, accepts func(fitness.Candidate) bool) string {
+	var all []fitness.Candidate
+	for _, m := range members {
+		isAvailable := !m.self && m.votes() && m.fresh()
+		if c := m.candidate(wanted); isAvailable && accepts(c) {
+			all = append(all, c)
 		}
 	}
-	return successor(members, name)
+	if len(all) == 0 {
+		return ""
+	}
+	return slices.MinFunc(all, fitness.Compare).ID
 }
 
-// successor picks the member that may lead, if possible one with room on its disk, and has most of
-// the log; or the one that is named.
-func successor(members []member, name string) (raft.Server, error) {
-	var best *member
-	for i := range members {
-		m := &members[i]
-		switch {
-		case name != "" && !named(string(m.ID), name):
-		case name != "" && !(m.votes() && m.fresh() && m.ready):
-			return m.Server, fault.New(fault.Precondition, "%s cannot become leader: it must be a reachable, unsealed voter with a correct clock", m.ID)
-		case m.self || !m.votes() || !m.fresh() || !m.ready:
-		case best == nil || best.full && !m.full || best.full == m.full && m.index > best.index:
-			best = m
-		}
+// betterLeader returns the voter to which the leader should yield, or "", and the leader's reason.
+func betterLeader(members []member, wanted []Member) (to string, reason fitness.Reason) {
+	i := slices.IndexFunc(members, func(m member) bool { return m.self })
+	if i < 0 { // Raft is about to step down
+		return "", fitness.Removed
 	}
+	own := members[i].candidate(wanted).Facts
+	to = successor(members, wanted, func(c fitness.Candidate) bool {
+		return fitness.ShouldYield(own, c.Facts) && !(c.IsUnready && inject.Off("sealed-successor"))
+	})
+	return to, fitness.Of(own).Reason
+}
+
+// requestedSuccessor returns the named voter, or the best one if the name is empty.
+func requestedSuccessor(members []member, wanted []Member, name string) (string, error) {
+	if name != "" {
+		members = slices.DeleteFunc(members, func(m member) bool { return !named(string(m.ID), name) })
+	}
+	to := successor(members, wanted, func(c fitness.Candidate) bool { return fitness.Of(c.Facts).Reason < fitness.Unready })
 	switch {
-	case best != nil:
-		return best.Server, nil
-	case name != "":
-		return raft.Server{}, fault.New(fault.NotFound, "there is no member %s", name)
+	case to != "":
+		return to, nil
+	case name == "":
+		return "", fault.New(fault.Precondition, "no other member can become leader: each is sealed, unreachable or not a voter")
+	case len(members) == 0:
+		return "", fault.New(fault.NotFound, "there is no member %s", name)
 	}
-	return raft.Server{}, fault.New(fault.Precondition, "no other member can become leader: each is sealed, unreachable or not a voter")
+	return "", fault.New(fault.Precondition, "%s cannot become leader: it must be a reachable, unsealed voter with a correct clock and the cluster's version", members[0].ID)
 }

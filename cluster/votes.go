@@ -116,18 +116,37 @@ func (g *gate) standIfDemotionIsOpen() {
 	if slices.Contains(voters(g.inst.servers()), g.inst.id) || inject.Off("demoted-candidate") {
 		return
 	}
-	if g.inst.State() == raft.Follower && g.node.hasUnappliedConfiguration(g.inst) {
+	if g.inst.State() == raft.Follower && g.node.isLosingVote(g.inst) {
 		inject.Reached("demoted candidate")
 		g.inst.wire.Prompt(g.ctx, &raft.TimeoutNowRequest{RPCHeader: header(g.inst.id)})
 	}
 }
 
-func (n *Node) hasUnappliedConfiguration(inst *instance) bool {
-	for index := inst.LastIndex(); index > n.appliedIndex(); index-- {
+// isLosingVote reports whether the newest configuration is not applied, and this node had a vote in
+// the one before it. A replica is therefore left out, unless it is just becoming one.
+func (n *Node) isLosingVote(inst *instance) bool {
+	newest, _ := n.lastConfigurationIn(n.appliedIndex(), inst.LastIndex())
+	if newest == 0 {
+		return false
+	}
+	snapshot := new(raft.SnapshotMeta)
+	if kept, _ := n.snapshots.List(); len(kept) > 0 {
+		snapshot = kept[0]
+	}
+	index, previous := n.lastConfigurationIn(snapshot.Index, newest-1)
+	if index == 0 {
+		previous = snapshot.Configuration
+	}
+	return slices.Contains(voters(previous.Servers), inst.id)
+}
+
+// lastConfigurationIn returns the index 0 if that part of the log has none.
+func (n *Node) lastConfigurationIn(after, last uint64) (uint64, raft.Configuration) {
+	for index := last; index > after; index-- {
 		var entry raft.Log
 		if n.store.GetLog(index, &entry) == nil && entry.Type == raft.LogConfiguration {
-			return true
+			return index, raft.DecodeConfiguration(entry.Data)
 		}
 	}
-	return false
+	return 0, raft.Configuration{}
 }

@@ -128,6 +128,9 @@ func (f *FSM) publish() error {
 	next, changes := f.draft.freeze(), f.changes
 	f.changes = nil
 	f.ahead.finish()
+	if err := f.options.Admit(next); err != nil {
+		return err
+	}
 	if err := f.views.follow(f.State(), next, changes); err != nil {
 		return err
 	}

@@ -30,6 +30,8 @@ type Options struct {
 	// Signer may be nil in tests: snapshots are then neither signed nor verified.
 	Signer Signer
 	Logger *slog.Logger
+	// Admit, if set, sees each state before it is published, one at a time. An error is fatal.
+	Admit func(*State) error
 	// Fatal is called once, when the state can no longer follow the log. The node must stop then;
 	// the FSM itself applies nothing more and makes no snapshot. Without Fatal it panics.
 	Fatal func(error)
@@ -71,10 +73,15 @@ func New(o Options) *FSM {
 	if o.Fatal == nil {
 		o.Fatal = func(err error) { panic(fault.Detail(err)) }
 	}
+	if o.Admit == nil {
+		o.Admit = admitAll
+	}
 	f := &FSM{options: o, draft: newDraft()}
 	f.state.Store(f.draft.freeze())
 	return f
 }
+
+func admitAll(*State) error { return nil }
 
 // State returns the newest state.
 func (f *FSM) State() *State { return f.state.Load() }
@@ -86,7 +93,7 @@ func (f *FSM) Fork() *FSM {
 	defer f.unlock()
 	d := *f.draft
 	d.records, d.hasher = d.records.Copy(), newHasher()
-	fork := &FSM{options: Options{Logger: f.options.Logger, Fatal: func(error) {}}, draft: &d, failed: f.failed}
+	fork := &FSM{options: Options{Logger: f.options.Logger, Admit: admitAll, Fatal: func(error) {}}, draft: &d, failed: f.failed}
 	fork.state.Store(d.freeze())
 	return fork
 }

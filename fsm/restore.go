@@ -72,6 +72,9 @@ func (f *FSM) Restore(snapshot io.ReadCloser) error {
 	}
 	f.mu.Lock()
 	defer f.unlock()
+	if f.failed == nil {
+		f.failed = f.options.Admit(p.state)
+	}
 	if f.failed != nil {
 		return f.failed
 	}

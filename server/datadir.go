@@ -118,8 +118,7 @@ func loadIdentity(dir string) (*identity, error) {
 		return nil, fmt.Errorf("%s is damaged: restore it from a copy, or remove this node from the cluster and join it again. %s", identityFile, cluster.LastCopyAdvice)
 	}
 	if i.Format > member.OwnFormat() {
-		return nil, fmt.Errorf("the data directory has format %d, but Conclave %s supports formats up to %d: install version %s or later",
-			i.Format, Version, member.OwnFormat(), i.Version)
+		return nil, unsupportedFormat(i.Format, i.Version)
 	}
 	authorities, err := ca.ParseCertificates([]byte(i.CA))
 	if err != nil {

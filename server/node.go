@@ -24,6 +24,7 @@ import (
 	ldapauth "github.com/conclave-secrets/conclave/auth/ldap"
 	"github.com/conclave-secrets/conclave/auth/userpass"
 	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/cluster/fitness"
 	"github.com/conclave-secrets/conclave/cluster/gossip"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/operate/member"
@@ -47,6 +48,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/fsync"
 	"github.com/conclave-secrets/conclave/internal/inject"
 	"github.com/conclave-secrets/conclave/internal/outbound"
+	"github.com/conclave-secrets/conclave/internal/stall"
 	"github.com/conclave-secrets/conclave/server/features"
 	"github.com/conclave-secrets/conclave/server/machine"
 	"github.com/conclave-secrets/conclave/transport/grpcapi"
@@ -143,7 +145,7 @@ func newNode(m machine.Machine, cfg *Config, id *identity, metrics prometheus.Ga
 	}
 	n.tls = mtls.New(id.succession.Current, certificate)
 	n.tls.Trust(id.succession.Trusted()...)
-	n.state = fsm.New(fsm.Options{Signer: &signer{n.tls, id}, Logger: logger, Fatal: fatal})
+	n.state = fsm.New(fsm.Options{Signer: &signer{n.tls, id}, Admit: id.formatCheck(cfg.DataDir), Logger: logger, Fatal: fatal})
 	n.tls.Known = func(who ca.Subject, publicKey []byte) bool {
 		return who.Cluster == id.Cluster && member.IsMember(n.state.State(), who, publicKey)
 	}
@@ -151,9 +153,10 @@ func newNode(m machine.Machine, cfg *Config, id *identity, metrics prometheus.Ga
 	if err != nil {
 		return nil, err
 	}
+	var raftSyncs, auditSyncs stall.Syncs
 	n.audit, err = audit.Open(audit.Options{
 		Dir: filepath.Join(cfg.DataDir, "audit"), Node: id.ID, Cluster: id.Cluster, MakeRoom: n.reserve.release, Logger: logger,
-		SegmentBytes: inject.Size("audit segment", cfg.audit.segmentBytes()), OnSync: n.observeSyncs("audit"),
+		SegmentBytes: inject.Size("audit segment", cfg.audit.segmentBytes()), OnSync: n.observeSyncs("audit", &auditSyncs),
 	})
 	if err != nil {
 		return nil, err
@@ -190,8 +193,9 @@ func newNode(m machine.Machine, cfg *Config, id *identity, metrics prometheus.Ga
 		ID: server, Dir: dir, FSM: n.state, Network: n.net, Roster: member.Roster, SetBack: state.SetBack, Verified: state.LastVerified,
 		Ready: func() bool { return !n.core.Sealed() }, Stay: n.core.Ordered, Jobs: n.core.Jobs(), Logger: logger, Fatal: fatal,
 		Holder: divergenceHolder{n}, MakeRoom: n.reserve.release, Full: n.reserve.full.Load, Timing: cluster.Timing{Election: cfg.electionTimeout},
-		Distant: n.distant, CatchUpRate: cfg.CatchUpMbps * 1e6 / 8, AuditLog: n.audit, OnSync: n.observeSyncs("raft"),
-		Wall: m.Wall, Uptime: m.Uptime,
+		Distant: n.distant, CatchUpRate: cfg.CatchUpMbps * 1e6 / 8, AuditLog: n.audit, OnSync: n.observeSyncs("raft", &raftSyncs),
+		Wall: m.Wall, Uptime: m.Uptime, Formats: n.formats,
+		SyncTime: func() time.Duration { return max(raftSyncs.Median(), auditSyncs.Median()) },
 	})
 	if err != nil {
 		return nil, errors.Join(err, listener.Close())
@@ -260,7 +264,7 @@ func (n *node) run(ctx context.Context, api, web net.Listener, settle func(conte
 	outer, lasting := errgroup.WithContext(lasting)
 	outer.Go(func() error { return n.net.Run(lasting) })
 	outer.Go(func() error {
-		return (&peer.Server{Core: n.core, Identity: n.tls, Allowed: n.allowed, Logger: n.logger, Log: n.cluster.Position}).Run(lasting, n.net.Accept(raftnet.GRPC))
+		return (&peer.Server{Core: n.core, Identity: n.tls, Allowed: n.allowed, Fitness: n.cluster.Fitness, Logger: n.logger, Log: n.cluster.Position}).Run(lasting, n.net.Accept(raftnet.GRPC))
 	})
 	outer.Go(func() error { return n.runGossip(lasting) })
 	outer.Go(func() error { n.reserve.watch(lasting, n.cluster.Alarm); return nil })
@@ -356,7 +360,8 @@ func (n *node) connects(subject ca.Subject, certificate *x509.Certificate) error
 	if err == nil || member.All(n.state.State())[server] != nil { // then it is the key that is wrong
 		return err
 	}
-	if slices.ContainsFunc(n.cluster.Servers(), func(s cluster.Server) bool { return s.ID == server && s.Voter }) {
+	hasVote := slices.ContainsFunc(n.cluster.Servers(), func(s cluster.Server) bool { return s.ID == server && s.Voter })
+	if fitness.Of(fitness.Facts{IsRemoved: true, HasVote: hasVote}).MayConnect {
 		return nil
 	}
 	return err

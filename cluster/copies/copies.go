@@ -18,7 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/inject"
 )
 
-// Process is a random number that a process chooses when it starts.
+// Process is a unique ID that a process chooses when it starts.
 type Process [16]byte
 
 // Connection is an authenticated connection with a member, in either direction.
@@ -56,9 +56,10 @@ type Registry struct {
 
 type member struct {
 	// current is the admitted process, and address is where it is.
-	current Process
-	address string
-	open    map[*Connection]bool // all with the current process
+	current  Process
+	address  string
+	open     map[*Connection]bool // all with the current process
+	released time.Time
 	// rival is the process that was rejected last.
 	rival rival
 }
@@ -185,12 +186,23 @@ func (m *member) noteAddress(c *Connection) {
 	}
 }
 
+// Current returns the process of a member that is connected or has just been, or the zero value.
+func (r *Registry) Current(member string) Process {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if m := r.members[member]; m != nil && (len(m.open) > 0 || time.Since(m.released) < reportFor) {
+		return m.current
+	}
+	return Process{}
+}
+
 // Release forgets a connection that is closed.
 func (r *Registry) Release(c *Connection) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if m := r.members[c.Member]; m != nil {
 		delete(m.open, c)
+		m.released = time.Now()
 	}
 }
 

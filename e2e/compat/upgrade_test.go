@@ -3,18 +3,24 @@
 package compat
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/e2e/harness/load"
+	"github.com/conclave-secrets/conclave/internal/sleep"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
@@ -61,15 +67,20 @@ func testRollingUpgrade(t *testing.T, r release) {
 	}
 	f.use(r, m.sites...)
 	m.passCheckpoint()
+	if err := writeTraffic(t.Context(), c.Client()); err != nil { // the path is part of the contents
+		t.Fatal(err)
+	}
 	contents := m.sites[0].readAll()
 	m.reads(contents)
 
 	n1, n2 := c.Nodes[0], c.Nodes[1]
+	stopTraffic := m.startTraffic()
 	m.change(n1, today, n1.AwaitReady)
 	m.work("with one node of the release")
 	m.lead(n1)
 	m.storeVariables(r, "finish the upgrade of all nodes")
 	m.formatIs(r.format)
+	m.adoptNewestFormat(c.Nodes[2])
 	m.change(n1, old, n1.AwaitReady)
 	m.change(n2, today, n2.AwaitReady)
 	m.work("after one has gone back")
@@ -77,6 +88,7 @@ func testRollingUpgrade(t *testing.T, r release) {
 	m.change(n1, today, n1.AwaitReady)
 	m.awaitNewestFormat()
 	m.work("upgraded")
+	stopTraffic()
 	m.reads(contents)
 	m.storeVariables(r, "")
 
@@ -93,6 +105,48 @@ func testRollingUpgrade(t *testing.T, r release) {
 		}
 		return nil
 	})
+}
+
+func writeTraffic(ctx context.Context, k *client.Client) error {
+	_, err := k.Call(ctx, "write", "work/traffic", map[string]string{"a": "b"})
+	return err
+}
+
+// startTraffic requires that no request fails, and that no node counts as outdated.
+func (m *mixed) startTraffic() (stop func()) {
+	k := m.cluster.Client()
+	l := load.Start(1, func(ctx context.Context, _, _ int) error {
+		sleep.For(ctx, 100*time.Millisecond)
+		return writeTraffic(ctx, k)
+	})
+	m.Cleanup(l.Stop)
+	return func() {
+		l.Stop()
+		if len(l.Failures()) > 0 || l.Done() == 0 {
+			m.Errorf("%d writes have succeeded, and these have failed: %v", l.Done(), l.Failures())
+		}
+		for _, n := range m.cluster.Nodes {
+			if log, err := os.ReadFile(n.Log); err != nil || strings.Contains(string(log), "is outdated") {
+				m.Errorf("%s has reported an outdated member: %v", n.ID, err)
+			}
+		}
+	}
+}
+
+// adoptNewestFormat leaves a node as an interrupted rise of the format does.
+func (m *mixed) adoptNewestFormat(n *harness.Node) {
+	n.Stop()
+	file := filepath.Join(n.Dir, "node.json")
+	text, err := os.ReadFile(file)
+	if err == nil {
+		text = regexp.MustCompile(`"format": \d+`).ReplaceAll(text, fmt.Appendf(nil, `"format": %d`, member.NewestFormat))
+		err = os.WriteFile(file, text, 0o600)
+	}
+	if err != nil {
+		m.Fatal(err)
+	}
+	n.Start()
+	n.AwaitReady()
 }
 
 // storeVariables writes a secret with the class variables, which format 4 adds. If rejection is not

@@ -44,7 +44,13 @@ func keyFile(t *testing.T, name string) string {
 // unsealed it, unless it has none.
 func start(t *testing.T, nodes int, seals map[string]string, env ...string) *cluster {
 	t.Helper()
-	c := &cluster{Cluster: harness.New(t, harness.Options{Nodes: nodes, Shares: 3, Threshold: 2, Env: env}), t: t, value: rand.Text()}
+	return startWith(t, harness.Options{Nodes: nodes, Env: env}, seals)
+}
+
+func startWith(t *testing.T, o harness.Options, seals map[string]string) *cluster {
+	t.Helper()
+	o.Shares, o.Threshold = 3, 2
+	c := &cluster{Cluster: harness.New(t, o), t: t, value: rand.Text()}
 	var flags []string
 	for name, block := range seals {
 		c.configure(block)

@@ -43,6 +43,7 @@ func TestEachCheckerCanFail(t *testing.T) {
 		{"G8", "rekey-verification", "G8"},
 		{"G9", "divergence-hold", "G9"},
 		{"durability", "vote-at-once", "durability"},
+		{"outdated", "outdated-peer", "outdated"},
 		{"election", "kept-votes", "election"},
 		{"disk model", "modeled-writes", "disk model"},
 	})
@@ -61,6 +62,7 @@ var plantedBugs = map[string]time.Duration{
 	"read-index": 8, "journal-replay": 8, "cutoff": 8, "cluster-time": 8, "audit-before-response": 8, "sealing": 8,
 	"cancel-asks-issuer": 8, "rekey-verification": 8, "divergence-hold": 8, "audit-fsync": 8, "journal-checksum": 8,
 	"sticky-write-error": 8, "vote-at-once": 8, "divergent-tail": 8, "applied-entries": 8, "stale-voter": 8, "directory-sync": 8,
+	"outdated-peer": 8,
 }
 
 // TestPlantedBugs follows docs/internals/simulation.md#planted-bugs.

@@ -118,14 +118,14 @@ var always, sometimes = map[string]string{
 }, map[string]string{
 	"fault": "kill,power loss,restart,kill of all nodes,power loss of all nodes,partition,one-way partition,broken link,delay,clock jump," +
 		"stalled disk,slow disk,failing disk,full disk,damaged sector,broken follower link,hanging issuer,lost issuer responses," +
-		"reverted disk,reverted quorum,join,removal",
+		"reverted disk,reverted quorum,outdated member,join,removal",
 	"work": "lease,revocation,lease revocation,rotation,canceled rotation,turn,rollout,rekey,canceled rekey,seal,key rotation,order,restore," +
 		"failover,forced promotion,transfer of leadership,upgrade",
 	"check": "G3,G4,G7,G8,G9,progress under faults",
 	"total": "installed snapshots",
 	"state": "interrupted unsent vote,uncommitted configuration at an election,demoted candidate,interrupted snapshot installation," +
 		"truncated tail,torn journal record,journal wrap,power loss during replay,ENOSPC recovered,Raft restart after a transfer," +
-		"Raft restart after a snapshot,deferral,interrupted format rise,interrupted rekey",
+		"Raft restart after a snapshot,deferral,interrupted format rise,interrupted rekey,outdated leader,slow leader",
 }
 
 func (h history) expectCounts(t *testing.T, kinds map[string]string) {

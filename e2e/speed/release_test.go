@@ -34,13 +34,14 @@ func TestKVAgainstTheRelease(t *testing.T) {
 	}
 }
 
-func TestReadsAgainstTheNewestRelease(t *testing.T) {
+func TestKVAgainstTheNewestRelease(t *testing.T) {
 	testsize.Bench(t)
 	current, released := startCluster(t, harness.Options{}), harness.Start(t, harness.Options{Build: harness.Build{Commit: harness.NewestRelease}})
 	now, before := conclave(t, current, current.Leader()), conclave(t, released, released.Leader())
 	reads := inTurns(t, 20, time.Second, now.way(now.read, mostClients), before.way(before.read, mostClients))
-	harness.Figure(t, "64 HTTP clients read from the leaders of two clusters of three nodes with 10,000 secrets; twenty turns each of 1 s",
-		"CPU at most 1.03", "against the newest release, a read has %s", compared(reads))
+	writes := inTurns(t, 4, 8*time.Second, now.changes(now.write, mostClients), before.changes(before.write, mostClients))
+	harness.Figure(t, "64 HTTP clients of the leaders of two clusters of three nodes with 10,000 secrets; twenty turns each of 1 s for reads, and four of 8 s plus the deferred work for writes",
+		"CPU at most 1.03", "against the newest release, a read has %s; a write has %s", compared(reads), compared(writes))
 }
 
 func compared(m []load.Measurement) string {

@@ -45,6 +45,9 @@ func blocks(alarm *conclavev1.Alarm, nodes []*conclavev1.NodeStatus) bool {
 		id, _, _ := strings.Cut(server, ".")
 		return !slices.ContainsFunc(nodes, func(n *conclavev1.NodeStatus) bool { return n.Id == id && len(n.Alarms) > 0 })
 	}
+	if alarmid.Kind(alarm.Id) == "fitness" { // an upgrade is the fix for an outdated member
+		return false
+	}
 	return alarm.Id != alarmid.Pairing && alarm.Id != alarmid.SharesUnverified && !strings.HasPrefix(alarm.Id, alarmid.AuditSink) &&
 		!strings.HasSuffix(alarm.Id, alarmid.Expiration)
 }

@@ -18,6 +18,7 @@ import (
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/cluster/fitness"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/crypto/ca"
@@ -42,6 +43,7 @@ type Server struct {
 	Core     *core.Core
 	Identity *mtls.Identity
 	Allowed  mtls.Check
+	Fitness  func(server string) fitness.Verdict
 	Logger   *slog.Logger
 	// Log tells how far the log of this node goes.
 	Log func() (cluster.Position, error)
@@ -76,6 +78,16 @@ func (s *Server) caller(ctx context.Context) (ca.Subject, error) {
 	return node, err
 }
 
+// servingCaller is caller for forwarded requests and keys. The other requests stay open to an
+// outdated member, whose upgrade needs them.
+func (s *Server) servingCaller(ctx context.Context) (ca.Subject, error) {
+	node, err := s.caller(ctx)
+	if err == nil && !s.Fitness(member.ServerID(node.Name, node.Incarnation)).MayServe {
+		err = fault.New(fault.Precondition, "%s has an outdated version or another history, which 'conclave operator status' explains on the other nodes", node.Name)
+	}
+	return node, err
+}
+
 // Forward implements peerv1.PeerServer.
 func (s *Server) Forward(ctx context.Context, in *peerv1.ForwardRequest) (*peerv1.ForwardResponse, error) {
 	if err := s.mayForward(ctx); err != nil {
@@ -90,7 +102,7 @@ func (s *Server) ForwardStream(stream peerv1.Peer_ForwardStreamServer) error {
 }
 
 func (s *Server) mayForward(ctx context.Context) error {
-	if _, err := s.caller(ctx); err != nil {
+	if _, err := s.servingCaller(ctx); err != nil {
 		return fault.Wrap(err, fault.Unavailable, "%s; try another node", err) // it is not the client who is refused
 	}
 	return nil
@@ -98,7 +110,7 @@ func (s *Server) mayForward(ctx context.Context) error {
 
 // Handover implements peerv1.PeerServer.
 func (s *Server) Handover(ctx context.Context, in *peerv1.HandoverRequest) (*peerv1.HandoverResponse, error) {
-	node, err := s.caller(ctx)
+	node, err := s.servingCaller(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -7,7 +7,6 @@ package raftnet
 
 import (
 	"context"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -104,7 +103,7 @@ func New(o Options) *Net {
 		}
 	}
 	n.copies = copies.New(n.identify)
-	_, _ = rand.Read(n.process[:])
+	n.process = newProcess(member.OwnFormat())
 	return n
 }
 

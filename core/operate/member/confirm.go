@@ -22,6 +22,9 @@ const (
 // Behind is the failure of a member that responds, but on which a change is not in effect.
 const Behind Failure = "it has not applied the change"
 
+// Outdated is the failure of an unsealed member that may apply a change without understanding it.
+const Outdated Failure = "it is outdated, and not known to be sealed"
+
 // Confirm runs check for all members concurrently, and repeats it while a member is Behind. A
 // member has confirmed when check returns no failure.
 func Confirm(ctx context.Context, host domain.Host, check func(ctx context.Context, server string) Failure) *conclavev1.NodeConfirmation {
@@ -70,6 +73,8 @@ func ConfirmApplied(ctx context.Context, host domain.Host, revision uint64) *con
 			return Unreachable
 		case reply.Failure == Sealed:
 			return ""
+		case isOutdated(host, server):
+			return Outdated
 		case reply.Failure != "":
 			return reply.Failure
 		case reply.Response.Revision < revision:

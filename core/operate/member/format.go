@@ -2,11 +2,13 @@ package member
 
 import (
 	"context"
+	"slices"
 	"strconv"
 	"time"
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/fsm"
@@ -116,4 +118,8 @@ func (s *Store) Format(_ context.Context, leader string, in *peerv1.FormatReques
 	}
 	defer inject.During("format rise")()
 	return out, s.cfg.AdoptFormat(in.Adopt)
+}
+
+func isOutdated(host domain.Host, server string) bool {
+	return slices.ContainsFunc(host.Node().Servers(), func(s cluster.Server) bool { return s.ID == server && s.Outdated })
 }

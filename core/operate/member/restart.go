@@ -105,8 +105,8 @@ func (s *Restarts) Answer(ctx context.Context, server string, in *peerv1.Restart
 		}
 	case All(at)[last.Server] != nil && last.Server != server && age < restartGrantTTL: // a removed node never returns
 		return nil, fault.New(fault.Unavailable, "%s is restarting; another node can restart when it is back in service, or in %v", NodeID(last.Server), (restartGrantTTL - age).Round(time.Second))
-	case in.Sealed:
-		return out, nil // it has no keys to lose
+	case in.Sealed, isOutdated(s.host, server):
+		return out, nil // it has no keys that the cluster could use
 	default:
 		if err := hindrance(s.host.Node().Servers(), server); err != nil {
 			return nil, err

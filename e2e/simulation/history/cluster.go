@@ -37,6 +37,8 @@ type cluster struct {
 	// applied is the highest index that any node has applied.
 	applied         uint64
 	hasTwoHistories bool
+	// outdated is the node that was restored to the previous version, or nil.
+	outdated *node
 
 	members []*node
 	created int

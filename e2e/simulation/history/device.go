@@ -75,8 +75,7 @@ func stallDisk(_ *world, n *node) (string, func()) {
 
 func slowDisk(w *world, n *node) (string, func()) {
 	by := w.between(repairNoticed, pick(w, []time.Duration{time.Second / 2, 8 * time.Second})).Round(repairNoticed)
-	undo := all([]func(){raise(&n.device.delay, by), w.weather.beginOutage()}) // a slow leader keeps leading
-	return fmt.Sprint("of ", n, " by ", by), n.device.begin(undo)
+	return fmt.Sprint("of ", n, " by ", by), n.device.begin(raise(&n.device.delay, by))
 }
 
 func failDisk(w *world, n *node) (string, func()) {

@@ -21,6 +21,7 @@ const (
 	progress      = "progress"
 	election      = "election"
 	durability    = "durability"
+	outdated      = "outdated"
 	diskModel     = "disk model"
 )
 

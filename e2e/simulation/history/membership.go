@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 
 	"google.golang.org/grpc"
@@ -35,29 +34,6 @@ func (w *world) replaceMember() (afterward func()) {
 	c.join()
 	w.count("fault", "join")
 	return c.remove(old)
-}
-
-// upgradeNodes restarts each node with a version that has the next storage format.
-func (w *world) upgradeNodes() (afterward func()) {
-	w.plan.format++
-	for _, c := range w.clusters {
-		for _, n := range shuffled(w, c.nodes()) {
-			n.format = w.plan.format
-			n.stop()
-			n.start()
-			w.note(topicOperator, "upgrade of %s", n)
-			w.pause()
-		}
-	}
-	w.insist("see the format rise", func() error {
-		status, err := w.primary.anyNode().status()
-		if err == nil && int64(status.Format) < w.plan.format {
-			return fmt.Errorf("it is %d", status.Format)
-		}
-		return err
-	})
-	w.count("work", "upgrade")
-	return nil
 }
 
 func (c *cluster) join() {

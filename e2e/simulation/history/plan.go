@@ -37,7 +37,7 @@ func (w *world) drawPlan() plan {
 		faults:        slices.Concat(drawSome(w, crashes, 2), drawSome(w, otherFaults, 5)),
 		procedures:    drawSome(w, procedures, 4),
 		transitions:   drawSome(w, transitions, 8),
-		longestFaults: drawSome(w, []time.Duration{time.Second, 4 * time.Second, 12 * time.Second, 50 * time.Second}, 3),
+		longestFaults: drawSome(w, []time.Duration{time.Second, 4 * time.Second, 12 * time.Second, time.Minute}, 3),
 	}
 	if w.chance(0.25) {
 		p.format--

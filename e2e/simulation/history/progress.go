@@ -13,6 +13,8 @@ import (
 const (
 	// electionTime is how long a connected quorum may need to serve.
 	electionTime = 30 * time.Second
+	// slowLeaderTime includes the three syncs by which a leader notices its slow disk.
+	slowLeaderTime = 45 * time.Second
 	// recoveryTime is how long anything may keep failing without a fault. It includes the key
 	// holders, and the claim of a rotation step that was lost.
 	recoveryTime = 5 * time.Minute
@@ -105,7 +107,7 @@ func (c *cluster) checkHealth() error {
 		if c != c.w.primary {
 			probe = n.checkFollowing
 		}
-		if n.isLeaving {
+		if n.isLeaving || n == c.outdated {
 			continue
 		} else if err := probe(); err != nil {
 			return fmt.Errorf("%s: %w", n, err)
@@ -148,11 +150,18 @@ func (w *world) watchProgress() {
 	var checked time.Time
 	w.repeat(2*time.Second, func() {
 		began, c := w.weather.steadySince(), w.primary
-		if since(began) < electionTime || began.Equal(checked) {
+		limit := electionTime
+		if slices.ContainsFunc(c.members, (*node).hasSlowDisk) {
+			limit = slowLeaderTime
+		}
+		if since(began) < limit || began.Equal(checked) {
 			return
 		}
 		checked = began
 		quorum := c.connectedQuorum()
+		if c.leader.hasSlowDisk() && !slices.ContainsFunc(quorum, (*node).isSuccessorOfSlowLeader) {
+			return
+		}
 		var failures error
 		for _, n := range quorum {
 			if err := n.probe(); err != nil {
@@ -168,12 +177,25 @@ func (w *world) watchProgress() {
 	})
 }
 
+func (n *node) hasSlowDisk() bool { return n.device.delay > 0 }
+
+// isSuccessorOfSlowLeader excludes a node that may itself have been slow within the last hour.
+func (n *node) isSuccessorOfSlowLeader() bool {
+	c := n.cluster
+	mustVote := len(c.members) == c.voters && n != c.outdated
+	isFit := n.device.changes == 0 && n.skew == 0
+	return mustVote && isFit && n.w.areConnected([]*node{n, c.leader})
+}
+
 // connectedQuorum returns nodes that are a quorum whichever members vote, or nil.
 func (c *cluster) connectedQuorum() []*node {
 	members := slices.DeleteFunc(c.nodes(), func(n *node) bool { return n.isJoining })
 	usable := slices.DeleteFunc(slices.Clone(members), func(n *node) bool {
 		if !n.isRunning() || n.device.faults > 0 || n.isLeaving {
 			return true
+		}
+		if n == c.outdated { // it is sealed, but the others must be able to use its vote
+			return false
 		}
 		status, err := n.status()
 		return err == nil && status.Sealed || c.keys.wasJustUnsealed()

@@ -101,6 +101,9 @@ func (n *node) noteElection(term uint64) {
 	other := c.leaders[term]
 	w.check(election, other == nil || other == n || c.hasTwoHistories, "%s and %s both lead in term %d", other, n, term)
 	c.leaders[term], c.leader = n, n
+	if n == c.outdated {
+		w.count("state", "outdated leader")
+	}
 	if c.applied > 0 && n.promised.configuration > c.applied {
 		w.count("state", "uncommitted configuration at an election")
 	}

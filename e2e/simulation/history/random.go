@@ -52,7 +52,11 @@ func (w *world) runRandom() {
 	revert, reverting := w.backUpNode(), pick(w, []float64{0, 0, 0.4})
 	for time.Since(start) < historyLength {
 		if w.plan.format < upgrade.NewestFormat && w.chance(0.5) {
+			restore := w.backUpVersion(w.primary.anyNode())
 			w.episode(procedure{(*world).upgradeNodes, "format rise"})
+			if w.chance(0.7) {
+				restore()
+			}
 		} else {
 			w.episode(pick(w, w.plan.procedures))
 		}
@@ -61,6 +65,7 @@ func (w *world) runRandom() {
 			revert = w.backUpNode()
 		}
 	}
+	w.upgradeOutdated()
 	w.checkRotationsEnd()
 	w.stopWork()
 	w.checkDurability()

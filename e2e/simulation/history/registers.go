@@ -73,6 +73,7 @@ func (w *world) writeRegister(n *node, name string) {
 func (w *world) readRegister(n *node, name string) {
 	o := observation{what: fmt.Sprintf("read of %s at %s", name, n), began: time.Now()}
 	w.registers.with(name, func(r *register) { o.least, o.witness = r.newest, r.witness })
+	wasOutdated := n == n.cluster.outdated
 	var version uint32
 	var value string
 	switch s, err := n.operator.KV("").Get(context.Background(), name); {
@@ -83,6 +84,7 @@ func (w *world) readRegister(n *node, name string) {
 		return
 	}
 	w.count("work", "read")
+	w.check(outdated, !wasOutdated || n != n.cluster.outdated, "%s has served a read with the previous version", n)
 	w.registers.with(name, func(r *register) { w.observe(r, o, version, value) })
 }
 

@@ -15,11 +15,7 @@ func removeLeaderBeforeColdStart(w *world) {
 	leader := c.leader
 	go c.remove(leader)
 	w.await(w.working, trigger{transition: "transferring leadership"})
-	c.each((*node).kill)
-	leader.start()
-	time.Sleep(time.Second / 2)
-	c.each((*node).start)
-	w.expectLeader(leader)
+	c.restartWithLeader(leader)
 	w.awaitHealth()
 }
 

@@ -19,7 +19,7 @@ func (w *world) backUpNode() (revert func()) {
 	w.note(topicFault, "backup of %s", n)
 	backup := n.backUp()
 	return func() {
-		if n.isLeaving {
+		if n.isLeaving || n.cluster.outdated != nil {
 			return
 		}
 		w.weather.disturb()

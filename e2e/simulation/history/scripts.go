@@ -97,6 +97,20 @@ var scripts = map[string]func(*world){
 		w.await(w.working, trigger{transition: "voting"})
 		w.checkDurability()
 	},
+	outdated: func(w *world) {
+		w.plan.format--
+		c := w.buildSmall()
+		n := c.leader
+		restore := w.backUpVersion(n)
+		w.upgradeNodes()
+		w.awaitHealth()
+		restore()
+		defer w.weather.beginOutage()()
+		c.restartWithLeader(n)
+		w.awaitHealth()
+		w.readRegister(n, registerNames[0])
+		w.upgradeOutdated()
+	},
 	// In the next two, the script itself breaks an assumption.
 	election: func(w *world) {
 		c := w.buildSmall()
@@ -133,10 +147,14 @@ func (c *cluster) followers() []*node {
 	return slices.DeleteFunc(c.nodes(), func(n *node) bool { return n == c.leader })
 }
 
-// expectLeader waits for the next election, which a script has arranged.
-func (w *world) expectLeader(n *node) {
-	if elected := w.await(w.working, trigger{transition: "elected"}); elected != n {
-		w.violate("script", "%s was elected instead of %s", elected, n)
+// restartWithLeader kills all nodes, and lets one of them win the first election.
+func (c *cluster) restartWithLeader(n *node) {
+	c.each((*node).kill)
+	n.start()
+	time.Sleep(time.Second / 2)
+	c.each((*node).start)
+	if elected := c.w.await(c.w.working, trigger{transition: "elected"}); elected != n {
+		c.w.violate("script", "%s was elected instead of %s", elected, n)
 	}
 }
 
