@@ -120,7 +120,7 @@ func (n *Node) resumeApplied(inst *instance) error {
 	if !n.contains(remembered) { // the file was copied later than the log
 		return nil
 	}
-	if err := n.applyLog(context.Background(), n.cfg.FSM, inst.snapshotIndex(), remembered.Index); err != nil {
+	if err := n.applyLog(context.Background(), n.cfg.FSM, inst.loadedSnapshot().Index, remembered.Index); err != nil {
 		return fault.Wrap(err, fault.Internal, "cannot apply the log in %s again", n.cfg.Dir)
 	}
 	n.applied.advance(remembered)

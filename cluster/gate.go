@@ -47,7 +47,10 @@ func (g *gate) Admit(peer string, request any) (response any, err error) {
 	}
 	switch req := request.(type) {
 	case *raft.AppendEntriesRequest:
-		return nil, g.admitEntries(peer, req)
+		if err := g.admitEntries(peer, req); err != nil {
+			return nil, err
+		}
+		g.matchSnapshot(req)
 	case *raft.RequestVoteRequest:
 		admitVote(req)
 	case *raft.RequestPreVoteRequest:

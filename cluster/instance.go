@@ -36,11 +36,13 @@ type instance struct {
 
 func (inst *instance) servers() []raft.Server { return inst.GetConfiguration().Configuration().Servers }
 
-// snapshotIndex returns the index of the last snapshot that Raft has taken or loaded. The directory
+// loadedSnapshot returns the end of the last snapshot that Raft has taken or loaded. The directory
 // can have a newer one, which is damaged or still being installed.
-func (inst *instance) snapshotIndex() uint64 {
-	index, _ := strconv.ParseUint(inst.Stats()["last_snapshot_index"], 10, 64)
-	return index
+func (inst *instance) loadedSnapshot() (end EntryID) {
+	stats := inst.Stats()
+	end.Index, _ = strconv.ParseUint(stats["last_snapshot_index"], 10, 64)
+	end.Term, _ = strconv.ParseUint(stats["last_snapshot_term"], 10, 64)
+	return end
 }
 
 // leads returns the term in which this node leads now, or 0.

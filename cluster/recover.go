@@ -37,7 +37,7 @@ func (n *Node) Replay(ctx context.Context) (*fsm.State, Position, error) {
 			return nil, Position{}, fault.From(ctx.Err())
 		}
 	}
-	snapshot := inst.snapshotIndex() // before the fork, which must include it
+	snapshot := inst.loadedSnapshot().Index // before the fork, which must include it
 	scratch := n.cfg.FSM.Fork()
 	end, err := n.Position()
 	if err != nil {

@@ -48,6 +48,21 @@ func (n *Node) dropLog() error {
 	return n.store.DeleteRange(first, last)
 }
 
+// matchSnapshot lets entries follow a snapshot whose last entry is not in the log. Raft compares
+// with the snapshot only while nothing follows it. If the response to the first entries is lost,
+// it would reject their repetition, and the leader would send the same snapshot forever.
+func (g *gate) matchSnapshot(req *raft.AppendEntriesRequest) {
+	if len(req.Entries) == 0 || req.PrevLogEntry >= g.inst.LastIndex() {
+		return
+	}
+	if g.node.store.GetLog(req.PrevLogEntry, new(raft.Log)) == nil || inject.Off("entries-after-snapshot") {
+		return
+	}
+	if g.inst.loadedSnapshot() == (EntryID{Index: req.PrevLogEntry, Term: req.PrevLogTerm}) {
+		req.PrevLogEntry, req.PrevLogTerm = 0, 0 // Raft then skips its own comparison
+	}
+}
+
 // sender is the transport, and remembers who needed a snapshot.
 type sender struct {
 	*wire.Transport

@@ -124,7 +124,7 @@ func (t *Transport) hand(req *raft.InstallSnapshotRequest, data io.Reader) (*raf
 	case r := <-taken:
 		resp, _ := r.Response.(*raft.InstallSnapshotResponse)
 		if resp != nil && resp.Success {
-			inject.Reached("snapshot installed")
+			inject.Reached("snapshot installed", req.LastLogIndex)
 		}
 		return resp, r.Error
 	case <-t.ctx.Done():

@@ -72,7 +72,6 @@ func testRestoredNodes(t *testing.T, hasSeal bool) {
 	n1.Start()
 	n2.Start()
 	unsealAt(n1) // a quorum of the release serves until a current voter reaches it
-	n2.AwaitReady()
 	n3.Start()
 	unsealAt(n3)
 	c.eventually(func() error { return cmp.Or(c.checkSilent(n1), c.checkSilent(n2)) }) // after the bound of stale reads

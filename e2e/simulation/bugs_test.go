@@ -52,6 +52,7 @@ func TestEachCheckerCanFail(t *testing.T) {
 func TestFaultsThatRandomHistoriesFound(t *testing.T) {
 	runScripts(t, []script{
 		{"removed leader", "sealed-successor", "progress"},
+		{"lost response", "entries-after-snapshot", "progress"},
 		{"failed audit sync", "evict-logs", "G5"},
 	})
 }

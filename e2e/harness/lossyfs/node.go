@@ -34,11 +34,11 @@ var _ = []any{
 }
 
 func (n *node) child(ctx context.Context, in *inode.Inode, out *fuse.EntryOut) *fs.Inode {
-	fill(in, &out.Attr)
+	describe(in, &out.Attr)
 	return n.NewInode(ctx, &node{disk: n.disk, inode: in}, fs.StableAttr{Mode: in.Kind(), Ino: in.Number})
 }
 
-func fill(n *inode.Inode, a *fuse.Attr) {
+func describe(n *inode.Inode, a *fuse.Attr) {
 	a.Ino, a.Mode, a.Nlink, a.Uid, a.Gid = n.Number, n.Mode, n.Links, n.UID, n.GID
 	a.Size, a.Blocks, a.Blksize = uint64(n.Seen.Size), uint64(len(n.Seen.Pages))*inode.PageSize/512, inode.PageSize
 	a.SetTimes(&n.Modified, &n.Modified, &n.Modified)
@@ -68,7 +68,7 @@ func (n *node) Readdir(context.Context) (fs.DirStream, syscall.Errno) {
 func (n *node) Getattr(_ context.Context, _ fs.FileHandle, out *fuse.AttrOut) syscall.Errno {
 	n.disk.mu.RLock()
 	defer n.disk.mu.RUnlock()
-	fill(n.inode, &out.Attr)
+	describe(n.inode, &out.Attr)
 	return 0
 }
 
@@ -92,7 +92,7 @@ func (n *node) Setattr(_ context.Context, _ fs.FileHandle, in *fuse.SetAttrIn, o
 	if mtime, ok := in.GetMTime(); ok {
 		n.inode.Modified = mtime
 	}
-	fill(n.inode, &out.Attr)
+	describe(n.inode, &out.Attr)
 	return 0
 }
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"runtime/pprof"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -26,12 +27,16 @@ var (
 // start is after the dates that the product knows as its own.
 var start = time.Date(2030, time.January, 1, 0, 0, 0, 0, time.UTC)
 
+// maxMemory ends a busy loop that allocates, because garbage is collected only as time passes.
+const maxMemory = 8 << 30
+
 func main() {
 	flag.Parse()
 	if *profile != "" {
 		must(pprof.StartCPUProfile(mustHave(os.Create(*profile))))
 	}
 	must(os.Chdir(*dir)) // messages contain paths, which must be the same in each run
+	must(syscall.Setrlimit(syscall.RLIMIT_AS, &syscall.Rlimit{Cur: maxMemory, Max: maxMemory}))
 	time.Local = time.UTC
 	j := newJournal(*events)
 	// Only a test can open a bubble. The journal ends the process.

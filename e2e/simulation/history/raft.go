@@ -3,6 +3,7 @@ package main
 import (
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -91,6 +92,29 @@ func (p *process) noteApplied(entries []*raft.Log) {
 	for _, entry := range entries {
 		p.applied[entry.Index] = idOf(entry)
 		p.node.cluster.applied = max(p.node.cluster.applied, entry.Index)
+	}
+}
+
+// snapshotLoopTime is how long a process may install the same snapshot again and again. The loop
+// would end with the leader's next snapshot, which only small constants bring soon.
+const snapshotLoopTime = 2 * time.Second
+
+// installations is a series of one snapshot, without a change of the faults.
+type installations struct {
+	index uint64
+	count int
+	began time.Time
+}
+
+func (p *process) noteInstalled(index uint64) {
+	w, series := p.node.w, &p.installed
+	w.count("total", "installed snapshots")
+	if series.index != index || w.weather.changed.After(series.began) {
+		*series = installations{index: index, began: time.Now()}
+	}
+	series.count++
+	if series.count > 10 && time.Since(series.began) > snapshotLoopTime {
+		w.violate(progress, "%s has installed the snapshot of entry %d for the %dth time since %s", p.node, index, series.count, stamp(series.began))
 	}
 }
 

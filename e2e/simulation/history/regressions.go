@@ -38,3 +38,23 @@ func restartAfterFailedAuditSync(w *world) {
 	w.checkDurability()
 	w.checkDisks()
 }
+
+// A follower stored the first entries after a snapshot, but the leader did not get its response.
+// The follower rejected them the second time, and got the same snapshot forever.
+func loseResponseAfterSnapshot(w *world) {
+	w.plan.sizes = map[string]int64{"snapshot threshold": 50, "snapshot interval": int64(time.Second), "trailing entries": 1}
+	c := w.buildSmall()
+	defer w.weather.beginOutage()()
+	n := c.followers()[0]
+	n.kill()
+	for range 50 {
+		w.insist("write", c.leader.probe)
+	}
+	time.Sleep(3 * time.Second)
+	w.insist("write", c.leader.probe)
+	n.start()
+	w.await(w.working, trigger{transition: "entries stored", node: n})
+	w.network.cut(link{n.ip, c.leader.ip})()
+	time.Sleep(2 * snapshotLoopTime)
+	w.awaitHealth()
+}

@@ -135,6 +135,7 @@ var scripts = map[string]func(*world){
 	},
 
 	"removed leader":    removeLeaderBeforeColdStart,
+	"lost response":     loseResponseAfterSnapshot,
 	"failed audit sync": restartAfterFailedAuditSync,
 }
 

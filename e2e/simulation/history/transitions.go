@@ -117,7 +117,7 @@ func (w *world) Reached(transition string, details []any) {
 	case "elected":
 		p.node.noteElection(details[0].(uint64))
 	case "snapshot installed":
-		w.count("total", "installed snapshots")
+		p.noteInstalled(details[0].(uint64))
 	default:
 		w.count("state", transition)
 	}
