@@ -129,9 +129,7 @@ func (p *pair) connect(c *failover.Cluster) (*nodes, error) {
 	if n := p.others[c.ID]; n != nil {
 		return n, nil
 	}
-	config := *p.home.config
-	config.Cluster, config.Addresses, config.CA = c.ID, c.Addresses, ca.EncodeCertificates(c.CA)
-	config.Context, config.saved, config.OnFallback, config.InOrder = "", nil, nil, false
+	config := p.home.config.at(c)
 	n, err := newNodes(&config)
 	if err != nil {
 		return nil, err
@@ -140,6 +138,38 @@ func (p *pair) connect(c *failover.Cluster) (*nodes, error) {
 	n.outage = p.home.outage
 	p.others[c.ID] = n
 	return n, nil
+}
+
+// at returns the config for the other cluster of a pair.
+func (c Config) at(other *failover.Cluster) Config {
+	c.Cluster, c.Addresses, c.CA = other.ID, other.Addresses, ca.EncodeCertificates(other.CA)
+	c.Context, c.saved, c.OnFallback, c.InOrder = "", nil, nil, false
+	return c
+}
+
+// AtPrimary returns a config that sends all requests to the current primary, including those that
+// operate a cluster and never follow a failover. It returns c, unless c is from a saved context
+// whose cluster was replaced by its follower.
+func (c Config) AtPrimary(ctx context.Context) (Config, error) {
+	unrenewed := c
+	unrenewed.Enrollment = "" // only a client of the context can save a renewed certificate
+	cluster, err := New(unrenewed)
+	if err != nil {
+		return c, err
+	}
+	defer cluster.Close()
+	p := cluster.nodes.pair
+	if p == nil || p.known.Load().Primary == nil {
+		return c, nil
+	}
+	// This request finds a failover or failback since the context was last used.
+	if _, err := cluster.Sys().ListMounts(ctx, new(conclavev1.ListMountsRequest)); err != nil && !errors.Is(err, ErrDenied) {
+		return c, err
+	}
+	if !p.left(p.home) {
+		return c, nil
+	}
+	return unrenewed.at(p.known.Load().Primary), nil
 }
 
 // connections returns those to the other clusters.

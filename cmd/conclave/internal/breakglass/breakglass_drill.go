@@ -2,6 +2,7 @@ package breakglass
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"os"
 	"os/signal"
@@ -12,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/client/drill"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/internal/span"
@@ -57,7 +59,7 @@ nothing.`,
 			cli.Spinner.Start("running the drill")
 			var signed *conclavev1.SignedDrillReport
 			if dry {
-				signed, err = drill.DryRun(ctx, r.cluster, selectorOf(args))
+				signed, err = dryRunAtPrimary(ctx, config, selectorOf(args))
 			} else {
 				signed, err = drill.RunWith(ctx, config, options)
 			}
@@ -76,6 +78,19 @@ nothing.`,
 	c.Flags().BoolVar(&dry, "dry-run", false, "only check that an order with the selector could run")
 	c.Flags().StringVar(&folder, "out", ".", "output `directory` for the report")
 	return c
+}
+
+func dryRunAtPrimary(ctx context.Context, config client.Config, selector []string) (*conclavev1.SignedDrillReport, error) {
+	config, err := config.AtPrimary(ctx)
+	if err != nil {
+		return nil, err
+	}
+	primary, err := client.New(config)
+	if err != nil {
+		return nil, err
+	}
+	defer primary.Close()
+	return drill.DryRun(ctx, primary, selector)
 }
 
 func keepDrill(c *cobra.Command, folder string, r *conclavev1.SignedDrillReport) error {
