@@ -20,11 +20,13 @@ func (c *Core) NoteDivergence(d cluster.Divergence) error {
 		audit.Field{Name: "compared", Value: member.NodeID(d.Sides[1].Member)})
 }
 
-// addAlarmsAgainstUnsealing tells the operator of a sealed node that it may be the wrong one to
-// unseal.
-func (c *Core) addAlarmsAgainstUnsealing(status *conclavev1.StatusResponse) {
+// sealedAlarmKinds say that a node may be the wrong one to unseal, or why it has no leader or keys.
+var sealedAlarmKinds = []string{"divergence", "duplicate", "removed", "history", "fitness", alarmid.DiskStall, "link", "time"}
+
+// addSealedAlarms adds the alarms that the operator of a sealed node needs.
+func (c *Core) addSealedAlarms(status *conclavev1.StatusResponse) {
 	for _, alarm := range c.node.ActiveAlarms() {
-		if slices.Contains([]string{"divergence", "duplicate", "removed", "history"}, alarmid.Kind(alarm.ID)) {
+		if slices.Contains(sealedAlarmKinds, alarmid.Kind(alarm.ID)) {
 			status.AlarmDetails = append(status.AlarmDetails, &conclavev1.Alarm{Id: alarm.ID, Message: alarm.Message})
 			status.Alarms = append(status.Alarms, alarm.Message)
 		}

@@ -187,7 +187,7 @@ func (c *Core) status(ctx context.Context, r *Request, local bool) (*conclavev1.
 	if err != nil {
 		out.Seals = c.seals.WhySealed()
 		if local || c.hasOperatorCertificate(r) {
-			c.addAlarmsAgainstUnsealing(out)
+			c.addSealedAlarms(out)
 		}
 		return out, nil
 	}
