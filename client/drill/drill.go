@@ -77,7 +77,8 @@ func RunWith(ctx context.Context, config client.Config, o Options) (report *conc
 	if o.ApprovalTime < 0 || o.ApprovalTime > MaxApprovalTime {
 		return nil, fmt.Errorf("the time for approvals must be at most %s", span.String(MaxApprovalTime))
 	}
-	// After a failover, a context would send orders to one cluster and build the scope in the other.
+	// After a failover, a context would send orders to one cluster and build the scope in the
+	// other.
 	if config, err = config.AtPrimary(ctx); err != nil {
 		return nil, err
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testguide"
 	"github.com/conclave-secrets/conclave/internal/testsupport/tests3"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
@@ -19,12 +20,15 @@ func TestBackupPage(t *testing.T) {
 	afterSaving := func(script string) func(*testing.T, *world) {
 		return func(_ *testing.T, w *world) { w.run(saveSnapshot + "\n" + script) }
 	}
-	followPage(t, "operate/backup-and-restore.md", map[string][]procedure{
+	const page = "operate/backup-and-restore.md"
+	sections := sectionsOf(testguide.Document(t, page))
+	toNewCluster := &sections[len(sections)-1]
+	toNewCluster.steps = append(toNewCluster.steps, guideSteps(t, "", replayAndConfirm)[1:]...) // the restore has replayed the log
+	followPage(t, page, sections, map[string][]procedure{
 		"Scheduled snapshots":      {{options: nodes, fail: startBucket, restartBefore: "snapshot list"}},
 		"Quick start":              {{options: nodes, fail: func(*testing.T, *world) {}, restartBefore: "snapshot verify"}},
 		"Restore one secret":       {{options: nodes, fail: afterSaving("conclave kv metadata purge secret/app/db --yes"), restartBefore: "kv restore"}},
 		"Restore many secrets":     {{options: nodes, fail: afterSaving("conclave mount disable secret --yes"), restartBefore: "--yes"}},
-		"Restore a lost cluster":   {{options: harness.Options{Nodes: 1}, fail: loseDisks, restartBefore: "operator confirm"}},
 		"Restore to a new cluster": {{options: nodes, fail: replaceCluster, restartBefore: "operator confirm"}},
 	})
 }

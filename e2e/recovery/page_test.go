@@ -7,7 +7,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"testing"
 
 	"github.com/conclave-secrets/conclave/internal/testsupport/testguide"
 )
@@ -28,11 +27,10 @@ type step struct {
 // command matches one command of a script: a line, with the indented lines and the "done" below it.
 var command = regexp.MustCompile(`(?m)^\S.*(?:\n(?: .*|done$))*`)
 
-// readPage returns the sections of a page that have code. A "console" block has commands after a
+// sectionsOf returns the sections of a page that have code. A "console" block has commands after a
 // dollar sign, with lines that they print. An "sh" block has only commands.
-func readPage(t testing.TB, name string) (all []section) {
-	t.Helper()
-	for part := range strings.SplitSeq(testguide.Document(t, name), "\n## ") {
+func sectionsOf(page string) (all []section) {
+	for part := range strings.SplitSeq(page, "\n## ") {
 		title, _, _ := strings.Cut(part, "\n")
 		s := section{title: title}
 		for _, block := range testguide.CommandBlocks(part) {

@@ -31,10 +31,6 @@ type procedure struct {
 	resume func(steps []step, next int) []step
 }
 
-// restartSection is the section of docs/operate/troubleshooting.md that says how to continue after
-// a restart.
-const restartSection = "Nodes restart during a procedure"
-
 // noRestart is the restart point of a run in which the nodes stay up.
 const noRestart = -1
 
@@ -44,11 +40,8 @@ var clusters = make(chan struct{}, 5)
 
 // followPage runs every procedure of a page. The full size runs each of them once without a
 // restart, and once for a restart before each of its commands.
-func followPage(t *testing.T, page string, procedures map[string][]procedure) {
-	isRestart := func(s section) bool { return s.title == restartSection }
-	manual := readPage(t, "operate/troubleshooting.md")
-	unseal := manual[slices.IndexFunc(manual, isRestart)].steps
-	sections := slices.DeleteFunc(readPage(t, page), isRestart)
+func followPage(t *testing.T, page string, sections []section, procedures map[string][]procedure) {
+	unseal := guideSteps(t, "", unsealCluster)
 	if len(sections) != len(procedures) {
 		t.Errorf("%s has %d sections with commands, and the test knows %d", page, len(sections), len(procedures))
 	}

@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -22,7 +23,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
-// Each outage of docs/operate/troubleshooting.md happens, and the commands of its section end it.
+// Each outage of docs/operate/troubleshooting.md happens, and the commands of the guide end it.
 func TestRecoverPage(t *testing.T) {
 	t.Parallel()
 	clock := harness.Options{Build: harness.Build{Instrumented: true}}
@@ -30,7 +31,7 @@ func TestRecoverPage(t *testing.T) {
 	if !testsize.Short() {
 		quorum = append(quorum, procedure{options: harness.Options{Nodes: 5}, fail: loseQuorum, restartBefore: "operator recover"})
 	}
-	followPage(t, "operate/troubleshooting.md", map[string][]procedure{
+	followPage(t, guidePage, outages(t), map[string][]procedure{
 		"A node is lost":             {{fail: loseNode, restartBefore: "operator join"}},
 		"Quorum is lost":             quorum,
 		"A key share is lost":        {{fail: loseShares, restartBefore: "rekey verify", resume: repeatRekey}},
@@ -41,6 +42,30 @@ func TestRecoverPage(t *testing.T) {
 		"A disk is full":             {{prepare: shrinkDisk, fail: fillDisk, restartBefore: "mkdir"}},
 		"Cluster time is ahead":      {{options: clock, fail: goAhead, restartBefore: "grep", resume: lastStep}},
 	})
+}
+
+// outages returns what the status says in each outage, and the commands of the guide for it.
+func outages(t *testing.T) []section {
+	guide := func(node string, titles ...string) []step { return guideSteps(t, node, titles...) }
+	resume := slices.Concat(statusShows("Guide ...#release-a-hold"), guide("n2", replayAndConfirm, joinNode), guide("n3", joinNode))
+	unreachable := statusShows("Cause ... cannot be reached", "Next start the stopped nodes")
+	diagnosis := []step{{`conclave operator diagnose --config "$DIR/n1.hcl"`, []string{"status warning this node is sealed. Next: ... Guide:"}}}
+	fullDisk := []step{{"CONCLAVE_ADDR=$NET.2 conclave operator status", []string{"Cause the disk of n2 (...) is full", "Next free up space"}}}
+	timeIsRight := []step{{"conclave operator status | grep -c 'ahead of the node clocks'", []string{"0"}}}
+	renewal := guide("n1", renewCertificates)
+	return []section{
+		{"A node is lost", slices.Concat(statusShows("Cause n3 is not responding", "Next start n3, ...#replace-a-node"), guide("n3", removeNode, joinNode))},
+		{"Quorum is lost", slices.Concat(statusShows("quorum ... conclave operator recover", "Next start the stopped nodes"), guide("n1", recoverSurvivor), resume)},
+		{"A key share is lost", guide("", replaceShares)},
+		{"The cluster is sealed", slices.Concat(statusShows("Next have the key holders run"), diagnosis, guide("", unsealCluster))},
+		{"All disks are lost", slices.Concat(unreachable, guide("n1", restoreSnapshot), resume)},
+		{"All addresses have changed", slices.Concat(unreachable, guide("", changeAddresses, unsealCluster))},
+		{"Certificates have expired", slices.Concat(
+			statusShows("Cause ... its certificate expired on"), renewal[:1],
+			statusShows("Cause ... the certificate has expired", "Guide ...#replace-keys-or-certificates"), renewal[1:])},
+		{"A disk is full", slices.Concat(statusShows("Next read the status of n2"), fullDisk, guide("n2", freeSpace))},
+		{"Cluster time is ahead", slices.Concat(statusShows("Cause cluster time is ... ahead", "Next correct the clocks"), guide("", correctClocks), timeIsRight)},
+	}
 }
 
 // loseNode makes sure that the node that responds is not the leader. Only the leader has alarms
@@ -62,6 +87,7 @@ func destroy(t *testing.T, nodes ...*harness.Node) {
 // loseQuorum leaves two nodes of five, or one of three. While two are left, neither may recover.
 func loseQuorum(t *testing.T, w *world) {
 	w.run("conclave operator transfer n1") // so that no other log is newer
+	w.export("LOGS", "--audit "+filepath.Join(w.Nodes[0].Dir, "audit"))
 	left := len(w.Nodes) / 2
 	destroy(t, w.Nodes[left:]...)
 	if left == 2 {
@@ -73,7 +99,7 @@ func loseQuorum(t *testing.T, w *world) {
 			return nil
 		})
 		w.Nodes[1].Kill()
-		w.Nodes = w.Nodes[:3] // as many as the page adds again
+		w.Nodes = w.Nodes[:3] // as many as the test joins again
 	}
 }
 
@@ -97,10 +123,21 @@ func stopAll(_ *testing.T, w *world) {
 	}
 }
 
-// loseAllDisks leaves a scheduled snapshot in a bucket with Object Lock.
 func loseAllDisks(t *testing.T, w *world) {
+	scheduleSnapshots(t, w)
+	destroyAllButOneLog(t, w)
+}
+
+// scheduleSnapshots leaves a snapshot in a bucket with Object Lock.
+func scheduleSnapshots(t *testing.T, w *world) {
 	w.export("STORE", storeFlags(t, tests3.Start(t, tests3.Settings{LockedUntil: time.Now().Add(time.Hour)})))
 	w.run("conclave operator snapshot schedule set $STORE")
+}
+
+func destroyAllButOneLog(t *testing.T, w *world) {
+	stopAll(t, w)
+	w.run(`mv "$DIR/n1/audit" "$DIR/old-audit"`)
+	w.export("LOGS", "--complete --audit "+filepath.Join(w.Dir, "old-audit"))
 	destroy(t, w.Nodes...)
 }
 

@@ -18,10 +18,8 @@ import (
 )
 
 const (
-	restoredPage  = "operate/restored-machines.md"
-	keepGood      = "Keep the history without a quorum"
-	keepReverted  = "Keep the history with a quorum"
-	diagnoseSplit = "The nodes have different histories"
+	keepGood     = "Keep the history without a quorum"
+	keepReverted = "Keep the history with a quorum"
 )
 
 // revert says how n2 and n3 return with old disks.
@@ -30,7 +28,7 @@ type revert struct {
 	// order is that in which the nodes start. With n1 paused, it continues instead.
 	order  string
 	paused bool
-	// keep is the section that the operator follows if the histories diverge.
+	// keep is what the operator chooses if the histories diverge.
 	keep string
 }
 
@@ -219,22 +217,25 @@ func expectRejected(w *world, token string) {
 	}
 }
 
-// settle follows the page, and checks that the replay lists exactly the discarded write.
+// settle follows the status and the guide, and checks that the replay lists exactly the discarded
+// write.
 func (r revert) settle(w *world) {
 	t := w.terminal.t
-	sections := readPage(t, restoredPage)
-	stepsOf := func(title string) []step {
-		return sections[slices.IndexFunc(sections, func(s section) bool { return s.title == title })].steps
-	}
-	w.follow(stepsOf(diagnoseSplit), false)
+	w.follow([]step{{`conclave operator status --data-dir "$DIR/n1"`, []string{
+		"Cause n1 and ... have different histories after entry", "Next choose one history", "Guide ...#continue-from-one-copy",
+	}}}, false)
+	steps := slices.Concat(guideSteps(t, "n1", recoverSurvivor, replayAndConfirm), guideSteps(t, "n2", joinNode), guideSteps(t, "n3", joinNode))
+	logs := "--audit $DIR/n1/audit --audit $DIR/n2/audit --audit $DIR/n3/audit --complete"
 	stopped, lost, kept := w.Nodes[1:], "secret/data/after-the-revert", "secret/data/db"
 	if r.keep == keepReverted {
 		stopped, lost, kept = w.Nodes[:1], kept, lost
+		steps, logs = guideSteps(t, "n1", replayAndConfirm, removeNode, joinNode), "--audit $DIR/n1/audit"
 	}
+	w.export("LOGS", strings.ReplaceAll(logs, "$DIR", w.Dir))
 	for _, n := range stopped {
 		n.Stop()
 	}
-	for _, s := range stepsOf(r.keep) {
+	for _, s := range steps {
 		out := w.run(s.script)
 		w.adoptNodes()
 		if !strings.Contains(s.script, "lost-writes replay") {

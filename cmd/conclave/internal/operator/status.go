@@ -12,6 +12,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/recovery"
 	"github.com/conclave-secrets/conclave/internal/alarmid"
 	"github.com/conclave-secrets/conclave/internal/span"
 )
@@ -20,7 +21,7 @@ const statusHelp = "\n\nThe command exits with code 2 if the cluster is sealed o
 
 // StatusCommand returns "conclave status".
 func StatusCommand() *cobra.Command {
-	return withLocalStatus(&cobra.Command{
+	return withLocalStatus(showLocalStatus, &cobra.Command{
 		Use: "status", Short: "Show the seal and leader status of the cluster", Args: cli.Positional(),
 		Long: "Show the seal and leader status of the cluster. No login is required." + statusHelp,
 		RunE: cli.WithClient(func(c *cobra.Command, cluster *client.Client, _ []string) error {
@@ -37,20 +38,20 @@ func StatusCommand() *cobra.Command {
 }
 
 func operatorStatus() *cobra.Command {
-	return withLocalStatus(&cobra.Command{
+	return withLocalStatus(showLocalOperatorStatus, &cobra.Command{
 		Use: "status", Short: "Show the status of the cluster and its nodes", Args: cli.Positional(),
-		Long: "Show the status of the cluster and its nodes." + statusHelp,
+		Long: "Show the status of the cluster and its nodes. If there is a problem, the output ends with its cause, the next safe step and its guide." + statusHelp,
 		RunE: cli.WithClient(func(c *cobra.Command, cluster *client.Client, _ []string) error {
 			status, err := cluster.Sys().Status(c.Context(), new(conclavev1.StatusRequest))
 			if err != nil {
-				return err
+				return explainOutage(nil, err)
 			}
 			var layout layoutView
 			if reachesLeader(status) {
 				layout, err = readLayout(c, cluster)
 			}
 			if err != nil && !errors.Is(err, client.ErrSealed) {
-				return err
+				return explainOutage(status, err)
 			}
 			addLeaderAlarms(c, cluster, status, layout.Members, err)
 			view := statusOf(status)
@@ -68,7 +69,7 @@ func operatorStatus() *cobra.Command {
 				view.expirationsView = readExpirations(c, cluster)
 				facts = append(facts, view.nextExpirations()...)
 			}
-			return notServing(status, cli.Show(c, view, cli.Sections{facts, layout.text()}))
+			return showWithNextStep(c, status, view, facts, layout.text())
 		}),
 	})
 }
@@ -97,6 +98,7 @@ type statusView struct {
 	NotReady    bool             `json:"not_ready,omitempty"`
 	layoutView
 	expirationsView
+	NextStep *recovery.Step `json:"next_step,omitempty"`
 }
 
 // sinkLagView is how far the node is behind with an audit sink.
@@ -151,7 +153,7 @@ func statusFacts(c *cobra.Command, s *conclavev1.StatusResponse, passiveRole str
 		state = fmt.Sprintf("sealed, %d of %d key shares provided: run `%s`", v.Progress, v.Threshold, cli.CommandLine(c, "operator unseal"))
 	case stalled(s):
 		state = "not ready: the disk of this node is stalled"
-	case leaderless(s):
+	case recovery.Leaderless(s):
 		state = "no leader: a quorum of nodes must be running and connected; if quorum is permanently lost, see `conclave operator recover`"
 	case v.NotReady:
 		state = "not ready: this node has a leader, but its reads fail; use another node"
@@ -162,7 +164,7 @@ func statusFacts(c *cobra.Command, s *conclavev1.StatusResponse, passiveRole str
 	case slices.ContainsFunc(s.GetAlarmDetails(), func(a *conclavev1.Alarm) bool { return a.GetId() == "hold" }):
 		state = "serving only operators: see the alarm"
 	}
-	if v.Sealed && leaderless(s) {
+	if v.Sealed && recovery.Leaderless(s) {
 		v.Leader = "none: unsealing requires a quorum; if quorum is permanently lost, see `conclave operator recover`"
 	}
 	f := cli.Facts{{"State", state}, {"Cluster", v.Cluster}, {"Node", v.Node}, {"Leader", v.Leader}}
@@ -199,13 +201,10 @@ func notServing(s *conclavev1.StatusResponse, err error) error {
 	return err
 }
 
-func reachesLeader(s *conclavev1.StatusResponse) bool { return !leaderless(s) && !s.GetNotReady() }
-
-func stalled(s *conclavev1.StatusResponse) bool {
-	return leaderless(s) && slices.ContainsFunc(s.GetAlarmDetails(), func(a *conclavev1.Alarm) bool { return alarmid.Kind(a.Id) == alarmid.DiskStall })
+func reachesLeader(s *conclavev1.StatusResponse) bool {
+	return !recovery.Leaderless(s) && !s.GetNotReady()
 }
 
-// leaderless also knows nodes of the first release, which tell only operators.
-func leaderless(s *conclavev1.StatusResponse) bool {
-	return s.GetLeaderless() || s.GetClusterId() != "" && s.GetLeaderId() == ""
+func stalled(s *conclavev1.StatusResponse) bool {
+	return recovery.Leaderless(s) && slices.ContainsFunc(s.GetAlarmDetails(), func(a *conclavev1.Alarm) bool { return alarmid.Kind(a.Id) == alarmid.DiskStall })
 }

@@ -51,7 +51,7 @@ func addLeaderAlarms(c *cobra.Command, cluster *client.Client, s *conclavev1.Sta
 	if i := slices.IndexFunc(members, func(m memberView) bool { return m.Role == "leader" && m.ID != s.GetNodeId() }); i >= 0 {
 		leader, err := statusAt(c, members[i].APIAddress)
 		if err != nil {
-			s.Alarms = append(s.Alarms, fmt.Sprintf("cannot read the alarms of the leader %s: %v", members[i].ID, err))
+			addAlarms(s, &conclavev1.Alarm{Id: alarmid.LeaderUnreachable, Message: fmt.Sprintf("cannot read the alarms of the leader %s: %v", members[i].ID, err)})
 		}
 		addAlarms(s, alarmid.InStatus(leader)...)
 	}
@@ -61,6 +61,7 @@ func addAlarms(s *conclavev1.StatusResponse, alarms ...*conclavev1.Alarm) {
 	for _, alarm := range alarms {
 		s.Sealed = s.Sealed || alarm.Id == alarmid.LeaderSealed
 		if !slices.Contains(s.Alarms, alarm.Message) {
+			s.AlarmDetails = append(alarmid.InStatus(s), alarm)
 			s.Alarms = append(s.Alarms, alarm.Message)
 		}
 	}

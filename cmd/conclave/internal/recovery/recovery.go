@@ -1,0 +1,107 @@
+// Package recovery turns the status of a cluster into one next step for its operator. It is part of
+// the CLI, so that it also works with older servers and with nodes that do not respond.
+package recovery
+
+import (
+	"errors"
+	"slices"
+	"strings"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/alarmid"
+)
+
+// Status is what a command has learned about a cluster. Each part can be missing.
+type Status struct {
+	// Node is the status of the responding node, with the alarms of its leader.
+	Node    *conclavev1.StatusResponse
+	Members []Member
+	// Role is that of the cluster in a disaster recovery pair.
+	Role string
+	// Failure is the error of the request for the status or the members.
+	Failure error
+}
+
+// Member is a row of "conclave operator members".
+type Member struct{ ID, State, Role string }
+
+// Step is the most urgent problem, a safe action, and the procedure with the details.
+type Step struct {
+	Cause string `json:"cause"`
+	Next  string `json:"next"`
+	Guide string `json:"guide"`
+}
+
+// NextStep returns the step of the first rule that matches, or nil if the status has no problem.
+func NextStep(s Status) *Step {
+	problems := s.problems()
+	if len(problems) == 0 {
+		return nil
+	}
+	first := slices.MinFunc(problems, func(a, b problem) int { return s.rank(a) - s.rank(b) })
+	r := rules[ruleIndex(first.kind)]
+	return &Step{Cause: first.cause, Next: strings.ReplaceAll(r.next, "{node}", first.node), Guide: guide + "#" + r.procedure}
+}
+
+// Leaderless reports whether a node knows no leader. The first release tells only operators.
+func Leaderless(s *conclavev1.StatusResponse) bool {
+	return s.GetLeaderless() || s.GetClusterId() != "" && s.GetLeaderId() == ""
+}
+
+// problem is an alarm, or a state for which servers raise none. Its node is valid only for the
+// kinds that concern one member.
+type problem struct{ kind, node, cause string }
+
+// rank is lower for a more urgent problem. An alarm that explains a missing leader ranks just
+// before it.
+func (s Status) rank(p problem) int {
+	if Leaderless(s.Node) && slices.Contains(explainNoLeader, p.kind) {
+		return 2*ruleIndex(noLeader) - 1
+	}
+	return 2 * ruleIndex(p.kind)
+}
+
+// problems lists the alarms first, because they say more than a state of the same rank.
+func (s Status) problems() (all []problem) {
+	for _, alarm := range alarmid.InStatus(s.Node) {
+		_, server, _ := strings.Cut(alarm.Id, "/")
+		node, _, _ := strings.Cut(server, ".")
+		all = append(all, problem{alarmid.Kind(alarm.Id), node, alarm.Message})
+	}
+	for _, m := range s.Members {
+		if kind, isProblem := memberStates[m.State]; isProblem {
+			all = append(all, problem{kind, m.ID, m.ID + " is " + m.State})
+		}
+	}
+	addIf := func(applies bool, kind, cause string) {
+		if applies {
+			all = append(all, problem{kind, "this node", cause})
+		}
+	}
+	addIf(Leaderless(s.Node), noLeader, "this node has no leader")
+	addIf(s.Node.GetSealed() && !s.leaderServes(), sealed, "this node is sealed")
+	addIf(s.Node.GetNotReady(), notReady, "this node cannot serve reads")
+	addIf(s.Node.GetWaitingForFollower(), waitingForFollower, "the cluster waits for its follower after a cold start")
+	addIf(s.Role == "fenced", fenced, "this cluster was replaced by its follower and is fenced")
+	if s.Failure != nil {
+		all = append(all, problem{kind: failureKind(s.Failure), cause: s.Failure.Error()})
+	}
+	return all
+}
+
+// leaderServes reports whether the leader is known to have the keys. Key shares then do not help a
+// sealed node.
+func (s Status) leaderServes() bool {
+	return slices.ContainsFunc(s.Members, func(m Member) bool { return m.Role == "leader" && m.State == "serving" })
+}
+
+func failureKind(err error) string {
+	switch {
+	case errors.Is(err, ErrNoCluster):
+		return noCluster
+	case errors.Is(err, client.ErrUnauthenticated):
+		return unauthenticated
+	}
+	return noStatus
+}
