@@ -22,13 +22,13 @@ conclave breakglass setup --approvers alice,bob,carol --threshold 2`})
 	c.east.becomes("follower")
 	c.run(step{command: "conclave kv get secret/app --context east"})
 	c.drillReports("", "Approvers +pass", "Cut-off on n1", "Logins +pass", "Outside the scope +pass")
-	c.drillReports("--dry-run all", "Rotation")
+	c.drillReports("--dry-run all", "Cluster +"+c.west.config.Cluster)
 
 	// The context still names west as the primary.
 	c.east.catchesUp()
 	c.east.promote(false)
 	c.west.becomes("follower")
-	c.drillReports("--dry-run all", "Rotation")
+	c.drillReports("--dry-run all", "Cluster +"+c.east.config.Cluster)
 }
 
 // drillReports ignores the exit code, because a busy machine misses the objectives for time.
