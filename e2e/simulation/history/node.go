@@ -75,7 +75,8 @@ func (n *node) start() {
 	go func() {
 		replay.SetOwner(p, &p.isDead)
 		runtime.Gosched() // it may be dead already
-		if err := server.RunOn(ctx, p, cfg, n.log); ctx.Err() == nil {
+		err := server.RunOn(ctx, p, cfg, n.log)
+		if ctx.Err() == nil {
 			p.fail(err)
 		} else {
 			n.kill()

@@ -97,9 +97,9 @@ func (p *process) noteApplied(entries []*raft.Log) {
 
 // snapshotLoopTime is how long a process may install the same snapshot again and again. The loop
 // would end with the leader's next snapshot, which only small constants bring soon.
-const snapshotLoopTime = 2 * time.Second
+const snapshotLoopTime = time.Second / 2
 
-// installations is a series of one snapshot, without a change of the faults.
+// installations is a series of one snapshot.
 type installations struct {
 	index uint64
 	count int
@@ -109,10 +109,11 @@ type installations struct {
 func (p *process) noteInstalled(index uint64) {
 	w, series := p.node.w, &p.installed
 	w.count("total", "installed snapshots")
-	if series.index != index || w.weather.changed.After(series.began) {
+	if series.index != index {
 		*series = installations{index: index, began: time.Now()}
 	}
 	series.count++
+	p.node.promised.last = index
 	if series.count > 10 && time.Since(series.began) > snapshotLoopTime {
 		w.violate(progress, "%s has installed the snapshot of entry %d for the %dth time since %s", p.node, index, series.count, stamp(series.began))
 	}

@@ -55,6 +55,6 @@ func loseResponseAfterSnapshot(w *world) {
 	n.start()
 	w.await(w.working, trigger{transition: "entries stored", node: n})
 	w.network.cut(link{n.ip, c.leader.ip})()
-	time.Sleep(2 * snapshotLoopTime)
+	time.Sleep(electionTime)
 	w.awaitHealth()
 }

@@ -22,6 +22,7 @@ func (w *world) backUpNode() (revert func()) {
 		if n.isLeaving || n.cluster.outdated != nil {
 			return
 		}
+		n.cluster.awaitEqualLogs()
 		w.weather.disturb()
 		n.revert(backup)
 		w.count("fault", "reverted disk")
@@ -32,6 +33,17 @@ func (w *world) backUpNode() (revert func()) {
 		w.insistFor("G9", "see "+n.name+" catch up", n.cluster.checkHealth)
 		w.awaitHealth()
 	}
+}
+
+// awaitEqualLogs returns at a moment when no committed entry depends on any one disk. Reverting a
+// disk would otherwise rightly end in a hold.
+func (c *cluster) awaitEqualLogs() {
+	c.w.insist("see equal logs in "+c.String(), func() error {
+		if slices.ContainsFunc(c.members, func(n *node) bool { return n.promised.last != c.leader.promised.last }) {
+			return errors.New("they differ")
+		}
+		return nil
+	})
 }
 
 // revertQuorum lets a quorum with old disks start a second history, and then meet the first.

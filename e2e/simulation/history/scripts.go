@@ -129,7 +129,8 @@ var scripts = map[string]func(*world){
 		time.Sleep(electionTime)
 	},
 	diskModel: func(w *world) {
-		if n := w.buildSmall().leader; inject.Off("modeled-writes") {
+		n := w.buildSmall().leader
+		if inject.Off("modeled-writes") {
 			mustHave(mustHave(os.OpenFile(filepath.Join(n.disk.Dir, journalFile), os.O_WRONLY, 0)).WriteString("bypass"))
 		}
 	},

@@ -36,6 +36,7 @@ func (w *world) upgradeNodes() (afterward func()) {
 func (w *world) backUpVersion(n *node) (restore func()) {
 	backup, format, c := n.backUp(), n.format, n.cluster
 	return func() {
+		c.awaitEqualLogs()
 		w.weather.disturb()
 		n.revert(backup)
 		n.format, c.outdated = format, n
