@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/conclave-secrets/conclave/cluster/fitness"
 )
 
 // answerProbes answers what other members ask until ctx ends.
@@ -102,7 +104,12 @@ func (n *Node) describe(a *frame, checkpoint uint64) {
 	if n.hasYielded() {
 		a.health |= healthYielded
 	}
-	a.sync = encodeSyncTime(n.cfg.SyncTime())
+	if n.hasSlowDisk() {
+		a.health |= healthSlow
+	}
+	if n.syncs.Latest() <= fitness.FastSync { // after the index, so that it covers that entry
+		a.health |= healthFast
+	}
 	a.wall, a.time = n.cfg.Wall().UnixNano(), n.clock.unix()
 	for _, c := range n.cfg.FSM.State().Checkpoints() {
 		if c.Index == checkpoint {

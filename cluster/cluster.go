@@ -15,6 +15,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cluster/wire"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/stall"
 )
 
 // Network carries streams between members; both ends know each other by proof.
@@ -66,8 +67,8 @@ type Config struct {
 	AuditLog Disk
 	// OnSync, if set, receives the duration of each synced append to the Raft log.
 	OnSync func(time.Duration)
-	// SyncTime returns how long a sync usually takes in the slower of the two logs. Default: 0.
-	SyncTime func() time.Duration
+	// AuditSyncs has the recent syncs of AuditLog. Default: none.
+	AuditSyncs *stall.Syncs
 	// Formats, if set, returns the newest storage format that a member has declared, and the one
 	// that this node's state has.
 	Formats func(member string) (supported, committed uint32)

@@ -35,7 +35,7 @@ func (n *Node) factsOf(member string) fitness.Facts {
 func (m *member) candidate(wanted []Member) fitness.Candidate {
 	c := fitness.Candidate{ID: string(m.ID), Facts: m.known, Index: m.index}
 	c.HasVote, c.IsUnready = m.votes(), !m.ready
-	c.HasFullDisk, c.SyncTime, c.HasYielded = m.full, m.syncTime, m.yielded
+	c.HasFullDisk, c.HasSlowDisk, c.HasYielded = m.full, m.slow, m.yielded
 	if i := slices.IndexFunc(wanted, func(w Member) bool { return w.ID == c.ID }); i >= 0 {
 		c.IsReplica, c.IsPreferred = wanted[i].Replica, wanted[i].Preferred
 	} else {
@@ -47,6 +47,35 @@ func (m *member) candidate(wanted []Member) fitness.Candidate {
 // self describes this node as its leader would see it.
 func (n *Node) self() *member {
 	return &member{Server: raft.Server{ID: raft.ServerID(n.cfg.ID)}, report: n.report(0), self: true}
+}
+
+func (n *Node) noteSync(took time.Duration) {
+	n.syncs.Add(took)
+	if n.cfg.OnSync != nil {
+		n.cfg.OnSync(took)
+	}
+}
+
+func (n *Node) hasSlowDisk() bool {
+	return max(n.syncs.Median(), n.cfg.AuditSyncs.Median()) >= fitness.SlowSync
+}
+
+// hasFastQuorum reports whether a quorum without the leader has quickly stored an entry since the
+// leader's disk became slow. An earlier sync proves nothing, because all disks can slow down
+// together.
+func (t *leadership) hasFastQuorum(members []member) bool {
+	voters, fast := 0, 0
+	for _, m := range members {
+		if !m.votes() {
+			continue
+		}
+		voters++
+		isProven := m.fast && m.index > t.beforeSlow && !m.stalled
+		if isProven && !m.self && m.fresh() {
+			fast++
+		}
+	}
+	return fast > voters/2 || inject.Off("fast-quorum")
 }
 
 func (n *Node) hasYielded() bool {
@@ -67,19 +96,16 @@ func (n *Node) watchFitness(ctx context.Context) {
 // reportFitness updates the alarms, and the set of the members that may have one. Each node reports
 // outdated members, because there may be no leader. Only the leader knows the disks of others.
 func (n *Node) reportFitness(inst *instance, reported map[raft.ServerID]bool) {
-	syncTimes := map[raft.ServerID]time.Duration{}
+	isSlow := map[raft.ServerID]bool{inst.id: n.hasSlowDisk()}
 	if t := n.leadership.Load(); t != nil {
 		for _, m := range t.survey() {
-			if m.fresh() {
-				syncTimes[m.ID] = m.syncTime
-			}
+			isSlow[m.ID] = m.slow && m.fresh()
 		}
 	}
-	syncTimes[inst.id] = n.cfg.SyncTime()
 	texts := map[raft.ServerID]string{}
 	for _, s := range inst.servers() {
 		facts := n.factsOf(string(s.ID))
-		facts.SyncTime = syncTimes[s.ID]
+		facts.HasSlowDisk = isSlow[s.ID]
 		texts[s.ID] = fitnessAlarm(nameOf(s.ID), facts)
 		reported[s.ID] = true
 	}
@@ -98,7 +124,7 @@ func fitnessAlarm(name string, f fitness.Facts) string {
 		return fmt.Sprintf("%s is outdated: its version of Conclave does not support storage format %d, so it votes but serves nothing; "+
 			"install the version of the other nodes on it, and restart it with its data", name, f.CommittedFormat)
 	case fitness.SlowDisk:
-		return fmt.Sprintf("%s has a slow disk: its syncs take %v or more, so it leads only if no other node is much faster; check its storage", name, fitness.SlowSync)
+		return fmt.Sprintf("%s has a slow disk: its syncs take %v or more, so it leads only if too few other voters are fast; check its storage", name, fitness.SlowSync)
 	}
 	return ""
 }

@@ -130,6 +130,11 @@ func (g *gate) AdmitSnapshot(peer string, req *raft.InstallSnapshotRequest) erro
 	return nil
 }
 
+// HasCommitted implements wire.Gate.
+func (g *gate) HasCommitted(index uint64) bool {
+	return index <= max(g.node.appliedIndex(), g.inst.CommitIndex()) && !inject.Off("older-snapshot")
+}
+
 // rejectUnlessDeposed leaves a leader of an earlier term to Raft, which rejects it. Only such a
 // leader may lack a committed entry. The term is read after the entry, so it is never too low.
 func (g *gate) rejectUnlessDeposed(leader string, term uint64) error {

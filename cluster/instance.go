@@ -83,7 +83,7 @@ func (a *applier) ApplyBatch(logs []*raft.Log) []any {
 	a.position.advance(idOf(logs[len(logs)-1]))
 	results := append(make([]any, seen, len(logs)), a.FSM.ApplyBatch(logs[seen:])...)
 	a.outcomes.applied(logs, results, a.State())
-	inject.Reached("entries applied", logs[seen:])
+	inject.Reached("entries applied", logs[seen:], a.State())
 	return results
 }
 
@@ -96,8 +96,14 @@ func (a *applier) Snapshot() (raft.FSMSnapshot, error) {
 	return a.FSM.Snapshot()
 }
 
-// Restore implements raft.FSM.
+// Restore implements raft.FSM. The state never goes back: ApplyBatch would skip entries by the index
+// of the former state, which stays published for a moment.
 func (a *applier) Restore(snapshot io.ReadCloser) error {
+	offered := a.Prepared()
+	if offered != nil && offered.Index() < a.State().Index() && !inject.Off("older-snapshot") {
+		a.ahead = true // it has advanced since the gate saw the snapshot
+		return nil
+	}
 	a.outcomes.restored()
 	err := a.FSM.Restore(snapshot)
 	if err == nil {

@@ -22,18 +22,19 @@ type leadership struct {
 	began    time.Time
 	ctx      context.Context // ends with the term
 
-	round     atomic.Uint64 // counts the questions of confirm
-	deadline  *time.Timer   // of confirm, which runs once at a time
-	heard     chan struct{} // 1: an answer has come since confirm last looked
-	peers     atomic.Pointer[map[raft.ServerID]*peer]
-	links     sync.WaitGroup
-	transfers chan transfer
-	ageRound  *ageRound // under way
-	offered   time.Time // when leadership was last offered to another
-	timed     bool      // the time of the cluster is known
-	whole     bool      // the state has all that was committed before the term
-	check     check
-	alarms    alarms // what only a leader can know
+	round      atomic.Uint64 // counts the questions of confirm
+	deadline   *time.Timer   // of confirm, which runs once at a time
+	heard      chan struct{} // 1: an answer has come since confirm last looked
+	peers      atomic.Pointer[map[raft.ServerID]*peer]
+	links      sync.WaitGroup
+	transfers  chan transfer
+	ageRound   *ageRound // under way
+	offered    time.Time // when leadership was last offered to another
+	beforeSlow uint64    // the end of the log when this node's disk was last not slow
+	timed      bool      // the time of the cluster is known
+	whole      bool      // the state has all that was committed before the term
+	check      check
+	alarms     alarms // what only a leader can know
 }
 
 // How often the leader asks how the members are. It asks faster at first, when it may find that
@@ -55,7 +56,7 @@ func (n *Node) lead(ctx context.Context, inst *instance, term uint64) (stuck boo
 	t := &leadership{
 		node: n, instance: inst, term: term, began: time.Now(), ctx: during,
 		deadline: time.NewTimer(0), heard: make(chan struct{}, 1), transfers: make(chan transfer),
-		alarms: alarms{log: n.log},
+		alarms: alarms{log: n.log}, beforeSlow: inst.LastIndex(),
 	}
 	t.peers.Store(&map[raft.ServerID]*peer{})
 	defer t.links.Wait()
@@ -113,6 +114,9 @@ func (t *leadership) tend(ctx context.Context) error {
 	t.keepLog()
 	t.keepRoom(members)
 	t.listen(members)
+	if !n.hasSlowDisk() {
+		t.beforeSlow = t.instance.LastIndex()
+	}
 	if t.timed && n.leadership.Load() == nil {
 		milestone := addMilestone(n.cfg.FSM.State(), t.term, n.endOfEarlierTerms(t.instance, t.term))
 		if err := t.open(ctx, milestone...); err != nil {

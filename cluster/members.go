@@ -124,7 +124,7 @@ func departure(members []member, m *member, wanted []Member) change {
 	case stays && (!wanted[i].Replica || !m.votes()):
 		return change{}
 	case m.self:
-		if to, _ := betterLeader(members, wanted); to == "" {
+		if to, _ := betterLeader(members, wanted, false); to == "" {
 			return change{id: m.ID, hindered: "no other member can become leader: each is sealed, unreachable, leaving or not a voter"}
 		}
 		return change{what: resign, id: m.ID}

@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/awake"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/inject"
+	"github.com/conclave-secrets/conclave/internal/stall"
 )
 
 // Node is this machine's part in the cluster.
@@ -60,6 +61,7 @@ type Node struct {
 
 	preference preference // belongs to keepMembers
 
+	syncs stall.Syncs // of the Raft log
 	// yielded is when a slow disk last made this node hand over.
 	yielded atomic.Pointer[time.Time]
 
@@ -94,7 +96,7 @@ func Open(cfg Config) (*Node, error) {
 	n.brokenLinks.Store(new([]link))
 	var err error
 	// The log comes first: another process that uses it may be writing a snapshot.
-	n.store, err = store.Open(store.Options{Path: filepath.Join(cfg.Dir, "raft.db"), Fatal: cfg.Fatal, MakeRoom: cfg.MakeRoom, OnSync: cfg.OnSync})
+	n.store, err = store.Open(store.Options{Path: filepath.Join(cfg.Dir, "raft.db"), Fatal: cfg.Fatal, MakeRoom: cfg.MakeRoom, OnSync: n.noteSync})
 	if err != nil {
 		return nil, err
 	}
@@ -128,8 +130,8 @@ func (c *Config) setDefaults() {
 	if c.Full == nil {
 		c.Full = func() bool { return false }
 	}
-	if c.SyncTime == nil {
-		c.SyncTime = func() time.Duration { return 0 }
+	if c.AuditSyncs == nil {
+		c.AuditSyncs = new(stall.Syncs)
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)

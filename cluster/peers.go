@@ -48,9 +48,9 @@ type report struct {
 	full    bool // its disk has no room for writes
 	index   uint64
 	// See frame.health and frame.network.
-	stalled, unavailable, yielded bool
-	syncTime                      time.Duration
-	unreachable                   uint32
+	stalled, unavailable bool
+	slow, fast, yielded  bool
+	unreachable          uint32
 	// How far its clock, and the cluster's time as it knows it, are ahead of the time that clock
 	// counts.
 	wall, time time.Duration
@@ -169,7 +169,8 @@ func reportOf(c *clock, a *frame, sent time.Time) report {
 	slack := now.Sub(sent) / 2
 	return report{
 		heard: now, asked: sent, ready: a.flags&flagReady != 0, alarmed: a.flags&flagAlarmed != 0,
-		full: a.flags&flagFull != 0, index: a.index, syncTime: decodeSyncTime(a.sync), yielded: a.health&healthYielded != 0,
+		full: a.flags&flagFull != 0, index: a.index,
+		slow: a.health&healthSlow != 0, fast: a.health&healthFast != 0, yielded: a.health&healthYielded != 0,
 		stalled: a.health&healthStalled != 0, unavailable: a.health&healthUnavailable != 0, unreachable: a.network,
 		wall: c.ahead(a.wall, sent.Add(slack)), slack: slack,
 		// The moment of arrival makes the time of the member a little early, never late.

@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
-	"math"
 	"net"
 	"time"
 )
@@ -14,10 +13,10 @@ import (
 // probe is the protocol by which members ask each other small questions, one at a time on a stream.
 // Question and answer are frames of one size, big-endian:
 //
-//	0  kind     1  flags    2  health   3  sync     4  network  8  seq      16 term
-//	24 index    32 time     40 wall     48 check    56 digest   (88 bytes)
+//	0  kind     1  flags    2  health   4  network  8  seq      16 term     24 index
+//	32 time     40 wall     48 check    56 digest   (88 bytes)
 //
-// In the responses of nodes before 0.5.0, health and network are zero. Before 0.7.0, sync is.
+// In the responses of nodes before 0.5.0, health and network are zero.
 const (
 	probe     = "conclave-pulse/1"
 	frameSize = 88
@@ -46,13 +45,14 @@ const (
 const (
 	healthStalled     uint8 = 1 << iota // its disk is stalled
 	healthUnavailable                   // it is unsealed, but its reads fail
-	healthYielded                       // see fitness.Facts
+	healthSlow                          // see fitness.SlowSync; this and the following are zero before 0.7.0
+	healthFast                          // its latest sync of the Raft log took at most fitness.FastSync
+	healthYielded                       // see fitness.YieldTime
 )
 
 type frame struct {
 	kind, flags uint8
 	health      uint8
-	sync        uint8  // see encodeSyncTime
 	seq         uint64 // the answer repeats it
 	term        uint64
 	index       uint64 // askRead: the barrier; askBeat: the newest entry, and in questions see tellAge
@@ -66,7 +66,7 @@ type frame struct {
 }
 
 func (f *frame) put(b *[frameSize]byte) {
-	b[0], b[1], b[2], b[3] = f.kind, f.flags, f.health, f.sync
+	b[0], b[1], b[2] = f.kind, f.flags, f.health
 	binary.BigEndian.PutUint32(b[4:], f.network)
 	for i, v := range [...]uint64{f.seq, f.term, f.index, uint64(f.time), uint64(f.wall), f.check} {
 		binary.BigEndian.PutUint64(b[8+8*i:], v)
@@ -75,26 +75,13 @@ func (f *frame) put(b *[frameSize]byte) {
 }
 
 func (f *frame) get(b *[frameSize]byte) {
-	f.kind, f.flags, f.health, f.sync = b[0], b[1], b[2], b[3]
-	f.network = binary.BigEndian.Uint32(b[4:])
+	f.kind, f.flags, f.health, f.network = b[0], b[1], b[2], binary.BigEndian.Uint32(b[4:])
 	var v [6]uint64
 	for i := range v {
 		v[i] = binary.BigEndian.Uint64(b[8+8*i:])
 	}
 	f.seq, f.term, f.index, f.time, f.wall, f.check = v[0], v[1], v[2], int64(v[3]), int64(v[4]), v[5]
 	copy(f.digest[:], b[56:])
-}
-
-// encodeSyncTime returns 128 for one second, and 8 more for each doubling. It never returns 0.
-func encodeSyncTime(d time.Duration) uint8 {
-	return uint8(min(max(128+8*math.Log2(d.Seconds()), 1), 255))
-}
-
-func decodeSyncTime(b uint8) time.Duration {
-	if b == 0 {
-		return 0
-	}
-	return time.Duration(math.Exp2((float64(b)-128)/8) * float64(time.Second))
 }
 
 const (

@@ -48,9 +48,9 @@ func (n *Node) dropLog() error {
 	return n.store.DeleteRange(first, last)
 }
 
-// matchSnapshot lets entries follow a snapshot whose last entry is not in the log. Raft compares
-// with the snapshot only while nothing follows it. If the response to the first entries is lost,
-// it would reject their repetition, and the leader would send the same snapshot forever.
+// matchSnapshot removes the part of a request that the node has only in its snapshot, and so is
+// committed. A leader repeats entries after a lost response. Raft would look for them in the log
+// and reject them, and the leader would send its snapshot forever.
 func (g *gate) matchSnapshot(req *raft.AppendEntriesRequest) {
 	if len(req.Entries) == 0 || req.PrevLogEntry >= g.inst.LastIndex() {
 		return
@@ -58,9 +58,17 @@ func (g *gate) matchSnapshot(req *raft.AppendEntriesRequest) {
 	if g.node.store.GetLog(req.PrevLogEntry, new(raft.Log)) == nil || inject.Off("entries-after-snapshot") {
 		return
 	}
-	if g.inst.loadedSnapshot() == (EntryID{Index: req.PrevLogEntry, Term: req.PrevLogTerm}) {
-		req.PrevLogEntry, req.PrevLogTerm = 0, 0 // Raft then skips its own comparison
+	snapshot := g.inst.loadedSnapshot()
+	previous, rest := EntryID{Index: req.PrevLogEntry, Term: req.PrevLogTerm}, req.Entries
+	for len(rest) > 0 && previous.Index < snapshot.Index {
+		previous, rest = EntryID{Index: rest[0].Index, Term: rest[0].Term}, rest[1:]
 	}
+	if previous.Index >= snapshot.Index && previous != snapshot {
+		return
+	}
+	req.PrevLogEntry, req.PrevLogTerm = 0, 0 // Raft then skips its own comparison
+	req.LeaderCommitIndex = min(req.LeaderCommitIndex, req.Entries[len(req.Entries)-1].Index)
+	req.Entries = rest
 }
 
 // sender is the transport, and remembers who needed a snapshot.

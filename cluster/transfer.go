@@ -82,14 +82,14 @@ func (t *leadership) transferIfUnfit(ctx context.Context, members []member) erro
 	if n.leadership.Load() == t { // until then, the state can lack members
 		wanted = n.roster()
 	}
-	to, reason := betterLeader(members, wanted)
+	to, reason := betterLeader(members, wanted, t.hasFastQuorum(members))
 	// A removed leader rejects key shares, so it must not stay to collect them.
 	if stays := n.cfg.Stay() && reason != fitness.Removed; stays || to == "" {
 		return nil
 	}
 	t.offered = time.Now()
 	if reason == fitness.SlowDisk {
-		n.log.Warn("this node has a slow disk, and avoids the leadership for a while", "sync", n.cfg.SyncTime(), "for", fitness.YieldTime)
+		n.log.Warn("this node has a slow disk, and avoids the leadership for an hour")
 		n.yielded.Store(new(time.Now()))
 		inject.Reached("slow leader")
 	}
@@ -145,14 +145,14 @@ func successor(members []member, wanted []Member, accepts func(fitness.Candidate
 }
 
 // betterLeader returns the voter to which the leader should yield, or "", and the leader's reason.
-func betterLeader(members []member, wanted []Member) (to string, reason fitness.Reason) {
+func betterLeader(members []member, wanted []Member, hasFastQuorum bool) (to string, reason fitness.Reason) {
 	i := slices.IndexFunc(members, func(m member) bool { return m.self })
 	if i < 0 { // Raft is about to step down
 		return "", fitness.Removed
 	}
 	own := members[i].candidate(wanted).Facts
 	to = successor(members, wanted, func(c fitness.Candidate) bool {
-		return fitness.ShouldYield(own, c.Facts) && !(c.IsUnready && inject.Off("sealed-successor"))
+		return fitness.ShouldYield(own, c.Facts, hasFastQuorum) && !(c.IsUnready && inject.Off("sealed-successor"))
 	})
 	return to, fitness.Of(own).Reason
 }

@@ -153,10 +153,14 @@ func newNode(m machine.Machine, cfg *Config, id *identity, metrics prometheus.Ga
 	if err != nil {
 		return nil, err
 	}
-	var raftSyncs, auditSyncs stall.Syncs
+	auditSyncs, observeAudit := new(stall.Syncs), n.observeSyncs("audit")
 	n.audit, err = audit.Open(audit.Options{
 		Dir: filepath.Join(cfg.DataDir, "audit"), Node: id.ID, Cluster: id.Cluster, MakeRoom: n.reserve.release, Logger: logger,
-		SegmentBytes: inject.Size("audit segment", cfg.audit.segmentBytes()), OnSync: n.observeSyncs("audit", &auditSyncs),
+		SegmentBytes: inject.Size("audit segment", cfg.audit.segmentBytes()),
+		OnSync: func(took time.Duration) {
+			auditSyncs.Add(took)
+			observeAudit(took)
+		},
 	})
 	if err != nil {
 		return nil, err
@@ -193,9 +197,8 @@ func newNode(m machine.Machine, cfg *Config, id *identity, metrics prometheus.Ga
 		ID: server, Dir: dir, FSM: n.state, Network: n.net, Roster: member.Roster, SetBack: state.SetBack, Verified: state.LastVerified,
 		Ready: func() bool { return !n.core.Sealed() }, Stay: n.core.Ordered, Jobs: n.core.Jobs(), Logger: logger, Fatal: fatal,
 		Holder: divergenceHolder{n}, MakeRoom: n.reserve.release, Full: n.reserve.full.Load, Timing: cluster.Timing{Election: cfg.electionTimeout},
-		Distant: n.distant, CatchUpRate: cfg.CatchUpMbps * 1e6 / 8, AuditLog: n.audit, OnSync: n.observeSyncs("raft", &raftSyncs),
-		Wall: m.Wall, Uptime: m.Uptime, Formats: n.formats,
-		SyncTime: func() time.Duration { return max(raftSyncs.Median(), auditSyncs.Median()) },
+		Distant: n.distant, CatchUpRate: cfg.CatchUpMbps * 1e6 / 8, AuditLog: n.audit, OnSync: n.observeSyncs("raft"),
+		Wall: m.Wall, Uptime: m.Uptime, Formats: n.formats, AuditSyncs: auditSyncs,
 	})
 	if err != nil {
 		return nil, errors.Join(err, listener.Close())

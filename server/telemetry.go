@@ -20,7 +20,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/internal/alarmid"
 	"github.com/conclave-secrets/conclave/internal/connlimit"
-	"github.com/conclave-secrets/conclave/internal/stall"
 	"github.com/conclave-secrets/conclave/server/machine"
 	"github.com/conclave-secrets/conclave/transport/limit"
 )
@@ -203,12 +202,9 @@ func newSyncHistogram() *prometheus.HistogramVec {
 	}, []string{"log"})
 }
 
-func (n *node) observeSyncs(log string, recent *stall.Syncs) func(time.Duration) {
+func (n *node) observeSyncs(log string) func(time.Duration) {
 	histogram := n.syncs.WithLabelValues(log)
-	return func(d time.Duration) {
-		histogram.Observe(d.Seconds())
-		recent.Add(d)
-	}
+	return func(d time.Duration) { histogram.Observe(d.Seconds()) }
 }
 
 // collectMembers tells of the others. Only the leader knows.

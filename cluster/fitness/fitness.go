@@ -19,15 +19,16 @@ type Facts struct {
 	// IsReplica is set if the member must not keep a vote.
 	IsReplica   bool
 	HasFullDisk bool
-	// SyncTime is the usual duration of a sync, or 0 if the member's version does not report it.
-	SyncTime time.Duration
+	HasSlowDisk bool
 	// HasYielded is set for YieldTime after a slow disk has made the member hand over.
 	HasYielded bool
 }
 
 const (
-	// SlowSync is the SyncTime from which a disk is slow.
+	// SlowSync is the median of recent syncs from which a disk is slow.
 	SlowSync = time.Second
+	// FastSync lets a voter make the four syncs of a vote within half an election timeout.
+	FastSync = SlowSync / 4
 	// YieldTime keeps leadership from circling among disks that are slow only while they lead.
 	YieldTime = time.Hour
 )
@@ -83,7 +84,7 @@ func (f Facts) condition() Reason {
 		return Replica
 	case f.HasFullDisk:
 		return FullDisk
-	case f.SyncTime >= SlowSync, f.HasYielded:
+	case f.HasSlowDisk, f.HasYielded:
 		return SlowDisk
 	}
 	return Fit

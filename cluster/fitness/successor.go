@@ -32,18 +32,13 @@ func trueFirst(a, b bool) int {
 	return 1
 }
 
-// fasterBy is how many times faster the successor of a slow leader must sync.
-const fasterBy = 4
-
-// ShouldYield reports whether a leader hands over to a voter without being asked.
-func ShouldYield(leader, voter Facts) bool {
+// ShouldYield reports whether a leader hands over to a voter without being asked. A slow leader
+// does so only if the other voters have a fast quorum, because slow disks cannot complete an
+// election in time.
+func ShouldYield(leader, voter Facts, hasFastQuorum bool) bool {
 	reason := Of(leader).Reason
 	if Of(voter).Reason >= reason {
 		return false
 	}
-	if reason != SlowDisk {
-		return true
-	}
-	isMuchFaster := voter.SyncTime != 0 && voter.SyncTime*fasterBy <= leader.SyncTime
-	return leader.SyncTime >= SlowSync && isMuchFaster
+	return reason != SlowDisk || leader.HasSlowDisk && hasFastQuorum
 }

@@ -71,6 +71,10 @@ func (t *Transport) take(
 	if err := t.options.Gate.AdmitSnapshot(peer, req); err != nil {
 		return nil, err
 	}
+	inject.Reached("snapshot received", req.LastLogIndex)
+	if t.options.Gate.HasCommitted(req.LastLogIndex) { // Raft would go back to its state and configuration
+		return &raft.InstallSnapshotResponse{Term: req.Term, Success: true}, nil
+	}
 	if _, err := spool.Seek(0, io.SeekStart); err != nil {
 		return nil, err
 	}
@@ -124,7 +128,7 @@ func (t *Transport) hand(req *raft.InstallSnapshotRequest, data io.Reader) (*raf
 	case r := <-taken:
 		resp, _ := r.Response.(*raft.InstallSnapshotResponse)
 		if resp != nil && resp.Success {
-			inject.Reached("snapshot installed", req.LastLogIndex)
+			inject.Reached("snapshot installed")
 		}
 		return resp, r.Error
 	case <-t.ctx.Done():

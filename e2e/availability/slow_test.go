@@ -75,8 +75,8 @@ func TestSlowDisksDoNotMakeLeadershipFlap(t *testing.T) {
 	l.Stop()
 	transfers, elections := logged("transferring leadership"), logged("elected")-electedBefore
 	harness.Report(t, "at most 3 transfers", "%d transfers and %d elections; %d writes succeeded, and %d failed", transfers, elections, l.Done(), len(l.Failures()))
-	if transfers > 3 || l.Done() == 0 {
-		t.Errorf("%d transfers and %d writes", transfers, l.Done())
+	if transfers > 3 || len(l.Failures()) > 0 {
+		t.Errorf("%d transfers, and these failures: %v", transfers, l.Failures())
 	}
 }
 

@@ -48,10 +48,12 @@ func testRestoredNodes(t *testing.T, hasSeal bool) {
 	n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 	unsealAt := func(n *harness.Node) {
 		c.CommandEnv = []string{"CONCLAVE_ADDR=" + n.API()}
-		if !hasSeal {
-			c.eventually(c.TryUnseal)
-		}
-		c.eventually(func() error { return c.readAt(n, 0) })
+		c.eventually(func() error {
+			if !hasSeal {
+				_ = c.TryUnseal() // it reports the outdated nodes as still sealed
+			}
+			return c.readAt(n, 0)
+		})
 	}
 
 	c.restoreToRelease(n1, n3)

@@ -49,10 +49,12 @@ func TestEachCheckerCanFail(t *testing.T) {
 	})
 }
 
-func TestFaultsThatRandomHistoriesFound(t *testing.T) {
+func TestKnownFaults(t *testing.T) {
 	runScripts(t, []script{
 		{"removed leader", "sealed-successor", "progress"},
 		{"lost response", "entries-after-snapshot", "progress"},
+		{"older snapshot", "older-snapshot", "state machine"},
+		{"slow disks", "fast-quorum", "progress"},
 		{"failed audit sync", "evict-logs", "G5"},
 	})
 }

@@ -13,7 +13,7 @@ type Syncs struct {
 		ended time.Time
 		took  time.Duration
 	}
-	next int
+	newest int
 }
 
 // syncMemory lets an idle log forget that its disk was slow.
@@ -23,8 +23,15 @@ const syncMemory = 2 * time.Minute
 func (s *Syncs) Add(took time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.last[s.next].ended, s.last[s.next].took = time.Now(), took
-	s.next = (s.next + 1) % len(s.last)
+	s.newest = (s.newest + 1) % len(s.last)
+	s.last[s.newest].ended, s.last[s.newest].took = time.Now(), took
+}
+
+// Latest returns the duration of the last sync.
+func (s *Syncs) Latest() time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.last[s.newest].took
 }
 
 // Median counts missing and old syncs as instant, so it takes three slow ones to raise it.

@@ -36,6 +36,7 @@ type cluster struct {
 	leaders map[uint64]*node // by term
 	// applied is the highest index that any node has applied.
 	applied         uint64
+	digests         map[uint64][32]byte // by index
 	hasTwoHistories bool
 	// outdated is the node that was restored to the previous version, or nil.
 	outdated *node
@@ -116,7 +117,7 @@ func newKey() (text client.PEM, request []byte) {
 
 // newCluster initializes, unseals and joins as operators do.
 func (w *world) newCluster(size int, datacenters []string) *cluster {
-	c := &cluster{w: w, number: len(w.clusters), datacenters: datacenters, leaders: map[uint64]*node{}}
+	c := &cluster{w: w, number: len(w.clusters), datacenters: datacenters, leaders: map[uint64]*node{}, digests: map[uint64][32]byte{}}
 	w.clusters = append(w.clusters, c)
 	first := c.newNode()
 	key, request := newKey()

@@ -33,10 +33,10 @@ func (w *world) episode(work procedure) {
 		})
 	}
 	for range w.below(4) {
-		faulting.Go(func() { w.injectAtTransition(armed, pick(w, w.plan.transitions)) })
+		faulting.Go(func() { w.injectAtTransition(armed, w.drawTrigger(), w.plan.faults) })
 	}
-	if work.transition != "" && w.chance(0.8) {
-		faulting.Go(func() { w.injectAtTransition(armed, work.transition) })
+	if work.transition != "" && w.chance(0.6) {
+		faulting.Go(func() { w.injectAtTransition(armed, trigger{transition: work.transition}, work.faults) })
 	}
 	go func() {
 		causes.Wait()
@@ -51,24 +51,24 @@ func (w *world) episode(work procedure) {
 	}
 }
 
-func (w *world) drawTrigger(transition string) trigger {
-	return trigger{transition: transition, skips: int(w.logUniform(1, 5)) - 1}
+func (w *world) drawTrigger() trigger {
+	return trigger{transition: pick(w, w.plan.transitions), skips: int(w.logUniform(1, 5)) - 1}
 }
 
 // injectAtTransition strikes at a transition, or in one of the node's next syncs.
-func (w *world) injectAtTransition(armed context.Context, transition string) {
-	n := w.await(armed, w.drawTrigger(transition))
+func (w *world) injectAtTransition(armed context.Context, t trigger, faults []fault) {
+	n := w.await(armed, t)
 	if n != nil && w.chance(0.3) {
 		n = w.await(armed, trigger{transition: diskSync, skips: w.below(6), node: n})
 	}
 	if n == nil {
 		return
 	}
-	w.note(topicFault, "%s has reached %q", n, transition)
+	w.note(topicFault, "%s has reached %q", n, t.transition)
 	if w.chance(0.35) {
 		n = n.cluster.leader
 	}
-	w.injectFault(pick(w, w.plan.faults), n)
+	w.injectFault(pick(w, faults), n)
 }
 
 // injectFault has a fault last for a while, or until a transition.
@@ -84,7 +84,7 @@ func (w *world) injectFault(f fault, n *node) {
 	lasting, end := context.WithTimeout(context.Background(), w.between(longest/8, longest))
 	defer end()
 	if w.chance(0.3) {
-		w.await(lasting, w.drawTrigger(pick(w, w.plan.transitions)))
+		w.await(lasting, w.drawTrigger())
 	} else {
 		<-lasting.Done()
 	}

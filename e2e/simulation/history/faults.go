@@ -17,6 +17,8 @@ type fault struct {
 	begin func(w *world, victim *node) (what string, repair func())
 }
 
+var stalledDisk = fault{"stalled disk", stallDisk}
+
 // Each history has some of the crashes, and some of the other faults.
 var crashes, otherFaults = []fault{
 	{"kill", ofNode((*node).kill)},
@@ -32,7 +34,8 @@ var crashes, otherFaults = []fault{
 	{"broken link", breakOneLink},
 	{"delay", delayNode},
 	{"clock jump", skewClock},
-	{"stalled disk", stallDisk},
+	stalledDisk,
+	{"slow disk", slowDisk},
 	{"slow disk", slowDisk},
 	{"failing disk", failDisk},
 	{"full disk", fillDisk},

@@ -22,6 +22,7 @@ const (
 	election      = "election"
 	durability    = "durability"
 	outdated      = "outdated"
+	stateMachine  = "state machine"
 	diskModel     = "disk model"
 )
 

@@ -54,7 +54,7 @@ func (n *node) unseal(g *generation) error {
 	return errStaysSealed
 }
 
-// keepUnsealed has the key holders come when no node serves and some have been sealed for a while.
+// keepUnsealed has the key holders come when no leader serves and some have been sealed for a while.
 // Otherwise the cluster must unseal its nodes itself.
 func (c *cluster) keepUnsealed() {
 	var sealedBefore bool
@@ -86,7 +86,7 @@ func (c *cluster) sealedInOutage() (sealed []*node) {
 		case err != nil:
 		case status.Sealed:
 			sealed = append(sealed, n)
-		case !status.NotReady && !status.Leaderless:
+		case n == c.leader && !status.NotReady && !status.Leaderless:
 			return nil
 		}
 	}

@@ -24,7 +24,7 @@ type process struct {
 	// activities counts the open calls of inject.During.
 	activities map[string]int
 	applied    map[uint64]entryID
-	installed  installations
+	snapshots  snapshotSeries
 	// hasLostWrite is set when a sync of the Raft log has failed.
 	hasLostWrite bool
 	// hasDamage is set if the process has started with a damaged sector.

@@ -159,7 +159,7 @@ func (w *world) watchProgress() {
 		}
 		checked = began
 		quorum := c.connectedQuorum()
-		if c.leader.hasSlowDisk() && !slices.ContainsFunc(quorum, (*node).isSuccessorOfSlowLeader) {
+		if c.leader.hasSlowDisk() && slices.ContainsFunc(quorum, (*node).mayKeepSlowLeader) {
 			return
 		}
 		var failures error
@@ -179,12 +179,12 @@ func (w *world) watchProgress() {
 
 func (n *node) hasSlowDisk() bool { return n.device.delay > 0 }
 
-// isSuccessorOfSlowLeader excludes a node that may itself have been slow within the last hour.
-func (n *node) isSuccessorOfSlowLeader() bool {
+// mayKeepSlowLeader includes a node that may itself have been slow within the last hour.
+func (n *node) mayKeepSlowLeader() bool {
 	c := n.cluster
 	mustVote := len(c.members) == c.voters && n != c.outdated
 	isFit := n.device.changes == 0 && n.skew == 0
-	return mustVote && isFit && n.w.areConnected([]*node{n, c.leader})
+	return !mustVote || !isFit || !n.w.areConnected([]*node{n, c.leader})
 }
 
 // connectedQuorum returns nodes that are a quorum whichever members vote, or nil.

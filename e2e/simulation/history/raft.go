@@ -6,12 +6,16 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/conclave-secrets/conclave/core/operate/member"
+	"github.com/conclave-secrets/conclave/fsm"
 )
 
 // These checkers watch each node directly, because a quorum hides what one node forgets:
 //
 //   - election: a term has one leader.
 //   - durability: a node starts with the term, the vote and the entries that it has stored.
+//   - state machine: a state never goes back, and all nodes have the same one at an index.
 //   - G9: a process replaces no entry that it has applied.
 
 // promises is what the Raft log of a node has reported as stored.
@@ -23,6 +27,7 @@ type promises struct {
 	vote, pendingVote vote
 	// last and configuration are the indexes of the latest such entries.
 	last, configuration uint64
+	isVoter             bool
 }
 
 type vote struct {
@@ -73,49 +78,61 @@ func (p *process) noteStored(entries []*raft.Log) {
 	if entries[0].Index <= promised.last {
 		n.w.count("state", "truncated tail")
 	}
-	var hasConfiguration bool
+	before := *promised
 	for _, entry := range entries {
 		if applied, ok := p.applied[entry.Index]; ok && applied != idOf(entry) {
 			n.w.violate("G9", "%s has replaced entry %d, which it had applied", n, entry.Index)
 		}
 		promised.entries[entry.Index], promised.last = idOf(entry), entry.Index
 		if entry.Type == raft.LogConfiguration {
-			promised.configuration, hasConfiguration = entry.Index, true
+			promised.configuration = entry.Index
+			promised.isVoter = slices.ContainsFunc(raft.DecodeConfiguration(entry.Data).Servers, func(s raft.Server) bool {
+				return s.Suffrage == raft.Voter && member.NodeID(string(s.ID)) == n.name
+			})
 		}
 	}
-	if hasConfiguration {
+	if before.isVoter && !promised.isVoter {
+		n.w.reach(n, demotionStored)
+	}
+	if promised.configuration != before.configuration {
 		n.w.reach(n, configurationStored)
 	}
 }
 
-func (p *process) noteApplied(entries []*raft.Log) {
+func (p *process) noteApplied(entries []*raft.Log, s *fsm.State) {
+	n, c := p.node, p.node.cluster
 	for _, entry := range entries {
+		if _, isRepeated := p.applied[entry.Index]; isRepeated {
+			n.w.violate(stateMachine, "%s has gone back, and applies entry %d again", n, entry.Index)
+		}
 		p.applied[entry.Index] = idOf(entry)
-		p.node.cluster.applied = max(p.node.cluster.applied, entry.Index)
 	}
+	c.applied = max(c.applied, s.Index())
+	other, isKnown := c.digests[s.Index()]
+	n.w.check(stateMachine, !isKnown || other == s.Digest() || c.hasTwoHistories, "%s has another state at entry %d than a node before it", n, s.Index())
+	c.digests[s.Index()] = s.Digest()
 }
 
-// snapshotLoopTime is how long a process may install the same snapshot again and again. The loop
+// snapshotLoopTime is how long a process may receive the same snapshot again and again. The loop
 // would end with the leader's next snapshot, which only small constants bring soon.
 const snapshotLoopTime = time.Second / 2
 
-// installations is a series of one snapshot.
-type installations struct {
+// snapshotSeries counts the transfers of one snapshot.
+type snapshotSeries struct {
 	index uint64
 	count int
 	began time.Time
 }
 
-func (p *process) noteInstalled(index uint64) {
-	w, series := p.node.w, &p.installed
-	w.count("total", "installed snapshots")
+func (p *process) noteSnapshot(index uint64) {
+	w, series := p.node.w, &p.snapshots
 	if series.index != index {
-		*series = installations{index: index, began: time.Now()}
+		*series = snapshotSeries{index: index, began: time.Now()}
 	}
 	series.count++
-	p.node.promised.last = index
+	p.node.promised.last = max(p.node.promised.last, index)
 	if series.count > 10 && time.Since(series.began) > snapshotLoopTime {
-		w.violate(progress, "%s has installed the snapshot of entry %d for the %dth time since %s", p.node, index, series.count, stamp(series.began))
+		w.violate(progress, "%s has received the snapshot of entry %d for the %dth time since %s", p.node, index, series.count, stamp(series.began))
 	}
 }
 

@@ -15,16 +15,16 @@ import (
 type procedure struct {
 	// run can return a function that runs once the clusters are healthy again.
 	run func(w *world) (afterward func())
-	// transition is one that only such work reaches, or "".
+	// transition is one that only such work reaches, or "". Faults are those that matter there.
 	transition string
+	faults     []fault
 }
 
 var procedures = []procedure{
-	{(*world).changeMembers, configurationStored},
-	{(*world).replaceMember, configurationStored},
-	{(*world).rekey, "rekey"},
-	{(*world).transferLeadership, successorChosen},
-	{(*world).transferLeadership, successorChosen},
+	{(*world).changeMembers, demotionStored, crashes},
+	{(*world).replaceMember, demotionStored, crashes},
+	{(*world).rekey, "rekey", crashes},
+	{(*world).transferLeadership, successorChosen, []fault{stalledDisk}},
 	{run: (*world).seal},
 	{run: (*world).rotateKey},
 	{run: (*world).order},
@@ -53,7 +53,7 @@ func (w *world) runRandom() {
 	for time.Since(start) < historyLength {
 		if w.plan.format < upgrade.NewestFormat && w.chance(0.5) {
 			restore := w.backUpVersion(w.primary.anyNode())
-			w.episode(procedure{(*world).upgradeNodes, "format rise"})
+			w.episode(procedure{(*world).upgradeNodes, "format rise", crashes})
 			if w.chance(0.7) {
 				restore()
 			}

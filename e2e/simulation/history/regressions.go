@@ -4,7 +4,7 @@ import (
 	"time"
 )
 
-// These scripts repeat the faults that random histories have found.
+// These scripts repeat the faults that random histories and the tests of fitness have found.
 
 // A leader was removed, and all nodes restarted before it had resigned. It won the election, found
 // no unsealed successor, and rejected the key shares because it was removed.
@@ -57,4 +57,35 @@ func loseResponseAfterSnapshot(w *world) {
 	w.network.cut(link{n.ip, c.leader.ip})()
 	time.Sleep(electionTime)
 	w.awaitHealth()
+}
+
+// A follower applied entries while its responses were delayed, and then got an older snapshot. It
+// skipped those entries afterward, and lost their writes once it led.
+func sendOlderSnapshot(w *world) {
+	w.plan.sizes = map[string]int64{"snapshot threshold": 3, "snapshot interval": int64(10 * time.Millisecond), "trailing entries": 1}
+	c := w.buildSmall()
+	for range 60 { // the log must be compacted just past the first entry without a response
+		time.Sleep(time.Second / 5)
+		repair := w.network.drop(link{c.followers()[0].ip, c.leader.ip})
+		for range 4 + w.below(4) {
+			w.writeRegister(c.leader, registerNames[0])
+			time.Sleep(30 * time.Millisecond)
+		}
+		repair()
+	}
+	w.awaitHealth()
+}
+
+// When all disks became slow, the leader noticed it first and handed over. The voters then needed
+// longer for a vote than an election lasts, and the cluster stayed without a leader.
+func slowDownAllDisks(w *world) {
+	c := w.buildSmall()
+	c.each(func(n *node) { n.device.delay = 1200 * time.Millisecond })
+	for range 50 { // only the leader syncs for these
+		w.readRegister(c.leader, registerNames[0])
+		time.Sleep(repairNoticed)
+	}
+	for range 10 {
+		w.insist("write", c.leader.probe)
+	}
 }

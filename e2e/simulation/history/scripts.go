@@ -137,6 +137,8 @@ var scripts = map[string]func(*world){
 
 	"removed leader":    removeLeaderBeforeColdStart,
 	"lost response":     loseResponseAfterSnapshot,
+	"older snapshot":    sendOlderSnapshot,
+	"slow disks":        slowDownAllDisks,
 	"failed audit sync": restartAfterFailedAuditSync,
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/conclave-secrets/conclave/e2e/simulation/replay"
+	"github.com/conclave-secrets/conclave/fsm"
 )
 
 // Transitions that the simulation sees itself. The others are named in calls of package inject.
@@ -15,6 +16,7 @@ const (
 	diskSync            = "disk sync"
 	writeAcknowledged   = "write acknowledged"
 	configurationStored = "configuration stored"
+	demotionStored      = "own demotion stored"
 	successorChosen     = "chosen as the successor"
 )
 
@@ -113,11 +115,14 @@ func (w *world) Reached(transition string, details []any) {
 	case "deleting entries":
 		promised.release(details[0].(uint64), details[1].(uint64))
 	case "entries applied":
-		p.noteApplied(details[0].([]*raft.Log))
+		p.noteApplied(details[0].([]*raft.Log), details[1].(*fsm.State))
 	case "elected":
 		p.node.noteElection(details[0].(uint64))
 	case "snapshot installed":
-		p.noteInstalled(details[0].(uint64))
+		w.count("total", "installed snapshots")
+	case "snapshot received":
+		p.noteSnapshot(details[0].(uint64))
+		time.Sleep(5 * time.Millisecond) // a loop of snapshots must not stop virtual time
 	default:
 		w.count("state", transition)
 	}
