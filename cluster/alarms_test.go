@@ -2,10 +2,14 @@ package cluster_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
+	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/cluster/clustertest"
 	"github.com/conclave-secrets/conclave/internal/alarmid"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
@@ -36,5 +40,25 @@ func TestLeaderKnowsOfOthersAlarms(t *testing.T) {
 		await(true)
 		other.Alarm("disk", "")
 		await(false)
+	})
+}
+
+// While full disks stopped all writes, the leader said only that other nodes had alarms.
+func TestLeaderNamesFullDisks(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		var isFull atomic.Bool
+		c := clustertest.New(t, 3, func(cfg *cluster.Config) {
+			if cfg.ID == "n3.1" {
+				cfg.Full = isFull.Load
+			}
+		})
+		for _, want := range []bool{true, false} {
+			isFull.Store(want)
+			<-time.After(5 * time.Second)
+			alarms := c.Leader().ActiveAlarms()
+			if slices.ContainsFunc(alarms, func(a cluster.Alarm) bool { return a.ID == "disk/n3.1" }) != want {
+				t.Errorf("full: %t, alarms: %v", want, alarms)
+			}
+		}
 	})
 }

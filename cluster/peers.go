@@ -105,7 +105,7 @@ func (t *leadership) inquire() {
 	for id, p := range known {
 		if now[id] == nil {
 			p.leave()
-			for _, key := range []string{"alarms/", "clock/", "disk-stall/", "distance/", "silence/", "state/"} {
+			for _, key := range []string{"alarms/", "clock/", "disk/", "disk-stall/", "distance/", "silence/", "state/"} {
 				t.alarms.clear(key + string(id))
 			}
 		}
@@ -214,7 +214,7 @@ func (t *leadership) survey() []member {
 }
 
 // listen raises an alarm for members that have not answered for a while, and for those that have
-// one of their own: their disk may be full.
+// one of their own.
 func (t *leadership) listen(members []member) {
 	for _, m := range members {
 		t.checkDistance(&m)

@@ -80,7 +80,8 @@ func (h memberHistory) observe(members []member, wanted []Member, commit uint64)
 		if well || !known {
 			past.well = now
 		}
-		n.Unfit = n.Health == placement.Up && now.Sub(past.well) >= lostAfter
+		keepsVote := fitness.Of(m.known).Reason == fitness.Outdated
+		n.Unfit = n.Health == placement.Up && now.Sub(past.well) >= lostAfter && !keepsVote
 		n.Steady = well && now.Sub(past.failed) >= steadyAfter
 		h[w.ID] = past
 		nodes = append(nodes, n)

@@ -154,6 +154,7 @@ func (n *Node) lastSnapshot() (index, size uint64) {
 func (t *leadership) keepRoom(members []member) {
 	voters, room, full := 0, 0, false
 	for _, m := range members {
+		t.reportFullDisk(&m)
 		if !m.votes() {
 			continue
 		}
@@ -164,6 +165,16 @@ func (t *leadership) keepRoom(members []member) {
 		}
 	}
 	t.node.cramped.Store(full && room <= voters/2)
+}
+
+// reportFullDisk explains rejected writes to an operator who asks only the leader.
+func (t *leadership) reportFullDisk(m *member) {
+	key := "disk/" + string(m.ID)
+	if m.full && m.fresh() && !m.self {
+		t.alarms.raise(key, "the disk of %s is full, and writes need a quorum of nodes with free space", nameOf(m.ID))
+	} else {
+		t.alarms.clear(key)
+	}
 }
 
 // Full reports whether this node, as the leader, has to refuse what needs room: its disk is full,

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/sleep"
+	"github.com/conclave-secrets/conclave/internal/stall"
 )
 
 // fault strikes a node. Begin returns its description and its repair, which is nil if it did not
@@ -17,7 +18,13 @@ type fault struct {
 	begin func(w *world, victim *node) (what string, repair func())
 }
 
-var stalledDisk = fault{"stalled disk", stallDisk}
+// longStall begins with a time in which a transfer of leadership can fail repeatedly.
+var longStall = fault{"stalled disk", func(w *world, n *node) (string, func()) {
+	what, repair := stallDisk(w, n)
+	w.weather.change()
+	time.Sleep(stall.DiskLimit)
+	return fmt.Sprint(what, " since ", stall.DiskLimit), repair
+}}
 
 // Each history has some of the crashes, and some of the other faults.
 var crashes, otherFaults = []fault{
@@ -34,7 +41,7 @@ var crashes, otherFaults = []fault{
 	{"broken link", breakOneLink},
 	{"delay", delayNode},
 	{"clock jump", skewClock},
-	stalledDisk,
+	{"stalled disk", stallDisk},
 	{"slow disk", slowDisk},
 	{"slow disk", slowDisk},
 	{"failing disk", failDisk},

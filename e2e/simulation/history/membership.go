@@ -17,7 +17,7 @@ const minNodes, maxNodes = 3, 7
 // changeMembers adds or removes a node.
 func (w *world) changeMembers() (afterward func()) {
 	c := pick(w, w.clusters)
-	c.voters = minNodes
+	c.voters = min(c.voters, minNodes)
 	if size := len(c.nodes()); size > minNodes && (size == maxNodes || w.chance(0.6)) {
 		return c.remove(w.victimIn(c))
 	}
@@ -30,7 +30,7 @@ func (w *world) changeMembers() (afterward func()) {
 func (w *world) replaceMember() (afterward func()) {
 	old := w.victim()
 	c := old.cluster
-	c.voters = minNodes
+	c.voters = min(c.voters, minNodes)
 	c.join()
 	w.count("fault", "join")
 	return c.remove(old)

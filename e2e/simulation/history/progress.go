@@ -114,7 +114,7 @@ func (c *cluster) checkHealth() error {
 		}
 	}
 	voters, err := c.listVoters()
-	if err == nil && len(voters) < minNodes {
+	if err == nil && len(voters) < minNodes && c.outdated == nil { // that one may get no new vote
 		return fmt.Errorf("the voters are %v", voters)
 	} else if err == nil {
 		c.voters = len(voters)

@@ -24,7 +24,7 @@ var procedures = []procedure{
 	{(*world).changeMembers, demotionStored, crashes},
 	{(*world).replaceMember, demotionStored, crashes},
 	{(*world).rekey, "rekey", crashes},
-	{(*world).transferLeadership, successorChosen, []fault{stalledDisk}},
+	{(*world).transferLeadership, successorChosen, []fault{longStall}},
 	{run: (*world).seal},
 	{run: (*world).rotateKey},
 	{run: (*world).order},
@@ -104,7 +104,7 @@ func (w *world) transferLeadership() (afterward func()) {
 	for range 1 + w.below(3) {
 		to := pick(w, c.followers())
 		w.reach(to, successorChosen)
-		w.pause()
+		w.appendToLedger(c.leader)
 		for range 3 {
 			_, err := c.leader.operator.Sys().TransferLeadership(context.Background(), &conclavev1.TransferLeadershipRequest{NodeId: to.name})
 			w.note(topicOperator, "transfer the leadership to %s: %s", to, result(err))

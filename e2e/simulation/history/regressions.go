@@ -62,7 +62,7 @@ func loseResponseAfterSnapshot(w *world) {
 // A follower applied entries while its responses were delayed, and then got an older snapshot. It
 // skipped those entries afterward, and lost their writes once it led.
 func sendOlderSnapshot(w *world) {
-	w.plan.sizes = map[string]int64{"snapshot threshold": 3, "snapshot interval": int64(10 * time.Millisecond), "trailing entries": 1}
+	w.plan.sizes = map[string]int64{"snapshot threshold": 3, "snapshot interval": int64(10 * time.Millisecond), "trailing entries": 0}
 	c := w.buildSmall()
 	for range 60 { // the log must be compacted just past the first entry without a response
 		time.Sleep(time.Second / 5)

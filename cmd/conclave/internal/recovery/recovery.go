@@ -67,7 +67,10 @@ func (s Status) problems() (all []problem) {
 	for _, alarm := range alarmid.InStatus(s.Node) {
 		_, server, _ := strings.Cut(alarm.Id, "/")
 		node, _, _ := strings.Cut(server, ".")
-		all = append(all, problem{alarmid.Kind(alarm.Id), node, alarm.Message})
+		kind := alarmid.Kind(alarm.Id)
+		if kind != silent || s.mayBeMember(node) { // the alarm lasts until Raft has dropped a removed node
+			all = append(all, problem{kind, node, alarm.Message})
+		}
 	}
 	for _, m := range s.Members {
 		if kind, isProblem := memberStates[m.State]; isProblem {
@@ -88,6 +91,10 @@ func (s Status) problems() (all []problem) {
 		all = append(all, problem{kind: failureKind(s.Failure), cause: s.Failure.Error()})
 	}
 	return all
+}
+
+func (s Status) mayBeMember(node string) bool {
+	return len(s.Members) == 0 || slices.ContainsFunc(s.Members, func(m Member) bool { return m.ID == node })
 }
 
 // leaderServes reports whether the leader is known to have the keys. Key shares then do not help a

@@ -40,6 +40,7 @@ func TestNextStep(t *testing.T) {
 		"import":                    {Status{}, "import-hold", releaseHold, "run 'conclave import status'"},
 		"silent":                    {Status{}, "backup link/n1.1/n3.2 silence/n3.2", repairNode, "start n3,"},
 		"silent before its alarm":   {Status{Members: withN3("unreachable")}, "", repairNode, "start n3,"},
+		"just removed":              {Status{Members: withN3("serving")}, "silence/n2.1 audit-log", repairNode, "verify the logs"},
 		"audit log":                 {Status{}, "alarms/n2.1 audit-log", repairNode, "verify the logs"},
 		"newer server":              {Status{}, "unknown", repairNode, followAlarm},
 		"alarm without an ID":       {Status{Node: &response{Alarms: []string{"text"}}}, "", repairNode, followAlarm},

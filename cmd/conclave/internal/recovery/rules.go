@@ -59,13 +59,13 @@ var rules = []rule{
 	// A node is unusable.
 	{"duplicate", repairNode, "stop the process that the cluster rejects, and do not remove the node"},
 	{"state", replaceNode, "if the other nodes serve, replace the node that differs and keep its old data directory; otherwise see " + guide + "#" + continueFromCopy},
-	{noCluster, replaceNode, "if this node had data, check that its disk is mounted; otherwise join it, or initialize a new cluster"},
+	{noCluster, replaceNode, "if this node had data, check that its disk is mounted, and replace the node only if the data is gone; a new node waits for a join or an init"},
 	{unauthenticated, replaceKeys, "log in again or renew your certificate; on a node, --data-dir shows the status without a login"},
-	{noStatus, repairNode, "start the stopped nodes; if they all run, look up the cause in the guide"},
+	{noStatus, repairNode, "start the stopped nodes; if one runs but does not respond, see the guide"},
 
 	// The cluster is on hold. The seventh hold is a divergence that no leader has recorded.
 	{fenced, releaseHold, "use the new primary; run 'conclave operator dr unreplicated' and save a snapshot before you rejoin this cluster"},
-	{"hold rollback", releaseHold, "run 'conclave operator lost-writes status', replay the audit logs, and then run 'conclave operator confirm'"},
+	{"hold rollback", releaseHold, "run 'conclave operator lost-writes status', replay the audit logs that it names as missing, and then run 'conclave operator confirm'"},
 	{waitingForFollower, releaseHold, "start and unseal the follower cluster; only if you know that it was not promoted, run 'conclave operator dr resume'"},
 	{"time-gap", releaseHold, "check the clocks of all nodes and correct them; only if they were right, run 'conclave operator confirm-time'"},
 	{"revocations-held", releaseHold, "run 'conclave operator revocations list', and replay the revocations of each mount"},
@@ -73,8 +73,8 @@ var rules = []rule{
 
 	// A node is degraded.
 	{"disk-stall", repairNode, "repair the storage of {node}, and do not restart the node"},
-	{"disk", repairNode, "free up space on the disk, for example by moving old audit log files"},
-	{silent, repairNode, "start {node}, or check its network if it runs; only if it is permanently lost, see " + guide + "#" + replaceNode},
+	{"disk", repairNode, "free up space on the disk, for example by moving files of other programs or old audit logs"},
+	{silent, repairNode, "start {node}, or if it runs, check its network and its own status; only if it is permanently lost, see " + guide + "#" + replaceNode},
 	{"fitness", repairNode, "if {node} is outdated, install the cluster's version on it and restart it with its data; if its disk is slow, check its storage"},
 	{"link leader-unreachable", repairNode, "check that the nodes run, and let each reach the peer port of all others"},
 	{"clock time", repairNode, "correct the clocks of the nodes (NTP); if cluster time then stays ahead, run 'conclave operator set-time-back'"},

@@ -83,6 +83,7 @@ func (all lostPaths) text() cli.Sections {
 	}
 	return cli.Sections{
 		t.Or(cli.Line("The logs show no lost write.")),
+		cli.Line("Not verified: a write that was in progress during the recovery is listed, but\nmay have survived. Read a path before you repeat its write."),
 		cli.Line("New leases and an engine's own scheduled rotations are not listed. To find\nrejected passwords, run `conclave operator lost-writes check`."),
 	}
 }
