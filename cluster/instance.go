@@ -96,8 +96,8 @@ func (a *applier) Snapshot() (raft.FSMSnapshot, error) {
 	return a.FSM.Snapshot()
 }
 
-// Restore implements raft.FSM. The state never goes back: ApplyBatch would skip entries by the index
-// of the former state, which stays published for a moment.
+// Restore implements raft.FSM. The state never goes back: ApplyBatch would skip entries by the
+// index of the former state, which stays published for a moment.
 func (a *applier) Restore(snapshot io.ReadCloser) error {
 	offered := a.Prepared()
 	if offered != nil && offered.Index() < a.State().Index() && !inject.Off("older-snapshot") {

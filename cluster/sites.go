@@ -119,8 +119,8 @@ func (p *preference) due(datacenter string) bool {
 	return true
 }
 
-// leadWherePreferred hands over to a fit, steady voter in the preferred datacenter, unless this node is
-// there. A new leader first watches the members for a while.
+// leadWherePreferred hands over to a fit, steady voter in the preferred datacenter, unless this
+// node is there. A new leader first watches the members for a while.
 func (t *leadership) leadWherePreferred(ctx context.Context, members []member, wanted []Member, nodes []placement.Node) {
 	n := t.node
 	if !misplaced(nodes) || time.Since(t.began) < steadyAfter {

@@ -54,8 +54,8 @@ func (n *node) unseal(g *generation) error {
 	return errStaysSealed
 }
 
-// keepUnsealed has the key holders come when no leader serves and some have been sealed for a while.
-// Otherwise the cluster must unseal its nodes itself.
+// keepUnsealed has the key holders come when no leader serves and some have been sealed for a
+// while. Otherwise the cluster must unseal its nodes itself.
 func (c *cluster) keepUnsealed() {
 	var sealedBefore bool
 	for range time.Tick(6 * time.Second) {
