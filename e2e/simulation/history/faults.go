@@ -26,6 +26,21 @@ var longStall = fault{"stalled disk", func(w *world, n *node) (string, func()) {
 	return fmt.Sprint(what, " since ", stall.DiskLimit), repair
 }}
 
+// briefIsolation ends soon after the next leader has taken a snapshot.
+var briefIsolation = fault{"partition", func(w *world, n *node) (string, func()) {
+	others := slices.DeleteFunc(n.cluster.nodes(), func(other *node) bool { return other == n })
+	what, repair := w.separate([]*node{n}, others)
+	defer repair()
+	w.weather.change()
+	began := time.Now()
+	ctx, cancel := context.WithTimeout(context.Background(), 8*time.Second)
+	defer cancel()
+	next := w.await(ctx, trigger{transition: "elected"})
+	w.await(ctx, trigger{transition: "taking a snapshot", skips: w.below(2), node: next})
+	time.Sleep(5 * w.plan.syncTime)
+	return what + " from " + stamp(began) + " until now", func() {}
+}}
+
 // Each history has some of the crashes, and some of the other faults.
 var crashes, otherFaults = []fault{
 	{"kill", ofNode((*node).kill)},

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -47,6 +48,9 @@ func (w *world) runRandom() {
 		w.plan.procedures = append(w.plan.procedures, procedure{run: (*world).rollOut})
 		w.repeat(10*time.Second, w.rotate)
 		w.repeat(3*time.Second, func() { w.checkIssuer(pick(w, w.shop.issuers)) })
+	}
+	if threshold, isSmall := w.plan.sizes["snapshot threshold"]; isSmall && threshold < burstSize/2 { // snapshots can fall within a burst
+		w.plan.procedures = append(w.plan.procedures, slices.Repeat([]procedure{{(*world).writeBurst, burstBegun, []fault{briefIsolation}}}, 3)...)
 	}
 	w.beginWork()
 	revert, reverting := w.backUpNode(), pick(w, []float64{0, 0, 0.4})
@@ -96,6 +100,19 @@ func (w *world) beginWork() {
 func (w *world) stopWork() {
 	w.endWork()
 	w.workers.Wait()
+}
+
+const burstSize = 12
+
+// writeBurst gives the leader several entries in flight.
+func (w *world) writeBurst() (afterward func()) {
+	leader := w.primary.leader
+	w.reach(leader, burstBegun)
+	for range burstSize {
+		w.workers.Go(func() { w.appendToLedger(leader) })
+		time.Sleep(w.between(0, 100*time.Millisecond))
+	}
+	return nil
 }
 
 // transferLeadership moves the leadership a few times, and repeats a request that has timed out.

@@ -33,7 +33,8 @@ var scripts = map[string]func(*world){
 		for range 20 {
 			w.appendToLedger(c.leader)
 		}
-		c.each(func(n *node) { n.promised = promises{} }) // that checker would fail first
+		c.each(func(n *node) { n.promised = promises{} }) // the direct checkers would fail first
+		c.hasTwoHistories = true
 		w.checkDurability()
 	},
 	"G3": func(w *world) {

@@ -17,6 +17,7 @@ const (
 	writeAcknowledged   = "write acknowledged"
 	configurationStored = "configuration stored"
 	demotionStored      = "own demotion stored"
+	burstBegun          = "burst begun"
 	successorChosen     = "chosen as the successor"
 )
 
