@@ -40,7 +40,7 @@ func TestEveryFamilyPrintsAWarningOnce(t *testing.T) {
 		"kv": "kv readers secret/a", "namespace": "namespace list", "operator": "operator rekey status", "pki": "pki ca",
 		"run": "run --path secret/a -- true", "scan": "scan --report source .", "snapshot": "operator snapshot schedule show",
 		"ssh": "ssh setup", "sync": "sync status", "team": "team list", "transit": "transit create a",
-		"changeview": none, "cli": none, "collector": none, "keyshare": none, "kubernetes": none, "node": none, "project": none, "ui": none,
+		"changeview": none, "cli": none, "collector": none, "keyshare": none, "kubernetes": none, "node": none, "project": none, "recovery": none, "ui": none,
 	}
 	config := t.TempDir()
 	saved := must(json.Marshal(startWarningServer(t)))

@@ -54,8 +54,6 @@ type Feed struct {
 
 	waiters map[topic]map[*Waiter]struct{}
 	changes [changeSlots]lastChange
-	// nextExpiry is not later than the time limit of any sleeping waiter.
-	nextExpiry time.Time
 }
 
 // reset starts anew from a state whose history is not known.

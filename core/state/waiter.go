@@ -46,9 +46,6 @@ func (w *Waiter) Sleep(d *Dependencies) {
 		w.index(slices.Clone(topics))
 	}
 	w.asleep, w.until = true, d.until
-	if w.until.Before(f.nextExpiry) {
-		f.nextExpiry = w.until
-	}
 	if f.hasChanged(d.since, topics) {
 		w.signal(nil)
 		w.unchanged = d.since
@@ -130,15 +127,9 @@ func (f *Feed) noteChange(t topic, revision uint64) map[*Waiter]struct{} {
 func (f *Feed) Expire(now time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if now.Before(f.nextExpiry) {
-		return
-	}
-	f.nextExpiry = now.Add(time.Hour)
 	for w := range f.waiters[everything] {
 		if !now.Before(w.until) {
 			w.signal(nil)
-		} else if w.until.Before(f.nextExpiry) {
-			f.nextExpiry = w.until
 		}
 	}
 }
