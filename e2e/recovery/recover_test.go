@@ -63,7 +63,7 @@ func outages(t *testing.T) []section {
 		{"Certificates have expired", slices.Concat(
 			statusShows("Cause ... its certificate expired on"), renewal[:1],
 			statusShows("Cause ... the certificate has expired", "Guide ...#replace-keys-or-certificates"), renewal[1:])},
-		{"A disk is full", slices.Concat(statusShows("Next read the status of n2"), fullDisk, guide("n2", freeSpace))},
+		{"A disk is full", slices.Concat(statusShows("Cause the disk of n2 is full", "Next free up space"), fullDisk, guide("n2", freeSpace))},
 		{"Cluster time is ahead", slices.Concat(statusShows("Cause cluster time is ... ahead", "Next correct the clocks"), guide("", correctClocks), timeIsRight)},
 	}
 }
