@@ -243,6 +243,10 @@ func (n *Node) end(inst *instance) {
 // runInstance runs Raft until ctx ends or only a new instance helps; then it returns what has to be
 // done between the two.
 func (n *Node) runInstance(ctx context.Context, inst *instance) (mend func() error) {
+	// The last process may have ended right after an installation, which Raft does not see again.
+	if n.tailDiverges(inst) && !inject.Off("tail-at-start") {
+		return func() error { return n.dropLog(inst) }
+	}
 	var look <-chan time.Time
 	if n.current || inject.Off("sole-voter-waits") {
 		n.standAlone(ctx, inst)
@@ -266,9 +270,9 @@ func (n *Node) runInstance(ctx context.Context, inst *instance) (mend func() err
 		case r := <-n.recoveries:
 			return func() error { return n.recover(r) }
 		case <-look:
-			if look = nil; n.tailDiverges() {
+			if look = nil; n.tailDiverges(inst) {
 				inject.Reached("Raft restart after a snapshot")
-				return n.dropLog
+				return func() error { return n.dropLog(inst) }
 			}
 		}
 	}

@@ -18,24 +18,23 @@ import (
 // The entry at the index of the snapshot tells: if it is of another term than the snapshot, then it
 // and all that follow it were never committed, and the log may go. Otherwise the log may hold what
 // was acknowledged, and stays.
-func (n *Node) tailDiverges() bool {
+func (n *Node) tailDiverges(inst *instance) bool {
 	if inject.Off("divergent-tail") {
 		return false
 	}
-	snapshots, err := n.snapshots.List()
-	if err != nil || len(snapshots) == 0 {
-		return false
-	}
-	if snapshots[0].Index < n.applied.entry().Index { // the snapshot would not replace all that was applied
+	snapshot := inst.loadedSnapshot()
+	if snapshot.Index < n.applied.entry().Index { // the snapshot would not replace all that was applied
 		return false
 	}
 	var entry raft.Log
-	err = n.store.GetLog(snapshots[0].Index, &entry)
-	return err == nil && entry.Term != snapshots[0].Term
+	return n.store.GetLog(snapshot.Index, &entry) == nil && entry.Term != snapshot.Term
 }
 
-// dropLog forgets the log; the snapshot stands for all of it that was committed.
-func (n *Node) dropLog() error {
+// dropLog deletes the log after Raft has ended. The snapshot has all of it that was committed.
+func (n *Node) dropLog(ended *instance) error {
+	if !n.tailDiverges(ended) { // a leader has replaced the entries in the meantime
+		return nil
+	}
 	n.log.Warn("the log ends in uncommitted entries; discarding it")
 	first, err := n.store.FirstIndex()
 	if err != nil {

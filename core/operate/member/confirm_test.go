@@ -10,14 +10,26 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/state"
 )
 
 // keyedHost is an askingHost that can be sealed.
 type keyedHost struct {
 	askingHost
-	sealed error
+	sealed  error
+	servers []cluster.Server
 }
+
+type listingNode struct {
+	domain.Node
+	servers []cluster.Server
+}
+
+func (n listingNode) Servers() []cluster.Server { return n.servers }
+
+func (h keyedHost) Node() domain.Node { return listingNode{servers: h.servers} }
 
 func (h keyedHost) Use() (func(), error) { return func() {}, h.sealed }
 
@@ -40,6 +52,11 @@ func TestConfirmApplied(t *testing.T) {
 		}
 		if want := []Failure{Unreachable, Behind, TooOld, TooOld, Unreachable}; !slices.Equal(reasons, want) || ctx.Err() != nil {
 			t.Errorf("the reasons are %q, want %q; the caller's context has the error %v", reasons, want, ctx.Err())
+		}
+
+		h.servers = []cluster.Server{{ID: "b-works.1", Outdated: true}, {ID: "c-sealed.1", Outdated: true}}
+		if nodes := ConfirmApplied(t.Context(), h, 2); !slices.Equal(nodes.Confirmed, []string{"c-sealed"}) {
+			t.Errorf("with outdated nodes: %v", nodes)
 		}
 
 		h.sealed = state.ErrSealed

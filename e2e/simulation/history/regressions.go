@@ -76,6 +76,32 @@ func sendOlderSnapshot(w *world) {
 	w.awaitHealth()
 }
 
+// A former leader installed a snapshot, and restarted before it had discarded its uncommitted
+// entries. It then rejected all new entries, and got the same snapshot forever.
+func restartWithUncommittedTail(w *world) {
+	w.plan.sizes = map[string]int64{"snapshot threshold": 1, "snapshot interval": int64(100 * time.Millisecond), "trailing entries": 0}
+	c := w.buildSmall()
+	defer w.weather.beginOutage()()
+	w.insist("write", c.leader.probe)
+	time.Sleep(time.Second) // a node keeps its log back to the snapshot before the last
+	former := c.leader
+	var repairs []func()
+	for _, n := range c.followers() {
+		repairs = append(repairs, w.network.drop(link{former.ip, n.ip}), w.network.drop(link{n.ip, former.ip}))
+	}
+	go w.writeBurst()
+	w.await(w.working, trigger{transition: "elected"})
+	time.Sleep(time.Second)
+	c.each((*node).kill)
+	all(repairs)()
+	clear(w.plan.sizes) // no later snapshot may hide the fault
+	c.each((*node).start)
+	w.await(w.working, trigger{transition: "snapshot installed", node: former})
+	former.kill()
+	former.start()
+	w.awaitHealth()
+}
+
 // When all disks became slow, the leader noticed it first and handed over. The voters then needed
 // longer for a vote than an election lasts, and the cluster stayed without a leader.
 func slowDownAllDisks(w *world) {

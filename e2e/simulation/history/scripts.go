@@ -139,6 +139,7 @@ var scripts = map[string]func(*world){
 	"removed leader":    removeLeaderBeforeColdStart,
 	"lost response":     loseResponseAfterSnapshot,
 	"older snapshot":    sendOlderSnapshot,
+	"uncommitted tail":  restartWithUncommittedTail,
 	"slow disks":        slowDownAllDisks,
 	"failed audit sync": restartAfterFailedAuditSync,
 }
