@@ -270,7 +270,8 @@ func (n *Node) runInstance(ctx context.Context, inst *instance) (mend func() err
 		case r := <-n.recoveries:
 			return func() error { return n.recover(r) }
 		case <-look:
-			if look = nil; n.tailDiverges(inst) {
+			look = nil
+			if n.tailDiverges(inst) {
 				inject.Reached("Raft restart after a snapshot")
 				return func() error { return n.dropLog(inst) }
 			}
