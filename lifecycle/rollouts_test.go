@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -33,6 +34,7 @@ type fleet struct {
 	server   *scenario.Stage
 	version  uint32
 	programs []*program
+	stopJob  func()
 }
 
 type program struct {
@@ -53,7 +55,8 @@ func withPrograms(t *testing.T, commands []string, test func(f *fleet)) {
 			t.Fatal(err)
 		}
 		f.set("API_TOKEN", rand.Text())
-		defer f.RunJobs("rollouts")()
+		f.stopJob = sync.OnceFunc(f.RunJobs("rollouts"))
+		defer f.stopJob()
 		for i, command := range commands {
 			p := &program{f, fmt.Sprint("p", i), f.version, &conclavev1.ProgramReport{Takes: turn.Restart, Command: command}}
 			p.send()
@@ -308,6 +311,22 @@ func TestAStoppedRotationIsRetried(t *testing.T) {
 			if r := f.progress(); r.State == turn.Stopped || noticeFor(f.server, "p").Retry == retry {
 				f.Fatalf("no retry after %v: %v", pause, r)
 			}
+		}
+	})
+}
+
+// Only the leader's job removed a group. If it was late, the next run of a finished program got the
+// previous values.
+func TestAFinishedProgramHoldsNoVersion(t *testing.T) {
+	withPrograms(t, []string{"report", "report"}, func(f *fleet) {
+		f.stopJob()
+		f.set("POOL", "20")
+		for _, p := range f.programs {
+			f.wantHold(1, 1, 0)
+			f.server.Must(engine.Delete, "sys/instances/"+p.id, new(conclavev1.Nothing))
+		}
+		if n := noticeFor(f.server, "new"); len(n.Holds) > 0 || len(n.Groups) > 0 {
+			f.Errorf("the next run gets %v", n)
 		}
 	})
 }

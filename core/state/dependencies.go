@@ -56,6 +56,13 @@ func (d *Dependencies) add(t topic) { d.topics = append(d.topics, t) }
 // Tracked reports whether the view collects Dependencies.
 func (v *View) Tracked() bool { return v.dependencies != nil }
 
+// Untracked returns a view whose reads are not dependencies.
+func (v *View) Untracked() *View {
+	plain := *v
+	plain.dependencies = nil
+	return &plain
+}
+
 // DependOnTime notes that a decision can change at t. A time in the past is ignored.
 func (v *View) DependOnTime(t time.Time) {
 	if d := v.dependencies; d != nil && !t.Before(d.now) {

@@ -58,6 +58,11 @@ func (s *Store) Notice(v *state.View, who *access.Caller, instanceID string, sec
 	if err != nil {
 		return nil, err
 	}
+	if isStarting := in.Program == nil; isStarting {
+		if err := s.forgetEndedGroups(v, app, r); err != nil {
+			return nil, err
+		}
+	}
 	n := &conclavev1.RolloutNotice{Turns: true, Retry: r.Retry, Looping: r.Looping}
 	if g := in.Grant; g != nil {
 		n.Granted, n.Begun, n.Urgent, n.Listens = in.Program.GetAttempt(), in.Program.GetState() == turn.Updating, g.Urgent, g.Listens
@@ -76,6 +81,45 @@ func (s *Store) Notice(v *state.View, who *access.Caller, instanceID string, sec
 		n.Holds, err = stoppedSets(v, app, secrets)
 	}
 	return n, err
+}
+
+// forgetEndedGroups removes the undeclared groups from a record if no program of the app runs. The
+// leader's job does the same up to a second later, which is too late for a script that runs a
+// program, changes a variable, and runs the program again.
+func (s *Store) forgetEndedGroups(v *state.View, app string, r *peerv1.RolloutRecord) error {
+	outlastsPrograms := func(g *peerv1.RolloutRecord_Group) bool {
+		return len(g.Released) > 0 && (g.Declared || g.Undecided > 0)
+	}
+	if len(r.Groups) == 0 || slices.ContainsFunc(r.Groups, outlastsPrograms) {
+		return nil
+	}
+	// A dependency on the instances would wake the stream at each report.
+	if isRunning, err := s.hasGroupMember(v.Untracked(), app); isRunning || err != nil {
+		return err
+	}
+	r.Groups = nil
+	for _, secret := range r.Secrets {
+		secret.Guarded = false
+	}
+	return nil
+}
+
+// hasGroupMember reports whether a program of an app takes changes, and has not signed off.
+func (s *Store) hasGroupMember(v *state.View, app string) (bool, error) {
+	for path, x := range v.Scan(InstancesPrefix, "") {
+		if x.Owner != app {
+			continue
+		}
+		p, err := s.programs.load(v, path)
+		if err != nil {
+			return false, err
+		}
+		takesChanges := p.Program != nil && p.Program.Takes != turn.Never
+		if takesChanges && !p.HasStopped() {
+			return true, nil
+		}
+	}
+	return false, nil
 }
 
 // GroupOf returns "" for a program that has not reported. Each workload is a group of its own.
