@@ -97,6 +97,9 @@ func timeToFind(t *testing.T, bug string, seed uint64, limit time.Duration) time
 		if err != nil {
 			t.Fatal(err)
 		}
+		if strings.Contains(h.Account, "fatal error: out of memory") {
+			t.Fatalf("without %s, seed %d exceeds a limit of the simulation:\n%s", bug, seed, h.Account)
+		}
 		spent += h.cpu
 		if h.Violated != "" {
 			cause := h.Account[max(strings.LastIndex(h.Account, "VIOLATION"), 0):]

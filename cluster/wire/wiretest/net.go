@@ -248,14 +248,14 @@ func (m *member) Dial(ctx context.Context, peer, protocol string) (net.Conn, err
 	if n.members[m.id] != m || to == nil || n.cut[[2]string{m.id, peer}] {
 		return nil, fmt.Errorf("dial %s: %w", peer, errRefused)
 	}
-	near, far := n.stream(m.id, peer, protocol)
-	identity, _, _ := strings.Cut(m.id, "@")
-	select {
-	case to.listener(protocol) <- wire.Stream{Conn: far, Peer: identity}:
-		return near, nil
-	default:
+	listener := to.listener(protocol)
+	if len(listener) == backlog { // checked first, because the network keeps a stream until it is closed
 		return nil, fmt.Errorf("dial %s: nobody accepts %s streams: %w", peer, protocol, errRefused)
 	}
+	near, far := n.stream(m.id, peer, protocol)
+	identity, _, _ := strings.Cut(m.id, "@")
+	listener <- wire.Stream{Conn: far, Peer: identity}
+	return near, nil
 }
 
 // travel waits as long as a handshake takes: for ever while a direction is held, else for both
