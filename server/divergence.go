@@ -19,6 +19,10 @@ import (
 const restoredLogs = "a node that was restored has also lost its audit records since its backup; " +
 	"lost writes that it executed as the leader before the restore are only in a sink, or in a copy of its log from before the restore"
 
+// servedOldData is the harm of a divergence that no replay undoes.
+const servedOldData = "until the histories met, restored nodes could serve old values and accept credentials that were revoked after their backup; " +
+	"check their audit logs for such requests"
+
 // divergenceHolder implements cluster.Holder with the hold of a detected rollback.
 type divergenceHolder struct{ node *node }
 
@@ -34,7 +38,7 @@ func (divergenceHolder) IsHeld(s *fsm.State) bool { return hold.IsForDivergence(
 func (divergenceHolder) Hold(s *fsm.State, d cluster.Divergence) (fsm.Txn, error) {
 	lost := &conclavev1.LostWrites{Cause: withdrawal.Rollback, Cluster: state.Cluster(s), Nodes: member.NodeIDs(s)}
 	lost.Revision, lost.Since = beginningOfDiscarded(d)
-	lost.Unknown = []string{restoredLogs}
+	lost.Unknown = []string{restoredLogs, servedOldData}
 	why := d.String()
 	if d.Oriented {
 		kept, discarded := d.Sides[0], d.Sides[1]
@@ -67,7 +71,7 @@ func beginningOfDiscarded(d cluster.Divergence) (revision uint64, since *timesta
 func includeDiscarded(loss *hold.Loss, d cluster.Divergence) {
 	// Clients reject an earlier epoch, and the other side raises its own for its hold.
 	loss.Epoch = max(d.Sides[0].Epoch, d.Sides[1].Epoch) + 2
-	loss.Unknown = append(loss.Unknown, restoredLogs)
+	loss.Unknown = append(loss.Unknown, restoredLogs, servedOldData)
 	revision, since := beginningOfDiscarded(d)
 	if loss.Since == nil || since.AsTime().Before(loss.Since.AsTime()) {
 		loss.Revision, loss.Since = revision, since

@@ -242,6 +242,9 @@ func (r revert) settle(w *world) {
 			continue
 		}
 		t.Logf("$ %s\n%s", s.script, out)
+		if !strings.Contains(out, "accept credentials that were revoked after their backup") {
+			t.Errorf("the replay does not say that the revoked token worked again:\n%s", out)
+		}
 		if r.keep == keepReverted { // a restored log was taken for complete
 			notes := w.run(`conclave operator lost-writes replay --audit "$DIR/n1/audit" --audit "$DIR/n2/audit" --yes`)
 			if !strings.Contains(notes, "log of n2 has no write or checkpoint of the discarded history") || strings.Contains(notes, "log of n1 has no") {

@@ -51,7 +51,7 @@ var rules = []rule{
 	{"history removed", replaceNode, "run 'conclave operator members' at another node; if the cluster has continued without this node, replace it and keep its old data directory"},
 
 	// There is no quorum.
-	{noLeader, repairNode, "start the stopped nodes, and check the network between all nodes; only if a quorum is permanently lost, see " + guide + "#" + continueFromCopy},
+	{noLeader, repairNode, "start the stopped nodes, and check their addresses and the network between them; only if a quorum is permanently lost, see " + guide + "#" + continueFromCopy},
 
 	// The cluster is sealed.
 	{sealed + " leader-sealed", repairNode, "have the key holders run 'conclave operator unseal'; if the leader already serves, read its status instead, because this node may need an upgrade"},
@@ -61,7 +61,7 @@ var rules = []rule{
 	{"state", replaceNode, "if the other nodes serve, replace the node that differs and keep its old data directory; otherwise see " + guide + "#" + continueFromCopy},
 	{noCluster, replaceNode, "if this node had data, check that its disk is mounted, and replace the node only if the data is gone; a new node waits for a join or an init"},
 	{unauthenticated, replaceKeys, "log in again or renew your certificate; on a node, --data-dir shows the status without a login"},
-	{noStatus, repairNode, "start the stopped nodes; if one runs but does not respond, see the guide"},
+	{noStatus, repairNode, "start the stopped nodes; the guide also covers nodes that hang or have moved; only if all are permanently lost, see " + guide + "#" + continueFromCopy},
 
 	// The cluster is on hold. The seventh hold is a divergence that no leader has recorded.
 	{fenced, releaseHold, "use the new primary; run 'conclave operator dr unreplicated' and save a snapshot before you rejoin this cluster"},
@@ -74,7 +74,7 @@ var rules = []rule{
 	// A node is degraded.
 	{"disk-stall", repairNode, "repair the storage of {node}, and do not restart the node"},
 	{"disk", repairNode, "free up space on the disk, for example by moving files of other programs or old audit logs"},
-	{silent, repairNode, "start {node}, or if it runs, check its network and its own status; only if it is permanently lost, see " + guide + "#" + replaceNode},
+	{silent, repairNode, "start {node}, or if it runs, check its network, its own status, and that its setting 'advertise' is current; only if it is permanently lost, see " + guide + "#" + replaceNode},
 	{"fitness", repairNode, "if {node} is outdated, install the cluster's version on it and restart it with its data; if its disk is slow, check its storage"},
 	{"link leader-unreachable", repairNode, "check that the nodes run, and let each reach the peer port of all others"},
 	{"clock time", repairNode, "correct the clocks of the nodes (NTP); if cluster time then stays ahead, run 'conclave operator set-time-back'"},
