@@ -48,10 +48,12 @@ func (n *Node) dropLog(ended *instance) error {
 }
 
 // matchSnapshot removes the part of a request that the node has only in its snapshot, and so is
-// committed. A leader repeats entries after a lost response. Raft would look for them in the log
-// and reject them, and the leader would send its snapshot forever.
+// committed. A leader repeats entries after a lost response, and refers to an earlier entry while
+// it syncs those that it has sent ahead. Raft would look for that part in the log and reject the
+// request, and the leader would send its snapshot again and again.
 func (g *gate) matchSnapshot(req *raft.AppendEntriesRequest) {
-	if len(req.Entries) == 0 || req.PrevLogEntry >= g.inst.LastIndex() {
+	end := req.PrevLogEntry + uint64(len(req.Entries))
+	if isHeartbeat := end == 0; isHeartbeat || req.PrevLogEntry >= g.inst.LastIndex() {
 		return
 	}
 	if g.node.store.GetLog(req.PrevLogEntry, new(raft.Log)) == nil || inject.Off("entries-after-snapshot") {
@@ -66,7 +68,7 @@ func (g *gate) matchSnapshot(req *raft.AppendEntriesRequest) {
 		return
 	}
 	req.PrevLogEntry, req.PrevLogTerm = 0, 0 // Raft then skips its own comparison
-	req.LeaderCommitIndex = min(req.LeaderCommitIndex, req.Entries[len(req.Entries)-1].Index)
+	req.LeaderCommitIndex = min(req.LeaderCommitIndex, end)
 	req.Entries = rest
 }
 

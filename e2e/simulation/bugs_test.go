@@ -53,6 +53,7 @@ func TestKnownFaults(t *testing.T) {
 	runScripts(t, []script{
 		{"removed leader", "sealed-successor", "progress"},
 		{"lost response", "entries-after-snapshot", "progress"},
+		{"slow sync", "entries-after-snapshot", "progress"},
 		{"older snapshot", "older-snapshot", "state machine"},
 		{"uncommitted tail", "tail-at-start", "progress"},
 		{"slow disks", "fast-quorum", "progress"},

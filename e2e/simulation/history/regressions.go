@@ -59,6 +59,17 @@ func loseResponseAfterSnapshot(w *world) {
 	w.awaitHealth()
 }
 
+// A follower had an entry that its leader was still syncing, and the entry before it only in a
+// snapshot. It rejected each request without entries, and got that snapshot until the sync ended.
+func syncSlowlyAfterSnapshot(w *world) {
+	w.plan.sizes = map[string]int64{"snapshot threshold": 1, "snapshot interval": int64(100 * time.Millisecond), "trailing entries": 0}
+	c := w.buildSmall()
+	c.leader.device.delay = 900 * time.Millisecond
+	for range 10 {
+		w.insist("write", c.leader.probe)
+	}
+}
+
 // A follower applied entries while its responses were delayed, and then got an older snapshot. It
 // skipped those entries afterward, and lost their writes once it led.
 func sendOlderSnapshot(w *world) {
