@@ -133,7 +133,7 @@ func (g *gate) AdmitSnapshot(peer string, req *raft.InstallSnapshotRequest) erro
 // HasCommitted implements wire.Gate. Raft forgets an installed snapshot if an older one of its own
 // is completed afterward, and must then install it again.
 func (g *gate) HasCommitted(index uint64) bool {
-	if index > g.inst.LastIndex() {
+	if index > g.inst.LastIndex() && !inject.Off("forgotten-snapshot") {
 		return false
 	}
 	return index <= max(g.node.appliedIndex(), g.inst.CommitIndex()) && !inject.Off("older-snapshot")

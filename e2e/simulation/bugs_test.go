@@ -54,6 +54,7 @@ func TestKnownFaults(t *testing.T) {
 		{"removed leader", "sealed-successor", "progress"},
 		{"lost response", "entries-after-snapshot", "progress"},
 		{"slow sync", "entries-after-snapshot", "progress"},
+		{"own snapshot", "forgotten-snapshot", "progress"},
 		{"older snapshot", "older-snapshot", "state machine"},
 		{"uncommitted tail", "tail-at-start", "progress"},
 		{"slow disks", "fast-quorum", "progress"},

@@ -138,6 +138,7 @@ var scripts = map[string]func(*world){
 
 	"removed leader":    removeLeaderBeforeColdStart,
 	"lost response":     loseResponseAfterSnapshot,
+	"own snapshot":      overtakeOwnSnapshot,
 	"slow sync":         syncSlowlyAfterSnapshot,
 	"older snapshot":    sendOlderSnapshot,
 	"uncommitted tail":  restartWithUncommittedTail,
