@@ -27,6 +27,6 @@ func TestRolloutGuide(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	runGuide(t, "govern/rollout.md", fmt.Sprintf("exec bash -euo pipefail '%s' %s\n", after, receiver.URL),
+	runGuide(t, "govern/checklist.md", fmt.Sprintf("exec bash -euo pipefail '%s' %s\n", after, receiver.URL),
 		"https://siem.example.com/ingest", receiver.URL+" --allow-loopback")
 }

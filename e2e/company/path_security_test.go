@@ -52,7 +52,7 @@ func TestSecurityPath(t *testing.T) {
 				closeLeaks(t, analyst)
 			},
 		},
-		"govern/rollout.md": {
+		"govern/checklist.md": {
 			Reader: operator, Others: approvers,
 			Before: gitIdentity + cleanShop + "; conclave kv metadata put secret/shop --recursive --sensitivity high --yes",
 			Omit: map[string]string{

@@ -30,7 +30,7 @@ const (
 	rotationDays = 5 * stepDays
 )
 
-// The service of docs/get-started/onboard.md runs from its printed unit for 406 days (70 in a short
+// The service of docs/reference/apps.md runs from its printed unit for 406 days (70 in a short
 // run). Nobody touches the server. The only action in the cluster is the start of a CA rotation.
 func TestOnboardedServiceRunsUnattended(t *testing.T) {
 	t.Parallel()
@@ -46,7 +46,7 @@ func TestOnboardedServiceRunsUnattended(t *testing.T) {
 	operator.run("conclave operator init --profile production --out shares --data-dir " + node.Dir)
 	testwait.Eventually(t, func() error { return operator.check("cat shares/share-[123] | conclave operator unseal") })
 	node.AwaitReady()
-	page, _, _ := strings.Cut(testguide.Document(t, "get-started/onboard.md"), "## Choose an identity")
+	page, _, _ := strings.Cut(testguide.Document(t, "reference/apps.md"), "## Choose an identity")
 	operator.run(strings.Join(testguide.Scripts(page), "\n"))
 	// The service gets a password that rotates, starting at version 1.
 	operator.run(`conclave kv metadata purge secret/payments/billing/prod/config --yes

@@ -103,7 +103,7 @@ func (u *User) LogIn() {
 	u.Input(u.Password).Run(args...)
 }
 
-// addApps follows docs/get-started/onboard.md and docs/access/jwt.md.
+// addApps follows docs/reference/apps.md and docs/access/jwt.md.
 func (c *Company) addApps() {
 	c.Alice.Run("auth", "enable", "jwt", "--path", "github")
 	c.Alice.Run("write", "auth/github/config", "oidc_discovery_url="+c.GitHub.URL, "allow_loopback=true")
