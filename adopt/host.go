@@ -21,7 +21,7 @@ import (
 
 // Host is this server, for one app.
 type Host struct {
-	// Service is OWNER/NAME.
+	// Service is TEAM/NAME.
 	Service, Environment string
 	// Root takes the place of / for the files of Conclave and systemd.
 	Root string
@@ -56,7 +56,7 @@ func (h *Host) Load() (err error) {
 		}
 	}
 	if !appName.MatchString(h.app()) {
-		return errors.New("specify --app OWNER/NAME and --env NAME with lowercase letters, digits and hyphens")
+		return errors.New("specify --service TEAM/NAME and --env NAME with lowercase letters, digits and hyphens")
 	}
 	if !filepath.IsAbs(h.Root) || strings.ContainsAny(h.Root, " \t\n\"'\\%$") {
 		return errors.New("--root must be an absolute path without spaces, quotes, % or $")

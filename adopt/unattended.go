@@ -24,7 +24,7 @@ func (h *Host) Changed() bool { return h.changed }
 func (p *Plan) addShared(ctx context.Context) error {
 	h, c := p.host, p.catalog
 	if !c.hasApp {
-		return fmt.Errorf("this server cannot read the secrets of %s; have a team admin run `%s`", h.app(), advice.For(h.Service, h.Environment, "").Command("app check"))
+		return fmt.Errorf("this server cannot read the secrets of %s; have a team admin run `%s`", h.app(), advice.For(h.Service, h.Environment, "").Command("env check"))
 	}
 	config, err := h.Cluster.KV(c.mount).Get(ctx, h.app()+"/config")
 	if errors.Is(err, client.ErrNotFound) {

@@ -121,7 +121,7 @@ func (p *PEM) UnmarshalText(text []byte) error {
 // With CONCLAVE_CACERT the context is left out, and an identity in the environment replaces the
 // context's as a whole: what belongs to one cluster is never shown to another.
 //
-// CONCLAVE_SERVICE replaces all of that with one string from "conclave app token create" or
+// CONCLAVE_SERVICE replaces all of that with one string from "conclave env token create" or
 // "conclave app show". Only CONCLAVE_ADDR, and CONCLAVE_JWT or CONCLAVE_JWT_FILE, can accompany it.
 // Such a config honors HTTPS_PROXY and NO_PROXY.
 func FromEnvironment() (Config, error) {

@@ -76,7 +76,7 @@ func TestOrderMarksSourcesAndCopiesWithoutRotatingThem(t *testing.T) {
 		s.says(s.LeftOut("path="+shopConfig, order.NotSelected, order.Rotate), "secret/ci/dev", "!"+sharedKey)
 		said := s.order(shopConfig)
 		s.says(s.resumed(said), shopConfig+":manual", sharedKey+":manual", "secret/ci/prod:manual", "!late")
-		s.says(s.TargetsOf(said), "env list --app web/shop --env prod", "!KEY")
+		s.says(s.TargetsOf(said), "env list --service web/shop --env prod", "!KEY")
 		if now, _ := s.PasswordAt("ci/prod", "current"); now != exposed {
 			s.Error("the order rotated a secret that nobody approved")
 		}
@@ -131,7 +131,7 @@ func TestLeakMarksOnlyItsValuesAndCanBeUndone(t *testing.T) {
 		s.Rejects(engine.Write, shop+"prod/leaked", `{"names": ["KEY"], "basis": "`+basis+`"}`, "meanwhile")
 		s.Rejects(engine.Write, shop+"prod/leaked", `{"names": ["KEY", "NONE"]}`, "name 2 is not")
 		s.says(s.marks(), "!path:")
-		s.says(s.Write(shop+"prod/leaked", `{"names": ["KEY"]}`), "env set KEY --app web/shop --env prod", "kv patch secret/ci/header value", "!"+exposed)
+		s.says(s.Write(shop+"prod/leaked", `{"names": ["KEY"]}`), "env set KEY --service web/shop --env prod", "kv patch secret/ci/header value", "!"+exposed)
 		s.says(s.AuditText(), "sys/secret/compromised", "variables_leaked") // a replay of lost writes names this event
 		s.says(s.Write(shop+"dev", `{"from": "prod", "promote": ["KEY", "OTHER_KEY"]}`), "[KEY has a leaked", "!OTHER_KEY has")
 		s.says(s.marks(), shopConfig, "dev/config", "ci/header", "old/key")

@@ -130,8 +130,8 @@ func TestOrderDistrustsSelectedWorkers(t *testing.T) {
 		s.leaks("key:closed")
 		said := s.Activate(scenario.Statement("token="+accessorOf(s.Incident, token), order.Revoke, order.Rotate))
 		s.says(s.statuses(said), scheduledKey+":manual")
-		s.says(s.TargetsOf(said), "API_KEY --app web/shop --env prod --compromised --here")
-		s.says(s.Op(engine.Read, shop+"prod", ""), "is not replaced yet", "API_KEY --app web/shop --env prod --compromised --here", "!was replaced")
+		s.says(s.TargetsOf(said), "API_KEY --service web/shop --env prod --compromised --here")
+		s.says(s.Op(engine.Read, shop+"prod", ""), "is not replaced yet", "API_KEY --service web/shop --env prod --compromised --here", "!was replaced")
 		if s.leaks("key:open"); s.work(s.worker(), true) > 0 {
 			s.Error("the worker gets steps after a new login")
 		}

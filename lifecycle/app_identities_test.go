@@ -45,7 +45,7 @@ func TestServiceIsCreatedWholeOrNotAtAll(t *testing.T) {
 func TestIdentitiesAreRevokedSeparately(t *testing.T) {
 	t.Parallel()
 	team := setUpApps(t).team("payments", teamRules)
-	team.rejects(engine.Write, "sys/apps/"+ci, byAppRole, "no such app")
+	team.rejects(engine.Write, "sys/apps/"+ci, byAppRole, "no such service")
 	for _, id := range []string{api, ci, ci + "2", api} {
 		team.write(id, byAppRole)
 	}

@@ -113,7 +113,7 @@ func TestAChangeOfASetNamesTheServicesThatItDoesNotReach(t *testing.T) {
 	s := newServiceWithSets(t)
 	s.Write(dev, `{"include": ["web/extra", "web/common"], "grant": true}`)
 	s.expect(s.Write(commonSet, `{"set": [{"name": "port", "value": "3"}, {"name": "HOST", "value": "new"}]}`), "!restart",
-		"port does not reach web/orders (dev), which has its own; 'conclave env unset PORT --app web/orders --env dev'", "HOST does not reach web/orders (dev), which gets it from web/extra")
+		"port does not reach web/orders (dev), which has its own; 'conclave env unset PORT --service web/orders --env dev'", "HOST does not reach web/orders (dev), which gets it from web/extra")
 }
 
 func TestEnvironmentsAreComparedWithTheirSets(t *testing.T) {

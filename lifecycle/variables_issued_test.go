@@ -71,7 +71,7 @@ func TestRolesAreCheckedAndGrantedWithoutIssuing(t *testing.T) {
 	s.expect(developer.Op(engine.Read, dev+"/variables/TLS_KEY_FILE", ""), tlsRole)
 	s.expect(s.Write("sys/apps/web/orders/dev/check", `{}`), "URL comes from the role", "!would not start")
 	s.expect(s.holding("viewer").Op(engine.Read, dev, ""), "not-checked", "developers and admins", "roles:[]")
-	s.Rejects(engine.Write, prod, `{"from": "dev", "promote": "URL"}`, "--from database/creds/web.prod.shop --app")
+	s.Rejects(engine.Write, prod, `{"from": "dev", "promote": "URL"}`, "--from database/creds/web.prod.shop --service")
 	s.Rejects(engine.Write, dev+"/leaked", `{"names": "URL"}`, "no stored value")
 	s.Rejects(engine.Read, "sys/apps/web/orders/dev/rotations/URL", "", "needs no rotation")
 

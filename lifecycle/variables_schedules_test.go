@@ -105,9 +105,9 @@ func TestScheduledVariableStaysAttached(t *testing.T) {
 	s.Write(rotations+"URL", `{"here": true}`)
 	s.Write(rotations+"URL/control", `{"action": "cancel"}`)
 	for _, change := range []string{`{"set": [{"name": "URL"}]}`, `{"unset": "URL"}`, `{"from": "prod", "promote": "URL"}`, `{"restore": "URL"}`} {
-		s.Rejects(engine.Write, dev, change, "URL --app web/orders --env dev --stop")
+		s.Rejects(engine.Write, dev, change, "URL --service web/orders --env dev --stop")
 	}
-	s.Rejects(engine.Write, "sys/move", `{"from": "secret/web/orders/dev/URL", "to": "secret/elsewhere"}`, "URL --app web/orders --env dev --stop")
+	s.Rejects(engine.Write, "sys/move", `{"from": "secret/web/orders/dev/URL", "to": "secret/elsewhere"}`, "URL --service web/orders --env dev --stop")
 	s.expect(s.Write(dev, `{"rollback": 1}`), "URL keeps its reference")
 	s.Op(engine.Delete, rotations+"URL", "")
 	s.expect(s.Write(dev, `{"rollback": 2}`), "URL keeps its reference")

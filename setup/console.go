@@ -189,12 +189,12 @@ func (s *setup) planLaterConsole() ([]step, error) {
 		}
 		s.result.Summary = "Added the console's address to " + defaultConfig + ". It is not served or verified yet. Next:\n" +
 			"1. Run 'sudo systemctl restart conclave'. A node without a seal or an unsealed peer then needs key shares.\n" +
-			"2. To let operators invite people in the console, give them the policy " + invitePolicy + "; see docs/get-started/console.md."
+			"2. Operators who cannot invite people in the console need the policy " + invitePolicy + "; see docs/get-started/console.md."
 		return s.Report(s.result)
 	}}}, nil
 }
 
-// allowInvitations is for the operators' logins. A browser has no operator certificate.
+// allowInvitations is for the operators' logins, which do not use the operator certificate.
 func (s *setup) allowInvitations(ctx context.Context) error {
 	rule := map[string]string{"policy": `path "sys/enrollment/invite-new" { capabilities = ["update"] }` + "\n"}
 	if err := s.call(ctx, "write", "sys/policies/acl/"+invitePolicy, rule, nil); err != nil {
@@ -205,7 +205,7 @@ func (s *setup) allowInvitations(ctx context.Context) error {
 			return err
 		}
 	}
-	s.Printf("Gave the operators the policy %s, with which they invite people in the console.", invitePolicy)
+	s.Printf("Gave the operators the policy %s, with which they invite people.", invitePolicy)
 	return nil
 }
 

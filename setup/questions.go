@@ -139,7 +139,7 @@ func (s *setup) askShares() error {
 func (s *setup) askSeal() error {
 	choices := []string{noSeal, tpmSeal, diskSeal}
 	menu := fmt.Sprintf(`After a reboot:
-  shares    %d of the holders unseal. Until then, no app can start.
+  shares    %d of the holders unseal. Until then, no service can start.
             Recommended for three nodes, which unseal each other.
   tpm       Automatic. Anyone who controls this machine can read everything.
   disk-key  Automatic. Any copy of this disk reveals everything.`, s.Threshold)

@@ -230,8 +230,8 @@ func (s *setup) teamSteps() []step {
 	if !s.NoTeam {
 		steps = append(steps, step{"create the team " + s.Team, s.createTeam})
 	}
-	if cmp.Or(s.ConsoleURL, s.node.UIURL) != "" && s.Recover == "" {
-		steps = append(steps, step{"let the operators invite people in the console", s.allowInvitations})
+	if s.Recover == "" {
+		steps = append(steps, step{"let the operators invite people", s.allowInvitations})
 	}
 	return append(steps,
 		step{"save the first scheduled snapshot", s.scheduleSnapshots},

@@ -31,7 +31,7 @@ func stepsOf(list *conclavev1.Checklist) (items view.Items) {
 }
 
 func (r *request) checklistCard() view.Block {
-	return r.card("Rollout checklist", mayChecklist, func(c *view.Card) error {
+	return r.card("Security checklist", mayChecklist, func(c *view.Card) error {
 		list, err := read[conclavev1.Checklist](r, "sys/checklist", nil)
 		if err == nil {
 			c.Add(progressOf(list), stepsOf(list))
@@ -66,7 +66,7 @@ func checklistPage(r *request) (*view.Page, error) {
 		}
 		columns.Main = append(columns.Main, card)
 	}
-	page := &view.Page{Title: "Rollout checklist", Lead: "As of " + span.Date(list.Time.AsTime()) + ".", Crumbs: crumb("Overview", ".")}
+	page := &view.Page{Title: "Security checklist", Lead: "As of " + span.Date(list.Time.AsTime()) + ".", Crumbs: crumb("Overview", ".")}
 	page.Actions = view.Cell{view.Post("Check again", r.here(), "check")}
 	return page.Add(columns), err
 }

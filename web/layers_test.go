@@ -55,10 +55,10 @@ func (l layers) merged() (values, origins map[string]string) {
 
 func (l layers) store(lead *company.User, service string) {
 	for _, layer := range slices.Backward(l) {
-		flags := map[string][]string{"override": {"--app", service, "--local"}, "preview": {"--app", service, "--preview", "pr"}, "service": {"--app", service}}[layer.origin]
+		flags := map[string][]string{"override": {"--service", service, "--local"}, "preview": {"--service", service, "--preview", "pr"}, "service": {"--service", service}}[layer.origin]
 		if flags == nil {
 			lead.Run("env", "init", "--shared", layer.origin, "--env", "dev")
-			flags = []string{"--app", layer.origin}
+			flags = []string{"--service", layer.origin}
 		}
 		args := slices.Concat([]string{"env", "set", "--yes"}, flags)
 		var literals []string
@@ -72,7 +72,7 @@ func (l layers) store(lead *company.User, service string) {
 			lead.Run(append(args, "--ref", "URL="+url)...)
 		}
 	}
-	lead.Run("env", "include", "--yes", "--app", service, l[3].origin, l[4].origin)
+	lead.Run("env", "include", "--yes", "--service", service, l[3].origin, l[4].origin)
 }
 
 // shownOrigins returns the origin of each variable in the grid, or in the editor.
@@ -124,7 +124,7 @@ func TestEveryClientShowsTheSameEnvironment(t *testing.T) {
 		t.Log(l)
 
 		values, origins := l.merged()
-		flags := []string{"--app", service, "--preview", "pr"}
+		flags := []string{"--service", service, "--preview", "pr"}
 		received := map[string]string{}
 		for line := range strings.Lines(c.Lead.Run(slices.Concat([]string{"run", "--on-change", "ignore"}, flags, []string{"--", "env"})...)) {
 			if name, value, _ := strings.Cut(strings.TrimSpace(line), "="); values[name] != "" || slices.Contains([]string{"HOST", "API_KEY", "LOG_LEVEL", "URL"}, name) {
@@ -185,7 +185,7 @@ func TestSetsAndActivityInTheBrowser(t *testing.T) {
 		return first.top === last.top && last.right <= cell.right`), true)
 	b.click("dev").sees("From web/common").sees(markup)
 	b.expect(strings.Contains(b.source(), w.password) || strings.Contains(b.source(), "<img src=\"x\""), false)
-	b.click("Override MAIL_KEY").press("own").click("Review changes").sees("conclave env unset MAIL_KEY --app web/orders --env dev").click("Save to dev").sees("Overrides web/common")
+	b.click("Override MAIL_KEY").press("own").click("Review changes").sees("conclave env unset MAIL_KEY --service web/orders --env dev").click("Save to dev").sees("Overrides web/common")
 	b.click("Edit in set SITE_NAME in dev").fill("Value of SITE_NAME", "Shop").click("Review changes").sees("web/orders (dev), whose programs restart").click("Save to dev")
 
 	b.open(w.console(0) + "services/team/activity?team=web")

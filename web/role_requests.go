@@ -54,7 +54,7 @@ func requestRolePage(r *request) (*view.Page, error) {
 			{Name: "reason", Label: "Reason", Placeholder: "Such as an incident or a ticket", Required: true, Focus: true},
 		},
 		Buttons: []view.Submit{{Text: "Ask the admins"}}, Cancel: ".",
-		Command: r.command("team request %s --env {env} --role {role}{service?--app=} --ttl {ttl} --reason {reason}", t.Name),
+		Command: r.command("team request %s --env {env} --role {role}{service?--service=} --ttl {ttl} --reason {reason}", t.Name),
 	}
 	r.submit(form, func() error {
 		ttl, _ := span.Parse(r.field("ttl")) // the server rejects zero

@@ -50,7 +50,7 @@ func newTokenPage(r *request, e environment) (*view.Page, error) {
 			{Name: "ttl", Label: "Valid for", Placeholder: "90d", Mono: true, Help: "At most 366d. The token cannot be renewed."},
 		},
 		More:    []view.Field{{Name: "addresses", Label: "Address of the cluster", Placeholder: "HOST:443", Mono: true, Help: "Where the service reaches the gRPC port."}},
-		Command: r.command("app token create %s --env %s --name {name}{ttl?--ttl=}{addresses?--addr=}", e.service.id(), e.Name),
+		Command: r.command("env token create --service %s --env %s --name {name}{ttl?--ttl=}{addresses?--addr=}", e.service.id(), e.Name),
 	}
 	var created *conclavev1.ServiceToken
 	r.submit(form, func() error {
@@ -88,7 +88,7 @@ func revokeTokenPage(r *request, e environment) (*view.Page, error) {
 	t := all.Tokens[i]
 	form := &view.Form{
 		Buttons: []view.Submit{{Text: "Revoke token", Danger: true, Denial: r.denial("delete " + e.tokens() + "/" + t.Id)}}, Cancel: e.link("identities"),
-		Command: r.command("app token revoke %s %s --env %s", e.service.id(), t.Id, e.Name),
+		Command: r.command("env token revoke %s --service %s --env %s", t.Id, e.service.id(), e.Name),
 	}
 	r.submit(form, func() error {
 		return r.finish(r.delete(e.tokens()+"/"+t.Id), e.link("identities"), "Revoked the token %s of %s.", t.Name, e.title())

@@ -32,7 +32,7 @@ func (r *request) roleForm(t *conclavev1.Team, managed []string) *view.Form {
 		},
 		More:    []view.Field{{Control: view.Checks, Name: "group", Label: "Kind of member", Options: []string{groupOption}}},
 		Buttons: []view.Submit{{Text: "Set role"}},
-		Command: r.command("team add %s {member} --role {role} --env {environments}{service?--app=}{for?--ttl=}{group?--group}", t.Name),
+		Command: r.command("team add %s {member} --role {role} --env {environments}{service?--service=}{for?--ttl=}{group?--group}", t.Name),
 	}
 	form.Refill(presentRole(t, r.query.Get("member"), r.query.Get("group") == "true"))
 	if r.action() != "environment" {

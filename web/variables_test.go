@@ -92,7 +92,7 @@ func TestServiceCommandsHaveAllFields(t *testing.T) {
 
 func TestANewServiceHasTurns(t *testing.T) {
 	t.Parallel()
-	newWorld(t, 1).withService().get(orders).follow("Rollout").shows("In turns", "No program of the app is running, so nothing has verified version 1.")
+	newWorld(t, 1).withService().get(orders).follow("Rollout").shows("In turns", "No program of the service is running, so nothing has verified version 1.")
 }
 
 // The columns came from the secrets, so an environment that lacked all of them was left out.

@@ -185,7 +185,7 @@ func problemOfScope(c *cobra.Command, flags map[string]bool, arguments int) stri
 	namesEnvironment := flags["env"] || path == "env diff"
 	switch {
 	case c.HasSubCommands(), slices.Contains([]string{"env init", "env services", "env find", "app list"}, path):
-	case strings.HasPrefix(path, "env ") && (!flags["app"] || !namesEnvironment):
+	case strings.HasPrefix(path, "env ") && (!flags["service"] || !namesEnvironment):
 		return "names no service and environment; use advice.Scope, or suggest --help"
 	case strings.HasPrefix(path, "app ") && (arguments == 0 || !flags["env"]):
 		return "names no service and environment; use advice.Scope, or suggest --help"
@@ -201,7 +201,7 @@ func TestEverySuggestedCommandParses(t *testing.T) {
 	t.Parallel()
 	root, files, count := rootCommand(), token.NewFileSet(), 0
 	for line, want := range map[string]string{
-		"conclave env unset A": "no service", "conclave env unset A --app X/X": "no service", "conclave env unset --app X/X --env X": "NAME",
+		"conclave env unset A": "no service", "conclave env unset A --service X/X": "no service", "conclave env unset --service X/X --env X": "NAME",
 		"conclave app remove X --env X": "spelling", "conclave kv get --nothing": "flag", "conclave kv nothing": "unknown command",
 	} {
 		if got := problemOf(root, suggested{line: line}); !strings.Contains(got, want) {

@@ -50,18 +50,12 @@ func rootCommand() *cobra.Command {
 	root.Long = `Conclave is a secrets manager that replaces .env files and plaintext passwords.
 
 Get started:
-  conclave dev                   # start a trial cluster
-  eval "$(conclave dev --env)"   # connect a second terminal to it
-  conclave env import .env       # store your program's variables
-  conclave run -- ./server       # run the program with them
+  conclave login             # paste your invitation
+  conclave env import .env   # store your program's variables
+  conclave run -- ./server   # run the program with them
 
-Objects have the commands create, list, show and delete. Members have add and
-remove.
-
-Commands connect with the context saved by "conclave login", or with
-CONCLAVE_ADDR, CONCLAVE_CACERT, and either CONCLAVE_TOKEN or
-CONCLAVE_CLIENT_CERT and CONCLAVE_CLIENT_KEY. A service needs only
-CONCLAVE_SERVICE.
+To try it without a server, run "conclave dev". A deployed program needs no
+login, only a service token in CONCLAVE_SERVICE.
 
 Exit codes: 0 success, 1 usage error, 2 request denied, not found or failed.`
 	root.Version = version.String()

@@ -174,7 +174,8 @@ func otherSpellings() string {
 	for _, path := range slices.Sorted(maps.Keys(cli.Hidden)) {
 		text += fmt.Sprintf("| `%s` | %s |\n", path, code("", cli.Hidden[path]))
 	}
-	return text + "| `share`, `status` and `cancel` of an operation, such as `operator rekey share` | `operator share` |\n"
+	return text + "| `share`, `status` and `cancel` of an operation, such as `operator rekey share` | `operator share` |\n" +
+		"| `NAME --owner TEAM` in the commands of `app` | `TEAM/NAME` |\n"
 }
 
 // variables describes the environment variables, by section of the page.
@@ -198,7 +199,7 @@ var variables = []struct {
 		{"CONCLAVE_AWS_REGION", "Region of STS that AWS logins are signed for. The default is the global endpoint."},
 		{"AWS_REGION", "Region of STS at which an AWS login exchanges a web identity token for credentials, and the default region of a Vault snapshot's KMS seal."},
 		{"CONCLAVE_JWT_FILE", "File with the JWT for `CONCLAVE_AUTH` or `CONCLAVE_SERVICE`. It is read again, so it can be replaced at run time."},
-		{"CONCLAVE_SERVICE", "String that [starts a service](../deliver/platforms.md): addresses, CA, app and identity. It replaces the context."},
+		{"CONCLAVE_SERVICE", "A [service token](../get-started/deploy.md), or the string of an [OIDC identity](apps.md#oidc-on-a-hosting-platform). It replaces the context."},
 		{"CONCLAVE_ENV", "Environment for `run` and for `env` commands that change nothing, if neither `--env` nor `CONCLAVE_SERVICE` names one."},
 		{"CONCLAVE_PREVIEW", "Preview for `run`, `env get`, `env list` and `env export`, if `--preview` names none."},
 		{"CONCLAVE_JWT", "The platform's JWT, for a `CONCLAVE_SERVICE` without a token."},

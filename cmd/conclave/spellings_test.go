@@ -26,7 +26,7 @@ var (
 	}
 	renamedFlags = map[string]string{
 		"addr": "url", "address": "addr", "ca-cert": "ca", "endpoint": "url", "file": "out", "for": "ttl", "save": "out",
-		"config": "env", "environment": "env", "output-file": "out", "project": "app", "service": "app",
+		"config": "env", "environment": "env", "output-file": "out", "project": "service", "app": "service",
 		"reveal": "show", "show-values": "show", "values": "show",
 	}
 )
@@ -138,8 +138,8 @@ func TestCommandsAreRegular(t *testing.T) {
 			}
 		})
 	}
-	if leaves > 356 || len(cli.Overview) > 20 {
-		t.Errorf("the help has %d commands, and %d on its first page; want at most 356 and 20", leaves, len(cli.Overview))
+	if leaves > 352 || len(cli.Overview) > 7 {
+		t.Errorf("the help has %d commands, and %d on its first page; want at most 352 and 7", leaves, len(cli.Overview))
 	}
 }
 

@@ -123,7 +123,7 @@ func TestSecondReplayRepeatsALaterRequest(t *testing.T) {
 func TestRemovedReferenceIsNamed(t *testing.T) {
 	t.Parallel()
 	out := afterLoss(t).Write("sys/lost-writes/replay", `{"changes": [{"verb": "write", "path": "sys/apps/web/shop/dev", "fields": {"unset_reference_to": "secret/data/x"}}]}`)
-	if !strings.Contains(fmt.Sprint(out), "conclave env unset NAME --app web/shop --env dev") {
+	if !strings.Contains(fmt.Sprint(out), "conclave env unset NAME --service web/shop --env dev") {
 		t.Errorf("got %v", out)
 	}
 }

@@ -145,7 +145,7 @@ func TestAClientIsAlwaysServed(t *testing.T) {
 
 	// The workers accept this value, so only the servers' own first turn can stop it.
 	s.expect(2, `exited with code 1, and runs with its previous values again(?s:.*)The rollout stopped: \d+ of \d+ programs have passed with version 3`, envArgs("set", "POOL=2O", "--wait")...)
-	s.expect(0, "conclave env rollback --app web/shop --env prod --version 2", envArgs("rollout")...)
+	s.expect(0, "conclave env rollback --service web/shop --env prod --version 2", envArgs("rollout")...)
 	s.expect(0, "The rollout stopped", envArgs("list")...)
 	s.expect(0, `warning +.*The rollout stopped`, "app", "check", "web/shop", "--env", "prod")
 	if _, metrics, _ := s.Nodes[0].Get("/metrics"); !strings.Contains(metrics, "conclave_rollouts_stopped 1") {
@@ -154,7 +154,7 @@ func TestAClientIsAlwaysServed(t *testing.T) {
 	late := s.server(3)
 	awaitResponse(t, s.address(3), "20")
 	awaitText(t, late.log, "has failed in a program and stopped the rollout; using version 2")
-	s.expect(0, "started with 20", "--context", s.identity, "run", "--app", "web/shop", "--env", "prod", "--on-change", "ignore", "--", "sh", "-c", `echo "started with $POOL"`)
+	s.expect(0, "started with 20", "--context", s.identity, "run", "--service", "web/shop", "--env", "prod", "--on-change", "ignore", "--", "sh", "-c", `echo "started with $POOL"`)
 	s.expect(0, "^2O", "--context", s.identity, "kv", "get", config, "--field", "POOL")
 
 	s.expect(0, "programs run with version 4", envArgs("rollback", "--version", "2", "--yes", "--wait")...)

@@ -28,7 +28,7 @@ func TestAdviceAboutProductionChangesNothingElse(t *testing.T) {
 	do(c.Lead, "env set --yes MAIL_KEY=shared"+common)
 	do(c.Lead, "env include web/common --yes"+orders)
 	do(c.Lead, "env set --yes MAIL_KEY=refunds --env dev --env prod")
-	do(c.Lead, "env set --yes MAIL_KEY=dev --app web/orders")
+	do(c.Lead, "env set --yes MAIL_KEY=dev --service web/orders")
 
 	// The checkout is that of web/refunds, and the default context has no login.
 	work := filepath.Join(c.Lead.Home, "work.json")
@@ -49,7 +49,7 @@ func TestAdviceAboutProductionChangesNothingElse(t *testing.T) {
 	expectValues := func(want string) {
 		t.Helper()
 		var got string
-		for _, flags := range []string{orders, " --app web/orders", refunds, " --app web/refunds", common} {
+		for _, flags := range []string{orders, " --service web/orders", refunds, " --service web/refunds", common} {
 			got += do(lead, "env get MAIL_KEY"+flags) + " "
 		}
 		expect(t, got, "^"+want+" dev refunds refunds ")
@@ -62,7 +62,7 @@ func TestAdviceAboutProductionChangesNothingElse(t *testing.T) {
 	do(lead, "env set --local MAIL_KEY=mine"+orders)
 	follow("env set --yes MAIL_KEY=own"+orders, "env unset --local")
 	expectValues("own")
-	expect(t, outputOf(lead, "env set --local MAIL_KEY=mine"+common), "overrides belong to a service", "--local NAME --app SERVICE --env prod", "exit status 2")
+	expect(t, outputOf(lead, "env set --local MAIL_KEY=mine"+common), "overrides belong to a service", "--local NAME --service SERVICE --env prod", "exit status 2")
 }
 
 func TestOneSelectorAndPlurals(t *testing.T) {

@@ -44,7 +44,7 @@ func TestSixCommandsOnDebian(t *testing.T) {
 		"Choice", "tpm", "Backup bucket or directory", "", "Slack webhook", "", "Console URL", "")
 	logIn("ada", screen)
 	enter(laptop, "ada", "conclave env import .env", "Service [web/shop]", "")
-	logIn("sam", enter(laptop, "ada", "conclave team add web sam --role developer --env dev --invite --context ops"))
+	logIn("sam", enter(laptop, "ada", "conclave team add web sam --role developer --env dev --invite"))
 	laptop.Run("install -o sam ~ada/shop/.conclave-app.toml ~sam/shop") // git pull
 	if !strings.Contains(enter(laptop, "sam", program, "Use the variables of web/shop", "y"), dev) {
 		t.Fatal("Sam's program lacks the value")

@@ -39,7 +39,7 @@ func TestFleet(t *testing.T) {
 	now, before := newFleet(t, harness.Profiled(), smallFleet), newFleet(t, harness.Build{Commit: polling}, smallFleet)
 	now.binary, before.binary = current, released
 	empty := newFleet(t, harness.Profiled(), 0)
-	harness.Figure(t, "the time until `conclave run --app` starts its program with 200 ms of added round-trip time, minus that without; the fastest of three each",
+	harness.Figure(t, "the time until `conclave run --service` starts its program with 200 ms of added round-trip time, minus that without; the fastest of three each",
 		"at most 5", "a start takes %.1f round trips, and %.1f with 0.4.0", now.roundTrips(harness.Profiled()), before.roundTrips(harness.Build{Commit: polling}))
 	baseline := now.memory()
 	compareFleets(t, now, before)
@@ -167,7 +167,7 @@ func (f *fleet) roundTrips(build harness.Build) float64 {
 		address := harness.Delayed(f.t, f.Nodes[0].API(), trip)
 		var took []time.Duration
 		for range 3 {
-			run := exec.Command(harness.Binary(f.t, build), "run", "--app", serviceOf(0), "--env", "prod", "--", "date", "+%s%N")
+			run := exec.Command(harness.Binary(f.t, build), "run", "--service", serviceOf(0), "--env", "prod", "--", "date", "+%s%N")
 			run.Env = append(f.Environment(), "CONCLAVE_CONTEXT="+f.contexts[0], "CONCLAVE_ADDR="+address)
 			began := time.Now()
 			out, err := run.Output()

@@ -290,7 +290,7 @@ func (y *ledgerYear) continueOn(next *scenario.Stage, keptReceipts int) {
 
 // adviceForms are the commands that revoke a credential, with the requests that they send.
 var adviceForms = map[string]func(y *ledgerYear, c *credential){
-	"'conclave app token revoke {service} {id} --env {environment}'": func(y *ledgerYear, c *credential) {
+	"'conclave env token revoke {id} --service {service} --env {environment}'": func(y *ledgerYear, c *credential) {
 		y.Op(engine.Delete, "sys/apps/"+c.app+"/tokens/"+c.id, "")
 	},
 	"'conclave token revoke {id}'": func(y *ledgerYear, c *credential) {

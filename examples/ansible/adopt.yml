@@ -35,7 +35,7 @@
           - adopt
           - "{{ file }}"
           - --from=/etc/conclave/{{ unit }}.template
-          - --app={{ app }}
+          - --service={{ app }}
           - --env={{ env }}
           - --unit={{ unit }}
           - --check={{ check }}

@@ -56,7 +56,7 @@ type result struct {
 func (s *Store) Domain() domain.Domain {
 	return domain.Domain{
 		Metrics: s,
-		Sys: engine.Administering(impact.Neutral, domain.ForOperators(engine.Handle(engine.Read, "checklist", "show the rollout checklist", s.read).ByLeader().
+		Sys: engine.Administering(impact.Neutral, domain.ForOperators(engine.Handle(engine.Read, "checklist", "show the security checklist", s.read).ByLeader().
 			Affecting(impact.Describe))...),
 		JobsWhileHeld: []cluster.Job{{Name: "checklist", Run: s.run}},
 		Keep: func(open func(string) bool) {
@@ -140,7 +140,7 @@ func (s *Store) run(ctx context.Context, _ uint64) error {
 	for pause := firstCheck; sleep.About(ctx, pause); pause = interval {
 		if err := domain.IgnoreTransient(s.refresh(ctx)); err != nil && ctx.Err() == nil {
 			s.last.Store(nil)
-			s.Host.Logger().Warn("cannot compute the rollout checklist", "cause", fault.Detail(err))
+			s.Host.Logger().Warn("cannot compute the security checklist", "cause", fault.Detail(err))
 		}
 	}
 	return nil

@@ -8,11 +8,11 @@ import (
 
 var (
 	doneMetric = prometheus.NewDesc("conclave_checklist_done",
-		"1 if a step of the rollout checklist is done; reported by the leader, 0 on other nodes", []string{"step"}, nil)
+		"1 if a step of the security checklist is done; reported by the leader, 0 on other nodes", []string{"step"}, nil)
 	passingMetric = prometheus.NewDesc("conclave_checklist_passing",
-		"objects that pass a step of the rollout checklist; reported by the leader, 0 on other nodes", []string{"step"}, nil)
+		"objects that pass a step of the security checklist; reported by the leader, 0 on other nodes", []string{"step"}, nil)
 	checkedMetric = prometheus.NewDesc("conclave_checklist_checked",
-		"objects that a step of the rollout checklist has checked; reported by the leader, 0 on other nodes", []string{"step"}, nil)
+		"objects that a step of the security checklist has checked; reported by the leader, 0 on other nodes", []string{"step"}, nil)
 )
 
 // Describe implements prometheus.Collector.

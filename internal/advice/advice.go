@@ -48,7 +48,7 @@ func (s Scope) Command(format string, args ...string) string {
 	if verb := appVerb.FindString(format); verb != "" {
 		format, args = verb+" %s"+format[len(verb):]+" --env %s", slices.Concat([]string{s.service}, args, []string{s.environment})
 	} else {
-		format, args = format+" --app %s --env %s", slices.Concat(args, []string{s.service, s.environment})
+		format, args = format+" --service %s --env %s", slices.Concat(args, []string{s.service, s.environment})
 	}
 	if s.preview != "" {
 		format, args = format+" --preview %s", append(args, s.preview)

@@ -199,7 +199,7 @@ func (s *Store) begin(ctx context.Context, call *engine.Call, dryRun bool) (*req
 	return r, r.load(call.Param("owner") + "/" + call.Param("name") + "/" + call.Param("environment"))
 }
 
-var errNoApp = fault.New(fault.NotFound, "there is no such app; run 'conclave app list'")
+var errNoApp = fault.New(fault.NotFound, "there is no such service or environment; run 'conclave env services'")
 
 // find is begin for an app or identity that must exist.
 func (s *Store) find(ctx context.Context, call *engine.Call, dryRun bool) (*request, error) {
@@ -305,7 +305,7 @@ func (r *request) details(a *conclavev1.App) (*conclavev1.AppDetails, error) {
 		if id, ok := role.(*conclavev1.AppRoleID); ok {
 			out.RoleId = id.RoleId
 		} else {
-			r.call.Warn("The snippet has no RoleID, because the role cannot be read (%s); run '%s'", fault.From(err).Msg, r.scope().Command("app check"))
+			r.call.Warn("The snippet has no RoleID, because the role cannot be read (%s); run '%s'", fault.From(err).Msg, r.scope().Command("env check"))
 		}
 	}
 	out.SnippetKind = kinds[a.Identity].snippet
@@ -330,7 +330,7 @@ func (s *Store) credential(ctx context.Context, call *engine.Call, in *conclavev
 		return nil, fault.New(fault.Precondition, "the app has no default identity; select another with --id, or run '%s'", r.scope().Command("app identity add --identity KIND"))
 	}
 	if a.Identity == serviceToken {
-		return nil, fault.New(fault.Invalid, "the token identity has service tokens; run '%s'", r.scope().Command("app token create --name LABEL"))
+		return nil, fault.New(fault.Invalid, "the token identity has service tokens; run '%s'", r.scope().Command("env token create --name LABEL"))
 	}
 	if a.Identity != appRole && a.Identity != certificate {
 		return nil, fault.New(fault.Invalid, "an app with the %s identity needs no credential from Conclave; its platform issues one", a.Identity)

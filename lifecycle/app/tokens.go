@@ -61,7 +61,7 @@ func (s *Store) createToken(ctx context.Context, call *engine.Call, in *conclave
 	case err != nil:
 		return nil, err
 	case len(others) >= maxTokens:
-		return nil, fault.New(fault.Exhausted, "an app can have at most %d service tokens; revoke one that '%s' shows as unused", maxTokens, r.scope().Command("app token list"))
+		return nil, fault.New(fault.Exhausted, "an environment can have at most %d service tokens; revoke one that '%s' shows as unused", maxTokens, r.scope().Command("env token list"))
 	}
 	issued, err := s.tokens.IssueForApp(r.tx, call, a.Role, in.Name, in.TtlSeconds)
 	if err != nil {
@@ -237,9 +237,9 @@ func (s *Store) revokeToken(ctx context.Context, call *engine.Call, in *conclave
 	case err != nil:
 		return nil, err
 	case len(all) == 0:
-		return nil, fault.New(fault.NotFound, "the app has no valid token with this ID or name; run '%s'", r.scope().Command("app token list"))
+		return nil, fault.New(fault.NotFound, "the environment has no valid token with this ID or name; run '%s'", r.scope().Command("env token list"))
 	case len(all) > 1:
-		return nil, invalid("%d tokens have this name; specify an ID from '%s', such as %s for the oldest", len(all), r.scope().Command("app token list"), all[0].Id)
+		return nil, invalid("%d tokens have this name; specify an ID from '%s', such as %s for the oldest", len(all), r.scope().Command("env token list"), all[0].Id)
 	}
 	t := all[0]
 	if in.DryRun {
@@ -265,7 +265,7 @@ func (s *Store) revokeToken(ctx context.Context, call *engine.Call, in *conclave
 func (r *request) checkTokens(f *findings) error {
 	all, err := r.serviceTokens()
 	if len(all) == 0 && r.tokenIdentity() != nil {
-		f.add("token", warning, "the app has no valid service token; run '%s'", r.scope().Command("app token create --name LABEL"))
+		f.add("token", warning, "the environment has no valid service token; run '%s'", r.scope().Command("env token create --name LABEL"))
 	}
 	for _, t := range all {
 		c, err := r.tokens.Caller(r.tx.View, token.Prefix+t.Id)
@@ -273,9 +273,9 @@ func (r *request) checkTokens(f *findings) error {
 		case err != nil:
 			return err
 		case token.IsFromElsewhere(r.tx.View, c.Token):
-			f.add("token", warning, "%s (%s) has the addresses and CA of another cluster; replace it with '%s'", t.Name, t.Id, r.scope().Command("app token create --name LABEL"))
+			f.add("token", warning, "%s (%s) has the addresses and CA of another cluster; replace it with '%s'", t.Name, t.Id, r.scope().Command("env token create --name LABEL"))
 		case expires.Sub(r.call.Now) < expiryWarning:
-			f.add("token", warning, "%s (%s) expires on %s; replace it with '%s'", t.Name, t.Id, expires.Format(timeFormat), r.scope().Command("app token create --name LABEL"))
+			f.add("token", warning, "%s (%s) expires on %s; replace it with '%s'", t.Name, t.Id, expires.Format(timeFormat), r.scope().Command("env token create --name LABEL"))
 		default:
 			f.add("token", ok, "%s (%s) is valid until %s", t.Name, t.Id, expires.Format(timeFormat))
 		}

@@ -82,7 +82,7 @@ func (r *request) checkVariables(f *findings, a *conclavev1.App, inUse bool) err
 		}
 	}
 	if len(*f) == before {
-		f.add(check, ok, "the app can read all %d", len(own))
+		f.add(check, ok, "the service can read all %d", len(own))
 	}
 	content, err := q.Content(configOf(a))
 	if err != nil {

@@ -120,7 +120,7 @@ func (r *request) admit(a *conclavev1.App) error {
 	case (a.Identity == anyJWT || a.Identity == serviceToken) && !r.tx.View.Supports(engine.FeatureServices):
 		return fault.New(fault.Precondition, "the %s identity requires all nodes to be upgraded; see 'conclave operator members'", a.Identity)
 	case old == nil && a.Identity == serviceToken && r.tokenIdentity() != nil:
-		return fault.New(fault.AlreadyExists, "the app has the token identity %s, and needs no other; run '%s'", IdentityID(r.tokenIdentity()), r.scope().Command("app token create --name LABEL"))
+		return fault.New(fault.AlreadyExists, "the app has the token identity %s, and needs no other; run '%s'", IdentityID(r.tokenIdentity()), r.scope().Command("env token create --name LABEL"))
 	case old == nil && a.IdentityId != "" && len(r.record.Further) >= maxFurther:
 		return fault.New(fault.Exhausted, "an app can have at most %d further identities; run '%s'", maxFurther, r.scope().Command("app identity remove --id ID"))
 	case a.Identity == "" || a.IdentityId != "" || a.Tag != "" || a.PullRequests:
@@ -344,7 +344,7 @@ func (r *request) replaceRole(a, old *conclavev1.App, edited, narrows bool) erro
 	}
 	r.note(update, "role", rolePath(a), detail)
 	if a.Identity == serviceToken && !edited && !narrows {
-		r.call.Warn("Existing service tokens keep their policies; replace them with '%s'", r.scope().Command("app token create --name LABEL"))
+		r.call.Warn("Existing service tokens keep their policies; replace them with '%s'", r.scope().Command("env token create --name LABEL"))
 	}
 	if a.Identity == appRole && !edited {
 		return nil

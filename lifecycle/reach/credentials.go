@@ -73,7 +73,7 @@ func describeToken(tx *state.Tx, c *Credential, x *engine.Index) error {
 	}
 	c.Revocation = "conclave token revoke " + c.ID
 	if c.App = app.TokenOwner(tx.View, token.IndexOf(x).Origin); c.App != "" {
-		c.Revocation = advice.ForApp(c.App).Command("app token revoke %s", c.ID)
+		c.Revocation = advice.ForApp(c.App).Command("env token revoke %s", c.ID)
 	}
 	return nil
 }

@@ -105,7 +105,7 @@ func (f *fleet) summary(r *conclavev1.Rollout, observed map[string]int) string {
 	case r.State == turn.Stopped:
 		return fmt.Sprintf("The rollout stopped: %s have passed with %s.", programs, values)
 	case r.Total == 0:
-		return fmt.Sprintf("No program of the app is running, so nothing has verified %s.", values)
+		return fmt.Sprintf("No program of the service is running, so nothing has verified %s.", values)
 	case r.Updated == 0:
 		return fmt.Sprintf("%s run with %s.", programs, values)
 	}

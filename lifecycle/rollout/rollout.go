@@ -67,7 +67,7 @@ func (s *Store) authorize(call *engine.Call, capability policy.Capability) (app 
 	case !allowed:
 		return "", fault.New(fault.Denied, "permission denied: this requires that you can change the app's variables without approval")
 	case !exists:
-		return "", fault.New(fault.NotFound, "there is no such app; run 'conclave app list'")
+		return "", fault.New(fault.NotFound, "there is no such service or environment; run 'conclave env services'")
 	}
 	return app, nil
 }
@@ -86,7 +86,7 @@ func (s *Store) resume(_ context.Context, call *engine.Call, in *conclavev1.Resu
 		return nil, err
 	}
 	if variables.IsSet(state.Whole(call.Tx).View, app) {
-		return nil, fault.New(fault.Precondition, "each service that includes a shared set has its own rollout; name it with --app")
+		return nil, fault.New(fault.Precondition, "each service that includes a shared set has its own rollout; name it with --service")
 	}
 	f, err := s.load(state.Whole(call.Tx), call.Now, app)
 	if err != nil {

@@ -86,7 +86,7 @@ type request struct {
 	record *peerv1.AppRecord
 }
 
-var errNoApp = fault.New(fault.NotFound, "there is no such app; run 'conclave app list'")
+var errNoApp = fault.New(fault.NotFound, "there is no such service or environment; run 'conclave env services'")
 
 func (s *Store) begin(ctx context.Context, call *engine.Call) (r *request, err error) {
 	r = &request{Store: s, ctx: ctx, call: call, tx: state.Whole(call.Tx), caller: access.CallerOf(ctx)}

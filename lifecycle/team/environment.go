@@ -55,7 +55,7 @@ func (s *Store) addEnvironment(ctx context.Context, call *engine.Call, in *concl
 		return nil, err
 	}
 	if slices.Contains(t.Environments, in.Environment) {
-		return nil, fault.New(fault.AlreadyExists, "the team already has the environment %s; add it to a service with '%s'", in.Environment, advice.Command("env init OWNER/NAME --env %s", in.Environment))
+		return nil, fault.New(fault.AlreadyExists, "the team already has the environment %s; add it to a service with '%s'", in.Environment, advice.Command("env init TEAM/NAME --env %s", in.Environment))
 	}
 	out := &conclavev1.TeamEnvironmentChange{Mount: t.Mount, Services: servicesIn(r.tx.View, t.name, t.Environments...)}
 	if _, err := r.specify(t, &conclavev1.WriteTeamRequest{Environments: []string{in.Environment}}); err != nil {

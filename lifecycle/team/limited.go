@@ -79,7 +79,7 @@ func (s *Store) addLimited(ctx context.Context, call *engine.Call, in *conclavev
 
 func (r *request) checkService(t *team, service, environment string) error {
 	if !slices.Contains(servicesIn(r.tx.View, t.name, environment), t.name+"/"+service) {
-		return fault.New(fault.NotFound, "the team has no service %.80q in %s; see 'conclave app list'", service, environment)
+		return fault.New(fault.NotFound, "the team has no service %.80q in %s; see 'conclave env services'", service, environment)
 	}
 	if variables.IsSet(r.tx.View, t.name+"/"+service+"/"+environment) {
 		return invalid("a role cannot be limited to a shared set, because its variables reach other services; name one of those, or omit the service")
@@ -171,7 +171,7 @@ func (p *report) checkOverlap(x role) error {
 		switch {
 		case old.Expired(p.call.Now):
 		case widens && p.has(p.member, old):
-			return fault.New(fault.Precondition, "%s is %s in %s, and this would drop a limit; specify the limits again with --app and --ttl, or first end that role with 'conclave team remove'",
+			return fault.New(fault.Precondition, "%s is %s in %s, and this would drop a limit; specify the limits again with --service and --ttl, or first end that role with 'conclave team remove'",
 				p.Name, old.level, x.environment+old.Suffix())
 		case x.hides(old) && slices.Contains(held, old.name):
 			return fault.New(fault.Precondition, "%s is already %s of all services in %s; to limit that, first end that role with 'conclave team remove'", p.Name, old.level, x.environment)

@@ -153,7 +153,7 @@ func (r *request) errIncluded(c config, name string) error {
 	if set == "" {
 		return nil
 	}
-	return fault.New(fault.Precondition, "%s comes from the shared set %s; use --app %[2]s to change it for all services, or '%s' to override it here", name, set, c.scope().Command("env set %s", name))
+	return fault.New(fault.Precondition, "%s comes from the shared set %s; use --service %[2]s to change it for all services, or '%s' to override it here", name, set, c.scope().Command("env set %s", name))
 }
 
 // noteOlderClients names the running programs that have not reported as clients of 0.6.0 do.

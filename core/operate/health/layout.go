@@ -23,7 +23,7 @@ func LayoutAdvice(members []*conclavev1.Member, hasSeal bool) (advice []string) 
 			"spread them, set zone in each node's configuration, and check with 'conclave operator members'", largest, voters))
 	}
 	if voters < 2 && !hasSeal { // voters unseal each other
-		advice = append(advice, "after a restart, no app can start until the key holders unseal; add nodes, or put a seal block in the configuration, restart, and run 'conclave operator seals add NAME'")
+		advice = append(advice, "after a restart, no service can start until the key holders unseal; add nodes, or put a seal block in the configuration, restart, and run 'conclave operator seals add NAME'")
 	}
 	return advice
 }

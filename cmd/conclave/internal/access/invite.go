@@ -50,6 +50,21 @@ func Invite(c *cobra.Command, in *conclavev1.CreateInvitationRequest) (*conclave
 	case err != nil:
 		return nil, err
 	}
+	explainInvitation(c, t)
+	return t, nil
+}
+
+// InviteNew is Invite for a caller who may invite only unused names, as in the console.
+func InviteNew(c *cobra.Command, name string) (*conclavev1.EnrollmentToken, error) {
+	t, err := cli.CallRoute(c, "write", "sys/enrollment/invite-new", &conclavev1.InviteNewPersonRequest{Name: name}, new(conclavev1.EnrollmentToken))
+	if err != nil {
+		return nil, err
+	}
+	explainInvitation(c, t)
+	return t, nil
+}
+
+func explainInvitation(c *cobra.Command, t *conclavev1.EnrollmentToken) {
 	cli.Spinner.Stop()
 	name, login := cli.Printable(t.Name), "conclave login"
 	if t.Invitee.GetReplace() {
@@ -66,11 +81,10 @@ func Invite(c *cobra.Command, in *conclavev1.CreateInvitationRequest) (*conclave
 	}
 	c.PrintErrf("Send the invitation privately. It works once in %s, until %s.\n", login, cli.FormatTime(t.Expires.AsTime()))
 	if t.CreatedBy == t.Name {
-		return t, nil
+		return
 	}
 	c.PrintErrf("You could accept it yourself, so you and %s cannot approve each other's requests where two people are required. Proposals and requests for roles are exempt.\n", name)
 	if t.Invitee.GetOperator() && t.Invitee.GetAuthPath() == "userpass" {
 		c.PrintErrf("To avoid that, the key holders can invite instead, with 'conclave operator setup --recover %s' on a node.\n", name)
 	}
-	return t, nil
 }

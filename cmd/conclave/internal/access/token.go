@@ -126,7 +126,7 @@ func (t *tokenFlags) run(c *cobra.Command, _ []string) error {
 	}
 	if made.Entity != "" && len(t.in.Policies) > 0 {
 		cli.Warn(c, "besides --policy, this token has the roles and groups of the identity that it acts as ("+cmp.Or(strings.Join(made.Inherited, ", "), "none yet")+
-			"). For a service, see `conclave app token create --help`; an operator can also pass --orphan")
+			"). For a service, see `conclave env token create --help`; an operator can also pass --orphan")
 	}
 	return showLogin(c, loginView{made.Token, made.Accessor, made.Policies, made.LeaseDuration, made.Renewable, made.Type}, t.field)
 }

@@ -27,8 +27,8 @@ servers need only a token from "conclave app credential --id adopted".
 
 The credentials remain exposed until you rotate or replace them. Repeating a
 command resumes it. Exit code 3 means that work remains.`,
-		Example: `  conclave adopt /srv/shop /etc/nginx --app web/shop --env prod --unit shop --unit nginx --read-only
-  conclave adopt rotate --app web/shop --env prod`,
+		Example: `  conclave adopt /srv/shop /etc/nginx --service web/shop --env prod --unit shop --unit nginx --read-only
+  conclave adopt rotate --service web/shop --env prod`,
 	})
 	f := c.Flags()
 	f.StringArrayVar(&o.Units, "unit", nil, "a systemd `service` that reads the files; can be repeated")

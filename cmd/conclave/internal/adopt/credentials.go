@@ -22,10 +22,10 @@ that use a password first. Administrative accounts must be named.
 
 With --account, several names join secrets that have one password: this
 server's files then get the value of the first.`,
-		Example: `  conclave adopt rotate --app web/shop --env prod
-  conclave adopt rotate postgresql-shop --every 30d --app web/shop --env prod
-  conclave adopt rotate postgresql-shop --connection shop --app web/shop --env prod
-  conclave adopt rotate password password-2 --account mysql://mail@localhost --app web/mail --env prod`,
+		Example: `  conclave adopt rotate --service web/shop --env prod
+  conclave adopt rotate postgresql-shop --every 30d --service web/shop --env prod
+  conclave adopt rotate postgresql-shop --connection shop --service web/shop --env prod
+  conclave adopt rotate password password-2 --account mysql://mail@localhost --service web/mail --env prod`,
 	})
 	c.Flags().StringVar(&o.Connection, "connection", "", "make the account a static role of the connection `[MOUNT/]NAME`")
 	c.Flags().StringVar(&o.Account, "account", "", "the `URL` of the password's account, such as mysql://blog@localhost, if its file names none")
@@ -51,8 +51,8 @@ func replaceCommand() *cobra.Command {
 		Long: `Store and deliver a new value. SOURCE is @FILE, or - for standard input; the
 default is a prompt. Then revoke the old value at its issuer, and state that
 with --revoked, which reads no value unless you specify SOURCE.`,
-		Example: `  conclave adopt replace shop-key @new.key --app web/shop --env prod
-  conclave adopt replace shop-key --revoked --app web/shop --env prod`,
+		Example: `  conclave adopt replace shop-key @new.key --service web/shop --env prod
+  conclave adopt replace shop-key --revoked --service web/shop --env prod`,
 	}
 	revoked := c.Flags().Bool("revoked", false, "state that the issuer no longer accepts the earlier values")
 	return withHost(c, func(h *adopt.Host, args []string) (_ *adopt.Report, err error) {

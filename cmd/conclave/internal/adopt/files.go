@@ -17,7 +17,7 @@ import (
 func statusCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "status", Short: "Check the adopted files, and list the remaining work", Args: cli.Positional(),
-		Example: "  conclave adopt status --app web/shop --env prod",
+		Example: "  conclave adopt status --service web/shop --env prod",
 	}
 	return withHost(c, func(h *adopt.Host, _ []string) (*adopt.Report, error) { return h.Status(c.Context()) })
 }
@@ -29,7 +29,7 @@ func editCommand() *cobra.Command {
 values. New credentials in the text are stored as secrets. The agent then
 delivers the new text and reloads the programs. Without systemd, the command
 waits until you have restarted the agent.`,
-		Example: "  conclave adopt edit /srv/shop/.env --app web/shop --env prod",
+		Example: "  conclave adopt edit /srv/shop/.env --service web/shop --env prod",
 	}
 	store := c.Flags().StringArray("store", nil, storeUsage)
 	return withHost(c, func(h *adopt.Host, args []string) (*adopt.Report, error) {
@@ -47,7 +47,7 @@ func undoCommand() *cobra.Command {
 		Long: `Write regular files with the current values, and the original owners and modes.
 After the last file, remove the agent and revoke this server's certificate. The
 secrets are kept, and marked as exposed.`,
-		Example: "  conclave adopt undo --app web/shop --env prod",
+		Example: "  conclave adopt undo --service web/shop --env prod",
 	})
 	force := c.Flags().Bool("force", false, "continue although a rotation will invalidate a file, an edit is lost, or a link is missing")
 	return withHost(c, func(h *adopt.Host, args []string) (*adopt.Report, error) {

@@ -24,12 +24,12 @@ const workRemains = cli.ExitCode(3)
 func withHost(c *cobra.Command, run func(h *adopt.Host, args []string) (*adopt.Report, error)) *cobra.Command {
 	h, login := new(adopt.Host), ""
 	f := c.Flags()
-	f.StringVar(&h.Service, "app", "", "the service, as `OWNER/NAME`")
+	f.StringVar(&h.Service, "service", "", "the service, as `TEAM/NAME`")
 	f.StringVarP(&h.Environment, "env", "e", "", "`name` of the environment")
 	f.StringVar(&login, "login", "", "log in as `[METHOD:]USER` or with oidc:[PATH/]ROLE, and save nothing")
 	f.StringVar(&h.Root, "root", "/", "keep Conclave's files in etc, run and var below this `directory`")
 	if c.Name() == "adopt" { // the subcommands default to the server's only adoption
-		cli.Must(c.MarkFlagRequired("app"))
+		cli.Must(c.MarkFlagRequired("service"))
 		cli.Must(c.MarkFlagRequired("env"))
 	}
 	c.RunE = func(_ *cobra.Command, args []string) error {

@@ -26,11 +26,12 @@ type selector struct {
 }
 
 func (s *selector) flags(c *cobra.Command) {
-	c.Flags().StringVar(&s.owner, "owner", "", "`team` that owns the app; NAME can also be TEAM/NAME")
+	c.Flags().StringVar(&s.owner, "owner", "", "list only the apps of this `team`")
+	c.Flag("owner").Hidden = c.Name() != "list" // the others teach TEAM/NAME
 	c.Flags().StringSliceVarP(&s.environments, "env", "e", nil, "`environment` of the app, such as prod")
 }
 
-// split takes the owner from an argument of the form OWNER/NAME, and returns the name.
+// split takes the owner from an argument of the form TEAM/NAME, and returns the name.
 func (s *selector) split(argument string) (string, error) {
 	owner, name, both := strings.Cut(argument, "/")
 	switch {
@@ -63,12 +64,12 @@ func (s *selector) path(name string) (string, error) {
 	}
 	parts := []string{s.owner, name, strings.Join(s.environments, "")}
 	if slices.ContainsFunc(parts, func(part string) bool { return !isSegment(part) }) {
-		return "", cli.Usagef("specify a name, --owner and --env, each without a slash")
+		return "", cli.Usagef("specify the service as TEAM/NAME, and its environment with --env")
 	}
 	return "sys/apps/" + strings.Join(parts, "/"), nil
 }
 
-// scopeOf returns that of sys/apps/OWNER/NAME/ENVIRONMENT, or of a path below it.
+// scopeOf returns that of sys/apps/TEAM/NAME/ENVIRONMENT, or of a path below it.
 func scopeOf(path string) advice.Scope {
 	return advice.ForApp(strings.Join(strings.Split(path, "/")[2:5], "/"))
 }
@@ -90,7 +91,7 @@ func (s selector) find(c *cobra.Command, name string) (string, error) {
 	for _, a := range r.Apps {
 		if a.Name == name {
 			s = selector{a.Owner, []string{a.Environment}}
-			choices = append(choices, fmt.Sprintf("--owner %s --env %s", a.Owner, a.Environment))
+			choices = append(choices, fmt.Sprintf("%s/%s --env %s", a.Owner, name, a.Environment))
 		}
 	}
 	switch len(choices) {
@@ -99,7 +100,7 @@ func (s selector) find(c *cobra.Command, name string) (string, error) {
 	case 1:
 		return s.path(name)
 	}
-	return "", cli.Usagef("several apps are named %s; add %s", name, strings.Join(choices, ", or "))
+	return "", cli.Usagef("several apps are named %s; specify %s", name, strings.Join(choices, ", or "))
 }
 
 // withApp completes a command that works on one existing app.
@@ -116,9 +117,9 @@ func withApp(c *cobra.Command, run func(c *cobra.Command, path string) error) *c
 	return withName(c)
 }
 
-// withName lets --app replace a command's NAME, because the other families name an app that way.
+// withName lets --service replace a command's NAME, as in the other command families.
 func withName(c *cobra.Command) *cobra.Command {
-	name, run := c.Flags().StringP("app", "a", "", "the same as NAME: the service, as `OWNER/NAME`"), c.RunE
+	name, run := c.Flags().StringP("service", "a", "", "the same as NAME: the service, as `TEAM/NAME`"), c.RunE
 	c.Args = func(c *cobra.Command, args []string) error {
 		if *name != "" {
 			return cli.Positional()(c, args)

@@ -35,16 +35,16 @@ func checkCommand() (*cobra.Command, func(c *cobra.Command, path string) error) 
 	t := new(trial)
 	c := &cobra.Command{
 		Use: "check NAME", Short: "Check an app and try its login",
-		Long: `Check an app's directory, policy and role, and resolve its variables as each of
-its identities. Then log in as the app and list its directory. A credential that
-does not match is compared with what the app expects. The exit code is 2 if a
+		Long: `Check that the servers and CI jobs of a service can read all variables of an
+environment, and that no service token expires soon. The exit code is 2 if a
 check fails.
 
-For the cert and approle identities, the login uses a temporary credential. For
-the others, pass a credential of the workload.
+With --require, the command checks only that the environment has each variable
+that a .env file names. That needs no access to values, and suits a CI job.
 
-With --require, the command checks only that the app has each variable that a
-.env file names. That needs no access to values, and suits a CI job.`,
+For the other identities of "conclave app", the command also tries to log in.
+With cert and approle, it uses a temporary credential. Otherwise, pass a
+credential of the workload, and the command names each mismatch.`,
 		Example: `  conclave app check billing --env prod
   kubectl create token billing -n payments-dev --audience conclave | conclave app check billing --env dev --jwt-file -
   conclave app check web/orders --env prod --require .env.example
@@ -55,7 +55,7 @@ With --require, the command checks only that the app has each variable that a
 	f.StringVar(&t.certFile, "cert", "", "`file` with the workload's X.509-SVID")
 	f.StringVar(&t.keyFile, "key", "", "`file` with the key of the SVID")
 	f.StringVar(&t.secretIDFile, "secret-id-file", "", "`file` with a SecretID to try instead of a temporary one")
-	f.StringVar(&t.required, "require", "", "check only that the app has the variables that this .env `file` names")
+	f.StringVar(&t.required, "require", "", "check only that the environment has the variables that this .env `file` names")
 	return c, t.run
 }
 

@@ -29,7 +29,7 @@ type creation struct {
 func createCommand() *cobra.Command {
 	x := new(creation)
 	c := &cobra.Command{
-		Use: "create NAME --owner TEAM [--env ENV] [--identity KIND]", Short: "Create a service's directory, policy and role", Args: cli.Positional("NAME"),
+		Use: "create TEAM/NAME [--env ENV] [--identity KIND]", Short: "Create a service's directory, policy and role", Args: cli.Positional("NAME"),
 		Long: `Create the labeled directory secret/TEAM/NAME/ENV, a policy that can only read
 it, and the role that gets the policy. Print the systemd unit, pod or CI job
 that starts the service with its secrets.
@@ -49,12 +49,12 @@ Identities and their subjects:
   jwt      a workload with another platform's OIDC token; its claim "sub"
   spiffe   a workload with an X.509-SVID; its SPIFFE ID
   approle  a service with a RoleID and a SecretID
-  token    a container with a service token; see "conclave app token"`,
+  token    a container with a service token; see "conclave env token"`,
 		Example: `  conclave app create payments/billing
   conclave app create payments/billing --env prod --turns
-  conclave app create billing --owner payments --env prod --identity cert --out billing.token
-  conclave app create billing --owner payments --env dev --identity k8s --manifest conclave.yaml
-  conclave app create deploy --owner payments --env prod --identity github --subject acme/billing`,
+  conclave app create payments/billing --env prod --identity cert --out billing.token
+  conclave app create payments/billing --env dev --identity k8s --manifest conclave.yaml
+  conclave app create payments/deploy --env prod --identity github --subject acme/billing`,
 		RunE: func(c *cobra.Command, args []string) error { return x.run(c, args[0]) },
 	}
 	x.flags(c)
@@ -221,7 +221,7 @@ func (x *creation) write(c *cobra.Command, path string) error {
 			return fmt.Errorf("the app exists, but its manifest was not written: %w", err)
 		}
 	}
-	next = cli.Addressed(c, next+"\nVerify the setup:   "+scope.Command("app check")+identity)
+	next = cli.Addressed(c, next+"\nVerify the setup:   "+scope.Command("env check")+identity)
 	if caching == nil || has(d, "create") || has(d, "update") {
 		caching = append(cli.Sections{outcome(d)}, caching...)
 	}

@@ -28,7 +28,7 @@ func checkRequired(c *cobra.Command, appPath, file string) error {
 	if len(required) == 0 {
 		return fmt.Errorf("%s names no variables; write one NAME= on each line", cli.Printable(file))
 	}
-	parts := strings.Split(appPath, "/") // sys/apps/OWNER/NAME/ENVIRONMENT
+	parts := strings.Split(appPath, "/") // sys/apps/TEAM/NAME/ENVIRONMENT
 	s := project.Selection{Service: path.Join(parts[2:4]...), Environment: parts[4]}
 	cluster, err := cli.Connect(c)
 	if err != nil {

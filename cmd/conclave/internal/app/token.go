@@ -11,20 +11,20 @@ import (
 )
 
 func tokenCommand() *cobra.Command {
-	return cli.Group("token", "Manage the strings that start a service on a hosting platform", withApp(serviceTokenCreate()), serviceTokenList(), serviceTokenRevoke())
+	return cli.Group("token", "Manage service tokens, with which servers and CI jobs read variables", withApp(serviceTokenCreate()), serviceTokenList(), serviceTokenRevoke())
 }
 
 func serviceTokenCreate() (*cobra.Command, func(c *cobra.Command, app string) error) {
 	in := new(conclavev1.CreateServiceTokenRequest)
 	var ttl cli.Duration
 	c := &cobra.Command{
-		Use: "create NAME --name LABEL", Short: "Create a string that starts a service",
-		Long: `Create a string that starts a service. It has the cluster's addresses and CA,
-the app, and a token that reads the app's secrets. It is shown only once.
+		Use: "create NAME --name LABEL", Short: "Create a service token",
+		Long: `Create a service token, which reads one environment of one service. It includes
+the cluster's addresses and CA, and is shown only once.
 
 Store it in the platform's variable CONCLAVE_SERVICE, and start the program with
-"conclave run -- COMMAND". If the platform issues OIDC tokens, prefer
-"conclave app identity add", whose string has no secret.`,
+"conclave run -- COMMAND". If the platform issues OIDC tokens, you can do
+without a stored secret; see "conclave app identity add --help".`,
 		Example: "  conclave app token create web/orders --env prod --name hosting",
 	}
 	c.Flags().StringVar(&in.Name, "name", "", "`label` that says what the token is for")
@@ -42,7 +42,7 @@ Store it in the platform's variable CONCLAVE_SERVICE, and start the program with
 		if err := cli.ShowMessage(c, t, cli.Line(t.GetService())); err != nil {
 			return err
 		}
-		c.PrintErrf("Set CONCLAVE_SERVICE to this string. It expires at %s. Prefer an OIDC identity if the platform has one.\n", cli.FormatTime(t.Expires.AsTime()))
+		c.PrintErrf("Set CONCLAVE_SERVICE to this token. It is shown only once, and expires at %s.\n", cli.FormatTime(t.Expires.AsTime()))
 		return nil
 	}
 }
@@ -62,7 +62,7 @@ func serviceTokenList() *cobra.Command {
 		for _, t := range r.Tokens {
 			table.Add(tokenRow(t)...)
 		}
-		return cli.ShowMessage(c, r, table.Or(cli.Advicef(c, "The app has no valid service tokens. Create one with `%s`.", scopeOf(app).Command("app token create --name LABEL"))))
+		return cli.ShowMessage(c, r, table.Or(cli.Advicef(c, "The environment has no valid service tokens. Create one with `%s`.", scopeOf(app).Command("env token create --name LABEL"))))
 	})
 }
 
@@ -106,7 +106,7 @@ next one and deploy it first.`,
 
 func revokeToken(c *cobra.Command, app, token string) error {
 	if !isSegment(token) || strings.Contains(token, "cvs_") {
-		return cli.Usagef("specify the label or the ID that `%s` shows, and not the token itself", scopeOf(app).Command("app token list"))
+		return cli.Usagef("specify the label or the ID that `%s` shows, and not the token itself", scopeOf(app).Command("env token list"))
 	}
 	t, err := cli.CallRoute(c, "delete", app+"/tokens/"+token, &conclavev1.RemoveAppRequest{DryRun: true}, new(conclavev1.ServiceToken))
 	if err != nil {

@@ -47,7 +47,7 @@ var CommandHints = map[string]string{
 
 // deniedHints are the alternatives to commands that no role of a team allows.
 var deniedHints = map[string]string{
-	"conclave token create": "To give a service or a CI job access, a team admin adds an identity; see `conclave app identity add --help`.",
+	"conclave token create": "To give a service or a CI job access, a team admin creates a service token; see `conclave env token create --help`.",
 	"conclave audit search": "An operator can allow searches. Team members can use `conclave kv readers`, and the history of variables; see `conclave env history --help`.",
 }
 

@@ -8,31 +8,16 @@ import (
 
 // Overview lists the commands of "conclave --help", each with its most common uses.
 var Overview = []struct{ Name, Topic, Uses string }{
-	{"login", "Log in and save a context; see also logout, whoami and context", ""},
-	{"status", "Show the seal and leader status of the cluster", ""},
-	{"env", "Variables of a service", "import, set, get, list, unset, diff, promote, rollback, schedule, rotate"},
-	{"run", "Run a command with secrets in its environment", ""},
-	{"adopt", "Move a server's plaintext passwords into Conclave", ""},
-	{"kv", "Key/value secrets", "put, get, list, delete, history, rollback"},
-	{"app", "Services and their identities", "create, list, show, delete"},
-	{"team", "Teams and members", "create, list, show, delete, add TEAM NAME --role ROLE, remove"},
-	{"policy", "ACL policies", "write NAME FILE, list, show, delete, why"},
-	{"token", "Tokens", "create, list, show, revoke"},
-	{"access", "Effective access", "who PATH, what IDENTITY, review, offboard"},
-	{"approval", "Requests that need approval", "list, show, approve, deny"},
-	{"mount", "Secrets engines", "enable PATH --type TYPE, list, show, disable"},
-	{"database", "Dynamic credentials", "config, role, creds ROLE"},
-	{"pki", "TLS certificates", "setup, issue, list, revoke"},
-	{"rotation", "Secret rotation", "now PATH, report, policy"},
-	{"scan", "Find plaintext secrets in files, Git history and images", ""},
-	{"audit", "Audit logs", "search, tail, verify, sink"},
-	{"breakglass", "Emergency revocation", "plan, order, status, drill"},
-	{"operator", "The cluster", "setup, unseal, members, snapshot save FILE"},
+	{"login", "Log in with an invitation or a password; see also logout and whoami", ""},
+	{"run", "Run a program with the variables of a service", ""},
+	{"env", "Variables", "init, import, set, get, list, unset, diff, promote, rollback, token, rotate, leaked"},
+	{"approval", "Proposed changes", "list, show, approve, deny"},
+	{"team", "Members and their roles", "show, add, remove, activity"},
+	{"ui", "Open the web console", ""},
+	{"operator", "The servers", "setup, status, unseal, snapshot"},
 }
 
-const overviewFooter = `Run "conclave help all" for the other commands, such as agent, auth, findings,
-import, inventory, lease, namespace, server, share, ssh, sync, transit, ui and
-webhook.
+const overviewFooter = `"conclave help all" lists dev, adopt, breakglass and all other commands.
 `
 
 func overview() string {
@@ -47,12 +32,20 @@ func overview() string {
 	return helpSection("Common commands", list) + "\n" + overviewFooter
 }
 
+const conventions = `Objects have the commands create, list, show and delete. Members have add and
+remove.
+
+Commands connect with the context saved by "conclave login", or with
+CONCLAVE_ADDR, CONCLAVE_CACERT, and either CONCLAVE_TOKEN or
+CONCLAVE_CLIENT_CERT and CONCLAVE_CLIENT_KEY.
+`
+
 // allTopic is the topic of "conclave help all".
 func allTopic() *cobra.Command {
 	c := &cobra.Command{Use: "all", Short: "List all commands"}
 	c.SetHelpFunc(func(c *cobra.Command, _ []string) {
 		root := c.Root()
-		fmt.Fprint(c.OutOrStdout(), root.Short+".\n"+helpSection("Usage", "  conclave COMMAND [flags]\n")+commandSections(root)+helpFooter(root))
+		fmt.Fprint(c.OutOrStdout(), root.Short+".\n\n"+conventions+helpSection("Usage", "  conclave COMMAND [flags]\n")+commandSections(root)+helpFooter(root))
 	})
 	return c
 }

@@ -15,7 +15,7 @@ const tokenWarning = 14 * 24 * time.Hour
 // ServiceTokenWarning returns "" unless the token in CONCLAVE_SERVICE expires soon.
 func ServiceTokenWarning(config client.Config) string {
 	if s := config.Service; s != nil && time.Until(s.Expires) > 0 && time.Until(s.Expires) < tokenWarning {
-		return "the token in CONCLAVE_SERVICE expires at " + FormatTime(s.Expires) + "; replace it with `" + advice.ForApp(s.App).Command("app token create --name LABEL") + "`"
+		return "the token in CONCLAVE_SERVICE expires at " + FormatTime(s.Expires) + "; replace it with `" + advice.ForApp(s.App).Command("env token create --name LABEL") + "`"
 	}
 	return ""
 }
@@ -35,5 +35,5 @@ func explainServiceToken(err error) error {
 	} else if !expires.IsZero() {
 		cause = "expired at " + FormatTime(expires)
 	}
-	return &client.Error{Reason: client.ErrUnauthenticated, Message: "the token in CONCLAVE_SERVICE " + cause + "; a team admin creates another with `" + advice.ForApp(config.Service.App).Command("app token create --name LABEL") + "`"}
+	return &client.Error{Reason: client.ErrUnauthenticated, Message: "the token in CONCLAVE_SERVICE " + cause + "; a team admin creates another with `" + advice.ForApp(config.Service.App).Command("env token create --name LABEL") + "`"}
 }

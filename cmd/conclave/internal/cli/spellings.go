@@ -74,6 +74,8 @@ var Aliases = map[string][]string{
 // Hidden maps the commands that the help omits to those that it teaches instead.
 var Hidden = map[string]string{
 	"access exception approve": "approval approve --kind access",
+	"app check":                "env check",
+	"app token":                "env token",
 	"breakglass approve":       "approval approve --kind breakglass",
 	"findings approve":         "approval approve --kind finding",
 	"import env":               "env import",
@@ -97,7 +99,6 @@ type FlagAlias struct {
 // FlagAliases are the further names of flags.
 var FlagAliases = []FlagAlias{
 	{"addr", []string{"address"}, nil},
-	{"app", []string{"service", "project"}, nil},
 	{"ca", []string{"ca-cert"}, nil},
 	{"env", []string{"environment"}, nil},
 	{"env", []string{"config"}, []string{"env", "run"}},
@@ -106,6 +107,7 @@ var FlagAliases = []FlagAlias{
 	{"out", []string{"save"}, []string{"audit"}},
 	{"output", []string{"format"}, nil},
 	{"owner", []string{"team"}, nil},
+	{"service", []string{"app", "project"}, nil},
 	{"show", []string{"reveal", "values", "show-values"}, nil},
 	{"ttl", []string{"for"}, nil},
 	{"url", []string{"endpoint"}, nil},

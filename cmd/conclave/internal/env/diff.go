@@ -49,7 +49,7 @@ func diff(c *cobra.Command, names []string) error {
 		names = []string{"dev", names[0]}
 	}
 	if names = slices.Compact(names); len(names) < 2 {
-		return cli.Usagef("name two different environments, as in `%s`", advice.Command("env diff dev prod --app %s", t.Service))
+		return cli.Usagef("name two different environments, as in `%s`", advice.Command("env diff dev prod --service %s", t.Service))
 	}
 	service, err := t.cluster.Service(c.Context(), t.Service, names...)
 	if err != nil {
@@ -93,7 +93,7 @@ func compare(environments []*conclavev1.ServiceEnvironment) comparison {
 		}
 		view := reference.Described(e, nil, nil)
 		if e.Readable && slices.ContainsFunc(view.Entries, func(x *reference.Entry) bool { return x.Set() != "" && x.Info.SameAs == "" }) {
-			out.NotCompared = append(out.NotCompared, "some values that "+e.Name+" gets from shared sets; compare the sets with --app")
+			out.NotCompared = append(out.NotCompared, "some values that "+e.Name+" gets from shared sets; compare the sets with --service")
 		}
 		for _, set := range view.Sets {
 			present[set.Name] = append(present[set.Name], e.Name)

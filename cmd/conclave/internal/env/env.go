@@ -27,7 +27,7 @@ func Command(deployment ...*cobra.Command) *cobra.Command {
 	c.AddCommand(deployment...)
 	c.Long = `Manage the variables of a service.
 
-The service is --app, or the one in the checkout's .conclave-app.toml. The
+The service is --service, or the one in the checkout's .conclave-app.toml. The
 environment is dev unless --env names another; most commands accept several.
 Commands that change nothing also use CONCLAVE_ENV and CONCLAVE_PREVIEW. In a
 list of names, * stands for any text. Writes keep all other variables.
@@ -100,7 +100,7 @@ type runner func(t *target, args []string) error
 // changingFlags make a command write that otherwise only reads.
 var changingFlags = []string{"retry", "now", "remove"}
 
-// onTarget gives a command --app and --env, unless it has them, and runs it on their selection.
+// onTarget gives a command --service and --env, unless it has them, and runs it on their selection.
 func onTarget(c *cobra.Command, use project.Use, run runner) *cobra.Command {
 	if c.Flag("env") == nil {
 		project.AddFlags(c)

@@ -63,7 +63,7 @@ func initAndImport(c *cobra.Command, file string) error {
 	return err
 }
 
-// askForService sets --app. A name without an owner gets the suggested owner.
+// askForService sets --service. A name without an owner gets the suggested owner.
 func askForService(c *cobra.Command) error {
 	dir, err := project.WorkingDir()
 	if err != nil {
@@ -88,7 +88,7 @@ func askForService(c *cobra.Command) error {
 	if owner != "" && !strings.Contains(answer, "/") {
 		answer = owner + "/" + cmp.Or(answer, name)
 	}
-	return c.Flags().Set("app", answer)
+	return c.Flags().Set("service", answer)
 }
 
 // suggestOwner returns the caller's only team, or else the only one that the caller administers.

@@ -18,15 +18,15 @@ all services that include it. A service's own variable overrides that of a set.
 Of several sets, the one that was included first takes precedence. To reorder
 them, name all in the new order.`,
 		Example: `  conclave env init web/common --shared
-  conclave env set --app web/common --env prod SENTRY_DSN
-  conclave env include --app web/orders --env prod web/common`,
+  conclave env set --service web/common --env prod SENTRY_DSN
+  conclave env include --service web/orders --env prod web/common`,
 	}
 	remove := c.Flags().Bool("remove", false, "stop including the sets")
 	changeFlags(c)
 	return writingTarget(plural(cli.WithYes(c)), func(t *target, sets []string) error {
 		for _, name := range sets {
 			if !reference.IsSetName(name) {
-				return cli.Usagef("name each set as OWNER/NAME, such as web/common")
+				return cli.Usagef("name each set as TEAM/NAME, such as web/common")
 			}
 		}
 		in := &conclavev1.ChangeVariablesRequest{Include: sets}

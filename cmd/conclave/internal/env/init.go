@@ -19,7 +19,7 @@ import (
 func initCommand() *cobra.Command {
 	in := new(conclavev1.CreateServiceRequest)
 	c := &cobra.Command{
-		Use: "init [OWNER/NAME]", Short: "Create a service, and bind this directory to it", Args: cli.Positional("[OWNER/NAME]"),
+		Use: "init [TEAM/NAME]", Short: "Create a service, and bind this directory to it", Args: cli.Positional("[TEAM/NAME]"),
 		Long: `Create a service, and bind this directory to it.
 
 The command writes .conclave-app.toml, which has no secrets; commit it. If the
@@ -27,17 +27,17 @@ service exists, the cluster does not change unless --env names a new
 environment. --env never sets a default for later commands.
 
 --yes only confirms replacing a project file. To accept an existing one without
-a prompt, name its service as OWNER/NAME.
+a prompt, name its service as TEAM/NAME.
 
 With --shared, the command creates a set of variables that the team's services
 can include, and writes no file. See "conclave env include".`,
 		Example: "  conclave env init web/orders\n  conclave env init web/orders --env qa\n  conclave env init web/common --shared",
 		RunE: func(c *cobra.Command, args []string) error {
-			if len(args) > 0 && c.Flags().Set("app", args[0]) != nil {
-				return cli.Usagef("specify one service as OWNER/NAME")
+			if len(args) > 0 && c.Flags().Set("service", args[0]) != nil {
+				return cli.Usagef("specify one service as TEAM/NAME")
 			}
-			if in.Shared && !c.Flags().Changed("app") {
-				return cli.Usagef("name the shared set as OWNER/NAME, such as web/common")
+			if in.Shared && !c.Flags().Changed("service") {
+				return cli.Usagef("name the shared set as TEAM/NAME, such as web/common")
 			}
 			t, err := connect(c, project.ToWrite)
 			if err != nil {
@@ -50,7 +50,7 @@ can include, and writes no file. See "conclave env include".`,
 			return cli.Show(c, done, cli.Line(done.text))
 		},
 	}
-	project.AddAppFlag(c)
+	project.AddServiceFlag(c)
 	c.Flags().StringSliceVarP(&in.Environments, "env", "e", nil, "`names` of the environments to create (default: the team's, or dev, staging and prod)")
 	c.Flags().StringVar(&in.Mount, "mount", "", "KV `mount` of a new service (default: the team's, or secret)")
 	c.Flags().BoolVar(&in.Shared, "shared", false, "create a shared set instead of a service")
@@ -100,7 +100,7 @@ func (t *target) initialize(in *conclavev1.CreateServiceRequest) (*initResult, e
 		err = file.Bind(t.c)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%s exists, but this directory was not bound to it; use --app: %w", t.Service, err)
+		return nil, fmt.Errorf("%s exists, but this directory was not bound to it; use --service: %w", t.Service, err)
 	}
 	return &initResult{t.Service, append([]string{}, created...), file.Path(), text}, nil
 }

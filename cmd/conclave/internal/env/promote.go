@@ -27,7 +27,7 @@ func promoteCommand() *cobra.Command {
 				return err
 			}
 			if to == "" || string(to) == t.Environment {
-				return cli.Usagef("name a destination other than %s with --to; `%s` shows what is missing", t.Environment, advice.Command("env diff --app %s", t.Service))
+				return cli.Usagef("name a destination other than %s with --to; `%s` shows what is missing", t.Environment, advice.Command("env diff --service %s", t.Service))
 			}
 			if err := t.describe(); err != nil {
 				return err

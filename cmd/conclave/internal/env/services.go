@@ -35,7 +35,7 @@ func servicesCommand() *cobra.Command {
 				}
 				table.Add(s.Owner+"/"+s.Name, join(project.Environments(s)), join(reads), join(writes))
 			}
-			return cli.ShowMessage(c, &conclavev1.ServiceList{Services: all}, table.Or(cli.Line("You have no services. Create one with `conclave env init OWNER/NAME`, or ask your team's admin for a role.")))
+			return cli.ShowMessage(c, &conclavev1.ServiceList{Services: all}, table.Or(cli.Line("You have no services. Create one with `conclave env init TEAM/NAME`, or ask your team's admin for a role.")))
 		},
 	}
 }
@@ -54,7 +54,7 @@ func findCommand() *cobra.Command {
 		Example: "  conclave env find stripe", RunE: find,
 	}
 	project.AddPluralFlags(c)
-	c.Flag("app").Usage, c.Flag("env").Usage = "search only the service `OWNER/NAME`", "search only the environment with this `name`; can be repeated"
+	c.Flag("service").Usage, c.Flag("env").Usage = "search only the service `TEAM/NAME`", "search only the environment with this `name`; can be repeated"
 	return c
 }
 
@@ -75,7 +75,7 @@ func find(c *cobra.Command, args []string) error {
 	for _, s := range all {
 		service := s.Owner + "/" + s.Name
 		for _, e := range s.Environments {
-			if !selects("app", service) || !selects("env", e.Name) {
+			if !selects("service", service) || !selects("env", e.Name) {
 				continue
 			}
 			if e.Unknown != "" {

@@ -170,7 +170,7 @@ func sealsAdd() *cobra.Command {
 name to the configuration file of every node. No restart is needed.
 
 The seal takes effect when a threshold of key holders has run "conclave operator
-seals share". The key shares stay valid.`,
+share submit seals". The key shares stay valid.`,
 		Example: "  conclave operator seals add awskms",
 		RunE: func(c *cobra.Command, args []string) error {
 			v, err := cli.CallRoute(c, "write", sealConsentPath, map[string]string{"name": args[0]}, new(ceremonyView))

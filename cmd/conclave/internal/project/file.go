@@ -26,14 +26,14 @@ const FileName = ".conclave-app.toml"
 const maxFileSize = 64 << 10
 
 // ErrNoFile says that nothing names a service.
-var ErrNoFile = cli.Usagef("no service is selected: run `conclave env init OWNER/NAME` in your checkout, or add --app OWNER/NAME; `conclave env services` lists yours")
+var ErrNoFile = cli.Usagef("no service is selected: run `conclave env init TEAM/NAME` in your checkout, or add --service TEAM/NAME; `conclave env services` lists yours")
 
 var serviceName = lazyregexp.New(`^\w[\w.-]*/\w[\w.-]*$`)
 
 // CheckService verifies the form of a service's name.
 func CheckService(name string) error {
 	if !serviceName.MatchString(name) {
-		return cli.Usagef("invalid service %.80q: use OWNER/NAME, such as web/orders, and --env for the environment; see `conclave env services`", name)
+		return cli.Usagef("invalid service %.80q: use TEAM/NAME, such as web/orders, and --env for the environment; see `conclave env services`", name)
 	}
 	return nil
 }
@@ -75,7 +75,7 @@ func Find(c *cobra.Command) (File, error) {
 		case !isOwn(info):
 			cli.Warn(c, "ignoring "+f.Path()+", which belongs to another user")
 		case !info.Mode().IsRegular() || info.Size() > maxFileSize:
-			return f, fmt.Errorf("%s must be a regular file of at most 64 KiB; remove it, and run `conclave env init OWNER/NAME`", cli.Printable(f.Path()))
+			return f, fmt.Errorf("%s must be a regular file of at most 64 KiB; remove it, and run `conclave env init TEAM/NAME`", cli.Printable(f.Path()))
 		default:
 			f.Service, err = serviceIn(f.Path())
 			return f, err
@@ -91,7 +91,7 @@ func serviceIn(file string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	const form = `it must have the single line app = "OWNER/NAME", such as app = "web/orders"`
+	const form = `it must have the single line app = "TEAM/NAME", such as app = "web/orders"`
 	var keys map[string]any
 	if toml.Unmarshal(text, &keys) != nil {
 		return "", fmt.Errorf("%s is not valid TOML; %s", cli.Printable(file), form)

@@ -77,11 +77,11 @@ func (f File) confirm(c *cobra.Command, cluster string) error {
 		}
 	}
 	if !cli.Interactive() {
-		return cli.Usagef("%s names %s, which you have not confirmed for this checkout and cluster; add --app %[2]s, or run `%s` once",
+		return cli.Usagef("%s names %s, which you have not confirmed for this checkout and cluster; add --service %[2]s, or run `%s` once",
 			cli.Printable(f.Path()), f.Service, cli.CommandLine(c, "env init "+f.Service))
 	}
 	if yes, _ := cli.AskYesNo(c, cli.Printable(fmt.Sprintf("Use the variables of %s (%s) in %s?", f.Service, cluster, f.Dir))); !yes {
-		return errors.New("the project file was not confirmed; select another service with --app")
+		return errors.New("the project file was not confirmed; select another service with --service")
 	}
 	return f.Bind(c)
 }

@@ -26,7 +26,7 @@ type Selection struct {
 	cluster string
 }
 
-// String returns "OWNER/NAME (ENVIRONMENT)" or "OWNER/NAME (ENVIRONMENT, preview NAME)".
+// String returns "TEAM/NAME (ENVIRONMENT)" or "TEAM/NAME (ENVIRONMENT, preview NAME)".
 func (s Selection) String() string {
 	if s.Preview != "" {
 		return s.Service + " (" + s.Environment + ", preview " + s.Preview + ")"
@@ -76,20 +76,20 @@ func (n *Names) Set(text string) error {
 	return nil
 }
 
-// AddAppFlag adds --app.
-func AddAppFlag(c *cobra.Command) {
-	c.Flags().VarP(new(Name), "app", "a", "service, as `OWNER/NAME` (default: from "+FileName+")")
+// AddServiceFlag adds --service.
+func AddServiceFlag(c *cobra.Command) {
+	c.Flags().VarP(new(Name), "service", "a", "service, as `TEAM/NAME` (default: from "+FileName+")")
 }
 
-// AddFlags adds --app and --env.
+// AddFlags adds --service and --env.
 func AddFlags(c *cobra.Command) {
-	AddAppFlag(c)
+	AddServiceFlag(c)
 	c.Flags().VarP(new(Name), "env", "e", "`name` of the environment (default dev)")
 }
 
 // AddPluralFlags is AddFlags for a command that works on each of several environments.
 func AddPluralFlags(c *cobra.Command) {
-	AddAppFlag(c)
+	AddServiceFlag(c)
 	c.Flags().VarP(new(Names), "env", "e", "`name` of the environment; can be repeated (default dev)")
 }
 
@@ -133,7 +133,7 @@ func fromVariable(c *cobra.Command, use Use, flag, variable string) string {
 // CONCLAVE_PREVIEW, or else the project file once the user has confirmed it. Of several
 // environments, it returns the first.
 func Select(c *cobra.Command, use Use) (s Selection, err error) {
-	s.Service, _ = c.Flags().GetString("app")
+	s.Service, _ = c.Flags().GetString("service")
 	if named := FlagEnvironments(c); len(named) > 0 {
 		s.Environment = named[0]
 	}

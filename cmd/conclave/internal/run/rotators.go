@@ -27,9 +27,9 @@ Log in as the app that "conclave env schedule --on" names. This command takes th
 rotation steps of that app with the executables in DIRECTORY, or with the
 built-in database rotator. Restart it after adding a script.
 
-Scripts get their variables from the secret MOUNT/OWNER/NAME/ENV.scripts.`,
-		Example: `  conclave rotation serve ./rotators --app web/rotator -e prod
-  conclave rotation serve ./rotators --app web/rotator -e prod --once`,
+Scripts get their variables from the secret MOUNT/TEAM/NAME/ENV.scripts.`,
+		Example: `  conclave rotation serve ./rotators --service web/rotator -e prod
+  conclave rotation serve ./rotators --service web/rotator -e prod --once`,
 		RunE: func(c *cobra.Command, args []string) error {
 			app, err := project.Select(c, project.ToWrite)
 			if err != nil {

@@ -35,7 +35,7 @@ func Command() *cobra.Command {
 		Long: `Run a command with secrets in its environment.
 
 Without --path, --map and --certificate, the command gets the variables of a
-service, with your overrides. The service is --app, or the one in the checkout's
+service, with your overrides. The service is --service, or the one in the checkout's
 .conclave-app.toml. See "conclave env". A variable that is a file is set to the
 path of a private file in memory.
 
@@ -57,7 +57,7 @@ a worker one --group. See "conclave env rollout".
 With --certificate, the command gets a TLS or SSH certificate and its key in
 the --files directory. Both are replaced before the certificate expires.`,
 		Example: `  conclave run -- npm start
-  conclave run --app web/orders --env prod -- ./server
+  conclave run --service web/orders --env prod -- ./server
   conclave run --preview pr-42 --mask --on-change ignore -- ./test.sh
   conclave run --only 'DB_*',SENTRY_DSN -- ./migrate
   conclave run --path secret/app -- ./server --port 8080

@@ -21,20 +21,20 @@ import (
 // read.
 func selectService(c *cobra.Command, o agent.Options) (*project.Selection, error) {
 	if len(o.Paths)+len(o.Mappings)+len(o.Certificates) > 0 {
-		if c.Flags().Changed("app") || c.Flags().Changed("env") {
-			return nil, cli.Usagef("--app and --env cannot be combined with --path, --map or --certificate; add --path MOUNT/OWNER/NAME/ENV/config instead")
+		if c.Flags().Changed("service") || c.Flags().Changed("env") {
+			return nil, cli.Usagef("--service and --env cannot be combined with --path, --map or --certificate; add --path MOUNT/TEAM/NAME/ENV/config instead")
 		}
 		if len(o.Only) > 0 {
 			return nil, cli.Usagef("--only selects variables of a service; with --path, use --map NAME=PATH#FIELD instead")
 		}
 		if c.Flags().Changed("preview") {
-			return nil, cli.Usagef("--preview cannot be combined with --path, --map or --certificate; add --path MOUNT/OWNER/NAME/ENV/previews/PREVIEW instead")
+			return nil, cli.Usagef("--preview cannot be combined with --path, --map or --certificate; add --path MOUNT/TEAM/NAME/ENV/previews/PREVIEW instead")
 		}
 		return nil, nil
 	}
 	s, err := project.Select(c, project.ToRead)
 	if errors.Is(err, project.ErrNoFile) {
-		err = cli.Usagef("no secrets specified: add --path PATH or --app OWNER/NAME, or run `conclave env init OWNER/NAME` in your checkout")
+		err = cli.Usagef("no secrets specified: add --path PATH or --service TEAM/NAME, or run `conclave env init TEAM/NAME` in your checkout")
 	}
 	return &s, err
 }

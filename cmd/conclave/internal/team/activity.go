@@ -1,10 +1,13 @@
 package team
 
 import (
+	"cmp"
+	"os"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/term"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
@@ -21,13 +24,23 @@ func activityCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			table := cli.NewTable("TIME", "BY", "OBJECT", "CHANGE")
-			for _, x := range r.Changes {
-				table.Add(cli.FormatTime(x.Time.AsTime()), x.By, x.Object, x.Detail)
-			}
-			return cli.ShowMessage(c, r, cli.Sections{table.Or(cli.Line("No changes found.")), cli.Line("Not covered: " + cli.Printable(strings.Join(r.NotCovered, " ")))})
+			return cli.ShowMessage(c, r, cli.Sections{activityTable(r).Or(cli.Line("No changes found.")), cli.Line("Not covered: " + cli.Printable(strings.Join(r.NotCovered, " ")))})
 		}),
 	}
 	c.Flags().Var(&since, "since", "list the changes of this `duration` (default 7d)")
 	return c
+}
+
+// activityTable has the console's sentences at a terminal, and the released columns for a script.
+func activityTable(r *conclavev1.TeamActivity) cli.Table {
+	sentences, objects := cli.NewTable("TIME", "BY", "CHANGE"), cli.NewTable("TIME", "BY", "OBJECT", "CHANGE")
+	for _, x := range r.Changes {
+		at := cli.FormatTime(x.Time.AsTime())
+		sentences.Add(at, x.By, cmp.Or(x.GetSentence(), x.Object+": "+x.Detail))
+		objects.Add(at, x.By, x.Object, x.Detail)
+	}
+	if term.IsTerminal(int(os.Stdout.Fd())) {
+		return sentences
+	}
+	return objects
 }

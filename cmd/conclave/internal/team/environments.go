@@ -30,8 +30,8 @@ the admin role in all other environments, and those admins become its admins.`,
 func removeEnvironmentCommand() *cobra.Command {
 	var purge bool
 	c := cli.WithYes(&cobra.Command{
-		Use: "remove TEAM ENV", Short: "Remove an environment with its apps and roles", Args: cli.Positional("TEAM", "ENV"),
-		Long: `Remove an environment with its apps and roles. This requires the admin role in
+		Use: "remove TEAM ENV", Short: "Remove an environment from the team and its services", Args: cli.Positional("TEAM", "ENV"),
+		Long: `Remove an environment from the team and its services. This requires the admin role in
 all environments. It fails while secrets remain, unless you add --purge.`,
 		Example: "  conclave team env remove web qa --purge",
 		RunE: onTeam(func(c *cobra.Command, path string, args []string) error {
@@ -52,7 +52,7 @@ all environments. It fails while secrets remain, unless you add --purge.`,
 			}
 			for i, name := range plan.Secrets {
 				if err := cli.Call(c, "delete", plan.Mount+"/metadata/"+name, new(conclavev1.Nothing), new(conclavev1.Nothing)); err != nil {
-					return fmt.Errorf("stopped at %s after destroying %d of %s, and kept the apps and roles: %w", cli.Printable(name), i, secrets, err)
+					return fmt.Errorf("stopped at %s after destroying %d of %s, and kept the environment: %w", cli.Printable(name), i, secrets, err)
 				}
 			}
 			r, err := remove(false)

@@ -27,6 +27,9 @@ func inviteAndAdd(c *cobra.Command, path string, in *conclavev1.AddTeamMemberReq
 		request.AuthPath, request.Name = method, name
 	}
 	t, err := access.Invite(c, request)
+	if errors.Is(err, client.ErrDenied) && cmp.Or(request.AuthPath, "userpass") == "userpass" {
+		t, err = access.InviteNew(c, request.Name)
+	}
 	switch {
 	case errors.Is(err, client.ErrAlreadyExists):
 		return fmt.Errorf("omit --invite to add a person who has a login: %w", err)

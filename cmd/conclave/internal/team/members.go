@@ -28,12 +28,12 @@ func addCommand() *cobra.Command {
 or METHOD:NAME if several auth methods fit. The person need not have logged in.
 
 A viewer reads secrets. A developer also writes them. An admin also destroys
-and shares them, and manages apps and members.
+and shares them, and manages services, service tokens and members.
 
---app and --ttl limit the role of a viewer or developer. The member's other
+--service and --ttl limit the role of a viewer or developer. The member's other
 roles stay.`,
 		Example: "  conclave team add web bob --role developer --env dev --env staging\n  conclave team add web ldap:engineering --group --role viewer --env dev\n" +
-			"  conclave team add web carl --role developer --env dev --app orders --ttl 14d\n  conclave team add web sam --role developer --env dev --invite",
+			"  conclave team add web carl --role developer --env dev --service orders --ttl 14d\n  conclave team add web sam --role developer --env dev --invite",
 		RunE: onTeam(func(c *cobra.Command, path string, args []string) error {
 			if in.Member = args[1]; in.Role == "" {
 				return cli.Usagef("specify --role viewer, developer or admin")
@@ -41,9 +41,9 @@ roles stay.`,
 			limited := service != "" || c.Flags().Changed("ttl")
 			switch {
 			case limited && len(in.Environments) == 0:
-				return cli.Usagef("--app and --ttl require --env")
+				return cli.Usagef("--service and --ttl require --env")
 			case additive && !limited:
-				return cli.Usagef("--additive requires --app or --ttl")
+				return cli.Usagef("--additive requires --service or --ttl")
 			case c.Flags().Changed("ttl") && time.Duration(ttl) < time.Second:
 				return cli.Usagef("--ttl requires a duration, such as 14d")
 			}
@@ -72,9 +72,9 @@ roles stay.`,
 	c.Flags().StringVar(&in.Role, "role", "", "`role`: viewer, developer or admin")
 	c.Flags().StringSliceVar(&in.Environments, "env", nil, "`environment` of the role; repeatable (default all)")
 	c.Flags().BoolVar(&in.Group, "group", false, "treat NAME as an LDAP or OIDC group")
-	c.Flags().StringVar(&service, "app", "", "limit the role to the service with this `name`")
+	c.Flags().StringVar(&service, "service", "", "limit the role to the service with this `name`")
 	c.Flags().Var(&ttl, "ttl", "let the role expire after this `duration`, such as 14d")
-	c.Flags().BoolVar(&invite, "invite", false, "create the user and print an invitation, like \"conclave auth invite\"")
+	c.Flags().BoolVar(&invite, "invite", false, "create the user and print an invitation")
 	c.Flags().BoolVar(&additive, "additive", false, "make a limited role from before 0.6.0 add to the member's other roles")
 	c.MarkFlagsMutuallyExclusive("invite", "group")
 	return cli.WithYes(c)
@@ -102,7 +102,7 @@ remains. To see the report again later, add --dry-run.`,
 	}
 	c.Flags().StringSliceVar(&in.Environments, "env", nil, "`environment` to leave; repeatable (default all that you manage)")
 	c.Flags().BoolVar(&in.Group, "group", false, "treat NAME as an LDAP or OIDC group")
-	c.Flags().StringVar(&in.Service, "app", "", "remove only the role for the service with this `name`, or with \"*\", the temporary role for all")
+	c.Flags().StringVar(&in.Service, "service", "", "remove only the role for the service with this `name`, or with \"*\", the temporary role for all")
 	c.Flags().BoolVar(&in.DryRun, "dry-run", false, "show the report without changing anything")
 	return c
 }

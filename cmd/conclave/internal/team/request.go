@@ -32,7 +32,7 @@ with "conclave approval approve". The request expires after a day.`,
 	}
 	c.Flags().StringVar(&in.Role, "role", "viewer", "`role`: viewer or developer")
 	c.Flags().StringVar(&in.Environment, "env", "", "`environment` of the role")
-	c.Flags().StringVar(&in.Service, "app", "", "limit the role to the service with this `name`")
+	c.Flags().StringVar(&in.Service, "service", "", "limit the role to the service with this `name`")
 	c.Flags().Var(&ttl, "ttl", "`duration` of the role, at most 24h")
 	c.Flags().StringVar(&in.Reason, "reason", "", "`text` for the admins and the audit log")
 	return c

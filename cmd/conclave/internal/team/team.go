@@ -18,7 +18,7 @@ func Command() *cobra.Command {
 }
 
 // onTeam passes the API path of the team in the first argument. A slash would select another route,
-// and an empty --env or --app all of them.
+// and an empty --env or --service all of them.
 func onTeam(run func(c *cobra.Command, path string, args []string) error) func(*cobra.Command, []string) error {
 	return func(c *cobra.Command, args []string) error {
 		if args[0] == "" || strings.Contains(args[0], "/") {
@@ -27,8 +27,8 @@ func onTeam(run func(c *cobra.Command, path string, args []string) error) func(*
 		if named, err := c.Flags().GetStringSlice("env"); err == nil && c.Flags().Changed("env") && len(named) == 0 {
 			return cli.Usagef("--env requires an environment, such as dev")
 		}
-		if service, _ := c.Flags().GetString("app"); c.Flags().Changed("app") && service == "" {
-			return cli.Usagef("--app requires the name of a service")
+		if service, _ := c.Flags().GetString("service"); c.Flags().Changed("service") && service == "" {
+			return cli.Usagef("--service requires the name of a service")
 		}
 		err := run(c, "sys/teams/"+args[0], args)
 		for sign, feature := range newerFeatures {
@@ -45,11 +45,11 @@ func onTeam(run func(c *cobra.Command, path string, args []string) error) func(*
 var newerFeatures = map[string]string{
 	`/add-environment"`:           "`conclave team env add`",
 	`/remove-environment"`:        "`conclave team env remove`",
-	`/add-limited"`:               "--app and --ttl",
+	`/add-limited"`:               "--service and --ttl",
 	`/requests"`:                  "`conclave team request`",
 	`/activity"`:                  "`conclave team activity`",
 	`unknown field "additive"`:    "--additive",
-	`unknown field "service"`:     "--app",
+	`unknown field "service"`:     "--service",
 	`unknown field "short_lived"`: "--short-lived",
 }
 
@@ -135,7 +135,7 @@ func showCommand() *cobra.Command {
 
 func deleteCommand() *cobra.Command {
 	return cli.WithYes(&cobra.Command{
-		Use: "delete TEAM", Short: "Delete a team's roles, and keep its secrets and apps", Args: cli.Positional("TEAM"), Example: "  conclave team delete web",
+		Use: "delete TEAM", Short: "Delete a team's roles, and keep its secrets and services", Args: cli.Positional("TEAM"), Example: "  conclave team delete web",
 		RunE: onTeam(func(c *cobra.Command, path string, args []string) error {
 			if err := cli.Confirm(c, "This deletes the team %s, and all its members lose their roles.", cli.Printable(args[0])); err != nil {
 				return err
@@ -144,7 +144,7 @@ func deleteCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return cli.ShowMessage(c, t, cli.Linef("Deleted the team %s and its roles. Its apps and the secrets in %s/%s/ remain.", t.Name, t.Mount, t.Name))
+			return cli.ShowMessage(c, t, cli.Linef("Deleted the team %s and its roles. Its services and the secrets in %s/%s/ remain.", t.Name, t.Mount, t.Name))
 		}),
 	})
 }
