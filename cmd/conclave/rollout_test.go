@@ -17,13 +17,13 @@ import (
 // Scripts run this binary as conclave, so their drills get the allowance too.
 func init() { drilltime.Allowance = testsize.Allowance }
 
-// The script in testdata/manual/govern/rollout.after.sh then undoes each step, and tries the
+// The script in testdata/manual/govern/checklist.after.sh then undoes each step, and tries the
 // shortcuts.
 func TestRolloutGuide(t *testing.T) {
 	t.Parallel()
 	receiver := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { _, _ = io.Copy(io.Discard, r.Body) }))
 	t.Cleanup(receiver.Close)
-	after, err := filepath.Abs("testdata/manual/govern/rollout.after.sh")
+	after, err := filepath.Abs("testdata/manual/govern/checklist.after.sh")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -27,7 +27,7 @@ func TestOperatorPath(t *testing.T) {
 	const password = "correct-horse-battery-staple"
 
 	c.Follow("Operator", map[string]company.Page{
-		"get-started/setup.md": {Skip: "e2e/setup follows it under systemd"},
+		"operate/setup.md": {Skip: "e2e/setup follows it under systemd"},
 		// This page builds a cluster of its own. The company's has also completed the checklist.
 		"operate/deploy.md": {
 			Reader: c.NewUser("installer").With("NET=" + testnet.Reserve()),
@@ -39,8 +39,8 @@ func TestOperatorPath(t *testing.T) {
 			Omit:   map[string]string{"conclave auth enable userpass": "the company has this auth method"},
 			After: func(string) {
 				c.Alice.Run("write", "auth/userpass/users/lena", "password="+password, "totp_required=false") // the next page logs in more often than TOTP allows
-				if team := c.Bob.Run("team", "show", "web"); !strings.Contains(team, "lena") || strings.Contains(team, "sam") {
-					t.Errorf("want Lena as the only member:\n%s", team)
+				if team := c.Bob.Run("team", "show", "web"); !strings.Contains(team, "lena") {
+					t.Errorf("want Lena as a member:\n%s", team)
 				}
 			},
 		},

@@ -50,7 +50,7 @@ func TestVaultPath(t *testing.T) {
 	keys := c.Alice.WriteFile("unseal-keys", strings.Join(vault.Keys[:3], "\n")+"\n")
 	c.Lead.Input("PORT=3000").Run("import", "env", "-", company.Prod+"/config")
 
-	c.Follow("Coming from Vault", map[string]company.Page{
+	c.Follow("Vault user", map[string]company.Page{
 		"operate/deploy.md": {Skip: "the company has a cluster, and the operator's path runs this page"},
 		migration: {
 			Reader: c.Alice.With(atVault...).With(importer),

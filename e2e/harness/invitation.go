@@ -25,6 +25,12 @@ var (
 // Passcode returns the current code of a userpass TOTP secret.
 func Passcode(secret string) string { return passcodeAhead(secret, 0) }
 
+// PasscodeOnScreen returns a code for the TOTP key that "conclave login" has shown.
+func PasscodeOnScreen(screen string) string {
+	// The code must outlast two password hashes under load, and a node accepts it 30 s early.
+	return passcodeAhead(totpKey.FindStringSubmatch(screen)[1], 25*time.Second)
+}
+
 func passcodeAhead(secret string, ahead time.Duration) string {
 	key, _ := base32.StdEncoding.WithPadding(base32.NoPadding).DecodeString(secret)
 	return otp.Key{Secret: key, Algorithm: "SHA1", Digits: 6, Period: 30}.Code(time.Now().Add(ahead).Unix() / 30)

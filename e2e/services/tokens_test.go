@@ -22,7 +22,6 @@ import (
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/internal/testsupport/dbtest"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testguide"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
@@ -243,11 +242,4 @@ func TestJobsStartWithoutASecret(t *testing.T) {
 	expect(t, outputOf(machine.With(token("acme:orders")), run), "^hello")
 	expect(t, outputOf(machine.With(token("acme:other")), run), "claim sub")
 	expect(t, outputOf(machine, run), "set CONCLAVE_JWT")
-}
-
-func TestPlatformGuide(t *testing.T) {
-	t.Parallel()
-	c := startTeam(t, "orders")
-	do(c.Lead, "env set --app web/orders --yes PORT=3000"+prod)
-	c.Lead.Shell(strings.Join(testguide.Scripts(testguide.Document(t, "deliver/platforms.md")), "\n"))
 }

@@ -12,7 +12,8 @@ import (
 	"github.com/conclave-secrets/conclave/e2e/harness/hosts"
 )
 
-const debianPackages = "sudo expect oathtool age nftables openssh-client swtpm libtss2-esys-3.0.2-0 libtss2-rc0 libtss2-tcti-swtpm0"
+const debianPackages = "sudo expect oathtool age nftables openssh-client swtpm libtss2-esys-3.0.2-0 libtss2-rc0 libtss2-tcti-swtpm0 " +
+	"gettext-base openssl postgresql"
 
 // office is a network of Debian hosts with the package and the users ada and sam.
 type office struct {
@@ -24,7 +25,7 @@ type office struct {
 }
 
 func newOffice(t *testing.T) *office {
-	debian := hosts.Image(t, strings.Fields(debianPackages), "apt-get install --yes --no-install-recommends $PACKAGES")
+	debian := hosts.Image(t, strings.Fields(debianPackages), "apt-get install --yes --no-install-recommends $PACKAGES; pg_dropcluster --stop 15 main")
 	o := &office{network: hosts.NewNetwork(t)}
 	o.image = o.network.Layer(debian, func(h *hosts.Host) {
 		h.Upload(harness.Package(t), "/run/conclave.deb")

@@ -131,14 +131,20 @@ func (h *Host) stop(signal syscall.Signal) {
 	}
 }
 
+// Command returns the process that runs a Bash script as root, for a caller that needs its streams.
+func (h *Host) Command(ctx context.Context, script string) *exec.Cmd {
+	c := exec.CommandContext(ctx, "nsenter", "--target", strconv.Itoa(h.pid), "--all", "bash", "--norc", "-e", "-o", "pipefail", "-c", "cd; umask 022; "+script)
+	c.Env = []string{"HOME=/root", "LANG=C.UTF-8", "DEBIAN_FRONTEND=noninteractive", "PATH=/usr/local/bin:/usr/sbin:/usr/bin"}
+	return c
+}
+
 func (h *Host) execute(script, input string) (string, error) {
 	if h.pid == 0 {
 		return "", fmt.Errorf("%s is off", h.Name)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Minute)
 	defer cancel()
-	c := exec.CommandContext(ctx, "nsenter", "--target", strconv.Itoa(h.pid), "--all", "bash", "--norc", "-e", "-o", "pipefail", "-c", "cd; umask 022; "+script)
-	c.Env = []string{"HOME=/root", "LANG=C.UTF-8", "DEBIAN_FRONTEND=noninteractive", "PATH=/usr/local/bin:/usr/sbin:/usr/bin"}
+	c := h.Command(ctx, script)
 	c.Stdin, c.WaitDelay = strings.NewReader(input), time.Minute
 	out, err := c.CombinedOutput()
 	if err != nil {

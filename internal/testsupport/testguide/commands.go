@@ -85,9 +85,8 @@ func Scripts(text string) (scripts []string) {
 			scripts = append(scripts, b.Code)
 		default:
 			var script strings.Builder
-			for _, shown := range strings.Split("\n"+b.Code, "\n$ ")[1:] {
-				command := consoleCommand.FindString(shown)
-				script.WriteString(compare(command, shown[len(command):], b.Eventually))
+			for _, s := range b.Steps() {
+				script.WriteString(compare(s, b.Eventually))
 			}
 			scripts = append(scripts, script.String())
 		}
@@ -98,17 +97,51 @@ func Scripts(text string) (scripts []string) {
 // consoleCommand matches a line and the lines that continue it.
 var consoleCommand = regexp.MustCompile(`^(?:.*[\\|]\n)*.*`)
 
-// compare returns a script that runs a command and looks for the lines of output in their order.
-// Three dots stand for any text, and all white space is alike. A command that shows no text must
-// succeed.
-func compare(command, output string, eventually bool) string {
-	pattern := "*"
-	for line := range strings.Lines(output) {
+// Step is a command with the output that the page shows for it.
+type Step struct{ Command, Output string }
+
+// Steps returns the commands of a console block. An sh block is one step.
+func (b CommandBlock) Steps() (all []Step) {
+	if b.Language == "sh" {
+		return []Step{{Command: b.Code}}
+	}
+	for _, shown := range strings.Split("\n"+b.Code, "\n$ ")[1:] {
+		command := consoleCommand.FindString(shown)
+		all = append(all, Step{command, shown[len(command):]})
+	}
+	return all
+}
+
+// fragments returns the texts that the command must print, in their order. Three dots stand for any
+// text, and all white space is alike.
+func (s Step) fragments() (all []string) {
+	for line := range strings.Lines(s.Output) {
 		for part := range strings.SplitSeq(line, "...") {
 			if words := strings.Fields(part); len(words) > 0 {
-				pattern += quote(strings.Join(words, " ")) + "*"
+				all = append(all, strings.Join(words, " "))
 			}
 		}
+	}
+	return all
+}
+
+// Matches reports whether a command has printed what the page shows.
+func (s Step) Matches(printed string) bool {
+	rest, found := strings.Join(strings.Fields(printed), " "), true
+	for _, fragment := range s.fragments() {
+		if _, rest, found = strings.Cut(rest, fragment); !found {
+			break
+		}
+	}
+	return found
+}
+
+// compare returns a script that runs a command and looks for the fragments of its output. A command
+// that shows no text must succeed.
+func compare(s Step, eventually bool) string {
+	command, output, pattern := s.Command, s.Output, "*"
+	for _, fragment := range s.fragments() {
+		pattern += quote(fragment) + "*"
 	}
 	if pattern == "*" && eventually {
 		return fmt.Sprintf("deadline=$((SECONDS + 60))\nuntil { %s\n}; do ((SECONDS < deadline)) || exit 1; sleep 0.2; done\n", command)

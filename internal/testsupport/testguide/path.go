@@ -6,10 +6,10 @@ import (
 	"testing"
 )
 
-// Path returns the pages that the index lists for a reader, such as "Developer", in their order.
+// Path returns the pages that the index lists for a reader, such as "Operator", in their order.
 func Path(t testing.TB, reader string) (pages []string) {
 	t.Helper()
-	_, section, _ := strings.Cut(Document(t, "README.md"), "\n### "+reader+"\n")
+	_, section, _ := strings.Cut(Document(t, "README.md"), "\n## "+reader+"\n")
 	section, _, _ = strings.Cut(section, "\n#")
 	for _, link := range regexp.MustCompile(`\]\(([^)#]+)`).FindAllStringSubmatch(section, -1) {
 		pages = append(pages, link[1])

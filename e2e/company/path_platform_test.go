@@ -11,7 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testsupport/testguide"
 )
 
-func TestDeveloperPath(t *testing.T) {
+func TestPlatformPath(t *testing.T) {
 	t.Parallel()
 	c := company.Start(t)
 	c.Alice.Run("team", "create", "web", "--admin", "lead")
@@ -23,17 +23,8 @@ func TestDeveloperPath(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(memory) })
 
-	c.Follow("Developer", map[string]company.Page{
-		"get-started/install.md": {Reader: c.Developer},
-		"secrets/variables.md": {
-			Reader: c.Developer,
-			Others: map[string]*company.User{"conclave env init web/common": c.Lead, "conclave app create web/orders-copy": c.Lead},
-			After: func(string) {
-				contains(t, c.Lead.Run("run", "--", "printenv", "PORT", "LOG_LEVEL", "SENTRY_DSN"), "3000\ndebug\nexample\n")
-				contains(t, c.Lead.Run("env", "get", "PORT", "--env", "prod"), "3000")
-			},
-		},
-		"get-started/onboard.md": {
+	c.Follow("Platform engineer", map[string]company.Page{
+		"reference/apps.md": {
 			Reader: c.Lead,
 			Others: map[string]*company.User{"conclave auth enable": c.Alice},
 			// The company has payments/billing already. In web, the lead has only the admin role.
@@ -45,6 +36,7 @@ func TestDeveloperPath(t *testing.T) {
 				c.Developer.Denied("app", "credential", "web/invoices", "--env", "prod", "--out", "token")
 			},
 		},
+		"deliver/rollouts.md": {Skip: "e2e/rollouts runs its commands with real servers"},
 		"deliver/run.md": {
 			Reader:  c.Developer,
 			Replace: []string{"/dev/shm/app", memory + "/dev/shm/app"},
