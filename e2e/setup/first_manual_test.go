@@ -84,6 +84,12 @@ func TestFirstManual(t *testing.T) {
 				t.Errorf("the first password gets: %s", out)
 			}
 		},
+		"Grant temporary access": func() { // the previous section says how to replace a lost invitation
+			out := r.terminal("ada").run("conclave team remove web carl >/dev/null; conclave team add web carl --role viewer --env dev --invite >/dev/null")
+			if strings.Contains(out, "credentials") || !strings.Contains(out, "'conclave login'") {
+				t.Errorf("a person who never had a login gets: %s", out)
+			}
+		},
 		"Reset a login": func() { r.terminal("sam").run("! conclave env get PORT") },
 	}
 	pages := testguide.Path(t, "First steps")

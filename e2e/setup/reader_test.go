@@ -75,27 +75,32 @@ func (r *reader) enter(name string, step testguide.Step, keepsRunning bool) {
 		line := output[strings.LastIndex(output, "\n")+1:]
 		if answer, isKnown := r.answer(step, line, output); isKnown && len(output)-len(line) >= answered {
 			answered = len(output)
-			x.press(answer + "\n")
+			x.press(answer)
 		}
 		return keepsRunning && step.Matches(output)
 	})
 	r.seen += output
 	r.t.Logf("%s$ %s\n%s", name, command, secretInOutput.ReplaceAllString(output, "[secret]"))
-	if !step.Matches(output) || succeeded == showsFailure.MatchString(step.Output) {
+	shown, _, isInterrupted := strings.Cut(step.Output, "^C") // a hidden prompt has no echo
+	step.Output = shown
+	if !step.Matches(output) || !isInterrupted && succeeded == showsFailure.MatchString(shown) {
 		r.t.Errorf("the command above (succeeded: %t) differs from the page, which shows:%s", succeeded, step.Output)
 	}
 }
 
 var secretInOutput = regexp.MustCompile(`cv-\w+\.[\w.-]{40,}|conclave-g\d-\S+|(?s:Add this key.*secret=\w+)|(\n  \w{4}(-\w{4}){3})+`)
 
-// answer says yes only where the page does.
+// answer returns the keys to press. It says yes or presses Ctrl-C only where the page does.
 func (r *reader) answer(step testguide.Step, line, output string) (answer string, isKnown bool) {
 	if strings.HasSuffix(line, "[y/N] ") {
-		return map[bool]string{true: "y", false: "n"}[strings.Contains(step.Output, "[y/N] y")], true
+		return map[bool]string{true: "y\n", false: "n\n"}[strings.Contains(step.Output, "[y/N] y")], true
+	}
+	if line != "" && strings.Contains(step.Output, "\n"+line+"^C") {
+		return "\x03", true
 	}
 	for question, answer := range r.answers {
 		if regexp.MustCompile(question).MatchString(line) {
-			return answer(output), true
+			return answer(output) + "\n", true
 		}
 	}
 	return "", false

@@ -67,7 +67,7 @@ func InviteNew(c *cobra.Command, name string) (*conclavev1.EnrollmentToken, erro
 func explainInvitation(c *cobra.Command, t *conclavev1.EnrollmentToken) {
 	cli.Spinner.Stop()
 	name, login := cli.Printable(t.Name), "conclave login"
-	if t.Invitee.GetReplace() {
+	if t.Invitee.GetReplace() && !t.Invitee.GetForTeam() { // InviteNew replaces only an unused invitation
 		c.PrintErrf("Any present credentials of %s keep working until the invitation is accepted.\n", name)
 		revoke := "token revoke --path " + advice.Quote("auth/"+t.Invitee.GetAuthPath()+"/users/"+t.Name)
 		c.PrintErrf("If a computer was lost, run '%s' now, and revoke its certificates.\n", cli.Printable(cli.CommandLine(c, revoke)))

@@ -39,7 +39,7 @@ func Text(v *conclavev1.VariableChanges) string {
 		line("Note: %s", note)
 	}
 	if n := v.View.GetRunning(); n > 0 {
-		line("Programs that use this environment and have not signed off: %d", n)
+		line("Programs that may be running with this environment: %d", n)
 	}
 	if forecast := v.View.GetRollout(); forecast != "" {
 		line("%s", forecast)
