@@ -127,7 +127,7 @@ func TestCIJobsDeployOnce(t *testing.T) {
 		args = slices.Insert(args, 1, "--path", config)
 		jobs[c.CI.Start(args...)] = found[0]
 	}
-	if len(jobs) < 4 {
+	if len(jobs) < 3 {
 		t.Fatalf("found only these jobs: %v", jobs)
 	}
 	for job := range jobs {

@@ -44,7 +44,8 @@ type site struct {
 func TestFirstManual(t *testing.T) {
 	t.Parallel()
 	var s site
-	if password := rand.Text(); testsize.Short() {
+	password := rand.Text()
+	if testsize.Short() {
 		s = localSite(t, password)
 	} else {
 		s = debianSite(t, password)

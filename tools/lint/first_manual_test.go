@@ -63,7 +63,8 @@ func TestPagesThatMessagesNameExist(t *testing.T) {
 				continue
 			}
 			text, err := os.ReadFile(filepath.Join(root(t), m[1]))
-			if err != nil || m[2] != "" && !hasAnchor(t, m[1], m[2]) || !strings.Contains(string(text), m[3]) {
+			hasTitle := err == nil && strings.Contains(string(text), m[3])
+			if !hasTitle || m[2] != "" && !hasAnchor(t, m[1], m[2]) {
 				t.Errorf("a message names %s, which does not exist", m[0])
 			}
 		}
