@@ -282,6 +282,28 @@ func TestALostTurnGivesNoVerdict(t *testing.T) {
 	})
 }
 
+// Turns without a verdict on a released version counted against the next version.
+func TestANewVersionBeginsWithoutAPause(t *testing.T) {
+	withPrograms(t, []string{"web"}, func(f *fleet) {
+		f.change("POOL", "20")
+		f.programs[0].finish(turn.Passed)
+		f.settle()
+		late := &program{f, "late", 1, &conclavev1.ProgramReport{Takes: turn.Restart, Command: "web"}}
+		f.programs = append(f.programs, late)
+		for range 3 {
+			f.Advance(time.Minute)
+			late.ask()
+			late.finish(turn.Undecided)
+			f.settle()
+		}
+		f.change("POOL", "30")
+		f.wantState(turn.Running)
+		if len(f.granted()) != 1 {
+			f.Error("no program has a turn")
+		}
+	})
+}
+
 // A stopped rotation waited for a person, although a worker had verified its value.
 func TestAStoppedRotationIsRetried(t *testing.T) {
 	withPrograms(t, nil, func(f *fleet) {

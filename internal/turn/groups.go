@@ -184,7 +184,7 @@ func (f *Fleet) release(g *Group, members []*Program) (advanced Versions) {
 // track records what has happened to the versions that a group lacks.
 func (f *Fleet) track(g *Group, members []*Program) {
 	lacking := f.successors(g.Released)
-	if len(g.Trying) > 0 && !slices.Equal(g.Trying, lacking) {
+	if hasTried := len(g.Trying) > 0 || g.Undecided > 0; hasTried && !slices.Equal(g.Trying, lacking) {
 		g.FirstPass, g.Undecided, g.PausedUntil = 0, 0, f.Now.Unix()
 		g.Trying = slices.DeleteFunc(slices.Clone(lacking), func(v Version) bool { return g.Trying.Of(v.Secret) == 0 })
 	}
