@@ -180,6 +180,15 @@ func TestANamedProgramIsRestoredAfterALateExit(t *testing.T) {
 	}
 }
 
+// stopLast stops the last program of a group. A report is computed for each request, so it does not
+// show that the leader's job has stored the group, and then its end. A retry stores them itself.
+func (s *shop) stopLast(p *process) {
+	s.t.Helper()
+	s.env("rollout", "--retry")
+	p.stop()
+	s.expect(0, "No program", envArgs("rollout", "--retry")...)
+}
+
 // A deployment that replaces all programs at once gave an untested value to each of them.
 func TestTheFirstStartOfAGroupTakesATurn(t *testing.T) {
 	t.Parallel()
@@ -191,8 +200,7 @@ func TestTheFirstStartOfAGroupTakesATurn(t *testing.T) {
 	}{{"20", []string{"20", "20", "20"}}, {"abc", []string{"20", "20", "abc 20"}}} {
 		old := start()
 		s.awaitRollout("1 of 1 programs run .*check passed")
-		old.stop()
-		s.awaitRollout("No program")
+		s.stopLast(old)
 		s.env("set", "POOL="+c.value)
 		programs := []*process{start(), start(), start()}
 		var got []string
@@ -271,8 +279,7 @@ func TestAStartGetsTheStartupTimeOfItsGroup(t *testing.T) {
 	awaitText(t, restarted.log, "started with 20")
 	s.awaitRollout("1 of 1 programs run with version 2")
 
-	restarted.stop()
-	s.awaitRollout("No program")
+	s.stopLast(restarted)
 	s.env("set", "POOL=30")
 	scaled := start()
 	awaitText(t, scaled.log, "started with 20")
