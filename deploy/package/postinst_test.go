@@ -1,10 +1,11 @@
 package package_test
 
 import (
-	"os"
 	"os/exec"
 	"path/filepath"
 	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/testsupport/testfile"
 )
 
 // When the directory for archives was that of another machine, which lets nobody change its owner,
@@ -21,7 +22,7 @@ func TestPostinstNeverFailsAnUpgrade(t *testing.T) {
 			if name == "systemctl" && fails == name {
 				code = `$([ "$1" = is-active ] && echo 0 || echo 1)`
 			}
-			if err := os.WriteFile(filepath.Join(commands, name), []byte("#!/bin/sh\nexit "+code+"\n"), 0o700); err != nil { //nolint:gosec // a program
+			if err := testfile.Write(filepath.Join(commands, name), []byte("#!/bin/sh\nexit "+code+"\n"), 0o700); err != nil {
 				t.Fatal(err)
 			}
 		}

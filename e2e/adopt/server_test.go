@@ -17,6 +17,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/e2e/harness/company"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testfile"
 )
 
 // Numeric IDs without accounts.
@@ -83,7 +84,7 @@ func (s *server) at(name string) string { return filepath.Join(s.root, name) }
 
 func (s *server) write(name, text string, owner int, mode fs.FileMode) {
 	name = s.at(name)
-	must(s.t, os.MkdirAll(filepath.Dir(name), 0o755), os.WriteFile(name, []byte(text), mode), os.Chmod(name, mode), os.Chown(name, owner, owner))
+	must(s.t, os.MkdirAll(filepath.Dir(name), 0o755), testfile.Write(name, []byte(text), mode), os.Chmod(name, mode), os.Chown(name, owner, owner))
 }
 
 // as runs a shell command as a user.

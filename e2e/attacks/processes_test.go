@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testfile"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
@@ -173,7 +174,7 @@ listen {
   telemetry = "` + address + `:8213"
 }
 `
-	if err := errors.Join(err, os.Chmod(dir, 0o755), os.WriteFile(binary, b, 0o755), os.WriteFile(config, []byte(text), 0o644),
+	if err := errors.Join(err, os.Chmod(dir, 0o755), testfile.Write(binary, b, 0o755), os.WriteFile(config, []byte(text), 0o644),
 		os.Mkdir(data, 0o700), os.Chown(data, uid, uid)); err != nil {
 		t.Fatal(err)
 	}

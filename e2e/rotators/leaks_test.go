@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/e2e/harness/company"
 	"github.com/conclave-secrets/conclave/e2e/harness/issuers"
 	"github.com/conclave-secrets/conclave/internal/testsupport/dbtest"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testfile"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
@@ -81,7 +82,7 @@ func TestOnlyAProofClosesALeak(t *testing.T) {
 	pg, ssh, c := dbtest.PostgreSQL(t), issuers.SSH(t), startIncident(t)
 	db, lazy, repository := accountURL(pg), t.TempDir(), t.TempDir()
 	write := func(path, text string) {
-		if err := os.WriteFile(path, []byte(text), 0o700); err != nil {
+		if err := testfile.Write(path, []byte(text), 0o700); err != nil {
 			t.Fatal(err)
 		}
 	}

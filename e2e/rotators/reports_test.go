@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/e2e/harness/company"
 	"github.com/conclave-secrets/conclave/e2e/harness/issuers"
 	"github.com/conclave-secrets/conclave/internal/testsupport/dbtest"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testfile"
 	"github.com/conclave-secrets/conclave/rotator"
 	"github.com/conclave-secrets/conclave/rotator/script"
 )
@@ -48,7 +49,7 @@ func TestAnUnrevokedKeyStaysInReports(t *testing.T) {
 	s := startShop(t, 1)
 	keys, scripts := t.TempDir(), t.TempDir()
 	for name, text := range map[string]string{filepath.Join(keys, s.first): "", filepath.Join(scripts, "files"): fileIssuer} {
-		if err := os.WriteFile(name, []byte(text), 0o700); err != nil {
+		if err := testfile.Write(name, []byte(text), 0o700); err != nil {
 			t.Fatal(err)
 		}
 	}

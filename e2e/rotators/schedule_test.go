@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/e2e/harness/company"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testfile"
 )
 
 // fileIssuer accepts the values that name a file in the directory of its argument "keys".
@@ -31,7 +32,7 @@ func TestAdminNeedsNoOperator(t *testing.T) {
 	c.Lead.Run("write", "sys/services/web/shop", "environments=prod")
 	keys, scripts := t.TempDir(), t.TempDir()
 	for name, text := range map[string]string{filepath.Join(keys, "first"): "", filepath.Join(scripts, "files"): fileIssuer} {
-		if err := os.WriteFile(name, []byte(text), 0o700); err != nil {
+		if err := testfile.Write(name, []byte(text), 0o700); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/hosts"
 	"github.com/conclave-secrets/conclave/internal/testsupport/dbtest"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testfile"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testguide"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
@@ -142,7 +143,7 @@ func (s site) answers(r *reader) map[string]func(output string) string {
 func localSite(t *testing.T, password string) site {
 	m, pg, root := newMachine(t), dbtest.PostgreSQL(t), t.TempDir()
 	pg.Exec("CREATE ROLE shop LOGIN PASSWORD '"+password+"'", "CREATE DATABASE shop OWNER shop")
-	m.must(os.WriteFile(root+"/program", []byte(shopServer), 0o700))
+	m.must(testfile.Write(root+"/program", []byte(shopServer), 0o700))
 	functions := map[string]string{
 		"server": `sudo() { [[ $1 == dpkg ]] || "$@" --timeout 2m --config ` + m.node.ConfigFile() + "; }",
 		"web1": `sudo() { "$@"; }

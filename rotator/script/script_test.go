@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/conclave-secrets/conclave/internal/testsupport/testfile"
 	"github.com/conclave-secrets/conclave/rotator"
 )
 
@@ -28,7 +29,7 @@ func must(t *testing.T, err error) {
 
 func shell(t *testing.T, body string) *Script {
 	file := filepath.Join(t.TempDir(), "a script")
-	must(t, os.WriteFile(file, []byte("#!/bin/sh\n"+body), 0o700))
+	must(t, testfile.Write(file, []byte("#!/bin/sh\n"+body), 0o700))
 	s, err := Open(file, io.Discard)
 	must(t, err)
 	return s

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/testsupport/testfile"
 )
 
 // testFile returns a file of tests that can use the packages os and testsize.
@@ -52,7 +54,7 @@ func write(t *testing.T, name, text string) {
 	if err := os.MkdirAll(filepath.Dir(name), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(name, []byte(text), 0o700); err != nil {
+	if err := testfile.Write(name, []byte(text), 0o700); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -14,7 +14,6 @@ package company
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -22,6 +21,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/audit/sink/sinktest"
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testfile"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testidp"
 )
 
@@ -168,7 +168,7 @@ func (c *Company) secure() {
 
 func (c *Company) write(path, content string) string {
 	c.t.Helper()
-	if err := os.WriteFile(path, []byte(content), 0o700); err != nil {
+	if err := testfile.Write(path, []byte(content), 0o700); err != nil {
 		c.t.Fatal(err)
 	}
 	return path
