@@ -5,6 +5,7 @@ package teamyear
 import (
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"net/http"
 	"path"
 	"slices"
@@ -24,8 +25,14 @@ var names = []string{"API_KEY", "ALERTS", "DATABASE_URL"}
 
 func (y *year) number() value { return value{text: fmt.Sprint(1000 + y.random.IntN(9000))} }
 
+// randomKey returns a key that always looks generated. Reports declare other keys inside a text as
+// a gap, which the models do not have.
+func randomKey(random *rand.Rand) string {
+	return fmt.Sprintf("sampling0a0%013x", random.Uint64()>>12)
+}
+
 func (y *year) key() value {
-	text := fmt.Sprintf("sampling%016x", y.random.Uint64())
+	text := randomKey(y.random)
 	return value{text: text, credential: text}
 }
 

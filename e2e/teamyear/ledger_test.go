@@ -210,7 +210,7 @@ func (y *ledgerYear) newName(kind string) string {
 	return fmt.Sprintf("%s%04d", kind, y.names)
 }
 
-func (y *ledgerYear) newKey() string { return fmt.Sprintf("sampling%016x", y.random.Uint64()) }
+func (y *ledgerYear) newKey() string { return randomKey(y.random) }
 
 // keyIn returns the credential in a value, which can have text around it.
 func keyIn(value string) string { return cmp.Or(keyForm.FindString(value), value) }
