@@ -180,7 +180,8 @@ func debianSite(t *testing.T, password string) site {
 	o := newOffice(t)
 	n1, web1, db := o.addServer("n1"), o.add("web1"), o.add("db")
 	n1.Run("dpkg --purge conclave")
-	n1.Upload(harness.Package(t), "/home/ada/conclave_0_all.deb")
+	n1.Upload(harness.Package(t), "/srv/conclave_0_all.deb")
+	n1.Run("mv /srv/conclave_0_all.deb ~ada")
 	web1.Write("/srv/shop/server", shopServer)
 	web1.Run("chmod 755 /srv/shop/server")
 	db.Run(fmt.Sprintf(`pg_createcluster 15 main -o listen_addresses='*'
