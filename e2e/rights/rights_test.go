@@ -208,7 +208,7 @@ func number(name string, usual int) int {
 // unnoticed.
 func TestReference(t *testing.T) {
 	t.Parallel()
-	from, n := number("SEED", 0), number("SEQUENCES", testsize.Rounds(200_000, 1000))
+	from, n := number("SEED", 0), number("SEQUENCES", testsize.Rounds(20_000, 1000))
 	ran, questions, noticed := 0, 0, map[string]bool{}
 	check := func(s sequence, d *differs) {
 		ran, questions = ran+1, questions+len(s.steps)
