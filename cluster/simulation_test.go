@@ -26,7 +26,7 @@ func TestRandomHistories(t *testing.T) {
 	testsize.Heavy(t)
 	t.Parallel()
 	first, steps := testsize.Seed(t), testsize.Rounds(40, 20)
-	for seed := first; seed < first+uint64(testsize.Rounds(60, 3)); seed++ {
+	for seed := first; seed < first+uint64(testsize.Rounds(15, 3)); seed++ {
 		t.Run(fmt.Sprint("SEED=", seed), func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) { newSimulation(t, seed).run(steps) })

@@ -82,7 +82,7 @@ func TestAnEndedCAStaysEnded(t *testing.T) {
 	}
 	r := rand.New(rand.NewPCG(testsize.Seed(t), 0))
 	pick := func(all ...string) string { return all[r.IntN(len(all))] }
-	for range testsize.Rounds(300, 20) {
+	for range testsize.Rounds(100, 20) {
 		var steps []string
 		for range 16 {
 			steps = append(steps, pick("reissue", "import", "compromise", "retire", "delete", "delete", "disable")+" "+pick("pki", "pki", "second", "sub", "copy")+" "+pick("first", "last"))

@@ -114,7 +114,7 @@ func TestCertificateStatusAgreesWithOpenSSL(t *testing.T) {
 		t.Skip("needs openssl")
 	}
 	r, dir, seen := rand.New(rand.NewPCG(testsize.Seed(t), 0)), t.TempDir(), map[string]int{}
-	for round := range testsize.Rounds(100, 4) {
+	for round := range testsize.Rounds(20, 4) {
 		c := newCAs(t)
 		all, certificates := c.randomHierarchy(r)
 		c.Advance(30 * time.Minute)

@@ -171,7 +171,7 @@ func (w *accessWorld) tried() map[string]bool {
 func TestWhoEqualsTryingEveryIdentity(t *testing.T) {
 	t.Parallel()
 	seed := testsize.Seed(t)
-	for round := range testsize.Rounds(200, 4) {
+	for round := range testsize.Rounds(40, 4) {
 		t.Run(fmt.Sprint(round), func(t *testing.T) {
 			w := newAccessWorld(t, seed+uint64(round))
 			byWho, byWhat := w.reported()

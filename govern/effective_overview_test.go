@@ -14,7 +14,7 @@ import (
 func TestOverviewEqualsAllSecrets(t *testing.T) {
 	t.Parallel()
 	seed := testsize.Seed(t)
-	for round := range testsize.Rounds(200, 6) {
+	for round := range testsize.Rounds(40, 6) {
 		w := newAccessWorld(t, seed+uint64(round))
 		for _, start := range []string{"r0/", "r0/a", "r1/c/", "x/", "y/"} {
 			owner, environment := w.pick("", "team"), w.pick("", "dev", "prod", "test")

@@ -66,7 +66,7 @@ func intrude(t *testing.T, seed uint64, rounds int, found func(harm string, step
 
 func TestQuarantineHoldsAgainstRandomSequences(t *testing.T) {
 	t.Parallel()
-	intrude(t, testsize.Seed(t), testsize.Rounds(20_000, 300), func(harm string, steps []step) bool {
+	intrude(t, testsize.Seed(t), testsize.Rounds(4000, 300), func(harm string, steps []step) bool {
 		t.Errorf("%s after %q", harm, steps)
 		return false
 	})

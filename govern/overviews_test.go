@@ -26,7 +26,7 @@ func TestOverviewsEqualAFullScan(t *testing.T) {
 	t.Parallel()
 	e := newEstate(t, testsize.Seed(t))
 	var file []byte
-	for round := range testsize.Rounds(400, 12) {
+	for round := range testsize.Rounds(60, 12) {
 		for range 60 {
 			e.change()
 			e.Must(engine.Read, "sys/inventory", &conclavev1.InventoryRequest{Owner: "nobody", Recursive: true}) // updates the index

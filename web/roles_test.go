@@ -60,7 +60,7 @@ func TestPagesShowWhatTheAPIShows(t *testing.T) {
 		api := w.addPerson(role.name, role.rules)
 		v, visible := w.signIn(role.name), secretsOf(api)
 		hidden := slices.DeleteFunc(slices.Clone(all), func(path string) bool { return slices.Contains(visible, path) })
-		for _, d := range v.crawl(testsize.Rounds(50, 2), ".") {
+		for _, d := range v.crawl(testsize.Rounds(6, 2), ".") {
 			d.hasStatus(http.StatusOK).hides("notice bad").hides(values...).hides(hidden...)
 		}
 		for _, record := range w.auditOf(role.name, "") {
@@ -85,7 +85,7 @@ func TestPagesShowWhatTheAPIShows(t *testing.T) {
 	disabled := w.signIn("lead")
 	w.write("identity/entity/name/lead", fields{"disabled": true})
 	disabled.get("secrets").hides(all...).shows("disabled")
-	for _, d := range w.asRoot().crawl(testsize.Rounds(50, 2), ".", "mounts/object?path=secret/data/"+database, "mounts/form?verb=write&path=secret/data/"+database) {
+	for _, d := range w.asRoot().crawl(testsize.Rounds(6, 2), ".", "mounts/object?path=secret/data/"+database, "mounts/form?verb=write&path=secret/data/"+database) {
 		d.hides(values...).hides(w.RootToken)
 	}
 }

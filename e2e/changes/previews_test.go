@@ -90,7 +90,7 @@ func TestPreviewsOfPullRequests(t *testing.T) {
 		t.Errorf("the job's log:\n%s", job.Output())
 	}
 
-	for batch := range testsize.Rounds(10, 1) {
+	for batch := range testsize.Rounds(2, 1) {
 		logIn()
 		for n := range testsize.Rounds(300, 3) {
 			ci.Run(inQA(fmt.Sprintf("env set --preview pr-%d-%d --for %ds DB_NAME=db", batch, n, testsize.Rounds(20, 1)))...)

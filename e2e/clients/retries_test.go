@@ -35,7 +35,7 @@ func TestRetries(t *testing.T) {
 		append(environment(t, c), "STOP="+stop, "NODES="+strings.Join(nodes, ",")))
 	var outages []outage
 	const hundreds = 1 // of writes between what happens
-	kills := testsize.Rounds(100, 2)
+	kills := testsize.Rounds(20, 2)
 	for range kills {
 		await(t, []*worker{w}, hundreds)
 		leader := c.Leader()

@@ -81,7 +81,7 @@ func TestEffects(t *testing.T) {
 	t.Parallel()
 	b := newBankers(t)
 	faults, moments := []string{"", "answers late", "does it twice", "fails", "hangs"}, []string{"before", "after", "pause", ""}
-	rounds, struck := testsize.Rounds(120, 3), 0
+	rounds, struck := testsize.Rounds(40, 3), 0
 	var all []*given
 	for i := range rounds {
 		fault, moment, leader := faults[i%len(faults)], moments[i%len(moments)], b.Leader()

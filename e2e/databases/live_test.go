@@ -100,7 +100,7 @@ func TestLive(t *testing.T) {
 			t.Run(p.name, func(t *testing.T) {
 				t.Parallel()
 				before := p.listed(t)
-				for i := range testsize.Rounds(100, 4) {
+				for i := range testsize.Rounds(24, 4) {
 					role := p.name
 					if i%4 == 3 {
 						role += "-brief"

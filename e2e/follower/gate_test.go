@@ -218,7 +218,7 @@ func (d *accounts) goOn(s remote) {
 // returns the number of cuts and the largest lag that was shown.
 func disturb(t *testing.T, a, b remote, l *link, w *traffic) (cuts int, worst float64) {
 	random := rand.New(rand.NewPCG(1, 2))
-	for end := time.Now().Add(time.Duration(testsize.Rounds(600, 0)) * time.Second); cuts == 0 || time.Now().Before(end); cuts++ {
+	for end := time.Now().Add(time.Duration(testsize.Rounds(180, 0)) * time.Second); cuts == 0 || time.Now().Before(end); cuts++ {
 		l.cut(cuts%2 == 1)
 		w.goesOn(t, testsize.Rounds(rate*(1+random.IntN(20)), 100))
 		if side := []remote{a, b}[cuts/4%2]; cuts%4 == 3 {

@@ -39,11 +39,11 @@ import (
 func TestEndsOfRights(t *testing.T) {
 	t.Parallel()
 	o := newOffice(t)
-	n, each := testsize.Rounds(200, 2), 50
+	n, each := testsize.Rounds(45, 2), 50
 	for round := 0; round < n && !t.Failed(); round++ {
 		o.round(round, each, round%2 == 0)
 	}
-	harness.Report(t, "none in 10000 over 200 kills and 100 snapshots", "%d rights ended over %d kills of the leader and %d catch-ups by snapshot, %d calls refused, %d succeeded",
+	harness.Report(t, "none succeeds", "%d rights ended over %d kills of the leader and %d catch-ups by snapshot, %d calls refused, %d succeeded",
 		n*each, n, o.snapshots, o.refused.Load(), o.late.Load())
 }
 

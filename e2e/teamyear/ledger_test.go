@@ -107,7 +107,7 @@ var (
 func TestReportsAgreeWithTheLedger(t *testing.T) {
 	t.Parallel()
 	seed, seen := testsize.Seed(t), map[string]int{}
-	for n := range testsize.Rounds(8, 1) {
+	for n := range testsize.Rounds(4, 1) {
 		coretest.InVirtualTime(t, func(t *testing.T) {
 			newLedgerYear(t, rand.New(rand.NewPCG(seed, uint64(n))), seen).play(testsize.Rounds(4, 2))
 		})

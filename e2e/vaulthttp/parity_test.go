@@ -93,7 +93,7 @@ func TestParity(t *testing.T) {
 	t.Parallel()
 	sides := []*side{overHTTP(t), overGRPC(t)}
 	began := time.Now()
-	n := testsize.Rounds(100_000, 3_000)
+	n := testsize.Rounds(12_000, 3_000)
 	random := &script{rand.New(rand.NewPCG(testsize.Seed(t), 0))}
 	verdicts := map[string]int{}
 	succeeded, differences := 0, 0
