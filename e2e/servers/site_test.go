@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	app       = " --app web/shop --env prod"
+	app       = " --service web/shop --env prod"
 	agent     = "conclave-agent@web.shop.prod"
 	askShop   = "curl -fsS -m 20 localhost:8080"
 	adoptShop = "/srv/shop --unit shop --check '" + askShop + "' --yes"
