@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/internal/testsupport/dbtest"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 func TestAccountChangesItsPassword(t *testing.T) {
@@ -81,5 +82,18 @@ func TestSeveralPluginsAreNamed(t *testing.T) {
 	a := Account{Kind: "mysql", Host: s.Host, Port: strconv.Itoa(s.Port), User: "shop"}
 	if _, err := a.LogIn(t.Context(), "older"); errors.Is(err, ErrRejected) || !strings.Contains(fmt.Sprint(err), "several authentication plugins") {
 		t.Errorf("a password that only the second plugin accepts: %v", err)
+	}
+}
+
+// For an unknown account, MySQL 8.4 imitates a random plugin, which may not be loaded.
+func TestMySQLHasNoRouteToAnUnknownAccount(t *testing.T) {
+	testsize.FullOnly(t, "it needs MySQL")
+	t.Parallel()
+	s := dbtest.MySQL(t)
+	for n := range 60 {
+		a := Account{Kind: "mysql", Host: s.Host, Port: strconv.Itoa(s.Port), User: fmt.Sprint("unknown", n)}
+		if _, err := a.logInByPassword(t.Context(), []string{rand.Text()}); !isClosed(err) {
+			t.Errorf("%s: %v", a.User, err)
+		}
 	}
 }
