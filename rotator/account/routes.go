@@ -53,8 +53,8 @@ func isClosed(err error) bool {
 	if e, ok := errors.AsType[*net.OpError](err); ok {
 		return e.Op == "dial"
 	}
-	// An unknown host, a locked account, a server that requires TLS, or a plugin that is not loaded,
-	// which MySQL 8.4 also reports at random for an unknown account.
+	// An unknown host, a locked account, a server that requires TLS, or a plugin that is not
+	// loaded, which MySQL 8.4 also reports at random for an unknown account.
 	return errors.Is(err, ErrRejected) || hasNumber(err, 1130, 3118, 4151, 3159, 1524)
 }
 
