@@ -198,8 +198,10 @@ func TestPlaceholdersRaiseNoAlarm(t *testing.T) {
 
 func isExpectedFinding(rule, value, placeholder string) bool {
 	switch rule {
-	case "kubernetes-secret-yaml": // this rule of gitleaks reports encoded and decoded data alike
-		return true
+	case "kubernetes-secret-yaml": // this rule of gitleaks also reports the decoded line
+		if strings.Contains("password: "+placeholder, value) {
+			return true
+		}
 	case "database-dsn": // the password follows the last colon, as the manual says
 		return strings.HasSuffix(placeholder, ":"+value)
 	}
