@@ -21,18 +21,14 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/testsupport/dbtest"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testnet"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
-// minioServer starts a real store, if the machine has one: `micromamba create -p DIR -c conda-forge
-// minio-server`, with DIR/bin on the PATH.
 func minioServer(t *testing.T) (endpoint string) {
-	binary, err := exec.LookPath("minio")
-	if err != nil {
-		t.Skip("there is no minio on the PATH; conda-forge has it as minio-server")
-	}
+	binary := dbtest.CondaProgram(t, "minio", "minio-server", "minio")
 	address := testnet.Reserve() + ".1:9000"
 	c := exec.Command(binary, "server", "--quiet", "--address", address, "--console-address", "127.0.0.1:0", filepath.Join(t.TempDir(), "data"))
 	c.Env = append(os.Environ(), "MINIO_ROOT_USER=operator", "MINIO_ROOT_PASSWORD=operator-password", "MINIO_UPDATE=off", "MINIO_BROWSER=off", "MINIO_CALLHOME_ENABLE=off", "HOME="+t.TempDir())
