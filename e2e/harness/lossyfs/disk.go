@@ -73,15 +73,24 @@ func Mount(dir string) (*Disk, error) {
 
 func (d *Disk) mount() error {
 	forever := time.Hour // no change comes from elsewhere, so the kernel may remember
-	server, err := fs.Mount(d.dir, &node{disk: d, inode: d.root}, &fs.Options{
+	options := &fs.Options{
 		MountOptions: fuse.MountOptions{
 			FsName: "lossyfs", Name: "lossyfs", DirectMount: true, DisableXAttrs: true,
 			ExplicitDataCacheControl: true, MaxWrite: 1 << 20,
 		},
 		EntryTimeout: &forever, AttrTimeout: &forever,
 		RootStableAttr: &fs.StableAttr{Ino: d.root.Number},
-	})
+	}
+	server, err := fuse.NewServer(fs.NewNodeFS(&node{disk: d, inode: d.root}, options), d.dir, &options.MountOptions)
 	if err != nil {
+		return fmt.Errorf("mount a lossy disk: %w", err)
+	}
+	go server.Serve()
+	// WaitMount opens a file of the disk without O_CLOEXEC. A program that inherited it would keep
+	// the disk busy. NewServer stays outside the lock, because it can start fusermount.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
+	if err := server.WaitMount(); err != nil {
 		return fmt.Errorf("mount a lossy disk: %w", err)
 	}
 	d.server = server

@@ -12,6 +12,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strconv"
+	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -52,6 +54,28 @@ func syncDir(t *testing.T, dir string) {
 	must(t, err)
 	must(t, f.Sync())
 	must(t, f.Close())
+}
+
+// A program that inherits a file of the disk keeps it busy for as long as it runs.
+func TestProgramsThatStartDuringAMountInheritNoFile(t *testing.T) {
+	d, dir := mount(t)
+	var mounting atomic.Bool
+	var starter sync.WaitGroup
+	defer starter.Wait()
+	mounting.Store(true)
+	defer mounting.Store(false)
+	starter.Go(func() {
+		for mounting.Load() {
+			files, err := exec.Command("ls", "-l", "/proc/self/fd").Output()
+			if err != nil || bytes.Contains(files, []byte(dir)) {
+				t.Errorf("a program has these files: %v\n%s", err, files)
+				return
+			}
+		}
+	})
+	for range 200 {
+		must(t, d.LosePower(nil))
+	}
 }
 
 // TestMain is also the program that uses the database: it must not be the process that serves the
