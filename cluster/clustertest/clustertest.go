@@ -143,7 +143,8 @@ func (c *Cluster) Leader() (leader *Node) {
 			if n.done == nil || !n.IsLeader() {
 				continue
 			}
-			ctx, cancel := context.WithTimeout(c.t.Context(), time.Second)
+			// A read waits for the one before it, and each takes over a round trip of up to 500 ms.
+			ctx, cancel := context.WithTimeout(c.t.Context(), 3*time.Second)
 			b, err := n.ReadIndex(ctx)
 			cancel()
 			if err == nil && b.Leader == n.ID {
