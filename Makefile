@@ -109,11 +109,13 @@ generated: ## check that the Go code of the API is current
 	  test "$$(sums api)" = "$$(sums bin/.generated)" && cmp -s $(DESCRIPTIONS) bin/.generated/descriptions.tsv || { echo 'The generated code in api/ is out of date; run make generate, and delete the code of removed .proto files.'; exit 1; }
 
 # The fuzzer of Go sometimes reports the end of its own time as a failure, in a line without a file.
+# By default it minimizes each new input for up to a minute, which can use all of TIME.
 fuzz: ## run each fuzz target for TIME (default 10s)
-	@for p in $$(grep -rl --include='*_test.go' '^func Fuzz' . | xargs -n1 dirname | sort -u); do \
+	@failed=; for p in $$(grep -rl --include='*_test.go' '^func Fuzz' . | xargs -n1 dirname | sort -u); do \
 	  for f in $$(grep -ho '^func Fuzz[A-Za-z0-9_]*' $$p/*_test.go | cut -c6-); do \
-	    echo "$$p $$f"; out=$$($(GO) test -run '^$$' -fuzz "^$$f\$$" -fuzztime $${TIME:-10s} $$p 2>&1); code=$$?; printf '%s\n' "$$out"; \
-	    [ $$code = 0 ] || printf '%s\n' "$$out" | grep -qx ' *context deadline exceeded' || exit 1; done; done
+	    echo "$$p $$f"; out=$$($(GO) test -run '^$$' -fuzz "^$$f\$$" -fuzztime $${TIME:-10s} -fuzzminimizetime 10x $$p 2>&1); code=$$?; printf '%s\n' "$$out"; \
+	    [ $$code = 0 ] || printf '%s\n' "$$out" | grep -qx ' *context deadline exceeded' || failed="$$failed $$p.$$f"; done; done; \
+	test -z "$$failed" || { echo "Failed:$$failed"; exit 1; }
 
 demo-datacenters: ## run three sites with real delays on this machine, and lose one (Linux, root)
 	@cd e2e/sites && CONCLAVE_TEST_LEVEL=soak $(GO) test -tags accept -count=1 -run '^TestDemo$$'
