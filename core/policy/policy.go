@@ -87,6 +87,9 @@ func Parse(name string, text []byte) (*Policy, error) {
 		return nil, fault.New(fault.Invalid, "policy %q, %s", name, strings.Join(r.mistakes, "; ")).
 			WithCode(fault.PolicyInvalid, "line", strconv.Itoa(r.firstLine))
 	}
+	if line := lineOfReplacement(value{items: items}); line > 0 {
+		r.policy.Warnings = append(r.policy.Warnings, Warning{line, EncodingAdvice})
+	}
 	return r.policy, nil
 }
 

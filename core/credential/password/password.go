@@ -4,6 +4,9 @@ package password
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
+	"unicode/utf8"
 
 	"google.golang.org/protobuf/proto"
 
@@ -66,6 +69,9 @@ func writePasswordPolicy(_ context.Context, call *engine.Call, in *conclavev1.Pa
 	}
 	if err != nil {
 		return nil, err
+	}
+	if slices.ContainsFunc(rules.Charsets, func(c password.Charset) bool { return strings.ContainsRune(c.Characters, utf8.RuneError) }) {
+		call.Warn("%s", policy.EncodingAdvice)
 	}
 	return new(conclavev1.Nothing), state.Write(state.Whole(call.Tx), passwordsPrefix+call.Path, in, 0)
 }
