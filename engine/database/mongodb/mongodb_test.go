@@ -117,10 +117,12 @@ func TestResponsesAreBounded(t *testing.T) {
 
 func FuzzSettings(f *testing.F) {
 	f.Add("mongodb://{{username}}:{{password}}@a:1,b/shop?tls=true", `{"w": 2}`, `{"roles": [{"role": "read"}]}`)
+	f.Add("mongodb://ö", "", "")
 	f.Fuzz(func(t *testing.T, url, concern, creation string) {
 		s := &driver.Settings{URL: url, Fields: map[string]string{"write_concern": concern}, Creation: []string{creation}}
 		if d, err := details(s); err == nil {
-			if _, err := parse(&driver.Settings{URL: d.URL.String()}); err != nil {
+			// String would percent-encode a host that is not ASCII, which connection_url does not allow.
+			if _, err := parse(&driver.Settings{URL: d.URL.Scheme + "://" + d.URL.Host + d.URL.RequestURI()}); err != nil {
 				t.Errorf("%s: %v", &d.URL, err)
 			}
 		}
