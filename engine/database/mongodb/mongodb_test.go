@@ -121,7 +121,8 @@ func FuzzSettings(f *testing.F) {
 	f.Fuzz(func(t *testing.T, url, concern, creation string) {
 		s := &driver.Settings{URL: url, Fields: map[string]string{"write_concern": concern}, Creation: []string{creation}}
 		if d, err := details(s); err == nil {
-			// String would percent-encode a host that is not ASCII, which connection_url does not allow.
+			// String would percent-encode a host that is not ASCII, which connection_url does not
+			// allow.
 			if _, err := parse(&driver.Settings{URL: d.URL.Scheme + "://" + d.URL.Host + d.URL.RequestURI()}); err != nil {
 				t.Errorf("%s: %v", &d.URL, err)
 			}
