@@ -106,15 +106,12 @@ func sendOlderSnapshot(w *world) {
 	w.awaitHealth()
 }
 
-// A former leader installed a snapshot, and restarted before it had discarded its uncommitted
-// entries. It then rejected all new entries, and got the same snapshot forever.
-func restartWithUncommittedTail(w *world) {
-	w.plan.sizes = map[string]int64{"snapshot threshold": 1, "snapshot interval": int64(100 * time.Millisecond), "trailing entries": 0}
-	c := w.buildSmall()
-	defer w.weather.beginOutage()()
+// leaveUncommittedTail kills all nodes, and returns a former leader whose log has uncommitted
+// entries beyond the new leader's snapshot.
+func leaveUncommittedTail(w *world, c *cluster) (former *node) {
 	w.insist("write", c.leader.probe)
 	time.Sleep(time.Second) // a node keeps its log back to the snapshot before the last
-	former := c.leader
+	former = c.leader
 	var repairs []func()
 	for _, n := range c.followers() {
 		repairs = append(repairs, w.network.drop(link{former.ip, n.ip}), w.network.drop(link{n.ip, former.ip}))
@@ -124,11 +121,44 @@ func restartWithUncommittedTail(w *world) {
 	time.Sleep(time.Second)
 	c.each((*node).kill)
 	all(repairs)()
+	return former
+}
+
+// A former leader installed a snapshot, and restarted before it had discarded its uncommitted
+// entries. It then rejected all new entries, and got the same snapshot forever.
+func restartWithUncommittedTail(w *world) {
+	w.plan.sizes = map[string]int64{"snapshot threshold": 1, "snapshot interval": int64(100 * time.Millisecond), "trailing entries": 0}
+	c := w.buildSmall()
+	defer w.weather.beginOutage()()
+	former := leaveUncommittedTail(w, c)
 	clear(w.plan.sizes) // no later snapshot may hide the fault
 	c.each((*node).start)
 	w.await(w.working, trigger{transition: "snapshot installed", node: former})
 	former.kill()
 	former.start()
+	w.awaitHealth()
+}
+
+// A former leader completed its own snapshot after it had installed a newer one, and so kept its
+// uncommitted entries. The gate took them for the snapshot's, and acknowledged each repetition.
+func overtakeOwnSnapshotWithTail(w *world) {
+	w.plan.sizes = map[string]int64{"snapshot threshold": 1, "snapshot interval": int64(100 * time.Millisecond), "trailing entries": 0}
+	c := w.buildSmall()
+	defer w.weather.beginOutage()()
+	former := leaveUncommittedTail(w, c)
+	clear(w.plan.sizes) // no later snapshot of the leader may hide the fault
+	for _, n := range c.nodes() {
+		if n != former {
+			n.start()
+		}
+	}
+	time.Sleep(time.Second)
+	w.plan.sizes = map[string]int64{"snapshot threshold": 1, "snapshot interval": int64(time.Second), "trailing entries": 1000}
+	former.start()
+	w.await(w.working, trigger{transition: "snapshot installation", node: former})
+	former.device.delay = time.Second // its own snapshot begins meanwhile
+	w.await(w.working, trigger{transition: "snapshot installed", node: former})
+	former.device.delay = 0
 	w.awaitHealth()
 }
 

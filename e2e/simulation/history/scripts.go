@@ -136,14 +136,15 @@ var scripts = map[string]func(*world){
 		}
 	},
 
-	"removed leader":    removeLeaderBeforeColdStart,
-	"lost response":     loseResponseAfterSnapshot,
-	"own snapshot":      overtakeOwnSnapshot,
-	"slow sync":         syncSlowlyAfterSnapshot,
-	"older snapshot":    sendOlderSnapshot,
-	"uncommitted tail":  restartWithUncommittedTail,
-	"slow disks":        slowDownAllDisks,
-	"failed audit sync": restartAfterFailedAuditSync,
+	"removed leader":        removeLeaderBeforeColdStart,
+	"lost response":         loseResponseAfterSnapshot,
+	"own snapshot and tail": overtakeOwnSnapshotWithTail,
+	"own snapshot":          overtakeOwnSnapshot,
+	"slow sync":             syncSlowlyAfterSnapshot,
+	"older snapshot":        sendOlderSnapshot,
+	"uncommitted tail":      restartWithUncommittedTail,
+	"slow disks":            slowDownAllDisks,
+	"failed audit sync":     restartAfterFailedAuditSync,
 }
 
 func (w *world) buildSmall() *cluster {
