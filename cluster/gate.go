@@ -139,7 +139,8 @@ func (g *gate) HasCommitted(index, term uint64) bool {
 	}
 	committed := max(g.node.appliedIndex(), g.inst.CommitIndex())
 	var entry raft.Log
-	if index == committed && g.node.store.GetLog(index, &entry) == nil && entry.Term != term && !inject.Off("snapshot-over-tail") {
+	hasOtherEntry := index == committed && g.node.store.GetLog(index, &entry) == nil && entry.Term != term
+	if hasOtherEntry && !inject.Off("snapshot-over-tail") {
 		return false
 	}
 	return index <= committed && !inject.Off("older-snapshot")
