@@ -130,20 +130,9 @@ func (g *gate) AdmitSnapshot(peer string, req *raft.InstallSnapshotRequest) erro
 	return nil
 }
 
-// HasCommitted implements wire.Gate. Raft forgets an installed snapshot if an older one of its own
-// is completed afterward, and must then install it again. Its log then ends before the snapshot, or
-// has an uncommitted entry at that index, which tailDiverges sees only after an installation.
-func (g *gate) HasCommitted(index, term uint64) bool {
-	if index > g.inst.LastIndex() && !inject.Off("forgotten-snapshot") {
-		return false
-	}
-	committed := max(g.node.appliedIndex(), g.inst.CommitIndex())
-	var entry raft.Log
-	hasOtherEntry := index == committed && g.node.store.GetLog(index, &entry) == nil && entry.Term != term
-	if hasOtherEntry && !inject.Off("snapshot-over-tail") {
-		return false
-	}
-	return index <= committed && !inject.Off("older-snapshot")
+// HasCommitted implements wire.Gate.
+func (g *gate) HasCommitted(index uint64) bool {
+	return index <= max(g.node.appliedIndex(), g.inst.CommitIndex()) && !inject.Off("older-snapshot")
 }
 
 // rejectUnlessDeposed leaves a leader of an earlier term to Raft, which rejects it. Only such a

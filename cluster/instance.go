@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"log/slog"
 	"strconv"
 	"sync"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/conclave-secrets/conclave/cluster/store"
 	"github.com/conclave-secrets/conclave/cluster/wire"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/inject"
@@ -58,14 +58,17 @@ func (inst *instance) leads() uint64 {
 // again what the state has already seen.
 type applier struct {
 	*fsm.FSM
-	installed chan struct{} // 1: a snapshot from the leader has replaced the state
-	volume    volume
-	outcomes  *outcomes
-	position  *appliedFile
+	store    *store.Store
+	volume   volume
+	outcomes *outcomes
+	position *appliedFile
 	// resumed is closed once the state has what an earlier process had applied.
 	resumed <-chan struct{}
 	// ahead is set while Raft sends entries that the state already has.
 	ahead bool
+	// persisting is a lock for ownSnapshot. Restore holds it to increase restores.
+	persisting chan struct{}
+	restores   uint64
 }
 
 // ApplyBatch implements raft.BatchingFSM.
@@ -87,42 +90,13 @@ func (a *applier) ApplyBatch(logs []*raft.Log) []any {
 	return results
 }
 
-// Snapshot implements raft.FSM. Raft would give a state that is ahead of it too low an index.
-func (a *applier) Snapshot() (raft.FSMSnapshot, error) {
-	if a.ahead {
-		return nil, raft.ErrNothingNewToSnapshot
-	}
-	inject.Reached("taking a snapshot")
-	return a.FSM.Snapshot()
-}
-
-// Restore implements raft.FSM. The state never goes back: ApplyBatch would skip entries by the
-// index of the former state, which stays published for a moment.
-func (a *applier) Restore(snapshot io.ReadCloser) error {
-	offered := a.Prepared()
-	if offered != nil && offered.Index() < a.State().Index() && !inject.Off("older-snapshot") {
-		a.ahead = true // it has advanced since the gate saw the snapshot
-		return nil
-	}
-	a.outcomes.restored()
-	err := a.FSM.Restore(snapshot)
-	if err == nil {
-		a.ahead = false
-	}
-	select {
-	case a.installed <- struct{}{}:
-	default:
-	}
-	return err
-}
-
 // begin starts Raft.
 func (n *Node) begin() (*instance, error) {
 	log, resumed := raftLogger(n.log), make(chan struct{})
 	inst := &instance{
 		id: raft.ServerID(n.cfg.ID), log: n.log,
 		state: &applier{
-			FSM: n.cfg.FSM, installed: make(chan struct{}, 1), volume: volume{step: cmp.Or(n.cfg.logBytes, logBytes) / volumeMarks},
+			FSM: n.cfg.FSM, store: n.store, persisting: make(chan struct{}, 1), volume: volume{step: cmp.Or(n.cfg.logBytes, logBytes) / volumeMarks},
 			outcomes: &n.outcomes, position: n.applied, resumed: resumed,
 		},
 	}
@@ -155,10 +129,6 @@ func (n *Node) begin() (*instance, error) {
 	if err != nil {
 		n.end(inst)
 		return nil, err
-	}
-	select {
-	case <-inst.state.installed: // it was our own
-	default:
 	}
 	inst.began = time.Now()
 	n.instance.Store(inst)
@@ -243,11 +213,6 @@ func (n *Node) end(inst *instance) {
 // runInstance runs Raft until ctx ends or only a new instance helps; then it returns what has to be
 // done between the two.
 func (n *Node) runInstance(ctx context.Context, inst *instance) (mend func() error) {
-	// The last process may have ended right after an installation, which Raft does not see again.
-	if n.tailDiverges(inst) && !inject.Off("tail-at-start") {
-		return func() error { return n.dropLog(inst) }
-	}
-	var look <-chan time.Time
 	if n.current || inject.Off("sole-voter-waits") {
 		n.standAlone(ctx, inst)
 	}
@@ -263,18 +228,8 @@ func (n *Node) runInstance(ctx context.Context, inst *instance) (mend func() err
 		select {
 		case <-ctx.Done():
 		case <-inst.LeaderCh():
-		case <-inst.state.installed:
-			if look == nil {
-				look = time.After(beat) // Raft is done with it by then
-			}
 		case r := <-n.recoveries:
 			return func() error { return n.recover(r) }
-		case <-look:
-			look = nil
-			if n.tailDiverges(inst) {
-				inject.Reached("Raft restart after a snapshot")
-				return func() error { return n.dropLog(inst) }
-			}
 		}
 	}
 	return nil

@@ -11,49 +11,14 @@ import (
 	"github.com/conclave-secrets/conclave/internal/inject"
 )
 
-// tailDiverges reports whether hashicorp/raft#697 has caught this node: entries that no majority
-// ever had survive the snapshot that should replace them. Raft then refuses every new entry, and
-// the leader sends the snapshot again, for ever.
-//
-// The entry at the index of the snapshot tells: if it is of another term than the snapshot, then it
-// and all that follow it were never committed, and the log may go. Otherwise the log may hold what
-// was acknowledged, and stays.
-func (n *Node) tailDiverges(inst *instance) bool {
-	if inject.Off("divergent-tail") {
-		return false
-	}
-	snapshot := inst.loadedSnapshot()
-	if snapshot.Index < n.applied.entry().Index { // the snapshot would not replace all that was applied
-		return false
-	}
-	var entry raft.Log
-	return n.store.GetLog(snapshot.Index, &entry) == nil && entry.Term != snapshot.Term
-}
-
-// dropLog deletes the log after Raft has ended. The snapshot has all of it that was committed.
-func (n *Node) dropLog(ended *instance) error {
-	if !n.tailDiverges(ended) { // a leader has replaced the entries in the meantime
-		return nil
-	}
-	n.log.Warn("the log ends in uncommitted entries; discarding it")
-	first, err := n.store.FirstIndex()
-	if err != nil {
-		return err
-	}
-	last, err := n.store.LastIndex()
-	if err != nil {
-		return err
-	}
-	return n.store.DeleteRange(first, last)
-}
-
 // matchSnapshot removes the part of a request that the node has only in its snapshot, and so is
 // committed. A leader repeats entries after a lost response, and refers to an earlier entry while
-// it syncs those that it has sent ahead. Raft would look for that part in the log and reject the
-// request, and the leader would send its snapshot again and again.
+// it syncs those that it has sent ahead. Raft would look for that part in the log, or compare it
+// with an entry that discardOtherLog has deleted, and reject the request. The leader would then
+// send its snapshot again and again.
 func (g *gate) matchSnapshot(req *raft.AppendEntriesRequest) {
 	end := req.PrevLogEntry + uint64(len(req.Entries))
-	if isHeartbeat := end == 0; isHeartbeat || req.PrevLogEntry >= g.inst.LastIndex() {
+	if isHeartbeat := end == 0; isHeartbeat || req.PrevLogEntry > g.inst.LastIndex() {
 		return
 	}
 	if g.node.store.GetLog(req.PrevLogEntry, new(raft.Log)) == nil || inject.Off("entries-after-snapshot") {

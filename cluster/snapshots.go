@@ -60,8 +60,15 @@ func (s *snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.damaged[id] = true
+		return nil, nil, err
 	}
-	return meta, r, err
+	return meta, openSnapshot{r, EntryID{Index: meta.Index, Term: meta.Term}}, nil
+}
+
+// openSnapshot tells Restore where a snapshot ends.
+type openSnapshot struct {
+	io.ReadCloser
+	end EntryID
 }
 
 // since returns how many snapshots are at an index or later.

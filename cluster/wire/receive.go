@@ -72,7 +72,7 @@ func (t *Transport) take(
 		return nil, err
 	}
 	inject.Reached("snapshot received", req.LastLogIndex)
-	if t.options.Gate.HasCommitted(req.LastLogIndex, req.LastLogTerm) { // Raft would go back to its state and configuration
+	if t.options.Gate.HasCommitted(req.LastLogIndex) { // Raft would go back to its state and configuration
 		return &raft.InstallSnapshotResponse{Term: req.Term, Success: true}, nil
 	}
 	if _, err := spool.Seek(0, io.SeekStart); err != nil {

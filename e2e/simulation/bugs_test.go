@@ -54,10 +54,9 @@ func TestKnownFaults(t *testing.T) {
 		{"removed leader", "sealed-successor", "progress"},
 		{"lost response", "entries-after-snapshot", "progress"},
 		{"slow sync", "entries-after-snapshot", "progress"},
-		{"own snapshot", "forgotten-snapshot", "progress"},
-		{"own snapshot and tail", "snapshot-over-tail", "progress"},
+		{"own snapshot and tail", "divergent-tail", "progress"},
 		{"older snapshot", "older-snapshot", "state machine"},
-		{"uncommitted tail", "tail-at-start,snapshot-over-tail", "progress"}, // either suffices; the first spares a transfer
+		{"uncommitted tail", "divergent-tail", "progress"},
 		{"slow disks", "fast-quorum", "progress"},
 		{"failed audit sync", "evict-logs", "G5"},
 	})

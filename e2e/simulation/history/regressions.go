@@ -70,25 +70,6 @@ func syncSlowlyAfterSnapshot(w *world) {
 	}
 }
 
-// A follower with a slow disk completed its own snapshot after it had installed a newer one. Raft
-// then needed the newer one again, but the gate acknowledged it without passing it on.
-func overtakeOwnSnapshot(w *world) {
-	w.plan.sizes = map[string]int64{"snapshot threshold": 3, "snapshot interval": int64(50 * time.Millisecond), "trailing entries": 1}
-	c := w.buildSmall()
-	n := c.followers()[0]
-	for range 20 {
-		n.device.delay = w.between(100*time.Millisecond, 600*time.Millisecond)
-		for range 8 + w.below(24) {
-			w.writeRegister(c.leader, registerNames[0])
-			time.Sleep(30 * time.Millisecond)
-		}
-		time.Sleep(w.between(0, time.Second))
-		n.device.delay = 0
-		time.Sleep(2 * time.Second)
-	}
-	w.awaitHealth()
-}
-
 // A follower applied entries while its responses were delayed, and then got an older snapshot. It
 // skipped those entries afterward, and lost their writes once it led.
 func sendOlderSnapshot(w *world) {
@@ -139,8 +120,8 @@ func restartWithUncommittedTail(w *world) {
 	w.awaitHealth()
 }
 
-// A former leader completed its own snapshot after it had installed a newer one, and so kept its
-// uncommitted entries. The gate took them for the snapshot's, and acknowledged each repetition.
+// A former leader began its own snapshot during the installation of a newer one, and kept its
+// uncommitted entries.
 func overtakeOwnSnapshotWithTail(w *world) {
 	w.plan.sizes = map[string]int64{"snapshot threshold": 1, "snapshot interval": int64(100 * time.Millisecond), "trailing entries": 0}
 	c := w.buildSmall()

@@ -139,7 +139,6 @@ var scripts = map[string]func(*world){
 	"removed leader":        removeLeaderBeforeColdStart,
 	"lost response":         loseResponseAfterSnapshot,
 	"own snapshot and tail": overtakeOwnSnapshotWithTail,
-	"own snapshot":          overtakeOwnSnapshot,
 	"slow sync":             syncSlowlyAfterSnapshot,
 	"older snapshot":        sendOlderSnapshot,
 	"uncommitted tail":      restartWithUncommittedTail,
