@@ -92,15 +92,8 @@ func testData(t *testing.T, r release) {
 		s.unseal(f.Shares)
 	}
 	n.AwaitReady()
-	if r.systems { // the release was read after its background deliveries had resumed
-		testwait.Eventually(t, func() error {
-			_, sinks := s.do(request{Method: http.MethodGet, Path: "sys/audit-sinks"})
-			_, webhook := s.do(request{Method: http.MethodGet, Path: "sys/webhooks/late"})
-			if dig(sinks, "data.sinks.0.nodes.0") == nil || dig(webhook, "data.failure") == "" {
-				return fmt.Errorf("deliveries have not resumed: %v, %v", sinks, webhook)
-			}
-			return nil
-		})
+	if r.systems {
+		s.awaitJobs()
 	}
 	corrected := append(r.corrections(t), replayed...)
 	for _, want := range f.Read {
@@ -111,6 +104,26 @@ func testData(t *testing.T, r release) {
 	f.checkKinds(r, s)
 	f.use(r, s)
 	t.Logf("%d answers are as they were", len(f.Read)+len(f.Used))
+}
+
+// awaitJobs waits for the background work that the release had done when it was read. A node is
+// ready before that.
+func (s *site) awaitJobs() {
+	s.Helper()
+	for path, text := range map[string]string{
+		"sys/audit-sinks":     `"nodes":[{`,
+		"sys/webhooks/late":   "responded with status 503",
+		"sys/rotation/report": "keys responded with status 503",
+		"sys/alarms":          "has emergency access",
+	} {
+		testwait.Eventually(s, func() error {
+			_, body := s.do(request{Method: http.MethodGet, Path: path})
+			if got := encode(s, body); !strings.Contains(got, text) {
+				return fmt.Errorf("%s lacks %q: %.2000s", path, text, got)
+			}
+			return nil
+		})
+	}
 }
 
 // use repeats uses.txt at some nodes in turn, and compares the responses with those of the release.
