@@ -21,10 +21,25 @@ import (
 func TestDivergentTailIsDropped(t *testing.T) {
 	testsize.Heavy(t)
 	t.Parallel()
-	for name, overhang := range map[string]int{"ends before the snapshot": -3, "ends with the snapshot": 0, "ends after the snapshot": 3} {
+	for name, test := range map[string]struct {
+		overhang int
+		restarts bool
+	}{
+		"ends before the snapshot":             {-3, false},
+		"ends with the snapshot":               {0, false},
+		"ends after the snapshot":              {3, false},
+		"ends before the snapshot, at startup": {-3, true},
+		"ends with the snapshot, at startup":   {0, true},
+		"ends after the snapshot, at startup":  {3, true},
+	} {
 		t.Run(name, func(t *testing.T) {
 			inVirtualTime(t, func(t *testing.T) {
-				c, former := withDivergentTail(t, overhang)
+				c, former := withDivergentTail(t, test.overhang)
+				if test.restarts { // as after a crash during the installation, or one by an earlier version
+					c.Kill(former)
+					c.CopySnapshots(c.Leader(), former)
+					c.Start(former)
+				}
 				c.Write(put("x", "1"))
 				c.Net.Heal()
 				c.Net.Delay(wiretest.Lane{}, time.Millisecond) // or endless retries would stop virtual time
@@ -69,9 +84,7 @@ func withDivergentTail(t *testing.T, overhang int) (c *clustertest.Cluster, form
 
 	leader, snapshot := c.Leader(), lastIndex(t, former)-overhang
 	for lastIndex(t, leader) < snapshot {
-		if err := leader.Barrier(); err != nil {
-			t.Fatal(err)
-		}
+		c.Write(put("x", "0")) // a snapshot that ends in a barrier would be installed a second time
 	}
 	<-time.After(time.Second) // the follower learns the commit index
 	for _, n := range c.Nodes {

@@ -44,6 +44,14 @@ func (c *Cluster) StartCopy(b Backup) *Node {
 	return n
 }
 
+// CopySnapshots gives a stopped node the snapshots of another, and leaves its log as it is.
+func (c *Cluster) CopySnapshots(from, to *Node) {
+	c.t.Helper()
+	if err := os.CopyFS(filepath.Join(to.dir, "snapshots"), os.DirFS(filepath.Join(from.dir, "snapshots"))); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
 func (c *Cluster) copyDir(from string) string {
 	c.t.Helper()
 	to := filepath.Join(c.t.TempDir(), "raft")
