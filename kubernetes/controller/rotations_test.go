@@ -122,8 +122,8 @@ func TestTheControllerRotates(t *testing.T) {
 
 	// The resource is deleted and created again, and Kubernetes deletes its Secret.
 	s.set(resourcePath, nil)
+	await("restarting") // until then, the worker could create the Secret again, and the stand-in collects no garbage
 	s.set(secretPath, nil)
-	await("restarting")
 	s.create(resourcePath, object{"path": "secret/" + s.app + "/config"})
 	s.replacePods(2, "second", "again")
 	s.awaitCondition(resourcePath, "RolledOut=False", "waiting for Job")
