@@ -33,9 +33,9 @@ var releases = []release{
 	{commit: "197258b", format: 1, rejection: "run the newer version"},
 	{commit: "5b0ef9c", format: 2, rejection: "install version", host: "127.255.0.1"},
 	{commit: "36c3223b", format: 3, rejection: "supports formats up to 3: install version", host: "127.255.0.2", systems: true},
-	{commit: harness.Release04, format: 4, rejection: "supports formats up to 4: install version", host: "127.255.0.3", systems: true},
-	{commit: harness.Release05, format: 5, rejection: "supports formats up to 5: install version", host: "127.255.0.4", systems: true},
-	{commit: harness.NewestRelease, format: 6, rejection: "supports formats up to 6: install version", host: "127.255.0.5", systems: true},
+	{commit: "0a475844", format: 4, rejection: "supports formats up to 4: install version", host: "127.255.0.3", systems: true},
+	{commit: "500d2d18", format: 5, rejection: "supports formats up to 5: install version", host: "127.255.0.4", systems: true},
+	{commit: "1f66a7ac", format: 6, rejection: "supports formats up to 6: install version", host: "127.255.0.5", systems: true},
 }
 
 func newest() release { return releases[len(releases)-1] }

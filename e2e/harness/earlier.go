@@ -14,7 +14,7 @@ import (
 )
 
 // NewestRelease is the commit of the newest release. Short tests build no other release.
-const NewestRelease = "1f66a7ac"
+const NewestRelease = "b89d4306"
 
 // Release05 is the commit of 0.5.0, the last release without overlap, rollouts and shared sets.
 const Release05 = "500d2d18"

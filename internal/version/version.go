@@ -11,7 +11,7 @@ import (
 )
 
 // Number is the version of this source tree. The script deploy/package/common.sh reads this line.
-const Number = "0.7.0-dev"
+const Number = "0.8.0-dev"
 
 const module = "github.com/conclave-secrets/conclave"
 
