@@ -36,6 +36,7 @@ var releases = []release{
 	{commit: "0a475844", format: 4, rejection: "supports formats up to 4: install version", host: "127.255.0.3", systems: true},
 	{commit: "500d2d18", format: 5, rejection: "supports formats up to 5: install version", host: "127.255.0.4", systems: true},
 	{commit: "1f66a7ac", format: 6, rejection: "supports formats up to 6: install version", host: "127.255.0.5", systems: true},
+	{commit: "b89d4306", format: 7, host: "127.255.0.6", systems: true},
 }
 
 func newest() release { return releases[len(releases)-1] }
@@ -76,13 +77,22 @@ func (r release) directory(t testing.TB) string {
 	return dir
 }
 
-// lines returns the lines of a script of all releases up to this one. $TESTDATA becomes the
-// directory that a line is from.
+// lines returns the lines of a script of all releases up to this one.
 func (r release) lines(t testing.TB, name string) (all []string) {
-	for _, earlier := range releases[:slices.Index(releases, r)+1] {
-		for _, line := range readLines(t, earlier.file(name)) {
-			all = append(all, strings.ReplaceAll(line, "$TESTDATA", earlier.directory(t)))
-		}
+	for _, file := range r.files(name) {
+		all = append(all, readScript(t, file)...)
+	}
+	return all
+}
+
+// readScript returns the lines of a script, in which $TESTDATA becomes its directory.
+func readScript(t testing.TB, file string) (all []string) {
+	dir, err := filepath.Abs(filepath.Dir(file))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, line := range readLines(t, file) {
+		all = append(all, strings.ReplaceAll(line, "$TESTDATA", dir))
 	}
 	return all
 }
