@@ -9,7 +9,6 @@ import (
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/state"
-	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -107,8 +106,7 @@ func (s *slots) put(slot string) {
 // reach a leader, and must then find the answer of the next one.
 func (c *call) borrowSlot() (release func()) {
 	r := c.request
-	v, ok := state.From(c.core.cfg.FSM.State())
-	if !r.isFirstSend() || !ok || !v.Supports(engine.FeatureResponseSlots) {
+	if !r.isFirstSend() {
 		return func() {}
 	}
 	r.slot = c.core.slots.take()

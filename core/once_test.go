@@ -55,21 +55,15 @@ func TestEdgeWritesAddNoAnswerRecords(t *testing.T) {
 	if err := s.HasBelow("core/answers/", 0); err != nil {
 		t.Errorf("at the leader: %v", err)
 	}
-	forward := func(records int) {
-		t.Helper()
-		for range 5 {
-			if err := atFollower(s, edgeWrite(s), deliver); err != nil {
-				t.Fatal(err)
-			}
-		}
-		if err := s.HasBelow("core/answers/", records); err != nil {
-			t.Errorf("at a follower: %v", err)
+	for range 5 {
+		if err := atFollower(s, edgeWrite(s), deliver); err != nil {
+			t.Fatal(err)
 		}
 	}
-	forward(1)
-	s.SetFormat(2) // a leader may not know about slots
-	forward(1 + 5)
-	hasVersions(s, 15)
+	if err := s.HasBelow("core/answers/", 1); err != nil {
+		t.Errorf("at a follower: %v", err)
+	}
+	hasVersions(s, 10)
 }
 
 func TestForwardedEdgeWriteTakesEffectOnce(t *testing.T) {

@@ -80,17 +80,9 @@ func TestNoCaseOfARoleNameEvadesARule(t *testing.T) {
 	}
 }
 
-// New names were stored in lower case also while nodes of format 1 look for them as they were
-// written.
-func TestRoleNamesStayAsWrittenInFormat1(t *testing.T) {
+func TestNewRoleInAnotherCaseIsDenied(t *testing.T) {
 	t.Parallel()
 	s := roleStage(t)
-	s.SetFormat(1)
-	s.Op(engine.Write, "auth/m/role/Billing", `{}`)
-	s.Op(engine.Write, "auth/m/role/OLD", `{"token_ttl": 60}`)
-	if got := scenario.ListField(s.Op(engine.List, "auth/m/role", ""), "keys"); !slices.Equal(got, []string{"Billing", "Old", "Twin", "new", "twin"}) {
-		t.Errorf("the roles are %q", got)
-	}
 	s.Policy("p", `path "auth/m/role/*" { capabilities = ["create"] } path "auth/m/role/web" { capabilities = ["deny"] }`)
 	if _, err := s.As(s.IssueToken("", "auth/token/create", `{"policies": ["p"]}`), engine.Write, "auth/m/role/WEB", `{}`); !fault.Is(err, fault.Denied) {
 		t.Errorf("a new role in another case than its deny: %v", err)

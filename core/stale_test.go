@@ -223,17 +223,6 @@ func TestWhyTellsOfStaleReads(t *testing.T) {
 	}
 }
 
-// Nodes of the first release could not read the policy, and would refuse all who have it.
-func TestStaleNeedsFormat2(t *testing.T) {
-	t.Parallel()
-	s := scenario.New(t).Unseal()
-	s.SetFormat(1)
-	in := &conclavev1.WritePolicyRequest{Policy: `path "a" { capabilities = ["stale"] }`}
-	if _, err := s.Do(s.Request(engine.Write, "sys/policies/acl/near", in)); !fault.Is(err, fault.Precondition) {
-		t.Error(err)
-	}
-}
-
 // The right to an archive was judged on the old state, and the archive made of the newest.
 func TestArchiveIsNeverAllowedByAnOldState(t *testing.T) {
 	t.Parallel()

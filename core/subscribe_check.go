@@ -142,11 +142,11 @@ func (c *call) authorizeSubscribed(a *attempt, x *candidate) error {
 		return err
 	}
 	// The tag covers the caller, so each credential has an audited read of each value that it
-	// follows. It covers the support for instances, so a program becomes one after an upgrade.
+	// follows. Nodes of 0.7.0 compute the same tag, which includes "true".
 	record := t.Mount.Prefix + t.Route.Reveals.Record + t.Rest
 	revision := v.RevisionOf(record)
 	x.record, x.exists = record, revision != 0
-	x.tag = c.core.hash(fmt.Appendf(nil, "subscription %s %d %d %t %s %s",
-		state.Cluster(v.State()), v.Revision().Epoch, revision, v.Supports(engine.FeatureInstances), c.identity.ID, record))[:16]
+	x.tag = c.core.hash(fmt.Appendf(nil, "subscription %s %d %d true %s %s",
+		state.Cluster(v.State()), v.Revision().Epoch, revision, c.identity.ID, record))[:16]
 	return nil
 }

@@ -19,40 +19,6 @@ func variableSet() *conclavev1.PutRequest {
 	}
 }
 
-func TestVariablesWaitForFormat4(t *testing.T) {
-	t.Parallel()
-	s := scenario.NewIncident(t)
-	operation := func(verb engine.Verb, path, input string) func() error {
-		return func() error { _, err := s.As("", verb, path, input); return err }
-	}
-	team := s.NewNamespace("team")
-	writes := map[string]func() error{
-		"in a namespace": func() error {
-			_, err := team.Do(team.Request(engine.Write, "secret/data/env", variableSet()))
-			return err
-		},
-		"a version":        func() error { _, err := s.Do(s.Request(engine.Write, "secret/data/env", variableSet())); return err },
-		"metadata":         operation(engine.Write, "secret/metadata/new", `{"class": "variables"}`),
-		"patched metadata": operation(engine.Patch, "secret/metadata/web/dev", `{"class": "variables"}`),
-		"a history": operation(engine.Write, "secret/history/old",
-			`{"metadata": {"class": "CLASS_VARIABLES"}, "versions": [{"version": {"version": 1, "created": "2020-01-01T00:00:00Z", "destroyed": true}}]}`),
-		"a rotation policy": operation(engine.Write, "sys/rotation/policies/env", `{"class": "variables", "max_age": "90d"}`),
-		"an order":          func() error { _, err := s.TryPropose(scenario.Statement("class=variables", "rotate")); return err },
-	}
-	s.Stage.SetFormat(3)
-	for name, write := range writes {
-		if err := write(); !fault.Is(err, fault.Precondition) || !strings.Contains(err.Error(), "finish the upgrade") {
-			t.Errorf("%s in format 3: %v", name, err)
-		}
-	}
-	s.Stage.SetFormat(4)
-	for name, write := range writes {
-		if err := write(); err != nil {
-			t.Errorf("%s in format 4: %v", name, err)
-		}
-	}
-}
-
 func TestRestoreWaitsForTheFormatOfTheSnapshot(t *testing.T) {
 	t.Parallel()
 	old, archive := scenario.NewWithSnapshot(t)

@@ -7,10 +7,6 @@ import (
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
-// ErrVariablesFormat rejects the class variables in a cluster with an earlier format.
-var ErrVariablesFormat = fault.New(fault.Precondition,
-	"the class variables requires storage format %d: finish the upgrade of all nodes; 'conclave operator upgrade-check' lists their versions", FeatureVariables)
-
 // ClassName is how people write the class of a secret, such as "tls-cert".
 func ClassName(c conclavev1.Class) string {
 	return strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(c.String(), "CLASS_"), "_", "-"))

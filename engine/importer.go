@@ -39,11 +39,3 @@ type Suggestion struct {
 	// Fix has the arguments of "conclave write", or is empty if there is no general fix.
 	Fix string
 }
-
-// CheckVaultDefault rejects a setting of FeatureVaultDefaults that some nodes would ignore.
-func CheckVaultDefault(tx Tx, name string, set bool) error {
-	if set && !tx.Supports(FeatureVaultDefaults) {
-		return fault.New(fault.Precondition, "%s requires that all nodes are upgraded; run 'conclave operator members' to list their versions", name)
-	}
-	return nil
-}

@@ -1,7 +1,7 @@
 package govern_test
 
 import (
-	"encoding/binary"
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -9,10 +9,11 @@ import (
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/coretest"
 	"github.com/conclave-secrets/conclave/core/coretest/scenario"
+	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/order"
 )
@@ -80,6 +81,19 @@ func TestCopyOfAnUnchangedFieldIsNotDone(t *testing.T) {
 	})
 }
 
+// removeDigests stores all marks of leaks as format 3 did.
+func removeDigests(tx *state.Tx) (err error) {
+	for path := range tx.View.Scan(state.CompromisedPrefix, "") {
+		mark, failure := state.Read(tx, path, new(peerv1.CompromiseRecord))
+		if failure != nil {
+			return failure
+		}
+		mark.Key, mark.Digests = nil, nil
+		err = cmp.Or(err, state.Write(tx, path, mark, 0))
+	}
+	return err
+}
+
 // An order reported a plain "done" while a second credential in the secret kept its leaked value.
 // Marks have no digests before format 4.
 func TestOrderNamesSecretsWithOtherFields(t *testing.T) {
@@ -87,10 +101,6 @@ func TestOrderNamesSecretsWithOtherFields(t *testing.T) {
 	store := scenario.StartSyncStore(t)
 	coretest.InVirtualTime(t, func(t *testing.T) {
 		r := scenario.NewIncident(t)
-		format := fsm.Change{Name: fsm.Open("format"), Value: binary.BigEndian.AppendUint64(nil, 3)}
-		if _, err := r.Node.Propose(t.Context(), fsm.Txn{Changes: []fsm.Change{format}}); err != nil {
-			t.Fatal(err)
-		}
 		in := scenario.Classed("", conclavev1.Class_CLASS_PASSWORD)
 		in.Value.Kind = &conclavev1.Value_Object{Object: []byte(`{"password":"first","pin":"leaked"}`)}
 		r.Must(engine.Write, "secret/data/ci/prod", in)
@@ -102,6 +112,7 @@ func TestOrderNamesSecretsWithOtherFields(t *testing.T) {
 		plan := r.PlanOf(selector, order.Rotate)
 		said := r.Activate(scenario.Statement(selector, order.Rotate))
 		r.SettleCopies()
+		r.CommitDirectly(removeDigests)
 		r.Op(engine.Write, "old/db", `{"password": "second", "pin": "leaked"}`)
 		resume(r, said)
 		expectCopies(r, said, "prod:done")

@@ -7,10 +7,8 @@ import (
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
-	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core/coretest"
 	"github.com/conclave-secrets/conclave/core/coretest/scenario"
-	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/order"
 )
@@ -206,25 +204,6 @@ func TestDismissedVariablesSettleAnOrder(t *testing.T) {
 		s.says(s.resumed(said), shopConfig+":manual")
 		s.Write("sys/inventory/dismiss/"+shopConfig, `{"reason": "r", "field": "TIER"}`)
 		s.says(s.resumed(said), "!manual")
-	})
-}
-
-// A leader of 0.4.0 would rotate a related target.
-func TestOrderOnlyListsSourcesInAnOlderFormat(t *testing.T) {
-	withShop(t, func(s leakStage) {
-		s.Node.RaftServers = []cluster.Server{{ID: "older"}}
-		s.CommitDirectly(func(tx *state.Tx) error {
-			tx.PutOpen(state.OpenFormat, state.EncodeFormat(4))
-			return nil
-		})
-		s.put(sharedKey, exposed)
-		s.set("prod", "KEY", toSharedKey)
-		s.Rejects(engine.Write, shop+"prod/leaked", `{"names": ["KEY"]}`, "upgraded")
-		s.says(s.LeftOut("path="+shopConfig, "same-value", order.Rotate), sharedKey)
-		said := s.order(shopConfig)
-		s.says(s.resumed(said), shopConfig+":manual", "!"+sharedKey)
-		s.put(sharedKey, fresh)
-		s.says(s.resumed(said), shopConfig+":done")
 	})
 }
 

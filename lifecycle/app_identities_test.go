@@ -8,9 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
-	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/lifecycle/app"
 )
 
@@ -79,19 +77,6 @@ func TestEachIdentityIsChecked(t *testing.T) {
 	team.rejects(engine.Write, "sys/apps/"+ci+"2", byAppRole, "belongs to no app")
 	team.rejects(engine.Write, "sys/apps/"+ci+"/credential", "", "edited directly")
 	team.rejects(engine.Delete, "sys/apps/"+api, "", "edited directly")
-}
-
-func TestIdentitiesWaitForFormat4(t *testing.T) {
-	t.Parallel()
-	c := setUpApps(t)
-	if _, err := c.Node.Propose(t.Context(), fsm.Txn{Changes: []fsm.Change{{Name: fsm.Open("format"), Value: state.EncodeFormat(3)}}}); err != nil {
-		t.Fatal(err)
-	}
-	c.write(api, byAppRole)
-	c.rejects(engine.Write, "sys/apps/"+ci, byAppRole, "upgrade")
-	c.rejects(engine.Delete, "sys/apps/"+api+"/identities/default", "", "upgrade")
-	c.rejects(engine.Write, "sys/services/payments/api", "", "upgrade")
-	c.rejects(engine.Write, "sys/apps/payments/api/dev", `{"identity": "github", "subject": "a/b", "branch": "refs/tags/v*"}`, "upgrade")
 }
 
 func TestGrants(t *testing.T) {

@@ -1,6 +1,7 @@
 package lifecycle_test
 
 import (
+	"cmp"
 	"fmt"
 	"testing"
 
@@ -50,19 +51,23 @@ func TestEachReceivedVersionIsRecorded(t *testing.T) {
 
 func TestRecordsOfFormat6GiveNoFalseCertainty(t *testing.T) {
 	s := newService(t)
-	s.SetFormat(6)
 	s.readVersions(map[string][]uint32{"backward": {3, 2}, "skipping": {3, 5}})
-	v, _ := s.Services.Host.View()
-	for record := range v.Scan(readers.Prefix, "") {
-		stored, err := state.Read(v.Begin(false), record, new(peerv1.ReadersRecord))
-		s.expect(fmt.Sprint(stored, err), "<nil>", "!received")
-	}
-	for _, format := range []uint64{6, 7} {
-		s.SetFormat(format)
-		s.named("later").Op(engine.Read, config, "") // the record is written again
+	s.CommitDirectly(func(tx *state.Tx) (err error) {
+		for record := range tx.View.Scan(readers.Prefix, "") {
+			stored, failure := state.Read(tx, record, new(peerv1.ReadersRecord))
+			for _, x := range stored.GetReaders() {
+				x.Received = nil
+			}
+			err = cmp.Or(err, failure, state.Write(tx, record, stored, 0))
+		}
+		return err
+	})
+	for range 2 {
 		s.expect(s.holdersOf(prod, "KEY_2"), "<backward?>", "<skipping?>")
 		s.expect(s.holdersOf(prod, "KEY_4"), "!backward", "<skipping?>")
 		s.expect(s.holdersOf(prod, "KEY_5"), "!backward", "<skipping>")
+		s.named("later").Op(engine.Read, config, "")
+		s.Services.Readers.HandOver(s.Context()) // writes the record again
 	}
 }
 

@@ -7,10 +7,8 @@ import (
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
-	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core/coretest"
 	"github.com/conclave-secrets/conclave/core/coretest/scenario"
-	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/teams"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/aws"
@@ -126,14 +124,6 @@ func TestUnusableRolesChangeNothing(t *testing.T) {
 		s.Rejects(engine.Write, dev, input, want)
 	}
 	s.expect(s.Op(engine.Read, dev, ""), "version:0")
-
-	s.Node.RaftServers = []cluster.Server{{ID: "older"}}
-	s.CommitDirectly(func(tx *state.Tx) error {
-		tx.PutOpen(state.OpenFormat, state.EncodeFormat(4))
-		return nil
-	})
-	s.Rejects(engine.Write, dev, fromRole("AWS", awsRole, ""), "upgraded")
-	s.Rejects(engine.Write, dev, `{"set": [{"name": "X", "file": true}]}`, "upgraded")
 }
 
 func TestARoleReplacesOnlyTheLoginOfAURL(t *testing.T) {

@@ -65,8 +65,6 @@ func TestWhatCannotIncludeASet(t *testing.T) {
 	s.Rejects(engine.Write, dev, `{"set": [{"name": "A", "value": "${secret/web/common/dev/config#HOST}", "reference": true}], "grant": true}`, "env include")
 	own := s.By(s.with("own", `path "secret/data/web/orders/*" { capabilities = ["read", "update"] }`))
 	own.Rejects(engine.Write, dev, `{"include": "web/common", "grant": true}`, "must be able to read")
-	s.SetFormat(5)
-	s.Rejects(engine.Write, dev, `{"include": "web/common", "grant": true}`, "all nodes to be upgraded")
 }
 
 func TestIncludersFollowTheTargetsOfASet(t *testing.T) {

@@ -7,8 +7,6 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/operate/member"
-	"github.com/conclave-secrets/conclave/core/state"
-	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
@@ -42,12 +40,10 @@ func (n *node) apiAddresses() (all []string) {
 	return all
 }
 
-// distant reports whether a member is in another datacenter. Nodes of format 1 know no compressed
-// streams, so all count as near while one of them may be a member.
+// distant reports whether a member is in another datacenter.
 func (n *node) distant(server string) bool {
-	s := n.state.State()
-	m := member.All(s)[server]
-	return m != nil && m.Datacenter != n.cfg.Datacenter && state.Supports(s, engine.FeatureDatacenters)
+	m := member.All(n.state.State())[server]
+	return m != nil && m.Datacenter != n.cfg.Datacenter
 }
 
 // seeds are where the other members gossip.

@@ -113,17 +113,13 @@ func (n *node) renewNow(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	err = n.certify(func() error {
+	return n.certify(func() error {
 		if leaf.CheckSignatureFrom(n.identity.succession.Current) != nil {
 			return fault.New(fault.Unavailable, "the cluster has a new CA that this node has not received yet")
 		}
 		n.identity.Certificate = string(ca.EncodeCertificates(out.Certificate))
 		return nil
 	})
-	if err == nil && !out.Moved && n.moved() {
-		err = fault.New(fault.Unavailable, "the leader runs an earlier version that does not accept node address changes")
-	}
-	return err
 }
 
 // certify changes the node's certificate, or what it shows with it.

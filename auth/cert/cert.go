@@ -185,7 +185,7 @@ func writeConfig(_ context.Context, call *engine.Call, in *conclavev1.CertConfig
 		return nil, err
 	}
 	before, _, err := engine.Load(call.Tx, configPath, new(conclavev1.CertConfig))
-	if err := cmp.Or(err, engine.CheckVaultDefault(call.Tx, "bind_only_renewal", in.GetBindOnlyRenewal())); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	in = proto.CloneOf(in)

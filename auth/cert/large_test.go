@@ -18,12 +18,6 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testsupport/testca"
 )
 
-// olderCluster is an empty mount in a cluster with nodes of release 0.2.0.
-type olderCluster struct{ engine.Tx }
-
-func (olderCluster) Supports(f engine.Feature) bool           { return f.In(2) }
-func (olderCluster) Get(string) (*engine.Record, bool, error) { return nil, false, nil }
-
 // A list had to fit in a record, which 100,000 entries do not.
 func TestListsLargerThanARecord(t *testing.T) {
 	t.Parallel()
@@ -40,14 +34,6 @@ func TestListsLargerThanARecord(t *testing.T) {
 	s.must("certs/app", &conclavev1.CertRole{Certificate: ca.PEM()})
 	if _, err := s.Call(engine.Write, "crls/ca", &conclavev1.CertCRL{Crl: *served.Load()}); !fault.Is(err, fault.Invalid) || !strings.Contains(err.Error(), "url") {
 		t.Errorf("storing the list itself: %v", err)
-	}
-	header, err := parseList([]byte(*served.Load()))
-	if err != nil {
-		t.Fatal(err)
-	}
-	stored, _ := header.storedForm()
-	if err := checkList(&engine.Call{Tx: olderCluster{}}, []byte(stored)); !fault.Is(err, fault.Precondition) {
-		t.Errorf("with nodes that would read the header as an empty list: %v", err)
 	}
 	s.must("crls/ca", &conclavev1.CertCRL{Url: server.URL})
 	if _, err := s.login("", gone); err != errRevoked {

@@ -38,7 +38,7 @@ func reapply(ctx context.Context, call *engine.Call) (note string, err error) {
 			issuer = issuerDigest(l.RawIssuer)
 		}
 	}
-	if issuer == "" || !call.Tx.Supports(engine.FeatureOutdatedCRLs) {
+	if issuer == "" {
 		return crlPrefix + name + " lacks a lost update, so revoked certificates can log in: write the current CRL", nil
 	}
 	call.Tx.Put(outdatedPrefix+name, &engine.Record{Index: engine.Index{Description: issuer}})

@@ -288,10 +288,6 @@ func checkList(call *engine.Call, text []byte) error {
 	switch {
 	case len(l.Raw) > maxStored:
 		return fault.New(fault.Invalid, "a CRL of more than %d KiB cannot be stored; publish it, and specify its url", maxStored>>10)
-	case l.headerOnly && !call.Tx.Supports(engine.FeatureLargeCRLs): // an earlier version would read the header as an empty list
-		return fault.New(fault.Precondition, "some nodes run an older version that would ignore a CRL of more than %d KiB; upgrade all nodes first", maxStored>>10)
-	case l.version1 && !call.Tx.Supports(engine.FeatureVersion1CRLs):
-		return fault.New(fault.Precondition, "some nodes run an older version that cannot read a version 1 CRL; upgrade all nodes, or set crlnumber in OpenSSL's configuration")
 	case l.headerOnly:
 		call.Warn("The CRL is too large to store. After a node starts, it rejects this CA's certificates until it has fetched the CRL")
 	}

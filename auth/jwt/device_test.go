@@ -74,21 +74,14 @@ func TestDeviceLogin(t *testing.T) {
 	fails(browse(t, start().AuthUrl).Get("state"), "n", "not started here")
 }
 
-// format4 is an empty mount in a cluster with nodes of release 0.4.0.
-type format4 struct{ engine.Tx }
-
-func (format4) Supports(f engine.Feature) bool           { return f.In(4) }
-func (format4) Get(string) (*engine.Record, bool, error) { return nil, false, nil }
-
 func TestDeviceRolesAreChecked(t *testing.T) {
 	t.Parallel()
 	for want, r := range map[string]*conclavev1.JWTRole{
-		"upgraded":       {CallbackMode: new("device")},
 		"must be":        {CallbackMode: new("direct")},
 		"role_type=oidc": {CallbackMode: new("device"), RoleType: "jwt", BoundSubject: "x"},
 	} {
 		r.UserClaim = "sub"
-		if _, err := new(method).writeRole(t.Context(), &engine.Call{Tx: format4{}, Path: "app"}, r); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := new(method).writeRole(t.Context(), &engine.Call{Tx: new(enginetest.State).Begin(), Path: "app"}, r); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
 		}
 	}

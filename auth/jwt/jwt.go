@@ -214,9 +214,6 @@ func (m *method) writeRole(_ context.Context, call *engine.Call, in *conclavev1.
 	if role, err = checkRole(role); err != nil {
 		return nil, err
 	}
-	if usesDevice(role) && !call.Tx.Supports(engine.FeatureDeviceLogin) {
-		return nil, fault.New(fault.Precondition, "callback_mode=device requires that all nodes are upgraded; run 'conclave operator members' to list their versions")
-	}
 	return new(conclavev1.JWTEmpty), engine.Store(call.Tx, rolePrefix+call.Path, role)
 }
 

@@ -90,7 +90,7 @@ func withAllowHTTP(call *engine.Call, in *conclavev1.JWTConfig) (*conclavev1.JWT
 	if usesHTTP(in) {
 		call.Warn("The auth method %s", httpRisk)
 	}
-	return in, engine.CheckVaultDefault(call.Tx, "allow_http", in.GetAllowHttp())
+	return in, nil
 }
 
 func suggest(tx engine.Tx) ([]engine.Suggestion, error) {

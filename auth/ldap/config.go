@@ -38,9 +38,6 @@ func loadConfig(tx engine.Tx) (config, error) {
 }
 
 func writeConfig(_ context.Context, call *engine.Call, in *conclavev1.LDAPAuthConfig) (*conclavev1.Nothing, error) {
-	if !call.Tx.Supports(engine.FeatureLDAP) {
-		return nil, fault.New(fault.Precondition, "LDAP logins require that all nodes are upgraded; run 'conclave operator members' to list their versions")
-	}
 	before, exists, err := engine.Load(call.Tx, configPath, new(conclavev1.LDAPAuthConfig))
 	if err != nil {
 		return nil, err

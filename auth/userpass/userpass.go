@@ -122,9 +122,6 @@ func writeConfig(_ context.Context, call *engine.Call, in *conclavev1.UserpassCo
 	if c.PasswordMinLength > 128 || c.PasswordMinClasses > 4 || len(c.PasswordForbiddenWords) > 1000 {
 		return nil, fault.New(fault.Invalid, "password rules can specify at most 128 characters, 4 classes and 1000 words")
 	}
-	if c.PasswordPolicy != "" && !call.Tx.Supports(engine.FeatureUserpassOptions) { // an earlier version would take passwords that it forbids
-		return nil, fault.New(fault.Precondition, "password_policy requires all nodes to be upgraded; until then, set password_min_length and password_min_classes")
-	}
 	if _, err := policyOf(call, c); err != nil {
 		return nil, err
 	}

@@ -74,8 +74,6 @@ func (m *method) setPassword(ctx context.Context, call *engine.Call, u *peerv1.U
 	switch {
 	case hash != "" && password != "":
 		return fault.New(fault.Invalid, "password and password_hash cannot be supplied together")
-	case hash != "" && !call.Tx.Supports(engine.FeatureUserpassOptions): // an earlier version would take it for argon2id
-		return fault.New(fault.Precondition, "password_hash requires all nodes to be upgraded; until then, use password")
 	case hash != "":
 		u.Password = &peerv1.PasswordHash{Bcrypt: hash}
 		return checkBcrypt(hash)

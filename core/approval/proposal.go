@@ -24,10 +24,9 @@ const proposalTTL = 7 * 24 * time.Hour
 // errProposal is for the routes that approve and run other requests.
 func (e *entry) errProposal() error {
 	if e.Request.Role != nil {
-		return fault.New(fault.Precondition, "this is a request for a role; an admin approves it in the console, or with 'conclave approval approve' of version 0.6.0 or later")
+		return fault.New(fault.Precondition, "this is a request for a role; an admin approves it in the console, or with 'conclave approval approve'")
 	}
-	return fault.New(fault.Precondition,
-		"this is a proposed change of variables; a reviewer applies it in the console, or with 'conclave approval approve' of version 0.5.0 or later")
+	return fault.New(fault.Precondition, "this is a proposed change of variables; a reviewer applies it in the console, or with 'conclave approval approve'")
 }
 
 // Proposal is a request that never runs as its requester, and has no wrapping token. See

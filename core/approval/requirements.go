@@ -109,9 +109,6 @@ func (s *Store) require(_ context.Context, call *engine.Call, in *conclavev1.App
 	if in.Protect != nil {
 		r.Protect = *in.Protect
 	}
-	if r.Protect && !tx.View.Supports(engine.FeatureProtection) {
-		return nil, fault.New(fault.Precondition, "some nodes run a version that does not enforce protect; upgrade all nodes first")
-	}
 	tx.Put(required.Fence, new(engine.Record))
 	return describeRequirement(call.Path, r), cmp.Or(state.Write(tx, record, r, 0), journalRequirement(call, "set", r))
 }
@@ -121,10 +118,7 @@ func sameApprovers(a, b *conclavev1.ApprovalFactor) bool {
 }
 
 func checkRoom(v *state.View) error {
-	switch {
-	case !v.Supports(engine.FeatureApprovals): // an earlier release would serve the secret
-		return fault.New(fault.Precondition, "some nodes run a version that does not enforce approvals; upgrade all nodes first")
-	case v.Count(required.Prefix) >= maxRequirements:
+	if v.Count(required.Prefix) >= maxRequirements {
 		return fault.New(fault.Exhausted, "a namespace can have at most %d requirements; require approval for directories instead", maxRequirements)
 	}
 	return nil

@@ -89,11 +89,11 @@ func (s *Router) enableMount(ctx context.Context, call *engine.Call, in *conclav
 		return nil, s.noType(m.Type, false)
 	}
 	tx := state.Whole(call.Tx)
-	if err := cmp.Or(checkRequired(tx.View, m.RequiredMetadata), s.configure(m, in.Mount.Config)); err != nil {
+	if err := cmp.Or(checkRequired(m.RequiredMetadata), s.configure(m, in.Mount.Config)); err != nil {
 		return nil, err
 	}
 	if in.Mount.Labels != nil {
-		if err := s.label(tx.View, m, in.Mount.Labels); err != nil {
+		if err := s.label(m, in.Mount.Labels); err != nil {
 			return nil, err
 		}
 	}
@@ -240,7 +240,7 @@ func (s *Router) tuneMount(_ context.Context, call *engine.Call, in *conclavev1.
 			return nil, err
 		}
 	}
-	if err := cmp.Or(s.configure(e.Mount, in.Config), checkSystemTTLs(call.Tx, in.Config)); err != nil {
+	if err := cmp.Or(s.configure(e.Mount, in.Config), checkSystemTTLs(in.Config)); err != nil {
 		return nil, err
 	}
 	return new(conclavev1.EnableMountResponse), state.Write(tx, TablePath, table, 0)
@@ -252,9 +252,6 @@ func (s *Router) upgrade(call *engine.Call, e *peerv1.MountTable_Entry, kind str
 	to, tx := s.Engines[kind], state.Whole(call.Tx)
 	if to == nil || !to.Reads(e.Mount.Type) {
 		return fault.New(fault.Invalid, "only a version 1 kv mount can change its version, and only to 2; enable a new mount and copy the secrets to it")
-	}
-	if !tx.View.Supports(engine.FeatureMountUpgrades) {
-		return fault.New(fault.Precondition, "some nodes run an older version that cannot read an upgraded mount; upgrade all nodes first")
 	}
 	e.Mount.Type = kind
 	inside := &engine.Call{Now: call.Now, Tx: tx.Below(e.Id + "/")}

@@ -46,20 +46,17 @@ func (s *Router) writeLabels(_ context.Context, call *engine.Call, in *conclavev
 	if err != nil {
 		return nil, err
 	}
-	if err := s.label(tx.View, e.Mount, in); err != nil {
+	if err := s.label(e.Mount, in); err != nil {
 		return nil, err
 	}
 	return new(conclavev1.EnableMountResponse), state.Write(tx, TablePath, table, 0)
 }
 
 // label changes the label settings of a mount.
-func (s *Router) label(v *state.View, m *conclavev1.Mount, change *conclavev1.MountLabels) error {
-	if !v.Supports(engine.FeatureMountLabels) {
-		return errLabelsFormat
-	}
+func (s *Router) label(m *conclavev1.Mount, change *conclavev1.MountLabels) error {
 	l := labelsOf(m)
 	engine.Update(l, change)
-	if err := checkRequired(v, l.Required); err != nil {
+	if err := checkRequired(l.Required); err != nil {
 		return err
 	}
 	restricts := len(change.Required) > 0
@@ -77,15 +74,10 @@ func (s *Router) label(v *state.View, m *conclavev1.Mount, change *conclavev1.Mo
 	return nil
 }
 
-var errLabelsFormat = fault.New(fault.Precondition, "these label settings require that all nodes are upgraded; run 'conclave operator members' to list their versions")
-
-func checkRequired(v *state.View, names []string) error {
+func checkRequired(names []string) error {
 	for _, name := range names {
 		if !slices.Contains(engine.LabelNames[:], name) {
 			return fault.New(fault.Invalid, "required metadata may be class, owner, environment and sensitivity")
-		}
-		if name == "sensitivity" && !v.Supports(engine.FeatureMountLabels) {
-			return errLabelsFormat
 		}
 	}
 	return nil

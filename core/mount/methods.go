@@ -98,7 +98,7 @@ func (s *Router) tuneMethod(_ context.Context, call *engine.Call, in *conclavev1
 	before := mountConfigOf(e.Config)
 	engine.Update(e.Config, in)
 	e.Mount.Description, e.Config.Description = e.Config.Description, ""
-	if err := cmp.Or(checkMethod(e.Mount, e.Config), checkTTLs(before, mountConfigOf(e.Config)), checkSystemTTLs(call.Tx, in), checkTokenSettings(table.Tokens)); err != nil {
+	if err := cmp.Or(checkMethod(e.Mount, e.Config), checkTTLs(before, mountConfigOf(e.Config)), checkSystemTTLs(in), checkTokenSettings(table.Tokens)); err != nil {
 		return nil, err
 	}
 	return new(conclavev1.AuthMethodEmpty), state.Write(tx, TablePath, table, 0)

@@ -79,7 +79,7 @@ func (s *Router) CanRequireLabels(m *conclavev1.Mount) bool {
 // addNew adds a mount or auth method that a caller enables, with the defaults of the profile.
 func (s *Router) addNew(ctx context.Context, call *engine.Call, e *peerv1.MountTable_Entry) error {
 	tx := state.Whole(call.Tx)
-	if err := cmp.Or(checkSystemTTLs(call.Tx, e.Config), checkSystemTTLs(call.Tx, e.Mount.Config)); err != nil {
+	if err := cmp.Or(checkSystemTTLs(e.Config), checkSystemTTLs(e.Mount.Config)); err != nil {
 		return err
 	}
 	_, production, err := tx.In(tx.Root()).Get(ProfilePath)
@@ -96,7 +96,7 @@ func (s *Router) addNew(ctx context.Context, call *engine.Call, e *peerv1.MountT
 	switch m := e.Mount; {
 	case s.CanRequireLabels(m):
 		required := slices.Concat(ProfileLabels, slices.DeleteFunc(slices.Clone(m.RequiredMetadata), func(name string) bool { return slices.Contains(ProfileLabels, name) }))
-		if err := s.label(tx.View, m, &conclavev1.MountLabels{Required: required}); err != nil {
+		if err := s.label(m, &conclavev1.MountLabels{Required: required}); err != nil {
 			return err
 		}
 		call.Warn("The production profile requires a class, an owner and an environment for everything in this mount; see sys/labels/%s", m.Path)

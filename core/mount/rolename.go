@@ -4,7 +4,6 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/core/state"
-	"github.com/conclave-secrets/conclave/engine"
 )
 
 // RoleName is where a path names a role whose name counts in any letter case.
@@ -49,8 +48,6 @@ func (s *Router) Canonical(v *state.View, path string) string {
 		}
 		if len(alike) == 1 {
 			name = alike[0]
-		} else if !v.Supports(engine.FeatureLowercaseRoles) { // an earlier version would not find a new role by the name that it was given
-			return path
 		}
 	}
 	return r.Before + name + r.After

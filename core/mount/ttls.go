@@ -29,12 +29,12 @@ func EffectiveDefault(c TTLs) uint64 {
 // EffectiveMax returns the maximum TTL in seconds, or 0 for that of the cluster.
 func EffectiveMax(c TTLs) uint64 { return cmp.Or(c.GetMaxLeaseTtl(), c.GetSystemMaxLeaseTtl()) }
 
-func checkSystemTTLs(tx engine.Tx, c TTLs) error {
+func checkSystemTTLs(c TTLs) error {
 	longest := max(c.GetSystemDefaultLeaseTtl(), c.GetSystemMaxLeaseTtl())
 	if longest > engine.Century {
 		return fault.New(fault.Invalid, "a duration must be at most 100 years")
 	}
-	return engine.CheckVaultDefault(tx, "a system TTL", longest > 0)
+	return nil
 }
 
 const tokenMethod = "token"
@@ -43,9 +43,6 @@ const tokenMethod = "token"
 func (s *Router) tunableAt(tx *state.Tx, path string) (*peerv1.MountTable, *peerv1.MountTable_Entry, error) {
 	if path != tokenMethod {
 		return methodAt(tx, path)
-	}
-	if !tx.View.Supports(engine.FeatureVaultDefaults) {
-		return nil, nil, fault.New(fault.NotFound, "auth/token has no settings until all nodes are upgraded")
 	}
 	table, err := state.Read(tx, TablePath, new(peerv1.MountTable))
 	if err != nil {

@@ -23,8 +23,8 @@ import (
 type Policy struct {
 	Name  string
 	Rules []*Rule
-	// PinsRules says that a rule has its own environment, which needs storage format 4.
-	PinsRules bool
+	// pinsRules says that a rule has its own environment.
+	pinsRules bool
 	// Imported says that the policy was written for Vault.
 	Imported bool
 	// Warnings tell of rules that are valid and yet unlikely to do what their author wants.

@@ -64,7 +64,7 @@ func (r *reader) read(items []item) {
 // pin makes all rules of the policy count for secrets of some environments alone. What denies goes
 // on to deny for all.
 func (r *reader) pin(a item) {
-	if r.policy.PinsRules {
+	if r.policy.pinsRules {
 		r.mistake(a.line, "set environment either for the whole policy or in its rules, not both")
 	}
 	environments := r.environments(a)
@@ -205,7 +205,7 @@ func (r *reader) attribute(rule *Rule, l *limits, a item) {
 			r.mistake(a.line, "expiration must be a time such as 2030-12-31T18:00:00Z")
 		}
 	case "environment":
-		rule.Environments, r.policy.PinsRules = r.environments(a), true
+		rule.Environments, r.policy.pinsRules = r.environments(a), true
 	case "subscribe_event_types": // limits Subscribe, which no call asks for
 		r.texts(a)
 	default:

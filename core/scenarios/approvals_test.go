@@ -323,12 +323,3 @@ func TestBreakGlassVoidsApprovals(t *testing.T) {
 		t.Errorf("the order missed the bound certificate: %s", got)
 	}
 }
-
-func TestApprovalsNeedAllNodesUpgraded(t *testing.T) {
-	t.Parallel()
-	s := scenario.New(t).Unseal()
-	s.SetFormat(2)
-	s.Rejects(engine.Write, "sys/approval-requirements/secret", `{"approvers": ["bob"]}`, "upgrade")
-	rules := `path "a" { capabilities = ["read"] control_group { factor "f" { identity { group_names = ["g"] approvals = 1 } } } }`
-	s.Rejects(engine.Write, "sys/policies/acl/p", fmt.Sprintf(`{"policy": %q}`, rules), "upgrade")
-}

@@ -94,25 +94,22 @@ func TestRekeyRetiresEveryPurposeOfTheKeyring(t *testing.T) {
 	}
 }
 
-// Released nodes know only the permanent keys.
-func TestProofsAndSnapshotsUseKeyTermsFromFormat3(t *testing.T) {
+func TestProofsAndSnapshotsUseKeyTerms(t *testing.T) {
 	t.Parallel()
-	for format, term := range map[uint64]uint32{2: 0, 3: 2} {
-		s := scenario.New(t).Unseal()
-		s.SetFormat(format)
-		ring := keyringBy(s, s.Rekey(s.Init.Shares))
-		sent := forwardedWrite(s)
-		if string(sent.Proof) != string(macUnder(ring.DeriveAt(keyring.PeerProofs, term), sent.Call)) {
-			t.Errorf("format %d: the proof is not under term %d", format, term)
-		}
-		if _, err := s.Core.Forwarded(t.Context(), sent); err != nil {
-			t.Errorf("format %d: %v", format, err)
-		}
-		file := s.Snapshot()
-		body, mac := file[:len(file)-sha256.Size], file[len(file)-sha256.Size:]
-		if sum := sha256.Sum256(body); string(mac) != string(ring.MAC(keyring.Snapshots, term, sum[:])) {
-			t.Errorf("format %d: the snapshot is not under term %d", format, term)
-		}
+	const term = 2
+	s := scenario.New(t).Unseal()
+	ring := keyringBy(s, s.Rekey(s.Init.Shares))
+	sent := forwardedWrite(s)
+	if string(sent.Proof) != string(macUnder(ring.DeriveAt(keyring.PeerProofs, term), sent.Call)) {
+		t.Errorf("the proof is not under term %d", term)
+	}
+	if _, err := s.Core.Forwarded(t.Context(), sent); err != nil {
+		t.Error(err)
+	}
+	file := s.Snapshot()
+	body, mac := file[:len(file)-sha256.Size], file[len(file)-sha256.Size:]
+	if sum := sha256.Sum256(body); string(mac) != string(ring.MAC(keyring.Snapshots, term, sum[:])) {
+		t.Errorf("the snapshot is not under term %d", term)
 	}
 }
 

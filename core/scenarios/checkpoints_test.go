@@ -91,15 +91,6 @@ func TestRestoredClusterHasThePublicKeysOfItsSource(t *testing.T) {
 	}
 }
 
-func TestNoCheckpointsBesideOlderNodes(t *testing.T) {
-	t.Parallel()
-	s := scenario.New(t).Unseal()
-	s.SetFormat(2)
-	if _, err := s.As("", engine.Write, "sys/audit-checkpoint", ""); !fault.Is(err, fault.Precondition) {
-		t.Errorf("got %v", err)
-	}
-}
-
 // A follower cluster can write only its own records.
 func TestFollowerClusterSignsCheckpoints(t *testing.T) {
 	t.Parallel()

@@ -7,7 +7,6 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/coretest/scenario"
-	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 )
 
@@ -114,16 +113,11 @@ func TestImportedPoliciesListNoMoreThanInVault(t *testing.T) {
 	}
 }
 
-// Vault accepts such names. A node of 0.4.0 would ignore the policy of an entity, with its denies.
+// Vault accepts such names.
 func TestPolicyNameWithAnUnderscore(t *testing.T) {
 	t.Parallel()
 	s := newImportStage(t)
 	begin(s, 0).policy("_base", `path "sys/mounts" { capabilities = ["read"] }`)
 	holderOfPolicies(s, "_base").Op(engine.Read, "sys/mounts", "{}")
 	s.Write("identity/entity", `{"name": "ann", "policies": ["_base"]}`)
-	s.CommitDirectly(func(tx *state.Tx) error {
-		tx.PutOpen(state.OpenFormat, state.EncodeFormat(4))
-		return nil
-	})
-	s.Rejects(engine.Write, "sys/policies/acl/_other", `{"policy": "path \"a\" { capabilities = [\"read\"] }"}`, "upgraded")
 }

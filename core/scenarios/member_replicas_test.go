@@ -10,7 +10,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
-	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 func joinsAsReplica(s *scenario.Stage, node string) error {
@@ -42,15 +41,5 @@ func TestReplicaVotesOnlyAfterARecovery(t *testing.T) {
 	}
 	if err != nil || hasReplica(s) {
 		t.Errorf("the only member is a replica: %v", err)
-	}
-}
-
-// A leader of the first release would give it a vote.
-func TestReplicasNeedFormat2(t *testing.T) {
-	t.Parallel()
-	s := scenario.New(t).Unseal()
-	s.SetFormat(1)
-	if err := joinsAsReplica(s, "n2"); !fault.Is(err, fault.Precondition) || hasReplica(s) {
-		t.Error(err)
 	}
 }

@@ -67,16 +67,6 @@ func TestUpgradeOvertakesWrite(t *testing.T) {
 	hasVersion(s, "x", 0, "x")
 }
 
-func TestUpgradeWaitsForAllNodes(t *testing.T) {
-	t.Parallel()
-	s := plainMount(t, "x")
-	s.SetFormat(1)
-	if _, err := s.As("", engine.Write, "sys/mounts/old/tune", toVersion2); !fault.Is(err, fault.Precondition) {
-		t.Errorf("with nodes of format 1: %v", err)
-	}
-	s.Op(engine.Read, "old/x", "")
-}
-
 // A restore gives a mount its former settings. With its former type it could not read what was
 // written since.
 func TestArchiveFromBeforeAnUpgrade(t *testing.T) {

@@ -18,7 +18,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/webhook"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
@@ -58,10 +57,6 @@ func TestSlackWebhook(t *testing.T) {
 		if _, err := s.As("", engine.Write, path, input); err == nil || !strings.Contains(err.Error(), "format slack") {
 			t.Errorf("%s: %v", path, err)
 		}
-	}
-	s.SetFormat(2)
-	if _, err := s.As("", engine.Write, "sys/webhooks/other", settings); !fault.Is(err, fault.Precondition) {
-		t.Errorf("a cluster with older nodes stores a Slack URL: %v", err)
 	}
 }
 

@@ -43,12 +43,6 @@ func FormatOf(v *View) uint32 {
 }
 
 // Supports reports whether all nodes of the cluster support a feature.
-func Supports(s *fsm.State, f engine.Feature) bool {
-	r, _ := s.Get(fsm.Open(OpenFormat))
-	return f.In(FormatIn(r.Value))
-}
-
-// Supports reports whether all nodes of the cluster support a feature.
 func (v *View) Supports(f engine.Feature) bool { return f.In(FormatOf(v)) }
 
 func (p *part) Supports(f engine.Feature) bool { return p.tx.View.Supports(f) }

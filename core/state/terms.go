@@ -3,7 +3,6 @@ package state
 import (
 	"github.com/conclave-secrets/conclave/crypto/keyring"
 	"github.com/conclave-secrets/conclave/crypto/secret"
-	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 )
 
@@ -126,12 +125,8 @@ func (v *View) Reseal(newest uint32, from string) (txn fsm.Txn, next string, err
 	return txn, next, err
 }
 
-// SnapshotTerm returns the key term that authenticates a snapshot of a state: the newest one, or 0
-// for the permanent key while the cluster has nodes that can verify nothing else.
+// SnapshotTerm returns the key term that authenticates a snapshot of a state: the newest one.
 func SnapshotTerm(s *fsm.State) uint32 {
-	if !Supports(s, engine.FeatureKeyTermProofs) {
-		return 0
-	}
 	wrapped, _ := s.Get(fsm.Open(OpenKeyring))
 	return keyring.TermIn(wrapped.Value)
 }

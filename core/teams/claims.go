@@ -66,7 +66,7 @@ func FenceClaims(tx *state.Tx) {
 		if name == "" || key.Namespace != tx.View.Namespace() || tx.View.RevisionOf(key.Path) != 0 {
 			continue
 		}
-		if t, exists := Find(tx.View, name); exists && !slices.Contains(t.Environments, environment) && tx.View.Supports(engine.FeatureTeamChanges) {
+		if t, exists := Find(tx.View, name); exists && !slices.Contains(t.Environments, environment) {
 			tx.Put(Fence, new(engine.Record))
 			return
 		}

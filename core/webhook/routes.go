@@ -89,12 +89,6 @@ func (s *Store) write(ctx context.Context, call *engine.Call, in *conclavev1.Web
 	}
 	call.Audit("host", hostOf(in.Url))
 	tx := state.Whole(call.Tx)
-	if in.Format == formatSlack && !tx.View.Supports(engine.FeatureSlackWebhooks) {
-		return nil, fault.New(fault.Precondition, "a node runs an older version that would disclose the URL of a Slack webhook; upgrade it first (see 'conclave operator members')")
-	}
-	if (in.Owner != "" || len(in.Environments) > 0) && !tx.View.Supports(engine.FeatureTeamChanges) {
-		return nil, fault.New(fault.Precondition, "a node runs an older version that would ignore the filters; upgrade it first (see 'conclave operator members')")
-	}
 	r, err := load(tx, call.Path)
 	if err != nil {
 		return nil, err

@@ -12,7 +12,6 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/company"
-	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
@@ -74,7 +73,7 @@ func TestLongHistory(t *testing.T) {
 	}
 	sys := c.Cluster.Client().Sys()
 	testwait.Eventually(t, func() error {
-		if s, err := sys.Status(t.Context(), new(conclavev1.StatusRequest)); !engine.FeatureVariableHistory.In(s.GetFormat()) {
+		if s, err := sys.Status(t.Context(), new(conclavev1.StatusRequest)); s.GetFormat() < 5 {
 			return fmt.Errorf("format %d (%v)", s.GetFormat(), err)
 		}
 		return nil

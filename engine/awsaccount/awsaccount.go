@@ -39,8 +39,6 @@ func Internet(allowLoopback bool) http.RoundTripper { return outbound.Terms{Loop
 // Check validates settings without contacting AWS.
 func Check(call *engine.Call, s Settings) error {
 	switch {
-	case !call.Tx.Supports(engine.FeatureAWS):
-		return fault.New(fault.Precondition, "some nodes run an older version that does not support AWS; upgrade all nodes first")
 	case (s.GetAccessKey() == "") != (s.GetSecretKey() == ""):
 		return fault.New(fault.Invalid, "specify access_key and secret_key together")
 	case strings.ContainsFunc(s.GetAccessKey()+s.GetSecretKey(), func(r rune) bool { return r <= ' ' || r > '~' }):

@@ -29,12 +29,6 @@ func (d *databases) writeConfig(ctx context.Context, call *engine.Call, in *conc
 	if err != nil {
 		return nil, err
 	}
-	if in.TlsCa == noCA && !call.Tx.Supports(engine.FeatureDatabaseOptions) { // nodes of earlier releases could not use the connection
-		in.TlsCa = ""
-	}
-	if err := engine.CheckVaultDefault(call.Tx, "allow_insecure", in.GetAllowInsecure()); err != nil {
-		return nil, err
-	}
 	before := proto.CloneOf(c.DatabaseConnectionRecord)
 	if err := c.update(in); err != nil {
 		return nil, err
@@ -45,15 +39,9 @@ func (d *databases) writeConfig(ctx context.Context, call *engine.Call, in *conc
 	if _, err := d.check(c.Config); err != nil {
 		return nil, err
 	}
-	if c.Config.PasswordAuthentication == sendPassword && !call.Tx.Supports(engine.FeatureDatabaseOptions) {
-		call.Warn("password_authentication has no effect on nodes that are not upgraded yet")
-	}
 	t, err := d.target(c, call.Options)
 	if err != nil {
 		return nil, err
-	}
-	if t.kind.Feature != 0 && !call.Tx.Supports(t.kind.Feature) {
-		return nil, fault.New(fault.Precondition, "%s requires that all nodes are upgraded; run 'conclave operator members' to list their versions", c.Config.PluginName)
 	}
 	if err := checkUserNames(c.Config.UsernameTemplate); err != nil {
 		return nil, err
@@ -93,7 +81,7 @@ func (d *databases) checkRoot(tx engine.Tx, t *target) error {
 	if err != nil || role != "" {
 		return orNone(err, fault.New(fault.Invalid, "the static role %s rotates the password of this account; give the connection its own account", role))
 	}
-	if err := normalize(tx, &t.Config.RootRotationStatements); err != nil {
+	if err := normalize(&t.Config.RootRotationStatements); err != nil {
 		return err
 	}
 	return t.kind.CheckStatements(&driver.Statements{Rotation: t.Config.RootRotationStatements})

@@ -19,7 +19,6 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/database/driver"
 	"github.com/conclave-secrets/conclave/engine/database/mongodb"
-	"github.com/conclave-secrets/conclave/engine/enginetest"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/testsupport/dbtest"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testca"
@@ -252,17 +251,4 @@ func (s replicaSet) failover() {
 	s.members[2].Start()
 	s.members[2].StepUp()
 	s.lockedOutOf(s.members[2], crashed, sessions[crashed][2])
-}
-
-type format4 struct{ engine.Tx }
-
-func (format4) Supports(f engine.Feature) bool { return f.In(4) }
-
-func TestMongoDBWaitsForFormat5(t *testing.T) {
-	t.Parallel()
-	call := &engine.Call{Path: "db", Tx: format4{enginetest.New(Engine()).State.Begin()}}
-	config := &conclavev1.DatabaseConfig{PluginName: "mongodb", ConnectionUrl: "mongodb://db.example", VerifyConnection: new(false)}
-	if _, err := (&databases{drivers: drivers}).writeConfig(t.Context(), call, config); !fault.Is(err, fault.Precondition) {
-		t.Errorf("a cluster with older nodes returns %v", err)
-	}
 }

@@ -39,7 +39,7 @@ func (d *databases) checkRole(_ context.Context, call *engine.Call, r, previous 
 	if err := checkLabels(call, previous, r, previous.GetDbName() == "", r.DbName); err != nil {
 		return err
 	}
-	if err := normalize(call.Tx, &r.CreationStatements, &r.RevocationStatements, &r.RollbackStatements, &r.RenewStatements); err != nil {
+	if err := normalize(&r.CreationStatements, &r.RevocationStatements, &r.RollbackStatements, &r.RenewStatements); err != nil {
 		return err
 	}
 	if err := checkCredential(call, r.CredentialType, r.CredentialConfig); err != nil {
@@ -47,9 +47,6 @@ func (d *databases) checkRole(_ context.Context, call *engine.Call, r, previous 
 	}
 	if r.CredentialType == byCertificate && r.DefaultTtl == 0 {
 		return fault.New(fault.Invalid, "a role with client certificates needs a default_ttl, because certificates cannot be renewed")
-	}
-	if (r.ConnectionDetails || r.ReassignOwnedTo != "") && !call.Tx.Supports(engine.FeatureDatabaseOptions) {
-		return fault.New(fault.Precondition, "connection_details and reassign_owned_to require that all nodes are upgraded; run 'conclave operator members' to list their versions")
 	}
 	s := &driver.Statements{
 		Creation: r.CreationStatements, Renewal: r.RenewStatements, Revocation: r.RevocationStatements, Rollback: r.RollbackStatements, NewOwner: r.ReassignOwnedTo,

@@ -14,8 +14,8 @@ import (
 const maxStatements = 16 << 10
 
 // normalize prepares statements for storage. They are stored as written, so that they read back
-// unchanged, unless a node of format 2 could read them: it expects them expanded.
-func normalize(tx engine.Tx, all ...*[]string) error {
+// unchanged.
+func normalize(all ...*[]string) error {
 	for _, texts := range all {
 		var kept []string
 		size := 0
@@ -28,9 +28,7 @@ func normalize(tx engine.Tx, all ...*[]string) error {
 		if size > maxStatements {
 			return fault.New(fault.Invalid, "statements must not exceed %d bytes in total", maxStatements)
 		}
-		if *texts = kept; !tx.Supports(engine.FeatureDatabaseOptions) {
-			*texts = driver.Expand(kept)
-		}
+		*texts = kept
 	}
 	return nil
 }

@@ -144,7 +144,7 @@ func checkStatic(call *engine.Call, r *conclavev1.DatabaseStaticRole) (*plan, er
 	if err := checkCredential(call, r.CredentialType, r.CredentialConfig); err != nil {
 		return nil, err
 	}
-	if err := normalize(call.Tx, &r.RotationStatements); err != nil {
+	if err := normalize(&r.RotationStatements); err != nil {
 		return nil, err
 	}
 	return planOf(r)

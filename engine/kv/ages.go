@@ -7,7 +7,6 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
-	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/kv/class"
 )
 
@@ -98,7 +97,8 @@ type incoming struct {
 // trackFields sets the field ages of the next version, which already has its origin.
 func (e *edit) trackFields(v *version, data []byte) error {
 	stored, last := e.fieldAges, len(e.versions)-1
-	if e.fieldAges = nil; last < 0 || v.kind == none || !e.call.Tx.Supports(engine.FeatureFieldTracking) {
+	e.fieldAges = nil
+	if last < 0 || v.kind == none {
 		return nil
 	}
 	// Destroying a version replaces nothing. The fields of the one before it have lost their own

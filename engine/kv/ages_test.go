@@ -40,31 +40,24 @@ func TestSecretIsAsOldAsItsOldestField(t *testing.T) {
 		"field rollback": {password, "", []string{`{"password":"a","pin":"p"}`, `{"password":"b","pin":"p"}`, `{"password":"b","pin":"q"}`, `{"password":"b","pin":"p"}`}, "1121", true},
 		"variables":      {variables, "", []string{`{"KEY":"a","PAY":"p","LOG_LEVEL":"i"}`, `{"KEY":"b","PAY":"p","LOG_LEVEL":"i"}`, `{"KEY":"b","PAY":"q","LOG_LEVEL":"i"}`}, "112", true},
 	} {
-		for _, format := range []uint32{3, 4} {
-			if format == 3 && c.class == variables {
-				continue
+		state, got := new(enginetest.State), ""
+		var stored *edit
+		for i, value := range c.values {
+			tx := state.Begin()
+			call := &engine.Call{Path: "x", Now: time.Unix(int64(i+1), 0), Tx: tx}
+			meta := &conclavev1.Metadata{Class: &c.class, CustomMetadata: &conclavev1.CustomMetadata{Fields: map[string]string{"a": "b", class.PublicKey: c.public}}}
+			if _, err := put(t.Context(), call, &conclavev1.PutRequest{Value: valueIn(value[0] == '{', []byte(value)), Metadata: meta}); err != nil {
+				t.Fatal(err)
 			}
-			state, got := new(enginetest.State), ""
-			var stored *edit
-			for i, value := range c.values {
-				tx := state.Begin()
-				call := &engine.Call{Path: "x", Now: time.Unix(int64(i+1), 0), Tx: txOfFormat{tx, format}}
-				meta := &conclavev1.Metadata{Class: &c.class, CustomMetadata: &conclavev1.CustomMetadata{Fields: map[string]string{"a": "b", class.PublicKey: c.public}}}
-				if _, err := put(t.Context(), call, &conclavev1.PutRequest{Value: valueIn(value[0] == '{', []byte(value)), Metadata: meta}); err != nil {
-					t.Fatal(err)
-				}
-				e, err := inventoryEntry(call)
-				if err != nil || !state.Commit(tx) || e.Made.Unix() != int64(e.Generation) {
-					t.Fatalf("%s: %+v, %v", name, e, err)
-				}
-				got += string(rune('0' + e.Oldest.Unix()))
-				if stored, _ = open(call); format == 3 && len(stored.fieldAges)+len(stored.olderFields) > 0 {
-					t.Errorf("%s: format 3 stores field ages", name)
-				}
+			e, err := inventoryEntry(call)
+			if err != nil || !state.Commit(tx) || e.Made.Unix() != int64(e.Generation) {
+				t.Fatalf("%s: %+v, %v", name, e, err)
 			}
-			if format == 4 && (got != c.want || (stored.fieldAges != nil) != c.stores) {
-				t.Errorf("%s: got %s with the ages %v, want %s", name, got, stored.fieldAges, c.want)
-			}
+			got += string(rune('0' + e.Oldest.Unix()))
+			stored = must(open(call))
+		}
+		if got != c.want || (stored.fieldAges != nil) != c.stores {
+			t.Errorf("%s: got %s with the ages %v, want %s", name, got, stored.fieldAges, c.want)
 		}
 	}
 }

@@ -17,10 +17,8 @@ const (
 	maxAnnotations = 256 << 10
 )
 
-func checkAnnotation(call *engine.Call, in *conclavev1.AnnotateVariableRequest) error {
+func checkAnnotation(in *conclavev1.AnnotateVariableRequest) error {
 	switch kind := in.GetDeclared(); {
-	case !call.Tx.Supports(engine.FeatureVariableHistory):
-		return fault.New(fault.Precondition, "notes and declarations require all nodes to be upgraded; see 'conclave operator members'")
 	case in.Note == nil && in.Declared == nil:
 		return fault.New(fault.Invalid, "specify note or declared")
 	case kind != "" && kind != "setting" && kind != "credential":
@@ -30,7 +28,7 @@ func checkAnnotation(call *engine.Call, in *conclavev1.AnnotateVariableRequest) 
 }
 
 func annotate(call *engine.Call, in *conclavev1.AnnotateVariableRequest) error {
-	if err := checkAnnotation(call, in); err != nil {
+	if err := checkAnnotation(in); err != nil {
 		return err
 	}
 	e, err := logged(call)

@@ -11,7 +11,6 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
-	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/kv/class"
 	jsonobject "github.com/conclave-secrets/conclave/internal/object"
 	"github.com/conclave-secrets/conclave/internal/reference"
@@ -165,7 +164,7 @@ func (w *logger) add(v version, value, encodedReferences []byte) (*peerv1.KvLogE
 }
 
 func (e *edit) logsChanges() bool {
-	return e.class() == conclavev1.Class_CLASS_VARIABLES && e.call.Tx.Supports(engine.FeatureVariableHistory)
+	return e.class() == conclavev1.Class_CLASS_VARIABLES
 }
 
 // loadLog sets e.log to the stored log, or else derives one.

@@ -10,8 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
 )
@@ -78,13 +76,13 @@ func (s *staged) restorable() []bool {
 	return marked
 }
 
-func cancelDeletion(_ context.Context, call *engine.Call, in *conclavev1.StagedRequest) (proto.Message, error) {
+func cancelDeletion(_ context.Context, call *engine.Call, in *conclavev1.StagedRequest) (*conclavev1.StagedSecret, error) {
 	s, err := withStages(begin(call))
 	if err != nil {
 		return nil, err
 	}
 	if err := s.checkSuffix(in.ArnSuffix); err != nil || s.deletedAt() == 0 {
-		return s.named(new(conclavev1.VersionsResponse)), err
+		return &conclavev1.StagedSecret{Naming: s.record.Naming}, err
 	}
 	for i, restorable := range s.restorable() {
 		if restorable {
@@ -92,7 +90,7 @@ func cancelDeletion(_ context.Context, call *engine.Call, in *conclavev1.StagedR
 		}
 	}
 	s.cancelPurge()
-	return s.named(new(conclavev1.VersionsResponse)), s.save(nil)
+	return &conclavev1.StagedSecret{Naming: s.record.Naming}, s.save(nil)
 }
 
 // overdue yields the records of the secrets whose recovery window has ended.

@@ -82,9 +82,7 @@ func (e *edit) save() {
 		}
 		e.newest = e.versions[n-1]
 		e.older, e.olderWriters = encodeHistory(e.versions[:n-1]), encodeWriters(e.versions[:n-1])
-		if e.call.Tx.Supports(engine.FeatureKVOrigins) {
-			e.origins = encodeOrigins(e.versions)
-		}
+		e.origins = encodeOrigins(e.versions)
 		e.olderFields, e.gaps = encodeFieldHistory(e.versions), encodeGaps(e.versions)
 		e.index.Gone = e.newest.kind == none || e.newest.gone(e.call.Now)
 		if e.newest.planned {
@@ -111,12 +109,7 @@ func (e *edit) add(kind kind, value []byte) error {
 // maxWriter bounds the name that each version keeps, in bytes.
 const maxWriter = 128
 
-// writerOf names the caller, unless the cluster still has format 1: nodes of that format take a
-// record with a writer for damaged.
 func writerOf(call *engine.Call) string {
-	if !call.Tx.Supports(engine.FeatureKVWriters) {
-		return ""
-	}
 	name := cmp.Or(call.Caller, "token") // only tokens may lack a name
 	return strings.ToValidUTF8(name[:min(len(name), maxWriter)], "")
 }

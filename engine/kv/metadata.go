@@ -51,9 +51,6 @@ func (e *edit) writeMetadata(in *conclavev1.WriteMetadataRequest) (*conclavev1.W
 // describe changes the fields that are present. A text that is present and empty is removed, as is
 // a zero time.
 func (e *edit) describe(m *conclavev1.Metadata) error {
-	if m.GetClass() == conclavev1.Class_CLASS_VARIABLES && !e.call.Tx.Supports(engine.FeatureVariables) {
-		return engine.ErrVariablesFormat
-	}
 	before := e.index.Labels()
 	if m != nil {
 		if err := e.setIndex(m); err != nil {

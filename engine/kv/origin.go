@@ -34,7 +34,7 @@ const (
 const maxOpened = 32
 
 // encodeOrigins writes (print, maker, version - generation, created - made) as varints for each
-// version. It returns nothing if an origin is missing, which keeps the record readable in format 2.
+// version. It returns nothing if an origin is missing.
 func encodeOrigins(versions []version) []byte {
 	b := make([]byte, 0, 8*len(versions))
 	for _, v := range versions {
@@ -148,12 +148,8 @@ func (e *edit) earlier(value class.Value) (i int, found class.Value, err error) 
 	return -1, found, nil
 }
 
-// originOf returns the origin of the next version. Nodes of format 2 take a record with origins for
-// damaged.
+// originOf returns the origin of the next version.
 func (e *edit) originOf(v version, data []byte) (origin, error) {
-	if !e.call.Tx.Supports(engine.FeatureKVOrigins) {
-		return origin{}, nil
-	}
 	o := origin{generation: e.index.Version + 1, made: v.created, by: e.maker}
 	if e.made > 0 {
 		o.made = min(o.made, e.made)

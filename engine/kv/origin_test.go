@@ -11,8 +11,8 @@ import (
 	"github.com/conclave-secrets/conclave/engine/enginetest"
 )
 
-// The generations after each write are the same whether the record stores its origins, or a
-// cluster of format 2 has to derive them.
+// The generations after each write are the same whether the record stores its origins, or has
+// format 2, so that they are derived.
 func TestGenerationFollowsTheSecretPart(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
@@ -30,19 +30,24 @@ func TestGenerationFollowsTheSecretPart(t *testing.T) {
 			state, got := new(enginetest.State), ""
 			for i, value := range c.values {
 				tx := state.Begin()
-				call := &engine.Call{Path: "x", Now: time.Unix(int64(i+1), 0), Tx: txOfFormat{tx, format}}
+				call := &engine.Call{Path: "x", Now: time.Unix(int64(i+1), 0), Tx: tx}
 				_, err := put(t.Context(), call, &conclavev1.PutRequest{Value: valueIn(strings.HasPrefix(value, "{"), []byte(value)), Metadata: &conclavev1.Metadata{Class: &c.class}})
 				if err != nil {
 					t.Fatal(err)
+				}
+				stored := must(open(call))
+				if stored.origins == nil {
+					t.Errorf("%s: write %d stores no origins", name, i+1)
+				}
+				if format == 2 {
+					stored.origins, stored.fieldAges, stored.olderFields = nil, nil, nil
+					tx.Put(call.Path, &engine.Record{Index: stored.index, Value: stored.encode()})
 				}
 				e, err := inventoryEntry(call)
 				if err != nil || !state.Commit(tx) || e.Made.Unix() != int64(e.Generation) {
 					t.Fatalf("%s: %+v, %v", name, e, err)
 				}
 				got += string(rune('0' + e.Generation))
-				if stored, _ := open(call); (stored.origins != nil) != (format == 3) {
-					t.Errorf("%s: format %d stores the origins %v", name, format, stored.origins)
-				}
 			}
 			if got != c.want {
 				t.Errorf("%s, format %d: got %s, want %s", name, format, got, c.want)

@@ -297,7 +297,7 @@ func (s *secret) versions(newest uint32) ([]version, error) {
 }
 
 // encodeGaps writes how many numbers are missing after each version, like field ages. It returns
-// nothing for consecutive versions, which keeps the record readable in format 4.
+// nothing for consecutive versions.
 func encodeGaps(versions []version) []byte {
 	gaps := make([]int64, 0, 16)
 	for i, next := range versions[1:] {
@@ -329,7 +329,7 @@ func encodeHistory(versions []version) []byte {
 	return b
 }
 
-// encodeWriters returns nothing if no writer is known, which keeps the record readable in format 1.
+// encodeWriters returns nothing if no writer is known.
 func encodeWriters(versions []version) []byte {
 	size := 0
 	for _, v := range versions {

@@ -31,21 +31,11 @@ func TestRecordKeepsEverything(t *testing.T) {
 	}
 }
 
-type txOfFormat struct {
-	engine.Tx
-	format uint32
-}
-
-func (tx txOfFormat) Supports(f engine.Feature) bool { return f.In(tx.format) }
-
-// Nodes of format 1 take a record with fields that they do not know for damaged.
-func TestWritersAreStoredSinceFormat2(t *testing.T) {
+func TestStoredWriters(t *testing.T) {
 	t.Parallel()
 	long := "a" + strings.Repeat("é", maxWriter)
-	for format, want := range map[uint32]string{1: "", 2: long[:maxWriter-1]} {
-		if got := writerOf(&engine.Call{Caller: long, Tx: txOfFormat{format: format}}); got != want {
-			t.Errorf("format %d: got %q, want %q", format, got, want)
-		}
+	if got, want := writerOf(&engine.Call{Caller: long}), long[:maxWriter-1]; got != want {
+		t.Errorf("got %q, want %q", got, want)
 	}
 	if got := encodeWriters(make([]version, 3)); got != nil {
 		t.Errorf("versions without writers give %q", got)

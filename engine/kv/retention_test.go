@@ -20,13 +20,12 @@ import (
 type environment struct {
 	*testing.T
 	tx      engine.Tx
-	format  uint32
 	ahead   time.Duration
 	written []map[string]string
 }
 
 func newEnvironment(t *testing.T) *environment {
-	return &environment{T: t, tx: new(enginetest.State).Begin(), format: 5, written: []map[string]string{{}}}
+	return &environment{T: t, tx: new(enginetest.State).Begin(), written: []map[string]string{{}}}
 }
 
 func must[T any](v T, err error) T {
@@ -38,7 +37,7 @@ func must[T any](v T, err error) T {
 
 func (e *environment) call() *engine.Call {
 	n := len(e.written) - 1
-	return &engine.Call{Path: "x", Caller: fmt.Sprint(n), Now: time.Unix(int64(n), 0).Add(e.ahead), Tx: txOfFormat{e.tx, e.format}}
+	return &engine.Call{Path: "x", Caller: fmt.Sprint(n), Now: time.Unix(int64(n), 0).Add(e.ahead), Tx: e.tx}
 }
 
 // set removes the variables whose value is empty.
@@ -58,6 +57,17 @@ func (e *environment) release(times int) {
 	for range times {
 		e.set("RELEASE", fmt.Sprint("r", len(e.written)))
 	}
+}
+
+// storeAsFormat4 rewrites the secret without a change log and extra versions.
+func (e *environment) storeAsFormat4() {
+	s := must(begin(e.call()))
+	for len(s.versions) > defaultKept {
+		s.drop(0)
+		s.versions = s.versions[1:]
+	}
+	s.changes = nil
+	s.save()
 }
 
 func (e *environment) destroy(n uint32) {
@@ -133,8 +143,10 @@ func TestVariableHistoryModel(t *testing.T) {
 	name := func() string { return fmt.Sprint("KEY_", min(int(random.ExpFloat64()*1.5), 7)) }
 	value := func() string { return strings.Repeat("v", random.IntN(8)) }
 	for i := range testsize.Rounds(5000, 300) {
-		e.format = uint32(4 + min(i/8, 1))
 		e.set(name(), value(), name(), value())
+		if i < 8 {
+			e.storeAsFormat4()
+		}
 		e.checkHistory(fmt.Sprint("KEY_", i%8), keptChanges)
 	}
 	if n := len(e.extra()); n == 0 || n > 8*keptChanges {
@@ -238,18 +250,17 @@ func TestVariableRetention(t *testing.T) {
 	}
 }
 
-// Version 0.4.0 takes unknown fields for damage, and has pruned the version that set KEY.
+// Version 0.4.0 has pruned the version that set KEY.
 func TestVariableHistoryOfFormat4(t *testing.T) {
 	t.Parallel()
 	e := newEnvironment(t)
-	e.format = 4
 	e.set("KEY", "first")
 	e.release(15)
-	err := annotate(e.call(), &conclavev1.AnnotateVariableRequest{Variable: "KEY", Note: new("x")})
+	e.storeAsFormat4()
 	stored := must(open(e.call()))
-	e.expect("[] [] [] true", e.extra(), stored.gaps, stored.changes, err != nil)
-	for e.format = 4; e.format <= 5; e.format++ {
-		e.release(15)
+	e.expect("[] [] []", e.extra(), stored.gaps, stored.changes)
+	for _, releases := range []int{0, 15} {
+		e.release(releases)
 		o := must(variableOrigins(e.call()))["KEY"]
 		e.expect("true 1 []", o.Uncertain, o.FirstWritten.Unix(), o.Writers)
 	}

@@ -203,9 +203,6 @@ func (s *staged) save(added map[string]*conclavev1.Value) (err error) {
 	if s.index.Purge {
 		return errPreview
 	}
-	if !s.call.Tx.Supports(engine.FeatureKVStages) {
-		return fault.New(fault.Precondition, "staging labels require all nodes to be upgraded; see 'conclave operator members'")
-	}
 	s.record.Versions = slices.DeleteFunc(s.record.Versions, func(v *conclavev1.StagedVersion) bool {
 		return v.Number == 0 && (len(v.Stages) == 0 || s.isRotating(v))
 	})

@@ -5,9 +5,6 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"google.golang.org/protobuf/proto"
-
-	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -25,15 +22,6 @@ func (s *staged) checkSuffix(want *string) error {
 	return nil
 }
 
-// named is the response to a change. Nodes of release 0.3.0 accept only the former one, and do not
-// exist in a cluster that has namings.
-func (s *staged) named(former proto.Message) proto.Message {
-	if s.record.Naming == nil {
-		return former
-	}
-	return &conclavev1.StagedSecret{Naming: s.record.Naming}
-}
-
 // oneLine returns the KV form of a description from an AWS client.
 func oneLine(description string) string {
 	line := strings.Map(func(r rune) rune {
@@ -49,8 +37,6 @@ func oneLine(description string) string {
 func (s *staged) keepDescription(description string) error {
 	switch s.record.Description = ""; {
 	case description == oneLine(description):
-	case !s.call.Tx.Supports(engine.FeatureKVNaming):
-		return engine.CheckLine("description", description, MaxDescription)
 	case utf8.RuneCountInString(description) > maxStagedDescription:
 		return fault.New(fault.Invalid, "the description can have at most %d characters", maxStagedDescription)
 	default:

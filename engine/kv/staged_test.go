@@ -117,7 +117,7 @@ func TestScheduledDeletion(t *testing.T) {
 	if s.tidy(); !strings.Contains(s.get("a", 1), "deleted") {
 		t.Errorf("during the recovery window, an older version is %q", s.get("a", 1))
 	}
-	enginetest.Call[*conclavev1.VersionsResponse](t, s.Mount, engine.Write, "undelete/a", new(conclavev1.StagedRequest))
+	enginetest.Call[*conclavev1.StagedSecret](t, s.Mount, engine.Write, "undelete/a", new(conclavev1.StagedRequest))
 	s.succeeds(s.versions("undelete", "gone/undeleted", 1), s.versions("delete", "gone/undeleted", 1))
 
 	s.now = s.now.Add(time.Minute)

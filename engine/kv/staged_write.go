@@ -5,8 +5,6 @@ import (
 	"maps"
 	"slices"
 
-	"google.golang.org/protobuf/proto"
-
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -43,7 +41,7 @@ func putStaged(_ context.Context, call *engine.Call, in *conclavev1.StagedPutReq
 	if err := s.setMetadata(in.Metadata); err != nil {
 		return nil, err
 	}
-	if in.Create && call.Tx.Supports(engine.FeatureKVNaming) {
+	if in.Create {
 		s.record.Naming = in.Naming
 	}
 	if in.Create && in.Value == nil {
@@ -102,7 +100,7 @@ func (s *staged) addCurrent(v *conclavev1.StagedVersion, value *conclavev1.Value
 	return nil
 }
 
-func moveLabel(_ context.Context, call *engine.Call, in *conclavev1.StagedMoveRequest) (proto.Message, error) {
+func moveLabel(_ context.Context, call *engine.Call, in *conclavev1.StagedMoveRequest) (*conclavev1.StagedSecret, error) {
 	s, err := beginStaged(call, begin, in.ArnSuffix)
 	if err != nil {
 		return nil, err
@@ -115,7 +113,7 @@ func moveLabel(_ context.Context, call *engine.Call, in *conclavev1.StagedMoveRe
 	case to == nil && in.ToVersionId != "":
 		return nil, fault.New(fault.NotFound, "the secret has no version with the ID in MoveToVersionId")
 	case to != nil && to == from: // a repeated request
-		return s.named(new(conclavev1.VersionsResponse)), nil
+		return &conclavev1.StagedSecret{Naming: s.record.Naming}, nil
 	case from.GetId() != in.FromVersionId:
 		return nil, fault.New(fault.Invalid, "RemoveFromVersionId must name the version that has the staging label; describe the secret and try again")
 	case to == nil && in.Stage == labelCurrent:
@@ -129,7 +127,7 @@ func moveLabel(_ context.Context, call *engine.Call, in *conclavev1.StagedMoveRe
 	default:
 		s.setLabel(in.Stage, to)
 	}
-	return s.named(new(conclavev1.VersionsResponse)), s.save(nil)
+	return &conclavev1.StagedSecret{Naming: s.record.Naming}, s.save(nil)
 }
 
 // makeCurrent copies a draft or an older version to a new KV version, which takes its ID and
@@ -144,7 +142,7 @@ func (s *staged) makeCurrent(v *conclavev1.StagedVersion) error {
 	return s.addCurrent(next, value)
 }
 
-func tagStaged(_ context.Context, call *engine.Call, in *conclavev1.StagedMetadataRequest) (proto.Message, error) {
+func tagStaged(_ context.Context, call *engine.Call, in *conclavev1.StagedMetadataRequest) (*conclavev1.StagedSecret, error) {
 	s, err := beginStaged(call, begin, in.ArnSuffix)
 	if err != nil {
 		return nil, err
@@ -152,7 +150,7 @@ func tagStaged(_ context.Context, call *engine.Call, in *conclavev1.StagedMetada
 	if err := s.setMetadata(in); err != nil {
 		return nil, err
 	}
-	return s.named(new(conclavev1.WriteMetadataResponse)), s.save(nil)
+	return &conclavev1.StagedSecret{Naming: s.record.Naming}, s.save(nil)
 }
 
 // metadataOf returns the KV form of a change, in which an empty value removes a key.

@@ -36,7 +36,7 @@ func TestSetIsAsOldAsItsOldestCredential(t *testing.T) {
 				if mode == "trimmed" {
 					meta.MaxVersions = &one
 				}
-				call := &engine.Call{Path: "x", Now: time.Unix(int64(i+1), 0), Tx: txOfFormat{tx, 4}}
+				call := &engine.Call{Path: "x", Now: time.Unix(int64(i+1), 0), Tx: tx}
 				if _, err := put(t.Context(), call, &conclavev1.PutRequest{Value: valueIn(true, []byte(value)), Metadata: meta}); err != nil {
 					t.Fatal(err)
 				}

@@ -109,9 +109,6 @@ func findOne(conn *directory.Conn, base, attribute, value string) (string, error
 }
 
 func writeConfig(_ context.Context, call *engine.Call, in *conclavev1.LDAPConfig) (*conclavev1.Nothing, error) {
-	if !call.Tx.Supports(engine.FeatureLDAP) {
-		return nil, fault.New(fault.Precondition, "the LDAP secrets engine requires that all nodes are upgraded; run 'conclave operator members' to list their versions")
-	}
 	r, exists, err := loadAccount(call.Tx, configPath)
 	if err != nil {
 		return nil, err

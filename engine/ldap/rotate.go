@@ -193,11 +193,10 @@ func rejection(path string) string {
 // setAlarm raises or clears the alarm about the rejected rotation of a static role. Each role has
 // its own record, because concurrent rotations would overwrite the list of engine.SetAlarms.
 func setAlarm(tx engine.Tx, path string, raised bool) {
-	switch at := strings.TrimSuffix(engine.AlarmPattern, "*") + path; {
-	case !tx.Supports(engine.FeatureLDAPAlarms): // an older leader would never clear it
-	case raised:
+	at := strings.TrimSuffix(engine.AlarmPattern, "*") + path
+	if raised {
 		tx.Put(at, &engine.Record{Index: engine.Index{Description: rejection(path)}})
-	default:
+	} else {
 		tx.Delete(at)
 	}
 }

@@ -33,9 +33,6 @@ func readCatalog(call *engine.Call) (catalog, error) {
 // editCatalog returns a private copy, for save.
 func editCatalog(call *engine.Call) (catalog, error) {
 	c, _, err := engine.Load(call.Tx, catalogPath, new(conclavev1.PKICatalog))
-	if err == nil && !call.Tx.Supports(engine.FeaturePKI) {
-		err = fault.New(fault.Precondition, "the PKI engine requires that all nodes are upgraded; run 'conclave operator members' to list their versions")
-	}
 	if err == nil { // what save needs must be readable before anything changes
 		_, err = catalog{c}.load(call)
 	}

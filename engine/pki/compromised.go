@@ -18,7 +18,7 @@ func compromisedPath(spki []byte) string {
 
 // noteCompromised remembers the key of a certificate that is revoked for key compromise.
 func noteCompromised(call *engine.Call, cert *x509.Certificate, reason int) {
-	if reason == reasonKeyCompromise && call.Tx.Supports(engine.FeatureIssuerRotation) {
+	if reason == reasonKeyCompromise {
 		call.Tx.Put(compromisedPath(cert.RawSubjectPublicKeyInfo), &engine.Record{Index: engine.Index{}.DeletedAt(cert.NotAfter.Add(keepCompromised))})
 	}
 }

@@ -34,7 +34,7 @@ func versionOf(issuers []*node) (version uint32) {
 
 // noteReader knows a reader by its address, because the documents need no login.
 func noteReader(call *engine.Call, document string, version uint32) {
-	if call.Remote.IsValid() && call.Tx.Supports(engine.FeatureIssuerRotation) {
+	if call.Remote.IsValid() {
 		call.Count(document, version, call.Remote.String(), 1)
 	}
 }

@@ -53,9 +53,6 @@ type rotation struct {
 }
 
 func loadRotation(call *engine.Call) (r rotation, err error) {
-	if !call.Tx.Supports(engine.FeatureIssuerRotation) {
-		return r, fault.New(fault.Precondition, "rotating an issuer requires that all nodes are upgraded; run 'conclave operator members' to list their versions")
-	}
 	if r.hierarchy, r.old, err = loadNode(call, call.Path); err != nil {
 		return r, err
 	}

@@ -162,7 +162,7 @@ func readCA(ctx context.Context, call *engine.Call, in *nothing) (*conclavev1.SS
 
 func addIssuer(ctx context.Context, call *engine.Call, in *conclavev1.SSHIssuerRequest) (*conclavev1.SSHIssuer, error) {
 	c, err := loadCatalog(call.Tx)
-	if err = cmp.Or(err, checkFormat(call)); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	name := cmp.Or(call.Path, in.IssuerName)

@@ -73,7 +73,7 @@ func loadRole(call *engine.Call, keyType string) (role, error) {
 
 // writeRole replaces a role, as Vault does: Terraform removes a permission by omitting its field.
 func writeRole(_ context.Context, call *engine.Call, in *conclavev1.SSHRole) (*nothing, error) {
-	if err := cmp.Or(engine.CheckItemName(call.Path), checkFormat(call)); err != nil {
+	if err := engine.CheckItemName(call.Path); err != nil {
 		return nil, err
 	}
 	var r *conclavev1.SSHRole
@@ -114,9 +114,6 @@ func certificateRole(call *engine.Call, in *conclavev1.SSHRole) (*conclavev1.SSH
 		return nil, invalid("algorithm_signer must be default, rsa-sha2-256, rsa-sha2-512 or ssh-rsa")
 	case strings.Contains(expandKeyID(r.KeyIdFormat, engine.Holder{}, "", ""), "{{"):
 		return nil, invalid("key_id_format can contain only {{token_display_name}}, {{token_source}}, {{role_name}} and {{public_key_hash}}")
-	case (r.GetDefaultExtensionsRequired() || strings.Contains(r.KeyIdFormat, sourceVariable)) && !call.Tx.Supports(engine.FeatureSSHRoleOptions):
-		return nil, fault.New(fault.Precondition,
-			"default_extensions_required and {{token_source}} require that all nodes are upgraded; run 'conclave operator members' to list their versions")
 	}
 	if r.IssuerRef != defaultRef {
 		if _, _, err := findIssuer(call.Tx, r.IssuerRef); fault.Is(err, fault.NotFound) {

@@ -88,13 +88,6 @@ func corrupt(err error, what string) error {
 	return fault.Wrap(err, fault.Internal, "cannot use the stored %s: it is corrupt, or a newer version wrote it", what)
 }
 
-func checkFormat(call *engine.Call) error {
-	if !call.Tx.Supports(engine.FeatureSSH) {
-		return fault.New(fault.Precondition, "the SSH secrets engine requires that all nodes are upgraded; run 'conclave operator members' to list their versions")
-	}
-	return nil
-}
-
 // split returns the items of a list with commas. Lists from files also have line ends.
 func split(list string) (items []string) {
 	for item := range strings.SplitSeq(list, ",") {

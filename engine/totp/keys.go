@@ -34,9 +34,6 @@ func writeKey(_ context.Context, call *engine.Call, in *conclavev1.TOTPKeyReques
 	if !keyName.MatchString(call.Path) {
 		return nil, invalid("a name must have at most 256 letters, digits and . _ - @ and must start and end with a letter, digit or underscore")
 	}
-	if !call.Tx.Supports(engine.FeatureTOTP) {
-		return nil, fault.New(fault.Precondition, "TOTP keys require that all nodes are upgraded; run 'conclave operator members' to list their versions")
-	}
 	k, err := newKey(call, in)
 	if err != nil {
 		return nil, err

@@ -98,9 +98,6 @@ func newKey(call *engine.Call, name string, kind *keyType) (*key, error) {
 	if !keyName.MatchString(name) {
 		return nil, invalid("a key name must have at most 200 letters, digits and . _ - and must start and end with a letter, digit or underscore")
 	}
-	if !call.Tx.Supports(engine.FeatureTransit) {
-		return nil, precondition("transit keys require that all nodes are upgraded; run 'conclave operator members' to list their versions")
-	}
 	return &key{&peerv1.TransitKeyRecord{
 		Id: hex.EncodeToString(call.RandomBytes(idSize)), Name: name, Type: kind.stored(), Created: call.Now.Unix(), MinDecryption: 1, Timeline: call.Timeline(),
 	}, kind}, nil

@@ -8,7 +8,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/iam/guard"
 	"github.com/conclave-secrets/conclave/core/state"
-	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/reference"
 )
@@ -26,7 +25,7 @@ type earlierCopy struct {
 // findEarlier stays within the team and environment of each value. See
 // docs/internals/design/secrets.md#leaks.
 func (s *relatedSearch) findEarlier(ctx context.Context) (all []earlierCopy) {
-	if len(s.valuesIn) == 0 || !s.root.Supports(engine.FeatureVariableLeaks) {
+	if len(s.valuesIn) == 0 {
 		return nil
 	}
 	wanted := map[reference.Scope]variables.Matcher{}

@@ -12,7 +12,7 @@ import (
 
 // The reasons for which an order leaves something out.
 const (
-	whyOlderNodes    = "older-nodes"
+	whyOlderNodes    = "older-nodes" // only in stored orders
 	whySealed        = "sealed-namespace"
 	whyNotCovered    = "not-covered"
 	whyUnreadable    = "unreadable"

@@ -10,7 +10,6 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/webhook"
-	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/order"
 	"github.com/conclave-secrets/conclave/lifecycle/rotation"
 	"github.com/conclave-secrets/conclave/lifecycle/secretsync"
@@ -69,7 +68,7 @@ func (f *search) addOutlet(in *space, kind, name, sendsTo string, by *peerv1.Aut
 		return nil
 	}
 	hit, err := f.wasSelected(by.Id, by)
-	if (hit || f.taken[by.EntityId]) && f.root.Supports(engine.FeatureOrderSuspensions) {
+	if hit || f.taken[by.EntityId] {
 		f.outlets[keyOf(f.add(in, kind, outletRecord(kind, name), name, sendsTo))] = true
 	}
 	return err

@@ -112,9 +112,6 @@ func checkStatement(in *conclavev1.OrderStatement, now time.Time) error {
 }
 
 func checkRoom(root *state.View, proposer string) error {
-	if !root.Supports(engine.FeatureBreakGlass) {
-		return fault.New(fault.Precondition, "some nodes run an older version that would not enforce an order; upgrade all nodes first")
-	}
 	n := 0
 	for _, x := range root.Scan(ordersPrefix, "") {
 		if x.Owner == proposer && x.Version == 0 {

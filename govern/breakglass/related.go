@@ -197,11 +197,6 @@ func (s *relatedSearch) addRelated(item *inventory.Item, relation string, fields
 		return
 	}
 	s.readmit(s.in, item)
-	if !s.root.Supports(engine.FeatureVariableLeaks) { // an older leader would rotate it
-		s.known[item.Key] = new(target)
-		s.omit(whySameValue, s.in, kindOf(item), item.Path, relation+"; not marked until all nodes are upgraded")
-		return
-	}
 	t, selector := s.add(s.in, kindOf(item), item.Key, item.Path, item.Owner), "path="+item.Path
 	if s.in.path != "" {
 		selector = "namespace=" + s.in.path + " " + selector

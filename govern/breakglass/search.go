@@ -196,9 +196,6 @@ func (s *Store) search(ctx context.Context, root *state.View, q inquiry) (*searc
 	for _, node := range q.behind {
 		f.omit(whyReaders, f.spaces[0], kindNode, node, "the node has not reported its latest reads")
 	}
-	if !root.Supports(engine.FeatureOrderGuards) {
-		f.omit(whyOlderNodes, f.spaces[0], kindNode, "", "see 'conclave operator members'")
-	}
 	steps := []func(*space) error{f.findCredentials, f.findEnrollmentTokens, f.findEntities, f.findRoles, f.findCreated, f.findReads, f.findWrites, f.findOutlets, f.findSchedules, f.findSyncs, f.findRequesters, f.findIssued, f.findLeases, f.findSessions, f.findWrapped, f.findSecrets, f.findCaches, f.findRest}
 	if q.scope.Node != "" {
 		f.addNode()

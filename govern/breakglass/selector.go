@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/iam/cutoff"
@@ -138,15 +137,10 @@ func (s *Store) resolveFor(call *engine.Call, root *state.View, selector []strin
 			home = r.v
 		}
 	}
-	switch {
-	case len(scopes) == 0:
+	if len(scopes) == 0 {
 		return new(peerv1.Scope), nil
-	case (scopes[0].Kind != "" || cutoff.NewScope(scopes[0]).NamesIssued()) && !root.Supports(engine.FeatureOrderSelectors):
-		return nil, errOlderNodes
-	case len(scopes) > 1 && !root.Supports(engine.FeatureOrderSelectors):
-		return nil, fault.New(fault.Precondition, "some nodes run an older version that would enforce only the first value of a term; propose one order for each value")
 	}
-	scopes[0].More, scopes[0].ByName = scopes[1:], scopes[0].Owner+scopes[0].Environment != "" && root.Supports(engine.FeaturePeople)
+	scopes[0].More, scopes[0].ByName = scopes[1:], scopes[0].Owner+scopes[0].Environment != ""
 	return scopes[0], nil
 }
 
@@ -223,11 +217,9 @@ func (r *resolver) role(path string) error {
 
 func (r *resolver) class(name string) error {
 	class, err := engine.ClassNamed(name)
-	if r.scope.Class = int32(class); err == nil && class == 0 {
+	r.scope.Class = int32(class)
+	if err == nil && class == 0 {
 		return invalid("specify a class, such as api-key")
-	}
-	if class == conclavev1.Class_CLASS_VARIABLES && !r.v.Supports(engine.FeatureVariables) {
-		return engine.ErrVariablesFormat
 	}
 	return err
 }

@@ -6,7 +6,6 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/iam/cutoff"
 	"github.com/conclave-secrets/conclave/core/mount"
-	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
@@ -90,5 +89,3 @@ func (r *resolver) name(text string) error {
 	}
 	return nil
 }
-
-var errOlderNodes = fault.New(fault.Precondition, "some nodes run an older version that would ignore the terms kind, issuer, serial and name; upgrade all nodes first")

@@ -26,7 +26,7 @@ type record = peerv1.EvidencePackRecord
 func (s *Store) create(ctx context.Context, call *engine.Call, in *conclavev1.CreateEvidenceRequest) (*conclavev1.EvidencePack, error) {
 	tx, caller := state.Whole(call.Tx), access.CallerOf(ctx)
 	f, err := framework.Load(tx, in.Framework)
-	if err := cmp.Or(checkFormat(tx.View), err, checkSince(in.Since, call.Now)); err != nil {
+	if err := cmp.Or(err, checkSince(in.Since, call.Now)); err != nil {
 		return nil, err
 	}
 	people, err := s.peopleOf(ctx, call, in.Signers)

@@ -71,14 +71,6 @@ func (s *Store) Domain() domain.Domain {
 	}
 }
 
-// checkFormat rejects a cluster with older nodes, which sign no checkpoints and run no schedule.
-func checkFormat(v *state.View) error {
-	if !v.Supports(engine.FeatureEvidence) {
-		return fault.New(fault.Precondition, "evidence requires all nodes to be upgraded; see 'conclave operator members'")
-	}
-	return nil
-}
-
 // begin waits for its turn, and signs the checkpoint that a run rests on. The caller calls done.
 func (s *Store) begin(ctx context.Context, caller *access.Caller, since time.Time) (run *collect.Run, done func(), err error) {
 	if s.Full != nil && s.Full() {

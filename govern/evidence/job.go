@@ -45,7 +45,7 @@ func (s *Store) doDue(ctx context.Context) error {
 	now := s.Host.Node().Now()
 	err := domain.Read(s.Host, func(root *state.View) error {
 		created, err := s.Authority.Made()
-		if err != nil || checkFormat(root) != nil {
+		if err != nil {
 			return err
 		}
 		if schedules, err = allSchedules(root); err == nil && now.Sub(created) >= setupTime {

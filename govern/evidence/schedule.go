@@ -46,8 +46,7 @@ func intervalOf(s *conclavev1.EvidenceSchedule) time.Duration {
 // writeSchedule makes the first pack due immediately. A changed schedule continues its period.
 func (s *Store) writeSchedule(ctx context.Context, call *engine.Call, in *conclavev1.EvidenceSchedule) (*conclavev1.EvidenceScheduleStatus, error) {
 	tx, interval := state.Whole(call.Tx), intervalOf(in)
-	_, err := framework.Load(tx, call.Path)
-	if err := cmp.Or(checkFormat(tx.View), err); err != nil {
+	if _, err := framework.Load(tx, call.Path); err != nil {
 		return nil, err
 	}
 	if interval < day || interval > 366*day {

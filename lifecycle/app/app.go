@@ -214,14 +214,6 @@ func (s *Store) find(ctx context.Context, call *engine.Call, dryRun bool) (*requ
 	return r, err
 }
 
-// needUpgrade rejects what an earlier version would misread.
-func (r *request) needUpgrade(what string) error {
-	if !r.tx.View.Supports(engine.FeatureTeams) {
-		return fault.New(fault.Precondition, "some nodes run an older version that does not support %s; upgrade all nodes first", what)
-	}
-	return nil
-}
-
 func (r *request) note(action, kind, name, detail string) {
 	r.changes = append(r.changes, &conclavev1.AppChange{Action: action, Kind: kind, Name: name, Detail: detail})
 }

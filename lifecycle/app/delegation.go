@@ -119,15 +119,13 @@ func (r *request) checkWorkload(a *conclavev1.App) error {
 	return nil
 }
 
-// checkPattern is for a new subject. Released nodes would not see that it overlaps another.
+// checkPattern is for a new subject.
 func (r *request) checkPattern(a *conclavev1.App) error {
 	switch {
 	case !HasPattern(a):
 		return nil
 	case !r.isAdministrator(a):
 		return denied("only an operator can add a subject with a star, because it covers the namespaces of other teams too")
-	case !r.tx.View.Supports(engine.FeatureRollouts):
-		return fault.New(fault.Precondition, "a subject with a star requires all nodes to be upgraded; see 'conclave operator members'")
 	}
 	namespace, _, _ := strings.Cut(a.Subject, "/")
 	r.call.Warn("Anyone who can create a namespace that matches %s can read all of %s", namespace, a.Directory)

@@ -134,7 +134,7 @@ func (r *request) newGrant(g Grant) (*peerv1.AppGrant, error) {
 			return x, r.admitIncluder(set)
 		}
 	}
-	return x, r.needUpgrade("references")
+	return x, nil
 }
 
 // applyGrants saves the grants, and puts them into the policy unless it was edited or deleted.

@@ -104,9 +104,6 @@ func (s *Store) removeIdentity(ctx context.Context, call *engine.Call, in *concl
 	if err != nil {
 		return nil, err
 	}
-	if err := r.needUpgrade("apps without an identity"); err != nil {
-		return nil, err
-	}
 	a := r.selected()
 	if err := r.revokeIdentity(a); err != nil {
 		return nil, err

@@ -4,8 +4,6 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/policy"
-	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/reference"
 )
 
@@ -25,18 +23,15 @@ func (r *request) permitPreviews(a *conclavev1.App) error {
 	return nil
 }
 
-func (r *request) notePreviews(a *conclavev1.App) error {
+func (r *request) notePreviews(a *conclavev1.App) {
 	had, directory := r.previous(a).GetPreviews(), a.Directory+"/"+reference.Previews+"/"
 	switch {
 	case had == a.GetPreviews():
 	case had:
 		r.note(update, "previews", directory, "the identity can no longer write them")
-	case !r.tx.View.Supports(engine.FeaturePreviews):
-		return fault.New(fault.Precondition, "previews require all nodes to be upgraded; see 'conclave operator members'")
 	case r.previous(a) != nil:
 		r.note(update, "previews", directory, "the identity can now write and remove all of them")
 	default:
 		r.note(create, "previews", directory, "the identity can write and remove all of them")
 	}
-	return nil
 }

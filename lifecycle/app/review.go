@@ -16,7 +16,7 @@ import (
 // edited ones, and for an identity that would keep only added policies, which no app can have.
 func (s *Store) RemoveReviewed(ctx context.Context, call *engine.Call, role string, policies []string) (bool, error) {
 	r, parts := s.newRequest(ctx, call, false), strings.Split(path.Base(role), ".")
-	if len(parts) < 4 || !r.tx.View.Supports(engine.FeatureTeams) {
+	if len(parts) < 4 {
 		return false, nil
 	}
 	if err := r.load(path.Join(parts[1:4]...)); err != nil {

@@ -78,7 +78,7 @@ func (s *Store) createService(ctx context.Context, call *engine.Call, in *concla
 			return nil, err
 		case r.record.App == nil:
 			turns := in.Turns
-			if turns == nil && in.PreferTurns && r.tx.View.Supports(engine.FeatureRollouts) {
+			if turns == nil && in.PreferTurns {
 				turns = new(true)
 			}
 			r.record.Shared = in.Shared
@@ -125,9 +125,7 @@ func (r *request) createWithoutIdentity(a *conclavev1.App, turns *bool) error {
 	if err := r.writePolicy(a, false, false); err != nil {
 		return err
 	}
-	if err := r.setTurns(a, turns); err != nil {
-		return err
-	}
+	r.setTurns(a, turns)
 	r.record.App = a
 	return r.save()
 }

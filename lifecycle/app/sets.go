@@ -23,11 +23,8 @@ func (r *request) setShared(requested bool) error {
 	for _, x := range r.tx.View.Scan(Prefix+path.Dir(r.id)+"/", "") {
 		hasOthers, othersAreShared = true, IndexOf(x).Shared
 	}
-	switch {
-	case requested && hasOthers && !othersAreShared:
+	if requested && hasOthers && !othersAreShared {
 		return errNotShared(r.id)
-	case requested && !r.tx.View.Supports(engine.FeatureServices):
-		return fault.New(fault.Precondition, "shared sets require all nodes to be upgraded; see 'conclave operator members'")
 	}
 	r.record.Shared = requested || othersAreShared
 	return nil

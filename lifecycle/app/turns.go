@@ -1,31 +1,25 @@
 package app
 
 import (
-	"cmp"
-
 	"google.golang.org/protobuf/proto"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/mount"
-	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/advice"
-	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/turn"
 	"github.com/conclave-secrets/conclave/lifecycle/rollout"
 )
 
 // setTurns applies the setting of a request, which can be nil, for an identity that is about to be
 // written. The setting belongs to the whole app.
-func (r *request) setTurns(a *conclavev1.App, requested *bool) error {
-	old, supported := r.record.App, r.tx.View.Supports(engine.FeatureRollouts)
-	turns := old.GetTurns() || old == nil && supported && mount.ProfileHasTurns(r.tx.Root())
+func (r *request) setTurns(a *conclavev1.App, requested *bool) {
+	old := r.record.App
+	turns := old.GetTurns() || old == nil && mount.ProfileHasTurns(r.tx.Root())
 	if requested != nil {
 		turns = *requested
 	}
 	switch {
 	case turns == old.GetTurns():
-	case !supported:
-		return fault.New(fault.Precondition, "turns require all nodes to be upgraded; see 'conclave operator members'")
 	case old == nil:
 		r.note(create, "turns", r.id, "a change reaches the programs in turns, and stops at a failure")
 	case turns:
@@ -45,7 +39,6 @@ func (r *request) setTurns(a *conclavev1.App, requested *bool) error {
 	if turns {
 		holder.Turns = new(true)
 	}
-	return nil
 }
 
 // changeTurns is setTurns for an app that the request does not otherwise write.
@@ -54,9 +47,10 @@ func (r *request) changeTurns(requested *bool) error {
 		return nil
 	}
 	a := proto.CloneOf(r.record.App)
-	if err := cmp.Or(r.permitDirectory(a), r.setTurns(a, requested)); err != nil {
+	if err := r.permitDirectory(a); err != nil {
 		return err
 	}
+	r.setTurns(a, requested)
 	r.record.App = a
 	return r.save()
 }

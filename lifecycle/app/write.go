@@ -81,15 +81,14 @@ func (r *request) writeIdentity(in *conclavev1.WriteAppRequest) (*conclavev1.App
 	} else {
 		err = r.writeRole(next, in, roleEdited)
 	}
-	if err = cmp.Or(err, r.notePreviews(a)); err != nil {
+	if err != nil {
 		return nil, err
 	}
+	r.notePreviews(a)
 	if old := r.previous(a); old != nil && !slices.Equal(old.Addresses, a.Addresses) {
 		r.note(update, "addresses", cmp.Or(strings.Join(a.Addresses, ","), "all nodes"), "for new snippets and enrollment tokens")
 	}
-	if err := r.setTurns(a, in.Turns); err != nil {
-		return nil, err
-	}
+	r.setTurns(a, in.Turns)
 	r.setIdentity(next)
 	r.recordIssuer(a)
 	if err := r.save(); err != nil {
@@ -109,24 +108,16 @@ func (r *request) writeIdentity(in *conclavev1.WriteAppRequest) (*conclavev1.App
 func (r *request) admit(a *conclavev1.App) error {
 	old := r.previous(a)
 	switch {
-	case !r.tx.View.Supports(engine.FeatureApps):
-		return fault.New(fault.Precondition, "some nodes run an older version that would not label an app's secrets; upgrade all nodes first")
 	case a.Identity == certificate && r.tx.View.Namespace() != "":
 		return invalid("certificates of the cluster belong to the root namespace; in another namespace, use the approle or spiffe identity")
 	case r.record.App != nil && r.record.App.Mount != a.Mount:
 		return errOtherMount(r.record.App)
 	case old != nil && (old.Identity != a.Identity || old.AuthPath != a.AuthPath):
 		return fault.New(fault.AlreadyExists, "the app's identity %q is of the kind %s, and its kind and auth method cannot change; add another with '%s', or run '%s' first", IdentityID(a), old.Identity, r.scope().Command("app identity add --id ID --identity KIND"), r.scope().Command("app identity remove --id ID"))
-	case (a.Identity == anyJWT || a.Identity == serviceToken) && !r.tx.View.Supports(engine.FeatureServices):
-		return fault.New(fault.Precondition, "the %s identity requires all nodes to be upgraded; see 'conclave operator members'", a.Identity)
 	case old == nil && a.Identity == serviceToken && r.tokenIdentity() != nil:
 		return fault.New(fault.AlreadyExists, "the app has the token identity %s, and needs no other; run '%s'", IdentityID(r.tokenIdentity()), r.scope().Command("env token create --name LABEL"))
 	case old == nil && a.IdentityId != "" && len(r.record.Further) >= maxFurther:
 		return fault.New(fault.Exhausted, "an app can have at most %d further identities; run '%s'", maxFurther, r.scope().Command("app identity remove --id ID"))
-	case a.Identity == "" || a.IdentityId != "" || a.Tag != "" || a.PullRequests:
-		if err := r.needUpgrade("tags, pull requests, or apps with no or several identities"); err != nil {
-			return err
-		}
 	}
 	if err := r.permit(a); err != nil {
 		return err

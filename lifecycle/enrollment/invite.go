@@ -208,8 +208,6 @@ func checkInviter(v *state.View, by *access.Caller, in *conclavev1.CreateInvitat
 	switch {
 	case by == nil:
 		return access.ErrAnonymous
-	case !v.Supports(engine.FeatureInvitations):
-		return fault.New(fault.Precondition, "invitations require all nodes to be upgraded; until then, set the user's password")
 	case !in.Operator:
 		return nil
 	case v.Namespace() != "":

@@ -95,9 +95,6 @@ func (s *Store) createToken(ctx context.Context, call *engine.Call, in *conclave
 // authorized the name and the policies.
 func (s *Store) CreateToken(ctx context.Context, call *engine.Call, in *conclavev1.CreateEnrollmentTokenRequest, app string) (*conclavev1.EnrollmentToken, error) {
 	tx := state.Whole(call.Tx)
-	if !tx.View.Supports(engine.FeatureEnrollment) {
-		return nil, fault.New(fault.Precondition, "some nodes run an older version that would reject renewed certificates; upgrade all nodes first")
-	}
 	if err := checkToken(in); err != nil {
 		return nil, err
 	}

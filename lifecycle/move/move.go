@@ -42,7 +42,7 @@ func (s *Store) Domain() domain.Domain {
 
 func (s *Store) subjects(call *engine.Call, input proto.Message) ([]engine.Subject, error) {
 	in := input.(*conclavev1.MoveSecretRequest)
-	if err := check(state.Whole(call.Tx).View, in); err != nil {
+	if err := check(in); err != nil {
 		return nil, err
 	}
 	p, _ := s.plan(context.Background(), call, in) // only an authorized caller learns what is wrong
@@ -53,10 +53,8 @@ func (s *Store) subjects(call *engine.Call, input proto.Message) ([]engine.Subje
 	return []engine.Subject{source, {Action: impact.Change, Path: in.To, Implies: p.creation()}}, nil
 }
 
-func check(v *state.View, in *conclavev1.MoveSecretRequest) error {
+func check(in *conclavev1.MoveSecretRequest) error {
 	switch {
-	case !v.Supports(engine.FeatureProtection):
-		return fault.New(fault.Unimplemented, "the server moves secrets only after all nodes are upgraded; until then, use 'conclave kv move'")
 	case in.From == "" || in.To == "":
 		return fault.New(fault.Invalid, "specify from and to, each as MOUNT/PATH")
 	case in.From == in.To:
@@ -82,7 +80,7 @@ func (s *Store) source(ctx context.Context, call *engine.Call, in *conclavev1.Mo
 // checkSource requires the permissions on the source, but no approval, because it returns no value.
 func (s *Store) checkSource(ctx context.Context, call *engine.Call, in *conclavev1.MoveSecretRequest) (*conclavev1.Nothing, error) {
 	v := state.Whole(call.Tx).View
-	if err := check(v, in); err != nil {
+	if err := check(in); err != nil {
 		return nil, err
 	}
 	p, source, err := s.source(ctx, call, in)

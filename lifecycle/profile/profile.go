@@ -115,16 +115,11 @@ func (a *application) keep(target, format string, args ...any) {
 // Adopt buffers the profile in a transaction of the root namespace. The leader continues with the
 // namespaces that are sealed or do not fit into the transaction.
 func (s *Store) Adopt(tx *state.Tx, now time.Time) (*conclavev1.ProfileStatus, error) {
-	if !tx.View.Supports(engine.FeatureProfiles) {
-		return nil, fault.New(fault.Precondition, "some nodes run an older version that would ignore the profile; upgrade all nodes first")
-	}
 	root := &application{Store: s, tx: tx, out: &conclavev1.ProfileStatus{Name: Production}}
 	if tx.View.RevisionOf(mount.ProfilePath) == 0 {
 		root.change("new mounts", "require class, owner and environment")
 		root.change("new auth methods and database mounts", "get the default TTLs of 1h and 15m")
-		if tx.View.Supports(engine.FeatureRollouts) {
-			root.change("new apps", "get turns, so that a change stops at the first program that fails")
-		}
+		root.change("new apps", "get turns, so that a change stops at the first program that fails")
 	}
 	required, err := s.replication.RequireConsent(tx, now)
 	if err != nil {
@@ -159,9 +154,6 @@ func (s *Store) Adopt(tx *state.Tx, now time.Time) (*conclavev1.ProfileStatus, e
 
 func (a *application) apply() error {
 	for _, p := range rotationPolicies() {
-		if p.Class == "variables" && !a.tx.View.Supports(engine.FeatureVariables) { // older nodes lack the class
-			continue
-		}
 		added, err := rotation.AddPolicy(a.tx, p)
 		switch target := "sys/rotation/policies/" + p.Name; {
 		case fault.Is(err, fault.Exhausted):
@@ -175,11 +167,7 @@ func (a *application) apply() error {
 		}
 	}
 	if a.tx.View.RevisionOf(mount.ProfilePath) == 0 {
-		record := &engine.Record{Value: []byte(Production)}
-		if a.tx.View.Supports(engine.FeatureRollouts) {
-			record.Index.Version = mount.ProfileTurnsVersion
-		}
-		a.tx.Put(mount.ProfilePath, record)
+		a.tx.Put(mount.ProfilePath, &engine.Record{Index: engine.Index{Version: mount.ProfileTurnsVersion}, Value: []byte(Production)})
 	}
 	return a.applyToMounts()
 }

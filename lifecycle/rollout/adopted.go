@@ -2,7 +2,6 @@ package rollout
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -10,7 +9,6 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/credential/readers"
 	"github.com/conclave-secrets/conclave/core/state"
-	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/turn"
 )
 
@@ -40,16 +38,7 @@ func (s Servers) IsHolding(id string) bool {
 
 // IsRestarting reports whether a server has a turn.
 func (s Servers) IsRestarting(id string) bool {
-	return s.format5Holder() == id || slices.ContainsFunc(s.f.Programs, func(p turn.Program) bool { return p.ID == id && s.f.IsBusy(&p) })
-}
-
-// format5Holder returns the server to which a node of format 5 may have given the turn, or "".
-func (s Servers) format5Holder() string {
-	r, tx := s.f.format5, s.f.tx
-	if r.Format5Epoch != fmt.Sprint(tx.View.Revision().Epoch) || r.Format5Expires-tx.Older(readers.RolloutsPrefix+s.f.app) <= s.f.now.Unix() {
-		return ""
-	}
-	return r.Format5Server
+	return slices.ContainsFunc(s.f.Programs, func(p turn.Program) bool { return p.ID == id && s.f.IsBusy(&p) })
 }
 
 // AddStop takes over a failure that format 5 has stored in the record of a server.
@@ -79,9 +68,6 @@ func (s Servers) Forget(id string) {
 
 func (s Servers) endTurn(id string) {
 	f := s.f
-	if f.format5.Format5Server == id {
-		f.format5.Reset()
-	}
 	for i, p := range f.instances {
 		if p.Identity() == id && p.Program.GetState() != "" {
 			f.edit(i, func(p readers.Program) { p.Program.State, p.Program.Changes = "", nil })
@@ -147,25 +133,16 @@ func (s Servers) Take(x Server) (t *conclavev1.Turn, begins bool) {
 		all = versionsOf(before.Changes)
 	}
 	s.report(x, turn.Updating, all, before.GetOutcome())
-	isExclusive := renews || !urgent
-	if isExclusive && !s.f.tx.View.Supports(engine.FeatureRollouts) {
-		r := s.f.format5
-		r.Format5Server, r.Format5Expires, r.Format5Epoch = id, s.f.now.Add(turn.LossTime()).Unix(), fmt.Sprint(s.f.tx.View.Revision().Epoch)
-	}
 	return &conclavev1.Turn{Granted: true, Urgent: urgent}, !renews && !s.IsHolding(id)
 }
 
 // obstacle says why a server must wait. One that holds the others can try again.
 func (s Servers) obstacle(x Server, all turn.Versions) (reason string) {
 	f, asking := s.f, &turn.Program{Group: adoptedCommand, Changes: all}
-	holder := s.format5Holder()
-	for i, p := range f.Programs {
-		if f.IsBusy(&p) || f.instances[i].Identity() == holder {
+	for _, p := range f.Programs {
+		if f.IsBusy(&p) {
 			reason = p.Host + " is restarting"
 		}
-	}
-	if holder != "" {
-		return cmp.Or(reason, holder+" is restarting")
 	}
 	stop := f.StopFor(adoptedCommand, all)
 	if !f.HasRoom(asking) || stop == nil && !f.MayTest(asking) {

@@ -28,8 +28,7 @@ type fleet struct {
 	// instances are the records of Programs, and edited has the indexes of those to save.
 	instances []readers.Program
 	edited    map[int]bool
-	// format5 has the fields of the stored record that nodes of that format use.
-	stored, format5 *peerv1.RolloutRecord
+	stored    *peerv1.RolloutRecord
 	// begun are the stops to announce.
 	begun []turn.Stop
 }
@@ -48,9 +47,8 @@ func (s *Store) fleetOf(tx *state.Tx, now time.Time, app string, programs []read
 		return nil, err
 	}
 	f := &fleet{secrets: s.secretsOf(tx, now, app, stored), instances: programs, edited: map[int]bool{}, stored: stored}
-	f.format5 = &peerv1.RolloutRecord{Format5Server: stored.Format5Server, Format5Expires: stored.Format5Expires, Format5Epoch: stored.Format5Epoch}
 	f.Fleet = turn.Fleet{
-		Record:   decode(stored, tx.Older(readers.RolloutsPrefix+app), !tx.View.Supports(engine.FeatureGroups)),
+		Record:   decode(stored, tx.Older(readers.RolloutsPrefix+app)),
 		Programs: make([]turn.Program, len(programs)), Secrets: f.secrets, Turns: f.hasTurns, Now: now, Position: tx.View.Position(),
 	}
 	for i, p := range programs {

@@ -40,7 +40,6 @@ func (s *Store) Forecast(v *state.View, now time.Time, app string, change Change
 	say(takeTurns && inTurns > 1, "The programs take the change in turns. Jobs get it after all have passed; see --wait.")
 	say(takeTurns && inTurns == 1, "Only one program takes turns, so the service can be down while it restarts. It is restored after a failure.")
 	say(takeTurns && change.FixesLeak, "To replace the leaked value without turns, run '%s' afterward.", advice.ForApp(app).Command("env rollout --now"))
-	say(f.Turns && others > 0, "Programs with a client before 0.6.0 restart without turns (%d).", others)
 	config := f.configOf(app)
 	say(f.Stop(config) != nil, "Version %d has stopped a rollout; what this change does not undo of it is delivered too.", f.Newest(config))
 	return strings.Join(sentences, " "), f.err

@@ -54,8 +54,7 @@ func programOf(p readers.Program) turn.Program {
 }
 
 // decode moves the times back by the given seconds, after a correction of the cluster's time.
-// IsMixed says that a leader of 0.6.0 may have advanced the versions without the groups.
-func decode(stored *peerv1.RolloutRecord, older int64, isMixed bool) turn.Record {
+func decode(stored *peerv1.RolloutRecord, older int64) turn.Record {
 	at := func(seconds int64) int64 { return max(seconds-older, min(seconds, 1)) }
 	r := turn.Record{Retry: stored.Retry, Resumed: at(stored.Resumed), RetryAt: at(stored.RetryAt), Round: stored.Round, RoundAt: at(stored.RoundAt), Looping: stored.Looping}
 	for _, secret := range slices.Sorted(maps.Keys(stored.Secrets)) {
@@ -82,11 +81,6 @@ func decode(stored *peerv1.RolloutRecord, older int64, isMixed bool) turn.Record
 		if y := x.Failure; y != nil {
 			g.Failure = turn.Failure{Host: y.Host, Result: y.Result, Detail: y.Detail, Changes: versionsOf(y.Changes), Time: at(y.Time)}
 		}
-		for i, v := range g.Released {
-			if isMixed {
-				g.Released[i].Number = max(v.Number, stored.Secrets[v.Secret].GetStable())
-			}
-		}
 		r.Groups = append(r.Groups, g)
 	}
 	return r
@@ -94,7 +88,6 @@ func decode(stored *peerv1.RolloutRecord, older int64, isMixed bool) turn.Record
 
 func (f *fleet) encode() *peerv1.RolloutRecord {
 	out := &peerv1.RolloutRecord{
-		Format5Server: f.format5.Format5Server, Format5Expires: f.format5.Format5Expires, Format5Epoch: f.format5.Format5Epoch,
 		Secrets: map[string]*peerv1.RolloutRecord_Secret{},
 		Retry:   f.Retry, Resumed: f.Resumed, RetryAt: f.RetryAt, Round: f.Round, RoundAt: f.RoundAt, Looping: f.Looping,
 	}

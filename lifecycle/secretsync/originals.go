@@ -60,7 +60,7 @@ func (s *Store) recordOriginals(ctx context.Context, call *engine.Call, in *conc
 		return nil, invalid("a request can record at most %d originals", maxOriginals)
 	}
 	tx := state.Whole(call.Tx)
-	if err := cmp.Or(checkFormat(tx.View), engine.CheckLine("location", in.Location, 2048)); err != nil {
+	if err := engine.CheckLine("location", in.Location, 2048); err != nil {
 		return nil, err
 	}
 	for _, o := range in.Originals {

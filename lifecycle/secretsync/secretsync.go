@@ -141,10 +141,3 @@ func Suspend(tx *state.Tx, name, order string) error {
 	y.SuspendedBy, y.Removal = order, nil
 	return y.restart(tx)
 }
-
-func checkFormat(v *state.View) error {
-	if !v.Supports(engine.FeatureSync) {
-		return fault.New(fault.Precondition, "a node runs an older version that does not know about copies; upgrade it first (see 'conclave operator members')")
-	}
-	return nil
-}

@@ -35,7 +35,7 @@ func invalid(format string, args ...any) error { return fault.New(fault.Invalid,
 func (s *Store) propose(ctx context.Context, call *engine.Call, in *conclavev1.SecretSync) (Sync, error) {
 	tx := state.Whole(call.Tx)
 	y := Sync{Name: call.Path, SyncRecord: &peerv1.SyncRecord{Settings: proto.CloneOf(in), Salt: []byte(rand.Text()), Checked: call.Now.Unix()}}
-	if err := cmp.Or(engine.CheckName("the name of a sync", y.Name), checkFormat(tx.View), checkSelection(in)); err != nil {
+	if err := cmp.Or(engine.CheckName("the name of a sync", y.Name), checkSelection(in)); err != nil {
 		return y, err
 	}
 	if err := cmp.Or(s.checkDestination(call, y), s.locateSource(tx.View, y), s.adoptCaller(ctx, call, y)); err != nil {
@@ -97,9 +97,6 @@ func (s *Store) checkDestination(call *engine.Call, y Sync) error {
 	kind := kinds[d.GetStore()]
 	if kind == nil {
 		return invalid("the store of the destination must be one of %s", strings.Join(slices.Sorted(maps.Keys(kinds)), ", "))
-	}
-	if (d.KmsKeyId != "" || len(d.Tags) > 0) && !v.Supports(engine.FeatureSyncOptions) {
-		return fault.New(fault.Precondition, "a node runs an older version that would ignore kms_key_id and tags; upgrade it first (see 'conclave operator members')")
 	}
 	d.Url = strings.TrimRight(d.Url, "/")
 	if err := cmp.Or(engine.CheckLoopback(call, d.AllowLoopback), checkFields(kind, d), s.checkCredential(v, y)); err != nil {

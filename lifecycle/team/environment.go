@@ -51,7 +51,7 @@ func (s *Store) addEnvironment(ctx context.Context, call *engine.Call, in *concl
 		return nil, err
 	}
 	admins, err := r.adminsOfAll(t)
-	if err := cmp.Or(err, r.permitEnvironments(t), cutoff.AdmitDelegation(r.by), r.requireUpgrade()); err != nil {
+	if err := cmp.Or(err, r.permitEnvironments(t), cutoff.AdmitDelegation(r.by)); err != nil {
 		return nil, err
 	}
 	if slices.Contains(t.Environments, in.Environment) {

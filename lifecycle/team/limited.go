@@ -36,13 +36,6 @@ func (x role) selectedBy(service string) bool {
 	return service == "" || x.Limited() && service == cmp.Or(x.Service, allServices)
 }
 
-func (r *request) requireUpgrade() error {
-	if !r.tx.View.Supports(engine.FeatureTeamChanges) {
-		return fault.New(fault.Precondition, "this requires all nodes to be upgraded; see 'conclave operator status'")
-	}
-	return nil
-}
-
 func checkLimits(in *conclavev1.AddLimitedMemberRequest) error {
 	switch {
 	case in.Role != teams.Viewer && in.Role != teams.Developer:
@@ -63,7 +56,7 @@ func (s *Store) addLimited(ctx context.Context, call *engine.Call, in *conclavev
 		return nil, err
 	}
 	environments, err := r.environments(t, in)
-	if err := cmp.Or(err, checkLimits(in), r.requireUpgrade()); err != nil {
+	if err := cmp.Or(err, checkLimits(in)); err != nil {
 		return nil, err
 	}
 	m, err := r.findMember(in, joining)
@@ -132,9 +125,7 @@ func (p *report) assignLimited(x role) (err error) {
 		isReplaced := old.Limited() && old.Service == x.Service && p.has(m, old)
 		return isReplaced && !old.Additive
 	})
-	if supported := p.tx.View.Supports(engine.FeaturePeople); x.Additive && !supported {
-		return fault.New(fault.Precondition, "additive roles require all nodes to be upgraded; see 'conclave operator members'")
-	} else if supported && !replacesReleased {
+	if !replacesReleased {
 		x.Additive = true
 	}
 	err = p.checkOverlap(x)

@@ -77,8 +77,6 @@ func (r *request) checkRequested(t *team, requester *access.Caller, wanted *conc
 	switch {
 	case !slices.ContainsFunc(t.Environments, func(e string) bool { return len(held(e)) > 0 }):
 		return nil, denied("only a current member of the team can request a role; ask one of its admins to run 'conclave team add'")
-	case !r.tx.View.Supports(engine.FeaturePeople):
-		return nil, fault.New(fault.Precondition, "requests for roles require all nodes to be upgraded; see 'conclave operator members'")
 	case wanted.Role != teams.Viewer && wanted.Role != teams.Developer:
 		return nil, invalid("request the role viewer or developer; an admin could create credentials that outlast the role")
 	case wanted.TtlSeconds == 0 || wanted.TtlSeconds > uint64(maxRequested/time.Second):

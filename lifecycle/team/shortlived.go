@@ -67,8 +67,6 @@ func issuingRule(path string, i reference.Issuer, leases string, write func(stri
 func (r *request) setShortLived(t *team, on *bool, out *conclavev1.WriteTeamResponse) (err error) {
 	switch {
 	case on == nil:
-	case *on && !r.tx.View.Supports(engine.FeatureShortLived):
-		return fault.New(fault.Precondition, "short-lived credentials require all nodes to be upgraded; see 'conclave operator status'")
 	case *on:
 		t.ShortLived = true
 		err = r.warnOfOverrides(t)

@@ -90,8 +90,6 @@ func (r *request) specify(t *team, in *conclavev1.WriteTeamRequest) (added []str
 	}
 	m := r.mounted[at]
 	switch {
-	case !r.tx.View.Supports(engine.FeatureTeams):
-		return nil, fault.New(fault.Precondition, "teams require all nodes to be upgraded; see 'conclave operator status'")
 	case !nameForm.MatchString(t.name) || slices.ContainsFunc(wanted, func(e string) bool { return !nameForm.MatchString(e) }):
 		return nil, errName
 	case len(access.Sorted(slices.Concat(wanted, t.Environments))) > maxEnvironments:

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
-	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/reference"
@@ -66,8 +65,6 @@ func (r *request) assign(c config, before, after set, in *conclavev1.ChangeVaria
 			next.reference = reference.KeepReplaced(old.reference, next.reference)
 		}
 		switch next.file = *cmp.Or(v.File, &old.file); {
-		case (next.file || next.isIssued()) && !r.tx.View.Supports(engine.FeatureShortLived):
-			return fault.New(fault.Precondition, "variables that are files or come from roles require all nodes to be upgraded")
 		case !next.file && next.comesFrom(reference.Token):
 			return invalid("%s has an identity token, and each new token would restart the program; make it a file with --file", v.Name)
 		case next.file && v.File == nil:

@@ -67,9 +67,6 @@ func check(in *conclavev1.ChangeVariablesRequest) error {
 }
 
 func (r *request) plan(in *conclavev1.ChangeVariablesRequest) (*change, error) {
-	if !r.tx.View.Supports(engine.FeatureVariables) {
-		return nil, fault.New(fault.Precondition, "variables require all nodes to be upgraded; until then, use 'conclave kv patch'")
-	}
 	c, err := r.find(r.call.Param("environment"))
 	if err != nil {
 		return nil, err

@@ -113,10 +113,10 @@ func (r *request) noteOwnEffect(p *change, x effect, changed map[string]bool) er
 	}
 	unguarded, err := r.query().UnguardedTargets(x.place(), written)
 	r.notes = append(r.notes, unguarded...)
-	if err != nil || len(x.before.Sets) > 0 || len(x.after.Sets) == 0 {
-		return err
+	if len(x.before.Sets) == 0 && len(x.after.Sets) > 0 {
+		r.notes = append(r.notes, "shared sets need 'conclave run', the agent or the Go SDK; Vault and AWS clients can no longer read these variables")
 	}
-	return r.noteOlderClients(x.config)
+	return err
 }
 
 // maxHidden is how many hidden variables the notes of one change name.

@@ -56,8 +56,6 @@ func (r *request) authorizeLeak(in *conclavev1.LeakRequest) (config, error) {
 	switch {
 	case len(in.Names) == 0 || len(in.Names) > maxLeaked:
 		return c, invalid("name 1 to %d variables", maxLeaked)
-	case !in.DryRun && !r.tx.View.Supports(engine.FeatureVariableLeaks):
-		return c, fault.New(fault.Precondition, "marking a variable requires all nodes to be upgraded; until then, run 'conclave rotation now %s --compromised'", c.path())
 	case in.Undo:
 		return c, inventory.CheckReason(in.Reason)
 	case in.Reason != "":

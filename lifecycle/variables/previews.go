@@ -104,10 +104,8 @@ func (r *request) permitPreview(c config, verb engine.Verb, input proto.Message,
 	return err
 }
 
-func (r *request) checkPreview(in *conclavev1.ChangePreviewRequest) error {
+func checkPreview(in *conclavev1.ChangePreviewRequest) error {
 	switch {
-	case !r.tx.View.Supports(engine.FeaturePreviews):
-		return fault.New(fault.Precondition, "previews require all nodes to be upgraded; see 'conclave operator members'")
 	case in.TtlSeconds > maxPreviewTTL:
 		return invalid("a preview can last at most 30 days; for longer, add an environment with 'conclave team env add'")
 	case len(in.Set)+len(in.Unset) == 0:
@@ -134,7 +132,7 @@ func (r *request) planPreview(in *conclavev1.ChangePreviewRequest) (p *change, e
 	inherited, err := r.read(parent, 0)
 	_, references := inherited.split()
 	// An override of DB_HOST decides where a program sends the password of a reference.
-	if err = cmp.Or(err, r.checkPreview(in), r.Admit(r.call, references)); err != nil {
+	if err = cmp.Or(err, checkPreview(in), r.Admit(r.call, references)); err != nil {
 		return nil, err
 	}
 	if r.isLivePreview(r.tx.View.Index(p.mount.Prefix + p.name())) {

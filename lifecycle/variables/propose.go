@@ -25,8 +25,6 @@ import (
 func (r *request) mayPropose(c config) error {
 	writes := func(other config) bool { return r.may(policy.Update, other.in("data")) }
 	switch {
-	case !r.tx.View.Supports(engine.FeatureProposals):
-		return fault.New(fault.Precondition, "proposals require all nodes to be upgraded; see 'conclave operator members'")
 	case !r.maySeeNames(c) || !slices.ContainsFunc(r.configsOf(path.Dir(c.app)), writes):
 		return fault.New(fault.Denied, "permission denied: proposing a change requires the developer role in an environment of %s; ask an admin of its team", path.Dir(c.app))
 	case !DirectoryLabels(r.tx.View, c.mountPath, c.name()).OfTeam:

@@ -27,8 +27,6 @@ type value struct {
 	withheld bool
 }
 
-func (v value) isIssued() bool { return reference.Roles(v.reference) != nil }
-
 func (v value) comesFrom(kind string) bool {
 	return slices.ContainsFunc(v.reference.GetParts(), func(p *conclavev1.ReferencePart) bool { return p.Kind == kind })
 }

@@ -1,18 +1,14 @@
 package variables
 
 import (
-	"cmp"
 	"context"
-	"fmt"
 	"maps"
 	"path"
 	"slices"
 	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
-	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/credential/variables"
-	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/internal/advice"
@@ -119,8 +115,6 @@ func (r *request) findSet(c config, name string) (reference.Place, error) {
 	id := name + "/" + environment
 	place, _ := variables.ConfigOf(v, id)
 	switch {
-	case !v.Supports(engine.FeatureServices):
-		return place, fault.New(fault.Precondition, "shared sets require all nodes to be upgraded; see 'conclave operator members'")
 	case variables.IsSet(v, c.app):
 		return place, invalid("%s is a shared set, and a set cannot include another; let each service include both", path.Dir(c.app))
 	case !strings.HasPrefix(name, owner+"/"):
@@ -154,28 +148,4 @@ func (r *request) errIncluded(c config, name string) error {
 		return nil
 	}
 	return fault.New(fault.Precondition, "%s comes from the shared set %s; use --service %[2]s to change it for all services, or '%s' to override it here", name, set, c.scope().Command("env set %s", name))
-}
-
-// noteOlderClients names the running programs that have not reported as clients of 0.6.0 do.
-func (r *request) noteOlderClients(c config) error {
-	programs, err := r.Readers.Programs(r.tx.View, func(app string) bool { return app == c.app })
-	if err != nil {
-		return err
-	}
-	reports := map[string]bool{}
-	for _, p := range programs[c.app] {
-		reports[p.Caller.Instance] = p.Program != nil
-	}
-	census, err := r.Readers.Of(r.tx.View, c.mount.Prefix+c.name())
-	var older []string
-	for _, reader := range census.Current {
-		if reader.HasConfirmed() && !reports[reader.Instance] {
-			older = append(older, cmp.Or(reader.Host, reader.Name, reader.ID))
-		}
-	}
-	r.notes = append(r.notes, "shared sets need 'conclave run', the agent or the Go SDK of 0.6.0 or later; Vault and AWS clients can no longer read these variables")
-	if len(older) > 0 && r.may(policy.Read, c.in("metadata")) {
-		r.notes = append(r.notes, fmt.Sprintf("these programs may have an older client, which gets no further change and cannot start again: %.500s", strings.Join(access.Sorted(older), ", ")))
-	}
-	return err
 }

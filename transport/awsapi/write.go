@@ -173,8 +173,8 @@ func (c *call) updateSecret(ctx context.Context, in updateInput) (any, error) {
 	return c.put(ctx, r, in.valueInput, &conclavev1.StagedPutRequest{Metadata: metadata})
 }
 
-// change performs a write whose response only names the secret. Out is the response for a secret
-// without a naming. Suffix is the field of the input for the suffix of the ARN.
+// change performs a write whose response only names the secret. A leader of 0.7.0 responds with Out
+// for a secret without a naming. Suffix is the field of the input for the suffix of the ARN.
 func change[Out proto.Message](ctx context.Context, c *call, id secretID, route string, input proto.Message, suffix **string) (ref, error) {
 	r, err := c.resolve(id.SecretID)
 	if err != nil {

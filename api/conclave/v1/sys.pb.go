@@ -4228,13 +4228,13 @@ type InitResponse struct {
 	Ca []byte `protobuf:"bytes,5,opt,name=ca,proto3" json:"ca,omitempty"`
 	// The address of the gRPC API, as host:port.
 	ApiAddress string `protobuf:"bytes,6,opt,name=api_address,json=apiAddress,proto3" json:"api_address,omitempty"`
-	// The profile that was applied. Older nodes apply none.
+	// The profile that was applied.
 	Profile string `protobuf:"bytes,7,opt,name=profile,proto3" json:"profile,omitempty"`
-	// The seals that were added. Older nodes add none.
+	// The seals that were added.
 	Seals []string `protobuf:"bytes,20,rep,name=seals,proto3" json:"seals,omitempty"`
 	// One sentence for each setting that the cluster took from the node's configuration.
 	Applied []string `protobuf:"bytes,30,rep,name=applied,proto3" json:"applied,omitempty"`
-	// Whether the cluster was left unsealed on request. Older nodes always seal it.
+	// Whether the cluster was left unsealed on request.
 	LeftUnsealed  bool `protobuf:"varint,31,opt,name=left_unsealed,json=leftUnsealed,proto3" json:"left_unsealed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -214,68 +214,6 @@ func (x *CacheRecord) GetSecrets() map[string]*CacheRecord_Versions {
 	return nil
 }
 
-// TurnRecord is the part of a RolloutRecord that nodes of format 5 know.
-type TurnRecord struct {
-	state   protoimpl.MessageState `protogen:"open.v1"`
-	Server  string                 `protobuf:"bytes,1,opt,name=server,proto3" json:"server,omitempty"`
-	Expires int64                  `protobuf:"varint,2,opt,name=expires,proto3" json:"expires,omitempty"`
-	// A restore or a failover voids the turn.
-	Epoch         string `protobuf:"bytes,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *TurnRecord) Reset() {
-	*x = TurnRecord{}
-	mi := &file_peer_v1_app_servers_proto_msgTypes[3]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *TurnRecord) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*TurnRecord) ProtoMessage() {}
-
-func (x *TurnRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_app_servers_proto_msgTypes[3]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use TurnRecord.ProtoReflect.Descriptor instead.
-func (*TurnRecord) Descriptor() ([]byte, []int) {
-	return file_peer_v1_app_servers_proto_rawDescGZIP(), []int{3}
-}
-
-func (x *TurnRecord) GetServer() string {
-	if x != nil {
-		return x.Server
-	}
-	return ""
-}
-
-func (x *TurnRecord) GetExpires() int64 {
-	if x != nil {
-		return x.Expires
-	}
-	return 0
-}
-
-func (x *TurnRecord) GetEpoch() string {
-	if x != nil {
-		return x.Epoch
-	}
-	return ""
-}
-
 type CacheRecord_Versions struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
@@ -287,7 +225,7 @@ type CacheRecord_Versions struct {
 
 func (x *CacheRecord_Versions) Reset() {
 	*x = CacheRecord_Versions{}
-	mi := &file_peer_v1_app_servers_proto_msgTypes[5]
+	mi := &file_peer_v1_app_servers_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -299,7 +237,7 @@ func (x *CacheRecord_Versions) String() string {
 func (*CacheRecord_Versions) ProtoMessage() {}
 
 func (x *CacheRecord_Versions) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_app_servers_proto_msgTypes[5]
+	mi := &file_peer_v1_app_servers_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -363,12 +301,7 @@ const file_peer_v1_app_servers_proto_rawDesc = "" +
 	"\ahighest\x18\x03 \x01(\rR\ahighest\x1aY\n" +
 	"\fSecretsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x123\n" +
-	"\x05value\x18\x02 \x01(\v2\x1d.peer.v1.CacheRecord.VersionsR\x05value:\x028\x01\"T\n" +
-	"\n" +
-	"TurnRecord\x12\x16\n" +
-	"\x06server\x18\x01 \x01(\tR\x06server\x12\x18\n" +
-	"\aexpires\x18\x02 \x01(\x03R\aexpires\x12\x14\n" +
-	"\x05epoch\x18\x03 \x01(\tR\x05epochB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
+	"\x05value\x18\x02 \x01(\v2\x1d.peer.v1.CacheRecord.VersionsR\x05value:\x028\x01B9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
 
 var (
 	file_peer_v1_app_servers_proto_rawDescOnce sync.Once
@@ -382,33 +315,32 @@ func file_peer_v1_app_servers_proto_rawDescGZIP() []byte {
 	return file_peer_v1_app_servers_proto_rawDescData
 }
 
-var file_peer_v1_app_servers_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_peer_v1_app_servers_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_peer_v1_app_servers_proto_goTypes = []any{
 	(*ServerRecord)(nil),         // 0: peer.v1.ServerRecord
 	(*CacheSettingsRecord)(nil),  // 1: peer.v1.CacheSettingsRecord
 	(*CacheRecord)(nil),          // 2: peer.v1.CacheRecord
-	(*TurnRecord)(nil),           // 3: peer.v1.TurnRecord
-	nil,                          // 4: peer.v1.ServerRecord.AttemptedEntry
-	(*CacheRecord_Versions)(nil), // 5: peer.v1.CacheRecord.Versions
-	nil,                          // 6: peer.v1.CacheRecord.SecretsEntry
-	(*v1.AppServer)(nil),         // 7: conclave.v1.AppServer
-	(*v1.AppCacheSettings)(nil),  // 8: conclave.v1.AppCacheSettings
-	(*v1.AppCache)(nil),          // 9: conclave.v1.AppCache
-	(*Author)(nil),               // 10: peer.v1.Author
+	nil,                          // 3: peer.v1.ServerRecord.AttemptedEntry
+	(*CacheRecord_Versions)(nil), // 4: peer.v1.CacheRecord.Versions
+	nil,                          // 5: peer.v1.CacheRecord.SecretsEntry
+	(*v1.AppServer)(nil),         // 6: conclave.v1.AppServer
+	(*v1.AppCacheSettings)(nil),  // 7: conclave.v1.AppCacheSettings
+	(*v1.AppCache)(nil),          // 8: conclave.v1.AppCache
+	(*Author)(nil),               // 9: peer.v1.Author
 }
 var file_peer_v1_app_servers_proto_depIdxs = []int32{
-	7,  // 0: peer.v1.ServerRecord.server:type_name -> conclave.v1.AppServer
-	4,  // 1: peer.v1.ServerRecord.attempted:type_name -> peer.v1.ServerRecord.AttemptedEntry
-	8,  // 2: peer.v1.CacheSettingsRecord.settings:type_name -> conclave.v1.AppCacheSettings
-	9,  // 3: peer.v1.CacheRecord.cache:type_name -> conclave.v1.AppCache
-	10, // 4: peer.v1.CacheRecord.who:type_name -> peer.v1.Author
-	6,  // 5: peer.v1.CacheRecord.secrets:type_name -> peer.v1.CacheRecord.SecretsEntry
-	5,  // 6: peer.v1.CacheRecord.SecretsEntry.value:type_name -> peer.v1.CacheRecord.Versions
-	7,  // [7:7] is the sub-list for method output_type
-	7,  // [7:7] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	6, // 0: peer.v1.ServerRecord.server:type_name -> conclave.v1.AppServer
+	3, // 1: peer.v1.ServerRecord.attempted:type_name -> peer.v1.ServerRecord.AttemptedEntry
+	7, // 2: peer.v1.CacheSettingsRecord.settings:type_name -> conclave.v1.AppCacheSettings
+	8, // 3: peer.v1.CacheRecord.cache:type_name -> conclave.v1.AppCache
+	9, // 4: peer.v1.CacheRecord.who:type_name -> peer.v1.Author
+	5, // 5: peer.v1.CacheRecord.secrets:type_name -> peer.v1.CacheRecord.SecretsEntry
+	4, // 6: peer.v1.CacheRecord.SecretsEntry.value:type_name -> peer.v1.CacheRecord.Versions
+	7, // [7:7] is the sub-list for method output_type
+	7, // [7:7] is the sub-list for method input_type
+	7, // [7:7] is the sub-list for extension type_name
+	7, // [7:7] is the sub-list for extension extendee
+	0, // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_peer_v1_app_servers_proto_init() }
@@ -423,7 +355,7 @@ func file_peer_v1_app_servers_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peer_v1_app_servers_proto_rawDesc), len(file_peer_v1_app_servers_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

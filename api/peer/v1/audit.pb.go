@@ -44,7 +44,7 @@ type AuditQuery struct {
 	From *uint64 `protobuf:"varint,14,opt,name=from,proto3,oneof" json:"from,omitempty"`
 	// Only the requests that have issued a certificate without storing it. The details of each are its facts.
 	UnstoredCertificates bool `protobuf:"varint,15,opt,name=unstored_certificates,json=unstoredCertificates,proto3" json:"unstored_certificates,omitempty"`
-	// Further entities that by can mean. Members before 0.5.0 ignore them.
+	// Further entities that by can mean.
 	OtherEntityIds []string `protobuf:"bytes,16,rep,name=other_entity_ids,json=otherEntityIds,proto3" json:"other_entity_ids,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -201,7 +201,7 @@ type AuditFound struct {
 	Begins *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=begins,proto3" json:"begins,omitempty"`
 	// Why the member could not search.
 	Failure string `protobuf:"bytes,4,opt,name=failure,proto3" json:"failure,omitempty"`
-	// Set by members that know the fields of AuditQuery from below on.
+	// Always true. Without it, a member of 0.7.0 rejects the results of most filters.
 	Indexed bool `protobuf:"varint,5,opt,name=indexed,proto3" json:"indexed,omitempty"`
 	// The value of from that continues.
 	Next          uint64 `protobuf:"varint,6,opt,name=next,proto3" json:"next,omitempty"`

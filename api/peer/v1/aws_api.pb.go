@@ -103,7 +103,7 @@ type KvStaging struct {
 	EmptyTags []string `protobuf:"bytes,3,rep,name=empty_tags,json=emptyTags,proto3" json:"empty_tags,omitempty"`
 	// The versions that the scheduled deletion has soft-deleted.
 	Hidden []uint32 `protobuf:"varint,4,rep,packed,name=hidden,proto3" json:"hidden,omitempty"`
-	// The remaining fields require storage format 4.
+	// The remaining fields are stored since format 4.
 	Naming *v1.StagedNaming `protobuf:"bytes,5,opt,name=naming,proto3" json:"naming,omitempty"`
 	// A description that is not valid in KV, which has a shortened form of it.
 	Description   string `protobuf:"bytes,6,opt,name=description,proto3" json:"description,omitempty"`

@@ -74,7 +74,7 @@ func (KvChange_Kind) EnumDescriptor() ([]byte, []int) {
 	return file_peer_v1_kv_changes_proto_rawDescGZIP(), []int{2, 0}
 }
 
-// KvChangeLog says which variables the versions of a KV secret changed. It requires storage format 5.
+// KvChangeLog says which variables the versions of a KV secret changed. It is stored since format 5.
 type KvChangeLog struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Oldest first.

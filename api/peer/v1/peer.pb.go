@@ -194,7 +194,7 @@ type Call struct {
 	Overtakes bool `protobuf:"varint,15,opt,name=overtakes,proto3" json:"overtakes,omitempty"`
 	// The passcodes of a login, as in the header X-Vault-MFA.
 	Mfa []string `protobuf:"bytes,111,rep,name=mfa,proto3" json:"mfa,omitempty"`
-	// The sender's reusable record for the answer. Only set from format 3 on.
+	// The sender's reusable record for the answer.
 	AnswerSlot string `protobuf:"bytes,40,opt,name=answer_slot,json=answerSlot,proto3" json:"answer_slot,omitempty"`
 	// See core.Request.
 	ApprovalMode   uint32 `protobuf:"varint,30,opt,name=approval_mode,json=approvalMode,proto3" json:"approval_mode,omitempty"`
@@ -660,7 +660,7 @@ type RenewResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// DER.
 	Certificate []byte `protobuf:"bytes,1,opt,name=certificate,proto3" json:"certificate,omitempty"`
-	// The record has the place that was sent. Earlier versions ignore it.
+	// The record has the place that was sent. A member of 0.7.0 checks it.
 	Moved         bool `protobuf:"varint,2,opt,name=moved,proto3" json:"moved,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

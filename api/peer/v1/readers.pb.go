@@ -263,7 +263,7 @@ func (x *ReceivedVersions) GetRanges() []*ReceivedVersions_Range {
 	return nil
 }
 
-// InstanceRecord describes a running program. It needs format 5. Times are in Unix seconds.
+// InstanceRecord describes a running program. Times are in Unix seconds.
 type InstanceRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The identity, ID and host. Its times are those of the whole instance, and its version is unused.

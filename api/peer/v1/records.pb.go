@@ -41,7 +41,7 @@ type MemberRecord struct {
 	HttpAddress string `protobuf:"bytes,9,opt,name=http_address,json=httpAddress,proto3" json:"http_address,omitempty"`
 	// The serial number of the authority that signed its newest certificate; empty is the cluster's first.
 	Authority string `protobuf:"bytes,10,opt,name=authority,proto3" json:"authority,omitempty"`
-	// It never votes. From format 2 on.
+	// It never votes.
 	Replica       bool `protobuf:"varint,11,opt,name=replica,proto3" json:"replica,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -24,13 +24,9 @@ const (
 
 // RolloutRecord has what must outlast an app's programs. Times are in Unix seconds, and paths are those of the secrets' records.
 type RolloutRecord struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// The turn of an adopted server, as nodes of format 5 read and write it. See TurnRecord.
-	Format5Server  string                           `protobuf:"bytes,1,opt,name=format5_server,json=format5Server,proto3" json:"format5_server,omitempty"`
-	Format5Expires int64                            `protobuf:"varint,2,opt,name=format5_expires,json=format5Expires,proto3" json:"format5_expires,omitempty"`
-	Format5Epoch   string                           `protobuf:"bytes,3,opt,name=format5_epoch,json=format5Epoch,proto3" json:"format5_epoch,omitempty"`
-	Secrets        map[string]*RolloutRecord_Secret `protobuf:"bytes,4,rep,name=secrets,proto3" json:"secrets,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Stops          []*RolloutRecord_Stop            `protobuf:"bytes,5,rep,name=stops,proto3" json:"stops,omitempty"`
+	state   protoimpl.MessageState           `protogen:"open.v1"`
+	Secrets map[string]*RolloutRecord_Secret `protobuf:"bytes,4,rep,name=secrets,proto3" json:"secrets,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Stops   []*RolloutRecord_Stop            `protobuf:"bytes,5,rep,name=stops,proto3" json:"stops,omitempty"`
 	// The position of the state at the last retry. Earlier failures no longer apply.
 	Retry uint64 `protobuf:"varint,6,opt,name=retry,proto3" json:"retry,omitempty"`
 	// When a stop last ended, or programs were told to retry.
@@ -76,27 +72,6 @@ func (x *RolloutRecord) ProtoReflect() protoreflect.Message {
 // Deprecated: Use RolloutRecord.ProtoReflect.Descriptor instead.
 func (*RolloutRecord) Descriptor() ([]byte, []int) {
 	return file_peer_v1_rollout_proto_rawDescGZIP(), []int{0}
-}
-
-func (x *RolloutRecord) GetFormat5Server() string {
-	if x != nil {
-		return x.Format5Server
-	}
-	return ""
-}
-
-func (x *RolloutRecord) GetFormat5Expires() int64 {
-	if x != nil {
-		return x.Format5Expires
-	}
-	return 0
-}
-
-func (x *RolloutRecord) GetFormat5Epoch() string {
-	if x != nil {
-		return x.Format5Epoch
-	}
-	return ""
 }
 
 func (x *RolloutRecord) GetSecrets() map[string]*RolloutRecord_Secret {
@@ -242,7 +217,7 @@ func (x *RolloutRecord_Secret) GetRetried() uint32 {
 	return 0
 }
 
-// See turn.Group. Nodes before format 7 neither read nor update it.
+// See turn.Group.
 type RolloutRecord_Group struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Name           string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -569,11 +544,8 @@ var File_peer_v1_rollout_proto protoreflect.FileDescriptor
 
 const file_peer_v1_rollout_proto_rawDesc = "" +
 	"\n" +
-	"\x15peer/v1/rollout.proto\x12\apeer.v1\x1a\x19conclave/v1/rollout.proto\"\xfe\v\n" +
-	"\rRolloutRecord\x12%\n" +
-	"\x0eformat5_server\x18\x01 \x01(\tR\rformat5Server\x12'\n" +
-	"\x0fformat5_expires\x18\x02 \x01(\x03R\x0eformat5Expires\x12#\n" +
-	"\rformat5_epoch\x18\x03 \x01(\tR\fformat5Epoch\x12=\n" +
+	"\x15peer/v1/rollout.proto\x12\apeer.v1\x1a\x19conclave/v1/rollout.proto\"\xbf\v\n" +
+	"\rRolloutRecord\x12=\n" +
 	"\asecrets\x18\x04 \x03(\v2#.peer.v1.RolloutRecord.SecretsEntryR\asecrets\x121\n" +
 	"\x05stops\x18\x05 \x03(\v2\x1b.peer.v1.RolloutRecord.StopR\x05stops\x12\x14\n" +
 	"\x05retry\x18\x06 \x01(\x04R\x05retry\x12\x18\n" +
@@ -624,7 +596,7 @@ const file_peer_v1_rollout_proto_rawDesc = "" +
 	"\aby_exit\x18\t \x01(\bR\x06byExit\x1aY\n" +
 	"\fSecretsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x123\n" +
-	"\x05value\x18\x02 \x01(\v2\x1d.peer.v1.RolloutRecord.SecretR\x05value:\x028\x01B9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
+	"\x05value\x18\x02 \x01(\v2\x1d.peer.v1.RolloutRecord.SecretR\x05value:\x028\x01J\x04\b\x01\x10\x04R\x0eformat5_serverR\x0fformat5_expiresR\rformat5_epochB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
 
 var (
 	file_peer_v1_rollout_proto_rawDescOnce sync.Once

@@ -212,9 +212,6 @@ func (s *Store) addPeople(call *engine.Call, q *peerv1.AuditQuery) error {
 	if q.EntityId, q.OtherEntityIds = ids[0], ids[1:]; len(all) > 1 {
 		call.Warn("The name is ambiguous. The search covers %s", s.people.List(tx, call.Now, all))
 	}
-	if len(ids) > 1 && !tx.View.Supports(engine.FeatureVariableHistory) {
-		call.Warn("Nodes before version 0.5.0 search only one entity. Until all are upgraded, also search by %s", strings.Join(ids[1:], " and "))
-	}
 	return nil
 }
 

@@ -21,7 +21,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/core/operate/replication"
 	"github.com/conclave-secrets/conclave/core/state"
-	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/sleep"
@@ -138,7 +137,7 @@ func (s *Store) keepRegister(ctx context.Context, _ uint64) error {
 			continue
 		}
 		_, err := domain.Try(ctx, s.host, func(tx *state.Tx) error {
-			if !tx.View.Supports(engine.FeatureAuditLogRegister) || tx.View.Passive() != nil {
+			if tx.View.Passive() != nil {
 				return nil
 			}
 			unfenced, err := replication.Unfenced(tx.View)

@@ -35,27 +35,13 @@ type result struct {
 func (s *Store) gather(ctx context.Context, queryFor func(node string) *peerv1.AuditQuery) (all []result) {
 	query := func(server string) proto.Message { return queryFor(member.NodeID(server)) }
 	for _, reply := range member.AskEach[*peerv1.AuditFound](ctx, s.host, answerTime, query) {
-		all = append(all, result{reply.Node, foundIn(reply, queryFor(reply.Node))})
+		found := reply.Response
+		if reply.Failure != "" {
+			found = &peerv1.AuditFound{Failure: string(reply.Failure)}
+		}
+		all = append(all, result{reply.Node, found})
 	}
 	return all
-}
-
-// foundIn returns a member's results. A member without an index runs 0.2.0, which ignores the newer
-// filters.
-func foundIn(reply member.Reply[*peerv1.AuditFound], q *peerv1.AuditQuery) *peerv1.AuditFound {
-	found := reply.Response
-	switch {
-	case reply.Failure != "":
-		return &peerv1.AuditFound{Failure: string(reply.Failure)}
-	case found.Indexed || found.Failure != "":
-	case q.Below || q.RequestId != "" || len(q.Incidents) > 0 || q.Result != "" || q.Kind == kindEvent || q.From != nil:
-		return &peerv1.AuditFound{Failure: string(member.TooOld)}
-	default:
-		for _, e := range found.Entries {
-			e.Namespace = q.Namespace
-		}
-	}
-	return found
 }
 
 // answer is that to another member.
@@ -113,7 +99,7 @@ func (s *Store) read(ctx context.Context, q *peerv1.AuditQuery) *peerv1.AuditFou
 	return out
 }
 
-// wantsEvents is false for every query that version 0.2.0 can make, whose callers expect requests.
+// wantsEvents includes events by default only in a search by request or incident, and in a tail.
 func wantsEvents(q *peerv1.AuditQuery) bool {
 	return q.Kind == kindEvent || q.Kind == "" && (q.RequestId != "" || len(q.Incidents) > 0 || q.From != nil)
 }

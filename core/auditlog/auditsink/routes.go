@@ -79,8 +79,6 @@ func (s *Store) put(call *engine.Call, name string, settings *sink.Settings, dev
 	switch {
 	case s.Sinks[name] != nil && !replaces:
 		return errConfigured(name)
-	case !tx.View.Supports(engine.FeatureAuditSinks):
-		return fault.New(fault.Precondition, "a node runs an older version, which would send nothing; upgrade all nodes before you add an audit sink")
 	case replaces && len(sink.Changes(old.Sink, settings)) == 0:
 		return nil
 	case !replaces && len(inUse) >= maxSinks:

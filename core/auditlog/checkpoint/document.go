@@ -6,7 +6,6 @@ import (
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/state"
-	"github.com/conclave-secrets/conclave/engine"
 )
 
 // Fresh signs a checkpoint now, on the leader. The caller must not hold the keys.
@@ -14,9 +13,6 @@ func (s *Store) Fresh(ctx context.Context) (c *audit.ClusterCheckpoint, err erro
 	for range 5 { // the job or a request may sign one meanwhile
 		d := s.gather(ctx)
 		_, err = domain.Try(ctx, s.Host, func(tx *state.Tx) (err error) {
-			if !tx.View.Supports(engine.FeatureAuditCheckpoints) {
-				return errOlderNodes
-			}
 			c, err = s.sign(tx, d)
 			return err
 		})

@@ -27,8 +27,6 @@ const (
 
 var recordKinds = slices.Concat(engine.DeclareLocal(signerPath), engine.Declare(engine.RestoreWithCluster, keysPrefix+"*"))
 
-var errOlderNodes = fault.New(fault.Precondition, "signed checkpoints require all nodes to be upgraded; the storage format in 'conclave operator status' must be at least %d", engine.FeatureAuditCheckpoints)
-
 var errNoSigner = fault.New(fault.NotFound, "the cluster has no signing key yet; 'conclave audit checkpoint' creates it")
 
 type signer struct{ *peerv1.AuditSignerRecord }
@@ -117,8 +115,6 @@ func readKeys(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*con
 	switch {
 	case err != nil:
 		return nil, err
-	case !k.exists() && !tx.View.Supports(engine.FeatureAuditCheckpoints):
-		return nil, errOlderNodes
 	case !k.exists():
 		return nil, errNoSigner
 	}

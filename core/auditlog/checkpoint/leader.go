@@ -42,7 +42,7 @@ func (s *Store) lead(ctx context.Context, _ uint64) error {
 	}
 	for ; sleep.For(ctx, pause); pause = s.Interval {
 		now := s.Host.State()
-		if v, err := state.Unsealed(now); err != nil || !v.Supports(engine.FeatureAuditCheckpoints) || s.Admit(now) != nil {
+		if _, err := state.Unsealed(now); err != nil || s.Admit(now) != nil {
 			continue
 		}
 		d := s.gather(ctx)
@@ -124,9 +124,6 @@ func (s *Store) sign(tx *state.Tx, d *draft) (*audit.ClusterCheckpoint, error) {
 
 func (s *Store) signNow(ctx context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.AuditCheckpoint, error) {
 	tx := state.Whole(call.Tx)
-	if !tx.View.Supports(engine.FeatureAuditCheckpoints) {
-		return nil, errOlderNodes
-	}
 	d, err := engine.Ask(ctx, call, "heads", func(ctx context.Context) (*draft, error) { return s.gather(ctx), nil })
 	if err != nil {
 		return nil, err

@@ -110,9 +110,6 @@ func route[In, Out proto.Message](s *Store, verb engine.Verb, pattern, summary s
 		if r.caller.Namespace != "" {
 			return out, fault.New(fault.Denied, "only a caller of the root namespace can manage imports")
 		}
-		if !r.tx.View.Supports(engine.FeatureImports) {
-			return out, fault.New(fault.Unimplemented, "the ledger of imports requires that all nodes are upgraded; run 'conclave operator members' to list their versions")
-		}
 		if r.ImportSourceRecord, err = state.Read(r.tx, sourcesPrefix+r.source, new(peerv1.ImportSourceRecord)); err != nil {
 			return out, err
 		}

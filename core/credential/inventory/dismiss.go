@@ -65,8 +65,8 @@ func (s *Store) dismiss(ctx context.Context, call *engine.Call, in *conclavev1.D
 // dismissFields removes the values of the named fields from the mark.
 func (item *Item) dismissFields(tx *state.Tx, r *peerv1.CompromiseRecord, fields []engine.Field, names []string) error {
 	if !tracksFields(r) {
-		return fault.New(fault.Precondition, "this mark does not track fields, because it predates storage format %d or is not on a KV secret; "+
-			"dismiss the whole mark, or replace the value", engine.FeatureFieldTracking)
+		return fault.New(fault.Precondition, "this mark does not track fields, because it predates storage format 4 or is not on a KV secret; "+
+			"dismiss the whole mark, or replace the value")
 	}
 	leaked := leakedFields(r, fields)
 	if slices.ContainsFunc(names, func(name string) bool { return name == "" || !slices.Contains(leaked, name) }) {

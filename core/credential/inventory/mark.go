@@ -99,7 +99,7 @@ func (s *Store) Mark(tx *state.Tx, now time.Time, item *Item, incident, by strin
 	if err != nil {
 		return err
 	}
-	if tx.View.Supports(engine.FeatureFieldTracking) && len(fields)+len(before.Key) > 0 {
+	if len(fields)+len(before.Key) > 0 {
 		r.Key, r.Digests, r.Undoable, r.Overflow = before.Key, before.Digests, before.Undoable, before.Overflow
 		addDigests(r, append(secretsIn(fields), received...), fields, false)
 		r.References = len(received) > 0 || slices.ContainsFunc(fields, item.isOutsideGeneration)

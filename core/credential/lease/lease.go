@@ -53,9 +53,6 @@ func New(host domain.Host, mounts *mount.Router, tokens *token.Store, intents *i
 // gives, nil without one, and a change outside of the cluster. The path is in a namespace, which is
 // named by its path from the root.
 func (s *Store) Follow(tx *state.Tx, m *mount.Mount, call *engine.Call, caller *access.Caller, namespace, path string) (*conclavev1.Lease, error) {
-	if !tx.View.Supports(engine.FeatureLeases) {
-		return nil, fault.New(fault.Precondition, "nodes of an earlier version cannot revoke leases; upgrade all nodes first")
-	}
 	record := new(peerv1.IntentRecord)
 	var lease *conclavev1.Lease
 	if l := call.Lease; l != nil {

@@ -117,7 +117,7 @@ func (in instance) use(tx *state.Tx, secret string, first int64, now time.Time) 
 	if err != nil {
 		return nil, err
 	}
-	return in.Uses[secret], writeRecord(tx, secret, r, 0)
+	return in.Uses[secret], state.Write(tx, Prefix+secret, r, 0)
 }
 
 // due is when an entry moves to its secret's record. For nil, it is when the instance is deleted.
@@ -136,14 +136,7 @@ func (in instance) save(tx *state.Tx) error {
 	for _, u := range in.Uses {
 		due = min(due, in.due(u))
 	}
-	stored := in.InstanceRecord
-	if !tx.View.Supports(engine.FeatureReceived) {
-		stored = proto.CloneOf(stored)
-		for _, u := range stored.Uses {
-			u.Received = nil
-		}
-	}
-	return state.WriteIndexed(tx, InstancesPrefix+in.key, stored, engine.Index{GoneAt: due, Owner: in.App})
+	return state.WriteIndexed(tx, InstancesPrefix+in.key, in.InstanceRecord, engine.Index{GoneAt: due, Owner: in.App})
 }
 
 func (in instance) stop(now int64) {

@@ -26,11 +26,8 @@ const maxHost, maxAudited = 255, 4096
 // cannot reach the instance of another identity.
 func (s *Store) ownInstance(ctx context.Context, call *engine.Call) (in instance, caller *peerv1.Reader, err error) {
 	tx := state.Whole(call.Tx)
-	switch {
-	case access.CallerOf(ctx) == nil:
+	if access.CallerOf(ctx) == nil {
 		return in, nil, access.ErrAnonymous
-	case !tx.View.Supports(engine.FeatureInstances):
-		return in, nil, fault.New(fault.Unimplemented, "instances need storage format %d; until the upgrade is complete, use sys/readers", engine.FeatureInstances)
 	}
 	if err := CheckInstance(call.Path); err != nil {
 		return in, nil, err
@@ -160,7 +157,7 @@ func replaceNamed(call *engine.Call, secret string, caller *peerv1.Reader) error
 	}
 	tx.Guard(Prefix + secret)
 	r.Readers[i].SignedOff, r.Readers[i].Confirms = call.Now.Unix(), false
-	return writeRecord(tx, secret, r, 0)
+	return state.Write(tx, Prefix+secret, r, 0)
 }
 
 // keepFormerCaller stores a stopped copy of an instance whose token or address changes, so that

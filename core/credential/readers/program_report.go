@@ -44,7 +44,7 @@ func AppOf(v *state.View, who *access.Caller, kind string) string {
 // takeReport stores what a program says about itself. It can be nil.
 func (s *Store) takeReport(ctx context.Context, call *engine.Call, in instance, report *conclavev1.ProgramReport) error {
 	v := state.Whole(call.Tx).View
-	if report == nil || in.App == "" || !v.Supports(engine.FeatureRollouts) {
+	if report == nil || in.App == "" {
 		return nil
 	}
 	if err := cmp.Or(engine.CheckLine("command", report.Command, maxCommand), engine.CheckLine("detail", report.Outcome.GetDetail(), maxDetail), engine.CheckLine("risk", report.GetRisk(), maxDetail)); err != nil {

@@ -140,7 +140,7 @@ func (s *Store) recollect(r *audit.Record, q request) {
 	}
 	// The log has the time of the machine, which may be ahead of the cluster's.
 	when := min(r.Time.Unix(), s.host.Node().Now().Unix())
-	k := key{t.Namespace, t.Mount.Prefix, t.Rest, r.Identity.ID, tracked(v, t.Route, q.instance, q.wrapped), address}
+	k := key{t.Namespace, t.Mount.Prefix, t.Rest, r.Identity.ID, tracked(t.Route, q.instance, q.wrapped), address}
 	if k.instance != "" { // a read that seemed later than a sign-off would revive the instance
 		when = s.host.Node().Now().Add(-max(time.Since(r.Time), 0) - clockError).Unix()
 	}

@@ -4,15 +4,10 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
-	"github.com/conclave-secrets/conclave/core/state"
-	"github.com/conclave-secrets/conclave/engine"
 )
 
-// In memory, every loaded reader has the versions that it received. They are stored since format 7,
-// because an older leader would neither extend nor renumber them.
+// In memory, every loaded reader has the versions that it received. They are stored since format 7.
 
 func decodeVersions(stored *peerv1.ReceivedVersions) (v Versions) {
 	for _, r := range stored.GetRanges() {
@@ -62,25 +57,6 @@ func deriveReceived(x *peerv1.Reader, newest int64) {
 		received = Between(1, uint32(max(newest, 0)), Possible)
 	}
 	x.Received = encodeVersions(received)
-}
-
-// completeSighting gives its versions to a read that a node has reported before format 7.
-func completeSighting(seen *peerv1.Reader, newest int64) {
-	if seen.Received == nil && seen.Version != 0 {
-		seen.Received = encodeVersions(Between(seen.Version, seen.Version, Certain))
-	}
-	deriveReceived(seen, newest)
-}
-
-// writeRecord is the only way to store the readers of a secret.
-func writeRecord(tx *state.Tx, secret string, r *peerv1.ReadersRecord, expires int64) error {
-	if !tx.View.Supports(engine.FeatureReceived) {
-		r = proto.CloneOf(r)
-		for _, x := range r.Readers {
-			x.Received = nil
-		}
-	}
-	return state.Write(tx, Prefix+secret, r, expires)
 }
 
 // ReceivedSince says whether a reader of a secret without versions got the value that was written

@@ -67,7 +67,7 @@ func storeFor(tx *state.Tx, secret string, r *peerv1.ReadersRecord, newest int64
 	if tx.View.Reaches(linksOf(secret), 1) || slices.ContainsFunc(r.Readers, func(x *peerv1.Reader) bool { return mayStillRun(x, newest) }) {
 		expires = 0
 	}
-	return writeRecord(tx, secret, r, expires)
+	return state.Write(tx, Prefix+secret, r, expires)
 }
 
 // versionOf is the newest version of a secret, -1 if it is gone.

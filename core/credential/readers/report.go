@@ -12,7 +12,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/core/state"
-	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
@@ -52,16 +51,6 @@ func (s *Store) isOpen() bool {
 	return err == nil && v.Complete()
 }
 
-// storesVersions reports whether the leader knows the received versions. An older one would store
-// them as an unknown field.
-func (s *Store) storesVersions() (supported bool) {
-	err := domain.Read(s.host, func(root *state.View) error {
-		supported = root.Supports(engine.FeatureReceived)
-		return nil
-	})
-	return err == nil && supported
-}
-
 // HandOver has the leader write what is new. What it does not take stays for the next time. Of a
 // hundred thousand readers none holds up other people's writes.
 // It reports whether the leader has everything that this node had seen.
@@ -76,7 +65,7 @@ func (s *Store) HandOver(ctx context.Context) (complete bool) {
 	if open && !s.seen.whole.Swap(true) {
 		s.recall()
 	}
-	all, withVersions := s.seen.news(s.host.Node().Now()), s.storesVersions()
+	all := s.seen.news(s.host.Node().Now())
 	slices.SortFunc(all, func(a, b news) int {
 		return cmp.Or(cmp.Compare(a.namespace, b.namespace), cmp.Compare(a.secret, b.secret))
 	})
@@ -84,7 +73,7 @@ func (s *Store) HandOver(ctx context.Context) (complete bool) {
 		began, report := time.Now(), new(peerv1.ReadersReport)
 		for i := range piece {
 			report.Sightings = append(report.Sightings, &peerv1.ReadersReport_Sighting{
-				Namespace: piece[i].namespace, Record: piece[i].secret, Reader: piece[i].reader(withVersions),
+				Namespace: piece[i].namespace, Record: piece[i].secret, Reader: piece[i].reader(),
 			})
 		}
 		if !s.report(ctx, report) {
@@ -189,7 +178,7 @@ func addAll(tx *state.Tx, all []*peerv1.ReadersReport_Sighting, now time.Time) (
 	changed := false
 	for ; n < len(all) && size < pieceBytes; n++ {
 		seen := all[n].Reader
-		completeSighting(seen, versionOf(tx.View, secret))
+		deriveReceived(seen, versionOf(tx.View, secret))
 		if seen.Instance == "" {
 			changed = add(r, seen) || changed
 			continue

@@ -12,7 +12,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/teams"
-	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/turn"
 )
 
@@ -38,7 +37,7 @@ func HasTurns(v *state.View, app string) bool {
 // Notice returns what a subscription tells an instance of the caller, or nil if it takes no part in
 // rollouts. Secrets has the API path of each subscribed secret, by the path of its record.
 func (s *Store) Notice(v *state.View, who *access.Caller, instanceID string, secrets map[string]string) (*conclavev1.RolloutNotice, error) {
-	if instanceID == "" || !v.Supports(engine.FeatureRollouts) {
+	if instanceID == "" {
 		return nil, nil
 	}
 	caller := &peerv1.Reader{Kind: s.kindOf(v, who), Id: who.ID, Instance: instanceID}
@@ -63,14 +62,14 @@ func (s *Store) Notice(v *state.View, who *access.Caller, instanceID string, sec
 			return nil, err
 		}
 	}
-	n := &conclavev1.RolloutNotice{Turns: true, Retry: r.Retry, Looping: r.Looping}
+	n := &conclavev1.RolloutNotice{
+		Turns: true, Retry: r.Retry, Looping: r.Looping,
+		HasGroups: true, Round: r.Round, SamePorts: v.Index(teams.AppsPrefix+app).Environment == SamePortsMark,
+	}
 	if g := in.Grant; g != nil {
 		n.Granted, n.Begun, n.Urgent, n.Listens = in.Program.GetAttempt(), in.Program.GetState() == turn.Updating, g.Urgent, g.Listens
 	}
-	if v.Supports(engine.FeatureGroups) {
-		n.HasGroups, n.Round, n.SamePorts = true, r.Round, v.Index(teams.AppsPrefix+app).Environment == SamePortsMark
-		addGroups(n, r, GroupOf(in.Program, instanceID), secrets)
-	}
+	addGroups(n, r, GroupOf(in.Program, instanceID), secrets)
 	for _, secret := range slices.Sorted(maps.Keys(secrets)) {
 		if h := holdOf(r, secret, secrets[secret]); h != nil {
 			n.Holds = append(n.Holds, h)

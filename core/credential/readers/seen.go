@@ -87,7 +87,7 @@ func (s *Store) Saw(tx *state.Tx, now time.Time, who *access.Caller, remote, ins
 		return
 	}
 	_, wrapped := answer.(*conclavev1.WrapInfo) // the caller can unwrap it, or pass it on
-	k := key{t.Namespace, t.Mount.Prefix, t.Rest, who.ID, tracked(tx.View, t.Route, instance, wrapped), addressOf(who, remote)}
+	k := key{t.Namespace, t.Mount.Prefix, t.Rest, who.ID, tracked(t.Route, instance, wrapped), addressOf(who, remote)}
 	var version uint32
 	var made uint64
 	switch versionIn := t.Route.Reveals.Version; {
@@ -119,8 +119,8 @@ func (s *Store) Saw(tx *state.Tx, now time.Time, who *access.Caller, remote, ins
 
 // tracked returns the instance in whose record a read belongs, if any. An instance confirms only
 // what it can read.
-func tracked(v *state.View, route *engine.Route, instance string, wrapped bool) string {
-	if instance == "" || wrapped || route.Verb != engine.Read || !v.Supports(engine.FeatureInstances) {
+func tracked(route *engine.Route, instance string, wrapped bool) string {
+	if instance == "" || wrapped || route.Verb != engine.Read {
 		return ""
 	}
 	return instance
@@ -260,12 +260,12 @@ type news struct {
 	original *sighting
 }
 
-func (n *news) reader(withVersions bool) *peerv1.Reader {
+func (n *news) reader() *peerv1.Reader {
 	x := &peerv1.Reader{
 		Kind: n.kind, Id: idOf(n.id, n.address), Name: n.name, First: n.first, Last: n.last, Version: n.version, Made: n.made,
 		Who: n.who, Expires: n.expires, Wrapped: n.wrapped, Instance: n.instance,
 	}
-	if withVersions && n.received != nil {
+	if n.received != nil {
 		x.Received = encodeVersions(n.received)
 	}
 	return x

@@ -91,9 +91,6 @@ func (s *Store) readConfig(_ context.Context, call *engine.Call, _ *conclavev1.N
 func (s *Store) writeConfig(_ context.Context, call *engine.Call, in *conclavev1.AwsApiConfig) (*conclavev1.Nothing, error) {
 	tx := state.Whole(call.Tx)
 	config := &conclavev1.AwsApiConfig{KvMount: strings.Trim(in.KvMount, "/"), AuthMethod: strings.TrimPrefix(strings.Trim(in.AuthMethod, "/"), mount.Auth)}
-	if !tx.View.Supports(engine.FeatureAWS) {
-		return nil, fault.New(fault.Precondition, "the AWS Secrets Manager API requires all nodes to be upgraded; see 'conclave operator members'")
-	}
 	if err := s.checkMounts(tx.View, config); err != nil {
 		return nil, err
 	}

@@ -26,8 +26,6 @@ const (
 	Edge = "aws"
 	// TTL is the lifetime of a session. boto3 refreshes one that has less than 15 minutes left.
 	TTL = time.Hour
-	// formerTTL applies until no node of release 0.3.0 is left, which rejects longer sessions.
-	formerTTL = 15 * time.Minute
 	// A session token is the parent token and the signing key, encrypted by the namespace. Clients
 	// send it in every request, possibly to AWS too, but never send the key.
 	prefix = "cva_"
@@ -81,9 +79,6 @@ func issue(ctx context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conc
 	session := &peerv1.AwsApiSession{
 		Parent: access.CalledBy(ctx).Token, Expires: call.Now.Add(TTL).Unix(),
 		AccessKeyId: "CVAK" + rand.Text()[:16], SecretAccessKey: (rand.Text() + rand.Text())[:40],
-	}
-	if !tx.View.Supports(engine.FeatureAWSSessionTTL) {
-		session.Expires = call.Now.Add(formerTTL).Unix()
 	}
 	parentExpires := caller.Token.Expires
 	if x := caller.Home(tx).View.Index(caller.Record); x != nil {

@@ -51,9 +51,6 @@ var errRestoring = fault.New(fault.Precondition, "the restore is not finished: r
 // did it; notes are for whoever confirms.
 func Put(tx *state.Tx, why string, now time.Time, notes ...string) error {
 	root := tx.In(tx.Root())
-	if !root.View.Supports(engine.FeatureOperatorHold) {
-		return fault.New(fault.Precondition, "a node runs an older version that cannot restrict access to operators; upgrade it first (see 'conclave operator members')")
-	}
 	return state.Write(root, path, &peerv1.HoldRecord{Why: why, Since: now.Unix(), Notes: notes}, 0)
 }
 

@@ -212,9 +212,6 @@ func (s *Store) AtLogin(tx *state.Tx, now time.Time, m *mount.Mount, l *engine.L
 		return "", nil, nil
 	}
 	former := cmp.Or(l.FormerAlias, l.Alias)
-	if !tx.View.Supports(engine.FeatureCertificateAliases) { // an earlier version would make an entity of the new name
-		l.Alias = former
-	}
 	name, err := aliasName(m.Engine, l.Alias)
 	if err != nil {
 		return "", nil, err

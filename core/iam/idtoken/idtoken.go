@@ -84,9 +84,6 @@ func writeConfig(ctx context.Context, call *engine.Call, in *conclavev1.Identity
 		call.Tx.Delete(configPath)
 		return new(conclavev1.Nothing), nil
 	}
-	if !call.Tx.Supports(engine.FeatureIdentityTokens) {
-		return nil, fault.New(fault.Precondition, "some nodes run an older version that would accept identity tokens as logins; upgrade all nodes first")
-	}
 	if err := cloud.CheckURL(in.Issuer); err != nil {
 		return nil, invalid("issuer %v", err)
 	}
@@ -130,11 +127,8 @@ func (i issuer) url(v *state.View) (string, error) {
 }
 
 // defaultIssuer returns the HTTP address of the voter with the lowest node ID, so that all nodes
-// agree and an election changes nothing. Nodes before format 4 have no default.
+// agree and an election changes nothing.
 func defaultIssuer(v *state.View) string {
-	if !v.Supports(engine.FeatureDefaultIssuer) {
-		return ""
-	}
 	var first *peerv1.MemberRecord
 	for _, r := range v.State().Scan(fsm.Open(state.OpenMembers)) {
 		m := new(peerv1.MemberRecord)

@@ -33,7 +33,7 @@ func Residual(role string) string {
 
 // InUse reports whether a role of the namespace can have issued tokens, even a deleted one.
 func InUse(v *state.View) bool {
-	return v.Supports(engine.FeatureShortLived) && (v.Reaches(RolesPrefix, 1) || v.Index(corePrefix+configPath) != nil)
+	return v.Reaches(RolesPrefix, 1) || v.Index(corePrefix+configPath) != nil
 }
 
 // Trust is what a verifier must require of a role's tokens.
@@ -67,8 +67,6 @@ func contentsOf(v *state.View, role string, now time.Time) (r *conclavev1.Identi
 	switch r, err = roles.Get(recordsOf(v), role); {
 	case err != nil:
 		return nil, c, err
-	case !v.Supports(engine.FeatureShortLived): // older nodes omit the role from orders
-		return nil, c, fault.New(fault.Precondition, "tokens of a role require all nodes to be upgraded; see 'conclave operator status'")
 	case v.Index(corePrefix+configPath) == nil: // the default issuer changes with the members
 		return nil, c, errNoIssuer
 	}

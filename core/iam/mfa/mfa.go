@@ -67,10 +67,7 @@ func loadSettings(tx *state.Tx) (settings, error) {
 }
 
 func (s settings) save(tx *state.Tx) error {
-	switch {
-	case !tx.View.Supports(engine.FeatureLoginMFA): // an older node would not enforce anything
-		return fault.New(fault.Precondition, "login MFA requires that all nodes are upgraded; run 'conclave operator members' to list their versions")
-	case proto.Size(s.MFASettings) > maxSettings:
+	if proto.Size(s.MFASettings) > maxSettings {
 		return fault.New(fault.Invalid, "the MFA methods and enforcements of a namespace are limited to %d KiB; list groups instead of entities", maxSettings>>10)
 	}
 	return state.Write(tx, SettingsPath, s.MFASettings, 0)

@@ -24,20 +24,11 @@ func (s *Store) writePolicy(ctx context.Context, call *engine.Call, in *conclave
 	if err != nil {
 		return nil, err
 	}
-	if name[0] == '_' && !call.Tx.Supports(engine.FeaturePolicyNames) { // an earlier version would ignore its denies for entities
-		return nil, fault.New(fault.Precondition, "a policy name that starts with an underscore requires all nodes to be upgraded")
-	}
-	if p.PinsRules && !call.Tx.Supports(engine.FeatureRuleEnvironments) { // an earlier version could not read the policy
-		return nil, fault.New(fault.Precondition, "environment in a rule requires all nodes to be upgraded; until then, set it at the top level")
-	}
 	out := new(conclavev1.WritePolicyResponse)
 	for _, w := range p.Warnings {
 		call.Warn("line %d: %s", w.Line, w.Text)
 	}
 	for _, r := range p.Rules {
-		if r.Capabilities&policy.Stale != 0 && !call.Tx.Supports(engine.FeatureStaleCapability) { // an earlier version could not read the policy
-			return nil, fault.New(fault.Precondition, `line %d: the capability "stale" requires all nodes to be upgraded; the storage format in 'conclave operator status' must be at least 2`, r.Line)
-		}
 		if err := s.checkControlGroup(call, r); err != nil {
 			return nil, err
 		}
@@ -84,9 +75,6 @@ func (s *Store) checkControlGroup(call *engine.Call, r *policy.Rule) error {
 		return nil
 	}
 	v := state.Whole(call.Tx).View
-	if !v.Supports(engine.FeatureApprovals) { // an earlier version could not read the policy
-		return fault.New(fault.Precondition, "line %d: control_group requires all nodes to be upgraded", r.Line)
-	}
 	groups, err := s.identities.Groups(v)
 	if err != nil {
 		return err

@@ -47,8 +47,6 @@ func checkChoice(v *state.View, id string, sudo, batch bool) error {
 		return fault.New(fault.Invalid, "a batch token cannot have a custom ID")
 	case !choosable.MatchString(id) || isGenerated(id):
 		return fault.New(fault.Invalid, "a token ID must have at most 256 ASCII characters, no spaces or dots, and no reserved prefix such as cvs_")
-	case !v.Supports(engine.FeatureCustomTokenIDs): // an earlier version would neither accept nor revoke the token
-		return fault.New(fault.Precondition, "a custom token ID requires all nodes to be upgraded; until then, omit it")
 	}
 	return nil
 }

@@ -86,11 +86,8 @@ func originAt(v *state.View, made string) (string, error) {
 		return rolesPrefix + made, nil
 	}
 	i := strings.LastIndexByte(made, '/')
-	switch {
-	case i < 0 || v.Index(rolesPrefix+made[:i]) == nil: // "not found" would count as revoked
+	if i < 0 || v.Index(rolesPrefix+made[:i]) == nil { // "not found" would count as revoked
 		return "", fault.New(fault.Invalid, "nothing was revoked: %s", errNoRole.Msg)
-	case !v.Supports(engine.FeaturePathSuffix): // an earlier version would go on to accept the tokens
-		return "", fault.New(fault.Precondition, "revoking by path_suffix requires all nodes to be upgraded; revoke all tokens of the role instead")
 	}
 	return rolesPrefix + made[:i] + suffixSign + made[i+1:], nil
 }

@@ -63,9 +63,6 @@ func (s *Store) writeTokenRole(_ context.Context, call *engine.Call, in *conclav
 	if err := checkTokenRole(role); err != nil {
 		return nil, err
 	}
-	if role.PathSuffix != "" && !tx.View.Supports(engine.FeaturePathSuffix) { // an earlier version would make tokens without it, which revoking by it misses
-		return nil, fault.New(fault.Precondition, "path_suffix requires all nodes to be upgraded; until then, omit it")
-	}
 	return new(conclavev1.TokenRoleEmpty), state.Write(tx, rolesPrefix+call.Path, role, 0)
 }
 

@@ -179,8 +179,6 @@ func (s *Store) makeToken(ctx context.Context, call *engine.Call, in *conclavev1
 	case in.NoParent && !sudo:
 		return nil, fault.New(fault.Denied, "an orphan token requires the sudo capability on auth/token/create, or the path auth/token/create-orphan")
 	case in.NoParent:
-	case outside && !tx.View.Supports(engine.FeatureForeignParents): // an earlier version would not find the parent
-		return nil, fault.New(fault.Precondition, "the caller's token belongs to another namespace and cannot be the parent until all nodes are upgraded; create an orphan")
 	case caller.Record == "":
 		return nil, fault.New(fault.Precondition, "the caller has no token that could be the parent; log in first")
 	case outside: // its entity is of another namespace

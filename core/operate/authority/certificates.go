@@ -89,8 +89,6 @@ func entityToBind(tx *state.Tx, by *access.Caller, in *conclavev1.IssueCertifica
 		return by.Entity.ID, nil
 	case in.Entity == "":
 		return "", nil
-	case !tx.View.Supports(engine.FeatureEnrollment): // an earlier release would accept the certificate of a disabled entity
-		return "", fault.New(fault.Precondition, "binding a certificate to an entity requires all nodes to be upgraded")
 	}
 	id, err := identity.IDOf(tx, in.Entity)
 	if err == nil && id == "" {

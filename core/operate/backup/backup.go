@@ -121,9 +121,6 @@ func (s *Store) writeSchedule(_ context.Context, call *engine.Call, in *conclave
 	if err != nil {
 		return nil, err
 	}
-	if in.SessionToken != "" && !tx.View.Supports(engine.FeatureBackupOptions) {
-		return nil, fault.New(fault.Precondition, "a node runs a version that does not support session tokens; upgrade it first (see 'conclave operator members')")
-	}
 	r.replaceSchedule(in, call.Now)
 	return new(conclavev1.BackupEmpty), state.Write(tx, recordPath, r.BackupRecord, 0)
 }

@@ -25,7 +25,7 @@ const (
 // clients cannot ask for that. The caller gets a warning, and operators get an alarm until the next
 // snapshot.
 func (s *Store) Waive(tx *state.Tx, call *engine.Call) {
-	if call.Intent == nil || !call.Intent.Backup || !tx.View.Supports(engine.FeatureBackupOptions) || !fault.Is(s.Ready(tx), fault.Precondition) {
+	if call.Intent == nil || !call.Intent.Backup || !fault.Is(s.Ready(tx), fault.Precondition) {
 		return
 	}
 	call.Intent.Backup = false

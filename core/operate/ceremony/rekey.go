@@ -22,9 +22,6 @@ func (s *Store) startRekey(ctx context.Context, call *engine.Call, in *conclavev
 		return nil, err
 	}
 	tx := state.Whole(call.Tx)
-	if !tx.View.Supports(engine.FeatureKeyRotation) {
-		return nil, fault.New(fault.Precondition, "some nodes run an older version that does not support rekeying; upgrade all nodes first")
-	}
 	h, err := s.holders(tx)
 	if err != nil {
 		return nil, err

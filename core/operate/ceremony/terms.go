@@ -71,9 +71,6 @@ func (s *Terms) Domain() domain.Domain {
 // Begin begins a new key term in a transaction. A new root key takes the place of the present one
 // with it, and retires all earlier terms.
 func (s *Terms) Begin(tx *state.Tx, now time.Time, root *secret.Bytes) error {
-	if !tx.View.Supports(engine.FeatureKeyRotation) {
-		return fault.New(fault.Precondition, "some nodes run an older version that does not support key rotation; upgrade all nodes first")
-	}
 	tx.Open(state.OpenKeyring) // the new one comes from it
 	if passive := tx.View.Passive(); passive != nil {
 		if root == nil {
@@ -203,9 +200,6 @@ func (s *Terms) keep(ctx context.Context, _ uint64) error {
 func (s *Terms) beginIfDue(ctx context.Context) error {
 	var term uint32
 	revision, err := domain.Try(ctx, s.host, func(tx *state.Tx) error {
-		if !tx.View.Supports(engine.FeatureKeyRotation) {
-			return nil
-		}
 		now := s.host.Node().Now()
 		r, err := state.Read(tx, termPath, new(peerv1.KeyTermRecord))
 		if err != nil {

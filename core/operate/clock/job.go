@@ -8,7 +8,6 @@ import (
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/state"
-	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 	"github.com/conclave-secrets/conclave/internal/span"
 )
@@ -58,7 +57,6 @@ func (k keeper) check(ctx context.Context, since uint64, ahead time.Duration) (r
 	_, err = domain.Try(ctx, k.host, func(tx *state.Tx) error {
 		c, now := state.ClockOf(tx.View.State()), k.host.Node().Now()
 		switch revision = tx.View.Revision().Index; {
-		case !tx.View.Supports(engine.FeatureVerifiedTime):
 		case now.Sub(c.Seen).Abs() >= recordEvery:
 			tx.ObserveTime(now, since)
 		case ahead > 0 && c.Unverified(now) > 0 && tx.View.Passive() == nil:

@@ -10,7 +10,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/operate/ceremony"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 // propose begins a ceremony. The proposal changes only together with the ceremony's ID, so a share
@@ -20,9 +19,6 @@ func (s *Store) propose(ctx context.Context, call *engine.Call, in *conclavev1.J
 		return nil, err
 	}
 	tx := state.Whole(call.Tx)
-	if !tx.View.Supports(engine.FeatureJoinRules) {
-		return nil, fault.New(fault.Precondition, "some nodes run an older version that would not suspend a join rule; upgrade all nodes first")
-	}
 	r, err := load(tx)
 	if err != nil {
 		return nil, err

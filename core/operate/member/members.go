@@ -104,9 +104,6 @@ func Roster(s *fsm.State) []cluster.Member {
 	var out []cluster.Member
 	preferred, set := s.Get(fsm.Open(state.OpenPreferred))
 	for server, m := range All(s) {
-		if !state.Supports(s, engine.FeatureDatacenters) { // a leader of the first release would undo the placement
-			m.Datacenter, m.Zone = "", ""
-		}
 		out = append(out, cluster.Member{
 			ID: server, Replica: m.Replica, Datacenter: m.Datacenter, Zone: m.Zone,
 			Preferred: set && m.Datacenter == string(preferred.Value),

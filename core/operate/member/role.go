@@ -33,9 +33,6 @@ func (s *Store) setRole(_ context.Context, call *engine.Call, in *conclavev1.Mem
 
 // put stores the record of a member.
 func put(tx *state.Tx, m *peerv1.MemberRecord) error {
-	if m.Replica && !tx.View.Supports(engine.FeatureReplicas) { // a leader of an earlier version would give it a vote
-		return fault.New(fault.Precondition, "replicas require all nodes to be upgraded; the storage format in 'conclave operator status' must be at least 2")
-	}
 	b, err := proto.Marshal(m)
 	if err == nil {
 		tx.PutOpen(state.OpenMembers+m.Id, b)

@@ -50,8 +50,6 @@ func (s *Store) setPreference(_ context.Context, call *engine.Call, in *conclave
 	}
 	slices.Sort(known)
 	switch {
-	case !call.Tx.Supports(engine.FeatureDatacenters):
-		return nil, fault.New(fault.Precondition, "some nodes run an older version that does not support this operation; upgrade all nodes first")
 	case known == nil:
 		return nil, fault.New(fault.Precondition, "no node has a datacenter; set 'datacenter' in the config of each node and restart it")
 	case !slices.Contains(known, in.Datacenter):

@@ -25,8 +25,6 @@ func (s *Store) requireConsent(call *engine.Call, r *peerv1.PairRecord, required
 		return nil
 	case !required:
 		return fault.New(fault.Precondition, "only the key holders can disable require_consent; request it with 'conclave operator dr consent disable'")
-	case !tx.View.Supports(engine.FeaturePairingConsent):
-		return fault.New(fault.Precondition, "some nodes run an older version that would pair without consent; upgrade all nodes first")
 	}
 	r.RequireConsent = true
 	s.noteConsent(tx, "required")

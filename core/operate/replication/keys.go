@@ -85,7 +85,7 @@ func (s *Store) takeKeys(ctx context.Context, l *session) error {
 		}
 		own := s.keys().Ring()
 		defer own.Wipe()
-		if postponed = own.Shared(ring) < own.Term() && retains(tx.View, r); !postponed {
+		if postponed = own.Shared(ring) < own.Term() && isWhole(r); !postponed {
 			return nil
 		}
 		if r.NextKeys == nil {

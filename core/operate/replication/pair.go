@@ -75,9 +75,6 @@ func checkPairable(ctx context.Context, v *state.View, addresses []string) error
 	if !access.CallerOf(ctx).IsRoot() {
 		return fault.New(fault.Denied, "pairing clusters requires full access: a follower receives all data and keys, and can replace its primary")
 	}
-	if !v.Supports(engine.FeatureReplication) {
-		return fault.New(fault.Precondition, "some nodes run an older version that does not support pairing; upgrade all nodes first")
-	}
 	if hold.Of(v) != nil && v.Passive() == nil {
 		return hold.ErrHeld
 	}
@@ -137,7 +134,7 @@ func (s *Store) accept(ctx context.Context, key ed25519.PublicKey, in *peerv1.Li
 		case !invites(r, s.host.Node().Now()) || subtle.ConstantTimeCompare(sum[:], r.TokenSum) != 1:
 			return fault.New(fault.Denied, "the pairing token is used, expired or replaced; create a new one on the primary")
 		case r.TokenConsent != "":
-			return fault.New(fault.Denied, "the key holders of the primary have not consented to this pairing token; they must run 'conclave operator dr consent share'")
+			return fault.New(fault.Denied, "the key holders of the primary have not consented to this pairing token; they must run 'conclave operator share submit consent'")
 		case in.Standing.GetCluster() == "" || in.Standing.Cluster == state.Cluster(tx.View.State()):
 			return fault.New(fault.Invalid, "a cluster cannot follow itself; use the token on another cluster")
 		}
@@ -173,7 +170,7 @@ func (s *Store) follow(ctx context.Context, call *engine.Call, in *conclavev1.Fo
 	if err := s.mayFollow(tx.View, r, in); err != nil {
 		return nil, err
 	}
-	whole := !serves(r.Role) && retains(tx.View, r)
+	whole := !serves(r.Role) && isWhole(r)
 	if r.Role == fenced && r.Partner != "" { // version 0.2.0 has not noted that at the fencing
 		r.CopyOf = r.Partner
 	}

@@ -44,11 +44,8 @@ func (s *Store) startPromotion(ctx context.Context, call *engine.Call, in *concl
 	if err := mayPromote(r, in.Force, call.Now); err != nil {
 		return nil, err
 	}
-	switch {
-	case in.Hold && !in.Force:
+	if in.Hold && !in.Force {
 		return nil, fault.New(fault.Invalid, "--hold requires --force, because a planned failover loses no writes")
-	case in.Hold && !call.Tx.Supports(engine.FeaturePromotionHold):
-		return nil, fault.New(fault.Precondition, "a node of an older version would ignore --hold; upgrade all nodes, or promote without it")
 	}
 	if err := s.promotion.Begin(ctx, call, &peerv1.CeremonyRecord{Force: in.Force, Hold: in.Hold}); err != nil {
 		return nil, err

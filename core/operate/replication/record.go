@@ -16,7 +16,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/operate/ceremony"
 	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/core/state"
-	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 )
 
@@ -40,12 +39,6 @@ func serves(role peerv1.PairRole) bool { return role == primary || role == unpai
 // isWhole reports whether the records of a passive cluster are a state that some primary has had,
 // possibly the cluster itself.
 func isWhole(r *peerv1.PairRecord) bool { return r.CurrentAsOf != 0 || r.Role == fenced || r.Retained }
-
-// retains reports whether a follower keeps its records until a new copy is complete. A leader of
-// format 2 would replace them and leave the field retained set.
-func retains(v *state.View, r *peerv1.PairRecord) bool {
-	return isWhole(r) && v.Supports(engine.FeatureRetainedData)
-}
 
 // asksToSwitch reports whether a count of switches stands for a request, and not for its end.
 func asksToSwitch(switches uint64) bool { return switches%2 == 1 }

@@ -129,9 +129,6 @@ func (s *Store) startAdding(ctx context.Context, call *engine.Call, in *conclave
 		return nil, err
 	}
 	tx := state.Whole(call.Tx)
-	if !tx.View.Supports(engine.FeatureSeals) {
-		return nil, fault.New(fault.Precondition, "some nodes run an older version that does not support seals; upgrade all nodes first")
-	}
 	r, err := load(tx)
 	if err != nil {
 		return nil, err

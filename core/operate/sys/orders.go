@@ -37,11 +37,8 @@ func (s *Store) transfer(_ context.Context, call *engine.Call, in *conclavev1.Tr
 // little slower until they meet.
 func (s *Store) setTimeBack(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.Json, error) {
 	by, tx := s.host.Node().Ahead().Truncate(time.Second), state.Whole(call.Tx)
-	switch {
-	case by < time.Second:
+	if by < time.Second {
 		return nil, fault.New(fault.Precondition, "cluster time already matches the node clocks; if both are wrong, correct the node clocks first (NTP)")
-	case !tx.View.Supports(engine.FeatureTimeCorrection):
-		return nil, fault.New(fault.Precondition, "some nodes run an older version that does not support this operation; upgrade all nodes first")
 	}
 	tx.SetBack(by)
 	return engine.JSON(struct {

@@ -12,7 +12,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/crypto/secret"
-	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/seal"
 )
@@ -146,7 +145,7 @@ func (u *Unsealer) Offer(ctx context.Context, root *secret.Bytes) error {
 }
 
 // ProofTerm returns the key term for proofs between nodes. It is 0, the permanent key, until a term
-// is retired, and while the cluster has nodes that know no other key.
+// is retired.
 func (u *Unsealer) ProofTerm(k *Keys) (uint32, error) {
 	if k.Term() == 1 {
 		return 0, nil
@@ -154,9 +153,6 @@ func (u *Unsealer) ProofTerm(k *Keys) (uint32, error) {
 	v, ok := state.From(u.cfg.FSM.State())
 	if !ok {
 		return 0, state.ErrSealed
-	}
-	if !v.Supports(engine.FeatureKeyTermProofs) {
-		return 0, nil
 	}
 	least, err := u.cfg.LeastTerm(v)
 	return min(least, k.Term()), err

@@ -11,8 +11,6 @@ import (
 	"errors"
 	"net"
 	"time"
-
-	"github.com/conclave-secrets/conclave/engine"
 )
 
 // Driver is a kind of database. Each is a folder and a line in the list of the engine.
@@ -23,8 +21,6 @@ type Driver struct {
 	// UserName is the usual template of names of accounts; MaxName is how many bytes one may have.
 	UserName string
 	MaxName  int
-	// Feature is set if nodes of an earlier release lack the driver.
-	Feature engine.Feature
 	// Default are the statements of roles without their own.
 	Default Statements
 	// Check finds what is wrong with a connection before it is stored, and returns who would get

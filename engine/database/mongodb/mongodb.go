@@ -8,7 +8,6 @@ import (
 	"io"
 	"strings"
 
-	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/database/driver"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -18,10 +17,10 @@ const admin = "admin"
 // Driver returns the driver of MongoDB.
 func Driver() *driver.Driver {
 	return &driver.Driver{
-		Names:    []string{"mongodb", "mongodb-database-plugin"},
-		UserName: `{{ printf "v-%s-%s-%s-%s" (.DisplayName | truncate 15) (.RoleName | truncate 15) (random 20) (unix_time) | replace "." "-" | truncate 100 }}`,
-		MaxName:  256,
-		Feature:  engine.FeatureMongoDB, KeepsSessions: true, IgnoresRotation: true,
+		Names:         []string{"mongodb", "mongodb-database-plugin"},
+		UserName:      `{{ printf "v-%s-%s-%s-%s" (.DisplayName | truncate 15) (.RoleName | truncate 15) (random 20) (unix_time) | replace "." "-" | truncate 100 }}`,
+		MaxName:       256,
+		KeepsSessions: true, IgnoresRotation: true,
 		Check: recipients, Details: details, CheckStatements: checkStatements, Open: open,
 	}
 }

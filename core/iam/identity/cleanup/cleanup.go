@@ -68,8 +68,6 @@ func (c *cleaner) write(_ context.Context, call *engine.Call, in *conclavev1.Ent
 		return nil, err
 	case in.UnusedForSeconds < day || in.UnusedForSeconds > engine.Century:
 		return nil, fault.New(fault.Invalid, "unused_for must be from 1d to 100 years")
-	case !tx.View.Supports(engine.FeatureEntityCleanup): // an earlier release does not record logins
-		return nil, fault.New(fault.Precondition, "entity cleanup requires all nodes to be upgraded")
 	}
 	settings.UnusedForSeconds, settings.Since = in.UnusedForSeconds, cmp.Or(settings.Since, timestamppb.New(call.Now))
 	return settings, state.Write(tx, path, settings, 0)

@@ -2,7 +2,7 @@
 //
 // A file is
 //
-//	"conclave archive" 0002   magic, format: 1 if the state has format 2 or less
+//	"conclave archive" 0002   magic, format
 //	000000006a8f2b10          when it was made, in Unix seconds
 //	...                       a snapshot of the state, see package fsm
 //	5e1c...(32 bytes)         HMAC-SHA-256 of the SHA-256 of all the above, see keyring.Verify
@@ -28,7 +28,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/crypto/keyring"
 	"github.com/conclave-secrets/conclave/crypto/secret"
-	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/seal"
@@ -36,8 +35,7 @@ import (
 
 const (
 	magic = "conclave archive"
-	// Format 2 has the layout of format 1, but a key term authenticates it. Version 0.2.0 would
-	// take such a file for a forgery, so the number makes it ask for a newer version.
+	// Format 1 has the same layout, but the permanent key authenticates it instead of a key term.
 	newestFormat = 2
 
 	headerSize = len(magic) + 2 + 8
@@ -46,13 +44,9 @@ const (
 
 // Write writes a file with a state, which save encodes.
 func Write(w io.Writer, s *fsm.State, save func(io.Writer, *fsm.State) error, now time.Time, key *secret.Bytes) error {
-	format := uint16(newestFormat)
-	if !state.Supports(s, engine.FeatureKeyTermProofs) {
-		format = 1
-	}
 	sum := sha256.New()
 	out := io.MultiWriter(w, sum)
-	header := binary.BigEndian.AppendUint16([]byte(magic), format)
+	header := binary.BigEndian.AppendUint16([]byte(magic), newestFormat)
 	if _, err := out.Write(binary.BigEndian.AppendUint64(header, uint64(now.Unix()))); err != nil {
 		return err
 	}
