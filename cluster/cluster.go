@@ -69,9 +69,8 @@ type Config struct {
 	OnSync func(time.Duration)
 	// AuditSyncs has the recent syncs of AuditLog. Default: none.
 	AuditSyncs *stall.Syncs
-	// Formats, if set, returns the newest storage format that a member has declared, and the one
-	// that this node's state has.
-	Formats func(member string) (supported, committed uint32)
+	// Formats may be nil if all members have one version.
+	Formats Formats
 	// Distant reports whether a member is in another datacenter and takes compressed streams.
 	// Default: none is.
 	Distant func(member string) bool

@@ -18,8 +18,7 @@ import (
 )
 
 // comparison is the protocol by which two members compare their histories. The one that opens the
-// stream sends its summary as JSON, and the other responds with its own. Nodes before 0.6.0 do not
-// respond.
+// stream sends its summary as JSON, and the other responds with its own.
 const (
 	comparison = "conclave-history/1"
 	maxSummary = 1 << 20

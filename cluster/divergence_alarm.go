@@ -61,7 +61,7 @@ func (n *Node) divergenceText(inst *instance) string {
 	}
 	if len(others) > 0 {
 		return fmt.Sprintf("%s has rejected entries of %s that would replace its own, because nodes were restored from old disks. "+
-			"The other history is not on hold, because that node is unreachable or runs an older version: stop it", self, them)
+			"The other history is not on hold, because that node is unreachable or runs an unsupported version: stop it", self, them)
 	}
 	return ""
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/cluster/fitness"
 	"github.com/conclave-secrets/conclave/internal/inject"
 	"github.com/conclave-secrets/conclave/internal/sleep"
+	"github.com/conclave-secrets/conclave/internal/upgrade"
 )
 
 // This file supplies package fitness with facts, and acts on outdated members and slow disks.
@@ -26,7 +27,10 @@ func (n *Node) isOutdated(id raft.ServerID) bool {
 func (n *Node) factsOf(member string) fitness.Facts {
 	f := fitness.Facts{HasOtherHistory: n.conflicts.has(member)}
 	if n.cfg.Formats != nil && !inject.Off("outdated-peer") {
-		f.Format, f.CommittedFormat = n.cfg.Formats(member)
+		f.Format, f.CommittedFormat = n.cfg.Formats.Of(member)
+	}
+	if n.cfg.Formats != nil && !inject.Off("unsupported-peer") {
+		f.OldestFormat = n.cfg.Formats.Oldest()
 	}
 	return f
 }
@@ -123,6 +127,8 @@ func fitnessAlarm(name string, f fitness.Facts) string {
 	case fitness.Outdated:
 		return fmt.Sprintf("%s is outdated: its version of Conclave does not support storage format %d, so it votes but serves nothing; "+
 			"install the version of the other nodes on it, and restart it with its data", name, f.CommittedFormat)
+	case fitness.Unsupported:
+		return upgrade.Unsupported(name) + "; until then, this node takes no part in the cluster"
 	case fitness.SlowDisk:
 		return fmt.Sprintf("%s has a slow disk: its syncs take %v or more, so it leads only if too few other voters are fast; check its storage", name, fitness.SlowSync)
 	}

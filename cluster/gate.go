@@ -31,8 +31,9 @@ type leaderTerm struct {
 }
 
 var (
-	errOtherHistory = fault.New(fault.Precondition, "the two nodes have different histories")
-	errReplacing    = fault.New(fault.Internal, "Raft tried to delete an entry that this node has applied")
+	errOtherHistory  = fault.New(fault.Precondition, "the two nodes have different histories")
+	errNoReplication = fault.New(fault.Precondition, "the two nodes have different histories, or versions that cannot run together")
+	errReplacing     = fault.New(fault.Internal, "Raft tried to delete an entry that this node has applied")
 )
 
 // Admit implements wire.Gate.
@@ -43,7 +44,7 @@ func (g *gate) Admit(peer string, request any) (response any, err error) {
 		return nil, raft.ErrTransportShutdown
 	}
 	if !g.node.Fitness(peer).MayReplicate {
-		return nil, errOtherHistory
+		return nil, errNoReplication
 	}
 	switch req := request.(type) {
 	case *raft.AppendEntriesRequest:
@@ -97,7 +98,7 @@ func (g *gate) admitEntry(leader string, term uint64, entry EntryID) error {
 }
 
 // compareOnce asks a leader for its history, because this node has an entry only in a snapshot. A
-// leader that does not respond may be of an older version, and is admitted.
+// leader that does not respond is admitted.
 func (g *gate) compareOnce(l leaderTerm) error {
 	if compared := g.compared.Load(); compared != nil && *compared == l {
 		return nil

@@ -107,7 +107,7 @@ func (n *Node) begin() (*instance, error) {
 		distance: n.distance, stalled: n.stalled, sent: map[raft.ServerID][]time.Time{},
 		defers: func(own Position) bool { return !logs.running() || n.defersToNewerLog(inst, own) },
 		Transport: wire.New(wire.Options{
-			ID: n.cfg.ID, Network: n.cfg.Network, Dir: n.cfg.Dir, Prepare: n.cfg.FSM.Prepare, Term: n.store.Term, Logger: log,
+			ID: n.cfg.ID, Network: supportedOnly{n.cfg.Network, n}, Dir: n.cfg.Dir, Prepare: n.cfg.FSM.Prepare, Term: n.store.Term, Logger: log,
 			Log: logs, Gate: gate, Distant: n.cfg.Distant, CatchUpRate: n.cfg.CatchUpRate,
 		}),
 	}

@@ -122,6 +122,9 @@ func (t *leadership) tend(ctx context.Context) error {
 		if err := t.open(ctx, milestone...); err != nil {
 			return err
 		}
+		if err := t.raiseToOldestFormat(ctx); err != nil {
+			return err
+		}
 		n.leadership.Store(t)
 	}
 	if n.leadership.Load() != nil {
@@ -144,12 +147,17 @@ func (t *leadership) stands() bool {
 func (t *leadership) open(ctx context.Context, more ...fsm.Change) error {
 	txn := fsm.BeginTerm(t.term)
 	txn.Changes = append(txn.Changes, more...)
-	first, err := fsm.Encode([]fsm.Txn{txn})
+	return t.commit(ctx, txn)
+}
+
+// commit applies a transaction before this leader serves.
+func (t *leadership) commit(ctx context.Context, txn fsm.Txn) error {
+	entry, err := fsm.Encode([]fsm.Txn{txn})
 	if err != nil {
 		return err
 	}
 	for began := time.Now(); t.stands() && ctx.Err() == nil; sleep.For(ctx, firstBeat) {
-		err := t.instance.Apply(first, 0).Error()
+		err := t.instance.Apply(entry, 0).Error()
 		if err == nil && t.stands() {
 			return nil
 		}

@@ -15,8 +15,6 @@ import (
 //
 //	0  kind     1  flags    2  health   4  network  8  seq      16 term     24 index
 //	32 time     40 wall     48 check    56 digest   (88 bytes)
-//
-// In the responses of nodes before 0.5.0, health and network are zero.
 const (
 	probe     = "conclave-pulse/1"
 	frameSize = 88
@@ -45,7 +43,7 @@ const (
 const (
 	healthStalled     uint8 = 1 << iota // its disk is stalled
 	healthUnavailable                   // it is unsealed, but its reads fail
-	healthSlow                          // see fitness.SlowSync; this and the following are zero before 0.7.0
+	healthSlow                          // see fitness.SlowSync
 	healthFast                          // its latest sync of the Raft log took at most fitness.FastSync
 	healthYielded                       // see fitness.YieldTime
 )

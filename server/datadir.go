@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"sync"
@@ -26,8 +25,6 @@ type identity struct {
 	// Format is that of the cluster's records, see member.NewestFormat. Versions that do not know
 	// it do not start here.
 	Format uint32 `json:"format"`
-	// Raised says that Format goes back to 1 at a clean stop: see raiseFormat.
-	Raised bool `json:"raised,omitempty"`
 	// Version is the one that has written the file.
 	Version     string `json:"version"`
 	Cluster     string `json:"cluster"`
@@ -162,30 +159,9 @@ func (i *identity) start(dir string) error {
 // adopt keeps versions that do not know a format of records from starting on this data.
 func (i *identity) adopt(dir string, format uint32) error {
 	return i.change(dir, func() error {
-		if format >= i.Format {
-			i.Format, i.Raised = format, false
-		}
+		i.Format = max(i.Format, format)
 		return nil
 	})
-}
-
-// raiseFormat shows format 1 as 2 until lower is called, so that after a crash the first release
-// refuses the data with a clear message. The Raft log keeps it out by itself, but it panics when it
-// cannot open its log. Only the message depends on this, so a failure does not end the node.
-func (i *identity) raiseFormat(dir string, logger *slog.Logger) (lower func()) {
-	set := func(raised bool, from, to uint32) {
-		i.mu.Lock()
-		defer i.mu.Unlock()
-		if i.Raised == raised || i.Format != from {
-			return
-		}
-		i.Format, i.Raised = to, raised
-		if err := i.save(dir); err != nil {
-			logger.Warn("cannot save the format of the data directory", "reason", err)
-		}
-	}
-	set(true, 1, 2)
-	return func() { set(false, 2, 1) }
 }
 
 // unconfirmed is a file in the folder of the Raft log for as long as nobody relies on the log.

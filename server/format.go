@@ -22,18 +22,28 @@ func committedFormat(s *fsm.State) uint32 {
 	return format
 }
 
-// formats implements cluster.Config.Formats.
-func (n *node) formats(server string) (supported, committed uint32) {
-	return n.net.FormatOf(server), committedFormat(n.state.State())
+// formats implements cluster.Formats.
+type formats struct{ node *node }
+
+func (f formats) Of(server string) (supported, committed uint32) {
+	return f.node.net.FormatOf(server), committedFormat(f.node.state.State())
 }
+
+func (formats) Oldest() uint32 { return member.OldestFormat() }
+
+// Raise leaves an empty state to init. The record is not encrypted, so a sealed leader can write
+// it.
+func (f formats) Raise(s *fsm.State) (change fsm.Change, isNeeded bool) {
+	change = fsm.Change{Name: formatRecord, Value: state.EncodeFormat(f.Oldest())}
+	return change, state.Cluster(s) != "" && committedFormat(s) < f.Oldest()
+}
+
+func (f formats) NoteRise() error { return f.node.core.Members().NoteFormat(f.Oldest()) }
 
 // formatCheck returns fsm.Options.Admit. A restored disk has missed the adoption of a format, and
 // learns of it only from the log or a snapshot.
 func (i *identity) formatCheck(dir string) func(*fsm.State) error {
 	recorded := i.Format
-	if i.Raised {
-		recorded = 1
-	}
 	return func(s *fsm.State) error {
 		format := committedFormat(s)
 		if format <= recorded {

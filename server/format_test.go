@@ -1,11 +1,14 @@
 package server
 
 import (
+	"context"
 	"strings"
 	"testing"
 
 	"github.com/hashicorp/raft"
+	"google.golang.org/grpc"
 
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/fsm"
@@ -53,4 +56,18 @@ func restoreFormat(t *testing.T, machine *fsm.FSM, format uint32) {
 	}
 	_, content, _ := store.Open(sink.ID())
 	_ = machine.Restore(content) // the caller looks at the state
+}
+
+// oldMember has no Join, so a request to join panics.
+type oldMember struct{ conclavev1.SysClient }
+
+func (oldMember) Status(context.Context, *conclavev1.StatusRequest, ...grpc.CallOption) (*conclavev1.StatusResponse, error) {
+	return &conclavev1.StatusResponse{Version: "0.6.0"}, nil
+}
+
+func TestANodeDoesNotJoinAnUnsupportedVersion(t *testing.T) {
+	t.Parallel()
+	if _, err := joinThrough(t.Context(), oldMember{}, "127.0.0.1:8210", nil); err == nil || !strings.Contains(err.Error(), "install 0.7.0 on all nodes first") {
+		t.Errorf("the join returns %v", err)
+	}
 }

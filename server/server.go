@@ -90,9 +90,6 @@ func RunOn(ctx context.Context, m machine.Machine, cfg *Config, logger *slog.Log
 	if err != nil {
 		return b.fail(err)
 	}
-	if b.init == nil { // a new cluster has no earlier version to go back to, nor an identity on disk
-		defer b.identity.raiseFormat(cfg.DataDir, logger)()
-	}
 	logger.Info("node started", "api", cfg.reach(cfg.Listen.API))
 	return n.run(ctx, api, web, func(ctx context.Context) error {
 		defer stopSetup()

@@ -29,6 +29,7 @@ import (
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/private"
+	"github.com/conclave-secrets/conclave/internal/upgrade"
 	"github.com/conclave-secrets/conclave/lifecycle/profile"
 	"github.com/conclave-secrets/conclave/server/machine"
 	"github.com/conclave-secrets/conclave/transport/status"
@@ -234,7 +235,11 @@ func (s *setup) joinWith(ctx context.Context, token member.JoinToken) (*birth, e
 	if err != nil {
 		return nil, err
 	}
-	i.Format, i.Incarnation, i.GossipKey = max(out.Format, 1), out.Incarnation, out.GossipKey // versions of format 1 do not tell it
+	if out.Format < member.OldestFormat() { // the status has the format only for operators
+		return nil, fault.New(fault.Precondition, "this node cannot join: %s. Run 'conclave operator remove %s', because the cluster already lists it",
+			upgrade.UnsupportedFormat(out.Format), i.ID)
+	}
+	i.Format, i.Incarnation, i.GossipKey = out.Format, out.Incarnation, out.GossipKey
 	for _, m := range out.Members {
 		i.Members = append(i.Members, neighbour{Server: member.ServerID(m.Id, m.Incarnation), Peer: m.PeerAddress, Gossip: m.GossipAddress})
 	}
@@ -282,18 +287,29 @@ func (s *setup) ask(ctx context.Context, token member.JoinToken, in *conclavev1.
 		}
 		try, cancel := context.WithTimeout(ctx, 15*time.Second)
 		var out *conclavev1.JoinResponse
-		out, err = conclavev1.NewSysClient(conn).Join(try, in)
+		out, err = joinThrough(try, conclavev1.NewSysClient(conn), address, in)
 		cancel()
 		_ = conn.Close()
 		if err == nil {
 			return out, nil
 		}
-		err = status.Fault(err)
 		if !fault.Is(err, fault.Unavailable) && !fault.Is(err, fault.Unknown) && !fault.Is(err, fault.Sealed) {
 			return nil, err
 		}
 	}
 	return nil, fault.Wrap(err, fault.Unavailable, "no cluster member accepted this node: %s", err)
+}
+
+// joinThrough leaves the token unused if the member is too old. Another member may be newer.
+func joinThrough(ctx context.Context, sys conclavev1.SysClient, address string, in *conclavev1.JoinRequest) (*conclavev1.JoinResponse, error) {
+	if s, err := sys.Status(ctx, new(conclavev1.StatusRequest)); err == nil && upgrade.IsUnsupported(s.Version) {
+		return nil, fault.New(fault.Unavailable, "%s", upgrade.Unsupported(address))
+	}
+	out, err := sys.Join(ctx, in)
+	if err != nil {
+		return nil, status.Fault(err)
+	}
+	return out, nil
 }
 
 // trust accepts only a node whose authority has the fingerprint in the token.

@@ -2,7 +2,8 @@
 // histories and the probes supply facts, and act on the verdict.
 //
 //  1. Facts reject. Measurements only rank.
-//  2. Only identity and history stop Raft messages. A version or a disk never costs a vote.
+//  2. Only identity, history and an unsupported version stop Raft messages. A disk never costs a
+//     vote, and neither does a version once the cluster has a supported storage format.
 package fitness
 
 import "time"
@@ -14,6 +15,8 @@ type Facts struct {
 	HasOtherHistory    bool
 	// Format is the newest storage format that the member has declared, or 0 without a connection.
 	Format, CommittedFormat uint32
+	// OldestFormat is the oldest storage format in which this node writes.
+	OldestFormat uint32
 	// IsUnready is set if the member is sealed or stalled, or has a wrong clock or state.
 	IsUnready bool
 	// IsReplica is set if the member must not keep a vote.
@@ -46,6 +49,7 @@ const (
 	Removed
 	Outdated
 	OtherHistory
+	Unsupported
 )
 
 // Verdict says what a node accepts from a member.
@@ -66,6 +70,8 @@ func Of(f Facts) Verdict {
 	switch {
 	case f.IsRemoved && !f.HasVote:
 		return Verdict{Reason: Removed}
+	case f.Format != 0 && max(f.Format, f.CommittedFormat) < f.OldestFormat: // as its leader, this node would raise the format
+		return Verdict{Reason: Unsupported, MayConnect: true}
 	case f.HasOtherHistory:
 		return Verdict{Reason: OtherHistory, MayConnect: true}
 	case f.Format != 0 && f.Format < f.CommittedFormat:

@@ -14,7 +14,7 @@ func allFacts() (all []Facts) {
 		for _, format := range []uint32{0, 6, 7, 8} {
 			all = append(all, Facts{
 				IsRemoved: is(0), HasVote: is(1), HasOtherHistory: is(2), IsUnready: is(3), IsReplica: is(4), HasFullDisk: is(5), HasYielded: is(6),
-				Format: format, CommittedFormat: 7, HasSlowDisk: is(7),
+				Format: format, CommittedFormat: 7, OldestFormat: 7, HasSlowDisk: is(7),
 			})
 		}
 	}
@@ -30,6 +30,19 @@ func TestOnlyFactsReject(t *testing.T) {
 		want.MayServe = want.MayProbe && !f.IsRemoved
 		if got != want {
 			t.Fatalf("%+v has the verdict %+v instead of %+v", f, got, want)
+		}
+	}
+}
+
+// Once the format is committed, two restored old nodes that were shut out could elect each other.
+func TestOldNodesAreShutOutOnlyBelowTheOldestFormat(t *testing.T) {
+	for _, x := range []struct {
+		declared, committed uint32
+		want                Reason
+	}{{6, 1, Unsupported}, {6, 6, Unsupported}, {6, 7, Outdated}, {7, 6, Fit}, {0, 6, Fit}} {
+		got := Of(Facts{Format: x.declared, CommittedFormat: x.committed, OldestFormat: 7})
+		if got.Reason != x.want || got.MayReplicate == (x.want == Unsupported) {
+			t.Errorf("%+v has the verdict %+v", x, got)
 		}
 	}
 }

@@ -44,6 +44,9 @@ func TestEachCheckerCanFail(t *testing.T) {
 		{"G9", "divergence-hold", "G9"},
 		{"durability", "vote-at-once", "durability"},
 		{"outdated", "outdated-peer", "outdated"},
+		{"early upgrade", "unsupported-peer", "unsupported"},
+		{"early candidate", "unsupported-peer", "unsupported"},
+		{"stopped upgrade", "oldest-format", "unsupported"},
 		{"election", "kept-votes", "election"},
 		{"disk model", "modeled-writes", "disk model"},
 	})

@@ -120,7 +120,7 @@ var always, sometimes = map[string]string{
 		"stalled disk,slow disk,failing disk,full disk,damaged sector,broken follower link,hanging issuer,lost issuer responses," +
 		"reverted disk,reverted quorum,outdated member,join,removal",
 	"work": "lease,revocation,lease revocation,rotation,canceled rotation,turn,rollout,rekey,canceled rekey,seal,key rotation,order,restore," +
-		"failover,forced promotion,transfer of leadership,upgrade",
+		"failover,forced promotion,transfer of leadership,upgrade,early upgrade,upgrade of a stopped cluster",
 	"check": "G3,G4,G7,G8,G9,progress under faults",
 	"total": "installed snapshots",
 	"state": "interrupted unsent vote,uncommitted configuration at an election,demoted candidate,interrupted snapshot installation," +

@@ -6,10 +6,6 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 )
 
-// NewestFormat is the newest storage format that this version supports. engine.Feature lists what
-// each format adds.
-const NewestFormat = 7
-
 // hasFollower reports whether the partner of a cluster receives its writes, or is meant to.
 func hasFollower(s *conclavev1.ReplicationStatus) bool {
 	return s.GetPartner() != "" && (s.Role == "primary" || s.Role == "switching")
@@ -45,9 +41,6 @@ func FollowerWarning(s *conclavev1.ReplicationStatus) string {
 	case s.PartnerFormat != 0:
 		return fmt.Sprintf("the follower cluster %s has storage format %d, so this cluster does not raise its format to %d; "+
 			"upgrade all nodes of the follower", s.Partner, s.PartnerFormat, NewestFormat)
-	case s.Format == 0 && s.Connected:
-		return fmt.Sprintf("the storage format of the follower cluster %s was not verified, because a leader before 0.6.0 does not report it; "+
-			"run this check on the follower, and upgrade it too. Until then, an upgraded primary keeps its storage format", s.Partner)
 	}
 	return fmt.Sprintf("the follower cluster %s is not connected, and this cluster raises no storage format without it; "+
 		"reconnect and upgrade the follower, or run 'conclave operator dr unpair' if it is permanently lost", s.Partner)

@@ -23,7 +23,6 @@ func TestFollowerWarning(t *testing.T) {
 		"older follower during a failover":  {"switching", "west", older, older, true, "does not raise its format"},
 		"absent follower":                   {"primary", "west", older, 0, false, "dr unpair"},
 		"follower that is cut off":          {"primary", "west", newest, older, false, "receives no writes"},
-		"released leader":                   {"primary", "west", 0, 0, true, "not verified"},
 		"released leader, absent follower":  {"primary", "west", 0, 0, false, "dr unpair"},
 		"on a follower of an older primary": {"follower", "east", newest, older, true, ""},
 		"on a follower of a newer primary":  {"follower", "east", older, newest, false, "receives no writes"},

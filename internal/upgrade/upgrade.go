@@ -1,5 +1,5 @@
-// Package upgrade evaluates whether a cluster is ready for an upgrade. The server uses it for
-// sys/upgrade-check, and the CLI uses it for clusters with nodes that predate that route.
+// Package upgrade knows which versions can run together, and evaluates whether a cluster is ready
+// for an upgrade.
 package upgrade
 
 import (
@@ -41,34 +41,43 @@ func Node(m *conclavev1.Member) *conclavev1.NodeStatus {
 // the records of a sink wait in the log across a restart, and peers or seals unseal a node without
 // key shares.
 func blocks(alarm *conclavev1.Alarm, nodes []*conclavev1.NodeStatus) bool {
-	if server, ok := strings.CutPrefix(alarm.Id, alarmid.OfMember); ok { // The member's own alarms decide, if they are known.
-		id, _, _ := strings.Cut(server, ".")
-		return !slices.ContainsFunc(nodes, func(n *conclavev1.NodeStatus) bool { return n.Id == id && len(n.Alarms) > 0 })
+	isAbout := func(prefix string, n *conclavev1.NodeStatus) bool {
+		return strings.HasPrefix(alarm.Id, prefix+n.Id+".")
 	}
-	if alarmid.Kind(alarm.Id) == "fitness" { // an upgrade is the fix for an outdated member
-		return false
+	switch {
+	case strings.HasPrefix(alarm.Id, alarmid.OfMember): // The member's own alarms decide, if they are known.
+		return !slices.ContainsFunc(nodes, func(n *conclavev1.NodeStatus) bool { return isAbout(alarmid.OfMember, n) && len(n.Alarms) > 0 })
+	case alarmid.Kind(alarm.Id) == "fitness": // It says why an outdated member does not serve. One with a slow disk does.
+		return slices.ContainsFunc(nodes, func(n *conclavev1.NodeStatus) bool { return isAbout("fitness/", n) && n.State != "serving" })
 	}
 	return alarm.Id != alarmid.Pairing && alarm.Id != alarmid.SharesUnverified && !strings.HasPrefix(alarm.Id, alarmid.AuditSink) &&
 		!strings.HasSuffix(alarm.Id, alarmid.Expiration)
 }
 
-// Evaluate adds the problems of the nodes to those that the check already has, and sets Ready.
+// Evaluate adds the problems of the nodes that the check does not have yet, and sets Ready.
 func Evaluate(check *conclavev1.UpgradeCheck) {
+	add := func(problem string) {
+		if problem != "" && !slices.Contains(check.Problems, problem) {
+			check.Problems = append(check.Problems, problem)
+		}
+	}
 	var newest uint64
+	var format uint32
 	for _, n := range check.Nodes {
-		newest = max(newest, n.Revision)
+		newest, format = max(newest, n.Revision), max(format, n.Format)
 		for _, alarm := range n.Alarms {
-			if blocks(alarm, check.Nodes) && !slices.Contains(check.Problems, alarm.Message) {
-				check.Problems = append(check.Problems, alarm.Message)
+			if blocks(alarm, check.Nodes) {
+				add(alarm.Message)
 			}
 		}
 	}
 	for _, n := range check.Nodes {
+		add(Obstacle(n.Id, n.Version, format))
 		switch {
 		case n.State != "serving":
-			check.Problems = append(check.Problems, fmt.Sprintf("%s is %s", n.Id, n.State))
+			add(fmt.Sprintf("%s is %s", n.Id, n.State))
 		case n.Revision > 0 && n.Revision+maxLag < newest:
-			check.Problems = append(check.Problems, fmt.Sprintf("%s is %d changes behind; wait until it has caught up", n.Id, newest-n.Revision))
+			add(fmt.Sprintf("%s is %d changes behind; wait until it has caught up", n.Id, newest-n.Revision))
 		}
 	}
 	check.Ready = len(check.Problems) == 0

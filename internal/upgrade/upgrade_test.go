@@ -6,29 +6,27 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/alarmid"
+	"github.com/conclave-secrets/conclave/internal/version"
 )
 
 func TestEvaluate(t *testing.T) {
 	t.Parallel()
 	alarms := func(id, message string) []*conclavev1.Alarm { return []*conclavev1.Alarm{{Id: id, Message: message}} }
-	released := func(message string) []*conclavev1.Alarm {
-		return alarmid.InStatus(&conclavev1.StatusResponse{Alarms: []string{message}})
-	}
 	for name, tt := range map[string]struct {
 		node *conclavev1.NodeStatus
 		want string
 	}{
-		"within the lag":         {&conclavev1.NodeStatus{State: "serving", Revision: 5000 - maxLag}, ""},
-		"behind":                 {&conclavev1.NodeStatus{State: "serving", Revision: 4999 - maxLag}, "n2 is 1025 changes behind; wait until it has caught up"},
-		"sealed":                 {&conclavev1.NodeStatus{State: "sealed"}, "n2 is sealed"},
-		"alarm":                  {&conclavev1.NodeStatus{State: "serving", Alarms: alarms("disk", "full")}, "full"},
-		"pairing":                {&conclavev1.NodeStatus{State: "serving", Alarms: alarms(alarmid.Pairing, "any text")}, ""},
-		"unverified shares":      {&conclavev1.NodeStatus{State: "serving", Alarms: alarms(alarmid.SharesUnverified, "any text")}, ""},
-		"alarm without an ID":    {&conclavev1.NodeStatus{State: "serving", Alarms: released("full")}, "full"},
-		"pairing without its ID": {&conclavev1.NodeStatus{State: "serving", Alarms: released("cluster x was paired as a follower at noon")}, ""},
+		"within the lag":    {&conclavev1.NodeStatus{State: "serving", Revision: 5000 - maxLag}, ""},
+		"behind":            {&conclavev1.NodeStatus{State: "serving", Revision: 4999 - maxLag}, "n2 is 1025 changes behind; wait until it has caught up"},
+		"sealed":            {&conclavev1.NodeStatus{State: "sealed"}, "n2 is sealed"},
+		"alarm":             {&conclavev1.NodeStatus{State: "serving", Alarms: alarms("disk", "full")}, "full"},
+		"pairing":           {&conclavev1.NodeStatus{State: "serving", Alarms: alarms(alarmid.Pairing, "any text")}, ""},
+		"unverified shares": {&conclavev1.NodeStatus{State: "serving", Alarms: alarms(alarmid.SharesUnverified, "any text")}, ""},
+		"slow disk":         {&conclavev1.NodeStatus{State: "serving", Alarms: alarms("fitness/n2.7", "slow")}, ""},
+		"outdated":          {&conclavev1.NodeStatus{State: "sealed", Version: "0.6.0", Alarms: alarms("fitness/n2.7", "outdated")}, "outdated\nn2 is sealed"},
 	} {
 		tt.node.Id = "n2"
-		check := &conclavev1.UpgradeCheck{Nodes: []*conclavev1.NodeStatus{{Id: "n1", State: "serving", Revision: 5000}, tt.node}}
+		check := &conclavev1.UpgradeCheck{Nodes: []*conclavev1.NodeStatus{{Id: "n1", State: "serving", Revision: 5000, Format: OldestFormat}, tt.node}}
 		Evaluate(check)
 		if got := strings.Join(check.Problems, "\n"); got != tt.want || check.Ready != (tt.want == "") {
 			t.Errorf("%s: ready is %v with the problems %q, want %q", name, check.Ready, got, tt.want)
@@ -58,5 +56,35 @@ func TestAlarmsOfSinksBlockNoUpgrade(t *testing.T) {
 		if got := strings.Join(check.Problems, "\n"); got != want || check.Ready != (want == "") {
 			t.Errorf("%q: ready is %v with the problems %q, want %q", own, check.Ready, got, want)
 		}
+	}
+}
+
+func TestOnlyThePreviousReleaseUpgradesNodeByNode(t *testing.T) {
+	t.Parallel()
+	for _, x := range []struct {
+		version string
+		format  uint32
+		want    string
+	}{
+		{"0.6.0", 6, "n1 runs a version before 0.7.0; install 0.7.0 on all nodes first, or stop all nodes and upgrade them together"},
+		{"0.1.0-dev", 0, Unsupported("n1")},
+		{"0.7.0", 6, UnsupportedFormat(6)},
+		{"0.7.0-dev+b89d430", 7, ""},
+		{version.Number, NewestFormat, ""},
+	} {
+		check := &conclavev1.UpgradeCheck{Nodes: []*conclavev1.NodeStatus{{Id: "n1", State: "serving", Version: x.version, Format: x.format}}}
+		Evaluate(check)
+		Evaluate(check) // as the CLI does after the server
+		if got := strings.Join(check.Problems, "\n"); got != x.want || check.Ready != (x.want == "") {
+			t.Errorf("%+v: ready is %v with the problems %q", x, check.Ready, got)
+		}
+	}
+}
+
+// The next release must move both constants, or nobody would be asked to accept its steps.
+func TestThisVersionLeadsToTheRelease(t *testing.T) {
+	t.Parallel()
+	if !strings.HasPrefix(version.Number, Release) || !NeedsSteps(PreviousRelease) || NeedsSteps(version.Number) {
+		t.Errorf("version %s does not lead from %s to %s", version.Number, PreviousRelease, Release)
 	}
 }

@@ -25,10 +25,12 @@ const NewestFormat = upgrade.NewestFormat
 // OwnFormat returns NewestFormat. In the simulation, a node can stand in for an earlier version.
 func OwnFormat() uint32 { return inject.Size[uint32]("format", NewestFormat) }
 
-// CheckFormat refuses a node that would misread what is stored here. Versions of format 1 do not
-// say what they know.
+// OldestFormat returns upgrade.OldestFormat, which the simulation can lower too.
+func OldestFormat() uint32 { return inject.Size[uint32]("oldest format", upgrade.OldestFormat) }
+
+// CheckFormat refuses a node that would misread what is stored here.
 func (s *Store) CheckFormat(v *state.View, node string, knows uint32) error {
-	if format := state.FormatOf(v); max(knows, 1) < format {
+	if format := state.FormatOf(v); knows < format {
 		return fault.New(fault.Precondition, "the version of Conclave on %s does not support this cluster's storage format %d: "+
 			"install version %s or later on that node and restart it", node, format, s.cfg.Version)
 	}
@@ -69,13 +71,18 @@ func (s *Store) raiseFormat(ctx context.Context, _ uint64) error {
 			continue
 		}
 		if domain.SwapOpen(ctx, s.host, state.OpenFormat, stored.Revision, state.EncodeFormat(next)) == nil { // see RestartFormatVote
-			s.host.Logger().Info("all nodes support a newer storage format", "format", next)
-			if err := s.host.Note("format", audit.Field{Name: "format", Value: strconv.Itoa(int(next))}); err != nil {
+			if err := s.NoteFormat(next); err != nil {
 				return err
 			}
 		}
 	}
 	return nil
+}
+
+// NoteFormat records that this leader has raised the cluster's storage format.
+func (s *Store) NoteFormat(format uint32) error {
+	s.host.Logger().Info("the storage format has risen", "format", format)
+	return s.host.Note("format", audit.Field{Name: "format", Value: strconv.Itoa(int(format))})
 }
 
 // RestartFormatVote belongs in each transaction that adds a member or a follower cluster. It

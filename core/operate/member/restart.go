@@ -81,9 +81,6 @@ func (s *Restarts) ask(ctx context.Context, in *peerv1.RestartRequest) error {
 		return err
 	}
 	_, err := s.cfg.Peers.Restart(ctx, leader, in)
-	if fault.Is(err, fault.Unimplemented) {
-		return fault.Wrap(err, fault.Precondition, "the leader %s runs a version that does not coordinate restarts: restart the nodes manually, one at a time", NodeID(leader))
-	}
 	return err
 }
 

@@ -40,6 +40,8 @@ type cluster struct {
 	hasTwoHistories bool
 	// outdated is the node that was restored to the previous version, or nil.
 	outdated *node
+	// format is the highest storage format that any node has applied.
+	format int64
 
 	members []*node
 	created int

@@ -22,6 +22,7 @@ const (
 	election      = "election"
 	durability    = "durability"
 	outdated      = "outdated"
+	unsupported   = "unsupported"
 	stateMachine  = "state machine"
 	diskModel     = "disk model"
 )

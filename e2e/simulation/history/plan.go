@@ -18,6 +18,8 @@ type plan struct {
 	syncTime time.Duration
 	// format is that of the version with which the clusters begin.
 	format int64
+	// oldestFormat is that of the next version. If it equals format, a rolling upgrade is possible.
+	oldestFormat int64
 
 	// These lists repeat an item according to its weight.
 	faults      []fault
@@ -28,7 +30,7 @@ type plan struct {
 }
 
 // scriptPlan has the shipped constants.
-var scriptPlan = plan{syncTime: time.Millisecond, format: upgrade.NewestFormat}
+var scriptPlan = plan{syncTime: time.Millisecond, format: upgrade.NewestFormat, oldestFormat: upgrade.NewestFormat}
 
 func (w *world) drawPlan() plan {
 	p := plan{
@@ -42,6 +44,7 @@ func (w *world) drawPlan() plan {
 	if w.chance(0.25) {
 		p.format--
 	}
+	p.oldestFormat = pick(w, []int64{p.format, upgrade.NewestFormat})
 	if w.chance(0.75) {
 		journal := int64(pick(w, []int{32, 128, 512}))
 		p.sizes = map[string]int64{

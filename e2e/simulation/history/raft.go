@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/conclave-secrets/conclave/core/operate/member"
+	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/fsm"
 )
 
@@ -108,6 +109,8 @@ func (p *process) noteApplied(entries []*raft.Log, s *fsm.State) {
 		p.applied[entry.Index] = idOf(entry)
 	}
 	c.applied = max(c.applied, s.Index())
+	stored, _ := s.Get(fsm.Open(state.OpenFormat))
+	c.format = max(c.format, int64(state.FormatIn(stored.Value)))
 	other, isKnown := c.digests[s.Index()]
 	n.w.check(stateMachine, !isKnown || other == s.Digest() || c.hasTwoHistories, "%s has another state at entry %d than a node before it", n, s.Index())
 	c.digests[s.Index()] = s.Digest()

@@ -57,7 +57,12 @@ func (w *world) runRandom() {
 	for time.Since(start) < historyLength {
 		if w.plan.format < upgrade.NewestFormat && w.chance(0.5) {
 			restore := w.backUpVersion(w.primary.anyNode())
-			w.episode(procedure{(*world).upgradeNodes, "format rise", crashes})
+			if w.plan.format < w.plan.oldestFormat {
+				w.upgradeTooEarly(w.primary.anyNode())
+				w.episode(procedure{(*world).upgradeTogether, riseToOldest, crashes})
+			} else {
+				w.episode(procedure{(*world).upgradeNodes, "format rise", crashes})
+			}
 			if w.chance(0.7) {
 				restore()
 			}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"os"
 	"path/filepath"
@@ -100,6 +101,7 @@ var scripts = map[string]func(*world){
 	},
 	outdated: func(w *world) {
 		w.plan.format--
+		w.plan.oldestFormat--
 		c := w.buildSmall()
 		n := c.leader
 		restore := w.backUpVersion(n)
@@ -111,6 +113,35 @@ var scripts = map[string]func(*world){
 		w.awaitHealth()
 		w.readRegister(n, registerNames[0])
 		w.upgradeOutdated()
+	},
+	"early upgrade": func(w *world) {
+		w.plan.format--
+		w.upgradeTooEarly(w.buildSmall().leader)
+	},
+	"early candidate": func(w *world) {
+		w.plan.format--
+		c := w.buildSmall()
+		defer w.weather.beginOutage()()
+		n := c.leader
+		n.format++
+		w.check(unsupported, c.restartWith(n) != n, "nodes of an unsupported version have elected %s", n)
+	},
+	"stopped upgrade": func(w *world) {
+		w.plan.format--
+		c := w.buildSmall()
+		w.appendToLedger(c.leader)
+		defer w.weather.beginOutage()()
+		w.installNextVersion()
+		first := w.await(w.working, trigger{transition: "elected"})
+		soon, cancel := context.WithTimeout(w.working, time.Second)
+		defer cancel()
+		w.await(soon, trigger{transition: riseToOldest})
+		first.losePower() // a vote on the format would now wait for it
+		w.check("script", c.format < w.plan.format, "the format has risen before %s crashed", first)
+		w.checkServesInOldestFormat(c.followers()[0])
+		first.start()
+		w.awaitHealth()
+		w.checkDurability()
 	},
 	// In the next two, the script itself breaks an assumption.
 	election: func(w *world) {
@@ -155,13 +186,18 @@ func (c *cluster) followers() []*node {
 	return slices.DeleteFunc(c.nodes(), func(n *node) bool { return n == c.leader })
 }
 
-// restartWithLeader kills all nodes, and lets one of them win the first election.
-func (c *cluster) restartWithLeader(n *node) {
+// restartWith kills all nodes, gives one of them a head start, and returns the next leader.
+func (c *cluster) restartWith(first *node) *node {
 	c.each((*node).kill)
-	n.start()
+	first.start()
 	time.Sleep(time.Second / 2)
 	c.each((*node).start)
-	if elected := c.w.await(c.w.working, trigger{transition: "elected"}); elected != n {
+	return c.w.await(c.w.working, trigger{transition: "elected"})
+}
+
+// restartWithLeader kills all nodes, and lets one of them win the first election.
+func (c *cluster) restartWithLeader(n *node) {
+	if elected := c.restartWith(n); elected != n {
 		c.w.violate("script", "%s was elected instead of %s", elected, n)
 	}
 }

@@ -21,6 +21,9 @@ const (
 	successorChosen     = "chosen as the successor"
 )
 
+// riseToOldest is the activity of a leader that finds an unsupported format.
+const riseToOldest = "rise to the oldest format"
+
 // transitions are those at which a fault can begin or end. Procedures add their own.
 var transitions = []string{
 	diskSync, writeAcknowledged, configurationStored,
@@ -81,8 +84,11 @@ func (w *world) outsideProcesses(run func()) {
 
 // Size implements inject.Simulation.
 func (w *world) Size(name string, shipped int64) int64 {
-	if name == "format" {
+	switch name {
+	case "format":
 		return callingProcess().format
+	case "oldest format":
+		return min(callingProcess().format, w.plan.oldestFormat)
 	}
 	if size, isChanged := w.plan.sizes[name]; isChanged {
 		return size
