@@ -38,12 +38,11 @@ groups:
           summary: "The loss of one more node stops the cluster"
           description: "Restore or replace the nodes that `conclave operator members` shows as unreachable or sealed."
       - alert: ConclaveAlarm
-        # Nodes before 0.5.0 report only a total.
-        expr: conclave_alarms_by_kind > 0 or ignoring (kind) conclave_alarms > 0
+        expr: conclave_alarms_by_kind > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has {{ $value }} alarms{{ with $labels.kind }} of the kind {{ . }}{{ end }}"
+          summary: "{{ $labels.instance }} has {{ $value }} alarms of the kind {{ $labels.kind }}"
           description: "`conclave operator status` shows them, with what to do."
       - alert: ConclaveBreakGlass
         expr: sum by (job, event) (increase(conclave_breakglass_events_total{drill="false", event=~"proposed|emergency|activated|claimed"}[10m])) > 0

@@ -65,14 +65,6 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 20m
         exp_samples: [{labels: '{alertname="ConclaveNoSpareVoter"}', value: 1}]
-  - name: a node has an alarm
-    interval: 1m
-    input_series:
-      - {series: 'conclave_alarms{instance="n1"}', values: '1x30'}
-    promql_expr_test:
-      - expr: count by (alertname) (ALERTS{alertstate="firing"})
-        eval_time: 20m
-        exp_samples: [{labels: '{alertname="ConclaveAlarm"}', value: 1}]
   - name: each kind of alarm has its own alert
     interval: 1m
     input_series:

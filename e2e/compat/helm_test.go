@@ -48,9 +48,9 @@ func TestHelmValues(t *testing.T) {
 			object := request{Method: "helm", Path: name}
 			compare(t, append(r.corrections(t), generated), answer{request: object, Answer: was[name]}, answer{request: object, Answer: is[name]})
 		}
-		text, _ := dig(was["ConfigMap/vault/secrets"], "data").(map[string]any)
+		annotations, _ := dig(was["StatefulSet/vault/secrets"], "spec.template.metadata.annotations").(map[string]any)
 		dir, own := t.TempDir(), testca.New(t, "ca").Issue(x509.Certificate{DNSNames: []string{"vault.example.com"}})
-		config := strings.ReplaceAll(fmt.Sprint(text["conclave.hcl"]), "/var/run/secrets/conclave-tls", dir)
+		config := strings.ReplaceAll(fmt.Sprint(annotations["conclave-secrets.io/config"]), "/var/run/secrets/conclave-tls", dir)
 		for name, content := range map[string]string{"conclave.hcl": config, "tls.crt": own.PEM(), "tls.key": own.KeyPEM()} {
 			if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
 				t.Fatal(err)

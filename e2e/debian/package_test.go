@@ -18,7 +18,7 @@ func TestPackageLifecycle(t *testing.T) {
 	testsize.FullOnly(t, "it builds two packages")
 	t.Parallel()
 	needsRootAndTools(t)
-	s := boot(t, build(t, "0.0.1", "0.0.2"))
+	s := boot(t, build(t, "9.0.1", "9.0.2"))
 	const (
 		unit      = "/lib/systemd/system/conclave.service"
 		listening = ": </dev/tcp/localhost/8210"
@@ -27,7 +27,7 @@ func TestPackageLifecycle(t *testing.T) {
 		read      = "conclave kv get secret/upgrade --field value"
 	)
 
-	s.run("dpkg -i /mnt/conclave_0.0.1_*.deb")
+	s.run("dpkg -i /mnt/conclave_9.0.1_*.deb")
 	s.run("systemd-analyze verify " + unit)
 	s.run("systemd-analyze security --offline=true --threshold=20 " + unit)
 	s.run("test -s /usr/share/bash-completion/completions/conclave")
@@ -40,27 +40,27 @@ func TestPackageLifecycle(t *testing.T) {
 
 	// No peer could unseal the only node, so the upgrade leaves the restart to the operator.
 	s.run(`echo 'datacenter = "dc9"' >>/etc/conclave/conclave.hcl`)
-	s.run("dpkg -i /mnt/conclave_0.0.2_*.deb", "have the key shares ready", "systemctl restart conclave")
+	s.run("dpkg -i /mnt/conclave_9.0.2_*.deb", "have the key shares ready", "systemctl restart conclave")
 	s.run("cat /etc/conclave/conclave.hcl", "dc9")
-	s.run(status, `"0.0.1"`)
+	s.run(status, `"9.0.1"`)
 	s.run("systemctl restart conclave")
 	s.await(listening)
 	s.run(unseal)
 	s.run(read, "kept")
-	s.run(status, `"0.0.2"`)
+	s.run(status, `"9.0.2"`)
 
 	// A sealed node loses nothing by a restart, so the downgrade restarts it.
 	s.run("conclave operator seal --yes")
-	s.run("dpkg -i /mnt/conclave_0.0.1_*.deb")
-	s.await(status+" || test $? = 2", `"0.0.1"`) // 2 while it is sealed
+	s.run("dpkg -i /mnt/conclave_9.0.1_*.deb")
+	s.await(status+" || test $? = 2", `"9.0.1"`) // 2 while it is sealed
 	s.run(unseal)
 	s.run(read, "kept")
 
 	// Data of a later format is rejected.
 	s.run("systemctl stop conclave")
-	s.run(`sed -i 's/"format": [0-9]*/"format": 99/; s/"version": "[^"]*"/"version": "0.9.0"/' /var/lib/conclave/node.json`)
+	s.run(`sed -i 's/"format": [0-9]*/"format": 99/; s/"version": "[^"]*"/"version": "9.9.0"/' /var/lib/conclave/node.json`)
 	s.run("systemctl restart conclave")
-	s.await("cat /tmp/server.log", "install version 0.9.0")
+	s.await("cat /tmp/server.log", "install version 9.9.0")
 
 	s.run("setpriv --reuid conclave --regid conclave --clear-groups touch /var/backups/conclave/archive")
 	s.run("dpkg -r conclave")

@@ -23,6 +23,8 @@ type Upgrade struct {
 	StorageSize  string `json:"storage_size"`
 	StorageClass string `json:"storage_class"`
 	SealSecret   string `json:"seal_secret"`
+	// AcceptedSteps is the release whose upgrade steps an operator has accepted.
+	AcceptedSteps string `json:"accepted_steps"`
 	// HasSealKey says that SealKeyFile exists.
 	HasSealKey bool `json:"-"`
 }
@@ -49,8 +51,7 @@ func (u *Upgrade) Check(now *Installation) error {
 	if !now.initialized {
 		return errors.Join(problems...)
 	}
-	// A known template is either the current one or a rollback.
-	rolls, shrinks := !slices.Contains(now.checksums, u.Checksum), u.Replicas < now.replicas
+	rolls, shrinks := u.rolls(now), u.Replicas < now.replicas
 	// Pods start without the Secret, and their peers unseal them, so the rollout would succeed.
 	if rolls && now.sealSecret != "" && u.SealSecret != "" && u.SealSecret != now.sealSecret && !u.HasSealKey {
 		add("the Secret %s does not exist or has no entry named key, so auto-unseal would stop working; create it first, or keep seal.keySecret=%s", u.SealSecret, now.sealSecret)
@@ -69,6 +70,9 @@ func (u *Upgrade) Check(now *Installation) error {
 	}
 	return errors.Join(problems...)
 }
+
+// rolls is false for a known template, which is either the current one or a rollback.
+func (u *Upgrade) rolls(now *Installation) bool { return !slices.Contains(now.checksums, u.Checksum) }
 
 // canonicalSize gives equal quantities the same form. Kubernetes stores 1.5Gi as 1536Mi.
 func canonicalSize(quantity string) string {

@@ -3,12 +3,14 @@ package chartcheck
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"strings"
 	"testing"
 
 	"github.com/conclave-secrets/conclave/internal/kubeapi"
+	"github.com/conclave-secrets/conclave/internal/upgrade"
 )
 
 // cluster has a pod for each letter: r is ready, u is unready, t is terminating, and - is missing.
@@ -17,7 +19,7 @@ func cluster(pods, id string) Getter {
 	for i, state := range pods {
 		if state != '-' {
 			items = append(items, fmt.Sprintf(`{"metadata": {"name": "c-%d", "deletionTimestamp": %q, "ownerReferences": [{"uid": "1"}]},
-				"status": {"conditions": [{"type": "Ready", "status": %q}]}}`, i, map[rune]string{'t': "now"}[state], map[bool]string{true: "False", false: "True"}[state == 'u']))
+				"status": {"podIP": "127.0.0.1%[1]d", "conditions": [{"type": "Ready", "status": %[3]q}]}}`, i, map[rune]string{'t': "now"}[state], map[bool]string{true: "False", false: "True"}[state == 'u']))
 		}
 	}
 	objects := map[string]string{
@@ -72,6 +74,41 @@ func TestCheck(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := u.Check(now); (err == nil) != (c.want == "") || !strings.Contains(fmt.Sprint(err), c.want) {
+			t.Errorf("%+v: %v", c, err)
+		}
+	}
+}
+
+func TestAnOperatorAcceptsTheUpgradeSteps(t *testing.T) {
+	t.Parallel()
+	const accept = "--set acceptUpgradeSteps=" + upgrade.Release
+	for _, c := range []struct{ pods, versions, checksum, accepted, want string }{
+		{"rrr", "0.7.0 0.7.0 0.7.0", "new", "", accept},
+		{"rrr", "0.7.0 0.7.0 0.7.0", "new", "0.7.0", accept},
+		{"rrr", "0.7.0 0.7.0 0.7.0", "earlier", "", accept},
+		{"rrr", "0.7.0 0.7.0 0.7.0", "new", upgrade.Release, ""},
+		{"rrr", "0.7.0-dev 0.8.0 0.8.0", "new", "", "c-0 runs version 0.7.0-dev"},
+		{"rrr", "0.7.0 0.6.0 0.7.0", "new", upgrade.Release, "c-1 runs a version before 0.7.0"},
+		{"rrr", "0.8.0 0.8.0-dev 0.8.1", "new", "", ""},
+		{"rrr", "0.8.0 silent 0.8.0", "new", "", "c-1 may run an earlier release"},
+		{"rrr", "0.8.0 silent 0.8.0", "new", upgrade.Release, ""},
+		{"rur", "0.8.0 silent 0.8.0", "earlier", "", ""},
+		{"rrr", "silent silent silent", "current", "", ""},
+	} {
+		u := Upgrade{Name: "c", Checksum: c.checksum, AcceptedSteps: c.accepted}
+		now, err := u.Find(t.Context(), cluster(c.pods, "id"), "vault")
+		if err != nil {
+			t.Fatal(err)
+		}
+		err = u.CheckVersions(now, func(address, _ string) (string, error) {
+			for i, version := range strings.Fields(c.versions) {
+				if address == fmt.Sprintf("127.0.0.1%d:8210", i) && version != "silent" {
+					return version, nil
+				}
+			}
+			return "", errors.New("no response")
+		})
+		if (err == nil) != (c.want == "") || !strings.Contains(fmt.Sprint(err), c.want) {
 			t.Errorf("%+v: %v", c, err)
 		}
 	}

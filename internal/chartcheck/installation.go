@@ -18,6 +18,9 @@ type Installation struct {
 	// checksums identify the current pod template and the earlier ones.
 	checksums []string
 	ready     map[string]bool
+	// addresses has the IP address of each pod that has one, and ca the cluster's CA in PEM.
+	addresses map[string]string
+	ca        string
 }
 
 // Getter reads an object or a collection, as kubeapi.Client.Get does.
@@ -71,13 +74,17 @@ func (u *Upgrade) Find(ctx context.Context, get Getter, namespace string) (*Inst
 	var pods struct {
 		Items []struct {
 			Metadata kubeapi.Meta
-			Status   struct{ Conditions []condition }
+			Status   struct {
+				Conditions []condition
+				PodIP      string
+			}
 		}
 	}
 	if err := errors.Join(read("apps/v1", "controllerrevisions", "", &revisions), read("v1", "pods", "", &pods)); err != nil {
 		return nil, err
 	}
 	now := &Installation{name: set.Metadata.Name, replicas: set.Spec.Replicas, checksums: []string{set.checksum()}, ready: map[string]bool{}}
+	now.addresses, now.ca = map[string]string{}, ca.Data["ca.crt"]
 	for _, claim := range set.Spec.VolumeClaimTemplates {
 		now.storageSize, now.storageClass = claim.Spec.Resources.Requests.Storage, claim.Spec.StorageClassName
 	}
@@ -91,6 +98,9 @@ func (u *Upgrade) Find(ctx context.Context, get Getter, namespace string) (*Inst
 	}
 	for _, p := range pods.Items {
 		owned := slices.ContainsFunc(p.Metadata.OwnerReferences, func(o kubeapi.Owner) bool { return o.UID == set.Metadata.UID })
+		if owned && p.Status.PodIP != "" {
+			now.addresses[p.Metadata.Name] = p.Status.PodIP
+		}
 		if owned && p.Metadata.DeletionTimestamp == "" && slices.Contains(p.Status.Conditions, condition{"Ready", "True"}) {
 			now.ready[p.Metadata.Name] = true
 		}

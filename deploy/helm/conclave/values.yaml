@@ -40,6 +40,8 @@ datacenter: ""
 extraConfig: ""
 # Checks the configuration and the cluster before each upgrade. Set it to false for a repair.
 upgradeCheck: true
+# The release whose upgrade steps you have read, such as "0.8.0". The check fails until you set it.
+acceptUpgradeSteps: ""
 
 # Neither value can change after the installation.
 storage:

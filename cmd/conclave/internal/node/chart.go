@@ -3,20 +3,23 @@
 package node
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
+	"time"
 
 	"github.com/spf13/cobra"
 
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/chartcheck"
 	"github.com/conclave-secrets/conclave/internal/kubeapi"
 	"github.com/conclave-secrets/conclave/server"
 )
 
-// chartUpgrade is a variable and not a flag, so that the chart's hook also works with an image of
-// 0.3.0, which then checks only the configuration.
+// chartUpgrade has a chartcheck.Upgrade as JSON.
 const chartUpgrade = "CONCLAVE_CHART_UPGRADE"
 
 // checkChartUpgrade is the chart's pre-upgrade hook. It omits the TLS files, which this cluster may
@@ -42,11 +45,22 @@ func checkChartUpgrade(c *cobra.Command, description, file string) error {
 		}
 		_, missing := os.Stat(chartcheck.SealKeyFile)
 		upgrade.HasSealKey = missing == nil
-		if err := errors.Join(invalid, upgrade.Check(now)); err != nil {
+		if err := errors.Join(invalid, upgrade.Check(now), upgrade.CheckVersions(now, versionAt)); err != nil {
 			return fmt.Errorf("the upgrade was rejected, and nothing has changed:\n%w", err)
 		}
 		result = "The upgrade can proceed."
 	}
 	_, err = fmt.Fprintln(c.OutOrStdout(), result)
 	return err
+}
+
+// versionAt needs no credentials. A sealed node cannot renew its certificate.
+func versionAt(address, ca string) (string, error) {
+	node, err := client.New(client.Config{Addresses: []string{address}, CA: client.PEM(ca), RequestTimeout: 5 * time.Second, FailFast: true, Expired: true})
+	if err != nil {
+		return "", err
+	}
+	defer node.Close()
+	status, err := node.Sys().Status(context.Background(), new(conclavev1.StatusRequest))
+	return status.GetVersion(), err
 }

@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -21,6 +22,7 @@ type upgradeView struct {
 	Nodes    []upgradeNode `json:"nodes"`
 	Problems []string      `json:"problems,omitempty"`
 	Warnings []string      `json:"warnings,omitempty"`
+	Steps    []upgradeStep `json:"steps,omitempty"`
 	// threshold is how many key shares unseal a node that no other one can.
 	threshold uint32
 }
@@ -34,8 +36,24 @@ type upgradeNode struct {
 	Revision uint64 `json:"revision,omitempty"`
 }
 
+// upgradeStep is a stored object or a running program that the upgrade breaks, or that was not
+// checked.
+type upgradeStep struct {
+	Namespace string `json:"namespace,omitempty"`
+	Object    string `json:"object"`
+	Problem   string `json:"problem"`
+	Command   string `json:"command,omitempty"`
+}
+
+const acceptSteps = "accept-upgrade-steps"
+
+func acceptFlag(c *cobra.Command, accepted *bool) {
+	c.Flags().BoolVar(accepted, acceptSteps, false, "continue although the upgrade from the previous release has upgrade steps")
+}
+
 func operatorUpgradeCheck() *cobra.Command {
-	return &cobra.Command{
+	var accepted bool
+	c := &cobra.Command{
 		Use: "upgrade-check", Short: "Check whether the cluster is ready for an upgrade", Args: cli.Positional(),
 		Long: `Check whether the cluster is ready for an upgrade. All nodes must be serving and
 caught up, and no alarm may be raised, such as a full disk. The command shows
@@ -43,24 +61,64 @@ the version and storage format of each node, and which nodes do not yet run the
 version of this binary. It warns if a follower cluster is older or absent,
 because a primary's storage format waits for its follower.
 
-It exits with code 2 if the cluster is not ready.`,
+While a node runs the previous release, the command also searches all namespaces
+for stored objects and running programs that the upgrade breaks. It names each
+with its command.
+
+It exits with code 2 if the cluster is not ready, or if it names such an object
+and --accept-upgrade-steps is not set.`,
 		Example: "  conclave operator upgrade-check\n  conclave operator upgrade-check && apt-get install conclave",
 		RunE: cli.WithClient(func(c *cobra.Command, cluster *client.Client, _ []string) error {
 			check := new(conclavev1.UpgradeCheck)
-			if cli.Call(c, "read", "sys/upgrade-check", nil, check) != nil {
+			failure := cli.Call(c, "read", "sys/upgrade-check", nil, check)
+			if failure != nil {
 				var err error
 				if check, err = checkEachNode(c, cluster); err != nil {
 					return err
 				}
 			}
+			upgrade.Evaluate(check) // an older server knows fewer problems
 			v := upgradeViewOf(check)
-			v.Warnings = append(approverWarnings(c.Context(), cluster), followerWarnings(c, cluster)...)
+			v.Warnings = followerWarnings(c, cluster)
+			if slices.ContainsFunc(check.Nodes, runsPreviousRelease) {
+				steps := findUpgradeSteps(c, "")
+				if errors.Is(failure, client.ErrDenied) { // lists omit what a caller cannot read
+					steps = append(steps, upgradeStep{Object: "the objects that you cannot read", Problem: "not checked: run this command as an operator"})
+				}
+				v.addSteps(steps, accepted)
+			}
 			if err := cli.Show(c, v, v.text()); err != nil || v.Ready {
 				return err
 			}
 			return cli.ErrReported
 		}),
 	}
+	acceptFlag(c, &accepted)
+	return c
+}
+
+func runsPreviousRelease(n *conclavev1.NodeStatus) bool {
+	return upgrade.NeedsSteps(n.Version) && !upgrade.IsUnsupported(n.Version)
+}
+
+func (v *upgradeView) addSteps(steps []upgradeStep, accepted bool) {
+	v.Steps = steps
+	if len(steps) > 0 && !accepted {
+		v.Ready = false
+		v.Problems = append(v.Problems, "upgrade steps are open; take them and repeat this check, or pass --"+acceptSteps)
+	}
+}
+
+func (s upgradeStep) String() string {
+	text := s.Object
+	if s.Namespace != "" {
+		text += " (namespace " + s.Namespace + ")"
+	}
+	text = "  " + cli.Printable(text+": "+s.Problem)
+	if s.Command != "" {
+		text += "\n    " + cli.Printable(s.Command)
+	}
+	return text
 }
 
 func upgradeViewOf(check *conclavev1.UpgradeCheck) upgradeView {
@@ -71,12 +129,12 @@ func upgradeViewOf(check *conclavev1.UpgradeCheck) upgradeView {
 	return v
 }
 
-// checkEachNode replaces sys/upgrade-check if a node predates that route, or if the caller's
-// policies do not grant it.
+// checkEachNode replaces sys/upgrade-check if the caller's policies do not grant it, or if a node
+// is too old for it.
 func checkEachNode(c *cobra.Command, cluster *client.Client) (*conclavev1.UpgradeCheck, error) {
 	list, err := cluster.Sys().ListMembers(c.Context(), new(conclavev1.ListMembersRequest))
 	if err != nil {
-		return nil, err
+		return nil, errors.Join(err, whyUnfit(c, cluster))
 	}
 	check := new(conclavev1.UpgradeCheck)
 	for _, m := range list.GetMembers() {
@@ -87,11 +145,21 @@ func checkEachNode(c *cobra.Command, cluster *client.Client) (*conclavev1.Upgrad
 			check.Problems = append(check.Problems, fmt.Sprintf("%s is not responding at %s: %v", n.Id, m.GetApiAddress(), err))
 			continue
 		}
-		n.Version, n.Format, n.Revision, n.Alarms = s.GetVersion(), s.GetFormat(), s.GetRevision().GetIndex(), alarmid.InStatus(s)
+		n.Version, n.Format, n.Revision, n.Alarms = s.GetVersion(), s.GetFormat(), s.GetRevision().GetIndex(), s.GetAlarmDetails()
 		check.Threshold = s.GetThreshold()
 	}
-	upgrade.Evaluate(check)
 	return check, nil
+}
+
+// whyUnfit explains a node that has no leader because of the other nodes' versions.
+func whyUnfit(c *cobra.Command, cluster *client.Client) (reasons error) {
+	s, _ := cluster.Sys().Status(c.Context(), new(conclavev1.StatusRequest)) // the caller already has an error
+	for _, alarm := range s.GetAlarmDetails() {
+		if alarmid.Kind(alarm.Id) == "fitness" {
+			reasons = errors.Join(reasons, errors.New(alarm.Message))
+		}
+	}
+	return reasons
 }
 
 func (v *upgradeView) text() cli.Sections {
@@ -100,8 +168,12 @@ func (v *upgradeView) text() cli.Sections {
 		t.Add(n.ID, n.State, n.Role, n.Version, cli.FormatNonZero(n.Format), cli.FormatNonZero(n.Revision))
 	}
 	text := cli.Sections{t}
-	if slices.ContainsFunc(v.Nodes, func(n upgradeNode) bool { return strings.HasPrefix(n.Version, "0.1.0") }) {
-		text = append(text, cli.Line("Releases 0.1.0 and 0.2.0 both report their version as 0.1.0 or 0.1.0-dev."))
+	if len(v.Steps) > 0 {
+		lines := []string{"Upgrade steps for " + upgrade.Release + ":"}
+		for _, step := range v.Steps {
+			lines = append(lines, step.String())
+		}
+		text = append(text, cli.Line(strings.Join(lines, "\n")))
 	}
 	for _, warning := range v.Warnings {
 		text = append(text, cli.Line("Warning: "+warning))

@@ -11,7 +11,7 @@ annotations:
   helm.sh/hook-output-log-policy: hook-failed
 {{- end -}}
 
-{{- /* The value is missing after --reuse-values from chart 0.3.0. */}}
+{{- /* Only an explicit false skips the check. */}}
 {{- if and (ne (toString .Values.upgradeCheck) "false") (not (.Values.external).address) }}
 {{- $name := include "conclave.fullname" . }}
 {{- $pod := include "conclave.podSpec" . | fromYaml }}
@@ -72,7 +72,7 @@ spec:
             - {name: POD_NAME, value: {{ $name }}-0}
             - {name: POD_ZONE, value: ""}
             - name: CONCLAVE_CHART_UPGRADE
-              value: {{ dict "release" .Release.Name "name" $name "ca_config_map" (include "conclave.caConfigMap" .) "replicas" (int .Values.replicas) "checksum" (include "conclave.podChecksum" .) "storage_size" .Values.storage.size "storage_class" .Values.storage.className "seal_secret" .Values.seal.keySecret | toJson | quote }}
+              value: {{ dict "release" .Release.Name "name" $name "ca_config_map" (include "conclave.caConfigMap" .) "replicas" (int .Values.replicas) "checksum" (include "conclave.podChecksum" .) "storage_size" .Values.storage.size "storage_class" .Values.storage.className "seal_secret" .Values.seal.keySecret "accepted_steps" (default "" .Values.acceptUpgradeSteps) | toJson | quote }}
             {{- /* The same sync may create what a variable refers to. */}}
             {{- range deepCopy (default list .Values.extraEnv) }}
             {{- range pick (default dict .valueFrom) "secretKeyRef" "configMapKeyRef" }}{{ $_ := set . "optional" true }}{{ end }}

@@ -69,5 +69,10 @@ spec:
       {{- with .Values.networkPolicy.clients }}
       from: {{ toJson . }}
       {{- end }}
+    # The upgrade check asks each node for its version.
+    - ports: [{port: 8210}]
+      from:
+        - podSelector:
+            matchLabels: {{- include "conclave.component.selector" (list . "check") | nindent 14 }}
 {{- end }}
 {{- end }}

@@ -1,0 +1,41 @@
+package operator
+
+import (
+	"strings"
+	"testing"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+)
+
+// The warnings are those of 0.7.0.
+func TestSchedulesThatNeedAStep(t *testing.T) {
+	t.Parallel()
+	const scope, schedule = " --service shop/api --env prod --namespace eu", "the schedule of DB in shop/api/prod"
+	const checkAgain = "conclave env schedule DB --yes" + scope
+	for warning, want := range map[string]upgradeStep{
+		"the account was not inspected, because the worker is older than 0.7.0":            {Object: "the worker on web1", Command: checkAgain},
+		"the account was not inspected; have an administrator run the SQL":                 {Object: schedule, Command: "conclave env schedule DB --sql" + scope},
+		"the row-security policy own on orders uses session_user":                          {Object: schedule, Command: checkAgain},
+		"pg_hba.conf is not verified for 1 of 21 databases":                                {},
+		"shop@localhost at the socket has the same password, and changes too":              {},
+		"the password of shop is valid until 2030-01-01, and rotations do not extend that": {},
+	} {
+		s := &stepSearch{namespace: "eu"}
+		s.checkSchedule("shop/api/prod", "DB", &conclavev1.ScheduleStatus{Check: &conclavev1.ScheduleCheck{Host: "web1", Warnings: []string{warning}}})
+		got := append(s.steps, upgradeStep{})[0]
+		if len(s.steps) > 1 || got.Object != want.Object || got.Command != want.Command {
+			t.Errorf("%q has the steps %+v", warning, s.steps)
+		}
+	}
+}
+
+func TestStepsFailTheCheckUntilTheyAreAccepted(t *testing.T) {
+	t.Parallel()
+	for _, accepted := range []bool{false, true} {
+		v := upgradeView{Ready: true, Nodes: []upgradeNode{{ID: "n1", Version: "0.7.0"}}}
+		v.addSteps([]upgradeStep{{Object: "the schedule", Problem: "it breaks", Command: "conclave fix"}}, accepted)
+		if text := v.text().String(); v.Ready != accepted || !strings.Contains(text, "conclave fix") {
+			t.Errorf("with accepted=%v, ready is %v:\n%s", accepted, v.Ready, text)
+		}
+	}
+}

@@ -1,0 +1,78 @@
+//go:build accept && linux
+
+package compat
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testfile"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
+)
+
+// Today's CLI and package meet running nodes of the release.
+func TestAnOperatorAcceptsTheUpgradeSteps(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Build: harness.Build{Commit: harness.NewestRelease}})
+	n, standIns := c.Others(c.Leader())[0], t.TempDir()
+	env := append(c.Environment(), "PATH="+standIns+":"+filepath.Dir(harness.Binary(t, harness.Build{}))+":"+os.Getenv("PATH"))
+	expect := func(line string, texts ...string) string {
+		t.Helper()
+		out, err := shell(t, c.Dir, env, line)
+		for _, text := range texts {
+			if err != nil || !strings.Contains(out, text) {
+				t.Fatalf("%s: %v; want %q in:\n%s", line, err, text, out)
+			}
+		}
+		return out
+	}
+	awaitSuccess := func(line string) {
+		t.Helper()
+		testwait.Eventually(t, func() error {
+			_, err := shell(t, c.Dir, env, line)
+			return err
+		})
+	}
+
+	c.Run("", "namespace", "create", "eu")
+	c.Run("", "mount", "enable", "secret", "--type", "kv-v2", "--namespace", "eu")
+	c.Run("", "env", "init", "shop/api", "--yes", "--namespace", "eu")
+	c.Run("", "env", "init", "shop/common", "--shared", "--namespace", "eu")
+	awaitSuccess("conclave operator upgrade-check")
+
+	scope := []string{"--service", "shop/api", "--env", "prod", "--namespace", "eu"}
+	c.Run("postgresql://shop:first-password@127.0.0.1:1/shop", append([]string{"env", "set", "DATABASE_URL"}, scope...)...)
+	c.Run("", append([]string{"env", "schedule", "DATABASE_URL", "--every", "30d", "--yes"}, scope...)...)
+	const step = "conclave env schedule DATABASE_URL --yes --service shop/api --env prod --namespace eu"
+	if out := expect("! conclave operator upgrade-check", "in shop/api/prod (namespace eu)", step); strings.Contains(out, "not checked") {
+		t.Errorf("the search was incomplete:\n%s", out)
+	}
+	expect("conclave operator upgrade-check --accept-upgrade-steps", step, "Ready. Upgrade")
+
+	// The script finds a running service with the node's data directory, and changes no account.
+	for name, body := range map[string]string{
+		"systemctl": `echo "systemctl $*"`, "sed": "echo " + n.Dir, "getent": "", "install": "", "stat": "echo conclave",
+	} {
+		if err := testfile.Write(filepath.Join(standIns, name), []byte("#!/bin/sh\n"+body+"\n"), 0o700); err != nil {
+			t.Fatal(err)
+		}
+	}
+	script := strings.NewReplacer("/run/systemd/system", standIns, "/var/lib/conclave-adopt", standIns).
+		Replace(readFile(t, filepath.Join(harness.Root(), "deploy/package/postinst")))
+	if err := testfile.Write(filepath.Join(standIns, "postinst"), []byte(script), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	accept := "conclave operator restart-grant --data-dir " + n.Dir + " --wait 2m --accept-upgrade-steps && systemctl restart conclave"
+	if out := expect("postinst configure", accept); strings.Contains(out, "try-restart") {
+		t.Fatalf("the package has restarted a node of the release:\n%s", out)
+	}
+	expect(accept, "may restart now", "systemctl restart conclave")
+	n.Use(harness.Build{})
+	n.Stop()
+	n.Start()
+	n.AwaitReady()
+	expect("postinst configure", "systemctl try-restart conclave.service")
+}
