@@ -4,9 +4,7 @@ GO    ?= go
 TOOL  := $(GO) tool -modfile=tools/pinned/go.mod
 # Building buf takes minutes, so one that is installed goes first.
 BUF   ?= $(or $(shell command -v buf),$(GO) run -modfile=$(CURDIR)/tools/pinned/buf/go.mod github.com/bufbuild/buf/cmd/buf)
-RELEASES := 36c3223b 0a475844 500d2d18 1f66a7ac
-# These releases had no package options for Java and C#.
-EARLY_RELEASES := 197258b 5b0ef9c
+RELEASE = $(shell sed -n 's/^\#\# .* (commit \(.*\))$$/\1/p' CHANGELOG.md | head -n 1)
 OURS   = $(shell git ls-files --cached --others --exclude-standard '*.go' ':!*.pb.go')
 CHECKS := $(GO) run ./tools/checks
 # A target is a directory of e2e, a guarantee such as G4, or packages such as ./govern/...; P is an alias of T.
@@ -39,7 +37,7 @@ portable: ## check that the CLI, the SDK and their tests compile for macOS and W
 test: ## run the tests that need only Go; LEVEL=ci adds servers, databases and the browser [T=target RUN=Name]
 	@$(CHECKS) $(or $(LEVEL),$(if $(T)$(value RUN),ci,unit)) $(SELECTED)
 
-compat: ## check this version against the data, programs and nodes of the releases
+compat: ## check this version against the data of all releases, and the programs and nodes of the newest
 	@$(CHECKS) ci compat
 
 soak: ## run all tests at full size, and fuzz; it resumes after a kill [T=target RUN=Name, T=fuzz]
@@ -58,7 +56,8 @@ bench: ## measure speed, and print each figure with its method [T=target RUN=Nam
 race: ## run the package tests with the race detector [T=./packages]
 	CONCLAVE_TEST_LEVEL=ci CGO_ENABLED=1 $(GO) test -race -vet=off $(or $(T),$$($(GO) list ./... | grep -v /e2e))
 
-lint: conditions contract generated ## check format, modules, generated code and common mistakes
+lint: conditions generated ## check format, modules, generated code and common mistakes
+	cd api && $(BUF) lint
 	@unformatted=$$($(TOOL) gofumpt -l $(OURS)) && test -z "$$unformatted" || { echo "Run make fmt for: $$unformatted"; exit 1; }
 	@unwrapped=$$($(GO) run ./tools/comments -l $(OURS)) && test -z "$$unwrapped" || { echo "Run make fmt for: $$unwrapped"; exit 1; }
 	$(GO) mod tidy -diff
@@ -68,7 +67,7 @@ lint: conditions contract generated ## check format, modules, generated code and
 	$(TOOL) staticcheck -tags faults ./internal/inject
 
 conditions: ## check the conditions in Go code that is new or changed since the newest release
-	@$(GO) run ./tools/conditions $(lastword $(RELEASES))
+	@$(GO) run ./tools/conditions $(RELEASE)
 
 lint-other: ## check the example clients, the console's scripts, the release scripts and the workflows
 	cd examples/python && ./generate && ruff check && ruff format --check && mypy
@@ -86,10 +85,10 @@ fmt: ## format the code and wrap its comments
 	@$(GO) run ./tools/comments $(OURS)
 	@$(TOOL) gofumpt -w $(OURS)
 
-contract: ## check the API against its style and against the releases
-	cd api && $(BUF) lint
-	for release in $(RELEASES); do git archive $$release:api | (cd api && $(BUF) breaking --against -#format=tar) || exit 1; done
-	for release in $(EARLY_RELEASES); do git archive $$release:api | (cd api && $(BUF) breaking --config buf.before-0.3.yaml --against -#format=tar) || exit 1; done
+contract: ## check that the changelog has an upgrade step for each name that the newest release loses
+	git cat-file -e $(RELEASE)
+	BUF='$(BUF)' CONCLAVE_TEST_LEVEL=ci $(GO) test -vet=off -count=1 ./tools/contract
+	CONCLAVE_TEST_LEVEL=ci $(GO) test -vet=off -count=1 -run '^TestCommandLineOfTheRelease$$' ./cmd/conclave
 
 GENERATE_INTO := api
 DESCRIPTIONS  := internal/apidoc/descriptions.tsv

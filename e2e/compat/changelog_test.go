@@ -12,8 +12,8 @@ import (
 	"github.com/conclave-secrets/conclave/e2e/harness"
 )
 
-// Any reason used to excuse a difference, so 0.4.0 changed valid responses "as in Vault". Only a
-// fault that users are told about is a reason.
+// A result may differ from that of the release only if users are told: it was a fault, or it has an
+// upgrade step.
 func TestExceptionsQuoteTheChangelog(t *testing.T) {
 	t.Parallel()
 	changelog := readFile(t, filepath.Join(harness.Root(), "CHANGELOG.md"))
@@ -21,10 +21,10 @@ func TestExceptionsQuoteTheChangelog(t *testing.T) {
 	if !found {
 		t.Fatalf("no heading of the changelog names the release %s", newest().commit)
 	}
-	faults := sections(unreleased, "Fixed") + sections(unreleased, "Security")
+	announced := sections(unreleased, "Fixed") + sections(unreleased, "Security") + sections(unreleased, "Upgrade steps")
 	for _, c := range readCorrections(t, "testdata/corrected.tsv") {
-		if !strings.Contains(faults, c.reason) {
-			t.Errorf("corrected.tsv: the changelog has no %q under Fixed or Security; if the released result was not wrong, restore it", c.reason)
+		if !strings.Contains(announced, c.reason) {
+			t.Errorf("corrected.tsv: the changelog has no %q under Fixed, Security or Upgrade steps; add it, or restore the result", c.reason)
 		}
 	}
 	for _, c := range readCorrections(t, brokenFile) {

@@ -8,6 +8,8 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/testsupport/upgradesteps"
 )
 
 const repository = "../.."
@@ -37,7 +39,8 @@ func TestEveryGuaranteeIsCheckedInCI(t *testing.T) {
 // adds that none of the release's tests has left the source unnoticed. A test may move within its
 // top-level directory.
 func TestNoTestOfTheReleaseIsLost(t *testing.T) {
-	const release, removedPath = "1f66a7ac", "tools/checks/testdata/removed.tsv"
+	const removedPath = "tools/checks/testdata/removed.tsv"
+	release := upgradesteps.Release(t)
 	archive, err := exec.Command("git", "-C", repository, "archive", "--format=zip", "-0", release, "*_test.go", "*go.mod").Output()
 	if err != nil {
 		t.Skipf("needs a clone with its history: %v", err)

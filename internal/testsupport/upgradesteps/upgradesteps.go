@@ -45,14 +45,31 @@ var changelog = sync.OnceValues(func() ([]byte, error) {
 	return os.ReadFile(filepath.Join(filepath.Dir(strings.TrimSpace(string(module))), "CHANGELOG.md"))
 })
 
-// Read returns the steps of the repository's changelog.
-func Read(t testing.TB) Steps {
+func readChangelog(t testing.TB) string {
 	t.Helper()
 	text, err := changelog()
 	if err != nil {
 		t.Fatal(err)
 	}
-	return Parse(string(text))
+	return string(text)
+}
+
+// Read returns the steps of the repository's changelog.
+func Read(t testing.TB) Steps {
+	t.Helper()
+	return Parse(readChangelog(t))
+}
+
+var releaseHeading = regexp.MustCompile(`(?m)^## \S+ \(commit ([0-9a-f]+)\)$`)
+
+// Release returns the commit of the newest release.
+func Release(t testing.TB) string {
+	t.Helper()
+	heading := releaseHeading.FindStringSubmatch(readChangelog(t))
+	if heading == nil {
+		t.Fatal("no heading of the changelog names the commit of a release")
+	}
+	return heading[1]
 }
 
 // Names reports whether the repository's changelog has an upgrade step for a name.

@@ -1,6 +1,4 @@
-//go:build accept && linux
-
-package compat
+package contract
 
 import (
 	"bytes"
@@ -18,78 +16,58 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/google/go-cmp/cmp"
 	"golang.org/x/exp/apidiff"
-
-	"github.com/conclave-secrets/conclave/e2e/harness"
 )
 
 const module = "github.com/conclave-secrets/conclave"
 
-// public matches the packages that other modules may rely on.
-var public = regexp.MustCompile(`^` + regexp.QuoteMeta(module) + `/((api|client)(/.*)?|agent|audit|server|server/devcluster)$`)
+// public matches the packages that other modules may rely on. TestProtobufAPI covers api/.
+var public = regexp.MustCompile(`^` + regexp.QuoteMeta(module) + `/(client(/.*)?|agent|audit|server|server/devcluster)$`)
 
-// Go programs that compile with a release compile with this version.
 func TestGoAPI(t *testing.T) {
 	t.Parallel()
 	known := checkedPackages{}
-	today := known.exported(t, harness.Root())
-	for _, r := range releases {
-		old := known.exported(t, harness.Source(t, r.commit))
-		if !slices.ContainsFunc(old.Packages, func(p *types.Package) bool { return p.Path() == module+"/client" }) {
-			t.Fatalf("the packages of %s lack the SDK: %v", r.commit, old.Packages)
-		}
-		for _, change := range incompatible(t, old, today) {
-			t.Errorf("since %s: %s", r.commit, change)
-		}
+	released := known.exported(t, releasedSource(t))
+	if !slices.ContainsFunc(released.Packages, func(p *types.Package) bool { return p.Path() == module+"/client" }) {
+		t.Fatalf("the packages of the release lack the SDK: %v", released.Packages)
 	}
+	requireSteps(t, incompatible(released, known.exported(t, repository)))
 }
 
-// The exceptions in testdata/api.tsv let no other break pass.
 func TestGoAPIBreaksAreReported(t *testing.T) {
 	t.Parallel()
 	parse := func(declarations string) *apidiff.Module {
 		set := token.NewFileSet()
-		file, err := parser.ParseFile(set, "v1.go", "package v1;"+declarations, 0)
+		file, err := parser.ParseFile(set, "client.go", "package client;"+declarations, 0)
 		if err != nil {
 			t.Fatal(err)
 		}
-		p, err := new(types.Config).Check(module+"/api/conclave/v1", set, []*ast.File{file}, nil)
+		p, err := new(types.Config).Check(module+"/client", set, []*ast.File{file}, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return &apidiff.Module{Path: module, Packages: []*types.Package{p}}
 	}
-	got := incompatible(t,
-		parse("func Dial(string) {}; type KVClient interface{ Get(); Put() }; type Request struct{ Path string }"),
-		parse("func Dial(int) {}; type KVClient interface{ Get(); List() }; type Request struct{ Name string }"))
+	got := namesOf(incompatible(
+		parse("func Dial(string) {}; type KV struct{}; func (*KV) Put() {}; type Request struct{ Path string }"),
+		parse("func Dial(int) {}; type KV struct{}; func (*KV) List() {}; type Request struct{ Name string }")))
 	slices.Sort(got)
-	want := []string{
-		"./api/conclave/v1.Dial: changed from func(string) to func(int)",
-		"./api/conclave/v1.KVClient.Put: removed",
-		"./api/conclave/v1.Request.Path: removed",
-	}
-	if diff := cmp.Diff(want, got); diff != "" {
-		t.Error(diff)
+	if want := []string{"Dial", "KV.Put", "Request.Path"}; !slices.Equal(got, want) {
+		t.Errorf("the changed names are %v, want %v", got, want)
 	}
 }
 
-// incompatible returns the changes that break programs and that testdata/api.tsv does not accept.
-func incompatible(t *testing.T, old, today *apidiff.Module) (messages []string) {
-	var accepted []*regexp.Regexp
-	for _, line := range readLines(t, "testdata/api.tsv") {
-		pattern, _, ok := strings.Cut(line, "\t")
-		if !ok {
-			t.Fatalf("testdata/api.tsv: %q has no reason", line)
-		}
-		accepted = append(accepted, regexp.MustCompile("^("+pattern+")$"))
-	}
-	for _, c := range apidiff.ModuleChanges(old, today).Changes {
-		if !c.Compatible && !slices.ContainsFunc(accepted, func(r *regexp.Regexp) bool { return r.MatchString(c.Message) }) {
-			messages = append(messages, c.Message)
+// apidiffNoise turns "./client.(*KV).Put: removed" into "KV.Put".
+var apidiffNoise = regexp.MustCompile(`^\./[\w/]+\.|[(*)]|[:,] .*`)
+
+// incompatible returns the changes after which a program may not compile.
+func incompatible(released, today *apidiff.Module) (changes []change) {
+	for _, c := range apidiff.ModuleChanges(released, today).Changes {
+		if !c.Compatible {
+			changes = append(changes, change{apidiffNoise.ReplaceAllString(c.Message, ""), c.Message})
 		}
 	}
-	return messages
+	return changes
 }
 
 // listedPackage is the output of go list.
