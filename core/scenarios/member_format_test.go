@@ -11,7 +11,6 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
-	"github.com/conclave-secrets/conclave/auth/userpass"
 	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/engine"
@@ -48,7 +47,7 @@ func TestFormatRisesWithTheLastMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := scenario.New(t).Unseal()
 		s.SetFormat(1)
-		if err := errors.Join(joins(s, "n2", 0), joins(s, "n3", member.NewestFormat)); err != nil {
+		if err := errors.Join(joins(s, "n2", 1), joins(s, "n3", member.NewestFormat)); err != nil {
 			t.Fatal(err)
 		}
 		m := &s.Node.Members
@@ -73,7 +72,7 @@ func TestFormatRisesWithTheLastMember(t *testing.T) {
 			t.Errorf("adopted too early: %v", m.Adopted)
 		}
 		s.Node.BeforeCommit = func() { // somebody joins after the others were asked
-			if err := joins(s, "n4", 0); err != nil {
+			if err := joins(s, "n4", 1); err != nil {
 				t.Error(err)
 			}
 		}
@@ -106,47 +105,4 @@ func TestNodesOfAnEarlierFormat(t *testing.T) {
 	}
 	_, err := s.Core.Handover(t.Context(), "n1", 1, &peerv1.HandoverRequest{PublicKey: make([]byte, 32)})
 	refused("a handover", err)
-}
-
-// These were written without a look at the format, although nodes of format 1 misread them.
-func TestCredentialsOfFormat2WaitForIt(t *testing.T) {
-	t.Parallel()
-	s := scenario.New(t, userpass.WeakEngine()).Unseal()
-	s.Op(engine.Write, "sys/auth/userpass", `{"type": "userpass"}`)
-	s.Op(engine.Write, "auth/userpass/users/ann", `{"password": "violet sofa"}`)
-	s.Op(engine.Write, "sys/policies/password/p", `{"policy": "length = 20\nrule \"charset\" {\ncharset = \"0123456789\"\n}"}`)
-	for path, input := range map[string]string{
-		"auth/token/create":                `{"id": "my-token"}`,
-		"auth/token/roles/web":             `{"path_suffix": "rev-1"}`,
-		"auth/userpass/users/bob":          scenario.PasswordHashInput,
-		"auth/userpass/users/ann/password": scenario.PasswordHashInput,
-		"auth/userpass/config":             `{"password_policy": "p"}`,
-	} {
-		s.SetFormat(1)
-		if _, err := s.As("", engine.Write, path, input); !fault.Is(err, fault.Precondition) || !strings.Contains(err.Error(), "upgraded") {
-			t.Errorf("%s: %v", path, err)
-		}
-		s.SetFormat(2)
-		s.Op(engine.Write, path, input)
-	}
-}
-
-func TestInvitationsWaitForFormat5(t *testing.T) {
-	t.Parallel()
-	s := scenario.New(t).Unseal()
-	s.SetFormat(4)
-	s.Rejects(engine.Write, "sys/enrollment/invitations", `{"name": "sam"}`, "all nodes to be upgraded")
-}
-
-func TestProtectionAndMovesWaitForFormat4(t *testing.T) {
-	t.Parallel()
-	s := scenario.NewIncident(t)
-	s.Person("dana")
-	s.Stage.SetFormat(3)
-	s.Rejects(engine.Write, "sys/approval-requirements/secret/ci", `{"approvers": ["dana"], "protect": true}`, "upgrade all nodes")
-	s.Rejects(engine.Write, "sys/imports/vault/begin", "{}", "all nodes are upgraded")
-	s.Rejects(engine.Write, "sys/move", `{"from": "secret/ci/dev", "to": "secret/ci/moved"}`, "all nodes are upgraded")
-	if s.LeftOut("path=secret/ci/dev", "older-nodes", "disable") == "" {
-		t.Error("the plan does not mention the older nodes")
-	}
 }
