@@ -64,7 +64,7 @@ func VerifyAll(paths []string, trust Trust) (reports []Report, err error) {
 		return nil, err
 	}
 	if len(logs) == 0 && len(trust.Saved) > 0 {
-		return nil, fault.New(fault.Invalid, "a checkpoint from 'audit verify --save' applies to a node's files, not to an export; use one from 'conclave audit checkpoint'")
+		return nil, fault.New(fault.Invalid, "a checkpoint from 'audit verify --out' applies to a node's files, not to an export; use one from 'conclave audit checkpoint'")
 	}
 	for _, l := range logs {
 		report, err := e.verifyFiles(l, logs)

@@ -239,7 +239,7 @@ func (v *verifier) begin(r *reader) error {
 	if v.whole && v.Proven < h.N {
 		before := deletedBefore(v.files)
 		if v.Deleted = before >= h.N; !v.Deleted {
-			return &Finding{Record: before, Upto: h.N - 1, Reason: "missing: if the files were moved, verify them with --save, then verify these files with that --checkpoint"}
+			return &Finding{Record: before, Upto: h.N - 1, Reason: "missing: if the files were moved, verify them with --out, then verify these files with that --checkpoint"}
 		}
 	}
 	v.signed = slices.DeleteFunc(v.signed, func(c *Checkpoint) bool { return c.Size <= h.N })

@@ -17,7 +17,7 @@ import (
 // keys.
 func (i *importer) checkSnapshot(ctx context.Context) error {
 	if id := i.Snapshot.contents.ClusterID; id != i.sourceID {
-		return fmt.Errorf("the snapshot does not match --addr: it belongs to the Vault cluster %.64q, and %s is the cluster %.64q; save a snapshot of that server, or correct the address",
+		return fmt.Errorf("the snapshot does not match --url: it belongs to the Vault cluster %.64q, and %s is the cluster %.64q; save a snapshot of that server, or correct the address",
 			id, i.from.origin(), i.sourceID)
 	}
 	i.snapshotTime = i.Snapshot.saved.Unix()
@@ -47,7 +47,7 @@ func (i *importer) checkSnapshot(ctx context.Context) error {
 }
 
 func changedSinceSnapshot(path string) error {
-	return fmt.Errorf("the snapshot does not match --addr: %q has changed since the snapshot was saved; save a new snapshot", path)
+	return fmt.Errorf("the snapshot does not match --url: %q has changed since the snapshot was saved; save a new snapshot", path)
 }
 
 func (i *importer) checkKeys(ctx context.Context, m *vaultsnapshot.Mount) error {

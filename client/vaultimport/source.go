@@ -158,7 +158,7 @@ func (s *Source) try(ctx context.Context, path string, input any) (data envelope
 	case a.StatusCode == http.StatusForbidden:
 		return data, false, errForbidden
 	case a.StatusCode/100 == 3:
-		return data, false, fmt.Errorf("the source redirects to %q; if that is its leader, specify the leader with --addr", a.Header.Get("Location"))
+		return data, false, fmt.Errorf("the source redirects to %q; if that is its leader, specify the leader with --url", a.Header.Get("Location"))
 	case a.StatusCode/100 != 2:
 		return data, a.StatusCode == http.StatusTooManyRequests || a.StatusCode >= 500, fmt.Errorf("%w %d for %s", errStatus, a.StatusCode, path)
 	}

@@ -41,7 +41,7 @@ stdout '^Revoked 1 lease\.$'
 stderr 'nope: lease not found'
 
 # A mistake in a path looked like a success, and one in a mount like a role that is missing.
-exec conclave lease revoke-prefix database/creds/roo --yes
+exec conclave lease revoke --prefix database/creds/roo --yes
 stdout '^There were no leases below database/creds/roo\.$'
 ! exec conclave database --mount db role ro
 stderr '`+"`conclave mount enable db --type database`"+`'

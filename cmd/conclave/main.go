@@ -35,17 +35,26 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/team"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/transit"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/ui"
+	"github.com/conclave-secrets/conclave/internal/inbox"
 	"github.com/conclave-secrets/conclave/internal/version"
 )
 
 func main() { os.Exit(cli.Run(rootCommand(), os.Args[1:])) }
+
+var approvers = access.Approvers{
+	inbox.BreakGlass: breakglass.Approve,
+	inbox.Rotation:   engines.ApproveRotationException,
+	inbox.Finding:    findings.Approve,
+	inbox.Access:     govern.ApproveException,
+	inbox.Review:     govern.SignOff,
+}
 
 func rootCommand() *cobra.Command {
 	root := cli.Group("conclave", "Manage secrets", engines.SecretsCommand(), versionCommand())
 	cli.AddGroup(root, "Common commands", env.Command(app.EnvCommands()...), kv.Command(), run.Command(), adopt.WithUnitCommand(run.AgentCommand()), ssh.Command(), access.LoginCommand(), access.LogoutCommand(), access.WhoamiCommand(), access.ContextCommand(), app.EnrollCommand(), operator.StatusCommand(), ui.Command(), node.DevCommand())
 	cli.AddGroup(root, cli.APIGroup, append(generic.Commands(), generic.PathHelpCommand(), generic.UnwrapCommand())...)
 	cli.AddGroup(root, "Secrets", engines.MountCommand(), engines.DatabaseCommand(), pki.Command(), transit.Command(), engines.LeaseCommand(), engines.InventoryCommand(), engines.RotationCommand(run.RotatorCommands()...), access.ShareCommand(), kv.ImportCommand(), awsapi.Command(), sync.Command(), engines.WebhookCommand(), scan.Command(), adopt.Command(), findings.Command())
-	cli.AddGroup(root, "Access control", govern.AccessCommand(team.OffboardCommand()), team.Command(), app.Command(), access.AuthCommand(), access.PolicyCommand(), access.ApprovalCommand(), access.TokenCommand(), namespace.Command())
+	cli.AddGroup(root, "Access control", govern.AccessCommand(team.OffboardCommand()), team.Command(), app.Command(), access.AuthCommand(), access.PolicyCommand(), access.ApprovalCommand(approvers), access.TokenCommand(), namespace.Command())
 	cli.AddGroup(root, "Operations", node.ServerCommand(), operator.Command(node.SetupCommand(), node.DiagnoseCommand(), node.ExportCommand()), govern.ChecklistCommand(), auditlog.Command(), evidence.Command(), breakglass.Command(), kubernetes.Command())
 	root.Long = `Conclave is a secrets manager that replaces .env files and plaintext passwords.
 

@@ -155,7 +155,7 @@ func otherSpellings() string {
 		}
 		return "`" + prefix + strings.Join(words, "`, `"+prefix) + "`"
 	}
-	text := "\n## Other spellings\n\nEvery released command and flag keeps working. A verb has these synonyms, unless its group uses two of them, " +
+	text := "\n## Other spellings\n\nA verb has these synonyms, unless its group uses two of them, " +
 		"as in `team delete` and `team remove`.\n\n| Verb or command | Also |\n|---|---|\n"
 	for _, verbs := range cli.Verbs {
 		text += fmt.Sprintf("| `%s` | %s |\n", verbs[0], code("", verbs[1:]...))
@@ -174,8 +174,7 @@ func otherSpellings() string {
 	for _, path := range slices.Sorted(maps.Keys(cli.Hidden)) {
 		text += fmt.Sprintf("| `%s` | %s |\n", path, code("", cli.Hidden[path]))
 	}
-	return text + "| `share`, `status` and `cancel` of an operation, such as `operator rekey share` | `operator share` |\n" +
-		"| `NAME --owner TEAM` in the commands of `app` | `TEAM/NAME` |\n"
+	return text
 }
 
 // variables describes the environment variables, by section of the page.

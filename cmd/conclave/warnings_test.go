@@ -37,19 +37,12 @@ func TestEveryFamilyPrintsAWarningOnce(t *testing.T) {
 		"access": "auth list", "adopt": "adopt DIR --root DIR --app a/b --env dev --dry-run", "app": "app list", "auditlog": "audit sink list",
 		"awsapi": "aws-api status", "breakglass": "breakglass list", "engines": "webhook list", "env": "env services",
 		"evidence": "evidence list", "findings": "findings list", "generic": "read a/b", "govern": "checklist",
-		"kv": "kv readers secret/a", "namespace": "namespace list", "operator": "operator rekey status", "pki": "pki ca",
+		"kv": "kv readers secret/a", "namespace": "namespace list", "operator": "operator share status rekey", "pki": "pki ca",
 		"run": "run --path secret/a -- true", "scan": "scan --report source .", "snapshot": "operator snapshot schedule show",
-		"ssh": "ssh setup", "sync": "sync status", "team": "team list", "transit": "transit create a",
+		"ssh": "ssh setup", "sync": "sync list", "team": "team list", "transit": "transit create a",
 		"changeview": none, "cli": none, "collector": none, "keyshare": none, "kubernetes": none, "node": none, "project": none, "recovery": none, "ui": none,
 	}
-	config := t.TempDir()
-	saved := must(json.Marshal(startWarningServer(t)))
-	if err := os.Mkdir(filepath.Join(config, "conclave"), 0o700); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(filepath.Join(config, "conclave", "default.json"), saved, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	config := saveContext(t, startStub(t, warningServer{}))
 	for _, family := range must(os.ReadDir("internal")) {
 		line, listed := commands[family.Name()]
 		if !listed {
@@ -72,6 +65,18 @@ func TestEveryFamilyPrintsAWarningOnce(t *testing.T) {
 	}
 }
 
+// saveContext returns a value for XDG_CONFIG_HOME that has a default context.
+func saveContext(t *testing.T, config client.Config) string {
+	home := t.TempDir()
+	if err := os.Mkdir(filepath.Join(home, "conclave"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(filepath.Join(home, "conclave", "default.json"), must(json.Marshal(config)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return home
+}
+
 const serverWarning = "a warning from the server"
 
 type warningServer struct {
@@ -87,7 +92,13 @@ func (warningServer) Call(context.Context, *conclavev1.CallRequest) (*conclavev1
 	return &conclavev1.CallResponse{Output: []byte("{}"), Warnings: []string{serverWarning, serverWarning}}, nil
 }
 
-func startWarningServer(t *testing.T) client.Config {
+type stub interface {
+	conclavev1.GenericServer
+	conclavev1.SysServer
+}
+
+// startStub serves a stub on loopback, with the certificate of a node.
+func startStub(t *testing.T, s stub) client.Config {
 	issuer, key := must(ca.New("test", time.Now())), must(ca.NewKey())
 	subject := ca.Subject{Cluster: issuer.Cluster(), Role: ca.Node, Name: "n1", Incarnation: 1}
 	der, _, err := issuer.Issue(must(ca.Request(key)), ca.Terms{Subject: subject, Now: time.Now(), TTL: time.Hour})
@@ -95,8 +106,8 @@ func startWarningServer(t *testing.T) client.Config {
 		t.Fatal(err)
 	}
 	server := grpc.NewServer(grpc.Creds(credentials.NewServerTLSFromCert(&tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key})))
-	conclavev1.RegisterGenericServer(server, warningServer{})
-	conclavev1.RegisterSysServer(server, warningServer{})
+	conclavev1.RegisterGenericServer(server, s)
+	conclavev1.RegisterSysServer(server, s)
 	listener := must(net.Listen("tcp", "127.0.0.1:0"))
 	go func() { _ = server.Serve(listener) }()
 	t.Cleanup(server.Stop)

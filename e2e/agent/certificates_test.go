@@ -182,7 +182,7 @@ trust "crl.pem" {
 	}
 	s.run("breakglass setup --approvers first,second --threshold 2")
 	s.run("--context first breakglass order alias=ada --do revoke --incident lost --reason laptop --yes")
-	s.run("--context second breakglass approve lost --yes")
+	s.run("--context second approval approve --kind breakglass lost --yes")
 	approved := time.Now()
 	testwait.Within(t, testsize.Deadline(t, 5*time.Second), state("ada", rejected))
 	took := time.Since(approved)

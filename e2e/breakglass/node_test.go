@@ -112,6 +112,6 @@ func (s *site) servesNothing(n *harness.Node) {
 func (s *site) rekey() {
 	out := filepath.Join(s.Dir, "new-shares")
 	s.Cluster.Run("", "operator", "rekey", "start", "--shares", "3", "--threshold", "2")
-	s.Cluster.Run(strings.Join(s.Shares[:3], "\n")+"\n", "operator", "rekey", "share", "--out", out)
+	s.Cluster.Run(strings.Join(s.Shares[:3], "\n")+"\n", "operator", "share", "submit", "rekey", "--out", out)
 	s.shell("cat new-shares/share-[12] | conclave operator rekey verify")
 }

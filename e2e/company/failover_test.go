@@ -25,7 +25,7 @@ func TestAgentFollowsFailoverAndFailback(t *testing.T) {
 	east, west := c.Cluster, harness.Start(t, harness.Options{Nodes: 1})
 	c.Lead.Run("import", "env", c.Lead.WriteFile(".env", "STEP=none\n"), secret)
 	token := east.Run("", "operator", "dr", "token")
-	east.Run(sharesOf(east), "operator", "dr", "consent", "share")
+	east.Run(sharesOf(east), "operator", "share", "submit", "consent")
 	west.Run(token, "operator", "dr", "follow")
 	awaitCopy(t, west)
 
@@ -46,7 +46,7 @@ func TestAgentFollowsFailoverAndFailback(t *testing.T) {
 	c.Alice.Run("whoami") // her context learns the pair
 	promote(west)
 	deliver("failover")
-	if out := c.Alice.Run("app", "check", "payments/billing", "--env", "prod"); !regexp.MustCompile(`login +ok`).MatchString(out) {
+	if out := c.Alice.Run("env", "check", "--service", "payments/billing", "--env", "prod"); !regexp.MustCompile(`login +ok`).MatchString(out) {
 		t.Errorf("a context that has followed the failover finds:\n%s", out)
 	}
 	awaitCopy(t, east)
@@ -81,7 +81,7 @@ func TestServerSurvivesALostRenewal(t *testing.T) {
 	t.Parallel()
 	east, west := harness.Start(t, harness.Options{Nodes: 1}), harness.Start(t, harness.Options{Nodes: 1})
 	token := filepath.Join(t.TempDir(), "token")
-	east.Run("", "app", "create", "billing", "--owner", "payments", "--env", "prod", "--identity", "cert", "--out", token)
+	east.Run("", "app", "create", "payments/billing", "--env", "prod", "--identity", "cert", "--out", token)
 	east.Run("v", "kv", "put", company.Prod+"/config", "K=-")
 	east.Run("", "enroll", "--token-file", token, "--context", "server")
 	west.Run(east.Run("", "operator", "dr", "token"), "operator", "dr", "follow")
@@ -124,7 +124,7 @@ func sharesOf(c *harness.Cluster) string { return strings.Join(c.Shares[:3], "\n
 
 func promote(c *harness.Cluster, flags ...string) {
 	c.Run("", append([]string{"operator", "dr", "promote", "start"}, flags...)...)
-	c.Run(sharesOf(c), "operator", "dr", "promote", "share")
+	c.Run(sharesOf(c), "operator", "share", "submit", "promote")
 }
 
 func awaitCopy(t *testing.T, follower *harness.Cluster) {
@@ -148,9 +148,9 @@ func TestOperatorMovesToTheNewPrimary(t *testing.T) {
 	t.Parallel()
 	c := company.Start(t)
 	east, west, other := c.Cluster, harness.Start(t, harness.Options{Nodes: 1}), harness.Start(t, harness.Options{Nodes: 1})
-	c.Alice.Run("app", "token", "create", "payments/billing", "--env", "prod", "--name", "before")
+	c.Alice.Run("env", "token", "create", "--service", "payments/billing", "--env", "prod", "--name", "before")
 	token := east.Run("", "operator", "dr", "token")
-	east.Run(sharesOf(east), "operator", "dr", "consent", "share")
+	east.Run(sharesOf(east), "operator", "share", "submit", "consent")
 	west.Run(token, "operator", "dr", "follow")
 	awaitCopy(t, west)
 	for _, n := range east.Nodes {
@@ -167,11 +167,11 @@ func TestOperatorMovesToTheNewPrimary(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.Alice.Run("operator", "dr", "promote", "start", "--force")
-	c.Alice.Input(sharesOf(west)).Run("operator", "dr", "promote", "share")
+	c.Alice.Input(sharesOf(west)).Run("operator", "share", "submit", "promote")
 	c.Alice.Run("operator", "cert", "list")
 
-	c.Alice.Run("app", "token", "create", "payments/billing", "--env", "prod", "--name", "after")
-	out, err := c.Alice.Try("app", "check", "payments/billing", "--env", "prod")
+	c.Alice.Run("env", "token", "create", "--service", "payments/billing", "--env", "prod", "--name", "after")
+	out, err := c.Alice.Try("env", "check", "--service", "payments/billing", "--env", "prod")
 	for _, want := range []string{`warning +before .* another cluster`, `ok +after`, `login +ok`} {
 		if !regexp.MustCompile(want).MatchString(out) {
 			t.Errorf("want %s in the check (%v):\n%s", want, err, out)
@@ -188,13 +188,13 @@ func TestServersThatMissedThePairingFollow(t *testing.T) {
 	c.Lead.Run("import", "env", c.Lead.WriteFile(".env", "STEP=before\n"), secret)
 	idle := c.NewUser("idle")
 	enrollment := filepath.Join(idle.Home, "token")
-	c.Alice.Run("app", "credential", "billing", "--owner", "payments", "--env", "prod", "--out", enrollment)
+	c.Alice.Run("app", "credential", "payments/billing", "--env", "prod", "--out", enrollment)
 	idle.Run("enroll", "--token-file", enrollment)
 	program := c.Server.Start("run", "--path", secret, "--jitter", "0s", "--", "sh", "-c", `echo "has $STEP"; exec sleep 3600`)
 	program.Await("has before")
 
 	token := east.Run("", "operator", "dr", "token")
-	east.Run(sharesOf(east), "operator", "dr", "consent", "share")
+	east.Run(sharesOf(east), "operator", "share", "submit", "consent")
 	west.Run(token, "operator", "dr", "follow")
 	awaitCopy(t, west)
 	promote(west)

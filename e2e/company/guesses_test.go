@@ -30,7 +30,7 @@ for e in dev prod; do
 	try env leaked $on KEY --yes -o json
 	try env leaked $on KEY --undo --reason mistake --yes
 	try env rollback $on KEY --version 1 --dry-run
-	try app check TEAM/orders --env $e
+	try env check --service TEAM/orders --env $e
 	try rotation why secret/TEAM/orders/$e/config
 done
 try read sys/variables/TEAM/orders/prod -o json

@@ -53,7 +53,7 @@ func TestLeakLastsUntilNoServiceReceivesIt(t *testing.T) {
 		mode := "--yes"
 		if round.incident != "" {
 			c.Alice.Run("breakglass", "order", "path=secret/web/target/prod", "--do", "rotate", "--incident", round.incident, "--reason", "a leak", "--yes")
-			c.Bob.Run("breakglass", "approve", round.incident, "--yes")
+			c.Bob.Run("approval", "approve", "--kind", "breakglass", round.incident, "--yes")
 			if _, err := c.Alice.Try("breakglass", "status", round.incident, "--wait"); err == nil {
 				t.Fatal("the order is settled before any replacement")
 			}

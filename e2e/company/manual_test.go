@@ -43,7 +43,7 @@ func management(secret string) [][]string {
 		{"kv", "search", path.Dir(secret)},
 		{"access", "who", secret},
 		{"share", secret, "--with", "bob"},
-		{"share", secret, "--with", "bob", "--revoke"},
+		{"share", "delete", secret, "--with", "bob"},
 	}
 }
 
@@ -54,7 +54,7 @@ func TestTeamPolicies(t *testing.T) {
 	c := company.Start(t)
 	for user, commands := range map[*company.User][][]string{
 		c.Developer: everyday(dev),
-		c.Lead:      slices.Concat(everyday(prod), management(prod), [][]string{{"share", "--list", "secret/payments"}, {"app", "check", "billing", "--env", "prod"}}),
+		c.Lead:      slices.Concat(everyday(prod), management(prod), [][]string{{"share", "list", "secret/payments"}, {"env", "check", "--service", "payments/billing", "--env", "prod"}}),
 	} {
 		for _, args := range commands {
 			if _, err := user.Try(args...); err != nil {
@@ -74,7 +74,7 @@ func TestTeamPolicies(t *testing.T) {
 		c.Lead.Denied(args...)
 	}
 	c.Lead.Denied("kv", "list", "secret")
-	c.Lead.Denied("app", "create", "billing", "--owner", "payments-eu", "--env", "dev", "--identity", "cert", "--out", "eu.token")
+	c.Lead.Denied("app", "create", "payments-eu/billing", "--env", "dev", "--identity", "cert", "--out", "eu.token")
 	c.Lead.Denied("kv", "destroy", prod, "--versions", "1", "--yes")
 	c.Lead.Denied("kv", "metadata", "purge", prod, "--yes")
 	for _, args := range [][]string{{"inventory"}, {"kv", "search", "secret/payments"}} {
@@ -93,7 +93,7 @@ func TestTeamPolicies(t *testing.T) {
 		c.Developer.Denied("kv", "undelete", secret, "--versions", "1")
 	}
 	c.Developer.Denied("kv", "put", company.Prod+"/new", "A=1", "--class", "variables", "--env", "dev")
-	c.Developer.Denied("app", "credential", "billing", "--owner", "payments", "--env", "prod", "--out", "prod.token")
+	c.Developer.Denied("app", "credential", "payments/billing", "--env", "prod", "--out", "prod.token")
 	for _, args := range management(dev) {
 		c.Developer.Denied(args...)
 	}
@@ -109,7 +109,7 @@ func TestCIJobsDeployOnce(t *testing.T) {
 	c.Alice.Run("write", "auth/gitlab/config", "oidc_discovery_url="+c.GitHub.URL, "allow_loopback=true")
 	examples := []string{
 		c.Lead.Run("app", "show", "deploy", "--snippet"),
-		c.Lead.Run("app", "create", "shop", "--owner", "payments", "--env", "prod", "--identity", "gitlab", "--subject", "acme/shop"),
+		c.Lead.Run("app", "create", "payments/shop", "--env", "prod", "--identity", "gitlab", "--subject", "acme/shop"),
 	}
 	for _, page := range testguide.Pages(t) {
 		examples = append(examples, testguide.Blocks(page.Text, "yaml")...)

@@ -100,7 +100,7 @@ func quarantineByName(t *testing.T, c *company.Company) {
 	do(c.Lead, "team add web developer --role viewer --env dev")
 
 	do(c.Alice, "breakglass order entity=lead environment=prod --do quarantine --incident INC-1 --reason test --yes")
-	do(c.Bob, "breakglass approve INC-1 --yes")
+	do(c.Bob, "approval approve --kind breakglass INC-1 --yes")
 	_, _ = c.Alice.Try("breakglass", "status", "INC-1", "--wait") // the tokens from above remain
 	_, err := c.Lead.Try("write", "identity/oidc/issue/web.prod.aws")
 	contains(t, fmt.Sprint(err), "break-glass")

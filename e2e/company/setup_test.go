@@ -78,8 +78,8 @@ func TestCompanyIsSetUpForProduction(t *testing.T) {
 	c.CI.Denied("kv", "put", company.Deploy+"/config", "A=1")
 
 	c.Alice.Run("rotation", "except", company.Prod+"/config", "--reason", "release freeze", "--until", "30d")
-	if _, err := c.Alice.Try("rotation", "approve", company.Prod+"/config", "--yes"); err == nil {
+	if _, err := c.Alice.Try("approval", "approve", "--kind", "rotation", company.Prod+"/config", "--yes"); err == nil {
 		t.Error("Alice approved her own request")
 	}
-	contains(t, c.Bob.Run("rotation", "approve", company.Prod+"/config", "--yes"), "requested by alice", "approved by bob")
+	contains(t, c.Bob.Run("approval", "approve", "--kind", "rotation", company.Prod+"/config", "--yes"), "requested by alice", "approved by bob")
 }

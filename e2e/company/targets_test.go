@@ -29,7 +29,7 @@ func TestAppCheckFailsExactlyWhenRunFails(t *testing.T) {
 	agree := func(after string, starts bool) {
 		t.Helper()
 		_, ran := server.Try(strings.Fields("run" + service + " -- printenv KEY")...)
-		out, checked := admin.Try(strings.Fields("app check" + app)...)
+		out, checked := admin.Try(strings.Fields("env check" + service)...)
 		if (ran == nil) != starts || (checked == nil) != starts || !starts && !strings.Contains(out, target) {
 			t.Errorf("after %s, the service must start: %v\nrun: %v\ncheck: %v\n%s", after, starts, ran, checked, out)
 		}

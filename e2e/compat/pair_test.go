@@ -200,7 +200,7 @@ func (p *paired) warns(text string) {
 func (p *paired) promote(primary *paired) string {
 	p.Helper()
 	out := p.mustRun("conclave operator dr promote start")
-	p.cluster.Run(p.cluster.Shares[0]+"\n", "operator", "dr", "promote", "share")
+	p.cluster.Run(p.cluster.Shares[0]+"\n", "operator", "share", "submit", "promote")
 	p.awaitPair("the primary", func(s pairStatus) bool { return s.Role == "primary" })
 	primary.awaitPair("the follower", func(s pairStatus) bool { return s.Role == "follower" })
 	return out

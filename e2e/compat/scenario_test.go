@@ -98,7 +98,7 @@ func (c combination) run(t *testing.T) {
 
 	database, reports := s.env("get DATABASE_URL"), s.env("get REPORTS_URL")
 	s.Alice.Using(c.cli).Run("breakglass", "order", "path=secret/web/shop/prod", "--do", "rotate", "--incident", "INC-1", "--reason", "a leak", "--yes")
-	s.Bob.Using(c.cli).Run("breakglass", "approve", "INC-1", "--yes")
+	s.Bob.Using(c.cli).Run("approval", "approve", "--kind", "breakglass", "INC-1", "--yes")
 	testwait.Within(t, 3*time.Minute, func() error { return errors.Join(s.checkRejected(database), s.checkRejected(reports)) })
 	s.awaitPrograms("20")
 	for _, name := range []string{"DATABASE_URL", "REPORTS_URL"} {

@@ -42,7 +42,7 @@ func openShop(t *testing.T, c *company.Company, cli harness.Build) *shop {
 	s := &shop{Company: c, t: t, pg: dbtest.PostgreSQL(t), admin: c.Lead.Using(cli), server: c.NewUser("shop")}
 	c.Alice.Using(cli).Run("team", "create", "web", "--admin", "lead")
 	token := filepath.Join(s.server.Home, "token")
-	s.admin.Run("app", "create", "shop", "--owner", "web", "--env", "prod", "--identity", "cert", "--out", token)
+	s.admin.Run("app", "create", "web/shop", "--env", "prod", "--identity", "cert", "--out", token)
 	s.server.Using(cli).Run("enroll", "--token-file", token)
 	for name, user := range map[string]string{"DATABASE_URL": "shop", "REPORTS_URL": "reports"} {
 		s.admin.Input(s.pg.URL(user, s.addAccount(user), "postgres")).Run(shopArgs("env set " + name + "=-")...)

@@ -49,7 +49,7 @@ func (s remote) promoteByCommands(args ...string) time.Duration {
 	s.t.Helper()
 	s.dr("", append([]string{"promote", "start"}, args...)...)
 	began := time.Now()
-	if out := s.dr(strings.Join(s.shares[:3], "\n")+"\n", "promote", "share"); !strings.Contains(out, "is now the primary") {
+	if out := s.cluster.Run(strings.Join(s.shares[:3], "\n")+"\n", "operator", "share", "submit", "promote"); !strings.Contains(out, "is now the primary") {
 		s.t.Fatalf("the promotion has ended with: %s", out)
 	}
 	return time.Since(began)

@@ -264,7 +264,7 @@ func TestCommandsWarnAboutTheOtherCluster(t *testing.T) {
 	c := newClusters(t)
 	c.fence()
 	c.east.await("fenced and connected", func(s status) bool { return s.Role == "fenced" && s.Connected })
-	c.run(step{"conclave operator dr promote cancel --context east; conclave operator dr promote start --force --context east", []string{"the new primary is running"}})
-	c.run(step{command: "conclave operator dr promote cancel --context east && conclave operator dr follow --discard --context east"})
+	c.run(step{"conclave operator share cancel promote --context east; conclave operator dr promote start --force --context east", []string{"the new primary is running"}})
+	c.run(step{command: "conclave operator share cancel promote --context east && conclave operator dr follow --discard --context east"})
 	c.run(step{command: "conclave operator dr unpair --yes --context east 2>&1 | grep 'the primary must also run'"})
 }

@@ -92,7 +92,7 @@ func TestOnboardedServiceRunsUnattended(t *testing.T) {
 	if string(prod.context().CA) == string(firstCA) {
 		t.Error("the server has not adopted the new CA")
 	}
-	observer.run("conclave app check billing --env prod")
+	observer.run("conclave env check --service payments/billing --env prod")
 }
 
 // check returns an error unless a script succeeds.

@@ -142,7 +142,7 @@ func (w *world) syncs() {
 func (w *world) snapshots() {
 	store := tests3.Start(w.t, tests3.Settings{})
 	bucket := []string{
-		"--endpoint", w.publish(store.URL, store.CA), "--region", tests3.Region, "--bucket", tests3.Bucket,
+		"--url", w.publish(store.URL, store.CA), "--region", tests3.Region, "--bucket", tests3.Bucket,
 		"--key-id", tests3.KeyID, "--secret-key-file", sealtest.File(w.t, tests3.SecretKey),
 	}
 	w.run("operator snapshot schedule set --every 1h --keep 2", bucket...)

@@ -146,7 +146,7 @@ func storeFlags(t *testing.T, store *tests3.Store) string {
 	dir := t.TempDir()
 	write(t, filepath.Join(dir, "ca.crt"), store.CA)
 	write(t, filepath.Join(dir, "key"), tests3.SecretKey)
-	return fmt.Sprintf("--endpoint %s --region %s --bucket %s --prefix conclave/ --key-id %s --secret-key-file %s/key --ca %[5]s/ca.crt --allow-loopback",
+	return fmt.Sprintf("--url %s --region %s --bucket %s --prefix conclave/ --key-id %s --secret-key-file %s/key --ca %[5]s/ca.crt --allow-loopback",
 		store.URL, tests3.Region, tests3.Bucket, tests3.KeyID, dir)
 }
 

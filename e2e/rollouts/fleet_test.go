@@ -131,7 +131,7 @@ func (s *shop) orderRotation() {
 	}
 	s.Run("", "breakglass", "setup", "--approvers", "alice,bob", "--threshold", "2")
 	as("alice", "breakglass", "order", "path="+config, "--do", "rotate", "--incident", "INC-1", "--reason", "a leak", "--yes")
-	as("bob", "breakglass", "approve", "INC-1", "--yes")
+	as("bob", "approval", "approve", "--kind", "breakglass", "INC-1", "--yes")
 	testwait.Eventually(s.t, func() error {
 		if out := s.env("list"); !strings.Contains(out, "leaked") {
 			return fmt.Errorf("the order has not marked the token:\n%s", out)

@@ -18,7 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
-// The write and "app check" accepted a CA bundle with which no program could start.
+// The write and "env check" accepted a CA bundle with which no program could start.
 func TestAppCheckFailsExactlyIfTheProgramCannotStart(t *testing.T) {
 	t.Parallel()
 	s, bundle := startShop(t, 1, 8), filepath.Join(t.TempDir(), "bundle.pem")
@@ -32,17 +32,17 @@ func TestAppCheckFailsExactlyIfTheProgramCannotStart(t *testing.T) {
 		}
 		written := s.env("set", "CA=@"+bundle, fmt.Sprint("--file=", c.file))
 		_, run := s.try("--context", s.identity, "run", "--app", "web/shop", "--env", "prod", "--", "true")
-		_, check := s.try("app", "check", "web/shop", "--env", "prod")
+		_, check := s.try("env", "check", "--service", "web/shop", "--env", "prod")
 		got := []bool{run == 0, check == 0, !strings.Contains(written, "make it a file"), !strings.Contains(s.env("list"), "broken")}
 		if slices.Contains(got, !c.starts) {
-			t.Errorf("%+v: run, app check, the write and env list accept it: %v", c, got)
+			t.Errorf("%+v: run, env check, the write and env list accept it: %v", c, got)
 		}
 	}
 	s.env("unset", "CA")
 	s.env("set", "CA=@"+bundle)
 	s.run("--files", memoryDirectory(t), "--", "sleep", "3600")
 	s.awaitPrograms(1)
-	s.expect(0, "a program runs with this version, but", "app", "check", "web/shop", "--env", "prod")
+	s.expect(0, "a program runs with this version, but", "env", "check", "--service", "web/shop", "--env", "prod")
 }
 
 func TestAnOversizedVariableStopsTheRollout(t *testing.T) {
@@ -59,7 +59,7 @@ func TestWithoutTurnsProgramsRestartAsReleased(t *testing.T) {
 	s := startShop(t, 1, 8)
 	programs := []*process{s.run("--jitter", "0s", "--", "sh", "-c", worker), s.run("--jitter", "0s", "--", "sh", "-c", worker)}
 	s.awaitPrograms(2)
-	s.expect(0, "with 'conclave app create web/shop --turns --env prod'", "app", "check", "web/shop", "--env", "prod")
+	s.expect(0, "with 'conclave app create web/shop --turns --env prod'", "env", "check", "--service", "web/shop", "--env", "prod")
 	s.expect(0, "2 of 2 programs run with version 2", envArgs("set", "POOL=20", "--wait")...)
 	s.expect(2, "exited with code 1", envArgs("set", "POOL=abc", "--wait")...)
 	for _, p := range programs {

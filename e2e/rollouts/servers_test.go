@@ -147,7 +147,7 @@ func TestAClientIsAlwaysServed(t *testing.T) {
 	s.expect(2, `exited with code 1, and runs with its previous values again(?s:.*)The rollout stopped: \d+ of \d+ programs have passed with version 3`, envArgs("set", "POOL=2O", "--wait")...)
 	s.expect(0, "conclave env rollback --service web/shop --env prod --version 2", envArgs("rollout")...)
 	s.expect(0, "The rollout stopped", envArgs("list")...)
-	s.expect(0, `warning +.*The rollout stopped`, "app", "check", "web/shop", "--env", "prod")
+	s.expect(0, `warning +.*The rollout stopped`, "env", "check", "--service", "web/shop", "--env", "prod")
 	if _, metrics, _ := s.Nodes[0].Get("/metrics"); !strings.Contains(metrics, "conclave_rollouts_stopped 1") {
 		t.Error("the metric does not count the stop")
 	}

@@ -108,7 +108,7 @@ func startShop(t *testing.T, speedup int) *busyShop {
 	s.Lead.Run("write", "sys/teams/web/add", "member=developer", "role=developer", "environments=prod")
 	s.server = s.NewUser("shop")
 	token := filepath.Join(s.server.Home, "token")
-	s.Lead.Run("app", "create", "shop", "--owner", "web", "--env", "prod", "--identity", "cert", "--out", token)
+	s.Lead.Run("app", "create", "web/shop", "--env", "prod", "--identity", "cert", "--out", token)
 	s.server.Run("enroll", "--token-file", token)
 	return s
 }

@@ -43,7 +43,7 @@ func decoded[T any](t *testing.T, text string) (out T) {
 func enrollWorker(c *company.Company, admin *company.User, team string) *company.User {
 	u := c.NewUser(team + "-worker")
 	token := filepath.Join(u.Home, "token")
-	admin.Run("app", "create", "rotator", "--owner", team, "--env", "prod", "--identity", "cert", "--out", token)
+	admin.Run("app", "create", team+"/rotator", "--env", "prod", "--identity", "cert", "--out", token)
 	u.Run("enroll", "--token-file", token)
 	return u
 }
@@ -218,7 +218,7 @@ func (c *crashing) restore(snapshot string, want func(keyStatus) bool) {
 	next.Run("", "operator", "confirm", "--yes")
 	server := c.NewUser("restored-" + filepath.Base(snapshot))
 	token := filepath.Join(server.Home, "token")
-	next.Run("", "app", "credential", "billing", "--owner", "payments", "--env", "prod", "--out", token)
+	next.Run("", "app", "credential", "payments/billing", "--env", "prod", "--out", token)
 	server.Run("enroll", "--token-file", token)
 	worker := server.Start("run", "--path", company.Prod+"/config", "--jitter", "0s", "--", "sleep", "3600")
 	defer worker.Stop()

@@ -57,7 +57,7 @@ func (c incident) await(u *company.User, pattern string, args ...string) (out st
 
 func (c incident) order(actions string, selector ...string) {
 	c.Alice.Run(append([]string{"breakglass", "order", "--do", actions, "--incident", "INC-1", "--reason", "a leak", "--yes"}, selector...)...)
-	c.Bob.Run("breakglass", "approve", "INC-1", "--yes")
+	c.Bob.Run("approval", "approve", "--kind", "breakglass", "INC-1", "--yes")
 }
 
 // accountURL returns a PostgreSQL account whose value is a connection string.

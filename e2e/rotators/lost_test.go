@@ -30,7 +30,7 @@ func startLaggingPair(t *testing.T, useDatabase func(*busyShop)) laggingPair {
 	s := laggingPair{busyShop: startShop(t, 10), west: harness.Start(t, harness.Options{Nodes: 1})}
 	useDatabase(s.busyShop)
 	token := s.Cluster.Run("", "operator", "dr", "token")
-	s.Cluster.Run(strings.Join(s.Cluster.Shares[:3], "\n"), "operator", "dr", "consent", "share")
+	s.Cluster.Run(strings.Join(s.Cluster.Shares[:3], "\n"), "operator", "share", "submit", "consent")
 	first := s.run(s.server, "--", "sleep", "3600")
 	s.schedule()
 	first.Stop()
@@ -64,7 +64,7 @@ func (s laggingPair) forcePromotion() {
 	s.west.Unseal()
 	s.awaitOutput("follower", s.followerStatus)
 	s.west.Run("", "operator", "dr", "promote", "start", "--force")
-	s.west.Run(strings.Join(s.west.Shares[:3], "\n"), "operator", "dr", "promote", "share")
+	s.west.Run(strings.Join(s.west.Shares[:3], "\n"), "operator", "share", "submit", "promote")
 }
 
 // runNamed starts a busy program that prints its username.

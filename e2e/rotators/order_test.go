@@ -112,7 +112,7 @@ func (c incident) addKeys() {
 path "transit/decrypt/orders" { capabilities = ["update"] }`).Run("policy", "write", "orders", "-")
 	c.Server = c.NewUser("shop")
 	token := filepath.Join(c.Server.Home, "token")
-	c.Alice.Run("app", "create", "billing", "--owner", "payments", "--env", "prod", "--identity", "cert", "--policy", "orders", "--out", token, "--yes")
+	c.Alice.Run("app", "create", "payments/billing", "--env", "prod", "--identity", "cert", "--policy", "orders", "--out", token, "--yes")
 	c.Server.Run("enroll", "--token-file", token)
 }
 

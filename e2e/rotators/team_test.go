@@ -18,7 +18,7 @@ func startScripts(t *testing.T, c *company.Company, dir string, all ...*issuers.
 	t.Helper()
 	worker := c.NewUser("rotator").With(issuers.Path(all...))
 	token := filepath.Join(worker.Home, "token")
-	c.Lead.Run("app", "create", "rotator", "--owner", "payments", "--env", "prod", "--identity", "cert", "--out", token)
+	c.Lead.Run("app", "create", "payments/rotator", "--env", "prod", "--identity", "cert", "--out", token)
 	worker.Run("enroll", "--token-file", token)
 	var environment []string
 	for _, i := range all {

@@ -187,10 +187,10 @@ func TestSealsChangeUnderLoad(t *testing.T) {
 		c.says("operator seals add "+name, "n3: the node's configuration has no seal with this name")
 		c.Nodes[2].Configure(block)
 		c.Run("", "operator", "seals", "add", name)
-		if _, err := c.Try(c.Shares[0]+"\n", "operator", "seals", "share"); err == nil || len(files(c.Nodes[0], name+".*")) > 0 {
+		if _, err := c.Try(c.Shares[0]+"\n", "operator", "share", "submit", "seals"); err == nil || len(files(c.Nodes[0], name+".*")) > 0 {
 			t.Fatalf("one share has added the seal: %v", err)
 		}
-		c.Run(c.Shares[1]+"\n", "operator", "seals", "share")
+		c.Run(c.Shares[1]+"\n", "operator", "share", "submit", "seals")
 		c.awaitWorking()
 	}
 	c.Run("", "operator", "seals", "remove", "file", "--yes")

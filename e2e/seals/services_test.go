@@ -196,7 +196,7 @@ func TestAWSKMS(t *testing.T) {
 	c.coldStart()
 	c.says("operator seals check", "selects the awskms key "+moved, "Cold start automatic")
 	c.Run("", "operator", "seals", "add", "awskms")
-	c.Run(c.threshold(), "operator", "seals", "share")
+	c.Run(c.threshold(), "operator", "share", "submit", "seals")
 	c.awaitWorking()
 	if f := c.parse(files(c.Nodes[0], "*")[0]); f.Key != moved {
 		t.Errorf("the file uses %s", f.Key)

@@ -46,7 +46,7 @@ func startTeam(t testing.TB, services ...string) *company.Company {
 
 // container has only the string of a new token of a service.
 func container(c *company.Company, service, flags string) (*company.User, string) {
-	text := strings.TrimSpace(do(c.Lead, "app token create web/"+service+prod+" "+flags))
+	text := strings.TrimSpace(do(c.Lead, "env token create --service web/"+service+prod+" "+flags))
 	return c.NewUser("container").With("HOME=", "XDG_CONFIG_HOME=", "CONCLAVE_SERVICE="+text), text
 }
 

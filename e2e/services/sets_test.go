@@ -103,11 +103,11 @@ func TestNoClientStartsWithoutItsSet(t *testing.T) {
 
 	expect(t, outputOf(server, runOrders+"printenv SENTRY_DSN"), `^\w{26}\n`)
 	c.Lead.WriteFile(".env.example", "PORT=\nSENTRY_DSN\nMAIL_NAME=\"${APP_NAME}\" # shown in mail\n")
-	expect(t, outputOf(c.Lead, "app check web/orders --require .env.example"+prod), "MAIL_NAME is missing", "!SENTRY_DSN", "!PORT", "exit status 2")
+	expect(t, outputOf(c.Lead, "env check --service web/orders --require .env.example"+prod), "MAIL_NAME is missing", "!SENTRY_DSN", "!PORT", "exit status 2")
 	do(c.Lead, "env set --yes MAIL_NAME=Shop"+common)
-	do(c.Lead, "app check web/orders --require .env.example"+prod)
+	do(c.Lead, "env check --service web/orders --require .env.example"+prod)
 	c.Lead.WriteFile(".env.example", "NODE_OPTIONS=--inspect\nexport PORT=1 to 5 or x=7\n")
-	expect(t, do(c.Lead, "app check web/orders --require .env.example"+prod), "NODE_OPTIONS is not checked", "has all 1 names")
+	expect(t, do(c.Lead, "env check --service web/orders --require .env.example"+prod), "NODE_OPTIONS is not checked", "has all 1 names")
 
 	expect(t, outputOf(c.Lead, "app delete web/common --yes"+prod), "web/orders")
 	expect(t, outputOf(c.Lead, "kv delete secret/web/common/prod/config --yes"), "<nil>")

@@ -117,13 +117,13 @@ func TestOneVariableStartsAProgramBehindAProxy(t *testing.T) {
 	defer inspecting.Close()
 	expect(t, start(inspecting.Listener.Addr().String(), login, service), "inspects TLS", "!logged in")
 
-	expect(t, outputOf(c.Lead, "app check web/orders"+prod), `warning +short .* expires on`)
-	expect(t, do(c.Lead, "app token revoke web/orders hosting --yes"+prod), "Revoked the token hosting")
+	expect(t, outputOf(c.Lead, "env check --service web/orders"+prod), `warning +short .* expires on`)
+	expect(t, do(c.Lead, "env token revoke --service web/orders hosting --yes"+prod), "Revoked the token hosting")
 	expect(t, start(node, login, service), "CONCLAVE_SERVICE has been revoked", "!logged in")
 
 	_, brief := container(c, "orders", "--name brief --ttl 1s --addr "+publicAddress)
 	testwait.Eventually(t, func() error {
-		if list := do(c.Lead, "app token list web/orders"+prod); strings.Contains(list, "brief") {
+		if list := do(c.Lead, "env token list --service web/orders"+prod); strings.Contains(list, "brief") {
 			return fmt.Errorf("the token is still listed:\n%s", list)
 		}
 		return nil
@@ -156,8 +156,8 @@ func TestDamagedStringsNameTheirCause(t *testing.T) {
 	expect(t, outputOf(u, "run -- env"), "GREETING=hello", "!cv-service")
 	expect(t, outputOf(u, "env set GREETING=other"), "permission denied")
 	expect(t, outputOf(u, "env get GREETING --env dev"), "permission denied")
-	c.Developer.Denied("app", "token", "create", "web/orders", "--env", "prod", "--name", "mine")
-	expect(t, outputOf(c.Lead, "app token create web/orders --name long --ttl 400d"+prod), "at most 366d")
+	c.Developer.Denied("env", "token", "create", "--service", "web/orders", "--env", "prod", "--name", "mine")
+	expect(t, outputOf(c.Lead, "env token create --service web/orders --name long --ttl 400d"+prod), "at most 366d")
 
 	other := harness.Start(t, harness.Options{Nodes: 1})
 	expect(t, outputOf(u.With("CONCLAVE_ADDR="+other.Nodes[0].API()), "run --timeout 2s -- true"), "leads to another cluster")
@@ -172,15 +172,16 @@ func TestReportsKnowAServiceToken(t *testing.T) {
 	program := u.Start("run", "--", "sh", "-c", `echo "runs with $GREETING"; exec sleep 600`)
 	program.Await("runs with hello")
 	expect(t, do(c.Lead, "env set --app web/orders --yes --wait GREETING=again"+prod), "1 of 1 programs")
-	expect(t, do(c.Lead, "app token list web/orders"+prod), `hosting +lead +\d{4}-.* 1 `, `spare +lead +(none seen|not recorded) +0 `)
+	expect(t, do(c.Lead, "env token list --service web/orders"+prod), `hosting +lead +\d{4}-.* 1 `, `spare +lead +(none seen|not recorded) +0 `)
 	expect(t, do(c.Lead, "inventory --kind service-token"), "sys/apps/web/orders/prod/tokens/")
 	expect(t, outputOf(c.Alice, "checklist -o json"), "hosting of app.web.orders.prod.token")
 	expect(t, do(c.Alice, "team remove web lead --dry-run"), `service token hosting of web/orders \(prod\)`)
 
-	var list struct{ Tokens []struct{ ID, Name string } }
-	if err := json.Unmarshal([]byte(do(c.Lead, "app token list web/orders -o json"+prod)), &list); err != nil {
+	var all map[string]struct{ Tokens []struct{ ID, Name string } }
+	if err := json.Unmarshal([]byte(do(c.Lead, "env token list --service web/orders -o json"+prod)), &all); err != nil {
 		t.Fatal(err)
 	}
+	list := all["prod"]
 	id := list.Tokens[0].ID
 	if list.Tokens[0].Name != "hosting" {
 		id = list.Tokens[1].ID
@@ -199,15 +200,15 @@ func TestReportsKnowAServiceToken(t *testing.T) {
 	})
 
 	do(c.Alice, "breakglass order token="+id+" --do revoke --incident INC-1 --reason leak --yes")
-	do(c.Bob, "breakglass approve INC-1 --yes")
+	do(c.Bob, "approval approve --kind breakglass INC-1 --yes")
 	do(c.Alice, "breakglass status INC-1 --wait")
-	expect(t, do(c.Lead, "app token list web/orders"+prod), "spare", "!hosting")
+	expect(t, do(c.Lead, "env token list --service web/orders"+prod), "spare", "!hosting")
 	if !program.Running() {
 		t.Errorf("the program has not kept its values:\n%s", program.Output())
 	}
 	do(c.Lead, "app identity remove web/orders --id token --yes"+prod)
 	container(c, "orders", "--name next")
-	expect(t, do(c.Lead, "app token list web/orders"+prod), "next", "!spare")
+	expect(t, do(c.Lead, "env token list --service web/orders"+prod), "next", "!spare")
 }
 
 func TestJobsStartWithoutASecret(t *testing.T) {

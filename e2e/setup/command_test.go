@@ -266,10 +266,10 @@ func TestSetupAtATerminalAndRecovery(t *testing.T) {
 	for _, shares := range []string{"", "wrong", first, first + "\n" + first} {
 		m.fails("too few key shares", shares, recovery...)
 	}
-	m.Run("", "operator", "generate-root", "cancel", "--context", "ops")
+	m.Run("", "operator", "share", "cancel", "generate-root", "--context", "ops")
 	m.Run("", "operator", "generate-root", "start", "ada", "--recipient", holder.Recipient().String(), "--context", "ops")
 	m.fails("already in progress", first+"\n"+third, recovery...)
-	m.Run("", "operator", "generate-root", "cancel", "--context", "ops")
+	m.Run("", "operator", "share", "cancel", "generate-root", "--context", "ops")
 
 	c = m.atTerminal(recovery...)
 	c.reply("Key share", first)

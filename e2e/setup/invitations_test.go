@@ -110,7 +110,7 @@ func TestInvitedOperatorsRunTheCluster(t *testing.T) {
 	ben := saved("ben-ops")
 	run("operator ca rotate --context ada-ops")
 	run("breakglass order alias=sam --do disable --incident INC-1 --reason test --yes --context ada-ops")
-	run("breakglass approve INC-1 --yes --context ben-ops")
+	run("approval approve --kind breakglass INC-1 --yes --context ben-ops")
 	rejects("", "team show web --context sam", "break-glass order")
 	if saved("ada-ops") == lost || saved("ben-ops") == ben {
 		t.Error("an operator's certificate was not renewed")

@@ -174,7 +174,7 @@ func TestRemovalsAndOrdersCloseSessions(t *testing.T) {
 
 	w.Alice.Run("delete", "identity/oidc/role/web.prod.storage", "--yes") // its sessions remain
 	w.Alice.Run("breakglass", "order", "certificate=app.web.orders.prod", "--do", "revoke", "--incident", "INC-1", "--reason", "a stolen server", "--yes")
-	w.Bob.Run("breakglass", "approve", "INC-1", "--yes")
+	w.Bob.Run("approval", "approve", "--kind", "breakglass", "INC-1", "--yes")
 	var order struct {
 		State     string
 		Statement struct{ ID string }
@@ -239,11 +239,11 @@ func TestRevokedTokensWhoseAccountsRemain(t *testing.T) {
 	w := startTeam(t)
 	w.addDatabaseRole("web.dev.shop")
 	w.Lead.Run(orders("dev", "env set --yes --from database/creds/web.dev.shop DATABASE_URL=postgres://"+w.pg.Address())...)
-	service := strings.TrimSpace(w.Lead.Run("app", "token", "create", "web/orders", "--env", "dev", "--name", "hosting"))
+	service := strings.TrimSpace(w.Lead.Run("env", "token", "create", "--service", "web/orders", "--env", "dev", "--name", "hosting"))
 	w.NewUser("platform").With("CONCLAVE_SERVICE="+service).Run("read", "database/creds/web.dev.shop")
 	w.Developer.Run("read", "database/creds/web.dev.shop")
 	w.pg.Stop()
-	if report := w.Lead.Shell("conclave app token revoke web/orders hosting --env dev --yes 2>&1"); !strings.Contains(report, "may still work") {
+	if report := w.Lead.Shell("conclave env token revoke --service web/orders hosting --env dev --yes 2>&1"); !strings.Contains(report, "may still work") {
 		t.Errorf("the revocation of a service token reports:\n%s", report)
 	}
 

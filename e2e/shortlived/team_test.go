@@ -30,7 +30,7 @@ func startTeam(t *testing.T) *team {
 	w.Lead.Run("team", "add", "web", "userpass:developer", "--role", "developer", "--env", "dev")
 	w.server = w.NewUser("orders")
 	for _, environment := range []string{"dev", "prod"} {
-		w.Lead.Run("app", "create", "orders", "--owner", "web", "--env", environment, "--identity", "cert", "--out", filepath.Join(w.server.Home, environment+".token"))
+		w.Lead.Run("app", "create", "web/orders", "--env", environment, "--identity", "cert", "--out", filepath.Join(w.server.Home, environment+".token"))
 	}
 	w.server.Run("enroll", "--token-file", "prod.token")
 	return w

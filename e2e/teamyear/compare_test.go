@@ -18,7 +18,7 @@ func (y *year) compare() {
 		started := y.compareRun(y.identityOf(app), app)
 		check := y.as(lead).Must(engine.Write, "sys/apps/"+app.app()+"/check", new(conclavev1.CheckAppRequest)).(*conclavev1.CheckAppResponse)
 		failed := slices.ContainsFunc(check.Findings, func(f *conclavev1.AppFinding) bool { return f.Status == "failed" })
-		y.expect(failed != started, "%s started: %t, but app check says %v", app.app(), started, check)
+		y.expect(failed != started, "%s started: %t, but env check says %v", app.app(), started, check)
 		y.saw("failed start", !started)
 	}
 	y.comparePreview(y.apps[0])

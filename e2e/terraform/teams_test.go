@@ -72,7 +72,7 @@ func TestTeamsInGit(t *testing.T) {
 	do(c.Lead, "env set --app web/orders --env prod --yes DATABASE_URL="+pg.URL("orders", password, "postgres")+"?sslmode=disable")
 	apply := func() { w.must("apply", "-auto-approve", "-var=stored=true") }
 	apply()
-	service := "CONCLAVE_SERVICE=" + strings.TrimSpace(do(c.Lead, "app token create web/orders --env prod --name hosting"))
+	service := "CONCLAVE_SERVICE=" + strings.TrimSpace(do(c.Lead, "env token create --service web/orders --env prod --name hosting"))
 	program := c.NewUser("container").With(service).Start("run", "--jitter", "0s", "--", "sh", "-c", `echo "starts in $REGION"; exec sleep 600`)
 	program.Await("starts in eu")
 

@@ -60,7 +60,7 @@ type report struct {
 // run runs the command, which must end with 2 if something stays behind.
 func run(t *testing.T, c *harness.Cluster, from *server, args ...string) *report {
 	t.Helper()
-	out, err := c.Try(from.Token+"\n", append([]string{"import", "vault", "--addr", from.URL, "-o", "json"}, args...)...)
+	out, err := c.Try(from.Token+"\n", append([]string{"import", "vault", "--url", from.URL, "-o", "json"}, args...)...)
 	r := new(report)
 	if parsed := json.Unmarshal([]byte(out), r); parsed != nil {
 		t.Fatal(errors.Join(parsed, err))

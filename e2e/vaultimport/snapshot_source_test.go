@@ -101,7 +101,7 @@ func (s *raftSource) caFile() string { return filepath.Join(s.vault.Dir, "ca.pem
 // command returns the standard input and the arguments of an import.
 func (s *raftSource) command(t *testing.T, snapshot []byte, keys []string, flags ...string) (string, []string) {
 	return s.Token + "\n" + strings.Join(keys, "\n"),
-		append([]string{"import", "vault", "--addr", s.URL, "--ca-cert", s.caFile(), "--snapshot", tempFile(t, snapshot)}, flags...)
+		append([]string{"import", "vault", "--url", s.URL, "--ca-cert", s.caFile(), "--snapshot", tempFile(t, snapshot)}, flags...)
 }
 
 func (s *raftSource) tryImport(t *testing.T, c *harness.Cluster, snapshot []byte, keys []string, flags ...string) (string, error) {

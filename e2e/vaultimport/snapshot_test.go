@@ -80,11 +80,11 @@ func TestSnapshotReplacesARunningVault(t *testing.T) {
 	importWithInterruptions(t, s, c, first)
 	again := s.mustImport(t, c, first, "--tokens")
 	equal(t, again, fields{"copied": fields{}}, "copied")
-	if out, err := c.Try(s.Token, "import", "verify", "--addr", s.URL, "--ca-cert", s.caFile()); err != nil {
+	if out, err := c.Try(s.Token, "import", "verify", "--url", s.URL, "--ca-cert", s.caFile()); err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}
 	// The verification suggests this run, which advised deleting static roles and revoking leases.
-	if out, _ := c.Try(s.Token, "import", "vault", "--dry-run", "--addr", s.URL, "--ca-cert", s.caFile()); !strings.Contains(out, "reports: it came from a snapshot") || strings.Contains(out, "-prefix database/") {
+	if out, _ := c.Try(s.Token, "import", "vault", "--dry-run", "--url", s.URL, "--ca-cert", s.caFile()); !strings.Contains(out, "reports: it came from a snapshot") || strings.Contains(out, "-prefix database/") {
 		t.Errorf("a dry run without the snapshot reports:\n%s", out)
 	}
 	s.post(t, "sys/rotate", nil) // later entries have another key
@@ -209,7 +209,7 @@ func runOrder(t *testing.T, c *harness.Cluster, scope, action string) {
 	}
 	c.Run("", "breakglass", "setup", "--approvers", "alice,bob", "--threshold", "2")
 	c.Run("", "--context", "alice", "breakglass", "order", scope, "--do", action, "--incident", "INC-1", "--reason", "leaked", "--yes")
-	c.Run("", "--context", "bob", "breakglass", "approve", "INC-1", "--yes")
+	c.Run("", "--context", "bob", "approval", "approve", "--kind", "breakglass", "INC-1", "--yes")
 }
 
 func TestSnapshotWithATransitSeal(t *testing.T) {
@@ -229,9 +229,9 @@ func TestSnapshotWithATransitSeal(t *testing.T) {
 		source *raftSource
 		flags  []string
 	}{
-		"--seal-config":                      {s, nil},
-		"status 403":                         {s, []string{"--seal-config", tempFile(t, []byte(block+"}"))}},
-		"the snapshot does not match --addr": {&raftSource{other, s.vault}, []string{"--seal-config", s.vault.ConfigFile}},
+		"--seal-config":                     {s, nil},
+		"status 403":                        {s, []string{"--seal-config", tempFile(t, []byte(block+"}"))}},
+		"the snapshot does not match --url": {&raftSource{other, s.vault}, []string{"--seal-config", s.vault.ConfigFile}},
 	} {
 		if _, err := attempt.source.tryImport(t, c, snapshot, []string{"wrong-token"}, attempt.flags...); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)

@@ -110,11 +110,11 @@ func (c *Company) addApps() {
 
 	c.Server = c.NewUser("server")
 	token := filepath.Join(c.Server.Home, "billing.token")
-	c.Lead.Run("app", "create", "billing", "--owner", "payments", "--env", "prod", "--identity", "cert", "--out", token)
-	c.Lead.Run("app", "create", "billing", "--owner", "payments", "--env", "dev", "--identity", "cert", "--out", "billing-dev.token")
+	c.Lead.Run("app", "create", "payments/billing", "--env", "prod", "--identity", "cert", "--out", token)
+	c.Lead.Run("app", "create", "payments/billing", "--env", "dev", "--identity", "cert", "--out", "billing-dev.token")
 	c.Server.Run("enroll", "--token-file", token)
 
-	c.Lead.Run("app", "create", "deploy", "--owner", "payments", "--env", "prod", "--identity", "github", "--subject", "acme/billing")
+	c.Lead.Run("app", "create", "payments/deploy", "--env", "prod", "--identity", "github", "--subject", "acme/billing")
 	c.CI = c.NewUser("ci")
 	jwt := c.CI.WriteFile("id-token", c.GitHub.Sign(map[string]any{
 		"aud": "conclave", "sub": "repo:acme/billing:environment:prod", "repository": "acme/billing", "ref": "refs/heads/main", "environment": "prod",

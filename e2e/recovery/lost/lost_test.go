@@ -116,7 +116,7 @@ func loseWithdrawals(t *testing.T, cause string, way way) {
 	for _, name := range names {
 		uses[name], withdraws[name] = withdrawals[name](w)
 	}
-	w.cluster.Run("", "app", "create", "kept", "--owner", "sales", "--env", "prod", "--identity", "approle")
+	w.cluster.Run("", "app", "create", "sales/kept", "--env", "prod", "--identity", "approle")
 	w.write("transit/keys/rotated", nil)
 	blocked, blockedLogin := w.user()
 	check(t, errors.Join(blockedLogin(), w.order("INC-0", "disable", "alias="+blocked)))

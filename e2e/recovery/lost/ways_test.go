@@ -170,7 +170,7 @@ func byPromotion(t *testing.T) (*harness.Cluster, func(), func() (*harness.Clust
 		logs := stop(t, c)
 		restart(t, next)
 		next.Run("", "operator", "dr", "promote", "start", "--force", "--hold")
-		next.Run(shares(next), "operator", "dr", "promote", "share")
+		next.Run(shares(next), "operator", "share", "submit", "promote")
 		return next, logs
 	}
 }

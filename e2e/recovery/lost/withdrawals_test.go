@@ -159,11 +159,11 @@ var withdrawals = map[string]withdrawal{
 		}, func() error { return w.order("INC-2", "revoke", "role=auth/approle/role/"+role) }
 	},
 	"delete sys/apps/+/+/+": func(w *world) (_, _ func() error) {
-		w.cluster.Run("", "app", "create", "shop", "--owner", "sales", "--env", "prod", "--identity", "approle")
+		w.cluster.Run("", "app", "create", "sales/shop", "--env", "prod", "--identity", "approle")
 		return w.operator("write", "auth/approle/role/app.sales.shop.prod/secret-id", nil), w.command("app", "remove", "shop", "--yes")
 	},
 	"delete sys/apps/+/+/+/identities/+": func(w *world) (_, _ func() error) {
-		w.cluster.Run("", "app", "create", "till", "--owner", "sales", "--env", "prod", "--identity", "approle")
+		w.cluster.Run("", "app", "create", "sales/till", "--env", "prod", "--identity", "approle")
 		w.cluster.Run("", "app", "identity", "add", "sales/till", "--env", "prod", "--identity", "approle", "--id", "batch")
 		return w.operator("write", "auth/approle/role/app.sales.till.prod.batch/secret-id", nil),
 			w.command("app", "identity", "remove", "sales/till", "--env", "prod", "--id", "batch", "--yes")

@@ -172,8 +172,8 @@ func (w *world) contextOf(name string) string { return filepath.Join(w.cluster.D
 
 // order puts a break-glass order in force.
 func (w *world) order(incident, actions string, selector ...string) error {
-	for i, args := range [][]string{append([]string{"order", "--do", actions, "--incident", incident, "--reason", "test"}, selector...), {"approve", incident}} {
-		w.cluster.Run("", slices.Concat([]string{"breakglass"}, args, []string{"--yes", "--context", w.contextOf(approvers[i])})...)
+	for i, args := range [][]string{append([]string{"breakglass", "order", "--do", actions, "--incident", incident, "--reason", "test"}, selector...), {"approval", "approve", "--kind", "breakglass", incident}} {
+		w.cluster.Run("", slices.Concat(args, []string{"--yes", "--context", w.contextOf(approvers[i])})...)
 	}
 	testwait.Within(w.T, time.Minute, func() error {
 		if status := w.cluster.Run("", "breakglass", "status", incident, "-o", "json"); !regexp.MustCompile(`"state":\s*"(done|residual)"`).MatchString(status) {

@@ -174,7 +174,7 @@ func TestDeniedSecretsDelayNoOthers(t *testing.T) {
 	})
 }
 
-// One throttled request failed a copy, and with it sync status --wait.
+// One throttled request failed a copy, and with it sync show --wait.
 func TestTransientErrorKeepsACopyPending(t *testing.T) {
 	t.Parallel()
 	store := destinationtest.AWS(t)

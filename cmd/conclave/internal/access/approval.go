@@ -18,9 +18,9 @@ import (
 const approvalsPath = "sys/approvals"
 
 // ApprovalCommand returns "conclave approval".
-func ApprovalCommand() *cobra.Command {
+func ApprovalCommand(others Approvers) *cobra.Command {
 	c := cli.Group("approval", "Approve requests, and require approval for secrets",
-		approvalList(), withShow(approvalShow()), withShow(approvalApprove()), approvalDeny(), approvalRun(), approvalCancel(),
+		approvalList(), withShow(approvalShow()), withShow(approvalApprove(others)), approvalDeny(), approvalRun(), approvalCancel(),
 		approvalRequire(), approvalLift(), approvalRequirements())
 	c.Long = `Approve requests, and require approval for secrets.
 
@@ -109,7 +109,7 @@ func approvalText(r *conclavev1.ApprovalRequest) cli.Sections {
 	return cli.Sections{fields, printableLines(input.String())}
 }
 
-func approvalApprove() *cobra.Command {
+func approvalApprove(others Approvers) *cobra.Command {
 	in := new(conclavev1.DecideApprovalRequest)
 	var kind string
 	c := &cobra.Command{
@@ -130,11 +130,11 @@ request needs --kind. With --kind, a name can replace the ID:
   conclave approval approve --kind breakglass INC-42`,
 		RunE: func(c *cobra.Command, args []string) error {
 			if kind != "" && kind != inbox.Request {
-				return approveOther(c, kind, args[0])
+				return others.approveOther(c, kind, args[0])
 			}
 			r, err := readApproval(c, args[0])
 			if kind == "" && isNoRequest(args[0], err) {
-				return approveUnknown(c, args[0], err)
+				return others.approveUnknown(c, args[0], err)
 			}
 			if err != nil {
 				return err

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
@@ -19,14 +18,9 @@ import (
 	"github.com/conclave-secrets/conclave/internal/inbox"
 )
 
-// reviewCommands review and approve the kinds other than requests.
-var reviewCommands = map[string]string{
-	inbox.BreakGlass: "breakglass approve",
-	inbox.Rotation:   "rotation approve",
-	inbox.Finding:    "findings approve",
-	inbox.Access:     "access exception approve",
-	inbox.Review:     "access review sign-off",
-}
+// Approvers has a function for each kind other than requests and evidence packs. It shows the entry
+// with an ID or a name, and approves it after a confirmation.
+type Approvers map[string]func(c *cobra.Command, id string) error
 
 const kindNames = "request, breakglass, rotation, finding, access, review or evidence"
 
@@ -69,7 +63,7 @@ can approve.`,
 			if err := showInbox(c, out, others); err != nil || all {
 				return cmp.Or(err, errors.Join(others.Failures...))
 			}
-			for _, err := range others.Failures { // the released command succeeded
+			for _, err := range others.Failures { // only --all promises the other kinds
 				cli.Warn(c, err.Error())
 			}
 			return nil
@@ -117,7 +111,7 @@ func findOther(c *cobra.Command, id string, notFound error) (inbox.Item, error) 
 
 // approveUnknown looks for an ID among the other kinds. It continues only if a person will see the
 // review, so that a script never approves a kind that it did not name.
-func approveUnknown(c *cobra.Command, id string, notFound error) error {
+func (a Approvers) approveUnknown(c *cobra.Command, id string, notFound error) error {
 	x, err := findOther(c, id, notFound)
 	if err != nil {
 		c.PrintErrln("To approve by a name, such as an incident, or what you cannot list, add --kind.")
@@ -126,24 +120,20 @@ func approveUnknown(c *cobra.Command, id string, notFound error) error {
 	if !cli.MayAsk(c) {
 		return fmt.Errorf("%s is of the kind %s; with --yes or in a script, add --kind %[2]s", cli.Printable(id), x.Kind)
 	}
-	return approveOther(c, x.Kind, id)
+	return a.approveOther(c, x.Kind, id)
 }
 
-func approveOther(c *cobra.Command, kind, id string) error {
+func (a Approvers) approveOther(c *cobra.Command, kind, id string) error {
 	switch {
 	case kind == inbox.Evidence:
 		return fmt.Errorf("a sign-off is for the file that you have read; run '%s', and then '%s'",
 			cli.CommandLine(c, "evidence download "+cli.Printable(id)+" --out pack.zip"), cli.CommandLine(c, "evidence sign-off pack.zip"))
-	case reviewCommands[kind] == "":
+	case a[kind] == nil:
 		return cli.Usagef("--kind must be %s", kindNames)
 	case c.Flags().Changed("comment"):
 		return cli.Usagef("only the kind request stores a comment; remove --comment")
 	}
-	review, _, err := c.Root().Find(strings.Fields(reviewCommands[kind]))
-	if err != nil {
-		return err
-	}
-	return review.RunE(c, []string{id}) // its only flag is --yes, which c has too
+	return a[kind](c, id)
 }
 
 func showOther(c *cobra.Command, id string, notFound error) error {

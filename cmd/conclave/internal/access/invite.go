@@ -2,12 +2,10 @@ package access
 
 import (
 	"cmp"
-	"errors"
 
 	"github.com/spf13/cobra"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
-	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/internal/advice"
 )
@@ -44,10 +42,7 @@ and second factor, and revokes the person's tokens and enrolled certificates.`,
 // Invite creates an invitation, and explains it on standard error. The caller prints it.
 func Invite(c *cobra.Command, in *conclavev1.CreateInvitationRequest) (*conclavev1.EnrollmentToken, error) {
 	t, err := cli.CallRoute(c, "write", "sys/enrollment/invitations", in, new(conclavev1.EnrollmentToken))
-	switch {
-	case errors.Is(err, client.ErrNotFound):
-		return nil, cli.BlameOlderServer(c, err, "invitations")
-	case err != nil:
+	if err != nil {
 		return nil, err
 	}
 	explainInvitation(c, t)

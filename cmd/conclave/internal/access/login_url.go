@@ -105,7 +105,7 @@ func fetchDiscovery(c *cobra.Command, base string, config *client.Config) (found
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
-		return found, fmt.Errorf("%s returned the status %d; check the URL, or for a server up to 0.3.0, use --addr HOST and --ca", request.URL, response.StatusCode)
+		return found, fmt.Errorf("%s returned the status %d; check the URL, and upgrade the server if it is older than this command", request.URL, response.StatusCode)
 	}
 	if json.NewDecoder(io.LimitReader(response.Body, 1<<20)).Decode(&found) != nil {
 		return found, fmt.Errorf("%s did not respond like a Conclave cluster; check the URL", base)

@@ -1,7 +1,6 @@
 package access
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -15,9 +14,8 @@ import (
 )
 
 type shareFlags struct {
-	with         string
-	ttl          cli.Duration
-	list, revoke bool
+	with string
+	ttl  cli.Duration
 }
 
 // ShareCommand returns "conclave share".
@@ -50,38 +48,35 @@ the update capability on sys/sharing/PATH.`,
 	cli.NamesPeople(c, "with")
 	f.Var(&s.ttl, "ttl", "duration of the access, at most 30d")
 	f.Lookup("ttl").DefValue = "1h"
-	f.BoolVar(&s.revoke, "revoke", false, "revoke the access")
-	f.BoolVar(&s.list, "list", false, "list shared secrets, optionally under PATH")
-	cli.Must(errors.Join(f.MarkHidden("revoke"), f.MarkHidden("list")))
-	c.MarkFlagsMutuallyExclusive("ttl", "revoke", "list")
-	c.MarkFlagsMutuallyExclusive("with", "list")
 	return c
 }
 
-// cutVerb sets the flag that a verb stands for. With --with or --list, a single argument is a path.
-func (s *shareFlags) cutVerb(c *cobra.Command, args []string) ([]string, error) {
-	if len(args) == 0 || len(args) == 1 && (s.list || s.with != "") {
-		return args, nil
+// cutVerb returns create, list or delete, and the path. With --with, a single argument is a path.
+func (s *shareFlags) cutVerb(c *cobra.Command, args []string) (verb, path string, err error) {
+	if len(args) == 0 || len(args) == 1 && s.with != "" {
+		return "create", strings.Join(args, ""), nil
 	}
-	switch verb := cli.Verb(args[0]); {
+	switch verb, path = cli.Verb(args[0]), strings.Join(args[1:], ""); {
 	case verb == "list" || verb == "show":
-		cli.Must(c.Flags().Set("list", "true"))
+		return "list", path, nil
 	case verb == "delete" || args[0] == "revoke":
-		cli.Must(c.Flags().Set("revoke", "true"))
-	case verb != "create" || s.list || s.revoke:
-		return args, cli.Positional("PATH")(c, args)
+		return "delete", path, nil
+	case verb == "create":
+		return verb, path, nil
 	}
-	return args[1:], c.ValidateFlagGroups()
+	return "create", args[0], cli.Positional("PATH")(c, args)
 }
 
 func (s *shareFlags) run(c *cobra.Command, args []string) error {
-	args, err := s.cutVerb(c, args)
-	if err != nil {
-		return cli.Usagef("%v", err)
-	}
-	path := strings.Join(args, "")
+	verb, path, err := s.cutVerb(c, args)
 	switch {
-	case !s.list && (path == "" || s.with == ""):
+	case err != nil:
+		return cli.Usagef("%v", err)
+	case verb != "create" && c.Flags().Changed("ttl"):
+		return cli.Usagef("--ttl applies only to `conclave share create`")
+	case verb == "list" && c.Flags().Changed("with"):
+		return cli.Usagef("`conclave share list` shows all recipients; omit --with")
+	case verb != "list" && (path == "" || s.with == ""):
 		return cli.Usagef("specify a secret and a recipient: conclave share create secret/app/db --with bob")
 	case time.Duration(s.ttl) < time.Second:
 		return cli.Usagef("--ttl must be at least 1s; use `conclave share delete` to revoke access")
@@ -90,10 +85,10 @@ func (s *shareFlags) run(c *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
-	switch {
-	case s.list:
+	switch verb {
+	case "list":
 		return listShares(c, cluster, path)
-	case s.revoke:
+	case "delete":
 		if _, err := cluster.Unshare(c.Context(), path, s.with); err != nil {
 			return err
 		}

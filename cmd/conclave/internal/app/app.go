@@ -16,7 +16,7 @@ import (
 
 // Command returns "conclave app".
 func Command() *cobra.Command {
-	return cli.Group("app", "Onboard services", createCommand(), listCommand(), showCommand(), identityCommand(), tokenCommand(), credentialCommand(), withIdentity(checkCommand()), removeCommand())
+	return cli.Group("app", "Onboard services", createCommand(), listCommand(), showCommand(), identityCommand(), credentialCommand(), removeCommand())
 }
 
 // selector picks apps by their labels.
@@ -26,8 +26,6 @@ type selector struct {
 }
 
 func (s *selector) flags(c *cobra.Command) {
-	c.Flags().StringVar(&s.owner, "owner", "", "list only the apps of this `team`")
-	c.Flag("owner").Hidden = c.Name() != "list" // the others teach TEAM/NAME
 	c.Flags().StringSliceVarP(&s.environments, "env", "e", nil, "`environment` of the app, such as prod")
 }
 
@@ -39,8 +37,6 @@ func (s *selector) split(argument string) (string, error) {
 		return argument, nil
 	case !isSegment(owner) || !isSegment(name):
 		return "", cli.Usagef("specify the app as NAME or TEAM/NAME, and its environment with --env")
-	case s.owner != "" && s.owner != owner:
-		return "", cli.Usagef("--owner contradicts %s; omit the flag", cli.Printable(argument))
 	}
 	s.owner = owner
 	return name, nil
@@ -148,6 +144,7 @@ func listCommand() *cobra.Command {
 		},
 	}
 	s.flags(c)
+	c.Flags().StringVar(&s.owner, "owner", "", "list only the apps of this `team`")
 	return c
 }
 

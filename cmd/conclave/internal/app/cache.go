@@ -2,14 +2,12 @@ package app
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
-	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/internal/span"
 )
@@ -51,9 +49,6 @@ func (x *creation) setCache(c *cobra.Command, service string) (text cli.Sections
 			continue
 		}
 		s, err := cli.CallRoute(c, "write", "sys/apps/"+app+"/cache", x.caching, new(conclavev1.AppCacheSettings))
-		if errors.Is(err, client.ErrNoRoute) {
-			err = errors.New("the server does not support caches; upgrade it")
-		}
 		if err != nil {
 			return nil, fmt.Errorf("the app %s exists, but its cache settings are unchanged: %w", app, err)
 		}

@@ -6,18 +6,15 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/protobuf/types/known/structpb"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/crypto/ca"
-	"github.com/conclave-secrets/conclave/internal/dotenv"
 	"github.com/conclave-secrets/conclave/internal/enrolltoken"
 )
 
@@ -34,7 +31,7 @@ type trial struct {
 func checkCommand() (*cobra.Command, func(c *cobra.Command, path string) error) {
 	t := new(trial)
 	c := &cobra.Command{
-		Use: "check NAME", Short: "Check an app and try its login",
+		Use: "check", Short: "Check that a program can start in an environment",
 		Long: `Check that the servers and CI jobs of a service can read all variables of an
 environment, and that no service token expires soon. The exit code is 2 if a
 check fails.
@@ -45,10 +42,9 @@ that a .env file names. That needs no access to values, and suits a CI job.
 For the other identities of "conclave app", the command also tries to log in.
 With cert and approle, it uses a temporary credential. Otherwise, pass a
 credential of the workload, and the command names each mismatch.`,
-		Example: `  conclave app check billing --env prod
-  kubectl create token billing -n payments-dev --audience conclave | conclave app check billing --env dev --jwt-file -
-  conclave app check web/orders --env prod --require .env.example
-  conclave app check ledger --cert svid.pem --key svid_key.pem`,
+		Example: `  conclave env check --env prod
+  conclave env check --env prod --require .env.example
+  conclave env check --service payments/ledger --env prod --cert svid.pem --key svid_key.pem`,
 	}
 	f := c.Flags()
 	f.StringVar(&t.jwtFile, "jwt-file", "", "`file` with a token of the pod or CI job, or - for standard input")
@@ -105,9 +101,6 @@ func (t *trial) run(c *cobra.Command, path string) error {
 	if err != nil {
 		return err
 	}
-	if !slices.ContainsFunc(r.Findings, func(f *conclavev1.AppFinding) bool { return f.Check == "variables" }) {
-		r.Findings = append(r.Findings, checkNames(c, d.App)...)
-	}
 	login := &conclavev1.AppFinding{Check: "login", Status: "ok", Detail: "logged in and listed " + d.App.Directory + "/"}
 	if err := t.login(c, path, d); err != nil {
 		if login.Status, login.Detail = "failed", err.Error(); errors.Is(err, errNotTried) {
@@ -126,31 +119,6 @@ func (t *trial) run(c *cobra.Command, path string) error {
 		return cli.ErrReported
 	}
 	return nil
-}
-
-// checkNames reports the names that "conclave run" would reject, which a 0.4.0 server does not. It
-// reads the values only if the caller cannot read the names alone.
-func checkNames(c *cobra.Command, a *conclavev1.App) []*conclavev1.AppFinding {
-	secret := strings.TrimPrefix(a.Directory, a.Mount) + "/config"
-	fields := new(structpb.Struct)
-	cli.InterceptWarning(c, "which are references") // the app resolves them
-	key := "subkeys"
-	err := cli.Call(c, "read", a.Mount+"/subkeys"+secret, &conclavev1.SubkeysRequest{Depth: 1}, fields)
-	if errors.Is(err, client.ErrDenied) {
-		key = "data"
-		err = cli.Call(c, "read", a.Mount+"/data"+secret, new(conclavev1.GetRequest), fields)
-	}
-	switch {
-	case errors.Is(err, client.ErrNotFound): // the directory's check reports it
-		return nil
-	case err != nil:
-		return []*conclavev1.AppFinding{{Check: "variables", Status: "warning", Detail: "not checked: " + err.Error()}}
-	}
-	names := slices.Sorted(maps.Keys(fields.Fields[key].GetStructValue().GetFields()))
-	if err := dotenv.CheckNames(names); err != nil {
-		return []*conclavev1.AppFinding{{Check: "variables", Status: "failed", Detail: "`conclave run` would not start: " + err.Error()}}
-	}
-	return []*conclavev1.AppFinding{{Check: "variables", Status: "warning", Detail: "not checked: resolving references requires version 0.5.0 on the server"}}
 }
 
 // isOfAnotherCluster is true for an enrollment token that a context got after it followed a

@@ -113,7 +113,7 @@ func (x *creation) run(c *cobra.Command, name string) error {
 
 func (x *creation) createService(c *cobra.Command, name string) error {
 	if !isSegment(x.owner) || !isSegment(name) {
-		return cli.Usagef("specify the service as TEAM/NAME, or add --owner")
+		return cli.Usagef("specify the service as TEAM/NAME")
 	}
 	service, in := x.owner+"/"+name, &conclavev1.CreateServiceRequest{Environments: x.environments, Mount: x.in.Mount, DryRun: x.dryRun, Turns: x.in.Turns}
 	r, err := cli.CallRoute(c, "write", "sys/services/"+service, in, new(conclavev1.CreateServiceResponse))

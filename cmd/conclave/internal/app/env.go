@@ -14,21 +14,10 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/project"
 )
 
-// EnvCommands returns "env token" and "env check". They are those of "app", with the selector of
-// "env".
+// EnvCommands returns "env token" and "env check".
 func EnvCommands() []*cobra.Command {
-	create, runCreate := serviceTokenCreate()
-	create.Use, create.Example = "create --name LABEL", "  conclave env token create --env prod --name hosting"
 	check, runCheck := onIdentity(checkCommand())
-	check.Use, check.Short = "check", "Check that a program can start in an environment"
-	check.Example = "  conclave env check --env prod\n  conclave env check --env prod --require .env.example"
-	revoke := cli.WithYes(&cobra.Command{
-		Use: "revoke TOKEN", Short: "Revoke a service token", Long: serviceTokenRevoke().Long, Args: cli.Positional("TOKEN"),
-		Example: "  conclave env token revoke hosting --env prod",
-	})
-	runRevoke := func(c *cobra.Command, app string) error { return revokeToken(c, app, c.Flags().Arg(0)) }
-	tokens := cli.Group("token", tokenCommand().Short, withSelection(create, project.ToWrite, runCreate), allTokensCommand(), withSelection(revoke, project.ToWrite, runRevoke))
-	return []*cobra.Command{tokens, withSelection(check, project.ToRead, runCheck)}
+	return []*cobra.Command{tokenCommand(), withSelection(check, project.ToRead, runCheck)}
 }
 
 // withSelection is withApp for a command of "env".
@@ -83,7 +72,7 @@ func listAllTokens(c *cobra.Command, cluster *client.Client, _ []string) error {
 			cli.Warn(c, "the tokens of "+name+" are not listed: "+err.Error())
 			continue
 		} else if err != nil {
-			return blameOlderServer(c, err)
+			return err
 		}
 		if all[name], err = (protojson.MarshalOptions{UseProtoNames: true, EmitDefaultValues: true}).Marshal(r); err != nil {
 			return err

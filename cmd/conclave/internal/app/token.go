@@ -8,61 +8,43 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/project"
 )
 
 func tokenCommand() *cobra.Command {
-	return cli.Group("token", "Manage service tokens, with which servers and CI jobs read variables", withApp(serviceTokenCreate()), serviceTokenList(), serviceTokenRevoke())
+	return cli.Group("token", "Manage service tokens, with which servers and CI jobs read variables", serviceTokenCreate(), allTokensCommand(), serviceTokenRevoke())
 }
 
-func serviceTokenCreate() (*cobra.Command, func(c *cobra.Command, app string) error) {
+func serviceTokenCreate() *cobra.Command {
 	in := new(conclavev1.CreateServiceTokenRequest)
 	var ttl cli.Duration
 	c := &cobra.Command{
-		Use: "create NAME --name LABEL", Short: "Create a service token",
+		Use: "create --name LABEL", Short: "Create a service token",
 		Long: `Create a service token, which reads one environment of one service. It includes
 the cluster's addresses and CA, and is shown only once.
 
 Store it in the platform's variable CONCLAVE_SERVICE, and start the program with
 "conclave run -- COMMAND". If the platform issues OIDC tokens, you can do
 without a stored secret; see "conclave app identity add --help".`,
-		Example: "  conclave app token create web/orders --env prod --name hosting",
+		Example: "  conclave env token create --env prod --name hosting",
 	}
 	c.Flags().StringVar(&in.Name, "name", "", "`label` that says what the token is for")
 	c.Flags().Var(&ttl, "ttl", "how long the token is valid (default 90d, at most 366d)")
 	c.Flags().StringSliceVar(&in.Addresses, "addr", nil, "where the service reaches the cluster, as `host:port` (default: the cluster's address)")
-	return c, func(c *cobra.Command, app string) error {
+	return withSelection(c, project.ToWrite, func(c *cobra.Command, app string) error {
 		in.TtlSeconds = ttl.Seconds()
 		if in.Name == "" {
 			return cli.Usagef("say what the token is for with --name, such as --name hosting")
 		}
 		t, err := cli.CallRoute(c, "write", app+"/tokens", in, new(conclavev1.ServiceToken))
 		if err != nil {
-			return blameOlderServer(c, err)
+			return err
 		}
 		if err := cli.ShowMessage(c, t, cli.Line(t.GetService())); err != nil {
 			return err
 		}
 		c.PrintErrf("Set CONCLAVE_SERVICE to this token. It is shown only once, and expires at %s.\n", cli.FormatTime(t.Expires.AsTime()))
 		return nil
-	}
-}
-
-func blameOlderServer(c *cobra.Command, err error) error {
-	return cli.BlameServerBefore(c, err, "0.6.0-dev", "service tokens")
-}
-
-func serviceTokenList() *cobra.Command {
-	c := &cobra.Command{Use: "list NAME", Short: "List the service tokens of an app", Example: "  conclave app token list web/orders --env prod"}
-	return withApp(c, func(c *cobra.Command, app string) error {
-		r, err := cli.CallRoute(c, "read", app+"/tokens", new(conclavev1.AppRequest), new(conclavev1.ServiceTokens))
-		if err != nil {
-			return blameOlderServer(c, err)
-		}
-		table := cli.NewTable("NAME", "CREATED BY", "LAST USE", "RUNNING", "NOT RESPONDING", "EXPIRES", "ID")
-		for _, t := range r.Tokens {
-			table.Add(tokenRow(t)...)
-		}
-		return cli.ShowMessage(c, r, table.Or(cli.Advicef(c, "The environment has no valid service tokens. Create one with `%s`.", scopeOf(app).Command("env token create --name LABEL"))))
 	})
 }
 
@@ -83,25 +65,16 @@ func lastUse(t *conclavev1.ServiceToken) string {
 }
 
 func serviceTokenRevoke() *cobra.Command {
-	var s selector
 	c := cli.WithYes(&cobra.Command{
-		Use: "revoke NAME TOKEN", Short: "Revoke a service token", Args: cli.Positional("NAME", "TOKEN"),
+		Use: "revoke TOKEN", Short: "Revoke a service token", Args: cli.Positional("TOKEN"),
 		Long: `Revoke a service token by its label or ID.
 
 Programs that run with it keep their values, but get no changes, lose their
 short-lived credentials, and cannot start again. To replace a token, create the
 next one and deploy it first.`,
-		Example: "  conclave app token revoke web/orders hosting --env prod",
+		Example: "  conclave env token revoke hosting --env prod",
 	})
-	s.flags(c)
-	c.RunE = func(c *cobra.Command, args []string) error {
-		app, err := s.find(c, args[0])
-		if err != nil {
-			return err
-		}
-		return revokeToken(c, app, args[1])
-	}
-	return c
+	return withSelection(c, project.ToWrite, func(c *cobra.Command, app string) error { return revokeToken(c, app, c.Flags().Arg(0)) })
 }
 
 func revokeToken(c *cobra.Command, app, token string) error {
@@ -110,7 +83,7 @@ func revokeToken(c *cobra.Command, app, token string) error {
 	}
 	t, err := cli.CallRoute(c, "delete", app+"/tokens/"+token, &conclavev1.RemoveAppRequest{DryRun: true}, new(conclavev1.ServiceToken))
 	if err != nil {
-		return blameOlderServer(c, err)
+		return err
 	}
 	if err := cli.Confirm(c, "This revokes the token %s. Its last use: %s.%s", t.Name, lastUse(t), runningText(t)); err != nil {
 		return err

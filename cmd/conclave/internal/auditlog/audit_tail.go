@@ -54,6 +54,9 @@ not respond, the command says so, and shows its entries when it returns.`,
 }
 
 func tail(c *cobra.Command, cluster *client.Client, q client.AuditQuery) error {
+	if err := cli.RequireSupportedServer(c); err != nil {
+		return err
+	}
 	var warned []string
 	for started, pause := false, time.Duration(0); sleep.For(c.Context(), pause); {
 		found, err := cluster.SearchAudit(c.Context(), q)
@@ -65,8 +68,6 @@ func tail(c *cobra.Command, cluster *client.Client, q client.AuditQuery) error {
 			warnings = append(warnings, "the cluster is unavailable; its entries follow when it returns")
 		case err != nil:
 			return err
-		case found.NextFollow == "":
-			return errors.New("the server is older than this command; upgrade it")
 		default:
 			q.Follow = found.NextFollow
 		}

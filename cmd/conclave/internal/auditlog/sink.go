@@ -105,7 +105,7 @@ func filterText(s *sink.Settings) string {
 
 func warnUnreachable(c *cobra.Command, nodes []string) {
 	if len(nodes) > 0 {
-		cli.Warn(c, "not covered, because they are sealed, unreachable or run an older version: "+strings.Join(nodes, ", "))
+		cli.Warn(c, "not covered, because they are sealed or unreachable: "+strings.Join(nodes, ", "))
 	}
 }
 

@@ -35,7 +35,7 @@ that it can read or has read. Secret terms filter the secrets, not the callers.`
 // Command returns "conclave breakglass".
 func Command() *cobra.Command {
 	c := cli.Group("breakglass", "Run emergency revocations and drills",
-		breakGlassSetup(), breakGlassPlan(), breakGlassOrder(), breakGlassApprove(), breakGlassWithdraw(), breakGlassUndo(), breakGlassAccess(), breakGlassClaim(),
+		breakGlassSetup(), breakGlassPlan(), breakGlassOrder(), breakGlassWithdraw(), breakGlassUndo(), breakGlassAccess(), breakGlassClaim(),
 		breakGlassList(), breakGlassStatus(), breakGlassResume(), breakGlassAccept(), breakGlassTargets(), breakGlassTimeline(), breakGlassDrill(), breakGlassVerify())
 	c.Example = `  conclave breakglass setup --approvers alice,bob,carol --threshold 2
   conclave breakglass plan group=ci environment=prod

@@ -189,17 +189,14 @@ Actions:
 	return p.flags(c)
 }
 
-func breakGlassApprove() *cobra.Command {
-	return cli.WithYes(&cobra.Command{
-		Use: "approve ORDER|INCIDENT", Short: "Review and approve an order", Args: oneOrder,
-		Example: "  conclave breakglass approve INC-42",
-		RunE: withOrder(isPending, func(r responder, o *conclavev1.Order) error {
-			if err := r.confirm(o); err != nil {
-				return err
-			}
-			return r.sign(o)
-		}),
-	})
+// Approve reviews and signs the pending order with an ID, or that of an incident.
+func Approve(c *cobra.Command, name string) error {
+	return withOrder(isPending, func(r responder, o *conclavev1.Order) error {
+		if err := r.confirm(o); err != nil {
+			return err
+		}
+		return r.sign(o)
+	})(c, []string{name})
 }
 
 func breakGlassWithdraw() *cobra.Command {

@@ -22,7 +22,7 @@ func Text(v *conclavev1.VariableChanges) string {
 	line := func(format string, args ...any) {
 		text.WriteString(cli.Printable(fmt.Sprintf(format, args...)) + "\n")
 	}
-	if v.View == nil { // from a server before 0.5.0
+	if v.View == nil { // the request did not ask for one
 		line("%s", Summary(v))
 	}
 	width := 0

@@ -43,6 +43,35 @@ var CommandHints = map[string]string{
 	"conclave seal":                      "conclave operator seal",
 	"conclave token capabilities":        "conclave policy why read secret/data/PATH --accessor ACCESSOR",
 	"conclave unseal":                    "conclave operator unseal",
+
+	// These were removed in 0.8.0.
+	"conclave access exception approve":      "conclave approval approve EXCEPTION --kind access",
+	"conclave app check":                     "conclave env check --service TEAM/NAME --env ENV",
+	"conclave app token":                     "conclave env token",
+	"conclave breakglass approve":            "conclave approval approve ORDER --kind breakglass",
+	"conclave findings approve":              "conclave approval approve ID --kind finding",
+	"conclave lease revoke-force":            "conclave lease revoke --force PATH",
+	"conclave lease revoke-prefix":           "conclave lease revoke --prefix PATH",
+	"conclave operator dr consent cancel":    "conclave operator share cancel consent",
+	"conclave operator dr consent share":     "conclave operator share submit consent",
+	"conclave operator dr consent status":    "conclave operator share status consent",
+	"conclave operator dr promote cancel":    "conclave operator share cancel promote",
+	"conclave operator dr promote share":     "conclave operator share submit promote",
+	"conclave operator dr promote status":    "conclave operator share status promote",
+	"conclave operator generate-root cancel": "conclave operator share cancel generate-root",
+	"conclave operator generate-root share":  "conclave operator share submit generate-root",
+	"conclave operator generate-root status": "conclave operator share status generate-root",
+	"conclave operator join-rule cancel":     "conclave operator share cancel join-rule",
+	"conclave operator join-rule share":      "conclave operator share submit join-rule",
+	"conclave operator join-rule status":     "conclave operator share status join-rule",
+	"conclave operator rekey cancel":         "conclave operator share cancel rekey",
+	"conclave operator rekey share":          "conclave operator share submit rekey",
+	"conclave operator rekey status":         "conclave operator share status rekey",
+	"conclave operator seals cancel":         "conclave operator share cancel seals",
+	"conclave operator seals share":          "conclave operator share submit seals",
+	"conclave operator seals status":         "conclave operator share status seals",
+	"conclave rotation approve":              "conclave approval approve PATH --kind rotation",
+	"conclave sync status":                   "conclave sync show NAME",
 }
 
 // deniedHints are the alternatives to commands that no role of a team allows.
@@ -89,24 +118,49 @@ func noCommand(c *cobra.Command, words []string) error {
 	return Usagef("%s", problem)
 }
 
+// isGroup reports whether a command has subcommands, and takes no arguments of its own.
+func isGroup(c *cobra.Command) bool { return c.HasSubCommands() && c.Use == c.Name() }
+
 // flagError puts a wrong command before its flags, which nobody can know.
 func flagError(c *cobra.Command, err error) error {
-	if words := c.Flags().Args(); c.HasSubCommands() && len(words) > 0 {
+	if words := c.Flags().Args(); isGroup(c) && len(words) > 0 {
 		return noCommand(c, words)
 	}
 	return err
 }
 
-// otherFlags answer flags that people look for, by command or for all commands.
+// otherFlags answer flags that people look for, by command, by group or for all commands.
 var otherFlags = map[string]string{
-	"addr":                           "set the address with CONCLAVE_ADDR or --context",
-	"address":                        "set the address with CONCLAVE_ADDR or --context",
+	"conclave addr":                  "set the address with CONCLAVE_ADDR or --context",
+	"conclave address":               "set the address with CONCLAVE_ADDR or --context",
 	"conclave mount enable version":  "for an unversioned mount, use --type kv-v1",
 	"conclave server dev":            "for a dev server, run `conclave dev`",
 	"conclave token revoke accessor": "pass the accessor as an argument: conclave token revoke ACCESSOR",
 	"conclave token create path":     "tokens get their permissions from --policy; for temporary access to one path, use `conclave share create PATH --with NAME --ttl 1h`",
 	"conclave write f":               "-f is not needed: write accepts a request without data",
 	"conclave write force":           "-force is not needed: write accepts a request without data",
+
+	// These were removed in 0.8.0.
+	"conclave app owner":              "specify the app as TEAM/NAME",
+	"conclave app team":               "specify the app as TEAM/NAME",
+	"conclave audit save":             "name the output file with --out",
+	"conclave endpoint":               "specify the other server's address with --url",
+	"conclave import addr":            "specify the other server's address with --url",
+	"conclave import address":         "specify the other server's address with --url",
+	"conclave inventory file":         "name the output file with --out",
+	"conclave rotation file":          "name the output file with --out",
+	"conclave rotation policy delete": "use `conclave rotation policy delete NAME`",
+	"conclave share list":             "use `conclave share list`",
+	"conclave share revoke":           "use `conclave share delete PATH --with NAME`",
+}
+
+// otherFlag returns the hint of a command, or else of its nearest group that has one.
+func otherFlag(c *cobra.Command, name string) string {
+	hint := otherFlags[c.CommandPath()+" "+name]
+	if hint == "" && c.HasParent() {
+		return otherFlag(c.Parent(), name)
+	}
+	return hint
 }
 
 // flagHints names all flags in args that are written as for Vault, so that the next try succeeds.
@@ -125,10 +179,8 @@ func flagHints(c *cobra.Command, args []string) (hints []string) {
 		case known && written == "-"+name:
 			hints = append(hints, fmt.Sprintf("-%s needs two dashes: --%[1]s", name))
 		case known:
-		case otherFlags[c.CommandPath()+" "+name] != "":
-			hints = append(hints, otherFlags[c.CommandPath()+" "+name])
-		case otherFlags[name] != "":
-			hints = append(hints, otherFlags[name])
+		case otherFlag(c, name) != "":
+			hints = append(hints, otherFlag(c, name))
 		}
 	}
 	return hints

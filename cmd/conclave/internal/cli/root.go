@@ -32,7 +32,8 @@ func Run(root *cobra.Command, args []string) int {
 		report(command, explainServiceToken(failed.error))
 		return ExitFailed
 	}
-	if hints := flagHints(command, args); len(hints) > 0 && !command.HasSubCommands() && (!errors.As(err, new(usageError)) || checkFormat(command) != nil) {
+	aboutFlags := !errors.As(err, new(usageError)) || checkFormat(command) != nil
+	if hints := flagHints(command, args); len(hints) > 0 && !isGroup(command) && aboutFlags {
 		err = errors.New(strings.Join(hints, "\n")) // -orphan is parsed as -o rphan
 	}
 	fmt.Fprintf(os.Stderr, "%s %v\nSee `%s --help`.\n", red.on(os.Stderr, "conclave:"), Addressed(command, err.Error()), command.CommandPath())
@@ -139,7 +140,7 @@ func markFailures(c *cobra.Command) {
 			if hint := deniedHint(c, err); hint != "" {
 				err = fmt.Errorf("%w\n%s", err, hint)
 			}
-			return failure{explainOlderServer(c, err)}
+			return failure{BlameOlderServer(c, err)}
 		}
 	}
 	for _, sub := range c.Commands() {

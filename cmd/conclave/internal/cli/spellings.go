@@ -73,18 +73,9 @@ var Aliases = map[string][]string{
 
 // Hidden maps the commands that the help omits to those that it teaches instead.
 var Hidden = map[string]string{
-	"access exception approve": "approval approve --kind access",
-	"app check":                "env check",
-	"app token":                "env token",
-	"breakglass approve":       "approval approve --kind breakglass",
-	"findings approve":         "approval approve --kind finding",
-	"import env":               "env import",
-	"kubernetes":               "", // only the Helm chart runs it
-	"lease revoke-force":       "lease revoke --force",
-	"lease revoke-prefix":      "lease revoke --prefix",
-	"rotation approve":         "approval approve --kind rotation",
-	"secrets":                  "mount",
-	"sync status":              "sync show",
+	"import env": "env import",
+	"kubernetes": "", // only the Helm chart runs it
+	"secrets":    "mount",
 }
 
 // FlagAlias is another name of a flag. It never takes precedence over a flag of that name.
@@ -92,7 +83,7 @@ type FlagAlias struct {
 	Flag    string
 	Aliases []string
 	// In limits the aliases to these commands and their subcommands. Elsewhere they could be
-	// misread: --file can also be an input, and --addr the cluster's address.
+	// misread: --config can also be a file.
 	In []string
 }
 
@@ -103,15 +94,11 @@ var FlagAliases = []FlagAlias{
 	{"env", []string{"environment"}, nil},
 	{"env", []string{"config"}, []string{"env", "run"}},
 	{"out", []string{"output-file"}, nil},
-	{"out", []string{"file"}, []string{"inventory", "rotation"}},
-	{"out", []string{"save"}, []string{"audit"}},
 	{"output", []string{"format"}, nil},
 	{"owner", []string{"team"}, nil},
 	{"service", []string{"app", "project"}, nil},
 	{"show", []string{"reveal", "values", "show-values"}, nil},
 	{"ttl", []string{"for"}, nil},
-	{"url", []string{"endpoint"}, nil},
-	{"url", []string{"addr", "address"}, []string{"import"}},
 	{"versions", []string{"version"}, nil},
 }
 

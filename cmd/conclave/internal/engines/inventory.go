@@ -104,20 +104,9 @@ func inventoryTable(all *conclavev1.Inventory) cli.Table {
 	return t
 }
 
-// fieldNames is a repeatable flag that keeps its released type.
-type fieldNames []string
-
-func (f *fieldNames) Type() string   { return "string" }
-func (f *fieldNames) String() string { return strings.Join(*f, ",") }
-
-func (f *fieldNames) Set(name string) error {
-	*f = append(*f, name)
-	return nil
-}
-
 func inventoryDismiss() *cobra.Command {
 	var reason string
-	var fields fieldNames
+	var fields []string
 	c := &cobra.Command{
 		Use: "dismiss PATH", Short: "Remove the compromised mark of a credential", Args: cli.Positional("PATH"),
 		Long: `Remove the compromised mark of a credential whose value has not changed, such as
@@ -136,14 +125,8 @@ field that is not a credential.`,
 				return err
 			}
 			if c.Flags().Changed("field") {
-				field := fields.String()
-				if len(fields) == 1 { // servers up to 0.4.0 accept only this request
-					err = cluster.DismissField(c.Context(), cli.TrimSlash(args[0]), field, reason)
-				} else {
-					in := &conclavev1.DismissRequest{Reason: reason, Fields: fields}
-					err = cli.Call(c, "write", "sys/inventory/dismiss/"+cli.TrimSlash(args[0]), in, new(conclavev1.RotationEmpty))
-				}
-				if err != nil {
+				field, in := strings.Join(fields, ","), &conclavev1.DismissRequest{Reason: reason, Fields: fields}
+				if err := cli.Call(c, "write", "sys/inventory/dismiss/"+cli.TrimSlash(args[0]), in, nil); err != nil {
 					return err
 				}
 				return cli.Show(c, map[string]string{"dismissed": args[0], "field": field}, cli.Linef(
@@ -157,6 +140,6 @@ field that is not a credential.`,
 		},
 	}
 	c.Flags().StringVar(&reason, "reason", "", "why the value is no longer a risk")
-	c.Flags().Var(&fields, "field", "dismiss only the value of the field with this `name` (repeatable)")
+	c.Flags().StringArrayVar(&fields, "field", nil, "dismiss only the value of the field with this `name` (repeatable)")
 	return c
 }

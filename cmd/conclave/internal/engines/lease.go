@@ -18,9 +18,7 @@ import (
 
 // LeaseCommand returns "conclave lease".
 func LeaseCommand() *cobra.Command {
-	c := cli.Group("lease", "List, renew and revoke leases", leaseList(), leaseLookup(), leaseRenew(), leaseRevoke(),
-		leaseRevokeBelow("revoke-prefix", "Revoke all leases below a path", "The command waits until the credentials are gone. If some are not, it fails\nwith the cause, and the cluster keeps trying to revoke them."),
-		leaseRevokeBelow("revoke-force", "Remove all leases below a path without revoking them", "Use this command when a database is permanently gone. It lists the accounts\nthat remain there. For a whole mount, it also withdraws unfinished rotations."))
+	c := cli.Group("lease", "List, renew and revoke leases", leaseList(), leaseLookup(), leaseRenew(), leaseRevoke())
 	c.Long = `List, renew and revoke leases.
 
 Dynamic credentials, such as a database account, have a lease. The cluster
@@ -294,16 +292,6 @@ func revokeAll(c *cobra.Command, cluster *client.Client, ids []string) error {
 		return errors.Join(failures...)
 	}
 	return errors.Join(append(failures, cli.Show(c, map[string]any{"revoked": revoked}, cli.Linef("Revoked %s.", leaseCount(len(revoked)))))...)
-}
-
-func leaseRevokeBelow(name, short, long string) *cobra.Command {
-	return cli.WithYes(&cobra.Command{
-		Use: name + " PREFIX", Short: short, Long: short + ".\n\n" + long, Args: cli.Positional("PREFIX"),
-		Example: "  conclave lease " + name + " database/creds/readonly",
-		RunE: cli.WithClient(func(c *cobra.Command, cluster *client.Client, args []string) error {
-			return revokeBelow(c, cluster, cli.TrimSlash(args[0]), name == "revoke-force")
-		}),
-	})
 }
 
 type remaining struct {

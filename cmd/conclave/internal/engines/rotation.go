@@ -17,7 +17,7 @@ import (
 func RotationCommand(more ...*cobra.Command) *cobra.Command {
 	c := cli.Group("rotation", "Manage secret rotation",
 		append(rotationReportCommands(), rotationPolicy(), rotationWhy(), rotationImpact(), rotationNow(), rotationFinish(), rotationCancel(), rotationPause("pause", true), rotationPause("resume", false),
-			rotationExcept(), rotationApprove())...)
+			rotationExcept())...)
 	c.AddCommand(more...)
 	c.Long = c.Short + `.
 
@@ -399,26 +399,21 @@ expires. The secret stays in the rotation report.`,
 	return c
 }
 
-func rotationApprove() *cobra.Command {
-	return cli.WithYes(&cobra.Command{
-		Use: "approve PATH", Short: "Approve another person's exception request", Args: cli.Positional("PATH"),
-		Example: "  conclave rotation approve secret/app/legacy",
-		RunE: func(c *cobra.Command, args []string) error {
-			var why struct{ State rotationState }
-			if err := cli.Call(c, "read", "sys/rotation/why/"+cli.TrimSlash(args[0]), nil, &why); err != nil {
-				return err
-			}
-			e := why.State.Exception
-			if e == nil {
-				return errors.New("no exception has been requested for this secret")
-			}
-			if err := cli.Confirm(c, "%s will not be rotated %s.", cli.Printable(args[0]), e); err != nil {
-				return err
-			}
-			if err := cli.Call(c, "write", "sys/rotation/approve/"+cli.TrimSlash(args[0]), map[string]any{"reason": e.Reason, "expires": e.Expires}, e); err != nil {
-				return err
-			}
-			return cli.Show(c, e, cli.Linef("Approved the exception %s.", e))
-		},
-	})
+// ApproveRotationException reviews and approves another person's request for an exception.
+func ApproveRotationException(c *cobra.Command, path string) error {
+	var why struct{ State rotationState }
+	if err := cli.Call(c, "read", "sys/rotation/why/"+cli.TrimSlash(path), nil, &why); err != nil {
+		return err
+	}
+	e := why.State.Exception
+	if e == nil {
+		return errors.New("no exception has been requested for this secret")
+	}
+	if err := cli.Confirm(c, "%s will not be rotated %s.", cli.Printable(path), e); err != nil {
+		return err
+	}
+	if err := cli.Call(c, "write", "sys/rotation/approve/"+cli.TrimSlash(path), map[string]any{"reason": e.Reason, "expires": e.Expires}, e); err != nil {
+		return err
+	}
+	return cli.Show(c, e, cli.Linef("Approved the exception %s.", e))
 }

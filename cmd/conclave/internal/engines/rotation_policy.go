@@ -15,7 +15,7 @@ import (
 const rotationPolicies = "sys/rotation/policies"
 
 func rotationPolicy() *cobra.Command {
-	var remove, dryRun bool
+	var dryRun bool
 	c := &cobra.Command{
 		Use: "policy create|list|show|delete [NAME [VALUE]...]", Short: "Create, list, show or delete rotation policies", Args: cli.Positional("[NAME]", "[VALUE]..."),
 		Long: `Create, list, show or delete rotation policies.
@@ -57,26 +57,21 @@ New values:
   conclave rotation policy create prod-keys path='secret/prod/*' class=api-key environment=prod max_age=30d rotator=webhook webhook=keys schedule='0 3 * * SAT'
   conclave rotation policy delete app`,
 		RunE: cli.WithClient(func(c *cobra.Command, cluster *client.Client, args []string) error {
-			if !remove {
-				verb, rest, err := cli.CutVerb(c, args, rotationPolicies, new(conclavev1.RotationPolicy))
-				if err != nil {
-					return err
-				}
-				if verb == "create" && len(rest) == 1 {
-					return cli.Usagef("specify the fields of the policy, such as max_age=90d")
-				}
-				args, remove = rest, verb == "delete"
+			verb, args, err := cli.CutVerb(c, args, rotationPolicies, new(conclavev1.RotationPolicy))
+			if err != nil {
+				return err
+			}
+			if verb == "create" && len(args) == 1 {
+				return cli.Usagef("specify the fields of the policy, such as max_age=90d")
 			}
 			if len(args) == 0 {
 				return listRotationPolicies(c, cluster)
 			}
 			path := rotationPolicies + "/" + cli.TrimSlash(args[0])
 			switch {
-			case dryRun && (remove || len(args) == 1):
+			case dryRun && len(args) == 1:
 				return cli.Usagef("--dry-run requires the fields of a policy")
-			case remove && len(args) > 1:
-				return cli.Usagef("--delete accepts only a policy name")
-			case remove:
+			case verb == "delete":
 				if err := cli.Confirm(c, "This deletes the rotation policy %s. Its secrets pass to any other policy that matches them, which rotates those that are due.", cli.Printable(args[0])); err != nil {
 					return err
 				}
@@ -98,8 +93,6 @@ New values:
 			return writeRotationPolicy(c, cluster, args[0], input, dryRun)
 		}),
 	}
-	c.Flags().BoolVar(&remove, "delete", false, "delete the policy")
-	cli.Must(c.Flags().MarkHidden("delete"))
 	c.Flags().BoolVar(&dryRun, "dry-run", false, "show what the policy would change, and do not save it")
 	return cli.WithYes(c)
 }
@@ -110,7 +103,7 @@ func writeRotationPolicy(c *cobra.Command, cluster *client.Client, name string, 
 	preview := new(conclavev1.RotationPreview)
 	err := cli.Request(c.Context(), cluster, "write", path+"/preview", input, preview)
 	switch previewed := previewText(preview); {
-	case err != nil && (dryRun || !errors.Is(err, client.ErrDenied) && !errors.Is(err, client.ErrNotFound) && !errors.Is(err, client.ErrUnimplemented)):
+	case err != nil && (dryRun || !errors.Is(err, client.ErrDenied)):
 		return err
 	case dryRun:
 		return cli.ShowMessage(c, preview, append(previewed, cli.Linef("The policy would apply to %s. Nothing was changed.", cli.Plural(preview.GetApplies().GetCount(), "secret"))))

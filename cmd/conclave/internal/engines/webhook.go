@@ -118,9 +118,6 @@ standard input, or @FILE. It cannot be read back.`,
 			if v.URL, err = webhookURL(c, args[1], v.Format); err != nil {
 				return err
 			}
-			if v.Format == "standard" {
-				v.Format = "" // older servers reject the field
-			}
 			warnOfUnknownEvents(c, v.Events)
 			if caFile != "" {
 				authorities, err := textfile.Read(caFile)

@@ -14,7 +14,6 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/changeview"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/internal/dotenv"
-	"github.com/conclave-secrets/conclave/internal/phrase"
 	"github.com/conclave-secrets/conclave/internal/reference"
 	"github.com/conclave-secrets/conclave/internal/turn"
 )
@@ -43,20 +42,13 @@ func (t *target) send(in *conclavev1.ChangeVariablesRequest, dry bool) (*conclav
 	return out, err
 }
 
-// plan does a dry run, with a view if a person will read it and the server has one.
+// plan does a dry run, with a view if a person will read it.
 func (t *target) plan(in *conclavev1.ChangeVariablesRequest) (*conclavev1.VariableChanges, error) {
 	yes, _ := t.c.Flags().GetBool("yes")
 	in.Describe = !yes || t.dryRun() || t.c.Flags().Changed("request-approval") // an approval covers one input
 	plan, err := t.send(in, true)
-	if in.Describe = false; isUnknownField(err) {
-		return t.send(in, true)
-	}
+	in.Describe = false
 	return plan, err
-}
-
-// isUnknownField reads the message, because released servers send no code.
-func isUnknownField(err error) bool {
-	return errors.Is(err, client.ErrInvalid) && phrase.UnknownField(err.Error())
 }
 
 // showsView is false if an additional dry run could need an approval of its own.
@@ -157,7 +149,7 @@ func (t *target) write(in *conclavev1.ChangeVariablesRequest) error {
 	var before *conclavev1.Rollout
 	if wait { // a server without rollouts must not get the change
 		var err error
-		if before, err = t.readRollout(); err != nil && !isOutage(err) {
+		if before, err = t.app().Rollout(t.c.Context()); err != nil && !isOutage(err) {
 			return err
 		}
 	}

@@ -19,11 +19,11 @@ import (
 // Command returns "conclave env".
 func Command(deployment ...*cobra.Command) *cobra.Command {
 	c := cli.Group("env", "Manage the variables of a service",
-		initCommand(), servicesCommand(), since050(inspectCommand()), diffCommand(), previewsCommand(),
+		initCommand(), servicesCommand(), inspectCommand(), diffCommand(), previewsCommand(),
 		project.AddPreviewFlag(listCommand()), project.AddPreviewFlag(getCommand()), project.AddPreviewFlag(exportCommand()),
 		waiting(writingPreviews(proposing(setCommand()))), waiting(writingPreviews(proposing(unsetCommand()))), waiting(writingPreviews(proposing(importCommand()))),
 		waiting(includeCommand()), waiting(proposing(promoteCommand())), findCommand(), historyCommand(), waiting(proposing(rollbackCommand())), rolloutCommand(),
-		since050(annotateCommand()), since050(leakedCommand()), since060(scheduleCommand()), since050(rotateCommand()))
+		annotateCommand(), leakedCommand(), onSupportedServer(scheduleCommand()), onSupportedServer(rotateCommand()))
 	c.AddCommand(deployment...)
 	c.Long = `Manage the variables of a service.
 
@@ -160,3 +160,15 @@ func ask(c *cobra.Command, question string) error {
 func join(names []string) string { return cli.Printable(strings.Join(names, ", ")) }
 
 func namesOf[V any](values map[string]V) []string { return slices.Sorted(maps.Keys(values)) }
+
+// onSupportedServer is for a command that would misread the rotations of an unsupported server.
+func onSupportedServer(c *cobra.Command) *cobra.Command {
+	run := c.RunE
+	c.RunE = func(c *cobra.Command, args []string) error {
+		if err := cli.RequireSupportedServer(c); err != nil {
+			return err
+		}
+		return run(c, args)
+	}
+	return c
+}

@@ -42,7 +42,7 @@ Shells and dotenv libraries quote differently. Use only --format shell with
 			*format = cmp.Or(*format, cli.Format(c))
 		}
 		encode := encoders[cmp.Or(*format, extensions[filepath.Ext(string(file))], "dotenv")]
-		if encode == nil || encoders[string(file)] != nil && file != "yaml" { // 0.4.0 accepted that name
+		if encode == nil || encoders[string(file)] != nil {
 			return cli.Usagef("choose the format with --format dotenv, shell, json or yaml; write a file with such a name as ./NAME")
 		}
 		t.announce()

@@ -2,7 +2,6 @@ package env
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"os"
 	"path"
@@ -13,7 +12,6 @@ import (
 	"golang.org/x/term"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
-	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/changeview"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/project"
@@ -30,9 +28,6 @@ func historyCommand() *cobra.Command {
 		name := strings.Join(args, "")
 		in := &conclavev1.VariableHistoryRequest{Variable: name, Describe: term.IsTerminal(int(os.Stdout.Fd())) && cli.Format(c) != "json" && cli.Format(c) != "yaml"}
 		history, err := cli.CallRoute(c, "read", path.Join("sys/variables", t.Service, t.Environment, "history"), in, new(conclavev1.VariableHistory))
-		if errors.Is(err, client.ErrInvalid) { // a server before 0.5.0 has only the changes of all variables
-			history, err = t.cluster.VariableHistory(c.Context(), t.Service, t.Environment)
-		}
 		if err != nil {
 			return err
 		}
@@ -81,12 +76,10 @@ func historyTable(versions []*conclavev1.VariableChanges, name string) cli.Table
 	only := func(names []string) []string {
 		return slices.DeleteFunc(slices.Clone(names), func(other string) bool { return name != "" && other != name })
 	}
-	// A server before 0.5.0 does not say where the values are.
-	located := slices.ContainsFunc(versions, func(v *conclavev1.VariableChanges) bool { return v.ValueVersion != nil })
 	table := cli.NewTable("VERSION", "CREATED", "CREATED BY", "CHANGES")
 	for _, v := range versions {
 		text := changeview.Summary(&conclavev1.VariableChanges{Added: only(v.Added), Changed: only(v.Changed), Removed: only(v.Removed)})
-		if located && v.ValueVersion == nil && !slices.Contains(v.Removed, name) {
+		if name != "" && v.ValueVersion == nil && !slices.Contains(v.Removed, name) {
 			text += valueGone
 		}
 		table.Add(cli.FormatNonZero(v.Version), cli.FormatTime(v.Created.AsTime()), v.CreatedBy, cmp.Or(join(v.Notes), text)+attribution(v))
@@ -112,7 +105,7 @@ With a name, only that variable gets its previous value, or its value in
 			if c.Flags().Changed("version") && *version == 0 {
 				return cli.Usagef("versions begin at 1; see `%s`", t.suggest().Command("env history"))
 			}
-			return t.restore(args[0], *version)
+			return t.confirmChange(&conclavev1.ChangeVariablesRequest{Restore: args[0], RestoreVersion: *version}, always)
 		}
 		if len(args) > 0 && (c.Flags().Changed("version") || c.Flags().Set("version", strings.TrimPrefix(args[0], "v")) != nil) {
 			return cli.Usagef("specify one version number from `%s`, or the name of a variable", t.suggest().Command("env history"))
@@ -125,12 +118,4 @@ With a name, only that variable gets its previous value, or its value in
 		}
 		return t.confirmChange(&conclavev1.ChangeVariablesRequest{Rollback: *version}, always)
 	})
-}
-
-func (t *target) restore(name string, version uint32) error {
-	err := t.confirmChange(&conclavev1.ChangeVariablesRequest{Restore: name, RestoreVersion: version}, always)
-	if isUnknownField(err) {
-		return fmt.Errorf("restoring one variable requires version 0.5.0 on the server: %w", err)
-	}
-	return err
 }

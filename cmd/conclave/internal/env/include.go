@@ -33,10 +33,6 @@ them, name all in the new order.`,
 		if *remove {
 			in = &conclavev1.ChangeVariablesRequest{Unset: sets}
 		}
-		err := t.confirmChange(in, always)
-		if isUnknownField(err) {
-			return cli.BlameServerBefore(c, err, "0.6.0-dev", "shared sets")
-		}
-		return err
+		return t.confirmChange(in, always)
 	})
 }

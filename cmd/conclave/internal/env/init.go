@@ -60,9 +60,6 @@ can include, and writes no file. See "conclave env include".`,
 // createSet binds no directory, because a set has no checkout.
 func (t *target) createSet(in *conclavev1.CreateServiceRequest) (*initResult, error) {
 	out, err := t.cluster.CreateService(t.c.Context(), "", t.Service, in)
-	if isUnknownField(err) {
-		err = cli.BlameServerBefore(t.c, err, "0.6.0-dev", "shared sets")
-	}
 	if err != nil {
 		return nil, err
 	}

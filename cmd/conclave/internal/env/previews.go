@@ -37,8 +37,7 @@ func (t *target) previewRoute() string { return t.route() + "/previews/" + t.Pre
 
 func (t *target) sendPreview(change *conclavev1.ChangeVariablesRequest, dry bool) (*conclavev1.PreviewChanges, error) {
 	in := &conclavev1.ChangePreviewRequest{Set: change.Set, Unset: change.Unset, TtlSeconds: uint64(previewTTL(t.c) / time.Second), DryRun: dry}
-	out, err := cli.CallRoute(t.c, "write", t.previewRoute(), in, new(conclavev1.PreviewChanges))
-	return out, project.PreviewError(err)
+	return cli.CallRoute(t.c, "write", t.previewRoute(), in, new(conclavev1.PreviewChanges))
 }
 
 func (t *target) changePreview(change *conclavev1.ChangeVariablesRequest) error {
@@ -76,7 +75,7 @@ seven days after the last write.`,
 				return err
 			}
 			if _, err := cli.CallRoute(c, "delete", t.previewRoute(), new(conclavev1.Nothing), new(conclavev1.Nothing)); err != nil {
-				return project.PreviewError(err)
+				return err
 			}
 			return cli.Show(c, map[string]string{"removed": t.Preview}, cli.Linef("Removed %s. Running programs keep their values.", t))
 		}
@@ -85,7 +84,7 @@ seven days after the last write.`,
 		}
 		out, err := t.cluster.Previews(c.Context(), t.Service, t.Environment)
 		if err != nil {
-			return project.PreviewError(err)
+			return err
 		}
 		table := cli.NewTable("NAME", "EXPIRES", "CHANGED BY", "OVERRIDES")
 		for _, p := range out.Previews {

@@ -1,7 +1,6 @@
 package env
 
 import (
-	"errors"
 	"fmt"
 	"path"
 	"strings"
@@ -9,7 +8,6 @@ import (
 	"github.com/spf13/cobra"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
-	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/changeview"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 )
@@ -31,11 +29,7 @@ func (t *target) sendProposal(change *conclavev1.ChangeVariablesRequest, dry boo
 	change.DryRun = dry
 	change.Sensitivity, _ = t.c.Flags().GetString("sensitivity")
 	in := &conclavev1.ProposeVariablesRequest{Change: change, Reason: reason}
-	out, err := cli.CallRoute(t.c, "write", path.Join("sys/variables", t.Service, t.Environment, "proposals"), in, new(conclavev1.VariableProposal))
-	if errors.Is(err, client.ErrDenied) && strings.Contains(err.Error(), `/proposals"`) { // policies decide only on an unknown route
-		err = errors.New("proposals require version 0.5.0 on the server; nothing was changed")
-	}
-	return out, err
+	return cli.CallRoute(t.c, "write", path.Join("sys/variables", t.Service, t.Environment, "proposals"), in, new(conclavev1.VariableProposal))
 }
 
 func (t *target) propose(change *conclavev1.ChangeVariablesRequest) error {

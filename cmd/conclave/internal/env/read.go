@@ -105,7 +105,7 @@ func (t *target) assessed() *conclavev1.ServiceEnvironment {
 	}
 	e, err := cli.CallRoute(t.c, "read", t.route(), new(conclavev1.Nothing), new(conclavev1.ServiceEnvironment))
 	if err != nil {
-		cli.Warn(t.c, "kind, age and status are not shown (they require version 0.5.0 on the server): "+err.Error())
+		cli.Warn(t.c, "kind, age and status are not shown: "+err.Error())
 		return t.stored
 	}
 	t.warnOfRollout(e.Rollout)

@@ -45,9 +45,9 @@ func (t *target) setDelivered(args []string, ref bool) (err error) {
 	}
 	return t.confirmChange(in, func(_ *target, plan *conclavev1.VariableChanges) confirmation {
 		if from != "" {
-			cli.Warn(t.c, "only Conclave 0.5.0 or later delivers variables from roles; Vault clients do not get them")
+			cli.Warn(t.c, "Vault clients do not get variables from roles")
 		} else if file {
-			cli.Warn(t.c, "files require `conclave run` or the agent of 0.5.0 or later; the Kubernetes sync controller rejects them, and Vault clients get the contents")
+			cli.Warn(t.c, "files require `conclave run` or the agent; the Kubernetes sync controller rejects them, and Vault clients get the contents")
 		}
 		needed := confirmation{required: len(plan.Roles) > 0}
 		if plan.View.GetRunning() > 0 {

@@ -48,7 +48,7 @@ was not the cause, use --retry.`,
 	c.MarkFlagsMutuallyExclusive("retry", "now")
 	return onEachTarget(waiting(cli.WithYes(c)), project.ToRead, func(t *target, _ []string) error {
 		t.announce()
-		r, err := t.readRollout()
+		r, err := t.app().Rollout(t.c.Context())
 		switch {
 		case err != nil:
 		case *retry:
@@ -74,14 +74,6 @@ was not the cause, use --retry.`,
 
 func (t *target) app() *client.App { return t.cluster.App(t.Service + "/" + t.Environment) }
 
-func (t *target) readRollout() (*conclavev1.Rollout, error) {
-	r, err := t.app().Rollout(t.c.Context())
-	if errors.Is(err, client.ErrDenied) || errors.Is(err, client.ErrNotFound) {
-		err = cli.BlameServerBefore(t.c, err, "0.6.0-dev", "rollouts")
-	}
-	return r, err
-}
-
 func isOutage(err error) bool {
 	return errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrSealed) || errors.Is(err, client.ErrUnknown)
 }
@@ -94,7 +86,7 @@ func (t *target) awaitRollout(ignoresStop bool) (*conclavev1.Rollout, error) {
 	lastNews := time.Now()
 	for shown := ""; ; {
 		began := time.Now()
-		r, err := t.readRollout()
+		r, err := t.app().Rollout(t.c.Context())
 		if err != nil && !isOutage(err) {
 			return nil, err
 		}

@@ -65,7 +65,7 @@ With --file, programs get the path of a file in memory that has the value.
 			return fmt.Errorf("%s is a shared set, and overrides belong to a service; run `%s` for each service that you run", t.Service, advice.For("SERVICE", t.Environment, "").Command("env set --local NAME"))
 		}
 		if c.Flags().Changed("from") || c.Flags().Changed("file") {
-			return blameServerBefore050(c, t.setDelivered(args, *ref), "--file and --from")
+			return t.setDelivered(args, *ref)
 		}
 		values, err := t.readValues(args)
 		if err != nil {
@@ -157,7 +157,7 @@ func (t *target) warnOfReaders(plan *conclavev1.VariableChanges) confirmation {
 	if plan.Version == 0 {
 		return confirmation{}
 	}
-	const limit = "Vault clients, the AWS API, `kv get` and Conclave before 0.4.0 get only literal variables"
+	const limit = "Vault clients, the AWS API and `kv get` get only literal variables"
 	all, err := t.cluster.KV(t.stored.Mount).Readers(t.c.Context(), t.stored.Path)
 	if err != nil {
 		cli.Warn(t.c, limit+"; the recent readers could not be listed")

@@ -17,7 +17,7 @@ import (
 
 // Command returns "conclave findings".
 func Command() *cobra.Command {
-	c := cli.Group("findings", "Track the plaintext secrets that scans found", listCommand(), showCommand(), closeCommand(), reopenCommand(), acceptCommand(), approveCommand(), sourceCommand())
+	c := cli.Group("findings", "Track the plaintext secrets that scans found", listCommand(), showCommand(), closeCommand(), reopenCommand(), acceptCommand(), sourceCommand())
 	c.Long = `Track the plaintext secrets that scans found.
 
 "conclave scan --report SOURCE" files findings under a registered source. The
@@ -120,27 +120,27 @@ expires. It does not cover a finding that becomes live later.`,
 	return c
 }
 
-func approveCommand() *cobra.Command {
-	return cli.WithYes(&cobra.Command{
-		Use: "approve ID", Short: "Approve another person's request to accept a finding", Args: cli.Positional("ID"),
-		Example: "  conclave findings approve 3f0c9a51b7d24e6688aa0b1c",
-		RunE: run(func(c *cobra.Command, findings client.Findings, args []string) error {
-			f, err := findings.Get(c.Context(), args[0])
-			if err != nil {
-				return err
-			}
-			a := f.Acceptance
-			if a == nil {
-				return errors.New("nobody has requested to accept this finding, or you lack sudo on sys/findings")
-			}
-			if err := cli.Confirm(c, "%s requests to accept the %s finding in %s until %s: %s",
-				cli.Printable(a.RequestedBy), f.State, placeOf(f), timeOf(a.Expires), cli.Printable(a.Reason)); err != nil {
-				return err
-			}
-			if a, err = findings.Approve(c.Context(), f.Id, &conclavev1.FindingAcceptance{Reason: a.Reason, Expires: a.Expires}); err != nil {
-				return err
-			}
-			return cli.ShowMessage(c, a, cli.Linef("The finding %s is accepted until %s.", f.Id, timeOf(a.Expires)))
-		}),
-	})
+// Approve reviews and approves another person's request to accept a finding.
+func Approve(c *cobra.Command, id string) error {
+	cluster, err := cli.Connect(c)
+	if err != nil {
+		return err
+	}
+	findings := cluster.Findings()
+	f, err := findings.Get(c.Context(), id)
+	if err != nil {
+		return err
+	}
+	a := f.Acceptance
+	if a == nil {
+		return errors.New("nobody has requested to accept this finding, or you lack sudo on sys/findings")
+	}
+	if err := cli.Confirm(c, "%s requests to accept the %s finding in %s until %s: %s",
+		cli.Printable(a.RequestedBy), f.State, placeOf(f), timeOf(a.Expires), cli.Printable(a.Reason)); err != nil {
+		return err
+	}
+	if a, err = findings.Approve(c.Context(), f.Id, &conclavev1.FindingAcceptance{Reason: a.Reason, Expires: a.Expires}); err != nil {
+		return err
+	}
+	return cli.ShowMessage(c, a, cli.Linef("The finding %s is accepted until %s.", f.Id, timeOf(a.Expires)))
 }

@@ -44,7 +44,7 @@ their policies, or run "conclave access exception request".`,
 }
 
 func exceptionCommand() *cobra.Command {
-	return cli.Group("exception", "Accept that an identity reaches across environments", requestException(), approveException(), deleteException())
+	return cli.Group("exception", "Accept that an identity reaches across environments", requestException(), deleteException())
 }
 
 func requestException() *cobra.Command {
@@ -88,25 +88,25 @@ func findException(c *cobra.Command, api client.Access, name string, onlyPending
 	return found[0], nil
 }
 
-func approveException() *cobra.Command {
-	return cli.WithYes(&cobra.Command{
-		Use: "approve EXCEPTION", Short: "Approve an exception, by its ID or identity", Args: cli.Positional("EXCEPTION"),
-		Example: "  conclave access exception approve group:sre",
-		RunE: run(func(c *cobra.Command, api client.Access, args []string) error {
-			e, err := findException(c, api, args[0], true)
-			if err != nil {
-				return err
-			}
-			terms := cli.Printable(fmt.Sprintf("%s reaches %s until %s", e.Identity, commas(e.Environments), timeOf(e.Expires)))
-			if err := cli.Confirm(c, "This accepts that %s. The reason of %q is %q.", terms, e.RequestedBy, e.Reason); err != nil {
-				return err
-			}
-			if e, err = api.ApproveException(c.Context(), e.Id); err != nil {
-				return err
-			}
-			return cli.ShowMessage(c, e, cli.Linef("Approved that %s.", terms))
-		}),
-	})
+// ApproveException reviews and approves the access exception with an ID, or that of an identity.
+func ApproveException(c *cobra.Command, name string) error {
+	cluster, err := cli.Connect(c)
+	if err != nil {
+		return err
+	}
+	api := cluster.Access()
+	e, err := findException(c, api, name, true)
+	if err != nil {
+		return err
+	}
+	terms := cli.Printable(fmt.Sprintf("%s reaches %s until %s", e.Identity, commas(e.Environments), timeOf(e.Expires)))
+	if err := cli.Confirm(c, "This accepts that %s. The reason of %q is %q.", terms, e.RequestedBy, e.Reason); err != nil {
+		return err
+	}
+	if e, err = api.ApproveException(c.Context(), e.Id); err != nil {
+		return err
+	}
+	return cli.ShowMessage(c, e, cli.Linef("Approved that %s.", terms))
 }
 
 func deleteException() *cobra.Command {

@@ -184,18 +184,23 @@ func signOff() *cobra.Command {
 	return cli.WithYes(&cobra.Command{
 		Use: "sign-off REVIEW", Short: "Complete a review and apply its removals", Args: cli.Positional("REVIEW"),
 		Example: "  conclave access review sign-off payments",
-		RunE: onReview(func(c *cobra.Command, api client.Access, r *conclavev1.AccessReview, _ []string) error {
-			err := cli.Confirm(c, "%sThis completes the review (%s). A removal also ends the grant's access to other owners' secrets.", removals(r), tally(r))
-			if err != nil {
-				return err
-			}
-			if r, err = api.SignOff(c.Context(), r); err != nil {
-				return err
-			}
-			done := cli.Linef("Signed off the review of %s and removed %s.", cli.Printable(r.Owner), cli.Plural(r.Removed, "grant"))
-			return cli.ShowMessage(c, r, cli.Sections{done, notCovered(r.NotCovered)})
-		}),
+		RunE:    func(c *cobra.Command, args []string) error { return SignOff(c, args[0]) },
 	})
+}
+
+// SignOff completes the access review with an ID, or that of an owner.
+func SignOff(c *cobra.Command, name string) error {
+	return onReview(func(c *cobra.Command, api client.Access, r *conclavev1.AccessReview, _ []string) error {
+		err := cli.Confirm(c, "%sThis completes the review (%s). A removal also ends the grant's access to other owners' secrets.", removals(r), tally(r))
+		if err != nil {
+			return err
+		}
+		if r, err = api.SignOff(c.Context(), r); err != nil {
+			return err
+		}
+		done := cli.Linef("Signed off the review of %s and removed %s.", cli.Printable(r.Owner), cli.Plural(r.Removed, "grant"))
+		return cli.ShowMessage(c, r, cli.Sections{done, notCovered(r.NotCovered)})
+	})(c, []string{name})
 }
 
 func cancelReview() *cobra.Command {

@@ -56,8 +56,6 @@ an app, the secret gets the owner and environment labels of that app.`,
 	return m.c
 }
 
-var errOlderNodes = errors.New("some nodes run a version before 0.4.0; upgrade them, or name each secret")
-
 func (m *mover) secret(args []string) error {
 	c := m.c
 	source, from, err := secretAt(c, args[0])
@@ -88,9 +86,6 @@ func (m *mover) secret(args []string) error {
 		}
 	}
 	version, err := m.onServer(args[0], args[1], source.Unversioned())
-	if errors.Is(err, errOlderNodes) {
-		return copyInClient(c, args, m.history, m.moves)
-	}
 	if err != nil {
 		return err
 	}
@@ -128,15 +123,9 @@ func (m *mover) onServer(from, to string, unversioned bool) (client.Version, err
 	}
 	namespace := m.namespaceOfMount(cluster)
 	moved, err := cluster.MoveSecret(m.c.Context(), namespace, m.request(namespace, from, to))
-	probe := func(in *conclavev1.MoveSecretRequest) error {
-		_, err := cluster.MoveSecret(m.c.Context(), "", in)
-		return err
-	}
 	switch {
-	case lacksRoute(err, probe):
-		return moved.Version, errOlderNodes
 	case errors.Is(err, client.ErrAlreadyExists):
-		err = errors.New(client.FromError(err).Message) // with the exit code of earlier releases
+		err = errors.New(client.FromError(err).Message)
 		if !m.moves {
 			err = fmt.Errorf("%w. To merge all fields into a current value, run `conclave kv get FROM --raw | conclave kv patch TO -`", err)
 		}
@@ -159,15 +148,6 @@ func (m *mover) onServer(from, to string, unversioned bool) (client.Version, err
 		cli.Warn(m.c, cli.Printable(note))
 	}
 	return moved.Version, nil
-}
-
-// lacksRoute reports whether an error means that the cluster lacks a route. An older node
-// denies the unknown path to most callers, and then also denies an empty request.
-func lacksRoute(err error, send func(*conclavev1.MoveSecretRequest) error) bool {
-	if errors.Is(err, client.ErrDenied) && client.FromError(err).Code == "" {
-		return errors.Is(send(new(conclavev1.MoveSecretRequest)), client.ErrDenied)
-	}
-	return errors.Is(err, client.ErrNoRoute) || errors.Is(err, client.ErrUnimplemented)
 }
 
 // directory continues after a failure. A moved secret is deleted at its source, so a second run
@@ -217,7 +197,7 @@ func (m *mover) directory(from, to string) error {
 		switch version, err := m.onServer(from+"/"+name, to+"/"+name, source.Unversioned()); {
 		case err == nil:
 			result.Written = append(result.Written, written{to + "/" + name, version})
-		case errors.Is(err, errOlderNodes), errors.Is(err, client.ErrUnavailable), m.c.Context().Err() != nil:
+		case errors.Is(err, client.ErrUnavailable), m.c.Context().Err() != nil:
 			return fmt.Errorf("stopped after %d of %d secrets: %w", len(result.Written), len(names), err)
 		default:
 			if result.Failed++; first != nil {
@@ -244,15 +224,8 @@ func (m *mover) checkSources(from, to string, names []string) error {
 		return err
 	}
 	namespace := m.namespaceOfMount(cluster)
-	check := func(in *conclavev1.MoveSecretRequest) error {
-		return cli.Call(m.c, "write", namespace+"sys/move/check", in, new(conclavev1.Nothing))
-	}
 	for _, name := range names {
-		switch err := check(m.request(namespace, from+"/"+name, to+"/"+name)); {
-		case lacksRoute(err, check):
-			cli.Warn(m.c, "the server is too old to check the secrets first, so the move can stop halfway")
-			return nil
-		case err != nil:
+		if err := cli.Call(m.c, "write", namespace+"sys/move/check", m.request(namespace, from+"/"+name, to+"/"+name), nil); err != nil {
 			return fmt.Errorf("nothing was moved, because %s cannot move: %w", cli.Printable(from+"/"+name), err)
 		}
 	}

@@ -11,7 +11,6 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
-	"github.com/conclave-secrets/conclave/internal/phrase"
 )
 
 // labelSecret updates the metadata of one secret. As in Vault, that creates a missing secret.
@@ -39,12 +38,8 @@ func labelSecret(c *cobra.Command, name string, fields []client.SetMetadata) err
 	return cli.Show(c, map[string]string{"path": name}, text)
 }
 
-// withLabelFlags adds the flags to the error of a mount that requires labels, and explains the
-// error of a server that lacks a class.
+// withLabelFlags adds the flags to the error of a mount that requires labels.
 func withLabelFlags(err error) error {
-	if phrase.LacksClass(err.Error(), string(client.Variables)) {
-		return fmt.Errorf("%w. The class variables needs version 0.4.0: finish the upgrade of all nodes, or use a mount that requires no class", err)
-	}
 	missing := client.MissingLabels(err)
 	if missing == nil {
 		return err

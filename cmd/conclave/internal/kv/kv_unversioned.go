@@ -2,7 +2,6 @@ package kv
 
 import (
 	"errors"
-	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -38,45 +37,6 @@ func unchanged(c *cobra.Command, kv *client.KV, old *client.Secret) error {
 	now, err := kv.Get(c.Context(), old.Path)
 	if err == nil && string(now.Bytes()) != string(old.Bytes()) {
 		err = errors.New("the secret was modified concurrently")
-	}
-	return err
-}
-
-// copyUnversioned copies a secret that has no versions, to a mount of either kind.
-func copyUnversioned(c *cobra.Command, from, to *chosen, moves bool) error {
-	s, err := from.kv.Get(c.Context(), from.path)
-	if err != nil {
-		return err
-	}
-	version, err := to.kv.Put(c.Context(), to.path, s.Value(), client.CheckAndSet(0))
-	switch {
-	case errors.Is(err, client.ErrUnversioned):
-		err = createUnversioned(c, to, s.Value())
-	case errors.Is(err, client.ErrCheckAndSet):
-		err = errTaken
-	}
-	if errors.Is(err, client.ErrLabelsMissing) {
-		return fmt.Errorf("%w; the source has no labels, so set them on the destination with `conclave kv metadata put %s`, and retry", err, cli.Printable(to.name))
-	}
-	if err == nil && moves {
-		if err = unchanged(c, from.kv, s); err == nil {
-			err = from.kv.Purge(c.Context(), from.path)
-		}
-		if err != nil {
-			return fmt.Errorf("the secret was copied, but %s was not deleted: %w", cli.Printable(from.name), err)
-		}
-	}
-	return showVersion(c, to.name, version, err)
-}
-
-// createUnversioned writes a secret where there is none.
-func createUnversioned(c *cobra.Command, to *chosen, value client.Value) error {
-	_, err := to.kv.Get(c.Context(), to.path)
-	switch {
-	case err == nil:
-		return errors.New("a secret already exists at the destination; remove it with `conclave kv delete`")
-	case errors.Is(err, client.ErrNotFound):
-		_, err = to.kv.Put(c.Context(), to.path, value)
 	}
 	return err
 }

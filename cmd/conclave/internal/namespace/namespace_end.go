@@ -13,7 +13,8 @@ import (
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
-// forced is the input of a call that ends a namespace. Nodes of earlier versions take none.
+// forced is the input of a call that ends a namespace. It is empty without --force, because a
+// policy may deny that parameter.
 func forced(force bool) any {
 	if !force {
 		return nil

@@ -76,8 +76,8 @@ func claimDevContext(c *cobra.Command, cluster string) (name string, forget func
 		if err != nil {
 			return "", nil, fmt.Errorf("cannot save the context %s: %w", name, err)
 		}
-		// Older releases hold no lock. A context of this cluster is one that it left behind when it
-		// was killed.
+		// A login can save a context of this name without the lock. A context of this cluster is
+		// one that it left behind when it was killed.
 		if config, _ := client.ReadContext(name); config.Cluster != cluster && devRuns(c, name) {
 			_ = lock.Close()
 			continue

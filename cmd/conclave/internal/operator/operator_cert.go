@@ -120,6 +120,9 @@ func (i *issue) run(c *cobra.Command, name string) error {
 	if err != nil {
 		return err
 	}
+	if err := cli.RequireSupportedServer(c); err != nil {
+		return err
+	}
 	if err := i.check(c, cluster); err != nil {
 		return err
 	}
@@ -139,9 +142,6 @@ func (i *issue) run(c *cobra.Command, name string) error {
 		return errors.Join(err, files.Discard())
 	}
 	v.Serial, v.Expires = r.GetSerial(), r.GetExpires().AsTime()
-	if err := i.checkBound(c, cluster, v.Serial); err != nil {
-		return errors.Join(err, files.Discard())
-	}
 	if err := files.Replace(text.Expose(), ca.EncodeCertificates(r.GetCertificate()), ca.EncodeCertificates(r.GetCa())); err != nil {
 		return fmt.Errorf("the certificate was issued but could not be saved; run `conclave operator cert revoke %s` (%w)", v.Serial, err)
 	}
@@ -152,18 +152,6 @@ func (i *issue) run(c *cobra.Command, name string) error {
 			addresses, absolute(v.CA), absolute(v.Certificate), absolute(v.Key)),
 		cli.Linef("Or run `conclave login --addr %s --ca %s --cert %s --key %s`.", addresses, v.CA, v.Certificate, v.Key),
 	})
-}
-
-// checkBound detects a server of an earlier release, which ignores the entity.
-func (i *issue) checkBound(c *cobra.Command, cluster *client.Client, serial string) error {
-	if i.entity == "" {
-		return nil
-	}
-	all, _ := listCertificates(c, cluster) // an issuer need not have the permission to list
-	if slices.ContainsFunc(all, func(v certificateView) bool { return v.Serial == serial && v.EntityID == "" }) {
-		return errors.New("the server does not support --entity, so the new key was discarded; upgrade all nodes")
-	}
-	return nil
 }
 
 // spareOther asks before somebody else takes the place of a key, which exists nowhere else. A new

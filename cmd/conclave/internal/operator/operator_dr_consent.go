@@ -12,7 +12,7 @@ const consentPath = "sys/dr/consent/attempt"
 
 func drConsentCommand() *cobra.Command {
 	return cli.Group("consent", "Require the key holders' consent for pairing a follower",
-		consentEnable(), consentDisable(), consentStatus(), consentShare(), consentCancel())
+		consentEnable(), consentDisable())
 }
 
 func (v ceremonyView) consentFacts(c *cobra.Command) fmt.Stringer {
@@ -53,55 +53,31 @@ func consentDisable() *cobra.Command {
 	}
 }
 
-func consentStatus() *cobra.Command {
-	return &cobra.Command{
-		Use: "status", Short: "Show the pending consent request and its progress", Args: cli.Positional(),
-		Example: "  conclave operator share status consent",
-		RunE: func(c *cobra.Command, _ []string) error {
-			v, err := cli.CallRoute(c, "read", consentPath, nil, new(ceremonyView))
-			if err != nil {
-				return err
-			}
-			return cli.Show(c, v, v.consentFacts(c))
-		},
+func consentStatus(c *cobra.Command) error {
+	v, err := cli.CallRoute(c, "read", consentPath, nil, new(ceremonyView))
+	if err != nil {
+		return err
 	}
+	return cli.Show(c, v, v.consentFacts(c))
 }
 
-func consentCancel() *cobra.Command {
-	return &cobra.Command{
-		Use: "cancel", Short: "Cancel the consent request and revoke its pairing token", Args: cli.Positional(),
-		Example: "  conclave operator share cancel consent",
-		RunE: func(c *cobra.Command, _ []string) error {
-			v, err := cli.CallRoute(c, "delete", consentPath, nil, new(ceremonyView))
-			if err != nil {
-				return err
-			}
-			return cli.Show(c, v, v.consentFacts(c))
-		},
+func consentCancel(c *cobra.Command) error {
+	v, err := cli.CallRoute(c, "delete", consentPath, nil, new(ceremonyView))
+	if err != nil {
+		return err
 	}
+	return cli.Show(c, v, v.consentFacts(c))
 }
 
-func consentShare() *cobra.Command {
+func consentShare(c *cobra.Command) error {
 	g := giving{status: consentPath, update: "sys/dr/consent/update", of: "key holders"}
-	c := &cobra.Command{
-		Use: "share", Short: "Consent with your key share", Args: cli.Positional(),
-		Long: `Consent with your key share to a pairing token, or to turning the setting off.
-The command prompts for the share; scripts pass shares as lines of standard
-input. It exits with code 2 while shares are missing.`,
-		Example: `  conclave operator share submit consent
-  cat share-1 share-2 share-3 | conclave operator share submit consent`,
-		RunE: func(c *cobra.Command, _ []string) error {
-			v, err := g.run(c)
-			if err != nil || !v.Complete {
-				return err
-			}
-			if v.Purpose == "disable" {
-				return cli.Show(c, v, cli.Line("Pairing no longer needs the key holders' consent."))
-			}
-			return cli.Show(c, v, cli.Line("The key holders have consented. The pairing token is valid until it expires."))
-		},
-	}
 	g.needed = func(v *ceremonyView) (string, fmt.Stringer) { return v.ID, v.consentFacts(c) }
-	addIDFlag(c)
-	return c
+	v, err := g.run(c)
+	if err != nil || !v.Complete {
+		return err
+	}
+	if v.Purpose == "disable" {
+		return cli.Show(c, v, cli.Line("Pairing no longer needs the key holders' consent."))
+	}
+	return cli.Show(c, v, cli.Line("The key holders have consented. The pairing token is valid until it expires."))
 }

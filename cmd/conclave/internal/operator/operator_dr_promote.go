@@ -18,7 +18,7 @@ import (
 const promotionPath = "sys/dr/promote/attempt"
 
 func drPromoteCommand() *cobra.Command {
-	return cli.Group("promote", "Fail over to the follower, with approval by its key holders", promoteStart(), promoteStatus(), promoteShare(), promoteCancel())
+	return cli.Group("promote", "Fail over to the follower, with approval by its key holders", promoteStart())
 }
 
 func (v ceremonyView) promotionFacts(c *cobra.Command) fmt.Stringer {
@@ -51,11 +51,7 @@ data that it has, and the former primary is fenced when the clusters reconnect.
 		Example: `  conclave operator dr promote start
   conclave operator dr promote start --force`,
 		RunE: cli.WithClient(func(c *cobra.Command, cluster *client.Client, _ []string) error {
-			input := map[string]bool{"force": force}
-			if hold { // older servers reject the field
-				input["hold"] = true
-			}
-			v, err := cli.CallRoute(c, "write", promotionPath, input, new(ceremonyView))
+			v, err := cli.CallRoute(c, "write", promotionPath, map[string]bool{"force": force, "hold": hold}, new(ceremonyView))
 			if err != nil {
 				return err
 			}
@@ -74,52 +70,26 @@ data that it has, and the former primary is fenced when the clusters reconnect.
 	return c
 }
 
-func promoteStatus() *cobra.Command {
-	return &cobra.Command{
-		Use: "status", Short: "Show how many key shares have been provided", Args: cli.Positional(), Example: "  conclave operator share status promote",
-		RunE: func(c *cobra.Command, _ []string) error {
-			v, err := cli.CallRoute(c, "read", promotionPath, nil, new(ceremonyView))
-			if err != nil {
-				return err
-			}
-			return cli.Show(c, v, v.promotionFacts(c))
-		},
+func promoteStatus(c *cobra.Command) error {
+	v, err := cli.CallRoute(c, "read", promotionPath, nil, new(ceremonyView))
+	if err != nil {
+		return err
 	}
+	return cli.Show(c, v, v.promotionFacts(c))
 }
 
-func promoteCancel() *cobra.Command {
-	return &cobra.Command{
-		Use: "cancel", Short: "Cancel a pending promotion", Args: cli.Positional(),
-		Long: `Cancel a pending promotion. If the primary has already stopped serving, it
-resumes as soon as the follower reaches it.`,
-		Example: "  conclave operator share cancel promote",
-		RunE:    func(c *cobra.Command, _ []string) error { return changeDR(c, "delete", promotionPath, nil) },
-	}
+func promoteCancel(c *cobra.Command) error {
+	return changeDR(c, "delete", promotionPath, nil)
 }
 
-func promoteShare() *cobra.Command {
+func promoteShare(c *cobra.Command) error {
 	g := giving{status: promotionPath, update: "sys/dr/promote/update", of: "key holders"}
-	c := &cobra.Command{
-		Use: "share", Short: "Approve the promotion with a key share of the follower", Args: cli.Positional(),
-		Long: `Approve the promotion with a key share of the follower.
-
-Enter your share at the prompt, then press Ctrl-C. In scripts, pass shares on
-standard input, one per line. The command exits with code 2 while more shares
-are needed. After the last share, it waits up to --timeout for the cluster to
-become the primary.`,
-		Example: `  conclave operator share submit promote
-  cat share-1 share-2 share-3 | conclave operator share submit promote`,
-		RunE: func(c *cobra.Command, _ []string) error {
-			v, err := g.run(c)
-			if err != nil || !v.Complete {
-				return err
-			}
-			return awaitPromotion(c, v)
-		},
-	}
 	g.needed = func(v *ceremonyView) (string, fmt.Stringer) { return v.ID, v.promotionFacts(c) }
-	addIDFlag(c)
-	return c
+	v, err := g.run(c)
+	if err != nil || !v.Complete {
+		return err
+	}
+	return awaitPromotion(c, v)
 }
 
 // awaitPromotion waits as long as --timeout says. The promotion goes on without the command.
@@ -208,7 +178,7 @@ func warnOfSuccessor(c *cobra.Command, cluster *client.Client) {
 
 // warnOfLoss names the period that a forced promotion has lost, and the rejected passwords.
 func warnOfLoss(c *cobra.Command, cluster *client.Client, held bool) {
-	loss, _ := cluster.LostWrites(c.Context()) // an older server has no such route
+	loss, _ := cluster.LostWrites(c.Context()) // a key holder may have no login
 	for _, period := range loss.GetUnknown() {
 		cli.Warn(c, period)
 	}

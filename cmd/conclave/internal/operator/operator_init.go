@@ -118,11 +118,9 @@ func (i *initialisation) run(c *cobra.Command) error {
 	if err != nil {
 		return errors.Join(client.FromStatus(err), files.Discard())
 	}
-	if r.GetProfile() != i.profile {
-		return forgotten(errors.Join(errors.New("the node runs an older version that has no profiles"), files.Discard()))
-	}
-	if len(i.seals) > 0 && len(r.GetSeals()) == 0 {
-		return forgotten(errors.Join(errors.New("the node runs an older version that has no seals"), files.Discard()))
+	// The setup socket has no status, so only the response shows an unsupported node.
+	if r.GetProfile() != i.profile || len(i.seals) > 0 && len(r.GetSeals()) == 0 {
+		return forgotten(errors.Join(errors.New("the node is older than this command, and ignores --profile or --seal; upgrade the server"), files.Discard()))
 	}
 	return i.keep(c, node, r, files, key)
 }

@@ -16,7 +16,7 @@ const (
 
 func joinRuleCommand() *cobra.Command {
 	return cli.Group("join-rule", "Manage the rule by which Kubernetes pods join the cluster",
-		joinRuleShow(), joinRuleSet(), joinRuleShare(), joinRuleStatus(), joinRuleCancel(), joinRuleAdmit(), joinRuleDelete())
+		joinRuleShow(), joinRuleSet(), joinRuleAdmit(), joinRuleDelete())
 }
 
 type joinRuleView struct {
@@ -94,53 +94,31 @@ the Kubernetes namespace can therefore read all secrets.`,
 	return c
 }
 
-func joinRuleShare() *cobra.Command {
+func joinRuleShare(c *cobra.Command) error {
 	g := giving{
 		status: joinRuleAttempt, update: "sys/join-rule/update", of: "key holders",
 		needed: func(v *ceremonyView) (string, fmt.Stringer) { return v.ID, v.joinRuleFacts() },
 	}
-	c := &cobra.Command{
-		Use: "share", Short: "Consent to a join rule with your key share", Args: cli.Positional(),
-		Long: `Consent to a join rule with your key share. The command prompts for the share;
-scripts pass shares as lines of standard input. It exits with code 2 while
-shares are missing.`,
-		Example: `  conclave operator share submit join-rule
-  cat share-1 share-2 share-3 | conclave operator share submit join-rule`,
-		RunE: func(c *cobra.Command, _ []string) error {
-			v, err := g.run(c)
-			if err != nil || !v.Complete {
-				return err
-			}
-			return cli.Show(c, v, cli.Line("The key holders have consented. The join rule is in effect."))
-		},
+	v, err := g.run(c)
+	if err != nil || !v.Complete {
+		return err
 	}
-	addIDFlag(c)
-	return c
+	return cli.Show(c, v, cli.Line("The key holders have consented. The join rule is in effect."))
 }
 
-func joinRuleStatus() *cobra.Command {
-	return &cobra.Command{
-		Use: "status", Short: "Show the proposed join rule and its progress", Args: cli.Positional(), Example: "  conclave operator share status join-rule",
-		RunE: func(c *cobra.Command, _ []string) error {
-			var v ceremonyView
-			if err := cli.Call(c, "read", joinRuleAttempt, nil, &v); err != nil {
-				return err
-			}
-			return cli.Show(c, v, v.joinRuleFacts())
-		},
+func joinRuleStatus(c *cobra.Command) error {
+	var v ceremonyView
+	if err := cli.Call(c, "read", joinRuleAttempt, nil, &v); err != nil {
+		return err
 	}
+	return cli.Show(c, v, v.joinRuleFacts())
 }
 
-func joinRuleCancel() *cobra.Command {
-	return &cobra.Command{
-		Use: "cancel", Short: "Withdraw the proposed join rule", Args: cli.Positional(), Example: "  conclave operator share cancel join-rule",
-		RunE: func(c *cobra.Command, _ []string) error {
-			if err := cli.Call(c, "delete", joinRuleAttempt, nil, nil); err != nil {
-				return err
-			}
-			return cli.Show(c, ceremonyView{}, ceremonyView{}.joinRuleFacts())
-		},
+func joinRuleCancel(c *cobra.Command) error {
+	if err := cli.Call(c, "delete", joinRuleAttempt, nil, nil); err != nil {
+		return err
 	}
+	return cli.Show(c, ceremonyView{}, ceremonyView{}.joinRuleFacts())
 }
 
 func joinRuleAdmit() *cobra.Command {

@@ -18,7 +18,7 @@ import (
 )
 
 func rekeyCommand() *cobra.Command {
-	return cli.Group("rekey", "Generate new key shares", rekeyStart(), rekeyStatus(), rekeyShare(), rekeyVerify(), rekeyCancel())
+	return cli.Group("rekey", "Generate new key shares", rekeyStart(), rekeyVerify())
 }
 
 // ceremonyView is a rekey, a promotion, or a root token that is asked for.
@@ -104,35 +104,25 @@ func (v ceremonyView) unconfirmedFacts() fmt.Stringer {
 	return cli.Linef("The last rekey is not verified: %d of %d new shares provided. The new key holders must run:\n  conclave operator rekey verify --id %s", v.Progress, v.Required, v.ID)
 }
 
-func rekeyStatus() *cobra.Command {
-	return &cobra.Command{
-		Use: "status", Short: "Show the progress of a rekey", Args: cli.Positional(), Example: "  conclave operator share status rekey",
-		RunE: func(c *cobra.Command, _ []string) error {
-			v, err := cli.CallRoute(c, "read", "sys/rekey/init", nil, new(ceremonyView))
-			if err != nil {
-				return err
-			}
-			if v.Started {
-				return cli.Show(c, v, v.rekeyFacts())
-			}
-			// A policy may allow the first request only.
-			if last, err := cli.CallRoute(c, "read", "sys/rekey/verify", nil, new(ceremonyView)); err == nil && last.Started {
-				return cli.Show(c, v, cli.Sections{v.rekeyFacts(), last.unconfirmedFacts()})
-			}
-			return cli.Show(c, v, v.rekeyFacts())
-		},
+func rekeyStatus(c *cobra.Command) error {
+	v, err := cli.CallRoute(c, "read", "sys/rekey/init", nil, new(ceremonyView))
+	if err != nil {
+		return err
 	}
+	if v.Started {
+		return cli.Show(c, v, v.rekeyFacts())
+	}
+	// A policy may allow the first request only.
+	if last, err := cli.CallRoute(c, "read", "sys/rekey/verify", nil, new(ceremonyView)); err == nil && last.Started {
+		return cli.Show(c, v, cli.Sections{v.rekeyFacts(), last.unconfirmedFacts()})
+	}
+	return cli.Show(c, v, v.rekeyFacts())
 }
 
-func rekeyCancel() *cobra.Command {
-	return &cobra.Command{
-		Use: "cancel", Short: "Cancel a rekey and keep the current key shares", Args: cli.Positional(), Example: "  conclave operator share cancel rekey",
-		RunE: func(c *cobra.Command, _ []string) error {
-			return cancelCeremony(c, "sys/rekey/init",
-				"Canceled the rekey. The key shares from before it stay active. Any shares that it generated are not valid.\n"+checkShareHint(c),
-				"No rekey is in progress, so there was nothing to cancel. No key share has changed.\n"+checkShareHint(c))
-		},
-	}
+func rekeyCancel(c *cobra.Command) error {
+	return cancelCeremony(c, "sys/rekey/init",
+		"Canceled the rekey. The key shares from before it stay active. Any shares that it generated are not valid.\n"+checkShareHint(c),
+		"No rekey is in progress, so there was nothing to cancel. No key share has changed.\n"+checkShareHint(c))
 }
 
 // checkShareHint names the command that gives the server's verdict on a share.
@@ -237,37 +227,22 @@ func (g *giving) reportShares(c *cobra.Command) error {
 // noCeremony is an ID that no operation has, so that a share sent with it approves nothing.
 const noCeremony = "none"
 
-func rekeyShare() *cobra.Command {
+func rekeyShare(c *cobra.Command) error {
 	g := giving{status: "sys/rekey/init", update: "sys/rekey/update", of: "current key holders", needed: func(v *ceremonyView) (string, fmt.Stringer) {
 		if v.Confirm != "" {
 			return "", nil
 		}
 		return v.ID, v.rekeyFacts()
 	}}
-	c := &cobra.Command{
-		Use: "share", Short: "Approve a rekey with your key share", Args: cli.Positional(),
-		Long: `Approve a rekey with your key share.
-
-Enter your share at the prompt, then press Ctrl-C. In scripts, pass shares on
-standard input, one per line. The holder who enters the last required share
-receives the new shares.`,
-		Example: `  conclave operator share submit rekey
-  cat share-1 share-2 share-3 | conclave operator share submit rekey --out new-shares`,
-		RunE: func(c *cobra.Command, _ []string) error {
-			out, _ := c.Flags().GetString("out")
-			if _, err := os.Stat(filepath.Join(out, "share-1")); out != "" && err == nil {
-				return cli.Usagef("%s already contains key shares; choose another directory with --out", out)
-			}
-			v, err := g.run(c)
-			if err != nil || !v.Complete {
-				return err
-			}
-			return v.handOut(c, out)
-		},
+	out, _ := c.Flags().GetString("out")
+	if _, err := os.Stat(filepath.Join(out, "share-1")); out != "" && err == nil {
+		return cli.Usagef("%s already contains key shares; choose another directory with --out", out)
 	}
-	addIDFlag(c)
-	addOutFlag(c)
-	return c
+	v, err := g.run(c)
+	if err != nil || !v.Complete {
+		return err
+	}
+	return v.handOut(c, out)
 }
 
 // handOut gives the new shares to whoever has given the last of the present ones.

@@ -12,7 +12,7 @@ import (
 )
 
 func rootTokenCommand() *cobra.Command {
-	return cli.Group("generate-root", "Generate a root token with approval by the key holders", rootStart(), rootStatus(), rootShare(), rootCancel())
+	return cli.Group("generate-root", "Generate a root token with approval by the key holders", rootStart())
 }
 
 func (v ceremonyView) rootFacts() fmt.Stringer {
@@ -63,56 +63,32 @@ prompts for a key share instead of a login.`,
 	return c
 }
 
-func rootStatus() *cobra.Command {
-	return &cobra.Command{
-		Use: "status", Short: "Show how many key shares have been provided", Args: cli.Positional(), Example: "  conclave operator share status generate-root",
-		RunE: func(c *cobra.Command, _ []string) error {
-			v, err := cli.CallRoute(c, "read", "sys/generate-root/attempt", nil, new(ceremonyView))
-			if err != nil {
-				return err
-			}
-			return cli.Show(c, v, v.rootFacts())
-		},
+func rootStatus(c *cobra.Command) error {
+	v, err := cli.CallRoute(c, "read", "sys/generate-root/attempt", nil, new(ceremonyView))
+	if err != nil {
+		return err
 	}
+	return cli.Show(c, v, v.rootFacts())
 }
 
-func rootCancel() *cobra.Command {
-	return &cobra.Command{
-		Use: "cancel", Short: "Cancel root token generation", Args: cli.Positional(), Example: "  conclave operator share cancel generate-root",
-		RunE: func(c *cobra.Command, _ []string) error {
-			return cancelCeremony(c, "sys/generate-root/attempt",
-				"Canceled root token generation. No token was created.",
-				"No root token generation is in progress, so there was nothing to cancel. The token of a completed one stays valid.")
-		},
-	}
+func rootCancel(c *cobra.Command) error {
+	return cancelCeremony(c, "sys/generate-root/attempt",
+		"Canceled root token generation. No token was created.",
+		"No root token generation is in progress, so there was nothing to cancel. The token of a completed one stays valid.")
 }
 
-func rootShare() *cobra.Command {
+func rootShare(c *cobra.Command) error {
 	g := giving{
 		status: "sys/generate-root/attempt", update: "sys/generate-root/update", of: "key holders",
 		needed: func(v *ceremonyView) (string, fmt.Stringer) { return v.ID, v.rootFacts() },
 	}
-	c := &cobra.Command{
-		Use: "share", Short: "Approve a root token with your key share", Args: cli.Positional(),
-		Long: `Approve a root token with your key share.
-
-Enter your share at the prompt, then press Ctrl-C. In scripts, pass shares on
-standard input, one per line. The holder who enters the last required share
-receives the encrypted token, which only the named operator can decrypt.`,
-		Example: `  conclave operator share submit generate-root
-  cat share-1 share-2 share-3 | conclave operator share submit generate-root > token.age`,
-		RunE: func(c *cobra.Command, _ []string) error {
-			v, err := g.run(c)
-			if err != nil || !v.Complete {
-				return err
-			}
-			if v.Token == "" {
-				return errors.New("the cluster returned no token")
-			}
-			fmt.Fprintf(c.ErrOrStderr(), "The encrypted token for %s follows. Decrypt it with: age --decrypt -i KEY\n", v.Operator)
-			return cli.Show(c, v, cli.Line(v.Token))
-		},
+	v, err := g.run(c)
+	if err != nil || !v.Complete {
+		return err
 	}
-	addIDFlag(c)
-	return c
+	if v.Token == "" {
+		return errors.New("the cluster returned no token")
+	}
+	fmt.Fprintf(c.ErrOrStderr(), "The encrypted token for %s follows. Decrypt it with: age --decrypt -i KEY\n", v.Operator)
+	return cli.Show(c, v, cli.Line(v.Token))
 }

@@ -34,7 +34,7 @@ Sealing requires a leader. Without one, stop the nodes instead.`,
 			if status.GetSealed() {
 				return showAlreadySealed(c, status)
 			}
-			for _, alarm := range alarmid.InStatus(status) {
+			for _, alarm := range status.GetAlarmDetails() {
 				if alarm.Id == alarmid.Rekey || alarm.Id == alarmid.SharesUnverified { // every node raises them
 					cli.Warn(c, alarm.Message)
 				}

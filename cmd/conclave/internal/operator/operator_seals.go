@@ -17,7 +17,7 @@ const sealConsentPath = "sys/seals/consent/attempt"
 
 func sealsCommand() *cobra.Command {
 	return cli.Group("seals", "Manage the seals that unseal the cluster automatically",
-		sealsAdd(), sealsShare(), sealsStatus(), sealsCancel(), sealsList(), sealsCheck(), sealsRemove())
+		sealsAdd(), sealsList(), sealsCheck(), sealsRemove())
 }
 
 // sealHealthView is the state of one seal on one node.
@@ -185,54 +185,30 @@ share submit seals". The key shares stay valid.`,
 	}
 }
 
-func sealsStatus() *cobra.Command {
-	return &cobra.Command{
-		Use: "status", Short: "Show the pending request to add a seal", Args: cli.Positional(),
-		Example: "  conclave operator share status seals",
-		RunE: func(c *cobra.Command, _ []string) error {
-			v, err := cli.CallRoute(c, "read", sealConsentPath, nil, new(ceremonyView))
-			if err != nil {
-				return err
-			}
-			return cli.Show(c, v, v.sealFacts())
-		},
+func sealsStatus(c *cobra.Command) error {
+	v, err := cli.CallRoute(c, "read", sealConsentPath, nil, new(ceremonyView))
+	if err != nil {
+		return err
 	}
+	return cli.Show(c, v, v.sealFacts())
 }
 
-func sealsCancel() *cobra.Command {
-	return &cobra.Command{
-		Use: "cancel", Short: "Cancel the pending request to add a seal", Args: cli.Positional(),
-		Example: "  conclave operator share cancel seals",
-		RunE: func(c *cobra.Command, _ []string) error {
-			v, err := cli.CallRoute(c, "delete", sealConsentPath, nil, new(ceremonyView))
-			if err != nil {
-				return err
-			}
-			return cli.Show(c, v, v.sealFacts())
-		},
+func sealsCancel(c *cobra.Command) error {
+	v, err := cli.CallRoute(c, "delete", sealConsentPath, nil, new(ceremonyView))
+	if err != nil {
+		return err
 	}
+	return cli.Show(c, v, v.sealFacts())
 }
 
-func sealsShare() *cobra.Command {
+func sealsShare(c *cobra.Command) error {
 	g := giving{status: sealConsentPath, update: "sys/seals/consent/update", of: "key holders"}
 	g.needed = func(v *ceremonyView) (string, fmt.Stringer) { return v.ID, v.sealFacts() }
-	c := &cobra.Command{
-		Use: "share", Short: "Consent to a seal with your key share", Args: cli.Positional(),
-		Long: `Consent to a seal with your key share. The command prompts for the share; scripts
-pass shares as lines of standard input. It exits with code 2 while shares are
-missing.`,
-		Example: `  conclave operator share submit seals
-  cat share-1 share-2 share-3 | conclave operator share submit seals`,
-		RunE: func(c *cobra.Command, _ []string) error {
-			v, err := g.run(c)
-			if err != nil || !v.Complete {
-				return err
-			}
-			return cli.Show(c, v, cli.Linef("Added the seal %s. Run '%s' to confirm that it works on every node.", v.Seal, cli.CommandLine(c, "operator seals check")))
-		},
+	v, err := g.run(c)
+	if err != nil || !v.Complete {
+		return err
 	}
-	addIDFlag(c)
-	return c
+	return cli.Show(c, v, cli.Linef("Added the seal %s. Run '%s' to confirm that it works on every node.", v.Seal, cli.CommandLine(c, "operator seals check")))
 }
 
 func sealsRemove() *cobra.Command {

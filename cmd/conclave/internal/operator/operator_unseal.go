@@ -11,7 +11,6 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/keyshare"
-	"github.com/conclave-secrets/conclave/internal/phrase"
 )
 
 func operatorUnseal() *cobra.Command {
@@ -32,20 +31,11 @@ which "conclave operator init" writes next to the shares.`,
   cat share-1 share-2 share-3 | conclave operator unseal
   CONCLAVE_ADDR=n1.example CONCLAVE_CACERT=ca.crt conclave operator unseal    # on a key holder's machine`,
 		Args: cli.Positional(),
-		RunE: func(c *cobra.Command, _ []string) error { return withRecoverHint(u.run(c)) },
+		RunE: func(c *cobra.Command, _ []string) error { return u.run(c) },
 	}
 	c.Flags().BoolVar(&u.expired, "expired", false, "trust nodes whose certificates have expired or are not valid yet")
 	c.Flags().BoolVar(&u.reset, "reset", false, "discard the shares entered so far and start over")
 	return c
-}
-
-// withRecoverHint adds the next step to an error that reports a missing leader. Servers before
-// 0.3.0 do not name that step, and only the message identifies their error.
-func withRecoverHint(err error) error {
-	if !errors.Is(err, client.ErrUnavailable) || !phrase.NoLeaderWithoutAdvice(err.Error()) {
-		return err
-	}
-	return fmt.Errorf("%w\nIf the quorum is permanently lost, run `conclave operator recover` on a surviving node", err)
 }
 
 type unsealing struct {

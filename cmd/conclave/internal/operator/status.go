@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -29,6 +28,7 @@ func StatusCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			cli.WarnOfUnsupportedServer(c, status)
 			askLeader(c, cluster, status)
 			view := statusOf(status)
 			view.Role = passiveRole(c, cluster, status)
@@ -46,6 +46,7 @@ func operatorStatus() *cobra.Command {
 			if err != nil {
 				return explainOutage(nil, err)
 			}
+			cli.WarnOfUnsupportedServer(c, status)
 			var layout layoutView
 			if reachesLeader(status) {
 				layout, err = readLayout(c, cluster)
@@ -153,7 +154,7 @@ func statusFacts(c *cobra.Command, s *conclavev1.StatusResponse, passiveRole str
 		state = fmt.Sprintf("sealed, %d of %d key shares provided: run `%s`", v.Progress, v.Threshold, cli.CommandLine(c, "operator unseal"))
 	case stalled(s):
 		state = "not ready: the disk of this node is stalled"
-	case recovery.Leaderless(s):
+	case s.GetLeaderless():
 		state = "no leader: a quorum of nodes must be running and connected; if quorum is permanently lost, see `conclave operator recover`"
 	case v.NotReady:
 		state = "not ready: this node has a leader, but its reads fail; use another node"
@@ -164,7 +165,7 @@ func statusFacts(c *cobra.Command, s *conclavev1.StatusResponse, passiveRole str
 	case slices.ContainsFunc(s.GetAlarmDetails(), func(a *conclavev1.Alarm) bool { return a.GetId() == "hold" }):
 		state = "serving only operators: see the alarm"
 	}
-	if v.Sealed && recovery.Leaderless(s) {
+	if v.Sealed && s.GetLeaderless() {
 		v.Leader = "none: unsealing requires a quorum; if quorum is permanently lost, see `conclave operator recover`"
 	}
 	f := cli.Facts{{"State", state}, {"Cluster", v.Cluster}, {"Node", v.Node}, {"Leader", v.Leader}}
@@ -174,10 +175,6 @@ func statusFacts(c *cobra.Command, s *conclavev1.StatusResponse, passiveRole str
 	f = append(f, [2]string{"Revision", v.Revision}, [2]string{"Version", v.Version})
 	if v.Format > 0 {
 		f = append(f, [2]string{"Storage format", fmt.Sprint(v.Format)})
-	}
-	// Nodes before 0.5.0 leave the token out of their advice. Only the primary can revoke it.
-	if v.RootToken != "" && passiveRole == "" && !strings.Contains(strings.Join(v.Advice, " "), v.RootToken) {
-		v.Advice = append(v.Advice, "the initial root token is still valid; once every operator can log in, run 'conclave token revoke "+v.RootToken+"'")
 	}
 	for _, h := range v.Seals {
 		f = append(f, [2]string{"Seal", h.String()})
@@ -202,9 +199,9 @@ func notServing(s *conclavev1.StatusResponse, err error) error {
 }
 
 func reachesLeader(s *conclavev1.StatusResponse) bool {
-	return !recovery.Leaderless(s) && !s.GetNotReady()
+	return !s.GetLeaderless() && !s.GetNotReady()
 }
 
 func stalled(s *conclavev1.StatusResponse) bool {
-	return recovery.Leaderless(s) && slices.ContainsFunc(s.GetAlarmDetails(), func(a *conclavev1.Alarm) bool { return alarmid.Kind(a.Id) == alarmid.DiskStall })
+	return s.GetLeaderless() && slices.ContainsFunc(s.GetAlarmDetails(), func(a *conclavev1.Alarm) bool { return alarmid.Kind(a.Id) == alarmid.DiskStall })
 }

@@ -3,7 +3,6 @@ package operator
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -49,7 +48,7 @@ func readExpirations(c *cobra.Command, cluster *client.Client) (v expirationsVie
 	ctx, cancel := context.WithTimeout(c.Context(), 5*time.Second)
 	defer cancel()
 	err := cli.Request(ctx, cluster, "read", "sys/expirations", nil, &v)
-	if err != nil && !errors.Is(err, client.ErrNotFound) { // as from version 0.3.0
+	if err != nil {
 		v.NotCovered = []string{"sys/expirations: " + strings.SplitN(err.Error(), "\n", 2)[0]}
 	}
 	return v

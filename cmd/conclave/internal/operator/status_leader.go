@@ -53,7 +53,7 @@ func addLeaderAlarms(c *cobra.Command, cluster *client.Client, s *conclavev1.Sta
 		if err != nil {
 			addAlarms(s, &conclavev1.Alarm{Id: alarmid.LeaderUnreachable, Message: fmt.Sprintf("cannot read the alarms of the leader %s: %v", members[i].ID, err)})
 		}
-		addAlarms(s, alarmid.InStatus(leader)...)
+		addAlarms(s, leader.GetAlarmDetails()...)
 	}
 }
 
@@ -61,7 +61,7 @@ func addAlarms(s *conclavev1.StatusResponse, alarms ...*conclavev1.Alarm) {
 	for _, alarm := range alarms {
 		s.Sealed = s.Sealed || alarm.Id == alarmid.LeaderSealed
 		if !slices.Contains(s.Alarms, alarm.Message) {
-			s.AlarmDetails = append(alarmid.InStatus(s), alarm)
+			s.AlarmDetails = append(s.AlarmDetails, alarm)
 			s.Alarms = append(s.Alarms, alarm.Message)
 		}
 	}
@@ -83,7 +83,7 @@ func statusAt(c *cobra.Command, address string) (*conclavev1.StatusResponse, err
 }
 
 // noteSealedLeader recognizes a sealed leader by the error of a request that the leader must serve.
-// It is for servers without sys/alarms.
+// It is for callers who cannot read sys/alarms.
 func noteSealedLeader(s *conclavev1.StatusResponse, fromLeader error) {
 	sealed := errors.Is(fromLeader, client.ErrSealed) && !phrase.SealedNamespace(fromLeader.Error())
 	if sealed && !s.GetSealed() && s.GetLeaderId() != "" && !answeredByLeader(s) {

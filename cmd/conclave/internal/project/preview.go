@@ -2,7 +2,6 @@ package project
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 
@@ -28,20 +27,11 @@ func CheckPreview(name string) error {
 	return nil
 }
 
-// PreviewError recognizes a server without the routes. They are open, so no other denial names
-// them.
-func PreviewError(err error) error {
-	if (errors.Is(err, client.ErrDenied) || errors.Is(err, client.ErrNotFound)) && strings.Contains(err.Error(), "sys/variables/") {
-		return fmt.Errorf("previews require version 0.5.0 on the server: %w", err)
-	}
-	return err
-}
-
 // FindPreview fails if the selected preview is missing, so that nothing uses its parent instead.
 func (s Selection) FindPreview(ctx context.Context, cluster *client.Client) (*conclavev1.Preview, error) {
 	all, err := cluster.Previews(ctx, s.Service, s.Environment)
 	if err != nil {
-		return nil, PreviewError(err)
+		return nil, err
 	}
 	for _, p := range all.Previews {
 		if p.Name == s.Preview {

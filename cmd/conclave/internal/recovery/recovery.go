@@ -1,5 +1,5 @@
 // Package recovery turns the status of a cluster into one next step for its operator. It is part of
-// the CLI, so that it also works with older servers and with nodes that do not respond.
+// the CLI, so that it also works with nodes that do not respond.
 package recovery
 
 import (
@@ -44,11 +44,6 @@ func NextStep(s Status) *Step {
 	return &Step{Cause: first.cause, Next: strings.ReplaceAll(r.next, "{node}", first.node), Guide: guide + "#" + r.procedure}
 }
 
-// Leaderless reports whether a node knows no leader. The first release tells only operators.
-func Leaderless(s *conclavev1.StatusResponse) bool {
-	return s.GetLeaderless() || s.GetClusterId() != "" && s.GetLeaderId() == ""
-}
-
 // problem is an alarm, or a state for which servers raise none. Its node is valid only for the
 // kinds that concern one member.
 type problem struct{ kind, node, cause string }
@@ -56,7 +51,7 @@ type problem struct{ kind, node, cause string }
 // rank is lower for a more urgent problem. An alarm that explains a missing leader ranks just
 // before it.
 func (s Status) rank(p problem) int {
-	if Leaderless(s.Node) && slices.Contains(explainNoLeader, p.kind) {
+	if s.Node.GetLeaderless() && slices.Contains(explainNoLeader, p.kind) {
 		return 2*ruleIndex(noLeader) - 1
 	}
 	return 2 * ruleIndex(p.kind)
@@ -64,7 +59,7 @@ func (s Status) rank(p problem) int {
 
 // problems lists the alarms first, because they say more than a state of the same rank.
 func (s Status) problems() (all []problem) {
-	for _, alarm := range alarmid.InStatus(s.Node) {
+	for _, alarm := range s.Node.GetAlarmDetails() {
 		_, server, _ := strings.Cut(alarm.Id, "/")
 		node, _, _ := strings.Cut(server, ".")
 		kind := alarmid.Kind(alarm.Id)
@@ -82,7 +77,7 @@ func (s Status) problems() (all []problem) {
 			all = append(all, problem{kind, "this node", cause})
 		}
 	}
-	addIf(Leaderless(s.Node), noLeader, "this node has no leader")
+	addIf(s.Node.GetLeaderless(), noLeader, "this node has no leader")
 	addIf(s.Node.GetSealed() && !s.leaderServes(), sealed, "this node is sealed")
 	addIf(s.Node.GetNotReady(), notReady, "this node cannot serve reads")
 	addIf(s.Node.GetWaitingForFollower(), waitingForFollower, "the cluster waits for its follower after a cold start")

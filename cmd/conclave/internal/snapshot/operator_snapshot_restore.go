@@ -61,14 +61,15 @@ snapshot.`,
 			if err := checkRestoreScope(c, request, selects); err != nil {
 				return err
 			}
+			if err := cli.RequireSupportedServer(c); err != nil {
+				return err
+			}
 			preview := proto.CloneOf(request)
 			preview.Verify, preview.Preview, preview.Credentials = true, true, false
 			plan, err := Send(c, args[0], preview)
 			switch {
 			case err != nil:
 				return err
-			case plan.GetGeneration() == 0 && (selects || plan.GetOwn()):
-				return errors.New("the node runs an earlier version, whose restore removes newer versions of secrets and ignores the selection; upgrade it first")
 			case !plan.GetOwn():
 				request.Verify = dryRun
 				return restoreNew(c, args[0], request, plan, logs)

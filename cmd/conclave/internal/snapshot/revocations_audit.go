@@ -2,7 +2,6 @@ package snapshot
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"path"
@@ -140,10 +139,10 @@ func replayRevocations(c *cobra.Command, logs []string, since time.Time, advice 
 	defer func() { _ = cluster.Close() }()
 	held, err := cluster.HeldMounts(c.Context())
 	switch {
-	case errors.Is(err, client.ErrNotFound), len(logs) == 0 && len(held.GetMounts()) == 0: // older servers have no such route
-		return nil, nil
 	case err != nil:
 		return nil, err
+	case len(logs) == 0 && len(held.Mounts) == 0:
+		return nil, nil
 	case len(logs) == 0:
 		return cli.Sections{cli.Linef("Mounts that publish no CRL or KRL until you run `conclave operator revocations replay` or `accept`: %d.", len(held.Mounts))}, nil
 	}

@@ -37,26 +37,10 @@ func listCommand() *cobra.Command {
 }
 
 func showCommand() *cobra.Command {
-	c := statusCommand()
-	c.Use, c.Short, c.Args = "show NAME", "Show the state of a sync", cli.Positional("NAME")
-	c.Example = "  conclave sync show aws-prod --wait"
-	return c
-}
-
-func statusCommand() *cobra.Command {
 	var wait bool
 	c := &cobra.Command{
-		Use: "status [NAME]", Short: "Show the state of one sync or of all", Args: cobra.MaximumNArgs(1),
-		Example: "  conclave sync list\n  conclave sync show aws-prod --wait",
-		RunE: connected(func(c invocation, name string) error {
-			switch {
-			case name != "":
-				return c.showStatus(name, wait)
-			case wait:
-				return cli.Usagef("--wait needs the name of a sync")
-			}
-			return c.showAll()
-		}),
+		Use: "show NAME", Short: "Show the state of a sync", Args: cli.Positional("NAME"), Example: "  conclave sync show aws-prod --wait",
+		RunE: connected(func(c invocation, name string) error { return c.showStatus(name, wait) }),
 	}
 	c.Flags().BoolVar(&wait, "wait", false, "wait for pending copies, and exit with code 2 unless all are current")
 	return c

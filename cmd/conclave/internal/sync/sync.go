@@ -23,7 +23,7 @@ const (
 // Command returns "conclave sync".
 func Command() *cobra.Command {
 	c := cli.Group("sync", "Keep copies of secrets in AWS, Azure or Infisical",
-		addCommand(), planCommand(), listCommand(), showCommand(), statusCommand(), checkCommand(), pauseCommand(), resumeCommand(), removeCommand(), copiesCommand(), forgetCommand())
+		addCommand(), planCommand(), listCommand(), showCommand(), checkCommand(), pauseCommand(), resumeCommand(), removeCommand(), copiesCommand(), forgetCommand())
 	c.Long = `Keep copies of KV secrets current in AWS Secrets Manager, Azure Key Vault or
 Infisical. A sync changes only the copies that it created or took over.
 

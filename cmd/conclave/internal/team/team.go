@@ -30,27 +30,8 @@ func onTeam(run func(c *cobra.Command, path string, args []string) error) func(*
 		if service, _ := c.Flags().GetString("service"); c.Flags().Changed("service") && service == "" {
 			return cli.Usagef("--service requires the name of a service")
 		}
-		err := run(c, "sys/teams/"+args[0], args)
-		for sign, feature := range newerFeatures {
-			if err != nil && strings.Contains(err.Error(), sign) {
-				return cli.BlameOlderServer(c, err, feature)
-			}
-		}
-		return err
+		return run(c, "sys/teams/"+args[0], args)
 	}
-}
-
-// newerFeatures maps the errors of a 0.4.0 server, which denies an unknown route to members, to
-// what it lacks.
-var newerFeatures = map[string]string{
-	`/add-environment"`:           "`conclave team env add`",
-	`/remove-environment"`:        "`conclave team env remove`",
-	`/add-limited"`:               "--service and --ttl",
-	`/requests"`:                  "`conclave team request`",
-	`/activity"`:                  "`conclave team activity`",
-	`unknown field "additive"`:    "--additive",
-	`unknown field "service"`:     "--service",
-	`unknown field "short_lived"`: "--short-lived",
 }
 
 func createCommand() *cobra.Command {

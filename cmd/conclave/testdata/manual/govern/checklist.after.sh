@@ -53,5 +53,5 @@ undone 9
 conclave --context bob evidence sign-off next.zip --yes
 
 conclave --context alice breakglass setup --drill-every 1s --incident INC-1 --reason test --yes
-conclave --context bob breakglass approve INC-1 --yes
+conclave --context bob approval approve --kind breakglass INC-1 --yes
 undone 8
