@@ -43,14 +43,21 @@ func TestAnOperatorAcceptsTheUpgradeSteps(t *testing.T) {
 	c.Run("", "env", "init", "shop/common", "--shared", "--namespace", "eu")
 	awaitSuccess("conclave operator upgrade-check")
 
-	scope := []string{"--service", "shop/api", "--env", "prod", "--namespace", "eu"}
-	c.Run("postgresql://shop:first-password@127.0.0.1:1/shop", append([]string{"env", "set", "DATABASE_URL"}, scope...)...)
-	c.Run("", append([]string{"env", "schedule", "DATABASE_URL", "--every", "30d", "--yes"}, scope...)...)
-	const step = "conclave env schedule DATABASE_URL --yes --service shop/api --env prod --namespace eu"
-	if out := expect("! conclave operator upgrade-check", "in shop/api/prod (namespace eu)", step); strings.Contains(out, "not checked") {
+	// No worker runs, so neither account was ever checked.
+	c.Run("", "env", "token", "create", "--name", "web", "--service", "shop/api", "--env", "prod", "--namespace", "eu")
+	c.Run("", "env", "set", "REGION=eu", "--yes", "--service", "shop/common", "--env", "prod", "--namespace", "eu")
+	c.Run("", "env", "include", "shop/common", "--yes", "--service", "shop/api", "--env", "prod", "--namespace", "eu")
+	var steps []string
+	for service, variable := range map[string]string{"shop/api": "ORDERS_URL", "shop/common": "USERS_URL"} {
+		scope := " --service " + service + " --env prod --namespace eu"
+		c.Run("postgresql://"+variable+":first-password@127.0.0.1:1/shop", strings.Fields("env set --yes "+variable+scope)...)
+		c.Run("", strings.Fields("env schedule --every 30d --on shop/api --yes "+variable+scope)...)
+		steps = append(steps, "conclave env schedule "+variable+" --yes"+scope)
+	}
+	if out := expect("! conclave operator upgrade-check", steps...); strings.Contains(out, "not checked") {
 		t.Errorf("the search was incomplete:\n%s", out)
 	}
-	expect("conclave operator upgrade-check --accept-upgrade-steps", step, "Ready. Upgrade")
+	expect("conclave operator upgrade-check --accept-upgrade-steps", append(steps, "Ready. Upgrade")...)
 
 	// The script finds a running service with the node's data directory, and changes no account.
 	for name, body := range map[string]string{
