@@ -97,3 +97,46 @@ func TestFakeAnswersAsAClusterDoes(t *testing.T) {
 		t.Errorf("-cluster +fake:\n%s", diff)
 	}
 }
+
+func TestFakeServesProgramsAsAClusterDoes(t *testing.T) {
+	t.Parallel()
+	const config, shared = "secret/web/shop/prod/config", "secret/web/shared/prod/"
+	for name, open := range map[string]func(testing.TB) *client.Client{"cluster": clienttest.New, "fake": faketest.New} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			c := open(t)
+			kv, instance := c.KV("secret"), c.NewInstance("", "")
+			must := func(_ client.Version, err error) {
+				t.Helper()
+				if err != nil {
+					t.Fatal(err)
+				}
+			}
+			write := func(name string) {
+				must(kv.Put(ctx, "web/shared/prod/"+name, client.Object(fields{"k": "v"})))
+			}
+			write("a")
+			s := c.Subscribe(instance.Context(ctx))
+			defer s.Close()
+			wanted := []client.Wanted{{Path: shared + "a"}, {Path: config}, {Path: "secret/metadata/web", APIPath: true}, {Path: "secret//a"}}
+			s.Want(wanted...)
+			nextBatch(t, s, shared+"a 1", config+" not_found", "secret/metadata/web not pushed", "secret//a invalid")
+			write("b")
+			write("a")
+			nextBatch(t, s, shared+"a 2")
+			s.Want(append(wanted, client.Wanted{Path: "secret/data/web/shared/prod/b", APIPath: true})...)
+			nextBatch(t, s, "secret/data/web/shared/prod/b 1")
+			must(client.Version{}, kv.Delete(ctx, "web/shared/prod/a"))
+			nextBatch(t, s, shared+"a not_found")
+
+			if err := instance.Confirm(ctx, map[string]client.Use{"secret/data/web/shared/prod/b": {Version: 1}}); err != nil {
+				t.Error(err)
+			}
+			if err := instance.SignOff(ctx); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}

@@ -8,10 +8,10 @@
 //	}
 //
 // The fake keeps versioned secrets in memory, by the server's own KV engine: values, versions,
-// metadata, lists, batches and watches behave as in a cluster. Every mount exists, every login
-// succeeds and every caller may do everything. Namespaces are ignored, and other calls fail with
-// client.ErrUnimplemented. To test with policies, tokens, leases or rotation, use clienttest on
-// Linux.
+// metadata, lists, batches, watches and subscriptions behave as in a cluster. Every mount exists,
+// every login succeeds and every caller may do everything. The reports of instances are accepted
+// and discarded. Namespaces are ignored, and other calls fail with client.ErrUnimplemented. To test
+// with policies, tokens, leases, readers or rotation, use clienttest on Linux.
 package faketest
 
 import (
@@ -67,9 +67,11 @@ func Start(t testing.TB) client.Config {
 			return status.Of(fault.New(fault.Unimplemented, "the fake supports KV requests and logins, not %s; use clienttest instead", method))
 		}),
 	)
-	conclavev1.RegisterKVServer(server, secrets{newStore()})
+	stored := newStore()
+	conclavev1.RegisterKVServer(server, secrets{stored})
+	conclavev1.RegisterSubscriptionsServer(server, subscriptions{stored})
 	conclavev1.RegisterAuthServer(server, logins{})
-	conclavev1.RegisterGenericServer(server, mounts{})
+	conclavev1.RegisterGenericServer(server, system{})
 	served := make(chan struct{})
 	go func() {
 		defer close(served)
@@ -110,12 +112,16 @@ func (logins) Login(context.Context, *conclavev1.LoginRequest) (*conclavev1.Logi
 	return &conclavev1.LoginResponse{Token: rand.Text(), Accessor: rand.Text()}, nil
 }
 
-// mounts tells that the first segment of every path is a versioned mount, which package agent asks.
-type mounts struct {
+// system has the routes that package agent needs. The first segment of every path is a versioned
+// mount.
+type system struct {
 	conclavev1.UnimplementedGenericServer
 }
 
-func (mounts) Call(_ context.Context, in *conclavev1.CallRequest) (*conclavev1.CallResponse, error) {
+func (system) Call(_ context.Context, in *conclavev1.CallRequest) (*conclavev1.CallResponse, error) {
+	if strings.HasPrefix(in.Path, "sys/instances/") && (in.Verb == "write" || in.Verb == "delete") {
+		return new(conclavev1.CallResponse), nil
+	}
 	path, found := strings.CutPrefix(in.Path, "sys/internal/ui/mounts/")
 	if !found {
 		return nil, status.Of(fault.New(fault.Unimplemented, "the fake supports KV requests and logins, not %s; use clienttest instead", in.Path))
