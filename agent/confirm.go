@@ -34,7 +34,7 @@ type use struct {
 // status is what the cluster is to know of the program.
 type status struct {
 	uses map[string]use
-	// program is nil in a cluster without rollouts.
+	// program is nil if the program takes no part in rollouts.
 	program *conclavev1.ProgramReport
 }
 
@@ -69,8 +69,8 @@ func (set *subscriptions) sendStatus() {
 	set.statuses <- next
 }
 
-// confirmAgain is for a value that the cluster has pushed again. That happens after an upgrade, a
-// restore, a failover or a denial, when the cluster may lack the last confirmation.
+// confirmAgain is for a value that the cluster has pushed again. That happens after a restore, a
+// failover or a denial, when the cluster may lack the last confirmation.
 func (f *feed) confirmAgain() {
 	select {
 	case f.reread <- struct{}{}:
@@ -147,7 +147,7 @@ func (f *feed) confirm(ctx context.Context, instance *client.Instance) {
 		return
 	}
 	select {
-	case final := <-f.statuses: // in a cluster without instances, the sign-off covers only confirmed paths
+	case final := <-f.statuses: // it can have the outcome of the program's last turn
 		if len(final.uses) > 0 && !final.equal(last) {
 			f.listed.Store(true)
 			if instance.Report(calls, final.report(confirmed)) == nil { // the sign-off reports an outage
@@ -199,7 +199,7 @@ func (f *feed) confirmOnce(ctx context.Context, instance *client.Instance, uses 
 	}
 	ctx, cancel := context.WithTimeout(ctx, signOffLimit)
 	defer cancel()
-	if err := instance.ConfirmOnce(ctx, confirmation(uses, nil)); err != nil {
+	if err := instance.Confirm(ctx, confirmation(uses, nil)); err != nil {
 		f.log("failed to confirm the program's versions: %v", err)
 		return
 	}

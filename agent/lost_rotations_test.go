@@ -22,7 +22,7 @@ func TestOnlyAVerifiedPasswordIsKept(t *testing.T) {
 	}{
 		"not checked since the restore": {scheduled(1, before), scheduled(2, rotated), true},
 		"checked since the restore":     {scheduled(1, after), scheduled(2, rotated), false},
-		"a cluster of 0.5.0":            {scheduled(1, ""), scheduled(2, ""), false},
+		"never verified":                {scheduled(1, ""), scheduled(2, ""), false},
 	} {
 		if got := c.restored.undoesRotation(c.inUse); got != c.isKept {
 			t.Errorf("%s: kept is %t", name, got)

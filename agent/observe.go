@@ -80,7 +80,7 @@ func (set *subscriptions) watchHealth(probe func() health.Probe, then func(healt
 	switch {
 	case t.Health == turn.Starting:
 		set.observeAfter(p, then)
-	case !t.notice.HasGroups, wasHealthy && t.round == t.notice.Round:
+	case !t.notice.Turns, wasHealthy && t.round == t.notice.Round:
 	default:
 		set.observe(func(ctx context.Context) func() {
 			look := p.Recover

@@ -76,7 +76,7 @@ func (set *subscriptions) describe(takes, group string) {
 	set.passive, set.group, set.place = takes == turn.Never, group, turn.Place(host, group)
 }
 
-// currentReport returns nil unless the cluster has rollouts.
+// currentReport returns nil unless the program takes part in rollouts.
 func (t *rolloutState) currentReport() *conclavev1.ProgramReport {
 	if t.notice == nil || t.report == nil {
 		return nil
@@ -85,8 +85,8 @@ func (t *rolloutState) currentReport() *conclavev1.ProgramReport {
 	if r.State = t.Phase.Step(); r.State != "" {
 		r.Changes = t.changes.messages()
 	}
-	switch hasGroups := t.notice.HasGroups; {
-	case hasGroups && r.Takes != turn.Never:
+	switch {
+	case t.notice.Turns && r.Takes != turn.Never:
 		r.Declared, r.Checked, r.Health, r.Round = t.Declared, t.checked && !t.history.IsStandby(), t.Health, t.round
 		if t.checked {
 			r.StartupSeconds = uint64(math.Ceil(t.history.Startup().Seconds()))
@@ -219,8 +219,7 @@ func (set *subscriptions) offerCorrection(c changes) turn.Action {
 	return set.step(turn.Offer{Lacks: true, Corrects: true}, "")
 }
 
-// expiry fires when turn.Expiry may be due. The leader of an earlier release takes a restore for a
-// failure, and credentials that are running out cannot be restored.
+// expiry fires when turn.Expiry may be due. Credentials that are running out cannot be restored.
 func (set *subscriptions) expiry() <-chan time.Time {
 	if at := set.expiresAt(); !at.IsZero() {
 		return time.After(time.Until(at))
@@ -247,7 +246,7 @@ func (set *subscriptions) expiresAt() time.Time {
 		return slices.MinFunc([]time.Time{renewed.Add(turn.ExpiryTime()), t.began.Add(turn.StartTime())}, time.Time.Compare)
 	case !t.isTesting(), t.Phase == turn.Undoing && !t.Compares:
 		return time.Time{}
-	case !t.notice.GetHasGroups(), expiring > 0, t.changes.replaceDead():
+	case !t.notice.GetTurns(), expiring > 0, t.changes.replaceDead():
 		return time.Time{}
 	}
 	return renewed.Add(turn.ExpiryTime())
@@ -307,11 +306,11 @@ func (set *subscriptions) beginRestore(failure string) {
 }
 
 // finishRestore reports how the program has done with its previous values. Without a verdict, it
-// asks for another turn, if the cluster can pause them.
+// asks for another turn, if the app still has turns.
 func (set *subscriptions) finishRestore(result, detail string) {
 	t := &set.rollout
 	set.log("the program %s", detail)
-	if !t.notice.GetHasGroups() && t.Phase != turn.Ending {
+	if !t.notice.GetTurns() && t.Phase != turn.Ending {
 		result = turn.Failed
 	}
 	t.report.Outcome = t.outcome(result, t.failure+", and "+detail)

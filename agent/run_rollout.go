@@ -211,7 +211,7 @@ func (a *agent) takeExit(detail string) {
 		Success: a.code == 0, Serves: len(t.baseline.Ports) > 0 || t.checked && !t.history.IsHealthy(),
 		AfterStart: isRecent && a.isUnchanged && t.notice.GetTurns(), AfterChange: isRecent && a.passed != nil,
 		Unreleased: a.set.anyTerms(a.passed, func(turn.Terms) bool { return true }),
-		Connected:  t.notice.GetHasGroups() && !a.set.isDisconnected(),
+		Connected:  t.notice.GetTurns() && !a.set.isDisconnected(),
 	}
 	if mayRunAgain := t.Named && !e.Success; mayRunAgain && e.Unreleased && e.Connected {
 		e.Connected = a.returnToReleased()

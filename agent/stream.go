@@ -93,7 +93,6 @@ func (set *subscriptions) openStream(reread string) *stream {
 	st := &stream{Subscription: set.cluster.Subscribe(ctx), cancel: cancel}
 	set.workers.Go(func() {
 		defer st.Close()
-		late := map[string]bool{}
 		for open := true; open; {
 			var updates []client.Update
 			select {
@@ -103,10 +102,6 @@ func (set *subscriptions) openStream(reread string) *stream {
 			notice := st.Rollout()
 			reports := []*report{{query: render.Query{Reread: reread}, isNotice: true, notice: notice}}
 			for _, u := range updates {
-				if u.Notice != "" && !late[u.Path] {
-					set.log("%s", u.Notice)
-				}
-				late[u.Path] = u.Notice != ""
 				r := set.reportOf(ctx, render.Query{Verb: "read", Path: u.Path, Literal: !u.APIPath, Reread: reread}, u)
 				r.stable = set.stableOf(ctx, notice, r)
 				reports = append(reports, r)
@@ -120,7 +115,7 @@ func (set *subscriptions) openStream(reread string) *stream {
 }
 
 func (f *feed) reportOf(ctx context.Context, q render.Query, u client.Update) *report {
-	r := &report{query: q, pushed: u.Notice == ""}
+	r := &report{query: q, pushed: true}
 	switch {
 	case u.Err != nil:
 		r.err = f.withAdvice(ctx, u)

@@ -210,8 +210,7 @@ func (m *node) attempt(ctx context.Context, limit, whileBusy time.Duration, meth
 	return m.conn.Invoke(ctx, method, in, out, options...)
 }
 
-// exchange is Call with the API's messages. The input may be nil. A report omits the fields that
-// the server rejects as unknown.
+// exchange is Call with the API's messages. The input may be nil.
 func exchange[Out proto.Message](ctx context.Context, c *Client, verb, path string, in proto.Message, out Out) (Out, error) {
 	var none Out
 	input, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(in)
@@ -219,9 +218,6 @@ func exchange[Out proto.Message](ctx context.Context, c *Client, verb, path stri
 		return none, invalid("the request contains invalid UTF-8 or an invalid time")
 	}
 	text, err := c.Call(ctx, verb, path, json.RawMessage(input))
-	if older := olderReport(in, err); older != nil {
-		return exchange(ctx, c, verb, path, older, out)
-	}
 	if err == nil && len(text) > 0 {
 		err = protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(text, out)
 	}

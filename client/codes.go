@@ -8,7 +8,6 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/fault"
-	"github.com/conclave-secrets/conclave/internal/phrase"
 )
 
 // Code identifies a specific error within its Reason. Like a Reason, it works with errors.Is:
@@ -16,8 +15,6 @@ import (
 //	if errors.Is(err, client.ErrApprovalPending) {
 //		id := client.FromError(err).Details()["request_id"]
 //	}
-//
-// Servers before 0.4.0 send no codes, so the client derives them from the message.
 type Code string
 
 // The codes. Their comments name the keys of Error.Details.
@@ -72,12 +69,11 @@ func MissingLabels(err error) []string {
 
 // fromAPI converts the error that a node has sent.
 func fromAPI(sent *conclavev1.Error) *Error {
-	e := &Error{Reason: Reason(sent.GetReason()), Message: sent.GetMessage(), RetryAfter: time.Duration(sent.GetRetryAfterMs()) * time.Millisecond}
-	code, details := fault.Code(sent.GetCode()), sent.GetDetails()
-	if code == "" {
-		code, details = phrase.CodeOf(fault.ParseKind(sent.GetReason()), e.Message)
+	e := &Error{
+		Reason: Reason(sent.GetReason()), Code: Code(sent.GetCode()), Message: sent.GetMessage(),
+		RetryAfter: time.Duration(sent.GetRetryAfterMs()) * time.Millisecond,
 	}
-	if e.Code = Code(code); len(details) > 0 {
+	if details := sent.GetDetails(); len(details) > 0 {
 		e.details = &details
 	}
 	return e

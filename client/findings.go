@@ -3,9 +3,6 @@ package client
 import (
 	"context"
 	"crypto/rand"
-	"crypto/sha256"
-	"errors"
-	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -55,31 +52,11 @@ func (f Findings) Report(ctx context.Context, source string, r *conclavev1.Findi
 		if part.Complete = r.Complete && len(rest) == 0; len(rest) > 0 && part.ScanId == "" {
 			part.ScanId = rand.Text()
 		}
-		if err := f.reportPart(ctx, source, part); err != nil || len(rest) == 0 {
+		_, err := exchange(ctx, f.cluster, "write", findingsPath+"/report/"+source, part, new(conclavev1.Nothing))
+		if err != nil || len(rest) == 0 {
 			return err
 		}
 	}
-}
-
-// reportPart omits the public keys and accounts for a node of release 0.3.0, which rejects them.
-func (f Findings) reportPart(ctx context.Context, source string, part *conclavev1.FindingReport) error {
-	_, err := exchange(ctx, f.cluster, "write", findingsPath+"/report/"+source, part, new(conclavev1.Nothing))
-	if !errors.Is(err, ErrInvalid) {
-		return err
-	}
-	older := proto.CloneOf(part)
-	for _, found := range older.Findings {
-		if len(found.GetPublicKeySha256()) == sha256.Size {
-			found.PublicKeySha256 = nil
-		}
-		if found.GetAccounts() != nil && strings.Contains(err.Error(), "unknown field") {
-			found.Accounts = nil
-		}
-	}
-	if proto.Equal(older, part) {
-		return err
-	}
-	return f.reportPart(ctx, source, older)
 }
 
 // List returns all findings that a request selects. It sets After and Limit itself.

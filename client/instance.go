@@ -24,11 +24,7 @@ type Instance struct {
 	cluster  *Client
 	id, host string
 
-	mu sync.Mutex
-	// listed are the paths that were confirmed one by one, in a cluster without instances.
-	listed map[string]bool
-	// unnamed is set if that cluster accepts no instance name from this caller.
-	unnamed atomic.Bool
+	mu      sync.Mutex   // makes SignOff wait for a report
 	caching atomic.Value // []string
 }
 
@@ -46,7 +42,7 @@ func (c *Client) NewInstance(id, host string) *Instance {
 	if host == "" {
 		host, _ = os.Hostname() // it is only displayed
 	}
-	return &Instance{cluster: c, id: cmp.Or(id, rand.Text()[:16]), host: host, listed: map[string]bool{}}
+	return &Instance{cluster: c, id: cmp.Or(id, rand.Text()[:16]), host: host}
 }
 
 // ID is what Reader.Instance shows.
@@ -73,7 +69,7 @@ type Report struct {
 	// Uses are as in Confirm.
 	Uses map[string]Use
 	// Program says how the program takes changes. Unread has the paths of the secrets in changed
-	// files that it has not opened. A cluster before 0.6.0 gets neither.
+	// files that it has not opened.
 	Program *conclavev1.ProgramReport
 	Unread  []string
 }
@@ -82,19 +78,6 @@ type Report struct {
 func (in *Instance) Report(ctx context.Context, r Report) error {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	return in.fallBack(ctx, in.sendAll(ctx, r), r.Uses)
-}
-
-// ConfirmOnce is Confirm for a caller that will neither repeat it nor sign off. It does nothing in
-// a cluster without instances, where such a confirmation would hold rotations for 90 days.
-func (in *Instance) ConfirmOnce(ctx context.Context, uses map[string]Use) error {
-	if err := in.sendAll(ctx, Report{Uses: uses}); !isUnreachablePath(err) {
-		return err
-	}
-	return nil
-}
-
-func (in *Instance) sendAll(ctx context.Context, r Report) error {
 	request := &conclavev1.ConfirmInstanceRequest{Host: in.host, Program: r.Program}
 	for _, path := range slices.Sorted(maps.Keys(r.Uses)) {
 		u := r.Uses[path]
@@ -104,7 +87,7 @@ func (in *Instance) sendAll(ctx context.Context, r Report) error {
 	if err == nil {
 		in.caching.Store(response.CachingApps)
 	}
-	return err
+	return unlessDenied(err)
 }
 
 // CachingApps returns the apps that allow caches, among those of the last confirmed secrets.
@@ -118,63 +101,14 @@ func (in *Instance) SignOff(ctx context.Context) error {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	_, err := in.cluster.Call(WithWarnings(ctx, nil), "delete", "sys/instances/"+in.id, nil) // it may have confirmed nothing
-	return in.fallBack(ctx, err, nil)
+	return unlessDenied(err)
 }
 
-// fallBack sends a request for each secret if the result says that the cluster has no instances.
-// After the cluster's upgrade, it withdraws those confirmations.
-func (in *Instance) fallBack(ctx context.Context, result error, uses map[string]Use) error {
-	if result == nil {
-		uses = nil
-		in.unnamed.Store(false) // the name says that others with this credential may still run
-	} else if !isUnreachablePath(result) {
-		return result
-	}
-	for path := range uses {
-		in.listed[path] = true
-	}
-	const concurrent = 8
-	for paths := range slices.Chunk(slices.Sorted(maps.Keys(in.listed)), concurrent) {
-		var requests sync.WaitGroup
-		failures := make([]error, len(paths))
-		for i, path := range paths {
-			if u, used := uses[path]; !used {
-				requests.Go(func() { failures[i] = in.sendOne(ctx, "delete", path, map[string]any{}) })
-			} else if !u.Pending {
-				requests.Go(func() { failures[i] = in.sendOne(ctx, "write", path, map[string]any{"version": u.Version}) })
-			}
-		}
-		if requests.Wait(); cmp.Or(failures...) != nil {
-			return cmp.Or(failures...)
-		}
-	}
-	maps.DeleteFunc(in.listed, func(path string, _ bool) bool {
-		_, used := uses[path]
-		return !used
-	})
-	return nil
-}
-
-// sendOne returns an error only if a retry can succeed.
-func (in *Instance) sendOne(ctx context.Context, verb, path string, input map[string]any) error {
-	named := !in.unnamed.Load()
-	if named {
-		input["instance"] = in.id
-	}
-	_, err := in.cluster.Call(ctx, verb, "sys/readers/"+path, input)
-	if named && errors.Is(err, ErrInvalid) { // tokens and certificates cannot have a name
-		delete(input, "instance")
-		if _, err = in.cluster.Call(ctx, verb, "sys/readers/"+path, input); err == nil {
-			in.unnamed.Store(true)
-		}
-	}
-	if isUnreachablePath(err) || errors.Is(err, ErrInvalid) {
+// unlessDenied skips the request of a caller that may do nothing, as under a break-glass order.
+// Its reads report the denial.
+func unlessDenied(err error) error {
+	if errors.Is(err, ErrDenied) {
 		return nil
 	}
 	return err
-}
-
-// isUnreachablePath includes a denial, which is how most callers learn that a route does not exist.
-func isUnreachablePath(err error) bool {
-	return errors.Is(err, ErrDenied) || errors.Is(err, ErrNotFound) || errors.Is(err, ErrUnimplemented)
 }

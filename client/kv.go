@@ -162,14 +162,6 @@ func (k *KV) DestroyVersions(ctx context.Context, path string, versions []uint32
 	return err
 }
 
-// Destroy removes the values of versions for good, the newest if none is named.
-//
-// Deprecated: Use DestroyVersions. Here an empty list destroys the newest version.
-func (k *KV) Destroy(ctx context.Context, path string, versions ...uint32) error {
-	_, err := k.rpc.Destroy(ctx, &conclavev1.VersionsRequest{Mount: k.mount, Path: path, Versions: versions})
-	return err
-}
-
 // Purge removes a secret with all its versions and metadata.
 func (k *KV) Purge(ctx context.Context, path string) error {
 	_, err := k.rpc.Purge(ctx, &conclavev1.PurgeRequest{Mount: k.mount, Path: path})

@@ -12,7 +12,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
-	"github.com/conclave-secrets/conclave/internal/phrase"
 )
 
 // AnyKV is KV for programs that do not know whether a mount keeps versions. At a mount of version
@@ -86,8 +85,7 @@ func (a *anyVersion) refusal() error {
 // misses reports whether an error is one that a mount of version 1 gives to the calls of KV: it
 // has neither their routes nor, as a rule, policies for their paths.
 func misses(err error) bool {
-	return errors.Is(err, ErrDenied) || errors.Is(err, ErrUnimplemented) ||
-		errors.Is(err, ErrNotFound) && phrase.MayBeUnversionedMount(err.Error())
+	return errors.Is(err, ErrDenied) || errors.Is(err, ErrUnimplemented)
 }
 
 func (a *anyVersion) isVersion1(ctx context.Context) bool {

@@ -25,8 +25,8 @@ const (
 	nodesHeader     = "conclave-nodes"
 	// askEvery is how often a request asks for the list of nodes.
 	askEvery = time.Minute
-	// maxUnanswered is how many requests ask in vain before a pause of askEvery. Older nodes never
-	// send the list, and others send it only to authenticated callers.
+	// maxUnanswered is how many requests ask in vain before a pause of askEvery. Nodes send the
+	// list only to authenticated callers.
 	maxUnanswered = 16
 	// refreshEvery is how often a client that only watches sends a request for the list.
 	refreshEvery = 10 * time.Minute

@@ -340,7 +340,7 @@ func TestWatchLearnsNodesThatJoinLater(t *testing.T) {
 	})
 }
 
-func TestOlderNodesListNothing(t *testing.T) {
+func TestClientStopsAskingNodesThatListNothing(t *testing.T) {
 	withListingCluster(t, func(t *testing.T, c *listingCluster) {
 		c.members.Store(nil)
 		service := c.command(asService)

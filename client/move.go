@@ -19,8 +19,7 @@ type Moved struct {
 }
 
 // MoveSecret moves or copies a KV secret on the server, with its age, approval requirements and
-// readers. Namespace is relative to the client's, and usually empty. All nodes must run version
-// 0.4.0 or later.
+// readers. Namespace is relative to the client's, and usually empty.
 func (c *Client) MoveSecret(ctx context.Context, namespace string, in *conclavev1.MoveSecretRequest) (Moved, error) {
 	out, err := exchange(ctx, c, "write", path.Join(namespace, "sys/move"), in, new(conclavev1.MoveSecretResponse))
 	if err != nil {

@@ -33,7 +33,7 @@ type Reader struct {
 	Untracked bool `json:"untracked"`
 	// Unread says that the program has not opened a changed file, and may use an earlier value.
 	Unread bool `json:"unread,omitempty"`
-	// Person is METHOD:NAME. It is empty for a machine, and with a server before 0.7.0.
+	// Person is METHOD:NAME. It is empty for a machine.
 	Person string `json:"person,omitempty"`
 }
 

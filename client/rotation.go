@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -82,11 +81,7 @@ func (r Rotation) PreviewPolicy(ctx context.Context, p *conclavev1.RotationPolic
 
 // Report returns the state of all secrets whose metadata the caller may read.
 func (r Rotation) Report(ctx context.Context) (*conclavev1.RotationReport, error) {
-	all, err := r.report(ctx, false)
-	if errors.Is(err, ErrInvalid) { // a server of release 0.2.0 has no pages
-		return exchange(ctx, r.cluster, "read", "sys/rotation/report", nil, new(conclavev1.RotationReport))
-	}
-	return all, err
+	return r.report(ctx, false)
 }
 
 // ReportRecursive is Report with the secrets of all child namespaces.

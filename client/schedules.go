@@ -2,8 +2,6 @@ package client
 
 import (
 	"context"
-	"slices"
-	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 )
@@ -54,24 +52,5 @@ func (a *App) ScheduleSQL(ctx context.Context, name string) (string, error) {
 }
 
 // RotationOutcome returns running, waiting, done, failed or canceled, or "" for a secret without a
-// known rotation. It infers the outcome for a server before 0.6.0.
-func RotationOutcome(s *conclavev1.RotationState) string {
-	hasGrace := s.GetFormerUntil().GetSeconds() > s.GetRotated().GetSeconds()+1
-	switch {
-	case s.Outcome != nil:
-		return *s.Outcome
-	case s.Step == "undo":
-		return "running"
-	case s.Failure != "" && !strings.HasPrefix(s.Failure, "not ready"):
-		return "failed"
-	case s.Canceled != "":
-		return "canceled"
-	case s.Step == "grace" && hasGrace && !slices.Contains(s.Notes, "compromised"):
-		return "waiting"
-	case s.Step != "":
-		return "running"
-	case s.Proof != nil, s.GetRotator() == "random" && s.Generation > 1:
-		return "done"
-	}
-	return ""
-}
+// known rotation.
+func RotationOutcome(s *conclavev1.RotationState) string { return s.GetOutcome() }

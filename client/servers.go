@@ -6,8 +6,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 )
 
-// App manages the rollout, the adopted servers and the caches of an app. Before storage format 5,
-// its methods return ErrUnimplemented, ErrNotFound or ErrDenied.
+// App manages the rollout, the adopted servers and the caches of an app.
 type App struct {
 	cluster *Client
 	path    string

@@ -8,8 +8,7 @@ import (
 )
 
 // CreateService creates the missing environments of the service OWNER/NAME, as apps without an
-// identity. Namespace is relative to the client's, and usually empty. All nodes must run version
-// 0.4.0 or later.
+// identity. Namespace is relative to the client's, and usually empty.
 func (c *Client) CreateService(ctx context.Context, namespace, service string, in *conclavev1.CreateServiceRequest) (*conclavev1.CreateServiceResponse, error) {
 	return exchange(ctx, c, "write", path.Join(namespace, "sys/services")+"/"+service, in, new(conclavev1.CreateServiceResponse))
 }

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/reference"
 )
 
 // Wanted selects a secret for a Subscription.
@@ -38,12 +39,10 @@ type Update struct {
 	// Data is the JSON of an unversioned secret, or of the credentials of a static role.
 	Data []byte
 	// NotPushed means that nothing was read, and that the program must request ReadPath itself.
-	// That applies to dynamic credentials, and on nodes before 0.5.0 to all but versioned secrets.
+	// That applies to dynamic credentials, for example.
 	NotPushed bool
 	// Err is why the secret cannot be read now. Another update follows when it can.
 	Err error
-	// Notice, if not empty, says why changes of this secret will arrive late.
-	Notice string
 }
 
 // Subscription follows a set of secrets, and the targets of their references, over one stream. It
@@ -66,9 +65,6 @@ type Subscription struct {
 	wanted map[secretKey]*Wanted
 	known  map[secretKey]knownSecret
 	unsent []Update
-	// watches is nil unless the node lacks subscriptions.
-	watches map[secretKey]context.CancelFunc
-	watched chan watchedUpdate
 }
 
 type secretKey struct {
@@ -97,7 +93,7 @@ type knownSecret struct {
 func (c *Client) Subscribe(ctx context.Context) *Subscription {
 	s := &Subscription{
 		client: c, updates: make(chan []Update), changed: make(chan struct{}, 1), noticed: make(chan struct{}, 1),
-		known: map[secretKey]knownSecret{}, watched: make(chan watchedUpdate),
+		known: map[secretKey]knownSecret{},
 	}
 	s.next.Store(new(map[secretKey]*Wanted))
 	ctx, s.cancel = context.WithCancel(ctx)
@@ -130,14 +126,14 @@ func (s *Subscription) Want(wanted ...Wanted) {
 	}
 }
 
-// Updates delivers a secret together with its new targets; nodes before 0.5.0 send those later. An
+// Updates delivers a secret together with its new targets. An
 // error of the whole stream is reported for every secret, an outage only after Config.Timeout. The
 // channel is closed when the subscription ends.
 func (s *Subscription) Updates() <-chan []Update { return s.updates }
 
 // Rollout returns the cluster's last notice about the app's rollout, which is at least as new as
-// the received updates. It is nil unless the subscription has the context of an Instance, the
-// caller is a program of an app, and the cluster has format 6.
+// the received updates. It is nil unless the subscription has the context of an Instance, and
+// the caller is a program of an app.
 func (s *Subscription) Rollout() *conclavev1.RolloutNotice { return s.rollout.Load() }
 
 // RolloutChanged receives after the notice has changed. Updates can be waiting too.
@@ -174,6 +170,14 @@ func (s *Subscription) adopt() bool {
 	}
 	s.prune()
 	return !maps.Equal(last, s.wanted)
+}
+
+func (s *Subscription) targetsOf(u *Update) []string {
+	w := s.wanted[u.key()]
+	if w == nil || u.Secret == nil {
+		return nil
+	}
+	return reference.Followed(u.Secret.Path, u.Secret.references, w.Only, w.Except)
 }
 
 // prune makes known have exactly the wanted secrets and their targets.
@@ -237,9 +241,6 @@ func (s *Subscription) apply(updates []*conclavev1.SecretUpdate) {
 
 // repeats reports whether two updates lack a value for the same reason.
 func (u *Update) repeats(last *Update) bool {
-	if u.Notice != last.Notice {
-		return false
-	}
 	return u.NotPushed && last.NotPushed && u.MountType == last.MountType || u.Err != nil && last.Err != nil && u.Err.Error() == last.Err.Error()
 }
 

@@ -12,13 +12,8 @@ import (
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
-const (
-	// upgradePoll is how often a client that uses watches tries a subscription again.
-	upgradePoll = 5 * time.Minute
-	// idlePoll is how often a subscription checks, without a request, for a new identity or
-	// primary.
-	idlePoll = 10 * time.Second
-)
+// idlePoll is how often a subscription checks, without a request, for a new identity or primary.
+const idlePoll = 10 * time.Second
 
 // streamEvent is a complete response, or the end of a stream.
 type streamEvent struct {
@@ -47,7 +42,7 @@ func (s *Subscription) run(ctx context.Context) {
 	defer poll.Stop()
 	for {
 		var out chan<- []Update
-		if len(s.unsent) > 0 && (c.served || c.failures > 0 || s.watches != nil) { // new targets may be on their way
+		if len(s.unsent) > 0 && (c.served || c.failures > 0) { // new targets may be on their way
 			out = s.updates
 		}
 		select {
@@ -66,19 +61,15 @@ func (s *Subscription) run(ctx context.Context) {
 			if c.rejections = 0; c.identityReplaced() { // the new identity may have other permissions
 				s.connect(ctx, c, func(context.Context) {})
 			}
-		case w := <-s.watched:
-			s.takeWatched(w)
 		case e := <-c.events:
 			if e.err != nil {
 				s.connect(ctx, c, s.afterFailure(c, e.err))
 				break
 			}
 			c.started, c.served, c.failures = true, true, 0
-			s.stopWatches()
 			s.takeNotice(e.rollout)
 			s.apply(e.updates)
 		}
-		s.syncWatches(ctx)
 	}
 }
 
@@ -144,11 +135,6 @@ func (s *Subscription) afterFailure(c *connection, err error) (wait func(context
 	}
 	soon := func(ctx context.Context) { nodes.pause(ctx, failures, e) }
 	switch {
-	case e.Reason == ErrUnimplemented || s.watches != nil:
-		if s.watches == nil {
-			s.watches = map[secretKey]context.CancelFunc{}
-		}
-		return func(ctx context.Context) { sleep.About(ctx, upgradePoll) }
 	case errors.Is(err, io.EOF): // every secret was reported as denied
 	case e.passing():
 		if time.Since(c.failingSince) > nodes.config.timeout() {

@@ -35,7 +35,7 @@ func (c *Client) VariableHistory(ctx context.Context, service, environment strin
 	return c.VariableHistoryOf(ctx, service, environment, "")
 }
 
-// VariableHistoryOf returns the changes of one variable. A server before 0.5.0 returns ErrInvalid.
+// VariableHistoryOf returns the changes of one variable.
 func (c *Client) VariableHistoryOf(ctx context.Context, service, environment, name string) (*conclavev1.VariableHistory, error) {
 	return exchange(ctx, c, "read", "sys/variables/"+service+"/"+environment+"/history", &conclavev1.VariableHistoryRequest{Variable: name}, new(conclavev1.VariableHistory))
 }

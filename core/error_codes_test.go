@@ -13,7 +13,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
-	"github.com/conclave-secrets/conclave/internal/phrase"
 	grpcstatus "github.com/conclave-secrets/conclave/transport/status"
 )
 
@@ -26,8 +25,6 @@ func forwarding(s *scenario.Stage) {
 	}
 }
 
-// checkCode also compares the code with the one that the message stands for, because released
-// clients depend on the message.
 func checkCode(t *testing.T, err error, want string) {
 	t.Helper()
 	if err == nil {
@@ -36,9 +33,6 @@ func checkCode(t *testing.T, err error, want string) {
 	sent := grpcstatus.Detail(err)
 	if got := fmt.Sprintf("%s %v", sent.Code, sent.Details); got != want {
 		t.Errorf("%v: got %q, want %q", err, got, want)
-	}
-	if code, details := phrase.CodeOf(fault.KindOf(err), sent.Message); fmt.Sprintf("%s %v", code, details) != want {
-		t.Errorf("%v: the message stands for %s %v, want %s", err, code, details, want)
 	}
 }
 
@@ -91,7 +85,7 @@ func TestErrorCodesOfApprovals(t *testing.T) {
 
 	checks := &conclavev1.PermissionsRequest{Checks: []string{"read secret/data/app/db", "read sys/future"}}
 	out := s.Must(engine.Read, "sys/internal/ui/permissions", checks).(*conclavev1.PermissionsResponse)
-	if !slices.Equal(out.NeedsApproval, []bool{true, false}) || !phrase.NeedsApproval(out.Denials[0]) {
+	if !slices.Equal(out.NeedsApproval, []bool{true, false}) {
 		t.Errorf("the permissions are %v", out)
 	}
 }

@@ -11,9 +11,6 @@ import (
 
 func activityItem(x *conclavev1.TeamChange) view.Item {
 	item := view.Item{Title: view.Cell{view.Text(x.By), view.Muted(x.GetSentence())}, Aside: view.Cell{view.Time(x.Time)}}
-	if x.Sentence == nil { // a server before 0.7.0
-		item.Title[1], item.Detail = view.Muted("changed "+x.Object), capitalize(x.Detail)
-	}
 	if app := x.GetApp(); app != "" {
 		item.Title[1] = view.Text(x.GetSentence()).To(link("services/history", "service", path.Dir(app), "env", path.Base(app)))
 	}

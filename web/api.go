@@ -15,7 +15,6 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/fault"
-	"github.com/conclave-secrets/conclave/internal/phrase"
 )
 
 // sessionConn adds the session's token and the page's namespace to requests. Its errors are faults.
@@ -134,9 +133,6 @@ func (r *request) ask(checks ...string) error {
 		}
 		r.frame.Caller = cmp.Or(out.Caller, "token")
 		for i, why := range out.Denials {
-			if i == len(out.NeedsApproval) { // the server runs 0.3.0
-				out.NeedsApproval = append(out.NeedsApproval, phrase.NeedsApproval(why))
-			}
 			r.denials[part[i]] = denial{capitalize(why), out.NeedsApproval[i]}
 		}
 	}

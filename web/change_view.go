@@ -9,18 +9,8 @@ import (
 	"unicode"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
-	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/web/internal/view"
 )
-
-// described asks a route for change views. A server that runs 0.4.0 responds with names only.
-func described[T any](r *request, verb, path string, in fields) (*T, error) {
-	out, err := call[T](r, verb, path, with(in, fields{"describe": true}))
-	if fault.Is(err, fault.Invalid) && strings.Contains(fault.From(err).Msg, `"describe"`) {
-		return call[T](r, verb, path, in)
-	}
-	return out, err
-}
 
 // with returns a copy of an input that has more fields.
 func with(in, more fields) fields {
@@ -30,6 +20,7 @@ func with(in, more fields) fields {
 	return all
 }
 
+// entriesOf has only names and actions for changes without a view, such as a proposal.
 func entriesOf(c *conclavev1.VariableChanges) (all []*conclavev1.ChangeEntry) {
 	if c.View != nil {
 		return c.View.Entries

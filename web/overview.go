@@ -23,7 +23,7 @@ const (
 
 func overviewPage(r *request) (*view.Page, error) {
 	r.prefetch(mayAlarms, mayChecklist)
-	services, failure := r.summarizeServices()
+	services, failure := r.services(fields{"limit": overviewServices, "summary": true})
 	var teams []*conclavev1.Team
 	if r.may("read " + teamsPath) {
 		listed, _ := r.teams(fields{"limit": overviewTeams}) // Members reports a failure

@@ -81,10 +81,6 @@ func searchPage(r *request) (*view.Page, error) {
 	page := r.secretsPage("").Add(view.Search{Action: "secrets", Query: query, Label: "Search by path, owner, class or environment"})
 	listed := cmp.Or(strings.TrimSpace(query), withoutServices)
 	found, err := r.findPage(listed, order)
-	if listed == withoutServices && found.Total == 0 && !r.knowsExcept() {
-		listed = storedSecrets
-		found, err = r.findPage(listed, order)
-	}
 	if fault.Is(err, fault.Invalid) { // usually a term that is half typed
 		return page.Add(view.Results{view.Notice{Tone: view.Neutral, Text: explain(err)}}), nil
 	}
@@ -106,12 +102,6 @@ func searchPage(r *request) (*view.Page, error) {
 		t.Or("No matching secrets", "Try part of a path, or terms such as owner:payments, env:prod, class:api-key and is:overdue.", "")
 	}
 	return page.Add(view.Results{r.matchesCard(), statusChips(listed, found), view.NewCard("", r.paged(t, found.GetNextAfter())), view.Notes(found.NotCovered)}), err
-}
-
-// knowsExcept is false for a server before 0.6.0, which searches for the term as a word.
-func (r *request) knowsExcept() bool {
-	found, _ := r.find("except:none", "path", 1) // the search itself reports a failure
-	return found.Total > 0
 }
 
 // statusChips add a status to the query, or remove it.

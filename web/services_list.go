@@ -13,10 +13,8 @@ import (
 	"github.com/conclave-secrets/conclave/web/internal/view"
 )
 
-// services is empty if the server runs a release without services.
 func (r *request) services(in fields) (*conclavev1.ServiceList, error) {
-	out, err := read[conclavev1.ServiceList](r, "sys/variables", in)
-	return out, unlessMissing(err)
+	return read[conclavev1.ServiceList](r, "sys/variables", in)
 }
 
 func (r *request) serviceTable(list *conclavev1.ServiceList) *view.Table {
@@ -30,14 +28,6 @@ func (r *request) serviceTable(list *conclavev1.ServiceList) *view.Table {
 		t.Add(view.Path(s.id()).To(s.link("show")), tags)
 	}
 	return t.Or("No services yet", "Create one, or ask an admin of your team for a role.", r.command("env init TEAM/NAME"))
-}
-
-func (r *request) summarizeServices() (*conclavev1.ServiceList, error) {
-	list, err := r.services(fields{"limit": overviewServices, "summary": true})
-	if fault.Is(err, fault.Invalid) { // a server before 0.6.0
-		return r.services(fields{"limit": overviewServices})
-	}
-	return list, err
 }
 
 func (r *request) servicesCard(list *conclavev1.ServiceList, failure error, teams []*conclavev1.Team) view.Block {
@@ -178,11 +168,8 @@ func newServicePage(r *request) (*view.Page, error) {
 		if !serviceID.MatchString(id) {
 			return fault.New(fault.Invalid, "enter a team and a name, each without a slash")
 		}
-		in := fields{"environments": strings.Fields(strings.ReplaceAll(r.field("environments"), ",", " ")), "mount": r.field("mount")}
-		out, err := call[conclavev1.CreateServiceResponse](r, "write", "sys/services/"+id, with(in, fields{"prefer_turns": true}))
-		if fault.Is(err, fault.Invalid) && strings.Contains(fault.From(err).Msg, `"prefer_turns"`) { // a server before 0.6.0
-			out, err = call[conclavev1.CreateServiceResponse](r, "write", "sys/services/"+id, in)
-		}
+		in := fields{"environments": strings.Fields(strings.ReplaceAll(r.field("environments"), ",", " ")), "mount": r.field("mount"), "prefer_turns": true}
+		out, err := call[conclavev1.CreateServiceResponse](r, "write", "sys/services/"+id, in)
 		if err == nil && len(out.Created) == 0 {
 			return fault.New(fault.AlreadyExists, "%s already exists; choose another name, or add an environment under More options", id)
 		}
@@ -194,9 +181,6 @@ func newServicePage(r *request) (*view.Page, error) {
 // towardServices lists the entries of a directory that lead to the person's services.
 func (r *request) towardServices(directory string) (*conclavev1.ListResponse, error) {
 	list, err := r.services(nil)
-	if fault.Is(err, fault.Denied) { // the server runs 0.3.0
-		err = nil
-	}
 	found, out := map[string]bool{}, new(conclavev1.ListResponse)
 	for _, s := range list.Services {
 		for _, e := range s.Environments {

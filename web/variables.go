@@ -133,11 +133,7 @@ func (r *request) addStatuses(e environment) (unchecked []string) {
 
 // assess reads the kinds, statuses and settings of a readable environment.
 func (r *request) assess(e environment) (*conclavev1.ServiceEnvironment, error) {
-	out, err := read[conclavev1.ServiceEnvironment](r, "sys/variables/"+e.app()+"/settings", nil)
-	if fault.Is(err, fault.Denied) || fault.Is(err, fault.NotFound) { // a server before 0.6.0
-		return read[conclavev1.ServiceEnvironment](r, "sys/variables/"+e.app(), nil)
-	}
-	return out, err
+	return read[conclavev1.ServiceEnvironment](r, "sys/variables/"+e.app()+"/settings", nil)
 }
 
 func (r *request) gridActions(s service) view.Cell {

@@ -124,10 +124,11 @@ func (r *request) plan(e environment, in fields) (*conclavev1.VariableChanges, e
 	if err != nil {
 		return nil, err
 	}
-	plan, err := described[conclavev1.VariableChanges](r, "write", "sys/variables/"+e.app(), with(in, fields{"base_version": seen}))
-	if fault.Is(err, fault.Conflict) { // the server runs 0.4.0, or no longer has that version
+	in["describe"] = true
+	plan, err := call[conclavev1.VariableChanges](r, "write", "sys/variables/"+e.app(), with(in, fields{"base_version": seen}))
+	if fault.Is(err, fault.Conflict) { // the server no longer has that version
 		cause, _, _ := strings.Cut(fault.From(err).Msg, ";")
-		plan, err = described[conclavev1.VariableChanges](r, "write", "sys/variables/"+e.app(), in)
+		plan, err = call[conclavev1.VariableChanges](r, "write", "sys/variables/"+e.app(), in)
 		plan.Notes = append(plan.Notes, cause+"; saving can overwrite that change")
 	}
 	return plan, err

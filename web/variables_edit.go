@@ -27,7 +27,7 @@ type editor struct {
 	stored func() (map[string]assignment, error)
 }
 
-// assignment is a VariableValue that omits the fields which a 0.4.0 server would reject.
+// assignment is the JSON of a VariableValue.
 type assignment struct {
 	Name      string `json:"name"`
 	Value     string `json:"value"`

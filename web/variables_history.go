@@ -63,7 +63,7 @@ func originOf(c *conclavev1.VariableChanges) string {
 // variableHistory compares the versions only for a POST, because that reads their values.
 func (r *request) variableHistory(e environment) (*conclavev1.VariableHistory, error) {
 	if r.posted() {
-		return described[conclavev1.VariableHistory](r, "read", "sys/variables/"+e.app()+"/history", nil)
+		return read[conclavev1.VariableHistory](r, "sys/variables/"+e.app()+"/history", fields{"describe": true})
 	}
 	history := new(conclavev1.VariableHistory)
 	about, err := r.kv().ReadMetadata(r.ctx, &conclavev1.ReadMetadataRequest{Mount: e.Mount, Path: e.Path})

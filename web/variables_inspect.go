@@ -96,12 +96,11 @@ func (r *request) aboutVariable(e environment, v *conclavev1.VariableInfo) view.
 }
 
 func (r *request) historyOf(e environment, name string) (cards []view.Block) {
-	history, err := described[conclavev1.VariableHistory](r, "read", "sys/variables/"+e.app()+"/history", fields{"variable": name})
+	history, err := read[conclavev1.VariableHistory](r, "sys/variables/"+e.app()+"/history", fields{"variable": name, "describe": true})
 	if err != nil {
 		return []view.Block{problem(err)}
 	}
 	for i, v := range history.Versions {
-		v.View = &conclavev1.ChangeView{Entries: slices.DeleteFunc(entriesOf(v), func(x *conclavev1.ChangeEntry) bool { return x.Name != name })}
 		cards = append(cards, r.versionCard(e, v, name, i == 0))
 	}
 	if cards == nil {

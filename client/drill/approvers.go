@@ -27,15 +27,12 @@ func (d *drill) checkApprovers(ctx context.Context) error {
 		d.ApprovalTime = 0
 		return nil
 	}
-	able := len(r.Settings.Approvers) - len(r.Unable)
-	if r.People != nil { // servers up to 0.3.0 count certificates
-		able = int(*r.People)
-	}
+	able := r.GetPeople()
 	needed := r.Settings.Threshold
 	for _, rule := range r.Settings.Rules {
 		needed = max(needed, rule.Threshold)
 	}
-	d.check("Approvers", fmt.Sprintf("at least %d available", needed), able >= int(needed), "%d of %d available", able, len(r.Settings.Approvers))
+	d.check("Approvers", fmt.Sprintf("at least %d available", needed), able >= needed, "%d of %d available", able, len(r.Settings.Approvers))
 	if d.ApprovalTime == 0 {
 		d.omit("One operator signed the orders; the other approvers were not involved.")
 	}

@@ -96,7 +96,7 @@ func (s *scope) mount(ctx context.Context, path, engine string) error {
 	if _, err := s.operator.Call(ctx, "write", "sys/mounts/"+path, input); err != nil {
 		return fmt.Errorf("mounting %s in %s: %w", engine, s.name, err)
 	}
-	// Older clusters lack the route. If labels remain required, the next write says so.
+	// The operator may lack this permission. If labels remain required, the next write says so.
 	_, _ = s.operator.Call(ctx, "write", "sys/labels/"+path, fields{"required": []string{}})
 	return nil
 }

@@ -18,10 +18,7 @@ import (
 // item, and never compares them, so a repeated import cannot undo a stricter choice.
 var vaultSwitches = []string{"allow_http", "allow_insecure", "allow_loopback", "bind_only_renewal", "default_extensions_required"}
 
-const (
-	seeChecklist = ", as in Vault; after the cut-over, `conclave checklist` suggests the stricter setting"
-	needsUpgrade = "Vault's behavior needs version 0.5.0 on all nodes, and read on " + tokenSettings
-)
+const seeChecklist = ", as in Vault; after the cut-over, `conclave checklist` suggests the stricter setting"
 
 // keepBehavior returns the switches to write with an item, and reports how the item will behave.
 // Found is the cluster's item, or nil.
@@ -32,26 +29,23 @@ func (i *importer) keepBehavior(path string, theirs proto.Message, found json.Ra
 			switches[name] = asJSON(true)
 		}
 	}
-	enable := func(name string, supported bool) bool {
-		if found == nil && supported {
+	enable := func(name string) bool {
+		if found == nil {
 			switches[name] = asJSON(true)
 		}
 		return switches[name] != nil
 	}
 	switch m := theirs.(type) {
 	case *conclavev1.DatabaseConfig:
-		const strict = "it requires verified TLS here, unlike in Vault: if the database has none, add sslmode or tls to its connection_url in Vault, and import with --update"
 		switch {
 		case !database.NeedsAllowInsecure(m):
-		case enable("allow_insecure", i.keepsDefaults):
+		case enable("allow_insecure"):
 			i.remark(path, "it connects without verified TLS"+seeChecklist)
-		case found == nil:
-			i.left(path, strict+"; otherwise, "+needsUpgrade)
 		default:
-			i.remark(path, strict)
+			i.remark(path, "it requires verified TLS here, unlike in Vault: if the database has none, add sslmode or tls to its connection_url in Vault, and import with --update")
 		}
 	case *conclavev1.JWTConfig:
-		if !m.AllowLoopback && strings.HasPrefix(strings.ToLower(m.OidcDiscoveryUrl+m.JwksUrl), "http://") && enable("allow_http", i.keepsDefaults) {
+		if !m.AllowLoopback && strings.HasPrefix(strings.ToLower(m.OidcDiscoveryUrl+m.JwksUrl), "http://") && enable("allow_http") {
 			i.remark(path, "it fetches signing keys without TLS"+seeChecklist)
 		}
 	case *conclavev1.KubernetesRole:
@@ -60,7 +54,7 @@ func (i *importer) keepBehavior(path string, theirs proto.Message, found json.Ra
 		}
 	case *conclavev1.SSHRole:
 		if m.DefaultExtensionsTemplate {
-			enable("default_extensions_required", i.ledger != nil) // both came with format 4
+			enable("default_extensions_required")
 		}
 	}
 	return switches
@@ -69,8 +63,8 @@ func (i *importer) keepBehavior(path string, theirs proto.Message, found json.Ra
 // keepBinding lets the tokens of a new cert method work without the certificate, such as those that
 // Vault Agent hands to an application.
 func (i *importer) keepBinding(ctx context.Context, at string, isNew bool) error {
-	path, unbound := at+"/config", isNew && i.keepsDefaults
-	if unbound {
+	path := at + "/config"
+	if isNew {
 		if ok, err := i.put(ctx, path, object{"bind_only_renewal": asJSON(true)}); !ok {
 			return err
 		}
@@ -78,11 +72,11 @@ func (i *importer) keepBinding(ctx context.Context, at string, isNew bool) error
 	ours, err := i.have(ctx, path)
 	switch {
 	case err != nil, fieldOf(ours, "disable_binding") == "true":
-	case unbound, fieldOf(ours, "bind_only_renewal") == "true":
+	case isNew, fieldOf(ours, "bind_only_renewal") == "true":
 		i.remark(at, "its tokens work without the client certificate"+seeChecklist)
 	default:
 		i.remark(at, "its tokens work only together with the client certificate, unlike in Vault: "+
-			"if a client hands its token to an application, write bind_only_renewal=true to %s, or disable_binding=true before version 0.5.0", path)
+			"if a client hands its token to an application, write bind_only_renewal=true to %s", path)
 	}
 	return err
 }
@@ -109,13 +103,13 @@ func (i *importer) noteIdentityGuard(path, text string, p *policy.Policy) {
 	}
 }
 
-// marksPolicies reports whether every node limits a new policy to what it allowed in Vault.
-func (i *importer) marksPolicies() bool { return i.keepsDefaults && i.ledger != nil }
+// marksPolicies reports whether the cluster limits a new policy to what it allowed in Vault.
+func (i *importer) marksPolicies() bool { return i.ledger != nil }
 
 func (i *importer) noteUnlimitedWildcards() {
 	if !i.marksPolicies() {
 		i.remark("sys/policies/acl", "wildcards such as sys/* can also grant Conclave's own features, and show names and metadata that Vault hides: "+
-			needsUpgrade+", as well as access to sys/imports/; then delete the imported policies, and import with --update")
+			"to limit them, delete the imported policies, and import with --update as a caller with access to sys/imports/")
 	}
 }
 

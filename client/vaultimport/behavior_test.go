@@ -106,6 +106,32 @@ func TestBuiltInItemsStayInAClusterInUse(t *testing.T) {
 	}
 }
 
+// A caller that could not read the settings of auth/token got the behavior of a cluster of 0.4.0.
+func TestLimitedCallerKeepsVaultsBehavior(t *testing.T) {
+	t.Parallel()
+	cluster := clienttest.Start(t, 1)
+	operator := clienttest.Connect(t, cluster.Config)
+	post(t, operator, "sys/policies/acl/importer", fmt.Sprintf(`{"policy": %q}`, `
+		path "*" { capabilities = ["create", "read", "update", "list", "sudo"] }
+		path "sys/mounts/auth/token/tune" { capabilities = ["deny"] }
+		path "sys/imports/*" { capabilities = ["deny"] }`))
+	limited := cluster.Config
+	limited.Certificate, limited.Key = nil, nil
+	limited.Token = post(t, operator, "auth/token/create-orphan", `{"policies": ["importer"]}`)["client_token"].(string)
+	from := vault(t, map[string]string{
+		"sys/mounts":                `{"ssh/": {"type": "ssh"}}`,
+		"sys/auth":                  `{"cert/": {"type": "cert"}}`,
+		"sys/mounts/auth/cert/tune": serverTTLs,
+		"ssh/roles/a":               `{"key_type": "ca", "allow_user_certificates": true, "default_extensions_template": true}`,
+	})
+	run(t, from, clienttest.Connect(t, limited))
+	for path, name := range map[string]string{"auth/cert/config": "bind_only_renewal", "ssh/roles/a": "default_extensions_required"} {
+		if got := read(t, operator, path); got[name] != true {
+			t.Errorf("%s lacks %s: %v", path, name, got)
+		}
+	}
+}
+
 // The import copied text that means something stricter here. No database is contacted.
 func TestItemsBehaveAsInVaultUntilTheyAreMadeStricter(t *testing.T) {
 	t.Parallel()

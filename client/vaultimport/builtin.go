@@ -27,15 +27,6 @@ const (
 // runs on what an earlier release imported would look the same.
 const newClusterRecord = "sys/imports/new-cluster"
 
-// inspectFormat sets keepsDefaults. Only operators can read the storage format itself.
-func (i *importer) inspectFormat(ctx context.Context) error {
-	tuned, err := i.have(ctx, tokenSettings)
-	if i.keepsDefaults = tuned != nil; errors.Is(err, client.ErrDenied) {
-		return nil
-	}
-	return err
-}
-
 // inspectUse sets newCluster. Users and teams do not count, because setting up a cluster adds some.
 func (i *importer) inspectUse(ctx context.Context) error {
 	if i.ledger == nil || i.status.CutOver != 0 || len(i.ledger.records) > 0 && i.ledger.get(newClusterRecord) == nil {
@@ -73,7 +64,7 @@ func (i *importer) isEmpty(ctx context.Context, verb, path string) (bool, error)
 // replaceInitialMount lets the cluster decide whether the mount is unused, in the same transaction.
 func (i *importer) replaceInitialMount(ctx context.Context, at string, theirs, ours mount, input map[string]any, config object) (bool, error) {
 	it := i.mountItem(at, theirs.Accessor, input, config, nil, theirs.own)
-	if r := i.ledger.get(it.path); at != initialMount || !i.newCluster || !i.keepsDefaults || r != nil && !r.Pending ||
+	if r := i.ledger.get(it.path); at != initialMount || !i.newCluster || r != nil && !r.Pending ||
 		input["type"] != "kv" || ours.Description != coremount.Initial().Description || theirs.Accessor == "" {
 		return false, nil
 	}
@@ -87,7 +78,7 @@ func (i *importer) replaceInitialMount(ctx context.Context, at string, theirs, o
 		if i.DryRun {
 			return true, nil
 		}
-		input["config"] = i.withSystemTTLs(config, theirs.own)
+		input["config"] = withSystemTTLs(config, theirs.own)
 		err := i.createWithID(ctx, it.path, theirs.Accessor, input)
 		if refused(err) || errors.Is(err, client.ErrDenied) {
 			return false, nil
@@ -106,7 +97,7 @@ func (i *importer) restoreBuiltIn(ctx context.Context, r *record) (isBuiltIn boo
 	case r.Form == tokenMethodForm:
 		var ours json.RawMessage
 		if ours, err = i.have(ctx, tokenSettings); err == nil {
-			_, err = i.to.Call(ctx, "write", tokenSettings, i.withSystemTTLs(retuned(nil, chosen(ours)), ownSettings{}))
+			_, err = i.to.Call(ctx, "write", tokenSettings, withSystemTTLs(retuned(nil, chosen(ours)), ownSettings{}))
 		}
 	case r.Notes[noteInitial] != "":
 		if _, err = i.to.Call(ctx, "delete", r.Path, nil); err == nil {

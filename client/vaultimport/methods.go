@@ -157,7 +157,7 @@ func (i *importer) authMethod(ctx context.Context, at string, m *method, ours ma
 	}
 	it := i.mountItem(at, m.Accessor, map[string]any{"type": m.Type, "description": m.Description, "local": m.Local, "seal_wrap": m.SealWrap}, config, tuned, m.Config.ownSettings)
 	if at == "auth/token" {
-		it.form, it.builtIn = tokenMethodForm, i.newCluster && i.keepsDefaults && len(tuned) == 0
+		it.form, it.builtIn = tokenMethodForm, i.newCluster && len(tuned) == 0
 	}
 	m.imported = there != nil && m.Accessor != "" && there.Config.ImportedFrom == m.Accessor
 	it.proven = m.imported
@@ -181,11 +181,8 @@ func (i *importer) authMethod(ctx context.Context, at string, m *method, ours ma
 // longerTTL says what to do if the cluster's method gives longer TTLs, or returns "".
 func (i *importer) longerTTL(at string, theirs, ours object) string {
 	const longer = "tokens would have a longer TTL than at the source: "
-	switch {
-	case !slices.ContainsFunc(ttlNames, func(name string) bool { return seconds(theirs[name]) < seconds(ours[name]) }):
+	if !slices.ContainsFunc(ttlNames, func(name string) bool { return seconds(theirs[name]) < seconds(ours[name]) }) {
 		return ""
-	case at == "auth/token" && !i.keepsDefaults:
-		return longer + needsUpgrade
 	}
 	usual := "system" // a number above the maximum is rejected
 	if ttl := theirs["default_lease_ttl"]; ttl != nil {

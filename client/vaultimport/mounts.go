@@ -26,9 +26,9 @@ func (i *importer) mountItem(at, accessor string, input map[string]any, theirs, 
 	it.equal, it.conflict = len(other) == 0, differs+": "+strings.Join(other, ", ")+"; to get Vault's behavior, copy them from its "+it.path+"/tune"
 	it.write = func(ctx context.Context, replace bool) (bool, error) {
 		if replace {
-			return i.put(ctx, it.path+"/tune", i.withSystemTTLs(retuned(theirs, ours), own))
+			return i.put(ctx, it.path+"/tune", withSystemTTLs(retuned(theirs, ours), own))
 		}
-		config := i.withSystemTTLs(theirs, own)
+		config := withSystemTTLs(theirs, own)
 		if input["config"] = config; isMethod && accessor != "" {
 			config["imported_from"] = asJSON(accessor)
 		}
@@ -53,7 +53,7 @@ type ownSettings struct {
 
 // withSystemTTLs splits effective TTLs into the mount's and the server's, so that both read back as
 // in Vault.
-func (i *importer) withSystemTTLs(effective object, own ownSettings) object {
+func withSystemTTLs(effective object, own ownSettings) object {
 	input := maps.Clone(effective)
 	if own.Visibility == "hidden" {
 		input["listing_visibility"] = asJSON(own.Visibility)
@@ -62,7 +62,7 @@ func (i *importer) withSystemTTLs(effective object, own ownSettings) object {
 		switch {
 		case ttl == usualLease: // chosen has removed it
 			input[name] = asJSON(ttl)
-		case ttl != 0, input[name] == nil, !i.keepsDefaults:
+		case ttl != 0, input[name] == nil:
 		case seconds(input[name]) == usualLease:
 			input["system_"+name] = asJSON(0)
 		default:
@@ -72,8 +72,7 @@ func (i *importer) withSystemTTLs(effective object, own ownSettings) object {
 	return input
 }
 
-// undoProfile removes what the production profile gives a new mount if the run has no ledger, or
-// the cluster has an earlier version.
+// undoProfile removes what the production profile gives a new mount if the run has no ledger.
 func (i *importer) undoProfile(ctx context.Context, at, path string, theirs object) error {
 	m, err := i.ourMount(ctx, path)
 	if err == nil && theirs["default_lease_ttl"] == nil && chosen(m.Config)["default_lease_ttl"] != nil {

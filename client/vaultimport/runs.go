@@ -19,15 +19,10 @@ const reportForm = "report"
 func (i *importer) begin(ctx context.Context) error {
 	reason := "the source does not tell its cluster ID at sys/seal-status"
 	if i.sourceID != "" {
-		err := i.openLedger(ctx)
-		switch {
-		case errors.Is(err, client.ErrDenied):
-			reason = "it needs a caller of the root namespace with sudo on sys/imports/*"
-		case errors.Is(err, client.ErrNotFound), errors.Is(err, client.ErrUnimplemented):
-			reason = "it needs storage format 4, so upgrade all nodes"
-		default:
+		if err := i.openLedger(ctx); !errors.Is(err, client.ErrDenied) {
 			return err
 		}
+		reason = "it needs a caller of the root namespace with sudo on sys/imports/*"
 	}
 	if i.Update || i.Prune || i.Snapshot != nil {
 		return fmt.Errorf("--update, --prune and --snapshot use the import's ledger, but %s", reason)
@@ -133,7 +128,7 @@ func (i *importer) abandon(ctx context.Context, source string) error {
 		return err
 	}
 	i.ledger, l.run = l, i.status.Run
-	if err = cmp.Or(i.inspectFormat(ctx), i.readVerdicts(ctx)); err == nil {
+	if err = i.readVerdicts(ctx); err == nil {
 		err = i.prune(ctx)
 	}
 	if err := cmp.Or(err, i.finish(ctx, false)); err != nil {

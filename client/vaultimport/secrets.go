@@ -97,7 +97,7 @@ func (i *importer) engine(ctx context.Context, path string, m, ours mount) error
 	_ = json.Unmarshal(m.Config, &m.own) // then it has none
 	// Clients of KV 1 read a secret again after its TTL. Earlier releases imported only the mount's
 	// own.
-	refreshes := !keepsType && m.version() == "1" && i.keepsDefaults && (ours.Type == "" || ours.version() == "2" || bytes.Contains(ours.Config, []byte(`"system_`)))
+	refreshes := !keepsType && m.version() == "1" && (ours.Type == "" || ours.version() == "2" || bytes.Contains(ours.Config, []byte(`"system_`)))
 	if refreshes || keepsType && m.Type != "transit" && m.Type != "totp" { // only this shows the TTLs that come from the server's configuration
 		effective, err := i.from.read(ctx, "sys/mounts/"+path+"/tune", "")
 		if errors.Is(err, errForbidden) {

@@ -16,7 +16,7 @@ func (i *importer) teamsIn(ctx context.Context, at string, ours mount) (names []
 			Next  string `json:"next_after"`
 		}
 		data, err := i.to.Call(ctx, "read", "sys/teams", map[string]string{"after": after})
-		if errors.Is(err, client.ErrDenied) || errors.Is(err, client.ErrUnimplemented) || refused(err) {
+		if errors.Is(err, client.ErrDenied) || refused(err) {
 			break
 		}
 		if err == nil {

@@ -128,9 +128,8 @@ type importer struct {
 	// partial says that the run does not allow a cut-over.
 	partial    atomic.Bool
 	abandoning bool
-	// keepsDefaults says that the cluster supports engine.FeatureVaultDefaults, and newCluster that
-	// its built-in items can be replaced.
-	keepsDefaults, newCluster bool
+	// newCluster says that the cluster's built-in items can be replaced.
+	newCluster bool
 
 	// theirMounts and ourMounts are the responses of sys/mounts. Mounts are those of the source
 	// that the cluster has or gets, by their paths without a slash.
@@ -172,7 +171,7 @@ func (i *importer) run(ctx context.Context) error {
 	if i.Snapshot != nil {
 		steps = append(steps, i.checkSnapshot)
 	}
-	steps = append(steps, i.begin, i.inspectFormat, i.inspectUse)
+	steps = append(steps, i.begin, i.inspectUse)
 	if len(i.Mounts) == 0 { // restrictions are imported before the logins that they apply to
 		steps = append(steps, i.authMethods, i.pruneIdentities, i.readGroups, i.policies, i.findStrangers, i.identities, i.secondFactors, i.policyIDs,
 			i.roles, i.quotas, i.serverSettings, i.identityTokens, i.others, i.omissions)

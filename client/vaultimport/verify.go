@@ -72,7 +72,7 @@ func (v verifier) readLedger(ctx context.Context) error {
 	if err == nil && i.sourceID != "" {
 		i.ledger, err = loadLedger(ctx, i.to, i.ledgerName())
 	}
-	if errors.Is(err, client.ErrDenied) || errors.Is(err, client.ErrNotFound) || errors.Is(err, client.ErrUnimplemented) {
+	if errors.Is(err, client.ErrDenied) {
 		v.remark("sys/imports", "removals at the source are not detected, because the ledger cannot be read: %s", err)
 		return nil
 	}

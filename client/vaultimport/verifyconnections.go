@@ -4,11 +4,9 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"slices"
 	"time"
 
-	"github.com/conclave-secrets/conclave/client"
 )
 
 // connections are the servers that the source's mounts use.
@@ -80,10 +78,7 @@ func (v verifier) checkConnection(ctx context.Context, path string) (result chec
 	if err == nil {
 		err = json.Unmarshal(data, &result)
 	}
-	switch {
-	case errors.Is(err, client.ErrNotFound), errors.Is(err, client.ErrUnimplemented):
-		result.Error = "it is not tested, because that requires version 0.5.0 on all nodes"
-	case err != nil:
+	if err != nil {
 		result.Error = "it is not tested: " + err.Error()
 	}
 	return result

@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
-	"github.com/conclave-secrets/conclave/internal/phrase"
 )
 
 const (
@@ -39,25 +38,8 @@ func Kind(id string) string {
 	return kind
 }
 
-// InStatus returns the alarms of a status. Servers before 0.3.0 send no IDs, so their alarms are
-// recognized by text, and the ID of any other alarm is empty.
-func InStatus(s *conclavev1.StatusResponse) []*conclavev1.Alarm {
-	if len(s.GetAlarmDetails()) > 0 {
-		return s.GetAlarmDetails()
-	}
-	var alarms []*conclavev1.Alarm
-	for _, message := range s.GetAlarms() {
-		alarm := &conclavev1.Alarm{Message: message}
-		switch {
-		case strings.Contains(message, phrase.PairedFollower):
-			alarm.Id = Pairing
-		case strings.Contains(message, phrase.UnconfirmedShares):
-			alarm.Id = Rekey
-		}
-		alarms = append(alarms, alarm)
-	}
-	return alarms
-}
+// InStatus returns the alarms of a status.
+func InStatus(s *conclavev1.StatusResponse) []*conclavev1.Alarm { return s.GetAlarmDetails() }
 
 // SealedLeader returns the alarm of an unsealed node whose leader is sealed.
 func SealedLeader(leader, node string) *conclavev1.Alarm {

@@ -7,7 +7,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 )
 
-// A node serves a subscription by these rules, and the SDK applies them itself at older nodes.
+// Nodes and clients share these rules of a subscription.
 
 // NoAccess is the message for a path in a mount that the caller must not learn about.
 const NoAccess = "permission denied, or the mount does not exist; run `conclave policy paths --capability read` to list the paths that you can read"

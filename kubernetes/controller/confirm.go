@@ -84,8 +84,8 @@ func (w *worker) confirm(ctx context.Context) error {
 	return nil
 }
 
-// program describes the workloads for the rollout of their app, or returns nil if the cluster has
-// no rollouts. Kubernetes replaces the pods, so they ask for no turn.
+// program describes the workloads for the rollout of their app, or returns nil if they take no
+// part in rollouts. Kubernetes replaces the pods, so they ask for no turn.
 func (w *worker) program() *conclavev1.ProgramReport {
 	if !w.reports() {
 		return nil

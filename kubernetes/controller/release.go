@@ -118,14 +118,8 @@ func (w *worker) revoke(ctx context.Context, l *client.Lease) error {
 	return nil
 }
 
-// leave runs when the worker stops. Unless the resource was deleted, the next worker continues.
-func (w *worker) leave(ctx context.Context, deleted bool) error {
-	if !deleted {
-		// A cluster without instances lists this process's reads under its address until a
-		// confirmation.
-		w.confirmedAt = time.Time{}
-		return w.confirm(ctx)
-	}
+// leave runs when the resource was deleted.
+func (w *worker) leave(ctx context.Context) error {
 	errs := []error{w.instance.SignOff(ctx), w.signOffOthers(ctx)}
 	for _, l := range w.leases {
 		if l != nil {

@@ -73,7 +73,7 @@ func (t *turnState) step(e turn.Event) (effect turn.Effect) {
 // takesTurns is false for a pull request, which must not stop the environment that it inherits
 // from.
 func (w *worker) takesTurns() bool {
-	return w.turn.notice.GetHasGroups() && w.rollout.pods != nil && !w.isPreview()
+	return w.turn.notice.GetTurns() && w.rollout.pods != nil && !w.isPreview()
 }
 
 // takeNotice is called before a value is written.

@@ -128,9 +128,12 @@ func (w *worker) run(ctx context.Context, watches *podWatches) {
 		return
 	}
 	defer w.cluster.Close()
+	if !errors.Is(context.Cause(ctx), errDeleted) { // the next worker continues
+		return
+	}
 	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaveTimeout)
 	defer cancel()
-	if err := w.leave(last, errors.Is(context.Cause(ctx), errDeleted)); err != nil {
+	if err := w.leave(last); err != nil {
 		w.log.Warn("failed to clean up", "error", err)
 	}
 }
@@ -172,10 +175,7 @@ func (w *worker) pass(ctx context.Context) bool {
 		}
 	}
 	if err == nil && w.state.Revision != "" {
-		if w.confirmed == nil { // without instances, the client signs off only from what it has confirmed
-			err = w.confirm(ctx)
-		}
-		err = cmp.Or(err, w.release(ctx), w.confirm(ctx))
+		err = cmp.Or(w.release(ctx), w.confirm(ctx))
 		w.serveRotations(ctx, w.apps)
 		if rollErr == nil {
 			w.rescue(ctx)

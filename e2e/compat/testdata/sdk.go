@@ -58,7 +58,7 @@ func main() {
 		check(err)
 		fmt.Println("found", entry.Name)
 	}
-	check(kv.Destroy(ctx, "sdk/color", 1, 2))
+	check(kv.DestroyVersions(ctx, "sdk/color", []uint32{1, 2}))
 	description, err := kv.Describe(ctx, "sdk/color")
 	check(err)
 	for _, v := range description.Versions {
