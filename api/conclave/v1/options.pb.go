@@ -267,14 +267,6 @@ var file_conclave_v1_options_proto_extTypes = []protoimpl.ExtensionInfo{
 		Filename:      "conclave/v1/options.proto",
 	},
 	{
-		ExtendedType:  (*descriptorpb.FieldOptions)(nil),
-		ExtensionType: (*string)(nil),
-		Field:         52012,
-		Name:          "conclave.v1.since",
-		Tag:           "bytes,52012,opt,name=since",
-		Filename:      "conclave/v1/options.proto",
-	},
-	{
 		ExtendedType:  (*descriptorpb.MessageOptions)(nil),
 		ExtensionType: ([]string)(nil),
 		Field:         52003,
@@ -333,11 +325,7 @@ var (
 	// The route rejects a longer list, so JSON with more items is not decoded.
 	//
 	// optional uint32 max_items = 52011;
-	E_MaxItems = &file_conclave_v1_options_proto_extTypes[9]
-	// The release that added the field to a report, such as "0.6.0". Clients omit it for a server that rejects it.
-	//
-	// optional string since = 52012;
-	E_Since = &file_conclave_v1_options_proto_extTypes[10]
+	E_MaxItems = &file_conclave_v1_options_proto_extTypes[9] // The number 52012 is reserved: it was the option since. An extend block cannot declare that.
 )
 
 // Extension fields to descriptorpb.MessageOptions.
@@ -346,12 +334,12 @@ var (
 	// with a warning. Any other unknown field is an error.
 	//
 	// repeated string ignorable = 52003;
-	E_Ignorable = &file_conclave_v1_options_proto_extTypes[11]
-	// A program sends the message about its own work, and none of its fields restricts access. Since 0.7.0, servers
-	// ignore its unknown fields with a warning.
+	E_Ignorable = &file_conclave_v1_options_proto_extTypes[10]
+	// A program sends the message about its own work, and none of its fields restricts access. Servers ignore its
+	// unknown fields with a warning.
 	//
 	// optional bool report = 52013;
-	E_Report = &file_conclave_v1_options_proto_extTypes[12]
+	E_Report = &file_conclave_v1_options_proto_extTypes[11]
 )
 
 var File_conclave_v1_options_proto protoreflect.FileDescriptor
@@ -383,8 +371,7 @@ const file_conclave_v1_options_proto_rawDesc = "" +
 	"outputOnly:>\n" +
 	"\n" +
 	"input_only\x12\x1d.google.protobuf.FieldOptions\x18\xaa\x96\x03 \x01(\bR\tinputOnly:<\n" +
-	"\tmax_items\x12\x1d.google.protobuf.FieldOptions\x18\xab\x96\x03 \x01(\rR\bmaxItems:5\n" +
-	"\x05since\x12\x1d.google.protobuf.FieldOptions\x18\xac\x96\x03 \x01(\tR\x05since:?\n" +
+	"\tmax_items\x12\x1d.google.protobuf.FieldOptions\x18\xab\x96\x03 \x01(\rR\bmaxItems:?\n" +
 	"\tignorable\x12\x1f.google.protobuf.MessageOptions\x18\xa3\x96\x03 \x03(\tR\tignorable:9\n" +
 	"\x06report\x12\x1f.google.protobuf.MessageOptions\x18\xad\x96\x03 \x01(\bR\x06reportB}\n" +
 	"\x1cio.github.conclavesecrets.v1B\fOptionsProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
@@ -421,13 +408,12 @@ var file_conclave_v1_options_proto_depIdxs = []int32{
 	3,  // 8: conclave.v1.output_only:extendee -> google.protobuf.FieldOptions
 	3,  // 9: conclave.v1.input_only:extendee -> google.protobuf.FieldOptions
 	3,  // 10: conclave.v1.max_items:extendee -> google.protobuf.FieldOptions
-	3,  // 11: conclave.v1.since:extendee -> google.protobuf.FieldOptions
-	4,  // 12: conclave.v1.ignorable:extendee -> google.protobuf.MessageOptions
-	4,  // 13: conclave.v1.report:extendee -> google.protobuf.MessageOptions
-	14, // [14:14] is the sub-list for method output_type
-	14, // [14:14] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	1,  // [1:14] is the sub-list for extension extendee
+	4,  // 11: conclave.v1.ignorable:extendee -> google.protobuf.MessageOptions
+	4,  // 12: conclave.v1.report:extendee -> google.protobuf.MessageOptions
+	13, // [13:13] is the sub-list for method output_type
+	13, // [13:13] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	1,  // [1:13] is the sub-list for extension extendee
 	0,  // [0:1] is the sub-list for field type_name
 }
 
@@ -444,7 +430,7 @@ func file_conclave_v1_options_proto_init() {
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_options_proto_rawDesc), len(file_conclave_v1_options_proto_rawDesc)),
 			NumEnums:      0,
 			NumMessages:   3,
-			NumExtensions: 13,
+			NumExtensions: 12,
 			NumServices:   0,
 		},
 		GoTypes:           file_conclave_v1_options_proto_goTypes,

@@ -832,16 +832,16 @@ const file_conclave_v1_readers_proto_rawDesc = "" +
 	"\x16ConfirmVersionResponse\"2\n" +
 	"\x0eSignOffRequest\x12 \n" +
 	"\binstance\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\binstance\"\x11\n" +
-	"\x0fSignOffResponse\"\xc1\x02\n" +
+	"\x0fSignOffResponse\"\xab\x02\n" +
 	"\x16ConfirmInstanceRequest\x12\x18\n" +
 	"\x04host\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04host\x12K\n" +
-	"\asecrets\x18\x02 \x03(\v2*.conclave.v1.ConfirmInstanceRequest.SecretB\x05ز\x19\xe8\aR\asecrets\x12?\n" +
-	"\aprogram\x18\x03 \x01(\v2\x1a.conclave.v1.ProgramReportB\t\xe2\xb2\x19\x050.6.0R\aprogram\x1ay\n" +
+	"\asecrets\x18\x02 \x03(\v2*.conclave.v1.ConfirmInstanceRequest.SecretB\x05ز\x19\xe8\aR\asecrets\x124\n" +
+	"\aprogram\x18\x03 \x01(\v2\x1a.conclave.v1.ProgramReportR\aprogram\x1an\n" +
 	"\x06Secret\x12\x18\n" +
 	"\x04path\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\x12\x18\n" +
-	"\apending\x18\x03 \x01(\bR\apending\x12!\n" +
-	"\x06unread\x18\x04 \x01(\bB\t\xe2\xb2\x19\x050.6.0R\x06unread:\x04\xe8\xb2\x19\x01\"b\n" +
+	"\apending\x18\x03 \x01(\bR\apending\x12\x16\n" +
+	"\x06unread\x18\x04 \x01(\bR\x06unread:\x04\xe8\xb2\x19\x01\"b\n" +
 	"\x17ConfirmInstanceResponse\x12\x1e\n" +
 	"\askipped\x18\x01 \x03(\tB\x04\xa8\xb2\x19\x01R\askipped\x12'\n" +
 	"\fcaching_apps\x18\x02 \x03(\tB\x04\xa8\xb2\x19\x01R\vcachingAppsB}\n" +

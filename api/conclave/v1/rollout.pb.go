@@ -901,7 +901,7 @@ var File_conclave_v1_rollout_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_rollout_proto_rawDesc = "" +
 	"\n" +
-	"\x19conclave/v1/rollout.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xb0\x05\n" +
+	"\x19conclave/v1/rollout.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xfb\x04\n" +
 	"\rProgramReport\x12;\n" +
 	"\x05takes\x18\x01 \x01(\tB%\xa8\xb2\x19\x01²\x19\x1drestart reload workload neverR\x05takes\x12\x1e\n" +
 	"\acommand\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\acommand\x12\x14\n" +
@@ -913,12 +913,12 @@ const file_conclave_v1_rollout_proto_rawDesc = "" +
 	"\aoutcome\x18\b \x01(\v2\x1b.conclave.v1.ProgramOutcomeR\aoutcome\x12\x1d\n" +
 	"\x04risk\x18\t \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\x04risk\x88\x01\x01\x12!\n" +
 	"\ttemporary\x18\n" +
-	" \x01(\bH\x01R\ttemporary\x88\x01\x01\x12%\n" +
-	"\bdeclared\x18\v \x01(\bB\t\xe2\xb2\x19\x050.7.0R\bdeclared\x12#\n" +
-	"\achecked\x18\f \x01(\bB\t\xe2\xb2\x19\x050.7.0R\achecked\x12H\n" +
-	"\x06health\x18\r \x01(\tB0\xa8\xb2\x19\x01²\x19\x1fstarting healthy unhealthy down\xe2\xb2\x19\x050.7.0R\x06health\x12\x1f\n" +
-	"\x05round\x18\x0e \x01(\x04B\t\xe2\xb2\x19\x050.7.0R\x05round\x122\n" +
-	"\x0fstartup_seconds\x18\x0f \x01(\x04B\t\xe2\xb2\x19\x050.7.0R\x0estartupSecondsB\a\n" +
+	" \x01(\bH\x01R\ttemporary\x88\x01\x01\x12\x1a\n" +
+	"\bdeclared\x18\v \x01(\bR\bdeclared\x12\x18\n" +
+	"\achecked\x18\f \x01(\bR\achecked\x12?\n" +
+	"\x06health\x18\r \x01(\tB'\xa8\xb2\x19\x01²\x19\x1fstarting healthy unhealthy downR\x06health\x12\x14\n" +
+	"\x05round\x18\x0e \x01(\x04R\x05round\x12'\n" +
+	"\x0fstartup_seconds\x18\x0f \x01(\x04R\x0estartupSecondsB\a\n" +
 	"\x05_riskB\f\n" +
 	"\n" +
 	"_temporary\"C\n" +
