@@ -64,8 +64,10 @@ func (i *importer) isEmpty(ctx context.Context, verb, path string) (bool, error)
 // replaceInitialMount lets the cluster decide whether the mount is unused, in the same transaction.
 func (i *importer) replaceInitialMount(ctx context.Context, at string, theirs, ours mount, input map[string]any, config object) (bool, error) {
 	it := i.mountItem(at, theirs.Accessor, input, config, nil, theirs.own)
-	if r := i.ledger.get(it.path); at != initialMount || !i.newCluster || r != nil && !r.Pending ||
-		input["type"] != "kv" || ours.Description != coremount.Initial().Description || theirs.Accessor == "" {
+	r := i.ledger.get(it.path)
+	isInitial := at == initialMount && i.newCluster && ours.Description == coremount.Initial().Description
+	canReplace := (r == nil || r.Pending) && input["type"] == "kv" && theirs.Accessor != ""
+	if !isInitial || !canReplace {
 		return false, nil
 	}
 	if theirs.version() != "2" { // teams need versions

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"slices"
 	"time"
-
 )
 
 // connections are the servers that the source's mounts use.

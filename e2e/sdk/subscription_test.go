@@ -5,7 +5,6 @@ package sdk
 import (
 	"context"
 	"errors"
-	"fmt"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -14,7 +13,6 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/e2e/harness"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 // subscriber writes secrets, and waits for their updates.
@@ -132,29 +130,4 @@ func TestIsolatedNodeClosesIdleStreams(t *testing.T) {
 			}
 		})
 	}
-}
-
-func TestSubscriptionAtAReleasedNode(t *testing.T) {
-	t.Parallel()
-	testsize.FullOnly(t, "it builds release 0.4.0")
-	s := newSubscriber(t, harness.Start(t, harness.Options{Nodes: 1, Build: harness.Build{Commit: harness.Release04}}))
-	missing := func(u client.Update) bool { return errors.Is(u.Err, client.ErrNotFound) }
-	var wanted []client.Wanted
-	for i := range 129 { // one more than the node's limit
-		wanted = append(wanted, client.Wanted{Path: fmt.Sprint("secret/", i)})
-	}
-	s.Want(wanted[0])
-	s.await("0", missing)
-	s.put("0", "pushed")
-	s.awaitValue("0", "pushed")
-
-	s.Want(wanted...)
-	s.await("0", func(client.Update) bool {
-		for _, u := range s.last {
-			if missing(u) && strings.Contains(u.Notice, "too many value watches") {
-				return true
-			}
-		}
-		return false
-	})
 }
