@@ -38,9 +38,6 @@ func Kind(id string) string {
 	return kind
 }
 
-// InStatus returns the alarms of a status.
-func InStatus(s *conclavev1.StatusResponse) []*conclavev1.Alarm { return s.GetAlarmDetails() }
-
 // SealedLeader returns the alarm of an unsealed node whose leader is sealed.
 func SealedLeader(leader, node string) *conclavev1.Alarm {
 	return &conclavev1.Alarm{
