@@ -101,6 +101,3 @@ func (r Regexp) ReplaceAllLiteralString(s, with string) string {
 func (r Regexp) ReplaceAllStringFunc(s string, with func(string) string) string {
 	return r().ReplaceAllStringFunc(s, with)
 }
-
-// SubexpNames is [regexp.Regexp.SubexpNames].
-func (r Regexp) SubexpNames() []string { return r().SubexpNames() }
