@@ -7,7 +7,6 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/fault"
-	"github.com/conclave-secrets/conclave/internal/phrase"
 )
 
 // MaxLabel is the size limit of an owner, environment or sensitivity, in bytes.
@@ -109,6 +108,6 @@ func (o *Options) CheckLabels(before *Labels, after Labels) error {
 	if missing == nil {
 		return nil
 	}
-	return fault.New(fault.Invalid, "this mount %s%s", phrase.LabelsMissing, strings.Join(missing, ", ")).
+	return fault.New(fault.Invalid, "this mount requires metadata that is missing: %s", strings.Join(missing, ", ")).
 		WithCode(fault.LabelsMissing, "labels", strings.Join(missing, ","))
 }

@@ -15,7 +15,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
-	"github.com/conclave-secrets/conclave/internal/phrase"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
@@ -152,7 +151,7 @@ func (s *Store) await(ctx context.Context, namespace string, b *bulk) error {
 			if onlyWaiting {
 				return intent.ErrWaiting(left, cause)
 			}
-			return fault.New(fault.Precondition, "%d"+phrase.LeasesEnding+", and their credentials may still work; the cluster keeps trying to revoke them: %s", left, cmp.Or(cause, queued)).
+			return fault.New(fault.Precondition, "%d leases are still ending, and their credentials may still work; the cluster keeps trying to revoke them: %s", left, cmp.Or(cause, queued)).
 				WithCode(fault.LeasesEnding, "remaining", fmt.Sprint(left))
 		}
 	}

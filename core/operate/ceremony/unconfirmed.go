@@ -15,7 +15,6 @@ import (
 	"github.com/conclave-secrets/conclave/crypto/secret"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/alarmid"
-	"github.com/conclave-secrets/conclave/internal/phrase"
 	"github.com/conclave-secrets/conclave/seal"
 )
 
@@ -155,7 +154,7 @@ func (s *Store) RaiseAlarm() {
 		return
 	}
 	if h, err := clusterHolders(openIn(now)); err == nil && h.unconfirmed != nil {
-		text = fmt.Sprintf(phrase.UnconfirmedShares+"%d are not confirmed: %d of %d were verified with 'conclave operator share verify'; "+
+		text = fmt.Sprintf("the key shares of generation %d are not confirmed: %d of %d were verified with 'conclave operator share verify'; "+
 			"if they are lost, do not seal the cluster or restart all nodes, and run 'conclave operator rekey start' for the holders of generation %d",
 			h.params.Generation, len(h.unconfirmed.Shown), h.params.Threshold, h.former.Generation)
 	}

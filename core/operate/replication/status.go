@@ -16,7 +16,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/alarmid"
-	"github.com/conclave-secrets/conclave/internal/phrase"
 	"github.com/conclave-secrets/conclave/internal/span"
 )
 
@@ -114,7 +113,7 @@ func alarmOfPairings(pairings []*peerv1.Pairing, now time.Time) string {
 	var recent []string
 	for _, p := range pairings {
 		if at := time.Unix(p.Time, 0); now.Sub(at) < pairingAlarmLasts {
-			recent = append(recent, fmt.Sprintf("cluster %.64s"+phrase.PairedFollower+"at %s with a token of %s",
+			recent = append(recent, fmt.Sprintf("cluster %.64s was paired as a follower at %s with a token of %s",
 				p.Partner, at.UTC().Format(time.RFC3339), cmp.Or(p.TokenCreator, "an operator")))
 		}
 	}
