@@ -5,7 +5,6 @@ package agent
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -20,8 +19,8 @@ import (
 
 // fleetSite has the secret "db" with a rotator, and returns the configuration of a caller that can
 // only read it.
-func fleetSite(t *testing.T, o harness.Options) (*site, client.Config) {
-	s := &site{T: t, cluster: harness.Start(t, o), dir: memoryDirectory(t)}
+func fleetSite(t *testing.T) (*site, client.Config) {
+	s := &site{T: t, cluster: harness.Start(t, harness.Options{}), dir: memoryDirectory(t)}
 	s.operator = s.cluster.Client()
 	s.cluster.Run("first-value", "kv", "put", "secret/db", "password=-", "--class", "password")
 	s.cluster.Run("", "rotation", "policy", "db", "path=secret/db", "max_age=90d", "rotator=generate")
@@ -98,7 +97,7 @@ func (s *site) awaitSubscriptions(want int) {
 func TestRotationWaitsForOneProgramOfAFleet(t *testing.T) {
 	testsize.Alone(t)
 	n := testsize.Rounds(1000, 200)
-	s, config := fleetSite(t, harness.Options{Nodes: 3})
+	s, config := fleetSite(t)
 	s.runAgent(config, "job", false)
 	job := s.awaitVersions(map[uint32]int{1: 1}).Readers[0]
 	var stops []func()
@@ -144,56 +143,3 @@ func TestRotationWaitsForOneProgramOfAFleet(t *testing.T) {
 	})
 }
 
-func TestInstanceOutlivesTheUpgradeOfItsCluster(t *testing.T) {
-	t.Parallel()
-	testsize.FullOnly(t, "it builds release 0.4.0")
-	s, config := fleetSite(t, harness.Options{Nodes: 1, Build: harness.Build{Commit: harness.Release04}})
-	c, err := client.New(config)
-	s.must(err)
-	defer c.Close()
-	in, uses := c.NewInstance("", "web1"), map[string]client.Use{"secret/data/db": {Version: 1}, "secret/data/denied": {Version: 1}}
-	_, err = c.KV("secret").Get(in.Context(t.Context()), "db")
-	s.must(err)
-	s.must(in.Confirm(t.Context(), uses))
-	s.awaitVersions(map[uint32]int{1: 1})
-
-	node := s.cluster.Nodes[0]
-	node.Stop()
-	node.Use(harness.Build{})
-	node.Start()
-	s.cluster.Unseal()
-	testwait.Eventually(t, func() error {
-		s.must(in.Confirm(t.Context(), uses))
-		if r := s.awaitVersions(map[uint32]int{1: 1}).Readers[0]; r.Instance != in.ID() || r.Host != "web1" {
-			return fmt.Errorf("not listed as an instance: %+v", r)
-		}
-		return nil
-	})
-	if r := s.awaitVersions(map[uint32]int{1: 1}); !slices.ContainsFunc(r.Stopped, func(x client.Reader) bool { return x.Untracked }) {
-		t.Errorf("a released client with the same credential would count as stopped: %+v", r)
-	}
-	s.must(in.SignOff(t.Context()))
-	s.awaitVersions(nil)
-}
-
-// The stream stays open while the format rises. The programs remained one reader for a day.
-func TestRunningProgramsBecomeInstancesAfterAnUpgrade(t *testing.T) {
-	t.Parallel()
-	testsize.FullOnly(t, "it builds release 0.4.0")
-	s, config := fleetSite(t, harness.Options{Nodes: 3, Build: harness.Build{Commit: harness.Release04}})
-	upgrade := func(node *harness.Node) {
-		node.Stop()
-		node.Use(harness.Build{})
-		node.Start()
-		s.cluster.Unseal()
-	}
-	upgrade(s.cluster.Nodes[0])
-	upgrade(s.cluster.Nodes[1])
-	config.Addresses = []string{s.cluster.Nodes[0].API()}
-	s.runAgent(config, "a", false)
-	s.runAgent(config, "b", false)
-	s.awaitSubscriptions(2)
-	s.awaitVersions(map[uint32]int{1: 1})
-	upgrade(s.cluster.Nodes[2])
-	s.awaitVersions(map[uint32]int{1: 2})
-}

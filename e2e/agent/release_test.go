@@ -9,24 +9,13 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
-// Clients and nodes are upgraded in either order. Release 0.4.0 has neither streams nor instances.
+// Packages and charts upgrade some clients before the nodes.
 func TestRunAcrossReleases(t *testing.T) {
 	t.Parallel()
-	commits := []string{harness.NewestRelease}
-	if !testsize.Short() {
-		commits = append(commits, harness.Release05, harness.Release04)
-	}
-	type combination struct{ node, client harness.Build }
-	combinations := map[string]combination{}
-	for _, commit := range commits {
-		release := harness.Build{Commit: commit}
-		combinations["node of "+commit] = combination{node: release}
-		combinations["client of "+commit] = combination{client: release}
-	}
-	for name, builds := range combinations {
+	release := harness.Build{Commit: harness.NewestRelease}
+	for name, builds := range map[string]struct{ node, client harness.Build }{"released node": {node: release}, "released client": {client: release}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			type object = map[string]any

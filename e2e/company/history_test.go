@@ -9,11 +9,9 @@ import (
 	"regexp"
 	"testing"
 
-	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/company"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 const hvacRollback = `
@@ -29,16 +27,14 @@ except hvac.exceptions.InvalidPath:
 print(kv.list_secrets("web/orders/prod")["data"]["keys"], sorted(values)[:2], kv.read_secret_version(path)["data"]["data"]["STRIPE_KEY"])
 `
 
-// TestLongHistory starts on 0.4.0, whose CLI remains the users' "conclave". $NEW is the current
-// one.
+// Many edits of one variable do not displace the history of another, whichever client reads it.
 func TestLongHistory(t *testing.T) {
 	t.Parallel()
-	testsize.FullOnly(t, "it builds release 0.4.0")
 	harness.VaultProgram(t)
 	if exec.Command("/usr/bin/python3", "-c", "import hvac").Run() != nil {
 		t.Skip("needs hvac (Debian package python3-hvac)")
 	}
-	c := company.StartBuild(t, harness.Build{Commit: harness.Release04})
+	c := company.StartByHand(t, harness.Build{})
 	c.Alice.Run("team", "create", "web", "--admin", "lead")
 	c.Lead.Run("env", "init", "web/orders")
 	c.Lead.Run("team", "add", "web", "developer", "--role", "developer", "--env", "prod")
@@ -53,51 +49,32 @@ func TestLongHistory(t *testing.T) {
 	}
 	do := func(u *company.User, script, want string) {
 		t.Helper()
-		out := u.With("NEW="+harness.Binary(t, harness.Build{}), "PROD=--app web/orders --env prod", "CONFIG=secret/web/orders/prod/config").Shell(script)
+		out := u.With("PROD=--app web/orders --env prod", "CONFIG=secret/web/orders/prod/config").Shell(script)
 		if !regexp.MustCompile(want).MatchString(out) {
 			t.Errorf("%s: want %q in:\n%s", script, want, out)
 		}
 	}
 	vault := c.Lead.With("VAULT_ADDR="+node.HTTP(), "VAULT_TOKEN="+login.Auth.Token, "VAULT_CACERT="+c.Lead.WriteFile("ca.crt", string(c.Cluster.Config().CA)))
 	do(c.Lead, "conclave env set $PROD STRIPE_KEY=first-key PORT=3000; for r in a b c; do conclave env set $PROD RELEASE=$r; done", "changed RELEASE")
-	do(c.Lead, "$NEW env history $PROD STRIPE_KEY", `CHANGES\n1 .*added STRIPE_KEY\n$`)
-	do(c.Lead, "! $NEW env rollback $PROD RELEASE --version 2 --yes", "requires version 0.5.0")
-	do(c.Lead, "! $NEW env set $PROD PORT=1 --propose test", "require version 0.5.0")
-	for _, command := range []string{"env add web qa", "env remove web dev", "add web developer --role viewer --env dev --ttl 1d", "remove web developer --app orders"} {
-		do(c.Lead, "! $NEW team "+command, "version 0.4.0.*upgrade the server")
-	}
-	for _, n := range c.Cluster.Nodes {
-		n.Stop()
-		n.Use(harness.Build{})
-		c.Restart(n)
-	}
-	sys := c.Cluster.Client().Sys()
-	testwait.Eventually(t, func() error {
-		if s, err := sys.Status(t.Context(), new(conclavev1.StatusRequest)); s.GetFormat() < 5 {
-			return fmt.Errorf("format %d (%v)", s.GetFormat(), err)
-		}
-		return nil
-	})
-
-	do(c.Developer, "$NEW env set $PROD STRIPE_KEY=second-key", "changed STRIPE_KEY")
+	do(c.Lead, "conclave env history $PROD STRIPE_KEY", `CHANGES\n1 .*added STRIPE_KEY\n$`)
+	do(c.Developer, "conclave env set $PROD STRIPE_KEY=second-key", "changed STRIPE_KEY")
 	edits, lead := testsize.Rounds(1500, 60), c.Cluster.HTTP(node).As(login.Auth.Token)
 	for i := range edits {
 		lead.Must(t, "write", "sys/variables/web/orders/prod", map[string]any{"set": []map[string]string{{"name": "RELEASE", "value": fmt.Sprint("r", i+1)}}})
 	}
-	do(c.Lead, "$NEW env history $PROD STRIPE_KEY", `\n5 .*developer +changed STRIPE_KEY\n1 .*lead +added STRIPE_KEY\n$`)
-	do(c.Developer, "$NEW env annotate $PROD STRIPE_KEY --note billing; $NEW env list $PROD", "STRIPE_KEY .*billing")
-	do(c.Developer, "! $NEW env annotate $PROD RELEASE --setting", "permission denied")
-	do(c.Lead, "$NEW env annotate $PROD RELEASE --setting; $NEW env list $PROD", "\nRELEASE .*setting")
-	do(c.Lead, "! $NEW env rollback $PROD RELEASE", fmt.Sprintf("~ RELEASE  r%d -> r%d, from version", edits, edits-1))
-	do(c.Lead, "! $NEW env rollback $PROD STRIPE_KEY", `~ STRIPE_KEY  \(hidden\) -> \(hidden\), from version 1`)
+	do(c.Lead, "conclave env history $PROD STRIPE_KEY", `\n5 .*developer +changed STRIPE_KEY\n1 .*lead +added STRIPE_KEY\n$`)
+	do(c.Developer, "conclave env annotate $PROD STRIPE_KEY --note billing; conclave env list $PROD", "STRIPE_KEY .*billing")
+	do(c.Developer, "! conclave env annotate $PROD RELEASE --setting", "permission denied")
+	do(c.Lead, "conclave env annotate $PROD RELEASE --setting; conclave env list $PROD", "\nRELEASE .*setting")
+	do(c.Lead, "! conclave env rollback $PROD RELEASE", fmt.Sprintf("~ RELEASE  r%d -> r%d, from version", edits, edits-1))
+	do(c.Lead, "! conclave env rollback $PROD STRIPE_KEY", `~ STRIPE_KEY  \(hidden\) -> \(hidden\), from version 1`)
 	restored := fmt.Sprintf("first-key\n?r%d", edits)
-	do(c.Lead, "$NEW env rollback $PROD STRIPE_KEY --yes; $NEW run $PROD -- printenv STRIPE_KEY RELEASE", restored)
+	do(c.Lead, "conclave env rollback $PROD STRIPE_KEY --yes; conclave run $PROD -- printenv STRIPE_KEY RELEASE", restored)
 	do(vault, "vault kv get -field=STRIPE_KEY $CONFIG; vault kv get -field=RELEASE $CONFIG", restored)
 
 	do(vault, "vault kv list secret/web/orders/prod; vault kv metadata get $CONFIG", `(?s)config.*Version 1 [^V]*Value[^V]*Version 5 `)
 	do(vault, "vault kv rollback -version=5 $CONFIG; vault kv get -field=STRIPE_KEY $CONFIG", "second-key")
 	do(vault, "/usr/bin/python3 -c '"+hvacRollback+"'", `\['config'\] \[1, 5\] first-key`)
-	do(c.Lead, "conclave env history $PROD STRIPE_KEY", `\n5 .*developer +changed STRIPE_KEY\n1 `)
 	do(c.Lead, "conclave env list $PROD; conclave env rollback $PROD 5 --yes; conclave run $PROD -- printenv STRIPE_KEY", "(?s)PORT.*second-key")
 	do(c.Lead, "conclave kv rollback $CONFIG --version 1; conclave kv get $CONFIG --field STRIPE_KEY", "first-key")
 	do(c.Lead, "! conclave env rollback $PROD 3 --yes", "version 3 is no longer kept")

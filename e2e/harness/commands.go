@@ -13,10 +13,11 @@ import (
 // Commands names the commands of a binary that have none below them, such as "kv get".
 func Commands(t testing.TB, binary string, of ...string) (all []string) {
 	t.Helper()
-	out, err := exec.Command(binary, append(of, "--help")...).Output()
-	if len(of) == 0 && strings.Contains(string(out), "conclave help all") {
-		out, err = exec.Command(binary, "help", "all").Output()
+	args := append(slices.Clone(of), "--help")
+	if len(of) == 0 {
+		args = []string{"help", "all"}
 	}
+	out, err := exec.Command(binary, args...).Output()
 	if err != nil {
 		t.Fatal(err)
 	}

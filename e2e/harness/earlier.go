@@ -13,7 +13,7 @@ import (
 	"testing"
 )
 
-// NewestRelease is the commit of the newest release. Short tests build no other release.
+// NewestRelease is the commit of the newest release. Tests build no other release.
 const NewestRelease = "b89d4306"
 
 // Release05 is the commit of 0.5.0, the last release without overlap, rollouts and shared sets.

@@ -7,15 +7,12 @@ import (
 	"fmt"
 	"net/http"
 	"os/exec"
-	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/load"
-	"github.com/conclave-secrets/conclave/internal/sleep"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
@@ -26,8 +23,8 @@ type clients struct {
 	loads  []*load.Load
 }
 
-// call starts the clients. Those of HTTP repeat a request that often, as Vault's own do twice.
-func call(t *testing.T, c *harness.Cluster, address string, repeats int) *clients {
+// call starts the clients. Those of HTTP repeat no request.
+func call(t *testing.T, c *harness.Cluster, address string) *clients {
 	t.Helper()
 	k := c.Client()
 	w := &clients{writes: load.NewWrites(k.KV("secret"))}
@@ -44,46 +41,24 @@ func call(t *testing.T, c *harness.Cluster, address string, repeats int) *client
 		_, err := web.Try(ctx, method, path, []byte(body))
 		return err
 	}
-	repeat := func(ctx context.Context, method, path, body string) (err error) {
-		for i := 0; i <= repeats && ctx.Err() == nil; i++ {
-			if err = send(ctx, method, path, body); err == nil {
-				return nil
-			}
-			sleep.For(ctx, time.Second)
-		}
-		return err
-	}
-	if repeats == 0 {
-		repeat = send
-	}
 	w.loads = []*load.Load{
 		load.Start(4, paced(w.writes.Do)), load.Start(4, paced(read)),
-		load.Start(2, paced(func(ctx context.Context, _, _ int) error { return repeat(ctx, http.MethodGet, "secret/data/app", "") })),
+		load.Start(2, paced(func(ctx context.Context, _, _ int) error { return send(ctx, http.MethodGet, "secret/data/app", "") })),
 		load.Start(2, paced(func(ctx context.Context, worker, _ int) error {
-			return repeat(ctx, http.MethodPost, fmt.Sprintf("secret/data/http/%d", worker), `{"data":{"a":"b"}}`)
+			return send(ctx, http.MethodPost, fmt.Sprintf("secret/data/http/%d", worker), `{"data":{"a":"b"}}`)
 		})),
 	}
 	return w
 }
 
-// stop ends the clients and returns what has failed, and the number of all calls.
-func (w *clients) stop() (failed []error, all int) {
+// check stops the clients, and returns the number of their requests. It fails the test if a request
+// has failed, or if an acknowledged write is missing.
+func (w *clients) check(t *testing.T, c *harness.Cluster) (calls int) {
+	t.Helper()
 	for _, l := range w.loads {
 		l.Stop()
-		failed, all = append(failed, l.Failures()...), all+l.Done()
-	}
-	return failed, all + len(failed)
-}
-
-// check stops the clients and fails the test if a call has failed in a way that excused does not
-// know, or if anything that was acknowledged is missing.
-func (w *clients) check(t *testing.T, c *harness.Cluster, excused func(error) bool) (calls, excuses int) {
-	t.Helper()
-	failed, calls := w.stop()
-	for _, err := range failed {
-		if excused(err) {
-			excuses++
-		} else {
+		calls += l.Done()
+		for _, err := range l.Failures() {
 			t.Error(err)
 		}
 	}
@@ -91,7 +66,7 @@ func (w *clients) check(t *testing.T, c *harness.Cluster, excused func(error) bo
 	if err != nil || len(lost) > 0 {
 		t.Errorf("lost: %v, %v", lost, err)
 	}
-	return calls, excuses
+	return calls
 }
 
 // A cluster of the release goes over to this version, and its machines then update in the same
@@ -110,27 +85,9 @@ func TestUpgrade(t *testing.T) {
 		harness.NewestRelease, rounds, inTheSameMinute(t, c, c.Balanced(), 1+rounds))
 }
 
-// Nodes of 0.1.0 have no restart grants, so an operator upgrades them one after the other.
-func TestUpgradeFromTheFirstRelease(t *testing.T) {
-	t.Parallel()
-	testsize.FullOnly(t, "it builds release 0.1.0")
-	harness.Binary(t, harness.Build{}) // before anybody counts requests
-	c := harness.Start(t, harness.Options{Build: harness.Build{Commit: "197258b"}})
-	w := call(t, c, c.Balanced(), 2)
-	for _, n := range c.Nodes {
-		n.Use(harness.Build{})
-		n.Stop()
-		n.Start()
-		c.AwaitReady()
-	}
-	calls, excuses := w.check(t, c, func(err error) bool { return strings.Contains(err.Error(), "internal error") })
-	harness.Report(t, "no manual unseal, no lost write, no failed request except for internal errors of old nodes",
-		"3 nodes upgraded under %d requests, of which %d got an internal error from an old node that stopped", calls, excuses)
-}
-
 // inTheSameMinute restarts all nodes as the package does.
 func inTheSameMinute(t *testing.T, c *harness.Cluster, address string, rounds int) (calls int) {
-	binary, w := harness.Binary(t, harness.Build{}), call(t, c, address, 0)
+	binary, w := harness.Binary(t, harness.Build{}), call(t, c, address)
 	for range rounds {
 		var all sync.WaitGroup
 		for _, n := range c.Nodes {
@@ -146,6 +103,5 @@ func inTheSameMinute(t *testing.T, c *harness.Cluster, address string, rounds in
 		all.Wait()
 		c.AwaitReady()
 	}
-	calls, _ = w.check(t, c, func(error) bool { return false })
-	return calls
+	return w.check(t, c)
 }

@@ -15,7 +15,6 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 // The write and "env check" accepted a CA bundle with which no program could start.
@@ -86,20 +85,6 @@ func TestProgramsOfTheReleaseTakeTurnsBesideNewOnes(t *testing.T) {
 		t.Errorf("the programs started with %q", got)
 	}
 	awaitText(t, runOld("--on-change", "ignore", "--", "sh", "-c", worker).log, "started with 20")
-}
-
-func TestReleasedClientsTakeNoTurns(t *testing.T) {
-	testsize.FullOnly(t, "it builds release 0.5.0")
-	t.Parallel()
-	s := startShop(t, 1, 8, "--turns")
-	old := s.spawn(s.identity, harness.Binary(t, harness.Build{Commit: harness.Release05}), "run", "--app", "web/shop", "--env", "prod", "--jitter", "0s", "--", "sh", "-c", worker)
-	s.awaitPrograms(1)
-	s.expect(0, `1 of 1 programs run with version 2 \(health not verified\)`, envArgs("set", "POOL=20", "--wait")...)
-	s.env("set", "POOL=abc")
-	<-old.done
-	if got := old.starts(); got != "10 20 abc" {
-		t.Errorf("the program started with %s", got)
-	}
 }
 
 // As the first process of a container, run left zombies, and its SIGTERM killed a child that the

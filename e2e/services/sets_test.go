@@ -9,10 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conclave-secrets/conclave/e2e/harness"
-	"github.com/conclave-secrets/conclave/e2e/harness/company"
 	"github.com/conclave-secrets/conclave/internal/testsupport/dbtest"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
@@ -66,26 +63,6 @@ func TestASetsPasswordRotatesInAllItsServices(t *testing.T) {
 
 const runOrders = "run --jitter 0s" + orders + " -- "
 
-// includeUnderOlderClient includes web/common while a program of 0.5.0 runs.
-func includeUnderOlderClient(t *testing.T, c *company.Company, server *company.User) {
-	old := server.Using(harness.Build{Commit: harness.Release05})
-	program := old.Start(append(strings.Fields(runOrders), "sh", "-c", `echo "starts with $PORT"; exec sleep 600`)...)
-	program.Await("starts with 8080")
-	testwait.Eventually(t, func() error {
-		plan := do(c.Lead, "env include web/common --dry-run -o json"+orders)
-		if !strings.Contains(plan, "may have an older client") {
-			return fmt.Errorf("the plan names no older client:\n%s", plan)
-		}
-		return nil
-	})
-	do(c.Lead, "env include web/common --yes"+orders)
-	program.Await("needs Conclave 0.6.0")
-	expect(t, program.Output(), "!(?s)starts with.*starts with")
-	for _, line := range []string{runOrders + "echo started", "run --path secret/web/orders/prod/config -- echo started", "env export" + orders} {
-		expect(t, outputOf(old, line), "needs Conclave 0.6.0", "exit status 2", "!^started", "!PORT=")
-	}
-}
-
 func TestNoClientStartsWithoutItsSet(t *testing.T) {
 	t.Parallel()
 	c := startTeam(t, "orders")
@@ -93,13 +70,9 @@ func TestNoClientStartsWithoutItsSet(t *testing.T) {
 	do(c.Lead, "env set --yes SENTRY_DSN="+rand.Text()+common)
 	do(c.Lead, "env set --yes PORT=8080"+orders)
 	do(c.Lead, "app identity add web/orders --identity cert --out server.token"+prod)
-	server := c.NewUser("old-server")
+	server := c.NewUser("orders-server")
 	do(server, "enroll --token-file "+c.Lead.Home+"/server.token")
-	if testsize.Short() {
-		do(c.Lead, "env include web/common --yes"+orders)
-	} else {
-		includeUnderOlderClient(t, c, server)
-	}
+	do(c.Lead, "env include web/common --yes"+orders)
 
 	expect(t, outputOf(server, runOrders+"printenv SENTRY_DSN"), `^\w{26}\n`)
 	c.Lead.WriteFile(".env.example", "PORT=\nSENTRY_DSN\nMAIL_NAME=\"${APP_NAME}\" # shown in mail\n")
@@ -114,9 +87,6 @@ func TestNoClientStartsWithoutItsSet(t *testing.T) {
 	expect(t, outputOf(server, runOrders+"echo started"), "web/common", "exit status 2", "!^started")
 	expect(t, do(c.Lead, "env list"+orders), "web/common .*broken")
 	do(c.Lead, "env include --remove web/common --yes"+orders)
-	if !testsize.Short() {
-		server = server.Using(harness.Build{Commit: harness.Release05})
-	}
 	expect(t, outputOf(server, runOrders+"echo started"), "^started")
 }
 

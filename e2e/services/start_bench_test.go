@@ -11,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/company"
 )
 
@@ -79,19 +78,6 @@ func delay(from io.Reader, to io.WriteCloser) {
 			return
 		}
 		packets <- packet{time.Now().Add(roundTrip / 2), data[:n]}
-	}
-}
-
-// BenchmarkStartAgainstTheRelease reports the round trips that a start of a service with a set
-// takes beyond those of the CLI of 0.6.0, from the fastest of five starts each. The target is none.
-func BenchmarkStartAgainstTheRelease(b *testing.B) {
-	c := startTeam(b, "orders")
-	do(c.Lead, "env init --shared web/common")
-	do(c.Lead, "env set --yes REGION=eu"+common)
-	do(c.Lead, "env include --yes web/common"+orders)
-	u, _ := container(c, "orders", "--name bench --addr "+slowLink(b, c.Cluster.Nodes[0].API()))
-	for b.Loop() {
-		b.ReportMetric(float64(fastestStart(u)-fastestStart(u.Using(harness.Build{Commit: harness.NewestRelease})))/float64(roundTrip), "more-round-trips")
 	}
 }
 

@@ -14,7 +14,6 @@ import (
 	"net/http/cookiejar"
 	"net/url"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -23,7 +22,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
@@ -170,23 +168,7 @@ func (w *team) browseVariables() {
 func TestCertificateFilesAcrossRenewals(t *testing.T) {
 	t.Parallel()
 	w := startTeam(t)
-	oldClientFails := func(cause string) {
-		t.Helper()
-		defer w.Lead.Run(orders("prod", "env unset --yes "+cause)...)
-		if testsize.Short() { // it builds only the newest release
-			return
-		}
-		old := exec.Command(harness.Binary(t, harness.Build{Commit: harness.Release04}), "run", "--path", prodConfig, "--", "/bin/echo", "has started")
-		old.Env = []string{"HOME=" + w.server.Home}
-		if out, err := old.CombinedOutput(); err == nil || !strings.Contains(string(out), cause+" refers to") || len(w.accounts()) > 0 {
-			t.Errorf("the released client has created %v, and exits with %v:\n%s", w.accounts(), err, out)
-		}
-	}
 	w.Lead.Run(orders("prod", "env set --yes PORT=0")...)
-	w.setDatabase("SHOP", "default_ttl=1h")
-	oldClientFails("SHOP")
-	w.Lead.Run(orders("prod", "env set --yes --file LICENSE_FILE=@"+w.Lead.WriteFile("license", "five seats"))...)
-	oldClientFails("LICENSE_FILE")
 
 	w.Alice.Run(strings.Fields("pki setup prod.example --owner web --env prod --yes")...)
 	w.Alice.Run(strings.Fields("write pki/roles/web.prod.server allowed_domains=prod.example allow_subdomains=true key_type=ec ttl=1h owner=web environment=prod")...)

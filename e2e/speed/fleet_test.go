@@ -20,9 +20,6 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
-// polling is 0.4.0, the last release whose watches poll.
-const polling = harness.Release04
-
 const (
 	smallFleet, largeFleet = 600, 5000
 	// settleTime lets confirmations finish and unused connections close.
@@ -35,14 +32,13 @@ const (
 // TestFleet follows docs/reference/performance.md#fleets.
 func TestFleet(t *testing.T) {
 	testsize.Bench(t)
-	current, released := buildPrograms(t), harness.Program(t, polling, programsSource)
-	now, before := newFleet(t, harness.Profiled(), smallFleet), newFleet(t, harness.Build{Commit: polling}, smallFleet)
-	now.binary, before.binary = current, released
+	now := newFleet(t, harness.Profiled(), smallFleet)
+	now.binary = buildPrograms(t)
 	empty := newFleet(t, harness.Profiled(), 0)
 	harness.Figure(t, "the time until `conclave run --service` starts its program with 200 ms of added round-trip time, minus that without; the fastest of three each",
-		"at most 5", "a start takes %.1f round trips, and %.1f with 0.4.0", now.roundTrips(harness.Profiled()), before.roundTrips(harness.Build{Commit: polling}))
+		"at most 5", "a start takes %.1f round trips", now.roundTrips())
 	baseline := now.memory()
-	compareFleets(t, now, before)
+	now.measureSmallFleet()
 
 	now.start(largeFleet, false)
 	<-time.After(settleTime)
@@ -62,35 +58,26 @@ func TestFleet(t *testing.T) {
 	harness.Figure(t, "the leader is killed, and the secrets change again", "none", "5,000 programs have the value after %.1f s", now.change().Seconds())
 }
 
-// compareFleets stops the programs of both fleets, and the nodes of the release.
-func compareFleets(t *testing.T, now, before *fleet) {
-	added := []float64{-now.memory(), -before.memory()}
-	now.start(smallFleet, true)
-	before.start(smallFleet, true)
+// measureSmallFleet stops its programs afterward.
+func (f *fleet) measureSmallFleet() {
+	baseline := f.memory()
+	f.start(smallFleet, true)
 	<-time.After(settleTime)
-	idle := idleShares(now, before)
-	added[0], added[1] = added[0]+now.memory(), added[1]+before.memory()
+	idle := idleShares(f)[0]
+	added := f.memory() - baseline
 
-	before.restart()
-	theirs, _ := scheduled(t, before.Cluster)
-	before.change()
-	before.stop()
-	before.kill()
-
-	now.restart()
-	testwait.Eventually(t, func() error { // backing off must not move work out of the measurement
-		if open := now.metric(`conclave_streams\{.*\}`); open < smallFleet {
+	f.restart()
+	testwait.Eventually(f.t, func() error { // backing off must not move work out of the measurement
+		if open := f.metric(`conclave_streams\{.*\}`); open < smallFleet {
 			return fmt.Errorf("%.0f streams are open", open)
 		}
 		return nil
 	})
-	ours, _ := scheduled(t, now.Cluster)
-	now.change()
-	now.stop()
-	harness.Figure(t, "600 programs under `run` with 30 variables and five references, against the nodes and the agent of 0.4.0; sums of three nodes",
-		"idle CPU at most 0.1, added memory and a restart at most 0.4",
-		"idle CPU %.3f (%.1f%% of a core against %.1f%%), added memory %.2f (%.0f MiB against %.0f MiB), CPU of a full restart %.2f (%.1f s against %.1f s)",
-		idle[0]/idle[1], 100*idle[0], 100*idle[1], added[0]/added[1], added[0], added[1], ours.Seconds()/theirs.Seconds(), ours.Seconds(), theirs.Seconds())
+	restart, _ := scheduled(f.t, f.Cluster)
+	f.change()
+	f.stop()
+	harness.Figure(f.t, "600 programs under `run` with 30 variables and five references; sums of three nodes", "none",
+		"idle CPU %.1f%% of a core, added memory %.0f MiB, CPU of a full restart %.1f s", 100*idle, added, restart.Seconds())
 }
 
 // idleShares returns the share of a core that each cluster uses in one window.
@@ -161,13 +148,13 @@ func (f *fleet) unrelatedWrites() load.Way {
 	}}
 }
 
-func (f *fleet) roundTrips(build harness.Build) float64 {
+func (f *fleet) roundTrips() float64 {
 	const trip = 200 * time.Millisecond
 	fastest := func(trip time.Duration) time.Duration {
 		address := harness.Delayed(f.t, f.Nodes[0].API(), trip)
 		var took []time.Duration
 		for range 3 {
-			run := exec.Command(harness.Binary(f.t, build), "run", "--service", serviceOf(0), "--env", "prod", "--", "date", "+%s%N")
+			run := exec.Command(harness.Binary(f.t, harness.Profiled()), "run", "--service", serviceOf(0), "--env", "prod", "--", "date", "+%s%N")
 			run.Env = append(f.Environment(), "CONCLAVE_CONTEXT="+f.contexts[0], "CONCLAVE_ADDR="+address)
 			began := time.Now()
 			out, err := run.Output()

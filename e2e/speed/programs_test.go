@@ -68,9 +68,7 @@ func newFleet(t *testing.T, build harness.Build, servers int) *fleet {
 	defer operator.Close()
 	for i := range fleetServices {
 		f.createService(i)
-		if build.Commit == "" { // the profile gives it turns, which TestRollout measures
-			f.Run("", "app", "create", serviceOf(i), "--env", "prod", "--turns=false")
-		}
+		f.Run("", "app", "create", serviceOf(i), "--env", "prod", "--turns=false") // the profile gives it turns, which TestRollout measures
 		s, err := operator.Service(t.Context(), serviceOf(i))
 		f.must(err)
 		f.paths = append(f.paths, s.Environments[0].Mount+"/"+s.Environments[0].Path)

@@ -77,7 +77,7 @@ func TestRollout(t *testing.T) {
 		return idle, cpu, duration
 	}
 	ourIdle, ourCPU, ourTime := measure(harness.Build{}, buildPrograms(t))
-	theirIdle, theirCPU, theirTime := measure(harness.Build{Commit: harness.NewestRelease}, harness.Program(t, harness.NewestRelease, programsSource))
+	theirIdle, theirCPU, theirTime := measure(newestRelease, harness.Program(t, harness.NewestRelease, programsSource))
 	const method = "5,000 agents of one app with turns, and then the nodes and agents of the newest release; sums of three nodes"
 	harness.Figure(t, method+", idle for 40 s", "at most 1", "idle CPU %.2f (%.1f%% of a core against %.1f%%)", ourIdle/theirIdle, 100*ourIdle, 100*theirIdle)
 	harness.Figure(t, method+", during `env set --wait`", "at most 1", "a rollout costs %.2f times as much (%.1f s against %.1f s), and takes %.0f s against %.0f s",

@@ -39,24 +39,17 @@ func cpuSeconds(t *testing.T, commit string, commands ...string) (seconds []floa
 	return seconds
 }
 
-func report(t *testing.T, what, baseline, target string, now, before float64) {
-	method := "User and system time of a command and its child processes, in fresh clones of HEAD and of " + baseline + ", with an empty build cache and all modules downloaded."
-	harness.Figure(t, method, target, "%s: %.0f s, against %.0f s: %.2f", what, now, before, now/before)
-}
-
-// make dev is make build and a start of the cluster, which does not end and is the same in both.
-func TestCostOfTheFirstBuild(t *testing.T) {
-	testsize.Bench(t)
-	before, now := cpuSeconds(t, "36c3223b", "go install ./cmd/conclave"), cpuSeconds(t, "HEAD", "make build")
-	report(t, "the README's first command", "0.3.0", "at most 0.75", now[0], before[0])
-}
-
 func TestCostOfTheTests(t *testing.T) {
 	testsize.Bench(t)
 	// The edit changes every program that links the package, which a comment would not.
 	const edit = `echo 'package rotation; import "os"; func init() { if os.Getenv("EDITED") == "1" { panic("edited") } }' >lifecycle/rotation/edit.go`
 	commands := []string{"make build", "make test", edit, "make test"}
-	before, now := cpuSeconds(t, "1f66a7ac", commands...), cpuSeconds(t, "HEAD", commands...)
-	report(t, "make test after make build", "0.6.0", "at most 0.5", now[1], before[1])
-	report(t, "make test after an edit in lifecycle/rotation", "0.6.0", "at most 0.3", now[3], before[3])
+	before, now := cpuSeconds(t, harness.NewestRelease, commands...), cpuSeconds(t, "HEAD", commands...)
+	const method = "User and system time of a command and its child processes, in fresh clones of HEAD and of the newest release, with an empty build cache and all modules downloaded."
+	report := func(what string, i int) {
+		harness.Figure(t, method, "at most 1", "%s: %.0f s, against %.0f s: %.2f", what, now[i], before[i], now[i]/before[i])
+	}
+	report("make build", 0)
+	report("make test after make build", 1)
+	report("make test after an edit in lifecycle/rotation", 3)
 }

@@ -39,14 +39,13 @@ func TestCommandsAllocateLittleAtTheirStart(t *testing.T) {
 
 func TestCostOfACommandsStart(t *testing.T) {
 	testsize.Bench(t)
-	const release = "5b0ef9c"
 	commands := [2][]string{
 		{harness.Binary(t, harness.Build{}), "version"},
-		{harness.Binary(t, harness.Build{Commit: release}), "--version"}, // it has only the flag
+		{harness.Binary(t, harness.Build{Commit: harness.NewestRelease}), "version"},
 	}
 	now, before := startTimes(t, commands)
 	harness.Figure(t, fmt.Sprintf("user and system CPU of `conclave version` with an empty environment; both binaries in turns, medians of %d runs each after %d to warm up", turns, warmup),
-		"at most 1.5", "CPU against commit %s: %.2f (%.1f ms against %.1f ms)", release, now/before, now, before)
+		"at most 1.05", "CPU against the newest release: %.2f (%.1f ms against %.1f ms)", now/before, now, before)
 }
 
 const warmup, turns = 10, 301

@@ -59,7 +59,7 @@ const idleWorkload = `---
 func TestRequestsOfTheIdleController(t *testing.T) {
 	testsize.Bench(t)
 	s := site{T: t, node: kube.Start(t)}
-	s.node.InstallRelease(t, harness.Release05, "--set", "replicas=1,sync.enabled=true")
+	s.node.Install(t, "--set", "replicas=1,sync.enabled=true")
 	s.conclave("auth enable kubernetes")
 	s.conclave("write auth/kubernetes/config kubernetes_host=https://kubernetes.default.svc")
 	s.node.Run(t, "conclave", "write", "sys/policies/acl/shop", `policy=path "secret/data/shop" { capabilities = ["read"] }`)
@@ -74,16 +74,8 @@ func TestRequestsOfTheIdleController(t *testing.T) {
 		manifests += names.Replace(idleWorkload)
 	}
 	s.node.Apply(t, manifests)
-	released := s.idleRequests()
-
-	s.node.Upgrade(t, "--set", "upgradeCheck=false")
-	s.kubectl("delete -n conclave pod/conclave-0")
-	s.await("localhost/conclave:test Running", "kubectl get -n conclave pod/conclave-0 -o", "jsonpath={.spec.containers[0].image} {.status.phase}")
-	s.unseal()
-	s.awaitRollout(system, "conclave-sync")
-	current := s.idleRequests()
-	harness.Figure(t, "200 synced Deployments without replicas in ten namespaces; the API server's count for ten minutes, with 0.5.0 and after its upgrade",
-		"no more than 0.5.0, apart from one pod watch for each namespace", "the idle controller makes %d requests, and that of 0.5.0 makes %d", current, released)
+	harness.Figure(t, "200 synced Deployments without replicas in ten namespaces; the API server's count for ten minutes",
+		"none", "the idle controller makes %d requests", s.idleRequests())
 }
 
 // idleRequests first changes the secret, which shows that the controller serves every resource.

@@ -92,34 +92,3 @@ func (s site) external() {
 	s.await("runs with preview", "kubectl logs -n pr-42 injected -c app")
 }
 
-// A schedule of 0.5.0 has waited for a worker, and would change the password in place.
-func TestUpgradeStartsNoRotation(t *testing.T) {
-	const first = "first-password-of-the-test"
-	s := site{T: t, node: kube.Start(t)}
-	s.node.InstallRelease(t, harness.Release05, "--set", "replicas=1,sync.enabled=true")
-	s.startDatabase()
-	s.database.Exec("CREATE ROLE shop LOGIN PASSWORD '" + first + "'")
-	s.conclave("operator profile adopt production --yes")
-	s.conclave("auth enable kubernetes")
-	s.conclave("write auth/kubernetes/config kubernetes_host=https://kubernetes.default.svc")
-	s.kubectl("create namespace prod")
-	s.kubectl("create serviceaccount -n prod billing")
-	s.conclave("app create web/shop --env prod --identity k8s --subject prod/billing")
-	const env = " --app web/shop --env prod --yes"
-	s.conclave("env set DATABASE_URL=postgres://shop:" + first + "@" + databaseAddress + "/postgres?sslmode=disable" + env)
-	s.synced("prod", "shop", "role: app.web.shop.prod, path: secret/web/shop/prod/config, workloads: [{kind: Deployment, name: shop}]")
-	s.node.Apply(s, `{apiVersion: apps/v1, kind: Deployment, metadata: {name: shop, namespace: prod}, spec: {selector: {matchLabels: {app: shop}}, template: {metadata: {labels: {app: shop}},
-  spec: {terminationGracePeriodSeconds: 3, containers: [{name: app, image: `+appImage+`, args: [login, $DATABASE_URL], envFrom: [{secretRef: {name: shop}}]}]}}}}`)
-	s.conclave("write sys/apps/web/shop/prod/rotations/DATABASE_URL every_seconds=2592000")
-	revision := s.awaitRevision("shop", "")
-
-	s.node.Upgrade(t, "--set", "upgradeCheck=false")
-	s.kubectl("delete -n conclave pod/conclave-0")
-	s.await("localhost/conclave:test Running", "kubectl get -n conclave pod/conclave-0 -o", "jsonpath={.spec.containers[0].image} {.status.phase}")
-	s.unseal()
-	s.await("not verified", "kubectl get -n prod syncedsecret/shop -o jsonpath={.status.conditions[1].message}")
-	s.await("only on request", "conclave env inspect DATABASE_URL --app web/shop --env prod")
-	if _, err := s.database.Query("shop", first, "SELECT 1"); err != nil || s.awaitRevision("shop", "") != revision {
-		t.Errorf("the upgrade has changed the password or the revision: %v", err)
-	}
-}

@@ -4,7 +4,6 @@ package company
 
 import "path/filepath"
 
-// setUpByHand uses only the commands of 0.4.0.
 func (c *Company) setUpByHand() {
 	c.Cluster.Init("--profile", "production")
 	c.Cluster.Unseal()

@@ -69,7 +69,7 @@ func Start(t testing.TB) *Company {
 // StartBuild is Start with another build. With an instrumented one, Advance moves the clocks.
 func StartBuild(t testing.TB, build harness.Build) *Company {
 	t.Helper()
-	return start(t, build, build.Commit != "")
+	return start(t, build, false)
 }
 
 // StartFaster is Start with an instrumented build, whose rollouts divide their waiting times.
@@ -78,7 +78,7 @@ func StartFaster(t testing.TB, speedup int) *Company {
 	return start(t, harness.Build{Instrumented: true}, false, fmt.Sprint("CONCLAVE_SPEEDUP=", speedup))
 }
 
-// StartByHand is StartBuild with the setup commands of 0.4.0. Nobody has a second factor, and
+// StartByHand is StartBuild without "operator setup". Nobody has a second factor, and
 // operators have no password and must renew their certificates.
 func StartByHand(t testing.TB, build harness.Build) *Company {
 	t.Helper()

@@ -1,5 +1,5 @@
-// Command programs runs a part of a fleet until its standard input closes. It uses only the API of
-// 0.4.0, so that it builds with both versions of the agent. Each line of its input is a program.
+// Command programs runs a part of a fleet until its standard input closes. It also builds with the
+// agent of the newest release. Each line of its input is a program.
 package main
 
 import (
