@@ -142,4 +142,3 @@ func TestRotationWaitsForOneProgramOfAFleet(t *testing.T) {
 		return nil
 	})
 }
-

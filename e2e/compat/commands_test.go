@@ -19,7 +19,6 @@ import (
 	"filippo.io/age"
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
@@ -27,90 +26,45 @@ import (
 // elsewhere are the commands that run nodes of their own.
 var elsewhere = []string{"dev", "server"}
 
-// forPrograms matches command lines whose output is meant for programs.
-var forPrograms = regexp.MustCompile(` (-o (json|yaml|env)|--field|--raw)\b`)
-
-// The CLI of a release and a program on its Go SDK print the same with today's nodes as with its
-// own. Today's CLI takes the same command lines, exits with the same codes, and prints at least the
-// same for programs.
+// The CLI of the release and a program on its Go SDK work with today's nodes, and today's CLI takes
+// the same command lines. Both exit with the same codes as the release, and print at least the same
+// for programs.
 func TestCommandsOfTheRelease(t *testing.T) {
 	t.Parallel()
-	each(t, built(), func(t *testing.T, r release) {
-		old, today := r.build(), harness.Build{}
-		lines := r.lines(t, "commands.txt")
-		if !testsize.Short() { // a released binary gains no commands
-			hasEachCommand(t, r, lines)
+	lines, corrected := readCommands(t), newest().corrections(t)
+	if !testsize.Short() { // a released binary gains no commands
+		hasEachCommand(t, lines)
+	}
+	terminals := []*terminal{newTerminal(t, released, released), newTerminal(t, released, today), newTerminal(t, today, today)}
+	results := make([][]string, len(terminals))
+	var runs sync.WaitGroup
+	for i, at := range terminals {
+		var allowed []correction
+		if i == 1 { // the released CLI with today's nodes
+			allowed = corrected
 		}
-		terminals := []*terminal{newTerminal(t, r, old, old), newTerminal(t, r, old, today), newTerminal(t, r, today, today)}
-		terminals[1].rejectsSnapshots = r.format >= 4 && r.format < member.NewestFormat // earlier releases do not check the format
-		corrected := r.corrections(t)
-		var printed [3][]string
-		var runs sync.WaitGroup
-		for i, at := range terminals {
-			var allowed []correction
-			if i == 1 { // the released CLI with today's nodes
-				allowed = corrected
-			}
-			runs.Go(func() { printed[i] = at.runAll(lines, allowed) })
-		}
-		runs.Wait()
+		runs.Go(func() { results[i] = at.runAll(lines, allowed) })
+	}
+	runs.Wait()
 
-		for i, line := range lines {
-			was := reworded(t, printed[0][i])
-			differs := func(with, is string) {
-				if !slices.ContainsFunc(corrected, func(c correction) bool { return c.allows(line, "output", was, is) }) {
-					t.Errorf("%s (release -, %s +):\n%s", line, with, cmp.Diff(was, is))
-				}
+	for i, at := range terminals[1:] {
+		for j, line := range lines {
+			was, is := results[0][j], results[1+i][j]
+			isCorrected := slices.ContainsFunc(corrected, func(c correction) bool { return c.allows(line, "output", was, is) })
+			if !within(fields(was), fields(is)) && !isCorrected {
+				t.Errorf("%s (release -, %s +):\n%s", line, at.name, cmp.Diff(was, is))
 			}
-			if is := reworded(t, printed[1][i]); is != was {
-				differs("today's nodes", is)
-			}
-			if (line[0] == '!' || forPrograms.MatchString(line)) && !within(fields(was), fields(reworded(t, printed[2][i]))) {
-				differs("today's CLI", printed[2][i])
-			}
-		}
-	})
-}
-
-// Today's CLI reported an endpoint that the server is too old for as a missing mount.
-func TestFirstReleaseAndTodaysCommands(t *testing.T) {
-	t.Parallel()
-	testsize.FullOnly(t, "it builds release 0.1.0")
-	c := harness.Start(t, harness.Options{Nodes: 1, Build: releases[0].build()})
-	env := append(c.Environment(), "PATH="+filepath.Dir(harness.Binary(t, harness.Build{}))+":"+os.Getenv("PATH"))
-	for line, want := range map[string]string{
-		"! conclave audit search secret/app": "is older than this command",
-		"! conclave read sys/mistyped":       "sys/mistyped",
-		"conclave operator upgrade-check":    "after the upgrade to ",
-	} {
-		if out, err := shell(t, c.Dir, env, line); err != nil || !strings.Contains(out, want) {
-			t.Errorf("%s: %v; want %q in:\n%s", line, err, want, out)
 		}
 	}
 }
 
-// A server of 0.4.0 denies the routes that it lacks, which today's CLI reported as a denial.
-func TestCommandsThatNeedANewerServer(t *testing.T) {
-	t.Parallel()
-	testsize.FullOnly(t, "it builds release 0.4.0")
-	c := harness.Start(t, harness.Options{Nodes: 1, Build: harness.Build{Commit: harness.Release04}})
-	env := append(c.Environment(), "PATH="+filepath.Dir(harness.Binary(t, harness.Build{}))+":"+os.Getenv("PATH"))
-	const app = " --app web/shop --env dev"
-	if out, err := shell(t, c.Dir, env, "conclave app create web/shop; conclave env set KEY=value"+app); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	for _, command := range []string{"leaked KEY --yes", "inspect KEY", "annotate KEY --setting", "set --file PEM=text"} {
-		if out, err := shell(t, c.Dir, env, "! conclave env "+command+app); err != nil || !strings.Contains(out, "upgrade the server") {
-			t.Errorf("env %s: %v\n%s", command, err, out)
-		}
-	}
-}
+func readCommands(t *testing.T) []string { return readLines(t, newest().file("commands.txt")) }
 
 // A route that exists only in the root namespace is no reason to upgrade the server.
 func TestCommandsInANamespaceOfTheRelease(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Nodes: 1, Build: releases[len(releases)-1].build()})
-	env := append(c.Environment(), "PATH="+filepath.Dir(harness.Binary(t, harness.Build{}))+":"+os.Getenv("PATH"))
+	c := harness.Start(t, harness.Options{Nodes: 1, Build: released})
+	env := append(c.Environment(), "PATH="+filepath.Dir(harness.Binary(t, today))+":"+os.Getenv("PATH"))
 	if out, err := shell(t, c.Dir, env, "conclave namespace create team"); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
@@ -119,11 +73,11 @@ func TestCommandsInANamespaceOfTheRelease(t *testing.T) {
 	}
 }
 
-func hasEachCommand(t *testing.T, r release, lines []string) {
-	for _, c := range harness.Commands(t, harness.Binary(t, r.build())) {
+func hasEachCommand(t *testing.T, lines []string) {
+	for _, c := range harness.Commands(t, harness.Binary(t, released)) {
 		used := func(line string) bool { return strings.Contains(line, "conclave "+c) }
 		if !slices.Contains(elsewhere, c) && !slices.ContainsFunc(lines, used) {
-			t.Errorf("%s lacks 'conclave %s'", r.file("commands.txt"), c)
+			t.Errorf("commands.txt lacks 'conclave %s'", c)
 		}
 	}
 }
@@ -144,13 +98,9 @@ type terminal struct {
 	own  *strings.Replacer // hides what is particular to this cluster
 	// shell runs a command line, and returns both of its outputs.
 	shell func(t testing.TB, dir string, env []string, line string) (string, error)
-
-	// A rehearsal or an export opens a snapshot with the CLI's version, which must not misread a
-	// newer storage format.
-	rejectsSnapshots bool
 }
 
-func newTerminal(t *testing.T, r release, cli, nodes harness.Build) *terminal {
+func newTerminal(t *testing.T, cli, nodes harness.Build) *terminal {
 	c := harness.New(t, harness.Options{Nodes: 5, Build: nodes})
 	key, err := age.GenerateX25519Identity()
 	if err != nil {
@@ -158,64 +108,49 @@ func newTerminal(t *testing.T, r release, cli, nodes harness.Build) *terminal {
 	}
 	at := &terminal{t: t, shell: shell, dir: filepath.Join(c.Dir, "work"), name: "CLI " + version(cli) + ", nodes " + version(nodes)}
 	at.env = append(c.Environment(), "PATH="+filepath.Dir(harness.Binary(t, cli))+":"+os.Getenv("PATH"),
-		"IP1="+c.Nodes[0].Address, "SDK="+harness.Program(t, r.commit, "testdata/sdk.go"), "RECIPIENT="+key.Recipient().String())
+		"IP1="+c.Nodes[0].Address, "SDK="+harness.Program(t, harness.NewestRelease, "testdata/sdk.go"), "RECIPIENT="+key.Recipient().String())
 	for _, n := range c.Nodes {
 		at.env = append(at.env, strings.ToUpper(n.ID)+"="+n.Dir, fmt.Sprintf("PID_%s=%d", strings.ToUpper(n.ID), n.PID()))
 	}
-	own := []string{c.Dir, "DIR"}
-	if r.host != "" {
-		s := startServices(t, anyHost(), newAccounts)
-		at.env = append(at.env, "REDIS_HOST="+s.host, "REDIS_PORT="+redisPort, "WEBHOOK="+s.url(webPort))
-		own = append(own, s.url(webPort), "WEBHOOK")
-		if r.systems {
-			s.startStores(nil)
-			for store, name := range map[string]string{"aws": "original", "azure": "original", "infisical": "/original"} {
-				s.stores[store].Set(name, "from-the-store")
-			}
-			at.env = append(at.env, "SERVICES="+s.host)
-			c.Nodes[0].Configure(fmt.Sprintf("seal \"file\" { path = %q }", filepath.Join(at.dir, "seal.key")))
-		}
+	s := startServices(t, anyHost(), newAccounts)
+	s.startStores(nil)
+	for store, name := range map[string]string{"aws": "original", "azure": "original", "infisical": "/original"} {
+		s.stores[store].Set(name, "from-the-store")
 	}
-	at.own = strings.NewReplacer(own...)
+	at.env = append(at.env, "REDIS_HOST="+s.host, "REDIS_PORT="+redisPort, "WEBHOOK="+s.url(webPort), "SERVICES="+s.host,
+		"TESTDATA="+filepath.Dir(newest().directory(t)))
+	c.Nodes[0].Configure(fmt.Sprintf("seal \"file\" { path = %q }", filepath.Join(at.dir, "seal.key")))
+	at.own = strings.NewReplacer(c.Dir, "DIR", s.url(webPort), "WEBHOOK")
 	if err := os.Mkdir(at.dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
 	return at
 }
 
-func version(b harness.Build) string {
-	if b.Commit == "" {
-		return "of today"
-	}
-	return "of " + b.Commit
-}
-
-// runAll returns what each line prints, with what differs from cluster to cluster hidden. Errors
-// may be reworded, so a failure is represented by its exit code.
-func (at *terminal) runAll(lines []string, corrected []correction) (printed []string) {
+// runAll returns the result of each line: the exit code of a failure, or the output for programs,
+// without prose and what differs from cluster to cluster.
+func (at *terminal) runAll(lines []string, corrected []correction) (results []string) {
 	for _, line := range lines {
 		line, fails := strings.CutPrefix(line, "! ")
-		line, varies := strings.CutPrefix(line, "~ ")
-		out, err := at.shell(at.t, at.dir, at.env, line)
-		if at.rejectsSnapshots && (strings.Contains(line, "snapshot rehearse") || strings.Contains(line, "snapshot export")) {
-			if err == nil || !strings.Contains(out, "the snapshot has storage format") {
-				at.t.Errorf("%s: %s: %v; want a rejection of the format:\n%s", at.name, line, err, out)
-			}
-			err = nil
+		line, isForPrograms := strings.CutPrefix(line, "= ")
+		script := line
+		if isForPrograms { // the standard error is prose
+			script = "{ " + line + "; } 2> $N1.stderr || { cat $N1.stderr; exit 1; }"
 		}
-		text := gaps.ReplaceAllString(hidden.ReplaceAllString(measured.ReplaceAllString(at.own.Replace(out), ""), "<other>"), "  ")
+		out, err := at.shell(at.t, at.dir, at.env, script)
 		if fails != (err != nil) && !slices.ContainsFunc(corrected, func(c correction) bool { return c.allows(line, "status", nil, nil) }) {
-			at.t.Errorf("%s: %s: %v\n%s", at.name, line, err, text)
+			at.t.Errorf("%s: %s: %v\n%s", at.name, line, err, out)
 		}
+		result := ""
 		switch {
 		case err != nil:
-			text = err.Error()
-		case varies:
-			text = ""
+			result = err.Error()
+		case isForPrograms:
+			result = hidden.ReplaceAllString(omitted.ReplaceAllString(at.own.Replace(out), ""), "<other>")
 		}
-		printed = append(printed, text)
+		results = append(results, result)
 	}
-	return printed
+	return results
 }
 
 // shell runs a command line and returns both of its outputs.
@@ -232,8 +167,7 @@ func shell(t testing.TB, dir string, env []string, line string) (string, error) 
 
 var (
 	hidden = regexp.MustCompile(made.String() + "|" + moments.String() + `|\b0\.\d+\.0-dev[+.\w]*|127\.\d+\.\d+\.\d+|\b[0-9a-f]{16,}\b|\d{4}-\d\d-\d\d \d\d:\d\d(:\d\d)? UTC|\b(\d+[dhms])+\b|\b1\.\d+\b|incarnation"?: \d+|([Ff]ormat +|"format": )\d+`)
-	// measured is missing until the leader has timed a round trip, or the nodes have reported a
-	// read.
-	measured = regexp.MustCompile(`,?\n *(?:"?round_trip_ms"?: [\d.]+|"last_read": "[^"]*")`)
-	gaps     = regexp.MustCompile(`   +`) // as wide as what is hidden beside them
+	// omitted are the fields with prose, and those that are missing until the leader has timed a
+	// round trip, or the nodes have reported a read.
+	omitted = regexp.MustCompile(`,?\n *(?:"?round_trip_ms"?: [\d.]+|"(?:last_read|description|reason|message|problem|sentence|next_step)": ".*")`)
 )

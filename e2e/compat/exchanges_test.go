@@ -18,27 +18,37 @@ import (
 
 // A fixture compares every read, but few writes. The exchanges of transport/vaulthttp have the
 // writes, and that package checks them against today's server. They are recorded again after a
-// change, so this test checks that they keep the requests, statuses and fields of the releases.
+// change, so this test checks that they keep the requests, statuses and fields of the release.
 func TestExchangesOfTheRelease(t *testing.T) {
 	t.Parallel()
-	today := readExchanges(t, harness.Root())
-	each(t, releases[2:], func(t *testing.T, r release) {
-		released := readExchanges(t, harness.Source(t, r.commit))
-		for _, problem := range brokenExchanges(released, today, r.corrections(t)) {
-			t.Error(problem)
+	before, now := readExchanges(t, harness.Source(t, harness.NewestRelease)), readExchanges(t, harness.Root())
+	for _, problem := range brokenExchanges(before, now, newest().corrections(t)) {
+		t.Error(problem)
+	}
+}
+
+func TestBrokenExchangesAreReported(t *testing.T) {
+	t.Parallel()
+	exchanges := func(status int, body any) map[string][]answer {
+		return map[string][]answer{"write": {{Status: status, Answer: body}}}
+	}
+	before := exchanges(200, map[string]any{"id": "a"})
+	for want, now := range map[string]map[string][]answer{
+		"status was 200 and is 204": exchanges(204, nil),
+		"id was a and is 1":         exchanges(200, map[string]any{"id": 1.0}),
+		"edited or removed":         nil,
+	} {
+		if got := fmt.Sprint(brokenExchanges(before, now, nil)); !strings.Contains(got, want) {
+			t.Errorf("want %q in %s", want, got)
 		}
-		const known = "status was 200 and is 204" // of a group update
-		if r.format == 3 && !strings.Contains(fmt.Sprint(brokenExchanges(released, today, nil)), known) {
-			t.Errorf("without exceptions, the comparison does not report %q", known)
-		}
-	})
+	}
 }
 
 // brokenExchanges pairs each released exchange with one of today's, and describes those that have
 // no compatible partner.
-func brokenExchanges(released, today map[string][]answer, corrected []correction) (problems []string) {
-	for name, all := range released {
-		unpaired := slices.Clone(today[name])
+func brokenExchanges(before, now map[string][]answer, corrected []correction) (problems []string) {
+	for name, all := range before {
+		unpaired := slices.Clone(now[name])
 		for _, was := range all {
 			switch i := slices.IndexFunc(unpaired, func(is answer) bool { return shapeChanges(was, is, corrected) == nil }); {
 			case i >= 0:

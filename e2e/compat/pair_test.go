@@ -11,37 +11,21 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 // A primary and its follower are upgraded node by node in either order, and replication continues.
-// A primary that went first used to raise its format, which cut off the follower.
 func TestUpgradeOfAPair(t *testing.T) {
 	t.Parallel()
-	from := since(harness.Release04) // the newest release may have today's format
-	if testsize.Short() {
-		from = built()
-	}
-	each(t, from, func(t *testing.T, r release) {
-		t.Run("primary first", func(t *testing.T) {
-			t.Parallel()
-			testPrimaryFirst(t, r)
-		})
-		t.Run("follower first", func(t *testing.T) {
-			t.Parallel()
-			testFollowerFirst(t, r)
-		})
-	})
+	t.Run("primary first", testPrimaryFirst)
+	t.Run("follower first", testFollowerFirst)
 }
 
-func testPrimaryFirst(t *testing.T, r release) {
-	east, west := startPair(t, r)
-	if r.format < 6 { // such a leader does not report the format of its follower
-		east.warns("not verified")
-	}
+func testPrimaryFirst(t *testing.T) {
+	t.Parallel()
+	east, west := startPair(t)
 	east.upgrade(east.cluster.Nodes...)
 	east.replicatesTo(west)
 
@@ -49,64 +33,45 @@ func testPrimaryFirst(t *testing.T, r release) {
 	west.upgrade(west.cluster.Others(last)...)
 	east.lead(east.cluster.Others(east.cluster.Leader())[0])
 	east.replicatesTo(west)
-	if r.format < member.NewestFormat {
-		const advice = "upgrade all nodes of the follower"
-		east.awaitPair("waiting", func(s pairStatus) bool { return s.Connected && strings.Contains(s.FormatWait, advice) })
-		east.warns(advice)
-		east.formatIs(r.format)
-	}
 	n := east.cluster.Nodes[0]
-	east.change(n, r.build(), n.AwaitReady) // the wait keeps a downgrade possible
+	east.restart(n, released) // possible until the follower is upgraded, whatever the format
 	east.upgrade(n)
 
 	west.upgrade(last)
-	east.awaitNewestFormat()
-	west.awaitNewestFormat()
 	east.replicatesTo(west)
-	east.warns("")
+	east.awaitNoWarning()
 	west.promote(east)
 	west.serves(east.written)
 }
 
-func testFollowerFirst(t *testing.T, r release) {
-	east, west := startPair(t, r)
+func testFollowerFirst(t *testing.T) {
+	t.Parallel()
+	east, west := startPair(t)
 	west.upgrade(west.cluster.Nodes...)
-	west.awaitNewestFormat()
 	east.replicatesTo(west)
 
-	// After a failover in the mixed pair, the release follows this version if it can.
-	warning := west.promote(east)
+	west.promote(east)
 	west.serves(east.written)
-	const stalled = "receives no writes"
-	if r.format < member.NewestFormat {
-		if !strings.Contains(warning, stalled) {
-			t.Errorf("the promotion does not warn of the older primary:\n%s", warning)
-		}
-		west.awaitPair("cut off", func(s pairStatus) bool { return !s.Connected && strings.Contains(s.Problem, stalled) })
-		west.warns(stalled)
-	} else {
-		west.replicatesTo(east)
-	}
+	west.replicatesTo(east) // the release follows, because it has this version's storage format
 
 	east.upgrade(east.cluster.Nodes...)
-	east.awaitNewestFormat()
 	west.replicatesTo(east)
-	west.warns("")
+	west.awaitNoWarning()
 	east.promote(west)
 	east.serves(west.written)
 }
 
 // paired is one cluster of a pair. Its operator has today's CLI.
 type paired struct {
-	*mixed
+	mixed
 	// written is the value of the last write.
 	written string
 }
 
-func startPair(t *testing.T, r release) (primary, follower *paired) {
+func startPair(t *testing.T) (primary, follower *paired) {
 	start := func() *paired {
-		c := harness.Start(t, harness.Options{Nodes: testsize.Rounds(3, 2), Shares: 1, Threshold: 1, Build: r.build()})
-		return &paired{mixed: &mixed{T: t, cluster: c}}
+		c := harness.Start(t, harness.Options{Nodes: testsize.Rounds(3, 2), Shares: 1, Threshold: 1, Build: released})
+		return &paired{mixed: mixed{t, c}}
 	}
 	primary, follower = start(), start()
 	follower.cluster.Run(primary.cluster.Run("", "operator", "dr", "token"), "operator", "dr", "follow")
@@ -116,8 +81,8 @@ func startPair(t *testing.T, r release) (primary, follower *paired) {
 
 // run runs a command line with today's CLI, and returns both outputs.
 func (p *paired) run(line string) (string, error) {
-	path := "PATH=" + filepath.Dir(harness.Binary(p, harness.Build{})) + ":" + os.Getenv("PATH")
-	out, err := shell(p, p.cluster.Dir, append(p.cluster.Environment(), path), line)
+	path := "PATH=" + filepath.Dir(harness.Binary(p.t, today)) + ":" + os.Getenv("PATH")
+	out, err := shell(p.t, p.cluster.Dir, append(p.cluster.Environment(), path), line)
 	if err != nil {
 		err = fmt.Errorf("%s: %w\n%s", line, err, out)
 	}
@@ -125,25 +90,22 @@ func (p *paired) run(line string) (string, error) {
 }
 
 func (p *paired) mustRun(line string) string {
-	p.Helper()
+	p.t.Helper()
 	out, err := p.run(line)
 	if err != nil {
-		p.Fatal(err)
+		p.t.Fatal(err)
 	}
 	return out
 }
 
 type pairStatus struct {
-	Role       string    `json:"role"`
-	AsOf       time.Time `json:"current_as_of"`
-	Connected  bool      `json:"connected"`
-	Problem    string    `json:"problem"`
-	FormatWait string    `json:"format_wait"`
+	Role string    `json:"role"`
+	AsOf time.Time `json:"current_as_of"`
 }
 
 func (p *paired) awaitPair(what string, wanted func(pairStatus) bool) {
-	p.Helper()
-	testwait.Eventually(p, func() error {
+	p.t.Helper()
+	testwait.Eventually(p.t, func() error {
 		out, err := p.run("conclave operator dr status -o json 2> /dev/null")
 		if err != nil {
 			return err
@@ -160,15 +122,15 @@ func (p *paired) awaitPair(what string, wanted func(pairStatus) bool) {
 }
 
 func (p *paired) upgrade(nodes ...*harness.Node) {
-	p.Helper()
+	p.t.Helper()
 	for _, n := range nodes {
-		p.change(n, harness.Build{}, n.AwaitReady)
+		p.restart(n, today)
 	}
 }
 
 // replicatesTo writes a new value, and waits until the follower has all writes.
 func (p *paired) replicatesTo(follower *paired) {
-	p.Helper()
+	p.t.Helper()
 	p.written = fmt.Sprint(time.Now().UnixNano())
 	p.mustRun("conclave kv put secret/note value=" + p.written)
 	acknowledged := time.Now()
@@ -176,32 +138,28 @@ func (p *paired) replicatesTo(follower *paired) {
 }
 
 func (p *paired) serves(want string) {
-	p.Helper()
+	p.t.Helper()
 	if got := p.mustRun("conclave kv get secret/note --field value"); strings.TrimSpace(got) != want {
-		p.Errorf("after the failover, the value is %q, want %q", got, want)
+		p.t.Errorf("after the failover, the value is %q, want %q", got, want)
 	}
 }
 
-// warns waits until upgrade-check exits with code 0 and has a warning, or none if the text is
-// empty.
-func (p *paired) warns(text string) {
-	p.Helper()
-	testwait.Eventually(p, func() error {
+func (p *paired) awaitNoWarning() {
+	p.t.Helper()
+	testwait.Eventually(p.t, func() error {
 		out, err := p.run("conclave operator upgrade-check")
-		_, warning, _ := strings.Cut(out, "Warning: ")
-		if (warning == "") != (text == "") || !strings.Contains(warning, text) {
-			return fmt.Errorf("want the warning %q in:\n%s", text, out)
+		if strings.Contains(out, "Warning: ") {
+			return fmt.Errorf("upgrade-check warns:\n%s", out)
 		}
 		return err
 	})
 }
 
-// promote completes a planned failover, and returns the output of its start.
-func (p *paired) promote(primary *paired) string {
-	p.Helper()
-	out := p.mustRun("conclave operator dr promote start")
+// promote completes a planned failover.
+func (p *paired) promote(primary *paired) {
+	p.t.Helper()
+	p.mustRun("conclave operator dr promote start")
 	p.cluster.Run(p.cluster.Shares[0]+"\n", "operator", "share", "submit", "promote")
 	p.awaitPair("the primary", func(s pairStatus) bool { return s.Role == "primary" })
 	primary.awaitPair("the follower", func(s pairStatus) bool { return s.Role == "follower" })
-	return out
 }

@@ -7,43 +7,38 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/company"
 	"github.com/conclave-secrets/conclave/internal/testsupport/dbtest"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
-// shop is the service web/shop in prod, with two PostgreSQL accounts.
+// patience outlasts the turns of all programs, and a rotation's check of its readers.
+const patience = 3 * time.Minute
+
+// shop is the service web/shop in prod, with turns and two PostgreSQL accounts.
 type shop struct {
 	*company.Company
+	mixed
 	t  *testing.T
 	pg *dbtest.Server
 	// admin is the team's, and server has the service's identity.
 	admin, server *company.User
-	programs      []*program
+	// programs are those that take turns.
+	programs []*program
 }
 
-// program records its variables at each start. It fails if POOL is abc.
-type program struct {
-	*company.Process
-	file string
-}
-
-const programScript = `test "$POOL" != abc || exit 1; echo "$POOL $DATABASE_URL $REPORTS_URL" >>"$0"; exec sleep 3600`
-
-// openShop adds the service to a company, with the commands of a build.
-func openShop(t *testing.T, c *company.Company, cli harness.Build) *shop {
-	s := &shop{Company: c, t: t, pg: dbtest.PostgreSQL(t), admin: c.Lead.Using(cli), server: c.NewUser("shop")}
-	c.Alice.Using(cli).Run("team", "create", "web", "--admin", "lead")
+// openShop adds the service to a company, with the commands of the release.
+func openShop(t *testing.T, c *company.Company) *shop {
+	s := &shop{Company: c, mixed: mixed{t, c.Cluster}, t: t, pg: dbtest.PostgreSQL(t), admin: c.Lead.Using(released), server: c.NewUser("shop").Using(released)}
+	c.Alice.Using(released).Run("team", "create", "web", "--admin", "lead")
 	token := filepath.Join(s.server.Home, "token")
 	s.admin.Run("app", "create", "web/shop", "--env", "prod", "--identity", "cert", "--out", token)
-	s.server.Using(cli).Run("enroll", "--token-file", token)
+	s.server.Run("enroll", "--token-file", token)
 	for name, user := range map[string]string{"DATABASE_URL": "shop", "REPORTS_URL": "reports"} {
 		s.admin.Input(s.pg.URL(user, s.addAccount(user), "postgres")).Run(shopArgs("env set " + name + "=-")...)
 	}
@@ -58,7 +53,7 @@ func (s *shop) addAccount(user string) (password string) {
 }
 
 func shopArgs(words string, more ...string) []string {
-	return append(strings.Fields(words+" --app web/shop --env prod"), more...)
+	return append(strings.Fields(words+" --service web/shop --env prod"), more...)
 }
 
 // env runs an env command that must succeed, and whose output must contain some texts.
@@ -76,7 +71,7 @@ func (s *shop) env(words string, texts ...string) string {
 // awaitEnv repeats an env command until its output or error contains a text.
 func (s *shop) awaitEnv(words, text string) {
 	s.t.Helper()
-	testwait.Within(s.t, 3*time.Minute, func() error {
+	testwait.Within(s.t, patience, func() error {
 		if out, err := s.admin.Try(shopArgs("env " + words)...); !strings.Contains(fmt.Sprint(out, err), text) {
 			return fmt.Errorf("env %s: want %q in:\n%s%v", words, text, out, err)
 		}
@@ -84,26 +79,14 @@ func (s *shop) awaitEnv(words, text string) {
 	})
 }
 
-func (s *shop) start(build harness.Build, flags ...string) *program {
-	p := &program{file: filepath.Join(s.t.TempDir(), "starts")}
-	p.Process = s.server.Using(build).Start(shopArgs("run --jitter 0s", append(flags, "--", "sh", "-c", programScript, p.file)...)...)
-	return p
-}
-
-// starts returns a line for each start of the program.
-func (p *program) starts() []string {
-	text, _ := os.ReadFile(p.file) // it may not have started yet
-	return strings.Split(strings.TrimSpace(string(text)), "\n")
-}
-
 // awaitPrograms waits until all programs run with a value of POOL and the current passwords, which
 // the database must accept.
 func (s *shop) awaitPrograms(pool string) {
 	s.t.Helper()
-	testwait.Within(s.t, 3*time.Minute, func() error {
+	testwait.Within(s.t, patience, func() error {
 		database, reports := s.env("get DATABASE_URL"), s.env("get REPORTS_URL")
 		for i, p := range s.programs {
-			if starts := p.starts(); starts[len(starts)-1] != pool+" "+database+" "+reports {
+			if !p.hasStartedWith(pool + " " + database + " " + reports) {
 				return fmt.Errorf("program %d has other values:\n%s", i, p.Output())
 			}
 		}
@@ -129,27 +112,14 @@ func (s *shop) checkRejected(address string) error {
 	return nil
 }
 
-// replaces runs a command that must return with a proof, after which the database must reject the
-// former value.
-func (s *shop) replaces(former, command string) {
-	s.t.Helper()
-	s.env(command, "the old one is rejected")
-	if err := s.checkRejected(former); err != nil {
-		s.t.Errorf("env %s: %v", command, err)
-	}
-}
-
-func (s *shop) rotate(name, flags string) {
-	s.t.Helper()
-	s.replaces(s.env("get "+name), "rotate "+name+" --yes "+flags)
-}
-
-// stopRollout stores a value with which the programs fail.
-func (s *shop) stopRollout() {
+// storeBadValue returns when the rollout has stopped, and the programs have their previous values.
+func (s *shop) storeBadValue() {
 	s.t.Helper()
 	if out, err := s.admin.Try(shopArgs("env set POOL=abc --wait")...); !strings.Contains(fmt.Sprint(out, err), "The rollout stopped") || err == nil {
 		s.t.Fatalf("want a stopped rollout: %v\n%s", err, out)
 	}
+	s.awaitEnv("rollout", "previous values again")
+	s.awaitPrograms("10")
 }
 
 // scheduleOverlap saves the schedule of DATABASE_URL, and prepares the database.

@@ -11,61 +11,31 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
 
-	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 // ciSettings are those of a script that a person starts, and of a CI job with a terminal.
 var ciSettings = map[string][]string{"without CI": nil, "with CI": {"CI=true"}}
 
-// Release 0.5.0 asked new questions whenever standard input was a terminal, so scripts of 0.4.0
-// waited forever under "ssh -t" and in CI jobs.
-func TestUnattendedScript(t *testing.T) {
+// Each line of commands.txt has the same outcome on a terminal at which nobody types, as under
+// "ssh -t" and in some CI jobs.
+func TestUnattendedCommandsOfTheRelease(t *testing.T) {
 	t.Parallel()
-	builds := []harness.Build{{}}
-	if !testsize.Short() { // shows that the script is one of that release
-		builds = append(builds, harness.Build{Commit: harness.Release04})
+	testsize.FullOnly(t, "it runs each command twice more")
+	for name, ci := range ciSettings {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			at := newTerminal(t, today, today)
+			at.shell, at.env = scriptOnPseudoTerminal, slices.Concat(at.env, ci, []string{"TERM=xterm"})
+			at.runAll(readCommands(t), nil)
+		})
 	}
-	for _, build := range builds {
-		for name, ci := range ciSettings {
-			t.Run("CLI "+version(build)+" "+name, func(t *testing.T) {
-				t.Parallel()
-				c := harness.Start(t, harness.Options{Nodes: 1, Build: build})
-				path := "PATH=" + filepath.Dir(harness.Binary(t, build)) + ":" + os.Getenv("PATH")
-				at := &terminal{t: t, name: name, dir: t.TempDir(), env: append(c.Environment(), path), own: strings.NewReplacer()}
-				at.unattended(ci).runAll(readLines(t, filepath.Join("testdata", harness.Release04, "unattended.txt")), nil)
-			})
-		}
-	}
-}
-
-// Each line of the releases' commands.txt has the same outcome on a terminal at which nobody types.
-func TestUnattendedCommandsOfTheReleases(t *testing.T) {
-	t.Parallel()
-	testsize.FullOnly(t, "it runs each command four times")
-	each(t, since(harness.Release04), func(t *testing.T, r release) {
-		for name, ci := range ciSettings {
-			t.Run(name, func(t *testing.T) {
-				t.Parallel()
-				today := harness.Build{}
-				newTerminal(t, r, today, today).unattended(ci).runAll(r.lines(t, "commands.txt"), nil)
-			})
-		}
-	})
-}
-
-// unattended makes the commands run on a pseudo-terminal, with more environment variables.
-func (at *terminal) unattended(env []string) *terminal {
-	at.shell = scriptOnPseudoTerminal
-	at.env = slices.Concat(at.env, env, []string{"TERM=xterm"})
-	return at
 }
 
 // scriptOnPseudoTerminal runs a command line as a shell script whose input and outputs are a

@@ -91,4 +91,3 @@ func (s site) external() {
 		own+`env: secret/web/shop/dev/previews/pr-42}}}`)
 	s.await("runs with preview", "kubectl logs -n pr-42 injected -c app")
 }
-

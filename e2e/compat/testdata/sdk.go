@@ -28,7 +28,7 @@ func main() {
 		fmt.Println("version", version.Number)
 	}
 	_, err = kv.Put(ctx, "sdk/color", client.Bytes([]byte("x")), client.CheckAndSet(1))
-	fmt.Println("an old version:", errors.Is(err, client.ErrCheckAndSet), err)
+	fmt.Println("an old version:", errors.Is(err, client.ErrCheckAndSet))
 	_, err = kv.Patch(ctx, "sdk/color", map[string]any{"n": nil, "shade": "dark"}, client.CheckAndSet(3))
 	check(err)
 	secret, err := kv.Get(ctx, "sdk/color")
@@ -43,7 +43,7 @@ func main() {
 	check(err)
 	for _, r := range results {
 		if r.Err != nil {
-			fmt.Println("none:", errors.Is(r.Err, client.ErrNotFound), r.Err)
+			fmt.Println("none:", errors.Is(r.Err, client.ErrNotFound))
 			continue
 		}
 		fmt.Println(r.Secret.Bytes())
