@@ -125,7 +125,9 @@ func beginRotation(s *shop) activity {
 	// A person's program takes no turns, so the other programs do not wait for it.
 	busy := s.start(s.admin, "--only", "DATABASE_URL", "--on-change", "restart", "--grace", "1h")
 	release := busy.keepBusy()
-	s.env("rotate DATABASE_URL --yes")
+	rotate := s.admin.Start(shopArgs("env rotate DATABASE_URL --yes")...)
+	rotate.Await("Waiting for the programs")
+	rotate.Stop() // it would wait for the busy program
 	s.env("rollout --wait")
 	s.awaitPrograms("10")
 	if s.env("get DATABASE_URL") == former {

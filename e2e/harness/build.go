@@ -20,7 +20,7 @@ import (
 type Build struct {
 	// Instrumented has all that tests add to the product: the switches and kill points of
 	// internal/inject, a wall clock that Node.SetClock moves, the engines in testdata/trial,
-	// longer drill objectives in a short run, and CPU profiles. It is one build because the clock
+	// longer drill objectives in a short run, an earlier storage format with CONCLAVE_FORMAT, and CPU profiles. It is one build because the clock
 	// recompiles every package that imports time.
 	Instrumented bool
 	// Commit is an earlier state of the project, such as a release. It is built as it was.

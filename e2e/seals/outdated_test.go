@@ -8,8 +8,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -23,7 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
-// A machine that was restored to the previous release won an election, was unsealed, and served a
+// A machine that was restored to a release without the cluster's storage format won an election, was unsealed, and served a
 // secret that an order had disabled "on all 3 nodes". Until then, nothing explained why it was
 // sealed.
 func TestNodesRestoredToTheReleaseServeNothing(t *testing.T) {
@@ -35,16 +33,13 @@ func TestNodesRestoredToTheReleaseServeNothing(t *testing.T) {
 	})
 }
 
-var release = harness.Build{Commit: harness.NewestRelease}
-
 func testRestoredNodes(t *testing.T, hasSeal bool) {
 	t.Parallel()
 	seals := map[string]string{}
 	if hasSeal {
 		seals["local"] = keyFile(t, "local")
 	}
-	c := startWith(t, harness.Options{Build: release}, seals)
-	c.upgradeWithBackups()
+	c := startWith(t, harness.Options{}, seals)
 	n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 	unsealAt := func(n *harness.Node) {
 		c.CommandEnv = []string{"CONCLAVE_ADDR=" + n.API()}
@@ -93,35 +88,13 @@ func testRestoredNodes(t *testing.T, hasSeal bool) {
 	}
 }
 
-func (c *cluster) upgradeWithBackups() {
-	c.AwaitVoters()
-	for _, n := range c.Nodes {
-		n.Use(harness.Build{})
-		n.Stop()
-		if out, err := exec.Command("cp", "-a", n.Dir, n.Dir+".backup").CombinedOutput(); err != nil {
-			c.t.Fatalf("%v: %s", err, out)
-		}
-		n.Start()
-		c.AwaitReady()
-	}
-	for _, n := range c.Nodes {
-		c.eventually(func() error {
-			if s, err := c.status(n); s.GetFormat() != member.NewestFormat {
-				return fmt.Errorf("%s has format %d: %v", n.ID, s.GetFormat(), err)
-			}
-			return nil
-		})
-	}
-}
-
-// restoreToRelease returns when the node has caught up. Commands go to the current node afterward.
+// restoreToRelease restarts a node as a stand-in for a release with the previous storage format,
+// and returns when it has caught up. Commands go to the current node afterward.
 func (c *cluster) restoreToRelease(n, current *harness.Node) {
 	c.CommandEnv = []string{"CONCLAVE_ADDR=" + current.API()}
+	n.Use(harness.Build{Instrumented: true})
+	n.Env = []string{fmt.Sprint("CONCLAVE_FORMAT=", member.NewestFormat-1)}
 	n.Stop()
-	if err := errors.Join(os.RemoveAll(n.Dir), os.Rename(n.Dir+".backup", n.Dir)); err != nil {
-		c.t.Fatal(err)
-	}
-	n.Use(release)
 	n.Start()
 	c.eventually(func() error { return c.readAt(current, 0) })
 	c.awaitSameLog(n, current)
