@@ -58,7 +58,7 @@ func TestCommandsOfTheRelease(t *testing.T) {
 	}
 }
 
-func readCommands(t *testing.T) []string { return readLines(t, newest().file("commands.txt")) }
+func readCommands(t *testing.T) []string { return readScript(t, newest().file("commands.txt")) }
 
 // A route that exists only in the root namespace is no reason to upgrade the server.
 func TestCommandsInANamespaceOfTheRelease(t *testing.T) {
@@ -117,8 +117,7 @@ func newTerminal(t *testing.T, cli, nodes harness.Build) *terminal {
 	for store, name := range map[string]string{"aws": "original", "azure": "original", "infisical": "/original"} {
 		s.stores[store].Set(name, "from-the-store")
 	}
-	at.env = append(at.env, "REDIS_HOST="+s.host, "REDIS_PORT="+redisPort, "WEBHOOK="+s.url(webPort), "SERVICES="+s.host,
-		"TESTDATA="+filepath.Dir(newest().directory(t)))
+	at.env = append(at.env, "REDIS_HOST="+s.host, "REDIS_PORT="+redisPort, "WEBHOOK="+s.url(webPort), "SERVICES="+s.host)
 	c.Nodes[0].Configure(fmt.Sprintf("seal \"file\" { path = %q }", filepath.Join(at.dir, "seal.key")))
 	at.own = strings.NewReplacer(c.Dir, "DIR", s.url(webPort), "WEBHOOK")
 	if err := os.Mkdir(at.dir, 0o700); err != nil {

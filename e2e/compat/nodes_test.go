@@ -33,6 +33,9 @@ func (m mixed) restart(n *harness.Node, to harness.Build) {
 	m.t.Helper()
 	n.Use(to) // before it stops, as this may wait for the builds of other tests
 	grant := exec.CommandContext(m.t.Context(), harness.Binary(m.t, to), "operator", "restart-grant", "--data-dir", n.Dir, "--wait", "2m")
+	if to == today {
+		grant.Args = append(grant.Args, "--accept-upgrade-steps")
+	}
 	if out, err := grant.CombinedOutput(); err != nil {
 		m.t.Fatalf("restart-grant for %s: %v\n%s", n.ID, err, out)
 	}

@@ -19,9 +19,9 @@ import (
 // Build selects a binary. The zero value is the product as it is shipped.
 type Build struct {
 	// Instrumented has all that tests add to the product: the switches and kill points of
-	// internal/inject, a wall clock that Node.SetClock moves, the engines in testdata/trial,
-	// longer drill objectives in a short run, an earlier storage format with CONCLAVE_FORMAT, and CPU profiles. It is one build because the clock
-	// recompiles every package that imports time.
+	// internal/inject, a wall clock that Node.SetClock moves, the engines in testdata/trial, longer
+	// drill objectives in a short run, an earlier storage format with CONCLAVE_FORMAT, and CPU
+	// profiles. It is one build because the clock recompiles every package that imports time.
 	Instrumented bool
 	// Commit is an earlier state of the project, such as a release. It is built as it was.
 	Commit string

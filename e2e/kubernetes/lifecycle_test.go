@@ -163,8 +163,9 @@ func TestLifecycle(t *testing.T) {
 		unchanged(t)
 	})
 	step("upgrade from the release", func(t *testing.T) {
+		r.reject(t, "image.tag=test", kube.AcceptSteps)
 		// With another fsGroup, the kubelet makes all files of the volumes accessible to the group.
-		r.killDuring(t, "conclave-0", func() { n.Upgrade(t, "--set", "group=1000") })
+		r.killDuring(t, "conclave-0", func() { n.Upgrade(t, "--set", "group=1000", "--set", kube.AcceptSteps) })
 		n.AwaitNodes(t)
 		unchanged(t)
 		r.leaveTrace(t, "conclave-0")

@@ -85,14 +85,15 @@ func TestUpgrade(t *testing.T) {
 		harness.NewestRelease, rounds, inTheSameMinute(t, c, c.Balanced(), 1+rounds))
 }
 
-// inTheSameMinute restarts all nodes as the package does.
+// inTheSameMinute restarts all nodes as the package does once an operator has accepted the upgrade
+// steps.
 func inTheSameMinute(t *testing.T, c *harness.Cluster, address string, rounds int) (calls int) {
 	binary, w := harness.Binary(t, harness.Build{}), call(t, c, address)
 	for range rounds {
 		var all sync.WaitGroup
 		for _, n := range c.Nodes {
 			all.Go(func() {
-				ask := exec.CommandContext(t.Context(), binary, "operator", "restart-grant", "--data-dir", n.Dir, "--wait", "2m")
+				ask := exec.CommandContext(t.Context(), binary, "operator", "restart-grant", "--data-dir", n.Dir, "--wait", "2m", "--accept-upgrade-steps")
 				if out, err := ask.CombinedOutput(); err != nil {
 					t.Errorf("%v: %s", err, out)
 				}

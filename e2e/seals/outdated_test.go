@@ -21,9 +21,9 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
-// A machine that was restored to a release without the cluster's storage format won an election, was unsealed, and served a
-// secret that an order had disabled "on all 3 nodes". Until then, nothing explained why it was
-// sealed.
+// A machine that was restored to a release without the cluster's storage format won an election,
+// was unsealed, and served a secret that an order had disabled "on all 3 nodes". Until then,
+// nothing explained why it was sealed.
 func TestNodesRestoredToTheReleaseServeNothing(t *testing.T) {
 	t.Parallel()
 	t.Run("auto-unseal", func(t *testing.T) { testRestoredNodes(t, true) })

@@ -223,7 +223,7 @@ func TestUpgradeReplacesNoPod(t *testing.T) {
 	const pods = "get pods -n web-prod -o jsonpath={.items[*].metadata.uid}"
 	before := s.kubectl(pods)
 
-	s.node.Upgrade(t)
+	s.node.Upgrade(t, "--set", kube.AcceptSteps)
 	s.kubectl("delete -n conclave pod/conclave-0") // the chart does not restart a single node
 	s.await("localhost/conclave:test Running", "kubectl get -n conclave pod/conclave-0 -o", "jsonpath={.spec.containers[0].image} {.status.phase}")
 	s.unseal()

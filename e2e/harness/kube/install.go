@@ -10,11 +10,15 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/upgrade"
 	"github.com/conclave-secrets/conclave/tools/image"
 )
 
 // Service is the address of the gRPC API of the release that Install makes.
 const Service = "conclave.conclave.svc.cluster.local"
+
+// AcceptSteps is the value that an upgrade from the newest release needs.
+const AcceptSteps = "acceptUpgradeSteps=" + upgrade.Release
 
 // Upgrade installs or upgrades the release "conclave" in the namespace "conclave", with Image.
 // Values that an earlier call has set are kept.
