@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -93,8 +94,11 @@ func testRestoredNodes(t *testing.T, hasSeal bool) {
 func (c *cluster) restoreToRelease(n, current *harness.Node) {
 	c.CommandEnv = []string{"CONCLAVE_ADDR=" + current.API()}
 	n.Use(harness.Build{Instrumented: true})
-	n.Env = []string{fmt.Sprint("CONCLAVE_FORMAT=", member.NewestFormat-1)}
 	n.Stop()
+	const previous = member.NewestFormat - 1
+	n.Env = []string{fmt.Sprint("CONCLAVE_FORMAT=", previous)}
+	identity := filepath.Join(n.Dir, "node.json") // a restored disk has missed the adoption of the format
+	c.write(identity, regexp.MustCompile(`"format": \d+`).ReplaceAll(c.read(identity), fmt.Appendf(nil, `"format": %d`, previous)))
 	n.Start()
 	c.eventually(func() error { return c.readAt(current, 0) })
 	c.awaitSameLog(n, current)
