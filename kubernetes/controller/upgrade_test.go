@@ -30,13 +30,9 @@ func TestSyncedSecretOfTheRelease(t *testing.T) {
 	s.setVariable("POOL", "10")
 	s.createWithPods()
 	s.setVariable("POOL", "abc")
-	s.awaitRolls(1)
-	s.progress(1, 2)
-	s.addPod("bad", "ReplicaSet", crashing)
-	s.awaitRolls(2) // it returns to the first pods
-	s.set(podsPath+"/bad", nil)
-	s.progress(2, 0)
-	s.awaitRollout(turn.Stopped, "2 of 2 pods have the stable values")
+	s.fail(1, crashing)
+	s.replacePods(2, "first", "second")
+	s.awaitRollout(turn.Stopped, restored)
 	stop()
 
 	s.set(resourcePath, object{"status": nil}) // so that the condition is this version's
@@ -46,6 +42,6 @@ func TestSyncedSecretOfTheRelease(t *testing.T) {
 	s.awaitData(map[string]string{"POOL": "10"})
 	s.awaitRolls(2)
 	s.setVariable("POOL", "20")
-	s.replacePods(3, "first", "second")
+	s.replacePods(3, "second", "third")
 	s.awaitRollout(turn.Complete, "version 3")
 }
