@@ -51,7 +51,7 @@ func (p *Plan) chooseCache(ctx context.Context) error {
 	if p.catalog.hasApp {
 		all, err := h.Cluster.App(h.app()).Servers(ctx, "")
 		if err != nil {
-			return p.withoutCache(err)
+			return err
 		}
 		settings = all.Cache
 	}
@@ -76,15 +76,11 @@ func (p *Plan) allowCache(ctx context.Context) (err error) {
 	if p.setsCacheAge {
 		_, err = p.host.Cluster.App(p.host.app()).SetCache(ctx, &conclavev1.AppCacheSettings{MaxAgeSeconds: new(uint64(defaultCacheAge / time.Second))})
 	}
-	return p.withoutCache(err)
-}
-
-// withoutCache withdraws the offer of a cache if an error says that the cluster supports none.
-func (p *Plan) withoutCache(err error) error {
-	if !lacksRecords(err) {
+	if !lacksPermission(err) {
 		return err
 	}
-	if err = fmt.Errorf("caches, turns and rollbacks need a primary cluster with storage format 5: %w", err); p.options.Cache {
+	err = fmt.Errorf("only a team admin can allow a cache: %w", err)
+	if p.options.Cache {
 		return err
 	}
 	p.host.journal.Cache = false

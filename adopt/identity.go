@@ -110,8 +110,8 @@ func (h *Host) checkNewIdentity(ctx context.Context) error {
 		return err
 	}
 	defer own.Close()
-	if err = own.App(h.app()).ReportServer(ctx, new(conclavev1.ReportServerRequest)); lacksRecords(err) {
-		return fmt.Errorf("the token is for another app or identity, or the cluster lacks storage format 5 and needs --login (%w)", err)
+	if err = own.App(h.app()).ReportServer(ctx, new(conclavev1.ReportServerRequest)); lacksPermission(err) {
+		return fmt.Errorf("the token is for another app or identity (%w)", err)
 	}
 	return err
 }

@@ -131,7 +131,6 @@ func (x *Rotation) join(ctx context.Context, s *secret) error {
 	}
 	earlier := h.saved()
 	h.journal.redirect(x.joined, s)
-	x.singleAccounts = nil // the joined files can have further addresses
 	if !x.interrupted[s] {
 		if err := x.preflight(ctx, s); err != nil {
 			h.journal = earlier

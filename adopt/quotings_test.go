@@ -23,7 +23,7 @@ func hostWith(name, text, quoting string, s *secret) *Host {
 // Only the files of the server that ran the command were checked, and no password policy.
 func TestEveryServerMustHoldANewValue(t *testing.T) {
 	s := &secret{location: location{"secret", "a"}, value: "old"}
-	s.custom = map[string]string{serverPrefix + "web2": hostWith("web2", "k=", "ini-word", s).self(s.location, maxMetadata)}
+	s.custom = map[string]string{serverPrefix + "web2": hostWith("web2", "k=", "ini-word", s).self(s.location, maxRecorded)}
 	h := hostWith("web1", "", "json", s)
 	for marks, fits := range map[string]bool{"-_.": true, "!": false, "$": false} {
 		if err := h.checkValue(t.Context(), s, "new"+marks); (err == nil) != fits || !fits && !strings.Contains(err.Error(), "web2") {

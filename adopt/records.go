@@ -19,17 +19,15 @@ import (
 // maxRecorded is the limit of a text in a server's record.
 const maxRecorded = 4096
 
-// lacksRecords reports whether an error is that of a cluster before storage format 5.
-func lacksRecords(err error) bool {
-	return errors.Is(err, client.ErrUnimplemented) || errors.Is(err, client.ErrNotFound) || errors.Is(err, client.ErrDenied) && !errors.Is(err, client.ErrBreakGlassOrder)
+// lacksPermission reports whether a request was denied for another reason than a break-glass order.
+func lacksPermission(err error) bool {
+	return errors.Is(err, client.ErrDenied) && !errors.Is(err, client.ErrBreakGlassOrder)
 }
 
 // readRecords adds the servers that the cluster has records of.
 func (h *Host) readRecords(ctx context.Context, s *secret) error {
 	r, err := h.Cluster.App(h.app()).Servers(ctx, s.dataPath())
-	if lacksRecords(err) {
-		return nil
-	} else if err != nil {
+	if err != nil {
 		return fmt.Errorf("cannot read the servers of %s: %w", s.location, err)
 	}
 	delete(s.custom, exposure.RecordedServers)
@@ -59,7 +57,11 @@ func (h *Host) writeRecord(ctx context.Context) error {
 	}
 	if len(h.journal.Files) == 0 && !h.AsServer { // the last undo must work without a valid identity
 		_, err := h.Cluster.Call(ctx, "delete", "sys/apps/"+h.app()+"/servers/"+h.journal.Serial, nil)
-		return err
+		if errors.Is(err, client.ErrNotFound) { // the undo is repeated
+			return nil
+		} else if !lacksPermission(err) {
+			return err
+		}
 	}
 	own, err := h.ownClient()
 	if err != nil {

@@ -111,7 +111,6 @@ func (x *Rotation) finish(ctx context.Context, s *secret, left []string) error {
 	rotated := s.version
 	err := h.revokeHere(ctx, s)
 	if err != nil && h.refresh(ctx, s) == nil && s.version > rotated { // the previous password is back
-		x.report.failed(s, x.changeRemainingRoutes(ctx, s))
 		h.awaitAgents(ctx, s, &x.report)
 		return err
 	}
@@ -163,9 +162,6 @@ func (x *Rotation) preflight(ctx context.Context, s *secret) error {
 	if err := x.checkRoutes(s, named, further); err != nil {
 		return err
 	}
-	if len(distinctAccounts(named))+len(further) == 1 {
-		x.singleAccounts = append(x.singleAccounts, s)
-	}
 	isAdministrative := slices.ContainsFunc(slices.Concat(named, further), func(a account.Route) bool { return a.Facts.Administrative })
 	if isAdministrative && len(x.options.Names) == 0 {
 		return fmt.Errorf("not rotated, because it is an administrative account; run `conclave adopt rotate %s`", s.name())
@@ -190,8 +186,8 @@ func accepts(ctx context.Context, a *account.Account, password, working string) 
 	return false, nil
 }
 
-// change takes the rotator's steps without the cluster, which would need storage format 5 and an
-// admin. It stores the new password before the database gets it, so that no interruption loses it.
+// change takes the rotator's steps without the cluster, which would need an admin.
+// It stores the new password before the database gets it, so that no interruption loses it.
 // Concurrent rotations use the same one.
 func (x *Rotation) change(ctx context.Context, s *secret) error {
 	h := x.host

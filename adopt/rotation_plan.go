@@ -47,8 +47,6 @@ type Rotation struct {
 	// joinedNames are the further names of --account, and joined are their secrets.
 	joinedNames []string
 	joined      []location
-	// singleAccounts are the secrets for which preflight has found only one account.
-	singleAccounts []*secret
 	// interrupted says that the database may already have another password.
 	interrupted map[*secret]bool
 	report      Report

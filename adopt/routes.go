@@ -60,7 +60,7 @@ func (x *Rotation) noteRoutes(ctx context.Context, s *secret) {
 func (x *Rotation) usesRole(s *secret) bool { return x.options.Connection != "" || s.role != "" }
 
 // checkRoutes fails if the rotation would not change every account of the routes. A schedule gets
-// only the first address of the files, and its agent may be too old to find the others.
+// only the first address of the files.
 func (x *Rotation) checkRoutes(s *secret, named, further []account.Route) error {
 	first, changesSeveral := named[0], x.options.Every == 0 && !x.usesRole(s)
 	for _, other := range distinctAccounts(named)[1:] {
@@ -88,24 +88,6 @@ func (h *Host) perform(ctx context.Context, s *secret, step string, r rotator.Re
 func (h *Host) previous(ctx context.Context, s *secret) (string, error) {
 	versions, err := h.history(ctx, s)
 	return versions[s.version-1], err
-}
-
-// changeRemainingRoutes gives the current password to the local accounts that have the previous
-// one. The steps of a leader or a schedule from before 0.7.0 change only the first.
-func (x *Rotation) changeRemainingRoutes(ctx context.Context, s *secret) error {
-	h := x.host
-	if !s.hasLocalRoutes() || slices.Contains(x.singleAccounts, s) {
-		return nil
-	}
-	previous, err := h.previous(ctx, s)
-	if err != nil || previous == "" {
-		return err
-	}
-	r := rotator.Request{Current: rotator.Credential{Value: previous}, Proposed: rotator.Credential{Value: s.value}, Restores: true}
-	if err := h.perform(ctx, s, "set", r); err != nil {
-		return fmt.Errorf("a local account may still have the previous password: %w; repeat the command now", err)
-	}
-	return nil
 }
 
 // discardPrevious removes the password that a MySQL account has retained in change.

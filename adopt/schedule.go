@@ -20,9 +20,9 @@ import (
 // scheduled reports whether agents rotate the password.
 func (s *secret) scheduled() bool { return s.custom[exposure.Worker] != "" }
 
-// noSchedule reports whether the cluster, the caller or the secret rules out a schedule.
+// noSchedule reports whether the caller or the secret rules out a schedule.
 func noSchedule(err error) bool {
-	return lacksRecords(err) || errors.Is(err, client.ErrPrecondition) || errors.Is(err, client.ErrInvalid)
+	return lacksPermission(err) || errors.Is(err, client.ErrNotFound) || errors.Is(err, client.ErrPrecondition) || errors.Is(err, client.ErrInvalid)
 }
 
 // progress returns nil unless the cluster has rotated a secret for its team.
@@ -60,12 +60,12 @@ func (x *Rotation) planSchedule(ctx context.Context, s *secret) error {
 	if x.usesRole(s) {
 		return errors.New("a static role has its own schedule; omit --every")
 	}
-	if err := x.request(ctx, s, s.account, true); lacksRecords(err) {
-		return fmt.Errorf("--every needs an admin of %s, and version 0.5.0 on all nodes: %s", s.app(), err.Error()) // wrapped, it would blame the whole command
+	if err := x.request(ctx, s, s.account, true); lacksPermission(err) {
+		return fmt.Errorf("--every needs an admin of %s: %w", s.app(), err)
 	} else if err != nil {
 		return err
 	}
-	x.note("The agents of %s then rotate it every %s. One of them must run version 0.5.0 or later.", s.app(), span.String(x.options.Every))
+	x.note("The agents of %s then rotate it every %s.", s.app(), span.String(x.options.Every))
 	return nil
 }
 
@@ -117,7 +117,7 @@ func (x *Rotation) rotateHere(ctx context.Context, s *secret) error {
 		return err
 	}
 	if s.version > before || state.GetStep() == "grace" {
-		return x.changeRemainingRoutes(ctx, s)
+		return nil
 	}
 	return errors.New("not rotated, because the rotation was canceled; repeat the command")
 }

@@ -91,7 +91,7 @@ func (h *Host) self(at location, limit int) string {
 	for _, f := range j.Files {
 		if slices.Contains(secretsOf(f), at) {
 			used, s.Public = true, s.Public || f.Readers.Public()
-			if limit > maxMetadata && len(s.Linked) < maxLinked && h.linked(f) {
+			if len(s.Linked) < maxLinked && h.linked(f) {
 				s.Linked = append(s.Linked, leftoverID(h.leftoverPath(), f.Path))
 			}
 		}
@@ -103,7 +103,7 @@ func (h *Host) self(at location, limit int) string {
 		blockers = append(blockers, "the adoption is unfinished")
 	}
 	s.Blocker = strings.Join(blockers, ", and ")
-	if j.takesRehearsals() && limit > maxMetadata && slices.Contains(secretsOf(j.Files...), at) {
+	if j.takesRehearsals() && slices.Contains(secretsOf(j.Files...), at) {
 		s.Rehearsal = new(h.rehearsals()[at.String()])
 		s.Rehearsal.Decides = onlyCopies
 	}
@@ -118,13 +118,10 @@ func (h *Host) self(at location, limit int) string {
 	return string(text)
 }
 
-// maxMetadata is the limit of a metadata value.
-const maxMetadata = 512
-
 // maxLinked leaves most of maxRecorded to the blockers.
 const maxLinked = 50
 
-// register saves the journal, and updates this server's entry in each secret.
+// register saves the journal, and tells the cluster which secrets this server uses.
 func (h *Host) register(ctx context.Context) error {
 	j := &h.journal
 	for _, f := range j.Files {
@@ -137,20 +134,23 @@ func (h *Host) register(ctx context.Context) error {
 		return err
 	}
 	for _, at := range j.Registered {
-		if err := h.writeMetadata(ctx, at); err != nil && !errors.Is(err, client.ErrNotFound) {
+		if err := h.updateEntries(ctx, at); err != nil && !errors.Is(err, client.ErrNotFound) {
 			return fmt.Errorf("cannot record this server in %s: %w", at, err)
 		}
 	}
-	// With a login, the metadata suffices for an older cluster, or while the identity is invalid.
-	if err := h.writeRecord(ctx); err != nil && (h.AsServer || !lacksRecords(err) && !errors.Is(err, client.ErrUnauthenticated)) {
+	if err := h.writeRecord(ctx); errors.Is(err, client.ErrUnauthenticated) {
+		return fmt.Errorf("cannot record this server in the cluster: %w; repeat `conclave adopt` with --login or --token-file", err)
+	} else if err != nil {
 		return fmt.Errorf("cannot record this server in the cluster: %w", err)
 	}
 	h.Log("updated the secrets' lists of servers")
 	return nil
 }
 
-// writeMetadata updates the entry that version 0.4.0 reads.
-func (h *Host) writeMetadata(ctx context.Context, at location) error {
+// updateEntries writes the metadata that this server's own identity cannot. An entry lets it record
+// another app's secret, which it may not be able to read. The cluster cannot find the outdated
+// entries of a server that had no record.
+func (h *Host) updateEntries(ctx context.Context, at location) error {
 	if h.AsServer {
 		return nil
 	}
@@ -158,14 +158,13 @@ func (h *Host) writeMetadata(ctx context.Context, at location) error {
 	if err != nil {
 		return err
 	}
-	key := serverPrefix + h.journal.Serial
-	const crowded = 40 // of 64 fields
-	if len(d.Custom) >= crowded && d.Custom[key] == "" {
-		if _, err := h.Cluster.App(h.app()).Servers(ctx, at.dataPath()); !lacksRecords(err) {
-			return err
-		}
+	key, fields := serverPrefix+h.journal.Serial, map[string]string{}
+	if h.self(at, maxRecorded) == "" {
+		fields[key] = ""
+	} else if at.app() != h.app() {
+		entry, _ := json.Marshal(server{Files: exposure.Files{Host: h.name, Quotings: h.quotings(at)}, App: h.app()})
+		fields[key] = string(entry)
 	}
-	fields := map[string]string{key: h.self(at, maxMetadata)}
 	for _, serial := range h.journal.Former {
 		fields[serverPrefix+serial] = ""
 	}

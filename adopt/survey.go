@@ -210,7 +210,7 @@ func (p *Plan) divide(c *candidate) {
 	}
 }
 
-// allowsWholeCode also accepts a file that is an argument, as it is in scripts for 0.4.0.
+// allowsWholeCode also accepts a file that is an argument.
 func (p *Plan) allowsWholeCode(name string) bool {
 	f := p.host.journal.file(name)
 	return f != nil && f.whole() || slices.Contains(p.options.Include, name) || slices.Contains(p.options.Paths, name)

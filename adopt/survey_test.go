@@ -118,7 +118,7 @@ func TestWholeCodeNeedsConsent(t *testing.T) {
 			switch how {
 			case "shared":
 				s := &secret{whole: true, value: text}
-				s.custom = map[string]string{serverPrefix + "web2": hostWith("web2", "", "", s).self(s.location, maxMetadata)}
+				s.custom = map[string]string{serverPrefix + "web2": hostWith("web2", "", "", s).self(s.location, maxRecorded)}
 				p.catalog.entries = []*entry{{secret: s, values: map[uint32]string{1: text}}}
 			case "was a template":
 				p.host.journal.Files = []*file{{Path: name, Parts: []part{{}, {Quoting: "raw"}}}}

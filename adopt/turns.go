@@ -49,16 +49,6 @@ func (t *turn) app() (*client.App, error) {
 	return t.cluster.App(t.host.app()), nil
 }
 
-// lacksTurns reports whether an error is that of a follower cluster, or of one before format 5.
-// Version 0.4.0 denies unknown routes, so a denial counts only if the servers cannot be listed
-// either.
-func lacksTurns(ctx context.Context, app *client.App, err error) bool {
-	if lacksRecords(err) && errors.Is(err, client.ErrDenied) {
-		_, err = app.Servers(ctx, "")
-	}
-	return lacksRecords(err)
-}
-
 func (t *turn) take(ctx context.Context) error {
 	app, err := t.app()
 	if err != nil {
@@ -66,8 +56,6 @@ func (t *turn) take(ctx context.Context) error {
 	}
 	r, err := app.TakeTurn(ctx)
 	switch {
-	case lacksTurns(ctx, app, err):
-		t.host.Log("restarting without a turn or a rollback: %v", err)
 	case err != nil:
 		return fmt.Errorf("cannot get the turn to restart: %w", err)
 	case !r.Granted:
@@ -83,7 +71,7 @@ func (t *turn) take(ctx context.Context) error {
 			_, _ = app.TakeTurn(context.WithoutCancel(ctx)) // a canceled request could arrive after the result
 		}
 	})
-	t.granted, t.urgent, t.stopRenewal = true, r.GetUrgent() || err != nil, func() { cancel(); renewal.Wait() }
+	t.granted, t.urgent, t.stopRenewal = true, r.Urgent, func() { cancel(); renewal.Wait() }
 	return nil
 }
 
@@ -107,7 +95,7 @@ func (t *turn) end(ctx context.Context, a *applied) error {
 		return err
 	}
 	err = app.EndTurn(ctx, result, fmt.Sprintf("%.200s", a.Failure))
-	if a.Unreported = err != nil && !lacksTurns(ctx, app, err); a.Unreported {
+	if a.Unreported = err != nil; a.Unreported {
 		return fmt.Errorf("cannot report the restart: %w", err)
 	}
 	return nil

@@ -31,18 +31,15 @@ func TestAnIdlePasswordOutlastsOverlap(t *testing.T) {
 		},
 		"stopped": func(m *model) { m.Op(engine.Delete, modelSchedule, "") },
 	} {
-		for _, format := range []uint64{6, 7} {
-			withSchedule(t, fmt.Sprint(name, format), func(s *scheduled) {
-				s.SetFormat(format)
-				m := newModel(s, "database/overlap", "first-password")
-				m.expect(m.listed(), "!unproven")
-				end(m)
-				m.expect(m.listed(), "status:unproven", "idle account shop_b", "--revoked")
-				m.expect(m.RotationState(modelSecret), "unproven")
-				m.Write(modelSchedule+"/control", `{"action": "revoked"}`)
-				m.expect(m.listed(), "!unproven")
-			})
-		}
+		withSchedule(t, name, func(s *scheduled) {
+			m := newModel(s, "database/overlap", "first-password")
+			m.expect(m.listed(), "!unproven")
+			end(m)
+			m.expect(m.listed(), "status:unproven", "idle account shop_b", "--revoked")
+			m.expect(m.RotationState(modelSecret), "unproven")
+			m.Write(modelSchedule+"/control", `{"action": "revoked"}`)
+			m.expect(m.listed(), "!unproven")
+		})
 	}
 	withSchedule(t, "after a leak", func(s *scheduled) {
 		m := newModel(s, "database/overlap", "first-password")

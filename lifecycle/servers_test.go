@@ -126,7 +126,7 @@ func TestATurnBeforeTheFirstConfirmationHidesNoFailure(t *testing.T) {
 	s.wantTurn(b, "failed on web1")
 }
 
-func TestReleasedClientsSeeThatServersJoined(t *testing.T) {
+func TestTheMetadataSumsUpTheRecords(t *testing.T) {
 	t.Parallel()
 	s := newShop(t)
 	first := ca.Serial(s.adopt("web1", "").Operator)
@@ -136,12 +136,40 @@ func TestReleasedClientsSeeThatServersJoined(t *testing.T) {
 	}
 	for _, serial := range []string{first, second, ""} {
 		text := fmt.Sprint(s.Op(engine.Read, "secret/metadata/"+shopKey, ""))
-		if blocked := strings.Contains(text, "0.5.0 or later") && strings.Contains(text, "ini-word"); blocked != (serial != "") {
+		if isListed := strings.Contains(text, "web2") && strings.Contains(text, "ini-word"); isListed != (serial != "") {
 			t.Fatalf("before the deletion of %q: %s", serial, text)
-		} else if blocked {
+		} else if isListed {
 			s.Op(engine.Delete, shopApp+"/servers/"+serial, "")
 		}
 	}
+}
+
+func TestAReportReplacesTheServersEntry(t *testing.T) {
+	t.Parallel()
+	const shared = "web/blog/prod/key"
+	s := newShop(t)
+	s.Store(shared, "value")
+	server := s.enroll("adopted")
+	entry := "server_" + ca.Serial(server.Operator)
+	metadata := func(path string) any { return s.Op(engine.Read, "secret/metadata/"+path, "") }
+	report := func(paths ...string) {
+		in := &conclavev1.ReportServerRequest{Host: "web1"}
+		for _, path := range paths {
+			in.Secrets = append(in.Secrets, &conclavev1.ServerSecret{Path: "secret/data/" + path, Files: `{"quotings": ["ini-word"]}`})
+		}
+		server.Must(engine.Write, shopApp+"/servers", in)
+	}
+	expect := service{s.Stage}.expect
+	for range 2 { // a client of 0.7.0 writes the entry again, and then reports the same record
+		for _, path := range []string{shopKey, shared} {
+			s.Op(engine.Patch, "secret/metadata/"+path, fmt.Sprintf(`{"custom_metadata": {"adopted_field": "password", %q: "{}", "server_1": "{}"}}`, entry))
+		}
+		report(shopKey, shared)
+		expect(metadata(shopKey), "!"+entry, "server_1:", "ini-word")
+		expect(metadata(shared), entry)
+	}
+	report(shopKey)
+	expect(metadata(shared), "!"+entry, "!server_recorded")
 }
 
 func TestRemovalRevokesOnlyTheAppsOwnCertificate(t *testing.T) {

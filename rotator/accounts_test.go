@@ -25,13 +25,12 @@ type schedule struct {
 	t                   *testing.T
 	db                  *dbtest.Server
 	kind, user, rotator string
-	isStrict            bool
 	current             *conclavev1.IssuedCredential
 	idle                []string
 }
 
 func newSchedule(t *testing.T, db *dbtest.Server, kind, user string) *schedule {
-	s := &schedule{t, db, kind, user, Overlap, true, &conclavev1.IssuedCredential{Value: newPassword()}, []string{newPassword()}}
+	s := &schedule{t, db, kind, user, Overlap, &conclavev1.IssuedCredential{Value: newPassword()}, []string{newPassword()}}
 	if kind == "postgresql" {
 		s.current.Id = user
 	}
@@ -46,28 +45,29 @@ func (s *schedule) exec(statements string) {
 	}
 }
 
-func (s *schedule) setUp() error {
-	script := setupsql.MySQL(s.user, s.isStrict)
+func (s *schedule) setUp(isStrict bool) error {
+	script := setupsql.MySQL(s.user, isStrict)
 	if s.kind == "postgresql" {
 		// A worker's check precedes the first script, and reports that the second role cannot log
 		// in.
 		_, loginErr := s.db.Query(s.user+"_b", s.idle[0], "SELECT 1")
 		second := setupsql.Role{Name: s.user + "_b", Password: s.idle[0], Reset: loginErr != nil}
-		script, _ = setupsql.PostgreSQL(setupsql.Role{Name: s.user}, second, "first", s.isStrict)
+		script, _ = setupsql.PostgreSQL(setupsql.Role{Name: s.user}, second, "first", isStrict)
 	}
 	return s.db.Script(script)
 }
 
+// mustSetUp accepts any account, as after a leak.
 func (s *schedule) mustSetUp() {
 	s.t.Helper()
-	if err := s.setUp(); err != nil {
+	if err := s.setUp(false); err != nil {
 		s.t.Fatal(err)
 	}
 }
 
 func (s *schedule) try(name string, pending, former *conclavev1.IssuedCredential) (*conclavev1.ReportStepRequest, error) {
 	step := &conclavev1.RotationStep{
-		Rotator: s.rotator, Step: name, Strict: &s.isStrict, Current: s.current, Pending: pending, Former: former,
+		Rotator: s.rotator, Step: name, Current: s.current, Pending: pending, Former: former,
 		Arguments: map[string]string{"kind": s.kind, "host": s.db.Host, "port": strconv.Itoa(s.db.Port), "user": s.user},
 	}
 	if s.kind == "postgresql" {
@@ -144,7 +144,7 @@ func (s *schedule) survives() (proof *conclavev1.ReportStepRequest) {
 		} else {
 			proof = s.finish(pending)
 		}
-		if unknown := s.take("check", nil, nil).Inspection.GetUnknownPasswords(); s.isStrict && len(unknown) > 0 {
+		if unknown := s.take("check", nil, nil).Inspection.GetUnknownPasswords(); len(unknown) > 0 {
 			s.t.Errorf("a second password is left on %v", unknown)
 		}
 		s.wantLogin(revoked, false)
@@ -174,7 +174,7 @@ func checkProperties(t *testing.T, db *dbtest.Server, kind, create, catalog stri
 			s.exec(create)
 			s.exec(p.statements)
 			defer s.exec(p.undo)
-			before, err := describe(t), s.setUp()
+			before, err := describe(t), s.setUp(true)
 			if p.name != "" {
 				if !strings.Contains(fmt.Sprint(err), p.name) || describe(t) != before {
 					t.Errorf("the setup has changed the catalog, or does not name the property: %v", err)
@@ -264,7 +264,6 @@ func checkPostgreSQL(t *testing.T, db *dbtest.Server, replication property) {
 	s.exec(create)
 	s.mustSetUp()
 	s.wantReported("GRANT pg_monitor TO {user}_b", "membership in pg_monitor")
-	s.isStrict = false
 	s.mustSetUp()
 	s.survives()
 }
@@ -297,7 +296,6 @@ func TestMariaDBAccounts(t *testing.T) {
 	s.mustSetUp()
 	s.wantReported(alterHost+"IDENTIFIED VIA mysql_native_password USING PASSWORD('{password}') OR mysql_native_password USING PASSWORD('foreign')", "later@127.0.1.%")
 	s.wantReported("SET GLOBAL max_password_errors = 2", "max_password_errors")
-	s.isStrict = false
 	s.mustSetUp()
 	s.survives()
 	s.rotator = Database
@@ -338,26 +336,25 @@ func TestMySQLAccounts(t *testing.T) {
 	s.wantReported("ALTER USER "+twoSubnets+" PASSWORD HISTORY 5; GRANT APPLICATION_PASSWORD_ADMIN ON *.* TO "+twoSubnets, "PASSWORD HISTORY")
 }
 
-// The step "set" tried three wrong passwords in a row, which locked the account.
-func TestMySQLScheduleFromBeforeTheProcedure(t *testing.T) {
+// The SQL of 0.6.0 only let the account keep two passwords on its own host.
+func TestMySQLGracePeriodFromBeforeTheProcedure(t *testing.T) {
 	testsize.FullOnly(t, "it needs MySQL")
 	t.Parallel()
 	s := newSchedule(t, dbtest.MySQL(t), "mysql", "shop")
-	s.isStrict = false
+	former := s.current
 	s.exec("CREATE USER shop IDENTIFIED BY '{password}' FAILED_LOGIN_ATTEMPTS 2 PASSWORD_LOCK_TIME 1; GRANT APPLICATION_PASSWORD_ADMIN ON *.* TO shop")
-	rotate := func() *conclavev1.ReportStepRequest {
-		proof := s.finish(s.issue())
-		s.wantLogin(s.current, true)
-		return proof
+	s.current = &conclavev1.IssuedCredential{Value: newPassword()}
+	s.exec("ALTER USER shop IDENTIFIED BY '{password}' RETAIN CURRENT PASSWORD")
+	if report, err := s.try("finish", nil, former); report.OldRejected || !strings.Contains(fmt.Sprint(err), "--sql") {
+		t.Errorf("the report does not ask for the SQL: %v, %v", report, err)
 	}
-	s.wantReported("", "not inspected")
-	if rotate().AllHosts {
-		t.Error("without the procedure, a proof covers all hosts")
-	}
+	s.wantLogin(former, true)
 	s.mustSetUp()
-	if !rotate().AllHosts {
-		t.Error("the procedure was not used")
+	if report := s.take("finish", nil, former); !report.OldRejected || !report.AllHosts {
+		t.Errorf("no proof: %v", report)
 	}
+	s.wantLogin(former, false)
+	s.wantLogin(s.current, true)
 }
 
 func TestInPlaceChangesEachLocalAccount(t *testing.T) {
@@ -418,12 +415,22 @@ func checkLocalAccounts(t *testing.T, db *dbtest.Server) {
 	s = start("other", "another")
 	s.finish(s.issue())
 	wantSocket(s, "another")
+}
 
-	s = start("older", "{password}")
-	s.isStrict = false
-	first := s.current.Value
-	if proof := s.finish(s.issue()); !strings.Contains(fmt.Sprint(proof.NotCovered), "older@localhost") {
-		t.Errorf("the proof does not name the unchanged account: %v", proof)
+// A schedule from before 0.7.0 has changed only the account for TCP.
+func TestAnUnchangedLocalAccountPreventsTheProof(t *testing.T) {
+	t.Parallel()
+	s := newSchedule(t, dbtest.MariaDB(t), "mysql", "shop")
+	s.rotator = Database
+	former := s.current
+	s.exec("CREATE USER shop@localhost IDENTIFIED BY '{password}'")
+	s.current = &conclavev1.IssuedCredential{Value: newPassword()}
+	s.exec("CREATE USER shop@'127.%' IDENTIFIED BY '{password}'")
+	if report, err := s.try("finish", nil, former); report.OldRejected || !strings.Contains(fmt.Sprint(err), s.db.Dir+"/socket") {
+		t.Errorf("the report does not name the socket: %v, %v", report, err)
 	}
-	wantSocket(s, first)
+	s.exec("ALTER USER shop@localhost IDENTIFIED BY '{password}'")
+	if report := s.take("finish", nil, former); !report.OldRejected {
+		t.Errorf("no proof: %v", report)
+	}
 }

@@ -27,9 +27,6 @@ type addresses struct {
 	isRetry  bool
 	overlaps bool
 	deadline time.Time
-	// isStrict says that all local accounts with the password change in place, and that overlap on
-	// MySQL needs the procedure.
-	isStrict bool
 	// allowsOnlyHost says that an account for one client host may change.
 	allowsOnlyHost bool
 	// witnesses are the step's passwords, of which one works.

@@ -86,19 +86,14 @@ func newDatabase(s *conclavev1.RotationStep, host string) (database, error) {
 		return nil, fmt.Errorf("only %s can log in to this account, and this is %s; run the worker there", a.Machine, host)
 	}
 	d := &addresses{all: []*account.Account{a.On(host)}, step: s.Step, isRetry: s.Attempts > 0, overlaps: s.Rotator == Overlap, second: s.Arguments["second_user"]}
-	d.isStrict = s.GetStrict()
 	at := func(x *conclavev1.DatabaseAddress) *account.Account {
 		other := account.Account{Kind: a.Kind, Host: x.Host, Port: x.Port, Socket: x.Socket, Database: x.Database, User: cmp.Or(x.User, a.User), TLS: x.Tls}
 		return other.On(host)
 	}
-	required, others := s.Addresses, s.OptionalAddresses
-	if s.UnsavedAddresses { // from a leader of 0.6.0
-		required, others = nil, s.Addresses
-	}
-	for _, x := range required {
+	for _, x := range s.Addresses {
 		d.all = append(d.all, at(x))
 	}
-	for _, x := range others {
+	for _, x := range s.OptionalAddresses {
 		d.optional = append(d.optional, &optional{Account: at(x), address: x})
 	}
 	d.deadline = time.Now().Add(patienceFor(s.Step, d.overlaps))

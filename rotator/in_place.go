@@ -40,7 +40,7 @@ func (d inPlace) checkOptional(ctx context.Context, r Request) error {
 	for i := 1; i < len(d.all) && err == nil; i++ {
 		other, failure := d.firstLogin(ctx, i, candidates)
 		isStandby := other.facts.ReadOnly && other.User == saved.User
-		changesToo := d.isStrict && other.facts.Server != "" && other.facts.Server == saved.facts.Server
+		changesToo := other.facts.Server != "" && other.facts.Server == saved.facts.Server
 		switch {
 		case changesToo:
 		case failure != nil && !r.Compromised:
@@ -128,10 +128,6 @@ func (d inPlace) Revoke(ctx context.Context, r Request, c Credential) error {
 		if err := l.Remove(ctx, r.Current.Value, c.Value); err != nil {
 			return err
 		}
-	}
-	if !d.isStrict && c == r.Former {
-		first.password = r.Current.Value
-		d.noteUnchangedRoutes(ctx, first, c)
 	}
 	return nil
 }

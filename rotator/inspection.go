@@ -38,7 +38,7 @@ func (d inPlace) inspect(ctx context.Context, r Request, first login) error {
 		if rules.Lock != "" {
 			addFinding(&d.inspection.Unsupported, "%s has %s, so %s", l.facts.User, rules.Lock, lockAdvice)
 		}
-		if rules.HasHistory && l.CheckRetention(ctx, l.password) == nil {
+		if rules.HasHistory && rules.CanRetain {
 			addFinding(&d.inspection.Unsupported, "%s has PASSWORD HISTORY or PASSWORD REUSE INTERVAL, so it cannot discard a second password in place; revoke its APPLICATION_PASSWORD_ADMIN", l.facts.User)
 		}
 		if l.facts.Identity != first.facts.Identity {
@@ -86,8 +86,7 @@ func (d *twoPasswords) inspect(ctx context.Context, r Request, l login) error {
 	return nil
 }
 
-// inspect examines each database of the addresses. The obstacle prevents a rotation of any
-// schedule.
+// inspect examines each database of the addresses. Unlike a finding, the obstacle fails the step.
 func (d twoAccounts) inspect(ctx context.Context, r Request, primary login) (obstacle, err error) {
 	d.inspection = new(conclavev1.AccountInspection)
 	logins := []*account.Account{primary.Account}

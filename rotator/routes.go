@@ -12,12 +12,12 @@ import (
 // at one or more addresses. It also changes each account of account.Routes. The caller decides
 // whether an account with Facts.OnlyFrom may change.
 func InPlace(step string, logins ...*account.Account) Rotator {
-	return inPlace{&addresses{all: slices.Clone(logins), step: step, deadline: time.Now().Add(patienceFor(step, false)), isStrict: true, allowsOnlyHost: true}}
+	return inPlace{&addresses{all: slices.Clone(logins), step: step, deadline: time.Now().Add(patienceFor(step, false)), allowsOnlyHost: true}}
 }
 
 // addRoutes adds the local routes that accept one of the step's passwords.
 func (d inPlace) addRoutes(ctx context.Context, r Request) error {
-	if !d.isStrict || d.all[0].Kind != "mysql" || d.all[0].Machine == "" {
+	if d.all[0].Kind != "mysql" || d.all[0].Machine == "" {
 		return nil
 	}
 	l, err := d.awaitWritable(ctx, r.Current, r.Proposed)
@@ -48,7 +48,7 @@ func (d inPlace) addRoutes(ctx context.Context, r Request) error {
 // accountsBeside returns a login, and one for each other account of its server that changes too.
 func (d inPlace) accountsBeside(ctx context.Context, first login, candidates ...Credential) []login {
 	all := []login{first}
-	if !d.isStrict || first.Kind != "mysql" {
+	if first.Kind != "mysql" {
 		return all
 	}
 	for i := range d.all {
@@ -59,14 +59,4 @@ func (d inPlace) accountsBeside(ctx context.Context, first login, candidates ...
 		}
 	}
 	return all
-}
-
-// noteUnchangedRoutes finds the local accounts that keep the replaced password.
-func (d inPlace) noteUnchangedRoutes(ctx context.Context, l login, former Credential) {
-	routes, _ := l.Routes(ctx, l.password, former.Value) // the proof already says that other hosts may keep it
-	for _, route := range routes[min(1, len(routes)):] {
-		if _, err := route.LogIn(ctx, former.Value); err == nil {
-			d.notCovered = append(d.notCovered, oneLine(route.Facts.User+" at "+where(route.Account)+" still has the old password."))
-		}
-	}
 }

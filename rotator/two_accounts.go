@@ -73,7 +73,7 @@ func (d twoAccounts) checkSetup(ctx context.Context, r Request) error {
 	if _, err := l.LogIn(ctx, rand.Text()); !account.IsDenied(err) {
 		return cmp.Or(err, fmt.Errorf("%s logs in with a wrong password, so a rotation would prove nothing; correct pg_hba.conf", idle.ID))
 	}
-	if d.isStrict && !r.Compromised {
+	if !r.Compromised {
 		d.compareAccess(ctx, r.Current, idle)
 	}
 	return cmp.Or(d.checkEquivalent(ctx, r.Current, idle), obstacle)

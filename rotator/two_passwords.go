@@ -1,7 +1,6 @@
 package rotator
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -44,11 +43,6 @@ func (d *twoPasswords) checkSetup(ctx context.Context, r Request) error {
 }
 
 func (d *twoPasswords) checkProcedure(ctx context.Context, l login) error {
-	if isLegacy, err := d.isLegacy(ctx, l); err != nil {
-		return err
-	} else if isLegacy {
-		return cmp.Or(checkOnlyHost(l), l.CheckRetention(ctx, l.password))
-	}
 	hosts, err := l.CallProcedure(ctx, account.ListHosts, l.password, l.password)
 	for _, h := range hosts {
 		if len(h.Plugins) > 0 && (h.HasPassword || l.isAs(h)) {
@@ -65,12 +59,7 @@ func (d *twoPasswords) Issue(ctx context.Context, r Request) (Credential, error)
 	if err != nil {
 		return Credential{}, err
 	}
-	isLegacy, err := d.isLegacy(ctx, l)
-	if isLegacy {
-		err = d.retainOnOwnHost(ctx, r, l)
-	} else if err == nil {
-		_, err = l.CallProcedure(ctx, account.AddOther, l.password, r.Proposed.Value)
-	}
+	_, err = l.CallProcedure(ctx, account.AddOther, l.password, r.Proposed.Value)
 	return Credential{}, withSetupAdvice(err)
 }
 
@@ -87,17 +76,8 @@ func (d *twoPasswords) remove(ctx context.Context, r Request, c Credential) erro
 	if err != nil {
 		return err
 	}
-	isLegacy, err := d.isLegacy(ctx, l)
-	if err != nil {
-		return err
-	}
 	_, err = d.logIn(ctx, d.primary, c)
 	isRejected := errors.Is(err, account.ErrRejected)
-	if isLegacy && isRejected {
-		return nil
-	} else if isLegacy {
-		return cmp.Or(err, d.discardOnOwnHost(ctx, l, c))
-	}
 	d.hosts, err = l.CallProcedure(ctx, account.RemoveOther, l.password, c.Value)
 	if errors.Is(err, account.ErrNoSetup) && isRejected && c == r.Proposed { // it was never added
 		return nil

@@ -3,41 +3,45 @@
 package adopt
 
 import (
+	"crypto/rand"
 	"fmt"
 	"os"
-	"os/exec"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/company"
-	"github.com/conclave-secrets/conclave/internal/testsupport/dbtest"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
+// The second server keeps the release, and a rotation without a schedule was interrupted.
 func TestInterruptedRotationOfTheReleaseGetsASchedule(t *testing.T) {
 	t.Parallel()
-	testsize.FullOnly(t, "it builds release 0.4.0")
 	needRoot(t)
-	c, first := company.StartBuild(t, harness.Build{Commit: harness.Release04}), awkward("release")
+	release := harness.Build{Commit: harness.NewestRelease}
+	c, first, leftover := company.StartBuild(t, release), awkward("release"), rand.Text()
 	c.Alice.Run("team", "create", "web", "--admin", "lead")
 	pg, web1, web2 := postgreSQL(t, first), newServer(t, c, "web/shop"), newServer(t, c, "web/shop")
+	web2.admin = web2.admin.Using(release)
 	servers := []*server{web1, web2}
+	const adoption, secret = "ROOT/srv/shop --reload true --yes", "web/shop/prod/postgresql-shop"
 	for _, s := range servers {
 		s.writeURL(pg, first)
-		s.adopt(3, "ROOT/srv/shop --reload true --yes")
+		s.adopt(3, adoption)
 	}
-	rotateInFormat4(t, c, pg)
-	web1.interruptRotation(pg)
-	leftover := web1.stored("postgresql-shop.pending", "password")
-	testwait.Eventually(t, func() error { _, err := pg.Query("shop", leftover, "SELECT 1"); return err })
+	c.Lead.Input(leftover).Run("kv", "put", "secret/"+secret+".pending", "password=-", "--class", "password")
+	pg.Exec("ALTER ROLE shop PASSWORD '" + leftover + "'")
 
 	c.Upgrade(harness.Build{Instrumented: true})
+	must(t, web1.systemctl("stop "+web1.agentUnit()), web1.systemctl("start "+web1.agentUnit()))
+	web1.agent.Await("ready")
 	for _, s := range servers {
-		must(t, s.systemctl("stop "+s.agentUnit()), s.systemctl("start "+s.agentUnit()))
-		s.agent.Await("ready")
+		s.adopt(3, adoption)
+	}
+	if metadata := c.Lead.Run("read", "secret/metadata/"+secret, "-o", "json"); strings.Count(metadata, `"server_`) != 1 {
+		t.Errorf("a server has kept its entry: %s", metadata)
 	}
 	await := func(text string, args ...string) {
 		t.Helper()
@@ -48,15 +52,16 @@ func TestInterruptedRotationOfTheReleaseGetsASchedule(t *testing.T) {
 			return nil
 		})
 	}
-	const rotation = "rotate postgresql-shop --every 15m"
-	await("add --yes", web1.arguments(rotation)...) // the storage format rises
-	web1.adopt(0, rotation+" --yes", "the old one is rejected", "is rotated every 15m")
+	web1.adopt(0, "rotate postgresql-shop --yes --every 15m", "the old one is rejected", "is rotated every 15m")
+	if out := web2.adopt(1, "rotate postgresql-shop", "add --yes"); !regexp.MustCompile(`is delivered to \S+ \[\w+\], \S+ \[\w+\]\.`).MatchString(out) {
+		t.Errorf("the release does not know both servers: %s", out)
+	}
 	web1.adopt(0, "status")
 	web2.adopt(2, "undo --yes", "a schedule rotates")
 	attended := web1.stored("postgresql-shop", "password")
 
 	c.Advance(20 * time.Minute)
-	await(`"retired_version": "3"`, "read", "secret/metadata/web/shop/prod/postgresql-shop", "-o", "json")
+	await(`"retired_version": "3"`, "read", "secret/metadata/"+secret, "-o", "json")
 	for _, s := range servers {
 		testwait.Eventually(t, func() error { _, err := s.as(shop, psql); return err })
 	}
@@ -74,34 +79,4 @@ func TestInterruptedRotationOfTheReleaseGetsASchedule(t *testing.T) {
 	await("has not confirmed version 4", web1.arguments("status --timeout 1s")...)
 	_, err := web2.as(shop, psql)
 	must(t, err)
-}
-
-// rotateInFormat4 uses today's command, and a password that was adopted as an API key.
-func rotateInFormat4(t *testing.T, c *company.Company, pg *dbtest.Server) {
-	s, old := newServer(t, c, "web/blog"), apiKey("blog")
-	pg.Exec("CREATE ROLE blog LOGIN PASSWORD '" + old + "'")
-	s.write("srv/shop/.env", "STRIPE_KEY="+old+"\n", shop, 0o600)
-	s.adopt(3, "ROOT/srv/shop --reload true --yes")
-	for _, step := range [][2]string{{" --every 30d", "0.5.0 on all nodes"}, {"", "the old one is rejected"}} {
-		x := exec.Command(harness.Binary(t, harness.Build{}), s.arguments("rotate stripe-key --yes --account postgresql://blog@"+pg.Address()+step[0])...)
-		x.Env = append(c.Cluster.Environment(), "HOME="+s.admin.Home, s.path)
-		out, _ := x.CombinedOutput()
-		contains(t, string(out), step[1])
-	}
-	_, err := pg.Query("blog", s.stored("stripe-key", "api_key"), "SELECT 1")
-	must(t, err)
-}
-
-// interruptRotation stops the command while its committed change waits for a missing standby.
-func (s *server) interruptRotation(pg *dbtest.Server) {
-	pg.Exec("ALTER SYSTEM SET synchronous_standby_names = 'missing'")
-	pg.Stop()
-	pg.Start()
-	rotation := s.admin.Start(s.arguments("rotate --yes")...)
-	testwait.Eventually(s.t, func() error {
-		_, err := pg.Query(pg.User, pg.Password, "SELECT 1 / count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'")
-		return err
-	})
-	rotation.Stop()
-	pg.Exec("ALTER SYSTEM RESET synchronous_standby_names", "SELECT pg_reload_conf()")
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/company"
+	"github.com/conclave-secrets/conclave/internal/setupsql"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 	"github.com/conclave-secrets/conclave/internal/testsupport/dbtest"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
@@ -43,35 +44,81 @@ func TestALaterPropertyPostponesAllButALeak(t *testing.T) {
 	s.wantLogin(s.current(), true)
 }
 
-// Each account has a property that a new schedule would reject.
+func TestSQLOfAnEarlierReleasePostponesAllButALeak(t *testing.T) {
+	t.Parallel()
+	s := startShop(t, 10)
+	s.primary = dbtest.MariaDB(t)
+	s.primary.Exec("CREATE USER shop IDENTIFIED BY '"+s.first+"'", "GRANT ALL ON test.* TO shop")
+	s.use("mysql", "test", s.primary)
+	s.run(s.server, "--", "sleep", "3600")
+	s.schedule()
+	first := s.current()
+	s.primary.Exec("DROP PROCEDURE " + setupsql.Inspection("shop")) // 0.6.0 created only the other one
+	s.Lead.Run("write", shopSchedule, "dry_run=false")
+	s.awaitListed("rotation-postponed")
+	wantText(t, s.env("inspect DATABASE_URL"), "not inspected", "conclave env schedule DATABASE_URL", "--sql")
+	s.wantLogin(first, true)
+
+	wantText(t, s.env("rotate DATABASE_URL --compromised --yes"), "the old one is rejected")
+	s.wantLogin(first, false)
+	second := s.current()
+	if err := s.primary.Script(s.env("schedule DATABASE_URL --sql")); err != nil {
+		t.Fatal(err)
+	}
+	wantText(t, s.env("rotate DATABASE_URL --yes"), "the old one is rejected")
+	s.wantLogin(second, false)
+	s.wantLogin(s.current(), true)
+}
+
+// On MySQL, the account has what the SQL of 0.6.0 granted.
+func TestALeakIsReplacedInPlaceWithoutTheProcedure(t *testing.T) {
+	t.Parallel()
+	check := func(t *testing.T, db *dbtest.Server, privileges string) {
+		s := startShop(t, 10)
+		s.primary = db
+		db.Exec("CREATE USER shop IDENTIFIED BY '"+s.first+"'", "GRANT ALL ON test.* TO shop", "GRANT "+privileges+" ON *.* TO shop")
+		s.use("mysql", "test", db)
+		s.Lead.Run("write", shopSchedule+"/schedule", "rotator=database/overlap")
+		for i, build := range []harness.Build{{}, {Commit: harness.NewestRelease}} {
+			worker, leaked := s.server.Using(build).Start(shopArgs("rotation serve", t.TempDir())...), s.current()
+			wantText(t, outputOf(s.Lead, shopArgs("env rotate DATABASE_URL --yes")...), "cannot keep two passwords", "--sql")
+			s.wantLogin(leaked, true)
+			s.env("rotate DATABASE_URL --compromised --yes")
+			s.awaitProof(i + 1)
+			s.wantLogin(leaked, false)
+			s.wantLogin(s.current(), true)
+			wantText(t, s.env("inspect DATABASE_URL"), "database/overlap", "Sessions that were already open stay open")
+			worker.Stop()
+		}
+	}
+	t.Run("MariaDB", func(t *testing.T) { check(t, dbtest.MariaDB(t), "USAGE") })
+	t.Run("MySQL", func(t *testing.T) {
+		testsize.FullOnly(t, "it needs MySQL")
+		check(t, dbtest.MySQL(t), "APPLICATION_PASSWORD_ADMIN")
+	})
+}
+
 func TestOverlapOfTheNewestRelease(t *testing.T) {
 	t.Parallel()
 	release := harness.Build{Commit: harness.NewestRelease}
 	c := company.StartBuild(t, release)
 	type database struct {
 		*dbtest.Server
-		scheme, path, property string
+		scheme, path string
 	}
 	pg, maria := dbtest.PostgreSQL(t), dbtest.MariaDB(t)
-	pg.Exec("CREATE ROLE shop LOGIN", "CREATE TABLE orders ()", "CREATE POLICY own ON orders USING (session_user = 'shop')")
-	maria.Exec("CREATE USER shop", "SET GLOBAL max_password_errors = 50")
-	databases := map[string]database{"POSTGRESQL": {pg, "postgresql", "/postgres", "session_user"}, "MARIADB": {maria, "mysql", "/information_schema", "max_password_errors"}}
+	pg.Exec("CREATE ROLE shop LOGIN")
+	maria.Exec("CREATE USER shop")
+	databases := map[string]database{"POSTGRESQL": {pg, "postgresql", "/postgres"}, "MARIADB": {maria, "mysql", "/information_schema"}}
 	if !testsize.Short() {
 		mySQL := dbtest.MySQL(t)
-		mySQL.Exec("CREATE USER shop FAILED_LOGIN_ATTEMPTS 50 PASSWORD_LOCK_TIME 1")
-		databases["MYSQL"] = database{mySQL, "mysql", "/information_schema", "FAILED_LOGIN_ATTEMPTS"}
+		mySQL.Exec("CREATE USER shop")
+		databases["MYSQL"] = database{mySQL, "mysql", "/information_schema"}
 	}
 	args := func(words string, more ...string) []string {
 		return append(strings.Fields(words+" --app payments/billing -e prod"), more...)
 	}
 	const schedules = "sys/apps/payments/billing/prod/rotations/"
-	runSQL := func() {
-		for name, db := range databases {
-			if err := db.Script(c.Lead.Run(args("env schedule --sql " + name)...)); err != nil {
-				t.Fatalf("%s: %v", name, err)
-			}
-		}
-	}
 	await := func(name string, wanted func(shopStatus) bool) {
 		t.Helper()
 		testwait.Within(t, 3*time.Minute, func() error {
@@ -112,17 +159,12 @@ func TestOverlapOfTheNewestRelease(t *testing.T) {
 		db.Exec("ALTER USER shop " + map[string]string{"postgresql": "PASSWORD", "mysql": "IDENTIFIED BY"}[db.scheme] + " '" + own + "'")
 		c.Lead.Input(db.scheme + "://shop:" + own + "@" + db.Address() + db.path).Run(args("env set " + name + "=-")...)
 		c.Lead.Run("write", schedules+name+"/schedule", "rotator=database/overlap")
+		if err := db.Script(c.Lead.Run(args("env schedule --sql " + name)...)); err != nil {
+			t.Fatalf("%s: %v", name, err)
+		}
 	}
-	runSQL()
+	rotateWith(harness.Build{})
 	c.Upgrade(harness.Build{})
 	rotateWith(release)
 	rotateWith(harness.Build{})
-	wantText(t, c.Lead.Run(args("env inspect MARIADB")...), "Warning", "not inspected")
-	runSQL()
-	rotateWith(release)
-	wantText(t, c.Lead.Run(args("env inspect MARIADB")...), "worker is older")
-	rotateWith(harness.Build{})
-	for name, db := range databases {
-		wantText(t, c.Lead.Run(args("env inspect "+name)...), db.property, "!not inspected")
-	}
 }

@@ -16,7 +16,6 @@ import (
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/company"
 	"github.com/conclave-secrets/conclave/internal/testsupport/dbtest"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
@@ -96,11 +95,10 @@ func TestALeakStaysOpenForOtherHosts(t *testing.T) {
 	wantText(t, s.env("inspect DATABASE_URL"), "Stated revoked")
 }
 
-// Version 0.5.0 has changed the password, and its worker is lost before the report.
+// The release has changed the password, and its worker is lost before the report.
 func TestARotationOfTheReleaseCompletes(t *testing.T) {
-	testsize.FullOnly(t, "it builds release 0.5.0")
 	t.Parallel()
-	c := company.StartBuild(t, harness.Build{Commit: harness.Release05})
+	c := company.StartBuild(t, harness.Build{Commit: harness.NewestRelease})
 	pg, first := dbtest.PostgreSQL(t), rand.Text()
 	pg.Exec("CREATE ROLE shop LOGIN PASSWORD '" + first + "'")
 	args := func(words string, more ...string) []string {
@@ -127,7 +125,7 @@ func TestARotationOfTheReleaseCompletes(t *testing.T) {
 		}
 		c.Server.Run("write", steps+"report", secret, "claim="+s.Claim)
 	}
-	c.Lead.Run(args("env rotate KEY --pause")...)
+	c.Lead.Run(args("env schedule KEY --pause")...)
 	c.Upgrade(harness.Build{})
 	c.Server.Start(args("run", "--", "sleep", "3600")...)
 	testwait.Within(t, 2*time.Minute, func() error {
@@ -138,19 +136,10 @@ func TestARotationOfTheReleaseCompletes(t *testing.T) {
 	})
 	c.Server.Run(args("run", "--", "sh", "-c", `psql -X "$KEY" -c 'SELECT 1'`)...)
 
-	// The schedule has no saved addresses, so a worker compares the servers.
-	clone := pg.Clone()
-	edit := func(server *dbtest.Server) {
-		c.Lead.Run(args("env set --yes --ref", "OTHER=postgresql://shop:${"+company.Prod+"/KEY#value|url}@"+server.Address()+"/postgres")...)
-	}
-	edit(clone)
-	wantText(t, outputOf(c.Lead, args("env rotate KEY --yes")...), "neither the schedule's account nor a standby")
-	edit(pg.Standby(0))
-	wantText(t, c.Lead.Run(args("env rotate KEY --yes")...), "the old one is rejected")
 	wantText(t, c.Lead.Run(args("env schedule KEY --yes --overlap")...), "shop_b cannot log in")
 	if err := pg.Script(c.Lead.Run(args("env schedule KEY --sql")...)); err != nil {
 		t.Fatal(err)
 	}
 	c.Lead.Run(args("env rotate KEY --yes")...)
-	wantText(t, c.Server.Run(args("run", "--", "sh", "-c", `psql -XAt "$OTHER" -c 'SELECT session_user'`)...), "shop_b")
+	wantText(t, c.Server.Run(args("run", "--", "sh", "-c", `psql -XAt "$KEY" -c 'SELECT session_user'`)...), "shop_b")
 }

@@ -12,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/internal/testsupport/dbtest"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
@@ -164,12 +163,6 @@ func TestOnlyAnAdminMovesASchedule(t *testing.T) {
 	wantText(t, s.env("schedule DATABASE_URL --yes"), "Ready")
 	program.Stop()
 	s.Lead.Run("write", shopSchedule, "dry_run=false")
-	for range testsize.Rounds(2, 0) { // each waits two seconds for a step
-		s.server.Using(harness.Build{Commit: harness.Release05}).Run(shopArgs("rotation serve --once", t.TempDir())...)
-	}
-	if passwords(old) != before || passwords(moved) != before {
-		t.Error("a worker of 0.5.0 has changed a password")
-	}
 
 	// A job is the only worker, and starts with the new password.
 	user := s.server.Run(shopArgs("run --on-change ignore", "--", "sh", "-c", `psql -XAt "$DATABASE_URL" -c 'SELECT session_user'`)...)

@@ -19,14 +19,13 @@ const (
 	// Whole, Raw, Purpose and Margins say how adopted files contain the value, and ExposedVersion
 	// is the newest version that was in plaintext.
 	Whole, Raw, Purpose, Margins, ExposedVersion = "adopted_whole", "adopted_raw", "adopted_purpose", "adopted_margins", "exposed_version"
-	// ServerPrefix and a certificate's serial number form the key of an adopted server. Its value
-	// is a JSON object that includes Files.
+	// ServerPrefix and a certificate's serial number form the key of an adopted server that belongs
+	// to another app, or has no record. Its value is a JSON object that includes Files.
 	ServerPrefix = "server_"
 	// Account describes the database account of a password, and ReplacedVersion is the newest
 	// version that "conclave adopt" has replaced.
 	Account, ReplacedVersion = "account", "replaced_version"
-	// RecordedServers is the key that stands for all servers that have only a record in the
-	// cluster.
+	// RecordedServers has the Files of all servers that have a record in the cluster.
 	RecordedServers = ServerPrefix + "recorded"
 	// ReplaceBy is an RFC 3339 time in UTC. If the secret expires then, a new value clears the
 	// expiration.
@@ -78,7 +77,7 @@ type Rehearsal struct {
 	// it.
 	HasBroken bool `json:"has_broken,omitempty"`
 	// Decides says that the server's other blocker names only copies, which a rehearsal examines
-	// again. Releases without rehearsals still obey that blocker.
+	// again.
 	Decides bool `json:"decides,omitempty"`
 }
 

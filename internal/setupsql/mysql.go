@@ -73,10 +73,6 @@ EXECUTE setup;
 SET @command = COALESCE(@stop, IF(@has_procedures, CONCAT('GRANT EXECUTE ON PROCEDURE {inspection} TO ', @accounts), 'DO 0'));
 PREPARE setup FROM @command;
 EXECUTE setup;
--- Workers before 0.7.0 change one host of a MySQL account themselves.
-SET @command = COALESCE(@stop, IF(@hosts = 1 AND VERSION() NOT LIKE '%MariaDB%', CONCAT('GRANT APPLICATION_PASSWORD_ADMIN ON *.* TO ', @accounts), 'DO 0'));
-PREPARE setup FROM @command;
-EXECUTE setup;
 `
 
 const listUnsupported = `SELECT GROUP_CONCAT(CONCAT(CONVERT({user} USING utf8mb4), '@', CONVERT(Host USING utf8mb4), ', which has ', CONVERT(properties USING utf8mb4)) SEPARATOR '; ') FROM (

@@ -6,9 +6,9 @@ import "strings"
 const (
 	// Note is a supported property.
 	Note = "note"
-	// Unsupported postpones the rotations of a strict schedule.
+	// Unsupported postpones rotations, except after a leak.
 	Unsupported = "unsupported"
-	// Owns and Differs prevent those of any schedule. The setup SQL repairs what Differs.
+	// Owns and Differs prevent any rotation. The setup SQL repairs what Differs.
 	Owns    = "owns"
 	Differs = "differs"
 )

@@ -258,7 +258,7 @@ func (t *secretTx) coverage() (c coverage, err error) {
 // verifiedBy splits the addresses by what the report of a revocation says about them.
 func (c coverage) verifiedBy(in *conclavev1.ReportStepRequest) (verified, skipped []*conclavev1.DatabaseAddress) {
 	for _, a := range c.addresses {
-		isVerified := len(in.RejectedAt) > 0 // a worker of 0.5.0 knows only the arguments
+		isVerified := len(in.RejectedAt) > 0
 		if c.areOptional {
 			isVerified = findAddress(in.VerifiedAddresses, a) != nil
 		}

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/credential/inventory"
-	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/exposure"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/span"
@@ -25,7 +24,7 @@ const (
 
 // observesServers is false after a leak, which nothing may delay or undo.
 func (t *secretTx) observesServers() bool {
-	return !t.r.Compromised && t.tx.View.Supports(engine.FeatureOverlap) && t.isAdopted()
+	return !t.r.Compromised && t.isAdopted()
 }
 
 // needsRehearsal is false for "conclave adopt rotate", which asks for the rehearsal itself.

@@ -22,8 +22,8 @@ func sparesDeterministic(call *engine.Call, p *conclavev1.RotationPolicy) (bool,
 	if err := before.loadTerms(tx); err != nil {
 		return false, err
 	}
-	if !tx.View.Supports(engine.FeatureSparedKeys) || before.Rotator == byTransit && before.below && !before.sparesDeterministic {
-		call.Warn("The policy also rotates HMAC and convergent keys, which changes their results; to skip them, delete it and write it again once all nodes are upgraded")
+	if before.Rotator == byTransit && before.below && !before.sparesDeterministic {
+		call.Warn("The policy also rotates HMAC and convergent keys, which changes their results; to skip them, delete it and write it again")
 		return false, nil
 	}
 	call.Warn("The policy skips HMAC and convergent keys, because a rotation changes their results; to rotate such a key, write a policy for its exact path")

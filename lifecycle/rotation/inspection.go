@@ -28,9 +28,9 @@ func (t *secretTx) completeAdvice(sentences []string) (all []string) {
 	return all
 }
 
-// accountObstacle says why a strict schedule does not rotate its account, or is empty.
+// accountObstacle says why a schedule does not rotate its account, or is empty.
 func (t *secretTx) accountObstacle(in *conclavev1.ReportStepRequest) string {
-	if !t.schedule.Strict || t.r.Compromised {
+	if t.r.Compromised {
 		return ""
 	}
 	text, _ := redact.Truncate(strings.Join(t.unsupportedIn(in), ". "), 1024)
@@ -39,16 +39,13 @@ func (t *secretTx) accountObstacle(in *conclavev1.ReportStepRequest) string {
 
 // noteInspection adds to a new check what does not prevent a rotation.
 func (t *secretTx) noteInspection(in *conclavev1.ReportStepRequest) {
-	s, overlaps := t.schedule, t.settings().Rotator == Overlap
+	s := t.schedule
 	if t.accountObstacle(in) == "" {
 		s.Check.Warnings = t.unsupportedIn(in)
 	}
 	s.Check.Warnings = append(s.Check.Warnings, t.completeAdvice(in.Inspection.GetNotes())...)
-	isUninspected := in.Inspection == nil && s.Check.Problem == "" && !t.r.Compromised
-	if overlaps && isUninspected {
-		s.Check.Warnings = append(s.Check.Warnings, "the account was not inspected, because the worker is older than 0.7.0")
-	} else if overlaps && in.Inspection != nil {
-		s.OverlapRejected = s.Strict && len(in.Inspection.Unsupported) > 0
+	if t.settings().Rotator == Overlap && in.Inspection != nil {
+		s.OverlapRejected = len(in.Inspection.Unsupported) > 0
 	}
 }
 
@@ -60,7 +57,7 @@ func (t *secretTx) postponeForAccount(in *conclavev1.ReportStepRequest, obstacle
 	if err := t.noteCheck(in, t.r.Claim.GetHost(), obstacle); err != nil {
 		return err
 	}
-	return t.postpone(obstacle)
+	return t.postpone(obstacle + ". After the fix, run '" + ScheduleCommand(t.settings()) + "' to check the account again")
 }
 
 // overlapRemedy continues a sentence about the disadvantage of a rotation in place.

@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/credential/inventory"
 	"github.com/conclave-secrets/conclave/engine"
@@ -105,6 +107,35 @@ func (t *secretTx) withdrawOverlapping() error {
 	return t.keepIdle(t.schedule.Idle[proposed:]...)
 }
 
+// hasTwoPasswords reports whether a schedule gives a MariaDB or MySQL account a second password.
+func hasTwoPasswords(s *conclavev1.RotationSchedule) bool {
+	return s.GetRotator() == Overlap && !Alternates(s)
+}
+
+func withoutOverlap(s *conclavev1.RotationSchedule) *conclavev1.RotationSchedule {
+	s = proto.CloneOf(s)
+	s.Rotator = Database
+	return s
+}
+
+// rejectsSecondPassword reports whether a worker has logged in and inspected the account, and has
+// found that it cannot have two passwords.
+func (t *secretTx) rejectsSecondPassword(in *conclavev1.ReportStepRequest) bool {
+	return hasTwoPasswords(t.settings()) && in.Inspection != nil && in.Permanent
+}
+
+// continueInPlace repeats the create step without overlap, so that a leak does not wait for a
+// database administrator. The schedule keeps its settings.
+func (t *secretTx) continueInPlace() error {
+	t.r.Schedule.Settings = withoutOverlap(t.settings())
+	return t.offerStep()
+}
+
+// replacesLeakInPlace reports whether the rotation has had to do without the schedule's overlap.
+func (t *secretTx) replacesLeakInPlace() bool {
+	return t.r.Compromised && t.settings().GetRotator() == Database && hasTwoPasswords(t.schedule.Settings)
+}
+
 // restore makes the former value current again, and the canceled one the value to revoke.
 func (t *secretTx) restore(step string) error {
 	if status, err := inventory.StatusOf(t.tx, t.now, t.Item, t.r.Former, ""); err != nil {
@@ -156,7 +187,7 @@ func (s *Store) SetupSQL(ctx context.Context, call *engine.Call) (string, error)
 	if err := writeSchedule(t.tx, t.Key, record); err != nil {
 		return "", err
 	}
-	isStrict := record.Strict && t.Compromised == nil && t.r.Id == "" // neither a leak nor a rotation waits for it
+	isStrict := t.Compromised == nil && t.r.Id == "" // neither a leak nor a rotation waits for it
 	if !Alternates(settings) {
 		return setupsql.MySQL(settings.Arguments["user"], isStrict), nil
 	}

@@ -35,8 +35,6 @@ func (s *Store) checkRole(tx *state.Tx, p *conclavev1.RotationPolicy) error {
 		return fault.New(fault.Invalid, "role applies only to the pki rotator")
 	case p.Path == "" || p.Path == "*":
 		return fault.New(fault.Invalid, "the pki rotator requires a path, such as secret/web/*: saving the policy accepts the names of all certificates below that path")
-	case !tx.View.Supports(engine.FeaturePKI):
-		return fault.New(fault.Precondition, "some nodes run an older version that lacks the pki rotator; upgrade all nodes first")
 	}
 	m, role, err := s.issuerAt(tx.View, p.GetRole())
 	if err == nil && !p.Paused && tx.View.RevisionOf(m.Prefix+"roles/"+role) == 0 {

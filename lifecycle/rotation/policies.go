@@ -46,10 +46,8 @@ func (s *Store) checkPolicy(tx *state.Tx, p *conclavev1.RotationPolicy, sentEver
 			return fault.New(fault.Invalid, "durations in a rotation policy are in seconds and must be at most 100 years")
 		}
 	}
-	switch variables := r.wants.Class == conclavev1.Class_CLASS_VARIABLES; {
-	case variables && !tx.View.Supports(engine.FeatureVariables):
-		return engine.ErrVariablesFormat
-	case variables && p.Rotator != "":
+	switch {
+	case r.wants.Class == conclavev1.Class_CLASS_VARIABLES && p.Rotator != "":
 		return fault.New(fault.Invalid, "no rotator applies to a set of variables; omit rotator for manual rotation with warnings")
 	case p.MaxAgeSeconds == 0 && p.RenewBeforeSeconds == 0:
 		return fault.New(fault.Invalid, "a rotation policy requires max_age, such as 90d, or renew_before, such as 30d, or both")
@@ -57,16 +55,12 @@ func (s *Store) checkPolicy(tx *state.Tx, p *conclavev1.RotationPolicy, sentEver
 		return fault.New(fault.Invalid, "max_age must be at least 15m; a number without a unit means seconds, so write days as 90d")
 	case p.WindowSeconds != 0 && p.Schedule == "":
 		return fault.New(fault.Invalid, "window requires a schedule: it limits how long after a scheduled time a rotation can start")
-	case p.Fallback && !tx.View.Supports(engine.FeatureRotationOptions):
-		return fault.New(fault.Precondition, "some nodes run an older version that would ignore fallback; upgrade all nodes first")
 	case len(p.AlertsSeconds) > maxAlerts:
 		return fault.New(fault.Invalid, "a rotation policy can have at most %d alerts", maxAlerts)
 	case p.Rotator != "" && !slices.Contains(s.rotatorNames(), p.Rotator):
 		return fault.New(fault.Invalid, "rotator must be one of %s; omit it for manual rotation with warnings", strings.Join(s.rotatorNames(), ", "))
 	case p.Strict && p.Rotator != byWebhook:
 		return fault.New(fault.Invalid, "strict applies only to the webhook rotator")
-	case p.Strict && !tx.View.Supports(engine.FeatureRotationOptions):
-		return fault.New(fault.Precondition, "strict requires that all nodes are upgraded; run 'conclave operator members' to list their versions")
 	case (p.Rotator == byWebhook) != (p.Webhook != ""):
 		return fault.New(fault.Invalid, "the webhook field is required for the webhook rotator and not allowed for others; see 'conclave webhook list'")
 	case p.Rotator == byWebhook && p.Path == "", sendsEverything(p) && !sentEverything:

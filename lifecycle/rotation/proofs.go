@@ -12,7 +12,6 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/credential/inventory"
-	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/codec"
 	"github.com/conclave-secrets/conclave/internal/exposure"
 	"github.com/conclave-secrets/conclave/internal/exposure/logins"
@@ -97,7 +96,7 @@ func (t *secretTx) describeProof(in *conclavev1.ReportStepRequest, covered cover
 	}
 	_, skipped := covered.verifiedBy(in)
 	for _, a := range skipped {
-		cause := "the worker is older than 0.6.0"
+		cause := "the worker has not reported it"
 		if covered.areOptional {
 			cause = "the schedule does not require that address, and the worker has skipped it"
 		}
@@ -178,8 +177,6 @@ func (t *secretTx) stateRevoked(by string) error {
 	switch {
 	case err != nil:
 		return err
-	case !t.tx.View.Supports(engine.FeatureOverlap):
-		return ErrOlderNodes
 	case t.r.Id != "":
 		return fault.New(fault.Precondition, "a rotation is in progress; wait for it, or cancel it")
 	case !hasVersions && idle == nil:

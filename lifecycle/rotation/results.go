@@ -51,7 +51,12 @@ func (t *secretTx) acceptSuccess(in *conclavev1.ReportStepRequest) error {
 				return err
 			}
 		}
-		if err := cmp.Or(t.noteCheck(in, t.r.Claim.Host, ""), t.proposeFirst()); err != nil {
+		if !t.replacesLeakInPlace() { // otherwise overlap is still not ready
+			if err := t.noteCheck(in, t.r.Claim.Host, ""); err != nil {
+				return err
+			}
+		}
+		if err := t.proposeFirst(); err != nil {
 			return err
 		}
 		return t.proceed(onSuccess, true)
@@ -119,6 +124,9 @@ func (t *secretTx) fail(in *conclavev1.ReportStepRequest) error {
 	if t.r.Step == stepCreate && t.traits().overlaps {
 		if err := t.noteCheck(in, host, problem); err != nil {
 			return err
+		}
+		if t.r.Compromised && t.rejectsSecondPassword(in) {
+			return t.continueInPlace()
 		}
 	}
 	if in.Permanent {

@@ -68,6 +68,7 @@ func Recipients(v *state.View, key, secret string) (map[string]*conclavev1.Rotat
 }
 
 func writeSchedule(tx *state.Tx, key string, r *peerv1.ScheduleRecord) error {
+	r.Strict = true // for a leader of 0.7.0
 	return state.WriteIndexed(tx, schedulesPrefix+key, r, engine.Index{Owner: r.Settings.Worker})
 }
 

@@ -88,7 +88,7 @@ func (t *secretTx) previewDatabase(p *preview, before *conclavev1.RotationSchedu
 	default:
 		p.say(true, "The account %s changes its only password in place, at %s.", user, at)
 		p.say(true, "All programs then restart at once: the service is down until they have started, and new connections fail before that.")
-		isMySQL, changesRoutes := s.Arguments["kind"] == "mysql", t.changesLocalRoutes() && t.isLoopback()
+		isMySQL, changesRoutes := s.Arguments["kind"] == "mysql", t.isLoopback()
 		p.say(isMySQL && changesRoutes, "So does each account that accepts the password on that server's socket or loopback address. Other hosts of the account keep the old password.")
 		p.say(isMySQL && !changesRoutes, "Other hosts of the account, such as %s@localhost, keep the old password.", user)
 		p.say(!t.isAdopted() && !t.schedule.OverlapRejected, "'%s --overlap' avoids that outage.", ScheduleCommand(s))

@@ -29,9 +29,6 @@ import (
 // ErrNoSchedule is the error for a credential that no team has rotated.
 var ErrNoSchedule = fault.New(fault.NotFound, "there is no schedule for this name; to create one, see 'conclave env schedule --help'")
 
-// ErrOlderNodes is the error for what needs format 6.
-var ErrOlderNodes = fault.New(fault.Unimplemented, "some nodes run a version before 0.6.0; upgrade all nodes first, or see 'conclave env rotate --help'")
-
 func (s *Store) scheduled(call *engine.Call) (*secretTx, error) {
 	x, err := s.find(state.Whole(call.Tx), call.Now, call.Path)
 	if err != nil || x.schedule == nil {
@@ -143,7 +140,7 @@ func (t *secretTx) recordFor(field string) (*peerv1.ScheduleRecord, error) {
 	case old != nil && (t.awaitingProof(mayWork) != nil || t.leakAwaitsProof()):
 		return nil, fault.New(fault.Precondition, "an earlier value of the field %s may still work; %s", old.Field, t.unprovenAdvice())
 	}
-	return &peerv1.ScheduleRecord{Identity: t.Identity, Stopped: true, CheckedEpoch: t.epoch(), Strict: true}, nil
+	return &peerv1.ScheduleRecord{Identity: t.Identity, Stopped: true, CheckedEpoch: t.epoch()}, nil
 }
 
 // prepareDatabase saves the addresses, and gives a schedule with overlap its first idle password.
@@ -153,7 +150,7 @@ func (t *secretTx) prepareDatabase(how Start) error {
 		s.Addresses = nil
 		return nil
 	}
-	if how.SavesAddresses && t.tx.View.Supports(engine.FeatureOverlap) {
+	if how.SavesAddresses {
 		if err := t.saveAddresses(s); err != nil {
 			return err
 		}
@@ -162,7 +159,7 @@ func (t *secretTx) prepareDatabase(how Start) error {
 		return nil
 	}
 	password, err := t.newPassword()
-	t.schedule.Idle, t.schedule.IdleUnused, t.schedule.IdleVersion = []string{password}, t.tx.View.Supports(engine.FeatureReceived), t.Version
+	t.schedule.Idle, t.schedule.IdleUnused, t.schedule.IdleVersion = []string{password}, true, t.Version
 	return err
 }
 
@@ -257,6 +254,9 @@ func (t *secretTx) errWaiting() error {
 // a worker.
 func (t *secretTx) continueWithSettings() error {
 	saved, running := t.schedule.Settings, t.r.Schedule.GetSettings()
+	if t.replacesLeakInPlace() {
+		saved = withoutOverlap(saved)
+	}
 	isSameRotator := running.GetRotator() == saved.Rotator && running.IdField == saved.IdField && running.PreviousField == saved.PreviousField
 	isFresh := t.r.Step == stepCreate && running != nil
 	canContinue := isSameRotator && (!Alternates(saved) || hasSameUsers(running, saved))

@@ -87,11 +87,6 @@ func (t *secretTx) withCredential(c *conclavev1.IssuedCredential) (*conclavev1.V
 	return &conclavev1.Value{Kind: &conclavev1.Value_Object{Object: object.Merge(newest.GetObject(), patch)}}, nil
 }
 
-// changesLocalRoutes is true for a strict schedule, and for "adopt rotate".
-func (t *secretTx) changesLocalRoutes() bool {
-	return t.schedule.Strict || t.schedule.Stopped && t.isAdopted()
-}
-
 // addDatabase gives a step its addresses and idle passwords. A variable with another address stops
 // the steps that would deliver a password which nobody has tried there.
 func (t *secretTx) addDatabase(out *conclavev1.RotationStep) (obstacle string, err error) {
@@ -105,9 +100,7 @@ func (t *secretTx) addDatabase(out *conclavev1.RotationStep) (obstacle string, e
 	} else {
 		out.Addresses = covered.addresses
 	}
-	if t.changesLocalRoutes() {
-		out.Strict = new(true)
-	}
+	out.Strict = new(true) // for a worker of 0.7.0
 	isIdleInUse := out.Step == stepCheck && t.r.Id != ""
 	if s.Rotator == Overlap && !isIdleInUse {
 		out.Idle = t.schedule.Idle

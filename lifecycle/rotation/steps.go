@@ -204,7 +204,7 @@ func (t *secretTx) begin(compromised bool) error {
 
 // noteAttendance tells a new request from one that has waited for a worker since before an upgrade.
 func (t *secretTx) noteAttendance() {
-	t.r.Attended = t.r.Schedule != nil && (t.r.Requested || t.r.Compromised) && t.tx.View.Supports(engine.FeatureOverlap)
+	t.r.Attended = t.r.Schedule != nil && (t.r.Requested || t.r.Compromised)
 }
 
 // handle makes the transition for an event. The record already has the failure, if there is one.

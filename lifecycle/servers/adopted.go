@@ -72,23 +72,21 @@ func (s *Store) report(ctx context.Context, call *engine.Call, in *conclavev1.Re
 	if proto.Size(in) > maxReport {
 		return nil, fault.New(fault.Invalid, "the record of a server can have at most %d KiB; split its files among several apps", maxReport>>10)
 	}
-	before := proto.CloneOf(x)
+	before := proto.CloneOf(x.Server)
 	x.Server.Host, x.Server.Secrets = in.Host, nil
 	for _, u := range in.Secrets {
 		if err := cmp.Or(engine.CheckLine("blocker", u.GetBlocker(), maxText), engine.CheckLine("files", u.GetFiles(), maxText)); err != nil {
 			return nil, err
 		}
-		if ok, err := r.mayRecord(before.Server, u); err != nil {
+		if ok, err := r.mayRecord(before, u); err != nil {
 			return nil, err
 		} else if ok {
 			x.Server.Secrets = append(x.Server.Secrets, u)
 		}
 	}
-	changes := map[string]*peerv1.ServerRecord{}
+	changes := map[string]*peerv1.ServerRecord{r.serverPath(x.Server.Id): x}
 	if len(in.Secrets) == 0 {
 		changes[r.serverPath(x.Server.Id)] = nil
-	} else if !proto.Equal(before, x) {
-		changes[r.serverPath(x.Server.Id)] = x
 	}
 	if old := r.serverPath(in.Replaces); in.Replaces != "" && r.tx.View.RevisionOf(old) != 0 && !r.isEnrolled(in.Replaces) {
 		changes[old] = nil
@@ -163,30 +161,29 @@ func (r *request) revoke(serial string) (found bool, err error) {
 
 // replace writes records by path, or deletes them for nil, and updates their secrets' metadata.
 func (r *request) replace(changes map[string]*peerv1.ServerRecord) error {
-	if len(changes) == 0 {
-		return nil
-	}
 	r.tx.Guard(fencePath)
 	r.tx.Put(fencePath, new(engine.Record))
 	all, err := r.describe(serversPrefix)
 	if err != nil {
 		return err
 	}
-	files := map[string]map[string]string{} // by secret and server
+	users := map[string]map[string]user{} // by secret and server
 	affect := func(x *conclavev1.AppServer) {
 		for _, u := range x.Secrets {
-			files[u.Path] = map[string]string{}
+			users[u.Path] = map[string]user{}
 		}
 	}
-	var gone []string
+	var changed, gone []string
 	for path, x := range changes {
+		id := path[len(r.serverPath("")):]
+		changed = append(changed, id)
 		if i := slices.IndexFunc(all, func(old *conclavev1.AppServer) bool { return path == serversPrefix+old.App+"/"+old.Id }); i >= 0 {
 			affect(all[i])
 			all = slices.Delete(all, i, i+1)
 		}
 		if x == nil {
 			r.tx.Delete(path)
-			gone = append(gone, path[len(r.serverPath("")):])
+			gone = append(gone, id)
 			continue
 		}
 		affect(x.Server)
@@ -194,13 +191,13 @@ func (r *request) replace(changes map[string]*peerv1.ServerRecord) error {
 	}
 	for _, x := range all {
 		for _, u := range x.Secrets {
-			if files[u.Path] != nil {
-				files[u.Path][x.Id] = u.Files
+			if users[u.Path] != nil {
+				users[u.Path][x.Id] = userOf(x, u)
 			}
 		}
 	}
-	for path, users := range files {
-		err = cmp.Or(err, r.noteServers(path, users, gone))
+	for path := range users {
+		err = cmp.Or(err, r.updateMetadata(path, users[path], changed))
 	}
 	return cmp.Or(err, r.forgetTurns(gone))
 }

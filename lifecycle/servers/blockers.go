@@ -34,7 +34,7 @@ func (s *Store) Blocker(v *state.View, now time.Time, item *inventory.Item) (str
 	}
 	for _, id := range slices.Sorted(maps.Keys(users)) {
 		u := users[id]
-		if isOpen := u.AwaitsRehearsal() && v.Supports(engine.FeatureOverlap); u.Blocker != "" && !isOpen {
+		if u.Blocker != "" && !u.AwaitsRehearsal() {
 			return "on " + u.Host + ", " + u.Blocker, nil
 		}
 		if !runsWith(known.Current, id, item.Version) {

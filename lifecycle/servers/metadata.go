@@ -3,6 +3,7 @@ package servers
 import (
 	"encoding/json"
 	"maps"
+	"path"
 	"slices"
 	"strings"
 
@@ -14,10 +15,15 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/exposure"
+	"github.com/conclave-secrets/conclave/internal/redact"
 )
 
-// maxMetadata is the limit of a custom metadata value.
-const maxMetadata = 512
+const (
+	// maxMetadata is the limit of a custom metadata value.
+	maxMetadata = 512
+	// maxHostNames fits in it even if JSON escapes each character.
+	maxHostNames = 80
+)
 
 func (r *request) locate(path string) (m *mount.Mount, name string) {
 	m, rest := r.Mounts.Of(r.tx.View, path)
@@ -43,35 +49,20 @@ func (r *request) custom(tx *state.Tx, m *mount.Mount, name string) (map[string]
 	return described.GetMetadata().GetCustomMetadata().GetFields(), err
 }
 
-// noteServers keeps one metadata entry for the servers that cannot write their own, because version
-// 0.4.0 would rotate without them. Files has the exposure.Files of each recorded server by its ID.
-// The entries of the servers that are gone are removed.
-func (r *request) noteServers(path string, files map[string]string, gone []string) error {
-	m, name := r.locate(path)
+// updateMetadata sums up the recorded users of a secret, and deletes the entries that the changed
+// servers have of their own. That of a user from another app stays, because a person has written
+// it.
+func (r *request) updateMetadata(secret string, users map[string]user, changed []string) error {
+	m, name := r.locate(secret)
 	custom, err := r.custom(r.tx, m, name)
 	if custom[exposure.Field] == "" {
 		return err
 	}
-	fields := map[string]string{exposure.RecordedServers: ""}
-	for _, id := range gone {
-		fields[exposure.ServerPrefix+id] = ""
-	}
-	quotings, needed := []string{}, false
-	for id, text := range files {
-		if custom[exposure.ServerPrefix+id] == "" {
-			var x exposure.Files
-			_ = json.Unmarshal([]byte(text), &x) // "conclave adopt" reports the damage
-			quotings, needed = append(quotings, x.Quotings...), true
+	fields := map[string]string{exposure.RecordedServers: summarize(users)}
+	for _, id := range changed {
+		if _, isUser := users[id]; !isUser || path.Dir(name) == r.id {
+			fields[exposure.ServerPrefix+id] = ""
 		}
-	}
-	if slices.Sort(quotings); needed {
-		entry := map[string]any{"host": "further servers", "blocker": "only Conclave 0.5.0 or later can check the files, so upgrade this server", "quotings": slices.Compact(quotings)}
-		text, _ := json.Marshal(entry)
-		if len(text) > maxMetadata {
-			delete(entry, "quotings")
-			text, _ = json.Marshal(entry)
-		}
-		fields[exposure.RecordedServers] = string(text)
 	}
 	if maps.DeleteFunc(fields, func(key, text string) bool { return custom[key] == text }); len(fields) == 0 {
 		return nil
@@ -81,4 +72,23 @@ func (r *request) noteServers(path string, files map[string]string, gone []strin
 		Metadata: &conclavev1.Metadata{CustomMetadata: &conclavev1.CustomMetadata{Fields: fields, Merge: true}},
 	})
 	return err
+}
+
+// summarize tells the KV engine, which cannot read the records, what the files can hold.
+func summarize(users map[string]user) string {
+	if len(users) == 0 {
+		return ""
+	}
+	var hosts, quotings []string
+	for _, u := range users {
+		hosts, quotings = append(hosts, u.Host), append(quotings, u.Quotings...)
+	}
+	slices.Sort(hosts)
+	slices.Sort(quotings)
+	names, _ := redact.Join(slices.Compact(hosts), maxHostNames)
+	text, _ := json.Marshal(exposure.Files{Host: names, Quotings: slices.Compact(quotings)})
+	if len(text) > maxMetadata {
+		text, _ = json.Marshal(exposure.Files{Host: names})
+	}
+	return string(text)
 }

@@ -90,11 +90,8 @@ var errNoApp = fault.New(fault.NotFound, "there is no such service or environmen
 
 func (s *Store) begin(ctx context.Context, call *engine.Call) (r *request, err error) {
 	r = &request{Store: s, ctx: ctx, call: call, tx: state.Whole(call.Tx), caller: access.CallerOf(ctx)}
-	switch {
-	case r.caller == nil:
+	if r.caller == nil {
 		return nil, access.ErrAnonymous
-	case !r.tx.View.Supports(engine.FeatureServers):
-		return nil, fault.New(fault.Unimplemented, "some nodes run an older version that does not support caches and turns; upgrade all nodes first")
 	}
 	r.id = call.Param("owner") + "/" + call.Param("name") + "/" + call.Param("environment")
 	r.record, err = state.Read(r.tx, variables.AppsPrefix+r.id, new(peerv1.AppRecord))

@@ -69,10 +69,8 @@ func (s *Store) turn(ctx context.Context, call *engine.Call, in *conclavev1.Turn
 		return r.takeTurn(servers, own, x)
 	}
 	call.Audit("restart_result", in.Result)
-	x.Attempted = servers.End(own, results[in.Result], in.Detail)
-	if r.tx.View.Supports(engine.FeatureRollouts) {
-		x.Attempted = nil
-	}
+	servers.End(own, results[in.Result], in.Detail)
+	x.Attempted = nil
 	x.Applied, x.Began = cmp.Or(x.Began, call.Now.Unix()), 0
 	x.Server.Result, x.Server.Detail, x.Server.Finished = in.Result, in.Detail, timestamppb.New(call.Now)
 	return new(conclavev1.Turn), cmp.Or(servers.Save(), r.saveServer(x))

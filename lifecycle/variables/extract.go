@@ -63,9 +63,6 @@ func (r *request) planSchedule(in *conclavev1.WriteScheduleRequest, onlySave boo
 	if p.credential, err = r.locate(); err != nil {
 		return nil, err
 	}
-	if (onlySave || in.Rotator == rotation.Overlap) && !r.tx.View.Supports(engine.FeatureOverlap) {
-		return nil, rotation.ErrOlderNodes
-	}
 	if p.settings, p.stopped, err = r.rotations.SavedSettings(r.callAbout(p.Place)); err != nil {
 		return nil, err
 	}

@@ -90,9 +90,6 @@ func (r *request) scheduledSource(v reference.Variable) (found *reference.Source
 
 // locate prefers a variable to a secret in the app's directory.
 func (r *request) locate() (x credential, err error) {
-	if !r.tx.View.Supports(engine.FeatureSchedules) {
-		return x, fault.New(fault.Unimplemented, "some nodes run an older version that does not support schedules; upgrade all nodes first")
-	}
 	if x.home, err = r.find(r.call.Param("environment")); err != nil {
 		return x, err
 	}

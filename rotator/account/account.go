@@ -141,7 +141,6 @@ type retention int
 const (
 	retainNever retention = iota
 	retainIfAllowed
-	retainAlways
 )
 
 type session interface {

@@ -88,10 +88,10 @@ func (s mySQL) setPassword(ctx context.Context, current, password string, keep r
 		}
 		return statementError("SET PASSWORD", err)
 	}
-	if keep != retainNever {
+	if keep == retainIfAllowed {
 		// REPLACE makes a repetition fail, which would otherwise drop the retained password.
 		_, err := s.db.ExecContext(ctx, "SET PASSWORD = ? REPLACE ? RETAIN CURRENT PASSWORD", password, current)
-		if keep == retainAlways || !hasNumber(err, 1227, 1064) { // the privilege, or the syntax
+		if !hasNumber(err, 1227, 1064) { // the privilege, or the syntax
 			return statementError("SET PASSWORD", err)
 		}
 	}
@@ -100,6 +100,16 @@ func (s mySQL) setPassword(ctx context.Context, current, password string, keep r
 		_, err = s.db.ExecContext(ctx, "SET PASSWORD = ? REPLACE ?", password, current)
 	}
 	return statementError("SET PASSWORD", err)
+}
+
+// keepOnly first makes the password the primary one, because MySQL can only discard the secondary.
+func (s mySQL) keepOnly(ctx context.Context, password, other string) error {
+	_, err := s.db.ExecContext(ctx, "SET PASSWORD = ? REPLACE ?", password, other)
+	if err != nil && !hasNumber(err, 3891) { // the other is not the primary
+		return statementError("SET PASSWORD", err)
+	}
+	_, err = s.db.ExecContext(ctx, "ALTER USER USER() DISCARD OLD PASSWORD")
+	return statementError("DISCARD OLD PASSWORD", err)
 }
 
 func (s mySQL) closeOthers(ctx context.Context) error {

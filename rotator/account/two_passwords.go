@@ -173,6 +173,8 @@ type Rules struct {
 	Lock string
 	// HasHistory says that MySQL rejects a password that the account has had.
 	HasHistory bool
+	// CanRetain says that a MySQL account may keep two passwords without the procedure.
+	CanRetain bool
 }
 
 var (
@@ -201,7 +203,8 @@ func (a *Account) Rules(ctx context.Context, password string) (r Rules, err erro
 		}
 		r.HasHistory = historyRule.MatchString(strings.NewReplacer(
 			"HISTORY DEFAULT", "HISTORY "+settings["password_history"], "INTERVAL DEFAULT", "INTERVAL "+settings["password_reuse_interval"]).Replace(definition))
-		return nil
+		return s.db.QueryRowContext(ctx, `SELECT EXISTS (SELECT 1 FROM information_schema.user_privileges
+			WHERE privilege_type = 'APPLICATION_PASSWORD_ADMIN' AND REPLACE(grantee, '''', '') = REPLACE(CURRENT_USER(), '''', ''))`).Scan(&r.CanRetain)
 	})
 	return r, err
 }

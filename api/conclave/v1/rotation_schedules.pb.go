@@ -1030,8 +1030,6 @@ type RotationStep struct {
 	Attempts uint32 `protobuf:"varint,13,opt,name=attempts,proto3" json:"attempts,omitempty"`
 	// The addresses at which the value must work, besides that of the arguments.
 	Addresses []*DatabaseAddress `protobuf:"bytes,14,rep,name=addresses,proto3" json:"addresses,omitempty"`
-	// Set only by 0.6.0, whose addresses are then the optional ones.
-	UnsavedAddresses bool `protobuf:"varint,15,opt,name=unsaved_addresses,json=unsavedAddresses,proto3" json:"unsaved_addresses,omitempty"`
 	// With overlap, the passwords that the database may have besides the current one. A revocation sets the first.
 	Idle []string `protobuf:"bytes,16,rep,name=idle,proto3" json:"idle,omitempty"`
 	// True if the pending value is the previous password, because programs fail with the current one. Otherwise absent.
@@ -1039,8 +1037,7 @@ type RotationStep struct {
 	// The addresses that only variables name. The worker skips those at which it cannot log in. Any other must lead to
 	// the same server, or to a standby.
 	OptionalAddresses []*DatabaseAddress `protobuf:"bytes,18,rep,name=optional_addresses,json=optionalAddresses,proto3" json:"optional_addresses,omitempty"`
-	// True if every local account that has the password changes in place, and if overlap on MySQL needs the setup's
-	// procedure. Otherwise absent.
+	// Always true for a database. Without it, a worker of 0.7.0 changes only the account that it logs in as.
 	Strict        *bool `protobuf:"varint,19,opt,name=strict,proto3,oneof" json:"strict,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1172,13 +1169,6 @@ func (x *RotationStep) GetAddresses() []*DatabaseAddress {
 		return x.Addresses
 	}
 	return nil
-}
-
-func (x *RotationStep) GetUnsavedAddresses() bool {
-	if x != nil {
-		return x.UnsavedAddresses
-	}
-	return false
 }
 
 func (x *RotationStep) GetIdle() []string {
@@ -1698,7 +1688,7 @@ const file_conclave_v1_rotation_schedules_proto_rawDesc = "" +
 	"\x04kept\x18\x05 \x01(\tB\b\x88\xb2\x19\x01\xa0\xb2\x19\x01R\x04kept:\x04\xe8\xb2\x19\x01\"D\n" +
 	"\x10IssuedCredential\x12\x1a\n" +
 	"\x05value\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x05value\x12\x14\n" +
-	"\x02id\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\x02id\"\xab\a\n" +
+	"\x02id\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\x02id\"\x97\a\n" +
 	"\fRotationStep\x12\x1a\n" +
 	"\x05claim\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05claim\x12%\n" +
 	"\vrotation_id\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\n" +
@@ -1715,8 +1705,7 @@ const file_conclave_v1_rotation_schedules_proto_rawDesc = "" +
 	"\aearlier\x18\v \x03(\v2\x1d.conclave.v1.IssuedCredentialR\aearlier\x12*\n" +
 	"\venvironment\x18\f \x03(\tB\b\x88\xb2\x19\x01\xa0\xb2\x19\x01R\venvironment\x12\x1a\n" +
 	"\battempts\x18\r \x01(\rR\battempts\x12:\n" +
-	"\taddresses\x18\x0e \x03(\v2\x1c.conclave.v1.DatabaseAddressR\taddresses\x12+\n" +
-	"\x11unsaved_addresses\x18\x0f \x01(\bR\x10unsavedAddresses\x12\x1c\n" +
+	"\taddresses\x18\x0e \x03(\v2\x1c.conclave.v1.DatabaseAddressR\taddresses\x12\x1c\n" +
 	"\x04idle\x18\x10 \x03(\tB\b\x88\xb2\x19\x01\xa0\xb2\x19\x01R\x04idle\x12\x1f\n" +
 	"\brestores\x18\x11 \x01(\bH\x00R\brestores\x88\x01\x01\x12K\n" +
 	"\x12optional_addresses\x18\x12 \x03(\v2\x1c.conclave.v1.DatabaseAddressR\x11optionalAddresses\x12\x1b\n" +
@@ -1725,7 +1714,7 @@ const file_conclave_v1_rotation_schedules_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\v\n" +
 	"\t_restoresB\t\n" +
-	"\a_strict\"\xec\x05\n" +
+	"\a_strictJ\x04\b\x0f\x10\x10R\x11unsaved_addresses\"\xec\x05\n" +
 	"\x11ReportStepRequest\x12 \n" +
 	"\x06secret\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x06secret\x12\x1e\n" +
 	"\x05claim\x18\x02 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x05claim\x12\x1e\n" +

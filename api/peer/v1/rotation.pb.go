@@ -635,7 +635,7 @@ type ScheduleRecord struct {
 	IdleVersion uint32 `protobuf:"varint,27,opt,name=idle_version,json=idleVersion,proto3" json:"idle_version,omitempty"`
 	// The last version that a worker's check has found to work.
 	VerifiedVersion uint32 `protobuf:"varint,28,opt,name=verified_version,json=verifiedVersion,proto3" json:"verified_version,omitempty"`
-	// An unsupported property of the account postpones rotations. Schedules from before 0.7.0 get only a warning.
+	// Always written as true. Without it, a leader of 0.7.0 only warns of an unsupported property.
 	Strict bool `protobuf:"varint,29,opt,name=strict,proto3" json:"strict,omitempty"`
 	// The last inspection for overlap has found an unsupported property.
 	OverlapRejected bool `protobuf:"varint,30,opt,name=overlap_rejected,json=overlapRejected,proto3" json:"overlap_rejected,omitempty"`
