@@ -47,7 +47,8 @@ func (p *Plan) Apply(ctx context.Context) (*Report, error) {
 			return nil, fmt.Errorf("%w\nRepeat the command to resume, or run `conclave adopt undo`", err)
 		}
 	}
-	if len(h.unchecked()) > 0 {
+	addsFiles := len(h.unchecked()) > 0
+	if addsFiles {
 		err = p.check(ctx, earlier)
 	} else {
 		err = h.applyChanges(ctx, earlier, failed)
@@ -67,7 +68,11 @@ func (p *Plan) Apply(ctx context.Context) (*Report, error) {
 	if err := cmp.Or(h.register(ctx), p.emit()); err != nil {
 		return nil, err
 	}
-	return h.status(ctx, time.Now().Add(h.Wait))
+	until := time.Now().Add(h.Wait)
+	if addsFiles && h.journal.ReadOnly {
+		h.awaitOwnAgent(ctx, until)
+	}
+	return h.status(ctx, until)
 }
 
 func (p *Plan) recordSkipped(ctx context.Context) (*Report, error) {

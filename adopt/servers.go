@@ -203,6 +203,24 @@ func (h *Host) confirmed(ctx context.Context, s *secret) error {
 	return nil
 }
 
+// awaitOwnAgent waits until the cluster knows which versions this server runs with. Before that, a
+// new value that fails here would not stop the other servers.
+func (h *Host) awaitOwnAgent(ctx context.Context, until time.Time) {
+	for _, at := range secretsOf(h.journal.Files...) {
+		err := await(ctx, time.Until(until), func() error {
+			r, err := h.Cluster.KV(at.Mount).Readers(ctx, at.Path)
+			if err == nil && !slices.ContainsFunc(r.Readers, func(x client.Reader) bool { return x.ID == h.journal.Serial && x.Confirms && x.Version > 0 }) {
+				return errors.New("see the agent's log")
+			}
+			return err
+		})
+		if err != nil {
+			h.Log("warning: the agent has not confirmed %s: %v", at.name(), err)
+			return
+		}
+	}
+}
+
 func (h *Host) awaitAgents(ctx context.Context, s *secret, r *Report) {
 	var err error
 	for before := "-"; ctx.Err() == nil; { // servers restart in turn, so each result extends the wait
