@@ -353,8 +353,10 @@ func TestMySQLGracePeriodFromBeforeTheProcedure(t *testing.T) {
 	if report := s.take("finish", nil, former); !report.OldRejected || !report.AllHosts {
 		t.Errorf("no proof: %v", report)
 	}
-	s.wantLogin(former, false)
 	s.wantLogin(s.current, true)
+	if _, err := s.db.Query("shop", former.Value, "SELECT 1"); err == nil { // a second failure would lock the account
+		t.Error("the old password works")
+	}
 }
 
 func TestInPlaceChangesEachLocalAccount(t *testing.T) {
