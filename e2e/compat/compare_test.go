@@ -93,6 +93,16 @@ var incidental = []correction{
 	{request: regexp.MustCompile(`^GET sys/upgrade-check$`), field: regexp.MustCompile(`\.(version|format)$`)},
 }
 
+// prose are the fields with text for people, which can change freely. A description that a user has
+// stored is a value.
+var prose = []correction{
+	{request: regexp.MustCompile(``), field: regexp.MustCompile(`(^|\.)warnings(\.\d+)?$`)},
+	{request: regexp.MustCompile(``), field: regexp.MustCompile(`(^|\.)(cubbyhole|identity|sys|token)/\.description$`)},
+	{request: regexp.MustCompile(`GET sys/(mounts|auth)/(cubbyhole|identity|sys|token)(/tune)?$`), field: regexp.MustCompile(`description$`)},
+	{request: regexp.MustCompile(`GET sys/checklist$`), field: regexp.MustCompile(`\.next$`)},
+	{request: regexp.MustCompile(`GET sys/rotation/`), field: regexp.MustCompile(`\.waiting_for\.\d+$`)},
+}
+
 // corrections returns those that were made after the release. The unreleased ones are in testdata
 // itself, and the others in the directory of the last release that lacked them.
 func (r release) corrections(t testing.TB) (all []correction) {
@@ -152,26 +162,11 @@ func lines(text string) (all []any) {
 	return all
 }
 
-// reworded returns what a release has printed in today's wording.
-func reworded(t testing.TB, text string) string {
-	for _, row := range readLines(t, filepath.Join("testdata", "reworded.tsv")) {
-		was, is, ok := strings.Cut(row, "\t")
-		if !ok {
-			t.Fatalf("reworded.tsv: a line has the former text and today's, not %q", row)
-		}
-		text = strings.ReplaceAll(text, was, is)
-	}
-	return text
-}
-
 // compare reports where an answer is not what it was, unless that is corrected on purpose.
 func compare(t testing.TB, corrected []correction, want, got answer) {
 	t.Helper()
 	found := func(field string, was, is any) {
-		if text, ok := was.(string); ok && reworded(t, text) == is {
-			return
-		}
-		for _, c := range corrected {
+		for _, c := range slices.Concat(corrected, prose) {
 			if c.allows(want.request.String(), field, was, is) {
 				return
 			}

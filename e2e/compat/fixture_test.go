@@ -3,18 +3,11 @@
 package compat
 
 import (
-	"bufio"
 	"bytes"
 	"compress/gzip"
-	"encoding/base64"
 	"encoding/json"
-	"encoding/pem"
-	"errors"
-	"flag"
 	"fmt"
-	"maps"
 	"net/http"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -24,9 +17,8 @@ import (
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
+	"github.com/conclave-secrets/conclave/internal/upgrade"
 )
-
-var rewrite = flag.String("rewrite", "", "make the fixture of the release with this `commit` again")
 
 // fixture is what a node of the release has left: its data directory, what opens that, and what it
 // answered. All of it is made up.
@@ -40,7 +32,9 @@ type fixture struct {
 	Read []answer `json:"read"`
 	Used []answer `json:"used"`
 	// Data is a tar archive of the data directory.
-	Data []byte `json:"data"`
+	Data []byte `json:"data,omitempty"`
+	// Nodes replaces Data in a scene, and has an archive for each node.
+	Nodes [][]byte `json:"nodes,omitempty"`
 	// Home is a tar archive of the operator's home directory. The contexts in it name Address.
 	Home    []byte `json:"home,omitempty"`
 	Address string `json:"address,omitempty"`
@@ -51,11 +45,17 @@ type fixture struct {
 
 const fixtureFile = "fixture.json.gz"
 
-// Data of the release mean today what they meant then. The clock of the node stands shortly after
-// they were made: tokens and certificates in them end some day.
+// The data of each release has the meaning that it had then.
 func TestDataOfTheRelease(t *testing.T) {
 	t.Parallel()
-	each(t, releases, testData)
+	each(t, releases, func(t *testing.T, r release) {
+		if *rewrite && r == newest() && !t.Run("rewrite", recordFixture) {
+			return
+		}
+		// These run in turn, because the records of both name the same services.
+		t.Run("directory", func(t *testing.T) { testDirectory(t, r) })
+		t.Run("snapshot", func(t *testing.T) { testSnapshot(t, r) })
+	})
 }
 
 // replayed are the responses that differ because of how a fixture is opened.
@@ -71,23 +71,29 @@ var replayed = []correction{
 	{request: regexp.MustCompile(`metadata/mill/flour/dev(/SESSION_KEY)?$`), field: regexp.MustCompile(`^data\.(key_info\.SESSION_KEY\.)?(updated_time|versions\.1\.deletion_time)$`)},
 }
 
-func testData(t *testing.T, r release) {
-	if *rewrite == r.commit && !t.Run("rewrite", func(t *testing.T) { makeFixture(t, r) }) {
-		return
-	}
+func testDirectory(t *testing.T, r release) {
 	f := r.load(t)
 	c := harness.New(t, harness.Options{Nodes: 1, Build: harness.Build{Instrumented: true}})
 	n := c.Nodes[0]
 	n.Stop()
 	unpack(t, f.Data, n.Dir)
-	at := newWorkplace(t, r, c, r.startServices(t, r.host, &f.serviceState))
-	if f.Home != nil {
-		unpack(t, f.Home, c.Home())
-		at.moveContexts(t, f.Address)
-	}
-	at.setClock(time.Until(f.Made.Add(time.Minute)))
+	unpack(t, f.Home, c.Home())
+	recorded := verifyAudit(t, c, n)
+	services := r.startServices(t, r.host, &f.serviceState)
+
+	// The node stays sealed, because its configuration has no seals yet.
+	offset := f.clock()
+	n.SetClock(offset)
 	n.Start()
+	awaitOldestFormat(t, n)
+	n.Stop()
+
+	at := newWorkplace(t, r, c, services)
+	at.moveContexts(t, f.Address)
+	at.setClock(offset)
 	s := visit(t, n, []byte(f.CA), f.Kept, at)
+	s.play(r.lines(t, "outage.txt"))
+	n.Start()
 	if !r.systems { // otherwise the release's seals must unseal the node
 		s.unseal(f.Shares)
 	}
@@ -104,6 +110,45 @@ func testData(t *testing.T, r release) {
 	f.checkKinds(r, s)
 	f.use(r, s)
 	t.Logf("%d answers are as they were", len(f.Read)+len(f.Used))
+	requireLongerAudit(t, c, n, recorded)
+}
+
+// awaitOldestFormat waits until a sealed node has the oldest format that this version writes.
+func awaitOldestFormat(t testing.TB, n *harness.Node) {
+	t.Helper()
+	testwait.Eventually(t, func() error {
+		var identity struct{ Format uint32 }
+		if err := json.Unmarshal([]byte(readFile(t, filepath.Join(n.Dir, "node.json"))), &identity); err != nil {
+			return err
+		}
+		if identity.Format < upgrade.OldestFormat {
+			return fmt.Errorf("%s has format %d", n.ID, identity.Format)
+		}
+		_, health, err := n.Get("/readyz")
+		if err == nil && !strings.Contains(health, "sealed") {
+			err = fmt.Errorf("%s is not sealed: %s", n.ID, health)
+		}
+		return err
+	})
+}
+
+// verifyAudit verifies the audit log of a node, and returns the number of its records.
+func verifyAudit(t testing.TB, c *harness.Cluster, n *harness.Node) int {
+	t.Helper()
+	var verified struct{ Next int }
+	if err := json.Unmarshal([]byte(c.Run("", "audit", "verify", filepath.Join(n.Dir, "audit"), "-o", "json")), &verified); err != nil || verified.Next == 0 {
+		t.Fatalf("the audit log of %s has no verified records: %v", n.ID, err)
+	}
+	return verified.Next
+}
+
+// requireLongerAudit stops a node, whose audit log must continue that of the release.
+func requireLongerAudit(t testing.TB, c *harness.Cluster, n *harness.Node, recorded int) {
+	t.Helper()
+	n.Stop()
+	if now := verifyAudit(t, c, n); now <= recorded {
+		t.Errorf("the audit log of %s had %d records, and has %d", n.ID, recorded, now)
+	}
 }
 
 // awaitJobs waits for the background work that the release had done when it was read. A node is
@@ -132,7 +177,7 @@ func (f *fixture) use(of release, sites ...*site) {
 	s.Helper()
 	corrected, got := of.corrections(s), of.use(sites...)
 	if len(got) != len(f.Used) {
-		s.Fatalf("uses.txt has %d compared requests and the fixture has %d; record it again with -rewrite %s", len(got), len(f.Used), of.commit)
+		s.Fatalf("uses.txt has %d compared requests and the fixture of %s has %d; prefix a new request with ~", len(got), of.commit, len(f.Used))
 	}
 	for i, want := range f.Used {
 		compare(s, corrected, want.masked(s), got[i])
@@ -173,99 +218,10 @@ func (s *site) unseal(shares []string) {
 	})
 }
 
-func makeFixture(t *testing.T, of release) {
-	c := harness.New(t, harness.Options{Nodes: 1, Build: of.build()})
-	n := c.Nodes[0]
-	c.Init()
-	c.Unseal()
-	n.AwaitReady()
-	restart := func() {
-		n.Start()
-		if !of.systems {
-			c.Unseal()
-		}
-		n.AwaitReady()
-	}
-	f := fixture{CA: string(c.Config().CA), Shares: c.Shares[:3], Kept: outside(t)}
-	f.Kept["root"] = c.RootToken
-	if of.systems { // first, because records expire during its build
-		f.Kinds = of.declaredKinds(t)
-	}
-	at := newWorkplace(t, of, c, of.startServices(t, of.host, nil))
-	s := visit(t, n, []byte(f.CA), f.Kept, at)
-	s.fill(of)
-	f.Made = time.Now().UTC()
-	n.Stop()
-	f.Data = pack(t, n.Dir)
-	if at.services != nil {
-		f.serviceState = at.services.state()
-	}
-	if of.systems {
-		f.Home, f.Address = pack(t, c.Home()), n.Address
-	}
-	var readings [2][]answer
-	for i := range readings {
-		restart()
-		readings[i] = s.readAll()
-		n.Stop()
-	}
-	for i, a := range readings[0] {
-		b := readings[1][i]
-		if a.String() != b.String() || a.Status != b.Status {
-			t.Fatalf("%s answers %d, and then %s %d", a, a.Status, b, b.Status)
-		}
-		a.Answer = settle(a.Answer, b.Answer)
-		f.Read = append(f.Read, a)
-		if text := encode(t, a.Answer); strings.Contains(text, varies) {
-			t.Log(a.request, text)
-		}
-	}
-	restart()
-	s.kept = maps.Clone(f.Kept)
-	f.checkKinds(of, s)
-	f.Used = of.use(s)
-	for _, a := range f.Used {
-		t.Log(a.request, a.Status, encode(t, a.Answer))
-	}
-	if t.Failed() {
-		return
-	}
-	var b bytes.Buffer
-	z, err := gzip.NewWriterLevel(&b, gzip.BestCompression)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := errors.Join(json.NewEncoder(z).Encode(f), z.Close(), os.WriteFile(of.file(fixtureFile), b.Bytes(), 0o600)); err != nil {
-		t.Fatal(err)
-	}
-}
-
-// fill makes the contents.
-func (s *site) fill(r release) {
-	s.Helper()
-	if s.services != nil {
-		s.services.keep(s.kept)
-	}
-	shares := strings.Join(s.cluster.Shares[:3], "\n") + "\n"
-	if err := os.WriteFile(filepath.Join(s.cluster.Home(), "shares"), []byte(shares), 0o600); err != nil {
-		s.Fatal(err)
-	}
-	s.play(r.lines(s, "contents.txt"))
-	der, err := base64.StdEncoding.DecodeString(s.kept["web_certificate"])
-	if err != nil {
-		s.Fatal(err)
-	}
-	s.kept["web.pem"] = string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
-}
-
-func (r release) load(t *testing.T) (f fixture) {
-	b, err := os.ReadFile(r.file(fixtureFile))
-	if err != nil {
-		t.Fatal(err)
-	}
-	z, err := gzip.NewReader(bytes.NewReader(b))
+func loadFixture(t testing.TB, file string) (f fixture) {
+	z, err := gzip.NewReader(strings.NewReader(readFile(t, file)))
 	if err == nil {
-		err = json.NewDecoder(bufio.NewReader(z)).Decode(&f)
+		err = json.NewDecoder(z).Decode(&f)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -273,16 +229,13 @@ func (r release) load(t *testing.T) (f fixture) {
 	return f
 }
 
-// pack returns an archive of a directory, without the files that a node creates at each start.
-func pack(t *testing.T, dir string) []byte {
-	b, err := exec.Command("tar", "-c", "-C", dir, "--exclude=./lock", "--exclude=./reserve", "--exclude=*.sock", "--owner=0", "--group=0", ".").Output()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return b
-}
+func (r release) load(t testing.TB) fixture { return loadFixture(t, r.file(fixtureFile)) }
 
-func unpack(t *testing.T, archive []byte, dir string) {
+// clock returns the offset of a clock that starts shortly after the recording, because tokens and
+// certificates expire.
+func (f *fixture) clock() time.Duration { return time.Until(f.Made.Add(time.Minute)) }
+
+func unpack(t testing.TB, archive []byte, dir string) {
 	c := exec.Command("sh", "-c", `umask 077 && mkdir -p "$0" && tar -x -m --no-same-owner -C "$0"`, dir)
 	c.Stdin = bytes.NewReader(archive)
 	if out, err := c.CombinedOutput(); err != nil {

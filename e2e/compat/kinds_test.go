@@ -29,6 +29,9 @@ func (r release) declaredKinds(t testing.TB) (patterns map[string][]string) {
 	return patterns
 }
 
+// kindsSnapshot is the file in the home directory that checkKinds saves.
+const kindsSnapshot = "kinds.snapshot"
+
 // checkKinds fails unless the node has a mount of each type and a record of each kind that the
 // release declares, except for those in absent.tsv.
 func (f *fixture) checkKinds(r release, s *site) {
@@ -41,8 +44,8 @@ func (f *fixture) checkKinds(r release, s *site) {
 	}
 	// This fixture can have a kind that an earlier one lacks.
 	absent, unused := absentKinds(s, r.files("absent.tsv")...), absentKinds(s, r.file("absent.tsv"))
-	s.play([]string{"? $ conclave operator snapshot save kinds.snapshot"}) // a node that has moved first renews its certificate
-	stored := stored.Paths(s, filepath.Join(s.cluster.Home(), "kinds.snapshot"), f.Shares)
+	s.play([]string{"? $ conclave operator snapshot save " + kindsSnapshot}) // a node that has moved first renews its certificate
+	stored := stored.Paths(s, filepath.Join(s.cluster.Home(), kindsSnapshot), f.Shares)
 	for _, owner := range slices.Sorted(maps.Keys(f.Kinds)) {
 		if stored[owner] == nil {
 			s.Errorf("the fixture has no records of %s; add a mount to %s", owner, r.file("contents.txt"))

@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
 // release is a commit that later ones must be compatible with. Its directory in testdata has what
@@ -19,8 +18,6 @@ type release struct {
 	commit string
 	// format is the newest format of stored records that it knows.
 	format uint32
-	// rejection is part of what it logs when it finds data of a later format.
-	rejection string
 	// host is the address of the database and the web service that its fixture names, if any. No
 	// other test uses that network: see testnet.Reserve.
 	host string
@@ -28,31 +25,18 @@ type release struct {
 	systems bool
 }
 
-// releases are in order of age.
+// releases are in order of age. Tests build only the last one.
 var releases = []release{
-	{commit: "197258b", format: 1, rejection: "run the newer version"},
-	{commit: "5b0ef9c", format: 2, rejection: "install version", host: "127.255.0.1"},
-	{commit: "36c3223b", format: 3, rejection: "supports formats up to 3: install version", host: "127.255.0.2", systems: true},
-	{commit: "0a475844", format: 4, rejection: "supports formats up to 4: install version", host: "127.255.0.3", systems: true},
-	{commit: "500d2d18", format: 5, rejection: "supports formats up to 5: install version", host: "127.255.0.4", systems: true},
-	{commit: "1f66a7ac", format: 6, rejection: "supports formats up to 6: install version", host: "127.255.0.5", systems: true},
-	{commit: "b89d4306", format: 7, host: "127.255.0.6", systems: true},
+	{commit: "197258b", format: 1},
+	{commit: "5b0ef9c", format: 2, host: "127.255.0.1"},
+	{commit: "36c3223b", format: 3, host: "127.255.0.2", systems: true},
+	{commit: "0a475844", format: 4, host: "127.255.0.3", systems: true},
+	{commit: "500d2d18", format: 5, host: "127.255.0.4", systems: true},
+	{commit: "1f66a7ac", format: 6, host: "127.255.0.5", systems: true},
+	{commit: harness.NewestRelease, format: 7, host: "127.255.0.6", systems: true},
 }
 
 func newest() release { return releases[len(releases)-1] }
-
-// since returns the release with a commit and all later ones.
-func since(commit string) []release {
-	return releases[slices.IndexFunc(releases, func(r release) bool { return r.commit == commit }):]
-}
-
-// built returns the releases whose programs run in this size of the tests.
-func built() []release {
-	if testsize.Short() {
-		return []release{newest()}
-	}
-	return releases
-}
 
 // each runs a parallel subtest for each of some releases.
 func each(t *testing.T, some []release, test func(*testing.T, release)) {

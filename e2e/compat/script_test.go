@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -37,19 +38,23 @@ func newWorkplace(t testing.TB, r release, c *harness.Cluster, s *services) *wor
 				filepath.Join(c.Home(), "seal.key"), filepath.Join(r.directory(t), "..", "seal.sh")))
 		}
 	}
-	n := c.Nodes[0]
-	return &workplace{cluster: c, services: s, env: append(c.Environment(), "IP1="+n.Address, "N1="+n.Dir)}
+	w := &workplace{cluster: c, services: s, env: c.Environment()}
+	for i, n := range c.Nodes {
+		w.env = append(w.env, fmt.Sprintf("IP%d=%s", i+1, n.Address), fmt.Sprintf("N%d=%s", i+1, n.Dir))
+	}
+	return w
 }
 
 func (w *workplace) useCLI(t testing.TB, b harness.Build) {
 	w.env = append(w.env, "PATH="+filepath.Dir(harness.Binary(t, b))+":"+os.Getenv("PATH"))
 }
 
-// setClock moves the clock of a single instrumented node, of its commands and of its services.
+// setClock moves the clock of instrumented nodes, of their commands and of their services.
 func (w *workplace) setClock(offset time.Duration) {
-	n := w.cluster.Nodes[0]
-	n.SetClock(offset)
-	w.offset, w.env = offset, append(w.env, n.Clock())
+	for _, n := range w.cluster.Nodes {
+		n.SetClock(offset)
+	}
+	w.offset, w.env = offset, append(w.env, w.cluster.Nodes[0].Clock())
 	if w.services != nil {
 		w.services.setClock(w.now)
 	}
@@ -149,6 +154,12 @@ func (s *site) step(words []string) error {
 	case "accept-invitation":
 		s.acceptInvitation(args[0])
 		return nil
+	case "stop":
+		i := slices.IndexFunc(s.cluster.Nodes, func(n *harness.Node) bool { return n.ID == args[0] })
+		s.cluster.Nodes[i].Stop()
+		return nil
+	case "mariadb", "mysql":
+		return s.services.startMySQL(name, s.cluster.Home())
 	case "postgresql":
 		return s.services.startPostgreSQL(filepath.Join(s.cluster.Home(), "postgresql.env"))
 	case "database-login":

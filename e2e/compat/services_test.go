@@ -27,16 +27,17 @@ import (
 
 // The ports of the services, at their host. They are the same in testdata.
 const (
-	redisPort      = "9379"
-	webPort        = "9380"
-	iamPort        = "9381"
-	awsPort        = "9382"
-	azurePort      = "9383"
-	infisicalPort  = "9384"
-	ldapPort       = "9389"
-	mysqlPort      = "9306"
-	postgreSQLPort = "9432"
-	overlapPort    = "9433"
+	redisPort       = "9379"
+	webPort         = "9380"
+	iamPort         = "9381"
+	awsPort         = "9382"
+	azurePort       = "9383"
+	infisicalPort   = "9384"
+	ldapPort        = "9389"
+	mysqlPort       = "9306"
+	secondMySQLPort = "9307"
+	postgreSQLPort  = "9432"
+	overlapPort     = "9433"
 )
 
 // services are the external systems that a cluster's contents name.
@@ -98,9 +99,7 @@ func startServices(t *testing.T, host string, accounts []string) *services {
 
 func (s *services) state() serviceState {
 	state := serviceState{Accounts: s.query("ACL LIST")}
-	if s.directory != nil {
-		s.saveSystems(&state)
-	}
+	s.saveSystems(&state)
 	return state
 }
 
@@ -153,9 +152,7 @@ func (s *services) receive(_ http.ResponseWriter, r *http.Request) {
 func (s *services) keep(kept map[string]string) {
 	kept["redis_host"], kept["redis_port"], kept["webhook"] = s.host, redisPort, s.url(webPort)
 	kept["backups"] = s.t.TempDir()
-	if s.iam != nil {
-		kept["services"], kept["iam_id"], kept["iam_secret"] = s.host, s.iam.Admin.AccessKeyID, s.iam.Admin.SecretAccessKey
-	}
+	kept["services"], kept["iam_id"], kept["iam_secret"] = s.host, s.iam.Admin.AccessKeyID, s.iam.Admin.SecretAccessKey
 }
 
 func (s *services) query(command string) (all []string) {

@@ -15,8 +15,10 @@ import (
 	"net/url"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"sync"
+	"testing"
 	"time"
 
 	goldap "github.com/go-ldap/ldap/v3"
@@ -241,4 +243,20 @@ func (s *services) startPostgreSQL(file string) error {
 	}
 	const settings = "export PGHOST=%s PGPORT=%s PGUSER=%s PGPASSWORD=%q PGDATABASE=postgres\n"
 	return os.WriteFile(file, fmt.Appendf(nil, settings, s.host, overlapPort, s.postgreSQL.User, s.postgreSQL.Password), 0o600)
+}
+
+// startMySQL starts a server of the kind mariadb or mysql. It writes the file KIND.sh to a
+// directory, with the shell functions sql for the administrator, and as for another user.
+func (s *services) startMySQL(kind, dir string) error {
+	start, client, port := func(t testing.TB) *dbtest.Server { return dbtest.MariaDB(t) }, "mariadb", mysqlPort
+	if kind == "mysql" {
+		start, client, port = dbtest.MySQL, dbtest.CondaProgram(s.t, "mysql", "mysql-client", "mysql"), secondMySQLPort
+	}
+	server := start(s.t)
+	go forward(s.listen(port), server.Address())
+	const functions = `address=%[1]s:%[2]s
+as() { MYSQL_PWD=$2 %[3]q --no-defaults --batch --skip-column-names -h %[1]s -P %[2]s -u "$1" "${@:3}"; }
+sql() { as %[4]s %[5]q "$@"; }
+`
+	return os.WriteFile(filepath.Join(dir, kind+".sh"), fmt.Appendf(nil, functions, s.host, port, client, server.User, server.Password), 0o600)
 }

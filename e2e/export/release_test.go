@@ -17,7 +17,7 @@ import (
 // The recorded clusters of the releases have every type of mount.
 func TestSnapshotsOfReleases(t *testing.T) {
 	t.Parallel()
-	for _, release := range []string{"36c3223b", "0a475844", "500d2d18", "1f66a7ac"} {
+	for _, release := range []string{"36c3223b", "0a475844", "500d2d18", "1f66a7ac", "b89d4306"} {
 		var f struct {
 			Shares []string
 			Kept   map[string]string

@@ -16,8 +16,8 @@ const (
 	askSite   = "curl -fsS -m 60 localhost:8080"
 )
 
-// upgradedServer was adopted with 0.4.0, whose agent still runs. Its PHP site reads a file for each
-// request, and caches the file's real path.
+// upgradedServer was adopted with a release, whose agent still runs. Its PHP site reads a file for
+// each request, and caches the file's real path.
 func (s *site) upgradedServer(name, release, key string) *hosts.Host {
 	h := s.host(name, release)
 	h.Write("/opt/site.php", `<?php readfile("/srv/site/.env") or http_response_code(500);`)
@@ -71,7 +71,7 @@ func (s *site) undo(h *hosts.Host, key string) {
 
 func TestConversionFromTheRelease(t *testing.T) {
 	s := newSite(t, 1)
-	release, key := releasedPackage(t, harness.Release04), newAPIKey()
+	release, key := releasedPackage(t, harness.NewestRelease), newAPIKey()
 	h := s.upgradedServer("web0", release, key)
 	h.Run("dpkg --remove conclave", "conclave adopt undo"+app)
 	installPackage(h, s.deb)
@@ -81,7 +81,7 @@ func TestConversionFromTheRelease(t *testing.T) {
 	s.replace(h, "stripe-key", key)
 	h.Await("test -z \"$(systemctl list-jobs --no-legend)\"; "+askSite, key)
 	s.underLoad(h, key, func() {
-		s.adopt(h, adoptSite) // a script that was written for 0.4.0
+		s.adopt(h, adoptSite) // without --read-only, nothing is converted
 		h.Run("test -w /srv/site/.env; systemctl restart " + agent)
 		s.convert(h)
 	})
