@@ -16,13 +16,6 @@ import (
 // NewestRelease is the commit of the newest release. Tests build no other release.
 const NewestRelease = "b89d4306"
 
-// Release05 is the commit of 0.5.0, the last release without overlap, rollouts and shared sets.
-const Release05 = "500d2d18"
-
-// Release04 is the commit of 0.4.0, the last release without subscriptions, instances, schedules
-// and short-lived variables.
-const Release04 = "0a475844"
-
 // Source returns a directory with the files of an earlier commit. It skips the test in a shallow
 // clone.
 func Source(t testing.TB, commit string) string {
