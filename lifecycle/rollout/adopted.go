@@ -158,8 +158,8 @@ func (s Servers) obstacle(x Server, all turn.Versions) (reason string) {
 	return ""
 }
 
-// End records the result of a server's restart, and returns the versions that have failed.
-func (s Servers) End(x Server, result, detail string) (failed map[string]int64) {
+// End records the result of a server's restart.
+func (s Servers) End(x Server, result, detail string) {
 	all := versionsOf(x.InstanceRecord.Program.GetChanges())
 	if x.InstanceRecord.Program.GetState() != turn.Updating { // its agent was restarted, or the turn was lost
 		all, _ = s.changesFor(x)
@@ -174,11 +174,4 @@ func (s Servers) End(x Server, result, detail string) (failed map[string]int64) 
 	}
 	s.report(x, "", nil, &conclavev1.ProgramOutcome{Result: result, Detail: detail, Attempt: uint32(s.f.now.Unix()), Changes: changesOf(all)})
 	s.f.begun = append(s.f.begun, s.f.UpdateStops()...)
-	failed = map[string]int64{}
-	for _, v := range all {
-		if result == turn.Failed {
-			failed[v.Secret] = int64(v.Number)
-		}
-	}
-	return failed
 }

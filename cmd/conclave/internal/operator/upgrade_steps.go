@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/internal/advice"
+	"github.com/conclave-secrets/conclave/internal/exposure/logins"
 )
 
 // This file has the checks for the upgrade from 0.7.0 to 0.8.0, and the next release deletes them.
@@ -70,8 +72,8 @@ func findUpgradeSteps(c *cobra.Command, namespace string) []upgradeStep {
 	return s.steps
 }
 
-// findLenientSchedules finds the database schedules that 0.7.0 rotates with a warning, and that
-// 0.8.0 postpones.
+// findLenientSchedules finds the database schedules that 0.7.0 treats leniently because an earlier
+// release has saved them.
 func findLenientSchedules(ctx context.Context, s *stepSearch) {
 	services, err := s.cluster.Services(ctx, "")
 	if err != nil {
@@ -110,6 +112,10 @@ func (s *stepSearch) checkSchedule(app, name string, status *conclavev1.Schedule
 	if status.Check == nil && status.Schedule.GetWorker() != "" {
 		s.add(object, "no worker has checked its account, which may be unsupported; start a worker", checkAgain)
 	}
+	if changesLocalMySQL(status.Schedule) { // 0.7.0 does not say which release has saved a schedule
+		s.add(object, "if its preview says that other hosts keep the old password, its rotations will also change the local accounts "+
+			"that have this password; give those their own", advice.ForApp(app).Command("env schedule %s --dry-run", name))
+	}
 	for _, warning := range status.Check.GetWarnings() {
 		switch {
 		case strings.HasPrefix(warning, "the account was not inspected, because the worker is older"):
@@ -121,6 +127,13 @@ func (s *stepSearch) checkSchedule(app, name string, status *conclavev1.Schedule
 			s.add(object, "its rotations will be postponed until a database administrator fixes this: "+warning, checkAgain)
 		}
 	}
+}
+
+// changesLocalMySQL reports whether a schedule rotates in place on its worker's own machine.
+func changesLocalMySQL(s *conclavev1.RotationSchedule) bool {
+	arguments := s.GetArguments()
+	isLocal := arguments["machine"] != logins.AnyMachine && logins.IsLocal(cmp.Or(arguments["socket"], arguments["host"]))
+	return s.GetRotator() == "database" && arguments["kind"] == "mysql" && isLocal
 }
 
 // isAccountNote reports whether a warning prevents no rotation in either release.

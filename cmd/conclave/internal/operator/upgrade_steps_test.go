@@ -29,6 +29,20 @@ func TestSchedulesThatNeedAStep(t *testing.T) {
 	}
 }
 
+func TestLocalMySQLInPlaceNeedsAStep(t *testing.T) {
+	t.Parallel()
+	for settings, want := range map[[3]string]int{
+		{"database", "mysql", "localhost"}: 1, {"database", "mysql", "db"}: 0,
+		{"database/overlap", "mysql", "localhost"}: 0, {"database", "postgresql", "localhost"}: 0,
+	} {
+		s, arguments := new(stepSearch), map[string]string{"kind": settings[1], "host": settings[2]}
+		s.checkSchedule("shop/api/prod", "DB", &conclavev1.ScheduleStatus{Schedule: &conclavev1.RotationSchedule{Rotator: settings[0], Arguments: arguments}})
+		if len(s.steps) != want {
+			t.Errorf("%v has the steps %+v", settings, s.steps)
+		}
+	}
+}
+
 func TestStepsFailTheCheckUntilTheyAreAccepted(t *testing.T) {
 	t.Parallel()
 	for _, accepted := range []bool{false, true} {
