@@ -27,11 +27,6 @@ func TestExceptionsQuoteTheChangelog(t *testing.T) {
 			t.Errorf("corrected.tsv: the changelog has no %q under Fixed, Security or Upgrade steps; add it, or restore the result", c.reason)
 		}
 	}
-	for _, c := range readCorrections(t, brokenFile) {
-		if !strings.Contains(sections(changelog, "Upgrade steps"), c.reason) {
-			t.Errorf("%s: the changelog lacks the upgrade step %q", brokenFile, c.reason)
-		}
-	}
 }
 
 // The manual named a tag that the repository never had, so the hook could not be installed.

@@ -112,14 +112,8 @@ func (r release) corrections(t testing.TB) (all []correction) {
 			all = append(all, readCorrections(t, before.file(name))...)
 		}
 	}
-	if r.format <= 3 {
-		all = append(all, readCorrections(t, brokenFile)...)
-	}
 	return append(all, incidental...)
 }
-
-// brokenFile lists what 0.4.0 broke. It does not apply to later releases.
-const brokenFile = "testdata/36c3223b/broken.tsv"
 
 func readCorrections(t testing.TB, file string) (all []correction) {
 	for _, row := range readLines(t, file) {

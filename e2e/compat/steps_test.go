@@ -39,8 +39,7 @@ func TestAnOperatorAcceptsTheUpgradeSteps(t *testing.T) {
 
 	c.Run("", "namespace", "create", "eu")
 	c.Run("", "mount", "enable", "secret", "--type", "kv-v2", "--namespace", "eu")
-	c.Run("", "env", "init", "shop/api", "--yes", "--namespace", "eu")
-	c.Run("", "env", "init", "shop/common", "--shared", "--namespace", "eu")
+	expect("conclave env init shop/api --yes --namespace eu && conclave env init shop/common --shared --namespace eu", "shop/common")
 	awaitSuccess("conclave operator upgrade-check")
 
 	// No worker runs, so neither account was ever checked.

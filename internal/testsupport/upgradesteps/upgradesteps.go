@@ -16,8 +16,8 @@ import (
 // Steps is the text under "Upgrade steps" in the changelog's section for the next release.
 type Steps string
 
-// Parse returns the steps of a changelog. They are empty if its first section is a release.
-func Parse(changelog string) Steps {
+// stepsIn returns the steps of a changelog. They are empty if its first section is a release.
+func stepsIn(changelog string) Steps {
 	_, sections, _ := strings.Cut(changelog, "\n## ")
 	first, _, _ := strings.Cut(sections, "\n## ")
 	if heading, _, _ := strings.Cut(first, "\n"); !strings.HasSuffix(heading, "(unreleased)") {
@@ -57,7 +57,7 @@ func readChangelog(t testing.TB) string {
 // Read returns the steps of the repository's changelog.
 func Read(t testing.TB) Steps {
 	t.Helper()
-	return Parse(readChangelog(t))
+	return stepsIn(readChangelog(t))
 }
 
 var releaseHeading = regexp.MustCompile(`(?m)^## \S+ \(commit ([0-9a-f]+)\)$`)

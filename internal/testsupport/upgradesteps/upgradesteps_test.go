@@ -11,11 +11,11 @@ func TestOnlyStepsOfTheNextReleaseCount(t *testing.T) {
 	for name, want := range map[string]bool{
 		"app token": true, "KV.Destroy": true, "Destroy": false, "app tok": false, "plain": false, "fixed": false, "earlier": false,
 	} {
-		if got := Parse(text).Names(name); got != want {
+		if got := stepsIn(text).Names(name); got != want {
 			t.Errorf("Names(%q) = %v", name, got)
 		}
 	}
-	if steps := Parse(strings.Replace(text, "unreleased", "commit 5678abcd", 1)); steps != "" {
+	if steps := stepsIn(strings.Replace(text, "unreleased", "commit 5678abcd", 1)); steps != "" {
 		t.Errorf("the steps of a release excuse later breaks: %q", steps)
 	}
 }
