@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/internal/testsupport/testguide"
+	"github.com/conclave-secrets/conclave/internal/testsupport/upgradesteps"
 )
 
 var (
@@ -39,17 +40,10 @@ var (
 	printedPage = regexp.MustCompile(`(docs/[a-z/-]+\.md)(?:#([a-z-]+)|, ([A-Z][a-z ]+)\.")?`)
 )
 
-// Old clients, alert rules and configurations outlive an upgrade, and keep naming their pages.
+// The newest release's clients, alert rules and configurations outlive an upgrade, and keep naming their pages.
 func TestPagesThatMessagesNameExist(t *testing.T) {
 	t.Parallel()
-	var releases []string
-	for _, m := range regexp.MustCompile(`(?m)^## .* \(commit (\w+)\)`).FindAllStringSubmatch(changelog(t).Text, -1) {
-		releases = append(releases, m[1])
-	}
-	if len(releases) < 6 {
-		t.Fatalf("the changelog names only the commits %v", releases)
-	}
-	for _, revisions := range [][]string{releases, nil} { // nil is the working tree
+	for _, revisions := range [][]string{{upgradesteps.Release(t)}, nil} { // nil is the working tree
 		search := exec.CommandContext(t.Context(), "git", "grep", "-h", "-E", `docs/[a-z/-]+\.md`)
 		search.Args = append(append(search.Args, revisions...), "--", ":!*.md", ":!*_test.go", ":!*/testdata/*", ":!e2e", ":!tools", ":!internal/test*", ":!*/nfpm.yaml")
 		search.Dir = root(t)

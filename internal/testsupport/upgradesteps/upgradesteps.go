@@ -6,11 +6,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // Steps is the text under "Upgrade steps" in the changelog's section for the next release.
@@ -28,7 +29,7 @@ func stepsIn(changelog string) Steps {
 	return Steps(steps)
 }
 
-var codeSpan = regexp.MustCompile("`([^`\n]+)`")
+var codeSpan = lazyregexp.New("`([^`\n]+)`")
 
 // Names reports whether a code span is the name, or has it as whole words.
 func (s Steps) Names(name string) bool {
@@ -60,7 +61,7 @@ func Read(t testing.TB) Steps {
 	return stepsIn(readChangelog(t))
 }
 
-var releaseHeading = regexp.MustCompile(`(?m)^## \S+ \(commit ([0-9a-f]+)\)$`)
+var releaseHeading = lazyregexp.New(`(?m)^## \S+ \(commit ([0-9a-f]+)\)$`)
 
 // Release returns the commit of the newest release.
 func Release(t testing.TB) string {
