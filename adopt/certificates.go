@@ -16,11 +16,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"golang.org/x/crypto/ssh"
 
+	"github.com/conclave-secrets/conclave/internal/pemtext"
 	"github.com/conclave-secrets/conclave/internal/span"
 	"github.com/conclave-secrets/conclave/internal/tree"
 )
@@ -42,9 +42,10 @@ type pemFile struct {
 }
 
 func parsePEM(data []byte) (f pemFile) {
-	for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {
+	blocks, _ := pemtext.Blocks(data) // any file can be passed
+	for _, block := range blocks {
 		switch text := pem.EncodeToMemory(block); {
-		case strings.HasSuffix(block.Type, "PRIVATE KEY") && f.key == nil:
+		case pemtext.IsPrivateKey(block) && f.key == nil:
 			f.key = text
 			parsed, _ := ssh.ParseRawPrivateKey(text) // it also knows PKCS #1 and #8
 			if key, ok := parsed.(crypto.Signer); ok {

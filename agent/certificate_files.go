@@ -12,6 +12,7 @@ import (
 	"golang.org/x/crypto/ssh"
 
 	"github.com/conclave-secrets/conclave/agent/internal/render"
+	"github.com/conclave-secrets/conclave/internal/pemtext"
 	"github.com/conclave-secrets/conclave/internal/sshkey"
 )
 
@@ -67,8 +68,8 @@ func (r *issuance) forSSH() (*issued, error) {
 }
 
 func (r *issuance) forTLS() (*issued, error) {
-	leaf := firstCertificate(r.Certificate)
-	if leaf == nil {
+	leaf, err := pemtext.FirstCertificate(r.Certificate)
+	if err != nil {
 		return nil, errNoCertificate
 	}
 	if len(r.Chain) == 0 {
@@ -76,8 +77,8 @@ func (r *issuance) forTLS() (*issued, error) {
 	}
 	chain, authorities := pemOf(leaf), ""
 	for _, text := range r.Chain {
-		ca := firstCertificate(text)
-		if ca == nil {
+		ca, err := pemtext.FirstCertificate(text)
+		if err != nil {
 			return nil, errNoCertificate
 		}
 		if authorities += pemOf(ca); !bytes.Equal(ca.RawSubject, ca.RawIssuer) || ca.CheckSignatureFrom(ca) != nil { // peers have the root
@@ -92,17 +93,6 @@ func (r *issuance) forTLS() (*issued, error) {
 		c.files[".key"], c.files[".pem"] = key, key+chain
 	}
 	return c, nil
-}
-
-// firstCertificate returns nil if the text has none. In a bundle, the key comes first.
-func firstCertificate(text string) *x509.Certificate {
-	for block, rest := pem.Decode([]byte(text)); block != nil; block, rest = pem.Decode(rest) {
-		if block.Type == "CERTIFICATE" {
-			cert, _ := x509.ParseCertificate(block.Bytes)
-			return cert
-		}
-	}
-	return nil
 }
 
 func pemOf(cert *x509.Certificate) string {

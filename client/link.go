@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/conclave-secrets/conclave/crypto/ca"
+	"github.com/conclave-secrets/conclave/internal/pemtext"
 )
 
 // link is the network side of a node: its current socket and the certificate that was shown there.
@@ -178,7 +179,7 @@ func (n *nodes) identity() (*tls.Certificate, error) {
 	if last := n.parsed.Load(); last != nil && last.certificate == string(certificate) && last.key == sha256.Sum256(key) {
 		return last.pair, nil
 	}
-	pair, err := tls.X509KeyPair(certificate, key)
+	pair, err := pemtext.KeyPair(string(certificate), string(key))
 	if err != nil {
 		return nil, invalid("the client certificate does not match its key: check CONCLAVE_CLIENT_CERT and CONCLAVE_CLIENT_KEY, or log in again")
 	}

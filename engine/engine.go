@@ -9,6 +9,7 @@ import (
 	"io"
 	"iter"
 	"net/netip"
+	"sync"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -246,11 +247,16 @@ func Handle[In, Out proto.Message](verb Verb, pattern, summary string,
 		answers = out.ProtoReflect().Descriptor().FullName()
 	}
 	pattern, params := parsePattern(pattern)
+	inPEM := sync.OnceValue(func() pemFields { return pemFieldsOf(in.ProtoReflect().Descriptor()) })
 	return Route{
 		Verb: verb, Pattern: pattern, Params: params, Summary: summary, answers: answers,
 		Input: func() proto.Message { return in.ProtoReflect().New().Interface() },
 		takes: func(input proto.Message) bool { _, ok := input.(In); return ok },
 		Handle: func(ctx context.Context, call *Call, input proto.Message) (proto.Message, error) {
+			input, err := inPEM().normalized(input)
+			if err != nil {
+				return nil, err
+			}
 			out, err := handle(ctx, call, input.(In))
 			if err != nil {
 				return nil, err

@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/object"
+	"github.com/conclave-secrets/conclave/internal/span"
 )
 
 // The loose forms that Vault takes for a value. A command line has only text, and templates and
@@ -93,7 +94,7 @@ func strictOne(f protoreflect.FieldDescriptor, value json.RawMessage) json.RawMe
 	case text == "":
 		return json.RawMessage("0")
 	case isDuration(f):
-		if n, ok := Seconds(text); ok {
+		if n, ok := span.Seconds(text); ok {
 			return strconv.AppendInt(nil, n, 10)
 		}
 	case isInteger(f):

@@ -22,6 +22,7 @@ import (
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/internal/consolelink"
 	"github.com/conclave-secrets/conclave/internal/outbound"
+	"github.com/conclave-secrets/conclave/internal/span"
 	"github.com/conclave-secrets/conclave/internal/textfile"
 	"github.com/conclave-secrets/conclave/lifecycle/enrollment"
 )
@@ -244,16 +245,16 @@ func (c *Config) Check() error {
 	c.outboundProxy = c.OutboundProxy.check(add)
 	c.certificateTTL = 0
 	if c.CertificateTTL != "" {
-		d, err := time.ParseDuration(c.CertificateTTL)
-		if err != nil || d < 30*time.Second {
+		d, ok := span.Parse(c.CertificateTTL)
+		if !ok || d < 30*time.Second {
 			add("certificate_ttl must be a duration of at least 30s, such as 720h")
 		}
 		c.certificateTTL = d
 	}
 	c.electionTimeout = 0
 	if c.ElectionTimeout != "" {
-		d, err := time.ParseDuration(c.ElectionTimeout)
-		if err != nil || d < time.Second || d > time.Minute {
+		d, ok := span.Parse(c.ElectionTimeout)
+		if !ok || d < time.Second || d > time.Minute {
 			add("election_timeout must be a duration from 1s to 1m, such as 5s")
 		}
 		c.electionTimeout = d

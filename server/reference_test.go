@@ -80,7 +80,8 @@ A node reads one HCL file at startup: ` + "`conclave server --config FILE`. Add 
 Restart the node to apply a change; only ` + "`seal`" + ` blocks take effect without a restart. The Debian package installs a [commented example](../../deploy/package/conclave.hcl).
 
 ` + "Any value can come from the environment: `node_id = env(\"POD_NAME\")` or `advertise = \"${env(\"POD_NAME\")}.example.com\"`. " +
-		"A variable that is empty or not set is an error, unless you give a default: `env(\"ZONE\", \"\")`.\n")
+		"A variable that is empty or not set is an error, unless you give a default: `env(\"ZONE\", \"\")`.\n" +
+		"\nA duration is a string with the units `d`, `h`, `m`, `s` and `ms`, such as `\"30d\"` or `\"1h30m\"`. The agent's file and the CLI's flags use the same form.\n")
 	describeSettings(t, &page, "", reflect.ValueOf(defaults).Elem(), comments)
 	checkPage(t, "configuration.md", page.String())
 }

@@ -2,8 +2,6 @@ package web
 
 import (
 	"cmp"
-	"crypto/x509"
-	"encoding/pem"
 	"maps"
 	"path"
 	"slices"
@@ -12,6 +10,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/pemtext"
 	"github.com/conclave-secrets/conclave/internal/span"
 	"github.com/conclave-secrets/conclave/web/internal/view"
 )
@@ -202,8 +201,7 @@ func certificatePage(r *request) (*view.Page, error) {
 	if err != nil {
 		return nil, err
 	}
-	block, _ := pem.Decode([]byte(stored.Certificate))
-	c, err := x509.ParseCertificate(cmp.Or(block, new(pem.Block)).Bytes)
+	c, err := pemtext.FirstCertificate(stored.Certificate)
 	if err != nil {
 		return nil, fault.New(fault.NotFound, "there is no certificate at this path")
 	}

@@ -3,7 +3,6 @@ package sink
 import (
 	"cmp"
 	"crypto/tls"
-	"crypto/x509"
 	"maps"
 	"slices"
 	"strings"
@@ -14,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/audit/format"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/outbound"
+	"github.com/conclave-secrets/conclave/internal/pemtext"
 )
 
 const (
@@ -104,12 +104,13 @@ func (s *Sink) tlsConfig(secure bool) (*tls.Config, error) {
 		return nil, invalid("certificates need an address with TLS: https:// or tls://")
 	}
 	if settings.Ca != "" {
-		if c.RootCAs = x509.NewCertPool(); !c.RootCAs.AppendCertsFromPEM([]byte(settings.Ca)) {
+		var ok bool
+		if c.RootCAs, ok = pemtext.Pool(settings.Ca); !ok {
 			return nil, invalid("ca must contain certificates in PEM format")
 		}
 	}
 	if settings.ClientCertificate+settings.ClientKey != "" {
-		pair, err := tls.X509KeyPair([]byte(settings.ClientCertificate), []byte(settings.ClientKey))
+		pair, err := pemtext.KeyPair(settings.ClientCertificate, settings.ClientKey)
 		if err != nil {
 			return nil, invalid("client_certificate and client_key must be a matching, unencrypted pair in PEM format")
 		}

@@ -124,6 +124,16 @@ func TestRules(t *testing.T) {
 	}
 }
 
+// encoding/pem skipped the block after a byte-order mark, so a bundle lost its first CA.
+func TestBundleWithAByteOrderMark(t *testing.T) {
+	t.Parallel()
+	s, first := setUp(t), testca.New(t, "first")
+	s.must("certs/app", &conclavev1.CertRole{Certificate: "\ufeff" + first.PEM() + testca.New(t, "second").PEM()})
+	if _, err := s.login("", first.Issue(x509.Certificate{Subject: pkix.Name{CommonName: "a"}})); err != nil {
+		t.Error(err)
+	}
+}
+
 func TestWhoIsTrusted(t *testing.T) {
 	t.Parallel()
 	s, ca, evil := setUp(t), testca.New(t, "ca"), testca.New(t, "ca") // of the same name

@@ -6,7 +6,6 @@ import (
 	"crypto/ed25519"
 	"crypto/x509"
 	"encoding/json"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"slices"
@@ -17,6 +16,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/krl"
+	"github.com/conclave-secrets/conclave/internal/pemtext"
 )
 
 // certificate is the response that has issued a canary.
@@ -79,22 +79,14 @@ func inKRL(data []byte, line string) (bool, error) {
 }
 
 func inCRL(der []byte, leafPEM, issuerPEM string) (bool, error) {
-	leaf, badLeaf := parseCertificate(leafPEM)
-	issuer, badIssuer := parseCertificate(issuerPEM)
+	leaf, badLeaf := pemtext.FirstCertificate(leafPEM)
+	issuer, badIssuer := pemtext.FirstCertificate(issuerPEM)
 	crl, badList := x509.ParseRevocationList(der)
 	if err := cmp.Or(badLeaf, badIssuer, badList); err != nil {
 		return false, err
 	}
 	listed := slices.ContainsFunc(crl.RevokedCertificateEntries, func(e x509.RevocationListEntry) bool { return e.SerialNumber.Cmp(leaf.SerialNumber) == 0 })
 	return listed, crl.CheckSignatureFrom(issuer)
-}
-
-func parseCertificate(text string) (*x509.Certificate, error) {
-	block, _ := pem.Decode([]byte(text))
-	if block == nil {
-		return nil, errors.New("the engine returned no certificate")
-	}
-	return x509.ParseCertificate(block.Bytes)
 }
 
 // checkLists follows the order, which is still in force.

@@ -5,13 +5,14 @@ import (
 	"context"
 	"crypto/x509"
 	"encoding/json"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/conclave-secrets/conclave/internal/pemtext"
 )
 
 func (i *importer) adviseOnSSHCA(ctx context.Context, mount string) error {
@@ -65,11 +66,7 @@ func (i *importer) issuersOf(ctx context.Context, mount string) (all []sourceIss
 func certificateIn(data json.RawMessage) *x509.Certificate {
 	var issuer struct{ Certificate string }
 	_ = json.Unmarshal(data, &issuer) // then there is no block
-	block, _ := pem.Decode([]byte(issuer.Certificate))
-	if block == nil {
-		return nil
-	}
-	c, _ := x509.ParseCertificate(block.Bytes)
+	c, _ := pemtext.FirstCertificate(issuer.Certificate)
 	return c
 }
 

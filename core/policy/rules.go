@@ -10,7 +10,7 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/span"
 )
 
 // reader makes rules of the items of a text and gathers the mistakes.
@@ -253,7 +253,7 @@ func (r *reader) parameters(a item) map[string][]expected {
 					continue
 				}
 				found[name] = append(found[name], expected{text: plainValues(name, []string{v.text})[0]})
-				if n, ok := engine.Seconds(v.text); ok && strings.ContainsFunc(v.text, unicode.IsLetter) { // calls tell durations in seconds
+				if n, ok := span.Seconds(v.text); ok && strings.ContainsFunc(v.text, unicode.IsLetter) { // calls tell durations in seconds
 					found[name] = append(found[name], expected{text: strconv.FormatInt(n, 10)})
 				}
 				if v.kind == isObject {
@@ -270,7 +270,7 @@ func (r *reader) parameters(a item) map[string][]expected {
 
 // duration reads a number of seconds, or text such as 90s, 1h30m or 2d.
 func (r *reader) duration(a item) time.Duration {
-	n, ok := engine.Seconds(a.value.text)
+	n, ok := span.Seconds(a.value.text)
 	if !ok || n < 0 {
 		r.mistake(a.line, "%s must be a duration such as 90s or 1h", a.key)
 	}

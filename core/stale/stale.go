@@ -26,8 +26,8 @@ func ParseBound(header, text string) (time.Duration, error) {
 	if _, err := strconv.ParseUint(text, 10, 32); err == nil {
 		text += "s"
 	}
-	bound, err := time.ParseDuration(text)
-	if err != nil || bound < 0 || bound > policy.MaxStale {
+	bound, ok := span.Parse(text)
+	if !ok || bound > policy.MaxStale {
 		return 0, fault.New(fault.Invalid, "%s must be a duration of at most 1h, such as 5s or 10m", header)
 	}
 	return bound, nil

@@ -13,6 +13,7 @@ import (
 	"crypto/rand"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"encoding/pem"
 	"fmt"
 	"math/big"
 	"time"
@@ -81,7 +82,7 @@ func authorityTemplate(cluster string, now time.Time) *x509.Certificate {
 
 // Load returns the authority of a DER certificate and its PKCS #8 key.
 func Load(certificate []byte, key *secret.Bytes) (*Authority, error) {
-	signer, err := parsePKCS8(key.Expose())
+	signer, err := signerOf(&pem.Block{Bytes: key.Expose()})
 	if err != nil {
 		return nil, err
 	}

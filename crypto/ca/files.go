@@ -7,9 +7,11 @@ import (
 	"crypto/rand"
 	"crypto/x509"
 	"encoding/pem"
+	"slices"
 
 	"github.com/conclave-secrets/conclave/crypto/secret"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/pemtext"
 )
 
 const (
@@ -65,7 +67,8 @@ func EncodeCertificates(der ...[]byte) []byte {
 // ParseCertificates returns the certificates in PEM text, of which there must be one at least.
 func ParseCertificates(text []byte) ([]*x509.Certificate, error) {
 	var all []*x509.Certificate
-	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+	blocks, _ := pemtext.Blocks(text) // a saved context can have a damaged block
+	for _, block := range blocks {
 		if block.Type != certificateBlock {
 			continue
 		}
@@ -93,32 +96,21 @@ func EncodeKey(key crypto.Signer) (*secret.Bytes, error) {
 
 // ParseKey returns the first private key in PEM text.
 func ParseKey(text []byte) (crypto.Signer, error) {
-	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+	blocks, _ := pemtext.Blocks(text) // other blocks do not matter
+	for _, block := range blocks {
 		defer secret.Wipe(block.Bytes)
-		switch block.Type {
-		case keyBlock:
-			return parsePKCS8(block.Bytes)
-		case "EC PRIVATE KEY":
-			key, err := x509.ParseECPrivateKey(block.Bytes)
-			if err != nil {
-				return nil, errKey
-			}
-			return key, nil
-		case "ENCRYPTED PRIVATE KEY":
-			return nil, fault.New(fault.Invalid, "the private key has a passphrase; write it to a file without one, mode 0600")
-		}
 	}
-	return nil, fault.New(fault.Invalid, "no PEM private key found")
+	i := slices.IndexFunc(blocks, pemtext.IsPrivateKey)
+	if i < 0 {
+		return nil, fault.New(fault.Invalid, "no PEM private key found")
+	}
+	return signerOf(blocks[i])
 }
 
-// errKey has no cause: parsers may quote what they read.
-var errKey = fault.New(fault.Invalid, "the private key cannot be read; it must be PKCS #8")
-
-func parsePKCS8(der []byte) (crypto.Signer, error) {
-	key, err := x509.ParsePKCS8PrivateKey(der)
-	signer, ok := key.(crypto.Signer)
-	if err != nil || !ok {
-		return nil, errKey
+func signerOf(block *pem.Block) (crypto.Signer, error) {
+	signer, err := pemtext.PrivateKey(block)
+	if err != nil {
+		return nil, fault.New(fault.Invalid, "%v", err)
 	}
 	return signer, nil
 }

@@ -25,9 +25,11 @@ func TestFiles(t *testing.T) {
 			t.Errorf("another key came back: %v", err)
 		}
 	}
-	got, err := ParseCertificates(append(text.Expose(), certificates...))
-	if err != nil || len(got) != 2 || !got[0].Equal(a.certificate) {
-		t.Errorf("%d certificates, %v", len(got), err)
+	for _, before := range []string{string(text.Expose()), "\ufeff"} {
+		got, err := ParseCertificates(append([]byte(before), certificates...))
+		if err != nil || len(got) != 2 || !got[0].Equal(a.certificate) {
+			t.Errorf("%d certificates, %v", len(got), err)
+		}
 	}
 }
 

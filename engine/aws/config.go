@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/internal/cloud/aws"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/span"
 )
 
 func (b *backend) configRoutes() []engine.Route {
@@ -150,8 +151,8 @@ func writeLease(_ context.Context, call *engine.Call, in *conclavev1.AWSEngineLe
 }
 
 func parseLease(l *conclavev1.AWSEngineLease) (ttl, maxTTL time.Duration, err error) {
-	usual, validUsual := engine.Seconds(l.Lease)
-	most, validMost := engine.Seconds(l.LeaseMax)
+	usual, validUsual := span.Seconds(l.Lease)
+	most, validMost := span.Seconds(l.LeaseMax)
 	if !validUsual || !validMost || min(usual, most) < 0 || most != 0 && usual > most {
 		return 0, 0, invalid("specify lease and lease_max as durations such as 1h; lease cannot exceed lease_max")
 	}

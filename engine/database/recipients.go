@@ -1,14 +1,13 @@
 package database
 
 import (
-	"crypto/x509"
-
 	"google.golang.org/protobuf/proto"
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/database/driver"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/pemtext"
 )
 
 var errMoved = fault.New(fault.Invalid, "this change would send the stored password to another server, or trust more servers with it; "+
@@ -48,8 +47,8 @@ func (d *databases) keepPassword(c *connection, before *peerv1.DatabaseConnectio
 
 // fewer reports whether authorities are some of those before.
 func fewer(before, now string) bool {
-	all, more := x509.NewCertPool(), x509.NewCertPool()
-	all.AppendCertsFromPEM([]byte(before))
-	more.AppendCertsFromPEM([]byte(before))
-	return more.AppendCertsFromPEM([]byte(now)) && more.Equal(all)
+	all, _ := pemtext.Pool(before)
+	_, hasAny := pemtext.Pool(now)
+	both, _ := pemtext.Pool(before + "\n" + now)
+	return hasAny && both.Equal(all)
 }

@@ -111,6 +111,15 @@ func checkCredential(call *engine.Call, kind string, config map[string]string) e
 		}
 	}
 	if kind == byCertificate {
+		for _, name := range []string{"ca_cert", "ca_private_key"} {
+			text, err := engine.NormalizePEM(name, config[name])
+			if err != nil {
+				return err
+			}
+			if text != "" { // the map can be nil
+				config[name] = text
+			}
+		}
 		_, err := authorityOf(config)
 		return err
 	}

@@ -2,7 +2,6 @@ package database
 
 import (
 	"crypto/tls"
-	"crypto/x509"
 	"strconv"
 	"time"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/outbound"
+	"github.com/conclave-secrets/conclave/internal/pemtext"
 )
 
 // The values of password_authentication.
@@ -59,15 +59,15 @@ func tlsOf(c *conclavev1.DatabaseConfig) (*tls.Config, error) {
 	}
 	out := &tls.Config{ServerName: c.TlsServerName, InsecureSkipVerify: c.TlsSkipVerify, MinVersion: tls.VersionTLS12}
 	if hasCA {
-		out.RootCAs = x509.NewCertPool()
-		if !out.RootCAs.AppendCertsFromPEM([]byte(c.TlsCa)) {
+		var ok bool
+		if out.RootCAs, ok = pemtext.Pool(c.TlsCa); !ok {
 			return nil, fault.New(fault.Invalid, "tls_ca must contain PEM certificates")
 		}
 	}
 	if certificate == "" && key == "" {
 		return out, nil
 	}
-	pair, err := tls.X509KeyPair([]byte(certificate), []byte(key))
+	pair, err := pemtext.KeyPair(certificate, key)
 	if err != nil {
 		return nil, fault.New(fault.Invalid, "tls_certificate and private_key must be a PEM certificate and its key")
 	}

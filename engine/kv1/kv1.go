@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/engine/schema"
+	"github.com/conclave-secrets/conclave/internal/span"
 )
 
 // usualTTL is what Vault tells readers of an object that has no ttl.
@@ -73,7 +74,7 @@ func ttl(object []byte, usual time.Duration) time.Duration {
 				return time.Duration(v) * time.Second
 			}
 		case string:
-			if n, ok := engine.Seconds(strings.TrimSpace(v)); ok && n >= 0 && n < 1<<32 {
+			if n, ok := span.Seconds(strings.TrimSpace(v)); ok && n >= 0 && n < 1<<32 {
 				return time.Duration(n) * time.Second
 			}
 		}

@@ -4,13 +4,13 @@ import (
 	"bytes"
 	"context"
 	"crypto/x509"
-	"encoding/pem"
 	"maps"
 	"slices"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/pemtext"
 )
 
 // authority serves orders, the replay of lost revocations, auth methods and the pki rotator.
@@ -70,12 +70,13 @@ func crlsIn(file []byte) (all [][]byte) {
 	if !bytes.Contains(file, []byte("-----BEGIN ")) {
 		return [][]byte{file}
 	}
-	for block, rest := pem.Decode(bytes.ReplaceAll(file, []byte("\ufeff"), nil)); block != nil; block, rest = pem.Decode(rest) {
+	blocks, err := pemtext.Blocks(file)
+	for _, block := range blocks {
 		if block.Type == crlBlock {
 			all = append(all, block.Bytes)
 		}
 	}
-	if len(all) != bytes.Count(file, []byte("-----BEGIN "+crlBlock)) || len(all) == 0 {
+	if err != nil || len(all) == 0 {
 		return [][]byte{nil} // a damaged block must not be skipped
 	}
 	return all

@@ -13,6 +13,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/span"
 )
 
 // setting is a record below config/ whose writes change only the given fields.
@@ -168,7 +169,7 @@ func addURLs(call *engine.Call, t *x509.Certificate, issuer *Issuer) (err error)
 
 // duration reads a setting that Vault's API has as text. An invalid one is negative.
 func duration(text string) time.Duration {
-	n, ok := engine.Seconds(text)
+	n, ok := span.Seconds(text)
 	if !ok || n < 0 || n > engine.Century {
 		return -1
 	}

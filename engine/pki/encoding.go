@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/pemtext"
 )
 
 const (
@@ -92,24 +93,13 @@ func encode(format, kind string, der []byte) string {
 	return toPEM(kind, der)
 }
 
-var lineEnds = strings.NewReplacer("\r\n", "\n", "\r", "\n", "\ufeff", "")
-
-// pemBlocks returns all blocks of a field. It accepts a byte order mark, indentation, text between
-// blocks and a missing newline between them. Unlike pem.Decode, it does not skip a damaged block.
+// pemBlocks returns all blocks of a field, which must have at least one.
 func pemBlocks(field, text string) (blocks []*pem.Block, err error) {
 	if len(text) > maxPEM {
 		return nil, invalid("%s must be at most 1 MiB", field)
 	}
-	for _, part := range strings.Split(lineEnds.Replace(text), "-----BEGIN ")[1:] {
-		clean := []byte("-----BEGIN ")
-		for line := range strings.Lines(part) {
-			clean = append(append(clean, strings.TrimSpace(line)...), '\n')
-		}
-		block, _ := pem.Decode(clean)
-		if block == nil {
-			return nil, invalid("PEM block %d of %s is damaged or incomplete", len(blocks)+1, field)
-		}
-		blocks = append(blocks, block)
+	if blocks, err = pemtext.Blocks([]byte(text)); err != nil {
+		return nil, invalid("%s: %v", field, err)
 	}
 	if len(blocks) == 0 {
 		return nil, invalid("%s must be in PEM format, which starts with -----BEGIN", field)

@@ -23,6 +23,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/pemtext"
 )
 
 // The key types.
@@ -135,19 +136,9 @@ func encodeKey(key crypto.Signer, format, keyFormat string) (string, error) {
 }
 
 func parsePrivateKey(block *pem.Block) (crypto.Signer, error) {
-	if block.Type == "ENCRYPTED PRIVATE KEY" || block.Headers["Proc-Type"] != "" {
-		return nil, invalid("the private key is encrypted; decrypt it with 'openssl pkey'")
-	}
-	key, err := x509.ParsePKCS8PrivateKey(block.Bytes)
+	signer, err := pemtext.PrivateKey(block)
 	if err != nil {
-		key, err = x509.ParseECPrivateKey(block.Bytes)
-	}
-	if err != nil {
-		key, err = x509.ParsePKCS1PrivateKey(block.Bytes)
-	}
-	signer, ok := key.(crypto.Signer)
-	if err != nil || !ok {
-		return nil, invalid("the private key must be an RSA, EC or Ed25519 key in PKCS #1, SEC 1 or PKCS #8 format")
+		return nil, invalid("%v", err)
 	}
 	_, _, err = describeKey(signer.Public())
 	return signer, err

@@ -20,6 +20,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/pemtext"
 )
 
 const (
@@ -79,14 +80,16 @@ func encodePrivateKey(key crypto.Signer) (string, error) {
 func trim(text string) string { return strings.TrimSpace(strings.TrimPrefix(text, "\ufeff")) }
 
 func parsePrivateKey(text string) (crypto.Signer, error) {
-	if text = trim(text); len(text) > maxKeyText || strings.Count(text, "PRIVATE KEY-----") > 2 {
+	if len(text) > maxKeyText || strings.Count(text, "PRIVATE KEY-----") > 2 {
 		return nil, invalid("private_key must contain only one key")
 	}
-	if at := strings.Index(text, "-----BEGIN EC PRIVATE KEY"); at > 0 { // openssl ecparam writes the curve first
-		text = text[at:]
+	blocks, _ := pemtext.Blocks([]byte(text)) // a damaged key is reported as a missing one
+	block := new(pem.Block)
+	if i := slices.IndexFunc(blocks, pemtext.IsPrivateKey); i >= 0 { // openssl ecparam writes the curve first
+		block = blocks[i]
 	}
-	parsed, err := ssh.ParseRawPrivateKey([]byte(text))
-	if errors.As(err, new(*ssh.PassphraseMissingError)) || strings.Contains(text, "BEGIN ENCRYPTED") {
+	parsed, err := ssh.ParseRawPrivateKey(pem.EncodeToMemory(block))
+	if errors.As(err, new(*ssh.PassphraseMissingError)) || pemtext.IsEncrypted(block) {
 		return nil, invalid("private_key has a passphrase; remove it from a copy with 'ssh-keygen -p -f FILE'")
 	}
 	if pointer, ok := parsed.(*ed25519.PrivateKey); ok {

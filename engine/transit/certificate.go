@@ -9,6 +9,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/pemtext"
 )
 
 const maxCertificates, maxPEM = 10, 64 << 10
@@ -53,7 +54,7 @@ func requestTemplate(text string) (*x509.CertificateRequest, error) {
 	if text == "" {
 		return new(x509.CertificateRequest), nil
 	}
-	if blocks, ok := decodePEM(text); ok && len(blocks) == 1 && len(text) <= maxPEM {
+	if blocks, err := pemtext.Blocks([]byte(text)); err == nil && len(blocks) == 1 && len(text) <= maxPEM {
 		if given, err := x509.ParseCertificateRequest(blocks[0].Bytes); err == nil {
 			return &x509.CertificateRequest{RawSubject: given.RawSubject, ExtraExtensions: given.Extensions}, nil
 		}
@@ -77,8 +78,11 @@ func setCertificate(_ context.Context, call *engine.Call, in *conclavev1.Transit
 	if err != nil {
 		return nil, err
 	}
-	blocks, ok := decodePEM(in.CertificateChain)
-	if !ok || len(blocks) > maxCertificates || len(in.CertificateChain) > maxPEM {
+	blocks, err := pemtext.Blocks([]byte(in.CertificateChain))
+	if err != nil {
+		return nil, invalid("certificate_chain must be in PEM format: %v", err)
+	}
+	if len(blocks) == 0 || len(blocks) > maxCertificates || len(in.CertificateChain) > maxPEM {
 		return nil, invalid("certificate_chain must have 1 to %d certificates in PEM format", maxCertificates)
 	}
 	r.Certificates = nil

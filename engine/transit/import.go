@@ -19,6 +19,7 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/pemtext"
 )
 
 var wrappingType = findType(func(t *keyType) bool { return t.name == "rsa-4096" })
@@ -146,9 +147,11 @@ func (t *keyType) privateFrom(key []byte) []byte {
 
 // publicFrom converts an imported public key to the stored form, or returns nil.
 func (t *keyType) publicFrom(text string) []byte {
-	blocks, ok := decodePEM(text)
+	blocks, err := pemtext.Blocks([]byte(text))
 	switch {
-	case !ok:
+	case err != nil:
+		return nil
+	case len(blocks) == 0:
 		raw, err := base64.StdEncoding.DecodeString(strings.TrimSpace(text))
 		if err != nil {
 			return nil
@@ -166,7 +169,6 @@ func (t *keyType) publicFrom(text string) []byte {
 		}
 		return info.Key.Bytes
 	}
-	var public any
 	public, err := x509.ParsePKIXPublicKey(blocks[0].Bytes)
 	if blocks[0].Type == "RSA PUBLIC KEY" {
 		public, err = x509.ParsePKCS1PublicKey(blocks[0].Bytes)

@@ -180,17 +180,3 @@ func encodePEM(kind string, blocks ...[]byte) string {
 	}
 	return b.String()
 }
-
-// decodePEM returns the blocks of a text. It reports false if one is damaged, which pem.Decode
-// would skip.
-func decodePEM(text string) (blocks []*pem.Block, ok bool) {
-	rest := bytes.TrimPrefix([]byte(text), []byte("\ufeff"))
-	want := bytes.Count(rest, []byte("-----BEGIN "))
-	for {
-		var block *pem.Block
-		if block, rest = pem.Decode(rest); block == nil {
-			return blocks, len(blocks) == want && want > 0
-		}
-		blocks = append(blocks, block)
-	}
-}

@@ -3,12 +3,12 @@ package vaultsnapshot
 import (
 	"bytes"
 	"crypto/x509"
-	"encoding/pem"
 	"fmt"
 	"slices"
 	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/pemtext"
 )
 
 func (c *Contents) readPKI(m *Mount) {
@@ -35,10 +35,7 @@ func (c *Contents) readPKI(m *Mount) {
 			RevokedAt         int64 `json:"revocation_time"`
 		}
 		issuers.take(id, &i)
-		var signer *x509.Certificate
-		if block, _ := pem.Decode([]byte(i.Certificate)); block != nil {
-			signer, _ = x509.ParseCertificate(block.Bytes) // the cluster reports an unreadable issuer
-		}
+		signer, _ := pemtext.FirstCertificate(i.Certificate) // the cluster reports an unreadable issuer
 		signers = append(signers, signer)
 		m.Issuers = append(m.Issuers, id)
 		c.add(&conclavev1.ImportItem{

@@ -3,13 +3,13 @@ package cloud
 import (
 	"bytes"
 	"crypto/tls"
-	"crypto/x509"
 	"io"
 	"net/http"
 	"net/url"
 	"strconv"
 
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/pemtext"
 	"github.com/conclave-secrets/conclave/internal/testguard"
 	"github.com/conclave-secrets/conclave/internal/textfile"
 )
@@ -31,7 +31,8 @@ func (f TLSFiles) Transport() (*http.Transport, error) {
 		if err != nil {
 			return nil, fault.New(fault.Unavailable, "cannot read the CA certificates: %v", err)
 		}
-		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM(bundle) {
+		var ok bool
+		if config.RootCAs, ok = pemtext.Pool(string(bundle)); !ok {
 			return nil, fault.New(fault.Unavailable, "%s contains no PEM certificate", f.CA)
 		}
 	}
@@ -56,7 +57,7 @@ func (f TLSFiles) Pair() (tls.Certificate, error) {
 	if err != nil {
 		return tls.Certificate{}, err
 	}
-	return tls.X509KeyPair(certificate, key)
+	return pemtext.KeyPair(string(certificate), string(key))
 }
 
 // Direct returns a transport for a machine's metadata service, which no proxy may see.

@@ -7,7 +7,6 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"crypto/tls"
-	"crypto/x509"
 	"encoding/hex"
 	"fmt"
 	"net"
@@ -19,6 +18,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
+	"github.com/conclave-secrets/conclave/internal/pemtext"
 )
 
 // Settings are the connection fields that both configurations have.
@@ -76,7 +76,8 @@ func tlsConfig(s Settings) (*tls.Config, error) {
 		return nil, fault.New(fault.Invalid, "tls_min_version and tls_max_version must be tls12 or tls13, and in that order")
 	}
 	if s.GetCertificate() != "" {
-		if c.RootCAs = x509.NewCertPool(); !c.RootCAs.AppendCertsFromPEM(pemOf(s.GetCertificate())) {
+		var ok bool
+		if c.RootCAs, ok = pemtext.Pool(s.GetCertificate()); !ok {
 			return nil, fault.New(fault.Invalid, "certificate must contain CA certificates in PEM format")
 		}
 	}
@@ -84,7 +85,7 @@ func tlsConfig(s Settings) (*tls.Config, error) {
 		return nil, fault.New(fault.Invalid, "certificate and client_tls_cert can be read back, so they must not contain a private key")
 	}
 	if s.GetClientTlsCert()+s.GetClientTlsKey() != "" {
-		pair, err := tls.X509KeyPair(pemOf(s.GetClientTlsCert()), pemOf(s.GetClientTlsKey()))
+		pair, err := pemtext.KeyPair(s.GetClientTlsCert(), s.GetClientTlsKey())
 		if err != nil {
 			return nil, fault.New(fault.Invalid, "client_tls_cert and client_tls_key must be a certificate and its key, in PEM format")
 		}
@@ -92,8 +93,6 @@ func tlsConfig(s Settings) (*tls.Config, error) {
 	}
 	return c, nil
 }
-
-func pemOf(text string) []byte { return []byte(strings.TrimPrefix(text, "\ufeff")) }
 
 // Check rejects invalid settings without connecting, and warns of unsafe ones.
 func Check(s Settings, warn func(format string, args ...any)) error {

@@ -2,9 +2,10 @@ package kubeapi
 
 import (
 	"context"
-	"crypto/x509"
 	"log/slog"
 	"sync/atomic"
+
+	"github.com/conclave-secrets/conclave/internal/pemtext"
 )
 
 // CA is the certificate of the cluster's CA, as the leader publishes it in a ConfigMap.
@@ -21,7 +22,8 @@ func (ca *CA) PEM() string {
 // Follow watches the key ca.crt of a ConfigMap in the client's namespace until ctx ends.
 func (ca *CA) Follow(ctx context.Context, c *Client, name string, log *slog.Logger) {
 	take := func(m ConfigMap, deleted bool) {
-		if pem := m.Data["ca.crt"]; !deleted && x509.NewCertPool().AppendCertsFromPEM([]byte(pem)) {
+		pem := m.Data["ca.crt"]
+		if _, ok := pemtext.Pool(pem); ok && !deleted {
 			ca.pem.Store(&pem)
 		}
 	}

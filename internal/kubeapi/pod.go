@@ -2,7 +2,6 @@ package kubeapi
 
 import (
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"net"
 	"net/http"
@@ -11,6 +10,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/conclave-secrets/conclave/internal/pemtext"
 )
 
 // Account is a directory with the files of a service account. The kubelet renews them, so they are
@@ -77,8 +78,7 @@ func (t *accountTransport) trusting(ca string) *http.Transport {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.current == nil || t.ca != ca {
-		roots := x509.NewCertPool()
-		roots.AppendCertsFromPEM([]byte(ca))
+		roots, _ := pemtext.Pool(ca) // an empty pool trusts no server
 		t.ca, t.current = ca, &http.Transport{
 			TLSClientConfig: &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}, TLSHandshakeTimeout: requestTimeout, IdleConnTimeout: time.Minute,
 			// A watch is silent, so only a ping notices a lost connection.

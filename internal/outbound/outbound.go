@@ -27,6 +27,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/inject"
+	"github.com/conclave-secrets/conclave/internal/pemtext"
 	"github.com/conclave-secrets/conclave/internal/testguard"
 )
 
@@ -76,8 +77,8 @@ func (t Terms) roots() (*x509.CertPool, error) {
 	if t.CA == "" {
 		return nil, nil
 	}
-	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM([]byte(t.CA)) {
+	pool, ok := pemtext.Pool(t.CA)
+	if !ok {
 		return nil, fault.New(fault.Invalid, "the server's CA certificates must be in PEM format")
 	}
 	return pool, nil

@@ -86,6 +86,7 @@ func TestServers(t *testing.T) {
 		terms               Terms
 	}{
 		{"good", server.URL + "/good", "", Terms{CA: ca, Loopback: true}},
+		{"byte-order mark", server.URL + "/good", "", Terms{CA: "\ufeff" + ca, Loopback: true}},
 		{"redirect", server.URL + "/away", "a redirect", Terms{CA: ca, Loopback: true}},
 		{"too large", server.URL + "/huge", "larger than", Terms{CA: ca, Loopback: true}},
 		{"absent", server.URL + "/absent", "status 404", Terms{CA: ca, Loopback: true}},

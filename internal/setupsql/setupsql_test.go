@@ -2,6 +2,7 @@ package setupsql_test
 
 import (
 	"crypto/sha1"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"strings"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/conclave-secrets/conclave/internal/pgscram"
 	"github.com/conclave-secrets/conclave/internal/setupsql"
 	"github.com/conclave-secrets/conclave/internal/testsupport/dbtest"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
@@ -193,4 +195,13 @@ func TestTheMySQLProcedureChangesOnlyItsAccount(t *testing.T) {
 		t.Error("another account has changed")
 	}
 	db.Exec("SELECT 1 FROM test.canary")
+}
+
+// Such a password got a verifier with which psql could not log in.
+func TestNoScriptSetsAnAmbiguousPassword(t *testing.T) {
+	t.Parallel()
+	first := setupsql.Role{Name: "shop", Password: "\u00b5-secret\u00b2", Reset: true}
+	if _, err := setupsql.PostgreSQL(first, setupsql.Role{Name: "shop_2", Password: "generated"}, "id", true); !errors.Is(err, pgscram.ErrAmbiguous) {
+		t.Errorf("got %v", err)
+	}
 }

@@ -1,8 +1,11 @@
-// Package span writes durations and dates for people: 32d, 1h30m, 2026-12-23 14:05:09 UTC.
+// Package span reads durations, and writes durations and dates for people: 32d, 1h30m, 2026-12-23
+// 14:05:09 UTC.
 package span
 
 import (
+	"cmp"
 	"fmt"
+	"math"
 	"strconv"
 	"strings"
 	"time"
@@ -32,15 +35,43 @@ func String(d time.Duration) string {
 	return d.String()
 }
 
-// Parse reads a duration that is not negative, in Go's form after an optional number of days.
+// Parse reads a duration that is not negative, in Go's form after an optional number of days, such
+// as 500ms, 1h30m, 1d12h or 1.5d.
 func Parse(text string) (d time.Duration, ok bool) {
-	d, err := time.ParseDuration(text)
-	if days, rest, found := strings.Cut(text, "d"); found {
-		n, wrong := strconv.ParseUint(days, 10, 16) // 179 years
-		if d, err = time.ParseDuration("0s" + rest); wrong != nil {
-			err = wrong
-		}
-		d += time.Duration(n) * 24 * time.Hour
+	millis, rest, ok := split(text)
+	if !ok || millis > int64((math.MaxInt64-rest)/time.Millisecond) {
+		return 0, false
 	}
-	return d, err == nil && d >= 0
+	return time.Duration(millis)*time.Millisecond + rest, true
+}
+
+// Seconds reads a duration of the API: a number of seconds, or what Parse reads, with an optional
+// minus sign and without the limit of a time.Duration. It rounds up, because 0 is often special.
+func Seconds(text string) (int64, bool) {
+	if n, err := strconv.ParseInt(text, 10, 64); err == nil {
+		return n, true
+	}
+	text, negative := strings.CutPrefix(text, "-")
+	millis, rest, ok := split(text)
+	seconds := int64(math.Ceil(float64(millis)/1000 + rest.Seconds()))
+	if negative {
+		seconds = -seconds
+	}
+	return seconds, ok
+}
+
+// split returns the days of a duration, in milliseconds, and what follows them.
+func split(text string) (millis int64, rest time.Duration, ok bool) {
+	if days, after, found := strings.Cut(text, "d"); found {
+		n, err := strconv.ParseFloat(days, 64)
+		if err != nil || strings.Trim(days, "0123456789.") != "" || n > math.MaxInt32 {
+			return 0, 0, false
+		}
+		millis, text = int64(math.Round(n*24*3600*1000)), cmp.Or(after, "0")
+	}
+	rest, err := time.ParseDuration(text)
+	if err != nil || rest < 0 {
+		return 0, 0, false
+	}
+	return millis, rest, true
 }

@@ -18,6 +18,32 @@ func TestString(t *testing.T) {
 	}
 }
 
+func TestSettingsAndTheAPIReadTheSameDurations(t *testing.T) {
+	for text, want := range map[string]time.Duration{
+		"0": 0, "+5s": 5 * time.Second, "500ms": 500 * time.Millisecond, "1.5h": 90 * time.Minute, "1d12h": 36 * time.Hour, "1.5d": 36 * time.Hour,
+		"0.1d": 8640 * time.Second, "100000d": 100000 * 24 * time.Hour,
+	} {
+		if got, ok := span.Parse(text); !ok || got != want {
+			t.Errorf("%q is %v", text, got)
+		}
+		if got, ok := span.Seconds(text); !ok || got != int64((want+time.Second-1)/time.Second) {
+			t.Errorf("%q is %d seconds", text, got)
+		}
+	}
+	for _, text := range []string{"", "d", "1d-1h", "1h1d", "1e3d", "--1s", "1 d", "99999999999d"} {
+		_, isSetting := span.Parse(text)
+		if _, ok := span.Seconds(text); ok || isSetting {
+			t.Errorf("%q is accepted", text)
+		}
+	}
+	for text, want := range map[string]int64{"90": 90, "-1": -1, "-1d": -86400, "365000d": 365000 * 86400} {
+		_, isSetting := span.Parse(text)
+		if got, ok := span.Seconds(text); !ok || got != want || isSetting {
+			t.Errorf("%q is %d seconds; valid as a setting: %t", text, got, isSetting)
+		}
+	}
+}
+
 func FuzzParse(f *testing.F) {
 	f.Add("400d12h")
 	f.Fuzz(func(t *testing.T, text string) {

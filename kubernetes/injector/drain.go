@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/kubeprobe"
+	"github.com/conclave-secrets/conclave/internal/span"
 )
 
 // A container has only one readiness probe, and a pod is ready only if all containers are. A
@@ -41,8 +42,8 @@ func (r *request) readDrain(a *annotations) {
 	if !a.has("drain") {
 		return
 	}
-	var err error
-	if r.drain, err = time.ParseDuration(a.text("drain")); err != nil || r.drain <= 0 || r.drain > maxDrain {
+	var ok bool
+	if r.drain, ok = span.Parse(a.text("drain")); !ok || r.drain <= 0 || r.drain > maxDrain {
 		a.problem("drain", "use a duration of up to a minute, such as 5s")
 	} else if len(r.variables) == 0 {
 		a.problem("drain", "this annotation applies to variables, and the pod requests none")

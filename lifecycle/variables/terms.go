@@ -107,8 +107,8 @@ func (r *request) explainRole(p reference.Place) (*conclavev1.IssuingRole, error
 		}
 		stored, _ := r.fetch(p.Mount+"/config/lease", nil) // without it, the TTLs of the mount apply
 		lease, _ := stored.(*conclavev1.AWSEngineLease)
-		ttl, _ := engine.Seconds(lease.GetLease())
-		maxTTL, _ := engine.Seconds(lease.GetLeaseMax())
+		ttl, _ := span.Seconds(lease.GetLease())
+		maxTTL, _ := span.Seconds(lease.GetLeaseMax())
 		leased("IAM user", uint64(ttl), uint64(maxTTL), true)
 	case *conclavev1.PKIRole:
 		t, _ := r.Mounts.Resolve(r.tx.View, engine.Write, p.APIPath(), func(*engine.Route) bool { return true })

@@ -196,7 +196,7 @@ var generated = lazyregexp.New(`^[A-Za-z0-9-]{16,}$`)
 // refusal is a database's response that it has not executed a statement.
 type refusal struct{ error }
 
-// IsRefusal reports whether the database has declined a statement, as for a password rule.
+// IsRefusal reports whether a password or a statement was declined, as for a password rule.
 func IsRefusal(err error) bool { return errors.As(err, new(refusal)) }
 
 // Change logs in with the current password, and replaces it with a generated one.

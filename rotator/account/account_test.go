@@ -97,3 +97,12 @@ func TestMySQLHasNoRouteToAnUnknownAccount(t *testing.T) {
 		}
 	}
 }
+
+// Such a password got a verifier with which psql could not log in. The session has no connection,
+// because nothing may be sent.
+func TestAmbiguousPasswordIsNotRestored(t *testing.T) {
+	t.Parallel()
+	if err := (postgreSQL{}).setPassword(t.Context(), "", "\u00b5-secret\u00b2", retainNever); !IsRefusal(err) {
+		t.Errorf("got %v, want a refusal", err)
+	}
+}

@@ -102,7 +102,7 @@ func (s postgreSQL) setPassword(ctx context.Context, _, password string, _ reten
 func (s postgreSQL) setPasswordAs(ctx context.Context, role, password, end string) error {
 	verifier, err := pgscram.Verifier(password)
 	if err != nil {
-		return err
+		return refusal{err} // a retry would not help
 	}
 	err = s.asRole(ctx, "READ WRITE", role, "ALTER ROLE CURRENT_USER PASSWORD '"+verifier+"'", end)
 	// A password rule, a standby, a missing permission, or a hook's exception.

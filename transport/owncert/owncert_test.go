@@ -104,7 +104,7 @@ func TestBadReplacementsNameTheirCause(t *testing.T) {
 		"matches the private key":    {good[0], root.KeyPEM()},
 		"several private keys":       {good[0], good[1] + root.KeyPEM()},
 		"passphrase":                 {good[0], block("ENCRYPTED PRIVATE KEY", []byte{1})},
-		"has a passphrase":           {good[0], "\x30\x08\x30\x03\x06\x01\x2a\x04\x01\x01"},
+		"is encrypted":               {good[0], "\x30\x08\x30\x03\x06\x01\x2a\x04\x01\x01"},
 		"PKCS #12":                   {"\x30\x05\x02\x01\x03\x30\x00", good[1]},
 		"PKCS #7":                    {block("PKCS7", []byte{1}), good[1]},
 		"the chain lacks":            {alone, good[1]},

@@ -7,75 +7,55 @@ import (
 	"crypto/rsa"
 	"crypto/x509"
 	"encoding/asn1"
-	"encoding/base64"
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
+	"github.com/conclave-secrets/conclave/internal/pemtext"
 	"github.com/conclave-secrets/conclave/internal/textfile"
 )
-
-// pemBlock also matches blocks that are indented, or joined without a line break. encoding/pem
-// skips those and damaged ones silently, which would drop a part of the chain.
-var pemBlock = lazyregexp.New(`(?s)-----BEGIN ([A-Z0-9 ]+)-----(.*?)-----END [A-Z0-9 ]+-----`)
 
 // pemBoundary also matches lines whose dashes an editor has replaced, but no name such as FRONT-END
 // in the text that OpenSSL writes between blocks.
 var pemBoundary = lazyregexp.New(`\p{Pd}{2}[\pZ\s]*(BEGIN|END)|(BEGIN|END)[A-Z0-9\pZ]+\p{Pd}{2}`)
 
-var (
-	errEncrypted = errors.New("the private key has a passphrase; remove it with 'openssl pkey -in FILE -out NEW'")
-	errPKCS7     = errors.New("it is a PKCS #7 file; convert it with 'openssl pkcs7 -print_certs -in FILE -out NEW', adding '-inform der' if it is binary")
-)
+var errPKCS7 = errors.New("it is a PKCS #7 file; convert it with 'openssl pkcs7 -print_certs -in FILE -out NEW', adding '-inform der' if it is binary")
 
-func parseBlocks(file []byte) (blocks []pem.Block, err error) {
+func parseBlocks(file []byte) (blocks []*pem.Block, err error) {
 	if len(bytes.TrimSpace(file)) == 0 {
 		return nil, errors.New("it is empty")
 	}
 	if textfile.IsUnmarked(file) {
 		return nil, textfile.ErrUnmarked
 	}
-	text := string(textfile.Lines(file))
-	boundaries := len(pemBoundary.FindAllStringIndex(text, -1))
+	text := textfile.UTF8(file)
+	boundaries := len(pemBoundary.FindAllIndex(text, -1))
 	if boundaries == 0 {
 		return parseDER(file)
 	}
-	found := pemBlock.FindAllStringSubmatch(text, -1)
-	if 2*len(found) != boundaries {
+	if blocks, err = pemtext.Blocks(text); err == nil && 2*len(blocks) != boundaries {
 		return nil, errors.New("a PEM block lacks an intact BEGIN or END line; copy the whole file again")
 	}
-	for i, m := range found {
-		if m[1] == "ENCRYPTED PRIVATE KEY" || strings.Contains(m[2], "Proc-Type:") {
-			blocks = append(blocks, pem.Block{Type: "ENCRYPTED PRIVATE KEY"})
-			continue
-		}
-		der, err := base64.StdEncoding.DecodeString(strings.Join(strings.Fields(m[2]), ""))
-		if err != nil {
-			return nil, fmt.Errorf("PEM block %d is not valid base64; copy the file again", i+1)
-		}
-		blocks = append(blocks, pem.Block{Type: m[1], Bytes: der})
-	}
-	return blocks, nil
+	return blocks, err
 }
 
-func parseDER(file []byte) (blocks []pem.Block, err error) {
+func parseDER(file []byte) (blocks []*pem.Block, err error) {
 	if all, _ := x509.ParseCertificates(file); len(all) > 0 {
 		for _, c := range all {
-			blocks = append(blocks, pem.Block{Type: "CERTIFICATE", Bytes: c.Raw})
+			blocks = append(blocks, &pem.Block{Type: "CERTIFICATE", Bytes: c.Raw})
 		}
 		return blocks, nil
 	}
-	if signerIn(file) != nil {
-		return []pem.Block{{Type: "PRIVATE KEY", Bytes: file}}, nil
+	if _, err := pemtext.PrivateKey(&pem.Block{Bytes: file}); err == nil {
+		return []*pem.Block{{Type: "PRIVATE KEY", Bytes: file}}, nil
 	}
 	var encrypted struct {
 		Scheme struct{ ID asn1.ObjectIdentifier }
 		Key    []byte
 	}
 	if _, err := asn1.Unmarshal(file, &encrypted); err == nil {
-		return nil, errEncrypted
+		return nil, pemtext.ErrEncrypted
 	}
 	var pkcs12 struct{ Version int }
 	if _, err := asn1.Unmarshal(file, &pkcs12); err == nil && pkcs12.Version == 3 {
@@ -118,15 +98,12 @@ func parseKey(file []byte) (key crypto.Signer, err error) {
 		return nil, err
 	}
 	for _, b := range blocks {
-		if b.Type == "ENCRYPTED PRIVATE KEY" {
-			return nil, errEncrypted
-		}
-		if !strings.HasSuffix(b.Type, "PRIVATE KEY") {
+		if !pemtext.IsPrivateKey(b) {
 			continue
 		}
-		next := signerIn(b.Bytes)
-		if next == nil {
-			return nil, errors.New("the private key is damaged, or is not an RSA, ECDSA or Ed25519 key in PKCS #1, PKCS #8 or SEC 1 format")
+		next, err := pemtext.PrivateKey(b)
+		if err != nil {
+			return nil, err
 		}
 		if key != nil && !belongTogether(key, next.Public()) {
 			return nil, errors.New("it has several private keys; keep only that of the certificate")
@@ -148,21 +125,6 @@ func checkKey(key crypto.Signer) error {
 		if k.Params().BitSize < 256 {
 			return errors.New("TLS does not support the curve P-224; use P-256 or P-384")
 		}
-	}
-	return nil
-}
-
-// signerIn returns nil unless der is a private key that can sign.
-func signerIn(der []byte) crypto.Signer {
-	if key, err := x509.ParsePKCS1PrivateKey(der); err == nil {
-		return key
-	}
-	if key, err := x509.ParseECPrivateKey(der); err == nil {
-		return key
-	}
-	key, err := x509.ParsePKCS8PrivateKey(der)
-	if signer, ok := key.(crypto.Signer); ok && err == nil {
-		return signer
 	}
 	return nil
 }

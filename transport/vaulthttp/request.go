@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/stale"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/span"
 )
 
 // request reads the call that a request stands for. Nothing of the body is parsed, a short one with
@@ -137,7 +138,7 @@ func (x *exchange) headers(r *core.Request) (err error) {
 	if err != nil || wrap == "" {
 		return err
 	}
-	seconds, ok := engine.Seconds(wrap)
+	seconds, ok := span.Seconds(wrap)
 	if !ok || seconds < 0 || seconds > math.MaxUint32 {
 		return fault.New(fault.Invalid, "X-Vault-Wrap-TTL must be a number of seconds or a duration such as 30s or 5m")
 	}

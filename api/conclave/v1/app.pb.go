@@ -1542,14 +1542,14 @@ var File_conclave_v1_app_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_app_proto_rawDesc = "" +
 	"\n" +
-	"\x15conclave/v1/app.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xd8\x03\n" +
+	"\x15conclave/v1/app.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xdc\x03\n" +
 	"\x0fWriteAppRequest\x12W\n" +
 	"\bidentity\x18\x01 \x01(\tB;\xa8\xb2\x19\x01\xb0\xb2\x19\x01²\x19/k8s github gitlab spiffe approle cert jwt tokenR\bidentity\x12\x1e\n" +
 	"\asubject\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\asubject\x12\x1c\n" +
 	"\x06branch\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x06branch\x12!\n" +
 	"\tauth_path\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\bauthPath\x12$\n" +
-	"\x05mount\x18\x05 \x01(\tB\x0e\xa8\xb2\x19\x01\xba\xb2\x19\x06secretR\x05mount\x12'\n" +
-	"\ftrust_bundle\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\vtrustBundle\x12 \n" +
+	"\x05mount\x18\x05 \x01(\tB\x0e\xa8\xb2\x19\x01\xba\xb2\x19\x06secretR\x05mount\x12+\n" +
+	"\ftrust_bundle\x18\x06 \x01(\tB\b\xa8\xb2\x19\x01\xf0\xb2\x19\x01R\vtrustBundle\x12 \n" +
 	"\bpolicies\x18\a \x03(\tB\x04\xa8\xb2\x19\x01R\bpolicies\x12\"\n" +
 	"\taddresses\x18\b \x03(\tB\x04\xa8\xb2\x19\x01R\taddresses\x12\x1c\n" +
 	"\toverwrite\x18\t \x01(\bR\toverwrite\x12\x17\n" +

@@ -619,7 +619,7 @@ var File_conclave_v1_audit_sink_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_audit_sink_proto_rawDesc = "" +
 	"\n" +
-	"\x1cconclave/v1/audit_sink.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x9e\x06\n" +
+	"\x1cconclave/v1/audit_sink.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xaa\x06\n" +
 	"\tAuditSink\x12k\n" +
 	"\x04type\x18\x01 \x01(\tBW\xa8\xb2\x19\x01\xb0\xb2\x19\x01²\x19Kfile stdout discard socket syslog splunk elasticsearch opensearch otlp httpR\x04type\x12\x1e\n" +
 	"\aaddress\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\aaddress\x129\n" +
@@ -631,11 +631,11 @@ const file_conclave_v1_audit_sink_proto_rawDesc = "" +
 	"\x05token\x18\b \x01(\tB\b\x88\xb2\x19\x01в\x19\x01R\x05token\x12 \n" +
 	"\busername\x18\t \x01(\tB\x04\xa8\xb2\x19\x01R\busername\x12'\n" +
 	"\ftoken_header\x18\n" +
-	" \x01(\tB\x04\xa8\xb2\x19\x01R\vtokenHeader\x12\x14\n" +
-	"\x02ca\x18\v \x01(\tB\x04\xa8\xb2\x19\x01R\x02ca\x123\n" +
-	"\x12client_certificate\x18\f \x01(\tB\x04\xa8\xb2\x19\x01R\x11clientCertificate\x12'\n" +
+	" \x01(\tB\x04\xa8\xb2\x19\x01R\vtokenHeader\x12\x18\n" +
+	"\x02ca\x18\v \x01(\tB\b\xa8\xb2\x19\x01\xf0\xb2\x19\x01R\x02ca\x127\n" +
+	"\x12client_certificate\x18\f \x01(\tB\b\xa8\xb2\x19\x01\xf0\xb2\x19\x01R\x11clientCertificate\x12+\n" +
 	"\n" +
-	"client_key\x18\r \x01(\tB\b\x88\xb2\x19\x01в\x19\x01R\tclientKey\x12%\n" +
+	"client_key\x18\r \x01(\tB\f\x88\xb2\x19\x01в\x19\x01\xf0\xb2\x19\x01R\tclientKey\x12%\n" +
 	"\x0eallow_loopback\x18\x0e \x01(\bR\rallowLoopback\x12\x1a\n" +
 	"\x05index\x18\x0f \x01(\tB\x04\xa8\xb2\x19\x01R\x05index\x12\x1f\n" +
 	"\vindexer_ack\x18\x10 \x01(\bR\n" +

@@ -686,10 +686,10 @@ var File_conclave_v1_auth_cert_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_auth_cert_proto_rawDesc = "" +
 	"\n" +
-	"\x1bconclave/v1/auth_cert.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xb0\n" +
+	"\x1bconclave/v1/auth_cert.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xb8\n" +
 	"\n" +
-	"\bCertRole\x12*\n" +
-	"\vcertificate\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\vcertificate\x12)\n" +
+	"\bCertRole\x12.\n" +
+	"\vcertificate\x18\x01 \x01(\tB\f\xa8\xb2\x19\x01\xb0\xb2\x19\x01\xf0\xb2\x19\x01R\vcertificate\x12)\n" +
 	"\rallowed_names\x18\x02 \x03(\tB\x04\xa8\xb2\x19\x01R\fallowedNames\x126\n" +
 	"\x14allowed_common_names\x18\x03 \x03(\tB\x04\xa8\xb2\x19\x01R\x12allowedCommonNames\x12.\n" +
 	"\x10allowed_dns_sans\x18\x04 \x03(\tB\x04\xa8\xb2\x19\x01R\x0eallowedDnsSans\x122\n" +
@@ -699,8 +699,8 @@ const file_conclave_v1_auth_cert_proto_rawDesc = "" +
 	"\x13required_extensions\x18\b \x03(\tB\x04\xa8\xb2\x19\x01R\x12requiredExtensions\x12D\n" +
 	"\x1ballowed_metadata_extensions\x18\t \x03(\tB\x04\xa8\xb2\x19\x01R\x19allowedMetadataExtensions\x12!\n" +
 	"\focsp_enabled\x18\n" +
-	" \x01(\bR\vocspEnabled\x126\n" +
-	"\x14ocsp_ca_certificates\x18\v \x01(\tB\x04\xa8\xb2\x19\x01R\x12ocspCaCertificates\x128\n" +
+	" \x01(\bR\vocspEnabled\x12:\n" +
+	"\x14ocsp_ca_certificates\x18\v \x01(\tB\b\xa8\xb2\x19\x01\xf0\xb2\x19\x01R\x12ocspCaCertificates\x128\n" +
 	"\x15ocsp_servers_override\x18\f \x03(\tB\x04\xa8\xb2\x19\x01R\x13ocspServersOverride\x12$\n" +
 	"\x0eocsp_fail_open\x18\r \x01(\bR\focspFailOpen\x126\n" +
 	"\x18ocsp_this_update_max_age\x18\x0e \x01(\x04R\x14ocspThisUpdateMaxAge\x12'\n" +
@@ -729,9 +729,9 @@ const file_conclave_v1_auth_cert_proto_rawDesc = "" +
 	"\bCertKeys\x12\x18\n" +
 	"\x04keys\x18\x01 \x03(\tB\x04\xa8\xb2\x19\x01R\x04keys\",\n" +
 	"\x10CertLoginRequest\x12\x18\n" +
-	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\"9\n" +
-	"\aCertCRL\x12\x16\n" +
-	"\x03crl\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x03crl\x12\x16\n" +
+	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\"=\n" +
+	"\aCertCRL\x12\x1a\n" +
+	"\x03crl\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xf0\xb2\x19\x01R\x03crl\x12\x16\n" +
 	"\x03url\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x03url\"\xf7\x01\n" +
 	"\x0fCertCRLResponse\x12\x1c\n" +
 	"\x06issuer\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x06issuer\x12;\n" +

@@ -923,15 +923,15 @@ var File_conclave_v1_auth_jwt_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_auth_jwt_proto_rawDesc = "" +
 	"\n" +
-	"\x1aconclave/v1/auth_jwt.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1cgoogle/protobuf/struct.proto\"\xfe\x06\n" +
+	"\x1aconclave/v1/auth_jwt.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1cgoogle/protobuf/struct.proto\"\x8a\a\n" +
 	"\tJWTConfig\x122\n" +
-	"\x12oidc_discovery_url\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x10oidcDiscoveryUrl\x127\n" +
-	"\x15oidc_discovery_ca_pem\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x12oidcDiscoveryCaPem\x12*\n" +
+	"\x12oidc_discovery_url\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x10oidcDiscoveryUrl\x12;\n" +
+	"\x15oidc_discovery_ca_pem\x18\x02 \x01(\tB\b\xa8\xb2\x19\x01\xf0\xb2\x19\x01R\x12oidcDiscoveryCaPem\x12*\n" +
 	"\x0eoidc_client_id\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\foidcClientId\x126\n" +
 	"\x12oidc_client_secret\x18\x04 \x01(\tB\b\x88\xb2\x19\x01в\x19\x01R\x10oidcClientSecret\x12\x1f\n" +
-	"\bjwks_url\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\ajwksUrl\x12$\n" +
-	"\vjwks_ca_pem\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\tjwksCaPem\x12:\n" +
-	"\x16jwt_validation_pubkeys\x18\a \x03(\tB\x04\xa8\xb2\x19\x01R\x14jwtValidationPubkeys\x12'\n" +
+	"\bjwks_url\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\ajwksUrl\x12(\n" +
+	"\vjwks_ca_pem\x18\x06 \x01(\tB\b\xa8\xb2\x19\x01\xf0\xb2\x19\x01R\tjwksCaPem\x12>\n" +
+	"\x16jwt_validation_pubkeys\x18\a \x03(\tB\b\xa8\xb2\x19\x01\xf0\xb2\x19\x01R\x14jwtValidationPubkeys\x12'\n" +
 	"\fbound_issuer\x18\b \x01(\tB\x04\xa8\xb2\x19\x01R\vboundIssuer\x122\n" +
 	"\x12jwt_supported_algs\x18\t \x03(\tB\x04\xa8\xb2\x19\x01R\x10jwtSupportedAlgs\x12'\n" +
 	"\fdefault_role\x18\n" +

@@ -485,10 +485,10 @@ var File_conclave_v1_auth_kubernetes_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_auth_kubernetes_proto_rawDesc = "" +
 	"\n" +
-	"!conclave/v1/auth_kubernetes.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\"\x80\x04\n" +
+	"!conclave/v1/auth_kubernetes.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\"\x84\x04\n" +
 	"\x10KubernetesConfig\x121\n" +
-	"\x0fkubernetes_host\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x0ekubernetesHost\x122\n" +
-	"\x12kubernetes_ca_cert\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x10kubernetesCaCert\x126\n" +
+	"\x0fkubernetes_host\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x0ekubernetesHost\x126\n" +
+	"\x12kubernetes_ca_cert\x18\x02 \x01(\tB\b\xa8\xb2\x19\x01\xf0\xb2\x19\x01R\x10kubernetesCaCert\x126\n" +
 	"\x12token_reviewer_jwt\x18\x03 \x01(\tB\b\x88\xb2\x19\x01в\x19\x01R\x10tokenReviewerJwt\x12/\n" +
 	"\x14disable_local_ca_jwt\x18\x04 \x01(\bR\x11disableLocalCaJwt\x12%\n" +
 	"\x0eallow_loopback\x18\x05 \x01(\bR\rallowLoopback\x129\n" +

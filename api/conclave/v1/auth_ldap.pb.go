@@ -637,14 +637,14 @@ var File_conclave_v1_auth_ldap_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_auth_ldap_proto_rawDesc = "" +
 	"\n" +
-	"\x1bconclave/v1/auth_ldap.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\"\xf6\x0e\n" +
+	"\x1bconclave/v1/auth_ldap.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\"\x82\x0f\n" +
 	"\x0eLDAPAuthConfig\x12\x1a\n" +
 	"\x03url\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x03url\x12\x1a\n" +
 	"\bstarttls\x18\x02 \x01(\bR\bstarttls\x12!\n" +
-	"\finsecure_tls\x18\x03 \x01(\bR\vinsecureTls\x12&\n" +
-	"\vcertificate\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\vcertificate\x12,\n" +
-	"\x0fclient_tls_cert\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\rclientTlsCert\x12.\n" +
-	"\x0eclient_tls_key\x18\x06 \x01(\tB\b\x88\xb2\x19\x01в\x19\x01R\fclientTlsKey\x12P\n" +
+	"\finsecure_tls\x18\x03 \x01(\bR\vinsecureTls\x12*\n" +
+	"\vcertificate\x18\x04 \x01(\tB\b\xa8\xb2\x19\x01\xf0\xb2\x19\x01R\vcertificate\x120\n" +
+	"\x0fclient_tls_cert\x18\x05 \x01(\tB\b\xa8\xb2\x19\x01\xf0\xb2\x19\x01R\rclientTlsCert\x122\n" +
+	"\x0eclient_tls_key\x18\x06 \x01(\tB\f\x88\xb2\x19\x01в\x19\x01\xf0\xb2\x19\x01R\fclientTlsKey\x12P\n" +
 	"\x0ftls_min_version\x18\a \x01(\tB(\xa8\xb2\x19\x01\xba\xb2\x19\x05tls12²\x19\x17tls10 tls11 tls12 tls13R\rtlsMinVersion\x12D\n" +
 	"\x0ftls_max_version\x18\b \x01(\tB\x1c\xa8\xb2\x19\x01\xba\xb2\x19\x05tls13²\x19\vtls12 tls13R\rtlsMaxVersion\x125\n" +
 	"\x12connection_timeout\x18\t \x01(\x04B\x06\xba\xb2\x19\x0230R\x11connectionTimeout\x12/\n" +

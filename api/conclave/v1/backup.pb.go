@@ -624,7 +624,7 @@ var File_conclave_v1_backup_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_backup_proto_rawDesc = "" +
 	"\n" +
-	"\x18conclave/v1/backup.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xbb\x03\n" +
+	"\x18conclave/v1/backup.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xbf\x03\n" +
 	"\x0eBackupSchedule\x12)\n" +
 	"\x10interval_seconds\x18\x01 \x01(\x04R\x0fintervalSeconds\x12\x12\n" +
 	"\x04keep\x18\x02 \x01(\rR\x04keep\x12\"\n" +
@@ -634,9 +634,9 @@ const file_conclave_v1_backup_proto_rawDesc = "" +
 	"\x06bucket\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\x06bucket\x12\x1c\n" +
 	"\x06prefix\x18\a \x01(\tB\x04\xa8\xb2\x19\x01R\x06prefix\x12(\n" +
 	"\raccess_key_id\x18\b \x01(\tB\x04\xa8\xb2\x19\x01R\vaccessKeyId\x124\n" +
-	"\x11secret_access_key\x18\t \x01(\tB\b\x88\xb2\x19\x01в\x19\x01R\x0fsecretAccessKey\x12\x14\n" +
+	"\x11secret_access_key\x18\t \x01(\tB\b\x88\xb2\x19\x01в\x19\x01R\x0fsecretAccessKey\x12\x18\n" +
 	"\x02ca\x18\n" +
-	" \x01(\tB\x04\xa8\xb2\x19\x01R\x02ca\x12%\n" +
+	" \x01(\tB\b\xa8\xb2\x19\x01\xf0\xb2\x19\x01R\x02ca\x12%\n" +
 	"\x0eallow_loopback\x18\v \x01(\bR\rallowLoopback\x12-\n" +
 	"\rsession_token\x18\f \x01(\tB\b\x88\xb2\x19\x01в\x19\x01R\fsessionToken\"\x0f\n" +
 	"\rBackupRequest\"\r\n" +

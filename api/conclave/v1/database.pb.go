@@ -1215,7 +1215,7 @@ var File_conclave_v1_database_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_database_proto_rawDesc = "" +
 	"\n" +
-	"\x1aconclave/v1/database.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\"\xc6\f\n" +
+	"\x1aconclave/v1/database.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\"\xd6\f\n" +
 	"\x0eDatabaseConfig\x12)\n" +
 	"\vplugin_name\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\n" +
 	"pluginName\x12+\n" +
@@ -1233,12 +1233,12 @@ const file_conclave_v1_database_proto_rawDesc = "" +
 	"\x17max_connection_lifetime\x18\f \x01(\x04R\x15maxConnectionLifetime\x12h\n" +
 	"\x17password_authentication\x18\r \x01(\tB/\xa8\xb2\x19\x01\xba\xb2\x19\rscram-sha-256²\x19\x16scram-sha-256 passwordR\x16passwordAuthentication\x12+\n" +
 	"\x0eplugin_version\x18\x0e \x01(\tB\x04\xa8\xb2\x19\x01R\rpluginVersion\x12)\n" +
-	"\x10disable_escaping\x18\x0f \x01(\bR\x0fdisableEscaping\x12&\n" +
-	"\x06tls_ca\x18\x14 \x01(\tB\x0f\x92\xb2\x19\aca_cert\xa8\xb2\x19\x01R\x05tlsCa\x12-\n" +
-	"\x0ftls_certificate\x18\x15 \x01(\tB\x04\xa8\xb2\x19\x01R\x0etlsCertificate\x12)\n" +
-	"\vprivate_key\x18\x16 \x01(\tB\b\x88\xb2\x19\x01в\x19\x01R\n" +
-	"privateKey\x128\n" +
-	"\x13tls_certificate_key\x18\x17 \x01(\tB\b\x88\xb2\x19\x01в\x19\x01R\x11tlsCertificateKey\x12,\n" +
+	"\x10disable_escaping\x18\x0f \x01(\bR\x0fdisableEscaping\x12*\n" +
+	"\x06tls_ca\x18\x14 \x01(\tB\x13\x92\xb2\x19\aca_cert\xa8\xb2\x19\x01\xf0\xb2\x19\x01R\x05tlsCa\x121\n" +
+	"\x0ftls_certificate\x18\x15 \x01(\tB\b\xa8\xb2\x19\x01\xf0\xb2\x19\x01R\x0etlsCertificate\x12-\n" +
+	"\vprivate_key\x18\x16 \x01(\tB\f\x88\xb2\x19\x01в\x19\x01\xf0\xb2\x19\x01R\n" +
+	"privateKey\x12<\n" +
+	"\x13tls_certificate_key\x18\x17 \x01(\tB\f\x88\xb2\x19\x01в\x19\x01\xf0\xb2\x19\x01R\x11tlsCertificateKey\x12,\n" +
 	"\x0ftls_server_name\x18\x18 \x01(\tB\x04\xa8\xb2\x19\x01R\rtlsServerName\x128\n" +
 	"\x0ftls_skip_verify\x18\x19 \x01(\bB\x10\x92\xb2\x19\finsecure_tlsR\rtlsSkipVerify\x12*\n" +
 	"\x0eallow_insecure\x18\x1a \x01(\bH\x01R\rallowInsecure\x88\x01\x01\x12\x18\n" +

@@ -267,6 +267,14 @@ var file_conclave_v1_options_proto_extTypes = []protoimpl.ExtensionInfo{
 		Filename:      "conclave/v1/options.proto",
 	},
 	{
+		ExtendedType:  (*descriptorpb.FieldOptions)(nil),
+		ExtensionType: (*bool)(nil),
+		Field:         52014,
+		Name:          "conclave.v1.pem",
+		Tag:           "varint,52014,opt,name=pem",
+		Filename:      "conclave/v1/options.proto",
+	},
+	{
 		ExtendedType:  (*descriptorpb.MessageOptions)(nil),
 		ExtensionType: ([]string)(nil),
 		Field:         52003,
@@ -325,7 +333,13 @@ var (
 	// The route rejects a longer list, so JSON with more items is not decoded.
 	//
 	// optional uint32 max_items = 52011;
-	E_MaxItems = &file_conclave_v1_options_proto_extTypes[9] // The number 52012 is reserved: it was the option since. An extend block cannot declare that.
+	E_MaxItems = &file_conclave_v1_options_proto_extTypes[9]
+	// The number 52012 is reserved: it was the option since. An extend block cannot declare that.
+	// The field is PEM text. A request with a damaged block is rejected, and text that a strict parser would misread, such
+	// as text with a byte-order mark, is stored as its blocks alone.
+	//
+	// optional bool pem = 52014;
+	E_Pem = &file_conclave_v1_options_proto_extTypes[10]
 )
 
 // Extension fields to descriptorpb.MessageOptions.
@@ -334,12 +348,12 @@ var (
 	// with a warning. Any other unknown field is an error.
 	//
 	// repeated string ignorable = 52003;
-	E_Ignorable = &file_conclave_v1_options_proto_extTypes[10]
+	E_Ignorable = &file_conclave_v1_options_proto_extTypes[11]
 	// A program sends the message about its own work, and none of its fields restricts access. Servers ignore its
 	// unknown fields with a warning.
 	//
 	// optional bool report = 52013;
-	E_Report = &file_conclave_v1_options_proto_extTypes[11]
+	E_Report = &file_conclave_v1_options_proto_extTypes[12]
 )
 
 var File_conclave_v1_options_proto protoreflect.FileDescriptor
@@ -371,7 +385,8 @@ const file_conclave_v1_options_proto_rawDesc = "" +
 	"outputOnly:>\n" +
 	"\n" +
 	"input_only\x12\x1d.google.protobuf.FieldOptions\x18\xaa\x96\x03 \x01(\bR\tinputOnly:<\n" +
-	"\tmax_items\x12\x1d.google.protobuf.FieldOptions\x18\xab\x96\x03 \x01(\rR\bmaxItems:?\n" +
+	"\tmax_items\x12\x1d.google.protobuf.FieldOptions\x18\xab\x96\x03 \x01(\rR\bmaxItems:1\n" +
+	"\x03pem\x12\x1d.google.protobuf.FieldOptions\x18\xae\x96\x03 \x01(\bR\x03pem:?\n" +
 	"\tignorable\x12\x1f.google.protobuf.MessageOptions\x18\xa3\x96\x03 \x03(\tR\tignorable:9\n" +
 	"\x06report\x12\x1f.google.protobuf.MessageOptions\x18\xad\x96\x03 \x01(\bR\x06reportB}\n" +
 	"\x1cio.github.conclavesecrets.v1B\fOptionsProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
@@ -408,12 +423,13 @@ var file_conclave_v1_options_proto_depIdxs = []int32{
 	3,  // 8: conclave.v1.output_only:extendee -> google.protobuf.FieldOptions
 	3,  // 9: conclave.v1.input_only:extendee -> google.protobuf.FieldOptions
 	3,  // 10: conclave.v1.max_items:extendee -> google.protobuf.FieldOptions
-	4,  // 11: conclave.v1.ignorable:extendee -> google.protobuf.MessageOptions
-	4,  // 12: conclave.v1.report:extendee -> google.protobuf.MessageOptions
-	13, // [13:13] is the sub-list for method output_type
-	13, // [13:13] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	1,  // [1:13] is the sub-list for extension extendee
+	3,  // 11: conclave.v1.pem:extendee -> google.protobuf.FieldOptions
+	4,  // 12: conclave.v1.ignorable:extendee -> google.protobuf.MessageOptions
+	4,  // 13: conclave.v1.report:extendee -> google.protobuf.MessageOptions
+	14, // [14:14] is the sub-list for method output_type
+	14, // [14:14] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	1,  // [1:14] is the sub-list for extension extendee
 	0,  // [0:1] is the sub-list for field type_name
 }
 
@@ -430,7 +446,7 @@ func file_conclave_v1_options_proto_init() {
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_options_proto_rawDesc), len(file_conclave_v1_options_proto_rawDesc)),
 			NumEnums:      0,
 			NumMessages:   3,
-			NumExtensions: 12,
+			NumExtensions: 13,
 			NumServices:   0,
 		},
 		GoTypes:           file_conclave_v1_options_proto_goTypes,

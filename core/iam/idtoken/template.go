@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
+	"github.com/conclave-secrets/conclave/internal/span"
 )
 
 const (
@@ -83,7 +84,7 @@ func valueOf(name string, s *policy.Subject, now time.Time) (any, error) {
 		return ofGroups(s, func(g policy.Named) string { return g.Name }), nil
 	}
 	if m := offsetTime.FindStringSubmatch(name); m != nil {
-		seconds, ok := engine.Seconds(m[2])
+		seconds, ok := span.Seconds(m[2])
 		if !ok {
 			return nil, invalid("template has an invalid duration; a valid example is {{time.now.plus.1h}}")
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/database/driver"
 	"github.com/conclave-secrets/conclave/engine/database/statement"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/pgscram"
 )
 
 // plain are the usual statements for an account without a password.
@@ -37,7 +38,7 @@ func (s *server) render(step statement.Step, texts, usual []string, a *driver.Ac
 	}
 	values := &statement.Values{Name: a.Name, Password: a.Password, Expiration: expiration(a)}
 	if a.Password != "" && !s.sendPasswords {
-		proof, err := verifier(a.Password)
+		proof, err := pgscram.Verifier(a.Password)
 		if err != nil {
 			return nil, err
 		}

@@ -5,6 +5,8 @@ import (
 	"crypto/x509"
 	"encoding/base64"
 	"encoding/hex"
+
+	"github.com/conclave-secrets/conclave/internal/pemtext"
 )
 
 func encryptionKey(v Value) (int64, error) {
@@ -40,8 +42,8 @@ func isKeyPEM(data []byte) bool {
 	if !whole || len(found) != 1 {
 		return false
 	}
-	if isPrivate(found[0]) {
-		if encrypted(found[0]) {
+	if pemtext.IsPrivateKey(found[0]) {
+		if pemtext.IsEncrypted(found[0]) {
 			return true
 		}
 		_, ok := privateKey(found[0])

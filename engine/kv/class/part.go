@@ -7,6 +7,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/object"
+	"github.com/conclave-secrets/conclave/internal/pemtext"
 )
 
 // The secret part of a value is what grants access: the field of its class, the credentials among
@@ -29,7 +30,7 @@ func part(c conclavev1.Class, v Value) []byte {
 	}
 	if c == conclavev1.Class_CLASS_TLS_CERT {
 		found, _ := pemOf(v)
-		if i := max(slices.IndexFunc(found, isPrivate), 0); i < len(found) {
+		if i := max(slices.IndexFunc(found, pemtext.IsPrivateKey), 0); i < len(found) {
 			return found[i].Bytes
 		}
 	}

@@ -3,9 +3,10 @@ package class
 import (
 	"bytes"
 	"crypto"
-	"crypto/x509"
 	"encoding/pem"
 	"strings"
+
+	"github.com/conclave-secrets/conclave/internal/pemtext"
 )
 
 const (
@@ -17,7 +18,7 @@ const (
 )
 
 // blocks returns the PEM blocks of data that hold keys or certificates, or false when a block is
-// damaged.
+// damaged. It is as strict as the programs that get the value, unlike pemtext.Blocks.
 func blocks(data []byte) ([]*pem.Block, bool) {
 	begun := bytes.Count(data, []byte("-----BEGIN "))
 	var found []*pem.Block
@@ -30,25 +31,11 @@ func blocks(data []byte) ([]*pem.Block, bool) {
 	return found, begun == 0
 }
 
-func isPrivate(b *pem.Block) bool { return strings.HasSuffix(b.Type, "PRIVATE KEY") }
-
-// encrypted reports whether a private key needs a passphrase.
-func encrypted(b *pem.Block) bool {
-	return b.Type == "ENCRYPTED PRIVATE KEY" || b.Headers["DEK-Info"] != ""
-}
-
 // privateKey parses a private key in any of the common formats.
 func privateKey(b *pem.Block) (crypto.Signer, bool) {
 	if len(b.Bytes) > maxKey {
 		return nil, false
 	}
-	if key, err := x509.ParsePKCS8PrivateKey(b.Bytes); err == nil {
-		signer, ok := key.(crypto.Signer)
-		return signer, ok
-	}
-	if key, err := x509.ParsePKCS1PrivateKey(b.Bytes); err == nil {
-		return key, true
-	}
-	key, err := x509.ParseECPrivateKey(b.Bytes)
+	key, err := pemtext.PrivateKey(b)
 	return key, err == nil
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/pemtext"
 )
 
 // Leaf returns the certificate of a tls-cert that has its private key.
@@ -15,7 +16,7 @@ func Leaf(v Value) (*x509.Certificate, error) {
 		return nil, err
 	}
 	first := slices.IndexFunc(found, isCertificate)
-	if first < 0 || !slices.ContainsFunc(found, isPrivate) {
+	if first < 0 || !slices.ContainsFunc(found, pemtext.IsPrivateKey) {
 		return nil, invalid("the secret has no private key, and a new certificate would not match a key that is kept elsewhere; store the key with the certificate")
 	}
 	c, err := x509.ParseCertificate(found[first].Bytes)
@@ -24,7 +25,7 @@ func Leaf(v Value) (*x509.Certificate, error) {
 		return nil, invalid("the certificate has an unusual key or encoding; replace it manually once")
 	}
 	// Certificates are public, and a version may have been written without the class.
-	if belongs, _ := leaf.hasKey(found[slices.IndexFunc(found, isPrivate)]); !belongs {
+	if belongs, _ := leaf.hasKey(found[slices.IndexFunc(found, pemtext.IsPrivateKey)]); !belongs {
 		return nil, invalid("the private key does not match the first certificate")
 	}
 	return c, nil
@@ -45,7 +46,7 @@ func withKeyPair(present Value, pair *engine.KeyPair) (Value, error) {
 		return text
 	}
 	if !present.Object {
-		if found, _ := pemOf(present); len(found) > 0 && isPrivate(found[0]) {
+		if found, _ := pemOf(present); len(found) > 0 && pemtext.IsPrivateKey(found[0]) {
 			return Value{Data: []byte(join(pair.PrivateKey, pair.Certificate, pair.Chain))}, nil
 		}
 		return Value{Data: []byte(join(pair.Certificate, pair.Chain, pair.PrivateKey))}, nil

@@ -6,6 +6,8 @@ import (
 	"errors"
 
 	"golang.org/x/crypto/ssh"
+
+	"github.com/conclave-secrets/conclave/internal/pemtext"
 )
 
 // maxOpenSSH has room for RSA of 4,096 bits. The parser of this format tests the primes: 8,192 bits
@@ -54,7 +56,7 @@ func sshPrivate(data []byte) (ssh.PublicKey, error) {
 	if len(data) > 2*maxKey {
 		return nil, errSSH
 	}
-	if block, _ := pem.Decode(data); block != nil && encrypted(block) {
+	if block, _ := pem.Decode(data); block != nil && pemtext.IsEncrypted(block) {
 		return nil, nil
 	} else if block != nil && block.Type == "OPENSSH PRIVATE KEY" && len(data) > maxOpenSSH {
 		return nil, invalid("an ssh-key in OpenSSH format can have at most 4096 bits; store a larger key as PKCS #8 ('ssh-keygen -p -m PKCS8')")

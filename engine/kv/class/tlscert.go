@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/pemtext"
 )
 
 // tlsCert takes the first certificate for the one that the key belongs to, as TLS servers do.
@@ -83,11 +84,11 @@ func certificatesAndKey(v Value) (all []*certificate, key *pem.Block, err error)
 				return nil, nil, invalid("a certificate of the tls-cert is not valid X.509")
 			}
 			all = append(all, c)
-		case isPrivate(block) && encrypted(block):
+		case pemtext.IsPrivateKey(block) && pemtext.IsEncrypted(block):
 			return nil, nil, invalid("the private key of a tls-cert must not have a passphrase, so that it can be validated; Conclave encrypts it at rest")
-		case isPrivate(block) && key == nil:
+		case pemtext.IsPrivateKey(block) && key == nil:
 			key = block
-		case isPrivate(block):
+		case pemtext.IsPrivateKey(block):
 			return nil, nil, invalid("a tls-cert can have only one private key")
 		}
 	}

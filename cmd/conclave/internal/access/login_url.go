@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -22,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/internal/discovery"
+	"github.com/conclave-secrets/conclave/internal/pemtext"
 )
 
 // probeTimeout bounds the wait for a port that a firewall drops.
@@ -116,12 +116,13 @@ func fetchDiscovery(c *cobra.Command, base string, config *client.Config) (found
 func discoveryTLS(config *client.Config) (*tls.Config, error) {
 	settings := &tls.Config{MinVersion: tls.VersionTLS12}
 	if config.CA != nil {
-		if settings.RootCAs = x509.NewCertPool(); !settings.RootCAs.AppendCertsFromPEM(config.CA) {
+		var ok bool
+		if settings.RootCAs, ok = pemtext.Pool(string(config.CA)); !ok {
 			return nil, cli.Usagef("the file of --ca has no certificate in PEM format")
 		}
 	}
 	if len(config.Certificate) > 0 { // the port can require it
-		pair, err := tls.X509KeyPair(config.Certificate, config.Key)
+		pair, err := pemtext.KeyPair(string(config.Certificate), string(config.Key))
 		if err != nil {
 			return nil, cli.Usagef("--cert and --key must be a certificate and its key in PEM format")
 		}

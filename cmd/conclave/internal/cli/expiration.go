@@ -2,10 +2,10 @@ package cli
 
 import (
 	"crypto/x509"
-	"encoding/pem"
 	"time"
 
 	"github.com/conclave-secrets/conclave/crypto/ca"
+	"github.com/conclave-secrets/conclave/internal/pemtext"
 )
 
 // expirationWarning tells an operator that their own certificate expires soon, or returns "".
@@ -22,11 +22,7 @@ func expirationWarning(certificate []byte, now time.Time) string {
 
 // operatorCertificate returns nil for anything else.
 func operatorCertificate(certificate []byte) *x509.Certificate {
-	block, _ := pem.Decode(certificate)
-	if block == nil {
-		return nil
-	}
-	leaf, err := x509.ParseCertificate(block.Bytes)
+	leaf, err := pemtext.FirstCertificate(string(certificate))
 	if err != nil {
 		return nil
 	}

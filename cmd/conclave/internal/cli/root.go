@@ -70,7 +70,7 @@ func ConfigureRoot(root *cobra.Command) {
 	flags.StringP("output", "o", "table", "output format: table, json or yaml")
 	flags.String("context", "", "`name` of the saved context to use (CONCLAVE_CONTEXT)")
 	flags.String("namespace", "", "namespace, such as team/api; overrides the context (CONCLAVE_NAMESPACE)")
-	flags.Duration("timeout", defaultTimeout, "time limit for each request with its retries; if not set, only retries are limited")
+	flags.Var(new(ExactDuration(defaultTimeout)), "timeout", "time limit for each request with its retries; if not set, only retries are limited")
 	flags.String(approvalFlag, "", "if approval is required, request it for this `reason`, or use it once it is given")
 	Must(root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions(formats, cobra.ShellCompDirectiveNoFileComp)))
 	Must(root.RegisterFlagCompletionFunc("context", completeContext))
@@ -122,9 +122,6 @@ func markFailures(c *cobra.Command) {
 			c.SetContext(client.WithWarnings(c.Context(), func(warning string) { warnOnce(c, warning) }))
 			finishFlags(c)
 			err := checkFormat(c)
-			if limit, _ := c.Flags().GetDuration("timeout"); limit < 0 {
-				err = Usagef("--timeout cannot be negative")
-			}
 			if err == nil {
 				err = choosePeople(c)
 			}

@@ -14,7 +14,8 @@ const errStaleFlag = usageError("--stale must be a duration of at most 1h, such 
 // WithStale gives a command that only reads the flag --stale. The age of a stale answer goes to
 // standard error, whatever the format of the output.
 func WithStale(c *cobra.Command) *cobra.Command {
-	maxAge := c.Flags().Duration("stale", 0, "allow a stale read up to this `age`, such as 5s, without contacting the leader")
+	maxAge := new(time.Duration)
+	c.Flags().Var((*ExactDuration)(maxAge), "stale", "allow a stale read up to this `age`, such as 5s, without contacting the leader")
 	c.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
 		if text := err.Error(); strings.Contains(text, `"--stale" flag`) || strings.HasSuffix(text, "argument: --stale") {
 			return errStaleFlag
@@ -23,7 +24,7 @@ func WithStale(c *cobra.Command) *cobra.Command {
 	})
 	run := c.RunE
 	c.RunE = func(c *cobra.Command, args []string) error {
-		if *maxAge < 0 || *maxAge > time.Hour {
+		if *maxAge > time.Hour {
 			return errStaleFlag
 		}
 		var oldest time.Duration

@@ -245,6 +245,19 @@ func (p *Duration) Set(text string) error {
 	return nil
 }
 
+// ExactDuration is a Duration whose text loses nothing, so that FlagSet.GetDuration can read it.
+type ExactDuration time.Duration
+
+func (p *ExactDuration) String() string {
+	if *p == 0 {
+		return "0" // the help omits this default
+	}
+	return time.Duration(*p).String()
+}
+func (*ExactDuration) Type() string { return "duration" }
+
+func (p *ExactDuration) Set(text string) error { return (*Duration)(p).Set(text) }
+
 // Time is a time: a day, a time in RFC 3339, or how long from now.
 type Time time.Time
 

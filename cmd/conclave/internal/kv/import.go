@@ -2,7 +2,6 @@ package kv
 
 import (
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"maps"
@@ -19,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/client/vaultimport"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/internal/cloud"
+	"github.com/conclave-secrets/conclave/internal/pemtext"
 	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
@@ -151,7 +151,8 @@ func trusting(file string) (*http.Client, error) {
 		if err != nil {
 			return nil, err
 		}
-		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM(text) {
+		var ok bool
+		if config.RootCAs, ok = pemtext.Pool(string(text)); !ok {
 			return nil, fmt.Errorf("%s contains no PEM certificate", file)
 		}
 	}

@@ -56,7 +56,7 @@ node must not restart, the command prints the reason and exits with code 2.`,
 		},
 	}
 	dataDir(c, &dir)
-	c.Flags().DurationVar(&wait, "wait", 0, "how long to wait for the grant")
+	c.Flags().Var((*cli.ExactDuration)(&wait), "wait", "how long to wait for the grant")
 	acceptFlag(c, &accepted)
 	return c
 }

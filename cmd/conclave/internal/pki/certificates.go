@@ -16,6 +16,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/pemtext"
 	"github.com/conclave-secrets/conclave/internal/private"
 )
 
@@ -100,12 +101,12 @@ func (m *mount) issue(path string, in fields, dir string, names []string) error 
 		}
 		return err
 	}
-	leaf, err := parseCertificate(b.Certificate)
+	leaf, err := pemtext.FirstCertificate(b.Certificate)
 	if err != nil || len(b.Chain) == 0 {
 		return errors.Join(errors.New("the response has no certificate or no chain"), files.Discard())
 	}
 	intermediates := slices.DeleteFunc(slices.Clone(b.Chain), func(text string) bool {
-		c, err := parseCertificate(text)
+		c, err := pemtext.FirstCertificate(text)
 		return err == nil && isRoot(c)
 	})
 	roots, err := m.roots(b.Chain, false)
@@ -214,7 +215,7 @@ breakglass order".`,
 				if err != nil {
 					return err
 				}
-				leaf, err := parseCertificate(string(text))
+				leaf, err := pemtext.FirstCertificate(string(text))
 				if err != nil {
 					return fmt.Errorf("%s: %w", file, err)
 				}

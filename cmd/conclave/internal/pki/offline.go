@@ -21,6 +21,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/pemtext"
 	"github.com/conclave-secrets/conclave/internal/private"
 )
 
@@ -51,7 +52,7 @@ func (e rootExport) create(c *cobra.Command, name string) (*offlineRoot, error) 
 	if root.pem, err = root.issue(root.certificate, root.key.Public()); err != nil {
 		return nil, err
 	}
-	if root.certificate, err = parseCertificate(root.pem); err != nil {
+	if root.certificate, err = pemtext.FirstCertificate(root.pem); err != nil {
 		return nil, err
 	}
 	der, err := x509.MarshalPKCS8PrivateKey(root.key)
@@ -140,16 +141,6 @@ func (r *offlineRoot) sign(requestPEM, domain string) (string, error) {
 		t.ExcludedIPRanges = append(t.ExcludedIPRanges, network)
 	}
 	return r.issue(t, request.PublicKey)
-}
-
-// parseCertificate reads the first certificate of a PEM file.
-func parseCertificate(text string) (*x509.Certificate, error) {
-	for block, rest := pem.Decode([]byte(text)); block != nil; block, rest = pem.Decode(rest) {
-		if block.Type == "CERTIFICATE" {
-			return x509.ParseCertificate(block.Bytes)
-		}
-	}
-	return nil, errors.New("there is no PEM certificate")
 }
 
 func isRoot(c *x509.Certificate) bool {

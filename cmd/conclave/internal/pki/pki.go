@@ -13,6 +13,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/pemtext"
 )
 
 // Command returns "conclave pki".
@@ -70,7 +71,7 @@ func joinPEM(blocks ...string) []byte {
 // the chain if the mount does not know the root, or if the server has no trust/roots yet.
 func (m *mount) roots(chain []string, onlyOfChain bool) (roots []string, err error) {
 	last := chain[len(chain)-1:]
-	top, err := parseCertificate(last[0])
+	top, err := pemtext.FirstCertificate(last[0])
 	if err != nil {
 		return nil, err
 	}
@@ -87,7 +88,7 @@ func (m *mount) roots(chain []string, onlyOfChain bool) (roots []string, err err
 			return nil, err
 		}
 		if !onlyOfChain || slices.ContainsFunc(chain, func(text string) bool {
-			c, err := parseCertificate(text)
+			c, err := pemtext.FirstCertificate(text)
 			return err == nil && (c.Equal(root) || c.CheckSignatureFrom(root) == nil)
 		}) {
 			roots = append(roots, string(pem.EncodeToMemory(block)))
@@ -121,7 +122,7 @@ func caCommand() *cobra.Command {
 				}
 				out.Chain = roots
 			}
-			if c, err := parseCertificate(out.Chain[len(out.Chain)-1]); err == nil && !isRoot(c) {
+			if c, err := pemtext.FirstCertificate(out.Chain[len(out.Chain)-1]); err == nil && !isRoot(c) {
 				cli.Warn(m.Command, "the mount does not have the root CA certificate, so the chain ends with an intermediate")
 			}
 			text := string(joinPEM(out.Chain...))

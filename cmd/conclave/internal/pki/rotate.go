@@ -16,6 +16,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/pemtext"
 )
 
 // rotation is one run of "conclave pki rotate".
@@ -164,9 +165,9 @@ func (r *rotation) importSigned() error {
 // certifies reports whether a bundle has a certificate for the key of a CSR.
 func certifies(bundle []byte, csr string) bool {
 	request, _ := pem.Decode([]byte(csr))
-	bundle = bytes.ReplaceAll(bundle, []byte("-----BEGIN"), []byte("\n-----BEGIN")) // joined files can lack a newline
-	for block, rest := pem.Decode(bundle); block != nil && request != nil; block, rest = pem.Decode(rest) {
-		if c, err := x509.ParseCertificate(block.Bytes); err == nil && bytes.Contains(request.Bytes, c.RawSubjectPublicKeyInfo) {
+	blocks, _ := pemtext.Blocks(bundle) // the mount reports a damaged block
+	for _, block := range blocks {
+		if c, err := x509.ParseCertificate(block.Bytes); err == nil && request != nil && bytes.Contains(request.Bytes, c.RawSubjectPublicKeyInfo) {
 			return true
 		}
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/child"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/opens"
+	"github.com/conclave-secrets/conclave/internal/span"
 	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
@@ -301,8 +302,8 @@ func (r *configReader) actions(blocks []actionBlock) (all []agent.Action) {
 }
 
 func (r *configReader) duration(problem, text string) time.Duration {
-	d, err := time.ParseDuration(cmp.Or(text, "0"))
-	if err != nil {
+	d, ok := span.Parse(cmp.Or(text, "0"))
+	if !ok {
 		r.problem("%s %q: use a duration such as 30s", problem, text)
 	}
 	return d

@@ -37,7 +37,7 @@ func TestBlocksInheritSettings(t *testing.T) {
 			mode   = "0640"
 			on_change {
 				command = ["notify", "a b"]
-				timeout = "1m"
+				timeout = "1d"
 			}
 		}
 		file "key" {
@@ -51,7 +51,7 @@ func TestBlocksInheritSettings(t *testing.T) {
 	}
 	reload := agent.Action{Command: []string{"reload"}}
 	want := []agent.Output{
-		{Name: "app.conf", Template: &agent.Template{Text: "a\r\n"}, Group: "app", Mode: 0o640, OnChange: []agent.Action{reload, {Command: []string{"notify", "a b"}, Timeout: time.Minute}}},
+		{Name: "app.conf", Template: &agent.Template{Text: "a\r\n"}, Group: "app", Mode: 0o640, OnChange: []agent.Action{reload, {Command: []string{"notify", "a b"}, Timeout: 24 * time.Hour}}},
 		{Name: "key", Path: "secret/api", Field: "key", Owner: "1000", Group: "app", Mode: 0o440, OnChange: []agent.Action{reload}},
 		{Name: "db", Path: "secret/db", Fields: true, Group: "app", Mode: 0o440, OnChange: []agent.Action{reload}},
 	}

@@ -22,7 +22,7 @@ type drainFlags struct {
 
 func (d *drainFlags) add(c *cobra.Command) {
 	flags := c.Flags()
-	flags.DurationVar(&d.Time, "drain", 0, "time between the creation of --drain-file and a restart in a turn")
+	flags.Var((*cli.ExactDuration)(&d.Time), "drain", "time between the creation of --drain-file and a restart in a turn")
 	flags.StringVar(&d.File, "drain-file", "", "`file` that exists while the command must get no requests")
 	flags.StringVar(&d.probe, "readiness-probe", "", "the container's readiness probe, as `JSON`")
 	for _, name := range []string{"drain", "drain-file", "readiness-probe"} {

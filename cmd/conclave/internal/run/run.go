@@ -96,8 +96,8 @@ the --files directory. Both are replaced before the certificate expires.`,
 	flags.StringVar(&o.StateDirectory, "state-directory", "", "`directory` that outlasts the container; the injector sets it")
 	cli.Must(flags.MarkHidden("state-directory"))
 	drain.add(c)
-	flags.DurationVar(&o.Jitter, "jitter", o.Jitter, "maximum random delay before a restart or signal, to stagger instances")
-	flags.DurationVar(&o.Grace, "grace", o.Grace, "time between SIGTERM and SIGKILL for the command's process group")
+	flags.Var((*cli.ExactDuration)(&o.Jitter), "jitter", "maximum random delay before a restart or signal, to stagger instances")
+	flags.Var((*cli.ExactDuration)(&o.Grace), "grace", "time between SIGTERM and SIGKILL for the command's process group")
 	cli.Must(c.RegisterFlagCompletionFunc("on-change", cobra.FixedCompletions([]string{"restart", "signal", "ignore"}, cobra.ShellCompDirectiveNoFileComp)))
 	cli.Must(c.RegisterFlagCompletionFunc("path", cli.CompletePath))
 	return c
@@ -140,9 +140,6 @@ func readRun(o *agent.Options, mappings []string) error {
 			return err
 		}
 		o.Mappings = append(o.Mappings, m)
-	}
-	if o.Jitter < 0 || o.Grace < 0 {
-		return errors.New("--jitter and --grace cannot be negative")
 	}
 	if o.Prefix != "" && !dotenv.IsName(o.Prefix) {
 		return fmt.Errorf("invalid --prefix %q: use letters, digits and underscores, and do not start with a digit", o.Prefix)
