@@ -6,22 +6,22 @@ import (
 	"encoding/json"
 	"reflect"
 	"unicode/utf8"
+
+	"github.com/conclave-secrets/conclave/internal/plainjson"
 )
 
 // encode returns the JSON of what is sent. It refuses text that is not UTF-8, in place of which the
 // encoder would send other text.
 func encode(v any) ([]byte, error) {
-	var b bytes.Buffer
-	e := json.NewEncoder(&b)
-	e.SetEscapeHTML(false)
-	if e.Encode(v) != nil {
+	text, err := plainjson.Marshal(v)
+	if err != nil {
 		// The encoder's error may quote the value.
 		return nil, invalid("a value of the type %T cannot be encoded as JSON", v)
 	}
-	if bytes.Contains(b.Bytes(), []byte(`\ufffd`)) && altered(reflect.ValueOf(v)) {
+	if bytes.Contains(text, []byte(`\ufffd`)) && altered(reflect.ValueOf(v)) {
 		return nil, invalid("a string is not valid UTF-8: store the value as bytes, or encode it in base64")
 	}
-	return bytes.TrimSpace(b.Bytes()), nil
+	return text, nil
 }
 
 var (

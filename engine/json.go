@@ -12,6 +12,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine/schema"
+	"github.com/conclave-secrets/conclave/internal/plainjson"
 )
 
 // Encode converts a response to JSON with its protobuf field names. As in Vault, 64-bit integers
@@ -44,16 +45,7 @@ func encode(m proto.Message, change func(fields map[string]any)) ([]byte, error)
 		maps.DeleteFunc(fields, func(name string, _ any) bool { return !slices.Contains(only, any(name)) })
 	}
 	change(fields)
-	return Marshal(fields)
-}
-
-// Marshal writes JSON without the escapes that only HTML needs.
-func Marshal(v any) ([]byte, error) {
-	var b bytes.Buffer
-	e := json.NewEncoder(&b)
-	e.SetEscapeHTML(false)
-	err := e.Encode(v)
-	return bytes.TrimSpace(b.Bytes()), err
+	return plainjson.Marshal(fields)
 }
 
 // unquote turns the numbers of 64 bits into numbers, which protojson writes as text.
@@ -98,7 +90,7 @@ func each(value any, change func(any) any) any {
 
 // JSON returns a response that has no message of its own. State its schema with [Route.Returns].
 func JSON(v any) (*conclavev1.Json, error) {
-	text, err := Marshal(v)
+	text, err := plainjson.Marshal(v)
 	return &conclavev1.Json{Object: text}, err
 }
 

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/plainjson"
 )
 
 // Page returns up to limit items whose unique keys sort after the given key, and the response's
@@ -74,7 +75,7 @@ func withNextAfter(encode func(proto.Message) ([]byte, error)) func(proto.Messag
 			return nil, err
 		}
 		fields["next_after"] = page.GetNextAfter()
-		return Marshal(fields)
+		return plainjson.Marshal(fields)
 	}
 }
 

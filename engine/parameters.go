@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/plainjson"
 )
 
 // Parameter is an input field, as policies that restrict parameters see it.
@@ -126,6 +127,6 @@ func textOf(v any) string {
 		}
 		return v.String()
 	}
-	text, _ := Marshal(v) // what was JSON is JSON
+	text, _ := plainjson.Marshal(v) // what was JSON is JSON
 	return string(text)
 }

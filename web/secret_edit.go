@@ -13,19 +13,16 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/dotenv"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/plainjson"
 	"github.com/conclave-secrets/conclave/web/internal/view"
 )
 
 // changes are the new values of fields. Nil removes a field.
 type changes map[string]json.RawMessage
 
-// encode writes JSON without the escapes that only HTML needs.
 func encode(value any) json.RawMessage {
-	var out bytes.Buffer
-	e := json.NewEncoder(&out)
-	e.SetEscapeHTML(false)
-	_ = e.Encode(value) // strings and valid JSON always encode
-	return bytes.TrimSpace(out.Bytes())
+	text, _ := plainjson.Marshal(value) // strings and valid JSON always encode
+	return text
 }
 
 func (c changes) applyTo(object []byte) (*conclavev1.Value, error) {

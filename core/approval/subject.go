@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/internal/object"
+	"github.com/conclave-secrets/conclave/internal/plainjson"
 	"github.com/conclave-secrets/conclave/internal/redact"
 )
 
@@ -49,7 +50,7 @@ func (s *Store) subjectOf(op *Operation) (*subject, error) {
 	if err != nil {
 		return nil, err
 	}
-	text, err := engine.Marshal(shown)
+	text, err := plainjson.Marshal(shown)
 	about.input, about.digest = string(text), h.Sum(nil)
 	return about, err
 }

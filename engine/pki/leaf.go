@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/engine/schema"
+	"github.com/conclave-secrets/conclave/internal/plainjson"
 	"github.com/conclave-secrets/conclave/internal/span"
 )
 
@@ -48,7 +49,7 @@ func leafRoutes() (routes []engine.Route) {
 // encodeBundle writes what engine.Encode would, which reads each certificate three times.
 func encodeBundle(m proto.Message) ([]byte, error) {
 	b := m.(*certBundle)
-	return engine.Marshal(struct {
+	return plainjson.Marshal(struct {
 		AuthorityKeyID *string  `json:"authority_key_id,omitempty"`
 		CAChain        []string `json:"ca_chain"`
 		Certificate    string   `json:"certificate"`

@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/schema"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/plainjson"
 )
 
 const (
@@ -67,11 +68,11 @@ func withPolicyObjects(r engine.Route) engine.Route {
 			if json.Unmarshal(fields[field], &inner) == nil && json.Unmarshal([]byte(inner), &objects) == nil {
 				items := make([]string, len(objects))
 				for i, o := range objects {
-					b, _ := engine.Marshal(o) // strings always encode
+					b, _ := plainjson.Marshal(o) // strings always encode
 					items[i] = string(b)
 				}
-				fields[field], _ = engine.Marshal(items)
-				text, _ = engine.Marshal(fields)
+				fields[field], _ = plainjson.Marshal(items)
+				text, _ = plainjson.Marshal(fields)
 			}
 			if text, _, err = r.Known(text); err != nil {
 				return nil, err

@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/schema"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/plainjson"
 )
 
 // request has the fields that sign/ and issue/ share.
@@ -29,7 +30,7 @@ type request interface {
 // signedKey writes what engine.Encode would, in one pass over the certificate.
 var signedKey = engine.Shape{Response: schema.Unchanged, Encode: func(m proto.Message) ([]byte, error) {
 	k := m.(*conclavev1.SSHSignedKey)
-	return engine.Marshal(struct {
+	return plainjson.Marshal(struct {
 		PrivateKey     *string `json:"private_key,omitempty"`
 		PrivateKeyType *string `json:"private_key_type,omitempty"`
 		SerialNumber   string  `json:"serial_number"`

@@ -5,6 +5,7 @@ import (
 	"runtime"
 	"strings"
 
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
@@ -42,7 +43,7 @@ func (m Mapping) flag(name string) string { return MapFlag(runtime.GOOS, name, m
 // MapFlag returns the flag that gives a source a name, quoted for the shells of a system.
 func MapFlag(system, name, source string) string {
 	if system != "windows" {
-		return fmt.Sprintf("--map '%s=%s'", name, strings.ReplaceAll(source, "'", `'\''`))
+		return "--map " + advice.Quote(name+"="+source)
 	}
 	if strings.ContainsAny(source, "\"“”„$%`\\") { // cmd.exe and PowerShell escape these differently
 		source = "PATH#FIELD"

@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/plainjson"
 	"github.com/conclave-secrets/conclave/server/features"
 )
 
@@ -95,7 +96,7 @@ func (s *Snapshot) Write(ctx context.Context, to io.Writer) (*Report, error) {
 		o.Count = w.omitted[o]
 		report.Omitted = append(report.Omitted, o)
 	}
-	omitted, err := engine.Marshal(report.Omitted)
+	omitted, err := plainjson.Marshal(report.Omitted)
 	fmt.Fprintf(w.out, "\n],\"omitted\":%s}\n", omitted)
 	if err := cmp.Or(err, w.out.Flush()); err != nil {
 		return nil, err

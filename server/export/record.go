@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/plainjson"
 )
 
 // record is a stored record, and what a rule needs to export it.
@@ -106,7 +107,7 @@ func (r record) writeEncoded(path string, encode func(proto.Message) ([]byte, er
 
 func (r record) write(path string, data any) error {
 	guarded := !r.mount.BuiltIn && r.guards(guard.Reading(r.view, r.mount, r.path))
-	text, err := engine.Marshal(Item{r.namespace, r.mountPath, r.mount.Engine.Type, path, data, guarded})
+	text, err := plainjson.Marshal(Item{r.namespace, r.mountPath, r.mount.Engine.Type, path, data, guarded})
 	if err != nil {
 		return errors.New("it is not valid JSON") // the cause would quote it
 	}

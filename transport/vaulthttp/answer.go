@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/credential/lease"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/plainjson"
 	"github.com/conclave-secrets/conclave/internal/reference"
 )
 
@@ -206,7 +207,7 @@ func (x *exchange) tell(status int, e *envelope) {
 
 // write answers without an envelope.
 func (x *exchange) write(status int, body any) {
-	text, _ := engine.Marshal(body) // these are structs of our own
+	text, _ := plainjson.Marshal(body) // these are structs of our own
 	x.reply(status, isJSON, append(text, '\n'))
 }
 

@@ -10,6 +10,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/plainjson"
 )
 
 const keySetPath = "/.well-known/keys"
@@ -33,7 +34,7 @@ func document[T any](pattern, summary string, build func(*engine.Call) (T, error
 			if err != nil {
 				return nil, err
 			}
-			body, err := engine.Marshal(content)
+			body, err := plainjson.Marshal(content)
 			return &conclavev1.RawResponse{ContentType: "application/json", Body: body}, err
 		}).AsPublic()
 }

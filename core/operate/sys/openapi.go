@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/schema"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
+	"github.com/conclave-secrets/conclave/internal/plainjson"
 )
 
 // openAPI describes the routes of all mounts in which the caller has any permission.
@@ -56,7 +57,7 @@ func (s *Store) openAPI(ctx context.Context, call *engine.Call, _ *conclavev1.No
 			}
 		}
 	}
-	text, err := engine.Marshal(d.document())
+	text, err := plainjson.Marshal(d.document())
 	return &conclavev1.Document{ContentType: "application/json", Text: string(text)}, err
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/govern/effective"
 	"github.com/conclave-secrets/conclave/govern/review"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 var accessItem = definition{"access", "Access and reviews", (*item).access, []criterion{
@@ -134,7 +135,7 @@ func (it *item) checkOwners(namespace string, reviewed map[owner]bool) int {
 		}
 		if !covered {
 			problem := fmt.Sprintf("No review of its %s was signed off within %s.", count(owners[name], "credential"), duration(it.want.ReviewIntervalSeconds))
-			it.violation(namespace, "owner "+name, problem, "access review start "+quote(name)+" --reviewer NAME")
+			it.violation(namespace, "owner "+name, problem, "access review start "+advice.Quote(name)+" --reviewer NAME")
 		}
 	}
 	return len(owners)

@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/auditlog/auditsink"
 	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/core/policy"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -181,7 +182,7 @@ func (it *item) checkSinks() int {
 			}
 		}
 		if len(problems) > 0 {
-			it.violation("", at+"/"+s.Name, strings.Join(problems, " "), "audit sink test "+quote(s.Name))
+			it.violation("", at+"/"+s.Name, strings.Join(problems, " "), "audit sink test "+advice.Quote(s.Name))
 		}
 	}
 	var without []string

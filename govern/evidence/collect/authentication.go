@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/govern/effective"
 	"github.com/conclave-secrets/conclave/govern/machine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/span"
 )
 
@@ -88,7 +89,7 @@ func (it *item) checkLockout(m method) {
 	failures, lasts := lockout.Rule(m.Mount)
 	most, least := it.want.MaxLoginAttempts, it.want.MinLockoutSeconds
 	fix := fmt.Sprintf(`write %s user_lockout_config='{"lockout_disable":false,"lockout_threshold":%d,"lockout_duration":%d}'`,
-		quote("sys/"+m.path+"/tune"), min(most, cmp.Or(failures, most)), max(least, uint64(lasts.Seconds())))
+		advice.Quote("sys/"+m.path+"/tune"), min(most, cmp.Or(failures, most)), max(least, uint64(lasts.Seconds())))
 	switch {
 	case failures == 0:
 		it.violation(m.namespace, m.path, "Its lockout is disabled.", fix)
@@ -146,6 +147,6 @@ func (it *item) checkSecretIDs() (examined int) {
 func (it *item) reportPermanent(m method, role string, records []string) {
 	if object := m.path + "/" + role; len(records) > 0 {
 		it.violation(m.namespace, object, "It has "+count(len(records), "SecretID")+" without an expiration. Set secret_id_ttl, issue replacements, and destroy each old one.",
-			"write "+quote(object+"/secret-id-accessor/destroy")+" secret_id_accessor="+path.Base(records[0]))
+			"write "+advice.Quote(object+"/secret-id-accessor/destroy")+" secret_id_accessor="+path.Base(records[0]))
 	}
 }

@@ -28,6 +28,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/govern/effective"
 	"github.com/conclave-secrets/conclave/govern/machine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -168,7 +169,7 @@ func (it *item) violation(namespace, object, problem, fix string) {
 // risk is violation for an object that may have an exception.
 func (it *item) risk(namespace, object, problem, fix string, e *exception) {
 	if namespace != "" {
-		fix += " --namespace " + quote(namespace)
+		fix += " --namespace " + advice.Quote(namespace)
 	}
 	v := evidencepack.Violation{Namespace: namespace, Object: object, Problem: problem, Fix: "conclave " + fix}
 	switch {

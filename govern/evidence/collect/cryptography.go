@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/operate/authority"
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 var cryptographyItem = definition{evidencepack.CryptographyItem, "Cryptographic inventory", (*item).cryptography, []criterion{
@@ -134,11 +135,11 @@ func (it *item) checkKey(k evidencepack.Key, c *inventory.Item) {
 	}
 	switch at := strings.TrimSuffix(c.Path, c.Name); {
 	case isIssued(k.Kind):
-		it.violation(k.Namespace, k.Path, problem, "write "+quote(at+"revoke")+" serial_number="+quote(path.Base(c.Name)))
+		it.violation(k.Namespace, k.Path, problem, "write "+advice.Quote(at+"revoke")+" serial_number="+advice.Quote(path.Base(c.Name)))
 	case k.Kind == engine.KindIssuer:
-		it.violation(k.Namespace, k.Path, problem+" Move its roles to a new issuer, then delete it.", "delete "+quote(k.Path))
+		it.violation(k.Namespace, k.Path, problem+" Move its roles to a new issuer, then delete it.", "delete "+advice.Quote(k.Path))
 	default:
-		it.violation(k.Namespace, k.Path, problem+" Move its data to a new key, then delete it.", "write "+quote(at+"keys/NEW")+" type=TYPE")
+		it.violation(k.Namespace, k.Path, problem+" Move its data to a new key, then delete it.", "write "+advice.Quote(at+"keys/NEW")+" type=TYPE")
 	}
 }
 

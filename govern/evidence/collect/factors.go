@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/govern/effective"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 // checkSecondFactors examines each way in which people authenticate.
@@ -101,9 +102,9 @@ func (it *item) checkUsers(m method, t *evidencepack.Table) {
 			it.gap(m.namespace, "%s was invited or imported, and has no password of their own. Accepting an invitation enrolls a second factor.", object)
 		case u.TotpRequired:
 			factor = "TOTP, to be set up before the next login"
-			it.violation(m.namespace, object, notEnrolled, "write "+quote(m.path+"/totp/"+name)+" password")
+			it.violation(m.namespace, object, notEnrolled, "write "+advice.Quote(m.path+"/totp/"+name)+" password")
 		default:
-			it.violation(m.namespace, object, "The user can log in without a second factor.", "write "+quote(object)+" totp_required=true")
+			it.violation(m.namespace, object, "The user can log in without a second factor.", "write "+advice.Quote(object)+" totp_required=true")
 		}
 		t.Add(m.namespace, object, cmp.Or(factor, "none"))
 	}

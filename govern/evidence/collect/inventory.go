@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/govern/findings"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/lifecycle/rotation"
 )
 
@@ -159,9 +160,9 @@ func (it *item) checkLabels(namespace string, c *inventory.Item) {
 	if len(missing) == 0 || isIssued(c.Kind) {
 		return
 	}
-	fix := "kv metadata put " + quote(c.Path)
+	fix := "kv metadata put " + advice.Quote(c.Path)
 	if !versioned {
-		fix = "mount labels " + quote(strings.TrimSuffix(c.Path, "/"+c.Name))
+		fix = "mount labels " + advice.Quote(strings.TrimSuffix(c.Path, "/"+c.Name))
 	}
 	it.violation(namespace, c.Path, "It has no "+strings.Join(missing, " and no ")+".", fix+" "+strings.Join(flags, " "))
 }
@@ -184,7 +185,7 @@ func (it *item) checkSources(namespace string, t *evidencepack.Table) {
 		last := s.LastReport
 		t.Add(namespace, s.Name, s.Owner, stamp(last.GetTime()), last.GetBy(), evidencepack.Stamp(complete[s.Name]))
 		if limit := it.want.ScanIntervalSeconds; it.olderThan(complete[s.Name], limit) {
-			it.violation(namespace, at+"/"+s.Name, "No complete scan has reported within "+duration(limit)+".", "scan --report "+quote(s.Name))
+			it.violation(namespace, at+"/"+s.Name, "No complete scan has reported within "+duration(limit)+".", "scan --report "+advice.Quote(s.Name))
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/audit/evidencepack"
 	"github.com/conclave-secrets/conclave/core/policy"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 var keyManagementItem = definition{evidencepack.PolicyItem, "Key management policy", (*item).keyManagement, []criterion{
@@ -133,7 +134,7 @@ func (it *item) checkRotationPolicies(namespace string, t *evidencepack.Table) {
 	const directory = "sys/rotation/policies"
 	for name, p := range readEach[*conclavev1.RotationPolicy](it, namespace, directory) {
 		t.Add(namespace, name, selectorOf(p), duration(p.MaxAgeSeconds), duration(p.RenewBeforeSeconds), p.Schedule, cmp.Or(p.Rotator, "manual"), p.PasswordPolicy)
-		limit, object, fix := it.maxAge(p.Class, ""), directory+"/"+name, "rotation policy "+quote(name)
+		limit, object, fix := it.maxAge(p.Class, ""), directory+"/"+name, "rotation policy "+advice.Quote(name)
 		if p.Class == "" { // it may select only keys; the item rotation checks each age
 			limit = max(limit, it.want.MaxKeyAgeSeconds)
 		}
@@ -159,7 +160,7 @@ func (it *item) checkTeamSchedules(namespace string, t *evidencepack.Table) {
 		}
 		t.Add(namespace, s.Policy, "path="+s.Path, "", "", next, s.GetRotator(), "")
 		if slices.Contains(s.Notes, "paused") {
-			it.violation(namespace, s.Path, "Its schedule is paused or suspended, and rotates nothing.", "rotation why "+quote(s.Path))
+			it.violation(namespace, s.Path, "Its schedule is paused or suspended, and rotates nothing.", "rotation why "+advice.Quote(s.Path))
 		}
 	}
 }
@@ -184,7 +185,7 @@ func (it *item) checkPasswordPolicies(namespace string, t *evidencepack.Table) {
 		t.Add(namespace, name, strconv.Itoa(rules.Length), strconv.Itoa(len(rules.Charsets)))
 		if least := int(it.want.MinPasswordLength); rules.Length < least {
 			problem := fmt.Sprintf("Its passwords have %d characters, and %d are required.", rules.Length, least)
-			it.violation(namespace, object, problem, "write "+quote(object)+" policy=@FILE")
+			it.violation(namespace, object, problem, "write "+advice.Quote(object)+" policy=@FILE")
 		}
 	}
 }

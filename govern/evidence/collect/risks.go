@@ -9,6 +9,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/audit/evidencepack"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 var acceptedRisksItem = definition{"accepted-risks", "Accepted risks", (*item).acceptedRisks, []criterion{
@@ -66,7 +67,7 @@ func (it *item) checkExceptions() int {
 			}
 		}
 		for _, s := range it.rotationReport(namespace).exempt {
-			check("rotation", s.Path, "rotation except "+quote(s.Path)+" --end", rotationException(s))
+			check("rotation", s.Path, "rotation except "+advice.Quote(s.Path)+" --end", rotationException(s))
 		}
 		for _, f := range it.findings(namespace).GetFindings() {
 			if e := it.findingException(f); e != nil {

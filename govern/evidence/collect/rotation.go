@@ -11,6 +11,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/journal"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/span"
 	"github.com/conclave-secrets/conclave/lifecycle/rotation"
 )
@@ -76,7 +77,7 @@ func (it *item) maxAge(class, kind string) uint64 {
 func (it *item) checkRotation(namespace string, s *conclavev1.RotationState) {
 	has := func(note string) bool { return slices.Contains(s.Notes, note) }
 	report := func(problem, command string, e *exception) {
-		it.risk(namespace, s.Path, problem, command+quote(s.Path), e)
+		it.risk(namespace, s.Path, problem, command+advice.Quote(s.Path), e)
 	}
 	const explain, cover = "rotation why ", "rotation policy NAME max_age=90d path="
 	rotate := "rotation now "

@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/govern/effective"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 var separationItem = definition{"separation", "Separation of environments", (*item).separation, []criterion{
@@ -35,7 +36,7 @@ func (it *item) checkCrossings() int {
 	t = it.table("crossings", "Identities that reach across environments", "namespace", "identity", "environments", "administrator", "examples")
 	for _, c := range analyze(it, "crossings", "sys/access/crossings", (*effective.Graph).Crossings) {
 		t.Add(c.Namespace, c.Identity, list(c.Environments), yesNo(c.Administrator), strings.Join(c.Examples, "; "))
-		it.risk(c.Namespace, c.Identity, "It reaches "+list(c.Environments)+".", "access what "+quote(c.Identity), exceptionOf(c.Exception, c.Exception != nil))
+		it.risk(c.Namespace, c.Identity, "It reaches "+list(c.Environments)+".", "access what "+advice.Quote(c.Identity), exceptionOf(c.Exception, c.Exception != nil))
 	}
 	return len(environments)
 }

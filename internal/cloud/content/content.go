@@ -7,12 +7,11 @@
 package content
 
 import (
-	"bytes"
-	"encoding/json"
 	"unicode/utf8"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/object"
+	"github.com/conclave-secrets/conclave/internal/plainjson"
 )
 
 // Field is the field that holds a string that is not a JSON object.
@@ -53,11 +52,8 @@ func (v Value) KV() *conclavev1.Value {
 
 // Object returns the KV value with these fields, in sorted order. The strings must be UTF-8.
 func Object(fields map[string]string) *conclavev1.Value {
-	var doc bytes.Buffer
-	encoder := json.NewEncoder(&doc)
-	encoder.SetEscapeHTML(false)
-	_ = encoder.Encode(fields) // strings always have an encoding
-	return &conclavev1.Value{Kind: &conclavev1.Value_Object{Object: bytes.TrimSpace(doc.Bytes())}}
+	doc, _ := plainjson.Marshal(fields) // strings always have an encoding
+	return &conclavev1.Value{Kind: &conclavev1.Value_Object{Object: doc}}
 }
 
 // Of is the inverse of KV. The result can share memory with the stored value.

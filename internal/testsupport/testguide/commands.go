@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 // Page is a page of the manual.
@@ -141,7 +143,7 @@ func (s Step) Matches(printed string) bool {
 func compare(s Step, eventually bool) string {
 	command, output, pattern := s.Command, s.Output, "*"
 	for _, fragment := range s.fragments() {
-		pattern += quote(fragment) + "*"
+		pattern += advice.Quote(fragment) + "*"
 	}
 	if pattern == "*" && eventually {
 		return fmt.Sprintf("deadline=$((SECONDS + 60))\nuntil { %s\n}; do ((SECONDS < deadline)) || exit 1; sleep 0.2; done\n", command)
@@ -160,7 +162,5 @@ until { %s
   sleep 0.2
 done
 cat "$printed"; rm "$printed"
-`, patience, command, pattern, quote("The manual shows:\n$ "+command+output))
+`, patience, command, pattern, advice.Quote("The manual shows:\n$ "+command+output))
 }
-
-func quote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 // UnitScript returns a Bash script that does what systemd would do to start a service, with all its
@@ -14,21 +16,21 @@ func UnitScript(t testing.TB, unit, root string) string {
 		"%d", root+"/credentials", "%S", root+"/state", "%t", root+"/run",
 		"/etc/credstore", root+"/credstore", "/run/spiffe", root+"/spiffe", "/usr/local/bin", root+"/bin",
 	)
-	script := "mkdir -p " + quote(root+"/credentials") + "\n"
+	script := "mkdir -p " + advice.Quote(root+"/credentials") + "\n"
 	for line := range strings.Lines(unit) {
 		key, raw, _ := strings.Cut(strings.TrimSpace(line), "=")
 		value := paths.Replace(raw)
 		switch key {
 		case "LoadCredential":
 			name, file, _ := strings.Cut(value, ":")
-			script += fmt.Sprintf("cp %s %s\n", quote(file), quote(root+"/credentials/"+name))
+			script += fmt.Sprintf("cp %s %s\n", advice.Quote(file), advice.Quote(root+"/credentials/"+name))
 		case "SetCredential":
 			name, text, _ := strings.Cut(raw, ":")
-			script += fmt.Sprintf("printf %%b %s >%s\n", quote(text), quote(root+"/credentials/"+name))
+			script += fmt.Sprintf("printf %%b %s >%s\n", advice.Quote(text), advice.Quote(root+"/credentials/"+name))
 		case "StateDirectory":
-			script += "mkdir -p " + quote(root+"/state/"+value) + "\n"
+			script += "mkdir -p " + advice.Quote(root+"/state/"+value) + "\n"
 		case "RuntimeDirectory":
-			script += "mkdir -p " + quote(root+"/run/"+value) + "\n"
+			script += "mkdir -p " + advice.Quote(root+"/run/"+value) + "\n"
 		case "Environment":
 			script += "export " + words(value) + "\n"
 		case "ExecStartPre":
@@ -49,7 +51,7 @@ func UnitScript(t testing.TB, unit, root string) string {
 func words(text string) string {
 	all := strings.Fields(text)
 	for i := range all {
-		all[i] = quote(all[i])
+		all[i] = advice.Quote(all[i])
 	}
 	return strings.Join(all, " ")
 }

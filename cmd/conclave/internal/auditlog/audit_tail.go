@@ -19,6 +19,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/plainjson"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
@@ -102,7 +103,7 @@ func showEntry(c *cobra.Command, e *conclavev1.AuditEntry) error {
 	case err != nil:
 		return err
 	case cli.Format(c) == "json":
-		return cli.EncodeJSON(c.OutOrStdout(), json.RawMessage(text), "")
+		return plainjson.Write(c.OutOrStdout(), json.RawMessage(text), "")
 	case cli.Format(c) == "yaml":
 		fmt.Fprintln(c.OutOrStdout(), "---")
 		return cli.EncodeYAML(c.OutOrStdout(), json.RawMessage(text))

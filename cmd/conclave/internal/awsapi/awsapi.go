@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/plainjson"
 )
 
 const configPath = "sys/aws-api/config"
@@ -79,7 +80,7 @@ API, and expire after one hour or with the token.`,
 			if err := cli.Call(c, "write", "sys/aws-api/credentials", nil, &keys); err != nil {
 				return err
 			}
-			return cli.EncodeJSON(c.OutOrStdout(), map[string]any{
+			return plainjson.Write(c.OutOrStdout(), map[string]any{
 				"Version": 1, "AccessKeyId": keys["access_key_id"], "SecretAccessKey": keys["secret_access_key"],
 				"SessionToken": keys["session_token"], "Expiration": keys["expires"],
 			}, "  ")

@@ -19,6 +19,7 @@ import (
 	"gopkg.in/yaml.v3"
 
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
+	"github.com/conclave-secrets/conclave/internal/plainjson"
 	"github.com/conclave-secrets/conclave/internal/span"
 )
 
@@ -47,7 +48,7 @@ func Show(c *cobra.Command, data any, text fmt.Stringer) error {
 	var b bytes.Buffer
 	switch Format(c) {
 	case "json":
-		if err := EncodeJSON(&b, data, "  "); err != nil {
+		if err := plainjson.Write(&b, data, "  "); err != nil {
 			return err
 		}
 	case "yaml":
@@ -74,18 +75,10 @@ func ShowMessage(c *cobra.Command, m proto.Message, text fmt.Stringer) error {
 	return Show(c, json.RawMessage(data), text)
 }
 
-// EncodeJSON writes JSON without HTML escapes.
-func EncodeJSON(w io.Writer, data any, indent string) error {
-	e := json.NewEncoder(w)
-	e.SetEscapeHTML(false)
-	e.SetIndent("", indent)
-	return e.Encode(data)
-}
-
-// EncodeYAML writes what EncodeJSON writes, with the same names in the same order.
+// EncodeYAML writes what plainjson.Write writes, with the same names in the same order.
 func EncodeYAML(w io.Writer, data any) error {
 	var b bytes.Buffer
-	if err := EncodeJSON(&b, data, ""); err != nil {
+	if err := plainjson.Write(&b, data, ""); err != nil {
 		return err
 	}
 	in := json.NewDecoder(&b)

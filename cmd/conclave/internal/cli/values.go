@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	jsonobject "github.com/conclave-secrets/conclave/internal/object"
+	"github.com/conclave-secrets/conclave/internal/plainjson"
 	"github.com/conclave-secrets/conclave/internal/span"
 )
 
@@ -61,9 +62,9 @@ func (f Fields) MarshalJSON() ([]byte, error) {
 		if i > 0 {
 			b.WriteByte(',')
 		}
-		err := EncodeJSON(&b, name, "")
+		err := plainjson.Write(&b, name, "")
 		b.WriteByte(':')
-		if err = errors.Join(err, EncodeJSON(&b, f.Values[name], "")); err != nil {
+		if err = errors.Join(err, plainjson.Write(&b, f.Values[name], "")); err != nil {
 			return nil, err
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/project"
 	"github.com/conclave-secrets/conclave/internal/dotenv"
+	"github.com/conclave-secrets/conclave/internal/plainjson"
 	"github.com/conclave-secrets/conclave/internal/private"
 	"github.com/conclave-secrets/conclave/internal/reference"
 )
@@ -101,7 +102,7 @@ func asShell(_ *cobra.Command, values map[string]string) (string, error) {
 
 func asJSON(_ *cobra.Command, values map[string]string) (string, error) {
 	var b strings.Builder
-	err := cli.EncodeJSON(&b, values, "  ")
+	err := plainjson.Write(&b, values, "  ")
 	return b.String(), err
 }
 

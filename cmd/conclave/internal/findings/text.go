@@ -12,8 +12,8 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/exposure/logins"
-	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 func timeOf(t *timestamppb.Timestamp) string {
@@ -113,14 +113,14 @@ func findingText(c *cobra.Command, f *conclavev1.Finding) fmt.Stringer {
 		}
 		text = append(text, t)
 	}
-	if lines := advice(c, f); len(lines) > 0 {
+	if lines := nextStep(c, f); len(lines) > 0 {
 		text = append(text, cli.Line(strings.Join(lines, "\n")))
 	}
 	return text
 }
 
-// advice returns the next step for a finding.
-func advice(c *cobra.Command, f *conclavev1.Finding) (lines []string) {
+// nextStep returns the next step for a finding.
+func nextStep(c *cobra.Command, f *conclavev1.Finding) (lines []string) {
 	command := func(text string) { lines = append(lines, "  "+cli.CommandLine(c, text)) }
 	if f.Leak == "closed" && f.Closure != nil {
 		return []string{"This is a statement, not a verification. It is void if a credential has the value, even one that you may not see."}
@@ -177,15 +177,10 @@ func advice(c *cobra.Command, f *conclavev1.Finding) (lines []string) {
 	return lines
 }
 
-var plainWord = lazyregexp.New(`^[\w/][\w@%+=:,./-]*$`)
-
-// quote makes a reporter's text one argument for a shell.
+// quote makes a reporter's text one argument for a shell, which no command takes for a flag.
 func quote(text string) string {
-	if plainWord.MatchString(strings.TrimPrefix(text, ".")) {
-		return text
-	}
 	if strings.HasPrefix(text, "-") {
 		text = "./" + text
 	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+	return advice.Quote(text)
 }

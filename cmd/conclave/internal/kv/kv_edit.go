@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/internal/dotenv"
 	jsonobject "github.com/conclave-secrets/conclave/internal/object"
+	"github.com/conclave-secrets/conclave/internal/plainjson"
 	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
@@ -76,7 +77,7 @@ while you edit it, your edit is not saved.`,
 func editable(s *client.Secret) (name string, text []byte, err error) {
 	if s.IsObject() {
 		var indented bytes.Buffer
-		err := cli.EncodeJSON(&indented, json.RawMessage(s.Bytes()), "  ")
+		err := plainjson.Write(&indented, json.RawMessage(s.Bytes()), "  ")
 		return "value.json", indented.Bytes(), err
 	}
 	if !utf8.Valid(s.Bytes()) || bytes.ContainsRune(s.Bytes(), 0) {

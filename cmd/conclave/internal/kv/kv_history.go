@@ -13,6 +13,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/plainjson"
 )
 
 func kvHistory() *cobra.Command {
@@ -133,7 +134,7 @@ func fieldsOf(s *client.Secret) map[string][]byte {
 	}
 	for key, value := range values {
 		var b bytes.Buffer
-		_ = cli.EncodeJSON(&b, value, "") // what was decoded encodes
+		_ = plainjson.Write(&b, value, "") // what was decoded encodes
 		all[key] = bytes.TrimSpace(b.Bytes())
 	}
 	return all

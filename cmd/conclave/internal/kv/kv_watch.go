@@ -11,6 +11,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/plainjson"
 )
 
 func kvWatch() *cobra.Command {
@@ -74,7 +75,7 @@ func showEvent(c *cobra.Command, mount string, e client.Event) error {
 	var b bytes.Buffer
 	switch cli.Format(c) {
 	case "json":
-		if err := cli.EncodeJSON(&b, v, ""); err != nil {
+		if err := plainjson.Write(&b, v, ""); err != nil {
 			return err
 		}
 	case "yaml":

@@ -15,6 +15,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
@@ -24,8 +25,8 @@ func publishDev(name string, config client.Config, dir, vault string) error {
 	if err := os.WriteFile(authority, config.CA, 0o644); err != nil {
 		return err
 	}
-	exports := fmt.Sprintf("export CONCLAVE_CONTEXT=%s\nexport VAULT_ADDR=%s\nexport VAULT_CACERT='%s'\n",
-		name, vault, strings.ReplaceAll(authority, "'", `'\''`))
+	exports := fmt.Sprintf("export CONCLAVE_CONTEXT=%s\nexport VAULT_ADDR=%s\nexport VAULT_CACERT=%s\n",
+		name, vault, advice.Quote(authority))
 	if err := os.WriteFile(exportsFile(name), []byte(exports), 0o600); err != nil {
 		return err
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/internal/object"
+	"github.com/conclave-secrets/conclave/internal/plainjson"
 	"github.com/conclave-secrets/conclave/internal/private"
 	"github.com/conclave-secrets/conclave/internal/textfile"
 )
@@ -42,7 +43,7 @@ func savedAt(kind string, key ...string) (string, error) {
 
 func save(file string, value any) error {
 	var b bytes.Buffer
-	if err := cmp.Or(cli.EncodeJSON(&b, value, "  "), os.MkdirAll(filepath.Dir(file), 0o700)); err != nil {
+	if err := cmp.Or(plainjson.Write(&b, value, "  "), os.MkdirAll(filepath.Dir(file), 0o700)); err != nil {
 		return err
 	}
 	return private.Replace(file, b.Bytes())

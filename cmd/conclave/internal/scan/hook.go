@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
@@ -126,7 +127,7 @@ func installHook(hook string) (message string, err error) {
 	if !foreign {
 		current, _ = textfile.Unlimited.ReadFile(previous) // there may be none
 	}
-	script := fmt.Sprintf(hookScript, invocation(current), "'"+strings.ReplaceAll(filepath.ToSlash(program), "'", `'\''`)+"'")
+	script := fmt.Sprintf(hookScript, invocation(current), advice.Quote(filepath.ToSlash(program)))
 	if err := os.MkdirAll(filepath.Dir(hook), 0o755); err != nil {
 		return "", err
 	}
