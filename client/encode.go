@@ -1,7 +1,6 @@
 package client
 
 import (
-	"bytes"
 	"encoding"
 	"encoding/json"
 	"reflect"
@@ -18,26 +17,31 @@ func encode(v any) ([]byte, error) {
 		// The encoder's error may quote the value.
 		return nil, invalid("a value of the type %T cannot be encoded as JSON", v)
 	}
-	if bytes.Contains(text, []byte(`\ufffd`)) && altered(reflect.ValueOf(v)) {
+	if !utf8.Valid(text) || altered(reflect.ValueOf(v)) {
 		return nil, invalid("a string is not valid UTF-8: store the value as bytes, or encode it in base64")
 	}
 	return text, nil
 }
 
-var (
-	marshaler     = reflect.TypeFor[json.Marshaler]()
-	textMarshaler = reflect.TypeFor[encoding.TextMarshaler]()
-)
-
 // altered reports whether a value that the encoder has taken holds text that is not UTF-8.
 func altered(v reflect.Value) bool {
-	if !v.IsValid() || v.Type().Implements(marshaler) || v.Type().Implements(textMarshaler) {
-		return false // it writes itself
+	if !v.IsValid() || v.Kind() == reflect.Pointer && v.IsNil() {
+		return false
+	}
+	if v.Kind() == reflect.Interface {
+		return altered(v.Elem())
+	}
+	switch self := receiver(v).(type) {
+	case json.Marshaler:
+		return false // its output is copied
+	case encoding.TextMarshaler:
+		text, _ := self.MarshalText() // the encoder has reported an error
+		return !utf8.Valid(text)
 	}
 	switch v.Kind() {
 	case reflect.String:
 		return !utf8.ValidString(v.String())
-	case reflect.Pointer, reflect.Interface:
+	case reflect.Pointer:
 		return altered(v.Elem())
 	case reflect.Map:
 		for name, value := range v.Seq2() {
@@ -46,6 +50,9 @@ func altered(v reflect.Value) bool {
 			}
 		}
 	case reflect.Slice, reflect.Array:
+		if v.Type().Elem().Kind() == reflect.Uint8 {
+			return false
+		}
 		for _, value := range v.Seq2() {
 			if altered(value) {
 				return true
@@ -59,4 +66,15 @@ func altered(v reflect.Value) bool {
 		}
 	}
 	return false
+}
+
+// receiver returns the value on which the encoder looks for methods, or nil.
+func receiver(v reflect.Value) any {
+	switch {
+	case !v.CanInterface():
+		return nil
+	case v.CanAddr() && v.Kind() != reflect.Pointer:
+		return v.Addr().Interface()
+	}
+	return v.Interface()
 }

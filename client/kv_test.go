@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"context"
+	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -69,6 +70,14 @@ func TestGetAndPut(t *testing.T) {
 	})
 }
 
+type textual struct{ text string }
+
+func (t *textual) MarshalText() ([]byte, error) { return []byte(t.text), nil }
+
+type hexadecimal string
+
+func (h *hexadecimal) MarshalText() ([]byte, error) { return hex.AppendEncode(nil, []byte(*h)), nil }
+
 // encoding/json replaces bytes that are no UTF-8, so a password in another encoding was stored as
 // another one.
 func TestTextIsNotAltered(t *testing.T) {
@@ -86,6 +95,8 @@ func TestTextIsNotAltered(t *testing.T) {
 			"a field": errorOf(kv.Put(t.Context(), "a", client.Object(map[string]string{"password": latin}))),
 			"a name":  errorOf(kv.Put(t.Context(), "a", client.Object(map[string]string{latin: "x"}))),
 			"deep":    errorOf(kv.Put(t.Context(), "a", client.Object([1]any{&account{"a", &account{Name: latin}}}[0]))),
+			"as text": errorOf(kv.Put(t.Context(), "a", client.Object(map[string]any{"password": &textual{latin}}))),
+			"as JSON": errorOf(kv.Put(t.Context(), "a", client.Object(map[string]json.RawMessage{"password": []byte(`"` + latin + `"`)}))),
 			"a patch": errorOf(kv.Patch(t.Context(), "a", map[string]any{"list": []any{1, latin}})),
 			"a call":  errorOf(c.Call(t.Context(), "write", "auth/userpass/users/ann", map[string]string{"password": latin})),
 			"a login": c.Login(t.Context(), "auth/userpass/login/ann", map[string]string{"password": latin}),
@@ -98,7 +109,7 @@ func TestTextIsNotAltered(t *testing.T) {
 			t.Errorf("the cluster was asked to store %v", calls)
 		}
 		// What has the replacement character already is UTF-8.
-		fields := map[string]any{"a": "\ufffd", "b": json.RawMessage(`"\ufffd"`), "c": []byte(latin)}
+		fields := map[string]any{"a": "\ufffd", "b": json.RawMessage(`"\ufffd"`), "c": []byte(latin), "d": (*textual)(nil), "e": []hexadecimal{hexadecimal(latin)}}
 		if _, err := kv.Put(t.Context(), "a", client.Object(fields)); err != nil {
 			t.Error(err)
 		}
