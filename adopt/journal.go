@@ -15,7 +15,7 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"github.com/gofrs/flock"
 
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/private"
@@ -153,13 +153,13 @@ func (h *Host) lock() (unlock func(), err error) {
 	if err := makeDir(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("%w; run the command as root", err)
 	}
-	f, err := os.Open(dir)
+	lock := flock.New(dir, flock.SetFlag(os.O_RDONLY))
+	locked, err := lock.TryLock()
 	if err != nil {
 		return nil, err
 	}
-	unlock = func() { _, _ = unix.Flock(int(f.Fd()), unix.LOCK_UN), f.Close() }
-	err = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
-	if now, _ := os.ReadFile(h.journalFile()); err != nil || !bytes.Equal(now, h.stored) {
+	unlock = func() { _ = lock.Unlock() }
+	if now, _ := os.ReadFile(h.journalFile()); !locked || !bytes.Equal(now, h.stored) {
 		unlock()
 		return nil, errors.New("another adopt command is running or has just run; try again")
 	}

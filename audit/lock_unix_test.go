@@ -15,11 +15,28 @@ func TestUnlockWhileAChildSharesTheDescriptor(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		inherited, err := syscall.Dup(int(lock.Fd()))
+		inherited, err := syscall.Dup(descriptorOf(t, dir))
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = syscall.Close(inherited) })
-		unlockDir(lock)
+		if err := lock.Unlock(); err != nil {
+			t.Fatal(err)
+		}
 	}
+}
+
+// descriptorOf returns the lowest descriptor that this process has for a directory.
+func descriptorOf(t *testing.T, dir string) int {
+	var want, got syscall.Stat_t
+	if err := syscall.Stat(dir, &want); err != nil {
+		t.Fatal(err)
+	}
+	for fd := range 1 << 16 {
+		if syscall.Fstat(fd, &got) == nil && got.Dev == want.Dev && got.Ino == want.Ino {
+			return fd
+		}
+	}
+	t.Fatal("the directory is not open")
+	return -1
 }

@@ -12,10 +12,11 @@ package audit
 
 import (
 	"log/slog"
-	"os"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/gofrs/flock"
 
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/stall"
@@ -92,9 +93,9 @@ type Log struct {
 
 	cursors cursors
 
-	lock    *os.File   // the folder
-	disk    sync.Mutex // held around an fsync and the change to a new segment
-	segment *segment   // changed by who writes
+	lock    *flock.Flock // the folder
+	disk    sync.Mutex   // held around an fsync and the change to a new segment
+	segment *segment     // changed by who writes
 
 	indexes indexes
 

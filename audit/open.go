@@ -1,6 +1,7 @@
 package audit
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -9,6 +10,8 @@ import (
 	"path/filepath"
 	"strconv"
 	"time"
+
+	"github.com/gofrs/flock"
 
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/fsync"
@@ -199,3 +202,14 @@ func (l *Log) repair(path string, good int64, why error) (*Record, error) {
 		},
 	}, nil
 }
+
+// lockDir keeps other processes from repairing or continuing a log that is in use.
+func lockDir(dir string) (*flock.Flock, error) {
+	lock := flock.New(dir, flock.SetFlag(os.O_RDONLY))
+	if locked, err := lock.TryLock(); !locked {
+		return nil, fault.Wrap(cmp.Or(err, errLocked), fault.Precondition, "cannot lock the audit log in %s; is the node already running?", dir)
+	}
+	return lock, nil
+}
+
+var errLocked = errors.New("another process has the lock")

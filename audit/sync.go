@@ -98,7 +98,7 @@ func (l *Log) release() {
 	if l.segment != nil {
 		_ = l.segment.file.Close() // It is synced, or has failed.
 	}
-	unlockDir(l.lock)
+	_ = l.lock.Unlock() // It ends with the process at the latest.
 }
 
 // sync writes all that is gathered and waits for the disk.

@@ -106,7 +106,7 @@ func Run(ctx context.Context, o Options, p Person) error {
 			return err
 		}
 		defer lock.Close()
-		defer os.Remove(lock.Name()) // unless it has the key
+		defer os.Remove(lock.Path()) // unless it has the key
 	}
 	defer s.disconnect()
 	steps, err := s.plan(ctx)

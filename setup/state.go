@@ -13,6 +13,8 @@ import (
 	"path/filepath"
 	"syscall"
 
+	"github.com/gofrs/flock"
+
 	"github.com/conclave-secrets/conclave/internal/private"
 )
 
@@ -68,20 +70,21 @@ func (s *setup) keyFile() string {
 }
 
 // lock keeps a second run from discarding the cluster whose shares the first is handing out.
-func (s *setup) lock() (*os.File, error) {
+func (s *setup) lock() (*flock.Flock, error) {
 	name := filepath.Dir(s.keyFile())
 	if err := private.MkdirAll(name); err != nil {
 		return nil, fmt.Errorf("%w; run the command as root, or set XDG_RUNTIME_DIR to a private directory in memory", err)
 	}
-	dir, err := os.Open(name)
-	if err == nil && syscall.Flock(int(dir.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) != nil {
+	lock := flock.New(name, flock.SetFlag(os.O_RDONLY))
+	locked, err := lock.TryLock()
+	if err == nil && !locked {
 		remedy := "finish or stop it first"
 		if s.inPod() { // it outlasts a lost "kubectl exec"
 			remedy = fmt.Sprintf("finish it, or if its terminal is gone, run 'kubectl delete pod -n %s %s', and repeat this command", s.node.Kubernetes.Namespace, s.node.NodeID)
 		}
-		return nil, errors.Join(errors.New("another setup of this node is running; "+remedy), dir.Close())
+		return nil, errors.New("another setup of this node is running; " + remedy)
 	}
-	return dir, err
+	return lock, err
 }
 
 // load leaves v unchanged if the file does not exist.

@@ -3,10 +3,11 @@ package quota
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/dustin/go-humanize"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
@@ -206,10 +207,10 @@ func Hold(tx *state.Tx, now time.Time, owner, path string, r *engine.Record) err
 	switch {
 	case more > 0 && uint64(own) > most.MaxEntityBytes:
 		return fault.New(fault.Exhausted, "one caller's cubbyholes and wrapped responses are limited to %s: delete some, unwrap them or let them expire, or raise max_entity_bytes at sys/quotas/config",
-			inMiB(most.MaxEntityBytes))
+			humanize.IBytes(most.MaxEntityBytes))
 	case more > 0 && uint64(within) > most.MaxNamespaceBytes:
 		return fault.New(fault.Exhausted, "the namespace's cubbyholes and wrapped responses are limited to %s: delete some, unwrap them or let them expire, or raise max_namespace_bytes at sys/quotas/config",
-			inMiB(most.MaxNamespaceBytes))
+			humanize.IBytes(most.MaxNamespaceBytes))
 	}
 	if uint64(max(own, 0))+uncounted > most.MaxEntityBytes {
 		tx.Guard(heldPrefix + owner)
@@ -219,8 +220,6 @@ func Hold(tx *state.Tx, now time.Time, owner, path string, r *engine.Record) err
 	tx.Put(path, r)
 	return nil
 }
-
-func inMiB(bytes uint64) string { return fmt.Sprintf("%.4g MiB", float64(bytes)/(1<<20)) }
 
 // quotaShape adds what Vault says of every rate limit.
 var quotaShape = engine.Changed(func(fields map[string]any) {

@@ -4,13 +4,12 @@ package node
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 
+	"github.com/gofrs/flock"
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/client"
@@ -71,7 +70,7 @@ func claimDevContext(c *cobra.Command, cluster string) (name string, forget func
 			return "", nil, err
 		}
 		lock, err := lockFile(exportsFile(name))
-		if errors.Is(err, syscall.EWOULDBLOCK) {
+		if err == nil && lock == nil {
 			continue
 		}
 		if err != nil {
@@ -85,26 +84,24 @@ func claimDevContext(c *cobra.Command, cluster string) (name string, forget func
 		}
 		return name, func() {
 			_ = client.RemoveContext(name)
-			_ = os.Remove(lock.Name())
+			_ = os.Remove(lock.Path())
 			_ = lock.Close()
 		}, nil
 	}
 }
 
-// lockFile creates and locks a file, which its holder may delete.
-func lockFile(name string) (*os.File, error) {
+// lockFile creates and locks a file, which its holder may delete. It returns nil if another process
+// has the lock.
+func lockFile(name string) (*flock.Flock, error) {
 	if err := os.MkdirAll(filepath.Dir(name), 0o700); err != nil {
 		return nil, err
 	}
 	for {
-		f, err := os.OpenFile(name, os.O_CREATE|os.O_RDWR, 0o600)
-		if err != nil {
+		f := flock.New(name, flock.SetFlag(os.O_CREATE|os.O_RDWR))
+		if ok, err := f.TryLock(); !ok {
 			return nil, err
 		}
 		locked, err := f.Stat()
-		if err == nil {
-			err = syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
-		}
 		if err != nil {
 			_ = f.Close()
 			return nil, err

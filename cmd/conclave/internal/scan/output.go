@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
@@ -68,7 +69,7 @@ func summary(r *scan.Result) string {
 	if len(r.Findings) > 0 {
 		found = cli.Plural(len(r.Findings), "secret")
 	}
-	text := fmt.Sprintf("Found %s in %s (%s).", found, cli.Plural(int(r.Files), "file"), size(r.Bytes))
+	text := fmt.Sprintf("Found %s in %s (%s).", found, cli.Plural(int(r.Files), "file"), humanize.IBytes(uint64(r.Bytes)))
 	if r.Ignored > 0 {
 		text += fmt.Sprintf(" Ignored %s.", cli.Plural(r.Ignored, "finding"))
 	}
@@ -91,14 +92,4 @@ func counts(title string, byReason map[string]int) string {
 		return ""
 	}
 	return " " + title + ": " + strings.Join(all, ", ") + "."
-}
-
-func size(bytes int64) string {
-	switch {
-	case bytes >= 10<<20:
-		return fmt.Sprintf("%d MiB", bytes>>20)
-	case bytes >= 10<<10:
-		return fmt.Sprintf("%d KiB", bytes>>10)
-	}
-	return cli.Plural(int(bytes), "byte")
 }

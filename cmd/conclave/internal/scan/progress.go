@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/dustin/go-humanize"
 	"golang.org/x/term"
 
 	"github.com/conclave-secrets/conclave/scan"
@@ -44,8 +45,8 @@ func showProgress(o *scan.Options) (stop func()) {
 
 func progressLine(done, total, bytes int64) string {
 	if total == 0 {
-		return "Scanning: " + size(bytes)
+		return "Scanning: " + humanize.IBytes(uint64(bytes))
 	}
 	done = min(done, total) // files can appear during a scan
-	return fmt.Sprintf("[%-*s] %3d%%  %d of %d  %s", barWidth, strings.Repeat("=", int(done*barWidth/total)), done*100/total, done, total, size(bytes))
+	return fmt.Sprintf("[%-*s] %3d%%  %d of %d  %s", barWidth, strings.Repeat("=", int(done*barWidth/total)), done*100/total, done, total, humanize.IBytes(uint64(bytes)))
 }

@@ -5,6 +5,7 @@ import (
 	"io"
 	"os"
 
+	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -37,7 +38,7 @@ keep them for as long as you keep the snapshot.`,
 			if err != nil {
 				return err
 			}
-			return cli.Show(c, map[string]any{"file": args[0], "bytes": size}, cli.Linef("Saved the snapshot to %s (%s). Decrypting it requires the current key shares.", args[0], bytesText(uint64(size))))
+			return cli.Show(c, map[string]any{"file": args[0], "bytes": size}, cli.Linef("Saved the snapshot to %s (%s). Decrypting it requires the current key shares.", args[0], humanize.IBytes(uint64(size))))
 		}),
 	})
 }

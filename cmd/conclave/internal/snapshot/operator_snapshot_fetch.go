@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -54,7 +55,7 @@ object store. If the cluster is lost, specify the bucket and an access key.`,
 				return err
 			}
 			return cli.Show(c, map[string]any{"name": a.Name, "file": out, "bytes": a.Size},
-				cli.Linef("Fetched the snapshot of %s (%s) to %s.", cli.FormatTime(a.Created), bytesText(a.Size), out))
+				cli.Linef("Fetched the snapshot of %s (%s) to %s.", cli.FormatTime(a.Created), humanize.IBytes(a.Size), out))
 		},
 	})
 	c.Flags().StringVar(&out, "out", "", "`file` to write (default: the name of the snapshot)")

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -50,7 +51,7 @@ access key.`,
 			}
 			t := cli.NewTable("SNAPSHOT", "CREATED", "SIZE")
 			for _, a := range found.all {
-				t.Add(a.Name, cli.FormatTime(a.Created), bytesText(a.Size))
+				t.Add(a.Name, cli.FormatTime(a.Created), humanize.IBytes(a.Size))
 			}
 			return cli.Show(c, found.all, t)
 		},
@@ -73,7 +74,7 @@ func Table(all []View) cli.Table {
 		if a.Extra {
 			kind = "extra"
 		}
-		t.Add(a.Name, cli.FormatTime(a.Created), bytesText(a.Size), a.Node, a.Location, expires, generation, kind)
+		t.Add(a.Name, cli.FormatTime(a.Created), humanize.IBytes(a.Size), a.Node, a.Location, expires, generation, kind)
 	}
 	return t
 }

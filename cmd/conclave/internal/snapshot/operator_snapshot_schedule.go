@@ -3,9 +3,9 @@ package snapshot
 import (
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
+	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/client"
@@ -164,20 +164,9 @@ func (s scheduleStatus) text() cli.Sections {
 	if s.Newest == nil {
 		f = append(f, [2]string{"Latest snapshot", "none yet"})
 	} else {
-		f = append(f, [2]string{"Latest snapshot", s.Newest.Name}, [2]string{"Created", cli.FormatTime(s.Newest.Created)}, [2]string{"Size", bytesText(s.Newest.Size)})
+		f = append(f, [2]string{"Latest snapshot", s.Newest.Name}, [2]string{"Created", cli.FormatTime(s.Newest.Created)}, [2]string{"Size", humanize.IBytes(s.Newest.Size)})
 	}
 	return cli.Sections{append(f, [2]string{"Next", cli.FormatTime(s.Next)}, [2]string{"Last failure", s.Failure})}
-}
-
-func bytesText(n uint64) string {
-	if n < 1<<20 {
-		return fmt.Sprintf("%d KiB", (n+1023)>>10)
-	}
-	size, unit := float64(n)/(1<<20), " MiB"
-	if n >= 1<<30 {
-		size, unit = size/1024, " GiB"
-	}
-	return strings.TrimSuffix(fmt.Sprintf("%.1f", size), ".0") + unit
 }
 
 func scheduleShow() *cobra.Command {
