@@ -17,12 +17,12 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
-// TestRandomHistories changes the members, the disks and the network of a cluster in three
+// TestRandomMembershipChanges changes the members, the disks and the network of a cluster in three
 // datacenters at random. After each step, it runs the checks of simulation_checks_test.go.
 //
 // A seed fixes the choices, but not the order of goroutines or Raft's timeouts. A failure therefore
 // prints its history.
-func TestRandomHistories(t *testing.T) {
+func TestRandomMembershipChanges(t *testing.T) {
 	testsize.Heavy(t)
 	t.Parallel()
 	first, steps := testsize.Seed(t), testsize.Rounds(40, 20)

@@ -39,7 +39,7 @@ var defaultHasher = func() *hasher { return newHasher(memoryKiB, rounds) }
 func WeakEngine() engine.Engine { return newEngine(weakHasher()) }
 
 // Weaken makes Engine return WeakEngine in this process. It is for the TestMain of a package that
-// starts whole servers. The product does not call it, so the linker omits it.
+// starts whole servers. A lint rejects other callers, so the linker omits it.
 func Weaken() { defaultHasher = weakHasher }
 
 func weakHasher() *hasher { return newHasher(8, 1) }

@@ -165,7 +165,7 @@ func elect(nodes []Node, id string) {
 
 // Members fail and return between any two steps. No step loses the majority, and whenever the
 // failures pause, the steps end without undoing each other (take and settle check that).
-func TestRandomHistories(t *testing.T) {
+func TestRandomFailuresSettle(t *testing.T) {
 	t.Parallel()
 	run := testsize.Seed(t)
 	for seed := range uint64(2000) {

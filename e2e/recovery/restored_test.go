@@ -168,7 +168,8 @@ func TestRestoredQuorumOfRemovedNodes(t *testing.T) {
 }
 
 // The survivor does not reject a node that joined the restored nodes, but a follower compares its
-// history only with its leader. cluster.TestRandomHistories relies on the leader to stop it.
+// history only with its leader. cluster.TestRandomMembershipChanges relies on the leader to stop
+// it.
 func TestRemovedLeaderSealsANewFollower(t *testing.T) {
 	t.Parallel()
 	w, survivor, removed := restoreRemovedQuorum(t)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -72,6 +73,27 @@ func TestNoTestOfTheReleaseIsLost(t *testing.T) {
 		remaining[key(x)]--
 		if remaining[key(x)] < 0 {
 			t.Errorf("%s is gone; restore it, or add it to %s", x, removedPath)
+		}
+	}
+}
+
+// The README names tests without their directory, and RUN=NAME runs every test of that name.
+func TestReadmeNamesEachTestUniquely(t *testing.T) {
+	readme, err := os.ReadFile(repository + "/README.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	directories := map[string][]string{}
+	for _, x := range repositorySource(t).tests {
+		directories[x.name] = append(directories[x.name], x.dir)
+	}
+	names := regexp.MustCompile(`\bTest[A-Z]\w*`).FindAllString(string(readme), -1)
+	if len(names) == 0 {
+		t.Fatal("the README names no test")
+	}
+	for _, name := range names {
+		if len(directories[name]) != 1 {
+			t.Errorf("the README names %s, which must be in exactly one directory, but is in %q", name, directories[name])
 		}
 	}
 }

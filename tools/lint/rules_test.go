@@ -3,6 +3,7 @@ package lint
 import (
 	"go/ast"
 	"go/token"
+	"strings"
 	"testing"
 )
 
@@ -34,4 +35,14 @@ func TestOnlyOneFunctionAddsTheNamespaceToEvents(t *testing.T) {
 			}
 		}
 	})
+}
+
+// A build tag cannot hide these, because their tests use the code as it is shipped.
+func TestOnlyTestsWeakenPasswordHashes(t *testing.T) {
+	isShipped := func(path string) bool { return !strings.HasSuffix(path, "_test.go") }
+	for _, name := range []string{"Weaken", "WeakEngine"} {
+		repository(t).selectors(isShipped, name, func(x string, at token.Position) {
+			t.Errorf("%s uses %s.%s, which is only for tests", at, x, name)
+		})
+	}
 }
