@@ -8,8 +8,8 @@ import (
 
 // Expansion says what happens to references in the values of a JSON or YAML file.
 type Expansion struct {
-	// Expand replaces them, as Parse does. Otherwise each value stays as written.
-	Expand bool
+	// Expands selects the variables whose references are replaced. Other values stay as written.
+	Expands func(name string) bool
 	// Compose makes $$ one dollar sign when values are expanded.
 	Compose bool
 }
@@ -19,8 +19,9 @@ type Expansion struct {
 // These formats have no quotes that protect a password such as a$b. So an undefined $NAME inside a
 // value stays text, and only ${NAME} or a value that is all reference must be defined.
 func (e Expansion) Apply(all []Variable) (unexpanded []string, err error) {
-	p := &parser{expand: e.Expand, defined: map[string]string{}}
+	p := &parser{defined: map[string]string{}}
 	for i, v := range all {
+		p.expand = e.Expands(v.Name)
 		value, staysText, err := e.value(p, v.Value)
 		switch {
 		case errors.Is(err, errUndefined):
@@ -51,11 +52,11 @@ func (e Expansion) value(p *parser, written string) (value string, staysText boo
 		mustResolve := hasBrace || found == written || found != "" && isDefined
 		part, length := "$", 1
 		switch {
-		case isDoubled && e.Expand && e.Compose:
+		case isDoubled && p.expand && e.Compose:
 			length = 2
 		case isDoubled:
 			part, length, staysText = "$$", 2, true
-		case mustResolve && e.Expand:
+		case mustResolve && p.expand:
 			if part, length, err = p.resolve(text); err != nil {
 				return "", false, err
 			}

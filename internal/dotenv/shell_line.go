@@ -40,6 +40,12 @@ func (p *parser) exportLine(text string) (all []Variable, rest string, err error
 	words := text[len(exportKeyword.FindString(text)):]
 	isOneValue := keyValueList.MatchString(words) || invalidInShell.MatchString(words)
 	if isOneValue && !secondExport.MatchString(words) {
+		// One value would hide the later names. That is safe only if the line is not accepted as
+		// several variables, and never where only the names matter.
+		shell := parser{examples: true}
+		if _, rest, err := shell.exportedVariables(words); err == nil || p.examples {
+			return nil, rest, errSeveral
+		}
 		v, rest, err := p.variable(text)
 		p.warn("%.80s has the whole rest of its line, as in dotenv libraries, but a shell would cut it at the first space; "+
 			"put the value in single quotes, or each variable on its own line", v.Name)

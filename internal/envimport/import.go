@@ -33,8 +33,9 @@ type file struct {
 }
 
 // Import returns the variables that a service can take from a .env, shell, JSON or YAML file, and a
-// warning for each one that is skipped or may not be what the file means.
-func Import(text []byte, expand bool) (values map[string]string, warnings []string, err error) {
+// warning for each one that is skipped or may not be what the file means. expand replaces the
+// references in a .env file. In JSON and YAML, only the variables in expandValues are expanded.
+func Import(text []byte, expand bool, expandValues ...string) (values map[string]string, warnings []string, err error) {
 	f, err := parse(text, expand)
 	if err != nil {
 		if advice := dotenv.Encrypted(text); advice != "" {
@@ -42,12 +43,12 @@ func Import(text []byte, expand bool) (values map[string]string, warnings []stri
 		}
 		return nil, nil, err
 	}
-	return f.check(expand)
+	return f.check(expand, expandValues)
 }
 
 // check applies the rules that all formats share.
-func (f file) check(expand bool) (values map[string]string, warnings []string, err error) {
-	unexpanded, err := f.expand(expand)
+func (f file) check(expand bool, expandValues []string) (values map[string]string, warnings []string, err error) {
+	unexpanded, err := f.expand(expand, expandValues)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -72,8 +73,8 @@ func (f file) check(expand bool) (values map[string]string, warnings []string, e
 	}
 	if unexpanded = slices.DeleteFunc(unexpanded, func(name string) bool { return values[name] == "" }); len(unexpanded) > 0 {
 		warning := "what looks like a reference stays text in " + strings.Join(unexpanded, ", ") + "; only --ref creates a reference; see `conclave env set --help`"
-		if !expand && !f.isDotenv {
-			warning += ", and --expand inserts the values of earlier lines"
+		if !f.isDotenv {
+			warning += ", and --expand-value NAME inserts the values of earlier lines"
 		}
 		warnings = append(warnings, warning)
 	}
@@ -81,9 +82,12 @@ func (f file) check(expand bool) (values map[string]string, warnings []string, e
 }
 
 // expand returns the variables in which a reference stays text.
-func (f file) expand(expand bool) (unexpanded []string, err error) {
-	if !f.isDotenv {
-		return dotenv.Expansion{Expand: expand, Compose: f.isCompose}.Apply(f.variables)
+func (f file) expand(expand bool, expandValues []string) (unexpanded []string, err error) {
+	switch {
+	case !f.isDotenv:
+		return f.expandNamed(expand, expandValues)
+	case len(expandValues) > 0:
+		return nil, errors.New("--expand-value is for JSON and YAML; for a .env file, pass --expand, and put the values that must not change in single quotes")
 	}
 	for _, v := range f.variables {
 		if strings.Contains(v.Value, "${") {
@@ -91,6 +95,41 @@ func (f file) expand(expand bool) (unexpanded []string, err error) {
 		}
 	}
 	return unexpanded, nil
+}
+
+// expandNamed changes only the named values, because JSON and YAML have no quotes that tell a
+// reference from a password such as x9$USER!k.
+func (f file) expandNamed(expand bool, names []string) (unexpanded []string, err error) {
+	for _, name := range names {
+		if !slices.ContainsFunc(f.variables, func(v dotenv.Variable) bool { return v.Name == name }) {
+			return nil, fmt.Errorf("the file has no variable %.80q; give --expand-value a name as the file spells it", name)
+		}
+	}
+	if expand && len(names) == 0 {
+		if err := f.checkNothingExpands(); err != nil {
+			return nil, err
+		}
+	}
+	isNamed := func(name string) bool { return slices.Contains(names, name) }
+	return dotenv.Expansion{Expands: isNamed, Compose: f.isCompose}.Apply(f.variables)
+}
+
+func (f file) checkNothingExpands() error {
+	expanded := slices.Clone(f.variables)
+	if _, err := (dotenv.Expansion{Expands: func(string) bool { return true }, Compose: f.isCompose}).Apply(expanded); err != nil {
+		return err
+	}
+	var changed []string
+	for i, v := range f.variables {
+		if v != expanded[i] {
+			changed = append(changed, fmt.Sprintf("%.80q", v.Name))
+		}
+	}
+	if changed == nil {
+		return nil
+	}
+	return fmt.Errorf("expanding would change %s, but in JSON and YAML a $ can be part of a password; "+
+		"name each value to expand with --expand-value NAME (see `conclave env import --help`), or import the file without expanding it", strings.Join(changed, ", "))
 }
 
 // escapedPEM is how Infisical's .env export can write a key. Some programs expect that form.

@@ -11,7 +11,9 @@ import (
 type savedFile struct {
 	text   string
 	expand bool
-	want   variables
+	// named are the values of --expand-value.
+	named []string
+	want  variables
 	// says is part of a warning or of the error. If it is empty, there must be neither.
 	says string
 }
@@ -25,7 +27,7 @@ func checkSaved(t *testing.T, files []savedFile) {
 			forms = append(forms, "# from the wiki\n\n"+f.text)
 		}
 		for _, text := range forms {
-			got, warnings, err := Import([]byte(text), f.expand)
+			got, warnings, err := Import([]byte(text), f.expand, f.named...)
 			said := strings.Join(warnings, "\n")
 			if err != nil {
 				got, said = nil, err.Error()
@@ -42,11 +44,17 @@ func checkSaved(t *testing.T, files []savedFile) {
 func TestALineWithTwoReadingsIsNeverCutSilently(t *testing.T) {
 	t.Parallel()
 	var files []savedFile
-	for _, value := range []string{"OU=People, DC=corp", "DSN=prod UID=app PWD=example", "Server=x;User Id=sa;Password=example", "host=db user=app", "1 to 5 or x=7", "-Xmx1g -Dfast x=1"} {
+	for _, value := range []string{"Server=x;User Id=sa;Password=example", "host=db user=app", "1 to 5 or x=7", "-Xmx1g -Dfast x=1"} {
 		files = append(files,
 			savedFile{text: "export A=" + value, want: variables{"A": value}, says: "A has the whole rest of its line"},
 			savedFile{text: "export A='" + value + "'", want: variables{"A": value}},
 			savedFile{text: "A=" + value, want: variables{"A": value}})
+	}
+	// The first variable took the later ones as part of its value.
+	for _, value := range []string{"hyper=info API_KEY=hunter2", "OU=People, DC=corp", "DSN=prod UID=app PWD=example"} {
+		files = append(files,
+			savedFile{text: "export A=" + value, says: "line 1: a shell and a dotenv library"},
+			savedFile{text: "export A='" + value + "'", want: variables{"A": value}})
 	}
 	for _, value := range []string{"a", "postgres://db/a?sslmode=require", "YWJj==", "YWJjZA=", "-Dmode=fast"} {
 		files = append(files, savedFile{text: "export A=" + value + " B=b", want: variables{"A": value, "B": "b"}, says: "A ends at the first space"})
@@ -61,7 +69,10 @@ func TestReferencesInJSONAndYAML(t *testing.T) {
 	var files []savedFile
 	for _, format := range []string{"A: a\nB: '%s'", `{"A": "a", "B": "%s"}`, "environment:\n  A: a\n  B: '%s'", "- A=a\n- 'B=%s'"} {
 		add := func(written string, expand bool, want, says string) {
-			f := savedFile{text: fmt.Sprintf(format, written), expand: expand, says: says}
+			f := savedFile{text: fmt.Sprintf(format, written), says: says}
+			if expand {
+				f.named = []string{"B"}
+			}
 			if want != "" {
 				f.want = variables{"A": "a", "B": want}
 			}
@@ -83,10 +94,30 @@ func TestReferencesInJSONAndYAML(t *testing.T) {
 		doubling += fmt.Sprintf("V%d: $V%d$V%[2]d\n", i+1, i)
 	}
 	checkSaved(t, append(files,
-		savedFile{text: "A: pa$$word", expand: true, want: variables{"A": "pa$$word"}, says: "stays text"},
-		savedFile{text: "- A=pa$$word", expand: true, want: variables{"A": "pa$word"}},
+		savedFile{text: "A: pa$$word", named: []string{"A"}, want: variables{"A": "pa$$word"}, says: "stays text"},
+		savedFile{text: "- A=pa$$word", named: []string{"A"}, want: variables{"A": "pa$word"}},
 		savedFile{text: "A='${B}'", want: variables{"A": "${B}"}, says: "stays text in A"},
 		savedFile{text: doubling, expand: true, says: "exceed 1 MiB"}))
+}
+
+// --expand turned the password x9$USER!k into x9app!k if the file defined USER.
+func TestOnlyNamedValuesAreExpanded(t *testing.T) {
+	t.Parallel()
+	var files []savedFile
+	for _, format := range []string{`{"USER": "app", "PW": "%s", "URL": "db/${USER}"}`, "USER: app\nPW: '%s'\nURL: db/${USER}", "- USER=app\n- PW=%s\n- URL=db/${USER}"} {
+		for _, password := range []string{"hunter2$USER!k", "hunter2${USER}k", "$USER"} {
+			text, want := fmt.Sprintf(format, password), variables{"USER": "app", "PW": password, "URL": "db/app"}
+			files = append(files,
+				savedFile{text: text, expand: true, says: `would change "PW", "URL"`},
+				savedFile{text: text, named: []string{"URL"}, want: want, says: "stays text in PW"},
+				savedFile{text: text, expand: true, named: []string{"URL"}, want: want, says: "stays text in PW"},
+				savedFile{text: text, named: []string{"url"}, says: `no variable "url"`})
+		}
+	}
+	checkSaved(t, append(files,
+		savedFile{text: "- PW=hunter2$$k", expand: true, says: `would change "PW"`},
+		savedFile{text: "PW: $2b$10$salt", expand: true, want: variables{"PW": "$2b$10$salt"}, says: "stays text"},
+		savedFile{text: "A=a\nB=$A", expand: true, named: []string{"B"}, says: "is for JSON and YAML"}))
 }
 
 func TestEnvironmentOfAComposeFile(t *testing.T) {

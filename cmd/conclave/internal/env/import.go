@@ -27,10 +27,12 @@ An import also asks if the name of the file suggests another environment.
 An import creates and replaces no references. It skips names that change how
 programs run, such as NODE_OPTIONS, with a warning. In a .env file, a value with
 $ or # that programs interpret differently is rejected: put it in single quotes.
-In JSON and YAML, $NAME stays text with a warning, unless you pass --expand.`,
+In JSON and YAML, $NAME stays text with a warning, unless you name its variable
+with --expand-value. --expand rejects such a file if it would change a value.`,
 		Example: "  conclave env import .env\n  conclave env import secrets.json --env prod --dry-run",
 	}
-	c.Flags().Bool("expand", false, "replace $NAME and ${NAME} with the value from an earlier line")
+	c.Flags().Bool("expand", false, "in a .env file, replace $NAME and ${NAME} with the value from an earlier line")
+	c.Flags().StringSlice("expand-value", nil, "in JSON or YAML, expand the value of the variable with this `name`; can be repeated")
 	changeFlags(c)
 	onService := writingTarget(plural(cli.WithYes(c)), func(t *target, args []string) error {
 		in, err := readImport(c, args[0])
@@ -58,7 +60,8 @@ func readImport(c *cobra.Command, file string) (*conclavev1.ChangeVariablesReque
 		return nil, err
 	}
 	expand, _ := c.Flags().GetBool("expand")
-	values, warnings, err := envimport.Import(text, expand)
+	expandValues, _ := c.Flags().GetStringSlice("expand-value")
+	values, warnings, err := envimport.Import(text, expand, expandValues...)
 	for _, warning := range warnings {
 		cli.Warn(c, warning)
 	}
