@@ -202,7 +202,7 @@ func (s *setup) askBucket(place string) error {
 		b.AccessKeyId, err = s.Ask("Access key ID")
 	}
 	if err == nil && b.SecretAccessKey == "" {
-		b.SecretAccessKey, err = s.AskSecret("Secret access key")
+		b.SecretAccessKey, err = s.AskValue("Secret access key", "--secret-key-file")
 	}
 	return err
 }
@@ -211,7 +211,7 @@ func (s *setup) askSlack() (err error) {
 	prompt := s.SlackURL == "" && s.AtTerminal() && !s.askedSlack
 	for s.askedSlack = true; ; s.Printf("Try again: %v.", err) {
 		if prompt {
-			s.SlackURL, err = s.AskSecret("Slack webhook for alarms (optional)")
+			s.SlackURL, err = s.AskValue("Slack webhook for alarms (optional)", "--slack-file")
 		}
 		if err != nil || s.SlackURL == "" {
 			return err

@@ -19,13 +19,15 @@ import (
 
 // Person is the user who runs the command.
 type Person interface {
-	// AtTerminal reports whether Ask and ShowOnce work.
+	// AtTerminal reports whether Ask, AskValue and ShowOnce work.
 	AtTerminal() bool
 	// MayAsk reports whether an optional question would block no script.
 	MayAsk() bool
 	Ask(question string) (string, error)
 	// AskSecret reads a line of standard input in scripts. It returns io.EOF after the last one.
 	AskSecret(question string) (string, error)
+	// AskValue asks at a terminal for a secret that setup stores. The flag is the alternative.
+	AskValue(question, flag string) (string, error)
 	Printf(format string, args ...any)
 	// ShowOnce shows a share until the user has saved it.
 	ShowOnce(number int, share []byte) error

@@ -3,17 +3,14 @@ package main
 import (
 	"bufio"
 	"os"
-	"os/exec"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 
 	"golang.org/x/term"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/enrolltoken"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testterminal"
 )
 
 // login read one line of a wrapped invitation, and left the others to the shell.
@@ -35,49 +32,21 @@ func TestPasteAtATerminal(t *testing.T) {
 		"wrapped":     {paste: strings.Join(sam, "\r") + "\r", want: parsed},
 		"in a mail":   {paste: "Hi Sam,\r\r> " + strings.Join(sam, "\r> ") + "\r\rThanks,\rAda", want: parsed},
 		"after name":  {paste: "sam\r\n" + strings.Join(sam, "") + "\r\n", want: parsed},
+		"bracketed":   {paste: bracketed("Hi Sam,\r\r> "+strings.Join(sam, "\r> ")+"\r\rThanks,\rAda\r") + "\r", want: parsed},
 		"in parts":    {paste: sam[0] + "\r", rest: strings.Join(sam[1:], "\r") + "\r", want: parsed},
 		"cut off":     {paste: sam[0] + "\r", rest: "\r", want: "incomplete or mistyped"},
 		"two of them": {paste: strings.Join(invite("ada"), "") + "\r" + strings.Join(sam, "") + "\r", want: "several invitations"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			keyboard, terminal, err := testterminal.Open()
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer keyboard.Close()
-			defer terminal.Close()
-			login := exec.CommandContext(t.Context(), "conclave", "login")
-			login.Env, login.SysProcAttr = []string{"HOME=" + t.TempDir()}, &syscall.SysProcAttr{Setsid: true}
-			login.Stdin, login.Stderr = terminal, terminal
-			if err := login.Start(); err != nil {
-				t.Fatal(err)
-			}
-			go func() {
-				_ = login.Wait()
-				_, _ = terminal.WriteString("exited")
-			}()
-			screen, shown := bufio.NewReader(keyboard), ""
-			answer := func(prompt, text string) {
-				for !strings.HasSuffix(shown, prompt) && !strings.HasSuffix(shown, "exited") {
-					b, err := screen.ReadByte()
-					if err != nil {
-						t.Fatal(err)
-					}
-					shown += string(b)
-				}
-				_, _ = keyboard.WriteString(text)
-			}
-			answer("(hidden): ", test.paste)
+			d := openDialog(t).start(t.TempDir(), "login")
+			d.answer(0, test.paste)
 			if test.rest != "" {
-				answer(askedForRest, test.rest)
+				d.await(askedForRest)
+				d.send(test.rest)
 			}
-			answer("exited", "")
-			if !strings.Contains(shown, test.want) || strings.Contains(shown, sam[1]) {
-				t.Errorf("the screen shows %q", shown)
-			}
-			if left := unread(t, keyboard, terminal); left != "" {
-				t.Errorf("the shell gets %q", left)
+			if d.finish(); !strings.Contains(d.shown, test.want) || strings.Contains(d.shown, sam[1]) {
+				t.Errorf("the screen shows %q", d.shown)
 			}
 		})
 	}

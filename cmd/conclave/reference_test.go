@@ -234,7 +234,7 @@ var variables = []struct {
 		{"BROWSER", "Browser for `conclave ui` and `conclave login --method oidc`."},
 		{"CI", "Any value turns off [optional questions](contexts.md#questions)."},
 		{"NO_COLOR", "Any value turns off colored output."},
-		{"TERM", "Output has no color if it is empty or `dumb`."},
+		{"TERM", "If it is empty or `dumb`, output has no color, and a prompt accepts only one line."},
 		{"GOGC", "If it is set, the server does not tune the garbage collector."},
 		{"GOMEMLIMIT", "Soft memory limit of the server. The default is 90% of the container's limit."},
 	}},

@@ -102,7 +102,6 @@ func loginWithPrompts(c *cobra.Command, cluster *client.Client, method, path str
 		return nil, err
 	}
 	if enrolltoken.IsInvitation(string(password)) {
-		cli.DiscardPaste()
 		return nil, cli.Usagef("that is an invitation; paste it into `conclave login --method token`")
 	}
 	fields["password"] = string(password)

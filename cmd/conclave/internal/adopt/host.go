@@ -167,7 +167,7 @@ func logIn(c *cobra.Command, config *client.Config, login string) error {
 
 func readValue(c *cobra.Command, question string) ([]byte, error) {
 	if cli.Interactive() {
-		return cli.PromptSecret(c, question, "")
+		return cli.PromptValue(c, question, "pass @FILE as SOURCE")
 	}
 	return cli.ReadBytes(c, "-")
 }

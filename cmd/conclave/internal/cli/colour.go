@@ -29,9 +29,11 @@ func (c colour) on(f *os.File, text string) string {
 	return c.paint(text)
 }
 
-func takesColours(f *os.File) bool {
+func takesColours(f *os.File) bool { return os.Getenv("NO_COLOR") == "" && takesEscapes(f) }
+
+func takesEscapes(f *os.File) bool {
 	kind := os.Getenv("TERM")
-	return kind != "" && kind != "dumb" && os.Getenv("NO_COLOR") == "" && term.IsTerminal(int(f.Fd()))
+	return kind != "" && kind != "dumb" && term.IsTerminal(int(f.Fd()))
 }
 
 var (

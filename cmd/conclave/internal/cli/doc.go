@@ -5,7 +5,7 @@
 //   - Requests: [Call], or [Request] with another client. The server's warnings are printed for every
 //     request that uses the command's context.
 //   - Output: [Show] prints JSON, YAML, or a [Line], [Table], [Facts] or [Sections].
-//   - Input: [ReadFields], [ReadAll], [ReadSecret] and [ReadToken], which limit the size, and the flag types [Duration] and [Time].
+//   - Input: [ReadFields], [ReadAll], [ReadValue], [ReadSecret] and [ReadToken], which limit the size, and the flag types [Duration] and [Time].
 //   - Questions: [Confirm] if a script must pass --yes, and otherwise [ConfirmOptional] or [MayAsk].
 //   - Errors: [Usagef] exits with code 1. Any other error exits with code 2.
 //

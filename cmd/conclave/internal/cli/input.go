@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bytes"
 	"fmt"
 	"strings"
 
@@ -42,10 +43,18 @@ func ReadBytes(c *cobra.Command, source string) ([]byte, error) {
 }
 
 func readSource(c *cobra.Command, source string, limit textfile.Limit) ([]byte, error) {
-	if source == "-" {
-		return limit.ReadAll(c.InOrStdin(), "standard input")
+	if source != "-" {
+		return limit.ReadFile(strings.TrimPrefix(source, "@"))
 	}
-	return limit.ReadFile(strings.TrimPrefix(source, "@"))
+	content, err := limit.ReadAll(c.InOrStdin(), "standard input")
+	if Interactive() {
+		for line := range bytes.SplitSeq(content, []byte("\n")) {
+			if len(line) >= terminalLineLimit() {
+				return nil, fmt.Errorf("the terminal cuts a line of standard input at %d bytes; use a file or a pipe", terminalLineLimit())
+			}
+		}
+	}
+	return content, err
 }
 
 func decodeText(source string, content []byte) ([]byte, error) {

@@ -4,20 +4,15 @@ import (
 	"cmp"
 	"errors"
 	"io"
-	"os"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/term"
 
 	"github.com/conclave-secrets/conclave/internal/enrolltoken"
 )
 
 const (
-	// pasteGap is the longest pause within one paste, and scriptGap that between a script's lines.
-	pasteGap  = 200 * time.Millisecond
-	scriptGap = 5 * time.Second
 	// maxPaste bounds the text in which a token is sought.
 	maxPaste = 64 << 10
 	// minLoginToken is the length from which a single word is a token, and no name before one.
@@ -47,28 +42,22 @@ func ReadToken(c *cobra.Command, question string) (string, error) {
 		token, ambiguous := tokenIn(text)
 		return token, cmp.Or(err, ambiguous)
 	}
-	return promptToken(c, question)
+	return prompt(c, hidden(question), func() (string, error) { return typedToken(c) })
 }
 
-func promptToken(c *cobra.Command, question string) (string, error) {
-	Spinner.Stop()
-	keys, restore, err := openKeyboard()
-	if err != nil {
-		return "", err
-	}
-	defer c.PrintErrln()
-	defer restore()
-	c.PrintErrf("%s (hidden): ", question)
+func typedToken(c *cobra.Command) (string, error) {
 	var askForRest func()
 	if MayAsk(c) {
 		askForRest = func() { c.PrintErr("\r\nThat is incomplete. Paste the rest, or press Enter to stop: ") }
 	}
-	text, err := readPaste(keys, askForRest)
-	if MayAsk(c) && !isLoginToken(text) { // a script can have sent its next answers already
-		text += keys.rest()
+	text, err := readPaste(typedLines{}, askForRest)
+	if err != nil {
+		return "", err
 	}
-	token, ambiguous := tokenIn(text)
-	return token, cmp.Or(err, ambiguous)
+	if MayAsk(c) && !isLoginToken(text) { // a script can have sent its next answers already
+		text += "\n" + keys.rest()
+	}
+	return tokenIn(text[:min(len(text), maxPaste)])
 }
 
 // ReadTokenFile is ReadToken for a file, or for all of standard input.
@@ -153,81 +142,11 @@ func (p pipedLines) arrives(wait time.Duration) bool {
 	return InputLines(p.c).HasBuffered() || inputArrives(wait)
 }
 
-// DiscardPaste consumes the rest of a paste that was rejected, which the shell would run.
-func DiscardPaste() {
-	if keys, restore, err := openKeyboard(); err == nil {
-		keys.rest()
-		restore()
-	}
+type typedLines struct{}
+
+func (typedLines) next() (string, error) {
+	line, err := keys.line()
+	return string(line), err
 }
 
-// keyboard reads a terminal in raw mode. In its usual mode, a terminal would echo between lines,
-// cut a long line, and withhold a last line without a line break.
-type keyboard struct {
-	previous  byte
-	interrupt func()
-}
-
-func openKeyboard() (keys *keyboard, restore func(), err error) {
-	fd := int(os.Stdin.Fd())
-	state, err := term.MakeRaw(fd)
-	if err != nil {
-		return nil, nil, err
-	}
-	release := exitOnInterrupt(fd, state)
-	return &keyboard{interrupt: func() { exitInterrupted(fd, state) }}, func() {
-		release()
-		_ = term.Restore(fd, state)
-	}, nil
-}
-
-func (*keyboard) arrives(wait time.Duration) bool { return inputArrives(wait) }
-
-func (k *keyboard) next() (string, error) {
-	const ctrlC, ctrlD, ctrlU, backspace = 0x03, 0x04, 0x15, 0x7f
-	var line []byte
-	for len(line) < maxPaste {
-		var key [1]byte
-		if _, err := os.Stdin.Read(key[:]); err != nil {
-			return "", err
-		}
-		endsCRLF := k.previous == '\r' && key[0] == '\n'
-		k.previous = key[0]
-		switch key[0] {
-		case '\r', '\n':
-			if !endsCRLF {
-				return string(line), nil
-			}
-		case ctrlC:
-			k.interrupt()
-		case ctrlD, 0: // Linux stores a Ctrl-D that was typed before raw mode as 0
-			if len(line) == 0 {
-				return "", io.EOF
-			}
-		case ctrlU:
-			line = nil
-		case backspace, '\b':
-			line = line[:max(len(line)-1, 0)]
-		default:
-			line = append(line, key[0])
-		}
-	}
-	k.rest()
-	return "", errors.New("the pasted line exceeds 64 KiB; check that it is the right text")
-}
-
-// rest consumes what remains of a paste, and returns its beginning.
-func (k *keyboard) rest() string {
-	text, chunk := []byte("\n"), make([]byte, 4096)
-	for k.arrives(pasteGap) {
-		n, err := os.Stdin.Read(chunk)
-		if err != nil {
-			break
-		}
-		if len(text) < maxPaste {
-			text = append(text, chunk[:n]...)
-		}
-	}
-	discardPendingInput()
-	return string(text)
-}
+func (typedLines) arrives(wait time.Duration) bool { return len(keys.text) > 0 || inputArrives(wait) }

@@ -69,8 +69,12 @@ func AskYesNo(c *cobra.Command, question string) (bool, error) {
 }
 
 // AskLine is AskYesNo for any answer.
-func AskLine(c *cobra.Command, prompt string) (string, error) {
-	c.PrintErr(prompt)
+func AskLine(c *cobra.Command, question string) (string, error) {
+	if len(keys.text) > 0 { // the answer arrived together with a secret
+		answer, err := prompt(c, question, keys.line)
+		return strings.TrimSpace(string(answer)), err
+	}
+	c.PrintErr(question)
 	answer, err := bufio.NewReader(c.InOrStdin()).ReadString('\n') // a terminal returns one line at a time
 	return strings.TrimSpace(answer), err
 }

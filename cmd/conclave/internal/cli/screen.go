@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/signal"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -91,54 +90,6 @@ func (q quiet) Write(b []byte) (int, error) {
 // Interactive reports whether standard input is a terminal.
 func Interactive() bool { return term.IsTerminal(int(os.Stdin.Fd())) }
 
-// OnInterrupt runs before the process exits on an interrupt during PromptSecret.
-var OnInterrupt = func() {}
-
-// PromptSecret prompts for a value without echo. Without a terminal, it fails and suggests the
-// alternative in otherwise.
-func PromptSecret(c *cobra.Command, question, otherwise string) ([]byte, error) {
-	if !Interactive() {
-		return nil, Usagef("cannot prompt for %s without a terminal: %s", question, otherwise)
-	}
-	fmt.Fprintf(c.ErrOrStderr(), "%s (hidden): ", question)
-	fd := int(os.Stdin.Fd())
-	state, err := term.GetState(fd)
-	if err != nil {
-		return nil, err
-	}
-	release := exitOnInterrupt(fd, state)
-	answer, err := term.ReadPassword(fd)
-	release()
-	fmt.Fprintln(c.ErrOrStderr())
-	return answer, err
-}
-
-// exitOnInterrupt keeps an interrupt from leaving the terminal without echo, until release.
-func exitOnInterrupt(fd int, state *term.State) (release func()) {
-	interrupted, answered, done := make(chan os.Signal, 1), make(chan struct{}), make(chan struct{})
-	signal.Notify(interrupted, os.Interrupt)
-	go func() {
-		defer close(done)
-		select {
-		case <-answered:
-		case <-interrupted:
-			exitInterrupted(fd, state)
-		}
-	}()
-	return func() {
-		signal.Stop(interrupted)
-		close(answered)
-		<-done
-	}
-}
-
-func exitInterrupted(fd int, state *term.State) {
-	_ = term.Restore(fd, state)
-	fmt.Fprintln(os.Stderr)
-	OnInterrupt()
-	os.Exit(ExitFailed)
-}
-
 // lineInput is standard input after InputLines has begun to buffer it.
 type lineInput struct {
 	io.Reader
@@ -154,16 +105,4 @@ func InputLines(c *cobra.Command) *textfile.Words {
 		c.SetIn(in)
 	}
 	return in.lines
-}
-
-// ReadSecret prompts for a value without echo, or reads it from standard input in scripts.
-func ReadSecret(c *cobra.Command, question string) ([]byte, error) {
-	if Interactive() {
-		return PromptSecret(c, question, "")
-	}
-	line, err := InputLines(c).Next()
-	if err == io.EOF {
-		return nil, Usagef("no %s on standard input", strings.ToLower(question))
-	}
-	return line, err
 }

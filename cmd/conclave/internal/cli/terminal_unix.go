@@ -28,6 +28,3 @@ func inputArrives(wait time.Duration) bool {
 		}
 	}
 }
-
-// discardPendingInput has nothing to do, because inputArrives sees all input.
-func discardPendingInput() {}

@@ -160,7 +160,7 @@ func (r *fieldReader) set(key string, value any) error {
 }
 
 func (r *fieldReader) ask(key string) (string, error) {
-	answer, err := PromptSecret(r.command, key, fmt.Sprintf("use %s=- for standard input, or %s=@file", key, key))
+	answer, err := PromptValue(r.command, key, fmt.Sprintf("use %s=- for standard input, or %s=@file", key, key))
 	if err == nil && len(answer) == 0 {
 		err = noValue(key)
 	}

@@ -81,7 +81,7 @@ func webhookURL(c *cobra.Command, argument, format string) (string, error) {
 	var err error
 	switch {
 	case argument == "-":
-		text, err = cli.ReadSecret(c, "URL")
+		text, err = cli.ReadValue(c, "URL")
 	case strings.HasPrefix(argument, "@"):
 		text, err = cli.ReadText(c, argument)
 	case format == "slack":

@@ -158,6 +158,11 @@ func (t setupTerminal) AskSecret(question string) (_ string, err error) {
 	return strings.TrimSpace(string(line)), err
 }
 
+func (t setupTerminal) AskValue(question, flag string) (string, error) {
+	value, err := cli.PromptValue(t.c, question, "use "+flag)
+	return strings.TrimSpace(string(value)), err
+}
+
 // ShowOnce uses the alternate screen, which has no scrollback.
 func (t setupTerminal) ShowOnce(number int, share []byte) error {
 	if !term.IsTerminal(int(os.Stderr.Fd())) {

@@ -69,7 +69,7 @@ func (s *storeFlags) read(c *cobra.Command) error {
 	if s.keyFile != "" {
 		return nil
 	}
-	key, err := cli.ReadSecret(c, "Secret access key")
+	key, err := cli.ReadValue(c, "Secret access key")
 	s.SecretKey = string(bytes.TrimSpace(key))
 	return err
 }

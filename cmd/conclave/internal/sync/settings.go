@@ -63,7 +63,7 @@ func (s *settings) read(c *cobra.Command) (_ *conclavev1.SecretSync, err error) 
 	case s.sync.Path == "" || s.sync.Environment == "" || d.Store == "":
 		err = cli.Usagef("--path, --env and --store are required")
 	case s.secretFile == "-":
-		secret, err = cli.ReadSecret(c, "Secret")
+		secret, err = cli.ReadValue(c, "Secret")
 		d.Secret = strings.TrimSpace(string(secret))
 	case s.secretFile != "":
 		d.Secret, err = cloud.ReadToken(s.secretFile)

@@ -195,7 +195,7 @@ func rewrapCommand() *cobra.Command {
 // readValue reads standard input unaltered, and prompts on a terminal.
 func (t *target) readValue(limit int64) ([]byte, error) {
 	if cli.Interactive() {
-		return cli.ReadSecret(t.Command, "Value")
+		return cli.ReadValue(t.Command, "Value")
 	}
 	value, err := io.ReadAll(io.LimitReader(t.InOrStdin(), limit+1))
 	if int64(len(value)) > limit {
