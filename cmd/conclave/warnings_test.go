@@ -92,6 +92,19 @@ func (warningServer) Call(context.Context, *conclavev1.CallRequest) (*conclavev1
 	return &conclavev1.CallResponse{Output: []byte("{}"), Warnings: []string{serverWarning, serverWarning}}, nil
 }
 
+// Subscribe has the client read each secret itself.
+func (warningServer) Subscribe(in *conclavev1.SubscribeRequest, out grpc.ServerStreamingServer[conclavev1.SubscribeResponse]) error {
+	response := new(conclavev1.SubscribeResponse)
+	for _, s := range in.Secrets {
+		response.Updates = append(response.Updates, &conclavev1.SecretUpdate{Path: s.Path, ApiPath: s.ApiPath, ReadPath: s.Path, NotPushed: true})
+	}
+	if err := out.Send(response); err != nil {
+		return err
+	}
+	<-out.Context().Done()
+	return nil
+}
+
 type stub interface {
 	conclavev1.GenericServer
 	conclavev1.SysServer
@@ -108,6 +121,9 @@ func startStub(t *testing.T, s stub) client.Config {
 	server := grpc.NewServer(grpc.Creds(credentials.NewServerTLSFromCert(&tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key})))
 	conclavev1.RegisterGenericServer(server, s)
 	conclavev1.RegisterSysServer(server, s)
+	if subscriptions, ok := s.(conclavev1.SubscriptionsServer); ok {
+		conclavev1.RegisterSubscriptionsServer(server, subscriptions)
+	}
 	listener := must(net.Listen("tcp", "127.0.0.1:0"))
 	go func() { _ = server.Serve(listener) }()
 	t.Cleanup(server.Stop)
