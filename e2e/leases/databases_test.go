@@ -123,8 +123,8 @@ func revokedButThere(m *mount) {
 	m.connect("cache", "1h", redis(m.redis, "keeper", "first"))
 	a := m.open("cache", m.redis)
 	m.redis.Exec("ACL SETUSER keeper off", "CLIENT KILL USER keeper")
-	for _, args := range [][]string{{"revoke-prefix", m.path}, {"revoke-prefix", m.path}, {"revoke", a.lease}} {
-		if out, err := m.cluster.Try("", "lease", args[0], args[1], "--yes"); err == nil || out != "" || !strings.Contains(err.Error(), "may still work") {
+	for _, args := range [][]string{{"--prefix", m.path}, {"--prefix", m.path}, {a.lease}} {
+		if out, err := m.cluster.Try("", append([]string{"lease", "revoke", "--yes"}, args...)...); err == nil || out != "" || !strings.Contains(err.Error(), "may still work") {
 			m.Errorf("%v prints %q: %v", args, out, err)
 		}
 	}

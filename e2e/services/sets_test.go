@@ -79,7 +79,7 @@ func TestNoClientStartsWithoutItsSet(t *testing.T) {
 	expect(t, outputOf(c.Lead, "env check --service web/orders --require .env.example"+prod), "MAIL_NAME is missing", "!SENTRY_DSN", "!PORT", "exit status 2")
 	do(c.Lead, "env set --yes MAIL_NAME=Shop"+common)
 	do(c.Lead, "env check --service web/orders --require .env.example"+prod)
-	c.Lead.WriteFile(".env.example", "NODE_OPTIONS=--inspect\nexport PORT=1 to 5 or x=7\n")
+	c.Lead.WriteFile(".env.example", "NODE_OPTIONS=--inspect\nexport PORT='1 to 5 or x=7'\n")
 	expect(t, do(c.Lead, "env check --service web/orders --require .env.example"+prod), "NODE_OPTIONS is not checked", "has all 1 names")
 
 	expect(t, outputOf(c.Lead, "app delete web/common --yes"+prod), "web/orders")

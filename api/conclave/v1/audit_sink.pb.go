@@ -437,7 +437,7 @@ type AuditSinkList struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The sinks, by name.
 	Sinks []*AuditSinkStatus `protobuf:"bytes,1,rep,name=sinks,proto3" json:"sinks,omitempty"`
-	// The nodes whose status is missing, because they are sealed, unreachable or run an older version.
+	// The nodes whose status is missing, because they are sealed or unreachable.
 	UnreachableNodes []string `protobuf:"bytes,2,rep,name=unreachable_nodes,json=unreachableNodes,proto3" json:"unreachable_nodes,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache

@@ -1405,52 +1405,6 @@ func (*TokenRoleRequest) Descriptor() ([]byte, []int) {
 	return file_conclave_v1_auth_proto_rawDescGZIP(), []int{14}
 }
 
-// TokenRoles is what release 0.1.0 returns instead of NameList.
-type TokenRoles struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// The names, in sorted order.
-	Keys          []string `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *TokenRoles) Reset() {
-	*x = TokenRoles{}
-	mi := &file_conclave_v1_auth_proto_msgTypes[15]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *TokenRoles) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*TokenRoles) ProtoMessage() {}
-
-func (x *TokenRoles) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_auth_proto_msgTypes[15]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use TokenRoles.ProtoReflect.Descriptor instead.
-func (*TokenRoles) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_auth_proto_rawDescGZIP(), []int{15}
-}
-
-func (x *TokenRoles) GetKeys() []string {
-	if x != nil {
-		return x.Keys
-	}
-	return nil
-}
-
 type TokenRoleEmpty struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1459,7 +1413,7 @@ type TokenRoleEmpty struct {
 
 func (x *TokenRoleEmpty) Reset() {
 	*x = TokenRoleEmpty{}
-	mi := &file_conclave_v1_auth_proto_msgTypes[16]
+	mi := &file_conclave_v1_auth_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1471,7 +1425,7 @@ func (x *TokenRoleEmpty) String() string {
 func (*TokenRoleEmpty) ProtoMessage() {}
 
 func (x *TokenRoleEmpty) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_auth_proto_msgTypes[16]
+	mi := &file_conclave_v1_auth_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1484,7 +1438,7 @@ func (x *TokenRoleEmpty) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenRoleEmpty.ProtoReflect.Descriptor instead.
 func (*TokenRoleEmpty) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_auth_proto_rawDescGZIP(), []int{16}
+	return file_conclave_v1_auth_proto_rawDescGZIP(), []int{15}
 }
 
 type WritePolicyRequest struct {
@@ -1499,7 +1453,7 @@ type WritePolicyRequest struct {
 
 func (x *WritePolicyRequest) Reset() {
 	*x = WritePolicyRequest{}
-	mi := &file_conclave_v1_auth_proto_msgTypes[17]
+	mi := &file_conclave_v1_auth_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1511,7 +1465,7 @@ func (x *WritePolicyRequest) String() string {
 func (*WritePolicyRequest) ProtoMessage() {}
 
 func (x *WritePolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_auth_proto_msgTypes[17]
+	mi := &file_conclave_v1_auth_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1524,7 +1478,7 @@ func (x *WritePolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WritePolicyRequest.ProtoReflect.Descriptor instead.
 func (*WritePolicyRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_auth_proto_rawDescGZIP(), []int{17}
+	return file_conclave_v1_auth_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *WritePolicyRequest) GetName() string {
@@ -1551,7 +1505,7 @@ type WritePolicyResponse struct {
 
 func (x *WritePolicyResponse) Reset() {
 	*x = WritePolicyResponse{}
-	mi := &file_conclave_v1_auth_proto_msgTypes[18]
+	mi := &file_conclave_v1_auth_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1563,7 +1517,7 @@ func (x *WritePolicyResponse) String() string {
 func (*WritePolicyResponse) ProtoMessage() {}
 
 func (x *WritePolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_auth_proto_msgTypes[18]
+	mi := &file_conclave_v1_auth_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1576,7 +1530,7 @@ func (x *WritePolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WritePolicyResponse.ProtoReflect.Descriptor instead.
 func (*WritePolicyResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_auth_proto_rawDescGZIP(), []int{18}
+	return file_conclave_v1_auth_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *WritePolicyResponse) GetWarnings() []string {
@@ -1596,7 +1550,7 @@ type ReadPolicyRequest struct {
 
 func (x *ReadPolicyRequest) Reset() {
 	*x = ReadPolicyRequest{}
-	mi := &file_conclave_v1_auth_proto_msgTypes[19]
+	mi := &file_conclave_v1_auth_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1608,7 +1562,7 @@ func (x *ReadPolicyRequest) String() string {
 func (*ReadPolicyRequest) ProtoMessage() {}
 
 func (x *ReadPolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_auth_proto_msgTypes[19]
+	mi := &file_conclave_v1_auth_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1621,7 +1575,7 @@ func (x *ReadPolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadPolicyRequest.ProtoReflect.Descriptor instead.
 func (*ReadPolicyRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_auth_proto_rawDescGZIP(), []int{19}
+	return file_conclave_v1_auth_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ReadPolicyRequest) GetName() string {
@@ -1643,7 +1597,7 @@ type ReadPolicyResponse struct {
 
 func (x *ReadPolicyResponse) Reset() {
 	*x = ReadPolicyResponse{}
-	mi := &file_conclave_v1_auth_proto_msgTypes[20]
+	mi := &file_conclave_v1_auth_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1655,7 +1609,7 @@ func (x *ReadPolicyResponse) String() string {
 func (*ReadPolicyResponse) ProtoMessage() {}
 
 func (x *ReadPolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_auth_proto_msgTypes[20]
+	mi := &file_conclave_v1_auth_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1668,7 +1622,7 @@ func (x *ReadPolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadPolicyResponse.ProtoReflect.Descriptor instead.
 func (*ReadPolicyResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_auth_proto_rawDescGZIP(), []int{20}
+	return file_conclave_v1_auth_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ReadPolicyResponse) GetName() string {
@@ -1697,7 +1651,7 @@ type ListPoliciesRequest struct {
 
 func (x *ListPoliciesRequest) Reset() {
 	*x = ListPoliciesRequest{}
-	mi := &file_conclave_v1_auth_proto_msgTypes[21]
+	mi := &file_conclave_v1_auth_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1709,7 +1663,7 @@ func (x *ListPoliciesRequest) String() string {
 func (*ListPoliciesRequest) ProtoMessage() {}
 
 func (x *ListPoliciesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_auth_proto_msgTypes[21]
+	mi := &file_conclave_v1_auth_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1722,7 +1676,7 @@ func (x *ListPoliciesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPoliciesRequest.ProtoReflect.Descriptor instead.
 func (*ListPoliciesRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_auth_proto_rawDescGZIP(), []int{21}
+	return file_conclave_v1_auth_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ListPoliciesRequest) GetAfter() string {
@@ -1751,7 +1705,7 @@ type ListPoliciesResponse struct {
 
 func (x *ListPoliciesResponse) Reset() {
 	*x = ListPoliciesResponse{}
-	mi := &file_conclave_v1_auth_proto_msgTypes[22]
+	mi := &file_conclave_v1_auth_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1763,7 +1717,7 @@ func (x *ListPoliciesResponse) String() string {
 func (*ListPoliciesResponse) ProtoMessage() {}
 
 func (x *ListPoliciesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_auth_proto_msgTypes[22]
+	mi := &file_conclave_v1_auth_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1776,7 +1730,7 @@ func (x *ListPoliciesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPoliciesResponse.ProtoReflect.Descriptor instead.
 func (*ListPoliciesResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_auth_proto_rawDescGZIP(), []int{22}
+	return file_conclave_v1_auth_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ListPoliciesResponse) GetNames() []string {
@@ -1803,7 +1757,7 @@ type DeletePolicyRequest struct {
 
 func (x *DeletePolicyRequest) Reset() {
 	*x = DeletePolicyRequest{}
-	mi := &file_conclave_v1_auth_proto_msgTypes[23]
+	mi := &file_conclave_v1_auth_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1815,7 +1769,7 @@ func (x *DeletePolicyRequest) String() string {
 func (*DeletePolicyRequest) ProtoMessage() {}
 
 func (x *DeletePolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_auth_proto_msgTypes[23]
+	mi := &file_conclave_v1_auth_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1828,7 +1782,7 @@ func (x *DeletePolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletePolicyRequest.ProtoReflect.Descriptor instead.
 func (*DeletePolicyRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_auth_proto_rawDescGZIP(), []int{23}
+	return file_conclave_v1_auth_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *DeletePolicyRequest) GetName() string {
@@ -1846,7 +1800,7 @@ type DeletePolicyResponse struct {
 
 func (x *DeletePolicyResponse) Reset() {
 	*x = DeletePolicyResponse{}
-	mi := &file_conclave_v1_auth_proto_msgTypes[24]
+	mi := &file_conclave_v1_auth_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1858,7 +1812,7 @@ func (x *DeletePolicyResponse) String() string {
 func (*DeletePolicyResponse) ProtoMessage() {}
 
 func (x *DeletePolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_auth_proto_msgTypes[24]
+	mi := &file_conclave_v1_auth_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1871,7 +1825,7 @@ func (x *DeletePolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletePolicyResponse.ProtoReflect.Descriptor instead.
 func (*DeletePolicyResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_auth_proto_rawDescGZIP(), []int{24}
+	return file_conclave_v1_auth_proto_rawDescGZIP(), []int{23}
 }
 
 type WhyRequest struct {
@@ -1890,7 +1844,7 @@ type WhyRequest struct {
 
 func (x *WhyRequest) Reset() {
 	*x = WhyRequest{}
-	mi := &file_conclave_v1_auth_proto_msgTypes[25]
+	mi := &file_conclave_v1_auth_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1902,7 +1856,7 @@ func (x *WhyRequest) String() string {
 func (*WhyRequest) ProtoMessage() {}
 
 func (x *WhyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_auth_proto_msgTypes[25]
+	mi := &file_conclave_v1_auth_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1915,7 +1869,7 @@ func (x *WhyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhyRequest.ProtoReflect.Descriptor instead.
 func (*WhyRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_auth_proto_rawDescGZIP(), []int{25}
+	return file_conclave_v1_auth_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *WhyRequest) GetAccessor() string {
@@ -1966,7 +1920,7 @@ type WhyResponse struct {
 
 func (x *WhyResponse) Reset() {
 	*x = WhyResponse{}
-	mi := &file_conclave_v1_auth_proto_msgTypes[26]
+	mi := &file_conclave_v1_auth_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1978,7 +1932,7 @@ func (x *WhyResponse) String() string {
 func (*WhyResponse) ProtoMessage() {}
 
 func (x *WhyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_auth_proto_msgTypes[26]
+	mi := &file_conclave_v1_auth_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1991,7 +1945,7 @@ func (x *WhyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhyResponse.ProtoReflect.Descriptor instead.
 func (*WhyResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_auth_proto_rawDescGZIP(), []int{26}
+	return file_conclave_v1_auth_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *WhyResponse) GetAllowed() bool {
@@ -2175,10 +2129,7 @@ const file_conclave_v1_auth_proto_rawDesc = "" +
 	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05givenB\f\n" +
 	"\n" +
 	"_renewable\"\x12\n" +
-	"\x10TokenRoleRequest\"&\n" +
-	"\n" +
-	"TokenRoles\x12\x18\n" +
-	"\x04keys\x18\x01 \x03(\tB\x04\xa8\xb2\x19\x01R\x04keys\"\x10\n" +
+	"\x10TokenRoleRequest\"\x10\n" +
 	"\x0eTokenRoleEmpty\"Y\n" +
 	"\x12WritePolicyRequest\x12\x18\n" +
 	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12)\n" +
@@ -2246,7 +2197,7 @@ func file_conclave_v1_auth_proto_rawDescGZIP() []byte {
 	return file_conclave_v1_auth_proto_rawDescData
 }
 
-var file_conclave_v1_auth_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
+var file_conclave_v1_auth_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_conclave_v1_auth_proto_goTypes = []any{
 	(*CallRequest)(nil),           // 0: conclave.v1.CallRequest
 	(*CallResponse)(nil),          // 1: conclave.v1.CallResponse
@@ -2263,60 +2214,59 @@ var file_conclave_v1_auth_proto_goTypes = []any{
 	(*AccessorsResponse)(nil),     // 12: conclave.v1.AccessorsResponse
 	(*TokenRole)(nil),             // 13: conclave.v1.TokenRole
 	(*TokenRoleRequest)(nil),      // 14: conclave.v1.TokenRoleRequest
-	(*TokenRoles)(nil),            // 15: conclave.v1.TokenRoles
-	(*TokenRoleEmpty)(nil),        // 16: conclave.v1.TokenRoleEmpty
-	(*WritePolicyRequest)(nil),    // 17: conclave.v1.WritePolicyRequest
-	(*WritePolicyResponse)(nil),   // 18: conclave.v1.WritePolicyResponse
-	(*ReadPolicyRequest)(nil),     // 19: conclave.v1.ReadPolicyRequest
-	(*ReadPolicyResponse)(nil),    // 20: conclave.v1.ReadPolicyResponse
-	(*ListPoliciesRequest)(nil),   // 21: conclave.v1.ListPoliciesRequest
-	(*ListPoliciesResponse)(nil),  // 22: conclave.v1.ListPoliciesResponse
-	(*DeletePolicyRequest)(nil),   // 23: conclave.v1.DeletePolicyRequest
-	(*DeletePolicyResponse)(nil),  // 24: conclave.v1.DeletePolicyResponse
-	(*WhyRequest)(nil),            // 25: conclave.v1.WhyRequest
-	(*WhyResponse)(nil),           // 26: conclave.v1.WhyResponse
-	nil,                           // 27: conclave.v1.LoginResponse.MetadataEntry
-	nil,                           // 28: conclave.v1.CreateTokenRequest.MetaEntry
-	nil,                           // 29: conclave.v1.LookupTokenResponse.MetadataEntry
-	(*Lease)(nil),                 // 30: conclave.v1.Lease
-	(*MFARequirement)(nil),        // 31: conclave.v1.MFARequirement
-	(*timestamppb.Timestamp)(nil), // 32: google.protobuf.Timestamp
-	(*PathsRequest)(nil),          // 33: conclave.v1.PathsRequest
-	(*PathsResponse)(nil),         // 34: conclave.v1.PathsResponse
+	(*TokenRoleEmpty)(nil),        // 15: conclave.v1.TokenRoleEmpty
+	(*WritePolicyRequest)(nil),    // 16: conclave.v1.WritePolicyRequest
+	(*WritePolicyResponse)(nil),   // 17: conclave.v1.WritePolicyResponse
+	(*ReadPolicyRequest)(nil),     // 18: conclave.v1.ReadPolicyRequest
+	(*ReadPolicyResponse)(nil),    // 19: conclave.v1.ReadPolicyResponse
+	(*ListPoliciesRequest)(nil),   // 20: conclave.v1.ListPoliciesRequest
+	(*ListPoliciesResponse)(nil),  // 21: conclave.v1.ListPoliciesResponse
+	(*DeletePolicyRequest)(nil),   // 22: conclave.v1.DeletePolicyRequest
+	(*DeletePolicyResponse)(nil),  // 23: conclave.v1.DeletePolicyResponse
+	(*WhyRequest)(nil),            // 24: conclave.v1.WhyRequest
+	(*WhyResponse)(nil),           // 25: conclave.v1.WhyResponse
+	nil,                           // 26: conclave.v1.LoginResponse.MetadataEntry
+	nil,                           // 27: conclave.v1.CreateTokenRequest.MetaEntry
+	nil,                           // 28: conclave.v1.LookupTokenResponse.MetadataEntry
+	(*Lease)(nil),                 // 29: conclave.v1.Lease
+	(*MFARequirement)(nil),        // 30: conclave.v1.MFARequirement
+	(*timestamppb.Timestamp)(nil), // 31: google.protobuf.Timestamp
+	(*PathsRequest)(nil),          // 32: conclave.v1.PathsRequest
+	(*PathsResponse)(nil),         // 33: conclave.v1.PathsResponse
 }
 var file_conclave_v1_auth_proto_depIdxs = []int32{
-	30, // 0: conclave.v1.CallResponse.lease:type_name -> conclave.v1.Lease
-	27, // 1: conclave.v1.LoginResponse.metadata:type_name -> conclave.v1.LoginResponse.MetadataEntry
-	31, // 2: conclave.v1.LoginResponse.mfa_requirement:type_name -> conclave.v1.MFARequirement
-	28, // 3: conclave.v1.CreateTokenRequest.meta:type_name -> conclave.v1.CreateTokenRequest.MetaEntry
-	32, // 4: conclave.v1.LookupTokenResponse.created:type_name -> google.protobuf.Timestamp
-	32, // 5: conclave.v1.LookupTokenResponse.expires:type_name -> google.protobuf.Timestamp
-	32, // 6: conclave.v1.LookupTokenResponse.latest:type_name -> google.protobuf.Timestamp
-	29, // 7: conclave.v1.LookupTokenResponse.metadata:type_name -> conclave.v1.LookupTokenResponse.MetadataEntry
-	32, // 8: conclave.v1.LookupTokenResponse.renewed:type_name -> google.protobuf.Timestamp
+	29, // 0: conclave.v1.CallResponse.lease:type_name -> conclave.v1.Lease
+	26, // 1: conclave.v1.LoginResponse.metadata:type_name -> conclave.v1.LoginResponse.MetadataEntry
+	30, // 2: conclave.v1.LoginResponse.mfa_requirement:type_name -> conclave.v1.MFARequirement
+	27, // 3: conclave.v1.CreateTokenRequest.meta:type_name -> conclave.v1.CreateTokenRequest.MetaEntry
+	31, // 4: conclave.v1.LookupTokenResponse.created:type_name -> google.protobuf.Timestamp
+	31, // 5: conclave.v1.LookupTokenResponse.expires:type_name -> google.protobuf.Timestamp
+	31, // 6: conclave.v1.LookupTokenResponse.latest:type_name -> google.protobuf.Timestamp
+	28, // 7: conclave.v1.LookupTokenResponse.metadata:type_name -> conclave.v1.LookupTokenResponse.MetadataEntry
+	31, // 8: conclave.v1.LookupTokenResponse.renewed:type_name -> google.protobuf.Timestamp
 	2,  // 9: conclave.v1.Auth.Login:input_type -> conclave.v1.LoginRequest
 	4,  // 10: conclave.v1.Auth.CreateToken:input_type -> conclave.v1.CreateTokenRequest
 	5,  // 11: conclave.v1.Auth.LookupToken:input_type -> conclave.v1.LookupTokenRequest
 	7,  // 12: conclave.v1.Auth.RenewToken:input_type -> conclave.v1.RenewTokenRequest
 	8,  // 13: conclave.v1.Auth.RevokeToken:input_type -> conclave.v1.RevokeTokenRequest
-	17, // 14: conclave.v1.Auth.WritePolicy:input_type -> conclave.v1.WritePolicyRequest
-	19, // 15: conclave.v1.Auth.ReadPolicy:input_type -> conclave.v1.ReadPolicyRequest
-	21, // 16: conclave.v1.Auth.ListPolicies:input_type -> conclave.v1.ListPoliciesRequest
-	23, // 17: conclave.v1.Auth.DeletePolicy:input_type -> conclave.v1.DeletePolicyRequest
-	25, // 18: conclave.v1.Auth.Why:input_type -> conclave.v1.WhyRequest
-	33, // 19: conclave.v1.Auth.ListPaths:input_type -> conclave.v1.PathsRequest
+	16, // 14: conclave.v1.Auth.WritePolicy:input_type -> conclave.v1.WritePolicyRequest
+	18, // 15: conclave.v1.Auth.ReadPolicy:input_type -> conclave.v1.ReadPolicyRequest
+	20, // 16: conclave.v1.Auth.ListPolicies:input_type -> conclave.v1.ListPoliciesRequest
+	22, // 17: conclave.v1.Auth.DeletePolicy:input_type -> conclave.v1.DeletePolicyRequest
+	24, // 18: conclave.v1.Auth.Why:input_type -> conclave.v1.WhyRequest
+	32, // 19: conclave.v1.Auth.ListPaths:input_type -> conclave.v1.PathsRequest
 	0,  // 20: conclave.v1.Generic.Call:input_type -> conclave.v1.CallRequest
 	3,  // 21: conclave.v1.Auth.Login:output_type -> conclave.v1.LoginResponse
 	3,  // 22: conclave.v1.Auth.CreateToken:output_type -> conclave.v1.LoginResponse
 	6,  // 23: conclave.v1.Auth.LookupToken:output_type -> conclave.v1.LookupTokenResponse
 	3,  // 24: conclave.v1.Auth.RenewToken:output_type -> conclave.v1.LoginResponse
 	9,  // 25: conclave.v1.Auth.RevokeToken:output_type -> conclave.v1.RevokeTokenResponse
-	18, // 26: conclave.v1.Auth.WritePolicy:output_type -> conclave.v1.WritePolicyResponse
-	20, // 27: conclave.v1.Auth.ReadPolicy:output_type -> conclave.v1.ReadPolicyResponse
-	22, // 28: conclave.v1.Auth.ListPolicies:output_type -> conclave.v1.ListPoliciesResponse
-	24, // 29: conclave.v1.Auth.DeletePolicy:output_type -> conclave.v1.DeletePolicyResponse
-	26, // 30: conclave.v1.Auth.Why:output_type -> conclave.v1.WhyResponse
-	34, // 31: conclave.v1.Auth.ListPaths:output_type -> conclave.v1.PathsResponse
+	17, // 26: conclave.v1.Auth.WritePolicy:output_type -> conclave.v1.WritePolicyResponse
+	19, // 27: conclave.v1.Auth.ReadPolicy:output_type -> conclave.v1.ReadPolicyResponse
+	21, // 28: conclave.v1.Auth.ListPolicies:output_type -> conclave.v1.ListPoliciesResponse
+	23, // 29: conclave.v1.Auth.DeletePolicy:output_type -> conclave.v1.DeletePolicyResponse
+	25, // 30: conclave.v1.Auth.Why:output_type -> conclave.v1.WhyResponse
+	33, // 31: conclave.v1.Auth.ListPaths:output_type -> conclave.v1.PathsResponse
 	1,  // 32: conclave.v1.Generic.Call:output_type -> conclave.v1.CallResponse
 	21, // [21:33] is the sub-list for method output_type
 	9,  // [9:21] is the sub-list for method input_type
@@ -2336,7 +2286,7 @@ func file_conclave_v1_auth_proto_init() {
 	file_conclave_v1_options_proto_init()
 	file_conclave_v1_auth_proto_msgTypes[4].OneofWrappers = []any{}
 	file_conclave_v1_auth_proto_msgTypes[13].OneofWrappers = []any{}
-	file_conclave_v1_auth_proto_msgTypes[22].OneofWrappers = []any{}
+	file_conclave_v1_auth_proto_msgTypes[21].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
@@ -2344,7 +2294,7 @@ func file_conclave_v1_auth_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_auth_proto_rawDesc), len(file_conclave_v1_auth_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   30,
+			NumMessages:   29,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -270,52 +270,6 @@ func (*AppRoleEmpty) Descriptor() ([]byte, []int) {
 	return file_conclave_v1_auth_approle_proto_rawDescGZIP(), []int{2}
 }
 
-// AppRoleKeys is what release 0.1.0 returns instead of NameList.
-type AppRoleKeys struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// The names, in sorted order.
-	Keys          []string `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *AppRoleKeys) Reset() {
-	*x = AppRoleKeys{}
-	mi := &file_conclave_v1_auth_approle_proto_msgTypes[3]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *AppRoleKeys) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*AppRoleKeys) ProtoMessage() {}
-
-func (x *AppRoleKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_auth_approle_proto_msgTypes[3]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use AppRoleKeys.ProtoReflect.Descriptor instead.
-func (*AppRoleKeys) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_auth_approle_proto_rawDescGZIP(), []int{3}
-}
-
-func (x *AppRoleKeys) GetKeys() []string {
-	if x != nil {
-		return x.Keys
-	}
-	return nil
-}
-
 type AppRoleID struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The identifier that clients log in with.
@@ -326,7 +280,7 @@ type AppRoleID struct {
 
 func (x *AppRoleID) Reset() {
 	*x = AppRoleID{}
-	mi := &file_conclave_v1_auth_approle_proto_msgTypes[4]
+	mi := &file_conclave_v1_auth_approle_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -338,7 +292,7 @@ func (x *AppRoleID) String() string {
 func (*AppRoleID) ProtoMessage() {}
 
 func (x *AppRoleID) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_auth_approle_proto_msgTypes[4]
+	mi := &file_conclave_v1_auth_approle_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -351,7 +305,7 @@ func (x *AppRoleID) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppRoleID.ProtoReflect.Descriptor instead.
 func (*AppRoleID) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_auth_approle_proto_rawDescGZIP(), []int{4}
+	return file_conclave_v1_auth_approle_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *AppRoleID) GetRoleId() string {
@@ -382,7 +336,7 @@ type AppRoleSecretIDRequest struct {
 
 func (x *AppRoleSecretIDRequest) Reset() {
 	*x = AppRoleSecretIDRequest{}
-	mi := &file_conclave_v1_auth_approle_proto_msgTypes[5]
+	mi := &file_conclave_v1_auth_approle_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -394,7 +348,7 @@ func (x *AppRoleSecretIDRequest) String() string {
 func (*AppRoleSecretIDRequest) ProtoMessage() {}
 
 func (x *AppRoleSecretIDRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_auth_approle_proto_msgTypes[5]
+	mi := &file_conclave_v1_auth_approle_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -407,7 +361,7 @@ func (x *AppRoleSecretIDRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppRoleSecretIDRequest.ProtoReflect.Descriptor instead.
 func (*AppRoleSecretIDRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_auth_approle_proto_rawDescGZIP(), []int{5}
+	return file_conclave_v1_auth_approle_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *AppRoleSecretIDRequest) GetSecretId() string {
@@ -469,7 +423,7 @@ type AppRoleSecretIDResponse struct {
 
 func (x *AppRoleSecretIDResponse) Reset() {
 	*x = AppRoleSecretIDResponse{}
-	mi := &file_conclave_v1_auth_approle_proto_msgTypes[6]
+	mi := &file_conclave_v1_auth_approle_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -481,7 +435,7 @@ func (x *AppRoleSecretIDResponse) String() string {
 func (*AppRoleSecretIDResponse) ProtoMessage() {}
 
 func (x *AppRoleSecretIDResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_auth_approle_proto_msgTypes[6]
+	mi := &file_conclave_v1_auth_approle_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -494,7 +448,7 @@ func (x *AppRoleSecretIDResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppRoleSecretIDResponse.ProtoReflect.Descriptor instead.
 func (*AppRoleSecretIDResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_auth_approle_proto_rawDescGZIP(), []int{6}
+	return file_conclave_v1_auth_approle_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *AppRoleSecretIDResponse) GetSecretId() string {
@@ -538,7 +492,7 @@ type AppRoleSecretIDName struct {
 
 func (x *AppRoleSecretIDName) Reset() {
 	*x = AppRoleSecretIDName{}
-	mi := &file_conclave_v1_auth_approle_proto_msgTypes[7]
+	mi := &file_conclave_v1_auth_approle_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -550,7 +504,7 @@ func (x *AppRoleSecretIDName) String() string {
 func (*AppRoleSecretIDName) ProtoMessage() {}
 
 func (x *AppRoleSecretIDName) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_auth_approle_proto_msgTypes[7]
+	mi := &file_conclave_v1_auth_approle_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -563,7 +517,7 @@ func (x *AppRoleSecretIDName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppRoleSecretIDName.ProtoReflect.Descriptor instead.
 func (*AppRoleSecretIDName) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_auth_approle_proto_rawDescGZIP(), []int{7}
+	return file_conclave_v1_auth_approle_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *AppRoleSecretIDName) GetSecretId() string {
@@ -605,7 +559,7 @@ type AppRoleSecretID struct {
 
 func (x *AppRoleSecretID) Reset() {
 	*x = AppRoleSecretID{}
-	mi := &file_conclave_v1_auth_approle_proto_msgTypes[8]
+	mi := &file_conclave_v1_auth_approle_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -617,7 +571,7 @@ func (x *AppRoleSecretID) String() string {
 func (*AppRoleSecretID) ProtoMessage() {}
 
 func (x *AppRoleSecretID) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_auth_approle_proto_msgTypes[8]
+	mi := &file_conclave_v1_auth_approle_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -630,7 +584,7 @@ func (x *AppRoleSecretID) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppRoleSecretID.ProtoReflect.Descriptor instead.
 func (*AppRoleSecretID) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_auth_approle_proto_rawDescGZIP(), []int{8}
+	return file_conclave_v1_auth_approle_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *AppRoleSecretID) GetSecretIdAccessor() string {
@@ -701,7 +655,7 @@ type AppRoleLoginRequest struct {
 
 func (x *AppRoleLoginRequest) Reset() {
 	*x = AppRoleLoginRequest{}
-	mi := &file_conclave_v1_auth_approle_proto_msgTypes[9]
+	mi := &file_conclave_v1_auth_approle_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -713,7 +667,7 @@ func (x *AppRoleLoginRequest) String() string {
 func (*AppRoleLoginRequest) ProtoMessage() {}
 
 func (x *AppRoleLoginRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_auth_approle_proto_msgTypes[9]
+	mi := &file_conclave_v1_auth_approle_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -726,7 +680,7 @@ func (x *AppRoleLoginRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppRoleLoginRequest.ProtoReflect.Descriptor instead.
 func (*AppRoleLoginRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_auth_approle_proto_rawDescGZIP(), []int{9}
+	return file_conclave_v1_auth_approle_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *AppRoleLoginRequest) GetRoleId() string {
@@ -766,9 +720,7 @@ const file_conclave_v1_auth_approle_proto_rawDesc = "" +
 	"token_type\x18& \x01(\tB\x1d\xa8\xb2\x19\x01²\x19\x15default service batchR\ttokenType\x12\x1a\n" +
 	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05given:&\x9a\xb2\x19\x10local_secret_ids\x9a\xb2\x19\x0ealias_metadata\"\x10\n" +
 	"\x0eAppRoleRequest\"\x0e\n" +
-	"\fAppRoleEmpty\"'\n" +
-	"\vAppRoleKeys\x12\x18\n" +
-	"\x04keys\x18\x01 \x03(\tB\x04\xa8\xb2\x19\x01R\x04keys\"*\n" +
+	"\fAppRoleEmpty\"*\n" +
 	"\tAppRoleID\x12\x1d\n" +
 	"\arole_id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x06roleId\"\xcf\x02\n" +
 	"\x16AppRoleSecretIDRequest\x12!\n" +
@@ -818,27 +770,26 @@ func file_conclave_v1_auth_approle_proto_rawDescGZIP() []byte {
 	return file_conclave_v1_auth_approle_proto_rawDescData
 }
 
-var file_conclave_v1_auth_approle_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_conclave_v1_auth_approle_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_conclave_v1_auth_approle_proto_goTypes = []any{
 	(*AppRole)(nil),                 // 0: conclave.v1.AppRole
 	(*AppRoleRequest)(nil),          // 1: conclave.v1.AppRoleRequest
 	(*AppRoleEmpty)(nil),            // 2: conclave.v1.AppRoleEmpty
-	(*AppRoleKeys)(nil),             // 3: conclave.v1.AppRoleKeys
-	(*AppRoleID)(nil),               // 4: conclave.v1.AppRoleID
-	(*AppRoleSecretIDRequest)(nil),  // 5: conclave.v1.AppRoleSecretIDRequest
-	(*AppRoleSecretIDResponse)(nil), // 6: conclave.v1.AppRoleSecretIDResponse
-	(*AppRoleSecretIDName)(nil),     // 7: conclave.v1.AppRoleSecretIDName
-	(*AppRoleSecretID)(nil),         // 8: conclave.v1.AppRoleSecretID
-	(*AppRoleLoginRequest)(nil),     // 9: conclave.v1.AppRoleLoginRequest
-	nil,                             // 10: conclave.v1.AppRoleSecretIDRequest.MetadataEntry
-	nil,                             // 11: conclave.v1.AppRoleSecretID.MetadataEntry
-	(*timestamppb.Timestamp)(nil),   // 12: google.protobuf.Timestamp
+	(*AppRoleID)(nil),               // 3: conclave.v1.AppRoleID
+	(*AppRoleSecretIDRequest)(nil),  // 4: conclave.v1.AppRoleSecretIDRequest
+	(*AppRoleSecretIDResponse)(nil), // 5: conclave.v1.AppRoleSecretIDResponse
+	(*AppRoleSecretIDName)(nil),     // 6: conclave.v1.AppRoleSecretIDName
+	(*AppRoleSecretID)(nil),         // 7: conclave.v1.AppRoleSecretID
+	(*AppRoleLoginRequest)(nil),     // 8: conclave.v1.AppRoleLoginRequest
+	nil,                             // 9: conclave.v1.AppRoleSecretIDRequest.MetadataEntry
+	nil,                             // 10: conclave.v1.AppRoleSecretID.MetadataEntry
+	(*timestamppb.Timestamp)(nil),   // 11: google.protobuf.Timestamp
 }
 var file_conclave_v1_auth_approle_proto_depIdxs = []int32{
-	10, // 0: conclave.v1.AppRoleSecretIDRequest.metadata:type_name -> conclave.v1.AppRoleSecretIDRequest.MetadataEntry
-	12, // 1: conclave.v1.AppRoleSecretID.creation_time:type_name -> google.protobuf.Timestamp
-	12, // 2: conclave.v1.AppRoleSecretID.expiration_time:type_name -> google.protobuf.Timestamp
-	11, // 3: conclave.v1.AppRoleSecretID.metadata:type_name -> conclave.v1.AppRoleSecretID.MetadataEntry
+	9,  // 0: conclave.v1.AppRoleSecretIDRequest.metadata:type_name -> conclave.v1.AppRoleSecretIDRequest.MetadataEntry
+	11, // 1: conclave.v1.AppRoleSecretID.creation_time:type_name -> google.protobuf.Timestamp
+	11, // 2: conclave.v1.AppRoleSecretID.expiration_time:type_name -> google.protobuf.Timestamp
+	10, // 3: conclave.v1.AppRoleSecretID.metadata:type_name -> conclave.v1.AppRoleSecretID.MetadataEntry
 	4,  // [4:4] is the sub-list for method output_type
 	4,  // [4:4] is the sub-list for method input_type
 	4,  // [4:4] is the sub-list for extension type_name
@@ -859,7 +810,7 @@ func file_conclave_v1_auth_approle_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_auth_approle_proto_rawDesc), len(file_conclave_v1_auth_approle_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   12,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

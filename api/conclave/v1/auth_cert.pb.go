@@ -445,52 +445,6 @@ func (*CertEmpty) Descriptor() ([]byte, []int) {
 	return file_conclave_v1_auth_cert_proto_rawDescGZIP(), []int{3}
 }
 
-// CertKeys is what release 0.1.0 returns instead of NameList.
-type CertKeys struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// The names, in sorted order.
-	Keys          []string `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *CertKeys) Reset() {
-	*x = CertKeys{}
-	mi := &file_conclave_v1_auth_cert_proto_msgTypes[4]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *CertKeys) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*CertKeys) ProtoMessage() {}
-
-func (x *CertKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_auth_cert_proto_msgTypes[4]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use CertKeys.ProtoReflect.Descriptor instead.
-func (*CertKeys) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_auth_cert_proto_rawDescGZIP(), []int{4}
-}
-
-func (x *CertKeys) GetKeys() []string {
-	if x != nil {
-		return x.Keys
-	}
-	return nil
-}
-
 type CertLoginRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The role to log in with. Empty uses the first matching role.
@@ -501,7 +455,7 @@ type CertLoginRequest struct {
 
 func (x *CertLoginRequest) Reset() {
 	*x = CertLoginRequest{}
-	mi := &file_conclave_v1_auth_cert_proto_msgTypes[5]
+	mi := &file_conclave_v1_auth_cert_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -513,7 +467,7 @@ func (x *CertLoginRequest) String() string {
 func (*CertLoginRequest) ProtoMessage() {}
 
 func (x *CertLoginRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_auth_cert_proto_msgTypes[5]
+	mi := &file_conclave_v1_auth_cert_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -526,7 +480,7 @@ func (x *CertLoginRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertLoginRequest.ProtoReflect.Descriptor instead.
 func (*CertLoginRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_auth_cert_proto_rawDescGZIP(), []int{5}
+	return file_conclave_v1_auth_cert_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *CertLoginRequest) GetName() string {
@@ -550,7 +504,7 @@ type CertCRL struct {
 
 func (x *CertCRL) Reset() {
 	*x = CertCRL{}
-	mi := &file_conclave_v1_auth_cert_proto_msgTypes[6]
+	mi := &file_conclave_v1_auth_cert_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -562,7 +516,7 @@ func (x *CertCRL) String() string {
 func (*CertCRL) ProtoMessage() {}
 
 func (x *CertCRL) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_auth_cert_proto_msgTypes[6]
+	mi := &file_conclave_v1_auth_cert_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -575,7 +529,7 @@ func (x *CertCRL) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertCRL.ProtoReflect.Descriptor instead.
 func (*CertCRL) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_auth_cert_proto_rawDescGZIP(), []int{6}
+	return file_conclave_v1_auth_cert_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *CertCRL) GetCrl() string {
@@ -612,7 +566,7 @@ type CertCRLResponse struct {
 
 func (x *CertCRLResponse) Reset() {
 	*x = CertCRLResponse{}
-	mi := &file_conclave_v1_auth_cert_proto_msgTypes[7]
+	mi := &file_conclave_v1_auth_cert_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -624,7 +578,7 @@ func (x *CertCRLResponse) String() string {
 func (*CertCRLResponse) ProtoMessage() {}
 
 func (x *CertCRLResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_auth_cert_proto_msgTypes[7]
+	mi := &file_conclave_v1_auth_cert_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -637,7 +591,7 @@ func (x *CertCRLResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertCRLResponse.ProtoReflect.Descriptor instead.
 func (*CertCRLResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_auth_cert_proto_rawDescGZIP(), []int{7}
+	return file_conclave_v1_auth_cert_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *CertCRLResponse) GetIssuer() string {
@@ -725,9 +679,7 @@ const file_conclave_v1_auth_cert_proto_rawDesc = "" +
 	"\x11bind_only_renewal\x18\x03 \x01(\bH\x00R\x0fbindOnlyRenewal\x88\x01\x01:g\x9a\xb2\x19\x1eenable_identity_alias_metadata\x9a\xb2\x19\x1benable_metadata_on_failures\x9a\xb2\x19\x0focsp_cache_size\x9a\xb2\x19\x0frole_cache_sizeB\x14\n" +
 	"\x12_bind_only_renewal\"\r\n" +
 	"\vCertRequest\"\v\n" +
-	"\tCertEmpty\"$\n" +
-	"\bCertKeys\x12\x18\n" +
-	"\x04keys\x18\x01 \x03(\tB\x04\xa8\xb2\x19\x01R\x04keys\",\n" +
+	"\tCertEmpty\",\n" +
 	"\x10CertLoginRequest\x12\x18\n" +
 	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\"=\n" +
 	"\aCertCRL\x12\x1a\n" +
@@ -756,21 +708,20 @@ func file_conclave_v1_auth_cert_proto_rawDescGZIP() []byte {
 	return file_conclave_v1_auth_cert_proto_rawDescData
 }
 
-var file_conclave_v1_auth_cert_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_conclave_v1_auth_cert_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_conclave_v1_auth_cert_proto_goTypes = []any{
 	(*CertRole)(nil),              // 0: conclave.v1.CertRole
 	(*CertConfig)(nil),            // 1: conclave.v1.CertConfig
 	(*CertRequest)(nil),           // 2: conclave.v1.CertRequest
 	(*CertEmpty)(nil),             // 3: conclave.v1.CertEmpty
-	(*CertKeys)(nil),              // 4: conclave.v1.CertKeys
-	(*CertLoginRequest)(nil),      // 5: conclave.v1.CertLoginRequest
-	(*CertCRL)(nil),               // 6: conclave.v1.CertCRL
-	(*CertCRLResponse)(nil),       // 7: conclave.v1.CertCRLResponse
-	(*timestamppb.Timestamp)(nil), // 8: google.protobuf.Timestamp
+	(*CertLoginRequest)(nil),      // 4: conclave.v1.CertLoginRequest
+	(*CertCRL)(nil),               // 5: conclave.v1.CertCRL
+	(*CertCRLResponse)(nil),       // 6: conclave.v1.CertCRLResponse
+	(*timestamppb.Timestamp)(nil), // 7: google.protobuf.Timestamp
 }
 var file_conclave_v1_auth_cert_proto_depIdxs = []int32{
-	8, // 0: conclave.v1.CertCRLResponse.this_update:type_name -> google.protobuf.Timestamp
-	8, // 1: conclave.v1.CertCRLResponse.next_update:type_name -> google.protobuf.Timestamp
+	7, // 0: conclave.v1.CertCRLResponse.this_update:type_name -> google.protobuf.Timestamp
+	7, // 1: conclave.v1.CertCRLResponse.next_update:type_name -> google.protobuf.Timestamp
 	2, // [2:2] is the sub-list for method output_type
 	2, // [2:2] is the sub-list for method input_type
 	2, // [2:2] is the sub-list for extension type_name
@@ -792,7 +743,7 @@ func file_conclave_v1_auth_cert_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_auth_cert_proto_rawDesc), len(file_conclave_v1_auth_cert_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   8,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -564,52 +564,6 @@ func (*JWTEmpty) Descriptor() ([]byte, []int) {
 	return file_conclave_v1_auth_jwt_proto_rawDescGZIP(), []int{3}
 }
 
-// JWTRoles is what release 0.1.0 returns instead of NameList.
-type JWTRoles struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// The names, in sorted order.
-	Keys          []string `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *JWTRoles) Reset() {
-	*x = JWTRoles{}
-	mi := &file_conclave_v1_auth_jwt_proto_msgTypes[4]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *JWTRoles) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*JWTRoles) ProtoMessage() {}
-
-func (x *JWTRoles) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_auth_jwt_proto_msgTypes[4]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use JWTRoles.ProtoReflect.Descriptor instead.
-func (*JWTRoles) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_auth_jwt_proto_rawDescGZIP(), []int{4}
-}
-
-func (x *JWTRoles) GetKeys() []string {
-	if x != nil {
-		return x.Keys
-	}
-	return nil
-}
-
 type JWTLoginRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The role to log in with. Empty uses default_role.
@@ -622,7 +576,7 @@ type JWTLoginRequest struct {
 
 func (x *JWTLoginRequest) Reset() {
 	*x = JWTLoginRequest{}
-	mi := &file_conclave_v1_auth_jwt_proto_msgTypes[5]
+	mi := &file_conclave_v1_auth_jwt_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -634,7 +588,7 @@ func (x *JWTLoginRequest) String() string {
 func (*JWTLoginRequest) ProtoMessage() {}
 
 func (x *JWTLoginRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_auth_jwt_proto_msgTypes[5]
+	mi := &file_conclave_v1_auth_jwt_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -647,7 +601,7 @@ func (x *JWTLoginRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JWTLoginRequest.ProtoReflect.Descriptor instead.
 func (*JWTLoginRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_auth_jwt_proto_rawDescGZIP(), []int{5}
+	return file_conclave_v1_auth_jwt_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *JWTLoginRequest) GetRole() string {
@@ -679,7 +633,7 @@ type OIDCAuthURLRequest struct {
 
 func (x *OIDCAuthURLRequest) Reset() {
 	*x = OIDCAuthURLRequest{}
-	mi := &file_conclave_v1_auth_jwt_proto_msgTypes[6]
+	mi := &file_conclave_v1_auth_jwt_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -691,7 +645,7 @@ func (x *OIDCAuthURLRequest) String() string {
 func (*OIDCAuthURLRequest) ProtoMessage() {}
 
 func (x *OIDCAuthURLRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_auth_jwt_proto_msgTypes[6]
+	mi := &file_conclave_v1_auth_jwt_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -704,7 +658,7 @@ func (x *OIDCAuthURLRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OIDCAuthURLRequest.ProtoReflect.Descriptor instead.
 func (*OIDCAuthURLRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_auth_jwt_proto_rawDescGZIP(), []int{6}
+	return file_conclave_v1_auth_jwt_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *OIDCAuthURLRequest) GetRole() string {
@@ -744,7 +698,7 @@ type OIDCAuthURLResponse struct {
 
 func (x *OIDCAuthURLResponse) Reset() {
 	*x = OIDCAuthURLResponse{}
-	mi := &file_conclave_v1_auth_jwt_proto_msgTypes[7]
+	mi := &file_conclave_v1_auth_jwt_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -756,7 +710,7 @@ func (x *OIDCAuthURLResponse) String() string {
 func (*OIDCAuthURLResponse) ProtoMessage() {}
 
 func (x *OIDCAuthURLResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_auth_jwt_proto_msgTypes[7]
+	mi := &file_conclave_v1_auth_jwt_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -769,7 +723,7 @@ func (x *OIDCAuthURLResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OIDCAuthURLResponse.ProtoReflect.Descriptor instead.
 func (*OIDCAuthURLResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_auth_jwt_proto_rawDescGZIP(), []int{7}
+	return file_conclave_v1_auth_jwt_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *OIDCAuthURLResponse) GetAuthUrl() string {
@@ -813,7 +767,7 @@ type OIDCPollRequest struct {
 
 func (x *OIDCPollRequest) Reset() {
 	*x = OIDCPollRequest{}
-	mi := &file_conclave_v1_auth_jwt_proto_msgTypes[8]
+	mi := &file_conclave_v1_auth_jwt_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -825,7 +779,7 @@ func (x *OIDCPollRequest) String() string {
 func (*OIDCPollRequest) ProtoMessage() {}
 
 func (x *OIDCPollRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_auth_jwt_proto_msgTypes[8]
+	mi := &file_conclave_v1_auth_jwt_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -838,7 +792,7 @@ func (x *OIDCPollRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OIDCPollRequest.ProtoReflect.Descriptor instead.
 func (*OIDCPollRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_auth_jwt_proto_rawDescGZIP(), []int{8}
+	return file_conclave_v1_auth_jwt_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *OIDCPollRequest) GetState() string {
@@ -870,7 +824,7 @@ type OIDCCallbackRequest struct {
 
 func (x *OIDCCallbackRequest) Reset() {
 	*x = OIDCCallbackRequest{}
-	mi := &file_conclave_v1_auth_jwt_proto_msgTypes[9]
+	mi := &file_conclave_v1_auth_jwt_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -882,7 +836,7 @@ func (x *OIDCCallbackRequest) String() string {
 func (*OIDCCallbackRequest) ProtoMessage() {}
 
 func (x *OIDCCallbackRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_auth_jwt_proto_msgTypes[9]
+	mi := &file_conclave_v1_auth_jwt_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -895,7 +849,7 @@ func (x *OIDCCallbackRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OIDCCallbackRequest.ProtoReflect.Descriptor instead.
 func (*OIDCCallbackRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_auth_jwt_proto_rawDescGZIP(), []int{9}
+	return file_conclave_v1_auth_jwt_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *OIDCCallbackRequest) GetState() string {
@@ -985,9 +939,7 @@ const file_conclave_v1_auth_jwt_proto_rawDesc = "" +
 	"\n" +
 	"JWTRequest\"\n" +
 	"\n" +
-	"\bJWTEmpty\"$\n" +
-	"\bJWTRoles\x12\x18\n" +
-	"\x04keys\x18\x01 \x03(\tB\x04\xa8\xb2\x19\x01R\x04keys\"G\n" +
+	"\bJWTEmpty\"G\n" +
 	"\x0fJWTLoginRequest\x12\x18\n" +
 	"\x04role\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04role\x12\x1a\n" +
 	"\x03jwt\x18\x02 \x01(\tB\b\x88\xb2\x19\x01\xb0\xb2\x19\x01R\x03jwt\"\x80\x01\n" +
@@ -1025,24 +977,23 @@ func file_conclave_v1_auth_jwt_proto_rawDescGZIP() []byte {
 	return file_conclave_v1_auth_jwt_proto_rawDescData
 }
 
-var file_conclave_v1_auth_jwt_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_conclave_v1_auth_jwt_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_conclave_v1_auth_jwt_proto_goTypes = []any{
 	(*JWTConfig)(nil),           // 0: conclave.v1.JWTConfig
 	(*JWTRole)(nil),             // 1: conclave.v1.JWTRole
 	(*JWTRequest)(nil),          // 2: conclave.v1.JWTRequest
 	(*JWTEmpty)(nil),            // 3: conclave.v1.JWTEmpty
-	(*JWTRoles)(nil),            // 4: conclave.v1.JWTRoles
-	(*JWTLoginRequest)(nil),     // 5: conclave.v1.JWTLoginRequest
-	(*OIDCAuthURLRequest)(nil),  // 6: conclave.v1.OIDCAuthURLRequest
-	(*OIDCAuthURLResponse)(nil), // 7: conclave.v1.OIDCAuthURLResponse
-	(*OIDCPollRequest)(nil),     // 8: conclave.v1.OIDCPollRequest
-	(*OIDCCallbackRequest)(nil), // 9: conclave.v1.OIDCCallbackRequest
-	nil,                         // 10: conclave.v1.JWTRole.ClaimMappingsEntry
-	(*structpb.Struct)(nil),     // 11: google.protobuf.Struct
+	(*JWTLoginRequest)(nil),     // 4: conclave.v1.JWTLoginRequest
+	(*OIDCAuthURLRequest)(nil),  // 5: conclave.v1.OIDCAuthURLRequest
+	(*OIDCAuthURLResponse)(nil), // 6: conclave.v1.OIDCAuthURLResponse
+	(*OIDCPollRequest)(nil),     // 7: conclave.v1.OIDCPollRequest
+	(*OIDCCallbackRequest)(nil), // 8: conclave.v1.OIDCCallbackRequest
+	nil,                         // 9: conclave.v1.JWTRole.ClaimMappingsEntry
+	(*structpb.Struct)(nil),     // 10: google.protobuf.Struct
 }
 var file_conclave_v1_auth_jwt_proto_depIdxs = []int32{
-	11, // 0: conclave.v1.JWTRole.bound_claims:type_name -> google.protobuf.Struct
-	10, // 1: conclave.v1.JWTRole.claim_mappings:type_name -> conclave.v1.JWTRole.ClaimMappingsEntry
+	10, // 0: conclave.v1.JWTRole.bound_claims:type_name -> google.protobuf.Struct
+	9,  // 1: conclave.v1.JWTRole.claim_mappings:type_name -> conclave.v1.JWTRole.ClaimMappingsEntry
 	2,  // [2:2] is the sub-list for method output_type
 	2,  // [2:2] is the sub-list for method input_type
 	2,  // [2:2] is the sub-list for extension type_name
@@ -1058,7 +1009,7 @@ func file_conclave_v1_auth_jwt_proto_init() {
 	file_conclave_v1_options_proto_init()
 	file_conclave_v1_auth_jwt_proto_msgTypes[0].OneofWrappers = []any{}
 	file_conclave_v1_auth_jwt_proto_msgTypes[1].OneofWrappers = []any{}
-	file_conclave_v1_auth_jwt_proto_msgTypes[7].OneofWrappers = []any{}
+	file_conclave_v1_auth_jwt_proto_msgTypes[6].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
@@ -1066,7 +1017,7 @@ func file_conclave_v1_auth_jwt_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_auth_jwt_proto_rawDesc), len(file_conclave_v1_auth_jwt_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

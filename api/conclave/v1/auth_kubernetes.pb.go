@@ -381,52 +381,6 @@ func (*KubernetesEmpty) Descriptor() ([]byte, []int) {
 	return file_conclave_v1_auth_kubernetes_proto_rawDescGZIP(), []int{3}
 }
 
-// KubernetesRoles is what release 0.1.0 returns instead of NameList.
-type KubernetesRoles struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// The names, in sorted order.
-	Keys          []string `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *KubernetesRoles) Reset() {
-	*x = KubernetesRoles{}
-	mi := &file_conclave_v1_auth_kubernetes_proto_msgTypes[4]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *KubernetesRoles) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*KubernetesRoles) ProtoMessage() {}
-
-func (x *KubernetesRoles) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_auth_kubernetes_proto_msgTypes[4]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use KubernetesRoles.ProtoReflect.Descriptor instead.
-func (*KubernetesRoles) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_auth_kubernetes_proto_rawDescGZIP(), []int{4}
-}
-
-func (x *KubernetesRoles) GetKeys() []string {
-	if x != nil {
-		return x.Keys
-	}
-	return nil
-}
-
 type KubernetesLoginRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The role to log in with.
@@ -439,7 +393,7 @@ type KubernetesLoginRequest struct {
 
 func (x *KubernetesLoginRequest) Reset() {
 	*x = KubernetesLoginRequest{}
-	mi := &file_conclave_v1_auth_kubernetes_proto_msgTypes[5]
+	mi := &file_conclave_v1_auth_kubernetes_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -451,7 +405,7 @@ func (x *KubernetesLoginRequest) String() string {
 func (*KubernetesLoginRequest) ProtoMessage() {}
 
 func (x *KubernetesLoginRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_auth_kubernetes_proto_msgTypes[5]
+	mi := &file_conclave_v1_auth_kubernetes_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -464,7 +418,7 @@ func (x *KubernetesLoginRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KubernetesLoginRequest.ProtoReflect.Descriptor instead.
 func (*KubernetesLoginRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_auth_kubernetes_proto_rawDescGZIP(), []int{5}
+	return file_conclave_v1_auth_kubernetes_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *KubernetesLoginRequest) GetRole() string {
@@ -514,9 +468,7 @@ const file_conclave_v1_auth_kubernetes_proto_rawDesc = "" +
 	"token_type\x18& \x01(\tB\x1d\xa8\xb2\x19\x01²\x19\x15default service batchR\ttokenType\x12\x1a\n" +
 	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05given:\x12\x9a\xb2\x19\x0ealias_metadata\"\x13\n" +
 	"\x11KubernetesRequest\"\x11\n" +
-	"\x0fKubernetesEmpty\"+\n" +
-	"\x0fKubernetesRoles\x12\x18\n" +
-	"\x04keys\x18\x01 \x03(\tB\x04\xa8\xb2\x19\x01R\x04keys\"R\n" +
+	"\x0fKubernetesEmpty\"R\n" +
 	"\x16KubernetesLoginRequest\x12\x1c\n" +
 	"\x04role\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x04role\x12\x1a\n" +
 	"\x03jwt\x18\x02 \x01(\tB\b\x88\xb2\x19\x01\xb0\xb2\x19\x01R\x03jwtB\x84\x01\n" +
@@ -534,14 +486,13 @@ func file_conclave_v1_auth_kubernetes_proto_rawDescGZIP() []byte {
 	return file_conclave_v1_auth_kubernetes_proto_rawDescData
 }
 
-var file_conclave_v1_auth_kubernetes_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_conclave_v1_auth_kubernetes_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_conclave_v1_auth_kubernetes_proto_goTypes = []any{
 	(*KubernetesConfig)(nil),       // 0: conclave.v1.KubernetesConfig
 	(*KubernetesRole)(nil),         // 1: conclave.v1.KubernetesRole
 	(*KubernetesRequest)(nil),      // 2: conclave.v1.KubernetesRequest
 	(*KubernetesEmpty)(nil),        // 3: conclave.v1.KubernetesEmpty
-	(*KubernetesRoles)(nil),        // 4: conclave.v1.KubernetesRoles
-	(*KubernetesLoginRequest)(nil), // 5: conclave.v1.KubernetesLoginRequest
+	(*KubernetesLoginRequest)(nil), // 4: conclave.v1.KubernetesLoginRequest
 }
 var file_conclave_v1_auth_kubernetes_proto_depIdxs = []int32{
 	0, // [0:0] is the sub-list for method output_type
@@ -565,7 +516,7 @@ func file_conclave_v1_auth_kubernetes_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_auth_kubernetes_proto_rawDesc), len(file_conclave_v1_auth_kubernetes_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   6,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -360,52 +360,6 @@ func (*UserpassEmpty) Descriptor() ([]byte, []int) {
 	return file_conclave_v1_auth_userpass_proto_rawDescGZIP(), []int{3}
 }
 
-// UserpassKeys is what release 0.1.0 returns instead of NameList.
-type UserpassKeys struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// The names, in sorted order.
-	Keys          []string `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *UserpassKeys) Reset() {
-	*x = UserpassKeys{}
-	mi := &file_conclave_v1_auth_userpass_proto_msgTypes[4]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *UserpassKeys) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*UserpassKeys) ProtoMessage() {}
-
-func (x *UserpassKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_auth_userpass_proto_msgTypes[4]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use UserpassKeys.ProtoReflect.Descriptor instead.
-func (*UserpassKeys) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_auth_userpass_proto_rawDescGZIP(), []int{4}
-}
-
-func (x *UserpassKeys) GetKeys() []string {
-	if x != nil {
-		return x.Keys
-	}
-	return nil
-}
-
 type UserpassPasswordRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The new password. Specify either password or password_hash.
@@ -418,7 +372,7 @@ type UserpassPasswordRequest struct {
 
 func (x *UserpassPasswordRequest) Reset() {
 	*x = UserpassPasswordRequest{}
-	mi := &file_conclave_v1_auth_userpass_proto_msgTypes[5]
+	mi := &file_conclave_v1_auth_userpass_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -430,7 +384,7 @@ func (x *UserpassPasswordRequest) String() string {
 func (*UserpassPasswordRequest) ProtoMessage() {}
 
 func (x *UserpassPasswordRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_auth_userpass_proto_msgTypes[5]
+	mi := &file_conclave_v1_auth_userpass_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -443,7 +397,7 @@ func (x *UserpassPasswordRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserpassPasswordRequest.ProtoReflect.Descriptor instead.
 func (*UserpassPasswordRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_auth_userpass_proto_rawDescGZIP(), []int{5}
+	return file_conclave_v1_auth_userpass_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *UserpassPasswordRequest) GetPassword() string {
@@ -472,7 +426,7 @@ type UserpassLoginRequest struct {
 
 func (x *UserpassLoginRequest) Reset() {
 	*x = UserpassLoginRequest{}
-	mi := &file_conclave_v1_auth_userpass_proto_msgTypes[6]
+	mi := &file_conclave_v1_auth_userpass_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -484,7 +438,7 @@ func (x *UserpassLoginRequest) String() string {
 func (*UserpassLoginRequest) ProtoMessage() {}
 
 func (x *UserpassLoginRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_auth_userpass_proto_msgTypes[6]
+	mi := &file_conclave_v1_auth_userpass_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -497,7 +451,7 @@ func (x *UserpassLoginRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserpassLoginRequest.ProtoReflect.Descriptor instead.
 func (*UserpassLoginRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_auth_userpass_proto_rawDescGZIP(), []int{6}
+	return file_conclave_v1_auth_userpass_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *UserpassLoginRequest) GetPassword() string {
@@ -532,7 +486,7 @@ type UserpassChangeRequest struct {
 
 func (x *UserpassChangeRequest) Reset() {
 	*x = UserpassChangeRequest{}
-	mi := &file_conclave_v1_auth_userpass_proto_msgTypes[7]
+	mi := &file_conclave_v1_auth_userpass_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -544,7 +498,7 @@ func (x *UserpassChangeRequest) String() string {
 func (*UserpassChangeRequest) ProtoMessage() {}
 
 func (x *UserpassChangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_auth_userpass_proto_msgTypes[7]
+	mi := &file_conclave_v1_auth_userpass_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -557,7 +511,7 @@ func (x *UserpassChangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserpassChangeRequest.ProtoReflect.Descriptor instead.
 func (*UserpassChangeRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_auth_userpass_proto_rawDescGZIP(), []int{7}
+	return file_conclave_v1_auth_userpass_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *UserpassChangeRequest) GetPassword() string {
@@ -607,7 +561,7 @@ type UserpassTOTPRequest struct {
 
 func (x *UserpassTOTPRequest) Reset() {
 	*x = UserpassTOTPRequest{}
-	mi := &file_conclave_v1_auth_userpass_proto_msgTypes[8]
+	mi := &file_conclave_v1_auth_userpass_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -619,7 +573,7 @@ func (x *UserpassTOTPRequest) String() string {
 func (*UserpassTOTPRequest) ProtoMessage() {}
 
 func (x *UserpassTOTPRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_auth_userpass_proto_msgTypes[8]
+	mi := &file_conclave_v1_auth_userpass_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -632,7 +586,7 @@ func (x *UserpassTOTPRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserpassTOTPRequest.ProtoReflect.Descriptor instead.
 func (*UserpassTOTPRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_auth_userpass_proto_rawDescGZIP(), []int{8}
+	return file_conclave_v1_auth_userpass_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *UserpassTOTPRequest) GetPassword() string {
@@ -679,7 +633,7 @@ type UserpassTOTPResponse struct {
 
 func (x *UserpassTOTPResponse) Reset() {
 	*x = UserpassTOTPResponse{}
-	mi := &file_conclave_v1_auth_userpass_proto_msgTypes[9]
+	mi := &file_conclave_v1_auth_userpass_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -691,7 +645,7 @@ func (x *UserpassTOTPResponse) String() string {
 func (*UserpassTOTPResponse) ProtoMessage() {}
 
 func (x *UserpassTOTPResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_auth_userpass_proto_msgTypes[9]
+	mi := &file_conclave_v1_auth_userpass_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -704,7 +658,7 @@ func (x *UserpassTOTPResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserpassTOTPResponse.ProtoReflect.Descriptor instead.
 func (*UserpassTOTPResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_auth_userpass_proto_rawDescGZIP(), []int{9}
+	return file_conclave_v1_auth_userpass_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *UserpassTOTPResponse) GetUrl() string {
@@ -766,9 +720,7 @@ const file_conclave_v1_auth_userpass_proto_rawDesc = "" +
 	"token_type\x18& \x01(\tB\x1d\xa8\xb2\x19\x01²\x19\x15default service batchR\ttokenType\x12\x1a\n" +
 	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05given:\x12\x9a\xb2\x19\x0ealias_metadata\"\x11\n" +
 	"\x0fUserpassRequest\"\x0f\n" +
-	"\rUserpassEmpty\"(\n" +
-	"\fUserpassKeys\x12\x18\n" +
-	"\x04keys\x18\x01 \x03(\tB\x04\xa8\xb2\x19\x01R\x04keys\"f\n" +
+	"\rUserpassEmpty\"f\n" +
 	"\x17UserpassPasswordRequest\x12 \n" +
 	"\bpassword\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\bpassword\x12)\n" +
 	"\rpassword_hash\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\fpasswordHash\"^\n" +
@@ -804,18 +756,17 @@ func file_conclave_v1_auth_userpass_proto_rawDescGZIP() []byte {
 	return file_conclave_v1_auth_userpass_proto_rawDescData
 }
 
-var file_conclave_v1_auth_userpass_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_conclave_v1_auth_userpass_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_conclave_v1_auth_userpass_proto_goTypes = []any{
 	(*UserpassConfig)(nil),          // 0: conclave.v1.UserpassConfig
 	(*UserpassUser)(nil),            // 1: conclave.v1.UserpassUser
 	(*UserpassRequest)(nil),         // 2: conclave.v1.UserpassRequest
 	(*UserpassEmpty)(nil),           // 3: conclave.v1.UserpassEmpty
-	(*UserpassKeys)(nil),            // 4: conclave.v1.UserpassKeys
-	(*UserpassPasswordRequest)(nil), // 5: conclave.v1.UserpassPasswordRequest
-	(*UserpassLoginRequest)(nil),    // 6: conclave.v1.UserpassLoginRequest
-	(*UserpassChangeRequest)(nil),   // 7: conclave.v1.UserpassChangeRequest
-	(*UserpassTOTPRequest)(nil),     // 8: conclave.v1.UserpassTOTPRequest
-	(*UserpassTOTPResponse)(nil),    // 9: conclave.v1.UserpassTOTPResponse
+	(*UserpassPasswordRequest)(nil), // 4: conclave.v1.UserpassPasswordRequest
+	(*UserpassLoginRequest)(nil),    // 5: conclave.v1.UserpassLoginRequest
+	(*UserpassChangeRequest)(nil),   // 6: conclave.v1.UserpassChangeRequest
+	(*UserpassTOTPRequest)(nil),     // 7: conclave.v1.UserpassTOTPRequest
+	(*UserpassTOTPResponse)(nil),    // 8: conclave.v1.UserpassTOTPResponse
 }
 var file_conclave_v1_auth_userpass_proto_depIdxs = []int32{
 	0, // [0:0] is the sub-list for method output_type
@@ -838,7 +789,7 @@ func file_conclave_v1_auth_userpass_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_auth_userpass_proto_rawDesc), len(file_conclave_v1_auth_userpass_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   10,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
