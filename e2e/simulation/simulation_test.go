@@ -125,7 +125,7 @@ var always, sometimes = map[string]string{
 	"total": "installed snapshots",
 	"state": "interrupted unsent vote,uncommitted configuration at an election,demoted candidate,interrupted snapshot installation," +
 		"truncated tail,torn journal record,journal wrap,power loss during replay,ENOSPC recovered,Raft restart after a transfer," +
-		"snapshot over a divergent tail,deferral,interrupted format rise,interrupted rekey,outdated leader,slow leader",
+		"snapshot over a divergent tail,deferral,interrupted format rise,interrupted rise to the oldest format,interrupted rekey,outdated leader,slow leader",
 }
 
 func (h history) expectCounts(t *testing.T, kinds map[string]string) {

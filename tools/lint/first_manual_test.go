@@ -40,7 +40,8 @@ var (
 	printedPage = regexp.MustCompile(`(docs/[a-z/-]+\.md)(?:#([a-z-]+)|, ([A-Z][a-z ]+)\.")?`)
 )
 
-// The newest release's clients, alert rules and configurations outlive an upgrade, and keep naming their pages.
+// The newest release's clients, alert rules and configurations outlive an upgrade, and keep naming
+// their pages.
 func TestPagesThatMessagesNameExist(t *testing.T) {
 	t.Parallel()
 	for _, revisions := range [][]string{{upgradesteps.Release(t)}, nil} { // nil is the working tree
