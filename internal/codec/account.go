@@ -48,7 +48,9 @@ const Unknown = "?"
 // password. Every member can be empty.
 func AccountIn(text string) (a Account, password string) {
 	c := connectionOf(text)
-	c.Kind = cmp.Or(c.Kind, strings.ToLower(strings.TrimSuffix(c.scheme, "://")))
+	if m := urlParts.FindStringSubmatch(text); m != nil {
+		c.Kind = cmp.Or(c.Kind, strings.ToLower(strings.TrimSuffix(m[1], "://")))
+	}
 	return c.Split(), c.password.value
 }
 

@@ -33,9 +33,6 @@ type Credential struct {
 	Value      string
 	// Heuristic is set if the place only suggests a credential.
 	Heuristic bool
-	// Split is set for the password of a whole connection string, which another detector may also
-	// have found.
-	Split bool
 	// Suppressed is the reason not to report the value, if there is one.
 	Suppressed string
 }
@@ -90,7 +87,7 @@ func (d *document) dropRepeated(earlier int) {
 	}
 	read := make([]bool, len(d.text))
 	for _, c := range d.found[:earlier] {
-		for i := c.Start; i < c.End && !c.Split; i++ {
+		for i := c.Start; i < c.End; i++ {
 			read[i] = true
 		}
 	}
@@ -231,7 +228,7 @@ func (d *document) trimmed(start, end int) field {
 // add records a value that is a credential by its place.
 func (d *document) add(class string, f field) {
 	if !isIndirect(f.value) {
-		d.found = append(d.found, Credential{d.rule, class, f.start, f.end, f.value, d.heuristic, false, doubt(f.value)})
+		d.found = append(d.found, Credential{d.rule, class, f.start, f.end, f.value, d.heuristic, doubt(f.value)})
 	}
 }
 
