@@ -15,7 +15,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/agent/internal/mask"
 	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/internal/lazyregexp"
+	"github.com/conclave-secrets/conclave/internal/dsn"
 	"github.com/conclave-secrets/conclave/internal/reference"
 )
 
@@ -99,16 +99,15 @@ func (a *agent) maskValues(r *rendering) {
 	}
 }
 
-// urlPassword captures a password as it is written, because encoders escape different characters.
-var urlPassword = lazyregexp.New(`://[^:/\s]*:([^@\s]+)@`)
-
 // add reports whether all credentials in a variable can be masked.
 func (m *masking) add(name, value string, isFile bool) (all bool) {
 	credentials, _ := reference.Classify(name, []byte(value), reference.Declared(m.declared[strings.ToUpper(name)], isFile))
 	if all = true; len(credentials) > 0 {
 		m.texts.Add(value)
-		for _, login := range urlPassword.FindAllStringSubmatch(value, -1) {
-			m.texts.Add(login[1])
+		for _, p := range dsn.Passwords(value) {
+			if !p.Spaced { // as it is written, because encoders escape different characters
+				m.texts.Add(value[p.Start:p.End])
+			}
 		}
 	}
 	for _, c := range credentials {

@@ -42,6 +42,10 @@ func TestSavingLinksEachVariableOfTheAccount(t *testing.T) {
 			[]string{"SECRET=PW", "NAME=shop", "HOST=db", "URL=postgres://${NAME}:${SECRET|url}@${HOST}/shop"},
 			[]string{"URL=postgres://${SECRET#id|url}:${SECRET#value|url}@${HOST}/shop", "Not verified: where programs use SECRET"},
 		},
+		"golang-migrate": {
+			[]string{"URL=shop:PW@tcp(db:3306)/shop", "MIGRATE=mysql://shop:PW@tcp(db:3306)/shop", "SHORT=shop:PW@(replica)/shop"},
+			[]string{"MIGRATE=mysql://shop:${URL#value|url}@tcp(db:3306)/shop", "SHORT=shop:${URL#value}@(replica)", "replica:3306/shop (SHORT)", "![tcp("},
+		},
 		"MariaDB": {
 			[]string{"URL=mysql://shop:PW@db/shop?ssl_verify_identity=true", "GO=shop:PW@tcp(replica:3306)/shop"},
 			[]string{"URL=mysql://shop:${URL#value|url}@db", "GO=shop:${URL#value}@tcp", "shop keeps two passwords", `tls="verify-full"`},

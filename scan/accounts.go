@@ -18,7 +18,7 @@ const (
 )
 
 var (
-	connectionWord   = lazyregexp.New("[A-Za-z][\\w+.-]*(?:://|:[^\\s\"'@]+@(?:tcp|unix)\\()[^\\s\"'`<>]+")
+	connectionWord   = lazyregexp.New("[A-Za-z][\\w+.-]*(?:://|:[^\\s\"'@]+@(?:[\\w-]*\\(|(?:tcp)?/))[^\\s\"'`<>]+")
 	passwordKey      = lazyregexp.New(`(?i)([\w.]*?)(?:pass(?:word|wd)?|pwd?)\W*$`)
 	accountSetting   = lazyregexp.New(`(?i)([\w.]*?)(host|server|port|user)(?:name| id)?["'\]]* *(?:=>|[=:>]|["'],) *["']?([^\s"',;)<]+)`)
 	accountFlag      = lazyregexp.New(`(?:^|\s)()(--(?:host|port|user|username)[ =]|-[huU] ?|-[pP] ?)["']?([^\s"']+)`)

@@ -17,9 +17,12 @@ import (
 // maxPerChunk bounds the time and memory for a file that consists of secrets.
 const maxPerChunk = 10_000
 
+const kubernetesRule = "kubernetes-secret-yaml"
+
 // When detectors find the same secret, the one with the highest rank reports it.
 const (
-	rankGeneric = iota // a rule that guesses, or whose match is more than the value
+	rankSplit   = iota // it corrects the value of another finding, which keeps its fingerprint
+	rankGeneric        // a rule that guesses, or whose match is more than the value
 	rankHeuristic
 	rankParser
 	rankPattern // a connection string, which knows more than the setting that holds it
@@ -33,9 +36,11 @@ type candidate struct {
 	rank, line, column int
 	value, known       string
 	// exact replaces value, except in the fingerprint, which ignore files have recorded.
-	exact    string
-	aliases  []alias
-	accounts []codec.Account
+	exact string
+	// formerValue is what an earlier release reported instead of value.
+	formerValue string
+	aliases     []alias
+	accounts    []codec.Account
 }
 
 // detect reports the secrets that begin in the part of a chunk that the next one does not repeat.
@@ -54,6 +59,8 @@ func (j *job) detect(src *source, c chunk) {
 			rank := rankParser
 			if found.Heuristic {
 				rank = rankHeuristic
+			} else if found.Split {
+				rank = rankSplit
 			}
 			all = append(all, &candidate{Match: m, rank: rank, value: found.Value})
 		}
@@ -103,10 +110,14 @@ func (j *job) fromRule(src *source, m rules.Match) *candidate {
 		if m.Decoded { // it has undone the escapes of a URL, which the check of the first layer does better
 			c.rank = rankParser
 		}
+		// Ignore files of 0.7.0 have the fingerprint of what follows the last colon.
+		if i := strings.LastIndexByte(c.value, ':'); i >= 0 && m.Rule.ID == "database-dsn" {
+			c.formerValue = c.value[i+1:]
+		}
 		return c
 	}
 	c.value, c.Class = ValueOf(m.Rule.ID, src.Path, c.value)
-	if id := m.Rule.ID; id == "kubernetes-secret-yaml" || strings.Contains(strings.ToLower(id), "generic") {
+	if id := m.Rule.ID; id == kubernetesRule || strings.Contains(strings.ToLower(id), "generic") {
 		c.rank = rankGeneric
 	}
 	return c
@@ -156,8 +167,12 @@ func best(all []*candidate) (kept []*candidate) {
 func (c *candidate) repeats(other *candidate) bool {
 	related := strings.Contains(c.value, other.value) || strings.Contains(other.value, c.value)
 	switch {
+	case c.Rule.ID == kubernetesRule && other.Rule.ID == kubernetesRule && c.Decoded != other.Decoded:
+		return other.Decoded // the rule looks for base64, and matches again if the decoded value resembles that
 	case c.rank == other.rank:
 		return c.value == other.value && c.known == other.known && (c.Rule.ID == other.Rule.ID || c.Rule.Own)
+	case other.rank == rankSplit:
+		return true
 	case c.value == other.value && max(c.rank, other.rank) == rankHeuristic:
 		return c.rank == rankGeneric // the finding keeps the rule by which baselines and clusters know it
 	case c.rank < other.rank:
@@ -173,6 +188,12 @@ func (c *candidate) repeats(other *candidate) bool {
 
 func (c *candidate) absorb(other *candidate) {
 	c.aliases, c.Class = append(c.aliases, other.aliases...), cmp.Or(c.Class, other.Class)
+	if c.Rule.Own && c.rank != rankKnown {
+		c.exact = cmp.Or(c.exact, other.exact)
+		if other.rank == rankSplit && !strings.Contains(c.value, other.value) {
+			c.exact = other.value
+		}
+	}
 	c.CommitAllowed = c.CommitAllowed || other.CommitAllowed
 }
 
@@ -210,6 +231,9 @@ func (j *job) report(src *source, all []*candidate) {
 			Rule: c.Rule.ID, Class: cmp.Or(c.Class, credfile.Password), Path: src.Path, Line: c.line, Column: c.column,
 			Commit: src.Commit, Layer: src.layer, Modified: src.modified, Known: c.known, Accounts: c.accounts, Value: NewValue([]byte(c.value)),
 			description: c.Rule.Description, aliases: c.aliases, order: src.order, commitAllowed: c.CommitAllowed,
+		}
+		if c.formerValue != "" {
+			f.aliases = append(f.aliases, alias{f.Rule, f.Line, NewValue([]byte(c.formerValue))})
 		}
 		if c.exact != "" {
 			f.aliases, f.Value = append(f.aliases, alias{f.Rule, f.Line, f.Value}), NewValue([]byte(c.exact))

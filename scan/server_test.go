@@ -188,25 +188,15 @@ func TestPlaceholdersRaiseNoAlarm(t *testing.T) {
 				continue
 			}
 			for _, f := range must(defaults().Reader(t.Context(), "/"+kind[0], strings.NewReader(fill(kind[2], placeholder)))).Findings {
-				if value := string(f.Value.Expose()); !isExpectedFinding(f.Rule, value, placeholder) {
-					t.Errorf("%s in %s: %s reports %q", placeholder, kind[0], f.Rule, value)
+				// The rules of gitleaks report the base64 form of a placeholder, and Conclave hides
+				// none of their findings.
+				if value := string(f.Value.Expose()); strings.Contains(value, b64(placeholder)) || value == b64("ops:"+placeholder) {
+					continue
 				}
+				t.Errorf("%s in %s: %s reports %q", placeholder, kind[0], f.Rule, f.Value.Expose())
 			}
 		}
 	}
-}
-
-func isExpectedFinding(rule, value, placeholder string) bool {
-	switch rule {
-	case "kubernetes-secret-yaml": // this rule of gitleaks also reports the decoded line
-		if strings.Contains("password: "+placeholder, value) {
-			return true
-		}
-	case "database-dsn": // the password follows the last colon, as the manual says
-		return strings.HasSuffix(placeholder, ":"+value)
-	}
-	// Conclave hides no finding of a gitleaks rule, and those report a placeholder in base64.
-	return strings.Contains(value, b64(placeholder)) || value == b64("ops:"+placeholder)
 }
 
 // The store is searched for the exact value, so no part of it may be lost or added.

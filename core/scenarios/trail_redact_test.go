@@ -10,6 +10,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/coretest"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/trail"
 	"github.com/conclave-secrets/conclave/engine"
 )
@@ -29,17 +30,9 @@ func TestMisplacedCredentialsAreNotLogged(t *testing.T) {
 			t.Fatalf("a request with %d bytes of path succeeded", len(path))
 		}
 	}
-	files, err := filepath.Glob(filepath.Join(s.AuditDir, "*"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	var log strings.Builder
-	for _, file := range files {
-		text, _ := os.ReadFile(file) // a directory has no records
-		log.Write(text)
-	}
+	log := auditText(t, s.AuditDir)
 	for text, want := range map[string]bool{token: false, password: false, "auth/token/revoke/cvs_sha256:": true, "https://user:hidden@host/x": true} {
-		if strings.Contains(log.String(), text) != want {
+		if strings.Contains(log, text) != want {
 			t.Errorf("the log contains %.6s...: %t, want %t", text, !want, want)
 		}
 	}
@@ -54,4 +47,42 @@ func BenchmarkRedact(b *testing.B) {
 	for b.Loop() {
 		trail.Redact(trail.Redact(r))
 	}
+}
+
+// Only URLs and two networks of MySQL were recognized.
+func TestReasonsKeepNoPassword(t *testing.T) {
+	t.Parallel()
+	s := scenario.New(t).Unseal()
+	s.Op(engine.Write, "secret/data/db", `{"data": {"password": "first"}}`)
+	password := rand.Text()
+	reasons := []string{"found app:§@/shop in a chat", "found app:§@(db:3306)/shop", "host=db password=§", "password=§"}
+	for _, reason := range reasons {
+		if _, err := s.As(s.Bearer, engine.Write, "sys/rotation/rotate/secret/db", `{"compromised": true}`); err == nil {
+			t.Fatal("a secret without a rotator was rotated")
+		}
+		s.Op(engine.Write, "sys/inventory/dismiss/secret/db", `{"reason": "`+strings.Replace(reason, "§", password, 1)+`"}`)
+	}
+	log := auditText(t, s.AuditDir)
+	if strings.Contains(log, password) {
+		t.Error("the log has the password")
+	}
+	for _, reason := range reasons {
+		if want := strings.Replace(reason, "§", "hidden", 1); !strings.Contains(log, `"`+want+`"`) {
+			t.Errorf("the log lacks %q", want)
+		}
+	}
+}
+
+func auditText(t *testing.T, dir string) string {
+	t.Helper()
+	files, err := filepath.Glob(filepath.Join(dir, "*"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var log strings.Builder
+	for _, file := range files {
+		text, _ := os.ReadFile(file) // a directory has no records
+		log.Write(text)
+	}
+	return log.String()
 }

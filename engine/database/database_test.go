@@ -328,6 +328,7 @@ func TestBadInput(t *testing.T) {
 		{"config/x", "must not contain a password", config(func(c *conclavev1.DatabaseConfig) { c.ConnectionUrl = "host=db password=first" })},
 		{"config/x", "must not contain a password", config(func(c *conclavev1.DatabaseConfig) { c.ConnectionUrl = "host=db password = 'first'" })},
 		{"config/x", "must not contain a password", config(func(c *conclavev1.DatabaseConfig) { c.ConnectionUrl = "root:/first@tcp(db:3306)/" })},
+		{"config/x", "must not contain a password", config(func(c *conclavev1.DatabaseConfig) { c.ConnectionUrl = "root@server:example@tcp(db:3306)/" })},
 		{"config/x", "rejected the username", config(func(c *conclavev1.DatabaseConfig) { c.Password = "wrong" })},
 		{"config/x", "PEM", config(func(c *conclavev1.DatabaseConfig) { c.TlsCa = "ca" })},
 		{"config/x", "username_template", config(func(c *conclavev1.DatabaseConfig) { c.UsernameTemplate = "{{range 9}}x{{end}}" })},

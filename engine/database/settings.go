@@ -9,8 +9,8 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/database/driver"
+	"github.com/conclave-secrets/conclave/internal/dsn"
 	"github.com/conclave-secrets/conclave/internal/fault"
-	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/outbound"
 	"github.com/conclave-secrets/conclave/internal/pemtext"
 )
@@ -75,10 +75,6 @@ func tlsOf(c *conclavev1.DatabaseConfig) (*tls.Config, error) {
 	return out, nil
 }
 
-// written matches a URL with a password in it, and what stands in the place of one. The URL is
-// shown to everybody who may read the settings.
-var written = lazyregexp.New(`(?i)(?:^|//)[^/@:]*:([^/@][^@]*|/[^/@][^@]*)@|password\s*=\s*'?([^&\s']+)`)
-
 func (d *databases) check(c *conclavev1.DatabaseConfig) (*driver.Driver, error) {
 	kind := d.driverOf(c.PluginName)
 	if kind == nil {
@@ -87,8 +83,9 @@ func (d *databases) check(c *conclavev1.DatabaseConfig) (*driver.Driver, error) 
 	if c.WriteConcern != "" && kind.Names[0] != "mongodb" {
 		return nil, fault.New(fault.Invalid, "write_concern is supported only for MongoDB")
 	}
-	for _, found := range written.FindAllStringSubmatch(c.ConnectionUrl, -1) {
-		if found[1]+found[2] != "{{password}}" {
+	// Everyone who can read the settings sees the URL.
+	for _, found := range dsn.Passwords(c.ConnectionUrl) {
+		if found.Text != dsn.Placeholder {
 			return nil, fault.New(fault.Invalid, "connection_url must not contain a password; use {{username}} and {{password}} in the URL, and set the fields username and password")
 		}
 	}

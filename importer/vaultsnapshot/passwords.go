@@ -2,9 +2,10 @@ package vaultsnapshot
 
 import (
 	"maps"
-	"net/url"
 	"strings"
 	"time"
+
+	"github.com/conclave-secrets/conclave/internal/dsn"
 )
 
 func (c *Contents) readUsers(m *Mount) {
@@ -103,25 +104,12 @@ func (c *Contents) readStaticRoles(m *Mount, roles string) {
 // splitCredentials moves the credentials of a URL or a MySQL DSN into their own fields, as Conclave
 // requires. It returns nil if the address has no password.
 func splitCredentials(address string) map[string]string {
-	at, start := strings.LastIndexByte(address, '@'), 0
-	if at < 0 || strings.Contains(address, "{{") {
+	settings := dsn.Split(address).Settings
+	if len(settings) < 2 || !settings[1].InLogin || strings.Contains(address, "{{") {
 		return nil
 	}
-	username, password, found := strings.Cut(address[:at], ":")
-	if scheme, _, isURL := strings.Cut(address[:at], "://"); isURL {
-		u, err := url.Parse(address[:at+1] + "host")
-		if err != nil || u.Host != "host" {
-			return nil
-		}
-		username, start = u.User.Username(), len(scheme+"://")
-		password, found = u.User.Password()
-	} else if strings.Contains(username, "=") { // PostgreSQL's keywords
-		return nil
-	}
-	if !found {
-		return nil
-	}
-	return map[string]string{"connection_url": address[:start] + "{{username}}:{{password}}" + address[at:], "username": username, "password": password}
+	user, password := settings[0], settings[1]
+	return map[string]string{"connection_url": address[:user.Start] + "{{username}}:{{password}}" + address[password.End:], "username": user.Text, "password": password.Text}
 }
 
 // readRotations reports write-ahead entries. Only the database knows whether such a rotation has

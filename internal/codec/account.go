@@ -48,9 +48,7 @@ const Unknown = "?"
 // password. Every member can be empty.
 func AccountIn(text string) (a Account, password string) {
 	c := connectionOf(text)
-	if m := urlParts.FindStringSubmatch(text); m != nil {
-		c.Kind = cmp.Or(c.Kind, strings.ToLower(strings.TrimSuffix(m[1], "://")))
-	}
+	c.Kind = cmp.Or(c.Kind, strings.ToLower(strings.TrimSuffix(c.scheme, "://")))
 	return c.Split(), c.password.value
 }
 

@@ -3,9 +3,12 @@ package codec
 import (
 	"cmp"
 	"net/url"
+	"slices"
 	"strings"
 
-	"github.com/conclave-secrets/conclave/internal/lazyregexp"
+	"github.com/go-sql-driver/mysql"
+
+	"github.com/conclave-secrets/conclave/internal/dsn"
 )
 
 // connection is what a URL or a connection string says. The password's span is within that string.
@@ -13,85 +16,110 @@ type connection struct {
 	Account
 	password setting
 	quotings []string
+	// scheme is set for a URL, whose login is percent-encoded.
+	scheme string
 }
 
-var (
-	urlParts    = lazyregexp.New(`^([A-Za-z][\w+.:-]*://)([^/?#\s]*)([^?#\s]*)(\?[^#\s]*)?(#\S*)?\n?$`)
-	goMySQL     = lazyregexp.New(`(?s)^([\w.-]+):(.*)@(?:tcp|unix)\(([^()]*)\)/([^/?]*)(\?[^/]*)?$`)
-	pairsPrefix = lazyregexp.New(`^(?:jdbc:sqlserver://[^;]*;|pgsql:|mysql:)?`)
-	isPairKey   = matching(`^\w[\w .-]*$`)
-)
-
-func connectionOf(text string) connection {
-	if !strings.Contains(text, "://") && !strings.ContainsAny(text, "=@") {
-		return connection{}
+func connectionOf(text string) (c connection) {
+	p := dsn.Split(text)
+	c.Kind = kindOf(p.Prefix)
+	if strings.HasSuffix(p.Prefix, "://") {
+		c.scheme = p.Prefix
 	}
-	if m := urlParts.FindStringSubmatch(text); m != nil && m[1] != "jdbc:sqlserver://" {
-		return urlConnection(m[1], m[2], m[3], m[4])
+	switch p.Form {
+	case dsn.URL:
+		c.Host, c.Database = p.Address, p.Database
+		c.Account = c.Split() // so that a port in the query takes precedence
+	case dsn.Libpq:
+		c.Kind = postgreSQL
+	case dsn.ADO:
+		if isNpgsql(text) {
+			c.Kind = postgreSQL
+		}
+	case dsn.ODBC:
+		c.Kind = "" // the prefix can have a host's name
 	}
-	if m := goMySQL.FindStringSubmatch(text); m != nil {
-		start := len(m[1]) + 1
-		query, _ := url.ParseQuery(strings.TrimPrefix(m[5], "?"))
-		account := Account{Kind: mySQL, User: m[1], Host: m[3], Database: m[4], TLS: query.Get("tls")}
-		return connection{account, setting{start, start + len(m[2]), m[2], true}, []string{"text"}}
+	for _, s := range p.Settings {
+		c.set(s.Key, s.Text)
 	}
-	if c, ok := libpqConnection(text); ok {
-		return c
+	if p.Form == dsn.MySQL {
+		c.Account = mysqlAccount(text, p)
 	}
-	return semicolonConnection(text)
+	if strings.HasPrefix(c.scheme, "jdbc:") && c.Kind == mySQL {
+		c.TLS = cmp.Or(jdbcTLS(c.scheme, p.Query), c.TLS)
+	}
+	if c.scheme != "" && c.IsDatabase() {
+		c.TLS = withDriverTLS(c.Account, p.Query)
+	}
+	c.setPassword(p)
+	return c
 }
 
-func (c *connection) set(key string, v setting, quotings ...string) {
-	if key = normalize(key); among(key, "password pwd accountkey sharedaccesskey") {
-		c.password, c.quotings = v, quotings
-		return
-	}
-	if key == "driver" {
-		c.Kind = kindOf(v.value)
+func (c *connection) set(key, value string) {
+	if key = normalize(key); key == "driver" {
+		c.Kind = kindOf(value)
 	}
 	for _, p := range c.parts() {
 		if among(key, p.keys) {
-			*p.value = v.value
+			*p.value = value
 		}
 	}
 }
 
-// percentDecoded is not exact if the text has one of the characters that readers disagree on.
-func percentDecoded(start int, text, ambiguous string) setting {
-	value, err := url.PathUnescape(text)
-	return setting{start, start + len(text), cmp.Or(value, text), err == nil && !strings.ContainsAny(text, ambiguous)}
+func (c *connection) setPassword(p dsn.Parts) {
+	s := p.Password()
+	if s.Text == "" {
+		return
+	}
+	c.password, c.quotings = setting{s.Start, s.End, s.Text, s.Exact}, quotingsOf(p, s)
+	if s.Quote != 0 {
+		c.password.start, c.password.end = s.Start-1, s.End+1
+	} else if slices.Contains([]dsn.Form{dsn.ADO, dsn.ODBC, dsn.PDO}, p.Form) {
+		c.password.exact = nestedStyles[c.quotings[0]].holds(s.Text)
+	}
 }
 
-func urlConnection(scheme, authority, directory, query string) (c connection) {
-	at := strings.LastIndex(authority, "@")
-	c.Kind, c.Host = kindOf(scheme), percentDecoded(0, authority[at+1:], "").value
-	c.Account = c.Split() // so that a port in the query takes precedence
-	c.Database = percentDecoded(0, strings.TrimPrefix(directory, "/"), "").value
-	if at >= 0 {
-		user, password, _ := strings.Cut(authority[:at], ":")
-		c.User = percentDecoded(0, user, "").value
-		c.set("password", percentDecoded(len(scheme)+at-len(password), password, `@\`),
-			"url-password", "url-password-lower", "url-password-marks", "url-password-base64", "url-password-least")
+// quotingsOf returns the ways in which a password can be spelled at its place.
+func quotingsOf(p dsn.Parts, password dsn.Setting) []string {
+	switch {
+	case p.Form == dsn.URL && password.InLogin:
+		return []string{"url-password", "url-password-lower", "url-password-marks", "url-password-base64", "url-password-least"}
+	case p.Form == dsn.URL, p.Form == dsn.MySQL && p.Prefix != "":
+		return []string{"url-password", "url-password-lower", "url-query-least"}
+	case password.Quote == 0:
+		return []string{plainQuotings[p.Form]}
+	case p.Form == dsn.Libpq:
+		return []string{"libpq-single"}
+	case p.Form == dsn.ODBC:
+		return []string{"odbc-braces"}
 	}
-	at = len(scheme) + len(authority) + len(directory) + 1
-	for pair := range strings.SplitSeq(strings.TrimPrefix(query, "?"), "&") {
-		if key, value, found := strings.Cut(pair, "="); found {
-			c.set(key, percentDecoded(at+len(key)+1, value, "+;="), "url-password", "url-password-lower", "url-query-least")
-		}
-		at += len(pair) + 1
+	return []string{"ado-" + quoteName(password.Quote)}
+}
+
+var plainQuotings = map[dsn.Form]string{dsn.MySQL: "text", dsn.Libpq: "libpq-plain", dsn.ADO: "ado-plain", dsn.ODBC: "odbc-plain", dsn.PDO: "pdo"}
+
+func isNpgsql(text string) bool {
+	lower := ";" + strings.ToLower(strings.ReplaceAll(text, " ", ""))
+	has := func(setting string) bool { return strings.Contains(lower, ";"+setting) }
+	return has("host=") && has("username=") && has("database=") && !has("port=3306")
+}
+
+// mysqlAccount returns the account that Go's driver logs in to. It is empty for a network that only
+// the program can dial, such as "cloudsql".
+func mysqlAccount(text string, p dsn.Parts) Account {
+	// The driver gets no query: it rejects names that the program registers, and panics at
+	// "strict".
+	config, err := mysql.ParseDSN(strings.TrimSuffix(strings.TrimSuffix(text[len(p.Prefix):], "\n"), p.Query))
+	if err != nil || !among(config.Net, "tcp tcp4 tcp6 unix") {
+		return Account{}
 	}
-	if strings.HasPrefix(scheme, "jdbc:") && c.Kind == mySQL {
-		c.TLS = cmp.Or(jdbcTLS(scheme, query), c.TLS)
-	}
-	if c.IsDatabase() {
-		c.TLS = withDriverTLS(c.Account, query)
-	}
-	return c
+	query, _ := url.ParseQuery(p.Query)
+	return Account{Kind: mySQL, User: p.Settings[0].Text, Host: config.Addr, Database: config.DBName, TLS: query.Get("tls")}
 }
 
 // withDriverTLS returns the TLS mode of an account, after the settings that only some drivers have.
 func withDriverTLS(a Account, query string) string {
-	settings, _ := url.ParseQuery(dropSeparators(strings.ToLower(strings.TrimPrefix(query, "?"))))
+	settings, _ := url.ParseQuery(dropSeparators(strings.ToLower(query)))
 	on := func(key string) bool { return among(settings.Get(key), "true yes on 1") }
 	switch {
 	case among(strings.ToLower(a.TLS), "disable disabled false"):
@@ -111,7 +139,7 @@ func withDriverTLS(a Account, query string) string {
 // jdbcTLS translates the settings that preceded sslMode. With useSSL=true alone, MySQL's driver
 // verifies nothing, and MariaDB's verifies everything.
 func jdbcTLS(scheme, query string) string {
-	settings, _ := url.ParseQuery(strings.ToLower(strings.TrimPrefix(query, "?")))
+	settings, _ := url.ParseQuery(strings.ToLower(query))
 	on := func(key string) bool { return among(settings.Get(key), "true yes") }
 	switch {
 	case settings.Has("sslmode") || !on("usessl"):
@@ -126,72 +154,4 @@ func jdbcTLS(scheme, query string) string {
 		return "required"
 	}
 	return "preferred"
-}
-
-// libpqConnection reads "host=db password='a b'". One pair is not enough to tell the dialect.
-func libpqConnection(text string) (c connection, ok bool) {
-	const space = " \t\r\n"
-	c.Kind = postgreSQL
-	pairs := 0
-	for i := skip(text, 0, space); i < len(text); i = skip(text, i, space) {
-		key := text[i:skip(text, i, "abcdefghijklmnopqrstuvwxyz_TZ")] // also TimeZone
-		if i = skip(text, i+len(key), space); key == "" || byteAt(text, i) != '=' {
-			return c, false
-		}
-		start := skip(text, i+1, space)
-		if pairs++; byteAt(text, start) == '\'' {
-			if i = untilUnescaped(text, start+1, "'") + 1; i > len(text) {
-				return c, false
-			}
-			c.set(key, setting{start, i, dropBackslashes(text[start+1 : i-1]), true}, "libpq-single")
-			continue
-		}
-		if i = untilUnescaped(text, start, space); pairs == 1 && strings.Contains(text[start:i], ";") {
-			return c, false
-		}
-		c.set(key, setting{start, i, dropBackslashes(text[start:i]), true}, "libpq-plain")
-	}
-	return c, pairs > 1
-}
-
-// semicolonConnection reads "Server=db;Password=..." of ADO.NET, ODBC, JDBC and PDO.
-func semicolonConnection(text string) (c connection) {
-	prefix := pairsPrefix.FindStringSubmatch(text)[0]
-	lower, plain, quotes := ";"+strings.ToLower(strings.ReplaceAll(text, " ", "")), "ado-plain", `"'`
-	switch {
-	case strings.HasSuffix(prefix, ":"):
-		c.Kind, plain, quotes = kindOf(prefix), "pdo", ""
-	case prefix != "" || strings.Contains(lower, ";driver=") || strings.Contains(lower, ";dsn="):
-		plain, quotes = "odbc-plain", "{"
-	case strings.Contains(lower, ";host=") && strings.Contains(lower, ";username=") && !strings.Contains(lower, ";port=3306") && strings.Contains(lower, ";database="): // Npgsql
-		c.Kind = postgreSQL
-	}
-	pairs := 0
-	for i := len(prefix); i < len(text); i = skip(text, i, "; \n") {
-		key := text[i:until(text, i, "=")]
-		if i += len(key); i == len(text) || !isPairKey(key) {
-			return connection{}
-		}
-		start := skip(text, i+1, " ")
-		first := byteAt(text, start)
-		if pairs++; strings.IndexByte(quotes, first) < 0 {
-			i = until(text, start, ";")
-			value := strings.TrimRight(text[start:i], " \n")
-			c.set(key, setting{start, start + len(value), value, nestedStyles[plain].holds(value)}, plain)
-			continue
-		}
-		quoting := "ado-" + quoteName(first)
-		if first == '{' {
-			quoting = "odbc-braces"
-		}
-		q := nestedStyles[quoting].close
-		if i = untilUndoubled(text, start+1, q) + 1; i > len(text) || skip(text, i, " \n") != until(text, i, ";") {
-			return connection{}
-		}
-		c.set(key, setting{start, i, strings.ReplaceAll(text[start+1:i-1], q+q, q), true}, quoting)
-	}
-	if pairs < 2 && prefix == "" {
-		return connection{}
-	}
-	return c
 }

@@ -78,18 +78,18 @@ type Span struct {
 // host or the database often has the same name.
 func UserSpan(text string) (_ Span, found bool) {
 	const other = "another_user"
-	a, _ := AccountIn(text)
-	if a.User == "" || len(text) > 16*maxSibling {
+	c := connectionOf(text)
+	if c.User == "" || len(text) > 16*maxSibling {
 		return Span{}, false
 	}
-	for _, spelled := range []string{a.User, url.QueryEscape(a.User), url.PathEscape(a.User)} {
+	for _, spelled := range []string{c.User, url.QueryEscape(c.User), url.PathEscape(c.User)} {
 		for start := range len(text) {
 			if !strings.HasPrefix(text[start:], spelled) {
 				continue
 			}
 			end := start + len(spelled)
 			if changed, _ := AccountIn(text[:start] + other + text[end:]); changed.User == other {
-				return Span{start, end, urlParts.MatchString(text)}, true
+				return Span{start, end, c.scheme != ""}, true
 			}
 		}
 	}

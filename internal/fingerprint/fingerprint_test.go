@@ -125,3 +125,19 @@ func TestStoredFilesAreDecoded(t *testing.T) {
 		}
 	}
 }
+
+// A stored finding can have the digest of what a pattern cut from the password.
+func TestReleasedPartsRemain(t *testing.T) {
+	t.Parallel()
+	for stored, values := range map[string][]string{
+		"host=db pwd=a;b user=app": {"a", "a;b"},
+		"pg://db/x?pwd=a+b":        {"a b", "a+b"},
+		`user=app pwd='a\\b'`:      {`a\\b`, `a\b`},
+	} {
+		for _, value := range values {
+			if _, found := fieldWith(stored, value); !found {
+				t.Errorf("%q does not contain %q", stored, value)
+			}
+		}
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"strings"
 
+	"github.com/conclave-secrets/conclave/internal/dsn"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/object"
 )
@@ -55,8 +56,12 @@ func asWritten(field string, text []byte) []Part {
 				parts = append(parts, Part{Field: join(field, string(m[1])), Value: line})
 			}
 		}
-		if password := Password(line); password != nil {
+		password, reported := Password(line), byPattern(line)
+		if password != nil {
 			parts = append(parts, Part{field, password, true})
+		}
+		if reported != nil && !bytes.Equal(reported, password) {
+			parts = append(parts, Part{field, reported, true})
 		}
 	}
 	return parts
@@ -113,6 +118,15 @@ var (
 
 // Password returns the password in a connection string, or nil.
 func Password(text []byte) []byte {
+	if password := dsn.Split(string(text)).Password().Text; password != "" {
+		return []byte(password)
+	}
+	return byPattern(text)
+}
+
+// byPattern also knows the forms of Oracle and Redis. Stored findings have the digests of its
+// results, so those must not change, even where a driver reads another password.
+func byPattern(text []byte) []byte {
 	if !bytes.ContainsAny(text, "@=") {
 		return nil
 	}

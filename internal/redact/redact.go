@@ -1,5 +1,5 @@
 // Package redact removes recognizable credentials from text that is about to be logged or sent in
-// an event: private keys, own and imported tokens, and the passwords of URLs.
+// an event: private keys, own and imported tokens, and the passwords of connection strings.
 package redact
 
 import (
@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"strings"
 
+	"github.com/conclave-secrets/conclave/internal/dsn"
 	"github.com/conclave-secrets/conclave/internal/inject"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
@@ -19,19 +20,14 @@ const (
 )
 
 var (
-	ownToken = lazyregexp.New(`(cv[sbpa]_|cjt_|cv-enroll\.|cv-invite\.|conclave-g\d+-s\d+-)[\w-]{30,}|(whsec_)[\w+/=]{30,}|(hvs\.)[\w-]{24,}`)
-	// Cleaning a path leaves one slash after the scheme. A password with an unescaped slash is
-	// recognized unless it starts like a port.
-	userPassword = lazyregexp.New(`(://?[^/:\s\[]*:)([^/\s]+|(?:/|\d*[^\d/\s",])[^\s"@]*)@`)
-	// In a policy, a match must not reach past a string, or it could hide rules.
-	quotedPassword = lazyregexp.New(`(://?[^/:\s\[]*:)([^/\s"]+|(?:/|\d*[^\d/\s",])[^\s"@]*)@`)
-	mysqlPassword  = lazyregexp.New(`((?:^|[\s"=])[^\s":@/]+:)([^\s"]+)@(?:tcp|unix)\(`)
-	queryPassword  = lazyregexp.New(`(?i)([?&;](?:\w*password|pwd)=)([^&;\s"]+)`)
+	ownToken   = lazyregexp.New(`(cv[sbpa]_|cjt_|cv-enroll\.|cv-invite\.|conclave-g\d+-s\d+-)[\w-]{30,}|(whsec_)[\w+/=]{30,}|(hvs\.)[\w-]{24,}`)
+	endsInPath = lazyregexp.New(`^[^\s=:?]*/[\w.-]+=$`)
 )
 
 // Text returns the text without credentials. Redacting the result again does not change it.
 func Text(text string) string {
-	if len(text) < minCredential && strings.IndexByte(text, ':') < 0 || inject.Off("redaction") {
+	isTooShort := len(text) < minCredential && strings.IndexByte(text, ':') < 0 && strings.IndexByte(text, '=') < 0
+	if isTooShort || inject.Off("redaction") {
 		return text
 	}
 	return passwords(tokens(privateKeys(text)))
@@ -88,23 +84,45 @@ func tokens(text string) string {
 	})
 }
 
+// passwords searches each item of a list separately, and each string of a policy. A password that
+// reached past one could hide the other items, or rules.
 func passwords(text string) string {
-	if !containsAny(text, ":/", "@tcp(", "@unix(") {
+	if dsn.Passwords(text) == nil {
 		return text
 	}
-	inURL := userPassword
-	if strings.Contains(text, "capabilities") {
-		inURL = quotedPassword
+	isPolicy := strings.Contains(text, "capabilities")
+	return eachPart(text, ", ", func(item string) string {
+		if !isPolicy {
+			return hide(item, false)
+		}
+		return eachPart(item, `"`, func(part string) string { return hide(part, true) })
+	})
+}
+
+func eachPart(text, separator string, change func(string) string) string {
+	parts := strings.Split(text, separator)
+	for i, part := range parts {
+		parts[i] = change(part)
 	}
-	for _, pattern := range [...]lazyregexp.Regexp{inURL, mysqlPassword, queryPassword} {
-		text = pattern.ReplaceAllStringFunc(text, func(match string) string {
-			parts := pattern.FindStringSubmatch(match)
-			before, password := parts[1], parts[2]
-			if password == "{{password}}" { // the placeholder of a database connection
-				return match
-			}
-			return before + "hidden" + match[len(before)+len(password):]
-		})
+	return strings.Join(parts, separator)
+}
+
+func hide(text string, isPolicy bool) string {
+	var b strings.Builder
+	done := 0
+	for _, p := range dsn.Passwords(text) {
+		isRule := isPolicy && p.Spaced // as in denied_parameters
+		if isRule || p.Text == dsn.Placeholder || isVersionOfPath(text[done:p.Start], p.Text) {
+			b.WriteString(text[done:p.End])
+		} else {
+			b.WriteString(text[done:p.Start] + "hidden")
+		}
+		done = p.End
 	}
-	return text
+	return b.String() + text[done:]
+}
+
+// isVersionOfPath recognizes PATH=VERSION, with which audit records name what a program has.
+func isVersionOfPath(before, value string) bool {
+	return endsInPath.MatchString(before) && strings.Trim(value, "0123456789") == ""
 }

@@ -39,14 +39,17 @@ func TestText(t *testing.T) {
 	for _, prefix := range []string{"hvs.", "cvs_", "cvb_", "cvp_", "cva_", "cjt_", "cv-enroll.", "cv-invite.", "whsec_", "conclave-g1-s2-"} {
 		cases["a/"+prefix+secret] = "a/" + prefix + digest(prefix+secret)
 	}
-	for _, form := range []string{"https://u:$@h/x", "redis://:$@h", "a/https:/u:$@h", "pg://u@server:$@h:1/x", "pg://h/x?password=$&a=b", "u:$@tcp(h:1)/"} {
+	for _, form := range []string{"https://u:$@h/x", "redis://:$@h", "a/https:/u:$@h", "pg://u@server:$@h:1/x", "pg://h/x?password=$&a=b", "u:$@tcp(h:1)/", "u:$@/d", "pwd=$"} {
 		for _, password := range []string{secret, "a/b", "a@b", "/a", "a/b,c"} {
 			cases[strings.Replace(form, "$", password, 1)] = strings.Replace(form, "$", "hidden", 1)
 		}
 	}
 	cases[`pg://u:`+secret+`"b{c@h`] = "pg://u:hidden@h"
 	cases[`{"kty": "EC", "d": "`+secret+`"}`] = `{"kty": "EC", "d": "hidden"}`
-	for _, harmless := range []string{public, `path"a:/b:"{capabilities=["read"]}path"*"{capabilities=["sudo"]}#@`, "https://host:8200/users/a@b", "https://[::1]:1/a@b", "pg://{{username}}:{{password}}@h", "secret/data/cvs_short"} {
+	for _, harmless := range []string{
+		public, `path"a:/b:"{capabilities=["read"]}path"*"{capabilities=["sudo"]}#@`, "https://host:8200/users/a@b", "https://[::1]:1/a@b", "pg://{{username}}:{{password}}@h", "secret/data/cvs_short",
+		"secret/web/DB_PASSWORD=3, secret/db_password=12", "capabilities, a:b, admin, d@/x", `capabilities = [] denied_parameters = { password = [] }`,
+	} {
 		cases[harmless] = harmless
 	}
 	for text, want := range cases {

@@ -2,9 +2,9 @@ package reference
 
 import (
 	"bytes"
-	"net/url"
 	"slices"
 
+	"github.com/conclave-secrets/conclave/internal/dsn"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
@@ -12,8 +12,6 @@ import (
 const maxLine = 8 << 10
 
 var (
-	// Exactly one group matches, and it is the password.
-	passwordInValue = lazyregexp.New(`(?i)://[^/@:\s]*:([^\s/?]+|[^@\s]+)@|(?:password|pwd)=(?:'([^']+)'|"([^"]+)"|([^;&\s]+))|^[^\s:@/]+:(.+)@(?:tcp|unix)\(`)
 	// header names an HTTP header in a file, where it is rarely the header's value.
 	header = lazyregexp.New(`(?i)[_.-]header$`)
 	// assignment is a line of a .env, INI, YAML or JSON file, or a part of a connection string.
@@ -77,17 +75,15 @@ func passwordsIn(text []byte) (found [][]byte) {
 	if !mayHavePassword(text) {
 		return nil
 	}
-	for _, groups := range passwordInValue.FindAllSubmatch(text, 4) {
-		password := bytes.Join(groups[1:], nil)
-		if decoded, err := url.PathUnescape(string(password)); err == nil && bytes.Contains(text, []byte("://")) {
-			password = []byte(decoded)
+	for _, p := range dsn.Passwords(string(bytes.TrimRight(text, "\r\n"))) {
+		if !p.Spaced && p.Text != "" { // appendAssigned knows which of those are settings
+			found = append(found, []byte(p.Text))
 		}
-		found = append(found, password)
 	}
 	return found
 }
 
-// mayHavePassword keeps most writes from running passwordInValue, which is slow.
+// mayHavePassword keeps most writes from copying their lines into strings.
 func mayHavePassword(text []byte) bool {
 	if bytes.IndexByte(text, '@') >= 0 && bytes.IndexByte(text, ':') >= 0 {
 		return true
@@ -97,7 +93,8 @@ func mayHavePassword(text []byte) bool {
 		if i < 0 {
 			return false
 		}
-		if end := text[max(i-3, 0):i]; bytes.EqualFold(end, []byte("pwd")) || bytes.EqualFold(end, []byte("ord")) {
+		key := bytes.TrimRight(text[:i], " \t")
+		if end := key[max(len(key)-3, 0):]; bytes.EqualFold(end, []byte("pwd")) || bytes.EqualFold(end, []byte("ord")) {
 			return true
 		}
 		text = text[i+1:]

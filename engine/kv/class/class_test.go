@@ -274,6 +274,7 @@ func TestDBCredential(t *testing.T) {
 		"mongodb://app:pass@a:27017,b:27017/?replicaSet=r", "jdbc:postgresql://db/orders?user=app&password=pass",
 		"jdbc:sqlserver://db:1433;user=app;password=pass;encrypt=true", "app:p@ss:/w@tcp(db:3306)/orders?tls=true",
 		"host=db port=5432 user=app password='p s' dbname=orders", "Server=db;Database=orders;User Id=app;Password=pass;", "password=x host=db",
+		"app:example@(db:3306)/orders",
 	}
 	bad := []string{
 		"", "hello", "postgres://db/orders", "postgres://app@db/orders", "postgres://app:pa/ss@db/orders", "postgres://app:pa%ss@db/orders",

@@ -41,7 +41,7 @@ var forms = []lazyregexp.Regexp{
 	// jdbc:postgresql://db/orders?user=app&password=..., jdbc:sqlserver://db;user=app;password=...
 	lazyregexp.New(`^jdbc:[a-z0-9:]+//[^\s/?;]+\S*[?&;](?i:password)=[^&;]+`),
 	// app:password@tcp(db:3306)/orders
-	lazyregexp.New(`^[^\s:@/]+:.+@[a-z0-9]+\([^()]+\)/[^/]*$`),
+	lazyregexp.New(`^[^\s:@/]+:.+@[a-z0-9-]*\([^()]+\)/[^/]*$`),
 	// host=db user=app password=..., Server=db;User Id=app;Password=...
 	lazyregexp.New(`(?is)^(.*[\s;])?(host|hostaddr|server|data source|addr|address)\s*=\s*[^\s;].*[\s;](password|pwd)\s*=\s*[^\s;]`),
 	lazyregexp.New(`(?is)^(.*[\s;])?(password|pwd)\s*=\s*[^\s;].*[\s;](host|hostaddr|server|data source|addr|address)\s*=\s*[^\s;]`),

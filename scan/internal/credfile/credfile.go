@@ -33,6 +33,9 @@ type Credential struct {
 	Value      string
 	// Heuristic is set if the place only suggests a credential.
 	Heuristic bool
+	// Split is set for the password of a whole connection string, which another detector may also
+	// have found.
+	Split bool
 	// Suppressed is the reason not to report the value, if there is one.
 	Suppressed string
 }
@@ -87,7 +90,7 @@ func (d *document) dropRepeated(earlier int) {
 	}
 	read := make([]bool, len(d.text))
 	for _, c := range d.found[:earlier] {
-		for i := c.Start; i < c.End; i++ {
+		for i := c.Start; i < c.End && !c.Split; i++ {
 			read[i] = true
 		}
 	}
@@ -228,7 +231,7 @@ func (d *document) trimmed(start, end int) field {
 // add records a value that is a credential by its place.
 func (d *document) add(class string, f field) {
 	if !isIndirect(f.value) {
-		d.found = append(d.found, Credential{d.rule, class, f.start, f.end, f.value, d.heuristic, doubt(f.value)})
+		d.found = append(d.found, Credential{d.rule, class, f.start, f.end, f.value, d.heuristic, false, doubt(f.value)})
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"strings"
 
+	"github.com/conclave-secrets/conclave/internal/dsn"
 	"github.com/conclave-secrets/conclave/scan/internal/rules"
 )
 
@@ -23,6 +24,13 @@ func Detectors() []rules.Detector {
 		parameter = `(?i)password=([^\s;&"'<>\\\x60]{1,200})`
 		option    = `(?i)password=([^\s,"'<>\\\x60]{1,200})`
 		server    = `(?i)\b(?:server|host|hostaddr|data source|dsn|dbname|initial catalog)=[^\s;=,"][^\n"\x60]{0,300}?[; ]`
+
+		inLiteral = `[^\x00-\x20"'\x60]`
+		// label precedes a username: a scheme, GoFrame's name of the driver, or the variable whose
+		// default follows.
+		label = `(?:[a-z]{2,10}://|mysql:|\$\{\w{1,40}:-?)?`
+		// network lists names, so that the search can begin at a literal.
+		network = `(?:(?:tcp[46]?\(|unix\(|cloudsql[\w-]{0,20}\(|\()[^\s()]{0,200}\)/|(?:tcp/|/)[\w-]{0,64}(?:[\s?;,)<"'\x60]|$))`
 	)
 	return []rules.Detector{
 		{
@@ -37,8 +45,13 @@ func Detectors() []rules.Detector {
 				`|` + setting + `[; ][^\n"\x60]{0,200}?\b(?:server|host|data source|dbname)=[^\s;=]`,
 		},
 		{
-			ID: "database-dsn", Description: "Password in a MySQL or Oracle data source name", Check: checkDSN,
-			Regex: `\w:([^\s:"'\x60]{1,100})@(?:tcp|unix)\([^\s()]{1,200}\)/|jdbc:oracle:\w{1,10}:\w{1,100}/([^\s@"']{1,100})@`,
+			ID: "database-dsn", Description: "Password in a MySQL, Oracle or Snowflake data source name", Check: checkDSN,
+			// Each alternative needs a literal of its own, or the pattern runs at every byte.
+			Regex: label + `[\w.@%$}-]{1,64}:(` + inLiteral + `{1,100})@` + network +
+				`|(?:jdbc:oracle:\w{1,10}:|(?:oracledb|cx_Oracle)\.\w{1,12}\((?:dsn=)?["'])\w{1,100}/([^\s@"']{1,100})@` +
+				`|["'=]\w{1,30}/([^\s@"'/]{1,100})@(?://)?[\w.-]{1,100}:152\d/` +
+				`|"snowflake", "[\w.@-]{1,64}:(` + inLiteral + `{1,100})@` +
+				`|["'=][\w.@-]{1,64}:(` + inLiteral + `{1,100})@[\w.-]{1,100}/[\w/]{1,100}\?warehouse=`,
 		},
 		{
 			ID: "conclave-token", Description: "Conclave service, batch, join or pairing token", Check: checkToken,
@@ -142,7 +155,16 @@ func checkConnectionString(groups []string) (value, class, suppressed string) {
 }
 
 func checkDSN(groups []string) (value, class, suppressed string) {
-	if value = firstGroup(groups); isStandIn(value) || strings.HasSuffix(value, "}") && isName(value[:len(value)-1]) { // ${env:NAME}
+	value = firstGroup(groups)
+	if strings.Contains(groups[0], "://") {
+		// url-password reports the others, and a URL without a password is no data source name.
+		parts := dsn.Split(groups[0])
+		if parts.Form != dsn.MySQL || parts.Prefix != "" && !strings.ContainsAny(value, `/?<>\`) {
+			return "", "", ""
+		}
+		value = parts.Password().Text
+	}
+	if isStandIn(value) || strings.HasSuffix(value, "}") && isName(value[:len(value)-1]) { // ${env:NAME}
 		return "", "", ""
 	}
 	return value, DBCredential, doubtAt(groups[0], value)

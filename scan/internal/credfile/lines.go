@@ -38,6 +38,10 @@ func (d *document) assignments(section string, start, end int) {
 			return
 		}
 		name := strings.Trim(rest[:i], `"'`)
+		if value := strings.TrimLeft(rest[i:], "=: \t"); hasLoginOrKey(value) {
+			f, _ := d.valueAt(d.trimmed(line.end-len(value), line.end))
+			d.connection(f)
+		}
 		if name != "_auth" && classOfName(name) == "" {
 			if !commented {
 				d.directive(name, line)

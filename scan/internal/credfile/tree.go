@@ -45,6 +45,7 @@ func (t *tree) begin(name string) {
 }
 
 func (t *tree) value(name string, f field) {
+	t.connection(f)
 	if o := &t.open[len(t.open)-1]; name != "" && f.value != "" {
 		o.members = append(o.members, member{name, f})
 	}

@@ -14,6 +14,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/dsn"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"google.golang.org/protobuf/proto"
 )
@@ -157,17 +158,15 @@ func plural(kind string) string {
 	return kind + "s"
 }
 
-var (
-	secretValue = lazyregexp.New(`^(password|private_key|tls_certificate_key)=(-.|[^-@])`)
-	secretInURL = lazyregexp.New(`^connection_url=(?:[^@/]*//)?[^/@:]*:([^/@][^@]*)@`)
-)
+var secretValue = lazyregexp.New(`^(password|private_key|tls_certificate_key)=(-.|[^-@])`)
 
 // checkOpen refuses a secret in the command line, where others see it.
 func checkOpen(arg string) error {
 	if m := secretValue.FindStringSubmatch(arg); m != nil {
 		return cli.Usagef("other users can read the command line; pass %s to be prompted, %[1]s=@FILE or %[1]s=-", m[1])
 	}
-	if m := secretInURL.FindStringSubmatch(arg); m != nil && m[1] != "{{password}}" {
+	url, isURL := strings.CutPrefix(arg, "connection_url=")
+	if isURL && slices.ContainsFunc(dsn.Passwords(url), func(p dsn.Found) bool { return p.Text != dsn.Placeholder }) {
 		return cli.Usagef("other users can read the command line; use {{password}} in the URL, and pass password to be prompted")
 	}
 	return nil
