@@ -7,6 +7,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"net/http"
@@ -142,8 +143,9 @@ func decodingError(err error) error {
 	if name, unknown := strings.CutPrefix(err.Error(), "json: unknown field "); unknown {
 		return fault.New(fault.Invalid, "the parameter %.64s is not supported", name)
 	}
-	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-		return fault.New(fault.Invalid, "the parameter %s has the wrong type", wrong.Field)
+	_, isBase64 := errors.AsType[base64.CorruptInputError](err) // Go 1.27 wraps it in a type error
+	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok && !isBase64 {
+		return fault.New(fault.Invalid, "the parameter %.64s has the wrong type", wrong.Field)
 	}
 	return fault.New(fault.Invalid, "SecretBinary must be encoded as base64")
 }
