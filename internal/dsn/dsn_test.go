@@ -34,6 +34,15 @@ func TestTextsWithoutPasswords(t *testing.T) {
 	}
 }
 
+func TestPasswordIsNoConnectionString(t *testing.T) {
+	t.Parallel()
+	for _, password := range []string{"K1:q@/#Z", "K%1:q@/Z", "K1:q@/Z?!"} {
+		if p := Split(password); p.Form != 0 {
+			t.Errorf("%s: %+v", password, p)
+		}
+	}
+}
+
 func TestPasswordThatResemblesAURL(t *testing.T) {
 	t.Parallel()
 	for _, password := range []string{"//a", "//a/b", "a://b"} {

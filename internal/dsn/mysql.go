@@ -15,8 +15,9 @@ var (
 	mysqlParts = lazyregexp.New(`(?s)^([^\s:/=,;"'{(<\[]*(?::.*)?)@([\w+-]*\([^()]*\)|(?:tcp|unix)?)/[^/?]*(?:\?([^/]*))?$`)
 	// afterLabel is a line such as "dsn: USER:PASSWORD".
 	afterLabel = lazyregexp.New(`^[^:]*:\s[^:]*:`)
-	// oneLogin is needed without an address in parentheses, because "@/" is common in other text.
-	oneLogin = lazyregexp.New(`^[^:]*:\S.*$`)
+	// withoutAddress has plain names for the user and the database, because other text has "@/" too,
+	// such as the password "a:b@/#c".
+	withoutAddress = lazyregexp.New(`^[\w.@-]*:\S.*@(?:tcp|unix)?/[\w-]*(?:\?\w+=[^/]*)?\n?$`)
 )
 
 func hasMySQLAddress(text string) bool {
@@ -28,7 +29,7 @@ func splitMySQL(text string) (Parts, bool) {
 	if m == nil || afterLabel.MatchString(m[1]) {
 		return Parts{}, false
 	}
-	if !strings.HasSuffix(m[2], ")") && !oneLogin.MatchString(m[1]) {
+	if !strings.HasSuffix(m[2], ")") && !withoutAddress.MatchString(text) {
 		return Parts{}, false
 	}
 	return Parts{Form: MySQL, Query: m[3], Settings: login(0, m[1], literal)}, true
