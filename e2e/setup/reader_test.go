@@ -73,9 +73,12 @@ func (r *reader) enter(name string, step testguide.Step, keepsRunning bool) {
 	command := placeholderID.ReplaceAllStringFunc(step.Command, func(string) string { return r.last(`(?m)^(\S+) +pending `) })
 	output, succeeded := x.enter(command, func(output string) bool {
 		line := output[strings.LastIndex(output, "\n")+1:]
-		if answer, isKnown := r.answer(step, line, output); isKnown && len(output)-len(line) >= answered {
-			answered = len(output)
-			x.press(answer)
+		// A question is seen again if an escape sequence follows it, and each answer is used once.
+		if len(output)-len(line) >= answered {
+			if answer, isKnown := r.answer(step, line, output); isKnown {
+				answered = len(output)
+				x.press(answer)
+			}
 		}
 		return keepsRunning && step.Matches(output)
 	})

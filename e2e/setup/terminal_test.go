@@ -29,6 +29,8 @@ type terminal struct {
 	t        *testing.T
 	keyboard *os.File
 	output   chan string
+	// isBusy stays true after a panic during a command, which t.Failed does not report yet.
+	isBusy bool
 }
 
 // openTerminal starts a process that runs interactiveBash.
@@ -43,7 +45,7 @@ func openTerminal(t *testing.T, shell *exec.Cmd) *terminal {
 	if err := shell.Start(); err != nil {
 		t.Fatal(err)
 	}
-	x := &terminal{t, keyboard, make(chan string, 4096)}
+	x := &terminal{t: t, keyboard: keyboard, output: make(chan string, 4096)}
 	go func() {
 		defer close(x.output)
 		for buffer := make([]byte, 4096); ; {
@@ -55,7 +57,7 @@ func openTerminal(t *testing.T, shell *exec.Cmd) *terminal {
 		}
 	}()
 	t.Cleanup(func() {
-		if t.Failed() { // a command may still wait for an answer
+		if t.Failed() || x.isBusy { // a command may still wait for an answer
 			_ = shell.Process.Signal(syscall.SIGHUP)
 		} else {
 			x.press("jobs -p | xargs -r kill; wait; exit\n")
@@ -98,10 +100,12 @@ func (x *terminal) read(isComplete func(screen string) bool) string {
 func (x *terminal) enter(command string, watch func(output string) bool) (output string, succeeded bool) {
 	x.t.Helper()
 	x.press(fmt.Sprintf("{ %s\n}\n", command))
+	x.isBusy = true
 	x.read(func(screen string) bool {
 		_, output, _ = strings.Cut(screen, began)
 		return strings.HasSuffix(output, ready) || watch(output)
 	})
+	x.isBusy = false
 	return strings.NewReplacer(failed+"\n", "", ready, "").Replace(output), !strings.Contains(output, failed)
 }
 
