@@ -17,6 +17,9 @@ jobs:
           - T=traps RUN=TestTrapsSpringWithoutTheirCure
           - T=suite RUN=TestNoDataRaces/small
           - T=suite RUN=TestCompilesForMacOSAndWindows
+          - T=suite RUN=TestFreshCloneWithEachReleaseOfGo/go1.26
+          - T=suite RUN=TestFreshCloneWithEachReleaseOfGo/go1.27
+          - T=suite RUN=TestNodeChangesItsReleaseOfGo
           - T=sdk RUN=TestProgramOutsideOfTheRepository
     runs-on: ubuntu-latest
     timeout-minutes: 90

@@ -27,14 +27,18 @@ type Build struct {
 	Commit string
 	// ARM64 is the product as it is shipped for Linux arm64, under qemu-user.
 	ARM64 bool
+	// Toolchain builds the product as it is shipped with a release of Go, such as "go1.27.3".
+	Toolchain string
 }
 
 const product = "./cmd/conclave"
 
 var (
 	plain        = sync.OnceValues(func() (string, error) { return compile("plain", product, nil) })
-	instrumented = sync.OnceValues(func() (string, error) { return compile("instrumented", product, instrumentedFlags) })
-	simulation   = sync.OnceValues(func() (string, error) { return compile("instrumented", "./e2e/simulation/history", simulationFlags) })
+	instrumented = sync.OnceValues(func() (string, error) { return compile("instrumented", product, withTrials(instrument.Prepare)) })
+	simulation   = sync.OnceValues(func() (string, error) {
+		return compile("simulation", "./e2e/simulation/history", withTrials(instrument.PrepareReplay))
+	})
 )
 
 // Binary returns the path of a build, which is brought up to date once in each process.
@@ -47,8 +51,13 @@ func Binary(t testing.TB, b Build) string {
 		return emulated(t)
 	}
 	build := plain
-	if b.Instrumented {
+	switch {
+	case b.Instrumented:
 		build = instrumented
+	case b.Toolchain != "":
+		build = func() (string, error) {
+			return compile(b.Toolchain, product, nil, "GOTOOLCHAIN="+b.Toolchain, "GOROOT=")
+		}
 	}
 	path, err := build()
 	if err != nil {
@@ -57,7 +66,7 @@ func Binary(t testing.TB, b Build) string {
 	return path
 }
 
-// Simulation returns the program that runs one simulated history. It shares the instrumented build.
+// Simulation returns the program that runs one simulated history.
 func Simulation(t testing.TB) string {
 	t.Helper()
 	path, err := simulation()
@@ -82,8 +91,8 @@ func Age(t testing.TB) string {
 }
 
 // compile builds the binary in a directory below bin/ that all test packages share. Prepare, if
-// set, may write files there and returns more flags for go build.
-func compile(name, program string, prepare func(dir string) ([]string, error), env ...string) (string, error) {
+// set, may write files there and returns the toolchain and its flags.
+func compile(name, program string, prepare func(dir string) (instrument.Build, error), env ...string) (string, error) {
 	dir := filepath.Join(Root(), "bin", "e2e", name)
 	unlock, err := lock(dir)
 	if err != nil {
@@ -91,15 +100,14 @@ func compile(name, program string, prepare func(dir string) ([]string, error), e
 	}
 	defer unlock()
 	path := filepath.Join(dir, filepath.Base(program))
-	args := []string{"build", "-o", path}
+	var b instrument.Build
 	if prepare != nil {
-		flags, err := prepare(dir)
-		if err != nil {
+		if b, err = prepare(dir); err != nil {
 			return "", err
 		}
-		args = append(args, flags...)
 	}
-	build := command("go", append(args, program)...)
+	build := b.Command("build", "-o", path, program)
+	build.Dir = Root()
 	build.Env = append(build.Environ(), env...)
 	if out, err := build.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("the %s binary does not build: %w\n%s", name, err, out)
@@ -122,17 +130,14 @@ func lock(dir string) (unlock func(), err error) {
 	return func() { _ = f.Close() }, nil
 }
 
-func instrumentedFlags(dir string) ([]string, error) {
-	replace := map[string]string{}
-	if err := addTrials(dir, replace); err != nil {
-		return nil, err
+func withTrials(prepare func(string, map[string]string) (instrument.Build, error)) func(string) (instrument.Build, error) {
+	return func(dir string) (instrument.Build, error) {
+		replace := map[string]string{}
+		if err := addTrials(dir, replace); err != nil {
+			return instrument.Build{}, err
+		}
+		return prepare(dir, replace)
 	}
-	return instrument.Flags(dir, replace)
-}
-
-func simulationFlags(dir string) ([]string, error) {
-	flags, err := instrumentedFlags(dir)
-	return append(flags, instrument.ReplayFlag), err
 }
 
 // HasTest reports whether a directory of the module has the test that a name or a subtest's name

@@ -46,19 +46,19 @@ func WineBinary(t testing.TB) string {
 	return binary
 }
 
-func adaptToWine(dir string) (flags []string, err error) {
+func adaptToWine(dir string) (b instrument.Build, err error) {
 	run := filepath.Join(Root(), "cmd/conclave/internal/run")
 	original, adapted := filepath.Join(run, "agent_windows.go"), filepath.Join(dir, "agent_windows.go.txt")
 	source, err := os.ReadFile(original)
 	if err != nil {
-		return nil, err
+		return b, err
 	}
 	if err := os.WriteFile(adapted, bytes.ReplaceAll(source, []byte("svc.IsWindowsService()"), []byte("isWineService()")), 0o600); err != nil {
-		return nil, err
+		return b, err
 	}
 	overlay, err := instrument.WriteOverlay(dir, map[string]string{
 		original:                      adapted,
 		filepath.Join(run, "wine.go"): filepath.Join(Root(), "e2e/harness/testdata/wine/wine.go"),
 	})
-	return []string{"-overlay", overlay, "-ldflags=-w -checklinkname=0"}, err
+	return instrument.Build{Flags: []string{"-overlay", overlay, "-ldflags=-w -checklinkname=0"}}, err
 }

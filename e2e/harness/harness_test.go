@@ -5,9 +5,7 @@ package harness
 import (
 	"context"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -20,7 +18,7 @@ import (
 func TestClock(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	flags, err := instrument.Flags(dir, map[string]string{})
+	build, err := instrument.Prepare(dir, map[string]string{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,8 +35,8 @@ func main() { println(time.Now().Year()) }`
 		t.Fatal(err)
 	}
 	n.SetClock(100 * 365 * 24 * time.Hour)
-	c := exec.Command("go", slices.Concat([]string{"run"}, flags, []string{filepath.Join(dir, "main.go")})...)
-	c.Env = append(os.Environ(), instrument.ClockVariable+"="+n.clock)
+	c := build.Command("run", filepath.Join(dir, "main.go"))
+	c.Env = append(c.Environ(), instrument.ClockVariable+"="+n.clock)
 	out, err := c.CombinedOutput()
 	if want := time.Now().AddDate(100, 0, -25).Format("2006"); err != nil || strings.TrimSpace(string(out)) != want {
 		t.Errorf("%v: %s, want the year %s", err, out, want)

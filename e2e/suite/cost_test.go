@@ -12,15 +12,19 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
+// cloneEnvironment lacks the settings of the make that runs this test, which must not reach a
+// clone's own.
+func cloneEnvironment() []string {
+	return slices.DeleteFunc(os.Environ(), func(v string) bool {
+		name, _, _ := strings.Cut(v, "=")
+		return slices.Contains([]string{"GOFLAGS", "GOROOT", "CGO_ENABLED", "MAKEFLAGS", "MAKELEVEL", "T", "RUN", testsize.Variable}, name)
+	})
+}
+
 // cpuSeconds runs commands in a fresh clone of a commit, with a build cache that is empty at first.
 func cpuSeconds(t *testing.T, commit string, commands ...string) (seconds []float64) {
 	dir := t.TempDir()
-	// The settings of the make that runs this test must not reach the clone's own.
-	env := slices.DeleteFunc(os.Environ(), func(v string) bool {
-		name, _, _ := strings.Cut(v, "=")
-		return slices.Contains([]string{"GOFLAGS", "CGO_ENABLED", "MAKEFLAGS", "MAKELEVEL", "T", "RUN", testsize.Variable}, name)
-	})
-	env = append(env, "GOCACHE="+t.TempDir(), "GOBIN="+t.TempDir(), "ORIGIN="+harness.Root(), "COMMIT="+commit)
+	env := append(cloneEnvironment(), "GOCACHE="+t.TempDir(), "GOBIN="+t.TempDir(), "ORIGIN="+harness.Root(), "COMMIT="+commit)
 	for i, line := range append([]string{`git clone -q "$ORIGIN" . && git checkout -q "$COMMIT" && go mod download`}, commands...) {
 		c := command(t, "sh", "-c", line)
 		c.Dir, c.Env = dir, env

@@ -30,10 +30,12 @@ func occupyCore(t *testing.T) {
 func TestMakeTestUnderLoad(t *testing.T) {
 	testsize.Stress(t)
 	occupyCore(t)
-	c := command(t, "make", "test", "LEVEL=unit", "T=", "RUN=")
-	c.Env = append(c.Env, "GOFLAGS="+os.Getenv("GOFLAGS")+" -count=1")
-	if out, err := c.CombinedOutput(); err != nil {
-		t.Errorf("make test: %v\n%s", err, out)
+	for run := 1; run <= 5; run++ {
+		c := command(t, "make", "test", "LEVEL=unit", "T=", "RUN=")
+		c.Env = append(c.Env, "GOFLAGS="+os.Getenv("GOFLAGS")+" -count=1")
+		if out, err := c.CombinedOutput(); err != nil {
+			t.Errorf("make test, run %d: %v\n%s", run, err, out)
+		}
 	}
 }
 

@@ -32,8 +32,9 @@ func tagsFlag(level testsize.Level) string {
 
 // goTest returns a go test command for a level. make lint runs vet, and the empty filters override
 // any in GOFLAGS.
-func goTest(level testsize.Level, args ...string) *exec.Cmd {
-	flags := []string{"test", tagsFlag(level), "-vet=off", "-run=", "-skip="}
+func goTest(b instrument.Build, level testsize.Level, args ...string) *exec.Cmd {
+	b.Flags = append([]string{tagsFlag(level)}, b.Flags...) // the build's own tags take precedence
+	flags := []string{"-vet=off", "-run=", "-skip="}
 	switch level {
 	case testsize.LevelUnit:
 		flags = append(flags, "-timeout=30m", "-parallel=4", "-p="+strconv.Itoa(runtime.GOMAXPROCS(0)+2))
@@ -42,29 +43,28 @@ func goTest(level testsize.Level, args ...string) *exec.Cmd {
 	default:
 		flags = append(flags, "-timeout=6h", "-parallel=8", uncached)
 	}
-	c := exec.Command("go", append(flags, args...)...)
+	c := b.Command("test", append(flags, args...)...)
 	c.Stderr = os.Stderr
-	c.Env = append(os.Environ(), testsize.Variable+"="+string(level))
+	c.Env = append(c.Environ(), testsize.Variable+"="+string(level))
 	return c
 }
 
 func (j job) command(level testsize.Level) (*exec.Cmd, error) {
 	args := []string{"-json", "-run=" + j.pattern}
+	var b instrument.Build
 	if j.instrumented {
 		dir, err := filepath.Abs(logDir)
 		if err != nil {
 			return nil, err
 		}
-		flags, err := instrument.Flags(dir, map[string]string{})
-		if err != nil {
+		if b, err = instrument.Prepare(dir, map[string]string{}); err != nil {
 			return nil, err
 		}
-		args = append(args, flags...)
 	}
 	for _, dir := range j.dirs {
 		args = append(args, "./"+dir)
 	}
-	return goTest(level, args...), nil
+	return goTest(b, level, args...), nil
 }
 
 // runner runs the jobs of a request, and adds their output to the results and to a log file.
@@ -136,7 +136,7 @@ func hasFailure(events []event) bool {
 // runBenchmark reads plain output, because JSON output has no verdict for a benchmark.
 func (r runner) runBenchmark(t test) {
 	var text strings.Builder
-	c := goTest(r.level, "-run=^$", "-bench=^"+t.name+"$", "-benchtime=10s", "./"+t.dir)
+	c := goTest(instrument.Build{}, r.level, "-run=^$", "-bench=^"+t.name+"$", "-benchtime=10s", "./"+t.dir)
 	c.Stdout = &text
 	wait, err := start(c)
 	if err == nil {

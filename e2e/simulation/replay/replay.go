@@ -1,4 +1,4 @@
-// Package replay controls the runtime of a program that was built with instrument.ReplayFlag.
+// Package replay controls the runtime of a program that was built with instrument.PrepareReplay.
 //
 // In its synctest bubble, one goroutine runs at a time, until it blocks. The seed decides which one
 // runs next. Code that does not block is therefore atomic, and needs no lock.
@@ -22,7 +22,7 @@ var controls struct {
 // Seed determines the order of goroutines, timers, select cases and maps, and all random numbers.
 func Seed(seed uint64) error {
 	if controls.seed == nil || !controls.seed(seed) {
-		return errors.New("exact replay needs the instrumented runtime, GOMAXPROCS=1 and GOGC=off; run make simulate SEED=N")
+		return errors.New("exact replay needs the seeded runtime, GOMAXPROCS=1 and GOGC=off; run make simulate SEED=N")
 	}
 	return nil
 }

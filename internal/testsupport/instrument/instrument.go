@@ -1,29 +1,52 @@
 // Package instrument prepares the instrumented build, which has the switches of internal/inject,
-// CPU profiles, a movable clock and a runtime for the simulation. The binary of the end-to-end
-// tests and the package tests with the tag faults both use it, so that Go compiles it only once.
+// CPU profiles and a movable clock, and the simulation's build, which also has a seeded runtime.
+// The binary of the end-to-end tests and the package tests with the tag faults both use the
+// instrumented build, so that Go compiles it only once.
 package instrument
 
 import (
 	"encoding/json"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"slices"
 )
 
-// Flags writes an overlay to a directory, and returns the flags of the go command for the
-// instrumented build. The overlay also has the given replacements, by the path of the original.
-func Flags(dir string, replace map[string]string) ([]string, error) {
-	l, err := openLibrary()
+// Build is a toolchain with its flags. The zero value is the go command in the PATH.
+type Build struct {
+	// Flags follow the subcommand.
+	Flags []string
+	root  string
+}
+
+// Command returns a go command, such as "build".
+func (b Build) Command(subcommand string, args ...string) *exec.Cmd {
+	args = slices.Concat([]string{subcommand}, b.Flags, args)
+	if b.root == "" {
+		return exec.Command("go", args...)
+	}
+	c := exec.Command(filepath.Join(b.root, "bin", "go"), args...)
+	c.Env = append(os.Environ(), "GOROOT="+b.root, "GOTOOLCHAIN=local")
+	return c
+}
+
+// Prepare writes the overlay of the instrumented build to a directory. The overlay also has the
+// given replacements, by the path of the original.
+func Prepare(dir string, replace map[string]string) (Build, error) {
+	l, err := openLibrary(dir, "")
 	if err != nil {
-		return nil, err
+		return Build{}, err
 	}
-	if err := l.patch(); err != nil {
-		return nil, err
-	}
+	return l.build(dir, replace)
+}
+
+func (l *library) build(dir string, replace map[string]string) (Build, error) {
+	l.moveClock()
 	if err := l.write(dir, replace); err != nil {
-		return nil, err
+		return Build{}, err
 	}
 	overlay, err := WriteOverlay(dir, replace)
-	return []string{"-tags=accept,faults,profile", "-overlay=" + overlay}, err
+	return Build{[]string{"-tags=accept,faults,profile", "-overlay=" + overlay}, l.root}, err
 }
 
 // WriteOverlay writes a file for the flag -overlay of the go command, and returns its path.

@@ -1,9 +1,11 @@
 package instrument
 
 import (
+	"crypto/sha256"
 	"embed"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,43 +15,36 @@ import (
 //go:embed overlay
 var additions embed.FS
 
-// supportedGo is the Go release whose scheduler the overlay was verified with. Another release can
-// have the same lines, and still take decisions that the seed does not control.
-const supportedGo = "go1.26"
-
 // library is a changed copy of some files of the standard library.
 type library struct {
 	root, version, arch string
-	// files has the new sources, by their path below root.
+	// files has the new sources, by their path below root/src.
 	files    map[string]string
 	problems []error
 }
 
-func openLibrary() (*library, error) {
-	out, err := exec.Command("go", "env", "GOROOT", "GOVERSION", "GOARCH").Output()
+// openLibrary finds the library of a toolchain, by default the current one. Its root is a link in
+// dir, because Go accepts no overlay below the module cache, where it keeps downloaded toolchains.
+func openLibrary(dir, toolchain string) (*library, error) {
+	c := exec.Command("go", "env", "GOROOT", "GOVERSION", "GOARCH")
+	c.Stderr = os.Stderr
+	if toolchain != "" {
+		c.Env = append(os.Environ(), "GOTOOLCHAIN="+toolchain, "GOROOT=")
+	}
+	out, err := c.Output()
 	if err != nil {
 		return nil, fmt.Errorf("go env: %w", err)
 	}
 	values := strings.Split(string(out), "\n")
-	return &library{root: filepath.Join(values[0], "src"), version: values[1], arch: values[2], files: map[string]string{}}, nil
+	// The go command ignores a directory whose name begins with a dot.
+	l := &library{root: filepath.Join(dir, fmt.Sprintf(".%x", sha256.Sum256([]byte(values[0])))), version: values[1], arch: values[2], files: map[string]string{}}
+	if err := os.Symlink(values[0], l.root); !errors.Is(err, fs.ErrExist) {
+		return l, err
+	}
+	return l, nil
 }
 
-// patch makes all changes, or reports each that does not fit.
-func (l *library) patch() error {
-	if !strings.HasPrefix(l.version, supportedGo+".") {
-		l.problems = append(l.problems, errors.New("exact replay is not verified with this release"))
-	}
-	l.moveClock()
-	l.idleOnLocks()
-	l.seedScheduler()
-	l.seedRandomness()
-	l.hashWithoutAddresses()
-	l.redirectDisk()
-	if err := errors.Join(l.problems...); err != nil {
-		return fmt.Errorf("the overlay of the instrumented build does not fit %s; use %s, or adapt internal/testsupport/instrument:\n%w", l.version, supportedGo, err)
-	}
-	return nil
-}
+func (l *library) path(file string) string { return filepath.Join(l.root, "src", file) }
 
 // add creates a file from one in the directory overlay.
 func (l *library) add(file, addition string) {
@@ -61,7 +56,7 @@ func (l *library) add(file, addition string) {
 // replace changes a text that must occur a number of times.
 func (l *library) replace(file string, times int, old, replacement string) {
 	if _, isLoaded := l.files[file]; !isLoaded {
-		source, err := os.ReadFile(filepath.Join(l.root, file))
+		source, err := os.ReadFile(l.path(file))
 		l.problems = append(l.problems, err)
 		l.files[file] = string(source)
 	}
@@ -75,14 +70,18 @@ func (l *library) insertAfter(file, line, code string) {
 	l.replace(file, 1, line+"\n", line+"\n"+code+"\n")
 }
 
-// write saves the files in a directory, and adds them to the replacements of an overlay.
+// write saves the files in a directory, and adds them to the replacements of an overlay. It
+// reports each change that did not fit.
 func (l *library) write(dir string, replace map[string]string) error {
+	if err := errors.Join(l.problems...); err != nil {
+		return fmt.Errorf("the overlay does not fit %s; adapt internal/testsupport/instrument:\n%w", l.version, err)
+	}
 	for file, source := range l.files {
 		path := filepath.Join(dir, strings.ReplaceAll(file, "/", "_")+".txt")
 		if err := os.WriteFile(path, []byte(source), 0o600); err != nil {
 			return err
 		}
-		replace[filepath.Join(l.root, file)] = path
+		replace[l.path(file)] = path
 	}
 	return nil
 }

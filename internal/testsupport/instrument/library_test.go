@@ -6,19 +6,14 @@ import (
 )
 
 func TestOverlayNamesWhatDoesNotFit(t *testing.T) {
-	for want, change := range map[string]func(*library){
-		"does not fit go1.99.0; use go1.26": func(l *library) { l.version = "go1.99.0" },
-		`runtime/mgc.go has "func GC() {\n" 0 times`: func(l *library) {
-			l.files["runtime/mgc.go"] = "package runtime\n"
-		},
-	} {
-		l, err := openLibrary()
-		if err != nil {
-			t.Fatal(err)
-		}
-		change(l)
-		if err := l.patch(); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("the error lacks %q: %v", want, err)
-		}
+	dir := t.TempDir()
+	l, err := openLibrary(dir, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	l.files["time/time.go"] = "package time\n"
+	const want = `time/time.go has "func Now() Time {`
+	if _, err := l.build(dir, map[string]string{}); err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("the error lacks %q: %v", want, err)
 	}
 }

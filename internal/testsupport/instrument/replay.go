@@ -1,9 +1,30 @@
 package instrument
 
-// ReplayFlag is the flag of the go command that enables exact replay in an instrumented program.
-// All of its random numbers are then predictable, including its keys. Instrumented servers share
-// the compiled packages, but are linked without this flag.
-const ReplayFlag = "-ldflags=-w -X runtime.replayMode=on"
+import "strings"
+
+// The seeded runtime was verified with replayRelease. Another release can have the same lines, and
+// still take decisions that the seed does not control, so there Go downloads replayToolchain.
+const replayRelease, replayToolchain = "go1.26.", "go1.26.8"
+
+// PrepareReplay is Prepare for a program that replays exactly. All of its random numbers are
+// predictable, including its keys.
+func PrepareReplay(dir string, replace map[string]string) (Build, error) {
+	l, err := openLibrary(dir, "")
+	if err == nil && !strings.HasPrefix(l.version, replayRelease) {
+		l, err = openLibrary(dir, replayToolchain)
+	}
+	if err != nil {
+		return Build{}, err
+	}
+	l.idleOnLocks()
+	l.seedScheduler()
+	l.seedRandomness()
+	l.hashWithoutAddresses()
+	l.redirectDisk()
+	b, err := l.build(dir, replace)
+	b.Flags = append(b.Flags, "-ldflags=-w -X runtime.replayMode=on")
+	return b, err
+}
 
 // idleOnLocks lets virtual time pass while a goroutine waits for a mutex or for the lock of a file.
 // TLS, gRPC and the logs hold those while they wait for a network or a disk, which the simulation
