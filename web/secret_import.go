@@ -43,6 +43,9 @@ func notImported(cause error) error {
 
 func (r *request) importVariables() error {
 	text, expand := r.envFile()
+	if advice := dotenv.Encrypted(text); advice != "" {
+		return notImported(errors.New(advice))
+	}
 	variables, warnings, err := dotenv.Parse(string(text), expand)
 	if err != nil {
 		return notImported(err)

@@ -20,7 +20,7 @@ var expandField = view.Field{Control: view.Checks, Name: "options", Label: "Opti
 func (r *request) importedVariables() (set []assignment, warnings []string, err error) {
 	text, expand := r.envFile()
 	values, warnings, err := envimport.Import(text, expand)
-	if warnings = append(lines(dotenv.Encrypted(text)), warnings...); err != nil {
+	if err != nil {
 		r.warn(warnings)
 		return nil, nil, notImported(err)
 	}

@@ -139,22 +139,25 @@ func TestSetup(t *testing.T) {
 			e.Setenv("RECIPIENT", holder.Recipient().String())
 			return home(e)
 		},
-		Cmds: map[string]func(*testscript.TestScript, bool, []string){
-			"await": func(s *testscript.TestScript, _ bool, args []string) {
-				testwait.Eventually(t, func() error {
-					err := s.Exec("conclave", args[1:]...)
-					if out := s.ReadFile("stdout"); err == nil && !regexp.MustCompile(args[0]).MatchString(out) {
-						err = fmt.Errorf("no %q in: %s", args[0], out)
-					}
-					return err
-				})
-			},
-			"expand": func(s *testscript.TestScript, _ bool, args []string) {
-				text := os.Expand(s.ReadFile(args[0]), s.Getenv)
-				s.Check(os.WriteFile(s.MkAbs(args[0]), []byte(text), 0o600))
-			},
-		},
+		Cmds: map[string]func(*testscript.TestScript, bool, []string){"await": await(t), "expand": expand},
 	})
+}
+
+func await(t *testing.T) func(*testscript.TestScript, bool, []string) {
+	return func(s *testscript.TestScript, _ bool, args []string) {
+		testwait.Eventually(t, func() error {
+			err := s.Exec("conclave", args[1:]...)
+			if out := s.ReadFile("stdout"); err == nil && !regexp.MustCompile(args[0]).MatchString(out) {
+				err = fmt.Errorf("no %q in: %s", args[0], out)
+			}
+			return err
+		})
+	}
+}
+
+func expand(s *testscript.TestScript, _ bool, args []string) {
+	text := os.Expand(s.ReadFile(args[0]), s.Getenv)
+	s.Check(os.WriteFile(s.MkAbs(args[0]), []byte(text), 0o600))
 }
 
 // TestLogin runs scripts with an identity provider besides, at IDP, where alice is logged in. The

@@ -87,6 +87,9 @@ func TestCompanyRunsForTwoYears(t *testing.T) {
 func (c *aging) step() {
 	c.Advance(week)
 	testwait.Eventually(c.t, func() error {
+		if out, err := c.Alice.Try("operator", "confirm-time"); !strings.Contains(fmt.Sprint(err), "add --yes") {
+			return fmt.Errorf("week %d, without --yes: %s%v", c.week, out, err)
+		}
 		out, err := c.Alice.Try("operator", "confirm-time", "--yes")
 		if err == nil && !strings.Contains(out, "Confirmed") {
 			err = fmt.Errorf("week %d: %s", c.week, out)

@@ -75,7 +75,7 @@ func TestCompanyIsSetUpForProduction(t *testing.T) {
 		}
 	}
 	c.Server.Denied("kv", "patch", company.Prod+"/config", "A=1")
-	c.CI.Denied("kv", "put", company.Deploy+"/config", "A=1")
+	c.CI.Denied("kv", "put", company.Deploy+"/config", "A=1", "--yes")
 
 	c.Alice.Run("rotation", "except", company.Prod+"/config", "--reason", "release freeze", "--until", "30d")
 	if _, err := c.Alice.Try("approval", "approve", "--kind", "rotation", company.Prod+"/config", "--yes"); err == nil {

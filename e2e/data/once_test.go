@@ -87,7 +87,7 @@ var once = []struct {
 	},
 	{
 		command: "pki issue", args: "a.example.internal --mount $N --out $N", files: true, shows: "tls.key",
-		before: "conclave pki setup example.internal --mount $N", meanwhile: "test ! -e $N/tls.key", after: "test -s $N/tls.key",
+		before: "conclave pki setup example.internal --yes --mount $N", meanwhile: "test ! -e $N/tls.key", after: "test -s $N/tls.key",
 	},
 	{command: "webhook create", args: "$N https://hooks.example/", shows: `whsec_\S+`},
 	{command: "webhook rotate", args: "$N", shows: `whsec_\S+`, before: "conclave webhook create $N https://hooks.example/"},

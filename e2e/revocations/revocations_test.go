@@ -100,7 +100,7 @@ func TestRevocationsSurviveARestore(t *testing.T) {
 		pairs[namespace+name] = must(tls.LoadX509KeyPair(out+"/tls.crt", out+"/tls.key"))
 	}
 	for _, namespace := range mounts {
-		old.Run("", "pki", "setup", "example.internal", "--namespace", cmp.Or(namespace, "/"))
+		old.Run("", "pki", "setup", "example.internal", "--yes", "--namespace", cmp.Or(namespace, "/"))
 		issue(namespace, "good")
 		issue(namespace, "gone")
 	}

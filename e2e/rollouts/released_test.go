@@ -29,7 +29,7 @@ func TestAppCheckFailsExactlyIfTheProgramCannotStart(t *testing.T) {
 		if err := os.WriteFile(bundle, bytes.Repeat([]byte("x"), c.size), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		written := s.env("set", "CA=@"+bundle, fmt.Sprint("--file=", c.file))
+		written := s.env("set", "CA=@"+bundle, fmt.Sprint("--file=", c.file), "--yes")
 		_, run := s.try("--context", s.identity, "run", "--app", "web/shop", "--env", "prod", "--", "true")
 		_, check := s.try("env", "check", "--service", "web/shop", "--env", "prod")
 		got := []bool{run == 0, check == 0, !strings.Contains(written, "make it a file"), !strings.Contains(s.env("list"), "broken")}
@@ -38,7 +38,7 @@ func TestAppCheckFailsExactlyIfTheProgramCannotStart(t *testing.T) {
 		}
 	}
 	s.env("unset", "CA")
-	s.env("set", "CA=@"+bundle)
+	s.env("set", "CA=@"+bundle, "--yes")
 	s.run("--files", memoryDirectory(t), "--", "sleep", "3600")
 	s.awaitPrograms(1)
 	s.expect(0, "a program runs with this version, but", "env", "check", "--service", "web/shop", "--env", "prod")
@@ -49,7 +49,7 @@ func TestAnOversizedVariableStopsTheRollout(t *testing.T) {
 	s := startShop(t, 1, 8, "--turns")
 	s.run("--", "sh", "-c", worker)
 	s.awaitPrograms(1)
-	s.expect(2, "cannot use the new values(?s:.*)The rollout stopped", envArgs("set", "POOL=20", "CA=@"+s.write("bundle.pem", strings.Repeat("x", 220_000)), "--wait")...)
+	s.expect(2, "cannot use the new values(?s:.*)The rollout stopped", envArgs("set", "POOL=20", "CA=@"+s.write("bundle.pem", strings.Repeat("x", 220_000)), "--wait", "--yes")...)
 	awaitText(t, s.run("--", "sh", "-c", worker).log, "started with 10")
 }
 

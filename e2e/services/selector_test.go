@@ -86,7 +86,9 @@ func TestOneSelectorAndPlurals(t *testing.T) {
 	do(lead, "env set --preview pr-1 DB_HOST=preview"+prod)
 	inProd := lead.With("CONCLAVE_ENV=prod", "CONCLAVE_PREVIEW=pr-1")
 	expect(t, do(inProd, "run --on-change ignore -- env"), "DB_HOST=preview", "!PORT=")
-	expect(t, printed(inProd, "env set PORT=2"), "ignores CONCLAVE_ENV", "ignores CONCLAVE_PREVIEW", `web/orders \(dev\): changed PORT`)
+	expect(t, outputOf(inProd, "env set PORT=2"), "add --preview pr-1", "exit status 1")
+	expect(t, outputOf(inProd, "env set PORT=2 --preview pr-1"), "add --env prod", "exit status 1")
+	do(lead, "env set PORT=2")
 
 	t.Log("A program gets only the selected variables, and needs only their targets")
 	do(lead, "kv put secret/web/orders/dev/key --class api-key value=example")

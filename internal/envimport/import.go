@@ -36,11 +36,11 @@ type file struct {
 // warning for each one that is skipped or may not be what the file means. expand replaces the
 // references in a .env file. In JSON and YAML, only the variables in expandValues are expanded.
 func Import(text []byte, expand bool, expandValues ...string) (values map[string]string, warnings []string, err error) {
+	if advice := dotenv.Encrypted(text); advice != "" {
+		return nil, nil, errors.New(advice)
+	}
 	f, err := parse(text, expand)
 	if err != nil {
-		if advice := dotenv.Encrypted(text); advice != "" {
-			err = errors.New(advice)
-		}
 		return nil, nil, err
 	}
 	return f.check(expand, expandValues)

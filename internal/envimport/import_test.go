@@ -5,8 +5,6 @@ import (
 	"maps"
 	"strings"
 	"testing"
-
-	"github.com/conclave-secrets/conclave/internal/dotenv"
 )
 
 func TestImportOfOtherToolsExports(t *testing.T) {
@@ -70,8 +68,8 @@ func TestEncryptedValues(t *testing.T) {
 		"A=ENC[AES256_GCM,data:AA==]": true, `A="encrypted:` + noise + `"`: true, "DOTENV_VAULT_CI=" + noise: true, "eyJpdiI6" + noise + "=": true,
 		`{"A": "encrypted:` + noise + `"}`: true, "MODE=encrypted:yes": false, "DOTENV_PUBLIC_KEY=03\nA=decrypted": false,
 	} {
-		if got := dotenv.Encrypted([]byte(text)); (got != "") != want {
-			t.Errorf("%q: got %q", text, got)
+		if _, _, err := Import([]byte(text), false); (err != nil && strings.Contains(err.Error(), "is encrypted")) != want {
+			t.Errorf("%q: got %v", text, err)
 		}
 	}
 }

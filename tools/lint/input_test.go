@@ -40,9 +40,23 @@ var readsRawInput = map[string]string{
 	"transit/sign.go":                       "hashes what exceeds one request",
 }
 
-// requiresAnswer lists the files that ask without cli.MayAsk, because the command was released with
-// the question and cannot proceed without an answer.
-var requiresAnswer = []string{"env/env.go", "env/leaked.go", "node/setup.go", "project/saved.go"}
+// offersAChoice lists the files that ask without cli.Confirm, with what a script gets instead. It
+// must be a rejection, or a result that loses and discloses nothing.
+var offersAChoice = map[string]string{
+	"access/account.go":                      "revokes no other login",
+	"access/login_url.go":                    "an error, because a pasted URL is no token",
+	"access/logout.go":                       "revokes the token only with --revoke",
+	"breakglass/console.go":                  "signs no order",
+	"env/import_first.go":                    "an error that names --service",
+	"env/leaked.go":                          "starts no rotation",
+	"kv/kv_edit.go":                          "the error of the write",
+	"node/setup.go":                          "an error that names the flag, or a default",
+	"pki/setup.go":                           "an error that names --yes and --export-root-key",
+	"project/saved.go":                       "an error that names --service",
+	"run/files.go":                           "an error that names --allow-disk",
+	"snapshot/operator_snapshot_schedule.go": "deletes no snapshot without --yes",
+	"team/scope.go":                          "a warning",
+}
 
 // Each command read its files in its own way, and a large one exhausted the memory.
 func TestCommandsReadThroughTheBoundedReader(t *testing.T) {
@@ -69,19 +83,18 @@ func checkReaders(t tree) {
 	}
 }
 
-// New questions of released commands blocked scripts that had a terminal.
-func TestNewQuestionsAreOptional(t *testing.T) {
+// A command asked a person about a risk in its own way, and let a script proceed.
+func TestRisksAreConfirmedInOneWay(t *testing.T) {
 	checkQuestions(repository(t))
-	if !finds(t, checkQuestions, commands+"env/planted.go", `func f() { cli.AskYesNo(c, "Sure?") }`) {
+	if !finds(t, checkQuestions, commands+"env/planted.go", `func f() { if cli.MayAsk(c) { cli.AskYesNo(c, "Sure?") } }`) {
 		t.Error("the lint accepts cli.AskYesNo")
 	}
 }
 
 func checkQuestions(t tree) {
 	t.commandFiles(func(name string, uses map[string]bool) {
-		asks := uses["cli.AskYesNo"] || uses["cli.AskLine"]
-		if asks && !uses["cli.MayAsk"] && !slices.Contains(requiresAnswer, name) {
-			t.Errorf("%s%s asks a question; use cli.ConfirmOptional, or check cli.MayAsk first", commands, name)
+		if asks := uses["cli.AskYesNo"] || uses["cli.AskLine"]; asks && offersAChoice[name] == "" {
+			t.Errorf("%s%s asks a question; use cli.Confirm, which rejects a script", commands, name)
 		}
 	})
 }

@@ -58,9 +58,9 @@ func logOut(c *cobra.Command, name string, revoke bool) error {
 	if revoke && old.Login == nil {
 		return cli.Usagef("--revoke applies only to the login of a person; see `conclave token revoke` and `conclave operator cert revoke`")
 	}
-	if holder := holderOf(old); holder != "" && cli.MayAsk(c) {
-		if yes, _ := cli.AskYesNo(c, "This deletes the key of "+cli.Printable(holder)+", which may be its only copy. Continue?"); !yes {
-			return cli.ErrDeclined
+	if holder := holderOf(old); holder != "" {
+		if err := cli.Confirm(c, "This deletes the key of %s, which may be its only copy.", cli.Printable(holder)); err != nil {
+			return err
 		}
 	}
 	if !revoke && old.Login != nil && cli.MayAsk(c) {

@@ -15,6 +15,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/order"
 )
@@ -45,6 +46,9 @@ func (p *proposal) give(r responder) error {
 	if p.Incident == "" || p.Reason == "" {
 		return cli.Usagef("this operation creates an order, which requires --incident and --reason")
 	}
+	if !cli.MayAsk(r.Command) && !cli.HasYes(r.Command) && r.hasApproverCertificate() { // even a withdrawn order alerts people
+		return cli.Confirm(r.Command, "This creates an order, and signs it with your certificate.")
+	}
 	p.Expires = timestamppb.New(time.Now().Add(time.Duration(p.expires)).Truncate(time.Second))
 	o, err := r.Propose(r.Context(), p.OrderStatement)
 	if err != nil {
@@ -68,17 +72,35 @@ func (r responder) isApprover(proposer string) bool {
 	})
 }
 
-// confirm shows what is to be signed. Of an order to undo that is the other order, too.
-func (r responder) confirm(o *conclavev1.Order) error {
+func (r responder) hasApproverCertificate() bool {
+	config, _ := cli.Config(r.Command) // the command has connected with it
+	certificates, err := ca.ParseCertificates(config.Certificate)
+	if err != nil || config.Token != "" {
+		return false
+	}
+	holder, err := ca.Identify(certificates[0])
+	return err == nil && r.isApprover(holder.Name+" (certificate ")
+}
+
+// signingText shows what is to be signed. Of an order to undo that is the other order, too.
+func (r responder) signingText(o *conclavev1.Order) (string, error) {
 	text := orderText(o)
 	if id := o.Statement.Undoes; id != "" {
 		undone, err := r.Order(r.Context(), id)
 		if err != nil {
-			return err
+			return "", err
 		}
 		text = append(text, cli.Facts{{"Undoes", order.Summary(undone.Statement) + " (" + undone.Statement.Incident + ")"}})
 	}
-	return cli.Confirm(r.Command, "%s\nThis signs the order with your certificate.", text)
+	return text.String() + "\nThis signs the order with your certificate.", nil
+}
+
+func (r responder) confirm(o *conclavev1.Order) error {
+	text, err := r.signingText(o)
+	if err != nil {
+		return err
+	}
+	return cli.Confirm(r.Command, "%s", text)
 }
 
 func (r responder) sign(o *conclavev1.Order) error {

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 )
 
 // SignForConsole returns a function that signs an order after showing it in the terminal, so that
@@ -24,8 +25,12 @@ func SignForConsole(c *cobra.Command, cluster *client.Client) func(context.Conte
 		if err != nil {
 			return err
 		}
-		if err := r.confirm(o); err != nil {
+		text, err := r.signingText(o)
+		if err != nil {
 			return err
+		}
+		if yes, _ := cli.AskYesNo(c, text+"\nContinue?"); !yes {
+			return cli.ErrDeclined
 		}
 		return r.sign(o)
 	}

@@ -111,14 +111,14 @@ func Summary(v *conclavev1.VariableChanges) string {
 	return cmp.Or(strings.Join(parts, "; "), "no changes")
 }
 
-// Warnings returns the warnings of some kinds, each after its variable's name and without values.
-func Warnings(v *conclavev1.VariableChanges, kinds ...string) (texts []string) {
+// Warns reports whether a view has a warning of one of the kinds.
+func Warns(v *conclavev1.VariableChanges, kinds ...string) bool {
 	for _, e := range v.View.GetEntries() {
 		for _, w := range e.Warnings {
 			if slices.Contains(kinds, w.Kind) {
-				texts = append(texts, e.Name+": "+w.Text)
+				return true
 			}
 		}
 	}
-	return texts
+	return false
 }

@@ -14,40 +14,31 @@ import (
 // ErrDeclined means that the person answered a confirmation with no.
 var ErrDeclined = errors.New("nothing was changed")
 
-// Confirm asks for a required confirmation: without a terminal, the command fails unless it has
-// --yes. A released command must not gain one; see ConfirmOptional.
+// Confirm asks a person whether to continue, and rejects a script, unless the command has --yes.
+// The text says what will happen, and can end with its own question. Call it before the first
+// change.
 func Confirm(c *cobra.Command, format string, args ...any) error {
-	if HasYes(c) {
+	yes, err := c.Flags().GetBool("yes")
+	Must(err) // by this flag, a test finds the commands that ask
+	if yes {
 		return nil
 	}
 	what := fmt.Sprintf(format, args...)
-	if !Interactive() {
-		return Usagef("%s\nCannot ask for confirmation without a terminal; add --yes to proceed", what)
-	}
-	yes, err := AskYesNo(c, what+"\nContinue?")
-	if err == nil && !yes {
-		err = ErrDeclined
-	}
-	return err
-}
-
-// ConfirmOptional asks a question that must never block a script. Unless MayAsk allows the
-// question, it prints the warning, and the command proceeds.
-func ConfirmOptional(c *cobra.Command, warning, question string) error {
 	if !MayAsk(c) {
-		Warn(c, warning)
-		return nil
+		return Usagef("%s\nCannot ask for confirmation in a script or without a terminal; add --yes to proceed", what)
 	}
-	if yes, _ := AskYesNo(c, question); !yes {
+	if !strings.HasSuffix(what, "?") {
+		what += "\nContinue?"
+	}
+	if yes, _ := AskYesNo(c, what); !yes {
 		return ErrDeclined
 	}
 	return nil
 }
 
-// MayAsk decides on every optional question. It reports whether a person typed the command, without
-// --yes. A terminal alone does not prove that: some CI runners provide one, and the lines of a
-// script inherit it. An interactive shell gives each command its own process group, and a script
-// does not.
+// MayAsk reports whether a person typed the command, without --yes. A terminal alone does not prove
+// that: some CI runners provide one, and the lines of a script inherit it. An interactive shell
+// gives each command its own process group, and a script does not.
 func MayAsk(c *cobra.Command) bool {
 	if HasYes(c) || os.Getenv("CI") != "" {
 		return false
@@ -60,8 +51,8 @@ func AtTerminal() bool { return Interactive() || stderrIsTerminal() }
 
 func stderrIsTerminal() bool { return term.IsTerminal(int(os.Stderr.Fd())) }
 
-// AskYesNo asks a question on the terminal. The default answer is no. If the command can proceed
-// without an answer, check MayAsk first.
+// AskYesNo offers a choice that a script can safely go without; check MayAsk first. The default
+// answer is no. For a risk, use Confirm.
 func AskYesNo(c *cobra.Command, question string) (bool, error) {
 	answer, err := AskLine(c, question+" [y/N] ")
 	answer = strings.ToLower(answer)

@@ -5,14 +5,21 @@ package cli
 import (
 	"errors"
 	"os"
+	"path/filepath"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
 )
 
+// leadsProcessGroup includes a command whose sudo leads the group, as it does without use_pty.
 func leadsProcessGroup() bool {
 	group, err := unix.Getpgid(0)
-	return err == nil && group == os.Getpid()
+	if err != nil {
+		return false
+	}
+	line := strings.Join(append([]string{filepath.Base(os.Args[0])}, os.Args[1:]...), " ")
+	return group == os.Getpid() || group == os.Getppid() && strings.HasSuffix(os.Getenv("SUDO_COMMAND"), line)
 }
 
 // inputArrives reports whether standard input becomes readable within a time. It uses select,

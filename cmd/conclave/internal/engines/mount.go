@@ -35,9 +35,8 @@ func mountEnable() *cobra.Command {
 		Short: "Mount a secrets engine at a path",
 		Long: `Mount a secrets engine at a path. The default engine is versioned KV.
 
-If PATH is the name of an engine, such as pki, and --type is omitted, the command
-asks which one you mean, and a script gets KV. "conclave mount create pki"
-enables that engine without asking.`,
+If PATH is the name of an engine, such as pki, --type is required.
+"conclave mount create pki" enables that engine without it.`,
 		Example: `  conclave mount enable team
   conclave mount enable payments --require class,owner --description "Card payments"
   conclave mount enable transit --type transit`,
@@ -47,24 +46,16 @@ enables that engine without asking.`,
 			if m.Type == "kv-v2" {
 				m.Type = "kv"
 			}
-			mistaken := !c.Flags().Changed("type") && slices.Contains(slices.Concat(types, moreEngineNames), m.Path)
-			if mistaken {
-				isType, err := pathIsType(c, m.Path, types)
-				if err != nil {
-					return err
+			if !c.Flags().Changed("type") && slices.Contains(slices.Concat(types, moreEngineNames), m.Path) {
+				if c.CalledAs() == "enable" {
+					return cli.Usagef("%s is also the name of an engine; add --type %[1]s, or --type kv for a KV mount at that path", m.Path)
 				}
-				if isType {
-					m.Type, mistaken = m.Path, false
-				}
+				m.Type = m.Path
 			}
 			// The response of the EnableMount RPC has no warnings.
 			in := map[string]any{"type": engineName(m.Type), "description": m.Description, "required_metadata": m.RequiredMetadata}
 			if err := cli.Call(c, "write", "sys/mounts/"+m.Path, in, nil); err != nil {
 				return err
-			}
-			if mistaken {
-				cli.Warn(c, fmt.Sprintf("%q is the mount path, and the engine is versioned kv. To enable an engine by its type, "+
-					"disable this mount and run `conclave mount enable %[1]s --type %[1]s`", m.Path))
 			}
 			return showEnabled(c, cluster, &m)
 		}),
@@ -73,18 +64,6 @@ enables that engine without asking.`,
 	c.Flags().StringVar(&m.Description, "description", "", "human-readable description")
 	requireFlag(c, &m)
 	return c
-}
-
-// pathIsType decides whether a path such as "pki" also selects the engine. In a script, "mount
-// enable pki" must keep creating a KV mount.
-func pathIsType(c *cobra.Command, path string, types []string) (bool, error) {
-	if c.CalledAs() != "enable" {
-		return true, nil
-	}
-	if !cli.MayAsk(c) || !slices.Contains(types, path) {
-		return false, nil
-	}
-	return cli.AskYesNo(c, fmt.Sprintf("Without --type, this creates a KV mount. Enable the %s engine instead?", path))
 }
 
 // moreEngineNames are the types of engines, in Conclave or Vault, that otherEngines does not

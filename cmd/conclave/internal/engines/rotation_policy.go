@@ -22,7 +22,7 @@ func rotationPolicy() *cobra.Command {
 
 "create" also updates a policy. Fields that you omit are
 unchanged. Before it saves a policy, the command shows what the policy would
-rotate immediately. At a terminal, it then asks for confirmation.
+rotate immediately. Such a rotation requires confirmation, or --yes.
 
 Selection (an omitted field matches all; the most specific policy applies):
   path              a secret, or a pattern such as secret/app/*
@@ -108,12 +108,10 @@ func writeRotationPolicy(c *cobra.Command, cluster *client.Client, name string, 
 	case dryRun:
 		return cli.ShowMessage(c, preview, append(previewed, cli.Linef("The policy would apply to %s. Nothing was changed.", cli.Plural(preview.GetApplies().GetCount(), "secret"))))
 	case err != nil:
-		risk := fmt.Sprintf("The effect of this policy cannot be previewed: %s. It may rotate secrets immediately.", err)
-		err = cli.ConfirmOptional(c, risk, risk+"\nContinue?")
+		err = cli.Confirm(c, "The effect of this policy cannot be previewed: %s. It may rotate secrets immediately.", err)
 	case preview.GetRotates().GetCount() > 0:
 		c.PrintErrln(previewed)
-		risk := "Saving this policy replaces the values of " + cli.Plural(preview.GetRotates().GetCount(), "secret") + "."
-		err = cli.ConfirmOptional(c, risk, risk+"\nContinue?")
+		err = cli.Confirm(c, "Saving this policy replaces the values of %s.", cli.Plural(preview.GetRotates().GetCount(), "secret"))
 	default:
 		c.PrintErr(previewed)
 	}

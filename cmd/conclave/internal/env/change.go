@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -51,42 +50,35 @@ func (t *target) plan(in *conclavev1.ChangeVariablesRequest) (*conclavev1.Variab
 	return plan, err
 }
 
-// showsView is false if an additional dry run could need an approval of its own.
-func (t *target) showsView() bool {
-	return cli.Interactive() && t.stored.Readable && !t.c.Flags().Changed("request-approval")
+// mayPlan is false if an additional dry run could need an approval of its own.
+func (t *target) mayPlan() bool {
+	return t.stored.Readable && !t.c.Flags().Changed("request-approval")
 }
 
-// change makes a change that scripts do not confirm. A person confirms it if it is risky.
+func (t *target) showsView() bool { return cli.Interactive() && t.mayPlan() }
+
+// change makes a change that needs confirmation only if it is risky.
 func (t *target) change(in *conclavev1.ChangeVariablesRequest) error {
-	assess := func(_ *target, plan *conclavev1.VariableChanges) confirmation {
-		risks := changeview.Warnings(plan, "empty", "replaces-reference", "leaked", "broken")
-		if isImport := in.KeepReferences; isImport && len(plan.Changed) > 0 {
-			risks = append(risks, "the import replaces "+join(plan.Changed))
-		}
-		return confirmation{risks: risks}
+	isRisky := func(_ *target, plan *conclavev1.VariableChanges) bool {
+		isImport := in.KeepReferences
+		return isImport && len(plan.Changed) > 0 || changeview.Warns(plan, "empty", "replaces-reference", "leaked", "broken")
 	}
-	return t.changeEach(in, assess, func(t *target, in *conclavev1.ChangeVariablesRequest) error {
+	return t.changeEach(in, isRisky, func(t *target, in *conclavev1.ChangeVariablesRequest) error {
 		if t.Preview != "" {
 			return t.changePreview(in)
 		}
-		if !t.showsView() && !t.c.Flags().Changed("propose") {
+		needsPlan := t.showsView() || t.mayPlan() && !cli.HasYes(t.c)
+		if !needsPlan && !t.c.Flags().Changed("propose") {
 			return t.write(in)
 		}
-		return t.confirmOne(in, assess)
+		return t.confirmOne(in, isRisky)
 	})
 }
 
-// confirmation is what a planned change needs before it is made.
-type confirmation struct {
-	// required means that a script must pass --yes.
-	required bool
-	// risks are the reasons for an optional question. A script gets them as a warning.
-	risks []string
-}
+// assessor reports whether a planned change needs confirmation.
+type assessor func(*target, *conclavev1.VariableChanges) bool
 
-type assessor func(*target, *conclavev1.VariableChanges) confirmation
-
-func always(*target, *conclavev1.VariableChanges) confirmation { return confirmation{required: true} }
+func always(*target, *conclavev1.VariableChanges) bool { return true }
 
 // confirmChange shows a change, and asks before it makes one that is risky or grants access.
 func (t *target) confirmChange(in *conclavev1.ChangeVariablesRequest, assess assessor) error {
@@ -106,22 +98,12 @@ func (t *target) confirmOne(in *conclavev1.ChangeVariablesRequest, assess assess
 	}
 	in.Grant, in.RestoreVersion = len(plan.Granted) > 0, plan.GetValueVersion()
 	changes := len(plan.Added)+len(plan.Changed)+len(plan.Removed) > 0
-	var needed confirmation
-	if changes && !t.dryRun() {
-		needed = assess(t, plan)
-	}
+	isRisky := changes && !t.dryRun() && assess(t, plan)
 	t.address(plan)
-	question := fmt.Sprintf("Changes to %s:\n%sApply?", t, changeview.Text(plan))
-	switch {
-	case !t.dryRun() && (needed.required || in.Grant):
-		in.BaseVersion = &plan.Version
-		err = ask(t.c, question)
-	case len(needed.risks) > 0:
-		if cli.MayAsk(t.c) { // the answer applies only to the version that was shown
-			in.BaseVersion = &plan.Version
-		}
-		err = cli.ConfirmOptional(t.c, strings.Join(needed.risks, "; "), question)
-	default:
+	if isRisky || in.Grant && !t.dryRun() {
+		in.BaseVersion = &plan.Version // the answer applies only to the version that was shown
+		err = cli.Confirm(t.c, "Changes to %s:\n%sApply?", t, changeview.Text(plan))
+	} else {
 		if !changes { // or a teammate's edit would be undone without a question
 			in.BaseVersion = &plan.Version
 		}

@@ -29,8 +29,9 @@ func Command(deployment ...*cobra.Command) *cobra.Command {
 
 The service is --service, or the one in the checkout's .conclave-app.toml. The
 environment is dev unless --env names another; most commands accept several.
-Commands that change nothing also use CONCLAVE_ENV and CONCLAVE_PREVIEW. In a
-list of names, * stands for any text. Writes keep all other variables.
+Commands that change nothing also use CONCLAVE_ENV and CONCLAVE_PREVIEW. While
+one is set, a change requires its flag. In a list of names, * stands for any
+text. Writes keep all other variables.
 
 Get started:
   conclave env init web/orders
@@ -144,17 +145,6 @@ func writingTarget(c *cobra.Command, run runner) *cobra.Command {
 		}
 		return run(t, args)
 	})
-}
-
-// ask is cli.Confirm for a text that is a question.
-func ask(c *cobra.Command, question string) error {
-	if cli.HasYes(c) || !cli.Interactive() {
-		return cli.Confirm(c, "%s", question)
-	}
-	if yes, _ := cli.AskYesNo(c, question); !yes {
-		return cli.ErrDeclined
-	}
-	return nil
 }
 
 func join(names []string) string { return cli.Printable(strings.Join(names, ", ")) }

@@ -124,7 +124,7 @@ func writeExport(c *cobra.Command, file, text string) error {
 		if !info.Mode().IsRegular() {
 			return fmt.Errorf("%s is not a regular file; name another, or omit it to use standard output", cli.Printable(file))
 		}
-		if err := ask(c, "Replace "+cli.Printable(file)+"?"); err != nil {
+		if err := cli.Confirm(c, "Replace %s?", cli.Printable(file)); err != nil {
 			return err
 		}
 	}

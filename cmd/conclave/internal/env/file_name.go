@@ -1,7 +1,6 @@
 package env
 
 import (
-	"fmt"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -17,29 +16,14 @@ var usualEnvironments = map[string]string{
 	"preprod": "preprod", "test": "test", "testing": "test", "qa": "qa", "uat": "uat",
 }
 
-// confirmFileName asks before values from a file such as .env.production reach another environment,
-// whose readers could then see them in its history even after a correction.
-func (t *target) confirmFileName(file string) error {
-	for _, other := range t.all[min(1, len(t.all)):] {
-		if err := other.confirmFileNameHere(file); err != nil {
-			return err
-		}
-	}
-	return t.confirmFileNameHere(file)
-}
-
-func (t *target) confirmFileNameHere(file string) error {
+// checkFileName keeps the values of a file such as .env.production from reaching another
+// environment by default, whose readers could then see them in its history even after a correction.
+func (t *target) checkFileName(file string) error {
 	suggested := suggestedEnvironment(filepath.Base(file), t.Environment, t.environments)
-	if suggested == "" {
+	if suggested == "" || t.c.Flags().Changed("env") {
 		return nil
 	}
-	warning := fmt.Sprintf("the name of %s suggests the environment %s, but its values go to %s; --env selects the environment", file, suggested, t)
-	if t.dryRun() {
-		cli.Warn(t.c, warning)
-		return nil
-	}
-	question := fmt.Sprintf("The name of %s suggests the environment %s, which --env selects.\nStore its values in %s anyway?", cli.Printable(file), cli.Printable(suggested), t)
-	return cli.ConfirmOptional(t.c, warning, question)
+	return cli.Usagef("the name of %s suggests the environment %s; add --env %[2]s, or --env %s to store its values in %s", cli.Printable(file), cli.Printable(suggested), t.Environment, t)
 }
 
 // suggestedEnvironment returns the environment that a file's name suggests, or "" if it suggests

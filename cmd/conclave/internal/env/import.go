@@ -9,7 +9,6 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/project"
-	"github.com/conclave-secrets/conclave/internal/dotenv"
 	"github.com/conclave-secrets/conclave/internal/envimport"
 )
 
@@ -19,10 +18,11 @@ func importCommand() *cobra.Command {
 		Long: `Merge a .env, shell, JSON or YAML file into the variables. Use - as FILE to
 read standard input. Variables that are not in the file are kept. The .env and
 JSON exports of Doppler and Infisical are accepted, and so is the environment:
-block of a Compose file. Decrypt an encrypted file first.
+block of a Compose file. An encrypted file is rejected.
 
 At a terminal, the first import in a checkout asks for a service and creates it.
-An import also asks if the name of the file suggests another environment.
+Replacing a value requires confirmation, or --yes. If the name of the file
+suggests another environment, as .env.production does, --env is required.
 
 An import creates and replaces no references. It skips names that change how
 programs run, such as NODE_OPTIONS, with a warning. In a .env file, a value with
@@ -39,7 +39,7 @@ with --expand-value. --expand rejects such a file if it would change a value.`,
 		if err != nil {
 			return err
 		}
-		if err := t.confirmFileName(args[0]); err != nil {
+		if err := t.checkFileName(args[0]); err != nil {
 			return err
 		}
 		return t.change(in)
@@ -67,13 +67,6 @@ func readImport(c *cobra.Command, file string) (*conclavev1.ChangeVariablesReque
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s was not imported: %w", cli.Printable(file), err)
-	}
-	if advice := dotenv.Encrypted(text); advice != "" {
-		if dryRun, _ := c.Flags().GetBool("dry-run"); dryRun {
-			cli.Warn(c, advice)
-		} else if err := cli.ConfirmOptional(c, advice, "Warning: "+advice+"\nStore the ciphertext as the values?"); err != nil {
-			return nil, err
-		}
 	}
 	in := setting(values, false)
 	in.KeepReferences = true // importing an export must not freeze a rotated password

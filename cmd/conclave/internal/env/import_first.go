@@ -39,7 +39,7 @@ func initAndImport(c *cobra.Command, file string) error {
 	if existing, err := t.cluster.Service(c.Context(), t.Service); err == nil { // initialize reports other errors
 		t.environments = project.Environments(existing)
 	}
-	if err := t.confirmFileName(file); err != nil {
+	if err := t.checkFileName(file); err != nil {
 		return err
 	}
 	done, err := t.initialize(new(conclavev1.CreateServiceRequest))

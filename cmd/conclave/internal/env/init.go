@@ -109,7 +109,7 @@ func (t *target) projectFile() (file project.File, writes bool, err error) {
 	}
 	dir, err := project.WorkingDir()
 	if err == nil && dir == found.Dir {
-		err = ask(t.c, fmt.Sprintf("Replace %s with %s in %s?", found.Service, t.Service, project.FileName))
+		err = cli.Confirm(t.c, "Replace %s with %s in %s?", found.Service, t.Service, project.FileName)
 	}
 	return project.File{Dir: dir, Service: t.Service}, true, err
 }

@@ -55,7 +55,7 @@ that value, and a new value does not revoke it: do that at its issuer.`,
 			question = "Remove the leak marks of " + join(names) + "?"
 		}
 		c.PrintErrln(leakText(out))
-		if err := ask(c, question); err != nil {
+		if err := cli.Confirm(c, "%s", question); err != nil {
 			return err
 		}
 		in.Basis = out.Basis

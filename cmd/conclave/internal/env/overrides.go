@@ -43,7 +43,7 @@ func (t *target) removeOverrides(names []string) error {
 	}
 	names, hasPattern, err := expand(names, namesOf(overrides))
 	if err == nil && hasPattern {
-		err = ask(t.c, "Remove your overrides of "+join(names)+" in "+t.String()+"?")
+		err = cli.Confirm(t.c, "Remove your overrides of %s in %s?", join(names), t)
 	}
 	if err != nil {
 		return err

@@ -93,7 +93,6 @@ func (t *target) changeEach(in *conclavev1.ChangeVariablesRequest, assess assess
 	}
 	requests, required := map[*target]*conclavev1.ChangeVariablesRequest{}, hasPattern
 	var text strings.Builder
-	var risks []string
 	for _, each := range t.all {
 		request := proto.CloneOf(in)
 		plan, err := each.planOne(request)
@@ -102,23 +101,16 @@ func (t *target) changeEach(in *conclavev1.ChangeVariablesRequest, assess assess
 		}
 		requests[each], request.Grant = request, len(plan.Granted) > 0
 		if len(plan.Added)+len(plan.Changed)+len(plan.Removed) > 0 && !t.dryRun() {
-			needed := assess(each, plan)
-			required, risks = required || needed.required, append(risks, needed.risks...)
+			required = assess(each, plan) || required
 		}
 		required = required || request.Grant
 		each.address(plan)
 		fmt.Fprintf(&text, "Changes to %s:\n%s", each, changeview.Text(plan))
 	}
-	var err error
-	switch question := text.String() + "Apply?"; {
-	case t.dryRun():
-	case required:
-		err = ask(t.c, question)
-	case len(risks) > 0:
-		err = cli.ConfirmOptional(t.c, strings.Join(risks, "; "), question)
-	}
-	if err != nil {
-		return err
+	if required && !t.dryRun() {
+		if err := cli.Confirm(t.c, "%sApply?", &text); err != nil {
+			return err
+		}
 	}
 	return t.forEach(func(each *target) error {
 		switch {

@@ -43,16 +43,12 @@ func (t *target) setDelivered(args []string, ref bool) (err error) {
 			cli.Warn(t.c, "the contents of "+v.Name+" will be a path; write "+v.Name+"=@PATH to store the file at that path")
 		}
 	}
-	return t.confirmChange(in, func(_ *target, plan *conclavev1.VariableChanges) confirmation {
+	return t.confirmChange(in, func(_ *target, plan *conclavev1.VariableChanges) bool {
 		if from != "" {
 			cli.Warn(t.c, "Vault clients do not get variables from roles")
 		} else if file {
 			cli.Warn(t.c, "files require `conclave run` or the agent; the Kubernetes sync controller rejects them, and Vault clients get the contents")
 		}
-		needed := confirmation{required: len(plan.Roles) > 0}
-		if plan.View.GetRunning() > 0 {
-			needed.risks = changeview.Warnings(plan, "file")
-		}
-		return needed
+		return len(plan.Roles) > 0 || plan.View.GetRunning() > 0 && changeview.Warns(plan, "file")
 	})
 }

@@ -70,7 +70,7 @@ service is down while its programs restart.`,
 		case "cancel":
 			return x.cancel(a)
 		case "revoked":
-			if err := ask(c, "Does the issuer reject all earlier values of "+x.name+", everywhere? Reports then rely on your word."); err != nil {
+			if err := cli.Confirm(c, "Reports will rely on your answer. Does the issuer reject all earlier values of %s, everywhere?", x.name); err != nil {
 				return err
 			}
 			fallthrough

@@ -166,7 +166,7 @@ func (x *schedule) confirm(s *conclavev1.ScheduleStatus, question string) (bool,
 		return false, cli.ShowMessage(x.c, s, cli.Line(text+"Dry run: nothing was changed."))
 	}
 	x.c.PrintErr(text)
-	err := ask(x.c, question)
+	err := cli.Confirm(x.c, "%s", question)
 	return err == nil, err
 }
 

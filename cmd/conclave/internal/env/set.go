@@ -133,18 +133,18 @@ func (t *target) readValues(args []string) (map[string]string, error) {
 	for name, value := range fields.Values {
 		values[name] = fmt.Sprint(value)
 	}
-	return values, t.confirmValueFiles(args)
+	return values, t.checkValueFiles(args)
 }
 
-// confirmValueFiles applies confirmFileName to each NAME=@FILE, unless the value is an override.
-func (t *target) confirmValueFiles(args []string) error {
+// checkValueFiles applies checkFileName to each NAME=@FILE, unless the value is an override.
+func (t *target) checkValueFiles(args []string) error {
 	if local, _ := t.c.Flags().GetBool("local"); local {
 		return nil
 	}
 	for _, arg := range args {
 		_, value, _ := strings.Cut(arg, "=")
 		if file, isFile := strings.CutPrefix(value, "@"); isFile {
-			if err := t.confirmFileName(file); err != nil {
+			if err := t.checkFileName(file); err != nil {
 				return err
 			}
 		}
@@ -153,22 +153,22 @@ func (t *target) confirmValueFiles(args []string) error {
 }
 
 // warnOfReaders names the programs that may not resolve references. Only some roles can see them.
-func (t *target) warnOfReaders(plan *conclavev1.VariableChanges) confirmation {
+func (t *target) warnOfReaders(plan *conclavev1.VariableChanges) bool {
 	if plan.Version == 0 {
-		return confirmation{}
+		return false
 	}
 	const limit = "Vault clients, the AWS API and `kv get` get only literal variables"
 	all, err := t.cluster.KV(t.stored.Mount).Readers(t.c.Context(), t.stored.Path)
 	if err != nil {
 		cli.Warn(t.c, limit+"; the recent readers could not be listed")
-		return confirmation{}
+		return false
 	}
 	names := withUnknownClients(all.Readers)
 	if len(names) == 0 {
-		return confirmation{}
+		return false
 	}
 	cli.Warn(t.c, limit+"; check which client these recent readers use: "+join(names))
-	return confirmation{required: true}
+	return true
 }
 
 // withUnknownClients omits instances, because run, the agent and the controller resolve references.

@@ -41,7 +41,7 @@ outside of single quotes, is rejected.`,
 				return err
 			}
 			if advice := dotenv.Encrypted(text); advice != "" {
-				cli.Warn(c, advice)
+				return fmt.Errorf("%s was not imported: %s", cli.Printable(args[0]), advice)
 			}
 			variables, warnings, err := dotenv.Parse(string(text), expand)
 			switch {
@@ -72,7 +72,6 @@ outside of single quotes, is rejected.`,
 			version, err := putVariables(c.Context(), kv, path, client.Object(all), metadata.put(c))
 			if err == nil {
 				warnOfNames(c, variables)
-				warnOfRemoved(c, args[1], version, all.Values, "\"env import\" or `conclave kv patch`")
 			}
 			return showVersion(c, args[1], version, err)
 		},

@@ -39,7 +39,8 @@ func kvPut() *cobra.Command {
 		Use:   "put PATH VALUE...",
 		Short: "Write a new version of a secret",
 		Long: `Write a new version of a secret. The new version replaces all fields. To change
-only some fields, use "conclave kv patch".
+only some fields, use "conclave kv patch". Removing variables from a secret
+named config requires confirmation, or --yes.
 
 ` + cli.ValuesHelp,
 		Example: `  conclave kv put secret/app/db user=app password             # prompts for the password
@@ -74,7 +75,6 @@ only some fields, use "conclave kv patch".
 				return err
 			}
 			version, err := kv.Put(c.Context(), path, value, options...)
-			warnOfRemoved(c, args[0], version, fields, "`conclave kv patch`")
 			return showVersion(c, args[0], version, err)
 		},
 	}

@@ -35,7 +35,7 @@ func confirmBreak(c *cobra.Command, effect string) error {
 	if effect == "" {
 		return nil
 	}
-	return cli.ConfirmOptional(c, effect, cli.Printable(effect)+"\nContinue?")
+	return cli.Confirm(c, "%s", cli.Printable(effect))
 }
 
 // tellDependents names the services that need a secret, before a command's own question.

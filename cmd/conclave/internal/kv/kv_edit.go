@@ -66,12 +66,20 @@ while you edit it, your edit is not saved.`,
 				if err == nil {
 					version, err = replace(c, kv, s, value)
 				}
-				if err == nil || !cli.Interactive() || cli.Confirm(c, "%v. The editor will reopen with your changes.", err) != nil {
+				if err == nil || !mayReopen(c, err) {
 					return showVersion(c, args[0], version, err)
 				}
 			}
 		},
 	}
+}
+
+func mayReopen(c *cobra.Command, failure error) bool {
+	if !cli.MayAsk(c) {
+		return false
+	}
+	yes, _ := cli.AskYesNo(c, failure.Error()+". Reopen the editor with your changes?")
+	return yes
 }
 
 func editable(s *client.Secret) (name string, text []byte, err error) {

@@ -16,56 +16,30 @@ import (
 	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
-// removedFields returns the fields of a version that kept lacks, and the number of all its fields.
-// Version 0 is the latest. It reads only names, so that the writer does not become a reader.
-func removedFields(c *cobra.Command, name string, version uint32, kept map[string]any) (removed []string, total int, err error) {
+// confirmRemoval confirms a write that removes variables of an app, or of which that is unknown. It
+// reads only names, so that the writer does not become a reader.
+func confirmRemoval(c *cobra.Command, name string, kept map[string]any, merge string) error {
+	mount, rest := cli.SplitPath(c, name)
+	if cli.HasYes(c) || !strings.HasSuffix(rest, "/config") {
+		return nil
+	}
 	cluster, err := cli.Connect(c)
 	if err != nil {
-		return nil, 0, err
+		return err
 	}
-	mount, rest := cli.SplitPath(c, name)
 	var before struct{ Subkeys cli.Object }
 	// The command's context could request an approval.
-	err = cli.Request(context.Background(), cluster, "read", cli.TrimSlash(mount)+"/subkeys/"+rest, map[string]uint32{"version": version, "depth": 1}, &before)
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(before.Subkeys)), func(key string) bool { return kept[key] != nil }), len(before.Subkeys), err
-}
-
-// isConfig reports whether a secret has the name of an app's variables.
-func isConfig(c *cobra.Command, name string) bool {
-	_, rest := cli.SplitPath(c, name)
-	return strings.HasSuffix(rest, "/config")
-}
-
-// confirmRemoval asks before a write removes variables of an app. A script needs no request for
-// that, because warnOfRemoved follows the write.
-func confirmRemoval(c *cobra.Command, name string, kept map[string]any, merge string) error {
-	if !cli.MayAsk(c) || !isConfig(c, name) {
-		return nil
-	}
-	removed, _, _ := removedFields(c, name, 0, kept) // the write or warnOfRemoved reports a failure
-	if len(removed) == 0 {
-		return nil
-	}
-	effect := cli.Printable(fmt.Sprintf("This removes %s from %s. To keep other variables, use %s.", strings.Join(removed, ", "), name, merge))
-	return cli.ConfirmOptional(c, effect, effect+"\nContinue?")
-}
-
-// warnOfRemoved reports the fields that a write has dropped.
-func warnOfRemoved(c *cobra.Command, name string, written client.Version, kept map[string]any, merge string) {
-	if written.Number < 2 {
-		return
-	}
-	removed, total, err := removedFields(c, name, written.Number-1, kept)
-	advice := "; `conclave kv rollback` undoes that, and " + merge + " keeps other fields"
+	err = cli.Request(context.Background(), cluster, "read", cli.TrimSlash(mount)+"/subkeys/"+rest, map[string]uint32{"depth": 1}, &before)
+	removed := slices.DeleteFunc(slices.Sorted(maps.Keys(before.Subkeys)), func(key string) bool { _, has := kept[key]; return has })
 	switch {
-	case errors.Is(err, client.ErrDenied) && isConfig(c, name):
-		cli.Warn(c, "this removed any fields that you did not specify"+advice)
-	case len(removed) == 0:
-	case isConfig(c, name):
-		cli.Warn(c, "this removed "+strings.Join(removed, ", ")+advice)
-	default: // Outside an app's config, a field name can itself be a secret.
-		cli.Warn(c, fmt.Sprintf("this removed %d of the %d fields of version %d%s", len(removed), total, written.Number-1, advice))
+	case errors.Is(err, client.ErrDenied):
+		return cli.Confirm(c, "You cannot list the variables of %s, and this removes any that it does not name. To keep them, use %s.", cli.Printable(name), merge)
+	case errors.Is(err, client.ErrNotFound), errors.Is(err, client.ErrPrecondition): // it has no fields
+		return nil
+	case err != nil || len(removed) == 0:
+		return err
 	}
+	return cli.Confirm(c, "This removes %s from %s. To keep other variables, use %s.", cli.Printable(strings.Join(removed, ", ")), cli.Printable(name), merge)
 }
 
 // warnOfReferences names the variables that are not among the fields of a secret.

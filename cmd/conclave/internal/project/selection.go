@@ -18,6 +18,8 @@ import (
 	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
+const defaultEnvironment = "dev"
+
 // Selection is an environment of a service.
 type Selection struct {
 	Service, Environment string
@@ -116,17 +118,17 @@ const (
 	ToWrite Use = false
 )
 
-// fromVariable returns the value of a variable that stands in for an absent flag.
-func fromVariable(c *cobra.Command, use Use, flag, variable string) string {
-	value := os.Getenv(variable)
-	if value == "" || c.Flag(flag) == nil || c.Flag(flag).Changed {
-		return ""
+// fromVariable returns the value of a variable that stands in for an absent flag, or else the
+// default. It rejects a write that the variable would direct elsewhere.
+func fromVariable(c *cobra.Command, use Use, flag, variable, byDefault string) (string, error) {
+	value := cmp.Or(os.Getenv(variable), byDefault)
+	if c.Flag(flag) == nil {
+		return byDefault, nil
 	}
-	if use == ToWrite {
-		cli.Warn(c, "a change ignores "+variable+"; add --"+flag+" to select it")
-		return ""
+	if use == ToWrite && value != byDefault {
+		return "", cli.Usagef("%s does not select what a command changes; add --%s %s, or unset the variable", variable, flag, cli.Printable(value))
 	}
-	return value
+	return value, nil
 }
 
 // Select takes each part from the flags, or else CONCLAVE_SERVICE, or else CONCLAVE_ENV and
@@ -137,9 +139,10 @@ func Select(c *cobra.Command, use Use) (s Selection, err error) {
 	if named := FlagEnvironments(c); len(named) > 0 {
 		s.Environment = named[0]
 	}
-	s.Preview, _ = c.Flags().GetString("preview")
-	s.Preview = cmp.Or(s.Preview, fromVariable(c, use, "preview", "CONCLAVE_PREVIEW"))
-	if err := CheckPreview(s.Preview); err != nil {
+	if s.Preview, _ = c.Flags().GetString("preview"); s.Preview == "" {
+		s.Preview, err = fromVariable(c, use, "preview", "CONCLAVE_PREVIEW", "")
+	}
+	if err := cmp.Or(err, CheckPreview(s.Preview)); err != nil {
 		return s, err
 	}
 	config, err := cli.Config(c)
@@ -150,9 +153,11 @@ func Select(c *cobra.Command, use Use) (s Selection, err error) {
 		s.Service, s.Environment = path.Dir(own.App), cmp.Or(s.Environment, path.Base(own.App))
 	}
 	if s.Environment == "" && c.Name() != "init" { // its --env names new environments
-		s.Environment = fromVariable(c, use, "env", "CONCLAVE_ENV")
+		if s.Environment, err = fromVariable(c, use, "env", "CONCLAVE_ENV", defaultEnvironment); err != nil {
+			return s, err
+		}
 	}
-	s.Environment = cmp.Or(s.Environment, "dev")
+	s.Environment = cmp.Or(s.Environment, defaultEnvironment)
 	if s.Service != "" {
 		s.cluster, err = clusterOf(c)
 		return s, cmp.Or(CheckService(s.Service), err)

@@ -56,6 +56,11 @@ roles stay.`,
 				}
 				return cli.CallRoute(c, "write", path+"/add", in, new(conclavev1.MemberReport))
 			}
+			if invite && service != "" && !cli.MayAsk(c) { // the service's targets are known only after the invitation
+				if err := cli.Confirm(c, "%s can also read any secrets that %s refers to.", cli.Printable(in.Member), cli.Printable(service)); err != nil {
+					return err
+				}
+			}
 			if invite {
 				return inviteAndAdd(c, path, in, add)
 			}

@@ -50,7 +50,7 @@ func askBeforeWidening(c *cobra.Command, path string, in *conclavev1.AddTeamMemb
 	}
 	if limited != "" {
 		effect := fmt.Sprintf("%s has a role%s. This replaces it with a permanent role for all services.", cli.Printable(in.Member), limited)
-		return cli.ConfirmOptional(c, effect, effect+"\nContinue?")
+		return cli.Confirm(c, "%s", effect)
 	}
 	return nil
 }
