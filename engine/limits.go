@@ -13,6 +13,8 @@ var (
 	anonymousLimits = object.Size{Depth: object.MaxDepth, Fields: 1000, Items: 2000}
 	// reportLimits have room for the 1,000 secrets of a program, server or cache.
 	reportLimits = object.Size{Depth: object.MaxDepth, Fields: 5000, Items: 2000}
+	// variableLimits have room for the name of each variable of an environment.
+	variableLimits = object.Size{Depth: object.MaxDepth, Fields: anonymousLimits.Fields, Items: object.MaxFields}
 	// batchLimits have room for 10,000 transit items or 5,000 findings with all their fields.
 	batchLimits = object.Size{Depth: object.MaxDepth, Fields: object.MaxItems, Items: object.MaxItems}
 	// valueLimits apply to secret values, which are stored without being decoded.
@@ -42,6 +44,11 @@ func (r *Route) CheckLimits(text []byte) error {
 		switch in.(type) {
 		case *conclavev1.ConfirmInstanceRequest, *conclavev1.ReportServerRequest, *conclavev1.CheckInRequest:
 			return size.Within(reportLimits)
+		case *conclavev1.ChangeVariablesRequest, *conclavev1.ProposeVariablesRequest, *conclavev1.ChangePreviewRequest:
+			if size.Items > variableLimits.Items {
+				return fault.New(fault.Invalid, "a request can change at most %d variables", variableLimits.Items)
+			}
+			return size.Within(variableLimits)
 		}
 		return err
 	}

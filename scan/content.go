@@ -67,6 +67,11 @@ func (j *job) leavesOut(at rules.Place) bool {
 	return true
 }
 
+// userLeavesOut is leavesOut without the default allowlists, and counts nothing.
+func (j *job) userLeavesOut(path string) bool {
+	return j.scope.Excludes(path) || j.rules.SkipsPath(rules.Place{Path: path, System: true})
+}
+
 // readsLockFile overrides the default allowlist, because the URL of a registry can have a password.
 func (j *job) readsLockFile(at rules.Place) bool {
 	return !j.options.RulesOnly && credfile.IsLockFile(at.Path) &&

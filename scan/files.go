@@ -116,8 +116,8 @@ func (j *job) visitTop(top entry, found func(*entry)) {
 	case !top.info.IsDir() && !top.info.Mode().IsRegular():
 		j.gap(top.path, "not a regular file or directory; pass a stream on standard input")
 	case j.leavesOut(j.placeOf(&top)):
-		if top.info.IsDir() {
-			j.warn("%s is excluded or in an allowlist, and was not scanned", top.path)
+		if top.info.IsDir() && !j.userLeavesOut(top.path) {
+			j.gap(top.path, "the default rules leave this directory out; scan it with --host")
 		}
 	case top.info.IsDir():
 		j.visit(&top, found)
@@ -173,12 +173,13 @@ func (j *job) enter(dir *entry, found func(*entry)) {
 		j.fail(dir.path, err)
 	case !dir.info.IsDir():
 		j.gap(dir.path, "the directory was replaced during the scan")
-	case !sameFileSystem(dir.info, dir.parent.info) && (j.scope.Kind == KindHost || isKernelDirectory(dir.file)):
+	case sameFileSystem(dir.info, dir.parent.info):
+		j.visit(dir, found)
+	case isKernelDirectory(dir.file):
 		j.skip(dir.path, "other file system")
 		j.update(func(r *Result) { r.Scope.Excluded = append(r.Scope.Excluded, dir.path) })
-		if !isKernelDirectory(dir.file) {
-			j.warn("%s is on another file system; name it as a path to scan it", dir.path)
-		}
+	case j.scope.Kind == KindHost:
+		j.gap(dir.path, "it is on another file system; name it as a path to scan it")
 	default:
 		j.visit(dir, found)
 	}

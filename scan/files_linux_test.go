@@ -49,6 +49,18 @@ func TestUnreadableFileIsAGap(t *testing.T) {
 	expect(t, must(j.finish()), "gap directory", "gap file")
 }
 
+// A host scan left out a mounted directory, and was complete.
+func TestOtherFileSystemIsAGap(t *testing.T) {
+	t.Parallel()
+	dir, elsewhere := writeFiles(t, t.TempDir(), map[string]string{"mounted/a": githubToken(1)}), must(os.MkdirTemp("/dev/shm", "scan"))
+	t.Cleanup(func() { must(0, os.Remove(elsewhere)) })
+	for kind, want := range map[string]string{KindHost: "gap mounted", KindFiles: "mounted/a:1 github-pat"} {
+		j := defaults().start(t.Context(), Scope{Kind: kind})
+		j.visit(&entry{file: dir, path: ".", info: must(os.Stat(elsewhere))}, j.scanFile)
+		expect(t, must(j.finish()), want)
+	}
+}
+
 func TestDeliveryDirectoryIsNoLeak(t *testing.T) {
 	t.Parallel()
 	dir := must(os.MkdirTemp("/dev/shm", "scan"))

@@ -60,9 +60,7 @@ func (j *job) history(repo repository, revisions string) ([]version, error) {
 	if err != nil {
 		return nil, err
 	}
-	if j.result.Scope.Shallow = strings.TrimSpace(shallow) == "true"; j.result.Scope.Shallow {
-		j.warn("the clone is shallow, so older commits are not scanned; run `git fetch --unshallow`")
-	}
+	j.result.Scope.Shallow = strings.TrimSpace(shallow) == "true"
 	selection := []string{"--all"}
 	if revisions != "" {
 		selection = append([]string{"--end-of-options"}, strings.Fields(revisions)...)
@@ -73,6 +71,11 @@ func (j *job) history(repo repository, revisions string) ([]version, error) {
 	}
 	if commits == "" && revisions != "" {
 		return nil, fmt.Errorf("the range %q has no commits; the older commit comes first, as in main..HEAD", revisions)
+	}
+	if j.result.Scope.Shallow {
+		if err := j.checkParents(repo, selection); err != nil {
+			return nil, err
+		}
 	}
 	var versions []version
 	// -c lists what a merge has that none of its parents has.
@@ -90,6 +93,16 @@ func (j *job) history(repo repository, revisions string) ([]version, error) {
 		}
 	}
 	return versions, err
+}
+
+// checkParents records a gap if a shallow clone lacks the parent of a selected commit. Git treats
+// such a commit as a root, but the raw format still names its parents.
+func (j *job) checkParents(repo repository, selection []string) error {
+	roots, err := repo.output(nil, slices.Concat([]string{"rev-list", "--max-parents=0", "--format=raw"}, selection, []string{"--"})...)
+	if strings.Contains(roots, "\nparent ") {
+		j.gap(pathRepository, "the clone is shallow, and lacks older commits; run `git fetch --unshallow`")
+	}
+	return err
 }
 
 func (j *job) staged(repo repository) ([]version, error) {
@@ -257,7 +270,7 @@ func (j *job) scanVersion(v version, order int, r io.Reader, size int64) {
 			_, content, _ = bytes.Cut(content, []byte("\n\n"))
 			src.format = "message.md"
 		case hasPrefix(content, "version https://git-lfs.github.com/spec/"):
-			j.skip(v.path, "Git LFS")
+			j.gap(v.path, "the content is in Git LFS; scan the file in a checkout, and add its path to an allowlist")
 			return
 		}
 		r = io.MultiReader(bytes.NewReader(content), r)

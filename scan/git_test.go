@@ -85,17 +85,35 @@ func TestHistory(t *testing.T) {
 		expect(t, r.history(wrong), "gap (repository)")
 	}
 
-	shallow := testRepository{t, t.TempDir()}
-	shallow.git("clone", "-q", "--depth=1", "file://"+r.dir, ".")
-	if got := shallow.history(""); !got.Scope.Shallow || len(got.Warnings) != 1 {
-		t.Fatalf("%+v", got)
-	}
-
 	blob := r.git("rev-parse", "HEAD:merged")
 	must(0, os.Remove(filepath.Join(r.dir, ".git/objects", blob[:2], blob[2:])))
 	if gaps := r.history("").Gaps; len(gaps) != 1 || gaps[0].Path != "merged" {
 		t.Fatalf("gaps: %v", gaps)
 	}
+}
+
+// A scan was complete although the clone lacked commits, or the content of a file.
+func TestWhatACloneLacksIsAGap(t *testing.T) {
+	t.Parallel()
+	r := newRepository(t)
+	r.commit("a", githubToken(1))
+	r.commit("a", "removed")
+	r.commit("b", "text")
+	clone := func(depth string) testRepository {
+		c := testRepository{t, t.TempDir()}
+		c.git("clone", "-q", "--depth="+depth, "file://"+r.dir, ".")
+		return c
+	}
+	shallow := clone("2")
+	expect(t, shallow.history(""), "gap (repository)")
+	expect(t, shallow.history("HEAD"), "gap (repository)")
+	expect(t, shallow.history("HEAD~1..HEAD"))
+	expect(t, clone("3").history(""), "a:1 github-pat")
+
+	r.stage("dump.sql", "version https://git-lfs.github.com/spec/v1\nsize 1\n")
+	expect(t, must(defaults().Staged(t.Context(), r.dir)), "gap dump.sql")
+	r.git("commit", "-qm", "Add a dump")
+	expect(t, r.history("HEAD~1..HEAD"), "gap dump.sql")
 }
 
 // The secret of an ignored commit is not attributed to the next commit that changes the file.

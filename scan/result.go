@@ -148,8 +148,8 @@ type Scope struct {
 	// Paths are the scanned files and directories in the form of [Finding.Path], where "." is a
 	// whole repository, or the reference of an image.
 	Paths []string `json:"paths"`
-	// Excluded has the patterns of [Options.Exclude], and then the mount points that were not
-	// entered.
+	// Excluded has the patterns of [Options.Exclude], and then the mount points of the kernel's
+	// file systems.
 	Excluded []string `json:"excluded,omitempty"`
 	// Resolved maps a pattern to the path that it names from the working directory, in the form of
 	// [Finding.Path], if the two differ. Both forms apply.

@@ -31,7 +31,8 @@ const maxFindings = 100_000
 // Config holds the rules of a configuration file of gitleaks or Infisical.
 type Config struct{ file *rules.File }
 
-// LoadConfig reads a configuration file and the files that it extends. It rejects unknown keys.
+// LoadConfig reads a configuration file and the files that it extends. They extend the default
+// rules, unless one sets useDefault to false. It rejects unknown keys.
 func LoadConfig(path string) (*Config, error) {
 	file, err := rules.Load(path)
 	return &Config{file}, err

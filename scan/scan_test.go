@@ -248,6 +248,33 @@ func TestConfiguration(t *testing.T) {
 	}
 }
 
+// A configuration without [extend] turned off the default rules.
+func TestConfigurationKeepsTheDefaultRules(t *testing.T) {
+	t.Parallel()
+	const allowlist, rule = "[allowlist]\npaths = ['^docs/']\n", "[[rules]]\nid = 'ticket'\nregex = 'ticket-1'\n"
+	for text, want := range map[string][]string{
+		"":                                      {"a:1 github-pat"},
+		allowlist:                               {"a:1 github-pat"},
+		rule:                                    {"a:1 github-pat", "a:2 ticket"},
+		"[extend]\npath = 'base.toml'":          {"a:1 github-pat", "a:2 ticket"},
+		"[extend]\nuseDefault = false\n" + rule: {"a:2 ticket"},
+		"[extend]\nuseDefault = false\npath = 'base.toml'": {"a:2 ticket"},
+	} {
+		dir := writeFiles(t, t.TempDir(), map[string]string{"top.toml": text, "base.toml": rule})
+		s := must(New(Options{Config: must(LoadConfig(filepath.Join(dir, "top.toml")))}))
+		expect(t, scanFiles(t, s, map[string]string{"a": githubToken(1) + "\nticket-1"}), want...)
+	}
+}
+
+// A scan of such a directory read nothing, and was complete.
+func TestNamedDirectoryInTheDefaultAllowlistIsAGap(t *testing.T) {
+	t.Parallel()
+	root := writeFiles(t, t.TempDir(), map[string]string{"node_modules/a": githubToken(1)})
+	dir := filepath.Join(root, "node_modules")
+	expect(t, must(defaults().Files(t.Context(), root, dir)), "gap node_modules")
+	expect(t, must(must(New(Options{Exclude: []string{"node_modules"}})).Files(t.Context(), root, dir)))
+}
+
 func TestInvalidConfiguration(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{

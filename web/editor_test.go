@@ -178,8 +178,9 @@ func TestVariableEditsLoseNothing(t *testing.T) {
 	w.write("secret/data/web/shared/dev/x", fields{"data": fields{"v": w.password}})
 	v.get(devEditor).review("Value of C", "${secret/web/shared/dev/x#v}").shows("only the type Reference").save("Type of C", "reference").shows("confirm the new access").
 		submit("Save to dev", "grant", "Let web/orders (dev) read secret/data/web/shared/dev/x").follow("All environments").submit("Reveal C in dev").shows(w.password)
-	v.get(orders).follow("Import .env").save("file", "C=frozen\nD=4").shows("Skipped C", ": added D.")
-	v.get(devEditor).review("file", "C=frozen\nD=").shows("Skipped C", "Becomes empty").submit("Save to dev").follow("All environments").shows("Empty")
+	v.get(orders).follow("Import .env").review("file", "C=frozen\nD=4").shows("Nothing was imported", "C, which is a reference").hides("Save to dev").
+		save("incomplete", skipOption).shows("Skipped C", ": added D.")
+	v.get(devEditor).review("file", "C=frozen\nD=", "incomplete", skipOption).shows("Skipped C", "Becomes empty").submit("Save to dev").follow("All environments").shows("Empty")
 	v.get(devEditor).save("file.0", "on", "Delete D", "on").shows("changed A; removed D").save("Name of A", "A_FILE")
 	v.get(orders).follow("Download").submit("Download orders.dev.env").shows("# A_FILE is a file", "second")
 	w.callAs(w.operator, "delete", "secret/data/web/shared/dev/x", nil)
@@ -199,7 +200,8 @@ func TestEditorSetsAVariableFromARole(t *testing.T) {
 	w.expect(strings.Contains(editor.source, role), true)
 	editor.review(newName, "TOKEN_FILE", "Type of the new variable", "role", "Role of the new variable", role).shows("role:web.dev.aws").
 		submit("Save to dev", "grant", "Let web/orders (dev) read "+role).shows("added TOKEN_FILE").submit("Reveal all").shows("${" + role)
-	v.get(orders).shows("Short-lived").hides("Reveal TOKEN_FILE").follow("Download").submit("Download orders.dev.env").shows("# TOKEN_FILE is omitted", "A=")
+	v.get(orders).shows("Short-lived").hides("Reveal TOKEN_FILE").follow("Download").submit("Download orders.dev.env").shows("would lack TOKEN_FILE").
+		submit("Download orders.dev.env", "incomplete", "Omit variables that come from roles").shows("# TOKEN_FILE is omitted", "A=")
 }
 
 func TestProposalInTheConsole(t *testing.T) {

@@ -149,7 +149,7 @@ func TestEveryClientShowsTheSameEnvironment(t *testing.T) {
 		grid := v.get("services/show?service=" + service)
 		editor := grid.follow("dev")
 		w.expect([]any{grid.shownOrigins(), editor.shownOrigins()}, []any{origins, maps.Clone(origins)})
-		editor.review("file", grid.follow("Download").submit(fmt.Sprintf("Download service%d.dev.env", seed)).source).shows("Nothing changes")
+		editor.review("file", grid.follow("Download").submit(fmt.Sprintf("Download service%d.dev.env", seed)).source, "incomplete", skipOption).shows("Nothing changes")
 	}
 }
 

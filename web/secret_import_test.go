@@ -2,7 +2,11 @@
 
 package web_test
 
-import "testing"
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
 
 // Every class described one credential, so a mount that requires a class rejected a .env file.
 func TestImportIntoAMountThatRequiresAClass(t *testing.T) {
@@ -28,4 +32,14 @@ func TestImportIntoAMountThatRequiresAClass(t *testing.T) {
 	form.submit("Import", "file", file, "owner", "shop").shows("Saved version 1")
 	w.expect(classOf("env"), "variables")
 	w.expect(w.secret("env"), fields{"PORT": "3000", "DB_PASSWORD": "made-up", "EMPTY": ""})
+}
+
+// The error named a byte of JSON.
+func TestImportOfTooManyVariables(t *testing.T) {
+	t.Parallel()
+	var file strings.Builder
+	for i := range 10_001 {
+		fmt.Fprintf(&file, "V%d=1\n", i)
+	}
+	newWorld(t, 1).asRoot().get("secrets/import?path=secret/many").submit("Import", "file", file.String()).shows("has 10001 variables, and a secret holds 10000")
 }

@@ -43,7 +43,7 @@ func editorPage(r *request, e environment) (*view.Page, error) {
 	shared := path.Join(e.Mount, e.service.Owner, "shared", e.Name) + "/"
 	page.Actions = view.Cell{view.Button("Download", e.link("download")).Unless(r.readDenial(e))}
 	form := r.changeForm(e, r.envCommand(e, "set NAME=VALUE --unset NAME"))
-	form.MoreTitle, form.More = "Paste a .env file", append([]view.Field{envFileField, expandField}, form.More...)
+	form.MoreTitle, form.More = "Paste a .env file", append([]view.Field{envFileField, expandField, skipField}, form.More...)
 	form.More[0].Required, form.MoreButton = false, view.Submit{Text: "Review the import", Do: "review"}
 	if e.Version == 0 {
 		form.MoreTitle += ", or set the sensitivity"

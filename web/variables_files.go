@@ -14,12 +14,21 @@ import (
 	"github.com/conclave-secrets/conclave/web/internal/view"
 )
 
-var expandField = view.Field{Control: view.Checks, Name: "options", Label: "Options", Options: []string{expandOption}}
+var (
+	expandField = view.Field{Control: view.Checks, Name: "options", Label: "Options", Options: []string{expandOption}}
+	skipField   = view.Field{
+		Control: view.Checks, Name: "incomplete", Label: "Incomplete import", Options: []string{"Skip variables that cannot be imported"},
+		Help: "The same as --allow-incomplete. An import cannot replace a reference or a file, or store a name such as NODE_OPTIONS.",
+	}
+	omitField = view.Field{Control: view.Checks, Name: "incomplete", Label: "Incomplete download", Options: []string{"Omit variables that come from roles"}}
+)
+
+func (r *request) allowsIncomplete() bool { return r.field("incomplete") != "" }
 
 // importedVariables parses the posted file.
 func (r *request) importedVariables() (set []assignment, warnings []string, err error) {
 	text, expand := r.envFile()
-	values, warnings, err := envimport.Import(text, expand)
+	values, warnings, err := envimport.Import(text, envimport.Options{Expand: expand, AllowIncomplete: r.allowsIncomplete()})
 	if err != nil {
 		r.warn(warnings)
 		return nil, nil, notImported(err)
@@ -36,11 +45,11 @@ func (r *request) reviewImport(e environment, form *view.Form, next string) erro
 	if err != nil {
 		return err
 	}
-	return r.reviewAndSave(e, form, change{in: fields{"set": set, "keep_references": true}, warnings: warnings, next: next})
+	return r.reviewAndSave(e, form, change{in: fields{"set": set, "keep_references": true, "reject_skips": !r.allowsIncomplete()}, warnings: warnings, next: next})
 }
 
 func importVariablesPage(r *request, e environment) (*view.Page, error) {
-	form := r.changeForm(e, r.envCommand(e, "import{options?--expand} .env"), envFileField, expandField)
+	form := r.changeForm(e, r.envCommand(e, "import{options?--expand}{incomplete?--allow-incomplete} .env"), envFileField, expandField, skipField)
 	r.submit(form, func() error { return r.reviewImport(e, form, "") })
 	page := e.actionPage("Import a .env file")
 	page.Lead = "A .env file, a flat JSON or YAML object or an export of Doppler or Infisical adds and replaces variables. References and all other variables are kept."
@@ -53,7 +62,10 @@ func downloadPage(r *request, e environment) (*view.Page, error) {
 		return page.Add(view.NewCard("", view.Paragraph{view.Text(explain(approvalElsewhere(e)))}, view.Paragraph{view.Button("Open the secret", e.config().link("show"))})), nil
 	}
 	name := e.service.Name + "." + e.Name + ".env"
-	form := &view.Form{Buttons: []view.Submit{{Text: "Download " + name, Denial: r.readDenial(e)}}, Cancel: e.service.link("show"), Command: r.envCommand(e, "export")}
+	form := &view.Form{
+		Fields: []view.Field{omitField}, Buttons: []view.Submit{{Text: "Download " + name, Denial: r.readDenial(e)}},
+		Cancel: e.service.link("show"), Command: r.envCommand(e, "export{incomplete?--allow-incomplete}"),
+	}
 	sent := false
 	r.submit(form, func() error {
 		text, err := r.export(e)
@@ -80,6 +92,9 @@ func (r *request) export(e environment) (string, error) {
 	var all []dotenv.Variable
 	for _, x := range values.Entries {
 		if reference.Roles(x.Reference) != nil {
+			if !r.allowsIncomplete() {
+				return "", fault.New(fault.Precondition, "the file would lack %s, which a role issues to each program; select %q, or use `conclave run`", x.Name, omitField.Options[0])
+			}
 			notes = append(notes, x.Name+" is omitted, because a role issues it to each program; use `conclave run`")
 			continue
 		}

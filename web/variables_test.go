@@ -48,6 +48,8 @@ func TestTeamRolesReachTheirPages(t *testing.T) {
 	added.submit("Issue credential").shows("shown only once").submit("Remove identity", "confirm", "cert").shows("No identities in dev")
 }
 
+const skipOption = "Skip variables that cannot be imported"
+
 func TestStaleVariableForms(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 1)
@@ -56,7 +58,8 @@ func TestStaleVariableForms(t *testing.T) {
 	add.save("Value of A", "theirs")
 	add.review("Value of A", "mine").shows("Somebody else has changed A")
 	w.expect(w.secret("web/orders/prod/config"), fields{"A": "theirs"})
-	v.get(orders).follow("Import .env").save("file", `{"B": 3, "NODE_OPTIONS": "x"}`).shows("changed B", "Skipped NODE_OPTIONS")
+	v.get(orders).follow("Import .env").review("file", `{"B": 3, "NODE_OPTIONS": "x"}`).shows("Nothing was imported", "NODE_OPTIONS, which").hides("Save to dev").
+		save("incomplete", skipOption).shows("changed B", "Skipped NODE_OPTIONS")
 	promote.submit("Save to staging").shows("Nothing was saved").submit("Save to staging").shows("added B")
 	promote.review().shows("Nothing changes", "Unchanged: B")
 }
@@ -75,7 +78,7 @@ func TestVariablesThatNeedApproval(t *testing.T) {
 		bob.get(request).submit("Approve")
 		return v.get(request).submit("Run once")
 	}
-	run(open("import").review("file", "R=frozen\nC=3")).shows("skipped R")
+	run(open("import").review("file", "R=frozen\nC=3", "incomplete", skipOption)).shows("skipped R")
 	run(open("variable").review(newName, "A", newValue, "x")).shows("already has the variable A")
 	run(open("variable").review(newName, "A", newValue, "x", "replace", "Replace variables that exist")).shows("The request has run")
 	open("download").shows("creates no file").follow("Open the secret").submit("Reveal all").shows("Request approval")

@@ -32,10 +32,12 @@ stdout 'Issued by +pki/issue/web.dev.server'
 stderr 'conclave run'
 exec conclave env get LICENSE_FILE
 stdout seats
-exec conclave env export
+! exec conclave env export
+stderr allow-incomplete
+exec conclave env export --allow-incomplete
 stdout PORT=
 ! stdout '_FILE|_URL'
-stderr 'omitted .*DATABASE_URL, LICENSE_FILE'
+stderr 'omits .*DATABASE_URL, LICENSE_FILE'
 exec conclave env history LICENSE_FILE
 ! stdout seats
 

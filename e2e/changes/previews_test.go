@@ -79,7 +79,7 @@ func TestPreviewsOfPullRequests(t *testing.T) {
 	if parent := c.Lead.Run(inQA("env get DB_NAME")...); !strings.Contains(parent, "renamed") {
 		t.Errorf("the parent has %s", parent)
 	}
-	for command, want := range map[string]string{"get DATABASE_URL": "@db/imported", "export": "@db/imported", "list": "from the preview"} {
+	for command, want := range map[string]string{"get DATABASE_URL": "@db/imported", "export --allow-incomplete": "@db/imported", "list": "from the preview"} {
 		if out := c.Lead.Run(inQA("env " + command + " --preview pr-42")...); !strings.Contains(out, want) {
 			t.Errorf("env %s prints %s", command, out)
 		}

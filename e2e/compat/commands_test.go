@@ -40,7 +40,7 @@ func TestCommandsOfTheRelease(t *testing.T) {
 	var runs sync.WaitGroup
 	for i, at := range terminals {
 		var allowed []correction
-		if i == 1 { // the released CLI with today's nodes
+		if i > 0 { // today's nodes
 			allowed = corrected
 		}
 		runs.Go(func() { results[i] = at.runAll(lines, allowed) })

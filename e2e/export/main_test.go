@@ -44,15 +44,17 @@ type result struct {
 	cpu     time.Duration
 }
 
-// export runs the command without a context. It fails the test if an error leaves a file.
+// export runs the command without a context. It fails the test if an error leaves a file, unless
+// the error is about omissions.
 func export(t *testing.T, snapshot string, shares []string, flags ...string) (*result, error) {
 	t.Helper()
 	dir, key := t.TempDir(), must(age.GenerateX25519Identity())
 	x := exec.CommandContext(t.Context(), harness.Binary(t, harness.Build{}),
-		append([]string{"operator", "snapshot", "export", snapshot, "--out", "out", "--recipient", key.Recipient().String()}, flags...)...)
+		append([]string{"operator", "snapshot", "export", snapshot, "--out", "out", "--allow-incomplete", "--recipient", key.Recipient().String()}, flags...)...)
 	x.Dir, x.Env, x.Stdin = dir, []string{"HOME=" + dir, "TMPDIR=" + dir}, strings.NewReader(strings.Join(shares, "\n"))
 	printed, err := x.CombinedOutput()
-	if left := must(os.ReadDir(dir)); len(left) > 1 || err != nil && len(left) > 0 {
+	isWritten := err == nil || bytes.Contains(printed, []byte("the export lacks"))
+	if left := must(os.ReadDir(dir)); len(left) > 1 || isWritten != (len(left) == 1) {
 		t.Errorf("the command left %v after %v", left, err)
 	}
 	if err != nil {

@@ -70,6 +70,7 @@ func TestNamespacesNeedTheirOwnShares(t *testing.T) {
 		}
 	}
 	const include = "--include-namespace"
+	rejects(t, "--include-namespace); to accept that, add --allow-incomplete", file, cluster, "--allow-incomplete=false", "--include-non-exportable")
 	check(must(export(t, file, cluster)), all[:1], "open", "hr")
 	check(must(export(t, file, slices.Concat(cluster, shares["hr"]), include, "hr/")), []string{"plain", "hr", "hr/inner"}, "open", "hr/inner/pay")
 	r := must(export(t, file, slices.Concat(cluster, shares["open"], shares["hr"], shares["pay"]), include, "open", include, "hr", include, "hr/inner/pay"))

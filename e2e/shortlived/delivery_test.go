@@ -60,7 +60,7 @@ func TestTwoRolesAcrossTheirTTLs(t *testing.T) {
 	w.setDatabase("REPORTS", "default_ttl=1h")
 	w.Lead.Run(orders("prod", "env set --yes LOG_LEVEL=info")...)
 	w.Lead.Run(orders("prod", "env list")...)
-	w.Lead.Run(orders("prod", "env export --yes")...)
+	w.Lead.Run(orders("prod", "env export --yes --allow-incomplete")...)
 	w.browseVariables()
 	if accounts := w.accounts(); len(accounts) > 0 {
 		t.Fatalf("accounts exist before any delivery: %v", accounts)

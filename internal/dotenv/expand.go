@@ -8,9 +8,9 @@ import (
 
 // Expansion says what happens to references in the values of a JSON or YAML file.
 type Expansion struct {
-	// Expands selects the variables whose references are replaced. Other values stay as written.
+	// Expands selects the variables whose references are replaced.
 	Expands func(name string) bool
-	// Compose makes $$ one dollar sign when values are expanded.
+	// Compose makes $$ one dollar sign in every value.
 	Compose bool
 }
 
@@ -52,7 +52,7 @@ func (e Expansion) value(p *parser, written string) (value string, staysText boo
 		mustResolve := hasBrace || found == written || found != "" && isDefined
 		part, length := "$", 1
 		switch {
-		case isDoubled && p.expand && e.Compose:
+		case isDoubled && e.Compose:
 			length = 2
 		case isDoubled:
 			part, length, staysText = "$$", 2, true

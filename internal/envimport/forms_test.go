@@ -13,12 +13,12 @@ type variables = map[string]string
 func checkImports(t *testing.T, accepted map[string]variables, rejected map[string]string) {
 	t.Helper()
 	for text, want := range accepted {
-		if got, _, err := Import([]byte(text), false); err != nil || !maps.Equal(got, want) {
+		if got, _, err := Import([]byte(text), Options{}); err != nil || !maps.Equal(got, want) {
 			t.Errorf("%q is read as %q: %v", text, got, err)
 		}
 	}
 	for text, want := range rejected {
-		got, _, err := Import([]byte(text), false)
+		got, _, err := Import([]byte(text), Options{})
 		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("%q is read as %q: %v", text, got, err)
 		}

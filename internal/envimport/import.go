@@ -28,27 +28,46 @@ type file struct {
 	// variables are in the file's order.
 	variables []dotenv.Variable
 	warnings  []string
+	// skipped has a phrase for each value that cannot be imported.
+	skipped []string
 	// isDotenv says that the parser has handled references, because they depend on the quotes.
 	isDotenv, isCompose bool
 }
 
+// Options say how a file is imported.
+type Options struct {
+	// Expand replaces the references in a .env file.
+	Expand bool
+	// ExpandValues names the variables of a JSON or YAML file whose references are replaced.
+	ExpandValues []string
+	// AllowIncomplete skips the values that cannot be imported, instead of rejecting the file.
+	AllowIncomplete bool
+}
+
 // Import returns the variables that a service can take from a .env, shell, JSON or YAML file, and a
-// warning for each one that is skipped or may not be what the file means. expand replaces the
-// references in a .env file. In JSON and YAML, only the variables in expandValues are expanded.
-func Import(text []byte, expand bool, expandValues ...string) (values map[string]string, warnings []string, err error) {
+// warning for each one that is skipped or may not be what the file means.
+func Import(text []byte, o Options) (values map[string]string, warnings []string, err error) {
 	if advice := dotenv.Encrypted(text); advice != "" {
 		return nil, nil, errors.New(advice)
 	}
-	f, err := parse(text, expand)
+	f, err := parse(text, o.Expand)
 	if err != nil {
 		return nil, nil, err
 	}
-	return f.check(expand, expandValues)
+	return f.check(o)
+}
+
+// CheckFitsSecret rejects a file with more variables than one secret has fields.
+func CheckFitsSecret(all []dotenv.Variable) error {
+	if len(all) > object.MaxFields {
+		return fmt.Errorf("the file has %d variables, and a secret holds %d; split it, and import each part into its own secret", len(all), object.MaxFields)
+	}
+	return nil
 }
 
 // check applies the rules that all formats share.
-func (f file) check(expand bool, expandValues []string) (values map[string]string, warnings []string, err error) {
-	unexpanded, err := f.expand(expand, expandValues)
+func (f file) check(o Options) (values map[string]string, warnings []string, err error) {
+	unexpanded, err := f.expand(o.Expand, o.ExpandValues)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -58,12 +77,18 @@ func (f file) check(expand bool, expandValues []string) (values map[string]strin
 		case v.Value == "<hidden-by-infisical>":
 			return nil, nil, fmt.Errorf("the export hides the value of %.80q; export as somebody who can read it", v.Name)
 		case dotenv.Steers(strings.ToUpper(v.Name)):
-			warnings = append(warnings, fmt.Sprintf("skipped %s, which changes how programs run; set it where you start the program: %[1]s=... conclave run -- COMMAND", v.Name))
+			f.skipped = append(f.skipped, fmt.Sprintf("%s, which changes how programs run; set it where you start the program: %[1]s=... conclave run -- COMMAND", v.Name))
 			continue
 		case escapedPEM.MatchString(v.Value):
 			warnings = append(warnings, fmt.Sprintf(`%.80q has the text \n instead of line breaks; if your program needs line breaks, put the value in double quotes, or import a JSON export`, v.Name))
 		}
 		values[v.Name] = v.Value
+	}
+	if f.skipped != nil && !o.AllowIncomplete {
+		return nil, nil, fmt.Errorf("an import skips these values; remove them from the file, or add --allow-incomplete:\n%s", strings.Join(f.skipped, "\n"))
+	}
+	for _, skipped := range f.skipped {
+		warnings = append(warnings, "skipped "+skipped)
 	}
 	switch {
 	case len(values) == 0:
@@ -72,6 +97,10 @@ func (f file) check(expand bool, expandValues []string) (values map[string]strin
 		return nil, nil, errTooMany
 	}
 	if unexpanded = slices.DeleteFunc(unexpanded, func(name string) bool { return values[name] == "" }); len(unexpanded) > 0 {
+		if f.isCompose {
+			return nil, nil, fmt.Errorf("the file has a reference that Compose would replace in %s; write out the value, write $$ for a literal $, "+
+				"or insert the values of earlier lines with --expand-value NAME", strings.Join(unexpanded, ", "))
+		}
 		warning := "what looks like a reference stays text in " + strings.Join(unexpanded, ", ") + "; only --ref creates a reference; see `conclave env set --help`"
 		if !f.isDotenv {
 			warning += ", and --expand-value NAME inserts the values of earlier lines"
@@ -115,12 +144,21 @@ func (f file) expandNamed(expand bool, names []string) (unexpanded []string, err
 }
 
 func (f file) checkNothingExpands() error {
-	expanded := slices.Clone(f.variables)
-	if _, err := (dotenv.Expansion{Expands: func(string) bool { return true }, Compose: f.isCompose}).Apply(expanded); err != nil {
+	apply := func(expands bool) ([]dotenv.Variable, error) {
+		all := slices.Clone(f.variables)
+		_, err := dotenv.Expansion{Expands: func(string) bool { return expands }, Compose: f.isCompose}.Apply(all)
+		return all, err
+	}
+	plain, err := apply(false)
+	if err != nil {
+		return err
+	}
+	expanded, err := apply(true)
+	if err != nil {
 		return err
 	}
 	var changed []string
-	for i, v := range f.variables {
+	for i, v := range plain {
 		if v != expanded[i] {
 			changed = append(changed, fmt.Sprintf("%.80q", v.Name))
 		}

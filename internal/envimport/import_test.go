@@ -18,10 +18,25 @@ func TestImportOfOtherToolsExports(t *testing.T) {
 		"Infisical JSON":   `[{"key":"A","value":` + a + `,"type":"shared","tags":null},{"key":"B","value":"mine","type":"personal"},{"key":"B","value":""}]`,
 		"Infisical .env":   "A='" + want["A"] + "'\nB=''\n",
 	} {
-		got, warnings, err := Import([]byte(text), false)
+		got, warnings, err := Import([]byte(text), Options{AllowIncomplete: true})
 		maps.DeleteFunc(got, func(name, _ string) bool { return strings.HasPrefix(name, "DOPPLER_") })
 		if err != nil || !maps.Equal(got, want) || strings.Count(fmt.Sprint(warnings), "personal") != strings.Count(text, "personal") {
 			t.Errorf("%s: got %q, %q, %v", name, got, warnings, err)
+		}
+	}
+}
+
+// A skipped value caused only a warning, so "import .env && rm .env" lost it.
+func TestASkippedValueRejectsTheFile(t *testing.T) {
+	t.Parallel()
+	for _, text := range []string{
+		"A=a\nNODE_OPTIONS=hunter2", `{"A": "a", "ld_preload": "hunter2"}`, "- A=a\n- PATH=hunter2",
+		`[{"key":"A","value":"a"},{"key":"B","value":"hunter2","type":"personal"}]`,
+	} {
+		checkImports(t, nil, map[string]string{text: "--allow-incomplete"})
+		got, warnings, err := Import([]byte(text), Options{AllowIncomplete: true})
+		if err != nil || !maps.Equal(got, variables{"A": "a"}) || len(warnings) != 1 {
+			t.Errorf("%q is read as %q, %q: %v", text, got, warnings, err)
 		}
 	}
 }
@@ -45,7 +60,7 @@ func TestImportNamesTheCause(t *testing.T) {
 		"4:base64:500000:AA==-AA==-AA==":                    "--no-file",
 		"\x00GITCRYPT\x00\xff":                              "git-crypt unlock",
 	} {
-		if _, _, err := Import([]byte(text), false); !strings.Contains(fmt.Sprint(err), want) {
+		if _, _, err := Import([]byte(text), Options{}); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%q: got %v, want %s", text, err, want)
 		}
 	}
@@ -55,7 +70,7 @@ func TestImportWarnsOfEscapedLineBreaks(t *testing.T) {
 	t.Parallel()
 	const key = `-----BEGIN X-----\nabc`
 	for text, want := range map[string]int{`A='` + key + `'`: 1, `A="` + key + `"`: 0, `A='{"key":"` + key + `"}'`: 0} {
-		if _, warnings, err := Import([]byte(text), false); err != nil || len(warnings) != want {
+		if _, warnings, err := Import([]byte(text), Options{}); err != nil || len(warnings) != want {
 			t.Errorf("%s: got %q, %v", text, warnings, err)
 		}
 	}
@@ -68,7 +83,7 @@ func TestEncryptedValues(t *testing.T) {
 		"A=ENC[AES256_GCM,data:AA==]": true, `A="encrypted:` + noise + `"`: true, "DOTENV_VAULT_CI=" + noise: true, "eyJpdiI6" + noise + "=": true,
 		`{"A": "encrypted:` + noise + `"}`: true, "MODE=encrypted:yes": false, "DOTENV_PUBLIC_KEY=03\nA=decrypted": false,
 	} {
-		if _, _, err := Import([]byte(text), false); (err != nil && strings.Contains(err.Error(), "is encrypted")) != want {
+		if _, _, err := Import([]byte(text), Options{}); (err != nil && strings.Contains(err.Error(), "is encrypted")) != want {
 			t.Errorf("%q: got %v", text, err)
 		}
 	}
@@ -83,7 +98,7 @@ func FuzzImport(f *testing.F) {
 	f.Add([]byte(`{"A":{"computed":"1"}}`))
 	f.Fuzz(func(t *testing.T, text []byte) {
 		for _, expand := range []bool{false, true} {
-			if values, _, err := Import(text, expand); err == nil && len(values) == 0 {
+			if values, _, err := Import(text, Options{Expand: expand}); err == nil && len(values) == 0 {
 				t.Error("an import without variables succeeded")
 			}
 		}

@@ -39,7 +39,7 @@ func parseInfisical(text []byte) (f file, err error) {
 		case e.Key == "" || e.Value == nil:
 			return f, errShape
 		case e.Type == "personal":
-			f.warnings = append(f.warnings, fmt.Sprintf("skipped the personal override of %.80q; export the team's value with --secret-overriding=false", e.Key))
+			f.skipped = append(f.skipped, fmt.Sprintf("the personal override of %.80q; export the team's value with --secret-overriding=false", e.Key))
 		case seen[e.Key]:
 			return f, fmt.Errorf("%.80q is defined twice; export one folder at a time", e.Key)
 		default:

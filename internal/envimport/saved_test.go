@@ -27,7 +27,7 @@ func checkSaved(t *testing.T, files []savedFile) {
 			forms = append(forms, "# from the wiki\n\n"+f.text)
 		}
 		for _, text := range forms {
-			got, warnings, err := Import([]byte(text), f.expand, f.named...)
+			got, warnings, err := Import([]byte(text), Options{Expand: f.expand, ExpandValues: f.named})
 			said := strings.Join(warnings, "\n")
 			if err != nil {
 				got, said = nil, err.Error()
@@ -67,7 +67,7 @@ func TestReferencesInJSONAndYAML(t *testing.T) {
 	t.Parallel()
 	const staysText = "stays text in B"
 	var files []savedFile
-	for _, format := range []string{"A: a\nB: '%s'", `{"A": "a", "B": "%s"}`, "environment:\n  A: a\n  B: '%s'", "- A=a\n- 'B=%s'"} {
+	for _, format := range []string{"A: a\nB: '%s'", `{"A": "a", "B": "%s"}`} {
 		add := func(written string, expand bool, want, says string) {
 			f := savedFile{text: fmt.Sprintf(format, written), says: says}
 			if expand {
@@ -95,7 +95,6 @@ func TestReferencesInJSONAndYAML(t *testing.T) {
 	}
 	checkSaved(t, append(files,
 		savedFile{text: "A: pa$$word", named: []string{"A"}, want: variables{"A": "pa$$word"}, says: "stays text"},
-		savedFile{text: "- A=pa$$word", named: []string{"A"}, want: variables{"A": "pa$word"}},
 		savedFile{text: "A='${B}'", want: variables{"A": "${B}"}, says: "stays text in A"},
 		savedFile{text: doubling, expand: true, says: "exceed 1 MiB"}))
 }
@@ -104,7 +103,7 @@ func TestReferencesInJSONAndYAML(t *testing.T) {
 func TestOnlyNamedValuesAreExpanded(t *testing.T) {
 	t.Parallel()
 	var files []savedFile
-	for _, format := range []string{`{"USER": "app", "PW": "%s", "URL": "db/${USER}"}`, "USER: app\nPW: '%s'\nURL: db/${USER}", "- USER=app\n- PW=%s\n- URL=db/${USER}"} {
+	for _, format := range []string{`{"USER": "app", "PW": "%s", "URL": "db/${USER}"}`, "USER: app\nPW: '%s'\nURL: db/${USER}"} {
 		for _, password := range []string{"hunter2$USER!k", "hunter2${USER}k", "$USER"} {
 			text, want := fmt.Sprintf(format, password), variables{"USER": "app", "PW": password, "URL": "db/app"}
 			files = append(files,
@@ -115,9 +114,28 @@ func TestOnlyNamedValuesAreExpanded(t *testing.T) {
 		}
 	}
 	checkSaved(t, append(files,
-		savedFile{text: "- PW=hunter2$$k", expand: true, says: `would change "PW"`},
 		savedFile{text: "PW: $2b$10$salt", expand: true, want: variables{"PW": "$2b$10$salt"}, says: "stays text"},
 		savedFile{text: "A=a\nB=$A", expand: true, named: []string{"B"}, says: "is for JSON and YAML"}))
+}
+
+// $$ and references were stored as written, which is not what Compose gives the program.
+func TestDollarSignsInCompose(t *testing.T) {
+	t.Parallel()
+	var files []savedFile
+	for _, format := range []string{"environment:\n  A: a\n  B: '%s'", "- A=a\n- 'B=%s'"} {
+		for written, want := range map[string]string{"pa$$word": "pa$word", "$$$$": "$$", "$${A}": "${A}", "$$2b$$10$$salt": "$2b$10$salt", "5$ or $5": "5$ or $5"} {
+			text, values := fmt.Sprintf(format, written), variables{"A": "a", "B": want}
+			files = append(files, savedFile{text: text, want: values}, savedFile{text: text, expand: true, want: values}, savedFile{text: text, named: []string{"B"}, want: values})
+		}
+		for _, written := range []string{"$A", "x$hunter2", "http://${A}/x", "${A:-hunter2}", "$$$A"} {
+			files = append(files, savedFile{text: fmt.Sprintf(format, written), says: "Compose would replace in B"})
+		}
+		files = append(files,
+			savedFile{text: fmt.Sprintf(format, "$$A/${A}"), named: []string{"B"}, want: variables{"A": "a", "B": "$A/a"}},
+			savedFile{text: fmt.Sprintf(format, "${A}/$hunter2"), named: []string{"B"}, says: "Compose would replace in B"},
+			savedFile{text: fmt.Sprintf(format, "hunter2$A"), expand: true, says: `would change "B"`})
+	}
+	checkSaved(t, files)
 }
 
 func TestEnvironmentOfAComposeFile(t *testing.T) {

@@ -33,6 +33,7 @@ func (r *request) assign(c config, before, after set, in *conclavev1.ChangeVaria
 			included[v.Name] = v
 		}
 	}
+	var skipped []string
 	for _, v := range r.assigned {
 		old, next := before[v.Name], value{literal: quote(v.Value)}
 		shared, isIncluded := included[v.Name]
@@ -43,15 +44,15 @@ func (r *request) assign(c config, before, after set, in *conclavev1.ChangeVaria
 		case v.MustBeNew && old.isSet():
 			return fault.New(fault.AlreadyExists, "%s already has the variable %s; edit it, or choose another name", c, v.Name)
 		case in.KeepReferences && old.reference != nil:
-			r.notes = append(r.notes, "skipped "+v.Name+", which is a reference; '"+c.scope().Command("env set %s", v.Name)+"' replaces it")
+			skipped = append(skipped, v.Name+", which is a reference; '"+c.scope().Command("env set %s", v.Name)+"' replaces it")
 			continue
 		case in.KeepReferences && old.file:
-			r.notes = append(r.notes, "skipped "+v.Name+", which is a file; '"+c.scope().Command("env set %s", v.Name)+"' replaces its contents")
+			skipped = append(skipped, v.Name+", which is a file; '"+c.scope().Command("env set %s", v.Name)+"' replaces its contents")
 			continue
 		case scheduled != nil:
-			r.notes = append(r.notes, "skipped "+v.Name+", which "+shared.Set+" rotates; '"+c.scope().Command("env set %s", v.Name)+"' overrides it")
+			skipped = append(skipped, v.Name+", which "+shared.Set+" rotates; '"+c.scope().Command("env set %s", v.Name)+"' overrides it")
 			continue
-		case isIncluded && shared.Value == v.Value:
+		case isIncluded && shared.Value == v.Value: // no value is lost
 			r.notes = append(r.notes, "skipped "+v.Name+", which has this value in a shared set; '"+c.scope().Command("env set %s", v.Name)+"' overrides it")
 			continue
 		case v.KeepValue && !old.isSet():
@@ -71,6 +72,12 @@ func (r *request) assign(c config, before, after set, in *conclavev1.ChangeVaria
 			r.notes = append(r.notes, v.Name+" stays a file, and the value is its contents; --file=false makes it an ordinary variable")
 		}
 		after[v.Name] = next
+	}
+	if skipped != nil && in.RejectSkips {
+		return fault.New(fault.Precondition, "nothing was imported, because an import skips these values; remove them from the file, or add --allow-incomplete:\n%s", strings.Join(skipped, "\n"))
+	}
+	for _, text := range skipped {
+		r.notes = append(r.notes, "skipped "+text)
 	}
 	return nil
 }

@@ -100,6 +100,9 @@ func (r *request) plan(in *conclavev1.ChangeVariablesRequest) (*change, error) {
 	if err := cmp.Or(checkCollisions(after, p.Added), err); err != nil {
 		return nil, err
 	}
+	if len(after) > max(maxNames, len(before)) {
+		return nil, invalid("%s would have %d variables, and the limit is %d; unset some, or add fewer", c, len(after), maxNames)
+	}
 	var literals []byte
 	literals, p.references = after.split()
 	p.put = putOf(literals, p.Version)

@@ -131,6 +131,7 @@ func (r *request) record(p *change, in *conclavev1.ChangeVariablesRequest) (*pee
 	}
 	p.Version, p.Notes = r.versionOf(p.config), r.notes
 	out := &peerv1.ProposedChange{Change: proto.CloneOf(in), Input: p.VariableChanges, Replaces: map[string][]byte{}}
+	out.Change.RejectSkips = false // a reviewer must be able to open the proposal, and sees what it skips
 	present, err := r.load(p.config, 0)
 	for name, v := range present {
 		out.Replaces[name] = v.digest()

@@ -69,6 +69,16 @@ type Report struct {
 	Omitted []Omission `json:"omitted"`
 }
 
+// Missing returns the omitted kinds that can have secrets, without those that no export has.
+func (r *Report) Missing() (kinds []string) {
+	for _, kind := range []string{nonExportable, sealedNamespaces, unknown} {
+		if slices.ContainsFunc(r.Omitted, func(o Omission) bool { return o.What == kind }) {
+			kinds = append(kinds, kind)
+		}
+	}
+	return kinds
+}
+
 type writer struct {
 	*Snapshot
 	ctx     context.Context
@@ -142,7 +152,7 @@ func (w *writer) writeNamespace(v *state.View, name string) error {
 		switch inner, open := v.In(id); {
 		case err != nil:
 		case holders != nil:
-			r.omit(child, "namespaces with their own key shares (use --include-namespace)")
+			r.omit(child, sealedNamespaces)
 		case !open:
 			err = fmt.Errorf("the snapshot lacks the key of the namespace %q; use another snapshot", path.Join(name, child))
 		default:

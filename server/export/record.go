@@ -133,7 +133,7 @@ func (r record) omit(at, what string) {
 // withholds reports whether a key that no route returns is left out, and then lists it.
 func (r record) withholds(path string) bool {
 	if !r.options.NonExportable {
-		r.omit(path, "keys that are not exportable (use --include-non-exportable)")
+		r.omit(path, nonExportable)
 	}
 	return !r.options.NonExportable
 }

@@ -18,6 +18,9 @@ type rules map[string]rule
 const (
 	private = engine.Private
 	unknown = "records that this version does not know"
+	// An option includes each of these.
+	nonExportable    = "keys that are not exportable (use --include-non-exportable)"
+	sealedNamespaces = "namespaces with their own key shares (use --include-namespace)"
 )
 
 // with adds one rule for space-separated patterns, in which "~" stands for engine.Private.

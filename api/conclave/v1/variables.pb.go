@@ -359,7 +359,9 @@ type ChangeVariablesRequest struct {
 	Describe bool `protobuf:"varint,40,opt,name=describe,proto3" json:"describe,omitempty"`
 	// The shared sets to include, as OWNER/NAME, in order of precedence. They follow the sets that the request does not name. To
 	// remove a set, name it in unset.
-	Include       []string `protobuf:"bytes,41,rep,name=include,proto3" json:"include,omitempty"`
+	Include []string `protobuf:"bytes,41,rep,name=include,proto3" json:"include,omitempty"`
+	// Whether the request fails if keep_references would skip a value.
+	RejectSkips   bool `protobuf:"varint,50,opt,name=reject_skips,json=rejectSkips,proto3" json:"reject_skips,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -497,6 +499,13 @@ func (x *ChangeVariablesRequest) GetInclude() []string {
 		return x.Include
 	}
 	return nil
+}
+
+func (x *ChangeVariablesRequest) GetRejectSkips() bool {
+	if x != nil {
+		return x.RejectSkips
+	}
+	return false
 }
 
 // VariableChanges names the differences between two versions.
@@ -1583,7 +1592,7 @@ const file_conclave_v1_variables_proto_rawDesc = "" +
 	"\x04file\x18\x1f \x01(\bH\x00R\x04file\x88\x01\x01\x12\x1d\n" +
 	"\n" +
 	"keep_value\x18  \x01(\bR\tkeepValueB\a\n" +
-	"\x05_file\"\xaf\x04\n" +
+	"\x05_file\"\xd2\x04\n" +
 	"\x16ChangeVariablesRequest\x12,\n" +
 	"\x03set\x18\x01 \x03(\v2\x1a.conclave.v1.VariableValueR\x03set\x12\x1a\n" +
 	"\x05unset\x18\x02 \x03(\tB\x04\xa8\xb2\x19\x01R\x05unset\x12\x1e\n" +
@@ -1600,7 +1609,8 @@ const file_conclave_v1_variables_proto_rawDesc = "" +
 	"\arestore\x18\f \x01(\tB\x04\xa8\xb2\x19\x01R\arestore\x12'\n" +
 	"\x0frestore_version\x18\r \x01(\rR\x0erestoreVersion\x12\x1a\n" +
 	"\bdescribe\x18( \x01(\bR\bdescribe\x12\x1e\n" +
-	"\ainclude\x18) \x03(\tB\x04\xa8\xb2\x19\x01R\aincludeB\x0f\n" +
+	"\ainclude\x18) \x03(\tB\x04\xa8\xb2\x19\x01R\ainclude\x12!\n" +
+	"\freject_skips\x182 \x01(\bR\vrejectSkipsB\x0f\n" +
 	"\r_base_versionB\x0f\n" +
 	"\r_from_version\"\xd5\x05\n" +
 	"\x0fVariableChanges\x12\x18\n" +

@@ -28,7 +28,7 @@ type File struct {
 	Title, Description, MinVersion string
 	Extend                         struct {
 		Path, URL     string
-		UseDefault    bool
+		UseDefault    *bool
 		DisabledRules []string
 	}
 	Rules      []ruleSpec
@@ -76,10 +76,11 @@ func Default() (*File, error) {
 	return f, nil
 }
 
-// Load reads a file and the files that it extends.
-func Load(path string) (*File, error) { return load(path, 0) }
+// Load reads a file and the files that it extends. Unlike in gitleaks, the last one extends the
+// default rules unless a file opts out, so that an allowlist or one added rule hides no token.
+func Load(path string) (*File, error) { return load(path, 0, true) }
 
-func load(path string, depth int) (*File, error) {
+func load(path string, depth int, useDefault bool) (*File, error) {
 	text, err := textfile.Read(path)
 	if err != nil {
 		return nil, err
@@ -88,18 +89,21 @@ func load(path string, depth int) (*File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
+	if f.Extend.UseDefault != nil {
+		useDefault = *f.Extend.UseDefault
+	}
 	var base *File
 	switch extend := f.Extend; {
 	case extend.URL != "":
 		err = errors.New("extend.url is not supported; download the file and set extend.path")
-	case extend.UseDefault && extend.Path != "":
+	case extend.UseDefault != nil && useDefault && extend.Path != "":
 		err = errors.New("set either extend.useDefault or extend.path")
 	case depth == maxExtends:
 		err = errors.New("too many files extend each other; check extend.path for a cycle")
-	case extend.UseDefault:
-		base, err = Default()
 	case extend.Path != "":
-		base, err = load(locate(extend.Path, filepath.Dir(path)), depth+1)
+		base, err = load(locate(extend.Path, filepath.Dir(path)), depth+1, useDefault)
+	case useDefault:
+		base, err = Default()
 	default:
 		return f, nil
 	}

@@ -85,9 +85,6 @@ func Compile(f *File, detectors []Detector) (*Set, error) {
 			}
 		}
 	}
-	if len(f.Rules) == 0 {
-		s.Warnings = append(s.Warnings, "the configuration has no rules; to use the default rules, set useDefault = true under [extend]")
-	}
 	if err := errors.Join(problems...); err != nil {
 		return nil, err
 	}

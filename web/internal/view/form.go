@@ -109,7 +109,7 @@ func (f *Form) HasPasted() bool {
 
 var placeholder = lazyregexp.New(`\{(\w+)(\.\.\.)?\}`)
 
-var optionalFlag = lazyregexp.New(`\{\w+\?(--\w+)\}`)
+var optionalFlag = lazyregexp.New(`\{\w+\?(--[\w-]+)\}`)
 
 var optionalValue = lazyregexp.New(`\{(\w+)(?:\.\.\.)?\?(--[\w-]+)=\}`)
 

@@ -7,6 +7,7 @@
 //   - Output: [Show] prints JSON, YAML, or a [Line], [Table], [Facts] or [Sections].
 //   - Input: [ReadFields], [ReadAll], [ReadValue], [ReadSecret] and [ReadToken], which limit the size, and the flag types [Duration] and [Time].
 //   - Questions: [Confirm] asks a person, and rejects a script without --yes.
+//   - Omissions: an export, import or scan that leaves out a value returns [Incomplete].
 //   - Errors: [Usagef] exits with code 1. Any other error exits with code 2.
 //
 // A command reads its flags, sends its requests and prints the response. Decisions belong in the

@@ -23,7 +23,12 @@ func exportCommand() *cobra.Command {
 		Use: "export [FILE]", Short: "Write the values as a .env, shell, JSON or YAML file", Args: cli.Positional("[FILE]"),
 		Long: `Write the values as a .env, shell, JSON or YAML file, with mode 0600. Without
 FILE, they go to standard output. References are resolved, and overrides apply
-only with --local. Files and variables that come from roles are omitted.
+only with --local. If standard output is a file, other users lose their access
+to it, and its group keeps its own.
+
+An export cannot hold files and variables that come from roles. If there are
+any, the command writes nothing and exits with code 2, unless you pass
+--allow-incomplete.
 
 Shells and dotenv libraries quote differently. Use only --format shell with
 "source" or "eval".`,
@@ -33,6 +38,7 @@ Shells and dotenv libraries quote differently. Use only --format shell with
 	format := c.Flags().String("format", "", "`format`: dotenv, shell, json or yaml (default: by FILE's extension, or dotenv)")
 	c.Flags().Var(&file, "out", "`file` to write; the same as FILE")
 	local := c.Flags().Bool("local", false, "apply your overrides")
+	cli.WithAllowIncomplete(c, "omit files and variables that come from roles")
 	c.Flags().Bool("no-file", false, "accepted for scripts written for other tools")
 	cli.Must(c.Flags().MarkHidden("no-file"))
 	return onTarget(cli.WithYes(c), project.ToRead, func(t *target, args []string) error {
@@ -114,11 +120,7 @@ func asYAML(_ *cobra.Command, values map[string]string) (string, error) {
 
 func writeExport(c *cobra.Command, file, text string) error {
 	if file == "" || file == "-" {
-		if info, err := os.Stdout.Stat(); err == nil && info.Mode().IsRegular() && info.Mode().Perm()&0o044 != 0 {
-			cli.Warn(c, "other users may be able to read this file; with FILE as an argument, this command writes a private one")
-		}
-		_, err := fmt.Fprint(c.OutOrStdout(), text)
-		return err
+		return cli.PrintExport(c, text)
 	}
 	if info, err := os.Lstat(file); err == nil {
 		if !info.Mode().IsRegular() {

@@ -24,15 +24,20 @@ At a terminal, the first import in a checkout asks for a service and creates it.
 Replacing a value requires confirmation, or --yes. If the name of the file
 suggests another environment, as .env.production does, --env is required.
 
-An import creates and replaces no references. It skips names that change how
-programs run, such as NODE_OPTIONS, with a warning. In a .env file, a value with
-$ or # that programs interpret differently is rejected: put it in single quotes.
-In JSON and YAML, $NAME stays text with a warning, unless you name its variable
-with --expand-value. --expand rejects such a file if it would change a value.`,
+An import cannot replace a reference or a file, or store a name that changes how
+programs run, such as NODE_OPTIONS. It then changes nothing and exits with
+code 2. --allow-incomplete imports the other variables.
+
+In a .env file, a value with $ or # that programs interpret differently is
+rejected: put it in single quotes. In JSON and YAML, $NAME stays text with a
+warning, unless you name its variable with --expand-value. --expand rejects such
+a file if it would change a value. In a Compose block, $$ is one $, and $NAME
+requires --expand-value.`,
 		Example: "  conclave env import .env\n  conclave env import secrets.json --env prod --dry-run",
 	}
 	c.Flags().Bool("expand", false, "in a .env file, replace $NAME and ${NAME} with the value from an earlier line")
 	c.Flags().StringSlice("expand-value", nil, "in JSON or YAML, expand the value of the variable with this `name`; can be repeated")
+	cli.WithAllowIncomplete(c, "skip the variables that cannot be imported")
 	changeFlags(c)
 	onService := writingTarget(plural(cli.WithYes(c)), func(t *target, args []string) error {
 		in, err := readImport(c, args[0])
@@ -61,7 +66,7 @@ func readImport(c *cobra.Command, file string) (*conclavev1.ChangeVariablesReque
 	}
 	expand, _ := c.Flags().GetBool("expand")
 	expandValues, _ := c.Flags().GetStringSlice("expand-value")
-	values, warnings, err := envimport.Import(text, expand, expandValues...)
+	values, warnings, err := envimport.Import(text, envimport.Options{Expand: expand, ExpandValues: expandValues, AllowIncomplete: cli.AllowsIncomplete(c)})
 	for _, warning := range warnings {
 		cli.Warn(c, warning)
 	}
@@ -70,5 +75,6 @@ func readImport(c *cobra.Command, file string) (*conclavev1.ChangeVariablesReque
 	}
 	in := setting(values, false)
 	in.KeepReferences = true // importing an export must not freeze a rotated password
+	in.RejectSkips = !cli.AllowsIncomplete(c)
 	return in, nil
 }

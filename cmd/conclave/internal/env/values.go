@@ -63,7 +63,7 @@ func (t *target) readOwn() (*reference.Environment, error) {
 	return t.read(overrides)
 }
 
-// exported omits the variables that exist only while a program runs, with a warning.
+// exported cannot return the variables that exist only while a program runs.
 func (t *target) exported(e *reference.Environment) (map[string]string, error) {
 	values := map[string]string{}
 	var omitted []string
@@ -79,7 +79,7 @@ func (t *target) exported(e *reference.Environment) (map[string]string, error) {
 		values[x.Name] = v.Value
 	}
 	if omitted != nil {
-		cli.Warn(t.c, "omitted "+join(omitted)+"; only `conclave run` and the agent deliver files and issue credentials")
+		return values, cli.Incomplete(t.c, "an export omits %s, because only `conclave run` and the agent deliver files and issue credentials", join(omitted))
 	}
 	return values, nil
 }

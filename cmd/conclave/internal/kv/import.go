@@ -92,10 +92,7 @@ the read and list capabilities on everything to import.`,
 			if n := urgent(report); n > 0 {
 				return fmt.Errorf("identities that are disabled at the source can log in here (%d); follow the instructions at the top of the list", n)
 			}
-			if n := len(report.Left); n > 0 {
-				return fmt.Errorf("some items cannot be imported (%d); see the reasons above", n)
-			}
-			return nil
+			return checkAllImported(c, len(report.Left))
 		},
 	}
 	flags := c.Flags()
@@ -105,7 +102,16 @@ the read and list capabilities on everything to import.`,
 	flags.BoolVar(&o.Prune, "prune", false, "remove imported items that the source has removed")
 	snapshot.register(c)
 	flags.BoolVar(&o.DryRun, "dry-run", false, "show what would be imported, and change nothing")
-	return cli.WithYes(c)
+	return cli.WithYes(cli.WithAllowIncomplete(c, allowLeftUsage))
+}
+
+const allowLeftUsage = "exit with code 0 although some items cannot be imported"
+
+func checkAllImported(c *cobra.Command, left int) error {
+	if left == 0 {
+		return nil
+	}
+	return cli.Incomplete(c, "some items cannot be imported (%d); see the reasons above", left)
 }
 
 // vaultSource is the source server that a command's flags describe.

@@ -14,7 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/internal/dotenv"
-	"github.com/conclave-secrets/conclave/internal/object"
+	"github.com/conclave-secrets/conclave/internal/envimport"
 	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
@@ -49,8 +49,8 @@ outside of single quotes, is rejected.`,
 				err = errors.New("the file is not valid UTF-8")
 			case err == nil && len(variables) == 0:
 				err = errors.New("the file contains no variables")
-			case len(variables) > object.MaxFields:
-				err = fmt.Errorf("the file has %d variables, and a secret holds %d; split it, and import each part into its own secret", len(variables), object.MaxFields)
+			case err == nil:
+				err = envimport.CheckFitsSecret(variables)
 			}
 			if err != nil {
 				return fmt.Errorf("%s was not imported: %w", cli.Printable(args[0]), err)

@@ -46,7 +46,7 @@ func importing(c *cobra.Command, open func(http.RoundTripper) (*cloudimport.Sour
 	flags.StringVar(&o.Owner, "owner", "", "owner label of new secrets, such as a team name")
 	flags.StringVar(&o.Environment, "env", "", "environment label of new secrets, such as production")
 	flags.BoolVar(&o.DryRun, "dry-run", false, "show what would be imported, and change nothing")
-	return c
+	return cli.WithAllowIncomplete(c, allowLeftUsage)
 }
 
 func importStore(c *cobra.Command, from *cloudimport.Source, o cloudimport.Options) error {
@@ -71,12 +71,10 @@ func importStore(c *cobra.Command, from *cloudimport.Source, o cloudimport.Optio
 		return errors.New("the import was interrupted; run it again to continue")
 	case err != nil:
 		return fmt.Errorf("the import failed; run it again to continue: %w", err)
-	case len(report.Left) > 0:
-		return fmt.Errorf("some items cannot be imported (%d); see the reasons above", len(report.Left))
-	case len(report.Copied)+len(report.Updated)+len(report.Present) == 0:
+	case len(report.Left)+len(report.Copied)+len(report.Updated)+len(report.Present) == 0:
 		return errors.New("the source has no matching secrets; check the flags that select them")
 	}
-	return nil
+	return checkAllImported(c, len(report.Left))
 }
 
 func describeStoreImport(r *cloudimport.Report, dry bool) fmt.Stringer {

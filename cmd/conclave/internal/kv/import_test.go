@@ -1,12 +1,29 @@
 package kv
 
 import (
+	"errors"
+	"io"
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/client/vaultimport"
 )
+
+func TestImportsFromStoresNameTheFlagThatAcceptsOmissions(t *testing.T) {
+	t.Parallel()
+	for _, c := range []*cobra.Command{importVaultCommand(), importAWSCommand(), importAzureCommand(), importInfisicalCommand(), importKubernetesCommand()} {
+		c.SetErr(io.Discard)
+		if err := checkAllImported(c, 1); err == nil || !strings.Contains(err.Error(), "--allow-incomplete") {
+			t.Errorf("%s: got %v", c.Name(), err)
+		}
+		if err := errors.Join(c.Flags().Set("allow-incomplete", "true"), checkAllImported(c, 1)); err != nil {
+			t.Errorf("%s: %v", c.Name(), err)
+		}
+	}
+}
 
 func TestDescribeImport(t *testing.T) {
 	t.Parallel()

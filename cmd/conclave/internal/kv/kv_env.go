@@ -47,6 +47,5 @@ func showEnv(c *cobra.Command, path string, s *client.Secret) error {
 	if info, err := os.Stdout.Stat(); err == nil && info.Mode().IsRegular() {
 		cli.Warn(c, "this writes plaintext secrets to a file, which rotations and revocations do not update; use `conclave run` or `conclave agent` instead")
 	}
-	_, err = fmt.Fprint(c.OutOrStdout(), text)
-	return err
+	return cli.PrintExport(c, text)
 }

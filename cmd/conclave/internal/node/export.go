@@ -30,7 +30,8 @@ func ExportCommand() *cobra.Command {
 		Use: "export FILE", Short: "Convert a snapshot to JSON, encrypted with age", Args: cli.Positional("FILE"),
 		Long: `Convert a snapshot to JSON, encrypted with age: secrets with their versions,
 resolved variables, policies, roles, identities and keys. The command lists what
-it leaves out. It needs no cluster, and leaves no audit record.
+it leaves out. It needs no cluster, and leaves no audit record. If the file
+lacks keys, namespaces or unknown records, the command exits with code 2.
 
 It prompts for the key shares that were valid when the snapshot was saved. In
 scripts, pass them on standard input, one per line: exactly the threshold for
@@ -57,11 +58,15 @@ the cluster, and then for each --include-namespace.`,
 			if err != nil {
 				return err
 			}
-			return cli.Show(c, report, cli.Sections{
+			err = cli.Show(c, report, cli.Sections{
 				cli.Linef("Exported %s from the snapshot of %s to %s.", cli.Plural(report.Items, "item"), cli.FormatTime(report.Created), cli.Printable(out)),
 				omissions(report.Omitted),
 				cli.Line("The audit log, later changes, and the notes and change history of variables are not exported either."),
 			})
+			if missing := report.Missing(); err == nil && missing != nil {
+				return cli.Incomplete(c, "the export lacks %s", strings.Join(missing, ", and "))
+			}
+			return err
 		},
 	}
 	f := c.Flags()
@@ -69,7 +74,7 @@ the cluster, and then for each --include-namespace.`,
 	f.StringArrayVar(&o.Recipients, "recipient", nil, "age or SSH public `key` that can decrypt the export (repeatable)")
 	f.BoolVar(&o.NonExportable, "include-non-exportable", false, "include CA keys, TOTP seeds and other keys that the API never returns")
 	f.StringArrayVar(&o.Namespaces, "include-namespace", nil, "include the namespace at this `path`, which has its own key shares (repeatable, parents first)")
-	return c
+	return cli.WithAllowIncomplete(c, "exit with code 0 although keys, namespaces or unknown records are left out")
 }
 
 func openSnapshot(c *cobra.Command, file string, o export.Options) (*export.Snapshot, error) {

@@ -73,7 +73,7 @@ func readKnown(c *cobra.Command, cluster *client.Client, pattern string) (known 
 		return nil, errors.New("there is no secret that you may read; a directory needs a trailing /*")
 	}
 	if denied > 0 {
-		cli.Warn(c, fmt.Sprintf("the scan does not search for %s in %s that you may not read", cli.Plural(denied, "secret"), cli.Printable(pattern)))
+		return known, cli.Incomplete(c, "the scan cannot search for %s in %s that you may not read", cli.Plural(denied, "secret"), cli.Printable(pattern))
 	}
 	return known, nil
 }

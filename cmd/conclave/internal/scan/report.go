@@ -64,7 +64,7 @@ func reportOf(c *cobra.Command, r *scan.Result) (*conclavev1.FindingReport, erro
 	scope := r.Scope
 	report := &conclavev1.FindingReport{
 		Kind: scope.Kind, Settings: settingsOf(c, scope),
-		Complete: r.Complete() && !scope.Baseline && !scope.Shallow && scope.Range == "" && scope.Kind != scan.KindStaged && scope.Kind != scan.KindStdin,
+		Complete: r.Complete() && !scope.Baseline && scope.Range == "" && scope.Kind != scan.KindStaged && scope.Kind != scan.KindStdin,
 	}
 	switch scope.Kind {
 	case scan.KindImage:

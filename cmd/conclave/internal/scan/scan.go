@@ -3,6 +3,7 @@ package scan
 
 import (
 	"cmp"
+	"errors"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -35,7 +36,9 @@ directory. "-" is standard input. With --git or --staged, PATH is a repository.
 The root of a repository can have rules in .gitleaks.toml, and ignore entries in
 .conclaveignore or .gitleaksignore.
 
-Exit codes: 0 no secrets, 3 secrets found, 2 the scan is incomplete.`,
+Exit codes: 0 no secrets, 3 secrets found, 2 the scan is incomplete. A scan is
+incomplete if it cannot read a file, or if a shallow clone lacks commits. Accept
+that with --allow-incomplete, or leave out the file with --exclude.`,
 		Example: `  conclave scan
   conclave scan --git --range origin/main..HEAD --format sarif
   conclave scan --host /etc /home /srv
@@ -59,6 +62,7 @@ Exit codes: 0 no secrets, 3 secrets found, 2 the scan is incomplete.`,
 	flags.Uint("decode-depth", scan.DefaultDecodeDepth, "`layers` of base64, hex and URL encoding to decode")
 	flags.Uint("archive-depth", scan.DefaultArchiveDepth, "`layers` of archives and compression to open")
 	flags.Uint("rate", 0, "read at most this many `MiB` per second")
+	cli.WithAllowIncomplete(c, "exit with code 0 or 3 although a part was not scanned")
 
 	extensions := []extension{withKnown(c), withReport(c)}
 	c.AddCommand(installHookCommand(), importCommand(), adoptCommand())
@@ -103,8 +107,10 @@ func runWith(c *cobra.Command, paths []string, extensions []extension) error {
 	switch {
 	case err != nil:
 		return err
-	case !result.Complete():
-		return cli.ErrReported
+	case !result.Complete() && !cli.AllowsIncomplete(c):
+		return errors.New("fix what was not scanned, leave it out with --exclude, or accept that with --allow-incomplete")
+	case !result.Complete() && result.Files == 0:
+		return errors.New("nothing was scanned, which --allow-incomplete does not accept; see the reasons above")
 	case len(result.Findings) > 0:
 		return cli.ExitCode(exitFindings)
 	}
