@@ -36,7 +36,8 @@ func TestFreshCloneWithEachReleaseOfGo(t *testing.T) {
 			dev := inClone("make", "dev")
 			dev.Env = append(slices.Clip(env), "XDG_CONFIG_HOME="+t.TempDir())
 			runUntil(t, dev, "cluster is ready")
-			if out, err := inClone("go", "version", "bin/conclave").CombinedOutput(); !strings.Contains(string(out), toolchain) {
+			out, err := inClone("go", "version", "bin/conclave").CombinedOutput()
+			if err != nil || !strings.Contains(string(out), toolchain) {
 				t.Errorf("the binary was built with %s (%v)", out, err)
 			}
 			if out, err := inClone("make", "test").CombinedOutput(); err != nil {
@@ -63,7 +64,8 @@ func runUntil(t *testing.T, c *exec.Cmd, text string) {
 			_ = syscall.Kill(-c.Process.Pid, syscall.SIGINT) // an error means that it has exited
 		}
 	}
-	if err := c.Wait(); !strings.Contains(output.String(), text) {
+	err = c.Wait()
+	if !strings.Contains(output.String(), text) {
 		t.Fatalf("%s: %v\n%s", c, err, &output)
 	}
 }

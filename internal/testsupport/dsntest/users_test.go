@@ -1,4 +1,4 @@
-package dsn_test
+package dsntest_test
 
 import (
 	"encoding/json"
