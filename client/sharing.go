@@ -26,7 +26,7 @@ func (c *Client) Share(ctx context.Context, path, with string, ttl time.Duration
 	return share, r.Warnings, protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(r.Output, share)
 }
 
-// Unshare ends a share before its time. If there is none it succeeds, with a warning.
+// Unshare revokes a share before it expires. It returns ErrNotFound if there is none.
 func (c *Client) Unshare(ctx context.Context, path, with string) (warnings []string, err error) {
 	r, err := c.sharing(ctx, "delete", path, &conclavev1.UnshareSecretRequest{With: with})
 	return r.GetWarnings(), err

@@ -180,7 +180,11 @@ func (c *call) operate(ctx context.Context, a *attempt, op *Op) (proto.Message, 
 		return nil, nil
 	}
 	follows := call.Lease != nil || call.Intent != nil
-	if isChange := op.Verb.Changes() && a.tx.Changed(); err == nil && isChange {
+	isChange := op.Verb.Changes() && a.tx.Changed()
+	if err == nil && isChange && call.Login == nil {
+		err = c.keepAdmins(a, op)
+	}
+	if err == nil && isChange {
 		err = c.journalChange(a, target, op, call)
 	}
 	if err == nil && (a.tx.Changed() || follows) {

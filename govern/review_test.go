@@ -290,7 +290,8 @@ func TestReviewListsTheRolesOfAnEmptyEnvironment(t *testing.T) {
 	s := setUpReview(t)
 	s.Write("sys/auth/userpass", `{"type": "userpass"}`)
 	s.Write("auth/userpass/users/erin", `{"password": "only-for-this-test"}`)
-	s.Write("sys/teams/web", `{"admins": "userpass:erin", "environments": ["prod", "staging"]}`)
+	s.Write("auth/userpass/users/lead", `{"password": "only-for-this-test"}`)
+	s.Write("sys/teams/web", `{"admins": ["userpass:erin", "userpass:lead"], "environments": ["prod", "staging"]}`)
 	s.start()
 	isErins := func(g *conclavev1.ReviewedGrant) bool { return strings.Contains(g.Identity, "erin") }
 	s.expect(s.decide(s.bob, isErins), "")

@@ -43,7 +43,7 @@ func TestActivityNamesDroppedEntries(t *testing.T) {
 			return err
 		})
 	}
-	operator.write("sys/teams/web/add", `{"member": "late", "role": "viewer"}`)
+	operator.write("sys/teams/web/add", `{"member": "late", "role": "viewer", "environments": "dev,staging,prod"}`)
 	if !isIncomplete() {
 		t.Error("the activity does not say that entries were dropped")
 	}

@@ -30,7 +30,7 @@ func reportCosts(t *testing.T, size int) (leaver, leak time.Duration) {
 		s.Write(secret(n/3), `{"data": {"password": %q}}`, exampleKey(n+1))
 	}
 	for n := range 20 * size {
-		s.Write("sys/teams/web/add", `{"member": "staff:p%d", "role": "viewer"}`, n)
+		s.Write("sys/teams/web/add", `{"member": "staff:p%d", "role": "viewer", "environments": "dev,staging,prod"}`, n)
 		token, _ := s.By("").Login("staff", fmt.Sprintf(`{"name": "p%d"}`, n))
 		for i := range 10 {
 			s.By(token).Op(engine.Read, secret(10*n+i), "")

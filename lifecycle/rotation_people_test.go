@@ -27,7 +27,7 @@ func (s *scheduled) addSam(policies string) *scenario.Stage {
 	return s.By(out.(*conclavev1.LoginResponse).Token)
 }
 
-const samAsDeveloper = `{"member": "userpass:sam", "role": "developer"}`
+const samAsDeveloper = `{"member": "userpass:sam", "role": "developer", "environments": "dev,staging,prod"}`
 
 // workFor lets a reliable worker perform all steps that are offered within some minutes.
 func (m *model) workFor(minutes int) {

@@ -21,7 +21,7 @@ func TestALimitedRoleAddsToAWiderOne(t *testing.T) {
 	lead.write(add, `{"member": "staff:oncall", "group": true, "role": "admin", "environments": ["prod"]}`)
 	ann := operator.login(`{"name": "ann", "member_group_ids": ["oncall"]}`)
 	ann.write(config, change)
-	operator.login(`{"name": "bob", "member_group_ids": ["oncall"], "policies": ["frozen"]}`).rejects(config, change, "update")
+	operator.login(`{"name": "bob", "member_group_ids": ["oncall"], "policies": ["frozen"]}`).rejects(config, change, "policy frozen")
 
 	view, err := ann.try(engine.Read, "sys/people/self", "")
 	if text := fmt.Sprint(view); err != nil || !strings.Contains(text, "staff:oncall") || !strings.Contains(text, "shop") {

@@ -16,7 +16,7 @@ func TestEnvironmentsLeaveNothingBehind(t *testing.T) {
 	t.Parallel()
 	operator, lead := setUpTeams(t, nil)
 	lead.write("sys/services/web/shop", `{}`)
-	lead.write(add, `{"member": "leads", "group": true, "role": "admin"}`)
+	lead.write(add, `{"member": "leads", "group": true, "role": "admin", "environments": "dev,staging,prod"}`)
 	lead.write(add, `{"member": "ann", "role": "admin", "environments": ["dev"]}`)
 	ann := operator.login(`{"name": "ann"}`)
 	ann.rejects(addEnv, qa, "admin role in all environments")
@@ -53,9 +53,9 @@ func TestEnvironmentSeizesNothing(t *testing.T) {
 		operator.write(fmt.Sprintf(existing[0], i), existing[1])
 		lead.rejects(addEnv, fmt.Sprintf(`{"environment": "e%d"}`, i), "covers existing")
 	}
-	operator.policy("banned", `path "secret/data/+/+/qa/*" { capabilities = ["deny"] }`)
-	operator.login(`{"name": "lead", "policies": ["banned"]}`)
-	lead.rejects(addEnv, qa, "policy banned")
+	operator.policy("wrapped", wrappedOnly("secret/data/+/+/qa/*"))
+	operator.login(`{"name": "lead", "policies": ["wrapped"]}`)
+	lead.rejects(addEnv, qa, "policy wrapped")
 }
 
 func TestEnvironmentSeesAConcurrentSecret(t *testing.T) {

@@ -44,9 +44,9 @@ func TestLimitedRoleFollowsReferences(t *testing.T) {
 	readsTarget(true)
 	carl.write(variables, `{"unset": ["DB"]}`)
 	readsTarget(false)
-	operator.policy("banned", `path "secret/data/web/shared/*" { capabilities = ["deny"] }`)
-	operator.login(`{"name": "carl", "policies": ["banned"]}`)
-	lead.rejects(variables, fmt.Sprintf(refer, false), "policy banned")
+	operator.policy("wrapped", wrappedOnly("secret/data/web/shared/*"))
+	operator.login(`{"name": "carl", "policies": ["wrapped"]}`)
+	lead.rejects(variables, fmt.Sprintf(refer, false), "policy wrapped")
 	operator.write("sys/access/offboard", `{"person": "carl"}`)
 	lead.write(variables, fmt.Sprintf(refer, false))
 }
@@ -56,7 +56,7 @@ func TestLimitedRoleAddsToAPermanentOne(t *testing.T) {
 	operator, lead := setUpTeams(t, nil)
 	const key, value = "secret/data/web/shop/prod/key", `{"data": {"k": "v"}}`
 	const minute = `{"member": "ann", "role": "developer", "environments": "prod", "ttl_seconds": 60}`
-	lead.write(add, `{"member": "ann", "role": "viewer"}`)
+	lead.write(add, `{"member": "ann", "role": "viewer", "environments": "dev,staging,prod"}`)
 	ann := operator.login(`{"name": "ann"}`)
 	ann.rejects(addLimited, strings.Replace(minute, "60", `60, "dry_run": true`, 1), "admin role in web (prod)")
 	lead.rejects(addLimited, strings.Replace(minute, "developer", "admin", 1), "developer")
@@ -64,7 +64,7 @@ func TestLimitedRoleAddsToAPermanentOne(t *testing.T) {
 	for _, end := range []func(){
 		func() { operator.Node.Clock = operator.Node.Clock.Add(time.Minute) },
 		func() { lead.write(remove, `{"member": "ann", "service": "*"}`) },
-		func() { lead.write(add, `{"member": "ann", "role": "viewer"}`) },
+		func() { lead.write(add, `{"member": "ann", "role": "viewer", "environments": "dev,staging,prod"}`) },
 	} {
 		lead.write(addLimited, minute)
 		ann.write(key, value)
@@ -112,15 +112,10 @@ func TestLimitedRoleTakesNothingAway(t *testing.T) {
 	operator, lead := setUpTeams(t, nil)
 	const one = `{"member": %q, "role": "viewer", "environments": %q, "service": "orders"}`
 	lead.write("sys/services/web/orders", `{}`)
-	lead.write(add, `{"member": "ann", "role": "developer", "environments": "dev"}`)
-	lead.write(addLimited, `{"member": "carl", "role": "developer", "environments": "dev", "ttl_seconds": 60}`)
-	for _, name := range []string{"lead", "ann", "carl"} {
-		lead.write(addLimited, fmt.Sprintf(one, name, "dev"))
-		operator.login(fmt.Sprintf(`{"name": %q}`, name)).write("secret/data/web/orders/dev/config", `{"data": {"A": "1"}}`)
-	}
-	lead.write(addLimited, fmt.Sprintf(one, "ann", "prod"))
-	operator.Node.Clock = operator.Node.Clock.Add(time.Minute)
-	operator.login(`{"name": "carl"}`).rejects("secret/data/web/orders/dev/config", `{"data": {"A": "2"}}`, "update")
+	lead.write(add, `{"member": "staff", "group": true, "role": "developer", "environments": "dev"}`)
+	lead.write(addLimited, fmt.Sprintf(one, "ann", "dev"))
+	operator.login(`{"name": "ann", "member_group_ids": ["staff"]}`).write("secret/data/web/orders/dev/config", `{"data": {"A": "1"}}`)
+	operator.login(`{"name": "ann"}`).rejects("secret/data/web/orders/dev/config", `{"data": {"A": "2"}}`, "update")
 }
 
 // Extending a role without repeating its service gave all services.
@@ -134,4 +129,5 @@ func TestLimitedRoleKeepsItsLimits(t *testing.T) {
 	lead.rejects(addLimited, carl+`, "ttl_seconds": 900}`, "drop a limit")
 	lead.write(remove, `{"member": "carl"}`)
 	lead.write(addLimited, carl+`, "ttl_seconds": 900}`)
+	lead.rejects(addLimited, carl+`, "service": "orders"}`, "drop a limit")
 }

@@ -26,7 +26,7 @@ func (c teamCaller) warns(verb engine.Verb, at, input, want string) {
 func TestNamesakes(t *testing.T) {
 	operator, lead := setUpTeams(t, nil)
 	otto := teamCaller{operator.Person("otto")}
-	lead.write(add, `{"member": "staff:otto", "role": "viewer"}`)
+	lead.write(add, `{"member": "staff:otto", "role": "viewer", "environments": "dev,staging,prod"}`)
 	login := operator.login(`{"name": "otto"}`)
 	otto.reads("dev", "prod")
 	login.reads("dev", "prod")
@@ -41,7 +41,7 @@ func TestNamesakes(t *testing.T) {
 			t.Errorf("got %v, %v", out, err)
 		}
 	}
-	lead.warns(engine.Write, add, `{"member": "otto", "role": "viewer"}`, "applies to staff:otto, and not to entity:otto")
+	lead.warns(engine.Write, add, `{"member": "otto", "role": "viewer", "environments": "dev,staging,prod"}`, "applies to staff:otto, and not to entity:otto")
 	const share = "sys/sharing/secret/web/shop/dev/config"
 	lead.rejects(share, `{"with": "otto"}`, "ambiguous")
 	lead.write(share, `{"with": "staff:otto"}`)
@@ -61,17 +61,7 @@ func TestNamesakes(t *testing.T) {
 
 func TestGeneratedRulesAndDenies(t *testing.T) {
 	operator, lead := setUpTeams(t, nil)
-	deny := func(paths ...string) string {
-		const rule = `" { capabilities = ["deny"] }` + "\n"
-		return fmt.Sprintf(`{"policy": %q}`, `path "`+strings.Join(paths, rule+`path "`)+rule)
-	}
-	const exact = "secret/data/web/+/prod/*"
-	operator.warns(engine.Write, "sys/policies/acl/no-prod", deny("secret/data/+/+/prod/*"), exact)
-	operator.warns(engine.Write, "identity/group/name/contractors", `{"policies": ["no-prod"]}`, exact)
-	id := lead.JSON(engine.Read, "identity/lookup/self", "")["id"]
-	operator.warns(engine.Write, "identity/group/name/contractors", fmt.Sprintf(`{"member_entity_ids": [%q]}`, id), exact)
-	lead.reads("dev", "prod")
-
+	operator.policy("no-prod", `path "secret/data/+/+/prod/*" { capabilities = ["deny"] }`)
 	operator.write("sys/auth/approle", `{"type": "approle"}`)
 	operator.warns(engine.Write, shopPath, `{"identity": "cert", "policies": ["no-prod"]}`, "The app's rule")
 	lead.write("secret/data/web/keys/prod/master", `{"data": {"key": "1"}}`)
@@ -81,15 +71,11 @@ func TestGeneratedRulesAndDenies(t *testing.T) {
 	roleID := lead.write(shopPath, `{"identity": "approle"}`).(*conclavev1.AppDetails).RoleId
 	secretID := lead.write(shopPath+"/credential", `{}`).(*conclavev1.AppCredential).Credential
 	entity := operator.write("auth/approle/login", fmt.Sprintf(`{"role_id": %q, "secret_id": %q}`, roleID, secretID)).(*conclavev1.LoginResponse).EntityId
-	operator.warns(engine.Write, fmt.Sprint("identity/entity/id/", entity), `{"policies": ["no-prod"]}`, "app.web.shop.prod")
+	operator.write(fmt.Sprint("identity/entity/id/", entity), `{"policies": ["no-prod"]}`)
 	lead.rejects(variables, refer, "policy no-prod")
 	if out := operator.write(variables, refer); !strings.Contains(fmt.Sprint(out), "takes precedence") {
 		t.Errorf("got %v", out)
 	}
-
-	operator.Must(engine.Delete, shopPath, new(conclavev1.RemoveAppRequest))
-	operator.warns(engine.Write, "sys/policies/acl/no-prod", deny("secret/data/+/+/prod/*", exact), "")
-	lead.reads("dev")
 }
 
 func TestReferenceIsAnExceptionToAGeneralDeny(t *testing.T) {
@@ -115,7 +101,7 @@ func TestDeletedUserKeepsRoles(t *testing.T) {
 	const user, password = "auth/userpass/users/ann", `{"password": "green kettle on the roof"}`
 	operator.write("sys/auth/userpass", `{"type": "userpass"}`)
 	operator.warns(engine.Write, user, password, "")
-	lead.write(add, `{"member": "ann", "role": "viewer"}`)
+	lead.write(add, `{"member": "ann", "role": "viewer", "environments": "dev,staging,prod"}`)
 	operator.warns(engine.Write, user, `{"token_ttl": 60}`, "")
 	operator.warns(engine.Delete, user, `{}`, "does not offboard")
 	operator.warns(engine.Write, user, password, "inherits team.web.dev.viewer")
@@ -127,7 +113,7 @@ func TestReviewRemovesThroughTeamsAndApps(t *testing.T) {
 	operator.write("sys/auth/approle", `{"type": "approle"}`)
 	operator.policy("reviewer", `path "sys/access/reviews/*" { capabilities = ["read", "update"] }`)
 	operator.policy("extra", `path "secret/data/web/shop/dev/*" { capabilities = ["read"] }`)
-	lead.write(add, `{"member": "ann", "role": "admin"}`)
+	lead.write(add, `{"member": "ann", "role": "admin", "environments": "dev,staging,prod"}`)
 	ann, rita := operator.login(`{"name": "ann"}`), operator.login(`{"name": "rita", "policies": ["reviewer"]}`)
 	ann.write(shopPath, `{"identity": "cert", "addresses": ["localhost:8200"]}`)
 	unused := ann.write(shopPath+"/credential", `{}`).(*conclavev1.AppCredential).Id
@@ -194,7 +180,7 @@ func (c teamCaller) finds(at, want string) {
 // The record of each environment used to look like a completed removal.
 func TestAuditSearchShowsADryRunInEachEnvironment(t *testing.T) {
 	operator, lead := setUpTeams(t, nil)
-	lead.write(add, `{"member": "ann", "role": "viewer"}`)
+	lead.write(add, `{"member": "ann", "role": "viewer", "environments": "dev,staging,prod"}`)
 	lead.write(remove, annDryRun)
 	operator.finds("sys/teams/web/prod/remove", "dry_run:true implied_by:sys/teams/web/remove member:ann")
 }

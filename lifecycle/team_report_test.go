@@ -36,7 +36,7 @@ const shopPath, annDryRun = "sys/apps/web/shop/prod", `{"member": "ann", "dry_ru
 func TestAdminThroughAGroupLeaves(t *testing.T) {
 	operator, lead := setUpTeams(t, nil)
 	operator.write("sys/auth/approle", `{"type": "approle"}`)
-	lead.write(add, `{"member": "ops", "group": true, "role": "admin"}`)
+	lead.write(add, `{"member": "ops", "group": true, "role": "admin", "environments": "dev,staging,prod"}`)
 	ann := operator.login(`{"name": "ann", "member_group_ids": ["ops"]}`)
 	lead.write(shopPath, `{"identity": "cert", "addresses": ["localhost:8200"]}`)
 	lead.write(shopPath+"/credential", `{}`)
@@ -90,7 +90,7 @@ func TestReportFollowsReferencesAndPromotions(t *testing.T) {
 // The static roles do not exist, which only an authorized caller learns.
 func TestAdminsRotateStaticRoles(t *testing.T) {
 	operator, lead := setUpTeams(t, nil)
-	lead.write(add, `{"member": "ann", "role": "developer"}`)
+	lead.write(add, `{"member": "ann", "role": "developer", "environments": "dev,staging,prod"}`)
 	ann := operator.login(`{"name": "ann"}`)
 	check := func(c teamCaller, verb engine.Verb, at string, want fault.Kind) {
 		if _, err := c.try(verb, at, `{}`); !fault.Is(err, want) {
@@ -138,7 +138,7 @@ func TestReportCoversWritesAndCopies(t *testing.T) {
 	const prod = "sys/variables/web/shop/prod"
 	key := rand.Text()
 	lead.write("sys/services/web/shop", `{}`)
-	lead.write(add, `{"member": "ann", "role": "developer"}`)
+	lead.write(add, `{"member": "ann", "role": "developer", "environments": "dev,staging,prod"}`)
 	lead.write(prod, `{"set": [{"name": "OTHER_KEY", "value": "`+rand.Text()+`"}]}`)
 	ann := operator.login(`{"name": "ann"}`)
 	lead.reports(remove, annDryRun, "!prod[") // a node's first report recalls its audit log, where an edit is also a read
@@ -154,7 +154,7 @@ func TestReportCoversWritesAndCopies(t *testing.T) {
 func TestReportNamesSettings(t *testing.T) {
 	operator, lead := setUpTeams(t, nil)
 	lead.write("sys/services/web/mail", `{}`)
-	lead.write(add, `{"member": "ann", "role": "developer"}`)
+	lead.write(add, `{"member": "ann", "role": "developer", "environments": "dev,staging,prod"}`)
 	operator.login(`{"name": "ann"}`).write("sys/variables/web/mail/prod", `{"set": [{"name": "PORT", "value": "80"}, {"name": "KEY", "value": "`+rand.Text()+`"}]}`)
 	lead.reports(remove, annDryRun, "prod[KEY PORT]", "no replacement: PORT.")
 }
@@ -162,7 +162,7 @@ func TestReportNamesSettings(t *testing.T) {
 func TestUnopenedSecretIsChangedOnlyIfWrittenLater(t *testing.T) {
 	operator, lead := setUpTeams(t, nil)
 	const config = "secret/data/web/shop/dev/config"
-	lead.write(add, `{"member": "ann", "role": "admin"}`)
+	lead.write(add, `{"member": "ann", "role": "admin", "environments": "dev,staging,prod"}`)
 	ann := operator.login(`{"name": "ann"}`)
 	lead.reports(remove, annDryRun, "!dev[")
 	ann.write(config, `{"data": {"A": "3"}}`)
@@ -176,7 +176,7 @@ func TestUnopenedSecretIsChangedOnlyIfWrittenLater(t *testing.T) {
 func TestReportCoversAValueThatWasReadInAnotherTeam(t *testing.T) {
 	operator, lead := setUpTeams(t, nil)
 	key := rand.Text()
-	lead.write(add, `{"member": "ann", "role": "viewer"}`)
+	lead.write(add, `{"member": "ann", "role": "viewer", "environments": "dev,staging,prod"}`)
 	lead.write("secret/data/web/shop/prod/mail", `{"data": {"token": "`+key+`"}}`)
 	operator.write("secret/data/pay/mail", `{"data": {"other": "`+key+`"}}`)
 	operator.policy("pay", `path "secret/data/pay/*" { capabilities = ["read"] }`)

@@ -25,7 +25,7 @@ func TestRequestedRoleStartsWithItsApproval(t *testing.T) {
 	t.Parallel()
 	operator, lead := setUpTeams(t, nil)
 	lead.write(add, `{"member": "ann", "role": "admin", "environments": "dev"}`)
-	lead.write(add, `{"member": "bob", "role": "developer"}`)
+	lead.write(add, `{"member": "bob", "role": "developer", "environments": "dev,staging,prod"}`)
 	ann, bob, nonMember := operator.login(`{"name": "ann"}`), operator.login(`{"name": "bob"}`), operator.login(`{"name": "eve"}`)
 	nonMember.rejects(requests, requestFor("viewer", time.Hour), "only a current member")
 	nonMember.rejects("sys/teams/none/requests", requestFor("viewer", time.Hour), "only a current member")
@@ -65,6 +65,7 @@ func TestRequestNeverShortensOrRevivesARole(t *testing.T) {
 
 	// An admin whose role has ended cannot approve, and neither can the requester as an admin.
 	at := ann.request("viewer", time.Hour)
+	operator.write(add, `{"member": "bob", "role": "admin", "environments": "prod"}`)
 	operator.write(add, `{"member": "lead", "role": "developer", "environments": "prod"}`)
 	lead.rejects(at, "", "no such")
 	operator.write(add, `{"member": "ann", "role": "admin", "environments": "prod"}`)

@@ -73,8 +73,8 @@ func TestLeasesDependOnAccess(t *testing.T) {
 	}
 	accounts(0)
 
-	lead.write(add, `{"member": "ann", "role": "admin"}`)
-	lead.write(add, `{"member": "engineers", "group": true, "role": "developer"}`)
+	lead.write(add, `{"member": "ann", "role": "admin", "environments": "dev,staging,prod"}`)
+	lead.write(add, `{"member": "engineers", "group": true, "role": "developer", "environments": "dev,staging,prod"}`)
 	ann, bob := operator.login(`{"name": "ann"}`), operator.login(`{"name": "bob", "member_group_ids": ["engineers"]}`)
 	for _, c := range []teamCaller{lead, ann, bob} {
 		c.lease("dev")
@@ -88,7 +88,7 @@ func TestLeasesDependOnAccess(t *testing.T) {
 		revoked, left int
 	}{
 		{remove, `{"member": "engineers", "group": true}`, 52, 4},
-		{add, `{"member": "ann", "role": "developer"}`, 0, 4},
+		{add, `{"member": "ann", "role": "developer", "environments": "dev,staging,prod"}`, 0, 4},
 		{remove, `{"member": "ann", "dry_run": true}`, 2, 4},
 		{add, `{"member": "ann", "role": "viewer", "environments": ["dev"]}`, 1, 3},
 	} {
@@ -113,7 +113,7 @@ func TestReportsListSessions(t *testing.T) {
 	operator.write("sys/teams/web", `{"short_lived": true}`)
 	operator.write("identity/oidc/config", `{"issuer": "https://conclave.example.com"}`)
 	operator.write("identity/oidc/role/web.dev.cloud", `{"key": "default"}`)
-	lead.write(add, `{"member": "ann", "role": "admin"}`)
+	lead.write(add, `{"member": "ann", "role": "admin", "environments": "dev,staging,prod"}`)
 	operator.login(`{"name": "ann"}`).write("identity/oidc/issue/web.dev.cloud", "")
 	if _, err := operator.try(engine.Delete, "identity/oidc/role/web.dev.cloud", ""); err != nil {
 		t.Fatal(err)
@@ -124,8 +124,8 @@ func TestReportsListSessions(t *testing.T) {
 			t.Errorf("the report for %s is %s", input, report)
 		}
 	}
-	expect(false, add, `{"member": "ann", "role": "developer"}`)
+	expect(false, add, `{"member": "ann", "role": "developer", "environments": "dev,staging,prod"}`)
 	expect(false, add, `{"member": "ann", "role": "viewer", "environments": ["prod"]}`)
-	expect(true, add, `{"member": "ann", "role": "viewer"}`)
+	expect(true, add, `{"member": "ann", "role": "viewer", "environments": "dev,staging,prod"}`)
 	expect(true, remove, `{"member": "ann"}`)
 }

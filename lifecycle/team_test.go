@@ -77,6 +77,10 @@ func (c teamCaller) reads(want ...string) {
 	}
 }
 
+func wrappedOnly(path string) string {
+	return fmt.Sprintf(`path %q { capabilities = ["read"], min_wrapping_ttl = "1m" }`, path)
+}
+
 const add, remove = "sys/teams/web/add", "sys/teams/web/remove"
 
 func TestAuthorityIsPerEnvironment(t *testing.T) {
@@ -84,35 +88,35 @@ func TestAuthorityIsPerEnvironment(t *testing.T) {
 	lead.write(add, `{"member": "Ann", "role": "admin", "environments": ["dev"]}`)
 	ann, bob := operator.login(`{"name": "ann"}`), operator.login(`{"name": "bob"}`)
 	ann.reads("dev")
-	ann.rejects(add, `{"member": "bob", "role": "viewer"}`, "sys/teams/web/staging/add")
+	ann.rejects(add, `{"member": "bob", "role": "viewer", "environments": "dev,staging,prod"}`, "sys/teams/web/prod/add")
 	ann.rejects("sys/teams/web/dev/add", `{"member": "bob", "role": "viewer", "environments": ["prod"]}`, "the path sets")
 	ann.rejects(add, `{"member": "bob", "role": "viewer", "environments": ["dev/../prod"]}`, "invalid environment")
 	bob.rejects(remove, `{"member": "ann"}`, "sys/teams/web/dev/remove")
 	bob.rejects("sys/teams/none/remove", `{"member": "ann"}`, "sys/teams/none/dev/remove")
 	lead.rejects("sys/teams/web", `{"environments": ["qa"]}`, "sys/teams/web")
 	bob.reads()
-	lead.write(add, `{"member": "bob", "role": "viewer"}`)
+	lead.write(add, `{"member": "bob", "role": "viewer", "environments": "dev,staging,prod"}`)
 	if r := ann.write(remove, `{"member": "bob"}`).(*conclavev1.MemberReport); len(r.Roles) != 1 || len(r.Remains) != 2 {
 		t.Errorf("got %v", r)
 	}
 	bob.reads("prod")
 }
 
-// The most specific rule wins, so a role could defeat a broad deny or reduce a broad grant.
+// The most specific rule wins, so a role could defeat a broad limit or reduce a broad grant.
 func TestLeadsOnlyAddWhatTheyHold(t *testing.T) {
 	operator, lead := setUpTeams(t, nil)
-	operator.policy("banned", `path "secret/*" { capabilities = ["deny"] }`)
+	operator.policy("wrapped", wrappedOnly("secret/*"))
 	operator.policy("broad", `path "secret/*" { capabilities = ["read", "update"] }`)
 	operator.policy("narrow", `path "secret/data/web/shop/prod/config" { capabilities = ["deny"] }`)
-	operator.login(`{"name": "ann", "policies": ["banned"]}`)
+	operator.login(`{"name": "ann", "policies": ["wrapped"]}`)
 	operator.login(`{"name": "bob", "policies": ["broad"]}`)
-	lead.rejects(add, `{"member": "ann", "role": "viewer"}`, "policy banned")
-	lead.rejects(add, `{"member": "bob", "role": "viewer"}`, "policy broad")
-	operator.write(add, `{"member": "bob", "role": "viewer"}`)
+	lead.rejects(add, `{"member": "ann", "role": "viewer", "environments": "dev,staging,prod"}`, "policy wrapped")
+	lead.rejects(add, `{"member": "bob", "role": "viewer", "environments": "dev,staging,prod"}`, "policy broad")
+	operator.write(add, `{"member": "bob", "role": "viewer", "environments": "dev,staging,prod"}`)
 	if r := lead.write(remove, `{"member": "bob"}`); !strings.Contains(fmt.Sprint(r), "policy broad") {
 		t.Errorf("got %v", r)
 	}
-	const eve = `{"member": "eve", "role": "viewer"}`
+	const eve = `{"member": "eve", "role": "viewer", "environments": "dev,staging,prod"}`
 	operator.login(`{"name": "lead", "policies": ["narrow"]}`).rejects(add, eve, "you have less access")
 	operator.write("sys/teams/pay", `{"admins": ["eve"]}`)
 	operator.write("identity/group/name/team.web.dev.viewer", `{"policies": ["broad"]}`)
@@ -138,19 +142,19 @@ func TestProviderGroupsAndNames(t *testing.T) {
 	operator.write("sys/auth/sso", `{"type": "jwt"}`)
 	operator.write("auth/sso/role/all", `{"role_type": "oidc", "user_claim": "sub", "allowed_redirect_uris": ["http://localhost:8250/oidc/callback"]}`)
 	for name, want := range map[string]string{"bob": "sso:bob or staff:bob", "sso:bob@example.com": "user_claim=sub", "staf:bob": "no auth method", "staff:": "specify a name"} {
-		lead.rejects(add, `{"member": "`+name+`", "role": "viewer"}`, want)
+		lead.rejects(add, `{"member": "`+name+`", "role": "viewer", "environments": "dev,staging,prod"}`, want)
 	}
-	lead.write(add, `{"member": "sso:00u1", "role": "viewer"}`)
+	lead.write(add, `{"member": "sso:00u1", "role": "viewer", "environments": "dev,staging,prod"}`)
 	operator.rejects("sys/access/offboard", `{"person": "typo"}`, "nobody has")
 }
 
 func TestRemovalsWorkOnAFullDisk(t *testing.T) {
 	var full atomic.Bool
 	operator, lead := setUpTeams(t, full.Load)
-	lead.write(add, `{"member": "ann", "role": "viewer"}`)
+	lead.write(add, `{"member": "ann", "role": "viewer", "environments": "dev,staging,prod"}`)
 	ann := operator.login(`{"name": "ann"}`)
 	full.Store(true)
-	lead.rejects(add, `{"member": "bob", "role": "viewer"}`, "full")
+	lead.rejects(add, `{"member": "bob", "role": "viewer", "environments": "dev,staging,prod"}`, "full")
 	lead.write(remove, `{"member": "ann"}`)
 	ann.reads()
 	operator.write("sys/access/offboard", `{"person": "lead"}`)
@@ -165,7 +169,7 @@ func TestControlGroupsApplyToAllEnvironmentsAtOnce(t *testing.T) {
   control_group = { factor "security" { identity { group_names = ["security"]
     approvals = 1 } } }
 }`)
-	out, err := operator.login(`{"name": "lead", "policies": ["approved"]}`).try(engine.Write, add, `{"member": "ann", "role": "viewer"}`)
+	out, err := operator.login(`{"name": "lead", "policies": ["approved"]}`).try(engine.Write, add, `{"member": "ann", "role": "viewer", "environments": "dev,staging,prod"}`)
 	if _, done := out.(*conclavev1.MemberReport); done || err != nil && !strings.Contains(err.Error(), "approval") {
 		t.Errorf("got %T, %v", out, err)
 	}
@@ -178,7 +182,7 @@ func TestTeamsBelongToTheirNamespace(t *testing.T) {
 	operator.write("eu/sys/mounts/apps", `{"type": "kv-v2"}`)
 	operator.write("eu/sys/auth/staff", `{"type": "staff"}`)
 	operator.write("eu/sys/teams/web", `{"mount": "apps"}`)
-	operator.write("eu/"+add, `{"member": "ann", "role": "admin"}`)
+	operator.write("eu/"+add, `{"member": "ann", "role": "admin", "environments": "dev,staging,prod"}`)
 	lead.rejects("eu/"+remove, `{"member": "ann"}`, "eu/sys/teams/web/dev/remove")
 	operator.login(`{"name": "ann"}`).reads()
 }

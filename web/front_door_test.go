@@ -146,13 +146,13 @@ func TestBadInvitationsChangeNothing(t *testing.T) {
 	}
 
 	// A removal revokes the console's invitation and frees the name. It lists an operator's.
-	w.write("sys/teams/web/add", fields{"member": "late", "role": "viewer"})
+	w.write("sys/teams/web/add", fields{"member": "late", "role": "viewer", "environments": "dev,staging,prod"})
 	isTaken("sam", "olga", "late")
 	remove("sam").shows("that were revoked: 1")
 	open(link).shows("was revoked")
 	accept("<" + w.inviteAs("ada", "sam") + ">").shows("web/shop")
 	link = w.write("sys/enrollment/invitations", fields{"name": "kim"})["link"].(string)
-	w.write("sys/teams/web/add", fields{"member": "kim", "role": "admin"})
+	w.write("sys/teams/web/add", fields{"member": "kim", "role": "admin", "environments": "dev,staging,prod"})
 	remove("kim").shows("an unused invitation")
 	isTaken("kim")
 	accept(link).shows("No services yet")
@@ -164,7 +164,7 @@ func TestBadInvitationsChangeNothing(t *testing.T) {
 		t.Errorf("a wildcard invites: %v", err)
 	}
 
-	w.write("sys/teams/web/add", fields{"member": "sam", "role": "viewer"})
+	w.write("sys/teams/web/add", fields{"member": "sam", "role": "viewer", "environments": "dev,staging,prod"})
 	w.signIn("ada").get("members").hides("Reset sam")
 	accept(firstCode(w.asRoot().get("members").follow("Reset sam").submit("Create invitation"))).shows("web/shop")
 }

@@ -93,7 +93,7 @@ func (b inspector) inspectStates() {
 	b.click("Save to prod").sees("removed DATABASE_URL")
 	b.addPerson("dana", allow("unused", "read"))
 	b.write("sys/teams/shop/add-limited", fields{"member": "dana", "role": "developer", "environments": "dev", "service": "storefront", "ttl_seconds": 86400})
-	b.write("sys/teams/shop/add", fields{"member": "admin", "role": "developer"})
+	b.write("sys/teams/shop/add", fields{"member": "admin", "role": "developer", "environments": "dev,staging,prod"})
 	proposal := b.world.signIn("dana").get("services/variable?service=shop/storefront&env=prod").
 		review("Value of METRICS_URL", "https://new.example.com", newName, "SMS_KEY", newValue, b.password).submit("Propose for prod", "reason", "New mailer")
 	b.open(proposal.Request.URL.String()).sees("SMS_KEY")

@@ -28,7 +28,7 @@ func (r *request) roleForm(t *conclavev1.Team, managed []string) *view.Form {
 			},
 			{Control: view.Checks, Name: "environments", Label: "Environments", Options: managed, Help: "Roles in other environments stay. To end one, use Remove."},
 			{Name: "service", Label: "Only this service", Placeholder: "All services", Mono: true},
-			{Name: "for", Label: "Expires after", Placeholder: "Never", Help: "Such as 8h or 14d. Only viewers and developers can be limited."},
+			{Name: "for", Label: "Expires after", Placeholder: "Never", Help: "Such as 8h or 14d. Only viewers and developers can be limited. To lift a limit, remove the role first."},
 		},
 		More:    []view.Field{{Control: view.Checks, Name: "group", Label: "Kind of member", Options: []string{groupOption}}},
 		Buttons: []view.Submit{{Text: "Set role"}},
@@ -113,5 +113,26 @@ func (r *request) setRole(t *conclavev1.Team, form *view.Form) error {
 	for _, x := range out.Remains {
 		r.frame.Warnings = append(r.frame.Warnings, "Remains: "+x.Detail)
 	}
-	return r.finish(nil, teamLink(t.Name), "%s is now %s.", memberName(t, out.Name), role)
+	return r.finish(nil, teamLink(t.Name), "%s is now %s.%s", memberName(t, out.Name), role, keptLimits(action, out))
+}
+
+// keptLimits is a sentence about the limits that a change without any has kept, or "".
+func keptLimits(action string, report *conclavev1.MemberReport) string {
+	var all []string
+	for _, m := range report.Roles {
+		text := m.Environment
+		if m.Service != "" {
+			text += " only for " + m.Service
+		}
+		if m.Expires != nil {
+			text += " until " + view.Date(m.Expires).Text
+		}
+		if action == "add" && m.Role != "" && text != m.Environment {
+			all = append(all, text)
+		}
+	}
+	if all == nil {
+		return ""
+	}
+	return " The limits stay: " + strings.Join(all, ", ") + "."
 }

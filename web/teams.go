@@ -57,7 +57,7 @@ func (r *request) team() (t *conclavev1.Team, managed []string, err error) {
 	return t, managed, err
 }
 
-// changeMember requires a selection, because the server takes none to mean all environments.
+// changeMember requires a selection, because a removal without one applies to all environments.
 func (r *request) changeMember(t *conclavev1.Team, action string, in fields) (*conclavev1.MemberReport, error) {
 	if in["environments"] = r.in.PostForm["environments"]; r.field("environments") == "" {
 		return nil, fault.New(fault.Invalid, "select at least one environment")

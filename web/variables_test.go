@@ -128,15 +128,6 @@ func TestPageOfAVariable(t *testing.T) {
 	}
 }
 
-func TestConsoleWarnsOfAnOverriddenDeny(t *testing.T) {
-	t.Parallel()
-	w := newWorld(t, 1)
-	w.write("sys/teams/web", fields{})
-	w.addPerson("author", allow("sys/policies/*", "create read update list sudo", "sys/policies/acl", "list"))
-	w.signIn("author").get("access/policies").follow("New policy").
-		submit("Save", "name", "no-prod", "policy", allow("secret/data/+/+/prod/*", "deny")).shows("Saved the policy", "Overridden deny", "secret/data/web/+/prod/*")
-}
-
 func TestTeamSchedulesARotation(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 1)

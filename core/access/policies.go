@@ -11,6 +11,7 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/core/teams"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -99,6 +100,9 @@ func (s *Policies) policy(v *state.View, name string) (*policy.Policy, error) {
 	}
 	if additive {
 		p.MarkAdditive()
+	}
+	if teams.IsRole(v, name) { // a role's policy is created and deleted with its environment
+		p.MarkRole()
 	}
 	s.policies.Put(v.Key(path), at, p)
 	return p, nil

@@ -16,6 +16,10 @@ type ACL struct {
 	imported   bool
 	// places has every path with rules, for explanations and lists.
 	places []*place
+	// ordinary has the rules that are not grants of team roles. It decides wherever one of its
+	// denies matches. Both are nil unless there are roles and denies.
+	ordinary *ACL
+	denies   []*place
 	// idle are rules without effect, because the subject lacks what their templates ask for.
 	idle []idle
 	// policies and subject are what it was made of. Without a subject, templates can never speak of
@@ -51,6 +55,7 @@ func New(policies []*Policy, s *Subject) *ACL {
 			a.add(r, s)
 		}
 	}
+	a.addOrdinary()
 	a.addHidden()
 	return a
 }
@@ -82,10 +87,14 @@ func (a *ACL) add(r *Rule, s *Subject) {
 }
 
 func (a *ACL) addAt(p *place, r *Rule) {
-	p.rules = append(p.rules, r)
 	a.pinned = a.pinned || r.Environments != nil
 	a.imported = a.imported || r.imported
 	a.controlled = a.controlled || r.Controlled()
+	p.add(r)
+}
+
+func (p *place) add(r *Rule) {
+	p.rules = append(p.rules, r)
 	if r.limits == nil && r.Expires.IsZero() && r.Environments == nil {
 		p.simple |= r.Capabilities
 	} else {

@@ -31,8 +31,7 @@ func (a *ACL) Covers(p *Policy, now time.Time) (bool, *Rule) {
 			return false, r
 		}
 	}
-	b := New([]*Policy{p}, nil)
-	r := newComparison(a, b, now).restrains(b)
+	r := newComparison(now).restrains(a, New([]*Policy{p}, nil))
 	return r == nil, r
 }
 
@@ -47,8 +46,8 @@ func (a *ACL) Restrains(b *ACL, now time.Time) *Rule {
 	case b.all:
 		return &Rule{Path: "*"}
 	}
-	c := newComparison(a, b, now)
-	if r := c.restrains(b); r != nil {
+	c := newComparison(now)
+	if r := c.restrains(a, b); r != nil {
 		return r
 	}
 	return c.later(a, b)
@@ -61,34 +60,83 @@ const maxCompared = 1_000_000
 // comparison looks for what b allows and a does not. At any path, the most specific place of each
 // decides: so it goes through the pairs of places that can both be the most specific at some path.
 type comparison struct {
-	a, b func() *index
+	a, b layer
 	now  time.Time
 	left int
 }
 
-func newComparison(a, b *ACL, now time.Time) *comparison {
-	index := func(acl *ACL) func() *index { return sync.OnceValue(func() *index { return indexOf(acl.places) }) }
-	return &comparison{a: index(a), b: index(b), now: now, left: maxCompared}
+func newComparison(now time.Time) *comparison { return &comparison{now: now, left: maxCompared} }
+
+// layer has the places that decide in a part of an ACL: the ordinary ones where one of the denies
+// matches, or all of them elsewhere.
+type layer struct {
+	places, denies []*place
+	isOrdinary     bool
+	index          func() *index
 }
 
-// restrains returns a rule by which a allows less than b, as its templates are now.
-func (c *comparison) restrains(b *ACL) *Rule {
-	for _, q := range b.places {
-		if q.ends(^Deny, c.now).IsZero() {
-			continue
-		}
-		if r := c.lessThan(q); r != nil {
-			return r
+func (a *ACL) layers() []layer {
+	of := func(part *ACL) layer {
+		return layer{part.places, a.denies, part != a, sync.OnceValue(func() *index { return indexOf(part.places) })}
+	}
+	if a.ordinary == nil {
+		return []layer{of(a)}
+	}
+	return []layer{of(a), of(a.ordinary)}
+}
+
+// restrains returns a rule by which a allows less than b, as their templates are now.
+func (c *comparison) restrains(a, b *ACL) *Rule {
+	others := b.layers()
+	for _, c.a = range a.layers() {
+		for _, c.b = range others {
+			for _, q := range c.b.places {
+				if q.ends(^Deny, c.now).IsZero() {
+					continue
+				}
+				if r := c.lessThan(q); r != nil {
+					return r
+				}
+			}
 		}
 	}
 	return nil
 }
 
+// parts returns the parts of an area in which both layers can decide before some time.
+func (c *comparison) parts(in area, until time.Time) []area {
+	all := c.narrow(c.b, c.narrow(c.a, []area{in}))
+	return slices.DeleteFunc(all, func(part area) bool {
+		isHidden := func(l layer) bool { return !l.isOrdinary && deniesAll(l.denies, part, c.now, until) }
+		return isHidden(c.a) || isHidden(c.b)
+	})
+}
+
+// narrow keeps what the denies of an ordinary layer match.
+func (c *comparison) narrow(l layer, areas []area) (parts []area) {
+	if !l.isOrdinary {
+		return areas
+	}
+	for _, deny := range l.denies {
+		if deny.ends(Deny, c.now).IsZero() {
+			continue
+		}
+		for _, x := range deny.areas() {
+			for _, y := range areas {
+				if both, ok := x.common(y); ok {
+					parts = append(parts, both)
+				}
+			}
+		}
+	}
+	return parts
+}
+
 // lessThan returns a rule by which less is allowed than by the place q of b where that one decides.
 func (c *comparison) lessThan(q *place) *Rule {
-	within, all := false, q.areas()
+	within, all := c.a.isOrdinary, q.areas() // a deny has every path of that layer
 	for _, y := range all {
-		for p := range c.a().meeting(y) {
+		for p := range c.a.index().meeting(y) {
 			if c.left -= len(p.rules) * len(q.rules); c.left < 0 || !p.allows(q, ^Deny, c.now) && c.decide(p, q) {
 				return p.beside(q)
 			}
@@ -107,8 +155,13 @@ func (c *comparison) decide(p, q *place) bool {
 	until := earlier(p.ends(0, c.now), q.ends(0, c.now))
 	for _, x := range p.areas() {
 		for _, y := range q.areas() {
-			if both, ok := x.common(y); ok {
-				of := c.undecided(c.a, p, both, until) & c.undecided(c.b, q, both, until)
+			both, ok := x.common(y)
+			if !ok {
+				continue
+			}
+			c.left -= len(c.a.denies) + len(c.b.denies)
+			for _, part := range c.parts(both, until) {
+				of := c.undecided(c.a.index, p, part, until) & c.undecided(c.b.index, q, part, until)
 				if of != 0 && !p.allows(q, of, c.now) {
 					return true
 				}
@@ -141,7 +194,7 @@ func (c *comparison) later(a, b *ACL) *Rule {
 		}
 		for _, o := range others {
 			x, y := r.template.widest(), o.template.widest()
-			if r.template.parts == nil && x.firstWild() < y.firstWild() {
+			if r.template.parts == nil && !o.yields && x.firstWild() < y.firstWild() {
 				continue // whatever the template of the other stands for, that one is more specific
 			}
 			if c.left--; c.left < 0 || x.meets(y, o.Capabilities) {

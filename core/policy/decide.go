@@ -146,8 +146,11 @@ func (a *ACL) Capabilities(path string, now time.Time, environments ...string) C
 }
 
 // find returns the most specific place for a question, of those that allow what is wanted, and what
-// it allows.
+// it allows. Unless something is wanted, that is the place that decides.
 func (a *ACL) find(q *Question, wanted Capability) (*place, Capability) {
+	if wanted == 0 && a.denyOverRoles(q) != nil {
+		a = a.ordinary
+	}
 	s := search{now: q.Now, environments: q.Environments, wanted: wanted}
 	s.walk(&a.root, q.Path, q.Capability&lists != 0)
 	return s.place, s.allowed

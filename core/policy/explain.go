@@ -24,7 +24,7 @@ func (a *ACL) All(now time.Time) iter.Seq2[string, Grant] {
 	places := slices.SortedFunc(slices.Values(a.places), func(p, q *place) int { return strings.Compare(p.path, q.path) })
 	return func(yield func(string, Grant) bool) {
 		for _, p := range places {
-			for _, g := range p.grants(now) {
+			for _, g := range a.remainder(p, now).grants(now) {
 				if !yield(p.String(), g) {
 					return
 				}
@@ -137,6 +137,10 @@ func (a *ACL) overruled(q *Question) string {
 		return ""
 	}
 	r := p.decisive(q, Granted)
+	if d := a.denyOverRoles(q); d != nil && r.yields {
+		deny := d.decisive(q, Denied)
+		return fmt.Sprintf("; %s would allow it, but the deny on %s takes precedence over team roles", p.says(r.Policy, r.Line), d.says(deny.Policy, deny.Line))
+	}
 	return fmt.Sprintf("; %s would allow it, but the most specific rule takes precedence", p.says(r.Policy, r.Line))
 }
 

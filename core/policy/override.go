@@ -5,12 +5,12 @@ import (
 	"time"
 )
 
-// Overrides returns a rule of the others that denies or limits requests, and that a more specific
-// rule of p would replace on some path. It returns nil if there is none.
-func (p *Policy) Overrides(others []*Policy, now time.Time) *Rule {
+// OverriddenLimit returns a rule of the others that limits requests, and that a more specific rule
+// of p would replace on some path. It returns nil if there is none.
+func (p *Policy) OverriddenLimit(others []*Policy, now time.Time) *Rule {
 	for _, other := range others {
 		for _, r := range other.Rules {
-			if r.Capabilities&Deny == 0 && r.limits == nil || !r.holds(now) {
+			if r.Capabilities&Deny != 0 || r.limits == nil || !r.holds(now) {
 				continue
 			}
 			for _, own := range p.Rules {
@@ -29,7 +29,7 @@ func (r *Rule) overrides(other *Rule) bool {
 }
 
 // OverriddenDeny returns a deny of the others and the rule of p that replaces it on some path, or
-// nil. A rule whose own path is denied replaces nothing.
+// nil, if p is not a role. A rule whose own path is denied replaces nothing.
 func (p *Policy) OverriddenDeny(others []*Policy, now time.Time) (deny, by *Rule) {
 	var denies []*Rule
 	for _, other := range others {

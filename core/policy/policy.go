@@ -3,7 +3,8 @@
 // A policy is a text of rules: a path, or a pattern of paths, and what it allows there. Parse reads
 // one, New makes the policies of an identity into an ACL, and ACL.Decide answers a question. Of all
 // rules that fit a path only the most specific counts, by the order that Vault documents; rules
-// with one and the same path count together. What no rule allows is denied.
+// with one and the same path count together. Team roles do not apply where a deny matches. What no
+// rule allows is denied.
 //
 // The package is pure. It knows neither state nor requests, and everything in it can be used by
 // many goroutines at once.
@@ -27,6 +28,8 @@ type Policy struct {
 	pinsRules bool
 	// Imported says that the policy was written for Vault.
 	Imported bool
+	// Role says that the policy is a team role.
+	Role bool
 	// Warnings tell of rules that are valid and yet unlikely to do what their author wants.
 	Warnings []Warning
 }
@@ -55,6 +58,8 @@ type Rule struct {
 
 	template           template
 	imported, additive bool
+	// yields is set for the grants of a team role.
+	yields bool
 	// limits is nil when there are none.
 	limits *limits
 	// unsafe is the template whose value has turned the rule into a denial.

@@ -8,8 +8,12 @@ func (a *ACL) Reaches(path string, now time.Time) bool {
 		return true
 	}
 	at, below := pattern{path: path}, pattern{path: path + "/", open: true}
+	reaches := func(p *place) bool {
+		c, ok := p.at(now, nil)
+		return ok && c != 0 && c&Deny == 0 && (p.meets(&at, c) || p.meets(&below, c))
+	}
 	for _, p := range a.places {
-		if c, ok := p.at(now, nil); ok && c != 0 && c&Deny == 0 && (p.meets(&at, c) || p.meets(&below, c)) {
+		if reaches(p) && (a.ordinary == nil || reaches(a.remainder(p, now))) {
 			return true
 		}
 	}

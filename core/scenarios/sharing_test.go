@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/crypto/ca"
@@ -151,4 +153,47 @@ func TestShareWithCertificateOnUnversionedMount(t *testing.T) {
 	if err := read(); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// A share allowed every version, with the fields that were removed before it.
+func TestShareAllowsOnlyTheCurrentVersion(t *testing.T) {
+	t.Parallel()
+	const path = "secret/data/app/db"
+	c := scenario.NewColleagues(t)
+	c.Must(engine.Write, path, scenario.Put("app/db", "second"))
+	c.Share()
+	read := func(token string, in proto.Message) error {
+		r := c.Request(engine.Read, path, in)
+		r.Token, r.Certificate = token, nil
+		_, err := c.Do(r)
+		return err
+	}
+	first := c.Must(engine.Read, path, &conclavev1.StagedGetRequest{Stage: "AWSPREVIOUS"}).(*conclavev1.StagedSecret).Versions[0].Id
+	for in, allowed := range map[proto.Message]bool{
+		&conclavev1.GetRequest{Version: 2}:                         true,
+		&conclavev1.GetRequest{Stage: "current"}:                   true,
+		&conclavev1.CallRequest{Input: []byte(`{"version": "0"}`)}: true,
+		&conclavev1.StagedGetRequest{Stage: "AWSCURRENT"}:          true,
+		&conclavev1.GetRequest{Version: 1}:                         false,
+		&conclavev1.GetRequest{Stage: "previous"}:                  false,
+		&conclavev1.CallRequest{Input: []byte(`{"version": "1"}`)}: false,
+		&conclavev1.StagedGetRequest{Stage: "AWSPREVIOUS"}:         false,
+		&conclavev1.StagedGetRequest{VersionId: first}:             false,
+	} {
+		if err := read(c.Ann, in); err != nil {
+			t.Errorf("the giver's %T %[1]v: %v", in, err)
+		}
+		if err := read(c.Bob, in); allowed != (err == nil) || !allowed && !strings.Contains(fmt.Sprint(err), "only the current version") {
+			t.Errorf("%T %[1]v: %v", in, err)
+		}
+	}
+}
+
+// A revocation with a mistyped recipient or path reported success, and left the share.
+func TestRevokingAMissingShareFails(t *testing.T) {
+	t.Parallel()
+	c := scenario.NewColleagues(t)
+	c.Share()
+	c.Rejects(engine.Delete, "sys/sharing/secret/app/db", `{"with": "bbo"}`, "nothing was revoked")
+	c.Rejects(engine.Delete, "sys/sharing/secret/app/bd", `{"with": "bob"}`, "nothing was revoked")
 }

@@ -43,7 +43,12 @@ func Find(v *state.View, name string) (Team, bool) {
 	if x == nil {
 		return Team{}, false
 	}
-	return Team{x.Owner, strings.Fields(x.Description), x.Sensitivity == shortLived}, true
+	return FromIndex(x), true
+}
+
+// FromIndex is the inverse of Team.Index.
+func FromIndex(x *engine.Index) Team {
+	return Team{x.Owner, strings.Fields(x.Description), x.Sensitivity == shortLived}
 }
 
 // IsShortLived reports whether a path ends with a role of a team that has opted in.

@@ -15,7 +15,7 @@ func TestPlatformPath(t *testing.T) {
 	t.Parallel()
 	c := company.Start(t)
 	c.Alice.Run("team", "create", "web", "--admin", "lead")
-	c.Lead.Run("team", "add", "web", "developer", "--role", "developer")
+	c.Lead.Run("team", "add", "web", "developer", "--role", "developer", "--env", "dev,staging,prod")
 	c.Lead.Run("env", "init", "web/orders")
 	memory, err := os.MkdirTemp("/dev/shm", "path")
 	if err != nil {

@@ -32,7 +32,7 @@ func TestOffboardingALoginAndAnOperatorWithOneName(t *testing.T) {
 	c.Cluster.Run(login.Password, "write", "auth/userpass/users/bob", "password=-")
 	login.LogIn()
 	c.Alice.Run("team", "create", "web", "--admin", "lead")
-	c.Lead.Run("team", "add", "web", "userpass:bob", "--role", "developer")
+	c.Lead.Run("team", "add", "web", "userpass:bob", "--role", "developer", "--env", "dev,staging,prod")
 	c.Lead.Run("app", "create", "web/shop")
 	c.Lead.Run("app", "identity", "add", "web/shop", "--env", "prod", "--identity", "cert", "--id", "edge", "--out", "edge.token")
 	c.Lead.Run("env", "set", "--app", "web/shop", "--env", "prod", "STRIPE_KEY="+rand.Text())

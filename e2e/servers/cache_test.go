@@ -79,7 +79,7 @@ func TestCachesExpireAndAreDenied(t *testing.T) {
 	web.Run("ip link set host0 up")
 	web.Await("! compgen -G '" + cache + "*'")
 	s.operator("write auth/userpass/users/omar password=" + newPassword())
-	s.operator("team add web omar --role admin")
+	s.operator("team add web omar --role admin --env dev,staging,prod")
 	s.operator("team remove web lena")
 	t.Log(laptop.Run(run + " && false || test $? = 2"))
 	s.stopCluster()
@@ -87,7 +87,7 @@ func TestCachesExpireAndAreDenied(t *testing.T) {
 
 	t.Log("A repeated adoption enrolls the server again.")
 	s.startCluster()
-	s.operator("team add web lena --role admin")
+	s.operator("team add web lena --role admin --env dev,staging,prod")
 	s.adopt(web, adoption)
 	running()
 

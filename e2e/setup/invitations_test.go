@@ -98,12 +98,12 @@ func TestInvitedOperatorsRunTheCluster(t *testing.T) {
 	}
 
 	run("team create web --admin ada --context ada-ops")
-	rejects("", "team add web sam --role developer --invite --context ada", "--context ops")
+	rejects("", "team add web sam --role developer --env dev --invite --context ada", "--context ops")
 	rejects("", "team add web sam --role developer --env qa --invite --context ada-ops", "no environment")
 	printed := strings.Fields(run("team add web sam --role developer --env dev --invite --context ada-ops"))
 	acceptInContext(t, c, "sam", printed[len(printed)-1])
 	run("team show web --context sam")
-	rejects("", "team add web sam --role viewer --invite --context ada-ops", "omit --invite")
+	rejects("", "team add web sam --role viewer --env dev --invite --context ada-ops", "omit --invite")
 
 	// A new CA makes renewals due, so Ben's certificate is renewed while he approves.
 	run("breakglass setup --approvers ada,ben --threshold 2 --yes --context ada-ops")

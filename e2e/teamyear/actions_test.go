@@ -99,7 +99,7 @@ func (y *year) put(s *secret, after fields) (response string) {
 
 func (y *year) join() {
 	name := fmt.Sprintf("member%03d", len(y.everyone))
-	y.as(lead).Write("sys/teams/web/add", `{"role": "developer", "member": %q}`, name)
+	y.as(lead).Write("sys/teams/web/add", `{"role": "developer", "member": %q, "environments": "dev,staging,prod"}`, name)
 	y.members, y.everyone = append(y.members, name), append(y.everyone, name)
 }
 

@@ -141,7 +141,7 @@ func TestEachCredentialOfALeaverIsReported(t *testing.T) {
 		var granted, weakened []string
 		for n := range testsize.Rounds(100, 24) {
 			p := &privileged{year: y, name: fmt.Sprintf("leaver%03d", n), credentials: map[string]func() bool{}}
-			p.entity = y.as(lead).Write("sys/teams/web/add", `{"member": "staff:%s", "role": "admin"}`, p.name)["entity_id"].(string)
+			p.entity = y.as(lead).Write("sys/teams/web/add", `{"member": "staff:%s", "role": "admin", "environments": "dev,staging,prod"}`, p.name)["entity_id"].(string)
 			p.credentials["the login"] = readsProduction(y.WithToken(y.token(p.name)))
 			for _, give := range privileges {
 				if n < len(endings) || y.random.IntN(2) == 0 {

@@ -56,7 +56,7 @@ func (y *ledgerYear) anyConfig() string { return oneOf(y, ledgerApps) + "/config
 
 func (y *ledgerYear) join() {
 	name := y.newName("member")
-	y.as(lead).Write("sys/teams/web/add", `{"role": "admin", "member": "staff:%s"}`, name)
+	y.as(lead).Write("sys/teams/web/add", `{"role": "admin", "member": "staff:%s", "environments": "dev,prod"}`, name)
 	y.members, y.people = append(y.members, name), append(y.people, name)
 }
 

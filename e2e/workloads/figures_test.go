@@ -146,7 +146,7 @@ func TestCommandsToATeammatesDeployment(t *testing.T) {
 	go func() { _ = forward.Wait() }() // it ends with the node
 	s.await("", "bash -c", "</dev/tcp/127.0.0.1/18210")
 	accept(setup, "ada")
-	accept(run("conclave team add web sam --role admin --invite --context ada-ops"), "sam")
+	accept(run("conclave team add web sam --role admin --env dev,staging,prod --invite --context ada-ops"), "sam")
 	run("conclave app create web/shop --env dev --identity k8s --manifest conclave.yaml --yes --context sam")
 	run("conclave env import shop.env --app web/shop --env dev --yes --context sam")
 	run("kubectl apply -f namespace.yaml -f conclave.yaml -f shop.yaml")

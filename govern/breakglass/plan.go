@@ -12,6 +12,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/iam/cutoff"
+	"github.com/conclave-secrets/conclave/core/iam/people"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
@@ -211,6 +212,8 @@ func (f *search) consequences(p *conclavev1.Plan) (all []string) {
 	say(f.has(order.Disable, order.Quarantine), "Requests and logins that match the selector are denied until the order is undone.")
 	say(f.scope.NamesTokens() && slices.ContainsFunc(f.targets, func(t *target) bool { return t.Shown.Kind == kindEntity }),
 		"The entities of the selected tokens are disabled too, with all their other tokens. Their passwords and SecretIDs work again after the undo.")
+	withoutAdmin := f.teamsWithoutAdmin()
+	say(withoutAdmin != "", "The order applies to every admin of %s. An operator can add another with %s.", withoutAdmin, people.AddAdmin)
 	say(len(f.outlets) > 0, "Webhooks and rotation policies that the selected callers wrote are suspended, and stay so after an undo: %d.", len(f.outlets))
 	say(f.rotatesPasswords, "The passwords of the static credentials change, and their sessions are closed.")
 	say(f.rotatesKeys, "The transit keys get new versions. Earlier versions still decrypt and verify until you retire them.")
@@ -224,6 +227,39 @@ func (f *search) consequences(p *conclavev1.Plan) (all []string) {
 	say(f.has(order.Seal), "The cluster is sealed and serves no requests until the key holders unseal it.")
 	say(f.scope.Node != "", "The node is removed, all batch tokens are revoked, and all certificates must be reissued.")
 	return all
+}
+
+// teamsWithoutAdmin names the environments of teams in which the order blocks all admins.
+func (f *search) teamsWithoutAdmin() string {
+	if !f.has(order.Disable, order.Quarantine) {
+		return ""
+	}
+	blocked := map[string]map[string]bool{} // by namespace
+	for _, t := range f.targets {
+		if t.Shown.Kind != kindEntity {
+			continue
+		}
+		if blocked[t.Namespace] == nil {
+			blocked[t.Namespace] = map[string]bool{}
+		}
+		blocked[t.Namespace][t.Shown.Id] = true
+	}
+	var all []string
+	directory := people.Directory{Mounts: f.Mounts, Identities: f.Identities}
+	for _, in := range f.spaces {
+		ids := blocked[in.Namespace()]
+		if ids == nil {
+			continue
+		}
+		teams, _ := directory.AdministeredOnlyBy(in.View, ids) // a damaged record must not block an order
+		if teams != "" && in.path != "" {
+			teams += " in the namespace " + in.path
+		}
+		if teams != "" {
+			all = append(all, teams)
+		}
+	}
+	return strings.Join(all, ", ")
 }
 
 // required is how many approvals the order needs. A rule counts if it has a target in common with

@@ -99,7 +99,7 @@ func (r *request) conflict(t *team, granted *policy.Policy, held *holdings) (str
 	if err != nil {
 		return "", err
 	}
-	if rule := granted.Overrides(all, r.call.Now); rule != nil {
+	if rule := granted.OverriddenLimit(all, r.call.Now); rule != nil {
 		return fmt.Sprintf("the restriction of %q in the policy %s, which can apply to the member", rule.Path, rule.Policy), nil
 	}
 	for _, p := range all {

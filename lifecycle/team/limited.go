@@ -40,8 +40,6 @@ func checkLimits(in *conclavev1.AddLimitedMemberRequest) error {
 	switch {
 	case in.Role != teams.Viewer && in.Role != teams.Developer:
 		return invalid("a limited role must be viewer or developer, because an admin could create credentials that outlast it")
-	case len(in.Environments) == 0:
-		return invalid("specify the environments of a limited role")
 	case in.Service == "" && in.TtlSeconds == 0:
 		return invalid("specify a service, a duration, or both")
 	case in.TtlSeconds > maxDays*86400:
@@ -63,11 +61,42 @@ func (s *Store) addLimited(ctx context.Context, call *engine.Call, in *conclavev
 	if err != nil {
 		return nil, err
 	}
-	out, err := r.giveLimited(t, m, environments, in)
-	if err == nil && len(out.Remains) > 0 {
-		call.Warn("The limits do not apply to the other roles of %s; to end those, run 'conclave team remove', and then repeat this command", m.name)
+	p := r.newReport(m, t, environments)
+	if err := p.removeWider(in.Role, r.limitsIn(t, in)); err != nil {
+		return nil, err
 	}
-	return out, err
+	return p.giveLimited(in)
+}
+
+func (r *request) limitsIn(t *team, in *conclavev1.AddLimitedMemberRequest) teams.Limits {
+	l := teams.Limits{Service: strings.TrimPrefix(in.Service, t.name+"/")}
+	if in.TtlSeconds != 0 {
+		l.Expires = r.call.Now.Unix() + int64(in.TtlSeconds)
+	}
+	return l
+}
+
+// removeWider removes the member's roles for all services that would make a new limited role
+// pointless. A lower role stays.
+func (p *report) removeWider(level string, l teams.Limits) error {
+	for _, old := range p.team.roles(p.scope...) {
+		isWider := !old.Limited() || old.Service == "" && l.Service != "" && l.Expires != 0
+		if !isWider || rank(old.level) < rank(level) || !p.has(p.member, old) {
+			continue
+		}
+		if err := cmp.Or(p.permitChange(old), p.removeRole(p.team, old)); err != nil {
+			return err
+		}
+		if old.Limited() {
+			p.repeatRemoval(p.team, p.member, old.environment, "", allServices)
+		} else {
+			p.repeatRemoval(p.team, p.member, old.environment, below(old.level), "")
+		}
+	}
+	if len(p.Roles) == 0 {
+		return nil
+	}
+	return cmp.Or(p.revokeEnrollmentTokens(), p.noteAppCredentials())
 }
 
 func (r *request) checkService(t *team, service, environment string) error {
@@ -80,18 +109,21 @@ func (r *request) checkService(t *team, service, environment string) error {
 	return nil
 }
 
-func (r *request) giveLimited(t *team, m *member, environments []string, in *conclavev1.AddLimitedMemberRequest) (*conclavev1.MemberReport, error) {
-	l, p := teams.Limits{Service: strings.TrimPrefix(in.Service, t.name+"/")}, r.newReport(m, t, environments)
-	if in.TtlSeconds != 0 {
-		l.Expires = r.call.Now.Unix() + int64(in.TtlSeconds)
-	}
-	for _, e := range environments {
+func (t *team) newLimited(environment, level string, l teams.Limits) role {
+	return role{generated{Limits: l}, teams.RoleName(t.name, environment, level) + "." + state.NewID(), environment, level}
+}
+
+func (p *report) giveLimited(in *conclavev1.AddLimitedMemberRequest) (*conclavev1.MemberReport, error) {
+	t, l := p.team, p.limitsIn(p.team, in)
+	for _, e := range p.scope {
 		if in.Service != "" {
-			if err := r.checkService(t, l.Service, e); err != nil {
+			if err := p.checkService(t, l.Service, e); err != nil {
 				return nil, err
 			}
 		}
-		if err := p.assignLimited(role{generated{Limits: l, Additive: in.Additive}, teams.RoleName(t.name, e, in.Role) + "." + state.NewID(), e, in.Role}); err != nil {
+		x := t.newLimited(e, in.Role, l)
+		x.Additive = in.Additive
+		if err := p.assignLimited(x); err != nil {
 			return nil, err
 		}
 	}
@@ -99,14 +131,15 @@ func (r *request) giveLimited(t *team, m *member, environments []string, in *con
 		return nil, fault.New(fault.Exhausted, "a team can have at most %d limited roles; remove expired ones with 'conclave team remove'", maxLimited)
 	}
 	p.noteRoles("")
-	return p.MemberReport, cmp.Or(r.save(t), p.withdrawExcess(in.Role, l), p.audit())
+	return p.MemberReport, cmp.Or(p.save(t), p.withdrawExcess(in.Role, l), p.audit())
 }
 
-// withdrawExcess treats a lower or shorter role as a removal of the one that it replaces.
+// withdrawExcess treats a lower, shorter or narrower role as a removal of the one that it replaces.
 func (p *report) withdrawExcess(level string, l teams.Limits) error {
 	narrowed := false
 	for _, old := range p.Roles {
-		if rank(old.PreviousRole) > rank(level) || l.Expires != 0 && (old.Expires == nil || old.Expires.Seconds > l.Expires) {
+		isShorter := l.Expires != 0 && (old.Expires == nil || old.Expires.Seconds > l.Expires)
+		if rank(old.PreviousRole) > rank(level) || isShorter || old.Service != l.Service {
 			narrowed = true
 			p.repeatRemoval(p.team, p.member, old.Environment, "", cmp.Or(l.Service, allServices))
 		}
@@ -158,17 +191,22 @@ func (p *report) assignLimited(x role) (err error) {
 func (p *report) checkOverlap(x role) error {
 	held := p.policiesOf(p.member)
 	for _, old := range p.team.roles(x.environment) {
-		widens := old.Service != "" && x.Service == "" || old.Service == x.Service && old.Expires != 0 && x.Expires == 0
+		covers := old.Service == "" || old.Service == x.Service
+		widens := old.Service != "" && x.Service == "" || covers && old.Expires != 0 && x.Expires == 0
 		switch {
 		case old.Expired(p.call.Now):
 		case widens && p.has(p.member, old):
-			return fault.New(fault.Precondition, "%s is %s in %s, and this would drop a limit; specify the limits again with --service and --ttl, or first end that role with 'conclave team remove'",
-				p.Name, old.level, x.environment+old.Suffix())
+			return errDropsLimit(p.member, old)
 		case x.hides(old) && slices.Contains(held, old.name):
 			return fault.New(fault.Precondition, "%s is already %s of all services in %s; to limit that, first end that role with 'conclave team remove'", p.Name, old.level, x.environment)
 		}
 	}
 	return nil
+}
+
+func errDropsLimit(m *member, x role) error {
+	return fault.New(fault.Precondition, "%s has the role %s in %s, and this would drop a limit; specify the limits again with --service and --ttl, "+
+		"or first remove that role with 'conclave team remove --env %s'", m.name, x.level, x.environment+x.Suffix(), x.environment)
 }
 
 // hides reports whether the specific rules of a role take away what another one allows.

@@ -40,19 +40,15 @@ func (s *Store) addMember(ctx context.Context, call *engine.Call, in *conclavev1
 		return nil, err
 	}
 	p := r.newReport(m, t, environments)
-	if p.Roles, err = r.assign(t, m, environments, in.Role); err != nil {
-		return nil, err
+	for _, environment := range environments {
+		if err := p.changeRole(environment, in.Role, declared); err != nil {
+			return nil, err
+		}
 	}
 	if declared {
 		if err := r.declare(t, m, environments[0]); err != nil {
 			return nil, err
 		}
-	}
-	if slices.ContainsFunc(p.Roles, func(x *conclavev1.TeamMember) bool { return limitsOf(x).Limited() }) {
-		call.Warn("%s had a limited role, and is now %s of all services permanently; 'conclave team remove' ends that", m.name, in.Role)
-	}
-	if len(in.Environments) == 0 {
-		p.warnOfWidening(in.Role)
 	}
 	if slices.ContainsFunc(p.Roles, func(x *conclavev1.TeamMember) bool { return rank(x.PreviousRole) > rank(in.Role) }) {
 		p.noteRoles(in.Role)
@@ -61,20 +57,37 @@ func (s *Store) addMember(ctx context.Context, call *engine.Call, in *conclavev1
 	return p.MemberReport, cmp.Or(err, p.audit())
 }
 
-// warnOfWidening names the environments that an existing member gains by default.
-func (p *report) warnOfWidening(level string) {
-	held := p.policiesOf(p.member)
-	gained := slices.DeleteFunc(slices.Clone(p.scope), func(e string) bool {
-		return slices.ContainsFunc(p.team.roles(e), func(x role) bool { return slices.Contains(held, x.name) })
-	})
-	if len(gained) > 0 && len(gained) < len(p.scope) {
-		flags := "--env " + strings.Join(gained, ",")
-		if p.member.entity == nil {
-			flags += " --group"
-		}
-		p.call.Warn("No environment was specified, so %s is now also %s in %s; to undo that, run 'conclave team remove %s %[1]s %[5]s'",
-			p.Name, level, strings.Join(gained, ", "), p.team.name, flags)
+// changeRole keeps the limits of a member who has only a limited role. A declared role and an admin
+// cannot have limits.
+func (p *report) changeRole(environment, level string, declared bool) error {
+	t, m := p.team, p.member
+	current := slices.DeleteFunc(p.onlyLimited(t, m, environment), func(x role) bool { return x.Expired(p.call.Now) })
+	switch {
+	case len(current) != 1 || level == teams.Admin || declared:
+		roles, err := p.assign(t, m, []string{environment}, level)
+		p.Roles = append(p.Roles, roles...)
+		return err
+	case current[0].level == level:
+		kept := p.membership(t, m, current[0])
+		kept.PreviousRole = level
+		p.Roles = append(p.Roles, kept)
+		return nil
+	case rank(current[0].level) > rank(level):
+		p.repeatRemoval(t, m, environment, level, cmp.Or(current[0].Service, allServices))
 	}
+	if err := p.assignLimited(t.newLimited(environment, level, current[0].Limits)); err != nil {
+		return err
+	}
+	return p.save(t)
+}
+
+// onlyLimited returns a member's direct roles in an environment, unless one of them has no limits.
+func (r *request) onlyLimited(t *team, m *member, environment string) []role {
+	held := slices.DeleteFunc(t.roles(environment), func(x role) bool { return !r.has(m, x) })
+	if slices.ContainsFunc(held, func(x role) bool { return !x.Limited() }) {
+		return nil
+	}
+	return held
 }
 
 // has reports whether a member has a role directly.
@@ -100,12 +113,15 @@ func (r *request) join(m *member, x role) error {
 	return r.Identities.Join(r.tx, r.call.Now, m.id, x.Group)
 }
 
-// assign gives a member exactly one role in each environment.
+// assign gives a member exactly one role in each environment, without limits. It lifts none.
 func (r *request) assign(t *team, m *member, environments []string, level string) (all []*conclavev1.TeamMember, err error) {
 	if err := r.checkJoins(m); err != nil {
 		return nil, err
 	}
 	for _, environment := range environments {
+		if limited := r.onlyLimited(t, m, environment); len(limited) > 0 {
+			return nil, errDropsLimit(m, limited[0])
+		}
 		change, demoted := m.in(t, environment, level), false
 		for _, x := range t.roles(environment) {
 			has := r.has(m, x)
@@ -135,11 +151,8 @@ func (r *request) assign(t *team, m *member, environments []string, level string
 
 func (r *request) leave(t *team, m *member, x role) error {
 	g := r.groups.Group(x.Group)
-	switch last := len(g.Groups)+len(g.Members(r.tx.View)) == 1; {
-	case last && x.Limited():
+	if x.Limited() && len(g.Groups)+len(g.Members(r.tx.View)) == 1 {
 		return cmp.Or(r.deleteRole(t, x), r.save(t))
-	case last && x.level == teams.Admin:
-		r.call.Warn("This leaves %s without members; an operator can add an admin with 'conclave team add'", x.name)
 	}
 	if m.entity == nil {
 		return r.Identities.Unnest(r.tx, r.call.Now, m.id, x.Group)
@@ -190,6 +203,11 @@ func (s *Store) remove(ctx context.Context, call *engine.Call, in *conclavev1.Re
 			next = "the member is " + strings.Join(roles, "; ") + ". To end a group's role, remove the person at the provider, or the group with --group"
 		}
 		return nil, fault.New(fault.NotFound, "nothing was removed, because %s has no direct role in %s; %s", m.name, strings.Join(environments, ", ")+teams.Limits{Service: service}.Suffix(), next)
+	}
+	if in.DryRun { // it is also the way to see the report
+		if err := r.People.CheckAdmins(r.tx); err != nil {
+			call.Warn("The removal would be rejected: %s", fault.From(err).Msg)
+		}
 	}
 	if len(p.Remains) == 0 && m.entity != nil { // the person has left the team
 		err = r.cancelProposals(func(app, proposer string) bool { return m.is(proposer) && strings.HasPrefix(app, t.name+"/") })

@@ -55,8 +55,11 @@ func (s *Store) offboard(ctx context.Context, call *engine.Call, in *conclavev1.
 	if err := cmp.Or(err, m.entity.Disable(r.tx, call.Now), p.revokeTokens(), p.revokeAllLeases(loaded), p.revokeEnrollmentTokens(), p.noteLogins(), p.complete()); err != nil {
 		return nil, err
 	}
+	if lost, _ := r.People.LosingAdmins(r.tx); lost != "" { // a damaged record must not block an offboarding
+		call.Warn("This leaves %s without an admin; add one with %s", lost, people.AddAdmin)
+	}
 	for _, name := range r.namesOf(m) {
-		r.repeatAs(engine.Write, "sys/access/offboard", "person", name)
+		r.repeatAs(engine.Write, people.OffboardPath, "person", name)
 	}
 	all, err := r.People.Find(r.tx, call.Now, in.Person)
 	p.Namesakes = r.People.Namesakes(r.tx, call.Now, p.others(all))

@@ -149,7 +149,7 @@ func (s *Store) applyRequest(ctx context.Context, call *engine.Call, decision *c
 	if err != nil {
 		return nil, err
 	}
-	out, err := r.giveLimited(t, m, in.Environments, in)
+	out, err := r.newReport(m, t, in.Environments).giveLimited(in)
 	if err != nil {
 		return nil, err
 	}

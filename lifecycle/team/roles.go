@@ -23,6 +23,14 @@ var levels = []string{teams.Viewer, teams.Developer, teams.Admin}
 // rank is -1 for no role.
 func rank(level string) int { return slices.Index(levels, level) }
 
+// below returns the next lower level, or "".
+func below(level string) string {
+	if rank(level) <= 0 {
+		return ""
+	}
+	return levels[rank(level)-1]
+}
+
 // role is a level of access to one environment.
 type role struct {
 	generated
@@ -166,10 +174,14 @@ func (r *request) storedPolicy(x role) (*policy.Policy, error) {
 		return nil, cmp.Or(err, errIncomplete(x))
 	}
 	p, err := policy.Parse(x.name, []byte(text))
-	if err == nil && x.Additive {
+	if err != nil {
+		return nil, err
+	}
+	p.MarkRole()
+	if x.Additive {
 		p.MarkAdditive()
 	}
-	return p, err
+	return p, nil
 }
 
 func digest(text string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(text))) }

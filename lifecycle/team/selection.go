@@ -58,11 +58,14 @@ func selected(call *engine.Call, in selection) ([]string, error) {
 	case len(named) > 0:
 		return access.Sorted(named), nil
 	}
+	if _, removes := in.(*conclavev1.RemoveTeamMemberRequest); !removes {
+		return nil, invalid("specify the environments of the role, as in --env dev; 'conclave team list' shows those of the team")
+	}
 	t, exists := teams.Find(state.Whole(call.Tx).View, call.Path)
 	if !exists {
 		return []string{"dev"}, nil
 	}
-	if _, removes := in.(*conclavev1.RemoveTeamMemberRequest); removes && call.Permit != nil {
+	if call.Permit != nil {
 		managed := slices.DeleteFunc(slices.Clone(t.Environments), func(e string) bool { return call.Permit(requestFor(call, in, e)) != nil })
 		if len(managed) > 0 {
 			return managed, nil

@@ -119,7 +119,7 @@ func (r *request) warnOfOverrides(t *team) error {
 	}
 	others, err := r.otherPolicies(t, names)
 	for i := range others {
-		if rule := added.Overrides(others[i:i+1], r.call.Now); rule != nil {
+		if rule := added.OverriddenLimit(others[i:i+1], r.call.Now); rule != nil {
 			r.call.Warn("For developers and admins, the team's rules take precedence over the restriction of %q in the policy %s", rule.Path, rule.Policy)
 		}
 	}

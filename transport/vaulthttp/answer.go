@@ -13,7 +13,6 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core"
-	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/credential/lease"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/plainjson"
@@ -99,9 +98,7 @@ type leased interface{ GetLeaseDuration() uint64 }
 
 // needsBody is false for the warnings that must not change a released status 204, which clients
 // check.
-func needsBody(warning string) bool {
-	return !reference.IsBroken(warning) && !strings.HasPrefix(warning, access.OverriddenDeny)
-}
+func needsBody(warning string) bool { return !reference.IsBroken(warning) }
 
 func (x *exchange) hasNoContent(e *envelope, result core.Result) bool {
 	if e.Data == nil {

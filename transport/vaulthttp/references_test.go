@@ -25,22 +25,6 @@ func TestBreakingATargetWarnsAndKeepsTheStatus(t *testing.T) {
 	u.warnsInHeader(t, "DELETE", target, "", want)
 }
 
-func TestOverriddenDenyWarnsAndKeepsTheStatus(t *testing.T) {
-	t.Parallel()
-	const want, attach = "secret/data/web/+/prod/*", `{"policies": ["no-prod"]}`
-	c := clienttest.Start(t, 1)
-	u := newUser(t, c, c.RootToken)
-	u.do("POST", "sys/teams/web", `{}`)
-	u.do("POST", "sys/auth/approle", `{"type": "approle"}`)
-	for _, at := range []string{"sys/policies/acl/no-prod", "sys/policy/no-prod"} {
-		u.warnsInHeader(t, "PUT", at, `{"policy": "path \"secret/data/+/+/prod/*\" { capabilities = [\"deny\"] }"}`, want)
-	}
-	for _, at := range []string{"identity/group/name/x", "auth/approle/role/x"} {
-		u.do("POST", at, `{}`)
-		u.warnsInHeader(t, "POST", at, attach, want)
-	}
-}
-
 func (u *user) warnsInHeader(t *testing.T, method, at, body, want string) {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), method, u.nodes[0]+at, strings.NewReader(body))

@@ -685,9 +685,9 @@ type AddTeamMemberRequest struct {
 	Member string `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
 	// Whether the member is a group of the identity provider.
 	Group bool `protobuf:"varint,2,opt,name=group,proto3" json:"group,omitempty"`
-	// The role, which replaces the member's current role.
+	// The role, which replaces the member's current role and keeps its limits.
 	Role string `protobuf:"bytes,3,opt,name=role,proto3" json:"role,omitempty"`
-	// The environments, if the path names none. Empty selects all.
+	// The environments. They are required if the path names none.
 	Environments  []string `protobuf:"bytes,4,rep,name=environments,proto3" json:"environments,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -758,7 +758,7 @@ type AddLimitedMemberRequest struct {
 	Member string `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
 	// Whether the member is a group of the identity provider.
 	Group bool `protobuf:"varint,2,opt,name=group,proto3" json:"group,omitempty"`
-	// The role. It replaces only the member's limited role for the same service.
+	// The role. It replaces the member's limited role for the same service, and an equal or higher role for all services.
 	Role string `protobuf:"bytes,3,opt,name=role,proto3" json:"role,omitempty"`
 	// The environments.
 	Environments []string `protobuf:"bytes,4,rep,name=environments,proto3" json:"environments,omitempty"`

@@ -140,7 +140,6 @@ func (s *Store) changeEntity(ctx context.Context, call *engine.Call, in *conclav
 	if err := s.warnOfLogins(call, after); err != nil {
 		return nil, err
 	}
-	s.access.WarnOfAttached(call, access.Difference(after.Policies, before.Policies))
 	auditEntity(call, id, before, after)
 	out := &conclavev1.WriteEntityResponse{Id: id, Name: after.Name, Aliases: s.describeAliases(tx.View, id, after)}
 	return out, putEntity(tx, call.Now.Unix(), id, after)

@@ -104,7 +104,6 @@ func (s *Store) changeGroup(ctx context.Context, call *engine.Call, in *conclave
 	if err := s.access.Permit(ctx, tx, call.Now, change); err != nil {
 		return nil, err
 	}
-	s.access.WarnOfAttached(call, change.Gives)
 	after.Updated = call.Now.Unix()
 	auditGroup(call, after.id, before.GroupRecord, after.GroupRecord)
 	out := &conclavev1.WriteGroupResponse{Id: after.id, Name: after.Name}

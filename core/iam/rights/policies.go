@@ -37,9 +37,6 @@ func (s *Store) writePolicy(ctx context.Context, call *engine.Call, in *conclave
 		}
 	}
 	out.Warnings = call.Warnings
-	if s.access.WarnOfOverrides(call, p); !call.VaultAPI { // a body would change the status 204
-		out.Warnings = call.Warnings
-	}
 	tx, rules := state.Whole(call.Tx), len(p.Rules)
 	if n := access.RulesWithin(tx.View, name) + rules; n > access.MaxRulesWithin {
 		return nil, fault.New(fault.Exhausted, "the policies of the namespace would have %d rules in total, and the limit is %d; delete or combine rules", n, access.MaxRulesWithin)

@@ -32,7 +32,7 @@ func (s *Store) Domain() domain.Domain {
 	return domain.Domain{Records: recordKinds, Sys: engine.Administering(impact.Grants,
 		engine.Handle(engine.Write, "sharing/*", "grant temporary read access to a secret", s.share).Affecting(impact.Send, "{path}").WithAccess(impact.Grants).
 			Disclosing("Lets another user or group read a secret. The caller must also be able to read the secret, for as long as the share is used."),
-		engine.Handle(engine.Delete, "sharing/*", "revoke a share", s.unshare).Withdrawing("with"),
+		engine.Handle(engine.Delete, "sharing/*", "revoke a share", s.unshare).Withdrawing("with").InVault(engine.Vault{Missing: engine.BadRequest}),
 		engine.Handle(engine.List, "sharing/*", "list the shares of a secret or directory", s.list),
 	)}
 }
@@ -130,7 +130,7 @@ func (s *Store) unshare(_ context.Context, call *engine.Call, in *conclavev1.Uns
 		}
 	}
 	if !tx.Changed() {
-		call.Warn("The secret was not shared with this recipient")
+		return nil, fault.New(fault.NotFound, "nothing was revoked, because the secret is not shared with this recipient; see 'conclave share list'")
 	}
 	return new(conclavev1.Nothing), nil
 }

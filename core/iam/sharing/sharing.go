@@ -1,4 +1,5 @@
-// Package sharing lets somebody read one secret for a while, by the rights of who has shared it.
+// Package sharing lets somebody read the current version of one secret for a while, by the rights
+// of who has shared it.
 //
 // A share holds no rights of its own and no credential. It names a receiver, who logs in as always,
 // and the token or certificate of the giver. Each read by it is judged again as if the giver made
@@ -6,6 +7,8 @@
 package sharing
 
 import (
+	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -19,6 +22,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 const (
@@ -64,11 +68,28 @@ func (s *Store) Giver(c cutoff.Call, q policy.Question, own policy.Reason) (*acc
 		limits := &access.Caller{Entity: giver.Entity, Maker: giver.Maker, Bound: giver.Bound}
 		r := mount.Request{Question: q, View: c.View, From: share.From, Target: c.Target}
 		r.Path = share.From + q.Path
-		if limits.Accepts(c.Remote, nil, c.Now) == nil && s.guard.MayRead(giver, c.Remote, r) == nil {
-			return giver, nil
+		if limits.Accepts(c.Remote, nil, c.Now) != nil || s.guard.MayRead(giver, c.Remote, r) != nil {
+			continue
 		}
+		if !asksForCurrent(c, q) {
+			return nil, errOtherVersion
+		}
+		return giver, nil
 	}
 	return nil, nil
+}
+
+var errOtherVersion = fault.New(fault.Denied, "permission denied: a share allows reading only the current version; omit the version or stage")
+
+// asksForCurrent relies on the parameter "version", which every way to select another version sets.
+func asksForCurrent(c cutoff.Call, q policy.Question) bool {
+	current := []string{"0"}
+	if x := c.View.Index(c.Target.Mount.Prefix + c.Target.Route.Reveals.Record + c.Target.Rest); x != nil {
+		current = append(current, strconv.FormatUint(uint64(x.Version), 10))
+	}
+	return !slices.ContainsFunc(q.Parameters(), func(p engine.Parameter) bool {
+		return slices.Contains(p.Names, "version") && len(access.Difference(p.Values, current)) > 0
+	})
 }
 
 // Received reports whether a secret was shared with the caller, who may then learn what mount it is

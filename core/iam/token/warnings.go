@@ -13,6 +13,9 @@ import (
 // exist, or if tokens keep a policy that their role or user has lost. Vault's API gets neither,
 // because its clients expect a response without a body.
 func (s *Store) WarnOfPolicies(tx *state.Tx, t mount.Target, call *engine.Call) {
+	if call.VaultAPI {
+		return
+	}
 	e := t.Mount.Engine
 	if e.Auth.Roles == nil || e.Auth.Terms == nil || !strings.HasPrefix(t.Route.Pattern, e.Auth.Roles.Prefix) || t.Route.Issues {
 		return
@@ -26,9 +29,6 @@ func (s *Store) WarnOfPolicies(tx *state.Tx, t mount.Target, call *engine.Call) 
 		return access.Difference(access.Lower(l.Policies), []string{access.Default, access.Root})
 	}
 	before, after := policiesIn(tx.View.Begin(false)), policiesIn(tx)
-	if s.access.WarnOfAttached(call, access.Difference(after, before)); call.VaultAPI {
-		return
-	}
 	for _, name := range access.Difference(after, before) {
 		if e.Auth.UserNames && tx.View.RevisionOf(access.PoliciesPrefix+name) == 0 {
 			call.Warn("The policy %s does not exist; see 'conclave policy list'", name)

@@ -47,6 +47,7 @@ resource "vault_generic_endpoint" "team" {
   count                = var.environments == null ? 0 : 1
   path                 = "sys/teams/${var.name}"
   ignore_absent_fields = true
+  disable_delete       = true
   data_json            = jsonencode({ environment_names = sort(var.environments), short_lived = var.short_lived })
 }
 
@@ -58,8 +59,17 @@ resource "vault_generic_endpoint" "role" {
   data_json            = jsonencode({ role = each.value })
 }
 
+# A destroy deletes the team before its roles, because an existing team must keep an admin.
+resource "vault_generic_endpoint" "deletion" {
+  count        = var.environments == null ? 0 : 1
+  depends_on   = [vault_generic_endpoint.team, vault_generic_endpoint.role]
+  path         = "sys/teams/${var.name}"
+  disable_read = true
+  data_json    = "{}"
+}
+
 output "name" {
   description = "The name of the team. A service that uses it is created after the team."
   value       = var.name
-  depends_on  = [vault_generic_endpoint.team]
+  depends_on  = [vault_generic_endpoint.deletion]
 }

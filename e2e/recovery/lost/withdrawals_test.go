@@ -190,7 +190,7 @@ var withdrawals = map[string]withdrawal{
 	},
 	"write sys/teams/+/add, demoting": func(w *world) (_, _ func() error) {
 		name, isAdmin := w.team()
-		return isAdmin, w.command("team", "add", name, "userpass:"+name, "--role", "viewer")
+		return isAdmin, w.command("team", "add", name, "userpass:"+name, "--role", "viewer", "--env", "dev")
 	},
 	"write sys/teams/+/remove-environment": func(w *world) (_, _ func() error) {
 		name, isAdmin := w.team()

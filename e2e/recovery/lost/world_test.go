@@ -114,13 +114,14 @@ func (w *world) user() (string, func() error) {
 // team returns the name of a new team and of its admin, and a check of that role.
 func (w *world) team() (string, func() error) {
 	name, _ := w.user()
-	w.write("sys/teams/"+name, fields{"environments": []string{"dev"}, "admins": []string{"userpass:" + name}})
+	other, _ := w.user() // the last admin cannot be removed
+	w.write("sys/teams/"+name, fields{"environments": []string{"dev"}, "admins": []string{"userpass:" + name, "userpass:" + other}})
 	return name, func() error {
 		if err := w.operator("read", "sys/teams/"+name, nil)(); err != nil {
 			return err
 		}
-		if !strings.Contains(fmt.Sprint(w.do("read", "sys/teams/"+name, nil)["members"]), "role:admin") {
-			return errors.New("the team has no admin")
+		if strings.Count(fmt.Sprint(w.do("read", "sys/teams/"+name, nil)["members"]), "role:admin") < 2 {
+			return errors.New("the team has lost an admin")
 		}
 		return nil
 	}

@@ -24,8 +24,8 @@ func ShareCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "share [create|list|delete] [PATH]",
 		Short: "Grant a colleague temporary read access to a secret",
-		Long: `Grant a colleague temporary read access to a secret. They use their own login,
-so you do not send them any secret.
+		Long: `Grant a colleague temporary read access to the current version of a secret. They
+use their own login, so you do not send them any secret.
 
 The access expires automatically. It is revoked earlier if your token or
 certificate expires or is revoked, as by "conclave logout", or if you lose read

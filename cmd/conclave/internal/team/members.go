@@ -30,8 +30,9 @@ or METHOD:NAME if several auth methods fit. The person need not have logged in.
 A viewer reads secrets. A developer also writes them. An admin also destroys
 and shares them, and manages services, service tokens and members.
 
---service and --ttl limit the role of a viewer or developer. The member's other
-roles stay.`,
+--service and --ttl limit the role of a viewer or developer. A limited role
+replaces an equal or higher role for all services, and adds to a lower one.
+Without these flags, a change of role keeps the member's limits.`,
 		Example: "  conclave team add web bob --role developer --env dev --env staging\n  conclave team add web ldap:engineering --group --role viewer --env dev\n" +
 			"  conclave team add web carl --role developer --env dev --service orders --ttl 14d\n  conclave team add web sam --role developer --env dev --invite",
 		RunE: onTeam(func(c *cobra.Command, path string, args []string) error {
@@ -40,8 +41,8 @@ roles stay.`,
 			}
 			limited := service != "" || c.Flags().Changed("ttl")
 			switch {
-			case limited && len(in.Environments) == 0:
-				return cli.Usagef("--service and --ttl require --env")
+			case len(in.Environments) == 0:
+				return cli.Usagef("specify the environments of the role, as in --env dev --env staging; `conclave team list` shows them")
 			case additive && !limited:
 				return cli.Usagef("--additive requires --service or --ttl")
 			case c.Flags().Changed("ttl") && time.Duration(ttl) < time.Second:
@@ -50,9 +51,6 @@ roles stay.`,
 			add := func() (*conclavev1.MemberReport, error) {
 				if limited {
 					return addLimited(c, path, in, service, time.Duration(ttl), additive)
-				}
-				if err := askBeforeWidening(c, path, in); err != nil {
-					return nil, err
 				}
 				return cli.CallRoute(c, "write", path+"/add", in, new(conclavev1.MemberReport))
 			}
@@ -75,7 +73,7 @@ roles stay.`,
 		}),
 	}
 	c.Flags().StringVar(&in.Role, "role", "", "`role`: viewer, developer or admin")
-	c.Flags().StringSliceVar(&in.Environments, "env", nil, "`environment` of the role; repeatable (default all)")
+	c.Flags().StringSliceVar(&in.Environments, "env", nil, "`environment` of the role; repeatable and required")
 	c.Flags().BoolVar(&in.Group, "group", false, "treat NAME as an LDAP or OIDC group")
 	c.Flags().StringVar(&service, "service", "", "limit the role to the service with this `name`")
 	c.Flags().Var(&ttl, "ttl", "let the role expire after this `duration`, such as 14d")
@@ -91,7 +89,8 @@ func removeCommand() *cobra.Command {
 		Use: "remove TEAM NAME", Short: "Remove a member, and list what they read", Args: cli.Positional("TEAM", "NAME"),
 		Long: `Remove the roles of a person or group immediately. The report lists the secrets
 that the person read and that were not replaced since, and the access that
-remains. To see the report again later, add --dry-run.`,
+remains. To see the report again later, add --dry-run. The last admin of an
+environment cannot be removed.`,
 		Example: "  conclave team remove web bob\n  conclave team remove web bob --env prod",
 		RunE: onTeam(func(c *cobra.Command, path string, args []string) error {
 			in.Member = args[1]
